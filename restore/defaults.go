@@ -37,15 +37,25 @@ func (o Options) withDefaults() (Options, string) {
 // this member. The note says where the members came from.
 func (o Options) withMembers(m *manifest.Manifest) (Options, string, error) {
 	self := initialMember(o.Name, o.InitialAdvertisePeerURLs)
+	var moved []manifest.ClusterMember
+	if m != nil && o.Move != nil {
+		var err error
+		if moved, err = o.Move(m.Source.Members); err != nil {
+			return o, "", err
+		}
+	}
 	switch {
 	case o.InitialCluster != "":
 		return o, "", nil
 	case o.Single:
 		o.InitialCluster = self
 		return o, "", nil
+	case moved != nil:
+		o.InitialCluster = membersOf(moved)
+		return o, "the members are those of the map", nil
 	}
 	if m != nil {
-		if list := membersOf(m); hasMember(list, o.Name, o.InitialAdvertisePeerURLs) {
+		if list := membersOf(m.Source.Members); hasMember(list, o.Name, o.InitialAdvertisePeerURLs) {
 			o.InitialCluster = list
 			return o, "the members are those of the backed-up cluster", nil
 		}
@@ -67,11 +77,10 @@ func initialMember(name string, urls []string) string {
 	return strings.Join(pairs, ",")
 }
 
-// membersOf returns the members of the backed-up cluster as an initial cluster; "" if one of them is
-// incomplete.
-func membersOf(m *manifest.Manifest) string {
-	all := make([]string, 0, len(m.Source.Members))
-	for _, member := range m.Source.Members {
+// membersOf returns members as an initial cluster; "" if one of them is incomplete.
+func membersOf(members []manifest.ClusterMember) string {
+	all := make([]string, 0, len(members))
+	for _, member := range members {
 		if member.Name == "" || len(member.PeerURLs) == 0 {
 			return ""
 		}

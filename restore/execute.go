@@ -66,7 +66,9 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 	o.beforeStep("record")
 	res = p.newResult(report, hash)
 	res.Seconds = time.Since(began).Seconds()
-	p.recordSuccessor(ctx, &res)
+	if !o.Clone {
+		p.recordSuccessor(ctx, &res)
+	}
 	return res, nil
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 )
 
 // Options say what to restore, and into which member of which cluster. They are named as in etcdutl.
@@ -42,6 +43,11 @@ type Options struct {
 	InitialAdvertisePeerURLs []string
 	// Single makes a cluster of this member alone.
 	Single bool
+	// Move, if set, returns the members of the backed-up cluster with their new names and URLs; nil if they
+	// have not moved.
+	Move func([]manifest.ClusterMember) ([]manifest.ClusterMember, error)
+	// Clone keeps the new cluster from being recorded as a successor, so the repository refuses its backups.
+	Clone bool
 	// InitialClusterToken is random by default for a single member. For several it is derived from the
 	// snapshot, the bump and the members, so that hosts that were restored from different inputs refuse each
 	// other.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"etcd-steward/internal/pki"
 )
 
 // Problem is why a machine with only this kit would not work.
@@ -65,11 +67,7 @@ func (c *checker) checkDates(name string, certs []*x509.Certificate) {
 			what = "certificate authority"
 		}
 		c.report(name, "%s %s expired on %s", what, cert.Subject, cert.NotAfter.UTC().Format("2006-01-02"))
-		last := &c.problems[len(c.problems)-1]
-		last.Names = slices.Clone(cert.DNSNames)
-		for _, ip := range cert.IPAddresses {
-			last.Names = append(last.Names, ip.String())
-		}
+		c.problems[len(c.problems)-1].Names = pki.LeafOf(cert).Hosts
 	}
 }
 

@@ -43,6 +43,23 @@ func hasPrivateKey(text []byte) (found bool) {
 }
 
 func publicKey(b *pem.Block) crypto.PublicKey {
+	switch b.Type {
+	case "PUBLIC KEY":
+		if key, err := x509.ParsePKIXPublicKey(b.Bytes); err == nil {
+			return key
+		}
+	case "RSA PUBLIC KEY":
+		if key, err := x509.ParsePKCS1PublicKey(b.Bytes); err == nil {
+			return key
+		}
+	}
+	if key := privateKey(b); key != nil {
+		return key.Public()
+	}
+	return nil
+}
+
+func privateKey(b *pem.Block) crypto.Signer {
 	var key any
 	var err error
 	switch b.Type {
@@ -52,22 +69,11 @@ func publicKey(b *pem.Block) crypto.PublicKey {
 		key, err = x509.ParsePKCS1PrivateKey(b.Bytes)
 	case "EC PRIVATE KEY":
 		key, err = x509.ParseECPrivateKey(b.Bytes)
-	case "PUBLIC KEY":
-		key, err = x509.ParsePKIXPublicKey(b.Bytes)
-		if err == nil {
-			return key
-		}
-	case "RSA PUBLIC KEY":
-		key, err = x509.ParsePKCS1PublicKey(b.Bytes)
-		if err == nil {
-			return key
-		}
 	}
-	private, ok := key.(crypto.Signer)
-	if err != nil || !ok {
-		return nil
+	if private, ok := key.(crypto.Signer); ok && err == nil {
+		return private
 	}
-	return private.Public()
+	return nil
 }
 
 func eachBlock(text []byte, f func(*pem.Block)) {

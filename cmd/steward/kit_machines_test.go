@@ -9,10 +9,10 @@ import (
 )
 
 // TestMachinesKit brings a master back of which nothing is left but its programs, not even etcd's user: two
-// commands restore its kit and its data. TestRunbook does so for static pods.
+// commands restore its kit and its data. TestRunbook does so for static pods. Then the master moves.
 func TestMachinesKit(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 1, 1, machines.EtcdOptions{})
+	f := newFleet(t, 2, 1, machines.EtcdOptions{})
 	m, identity := f.c.Members[0], "/root/identity.txt"
 	m.WriteFile(t, identity, f.identity.String()+"\n", 0o600, "")
 	const secret = "/registry/secrets/default/a" // an API server would have encrypted it
@@ -58,6 +58,7 @@ func TestMachinesKit(t *testing.T) {
 	if err != nil || got.Count != 1 {
 		t.Errorf("the restored key: %v, %v", got, err)
 	}
+	f.moveWithRequests(m, f.n.Machines[1])
 }
 
 // TestMachinesKitReplace gives a lost master its kit, and takes it back into the living cluster with the

@@ -114,6 +114,9 @@ const aliveTimeout = 3 * time.Second
 // checkOld compares the cluster that will be replaced with the plan: whether it still works, and which of its
 // members are left out.
 func (r *restoration) checkOld(ctx context.Context) error {
+	if err := r.checkMove(ctx); err != nil {
+		return err
+	}
 	look, cancel := context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
 	var now probe.Agreement
@@ -146,6 +149,9 @@ func (r *restoration) checkOutsiders(ctx context.Context, names []string) error 
 	}
 	refused := fail.Refused(errors.New(what), "if they are lost, or etcd is disabled there for good: --gone "+
 		strings.Join(names, ","))
+	if r.basis.Moved && !r.basis.Clone {
+		refused = fail.Refused(errors.New(what), "for a copy beside them: --clone; "+fail.HintOf(refused))
+	}
 	if !r.interactive() || r.Bool("yes") {
 		return refused
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"filippo.io/age"
@@ -21,6 +22,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/install"
+	"etcd-steward/restore/move"
 )
 
 func restoreKitCommand() *cli.Command {
@@ -28,17 +30,23 @@ func restoreKitCommand() *cli.Command {
 		Name:  "kit",
 		Usage: "put a master's certificates, configurations and manifests on an empty machine",
 		Description: `The kit must be signed by its host. It changes only the places of etcd, Kubernetes and the container runtime, keeps the files that it
-replaces, and starts what ran on that host, except for etcd, which waits for data. Then it prints what is missing or expired, and the next command.
+replaces, and starts what ran on that host, except for etcd, which waits for data. Expired certificates are issued again; without the key of
+their authority, signing requests are written. Then it prints what is missing, and the next command.
 With --to DIR, it only writes everything below an empty directory. docs/KITS.md has the details.
+With --map, the kit is rewritten for other names and addresses. The command is the same on all new machines: see docs/SITES.md.
 
-   steward restore kit --host m2 --dry-run --store s3://backups/prod --identity steward-identity.txt`,
+   steward restore kit --host m2 --dry-run --store s3://backups/prod --identity steward-identity.txt
+   steward restore kit --map m1=n1@10.1.0.11,m2=n2@10.1.0.12,m3=n3@10.1.0.13`,
 		Flags: []cli.Flag{
 			textFlag("host", "`NAME` of the host whose kit is restored (default: this machine's)"),
 			textFlag("id", "`ID` of an older version (default: the newest)"),
 			textFlag("to", "write to an empty `DIR` instead of the machine"),
 			boolFlag("check",
 				"only check whether this kit and the newest backup can restore an empty machine"),
-			dryRunFlag(), spoolFlag(),
+			mapFlag(""),
+			listFlag("ca-key", "`FILES` with private keys of authorities, used only to issue certificates"),
+			listFlag("signed", "`FILES` with the certificates for the signing requests of an earlier run"),
+			dryRunFlag(), spoolFlag(), stateFlag(),
 		},
 		Action: configured(restoreKit),
 	}
@@ -52,6 +60,10 @@ type restoredKit struct {
 	Missing  []kit.Missing `json:"missing"`
 	Started  []string      `json:"started,omitempty"`
 	Next     []string      `json:"next,omitempty"`
+
+	Map       *move.Map     `json:"map,omitempty"`
+	Rewritten []string      `json:"rewritten,omitempty"` // files that the map changes
+	Renewals  []kit.Renewal `json:"certificates,omitempty"`
 
 	repo       *repo.Repo
 	identities []age.Identity
@@ -96,6 +108,16 @@ func restoreKit(ctx context.Context, s *session) error {
 	if err := s.confirm(ctx, "Restore it to "+cmp.Or(out.Dir, "this machine")+"?"); err != nil {
 		return err
 	}
+	return executeKit(ctx, s, out, content)
+}
+
+// executeKit writes the files, and starts the programs of the machine.
+func executeKit(ctx context.Context, s *session, out *restoredKit, content *kit.Kit) (err error) {
+	if out.Dir == "" && out.Map != nil {
+		if err := saveMap(s, out.Map); err != nil {
+			return err
+		}
+	}
 	if out.Dir == "" {
 		if err := install.HoldEtcds(ctx, setup.NewControl(host.Detect("/"))); err != nil {
 			return err
@@ -113,13 +135,17 @@ func restoreKit(ctx context.Context, s *session) error {
 			return fail.Hint(fmt.Errorf("the files are restored, but not everything was started: %w", err),
 				cmp.Or(fail.HintOf(err), "run the same command again"))
 		}
-		out.Next = afterKit(s, m)
+		out.Next = afterKit(s, m, out.Map)
 	}
 	return s.answer(out, out.printResult)
 }
 
 // openKit finds, decrypts and reads the requested kit.
 func openKit(ctx context.Context, s *session) (*restoredKit, *kit.Kit, error) {
+	moved, err := typedMap(s)
+	if err != nil {
+		return nil, nil, err
+	}
 	ids, err := s.identitiesOrAsk(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -134,14 +160,19 @@ func openKit(ctx context.Context, s *session) (*restoredKit, *kit.Kit, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	found, k, err := readKit(ctx, kits.Of(r.Documents()), cmp.Or(s.String("host"), hostname()), id, ids)
+	out := &restoredKit{Map: moved, repo: r, identities: ids}
+	from, err := out.chooseHost(ctx, s)
 	if err != nil {
 		return nil, nil, err
 	}
-	return &restoredKit{
-		Kit: found, Problems: k.Check(time.Now()), Missing: k.Missing, repo: r, identities: ids,
-		args: append([]string{"--host", found.Host, "--id", string(found.ID)}, s.commonArgs()...),
-	}, k, nil
+	found, k, err := readKit(ctx, kits.Of(r.Documents()), from, id, ids)
+	if err != nil {
+		return nil, nil, err
+	}
+	out.Kit, out.Missing = found, k.Missing
+	out.args = []string{"--host", found.Host, "--id", string(found.ID)}
+	out.args = slices.Concat(out.args, repeatArgs(s, "map", "ca-key", "signed"), s.commonArgs())
+	return out, k, out.adaptKit(s, k)
 }
 
 // readKit returns a host's newest kit, or the one with an ID, and its content.
@@ -175,7 +206,8 @@ func planKit(s *session, k *kit.Kit) (*install.Plan, error) {
 	for _, url := range k.Peers {
 		if err := address.CheckHere(url); err != nil && !address.IsLoopback(url) {
 			return nil, fail.Refused(fmt.Errorf("the kit is for another machine: %w", err),
-				"give this machine the address of "+k.Host+", or restore to another directory: --to DIR")
+				"give this machine the address of "+k.Host+", name its new one with --map OLD=NEW@IP, or "+
+					"restore to another directory: --to DIR")
 		}
 	}
 	return install.Prepare(k, host.Detect("/"), time.Now())

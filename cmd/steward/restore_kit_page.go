@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
 	"etcd-steward/restore/install"
+	"etcd-steward/restore/move"
 )
 
 // printPlan shows what is planned. Files that are simply written are only counted, unless the page is wide.
@@ -33,10 +35,26 @@ func (k *restoredKit) printPlan(p *term.Page) {
 	p.Line("%s to write, %d to replace, %d unchanged, %d left out",
 		term.Counted(k.Count(install.Write), "file", "files"), k.Count(install.Replace),
 		k.Count(install.Unchanged), k.Count(install.LeaveOut))
+	k.printMap(p)
 	if len(k.NewUsers) > 0 {
 		p.Line("to create (u: user, g: group): %s", strings.Join(k.NewUsers, ", "))
 	}
 	k.printProblems(p)
+}
+
+func (k *restoredKit) printMap(p *term.Page) {
+	if k.Map == nil {
+		return
+	}
+	for _, m := range k.Map.Members {
+		p.Line("%s at %s becomes %s at %s", m.Old, strings.Join(m.OldHosts, ", "), m.New, m.IP)
+	}
+	if len(k.Map.LeftOut) > 0 {
+		p.Line("not in the map, and left out: %s", strings.Join(k.Map.LeftOut, ", "))
+	}
+	for _, file := range k.Rewritten {
+		p.Line("new names and addresses: %s", file)
+	}
 }
 
 func (k *restoredKit) printProblems(p *term.Page) {
@@ -51,9 +69,43 @@ func (k *restoredKit) printProblems(p *term.Page) {
 			p.Line("not in the kit: %s, %s", m.Path, "the private key of a certificate authority")
 		}
 	}
-	if slices.ContainsFunc(k.Problems, func(x kit.Problem) bool { return x.Names != nil }) {
-		p.Line("new certificates need the keys of their authorities: sign them where those are kept")
+	for _, r := range k.Renewals {
+		if r.Request == "" {
+			p.Line("new certificate: %s", r.Path)
+			p.Line("  for %s", cmp.Or(strings.Join(r.Hosts, ", "), r.CommonName))
+		}
 	}
+	if len(k.requests()) > 0 {
+		p.Line("new certificates need the keys of their authorities: add --ca-key FILE,")
+		p.Line("or sign the requests that a restore writes to %s", kit.RequestDir)
+	}
+}
+
+func (k *restoredKit) requests() []kit.Renewal {
+	return slices.DeleteFunc(slices.Clone(k.Renewals), func(r kit.Renewal) bool { return r.Request == "" })
+}
+
+// printRequests prints the commands that sign the requests and install the certificates.
+func (k *restoredKit) printRequests(p *term.Page) {
+	if len(k.requests()) == 0 {
+		return
+	}
+	p.Line("first sign them where the keys are kept; CA_KEY is the key of each -CA:")
+	for _, r := range k.requests() {
+		ca := "CA_CERT"
+		if r.Authority != "" {
+			ca = k.Dir + r.Authority
+		}
+		p.Line("  %s >>signed.pem", restore.Command{Args: []string{
+			"openssl", "x509", "-req", "-in", k.Dir + r.Request, "-copy_extensions", "copy", "-days", "365",
+			"-CA", ca, "-CAkey", "CA_KEY",
+		}})
+	}
+	args := []string{"--signed", "signed.pem"}
+	if k.Dir != "" {
+		args = append(args, "--to", k.Dir+"-signed")
+	}
+	p.Line("then, here: %s", kitCommand(append(args, k.args...)))
 }
 
 func (k *restoredKit) printCheck(p *term.Page) {
@@ -76,8 +128,10 @@ func (k *restoredKit) printResult(p *term.Page) {
 	for _, unit := range changedRuntimes(k.Files) {
 		p.Line("restart the container runtime, whose configuration has changed: systemctl restart %s", unit)
 	}
+	k.printMap(p)
 	k.printLeftOut(p)
 	k.printProblems(p)
+	k.printRequests(p)
 	for _, line := range k.Next {
 		p.Line("%s", line)
 	}
@@ -115,20 +169,30 @@ func changedRuntimes(files []install.File) (units []string) {
 }
 
 // afterKit returns what to type next. Which of the two ways is right depends on the other members.
-func afterKit(s *session, m *host.Machine) []string {
+func afterKit(s *session, m *host.Machine, moved *move.Map) []string {
 	var lines []string
 	for i := range m.Etcds {
 		e := &m.Etcds[i]
 		if e.Bare() {
 			continue
 		}
-		common := s.commonArgs()
+		common := append(s.commonArgs(), repeatArgs(s, "state-dir")...)
 		if len(m.Etcds) > 1 {
 			common = append([]string{"--etcd", e.Name}, common...)
 		}
-		command := func(name string) string {
-			args := append([]string{"steward", "restore", name}, common...)
+		command := func(name string, more ...string) string {
+			args := slices.Concat([]string{"steward", "restore", name}, more, common)
 			return "  " + restore.Command{Args: args}.String()
+		}
+		if moved != nil {
+			var again []string
+			if moved.ReusesHost() { // a machine that the backup lists ignores its saved map
+				again = repeatArgs(s, "map")
+			}
+			lines = append(lines, "next, once all kits are restored, on one master:",
+				command("plan", again...),
+				"(add --clone if the old cluster continues), and on each of the others:", command("run"))
+			continue
 		}
 		lines = append(lines,
 			fmt.Sprintf("next, if the other members of %s are healthy, on one of them:", e.Name),

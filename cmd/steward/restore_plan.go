@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
@@ -47,6 +48,8 @@ func restorePlanFlags() []cli.Flag {
 		textFlag("initial-cluster",
 			"`LIST` of all members: m1=https://10.0.0.1:2380,m2=... (default: those of the backup)"),
 		boolFlag("single", "make a cluster of this machine's member alone"),
+		mapFlag(" (default: as passed to restore kit)"),
+		boolFlag("clone", "make a copy on other addresses while the original cluster continues"),
 		listFlag("gone",
 			"`MEMBERS` that are left out, and whose etcd is lost or disabled for good, so that it cannot return"),
 		textFlag("server-version",
@@ -64,6 +67,7 @@ type restoration struct {
 	ids    []age.Identity
 	undone []backup.Undone
 	basis  cluster.Basis
+	moved  []manifest.ClusterMember // the members at the addresses of a map
 
 	warnings []string
 }
@@ -160,6 +164,7 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	if len(ids) > 0 {
 		o.Identities = []age.Identity{r.keys}
 	}
+	r.useMap(&o)
 	for err = r.prepare(ctx, o); err != nil; err = r.prepare(ctx, o) {
 		if err := r.askTrust(ctx, err); err != nil {
 			return nil, err

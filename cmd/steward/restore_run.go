@@ -37,6 +37,9 @@ func restoreRun(ctx context.Context, s *session) error {
 		}
 		return restoreCluster(ctx, s, true)
 	}
+	if s.IsSet("map") || s.IsSet("clone") {
+		return s.usage("--map and --clone need --single here: an open plan already has its addresses")
+	}
 	boundMemory()
 	j, err := joinRestore(ctx, s)
 	if err != nil {

@@ -143,11 +143,11 @@ func TestRunbook(t *testing.T) {
 func (f *fleet) trustEachOther() {
 	f.t.Helper()
 	var pins []string
-	for _, m := range f.n.Machines {
+	for _, m := range f.c.Members {
 		var shown struct {
 			PublicKey string `json:"public_key"`
 		}
-		text := f.run(0, m, "config", "show", "-o", "json").Stdout
+		text := f.run(0, m.Machine, "config", "show", "-o", "json").Stdout
 		if err := json.Unmarshal([]byte(text), &shown); err != nil || shown.PublicKey == "" {
 			f.t.Fatalf("%s has no public key: %v", m.Name, err)
 		}
@@ -165,7 +165,7 @@ func (f *fleet) trustEachOther() {
 func (f *fleet) replaceDisks(all ...*machines.Machine) {
 	f.t.Helper()
 	for _, m := range all {
-		m.Script(f.t, "systemctl stop kubelet; pkill -9 -x etcd; pkill -9 -x kube-apiserver; "+
+		m.Script(f.t, "systemctl stop kubelet; pkill -9 -x 'etcd|kube-apiserver' || true; "+
 			"rm -rf /var/lib/etcd /etc/kubernetes /var/lib/steward* /run/kubelet-stand-in; "+
 			"mkdir -p /etc/kubernetes/manifests; systemctl start kubelet")
 	}

@@ -50,6 +50,16 @@ func NewCA(t T) *CA {
 	return ca
 }
 
+// KeyPEM returns the authority's private key.
+func (ca *CA) KeyPEM(t T) string {
+	t.Helper()
+	der, err := x509.MarshalECPrivateKey(ca.key)
+	if err != nil {
+		t.Fatalf("encode the CA's key: %v", err)
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}))
+}
+
 // Issue makes a certificate for loopback (127.0.0.1, ::1, localhost), valid for server and client use until
 // notAfter; a time in the past gives an expired one.
 func (ca *CA) Issue(t T, name string, notAfter time.Time) Pair {

@@ -61,6 +61,9 @@ func (j *job) checkMachine(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := checkClientURLs(j); err != nil {
+		return err
+	}
 	pod := func(w *host.Workload) bool { return w.Kind == host.StaticPod }
 	if slices.ContainsFunc(append(j.controlPlane(), j.etcd), pod) && !j.machine.KubeletRuns() {
 		return fail.Refused(errors.New("the kubelet is not running, and etcd or the control plane needs it"),

@@ -81,6 +81,10 @@ func (j *job) dial(ctx context.Context) (conn *probe.Conn, err error) {
 }
 
 func (j *job) takeBackup(ctx context.Context) error {
+	if j.basis.Clone {
+		j.Say("the clone has no backup: give it its own store or cluster name before stewardd starts")
+		return nil
+	}
 	id, err := j.site.Backup(ctx, j.Say)
 	if err != nil {
 		return fmt.Errorf("the cluster is restored, but has no backup yet: %w", err)

@@ -41,7 +41,7 @@ func (j *job) rebuild(ctx context.Context) error {
 		InitialCluster: j.basis.InitialCluster, InitialAdvertisePeerURLs: j.member.PeerURLs,
 		InitialClusterToken: j.basis.Token, BumpRevision: &j.basis.Bump,
 		ServerVersion: j.basis.ServerVersion, Owner: fmt.Sprintf("%d:%d", uid, gid),
-		Progress: j.site.Progress,
+		Progress: j.site.Progress, Clone: j.basis.Clone,
 	})
 	if err != nil {
 		return err

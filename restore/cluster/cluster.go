@@ -49,6 +49,11 @@ type Basis struct {
 	OldClusterID   object.ClusterID  `json:"old_cluster_id"`
 	NewRevision    revision.Revision `json:"new_revision"`
 
+	// Moved reports that the members have other addresses than in the backup. Clone reports that the original
+	// cluster continues: the new one is not its successor, and gets no backup in its repository.
+	Moved bool `json:"moved,omitempty"`
+	Clone bool `json:"clone,omitempty"`
+
 	// Signers are the hosts whose backups the first machine trusts. The others trust them for this plan.
 	Signers []trust.Pin `json:"signers,omitempty"`
 	// AllowUnsigned is why it uses backups that are not trusted; "" if it does not.

@@ -75,6 +75,9 @@ func Draft(b Basis, o Origin) (plan.Plan, error) {
 		Action: Backup, Party: first, Text: "take a backup of the new cluster and verify it",
 		After: d.others(Resume, first),
 	})
+	if b.Clone {
+		d.rewordForClone()
+	}
 	return d.plan, nil
 }
 

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/rootdir"
+	"etcd-steward/restore/move"
+)
+
+// resolveMap takes the old addresses from the newest backup that has the map's members. Of each timeline it
+// tries the last one, as the cluster may have moved already.
+func resolveMap(ctx context.Context, r *repo.Repo, m *move.Map) error {
+	c, err := r.Catalog(ctx)
+	if err == nil {
+		c, err = repo.WithoutForged(ctx, r, c)
+	}
+	if err != nil {
+		return err
+	}
+	var first error
+	tried := map[object.Timeline]bool{}
+	for _, e := range slices.Backward(c.Backups()) {
+		if tried[e.Timeline] {
+			continue
+		}
+		backup, err := r.Manifest(ctx, e)
+		if err == nil {
+			tried[e.Timeline], err = true, m.Resolve(backup.Source.Members)
+		}
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		first = cmp.Or(first, err)
+	}
+	return cmp.Or(first, fail.New(fail.Wanting,
+		fmt.Errorf("--map needs the old addresses: %w in %s", point.ErrNone, r.Store()),
+		"steward backup list"))
+}
+
+// chooseHost returns the host whose kit is restored. With a map it is that of the member which moves to this
+// machine. Hosts need not be named like their members.
+func (k *restoredKit) chooseHost(ctx context.Context, s *session) (string, error) {
+	if k.Map == nil {
+		return cmp.Or(s.String("host"), hostname()), nil
+	}
+	if err := resolveMap(ctx, k.repo, k.Map); err != nil || s.String("host") != "" {
+		return s.String("host"), err
+	}
+	i := slices.IndexFunc(k.Map.Members,
+		func(m move.Member) bool { return address.IsHere("//" + net.JoinHostPort(m.IP, "0")) })
+	if i < 0 {
+		return "", fail.Refused(errors.New("no member in the map has an address of this machine"),
+			"run it on the new machines, or pass --host NAME --to DIR")
+	}
+	member, all := k.Map.Members[i].Old, kits.Of(k.repo.Documents())
+	hosts, err := all.Hosts(ctx)
+	if err != nil || slices.Contains(hosts, member) {
+		return member, err
+	}
+	var claiming []string // any host can claim a member, so one of several is not chosen
+	for _, host := range hosts {
+		_, content, unread := readKit(ctx, all, host, "", k.identities)
+		if unread != nil {
+			err = cmp.Or(err, unread)
+		} else if m, _ := k.Map.MemberAt(content.Peers); m.Old == member {
+			claiming = append(claiming, host)
+		}
+	}
+	if err != nil || len(claiming) != 1 {
+		return "", fail.New(fail.Usage, fmt.Errorf("cannot determine the host of member %s: %w", member,
+			cmp.Or(err, fmt.Errorf("%d kits have its address", len(claiming)))),
+			fmt.Sprintf("pass --host NAME; hosts with kits: %s", hosts))
+	}
+	return claiming[0], nil
+}
+
+// adaptKit gives a kit the names and addresses of the map, and valid certificates.
+func (k *restoredKit) adaptKit(s *session, content *kit.Kit) (err error) {
+	o := kit.RenewOptions{Now: time.Now()}
+	if o.PEM, err = readIssuers(s); err != nil {
+		return err
+	}
+	if k.Map != nil {
+		m := move.Machine{Map: k.Map, OldHost: content.Host, NewHost: hostname()}
+		if s.String("to") != "" || s.Bool("check") { // it is for another machine
+			member, _ := k.Map.MemberAt(content.Peers)
+			m.NewHost = cmp.Or(member.New, content.Host)
+		}
+		if k.Rewritten, err = m.Rewrite(content); err != nil {
+			return err
+		}
+		o.Rename = m.Rename
+	}
+	k.Renewals, k.Problems, err = content.RenewAndCheck(o)
+	return err
+}
+
+// readIssuers returns the content of the files in --ca-key and --signed.
+func readIssuers(s *session) (all []byte, err error) {
+	for _, flag := range []string{"ca-key", "signed"} {
+		for _, file := range s.words(flag) {
+			text, err := rootdir.ReadNamed(file, rootdir.MaxPEM)
+			switch {
+			case err != nil:
+				return nil, s.usage("--%s: %v", flag, err)
+			case flag == "ca-key" && len(kit.PublicKeys(text)) == 0:
+				return nil, s.usage("--ca-key: %s has no unencrypted key in PEM", file)
+			case flag == "signed" && len(kit.Certificates(text)) == 0:
+				return nil, s.usage("--signed: %s has no certificate in PEM", file)
+			}
+			all = append(append(all, text...), '\n')
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,99 @@
+// Package pki issues a certificate again: for the same key and the same uses, with new dates and possibly
+// other names. It reads no files and no clock.
+package pki
+
+import (
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+)
+
+const (
+	// validity is that of kubeadm's certificates.
+	validity = 365 * 24 * time.Hour
+	// backdating lets machines whose clocks are behind accept a new certificate.
+	backdating = time.Hour
+)
+
+// A Leaf describes the successor of a certificate.
+type Leaf struct {
+	Old        *x509.Certificate
+	CommonName string
+	Hosts      []string // DNS names and IP addresses
+}
+
+// LeafOf returns a successor with unchanged names.
+func LeafOf(cert *x509.Certificate) Leaf {
+	l := Leaf{Old: cert, CommonName: cert.Subject.CommonName, Hosts: slices.Clone(cert.DNSNames)}
+	for _, ip := range cert.IPAddresses {
+		l.Hosts = append(l.Hosts, ip.String())
+	}
+	return l
+}
+
+// SatisfiedBy reports whether a certificate has the leaf's key and names, and has not expired.
+func (l Leaf) SatisfiedBy(cert *x509.Certificate, now time.Time) bool {
+	have := LeafOf(cert)
+	lacks := func(host string) bool {
+		return !slices.Contains(have.Hosts, host) && cert.VerifyHostname(host) != nil
+	}
+	return slices.Equal(cert.RawSubjectPublicKeyInfo, l.Old.RawSubjectPublicKeyInfo) &&
+		now.Before(cert.NotAfter) && have.CommonName == l.CommonName && !slices.ContainsFunc(l.Hosts, lacks)
+}
+
+// Issue returns the certificate. It is valid for a year, but not for longer than its authority.
+func (l Leaf) Issue(ca *x509.Certificate, caKey crypto.Signer, now time.Time) (*x509.Certificate, error) {
+	if !now.Before(ca.NotAfter) {
+		return nil, fmt.Errorf("certificate authority %s has expired", ca.Subject)
+	}
+	t := l.template()
+	t.NotBefore, t.NotAfter = now.Add(-backdating), now.Add(min(validity, ca.NotAfter.Sub(now)))
+	der, err := x509.CreateCertificate(rand.Reader, t, ca, l.Old.PublicKey, caKey)
+	if err != nil {
+		return nil, fmt.Errorf("issue a certificate for %s: %w", t.Subject, err)
+	}
+	return x509.ParseCertificate(der)
+}
+
+// usages identify the extensions keyUsage and extKeyUsage.
+var usages = []asn1.ObjectIdentifier{{2, 5, 29, 15}, {2, 5, 29, 37}}
+
+// Request returns a certificate signing request in PEM. key is the leaf's own.
+func (l Leaf) Request(key crypto.Signer) ([]byte, error) {
+	t := l.template()
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
+		Subject: t.Subject, RawSubject: t.RawSubject, DNSNames: t.DNSNames, IPAddresses: t.IPAddresses,
+		URIs: t.URIs, EmailAddresses: t.EmailAddresses, ExtraExtensions: t.ExtraExtensions,
+	}, key)
+	if err != nil {
+		return nil, fmt.Errorf("request a certificate for %s: %w", t.Subject, err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), nil
+}
+
+func (l Leaf) template() *x509.Certificate {
+	t := &x509.Certificate{
+		Subject: l.Old.Subject, RawSubject: l.Old.RawSubject, URIs: l.Old.URIs,
+		EmailAddresses: l.Old.EmailAddresses, BasicConstraintsValid: true,
+		ExtraExtensions: slices.DeleteFunc(slices.Clone(l.Old.Extensions),
+			func(e pkix.Extension) bool { return !slices.ContainsFunc(usages, e.Id.Equal) }),
+	}
+	if l.CommonName != t.Subject.CommonName {
+		t.Subject.CommonName, t.RawSubject = l.CommonName, nil
+	}
+	for _, host := range l.Hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			t.IPAddresses = append(t.IPAddresses, ip)
+		} else {
+			t.DNSNames = append(t.DNSNames, host)
+		}
+	}
+	return t
+}

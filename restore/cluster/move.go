@@ -1,0 +1,70 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore/move"
+)
+
+// Move gives the members the client URLs that they have at their new addresses. A clone forgets the old
+// members, so that no step contacts them.
+func (b *Basis) Move(to []manifest.ClusterMember, clone bool) error {
+	old := move.HostsOf(b.OldURLs())
+	for i := range b.Members {
+		m := &b.Members[i]
+		m.ClientURLs = nil
+		for _, moved := range to {
+			if address.SameSet(moved.PeerURLs, m.PeerURLs) {
+				m.ClientURLs = moved.ClientURLs
+			}
+		}
+	}
+	b.Moved, b.Clone = true, clone
+	if !clone {
+		return nil
+	}
+	b.Old = nil
+	for _, host := range b.hosts() {
+		if slices.Contains(old, host) {
+			return fail.Refused(fmt.Errorf("the clone would use %s, an address of the original", host),
+				"give every member a new address with --map")
+		}
+	}
+	return nil
+}
+
+func (b Basis) hosts() []string {
+	urls := b.ClientURLs()
+	for _, m := range b.Members {
+		urls = append(urls, m.PeerURLs...)
+	}
+	return move.HostsOf(urls)
+}
+
+// Elsewhere returns the URLs that lead neither to loopback nor to the host of a new member.
+func (b Basis) Elsewhere(urls []string) []string {
+	return slices.DeleteFunc(slices.Clone(urls), func(u string) bool {
+		if !strings.Contains(u, "://") { // an endpoint needs no scheme
+			u = "//" + u
+		}
+		host := move.HostsOf([]string{u})
+		return len(host) == 0 || slices.Contains(b.hosts(), host[0])
+	})
+}
+
+// rewordForClone corrects the texts of the steps that do less for a clone.
+func (d *draft) rewordForClone() {
+	for i := range d.plan.Steps {
+		switch s := &d.plan.Steps[i]; s.Action {
+		case CheckFenced:
+			s.Text = "check that no etcd runs on the machines of the clone"
+		case Backup:
+			s.Text = "finish without a backup: the repository is the original's"
+		}
+	}
+}

@@ -1,0 +1,198 @@
+// Package move translates a cluster to other names and addresses: its members, and the files and certificates
+// of its node kits. A kit that would still lead a program to the old site is refused. The package uses
+// neither the network nor files.
+package move
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/internal/fail"
+)
+
+// A Map names all members of the new cluster. Old members that it does not name are left out.
+type Map struct {
+	Members []Member `json:"members"`
+	// Hosts has the successor of each old IP address and DNS name. Resolve adds those of the members.
+	Hosts map[string]string `json:"hosts"`
+	// LeftOut are the hosts of the other old members. Resolve sets it.
+	LeftOut []string `json:"left_out,omitempty"`
+}
+
+// A Member is one entry OLD=NEW@IP.
+type Member struct {
+	Old string `json:"old"`
+	New string `json:"new"`
+	IP  string `json:"ip"`
+	// OldHosts are those in the old member's URLs. Resolve sets it.
+	OldHosts []string `json:"old_hosts,omitempty"`
+}
+
+// nameForm needs no quoting in units, environment files and manifests.
+var nameForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
+
+// Parse reads entries such as m1=n1@10.1.0.11 for a member, and 10.0.0.100=10.1.0.100 for another address.
+func Parse(entries []string) (*Map, error) {
+	m := &Map{Hosts: map[string]string{}}
+	for _, entry := range entries {
+		if problem := m.addEntry(entry); problem != "" {
+			return nil, syntaxError(fmt.Sprintf("entry %q %s", entry, problem))
+		}
+	}
+	if len(m.Members) == 0 {
+		return nil, syntaxError("names no member")
+	}
+	return m, nil
+}
+
+func syntaxError(problem string) error {
+	return fail.New(fail.Usage, fmt.Errorf("--map %s", problem),
+		"write OLD=NEW@IP for a member, and OLD=NEW for another address: "+
+			"--map m1=n1@10.1.0.11,10.0.0.100=10.1.0.100")
+}
+
+func (m *Map) addEntry(entry string) (problem string) {
+	old, to, _ := strings.Cut(strings.TrimSpace(entry), "=")
+	name, ip, isMember := strings.Cut(to, "@")
+	if !isMember {
+		old, to = canonical(old), canonical(to)
+		switch {
+		case !isHost(old) || !isHost(to) || isLocal(old):
+			return "is neither a member nor a pair of addresses"
+		case m.Hosts[old] != "":
+			return "repeats an address"
+		}
+		m.Hosts[old] = to
+		return ""
+	}
+	ip = canonical(ip)
+	switch {
+	case old == "" || !nameForm.MatchString(name):
+		return "has an invalid name"
+	case !net.ParseIP(ip).IsGlobalUnicast():
+		return "has no IP address that other machines can reach"
+	case slices.ContainsFunc(m.Members,
+		func(x Member) bool { return x.Old == old || x.New == name || x.IP == ip }):
+		return "repeats a name or an address"
+	}
+	m.Members = append(m.Members, Member{Old: old, New: name, IP: ip})
+	return ""
+}
+
+// Resolve adds the addresses that the members had. If it returns an error, the map is unchanged.
+func (m *Map) Resolve(old []manifest.ClusterMember) error {
+	var names []string
+	for _, was := range old {
+		names = append(names, was.Name)
+		if m.Hosts[canonical(was.Name)] != "" && m.indexOf(was.Name) < 0 { // it would be left out by mistake
+			return syntaxError(fmt.Sprintf("entry of member %q lacks a new name or address", was.Name))
+		}
+	}
+	for _, member := range m.Members {
+		if !slices.Contains(names, member.Old) {
+			return fail.New(fail.Usage, fmt.Errorf("--map: member %q not found in the backup", member.Old),
+				"its members are "+strings.Join(names, ", "))
+		}
+	}
+	for _, was := range old {
+		hosts := HostsOf(slices.Concat(was.PeerURLs, was.ClientURLs))
+		i := m.indexOf(was.Name)
+		if i < 0 {
+			m.LeftOut = append(m.LeftOut, hosts...)
+			continue
+		}
+		m.Members[i].OldHosts = hosts
+		for _, host := range hosts {
+			if m.Hosts[host] == "" {
+				m.Hosts[host] = m.Members[i].IP
+			}
+		}
+	}
+	return nil
+}
+
+// MemberAt returns the member that had the host of one of the URLs.
+func (m *Map) MemberAt(urls []string) (Member, bool) {
+	for _, host := range HostsOf(urls) {
+		for _, member := range m.Members {
+			if slices.Contains(member.OldHosts, host) {
+				return member, true
+			}
+		}
+	}
+	return Member{}, false
+}
+
+// ReusesHost reports whether a new member has the address of an old one.
+func (m *Map) ReusesHost() bool {
+	return slices.ContainsFunc(m.Members,
+		func(x Member) bool { return m.Hosts[x.IP] != "" || slices.Contains(m.LeftOut, x.IP) })
+}
+
+// Apply returns the members of the new cluster. Those of a second etcd on the same hosts move with them.
+func (m *Map) Apply(old []manifest.ClusterMember) (moved []manifest.ClusterMember) {
+	for _, was := range old {
+		if _, ok := m.MemberAt(was.PeerURLs); ok || m.indexOf(was.Name) >= 0 {
+			moved = append(moved, manifest.ClusterMember{
+				Name: m.newName(was.Name), PeerURLs: m.newURLs(was.PeerURLs),
+				ClientURLs: m.newURLs(was.ClientURLs),
+			})
+		}
+	}
+	return moved
+}
+
+func (m *Map) indexOf(old string) int {
+	return slices.IndexFunc(m.Members, func(x Member) bool { return x.Old == old })
+}
+
+func (m *Map) newName(old string) string {
+	if i := m.indexOf(old); i >= 0 {
+		return m.Members[i].New
+	}
+	return old
+}
+
+func (m *Map) newURLs(old []string) (all []string) {
+	for _, u := range old {
+		all = appendNew(all, m.replaceHosts(u))
+	}
+	return all
+}
+
+// HostsOf returns the hosts of URLs, except those that lead each machine to itself.
+func HostsOf(urls []string) (all []string) {
+	for _, raw := range urls {
+		if u, err := url.Parse(raw); err == nil && isHost(u.Hostname()) && !isLocal(u.Hostname()) {
+			all = appendNew(all, canonical(u.Hostname()))
+		}
+	}
+	return all
+}
+
+func appendNew(all []string, one string) []string {
+	if slices.Contains(all, one) {
+		return all
+	}
+	return append(all, one)
+}
+
+// canonical returns the one spelling of an IP address or a DNS name.
+func canonical(host string) string {
+	if ip := net.ParseIP(strings.Trim(host, "[]")); ip != nil {
+		return ip.String()
+	}
+	return strings.ToLower(host)
+}
+
+func isHost(host string) bool { return net.ParseIP(host) != nil || nameForm.MatchString(host) }
+
+func isLocal(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip.IsLoopback() || ip.IsUnspecified()
+}
