@@ -37,7 +37,7 @@ const passes = 5
 // Collect reads the kit of a machine. A certificate and its key are two files that are replaced one after the
 // other, so it reads everything until nothing has changed in between.
 func Collect(m *host.Machine, o Options) (*Kit, error) {
-	if err := checkMaster(m); err != nil {
+	if err := CheckMaster(m); err != nil {
 		return nil, err
 	}
 	var last *Kit
@@ -58,8 +58,8 @@ func Collect(m *host.Machine, o Options) (*Kit, error) {
 	return nil, errors.New("the machine's configuration keeps changing while it is read")
 }
 
-// checkMaster refuses a machine whose kit would hide a better one: one that is being restored, or is empty.
-func checkMaster(m *host.Machine) error {
+// CheckMaster refuses a machine whose kit would hide a better one: one that is being restored, or is empty.
+func CheckMaster(m *host.Machine) error {
 	if m.Owner != nil {
 		return fail.Hint(fmt.Errorf("%w: %s manages this machine's", ErrNothing, m.Owner.Name),
 			"its own documentation says what to keep beside a snapshot")

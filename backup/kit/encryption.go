@@ -81,6 +81,9 @@ func (e *Encryption) Check(key, value []byte) error {
 	provider, name := string(parts[0]), string(bytes.Join(parts[:3], []byte(":")))
 	if path := strings.Split(string(key), "/"); len(path) > 2 {
 		name := name + " " + path[2]
+		if len(path) > 4 && strings.Contains(path[2], ".") { // an API group, followed by the resource
+			name += "/" + path[3]
+		}
 		if e.checked[name] {
 			return nil
 		}

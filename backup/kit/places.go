@@ -56,7 +56,7 @@ func matches(pattern, name string) bool {
 // container runtime use, and the certificate authorities that were added to those of the system.
 var always = []string{
 	"/etc/kubernetes/admin.conf", "/etc/kubernetes/super-admin.conf", "/etc/kubernetes/kubeadm-config.yaml",
-	"/etc/kubernetes/pki", "/etc/containerd", "/etc/crio", "/etc/crictl.yaml",
+	"/etc/kubernetes/pki", "/etc/kubernetes/ssl", "/etc/containerd", "/etc/crio", "/etc/crictl.yaml",
 	"/usr/local/share/ca-certificates", "/etc/pki/ca-trust/source/anchors",
 }
 

@@ -27,6 +27,10 @@ func (c *collector) addWorkloads(m *host.Machine) {
 	}
 	for i := range all {
 		w := &all[i]
+		if w.Kind == host.Container {
+			c.missing["container "+w.Name] = "defined only in " + w.Runtime +
+				": create it again (RKE1: rke up)"
+		}
 		for _, file := range w.Files {
 			c.add(file)
 		}

@@ -49,8 +49,8 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 	if err := checkDatabase(ctx, m, s.File.Name()); err != nil {
 		return err
 	}
-	if o.Boot == nil {
-		return nil
+	if err := matchKits(ctx, o.kits, m, s.File.Name()); err != nil || o.Boot == nil {
+		return err
 	}
 	v.Level = marks.LevelDeep
 	if v.RestoreSeconds, err = o.Boot(ctx, s.File.Name(), m); err != nil {

@@ -37,6 +37,8 @@ type Options struct {
 	Kept *retention.Policy
 	// Identities decrypt. Without any, only the stored bytes of an encrypted backup are verified.
 	Identities []age.Identity
+	// OpenKits also decrypts the node kits, and checks whether they can restore an empty machine.
+	OpenKits bool
 	// Scratch is the directory for a decrypted database. It holds one at a time.
 	Scratch string
 	// Boot, if set, starts a scratch etcd on the database and reads it back: a deep verification. That also
@@ -50,6 +52,8 @@ type Options struct {
 	// Now is time.Now, except in tests.
 	Now    func() time.Time
 	Limits Limits
+
+	kits []KitVerdict // to match with the backup that is being verified
 }
 
 // named reports whether certain backups were named.
@@ -74,6 +78,8 @@ type Report struct {
 	// Documents counts the small documents that were read in addition to the manifests of Backups.
 	Documents        int      `json:"documents"`
 	DamagedDocuments []Damage `json:"damaged_documents,omitempty"` // and node kits
+	// Kits has a verdict for each host if the kits were opened. Their problems are no damage.
+	Kits []KitVerdict `json:"kits,omitempty"`
 	Leftovers
 }
 
@@ -144,12 +150,13 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if rep.Documents, rep.DamagedDocuments, err = o.documents(ctx); err != nil {
 		return nil, err
 	}
-	damaged, err := o.damagedKits(ctx)
-	if err != nil {
+	if err := o.readKits(ctx, rep); err != nil {
 		return nil, err
 	}
-	rep.DamagedDocuments = append(rep.DamagedDocuments, damaged...)
 	for i, e := range entries {
+		if i == len(entries)-1 {
+			o.kits = rep.Kits
+		}
 		v, err := o.Backup(ctx, e, fmt.Sprintf("verify %d/%d", i+1, len(entries)))
 		if err != nil {
 			return nil, err
@@ -158,6 +165,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			rep.Backups = append(rep.Backups, v)
 		}
 	}
+	o.kits = nil
 	if rep.Changes, err = o.changeLogs(ctx, catalog, entries, rep.Backups); err != nil {
 		return nil, err
 	}

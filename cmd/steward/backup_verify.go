@@ -23,7 +23,7 @@ with their manifests. Without one, RESULT is "bytes only".
 The change log is verified after each of these backups, and wherever it never was before: no revision may be missing or have two versions.
 With --deep, each backup is restored with stock etcdutl into a scratch etcd on loopback and read back. The change log is proven by rebuilding databases
 and comparing them with the hashes of the cluster's members.
-The newest node kit of each master is verified as well; ` + "`steward restore kit --check`" + ` checks more of it.
+The newest node kit of each master is verified as well: with an identity, also whether it and the backup can restore an empty machine.
 ` + "`steward backup list`" + ` shows the results. Exits with 3 if anything is damaged or missing.
 
    steward backup verify --identity steward-identity.txt
@@ -61,7 +61,6 @@ func backupVerify(ctx context.Context, s *session) error {
 	s.noteLoose(rep.Unfinished, rep.Missing, rep.Strange)
 	s.noteImplausible(rep.Implausible, rep.ImplausibleCount)
 	s.noteVerified(rep)
-	noteKits(ctx, s, o.Repo, o.Identities)
 	if rep.OK {
 		return nil
 	}
@@ -73,7 +72,7 @@ func backupVerify(ctx context.Context, s *session) error {
 func verifyOptions(ctx context.Context, s *session) (o verify.Options, err error) {
 	o = verify.Options{
 		IDs: backupIDs(s.Args().Slice()), All: s.Bool("all"), Last: s.Int("last"), Host: hostname(),
-		Without: strings.Join(s.words("without-segment"), ","),
+		Without: strings.Join(s.words("without-segment"), ","), OpenKits: true,
 	}
 	switch {
 	case len(o.IDs) > 0 && (o.All || s.IsSet("last")), o.All && s.IsSet("last"):

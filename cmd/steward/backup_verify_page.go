@@ -49,6 +49,19 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 	}
 	p.Table(t)
 	signersLine(p, slices.Values(rep.Backups), func(v verify.Verdict) trust.Verdict { return v.Signed })
+	for _, k := range rep.Kits {
+		if k.Restores {
+			p.Line("node kit of %s: restores an empty machine with %s", k.Host, k.Backup)
+			continue
+		}
+		p.Line("node kit of %s: NOT enough to restore an empty machine", k.Host)
+		for _, x := range k.Problems {
+			p.Line("  %s: %s", x.Path, x.Problem)
+		}
+		if len(k.Problems) == 0 {
+			p.Line("  no good backup was verified with it")
+		}
+	}
 }
 
 // resultWord returns a result for the table, in which bad ones stand out.

@@ -19,13 +19,13 @@ func TestMachinesKit(t *testing.T) {
 	if _, err := f.c.Client(t).Put(t.Context(), secret, "k8s:enc:aescbc:v1:key1:..."); err != nil {
 		t.Fatal(err)
 	}
-	m.Script(t, "chgrp steward /etc/steward/steward.yaml; systemctl start steward-kit.service")
+	f.storeFirstKit(m)
 	f.run(0, m.Machine, "backup", "create")
 	if r := f.run(0, m.Machine, "backup", "kit"); !strings.Contains(r.Stdout, "unchanged since") {
 		t.Errorf("root sees another kit than the unit, which is not root: %s",
 			m.Journal(t, "steward-kit.service"))
 	}
-	f.run(0, m.Machine, "backup", "verify", "--identity", identity)
+	f.verifySays(m, "key1 of aescbc, which the kit does not have")
 	r := f.run(3, m.Machine, "restore", "kit", "--check", "--identity", identity)
 	if !strings.Contains(r.Stdout, "key1 of aescbc, which the kit does not have") {
 		t.Errorf("the missing key of a Secret is not found: %s", r.Stdout)
@@ -58,7 +58,33 @@ func TestMachinesKit(t *testing.T) {
 	if err != nil || got.Count != 1 {
 		t.Errorf("the restored key: %v, %v", got, err)
 	}
+	if _, err := f.c.Client(t).Put(t.Context(), secret, "its old value stays in the history"); err != nil {
+		t.Fatal(err)
+	}
+	f.run(0, m.Machine, "backup", "create")
+	f.verifySays(m, "node kit of m1: restores an empty machine")
 	f.moveWithRequests(m, f.n.Machines[1])
+}
+
+// storeFirstKit stores a kit as the timer does, which ends a finding of health.
+func (f *fleet) storeFirstKit(m *machines.Member) {
+	f.t.Helper()
+	lacksKit := func() bool {
+		r := f.run(3, m.Machine, "health", "--timeout=1m", "-o", "json")
+		return strings.Contains(r.Stdout, "kit-none")
+	}
+	before := lacksKit()
+	m.Script(f.t, "chgrp steward /etc/steward/steward.yaml; systemctl start steward-kit.service")
+	if after := lacksKit(); !before || after {
+		f.t.Errorf("health reports a missing kit: %t without one, %t with one", before, after)
+	}
+}
+
+func (f *fleet) verifySays(m *machines.Member, want string) {
+	f.t.Helper()
+	if r := f.run(0, m.Machine, "backup", "verify", siteIdentity); !strings.Contains(r.Stdout, want) {
+		f.t.Errorf("backup verify does not say %q: %s", want, r.Stdout)
+	}
 }
 
 // TestMachinesKitReplace gives a lost master its kit, and takes it back into the living cluster with the

@@ -3,17 +3,11 @@ package main
 import (
 	"context"
 	"errors"
-	"time"
-
-	"filippo.io/age"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
-	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/internal/term"
 )
 
 // checkEncryption decrypts real objects of the newest restore point with the keys in a kit: one of each type
@@ -52,25 +46,4 @@ func checkEncryption(ctx context.Context, s *session, of *restoredKit, k *kit.Ki
 		}
 	}
 	return found, nil
-}
-
-// noteKits warns of node kits with which an empty machine would not work.
-func noteKits(ctx context.Context, s *session, r *repo.Repo, ids []age.Identity) {
-	all := kits.Of(r.Documents())
-	hosts, err := all.Hosts(ctx)
-	if err != nil || len(ids) == 0 {
-		return
-	}
-	for _, host := range hosts {
-		_, k, err := readKit(ctx, all, host, "", ids)
-		if err != nil {
-			s.note("warning: %v", err)
-			continue
-		}
-		if bad := k.Check(time.Now()); len(bad) > 0 {
-			check := kitCommand(append([]string{"--check", "--host", host}, s.commonArgs()...))
-			s.note("warning: the node kit of %s has %s: %s", host,
-				term.Counted(len(bad), "problem", "problems"), check)
-		}
-	}
 }

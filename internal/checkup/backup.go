@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/verify"
@@ -52,9 +55,22 @@ func (k *Checkup) backup(ctx context.Context) *health.Backup {
 	}
 	k.setExpected(b)
 	summarize(b, l)
+	b.WithoutKit = k.withoutKit(ctx, r)
 	b.Untrusted = slices.ContainsFunc(r.Documents().Ignored(),
 		func(o sealed.Ignored) bool { return strings.HasPrefix(o.Key, "coordination/verified/") })
 	return b
+}
+
+// withoutKit returns this machine's host name if it could store a node kit, and has stored none.
+func (k *Checkup) withoutKit(ctx context.Context, r *repo.Repo) string {
+	name, err := os.Hostname()
+	if err != nil || k.Config.Encryption.None || k.Machine == nil || kit.CheckMaster(k.Machine) != nil {
+		return ""
+	}
+	if hosts, err := kits.Of(r.Documents()).Hosts(ctx); err != nil || slices.Contains(hosts, name) {
+		return ""
+	}
+	return name
 }
 
 // trustedBackups lists the newest backups without those that the pinned keys show to be forged; last 0 means

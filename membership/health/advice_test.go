@@ -54,7 +54,7 @@ func refusal(v *probe.View, command string) error {
 	case "alarm disarm":
 		gates = maintain.GatesOfDisarm(v, maintain.Alarms(v))
 	case "backup create", "backup list", "backup verify", "doctor", "config show", "member list", "plan list",
-		"alarm list", "restore data-dir", "restore plan", "restore survivor":
+		"alarm list", "restore data-dir", "restore plan", "restore survivor", "backup kit":
 	default:
 		return errors.New("this test does not know it")
 	}

@@ -35,6 +35,9 @@ type Backup struct {
 	VerifiedRevision int64
 	VerifyProblem    string
 	VerifiedMaxAge   time.Duration // 0: 2 days
+
+	// WithoutKit is this machine's host name if it is a master, and has no node kit in the store.
+	WithoutKit string
 }
 
 // Gap is a range of revisions that cannot be restored.
@@ -89,6 +92,12 @@ func (b backupJudge) judgeAll() {
 	}
 	if !b.Newest.IsZero() {
 		b.judgeVerification()
+	}
+	if b.WithoutKit != "" { // no warning: a deployment tool may be able to set the machine up again
+		b.add(Info, "kit-none", 0, Finding{
+			Text:     "this master has no node kit: backups alone cannot restore an empty machine",
+			Evidence: "no kit of " + b.WithoutKit + " in " + b.Store, Next: "steward backup kit",
+		})
 	}
 }
 

@@ -120,4 +120,8 @@ var backupCases = []judgeCase{
 		},
 		[]finding{{Critical, "verify-failed", "", "block 3", "verify --all"}},
 	},
+	{
+		"a master without a kit", func(in *Input) { in.Backup.WithoutKit = "node1" },
+		[]finding{{Info, "kit-none", "", "no kit of node1", "backup kit"}},
+	},
 }
