@@ -9,6 +9,9 @@ import (
 	"etcd-steward/integration/lab"
 )
 
+// Namespace returns the name of the machine's network namespace.
+func (m *Machine) Namespace() string { return m.link() }
+
 // Cut pulls the machine's cable: nobody reaches it and it reaches nobody, but for itself.
 func (m *Machine) Cut(t lab.T) {
 	t.Helper()

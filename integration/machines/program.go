@@ -40,7 +40,8 @@ func build(t lab.T, dir string, how ...string) string {
 	lab.SkipShort(t)
 	programs.Lock()
 	defer programs.Unlock()
-	f := programs.files[dir]
+	key := how[0] + " " + dir
+	f := programs.files[key]
 	if f == nil {
 		path := filepath.Join(t.TempDir(), "program")
 		cmd := exec.Command("go", append(how, "-trimpath", "-o", path, "./"+dir)...)
@@ -55,7 +56,7 @@ func build(t lab.T, dir string, how ...string) string {
 		if err != nil {
 			t.Fatalf("build %s: %v", dir, err)
 		}
-		programs.files[dir] = f
+		programs.files[key] = f
 	}
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd())
 }
