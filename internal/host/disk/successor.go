@@ -9,12 +9,16 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )
 
 const (
 	successorMark   = ".new-"
 	successorInside = "new-" // begins the name of a subdirectory of a mount point
+	// successorLeaving ends that name while the content moves out. Otherwise the data in the mount point
+	// could be the old or the new ones after a crash.
+	successorLeaving = ".leaving"
 )
 
 // SuccessorPath returns where a directory that will replace dir is built, so that a rename puts it in place:
@@ -34,11 +38,28 @@ func SuccessorPath(dir, suffix string) (string, error) {
 	return real + successorMark + suffix, err
 }
 
+// CheckReplaceable refuses a data directory of which a part is mounted or linked from elsewhere. Its
+// successor would be on another disk, and the next boot would mount old data over the new ones.
+func CheckReplaceable(dataDir string) error {
+	for _, part := range []string{"member", "member/snap", "member/wal"} {
+		path, what := filepath.Join(dataDir, part), "a mount point"
+		if _, err := os.Readlink(path); err == nil {
+			what = "a symbolic link"
+		} else if d, _ := Inspect(path); !d.Mount { // a part that cannot be read is renamed like any other
+			continue
+		}
+		return fail.Refused(fmt.Errorf("%s is %s, so a rename cannot replace the data directory", path, what),
+			"stop etcd and make it a plain directory (check /etc/fstab); to use another disk, set etcd's "+
+				"data-dir or wal-dir; then run the same command again")
+	}
+	return nil
+}
+
 // Succeed gives the directory at SuccessorPath the name of dir, durably. dir must be missing or empty, as
 // SetAside leaves it. If there is no successor, an earlier call has done the work.
 func Succeed(dir, suffix string) error {
 	next, err := SuccessorPath(dir, suffix)
-	if err != nil || !Exists(next) {
+	if err != nil || !Exists(next) && !Exists(next+successorLeaving) {
 		return err
 	}
 	e, err := openEntry(dir)
@@ -66,6 +87,10 @@ func Succeed(dir, suffix string) error {
 
 // moveOut moves the content of a subdirectory into the directory itself, and removes the empty subdirectory.
 func moveOut(into *rootdir.Dir, name string) error {
+	leaving := name + successorLeaving
+	if Exists(into.Join(leaving)) {
+		name = leaving
+	}
 	from, err := into.Open(name)
 	if err != nil {
 		return err
@@ -80,10 +105,13 @@ func moveOut(into *rootdir.Dir, name string) error {
 			return fmt.Errorf("%s exists", filepath.Join(into.Name(), n))
 		}
 	}
+	if err := errors.Join(unix.Rename(into.Join(name), into.Join(leaving)), into.File().Sync()); err != nil {
+		return err
+	}
 	if err := moveAll(names, from, into); err != nil {
 		return err
 	}
-	return errors.Join(into.File().Sync(), unix.Rmdir(into.Join(name)))
+	return errors.Join(into.File().Sync(), unix.Rmdir(into.Join(leaving)), into.File().Sync())
 }
 
 // Succeeded reports whether SetAside and Succeed have replaced dir, by what their names left behind.
@@ -101,6 +129,9 @@ func Succeeded(dir, suffix string) (bool, error) {
 func Withdraw(dir, suffix string) error {
 	next, err := SuccessorPath(dir, suffix)
 	if err != nil || Exists(next) {
+		return err
+	}
+	if err := Succeed(dir, suffix); err != nil { // it may have been interrupted
 		return err
 	}
 	e, err := openEntry(dir)

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -58,5 +59,27 @@ func TestSuccessor(t *testing.T) {
 				t.Errorf("brought back: %v; %s", err, names(t, member))
 			}
 		})
+	}
+}
+
+// TestSucceedInterrupted brings the old data of a mount point back after a crash in the middle of Succeed.
+func TestSucceedInterrupted(t *testing.T) {
+	for _, member := range []string{"new-x.leaving/member", "member"} {
+		dir := t.TempDir()
+		if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m,mode=700"); err != nil {
+			t.Skipf("mount: %v", err)
+		}
+		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+		fixture.Put(t, dir, "member/old", "")
+		_, _, err := SetAside(dir, "x")
+		err = errors.Join(err, os.Mkdir(filepath.Join(dir, "new-x.leaving"), 0o700))
+		fixture.Put(t, dir, member+"/new", "")
+		if err := errors.Join(err, Withdraw(dir, "x"), BringBack(dir, "x")); err != nil {
+			t.Fatalf("with %s: %v", member, err)
+		}
+		if names(t, dir+"/member") != "old" || names(t, dir+"/new-x/member") != "new" ||
+			Exists(dir+"/new-x.leaving") {
+			t.Errorf("with %s: got %s", member, names(t, dir))
+		}
 	}
 }
