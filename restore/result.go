@@ -121,16 +121,9 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 		res.addNote("the repository does not know the new cluster; %s", hint)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, recordWithin)
-	defer cancel()
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown"
-	}
-	err = p.options.Repo.AddSuccessor(ctx, repo.Successor{
+	err := addSuccessor(ctx, p.options.Repo, repo.Successor{
 		ClusterID: p.ClusterID, From: p.manifest.ID, Timeline: p.manifest.Timeline, Revision: res.Revision,
 		NewRevision: res.NewRevision,
-		Restored:    time.Now().UTC(), Host: host, AllowUnsigned: p.options.Repo.Trust().Override(),
 	})
 	if err == nil {
 		res.Recorded = true
@@ -139,6 +132,18 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 	res.addNote(
 		"the data directory is restored, but the new cluster could not be recorded in the repository, so "+
 			"stewardd will refuse it: %v; %s", err, cmp.Or(fail.HintOf(err), hint))
+}
+
+// addSuccessor records a cluster as restored here and now.
+func addSuccessor(ctx context.Context, r *repo.Repo, s repo.Successor) error {
+	ctx, cancel := context.WithTimeout(ctx, recordWithin)
+	defer cancel()
+	host, err := os.Hostname()
+	if err != nil {
+		host = "unknown"
+	}
+	s.Restored, s.Host, s.AllowUnsigned = time.Now().UTC(), host, r.Trust().Override()
+	return r.AddSuccessor(ctx, s)
 }
 
 // shell quotes arguments for a shell, where needed.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"etcd-steward/internal/rootdir"
 )
@@ -21,7 +22,7 @@ func Write(path string, data []byte, mode os.FileMode) error {
 
 // WriteWith is [Write] with a function that sets the mode and the owner of the new file.
 func WriteWith(path string, data []byte, prepare func(*os.File) error) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".tmp-*")
+	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix(path)+"*")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
@@ -37,6 +38,25 @@ func WriteWith(path string, data []byte, prepare func(*os.File) error) (err erro
 		return err
 	}
 	return Commit(f, path, true)
+}
+
+// tempPrefix and a number are the name of a temporary file for path.
+func tempPrefix(path string) string { return "." + filepath.Base(path) + ".tmp-" }
+
+// RemoveLeftovers removes the temporary files of processes that were killed while they wrote path. A write
+// that is in progress would fail.
+func RemoveLeftovers(path string) error {
+	dir := filepath.Dir(path)
+	names, err := rootdir.Names(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		if strings.TrimRight(name, "0123456789") == tempPrefix(path) {
+			err = errors.Join(err, os.Remove(filepath.Join(dir, name)))
+		}
+	}
+	return err
 }
 
 // Commit makes an open temporary file durable, closes it and renames it to path, on the same file system.

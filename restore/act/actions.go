@@ -53,7 +53,7 @@ var normalPace = Pace{
 func (s *Site) Actions() plan.Actions {
 	return plan.Actions{
 		cluster.CheckMachine: {Do: s.do((*job).checkMachine)},
-		cluster.Rebuild:      {Do: s.do((*job).rebuild)},
+		cluster.Rebuild:      {Do: s.do((*job).rebuild), Undo: s.undoRebuild},
 		cluster.Fence:        {Do: s.do((*job).fence), Undo: s.do((*job).unfence)},
 		cluster.CheckFenced:  {Do: s.do((*job).checkFenced)},
 		cluster.Replace:      {Do: s.do((*job).replace), Undo: s.do((*job).replaceBack)},

@@ -14,12 +14,15 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/host/setup"
 )
 
 // found is what runs on a machine before anything is changed there.
 type found struct {
+	// Disabled reports that etcd's unit does not start with the machine.
+	Disabled bool `json:"disabled,omitempty"`
 	// Running has the workloads that have a process, Held those that cannot start; see keyOf.
 	Running []string `json:"running,omitempty"`
 	Held    []string `json:"held,omitempty"`
@@ -38,7 +41,7 @@ func (j *job) checkMachine(ctx context.Context) error {
 	if err := j.etcd.Changeable(); err != nil {
 		return err
 	}
-	if _, err := j.dirs(); err != nil {
+	if err := checkDirs(j); err != nil {
 		return err
 	}
 	have, err := setup.EtcdVersion(ctx, j.machine, j.etcd)
@@ -69,7 +72,7 @@ func (j *job) checkMachine(ctx context.Context) error {
 		return fail.Refused(errors.New("the kubelet is not running, and etcd or the control plane needs it"),
 			"systemctl enable --now kubelet; then: steward restore run")
 	}
-	var f found
+	f := found{Disabled: isDisabled(ctx, j)}
 	for _, w := range append(j.controlPlane(), j.etcd) {
 		if err := w.CheckWritable(); err != nil {
 			return err
@@ -87,6 +90,24 @@ func (j *job) checkMachine(ctx context.Context) error {
 	}
 	j.Output = f
 	return nil
+}
+
+// checkDirs refuses directories that renames cannot replace.
+func checkDirs(j *job) error {
+	dirs, err := j.dirs()
+	if err != nil {
+		return err
+	}
+	return disk.CheckReplaceable(dirs[0])
+}
+
+// isDisabled reports whether etcd is known to be a disabled unit.
+func isDisabled(ctx context.Context, j *job) bool {
+	if j.etcd.Kind != host.Unit {
+		return false
+	}
+	st, err := j.control.Services.State(ctx, j.etcd.Unit)
+	return err == nil && st.File == "disabled"
 }
 
 // checkVersion refuses an etcd that is older than the one for which the data are made: it would not start.

@@ -203,16 +203,14 @@ func (m *masters) begin() trial {
 	}
 }
 
-// files returns the SHA-256 of every file of a machine's etcd. It leaves out the temporary files of processes
-// that were killed while they wrote.
+// files returns the SHA-256 of every file of a machine's etcd.
 func (m *masters) files(name string) map[string]string {
 	m.t.Helper()
 	all := map[string]string{}
 	root := m.hosts[name].Root
 	for _, dir := range []string{"var/lib/etcd", "etc"} {
 		walk := func(path string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || strings.Contains(path, "-restore-") ||
-				strings.Contains(path, ".tmp-") {
+			if err != nil || d.IsDir() || strings.Contains(path, "-restore-") {
 				return err
 			}
 			text, err := os.ReadFile(path)

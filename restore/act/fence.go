@@ -65,6 +65,11 @@ func (j *job) unfence(ctx context.Context) error {
 	if _, err := j.result(cluster.CheckMachine, &before); err != nil {
 		return err
 	}
+	if before.Disabled { // launch may have enabled it
+		if err := j.control.Enable(ctx, j.etcd, false); err != nil {
+			return err
+		}
+	}
 	for _, w := range append([]*host.Workload{j.etcd}, j.controlPlane()...) {
 		if slices.Contains(before.Held, keyOf(w)) {
 			j.Say("%s was kept from starting before this plan, and stays so; to start it: %s", w.Label(),

@@ -35,6 +35,9 @@ func (s *Site) do(f func(*job, context.Context) error) func(context.Context, *pl
 		if err != nil {
 			return err
 		}
+		if t.Again {
+			removeLeftovers(j)
+		}
 		return f(j, ctx)
 	}
 }

@@ -24,8 +24,7 @@ func (j *job) rebuild(ctx context.Context) error {
 		}
 	}
 	if disk.Exists(next[0]) { // an earlier run has built it; the restore renames it when it is complete
-		j.Output, err = restore.ReadBuilt(ctx, next[0], j.basis.Bump)
-		return err
+		return adoptRebuilt(ctx, j, next[0])
 	}
 	ids, err := j.site.Identities(ctx, j.Plan)
 	if err != nil {

@@ -24,6 +24,9 @@ func (j *job) replace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := checkRebuilt(j); err != nil {
+		return err
+	}
 	var out replaced
 	for _, dir := range dirs {
 		aside := ""
