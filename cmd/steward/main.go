@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -90,6 +91,9 @@ func hintFor(err error) string {
 	}
 	if ps := config.Problems(nil); errors.As(err, &ps) {
 		return "correct it; `steward config show` shows the effective values and their sources"
+	}
+	if errors.Is(err, sealed.ErrNewerFormat) {
+		return "install the newest version that any master has: steward version"
 	}
 	return store.HintFor(err)
 }

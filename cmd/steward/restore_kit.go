@@ -14,6 +14,7 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
@@ -184,6 +185,10 @@ func readKit(ctx context.Context, all kits.Kits, host string, id object.Snapshot
 		return nil, nil, err
 	}
 	archive, err := all.Open(ctx, found, ids)
+	if errors.Is(err, envelope.ErrDamaged) {
+		err = fail.New(fail.Wanting, err, "restore an older version with --id; if this one was overwritten, "+
+			"docs/SECURITY.md recovers it")
+	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -92,8 +92,8 @@ func (r *Runner) Accept(ctx context.Context, p *Plan, code Code) error {
 		return fmt.Errorf("read plan %s: %w", p.ID, err)
 	}
 	if err := code.verify(planName(p.ID), d); err != nil || !bytes.Equal(d.Content, doc) {
-		return fail.Refused(errors.Join(fmt.Errorf("the code does not fit plan %s: it belongs to another "+
-			"plan, or the plan in the store was tampered with", p.ID), err),
+		return fail.Refused(fmt.Errorf("the code does not fit plan %s: it belongs to another "+
+			"plan, or the plan in the store was tampered with", p.ID),
 			"nothing was done; compare the plan's ID and code with those printed when the plan was made")
 	}
 	dir, err := makePlanDir(r.Dir, p.ID)

@@ -84,11 +84,11 @@ func decodePlan(doc []byte) (*Plan, error) {
 		return nil, fmt.Errorf("read plan: %d bytes (limit %d)", len(doc), maxPlan)
 	}
 	var p Plan
-	err := strictly(doc, &p)
-	if err == nil {
-		err = p.Validate()
+	if err := strictly(doc, &p); err != nil {
+		return nil, fail.Refused(fmt.Errorf("read plan: not a plan of this version of steward: %w", err),
+			"install the same version on all machines: steward version")
 	}
-	if err != nil {
+	if err := p.Validate(); err != nil {
 		return nil, fmt.Errorf("read plan: %w", err)
 	}
 	return &p, nil
