@@ -24,9 +24,10 @@ const (
 // kubelet is what runs, against what shall.
 type kubelet struct {
 	manifests, state string
-	running          map[string]*task // by pod and container
-	moved            chan struct{}    // something ended
-	known            map[string]*pod  // by manifest
+	running          map[string]*task  // by pod, version and container
+	admitted         map[string]string // the version of each pod that this kubelet ran last
+	moved            chan struct{}     // something ended
+	known            map[string]*pod   // by manifest
 	poll             time.Duration
 	polled           time.Time
 	files            map[string]string // of each pod, at the last look; nil before the first
@@ -39,7 +40,7 @@ type kubelet struct {
 func newKubelet(manifests, state string) (*kubelet, error) {
 	k := &kubelet{
 		manifests: manifests, state: state, running: map[string]*task{}, moved: make(chan struct{}, 1),
-		bad:  map[string]string{},
+		bad: map[string]string{}, admitted: map[string]string{},
 		poll: 20 * time.Second, hidden: map[string]bool{},
 	}
 	for _, dir := range []string{manifests, state} {
@@ -76,20 +77,15 @@ func (k *kubelet) sync() {
 	k.askAPI()
 	want := map[string]bool{}
 	for _, p := range k.effective(pods) {
+		if !k.admitPod(p) {
+			continue
+		}
 		for _, c := range p.Spec.Containers {
-			name := p.key() + "_" + c.Name
+			name := p.key() + "_" + p.hash + "_" + c.Name
 			want[name] = true
-			t := k.running[name]
-			if t != nil && t.Hash != p.hash && !t.gone() {
-				if !k.synced {
-					continue // the old one runs on, and the new one never starts
-				}
-				t.stop("its manifest has changed")
+			if t := k.running[name]; t == nil || t.gone() {
+				k.running[name] = k.start(name, p, c, t)
 			}
-			if t != nil && !t.gone() {
-				continue
-			}
-			k.running[name] = k.start(name, p, c, t)
 		}
 	}
 	for name, t := range k.running {
@@ -99,9 +95,26 @@ func (k *kubelet) sync() {
 			t.forget()
 			delete(k.running, name)
 		case k.synced:
-			t.stop("its manifest is gone")
+			t.stop("its manifest has changed or is gone")
 		}
 	}
+}
+
+// admitPod reports whether a version of a pod can run: this kubelet must have stopped the version that it ran
+// before. Versions that an earlier kubelet ran do not count.
+func (k *kubelet) admitPod(p *pod) bool {
+	if before := k.admitted[p.key()]; before != "" && before != p.hash {
+		if !k.synced {
+			return false
+		}
+		for _, t := range k.running {
+			if t.Hash == before && !t.gone() {
+				return false
+			}
+		}
+	}
+	k.admitted[p.key()] = p.hash
+	return true
 }
 
 // askAPI asks the API server until it has answered once.
@@ -162,7 +175,7 @@ func (k *kubelet) complain(bad map[string]error) {
 // start starts a container, when its pause is over; before is the one that ended.
 func (k *kubelet) start(name string, p *pod, c container, before *task) *task {
 	pause := time.Duration(0)
-	if before != nil && before.Hash == p.hash {
+	if before != nil {
 		if pause = before.next(); time.Since(before.endedAt) < pause {
 			return before
 		}

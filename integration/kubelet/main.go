@@ -8,7 +8,7 @@
 //   - of several files with one pod, the last by name is run. When one of them changes, the pod is stopped at
 //     once and is back when the directory is read again (-file-check-frequency, 20 s);
 //   - with -api, static pods are neither stopped nor replaced until that API server has answered once, as
-//     with a real kubelet that has a kubeconfig;
+//     with a real kubelet that has a kubeconfig. After a restart it runs a changed pod beside the old one;
 //   - a manifest that becomes unreadable changes nothing (a real kubelet stops its pod within 20 s);
 //   - a container that exits is started again, after a growing pause;
 //   - hostPath volumes that are mounted at another path are mounted there, for that container alone, and

@@ -24,7 +24,7 @@ type pod struct {
 		TerminationGracePeriodSeconds *int `yaml:"terminationGracePeriodSeconds"`
 	}
 
-	hash string // of the manifest
+	hash string // of the manifest and its path: the version
 }
 
 type container struct {
@@ -91,7 +91,7 @@ func readPod(path string) (*pod, error) {
 					"a container needs a name, and here also a command: there is no image that has one")
 		}
 	}
-	sum := sha256.Sum256(b)
+	sum := sha256.Sum256(append(b, path...))
 	p.hash = hex.EncodeToString(sum[:8])
 	return p, nil
 }

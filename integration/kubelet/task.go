@@ -17,7 +17,7 @@ import (
 
 // task is a container's process, started here or by the kubelet before.
 type task struct {
-	Key   string // namespace, pod and container
+	Key   string // namespace, pod, version and container
 	Hash  string // of the manifest that it was started from
 	PID   int
 	Since string // when the process was started, as the kernel has it: process ids are used again

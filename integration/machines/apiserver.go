@@ -14,7 +14,11 @@ import (
 // RunAPIServer runs a real kube-apiserver as a static pod on a member's machine, as kubeadm does.
 func (c *Cluster) RunAPIServer(t lab.T, m *Member) {
 	t.Helper()
-	m.Install(t, lab.Tool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
+	if c.Opts.Kubelet.Real {
+		m.importImage(t, apiServerImage, lab.Tool(t, "kube-apiserver"), "kube-apiserver")
+	} else {
+		m.Install(t, lab.Tool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
+	}
 	dir := filepath.Dir(m.Files.CA)
 	m.WriteFile(t, filepath.Join(filepath.Dir(m.Files.Manifest), "kube-apiserver.yaml"), fmt.Sprintf(`apiVersion: v1
 kind: Pod
@@ -23,7 +27,7 @@ spec:
   hostNetwork: true
   containers:
   - name: kube-apiserver
-    image: registry.k8s.io/kube-apiserver:v1.36.3
+    image: `+apiServerImage+`
     command:
     - kube-apiserver
     - --advertise-address=%[1]s

@@ -19,6 +19,7 @@ import (
 type EtcdOptions struct {
 	Version   string  // "3.5", "3.6" or "3.7"; "" means "3.6"
 	Flavour   Flavour // "" means Kubespray
+	Kubelet   Kubelet // for the flavour StaticPod
 	PlainHTTP bool    // no TLS, neither for clients nor between members
 	IPv6      bool    // members are reached by their IPv6 addresses
 	Machines  []*Machine

@@ -17,7 +17,7 @@ const (
 	// etcd.service, whose drop-in has the flags on ExecStart=, over several lines
 	DropIn Flavour = "drop-in"
 	YAML   Flavour = "yaml" // etcd.service runs etcd --config-file /etc/etcd/etcd.conf.yml
-	// /etc/kubernetes/manifests/etcd.yaml, as kubeadm writes it, run by the stand-in kubelet
+	// /etc/kubernetes/manifests/etcd.yaml, as kubeadm writes it, run by EtcdOptions.Kubelet
 	StaticPod Flavour = "static pod"
 )
 

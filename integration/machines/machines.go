@@ -168,14 +168,19 @@ func require(t lab.T) string {
 			}
 		}
 	}
-	if reason == "" {
-		return base
+	if reason != "" {
+		skipOrFail(t, reason)
 	}
+	return base
+}
+
+// skipOrFail ends a test that lacks something. In CI, only the lack of root is a reason to skip.
+func skipOrFail(t lab.T, reason string) {
+	t.Helper()
 	if s, ok := t.(interface{ Skip(...any) }); ok && (os.Getenv("CI") == "" || os.Getuid() != 0) {
 		s.Skip(reason)
 	}
 	t.Fatalf("%s", reason)
-	return ""
 }
 
 // rootfs is the directory that integration/setup made.

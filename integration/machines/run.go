@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -42,7 +43,7 @@ func (m *Machine) spawn(after *run) (*run, error) {
 	case m.run != nil && !m.run.over() && m.run != after:
 		return nil, errors.New("it is on already")
 	}
-	groups, err := makeCgroups(m.link())
+	args, err := m.bootArgs()
 	if err != nil {
 		return nil, err
 	}
@@ -58,12 +59,6 @@ func (m *Machine) spawn(after *run) (*run, error) {
 		_ = conn.Close()
 		return nil, err
 	}
-	// The shell enters the machine's control groups before systemd-nspawn looks which are its own.
-	enter := `while [ "$1" != -- ]; do echo $$ >"$1" || exit; shift; done; shift; exec "$@"`
-	args := append(append([]string{"-c", enter, "sh"}, groups...), "--",
-		"systemd-nspawn", "-q", "-b", "-D", m.Root, "-M", m.link(), "--hostname="+m.Name, "--register=no",
-		"--keep-unit", "--network-namespace-path=/run/netns/"+m.link(), "--notify-ready=yes", "--settings=no",
-		"--link-journal=no", "--resolv-conf=off", "--timezone=off", "--console=pipe")
 	r := &run{
 		cmd: exec.Command("sh", args...), ready: make(chan struct{}), known: make(chan struct{}),
 		done: make(chan struct{}),
@@ -91,6 +86,25 @@ func (m *Machine) spawn(after *run) (*run, error) {
 		close(r.done)
 	}()
 	return r, nil
+}
+
+// bootArgs makes the machine's control groups, and returns the arguments of a shell that boots it in them.
+func (m *Machine) bootArgs() ([]string, error) {
+	groups, err := makeCgroups(m.link())
+	if err != nil {
+		return nil, err
+	}
+	more, flags, err := m.allowContainers()
+	if err != nil {
+		return nil, err
+	}
+	// The shell enters the machine's control groups before systemd-nspawn looks which are its own.
+	enter := `while [ "$1" != -- ]; do echo $$ >"$1" || exit; shift; done; shift; exec "$@"`
+	args := append(slices.Concat([]string{"-c", enter, "sh"}, groups, more), "--",
+		"systemd-nspawn", "-q", "-b", "-D", m.Root, "-M", m.link(), "--hostname="+m.Name, "--register=no",
+		"--keep-unit", "--network-namespace-path=/run/netns/"+m.link(), "--notify-ready=yes", "--settings=no",
+		"--link-journal=no", "--resolv-conf=off", "--timezone=off", "--console=pipe")
+	return append(args, flags...), nil
 }
 
 // listen follows the notifications until the socket is closed.

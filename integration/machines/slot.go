@@ -186,7 +186,7 @@ func (s *slot) clear() error {
 			!errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EINVAL) {
 			errs = append(errs, fmt.Errorf("unmount the disk of %s: %w", ns, err))
 		}
-		errs = append(errs, removeCgroups(ns))
+		errs = append(errs, removeCgroups(ns), removeControllerGroups(s.directory(i), ns))
 	}
 	if _, err := net.InterfaceByName(s.name()); err == nil {
 		errs = append(errs, ip("link del "+s.name()))

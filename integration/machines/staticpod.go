@@ -71,7 +71,7 @@ spec:
   containers:
   - command:
     - etcd
-%s    image: registry.k8s.io/etcd
+%s    image: %s
     imagePullPolicy: IfNotPresent
     livenessProbe:
       failureThreshold: 8
@@ -90,27 +90,15 @@ spec:
   priorityClassName: system-node-critical
   volumes:
 %sstatus: {}
-`, m.Endpoint, args.String(), mounts.String(), volumes.String()), 0o600, "")
+`, m.Endpoint, args.String(), etcdImage, mounts.String(), volumes.String()), 0o600, "")
 }
 
-// installKubelet installs the stand-in kubelet (integration/kubelet) and starts it, with nothing to run yet.
-func installKubelet(t lab.T, _ *Cluster, m *Member) {
+// installKubelet installs a kubelet and starts it, with nothing to run yet.
+func installKubelet(t lab.T, c *Cluster, m *Member) {
 	t.Helper()
-	m.Install(t, Program(t, "integration/kubelet"), "/usr/bin/kubelet")
-	m.Mkdir(t, "/etc/kubernetes/manifests", 0o700, "")
 	m.Mkdir(t, m.DataDir, 0o700, "") // as kubeadm does: the kubelet would make it 0755
-	m.WriteFile(t, "/etc/systemd/system/kubelet.service", `[Unit]
-Description=kubelet: a stand-in that runs static pods as plain processes
-
-[Service]
-ExecStart=/usr/bin/kubelet
-Restart=always
-RestartSec=1s
-# As with a real kubelet, what it runs outlives it.
-KillMode=process
-
-[Install]
-WantedBy=multi-user.target
-`, 0o644, "")
-	m.Script(t, "systemctl daemon-reload; systemctl enable -q --now kubelet")
+	c.Opts.Kubelet.Install(t, m.Machine)
+	if c.Opts.Kubelet.Real {
+		m.importImage(t, etcdImage, lab.Tool(t, "etcd-"+c.Opts.Version), "etcd")
+	}
 }

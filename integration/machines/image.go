@@ -1,0 +1,85 @@
+package machines
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"testing/fstest"
+
+	"etcd-steward/integration/lab"
+)
+
+// The images of static pods. Their registry cannot exist, so nothing is ever pulled.
+const (
+	pauseImage     = "lab.invalid/pause:1"
+	etcdImage      = "lab.invalid/etcd:latest"
+	apiServerImage = "lab.invalid/kube-apiserver:v1.36.3"
+)
+
+// importImage makes an image of one program of the host, and loads it into the machine's containerd.
+func (m *Machine) importImage(t lab.T, image, program, command string) {
+	t.Helper()
+	var archive bytes.Buffer
+	if err := writeImage(&archive, image, program, command); err != nil {
+		t.Fatalf("write image %s: %v", image, err)
+	}
+	cmd := m.Command(t, "ctr", "-n", "k8s.io", "images", "import", "-")
+	cmd.Stdin = &archive
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("import %s on %s: %v\n%s", image, m.Name, err, out)
+	}
+}
+
+// writeImage writes an OCI archive with one layer, in which the program is /bin/COMMAND.
+func writeImage(w io.Writer, image, program, command string) error {
+	text, err := os.ReadFile(program)
+	if err != nil {
+		return err
+	}
+	var files bytes.Buffer
+	if err := writeTar(&files, fstest.MapFS{"bin/" + command: {Data: text, Mode: 0o755}}); err != nil {
+		return err
+	}
+	layout := fstest.MapFS{"oci-layout": {Data: document{"imageLayoutVersion": "1.0.0"}.encode()}}
+	addBlob := func(kind string, data []byte) document {
+		sum := fmt.Sprintf("%x", sha256.Sum256(data))
+		layout["blobs/sha256/"+sum] = &fstest.MapFile{Data: data}
+		return document{
+			"mediaType": "application/vnd.oci.image." + kind, "digest": "sha256:" + sum, "size": len(data),
+		}
+	}
+	layer := addBlob("layer.v1.tar", files.Bytes())
+	config := addBlob("config.v1+json", document{
+		"architecture": runtime.GOARCH, "os": "linux",
+		"config": document{"Entrypoint": []string{command}, "Env": []string{"PATH=/bin"}},
+		"rootfs": document{"type": "layers", "diff_ids": []any{layer["digest"]}},
+	}.encode())
+	top := addBlob("manifest.v1+json",
+		document{"schemaVersion": 2, "config": config, "layers": []any{layer}}.encode())
+	top["annotations"] = document{"io.containerd.image.name": image}
+	index := document{"schemaVersion": 2, "manifests": []any{top}}
+	layout["index.json"] = &fstest.MapFile{Data: index.encode()}
+	return writeTar(w, layout)
+}
+
+// A document is a JSON object of texts, numbers, lists and documents.
+type document map[string]any
+
+func (d document) encode() []byte {
+	text, err := json.Marshal(d)
+	if err != nil {
+		panic(err)
+	}
+	return text
+}
+
+func writeTar(w io.Writer, files fstest.MapFS) error {
+	archive := tar.NewWriter(w)
+	return errors.Join(archive.AddFS(files), archive.Close())
+}
