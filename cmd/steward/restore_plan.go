@@ -93,6 +93,9 @@ func (r *restoration) printUndone(page *term.Page) {
 
 // restoreCluster plans a restore, asks, and executes this machine's part.
 func restoreCluster(ctx context.Context, s *session, single bool) error {
+	if err := refuseDistribution(s); err != nil {
+		return err
+	}
 	boundMemory()
 	r, err := planRestore(ctx, s, single)
 	if err != nil {
@@ -142,6 +145,9 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	}
 	m := r.site.Machine
 	if err := checkConfigured(m, r.site.Etcd); err != nil {
+		return nil, err
+	}
+	if err := checkFence(r); err != nil {
 		return nil, err
 	}
 	ids, err := s.identitiesOrAsk(ctx)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os/user"
 	"reflect"
-	"regexp"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,6 +12,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
 )
 
 // checkStore returns an error for a store that this daemon can never use. An unreachable server is no error.
@@ -38,7 +37,7 @@ func checkDirectory(dir string, err error) error {
 		return nil
 	}
 	return fail.New(fail.Usage, fmt.Errorf("store: this service cannot write to %s: %w", dir, err),
-		fmt.Sprintf(allowDirectory, daemonUser(), shellQuote(dir)))
+		fmt.Sprintf(allowDirectory, daemonUser(), term.ShellWord(dir)))
 }
 
 // allowDirectory holds the commands that let the daemon write to a directory.
@@ -53,16 +52,6 @@ func daemonUser() string {
 	}
 	return "steward"
 }
-
-// shellQuote quotes a path for a shell.
-func shellQuote(path string) string {
-	if plain.MatchString(path) {
-		return path
-	}
-	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
-}
-
-var plain = regexp.MustCompile(`^[A-Za-z0-9/._-]+$`)
 
 // trialLimit is shorter than staleAfter: the supervisor does not beat during the trial.
 const trialLimit = 20 * time.Second

@@ -154,7 +154,7 @@ func (f *finder) checkDangers(e *Workload) {
 				flag, etcdconf.Variable(flag)))
 		}
 	}
-	if s := e.Settings[forceFlag]; isForced(s) {
+	if s := e.Settings[forceFlag]; s.On() {
 		f.noteProblem(s.Source, fmt.Errorf(
 			"force-new-cluster is set for %s: at every start etcd leaves its cluster and forms a new "+
 				"one; remove the setting", e.Name))

@@ -116,6 +116,16 @@ func (m *Machine) CopiesOf(w *Workload) []string {
 	return all
 }
 
+// ParkedFiles returns the parked files that define a pod, without earlier versions.
+func (m *Machine) ParkedFiles(w *Workload) (all []string) {
+	for _, p := range newFinder(m).podFiles(m.ParkedDir())[w.Namespace+"/"+w.Name] {
+		if !strings.Contains(p.file, ".steward-") {
+			all = append(all, p.file)
+		}
+	}
+	return all
+}
+
 // findPods reads the manifests that the kubelet reads, then those that are held.
 func (f *finder) findPods() {
 	dir := f.m.Manifests

@@ -36,7 +36,16 @@ type Distribution struct {
 	Endpoint, CA, Cert, Key string
 
 	native map[Operation]string
+	feed   feed
 }
+
+// A feed is how an exported snapshot gets to a distribution's own restore.
+type feed struct {
+	file    string // "" if that restore takes no snapshot
+	prepare string // a step between the two commands
+}
+
+const exported = "/root/snapshot.db"
 
 // Native returns the distribution's own command for an operation.
 func (d *Distribution) Native(op Operation) string {
@@ -48,15 +57,25 @@ func (d *Distribution) Native(op Operation) string {
 
 // Refuse returns an error (exit 4) if a distribution manages this machine's etcd. Its hint is the
 // distribution's own command.
-func (m *Machine) Refuse(op Operation) error {
+func (m *Machine) Refuse(op Operation) error { return m.refuseWith(op, "newest") }
+
+// RefuseRestore is Refuse for the restore point that arguments of `steward backup export` select.
+func (m *Machine) RefuseRestore(point string) error { return m.refuseWith(Restore, point) }
+
+func (m *Machine) refuseWith(op Operation, point string) error {
 	if m.Owner == nil {
 		return nil
+	}
+	hint := m.Owner.Native(op)
+	if feed := m.Owner.feed; op == Restore && feed.file != "" {
+		hint = fmt.Sprintf("steward backup export %s --to %s --identity FILE; %sthen: %s", point, feed.file,
+			feed.prepare, strings.ReplaceAll(hint, "SNAPSHOT", feed.file))
 	}
 	return fail.Refused(
 		fmt.Errorf(
 			"cannot %s: %s manages the etcd of this machine (%s exists) and keeps its own record of it", op,
 			m.Owner.Name, m.Owner.Evidence),
-		m.Owner.Native(op))
+		hint)
 }
 
 // A mark is how a distribution is recognised: by any of its files.
@@ -70,12 +89,14 @@ type mark struct {
 	release string
 	// tls is the directory with the client certificate for the etcd on this machine.
 	tls    string
+	feed   feed
 	native map[Operation]string
 }
 
 func rancher(name, unit, data string) mark {
 	return mark{
 		name:  name,
+		feed:  feed{file: exported},
 		tls:   data + "/server/tls/etcd",
 		files: []string{data + "/server/db/etcd"},
 		shared: []string{
@@ -107,6 +128,7 @@ var marks = []mark{
 		name:    "Talos",
 		files:   []string{"/system/state/config.yaml", "/usr/bin/machined", "/sbin/machined"},
 		release: "talos",
+		feed:    feed{file: "snapshot.db"},
 		native: map[Operation]string{
 			Add: "talosctl apply-config --insecure --nodes NEW --file controlplane.yaml: it joins by itself",
 			Remove: "talosctl etcd leave --nodes NODE, or of a dead one: " +
@@ -123,6 +145,8 @@ var marks = []mark{
 	},
 	{
 		name: "OpenShift",
+		feed: feed{exported, "move it to /home/core/assets/backup as the only snapshot*.db, beside the " +
+			"static_kuberesources*.tar.gz of cluster-backup.sh; "},
 		files: []string{
 			"/etc/kubernetes/manifests/etcd-pod.yaml",
 			"/etc/kubernetes/static-pod-resources/etcd-certs", "/usr/local/bin/cluster-restore.sh",
@@ -156,6 +180,8 @@ var marks = []mark{
 // kops has no files of its own, but a static pod.
 var kops = mark{
 	name: "kOps (etcd-manager)",
+	feed: feed{exported, "gzip it, and upload it as STORE/NAME/etcd.backup.gz, beside a copy of another " +
+		"backup's _etcd_backup.meta; "},
 	native: map[Operation]string{
 		Add:    "kops edit instancegroup, then kops update cluster --yes",
 		Remove: "kops edit cluster (etcdClusters), then kops update cluster --yes",
@@ -195,7 +221,7 @@ func (f *finder) findOwner() {
 }
 
 func (f *finder) setOwner(m mark, evidence string) {
-	o := &Distribution{Name: m.name, Evidence: evidence, native: m.native}
+	o := &Distribution{Name: m.name, Evidence: evidence, native: m.native, feed: m.feed}
 	if m.tls != "" {
 		o.Endpoint, o.CA, o.Cert, o.Key = "https://127.0.0.1:2379", m.tls+"/server-ca.crt",
 			m.tls+"/client.crt", m.tls+"/client.key"

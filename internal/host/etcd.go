@@ -42,18 +42,8 @@ func (w *Workload) Changeable() error {
 	if err := w.CheckWritable(); err != nil {
 		return err
 	}
-	if len(w.Copies) > 0 {
-		// Keep the file that looks like the manifest, not like a backup of it.
-		rest := append(slices.Clone(w.Copies), w.Manifest)
-		at := max(0, slices.IndexFunc(rest,
-			func(file string) bool { return strings.HasSuffix(file, ".yaml") }))
-		keep := rest[at]
-		rest = slices.Delete(rest, at, at+1)
-		return fail.Refused(fmt.Errorf(
-			"%s and %s define the same pod: the kubelet starts etcd from one when the other is removed",
-			strings.Join(w.Copies, ", "), w.Manifest),
-			"keep "+keep+" if it is the right one: mv "+strings.Join(rest, " ")+
-				" /root/, wait until etcd runs again, and repeat the command")
+	if err := w.RefuseCopies(w.Copies); err != nil {
+		return err
 	}
 	for _, flag := range etcdconf.Vital {
 		if err := w.checkClear(flag); err != nil {
@@ -61,6 +51,23 @@ func (w *Workload) Changeable() error {
 		}
 	}
 	return nil
+}
+
+// RefuseCopies returns an error if other files define a static pod: only a person knows the right one.
+func (w *Workload) RefuseCopies(copies []string) error {
+	if len(copies) == 0 {
+		return nil
+	}
+	// Keep the file that looks like the manifest, not like a backup of it.
+	rest := append(slices.Clone(copies), w.Manifest)
+	at := max(0, slices.IndexFunc(rest, func(file string) bool { return strings.HasSuffix(file, ".yaml") }))
+	keep := rest[at]
+	rest = slices.Delete(rest, at, at+1)
+	return fail.Refused(fmt.Errorf(
+		"%s and %s define the same pod: the kubelet starts %s from one when the other is removed",
+		strings.Join(copies, ", "), w.Manifest, w.Program),
+		"keep "+keep+" if it is the right one: mv "+strings.Join(rest, " ")+
+			" /root/, and repeat the command (the pod may restart)")
 }
 
 // Bare reports whether an etcd has a unit or a manifest, but no settings yet that make it a member of a

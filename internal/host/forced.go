@@ -1,8 +1,6 @@
 package host
 
 import (
-	"strconv"
-
 	"etcd-steward/internal/host/etcdconf"
 )
 
@@ -21,12 +19,12 @@ func (m *Machine) Forced() (all []Forced) {
 	for i := range m.Etcds {
 		e := &m.Etcds[i]
 		f := Forced{Name: e.Name, Unit: e.Unit}
-		if s := e.Settings[forceFlag]; isForced(s) {
+		if s := e.Settings[forceFlag]; s.On() {
 			f.Source = s.Source
 		}
 		for _, p := range running {
 			now, _, _ := p.Settings(func(string) (etcdconf.Settings, error) { return nil, nil })
-			f.Running = f.Running || isForced(now[forceFlag]) && !m.isElsewhere(p) &&
+			f.Running = f.Running || now[forceFlag].On() && !m.isElsewhere(p) &&
 				p.hasSettings(e.Settings, true)
 		}
 		if f.Running || f.Source != "" {
@@ -37,8 +35,3 @@ func (m *Machine) Forced() (all []Forced) {
 }
 
 const forceFlag = "force-new-cluster"
-
-func isForced(s etcdconf.Setting) bool {
-	on, err := strconv.ParseBool(s.Value)
-	return s.Value != "" && (on || err != nil)
-}

@@ -117,12 +117,32 @@ func (m *Machine) isElsewhere(p process) bool {
 
 // PodProcess returns the process of a static pod; 0 if there is none.
 func (m *Machine) PodProcess(w *Workload) int {
-	for _, p := range processesOf(m.ProcDir(), w.Program) {
-		if !m.isElsewhere(p) && m.isPod(p, w) {
-			return p.pid
-		}
+	if all := m.PodProcesses(w); len(all) > 0 {
+		return all[0]
 	}
 	return 0
+}
+
+// PodProcesses returns the processes of a static pod in all its sandboxes. A kubelet without an API server
+// can run an earlier version of the pod beside the present one.
+func (m *Machine) PodProcesses(w *Workload) []int {
+	return m.selectProcesses(w.Program, func(p process) bool { return m.isPod(p, w) })
+}
+
+// ProcessesWith returns the processes that run a program with an argument.
+func (m *Machine) ProcessesWith(program, argument string) []int {
+	return m.selectProcesses(program, func(p process) bool {
+		return slices.ContainsFunc(p.Args, func(a etcdconf.Argument) bool { return a.Text == argument })
+	})
+}
+
+func (m *Machine) selectProcesses(program string, wanted func(process) bool) (pids []int) {
+	for _, p := range processesOf(m.ProcDir(), program) {
+		if !m.isElsewhere(p) && wanted(p) {
+			pids = append(pids, p.pid)
+		}
+	}
+	return pids
 }
 
 // KubeletRuns reports whether a kubelet runs on this machine.

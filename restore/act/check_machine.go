@@ -38,7 +38,7 @@ func (j *job) checkMachine(ctx context.Context) error {
 			j.Say("warning: %v", err)
 		}
 	}
-	if err := j.etcd.Changeable(); err != nil {
+	if err := reportFence(j); err != nil {
 		return err
 	}
 	if err := checkDirs(j); err != nil {

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
@@ -25,16 +23,17 @@ func (j *job) fence(ctx context.Context) error {
 	if err := j.compareBuilt(); err != nil {
 		return err
 	}
-	var stops errgroup.Group // side by side, as each may take ten seconds
-	for _, w := range j.controlPlane() {
-		j.Say("stopping %s", w.Label())
-		stops.Go(func() error { return j.control.Hold(ctx, w) })
-	}
-	if err := stops.Wait(); err != nil {
+	if _, err := CheckFence(j.machine, j.etcd); err != nil { // the first check may be hours old
 		return err
 	}
-	j.Say("stopping %s", j.etcd.Label())
-	return j.control.Hold(ctx, j.etcd)
+	used, err := j.inUse()
+	if err != nil {
+		return err
+	}
+	if err := j.control.Fence(ctx, j.Say, j.controlPlane(), []*host.Workload{j.etcd}); err != nil {
+		return err
+	}
+	return awaitClosed(ctx, j.pace, append(used, j.etcd))
 }
 
 // compareBuilt refuses to continue unless all machines have rebuilt the same data. Otherwise they would form
@@ -79,7 +78,13 @@ func (j *job) unfence(ctx context.Context) error {
 		if err := j.control.Release(ctx, w); err != nil {
 			return err
 		}
-		if w.Kind == host.Unit && slices.Contains(before.Running, keyOf(w)) {
+		if !slices.Contains(before.Running, keyOf(w)) {
+			continue
+		}
+		if err := j.control.WakeKubelet(ctx, j.Say, w); err != nil {
+			return err
+		}
+		if w.Kind == host.Unit {
 			if err := j.control.Begin(ctx, w); err != nil {
 				return err
 			}
@@ -102,6 +107,9 @@ func (j *job) launch(ctx context.Context, w *host.Workload) error {
 		if err := j.control.Enable(ctx, w, true); err != nil { // generated units cannot be enabled
 			j.Say("%s may not start with the machine: %v", w.Label(), err)
 		}
+	}
+	if err := j.control.WakeKubelet(ctx, j.Say, w); err != nil {
+		return err
 	}
 	return j.control.Begin(ctx, w)
 }

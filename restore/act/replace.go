@@ -73,15 +73,16 @@ func (j *job) stopped(ctx context.Context) ([]string, error) {
 // configure writes the new cluster into etcd's configuration. etcd reads it only if it has no data: so what
 // cannot be written is a note, except for force-new-cluster, which takes effect at every start.
 func (j *job) configure() ([]setup.Edit, error) {
-	forced := j.etcd.Value("force-new-cluster")
 	edits, err := setup.Configure(j.machine, j.etcd, map[string]string{
 		"initial-cluster": j.basis.InitialCluster, "initial-cluster-token": j.basis.Token,
 		"initial-cluster-state": "existing", "force-new-cluster": "",
+		// etcd refuses to start with these beside initial-cluster.
+		"discovery": "", "discovery-srv": "", "discovery-endpoints": "", "discovery-token": "",
 	}, j.Plan.ID)
-	if err != nil && (forced == "" || forced == "false") {
+	if err != nil {
 		j.Say("etcd's configuration keeps the old initial-cluster, which etcd ignores while it has data: %v",
 			err)
-		return nil, nil
+		return removeForced(j)
 	}
 	return edits, err
 }

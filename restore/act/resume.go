@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"path"
 	"slices"
@@ -71,7 +70,7 @@ func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
 	defer client.CloseIdleConnections()
 	began, told := time.Now(), time.Now()
 	for {
-		why := askReady(ctx, client, readyURL(w))
+		why := askReady(ctx, client, ownURL(w)+"/readyz")
 		switch {
 		case why == nil:
 			j.Say("%s is ready", w.Label())
@@ -87,15 +86,6 @@ func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
 			return err
 		}
 	}
-}
-
-// readyURL returns where this machine reaches its own API server.
-func readyURL(w *host.Workload) string {
-	at := w.Settings["bind-address"].Value
-	if ip := net.ParseIP(at); ip == nil || ip.IsUnspecified() {
-		at = "127.0.0.1"
-	}
-	return "https://" + net.JoinHostPort(at, cmp.Or(w.Settings["secure-port"].Value, "6443")) + "/readyz"
 }
 
 // askReady returns nil if the API server is ready, or if it serves and does not tell strangers.

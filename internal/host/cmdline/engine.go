@@ -101,6 +101,8 @@ type Stored struct {
 	id   string
 	// Lives reports that it runs, or starts with the machine.
 	Lives bool
+	// Restart is docker's restart policy.
+	Restart string
 }
 
 // DockerContainers returns the containers of docker.
@@ -153,7 +155,7 @@ func (r Resolver) dockerContainer(dir string) (Stored, error) {
 		PortBindings  map[string][]struct{ HostPort string }
 	}
 	if r.readJSON(path.Join(dir, "hostconfig.json"), &h) {
-		s.network = h.NetworkMode
+		s.network, s.Restart = h.NetworkMode, h.RestartPolicy.Name
 		for port, to := range h.PortBindings {
 			if len(to) > 0 {
 				s.publishPort(to[0].HostPort + ":" + port)

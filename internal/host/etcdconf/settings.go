@@ -5,6 +5,7 @@ package etcdconf
 import (
 	"maps"
 	"slices"
+	"strconv"
 
 	"etcd-steward/internal/host/unit"
 )
@@ -100,4 +101,10 @@ func (s Settings) EqualExcept(other Settings, flags ...string) bool {
 		return all
 	}
 	return maps.Equal(values(s), values(other))
+}
+
+// On reports whether a boolean setting is set to anything but false.
+func (s Setting) On() bool {
+	on, err := strconv.ParseBool(s.Value)
+	return s.Value != "" && (on || err != nil)
 }

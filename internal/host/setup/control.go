@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ type Control struct {
 	// Patience bounds the wait for a process to start or to end; 0 means 2 minutes.
 	Patience time.Duration
 }
+
+const normalPatience = 2 * time.Minute
 
 // NewControl returns the control of a machine over systemd's D-Bus. It connects on first use: static pods
 // need no systemd.
@@ -193,10 +196,7 @@ func (c *Control) Process(ctx context.Context, w *host.Workload) (string, error)
 
 // waitFor waits until a workload has a process, or has none.
 func (c *Control) waitFor(ctx context.Context, w *host.Workload, running bool) error {
-	patience := c.Patience
-	if patience == 0 {
-		patience = 2 * time.Minute
-	}
+	patience := cmp.Or(c.Patience, normalPatience)
 	over, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	tick := time.NewTicker(100 * time.Millisecond)

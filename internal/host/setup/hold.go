@@ -1,22 +1,15 @@
 package setup
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"etcd-steward/internal/atomicfile"
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 )
@@ -93,9 +86,9 @@ func parkedPath(m *host.Machine, manifest string) string {
 // park moves a manifest out of the kubelet's directory. A manifest parked earlier is renamed.
 func park(m *host.Machine, manifest string) error {
 	to := parkedPath(m, manifest)
-	if old := m.Path(to); disk.Exists(m.Path(manifest)) && disk.Exists(old) {
-		if err := os.Rename(old, old+".steward-"+disk.AsideSuffix(time.Now())); err != nil {
-			return fmt.Errorf("hold: %w", err)
+	if disk.Exists(m.Path(manifest)) && disk.Exists(m.Path(to)) {
+		if err := retireParked(m, to); err != nil {
+			return err
 		}
 	}
 	if err := moveManifest(m, manifest, to); err != nil {
@@ -123,94 +116,32 @@ func (c *Control) unparkPod(w *host.Workload) error {
 	return nil
 }
 
-// holdPod parks every file that defines a static pod, and waits until its process has ended. If there were
-// several, the kubelet may already start the pod from another one: then it must stay away for one interval of
-// the kubelet.
-func (c *Control) holdPod(ctx context.Context, w *host.Workload) error {
-	copies := c.Machine.CopiesOf(w)
+// parkPod parks every file that defines a static pod, and reports whether there were several.
+func (c *Control) parkPod(w *host.Workload) (several bool, err error) {
+	m := c.Machine
+	if disk.Exists(m.Path(w.Manifest)) {
+		for _, stale := range m.ParkedFiles(w) { // it could be released instead of the manifest
+			if err := retireParked(m, stale); err != nil {
+				return false, err
+			}
+		}
+	}
+	copies := m.CopiesOf(w)
 	// The running one is last: otherwise the kubelet would start a copy.
 	for _, file := range append(copies, w.Manifest) {
-		if err := park(c.Machine, file); err != nil {
-			return err
+		if err := park(m, file); err != nil {
+			return false, err
 		}
 	}
-	w.Held, w.Parked, w.Copies = true, parkedPath(c.Machine, w.Manifest), nil
-	if err := c.endPod(ctx, w); err != nil {
-		return err
-	}
-	if err := c.waitFor(ctx, w, false); err != nil || len(copies) == 0 {
-		return err
-	}
-	return c.waitGone(ctx, w)
+	w.Held, w.Parked, w.Copies = true, parkedPath(m, w.Manifest), nil
+	return len(copies) > 0, nil
 }
 
-// kubeletStops is how long a kubelet has to stop a pod whose manifest was moved. It takes a second or two.
-const kubeletStops = 10 * time.Second
-
-// endPod ends the process of a pod if the kubelet does not: one that has reached no API server since it
-// started does not stop static pods. It does not restart them either, once their manifests are gone.
-func (c *Control) endPod(ctx context.Context, w *host.Workload) error {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for began := time.Now(); time.Since(began) < min(kubeletStops, cmp.Or(c.Patience, kubeletStops)); {
-		if c.Machine.PodProcess(w) == 0 {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w", w.Label(), context.Cause(ctx))
-		case <-tick.C:
-		}
-	}
-	pid := c.Machine.PodProcess(w)
-	if pid == 0 || c.Machine.ProcDir() != "/proc" { // there, numbers have another meaning
-		return nil
-	}
-	fd, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ESRCH) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("end %s: %w", w.Label(), err)
-	}
-	defer func() { _ = unix.Close(fd) }()
-	if c.Machine.PodProcess(w) != pid { // the number may be another process's by now
-		return nil
-	}
-	if err := unix.PidfdSendSignal(fd, unix.SIGTERM, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-		return fmt.Errorf("end %s: %w", w.Label(), err)
-	}
-	return nil
-}
-
-// settling is added to the kubelet's interval, so that it can stop a pod that it was starting.
-const settling = 2 * time.Second
-
-// waitGone returns when a pod has had no process for one interval of the kubelet.
-func (c *Control) waitGone(ctx context.Context, w *host.Workload) error {
-	window := c.Machine.ManifestCheck + settling
-	quiet, end := time.Now(), time.Now().Add(3*window)
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for time.Since(quiet) < window {
-		pid, err := c.Running(ctx, w)
-		if err != nil {
-			return err
-		}
-		if pid != 0 {
-			quiet = time.Now()
-		}
-		if time.Now().After(end) {
-			files := slices.Concat(c.Machine.CopiesOf(w), []string{w.Manifest})
-			return fail.Hint(fmt.Errorf("%s keeps restarting after its manifests were moved", w.Label()),
-				"ls -la "+path.Dir(w.Manifest)+" shows what the kubelet runs; steward searched "+
-					strings.Join(files, ", "))
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w", w.Label(), context.Cause(ctx))
-		case <-tick.C:
-		}
+// retireParked gives a parked manifest the name of an earlier version.
+func retireParked(m *host.Machine, file string) error {
+	old := m.Path(file)
+	if err := os.Rename(old, old+".steward-"+disk.AsideSuffix(time.Now())); err != nil {
+		return fmt.Errorf("hold: %w", err)
 	}
 	return nil
 }

@@ -11,6 +11,8 @@ const (
 	VerbStart Verb = "start"
 	VerbBegin Verb = "begin to start"
 	VerbStop  Verb = "stop"
+	// verbRestart leaves a stopped unit stopped. It is one job of systemd, which a crash cannot interrupt.
+	verbRestart Verb = "restart"
 )
 
 // Services is the part of systemd that this package needs. All calls are idempotent.

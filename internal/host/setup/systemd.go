@@ -65,6 +65,9 @@ func (s *systemd) Do(ctx context.Context, verb Verb, unit string) error {
 		// Earlier failures would keep it from starting. That there are none is an error, too.
 		_ = conn.ResetFailedUnitContext(ctx, unit)
 	}
+	if verb == verbRestart {
+		job = conn.TryRestartUnitContext
+	}
 	done := make(chan string, 1)
 	_, err = job(ctx, unit, "replace", done)
 	switch {

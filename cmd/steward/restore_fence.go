@@ -1,0 +1,46 @@
+package main
+
+import (
+	"cmp"
+	"strings"
+
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/act"
+)
+
+// checkFence checks that this machine can be fenced, before a plan is made.
+func checkFence(r *restoration) error {
+	e, err := r.site.Machine.Etcd(r.site.Etcd)
+	if err != nil {
+		return err
+	}
+	warnings, err := act.CheckFence(r.site.Machine, e)
+	for _, w := range warnings {
+		r.warnings = append(r.warnings, hostname()+": "+w)
+	}
+	return err
+}
+
+// refuseDistribution refuses to restore an etcd that a distribution manages. The hint exports the restore
+// point that was asked for, and passes it to the distribution's own command.
+func refuseDistribution(s *session) error {
+	m := host.Detect("/")
+	if m.Owner == nil {
+		return nil
+	}
+	var args []string
+	if !s.IsSet("to-revision") && !s.IsSet("to-time") {
+		args = append(args, term.ShellWord(cmp.Or(s.String("id"), "newest")))
+	}
+	for _, flag := range []string{"to-revision", "to-time", "timeline"} {
+		if s.IsSet(flag) {
+			args = append(args, "--"+flag, term.ShellWord(s.String(flag)))
+		}
+	}
+	for _, key := range s.words("without-segment") {
+		args = append(args, "--without-segment", term.ShellWord(key))
+	}
+	args = append(args, s.storeArgs()...)
+	return m.RefuseRestore(strings.Join(args, " "))
+}

@@ -1,0 +1,215 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+)
+
+const (
+	// kubeletActs is how long a kubelet has to react to a moved manifest. It takes a second or two.
+	kubeletActs = 10 * time.Second
+	// podGrace is the time between SIGTERM and SIGKILL. It is the kubelet's default.
+	podGrace = 30 * time.Second
+	// settling is added to the kubelet's interval, so that it can act on the files that it has read.
+	settling = 2 * time.Second
+)
+
+// Fence holds groups of workloads, one group after the other. Unless the kubelet itself has stopped every
+// static pod, it then watches all of them together for one interval of the kubelet.
+func (c *Control) Fence(ctx context.Context, say func(string, ...any), groups ...[]*host.Workload) error {
+	f := podFence{control: c}
+	for _, group := range groups {
+		var stops errgroup.Group // side by side, as each may take many seconds
+		var pods []*host.Workload
+		for _, w := range group {
+			say("stopping %s", w.Label())
+			if w.Kind == host.StaticPod {
+				pods = append(pods, w)
+			} else {
+				stops.Go(func() error { return c.Hold(ctx, w) })
+			}
+		}
+		stops.Go(func() error { return f.holdPods(ctx, pods...) })
+		if err := stops.Wait(); err != nil {
+			return err
+		}
+	}
+	if !f.copies && !f.idle && len(f.signalled) == 0 {
+		return nil
+	}
+	say("checking for %v that the static pods stay stopped", c.kubeletWindow())
+	return f.watchPods(ctx)
+}
+
+// holdPod holds one static pod. If several files defined it, the kubelet may be about to start another one.
+func (c *Control) holdPod(ctx context.Context, w *host.Workload) error {
+	f := podFence{control: c}
+	if err := f.holdPods(ctx, w); err != nil || !f.copies {
+		return err
+	}
+	return f.watchPods(ctx)
+}
+
+// kubeletWindow is the time after which the kubelet has read its directory again.
+func (c *Control) kubeletWindow() time.Duration { return c.Machine.ManifestCheck + settling }
+
+// A podFence stops static pods. A kubelet that has reached no API server since it started does not stop them.
+// It does not restart them either, once their manifests are gone.
+type podFence struct {
+	control   *Control
+	pods      []*host.Workload
+	copies    bool              // several files defined a pod
+	idle      bool              // a pod had no process: the kubelet may have been starting one
+	signalled map[int]time.Time // when processes got SIGTERM
+}
+
+// holdPods parks the manifests of pods, and returns when their processes have ended.
+func (f *podFence) holdPods(ctx context.Context, pods ...*host.Workload) error {
+	c := f.control
+	for _, w := range pods {
+		if err := c.checkOwner(w); err != nil {
+			return err
+		}
+		f.idle = f.idle || c.Machine.PodProcess(w) == 0
+		several, err := c.parkPod(w)
+		if err != nil {
+			return err
+		}
+		f.pods, f.copies = append(f.pods, w), f.copies || several
+	}
+	if len(f.signalled) == 0 { // otherwise waiting for the kubelet has failed before
+		limit := min(kubeletActs, cmp.Or(c.Patience, kubeletActs))
+		gone := func() (bool, error) { return f.firstAlive() == nil, nil }
+		if _, err := pollFor(ctx, limit, gone); err != nil {
+			return err
+		}
+	}
+	return f.endPods(ctx)
+}
+
+// firstAlive returns a pod that has a process, or nil.
+func (f *podFence) firstAlive() *host.Workload {
+	for _, w := range f.pods {
+		if f.control.Machine.PodProcess(w) != 0 {
+			return w
+		}
+	}
+	return nil
+}
+
+// endPods ends the processes of the pods in all their sandboxes, as the kubelet would.
+func (f *podFence) endPods(ctx context.Context) error {
+	c := f.control
+	patience := cmp.Or(c.Patience, normalPatience)
+	var left *host.Workload
+	var what string
+	gone, err := pollFor(ctx, patience, func() (_ bool, err error) {
+		for _, w := range f.pods {
+			for _, pid := range c.Machine.PodProcesses(w) {
+				if err := f.signalPod(w, pid, min(podGrace, patience/2)); err != nil &&
+					!errors.Is(err, unix.ESRCH) {
+					return false, fmt.Errorf("end %s: %w", w.Label(), err)
+				}
+			}
+		}
+		for _, left = range f.pods {
+			if what, err = c.Process(ctx, left); err != nil || what != "" {
+				return false, err
+			}
+		}
+		return true, nil
+	})
+	if err != nil || gone {
+		return err
+	}
+	return explainRunning(left, what, patience)
+}
+
+// signalPod sends SIGTERM to a process once, and SIGKILL when the grace period is over.
+func (f *podFence) signalPod(w *host.Workload, pid int, grace time.Duration) error {
+	m := f.control.Machine
+	since, asked := f.signalled[pid]
+	if asked && time.Since(since) < grace || m.ProcDir() != "/proc" { // there, numbers have another meaning
+		return nil
+	}
+	fd, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Close(fd) }()
+	if !slices.Contains(m.PodProcesses(w), pid) { // the number may be another process's by now
+		return nil
+	}
+	if asked {
+		return unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
+	}
+	if f.signalled == nil {
+		f.signalled = map[int]time.Time{}
+	}
+	f.signalled[pid] = time.Now()
+	return unix.PidfdSendSignal(fd, unix.SIGTERM, nil, 0)
+}
+
+// maxReturns is how often held pods are ended again.
+const maxReturns = 3
+
+// watchPods returns when no pod has had a process for one interval of the kubelet.
+func (f *podFence) watchPods(ctx context.Context) error {
+	var back *host.Workload
+	for range maxReturns {
+		returned, err := pollFor(ctx, f.control.kubeletWindow(), func() (bool, error) {
+			back = f.firstAlive()
+			return back != nil, nil
+		})
+		if err != nil || !returned {
+			return err
+		}
+		if err := f.endPods(ctx); err != nil {
+			return err
+		}
+	}
+	return fail.Refused(fmt.Errorf("%s keeps restarting after its manifests were moved", back.Label()),
+		"check ls -la "+f.control.Machine.Manifests+", run systemctl restart kubelet, and repeat the command")
+}
+
+// WakeKubelet waits for the process of a released static pod, and restarts the kubelet once if none appears.
+// A kubelet without an API server never starts a changed pod otherwise. For a unit, it does nothing.
+func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *host.Workload) error {
+	kubelet := c.Machine.Kubelet
+	if w.Kind != host.StaticPod || kubelet == nil || kubelet.Kind != host.Unit {
+		return nil
+	}
+	limit := max(kubeletActs, c.kubeletWindow())
+	runs, err := pollFor(ctx, limit, func() (bool, error) { return c.Machine.PodProcess(w) != 0, nil })
+	if err != nil || runs {
+		return err
+	}
+	say("restarting the kubelet: it has not started %s within %v", w.Name, limit)
+	return c.Services.Do(ctx, verbRestart, kubelet.Unit)
+}
+
+// pollFor reports whether a condition on static pods is met within a limit.
+func pollFor(ctx context.Context, limit time.Duration, met func() (bool, error)) (bool, error) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for began := time.Now(); ; {
+		if ok, err := met(); ok || err != nil || time.Since(began) >= limit {
+			return ok, err
+		}
+		select {
+		case <-ctx.Done():
+			return false, fmt.Errorf("wait for static pods: %w", context.Cause(ctx))
+		case <-tick.C:
+		}
+	}
+}

@@ -1,0 +1,126 @@
+// Package starters finds what could start an etcd, or overwrite its data, besides its unit or its manifest.
+// It reads files and processes, and changes nothing. Every finding has the command that disables it.
+package starters
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/cmdline"
+	"etcd-steward/internal/term"
+)
+
+// A starter can act on an etcd that should stay stopped.
+type starter struct {
+	what    string
+	disable string // a command
+	defeats bool   // holding the etcd does not stop it
+}
+
+// maxWarnings leaves space for the other warnings of a plan.
+const maxWarnings = 8
+
+// Check returns an error (exit 4) if something could start an etcd even while it is held, and warnings about
+// the other starters.
+func Check(m *host.Machine, e *host.Workload) (warnings []string, err error) {
+	var reasons, commands []string
+	for _, s := range slices.Concat(findContainers(m, e), findRenewal(m), findUpgrade(m), findJobs(m, e),
+		findMissed(m)) {
+		if s.defeats {
+			reasons, commands = append(reasons, s.what), append(commands, s.disable)
+		} else {
+			warnings = append(warnings, s.what+"; to disable it: "+s.disable)
+		}
+	}
+	if more := len(warnings) - maxWarnings; more > 1 {
+		warnings = append(warnings[:maxWarnings], fmt.Sprintf("%d more jobs could start etcd", more))
+	}
+	if len(reasons) > 0 {
+		err = fail.Refused(errors.New(e.Name+" cannot be kept stopped: "+strings.Join(reasons, "; ")),
+			"type this, then repeat the command: "+strings.Join(commands, "; "))
+	}
+	return warnings, err
+}
+
+// findContainers returns the containers with a restart policy that run an etcd on the same data. Only the
+// policy "always" starts a container that its unit has stopped.
+func findContainers(m *host.Machine, e *host.Workload) (all []starter) {
+	data, err := e.DataDir()
+	if err != nil {
+		return nil
+	}
+	usesData := func(p cmdline.Process) bool {
+		return p.Program == "etcd" && slices.ContainsFunc(p.Mounts,
+			func(mount cmdline.Mount) bool { return strings.HasPrefix(data+"/", mount.Host+"/") })
+	}
+	r := cmdline.Resolver{Tree: m.Tree(), Report: func(string, error) {}}
+	for _, c := range r.DockerContainers() {
+		if c.Restart == "" || c.Restart == "no" {
+			continue
+		}
+		runs, err := r.FollowContainer(cmdline.Process{}, cmdline.Launch{}, c.ContainerRun)
+		if err == nil && slices.ContainsFunc(runs, usesData) {
+			all = append(all, starter{
+				what:    fmt.Sprintf("docker restarts the container %s (policy %s)", c.Name, c.Restart),
+				disable: "docker update --restart=no " + term.ShellWord(c.Name),
+				defeats: c.Restart == "always",
+			})
+		}
+	}
+	return all
+}
+
+// findRenewal returns kubespray's timer, which removes the pods of the control plane to restart them.
+func findRenewal(m *host.Machine) []starter {
+	const timer = "k8s-certs-renew.timer"
+	for _, dir := range m.Tree().Glob("/etc/systemd/system/*.wants") {
+		if m.Tree().Exists(path.Join(dir, timer)) {
+			return []starter{{
+				what:    timer + " can restart the control plane during the restore",
+				disable: "systemctl disable --now " + timer,
+			}}
+		}
+	}
+	return nil
+}
+
+// findUpgrade returns upgrades by kubeadm. If etcd stays down, one that runs puts its copies of the data and
+// the manifest back.
+func findUpgrade(m *host.Machine) (all []starter) {
+	for _, pid := range m.ProcessesWith("kubeadm", "upgrade") {
+		all = append(all, starter{
+			what:    fmt.Sprintf("kubeadm upgrade is running (process %d), and can roll etcd back", pid),
+			disable: fmt.Sprint("kill ", pid), defeats: true,
+		})
+	}
+	const copies = "/etc/kubernetes/tmp/kubeadm-backup-etcd-*"
+	if len(m.Tree().Glob(copies)) > 0 {
+		all = append(all, starter{
+			what:    "the rollback of a kubeadm upgrade would bring back a copy of the old data",
+			disable: "mv " + copies + " /root/",
+		})
+	}
+	return all
+}
+
+// findMissed returns the units and supervisors that seem to run an etcd, which may be another one.
+func findMissed(m *host.Machine) (all []starter) {
+	for _, name := range m.Missed {
+		s := starter{what: name + " seems to start an etcd"}
+		switch {
+		case strings.HasSuffix(name, ".service"):
+			s.disable = "systemctl disable --now " + term.ShellWord(name)
+		case path.IsAbs(name) && !strings.Contains(name, "/cron") && !isMonit(name): // see findJobs
+			s.disable = "remove etcd from that file, and reload its supervisor"
+		default:
+			continue
+		}
+		all = append(all, s)
+	}
+	return all
+}

@@ -1,0 +1,96 @@
+package act
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"time"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/starters"
+	"etcd-steward/internal/probe"
+)
+
+// CheckFence returns an error if the etcd or the control plane of a machine could not be kept stopped, or not
+// be started as planned. The warnings name lesser risks.
+func CheckFence(m *host.Machine, etcd *host.Workload) (warnings []string, err error) {
+	for _, w := range append([]host.Workload{*etcd}, m.Parts...) {
+		if w.Kind != host.StaticPod {
+			continue
+		}
+		if err := w.RefuseCopies(m.CopiesOf(&w)); err != nil {
+			return nil, err
+		}
+	}
+	if err := etcd.Changeable(); err != nil {
+		return nil, err
+	}
+	if warnings, err = checkForced(etcd); err != nil {
+		return nil, err
+	}
+	more, err := starters.Check(m, etcd)
+	return append(warnings, more...), err
+}
+
+// reportFence is CheckFence as a part of a step.
+func reportFence(j *job) error {
+	warnings, err := CheckFence(j.machine, j.etcd)
+	for _, w := range warnings {
+		j.Say("warning: %s", w)
+	}
+	return err
+}
+
+// securePorts are the defaults of --secure-port.
+var securePorts = map[string]string{
+	"kube-apiserver": "6443", "kube-controller-manager": "10257", "kube-scheduler": "10259",
+}
+
+// ownURL returns where this machine reaches its own part of the control plane.
+func ownURL(w *host.Workload) string {
+	at := w.Settings["bind-address"].Value
+	if ip := net.ParseIP(at); ip == nil || ip.IsUnspecified() {
+		at = "127.0.0.1"
+	}
+	return "https://" + net.JoinHostPort(at, cmp.Or(w.Settings["secure-port"].Value, securePorts[w.Program]))
+}
+
+// awaitClosed waits until nothing listens on the ports of stopped workloads. It finds processes that were
+// started by hand, or that outlive their unit.
+func awaitClosed(ctx context.Context, pace Pace, stopped []*host.Workload) error {
+	var urls []string
+	for _, w := range stopped {
+		if w.Program == "etcd" {
+			urls = append(urls, w.ClientURLs()...)
+		} else {
+			urls = append(urls, ownURL(w))
+		}
+	}
+	at, err := awaitSilence(ctx, pace, urls)
+	if err != nil || at == "" {
+		return err
+	}
+	u, err := url.Parse(at)
+	if err != nil {
+		return err
+	}
+	return fail.Refused(fmt.Errorf("%s is still open after etcd and the control plane were stopped", u.Host),
+		"stop the process that ss -ltnp sport = :"+u.Port()+" shows, then: steward restore run")
+}
+
+// awaitSilence waits until none of the URLs accepts connections. If that takes too long, it returns one that
+// does.
+func awaitSilence(ctx context.Context, pace Pace, urls []string) (string, error) {
+	for began := time.Now(); ; {
+		at, err := firstAnswering(ctx, urls)
+		if err != nil || at == "" || time.Since(began) > pace.Silent {
+			return at, err
+		}
+		if err := probe.Pause(ctx, pace.Poll); err != nil {
+			return "", err
+		}
+	}
+}
