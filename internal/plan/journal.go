@@ -35,6 +35,8 @@ type journalLine struct {
 	Step   string          `json:"step,omitempty"`
 	Result json.RawMessage `json:"result,omitempty"`
 	Error  string          `json:"error,omitempty"`
+	// Offline means that the board was not told.
+	Offline bool `json:"offline,omitempty"`
 }
 
 // A journal has what a party of a plan has done on this machine. While it is open, no other process can open
@@ -48,6 +50,7 @@ type journal struct {
 	size        int64
 	marks       map[string]Mark
 	results     map[string]json.RawMessage // of steps that were done here, also while they are undone
+	offline     map[string]bool            // steps of which the board may know less
 	broken      error                      // an append failed in the middle: nothing may follow
 }
 
@@ -72,6 +75,7 @@ func openJournal(dir planDir, plan, party string) (_ *journal, err error) {
 	}
 	j := &journal{
 		f: f, plan: plan, party: party, marks: map[string]Mark{}, results: map[string]json.RawMessage{},
+		offline: map[string]bool{},
 	}
 	if err := j.load(); err != nil {
 		return nil, fail.Refused(fmt.Errorf("read %s: %w", f.Name(), err),
@@ -170,9 +174,13 @@ func (j *journal) applyLine(l journalLine) {
 	if l.What == claimedLine {
 		clear(j.marks)
 		clear(j.results)
+		clear(j.offline)
 		return
 	}
 	j.marks[l.Step] = l.What
+	if l.Offline {
+		j.offline[l.Step] = true
+	}
 	if l.What == DoneOK {
 		j.results[l.Step] = l.Result
 	}

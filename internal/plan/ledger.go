@@ -27,6 +27,7 @@ type ledger struct {
 	plan *Plan
 	dir  planDir // "" without a code
 	code Code
+	kept uint64 // the sequence number of the state that keepState wrote last
 }
 
 // openLedger returns [ErrNoCode] if this machine does not have the plan's code.
@@ -60,6 +61,12 @@ func (r *Runner) keptCode(id string) (planDir, Code, error) {
 func (r *Runner) Code(id string) (Code, error) {
 	_, code, err := r.keptCode(id)
 	return code, err
+}
+
+// LocalDir returns the plan's directory on this machine, which no other user can read. It creates it.
+func (r *Runner) LocalDir(p *Plan) (string, error) {
+	dir, err := makePlanDir(r.Dir, p.ID)
+	return string(dir), err
 }
 
 // issueCode returns the code of a plan that is about to be opened. A new one is on disk before the plan is in
@@ -149,6 +156,7 @@ func (l *ledger) readState(ctx context.Context) (*State, string, error) {
 	}
 	st.Sequence = d.Sequence
 	if l.dir != "" {
+		l.keepState(st.Sequence, d.Content)
 		err = l.dir.raiseSeen(st.Sequence)
 	}
 	return st, version, err
@@ -161,13 +169,15 @@ func (l *ledger) writeState(ctx context.Context, version string, st *State) (boo
 		return false, err
 	}
 	name := stateName(l.plan.ID)
-	if doc, err = l.code.sealDocument(name, st.Sequence+1, doc); err != nil {
+	sealed, err := l.code.sealDocument(name, st.Sequence+1, doc)
+	if err != nil {
 		return false, err
 	}
-	if ok, err := writeDocument(ctx, l.Board, name, version, doc); err != nil || !ok {
+	if ok, err := writeDocument(ctx, l.Board, name, version, sealed); err != nil || !ok {
 		return false, err
 	}
 	st.Sequence++
+	l.keepState(st.Sequence, doc)
 	return true, l.dir.raiseSeen(st.Sequence)
 }
 

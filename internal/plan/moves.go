@@ -138,7 +138,7 @@ func (s *State) checkRunnable(p *Plan, party string) error {
 
 // missingBefore returns the steps directly before one that are not done.
 func (s *State) missingBefore(p *Plan, step string) []string {
-	return slices.DeleteFunc(p.Before(step), func(b string) bool { return s.markOf(b) == DoneOK })
+	return slices.DeleteFunc(s.awaited(p, step), func(b string) bool { return s.markOf(b) == DoneOK })
 }
 
 // begunAfter returns the steps that wait directly for one and are begun: they must be undone first.
@@ -186,7 +186,7 @@ func (s *State) failedBefore(p *Plan, step string) error {
 	before := p.allBefore(step)
 	for _, b := range p.Steps {
 		st := s.Steps[b.Name]
-		if st == nil || st.Mark != Failed || !before[b.Name] {
+		if st == nil || st.Mark != Failed || !before[b.Name] || slices.Contains(s.Late, b.Party) {
 			continue
 		}
 		return fail.New(fail.Failed, fmt.Errorf("step %q of plan %s, which comes before %q, failed on %s: %s",
@@ -243,7 +243,7 @@ func (s *State) phaseBySteps(p *Plan) Phase {
 	switch s.Phase {
 	case Open, Done:
 		if slices.ContainsFunc(p.Steps, func(step Step) bool {
-			return !step.Optional && s.markOf(step.Name) != DoneOK
+			return !step.Optional && !slices.Contains(s.Late, step.Party) && s.markOf(step.Name) != DoneOK
 		}) {
 			return Open
 		}
@@ -286,14 +286,19 @@ func (s *State) beginRollback(p *Plan, by author) error {
 	}
 	for _, step := range p.Steps {
 		if _, err := next(s.markOf(step.Name), undoBegins, step); err != nil {
-			return fail.Refused(fmt.Errorf("plan %s can only go forward: %w", p.ID, err),
-				fmt.Sprintf("resume it: steward plan run %s --party %s", p.ID, step.Party))
+			return p.onlyForward(step, err)
 		}
 	}
 	s.Phase = RollingBack
 	s.addEvent(by, "%s%s", rolledBackBy, by.Host)
 	s.settlePhase(p, by)
 	return nil
+}
+
+// onlyForward refuses a rollback because of a step that cannot be undone.
+func (p *Plan) onlyForward(step Step, why error) error {
+	return fail.Refused(fmt.Errorf("plan %s can only go forward: %w", p.ID, why),
+		fmt.Sprintf("resume it: steward plan run %s --party %s", p.ID, step.Party))
 }
 
 // leaveParty takes over a party whose machine is permanently lost, so that its steps count as undone.

@@ -27,8 +27,14 @@ func (w *partyRun) perform(ctx context.Context, step Step, d direction) (*State,
 	if err != nil {
 		return st, err
 	}
-	again := st.markOf(step.Name) != ""
+	offline := w.journal.offline[step.Name]
+	again := st.markOf(step.Name) != "" || offline
 	if again && w.journal.markOf(step.Name) == journalMarks[d.ends] { // it stopped before the store knew
+		if offline {
+			if st, err = w.updateStep(ctx, step, d.begins, nil, ""); err != nil {
+				return st, err
+			}
+		}
 		return w.updateStep(ctx, step, d.ends, w.journal.resultOf(step.Name), "")
 	}
 	if d == doing { // while it waited, the plan may have been closed, or another one opened
@@ -128,7 +134,10 @@ func (w *partyRun) recordFailure(ctx context.Context, step Step, d direction, ca
 
 // newTask returns what an action is given.
 func (w *partyRun) newTask(step Step, st *State, again bool) *Task {
-	t := &Task{Plan: w.plan, Step: step, Again: again, say: w.Say, results: map[string]json.RawMessage{}}
+	t := &Task{
+		Plan: w.plan, Step: step, Again: again, Late: st.Late, Phase: st.Phase, say: w.Say, ledger: w.ledger,
+		results: map[string]json.RawMessage{},
+	}
 	for name := range w.plan.allBefore(step.Name) {
 		if s := st.Steps[name]; s != nil {
 			t.results[name] = s.Result
@@ -167,7 +176,7 @@ func encodeResult(v any) (json.RawMessage, error) {
 func (w *partyRun) compareJournal(st *State) error {
 	for _, step := range w.plan.Of(w.party) {
 		here, board := w.journal.markOf(step.Name), st.markOf(step.Name)
-		if !reachable(here, board) {
+		if !reachable(here, board) && !w.journal.offline[step.Name] {
 			return fail.Refused(fmt.Errorf(
 				"step %q of plan %s is %s in this machine's journal but %q in the "+
 					"store: the store was reverted or changed", step.Name, w.plan.ID, here, board),

@@ -32,6 +32,10 @@ type Plan struct {
 	Basis    json.RawMessage `json:"basis,omitempty"`
 	Warnings []string        `json:"warnings,omitempty"`
 	Steps    []Step          `json:"steps"`
+	// MayBeLate are the parties without which the plan can continue, and MaxLate is how many of them at once;
+	// see [Runner.ContinueWithout]. No order between other parties may depend on their steps.
+	MayBeLate []string `json:"may_be_late,omitempty"`
+	MaxLate   int      `json:"max_late,omitempty"`
 }
 
 // Step is what one party does at once.
@@ -51,4 +55,6 @@ type Step struct {
 	Final bool `json:"final,omitempty"`
 	// Optional means that the plan is done without it, as for the clean-up on a dead host.
 	Optional bool `json:"optional,omitempty"`
+	// Seconds is how long the step is expected to take; 0 if that is unknown.
+	Seconds int `json:"seconds,omitempty"`
 }

@@ -28,6 +28,15 @@ func (r *Runner) rollbackParty(ctx context.Context, p *Plan, party string, o run
 }
 
 func (w *partyRun) undoSteps(ctx context.Context) (*State, error) {
+	if len(w.journal.offline) > 0 { // the board does not know all that has to be undone
+		st, err := w.State(ctx, w.plan)
+		if err == nil {
+			err = w.undoOffline(ctx, st)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	st, err := w.enter(ctx, "roll back", func(s *State, by author) (err error) {
 		switch {
 		case s.Parties[w.party] == nil: // a party that has begun nothing need not be claimed now

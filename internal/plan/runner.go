@@ -40,6 +40,9 @@ type Runner struct {
 	// Invitation, unless nil, returns the command with which the machine of a party joins a plan. The default
 	// is `steward plan run`.
 	Invitation func(p *Plan, party string) string
+	// Without, unless nil, returns the command with which the plan continues without a party. It is printed
+	// during a long wait for one that may be late.
+	Without func(party string) string
 
 	// Patience is how long an unreachable store is retried; 0 means 45 seconds.
 	Patience time.Duration
@@ -102,6 +105,9 @@ func (r *Runner) Run(ctx context.Context, p *Plan, party string) error {
 }
 
 func (w *partyRun) doSteps(ctx context.Context) error {
+	if err := w.checkNotUndone(); err != nil {
+		return err
+	}
 	st, err := w.enter(ctx, "claim", func(s *State, by author) error {
 		if err := s.checkRunnable(w.plan, w.party); err != nil {
 			return err

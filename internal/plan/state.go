@@ -49,6 +49,8 @@ type State struct {
 	Parties map[string]*PartyState `json:"parties,omitempty"`
 	Steps   map[string]*StepState  `json:"steps,omitempty"`
 	Events  []Event                `json:"events,omitempty"`
+	// Late are the parties that no other one waits for. The plan is done without their steps.
+	Late []string `json:"late,omitempty"`
 	// Sequence counts the versions in the store. It is written beside the state.
 	Sequence uint64 `json:"-"`
 }
@@ -129,6 +131,9 @@ func (s *State) Validate(p *Plan) error {
 	case !slices.Contains([]Phase{Open, Done, RollingBack, RolledBack, Abandoned}, s.Phase):
 		return fmt.Errorf("unknown phase %.20q", s.Phase)
 	}
+	if err := p.checkLateParties(s.Late); err != nil {
+		return err
+	}
 	parties := p.Parties()
 	for name, party := range s.Parties {
 		if !slices.Contains(parties, name) || party == nil {
@@ -166,7 +171,7 @@ func (s *State) validateStep(p *Plan, step Step, st *StepState) error {
 	case len(st.Result) > maxResult:
 		return fmt.Errorf("its result has %d bytes (limit %d)", len(st.Result), maxResult)
 	}
-	for _, b := range p.Before(step.Name) {
+	for _, b := range s.awaited(p, step.Name) {
 		mark := s.markOf(b)
 		if mark != DoneOK && (st.Mark != Undone || mark != Undoing && mark != Undone) {
 			return fmt.Errorf("%s, although step %q, which comes before it, is %q", st.Mark, b, mark)

@@ -1,6 +1,9 @@
 package plan
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Status is the progress of a plan on all its hosts, for people and scripts.
 type Status struct {
@@ -19,6 +22,8 @@ type Status struct {
 	// means that a rollback is no longer possible.
 	RollbackUntil string `json:"rollback_until,omitempty"`
 	RollbackOver  bool   `json:"rollback_over"`
+	// SecondsLeft estimates how long an open plan still takes if all its machines are at work; 0 if unknown.
+	SecondsLeft int `json:"seconds_left,omitempty"`
 	// Authenticated means that machines with the plan's code wrote the state; Problem is why this machine,
 	// which has the code, does not believe it.
 	Authenticated bool   `json:"authenticated"`
@@ -29,6 +34,8 @@ type Status struct {
 type PartyStatus struct {
 	Party string `json:"party"`
 	PartyState
+	// Late means that the plan continues without it.
+	Late  bool         `json:"late,omitempty"`
 	Steps []StepStatus `json:"steps"`
 }
 
@@ -49,9 +56,10 @@ func (p *Plan) Status(st *State) *Status {
 	s := &Status{
 		ID: p.ID, Kind: p.Kind, Title: p.Title, Cluster: p.Cluster, Made: p.Made, MadeBy: p.MadeBy,
 		Phase: st.Phase, Finished: st.Phase.Finished(), Changed: st.Changed, Events: st.Events,
+		SecondsLeft: p.secondsLeft(st, now()),
 	}
 	for _, party := range p.Parties() {
-		ps := PartyStatus{Party: party}
+		ps := PartyStatus{Party: party, Late: slices.Contains(st.Late, party)}
 		if have := st.Parties[party]; have != nil {
 			ps.PartyState = *have
 		}
@@ -68,6 +76,42 @@ func (p *Plan) Status(st *State) *Status {
 	}
 	s.RollbackOver = s.RollbackOver || s.Phase == Done || s.Phase == Abandoned
 	return s
+}
+
+// maxSeconds bounds the estimate of a step, which may come from a plan that is not authenticated.
+const maxSeconds = 24 * 3600
+
+// secondsLeft returns the expected time of the longest chain of steps that are not done.
+func (p *Plan) secondsLeft(st *State, at time.Time) (left int) {
+	if st.Phase != Open {
+		return 0
+	}
+	ends := map[string]int{}
+	for _, step := range p.Order() {
+		if st.markOf(step.Name) == DoneOK || step.Optional || slices.Contains(st.Late, step.Party) {
+			continue
+		}
+		begins, takes := 0, min(max(step.Seconds, 0), maxSeconds)
+		for _, b := range p.Before(step.Name) {
+			begins = max(begins, ends[b])
+		}
+		if st.markOf(step.Name) == Begun && takes > 0 {
+			takes = max(1, takes-max(0, int(at.Sub(st.Steps[step.Name].Began).Seconds())))
+		}
+		ends[step.Name] = begins + takes
+		left = max(left, begins+takes)
+	}
+	return left
+}
+
+// Behind returns the late parties that still have steps to do.
+func (s *Status) Behind() (parties []string) {
+	for _, party := range s.Parties {
+		if party.Late && party.Steps[len(party.Steps)-1].Mark != DoneOK {
+			parties = append(parties, party.Party)
+		}
+	}
+	return parties
 }
 
 func (s *State) stepStatus(p *Plan, step Step) StepStatus {

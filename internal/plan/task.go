@@ -17,6 +17,11 @@ type Action struct {
 	// Late returns an error unless an optional step still fits this machine after another plan was opened. If
 	// it is nil, the step never does.
 	Late func(ctx context.Context, t *Task) error
+	// Offline replaces the wait for other parties while there is no board: it returns once it has observed
+	// that the step can begin. If it is nil, the step needs the board. See [Runner.RunOffline].
+	Offline func(ctx context.Context, t *Task) error
+	// OfflineUndo does the same before the step is undone. If it is nil, the step is undone at once.
+	OfflineUndo func(ctx context.Context, t *Task) error
 }
 
 // Actions has actions by the names that steps use.
@@ -28,11 +33,16 @@ type Task struct {
 	Step Step
 	// Again means that an earlier run began the step and did not record its end.
 	Again bool
+	// Late are the parties that the plan continues without. Their results may be missing.
+	Late []string
+	// Phase is that of the plan when this machine last read the board.
+	Phase Phase
 	// Output is what Do has found out or made. It is stored as JSON (at most 4 KiB), where later steps of any
 	// party read it, so it has no secrets.
 	Output any
 
 	say     func(string)
+	ledger  *ledger
 	results map[string]json.RawMessage // of the steps before it; its own only from this machine's journal
 }
 
@@ -52,6 +62,19 @@ func (t *Task) Result(step string, v any) (bool, error) {
 		return false, fmt.Errorf("result of step %q: %w", step, err)
 	}
 	return true, nil
+}
+
+// UpdateLate reads Late again, for a step that waits for other machines. If the board does not answer soon,
+// Late stays unchanged.
+func (t *Task) UpdateLate(ctx context.Context) {
+	if t.ledger == nil || t.ledger.Board == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollMost)
+	defer cancel()
+	if st, _, err := t.ledger.readState(ctx); err == nil {
+		t.Late = st.Late
+	}
 }
 
 // Say reports progress to people, in one line.

@@ -43,6 +43,9 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 				wait, soon = least, time.Now().Add(pollSoon)
 			}
 			w.say("%s: waiting %s", step.Name, text)
+			if text == said {
+				w.offerWithout(st, first.steps)
+			}
 			said, at = text, time.Now()
 		}
 		if err := pauseFor(ctx, wait); err != nil {

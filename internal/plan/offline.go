@@ -1,0 +1,194 @@
+package plan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/rootdir"
+)
+
+// Without a board, a machine has its journal, the last state that it has seen, and what actions can observe.
+// The next run with a board records there what was done meanwhile.
+
+// keepState keeps an authenticated state for runs without a board, if the plan's actions allow any. It
+// ignores errors: such a run must expect an outdated state anyway.
+func (l *ledger) keepState(sequence uint64, doc []byte) {
+	offline := func(s Step) bool { return l.Actions[s.Action].Offline != nil }
+	if sequence > l.kept && slices.ContainsFunc(l.plan.Steps, offline) {
+		l.kept = sequence
+		_ = atomicfile.Write(l.dir.filePath(stateLeaf), doc, fileMode)
+	}
+}
+
+// Kept returns the newest plan whose code this machine has, without asking the board; nil if there is none.
+func (r *Runner) Kept() (newest *Plan, err error) {
+	entries, err := os.ReadDir(r.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fail.Hint(fmt.Errorf("list this machine's plans: %w", err), asRoot)
+	}
+	for _, e := range entries {
+		if !idForm.MatchString(e.Name()) {
+			continue
+		}
+		dir, _, err := r.keptCode(e.Name())
+		if errors.Is(err, ErrNoCode) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		doc, err := rootdir.ReadFile(dir.filePath(planLeaf), maxPlan)
+		if err != nil {
+			return nil, fmt.Errorf("read this machine's copy of plan %s: %w", e.Name(), err)
+		}
+		p, err := decodePlan(doc)
+		if err != nil {
+			return nil, err
+		}
+		if newest == nil || p.Made.After(newest.Made) {
+			newest = p
+		}
+	}
+	return newest, nil
+}
+
+// RunOffline is [Runner.Run] without a board, for a party that this machine has claimed. Instead of waiting
+// for other parties it calls [Action.Offline]. It stops before the first step that needs the board, and
+// returns that step; nil if all are done. late are further parties to continue without.
+func (r *Runner) RunOffline(ctx context.Context, p *Plan, party string, late []string) (*Step, error) {
+	w, st, err := r.startOffline(p, party)
+	if err != nil {
+		return nil, err
+	}
+	defer w.journal.close()
+	if err := st.checkRunnable(p, party); err != nil {
+		return nil, err
+	}
+	if err := w.checkNotUndone(); err != nil {
+		return nil, err
+	}
+	if err := st.addLate(p, late, author{r.Machine, now()}); err != nil {
+		return nil, err
+	}
+	for _, step := range p.Of(party) {
+		action := r.Actions[step.Action]
+		switch {
+		case w.journal.markOf(step.Name) == DoneOK || st.markOf(step.Name) == DoneOK:
+			continue
+		case action.Offline == nil:
+			return &step, nil
+		}
+		w.say("%s: %s", step.Name, step.Text)
+		if err := w.performOffline(ctx, st, step, doing, action.Offline, action.Do); err != nil {
+			return nil, fmt.Errorf("step %q of plan %s: %w", step.Name, p.ID, err)
+		}
+	}
+	return nil, nil
+}
+
+// RollbackOffline is [Runner.Rollback] without a board. Other machines do not learn of it. It is refused if
+// this machine knows that a step marked Final has begun; [Action.OfflineUndo] must find out the rest.
+func (r *Runner) RollbackOffline(ctx context.Context, p *Plan, party string) error {
+	w, st, err := r.startOffline(p, party)
+	if err != nil {
+		return err
+	}
+	defer w.journal.close()
+	return w.undoOffline(ctx, st)
+}
+
+// startOffline opens the journal, whose lock is the only one, and reads the last state that was seen here.
+func (r *Runner) startOffline(p *Plan, party string) (*partyRun, *State, error) {
+	if err := r.checkPlan(p, party); err != nil {
+		return nil, nil, err
+	}
+	l, err := r.openLedger(p)
+	if err != nil {
+		return nil, nil, err
+	}
+	doc, err := rootdir.ReadFile(l.dir.filePath(stateLeaf), maxState)
+	if err != nil {
+		return nil, nil, fail.Refused(fmt.Errorf("this machine has no state of plan %s: %w", p.ID, err),
+			"wait until the store is reachable")
+	}
+	st, err := decodeState(p, doc)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := st.checkOwner(p, party, r.Machine); err != nil {
+		return nil, nil, err
+	}
+	j, err := openJournal(l.dir, p.ID, party)
+	return &partyRun{ledger: l, party: party, journal: j}, st, err
+}
+
+// undoOffline undoes what the journal has, if the state allows a rollback.
+func (w *partyRun) undoOffline(ctx context.Context, st *State) error {
+	trial := *st // actions must see whether the board knew of the rollback
+	if err := trial.beginRollback(w.plan, author{w.Machine, now()}); err != nil {
+		return err
+	}
+	steps := w.plan.Of(w.party)
+	for _, step := range steps {
+		if _, err := next(w.journal.markOf(step.Name), undoBegins, step); err != nil {
+			return w.plan.onlyForward(step, err)
+		}
+	}
+	for _, step := range slices.Backward(steps) {
+		if mark := w.journal.markOf(step.Name); mark == "" || mark == Undone {
+			continue
+		}
+		action := w.Actions[step.Action]
+		if action.Undo != nil {
+			w.say("%s: undoing", step.Name)
+		}
+		if err := w.performOffline(ctx, st, step, undoing, action.OfflineUndo, action.Undo); err != nil {
+			return fmt.Errorf("undo step %q of plan %s: %w", step.Name, w.plan.ID, err)
+		}
+	}
+	return nil
+}
+
+// performOffline waits with observe, and then calls act between two lines of the journal. Both may be nil.
+func (w *partyRun) performOffline(ctx context.Context, st *State, step Step, d direction,
+	observe, act func(context.Context, *Task) error,
+) error {
+	task := w.newTask(step, st, w.journal.markOf(step.Name) != "")
+	for _, stage := range []struct {
+		call func(context.Context, *Task) error
+		then stepEvent
+	}{{observe, d.begins}, {act, d.ends}} {
+		err := context.Cause(ctx)
+		if err == nil && stage.call != nil {
+			err = stage.call(ctx, task)
+		}
+		if err != nil {
+			return err
+		}
+		line := journalLine{What: journalMarks[stage.then], Step: step.Name, Offline: true}
+		if line.Result, err = encodeResult(task.Output); err != nil {
+			return err
+		}
+		point := fmt.Sprintf("offline %s %s", stage.then, step.Name)
+		if err := w.around(point, func() error { return w.journal.appendLine(line) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkNotUndone refuses to continue a party that was rolled back without the board.
+func (w *partyRun) checkNotUndone() error {
+	for step := range w.journal.offline {
+		if mark := w.journal.markOf(step); mark == Undoing || mark == Undone {
+			return fail.Refused(fmt.Errorf("plan %s was rolled back on this machine", w.plan.ID),
+				fmt.Sprintf("complete that: steward plan rollback %s --party %s", w.plan.ID, w.party))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package plan_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plan"
+)
+
+// cutOff runs the first step of m1's plan with the board. It returns m1's runners with and without the board.
+func cutOff(t *testing.T, pl *place, p *plan.Plan) (online, offline *plan.Runner) {
+	t.Helper()
+	online = pl.on(t, "m1")
+	put := online.Actions["put"]
+	put.Offline = func(context.Context, *plan.Task) error { return nil }
+	online.Actions["put"] = put
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	online.Hook = func(point string) {
+		if point == "after board done a" {
+			cancel()
+		}
+	}
+	if err := online.Run(ctx, p, "m1"); !errors.Is(err, context.Canceled) {
+		t.Fatalf("the run was not interrupted: %v", err)
+	}
+	online.Hook = func(point string) {
+		if strings.Contains(point, "do ") {
+			t.Errorf("an action is repeated: %s", point)
+		}
+	}
+	return online, &plan.Runner{Dir: online.Dir, Machine: online.Machine, Actions: online.Actions}
+}
+
+// TestOffline: what was done without the board is recorded there later, and neither repeated nor rolled back.
+func TestOffline(t *testing.T) {
+	t.Parallel()
+	pl, ctx := filePlace(t), t.Context()
+	p := pl.opened(t, "a m1", "b m1", "c m1 final", "d m1")
+	online, offline := cutOff(t, pl, p)
+	if kept, err := offline.Kept(); err != nil || kept.ID != p.ID {
+		t.Fatalf("the kept plan is %v, %v", kept, err)
+	}
+	if left, err := offline.RunOffline(ctx, p, "m1", nil); left != nil || err != nil {
+		t.Fatal(left, err)
+	}
+	_, err := online.Rollback(ctx, p, "m1")
+	for _, err := range []error{err, offline.RollbackOffline(ctx, p, "m1")} {
+		if fail.ExitCode(err) != fail.Unsafe {
+			t.Errorf("a rollback after a final step: got %v, want a refusal", err)
+		}
+	}
+	if err := online.Run(ctx, p, "m1"); err != nil || pl.status(t, p.ID).Phase != plan.Done {
+		t.Errorf("the plan is not done: %v", err)
+	}
+	pl.world.want(t, "a", "b", "c", "d")
+}
+
+// TestOfflineRollback: steps that the board does not know are undone, with it or without it.
+func TestOfflineRollback(t *testing.T) {
+	t.Parallel()
+	for _, withBoard := range []bool{false, true} {
+		pl, ctx := filePlace(t), t.Context()
+		p := pl.opened(t, "a m1", "b m1", "c m1")
+		online, offline := cutOff(t, pl, p)
+		if _, err := offline.RunOffline(ctx, p, "m1", nil); err != nil {
+			t.Fatal(err)
+		}
+		if !withBoard {
+			if err := offline.RollbackOffline(ctx, p, "m1"); err != nil {
+				t.Fatal(err)
+			}
+			pl.world.want(t)
+			_, err := offline.RunOffline(ctx, p, "m1", nil)
+			for _, err := range []error{err, online.Run(ctx, p, "m1")} {
+				if fail.ExitCode(err) != fail.Unsafe {
+					t.Errorf("a run after a rollback: got %v, want a refusal", err)
+				}
+			}
+		}
+		if st, err := online.Rollback(ctx, p, "m1"); err != nil || st.Phase != plan.RolledBack {
+			t.Errorf("the plan is not rolled back: %v, %v", st, err)
+		}
+		pl.world.want(t)
+	}
+}
