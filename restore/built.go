@@ -40,7 +40,10 @@ func (r Result) Built() (Built, error) {
 }
 
 // ReadBuilt reads the same from a directory that was restored with that bump, and on which no etcd has run.
-func ReadBuilt(ctx context.Context, dataDir string, bump int64) (b Built, err error) {
+// compacted is the backup's compaction revision. If that compaction was unfinished, the bump has replaced it.
+func ReadBuilt(ctx context.Context, dataDir string, bump int64, compacted revision.Revision) (
+	b Built, err error,
+) {
 	err = dbfile.Read(datadir.DBPath(dataDir), func(f *dbfile.File) error {
 		newest, _, err := f.Revisions()
 		if err != nil {
@@ -50,6 +53,7 @@ func ReadBuilt(ctx context.Context, dataDir string, bump int64) (b Built, err er
 		if b.CompactRevision, err = f.FinishedCompaction(); err != nil {
 			return err
 		}
+		b.CompactRevision = max(b.CompactRevision, compacted)
 		if b.HashKV, err = f.HashKV(ctx, b.Revision, b.CompactRevision); err != nil {
 			return err
 		}

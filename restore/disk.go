@@ -46,12 +46,8 @@ func (p *Plan) checkDisk() error {
 	if p.DiskFree, err = free(p.placement.data); err != nil {
 		return err
 	}
-	refuse := func(dir string, need, free int64) error {
-		return fail.Refused(fmt.Errorf("not enough space for %s: %d MiB needed, %d MiB free", dir, need>>20,
-			free>>20), roomHint)
-	}
-	if p.DiskFree < p.DiskNeed {
-		return refuse(p.DataDir, p.DiskNeed, p.DiskFree)
+	if err := CheckSpace(p.DataDir, p.DiskNeed, p.DiskFree); err != nil {
+		return err
 	}
 	if p.DiskFree < p.DiskNeed+likely {
 		p.addNote(
@@ -63,9 +59,16 @@ func (p *Plan) checkDisk() error {
 		if err != nil {
 			return err
 		}
-		if walFree < logNeed {
-			return refuse(p.WALDir, logNeed, walFree)
-		}
+		return CheckSpace(p.WALDir, logNeed, walFree)
 	}
 	return nil
+}
+
+// CheckSpace refuses a directory that needs more bytes than are free.
+func CheckSpace(dir string, need, free int64) error {
+	if free >= need {
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("not enough space for %s: %d MiB needed, %d MiB free", dir, need>>20,
+		free>>20), roomHint)
 }

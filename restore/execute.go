@@ -36,18 +36,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 			err = errors.Join(err, e)
 		}
 	}()
-	if err := p.makeWorkDirs(); err != nil {
-		return res, err
-	}
-	o.beforeStep("fetch")
-	sum, err := p.fetchDatabase(ctx)
-	if err != nil {
-		return res, err
-	}
-	if err := p.applyChanges(ctx); err != nil {
-		return res, err
-	}
-	report, err := p.buildDataDir(ctx, sum)
+	report, err := buildInWorkDirs(ctx, p)
 	if err != nil {
 		return res, err
 	}
@@ -70,6 +59,22 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 		p.recordSuccessor(ctx, &res)
 	}
 	return res, nil
+}
+
+// buildInWorkDirs creates the working directories, and the data directory in them.
+func buildInWorkDirs(ctx context.Context, p *Plan) (r datadir.Report, err error) {
+	if err := p.makeWorkDirs(); err != nil {
+		return r, err
+	}
+	p.options.beforeStep("fetch")
+	sum, err := p.fetchDatabase(ctx)
+	if err != nil {
+		return r, err
+	}
+	if err := p.applyChanges(ctx); err != nil {
+		return r, err
+	}
+	return p.buildDataDir(ctx, sum)
 }
 
 // makeWorkDirs creates the working directories. It checks again what may have changed since the plan was

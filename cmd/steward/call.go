@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,7 +25,12 @@ type call struct {
 	// bars draw the progress of work until the next output. Without a terminal, and with -o json, they draw
 	// nothing.
 	bars *term.Bars
+	// inferred has values for flags, by name, that follow from this machine.
+	inferred map[string]string
 }
+
+// String returns the value of a flag, or the one that was inferred for it.
+func (c *call) String(flag string) string { return cmp.Or(c.inferred[flag], c.Context.String(flag)) }
 
 var errTimeout = errors.New("--timeout has expired")
 

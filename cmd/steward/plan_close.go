@@ -44,7 +44,7 @@ func planClose(ctx context.Context, s *session) error {
 			"hand: docs/HOSTS.md")
 		if r, err := all.store.Runner(ctx, p, nil); err != nil {
 			return err
-		} else if err := forgetKeys(ctx, r, p); err != nil {
+		} else if err := forgetKeys(ctx, r, p, true); err != nil {
 			return err
 		}
 	}

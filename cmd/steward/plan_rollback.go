@@ -65,8 +65,8 @@ func (j *joined) rollback(ctx context.Context, party string, lost []string) (err
 	} else {
 		after, err = r.Rollback(ctx, p, party)
 	}
-	if err == nil && after.Phase.Finished() {
-		err = forgetKeys(ctx, r, p)
+	if err == nil {
+		err = forgetKeys(ctx, r, p, after.Phase.Finished())
 	}
 	if err != nil {
 		return err
@@ -91,7 +91,6 @@ func (j *joined) rollback(ctx context.Context, party string, lost []string) (err
 
 // checkLost checks --without and --force before a person is asked.
 func (j *joined) checkLost(lost []string) error {
-	p := j.plan
 	switch reason := j.String("force"); {
 	case len(lost) > 0 && reason == "":
 		return fail.New(fail.Usage, errors.New("--without needs a reason"), "--force REASON")
@@ -99,7 +98,13 @@ func (j *joined) checkLost(lost []string) error {
 		return fail.New(fail.Usage, errors.New("--force is only for --without"),
 			"--without NAME, the party whose machine is permanently lost")
 	}
-	for _, party := range lost {
+	return j.checkParties(lost)
+}
+
+// checkParties returns an error for a name that is not a party of the plan.
+func (j *joined) checkParties(names []string) error {
+	p := j.plan
+	for _, party := range names {
 		if len(p.Of(party)) == 0 {
 			return fail.New(fail.Usage, fmt.Errorf("plan %s has no party %q", p.ID, party),
 				"its parties: "+strings.Join(p.Parties(), ", "))

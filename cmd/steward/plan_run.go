@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/cluster"
 )
 
 func planRunCommand() *cli.Command {
@@ -35,6 +36,9 @@ func (j *joined) execute(ctx context.Context, party string) error {
 		term.Counted(len(j.plan.Of(party)), "step", "steps"), party, j.store.Machine.Host)
 	if err := j.confirmPart(ctx, party, question); err != nil {
 		return err
+	}
+	if j.plan.Kind == cluster.Kind {
+		return j.runRestore(ctx, j.runner, j.plan, party)
 	}
 	return j.runPart(ctx, j.runner, j.plan, party)
 }

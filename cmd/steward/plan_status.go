@@ -175,6 +175,8 @@ func statusPage(p *term.Page, s *plan.Status, now time.Time) {
 		"what", s.Title,
 		"state", phaseText(s.Phase),
 		"rollback", rollbackText(s),
+		"time left", estimateText(s, now),
+		"late", strings.Join(s.Behind(), ", "),
 		"trust", trust)
 	if names := sharedSteps(s); names != nil {
 		stepGrid(p, s, names, now)
@@ -199,6 +201,13 @@ func statusPage(p *term.Page, s *plan.Status, now time.Time) {
 	}
 	p.Line("")
 	p.Table(t)
+}
+
+func estimateText(s *plan.Status, now time.Time) string {
+	if s.SecondsLeft == 0 || now.IsZero() {
+		return ""
+	}
+	return "about " + term.Age(time.Duration(s.SecondsLeft)*time.Second) + ", while all machines are at work"
 }
 
 func rollbackText(s *plan.Status) string {

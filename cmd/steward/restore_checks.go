@@ -67,7 +67,7 @@ func restoreInProgress(ctx context.Context, s *session) (id string, err error) {
 		return "", err
 	case st.Kind != cluster.Kind:
 		return "", none("")
-	case st.Finished:
+	case st.Finished && (st.Phase != plan.Done || len(st.Behind()) == 0):
 		return "", none(fmt.Sprintf(": the last one is %s since %s", st.Phase, term.Time(st.Changed)))
 	}
 	return id, nil
@@ -162,14 +162,6 @@ func (r *restoration) checkOutsiders(ctx context.Context, names []string) error 
 	return nil
 }
 
-// forgetKeys removes the keys of a restored backup from the store once its plan has ended.
-func forgetKeys(ctx context.Context, r *plan.Runner, p *plan.Plan) error {
-	if _, err := r.Code(p.ID); err != nil || p.Kind != cluster.Kind {
-		return nil //nolint:nilerr // without the code, nothing can be written
-	}
-	return r.Share(ctx, p, nil)
-}
-
 // askTrust lets a person accept the key that signed a backup, if that is all that is in the way. Without a
 // terminal, err says which flag does the same.
 func (r *restoration) askTrust(ctx context.Context, err error) error {
@@ -186,14 +178,11 @@ func (r *restoration) askTrust(ctx context.Context, err error) error {
 	return nil
 }
 
-// inviteToRestore returns the command for the other masters.
-func (c *call) inviteToRestore() string {
-	args := append([]string{"steward", "restore", "run"}, c.storeArgs()...)
-	if name := c.String("etcd"); name != "" {
-		args = append(args, "--etcd", name)
+// restoreCommand returns a command of the restore, such as "run", for this master or another one.
+func (c *call) restoreCommand(verb string) string {
+	args := append([]string{"steward", "restore", verb}, c.storeArgs()...)
+	if c.IsSet("etcd") {
+		args = append(args, "--etcd", c.String("etcd"))
 	}
 	return strings.Join(args, " ")
 }
-
-// invitation is inviteToRestore for the engine, which prints it while a master is waited for.
-func (c *call) invitation(*plan.Plan, string) string { return c.inviteToRestore() }

@@ -74,7 +74,7 @@ The new cluster gets its own token and ID, and a revision above all earlier ones
 			&cli.StringFlag{Name: "mode", Usage: "octal `MODE` of the data directory", DefaultText: "0700"},
 			dryRunFlag(),
 		}...),
-		Action: configured(restoreDataDir),
+		Action: restoring(restoreDataDir),
 	}
 }
 

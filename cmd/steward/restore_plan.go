@@ -22,6 +22,7 @@ import (
 	"etcd-steward/restore"
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/handover"
 )
 
 func restorePlanCommand() *cli.Command {
@@ -37,7 +38,7 @@ By default it restores the newest reachable revision. The age identity is needed
    steward restore plan
    steward restore plan --to-time "10 minutes ago"`,
 		Flags: append(pointFlags(), restorePlanFlags()...),
-		Action: configured(func(ctx context.Context, s *session) error {
+		Action: restoring(func(ctx context.Context, s *session) error {
 			return restoreCluster(ctx, s, s.Bool("single"))
 		}),
 	}
@@ -46,12 +47,15 @@ By default it restores the newest reachable revision. The age identity is needed
 func restorePlanFlags() []cli.Flag {
 	return []cli.Flag{
 		textFlag("initial-cluster",
-			"`LIST` of all members: m1=https://10.0.0.1:2380,m2=... (default: those of the backup)"),
+			"`LIST` of all members: m1=https://10.0.0.1:2380,m2=... (default: those of the backup)",
+			"members"),
 		boolFlag("single", "make a cluster of this machine's member alone"),
 		mapFlag(" (default: as passed to restore kit)"),
 		boolFlag("clone", "make a copy on other addresses while the original cluster continues"),
 		listFlag("gone",
 			"`MEMBERS` that are left out, and whose etcd is lost or disabled for good, so that it cannot return"),
+		boolFlag("then-grow", "afterwards, add the members that are left out again, as learners"),
+		listFlag("skip-check", "do without the `CHECK`: trial (rebuild and boot), or clock"),
 		textFlag("server-version",
 			"`MINOR` version of the etcd that will run, if older than the backed-up one (3.5)"),
 		boolFlag("dry-run", "print the plan and change nothing"), spoolFlag(), stateFlag(),
@@ -69,7 +73,13 @@ type restoration struct {
 	basis  cluster.Basis
 	moved  []manifest.ClusterMember // the members at the addresses of a map
 
-	warnings []string
+	secondaryObjects []string // that the restores of further etcds read
+	warnings         []string
+}
+
+// warn adds a warning to the plan.
+func (r *restoration) warn(format string, a ...any) {
+	r.warnings = append(r.warnings, fmt.Sprintf(format, a...))
 }
 
 // undoneShown is how many types of objects are listed.
@@ -97,6 +107,9 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 		return err
 	}
 	boundMemory()
+	if err := checkPlanFlags(s); err != nil {
+		return err
+	}
 	r, err := planRestore(ctx, s, single)
 	if err != nil {
 		return err
@@ -114,6 +127,7 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 	}
 	show := func(page *term.Page) {
 		restore.PrintCluster(r.point, page)
+		printTrial(page, r.basis)
 		r.printUndone(page)
 		page.Line("")
 		planPage(page, p)
@@ -184,8 +198,23 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 			return nil, err
 		}
 	}
+	return r, r.completeBasis(ctx, o)
+}
+
+// completeBasis decides the rest once the restore point is known. Questions come before the trial, which is
+// slow.
+func (r *restoration) completeBasis(ctx context.Context, o restore.Options) error {
 	r.encryptAsBefore()
-	return r, r.checkOld(ctx)
+	if err := r.checkOld(ctx); err != nil {
+		return err
+	}
+	if err := r.planSecondaries(ctx, o); err != nil {
+		return err
+	}
+	if err := r.planGrowth(); err != nil {
+		return err
+	}
+	return r.rehearse(ctx)
 }
 
 // encryptAsBefore lets the new cluster's first backup have the recipients of the restored one, if none are
@@ -201,23 +230,7 @@ func (r *restoration) encryptAsBefore() {
 // prepare plans the restore of this machine's member into a directory beside the present one. What the other
 // machines do follows from that.
 func (r *restoration) prepare(ctx context.Context, o restore.Options) (err error) {
-	if o.Etcd == nil {
-		return fail.New(fail.Usage, fmt.Errorf("this machine's etcd cannot be restored in place"),
-			"steward config show")
-	}
-	suffix := disk.AsideSuffix(time.Now())
-	if o.DataDir, err = disk.SuccessorPath(o.Etcd.DataDir, suffix); err != nil {
-		return err
-	}
-	if o.Etcd.WALDir != "" {
-		if o.WALDir, err = disk.SuccessorPath(o.Etcd.WALDir, suffix); err != nil {
-			return err
-		}
-	}
-	if r.point, err = restore.Prepare(ctx, o); err != nil {
-		return err
-	}
-	if err := r.point.Located().OpenAll(ctx); err != nil {
+	if r.point, err = prepareBeside(ctx, o); err != nil {
 		return err
 	}
 	r.undone, err = backup.CountUndone(ctx, r.point.Located(), backup.ViewOptions{
@@ -230,14 +243,36 @@ func (r *restoration) prepare(ctx context.Context, o restore.Options) (err error
 	return ctx.Err()
 }
 
+// prepareBeside plans a restore into directories beside those of o.Etcd, and opens the objects that it reads.
+func prepareBeside(ctx context.Context, o restore.Options) (p *restore.Plan, err error) {
+	if o.Etcd == nil {
+		return nil, fail.New(fail.Usage, fmt.Errorf("this machine's etcd cannot be restored in place"),
+			"steward config show")
+	}
+	suffix := disk.AsideSuffix(time.Now())
+	if o.DataDir, err = disk.SuccessorPath(o.Etcd.DataDir, suffix); err != nil {
+		return nil, err
+	}
+	if o.Etcd.WALDir != "" {
+		if o.WALDir, err = disk.SuccessorPath(o.Etcd.WALDir, suffix); err != nil {
+			return nil, err
+		}
+	}
+	if p, err = restore.Prepare(ctx, o); err != nil {
+		return nil, err
+	}
+	return p, p.Located().OpenAll(ctx)
+}
+
 // execute opens the plan, prints what to type on the other machines, and executes this machine's part.
 func (r *restoration) execute(ctx context.Context, p *plan.Plan) error {
 	runner, err := r.store.Runner(ctx, p, r.site.Actions())
 	if err != nil {
 		return err
 	}
-	runner.Invitation = r.invitation
-	if runner.Secret, err = r.readingRights(ctx); err != nil { // also to resume on this machine
+	keys := handover.Machine{Runner: runner, Plan: p}
+	r.site.Keys = keys
+	if err := r.offerKeys(ctx, keys); err != nil { // also to resume on this machine
 		return err
 	}
 	if err := runner.Open(ctx, p); err != nil {
@@ -249,41 +284,33 @@ func (r *restoration) execute(ctx context.Context, p *plan.Plan) error {
 			return err
 		}
 		r.note("leave this running, and type on each of the other masters (%s): %s",
-			strings.Join(others, ", "), r.inviteToRestore())
+			strings.Join(others, ", "), r.restoreCommand("run"))
 		r.note("it asks for this code: %s", code.Reveal())
 		r.note("to see the code again, type here: cat %s", filepath.Join(runner.Dir, p.ID, "code"))
 	}
 	return r.runRestore(ctx, runner, p, p.Parties()[0])
 }
 
-// runRestore runs a party of a restore. The first one's machine removes the keys of the backup at the end,
-// and says what is left for people.
-func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, party string) error {
-	err := a.runPart(ctx, r, p, party)
-	if ctx.Err() != nil {
-		a.note("interrupted; resume: steward restore run; bring the old state back: steward restore rollback")
-	}
-	if err != nil || party != p.Parties()[0] {
-		return err
-	}
-	a.note("the cluster is restored. Now restart everything that caches its state, on every node: " +
-		"systemctl restart kubelet; then kube-proxy, the CNI and every operator that watches the API")
-	return forgetKeys(ctx, r, p)
-}
-
 // restoreSite returns this machine as a part of a cluster that is restored.
 func restoreSite(ctx context.Context, s *session) (*act.Site, error) {
+	site, err := offlineSite(s)
+	if err == nil {
+		site.Repo, err = s.repository(ctx)
+	}
+	return site, err
+}
+
+// offlineSite is restoreSite without a repository.
+func offlineSite(s *session) (*act.Site, error) {
 	access, err := s.access()
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.repository(ctx)
-	if err != nil {
-		return nil, err
-	}
 	m := host.Detect("/")
-	return &act.Site{
-		Repo: r, Machine: m, Control: setup.NewControl(m), Etcd: s.String("etcd"), Access: access,
+	site := &act.Site{
+		Machine: m, Control: setup.NewControl(m), Etcd: s.String("etcd"), Access: access,
 		Backup: s.backupNow, Progress: s.bars.Update,
-	}, nil
+	}
+	site.Secondary = secondarySites(s, site)
+	return site, nil
 }

@@ -3,8 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
-	"filippo.io/age"
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/internal/address"
@@ -12,6 +13,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/handover"
 )
 
 func restoreRunCommand() *cli.Command {
@@ -22,28 +24,52 @@ func restoreRunCommand() *cli.Command {
 		Description: `Finds the open plan, asks for the code that ` + "`steward restore plan`" + ` printed, and executes the part of this machine's member. After a crash,
 an error or Ctrl-C, the same command resumes.
 With --single, it needs no plan: it restores a cluster of this machine's member alone.
+If a master is down, --without continues with the others, as long as they are a quorum. If the store fails once the data are rebuilt, --offline finishes
+without it.
 
    steward restore run
+   steward restore run --without m3
    steward restore run --single --to-time "10 minutes ago"`,
-		Flags:  append(append(pointFlags(), restorePlanFlags()...), partyFlags()[1:3]...),
-		Action: configured(restoreRun),
+		Flags:  slices.Concat(pointFlags(), restorePlanFlags(), joiningFlags()),
+		Action: restoring(restoreRun),
 	}
 }
 
-func restoreRun(ctx context.Context, s *session) error {
+func joiningFlags() []cli.Flag {
+	return append(partyFlags()[1:3], offlineFlag(),
+		listFlag("without", "continue without the master `NAME`, which is down and can join later"))
+}
+
+// checkRunFlags refuses flags that would have no effect.
+func checkRunFlags(s *session) error {
+	unused, why := append(pointFlags(), restorePlanFlags()...), "needs --single here: an open plan is fixed"
 	if s.Bool("single") {
 		if s.NArg() > 0 {
 			return s.usage("--single makes a plan of its own: it cannot be combined with PLAN")
 		}
-		return restoreCluster(ctx, s, true)
+		unused, why = joiningFlags(), "is for an open plan, and --single makes a new one"
 	}
-	if s.IsSet("map") || s.IsSet("clone") {
-		return s.usage("--map and --clone need --single here: an open plan already has its addresses")
+	for _, f := range unused {
+		if name := f.Names()[0]; s.IsSet(name) && name != "spool-dir" && name != "state-dir" {
+			return s.usage("--%s %s", name, why)
+		}
+	}
+	return nil
+}
+
+func restoreRun(ctx context.Context, s *session) error {
+	switch err := checkRunFlags(s); {
+	case err != nil:
+		return err
+	case s.Bool("single"):
+		return restoreCluster(ctx, s, true)
+	case s.Bool("offline"):
+		return runOffline(ctx, s)
 	}
 	boundMemory()
 	j, err := joinRestore(ctx, s)
 	if err != nil {
-		return err
+		return adviseOffline(s, "run", err)
 	}
 	party, err := j.memberHere()
 	if err != nil {
@@ -51,6 +77,18 @@ func restoreRun(ctx context.Context, s *session) error {
 	}
 	if err := checkConfigured(host.Detect("/"), s.String("etcd")); err != nil {
 		return err
+	}
+	if late := s.words("without"); len(late) > 0 {
+		if err := j.confirmLate(ctx, party, late); err != nil {
+			return err
+		}
+		if err := j.runner.ContinueWithout(ctx, j.plan, late); err != nil {
+			return err
+		}
+		if j.runner.Local().Running(j.plan, party) {
+			s.note("the command that is already running here continues")
+			return j.showStatus(ctx, j.plan.ID)
+		}
 	}
 	question := fmt.Sprintf("Restore this master (%s)? Once all masters are ready, this stops its control "+
 		"plane and etcd.", party)
@@ -66,11 +104,22 @@ func joinRestore(ctx context.Context, s *session) (*joined, error) {
 	if err != nil {
 		return nil, err
 	}
-	j, err := s.joinPlan(ctx, id)
-	if err == nil {
-		j.runner.Invitation = s.invitation
+	return s.joinPlan(ctx, id)
+}
+
+// confirmLate checks the masters that --without names, and asks whether they are down.
+func (j *joined) confirmLate(ctx context.Context, own string, late []string) error {
+	if len(late) == 0 {
+		return nil
 	}
-	return j, err
+	if slices.Contains(late, own) {
+		return j.usage("--without %s names this master: type it on another one", own)
+	}
+	if err := j.checkParties(late); err != nil {
+		return err
+	}
+	return j.confirm(ctx, fmt.Sprintf("Are etcd and the API server of %s down? Continue without?",
+		strings.Join(late, ", ")))
 }
 
 // memberHere returns the party of the member that this machine has.
@@ -101,8 +150,11 @@ func (j *joined) restoreActions(ctx context.Context) (plan.Actions, error) {
 		return nil, err
 	}
 	j.vouched = b.Signers
-	keys, err := j.useReadingRights(ctx)
-	if err != nil {
+	keys := handover.Machine{Runner: j.runner, Plan: j.plan}
+	if j.links, err = keys.Links(ctx); err != nil {
+		return nil, err
+	}
+	if err := inferEtcd(j.session); err != nil { // for `steward plan run`
 		return nil, err
 	}
 	site, err := restoreSite(ctx, j.session)
@@ -112,13 +164,7 @@ func (j *joined) restoreActions(ctx context.Context) (plan.Actions, error) {
 	if p := site.Repo.Trust(); b.AllowUnsigned != "" {
 		p.AllowUnsigned = b.AllowUnsigned
 	}
-	site.Identities = func(ctx context.Context, p *plan.Plan) ([]age.Identity, error) {
-		ids, err := j.identities()
-		if keys != nil {
-			ids = append(ids, keys)
-		}
-		return ids, err
-	}
+	site.Keys, site.Identities = keys, sharedIdentities(j.session, keys)
 	return site.Actions(), nil
 }
 
@@ -126,6 +172,7 @@ func restoreStatusCommand() *cli.Command {
 	c := planStatusCommand()
 	c.Usage = "show the progress of the restore on all masters"
 	c.Description = "The same as `steward plan status`.\n\n   steward restore status --watch"
+	c.Action = restoring(planStatus)
 	return c
 }
 
@@ -137,21 +184,28 @@ func restoreRollbackCommand() *cli.Command {
 		Description: `Type it on every master. It is refused once an API server may have started on the restored cluster: then restore another moment.
 
    steward restore rollback`,
-		Flags: append(partyFlags()[1:], withoutPartyFlags()...),
-		Action: configured(func(ctx context.Context, s *session) error {
-			j, err := joinRestore(ctx, s)
-			if err != nil {
-				return err
+		Flags: append(partyFlags()[1:], append(withoutPartyFlags(), offlineFlag())...),
+		Action: restoring(func(ctx context.Context, s *session) error {
+			if s.Bool("offline") {
+				return rollbackOffline(ctx, s)
 			}
-			party, err := j.memberHere()
-			if err != nil {
-				return err
-			}
-			lost := s.StringSlice("without")
-			if err := j.checkLost(lost); err != nil {
-				return err
-			}
-			return j.rollback(ctx, party, lost)
+			return adviseOffline(s, "rollback", restoreRollback(ctx, s))
 		}),
 	}
+}
+
+func restoreRollback(ctx context.Context, s *session) error {
+	j, err := joinRestore(ctx, s)
+	if err != nil {
+		return err
+	}
+	party, err := j.memberHere()
+	if err != nil {
+		return err
+	}
+	lost := s.StringSlice("without")
+	if err := j.checkLost(lost); err != nil {
+		return err
+	}
+	return j.rollback(ctx, party, lost)
 }

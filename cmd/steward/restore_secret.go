@@ -1,82 +1,88 @@
 package main
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
-	"etcd-steward/backup/repo/envelope"
+	"filippo.io/age"
+
+	"etcd-steward/backup/repo"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plan"
+	"etcd-steward/restore"
+	"etcd-steward/restore/act"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/handover"
 )
 
-// readingRights are what the first machine of a restore shares with the others, which may be allowed to write
-// backups, but not to read them: the keys of the objects that the restore needs, and links to them.
-type readingRights struct {
-	Keys  []byte            `json:"keys,omitempty"`  // see envelope.FileKeys
-	Links map[string]string `json:"links,omitempty"` // by key in the store
+const linksValid = 24 * time.Hour
+
+// objectsOf returns the keys in the store of the objects that a restore reads.
+func objectsOf(r *repo.Repo, p *restore.Plan) []string {
+	keys := p.Located().Objects()
+	for i, key := range keys {
+		keys[i] = r.Cluster() + "/" + key
+	}
+	return keys
 }
 
-const (
-	linksValid = 24 * time.Hour
-	rightsMax  = 64 << 20 // uncompressed
-	// rightsStored is what a plan can share, compressed: 20,000 objects with links, 60,000 without.
-	rightsStored = 2 << 20
-)
-
-// readingRights returns them as the plan's secret.
-func (r *restoration) readingRights(ctx context.Context) ([]byte, error) {
+// offerKeys prepares the plan's secret: the file keys of the objects that it reads, and links to them.
+func (r *restoration) offerKeys(ctx context.Context, m handover.Machine) error {
 	sc, err := r.cfg.StoreConfig()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	keys := r.point.Located().Objects()
-	for i, key := range keys {
-		keys[i] = r.site.Repo.Documents().Cluster + "/" + key
+	objects := append(objectsOf(r.site.Repo, r.point), r.secondaryObjects...)
+	links, err := sc.LinksTo(ctx, objects, linksValid)
+	if err != nil {
+		return err
 	}
-	out := readingRights{Keys: r.keys.Bytes()}
-	if out.Links, err = sc.LinksTo(ctx, keys, linksValid); err != nil {
-		return nil, err
-	}
-	text, err := out.encode()
-	if err == nil && len(text) > rightsStored {
+	if err = m.Offer(r.keys, links); errors.Is(err, handover.ErrTooLarge) {
 		r.note("%d objects are too many for links: the other masters need S3 keys that can read backups",
-			len(keys))
-		out.Links = nil
-		text, err = out.encode()
+			len(objects))
+		err = m.Offer(r.keys, nil)
 	}
-	if err == nil && len(text) > rightsStored {
-		err = fail.Hint(fmt.Errorf("the restore point has %d objects: too many for one plan", len(keys)),
+	if errors.Is(err, handover.ErrTooLarge) {
+		err = fail.Hint(fmt.Errorf("the restore point has %d objects: too many for one plan", len(objects)),
 			"steward backup compact makes one backup of them; then: steward restore plan")
 	}
-	return text, err
+	return err
 }
 
-func (r readingRights) encode() ([]byte, error) {
-	var b bytes.Buffer
-	w := gzip.NewWriter(&b)
-	err := errors.Join(json.NewEncoder(w).Encode(r), w.Close())
-	return b.Bytes(), err
+// sharedIdentities returns a source of the keys that the first master has shared. A master that joined too
+// late for that asks for the identity, once.
+func sharedIdentities(s *session, m handover.Machine) act.Identities {
+	var asked []age.Identity
+	return func(ctx context.Context, _ *plan.Plan) ([]age.Identity, error) {
+		keys, missing := m.FileKeys(ctx)
+		if missing == nil {
+			ids, err := s.identities()
+			return append(ids, keys), err
+		}
+		if !errors.Is(missing, handover.ErrNotRecipient) {
+			return nil, missing
+		}
+		var err error
+		if asked == nil {
+			asked, err = s.identitiesOrAsk(ctx)
+		}
+		if err == nil && asked == nil {
+			err = fail.New(fail.Usage, missing, s.restoreCommand("run")+" --identity FILE")
+		}
+		return asked, err
+	}
 }
 
-// useReadingRights reads a plan's secret. From then on, the session opens stores with its links.
-func (j *joined) useReadingRights(ctx context.Context) (*envelope.FileKeys, error) {
-	secret, err := j.runner.Shared(ctx, j.plan)
-	if err != nil || len(secret) == 0 {
-		return nil, err
+// forgetKeys removes this machine's one-time identity of a restore. If the machine is the last one of the
+// plan, it also removes the keys and links from the store.
+func forgetKeys(ctx context.Context, r *plan.Runner, p *plan.Plan, last bool) error {
+	if _, err := r.Code(p.ID); err != nil || p.Kind != cluster.Kind {
+		return nil //nolint:nilerr // without the code, nothing can be written
 	}
-	var rights readingRights
-	r, err := gzip.NewReader(bytes.NewReader(secret))
-	if err == nil {
-		err = json.NewDecoder(io.LimitReader(r, rightsMax)).Decode(&rights)
+	if err := (handover.Machine{Runner: r, Plan: p}).Forget(); err != nil || !last {
+		return err
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read the plan's secret: %w", err)
-	}
-	j.links = rights.Links
-	return envelope.ParseFileKeys(rights.Keys)
+	return r.Share(ctx, p, nil)
 }

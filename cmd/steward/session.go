@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +83,9 @@ func (c *call) resolveConfig() (*config.Config, error) {
 }
 
 // clusterName returns the cluster that the user has named; "" if none.
-func (c *call) clusterName() string { return c.value("cluster", "STEWARD_CLUSTER") }
+func (c *call) clusterName() string {
+	return cmp.Or(c.inferred["cluster"], c.value("cluster", "STEWARD_CLUSTER"))
+}
 
 // cluster returns the configuration of the requested cluster.
 func (s *session) cluster() (*config.Cluster, error) {
@@ -95,7 +98,7 @@ func (s *session) cluster() (*config.Cluster, error) {
 
 // silent returns a copy without notes, for optional requests.
 func (s *session) silent() *session {
-	return &session{call: &call{Context: s.Context, stderr: io.Discard}, cfg: s.cfg}
+	return &session{call: &call{Context: s.Context, stderr: io.Discard, inferred: s.inferred}, cfg: s.cfg}
 }
 
 // forReading returns what reading backups takes: identities, a directory for temporary files and the

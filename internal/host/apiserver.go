@@ -1,10 +1,12 @@
 package host
 
 import (
+	"net"
 	"net/url"
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/host/etcdconf"
 )
 
@@ -25,6 +27,63 @@ func (w *Workload) EtcdServers() []string {
 		}
 	}
 	return all
+}
+
+// Serves reports whether an etcd of this machine answers clients at one of the URLs.
+func (w *Workload) Serves(urls []string) bool {
+	advertised := etcdconf.Split(w.Settings["advertise-client-urls"].Value)
+	for _, own := range slices.Concat(w.ClientURLs(), advertised) {
+		listen, err := url.Parse(own)
+		if err != nil {
+			continue
+		}
+		anywhere := net.ParseIP(listen.Hostname()).IsUnspecified()
+		for _, raw := range urls {
+			u, err := url.Parse(raw)
+			if err == nil && u.Port() == listen.Port() && (sameHost(own, raw) ||
+				address.IsLoopback(raw) && (anywhere || address.IsLoopback(own)) ||
+				anywhere && address.IsHere(raw)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// EtcdAt returns the only etcd that serves one of the URLs; nil if none or several do.
+func (m *Machine) EtcdAt(urls []string) (found *Workload) {
+	for i := range m.Etcds {
+		if e := &m.Etcds[i]; e.Serves(urls) {
+			if found != nil {
+				return nil
+			}
+			found = e
+		}
+	}
+	return found
+}
+
+// MainEtcd returns the etcd in --etcd-servers of this machine's API servers; nil if it is not here.
+func (m *Machine) MainEtcd() *Workload {
+	var urls []string
+	for _, p := range m.Part("kube-apiserver") {
+		urls = append(urls, p.MainEtcdServers()...)
+	}
+	return m.EtcdAt(urls)
+}
+
+// Overrides returns the resources that --etcd-servers-overrides of this machine's API servers keep in an
+// etcd, as in "/events".
+func (m *Machine) Overrides(e *Workload) (resources []string) {
+	for _, p := range m.Part("kube-apiserver") {
+		for _, override := range etcdconf.Split(p.Settings["etcd-servers-overrides"].Value) {
+			resource, urls, _ := strings.Cut(override, "#")
+			if e.Serves(strings.Split(urls, ";")) && !slices.Contains(resources, resource) {
+				resources = append(resources, resource)
+			}
+		}
+	}
+	return resources
 }
 
 // Mention is a setting that contains a URL of etcd.

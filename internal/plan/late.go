@@ -2,7 +2,6 @@ package plan
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,19 +22,6 @@ func (r *Runner) ContinueWithout(ctx context.Context, p *Plan, parties []string)
 	}
 	_, err = l.update(ctx, func(s *State, by author) error { return s.addLate(p, parties, by) })
 	return err
-}
-
-// Running reports whether another process of this machine is executing a party.
-func (r *Runner) Running(p *Plan, party string) bool {
-	dir, err := openPlanDir(r.Dir, p.ID)
-	if err != nil {
-		return false
-	}
-	j, err := openJournal(dir, p.ID, party)
-	if err == nil {
-		j.close()
-	}
-	return errors.Is(err, errBusy)
 }
 
 func (s *State) addLate(p *Plan, parties []string, by author) error {

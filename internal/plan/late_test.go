@@ -50,7 +50,8 @@ func TestLateParty(t *testing.T) {
 			t.Errorf("without %q: got %v, want a refusal", late, err)
 		}
 	}
-	if err := errors.Join(pl.on(t, "m2").ContinueWithout(ctx, p, []string{"m3"}), run("m1", nil)); err != nil {
+	err := pl.on(t, "m2").ContinueWithout(ctx, p, []string{"m3"})
+	if err := errors.Join(err, run("m1", nil)); err != nil {
 		t.Fatal(err)
 	}
 	if st := pl.status(t, p.ID); st.Phase != plan.Done || !slices.Equal(st.Behind(), []string{"m3"}) {

@@ -63,16 +63,10 @@ func (r *Runner) Code(id string) (Code, error) {
 	return code, err
 }
 
-// LocalDir returns the plan's directory on this machine, which no other user can read. It creates it.
-func (r *Runner) LocalDir(p *Plan) (string, error) {
-	dir, err := makePlanDir(r.Dir, p.ID)
-	return string(dir), err
-}
-
 // issueCode returns the code of a plan that is about to be opened. A new one is on disk before the plan is in
 // the store, so that the same command finds it after a crash.
-func (r *Runner) issueCode(p *Plan) (Code, error) {
-	dir, err := makePlanDir(r.Dir, p.ID)
+func issueCode(parent string, p *Plan) (Code, error) {
+	dir, err := makePlanDir(parent, p.ID)
 	if err != nil {
 		return Code{}, err
 	}

@@ -13,8 +13,31 @@ import (
 	"etcd-steward/internal/rootdir"
 )
 
-// Without a board, a machine has its journal, the last state that it has seen, and what actions can observe.
-// The next run with a board records there what was done meanwhile.
+// A localRunner does without the board. It has this machine's journal, the last state that was seen here, and
+// what actions can observe. The next run with a board records there what was done meanwhile.
+type localRunner struct{ *Runner }
+
+// Local returns what the runner can do without its board.
+func (r *Runner) Local() localRunner { return localRunner{r} }
+
+// PlanDir returns the plan's directory on this machine, which no other user can read. It creates it.
+func (r localRunner) PlanDir(p *Plan) (string, error) {
+	dir, err := makePlanDir(r.Dir, p.ID)
+	return string(dir), err
+}
+
+// Running reports whether another process of this machine is executing a party.
+func (r localRunner) Running(p *Plan, party string) bool {
+	dir, err := openPlanDir(r.Dir, p.ID)
+	if err != nil {
+		return false
+	}
+	j, err := openJournal(dir, p.ID, party)
+	if err == nil {
+		j.close()
+	}
+	return errors.Is(err, errBusy)
+}
 
 // keepState keeps an authenticated state for runs without a board, if the plan's actions allow any. It
 // ignores errors: such a run must expect an outdated state anyway.
@@ -27,7 +50,7 @@ func (l *ledger) keepState(sequence uint64, doc []byte) {
 }
 
 // Kept returns the newest plan whose code this machine has, without asking the board; nil if there is none.
-func (r *Runner) Kept() (newest *Plan, err error) {
+func (r localRunner) Kept() (newest *Plan, err error) {
 	entries, err := os.ReadDir(r.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fail.Hint(fmt.Errorf("list this machine's plans: %w", err), asRoot)
@@ -57,10 +80,10 @@ func (r *Runner) Kept() (newest *Plan, err error) {
 	return newest, nil
 }
 
-// RunOffline is [Runner.Run] without a board, for a party that this machine has claimed. Instead of waiting
+// Run is [Runner.Run] without a board, for a party that this machine has claimed. Instead of waiting
 // for other parties it calls [Action.Offline]. It stops before the first step that needs the board, and
 // returns that step; nil if all are done. late are further parties to continue without.
-func (r *Runner) RunOffline(ctx context.Context, p *Plan, party string, late []string) (*Step, error) {
+func (r localRunner) Run(ctx context.Context, p *Plan, party string, late []string) (*Step, error) {
 	w, st, err := r.startOffline(p, party)
 	if err != nil {
 		return nil, err
@@ -91,9 +114,9 @@ func (r *Runner) RunOffline(ctx context.Context, p *Plan, party string, late []s
 	return nil, nil
 }
 
-// RollbackOffline is [Runner.Rollback] without a board. Other machines do not learn of it. It is refused if
+// Rollback is [Runner.Rollback] without a board. Other machines do not learn of it. It is refused if
 // this machine knows that a step marked Final has begun; [Action.OfflineUndo] must find out the rest.
-func (r *Runner) RollbackOffline(ctx context.Context, p *Plan, party string) error {
+func (r localRunner) Rollback(ctx context.Context, p *Plan, party string) error {
 	w, st, err := r.startOffline(p, party)
 	if err != nil {
 		return err
@@ -103,7 +126,7 @@ func (r *Runner) RollbackOffline(ctx context.Context, p *Plan, party string) err
 }
 
 // startOffline opens the journal, whose lock is the only one, and reads the last state that was seen here.
-func (r *Runner) startOffline(p *Plan, party string) (*partyRun, *State, error) {
+func (r localRunner) startOffline(p *Plan, party string) (*partyRun, *State, error) {
 	if err := r.checkPlan(p, party); err != nil {
 		return nil, nil, err
 	}

@@ -41,14 +41,14 @@ func TestOffline(t *testing.T) {
 	pl, ctx := filePlace(t), t.Context()
 	p := pl.opened(t, "a m1", "b m1", "c m1 final", "d m1")
 	online, offline := cutOff(t, pl, p)
-	if kept, err := offline.Kept(); err != nil || kept.ID != p.ID {
+	if kept, err := offline.Local().Kept(); err != nil || kept.ID != p.ID {
 		t.Fatalf("the kept plan is %v, %v", kept, err)
 	}
-	if left, err := offline.RunOffline(ctx, p, "m1", nil); left != nil || err != nil {
+	if left, err := offline.Local().Run(ctx, p, "m1", nil); left != nil || err != nil {
 		t.Fatal(left, err)
 	}
 	_, err := online.Rollback(ctx, p, "m1")
-	for _, err := range []error{err, offline.RollbackOffline(ctx, p, "m1")} {
+	for _, err := range []error{err, offline.Local().Rollback(ctx, p, "m1")} {
 		if fail.ExitCode(err) != fail.Unsafe {
 			t.Errorf("a rollback after a final step: got %v, want a refusal", err)
 		}
@@ -66,15 +66,15 @@ func TestOfflineRollback(t *testing.T) {
 		pl, ctx := filePlace(t), t.Context()
 		p := pl.opened(t, "a m1", "b m1", "c m1")
 		online, offline := cutOff(t, pl, p)
-		if _, err := offline.RunOffline(ctx, p, "m1", nil); err != nil {
+		if _, err := offline.Local().Run(ctx, p, "m1", nil); err != nil {
 			t.Fatal(err)
 		}
 		if !withBoard {
-			if err := offline.RollbackOffline(ctx, p, "m1"); err != nil {
+			if err := offline.Local().Rollback(ctx, p, "m1"); err != nil {
 				t.Fatal(err)
 			}
 			pl.world.want(t)
-			_, err := offline.RunOffline(ctx, p, "m1", nil)
+			_, err := offline.Local().Run(ctx, p, "m1", nil)
 			for _, err := range []error{err, online.Run(ctx, p, "m1")} {
 				if fail.ExitCode(err) != fail.Unsafe {
 					t.Errorf("a run after a rollback: got %v, want a refusal", err)

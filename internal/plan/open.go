@@ -35,7 +35,7 @@ func (r *Runner) Open(ctx context.Context, p *Plan) error {
 		return err
 	}
 	defer release()
-	code, err := r.issueCode(p)
+	code, err := issueCode(r.Dir, p)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (r *Runner) Open(ctx context.Context, p *Plan) error {
 		}
 	}
 	if err := r.around("board plan", func() error {
-		return r.retryAway(held, func() error { return r.storePlan(held, p, code) })
+		return r.retryAway(held, func() error { return storePlan(held, r.Board, p, code) })
 	}); err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func lockOpening(parent string) (unlock func(), err error) {
 }
 
 // storePlan puts the plan on the board, where it is only a document until it is made the newest.
-func (r *Runner) storePlan(ctx context.Context, p *Plan, code Code) error {
+func storePlan(ctx context.Context, b Board, p *Plan, code Code) error {
 	doc, err := p.Encode()
 	if err != nil {
 		return err
@@ -80,11 +80,11 @@ func (r *Runner) storePlan(ctx context.Context, p *Plan, code Code) error {
 	if err != nil {
 		return err
 	}
-	ok, err := writeDocument(ctx, r.Board, planName(p.ID), "", sealed)
+	ok, err := writeDocument(ctx, b, planName(p.ID), "", sealed)
 	if err != nil || ok {
 		return err
 	}
-	have, _, err := readTagged(ctx, r.Board, planName(p.ID))
+	have, _, err := readTagged(ctx, b, planName(p.ID))
 	if err != nil {
 		return err
 	}

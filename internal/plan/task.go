@@ -18,7 +18,7 @@ type Action struct {
 	// it is nil, the step never does.
 	Late func(ctx context.Context, t *Task) error
 	// Offline replaces the wait for other parties while there is no board: it returns once it has observed
-	// that the step can begin. If it is nil, the step needs the board. See [Runner.RunOffline].
+	// that the step can begin. If it is nil, the step needs the board. See [Runner.Local].
 	Offline func(ctx context.Context, t *Task) error
 	// OfflineUndo does the same before the step is undone. If it is nil, the step is undone at once.
 	OfflineUndo func(ctx context.Context, t *Task) error

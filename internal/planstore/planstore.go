@@ -43,6 +43,12 @@ func Open(r *repo.Repo, stateDir string, say func(format string, a ...any)) *Sto
 	}
 }
 
+// Offline returns a runner without a store, for the plans that this machine has taken part in.
+func Offline(stateDir string, say func(format string, a ...any)) (*plan.Runner, error) {
+	m, err := plan.ThisMachine()
+	return (&Store{Machine: m, say: say, dir: filepath.Join(stateDir, "plans")}).bareRunner(), err
+}
+
 // String returns the address of the store.
 func (s *Store) String() string { return s.repo.Store().String() }
 

@@ -2,10 +2,16 @@ package probe
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"net/url"
+	"strconv"
+	"strings"
 	"sync"
+	"time"
 )
 
 // dialPeers connects to the peer URLs of all members that answer, and says nothing there: only members may.
@@ -37,4 +43,41 @@ func dialAny(ctx context.Context, urls []string) (err error) {
 		err = fmt.Errorf("%s: %w", raw, e)
 	}
 	return err
+}
+
+// Greet requests the members from a peer URL, as etcd does when it joins. A member answers also without a
+// quorum. It returns the ID of that member's cluster, and how far its clock is ahead.
+func Greet(ctx context.Context, peerURL string, conf *tls.Config, limit time.Duration) (
+	uint64, time.Duration, error,
+) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	tr := &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true} // and no proxy
+	defer tr.CloseIdleConnections()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(peerURL, "/")+"/members",
+		nil)
+	if err != nil {
+		return 0, 0, err
+	}
+	resp, err := tr.RoundTrip(req)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, 1<<20)); err != nil {
+		return 0, 0, err
+	}
+	id, err := strconv.ParseUint(resp.Header.Get("X-Etcd-Cluster-ID"), 16, 64)
+	if err != nil {
+		return 0, 0, fmt.Errorf("%s is not an etcd peer (HTTP %d)", peerURL, resp.StatusCode)
+	}
+	at, err := http.ParseTime(resp.Header.Get("Date"))
+	if err != nil {
+		return id, 0, nil //nolint:nilerr // a proxy removed the time
+	}
+	skew := time.Until(at)
+	if skew.Abs() <= time.Second { // the resolution of the header
+		skew = 0
+	}
+	return id, skew, nil
 }

@@ -21,10 +21,11 @@ import (
 
 // Site is a machine that takes part in a restore.
 type Site struct {
-	Repo *repo.Repo
-	// Identities returns what decrypts the plan's backup.
-	Identities func(context.Context, *plan.Plan) ([]age.Identity, error)
-	Progress   point.Progress
+	Repo       *repo.Repo
+	Identities Identities
+	// Keys passes the keys of the backup from the first machine to the others; nil if all have an identity.
+	Keys     Handover
+	Progress point.Progress
 
 	Machine *host.Machine
 	Control *setup.Control
@@ -35,6 +36,20 @@ type Site struct {
 	// Backup takes a backup of it, verifies it, and returns its ID.
 	Backup func(ctx context.Context, say func(format string, a ...any)) (string, error)
 	Pace   Pace // zero: the normal one
+
+	// Secondary returns this machine as a part of a further cluster that the plan restores.
+	Secondary func(context.Context, cluster.Secondary) (*Site, error)
+}
+
+// Identities returns what decrypts a plan's backup.
+type Identities func(context.Context, *plan.Plan) ([]age.Identity, error)
+
+// Handover passes the keys of a backup between the machines of one plan; see package restore/handover.
+type Handover interface {
+	// Recipient returns this machine's one-time age recipient.
+	Recipient() (string, error)
+	// ShareWith encrypts the keys that this machine has to the recipients of others.
+	ShareWith(ctx context.Context, recipients []string) error
 }
 
 // Pace says how long to wait for what.
@@ -51,16 +66,25 @@ var normalPace = Pace{
 
 // Actions returns the actions of all plans that restore a cluster.
 func (s *Site) Actions() plan.Actions {
+	// Without a store, the steps from the fence on observe what they would have read there.
+	atOnce := func(context.Context, *plan.Task) error { return nil }
+	fenced, unused := s.do((*job).checkFenced), s.onMain(restored.checkUnused)
 	return plan.Actions{
 		cluster.CheckMachine: {Do: s.do((*job).checkMachine)},
+		cluster.ShareKeys:    {Do: s.do((*job).shareKeys)},
 		cluster.Rebuild:      {Do: s.do((*job).rebuild), Undo: s.undoRebuild},
-		cluster.Fence:        {Do: s.do((*job).fence), Undo: s.do((*job).unfence)},
-		cluster.CheckFenced:  {Do: s.do((*job).checkFenced)},
-		cluster.Replace:      {Do: s.do((*job).replace), Undo: s.do((*job).replaceBack)},
-		cluster.Start:        {Do: s.do((*job).start), Undo: s.do((*job).stop)},
-		cluster.Verify:       {Do: s.do((*job).verify)},
-		cluster.Prepare:      {Do: s.do((*job).prepare)},
-		cluster.Resume:       {Do: s.do((*job).resume)},
-		cluster.Backup:       {Do: s.do((*job).takeBackup)},
+		cluster.Fence: {
+			Do: s.do((*job).fence), Undo: s.do((*job).unfence),
+			Offline: atOnce, OfflineUndo: s.onCluster(restored.awaitStopped),
+		},
+		cluster.CheckFenced: {Do: fenced, Offline: atOnce},
+		cluster.Replace:     {Do: s.do((*job).replace), Undo: s.do((*job).replaceBack), Offline: fenced},
+		cluster.Start: {
+			Do: s.do((*job).start), Undo: s.do((*job).stop), Offline: atOnce, OfflineUndo: unused,
+		},
+		cluster.Verify:  {Do: s.onCluster(restored.verify), Offline: atOnce, OfflineUndo: unused},
+		cluster.Prepare: {Do: s.onCluster(restored.prepare), Offline: atOnce, OfflineUndo: unused},
+		cluster.Resume:  {Do: s.do((*job).resume), Offline: s.onMain(restored.awaitPrepared)},
+		cluster.Backup:  {Do: s.onCluster(restored.takeBackup)},
 	}
 }

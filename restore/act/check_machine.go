@@ -26,6 +26,8 @@ type found struct {
 	// Running has the workloads that have a process, Held those that cannot start; see keyOf.
 	Running []string `json:"running,omitempty"`
 	Held    []string `json:"held,omitempty"`
+	// Recipient is the machine's one-time age recipient.
+	Recipient string `json:"recipient,omitempty"`
 }
 
 // keyOf identifies a workload, also while its manifest is elsewhere.
@@ -51,18 +53,9 @@ func (j *job) checkMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, c := range j.machine.Certificates(j.etcd) {
-		if err := checkCertificate(c, time.Now()); err != nil {
-			return err
-		}
-	}
-	for _, u := range j.member.PeerURLs {
-		if len(j.basis.Members) == 1 {
-			break // nobody connects to it
-		}
-		if _, err := etcdtls.Peer(j.machine, j.etcd, u); err != nil {
-			return err
-		}
+	// The clock is first: a wrong one makes certificates look expired.
+	if err := cmp.Or(checkClock(ctx, j), checkCertificates(j), checkCapacity(j)); err != nil {
+		return err
 	}
 	if err := checkClientURLs(j); err != nil {
 		return err
@@ -88,7 +81,34 @@ func (j *job) checkMachine(ctx context.Context) error {
 			f.Held = append(f.Held, keyOf(w))
 		}
 	}
+	if j.site.Keys != nil && j.index == 0 {
+		f.Recipient, err = j.site.Keys.Recipient()
+	}
 	j.Output = f
+	return err
+}
+
+// checkCertificates checks the dates of etcd's certificates, and their names and chains against its peer
+// URLs.
+func checkCertificates(j *job) error {
+	for _, c := range j.machine.Certificates(j.etcd) {
+		if err := checkCertificate(c, time.Now()); err != nil {
+			return err
+		}
+	}
+	for _, u := range j.etcd.URLs("advertise-client-urls") { // clients may use other names
+		if err := etcdtls.CheckServer(j.machine, j.etcd, u, j.site.Access.TLS); err != nil {
+			j.Say("warning: %v", err)
+		}
+	}
+	for _, u := range j.member.PeerURLs {
+		if len(j.basis.Members) == 1 {
+			break // nobody connects to it
+		}
+		if _, err := etcdtls.Peer(j.machine, j.etcd, u); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

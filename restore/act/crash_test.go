@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -163,8 +162,8 @@ func at(t *testing.T, dir, machine string) *planstore.Store {
 	return s
 }
 
-// begin plans a restore of the backup on m1, and opens the plan.
-func (m *masters) begin() trial {
+// basis plans a restore of the backup on m1.
+func (m *masters) basis() cluster.Basis {
 	m.t.Helper()
 	r := openRepo(m.t, m.dir)
 	root := m.hosts["m1"].Root
@@ -179,8 +178,16 @@ func (m *masters) begin() trial {
 	if err != nil {
 		m.t.Fatal(err)
 	}
+	return cluster.NewBasis(p, o)
+}
+
+// begin plans a restore of the backup on m1, and opens the plan.
+func (m *masters) begin() trial { return m.open(m.basis()) }
+
+func (m *masters) open(b cluster.Basis) trial {
+	m.t.Helper()
 	m.plans++ // no two are the same
-	draft, err := cluster.Draft(cluster.NewBasis(p, o), cluster.Origin{
+	draft, err := cluster.Draft(b, cluster.Origin{
 		Host: fmt.Sprint("m1-", m.plans), Made: time.Now(), Title: "restore the cluster",
 	})
 	if err != nil {
@@ -198,7 +205,7 @@ func (m *masters) begin() trial {
 		m.t.Fatal(err)
 	}
 	return trial{
-		Dir: m.dir, Plan: sealed.ID, Hosts: m.hosts,
+		Dir: m.dir, Plan: sealed.ID, Steps: len(sealed.Steps), Hosts: m.hosts,
 		At: crash.At{Visited: filepath.Join(m.t.TempDir(), "visited")},
 	}
 }
@@ -229,6 +236,7 @@ type trial struct {
 	crash.At
 	Dir   string // of the masters
 	Plan  string
+	Steps int
 	Hosts map[string]dirhost.Host
 	Back  bool // roll back
 	// Patience is how long an absent store is waited for; 0: the normal time.
@@ -260,12 +268,7 @@ func (j trial) parts(ctx context.Context, t *testing.T, hook func(point string),
 	t.Helper()
 	var all []func()
 	for name, h := range j.Hosts {
-		site := &Site{
-			Repo:       openRepo(t, j.Dir),
-			Identities: func(context.Context, *plan.Plan) ([]age.Identity, error) { return nil, nil },
-			Machine:    host.Detect(h.Root), Control: h.Control(), Pace: hurry,
-			Backup: func(context.Context, func(string, ...any)) (string, error) { return "none", nil },
-		}
+		site := siteOf(h, openRepo(t, j.Dir))
 		s := at(t, j.Dir, name)
 		p, err := s.Load(ctx, j.Plan)
 		if err != nil {
@@ -334,8 +337,8 @@ func TestCrash(t *testing.T) {
 			break
 		}
 	}
-	if n := len(j.Points()); n != 2*22 {
-		t.Errorf("it was killed at %d points, want two for each of 22 steps: %q", n, j.Points())
+	if n := len(j.Points()); n != 2*j.Steps {
+		t.Errorf("it was killed at %d points, want two for each of %d steps: %q", n, j.Steps, j.Points())
 	}
 	for _, name := range m.names {
 		got, err := m.client(m.clients[name]).Get(t.Context(), "key", clientv3.WithSerializable())

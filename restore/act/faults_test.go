@@ -10,8 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/integration/dirhost"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/plan"
 )
 
 // faulty runs all parts of a plan in this process. It returns the first error, and ends the other parts then.
@@ -57,6 +63,7 @@ func TestFaults(t *testing.T) {
 	env := m.hosts["m2"].Env(t)
 	for name, c := range map[string]struct{ more, want string }{
 		"no certificate": {"ETCD_PEER_CERT_FILE=/etc/p.pem\n", "peer certificate /etc/p.pem"},
+		"small quota":    {"ETCD_QUOTA_BACKEND_BYTES=4096\n", "does not fit the quota"},
 		"another member": {"ETCD_INITIAL_ADVERTISE_PEER_URLS=http://10.0.0.9:2380\n", "not m2 at"},
 	} {
 		fixture.Put(t, m.hosts["m2"].Root, "etc/etcd.env", env+c.more)
@@ -95,5 +102,13 @@ func TestFaults(t *testing.T) {
 	}
 	for _, name := range m.names {
 		m.serves(name, "good")
+	}
+}
+
+func siteOf(h dirhost.Host, r *repo.Repo) *Site {
+	return &Site{
+		Repo: r, Machine: host.Detect(h.Root), Control: h.Control(), Pace: hurry,
+		Identities: func(context.Context, *plan.Plan) ([]age.Identity, error) { return nil, nil },
+		Backup:     func(context.Context, func(string, ...any)) (string, error) { return "none", nil },
 	}
 }

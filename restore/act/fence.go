@@ -13,14 +13,13 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
-	"etcd-steward/restore"
 	"etcd-steward/restore/cluster"
 )
 
 // fence stops the control plane, then etcd, and keeps them from starting. Before that, all machines must
 // have rebuilt the same data.
 func (j *job) fence(ctx context.Context) error {
-	if err := j.compareBuilt(); err != nil {
+	if err := compareBuilt(j); err != nil {
 		return err
 	}
 	if _, err := CheckFence(j.machine, j.etcd); err != nil { // the first check may be hours old
@@ -34,28 +33,6 @@ func (j *job) fence(ctx context.Context) error {
 		return err
 	}
 	return awaitClosed(ctx, j.pace, append(used, j.etcd))
-}
-
-// compareBuilt refuses to continue unless all machines have rebuilt the same data. Otherwise they would form
-// one cluster whose members differ, without any alarm.
-func (j *job) compareBuilt() error {
-	var own restore.Built
-	if _, err := j.result(cluster.Rebuild, &own); err != nil {
-		return err
-	}
-	for _, m := range j.basis.Members {
-		var other restore.Built
-		known, err := j.Result(cluster.StepName(cluster.Rebuild, j.basis.Party(m)), &other)
-		if err == nil && (!known || own != other) {
-			err = fail.Refused(fmt.Errorf("%s and %s have built different data (%s; %s)", m.Name,
-				j.member.Name, other, own),
-				"nothing was stopped: steward restore rollback, and make a new plan")
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // unfence lets everything start again that could start before, and starts what ran.
@@ -125,6 +102,10 @@ func (j *job) checkFenced(ctx context.Context) error {
 		at, err := firstAnswering(ctx, slices.Concat(j.basis.OldURLs(), j.basis.ClientURLs()))
 		if err != nil || at == "" {
 			return err
+		}
+		// Without a store, every machine checks for itself, and one that has passed starts its etcd.
+		if (restored{j}).firstRunning(ctx) != "" {
+			return nil
 		}
 		if time.Since(began) > j.pace.Silent {
 			return fail.Refused(

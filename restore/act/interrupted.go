@@ -43,11 +43,13 @@ func (s *Site) undoRebuild(ctx context.Context, t *plan.Task) error {
 // adoptRebuilt reports the data that an earlier run has built. That run may not have recorded the new
 // cluster, whose backups the repository would then refuse.
 func adoptRebuilt(ctx context.Context, j *job, dataDir string) error {
-	built, err := restore.ReadBuilt(ctx, dataDir, j.basis.Bump)
+	built, err := restore.ReadBuilt(ctx, dataDir, j.basis.Bump, j.basis.Compacted)
 	if err != nil {
 		return err
 	}
-	j.Output = built
+	if j.Output = built; j.whole.Clone {
+		return nil // it is no successor
+	}
 	if err := built.Record(ctx, j.site.Repo, j.basis.Snapshot, j.basis.ClusterID); err != nil &&
 		j.member.Name == j.basis.Members[0].Name { // the others may lack the permission
 		j.Say("warning: %v", err)

@@ -13,25 +13,34 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/probe"
 	"etcd-steward/restore/cluster"
 )
 
 // job is a step that is being done or undone on the machine of a member.
 type job struct {
 	*plan.Task
-	site    *Site
-	pace    Pace
-	basis   cluster.Basis
-	member  cluster.Member
-	machine *host.Machine
-	control *setup.Control
-	etcd    *host.Workload
+	site *Site
+	pace Pace
+	// whole is the plan's basis. basis is that of the etcd that the step is about, and index its number.
+	whole, basis cluster.Basis
+	index        int
+	member       cluster.Member
+	machine      *host.Machine
+	control      *setup.Control
+	etcd         *host.Workload
 }
 
 func (s *Site) do(f func(*job, context.Context) error) func(context.Context, *plan.Task) error {
 	return func(ctx context.Context, t *plan.Task) error {
-		j, err := s.newJob(t)
+		whole, err := cluster.BasisOf(t.Plan)
+		if err != nil {
+			return err
+		}
+		index, err := whole.EtcdOf(t.Step)
+		if err != nil {
+			return err
+		}
+		j, err := s.newJob(ctx, t, whole, index)
 		if err != nil {
 			return err
 		}
@@ -43,19 +52,24 @@ func (s *Site) do(f func(*job, context.Context) error) func(context.Context, *pl
 }
 
 // newJob detects the machine again, as an earlier step may have changed it.
-func (s *Site) newJob(t *plan.Task) (*job, error) {
-	j := &job{Task: t, site: s, pace: cmp.Or(s.Pace, normalPace), machine: host.Detect(s.Machine.Root)}
+func (s *Site) newJob(ctx context.Context, t *plan.Task, whole cluster.Basis, index int) (j *job, err error) {
+	if index > 0 {
+		if s, err = s.Secondary(ctx, whole.Secondaries[index-1]); err != nil {
+			return nil, err
+		}
+	}
+	j = &job{
+		Task: t, site: s, pace: cmp.Or(s.Pace, normalPace), machine: host.Detect(s.Machine.Root),
+		whole: whole, basis: whole.Etcds()[index], index: index,
+	}
 	if err := j.machine.Refuse(host.Restore); err != nil {
 		return nil, err
 	}
-	var err error
-	if j.basis, err = cluster.BasisOf(t.Plan); err != nil {
-		return nil, err
-	}
-	var ok bool
-	if j.member, ok = j.basis.Member(t.Step.Party); !ok {
+	at := slices.Index(whole.Parties(), t.Step.Party)
+	if at < 0 || len(j.basis.Members) != len(whole.Members) {
 		return nil, fmt.Errorf("the plan has no member for party %s", t.Step.Party)
 	}
+	j.member = j.basis.Members[at]
 	if j.etcd, err = j.machine.Etcd(s.Etcd); err != nil {
 		return nil, err
 	}
@@ -75,16 +89,12 @@ func (j *job) checkMember() error {
 		"run this part on the machine of "+j.member.Name)
 }
 
-// access reaches all members of the restored cluster.
-func (j *job) access() probe.Access {
-	a := j.site.Access
-	a.Endpoints = slices.Concat(j.basis.ClientURLs(), a.Endpoints)
-	return a
-}
+// isLate reports whether the plan continues without a party.
+func (j *job) isLate(party string) bool { return slices.Contains(j.Late, party) }
 
 // result reads what this machine has reported of an earlier step.
 func (j *job) result(action string, v any) (bool, error) {
-	return j.Result(cluster.StepName(action, j.Step.Party), v)
+	return j.Result(cluster.StepName(action, j.index, j.Step.Party), v)
 }
 
 // suffix is that of the directories that this plan renames.
@@ -115,8 +125,12 @@ func (j *job) dirs() ([]string, error) {
 	return append(all, j.machine.Path(wal)), nil
 }
 
-// controlPlane returns the parts of the control plane here, in the order in which they start.
+// controlPlane returns the parts of the control plane here, in the order in which they start. They belong to
+// the steps of the main etcd.
 func (j *job) controlPlane() (all []*host.Workload) {
+	if j.index > 0 {
+		return nil
+	}
 	for _, program := range []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"} {
 		all = append(all, j.machine.Part(program)...)
 	}

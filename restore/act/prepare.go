@@ -8,45 +8,97 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/host"
 )
 
 const (
 	apiPrefix = "/registry" // kube-apiserver's default --etcd-prefix
 	// testKey is written, read and deleted.
 	testKey = "etcd-steward/restore-test"
-	// keptLeases is how many keys of removed leases the plan keeps.
+	// keptLeases and keptBytes bound the removed leases that the plan keeps. All of them are in the backup.
 	keptLeases = 20
+	keptBytes  = 2 << 10
 )
 
 // prepare makes the restored cluster ready for the control plane. API servers that no longer exist would stay
 // endpoints of the kubernetes service for as long as their leases are there; those that start write new ones.
-func (j *job) prepare(ctx context.Context) error {
+func (j restored) prepare(ctx context.Context) error {
 	conn, err := j.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+	if err := j.disarm(ctx, pb.NewMaintenanceClient(conn)); err != nil {
+		return err
+	}
 	kv := pb.NewKVClient(conn)
+	if j.basis.Bump > 0 {
+		old := int64(j.basis.NewRevision) - 1
+		_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(testKey), Revision: old})
+		if !isCompacted(err) {
+			return fmt.Errorf("check that revision %d is compacted: %w", old,
+				cmp.Or(err, errors.New("it can still be read")))
+		}
+	}
+	if err := j.removeLeases(ctx, kv); err != nil {
+		return err
+	}
+	return testWrite(ctx, kv, j.Plan.ID)
+}
+
+func isCompacted(err error) bool { return errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) }
+
+// disarm disarms the alarms that came with the backup. They name members that no longer exist.
+func (j restored) disarm(ctx context.Context, m pb.MaintenanceClient) error {
+	all, err := m.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_GET})
+	if err != nil {
+		return fmt.Errorf("list alarms: %w", err)
+	}
+	for _, a := range all.GetAlarms() {
+		if _, err := m.Alarm(ctx, &pb.AlarmRequest{
+			Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.GetMemberID(), Alarm: a.GetAlarm(),
+		}); err != nil {
+			return fmt.Errorf("disarm alarm %s: %w", a.GetAlarm(), err)
+		}
+		j.Say("disarmed alarm %s of member %x", a.GetAlarm(), a.GetMemberID())
+	}
+	return nil
+}
+
+// leasePrefix returns where the API servers of a machine keep their leases.
+func leasePrefix(m *host.Machine) string {
 	prefix := apiPrefix
-	for _, p := range j.machine.Part("kube-apiserver") {
+	for _, p := range m.Part("kube-apiserver") {
 		prefix = "/" + strings.Trim(cmp.Or(p.Settings["etcd-prefix"].Value, apiPrefix), "/")
 	}
-	prefix += "/masterleases/"
-	gone, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{
-		Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), PrevKv: true,
+	return prefix + "/masterleases/"
+}
+
+// removeLeases deletes the leases of API servers, and reports them with their values. They are read at the
+// restored revision, which still has them after an interrupted run.
+func (j restored) removeLeases(ctx context.Context, kv pb.KVClient) error {
+	prefix := leasePrefix(j.machine)
+	from, end := []byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix))
+	old, err := kv.Range(ctx, &pb.RangeRequest{
+		Key: from, RangeEnd: end, Revision: int64(j.basis.NewRevision), Limit: keptLeases,
 	})
-	if err != nil {
-		return fmt.Errorf("remove %s: %w", prefix, err)
+	if err != nil && !isCompacted(err) {
+		return fmt.Errorf("read %s: %w", prefix, err)
 	}
-	var removed []string
-	for _, item := range gone.GetPrevKvs()[:min(keptLeases, len(gone.GetPrevKvs()))] {
-		removed = append(removed, string(item.GetKey()))
+	removed, room := map[string][]byte{}, keptBytes
+	for _, item := range old.GetKvs() {
+		if room -= len(item.GetKey()) + len(item.GetValue()); room >= 0 {
+			removed[string(item.GetKey())] = item.GetValue()
+		}
 	}
 	j.Output = map[string]any{"removed": removed}
-	return testWrite(ctx, kv, j.Plan.ID)
+	if _, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: from, RangeEnd: end}); err != nil {
+		return fmt.Errorf("remove %s: %w", prefix, err)
+	}
+	return nil
 }
 
 // testWrite proves that the cluster takes writes.
@@ -68,20 +120,8 @@ func testWrite(ctx context.Context, kv pb.KVClient, value string) error {
 	return nil
 }
 
-// dial connects to the first member that answers.
-func (j *job) dial(ctx context.Context) (conn *probe.Conn, err error) {
-	err = errors.New("the members' client URLs are unknown")
-	access := j.access()
-	for _, u := range access.Endpoints {
-		if conn, err = probe.DialURL(ctx, access, u, 0); err == nil {
-			return conn, nil
-		}
-	}
-	return nil, fmt.Errorf("connect to the restored cluster: %w", err)
-}
-
-func (j *job) takeBackup(ctx context.Context) error {
-	if j.basis.Clone {
+func (j restored) takeBackup(ctx context.Context) error {
+	if j.whole.Clone {
 		j.Say("the clone has no backup: give it its own store or cluster name before stewardd starts")
 		return nil
 	}

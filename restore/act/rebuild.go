@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/restore"
+	"etcd-steward/restore/cluster"
 )
 
 // rebuild builds the new data directory where a rename can put it in place. etcd may still run.
@@ -17,31 +19,20 @@ func (j *job) rebuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	next := make([]string, 2) // of the data, and of a separate WAL
-	for i, dir := range dirs {
-		if next[i], err = disk.SuccessorPath(dir, j.suffix()); err != nil {
-			return err
-		}
-	}
-	if disk.Exists(next[0]) { // an earlier run has built it; the restore renames it when it is complete
-		return adoptRebuilt(ctx, j, next[0])
-	}
-	ids, err := j.site.Identities(ctx, j.Plan)
+	next, err := successorsOf(j)
 	if err != nil {
 		return err
 	}
 	uid, gid, err := ownerOf(j.machine, j.etcd, dirs[0])
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case j.basis.Empty():
+		return makeEmpty(next[:len(dirs)], uid, gid)
+	case disk.Exists(next[0]): // an earlier run has built it; the restore renames it when it is complete
+		return adoptRebuilt(ctx, j, next[0])
 	}
-	p, err := restore.Prepare(ctx, restore.Options{
-		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids,
-		DataDir: next[0], WALDir: next[1], Name: j.member.Name,
-		InitialCluster: j.basis.InitialCluster, InitialAdvertisePeerURLs: j.member.PeerURLs,
-		InitialClusterToken: j.basis.Token, BumpRevision: &j.basis.Bump,
-		ServerVersion: j.basis.ServerVersion, Owner: fmt.Sprintf("%d:%d", uid, gid),
-		Progress: j.site.Progress, Clone: j.basis.Clone,
-	})
+	p, err := prepareRestore(ctx, j, next[0], next[1], fmt.Sprintf("%d:%d", uid, gid))
 	if err != nil {
 		return err
 	}
@@ -52,6 +43,84 @@ func (j *job) rebuild(ctx context.Context) error {
 	j.Say("revision %d rebuilt in %.1f s, HashKV %08x", res.Revision, res.Seconds, res.HashKV)
 	j.Output, err = res.Built()
 	return err
+}
+
+// prepareRestore plans the restore of the job's member into the directories.
+func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string) (*restore.Plan, error) {
+	ids, err := j.site.Identities(ctx, j.Plan)
+	if err != nil {
+		return nil, err
+	}
+	return restore.Prepare(ctx, restore.Options{
+		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids,
+		DataDir: dataDir, WALDir: walDir, Name: j.member.Name,
+		InitialCluster: j.basis.InitialCluster, InitialAdvertisePeerURLs: j.member.PeerURLs,
+		InitialClusterToken: j.basis.Token, BumpRevision: &j.basis.Bump,
+		ServerVersion: j.basis.ServerVersion, Owner: owner, Progress: j.site.Progress, Clone: j.whole.Clone,
+		// The cluster may have backups by now. This member of it has never run.
+		AllowSameClusterID: j.isLate(j.Step.Party),
+	})
+}
+
+// makeEmpty creates the directories of an etcd that starts without data.
+func makeEmpty(dirs []string, uid, gid int) error {
+	for _, dir := range dirs {
+		if err := disk.Prepare(dir, uid, gid); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareBuilt refuses to continue unless all machines have rebuilt the same data, for every etcd. Otherwise
+// they would form one cluster whose members differ, without any alarm.
+func compareBuilt(j *job) error {
+	const hint = "nothing was stopped here: steward restore rollback, and make a new plan"
+	for index, b := range j.whole.Etcds() {
+		if b.Empty() {
+			continue
+		}
+		var want *restore.Built
+		from := "the trial"
+		if b.Trial != nil {
+			want = &b.Trial.Built
+		}
+		for _, party := range j.whole.Parties() {
+			var got restore.Built
+			known, err := j.Result(cluster.StepName(cluster.Rebuild, index, party), &got)
+			switch other := party != j.Step.Party; {
+			case err != nil:
+				return err
+			case other && (j.isLate(party) || !known && b.Trial != nil): // it compares before its own fence
+			case !known:
+				return fail.Refused(fmt.Errorf("the data that %s has built are unknown", party), hint)
+			case want == nil:
+				want, from = &got, party
+			case got != *want:
+				return fail.Refused(fmt.Errorf("%s and %s have built different data (%s; %s)", party, from,
+					got, want), hint)
+			}
+		}
+	}
+	return nil
+}
+
+// shareKeys gives the keys of the backup to the machines that have reported a recipient.
+func (j *job) shareKeys(ctx context.Context) error {
+	var recipients []string
+	for _, party := range j.whole.Parties()[1:] {
+		var f found
+		if _, err := j.Result(cluster.StepName(cluster.CheckMachine, 0, party), &f); err != nil {
+			return err
+		}
+		if f.Recipient != "" {
+			recipients = append(recipients, f.Recipient)
+		}
+	}
+	if j.site.Keys == nil {
+		return nil
+	}
+	return j.site.Keys.ShareWith(ctx, recipients)
 }
 
 // ownerOf returns who owns the present data of an etcd, or else the user that it runs as.

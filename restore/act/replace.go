@@ -2,6 +2,7 @@ package act
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -9,6 +10,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/plan"
 )
 
 // replaced is what replace has changed.
@@ -73,13 +75,17 @@ func (j *job) stopped(ctx context.Context) ([]string, error) {
 // configure writes the new cluster into etcd's configuration. etcd reads it only if it has no data: so what
 // cannot be written is a note, except for force-new-cluster, which takes effect at every start.
 func (j *job) configure() ([]setup.Edit, error) {
+	state := "existing"
+	if j.basis.Empty() {
+		state = "new"
+	}
 	edits, err := setup.Configure(j.machine, j.etcd, map[string]string{
 		"initial-cluster": j.basis.InitialCluster, "initial-cluster-token": j.basis.Token,
-		"initial-cluster-state": "existing", "force-new-cluster": "",
+		"initial-cluster-state": state, "force-new-cluster": "",
 		// etcd refuses to start with these beside initial-cluster.
 		"discovery": "", "discovery-srv": "", "discovery-endpoints": "", "discovery-token": "",
 	}, j.Plan.ID)
-	if err != nil {
+	if err != nil && !j.basis.Empty() {
 		j.Say("etcd's configuration keeps the old initial-cluster, which etcd ignores while it has data: %v",
 			err)
 		return removeForced(j)
@@ -144,4 +150,15 @@ func (j *job) withdraw(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// SetAside returns the directories to which a party has renamed old data, by the status of its plan.
+func SetAside(party plan.PartyStatus) (dirs []string) {
+	for _, step := range party.Steps {
+		var out replaced
+		if json.Unmarshal(step.Result, &out) == nil {
+			dirs = append(dirs, out.Aside...)
+		}
+	}
+	return dirs
 }

@@ -16,7 +16,7 @@ import (
 const sayEvery = 10 * time.Second
 
 // verify waits until all members serve the restored cluster, with the same hash of all keys.
-func (j *job) verify(ctx context.Context) error {
+func (j restored) verify(ctx context.Context) error {
 	access := j.access()
 	began, told := time.Now(), time.Now()
 	for {
@@ -25,27 +25,28 @@ func (j *job) verify(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		hash, why := j.restored(v)
+		hash, why := j.commonHash(v)
 		if why == nil {
 			o := probe.Options{Hash: true, HashTimeout: j.pace.Agree} // a large database takes minutes
 			if v, err = probe.Look(ctx, access, o); err != nil {
 				return err
 			}
-			hash, why = j.restored(v)
+			hash, why = j.commonHash(v)
 		}
 		if why == nil {
 			j.Say("%s the hash %08x at revision %d",
-				term.Counted(len(j.basis.Members), "member has", "members have"), hash.Sum, hash.Revision)
+				term.Counted(len(j.expected()), "member has", "members have"), hash.Sum, hash.Revision)
 			j.Output = map[string]any{"revision": hash.Revision, "hash_kv": hash.Sum}
 			return nil
 		}
 		if fail.ExitCode(why) != fail.Failed || time.Since(began) > j.pace.Agree {
 			return fail.Hint(fmt.Errorf("the restored cluster is not complete: %w", why),
-				"check etcd's log on that machine (steward doctor), then: steward restore run; the old "+
-					"state comes back with: steward restore rollback")
+				"check etcd's log on that machine (steward doctor), then: steward restore run, with "+
+					"--without NAME if it is down; the old state comes back with: steward restore rollback")
 		}
 		if time.Since(told) > sayEvery {
 			j.Say("waiting for the restored cluster: %v", why)
+			j.UpdateLate(ctx)
 			told = time.Now()
 		}
 		if err := probe.Pause(ctx, j.pace.Poll); err != nil {
@@ -54,14 +55,18 @@ func (j *job) verify(ctx context.Context) error {
 	}
 }
 
-// restored returns the hash that all members have, if they were asked for it, or why the cluster is not yet
-// the restored one.
-func (j *job) restored(v *probe.View) (first *probe.Hash, err error) {
+// commonHash returns the hash that all members have, if they were asked for it, or why the cluster is not
+// yet the restored one.
+func (j restored) commonHash(v *probe.View) (first *probe.Hash, err error) {
 	a := v.Agreed()
 	if a.Leader == 0 {
 		return nil, errors.New("it has no leader yet")
 	}
-	for _, want := range j.basis.Members {
+	if len(a.Members) != len(j.basis.Members) {
+		return nil, fmt.Errorf("it has %s instead of %d", term.Counted(len(a.Members), "member", "members"),
+			len(j.basis.Members))
+	}
+	for _, want := range j.expected() {
 		i := slices.IndexFunc(a.Members, func(m probe.Member) bool { return m.Name == want.Name })
 		if i < 0 {
 			return nil, fmt.Errorf("%s has not joined yet", want.Name)

@@ -18,7 +18,8 @@ func NewBasis(p *restore.Plan, o restore.Options) Basis {
 		Snapshot: p.Source.ID, Without: o.Point.Without, Through: l.Through(), Token: p.Token, Bump: p.Bump,
 		InitialCluster: p.InitialCluster, ServerVersion: o.ServerVersion, ClusterID: p.ClusterID,
 		OldClusterID: p.OldClusterID, NewRevision: p.NewRevision, AllowUnsigned: o.Repo.Trust().Override(),
-		EtcdVersion: p.Source.EtcdVersion,
+		EtcdVersion: p.Source.EtcdVersion, Size: p.Source.Size, DiskNeed: p.DiskNeed,
+		Compacted: l.Snapshot.Database.CompactRevision,
 	}
 	if l.Rebuilt() {
 		b.Revision = l.Revision
@@ -77,4 +78,20 @@ func (b Basis) OldURLs() (all []string) {
 		all = slices.Concat(all, m.PeerURLs, m.ClientURLs)
 	}
 	return all
+}
+
+// OtherAPIServers returns the addresses of API servers that have a lease in the backup and belong to no
+// member. It returns none if no lease has a member's address: then the two use different networks or names.
+func (b Basis) OtherAPIServers() []string {
+	if b.Trial == nil {
+		return nil
+	}
+	others := slices.DeleteFunc(slices.Clone(b.Trial.MasterLeases), func(at string) bool {
+		return slices.ContainsFunc(slices.Concat(b.Members, b.Old),
+			func(m Member) bool { return m.HasHost(at) })
+	})
+	if len(others) == len(b.Trial.MasterLeases) {
+		return nil
+	}
+	return others
 }

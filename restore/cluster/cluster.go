@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
+	"etcd-steward/restore"
 )
 
 // Kind is that of the plans.
@@ -39,6 +40,8 @@ type Basis struct {
 	Revision revision.Revision `json:"revision,omitzero"`
 	Without  string            `json:"without_segments,omitempty"`
 	Through  object.SnapshotID `json:"through_segment,omitempty"`
+	// Compacted is the snapshot's compaction revision.
+	Compacted revision.Revision `json:"compact_revision,omitzero"`
 
 	Token          string            `json:"initial_cluster_token"`
 	Bump           int64             `json:"bump_revision"`
@@ -63,6 +66,19 @@ type Basis struct {
 	Members []Member `json:"members"`
 	// Old are the lost cluster's members. Nothing may answer at their URLs while the data are replaced.
 	Old []Member `json:"old,omitempty"`
+	// Grow are old members that are added again after the restore.
+	Grow []Member `json:"grow,omitempty"`
+
+	// Size is that of the database, and DiskNeed what its rebuild takes, in bytes.
+	Size     int64 `json:"size,omitempty"`
+	DiskNeed int64 `json:"disk_need,omitempty"`
+	// Trial is the result of a rebuild on the first machine; nil if that was skipped.
+	Trial *restore.Trial `json:"trial,omitempty"`
+	// IgnoreClocks accepts machines whose clocks differ from the store's.
+	IgnoreClocks bool `json:"ignore_clocks,omitempty"`
+
+	// Secondaries are further etcd clusters of the same machines and API servers.
+	Secondaries []Secondary `json:"secondaries,omitempty"`
 }
 
 // BasisOf returns the basis of a plan.
@@ -84,15 +100,6 @@ func (b Basis) Point() point.Point {
 	return point.Point{ID: b.Snapshot, Revision: b.Revision, Without: b.Without, Through: b.Through}
 }
 
-// Member returns the member whose machine executes a party.
-func (b Basis) Member(party string) (Member, bool) {
-	i := slices.IndexFunc(b.Members, func(m Member) bool { return b.Party(m) == party })
-	if i < 0 {
-		return Member{}, false
-	}
-	return b.Members[i], true
-}
-
 // partyForm is what internal/plan accepts in the names of parties and steps. Members choose their names
 // freely.
 var partyForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,47}$`)
@@ -104,6 +111,14 @@ func (b Basis) Party(m Member) string {
 	}
 	same := func(x Member) bool { return x.Name == m.Name }
 	return fmt.Sprintf("member-%d", 1+slices.IndexFunc(b.Members, same))
+}
+
+// Parties returns the party of each member, in their order.
+func (b Basis) Parties() (all []string) {
+	for _, m := range b.Members {
+		all = append(all, b.Party(m))
+	}
+	return all
 }
 
 // ClientURLs returns the client URLs of all members.

@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"encoding/json"
-	"fmt"
+	"strconv"
 	"time"
 
 	"etcd-steward/internal/plan"
@@ -11,6 +11,7 @@ import (
 // The actions, in their order. Plans in stores refer to them, so they must not change.
 const (
 	CheckMachine = "check-machine"
+	ShareKeys    = "share-keys"
 	Rebuild      = "rebuild"
 	Fence        = "fence"
 	CheckFenced  = "check-fenced"
@@ -22,8 +23,14 @@ const (
 	Backup       = "backup"
 )
 
-// StepName returns the name of the step in which a party does an action.
-func StepName(action, party string) string { return action + "-" + party }
+// StepName returns the name of the step in which a party does an action to one of [Basis.Etcds]: rebuild-m1,
+// and rebuild2-m1 for the second etcd.
+func StepName(action string, etcd int, party string) string {
+	if etcd > 0 {
+		action += strconv.Itoa(etcd + 1)
+	}
+	return action + "-" + party
+}
 
 // Origin says who makes a plan, and when.
 type Origin struct {
@@ -35,9 +42,8 @@ type Origin struct {
 
 // draft is a plan in the making.
 type draft struct {
-	basis   Basis
-	parties []string
-	plan    plan.Plan
+	basis Basis
+	plan  plan.Plan
 }
 
 // Draft returns the plan with which all machines of a cluster restore it.
@@ -50,50 +56,55 @@ func Draft(b Basis, o Origin) (plan.Plan, error) {
 		Kind: Kind, Title: o.Title, Cluster: b.OldClusterID.String(), Made: o.Made, MadeBy: o.Host,
 		Basis: raw, Warnings: o.Warnings,
 	}}
-	for _, m := range b.Members {
-		d.parties = append(d.parties, b.Party(m))
+	all := b.Parties()
+	first := all[:1]
+	// The first machine does what concerns all. A majority of the members is a working cluster.
+	d.plan.MayBeLate, d.plan.MaxLate = all[1:], (len(all)-1)/2
+	d.forEachEtcd(all, CheckMachine, "check etcd, certificates, disk and clock", "")
+	if len(all) > 1 {
+		d.add(first, 0, ShareKeys, "give the other masters the keys of the backup", CheckMachine)
 	}
-	first := d.parties[0]
-	d.onAll(CheckMachine, "check this machine: its etcd, certificates and disk", "")
-	d.onAll(Rebuild, "download the backup and build a new data directory", "")
-	d.onAll(Fence, "stop the control plane and etcd, and keep them stopped", Rebuild)
-	d.add(plan.Step{
-		Action: CheckFenced, Party: first, Text: "check that every old member is stopped",
-		After: d.others(Fence, first),
-	})
-	d.onAll(Replace, "move the old data aside, and put the new data in place", CheckFenced)
-	d.onAll(Start, "start etcd", Replace)
-	d.add(plan.Step{
-		Action: Verify, Party: first, After: d.others(Start, first),
-		Text: fmt.Sprintf("compare the data of all members at revision %d", b.NewRevision),
-	})
-	d.add(plan.Step{
-		Action: Prepare, Party: first, Text: "remove the leases of the old API servers, and test a write",
-	})
-	d.onAll(Resume, "start the control plane", Prepare)
-	d.add(plan.Step{
-		Action: Backup, Party: first, Text: "take a backup of the new cluster and verify it",
-		After: d.others(Resume, first),
-	})
+	d.forEachEtcd(all, Rebuild, "build a new data directory", ShareKeys)
+	d.forEachEtcd(all, Fence, "stop the control plane and etcd, and keep them stopped", Rebuild)
+	d.forEachEtcd(first, CheckFenced, "check that every old member is stopped", Fence)
+	d.forEachEtcd(all, Replace, "move the old data aside, and put the new data in place", CheckFenced)
+	d.forEachEtcd(all, Start, "start etcd", "") // a lone member does no harm
+	d.forEachEtcd(first, Verify, "compare the data of all members", Start)
+	// The main etcd is last: its test write tells machines without a store that all are ready.
+	for i := range b.Secondaries {
+		d.add(first, i+1, Prepare, "disarm alarms, and test a write", "")
+	}
+	d.add(first, 0, Prepare, "disarm alarms, remove the leases of old API servers, and test a write", "")
+	d.add(all, 0, Resume, "start the control plane", Prepare)
+	for i, etcd := range b.Etcds() {
+		if !etcd.Empty() {
+			d.add(first, i, Backup, "take a backup of the new cluster and verify it", Resume)
+		}
+	}
 	if b.Clone {
 		d.rewordForClone()
 	}
 	return d.plan, nil
 }
 
-func (d *draft) add(s plan.Step) {
-	s.Name = StepName(s.Action, s.Party)
-	d.plan.Steps = append(d.plan.Steps, s)
+func (d *draft) forEachEtcd(parties []string, action, text, after string) {
+	for i := range d.basis.Etcds() {
+		d.add(parties, i, action, text, after)
+	}
 }
 
-// onAll adds a step for every party. It waits until all parties have done the action after; "": for nothing.
-func (d *draft) onAll(action, text, after string) {
-	for _, party := range d.parties {
-		s := plan.Step{Action: action, Party: party, Text: text, Final: action == Resume}
-		if after != "" {
-			s.After = d.others(after, party)
-		}
-		d.add(s)
+// add adds a step for each of the parties, about one of [Basis.Etcds]. It waits until all parties have done
+// the action after; "": for nothing.
+func (d *draft) add(parties []string, etcd int, action, text, after string) {
+	s := plan.Step{
+		Action: action, Text: text, Final: action == Resume, Seconds: estimate(action, d.basis.Etcds()[etcd]),
+	}
+	if etcd > 0 {
+		s.Args, s.Text = json.RawMessage(strconv.Itoa(etcd)), d.basis.Secondaries[etcd-1].Etcd+": "+text
+	}
+	for _, s.Party = range parties {
+		s.Name, s.After = StepName(action, etcd, s.Party), d.others(after, s.Party)
+		d.plan.Steps = append(d.plan.Steps, s)
 	}
 }
 
@@ -105,4 +116,23 @@ func (d *draft) others(action, party string) (all []string) {
 		}
 	}
 	return all
+}
+
+// controlPlaneSeconds is about how long API servers take to stop, and to become ready.
+const controlPlaneSeconds = 10
+
+// estimate returns how many seconds an action will take, judging by the trial; 0 without one.
+func estimate(action string, b Basis) int {
+	if b.Trial == nil {
+		return 0
+	}
+	switch action {
+	case Rebuild, Backup:
+		return 1 + int(b.Trial.RebuildSeconds)
+	case Verify: // etcd reads the database at its start, and again to compact and hash it
+		return 1 + int(2*b.Trial.BootSeconds)
+	case Fence, Resume:
+		return controlPlaneSeconds
+	}
+	return 1
 }

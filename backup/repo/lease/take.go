@@ -159,20 +159,11 @@ func (l *Lease) read(ctx context.Context) (record, store.Info, error) {
 // timeLeft returns how long the lease in rec still runs by the store's clock, which is the time of an object
 // that it writes. The clocks of the hosts may differ by minutes.
 func (l *Lease) timeLeft(ctx context.Context, rec record, info store.Info) (time.Duration, error) {
-	doc, err := sealed.Seal("clock", format, struct {
-		Nonce string `json:"nonce"`
-	}{rand.Text()})
+	now, err := storeTime(ctx, l.docs)
 	if err != nil {
 		return 0, err
 	}
-	if _, err := l.docs.Write(ctx, clockKey, doc, store.PutOptions{}); err != nil {
-		return 0, err
-	}
-	now, err := l.docs.Store.Head(ctx, clockKey)
-	if err != nil {
-		return 0, err
-	}
-	return rec.ttl() + expiryMargin - now.Modified.Sub(info.Modified), nil
+	return rec.ttl() + expiryMargin - now.Sub(info.Modified), nil
 }
 
 // Peek reads a lease without writing anything, for a store without space for the claim of [Take].

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore"
+	"etcd-steward/restore/act"
+	"etcd-steward/restore/cluster"
+)
+
+// inferEtcd lets a restore on a machine with several etcds do without --etcd and --cluster. Each follows from
+// the other; without either, the etcd is the one in --etcd-servers of the API server.
+func inferEtcd(s *session) (err error) {
+	m := host.Detect("/")
+	if len(m.Etcds) < 2 || s.inferred != nil {
+		return nil
+	}
+	var e *host.Workload
+	cl, _ := s.cluster() // nil if there are several
+	switch {
+	case s.IsSet("etcd"):
+		e, _ = m.Named(s.String("etcd"))
+	case cl != nil && len(cl.Endpoints) > 0:
+		e = m.EtcdAt(cl.Endpoints)
+	case s.clusterName() == "":
+		e = m.MainEtcd()
+	}
+	if e == nil {
+		return nil // the command asks for the flag
+	}
+	s.inferred = map[string]string{"etcd": e.Name}
+	if cl == nil && s.clusterName() == "" {
+		s.inferred["cluster"] = clusterOf(s.cfg, e)
+	}
+	s.cfg, err = s.resolveConfig()
+	return err
+}
+
+// restoring is configured for the commands of a restore.
+func restoring(f func(context.Context, *session) error) cli.ActionFunc {
+	return configured(func(ctx context.Context, s *session) error {
+		if err := inferEtcd(s); err != nil {
+			return err
+		}
+		return f(ctx, s)
+	})
+}
+
+// clusterOf returns the name of the configured cluster that an etcd belongs to; "" if there is none.
+func clusterOf(cfg *config.Config, e *host.Workload) string {
+	i := slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return cl.Name == e.Name })
+	if i < 0 {
+		i = slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return e.Serves(cl.Endpoints) })
+	}
+	if i < 0 {
+		return ""
+	}
+	return cfg.Clusters[i].Name
+}
+
+// secondarySites returns the sites of further etcds beside main. Each is made once.
+func secondarySites(s *session, main *act.Site) func(context.Context, cluster.Secondary) (*act.Site, error) {
+	made := map[[2]string]*act.Site{}
+	return func(ctx context.Context, of cluster.Secondary) (site *act.Site, err error) {
+		key := [2]string{of.Etcd, of.Cluster}
+		if made[key] == nil {
+			made[key], err = secondarySite(ctx, s, main, of)
+		}
+		return made[key], err
+	}
+}
+
+func secondarySite(ctx context.Context, s *session, main *act.Site, of cluster.Secondary) (*act.Site, error) {
+	e, err := main.Machine.Etcd(of.Etcd)
+	if err != nil {
+		return nil, err
+	}
+	c, other, site := *s.call, *s, *main
+	c.inferred, other.call = map[string]string{"etcd": of.Etcd, "cluster": of.Cluster}, &c
+	site.Etcd, site.Backup, site.Repo = of.Etcd, other.backupNow, nil
+	found := config.Reach(main.Machine, e)
+	cl := &config.Cluster{Endpoints: found.Endpoints, TLS: found.TLS}
+	if name := clusterOf(s.cfg, e); name != "" {
+		if cl, err = s.cfg.Cluster(name); err != nil {
+			return nil, err
+		}
+	}
+	etcd, err := cl.Etcd()
+	if err != nil {
+		return nil, err
+	}
+	site.Access = etcd.Access
+	if of.Cluster == "" || main.Repo == nil {
+		return &site, nil
+	}
+	if site.Repo, err = other.repository(ctx); err != nil {
+		return nil, err
+	}
+	site.Repo.Trusting(main.Repo.Trust()) // the same machines have signed both
+	return &site, nil
+}
+
+// planSecondaries adds the etcds of this machine that --etcd-servers-overrides names, unless --etcd asks for
+// one alone. o are the options of the main one.
+func (r *restoration) planSecondaries(ctx context.Context, o restore.Options) error {
+	m := r.site.Machine
+	main := m.MainEtcd()
+	for i := range m.Etcds {
+		e := &m.Etcds[i]
+		resources := m.Overrides(e)
+		switch {
+		case len(m.Etcds) == 1 || e.Name == r.site.Etcd:
+		case len(resources) == 0 || r.IsSet("etcd") || main == nil || main.Name != r.site.Etcd:
+			r.warn("%s is not part of this restore, and keeps its data", e.Label())
+		default:
+			if err := r.planSecondary(ctx, e, resources, o); err != nil {
+				err = fmt.Errorf("%s, which has %s: %w", e.Name, strings.Join(resources, ", "), err)
+				return fail.Hint(err, "to leave it unchanged, add --etcd "+r.site.Etcd)
+			}
+		}
+	}
+	return nil
+}
+
+// planSecondary restores an etcd to the moment of the main one. If it has only events and no backup of that
+// moment, it starts empty: events expire within an hour, and must not keep a control plane down.
+func (r *restoration) planSecondary(ctx context.Context, e *host.Workload, resources []string,
+	o restore.Options,
+) (err error) {
+	s := cluster.Secondary{Etcd: e.Name, Cluster: clusterOf(r.cfg, e)}
+	if s.Basis, err = r.basis.Beside(e.InitialCluster()); err != nil {
+		return err
+	}
+	err = errors.New("no backups of it are configured")
+	if s.Cluster != "" {
+		err = r.locateSecondary(ctx, &s, o)
+	}
+	if err != nil {
+		other := func(name string) bool { return name != "/events" && name != "events.k8s.io/events" }
+		if ctx.Err() != nil || slices.ContainsFunc(resources, other) {
+			return err
+		}
+		r.warn("%s starts EMPTY, and its old data are renamed: %.300v", e.Name, err)
+		if s.Cluster != "" && !r.basis.Clone {
+			r.warn("to continue its backups afterwards: steward backup create --adopt --cluster %s",
+				s.Cluster)
+		}
+		s.Cluster = ""
+	}
+	r.basis.Secondaries = append(r.basis.Secondaries, s)
+	return nil
+}
+
+func (r *restoration) locateSecondary(ctx context.Context, s *cluster.Secondary, o restore.Options) error {
+	site, err := r.site.Secondary(ctx, *s)
+	if err != nil {
+		return err
+	}
+	at := point.Point{}
+	if o.Point != at {
+		at.Time = cmp.Or(o.Point.Time, r.point.Located().At, r.point.Source.Taken)
+	}
+	o = restore.Options{
+		Repo: site.Repo, Point: at, Identities: o.Identities, ServerVersion: o.ServerVersion,
+		Etcd: restore.EtcdHere(site.Machine, s.Etcd, ""), InitialCluster: s.Basis.InitialCluster,
+		InitialClusterToken: s.Basis.Token,
+	}
+	p, err := prepareBeside(ctx, o)
+	if err != nil {
+		return err
+	}
+	b := cluster.NewBasis(p, o)
+	b.Members, b.Old = s.Basis.Members, s.Basis.Old // as configured: the backup may have other addresses
+	s.Basis = b
+	r.secondaryObjects = append(r.secondaryObjects, objectsOf(site.Repo, p)...)
+	r.warn("%s is restored too: to revision %d, from backup %s of %s", s.Etcd, p.Revision, p.Source.ID,
+		term.Time(p.Source.Taken))
+	return nil
+}

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
+)
+
+// TestMachinesEvents restores kubespray's layout with a second etcd for events and real API servers to a
+// moment in time, under a writer. No flag names an etcd. Both etcds return to that moment. Without backups of
+// its own, the second one starts empty.
+func TestMachinesEvents(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3, 3, machines.EtcdOptions{})
+	events, m1 := f.c.Events(t), f.n.Machines[0]
+	const file = "/etc/steward/steward.yaml"
+	plain := m1.ReadFile(t, file)
+	for _, m := range f.c.Members {
+		f.c.RunAPIServerUnit(t, m, events)
+		m.WriteFile(t, file, plain+"clusters:\n"+clusterAt("main", 2379, m)+clusterAt("events", 2383, m),
+			0o640, "")
+	}
+	m1.Script(t, "usermod -aG etcd steward; chmod -R g+rX /etc/ssl/etcd; chgrp -R etcd /etc/ssl/etcd; "+
+		"chgrp steward "+file+"; systemctl start stewardd")
+	pids := map[string]string{}
+	for _, m := range f.c.Members {
+		f.c.WaitAPIServer(t, m)
+		pids[m.Name] = m.Property(t, "kube-apiserver", "MainPID")
+	}
+	both := map[string]*machines.Cluster{"main": f.c, "events": events}
+	f.putRecorded(both, "good")
+	moment := time.Now().Add(time.Second).Truncate(time.Second)
+	for time.Now().Before(moment.Add(time.Second)) {
+		f.putRecorded(both, "good")
+	}
+	f.putRecorded(both, "bad")
+	w := machines.Write(t, f.c.ClientConfig(t), machines.WriterOptions{})
+	f.restoreAll("--to-time", moment.Format(time.RFC3339))
+	w.Report()
+	wantValue(t, f.c, "good")
+	wantValue(t, events, "good")
+	for _, m := range f.c.Members {
+		f.c.WaitAPIServer(t, m)
+		if m.Property(t, "kube-apiserver", "MainPID") == pids[m.Name] {
+			t.Errorf("the API server on %s was not fenced", m.Name)
+		}
+	}
+
+	m1.Systemctl(t, "stop", "stewardd")
+	m1.WriteFile(t, file, plain, 0o640, "")
+	for _, m := range f.n.Machines[1:] {
+		m.PowerCut(t)
+	}
+	f.c.Members, events.Members = f.c.Members[:1], events.Members[:1]
+	r := f.run(0, m1, "restore", "run", "--single", "--gone", "etcd2,etcd3", "--identity",
+		"/root/identity.txt", "--yes")
+	for _, want := range []string{
+		"etcd-events starts EMPTY", "rm -r /var/lib/etcd-events.bak-",
+		"will be deleted: ",
+	} {
+		if !strings.Contains(r.Stderr, want) {
+			t.Errorf("the output lacks %q", want)
+		}
+	}
+	wantValue(t, f.c, "good")
+	wantValue(t, events, "")
+}
+
+func clusterAt(name string, port int, m *machines.Member) string {
+	return fmt.Sprintf("- {name: %s, endpoints: ['https://127.0.0.1:%d'], changes: {flush: 1s}, "+
+		"tls: {ca: %s, cert: %s, key: %s}}\n", name, port, m.Files.CA, m.Files.Client.Cert,
+		m.Files.Client.Key)
+}
+
+// putRecorded writes a key to clusters, and waits until their change logs have it.
+func (f *fleet) putRecorded(clusters map[string]*machines.Cluster, value string) {
+	f.t.Helper()
+	for name, c := range clusters {
+		var first int64
+		cli := c.Client(f.t)
+		lab.Eventually(f.t, 2*time.Minute, "the change log of "+name+" has the write", func() error {
+			put, err := cli.Put(f.t.Context(), "key", value) // again, as the log begins after a snapshot
+			if err != nil {
+				return err
+			}
+			first = cmp.Or(first, put.Header.Revision)
+			r := f.n.Machines[0].Run(f.t.Context(), stewardArgs("backup", "list", "--cluster", name, "-o",
+				"json")...)
+			if to := recordedTo(r.Stdout); to < first {
+				return fmt.Errorf("it reaches %d: %s", to, r.Stderr)
+			}
+			return nil
+		})
+	}
+}
+
+// wantValue checks the key on every member; "" means that it does not exist.
+func wantValue(t *testing.T, c *machines.Cluster, want string) {
+	t.Helper()
+	c.WaitHealthy(t)
+	for _, m := range c.Members {
+		res, err := c.Client(t, m.Endpoint).Get(t.Context(), "key")
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, kv := range res.Kvs {
+			got = string(kv.Value)
+		}
+		if got != want {
+			t.Errorf("%s has %q, want %q", m.MemberName, got, want)
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"os"
+	"slices"
+	"strings"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/cluster"
+)
+
+// The checks that --skip-check can name.
+const (
+	trialCheck = "trial"
+	clockCheck = "clock"
+)
+
+// checkPlanFlags checks the flags of a plan before anything is asked.
+func checkPlanFlags(s *session) error {
+	for _, name := range s.words("skip-check") {
+		if name != trialCheck && name != clockCheck {
+			return s.usage("--skip-check %s: want %s or %s", name, trialCheck, clockCheck)
+		}
+	}
+	if s.Bool("then-grow") && s.json() && !s.Bool("dry-run") {
+		return s.usage("--then-grow runs several plans: it cannot be combined with -o json")
+	}
+	return nil
+}
+
+// rehearse checks this machine as the plan will, and restores the point on trial.
+func (r *restoration) rehearse(ctx context.Context) error {
+	skipped := r.words("skip-check")
+	if len(skipped) > 0 {
+		r.warn("checks that are skipped: %s", strings.Join(skipped, ", "))
+	}
+	r.basis.IgnoreClocks = slices.Contains(skipped, clockCheck)
+	if err := r.site.Check(ctx, r.basis); err != nil || slices.Contains(skipped, trialCheck) {
+		return err
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	r.note("rebuilding revision %d on trial, and starting etcd on it", r.point.Revision)
+	if err := r.site.Try(ctx, &r.basis, []string{self, serveName}); err != nil {
+		return err
+	}
+	if others := r.basis.OtherAPIServers(); len(others) > 0 {
+		r.warn("the API servers at %.300s are not part of this plan: stop them now, and start them last",
+			strings.Join(others, ", "))
+	}
+	return nil
+}
+
+// planGrowth notes the members that --then-grow adds after the restore.
+func (r *restoration) planGrowth() error {
+	if !r.Bool("then-grow") {
+		return nil
+	}
+	if r.basis.Moved {
+		return r.usage("--then-grow adds members at their old addresses: it cannot be combined with a map")
+	}
+	for _, m := range r.basis.Old {
+		if slices.Contains(r.basis.Outsiders(), m.Name) && len(m.PeerURLs) > 0 {
+			r.basis.Grow = append(r.basis.Grow, m)
+		}
+	}
+	slices.SortFunc(r.basis.Grow, func(a, b cluster.Member) int { return strings.Compare(a.Name, b.Name) })
+	if len(r.basis.Grow) == 0 {
+		return r.usage("--then-grow needs members that the plan leaves out: pass --single or --members")
+	}
+	for _, s := range r.basis.Secondaries {
+		r.warn("--then-grow adds no members to %s: use steward member add --etcd %[1]s", s.Etcd)
+	}
+	return nil
+}
+
+// printTrial prints what the trial has shown, and what follows the plan.
+func printTrial(page *term.Page, b cluster.Basis) {
+	if t := b.Trial; t != nil {
+		page.Line("")
+		page.Line("Trial: rebuilt in %s with HashKV %08x; etcd %s started in %s.",
+			term.Seconds(t.RebuildSeconds), t.Built.HashKV, t.Etcd, term.Seconds(t.BootSeconds))
+		if len(t.MasterLeases) > 0 {
+			page.Line("Leases of API servers that will be deleted: %s", strings.Join(t.MasterLeases, ", "))
+		}
+	}
+	for _, m := range b.Grow {
+		page.Line("Afterwards: %s", addCommand(m))
+	}
+}

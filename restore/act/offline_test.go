@@ -1,0 +1,89 @@
+package act
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plan"
+	"etcd-steward/restore/cluster"
+)
+
+// offline returns a machine's runner without any store.
+func (c crew) offline(name string) *plan.Runner {
+	r := c.runners[name]
+	site := siteOf(c.hosts[name], nil)
+	return &plan.Runner{Dir: r.Dir, Machine: r.Machine, Say: r.Say, Actions: site.Actions()}
+}
+
+// stoppedBefore begins a restore, with a trial, and stops all machines before an action.
+func (m *masters) stoppedBefore(action string) crew {
+	m.t.Helper()
+	b := m.basis()
+	m.check(siteOf(m.hosts["m1"], openRepo(m.t, m.dir)).Try(m.t.Context(), &b, nil))
+	c := m.crew(m.open(b))
+	m.check(c.on(m.names, func(ctx context.Context, name string) error {
+		return c.runUntil(ctx, name, action)
+	}))
+	return c
+}
+
+// TestFinishWithoutStore: the store is lost at each phase after the rebuild, and the restore finishes. When
+// the store is back, the plan ends there, and nothing is done again.
+func TestFinishWithoutStore(t *testing.T) {
+	t.Parallel()
+	m := newMasters(t)
+	for _, action := range []string{
+		cluster.Fence, cluster.Replace, cluster.Start, cluster.Verify, cluster.Resume,
+	} {
+		c := m.stoppedBefore(action)
+		if action == cluster.Resume {
+			m.serves("m2", "good")
+			err := c.offline("m2").Local().Rollback(t.Context(), c.plan, "m2")
+			if fail.ExitCode(err) != fail.Unsafe {
+				t.Fatalf("a rollback while m1 may have resumed: got %v, want a refusal", err)
+			}
+		}
+		c.check(c.on(m.names, func(ctx context.Context, name string) error {
+			left, err := c.offline(name).Local().Run(ctx, c.plan, name, nil)
+			if left != nil && left.Action != cluster.Backup {
+				return fmt.Errorf("from %s on, it stops at %s", action, left.Name)
+			}
+			return err
+		}))
+		for _, name := range m.names {
+			m.serves(name, "good")
+		}
+		m.put("since")
+		pid := m.hosts["m2"].PID()
+		c.check(c.on(m.names, c.run))
+		if m.serves("m2", "since"); m.hosts["m2"].PID() != pid {
+			t.Errorf("from %s on: etcd was restarted when the store was back", action)
+		}
+	}
+}
+
+// TestRollbackWithoutStore: the store is lost at each phase, and the old state returns byte for byte.
+func TestRollbackWithoutStore(t *testing.T) {
+	t.Parallel()
+	m := newMasters(t)
+	before := m.allFiles()
+	for _, action := range []string{
+		cluster.Rebuild, cluster.Fence, cluster.Replace, cluster.Start, cluster.Prepare,
+	} {
+		c := m.stoppedBefore(action)
+		if action == cluster.Rebuild {
+			left, err := c.offline("m2").Local().Run(t.Context(), c.plan, "m2", nil)
+			if err != nil || left == nil || left.Action != action {
+				t.Errorf("without data, it stops at %v, %v", left, err)
+			}
+		}
+		c.check(c.on(m.names, func(ctx context.Context, name string) error {
+			return c.offline(name).Local().Rollback(ctx, c.plan, name)
+		}))
+		m.untouched("before "+action, before)
+		c.check(c.on(m.names, c.rollback))
+	}
+	m.untouched("with the store again", before)
+}

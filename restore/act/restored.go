@@ -1,0 +1,70 @@
+package act
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/restore/cluster"
+)
+
+// restored is the new cluster, as a job on one of its machines reaches it.
+type restored struct{ *job }
+
+func (s *Site) onCluster(f func(restored, context.Context) error) func(context.Context, *plan.Task) error {
+	return s.do(func(j *job, ctx context.Context) error { return f(restored{j}, ctx) })
+}
+
+// onMain is onCluster for the main etcd, whichever the step is about.
+func (s *Site) onMain(f func(restored, context.Context) error) func(context.Context, *plan.Task) error {
+	return func(ctx context.Context, t *plan.Task) error {
+		main := *t
+		main.Step.Args = nil
+		return s.onCluster(f)(ctx, &main)
+	}
+}
+
+// expected returns the members that must be there: this one, and all that are not late.
+func (j restored) expected() (all []cluster.Member) {
+	for i, party := range j.whole.Parties() {
+		if party == j.Step.Party || !j.isLate(party) {
+			all = append(all, j.basis.Members[i])
+		}
+	}
+	return all
+}
+
+// access reaches the expected members, this one first. A late one may still serve the old cluster.
+func (j restored) access() probe.Access {
+	a := j.site.Access
+	urls := slices.Clone(j.member.ClientURLs)
+	for _, m := range j.expected() {
+		if m.Name != j.member.Name {
+			urls = append(urls, m.ClientURLs...)
+		}
+	}
+	a.Endpoints = append(urls, a.Endpoints...)
+	return a
+}
+
+// dial connects to the first member of the restored cluster that answers.
+func (j restored) dial(ctx context.Context) (conn *probe.Conn, err error) {
+	access := j.access()
+	v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
+	if err != nil {
+		return nil, err
+	}
+	err = errors.New("no member answers")
+	for _, a := range v.Answering() {
+		if a.ClusterID != uint64(j.basis.ClusterID) {
+			continue
+		}
+		if conn, err = probe.DialURL(ctx, access, a.Endpoint, 0); err == nil {
+			return conn, nil
+		}
+	}
+	return nil, fmt.Errorf("connect to the restored cluster: %w", err)
+}
