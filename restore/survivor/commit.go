@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 
 	"go.etcd.io/etcd/server/v3/etcdserver/api/snap"
 	"go.etcd.io/etcd/server/v3/storage/wal"
@@ -12,26 +11,24 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
-
-	"etcd-steward/restore/datadir"
 )
 
 // commitLast marks the last entry of a copy's log as committed. Otherwise a forced etcd throws away all
 // entries after the last index that it knows to be committed, and acknowledged writes are among them. Raft
 // allows it: a new leader with this log would commit the same entries.
-func commitLast(dir string) (err error) {
+func commitLast(copied files) (err error) {
 	defer func() {
 		if r := recover(); r != nil { // etcd's packages panic on a damaged log
 			err = fmt.Errorf("commit the last entry: %v", r)
 		}
 	}()
-	lg, walDir := zap.NewNop(), datadir.WALPath(dir)
+	lg, walDir := zap.NewNop(), copied.wal
 	known, err := wal.ValidSnapshotEntries(lg, walDir)
 	if err != nil {
 		return fmt.Errorf("read the write-ahead log: %w", err)
 	}
 	start := &walpb.Snapshot{}
-	newest, err := snap.New(lg, filepath.Dir(datadir.DBPath(dir))).LoadNewestAvailable(known)
+	newest, err := snap.New(lg, copied.snap()).LoadNewestAvailable(known)
 	if err != nil && !errors.Is(err, snap.ErrNoSnapshot) {
 		return fmt.Errorf("read the raft snapshot: %w", err)
 	}

@@ -38,6 +38,7 @@ type Directory struct {
 	Archived bool `json:"archived,omitempty"`
 
 	files
+	reconfigured uint64 // the index of the last change of members
 }
 
 // files are the paths of a data directory's parts. Only db is certain to exist.
@@ -76,7 +77,7 @@ func read(ctx context.Context, path string, f files) (*Directory, error) {
 	}
 	log, err := readLog(d.wal, raft.Index, Position{})
 	d.Cluster, d.Member, d.Last = object.ClusterID(log.cluster), datadir.MemberID(log.member), log.last
-	d.Commit, d.Tail = max(log.commit, raft.Index), log.tail
+	d.Commit, d.Tail, d.reconfigured = max(log.commit, raft.Index), log.tail, log.reconfigured
 	i := slices.IndexFunc(d.Members, func(m dbfile.Member) bool { return m.ID == log.member })
 	if i >= 0 {
 		d.Name = d.Members[i].Name
@@ -97,9 +98,12 @@ func read(ctx context.Context, path string, f files) (*Directory, error) {
 	return d, nil
 }
 
-// readDatabase reads every record, since a copy of a running etcd's file is often torn.
+// readDatabase checks every page and record, since a copy of a running etcd's file is often torn.
 func (d *Directory) readDatabase(ctx context.Context) (raft dbfile.Raft, err error) {
 	err = dbfile.Read(d.db, func(f *dbfile.File) (err error) {
+		if err := f.Check(ctx); err != nil {
+			return err
+		}
 		if raft, err = f.Raft(); err == nil {
 			d.Info, err = f.Info(ctx)
 		}

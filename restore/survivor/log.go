@@ -42,7 +42,9 @@ type raftLog struct {
 	tail            []Entry // those above commit and floor, the newest last
 	floor           uint64
 	wanted          Position
-	kept            bool // the log has the wanted entry, and no new leader has overridden it
+	kept            bool   // the log has the wanted entry, and no new leader has overridden it
+	reconfigured    uint64 // the index of the last change of members
+	v2              v2Content
 }
 
 // mostTail bounds the memory for entries that were never committed, as an isolated leader has them.
@@ -133,6 +135,11 @@ func (l *raftLog) add(d wal.Decoder, rec *walpb.Record) error {
 			return fmt.Errorf("undecodable entry: %w", err)
 		}
 		l.last = Position{e.GetTerm(), e.GetIndex()}
+		if e.GetType() == raftpb.EntryNormal {
+			l.v2.addRequest(e.GetData())
+		} else {
+			l.reconfigured = e.GetIndex()
+		}
 		l.cutTail(e.GetIndex()) // a new leader has overridden the rest
 		if l.last.Index <= l.wanted.Index {
 			l.kept = l.last == l.wanted

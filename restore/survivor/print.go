@@ -25,7 +25,7 @@ func (v Verdict) Print(page *term.Page) {
 	}
 	page.Table(t)
 	page.Line("")
-	page.Line("%s", v.Proof())
+	printWrapped(page, "%s", v.Proof())
 	if n := v.lacking(); n > 0 {
 		page.Line("To rule that out, add %s that can still be read: --from DIR",
 			term.Counted(n, "data directory", "data directories"))
@@ -40,7 +40,7 @@ func (r Result) Print(page *term.Page) {
 	r.Verdict.Print(page)
 	if r.Missing != "" {
 		page.Line("")
-		page.Line("Note: %s.", r.Missing)
+		printWrapped(page, "Note: %s.", r.Missing)
 	}
 	if n := len(r.Kept); n > 0 {
 		page.Line("")
@@ -58,4 +58,51 @@ func (r Result) Print(page *term.Page) {
 		"Revision", fmt.Sprintf("%d, HashKV %08x", r.Info.Revision, r.Info.HashKV),
 		"Keys", term.Count(r.Info.Keys), "Size", term.Bytes(r.Info.Size),
 	)
+}
+
+// Print prints the comparison, if there is one.
+func (h *History) Print(page *term.Page) {
+	if h == nil {
+		return
+	}
+	page.Line("")
+	if h.Stored > 0 {
+		page.Line("The store ends at revision %d, the survivor at %d.", h.Stored, h.Survived)
+	}
+	var text string
+	switch {
+	case h.Relation == Forked:
+		text = "THE HISTORIES HAVE FORKED: %s. They are never merged, and the longer one need not be the " +
+			"right one."
+	case h.Relation == Unproven:
+		text = "Store and survivor are not proven to be one history: %s."
+	case h.Winner == Store:
+		text = "They are one history: %s. The store goes further."
+	default:
+		text = "They are one history: %s. The survivor has every stored write."
+	}
+	printWrapped(page, text, h.Reason)
+	if h.Hint != "" {
+		printWrapped(page, "To compare them: %s", h.Hint)
+	}
+}
+
+func printWrapped(page *term.Page, format string, a ...any) {
+	for _, line := range term.Wrap(fmt.Sprintf(format, a...), 80) {
+		page.Line("%s", line)
+	}
+}
+
+// PrintInPlace prints the directory, and what [InPlace.Run] does with it.
+func (v Verdict) PrintInPlace(page *term.Page) {
+	d := v.Best()
+	page.Fields("Directory", d.Path, "Member", d.label()+", the only one", "Last entry", d.Last.String(),
+		"Revision", fmt.Sprint(d.Info.Revision))
+	page.Line("")
+	page.Line("1. Replace the directory by a copy with its whole log committed; keep the old.")
+	page.Line("2. Start etcd with force-new-cluster, and check it.")
+	page.Line("3. Stop it, remove the flag, and start it as configured.")
+	page.Line("")
+	printWrapped(page, "The cluster keeps its ID and its revision. If clients have seen later revisions, "+
+		"restart all of them afterwards.")
 }

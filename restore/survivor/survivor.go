@@ -3,7 +3,7 @@
 // as they are: etcd runs on a copy, without a network.
 //
 // A stock `etcd --force-new-cluster` on the directory itself throws acknowledged writes away, and ends the
-// members that still run. docs/SURVIVORS.md has both.
+// members that still run. docs/SURVIVORS.md has both. [InPlace] uses it where neither can happen.
 package survivor
 
 import (
@@ -57,6 +57,7 @@ type Options struct {
 type Case struct {
 	Verdict
 	options  Options
+	running  []Running
 	unpacked []*scratch.Dir
 }
 
@@ -71,6 +72,9 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 		if errors.Is(err, dbfile.ErrInUse) {
 			err = fail.Refused(fmt.Errorf("an etcd runs on %s", s.Path), cmp.Or(s.Stop, "stop it first"))
 		}
+		if err == nil {
+			err = d.refuseV2()
+		}
 		if err != nil {
 			return c, err
 		}
@@ -79,13 +83,12 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 			urls = append(urls, m.ClientURLs...)
 		}
 	}
-	var running []Running
 	if o.Ask != nil {
 		slices.Sort(urls)
-		running = o.Ask(ctx, slices.Compact(urls))
+		c.running = o.Ask(ctx, slices.Compact(urls))
 	}
 	var err error
-	c.Verdict, err = o.judgeQuorum(all, running)
+	c.Verdict, err = o.judgeQuorum(all, c.running)
 	return c, err
 }
 
@@ -117,6 +120,9 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 	if s.WALDir != "" {
 		return nil, fail.New(fail.Usage, fmt.Errorf("%s is a file, and has no WAL directory", s.Path),
 			"pass --wal-dir only with a data directory")
+	}
+	if err := RefuseV2Snapshot(s.Path); err != nil {
+		return nil, err
 	}
 	dir, err := newScratch(c.options.To, keepFree)
 	if err != nil {
@@ -212,7 +218,7 @@ const replayHint = "add --database-only to do without the log and its last write
 // replay lets etcd apply the whole log of the copy in dir. After an error, etcd's own log stays beside the
 // result, in a new file.
 func replay(ctx context.Context, e engine, d *Directory, dir, to string) (err error) {
-	if err := commitLast(filepath.Join(dir, copyName)); err != nil {
+	if err := commitLast(filesOf(filepath.Join(dir, copyName), "")); err != nil {
 		return err
 	}
 	log, err := os.CreateTemp(filepath.Dir(to), filepath.Base(to)+".*.log")

@@ -30,15 +30,17 @@ func TestMain(m *testing.M) {
 // TestQuorumKilled: the third member was stopped before. Both members of the quorum are killed under load,
 // and one of them survives. No acknowledged write is lost.
 func TestQuorumKilled(t *testing.T) {
-	rounds := 1
+	t.Parallel()
+	rounds := 5
 	if lab.Soaking() {
 		rounds = 100
 	}
 	for _, version := range []string{"3.5", "3.6", "3.7"} {
 		t.Run(version, func(t *testing.T) {
+			t.Parallel()
 			rng := rand.New(rand.NewPCG(lab.Seed(t), 0))
-			for range rounds {
-				killQuorum(t, version, rng)
+			for round := range rounds { // each removes its directories
+				t.Run(fmt.Sprint(round), func(t *testing.T) { killQuorum(t, version, rng) })
 			}
 		})
 	}
@@ -85,7 +87,7 @@ func killQuorum(t *testing.T, version string, rng *rand.Rand) {
 	}
 }
 
-// writer puts keys until its cluster is gone.
+// writer puts keys until it is stopped.
 type writer struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -107,8 +109,8 @@ func startWriter(t *testing.T, c *lab.Cluster, gone int) *writer {
 				one, done := context.WithTimeout(ctx, 10*time.Second)
 				_, err := cli.Put(one, key, "v")
 				done()
-				if err != nil {
-					return
+				if err != nil { // an election, or the end
+					continue
 				}
 				w.mu.Lock()
 				w.acked = append(w.acked, key)

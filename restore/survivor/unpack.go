@@ -66,6 +66,9 @@ func unpack(ctx context.Context, name, dir string) (files, error) {
 	default:
 		err = u.stream(f, 0)
 	}
+	if u.db == "" && u.wal != "" { // reading it explains the lack
+		u.db = filesOf(dir, "").db
+	}
 	if err == nil && u.db == "" {
 		err = errUnknownFile
 	}
