@@ -148,7 +148,7 @@ var uses = map[string]part{
 	"restore run":         reading | changing,
 	"restore status":      anyStore,
 	"restore rollback":    anyStore | anyEtcd | asking,
-	"restore survivor":    anyEtcd,
+	"restore survivor":    reading | changing,
 	"restore kit":         reading | asking,
 	"member list":         anyEtcd,
 	"member add":          changing,

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/survivor"
 )
 
 func backupCreateCommand() *cli.Command {
@@ -68,10 +69,17 @@ func createBackup(ctx context.Context, s *session) (*manifest.Manifest, error) {
 	return m, err
 }
 
-// importBackup stores a snapshot file. It needs no etcd.
 func importBackup(ctx context.Context, s *session) (*manifest.Manifest, error) {
+	if err := survivor.RefuseV2Snapshot(s.String("from-file")); err != nil {
+		return nil, err
+	}
+	return importFile(ctx, s, s.String("from-file"))
+}
+
+// importFile stores a snapshot file. It needs no etcd.
+func importFile(ctx context.Context, s *session, file string) (*manifest.Manifest, error) {
 	o := backup.ImportOptions{
-		File: s.String("from-file"), Unencrypted: s.cfg.Encryption.None, Host: hostname(),
+		File: file, Unencrypted: s.cfg.Encryption.None, Host: hostname(),
 		Adopt: s.Bool("adopt"), Progress: s.bars.Update,
 	}
 	var err error

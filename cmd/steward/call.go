@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -27,6 +28,8 @@ type call struct {
 	bars *term.Bars
 	// inferred has values for flags, by name, that follow from this machine.
 	inferred map[string]string
+	// chosenPoint is the restore point of a command that has no flags for one.
+	chosenPoint *point.Point
 }
 
 // String returns the value of a flag, or the one that was inferred for it.

@@ -15,6 +15,9 @@ import (
 
 // identities loads the identities that were passed, or else the configured one.
 func (s *session) identities() ([]age.Identity, error) {
+	if len(s.typedIdentities) > 0 {
+		return s.typedIdentities, nil
+	}
 	files := s.identityFiles()
 	if len(files) == 0 && s.cfg.Encryption.IdentityFile != "" {
 		files = []string{s.cfg.Encryption.IdentityFile}

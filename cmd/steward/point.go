@@ -36,6 +36,9 @@ func withoutFlag() cli.Flag {
 
 // point reads one of two restore points from the flags: "to", or "from". id is the backup that was named.
 func (c *call) point(id, which string) (p point.Point, err error) {
+	if c.chosenPoint != nil {
+		return *c.chosenPoint, nil
+	}
 	revision, moment, timeline := which+"-revision", which+"-time", "timeline"
 	if which != "to" {
 		timeline = which + "-timeline"

@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/host"
 	"etcd-steward/restore"
+	"etcd-steward/restore/survivor"
 )
 
 // restoreGroup returns the commands that restore. With flags and no command, it restores this machine's data
@@ -80,6 +81,9 @@ The new cluster gets its own token and ID, and a revision above all earlier ones
 
 func restoreDataDir(ctx context.Context, s *session) error {
 	boundMemory()
+	if err := survivor.RefuseV2Snapshot(s.String("from-file")); err != nil {
+		return err
+	}
 	o, err := restoreOptions(ctx, s)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
@@ -29,28 +29,35 @@ import (
 func restoreSurvivorCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "survivor",
-		Usage:     "make a snapshot of what is left of a cluster without a quorum",
-		UsageText: "steward restore survivor [--from DIR]... [--to FILE] [flags]",
-		Description: `If most members are permanently lost, run it on a master whose etcd is stopped. It reads the data directory, and those that you add with --from, and
-says what they prove. The best one becomes a snapshot file, with the last writes that a plain --force-new-cluster would lose. Then it prints the
-command that restores the file. The directories stay unchanged. The file has the cluster's secrets in plain text: remove it after the restore.
-docs/SURVIVORS.md explains it.
+		Usage:     "recover a cluster without a quorum from the data that is left",
+		UsageText: "steward restore survivor [--from PATH]... [--plan | --single] [flags]",
+		Description: `If most members are permanently lost, run it on a master that is left. It reads the data directory, or those that you name with --from, and
+says what they prove. The best one becomes a snapshot file, with the last writes that a plain --force-new-cluster would lose, and is compared with
+the store. On a terminal, or with --plan or one of a plan's flags, a restore plan follows. Otherwise it prints the commands that restore the file,
+which has the cluster's secrets in plain text. docs/SURVIVORS.md explains it.
 
-   steward restore survivor --dry-run
+   steward restore survivor
+   steward restore survivor --single --gone m2,m3
    steward restore survivor --from /var/lib/etcd --from /mnt/m2/var/lib/etcd`,
-		Flags: []cli.Flag{
-			listFlag("from", "data `DIR` of a member; may be repeated (default: that of this machine's etcd)"),
-			textFlag("wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from"),
-			&cli.StringFlag{
-				Name: "to", Usage: "snapshot `FILE` to write", DefaultText: "below " + defaultState,
-			},
-			textFlag("etcd-binary", "etcd program `FILE` to replay the log with (default: this machine's)"),
-			boolFlag("database-only", "do without the write-ahead logs, if etcd cannot replay them"),
-			textFlag("force", "continue although the quorum is not lost, for this `REASON`"),
-			dryRunFlag(),
-		},
+		Flags:  survivorFlags(),
 		Action: configured(restoreSurvivor),
 	}
+}
+
+func survivorFlags() []cli.Flag {
+	return append([]cli.Flag{
+		listFlag("from",
+			"`PATH` of a data directory, archive or snapshot; may be repeated (default: etcd's own)"),
+		textFlag("wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from"),
+		&cli.StringFlag{Name: "to", Usage: "snapshot `FILE` to write", DefaultText: "below " + defaultState},
+		textFlag("etcd-binary", "etcd program `FILE` to replay the log with (default: this machine's)"),
+		boolFlag("database-only", "do without the write-ahead logs, if etcd cannot replay them"),
+		textFlag("force", "continue although the quorum is not lost, for this `REASON`"),
+		textFlag("use", "`HISTORY` to restore: survivor or store (default: the one that includes the other)"),
+		boolFlag("in-place", "start the etcd of a single member once with force-new-cluster"),
+		boolFlag("plan", "stop this machine's etcd, and continue with a restore plan for all masters"),
+		dryRunFlag(),
+	}, slices.DeleteFunc(restorePlanFlags(), func(f cli.Flag) bool { return f.Names()[0] == "dry-run" })...)
 }
 
 // serveName is a hidden command: etcd can end its process, and so has one of its own.
@@ -72,42 +79,73 @@ type survivors struct {
 func restoreSurvivor(ctx context.Context, session *session) error {
 	boundMemory()
 	s := survivors{session, host.Detect("/")}
+	if s.Bool("in-place") {
+		return s.forceInPlace(ctx)
+	}
+	if side := s.winner(nil); side != survivor.Survivor && side != survivor.Store {
+		return s.usage("--use %q: want survivor or store", side)
+	}
 	o, err := s.options()
 	if err != nil {
 		return err
 	}
+	switch planned, err := s.leadsToPlan(ctx); {
+	case err != nil:
+		return err
+	case planned:
+		return s.restoreByPlan(ctx, o)
+	}
+	r, h, err := s.makeSnapshot(ctx, o)
+	if err != nil {
+		return err
+	}
+	if !s.Bool("dry-run") {
+		return s.answerNext(r, h)
+	}
+	if err := s.answer(r.Verdict, r.Verdict.Print); err != nil {
+		return err
+	}
+	s.note("dry run: nothing was changed")
+	return nil
+}
+
+// restoreByPlan leads from an etcd without a quorum to a restored cluster.
+func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error {
+	resume, err := s.stopOwn(ctx, o.From)
+	if err != nil {
+		return err
+	}
+	s.machine = host.Detect("/")
+	single := false
+	r, h, err := s.makeSnapshot(ctx, o)
+	if err == nil {
+		single, err = s.choosePoint(ctx, r, h)
+	}
+	if err != nil {
+		return errors.Join(err, resume())
+	}
+	return restoreCluster(ctx, s.session, single)
+}
+
+// makeSnapshot makes the snapshot file, and compares it with the store. A dry run has only the verdict.
+func (s survivors) makeSnapshot(ctx context.Context, o survivor.Options) (r survivor.Result,
+	h *survivor.History, err error,
+) {
 	c, err := survivor.Examine(ctx, o)
 	defer func() { _ = c.Close() }()
-	if err != nil {
-		if len(c.Ranked) > 0 {
-			err = cmp.Or(s.preview(c.Print), err)
-		}
-		return err
+	if err != nil && len(c.Ranked) > 0 {
+		err = cmp.Or(s.preview(c.Print), err)
 	}
-	if s.Bool("dry-run") {
-		if err := s.answer(c.Verdict, c.Print); err != nil {
-			return err
-		}
-		s.note("dry run: nothing was changed")
-		return nil
+	if err != nil || s.Bool("dry-run") {
+		return survivor.Result{Verdict: c.Verdict}, nil, err
 	}
 	if err := refuseRestart(s.machine.Etcds, o.From); err != nil {
-		return err
+		return r, nil, err
 	}
-	r, err := c.Recover(ctx)
-	if err != nil {
-		return err
+	if r, err = c.Recover(ctx); err == nil {
+		h, err = s.compareStore(ctx, r)
 	}
-	next, stored := s.next(r), s.stored(ctx, r.Best().Cluster)
-	return s.answer(struct {
-		survivor.Result
-		Stored object.Revision `json:"stored_revision,omitempty"`
-		Next   []string        `json:"next"`
-	}{r, stored, next}, func(p *term.Page) {
-		r.Print(p)
-		printStored(p, r.Info.Revision, stored)
-		s.printNext(p, r, next)
-	})
+	return r, h, err
 }
 
 func (s survivors) options() (o survivor.Options, err error) {
@@ -119,7 +157,7 @@ func (s survivors) options() (o survivor.Options, err error) {
 		if err != nil {
 			return o, fail.Hint(err, "choose a file with --to")
 		}
-		o.To = filepath.Join(dir, time.Now().UTC().Format("20060102T150405Z")+".db")
+		o.To = filepath.Join(dir, time.Now().UTC().Format("20060102T150405.000Z")+".db")
 	}
 	if o.To, err = filepath.Abs(o.To); err != nil {
 		return o, err
@@ -292,69 +330,45 @@ func asideCommands(dirs []string, suffix string) (all [][]string) {
 	return all
 }
 
-// storeWithin bounds the listing of the store, which is of use but not needed.
-const storeWithin = 20 * time.Second
-
-// stored returns the highest revision of a cluster in the store; 0 if there is none, or no store.
-func (s survivors) stored(ctx context.Context, id object.ClusterID) (highest object.Revision) {
-	if s.cfg.Store == "" {
-		return 0
+// answerNext prints the result, and the commands that restore the history that wins.
+func (s survivors) answerNext(r survivor.Result, h *survivor.History) error {
+	steward := func(words ...string) string {
+		return restore.Command{Args: slices.Concat([]string{"steward"}, words, s.commonArgs())}.String()
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeWithin)
-	defer cancel()
-	r, err := s.silent().repository(ctx)
-	if err != nil {
-		return 0
+	side, fromStore := s.winner(h), steward("restore", "plan")
+	next := []string{} // a script must not pick a side of a fork
+	if side == survivor.Store {
+		next = []string{fromStore}
+	} else if side != "" || h.Relation != survivor.Forked {
+		next = s.next(r)
 	}
-	c, err := r.Catalog(ctx)
-	if err == nil {
-		c, err = repo.WithoutForged(ctx, r, c)
-	}
-	if err != nil {
-		return 0
-	}
-	for _, e := range c.Backups() {
-		if e.Timeline.Cluster == id {
-			highest = max(highest, e.Revision)
+	return s.answer(struct {
+		survivor.Result
+		History *survivor.History `json:"history,omitempty"`
+		Next    []string          `json:"next"`
+	}{r, h, next}, func(p *term.Page) {
+		r.Print(p)
+		h.Print(p)
+		section := func(title string, commands ...string) {
+			p.Line("")
+			p.Line("%s", title)
+			for _, line := range commands {
+				p.Line("  %s", line)
+			}
 		}
-	}
-	for _, e := range c.Segments {
-		if e.Timeline.Cluster == id {
-			highest = max(highest, e.Last)
+		if len(next) == 0 {
+			section("To choose, " + useHint + ".")
+			return
 		}
-	}
-	return highest
-}
-
-// printStored compares the result with the store.
-func printStored(p *term.Page, here, stored object.Revision) {
-	switch {
-	case stored == 0:
-		return
-	case stored > here:
-		p.Line("")
-		p.Line("WARNING: the store has this cluster up to revision %d, %d more than this file.", stored,
-			stored-here)
-		p.Line("Restore from the store instead: steward restore plan")
-	default:
-		p.Line("")
-		p.Line("The store has this cluster up to revision %d, %d less than this file.", stored, here-stored)
-	}
-}
-
-// printNext prints the next steps.
-func (s survivors) printNext(p *term.Page, r survivor.Result, next []string) {
-	p.Line("")
-	p.Line("Once etcd is stopped on all members, restore a cluster of one here:")
-	for _, line := range next {
-		p.Line("  %s", line)
-	}
-	if s.cfg.Store == "" {
-		return
-	}
-	p.Line("")
-	p.Line("Or restore it on several masters, as a backup:")
-	for _, words := range [][]string{{"backup", "create", "--from-file", r.File}, {"restore", "plan"}} {
-		p.Line("  %s", restore.Command{Args: slices.Concat([]string{"steward"}, words, s.commonArgs())})
-	}
+		if side != survivor.Store {
+			section("Once etcd is stopped on all members, restore a cluster of one here:", next...)
+			if s.cfg.Store != "" {
+				section("Or restore it on several masters, as a backup:",
+					steward("backup", "create", "--from-file", r.File), fromStore)
+			}
+		}
+		if side != survivor.Survivor {
+			section("To restore the store's history instead of this file:", fromStore)
+		}
+	})
 }

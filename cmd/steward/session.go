@@ -32,6 +32,8 @@ type session struct {
 	links map[string]string
 	// vouched are further hosts whose backups are used: those that the maker of a plan trusts.
 	vouched []trust.Pin
+	// typedIdentities spare a person a second question.
+	typedIdentities []age.Identity
 }
 
 // configured is action for a command that needs the configuration.

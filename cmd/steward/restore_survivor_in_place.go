@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"path/filepath"
+
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/survivor"
+)
+
+// forceInPlace is `restore survivor --in-place`.
+func (s survivors) forceInPlace(ctx context.Context) error {
+	p, err := s.inPlace()
+	if err != nil {
+		return err
+	}
+	var planned struct {
+		*survivor.Verdict
+		Resume bool `json:"resume"`
+	}
+	if planned.Resume, err = p.Interrupted(); err != nil {
+		return err
+	}
+	show := func(page *term.Page) {
+		page.Line("Resuming an interrupted run. etcd will run without force-new-cluster.")
+	}
+	if !planned.Resume {
+		v, err := p.Check(ctx)
+		if err != nil {
+			return err
+		}
+		planned.Verdict, show = &v, v.PrintInPlace
+	}
+	if s.Bool("dry-run") {
+		return s.answer(planned, show)
+	}
+	if err := s.preview(show); err != nil {
+		return err
+	}
+	if err := s.confirm(ctx, "Force "+p.Etcd.Name+" in place?"); err != nil {
+		return err
+	}
+	started, err := p.Run(ctx)
+	if err != nil {
+		return err
+	}
+	return s.answer(started, func(page *term.Page) {
+		page.Line("%s runs at revision %d, without force-new-cluster.", p.Etcd.Name, started.Revision)
+		for _, dir := range started.Kept {
+			page.Line("The previous data is in %s.", dir)
+		}
+		page.Line("Next: steward backup create")
+	})
+}
+
+func (s survivors) inPlace() (*survivor.InPlace, error) {
+	for _, f := range survivorFlags() {
+		name := f.Names()[0]
+		if s.IsSet(name) && name != "in-place" && name != "dry-run" && name != "state-dir" {
+			return nil, s.usage("--in-place uses this machine's etcd, and cannot be combined with --%s", name)
+		}
+	}
+	if err := checkConfigured(s.machine, s.String("etcd")); err != nil {
+		return nil, err
+	}
+	o, err := s.options()
+	if err != nil {
+		return nil, err
+	}
+	p := &survivor.InPlace{
+		Control: setup.NewControl(s.machine), Source: o.From[0], Ask: o.Ask, State: filepath.Dir(o.To),
+		Say: s.note,
+	}
+	if p.Etcd, err = s.machine.Etcd(s.String("etcd")); err != nil {
+		return nil, err
+	}
+	p.Access, err = s.access()
+	return p, err
+}

@@ -1,0 +1,195 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/survivor"
+)
+
+// planRequested reports whether --plan is set, or a flag that only a plan has.
+func (s survivors) planRequested() bool {
+	return s.Bool("plan") || slices.ContainsFunc(restorePlanFlags(), func(f cli.Flag) bool {
+		name := f.Names()[0]
+		return s.IsSet(name) && !slices.Contains([]string{"dry-run", "spool-dir", "state-dir"}, name)
+	})
+}
+
+// storeWithin bounds the first requests to the store, which is of use but not needed.
+const storeWithin = 20 * time.Second
+
+// leadsToPlan reports whether the command continues with a restore plan. Without flags, it offers that to a
+// person if a plan is possible here.
+func (s survivors) leadsToPlan(ctx context.Context) (bool, error) {
+	requested := s.planRequested()
+	if s.Bool("dry-run") || !requested && (!s.interactive() || s.Bool("yes") || s.IsSet("to")) {
+		return false, nil
+	}
+	err := s.checkPlannable(ctx)
+	if requested {
+		return true, err
+	}
+	return err == nil, nil
+}
+
+func (s survivors) checkPlannable(ctx context.Context) error {
+	if err := checkConfigured(s.machine, s.String("etcd")); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	all, err := s.silent().openPlans(ctx)
+	if err != nil {
+		return err
+	}
+	return refuseOpenPlan(ctx, all)
+}
+
+// stopOwn stops this machine's etcd if its directory is a source, unless it may be serving clients. resume
+// lets it run again.
+func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume func() error, err error) {
+	resume = func() error { return nil }
+	own, err := s.machine.Etcd(s.String("etcd"))
+	if err != nil {
+		return resume, err
+	}
+	i := slices.IndexFunc(from, func(d survivor.Source) bool { return isDataDir(own, d.Path) })
+	if i < 0 || own.Held {
+		return resume, nil
+	}
+	control := setup.NewControl(s.machine)
+	pid, err := control.Running(ctx, own)
+	if err != nil || pid == 0 && refuseRestart(s.machine.Etcds, from) == nil {
+		return resume, err
+	}
+	if err := s.refuseServing(ctx, from[i]); err != nil {
+		return resume, err
+	}
+	if err := s.confirm(ctx, "No member has a leader. Stop etcd here to read its data?"); err != nil {
+		return resume, err
+	}
+	s.note("stopping %s", own.Label())
+	return func() error {
+		s.note("starting %s again", own.Label())
+		return control.Begin(context.WithoutCancel(ctx), own)
+	}, control.Stop(ctx, own)
+}
+
+// refuseServing refuses if a member has a leader, or if etcd runs on the directory and cannot be asked.
+func (s survivors) refuseServing(ctx context.Context, d survivor.Source) error {
+	access, err := s.readAccess()
+	if err != nil {
+		return err
+	}
+	access.Timeout = surveyTimeout
+	v, err := probe.Look(ctx, access, probe.Options{})
+	if err != nil {
+		return err
+	}
+	answers := v.Answering()
+	if slices.ContainsFunc(answers, func(a *probe.Answer) bool { return a.Leader != 0 }) {
+		return fail.Refused(errors.New("the quorum is not lost: the cluster has a leader"), "steward health")
+	}
+	pid, err := disk.Holder(d.Path)
+	if err == nil && pid != 0 && len(answers) == 0 {
+		err = fail.Refused(fmt.Errorf("an etcd runs on %s, and does not answer", d.Path), d.Stop)
+	}
+	return err
+}
+
+// compareStore compares the snapshot with the store. It returns nil without a store, or without backups.
+func (s survivors) compareStore(ctx context.Context, r survivor.Result) (h *survivor.History, err error) {
+	if s.cfg.Store == "" {
+		return nil, nil
+	}
+	opening, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	stored, err := s.repository(opening)
+	if err != nil {
+		return r.Uncompared(err), ctx.Err()
+	}
+	if s.typedIdentities, err = s.identitiesOrAsk(ctx); err != nil {
+		return nil, err
+	}
+	return r.Compare(ctx, stored, s.typedIdentities, s.bars.Update), ctx.Err()
+}
+
+// winner returns the history that is restored; "" if a person has yet to choose.
+func (s survivors) winner(h *survivor.History) survivor.Side {
+	switch {
+	case s.IsSet("use"):
+		return survivor.Side(s.String("use"))
+	case h == nil:
+		return survivor.Survivor
+	}
+	return h.Winner
+}
+
+const useHint = "repeat the command with --use survivor or --use store"
+
+// askOne lets a person type one of two words. Anything else aborts.
+func (s survivors) askOne(ctx context.Context, question, a, b string) (string, error) {
+	word, err := typed(ctx, s.call, func() (string, error) {
+		return term.Ask(s.stdin, s.stderr, fmt.Sprintf("%s [%s/%s]", question, a, b))
+	})
+	if err == nil && word != a && word != b {
+		err = fail.New(fail.Failed, errors.New("aborted; nothing was restored"), "")
+	}
+	return word, err
+}
+
+// choosePoint decides which history the plan restores, and whether on this master alone. The survivor's
+// becomes a backup, from which all masters rebuild.
+func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *survivor.History) (single bool,
+	err error,
+) {
+	if err := s.preview(func(p *term.Page) { r.Print(p); h.Print(p); p.Line("") }); err != nil {
+		return false, err
+	}
+	side := s.winner(h)
+	if side == "" {
+		if !s.interactive() {
+			return false, fail.Refused(
+				fmt.Errorf("store and survivor are not proven to be one history: %s", h.Reason), useHint)
+		}
+		word, err := s.askOne(ctx, "Restore which history?",
+			string(survivor.Survivor), string(survivor.Store))
+		if side = survivor.Side(word); err != nil {
+			return false, err
+		}
+	}
+	if single = s.Bool("single"); !s.planRequested() && len(r.Best().Members) > 1 {
+		word, err := s.askOne(ctx, "Restore all masters, or this single one?", "all", "single")
+		if single = word == "single"; err != nil {
+			return false, err
+		}
+	}
+	if side == survivor.Survivor {
+		if err := s.confirm(ctx, "Store the snapshot as the newest backup?"); err != nil {
+			return false, err
+		}
+		m, err := importFile(ctx, s.session, r.File)
+		if err != nil {
+			return false, fail.Hint(err, "steward backup create --from-file "+r.File)
+		}
+		s.chosenPoint = &point.Point{ID: m.ID}
+		s.note("stored as backup %s; `steward restore plan` restores it", m.ID)
+	}
+	if s.IsSet("to") {
+		return single, nil
+	}
+	s.note("removing the snapshot file, which has secrets in plain text")
+	return single, os.Remove(r.File)
+}
