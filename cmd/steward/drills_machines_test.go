@@ -54,7 +54,8 @@ func TestMachinesDrills(t *testing.T) {
 		d.crashInPlace()
 	})
 	t.Run("static pod", func(t *testing.T) {
-		newDrill(t, machines.EtcdOptions{Flavour: machines.StaticPod}).crashInPlace()
+		kubelet := machines.Kubelet{Real: lab.Soaking(), Unsynced: true}
+		newDrill(t, machines.EtcdOptions{Flavour: machines.StaticPod, Kubelet: kubelet}).crashInPlace()
 	})
 }
 
@@ -124,6 +125,9 @@ func (d *drill) tarDrill() {
 	settings := d.settings()
 	d.run(2, d.m.Machine, slices.Concat(inPlaceArgs, []string{"--from", "/root/etcd.tgz"})...)
 	d.run(0, d.m.Machine, slices.Concat(inPlaceArgs, []string{"--dry-run"})...)
+	if d.unit == "etcd" { // left from an attempt by hand
+		d.m.Script(d.t, "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd.env")
+	}
 	d.run(0, d.m.Machine, inPlaceArgs...)
 	d.wantLabel("in the tar")
 	d.wantUnforced(settings)
@@ -223,10 +227,11 @@ func (d *drill) crashInPlace() {
 	}
 	d.run(0, d.m.Machine, inPlaceArgs...)
 	d.wantUnforced(settings)
+	var lines []string
 	if d.unit != "" {
 		d.wantForcedStarts(1)
+		lines = append(lines, "copying")
 	}
-	lines := []string{"copying"}
 	if lab.Soaking() {
 		lines = append(lines, "keeping the previous data", "with force-new-cluster")
 	}
@@ -245,8 +250,10 @@ func (d *drill) beginInPlace(text string) *machines.Process {
 	if d.unit != "" {
 		d.killUnit(d.m)
 	} else {
-		d.m.Script(d.t, "cd /etc/kubernetes; mkdir -p steward-parked; mv manifests/etcd.yaml steward-parked")
+		d.m.Script(d.t, "systemctl stop kubelet; pkill -9 -x etcd || true; cd /etc/kubernetes; "+
+			"mkdir -p steward-parked; mv manifests/etcd.yaml steward-parked")
 		d.awaitNoEtcd(d.m.Machine)
+		d.m.Systemctl(d.t, "start", "kubelet")
 	}
 	p := d.m.Exec(d.t, append(stewardArgs(inPlaceArgs...), "--cacert", "/etc/steward/s3-ca.pem")...)
 	lab.Eventually(d.t, 2*time.Minute, "steward prints "+text, func() error {

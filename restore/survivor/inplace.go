@@ -1,6 +1,7 @@
 package survivor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,7 +47,7 @@ func (p *InPlace) Check(ctx context.Context) (Verdict, error) {
 	if err := p.Control.Machine.Refuse(host.Restore); err != nil {
 		return Verdict{}, err
 	}
-	if err := p.Etcd.Changeable(); err != nil {
+	if err := cmp.Or(p.Etcd.Changeable(), disk.CheckReplaceable(p.Source.Path)); err != nil {
 		return Verdict{}, err
 	}
 	c, err := Examine(ctx, Options{From: []Source{p.Source}, Ask: p.Ask, Force: "a single member"})
@@ -117,7 +118,7 @@ func (p *InPlace) prepareCopy(ctx context.Context) (_ *journal, err error) {
 	if err := p.removeJournal(); err != nil { // a stale one would count again once etcd is held
 		return nil, err
 	}
-	if err := p.Control.Hold(ctx, p.Etcd); err != nil {
+	if err := p.Control.Fence(ctx, p.Say, []*host.Workload{p.Etcd}); err != nil {
 		return nil, err
 	}
 	v, err := p.Check(ctx) // etcd may have run since the person was asked
@@ -163,7 +164,7 @@ func (p *InPlace) startForced(ctx context.Context, j *journal) error {
 
 func (p *InPlace) startUnforced(ctx context.Context, j *journal) error {
 	p.Say("removing force-new-cluster")
-	if err := p.Control.Hold(ctx, p.Etcd); err != nil {
+	if err := p.Control.Fence(ctx, p.Say, []*host.Workload{p.Etcd}); err != nil {
 		return err
 	}
 	if err := setup.Unforce(p.Control.Machine, p.Etcd, j.Tag); err != nil {
@@ -178,6 +179,9 @@ func (p *InPlace) startUnforced(ctx context.Context, j *journal) error {
 
 func (p *InPlace) launchEtcd(ctx context.Context) error {
 	if err := p.Control.Release(ctx, p.Etcd); err != nil { // it also reloads systemd
+		return err
+	}
+	if err := p.Control.WakeKubelet(ctx, p.Say, p.Etcd); err != nil {
 		return err
 	}
 	return p.Control.Begin(ctx, p.Etcd)
