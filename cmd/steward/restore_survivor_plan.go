@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func (s survivors) leadsToPlan(ctx context.Context) (bool, error) {
 }
 
 func (s survivors) checkPlannable(ctx context.Context) error {
-	if err := checkConfigured(s.machine, s.String("etcd")); err != nil {
+	if err := cmp.Or(checkPlanFlags(s.session), checkConfigured(s.machine, s.String("etcd"))); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
