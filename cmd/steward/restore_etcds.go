@@ -90,12 +90,15 @@ func secondarySite(ctx context.Context, s *session, main *act.Site, of cluster.S
 	c, other, site := *s.call, *s, *main
 	c.inferred, other.call = map[string]string{"etcd": of.Etcd, "cluster": of.Cluster}, &c
 	site.Etcd, site.Backup, site.Repo = of.Etcd, other.backupNow, nil
-	found := config.Reach(main.Machine, e)
-	cl := &config.Cluster{Endpoints: found.Endpoints, TLS: found.TLS}
-	if name := clusterOf(s.cfg, e); name != "" {
-		if cl, err = s.cfg.Cluster(name); err != nil {
-			return nil, err
-		}
+	name := clusterOf(s.cfg, e)
+	known, err := s.cfg.Cluster(cmp.Or(name, s.clusterName()))
+	if err != nil {
+		return nil, err
+	}
+	cl := *known
+	if name == "" { // it is not configured: like the main one, at its own address
+		found := config.Reach(main.Machine, e)
+		cl.Endpoints, cl.TLS, cl.Username, cl.PasswordFile = found.Endpoints, found.TLS, "", ""
 	}
 	etcd, err := cl.Etcd()
 	if err != nil {

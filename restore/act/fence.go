@@ -22,6 +22,11 @@ func (j *job) fence(ctx context.Context) error {
 	if err := compareBuilt(j); err != nil {
 		return err
 	}
+	// A late member may have been restored by hand since. Replacing its log would lose its votes.
+	if id, err := j.machine.Whose(j.etcd); err == nil && id.Cluster == uint64(j.basis.ClusterID) {
+		return fail.Refused(fmt.Errorf("%s is already a member of the restored cluster", j.etcd.Label()),
+			"nothing is left to do here; check it: steward health")
+	}
 	if _, err := CheckFence(j.machine, j.etcd); err != nil { // the first check may be hours old
 		return err
 	}

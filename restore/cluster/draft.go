@@ -100,6 +100,9 @@ func (d *draft) add(parties []string, etcd int, action, text, after string) {
 		Action: action, Text: text, Final: action == Resume, Seconds: estimate(action, d.basis.Etcds()[etcd]),
 	}
 	if etcd > 0 {
+		if action == Fence {
+			text = "stop it, and keep it stopped"
+		}
 		s.Args, s.Text = json.RawMessage(strconv.Itoa(etcd)), d.basis.Secondaries[etcd-1].Etcd+": "+text
 	}
 	for _, s.Party = range parties {
