@@ -122,7 +122,7 @@ func (r *restoration) planSecondaries(ctx context.Context, o restore.Options) er
 	main := m.MainEtcd()
 	for i := range m.Etcds {
 		e := &m.Etcds[i]
-		resources := m.Overrides(e)
+		resources := e.Overrides(m)
 		switch {
 		case len(m.Etcds) == 1 || e.Name == r.site.Etcd:
 		case len(resources) == 0 || r.IsSet("etcd") || main == nil || main.Name != r.site.Etcd:

@@ -48,7 +48,46 @@ func (b *bench) clusters() {
 	b.ratio(fmt.Sprintf("restoring three masters, %d MB, from the operator's yes to equal hashes: `steward "+
 		"restore plan` and `run`, against download, `age -d`, `zstd -d` and `etcdutl` on all at once", fill), 1,
 		"steward", ours, "script", script)
-	b.limit("planning that restore, before the yes", 30, "s", planning)
+	b.limit("planning that restore before the yes, with a trial rebuild and a boot", 30, "s", planning)
+	l.typing()
+}
+
+// typing compares what a person types on all three masters for the two restores.
+func (l *lostCluster) typing() {
+	ours := []string{"steward restore plan", "/root/identity", "y"}
+	for range l.c.Members[1:] {
+		ours = append(ours, "steward restore run", "XXXX-XXXX-XXXX-XXXX-XXXX-XXXX", "y")
+	}
+	var script []string
+	for _, m := range l.c.Members {
+		script = append(script, strings.Split(stopByHand+"; "+startByHand, "; ")...)
+		script = append(script, "curl "+l.url+" | age -d -i /root/identity | zstd -d > fetched.db",
+			"etcdutl "+strings.Join(l.etcdutlArgs(m, "fetched.db", m.DataDir, "restored"), " "))
+	}
+	script = append(script, "etcdctl endpoint hashkv --cluster")
+	for _, side := range []struct {
+		name  string
+		lines []string
+	}{{"steward, with identity, codes and answers", ours}, {"the script, without credentials", script}} {
+		l.b.add(figure{
+			what: "typed for that restore: " + side.name, target: "none", detail: "counted",
+			value:  float64(len(strings.Join(side.lines, ""))),
+			format: fmt.Sprintf("%d lines, %%.0f characters", len(side.lines)),
+		})
+	}
+}
+
+const (
+	stopByHand  = "systemctl stop etcd; mv /var/lib/etcd /var/lib/etcd.old"
+	startByHand = "chown -R etcd:etcd /var/lib/etcd; systemctl start --no-block etcd"
+)
+
+func (l *lostCluster) etcdutlArgs(m *machines.Member, snapshot, data, token string) []string {
+	return []string{
+		"snapshot", "restore", snapshot, "--data-dir", data, "--name", m.MemberName,
+		"--initial-cluster", l.c.InitialCluster(), "--initial-cluster-token", token,
+		"--initial-advertise-peer-urls", m.PeerURL, "--bump-revision", "1000000000", "--mark-compacted",
+	}
 }
 
 func (l *lostCluster) backUp() {
@@ -119,7 +158,7 @@ func (l *lostCluster) script() float64 {
 	var all errgroup.Group
 	token := fmt.Sprint("script-", start.Unix())
 	for _, m := range l.c.Members {
-		m.Script(l.b, "systemctl stop etcd; mv /var/lib/etcd /var/lib/etcd.old")
+		m.Script(l.b, stopByHand)
 	}
 	for _, m := range l.c.Members {
 		all.Go(func() error { return l.restoreByHand(m, token) })
@@ -128,7 +167,7 @@ func (l *lostCluster) script() float64 {
 		l.b.Fatalf("%v", err)
 	}
 	for _, m := range l.c.Members {
-		m.Script(l.b, "chown -R etcd:etcd /var/lib/etcd; systemctl start --no-block etcd")
+		m.Script(l.b, startByHand)
 	}
 	hashes := regexp.MustCompile(`"hash":(\d+)`)
 	lab.Eventually(l.b, 10*time.Minute, "all members have the same hash", func() error {
@@ -157,10 +196,8 @@ func (l *lostCluster) restoreByHand(m *machines.Member, token string) error {
 	if out, err := pipe.CombinedOutput(); err != nil {
 		return fmt.Errorf("fetch on %s: %w: %s", m.Name, err, out)
 	}
-	if out, err := exec.Command(lab.Tool(l.b, "etcdutl"), "snapshot", "restore", snapshot, "--data-dir", data,
-		"--name", m.MemberName, "--initial-cluster", l.c.InitialCluster(), "--initial-cluster-token", token,
-		"--initial-advertise-peer-urls", m.PeerURL, "--bump-revision", "1000000000",
-		"--mark-compacted").CombinedOutput(); err != nil {
+	restore := exec.Command(lab.Tool(l.b, "etcdutl"), l.etcdutlArgs(m, snapshot, data, token)...)
+	if out, err := restore.CombinedOutput(); err != nil {
 		return fmt.Errorf("restore on %s: %w: %s", m.Name, err, out)
 	}
 	return os.Remove(snapshot)

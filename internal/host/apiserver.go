@@ -72,13 +72,13 @@ func (m *Machine) MainEtcd() *Workload {
 	return m.EtcdAt(urls)
 }
 
-// Overrides returns the resources that --etcd-servers-overrides of this machine's API servers keep in an
+// Overrides returns the resources that --etcd-servers-overrides of a machine's API servers keep in an
 // etcd, as in "/events".
-func (m *Machine) Overrides(e *Workload) (resources []string) {
+func (w *Workload) Overrides(m *Machine) (resources []string) {
 	for _, p := range m.Part("kube-apiserver") {
 		for _, override := range etcdconf.Split(p.Settings["etcd-servers-overrides"].Value) {
 			resource, urls, _ := strings.Cut(override, "#")
-			if e.Serves(strings.Split(urls, ";")) && !slices.Contains(resources, resource) {
+			if w.Serves(strings.Split(urls, ";")) && !slices.Contains(resources, resource) {
 				resources = append(resources, resource)
 			}
 		}
