@@ -69,11 +69,16 @@ func (p *InPlace) buildSuccessors(ctx context.Context, d *Directory, tag string)
 
 // handOver gives a private directory its owner and its name, durably.
 func handOver(dir, name string, uid, gid int) error {
-	if err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+	if err := fs.WalkDir(root.FS(), ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		f, err := os.Open(path)
+		f, err := root.Open(path)
 		if err != nil {
 			return err
 		}

@@ -65,7 +65,7 @@ func Force(ctx context.Context, m *host.Machine, w *host.Workload, tag string) e
 func writeForceFiles(m *host.Machine, w *host.Workload) error {
 	dropIn, config := forceFiles(w)
 	dir, text := m.Path(path.Dir(dropIn)), forceText
-	// etcd's user reads the copy, whatever the umask is.
+	//nolint:gosec // etcd's user reads the copy, whatever the umask is.
 	if err := errors.Join(disk.MkdirAll(dir, 0o755), os.Chmod(dir, 0o755)); err != nil {
 		return err
 	}
