@@ -39,8 +39,10 @@ func (c *Control) Fence(ctx context.Context, say func(string, ...any), groups ..
 				stops.Go(func() error { return c.Hold(ctx, w) })
 			}
 		}
-		stops.Go(func() error { return f.holdPods(ctx, pods...) })
 		if err := stops.Wait(); err != nil {
+			return err
+		}
+		if err := f.holdPods(ctx, pods...); err != nil {
 			return err
 		}
 	}

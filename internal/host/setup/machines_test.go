@@ -126,8 +126,13 @@ func TestUnits(t *testing.T) {
 // holdAndReboot holds a unit and tries to start it in every way.
 func holdAndReboot(t *testing.T, mem *machines.Member, c *setup.Control, w *host.Workload) {
 	t.Helper()
+	say := func(format string, _ ...any) {
+		if !strings.HasPrefix(format, "stopping") {
+			t.Errorf("the fence of a unit waits: %s", format)
+		}
+	}
 	for range 2 {
-		if err := c.Hold(t.Context(), w); err != nil {
+		if err := c.Fence(t.Context(), say, []*host.Workload{w}); err != nil {
 			t.Fatal(err)
 		}
 	}
