@@ -43,7 +43,7 @@ func jobAmong(t *testing.T, root string, files map[string]string) *job {
 // TestContradictions: settings of the old cluster are corrected wherever they are. The old files are kept
 // outside of the kubelet's directory, and a rollback brings them back.
 func TestContradictions(t *testing.T) {
-	const flags = "--initial-cluster=m1=http://old:2380 --initial-cluster-token=old --force-new-cluster"
+	const flags = "--initial-cluster=m1=http://old:2380 --initial-cluster-token old --force-new-cluster"
 	const env = "ETCD_INITIAL_CLUSTER=m1=http://old:2380\nETCD_INITIAL_CLUSTER_STATE=new\n" +
 		"ETCD_INITIAL_CLUSTER_TOKEN=old\nETCD_FORCE_NEW_CLUSTER=true\n"
 	const debian = plainUnit + " $DAEMON_ARGS\nEnvironmentFile=-/etc/default/%p\n"

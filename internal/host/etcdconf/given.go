@@ -84,6 +84,10 @@ func (s *Setting) takeNext(next Argument) {
 	switch kind := next.Origin.Kind; {
 	case kind == InEnvFile || kind == InPlainFile || kind == InEnvironment:
 		s.Origin, s.Source = next.Origin, next.Source
+	case s.Origin.Part != nil && next.Origin.Part != nil && s.Origin.Word.Start == next.Origin.Word.Start:
+		both := *s.Origin.Part // neighbours in one variable
+		both.End = next.Origin.Part.End
+		s.Origin.Part = &both
 	case kind != s.Origin.Kind || s.Origin.Part != nil:
 		s.Origin.Part, s.Origin.Kind = nil, InVariable // the flag here, its value there
 	}

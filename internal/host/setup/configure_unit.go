@@ -215,7 +215,7 @@ var errMoved = errors.New("the word has moved")
 func (u *unitEdit) setInVariable(flag string, s etcdconf.Setting, value string) error {
 	name, part := s.Origin.Name, s.Origin.Part
 	v, ok := u.w.Service.Env[name]
-	if part == nil || s.Origin.Next > 0 || !ok {
+	if part == nil || !ok {
 		return fail.Refused(fmt.Errorf("%s is composed of variables in %s, which is not rewritten", flag,
 			s.Source), "change it by hand, then repeat the command")
 	}
