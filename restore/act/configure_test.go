@@ -36,7 +36,7 @@ func jobAmong(t *testing.T, root string, files map[string]string) *job {
 	}
 	return &job{
 		Task: &plan.Task{Plan: &plan.Plan{ID: "restore-1"}}, machine: m, etcd: e,
-		basis: cluster.Basis{InitialCluster: "m1=http://new:2380", Token: "new"},
+		basis: cluster.Basis{Snapshot: "a backup", InitialCluster: "m1=http://new:2380", Token: "new"},
 	}
 }
 
