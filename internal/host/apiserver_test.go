@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"etcd-steward/internal/host/etcdconf"
 )
 
 // TestMentions: who on this machine names a member that goes.
@@ -26,5 +28,26 @@ func TestMentions(t *testing.T) {
 	if got := m.Mentions("https://10.0.0.13:2380"); len(got) != 1 || got[0].Flag != "initial-cluster" ||
 		got[0].File != "/etc/etcd.env" {
 		t.Errorf("got %v", got)
+	}
+}
+
+// TestMainEtcd: the API server's flags tell two etcds apart. The same port on another machine is neither.
+func TestMainEtcd(t *testing.T) {
+	m := Detect(unpackMachine(t, "events"))
+	if e := m.MainEtcd(); e != nil {
+		t.Errorf("%s listens on loopback only, which the API server does not use", e.Name)
+	}
+	for i, at := range []string{"https://10.0.0.11:2379", "https://10.0.0.11:2381"} {
+		m.Etcds[i].Settings["advertise-client-urls"] = etcdconf.Setting{Value: at}
+	}
+	main := m.MainEtcd()
+	if main == nil || main.Name != "etcd" || main.Overrides(m) != nil {
+		t.Fatalf("the main etcd is %+v", main)
+	}
+	if diff := cmp.Diff([]string{"/events"}, m.Etcds[1].Overrides(m)); diff != "" {
+		t.Errorf("%s (-want +got):\n%s", m.Etcds[1].Name, diff)
+	}
+	if e := m.EtcdAt([]string{"https://192.0.2.1:2379", "https://192.0.2.1:2381"}); e != nil {
+		t.Errorf("%s serves another machine's address", e.Name)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
 )
 
 const (
@@ -26,8 +27,11 @@ const (
 // prepare makes the restored cluster ready for the control plane. API servers that no longer exist would stay
 // endpoints of the kubernetes service for as long as their leases are there; those that start write new ones.
 func (j restored) prepare(ctx context.Context) error {
-	conn, err := j.dial(ctx)
-	if err != nil {
+	var conn *probe.Conn
+	if err := j.retry(ctx, "etcd", func() (err error) {
+		conn, err = j.dial(ctx)
+		return err
+	}); err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()

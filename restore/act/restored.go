@@ -63,6 +63,7 @@ func (j restored) dial(ctx context.Context) (conn *probe.Conn, err error) {
 			continue
 		}
 		if conn, err = probe.DialURL(ctx, access, a.Endpoint, 0); err == nil {
+			conn.Limit = j.pace.Silent // etcd is busy with the compaction after a restore
 			return conn, nil
 		}
 	}
