@@ -9,16 +9,13 @@ import (
 	"etcd-steward/restore/act"
 )
 
-// checkFence checks that this machine can be fenced, before a plan is made.
-func checkFence(r *restoration) error {
-	e, err := r.site.Machine.Etcd(r.site.Etcd)
+// checkFence checks that this machine can be fenced, before anything is asked.
+func checkFence(m *host.Machine, name string) error {
+	e, err := m.Etcd(name)
 	if err != nil {
 		return err
 	}
-	warnings, err := act.CheckFence(r.site.Machine, e)
-	for _, w := range warnings {
-		r.warnings = append(r.warnings, hostname()+": "+w)
-	}
+	_, err = act.CheckFence(m, e) // its warnings come with those of the whole check
 	return err
 }
 

@@ -45,6 +45,12 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 	if err != nil {
 		return err
 	}
+	if len(st.Behind()) > 0 { // another plan would keep the late masters from joining
+		for _, m := range b.Grow {
+			a.note("once all masters of this plan are back: %s", addCommand(m))
+		}
+		return nil
+	}
 	return grow(ctx, a.session, b.Grow)
 }
 

@@ -131,7 +131,7 @@ func (f mishaps) lostStore() {
 	f.s3.Restart()
 	f.says(f.run(4, f.m2, "restore", "rollback", "--yes"), "can only go forward")
 	onAll()
-	f.says(f.run(4, f.m2, "restore", "rollback", "--offline", "--yes"), "the store answers")
+	f.says(f.run(3, f.m2, "restore", "run", "--offline", "--yes"), "no restore is in progress")
 }
 
 func (f mishaps) singleToThree() {

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -20,23 +22,60 @@ func offlineFlag() cli.Flag {
 	return boolFlag("offline", "do without the store, which has failed since the plan began")
 }
 
-// keptRestore returns the plan that this machine has joined last, which must be a restore, and a runner
-// without a store.
-func keptRestore(s *session) (*plan.Runner, *plan.Plan, error) {
-	r, err := planstore.Offline(s.stateDir(), s.note)
-	if err != nil {
-		return nil, nil, err
+// offlineAge is how old a plan can be that --offline finds by itself. It may have been closed elsewhere.
+const offlineAge = 24 * time.Hour
+
+// keptRestore returns the plan that this machine has joined last, with the last state that it has seen, and
+// without a store. It must be a restore in which this machine has something left to do.
+func keptRestore(s *session) (j *joined, party string, err error) {
+	j = &joined{plans: &plans{session: s}}
+	if j.runner, err = planstore.Offline(s.stateDir(), s.note); err != nil {
+		return nil, "", err
 	}
-	p, err := r.Local().Kept()
+	none := fail.New(fail.Wanting, errors.New("no restore is in progress on this machine"),
+		"when the store is back: "+s.restoreCommand("status"))
+	if j.plan, err = j.runner.Local().Kept(); err != nil || j.plan == nil || j.plan.Kind != cluster.Kind {
+		return nil, "", cmp.Or(err, none)
+	}
+	if party, err = j.memberHere(); err != nil {
+		return nil, "", err
+	}
+	if j.state, err = j.runner.Local().LastState(j.plan); err != nil {
+		return nil, "", err
+	}
+	steps := j.plan.Of(party)
 	switch {
-	case err != nil:
-	case p == nil || p.Kind != cluster.Kind:
-		err = fail.New(fail.Wanting, errors.New("no restore is in progress on this machine"),
-			"a restore needs the store until its data are rebuilt: "+s.restoreCommand("run"))
-	case s.NArg() > 0 && s.Args().First() != p.ID:
-		err = s.usage("--offline is only for the newest plan of this machine, %s", p.ID)
+	case j.state.Phase == plan.Abandoned, j.hasMark(steps[0].Name, plan.Undone),
+		j.hasMark(steps[len(steps)-1].Name, plan.DoneOK):
+		err = none
+	case s.NArg() > 0 && s.Args().First() != j.plan.ID:
+		err = s.usage("--offline is only for the newest plan of this machine, %s", j.plan.ID)
+	case s.NArg() == 0 && time.Since(j.plan.Made) > offlineAge:
+		err = fail.Refused(fmt.Errorf("this machine's last restore is of %s", term.Time(j.plan.Made)),
+			"if it is still in progress, add its ID to the command: "+j.plan.ID)
 	}
-	return r, p, err
+	return j, party, err
+}
+
+func (j *joined) hasMark(step string, mark plan.Mark) bool {
+	return j.state.Steps[step] != nil && j.state.Steps[step].Mark == mark
+}
+
+// withLate returns a command of the restore with the masters that this one does without.
+func withLate(s *session, verb string) string {
+	command := s.restoreCommand(verb)
+	if verb == "run" && s.Command.Name == verb {
+		command = strings.Join(append([]string{command}, repeatArgs(s, "without", "gone")...), " ")
+	}
+	return command
+}
+
+// hintOffline makes the commands in the hint of a step work without the store.
+func hintOffline(j *joined, party string, err error) error {
+	run, back := withLate(j.session, "run")+" --offline", j.restoreCommand("rollback")+" --offline"
+	of := fmt.Sprintf(" %s --party %s", j.plan.ID, party)
+	return fail.Hint(err, strings.NewReplacer("steward restore run", run, "steward restore rollback", back,
+		"steward plan run"+of, run, "steward plan rollback"+of, back).Replace(fail.HintOf(err)))
 }
 
 // adviseOffline adds to a failure of the store how a restore continues without it.
@@ -60,20 +99,20 @@ func adviseOffline(s *session, verb string, err error) error {
 // storeTimeout bounds the question whether the store answers after all.
 const storeTimeout = 5 * time.Second
 
-// joinOffline is joinRestore from this machine's own copy of the plan. The result has no store and no state.
-// If the store answers after all, the plan must still be open there.
+// joinOffline is joinRestore from this machine's own copy of the plan.
+// If the store answers after all, the plan must allow the command there.
 func joinOffline(ctx context.Context, s *session, verb, question string) (j *joined, party string,
 	err error,
 ) {
-	j = &joined{plans: &plans{session: s}}
-	if j.runner, j.plan, err = keptRestore(s); err != nil {
+	if j, party, err = keptRestore(s); err != nil {
 		return nil, "", err
 	}
 	ask, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	if all, err := s.openPlans(ask); err == nil {
 		st, err := all.store.Status(ask, j.plan.ID)
-		if err == nil && st.Authenticated && st.Phase != plan.Open {
+		also := map[string]plan.Phase{"run": plan.Done, "rollback": plan.RollingBack}[verb]
+		if err == nil && st.Authenticated && st.Phase != plan.Open && st.Phase != also {
 			return nil, "", fail.Refused(fmt.Errorf("the store answers, and plan %s is %s there", st.ID,
 				phaseText(st.Phase)), s.restoreCommand(verb))
 		}
@@ -83,8 +122,12 @@ func joinOffline(ctx context.Context, s *session, verb, question string) (j *joi
 		return nil, "", err
 	}
 	j.runner.Actions = site.Actions()
-	if party, err = j.memberHere(); err != nil {
-		return nil, "", err
+	for _, step := range j.plan.Steps {
+		if verb == "run" && step.Action == cluster.Rebuild && step.Party != party &&
+			!j.hasMark(step.Name, plan.DoneOK) {
+			s.note("warning: %s may have no data yet: continue only if it has finished %s", step.Party,
+				step.Name)
+		}
 	}
 	s.note("plan %s, made at %s: %s", j.plan.ID, term.Time(j.plan.Made), j.plan.Title)
 	s.note("the masters cannot tell each other what you decide: type the same command on all of them")
@@ -102,7 +145,7 @@ func runOffline(ctx context.Context, s *session) error {
 	}
 	left, err := j.runner.Local().Run(ctx, j.plan, party, late)
 	if err != nil {
-		return err
+		return hintOffline(j, party, err)
 	}
 	if left != nil && left.Action != cluster.Backup {
 		return fail.Refused(fmt.Errorf("this master has no data yet: step %s needs the store", left.Name),
@@ -128,7 +171,7 @@ func rollbackOffline(ctx context.Context, s *session) error {
 		return err
 	}
 	if err := j.runner.Local().Rollback(ctx, j.plan, party); err != nil {
-		return err
+		return hintOffline(j, party, err)
 	}
 	if err := forgetKeys(ctx, j.runner, j.plan, false); err != nil {
 		return err
@@ -139,7 +182,7 @@ func rollbackOffline(ctx context.Context, s *session) error {
 
 // answerOffline says how the plan is ended in the store.
 func answerOffline(j *joined, party, verb string) error {
-	next := j.restoreCommand(verb)
+	next := withLate(j.session, verb)
 	return j.answer(map[string]string{"id": j.plan.ID, "party": party, "next": next}, func(p *term.Page) {
 		p.Line("When the store is back, end the plan on every master: %s", next)
 	})

@@ -161,7 +161,7 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	if err := checkConfigured(m, r.site.Etcd); err != nil {
 		return nil, err
 	}
-	if err := checkFence(r); err != nil {
+	if err := checkFence(m, r.site.Etcd); err != nil {
 		return nil, err
 	}
 	ids, err := s.identitiesOrAsk(ctx)

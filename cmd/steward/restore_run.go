@@ -50,7 +50,9 @@ func checkRunFlags(s *session) error {
 		unused, why = joiningFlags(), "is for an open plan, and --single makes a new one"
 	}
 	for _, f := range unused {
-		if name := f.Names()[0]; s.IsSet(name) && name != "spool-dir" && name != "state-dir" {
+		name := f.Names()[0]
+		used := name == "spool-dir" || name == "state-dir" || name == "gone" && s.IsSet("without")
+		if s.IsSet(name) && !used {
 			return s.usage("--%s %s", name, why)
 		}
 	}
@@ -117,6 +119,18 @@ func (j *joined) confirmLate(ctx context.Context, own string, late []string) err
 	}
 	if err := j.checkParties(late); err != nil {
 		return err
+	}
+	b, err := cluster.BasisOf(j.plan)
+	if err != nil {
+		return err
+	}
+	old := b.Unfenced(slices.Concat(j.state.Late, late))
+	gone := func(name string) bool { return slices.Contains(j.words("gone"), name) }
+	if len(late) <= j.plan.MaxLate && len(b.Outsiders()) > 0 &&
+		b.CouldReturn(slices.DeleteFunc(slices.Clone(old), gone)) {
+		return fail.Refused(fmt.Errorf("%s could form the old cluster again", strings.Join(old, " and ")),
+			"if those outside the plan are lost, or etcd is permanently disabled there, add --gone "+
+				strings.Join(b.Outsiders(), ","))
 	}
 	return j.confirm(ctx, fmt.Sprintf("Are etcd and the API server of %s down? Continue without?",
 		strings.Join(late, ", ")))

@@ -36,7 +36,13 @@ func (r *restoration) rehearse(ctx context.Context) error {
 		r.warn("checks that are skipped: %s", strings.Join(skipped, ", "))
 	}
 	r.basis.IgnoreClocks = slices.Contains(skipped, clockCheck)
-	if err := r.site.Check(ctx, r.basis); err != nil || slices.Contains(skipped, trialCheck) {
+	warnings, err := r.site.Check(ctx, r.basis)
+	for _, w := range warnings {
+		if w = hostname() + ": " + w; !slices.Contains(r.warnings, w) {
+			r.warn("%.500s", w)
+		}
+	}
+	if err != nil || slices.Contains(skipped, trialCheck) {
 		return err
 	}
 	self, err := os.Executable()

@@ -67,12 +67,15 @@ func (s *State) awaited(p *Plan, name string) []string {
 
 // offerWithout says how to continue without the parties of steps that are waited for, if the plan allows it.
 func (w *partyRun) offerWithout(st *State, steps []string) {
-	if w.Without == nil || st.Phase != Open {
+	if w.Without == nil && st.Phase != RollingBack {
 		return
 	}
 	for _, name := range steps {
 		step, _ := w.plan.Step(name)
-		if w.plan.checkLateParties(append(slices.Clone(st.Late), step.Party)) == nil {
+		if st.Phase == RollingBack {
+			w.say("if %s is permanently lost, repeat this command with --without %[1]s --force REASON",
+				step.Party)
+		} else if w.plan.checkLateParties(append(slices.Clone(st.Late), step.Party)) == nil {
 			w.say("if %s is down, continue without it: %s", step.Party, w.Without(step.Party))
 		}
 	}

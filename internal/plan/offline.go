@@ -43,7 +43,8 @@ func (r localRunner) Running(p *Plan, party string) bool {
 // ignores errors: such a run must expect an outdated state anyway.
 func (l *ledger) keepState(sequence uint64, doc []byte) {
 	offline := func(s Step) bool { return l.Actions[s.Action].Offline != nil }
-	if sequence > l.kept && slices.ContainsFunc(l.plan.Steps, offline) {
+	_, err := os.Lstat(l.dir.filePath(stateLeaf)) // a runner that closes the plan has no actions
+	if sequence > l.kept && (err == nil || slices.ContainsFunc(l.plan.Steps, offline)) {
 		l.kept = sequence
 		_ = atomicfile.Write(l.dir.filePath(stateLeaf), doc, fileMode)
 	}
@@ -115,64 +116,96 @@ func (r localRunner) Run(ctx context.Context, p *Plan, party string, late []stri
 }
 
 // Rollback is [Runner.Rollback] without a board. Other machines do not learn of it. It is refused if
-// this machine knows that a step marked Final has begun; [Action.OfflineUndo] must find out the rest.
+// this machine knows that a step marked Final has begun; [Action.CheckRollback] must find out the rest.
 func (r localRunner) Rollback(ctx context.Context, p *Plan, party string) error {
 	w, st, err := r.startOffline(p, party)
 	if err != nil {
 		return err
 	}
 	defer w.journal.close()
-	return w.undoOffline(ctx, st)
+	if err := w.checkUnseen(ctx, st); err != nil {
+		return err
+	}
+	if err := st.beginRollback(p, author{r.Machine, now()}); err != nil {
+		return err
+	}
+	for _, step := range slices.Backward(p.Of(party)) {
+		if err := w.undoOffline(ctx, st, step); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// startOffline opens the journal, whose lock is the only one, and reads the last state that was seen here.
-func (r localRunner) startOffline(p *Plan, party string) (*partyRun, *State, error) {
+// LastState returns the last state of a plan that this machine has seen.
+func (r localRunner) LastState(p *Plan) (*State, error) {
+	dir, _, err := r.keptCode(p.ID)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := rootdir.ReadFile(dir.filePath(stateLeaf), maxState)
+	if err != nil {
+		return nil, fail.Refused(fmt.Errorf("this machine has no state of plan %s: %w", p.ID, err),
+			"wait until the store is reachable")
+	}
+	return decodeState(p, doc)
+}
+
+// openParty checks the plan, and opens the party's journal.
+func (r localRunner) openParty(p *Plan, party string) (*partyRun, error) {
 	if err := r.checkPlan(p, party); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	l, err := r.openLedger(p)
 	if err != nil {
-		return nil, nil, err
-	}
-	doc, err := rootdir.ReadFile(l.dir.filePath(stateLeaf), maxState)
-	if err != nil {
-		return nil, nil, fail.Refused(fmt.Errorf("this machine has no state of plan %s: %w", p.ID, err),
-			"wait until the store is reachable")
-	}
-	st, err := decodeState(p, doc)
-	if err != nil {
-		return nil, nil, err
-	}
-	if err := st.checkOwner(p, party, r.Machine); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	j, err := openJournal(l.dir, p.ID, party)
-	return &partyRun{ledger: l, party: party, journal: j}, st, err
+	return &partyRun{ledger: l, party: party, journal: j}, err
 }
 
-// undoOffline undoes what the journal has, if the state allows a rollback.
-func (w *partyRun) undoOffline(ctx context.Context, st *State) error {
-	trial := *st // actions must see whether the board knew of the rollback
-	if err := trial.beginRollback(w.plan, author{w.Machine, now()}); err != nil {
-		return err
+// startOffline starts a run whose only lock is the journal's.
+func (r localRunner) startOffline(p *Plan, party string) (*partyRun, *State, error) {
+	st, err := r.LastState(p)
+	if err == nil {
+		err = st.checkOwner(p, party, r.Machine)
 	}
-	steps := w.plan.Of(w.party)
-	for _, step := range steps {
-		if _, err := next(w.journal.markOf(step.Name), undoBegins, step); err != nil {
-			return w.plan.onlyForward(step, err)
+	if err != nil {
+		return nil, nil, err
+	}
+	w, err := r.openParty(p, party)
+	return w, st, err
+}
+
+// checkUnseen refuses a rollback because of a Final step that the state may not know.
+func (w *partyRun) checkUnseen(ctx context.Context, st *State) error {
+	for _, step := range w.plan.Of(w.party) {
+		// With a board, a step that is begun only in the journal was killed before its action.
+		if w.journal.offline[step.Name] || w.Board == nil {
+			if _, err := next(w.journal.markOf(step.Name), undoBegins, step); err != nil {
+				return w.plan.onlyForward(step, err)
+			}
+		}
+		if check := w.Actions[step.Action].CheckRollback; check != nil && st.Phase == Open {
+			if err := check(ctx, w.newTask(step, st, false)); err != nil {
+				return err
+			}
 		}
 	}
-	for _, step := range slices.Backward(steps) {
-		if mark := w.journal.markOf(step.Name); mark == "" || mark == Undone {
-			continue
-		}
-		action := w.Actions[step.Action]
-		if action.Undo != nil {
-			w.say("%s: undoing", step.Name)
-		}
-		if err := w.performOffline(ctx, st, step, undoing, action.OfflineUndo, action.Undo); err != nil {
-			return fmt.Errorf("undo step %q of plan %s: %w", step.Name, w.plan.ID, err)
-		}
+	return nil
+}
+
+// undoOffline undoes a step if the journal has it, and tells no board.
+func (w *partyRun) undoOffline(ctx context.Context, st *State, step Step) error {
+	if mark := w.journal.markOf(step.Name); mark == "" || mark == Undone {
+		return nil
+	}
+	undo := w.Actions[step.Action].Undo
+	if undo != nil {
+		w.say("%s: undoing", step.Name)
+	}
+	if err := w.performOffline(ctx, st, step, undoing, nil, undo); err != nil {
+		return fmt.Errorf("undo step %q of plan %s: %w", step.Name, w.plan.ID, err)
 	}
 	return nil
 }

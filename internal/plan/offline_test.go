@@ -69,7 +69,9 @@ func TestOfflineRollback(t *testing.T) {
 		if _, err := offline.Local().Run(ctx, p, "m1", nil); err != nil {
 			t.Fatal(err)
 		}
-		if !withBoard {
+		if withBoard {
+			online.Hook = nil
+		} else {
 			if err := offline.Local().Rollback(ctx, p, "m1"); err != nil {
 				t.Fatal(err)
 			}
@@ -86,4 +88,19 @@ func TestOfflineRollback(t *testing.T) {
 		}
 		pl.world.want(t)
 	}
+}
+
+// TestOfflineAfterClose: a plan that was closed on this machine does not run again without the board.
+func TestOfflineAfterClose(t *testing.T) {
+	t.Parallel()
+	pl := filePlace(t)
+	p := pl.opened(t, "a m1", "b m1")
+	_, offline := cutOff(t, pl, p)
+	if err := pl.on(t, "m1").Close(t.Context(), p.ID, "not needed"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := offline.Local().Run(t.Context(), p, "m1", nil); fail.ExitCode(err) != fail.Unsafe {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	pl.world.want(t, "a")
 }

@@ -135,8 +135,8 @@ func (w *partyRun) recordFailure(ctx context.Context, step Step, d direction, ca
 // newTask returns what an action is given.
 func (w *partyRun) newTask(step Step, st *State, again bool) *Task {
 	t := &Task{
-		Plan: w.plan, Step: step, Again: again, Late: st.Late, Phase: st.Phase, say: w.Say, ledger: w.ledger,
-		results: map[string]json.RawMessage{},
+		Plan: w.plan, Step: step, Again: again, Late: st.Late, Offline: w.Board == nil,
+		say: w.Say, ledger: w.ledger, results: map[string]json.RawMessage{},
 	}
 	for name := range w.plan.allBefore(step.Name) {
 		if s := st.Steps[name]; s != nil {

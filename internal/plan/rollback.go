@@ -28,12 +28,14 @@ func (r *Runner) rollbackParty(ctx context.Context, p *Plan, party string, o run
 }
 
 func (w *partyRun) undoSteps(ctx context.Context) (*State, error) {
-	if len(w.journal.offline) > 0 { // the board does not know all that has to be undone
-		st, err := w.State(ctx, w.plan)
-		if err == nil {
-			err = w.undoOffline(ctx, st)
-		}
-		if err != nil {
+	if w.leave == "" {
+		if err := w.retryAway(ctx, func() error {
+			st, _, err := w.readState(ctx)
+			if err != nil {
+				return err
+			}
+			return w.checkUnseen(ctx, st)
+		}); err != nil {
 			return nil, err
 		}
 	}
@@ -56,6 +58,8 @@ func (w *partyRun) undoSteps(ctx context.Context) (*State, error) {
 		}
 		if mark := st.markOf(step.Name); mark != "" && mark != Undone {
 			st, err = w.perform(ctx, step, undoing)
+		} else if mark == "" && w.journal.offline[step.Name] {
+			err = w.undoOffline(ctx, st, step)
 		}
 	}
 	return st, err
@@ -102,8 +106,16 @@ func (r *Runner) checkRollback(ctx context.Context, p *Plan, party string) error
 	if err == nil && st.Parties[party] != nil {
 		err = st.claimParty(p, party, r.TakeOver, by)
 	}
-	if err == nil {
-		err = st.beginRollback(p, by)
+	if err != nil {
+		return err
 	}
-	return err
+	w, err := r.Local().openParty(p, party)
+	if err != nil {
+		return err
+	}
+	defer w.journal.close()
+	if err := w.checkUnseen(ctx, st); err != nil {
+		return err
+	}
+	return st.beginRollback(p, by)
 }

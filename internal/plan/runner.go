@@ -127,23 +127,17 @@ func (w *partyRun) doSteps(ctx context.Context) error {
 func (r *Runner) startRun(ctx context.Context, p *Plan, party string, o runOptions) (
 	*partyRun, context.Context, error,
 ) {
-	if err := r.checkPlan(p, party); err != nil {
-		return nil, nil, err
-	}
-	l, err := r.openLedger(p)
-	if err != nil {
-		return nil, nil, err
-	}
-	j, err := openJournal(l.dir, p.ID, party)
+	w, err := r.Local().openParty(p, party)
 	if err != nil {
 		return nil, nil, err
 	}
 	held, release, err := r.acquire(ctx, p.ID+"/"+party, o.takeOver)
 	if err != nil {
-		j.close()
+		w.journal.close()
 		return nil, nil, err
 	}
-	return &partyRun{ledger: l, runOptions: o, party: party, journal: j, release: release}, held, nil
+	w.runOptions, w.release = o, release
+	return w, held, nil
 }
 
 // endRun returns the run's error. A run that ends before its part is done leaves a note in the state.

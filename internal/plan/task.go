@@ -20,8 +20,9 @@ type Action struct {
 	// Offline replaces the wait for other parties while there is no board: it returns once it has observed
 	// that the step can begin. If it is nil, the step needs the board. See [Runner.Local].
 	Offline func(ctx context.Context, t *Task) error
-	// OfflineUndo does the same before the step is undone. If it is nil, the step is undone at once.
-	OfflineUndo func(ctx context.Context, t *Task) error
+	// CheckRollback, unless nil, is called before an open plan is rolled back. It returns an error if another
+	// machine may have begun a Final step of which this one has not read on the board.
+	CheckRollback func(ctx context.Context, t *Task) error
 }
 
 // Actions has actions by the names that steps use.
@@ -35,8 +36,8 @@ type Task struct {
 	Again bool
 	// Late are the parties that the plan continues without. Their results may be missing.
 	Late []string
-	// Phase is that of the plan when this machine last read the board.
-	Phase Phase
+	// Offline means that the run has no board.
+	Offline bool
 	// Output is what Do has found out or made. It is stored as JSON (at most 4 KiB), where later steps of any
 	// party read it, so it has no secrets.
 	Output any
@@ -67,7 +68,7 @@ func (t *Task) Result(step string, v any) (bool, error) {
 // UpdateLate reads Late again, for a step that waits for other machines. If the board does not answer soon,
 // Late stays unchanged.
 func (t *Task) UpdateLate(ctx context.Context) {
-	if t.ledger == nil || t.ledger.Board == nil {
+	if t.ledger == nil || t.Offline {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, pollMost)
@@ -83,3 +84,6 @@ func (t *Task) Say(format string, a ...any) {
 		t.say(fmt.Sprintf(format, a...))
 	}
 }
+
+// SayTo sets where Say writes, for a task that no runner has made.
+func (t *Task) SayTo(say func(line string)) { t.say = say }

@@ -68,23 +68,21 @@ var normalPace = Pace{
 func (s *Site) Actions() plan.Actions {
 	// Without a store, the steps from the fence on observe what they would have read there.
 	atOnce := func(context.Context, *plan.Task) error { return nil }
-	fenced, unused := s.do((*job).checkFenced), s.onMain(restored.checkUnused)
+	fenced := s.do((*job).checkFenced)
 	return plan.Actions{
 		cluster.CheckMachine: {Do: s.do((*job).checkMachine)},
 		cluster.ShareKeys:    {Do: s.do((*job).shareKeys)},
 		cluster.Rebuild:      {Do: s.do((*job).rebuild), Undo: s.undoRebuild},
-		cluster.Fence: {
-			Do: s.do((*job).fence), Undo: s.do((*job).unfence),
-			Offline: atOnce, OfflineUndo: s.onCluster(restored.awaitStopped),
+		cluster.Fence:        {Do: s.do((*job).fence), Undo: s.do((*job).unfence), Offline: atOnce},
+		cluster.CheckFenced:  {Do: fenced, Offline: atOnce},
+		cluster.Replace:      {Do: s.do((*job).replace), Undo: s.do((*job).replaceBack), Offline: fenced},
+		cluster.Start:        {Do: s.do((*job).start), Undo: s.do((*job).stop), Offline: atOnce},
+		cluster.Verify:       {Do: s.onCluster(restored.verify), Offline: atOnce},
+		cluster.Prepare:      {Do: s.onCluster(restored.prepare), Offline: atOnce},
+		cluster.Resume: {
+			Do: s.do((*job).resume), Offline: s.onCluster(restored.awaitPrepared),
+			CheckRollback: s.checkRollback,
 		},
-		cluster.CheckFenced: {Do: fenced, Offline: atOnce},
-		cluster.Replace:     {Do: s.do((*job).replace), Undo: s.do((*job).replaceBack), Offline: fenced},
-		cluster.Start: {
-			Do: s.do((*job).start), Undo: s.do((*job).stop), Offline: atOnce, OfflineUndo: unused,
-		},
-		cluster.Verify:  {Do: s.onCluster(restored.verify), Offline: atOnce, OfflineUndo: unused},
-		cluster.Prepare: {Do: s.onCluster(restored.prepare), Offline: atOnce, OfflineUndo: unused},
-		cluster.Resume:  {Do: s.do((*job).resume), Offline: s.onMain(restored.awaitPrepared)},
-		cluster.Backup:  {Do: s.onCluster(restored.takeBackup)},
+		cluster.Backup: {Do: s.onCluster(restored.takeBackup)},
 	}
 }

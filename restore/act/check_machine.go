@@ -63,7 +63,7 @@ func (j *job) checkMachine(ctx context.Context) error {
 	pod := func(w *host.Workload) bool { return w.Kind == host.StaticPod }
 	if slices.ContainsFunc(append(j.controlPlane(), j.etcd), pod) && !j.machine.KubeletRuns() {
 		return fail.Refused(errors.New("the kubelet is not running, and etcd or the control plane needs it"),
-			"systemctl enable --now kubelet; then: steward restore run")
+			"systemctl enable --now kubelet, and run the same command again")
 	}
 	f := found{Disabled: isDisabled(ctx, j)}
 	for _, w := range append(j.controlPlane(), j.etcd) {

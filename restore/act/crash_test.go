@@ -173,6 +173,7 @@ func (m *masters) basis() cluster.Basis {
 	}
 	o := restore.Options{
 		Repo: r, DataDir: next, Etcd: restore.EtcdHere(host.Detect(root), "", ""),
+		InitialClusterToken: restore.NewToken(),
 	}
 	p, err := restore.Prepare(m.t.Context(), o)
 	if err != nil {

@@ -42,6 +42,9 @@ func (j *job) fence(ctx context.Context) error {
 
 // unfence lets everything start again that could start before, and starts what ran.
 func (j *job) unfence(ctx context.Context) error {
+	if err := (restored{j}).awaitStopped(ctx); err != nil {
+		return err
+	}
 	var before found
 	if _, err := j.result(cluster.CheckMachine, &before); err != nil {
 		return err
@@ -109,7 +112,7 @@ func (j *job) checkFenced(ctx context.Context) error {
 			return err
 		}
 		// Without a store, every machine checks for itself, and one that has passed starts its etcd.
-		if (restored{j}).firstRunning(ctx) != "" {
+		if len(restored{j}.running(ctx)) > 0 {
 			return nil
 		}
 		if time.Since(began) > j.pace.Silent {

@@ -17,34 +17,36 @@ import (
 // Without a store, machines learn of each other's progress from etcd. A member that names the new cluster ID
 // has passed the fence. The test write in the history shows that the first machine has verified the cluster.
 
-// firstRunning returns the name of a member that runs on the restored data; "" if none answers.
-func (j restored) firstRunning(ctx context.Context) string {
+// resumedKey has the plan's ID from when a machine starts its control plane without the store, until the
+// store knows of that.
+const resumedKey = "etcd-steward/restore-resumed"
+
+// markerTries bounds the questions for resumedKey. A cluster that never answers is a reason to roll back.
+const markerTries = 3
+
+// running returns the names of the members that run on the restored data.
+func (j restored) running(ctx context.Context) (names []string) {
 	conf, err := etcdtls.Peer(j.machine, j.etcd, j.member.PeerURLs[0])
 	if err != nil {
-		return "" // only a single member gets here without a peer certificate
+		return nil // only a single member is restored without a peer certificate
 	}
 	for _, m := range j.basis.Members {
 		id, _, err := probe.Greet(ctx, m.PeerURLs[0], conf, dialLimit)
 		if err == nil && id == uint64(j.basis.ClusterID) {
-			return m.Name
+			names = append(names, m.Name)
 		}
 	}
-	return ""
+	return names
 }
+
+func (j restored) quorumRuns(ctx context.Context) bool { return len(j.running(ctx)) > len(j.basis.Members)/2 }
 
 var errNotPrepared = errors.New("the first master has not verified it yet")
 
 // findTestWrite searches the history from a revision on, which it advances. It returns errNotPrepared if the
 // test key was never written. A compacted history means that clients have used the cluster.
-func (j restored) findTestWrite(ctx context.Context, from *int64) error {
-	ctx, cancel := context.WithTimeout(ctx, j.pace.Silent)
-	defer cancel()
-	conn, err := j.dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }()
-	kv, ask := pb.NewKVClient(conn), &pb.RangeRequest{Key: []byte(testKey), Serializable: true}
+func (j restored) findTestWrite(ctx context.Context, kv pb.KVClient, from *int64) error {
+	ask := &pb.RangeRequest{Key: []byte(testKey), Serializable: true}
 	now, err := kv.Range(ctx, ask)
 	if err != nil {
 		return err
@@ -52,7 +54,7 @@ func (j restored) findTestWrite(ctx context.Context, from *int64) error {
 	for ; *from <= now.GetHeader().GetRevision(); *from++ {
 		ask.Revision = *from
 		got, err := kv.Range(ctx, ask)
-		if isCompacted(err) || len(got.GetKvs()) > 0 && string(got.GetKvs()[0].GetValue()) == j.Plan.ID {
+		if isCompacted(err) || j.hasPlanID(got) {
 			return nil
 		}
 		if err != nil {
@@ -62,28 +64,73 @@ func (j restored) findTestWrite(ctx context.Context, from *int64) error {
 	return errNotPrepared
 }
 
-// awaitPrepared waits until the first machine has verified and prepared the cluster.
-func (j restored) awaitPrepared(ctx context.Context) error {
-	from := int64(j.basis.NewRevision) + 1
-	err := j.retry(ctx, "the restored cluster", func() error { return j.findTestWrite(ctx, &from) })
-	return fail.Hint(err, "type on every master, also here: steward restore run --offline")
+func (j restored) hasPlanID(r *pb.RangeResponse) bool {
+	return len(r.GetKvs()) > 0 && string(r.GetKvs()[0].GetValue()) == j.Plan.ID
 }
 
-// checkUnused refuses a rollback if another machine may have started its control plane.
-func (j restored) checkUnused(ctx context.Context) error {
+// awaitPrepared waits until the first machine has verified and prepared the cluster, and sets resumedKey.
+func (j restored) awaitPrepared(ctx context.Context) error {
 	from := int64(j.basis.NewRevision) + 1
-	if j.Phase == plan.RollingBack || j.findTestWrite(ctx, &from) != nil {
-		return context.Cause(ctx)
+	err := j.retry(ctx, "the restored cluster", func() error {
+		return j.withKV(ctx, func(kv pb.KVClient) error {
+			err := j.findTestWrite(ctx, kv, &from)
+			if err == nil {
+				_, err = kv.Put(ctx, &pb.PutRequest{Key: []byte(resumedKey), Value: []byte(j.Plan.ID)})
+			}
+			return err
+		})
+	})
+	return fail.Hint(err, "type on every master, also here: steward restore run")
+}
+
+// checkRollback refuses a rollback if another machine may have started its control plane. A machine whose
+// own etcd cannot be detected does not block it.
+func (s *Site) checkRollback(ctx context.Context, t *plan.Task) (err error) {
+	used := false
+	_ = s.onCluster(func(j restored, ctx context.Context) error {
+		used, err = j.mayBeUsed(ctx)
+		return nil
+	})(ctx, t)
+	if used {
+		err = fail.Refused(errors.New("the restored cluster is verified, and API servers may have used it"),
+			"finish the restore: steward restore run")
 	}
-	return fail.Refused(errors.New("the restored cluster is verified, and API servers may have used it"),
-		"finish the restore: steward restore run")
+	return err
+}
+
+// mayBeUsed asks the restored cluster what the plan's state does not tell. With the store, that is only
+// whether a machine has resumed without it. Without the store, a quorum that runs must answer.
+func (j restored) mayBeUsed(ctx context.Context) (used bool, err error) {
+	if !j.Offline {
+		for range markerTries {
+			if j.withKV(ctx, func(kv pb.KVClient) error {
+				got, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(resumedKey), Serializable: true})
+				used = j.hasPlanID(got)
+				return err
+			}) == nil || !j.quorumRuns(ctx) {
+				break
+			}
+		}
+		return used, context.Cause(ctx)
+	}
+	from := int64(j.basis.NewRevision) + 1
+	err = j.retry(ctx, "an answer of the restored cluster", func() error {
+		err := j.withKV(ctx, func(kv pb.KVClient) error { return j.findTestWrite(ctx, kv, &from) })
+		used = err == nil
+		if used || errors.Is(err, errNotPrepared) || !j.quorumRuns(ctx) {
+			return nil
+		}
+		return err
+	})
+	return used, fail.Hint(err,
+		"if no API server has started, stop etcd on all masters, and repeat the command")
 }
 
 // awaitStopped waits until no member runs on the restored data: API servers must not reach both clusters.
 func (j restored) awaitStopped(ctx context.Context) error {
 	err := j.retry(ctx, "the rollback of the other masters", func() error {
-		if name := j.firstRunning(ctx); name != "" {
-			return fmt.Errorf("%s still runs on the restored data", name)
+		if names := j.running(ctx); len(names) > 0 {
+			return fmt.Errorf("%s still runs on the restored data", names[0])
 		}
 		return nil
 	})

@@ -87,3 +87,32 @@ func TestRollbackWithoutStore(t *testing.T) {
 	}
 	m.untouched("with the store again", before)
 }
+
+// TestRollbackAfterOffline: the store returns after some masters have continued without it. If they have not
+// resumed, the rollback ends on all. If they have, it is refused also on a master that knows nothing of it.
+func TestRollbackAfterOffline(t *testing.T) {
+	t.Parallel()
+	m := newMasters(t)
+	before := m.allFiles()
+	c := m.stoppedBefore(cluster.Verify)
+	r := c.offline("m1")
+	r.Actions[cluster.Prepare] = plan.Action{Do: r.Actions[cluster.Prepare].Do} // it stops there
+	_, err := r.Local().Run(t.Context(), c.plan, "m1", nil)
+	c.check(err)
+	c.check(c.on(m.names, c.rollback))
+	m.untouched("verified offline", before)
+
+	c = m.stoppedBefore(cluster.Replace)
+	c.check(c.on(m.names[:2], func(ctx context.Context, name string) error {
+		_, err := c.offline(name).Local().Run(ctx, c.plan, name, []string{"m3"})
+		return err
+	}))
+	if err := c.on(m.names[2:], c.rollback); fail.ExitCode(err) != fail.Unsafe {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	c.check(c.on(m.names, c.run))
+	m.serves("m3", "good")
+	if got, err := m.client(m.clients["m3"]).Get(t.Context(), resumedKey); err != nil || got.Count != 0 {
+		t.Errorf("%s is %v, %v", resumedKey, got, err)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 )
@@ -35,7 +36,7 @@ func (j restored) prepare(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	if err := j.disarm(ctx, pb.NewMaintenanceClient(conn)); err != nil {
+	if err := j.disarm(ctx, conn); err != nil {
 		return err
 	}
 	kv := pb.NewKVClient(conn)
@@ -56,12 +57,23 @@ func (j restored) prepare(ctx context.Context) error {
 func isCompacted(err error) bool { return errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) }
 
 // disarm disarms the alarms that came with the backup. They name members that no longer exist.
-func (j restored) disarm(ctx context.Context, m pb.MaintenanceClient) error {
+func (j restored) disarm(ctx context.Context, conn *probe.Conn) error {
+	list, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})
+	if err != nil {
+		return fmt.Errorf("list members: %w", err)
+	}
+	m := pb.NewMaintenanceClient(conn)
 	all, err := m.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_GET})
 	if err != nil {
 		return fmt.Errorf("list alarms: %w", err)
 	}
 	for _, a := range all.GetAlarms() {
+		for _, member := range list.GetMembers() {
+			if member.GetID() == a.GetMemberID() {
+				return fail.Refused(fmt.Errorf("the restored member %s has raised alarm %s", member.GetName(),
+					a.GetAlarm()), "steward health; the old state comes back with: steward restore rollback")
+			}
+		}
 		if _, err := m.Alarm(ctx, &pb.AlarmRequest{
 			Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.GetMemberID(), Alarm: a.GetAlarm(),
 		}); err != nil {
@@ -125,6 +137,11 @@ func testWrite(ctx context.Context, kv pb.KVClient, value string) error {
 }
 
 func (j restored) takeBackup(ctx context.Context) error {
+	// The store knows by now. If the key stays, it does no harm.
+	_ = j.withKV(ctx, func(kv pb.KVClient) error {
+		_, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(resumedKey)})
+		return err
+	})
 	if j.whole.Clone {
 		j.Say("the clone has no backup: give it its own store or cluster name before stewardd starts")
 		return nil

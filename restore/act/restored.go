@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/restore/cluster"
@@ -16,15 +18,6 @@ type restored struct{ *job }
 
 func (s *Site) onCluster(f func(restored, context.Context) error) func(context.Context, *plan.Task) error {
 	return s.do(func(j *job, ctx context.Context) error { return f(restored{j}, ctx) })
-}
-
-// onMain is onCluster for the main etcd, whichever the step is about.
-func (s *Site) onMain(f func(restored, context.Context) error) func(context.Context, *plan.Task) error {
-	return func(ctx context.Context, t *plan.Task) error {
-		main := *t
-		main.Step.Args = nil
-		return s.onCluster(f)(ctx, &main)
-	}
 }
 
 // expected returns the members that must be there: this one, and all that are not late.
@@ -68,4 +61,14 @@ func (j restored) dial(ctx context.Context) (conn *probe.Conn, err error) {
 		}
 	}
 	return nil, fmt.Errorf("connect to the restored cluster: %w", err)
+}
+
+// withKV calls f with a connection to the restored cluster.
+func (j restored) withKV(ctx context.Context, f func(pb.KVClient) error) error {
+	conn, err := j.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	return f(pb.NewKVClient(conn))
 }

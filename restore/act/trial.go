@@ -20,8 +20,12 @@ import (
 )
 
 // Check checks the first machine of a restore that is being planned, as its first step will.
-func (s *Site) Check(ctx context.Context, b cluster.Basis) error {
-	return s.beforePlan(ctx, b, func(j *job) error { return j.checkMachine(ctx) })
+func (s *Site) Check(ctx context.Context, b cluster.Basis) (warnings []string, err error) {
+	err = s.beforePlan(ctx, b, func(j *job) error {
+		j.SayTo(func(line string) { warnings = append(warnings, strings.TrimPrefix(line, "warning: ")) })
+		return j.checkMachine(ctx)
+	})
+	return warnings, err
 }
 
 // Try rebuilds the restore point on the first machine, starts etcd on it without a network, and removes it

@@ -106,11 +106,15 @@ func TestClock(t *testing.T) {
 		r, err := repo.Open(t.Context(), skewed{st, by}, "main")
 		m.check(err)
 		site, b := siteOf(m.hosts["m1"], r), m.basis()
-		err = site.Check(t.Context(), b)
+		warnings, err := site.Check(t.Context(), b)
+		if want == "" && !strings.Contains(strings.Join(warnings, "\n"), "clock") {
+			t.Errorf("%v: the warnings are %q", by, warnings)
+		}
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", by, err, want)
 		}
 		b.IgnoreClocks = true
-		m.check(site.Check(t.Context(), b))
+		_, err = site.Check(t.Context(), b)
+		m.check(err)
 	}
 }

@@ -95,3 +95,11 @@ func (b Basis) OtherAPIServers() []string {
 	}
 	return others
 }
+
+// Unfenced returns the old members that no step stops if the plan continues without some parties.
+func (b Basis) Unfenced(late []string) []string {
+	rest := b
+	rest.Members = slices.DeleteFunc(slices.Clone(b.Members),
+		func(m Member) bool { return slices.Contains(late, b.Party(m)) })
+	return rest.Outsiders()
+}

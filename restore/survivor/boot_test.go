@@ -46,7 +46,8 @@ func TestBoot(t *testing.T) {
 				into.Etcd, err = Boot(ctx, o, dir, "a")
 				return err
 			})
-			if err != nil || got.Built.Revision != 2 || o.Own == nil && !strings.HasPrefix(got.Etcd, version) {
+			other := o.Own == nil && !strings.HasPrefix(got.Etcd, version)
+			if err != nil || got.Built.Revision != 2 || other {
 				t.Errorf("data of %s with %q: %+v, %v", version, o.Programs, got, err)
 			}
 		}
