@@ -40,7 +40,7 @@ which has the cluster's secrets in plain text. docs/SURVIVORS.md explains it.
    steward restore survivor --single --gone m2,m3
    steward restore survivor --from /var/lib/etcd --from /mnt/m2/var/lib/etcd`,
 		Flags:  survivorFlags(),
-		Action: configured(restoreSurvivor),
+		Action: restoring(restoreSurvivor),
 	}
 }
 

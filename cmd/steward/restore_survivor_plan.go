@@ -49,6 +49,9 @@ func (s survivors) checkPlannable(ctx context.Context) error {
 	if err := cmp.Or(checkPlanFlags(s.session), checkConfigured(s.machine, s.String("etcd"))); err != nil {
 		return err
 	}
+	if err := checkFence(s.machine, s.String("etcd")); err != nil { // before stopOwn parks any manifest
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
 	all, err := s.silent().openPlans(ctx)
