@@ -82,7 +82,7 @@ func handOver(dir, name string, uid, gid int) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(f.Chown(uid, gid), f.Sync(), f.Close())
+		return errors.Join(f.Chown(uid, gid), f.Sync(), f.Close()) //nolint:gosec // opened below root
 	}); err != nil {
 		return err
 	}

@@ -163,11 +163,9 @@ func (p *process) stop() error {
 	}
 	select {
 	case <-p.ended:
-		st, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
-		if p.err == nil || ok && st.Signal() == syscall.SIGTERM {
-			return nil // etcd ends itself with the signal that it got
-		}
-		return fmt.Errorf("stop etcd: %w", p.err)
+		// The status tells nothing: stopped right after its start, etcd can close its database and then exit
+		// with "listener failed". checkReplayed judges the database itself.
+		return nil
 	case <-time.After(stopWithin):
 		p.kill()
 		return fail.Hint(fmt.Errorf("etcd did not stop within %v", stopWithin), "check the disk")

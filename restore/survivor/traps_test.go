@@ -226,3 +226,18 @@ func TestV2API(t *testing.T) {
 		t.Errorf("got %+v, %v", r.Info, err)
 	}
 }
+
+// TestExitStatus: etcd sometimes exits with 1 after an orderly stop. The wrapper always does.
+func TestExitStatus(t *testing.T) {
+	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	apply(t, c, "a")
+	c.Kill(0)
+	d, err := read(t.Context(), "dir", filesOf(c.DataDir(0), ""))
+	must(t, err)
+	dir := t.TempDir()
+	must(t, d.copyTo(t.Context(), filesOf(filepath.Join(dir, copyName), "")))
+	e := engine{path: filepath.Join(dir, "etcd")}
+	must(t, os.WriteFile(e.path, fmt.Appendf(nil, "#!/bin/sh\ntrap 'kill $!; wait; exit 1' TERM\n"+
+		"%q \"$@\" &\nwait\n", lab.Tool(t, "etcd-3.6")), 0o700))
+	must(t, replay(t.Context(), e, d, dir, filepath.Join(dir, "result")))
+}
