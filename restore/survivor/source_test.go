@@ -124,6 +124,13 @@ func saveSnapshot(t *testing.T, c *lab.Cluster, path string) []byte {
 	return b
 }
 
+// commitDatabase waits until the database of the first member lists the members. A new one does not.
+func commitDatabase(t *testing.T, c *lab.Cluster) {
+	t.Helper()
+	_, err := c.ClientOf(t, 0).Defragment(t.Context(), c.Endpoint(0))
+	must(t, err)
+}
+
 func gzipped(t *testing.T, b []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -268,11 +275,13 @@ func TestOwnEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
-	lab.Fill(t, c.Client(t), lab.FillOptions{Keys: 50})
+	c.Stop(2) // every write needs the survivor now
+	c.WaitHealthy(t, 0, 1)
+	commitDatabase(t, c)
+	lab.Fill(t, c.ClientOf(t, 0), lab.FillOptions{Keys: 50})
 	want := c.HashKV(t, 0, 0)
-	for i := range c.Members {
-		c.Kill(i)
-	}
+	c.Kill(0)
+	c.Kill(1)
 	o := options(t, c.DataDir(0))
 	o.Programs, o.Own = nil, []string{self, "serve"}
 	if err := os.WriteFile(o.To+".log", []byte("mine"), 0o600); err != nil {
@@ -283,7 +292,7 @@ func TestOwnEngine(t *testing.T) {
 		t.Errorf("another file was changed: %q, %v", mine, err)
 	}
 	if err != nil || r.Info.HashKV != want.Hash {
-		t.Fatalf("%+v, %v: want HashKV %08x", r.Info, err, want.Hash)
+		t.Fatalf("%+v, %v: want HashKV %08x; from %+v", r.Info, err, want.Hash, r.Best())
 	}
 	if err := dbfile.Read(r.File, func(f *dbfile.File) error {
 		raft, err := f.Raft()

@@ -230,6 +230,7 @@ func TestV2API(t *testing.T) {
 // TestExitStatus: etcd sometimes exits with 1 after an orderly stop. The wrapper always does.
 func TestExitStatus(t *testing.T) {
 	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	commitDatabase(t, c)
 	apply(t, c, "a")
 	c.Kill(0)
 	d, err := read(t.Context(), "dir", filesOf(c.DataDir(0), ""))
