@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -90,21 +91,24 @@ func (f *fleet) cloneTo(m *machines.Member, entry string) {
 	}
 }
 
-// moveTo restores the lost cluster at another site. Only the kits need the map.
+// moveTo restores the lost cluster at another site. The first machine's kit is interrupted, the second one's
+// is restored by hand, and the third machine gets kit and map from the plan.
 func (f *fleet) moveTo(site []*machines.Member, entries string) {
 	t := f.t
-	for _, m := range site {
-		f.run(0, m.Machine, "restore", "kit", "--map", entries, siteIdentity, "--yes")
-	}
-	f.refuses(site[0], "--gone", "restore", "plan", siteIdentity, "--yes")
-	all := []*attendant{f.types(site[0].Machine, "steward restore plan "+siteIdentity, true)}
+	f.refuses(site[0], "--gone", "restore", "plan", "--map", entries, siteIdentity, "--yes")
+	site[0].Script(t,
+		"rm /etc/kubernetes/manifests/kube-apiserver.yaml; touch "+defaultState+"/"+unfinishedKit)
+	f.run(0, site[1].Machine, "restore", "kit", "--map", entries, siteIdentity, "--yes")
+	command := "steward restore plan --map " + entries + " " + siteIdentity
+	all := []*attendant{f.types(site[0].Machine, command, true)}
+	all[0].answers("Restore it to this machine", "y")
 	all[0].answers("Are they lost", "y")
 	all[0].answers("Restore the cluster", "y")
 	code := all[0].awaits("asks for this code: ([0-9A-Z-]{29})")[1]
 	for _, m := range site[1:] {
 		all = append(all, f.types(m.Machine, "STEWARD_PLAN_CODE="+code+" steward restore run --yes", true))
 	}
-	for _, a := range all {
+	for _, a := range slices.Backward(all) { // the first one would wait for one that has failed
 		a.ends()
 	}
 	f.c.WaitHealthy(t, site...)
@@ -152,6 +156,7 @@ func (f *fleet) moveWithRequests(old *machines.Member, to *machines.Machine) {
 	m.WriteFile(t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
 	m.WriteFile(t, "/root/CA_KEY", f.c.CA.KeyPEM(t), 0o600, "")
 	args := []string{"restore", "kit", "--map", old.MemberName + "=n1@" + m.IP, siteIdentity, "--yes"}
+	f.refuses(m, "add --ca-key FILE", append([]string{"restore", "plan"}, args[2:]...)...)
 	r := f.run(0, to, append(args, "--dry-run", "--ca-key", "/root/CA_KEY")...)
 	if strings.Count(r.Stdout, "new certificate: ") != 2 || strings.Contains(r.Stdout, "problem") {
 		t.Errorf("--ca-key does not issue both certificates: %s", r.Stdout)

@@ -45,12 +45,16 @@ With --map, the kit is rewritten for other names and addresses. The command is t
 			boolFlag("check",
 				"only check whether this kit and the newest backup can restore an empty machine"),
 			mapFlag(""),
-			listFlag("ca-key", "`FILES` with private keys of authorities, used only to issue certificates"),
+			caKeyFlag(),
 			listFlag("signed", "`FILES` with the certificates for the signing requests of an earlier run"),
 			dryRunFlag(), spoolFlag(), stateFlag(),
 		},
 		Action: configured(restoreKit),
 	}
+}
+
+func caKeyFlag() cli.Flag {
+	return listFlag("ca-key", "`FILES` with private keys of authorities, to issue a node kit's certificates")
 }
 
 // restoredKit is the answer of restore kit.
@@ -75,7 +79,7 @@ func restoreKit(ctx context.Context, s *session) error {
 	if s.String("allow-unsigned") != "" && s.String("to") == "" && !s.Bool("check") {
 		return s.usage("--allow-unsigned needs --to DIR: an untrusted kit is never written to the machine")
 	}
-	out, content, err := openKit(ctx, s)
+	out, content, err := openKit(ctx, s, s.String("id"))
 	if err != nil {
 		return err
 	}
@@ -109,7 +113,13 @@ func restoreKit(ctx context.Context, s *session) error {
 	if err := s.confirm(ctx, "Restore it to "+cmp.Or(out.Dir, "this machine")+"?"); err != nil {
 		return err
 	}
-	return executeKit(ctx, s, out, content)
+	if err := executeKit(ctx, s, out, content); err != nil {
+		return err
+	}
+	if out.Dir == "" {
+		out.Next = afterKit(s, host.Detect("/"), out.Map)
+	}
+	return s.answer(out, out.printResult)
 }
 
 // executeKit writes the files, and starts the programs of the machine.
@@ -136,13 +146,12 @@ func executeKit(ctx context.Context, s *session, out *restoredKit, content *kit.
 			return fail.Hint(fmt.Errorf("the files are restored, but not everything was started: %w", err),
 				cmp.Or(fail.HintOf(err), "run the same command again"))
 		}
-		out.Next = afterKit(s, m, out.Map)
 	}
-	return s.answer(out, out.printResult)
+	return nil
 }
 
 // openKit finds, decrypts and reads the requested kit.
-func openKit(ctx context.Context, s *session) (*restoredKit, *kit.Kit, error) {
+func openKit(ctx context.Context, s *session, version string) (*restoredKit, *kit.Kit, error) {
 	moved, err := typedMap(s)
 	if err != nil {
 		return nil, nil, err
@@ -152,8 +161,8 @@ func openKit(ctx context.Context, s *session) (*restoredKit, *kit.Kit, error) {
 		return nil, nil, err
 	}
 	var id object.SnapshotID
-	if text := s.String("id"); text != "" {
-		if id, err = object.ParseSnapshotID(text); err != nil {
+	if version != "" {
+		if id, err = object.ParseSnapshotID(version); err != nil {
 			return nil, nil, fail.New(fail.Usage, err, "")
 		}
 	}
@@ -166,14 +175,23 @@ func openKit(ctx context.Context, s *session) (*restoredKit, *kit.Kit, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	found, k, err := readKit(ctx, kits.Of(r.Documents()), from, id, ids)
-	if err != nil {
-		return nil, nil, err
+	content, err := out.loadKit(ctx, s, from, id)
+	return out, content, err
+}
+
+// loadKit reads a kit, and returns its content as it will be written.
+func (k *restoredKit) loadKit(ctx context.Context, s *session, from string, id object.SnapshotID) (
+	content *kit.Kit, err error,
+) {
+	if k.Kit, content, err = readKit(ctx, kits.Of(k.repo.Documents()), from, id, k.identities); err != nil {
+		return nil, err
 	}
-	out.Kit, out.Missing = found, k.Missing
-	out.args = []string{"--host", found.Host, "--id", string(found.ID)}
-	out.args = slices.Concat(out.args, repeatArgs(s, "map", "ca-key", "signed"), s.commonArgs())
-	return out, k, out.adaptKit(s, k)
+	k.Missing, k.args = content.Missing, []string{"--host", k.Host, "--id", string(k.ID)}
+	if k.Map != nil {
+		k.args = append(k.args, "--map", k.Map.Text)
+	}
+	k.args = slices.Concat(k.args, repeatArgs(s, "ca-key", "signed"), s.commonArgs())
+	return content, k.adaptKit(s, content)
 }
 
 // readKit returns a host's newest kit, or the one with an ID, and its content.

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"filippo.io/age"
+
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
@@ -51,7 +53,7 @@ func resolveMap(ctx context.Context, r *repo.Repo, m *move.Map) error {
 }
 
 // chooseHost returns the host whose kit is restored. With a map it is that of the member which moves to this
-// machine. Hosts need not be named like their members.
+// machine.
 func (k *restoredKit) chooseHost(ctx context.Context, s *session) (string, error) {
 	if k.Map == nil {
 		return cmp.Or(s.String("host"), hostname()), nil
@@ -63,26 +65,41 @@ func (k *restoredKit) chooseHost(ctx context.Context, s *session) (string, error
 		func(m move.Member) bool { return address.IsHere("//" + net.JoinHostPort(m.IP, "0")) })
 	if i < 0 {
 		return "", fail.Refused(errors.New("no member in the map has an address of this machine"),
-			"run it on the new machines, or pass --host NAME --to DIR")
+			"run it on the new machines, or pass --host NAME --to DIR to steward restore kit")
 	}
-	member, all := k.Map.Members[i].Old, kits.Of(k.repo.Documents())
+	member := k.Map.Members[i].Old
+	return hostOfMember(ctx, kits.Of(k.repo.Documents()), k.identities, member, ownedBy(k.Map, member))
+}
+
+// ownedBy returns a function that reports whether a kit has an old member of a map.
+func ownedBy(m *move.Map, member string) func(*kit.Kit) bool {
+	return func(k *kit.Kit) bool {
+		found, _ := m.MemberAt(k.Peers)
+		return found.Old == member
+	}
+}
+
+// hostOfMember returns the host that is named like a member, or else the only one whose kit has the member.
+func hostOfMember(ctx context.Context, all kits.Kits, ids []age.Identity, member string,
+	has func(*kit.Kit) bool,
+) (string, error) {
 	hosts, err := all.Hosts(ctx)
 	if err != nil || slices.Contains(hosts, member) {
 		return member, err
 	}
 	var claiming []string // any host can claim a member, so one of several is not chosen
 	for _, host := range hosts {
-		_, content, unread := readKit(ctx, all, host, "", k.identities)
+		_, content, unread := readKit(ctx, all, host, "", ids)
 		if unread != nil {
 			err = cmp.Or(err, unread)
-		} else if m, _ := k.Map.MemberAt(content.Peers); m.Old == member {
+		} else if has(content) {
 			claiming = append(claiming, host)
 		}
 	}
 	if err != nil || len(claiming) != 1 {
 		return "", fail.New(fail.Usage, fmt.Errorf("cannot determine the host of member %s: %w", member,
 			cmp.Or(err, fmt.Errorf("%d kits have its address", len(claiming)))),
-			fmt.Sprintf("pass --host NAME; hosts with kits: %s", hosts))
+			fmt.Sprintf("pass --host NAME to steward restore kit; hosts with kits: %s", hosts))
 	}
 	return claiming[0], nil
 }

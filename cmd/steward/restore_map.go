@@ -44,11 +44,15 @@ func saveMap(s *session, m *move.Map) error {
 	if err != nil {
 		return err
 	}
+	return writeState(s, mapFile, text)
+}
+
+func writeState(s *session, file string, text []byte) error {
 	dir, err := rootdir.MakeState(s.stateDir())
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(filepath.Join(dir, mapFile), text, 0o600)
+	return atomicfile.Write(filepath.Join(dir, file), text, 0o600)
 }
 
 // savedMap returns the map that saveMap has kept; nil if there is none.
@@ -85,7 +89,7 @@ func (r *restoration) useMap(o *restore.Options) {
 		}
 		moved := m.Apply(old)
 		if i := slices.IndexFunc(moved, here); i >= 0 && moved[i].Name == o.Etcd.Name {
-			r.moved = moved
+			r.moved, r.siteMap = moved, m
 		} else if typed {
 			return nil, fail.Refused(
 				fmt.Errorf("this machine's etcd is %s at %s, which is no new member in the map", o.Etcd.Name,

@@ -23,6 +23,7 @@ import (
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/handover"
+	"etcd-steward/restore/move"
 )
 
 func restorePlanCommand() *cli.Command {
@@ -33,7 +34,7 @@ func restorePlanCommand() *cli.Command {
 masters have rebuilt the same data. Then each of them stops its control plane and etcd, renames the old data and puts the new ones in place; etcd,
 API servers, controller managers and schedulers start in this order, and the new cluster gets its first backup. Until the API servers start,
 ` + "`steward restore rollback`" + ` brings the old state back.
-By default it restores the newest reachable revision. The age identity is needed here only.
+By default it restores the newest reachable revision. The age identity is needed here only. An empty master first gets its node kit.
 
    steward restore plan
    steward restore plan --to-time "10 minutes ago"`,
@@ -51,6 +52,7 @@ func restorePlanFlags() []cli.Flag {
 			"members"),
 		boolFlag("single", "make a cluster of this machine's member alone"),
 		mapFlag(" (default: as passed to restore kit)"),
+		caKeyFlag(),
 		boolFlag("clone", "make a copy on other addresses while the original cluster continues"),
 		listFlag("gone",
 			"`MEMBERS` that are left out, and whose etcd is lost or disabled for good, so that it cannot return"),
@@ -65,15 +67,16 @@ func restorePlanFlags() []cli.Flag {
 // restoration is a restore of a whole cluster that is being planned on this machine.
 type restoration struct {
 	*plans
-	site   *act.Site
-	keys   *envelope.FileKeys // of the objects that the plan needs
-	point  *restore.Plan
-	ids    []age.Identity
-	undone []backup.Undone
-	basis  cluster.Basis
-	moved  []manifest.ClusterMember // the members at the addresses of a map
+	site    *act.Site
+	keys    *envelope.FileKeys // of the objects that the plan needs
+	point   *restore.Plan
+	ids     []age.Identity
+	undone  []backup.Undone
+	basis   cluster.Basis
+	moved   []manifest.ClusterMember // the members at the addresses of siteMap
+	siteMap *move.Map
 
-	secondaryObjects []string // that the restores of further etcds read
+	secondaryObjects []string // that the restores of further etcds and of node kits read
 	warnings         []string
 }
 
@@ -153,6 +156,9 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	if err := refuseOpenPlan(ctx, all); err != nil {
 		return nil, err
 	}
+	if err := restoreOwnKit(ctx, s); err != nil {
+		return nil, err
+	}
 	r := &restoration{plans: all}
 	if r.site, err = restoreSite(ctx, s); err != nil {
 		return nil, err
@@ -209,6 +215,9 @@ func (r *restoration) completeBasis(ctx context.Context, o restore.Options) erro
 		return err
 	}
 	if err := r.planSecondaries(ctx, o); err != nil {
+		return err
+	}
+	if err := r.offerKits(ctx); err != nil {
 		return err
 	}
 	if err := r.planGrowth(); err != nil {

@@ -51,7 +51,8 @@ func checkRunFlags(s *session) error {
 	}
 	for _, f := range unused {
 		name := f.Names()[0]
-		used := name == "spool-dir" || name == "state-dir" || name == "gone" && s.IsSet("without")
+		used := name == "spool-dir" || name == "state-dir" || name == "ca-key" ||
+			name == "gone" && s.IsSet("without")
 		if s.IsSet(name) && !used {
 			return s.usage("--%s %s", name, why)
 		}
@@ -77,7 +78,7 @@ func restoreRun(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if err := checkConfigured(host.Detect("/"), s.String("etcd")); err != nil {
+	if err := checkJoinable(j, party); err != nil {
 		return err
 	}
 	if late := s.words("without"); len(late) > 0 {
@@ -179,6 +180,9 @@ func (j *joined) restoreActions(ctx context.Context) (plan.Actions, error) {
 		p.AllowUnsigned = b.AllowUnsigned
 	}
 	site.Keys, site.Identities = keys, sharedIdentities(j.session, keys)
+	site.InstallKit = func(ctx context.Context, k cluster.Kit) error {
+		return installOffered(ctx, j, site, k, b.Map)
+	}
 	return site.Actions(), nil
 }
 

@@ -26,6 +26,7 @@ type attendant struct {
 	keyboard *os.File
 	seen     func() string
 	done     chan error
+	lines    int // typed so far: S3 keys, the command, and every answer but "y"
 }
 
 // types types a command on a machine. With keys, the shell has S3 keys that can read backups; the machines'
@@ -33,8 +34,9 @@ type attendant struct {
 func (f *fleet) types(m *machines.Machine, command string, keys bool) *attendant {
 	f.t.Helper()
 	keyboard, seen, tty := attended(f.t)
-	env := ""
+	env, lines := "", 1
 	if keys {
+		lines++
 		env = fmt.Sprintf("export AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s; ", f.s3.Access, f.s3.Secret)
 	}
 	cmd := m.Command(f.t, "bash", "-c", env+command)
@@ -42,7 +44,7 @@ func (f *fleet) types(m *machines.Machine, command string, keys bool) *attendant
 	if err := cmd.Start(); err != nil {
 		f.t.Fatal(err)
 	}
-	a := &attendant{f.t, m.Name + "# " + command, keyboard, seen, make(chan error, 1)}
+	a := &attendant{f.t, m.Name + "# " + command, keyboard, seen, make(chan error, 1), lines}
 	go func() { a.done <- cmd.Wait() }()
 	f.t.Cleanup(func() { _ = cmd.Process.Kill() })
 	return a
@@ -65,6 +67,9 @@ func (a *attendant) awaits(what string) []string {
 func (a *attendant) answers(question, text string) {
 	a.t.Helper()
 	a.awaits(question)
+	if text != "y" {
+		a.lines++
+	}
 	if _, err := a.keyboard.WriteString(text + "\n"); err != nil {
 		a.t.Fatal(err)
 	}
@@ -90,9 +95,8 @@ func (a *attendant) ends() {
 
 var runbookBlock = regexp.MustCompile("(?ms)^```sh run=([a-z]+)\n(.*?)^```$")
 
-// TestRunbook types the commands of docs/RUNBOOK-3AM.md literally, and answers their questions. Of three
-// kubeadm masters with real API servers, two are new and empty. Afterwards all of them serve the objects of
-// the backup.
+// TestRunbook types the commands of docs/RUNBOOK-3AM.md literally, and answers their questions. All three
+// kubeadm masters, with real API servers, are new and empty. Afterwards they serve the objects of the backup.
 func TestRunbook(t *testing.T) {
 	t.Parallel()
 	f := newFleetWith(t, 3, 3, machines.EtcdOptions{Flavour: machines.StaticPod},
@@ -121,10 +125,9 @@ func TestRunbook(t *testing.T) {
 	if _, err := cli.Put(t.Context(), "/registry/masterleases/192.0.2.7", "it is gone"); err != nil {
 		t.Fatal(err)
 	}
-	f.replaceDisks(f.n.Machines[:2]...)
+	f.replaceDisks(f.n.Machines...)
 	f.typeRunbook()
 	for _, m := range f.c.Members {
-		f.c.WaitAPIServer(t, m)
 		got, err := f.c.Client(t, m.Endpoint).Get(t.Context(), namespace, clientv3.WithSerializable())
 		if err != nil || got.Count != 1 {
 			t.Errorf("%s: %v, %v", m.Name, got, err)
@@ -171,18 +174,18 @@ func (f *fleet) replaceDisks(all ...*machines.Machine) {
 	}
 }
 
-// typeKits types the command for empty machines that the page has in its table.
-func (f *fleet) typeKits(page string, on ...*machines.Machine) {
+// restoredBy waits for one command on each machine, after which the control plane must be healthy. Each takes
+// at most three typed lines, including the identity and the code.
+func (f *fleet) restoredBy(all []*attendant) {
 	f.t.Helper()
-	command := regexp.MustCompile("`(steward restore kit --host NAME)`").FindStringSubmatch(page)
-	if command == nil {
-		f.t.Fatal("the page does not say what to type on an empty machine")
+	for _, a := range all {
+		if a.ends(); a.lines > 3 {
+			f.t.Errorf("%s: %d lines were typed, want at most 3", a.command, a.lines)
+		}
 	}
-	for _, m := range on {
-		a := f.types(m, strings.Replace(command[1], "NAME", m.Name, 1), true)
-		a.answers("Age secret key", f.identity.String())
-		a.answers("Restore it to this machine", "y")
-		a.ends()
+	f.c.WaitHealthy(f.t)
+	for _, m := range f.c.Members {
+		f.c.WaitAPIServer(f.t, m)
 	}
 }
 
@@ -192,7 +195,6 @@ func (f *fleet) typeRunbook() {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	f.typeKits(string(text), f.n.Machines[:2]...)
 	on := map[string][]*machines.Machine{
 		"first": f.n.Machines[:1], "others": f.n.Machines[1:], "all": f.n.Machines,
 	}
@@ -210,6 +212,7 @@ func (f *fleet) typeRunbook() {
 			switch command {
 			case "steward restore plan":
 				a.answers("Age secret key", f.identity.String())
+				a.answers("Restore it to this machine", "y")
 				a.answers("Restore the cluster", "y")
 				code = a.awaits("asks for this code: ([0-9A-Z-]{29})")[1]
 				first = a
@@ -223,9 +226,7 @@ func (f *fleet) typeRunbook() {
 			}
 		}
 		if command == "steward restore run" { // they wait for each other
-			for _, a := range append(all, first) {
-				a.ends()
-			}
+			f.restoredBy(append(all, first))
 		}
 	}
 	if first == nil || typed != 8 {

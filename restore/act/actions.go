@@ -37,6 +37,8 @@ type Site struct {
 	Backup func(ctx context.Context, say func(format string, a ...any)) (string, error)
 	Pace   Pace // zero: the normal one
 
+	// InstallKit restores a node kit if this machine is empty.
+	InstallKit func(context.Context, cluster.Kit) error
 	// Secondary returns this machine as a part of a further cluster that the plan restores.
 	Secondary func(context.Context, cluster.Secondary) (*Site, error)
 }
@@ -70,6 +72,9 @@ func (s *Site) Actions() plan.Actions {
 	atOnce := func(context.Context, *plan.Task) error { return nil }
 	fenced := s.do((*job).checkFenced)
 	return plan.Actions{
+		cluster.Announce:     {Do: s.announceRecipient},
+		cluster.ShareKits:    {Do: s.shareKits},
+		cluster.InstallKit:   {Do: s.installKit},
 		cluster.CheckMachine: {Do: s.do((*job).checkMachine)},
 		cluster.ShareKeys:    {Do: s.do((*job).shareKeys)},
 		cluster.Rebuild:      {Do: s.do((*job).rebuild), Undo: s.undoRebuild},

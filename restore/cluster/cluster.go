@@ -20,6 +20,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore"
+	"etcd-steward/restore/move"
 )
 
 // Kind is that of the plans.
@@ -56,6 +57,9 @@ type Basis struct {
 	// cluster continues: the new one is not its successor, and gets no backup in its repository.
 	Moved bool `json:"moved,omitempty"`
 	Clone bool `json:"clone,omitempty"`
+	// Kits are the node kits for empty machines, by party. Map translates them; nil if they stay unchanged.
+	Kits map[string]Kit `json:"kits,omitempty"`
+	Map  *move.Map      `json:"map,omitempty"`
 
 	// Signers are the hosts whose backups the first machine trusts. The others trust them for this plan.
 	Signers []trust.Pin `json:"signers,omitempty"`

@@ -60,6 +60,7 @@ func Draft(b Basis, o Origin) (plan.Plan, error) {
 	first := all[:1]
 	// The first machine does what concerns all. A majority of the members is a working cluster.
 	d.plan.MayBeLate, d.plan.MaxLate = all[1:], (len(all)-1)/2
+	d.addKitSteps(all)
 	d.forEachEtcd(all, CheckMachine, "check etcd, certificates, disk and clock", "")
 	if len(all) > 1 {
 		d.add(first, 0, ShareKeys, "give the other masters the keys of the backup", CheckMachine)

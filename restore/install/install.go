@@ -58,7 +58,7 @@ type Plan struct {
 
 // Prepare plans to restore a kit onto a machine. It writes nothing. A machine whose etcd has data is refused.
 func Prepare(k *kit.Kit, m *host.Machine, now time.Time) (*Plan, error) {
-	if err := checkNoData(m); err != nil {
+	if err := CheckNoData(m); err != nil {
 		return nil, err
 	}
 	p := &Plan{machine: m, enabled: k.Enabled}
@@ -98,8 +98,8 @@ func isManifest(k *kit.Kit, e kit.Entry) bool {
 	return path.Dir(e.Path) == k.Manifests && !e.Mode.IsDir()
 }
 
-// checkNoData refuses a machine that is a member: a kit could replace newer certificates and settings.
-func checkNoData(m *host.Machine) error {
+// CheckNoData refuses a machine that is a member: a kit could replace newer certificates and settings.
+func CheckNoData(m *host.Machine) error {
 	for i := range m.Etcds {
 		dir, err := m.Etcds[i].DataDir()
 		if err != nil {

@@ -17,6 +17,7 @@ import (
 
 // A Map names all members of the new cluster. Old members that it does not name are left out.
 type Map struct {
+	Text    string   `json:"text"` // as it was typed
 	Members []Member `json:"members"`
 	// Hosts has the successor of each old IP address and DNS name. Resolve adds those of the members.
 	Hosts map[string]string `json:"hosts"`
@@ -38,7 +39,7 @@ var nameForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
 
 // Parse reads entries such as m1=n1@10.1.0.11 for a member, and 10.0.0.100=10.1.0.100 for another address.
 func Parse(entries []string) (*Map, error) {
-	m := &Map{Hosts: map[string]string{}}
+	m := &Map{Text: strings.Join(entries, ","), Hosts: map[string]string{}}
 	for _, entry := range entries {
 		if problem := m.addEntry(entry); problem != "" {
 			return nil, syntaxError(fmt.Sprintf("entry %q %s", entry, problem))
@@ -145,6 +146,14 @@ func (m *Map) Apply(old []manifest.ClusterMember) (moved []manifest.ClusterMembe
 		}
 	}
 	return moved
+}
+
+// OldName returns the name that a member of the new cluster had.
+func (m *Map) OldName(name string) string {
+	if i := slices.IndexFunc(m.Members, func(x Member) bool { return x.New == name }); i >= 0 {
+		return m.Members[i].Old
+	}
+	return name
 }
 
 func (m *Map) indexOf(old string) int {
