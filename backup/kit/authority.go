@@ -2,6 +2,7 @@ package kit
 
 import (
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -41,6 +42,17 @@ func (c *collector) sortOutCAKeys() {
 			}
 		}
 	}
+}
+
+// NeededKeys returns the keys of authorities that are not in the kit, although a program reads them. Unless
+// they are copied from elsewhere, the controller manager does not start.
+func (k *Kit) NeededKeys() (files []string) {
+	for _, m := range k.Missing {
+		if m.CAKey && slices.ContainsFunc(k.Uses, func(u Use) bool { return u.Path == m.Path }) {
+			files = append(files, m.Path)
+		}
+	}
+	return files
 }
 
 // keyNames returns how the key of a certificate's file can be called: ca.crt and ca.key, ca.pem and

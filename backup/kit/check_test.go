@@ -114,3 +114,15 @@ func TestCheck(t *testing.T) {
 		})
 	}
 }
+
+// TestNeededKeys: of the keys that a kubeadm master's kit leaves out, a program reads one.
+func TestNeededKeys(t *testing.T) {
+	a, err := txtar.ParseFile("testdata/kubeadm.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := collect(t, fixture.Certified(t, a), kit.Options{}).NeededKeys()
+	if diff := cmp.Diff([]string{"/etc/kubernetes/pki/ca.key"}, got); diff != "" {
+		t.Errorf("keys (-want +got):\n%s", diff)
+	}
+}

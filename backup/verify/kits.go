@@ -24,6 +24,8 @@ type KitVerdict struct {
 	Backup   object.SnapshotID `json:"backup,omitempty"`
 	Restores bool              `json:"restores"`
 	Problems []kit.Problem     `json:"problems,omitempty"`
+	// NeededKeys are private keys of authorities that must be kept elsewhere.
+	NeededKeys []string `json:"needed_keys,omitempty"`
 
 	keys *kit.Encryption
 }
@@ -78,6 +80,7 @@ func (o *Options) openKit(ctx context.Context, k *kits.Kit, v *KitVerdict) error
 	if _, v.Problems, err = content.RenewAndCheck(kit.RenewOptions{Now: o.Now()}); err != nil {
 		return err
 	}
+	v.NeededKeys = content.NeededKeys()
 	v.keys, err = content.Encryption()
 	return err
 }

@@ -52,6 +52,9 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 	for _, k := range rep.Kits {
 		if k.Restores {
 			p.Line("node kit of %s: restores an empty machine with %s", k.Host, k.Backup)
+			for _, file := range k.NeededKeys {
+				p.Line("  if you keep %s elsewhere, or set kit.ca_keys", file)
+			}
 			continue
 		}
 		p.Line("node kit of %s: NOT enough to restore an empty machine", k.Host)

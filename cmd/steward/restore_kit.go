@@ -66,9 +66,10 @@ type restoredKit struct {
 	Started  []string      `json:"started,omitempty"`
 	Next     []string      `json:"next,omitempty"`
 
-	Map       *move.Map     `json:"map,omitempty"`
-	Rewritten []string      `json:"rewritten,omitempty"` // files that the map changes
-	Renewals  []kit.Renewal `json:"certificates,omitempty"`
+	Map        *move.Map     `json:"map,omitempty"`
+	Rewritten  []string      `json:"rewritten,omitempty"` // files that the map changes
+	Renewals   []kit.Renewal `json:"certificates,omitempty"`
+	NeededKeys []string      `json:"needed_keys,omitempty"`
 
 	repo       *repo.Repo
 	identities []age.Identity
@@ -187,6 +188,7 @@ func (k *restoredKit) loadKit(ctx context.Context, s *session, from string, id o
 		return nil, err
 	}
 	k.Missing, k.args = content.Missing, []string{"--host", k.Host, "--id", string(k.ID)}
+	k.NeededKeys = content.NeededKeys()
 	if k.Map != nil {
 		k.args = append(k.args, "--map", k.Map.Text)
 	}

@@ -68,6 +68,9 @@ func (k *restoredKit) printProblems(p *term.Page) {
 		if m.CAKey {
 			p.Line("not in the kit: %s, %s", m.Path, "the private key of a certificate authority")
 		}
+		if slices.Contains(k.NeededKeys, m.Path) {
+			p.Line("  copy it there: the controller manager does not start without it")
+		}
 	}
 	for _, r := range k.Renewals {
 		if r.Request == "" {
