@@ -98,6 +98,7 @@ func (f *fleet) moveTo(site []*machines.Member, entries string) {
 	f.refuses(site[0], "--gone", "restore", "plan", "--map", entries, siteIdentity, "--yes")
 	site[0].Script(t,
 		"rm /etc/kubernetes/manifests/kube-apiserver.yaml; touch "+defaultState+"/"+unfinishedKit)
+	f.refuses(site[0], "node kit was interrupted", "restore", "plan", siteIdentity, "--yes")
 	f.run(0, site[1].Machine, "restore", "kit", "--map", entries, siteIdentity, "--yes")
 	command := "steward restore plan --map " + entries + " " + siteIdentity
 	all := []*attendant{f.types(site[0].Machine, command, true)}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -31,8 +30,10 @@ func needsKit(s *session) bool {
 	m := host.Detect("/")
 	configured := slices.ContainsFunc(m.Etcds, func(e host.Workload) bool { return !e.Bare() })
 	return m.Owner == nil && len(m.Missed) == 0 && install.CheckNoData(m) == nil &&
-		(!configured || disk.Exists(filepath.Join(s.stateDir(), unfinishedKit)))
+		(!configured || isKitUnfinished(s))
 }
+
+func isKitUnfinished(s *session) bool { return disk.Exists(filepath.Join(s.stateDir(), unfinishedKit)) }
 
 // restoreOwnKit restores the kit of an empty machine on which a restore is planned, after a question.
 func restoreOwnKit(ctx context.Context, s *session) error {
@@ -45,6 +46,10 @@ func restoreOwnKit(ctx context.Context, s *session) error {
 	}
 	hosts, err := kits.Of(r.Documents()).Hosts(ctx)
 	if err != nil || !s.IsSet("map") && !slices.Contains(hosts, hostname()) {
+		if err == nil && isKitUnfinished(s) {
+			err = fail.Refused(errors.New("the restore of this machine's node kit was interrupted"),
+				"run the same command again, with its --map")
+		}
 		return err
 	}
 	s.note("this master is empty: it needs its node kit first")
@@ -84,9 +89,6 @@ func becomeMaster(ctx context.Context, s *session, out *restoredKit, content *ki
 	if err := executeKit(ctx, s, out, content); err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(s.stateDir(), unfinishedKit)); err != nil {
-		return err
-	}
 	if s.cfg, err = s.resolveConfig(); err != nil {
 		return err
 	}
@@ -96,7 +98,7 @@ func becomeMaster(ctx context.Context, s *session, out *restoredKit, content *ki
 // offerKits adds the kits of the other members to the plan, if this machine is new: then they may be, too.
 func (r *restoration) offerKits(ctx context.Context) error {
 	if len(r.ids) == 0 || r.IsSet("allow-unsigned") || install.CheckNoData(r.site.Machine) != nil {
-		return nil
+		return nil //nolint:nilerr // a machine with data is not new
 	}
 	all := kits.Of(r.site.Repo.Documents())
 	if hosts, err := all.Hosts(ctx); err != nil || len(hosts) == 0 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -146,6 +147,9 @@ func executeKit(ctx context.Context, s *session, out *restoredKit, content *kit.
 		if out.Started, err = out.Boot(ctx, setup.NewControl(m)); err != nil {
 			return fail.Hint(fmt.Errorf("the files are restored, but not everything was started: %w", err),
 				cmp.Or(fail.HintOf(err), "run the same command again"))
+		}
+		if isKitUnfinished(s) {
+			return os.Remove(filepath.Join(s.stateDir(), unfinishedKit))
 		}
 	}
 	return nil
