@@ -39,7 +39,9 @@ func (j restored) running(ctx context.Context) (names []string) {
 	return names
 }
 
-func (j restored) quorumRuns(ctx context.Context) bool { return len(j.running(ctx)) > len(j.basis.Members)/2 }
+func (j restored) quorumRuns(ctx context.Context) bool {
+	return len(j.running(ctx)) > len(j.basis.Members)/2
+}
 
 var errNotPrepared = errors.New("the first master has not verified it yet")
 
