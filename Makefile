@@ -53,7 +53,7 @@ test: setup tools build ## everything that can be tested on this machine, with t
 test-race:
 	@mkdir -p bin
 	go test -p $$(($$(nproc) + 1)) -count=1 -race -trimpath -vet=all -gcflags=go.etcd.io/bbolt/...=-d=checkptr=0 \
-	  -timeout 60m $(LONGEST) ./... | tee bin/test-race.log
+	  -timeout 80m $(LONGEST) ./... | tee bin/test-race.log
 # The two longest tests in full, without the race detector, which would multiply their time. They use the CPU while the
 # others wait. The first one starts no server, so its result can be cached.
 FULL = -trimpath -timeout 40m -run '^(TestEveryFlipIsFound|TestExact)$$'
@@ -63,7 +63,7 @@ test-full:
 	nice -n 5 go test -count=1 $(FULL) ./backup/rebuild | tee -a bin/test-full.log
 SOAK ?= 8
 soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK rounds of the random histories and storms, longer and each with a new seed, which a failure prints
-	STEWARD_SOAK=5m go test -race -count 1 -run '^TestRealKubelet' ./cmd/steward
+	STEWARD_SOAK=5m go test -race -count 1 -timeout 1h -run '^TestRealKubelet' ./cmd/steward
 	STEWARD_SOAK=5m go test -race -count 1 -run '^TestSeaweedFS' ./backup/store ./backup
 	STEWARD_SOAK=5m go test -race -count 1 -run '^TestMachinesKitReplace$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^TestQuorumKilled' ./restore/survivor

@@ -174,13 +174,21 @@ func changedRuntimes(files []install.File) (units []string) {
 // afterKit returns what to type next. Which of the two ways is right depends on the other members.
 func afterKit(s *session, m *host.Machine, moved *move.Map) []string {
 	var lines []string
+	main := m.MainEtcd()
 	for i := range m.Etcds {
 		e := &m.Etcds[i]
 		if e.Bare() {
 			continue
 		}
+		if main != nil && e != main && len(e.Overrides(m)) > 0 { // the plan of the main one restores it
+			if moved == nil {
+				lines = append(lines, fmt.Sprintf("if the other members of %s are healthy, also:", e.Name),
+					"  steward member replace "+e.Member()+" --etcd "+e.Name)
+			}
+			continue
+		}
 		common := append(s.commonArgs(), repeatArgs(s, "state-dir")...)
-		if len(m.Etcds) > 1 {
+		if len(m.Etcds) > 1 && e != main {
 			common = append([]string{"--etcd", e.Name}, common...)
 		}
 		command := func(name string, more ...string) string {

@@ -287,6 +287,7 @@ func (r *restoration) execute(ctx context.Context, p *plan.Plan) error {
 	if err := runner.Open(ctx, p); err != nil {
 		return err
 	}
+	r.opened = true
 	if others := p.Parties()[1:]; len(others) > 0 {
 		code, err := runner.Code(p.ID)
 		if err != nil {

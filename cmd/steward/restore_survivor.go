@@ -127,7 +127,14 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error 
 	if err != nil {
 		return errors.Join(err, resume())
 	}
-	return restoreCluster(ctx, s.session, single)
+	if err = restoreCluster(ctx, s.session, single); err == nil || s.opened {
+		return err
+	}
+	if s.chosenPoint != nil {
+		s.note("warning: the survivor stays the newest backup (%s): `steward restore plan` restores it, "+
+			"unless --timeline names another one of `steward backup list`", s.chosenPoint.ID)
+	}
+	return errors.Join(err, resume())
 }
 
 // makeSnapshot makes the snapshot file, and compares it with the store. A dry run has only the verdict.

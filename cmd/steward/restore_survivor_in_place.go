@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
@@ -63,6 +65,10 @@ func (s survivors) inPlace() (*survivor.InPlace, error) {
 	}
 	if err := checkConfigured(s.machine, s.String("etcd")); err != nil {
 		return nil, err
+	}
+	if j, _, err := keptRestore(s.session); err == nil { // it may hold etcd
+		return nil, fail.Refused(fmt.Errorf("plan %s is unfinished on this machine", j.plan.ID),
+			"resume it: steward restore run; undo it: steward restore rollback")
 	}
 	o, err := s.options()
 	if err != nil {

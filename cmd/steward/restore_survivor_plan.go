@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore"
 	"etcd-steward/restore/survivor"
 )
 
@@ -50,6 +51,9 @@ func (s survivors) checkPlannable(ctx context.Context) error {
 		return err
 	}
 	if err := checkFence(s.machine, s.String("etcd")); err != nil { // before stopOwn parks any manifest
+		return err
+	}
+	if _, err := s.cfg.Recipients(); err != nil { // the snapshot becomes a backup
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
@@ -87,7 +91,14 @@ func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume 
 	s.note("stopping %s", own.Label())
 	return func() error {
 		s.note("starting %s again", own.Label())
-		return control.Begin(context.WithoutCancel(ctx), own)
+		ctx := context.WithoutCancel(ctx)
+		if err := control.Release(ctx, own); err != nil {
+			return err
+		}
+		if err := control.WakeKubelet(ctx, s.note, own); err != nil {
+			return err
+		}
+		return control.Begin(ctx, own)
 	}, control.Stop(ctx, own)
 }
 
@@ -186,7 +197,12 @@ func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *surviv
 		}
 		m, err := importFile(ctx, s.session, r.File)
 		if err != nil {
-			return false, fail.Hint(err, "steward backup create --from-file "+r.File)
+			again := restore.Command{
+				Args: append([]string{"steward", "backup", "create", "--from-file", r.File},
+					s.storeArgs()...),
+			}
+			s.note("the snapshot is kept; to store it: %s", again)
+			return false, err
 		}
 		s.chosenPoint = &point.Point{ID: m.ID}
 		s.note("stored as backup %s; `steward restore plan` restores it", m.ID)

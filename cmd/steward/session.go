@@ -28,6 +28,8 @@ type session struct {
 	cfg *config.Config
 	// repos were opened by the command.
 	repos []*repo.Repo
+	// opened reports that the command has opened a restore plan.
+	opened bool
 	// links lead to objects of the store that this machine may not be allowed to read.
 	links map[string]string
 	// vouched are further hosts whose backups are used: those that the maker of a plan trusts.

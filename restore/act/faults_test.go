@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/integration/dirhost"
 	"etcd-steward/integration/fixture"
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
@@ -23,7 +24,7 @@ import (
 // faulty runs all parts of a plan in this process. It returns the first error, and ends the other parts then.
 func (j trial) faulty(t *testing.T, hook func(point string)) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), lab.Busy(time.Minute))
 	defer cancel()
 	var first error
 	var once sync.Once

@@ -26,10 +26,18 @@ func (s *Site) CheckMoved(ctx context.Context, b cluster.Basis) error {
 		"for a copy that runs beside it, add --clone; to replace it, first stop and disable its etcd")
 }
 
-// checkClientURLs checks that etcd's certificate is valid for the member's new address.
+// checkClientURLs checks that etcd's certificate is valid for the member's new address, and that the API
+// servers of a clone cannot reach the original's etcd.
 func checkClientURLs(j *job) error {
 	if !j.basis.Moved {
 		return nil
+	}
+	for _, p := range j.machine.Part("kube-apiserver") {
+		others := slices.DeleteFunc(j.basis.Elsewhere(p.EtcdServers()), address.IsHere)
+		if j.basis.Clone && len(others) > 0 {
+			return fail.Refused(fmt.Errorf("%s uses %s, which is not an address of the clone", p.Label(),
+				others[0]), "correct its --etcd-servers and overrides, and run the same command again")
+		}
 	}
 	for _, u := range j.member.ClientURLs {
 		if err := etcdtls.CheckServer(j.machine, j.etcd, u, j.site.Access.TLS); err != nil {

@@ -90,7 +90,10 @@ func (m *Map) Resolve(old []manifest.ClusterMember) error {
 	var names []string
 	for _, was := range old {
 		names = append(names, was.Name)
-		if m.Hosts[canonical(was.Name)] != "" && m.indexOf(was.Name) < 0 { // it would be left out by mistake
+		// It would be left out by mistake, unless the entry leads its host name to another member.
+		to := m.Hosts[canonical(was.Name)]
+		if to != "" && m.indexOf(was.Name) < 0 &&
+			!slices.ContainsFunc(m.Members, func(x Member) bool { return x.IP == to }) {
 			return syntaxError(fmt.Sprintf("entry of member %q lacks a new name or address", was.Name))
 		}
 	}

@@ -58,6 +58,8 @@ advertise-address.endpoint: 10.0.0.1:6443 => advertise-address.endpoint: 10.1.0.
 controlPlaneEndpoint: "api.prod:6443" => controlPlaneEndpoint: "api.dr:6443"
     server: https://10.0.0.7:6443
 #   server: https://example.org
+["--api-audiences=x","--etcd-servers=https://10.0.0.1:1"] => ["--api-audiences=x","--etcd-servers=https://10.1.0.1:1"]
+{name: address, value: api.prod} => {name: address, value: api.dr}
 10.0.0.8 10.0.0.9 => 10.0.0.9 10.0.0.8
 10.0.0.11 110.0.0.1 /etc/ssl/10.0.0.1/etcd-10.0.0.1.pem
 --service-account-issuer=https://api.prod:6443`
@@ -87,6 +89,7 @@ func TestOldSite(t *testing.T) {
 		{"default/kube", `KUBE_ETCD_SERVERS="--etcd-servers=http://e1:2379"`, "e1"},
 		{"kubernetes/api.yaml", "- --advertise-address=192.168.0.1", "192.168.0.1"},
 		{"kubernetes/vip.yaml", "image: kube-vip\nvalue: 10.0.0.100", "10.0.0.100"},
+		{"kubernetes/vip.yaml", "image: kube-vip\n- name: address\n  value: vip.prod", "vip.prod"},
 		{"keepalived/keepalived.conf", "virtual_ipaddress {\n 10.0.0.100/24\n}", "10.0.0.100"},
 		{"haproxy/haproxy.cfg", "  server a node2:6443 check", "node2"},
 	} {

@@ -27,7 +27,10 @@ var (
 	nodeName = regexp.MustCompile(`--hostname-override` + assignment + `([\w.-]+)`)
 	// identifier matches values that can look like addresses and are none. Tokens name their issuer.
 	identifier = regexp.MustCompile(`--(?:service-account-issuer|api-audiences|hostname-override)` +
-		assignment + `\S+|` + memberName.String())
+		assignment + `[^\s"']+|` + memberName.String())
+	// virtualName matches the DNS name of kube-vip's address, which has neither a scheme nor a port.
+	virtualName = regexp.MustCompile(`name:\s*["']?(?:vip_)?address["']?,?\s+value:\s*["']?` +
+		`([A-Za-z][\w.-]*)(?:[^\w.:-]|$)`)
 )
 
 // replaceValues replaces the first group of all matches.
@@ -46,6 +49,7 @@ func replaceValues(re *regexp.Regexp, text string, with func(string) string) str
 func (m *Map) replaceHosts(text string) string {
 	var b strings.Builder
 	end, kept := 0, identifier.FindAllStringIndex(text, -1)
+	virtual := virtualName.FindAllStringSubmatchIndex(text, -1)
 	for _, at := range hostToken.FindAllStringIndex(text, -1) {
 		old, before := canonical(text[at[0]:at[1]]), text[:at[0]]
 		to := m.Hosts[old]
@@ -54,7 +58,8 @@ func (m *Map) replaceHosts(text string) string {
 			continue
 		}
 		inURL, hasPort := strings.HasSuffix(before, "://"), portAfter.MatchString(text[at[1]:])
-		isAddress := net.ParseIP(old) != nil || hasPort
+		isAddress := net.ParseIP(old) != nil || hasPort ||
+			slices.ContainsFunc(virtual, func(v []int) bool { return v[2] == at[0] })
 		if !inURL && (!isAddress || strings.HasSuffix(before, "/")) { // files keep their names
 			continue
 		}
@@ -119,7 +124,8 @@ func siteHosts(file, text string) (all []string) {
 	if strings.Contains(file, "haproxy") || strings.Contains(file, "keepalived") ||
 		strings.Contains(text, "kube-vip") {
 		values = []string{text}
-		for _, found := range backend.FindAllStringSubmatch(text, -1) {
+		for _, found := range slices.Concat(backend.FindAllStringSubmatch(text, -1),
+			virtualName.FindAllStringSubmatch(text, -1)) {
 			all = append(all, HostsOf([]string{"//" + found[1]})...)
 		}
 	}

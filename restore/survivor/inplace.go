@@ -50,6 +50,12 @@ func (p *InPlace) Check(ctx context.Context) (Verdict, error) {
 	if err := cmp.Or(p.Etcd.Changeable(), disk.CheckReplaceable(p.Source.Path)); err != nil {
 		return Verdict{}, err
 	}
+	if wal := p.Source.WALDir; wal != "" && len(p.directories()) == 1 {
+		if d, err := disk.Inspect(wal); err == nil && d.Mount { // a rename would take the mount along
+			return Verdict{}, fail.Refused(fmt.Errorf("%s is mounted inside the data directory", wal),
+				newIdentityHint)
+		}
+	}
 	c, err := Examine(ctx, Options{From: []Source{p.Source}, Ask: p.Ask, Force: "a single member"})
 	if err == nil {
 		err = refuseInPlace(c.Best(), c.running)
@@ -83,7 +89,8 @@ func (p *InPlace) Run(ctx context.Context) (s Started, err error) {
 	}
 	defer func() { _ = lock.Close() }()
 	j, err := p.readJournal()
-	if err == nil && j == nil {
+	resumed := j != nil
+	if err == nil && !resumed {
 		j, err = p.prepareCopy(ctx)
 	}
 	if err != nil {
@@ -94,7 +101,12 @@ func (p *InPlace) Run(ctx context.Context) (s Started, err error) {
 		if err := p.replaceData(j); err != nil {
 			return s, fail.Hint(err, resumeHint)
 		}
-		failed = p.startForced(ctx, j)
+		if resumed { // a person may have started etcd, and added members
+			_, failed = p.Check(ctx)
+		}
+		if failed == nil {
+			failed = p.startForced(ctx, j)
+		}
 	}
 	if err := p.startUnforced(context.WithoutCancel(ctx), j); err != nil {
 		return s, fail.Hint(errors.Join(failed, err), resumeHint)

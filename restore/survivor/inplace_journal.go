@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
 )
 
 // A journal exists from the moment at which the copy is complete until etcd is started without the flag.
@@ -49,6 +50,13 @@ func (p *InPlace) readJournal() (*journal, error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the journal %s: %w", p.journalPath(), err)
+	}
+	next, err := disk.SuccessorPath(p.Source.Path, j.Tag)
+	if err != nil {
+		return nil, err
+	}
+	if !j.Forced && disk.Exists(filesOf(next, "").db) && disk.Exists(filesOf(p.Source.Path, "").db) {
+		return nil, nil // nothing was renamed yet, and a new copy cannot be stale
 	}
 	if p.Etcd.Held || j.Forced && p.Etcd.Value("force-new-cluster") != "" {
 		return j, nil

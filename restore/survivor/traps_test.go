@@ -3,6 +3,7 @@ package survivor
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -14,8 +15,10 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
 	"etcd-steward/restore/datadir"
 )
 
@@ -125,13 +128,18 @@ func TestRemoved(t *testing.T) {
 	}})
 	apply(t, c, "a")
 	i := c.Leader(t) // a follower may be cut off before it learns of it
-	_, err := c.ClientOf(t, i).MemberRemove(t.Context(), c.HashKV(t, i, 0).Header.MemberId)
-	t.Logf("remove: %v", err) // it may end before it answers
-	select {
-	case <-c.Members[i].Proc.Done():
-	case <-time.After(lab.Busy(time.Minute)):
-		t.Fatal("the removed member still runs")
-	}
+	cli, id := c.ClientOf(t, i), c.HashKV(t, i, 0).Header.MemberId
+	lab.Eventually(t, time.Minute, "the removed member ends", func() error {
+		select {
+		case <-c.Members[i].Proc.Done():
+			return nil
+		default:
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err := cli.MemberRemove(ctx, id) // it may end before it answers
+		return errors.Join(errors.New("it still runs"), err)
+	})
 	r, err := recoverFrom(t, c.DataDir(i))
 	if err != nil || !strings.Contains(r.Missing, "removed this member") || r.Info.Keys != 1 {
 		t.Errorf("missing %q, %d keys: %v", r.Missing, r.Info.Keys, err)
@@ -241,4 +249,22 @@ func TestExitStatus(t *testing.T) {
 	must(t, os.WriteFile(e.path, fmt.Appendf(nil, "#!/bin/sh\ntrap 'kill $!; wait; exit 1' TERM\n"+
 		"%q \"$@\" &\nwait\n", lab.Tool(t, "etcd-3.6")), 0o700))
 	must(t, replay(t.Context(), e, d, dir, filepath.Join(dir, "result")))
+}
+
+// TestStaleCopy: a run in place that was interrupted before its first rename does not resume with its copy,
+// as etcd may have run since. After that rename, it must.
+func TestStaleCopy(t *testing.T) {
+	root := t.TempDir()
+	data := filepath.Join(root, "etcd")
+	p := &InPlace{Etcd: &host.Workload{Name: "etcd", Held: true}, Source: Source{Path: data}, State: root}
+	fixture.Put(t, root, "etcd/member/snap/db", "newer")
+	fixture.Put(t, root, "etcd.new-tag/member/snap/db", "copy")
+	must(t, p.writeJournal(&journal{Tag: "tag"}))
+	if resumes, err := p.Interrupted(); resumes || err != nil {
+		t.Errorf("before the rename: %v, %v", resumes, err)
+	}
+	must(t, os.Rename(data, data+".bak-tag"))
+	if resumes, err := p.Interrupted(); !resumes || err != nil {
+		t.Errorf("after the rename: %v, %v", resumes, err)
+	}
 }

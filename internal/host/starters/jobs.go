@@ -38,14 +38,23 @@ func findJobs(m *host.Machine, e *host.Workload) (all []starter) {
 		if err != nil {
 			continue
 		}
-		for i, line := range strings.Split(string(text), "\n") {
+		lines := strings.Split(string(text), "\n")
+		for last := 0; last < len(lines); last++ {
+			i := last
+			for strings.HasSuffix(lines[last], `\`) && last+1 < len(lines) {
+				last++
+			}
+			line, span := strings.Join(lines[i:last+1], "\n"), fmt.Sprint(i+1)
+			if last > i {
+				line, span = strings.ReplaceAll(line, "\\\n", " "), fmt.Sprint(i+1, ",", last+1)
+			}
 			how := judgeJob(m, line)
 			if how == harmless {
 				continue
 			}
 			s := starter{
 				what: fmt.Sprintf("line %d of %s can start etcd", i+1, file), defeats: how == direct,
-				disable: fmt.Sprintf("sed -i --follow-symlinks '%ds/^/#/' %s", i+1, term.ShellWord(file)),
+				disable: fmt.Sprintf("sed -i --follow-symlinks '%ss/^/#/' %s", span, term.ShellWord(file)),
 			}
 			if isMonit(file) {
 				s.disable += " && monit reload"

@@ -5,7 +5,9 @@ package starters
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -89,10 +91,17 @@ func findRenewal(m *host.Machine) []starter {
 	return nil
 }
 
+// foreign matches the status of a process of another user than root, or in a container. Such a process can
+// choose its name, and must not be able to prevent a restore.
+var foreign = regexp.MustCompile(`(?m)^(Uid:\t[1-9]|NSpid:\t\d+\t)`)
+
 // findUpgrade returns upgrades by kubeadm. If etcd stays down, one that runs puts its copies of the data and
 // the manifest back.
 func findUpgrade(m *host.Machine) (all []starter) {
 	for _, pid := range m.ProcessesWith("kubeadm", "upgrade") {
+		if status, _ := os.ReadFile(fmt.Sprintf("%s/%d/status", m.ProcDir(), pid)); foreign.Match(status) {
+			continue
+		}
 		all = append(all, starter{
 			what:    fmt.Sprintf("kubeadm upgrade is running (process %d), and can roll etcd back", pid),
 			disable: fmt.Sprint("kill ", pid), defeats: true,

@@ -71,6 +71,12 @@ func TestCheck(t *testing.T) {
 			"etc/systemd/system/multi-user.target.wants/k8s-certs-renew.timer": "-> /" + timer,
 		}, "warned", "systemctl disable --now k8s-certs-renew.timer"},
 		"running upgrade": {files{"proc/7/cmdline": "kubeadm\x00upgrade\x00node\x00"}, "refused", "kill 7"},
+		"a user pretends": {files: files{
+			"proc/7/cmdline": "kubeadm\x00upgrade\x00", "proc/7/status": "Name:\tsh\nUid:\t1000\t1000\n",
+		}},
+		"a pod pretends": {files: files{
+			"proc/7/cmdline": "kubeadm\x00upgrade\x00", "proc/7/status": "Uid:\t0\t0\nNSpid:\t7\t1\n",
+		}},
 		"another kubeadm": {files: files{"proc/7/cmdline": "kubeadm\x00token\x00list\x00"}},
 		"rollback copy": {
 			files{"etc/kubernetes/tmp/kubeadm-backup-etcd-2026/.keep": ""},
@@ -98,6 +104,8 @@ func TestJobs(t *testing.T) {
 		{cron, "0 * * * * root cp /etc/kubernetes/manifests/etcd.yaml /root/", ""},
 		{cron, "0 * * * * etcd etcdctl snapshot save /backup/etcd", ""},
 		{cron, "0 * * * * root systemctl start etcd-backup; /usr/bin/etcd --version", ""},
+		{"etc/cron.daily/save", "tar -cf /backup/bin.tar \\\n  /usr/local/bin/etcd \\\n  /etc", ""},
+		{"etc/cron.daily/watch", "nohup \\\n  /usr/local/bin/etcd", "refused"},
 		{"var/spool/cron/crontabs/root", "* * * * * docker start etcd1", "refused"},
 		{"var/spool/cron/crontabs/mallory", "* * * * * /usr/bin/etcd", ""},
 		{monit, `check process etcd matching "/usr/bin/etcd"`, ""},
