@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,7 @@ func TestMachinesEvents(t *testing.T) {
 	}
 	m1.Script(t, "usermod -aG etcd steward; chmod -R g+rX /etc/ssl/etcd; chgrp -R etcd /etc/ssl/etcd; "+
 		"chgrp steward "+file+"; systemctl start stewardd")
+	runIdleParts(t, m1)
 	pids := map[string]string{}
 	for _, m := range f.c.Members {
 		f.c.WaitAPIServer(t, m)
@@ -51,24 +53,59 @@ func TestMachinesEvents(t *testing.T) {
 		}
 	}
 
+	checkStartOrder(t, m1)
 	m1.Systemctl(t, "stop", "stewardd")
+	f.run(0, m1, "backup", "kit", "--cluster", "main")
 	m1.WriteFile(t, file, plain, 0o640, "")
+	f.restoreEmptyAlone(events)
+}
+
+// runIdleParts runs a controller manager and a scheduler that do nothing: only their order is of interest.
+func runIdleParts(t *testing.T, m *machines.Machine) {
+	t.Helper()
+	for _, name := range []string{"kube-controller-manager", "kube-scheduler"} {
+		m.WriteFile(t, "/etc/systemd/system/"+name+".service", "[Service]\nExecStart=/usr/local/bin/"+name+
+			" infinity\n[Install]\nWantedBy=multi-user.target\n", 0o644, "")
+		m.Script(t, "cp /bin/sleep /usr/local/bin/"+name+"; systemctl enable -q --now "+name)
+	}
+}
+
+func checkStartOrder(t *testing.T, m *machines.Machine) {
+	t.Helper()
+	last := 0
+	for _, unit := range []string{
+		"etcd-events", "kube-apiserver", "kube-controller-manager",
+		"kube-scheduler",
+	} {
+		at, err := strconv.Atoi(m.Property(t, unit, "ExecMainStartTimestampMonotonic"))
+		if err != nil || at <= last || m.Property(t, unit, "ActiveState") != "active" {
+			t.Errorf("%s started at %d, and the unit before it at %d: %v", unit, at, last, err)
+		}
+		last = at
+	}
+}
+
+// restoreEmptyAlone loses two masters, and all but the programs of the third. One command restores that one.
+func (f *fleet) restoreEmptyAlone(events *machines.Cluster) {
+	t, m1 := f.t, f.n.Machines[0]
+	m1.Script(t, "cd /etc/systemd/system; systemctl disable -q --now kube-*.service; "+
+		"systemctl disable -q --now etcd*.service; rm -r etcd* kube-* /etc/etcd* /etc/ssl/etcd; "+
+		"rm -r /var/lib/etcd*; systemctl daemon-reload")
 	for _, m := range f.n.Machines[1:] {
 		m.PowerCut(t)
 	}
 	f.c.Members, events.Members = f.c.Members[:1], events.Members[:1]
 	r := f.run(0, m1, "restore", "run", "--single", "--gone", "etcd2,etcd3", "--identity",
 		"/root/identity.txt", "--yes")
-	for _, want := range []string{
-		"etcd-events starts EMPTY", "rm -r /var/lib/etcd-events.bak-",
-		"will be deleted: ",
-	} {
+	for _, want := range []string{"needs its node kit", "etcd-events starts EMPTY", "will be deleted: "} {
 		if !strings.Contains(r.Stderr, want) {
 			t.Errorf("the output lacks %q", want)
 		}
 	}
 	wantValue(t, f.c, "good")
 	wantValue(t, events, "")
+	f.c.WaitAPIServer(t, f.c.Members[0])
+	checkStartOrder(t, m1)
 }
 
 func clusterAt(name string, port int, m *machines.Member) string {

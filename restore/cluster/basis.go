@@ -33,7 +33,8 @@ func NewBasis(p *restore.Plan, o restore.Options) Basis {
 	for _, m := range p.Members {
 		member := Member{Name: m.Name, PeerURLs: m.PeerURLs}
 		for _, was := range old {
-			if was.Name == m.Name {
+			// At another address, the name is that of another machine.
+			if was.Name == m.Name && member.HasHost(Member{PeerURLs: was.PeerURLs}.hosts()...) {
 				member.ClientURLs = was.ClientURLs
 			}
 		}
