@@ -67,6 +67,7 @@ func restoreInProgress(ctx context.Context, s *session) (id string, err error) {
 		return "", err
 	case st.Kind != cluster.Kind:
 		return "", none("")
+	case leftKeys(s, id, st.Phase):
 	case st.Finished && (st.Phase != plan.Done || len(st.Behind()) == 0):
 		return "", none(fmt.Sprintf(": the last one is %s since %s", st.Phase, term.Time(st.Changed)))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"filippo.io/age"
@@ -81,8 +82,16 @@ func forgetKeys(ctx context.Context, r *plan.Runner, p *plan.Plan, last bool) er
 	if _, err := r.Code(p.ID); err != nil || p.Kind != cluster.Kind {
 		return nil //nolint:nilerr // without the code, nothing can be written
 	}
-	if err := (handover.Machine{Runner: r, Plan: p}).Forget(); err != nil || !last {
-		return err
+	if last {
+		if err := r.Share(ctx, p, nil); err != nil {
+			return err
+		}
 	}
-	return r.Share(ctx, p, nil)
+	return handover.Machine{Runner: r, Plan: p}.Forget() // last, since it marks the work that is left
+}
+
+// leftKeys reports whether this command has ended a plan here before, but was killed before forgetKeys.
+func leftKeys(s *session, id string, phase plan.Phase) bool {
+	endedBy := map[plan.Phase]string{plan.Done: "run", plan.RolledBack: "rollback"}
+	return endedBy[phase] == s.Command.Name && handover.Remembered(filepath.Join(s.stateDir(), "plans", id))
 }

@@ -2,9 +2,13 @@ package act
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 
+	"filippo.io/age"
+
+	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
@@ -34,11 +38,11 @@ func (j *job) rebuild(ctx context.Context) error {
 	}
 	p, err := prepareRestore(ctx, j, next[0], next[1], fmt.Sprintf("%d:%d", uid, gid))
 	if err != nil {
-		return err
+		return explainReplaced(ctx, j, err)
 	}
 	res, err := p.Execute(ctx)
 	if err != nil {
-		return err
+		return explainReplaced(ctx, j, err)
 	}
 	j.Say("revision %d rebuilt in %.1f s, HashKV %08x", res.Revision, res.Seconds, res.HashKV)
 	j.Output, err = res.Built()
@@ -60,6 +64,21 @@ func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string) 
 		// The cluster may have backups by now. This member of it has never run.
 		AllowSameClusterID: j.isLate(j.Step.Party),
 	})
+}
+
+// explainReplaced names the cause if the shared keys do not decrypt an object. They did when it was planned.
+func explainReplaced(ctx context.Context, j *job, err error) error {
+	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); !ok {
+		return err
+	}
+	ids, _ := j.site.Identities(ctx, j.Plan)
+	for _, id := range ids {
+		if _, shared := id.(*envelope.FileKeys); shared {
+			return fail.New(fail.Wanting, fmt.Errorf("an object was replaced after planning: %w", err),
+				"recover it (docs/SECURITY.md), then: steward restore run; or: steward restore rollback")
+		}
+	}
+	return err
 }
 
 // makeEmpty creates the directories of an etcd that starts without data.

@@ -117,6 +117,12 @@ func (m Machine) FileKeys(ctx context.Context) (*envelope.FileKeys, error) {
 	return envelope.ParseFileKeys(keys)
 }
 
+// Remembered reports whether the directory of a plan still has a one-time identity.
+func Remembered(planDir string) bool {
+	_, err := os.Lstat(filepath.Join(planDir, identityLeaf))
+	return err == nil
+}
+
 // Forget removes this machine's one-time identity.
 func (m Machine) Forget() error {
 	dir, err := m.Runner.Local().PlanDir(m.Plan)
