@@ -53,7 +53,13 @@ const attackerRole = "backup"
 func newBesieged(t *testing.T) *besieged {
 	t.Helper()
 	kind := lab.S3Options{Accounts: true, ObjectLock: true}
-	f := newFleetWith(t, 2, 1, machines.EtcdOptions{}, kind)
+	return besiege(newFleetWith(t, 2, 1, machines.EtcdOptions{}, kind))
+}
+
+// besiege gives the roles to a fleet of two machines, whose store has accounts.
+func besiege(f *fleet) *besieged {
+	t := f.t
+	t.Helper()
 	b := &besieged{battle: &battle{fleet: f, before: map[string]string{}}}
 	b.master, b.desk = b.n.Machines[0], b.n.Machines[1]
 	giveRoles(t, b.s3, "lab")
@@ -230,8 +236,8 @@ func (b *besieged) putAs(key string, body []byte) string {
 	return key
 }
 
-// segmentLike stores a valid segment with the revisions of a real one, but other values.
-func (b *besieged) segmentLike(s object.Segment) string {
+// forgedSegment returns a valid segment with the revisions of a real one, but other values.
+func (b *besieged) forgedSegment(s object.Segment) []byte {
 	b.t.Helper()
 	var obj bytes.Buffer
 	w, err := changes.NewSealWriter(&obj, b.recipients())
@@ -256,12 +262,18 @@ func (b *besieged) segmentLike(s object.Segment) string {
 	if err = errors.Join(err, enc.Close(), w.Close()); err != nil {
 		b.t.Fatal(err)
 	}
+	return obj.Bytes()
+}
+
+// segmentLike stores a forged segment beside the real one.
+func (b *besieged) segmentLike(s object.Segment) string {
+	b.t.Helper()
 	forged := object.Segment{
 		Timeline: s.Timeline, First: s.First, Last: s.Last, ID: newID(0),
 		Encrypted: true,
 	}
 	forged.Key = object.SegmentKey(s.Timeline, s.First, s.Last, forged.ID, true)
-	if err := b.evil.PutSegment(b.t.Context(), forged, sourceOf(obj.Bytes())); err != nil {
+	if err := b.evil.PutSegment(b.t.Context(), forged, sourceOf(b.forgedSegment(s))); err != nil {
 		b.t.Fatal(err)
 	}
 	return forged.Key
