@@ -85,12 +85,15 @@ func checkStartOrder(t *testing.T, m *machines.Machine) {
 	}
 }
 
+// emptyKubespray is a script that leaves only the programs of a master.
+const emptyKubespray = `cd /etc/systemd/system
+	systemctl disable -q --now kube-*.service; systemctl disable -q --now etcd*.service
+	rm -r etcd* kube-* /etc/etcd* /etc/ssl/etcd /var/lib/etcd*; systemctl daemon-reload`
+
 // restoreEmptyAlone loses two masters, and all but the programs of the third. One command restores that one.
 func (f *fleet) restoreEmptyAlone(events *machines.Cluster) {
 	t, m1 := f.t, f.n.Machines[0]
-	m1.Script(t, "cd /etc/systemd/system; systemctl disable -q --now kube-*.service; "+
-		"systemctl disable -q --now etcd*.service; rm -r etcd* kube-* /etc/etcd* /etc/ssl/etcd; "+
-		"rm -r /var/lib/etcd*; systemctl daemon-reload")
+	m1.Script(t, emptyKubespray)
 	for _, m := range f.n.Machines[1:] {
 		m.PowerCut(t)
 	}
