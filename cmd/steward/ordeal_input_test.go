@@ -65,6 +65,11 @@ func (o *ordeal) badPlanInputs() []badInput {
 			planning, 4, "member/wal is a mount point",
 		},
 		{
+			"a mounted WAL directory",
+			o.inDataDir(m1, "mount --bind member/wal /mnt; echo ETCD_WAL_DIR=/mnt >>/etc/etcd.env",
+				"umount /mnt; sed -i /WAL_DIR/d /etc/etcd.env"), planning, 4, "/mnt is a mount point",
+		},
+		{
 			"a linked member",
 			o.inDataDir(m1, "mv member /srv; ln -s /srv/member", "rm member; mv /srv/member ."),
 			planning, 4, "member is a symbolic link",

@@ -118,6 +118,12 @@ func checkDirs(j *job) error {
 	if err != nil {
 		return err
 	}
+	for _, wal := range dirs[1:] { // etcd cannot create a log there either: it renames the directory
+		if d, err := disk.Inspect(wal); err == nil && d.Mount {
+			return fail.Refused(fmt.Errorf("the WAL directory %s is a mount point", wal),
+				"stop etcd, move the log into a subdirectory, and set wal-dir to that")
+		}
+	}
 	return disk.CheckReplaceable(dirs[0])
 }
 
