@@ -33,7 +33,8 @@ func (j trial) faulty(t *testing.T, hook func(point string)) error {
 		hook = func(string) {}
 	}
 	j.parts(ctx, t, hook, func(_ string, err error) {
-		if err != nil {
+		// A part that waits can report another one's failure before that one has returned it.
+		if err != nil && !strings.Contains(err.Error(), "which comes before") {
 			once.Do(func() { first = err })
 			cancel()
 		}
