@@ -155,8 +155,8 @@ func TestFlippedBits(t *testing.T) {
 				}
 			}
 			t.Logf("found %d of %d flips of headers and elements", found, flips/3)
-			if found <= flips/3/2 {
-				t.Errorf("found %d of %d flips of headers and elements, want most", found, flips/3)
+			if found < flips/3*2/3 {
+				t.Errorf("found %d of %d flips of headers and elements, want two thirds", found, flips/3)
 			}
 		})
 	}
