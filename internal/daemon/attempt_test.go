@@ -3,6 +3,8 @@ package daemon
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,6 +64,28 @@ func TestOthersFailure(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestDeniedOnce is a regression test: each time that a janitor had left nothing to prune, a master warned
+// again about its credentials.
+func TestDeniedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sleepUntil(t, "2026-11-20T12:00:00Z")
+		var log strings.Builder
+		runs := 0
+		r := newRunner(t, newStore(t), "master", job{
+			schedule: parse(t, "@hourly", "UTC"),
+			run:      func(context.Context) error { runs++; return []error{nil, errNotAllowed}[runs%2] },
+		})
+		r.log = slog.New(slog.NewTextHandler(&log, nil))
+		for reloads := range 2 {
+			runFor(5*time.Hour, r)
+			if n := strings.Count(log.String(), "do not allow this job"); n != reloads+1 {
+				t.Errorf("%d warnings after %d runs and %d reloads", n, runs, reloads)
+			}
+			r.state.allow()
+		}
+	})
 }
 
 // TestDoneByHand checks that a manual backup after the tick counts for the tick.

@@ -63,6 +63,7 @@ type jobState struct {
 	lastErr     error     // of the last attempt; nil after a success
 	failing     time.Time // since then, every attempt has failed
 	notAllowed  string
+	wasDenied   bool // since the start or the last reload
 }
 
 func newState() *state { return &state{clusters: map[string]*clusterState{}} }
@@ -246,12 +247,12 @@ func (j *jobState) fail(reason string, err error) {
 	j.failures[reason]++
 }
 
-// deny records that the credentials do not allow the job, and reports whether that is new. A success or a
-// reload resets it.
+// deny records that the credentials do not allow the job, and reports whether that is the first time since
+// the start or a reload. A success does not count: a prune with nothing to remove needs no permission.
 func (j *jobState) deny(why string) (news bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	news = j.notAllowed == ""
+	news, j.wasDenied = !j.wasDenied, true
 	j.running, j.lastErr, j.notAllowed = time.Time{}, nil, why
 	return news
 }
@@ -259,5 +260,5 @@ func (j *jobState) deny(why string) (news bool) {
 func (j *jobState) allow() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.notAllowed = ""
+	j.notAllowed, j.wasDenied = "", false
 }
