@@ -67,7 +67,8 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			group("alarm", "list and disarm etcd's alarms", alarmListCommand(), alarmDisarmCommand()),
 			nospaceCommand(),
 			group("config", "show the configuration of steward and stewardd", configShowCommand()),
-			versionCommand(), completionCommand(), manCommand(), survivorEtcdCommand(),
+			versionCommand(), completionCommand(), manCommand(),
+			survivorEtcdCommand(), survivorCheckCommand(),
 		},
 	}
 	equip("", app.Commands)

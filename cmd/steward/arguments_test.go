@@ -140,7 +140,8 @@ func TestUses(t *testing.T) {
 	walk("", testApp().Commands)
 	for name := range leaves {
 		switch name {
-		case "config show", "version", "completion", "man", serveName: // they describe all flags, or use none
+		case "config show", "version", "completion", "man", serveName, checkerName:
+			// They describe all flags, or use none.
 		default:
 			if uses[name] == 0 {
 				t.Errorf("%s: the help lists no global flags", name)

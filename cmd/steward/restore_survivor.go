@@ -63,16 +63,6 @@ func survivorFlags() []cli.Flag {
 	})...)
 }
 
-// serveName is a hidden command: etcd can end its process, and so has one of its own.
-const serveName = "survivor-etcd"
-
-func survivorEtcdCommand() *cli.Command {
-	return &cli.Command{
-		Name: serveName, Hidden: true, Usage: "replay the log of a copied data directory",
-		Action: func(c *cli.Context) error { return survivor.Serve(c.Context, c.Args().First()) },
-	}
-}
-
 // survivors is a run of `restore survivor` on a machine.
 type survivors struct {
 	*session
@@ -174,9 +164,11 @@ func (s survivors) options() (o survivor.Options, err error) {
 	}
 	own, missing := s.machine.Etcd(s.String("etcd"))
 	o.Programs = setup.Binaries(s.machine, own)
-	if self, err := os.Executable(); err == nil {
-		o.Own = []string{self, serveName}
+	self, err := os.Executable()
+	if err != nil {
+		return o, err
 	}
+	o.Own, o.Checker = []string{self, serveName}, survivor.Checker{self, checkerName, "--"}
 	if path := s.String("etcd-binary"); path != "" {
 		o.Programs, o.Own = []string{path}, nil
 	}

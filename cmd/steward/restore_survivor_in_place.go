@@ -76,7 +76,7 @@ func (s survivors) inPlace() (*survivor.InPlace, error) {
 	}
 	p := &survivor.InPlace{
 		Control: setup.NewControl(s.machine), Source: o.From[0], Ask: o.Ask, State: filepath.Dir(o.To),
-		Say: s.note,
+		Checker: o.Checker, Say: s.note,
 	}
 	if p.Etcd, err = s.machine.Etcd(s.String("etcd")); err != nil {
 		return nil, err

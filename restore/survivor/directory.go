@@ -59,9 +59,9 @@ func findFiles(dir, walDir string) files {
 }
 
 // read reads a data directory without changing it.
-func read(ctx context.Context, path string, f files) (*Directory, error) {
+func read(ctx context.Context, c Checker, path string, f files) (*Directory, error) {
 	d := &Directory{Path: path, files: f}
-	raft, err := d.readDatabase(ctx)
+	raft, err := d.readDatabase(ctx, c)
 	if errors.Is(err, dbfile.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
 		d.Damage = err.Error()
 		return d, nil
@@ -99,9 +99,9 @@ func read(ctx context.Context, path string, f files) (*Directory, error) {
 }
 
 // readDatabase checks every page and record, since a copy of a running etcd's file is often torn.
-func (d *Directory) readDatabase(ctx context.Context) (raft dbfile.Raft, err error) {
+func (d *Directory) readDatabase(ctx context.Context, c Checker) (raft dbfile.Raft, err error) {
 	err = dbfile.Read(d.db, func(f *dbfile.File) (err error) {
-		if err := f.Check(ctx); err != nil {
+		if err := c.checkFile(ctx, d.db); err != nil {
 			return err
 		}
 		if raft, err = f.Raft(); err == nil {

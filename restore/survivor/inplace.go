@@ -20,9 +20,10 @@ import (
 type InPlace struct {
 	Control *setup.Control
 	Etcd    *host.Workload
-	// Source is the data directory of Etcd. Ask is that of [Options].
-	Source Source
-	Ask    func(ctx context.Context, urls []string) []Running
+	// Source is the data directory of Etcd. Checker and Ask are those of [Options].
+	Source  Source
+	Checker Checker
+	Ask     func(ctx context.Context, urls []string) []Running
 	// Access has the credentials of a client.
 	Access probe.Access
 	// State is root's directory for the journal.
@@ -56,7 +57,9 @@ func (p *InPlace) Check(ctx context.Context) (Verdict, error) {
 				newIdentityHint)
 		}
 	}
-	c, err := Examine(ctx, Options{From: []Source{p.Source}, Ask: p.Ask, Force: "a single member"})
+	c, err := Examine(ctx, Options{
+		From: []Source{p.Source}, Checker: p.Checker, Ask: p.Ask, Force: "a single member",
+	})
 	if err == nil {
 		err = refuseInPlace(c.Best(), c.running)
 	}

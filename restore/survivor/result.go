@@ -39,9 +39,9 @@ func (d *Directory) missing() string {
 }
 
 // publish makes a db file a snapshot file as etcdctl writes it, and gives it its name.
-func (r *Result) publish(ctx context.Context, db string) error {
+func (r *Result) publish(ctx context.Context, c Checker, db string) error {
 	if err := dbfile.Read(db, func(f *dbfile.File) (err error) {
-		if err = f.Check(ctx); err == nil {
+		if err = c.checkFile(ctx, db); err == nil {
 			r.Info, err = f.Info(ctx)
 		}
 		return err

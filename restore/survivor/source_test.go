@@ -25,7 +25,7 @@ func options(t *testing.T, path string) Options {
 	t.Helper()
 	return Options{
 		From: []Source{{Path: path}}, Programs: []string{lab.Tool(t, "etcd-3.6")}, Force: "a test",
-		To: filepath.Join(t.TempDir(), "survivor.db"),
+		To: filepath.Join(t.TempDir(), "survivor.db"), Checker: checker,
 	}
 }
 

@@ -38,6 +38,8 @@ type Running struct {
 // Options choose the directories and the result.
 type Options struct {
 	From []Source
+	// Checker is required by [Examine].
+	Checker Checker
 	// Ask returns the members that run elsewhere, some of them perhaps at these client URLs. It may be nil.
 	Ask func(ctx context.Context, urls []string) []Running
 	// Programs are etcd programs that may be used, the best first.
@@ -115,7 +117,7 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
 	}
 	if st.IsDir() {
-		return read(ctx, s.Path, findFiles(s.Path, s.WALDir))
+		return read(ctx, c.options.Checker, s.Path, findFiles(s.Path, s.WALDir))
 	}
 	if s.WALDir != "" {
 		return nil, fail.New(fail.Usage, fmt.Errorf("%s is a file, and has no WAL directory", s.Path),
@@ -133,7 +135,7 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := read(ctx, s.Path, f)
+	d, err := read(ctx, c.options.Checker, s.Path, f)
 	if d != nil {
 		d.Archived = true
 	}
@@ -186,7 +188,7 @@ func (c *Case) Recover(ctx context.Context) (r Result, err error) {
 	}
 	if best.Flaw != "" {
 		r.Missing = best.missing()
-		err = r.publish(ctx, copied.db)
+		err = r.publish(ctx, c.options.Checker, copied.db)
 		return r, err
 	}
 	if err := replay(ctx, e, best, s.Beside(""), to); err != nil {
@@ -199,7 +201,7 @@ func (c *Case) Recover(ctx context.Context) (r Result, err error) {
 		return r, err
 	}
 	r.Etcd, r.Kept = e.version.String(), c.kept()
-	err = r.publish(ctx, copied.db)
+	err = r.publish(ctx, c.options.Checker, copied.db)
 	return r, err
 }
 

@@ -15,10 +15,18 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestMain also is the child process that replays a log without a stock etcd.
+// children are the processes that this program also is.
+var children = map[string]func(ctx context.Context, arg string) error{
+	"serve": Serve,
+	"check": func(ctx context.Context, path string) error { return CheckDatabase(ctx, path, os.Stdout) },
+	"bbolt": openUnchecked,
+}
+
+var checker = Checker{os.Args[0], "check"}
+
 func TestMain(m *testing.M) {
-	if len(os.Args) == 3 && os.Args[1] == "serve" {
-		if err := Serve(context.Background(), os.Args[2]); err != nil {
+	if len(os.Args) == 3 && children[os.Args[1]] != nil {
+		if err := children[os.Args[1]](context.Background(), os.Args[2]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -65,7 +73,8 @@ func killQuorum(t *testing.T, version string, rng *rand.Rand) {
 			continue
 		}
 		o := Options{
-			From: []Source{{Path: c.DataDir(i)}}, Programs: []string{lab.Tool(t, "etcd-"+version)},
+			Checker: checker,
+			From:    []Source{{Path: c.DataDir(i)}}, Programs: []string{lab.Tool(t, "etcd-"+version)},
 			To: filepath.Join(t.TempDir(), "survivor.db"),
 		}
 		v, err := Examine(t.Context(), o)

@@ -168,7 +168,7 @@ func TestRefuseInPlace(t *testing.T) {
 		"change of members":  {files{before.db, now.wal}, nil},
 		"no write-ahead log": {files{before.db, t.TempDir()}, nil},
 	} {
-		d, err := read(t.Context(), "dir", given.files)
+		d, err := read(t.Context(), checker, "dir", given.files)
 		must(t, err)
 		err = refuseInPlace(d, given.running)
 		if (fail.ExitCode(err) == fail.Unsafe) != (want != "") || !strings.Contains(fmt.Sprint(err), want) {
@@ -241,7 +241,7 @@ func TestExitStatus(t *testing.T) {
 	commitDatabase(t, c)
 	apply(t, c, "a")
 	c.Kill(0)
-	d, err := read(t.Context(), "dir", filesOf(c.DataDir(0), ""))
+	d, err := read(t.Context(), checker, "dir", filesOf(c.DataDir(0), ""))
 	must(t, err)
 	dir := t.TempDir()
 	must(t, d.copyTo(t.Context(), filesOf(filepath.Join(dir, copyName), "")))
