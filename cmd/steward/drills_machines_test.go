@@ -26,7 +26,7 @@ func newDrill(t *testing.T, o machines.EtcdOptions) *drill {
 	t.Parallel()
 	f := newFleet(t, 1, 1, o)
 	d := &drill{fleet: f, m: f.c.Members[0]}
-	if o.Flavour != machines.StaticPod {
+	if d.m.Files.Unit != "" {
 		d.unit = "etcd"
 	}
 	d.m.WriteFile(t, survivorIdentity, f.identity.String()+"\n", 0o600, "")
@@ -53,9 +53,25 @@ func TestMachinesDrills(t *testing.T) {
 		d.mountData(d.m)
 		d.crashInPlace()
 	})
-	t.Run("static pod", func(t *testing.T) {
-		kubelet := machines.Kubelet{Real: lab.Soaking(), Unsynced: true}
-		newDrill(t, machines.EtcdOptions{Flavour: machines.StaticPod, Kubelet: kubelet}).crashInPlace()
+	for _, flavour := range []machines.Flavour{machines.StaticPod, machines.PodYAML} {
+		t.Run(string(flavour), func(t *testing.T) {
+			kubelet := machines.Kubelet{Real: lab.Soaking(), Unsynced: true}
+			newDrill(t, machines.EtcdOptions{Flavour: flavour, Kubelet: kubelet}).crashInPlace()
+		})
+	}
+	t.Run("docker", func(t *testing.T) {
+		d := newDrill(t, machines.EtcdOptions{})
+		d.c.MoveToDocker(t, d.m)
+		d.tarDrill()
+		d.refuseRestartPolicy()
+		d.fireDrill()
+	})
+	t.Run("mishaps", func(t *testing.T) {
+		d := newDrill(t, machines.EtcdOptions{})
+		d.refuseInPlace()
+		d.failForcedStart()
+		d.killWhileUnforcing()
+		d.forceWithAuth()
 	})
 }
 
@@ -156,6 +172,10 @@ func (d *drill) chooseFork() {
 	if r := recovery(4, "--single"); !strings.Contains(r.Stderr, useHint) {
 		d.t.Error("the refusal does not say how to choose")
 	}
+	a := d.types(d.m.Machine, "steward restore survivor --force drill --identity "+survivorIdentity, true)
+	a.answers("Restore which history", "store")
+	a.answers("Restore the cluster", "n")
+	a.awaits("aborted")
 	recovery(0, "--single", "--use", "store")
 	d.wantLabel("in the store")
 }
@@ -178,6 +198,8 @@ func (d *drill) settings() string {
 	text := d.m.ReadFile(d.t, d.m.Files.Config)
 	if d.unit != "" {
 		text += d.m.Systemctl(d.t, "cat", d.unit) + d.m.Property(d.t, d.unit, "DropInPaths")
+	} else {
+		text += d.m.ReadFile(d.t, d.m.Files.Manifest)
 	}
 	return text
 }

@@ -19,6 +19,8 @@ const (
 	YAML   Flavour = "yaml" // etcd.service runs etcd --config-file /etc/etcd/etcd.conf.yml
 	// /etc/kubernetes/manifests/etcd.yaml, as kubeadm writes it, run by EtcdOptions.Kubelet
 	StaticPod Flavour = "static pod"
+	// the same pod with --config-file, which is beside its certificates
+	PodYAML Flavour = "pod with yaml"
 )
 
 // Files are where a flavour has what on a machine.
@@ -73,6 +75,10 @@ func init() {
 		StaticPod: {
 			prefix: "m", token: "etcd-cluster",
 			files: kubeadmFiles, install: installKubelet, configure: manifest, extra: kubeadmExtra,
+		},
+		PodYAML: {
+			prefix: "m", token: "etcd-cluster",
+			files: podYAMLFiles, install: installKubelet, configure: podYAML, extra: none,
 		},
 	}
 }
@@ -186,5 +192,9 @@ func configFile(t lab.T, m *Member, settings []setting) {
 		text += "client-transport-security:\n" + client.String() + "peer-transport-security:\n" +
 			peer.String()
 	}
-	m.WriteFile(t, m.Files.Config, text, 0o640, "etcd")
+	owner := "etcd"
+	if m.Files.Unit == "" {
+		owner = ""
+	}
+	m.WriteFile(t, m.Files.Config, text, 0o640, owner)
 }

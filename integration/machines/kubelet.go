@@ -73,17 +73,23 @@ spec:
 `, name, pauseImage, mark)
 }
 
-// installRuntime installs containerd and runc, which integration/setup has unpacked beside the root file
+// installUnpacked installs programs of a package that integration/setup has unpacked beside the root file
 // system.
-func installRuntime(t lab.T, m *Machine) {
+func installUnpacked(t lab.T, m *Machine, pkg string, programs ...string) {
 	t.Helper()
-	from := filepath.Join(filepath.Dir(require(t)), "containerd", "usr")
+	from := filepath.Join(filepath.Dir(require(t)), pkg, "usr")
 	if _, err := os.Stat(from); err != nil {
-		skipOrFail(t, "containerd is missing: run `make setup`")
+		skipOrFail(t, "a container runtime is missing: run `make setup`")
 	}
-	for _, name := range []string{"bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr", "sbin/runc"} {
+	for _, name := range programs {
 		m.Install(t, filepath.Join(from, name), "/usr/"+name)
 	}
+}
+
+// installRuntime installs containerd and runc.
+func installRuntime(t lab.T, m *Machine) {
+	t.Helper()
+	installUnpacked(t, m, "containerd", "bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr", "sbin/runc")
 	m.WriteFile(t, "/etc/containerd/config.toml", containerdConfig, 0o644, "")
 	m.WriteFile(t, "/etc/containerd/prepare", prepareRuntime, 0o755, "")
 	m.WriteFile(t, "/etc/systemd/system/containerd.service", containerdUnit, 0o644, "")

@@ -20,6 +20,18 @@ func kubeadmFiles(string) Files {
 	}
 }
 
+func podYAMLFiles(machine string) Files {
+	f := kubeadmFiles(machine)
+	f.Config = "/etc/kubernetes/pki/etcd/etcd.conf.yml"
+	return f
+}
+
+func podYAML(t lab.T, m *Member, settings []setting) {
+	t.Helper()
+	configFile(t, m, append(settings, setting{"listen-metrics-urls", "http://127.0.0.1:2381"}))
+	manifest(t, m, []setting{{"config-file", m.Files.Config}})
+}
+
 func kubeadmExtra(version string) []setting {
 	if version == "3.5" {
 		return []setting{

@@ -111,7 +111,7 @@ func (f *finder) addEtcd(e Workload) {
 		if err != nil {
 			return nil, err
 		}
-		e.Config = outside
+		e.Config, e.ConfigArg = outside, inside
 		text, err := f.Read(outside)
 		if err != nil {
 			return nil, err

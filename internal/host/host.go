@@ -84,8 +84,8 @@ type Workload struct {
 	Etcdctl etcdconf.Settings
 	// Ignored are flags and variables that have no effect, since etcd reads a config file.
 	Ignored etcdconf.Settings
-	// Config is the path of etcd's YAML file on the machine, or "".
-	Config string
+	// Config is the path of etcd's YAML file on the machine, or "". ConfigArg is its path as etcd sees it.
+	Config, ConfigArg string
 }
 
 // Problem is a file that cannot be used, or has a dangerous setting.

@@ -15,7 +15,6 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/etcdconf"
-	"etcd-steward/internal/host/unit"
 )
 
 const (
@@ -33,9 +32,11 @@ func forceFiles(w *host.Workload) (dropIn, config string) {
 // Force sets force-new-cluster for the next start of an etcd that is held, until Unforce. If the flag was
 // left in the configuration, it is removed there for good. w is updated.
 //
-// A unit gets a drop-in. If it reads a config file, and so ignores the environment, the drop-in names a copy
-// of that file. Static pods and containers are changed by Configure. Their flag outlives a reboot, so they
-// also get another client port: an etcd without clients has no writes that a second start could lose.
+// A unit gets a drop-in. Static pods and containers are changed by Configure. Their flag outlives a reboot, so
+// they also get another client port: an etcd without clients has no writes that a second start could lose.
+//
+// An etcd that reads a config file ignores the environment, and is pointed to a copy of that file. If that is
+// impossible, as in a script, the file itself is changed until Unforce.
 func Force(ctx context.Context, m *host.Machine, w *host.Workload, tag string) error {
 	if _, err := Configure(m, w, map[string]string{forceFlag: ""}, tag+"-left"); err != nil {
 		return err
@@ -58,7 +59,10 @@ func Force(ctx context.Context, m *host.Machine, w *host.Workload, tag string) e
 		}
 		changes["listen-client-urls"] = urls
 	}
-	_, err := Configure(m, w, changes, tag)
+	if err := useConfigCopy(editor{m, tag}, w, changes); err != nil {
+		return fmt.Errorf("force %s: %w", w.Label(), err)
+	}
+	_, err := Configure(m, w, changes, tag) // a copy has them already
 	return err
 }
 
@@ -74,18 +78,10 @@ func writeForceFiles(m *host.Machine, w *host.Workload) error {
 	case w.Config == "":
 		text += "Environment=" + etcdconf.Variable(forceFlag) + "=1\n"
 	case !w.Fixed:
-		settings, err := readFile(m, w.Config)
-		if err == nil {
-			settings, err = etcdconf.SetYAML(settings, forceFlag, "true")
-		}
-		if err == nil {
-			err = writeLike(m.Path(config), m.Path(w.Config), settings, 0o600)
-		}
-		if err != nil {
+		if err := copyConfig(m, w, config, map[string]string{forceFlag: "true"}); err != nil {
 			return err
 		}
-		text += fmt.Sprintf("ExecStart=\nExecStart=%s %s\n", w.Service.Run.Entry.Value,
-			unit.Quote("--config-file="+config, true)) // the last one counts
+		text += execWithConfig(w, config)
 	}
 	return atomicfile.Write(m.Path(dropIn), []byte(text), 0o644)
 }
@@ -122,6 +118,11 @@ func Unforce(m *host.Machine, w *host.Workload, tag string) error {
 	if err := Undo(m, tag, EditsOf(m, w, tag)); err != nil {
 		return err
 	}
-	_, err := Configure(m, w, map[string]string{forceFlag: ""}, tag+"-left")
-	return err
+	if _, err := Configure(m, w, map[string]string{forceFlag: ""}, tag+"-left"); err != nil || w.Config == "" {
+		return err
+	}
+	if err := os.Remove(m.Path(configCopy(w.Config))); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
