@@ -132,10 +132,10 @@ func TestReloadInTheMiddle(t *testing.T) {
 	resume()
 	d.awaitMetric(60*time.Second, "steward_repository_backups", is(1))
 	d.awaitLog(30*time.Second, `(another daemon does this tick|store reachable)`)
+	d.term()
 	if n := strings.Count(d.log(), "backup done"); n != 1 {
 		t.Errorf("%d backups were taken", n)
 	}
-	d.term()
 	if n := len(r.catalog("").Backups()); n != 1 {
 		t.Errorf("%d backups of one tick", n)
 	}
@@ -147,6 +147,7 @@ func TestReloadHandsOver(t *testing.T) {
 	r := newRig(t, lab.S3Options{})
 	d := r.start(settings{name: "a", schedule: yearly, changes: "flush: 1h"})
 	d.awaitMetric(30*time.Second, "steward_changes_state", is(1), "state=recording")
+	d.awaitMetric(30*time.Second, "steward_repository_backups", is(1)) // no earlier revision can be restored
 	first := r.put(20)
 	last := first
 	for range 3 {

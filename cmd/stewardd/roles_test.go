@@ -116,7 +116,7 @@ func (r *rig) takeOld(ago time.Duration) {
 	r.t.Helper()
 	_, err := backup.Create(r.t.Context(), backup.CreateOptions{
 		Repo: r.repo(""), Host: "test", Cluster: snapshot.Cluster{Access: probe.Access{
-			Endpoints: r.etcd.Endpoints(), TLS: r.etcd.TLSConfig(r.t),
+			Endpoints: r.etcd.Endpoints(), TLS: r.etcd.TLSConfig(r.t), Timeout: time.Minute,
 		}},
 		Spool: snapshot.SpoolOptions{Dir: r.t.TempDir(), Recipients: []age.Recipient{r.identity.Recipient()}},
 		Now:   func() time.Time { return time.Now().Add(-ago) },

@@ -13,7 +13,7 @@ import (
 // repeatable are writes whose repetition leaves the keys as one of them would, though at a later revision.
 var repeatable = []string{
 	"/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn",
-	"/etcdserverpb.Lease/LeaseGrant",
+	"/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Maintenance/Alarm",
 }
 
 // Again makes a client repeat a write that etcd did not finish in its seven seconds, or for which it had no
