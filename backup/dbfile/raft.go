@@ -32,6 +32,8 @@ type Member struct {
 	Learner    bool     `json:"isLearner"`
 }
 
+const storageVersionKey = "storageVersion"
+
 // mostMembers bounds the members, former ones included. etcd never forgets a former one.
 const mostMembers = 1 << 14
 
@@ -63,7 +65,7 @@ func (r *Raft) readMeta(k, v []byte) error {
 		} else {
 			r.Index = binary.BigEndian.Uint64(v)
 		}
-	case "storageVersion":
+	case storageVersionKey:
 		r.StorageVersion = shortText(v)
 	}
 	return nil
@@ -102,11 +104,12 @@ func (r *Raft) readRemoved(k, _ []byte) error {
 	return nil
 }
 
-// CopyMembers replaces the members in the db file at path by those of another file.
-func (f *File) CopyMembers(path string) error {
+// CopyCluster replaces the members and the versions in the db file at path by those of f. The encoding of
+// everything else is the same from etcd 3.4 to 3.7.
+func (f *File) CopyCluster(path string) error {
 	return Update(path, func(tx *bolt.Tx) error {
 		return f.read("members", func() error {
-			for _, name := range []string{"members", "members_removed"} {
+			for _, name := range []string{"members", "members_removed", "cluster"} {
 				if tx.Bucket([]byte(name)) != nil {
 					if err := tx.DeleteBucket([]byte(name)); err != nil {
 						return err
@@ -120,7 +123,19 @@ func (f *File) CopyMembers(path string) error {
 					return err
 				}
 			}
-			return nil
+			return f.copyStorageVersion(tx.Bucket(metaBucket))
 		})
+	})
+}
+
+func (f *File) copyStorageVersion(meta *bolt.Bucket) error {
+	if err := meta.Delete([]byte(storageVersionKey)); err != nil {
+		return err
+	}
+	return f.tree.walkNamed("meta", func(k, v []byte) error {
+		if string(k) != storageVersionKey {
+			return nil
+		}
+		return meta.Put(k, v)
 	})
 }

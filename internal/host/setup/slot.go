@@ -36,13 +36,15 @@ var binaries = []string{
 }
 
 // Binaries returns the etcd programs on a machine, first the one that its etcd runs. Those in images do not
-// count.
+// count, nor does a script that runs one: it would pass the member's own settings and data.
 func Binaries(m *host.Machine, e *host.Workload) []string {
 	all := slices.Clone(binaries)
 	if e != nil && !e.Container && path.IsAbs(e.Path) {
 		all = slices.Insert(all, 0, e.Path)
 	}
-	all = slices.DeleteFunc(all, func(name string) bool { return !m.Tree().Exists(name) })
+	all = slices.DeleteFunc(all, func(name string) bool {
+		return !m.Tree().Exists(name) || e != nil && slices.Contains(e.Files, name)
+	})
 	for i, name := range all {
 		all[i] = m.Path(name)
 	}

@@ -271,3 +271,16 @@ func TestCreateUser(t *testing.T) {
 		}
 	}
 }
+
+// TestBinariesWithoutWrapper is a regression test: kubespray's script for docker was taken for an etcd that
+// can run on a copy.
+func TestBinariesWithoutWrapper(t *testing.T) {
+	root := t.TempDir()
+	fixture.Put(t, root, "etc/systemd/system/etcd.service", "[Service]\nExecStart=/usr/local/bin/etcd\n")
+	fixture.Put(t, root, "usr/local/bin/etcd", "#!/bin/sh\ndocker run --net=host etcd:v3.6.0 etcd \"$@\"\n")
+	fixture.Put(t, root, "usr/bin/etcd", "\x7fELF")
+	m := host.Detect(root)
+	if got := Binaries(m, &m.Etcds[0]); len(got) != 1 || got[0] != m.Path("/usr/bin/etcd") {
+		t.Errorf("got %q", got)
+	}
+}
