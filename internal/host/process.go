@@ -76,7 +76,26 @@ func (m *Machine) isPod(p process, w *Workload) bool {
 			return true
 		}
 	}
+	if w.Config != "" {
+		return p.hasConfigOf(m, w)
+	}
 	return p.hasSettings(w.Settings, w.Program == "etcd")
+}
+
+// hasConfigOf reports whether a process names the config file of an etcd, and sees its data directory.
+// Containers can have different files under one name.
+func (p process) hasConfigOf(m *Machine, w *Workload) (named bool) {
+	_, _, _ = p.Settings(func(file string) (etcdconf.Settings, error) {
+		named = file == w.ConfigArg
+		return etcdconf.Settings{}, nil
+	})
+	dir, err := w.DataDir()
+	if !named || err != nil {
+		return false
+	}
+	ours, errOurs := os.Stat(m.Path(dir))
+	theirs, errTheirs := os.Stat(filepath.Join(p.dir, "root", w.Value("data-dir")))
+	return errOurs == nil && errTheirs == nil && os.SameFile(ours, theirs)
 }
 
 // logsTo reports whether a directory in podLogs can be a static pod's.
