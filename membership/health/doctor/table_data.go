@@ -38,6 +38,18 @@ var data = []Signature{
 			"to copy a data directory, stop etcd first; of a running etcd: steward backup create",
 		},
 	},
+	{ // raft confchange/confchange.go
+		ID: "forced-non-voter", Severity: Fatal, Any: or("removed all voters"), Over: started,
+		Means: "the write-ahead log leaves this cluster without a voter",
+		Cause: "force-new-cluster was used on the data of a learner or of a removed member",
+		Next:  []string{"steward restore survivor --dry-run  # what the data directory still has"},
+	},
+	{ // server/etcdserver/bootstrap.go
+		ID: "forced-discarded", Severity: Warning, Any: or("discarding uncommitted WAL entries"),
+		Means: "etcd dropped the end of its write-ahead log, which can include acknowledged writes",
+		Cause: "it was started with force-new-cluster after a crash",
+		Next:  []string{"steward health  # whether the flag is still set"},
+	},
 	{ // server/storage/wal
 		ID: "wal-damaged", Severity: Fatal, Over: started,
 		Any: or(
