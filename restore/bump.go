@@ -13,6 +13,8 @@ const (
 	bumpUnit = 1_000_000_000
 	// bumpMargin covers writes that are in no backup: more than three days at 1,500 a second.
 	bumpMargin = bumpUnit / 2
+	// maxUnknown bounds how far a member is believed to be ahead of the repository. Its file may be damaged.
+	maxUnknown = 10_000 * bumpUnit
 )
 
 // quantisedBump returns the smallest positive multiple of bumpUnit that puts a snapshot's revision bumpMargin

@@ -122,6 +122,9 @@ func (o Options) chooseBump(s subject, h history, joins func(int64) (*datadir.Cl
 		}
 	}
 	top := max(h.highestKnown(), s.revision)
+	if o.Served > top && o.Served-top < maxUnknown {
+		top = o.Served
+	}
 	bump, err := quantisedBump(s.revision, top)
 	if err != nil {
 		return 0, "", fail.Refused(err,

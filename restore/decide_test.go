@@ -47,6 +47,17 @@ func TestQuantisedBump(t *testing.T) {
 	}
 }
 
+// TestServed is a regression test: a clone that was refreshed repeated its own revisions, which no repository
+// knows.
+func TestServed(t *testing.T) {
+	for served, want := range map[revision.Revision]int64{0: 1e9, 1e9 + 5000: 2e9, 1 << 61: 1e9} {
+		got, _, err := Options{Served: served}.chooseBump(testSnapshot, history{}, nil, testNow)
+		if err != nil || got != want {
+			t.Errorf("after revision %d, the bump is %d, %v; want %d", served, got, err, want)
+		}
+	}
+}
+
 // TestToken: the derived token changes with everything that determines a member's data, and with nothing
 // else.
 func TestToken(t *testing.T) {

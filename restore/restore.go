@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/revision"
 )
 
 // Options say what to restore, and into which member of which cluster. They are named as in etcdutl.
@@ -56,6 +57,9 @@ type Options struct {
 	// clients of the lost history notice. By default (nil) no known revision is repeated; 0 restores the
 	// exact history.
 	BumpRevision *int64
+	// Served is a revision that the present cluster has reached. The repository may not know it, as that of a
+	// clone. The default bump leads past it, unless it is implausible.
+	Served revision.Revision
 	// MarkCompacted is etcdutl's flag: a bump implies it, and it requires one.
 	MarkCompacted bool
 	// ServerVersion ("3.6") is the etcd that will run, if it is older than that of the backup.

@@ -7,16 +7,24 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/nacl/secretbox"
+
+	"etcd-steward/internal/host"
 )
 
-// Encryption has the keys with which a kit's API server reads what it has encrypted in etcd.
+// Encryption has the keys with which an API server reads what it has encrypted in etcd.
 type Encryption struct {
-	keys    map[string][]byte // by provider and name, as in the values
+	owner   string              // as errors call it
+	keys    map[string][][]byte // by provider and name, as in the values; resources can reuse a name
 	checked map[string]bool
+}
+
+func newEncryption(owner string) *Encryption {
+	return &Encryption{owner: owner, keys: map[string][][]byte{}, checked: map[string]bool{}}
 }
 
 // encryptionFlags name the API server's EncryptionConfiguration.
@@ -36,51 +44,86 @@ type encryptionConfig struct {
 
 // Encryption reads the keys of all API servers in the kit.
 func (k *Kit) Encryption() (*Encryption, error) {
-	e := &Encryption{keys: map[string][]byte{}, checked: map[string]bool{}}
+	e := newEncryption("the kit")
 	for _, flag := range encryptionFlags {
 		for _, file := range k.filesOf("kube-apiserver", flag) {
-			var c encryptionConfig
-			if err := yaml.Unmarshal(k.content(file), &c); err != nil {
-				return nil, fmt.Errorf("parse %s: %w", file, errors.New("not an EncryptionConfiguration"))
+			if err := e.addKeys(file, k.content(file)); err != nil {
+				return nil, err
 			}
-			e.addKeys(&c)
 		}
 	}
 	return e, nil
 }
 
-func (e *Encryption) addKeys(c *encryptionConfig) {
+// EncryptionOn reads the keys of all API servers of a machine.
+func EncryptionOn(m *host.Machine) (*Encryption, error) {
+	e := newEncryption("this API server")
+	for _, w := range m.Part("kube-apiserver") {
+		for _, flag := range encryptionFlags {
+			s := w.Settings[flag]
+			if w.Unclear != nil || s.Unclear != "" {
+				return nil, fmt.Errorf("cannot determine --%s of %s", flag, w.Label())
+			}
+			if s.Value == "" {
+				continue
+			}
+			file, err := w.HostPath(s.Value)
+			if err != nil {
+				return nil, err
+			}
+			text, err := m.Tree().Read(file)
+			if err == nil {
+				err = e.addKeys(file, text)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return e, nil
+}
+
+func (e *Encryption) addKeys(file string, text []byte) error {
+	var c encryptionConfig
+	if yaml.Unmarshal(text, &c) != nil { // its error could quote a key
+		return fmt.Errorf("parse %s: not an EncryptionConfiguration", file)
+	}
 	for _, r := range c.Resources {
 		for _, p := range r.Providers {
 			for provider, settings := range p {
 				for _, key := range settings.Keys {
 					if secret, err := base64.StdEncoding.DecodeString(key.Secret); err == nil {
-						e.keys[provider+":v1:"+key.Name] = secret
+						name := provider + ":v1:" + key.Name
+						e.keys[name] = append(e.keys[name], secret)
 					}
 				}
 			}
 		}
 	}
+	return nil
 }
 
 // encryptedMark begins the values that an API server has encrypted. Provider, version and the key's name
 // follow, each with a colon.
 const encryptedMark = "k8s:enc:"
 
-// Check decrypts an object of Kubernetes as it is in etcd, unless another one of the same type and with the
-// same key was checked. It returns nil for an object in plain text.
-func (e *Encryption) Check(key, value []byte) error {
+// splitEncrypted returns provider, version, the key's name and the ciphertext; nil for plain text.
+func splitEncrypted(value []byte) [][]byte {
 	rest, encrypted := bytes.CutPrefix(value, []byte(encryptedMark))
 	if !encrypted {
 		return nil
 	}
-	parts := bytes.SplitN(rest, []byte(":"), 4)
+	return bytes.SplitN(rest, []byte(":"), 4)
+}
+
+// Check is Decrypt for the first object of each type and key. It also reports key management services.
+func (e *Encryption) Check(key, value []byte) error {
+	parts := splitEncrypted(value)
 	if len(parts) < 4 {
-		return fmt.Errorf("%s is encrypted in an unknown way", key)
+		return e.Decrypt(key, value)
 	}
-	provider, name := string(parts[0]), string(bytes.Join(parts[:3], []byte(":")))
 	if path := strings.Split(string(key), "/"); len(path) > 2 {
-		name := name + " " + path[2]
+		name := string(bytes.Join(parts[:3], []byte(":"))) + " " + path[2]
 		if len(path) > 4 && strings.Contains(path[2], ".") { // an API group, followed by the resource
 			name += "/" + path[3]
 		}
@@ -89,21 +132,43 @@ func (e *Encryption) Check(key, value []byte) error {
 		}
 		e.checked[name] = true
 	}
-	if provider == "kms" {
+	if string(parts[0]) == "kms" {
 		return fmt.Errorf("%s is encrypted by the key management service %s, which must run first", key,
 			parts[2])
 	}
-	secret, ok := e.keys[name]
-	if !ok {
-		return fmt.Errorf("%s is encrypted with the key %s of %s, which the kit does not have", key, parts[2],
-			provider)
+	return e.Decrypt(key, value)
+}
+
+// Decrypt returns an error if no key decrypts an object of Kubernetes as it is in etcd. It returns nil for
+// plain text, and for an object that only a key management service can decrypt.
+func (e *Encryption) Decrypt(key, value []byte) error {
+	parts := splitEncrypted(value)
+	switch {
+	case parts == nil:
+		return nil
+	case len(parts) < 4:
+		return fmt.Errorf("%s is encrypted in an unknown way", key)
+	case string(parts[0]) == "kms":
+		return nil
 	}
-	plain, err := decrypt(provider, secret, key, parts[3])
-	// CBC has no authentication: a wrong key shows as garbage, which an object never begins with
-	if err != nil || !bytes.HasPrefix(plain, []byte("k8s\x00")) && !bytes.HasPrefix(plain, []byte("{")) {
-		return fmt.Errorf("%s cannot be decrypted with the kit's key %s of %s", key, parts[2], provider)
+	provider, secrets := string(parts[0]), e.keys[string(bytes.Join(parts[:3], []byte(":")))]
+	if secrets == nil {
+		return fmt.Errorf("%s is encrypted with the key %s of %s, which %s does not have", key, parts[2],
+			provider, e.owner)
 	}
-	return nil
+	for _, secret := range secrets {
+		if plain, err := decrypt(provider, secret, key, parts[3]); err == nil && isObject(plain) {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s cannot be decrypted with %s's key %s of %s", key, e.owner, parts[2], provider)
+}
+
+// isObject reports whether a text begins as Kubernetes' protobuf, JSON or CBOR does. CBC has no
+// authentication: a wrong key shows only as garbage.
+func isObject(plain []byte) bool {
+	return slices.ContainsFunc([]string{"k8s\x00", `{"`, "\xd9\xd9\xf7"},
+		func(mark string) bool { return bytes.HasPrefix(plain, []byte(mark)) })
 }
 
 var errDecrypt = errors.New("wrong key")

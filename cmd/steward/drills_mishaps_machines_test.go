@@ -14,12 +14,12 @@ func (d *drill) refuseRestartPolicy() {
 // refuseInPlace: a rename would take a mount along, and an unfinished plan may hold etcd.
 func (d *drill) refuseInPlace() {
 	d.setLabel("kept")
-	d.run(0, d.m.Machine, "backup", "create")
+	o := newOrdeal(d.fleet)
 	d.m.Script(d.t, "systemctl stop etcd; cd /var/lib/etcd; mkdir log; mount --bind member/wal log; "+
 		"echo ETCD_WAL_DIR=$PWD/log >>/etc/etcd.env")
 	findAdvice(d.t, d.run(4, d.m.Machine, inPlaceArgs...), "log is mounted inside the data directory")
-	d.run(4, d.m.Machine, restoreAlone...)
 	d.m.Script(d.t, "cd /var/lib/etcd; umount log; rmdir log; sed -i /WAL_DIR/d /etc/etcd.env")
+	o.restoreOn(d.t.Context(), d.m, []string{"prints replace-etcd1"}, "plan", "--identity", ordealIdentity)
 	findAdvice(d.t, d.run(4, d.m.Machine, inPlaceArgs...), "is unfinished.*steward restore rollback")
 	d.run(0, d.m.Machine, "restore", "rollback", "--yes")
 }

@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/plan"
 )
@@ -29,13 +31,55 @@ func TestRestoreBadInput(t *testing.T) {
 	t.Parallel()
 	o := newOrdeal(newFleet(t, 3, 2, machines.EtcdOptions{}))
 	o.freeze()
+	findAdvice(t, o.commandOn(o.hosts[0], "plan", "--dry-run", "--identity", ordealIdentity)(),
+		`which is \d+ after the restore point.* to lose less: steward restore survivor`)
 	o.refuseAll(o.badPlanInputs())
+	o.refuseAll(o.etcd2Inputs())
 	o.openPlan()
 	otherCode := o.code
 	o.rollBack("nothing")
 	o.openPlan()
 	o.refuseAll(o.badRunInputs(otherCode))
 	o.rollBack("bad input")
+	o.refuseAll(o.otherClusterInputs())
+}
+
+// otherClusterInputs opens the restore of a cluster on the third machine, which has the same store.
+func (o *ordeal) otherClusterInputs() []badInput {
+	m1, stranger := o.n.Machines[0], o.n.Machines[2]
+	machines.Etcd(o.t, o.n, machines.EtcdOptions{Machines: []*machines.Machine{stranger}})
+	stranger.Install(o.t, machines.Tests(o.t, "cmd/steward"), "/usr/local/bin/"+mortalName)
+	stranger.WriteFile(o.t, ordealIdentity, o.identity.String()+"\n", 0o600, "")
+	o.run(0, stranger, "backup", "create", "--cluster", "b")
+	planning := []string{"plan", "--cluster", "b", "--identity", ordealIdentity}
+	return []badInput{
+		{
+			"another cluster's backup", nil, o.commandOn(m1, append(planning, "--allow-unsigned", "a test")...),
+			4, "the backup is of other machines",
+		},
+		{"another cluster's plan, with its code", func() func() {
+			o.restoreOn(o.t.Context(), stranger, []string{"prints fence-etcd3"}, planning...)
+			code := stranger.Script(o.t, "cat $(ls -t $(find "+defaultState+" -name code) | head -1)")
+			return o.withCode(strings.TrimSpace(code))()
+		}, o.commandOn(m1, "run", "--cluster", "b"), 4, "no member of plan"},
+	}
+}
+
+// etcd2Inputs passes the files of a real etcd 2 to every command that takes files.
+func (o *ordeal) etcd2Inputs() []badInput {
+	m1 := o.n.Machines[0]
+	m1.Install(o.t, filepath.Join(lab.Root(), "restore/survivor/testdata/etcd-2.3.tar.gz"), "/root/etcd2.tar")
+	m1.Script(o.t, "mkdir /root/v2; cd /root/v2; tar -xf ../etcd2.tar; "+
+		"cp $(find -name '*.snap' | sort | tail -1) a.snap")
+	const file, says = "/root/v2/a.snap", "only v2 keys, of etcd 2"
+	importing := func() machines.Result {
+		return m1.Run(o.t.Context(), stewardArgs("backup", "create", "--from-file", file)...)
+	}
+	return []badInput{
+		{"a v2 directory", nil, o.commandOn(m1, "survivor", "--from", "/root/etcd2.tar"), 3, says},
+		{"a v2 snapshot", nil, o.commandOn(m1, "data-dir", "--from-file", file), 3, says},
+		{"an import of a v2 snapshot", nil, importing, 3, says},
+	}
 }
 
 func (o *ordeal) badPlanInputs() []badInput {
@@ -92,7 +136,7 @@ func (o *ordeal) badRunInputs(otherCode string) []badInput {
 		{"no code", o.withCode(""), joining, 2, "does not have the plan's code"},
 		{"a mistyped code", o.withCode(o.code[1:]), joining, 2, "typo in the plan code"},
 		{"another plan's code", o.withCode(otherCode), joining, 4, "the code does not fit"},
-		{"another cluster's plan", nil, o.commandOn(m2, "run", o.plan.ID, "--cluster", "b"), 2, "not found"},
+		{"a mistyped cluster", nil, o.commandOn(m2, "run", o.plan.ID, "--cluster", "b"), 2, "not found"},
 		{"a plan in a newer format", o.withDocument(document, 99, "", ""), joining, 1, "newer"},
 		{
 			"a plan of another version", o.withDocument(document, 2, `"title"`, `"novelty":1,"title"`), joining,

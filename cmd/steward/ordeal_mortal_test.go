@@ -41,7 +41,7 @@ func reachPoint(point string) {
 	}
 }
 
-// announcements is standard error, which reaches the point announced.
+// announcements is standard error, which reaches the points announced and "prints STEP".
 type announcements struct{}
 
 func (announcements) Write(text []byte) (int, error) {
@@ -49,6 +49,8 @@ func (announcements) Write(text []byte) (int, error) {
 	if restoreCode.Match(text) {
 		reachPoint(announced)
 	}
+	step, _, _ := strings.Cut(string(text), ":")
+	reachPoint("prints " + step)
 	return n, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -172,6 +173,10 @@ func (o *ordeal) wantRestored() {
 		}
 		o.hosts[i].Script(o.t, "grep -q "+b.Token+` /etc/etcd.env; systemctl is-enabled -q etcd
 			find /var/lib/etcd* -path '*bak-*/member/snap/db' | grep -q .`)
+	}
+	fresh := filepath.Join(o.s3.Dir, o.s3.Bucket, "lab/main", b.ClusterID.String()+"-*/snapshots/*/*.json")
+	if manifests, _ := filepath.Glob(fresh); manifests == nil {
+		o.t.Errorf("the new cluster has no backup at %s", fresh)
 	}
 	o.wantNoLitter("the restore")
 }

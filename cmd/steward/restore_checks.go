@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/coreos/go-semver/semver"
 
@@ -15,7 +14,6 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 )
@@ -109,27 +107,14 @@ func (r *restoration) olderEtcd(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%d.%d", have.Major, have.Minor), nil
 }
 
-// aliveTimeout bounds the question whether the cluster still works.
-const aliveTimeout = 3 * time.Second
-
 // checkOld compares the cluster that will be replaced with the plan: whether it still works, and which of its
 // members are left out.
 func (r *restoration) checkOld(ctx context.Context) error {
 	if err := r.checkMove(ctx); err != nil {
 		return err
 	}
-	look, cancel := context.WithTimeout(ctx, aliveTimeout)
-	defer cancel()
-	var now probe.Agreement
-	if v, err := probe.Look(look, r.site.Access, probe.Options{}); err == nil {
-		if now = v.Agreed(); now.Quorum {
-			r.warnings = append(r.warnings, fmt.Sprintf("THIS CLUSTER WORKS: %d of %s answer. Everything "+
-				"written after the restore point, also from now on, will be lost. If only one member is "+
-				"broken: steward member replace NAME", len(v.Answering()),
-				term.Counted(len(now.Members), "member", "members")))
-		}
-	}
-	for _, m := range now.Members {
+	r.warnings = append(r.warnings, r.present.losses(r.point.Revision, r.point.Located().Top)...)
+	for _, m := range r.present.Members {
 		r.basis.AddOld(m.Name, m.PeerURLs, m.ClientURLs)
 	}
 	return r.checkOutsiders(ctx, r.basis.Outsiders())
@@ -141,7 +126,10 @@ func (r *restoration) checkOutsiders(ctx context.Context, names []string) error 
 		return nil
 	}
 	what := strings.Join(names, ", ") + ": not in this plan. An etcd that starts there with its old data " +
-		"goes on with the old cluster"
+		"continues the old cluster"
+	if len(names) == len(r.basis.Old) && !r.basis.Moved {
+		what = "the backup is of other machines (check --store and --cluster). " + what
+	}
 	r.warnings = append(r.warnings, what)
 	gone := r.words("gone")
 	left := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(gone, n) })

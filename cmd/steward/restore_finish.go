@@ -38,11 +38,11 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 		return err
 	}
 	a.note("the cluster is restored")
-	if err := a.preview(func(page *term.Page) { checklist(page, a.call, st) }); err != nil {
-		return err
-	}
 	b, err := cluster.BasisOf(p)
 	if err != nil {
+		return err
+	}
+	if err := a.preview(func(page *term.Page) { checklist(page, a.call, st, b) }); err != nil {
 		return err
 	}
 	if len(st.Behind()) > 0 { // another plan would keep the late masters from joining
@@ -55,7 +55,7 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 }
 
 // checklist prints what is left for people after a restore.
-func checklist(page *term.Page, c *call, st *plan.Status) {
+func checklist(page *term.Page, c *call, st *plan.Status, b cluster.Basis) {
 	item := func(text string, commands ...string) {
 		page.Line("[ ] %s", text)
 		for _, command := range commands {
@@ -68,6 +68,10 @@ func checklist(page *term.Page, c *call, st *plan.Status) {
 		item("On "+party+", when it is back (until then, one failure less is tolerated):",
 			c.restoreCommand("run"))
 	}
+	if others := otherClients(host.Detect("/"), b); others != "" {
+		item("Start or restart " + others + ".")
+		item("Then restart their controller managers and schedulers.")
+	}
 	item("On every node, restart the kubelet:", "systemctl restart kubelet")
 	item("Restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
 		"kubectl -n kube-system rollout restart daemonset,deployment")
@@ -75,6 +79,11 @@ func checklist(page *term.Page, c *call, st *plan.Status) {
 		"kubectl -n NAMESPACE rollout restart deployment")
 	item("Check for missing nodes, pending CSRs, lost volumes and unknown pods:",
 		"kubectl get nodes,csr,pv,volumeattachments", "kubectl get pods -A")
+	item("Check that only running API servers are listed, and that webhooks answer:",
+		"kubectl -n default get endpointslice kubernetes",
+		"kubectl run test --image=test --dry-run=server")
+	item("Check that old service account tokens work (401: the keys have changed):",
+		"kubectl -n kube-system logs -l k8s-app=kube-dns")
 	for _, party := range st.Parties {
 		var commands []string
 		for _, dir := range act.SetAside(party) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
@@ -62,50 +63,119 @@ func (f *fleet) restoreAll(args ...string) {
 func TestMachinesRestore(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{})
-	cli, m1 := f.c.Client(t), f.n.Machines[0]
-	f.startDaemon(m1)
+	f.startDaemon(f.n.Machines[0])
+	good := f.makeMistake()
+	f.checkDryRuns(fmt.Sprint(good.Header.Revision))
+	f.restoreUnderLoad(good)
+	f.restoreSingle()
+}
+
+// TestMachinesRestorePods does the same with static pods whose kubelets stop none of them. The API servers are
+// real; controller managers and schedulers do nothing.
+func TestMachinesRestorePods(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3, 3, machines.EtcdOptions{
+		Flavour: machines.StaticPod, Kubelet: machines.Kubelet{Unsynced: true},
+	})
+	f.n.Machines[0].Script(t, "chgrp steward /etc/steward/steward.yaml; systemctl start stewardd")
+	for _, m := range f.c.Members {
+		f.c.RunAPIServer(t, m)
+		for _, name := range []string{"kube-controller-manager", "kube-scheduler"} {
+			m.Must(t, "cp", "/bin/sleep", "/usr/local/bin/"+name)
+			m.WriteFile(t, "/etc/kubernetes/manifests/"+name+".yaml",
+				strings.Replace(machines.IdlePod(name, "infinity"), "[pause", "["+name, 1), 0o600, "")
+		}
+	}
+	controlPlane := func() (pids []string) {
+		for _, m := range f.c.Members {
+			f.c.WaitAPIServer(t, m)
+			for _, pid := range strings.Fields(awaitProcesses(t, m.Machine, "^[^ ]*kube-", 3)) {
+				pids = append(pids, m.Name+"/"+pid)
+			}
+		}
+		return pids
+	}
+	before := controlPlane()
+	f.restoreUnderLoad(f.makeMistake())
+	for _, pid := range controlPlane() {
+		if slices.Contains(before, pid) {
+			t.Errorf("process %s was not fenced", pid)
+		}
+	}
+}
+
+// makeMistake creates 1 key, deletes 11 and changes 2, and returns all keys as they were before. The change log
+// has both states.
+func (f *fleet) makeMistake() *clientv3.GetResponse {
+	t, cli := f.t, f.c.Client(f.t)
+	recorded := map[string]*machines.Cluster{"main": f.c}
+	f.putRecorded(recorded, "good")
 	for i := range 50 {
 		if _, err := cli.Put(t.Context(), fmt.Sprint("kept/", i), "good"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	good := f.keysAt(cli, 0)
-	if _, err := cli.Delete(t.Context(), "kept/", clientv3.WithPrefix()); err != nil {
+	if _, err := cli.Txn(t.Context()).Then(
+		clientv3.OpPut("kept/new", "bad"), clientv3.OpDelete("kept/1", clientv3.WithPrefix()),
+		clientv3.OpPut("kept/2", "bad"), clientv3.OpPut("kept/3", "bad"),
+	).Commit(); err != nil {
 		t.Fatal(err)
 	}
+	f.putRecorded(recorded, "bad")
+	return good
+}
+
+// checkDryRuns reads what a person is told before saying yes.
+func (f *fleet) checkDryRuns(revision string) {
+	t, m := f.t, f.c.Members[0]
+	m.WriteFile(t, ordealIdentity, f.identity.String()+"\n", 0o600, "")
+	flags := []string{"--to-revision", revision, "--dry-run", "--identity", ordealIdentity}
+	r := f.run(0, m.Machine, append([]string{"restore", "plan"}, flags...)...)
+	for _, want := range []string{
+		`Cluster ID: \w+ \(was \w+\) Token: \S+`, `bumped by 1000000000 \(beyond the highest known revision`,
+		`CREATED DELETED CHANGED kept 1 11 2 `, "THIS CLUSTER WORKS: 3 of 3", "Trial: rebuilt",
+		"other clients of this etcd are not part of this plan",
+	} {
+		findAdvice(t, r, want)
+	}
+	m.Script(t, "systemctl stop etcd; mv /var/lib/etcd /var/lib/aside")
+	for _, command := range [][]string{{"restore"}, {"restore", "data-dir"}} {
+		findAdvice(t, f.run(0, m.Machine, append(command, flags...)...),
+			`Into: /var/lib/etcd Owner: .*etcd.* Member: etcd1 .* Cluster: etcd1=.*etcd2=.*etcd3=`)
+	}
+	m.Script(t, "mv -T /var/lib/aside /var/lib/etcd; systemctl start etcd")
+	f.c.WaitHealthy(t)
+}
+
+// restoreUnderLoad restores the revision of good, and wants exactly its keys on every member.
+func (f *fleet) restoreUnderLoad(good *clientv3.GetResponse) {
+	t, m1, old := f.t, f.n.Machines[0], good.Header.Revision
 	w := machines.Write(t, f.c.ClientConfig(t), machines.WriterOptions{})
-	lab.Eventually(t, 2*time.Minute, "the change log reaches beyond the mistake", func() error {
-		r := m1.Run(t.Context(), stewardArgs("backup", "list", "-o", "json")...)
-		if to := recordedTo(r.Stdout); to <= good.Header.Revision+1 {
-			return fmt.Errorf("it reaches %d: %s", to, r.Stderr)
-		}
-		return nil
-	})
-	f.restoreAll("--to-revision", fmt.Sprint(good.Header.Revision))
+	f.restoreAll("--to-revision", fmt.Sprint(old))
 	w.Report() // it wrote to the lost history
 	f.c.WaitHealthy(t)
+	same := func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }
+	restored, hashes, id := old+1_000_000_000, map[uint32]bool{}, uint64(0)
 	for _, m := range f.c.Members {
 		one := f.c.Client(t, m.Endpoint)
-		now := f.keysAt(one, 0)
-		if len(now.Kvs) < len(good.Kvs) || now.Header.Revision < 1_000_000_000 {
-			t.Errorf("%s has %d keys at revision %d", m.Name, len(now.Kvs), now.Header.Revision)
+		if now := f.keysAt(one, restored); !slices.EqualFunc(now.Kvs, good.Kvs, same) {
+			t.Errorf("the %d keys of %s differ from the %d before", now.Count, m.Name, good.Count)
 		}
-		for _, want := range good.Kvs {
-			got, err := one.Get(t.Context(), string(want.Key), clientv3.WithSerializable())
-			if err != nil || len(got.Kvs) != 1 || !proto.Equal(got.Kvs[0], want) {
-				t.Errorf("%s: got %v, %v, want %v", m.Name, got, err, want)
-			}
+		hash, err := one.HashKV(t.Context(), m.Endpoint, restored+1)
+		if err != nil {
+			t.Fatal(err)
 		}
-		_, err := one.Get(t.Context(), "kept/1", clientv3.WithRev(good.Header.Revision))
-		if !errors.Is(err, rpctypes.ErrCompacted) {
+		hashes[hash.Hash], id = true, hash.Header.ClusterId
+		if _, err := one.Get(t.Context(), "key", clientv3.WithRev(old)); !errors.Is(err, rpctypes.ErrCompacted) {
 			t.Errorf("%s: a client of the old history gets %v, want %v", m.Name, err, rpctypes.ErrCompacted)
 		}
 		m.Must(t, "sh", "-c", "test -d /var/lib/etcd/member && ls -d /var/lib/etcd.bak-*")
 	}
-	if r := f.run(0, m1, "restore", "status"); !strings.Contains(r.Stdout, "done") {
-		t.Errorf("the status is %s", r.Stdout)
+	if len(hashes) != 1 || id == good.Header.ClusterId {
+		t.Errorf("cluster %x has the hashes %v", id, hashes)
 	}
-	f.restoreSingle()
+	findAdvice(t, f.run(0, m1, "restore", "status"), "done")
 }
 
 // restoreSingle loses all masters but one, and restores that one alone.

@@ -155,8 +155,12 @@ func runOffline(ctx context.Context, s *session) error {
 	if err := forgetKeys(ctx, j.runner, j.plan, false); err != nil {
 		return err
 	}
+	b, err := cluster.BasisOf(j.plan)
+	if err != nil {
+		return err
+	}
 	s.note("this master is restored, but the cluster has NO BACKUP yet")
-	if err := s.preview(func(page *term.Page) { checklist(page, s.call, &plan.Status{}) }); err != nil {
+	if err := s.preview(func(page *term.Page) { checklist(page, s.call, &plan.Status{}, b) }); err != nil {
 		return err
 	}
 	return answerOffline(j, party, "run")

@@ -57,7 +57,7 @@ func restorePlanFlags() []cli.Flag {
 		listFlag("gone",
 			"`MEMBERS` that are left out, and whose etcd is lost or disabled for good, so that it cannot return"),
 		boolFlag("then-grow", "afterwards, add the members that are left out again, as learners"),
-		listFlag("skip-check", "do without the `CHECK`: trial (rebuild and boot), or clock"),
+		listFlag("skip-check", "do without the `CHECK`: trial (rebuild and boot), clock, or secrets"),
 		textFlag("server-version",
 			"`MINOR` version of the etcd that will run, if older than the backed-up one (3.5)"),
 		boolFlag("dry-run", "print the plan and change nothing"), spoolFlag(), stateFlag(),
@@ -75,6 +75,7 @@ type restoration struct {
 	basis   cluster.Basis
 	moved   []manifest.ClusterMember // the members at the addresses of siteMap
 	siteMap *move.Map
+	present presentCluster
 
 	secondaryObjects []string // that the restores of further etcds and of node kits read
 	warnings         []string
@@ -190,6 +191,8 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	if len(ids) > 0 {
 		o.Identities = []age.Identity{r.keys}
 	}
+	r.present = surveyPresent(ctx, r.site.Access, o.Etcd)
+	o.Served = r.present.revision
 	r.useMap(&o)
 	for err = r.prepare(ctx, o); err != nil; err = r.prepare(ctx, o) {
 		if err := r.askTrust(ctx, err); err != nil {

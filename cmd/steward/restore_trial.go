@@ -2,25 +2,28 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 )
 
 // The checks that --skip-check can name.
 const (
-	trialCheck = "trial"
-	clockCheck = "clock"
+	trialCheck   = "trial"
+	clockCheck   = "clock"
+	secretsCheck = "secrets"
 )
 
 // checkPlanFlags checks the flags of a plan before anything is asked.
 func checkPlanFlags(s *session) error {
 	for _, name := range s.words("skip-check") {
-		if name != trialCheck && name != clockCheck {
-			return s.usage("--skip-check %s: want %s or %s", name, trialCheck, clockCheck)
+		if name != trialCheck && name != clockCheck && name != secretsCheck {
+			return s.usage("--skip-check %s: want %s, %s or %s", name, trialCheck, clockCheck, secretsCheck)
 		}
 	}
 	if s.Bool("then-grow") && s.json() && !s.Bool("dry-run") {
@@ -36,28 +39,44 @@ func (r *restoration) rehearse(ctx context.Context) error {
 		r.warn("checks that are skipped: %s", strings.Join(skipped, ", "))
 	}
 	r.basis.IgnoreClocks = slices.Contains(skipped, clockCheck)
+	r.basis.IgnoreSecrets = slices.Contains(skipped, secretsCheck)
 	warnings, err := r.site.Check(ctx, r.basis)
 	for _, w := range warnings {
 		if w = hostname() + ": " + w; !slices.Contains(r.warnings, w) {
 			r.warn("%.500s", w)
 		}
 	}
-	if err != nil || slices.Contains(skipped, trialCheck) {
-		return err
+	if err == nil && !slices.Contains(skipped, trialCheck) {
+		err = r.runTrial(ctx)
 	}
+	if others := otherClients(r.site.Machine, r.basis); others != "" {
+		r.warn("%s are not part of this plan: stop them now, and start them last", others)
+	}
+	return err
+}
+
+func (r *restoration) runTrial(ctx context.Context) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	r.note("rebuilding revision %d on trial, and starting etcd on it", r.point.Revision)
-	if err := r.site.Try(ctx, &r.basis, []string{self, serveName}); err != nil {
-		return err
+	return r.site.Try(ctx, &r.basis, []string{self, serveName})
+}
+
+// otherClients describes the API servers that no step of a plan stops; "" if none are known.
+func otherClients(first *host.Machine, b cluster.Basis) string {
+	at, external := b.OtherAPIServers(), len(first.Part("kube-apiserver")) == 0
+	if external && len(at) == 0 && b.Trial != nil {
+		at = b.Trial.MasterLeases
 	}
-	if others := r.basis.OtherAPIServers(); len(others) > 0 {
-		r.warn("the API servers at %.300s are not part of this plan: stop them now, and start them last",
-			strings.Join(others, ", "))
+	switch {
+	case len(at) > 0 && !b.Clone: // those of a clone's original continue
+		return fmt.Sprintf("the API servers at %.300s", strings.Join(at, ", "))
+	case external:
+		return "the API servers and other clients of this etcd"
 	}
-	return nil
+	return ""
 }
 
 // planGrowth notes the members that --then-grow adds after the restore.

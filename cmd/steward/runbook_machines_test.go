@@ -115,21 +115,20 @@ func TestRunbook(t *testing.T) {
 	for _, m := range f.n.Machines {
 		f.run(0, m, "backup", "kit")
 	}
-	f.run(0, f.n.Machines[0], "backup", "create")
-	f.trustEachOther()
 	const namespace = "/registry/namespaces/default"
 	cli := f.c.Client(t)
-	if _, err := cli.Delete(t.Context(), namespace); err != nil {
-		t.Fatal(err)
-	}
+	was := awaitValue(t, cli, namespace) // API servers would create it again, but with another UID
 	if _, err := cli.Put(t.Context(), "/registry/masterleases/192.0.2.7", "it is gone"); err != nil {
 		t.Fatal(err)
 	}
+	f.c.WaitHealthy(t) // every member has applied it
+	f.run(0, f.n.Machines[0], "backup", "create")
+	f.trustEachOther()
 	f.replaceDisks(f.n.Machines...)
 	f.typeRunbook()
 	for _, m := range f.c.Members {
 		got, err := f.c.Client(t, m.Endpoint).Get(t.Context(), namespace, clientv3.WithSerializable())
-		if err != nil || got.Count != 1 {
+		if err != nil || got.Count != 1 || string(got.Kvs[0].Value) != was {
 			t.Errorf("%s: %v, %v", m.Name, got, err)
 		}
 	}
@@ -140,6 +139,20 @@ func TestRunbook(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// awaitValue waits for a key, and returns its value.
+func awaitValue(t *testing.T, cli *clientv3.Client, key string) (value string) {
+	t.Helper()
+	lab.Eventually(t, time.Minute, key+" exists", func() error {
+		got, err := cli.Get(t.Context(), key)
+		if err != nil || got.Count == 0 {
+			return errors.Join(err, os.ErrNotExist)
+		}
+		value = string(got.Kvs[0].Value)
+		return nil
+	})
+	return value
 }
 
 // trustEachOther pins the masters' keys on all of them, as docs/INSTALL.md recommends.

@@ -114,6 +114,7 @@ func (m *Machine) allowContainers() (groups, flags []string, err error) {
 	groups, err = makeControllerGroups(filepath.Dir(m.Root), m.link())
 	return groups, []string{
 		"--bind=" + m.containerDir() + ":/var/lib/containerd", "--system-call-filter=@keyring bpf",
+		"--capability=CAP_NET_ADMIN", // docker sets up the loopback of the machine's own network
 	}, err
 }
 

@@ -21,7 +21,6 @@ const (
 	shortName     = 5
 	maxShortNames = 3
 	maxPageWords  = 1200 // read in five minutes, tables and commands apart
-	maxReadme     = 120
 	tab           = "    "
 )
 
@@ -108,11 +107,13 @@ func TestPages(t *testing.T) {
 		if words > maxPageWords && filepath.Base(path) != "BENCHMARKS.md" {
 			t.Errorf("%s has %d words of prose, more than %d", path, words, maxPageWords)
 		}
-		if n := strings.Count(text, "\n"); filepath.Base(path) == "README.md" && n > maxReadme {
-			t.Errorf("%s has %d lines, more than %d", path, n, maxReadme)
+		if n, most := strings.Count(text, "\n"), maxPageLines[filepath.Base(path)]; most > 0 && n > most {
+			t.Errorf("%s has %d lines, more than %d", path, n, most)
 		}
 	}
 }
+
+var maxPageLines = map[string]int{"README.md": 120, "RUNBOOK-3AM.md": 60}
 
 // onlyStrings is a row of a table of texts, such as files or lines of logs.
 var onlyStrings = regexp.MustCompile(`^\s*("[^"]*"|\x60[^\x60]*\x60):?\s*("[^"]*"|\w+)?,?$`)

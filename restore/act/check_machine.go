@@ -28,6 +28,8 @@ type found struct {
 	Held    []string `json:"held,omitempty"`
 	// Recipient is the machine's one-time age recipient.
 	Recipient string `json:"recipient,omitempty"`
+	// Version is that of its etcd, if known.
+	Version string `json:"version,omitempty"`
 }
 
 // keyOf identifies a workload, also while its manifest is elsewhere.
@@ -46,10 +48,8 @@ func (j *job) checkMachine(ctx context.Context) error {
 	if err := checkDirs(j); err != nil {
 		return err
 	}
-	have, err := setup.EtcdVersion(ctx, j.machine, j.etcd)
-	if err == nil {
-		err = checkVersion(have, cmp.Or(j.basis.ServerVersion, j.basis.EtcdVersion))
-	}
+	reportOtherCluster(j)
+	version, err := checkProgram(ctx, j)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (j *job) checkMachine(ctx context.Context) error {
 		return fail.Refused(errors.New("the kubelet is not running, and etcd or the control plane needs it"),
 			"systemctl enable --now kubelet, and run the same command again")
 	}
-	f := found{Disabled: isDisabled(ctx, j)}
+	f := found{Disabled: isDisabled(ctx, j), Version: version}
 	for _, w := range append(j.controlPlane(), j.etcd) {
 		if err := w.CheckWritable(); err != nil {
 			return err
@@ -88,13 +88,33 @@ func (j *job) checkMachine(ctx context.Context) error {
 	return err
 }
 
+// reportOtherCluster warns if the present data are not those of the backed-up cluster. That is no reason to
+// refuse: an earlier restore has another ID, and so has an etcd that started after it had lost its data.
+func reportOtherCluster(j *job) {
+	id, err := j.machine.Whose(j.etcd)
+	if err == nil && !j.basis.Empty() && id.Cluster != uint64(j.basis.OldClusterID) {
+		j.Say("warning: %s has the data of cluster %016x, and the backup is of another cluster (%s)",
+			j.etcd.Name, id.Cluster, j.basis.OldClusterID)
+	}
+}
+
+// renewWithin is how long before its end a certificate is reported.
+const renewWithin = 30 * 24 * time.Hour
+
 // checkCertificates checks the dates of etcd's certificates, and their names and chains against its peer
 // URLs.
 func checkCertificates(j *job) error {
+	var next host.Certificate // to expire
 	for _, c := range j.machine.Certificates(j.etcd) {
 		if err := checkCertificate(c, time.Now()); err != nil {
 			return err
 		}
+		if time.Until(c.NotAfter) > 0 && (next.Path == "" || c.NotAfter.Before(next.NotAfter)) {
+			next = c
+		}
+	}
+	if next.Path != "" && time.Until(next.NotAfter) < renewWithin {
+		j.Say("warning: certificate %s expires on %s", next.Path, next.NotAfter.Format(time.DateOnly))
 	}
 	for _, u := range j.etcd.URLs("advertise-client-urls") { // clients may use other names
 		if err := etcdtls.CheckServer(j.machine, j.etcd, u, j.site.Access.TLS); err != nil {
@@ -136,13 +156,26 @@ func isDisabled(ctx context.Context, j *job) bool {
 	return err == nil && st.File == "disabled"
 }
 
+// checkProgram checks the version of this machine's etcd, and returns it; "" if it is unknown.
+func checkProgram(ctx context.Context, j *job) (string, error) {
+	have, err := setup.EtcdVersion(ctx, j.machine, j.etcd)
+	if err != nil || have == nil {
+		return "", err
+	}
+	if was, err := semver.NewVersion(j.basis.EtcdVersion); err == nil && have.Minor > was.Minor+1 {
+		j.Say("warning: the backup is of etcd %s, and this machine has %s: etcd supports upgrades by one "+
+			"minor version only", was, have)
+	}
+	return have.String(), checkVersion(have, cmp.Or(j.basis.ServerVersion, j.basis.EtcdVersion))
+}
+
 // checkVersion refuses an etcd that is older than the one for which the data are made: it would not start.
 func checkVersion(have *semver.Version, madeFor string) error {
 	if strings.Count(madeFor, ".") == 1 {
 		madeFor += ".0"
 	}
 	want, err := semver.NewVersion(madeFor)
-	if err != nil || have == nil || have.Major == want.Major && have.Minor >= want.Minor {
+	if err != nil || have.Major == want.Major && have.Minor >= want.Minor {
 		return nil //nolint:nilerr // the backup does not tell
 	}
 	return fail.Refused(fmt.Errorf("this machine has etcd %s, and the data are made for etcd %d.%d",

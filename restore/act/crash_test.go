@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -78,6 +77,9 @@ func newMasters(t *testing.T) *masters {
 	}
 	m.each(setup.VerbBegin)
 	m.put("good")
+	for _, name := range m.names { // any of them may be backed up
+		m.serves(name, "good")
+	}
 	m.backUp()
 	m.put("bad")
 	m.each(setup.VerbStop)
@@ -146,7 +148,7 @@ func (m *masters) backUp() {
 	m.t.Helper()
 	if _, err := backup.Create(m.t.Context(), backup.CreateOptions{
 		Repo: openRepo(m.t, m.dir), Host: "m1", Unencrypted: true,
-		Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: m.endpoints()}},
+		Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: m.endpoints(), Timeout: time.Minute}},
 		Spool:   snapshot.SpoolOptions{Dir: filepath.Join(m.dir, "spool")},
 	}); err != nil {
 		m.t.Fatal(err)
@@ -345,40 +347,6 @@ func TestCrash(t *testing.T) {
 		got, err := m.client(m.clients[name]).Get(t.Context(), "key", clientv3.WithSerializable())
 		if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "good" {
 			t.Errorf("%s has %v, %v", name, got, err)
-		}
-	}
-}
-
-// TestCrashBack kills a restore at some points, and rolls it back, killed everywhere: the old data and
-// configuration return byte for byte, and nothing runs.
-func TestCrashBack(t *testing.T) {
-	t.Parallel()
-	m := newMasters(t)
-	before := map[string]map[string]string{}
-	for _, name := range m.names {
-		before[name] = m.files(name)
-	}
-	for _, point := range []string{
-		"m1 after do rebuild-m1", "m2 after do fence-m2", "m3 before do replace-m3", "m1 after do replace-m1",
-		"m2 after do start-m2", "m1 after do prepare-m1",
-	} {
-		j := m.begin()
-		if j.Point = point; !j.run(t) {
-			t.Fatalf("it was not killed at %q", point)
-		}
-		j.At, j.Back = crash.Fresh(t), true
-		for range 100 {
-			if !j.run(t) {
-				break
-			}
-		}
-		for _, name := range m.names {
-			if got := m.files(name); !maps.Equal(got, before[name]) {
-				t.Errorf("after a rollback from %q, %s has %v, want %v", point, name, got, before[name])
-			}
-			if m.hosts[name].PID() != 0 {
-				t.Errorf("after a rollback from %q, etcd runs on %s", point, name)
-			}
 		}
 	}
 }

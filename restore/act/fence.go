@@ -56,8 +56,11 @@ func (j *job) unfence(ctx context.Context) error {
 	}
 	for _, w := range append([]*host.Workload{j.etcd}, j.controlPlane()...) {
 		if slices.Contains(before.Held, keyOf(w)) {
-			j.Say("%s was kept from starting before this plan, and stays so; to start it: %s", w.Label(),
-				setup.ReleaseByHand(w))
+			how := setup.ReleaseByHand(w)
+			if _, err := j.machine.Whose(j.etcd); w == j.etcd && err != nil {
+				how = "steward restore plan (without data, it would serve an empty cluster)"
+			}
+			j.Say("%s was kept from starting before this plan, and stays so; to start it: %s", w.Label(), how)
 			continue
 		}
 		if err := j.control.Release(ctx, w); err != nil {

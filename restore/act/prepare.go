@@ -28,14 +28,10 @@ const (
 // prepare makes the restored cluster ready for the control plane. API servers that no longer exist would stay
 // endpoints of the kubernetes service for as long as their leases are there; those that start write new ones.
 func (j restored) prepare(ctx context.Context) error {
-	var conn *probe.Conn
-	if err := j.retry(ctx, "etcd", func() (err error) {
-		conn, err = j.dial(ctx)
-		return err
-	}); err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }()
+	return j.persist(ctx, func(conn *probe.Conn) error { return j.prepareOn(ctx, conn) })
+}
+
+func (j restored) prepareOn(ctx context.Context, conn *probe.Conn) error {
 	if err := j.disarm(ctx, conn); err != nil {
 		return err
 	}
@@ -85,12 +81,15 @@ func (j restored) disarm(ctx context.Context, conn *probe.Conn) error {
 }
 
 // leasePrefix returns where the API servers of a machine keep their leases.
-func leasePrefix(m *host.Machine) string {
+func leasePrefix(m *host.Machine) string { return objectPrefix(m) + "masterleases/" }
+
+// objectPrefix returns the prefix of all keys of a machine's API servers.
+func objectPrefix(m *host.Machine) string {
 	prefix := apiPrefix
 	for _, p := range m.Part("kube-apiserver") {
 		prefix = "/" + strings.Trim(cmp.Or(p.Settings["etcd-prefix"].Value, apiPrefix), "/")
 	}
-	return prefix + "/masterleases/"
+	return strings.TrimSuffix(prefix, "/") + "/"
 }
 
 // removeLeases deletes the leases of API servers, and reports them with their values. They are read at the
@@ -138,8 +137,10 @@ func testWrite(ctx context.Context, kv pb.KVClient, value string) error {
 
 func (j restored) takeBackup(ctx context.Context) error {
 	// The store knows by now. If the key stays, it does no harm.
-	_ = j.withKV(ctx, func(kv pb.KVClient) error {
-		_, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(resumedKey)})
+	brief, cancel := context.WithTimeout(ctx, j.pace.Silent)
+	defer cancel()
+	_ = j.persist(brief, func(conn *probe.Conn) error {
+		_, err := pb.NewKVClient(conn).DeleteRange(brief, &pb.DeleteRangeRequest{Key: []byte(resumedKey)})
 		return err
 	})
 	if j.whole.Clone {

@@ -34,9 +34,18 @@ func (j *job) rebuild(ctx context.Context) error {
 	case j.basis.Empty():
 		return makeEmpty(next[:len(dirs)], uid, gid)
 	case disk.Exists(next[0]): // an earlier run has built it; the restore renames it when it is complete
-		return adoptRebuilt(ctx, j, next[0])
+		err = adoptRebuilt(ctx, j, next[0])
+	default:
+		err = buildData(ctx, j, next[0], next[1], fmt.Sprintf("%d:%d", uid, gid))
 	}
-	p, err := prepareRestore(ctx, j, next[0], next[1], fmt.Sprintf("%d:%d", uid, gid))
+	if err != nil {
+		return err
+	}
+	return checkSecrets(ctx, j, next[0])
+}
+
+func buildData(ctx context.Context, j *job, dataDir, walDir, owner string) error {
+	p, err := prepareRestore(ctx, j, dataDir, walDir, owner)
 	if err != nil {
 		return explainReplaced(ctx, j, err)
 	}
@@ -124,13 +133,21 @@ func compareBuilt(j *job) error {
 	return nil
 }
 
-// shareKeys gives the keys of the backup to the machines that have reported a recipient.
+// shareKeys gives the keys of the backup to the machines that have reported a recipient. It is the first step
+// that has the reports of all machines, and so also compares their versions.
 func (j *job) shareKeys(ctx context.Context) error {
 	var recipients []string
+	var own found
+	if _, err := j.result(cluster.CheckMachine, &own); err != nil {
+		return err
+	}
 	for _, party := range j.whole.Parties()[1:] {
 		var f found
 		if _, err := j.Result(cluster.StepName(cluster.CheckMachine, 0, party), &f); err != nil {
 			return err
+		}
+		if f.Version != own.Version && f.Version != "" && own.Version != "" {
+			j.Say("warning: %s has etcd %s, and this machine has %s", party, f.Version, own.Version)
 		}
 		if f.Recipient != "" {
 			recipients = append(recipients, f.Recipient)

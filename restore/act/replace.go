@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os/exec"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -42,6 +43,7 @@ func (j *job) replace(ctx context.Context) error {
 		if err := disk.Succeed(dir, j.suffix()); err != nil {
 			return err
 		}
+		relabel(ctx, j, dir)
 		if aside != "" {
 			j.Say("renamed the old data to %s", aside)
 			out.Aside = append(out.Aside, aside)
@@ -52,6 +54,18 @@ func (j *job) replace(ctx context.Context) error {
 	}
 	j.Output = out
 	return j.control.Reload(ctx)
+}
+
+// relabel gives a directory the SELinux label of its new name, without which etcd may be denied access.
+func relabel(ctx context.Context, j *job, dir string) {
+	if !j.machine.Tree().Exists("/sys/fs/selinux/enforce") {
+		return
+	}
+	// The slash leads through a link.
+	out, err := exec.CommandContext(ctx, j.machine.Path("/sbin/restorecon"), "-R", dir+"/").CombinedOutput()
+	if err != nil {
+		j.Say("warning: SELinux is enabled, and restorecon -R %s failed: %v %.200s", dir, err, out)
+	}
 }
 
 // stopped makes sure that etcd does not run, as somebody may have started it since it was fenced, and returns

@@ -1,12 +1,16 @@
 package act
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -71,4 +75,28 @@ func (j restored) withKV(ctx context.Context, f func(pb.KVClient) error) error {
 	}
 	defer func() { _ = conn.Close() }()
 	return f(pb.NewKVClient(conn))
+}
+
+// persist calls f with a connection to the restored cluster, and again while etcd is unavailable, as during an
+// election. f must be idempotent.
+func (j restored) persist(ctx context.Context, f func(*probe.Conn) error) (result error) {
+	gaveUp := j.retry(ctx, "etcd", func() error {
+		conn, err := j.dial(ctx)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = conn.Close() }()
+		if result = f(conn); isUnavailable(result) {
+			return result
+		}
+		return nil
+	})
+	return cmp.Or(gaveUp, result)
+}
+
+func isUnavailable(err error) bool {
+	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		return e.Code() == codes.Unavailable
+	}
+	return status.Code(err) == codes.Unavailable || errors.Is(err, context.DeadlineExceeded)
 }

@@ -46,6 +46,9 @@ func (j restored) verify(ctx context.Context) error {
 		}
 		if time.Since(told) > sayEvery {
 			j.Say("waiting for the restored cluster: %v", why)
+			if pid, err := j.control.Running(ctx, j.etcd); err == nil && pid <= 0 {
+				j.Say("%s has no process; for the reason: steward doctor", j.etcd.Name)
+			}
 			j.UpdateLate(ctx)
 			told = time.Now()
 		}

@@ -80,6 +80,8 @@ type Basis struct {
 	Trial *restore.Trial `json:"trial,omitempty"`
 	// IgnoreClocks accepts machines whose clocks differ from the store's.
 	IgnoreClocks bool `json:"ignore_clocks,omitempty"`
+	// IgnoreSecrets accepts data that an API server cannot decrypt.
+	IgnoreSecrets bool `json:"ignore_secrets,omitempty"`
 
 	// Secondaries are further etcd clusters of the same machines and API servers.
 	Secondaries []Secondary `json:"secondaries,omitempty"`
