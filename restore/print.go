@@ -131,7 +131,7 @@ func PrintCluster(p *Plan, page *term.Page) {
 	l := p.Source.fields(time.Now())
 	l.add("Cluster", "%s", p.InitialCluster)
 	l.add("Cluster ID", "%s (was %s)", p.ClusterID, p.OldClusterID)
-	l.add("Token", "%s", tokenText(p.Token, p.TokenFrom))
+	l.add("Token", "%s (new for this plan)", p.Token)
 	l.add("Revision", "%d -> %d, bumped by %d (%s)", p.Revision, p.NewRevision, p.Bump, p.BumpFrom)
 	l.add("Disk", "%s needed on each machine, %s free here", term.Bytes(p.DiskNeed), term.Bytes(p.DiskFree))
 	l.addAll("Note", p.Notes)

@@ -55,19 +55,24 @@ func (d *drill) killWhileUnforcing() {
 
 // forceWithAuth needs no user of etcd.
 func (d *drill) forceWithAuth() {
-	ctx, cli := d.t.Context(), d.c.Client(d.t)
-	_, err := cli.RoleAdd(ctx, "root")
-	for _, user := range []string{"root", "client"} { // the second is in the certificate of the test
-		_, added := cli.UserAdd(ctx, user, "secret")
-		_, granted := cli.UserGrantRole(ctx, user, "root")
-		err = errors.Join(err, added, granted)
-	}
-	if _, enabled := cli.AuthEnable(ctx); err != nil || enabled != nil {
-		d.t.Fatal(err, enabled)
-	}
+	d.enableAuth()
 	settings := d.stopWith("")
 	d.run(0, d.m.Machine, inPlaceArgs...)
 	d.wantUnforced(settings)
 	d.wantForcedStarts(2)
 	d.wantLabel("kept")
+}
+
+// enableAuth makes etcd accept only the test's own certificate, and those with these common names.
+func (f *fleet) enableAuth(names ...string) {
+	ctx, cli := f.t.Context(), f.c.Client(f.t)
+	_, err := cli.RoleAdd(ctx, "root")
+	for _, user := range append(names, "root", "client") {
+		_, added := cli.UserAdd(ctx, user, "secret")
+		_, granted := cli.UserGrantRole(ctx, user, "root")
+		err = errors.Join(err, added, granted)
+	}
+	if _, enabled := cli.AuthEnable(ctx); err != nil || enabled != nil {
+		f.t.Fatal(err, enabled)
+	}
 }

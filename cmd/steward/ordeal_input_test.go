@@ -54,7 +54,8 @@ func (o *ordeal) otherClusterInputs() []badInput {
 	planning := []string{"plan", "--cluster", "b", "--identity", ordealIdentity}
 	return []badInput{
 		{
-			"another cluster's backup", nil, o.commandOn(m1, append(planning, "--allow-unsigned", "a test")...),
+			"another cluster's backup", nil, o.commandOn(m1, append(planning, "--allow-unsigned",
+				"a test")...),
 			4, "the backup is of other machines",
 		},
 		{"another cluster's plan, with its code", func() func() {
@@ -139,7 +140,8 @@ func (o *ordeal) badRunInputs(otherCode string) []badInput {
 		{"a mistyped cluster", nil, o.commandOn(m2, "run", o.plan.ID, "--cluster", "b"), 2, "not found"},
 		{"a plan in a newer format", o.withDocument(document, 99, "", ""), joining, 1, "newer"},
 		{
-			"a plan of another version", o.withDocument(document, 2, `"title"`, `"novelty":1,"title"`), joining,
+			"a plan of another version", o.withDocument(document, 2, `"title"`, `"novelty":1,"title"`),
+			joining,
 			4, "version",
 		},
 		{"a host that is not in the plan", nil, o.commandOn(stranger, "run"), 4, "no member of plan"},

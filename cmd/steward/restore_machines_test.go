@@ -30,9 +30,14 @@ var restoreCode = regexp.MustCompile(`asks for this code: ([0-9A-Z-]{29})\n`)
 // identity is on m1 alone.
 func (f *fleet) restoreAll(args ...string) {
 	f.t.Helper()
+	f.restoreAllBy("plan", args...)
+}
+
+func (f *fleet) restoreAllBy(command string, args ...string) {
+	f.t.Helper()
 	m1 := f.n.Machines[0]
 	m1.WriteFile(f.t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
-	all := append([]string{"restore", "plan", "--identity", "/root/identity.txt", "--yes"}, args...)
+	all := append([]string{"restore", command, "--identity", "/root/identity.txt", "--yes"}, args...)
 	first := m1.Exec(f.t, stewardArgs(all...)...)
 	var code string
 	lab.Eventually(f.t, time.Minute, "the plan's code is printed", func() error {
@@ -70,8 +75,8 @@ func TestMachinesRestore(t *testing.T) {
 	f.restoreSingle()
 }
 
-// TestMachinesRestorePods does the same with static pods whose kubelets stop none of them. The API servers are
-// real; controller managers and schedulers do nothing.
+// TestMachinesRestorePods does the same with static pods whose kubelets stop none of them. The API servers
+// are real; controller managers and schedulers do nothing.
 func TestMachinesRestorePods(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{
@@ -104,8 +109,8 @@ func TestMachinesRestorePods(t *testing.T) {
 	}
 }
 
-// makeMistake creates 1 key, deletes 11 and changes 2, and returns all keys as they were before. The change log
-// has both states.
+// makeMistake creates 1 key, deletes 11 and changes 2, and returns all keys as they were before. The change
+// log has both states.
 func (f *fleet) makeMistake() *clientv3.GetResponse {
 	t, cli := f.t, f.c.Client(f.t)
 	recorded := map[string]*machines.Cluster{"main": f.c}
@@ -167,7 +172,8 @@ func (f *fleet) restoreUnderLoad(good *clientv3.GetResponse) {
 			t.Fatal(err)
 		}
 		hashes[hash.Hash], id = true, hash.Header.ClusterId
-		if _, err := one.Get(t.Context(), "key", clientv3.WithRev(old)); !errors.Is(err, rpctypes.ErrCompacted) {
+		_, err = one.Get(t.Context(), "key", clientv3.WithRev(old))
+		if !errors.Is(err, rpctypes.ErrCompacted) {
 			t.Errorf("%s: a client of the old history gets %v, want %v", m.Name, err, rpctypes.ErrCompacted)
 		}
 		m.Must(t, "sh", "-c", "test -d /var/lib/etcd/member && ls -d /var/lib/etcd.bak-*")

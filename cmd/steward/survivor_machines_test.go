@@ -146,13 +146,7 @@ func (f *fleet) surviveAlone(m *machines.Member, lost []*machines.Member) {
 		f.t.Fatal(err)
 	}
 	f.killUnit(lost...)
-	lab.Eventually(f.t, time.Minute, "the survivor has no leader", func() error {
-		st, err := cli.Status(f.t.Context(), m.Endpoint)
-		if err == nil && st.Leader != 0 {
-			err = errors.New("it has one")
-		}
-		return err
-	})
+	f.awaitNoLeader(m)
 	a := f.types(m.Machine, "steward restore survivor", true)
 	a.answers("Stop etcd here", "y")
 	a.answers("Age secret key", f.identity.String())

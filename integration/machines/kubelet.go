@@ -89,7 +89,8 @@ func installUnpacked(t lab.T, m *Machine, pkg string, programs ...string) {
 // installRuntime installs containerd and runc.
 func installRuntime(t lab.T, m *Machine) {
 	t.Helper()
-	installUnpacked(t, m, "containerd", "bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr", "sbin/runc")
+	installUnpacked(t, m, "containerd", "bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr",
+		"sbin/runc")
 	m.WriteFile(t, "/etc/containerd/config.toml", containerdConfig, 0o644, "")
 	m.WriteFile(t, "/etc/containerd/prepare", prepareRuntime, 0o755, "")
 	m.WriteFile(t, "/etc/systemd/system/containerd.service", containerdUnit, 0o644, "")

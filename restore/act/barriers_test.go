@@ -107,8 +107,8 @@ func (m *masters) checkCommonHash(b cluster.Basis) {
 	}
 }
 
-// TestLeaderLost is a regression test: a restore failed if the new cluster had no leader for a moment after it
-// was verified.
+// TestLeaderLost is a regression test: a restore failed if the new cluster had no leader for a moment after
+// it was verified.
 func TestLeaderLost(t *testing.T) {
 	t.Parallel()
 	m := newMasters(t)

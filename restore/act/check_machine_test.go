@@ -73,7 +73,8 @@ func TestWarnings(t *testing.T) {
 	m.check(c.on(m.names, c.rollback))
 	for _, want := range []string{
 		"upgrades by one minor version only", "m2 has etcd 3.7.", "the backup is of another cluster",
-		"/soon.crt expires on", "/var/lib/etcd failed: exit status 1 member", "start it: steward restore plan",
+		"/soon.crt expires on", "/var/lib/etcd failed: exit status 1 member",
+		"start it: steward restore plan",
 	} {
 		if !strings.Contains(said.String(), want) {
 			t.Errorf("%q is missing from:\n%s", want, &said)

@@ -28,7 +28,8 @@ func TestRetiredKey(t *testing.T) {
 	m.backUpSecrets()
 	setKeys := func(name, keys string) {
 		putAPIServer(t, m.hosts[name].Root, "--encryption-provider-config=/keys.yaml")
-		fixture.Put(t, m.hosts[name].Root, "keys.yaml", "resources: [providers: [aescbc: {keys: ["+keys+"]}]]")
+		fixture.Put(t, m.hosts[name].Root, "keys.yaml",
+			"resources: [providers: [aescbc: {keys: ["+keys+"]}]]")
 	}
 	b := m.basis()
 	try := func() error { return siteOf(m.hosts["m1"], openRepo(t, m.dir)).Try(ctx, &b, nil) }

@@ -13,7 +13,6 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
-	"etcd-steward/restore/cluster"
 )
 
 // fence stops the control plane, then etcd, and keeps them from starting. Before that, all machines must
@@ -46,7 +45,7 @@ func (j *job) unfence(ctx context.Context) error {
 		return err
 	}
 	var before found
-	if _, err := j.result(cluster.CheckMachine, &before); err != nil {
+	if err := j.readFound(&before); err != nil {
 		return err
 	}
 	if before.Disabled { // launch may have enabled it
@@ -85,7 +84,7 @@ func (j *job) unfence(ctx context.Context) error {
 // was set up from a kit, also starts with the machine from now on.
 func (j *job) launch(ctx context.Context, w *host.Workload) error {
 	var before found
-	if _, err := j.result(cluster.CheckMachine, &before); err != nil {
+	if err := j.readFound(&before); err != nil {
 		return err
 	}
 	if err := j.control.Release(ctx, w); err != nil {

@@ -92,9 +92,10 @@ func (j *job) checkMember() error {
 // isLate reports whether the plan continues without a party.
 func (j *job) isLate(party string) bool { return slices.Contains(j.Late, party) }
 
-// result reads what this machine has reported of an earlier step.
-func (j *job) result(action string, v any) (bool, error) {
-	return j.Result(cluster.StepName(action, j.index, j.Step.Party), v)
+// readFound reads what this machine has reported of itself before anything was changed.
+func (j *job) readFound(f *found) error {
+	_, err := j.Result(cluster.StepName(cluster.CheckMachine, j.index, j.Step.Party), f)
+	return err
 }
 
 // suffix is that of the directories that this plan renames.

@@ -138,7 +138,7 @@ func compareBuilt(j *job) error {
 func (j *job) shareKeys(ctx context.Context) error {
 	var recipients []string
 	var own found
-	if _, err := j.result(cluster.CheckMachine, &own); err != nil {
+	if err := j.readFound(&own); err != nil {
 		return err
 	}
 	for _, party := range j.whole.Parties()[1:] {

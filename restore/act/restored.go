@@ -77,8 +77,8 @@ func (j restored) withKV(ctx context.Context, f func(pb.KVClient) error) error {
 	return f(pb.NewKVClient(conn))
 }
 
-// persist calls f with a connection to the restored cluster, and again while etcd is unavailable, as during an
-// election. f must be idempotent.
+// persist calls f with a connection to the restored cluster, and again while etcd is unavailable, as during
+// an election. f must be idempotent.
 func (j restored) persist(ctx context.Context, f func(*probe.Conn) error) (result error) {
 	gaveUp := j.retry(ctx, "etcd", func() error {
 		conn, err := j.dial(ctx)

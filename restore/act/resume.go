@@ -16,7 +16,6 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
-	"etcd-steward/restore/cluster"
 )
 
 // resume starts the API server, waits until it is ready, and starts the rest of the control plane.
@@ -43,7 +42,7 @@ func (j *job) resume(ctx context.Context) error {
 // before. A unit that was left over beside a static pod stays stopped.
 func (j *job) inUse() (all []*host.Workload, err error) {
 	var before found
-	if _, err := j.result(cluster.CheckMachine, &before); err != nil {
+	if err := j.readFound(&before); err != nil {
 		return nil, err
 	}
 	ran := func(w *host.Workload) bool { return slices.Contains(before.Running, keyOf(w)) }

@@ -43,7 +43,7 @@ func (c Checker) checkFile(ctx context.Context, path string) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case bytes.HasPrefix(first, []byte("panic: ")), bytes.HasPrefix(first, []byte("unexpected fault address")):
+	case bytes.HasPrefix(first, []byte("panic: ")), bytes.HasPrefix(first, []byte("unexpected fault")):
 		return fmt.Errorf("check of db file %s: %w: %.200s", path, dbfile.ErrDamaged, first)
 	case err != nil && len(first) > 0:
 		return fmt.Errorf("check of db file %s: %w: %.300s", path, err, first)

@@ -32,8 +32,8 @@ func forceFiles(w *host.Workload) (dropIn, config string) {
 // Force sets force-new-cluster for the next start of an etcd that is held, until Unforce. If the flag was
 // left in the configuration, it is removed there for good. w is updated.
 //
-// A unit gets a drop-in. Static pods and containers are changed by Configure. Their flag outlives a reboot, so
-// they also get another client port: an etcd without clients has no writes that a second start could lose.
+// A unit gets a drop-in. Static pods and containers are changed by Configure. Their flag outlives a reboot,
+// so they also get another client port: an etcd without clients has no writes that a second start could lose.
 //
 // An etcd that reads a config file ignores the environment, and is pointed to a copy of that file. If that is
 // impossible, as in a script, the file itself is changed until Unforce.
@@ -118,7 +118,8 @@ func Unforce(m *host.Machine, w *host.Workload, tag string) error {
 	if err := Undo(m, tag, EditsOf(m, w, tag)); err != nil {
 		return err
 	}
-	if _, err := Configure(m, w, map[string]string{forceFlag: ""}, tag+"-left"); err != nil || w.Config == "" {
+	_, err := Configure(m, w, map[string]string{forceFlag: ""}, tag+"-left")
+	if err != nil || w.Config == "" {
 		return err
 	}
 	if err := os.Remove(m.Path(configCopy(w.Config))); !errors.Is(err, fs.ErrNotExist) {
