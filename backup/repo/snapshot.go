@@ -24,7 +24,11 @@ func (r *Repo) Manifest(ctx context.Context, e Entry) (*manifest.Manifest, error
 	if err != nil {
 		return nil, err
 	}
-	if err := r.docs.Trust.Accept("backup "+string(m.ID), m.Signed, m.Source.Host); err != nil {
+	signer := m.Source.Host
+	if m.MadeFrom != nil {
+		signer = m.MadeFrom.Host
+	}
+	if err := r.docs.Trust.Accept("backup "+string(m.ID), m.Signed, signer); err != nil {
 		return nil, err
 	}
 	return m, nil

@@ -32,7 +32,7 @@ func (p *Policy) Accept(what string, v Verdict, host string) error {
 	if p.Uses(v) {
 		return nil
 	}
-	return fail.Refused(&untrusted{what: what, verdict: v}, overrideHint(v, host))
+	return fail.Refused(&untrusted{what: what, host: host, verdict: v}, overrideHint(v, host))
 }
 
 // Uses reports whether an object may be used.
@@ -95,6 +95,7 @@ func overrideHint(v Verdict, host string) string {
 
 type untrusted struct {
 	what    string
+	host    string
 	verdict Verdict
 }
 
@@ -113,6 +114,14 @@ func (u *untrusted) Error() string {
 }
 
 func (u *untrusted) Unwrap() error { return ErrUntrusted }
+
+// ClaimedHost returns the host that a refused object names as its maker; "" if it names no valid one.
+func ClaimedHost(err error) string {
+	if u, ok := errors.AsType[*untrusted](err); ok && ValidateHost(u.host) == nil {
+		return u.host
+	}
+	return ""
+}
 
 // VerdictOf returns the verdict for which an object was refused.
 func VerdictOf(err error) (Verdict, bool) {

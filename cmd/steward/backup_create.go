@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -140,7 +141,7 @@ func (s *session) createOptions(ctx context.Context) (o backup.CreateOptions, er
 	if err != nil {
 		return o, err
 	}
-	if o.Repo, err = s.openRepository(ctx, st, cl.Name); err != nil {
+	if o.Repo, err = s.openRepository(ctx, st, cmp.Or(s.restored, cl.Name)); err != nil {
 		return o, err
 	}
 	if _, err := o.Repo.Trust().Signer(); err != nil { // it may create the key, which the last step needs

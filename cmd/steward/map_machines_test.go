@@ -17,6 +17,7 @@ import (
 
 const (
 	siteIdentity = "--identity=/root/identity.txt"
+	apiManifest  = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 	// siteLease is removed from every cluster that a restore takes for the new one.
 	siteLease = "/registry/masterleases/192.0.2.7"
 )
@@ -71,7 +72,7 @@ func (f *fleet) refuses(m *machines.Member, reason string, args ...string) {
 func (f *fleet) cloneTo(m *machines.Member, entry string) {
 	t := f.t
 	f.refuses(m, "--map OLD=NEW@IP", "restore", "kit", "--host", "m1", siteIdentity, "--yes")
-	f.run(0, m.Machine, "restore", "kit", "--map", entry, siteIdentity, "--yes")
+	f.correctMap(m, entry)
 	for _, old := range f.c.Members {
 		if r := m.Run(t.Context(), "grep", "-rwF", old.IP, "/etc/kubernetes"); r.Code != 1 {
 			t.Errorf("the clone has the address of %s: %s", old.Name, r.Stdout)
@@ -80,7 +81,13 @@ func (f *fleet) cloneTo(m *machines.Member, entry string) {
 	f.refuses(m, "the old cluster still answers", "restore", "plan", "--gone=m1,m2,m3", siteIdentity, "--yes")
 	f.refuses(m, "not an address of the new cluster", "restore", "plan", "--clone", siteIdentity, "--yes",
 		"--endpoints", f.c.Members[1].Endpoint)
-	f.run(0, m.Machine, "restore", "run", "--single", "--clone", "--map", entry, siteIdentity, "--yes")
+	override := "    - --etcd-servers-overrides=/pods#https://" + f.c.Members[1].IP + ":1\n" // nothing listens
+	manifest := m.ReadFile(t, apiManifest)
+	m.WriteFile(t, apiManifest, strings.Replace(manifest, "    - --", override+"    - --", 1), 0o600, "")
+	clone := []string{"restore", "run", "--single", "--clone", "--map", entry, siteIdentity, "--yes"}
+	f.refuses(m, "not an address of the clone", clone...)
+	m.WriteFile(t, apiManifest, manifest, 0o600, "")
+	f.run(0, m.Machine, clone...)
 	f.servesBackup(m)
 	f.refuses(m, "holds backups of cluster", "backup", "create")
 	f.refuses(m, "holds backups of cluster", "backup", "kit")
@@ -91,8 +98,32 @@ func (f *fleet) cloneTo(m *machines.Member, entry string) {
 	}
 }
 
+// correctMap gives an empty machine its kit after two wrong maps.
+func (f *fleet) correctMap(m *machines.Member, entry string) {
+	t := f.t
+	plan := func(entries string, more ...string) []string {
+		return append([]string{"restore", "plan", "--clone", "--map", entries, siteIdentity, "--yes"},
+			more...)
+	}
+	f.refuses(m, "an address of the original", plan(entry+",m2=n2@"+f.c.Members[1].IP)...)
+	m.Must(t, "test", "!", "-e", apiManifest)
+	wrong := f.n.Machines[5].IP
+	f.typeKitHint(m.Machine, f.run(2, m.Machine, plan(entry+",m2=n2@"+wrong, "--dry-run")...))
+	f.refuses(m, "restored with another map", plan(entry, "--dry-run")...)
+	kubelet := m.Property(t, "kubelet", "InvocationID")
+	r := f.run(4, m.Machine, plan(entry, noPoint)...)
+	if text := m.ReadFile(t, apiManifest); strings.Contains(text, wrong) {
+		t.Fatalf("the API server still has the wrong map: %s", text)
+	}
+	if m.Property(t, "kubelet", "InvocationID") == kubelet {
+		t.Error("the kubelet still runs with the files of the wrong map")
+	}
+	id := regexp.MustCompile(`node kit (\S+) of m1`).FindStringSubmatch(r.Stdout + r.Stderr)[1]
+	f.run(0, m.Machine, "restore", "kit", "--host", "m1", "--id", id, siteIdentity, "--yes") // keeps the map
+}
+
 // moveTo restores the lost cluster at another site. The first machine's kit is interrupted, the second one's
-// is restored by hand, and the third machine gets kit and map from the plan.
+// is restored by hand, and the third machine, after a wrong map, gets kit and map from the plan.
 func (f *fleet) moveTo(site []*machines.Member, entries string) {
 	t := f.t
 	f.refuses(site[0], "--gone", "restore", "plan", "--map", entries, siteIdentity, "--yes")
@@ -100,6 +131,7 @@ func (f *fleet) moveTo(site []*machines.Member, entries string) {
 		"rm /etc/kubernetes/manifests/kube-apiserver.yaml; touch "+defaultState+"/"+unfinishedKit)
 	f.refuses(site[0], "node kit was interrupted", "restore", "plan", siteIdentity, "--yes")
 	f.run(0, site[1].Machine, "restore", "kit", "--map", entries, siteIdentity, "--yes")
+	f.run(0, site[2].Machine, "restore", "kit", "--map", "m3=wrong@"+site[2].IP, siteIdentity, "--yes")
 	command := "steward restore plan --map " + entries + " " + siteIdentity
 	all := []*attendant{f.types(site[0].Machine, command, true)}
 	all[0].answers("Restore it to this machine", "y")

@@ -41,6 +41,7 @@ func planPage(page *term.Page, p *plan.Plan) {
 		"cluster", p.Cluster,
 		"made", fmt.Sprintf("%s on %s", term.Time(p.Made), p.MadeBy),
 		"rollback", rollback)
+	printOfferedKits(page, p)
 	for _, warning := range p.Warnings {
 		page.Line("warning: %s", warning)
 	}

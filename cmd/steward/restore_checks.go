@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,12 +73,17 @@ func restoreInProgress(ctx context.Context, s *session) (id string, err error) {
 	return id, nil
 }
 
-// checkConfigured wants this machine to have a configured etcd, which a restore keeps.
-func checkConfigured(m *host.Machine, name string) error {
+// checkConfigured wants this machine to have a configured etcd, which a restore keeps. entries are those of
+// the restore's map.
+func checkConfigured(s *session, m *host.Machine, entries string) error {
 	if err := m.Refuse(host.Restore); err != nil {
 		return err
 	}
-	hint := fmt.Sprintf("if this master is new and empty: steward restore kit --host %s", hostname())
+	if err := checkWrittenKit(s, entries); err != nil {
+		return err
+	}
+	name := s.String("etcd")
+	hint := "if this master is new and empty: " + kitHint(s, cluster.Kit{}, entries)
 	if len(m.Etcds) == 0 {
 		_, err := m.Etcd(name)
 		return fail.New(fail.Usage, err, hint)
@@ -159,11 +165,14 @@ func (r *restoration) askTrust(ctx context.Context, err error) error {
 		return err
 	}
 	r.note("%s", strings.TrimSpace(sentence(err)))
-	const question = "Was it made by one of your masters? Trust its key for this restore?"
+	// A node kit counts only if the key is pinned to its host.
+	name := trust.ClaimedHost(err)
+	question := fmt.Sprintf("Was it made by %s? Trust its key for this restore?",
+		cmp.Or(name, "one of your masters"))
 	if r.confirm(ctx, question) != nil {
 		return err
 	}
-	r.site.Repo.Trust().Ring.AddMore(trust.Pin{Host: "confirmed-master", Key: v.Key})
+	r.site.Repo.Trust().Ring.AddMore(trust.Pin{Host: cmp.Or(name, "confirmed-master"), Key: v.Key})
 	return nil
 }
 

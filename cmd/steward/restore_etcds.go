@@ -11,9 +11,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
 	"etcd-steward/restore/act"
@@ -21,12 +24,14 @@ import (
 )
 
 // inferEtcd lets a restore on a machine with several etcds do without --etcd and --cluster. Each follows from
-// the other; without either, the etcd is the one in --etcd-servers of the API server.
+// the other; if the cluster names none, the etcd is the one in --etcd-servers of the API server.
 func inferEtcd(s *session) (err error) {
 	m := host.Detect("/")
 	if len(m.Etcds) < 2 || s.inferred != nil {
 		return nil
 	}
+	// Only a plan checks that a named cluster is not that of another etcd.
+	planned := slices.Contains([]string{"plan", "run", "rollback"}, s.Command.Name)
 	var e *host.Workload
 	cl, _ := s.cluster() // nil if there are several
 	switch {
@@ -34,7 +39,7 @@ func inferEtcd(s *session) (err error) {
 		e, _ = m.Named(s.String("etcd"))
 	case cl != nil && len(cl.Endpoints) > 0:
 		e = m.EtcdAt(cl.Endpoints)
-	case s.clusterName() == "":
+	case s.clusterName() == "", cl != nil && planned:
 		e = m.MainEtcd()
 	}
 	if e == nil {
@@ -89,6 +94,7 @@ func secondarySite(ctx context.Context, s *session, main *act.Site, of cluster.S
 	}
 	c, other, site := *s.call, *s, *main
 	c.inferred, other.call = map[string]string{"etcd": of.Etcd, "cluster": of.Cluster}, &c
+	other.restored = of.Cluster
 	site.Etcd, site.Backup, site.Repo = of.Etcd, other.backupNow, nil
 	name := clusterOf(s.cfg, e)
 	known, err := s.cfg.Cluster(cmp.Or(name, s.clusterName()))
@@ -116,21 +122,33 @@ func secondarySite(ctx context.Context, s *session, main *act.Site, of cluster.S
 }
 
 // planSecondaries adds the etcds of this machine that --etcd-servers-overrides names, unless --etcd asks for
-// one alone. o are the options of the main one.
+// one alone. One that waits for data is added even then: no API server would start. o are the options of the
+// main one.
 func (r *restoration) planSecondaries(ctx context.Context, o restore.Options) error {
 	m := r.site.Machine
 	main := m.MainEtcd()
 	for i := range m.Etcds {
 		e := &m.Etcds[i]
-		resources := e.Overrides(m)
+		resources, waits := e.Overrides(m), awaitsData(m, e)
 		switch {
 		case len(m.Etcds) == 1 || e.Name == r.site.Etcd:
-		case len(resources) == 0 || r.IsSet("etcd") || main == nil || main.Name != r.site.Etcd:
+		case !r.IsSet("etcd") && slices.ContainsFunc(r.point.Located().Snapshot.Source.Members,
+			func(old manifest.ClusterMember) bool {
+				return address.SameSet(old.PeerURLs, e.URLs("initial-advertise-peer-urls"))
+			}):
+			return fail.Refused(fmt.Errorf("the backup is of %s, not of %s", e.Name, r.site.Etcd),
+				"add --etcd "+e.Name+", or name another cluster with --cluster")
+		case len(resources) == 0 || r.IsSet("etcd") && !waits || main == nil || main.Name != r.site.Etcd:
 			r.warn("%s is not part of this restore, and keeps its data", e.Label())
 		default:
 			if err := r.planSecondary(ctx, e, resources, o); err != nil {
 				err = fmt.Errorf("%s, which has %s: %w", e.Name, strings.Join(resources, ", "), err)
-				return fail.Hint(err, "to leave it unchanged, add --etcd "+r.site.Etcd)
+				hint := "to leave it unchanged, add --etcd " + r.site.Etcd
+				if waits {
+					hint = fmt.Sprintf("configure its backups in steward.yaml; or add --etcd %s after "+
+						"starting it EMPTY on every master: %s", r.site.Etcd, setup.ReleaseByHand(e))
+				}
+				return fail.Hint(err, hint)
 			}
 		}
 	}

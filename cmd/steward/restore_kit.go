@@ -78,10 +78,10 @@ type restoredKit struct {
 }
 
 func restoreKit(ctx context.Context, s *session) error {
-	if s.String("allow-unsigned") != "" && s.String("to") == "" && !s.Bool("check") {
+	if s.String("allow-unsigned") != "" && writesKit(s) {
 		return s.usage("--allow-unsigned needs --to DIR: an untrusted kit is never written to the machine")
 	}
-	out, content, err := openKit(ctx, s, s.String("id"))
+	out, content, err := openKit(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -126,12 +126,10 @@ func restoreKit(ctx context.Context, s *session) error {
 
 // executeKit writes the files, and starts the programs of the machine.
 func executeKit(ctx context.Context, s *session, out *restoredKit, content *kit.Kit) (err error) {
-	if out.Dir == "" && out.Map != nil {
-		if err := saveMap(s, out.Map); err != nil {
+	if out.Dir == "" {
+		if err := recordKit(s, out); err != nil {
 			return err
 		}
-	}
-	if out.Dir == "" {
 		if err := install.HoldEtcds(ctx, setup.NewControl(host.Detect("/"))); err != nil {
 			return err
 		}
@@ -148,40 +146,49 @@ func executeKit(ctx context.Context, s *session, out *restoredKit, content *kit.
 			return fail.Hint(fmt.Errorf("the files are restored, but not everything was started: %w", err),
 				cmp.Or(fail.HintOf(err), "run the same command again"))
 		}
-		if isKitUnfinished(s) {
-			return os.Remove(filepath.Join(s.stateDir(), unfinishedKit))
-		}
+		return os.Remove(filepath.Join(s.stateDir(), unfinishedKit))
 	}
 	return nil
 }
 
-// openKit finds, decrypts and reads the requested kit.
-func openKit(ctx context.Context, s *session, version string) (*restoredKit, *kit.Kit, error) {
-	moved, err := typedMap(s)
-	if err != nil {
-		return nil, nil, err
-	}
-	ids, err := s.identitiesOrAsk(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
+// writesKit reports whether the command restores a kit to this machine.
+func writesKit(s *session) bool { return s.String("to") == "" && !s.Bool("check") }
+
+// openKit finds, decrypts and reads the requested kit. Another version of this machine's kit keeps its map.
+func openKit(ctx context.Context, s *session) (out *restoredKit, content *kit.Kit, err error) {
 	var id object.SnapshotID
-	if version != "" {
+	if version := s.String("id"); version != "" {
 		if id, err = object.ParseSnapshotID(version); err != nil {
 			return nil, nil, fail.New(fail.Usage, err, "")
 		}
 	}
-	r, err := s.repository(ctx)
+	out, from, err := locateKit(ctx, s)
 	if err != nil {
 		return nil, nil, err
 	}
-	out := &restoredKit{Map: moved, repo: r, identities: ids}
-	from, err := out.chooseHost(ctx, s)
-	if err != nil {
-		return nil, nil, err
+	if id != "" && out.Map == nil && writesKit(s) && waitingKit(s).Host == from {
+		if out.Map, err = savedMap(s); err != nil {
+			return nil, nil, err
+		}
 	}
-	content, err := out.loadKit(ctx, s, from, id)
+	content, err = out.loadKit(ctx, s, from, id)
 	return out, content, err
+}
+
+// locateKit opens the repository, resolves the map, and returns the host whose kit is requested.
+func locateKit(ctx context.Context, s *session) (out *restoredKit, from string, err error) {
+	out = &restoredKit{}
+	if out.Map, err = typedMap(s); err != nil {
+		return nil, "", err
+	}
+	if out.identities, err = s.identitiesOrAsk(ctx); err != nil {
+		return nil, "", err
+	}
+	if out.repo, err = s.repository(ctx); err != nil {
+		return nil, "", err
+	}
+	from, err = out.chooseHost(ctx, s)
+	return out, from, err
 }
 
 // loadKit reads a kit, and returns its content as it will be written.
@@ -189,6 +196,9 @@ func (k *restoredKit) loadKit(ctx context.Context, s *session, from string, id o
 	content *kit.Kit, err error,
 ) {
 	if k.Kit, content, err = readKit(ctx, kits.Of(k.repo.Documents()), from, id, k.identities); err != nil {
+		if writesKit(s) {
+			err = hintKitTrust(err)
+		}
 		return nil, err
 	}
 	k.Missing, k.args = content.Missing, []string{"--host", k.Host, "--id", string(k.ID)}

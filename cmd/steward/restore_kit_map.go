@@ -80,15 +80,20 @@ func ownedBy(m *move.Map, member string) func(*kit.Kit) bool {
 }
 
 // hostOfMember returns the host that is named like a member, or else the only one whose kit has the member.
+// Hosts that are not pinned are ignored: whoever can write to the store can invent them.
 func hostOfMember(ctx context.Context, all kits.Kits, ids []age.Identity, member string,
 	has func(*kit.Kit) bool,
 ) (string, error) {
 	hosts, err := all.Hosts(ctx)
-	if err != nil || slices.Contains(hosts, member) {
+	named := slices.Contains(hosts, member)
+	if err != nil || named && all.Trusts(member) {
 		return member, err
 	}
 	var claiming []string // any host can claim a member, so one of several is not chosen
 	for _, host := range hosts {
+		if !all.Trusts(host) {
+			continue
+		}
 		_, content, unread := readKit(ctx, all, host, "", ids)
 		if unread != nil {
 			err = cmp.Or(err, unread)
@@ -96,10 +101,14 @@ func hostOfMember(ctx context.Context, all kits.Kits, ids []age.Identity, member
 			claiming = append(claiming, host)
 		}
 	}
+	if named && len(claiming) == 0 {
+		return member, nil // its kit is refused, with the key to pin
+	}
 	if err != nil || len(claiming) != 1 {
 		return "", fail.New(fail.Usage, fmt.Errorf("cannot determine the host of member %s: %w", member,
-			cmp.Or(err, fmt.Errorf("%d kits have its address", len(claiming)))),
-			fmt.Sprintf("pass --host NAME to steward restore kit; hosts with kits: %s", hosts))
+			cmp.Or(err, fmt.Errorf("%d kits of pinned hosts have its address", len(claiming)))),
+			fmt.Sprintf(`pin it with --trust "HOST KEY", or pass --host NAME to steward restore kit; `+
+				"hosts with kits: %s", hosts))
 	}
 	return claiming[0], nil
 }
@@ -112,7 +121,7 @@ func (k *restoredKit) adaptKit(s *session, content *kit.Kit) (err error) {
 	}
 	if k.Map != nil {
 		m := move.Machine{Map: k.Map, OldHost: content.Host, NewHost: hostname()}
-		if s.String("to") != "" || s.Bool("check") { // it is for another machine
+		if !writesKit(s) { // it is for another machine
 			member, _ := k.Map.MemberAt(content.Peers)
 			m.NewHost = cmp.Or(member.New, content.Host)
 		}

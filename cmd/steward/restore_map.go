@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore"
+	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/move"
 )
 
@@ -24,6 +25,8 @@ const (
 	// mapFile, in the state directory, has the map with which this machine's kit was restored.
 	mapFile = "map.json"
 	mapMax  = 1 << 20
+
+	cloneNeedsMap = "--clone needs other addresses than the backed-up cluster has: pass --map"
 )
 
 func mapFlag(more string) cli.Flag {
@@ -38,16 +41,12 @@ func typedMap(s *session) (*move.Map, error) {
 	return move.Parse(s.words("map"))
 }
 
-// saveMap keeps a resolved map for `restore plan`.
-func saveMap(s *session, m *move.Map) error {
-	text, err := json.Marshal(m)
+// writeState keeps a value in a file of the state directory.
+func writeState(s *session, file string, v any) error {
+	text, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	return writeState(s, mapFile, text)
-}
-
-func writeState(s *session, file string, text []byte) error {
 	dir, err := rootdir.MakeState(s.stateDir())
 	if err != nil {
 		return err
@@ -55,17 +54,21 @@ func writeState(s *session, file string, text []byte) error {
 	return atomicfile.Write(filepath.Join(dir, file), text, 0o600)
 }
 
-// savedMap returns the map that saveMap has kept; nil if there is none.
-func savedMap(s *session) (m *move.Map, err error) {
-	var text []byte
+func readState(s *session, file string, v any) error {
 	dir, err := rootdir.OpenState(s.stateDir())
-	if err == nil {
-		text, err = rootdir.ReadFile(filepath.Join(dir, mapFile), mapMax)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &m)
+	text, err := rootdir.ReadFile(filepath.Join(dir, file), mapMax)
+	if err != nil {
+		return err
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	return json.Unmarshal(text, v)
+}
+
+// savedMap returns the resolved map of this machine's kit; nil if there is none.
+func savedMap(s *session) (m *move.Map, err error) {
+	if err := readState(s, mapFile, &m); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fail.Hint(fmt.Errorf("read the map of this machine's kit: %w", err), "pass it with --map")
 	}
 	return m, nil
@@ -94,7 +97,7 @@ func (r *restoration) useMap(o *restore.Options) {
 			return nil, fail.Refused(
 				fmt.Errorf("this machine's etcd is %s at %s, which is no new member in the map", o.Etcd.Name,
 					o.Etcd.PeerURLs),
-				"on each new machine: "+kitCommand(append(repeatArgs(r.session, "map"), r.commonArgs()...)))
+				"on each new machine: "+kitHint(r.session, cluster.Kit{}, m.Text))
 		}
 		return r.moved, nil
 	}
@@ -115,7 +118,7 @@ func (r *restoration) checkMove(ctx context.Context) error {
 	clone := r.Bool("clone")
 	switch {
 	case r.moved == nil && clone:
-		return r.usage("--clone needs other addresses than the backed-up cluster has: pass --map")
+		return r.usage(cloneNeedsMap)
 	case r.moved == nil:
 		return nil
 	case clone:

@@ -165,7 +165,7 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 		return nil, err
 	}
 	m := r.site.Machine
-	if err := checkConfigured(m, r.site.Etcd); err != nil {
+	if err := checkConfigured(s, m, s.value("map", "")); err != nil {
 		return nil, err
 	}
 	if err := checkFence(m, r.site.Etcd); err != nil {
@@ -213,7 +213,7 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 // completeBasis decides the rest once the restore point is known. Questions come before the trial, which is
 // slow.
 func (r *restoration) completeBasis(ctx context.Context, o restore.Options) error {
-	r.encryptAsBefore()
+	r.basis.Recipients = encryptAsBefore(r.session, r.point.Located().Snapshot.Object.Recipients)
 	if err := r.checkOld(ctx); err != nil {
 		return err
 	}
@@ -230,13 +230,14 @@ func (r *restoration) completeBasis(ctx context.Context, o restore.Options) erro
 }
 
 // encryptAsBefore lets the new cluster's first backup have the recipients of the restored one, if none are
-// configured here: that must not stop a restore.
-func (r *restoration) encryptAsBefore() {
-	before := r.point.Located().Snapshot.Object.Recipients
-	if _, err := r.cfg.Recipients(); err != nil && len(before) > 0 {
-		r.note("no recipients are configured here: new backups are encrypted like the restored one")
-		r.cfg.Encryption.Recipients = before
+// configured here: that must not stop a restore. It returns them if they are used.
+func encryptAsBefore(s *session, before []string) []string {
+	if _, err := s.cfg.Recipients(); err == nil || len(before) == 0 {
+		return nil
 	}
+	s.note("no recipients are configured here: new backups are encrypted like the restored one")
+	s.cfg.Encryption.Recipients = before
+	return before
 }
 
 // prepare plans the restore of this machine's member into a directory beside the present one. What the other
@@ -310,13 +311,16 @@ func restoreSite(ctx context.Context, s *session) (*act.Site, error) {
 	if err == nil {
 		site.Repo, err = s.repository(ctx)
 	}
+	if err == nil {
+		s.restored = site.Repo.Cluster()
+	}
 	return site, err
 }
 
 // offlineSite is restoreSite without a repository.
 func offlineSite(s *session) (*act.Site, error) {
 	access, err := s.access()
-	if err != nil {
+	if err != nil && !isKitUnfinished(s) { // the rest of the kit has what is missing
 		return nil, err
 	}
 	m := host.Detect("/")

@@ -172,6 +172,7 @@ func (j *joined) restoreActions(ctx context.Context) (plan.Actions, error) {
 	if err := inferEtcd(j.session); err != nil { // for `steward plan run`
 		return nil, err
 	}
+	encryptAsBefore(j.session, b.Recipients)
 	site, err := restoreSite(ctx, j.session)
 	if err != nil {
 		return nil, err

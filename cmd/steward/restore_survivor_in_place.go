@@ -63,7 +63,7 @@ func (s survivors) inPlace() (*survivor.InPlace, error) {
 			return nil, s.usage("--in-place uses this machine's etcd, and cannot be combined with --%s", name)
 		}
 	}
-	if err := checkConfigured(s.machine, s.String("etcd")); err != nil {
+	if err := checkConfigured(s.session, s.machine, ""); err != nil {
 		return nil, err
 	}
 	if j, _, err := keptRestore(s.session); err == nil { // it may hold etcd

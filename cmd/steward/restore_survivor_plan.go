@@ -47,7 +47,7 @@ func (s survivors) leadsToPlan(ctx context.Context) (bool, error) {
 }
 
 func (s survivors) checkPlannable(ctx context.Context) error {
-	if err := cmp.Or(checkPlanFlags(s.session), checkConfigured(s.machine, s.String("etcd"))); err != nil {
+	if err := cmp.Or(checkPlanFlags(s.session), checkConfigured(s.session, s.machine, "")); err != nil {
 		return err
 	}
 	if err := checkFence(s.machine, s.String("etcd")); err != nil { // before stopOwn parks any manifest

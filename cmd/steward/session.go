@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -30,6 +31,8 @@ type session struct {
 	repos []*repo.Repo
 	// opened reports that the command has opened a restore plan.
 	opened bool
+	// restored is the cluster whose repository a restore reads, and continues. It need not be configured.
+	restored string
 	// links lead to objects of the store that this machine may not be allowed to read.
 	links map[string]string
 	// vouched are further hosts whose backups are used: those that the maker of a plan trusts.
@@ -79,6 +82,10 @@ func (c *call) resolveConfig() (*config.Config, error) {
 	}
 	if used := uses[strings.TrimPrefix(c.Command.HelpName, "steward ")]; used != 0 {
 		opts.NoEtcd = used&anyEtcd == 0
+	}
+	if name := c.Command.HelpName; opts.Etcd != "" &&
+		(name == "steward restore plan" || name == "steward restore run") && !hasMember(host.Detect("/")) {
+		opts.Etcd = "" // it comes with the node kit
 	}
 	if path := c.value("config", "STEWARD_CONFIG"); path != "" {
 		opts.Path, opts.Optional = path, false

@@ -65,6 +65,8 @@ type Basis struct {
 	Signers []trust.Pin `json:"signers,omitempty"`
 	// AllowUnsigned is why it uses backups that are not trusted; "" if it does not.
 	AllowUnsigned string `json:"allow_unsigned,omitempty"`
+	// Recipients are those of the restored backup, if the first machine has none for the new cluster's.
+	Recipients []string `json:"recipients,omitempty"`
 
 	// Members are those of the new cluster. The first one's machine also does what concerns all of them.
 	Members []Member `json:"members"`

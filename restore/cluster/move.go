@@ -1,13 +1,11 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/fail"
 	"etcd-steward/restore/move"
 )
 
@@ -29,13 +27,7 @@ func (b *Basis) Move(to []manifest.ClusterMember, clone bool) error {
 		return nil
 	}
 	b.Old = nil
-	for _, host := range b.hosts() {
-		if slices.Contains(old, host) {
-			return fail.Refused(fmt.Errorf("the clone would use %s, an address of the original", host),
-				"give every member a new address with --map")
-		}
-	}
-	return nil
+	return move.CheckApart(b.hosts(), old)
 }
 
 func (b Basis) hosts() []string {

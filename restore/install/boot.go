@@ -47,6 +47,10 @@ func (p *Plan) Boot(ctx context.Context, c *setup.Control) (started []string, er
 			continue
 		}
 		one := p.enable(ctx, c, w)
+		// It may run with the files of an earlier kit. A restore restarts the control plane, but no kubelet.
+		if one == nil && i == len(m.Parts) && p.Count(Replace) > 0 {
+			one = c.Stop(ctx, w)
+		}
 		if one == nil {
 			one = c.Begin(ctx, w)
 		}

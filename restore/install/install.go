@@ -101,20 +101,25 @@ func isManifest(k *kit.Kit, e kit.Entry) bool {
 // CheckNoData refuses a machine that is a member: a kit could replace newer certificates and settings.
 func CheckNoData(m *host.Machine) error {
 	for i := range m.Etcds {
-		dir, err := m.Etcds[i].DataDir()
-		if err != nil {
+		if err := CheckEmpty(m, &m.Etcds[i]); err != nil {
 			return err
-		}
-		if d, err := disk.Inspect(m.Path(dir)); err != nil {
-			return err
-		} else if d.Exists && !d.Empty {
-			return fail.Refused(fmt.Errorf("this machine is a member: %s has data in %s",
-				m.Etcds[i].Label(), dir),
-				"to get single files, restore to another directory: --to DIR; if the data are worthless, "+
-					"stop etcd and rename its directory")
 		}
 	}
 	return nil
+}
+
+// CheckEmpty is CheckNoData for one etcd.
+func CheckEmpty(m *host.Machine, e *host.Workload) error {
+	dir, err := e.DataDir()
+	if err != nil {
+		return err
+	}
+	if d, err := disk.Inspect(m.Path(dir)); err != nil || !d.Exists || d.Empty {
+		return err
+	}
+	return fail.Refused(fmt.Errorf("this machine is a member: %s has data in %s", e.Label(), dir),
+		"to get single files, restore to another directory: --to DIR; if the data are worthless, "+
+			"stop etcd and rename its directory")
 }
 
 // PrepareDir plans to write a whole kit below a directory, which must be empty or missing.
@@ -200,6 +205,9 @@ func (p *Plan) decide(f *File, now time.Time) error {
 	f.Action, f.Kept = Replace, name+".steward-"+disk.AsideSuffix(now)
 	if path.Dir(name) == p.machine.Manifests { // in which the kubelet runs every file
 		f.Kept = path.Join(path.Dir(p.machine.Manifests), "steward-kept", path.Base(f.Kept))
+	}
+	if _, _, err := p.machine.Tree().Entry(f.Kept); err == nil { // of an earlier run in the same second
+		return p.decide(f, now.Add(time.Second))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ package move
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
 	"regexp"
@@ -136,6 +137,34 @@ func (m *Map) MemberAt(urls []string) (Member, bool) {
 func (m *Map) ReusesHost() bool {
 	return slices.ContainsFunc(m.Members,
 		func(x Member) bool { return m.Hosts[x.IP] != "" || slices.Contains(m.LeftOut, x.IP) })
+}
+
+// CheckClone refuses a resolved map that leads to the address of an old member, which continues to run.
+func (m *Map) CheckClone() error {
+	old, used := slices.Clone(m.LeftOut), slices.Sorted(maps.Values(m.Hosts))
+	for _, x := range m.Members {
+		old, used = append(old, x.OldHosts...), append(used, x.IP)
+	}
+	return CheckApart(used, old)
+}
+
+// CheckApart refuses a clone that has one of the original's hosts.
+func CheckApart(clone, original []string) error {
+	for _, host := range clone {
+		if slices.Contains(original, host) {
+			return fail.Refused(fmt.Errorf("the clone would use %s, an address of the original", host),
+				"give every member a new address with --map")
+		}
+	}
+	return nil
+}
+
+// Entries returns the map as it was typed; "" for nil.
+func (m *Map) Entries() string {
+	if m == nil {
+		return ""
+	}
+	return m.Text
 }
 
 // Apply returns the members of the new cluster. Those of a second etcd on the same hosts move with them.

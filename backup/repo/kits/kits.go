@@ -124,7 +124,16 @@ func (ks Kits) Find(ctx context.Context, host string, id object.SnapshotID) (*Ki
 
 // isPinned reports whether the pinned keys decide about the kits of a host.
 func (ks Kits) isPinned(host string) bool {
-	return ks.docs.Trust.Decided() || slices.ContainsFunc(ks.docs.Trust.Pins(),
+	return ks.docs.Trust.Decided() || ks.hasKey(host)
+}
+
+// Trusts reports whether kits of a host can be used: a key of it is pinned, or signatures are not enforced.
+func (ks Kits) Trusts(host string) bool {
+	return ks.hasKey(host) || ks.docs.Trust.Uses(trust.Verdict{State: trust.Unknown})
+}
+
+func (ks Kits) hasKey(host string) bool {
+	return slices.ContainsFunc(ks.docs.Trust.Pins(),
 		func(p trust.Pinned) bool { return p.Host == host && p.Roles&trust.Host != 0 })
 }
 
@@ -148,26 +157,36 @@ func (ks Kits) All(ctx context.Context) (all []*Kit, err error) {
 		return nil, err
 	}
 	for _, host := range hosts {
-		listed, err := ks.versions(ctx, host)
+		some, err := ks.History(ctx, host)
 		if err != nil {
 			return nil, err
 		}
-		counted := 0
-		for _, l := range listed[:min(len(listed), manifestsRead)] {
-			k, err := ks.read(ctx, l)
-			if err != nil && !sealed.Unusable(err) {
-				return nil, err
-			}
-			if err != nil {
-				continue
-			}
-			all = append(all, k)
-			if ks.docs.Trust.Believes(k.Signed) {
-				counted++
-			}
-			if counted == versionsListed {
-				break
-			}
+		all = append(all, some...)
+	}
+	return all, nil
+}
+
+// History is All for one host.
+func (ks Kits) History(ctx context.Context, host string) (all []*Kit, err error) {
+	listed, err := ks.versions(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+	counted := 0
+	for _, l := range listed[:min(len(listed), manifestsRead)] {
+		k, err := ks.read(ctx, l)
+		if err != nil && !sealed.Unusable(err) {
+			return nil, err
+		}
+		if err != nil {
+			continue
+		}
+		all = append(all, k)
+		if ks.docs.Trust.Believes(k.Signed) {
+			counted++
+		}
+		if counted == versionsListed {
+			break
 		}
 	}
 	return all, nil
