@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -15,6 +16,9 @@ const (
 	encryptionFile = "/etc/kubernetes/encryption.yaml"
 	// noPoint ends `restore plan` after it has restored the kit.
 	noPoint = "--to-revision=999999999"
+	// secretData is a Secret as k8s.io/apiserver 0.36.3 encrypts it with secretKey, without the prefix.
+	secretData = "QvcQH2MF9F6YD7ImDyzBj+tvC+T0nujP8280WMRhuByDhJo284y8YkLIknhrSMd4"
+	secretKey  = "c2VjcmV0IGlzIHNlY3VyZSwgaXMgaXQ/IHllcyBpdCE="
 )
 
 // emptyMasters are three masters with two etcds each, of which only the programs are left: not even
@@ -74,12 +78,19 @@ func (f *emptyMasters) useKey(m *machines.Machine, name string) {
 	m.WriteFile(f.t, encryptionFile, fmt.Sprintf(`apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration # of %s
 resources: [{resources: [secrets], providers: [{aescbc: {keys: [{name: %s, secret: %s}]}}]}]
-`, m.Name, name, strings.Repeat("A", 32)), 0o600, "")
+`, m.Name, name, secretKey), 0o600, "")
 }
 
 func (f *emptyMasters) loseAll() {
 	t := f.t
 	f.putKey("good")
+	data, err := base64.StdEncoding.DecodeString(secretData)
+	if err == nil { // of a resource that no API server lists, since it is not a whole object
+		_, err = f.c.Client(t).Put(t.Context(), "/registry/vaults/n/a", "k8s:enc:aescbc:v1:old:"+string(data))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, m := range f.c.Members {
 		f.c.RunAPIServerUnit(t, m, f.events)
 		m.Script(t, "systemctl kill -s KILL kube-apiserver; systemctl stop kube-apiserver; "+
@@ -123,9 +134,15 @@ func (f *emptyMasters) firstKit() {
 	f.says(f.run(2, f.m1, f.trusting("restore plan --clone")...), "pass --map")
 	f.typeKitHint(f.m2, f.run(2, f.m2, f.trusting("restore plan --allow-unsigned test")...))
 	f.says(f.run(4, f.m1, f.trusting("restore plan --cluster prod "+noPoint)...), "restored the node kit")
+	f.run(0, f.m1, f.trusting("restore plan --dry-run --skip-check secrets")...)
+	r = f.run(4, f.m1, f.trusting("restore plan")...)
+	f.says(r, "with the key old of aescbc, which this API server does not have")
+	f.types(f.m1, findAdvice(f.t, r, `steward backup kit --list[^)]*`), true).awaits(f.oldKit["m1"])
+	older := strings.Replace(findAdvice(f.t, r, `steward restore kit [^;]*`), "--id ID", "--id "+f.oldKit["m1"],
+		1)
 
 	f.m1.Script(f.t, "mount --bind -o ro /etc/kubernetes /etc/kubernetes")
-	f.run(1, f.m1, f.trusting("restore kit --host m1 --id "+f.oldKit["m1"])...)
+	f.types(f.m1, older+" --yes; test $? = 1", true).ends()
 	f.m1.Script(f.t, "umount /etc/kubernetes")
 	r = f.run(4, f.m1, f.trusting("restore plan --allow-unsigned test --dry-run")...)
 	f.says(r, "node kit was interrupted")
@@ -174,7 +191,8 @@ func (f *emptyMasters) joinLate() {
 
 	// The kit is interrupted between etcd's settings and its certificates.
 	f.m3.Script(f.t, "mount --bind -o ro /etc/ssl /etc/ssl")
-	f.says(f.run(1, f.m3, f.command(join, siteIdentity)...), "read-only file system")
+	findAdvice(f.t, f.run(1, f.m3, f.command(join, siteIdentity)...),
+		"read-only file system.* hint: .*steward restore run --store")
 	f.m3.Script(f.t, "umount /etc/ssl")
 	f.run(0, f.m3, f.command(join, siteIdentity)...)
 }

@@ -119,7 +119,7 @@ func (r *restoration) checkOld(ctx context.Context) error {
 	if err := r.checkMove(ctx); err != nil {
 		return err
 	}
-	r.warnings = append(r.warnings, r.present.losses(r.point.Revision, r.point.Located().Top)...)
+	r.warnings = append(r.warnings, r.present.losses(r.point.Located(), r.basis.Clone)...)
 	for _, m := range r.present.Members {
 		r.basis.AddOld(m.Name, m.PeerURLs, m.ClientURLs)
 	}

@@ -198,6 +198,7 @@ func (r *restoration) locateSecondary(ctx context.Context, s *cluster.Secondary,
 		Etcd: restore.EtcdHere(site.Machine, s.Etcd, ""), InitialCluster: s.Basis.InitialCluster,
 		InitialClusterToken: s.Basis.Token,
 	}
+	o.Served = surveyPresent(ctx, site.Access, o.Etcd).revision
 	p, err := prepareBeside(ctx, o)
 	if err != nil {
 		return err

@@ -22,11 +22,12 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 	r.Invitation = func(*plan.Plan, string) string { return a.restoreCommand("run") }
 	r.Without = func(party string) string { return a.restoreCommand("run") + " --without " + party }
 	err := a.runPart(ctx, r, p, party)
+	run, back := a.restoreCommand("run"), a.restoreCommand("rollback")
 	if ctx.Err() != nil {
-		a.note("interrupted; resume: steward restore run; bring the old state back: steward restore rollback")
+		a.note("interrupted; resume: %s; bring the old state back: %s", run, back)
 	}
 	if err != nil {
-		return adviseOffline(a.session, "run", err)
+		return adviseOffline(a.session, "run", hintCommands(err, p, run, back))
 	}
 	state, err := r.State(ctx, p)
 	if err != nil {

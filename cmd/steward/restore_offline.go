@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,11 +72,21 @@ func withLate(s *session, verb string) string {
 }
 
 // hintOffline makes the commands in the hint of a step work without the store.
-func hintOffline(j *joined, party string, err error) error {
+func hintOffline(j *joined, err error) error {
 	run, back := withLate(j.session, "run")+" --offline", j.restoreCommand("rollback")+" --offline"
-	of := fmt.Sprintf(" %s --party %s", j.plan.ID, party)
-	return fail.Hint(err, strings.NewReplacer("steward restore run", run, "steward restore rollback", back,
-		"steward plan run"+of, run, "steward plan rollback"+of, back).Replace(fail.HintOf(err)))
+	return hintCommands(err, j.plan, run, back)
+}
+
+// hintCommands replaces the commands in a hint that resume a restore, or roll it back. Steps do not know the
+// flags that these need. Commands that have them stay unchanged.
+func hintCommands(err error, p *plan.Plan, run, back string) error {
+	pairs := []string{run, run, back, back, "steward restore run", run, "steward restore rollback", back}
+	for _, party := range slices.Backward(slices.Sorted(slices.Values(p.Parties()))) { // m10 before m1
+		of := fmt.Sprintf(" %s --party %s", p.ID, party)
+		pairs = append(pairs, "steward plan run"+of, run, "steward plan rollback"+of, back)
+	}
+	pairs = append(pairs, "steward plan rollback "+p.ID, back)
+	return fail.Hint(err, strings.NewReplacer(pairs...).Replace(fail.HintOf(err)))
 }
 
 // adviseOffline adds to a failure of the store how a restore continues without it.
@@ -145,7 +156,7 @@ func runOffline(ctx context.Context, s *session) error {
 	}
 	left, err := j.runner.Local().Run(ctx, j.plan, party, late)
 	if err != nil {
-		return hintOffline(j, party, err)
+		return hintOffline(j, err)
 	}
 	if left != nil && left.Action != cluster.Backup {
 		return fail.Refused(fmt.Errorf("this master has no data yet: step %s needs the store", left.Name),
@@ -175,7 +186,7 @@ func rollbackOffline(ctx context.Context, s *session) error {
 		return err
 	}
 	if err := j.runner.Local().Rollback(ctx, j.plan, party); err != nil {
-		return hintOffline(j, party, err)
+		return hintOffline(j, err)
 	}
 	if err := forgetKeys(ctx, j.runner, j.plan, false); err != nil {
 		return err

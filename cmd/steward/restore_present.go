@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -44,20 +45,20 @@ func surveyPresent(ctx context.Context, access probe.Access, own *restore.Etcd) 
 	return p
 }
 
-// losses returns the warnings of a restore to a revision. stored is the newest one of its timeline.
-func (p presentCluster) losses(restored, stored revision.Revision) (all []string) {
+// losses returns the warnings of a restore to a point. A clone's revisions are not those of the store.
+func (p presentCluster) losses(to *point.Located, clone bool) (all []string) {
 	if p.Quorum {
 		all = append(all, fmt.Sprintf("THIS CLUSTER WORKS: %d of %s answer. Everything written after the "+
 			"restore point, also from now on, will be lost. If only one member is broken: steward member "+
 			"replace NAME; for single objects: steward keys history KEY", p.answering,
 			term.Counted(len(p.Members), "member", "members")))
 	}
-	if p.revision <= stored {
+	if clone || p.revision <= to.Top {
 		return all
 	}
 	text := fmt.Sprintf("etcd has reached revision %d, which is %d after the restore point; its data are "+
-		"renamed, not backed up", p.revision, p.revision-restored)
-	if !p.Quorum && restored == stored {
+		"renamed, not backed up", p.revision, p.revision-to.Revision)
+	if !p.Quorum && to.Revision == to.Top {
 		text += "; to lose less: steward restore survivor"
 	}
 	return append(all, text)

@@ -164,10 +164,7 @@ func (s survivors) options() (o survivor.Options, err error) {
 	}
 	own, missing := s.machine.Etcd(s.String("etcd"))
 	o.Programs = setup.Binaries(s.machine, own)
-	self, err := os.Executable()
-	if err != nil {
-		return o, err
-	}
+	self := ownProgram()
 	o.Own, o.Checker = []string{self, serveName}, survivor.Checker{self, checkerName, "--"}
 	if path := s.String("etcd-binary"); path != "" {
 		o.Programs, o.Own = []string{path}, nil

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"os"
+
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/restore/survivor"
 )
 
@@ -11,6 +14,14 @@ const (
 	serveName   = "survivor-etcd"
 	checkerName = "survivor-check"
 )
+
+// ownProgram returns a path that runs this program, also if its file was removed since it started.
+func ownProgram() string {
+	if path, err := os.Executable(); err == nil && disk.Exists(path) {
+		return path
+	}
+	return "/proc/self/exe"
+}
 
 func survivorEtcdCommand() *cli.Command {
 	return &cli.Command{

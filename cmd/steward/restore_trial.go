@@ -2,13 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore"
+	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
 )
 
@@ -56,12 +59,17 @@ func (r *restoration) rehearse(ctx context.Context) error {
 }
 
 func (r *restoration) runTrial(ctx context.Context) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
 	r.note("rebuilding revision %d on trial, and starting etcd on it", r.point.Revision)
-	return r.site.Try(ctx, &r.basis, []string{self, serveName})
+	err := r.site.Try(ctx, &r.basis, []string{ownProgram(), serveName})
+	// An edited configuration would match none of the other masters' kits.
+	if from := waitingKit(r.session).Host; from != "" && errors.Is(err, act.ErrUnreadable) {
+		list := restore.Command{Args: append([]string{"steward", "backup", "kit", "--list"},
+			r.commonArgs()...)}
+		return fail.Hint(err, fmt.Sprintf("find the node kit of that time (%s), and plan again after: %s; "+
+			"to do without these objects, add --skip-check secrets", list,
+			kitHint(r.session, cluster.Kit{Host: from, ID: "ID"}, "")))
+	}
+	return err
 }
 
 // otherClients describes the API servers that no step of a plan stops; "" if none are known.

@@ -3,6 +3,7 @@ package act
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +15,9 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
 )
+
+// ErrUnreadable is returned for restored objects that an API server cannot decrypt.
+var ErrUnreadable = errors.New("would be unreadable")
 
 // maxUnreadable bounds the memory for objects that cannot be decrypted.
 const maxUnreadable = 100_000
@@ -48,9 +52,14 @@ func checkSecrets(ctx context.Context, j *job, dataDir string) error {
 		return err
 	}
 	first := slices.Min(slices.Collect(maps.Keys(unreadable)))
-	return fail.Refused(fmt.Errorf("%s would be unreadable: %.400s",
-		term.Counted(len(unreadable), "object", "objects"), unreadable[first].Error()),
-		"add the key to its EncryptionConfiguration, and run the same command again; the node kit of that "+
-			"time has it: steward backup kit --list, then steward restore kit --host HOST --id ID --to DIR; "+
-			"to do without, make the plan with --skip-check secrets")
+	hint := "add the key to its EncryptionConfiguration, and run the same command again; the node kit of " +
+		"that time has it: steward backup kit --list, then steward restore kit --host HOST --id ID --to DIR"
+	switch {
+	case j.Plan.ID == "":
+		hint += "; to do without, add --skip-check secrets"
+	case !j.isLate(j.Step.Party):
+		hint += "; to do without: steward restore rollback, and plan again with --skip-check secrets"
+	}
+	return fail.Refused(fmt.Errorf("%s %w: %.400s", term.Counted(len(unreadable), "object", "objects"),
+		ErrUnreadable, unreadable[first].Error()), hint)
 }

@@ -48,7 +48,7 @@ func (p *Plan) Boot(ctx context.Context, c *setup.Control) (started []string, er
 		}
 		one := p.enable(ctx, c, w)
 		// It may run with the files of an earlier kit. A restore restarts the control plane, but no kubelet.
-		if one == nil && i == len(m.Parts) && p.Count(Replace) > 0 {
+		if one == nil && i == len(m.Parts) {
 			one = c.Stop(ctx, w)
 		}
 		if one == nil {

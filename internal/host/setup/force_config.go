@@ -44,7 +44,8 @@ func useConfigCopy(ed editor, w *host.Workload, changes map[string]string) error
 	}
 	inside, outside := configCopy(w.ConfigArg), configCopy(w.Config)
 	mounted, _ := w.HostPath(inside) // it differs if the file is mounted without its directory
-	if w.Kind == host.Unit && mounted != outside {
+	// Without any argument, the command may be the image's own, which a flag would replace.
+	if len(w.Launch.Args) == 0 || w.Kind == host.Unit && mounted != outside {
 		return nil
 	}
 	if err := copyConfig(ed.Machine, w, outside, changes); err != nil {

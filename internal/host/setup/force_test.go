@@ -35,6 +35,8 @@ func TestForceConfigFile(t *testing.T) {
 		"pod, shell":   {manifest, fmt.Sprintf(pod, "sh, -c, etcd --config-file /conf/etcd.yml", ""), false},
 		"docker":       {service, fmt.Sprintf(docker, ""), true},
 		"docker, file": {service, fmt.Sprintf(docker, "/etcd.yml"), false},
+		"docker, variable": {service, "[Service]\nExecStart=/usr/bin/docker run --net=host " +
+			"-v /srv/conf:/conf -e ETCD_CONFIG_FILE=/conf/etcd.yml etcd:v3.6.0\n", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
