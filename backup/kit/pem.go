@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"strings"
+
+	"etcd-steward/internal/pki"
 )
 
 // maxBlocks bounds how many PEM blocks of one file are read. The bundle of a distribution has about 150.
@@ -53,25 +55,8 @@ func publicKey(b *pem.Block) crypto.PublicKey {
 			return key
 		}
 	}
-	if key := privateKey(b); key != nil {
+	if key := pki.PrivateKey(b); key != nil {
 		return key.Public()
-	}
-	return nil
-}
-
-func privateKey(b *pem.Block) crypto.Signer {
-	var key any
-	var err error
-	switch b.Type {
-	case "PRIVATE KEY":
-		key, err = x509.ParsePKCS8PrivateKey(b.Bytes)
-	case "RSA PRIVATE KEY":
-		key, err = x509.ParsePKCS1PrivateKey(b.Bytes)
-	case "EC PRIVATE KEY":
-		key, err = x509.ParseECPrivateKey(b.Bytes)
-	}
-	if private, ok := key.(crypto.Signer); ok && err == nil {
-		return private
 	}
 	return nil
 }

@@ -112,7 +112,7 @@ func (r *renewer) learnPEM(file string, text []byte) {
 		}
 	}
 	eachBlock(text, func(b *pem.Block) {
-		if key := privateKey(b); key != nil {
+		if key := pki.PrivateKey(b); key != nil {
 			if der, err := x509.MarshalPKIXPublicKey(key.Public()); err == nil {
 				r.keys[string(der)] = key
 			}

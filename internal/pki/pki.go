@@ -3,6 +3,7 @@
 package pki
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
@@ -16,17 +17,18 @@ import (
 )
 
 const (
-	// validity is that of kubeadm's certificates.
-	validity = 365 * 24 * time.Hour
-	// backdating lets machines whose clocks are behind accept a new certificate.
-	backdating = time.Hour
+	// Validity is that of kubeadm's certificates.
+	Validity = 365 * 24 * time.Hour
+	// Backdating lets machines whose clocks are behind accept a new certificate.
+	Backdating = time.Hour
 )
 
 // A Leaf describes the successor of a certificate.
 type Leaf struct {
 	Old        *x509.Certificate
 	CommonName string
-	Hosts      []string // DNS names and IP addresses
+	Hosts      []string      // DNS names and IP addresses
+	Validity   time.Duration // 0: a year
 }
 
 // LeafOf returns a successor with unchanged names.
@@ -48,13 +50,13 @@ func (l Leaf) SatisfiedBy(cert *x509.Certificate, now time.Time) bool {
 		now.Before(cert.NotAfter) && have.CommonName == l.CommonName && !slices.ContainsFunc(l.Hosts, lacks)
 }
 
-// Issue returns the certificate. It is valid for a year, but not for longer than its authority.
+// Issue returns the certificate. It has a random serial number, and does not outlive its authority.
 func (l Leaf) Issue(ca *x509.Certificate, caKey crypto.Signer, now time.Time) (*x509.Certificate, error) {
 	if !now.Before(ca.NotAfter) {
 		return nil, fmt.Errorf("certificate authority %s has expired", ca.Subject)
 	}
 	t := l.template()
-	t.NotBefore, t.NotAfter = now.Add(-backdating), now.Add(min(validity, ca.NotAfter.Sub(now)))
+	t.NotBefore, t.NotAfter = now.Add(-Backdating), now.Add(min(cmp.Or(l.Validity, Validity), ca.NotAfter.Sub(now)))
 	der, err := x509.CreateCertificate(rand.Reader, t, ca, l.Old.PublicKey, caKey)
 	if err != nil {
 		return nil, fmt.Errorf("issue a certificate for %s: %w", t.Subject, err)
@@ -96,4 +98,22 @@ func (l Leaf) template() *x509.Certificate {
 		}
 	}
 	return t
+}
+
+// PrivateKey returns the key in a block of PKCS #1, PKCS #8 or SEC 1; nil if it has none that can sign.
+func PrivateKey(b *pem.Block) crypto.Signer {
+	var key any
+	var err error
+	switch b.Type {
+	case "PRIVATE KEY":
+		key, err = x509.ParsePKCS8PrivateKey(b.Bytes)
+	case "RSA PRIVATE KEY":
+		key, err = x509.ParsePKCS1PrivateKey(b.Bytes)
+	case "EC PRIVATE KEY":
+		key, err = x509.ParseECPrivateKey(b.Bytes)
+	}
+	if private, ok := key.(crypto.Signer); ok && err == nil {
+		return private
+	}
+	return nil
 }
