@@ -48,7 +48,7 @@ func action(f func(ctx context.Context, c *call) error) cli.ActionFunc {
 		default:
 			return c.usage("-o %s: want table, wide or json", out)
 		}
-		if err := c.checkArgs(); err != nil {
+		if err := checkArgs(c); err != nil {
 			return err
 		}
 		ctx := cc.Context
@@ -73,7 +73,7 @@ func (c *call) usage(format string, a ...any) error {
 
 // checkArgs compares the number of arguments with the command's ArgsUsage: those in brackets may be missing,
 // and the last one may be repeated if it ends with dots.
-func (c *call) checkArgs() error {
+func checkArgs(c *call) error {
 	want, have := strings.Fields(c.Command.ArgsUsage), c.Args().Slice()
 	for _, name := range want[min(len(have), len(want)):] {
 		if name[0] != '[' {

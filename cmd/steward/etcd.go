@@ -110,7 +110,7 @@ func (s *session) site() (*act.Site, error) {
 }
 
 // restorePlace returns the arguments of a restore on this machine that are known from its etcd's settings.
-func (s *session) restorePlace(m *host.Machine) (p membership.Place) {
+func restorePlace(s *session, m *host.Machine) (p membership.Place) {
 	if !s.cfg.Encryption.None && s.cfg.Encryption.IdentityFile == "" {
 		p.Flags = "--identity steward-identity.txt"
 	}

@@ -86,7 +86,7 @@ func (s *session) checkup() (*checkup.Checkup, error) {
 	if k.Cluster, err = s.cluster(); err != nil {
 		return nil, err
 	}
-	k.Place = s.restorePlace(k.Machine)
+	k.Place = restorePlace(s, k.Machine)
 	k.Access, err = s.readAccess()
 	return k, err
 }

@@ -61,7 +61,7 @@ func (s *session) newChange(ctx context.Context, op host.Operation) (*change, er
 	}
 	origin := membership.Origin{
 		View: v, At: membership.Now(), Host: hostname(), Force: s.String("force"),
-		Like: site.Host.Like(v), Place: s.restorePlace(site.Host.Machine),
+		Like: site.Host.Like(v), Place: restorePlace(s, site.Host.Machine),
 		Lookup: func(name string) ([]string, error) {
 			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 			defer cancel()

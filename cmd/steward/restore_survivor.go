@@ -272,7 +272,7 @@ func (s survivors) running(ctx context.Context, urls []string) (all []survivor.R
 // next returns the commands that restore the snapshot on this machine.
 func (s survivors) next(r survivor.Result) (all []string) {
 	add := func(args ...string) { all = append(all, restore.Command{Args: args}.String()) }
-	place := s.restorePlace(s.machine)
+	place := restorePlace(s.session, s.machine)
 	for _, m := range r.Best().Members {
 		if place.Name == "" && m.Name == r.Best().Name && len(m.PeerURLs) > 0 {
 			place.Name, place.PeerURL = m.Name, m.PeerURLs[0]

@@ -21,6 +21,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/membership/pki"
 )
 
 // session is a call with its configuration. It opens the store, the repository and etcd.
@@ -39,6 +40,8 @@ type session struct {
 	vouched []trust.Pin
 	// typedIdentities spare a person a second question.
 	typedIdentities []age.Identity
+	// ca is kept once its key was read, which may have come from standard input.
+	ca *pki.Authority
 }
 
 // configured is action for a command that needs the configuration.

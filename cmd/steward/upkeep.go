@@ -99,7 +99,7 @@ func (u *upkeep) requirePassed(gates []gate.Gate) error {
 	if err == nil {
 		return nil
 	}
-	if next := membership.Advise(u.view, u.restorePlace(host.Detect("/")), 0).Next(); next != "" {
+	if next := membership.Advise(u.view, restorePlace(u.session, host.Detect("/")), 0).Next(); next != "" {
 		return fail.Hint(err, next)
 	}
 	return err

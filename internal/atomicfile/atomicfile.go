@@ -21,7 +21,16 @@ func Write(path string, data []byte, mode os.FileMode) error {
 }
 
 // WriteWith is [Write] with a function that sets the mode and the owner of the new file.
-func WriteWith(path string, data []byte, prepare func(*os.File) error) (err error) {
+func WriteWith(path string, data []byte, prepare func(*os.File) error) error {
+	return writeFile(path, data, prepare, true)
+}
+
+// Create writes a new file that belongs to this process's user. It fails with [os.ErrExist] if path exists.
+func Create(path string, data []byte, mode os.FileMode) error {
+	return writeFile(path, data, func(f *os.File) error { return f.Chmod(mode) }, false)
+}
+
+func writeFile(path string, data []byte, prepare func(*os.File) error, replace bool) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix(path)+"*")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
@@ -37,7 +46,7 @@ func WriteWith(path string, data []byte, prepare func(*os.File) error) (err erro
 	if _, err := f.Write(data); err != nil {
 		return err
 	}
-	return Commit(f, path, true)
+	return Commit(f, path, replace)
 }
 
 // tempPrefix and a number are the name of a temporary file for path.

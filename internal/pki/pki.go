@@ -56,7 +56,8 @@ func (l Leaf) Issue(ca *x509.Certificate, caKey crypto.Signer, now time.Time) (*
 		return nil, fmt.Errorf("certificate authority %s has expired", ca.Subject)
 	}
 	t := l.template()
-	t.NotBefore, t.NotAfter = now.Add(-Backdating), now.Add(min(cmp.Or(l.Validity, Validity), ca.NotAfter.Sub(now)))
+	t.NotBefore = now.Add(-Backdating)
+	t.NotAfter = now.Add(min(cmp.Or(l.Validity, Validity), ca.NotAfter.Sub(now)))
 	der, err := x509.CreateCertificate(rand.Reader, t, ca, l.Old.PublicKey, caKey)
 	if err != nil {
 		return nil, fmt.Errorf("issue a certificate for %s: %w", t.Subject, err)

@@ -17,6 +17,7 @@ import (
 const (
 	PlansPrefix        = "plans/"
 	CoordinationPrefix = "coordination/"
+	CAPrefix           = "ca/"
 	snapshotsDir       = "snapshots"
 	monthLayout        = "2006-01"
 	dayLayout          = "2006-01-02"

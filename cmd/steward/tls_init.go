@@ -1,0 +1,183 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"time"
+
+	"filippo.io/age"
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki"
+	"etcd-steward/membership/pki/cadir"
+)
+
+func tlsInitCommand() *cli.Command {
+	return &cli.Command{
+		Name: "init", Usage: "create a CA for etcd, or adopt an existing one", ArgsUsage: "[DIR]",
+		Description: `Writes ca.crt and ca.key.age to DIR (default: ./etcd-ca), which must be new or empty.
+The key is encrypted to --recipient, or else to the recipients of the backups. Only --no-encryption writes it in
+plaintext. Keep DIR off the masters.
+
+Other commands use an existing CA in place, with --ca. Here, --ca copies it to DIR and encrypts its key.
+
+Examples:
+   steward tls init --recipient age1...
+   steward tls init --ca /etc/kubernetes/pki/etcd`,
+		Flags: []cli.Flag{
+			textFlag("name", "common `NAME` of the CA (default: etcd-ca and the time)"),
+			keyTypeFlag(),
+			textFlag("validity", "`DURATION` of the CA, as in 5y (default: 10y)"),
+			textFlag("ca", "`DIR` or file of an existing CA to adopt"), authorityKeyFlag(),
+			boolFlag("copy-to-store", "also put the certificate and the encrypted key in the store"),
+		},
+		Action: configured(tlsInit),
+	}
+}
+
+func keyTypeFlag() cli.Flag {
+	return textFlag("key-type", "`TYPE` of new keys: p256, p384, p521, rsa2048, rsa3072, rsa4096, ed25519")
+}
+
+type tlsInitAnswer struct {
+	Subject   string    `json:"subject"`
+	NotAfter  time.Time `json:"not_after"`
+	SHA256    string    `json:"sha256"`
+	Cert      string    `json:"cert"`
+	Key       string    `json:"key"`
+	Encrypted bool      `json:"encrypted"`
+	Stored    string    `json:"stored,omitempty"`
+}
+
+func tlsInit(ctx context.Context, s *session) error {
+	dir := cmp.Or(s.Args().First(), cadir.Default)
+	if err := checkNewCADir(dir); err != nil {
+		return err
+	}
+	recipients, err := caRecipients(s)
+	if err != nil {
+		return err
+	}
+	ca, err := newOrAdoptedCA(ctx, s)
+	if err != nil {
+		return err
+	}
+	files, err := cadir.Encode(dir, ca, recipients)
+	if err != nil {
+		return err
+	}
+	a := tlsInitAnswer{
+		Subject: ca.Cert.Subject.String(), NotAfter: ca.Cert.NotAfter,
+		Key: files[0].Path, Cert: files[1].Path,
+		SHA256: fmt.Sprintf("%x", sha256.Sum256(ca.Cert.Raw)), Encrypted: len(recipients) > 0,
+	}
+	if s.Bool("copy-to-store") { // first, so that the command can be repeated if the store fails
+		if a.Stored, err = storeCA(ctx, s, files); err != nil {
+			return err
+		}
+	}
+	if err := cadir.Write(files...); err != nil {
+		return err
+	}
+	protection := "NOT encrypted"
+	if a.Encrypted {
+		protection = "encrypted to " + term.Counted(len(recipients), "recipient", "recipients")
+	}
+	return s.answer(a, func(p *term.Page) {
+		p.Fields("CA", a.Subject, "expires", term.Time(a.NotAfter), "SHA-256", a.SHA256,
+			"certificate", a.Cert, "key", a.Key+" ("+protection+")", "copy", a.Stored)
+		p.Line("The key gives full access to etcd. Back it up, and keep it off the masters.")
+	})
+}
+
+func checkNewCADir(dir string) error {
+	const hint = "for a new CA, name another directory: steward tls init DIR"
+	names, err := rootdir.Names(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if len(names) == 0 {
+		return err
+	}
+	if _, err := cadir.Locate(dir); err == nil {
+		return fail.Refused(fmt.Errorf("%s already has a CA", dir),
+			"other commands use it with --ca "+term.ShellWord(dir)+"; "+hint)
+	}
+	return fail.Refused(fmt.Errorf("%s is not empty", dir), hint)
+}
+
+// caRecipients returns none only for the flag --no-encryption: the configuration speaks for backups alone.
+func caRecipients(s *session) ([]age.Recipient, error) {
+	switch e := s.cfg.Encryption; {
+	case s.Bool("no-encryption") && s.Bool("copy-to-store"):
+		return nil, s.usage("--copy-to-store cannot be combined with --no-encryption")
+	case s.Bool("no-encryption"):
+		return nil, nil
+	case e.None || len(e.Recipients) == 0 && e.RecipientsFile == "":
+		return nil, fail.Refused(errors.New("no age recipients for the CA's key"),
+			"run `age-keygen -o ca-identity.txt` and pass its public key with --recipient, or pass --no-encryption")
+	}
+	return s.cfg.Recipients()
+}
+
+func newOrAdoptedCA(ctx context.Context, s *session) (*pki.Authority, error) {
+	if s.IsSet("ca") {
+		if err := rejectFlags(s.call, "with --ca", "name", "key-type", "validity"); err != nil {
+			return nil, err
+		}
+		return s.authority(ctx, true)
+	}
+	validity, err := s.validity()
+	if err = cmp.Or(err, rejectFlags(s.call, "without --ca", "ca-key")); err != nil {
+		return nil, err
+	}
+	// The time tells the old CA from the new one during a rotation.
+	now := time.Now()
+	name := cmp.Or(s.String("name"), "etcd-ca-"+now.UTC().Format("20060102-150405"))
+	return pki.NewAuthority(name, pki.KeyType(s.String("key-type")), now, validity)
+}
+
+// rejectFlags returns an error if one of the flags is set.
+func rejectFlags(c *call, when string, flags ...string) error {
+	for _, flag := range flags {
+		if c.IsSet(flag) {
+			return c.usage("--%s cannot be used %s", flag, when)
+		}
+	}
+	return nil
+}
+
+// storeCA copies a CA's files to a new directory of the repository, and returns its URL.
+func storeCA(ctx context.Context, s *session, files []cadir.File) (string, error) {
+	cl, err := s.cluster()
+	if err != nil {
+		return "", err
+	}
+	st, err := s.openStore(ctx)
+	if err != nil {
+		return "", err
+	}
+	dir := path.Join(cl.Name, object.CAPrefix, time.Now().UTC().Format("20060102-150405.000"))
+	for _, f := range files {
+		src := store.Source{
+			Reader: bytes.NewReader(f.Data), Size: int64(len(f.Data)), SHA256: sha256.Sum256(f.Data),
+		}
+		_, err := st.Put(ctx, path.Join(dir, path.Base(f.Path)), src,
+			store.PutOptions{IfAbsent: true, Retain: true})
+		if err != nil {
+			return "", fmt.Errorf("copy the CA to the store: %w", err)
+		}
+	}
+	return st.String() + "/" + dir, nil
+}

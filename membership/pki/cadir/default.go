@@ -1,0 +1,62 @@
+package cadir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/rootdir"
+)
+
+// Default is the directory that `steward tls init` creates.
+const Default = "etcd-ca"
+
+// Find returns the CA to use if none was named: Default, or else that of OnMachine.
+func Find(m *host.Machine, etcd string, withKey bool) (string, error) {
+	st, err := os.Lstat(Default)
+	if err != nil {
+		return OnMachine(m, etcd, withKey)
+	}
+	// The working directory may be /tmp, where anybody can plant a CA.
+	uid := int(st.Sys().(*syscall.Stat_t).Uid)
+	if uid != 0 && uid != os.Geteuid() && strconv.Itoa(uid) != os.Getenv("SUDO_UID") {
+		return "", fail.Refused(fmt.Errorf("./%s belongs to another user (uid %d)", Default, uid),
+			"if you trust it, pass --ca "+Default)
+	}
+	return Default, nil
+}
+
+// OnMachine returns the CA file of this machine's etcd of that name, or else kubeadm's or kubespray's. With
+// withKey, a CA counts only if its key is beside it.
+func OnMachine(m *host.Machine, etcd string, withKey bool) (string, error) {
+	var files []string
+	if e, err := m.Etcd(etcd); err == nil {
+		for _, c := range m.Certificates(e) {
+			if c.Use == "client CA" || c.Use == "peer CA" {
+				files = append(files, c.Path)
+			}
+		}
+	}
+	if len(files) == 0 {
+		files = []string{"/etc/kubernetes/pki/etcd/ca.crt", "/etc/ssl/etcd/ssl/ca.pem"}
+	}
+	for _, file := range slices.Compact(files) {
+		l, err := Locate(m.Path(file))
+		if err != nil || withKey && l.Key == "" {
+			continue
+		}
+		// With a link, etcd's user could make root sign with any key of this machine.
+		if _, err := rootdir.Resolve(l.Key); withKey && err != nil {
+			return "", fail.Refused(err, "pass the CA with --ca DIR|FILE")
+		}
+		return l.Cert, nil
+	}
+	return "", fail.New(fail.Usage,
+		errors.New("no CA found: ./"+Default+" does not exist, and this machine has no key of etcd's CA"),
+		"pass the CA with --ca DIR|FILE, or create one with `steward tls init`")
+}

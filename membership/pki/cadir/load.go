@@ -1,0 +1,162 @@
+// Package cadir reads a CA from the directories of steward, kubeadm, kubespray, cfssl and easy-rsa, or from
+// any PEM file, and writes new ones. It never changes an existing file, and decrypts keys only in memory.
+package cadir
+
+import (
+	"bytes"
+	"cmp"
+	"crypto"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"filippo.io/age"
+	"filippo.io/age/armor"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki"
+)
+
+// certNames are in order of preference: beside an etcd CA, ca.crt is the CA of Kubernetes.
+var certNames = []string{
+	"etcd/ca.crt", "etcd-ca.crt", "etcd-ca.pem", "ca.crt", "ca.pem", "pki/etcd/ca.crt", "pki/ca.crt",
+}
+
+// A Location has the files of a CA.
+type Location struct {
+	Cert string
+	Key  string // "" if none was found
+}
+
+// Locate finds the files of the CA in a directory, or the key that belongs to a certificate file. If there is
+// no certificate, the error wraps [fs.ErrNotExist].
+func Locate(path string) (Location, error) {
+	const hint = "pass an existing CA with --ca DIR|FILE, or create one with `steward tls init`"
+	st, err := os.Stat(path)
+	if err != nil {
+		return Location{}, fail.New(fail.Usage, fmt.Errorf("read the CA: %w", err), hint)
+	}
+	l := Location{Cert: path}
+	if st.IsDir() {
+		if l.Cert = firstExisting(path, certNames...); l.Cert == "" {
+			_, err := rootdir.Names(path)
+			return l, fail.New(fail.Usage,
+				fmt.Errorf("find ca.crt or ca.pem in %s: %w", path, cmp.Or(err, fs.ErrNotExist)), hint)
+		}
+	}
+	stem := strings.TrimSuffix(filepath.Base(l.Cert), filepath.Ext(l.Cert))
+	for _, name := range []string{stem + ".key", stem + "-key.pem", "private/" + stem + ".key"} {
+		l.Key = cmp.Or(l.Key, firstExisting(filepath.Dir(l.Cert), name, name+".age"))
+	}
+	if text, _ := rootdir.ReadNamed(l.Cert, rootdir.MaxPEM); bytes.Contains(text, []byte("PRIVATE KEY--")) {
+		l.Key = l.Cert
+	}
+	return l, nil
+}
+
+func firstExisting(dir string, names ...string) string {
+	for _, name := range names {
+		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+			return filepath.Join(dir, name)
+		}
+	}
+	return ""
+}
+
+// Options say how the key of a CA is read.
+type Options struct {
+	// Key replaces the key file that was found. With Stdin, it can be "-".
+	Key   string
+	Stdin io.Reader
+	// Identities is called if the key is encrypted with age. It can be nil.
+	Identities func() ([]age.Identity, error)
+	// NoKey returns the CA without its key, which is then read only to choose among several CAs.
+	NoKey bool
+}
+
+// Load reads the CA in a directory or file.
+func Load(path string, o Options) (*pki.Authority, error) {
+	l, err := Locate(path)
+	if err != nil {
+		return nil, err
+	}
+	text, err := rootdir.ReadNamed(l.Cert, rootdir.MaxPEM)
+	if err != nil {
+		return nil, fmt.Errorf("read the CA: %w", err)
+	}
+	certs, err := pki.ParseCertificates(text)
+	if err != nil {
+		return nil, fail.New(fail.Usage, fmt.Errorf("%s: %w", l.Cert, err),
+			"convert DER with: openssl x509 -inform der -in "+term.ShellWord(l.Cert)+" -out converted.crt")
+	}
+	o.Key = cmp.Or(o.Key, l.Key)
+	if o.Key == "" && !o.NoKey {
+		return nil, fail.New(fail.Usage, fmt.Errorf("no private key found for CA %s", l.Cert),
+			"pass it with --ca-key FILE; for a CA that signs elsewhere, see `steward tls csr --help`")
+	}
+	a, err := pki.Adopt(certs, nil)
+	if !o.NoKey || err != nil && o.Key != "" {
+		var key crypto.Signer
+		if key, err = o.readKey(); err != nil {
+			return nil, fmt.Errorf("CA key %s: %w", o.Key, err)
+		}
+		a, err = pki.Adopt(certs, key)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", l.Cert, err)
+	}
+	if o.NoKey {
+		a.Key = nil
+	}
+	return a, nil
+}
+
+func (o Options) readKey() (key crypto.Signer, err error) {
+	var text []byte
+	if o.Key == "-" && o.Stdin != nil {
+		text, err = io.ReadAll(io.LimitReader(o.Stdin, rootdir.MaxPEM))
+	} else {
+		text, err = rootdir.ReadNamed(o.Key, rootdir.MaxPEM)
+	}
+	switch {
+	case bytes.HasPrefix(bytes.TrimSpace(text), []byte(armor.Header)):
+		text, err = o.decryptKey(armor.NewReader(bytes.NewReader(text)))
+	case bytes.HasPrefix(text, []byte("age-encryption.org/")):
+		text, err = o.decryptKey(bytes.NewReader(text))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if key, err = pki.ParseKey(text); errors.Is(err, pki.ErrPassphrase) {
+		return nil, fail.New(fail.Usage, err,
+			"pipe the output of `openssl pkey -in "+term.ShellWord(o.Key)+"` to this command, with --ca-key -")
+	}
+	return key, fail.New(fail.Usage, err, "pass the CA's key in PEM with --ca-key FILE")
+}
+
+func (o Options) decryptKey(sealed io.Reader) (text []byte, err error) {
+	const hint = "pass the age identity of one of its recipients with --identity FILE"
+	var ids []age.Identity
+	if o.Identities != nil {
+		if ids, err = o.Identities(); err != nil {
+			return nil, err
+		}
+	}
+	if len(ids) == 0 {
+		return nil, fail.New(fail.Usage, errors.New("encrypted with age, and no identity is available"), hint)
+	}
+	r, err := age.Decrypt(sealed, ids...)
+	if other := new(age.NoIdentityMatchError); errors.As(err, &other) {
+		return nil, fail.New(fail.Usage, errors.New("encrypted to other age recipients"), hint)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(r)
+}
