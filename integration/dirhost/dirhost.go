@@ -35,18 +35,22 @@ func New(t testing.TB, name, etcd, env string) Host {
 	t.Helper()
 	h := Host{Root: t.TempDir(), Etcd: etcd}
 	fixture.Put(t, h.Root, "etc/systemd/system/etcd.service",
-		"[Service]\nType=notify\nEnvironmentFile=/etc/etcd.env\nExecStart=/usr/bin/etcd\n")
+		"[Service]\nType=notify\nEnvironmentFile=/etc/etcd.env\nExecStart=/usr/bin/etcd\n"+
+			"StandardError=append:/etcd.log\n")
 	fixture.Put(t, h.Root, "etc/etcd.env", env)
 	if etcd != "" {
 		installProgram(t, etcd, filepath.Join(h.Root, "usr/bin/etcd"))
 	}
 	t.Cleanup(func() {
+		if lock, err := h.awaitJob(); err == nil {
+			_ = lock.Close()
+		}
 		if pid := h.PID(); pid != 0 {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		if t.Failed() {
 			text, _ := os.ReadFile(filepath.Join(h.Root, "etcd.log"))
-			t.Logf("etcd on %s: %.4000s", name, text)
+			t.Logf("etcd on %s: %s", name, text[max(0, len(text)-4000):])
 		}
 	})
 	return h
@@ -101,12 +105,43 @@ func (h Host) PID() int {
 	return pid
 }
 
+// restartJob ends the process $OLD and becomes the next one. Like a job of systemd, it outlives its caller.
+// It holds the lock of awaitJob until the new process is recorded in the file $0.
+const restartJob = `
+if [ "$OLD" != 0 ]; then
+	kill "$OLD"
+	n=0
+	while read -r _ _ state _ <"/proc/$OLD/stat" && [ "$state" != Z ]; do
+		[ $((n += 1)) -lt 1500 ] || kill -9 "$OLD"
+		sleep 0.02
+	done
+fi 2>/dev/null
+echo $$ >"$0.new" && mv "$0.new" "$0"
+exec "$@" 3>&-`
+
+// awaitJob waits until no restart is pending. No other job begins until the result is closed.
+func (h Host) awaitJob() (*os.File, error) {
+	lock, err := os.Open(h.Root)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	return lock, nil
+}
+
 // Do implements setup.Services.
 func (h Host) Do(_ context.Context, verb setup.Verb, _ string) error {
+	lock, err := h.awaitJob()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }()
 	if verb == setup.VerbStop {
 		return h.stop()
 	}
-	if h.PID() != 0 {
+	if h.PID() != 0 && verb != setup.VerbRestart {
 		return nil
 	}
 	m := host.Detect(h.Root)
@@ -117,10 +152,10 @@ func (h Host) Do(_ context.Context, verb setup.Verb, _ string) error {
 	if e.Held {
 		return errors.New("assertion failed: it is held")
 	}
-	args := []string{"--unsafe-no-fsync", "--log-level=error"}
+	args := []string{"--unsafe-no-fsync", "--log-level=warn"}
 	for flag, s := range e.Settings {
 		value := s.Value
-		if flag == "data-dir" {
+		if flag == "data-dir" || strings.HasSuffix(flag, "-file") {
 			value = m.Path(value)
 		}
 		args = append(args, "--"+flag+"="+cmp.Or(h.Instead[flag], value))
@@ -131,11 +166,19 @@ func (h Host) Do(_ context.Context, verb setup.Verb, _ string) error {
 	}
 	defer func() { _ = log.Close() }()
 	cmd := exec.Command(h.Etcd, args...)
+	if verb == setup.VerbRestart {
+		cmd = exec.Command("sh", append([]string{"-c", restartJob, h.pidFile(), h.Etcd}, args...)...)
+		cmd.Env = append(os.Environ(), "OLD="+strconv.Itoa(h.PID()))
+		cmd.ExtraFiles = []*os.File{lock}
+	}
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	go func() { _ = cmd.Wait() }()
+	if verb == setup.VerbRestart {
+		return nil
+	}
 	return os.WriteFile(h.pidFile(), []byte(strconv.Itoa(cmd.Process.Pid)), 0o600)
 }
 

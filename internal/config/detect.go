@@ -72,6 +72,9 @@ func Reach(m *host.Machine, e *host.Workload) Found {
 	if f.Endpoints == nil {
 		f = Found{Endpoints: nearestURL(e.Value("advertise-client-urls")), Source: e.File()}
 	}
+	for i, url := range f.Endpoints {
+		f.Endpoints[i] = preferHTTPS(e, url)
+	}
 	if !allHTTPS(f.Endpoints) {
 		return f
 	}
@@ -87,8 +90,40 @@ func Reach(m *host.Machine, e *host.Workload) Found {
 		}
 	}
 	f.TLS = TLS{CA: ca, Cert: hostFile(e, "cert-file"), Key: hostFile(e, "key-file")}
+	if cert := hostFile(e, "client-cert-file"); cert != "" { // the server's may lack the usage for clients
+		f.TLS.Cert, f.TLS.Key = cert, hostFile(e, "client-key-file")
+	}
 	f.preferEtcdctl(func(name string) string { return e.Etcdctl[name].Value })
 	return f
+}
+
+// preferHTTPS returns a URL with https if an etcd serves that at the same address, else unchanged.
+func preferHTTPS(e *host.Workload, url string) string {
+	secure := strings.Replace(url, "http://", "https://", 1)
+	for _, own := range slices.Concat(e.ClientURLs(), e.URLs("advertise-client-urls")) {
+		if slices.Contains(nearestURL(own), secure) {
+			return secure
+		}
+	}
+	return url
+}
+
+// demandedFiles returns the client files that this machine has for endpoints that demand a certificate: those
+// of its etcd there, or of its API server.
+func demandedFiles(m *host.Machine, endpoints []string) Found {
+	if e := m.EtcdAt(endpoints); e != nil && e.Value("trusted-ca-file") != "" {
+		return Reach(m, e)
+	}
+	for _, w := range m.Part("kube-apiserver") {
+		if slices.ContainsFunc(w.EtcdServers(),
+			func(url string) bool { return slices.Contains(endpoints, url) }) {
+			return Found{Source: w.File(), TLS: TLS{
+				CA: hostFile(w, "etcd-cafile"), Cert: hostFile(w, "etcd-certfile"),
+				Key: hostFile(w, "etcd-keyfile"),
+			}}
+		}
+	}
+	return Found{}
 }
 
 // hostFile returns the path on this machine of a file that etcd's settings name; "" if it is not there.
@@ -183,7 +218,7 @@ func nearestURL(list string) []string {
 }
 
 // detect sets missing endpoints. Client files are used only for this machine's endpoint or one that a flag or
-// variable names: endpoints in the file without TLS are meant that way.
+// variable names. Endpoints in the file without TLS are meant that way, unless they cannot work without.
 func (r *resolver) detect() error {
 	opts := r.opts
 	var m *host.Machine
@@ -192,6 +227,9 @@ func (r *resolver) detect() error {
 		from := r.origins[cl.at+".endpoints"]
 		switch {
 		case from.Kind == FromFile:
+			if !opts.NoEtcd && cl.TLS == (TLS{}) && allHTTPS(cl.Endpoints) {
+				r.adopt(cl, demandedFiles(host.Detect(opts.Root), cl.Endpoints))
+			}
 			continue
 		case opts.NoEtcd, opts.Etcd == "" && from.Kind != "" && !allHTTPS(cl.Endpoints): // no files needed
 			r.adopt(cl, Found{})
@@ -234,6 +272,15 @@ func (r *resolver) adopt(cl *Cluster, found Found) {
 			cl.Endpoints = []string{"https://127.0.0.1:2379"}
 		default:
 			cl.Endpoints = []string{"http://127.0.0.1:2379"}
+		}
+	}
+	if !allHTTPS(cl.Endpoints) { // the files of a later TLS may be installed already
+		files := map[string]*string{"ca": &cl.TLS.CA, "cert": &cl.TLS.Cert, "key": &cl.TLS.Key}
+		for name, file := range files {
+			if at := cl.at + ".tls." + name; r.origins[at].Kind == FromCredential {
+				*file = ""
+				delete(r.origins, at)
+			}
 		}
 	}
 	if cl.TLS == (TLS{}) && found.TLS != (TLS{}) && allHTTPS(cl.Endpoints) {

@@ -5,6 +5,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"etcd-steward/internal/host/unit"
 )
 
 // Logs returns the files to which this machine writes the log of an etcd, the oldest first; none if it goes
@@ -17,12 +19,15 @@ func (m *Machine) Logs(e *Workload) []string {
 			return []string{path.Join(m.Path(path.Dir(file)), path.Base(file))}
 		}
 	}
+	if file := unitLog(e); file != "" {
+		return []string{path.Join(m.Path(path.Dir(file)), path.Base(file))}
+	}
 	if e.Kind != StaticPod {
 		return nil
 	}
 	var logs []string
 	for _, dir := range m.Tree().List(podLogs) {
-		if words := strings.Split(dir, "_"); len(words) == 3 && m.staticPodOf(words[1]) == e.Name {
+		if words := strings.Split(dir, "_"); len(words) == 3 && staticPodOf(m.Etcds, words[1]) == e.Name {
 			for _, container := range m.Tree().List(path.Join(podLogs, dir)) {
 				logs = append(logs, m.Tree().Glob(path.Join(podLogs, dir, container, "*.log"))...)
 			}
@@ -41,11 +46,26 @@ func (m *Machine) Logs(e *Workload) []string {
 	return logs
 }
 
+// unitLog returns the file to which systemd sends the standard error of a unit, or "".
+func unitLog(e *Workload) string {
+	if e.Service == nil {
+		return ""
+	}
+	to := unit.Last(e.Service.Entries, "Service", "StandardError")
+	if to == "" || to == "inherit" {
+		to = unit.Last(e.Service.Entries, "Service", "StandardOutput")
+	}
+	if _, file, _ := strings.Cut(to, ":"); path.IsAbs(file) {
+		return file
+	}
+	return ""
+}
+
 // staticPodOf returns the name in the manifest of a static pod, which the kubelet extends by the node's:
 // etcd-events for etcd-events-m1, not etcd.
-func (m *Machine) staticPodOf(pod string) (name string) {
-	for i := range m.Etcds {
-		e := &m.Etcds[i]
+func staticPodOf(etcds []Workload, pod string) (name string) {
+	for i := range etcds {
+		e := &etcds[i]
 		if e.Kind == StaticPod && len(e.Name) > len(name) && strings.HasPrefix(pod, e.Name+"-") {
 			name = e.Name
 		}

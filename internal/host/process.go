@@ -1,6 +1,8 @@
 package host
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"path"
 	"path/filepath"
@@ -8,6 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/host/etcdconf"
 )
@@ -170,10 +175,66 @@ func (m *Machine) KubeletRuns() bool {
 		func(p process) bool { return !m.isElsewhere(p) })
 }
 
+// StartedAt returns when a process started, by the present clock. The result is up to 10 ms too early.
+func (m *Machine) StartedAt(pid int) (time.Time, error) {
+	const (
+		tick  = 10 * time.Millisecond // USER_HZ is 100 on every architecture
+		field = 19                    // starttime, counted from behind the name, which can contain anything
+	)
+	stat, err := os.ReadFile(filepath.Join(m.ProcDir(), strconv.Itoa(pid), "stat"))
+	if err != nil {
+		return time.Time{}, fmt.Errorf("read the start time of process %d: %w", pid, err)
+	}
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if len(fields) <= field {
+		return time.Time{}, fmt.Errorf("process %d has no start time", pid)
+	}
+	ticks, err := strconv.ParseInt(fields[field], 10, 64)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("read the start time of process %d: %w", pid, err)
+	}
+	booted, err := bootTime()
+	return booted.Add(time.Duration(ticks) * tick), err
+}
+
+// bootTime returns when the kernel started. A pause between reading the two clocks makes the result too
+// early, so the latest of several counts.
+func bootTime() (booted time.Time, err error) {
+	for range 3 {
+		var up unix.Timespec
+		now := time.Now().Round(0)
+		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &up); err != nil {
+			return time.Time{}, fmt.Errorf("read the uptime: %w", err)
+		}
+		if at := now.Add(-time.Duration(up.Nano())); at.After(booted) {
+			booted = at
+		}
+	}
+	return booted, nil
+}
+
 // ProcDir returns the machine's /proc, or this one's if the machine is seen through a directory without it.
 func (m *Machine) ProcDir() string {
 	if m.Tree().Exists("/proc/self") {
 		return m.Path("/proc")
 	}
 	return "/proc"
+}
+
+// Outdated reports whether a process of a workload has a flag with another value than its files have now. It
+// is false if a script composes the flags.
+func (w *Workload) Outdated(m *Machine, pid int) bool {
+	want := etcdconf.KubeFlags(w.Launch.Args)
+	for _, p := range processesOf(m.ProcDir(), w.Program) {
+		if p.pid != pid || w.Fixed {
+			continue
+		}
+		have := etcdconf.KubeFlags(p.Args)
+		for flag, s := range want {
+			if s.Unclear == "" && !strings.Contains(s.Value, "$") && have[flag].Value != s.Value {
+				return true
+			}
+		}
+	}
+	return false
 }

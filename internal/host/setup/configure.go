@@ -127,8 +127,7 @@ func (ed editor) write(w *host.Workload, open []string, changes map[string]strin
 			return text, nil
 		})
 	case w.Program != "etcd" && w.Settings[open[0]].Origin.Repeated:
-		return fail.Refused(fmt.Errorf("%s has --%s several times, and combines the values", w.Label(),
-			open[0]), "merge them into one flag, then repeat the command")
+		return refuseRepeated(w, open[0])
 	case w.Kind == host.StaticPod:
 		return ed.rewriteFile(w.File(), func(text []byte) ([]byte, error) {
 			return setPodFlags(ed.Machine, text, w, changes)
@@ -146,6 +145,11 @@ func (ed editor) write(w *host.Workload, open []string, changes map[string]strin
 		}
 	}
 	return u.write()
+}
+
+func refuseRepeated(w *host.Workload, flag string) error {
+	return fail.Refused(fmt.Errorf("%s has --%s several times, and combines the values", w.Label(), flag),
+		"merge them into one flag, then repeat the command")
 }
 
 // setPodFlags changes flags in the text of a manifest. Each change moves the text after it, so the flags are

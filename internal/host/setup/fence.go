@@ -197,10 +197,10 @@ func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *
 		return err
 	}
 	say("restarting the kubelet: it has not started %s within %v", w.Name, limit)
-	return c.Services.Do(ctx, verbRestart, kubelet.Unit)
+	return c.Services.Do(ctx, verbTryRestart, kubelet.Unit)
 }
 
-// pollFor reports whether a condition on static pods is met within a limit.
+// pollFor reports whether a condition on processes is met within a limit.
 func pollFor(ctx context.Context, limit time.Duration, met func() (bool, error)) (bool, error) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -210,7 +210,7 @@ func pollFor(ctx context.Context, limit time.Duration, met func() (bool, error))
 		}
 		select {
 		case <-ctx.Done():
-			return false, fmt.Errorf("wait for static pods: %w", context.Cause(ctx))
+			return false, fmt.Errorf("wait for a process: %w", context.Cause(ctx))
 		case <-tick.C:
 		}
 	}

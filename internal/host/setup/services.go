@@ -11,8 +11,11 @@ const (
 	VerbStart Verb = "start"
 	VerbBegin Verb = "begin to start"
 	VerbStop  Verb = "stop"
-	// verbRestart leaves a stopped unit stopped. It is one job of systemd, which a crash cannot interrupt.
-	verbRestart Verb = "restart"
+	// VerbRestart is one job of systemd, which a crash of the caller cannot interrupt. It also starts a
+	// stopped unit. Like VerbBegin, it does not wait.
+	VerbRestart Verb = "begin to restart"
+	// verbTryRestart leaves a stopped unit stopped, and waits for the job.
+	verbTryRestart Verb = "restart"
 )
 
 // Services is the part of systemd that this package needs. All calls are idempotent.
@@ -38,6 +41,8 @@ type State struct {
 	File   string // enabled, disabled, masked
 	Result string // success, exit-code, timeout
 	PID    int    // of the main process, in systemd's own namespace; 0 if there is none
+	// Invocation is different after every start.
+	Invocation string
 }
 
 // Running reports whether the unit has, or is about to have, a process.

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -65,8 +66,11 @@ func (s *systemd) Do(ctx context.Context, verb Verb, unit string) error {
 		// Earlier failures would keep it from starting. That there are none is an error, too.
 		_ = conn.ResetFailedUnitContext(ctx, unit)
 	}
-	if verb == verbRestart {
+	switch verb {
+	case verbTryRestart:
 		job = conn.TryRestartUnitContext
+	case VerbRestart:
+		job = conn.RestartUnitContext
 	}
 	done := make(chan string, 1)
 	_, err = job(ctx, unit, "replace", done)
@@ -75,7 +79,7 @@ func (s *systemd) Do(ctx context.Context, verb Verb, unit string) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("%s %s: %w", verb, unit, err)
-	case verb == VerbBegin:
+	case verb == VerbBegin, verb == VerbRestart:
 		return nil
 	}
 	select {
@@ -185,6 +189,9 @@ func (s *systemd) State(ctx context.Context, unit string) (State, error) {
 	st := State{
 		Load: text("LoadState"), Active: text("ActiveState"), Sub: text("SubState"),
 		File: text("UnitFileState"), Result: text("Result"),
+	}
+	if id, ok := p["InvocationID"].([]byte); ok {
+		st.Invocation = hex.EncodeToString(id)
 	}
 	if pid, ok := p["MainPID"].(uint32); ok {
 		st.PID = int(pid)

@@ -41,11 +41,13 @@ func (d *Document) Append(list *yaml.Node, value string) ([]byte, error) {
 	var text []byte
 	if last := len(list.Content) - 1; last >= 0 {
 		start, end := d.span(list.Content[last])
-		lineStart, lineEnd := LineAt(d.text, start)
+		lineStart, _ := LineAt(d.text, start)
 		if list.Style&yaml.FlowStyle != 0 {
 			text = slices.Concat(d.text[:end], []byte(", "+value), d.text[end:])
 		} else {
-			text = InsertLine(d.text, lineEnd, string(d.text[lineStart:start])+value)
+			dash := string(d.text[lineStart:start])
+			lines := dash + strings.ReplaceAll(value, "\n", "\n"+strings.Repeat(" ", len(dash)))
+			text = InsertLine(d.text, d.lineAfter(list), lines)
 		}
 	}
 	list.Content = append(list.Content, fresh)
@@ -63,12 +65,7 @@ func (d *Document) Insert(block *yaml.Node, keys string) ([]byte, error) {
 	}
 	at, indent := len(d.text), ""
 	if len(block.Content) > 0 {
-		last := block
-		for len(last.Content) > 0 {
-			last = last.Content[len(last.Content)-1]
-		}
-		end, _ := d.span(last)
-		_, at = LineAt(d.text, end)
+		at = d.lineAfter(block)
 		indent = strings.Repeat(" ", block.Content[0].Column-1)
 	}
 	block.Content = append(block.Content, fresh.Content...)
@@ -77,6 +74,16 @@ func (d *Document) Insert(block *yaml.Node, keys string) ([]byte, error) {
 		return text, nil // behind comments of the last key, too
 	}
 	return d.result(InsertLine(d.text, at, lines))
+}
+
+// lineAfter returns the offset of the line that follows the last value of a list or mapping.
+func (d *Document) lineAfter(n *yaml.Node) int {
+	for len(n.Content) > 0 {
+		n = n.Content[len(n.Content)-1]
+	}
+	start, _ := d.span(n)
+	_, end := LineAt(d.text, start)
+	return end
 }
 
 // Remove removes items of lists, or a key and its value.
