@@ -130,7 +130,7 @@ func (r *rig) config(s settings) string {
 	text := fmt.Sprintf(`store: s3://%s/%s
 s3: {endpoint: "%s", ca_file: %s, access_key_id_file: %s/access, secret_access_key_file: %s/secret}
 encryption: {recipients: [%s]%s}
-listen: %s
+listen: "%s"
 log: {level: debug, format: text}
 %s
 clusters:

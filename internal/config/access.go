@@ -73,6 +73,8 @@ func (c *Config) secretFiles() []secretFile {
 		{field: "s3.secret_access_key_file", path: c.S3.SecretAccessKeyFile},
 		{field: "s3.session_token_file", path: c.S3.SessionTokenFile},
 		{field: "encryption.identity_file", path: c.Encryption.IdentityFile},
+		{field: "listen_tls.key", path: c.ListenTLS.Key, bad: othersAll, anyOwner: true},
+		{field: "listen_tls.token_file", path: c.ListenTLS.TokenFile},
 	}
 	for _, cl := range c.Clusters {
 		all = append(all, secretFile{field: cl.at + ".password_file", path: cl.PasswordFile},

@@ -67,7 +67,7 @@ func (c *Config) check() Problems {
 	k.checkWord("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.checkWord("log.format", c.Log.Format, "text", "json")
 	for _, f := range c.fileFields() {
-		if f.path != "" && !filepath.IsAbs(f.path) && c.origin(f.field).Kind == FromFile {
+		if f.path != "" && !filepath.IsAbs(f.path) && c.origin(f.field).Kind == originFile {
 			k.reject(f.field, "%q is not an absolute path", f.path)
 		}
 	}
@@ -100,6 +100,8 @@ func checkRange[T cmp.Ordered](c *checker, field string, v, low, high T) bool {
 func (c *Config) fileFields() []secretFile {
 	all := append(c.secretFiles(), secretFile{field: "s3.ca_file", path: c.S3.CAFile},
 		secretFile{field: "encryption.recipients_file", path: c.Encryption.RecipientsFile},
+		secretFile{field: "listen_tls.cert", path: c.ListenTLS.Cert},
+		secretFile{field: "listen_tls.client_ca", path: c.ListenTLS.ClientCA},
 		secretFile{field: "trust.key_file", path: c.Trust.KeyFile})
 	for _, cl := range c.Clusters {
 		all = append(all, secretFile{field: cl.at + ".tls.ca", path: cl.TLS.CA},
@@ -292,6 +294,7 @@ func (c *Config) checkDaemon() Problems {
 	if c.Store == "" {
 		k.reject("store", "required: s3://bucket/prefix, or the absolute path of a directory")
 	}
+	k.checkListenTLS()
 	work, writes := false, false
 	for _, cl := range c.Clusters {
 		if cl.ambiguous != nil {

@@ -51,13 +51,9 @@ func (cl *Cluster) Etcd() (snapshot.Cluster, error) {
 func (c *Config) clientTLS(t TLS, at string) (*tls.Config, error) {
 	out := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName}
 	if t.CA != "" {
-		pem, err := rootdir.ReadNamed(t.CA, rootdir.MaxPEM)
-		if err != nil {
-			return nil, c.fileError(at+".ca", err)
-		}
-		out.RootCAs = x509.NewCertPool()
-		if !out.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, c.fileError(at+".ca", fmt.Errorf("%s contains no PEM certificate", t.CA))
+		var err error
+		if out.RootCAs, err = c.readPool(at+".ca", t.CA); err != nil {
+			return nil, err
 		}
 	}
 	if t.Cert == "" {
@@ -77,6 +73,19 @@ func (c *Config) clientTLS(t TLS, at string) (*tls.Config, error) {
 		return &pair, nil
 	}
 	return out, nil
+}
+
+// readPool reads the bundle of CAs that a field names.
+func (c *Config) readPool(field, path string) (*x509.CertPool, error) {
+	pem, err := rootdir.ReadNamed(path, rootdir.MaxPEM)
+	if err != nil {
+		return nil, c.fileError(field, err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(pem) {
+		return nil, c.fileError(field, fmt.Errorf("%s contains no PEM certificate", path))
+	}
+	return pool, nil
 }
 
 func (c *Config) fileError(field string, err error) error {

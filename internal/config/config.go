@@ -25,8 +25,9 @@ type Config struct {
 	Clusters   []Cluster  `yaml:"clusters"`
 	Listen     string     `yaml:"listen"`
 	// ListenNames are further host names that the daemon answers to.
-	ListenNames []string `yaml:"listen_names"`
-	Log         Log      `yaml:"log"`
+	ListenNames []string  `yaml:"listen_names"`
+	ListenTLS   ListenTLS `yaml:"listen_tls"`
+	Log         Log       `yaml:"log"`
 
 	sources
 	lookup func(string) (string, bool)

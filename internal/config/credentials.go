@@ -25,6 +25,10 @@ var credentialNames = map[string]string{
 	"clusters[].tls.cert":        "etcd-cert",
 	"clusters[].tls.key":         "etcd-key",
 	"clusters[].password_file":   "etcd-password",
+	"listen_tls.cert":            "listen-cert",
+	"listen_tls.key":             "listen-key",
+	"listen_tls.token_file":      "listen-token",
+	"listen_tls.client_ca":       "listen-client-ca",
 }
 
 // credentialsDir is where the unit's LoadCredential= reads credentials. Root uses them without systemd too,
@@ -63,7 +67,7 @@ func (r *resolver) applyCredentials() {
 		for _, name := range names {
 			if file := filepath.Join(dir, name); !isBlank(file) {
 				v.SetString(file)
-				r.origins[path] = Origin{Kind: FromCredential, Name: name}
+				r.origins[path] = Origin{Kind: originCredential, Name: name}
 				return
 			}
 		}

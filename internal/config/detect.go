@@ -226,7 +226,7 @@ func (r *resolver) detect() error {
 		cl := &r.Clusters[i]
 		from := r.origins[cl.at+".endpoints"]
 		switch {
-		case from.Kind == FromFile:
+		case from.Kind == originFile:
 			if !opts.NoEtcd && cl.TLS == (TLS{}) && allHTTPS(cl.Endpoints) {
 				r.adopt(cl, demandedFiles(host.Detect(opts.Root), cl.Endpoints))
 			}
@@ -262,7 +262,7 @@ func (r *resolver) detect() error {
 
 // adopt sets the missing fields of a cluster to the detected values.
 func (r *resolver) adopt(cl *Cluster, found Found) {
-	origin := Origin{Kind: FromDetection, Name: found.Source}
+	origin := Origin{Kind: originDetection, Name: found.Source}
 	if r.origins[cl.at+".endpoints"].Kind == "" {
 		switch {
 		case found.Source != "":
@@ -277,7 +277,7 @@ func (r *resolver) adopt(cl *Cluster, found Found) {
 	if !allHTTPS(cl.Endpoints) { // the files of a later TLS may be installed already
 		files := map[string]*string{"ca": &cl.TLS.CA, "cert": &cl.TLS.Cert, "key": &cl.TLS.Key}
 		for name, file := range files {
-			if at := cl.at + ".tls." + name; r.origins[at].Kind == FromCredential {
+			if at := cl.at + ".tls." + name; r.origins[at].Kind == originCredential {
 				*file = ""
 				delete(r.origins, at)
 			}

@@ -89,6 +89,8 @@ func TestDefaults(t *testing.T) {
 		"clusters[0].verify.schedule":        "@daily (default)",
 		"clusters[0].verify.deep":            "never (default)",
 		"listen":                             "127.0.0.1:7379 (default)", "listen_names": " (default)",
+		"listen_tls.cert": " (default)", "listen_tls.key": " (default)",
+		"listen_tls.token_file": " (default)", "listen_tls.client_ca": " (default)",
 		"log.level":  "info (default)",
 		"log.format": "text (default)",
 	}

@@ -74,6 +74,7 @@ func Resolve(opts Options) (*Config, error) {
 		opts.LookupEnv = os.LookupEnv
 	}
 	c := &Config{sources: sources{origins: map[string]Origin{}}, lookup: opts.LookupEnv}
+	c.ListenTLS.config = c
 	r := &resolver{c, opts}
 	if err := r.readFile(); err != nil {
 		return nil, err
@@ -140,9 +141,9 @@ func (r *resolver) fillDefaults() error {
 		}
 	}
 	for _, f := range r.opts.Flags {
-		from := Origin{Kind: FromFlag, Name: f.Name}
+		from := Origin{Kind: originFlag, Name: f.Name}
 		if name, ok := strings.CutPrefix(f.Name, Variable); ok {
-			from = Origin{Kind: FromEnvironment, Name: name}
+			from = Origin{Kind: originEnvironment, Name: name}
 		}
 		if err := r.override(f.Field, f.Value, from); err != nil {
 			return err
@@ -185,7 +186,7 @@ func (r *resolver) applyDefaults() {
 // dropS3 removes the S3 settings of the file if a flag or variable names a directory as the store, such as a
 // copy of the repository.
 func (r *resolver) dropS3() {
-	if r.origin("store").Kind == FromFile || store.Directory(r.Store) == "" {
+	if r.origin("store").Kind == originFile || store.Directory(r.Store) == "" {
 		return
 	}
 	r.S3 = S3{}
@@ -234,7 +235,7 @@ func (r *resolver) applyEtcdctl() error {
 	}
 	for _, v := range etcdctlVariables {
 		if text, _ := r.lookup(v.name); text != "" {
-			if err := r.override(v.field, text, Origin{Kind: FromEnvironment, Name: v.name}); err != nil {
+			if err := r.override(v.field, text, Origin{Kind: originEnvironment, Name: v.name}); err != nil {
 				return err
 			}
 		}
@@ -248,7 +249,7 @@ func (r *resolver) applyEtcdctl() error {
 		password, _ = r.lookup("ETCDCTL_PASSWORD")
 	}
 	cluster.password = secret(password)
-	return r.override("cluster.username", name, Origin{Kind: FromEnvironment, Name: "ETCDCTL_USER"})
+	return r.override("cluster.username", name, Origin{Kind: originEnvironment, Name: "ETCDCTL_USER"})
 }
 
 // override sets one field from outside the file.

@@ -10,12 +10,12 @@ type Kind string
 
 // The kinds, in the order of precedence.
 const (
-	FromFlag        Kind = "flag"
-	FromEnvironment Kind = "environment"
-	FromFile        Kind = "file"
-	FromCredential  Kind = "credential" // a file in $CREDENTIALS_DIRECTORY
-	FromDetection   Kind = "detected"   // the configuration of this machine's etcd
-	FromDefault     Kind = "default"
+	originFlag        Kind = "flag"
+	originEnvironment Kind = "environment"
+	originFile        Kind = "file"
+	originCredential  Kind = "credential" // a file in $CREDENTIALS_DIRECTORY
+	originDetection   Kind = "detected"   // the configuration of this machine's etcd
+	originDefault     Kind = "default"
 )
 
 // Origin is where a value came from.
@@ -28,13 +28,13 @@ type Origin struct {
 // String returns "default", "steward.yaml:12", "--store" or "detected in /etc/etcd.env".
 func (o Origin) String() string {
 	switch o.Kind {
-	case FromFile:
+	case originFile:
 		return fmt.Sprintf("%s:%d", o.Name, o.Line)
-	case FromFlag:
+	case originFlag:
 		return o.Name
-	case FromDetection:
+	case originDetection:
 		return "detected in " + o.Name
-	case FromDefault, "":
+	case originDefault, "":
 		return "default"
 	}
 	return string(o.Kind) + " " + o.Name
@@ -70,13 +70,13 @@ func (s *sources) origin(path string) Origin {
 			return o
 		}
 	}
-	return Origin{Kind: FromDefault, Name: s.path}
+	return Origin{Kind: originDefault, Name: s.path}
 }
 
 // given reports whether the field has a value other than its default.
 func (s *sources) given(path string) bool {
 	o, ok := s.origins[path]
-	return ok && o.Kind != FromDefault
+	return ok && o.Kind != originDefault
 }
 
 // firstGiven returns the first of the fields that is given, or else the first.

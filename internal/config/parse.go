@@ -43,7 +43,7 @@ func (c *Config) parse(text []byte) error {
 	return p.problems.err()
 }
 
-func (p *parser) at(n *yaml.Node) Origin { return Origin{Kind: FromFile, Name: p.file, Line: n.Line} }
+func (p *parser) at(n *yaml.Node) Origin { return Origin{Kind: originFile, Name: p.file, Line: n.Line} }
 
 var (
 	yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)$`)
@@ -54,7 +54,7 @@ var (
 
 // syntax converts an error of the YAML library to a problem with a line.
 func (p *parser) syntax(err error) error {
-	at, text := Origin{Kind: FromFile, Name: p.file, Line: 1}, err.Error()
+	at, text := Origin{Kind: originFile, Name: p.file, Line: 1}, err.Error()
 	if m := yamlLine.FindStringSubmatch(text); m != nil {
 		if n, err := strconv.Atoi(m[1]); err == nil {
 			if at.Line = n; fromZero.MatchString(m[2]) {

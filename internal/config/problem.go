@@ -17,7 +17,7 @@ type Problem struct {
 // String returns "steward.yaml:12: text" or "--flag: text".
 func (p Problem) String() string {
 	where := p.At.String()
-	if p.At.Kind == FromDefault || p.At.Kind == "" {
+	if p.At.Kind == originDefault || p.At.Kind == "" {
 		where = p.At.Name // the file that lacks the field
 	}
 	return strings.TrimPrefix(where+": "+p.Text, ": ")

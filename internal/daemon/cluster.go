@@ -1,7 +1,9 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -125,6 +127,7 @@ func (c *cluster) run(loop, work context.Context) {
 	if c.changes = c.state.keepChanges(c.cfg.Records()); c.changes != nil {
 		c.changes.configure(paceOf(c.cfg.Changes).limit, int64(c.cfg.Changes.Spool))
 	}
+	c.followTLSFiles()
 	jobs := c.jobs()
 	c.state.keepJobs(jobs, c.maxAge)
 	if c.health = c.state.keepHealth(c.cfg.Watched()); c.health != nil {
@@ -153,6 +156,18 @@ func (c *cluster) run(loop, work context.Context) {
 		wg.Go(func() { r.loop(loop) })
 	}
 	c.observe(loop)
+}
+
+// followTLSFiles makes every new connection to etcd use the current bundle of CAs.
+func (c *cluster) followTLSFiles() {
+	files := &lastGood[*tls.Config]{log: c.log, value: cmp.Or(c.etcd.TLS, c.members.TLS)}
+	files.read = func() (*tls.Config, error) {
+		etcd, err := c.cfg.Etcd()
+		return etcd.TLS, err
+	}
+	if files.value != nil {
+		c.etcd.CurrentTLS, c.members.CurrentTLS = files.current, files.current
+	}
 }
 
 // id returns the name of a loop for the pulse. Loops of a draining generation have names of their own.

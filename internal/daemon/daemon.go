@@ -114,5 +114,6 @@ func Check(path string) error {
 			return err
 		}
 	}
-	return nil
+	_, err = newProtection(cfg, slog.New(slog.DiscardHandler))
+	return err
 }

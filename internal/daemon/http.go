@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/status"
 )
 
@@ -26,8 +27,9 @@ type server struct {
 	mu      sync.Mutex
 	addr    string // as configured
 	current *http.Server
-	failed  chan error     // of the current listener
-	serving sync.WaitGroup // the goroutines that serve
+	port    *protectedListener // of current
+	failed  chan error         // of the current listener
+	serving sync.WaitGroup     // the goroutines that serve
 }
 
 func newServer(s *state, p *pulse, log *slog.Logger) *server {
@@ -59,29 +61,52 @@ func writeReasons(w http.ResponseWriter, reasons []string) {
 	_, _ = fmt.Fprintln(w, strings.Join(reasons, "\n"))
 }
 
-// listen moves the server to addr. After an error it stays at the old address.
-func (s *server) listen(addr string, names ...string) error {
+// listen applies a config's address and its protection. After an error the old ones remain.
+func (s *server) listen(cfg *config.Config) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	names = answersTo(addr, names)
-	s.names.Store(&names)
-	if addr == s.addr && s.current != nil {
-		return nil
+	p, err := newProtection(cfg, s.log)
+	if err != nil {
+		return err
 	}
-	l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", addr)
+	if cfg.Listen != s.addr || s.current == nil {
+		err = s.moveTo(cfg.Listen, p)
+	} else {
+		err = s.port.protect(p)
+	}
+	if err == nil {
+		names := answersTo(cfg.Listen, cfg.ListenNames)
+		s.names.Store(&names)
+	}
+	return err
+}
+
+// moveTo replaces the current server with one at addr.
+func (s *server) moveTo(addr string, p *protection) error {
+	tcp, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", addr)
 	if err != nil {
 		return fmt.Errorf("listen for health and metrics: %w", err)
 	}
+	l := &protectedListener{Listener: tcp}
+	if err := l.protect(p); err != nil {
+		_ = tcp.Close()
+		return err
+	}
 	old := s.current
-	s.addr = addr
+	s.addr, s.port = addr, l
 	s.current = &http.Server{
-		Handler: s.handler, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		Handler: l.authenticate(s.handler), ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second,
 		IdleTimeout:    2 * time.Minute,
 		MaxHeaderBytes: 16 << 10,
 	}
 	s.log.Info("listening for health and metrics", "address", l.Addr().String())
 	h := s.current
+	if local, err := status.Listen(addr); err != nil { // any user can take its name: backups must not stop
+		s.log.Warn("socket for local commands not opened", "error", err)
+	} else {
+		s.serving.Go(func() { s.serve(h, local) })
+	}
 	s.serving.Go(func() { s.serve(h, l) })
 	if old != nil {
 		s.close(old)

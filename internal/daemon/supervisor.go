@@ -115,7 +115,7 @@ func (s *supervisor) apply(cfg *config.Config) error {
 	if err := s.tryStores(clusters); err != nil {
 		return err
 	}
-	if err := s.server.listen(cfg.Listen, cfg.ListenNames...); err != nil {
+	if err := s.server.listen(cfg); err != nil {
 		return err
 	}
 	// Nothing can fail from here on.

@@ -17,6 +17,8 @@ type Access struct {
 	// Endpoints are client URLs (http, https), or host:port, which uses TLS if TLS is set.
 	Endpoints []string
 	TLS       *tls.Config
+	// CurrentTLS replaces TLS for each new connection, if it is set. Daemons outlive a bundle of CAs.
+	CurrentTLS func() *tls.Config
 	// Username and Password are for clusters with authentication, unless a client certificate names the user.
 	Username, Password string
 	// Timeout bounds everything that is asked of one endpoint, except hashes; 0 means 2 s.
@@ -35,6 +37,9 @@ const maxEndpoints = 64
 func (a Access) Credentials() endpoint.Access {
 	if a.Timeout <= 0 {
 		a.Timeout = defaultTimeout
+	}
+	if a.CurrentTLS != nil {
+		a.TLS = a.CurrentTLS()
 	}
 	return endpoint.Access{TLS: a.TLS, Username: a.Username, Password: a.Password, Timeout: a.Timeout}
 }

@@ -101,23 +101,18 @@ func (c *Cluster) LeaderAge(term uint64, now time.Time) time.Duration {
 
 const askTimeout = 2 * time.Second
 
-// Ask reads the document of this machine's stewardd. It returns nil if none responds at the address.
-func Ask(ctx context.Context, listen string) *Document {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	host, port, err := net.SplitHostPort(listen)
+// fetchDocument returns the document that is served at an address, or nil.
+func fetchDocument(ctx context.Context, network, addr string) *Document {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+Path, nil)
 	if err != nil {
 		return nil
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host = "localhost"
+	transport := &http.Transport{ // without a proxy
+		MaxResponseHeaderBytes: 64 << 10,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, network, addr)
+		},
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(host, port)+Path,
-		nil)
-	if err != nil {
-		return nil
-	}
-	transport := &http.Transport{MaxResponseHeaderBytes: 64 << 10} // and no proxy
 	defer transport.CloseIdleConnections()
 	resp, err := transport.RoundTrip(req)
 	if err != nil {

@@ -74,7 +74,7 @@ func (r *Recorder) connect(ctx context.Context) (*member, error) {
 // dial connects to one member and asks it, through a quorum, for the cluster's revision.
 func (r *Recorder) dial(ctx context.Context, a *probe.Answer) (*member, error) {
 	cli, err := clientv3.New(clientv3.Config{
-		Endpoints: []string{a.Endpoint}, TLS: r.o.Cluster.TLS, Username: r.o.Cluster.Username,
+		Endpoints: []string{a.Endpoint}, TLS: r.o.Cluster.Credentials().TLS, Username: r.o.Cluster.Username,
 		Password:    r.o.Cluster.Password,
 		DialTimeout: askTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
 		Logger: zap.NewNop(), Context: context.WithoutCancel(ctx),

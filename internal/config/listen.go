@@ -1,0 +1,76 @@
+package config
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/rootdir"
+)
+
+// ListenTLS protects the daemon's pages. A client needs the token in TokenFile or a certificate of ClientCA;
+// without either field, all clients are served. Its methods read the files at every call.
+type ListenTLS struct {
+	Cert      string `yaml:"cert"`
+	Key       string `yaml:"key"`
+	TokenFile string `yaml:"token_file"`
+	ClientCA  string `yaml:"client_ca"`
+
+	config *Config // that contains it
+}
+
+// minToken is the length of the shortest token. The daemon does not limit the number of guesses.
+const minToken = 16
+
+// Authenticates reports whether clients need a token or a certificate.
+func (l ListenTLS) Authenticates() bool { return l.TokenFile != "" || l.ClientCA != "" }
+
+// Pair returns the daemon's certificate and key.
+func (l ListenTLS) Pair() (*tls.Certificate, error) {
+	pair, err := rootdir.KeyPair(l.Cert, l.Key)
+	if err != nil {
+		return nil, l.config.fileError("listen_tls.cert", err)
+	}
+	return &pair, nil
+}
+
+// Token returns the bearer token; "" if none is configured.
+func (l ListenTLS) Token() (string, error) {
+	const field = "listen_tls.token_file"
+	token, err := l.config.readSecret(field, l.TokenFile)
+	if token != "" && len(token) < minToken {
+		return "", fail.Refused(fmt.Errorf("%s: the token in %s is shorter than %d characters", field,
+			l.TokenFile, minToken), "replace it with the output of: head -c 24 /dev/urandom | base64")
+	}
+	return string(token), err
+}
+
+// ClientCAs returns the authorities of clients. The pool is empty if none is configured.
+func (l ListenTLS) ClientCAs() (*x509.CertPool, error) {
+	if l.ClientCA == "" {
+		return x509.NewCertPool(), nil
+	}
+	return l.config.readPool("listen_tls.client_ca", l.ClientCA)
+}
+
+// CheckAddress refuses an address other than loopback, unless clients are authenticated over TLS.
+func (l ListenTLS) CheckAddress(addr string) error {
+	host, _, _ := net.SplitHostPort(addr)
+	if host == "localhost" || net.ParseIP(host).IsLoopback() || l.Cert != "" && l.Authenticates() {
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("%s: refusing to listen on %s without both TLS and authentication",
+		l.config.origin("listen"), addr),
+		"set listen_tls: {cert, key, and token_file or client_ca}, or listen: "+defaults["listen"])
+}
+
+// checkListenTLS is for the daemon only: other programs do not always see its credentials.
+func (c *checker) checkListenTLS() {
+	l := c.ListenTLS
+	c.checkPair("listen_tls", "cert", "key", l.Cert != "", l.Key != "")
+	if l.Authenticates() && l.Cert == "" {
+		c.reject(c.firstGiven("listen_tls.token_file", "listen_tls.client_ca"), "requires cert and key")
+	}
+}
