@@ -93,5 +93,5 @@ func isLeftover(name string) bool {
 	base := path.Base(name)
 	return strings.Contains(base, ".steward-") || strings.Contains(base, ".undone-") ||
 		base == "steward-parked" || base == "steward-kept" || strings.HasSuffix(base, ".dpkg-old") ||
-		strings.HasSuffix(base, ".rpmsave")
+		strings.HasSuffix(base, ".rpmsave") || matches(".*.tmp-[0-9]*", base)
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/host/tree"
 	"etcd-steward/internal/host/unit"
 )
@@ -24,13 +26,6 @@ type Found struct {
 // environmentFiles are etcd's settings as installed by kubespray, Debian and Red Hat. They are read if no
 // unit names them.
 var environmentFiles = []string{"/etc/etcd.env", "/etc/default/etcd", "/etc/etcd/etcd.conf"}
-
-// The client pair that kubeadm creates for the probe of the pod
-// (kubernetes.io/docs/setup/best-practices/certificates).
-const (
-	kubeadmPKI  = "/etc/kubernetes/pki/etcd"
-	kubeadmPair = "healthcheck-client"
-)
 
 // findEtcd returns how to reach the etcd of that name, or the only one. It returns an error if there are
 // several, or none of that name.
@@ -81,11 +76,11 @@ func Reach(m *host.Machine, e *host.Workload) Found {
 	ca := hostFile(e, "trusted-ca-file")
 	if e.Kind == host.StaticPod {
 		if ca == "" {
-			ca = kubeadmPKI + "/ca.crt"
+			ca = certnames.Kubeadm(certnames.KubeadmDir).Admin.CA
 		}
-		pair := path.Join(path.Dir(ca), kubeadmPair)
-		if path.Dir(ca) == kubeadmPKI || tree.Tree(m.Root).Exists(pair+".crt") {
-			f.TLS = TLS{CA: ca, Cert: pair + ".crt", Key: pair + ".key"}
+		pair := certnames.Kubeadm(path.Dir(ca)).Admin
+		if path.Dir(ca) == certnames.KubeadmDir || tree.Tree(m.Root).Exists(pair.Cert) {
+			f.TLS = TLS{CA: ca, Cert: pair.Cert, Key: pair.Key}
 			return f
 		}
 	}
@@ -142,21 +137,9 @@ func hostFile(e *host.Workload, setting string) string {
 // preferEtcdctl replaces the server's files, which suit clients on most hosts, by those in etcdctl's
 // variables.
 func (f *Found) preferEtcdctl(value func(name string) string) {
-	for _, v := range []struct {
-		to    *string
-		names []string
-	}{
-		{&f.TLS.CA, []string{"ETCDCTL_CACERT", "ETCDCTL_CA_FILE"}},
-		{&f.TLS.Cert, []string{"ETCDCTL_CERT", "ETCDCTL_CERT_FILE"}},
-		{&f.TLS.Key, []string{"ETCDCTL_KEY", "ETCDCTL_KEY_FILE"}},
-	} {
-		for _, name := range v.names {
-			if text := value(name); text != "" {
-				*v.to = text
-				break
-			}
-		}
-	}
+	own := certnames.Etcdctl(value)
+	f.TLS.CA = cmp.Or(own.CA, f.TLS.CA)
+	f.TLS.Cert, f.TLS.Key = cmp.Or(own.Cert, f.TLS.Cert), cmp.Or(own.Key, f.TLS.Key)
 }
 
 // detectEnvironment reads environmentFiles.

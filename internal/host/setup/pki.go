@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/host/etcdconf"
 )
 
@@ -30,9 +31,9 @@ func (k PKI) exists(m *host.Machine) bool {
 }
 
 // sprayPKI is where kubespray puts certificates, and plainPKI where people do.
-const sprayPKI = "/etc/ssl/etcd/ssl"
+const sprayPKI = certnames.KubesprayDir
 
-var plainPKI = []string{"/etc/etcd/pki", "/etc/etcd/ssl"}
+var plainPKI = []string{certnames.PlainDir, "/etc/etcd/ssl"}
 
 func pairs(dir, ca, server, serverKey, peer, peerKey string) PKI {
 	at := func(name string) string { return path.Join(dir, name) }
@@ -42,18 +43,23 @@ func pairs(dir, ca, server, serverKey, peer, peerKey string) PKI {
 	}
 }
 
-func sprayPair(name string) PKI {
-	return pairs(sprayPKI, "ca.pem", name+".pem", name+"-key.pem", name+".pem", name+"-key.pem")
+func conventionalPKI(c certnames.Convention) PKI {
+	return PKI{
+		CA: c.Server.CA, Cert: c.Server.Cert, Key: c.Server.Key, PeerCA: c.Peer.CA, PeerCert: c.Peer.Cert,
+		PeerKey: c.Peer.Key,
+	}
 }
 
-func kubeadmPair() PKI {
-	return pairs("/etc/kubernetes/pki/etcd", "ca.crt", "server.crt", "server.key", "peer.crt", "peer.key")
+func sprayPair(name string) PKI {
+	return conventionalPKI(certnames.Kubespray(strings.TrimPrefix(name, "member-")))
 }
+
+func kubeadmPair() PKI { return conventionalPKI(certnames.Kubeadm(certnames.KubeadmDir)) }
 
 // plainPairs are common names of files in a directory for etcd alone.
 func plainPairs(dir string) []PKI {
 	return []PKI{
-		pairs(dir, "ca.crt", "server.crt", "server.key", "peer.crt", "peer.key"),
+		conventionalPKI(certnames.Plain(dir)),
 		pairs(dir, "ca.pem", "server.pem", "server-key.pem", "peer.pem", "peer-key.pem"),
 		pairs(dir, "ca.pem", "etcd.pem", "etcd-key.pem", "etcd.pem", "etcd-key.pem"),
 		pairs(dir, "ca.crt", "etcd.crt", "etcd.key", "etcd.crt", "etcd.key"),

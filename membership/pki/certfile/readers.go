@@ -1,0 +1,108 @@
+package certfile
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/certnames"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/host/unit"
+)
+
+// readerOf returns a pair without files that has the user and the groups of a workload.
+func readerOf(m *host.Machine, w *host.Workload) (p Pair, err error) {
+	if p.UID, p.GID, err = setup.RunsAs(m, w); err != nil || w.User == "" {
+		return p, err
+	}
+	var named []string
+	if w.Service != nil {
+		for _, entry := range unit.List(w.Service.Entries, "Service", "SupplementaryGroups") {
+			named = append(named, strings.Fields(entry.Value)...)
+		}
+	}
+	text, _ := m.Tree().Read("/etc/group")
+	for line := range strings.Lines(string(text)) {
+		f := strings.Split(strings.TrimSpace(line), ":")
+		if len(f) != 4 {
+			continue
+		}
+		if gid, bad := strconv.Atoi(f[2]); bad == nil && (slices.Contains(named, f[0]) ||
+			slices.Contains(named, f[2]) || slices.Contains(strings.Split(f[3], ","), w.User)) {
+			p.Groups = append(p.Groups, gid)
+		}
+	}
+	return p, nil
+}
+
+// addDaemon adds stewardd's files: those in steward.yaml, else those that systemd passes as credentials.
+func (f *finder) addDaemon(e *host.Workload) {
+	m := f.machine
+	cluster, ok := daemonCluster(m, e)
+	if !ok {
+		return
+	}
+	var entries []unit.Entry
+	if service, err := unit.Load(m.Tree(), "stewardd.service"); err == nil {
+		entries = service.Entries
+	}
+	sources := map[string]string{}
+	for _, entry := range unit.List(entries, "Service", "LoadCredential") {
+		value, _ := unit.NewSpecifiers("stewardd.service", m.Hostname).Expand(entry.Value)
+		if name, file, _ := strings.Cut(value, ":"); path.IsAbs(file) {
+			sources[name] = file
+		}
+	}
+	source := func(configured, name string) string {
+		if cluster.TLS == (config.TLS{}) {
+			configured = cmp.Or(sources[name+"."+cluster.Name], sources[name])
+		} else if copied, ok := strings.CutPrefix(configured, "/run/credentials/stewardd.service/"); ok {
+			configured = sources[copied]
+		}
+		if configured == "" || !m.Tree().Exists(configured) {
+			return ""
+		}
+		return configured
+	}
+	t := cluster.TLS
+	files := certnames.Files{
+		Cert: source(t.Cert, "etcd-cert"), Key: source(t.Key, "etcd-key"), CA: source(t.CA, "etcd-ca"),
+	}
+	if files.Cert == "" || files.Key == "" {
+		return
+	}
+	p, err := readerOf(m, &host.Workload{User: unit.Last(entries, "Service", "User")})
+	if err != nil || files.Key != t.Key || setup.Unreadable(m, p.UID, p.GID, files.Key) != "" {
+		p = ownReader() // systemd, or root's commands
+	}
+	f.addPair(Daemon, files, p)
+}
+
+// daemonCluster returns the cluster of e in steward.yaml. An invalid file counts as an empty one: it must not
+// prevent the renewal of etcd's certificates.
+func daemonCluster(m *host.Machine, e *host.Workload) (config.Cluster, bool) {
+	c, err := config.Resolve(config.Options{
+		Path: m.Path(config.DefaultPath), Optional: true, NoEtcd: true, Root: m.Root,
+		// This process may be the daemon, whose credentials are only copies.
+		LookupEnv: func(name string) (string, bool) {
+			if name == "CREDENTIALS_DIRECTORY" {
+				return "/nonexistent", true
+			}
+			return "", false
+		},
+	})
+	if err != nil {
+		return config.Cluster{Name: config.DefaultCluster}, isFirstEtcd(m, e)
+	}
+	for _, cl := range c.Clusters {
+		if len(c.Clusters) == 1 && isFirstEtcd(m, e) ||
+			e != nil && (cl.Name == e.Name || e.Serves(cl.Endpoints)) {
+			return cl, true
+		}
+	}
+	return config.Cluster{}, false
+}
