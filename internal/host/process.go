@@ -60,24 +60,43 @@ const podLogs = "/var/log/pods"
 
 var podUID = regexp.MustCompile(`kubepods.*pod([0-9a-f][0-9a-f_-]{30,35})`)
 
+// podLogsOf returns the name in podLogs of the pod of the process in a directory of /proc, or "". inPod is
+// false if the process is in no pod, or if the kubelet keeps no logs.
+func podLogsOf(m *Machine, dir string) (name string, inPod bool) {
+	group, _ := os.ReadFile(filepath.Join(dir, "cgroup"))
+	uid, logs := podUID.FindSubmatch(group), m.Tree().List(podLogs)
+	if uid == nil {
+		return "", false
+	}
+	id := strings.ReplaceAll(string(uid[1]), "_", "-")
+	for _, name := range logs {
+		if strings.HasSuffix(name, "_"+id) || strings.HasSuffix(name, "_"+strings.ReplaceAll(id, "-", "")) {
+			return name, true
+		}
+	}
+	return "", len(logs) > 0
+}
+
+// PodOf returns the pod of a process as NAMESPACE/NAME, or "".
+func PodOf(m *Machine, pid int) string {
+	name, _ := podLogsOf(m, filepath.Join(m.ProcDir(), strconv.Itoa(pid)))
+	if words := strings.Split(name, "_"); len(words) == 3 {
+		return words[0] + "/" + words[1]
+	}
+	return ""
+}
+
 // isPod reports whether a process is that of a static pod. Users may run other etcds and API servers in pods:
 // the kubelet's records tell them apart (the pod's UID in the control group and in podLogs), else the
 // settings.
 func (m *Machine) isPod(p process, w *Workload) bool {
-	group, _ := os.ReadFile(filepath.Join(p.dir, "cgroup"))
-	logs := m.Tree().List(podLogs)
-	if uid := podUID.FindSubmatch(group); uid != nil && len(logs) > 0 {
-		id := strings.ReplaceAll(string(uid[1]), "_", "-")
-		i := slices.IndexFunc(logs, func(name string) bool {
-			return strings.HasSuffix(name, "_"+id) ||
-				strings.HasSuffix(name, "_"+strings.ReplaceAll(id, "-", ""))
-		})
-		if i < 0 || !w.logsTo(logs[i]) {
+	if logs, inPod := podLogsOf(m, p.dir); inPod {
+		if !w.logsTo(logs) {
 			return false
 		}
 		// etcd-events-a can be the log of etcd-events on a, or of etcd on events-a.
 		if !slices.ContainsFunc(slices.Concat(m.Etcds, m.Parts),
-			func(other Workload) bool { return other.Name != w.Name && other.logsTo(logs[i]) }) {
+			func(other Workload) bool { return other.Name != w.Name && other.logsTo(logs) }) {
 			return true
 		}
 	}

@@ -1,15 +1,14 @@
 package act
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"net/url"
 	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/readyz"
 	"etcd-steward/internal/host/starters"
 	"etcd-steward/internal/probe"
 )
@@ -44,20 +43,6 @@ func reportFence(j *job) error {
 	return err
 }
 
-// securePorts are the defaults of --secure-port.
-var securePorts = map[string]string{
-	"kube-apiserver": "6443", "kube-controller-manager": "10257", "kube-scheduler": "10259",
-}
-
-// ownURL returns where this machine reaches its own part of the control plane.
-func ownURL(w *host.Workload) string {
-	at := w.Settings["bind-address"].Value
-	if ip := net.ParseIP(at); ip == nil || ip.IsUnspecified() {
-		at = "127.0.0.1"
-	}
-	return "https://" + net.JoinHostPort(at, cmp.Or(w.Settings["secure-port"].Value, securePorts[w.Program]))
-}
-
 // awaitClosed waits until nothing listens on the ports of stopped workloads. It finds processes that were
 // started by hand, or that outlive their unit.
 func awaitClosed(ctx context.Context, pace Pace, stopped []*host.Workload) error {
@@ -66,7 +51,7 @@ func awaitClosed(ctx context.Context, pace Pace, stopped []*host.Workload) error
 		if w.Program == "etcd" {
 			urls = append(urls, w.ClientURLs()...)
 		} else {
-			urls = append(urls, ownURL(w))
+			urls = append(urls, readyz.URL(w))
 		}
 	}
 	at, err := awaitSilence(ctx, pace, urls)

@@ -1,20 +1,15 @@
 package act
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"crypto/tls"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"net/http"
-	"path"
 	"slices"
 	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/readyz"
 	"etcd-steward/internal/probe"
 )
 
@@ -57,21 +52,11 @@ func (j *job) inUse() (all []*host.Workload, err error) {
 // awaitReady waits until the API server of this machine is ready. A virtual address could lead to another
 // one.
 func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
-	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
-		DisableKeepAlives: true,
-		TLSClientConfig: &tls.Config{
-			MinVersion: tls.VersionTLS12,
-			// The certificate need not be valid for loopback: it must be that in the API server's file.
-			InsecureSkipVerify: true, //nolint:gosec // see VerifyConnection
-			VerifyConnection:   func(s tls.ConnectionState) error { return j.verifyOwn(w, s) },
-		},
-	}}
-	defer client.CloseIdleConnections()
 	began, told := time.Now(), time.Now()
 	for {
-		why := askReady(ctx, client, ownURL(w)+"/readyz")
+		why := readyz.Ask(ctx, j.machine, w)
 		switch {
-		case why == nil:
+		case why == nil, errors.Is(why, readyz.ErrHidden):
 			j.Say("%s is ready", w.Label())
 			return nil
 		case time.Since(began) > j.pace.Ready:
@@ -85,45 +70,4 @@ func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
 			return err
 		}
 	}
-}
-
-// askReady returns nil if the API server is ready, or if it serves and does not tell strangers.
-func askReady(ctx context.Context, client *http.Client, url string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	res, err := client.Do(req)
-	if err != nil {
-		return err
-	}
-	if err := res.Body.Close(); err != nil {
-		return err
-	}
-	switch res.StatusCode {
-	case http.StatusOK, http.StatusUnauthorized, http.StatusForbidden:
-		return nil
-	}
-	return fmt.Errorf("%s answers %s", url, res.Status)
-}
-
-// verifyOwn wants the certificate that an API server shows to be the one in its file.
-func (j *job) verifyOwn(w *host.Workload, s tls.ConnectionState) error {
-	file := w.Settings["tls-cert-file"].Value
-	if file == "" { // it has made one itself
-		file = path.Join(cmp.Or(w.Settings["cert-dir"].Value, "/var/run/kubernetes"), "apiserver.crt")
-	}
-	outside, err := w.HostPath(file)
-	if err != nil {
-		return err
-	}
-	text, err := j.machine.Tree().Read(outside)
-	if err != nil {
-		return err
-	}
-	block, _ := pem.Decode(text)
-	if block == nil || len(s.PeerCertificates) == 0 || !bytes.Equal(block.Bytes, s.PeerCertificates[0].Raw) {
-		return errors.New("the API server's certificate is not the one in " + outside)
-	}
-	return nil
 }

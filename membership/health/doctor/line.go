@@ -3,6 +3,7 @@ package doctor
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -39,6 +40,21 @@ type reader struct {
 
 func newReader(r io.Reader, now time.Time) *reader {
 	return &reader{in: plainText(r), now: now}
+}
+
+// Lines calls visit for each line of a log, without its wrapping. The text is valid only during the call. The
+// time is that of the last line that has one, or zero.
+func Lines(ctx context.Context, in io.Reader, visit func(text []byte, at time.Time)) error {
+	for r := newReader(in, time.Now()); ctx.Err() == nil; {
+		l, err := r.next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		visit(l.text, l.at)
+	}
+	return context.Cause(ctx)
 }
 
 // next returns the next line, or io.EOF.

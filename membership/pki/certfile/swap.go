@@ -33,7 +33,9 @@ const (
 // partNames name the files of a [fileSet] by position.
 var partNames = []string{"cert", "key"}
 
-func isSwapLink(target string) bool { return strings.HasSuffix(path.Dir(target), swapSuffix+"/"+liveLink) }
+func isSwapLink(target string) bool {
+	return strings.HasSuffix(path.Dir(target), swapSuffix+"/"+liveLink)
+}
 
 // A fileSet is one file, or a certificate and its key, locked against other steward processes.
 type fileSet struct {

@@ -69,34 +69,81 @@ func Own(ctx context.Context, m *host.Machine, etcd string, lines int) (Log, err
 	switch {
 	case len(paths) > 0 && lines > 0:
 		return Log{}, ErrWhole
-	case len(paths) > 0:
-	case e.Kind == host.Unit:
+	case len(paths) == 0 && e.Kind == host.Unit:
 		return Journal(ctx, e.Unit, lines)
+	}
+	var log Log
+	err = readFiles(e, paths, func(in io.Reader) (err error) {
+		log, err = examine(ctx, paths[len(paths)-1], in)
+		return err
+	})
+	return log, err
+}
+
+// Since calls visit for each line that an etcd of this machine has logged since a time.
+func Since(ctx context.Context, m *host.Machine, e *host.Workload, since time.Time,
+	visit func(line []byte),
+) error {
+	read := func(in io.Reader) error {
+		return doctor.Lines(ctx, in, func(text []byte, at time.Time) {
+			if !at.Before(since) {
+				visit(text)
+			}
+		})
+	}
+	paths := m.Logs(e)
+	if len(paths) == 0 && e.Kind == host.Unit {
+		return readJournal(ctx, e.Unit, read, "--output", "short-iso-precise", "--since",
+			"@"+strconv.FormatInt(max(0, since.Unix()), 10))
+	}
+	return readFiles(e, paths, read)
+}
+
+// readFiles passes the log files of an etcd to read, as one stream.
+func readFiles(e *host.Workload, paths []string, read func(io.Reader) error) error {
+	switch {
+	case len(paths) > 0:
 	case e.Kind == host.Container:
-		return Log{}, fail.Hint(fmt.Errorf("%s keeps the log of %s", e.Runtime, e.Name),
+		return fail.Hint(fmt.Errorf("%s keeps the log of %s", e.Runtime, e.Name),
 			e.Runtime+" logs "+e.Name+" 2>&1 | steward doctor -")
 	default:
-		return Log{}, fail.Hint(fmt.Errorf("the kubelet has no log of pod %s", e.Name), hint)
+		return fail.Hint(fmt.Errorf("the kubelet has no log of pod %s", e.Name), hint)
 	}
 	var all []io.Reader
-	for _, path := range paths {
+	for i, path := range paths {
 		f, err := rootdir.Open(path)
-		if err != nil {
-			return Log{}, fail.Hint(fmt.Errorf("open the log of %s: %w", e.Name, err), hint)
+		if errors.Is(err, os.ErrNotExist) && i < len(paths)-1 {
+			continue // the kubelet has just removed the log of an earlier container
+		} else if err != nil {
+			return fail.Hint(fmt.Errorf("open the log of %s: %w", e.Name, err), hint)
 		}
 		defer func() { _ = f.Close() }()
 		all = append(all, f)
 	}
-	return examine(ctx, paths[len(paths)-1], io.MultiReader(all...))
+	return read(io.MultiReader(all...))
 }
 
 // Journal reads the last lines of a unit's journal.
-func Journal(ctx context.Context, unit string, lines int) (Log, error) {
+func Journal(ctx context.Context, unit string, lines int) (log Log, err error) {
 	if lines == 0 {
 		lines = DefaultLines
 	}
-	cmd := exec.CommandContext(ctx, "journalctl", "--unit", unit, "--no-pager", "--output", "short-iso",
-		"--lines", strconv.Itoa(lines))
+	err = readJournal(ctx, unit, func(in io.Reader) (err error) {
+		log, err = examine(ctx, "journal of "+unit, in)
+		return err
+	}, "--output", "short-iso", "--lines", strconv.Itoa(lines))
+	switch {
+	case err != nil:
+		return Log{}, err
+	case log.Lines <= 1: // journalctl reports an empty journal in one line, and succeeds
+		return Log{}, fail.Hint(fmt.Errorf("the journal has no entries of unit %s", unit), hint)
+	}
+	return log, nil
+}
+
+// readJournal passes the output of journalctl for a unit to read.
+func readJournal(ctx context.Context, unit string, read func(io.Reader) error, args ...string) error {
+	cmd := exec.CommandContext(ctx, "journalctl", append([]string{"--unit", unit, "--no-pager"}, args...)...)
 	cmd.WaitDelay = 5 * time.Second
 	var complaint strings.Builder
 	cmd.Stderr = &limited{&complaint, 4 << 10}
@@ -105,22 +152,17 @@ func Journal(ctx context.Context, unit string, lines int) (Log, error) {
 		err = cmd.Start()
 	}
 	if err != nil {
-		return Log{}, fail.Hint(fmt.Errorf("read the journal: %w", err), hint)
+		return fail.Hint(fmt.Errorf("read the journal: %w", err), hint)
 	}
-	log, readErr := examine(ctx, "journal of "+unit, out)
+	readErr := read(out)
 	if readErr != nil {
 		_ = cmd.Process.Kill()
 	}
-	switch err := cmd.Wait(); {
-	case readErr != nil:
-		return Log{}, readErr
-	case err != nil:
-		return Log{}, fail.Hint(fmt.Errorf("read the journal of %s: journalctl: %w: %s", unit, err,
+	if err := cmd.Wait(); readErr == nil && err != nil {
+		return fail.Hint(fmt.Errorf("read the journal of %s: journalctl: %w: %s", unit, err,
 			strings.TrimSpace(complaint.String())), hint)
-	case log.Lines <= 1: // journalctl reports an empty journal in one line, and succeeds
-		return Log{}, fail.Hint(fmt.Errorf("the journal has no entries of unit %s", unit), hint)
 	}
-	return log, nil
+	return readErr
 }
 
 // limited keeps the beginning of what is written.

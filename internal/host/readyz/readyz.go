@@ -1,0 +1,109 @@
+// Package readyz asks an API server of this machine whether it is ready. It accepts an answer only from the
+// holder of that server's certificate, and never uses a virtual address, which could lead to another one.
+package readyz
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path"
+	"regexp"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/rootdir"
+)
+
+// ErrHidden is returned when an API server serves, but denies access to /readyz.
+var ErrHidden = errors.New("access to /readyz is denied")
+
+// securePorts are the defaults of --secure-port.
+var securePorts = map[string]string{
+	"kube-apiserver": "6443", "kube-controller-manager": "10257", "kube-scheduler": "10259",
+}
+
+// URL returns where this machine reaches its own part of the control plane.
+func URL(w *host.Workload) string {
+	at := w.Settings["bind-address"].Value
+	if ip := net.ParseIP(at); ip == nil || ip.IsUnspecified() {
+		at = "127.0.0.1"
+	}
+	return "https://" + net.JoinHostPort(at, cmp.Or(w.Settings["secure-port"].Value, securePorts[w.Program]))
+}
+
+// Ask returns nil if an API server is ready, which includes its check of etcd. If anonymous requests are
+// denied, it authenticates with the server's own client certificate for kubelets.
+func Ask(ctx context.Context, m *host.Machine, w *host.Workload) error {
+	cfg := &tls.Config{
+		MinVersion: tls.VersionTLS12,
+		// The certificate need not be valid for loopback: it must be that in the API server's file.
+		InsecureSkipVerify: true, //nolint:gosec // see VerifyConnection
+		VerifyConnection:   func(s tls.ConnectionState) error { return verifyOwn(m, w, s) },
+	}
+	if err := getPage(ctx, cfg.Clone(), URL(w)+"/readyz"); !errors.Is(err, ErrHidden) {
+		return err
+	}
+	cert, errCert := w.HostPath(w.Value("kubelet-client-certificate"))
+	key, errKey := w.HostPath(w.Value("kubelet-client-key"))
+	pair, err := rootdir.KeyPair(m.Path(cert), m.Path(key))
+	if errors.Join(errCert, errKey, err) != nil {
+		return ErrHidden
+	}
+	cfg.Certificates = []tls.Certificate{pair}
+	return getPage(ctx, cfg, URL(w)+"/readyz")
+}
+
+var failedCheck = regexp.MustCompile(`\[-\][\w/-]+`)
+
+func getPage(ctx context.Context, cfg *tls.Config, url string) error {
+	client := &http.Client{
+		Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: cfg},
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	res, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = res.Body.Close() }()
+	switch res.StatusCode {
+	case http.StatusOK:
+		return nil
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return ErrHidden
+	}
+	page, _ := io.ReadAll(io.LimitReader(res.Body, 16<<10)) // it only adds detail
+	words := append([]string{res.Status}, failedCheck.FindAllString(string(page), 3)...)
+	return fmt.Errorf("%s answers %s", url, strings.Join(words, " "))
+}
+
+// verifyOwn wants the certificate that an API server shows to be the one in its file.
+func verifyOwn(m *host.Machine, w *host.Workload, s tls.ConnectionState) error {
+	file := w.Settings["tls-cert-file"].Value
+	if file == "" { // it has made one itself
+		file = path.Join(cmp.Or(w.Settings["cert-dir"].Value, "/var/run/kubernetes"), "apiserver.crt")
+	}
+	outside, err := w.HostPath(file)
+	if err != nil {
+		return err
+	}
+	text, err := m.Tree().Read(outside)
+	if err != nil {
+		return err
+	}
+	block, _ := pem.Decode(text)
+	if block == nil || len(s.PeerCertificates) == 0 || !bytes.Equal(block.Bytes, s.PeerCertificates[0].Raw) {
+		return errors.New("the API server's certificate is not the one in " + outside)
+	}
+	return nil
+}
