@@ -69,6 +69,7 @@ soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK r
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^TestQuorumKilled' ./restore/survivor
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestMachines(Survivor|Drills|Layouts)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
+	STEWARD_SOAK=5m go test -count 1 -run '^TestIssueInGuest$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -run '^TestRestore(Killed|KilledEmpty|InGuest)$$' ./cmd/steward
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m go test -race -count 1 -timeout 2h \
 	  -run 'TestExact|TestAnyCover|TestStorm|TestRandom' ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done

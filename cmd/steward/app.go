@@ -162,6 +162,7 @@ var uses = map[string]part{
 	"member move-leader":  anyEtcd,
 	"health":              anyStore | anyEtcd,
 	"tls init":            anyStore | sealing | opening,
+	"tls issue":           anyEtcd | opening | asking,
 	"keys get":            reading,
 	"keys history":        reading,
 	"keys diff":           reading | anyEtcd,

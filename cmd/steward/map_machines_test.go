@@ -190,11 +190,13 @@ func (f *fleet) moveWithRequests(old *machines.Member, to *machines.Machine) {
 	m.WriteFile(t, "/root/CA_KEY", f.c.CA.KeyPEM(t), 0o600, "")
 	args := []string{"restore", "kit", "--map", old.MemberName + "=n1@" + m.IP, siteIdentity, "--yes"}
 	f.refuses(m, "add --ca-key FILE", append([]string{"restore", "plan"}, args[2:]...)...)
-	r := f.run(0, to, append(args, "--dry-run", "--ca-key", "/root/CA_KEY")...)
+	m.Install(t, f.c.CA.File, "/root/CA")
+	f.run(0, to, "tls", "init", "/root/sealed", "--ca", "/root/CA", "--ca-key", "/root/CA_KEY")
+	r := f.run(0, to, append(args, "--dry-run", "--ca-key", "/root/sealed/ca.key.age")...)
 	if strings.Count(r.Stdout, "new certificate: ") != 2 || strings.Contains(r.Stdout, "problem") {
 		t.Errorf("--ca-key does not issue both certificates: %s", r.Stdout)
 	}
-	printed := regexp.MustCompile(`(openssl x509|steward restore kit --signed) .*`).
+	printed := regexp.MustCompile(`(steward tls issue|steward restore kit --signed) .*`).
 		FindAllString(f.run(0, to, args...).Stdout, -1)
 	f.types(to, "cd /root && "+strings.Join(printed, " && ")+" --yes", true).ends()
 	f.run(0, to, "restore", "plan", "--gone", old.MemberName, siteIdentity, "--yes")

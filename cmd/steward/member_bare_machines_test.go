@@ -109,6 +109,7 @@ func (f *fleet) refusedWithoutCertificates(mem *machines.Member, id string) {
 		"*/steward*"); after != before {
 		f.t.Errorf("changed:\n%s", cmp.Diff(before, after))
 	}
+	missing := r
 	f.certifyFor(mem, "192.0.2.9")
 	r = f.run(4, mem.Machine, "member", "join", id, "--yes")
 	if !strings.Contains(r.Stderr, "is not for "+mem.IP) {
@@ -118,7 +119,11 @@ func (f *fleet) refusedWithoutCertificates(mem *machines.Member, id string) {
 		"*/steward*"); after != before {
 		f.t.Errorf("changed:\n%s", cmp.Diff(before, after))
 	}
-	f.c.Certify(f.t, mem)
+	typeIssueHint(f, mem, r)
+	mem.Must(f.t, "openssl", "verify", "-CAfile", mem.Files.CA, "-verify_ip", mem.IP, mem.Files.Peer.Cert)
+	mem.Must(f.t, "rm", "-f", mem.Files.Server.Cert, mem.Files.Server.Key, mem.Files.Peer.Cert,
+		mem.Files.Peer.Key)
+	typeIssueHint(f, mem, missing)
 }
 
 // electionIsRemembered checks that no member is added for a minute after an election, which only stewardd on

@@ -18,7 +18,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/rootdir"
+	"etcd-steward/membership/pki/cadir"
 	"etcd-steward/restore/move"
 )
 
@@ -116,7 +116,7 @@ func hostOfMember(ctx context.Context, all kits.Kits, ids []age.Identity, member
 // adaptKit gives a kit the names and addresses of the map, and valid certificates.
 func (k *restoredKit) adaptKit(s *session, content *kit.Kit) (err error) {
 	o := kit.RenewOptions{Now: time.Now()}
-	if o.PEM, err = readIssuers(s); err != nil {
+	if o.PEM, err = readIssuers(s, k.identities); err != nil {
 		return err
 	}
 	if k.Map != nil {
@@ -135,10 +135,12 @@ func (k *restoredKit) adaptKit(s *session, content *kit.Kit) (err error) {
 }
 
 // readIssuers returns the content of the files in --ca-key and --signed.
-func readIssuers(s *session) (all []byte, err error) {
+func readIssuers(s *session, ids []age.Identity) (all []byte, err error) {
 	for _, flag := range []string{"ca-key", "signed"} {
 		for _, file := range s.words(flag) {
-			text, err := rootdir.ReadNamed(file, rootdir.MaxPEM)
+			text, err := cadir.ReadPEM(cadir.Options{
+				Key: file, Identities: func() ([]age.Identity, error) { return ids, nil },
+			})
 			switch {
 			case err != nil:
 				return nil, s.usage("--%s: %v", flag, err)

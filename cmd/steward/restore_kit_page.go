@@ -93,18 +93,19 @@ func (k *restoredKit) printRequests(p *term.Page) {
 	if len(k.requests()) == 0 {
 		return
 	}
-	p.Line("first sign them where the keys are kept; CA_KEY is the key of each -CA:")
+	p.Line("first sign them where the keys are kept; CA_KEY is the key of each --ca:")
+	var signed []string
 	for _, r := range k.requests() {
 		ca := "CA_CERT"
 		if r.Authority != "" {
 			ca = k.Dir + r.Authority
 		}
-		p.Line("  %s >>signed.pem", restore.Command{Args: []string{
-			"openssl", "x509", "-req", "-in", k.Dir + r.Request, "-copy_extensions", "copy", "-days", "365",
-			"-CA", ca, "-CAkey", "CA_KEY",
+		p.Line("  %s", restore.Command{Args: []string{
+			"steward", "tls", "issue", "--csr", k.Dir + r.Request, "--ca", ca, "--ca-key", "CA_KEY",
 		}})
+		signed = append(signed, k.Dir+strings.TrimSuffix(r.Request, ".csr")+".crt")
 	}
-	args := []string{"--signed", "signed.pem"}
+	args := []string{"--signed", strings.Join(signed, ",")}
 	if k.Dir != "" {
 		args = append(args, "--to", k.Dir+"-signed")
 	}

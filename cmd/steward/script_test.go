@@ -85,7 +85,7 @@ func startServers(t *testing.T) map[string]string {
 		"ROLES_DIR":                 filepath.Join(roles.Dir, roles.Bucket),
 		"AWS_EC2_METADATA_DISABLED": "true",
 		"ETCDCTL":                   lab.Tool(t, "etcdctl"), "ETCDUTL": lab.Tool(t, "etcdutl"),
-		"SECRET": secretValue,
+		"SECRET": secretValue, "AGE": lab.Tool(t, "age"),
 	}
 }
 

@@ -67,6 +67,9 @@ func (c *call) resolveConfig() (*config.Config, error) {
 		Etcd: c.String("etcd"),
 	}
 	for _, s := range settings {
+		if s.part == sealing && c.Command.HelpName == "steward tls init" {
+			continue // they apply to the CA's key, whatever is configured for backups
+		}
 		name := "--" + s.flag
 		if !c.IsSet(s.flag) {
 			name = config.Variable + s.env

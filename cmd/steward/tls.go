@@ -5,5 +5,6 @@ import "github.com/urfave/cli/v2"
 func tlsGroup() *cli.Command {
 	return group("tls", "issue, check, enable and rotate etcd's certificates",
 		tlsInitCommand(),
+		tlsIssueCommand(),
 	)
 }

@@ -9,11 +9,13 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"strings"
 	"time"
 
 	"filippo.io/age"
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
@@ -119,12 +121,17 @@ func checkNewCADir(dir string) error {
 
 // caRecipients returns none only for the flag --no-encryption: the configuration speaks for backups alone.
 func caRecipients(s *session) ([]age.Recipient, error) {
+	keys := strings.Fields(strings.ReplaceAll(s.value("recipient", "STEWARD_RECIPIENTS"), ",", " "))
 	switch e := s.cfg.Encryption; {
-	case s.Bool("no-encryption") && s.Bool("copy-to-store"):
-		return nil, s.usage("--copy-to-store cannot be combined with --no-encryption")
 	case s.Bool("no-encryption"):
-		return nil, nil
-	case e.None || len(e.Recipients) == 0 && e.RecipientsFile == "":
+		return nil, rejectFlags(s.call, "with --no-encryption", "copy-to-store", "recipient")
+	case len(keys) > 0:
+		all, err := envelope.ParseRecipients(keys)
+		if err != nil {
+			return nil, s.usage("--recipient: %v", err)
+		}
+		return all, nil
+	case len(e.Recipients) == 0 && e.RecipientsFile == "":
 		return nil, fail.Refused(errors.New("no age recipients for the CA's key"),
 			"run `age-keygen -o ca-identity.txt` and pass its public key with --recipient, or pass --no-encryption")
 	}

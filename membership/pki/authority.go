@@ -98,8 +98,13 @@ func (a *Authority) TrustedBy(bundle []*x509.Certificate) bool {
 	return false
 }
 
+// Issued reports whether this CA has signed a certificate itself. Dates do not count.
+func (a *Authority) Issued(cert *x509.Certificate) bool { return issuedBy(cert, a.Cert) }
+
+// issuedBy also accepts SHA-1, so that such a certificate can be replaced.
 func issuedBy(cert, ca *x509.Certificate) bool {
-	return bytes.Equal(cert.RawIssuer, ca.RawSubject) && cert.CheckSignatureFrom(ca) == nil
+	return bytes.Equal(cert.RawIssuer, ca.RawSubject) && canSign(ca) &&
+		ca.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil
 }
 
 func (a *Authority) requireKey() error {

@@ -38,7 +38,7 @@ func (p Profile) Request(key crypto.Signer) (*x509.CertificateRequest, error) {
 	if p.Old != nil {
 		model = *p.Old
 	}
-	model.Extensions = usageExtensions(key.Public(), p.Server)
+	model.Extensions = usageExtensions(key.Public(), usages{server: p.Server, client: true})
 	leaf := reissue.LeafOf(&model)
 	for _, host := range p.Hosts {
 		if ip, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
@@ -73,15 +73,20 @@ var (
 	oidClientAuth       = asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 2}
 )
 
+type usages struct{ server, client bool }
+
 // usageExtensions encodes the usages, for which a request has no fields.
-func usageExtensions(key crypto.PublicKey, server bool) []pkix.Extension {
+func usageExtensions(key crypto.PublicKey, u usages) []pkix.Extension {
 	bits := asn1.BitString{Bytes: []byte{0x80}, BitLength: 1} // digitalSignature
 	if _, ok := key.(*rsa.PublicKey); ok {
 		bits = asn1.BitString{Bytes: []byte{0xa0}, BitLength: 3} // and keyEncipherment
 	}
-	purposes := []asn1.ObjectIdentifier{oidClientAuth}
-	if server {
-		purposes = []asn1.ObjectIdentifier{oidServerAuth, oidClientAuth}
+	var purposes []asn1.ObjectIdentifier
+	if u.server {
+		purposes = append(purposes, oidServerAuth)
+	}
+	if u.client {
+		purposes = append(purposes, oidClientAuth)
 	}
 	basic, _ := asn1.Marshal(bits) // constants cannot fail
 	extended, _ := asn1.Marshal(purposes)
@@ -101,13 +106,19 @@ func hasExtension(csr *x509.CertificateRequest, id asn1.ObjectIdentifier, v any)
 	return false
 }
 
-// forServer reports whether a request is a server's. One without usages, like cfssl's, is if it names a host.
-func forServer(csr *x509.CertificateRequest) bool {
+// usagesOf returns the usages that a request asks for. One that asks for neither, like cfssl's, is a
+// client's, and also a server's if it names a host.
+func usagesOf(csr *x509.CertificateRequest) usages {
 	var purposes []asn1.ObjectIdentifier
-	if hasExtension(csr, oidExtKeyUsage, &purposes) {
-		return slices.ContainsFunc(purposes, oidServerAuth.Equal)
+	hasExtension(csr, oidExtKeyUsage, &purposes)
+	u := usages{
+		server: slices.ContainsFunc(purposes, oidServerAuth.Equal),
+		client: slices.ContainsFunc(purposes, oidClientAuth.Equal),
 	}
-	return len(csr.DNSNames)+len(csr.IPAddresses) > 0
+	if u.server || u.client {
+		return u
+	}
+	return usages{server: len(csr.DNSNames)+len(csr.IPAddresses) > 0, client: true}
 }
 
 // requestedLeaf takes the key, the subject and the names from a request, and none of its other extensions.
@@ -115,7 +126,7 @@ func requestedLeaf(csr *x509.CertificateRequest) reissue.Leaf {
 	return reissue.LeafOf(&x509.Certificate{
 		PublicKey: csr.PublicKey, Subject: csr.Subject, RawSubject: csr.RawSubject,
 		DNSNames: csr.DNSNames, IPAddresses: csr.IPAddresses, URIs: csr.URIs,
-		EmailAddresses: csr.EmailAddresses, Extensions: usageExtensions(csr.PublicKey, forServer(csr)),
+		EmailAddresses: csr.EmailAddresses, Extensions: usageExtensions(csr.PublicKey, usagesOf(csr)),
 	})
 }
 
@@ -144,10 +155,10 @@ func CheckAnswer(csr *x509.CertificateRequest, chain, anchors []*x509.Certificat
 	if err := verifyChain(chain, anchors, now, x509.ExtKeyUsageAny); err != nil {
 		return fmt.Errorf("certificate %q from CA %q is not trusted: %w", name, leaf.Issuer.CommonName, err)
 	}
-	if verifyChain(chain, anchors, now, x509.ExtKeyUsageClientAuth) != nil {
+	if usagesOf(csr).client && verifyChain(chain, anchors, now, x509.ExtKeyUsageClientAuth) != nil {
 		return fmt.Errorf("certificate %q or its CA lacks the usage clientAuth", name)
 	}
-	if forServer(csr) && verifyChain(chain, anchors, now, x509.ExtKeyUsageServerAuth) != nil {
+	if usagesOf(csr).server && verifyChain(chain, anchors, now, x509.ExtKeyUsageServerAuth) != nil {
 		return fmt.Errorf("certificate %q or its CA lacks the usage serverAuth", name)
 	}
 	return nil

@@ -193,7 +193,8 @@ func checkCertificate(c host.Certificate, now time.Time) error {
 			"put a readable certificate there, and run the same command again")
 	case !authority && now.After(c.NotAfter):
 		return fail.Refused(fmt.Errorf("etcd's %s certificate %s expired on %s", c.Use, c.Path,
-			c.NotAfter.Format(time.DateOnly)), "renew it, and run the same command again")
+			c.NotAfter.Format(time.DateOnly)),
+			"renew it with `steward tls issue`, and run the same command again")
 	}
 	return nil
 }

@@ -14,10 +14,17 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
 )
 
-const issueOne = "issue one for this machine's name and address, " +
-	"for server and client use, by the members' CA"
+// issueHint returns how this machine gets certificates for a URL.
+func issueHint(raw string) string {
+	command := "steward tls issue"
+	if u, err := url.Parse(raw); err == nil {
+		command += " --host " + term.ShellWord(u.Hostname())
+	}
+	return "run `" + command + "` here, with the members' CA"
+}
 
 // Peer returns what this machine's etcd shows to its peers and trusts; nil without TLS. It is their server
 // and their client. Unless it has a certificate for each, one must serve both uses if peers ask for it.
@@ -80,7 +87,7 @@ func checkPair(m *host.Machine, e *host.Workload, prefix, url string, own *tls.C
 	}
 	if err != nil {
 		err = fail.Refused(fmt.Errorf("this machine's %s certificate %s: %w", roles[prefix], file, err),
-			issueOne)
+			issueHint(url))
 	}
 	return pair, pool, err
 }
@@ -109,7 +116,7 @@ func readPair(m *host.Machine, e *host.Workload, prefix string) (pair tls.Certif
 func fileOf(m *host.Machine, e *host.Workload, flag string) (string, error) {
 	if e.Value(flag) == "" {
 		return "", fail.Refused(fmt.Errorf("the members use TLS, and this machine's etcd has no %s", flag),
-			"issue a certificate for this machine, and set "+flag)
+			"set "+flag+"; `steward tls issue` creates the files that the settings name")
 	}
 	outside, err := e.HostPath(e.Value(flag))
 	return m.Path(outside), err

@@ -170,7 +170,6 @@ func explainNoPKI(m *host.Machine, searched []PKI, value func(flag string) strin
 	return fail.Refused(
 		fmt.Errorf("this machine has no certificates for the new member: missing %s; searched %s",
 			strings.Join(missing, ", "), strings.Join(dirs, ", ")),
-		fmt.Sprintf(
-			"copy the CA from another member to %s; with it issue %s, valid for %s, for server and client "+
-				"use; then repeat the command", k.CA, pair, strings.Join(names, ", ")))
+		fmt.Sprintf("run `steward tls issue --host %s` here; or copy the members' CA to %s, and provide %s "+
+			"for those hosts, for server and client use", strings.Join(names, ","), k.CA, pair))
 }

@@ -147,7 +147,7 @@ func TestPKI(t *testing.T) {
 					t.Fatalf("got %v, want %s", err, c.err)
 				}
 				if hint := fail.HintOf(err); strings.Contains(c.err, "missing") &&
-					!strings.Contains(hint, "valid for 10.0.0.4, 127.0.0.1") {
+					!strings.Contains(hint, "tls issue --host 10.0.0.4,127.0.0.1") {
 					t.Errorf("hint: %s", hint)
 				}
 				return

@@ -117,8 +117,8 @@ func Load(path string, o Options) (*pki.Authority, error) {
 	return a, nil
 }
 
-func (o Options) readKey() (key crypto.Signer, err error) {
-	var text []byte
+// ReadPEM returns the content of o.Key, decrypted if it is an age file.
+func ReadPEM(o Options) (text []byte, err error) {
 	if o.Key == "-" && o.Stdin != nil {
 		text, err = io.ReadAll(io.LimitReader(o.Stdin, rootdir.MaxPEM))
 	} else {
@@ -130,6 +130,11 @@ func (o Options) readKey() (key crypto.Signer, err error) {
 	case bytes.HasPrefix(text, []byte("age-encryption.org/")):
 		text, err = o.decryptKey(bytes.NewReader(text))
 	}
+	return text, err
+}
+
+func (o Options) readKey() (key crypto.Signer, err error) {
+	text, err := ReadPEM(o)
 	if err != nil {
 		return nil, err
 	}

@@ -34,10 +34,10 @@ func Hosts(m *host.Machine, e *host.Workload, peerURLs []string) []string {
 			"advertise-client-urls", "initial-advertise-peer-urls", "listen-client-urls", "listen-peer-urls",
 			"listen-client-http-urls", "listen-metrics-urls",
 		} {
-			all = append(all, hostsOf(e.URLs(flag))...)
+			all = append(all, HostsOf(e.URLs(flag))...)
 		}
 	}
-	for _, name := range hostsOf(peerURLs) {
+	for _, name := range HostsOf(peerURLs) {
 		addresses, _ := address.Resolve(name, address.Lookup)
 		for _, to := range addresses {
 			// Connecting a UDP socket selects the route and sends nothing.
@@ -56,7 +56,8 @@ func Hosts(m *host.Machine, e *host.Workload, peerURLs []string) []string {
 	return slices.DeleteFunc(slices.Compact(all), func(name string) bool { return name == "" })
 }
 
-func hostsOf(urls []string) (all []string) {
+// HostsOf returns the names and addresses in URLs that a certificate can have.
+func HostsOf(urls []string) (all []string) {
 	for _, raw := range urls {
 		u, err := url.Parse(raw)
 		if err != nil || !strings.HasPrefix(u.Scheme, "http") {
@@ -173,16 +174,13 @@ func ProfileOf(m *host.Machine, e *host.Workload, p Pair, hosts []string) (pki.P
 		return profile, fail.Refused(err,
 			fmt.Sprintf("to continue without its subject and names: mv %s %[1]s.invalid", p.Cert))
 	}
-	usual := map[Role]string{
-		APIServer: "kube-apiserver-etcd-client", Admin: "kube-etcd-healthcheck-client", Daemon: "stewardd",
-	}
 	for _, r := range p.Roles {
 		side := "client"
 		if r == Peer || r == PeerClient {
 			side = "peer"
 		}
-		profile.CommonName = cmp.Or(firstOf(e, side+"-cert-allowed-cn"), profile.CommonName, usual[r],
-			m.Hostname, "etcd")
+		profile.CommonName = cmp.Or(firstOf(e, side+"-cert-allowed-cn"), profile.CommonName,
+			r.CommonName(), m.Hostname, "etcd")
 		allowed := listOf(e, side+"-cert-allowed-hostname")
 		if len(allowed) > 0 &&
 			!slices.ContainsFunc(allowed, func(h string) bool { return slices.Contains(profile.Hosts, h) }) {
@@ -190,6 +188,13 @@ func ProfileOf(m *host.Machine, e *host.Workload, p Pair, hosts []string) (pki.P
 		}
 	}
 	return profile, nil
+}
+
+// CommonName returns the name in the first certificate of a client's role; "" for the roles of etcd itself.
+func (r Role) CommonName() string {
+	return map[Role]string{
+		APIServer: "kube-apiserver-etcd-client", Admin: "kube-etcd-healthcheck-client", Daemon: "stewardd",
+	}[r]
 }
 
 func listOf(e *host.Workload, flag string) []string {
