@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -199,21 +200,68 @@ func (r *podRestart) isReplaced() (bool, error) {
 	return len(stale) == 0 && len(fresh) > 0, nil
 }
 
+// If a pod's predecessor still runs, the kubelet tries to start it again after 10 to 15 seconds.
+const (
+	earliestRetry = 10 * time.Second
+	latestRetry   = 15 * time.Second
+	// sandboxEnds is how long the kubelet takes to finish a pod whose process has exited.
+	sandboxEnds = 1500 * time.Millisecond
+)
+
+// awaitKubelet reports whether the kubelet replaces the pod by itself.
+func (r *podRestart) awaitKubelet(ctx context.Context) (bool, error) {
+	began, limit := time.Now(), max(kubeletActs, r.kubeletWindow())
+	stops := limit
+	if r.w.Program != "etcd" { // an API server drains its requests, and a second signal aborts that
+		stops += podGrace
+	}
+	if gone, err := pollFor(ctx, stops, func() (bool, error) {
+		stale, _ := r.sortProcesses()
+		return len(stale) == 0, nil
+	}); err != nil || !gone {
+		return false, err
+	}
+	if done, err := pollFor(ctx, sandboxEnds, r.isReplaced); err != nil || done {
+		return done, err
+	}
+	if len(r.old) > 0 && time.Since(began) < earliestRetry-settling { // later, it would abort the start
+		_ = announceAgain(r.Machine, r.w.Manifest) // it only saves time
+	}
+	return pollFor(ctx, limit+latestRetry, r.isReplaced)
+}
+
+// announceAgain makes the kubelet try a waiting pod now. It exchanges the manifest with a copy, which inotify
+// reports as a removal and an addition. The file is never missing.
+func announceAgain(m *host.Machine, manifest string) error {
+	file := filepath.Join(m.Path(filepath.Dir(manifest)), filepath.Base(manifest))
+	if st, err := os.Lstat(file); err != nil || !st.Mode().IsRegular() {
+		return err
+	}
+	twin := m.Path(editor{m, "twin"}.keptPath(manifest))
+	text, err := m.Tree().Read(manifest)
+	if err == nil {
+		err = writeLike(twin, file, text, 0o600)
+	}
+	if err != nil {
+		return err
+	}
+	err = unix.Renameat2(unix.AT_FDCWD, file, unix.AT_FDCWD, twin, unix.RENAME_EXCHANGE)
+	return errors.Join(err, os.Remove(twin))
+}
+
 // awaitPod waits for the new process. A kubelet that has reached no API server since it started neither stops
 // the old pod nor starts the new one. It is restarted first, so that a successor is certain, and then the old
 // process is ended.
 func (r *podRestart) awaitPod(ctx context.Context) error {
-	limit, patience := max(kubeletActs, r.kubeletWindow()), cmp.Or(r.Patience, normalPatience)
-	if r.w.Program != "etcd" { // an API server drains its requests, and a second signal aborts that
-		limit += podGrace
-	}
-	done, err := pollFor(ctx, min(limit, patience), r.isReplaced)
+	began, patience := time.Now(), cmp.Or(r.Patience, normalPatience)
+	done, err := r.awaitKubelet(ctx)
 	if err != nil || done {
 		return err
 	}
 	replaced := r.isReplaced
 	if r.kubeletUnit() != "" {
-		r.say("restarting the kubelet: it has not replaced %s within %v", r.w.Name, min(limit, patience))
+		r.say("restarting the kubelet: it has not replaced %s within %v", r.w.Name,
+			time.Since(began).Round(time.Second))
 		if err := r.Services.Do(ctx, VerbRestart, r.kubeletUnit()); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package yamledit
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -110,8 +111,17 @@ func removeNodes(from *yaml.Node, nodes []*yaml.Node) {
 
 // result returns the edited text if it parses to the edited nodes. Otherwise it encodes the nodes.
 func (d *Document) result(text []byte) ([]byte, error) {
-	if d.means(text) {
+	// The kubelet reads a manifest that begins with a brace as JSON, so JSON must stay JSON.
+	isJSON := len(d.Root.Content) > 0 && json.Valid(d.text)
+	if d.means(text) && (!isJSON || json.Valid(text)) {
 		return text, nil
+	}
+	if isJSON {
+		var value any
+		if err := d.doc.Decode(&value); err != nil {
+			return nil, fmt.Errorf("write JSON: %w", err)
+		}
+		return json.MarshalIndent(value, "", "  ")
 	}
 	var out bytes.Buffer
 	enc := yaml.NewEncoder(&out)
