@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"path"
@@ -112,6 +113,12 @@ func withLoaded(ctx context.Context, m *host.Machine, p Pair, chain []*x509.Cert
 			return cmp.Or(c, &fresh)
 		}
 		secret := like(old[len(old)-1], content{mode: 0o600})
+		// A key that stays keeps its encoding: kube-apiserver cannot verify tokens with ECDSA in PKCS #8.
+		if _, err := tls.X509KeyPair(cert, secret.data); err == nil {
+			if key.data = secret.data; len(old) == 1 {
+				key.data = withoutCertificates(secret.data)
+			}
+		}
 		next := []*content{like(old[0], content{mode: 0o644}).withData(cert), secret.withData(key.data)}
 		if len(old) == 1 {
 			next = []*content{secret.withData(slices.Concat(cert, key.data))}
@@ -124,6 +131,15 @@ func withLoaded(ctx context.Context, m *host.Machine, p Pair, chain []*x509.Cert
 		}
 		return then(s, old, next)
 	})
+}
+
+func withoutCertificates(text []byte) (others []byte) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			others = append(others, pem.EncodeToMemory(block)...)
+		}
+	}
+	return others
 }
 
 // Revert restores the pair that [Install] replaced under a tag, by one rename. If there was none, the files

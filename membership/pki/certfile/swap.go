@@ -51,6 +51,20 @@ func withFiles(m *host.Machine, names []string, tag string, create bool, use fun
 	if tag == "" || strings.ContainsAny(tag, "/\x00\n ") {
 		return fmt.Errorf("invalid tag %q", tag)
 	}
+	return withLocked(m, names, tag, create, use)
+}
+
+// Settle turns the links of an interrupted swap into regular files again. Other calls do so on their way.
+func Settle(m *host.Machine, p Pair) error {
+	cert, _ := resolvePath(m, p.Cert)
+	key, _ := resolvePath(m, p.Key)
+	if !m.Tree().Exists(path.Join(path.Dir(key), "."+path.Base(cert)+swapSuffix)) {
+		return nil
+	}
+	return withLocked(m, []string{p.Cert, p.Key}, "", false, func(*fileSet) error { return nil })
+}
+
+func withLocked(m *host.Machine, names []string, tag string, create bool, use func(*fileSet) error) error {
 	s := &fileSet{}
 	defer s.close()
 	if err := s.open(m, names, tag, create); !create && errors.Is(err, fs.ErrNotExist) {
@@ -86,8 +100,10 @@ func (s *fileSet) open(m *host.Machine, names []string, tag string, create bool)
 		}
 		s.paths, s.files = append(s.paths, resolved), append(s.files, file)
 	}
-	if s.kept, err = (entry{s.workEntry().dir, keptPrefix + tag}).openPrivate(create); err != nil {
-		return err
+	if tag != "" {
+		if s.kept, err = (entry{s.workEntry().dir, keptPrefix + tag}).openPrivate(create); err != nil {
+			return err
+		}
 	}
 	return s.lockWork()
 }
