@@ -30,6 +30,12 @@ type waitingError struct{ steps []string }
 
 func (e *waitingError) Error() string { return "waiting for " + strings.Join(e.steps, ", ") }
 
+// A failedError is returned for a step that waits for a failed one.
+type failedError struct {
+	error
+	party, cause string
+}
+
 var errClaimed = errors.New("another machine executes this part of the plan")
 
 func newState(p *Plan, now time.Time) *State {
@@ -189,8 +195,9 @@ func (s *State) failedBefore(p *Plan, step string) error {
 		if st == nil || st.Mark != Failed || !before[b.Name] || slices.Contains(s.Late, b.Party) {
 			continue
 		}
-		return fail.New(fail.Failed, fmt.Errorf("step %q of plan %s, which comes before %q, failed on %s: %s",
-			b.Name, p.ID, step, st.Host, st.Error),
+		err := fmt.Errorf("step %q of plan %s, which comes before %q, failed on %s: %s", b.Name, p.ID, step,
+			st.Host, st.Error)
+		return fail.New(fail.Failed, &failedError{err, b.Party, st.Error},
 			fmt.Sprintf("fix the cause, resume there with: steward plan run %s --party %s, then here; "+
 				"or go back: steward plan rollback %s", p.ID, b.Party, p.ID))
 	}

@@ -35,6 +35,9 @@ type Runner struct {
 	Say func(line string)
 	// TakeOver moves the party to this machine from one that is permanently lost.
 	TakeOver bool
+	// AwaitRepair makes a party keep waiting when a step of another one has failed, so that only the command
+	// that has failed must be repeated.
+	AwaitRepair bool
 	// Secret is shared with all machines of a plan before it is open; see Share.
 	Secret []byte
 	// Invitation, unless nil, returns the command with which the machine of a party joins a plan. The default

@@ -18,7 +18,7 @@ import (
 
 // The limits of a plan. Board on the board are indented, so a plan is measured like that.
 const (
-	maxSteps    = 128
+	maxSteps    = 256
 	maxTextRune = 500
 	maxArgs     = 16 << 10
 	maxPlan     = 2 << 20

@@ -12,8 +12,8 @@ import (
 // The limits of a state. All results together stay far below the size of a document on the board, also when
 // they are indented.
 const (
-	maxResult         = 4 << 10
-	maxResultIndented = 16 << 10
+	maxResult         = 24 << 10 // the certificates of a machine, with RSA keys
+	maxResultIndented = 32 << 10
 	maxState          = 4 << 20
 )
 

@@ -38,8 +38,8 @@ type Task struct {
 	Late []string
 	// Offline means that the run has no board.
 	Offline bool
-	// Output is what Do has found out or made. It is stored as JSON (at most 4 KiB), where later steps of any
-	// party read it, so it has no secrets.
+	// Output is what Do has found out or made. It is stored as JSON (at most 24 KiB), where later steps of
+	// any party read it, so it has no secrets.
 	Output any
 
 	say     func(string)

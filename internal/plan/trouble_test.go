@@ -332,7 +332,7 @@ func TestBadResult(t *testing.T) {
 	t.Parallel()
 	pl := filePlace(t)
 	p := pl.opened(t, "a m1")
-	for _, result := range []any{strings.Repeat("x", 5000), make([]int, 2000), func() {}} {
+	for _, result := range []any{strings.Repeat("x", 25000), make([]int, 4000), func() {}} {
 		r := pl.on(t, "m1")
 		r.Actions = plan.Actions{"put": {Do: func(_ context.Context, t *plan.Task) error {
 			t.Output = result

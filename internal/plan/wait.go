@@ -35,10 +35,18 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 		}
 		err = st.permit(w.plan, step, event, w.Machine)
 		var first *waitingError
-		if !errors.As(err, &first) {
+		var failed *failedError
+		var text string
+		switch {
+		case errors.As(err, &first):
+			text = w.waitText(st, first.steps)
+		case w.AwaitRepair && errors.As(err, &failed):
+			first, text = &waitingError{}, fmt.Sprintf("for %s to resume after: %s", failed.party,
+				failed.cause)
+		default:
 			return st, err
 		}
-		if text := w.waitText(st, first.steps); text != said || time.Since(at) > sayAgain {
+		if text != said || time.Since(at) > sayAgain {
 			if text != said {
 				wait, soon = least, time.Now().Add(pollSoon)
 			}
