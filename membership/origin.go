@@ -3,6 +3,7 @@ package membership
 import (
 	"time"
 
+	"etcd-steward/internal/gate"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -57,6 +58,21 @@ func (o Origin) find(who string) (*Cluster, Member, error) {
 	}
 	m, err := c.Find(who)
 	return c, m, err
+}
+
+// Healthy returns the cluster if it meets the preconditions of a change that needs every member, and the
+// warnings for those that were overridden.
+func (o Origin) Healthy() (*Cluster, []string, error) {
+	c, err := o.read()
+	if err != nil {
+		return nil, nil, err
+	}
+	gates := c.gates(scope{promotes: true}, o.LedSince)
+	for i := range gates {
+		gates[i].Force = gates[i].Force && gates[i].Fix != gate.SettleLearner
+	}
+	warnings, err := gate.Pass(gates, o.Force, func(g gate.Gate) string { return o.hint(c, g) })
+	return c, warnings, err
 }
 
 // The steps that several kinds of plans have.

@@ -28,6 +28,7 @@ const (
 	always          // shown by every command
 	all        = everywhere | anyStore | anyEtcd | sealing | opening | asking | signatures | whichEtcd
 	reading    = anyStore | opening | signatures
+	rolling    = anyStore | anyEtcd | opening | asking
 	changing   = anyStore | anyEtcd | sealing | asking
 )
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"strings"
 	"time"
@@ -131,33 +130,4 @@ func (m *change) carryOut(ctx context.Context, draft plan.Plan) error {
 		return err
 	}
 	return m.showStatus(ctx, p.ID)
-}
-
-// invite prints the commands for other machines, with the code that they ask for. Nothing else prints the
-// code.
-func (m *change) invite(r *plan.Runner, p *plan.Plan, commands []string) error {
-	if len(commands) == 0 {
-		return nil
-	}
-	code, err := r.Code(p.ID)
-	if err != nil {
-		return err
-	}
-	flags := "" // with which a machine without a configuration finds the same repository
-	for _, f := range []struct{ flag, value string }{
-		{"store", m.cfg.Store},
-		{"s3-endpoint", m.cfg.S3.Endpoint},
-		{"s3-region", m.cfg.S3.Region},
-		{"s3-ca-file", m.cfg.S3.CAFile},
-		{"cluster", m.clusterName()},
-	} {
-		if f.value != "" {
-			flags += fmt.Sprintf(" --%s %s", f.flag, f.value)
-		}
-	}
-	for _, command := range commands {
-		m.note("%s%s", command, flags)
-	}
-	m.note("it asks for this code, which is shown only once: %s", code.Reveal())
-	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/operate"
+	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/restore/cluster"
 )
 
@@ -33,6 +34,9 @@ const (
 var planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
 	if j.plan.Kind == cluster.Kind {
 		return j.restoreActions(ctx)
+	}
+	if rollout.Command(j.plan.Kind) != "" {
+		return nil, nil // they depend on the party
 	}
 	site, err := j.site()
 	if err != nil {
@@ -130,7 +134,13 @@ func (s *session) joinParty(ctx context.Context) (j *joined, party string, err e
 	if j, err = s.joinPlan(ctx, s.Args().First()); err != nil {
 		return nil, "", err
 	}
-	if party = s.String("party"); party == "" {
+	isTLS := rollout.Command(j.plan.Kind) != ""
+	switch party = s.String("party"); {
+	case !isTLS && (s.IsSet("confirm") || s.IsSet("ignore-client")):
+		err = s.usage("--confirm and --ignore-client are only for TLS plans")
+	case party == "" && isTLS:
+		party, err = rolloutParty(j.plan)
+	case party == "":
 		party, err = j.store.Party(j.plan, j.state)
 	}
 	return j, party, err

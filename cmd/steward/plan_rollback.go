@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -11,6 +12,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki/rollout"
 )
 
 func planRollbackCommand() *cli.Command {
@@ -24,7 +26,7 @@ If a machine is permanently lost, name its party with --without: its steps are l
 
    steward plan rollback member-replace-0123456789abcdef --party m4
    steward plan rollback member-add-0123456789abcdef --party operator --without m4 --force "m4 burned down"`,
-		Flags:  append(partyFlags(), withoutPartyFlags()...),
+		Flags:  slices.Concat(partyFlags(), withoutPartyFlags(), clientFlags()),
 		Action: configured(planRollback),
 	}
 }
@@ -47,6 +49,13 @@ func planRollback(ctx context.Context, s *session) error {
 	lost := s.StringSlice("without")
 	if err := j.checkLost(lost); err != nil {
 		return err
+	}
+	if rollout.Command(j.plan.Kind) != "" {
+		part, err := joinRolloutParty(ctx, s, j.runner, j.plan, party)
+		if err != nil {
+			return err
+		}
+		defer part.Close()
 	}
 	return j.rollback(ctx, party, lost)
 }

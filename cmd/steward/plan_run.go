@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/restore/cluster"
 )
 
@@ -19,7 +20,7 @@ func planRunCommand() *cli.Command {
 		Description: `Waits for the other hosts where the plan says so. After a crash, an error or a timeout, the same command resumes.
 
    steward plan run member-replace-0123456789abcdef --party m4`,
-		Flags: partyFlags(),
+		Flags: append(partyFlags(), clientFlags()...),
 		Action: configured(func(ctx context.Context, s *session) error {
 			j, party, err := s.joinParty(ctx)
 			if err != nil {
@@ -39,6 +40,9 @@ func (j *joined) execute(ctx context.Context, party string) error {
 	}
 	if j.plan.Kind == cluster.Kind {
 		return j.runRestore(ctx, j.runner, j.plan, party)
+	}
+	if rollout.Command(j.plan.Kind) != "" {
+		return runRollout(ctx, j.plans, j.runner, j.plan, party)
 	}
 	return j.runPart(ctx, j.runner, j.plan, party)
 }
@@ -61,4 +65,33 @@ func (a *plans) runPart(ctx context.Context, r *plan.Runner, p *plan.Plan, party
 		return err
 	}
 	return a.showStatus(ctx, p.ID)
+}
+
+// invite prints the commands for other machines, with the code that they ask for. Nothing else prints the
+// code.
+func (a *plans) invite(r *plan.Runner, p *plan.Plan, commands []string) error {
+	if len(commands) == 0 {
+		return nil
+	}
+	code, err := r.Code(p.ID)
+	if err != nil {
+		return err
+	}
+	flags := "" // with which a machine without a configuration finds the same repository
+	for _, f := range []struct{ flag, value string }{
+		{"store", a.cfg.Store},
+		{"s3-endpoint", a.cfg.S3.Endpoint},
+		{"s3-region", a.cfg.S3.Region},
+		{"s3-ca-file", a.cfg.S3.CAFile},
+		{"cluster", a.clusterName()},
+	} {
+		if f.value != "" {
+			flags += fmt.Sprintf(" --%s %s", f.flag, f.value)
+		}
+	}
+	for _, command := range commands {
+		a.note("%s%s", command, flags)
+	}
+	a.note("it asks for this code, which is shown only once: %s", code.Reveal())
+	return nil
 }

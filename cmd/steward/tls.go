@@ -6,5 +6,7 @@ func tlsGroup() *cli.Command {
 	return group("tls", "issue, check, enable and rotate etcd's certificates",
 		tlsInitCommand(),
 		tlsIssueCommand(),
+		tlsEnableCommand(),
+		tlsRotateGroup(),
 	)
 }

@@ -1,0 +1,230 @@
+package act
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/membership/pki/certfile"
+	"etcd-steward/membership/pki/clients"
+	"etcd-steward/membership/pki/rollout"
+)
+
+// prepare installs files, and no settings: a member that crashes before its turn comes back unchanged.
+func prepare(ctx context.Context, j *job) error {
+	all, err := j.requestedByAll()
+	if err != nil {
+		return err
+	}
+	// Members with auto-TLS show their self-signed certificates until their turn.
+	if err := writeBundles(j, func(was certificates) certificates {
+		return was.with(j.basis.Authority.Anchor()).with(all.SelfSigned...)
+	}); err != nil {
+		return err
+	}
+	return installPairs(ctx, j)
+}
+
+func unprepare(ctx context.Context, j *job) error {
+	if err := uninstall(ctx, j); err != nil {
+		return err
+	}
+	return revertBundles(j)
+}
+
+// previousRestart has the action that restarts a member before another one does.
+var previousRestart = map[string]string{rollout.SwitchPeers: rollout.Serve,
+	rollout.Require: rollout.SwitchPeers}
+
+// reconfigure restarts the member with the settings of the step or, in a rollback, without them.
+func reconfigure(ctx context.Context, j *job) error {
+	action, m := j.Step.Action, j.here
+	all, err := j.requestedByAll()
+	if err != nil {
+		return err
+	}
+	dropSelfSigned := action == rollout.Require && len(all.SelfSigned) > 0
+	before := state{
+		peerURLs: j.basis.PeerURLs(m.member, previousRestart[action]), secure: action != rollout.Serve,
+		write: func() error { return errors.Join(revertBundles(j), undoSettings(j, m.etcd)) },
+	}
+	after := state{peerURLs: j.basis.PeerURLs(m.member, action), secure: true, write: func() error {
+		if dropSelfSigned {
+			if err := writeBundles(j, func(was certificates) certificates {
+				return was.with(j.basis.Authority.Anchor())
+			}); err != nil {
+				return err
+			}
+		}
+		return setup.ConfigureTLS(m.Machine, m.etcd, j.record.Etcd[action], j.tag())
+	}}
+	if len(j.record.Etcd[action]) == 0 && !dropSelfSigned && address.SameSet(before.peerURLs,
+		after.peerURLs) {
+		return nil
+	}
+	return j.change(ctx, before, after)
+}
+
+func undoSettings(j *job, w *host.Workload) error {
+	return setup.Undo(j.here.Machine, j.tag(), setup.EditsOf(j.here.Machine, w, j.tag()))
+}
+
+// stopServing takes TLS from the client port again, once the clients that have switched are back.
+func stopServing(ctx context.Context, j *job) error {
+	if slices.Contains(j.record.Restarted, rollout.Serve) && strings.HasPrefix(j.here.member.Endpoint,
+		"http:") {
+		if err := awaitGone(ctx, j, clients.TLS, 0); err != nil {
+			return err
+		}
+	}
+	return reconfigure(ctx, j)
+}
+
+func switchClients(ctx context.Context, j *job) error {
+	m := j.here
+	for _, member := range j.basis.Members {
+		if err := j.await(ctx, "writing to "+member.Name+" over TLS", j.pace.Start,
+			func() error { return probeClients(ctx, j, member) }); err != nil {
+			return err
+		}
+	}
+	j.setSecure(true)
+	for _, w := range m.apiServers {
+		changes := j.record.APIServers[w.Name]
+		if len(changes) == 0 {
+			continue
+		}
+		err := j.restartAPIServer(ctx, w, func() error { return setup.ConfigureTLS(m.Machine, w, changes,
+			j.tag()) })
+		if err != nil && ctx.Err() == nil {
+			j.Say("%v; restoring its previous flags", err)
+			err = errors.Join(err, j.restartAPIServer(ctx, w, func() error { return undoSettings(j, w) }))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	admin, ok := j.record.Layout.Of(certfile.Admin)
+	if !ok || m.etcd == nil {
+		return nil
+	}
+	if err := setup.SetEtcdctl(m.Machine, m.etcd, admin.CA, admin.Cert, admin.Key, j.tag()); err != nil {
+		return err
+	}
+	return m.control.SwitchDaemon(ctx, m.etcd, admin.CA, admin.Cert, admin.Key, j.tag())
+}
+
+func switchClientsBack(ctx context.Context, j *job) error {
+	m := j.here
+	j.setSecure(false)
+	for _, w := range m.apiServers {
+		if len(setup.EditsOf(m.Machine, w, j.tag())) == 0 {
+			continue
+		}
+		if err := j.restartAPIServer(ctx, w, func() error { return undoSettings(j, w) }); err != nil {
+			return err
+		}
+	}
+	if m.etcd == nil {
+		return nil
+	}
+	if err := undoSettings(j, m.etcd); err != nil {
+		return err
+	}
+	return m.control.UndoSwitchDaemon(ctx, j.tag())
+}
+
+// switchPeers first tries the second peer ports, which a firewall may block.
+func switchPeers(ctx context.Context, j *job) error {
+	if j.basis.PeerPortShift != 0 {
+		for _, m := range j.basis.Members {
+			if m.ID == j.here.member.ID {
+				continue
+			}
+			if err := j.await(ctx, "connecting to the second peer port of "+m.Name, j.pace.Start,
+				func() error { return probePeer(ctx, j, m) }); err != nil {
+				return fail.Hint(err, "open that port in the firewall, then resume: steward tls enable")
+			}
+		}
+	}
+	return reconfigure(ctx, j)
+}
+
+// awaitClients waits until mutual TLS would lock no client out.
+func awaitClients(ctx context.Context, j *job) error {
+	if j.record.Anonymous { // TLS hides whether a client has a certificate
+		foreign, err := foreignClients(ctx, j)
+		if err == nil {
+			err = confirmClients(ctx, j, Certified, foreign)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !dropsPlaintext(j) {
+		return nil
+	}
+	if err := awaitObserved(ctx, j); err != nil {
+		return err
+	}
+	// An idle connection that is older than this command has shown no protocol. It does when it reconnects.
+	if idle, err := connected(ctx, j, 0, clients.Unknown); err != nil {
+		return err
+	} else if len(idle) > 0 && j.observedTooLate(ctx) {
+		j.Say("restarting etcd to learn the protocol of %s", strings.Join(clients.Describe(idle), ", "))
+		if err := j.change(ctx, state{}, state{write: unchanged, secure: true}); err != nil {
+			return err
+		}
+	}
+	return awaitGone(ctx, j, clients.Plaintext, j.basis.Observe)
+}
+
+func unchanged() error { return nil }
+
+func dropsPlaintext(j *job) bool {
+	changes := j.record.Etcd[rollout.Require]
+	return changes["listen-client-urls"] != "" || changes["listen-client-http-urls"] != ""
+}
+
+// observedTooLate reports whether etcd may have connections that are older than the observer.
+func (j *job) observedTooLate(ctx context.Context) bool {
+	pid, _ := j.here.control.Running(ctx, j.here.etcd)
+	at, err := j.here.StartedAt(pid)
+	return err != nil || at.Before(j.observed)
+}
+
+// requireTLS checks once more, since a client may have come while other members restarted.
+func requireTLS(ctx context.Context, j *job) error {
+	if dropsPlaintext(j) && !slices.Contains(j.record.Restarted, rollout.Require) {
+		if err := awaitGone(ctx, j, clients.Plaintext, 0); err != nil {
+			return err
+		}
+	}
+	return reconfigure(ctx, j)
+}
+
+// awaitGone names the clients that use a protocol, and waits until none has for a while.
+func awaitGone(ctx context.Context, j *job, protocol clients.Protocol, quiet time.Duration) error {
+	protocols, what, advice := []clients.Protocol{protocol}, "TLS", "switch them back to http"
+	if protocol == clients.Plaintext {
+		what, advice = "plaintext", "switch them to https (steward tls issue --client NAME --out DIR)"
+	}
+	if j.Step.Action == rollout.AwaitClients {
+		protocols = append(protocols, clients.Unknown)
+	}
+	return j.await(ctx, "waiting for the "+what+" clients of "+j.here.member.Name, 0, func() error {
+		left, err := connected(ctx, j, quiet, protocols...)
+		if err != nil || len(left) == 0 {
+			return err
+		}
+		return fmt.Errorf("%s; %s, or repeat this command with --ignore-client %s",
+			strings.Join(clients.Describe(left), ", "), advice, left[0].Addr.Addr())
+	})
+}

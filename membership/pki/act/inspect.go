@@ -1,0 +1,304 @@
+package act
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/membership/pki/certfile"
+	"etcd-steward/membership/pki/rollout"
+)
+
+// A machine is this one at one moment.
+type machine struct {
+	*host.Machine
+	control *setup.Control
+	basis   *rollout.Basis
+	// changes is false on a machine that only signs.
+	changes    bool
+	member     rollout.Member
+	etcd       *host.Workload // nil without a member
+	apiServers []*host.Workload
+}
+
+func (s *Site) detect(b *rollout.Basis, party string) (*machine, error) {
+	control := *s.Control
+	control.Machine = host.Detect(s.Control.Machine.Root)
+	m := &machine{
+		Machine: control.Machine, control: &control, basis: b, changes: slices.Contains(b.Machines(), party),
+	}
+	if member, ok := b.MemberOf(party); ok {
+		if m.member, m.etcd = member, etcdOf(m.Machine, b.ClusterID, member.ID); m.etcd == nil {
+			return nil, fail.Refused(fmt.Errorf("no etcd on this machine has the data of %s", member.Spec),
+				"run this as root on that member's machine; steward config show lists what runs here")
+		}
+	}
+	if b.Covers(rollout.ClientSide) {
+		m.apiServers = certfile.APIServers(m.Machine, m.etcd)
+	}
+	return m, nil
+}
+
+// leadsHere reports whether client URLs lead to the plan's cluster.
+func (m *machine) leadsHere(urls []string) bool {
+	return m.basis.Serves(urls) || m.etcd != nil && m.etcd.Serves(urls)
+}
+
+func sideOf(role certfile.Role) rollout.Side {
+	if role == certfile.Peer || role == certfile.PeerClient {
+		return rollout.PeerSide
+	}
+	return rollout.ClientSide
+}
+
+// inspect returns what the plan changes on this machine, or why it cannot. It changes nothing.
+func (m *machine) inspect() (*record, error) {
+	if !m.changes {
+		return nil, nil
+	}
+	if err := m.checkWorkloads(); err != nil {
+		return nil, err
+	}
+	inUse, err := certfile.Find(m.Machine, m.etcd)
+	if err != nil {
+		return nil, err
+	}
+	r := &record{Layout: inUse, Bundles: map[string]certificates{}, Ports: m.clientPorts()}
+	for _, file := range inUse.Bundles() {
+		if r.Bundles[file], err = certfile.ReadBundle(m.Machine, file); err != nil {
+			return nil, fail.Refused(err, "steward tls check")
+		}
+	}
+	for _, pair := range inUse.Pairs {
+		if slices.ContainsFunc(pair.Roles, func(r certfile.Role) bool { return m.basis.Covers(sideOf(r)) }) {
+			r.Renewed.Pairs = append(r.Renewed.Pairs, pair)
+		}
+	}
+	for _, role := range append([]certfile.Role{certfile.Server, certfile.Peer}, clientRoles...) {
+		if file := inUse.Trusted(role); file != "" && m.basis.Covers(sideOf(role)) &&
+			!slices.Contains(r.Rewritten, file) {
+			r.Rewritten = append(r.Rewritten, file)
+		}
+	}
+	if err := m.checkIssuers(r); err != nil {
+		return nil, err
+	}
+	switch {
+	case m.basis.Kind == rollout.Enable:
+		return r, m.planSettings(r)
+	case len(r.Renewed.Pairs) == 0:
+		return nil, fail.Refused(errors.New("this machine has no certificates to rotate"),
+			"steward tls enable")
+	case m.basis.Kind == rollout.RotateCA:
+		r.OldKeys = m.oldKeys(r)
+		return r, m.checkNotShared(r)
+	}
+	return r, nil
+}
+
+func (m *machine) checkWorkloads() error {
+	if err := m.Refuse(host.Other); err != nil {
+		return err
+	}
+	switch {
+	case m.etcd == nil && len(m.apiServers) == 0:
+		return fail.Refused(errors.New("this machine runs neither a member nor an API server"),
+			"steward config show")
+	case m.etcd == nil, m.basis.Kind == rollout.RotateLeaf:
+		return nil
+	case m.etcd.Settings["force-new-cluster"].On():
+		return fail.Refused(fmt.Errorf("%s has force-new-cluster set, so a restart is unsafe",
+			m.etcd.Label()), "remove it from "+m.etcd.Settings["force-new-cluster"].Source)
+	}
+	return m.etcd.CheckWritable()
+}
+
+func (m *machine) clientPorts() (ports []int) {
+	if m.etcd == nil {
+		return nil
+	}
+	for _, raw := range append(m.etcd.ClientURLs(), m.etcd.URLs("listen-client-http-urls")...) {
+		if u, err := url.Parse(raw); err == nil {
+			if port, err := strconv.Atoi(u.Port()); err == nil && !slices.Contains(ports, port) {
+				ports = append(ports, port)
+			}
+		}
+	}
+	return ports
+}
+
+// checkIssuers sets r.Issuers, and refuses certificates that the plan's CA cannot replace in this kind of
+// plan.
+func (m *machine) checkIssuers(r *record) error {
+	ca, kind := m.basis.Authority, m.basis.Kind
+	var trusted certificates
+	for _, file := range r.Layout.Bundles() {
+		trusted = trusted.with(r.Bundles[file]...)
+	}
+	bySide := map[rollout.Side]certificates{}
+	for _, pair := range r.Renewed.Pairs {
+		chain, err := certfile.ReadBundle(m.Machine, pair.Cert)
+		if err != nil {
+			return fail.Refused(err, "steward tls check")
+		}
+		issuers := trusted.issuersOf(chain)
+		sameCA := chain[0].CheckSignatureFrom(ca.Cert) == nil || ca.TrustedBy(issuers)
+		switch {
+		case kind != rollout.RotateLeaf && time.Now().After(chain[0].NotAfter):
+			return fail.Refused(fmt.Errorf("%s has expired, so a restart is unsafe", pair.Cert),
+				"restart nothing; run: steward tls recover")
+		case kind != rollout.RotateCA && !sameCA:
+			return fail.Refused(fmt.Errorf("%s was issued by another CA (%s)", pair.Cert, chain[0].Issuer),
+				"pass that CA with --ca, or replace it with: steward tls rotate ca")
+		}
+		r.Issuers = r.Issuers.with(issuers...)
+		for _, role := range pair.Roles {
+			bySide[sideOf(role)] = bySide[sideOf(role)].with(issuers...)
+		}
+	}
+	peers, others := bySide[rollout.PeerSide], bySide[rollout.ClientSide]
+	if len(peers) > 0 && len(others) > 0 && !slices.ContainsFunc(peers, others.hasKeyOf) {
+		return fail.Refused(errors.New("peers and clients have separate CAs, which must not be merged"),
+			"rotate each to its own CA, with --only peer and --only client")
+	}
+	if kind == rollout.RotateCA && len(r.Issuers) == 1 && r.Issuers[0].Equal(ca.Anchor()) {
+		return fail.Refused(fmt.Errorf("the certificates are from the CA %s already", ca.Cert.Subject),
+			"steward tls init new-ca && steward tls rotate ca --ca new-ca")
+	}
+	return nil
+}
+
+// checkNotShared refuses to move files to another CA if they have a use that the plan does not cover.
+func (m *machine) checkNotShared(r *record) error {
+	files := slices.Clone(r.Rewritten)
+	for _, pair := range r.Renewed.Pairs {
+		files = append(files, pair.Cert)
+	}
+	for _, w := range slices.Concat(m.Etcds, m.Parts) {
+		for flag, s := range w.Settings {
+			file, err := w.HostPath(s.Value)
+			if err == nil && slices.Contains(files, file) && !m.covers(&w, flag) {
+				return fail.Refused(fmt.Errorf("%s also uses %s, for --%s, and would break with the new CA",
+					w.Label(), file, flag), "point that flag to a copy of the file, then repeat the command")
+			}
+		}
+	}
+	return nil
+}
+
+// covers reports whether the plan looks after the file in a flag of a workload.
+func (m *machine) covers(w *host.Workload, flag string) bool {
+	if m.etcd == nil || !w.SameAs(m.etcd) {
+		return strings.HasPrefix(flag, "etcd-") && slices.ContainsFunc(m.apiServers, w.SameAs)
+	}
+	if strings.HasPrefix(flag, "peer-") {
+		return m.basis.Covers(rollout.PeerSide)
+	}
+	return m.basis.Covers(rollout.ClientSide)
+}
+
+func settingsOf(w *host.Workload) rollout.Settings {
+	s := rollout.Settings{}
+	for flag, setting := range w.Settings {
+		s[flag] = setting.Value
+	}
+	return s
+}
+
+// planSettings records the files and settings of `tls enable`.
+func (m *machine) planSettings(r *record) (err error) {
+	if r.Layout, err = certfile.Propose(m.Machine, m.etcd); err != nil {
+		return err
+	}
+	r.Renewed, r.Rewritten, r.APIServers = r.Layout, r.Layout.Bundles(), map[string]rollout.Settings{}
+	for _, w := range m.apiServers {
+		pair, _ := r.Layout.Of(certfile.APIServer)
+		files := rollout.Settings{"etcd-cafile": pair.CA, "etcd-certfile": pair.Cert,
+			"etcd-keyfile": pair.Key}
+		if !m.leadsHere(w.EtcdServers()) {
+			return fail.Refused(fmt.Errorf("%s reaches etcd at %s, which no member advertises", w.Name,
+				strings.Join(w.EtcdServers(), ",")),
+					"if that leads to this cluster, pass its host with --san")
+		}
+		r.APIServers[w.Name] = rollout.APIServerChanges(settingsOf(w), files, m.leadsHere)
+		if err := setup.CheckTLS(m.Machine, w, r.APIServers[w.Name]); err != nil {
+			return err
+		}
+	}
+	if m.etcd == nil {
+		return nil
+	}
+	was, files := settingsOf(m.etcd), rollout.Settings{}
+	for _, flag := range etcdconf.Vital {
+		was[flag] = m.etcd.Value(flag)
+	}
+	for prefix, role := range map[string]certfile.Role{"": certfile.Server, "peer-": certfile.Peer} {
+		pair, _ := r.Layout.Of(role)
+		files[prefix+"cert-file"], files[prefix+"key-file"] = pair.Cert, pair.Key
+		files[prefix+"trusted-ca-file"] = pair.CA
+	}
+	r.Etcd, r.Anonymous = m.basis.EtcdChanges(was, files), was.ServesAnonymousTLS()
+	for _, changes := range r.Etcd {
+		if err := setup.CheckTLS(m.Machine, m.etcd, changes); err != nil {
+			return err
+		}
+	}
+	if r.SelfSigned, err = m.selfSigned(); err != nil {
+		return err
+	}
+	return m.checkFree(etcdconf.Split(r.Etcd[rollout.Serve]["listen-peer-urls"]))
+}
+
+// selfSigned returns the certificate that peer-auto-tls has made, if it is in use.
+func (m *machine) selfSigned() (certificates, error) {
+	if !m.etcd.Settings["peer-auto-tls"].On() || m.etcd.Value("peer-cert-file") != "" ||
+		!strings.Contains(m.etcd.Value("listen-peer-urls"), "https://") {
+		return nil, nil
+	}
+	dir, err := m.etcd.DataDir()
+	if err != nil {
+		return nil, err
+	}
+	dir = path.Join(dir, "fixtures", "peer")
+	chain, err := certfile.ReadBundle(m.Machine, path.Join(dir, "cert.pem"))
+	if err != nil {
+		return nil, err
+	}
+	// The first member with a real certificate verifies the others, which auto-TLS never did.
+	for _, raw := range m.member.PeerURLs {
+		u, err := url.Parse(raw)
+		if err != nil || chain[0].VerifyHostname(u.Hostname()) != nil || time.Now().After(chain[0].NotAfter) {
+			return nil, fail.Refused(fmt.Errorf("the certificate in %s has expired or is not valid for %s",
+				dir,
+				raw), "list that URL in listen-peer-urls, rename the directory, and restart this member")
+		}
+	}
+	return chain[:1], nil
+}
+
+// checkFree returns an error unless etcd can open the peer URLs that it does not have yet.
+func (m *machine) checkFree(urls []string) error {
+	for _, raw := range urls {
+		u, err := url.Parse(raw)
+		if err != nil || slices.Contains(m.etcd.URLs("listen-peer-urls"), raw) {
+			continue
+		}
+		l, err := net.Listen("tcp", u.Host)
+		if err != nil {
+			return fail.Refused(fmt.Errorf("the second peer port is not free: %w", err),
+				"choose another one with --peer-port")
+		}
+		_ = l.Close()
+	}
+	return nil
+}

@@ -1,0 +1,204 @@
+package act
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership/pki/clients"
+	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/quiet"
+)
+
+// A Part is one party of a plan on this machine, with the background work that lasts as long as the command.
+type Part struct {
+	site   *Site
+	runner *plan.Runner
+	plan   *plan.Plan
+	basis  *rollout.Basis
+	party  string
+	pace   Pace
+	record *record
+
+	// secure reports that this machine's clients have been switched to TLS. Its own connections follow them,
+	// since the other machines wait for plaintext clients to leave.
+	secure atomic.Bool
+
+	canary   *canary
+	quiet    *quiet.Session    // nil without a member
+	observer *clients.Observer // likewise
+	observed time.Time         // since when
+}
+
+// Join prepares a runner for a party of an open plan: it sets the runner's actions. The caller
+// closes the part.
+func (s *Site) Join(ctx context.Context, r *plan.Runner, pl *plan.Plan, party string) (*Part, error) {
+	b, err := rollout.BasisOf(pl)
+	if err != nil {
+		return nil, err
+	}
+	st, err := r.State(ctx, pl)
+	if err != nil {
+		return nil, err
+	}
+	p := &Part{site: s, runner: r, plan: pl, basis: b, party: party, pace: cmp.Or(s.Pace, normalPace)}
+	switched := st.Steps[rollout.StepName(rollout.SwitchClients, party)]
+	p.secure.Store(switched != nil && switched.Mark == plan.DoneOK)
+	r.Actions, r.AwaitRepair = p.actions(), true
+	if p.record, err = loadRecord(p.recordPath()); err != nil || p.record == nil || st.Phase.Finished() {
+		return p, err
+	}
+	p.startBackground()
+	return p, nil
+}
+
+func (p *Part) recordPath() string {
+	return filepath.Join(p.runner.Dir, p.plan.ID, "tls-"+p.party+".json")
+}
+
+func (p *Part) startBackground() {
+	p.canary = startCanary(p.key("canary"), p.access(), p.site.Say)
+	member, ok := p.basis.MemberOf(p.party)
+	if !ok || p.basis.Kind == rollout.RotateLeaf {
+		return
+	}
+	p.observer, p.observed = clients.Observe(p.site.Control.Machine, p.record.Ports), time.Now()
+	p.quiet = quiet.Start(quiet.Options{
+		Plan: p.plan.ID, Member: uint64(member.ID), Ports: p.record.Ports, Say: p.site.Say,
+		Off: p.basis.NoHold, Access: func() (probe.Access, error) { return p.access(), nil },
+	})
+}
+
+// key returns a key in etcd that only this party writes.
+func (p *Part) key(use string) string { return "/steward/tls/" + use + "/" + p.party }
+
+// Close ends the background work.
+func (p *Part) Close() {
+	if p.quiet != nil {
+		p.quiet.Close()
+		p.observer.Close()
+	}
+	if p.canary != nil {
+		p.canary.close()
+	}
+}
+
+// setSecure moves this process's own connections to TLS, or back.
+func (p *Part) setSecure(on bool) {
+	if p.secure.Swap(on) != on {
+		p.canary.reconnect(p.access())
+	}
+}
+
+// A job is a step that is being done or undone, on the machine as it is at its beginning.
+type job struct {
+	*Part
+	*plan.Task
+	here    *machine
+	undoing bool
+}
+
+// tag marks the files that the step replaces.
+func (j *job) tag() string { return j.plan.ID + "-" + j.Step.Action }
+
+type step = func(context.Context, *job) error
+
+func (p *Part) actions() plan.Actions {
+	all := plan.Actions{}
+	for name, s := range map[string]struct{ do, undo step }{
+		rollout.Request: {request, nil},
+		rollout.Sign:    {sign, nil},
+		rollout.Install: {install, uninstall},
+		rollout.Verify:  {verify, nil},
+
+		rollout.Prepare:       {prepare, unprepare},
+		rollout.Serve:         {reconfigure, stopServing},
+		rollout.SwitchClients: {switchClients, switchClientsBack},
+		rollout.SwitchPeers:   {switchPeers, reconfigure},
+		rollout.AwaitClients:  {awaitClients, nil},
+		rollout.Require:       {requireTLS, nil},
+
+		rollout.Trust:               {trust, restoreBundles},
+		rollout.Inventory:           {inventory, nil},
+		rollout.ConfirmTrust:        {confirm(Trusting), confirmRollback},
+		rollout.Probe:               {probeAll, nil},
+		rollout.Reconnect:           {reconnect, nil},
+		rollout.ConfirmCertificates: {confirm(Certified), nil},
+		rollout.Distrust:            {distrust, restoreBundles},
+	} {
+		all[name] = plan.Action{Do: p.action(s.do, false), Undo: p.action(s.undo, true)}
+	}
+	return all
+}
+
+func (p *Part) action(f step, undoing bool) func(context.Context, *plan.Task) error {
+	if f == nil {
+		return nil
+	}
+	return func(ctx context.Context, t *plan.Task) error {
+		here, err := p.site.detect(p.basis, p.party)
+		if err != nil {
+			return err
+		}
+		if p.record == nil && here.changes && t.Step.Action != rollout.Request {
+			return fail.Refused(fmt.Errorf("%s is missing: party %s did not begin on this machine",
+				p.recordPath(), p.party), "find its machine: steward plan status "+p.plan.ID)
+		}
+		err = f(ctx, &job{Part: p, Task: t, here: here, undoing: undoing})
+		if !undoing && fail.HintOf(err) == "" {
+			err = fail.Hint(err, fmt.Sprintf("resume with: %s; or undo it with: steward plan rollback %s",
+				rollout.Command(p.plan.Kind), p.plan.ID))
+		}
+		if p.canary == nil {
+			return err
+		}
+		return cmp.Or(err, p.saveRecord())
+	}
+}
+
+func (p *Part) saveRecord() error {
+	p.record.Canary.add(p.canary.take())
+	return p.record.save(p.recordPath())
+}
+
+// sayEvery is how often a step repeats why it waits.
+const sayEvery = 15 * time.Second
+
+// await calls try until it returns nil or a refusal. With a limit of 0, it waits as long as the plan is open,
+// or being rolled back.
+func (j *job) await(ctx context.Context, what string, limit time.Duration, try func() error) error {
+	begun := time.Now()
+	next := begun.Add(2 * time.Second)
+	for {
+		err := try()
+		switch {
+		case err == nil, fail.ExitCode(err) == fail.Unsafe, errors.Is(err, errDied):
+			return err
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case limit > 0 && time.Since(begun) > limit:
+			return fmt.Errorf("%s: gave up after %v: %w", what, limit, err)
+		case time.Now().After(next):
+			j.Say("%s: %v", what, err)
+			next = time.Now().Add(sayEvery)
+		}
+		pause := j.pace.Poll
+		if limit == 0 && time.Since(begun) > 2*time.Second {
+			pause *= 5
+			st, err := j.runner.State(ctx, j.plan)
+			if err == nil && (st.Phase.Finished() || st.Phase == plan.RollingBack && !j.undoing) {
+				return errPhase
+			}
+		}
+		if err := probe.Pause(ctx, pause); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,277 @@
+package act
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/endpoint"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/gate"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+	"etcd-steward/membership/pki/clients"
+	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/quorum"
+)
+
+// A state is a configuration with which the member is restarted.
+type state struct {
+	// write changes the member's files. It is idempotent.
+	write func() error
+	// peerURLs, unless nil, are registered for the member.
+	peerURLs []string
+	// secure reports that the member serves TLS to clients, even if it did not before the plan.
+	secure bool
+	// check, unless nil, is called once the member serves, with the time at which it was stopped.
+	check func(since time.Time) error
+}
+
+// change restarts the member in the state after the step. If it does not serve then, it returns to the state
+// before. A step that is being undone restarts it in the state before, unless it never left that.
+func (j *job) change(ctx context.Context, before, after state) error {
+	action := j.Step.Action
+	if j.undoing {
+		if !slices.Contains(j.record.Restarted, action) {
+			return nil
+		}
+		return j.restart(ctx, before)
+	}
+	if err := j.awaitTurn(ctx); err != nil {
+		return err
+	}
+	j.record.Restarted = append(j.record.Restarted, action)
+	if err := j.saveRecord(); err != nil {
+		return err
+	}
+	err := j.restart(ctx, after)
+	if err == nil || ctx.Err() != nil || before.write == nil || errors.Is(err, errPhase) {
+		return err
+	}
+	j.Say("%v", err)
+	j.Say("restarting %s with its previous files", j.here.member.Name)
+	if second := j.restart(ctx, before); second != nil {
+		return fail.Hint(fmt.Errorf("%w; with its previous files: %w", err, second), "steward doctor")
+	}
+	return fail.Hint(fmt.Errorf("%w; %s runs with its previous files again", err, j.here.member.Name),
+		cmp.Or(fail.HintOf(err),
+			"find the cause with steward doctor, then resume: "+rollout.Command(j.plan.Kind)))
+}
+
+func (j *job) restart(ctx context.Context, to state) error {
+	if err := j.awaitTurn(ctx); err != nil {
+		return err
+	}
+	var begun time.Time
+	if err := j.quiet.Restart(ctx, func() error {
+		begun = time.Now()
+		// Without a quorum, the URL is registered after the restart.
+		if err := j.register(ctx, to.peerURLs); fail.ExitCode(err) == fail.Unsafe {
+			return err
+		}
+		return j.here.control.Relaunch(ctx, j.here.etcd, j.Say, to.write)
+	}); err != nil {
+		return err
+	}
+	if err := j.awaitServing(ctx, to, begun); err != nil || to.check == nil {
+		return err
+	}
+	return to.check(begun)
+}
+
+// awaitTurn waits until the cluster can do without this member, and moves the leadership away from it.
+func (j *job) awaitTurn(ctx context.Context) error {
+	own := j.here.member
+	return j.await(ctx, "waiting to restart "+own.Name, 0, func() error {
+		if pid, err := j.here.control.Running(ctx, j.here.etcd); err != nil || pid == 0 {
+			return err // a member that is down loses nothing
+		}
+		c, err := j.survey(ctx)
+		alone := len(j.basis.Members) == 1
+		if err != nil && (!alone || fail.ExitCode(err) == fail.Unsafe) {
+			return err
+		}
+		if alone {
+			j.Say("writes stall until the only member has restarted")
+			return nil
+		}
+		if err := j.checkOthers(c); err != nil || c.Leader != own.ID {
+			return err
+		}
+		to := j.successor(c)
+		j.Say("moving the leadership to %s", to.Name)
+		if err := j.quiet.MoveLeader(ctx, uint64(to.ID)); err != nil {
+			return refusePermission(err)
+		}
+		return errors.New("the leadership is moving")
+	})
+}
+
+// checkOthers returns an error unless all other members are up. A rollback needs only a quorum of them.
+func (j *job) checkOthers(c *membership.Cluster) error {
+	own := j.here.member.ID
+	others := c.Gates(own)
+	gates := slices.Concat(others.Answering(), others.Applied())
+	if len(gates) == 0 && len(c.Members) == 2 && c.Leader == 0 {
+		return nil // the quorum depends on this very member
+	}
+	if c.Leader == 0 {
+		return errors.New("the cluster has no leader")
+	}
+	if j.undoing && len(c.Members) > 3 && c.Allow(quorum.Step{Kind: quorum.Stop, ID: uint64(own)}) == nil {
+		return nil
+	}
+	if len(gates) > 0 {
+		return errors.New(gates[0].Evidence)
+	}
+	for _, m := range c.Members {
+		if m.ID != own && (!c.Up(m) || !m.Answer.Quorum) {
+			return fmt.Errorf("%s does not follow the leader", m.Name)
+		}
+	}
+	return nil
+}
+
+// successor returns the member that restarted first in this round, so that it need not hand over again.
+func (j *job) successor(c *membership.Cluster) (m membership.Member) {
+	steps := slices.Clone(j.plan.Steps)
+	if j.undoing {
+		slices.Reverse(steps)
+	}
+	for _, s := range steps {
+		if planned, ok := j.basis.MemberOf(s.Party); ok && s.Action == j.Step.Action && s.Party != j.party {
+			if m, _ = c.Member(planned.ID); c.Up(m) && m.Answer.Unapplied() <= gate.MaxLag {
+				break
+			}
+		}
+	}
+	return m
+}
+
+// register sets the member's peer URLs in the cluster, unless it has them.
+func (j *job) register(ctx context.Context, urls []string) error {
+	if urls == nil {
+		return nil
+	}
+	c, err := j.survey(ctx)
+	if err != nil {
+		return err
+	}
+	own, _ := c.Member(j.here.member.ID)
+	leader, _ := c.Member(c.Leader)
+	if address.SameSet(own.PeerURLs, urls) {
+		return nil
+	} else if leader.Answer == nil {
+		return errors.New("the cluster has no leader")
+	}
+	conn, err := probe.DialURL(ctx, j.access(), leader.Answer.Endpoint, uint64(leader.ID))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	_, err = pb.NewClusterClient(conn).MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: uint64(own.ID),
+		PeerURLs: urls})
+	return refusePermission(err)
+}
+
+func refusePermission(err error) error {
+	if err == nil || !endpoint.NeedsUser(err) {
+		return err
+	}
+	return fail.Refused(err, "pass a user with the role root: --user root --password-file FILE")
+}
+
+var errDied = errors.New("etcd exited after its start")
+
+// awaitServing is the gate after a restart: a new connection and a linearizable read, and the same again
+// after Pace.Settle from the same process.
+func (j *job) awaitServing(ctx context.Context, to state, begun time.Time) error {
+	own, a := j.here.member, j.access()
+	if a.Endpoints = []string{own.Endpoint}; to.secure {
+		a.Endpoints[0], a.TLS.InsecureSkipVerify = rollout.HTTPS(own.Endpoint), false
+	}
+	first, err := j.here.control.Running(ctx, j.here.etcd)
+	if err != nil {
+		return err
+	}
+	serves := func() error {
+		if pid, err := j.here.control.Running(ctx, j.here.etcd); err != nil {
+			return err
+		} else if pid == 0 || pid != first {
+			return errDied
+		}
+		if err := j.register(ctx, to.peerURLs); err != nil {
+			return err
+		}
+		return readFrom(ctx, a, own.ID)
+	}
+	what := "waiting for " + own.Name + " to serve"
+	if err := j.await(ctx, what, j.pace.Start, serves); err != nil {
+		return err
+	}
+	if err := probe.Pause(ctx, j.pace.Settle); err != nil {
+		return err
+	}
+	if err := j.await(ctx, what, j.pace.Start, serves); err != nil {
+		return err
+	}
+	return j.checkStarted(ctx, j.here.etcd, begun)
+}
+
+// readFrom makes a linearizable read at the only endpoint of a, over a new connection.
+func readFrom(ctx context.Context, a probe.Access, id membership.ID) error {
+	v, err := probe.Look(ctx, a, probe.Options{GivenOnly: true})
+	if err != nil {
+		return err
+	}
+	switch answer := v.Answers[0]; {
+	case answer.Err != nil:
+		return fmt.Errorf("%s: %w", answer.Endpoint, answer.Err)
+	case answer.MemberID != uint64(id):
+		return fmt.Errorf("%s is member %x, not %s", answer.Endpoint, answer.MemberID, id)
+	case !answer.Quorum:
+		return fmt.Errorf("%s does not answer linearizable reads", answer.Endpoint)
+	}
+	return nil
+}
+
+// clockTicks allows for the resolution of a process's start time.
+const clockTicks = time.Second
+
+// checkStarted returns an error if a process is older than a change. It would still hold its old CA file, and
+// its old connections.
+func (j *job) checkStarted(ctx context.Context, w *host.Workload, since time.Time) error {
+	pid, err := j.here.control.Running(ctx, w)
+	if err != nil || pid <= 0 {
+		return err
+	}
+	if at, err := j.here.StartedAt(pid); err == nil && at.Before(since.Add(-clockTicks)) {
+		return fmt.Errorf("%s did not restart: process %d is older than the change", w.Label(), pid)
+	}
+	return nil
+}
+
+// restartAPIServer changes the files of an API server, restarts it, and waits until it is ready.
+func (j *job) restartAPIServer(ctx context.Context, w *host.Workload, write func() error) error {
+	if w.Held {
+		return write()
+	}
+	j.Say("restarting %s", w.Name)
+	begun := time.Now()
+	if err := j.here.control.Relaunch(ctx, w, j.Say, write); err != nil {
+		return err
+	}
+	bounded, cancel := context.WithTimeout(ctx, 2*j.pace.Start)
+	defer cancel()
+	if err := clients.AwaitAPIServer(bounded, j.here.Machine, w); err != nil {
+		return err
+	}
+	return j.checkStarted(ctx, w, begun)
+}

@@ -1,0 +1,126 @@
+package act
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership/pki/clients"
+	"etcd-steward/membership/pki/rollout"
+)
+
+// trust appends the new CA. The old one stays first, where kubeadm expects the certificate of its ca.key.
+func trust(ctx context.Context, j *job) error {
+	return loadBundles(ctx, j, state{write: func() error {
+		return writeBundles(j,
+			func(was certificates) certificates { return was.with(j.basis.Authority.Anchor()) })
+	}})
+}
+
+// distrust removes the CAs of the replaced certificates. Any other CA in a bundle stays.
+func distrust(ctx context.Context, j *job) error {
+	all, err := j.requestedByAll()
+	if err != nil {
+		return err
+	}
+	return loadBundles(ctx, j, state{
+		write: func() error {
+			return writeBundles(j, func(was certificates) certificates {
+				kept := slices.DeleteFunc(slices.Clone(was), all.Issuers.hasKeyOf)
+				bundle := certificates{j.basis.Authority.Anchor()}.with(kept...)
+				for _, ca := range bundle[1:] {
+					j.Say("warning: %s stays trusted; it issued none of the replaced certificates",
+						ca.Subject)
+				}
+				return bundle
+			})
+		},
+		check: func(since time.Time) error { return checkRejected(ctx, j, since) },
+	})
+}
+
+func restoreBundles(ctx context.Context, j *job) error { return loadBundles(ctx, j, state{}) }
+
+// loadBundles changes the CA files, and restarts all that read them only at their start.
+func loadBundles(ctx context.Context, j *job, after state) (err error) {
+	before := state{write: func() error { return revertBundles(j) }}
+	switch {
+	case j.here.etcd != nil && j.undoing && !slices.Contains(j.record.Restarted, j.Step.Action):
+		return nil
+	case j.here.etcd != nil:
+		err = j.change(ctx, before, after)
+	case j.undoing:
+		err = before.write()
+	default:
+		err = after.write()
+	}
+	if err == nil && j.Step.Action == rollout.Distrust {
+		err = retireKeys(j)
+	}
+	if err != nil {
+		return err
+	}
+	for _, w := range j.here.apiServers {
+		if err := j.restartAPIServer(ctx, w, unchanged); err != nil {
+			return err
+		}
+	}
+	return j.here.control.RestartDaemon(ctx)
+}
+
+// reconnect ends the connections from before the swap, which hide whether a client trusts the new CA.
+func reconnect(ctx context.Context, j *job) error {
+	return j.change(ctx, state{}, state{
+		write: unchanged, check: func(since time.Time) error { return checkRejected(ctx, j, since) },
+	})
+}
+
+const (
+	// reconnectTime is how long clients get to return to a member, beyond the gate. gRPC backs off.
+	reconnectTime = 5 * time.Second
+	// noiseTime is how much of the log before a plan is searched for clients that were rejected anyway.
+	noiseTime = 10 * time.Minute
+)
+
+func rejectedBefore(ctx context.Context, j *job) (all []string) {
+	if j.here.etcd == nil || j.basis.Kind != rollout.RotateCA {
+		return nil
+	}
+	found, err := clients.Rejected(ctx, j.here.Machine, j.here.etcd, time.Now().Add(-noiseTime))
+	if err != nil {
+		j.Say("warning: rejected clients will go unnoticed: %v", err)
+	}
+	for _, r := range found {
+		j.Say("warning: etcd rejects a client already: %s", r)
+		all = append(all, r.Addr.String()+" "+r.Reason)
+	}
+	return all
+}
+
+// checkRejected refuses to continue if a handshake has failed over a certificate since a restart.
+func checkRejected(ctx context.Context, j *job, since time.Time) error {
+	if err := probe.Pause(ctx, min(j.basis.Observe, reconnectTime)); err != nil {
+		return err
+	}
+	found, err := clients.Rejected(ctx, j.here.Machine, j.here.etcd, since)
+	if err != nil {
+		j.Say("warning: cannot check for rejected clients: %v", err)
+	}
+	var lines []string
+	for _, r := range found {
+		if strings.Contains(r.Reason, "certificate") && !slices.Contains(j.site.Ignored, r.Addr) &&
+			!slices.Contains(j.record.Rejected, r.Addr.String()+" "+r.Reason) {
+			lines = append(lines, r.String())
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("clients cannot connect to %s: %s", j.here.member.Name,
+		strings.Join(lines, "; ")),
+		"give them the new files (or pass --ignore-client IP), then: steward tls rotate ca")
+}

@@ -1,0 +1,211 @@
+package rollout
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership"
+	"etcd-steward/membership/pki"
+)
+
+// The actions of the plans.
+const (
+	Request = "request"
+	Sign    = "sign"
+	Install = "install"
+	Verify  = "verify"
+
+	Prepare       = "prepare"
+	Serve         = "serve"
+	SwitchClients = "switch-clients"
+	SwitchPeers   = "switch-peers"
+	AwaitClients  = "await-clients"
+	Require       = "require"
+
+	Trust               = "trust"
+	Inventory           = "inventory"
+	ConfirmTrust        = "confirm-trust"
+	Probe               = "probe"
+	Reconnect           = "reconnect"
+	ConfirmCertificates = "confirm-certificates"
+	Distrust            = "distrust"
+)
+
+// texts describe the actions to people.
+var texts = map[string]string{
+	Request:             "create keys and signing requests",
+	Sign:                "sign the requests",
+	Install:             "swap in the new certificates",
+	Verify:              "verify every member and client with new connections",
+	Prepare:             "install the CA and the certificates",
+	Serve:               "restart etcd with TLS beside plaintext",
+	SwitchClients:       "switch API servers, stewardd and etcdctl to TLS",
+	SwitchPeers:         "update the peer URL to https, and restart etcd",
+	AwaitClients:        "wait until no client uses plaintext",
+	Require:             "restart etcd with mutual TLS only",
+	Trust:               "trust both CAs; restart etcd and API servers",
+	Inventory:           "list the clients that have their own files",
+	ConfirmTrust:        "confirm that those clients trust the new CA",
+	Probe:               "write as every known client, trusting the new CA only",
+	Reconnect:           "restart etcd to end the older connections",
+	ConfirmCertificates: "confirm that those clients have new certificates",
+	Distrust:            "remove the old CA; restart etcd and API servers",
+}
+
+// StepName returns the name of a party's first step with an action.
+func StepName(action, party string) string { return action + "-" + party }
+
+// New plans a change of a kind, with certificates from ca. It refuses a cluster that is not healthy.
+func New(o membership.Origin, kind string, ca *pki.Authority, opts Options) (*plan.Plan, error) {
+	c, warnings, err := o.Healthy()
+	if err != nil {
+		return nil, err
+	}
+	d := &draft{repeats: map[string]int{}, Basis: Basis{
+		Options: opts, Kind: kind, ClusterID: c.ID, Members: MembersOf(c, o.View),
+		CA: string(pki.EncodeCertificates(ca.Certificates()...)),
+	}}
+	parties := slices.Sorted(slices.Values(d.Machines()))
+	if len(slices.Compact(slices.Clone(parties))) < len(parties) {
+		return nil, fail.New(fail.Usage, fmt.Errorf("the names of the machines are not unique: %s",
+			strings.Join(parties, ", ")), "pass --api-server only for machines without a member")
+	}
+	d.order = d.Machines()[:len(d.Members)]
+	title := d.addSteps()
+	basis, err := json.Marshal(d.Basis)
+	if err != nil {
+		return nil, err
+	}
+	return plan.New(plan.Plan{
+		Kind: kind, Cluster: c.ID.String(), Made: o.View.At, MadeBy: o.Host, Basis: basis, Steps: d.steps,
+		Title:    fmt.Sprintf(title, term.Counted(len(d.Members), "member", "members"), ca.Cert.Subject),
+		Warnings: append(warnings, d.warnings()...),
+	})
+}
+
+// MembersOf returns the members by name, with the leader last.
+func MembersOf(c *membership.Cluster, v *probe.View) (all []Member) {
+	listed := v.Agreed().Members
+	for _, m := range listed {
+		own, _ := c.Member(membership.ID(m.ID))
+		endpoint := cmp.Or(m.ClientURLs...)
+		if probe.Misled(m, listed) && len(listed) > 1 {
+			endpoint = m.AtPeer()
+		}
+		all = append(all, Member{Spec: own.Spec, Endpoint: endpoint})
+	}
+	slices.SortFunc(all, func(a, b Member) int {
+		switch c.Leader {
+		case a.ID:
+			return 1
+		case b.ID:
+			return -1
+		}
+		return strings.Compare(a.Name, b.Name)
+	})
+	return all
+}
+
+// A draft is a plan in the making. Each group of steps waits for the whole group before it.
+type draft struct {
+	Basis
+	steps   []plan.Step
+	last    []string       // the steps of the last group
+	order   []string       // of the members in the next round of restarts
+	repeats map[string]int // by the first name of a step
+}
+
+// addSteps returns the format of the plan's title.
+func (d *draft) addSteps() string {
+	machines := d.Machines()
+	d.together(Request, machines...)
+	d.together(Sign, d.Signer)
+	defer d.together(Verify, machines...)
+	switch d.Kind {
+	case Enable:
+		d.together(Prepare, machines...)
+		d.inTurn(Serve, d.round()...)
+		d.inTurn(SwitchClients, machines...)
+		d.inTurn(SwitchPeers, d.round()...)
+		d.inTurn(AwaitClients, d.order...)
+		d.inTurn(Require, d.round()...)
+		return "enable mutual TLS on %s, with the CA %s"
+	case RotateLeaf:
+		d.inTurn(Install, machines...)
+		return "renew the certificates of %s, with the CA %s"
+	}
+	d.inTurn(Trust, append(d.round(), d.APIServers...)...)
+	d.confirm(ConfirmTrust)
+	d.inTurn(Install, machines...)
+	d.together(Probe, machines...)
+	d.inTurn(Reconnect, d.round()...)
+	d.confirm(ConfirmCertificates)
+	for i, party := range d.round() {
+		if i > 0 {
+			d.together(Probe, machines...)
+		}
+		d.together(Distrust, party)
+	}
+	d.inTurn(Distrust, d.APIServers...)
+	return "rotate %s to the CA %s"
+}
+
+func (d *draft) confirm(action string) {
+	if d.Covers(ClientSide) {
+		d.together(Inventory, d.Machines()...)
+		d.together(action, d.Signer)
+	}
+}
+
+// round returns the order of a round of restarts. The leader is last, and hands over to the first member,
+// which is last in the next round. So the leadership moves only once per round.
+func (d *draft) round() []string {
+	order := slices.Clone(d.order)
+	slices.Reverse(d.order)
+	return order
+}
+
+func (d *draft) inTurn(action string, parties ...string) {
+	for _, party := range parties {
+		d.together(action, party)
+	}
+}
+
+func (d *draft) together(action string, parties ...string) {
+	after := d.last
+	d.last = nil
+	for _, party := range parties {
+		name := StepName(action, party)
+		if d.repeats[name]++; d.repeats[name] > 1 {
+			name = StepName(action+strconv.Itoa(d.repeats[name]), party)
+		}
+		d.steps = append(d.steps, plan.Step{
+			Name: name, Party: party, Action: action, Text: texts[action], After: after,
+			Final: action == Require,
+		})
+		d.last = append(d.last, name)
+	}
+}
+
+func (d *draft) warnings() (all []string) {
+	switch {
+	case d.Kind == RotateLeaf:
+	case len(d.Members) == 1:
+		all = append(all, "the only member restarts 3 times; writes stall for seconds each time")
+	case len(d.Members) == 2:
+		all = append(all, "2 members lose the quorum at each of 6 restarts; writes stall or fail")
+	}
+	if d.PeerPortShift != 0 {
+		all = append(all, "the members keep their new peer ports, as in "+
+			strings.Join(d.PeerURLs(d.Members[0], Require), ","))
+	}
+	return all
+}
