@@ -54,7 +54,8 @@ func TestLayouts(t *testing.T) {
 		{
 			Find,
 			[]string{etcdUnit, unitWith("--cert-file /p/s --key-file /p/k --trusted-ca-file /p/a " +
-				"--peer-cert-file /p/link --peer-key-file /p/k --peer-trusted-ca-file /p/b"), "/p/link", "-> s"},
+				"--peer-cert-file /p/link --peer-key-file /p/k " +
+				"--peer-trusted-ca-file /p/b"), "/p/link", "-> s"},
 			"[server peer]/p/s /p/a /p/b",
 		},
 		{Find, []string{

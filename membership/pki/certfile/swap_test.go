@@ -84,7 +84,8 @@ func TestKilledAtEveryPoint(t *testing.T) {
 	lab.SkipShort(t)
 	const dir = "/etc/kubernetes/pki/"
 	for name, key := range map[string]string{
-		"two files": "etcd/s.key", "one file": "etcd/s.crt", "two directories": "keys/s.crt", "new": "etcd/s.key",
+		"two files": "etcd/s.key", "one file": "etcd/s.crt", "two directories": "keys/s.crt",
+		"new": "etcd/s.key",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -184,7 +185,7 @@ func TestSwapsUnderHandshakes(t *testing.T) {
 		}
 	}
 	t.Logf("%d swaps, %d handshakes, %d failed", swaps, good.Load(), mismatched.Load())
-	// On an overloaded machine, etcd can lose the processor for longer than readerGrace between its two reads.
+	// On a busy machine, etcd can lose the processor for longer than readerGrace between its two reads.
 	if good.Load() < swaps || mismatched.Load() > swaps/4 {
 		t.Error("too many handshakes failed")
 	}
