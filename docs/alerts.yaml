@@ -85,14 +85,18 @@ groups:
         expr: max by (cluster, kind) (steward_health_findings{kind=~"alarm-.*"}) > 0
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.cluster }}: {{ $labels.kind }}: steward alarm list"}
+      - alert: EtcdCertificateRenewalDue
+        expr: min by (cluster, certificate) (steward_certificate_expires_timestamp_seconds) - time() < 30 * 86400
+        labels: {severity: info}
+        annotations: {summary: "{{ $labels.certificate }} of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}: steward tls check"}
       - alert: EtcdCertificateExpires
         expr: min by (cluster, certificate) (steward_certificate_expires_timestamp_seconds) - time() < 14 * 86400
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.certificate }} of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"}
+        annotations: {summary: "{{ $labels.certificate }} of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}: steward tls check"}
       - alert: EtcdCertificateExpiresSoon
-        expr: min by (cluster, certificate) (steward_certificate_expires_timestamp_seconds) - time() < 3 * 86400
+        expr: min by (cluster, certificate) (steward_certificate_expires_timestamp_seconds) - time() < 7 * 86400
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.certificate }} of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"}
+        annotations: {summary: "{{ $labels.certificate }} of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}: steward tls check"}
       - alert: EtcdLearnerStays
         expr: min by (cluster, member) (steward_member_learner_seconds) > 600
         labels: {severity: warning}

@@ -75,7 +75,7 @@ func adviseRenewal(t *testing.T, f *follower) {
 	pair := ca.Issue(t, "etcd", time.Now().Add(72*time.Hour))
 	f.startBare(lab.EtcdOptions{TLS: true, ServerPair: pair})
 	f.settings = append(f.settings, "tls: {ca: "+ca.File+", cert: "+f.Pair.Cert+", key: "+f.Pair.Key+"}")
-	f.advises("certificate", "issue it again with the same names")
+	f.advises("certificate", "steward tls rotate leaf")
 	ca.Issue(t, "etcd", time.Now().Add(lab.Valid))
 	f.follow()
 }

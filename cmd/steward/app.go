@@ -163,6 +163,7 @@ var uses = map[string]part{
 	"tls enable":          rolling,
 	"tls rotate leaf":     rolling,
 	"tls rotate ca":       rolling,
+	"tls check":           anyEtcd,
 	"health":              anyStore | anyEtcd,
 	"tls init":            anyStore | sealing | opening,
 	"tls issue":           anyEtcd | opening | asking,

@@ -93,6 +93,10 @@ func (c *call) resolveConfig() (*config.Config, error) {
 		(name == "steward restore plan" || name == "steward restore run") && !hasMember(host.Detect("/")) {
 		opts.Etcd = "" // it comes with the node kit
 	}
+	if c.Command.HelpName == "steward tls check" &&
+		errors.Is(unix.Access(opts.Path, unix.R_OK), fs.ErrPermission) {
+		opts.Path = "" // any user can check the certificates that are public
+	}
 	if path := c.value("config", "STEWARD_CONFIG"); path != "" {
 		opts.Path, opts.Optional = path, false
 	}

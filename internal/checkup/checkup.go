@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/status"
 	"etcd-steward/membership"
 	"etcd-steward/membership/health"
+	"etcd-steward/membership/pki/check/collect"
 )
 
 // Checkup examines one cluster, once or repeatedly.
@@ -66,8 +67,9 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	}
 	in.LedSince = LeaderAge(known, v, in.Now)
 	in.Jobs = status.Failing(shared, here, in.Now)
+	in.Roles = collect.ForHealth(ctx, k.Machine, v, in.Now)
 	in.Certificates = slices.Concat(health.OfFiles(k.Cluster.TLS.CA, k.Cluster.TLS.Cert),
-		health.OfServers(v, k.Machine))
+		health.OfRoles(in.Roles))
 	return in, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/status"
 	"etcd-steward/membership/health"
+	"etcd-steward/membership/pki/check/collect"
 )
 
 // watch surveys the cluster's members and judges their state until loop ends. It changes nothing.
@@ -91,11 +92,9 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	}
 	in := health.Input{Now: time.Now(), View: v, History: w.state.history, Certificates: w.certificates()}
 	if w.machine != nil {
-		in.Certificates = append(in.Certificates, health.OfServers(v, w.machine)...)
-		// The setting may have been removed since this daemon started.
-		if in.Forced = w.machine.Forced(); len(in.Forced) > 0 {
-			in.Forced = host.Detect(w.machine.Root).Forced()
-		}
+		w.machine = host.Detect(w.machine.Root) // its settings may have changed since the last survey
+		in.Roles, in.Forced = collect.ForHealth(ctx, w.machine, v, in.Now), w.machine.Forced()
+		in.Certificates = append(in.Certificates, health.OfRoles(in.Roles)...)
 	}
 	in.LedSince = w.state.ledSince(in.Now)
 	if w.jobs != nil {

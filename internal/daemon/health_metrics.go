@@ -49,7 +49,7 @@ var (
 	mHeLearner = metric("member_learner_seconds",
 		"Time since this daemon first saw the member as a learner.", "member")
 	mHeExpires = metric("certificate_expires_timestamp_seconds",
-		"When a certificate expires that a member presented or the config names.", "certificate", "where")
+		"When a certificate expires that a member presented or this host uses.", "certificate", "where")
 )
 
 // watchedKinds are shown from the start, with 0, so that alerts can tell "none" from "no survey yet".

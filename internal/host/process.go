@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"path"
@@ -170,6 +171,21 @@ func (m *Machine) PodProcess(w *Workload) int {
 // can run an earlier version of the pod beside the present one.
 func (m *Machine) PodProcesses(w *Workload) []int {
 	return m.selectProcesses(w.Program, func(p process) bool { return m.isPod(p, w) })
+}
+
+// ProcessOn returns the process of a workload without asking systemd or a container engine; 0 if none is
+// found.
+func (w *Workload) ProcessOn(m *Machine) int {
+	if w.Kind == StaticPod {
+		return m.PodProcess(w)
+	}
+	return cmp.Or(m.selectProcesses(w.Program, func(p process) bool {
+		if w.Container || w.Unit == "" {
+			return m.isPod(p, w) // by its settings
+		}
+		group, _ := os.ReadFile(filepath.Join(p.dir, "cgroup"))
+		return strings.Contains(string(group), "/"+w.Unit+"\n")
+	})...)
 }
 
 // ProcessesWith returns the processes that run a program with an argument.

@@ -4,6 +4,8 @@ import (
 	"crypto/x509"
 	"errors"
 	"time"
+
+	"etcd-steward/membership/pki/check"
 )
 
 // backupCases are of certificates, backups and jobs.
@@ -16,7 +18,7 @@ var backupCases = []judgeCase{
 			certificate("d", now.Add(-day)),
 		}
 	}, []finding{
-		{Info, "certificate", "m1", "expires in 20 days", "certs renew"},
+		{Info, "certificate", "m1", "expires in 20 days", "steward tls rotate leaf"},
 		{Warning, "certificate", "m2", "expires in 10 days", ""},
 		{
 			Critical, "certificate", "m3", "expires in 5 days",
@@ -27,7 +29,14 @@ var backupCases = []judgeCase{
 	{"an expired certificate of a member that so does not answer", func(in *Input) {
 		lost(in.View, 3).Answers[2].Certificates = []*x509.Certificate{certificate("c", now.Add(-day))}
 	}, []finding{
-		{Critical, "certificate", "m3", "has expired", "certs renew"},
+		{Critical, "certificate", "m3", "has expired", "steward tls recover"},
+		{Warning, "unreachable", "m3", "", ""},
+		{Warning, "fault-tolerance", "", "", ""},
+	}},
+	{"a certificate expires while a member is down", func(in *Input) {
+		lost(in.View, 3).Answers[0].Certificates = []*x509.Certificate{certificate("a", now.Add(day))}
+	}, []finding{
+		{Critical, "certificate", "m1", "expires", "steward tls issue"},
 		{Warning, "unreachable", "m3", "", ""},
 		{Warning, "fault-tolerance", "", "", ""},
 	}},
@@ -41,15 +50,25 @@ var backupCases = []judgeCase{
 			{Where: "gone.crt", Err: errors.New("no such file")},
 		}
 	}, []finding{
-		{Warning, "certificate", "ca.crt", "authority expires in 10 days", "trust both"},
-		{Critical, "certificate", "client.crt", "expires in 24 hours", "renew"},
+		{Warning, "certificate", "ca.crt", "authority expires in 10 days", "steward tls rotate ca"},
+		{Critical, "certificate", "client.crt", "expires in 24 hours", "steward tls rotate leaf"},
 		{Warning, "certificate", "gone.crt", "cannot be read", "config show"},
 	}},
-	{"a peers' certificate of this machine", func(in *Input) {
+	{"a certificate of Kubernetes", func(in *Input) {
 		in.Certificates = []Certificate{{
-			Where: "/pki/peer.crt", Leaf: certificate("peer", now.Add(-day)), Server: true,
+			Where: "/pki/kube.crt", Leaf: certificate("kube", now.Add(-day)), Foreign: true,
 		}}
-	}, []finding{{Critical, "certificate", "/pki/peer.crt", "has expired", "certs renew all"}}},
+	}, []finding{{Critical, "certificate", "/pki/kube.crt", "has expired", "certs renew all"}}},
+	{"roles of this machine", func(in *Input) {
+		in.Roles = check.Judge([]check.Role{
+			{Name: "peer CA", Kind: check.Bundle, File: check.File{Path: "ca.crt"}},
+			{Name: "gateway", Kind: check.Client, File: check.File{Path: "a.crt"}, Optional: true},
+			{Name: "server", Kind: check.Plaintext, URL: "http://10.0.0.1:2379"},
+		}, now)
+	}, []finding{
+		{Critical, "tls", "ca.crt", "does not work as peer CA", "steward tls check"},
+		{Info, "tls", "a.crt", "problem as gateway", "steward tls check"},
+	}},
 	{"a certificate of the future", func(in *Input) {
 		c := certificate("x", now.Add(300*day))
 		c.NotBefore = now.Add(time.Hour)

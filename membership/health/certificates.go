@@ -6,11 +6,11 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"etcd-steward/internal/address"
-	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership/pki/check"
 )
 
 // Certificate is one of a file, or the reason why the file has none.
@@ -18,38 +18,28 @@ type Certificate struct {
 	Where string // for people: the path
 	Leaf  *x509.Certificate
 	Err   error
-	// Server reports that a member on this machine uses it, for its clients or its peers.
-	Server bool
+	// Foreign reports that another tool renews it, as with the certificates of Kubernetes itself.
+	Foreign bool
 }
 
-// OfServers returns the certificates in the settings of this machine's members of the cluster. No client is
-// ever shown those for peers; when they expire, all members answer and none leads. Unreadable files are left
-// to `steward config show`.
-func OfServers(v *probe.View, m *host.Machine) (all []Certificate) {
-	var known []string
-	for _, member := range v.Agreed().Members {
-		known = append(known, member.PeerURLs...)
-	}
-	for i := range m.Etcds {
-		e := &m.Etcds[i]
-		if !slices.ContainsFunc(e.URLs("initial-advertise-peer-urls"),
-			func(u string) bool { return address.In(known, u) }) {
-			continue
-		}
-		for _, file := range m.Certificates(e) {
-			if file.Err != "" {
-				continue // its path can be another file's on this machine
-			}
-			found, _ := probe.ReadCertificates(m.Path(file.Path))
-			for _, c := range found {
-				all = append(all, Certificate{Where: file.Path, Leaf: c, Server: true})
+// OfRoles returns the certificates on which the roles of this machine depend. No client is ever shown those
+// for peers; when they expire, all members answer and none leads.
+func OfRoles(roles []check.Result) (all []Certificate) {
+	var issuers []Certificate // last, so that a CA is named by its own file if it has one
+	for _, r := range roles {
+		for i, c := range r.Chain {
+			if i == 0 {
+				all = append(all, Certificate{Where: r.Where, Leaf: c, Foreign: r.Foreign})
+			} else {
+				issuers = append(issuers,
+					Certificate{Where: "issuer of " + r.Where, Leaf: c, Foreign: r.Foreign})
 			}
 		}
 	}
-	return all
+	return append(all, issuers...)
 }
 
-// OfFiles returns the certificates in files. Empty paths are skipped.
+// OfFiles returns the certificates in files, without CAs that were renewed there. Empty paths are skipped.
 func OfFiles(paths ...string) (all []Certificate) {
 	for _, path := range paths {
 		if path == "" {
@@ -60,33 +50,27 @@ func OfFiles(paths ...string) (all []Certificate) {
 			all = append(all, Certificate{Where: path, Err: err})
 		}
 		for _, c := range found {
-			all = append(all, Certificate{Where: path, Leaf: c})
+			if !check.Superseded(c, found) {
+				all = append(all, Certificate{Where: path, Leaf: c})
+			}
 		}
 	}
 	return all
 }
 
-const (
-	renewServer = "kubeadm: kubeadm certs renew all, on its host; otherwise issue it again with the same " +
-		"names: etcd reads it at the next handshake"
-	renewClient = "kubeadm: kubeadm certs renew etcd-healthcheck-client; otherwise issue it again"
-	renewCA     = "prepare a new authority, and trust both for a while: every member and client reads the " +
-		"bundle at its start"
-)
-
 // certificates judges when each certificate expires that was seen or is configured.
 func (j *judge) certificates() {
 	seen := map[[sha256.Size]byte]bool{}
-	add := func(where string, member uint64, c *x509.Certificate, next string) {
+	add := func(where string, member uint64, c *x509.Certificate, foreign bool) {
 		if c != nil && !seen[sha256.Sum256(c.Raw)] {
 			seen[sha256.Sum256(c.Raw)] = true
-			j.certificate(where, member, c, next)
+			j.certificate(where, member, c, foreign)
 		}
 	}
 	if j.View != nil {
 		for _, a := range j.View.Answers {
 			for _, c := range a.Certificates {
-				add("shown by "+a.Endpoint, cmp.Or(a.MemberID, a.Named), c, renewServer)
+				add("shown by "+a.Endpoint, cmp.Or(a.MemberID, a.Named), c, false)
 			}
 		}
 	}
@@ -97,44 +81,67 @@ func (j *judge) certificates() {
 				Member: c.Where, Text: "a configured certificate cannot be read", Evidence: c.Err.Error(),
 				Next: "steward config show",
 			})
-		case c.Server:
-			add(c.Where, 0, c.Leaf, renewServer)
 		default:
-			add(c.Where, 0, c.Leaf, renewClient)
+			add(c.Where, 0, c.Leaf, c.Foreign)
 		}
 	}
 	if j.View != nil {
 		for _, c := range j.View.Shown {
-			add("shown by this client", 0, c, renewClient)
+			add("shown by this client", 0, c, false)
 		}
 	}
 }
 
-func (j *judge) certificate(where string, member uint64, c *x509.Certificate, next string) {
-	const day = 24 * time.Hour
-	what, moment, at := "a certificate", "until", c.NotAfter
-	if c.IsCA {
-		what, next = "a certificate authority", renewCA
-	}
-	left, severity := c.NotAfter.Sub(j.Now), Info
-	text := " expires in " + span(left)
-	switch {
-	case j.Now.Before(c.NotBefore):
-		severity, text, next = Critical, " is not valid yet", "check the clocks: timedatectl"
-		moment, at = "from", c.NotBefore
-	case left <= 0:
-		severity, text = Critical, " has expired"
-	case left <= 7*day:
-		severity = Critical
-	case left <= 14*day:
-		severity = Warning
-	case left > 30*day:
+func (j *judge) certificate(where string, member uint64, c *x509.Certificate, foreign bool) {
+	p, due := check.Dates(c, foreign, j.Now)
+	if !due {
 		return
 	}
-	f := Finding{Text: what + text, Next: next, Evidence: fmt.Sprintf("%q, %s, %s %s",
+	what, text, moment, at := "a certificate", " expires in "+span(c.NotAfter.Sub(j.Now)), "until", c.NotAfter
+	if c.IsCA {
+		what = "a certificate authority"
+	}
+	if j.Now.Before(c.NotBefore) {
+		text, moment, at = " is not valid yet", "from", c.NotBefore
+	} else if p.Fails {
+		text = " has expired"
+	}
+	f := Finding{Text: what + text, Next: p.Next, Evidence: fmt.Sprintf("%q, %s, %s %s",
 		cmp.Or(c.Subject.CommonName, c.Subject.String()), where, moment, at.UTC().Format(time.RFC3339))}
+	if strings.Contains(f.Next, "tls rotate") && !allVote(j.View) {
+		if f.Next = "on the machine that holds it: steward tls issue"; c.IsCA {
+			f.Next = "rotate the CA once all members are healthy; steward tls check"
+		}
+	}
 	if member == 0 {
 		f.Member = where
 	}
-	j.add(severity, "certificate", member, f)
+	j.add(severityOf[p.Level], "certificate", member, f)
+}
+
+// allVote reports whether every member answers and votes, as a rotation requires.
+func allVote(v *probe.View) bool {
+	return v != nil && v.Agreed().Leader != 0 && !slices.ContainsFunc(v.Agreed().Members,
+		func(m probe.Member) bool { return m.Learner || v.ByID(m.ID) == nil })
+}
+
+var severityOf = map[check.Level]Severity{check.Info: Info, check.Warning: Warning, check.Critical: Critical}
+
+// judgeRoles reports what else is wrong with the roles. A problem that does not endanger the cluster is
+// info here, and plaintext is left to `steward tls check`.
+func judgeRoles(j *judge) {
+	for _, r := range j.Roles {
+		for _, p := range r.Problems {
+			if p.OfDates() || p.Level == check.Info || p.Code == "plaintext" {
+				continue
+			}
+			severity, text := Info, "has a TLS problem as "
+			if p.Level == check.Critical {
+				severity, text = Critical, "does not work as "
+			}
+			j.add(severity, "tls", 0, Finding{
+				Member: r.Where, Text: text + r.Role, Evidence: p.Text, Next: "steward tls check",
+			})
+		}
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
+	"etcd-steward/membership/pki/check"
 )
 
 // Severity says how bad a finding is.
@@ -81,6 +82,8 @@ type Input struct {
 	History *History
 	// Certificates are those of configured files.
 	Certificates []Certificate
+	// Roles are the verdicts of `steward tls check` on the files of this machine.
+	Roles []check.Result
 	// Backup is the state of the cluster's backups; nil: not checked.
 	Backup *Backup
 	// Jobs are the failing jobs of the masters' daemons.
@@ -109,6 +112,7 @@ func Judge(in Input) []Finding {
 		}
 	}
 	j.certificates()
+	judgeRoles(j)
 	j.forced()
 	if in.Backup != nil {
 		backupJudge{j, *in.Backup}.judgeAll()
@@ -171,7 +175,7 @@ func (j *judge) needStore() {
 func usesStore(command string) bool {
 	words := strings.Fields(command)
 	return command != restoreSurvivor && slices.Contains([]string{"backup", "restore", "plan"}, words[1]) ||
-		words[1] == "member" && words[2] != "list"
+		words[1] == "member" && words[2] != "list" || words[1] == "tls" && words[2] == "rotate"
 }
 
 // span returns a duration for a sentence.

@@ -27,7 +27,7 @@ var Kinds = []Kind{
 	"leader-differs", "leader-flapping", "term-differs", "unreachable", "endpoint", "misrouted",
 	"peer-unreachable", "auth-refused", "never-started", "server-error", "lag", "learner",
 	"even-voters", "single-voter", "quota", "growth", "fragmentation", "version-bug",
-	"version-skew", "version-old", "downgrade", "slow-fsync", "slow-commit", "clock", "certificate",
+	"version-skew", "version-old", "downgrade", "slow-fsync", "slow-commit", "clock", "certificate", "tls",
 	"backup-none", "backup-old", "backup-store", "backup-not-configured", "record-lag", "record-gap",
 	"verify-failed", "verify-old", "kit-none", "job-failing", HashUnknown,
 }

@@ -9,11 +9,12 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership/pki/check/collect"
 )
 
-// TestOfServers: the peers' certificate of this machine's etcd is found when it is a member of the cluster
+// TestOfRoles: the peers' certificate of this machine's etcd is found when it is a member of the cluster
 // that was seen, and only then.
-func TestOfServers(t *testing.T) {
+func TestOfRoles(t *testing.T) {
 	root := t.TempDir()
 	ca := lab.NewCA(t)
 	soon := time.Now().Add(12 * time.Hour)
@@ -25,7 +26,7 @@ func TestOfServers(t *testing.T) {
 		"etc/systemd/system/etcd.service": []byte(
 			"[Service]\nExecStart=/usr/bin/etcd --name=m1 " +
 				"--initial-advertise-peer-urls=https://10.0.0.1:2380 --peer-cert-file=/pki/peer.pem " +
-				"--cert-file=/pki/gone.pem\n"),
+				"--listen-peer-urls=https://10.0.0.1:2380 --peer-key-file=/pki/gone.pem\n"),
 		"pki/peer.pem": peer,
 	} {
 		path := filepath.Join(root, name)
@@ -42,7 +43,7 @@ func TestOfServers(t *testing.T) {
 			ClusterID: 7, MemberID: 1,
 			Members: []probe.Member{{ID: 1, Name: "m1", PeerURLs: []string{url}}},
 		}}}
-		got := OfServers(v, m)
+		got := OfRoles(collect.ForHealth(t.Context(), m, v, time.Now()))
 		if len(got) != want {
 			t.Fatalf("as a member at %s: got %+v, want %d", url, got, want)
 		}

@@ -1,0 +1,102 @@
+package check
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const day = 24 * time.Hour
+
+// The steps that fix a certificate.
+const (
+	nextIssue   = "on the machine that holds it: steward tls issue"
+	nextForeign = "issue it again with the same names; if kubeadm issued it: kubeadm certs renew all"
+)
+
+// Dates judges the validity period of a certificate: info from 30 days before its end, a warning from 14,
+// critical from 7. It returns false if more time is left. foreign is as in Role.
+func Dates(c *x509.Certificate, foreign bool, now time.Time) (Problem, bool) {
+	p := Problem{Code: "expires", Next: "steward tls rotate leaf"}
+	what, verb, at := "certificate", "expires at", c.NotAfter
+	if c.IsCA {
+		what, p.Next = "CA", "steward tls init new-ca; steward tls rotate ca --ca new-ca"
+	}
+	switch left := c.NotAfter.Sub(now); {
+	case now.Before(c.NotBefore):
+		p = Problem{
+			Level: Critical, Code: "not-yet-valid", Next: "check the clocks: timedatectl",
+			Fails: true,
+		}
+		verb, at, foreign = "is not valid before", c.NotBefore, false
+	case left < 0:
+		p = Problem{
+			Level: Critical, Code: "expired", Next: "restart nothing: steward tls recover",
+			Fails: true,
+		}
+		verb = "expired at"
+	case left <= 7*day:
+		p.Level = Critical
+	case left <= 14*day:
+		p.Level = Warning
+	case left > 30*day:
+		return Problem{}, false
+	}
+	if foreign {
+		if p.Next = nextForeign; c.IsCA {
+			p.Next = "replace the CA by the procedure of the tool that created it"
+		}
+	}
+	p.Text = fmt.Sprintf("%s %q %s %s", what, nameOf(c), verb, at.UTC().Format(time.RFC3339))
+	return p, true
+}
+
+// Superseded reports whether a bundle also has a renewal of a CA: the same subject and key, with a later end.
+func Superseded(c *x509.Certificate, bundle []*x509.Certificate) bool {
+	return c.IsCA && slices.ContainsFunc(bundle, func(other *x509.Certificate) bool {
+		return other.NotAfter.After(c.NotAfter) && bytes.Equal(other.RawSubject, c.RawSubject) &&
+			bytes.Equal(other.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
+	})
+}
+
+// dependOn adds certificates to the role's chain and judges their dates. It reports whether all are valid.
+func (j *judge) dependOn(certs ...*x509.Certificate) bool {
+	valid := true
+	for _, c := range certs {
+		if !slices.ContainsFunc(j.result.Chain, c.Equal) {
+			j.result.Chain = append(j.result.Chain, c)
+		}
+		if p, ok := Dates(c, j.Foreign, j.now); ok {
+			if j.Kind == AutoTLS { // peers do not verify it
+				p.Next, p.Fails = nextEnable, false
+			}
+			j.addProblem(p)
+			valid = valid && !p.Fails
+		}
+	}
+	return valid
+}
+
+func validAt(c *x509.Certificate, now time.Time) bool {
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
+}
+
+// longestLived returns the certificate that expires last, and prefers those that are valid now.
+func longestLived(certs []*x509.Certificate, now time.Time) *x509.Certificate {
+	valid := slices.DeleteFunc(slices.Clone(certs),
+		func(c *x509.Certificate) bool { return !validAt(c, now) })
+	if len(valid) > 0 {
+		certs = valid
+	}
+	return slices.MaxFunc(certs, byEnd)
+}
+
+func byEnd(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+
+// endOf returns when the first certificate of a chain expires.
+func endOf(chain []*x509.Certificate) time.Time { return slices.MinFunc(chain, byEnd).NotAfter.UTC() }
+
+func nameOf(c *x509.Certificate) string { return cmp.Or(c.Subject.CommonName, c.Subject.String()) }
