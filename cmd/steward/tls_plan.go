@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
@@ -68,6 +70,9 @@ func rolloutAction(kind string) cli.ActionFunc {
 // openPlanOf returns the unfinished plan of a kind; "" if there is none.
 func openPlanOf(ctx context.Context, all *plans, kind string) (string, error) {
 	id, err := all.store.Newest(ctx)
+	if errors.Is(err, planstore.ErrNoPlan) {
+		return "", nil
+	}
 	if err != nil || !strings.HasPrefix(id, kind+"-") {
 		return "", err
 	}

@@ -61,11 +61,14 @@ func (s *Store) Load(ctx context.Context, id string) (*plan.Plan, error) {
 	return p, err
 }
 
+// ErrNoPlan is returned by Newest for a repository without plans.
+var ErrNoPlan = errors.New("no plan was ever opened")
+
 // Newest returns the ID of the plan that was opened last.
 func (s *Store) Newest(ctx context.Context) (string, error) {
 	id, err := plan.Newest(ctx, s.docs)
 	if err == nil && id == "" {
-		err = fail.New(fail.Wanting, fmt.Errorf("no plan was ever opened in %s", s),
+		err = fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNoPlan, s),
 			"check --store and --cluster: steward config show")
 	}
 	return id, err
