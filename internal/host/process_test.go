@@ -42,6 +42,9 @@ func TestPodProcess(t *testing.T) {
 	if pid := m.PodProcess(e); pid != 13 {
 		t.Errorf("got process %d, want 13", pid)
 	}
+	if pod := PodOf(m, 12); pod != "tenant/etcd-0" {
+		t.Errorf("process 12 is in pod %q", pod)
+	}
 	p := m.Part("kube-apiserver")[0]
 	run("20", "0::/x", "kube-apiserver", "--etcd-servers=https://tenant:2379", "--secure-port=6443")
 	if pid := m.PodProcess(p); pid != 0 {

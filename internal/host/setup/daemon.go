@@ -67,6 +67,35 @@ func (c *Control) SwitchDaemon(ctx context.Context, e *host.Workload, ca, cert, 
 	return c.RestartDaemon(ctx)
 }
 
+// KeepDaemon keeps stewardd on plaintext until SwitchDaemon, although a CA file is installed. Its unit passes
+// kubeadm's files as soon as they exist, and without endpoints the daemon then assumes https.
+// UndoSwitchDaemon undoes it.
+func (c *Control) KeepDaemon(ctx context.Context, ca, tag string) error {
+	if err := checkChanges(nil, tag); err != nil || !hasDaemon(c.Machine) {
+		return err
+	}
+	service, err := unit.Load(c.Machine.Tree(), daemonUnit)
+	if err != nil {
+		return err
+	}
+	passed := ""
+	for _, e := range unit.List(service.Entries, "Service", "LoadCredential") {
+		if file, ok := strings.CutPrefix(e.Value, "etcd-ca:"); ok {
+			passed = file
+		}
+	}
+	if passed == ca && !c.Machine.Tree().Exists(ca) {
+		const missing = ":/run/steward/not-before-tls-is-enabled"
+		if err := appendToDropIn(editor{c.Machine, tag}, daemonDropIn, "Service", []string{
+			"LoadCredential=etcd-ca" + missing, "LoadCredential=etcd-cert" + missing,
+			"LoadCredential=etcd-key" + missing,
+		}); err != nil {
+			return err
+		}
+	}
+	return c.Services.Reload(ctx)
+}
+
 // isClusterOf reports whether an entry of the configuration is the cluster of an etcd, or of the API servers.
 func isClusterOf(m *host.Machine, e *host.Workload, y *yamlText, at string) bool {
 	endpoints := etcdconf.Split(y.valueAt("clusters", at, "endpoints"))

@@ -23,6 +23,11 @@ func prepare(ctx context.Context, j *job) error {
 	if err != nil {
 		return err
 	}
+	if own, ok := j.operatorPair(); ok {
+		if err := j.here.control.KeepDaemon(ctx, own.CA, j.tag()); err != nil {
+			return err
+		}
+	}
 	// Members with auto-TLS show their self-signed certificates until their turn.
 	if err := writeBundles(j, func(was certificates) certificates {
 		return was.with(j.basis.Authority.Anchor()).with(all.SelfSigned...)
@@ -36,7 +41,18 @@ func unprepare(ctx context.Context, j *job) error {
 	if err := uninstall(ctx, j); err != nil {
 		return err
 	}
-	return revertBundles(j)
+	if err := revertBundles(j); err != nil {
+		return err
+	}
+	return j.here.control.UndoSwitchDaemon(ctx, j.tag())
+}
+
+// operatorPair returns the files for steward and stewardd. Without a member, those are the API server's.
+func (j *job) operatorPair() (certfile.Pair, bool) {
+	if j.here.etcd == nil {
+		return j.record.Layout.Of(certfile.APIServer)
+	}
+	return j.record.Layout.Of(certfile.Admin)
 }
 
 // previousRestart has the action that restarts a member before another one does.
@@ -101,8 +117,10 @@ func switchClients(ctx context.Context, j *job) error {
 		if len(changes) == 0 {
 			continue
 		}
-		err := j.restartAPIServer(ctx, w, func() error { return setup.ConfigureTLS(m.Machine, w, changes,
-			j.tag()) })
+		err := j.restartAPIServer(ctx, w, func() error {
+			return setup.ConfigureTLS(m.Machine, w, changes,
+				j.tag())
+		})
 		if err != nil && ctx.Err() == nil {
 			j.Say("%v; restoring its previous flags", err)
 			err = errors.Join(err, j.restartAPIServer(ctx, w, func() error { return undoSettings(j, w) }))
@@ -111,12 +129,14 @@ func switchClients(ctx context.Context, j *job) error {
 			return err
 		}
 	}
-	admin, ok := j.record.Layout.Of(certfile.Admin)
-	if !ok || m.etcd == nil {
+	admin, ok := j.operatorPair()
+	if !ok {
 		return nil
 	}
-	if err := setup.SetEtcdctl(m.Machine, m.etcd, admin.CA, admin.Cert, admin.Key, j.tag()); err != nil {
-		return err
+	if m.etcd != nil {
+		if err := setup.SetEtcdctl(m.Machine, m.etcd, admin.CA, admin.Cert, admin.Key, j.tag()); err != nil {
+			return err
+		}
 	}
 	return m.control.SwitchDaemon(ctx, m.etcd, admin.CA, admin.Cert, admin.Key, j.tag())
 }
@@ -132,11 +152,10 @@ func switchClientsBack(ctx context.Context, j *job) error {
 			return err
 		}
 	}
-	if m.etcd == nil {
-		return nil
-	}
-	if err := undoSettings(j, m.etcd); err != nil {
-		return err
+	if m.etcd != nil {
+		if err := undoSettings(j, m.etcd); err != nil {
+			return err
+		}
 	}
 	return m.control.UndoSwitchDaemon(ctx, j.tag())
 }

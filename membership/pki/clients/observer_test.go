@@ -21,6 +21,7 @@ import (
 	"etcd-steward/integration/dirhost"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
 	"etcd-steward/internal/host"
 )
 
@@ -117,6 +118,23 @@ func TestObserve(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestOtherNamespace names a process whose network is its own, like that of a pod.
+func TestOtherNamespace(t *testing.T) {
+	t.Parallel()
+	n := machines.Start(t, machines.Options{})
+	addr, m := sink(t, n.HostIP), n.Machines[0]
+	o := observe(t, addr)
+	m.Exec(t, "bash", "-c", "exec >/dev/tcp/"+strings.Replace(addr, ":", "/", 1)+"; echo GET /; sleep 1h")
+	lab.Eventually(t, time.Minute, "the client", func() error {
+		all, err := o.Clients(time.Now())
+		if len(all) != 1 || all[0].Addr.Addr().String() != m.IP || all[0].Protocol != Plaintext ||
+			all[0].Process != "bash" && all[0].Process != "sleep" {
+			return fmt.Errorf("%+v", all)
+		}
+		return err
+	})
 }
 
 // TestFilter checks that the kernel copies neither data nor the packets of known connections.
