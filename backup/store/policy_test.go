@@ -58,7 +58,7 @@ func roles(t *testing.T, names ...string) *lab.S3 {
 		for _, st := range statements {
 			statement := st.(map[string]any)
 			statement["Principal"] = map[string]any{"AWS": []string{role}}
-			statement["Sid"] = role + statement["Sid"].(string)
+			delete(statement, "Sid") // versitygw keeps the policy in an extended attribute of 4 KiB
 			all = append(all, statement)
 		}
 	}

@@ -180,8 +180,7 @@ func storeCA(ctx context.Context, s *session, files []cadir.File) (string, error
 		src := store.Source{
 			Reader: bytes.NewReader(f.Data), Size: int64(len(f.Data)), SHA256: sha256.Sum256(f.Data),
 		}
-		_, err := st.Put(ctx, path.Join(dir, path.Base(f.Path)), src,
-			store.PutOptions{IfAbsent: true, Retain: true})
+		_, err := st.Put(ctx, path.Join(dir, path.Base(f.Path)), src, store.PutOptions{IfAbsent: true})
 		if err != nil {
 			return "", fmt.Errorf("copy the CA to the store: %w", err)
 		}

@@ -50,7 +50,13 @@ func TestMachinesIssue(t *testing.T) {
 		t.Fatal("a refusal or a dry run has replaced the certificate")
 	}
 
+	// No member answers this machine once its client certificate has expired.
+	expired := f.c.CA.Issue(t, m.Name, time.Now().Add(-time.Minute))
+	m.Install(t, expired.Cert, m.Files.Client.Cert)
+	m.Install(t, expired.Key, m.Files.Client.Key)
+	m.Must(t, "chmod", "600", m.Files.Client.Key)
 	f.run(0, m.Machine, "tls", "issue", "--host", "new.example", "--yes")
+	f.run(0, m.Machine, "member", "list")
 	served := m.Run(t.Context(), "openssl", "s_client", "-connect", m.IP+":2380").Stdout
 	both, err := pki.ParseCertificates([]byte(old + served))
 	if err != nil || len(both) != 2 {
@@ -109,6 +115,27 @@ func TestIssueComparesClocks(t *testing.T) {
 	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), "clocks differ") {
 		t.Errorf("got %v", err)
 	}
+}
+
+// TestIssueForPods replaces the certificates of a static pod and of a real API server.
+func TestIssueForPods(t *testing.T) {
+	if !lab.Soaking() {
+		t.Skip("make soak runs it")
+	}
+	f := newFleet(t, 1, 1, machines.EtcdOptions{Flavour: machines.StaticPod, Version: "3.5", IPv6: true})
+	m := f.c.Members[0]
+	f.c.RunAPIServer(t, m)
+	f.c.WaitAPIServer(t, m)
+	placeCAKey(f, m)
+	for _, role := range []string{"apiserver", "server,peer,admin"} {
+		if r := f.run(0, m.Machine, "tls", "issue", "--role", role, "--yes"); r.Stderr != "" {
+			t.Errorf("unexpected warning: %s", r.Stderr)
+		}
+	}
+	f.c.Stop(t, m)
+	f.c.Start(t, m)
+	f.c.WaitHealthy(t)
+	f.c.WaitAPIServer(t, m)
 }
 
 // TestIssueInGuest gives one of two members a clock that is a day off.
