@@ -1,10 +1,24 @@
-// Package quiet moves the leadership and restarts members while clients write.
+// Package quiet moves the leadership without failing the writes of clients.
+//
+// Raft drops proposals while the leadership moves, and etcd's client does not repeat them. So a session on
+// each member's machine delays new requests until the move is over.
+//
+// Each delay expires in the kernel, whatever happens to this process. Where requests cannot be delayed, a
+// session says so and continues. docs/RESTARTS.md has the details and the measurements.
 package quiet
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
 
 	"etcd-steward/internal/probe"
 )
@@ -14,39 +28,106 @@ type Options struct {
 	Plan   string // the same for all sessions that work together
 	Member uint64
 	Ports  []int // the member's client ports
-	// Access is called for each connection, also concurrently.
+	// Access is called often, also concurrently. One of its endpoints must lead to the member.
 	Access func() (probe.Access, error)
-	Say    func(format string, a ...any)
-	Off    bool // leave the clients' traffic alone
+	// Say is called only by the goroutine that calls the session's methods.
+	Say func(format string, a ...any)
+	Off bool // leave the clients' traffic alone
 }
 
-// A Session acts for one member, on its machine.
-type Session struct{ o Options }
+// A Session acts for one member, on its machine. It also assists when another session moves the leadership.
+type Session struct {
+	o         Options
+	cancel    context.CancelFunc
+	assisting sync.WaitGroup
+	endpoint  atomic.Int64                   // the index of the endpoint that last led to the member
+	mover     atomic.Pointer[netip.AddrPort] // the source address of a running MoveLeader
+}
 
 // Start returns a session, which the caller closes.
-func Start(o Options) *Session { return &Session{o} }
-
-// Close ends the session.
-func (s *Session) Close() {}
-
-// MoveLeader moves the leadership from this member to another.
-func (s *Session) MoveLeader(ctx context.Context, to uint64) error {
-	a, err := s.o.Access()
-	if err != nil {
-		return err
+func Start(o Options) *Session {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &Session{o: o, cancel: cancel}
+	if !o.Off {
+		s.assisting.Go(func() {
+			s.assistMoves(ctx)
+			removeLeftovers(o.Ports) // not earlier: a move may still rely on one
+		})
 	}
-	v, err := probe.Look(ctx, a, probe.Options{})
-	if err != nil {
-		return err
-	}
-	c, err := probe.Dial(ctx, a, v, s.o.Member)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = c.Close() }()
-	_, err = pb.NewMaintenanceClient(c).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: to})
-	return err
+	return s
 }
 
-// Restart calls restart, which restarts this member.
-func (s *Session) Restart(_ context.Context, restart func() error) error { return restart() }
+// Close ends the session.
+func (s *Session) Close() {
+	s.cancel()
+	s.assisting.Wait()
+}
+
+func (s *Session) warnUnprotected(err error) {
+	if s.o.Say != nil {
+		s.o.Say("writes in flight may fail: %v", err)
+	}
+}
+
+// A link is a connection to the session's member.
+type link struct {
+	*probe.Conn
+	source    netip.AddrPort // by which a delay exempts it
+	prefix    string         // of the plan's keys
+	endpoints []string       // of the access that it was made with
+}
+
+// dialMember connects to the session's member. It ignores the URLs that members advertise, which may still be
+// plaintext.
+func (s *Session) dialMember(ctx context.Context) (*link, error) {
+	a, err := s.o.Access()
+	if err != nil {
+		return nil, err
+	}
+	err = errors.New("no etcd endpoint given")
+	first := int(s.endpoint.Load())
+	for n := range a.Endpoints {
+		i := (first + n) % len(a.Endpoints)
+		var c *probe.Conn
+		if c, err = probe.DialURL(ctx, a, a.Endpoints[i], s.o.Member); err != nil {
+			continue
+		}
+		s.endpoint.Store(int64(i))
+		c.Limit = max(c.Limit, delayExpiry)
+		var p peer.Peer
+		if _, err = pb.NewMaintenanceClient(c).Status(ctx, &pb.StatusRequest{}, grpc.Peer(&p)); err != nil {
+			_ = c.Close()
+			continue
+		}
+		source, _ := netip.ParseAddrPort(p.LocalAddr.String())
+		return &link{c, source, "/steward/quiet/" + s.o.Plan + "/", a.Endpoints}, nil
+	}
+	return nil, err
+}
+
+// drainWrites returns when the member has answered the writes that it has received. A member applies its
+// proposals in order, so it is enough to send one more. The later rounds cover the requests that were still
+// on their way from the socket to raft.
+func (c *link) drainWrites(ctx context.Context) error {
+	for range 3 {
+		// Deleting a key that does not exist passes through raft, and makes no revision.
+		_, err := pb.NewKVClient(c).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(c.prefix + "none")})
+		if err == nil {
+			err = probe.Pause(ctx, 10*time.Millisecond)
+		}
+		if err != nil {
+			return fmt.Errorf("wait for pending writes: %w", err)
+		}
+	}
+	return nil
+}
+
+// pollUntil reports whether a condition came true within a limit.
+func pollUntil(ctx context.Context, interval, limit time.Duration, done func() bool) bool {
+	for start := time.Now(); !done(); {
+		if time.Since(start) > limit || probe.Pause(ctx, interval) != nil {
+			return false
+		}
+	}
+	return true
+}

@@ -69,15 +69,12 @@ func (j *job) restart(ctx context.Context, to state) error {
 	if err := j.awaitTurn(ctx); err != nil {
 		return err
 	}
-	var begun time.Time
-	if err := j.quiet.Restart(ctx, func() error {
-		begun = time.Now()
-		// Without a quorum, the URL is registered after the restart.
-		if err := j.register(ctx, to.peerURLs); fail.ExitCode(err) == fail.Unsafe {
-			return err
-		}
-		return j.here.control.Relaunch(ctx, j.here.etcd, j.Say, to.write)
-	}); err != nil {
+	begun := time.Now()
+	// Without a quorum, the URL is registered after the restart.
+	if err := j.register(ctx, to.peerURLs); fail.ExitCode(err) == fail.Unsafe {
+		return err
+	}
+	if err := j.here.control.Relaunch(ctx, j.here.etcd, j.Say, to.write); err != nil {
 		return err
 	}
 	if err := j.awaitServing(ctx, to, begun); err != nil || to.check == nil {

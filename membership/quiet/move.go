@@ -1,0 +1,208 @@
+package quiet
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"etcd-steward/internal/probe"
+)
+
+// The leader's session writes the phase of a move to phaseKey. Each session, its own too, answers under its
+// member's ID. All keys of a move share one lease, whose end is the end of the move.
+const (
+	phaseKey = "phase"
+
+	phasePrepare = "prepare" // finds out who takes part, before any client has to wait
+	phaseDelay   = "delay"   // answered when requests are delayed and the pending ones are done
+	answerUnable = "unable"
+
+	leaseSeconds = 30
+	prepareLimit = 10 * time.Second            // long enough to restart an interrupted command
+	drainLimit   = delayExpiry - 2*time.Second // the rest is for the move
+	attempts     = 3
+	idlePoll     = 200 * time.Millisecond
+	busyPoll     = 10 * time.Millisecond
+	// linkLifetime bounds how long a session keeps using certificates that were replaced.
+	linkLifetime = 10 * time.Second
+)
+
+// MoveLeader moves the leadership from this member to another. Meanwhile all sessions of the plan delay the
+// requests to their members.
+func (s *Session) MoveLeader(ctx context.Context, to uint64) error {
+	c, err := s.dialMember(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	s.mover.Store(&c.source)
+	defer s.mover.Store(nil)
+	if !s.o.Off {
+		m := &move{Session: s, link: c}
+		defer m.endDelays(ctx)
+		if err := m.startDelays(ctx); err != nil && ctx.Err() == nil {
+			s.warnUnprotected(err)
+		}
+	}
+	_, err = pb.NewMaintenanceClient(c).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: to})
+	return err
+}
+
+// A move is the leader's side of the exchange with all sessions.
+type move struct {
+	*Session
+	link   *link
+	lease  int64
+	voters []*pb.Member // that still take part
+}
+
+// startDelays leads the sessions through both phases. If one is too slow, all start over.
+func (m *move) startDelays(ctx context.Context) error {
+	list, err := pb.NewClusterClient(m.link).MemberList(ctx, &pb.MemberListRequest{})
+	if err != nil {
+		return err
+	}
+	m.voters = slices.DeleteFunc(list.Members, (*pb.Member).GetIsLearner)
+	for attempt := 1; ; attempt++ {
+		lease, err := pb.NewLeaseClient(m.link).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: leaseSeconds})
+		if err != nil {
+			return err
+		}
+		m.lease = lease.ID
+		absent, err := m.runPhase(ctx, phasePrepare, prepareLimit)
+		if err != nil {
+			return err
+		}
+		m.leaveOut(absent, "does not answer")
+		slow, err := m.runPhase(ctx, phaseDelay, drainLimit)
+		if err != nil || len(slow) == 0 || attempt == attempts {
+			m.leaveOut(slow, "still waits for pending writes")
+			return err
+		}
+		m.endDelays(ctx)
+		if err := probe.Pause(ctx, delayExpiry); err != nil { // until the delayed requests have been served
+			return err
+		}
+	}
+}
+
+// endDelays revokes the lease. If that fails, the delays and the lease expire.
+func (m *move) endDelays(ctx context.Context) {
+	_, _ = pb.NewLeaseClient(m.link).LeaseRevoke(context.WithoutCancel(ctx),
+		&pb.LeaseRevokeRequest{ID: m.lease})
+}
+
+// runPhase announces a phase, and returns the members whose sessions have not answered within a limit.
+func (m *move) runPhase(ctx context.Context, phase string, limit time.Duration) ([]*pb.Member, error) {
+	deadline := time.Now().Add(limit)
+	if err := m.link.putSignal(ctx, phaseKey, signal{phase, m.lease}); err != nil {
+		return nil, err
+	}
+	for {
+		answers, err := m.link.readSignals(ctx)
+		if err != nil {
+			return nil, err
+		}
+		var unable, silent []*pb.Member
+		for _, v := range m.voters {
+			if a := answers[memberKey(v.ID)]; a == (signal{answerUnable, m.lease}) {
+				unable = append(unable, v)
+			} else if a != (signal{phase, m.lease}) {
+				silent = append(silent, v)
+			}
+		}
+		m.leaveOut(unable, "cannot delay requests with nftables")
+		if len(silent) == 0 || time.Now().After(deadline) {
+			return silent, nil
+		}
+		time.Sleep(busyPoll)
+	}
+}
+
+func (m *move) leaveOut(members []*pb.Member, reason string) {
+	for _, v := range members {
+		m.warnUnprotected(fmt.Errorf("steward on %s %s", v.Name, reason))
+	}
+	m.voters = slices.DeleteFunc(m.voters, func(v *pb.Member) bool { return slices.Contains(members, v) })
+}
+
+// assistMoves takes part in every move of the plan, until ctx ends.
+func (s *Session) assistMoves(ctx context.Context) {
+	for ctx.Err() == nil {
+		if c, err := s.dialMember(ctx); err == nil {
+			pollUntil(ctx, idlePoll, linkLifetime, func() bool {
+				signals, err := c.readSignals(ctx)
+				if phase := signals[phaseKey]; phase.value == phasePrepare {
+					s.assistMove(ctx, c, phase.lease)
+				}
+				a, accessErr := s.o.Access()
+				return err != nil || accessErr != nil || !slices.Equal(a.Endpoints, c.endpoints)
+			})
+			_ = c.Close()
+		}
+		_ = probe.Pause(ctx, idlePoll)
+	}
+}
+
+// assistMove delays the requests to this member during one move. The leader's session reports failures.
+func (s *Session) assistMove(ctx context.Context, c *link, lease int64) {
+	// answer returns the signal that follows the phase.
+	answer := func(phase string, limit time.Duration) (next signal) {
+		if c.putSignal(ctx, memberKey(s.o.Member), signal{phase, lease}) == nil {
+			pollUntil(ctx, busyPoll, limit, func() bool {
+				signals, _ := c.readSignals(ctx)
+				next = signals[phaseKey]
+				return next != signal{phase, lease}
+			})
+		}
+		return next
+	}
+	if answer(phasePrepare, 2*prepareLimit) != (signal{phaseDelay, lease}) {
+		return
+	}
+	exempt := []netip.AddrPort{c.source}
+	if mover := s.mover.Load(); mover != nil {
+		exempt = append(exempt, *mover)
+	}
+	d, err := startDelay(s.o.Ports, exempt...)
+	if err != nil {
+		_ = c.putSignal(ctx, memberKey(s.o.Member), signal{answerUnable, lease})
+		return
+	}
+	defer d.release()
+	if c.drainWrites(ctx) == nil {
+		// The end of the lease comes from the new leader, so this member follows it by then.
+		answer(phaseDelay, delayExpiry)
+	}
+}
+
+// A signal is a phase of a move, or a session's answer.
+type signal struct {
+	value string
+	lease int64
+}
+
+func memberKey(id uint64) string { return fmt.Sprintf("%016x", id) }
+
+func (c *link) putSignal(ctx context.Context, key string, s signal) error {
+	_, err := pb.NewKVClient(c).Put(ctx,
+		&pb.PutRequest{Key: []byte(c.prefix + key), Value: []byte(s.value), Lease: s.lease})
+	return err
+}
+
+// readSignals returns the plan's signals by key, as this member knows them.
+func (c *link) readSignals(ctx context.Context) (map[string]signal, error) {
+	resp, err := pb.NewKVClient(c).Range(ctx, &pb.RangeRequest{
+		Key: []byte(c.prefix), RangeEnd: []byte(c.prefix + "\xff"), Serializable: true, Limit: 64,
+	})
+	signals := map[string]signal{}
+	for _, kv := range resp.GetKvs() {
+		signals[strings.TrimPrefix(string(kv.Key), c.prefix)] = signal{string(kv.Value), kv.Lease}
+	}
+	return signals, err
+}
