@@ -113,7 +113,9 @@ func (o Options) judgeQuorum(dirs []*Directory, running []Running) (Verdict, err
 // open reads a source. An archive is unpacked first.
 func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 	st, err := os.Stat(s.Path)
-	if err != nil {
+	if errors.Is(err, os.ErrPermission) {
+		return nil, fail.New(fail.Usage, err, "run it as root")
+	} else if err != nil {
 		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
 	}
 	if st.IsDir() {
