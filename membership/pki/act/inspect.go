@@ -228,7 +228,7 @@ func (m *machine) planSettings(r *record) (err error) {
 		if !m.leadsHere(w.EtcdServers()) {
 			return fail.Refused(fmt.Errorf("%s reaches etcd at %s, which no member advertises", w.Name,
 				strings.Join(w.EtcdServers(), ",")),
-					"if that leads to this cluster, pass its host with --san")
+				"if that leads to this cluster, pass its host with --san")
 		}
 		r.APIServers[w.Name] = rollout.APIServerChanges(settingsOf(w), files, m.leadsHere)
 		if err := setup.CheckTLS(m.Machine, w, r.APIServers[w.Name]); err != nil {

@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -49,6 +51,8 @@ type shape struct {
 	// client and peer are the CAs of the two sides; nil means plaintext, unless the settings have auto-TLS.
 	client, peer *pki.Authority
 	settings     rollout.Settings
+	// spaced gives each peer port 2380 of a loopback address of its own, so that the next port is free.
+	spaced bool
 }
 
 // masters are machines that are directories, with a running cluster.
@@ -58,6 +62,7 @@ type masters struct {
 	names   []string
 	hosts   map[string]dirhost.Host
 	clients []string // URLs, before any plan
+	peers   []string
 	plans   int
 }
 
@@ -74,8 +79,10 @@ func issue(ca *pki.Authority, name string) (cert, key []byte) {
 func clientOf(cas ...*pki.Authority) *tls.Config {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
 	pair := must(tls.X509KeyPair(issue(cas[0], "root")))
-	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair,
-		nil }
+	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		return &pair,
+			nil
+	}
 	for _, ca := range cas {
 		conf.RootCAs.AddCert(ca.Cert)
 	}
@@ -97,8 +104,13 @@ func newMasters(t *testing.T, s shape) *masters {
 		m.names, m.clients = append(m.names, fmt.Sprint("m", i+1)), append(m.clients, url(s.client,
 			"auto-tls"))
 		peers = append(peers, url(s.peer, "peer-auto-tls"))
+		if s.spaced {
+			unique := netip.MustParseAddrPort(lab.FreeAddr(t)).Port()
+			peers[i] = fmt.Sprintf("http://127.1.%d.%d:2380", unique>>8, unique&0xff)
+		}
 		initial = append(initial, m.names[i]+"="+peers[i])
 	}
+	m.peers = peers
 	for i, name := range m.names {
 		h := dirhost.New(t, name, lab.Tool(t, "etcd-"+cmp.Or(s.version, "3.6")), "")
 		settings := rollout.Settings{
@@ -117,6 +129,7 @@ func newMasters(t *testing.T, s shape) *masters {
 		fixture.Put(t, h.Root, "etc/etcd.env", env.String())
 		fixture.Put(t, h.Root, "etc/hostname", name+"\n")
 		fixture.Put(t, h.Root, "var/lib/.keep", "")
+		h.Instead = map[string]string{}
 		m.hosts[name] = h
 		m.control(name, setup.VerbBegin)
 	}
@@ -182,6 +195,24 @@ func (m *masters) write(prefix string, conf *tls.Config) *load.Writer {
 	w := load.Start(m.t, m.config(conf), load.Options{Prefix: prefix, Rate: 20})
 	w.Await(m.t, 1)
 	return w
+}
+
+// knock connects to all members again and again until it is stopped, unlike a client that backs off.
+func (m *masters) knock(conf *tls.Config) (stop func()) {
+	ctx, cancel := context.WithCancel(m.t.Context())
+	a := probe.Access{TLS: conf}.Credentials()
+	var done sync.WaitGroup
+	for _, url := range m.clients {
+		done.Go(func() {
+			for probe.Pause(ctx, 100*time.Millisecond) == nil {
+				_, _ = a.Handshake(ctx, must(a.Parse(url)))
+			}
+		})
+	}
+	return func() {
+		cancel()
+		done.Wait()
+	}
 }
 
 // checkWrites fails the test if a write has failed or was lost.

@@ -266,8 +266,10 @@ func (tr trial) execute(ctx context.Context, interrupt func(), plans *planstore.
 		if name, ok := strings.CutPrefix(point, "after do "); ok && tr.exists("interrupt-"+name) {
 			interrupt()
 		}
-		if slices.ContainsFunc(tr.Points, func(prefix string) bool { return strings.HasPrefix(point,
-			prefix) }) {
+		if slices.ContainsFunc(tr.Points, func(prefix string) bool {
+			return strings.HasPrefix(point,
+				prefix)
+		}) {
 			tr.At.Reach(point)
 		}
 	}
@@ -277,7 +279,9 @@ func (tr trial) execute(ctx context.Context, interrupt func(), plans *planstore.
 		site.Sign = SignElsewhere(tr.CSRDir, say)
 	}
 	site.Confirm = func(_ context.Context, s Statement) (bool,
-		error) { return !slices.Contains(tr.Unconfirmed, s), nil }
+		error) {
+		return !slices.Contains(tr.Unconfirmed, s), nil
+	}
 	part, err := site.Join(ctx, r, p, tr.Party)
 	if err != nil {
 		return err

@@ -55,8 +55,10 @@ func (s Settings) setFiles(files Settings, demand bool) {
 
 // setURLs changes the URLs from those before the plan to those after an action.
 func (b *Basis) setURLs(s Settings, action string) {
-	both := func(flag string, shift int) { s.setURLs(flag, union(s.urls(flag), secured(s.urls(flag),
-		shift))) }
+	both := func(flag string, shift int) {
+		s.setURLs(flag, union(s.urls(flag), secured(s.urls(flag),
+			shift)))
+	}
 	only := func(flag string, shift int) { s.setURLs(flag, secured(s.urls(flag), shift)) }
 	listen, shift := both, b.PeerPortShift
 	if action == Require {
