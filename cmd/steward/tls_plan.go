@@ -19,7 +19,9 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
+	"etcd-steward/membership/pki"
 	tlsact "etcd-steward/membership/pki/act"
+	"etcd-steward/membership/pki/cadir"
 	"etcd-steward/membership/pki/rollout"
 )
 
@@ -38,8 +40,10 @@ func rolloutFlags(own ...cli.Flag) []cli.Flag {
 // restartFlags are those of the TLS plans that restart members.
 func restartFlags() []cli.Flag {
 	return append(clientFlags(),
-		&cli.DurationFlag{Name: "observe", Value: 30 * time.Second,
-			Usage: "`DURATION` of the search for clients"},
+		&cli.DurationFlag{
+			Name: "observe", Value: 30 * time.Second,
+			Usage: "`DURATION` of the search for clients",
+		},
 		boolFlag("no-hold", "never delay the packets of clients; some writes may fail"))
 }
 
@@ -157,6 +161,13 @@ func rolloutOptions(c *call, members []rollout.Member) (o rollout.Options, err e
 	case c.Bool("safe"):
 		o.PeerPortShift = 1
 	}
+	if file := c.String("retire"); file != "" {
+		old, err := cadir.Load(file, cadir.Options{NoKey: true})
+		if err != nil {
+			return o, err
+		}
+		o.Retire = string(pki.EncodeCertificates(old.Cert))
+	}
 	o.Validity, err = c.validity()
 	return o, err
 }
@@ -184,7 +195,7 @@ func checkSameOptions(j *joined, b *rollout.Basis) error {
 		"san": slices.Equal(o.Hosts, b.Hosts), "api-server": slices.Equal(o.APIServers, b.APIServers),
 		"observe": o.Observe == b.Observe, "only": o.Only == b.Only, "validity": o.Validity == b.Validity,
 		"safe": o.PeerPortShift == b.PeerPortShift, "no-hold": o.NoHold == b.NoHold,
-		"insecure-skip-tls-verify": o.Unverified == b.Unverified,
+		"insecure-skip-tls-verify": o.Unverified == b.Unverified, "retire": o.Retire == b.Retire,
 	} {
 		if j.IsSet(flag) && !same {
 			return fail.New(fail.Usage, fmt.Errorf("--%s differs from plan %s, which is fixed", flag,
@@ -243,7 +254,7 @@ func draftRollout(ctx context.Context, s *session, kind string) (p *plan.Plan, p
 		return nil, "", err
 	}
 	c, err := membership.Read(v)
-	if err != nil || kind == rollout.Enable && site.Enabled(c) {
+	if err != nil || kind == rollout.Enable && site.Enabled(ctx, c) {
 		return nil, "", err
 	}
 	members := rollout.MembersOf(c, v)

@@ -46,7 +46,8 @@ failed.
 
    steward tls init new-ca --recipient age1...
    steward tls rotate ca --ca new-ca --identity key.txt`,
-		Flags:  rolloutFlags(append(restartFlags(), sideFlag())...),
+		Flags: rolloutFlags(append(restartFlags(), sideFlag(),
+			textFlag("retire", "also distrust the CA in `FILE`, which issued no present certificate"))...),
 		Action: rolloutAction(rollout.RotateCA),
 	}
 }

@@ -47,8 +47,10 @@ func rolloutSite(s *session) (*tlsact.Site, error) {
 		if given := slices.Contains(s.words("confirm"), string(st)); given || !s.interactive() {
 			return given, nil
 		}
-		return typed(ctx, s.call, func() (bool, error) { return term.Confirm(s.stdin, s.stderr,
-			st.Question()) })
+		return typed(ctx, s.call, func() (bool, error) {
+			return term.Confirm(s.stdin, s.stderr,
+				st.Question())
+		})
 	}
 	var err error
 	site.Access, err = s.access()
@@ -91,7 +93,9 @@ func runRollout(ctx context.Context, all *plans, r *plan.Runner, p *plan.Plan, p
 	}
 	err = part.Run(ctx)
 	part.Close()
-	if err != nil {
+	if err != nil && ctx.Err() != nil {
+		return fail.Hint(err, "repeat this command to resume, or undo it with: steward plan rollback "+p.ID)
+	} else if err != nil {
 		return err
 	}
 	status, err := all.store.Status(ctx, p.ID)

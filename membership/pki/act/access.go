@@ -89,8 +89,8 @@ func (p *Part) tlsAs(pair certfile.Pair) *tls.Config {
 }
 
 // survey returns the cluster as it is now. It refuses if anything but the plan has changed the members.
-func (p *Part) survey(ctx context.Context) (*membership.Cluster, error) {
-	v, err := probe.Look(ctx, p.access(), probe.Options{GivenOnly: true})
+func (j *job) survey(ctx context.Context) (*membership.Cluster, error) {
+	v, err := probe.Look(ctx, j.access(), probe.Options{GivenOnly: true})
 	if err != nil {
 		return nil, err
 	}
@@ -98,5 +98,5 @@ func (p *Part) survey(ctx context.Context) (*membership.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, p.basis.Outdated(c)
+	return c, j.basis.Outdated(c, j.undoing)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
@@ -31,13 +32,14 @@ const maxAddresses = 64
 // request checks the machine, and stages a new key for each of its pairs.
 func request(ctx context.Context, j *job) (err error) {
 	if j.record == nil {
-		if j.record, err = j.here.inspect(); err != nil {
+		r, err := j.here.inspect()
+		if err != nil {
 			return err
 		}
-		if err := checkAccess(ctx, j); err != nil {
-			j.record = nil
+		if err := checkAccess(ctx, j, r); err != nil {
 			return err
 		}
+		j.record = r
 		j.record.Rejected = rejectedBefore(ctx, j)
 		j.startBackground()
 	}
@@ -76,11 +78,26 @@ func (j *job) requestedByAll() (all requested, err error) {
 		if _, err := j.Result(rollout.StepName(rollout.Request, party), &r); err != nil {
 			return all, err
 		}
+		if member, _ := j.basis.MemberOf(party); len(r.SelfSigned) > 0 && !isFromAutoTLS(r.SelfSigned,
+			member) {
+			return all, fail.Refused(fmt.Errorf("%s wants a certificate trusted that is not from auto-TLS",
+				party),
+				"inspect that machine, and undo the plan: steward plan rollback "+j.plan.ID)
+		}
 		all.Issuers, all.SelfSigned = all.Issuers.with(r.Issuers...), all.SelfSigned.with(r.SelfSigned...)
 		all.Addresses = append(all.Addresses, r.Addresses...)
 	}
 	return all, nil
 }
+
+// isFromAutoTLS reports whether a member can have had these certificates, which must not vouch for others.
+func isFromAutoTLS(c certificates, m rollout.Member) bool {
+	return len(c) == 1 && c[0].KeyUsage != 0 && c[0].KeyUsage&x509.KeyUsageCertSign == 0 &&
+		strings.Contains(fmt.Sprint(m.PeerURLs), "https:")
+}
+
+// maxRequests allows a machine one certificate per role, and a second API server.
+const maxRequests = 8
 
 // sign answers all requests. The answers are larger than the result of a step, so they are shared beside it.
 func sign(ctx context.Context, j *job) error {
@@ -89,6 +106,9 @@ func sign(ctx context.Context, j *job) error {
 		var r requested
 		if _, err := j.Result(rollout.StepName(rollout.Request, party), &r); err != nil {
 			return err
+		}
+		if len(r.Requests) > maxRequests {
+			return fmt.Errorf("%s requests %d certificates (limit %d)", party, len(r.Requests), maxRequests)
 		}
 		for i, der := range r.Requests {
 			csr, err := x509.ParseCertificateRequest(der)

@@ -28,13 +28,19 @@ func prepare(ctx context.Context, j *job) error {
 			return err
 		}
 	}
-	// Members with auto-TLS show their self-signed certificates until their turn.
-	if err := writeBundles(j, func(was certificates) certificates {
-		return was.with(j.basis.Authority.Anchor()).with(all.SelfSigned...)
-	}); err != nil {
+	for _, file := range j.record.Rewritten {
+		bundle := j.record.Bundles[file].with(j.basis.Authority.Anchor())
+		if file == j.record.PeerBundle { // members with auto-TLS show these until their turn
+			bundle = bundle.with(all.SelfSigned...)
+		}
+		if err := certfile.WriteBundle(j.here.Machine, file, bundle, j.tag()); err != nil {
+			return err
+		}
+	}
+	if err := installPairs(ctx, j); err != nil || !j.basis.Unverified {
 		return err
 	}
-	return installPairs(ctx, j)
+	return restartClients(ctx, j)
 }
 
 func unprepare(ctx context.Context, j *job) error {
@@ -56,8 +62,10 @@ func (j *job) operatorPair() (certfile.Pair, bool) {
 }
 
 // previousRestart has the action that restarts a member before another one does.
-var previousRestart = map[string]string{rollout.SwitchPeers: rollout.Serve,
-	rollout.Require: rollout.SwitchPeers}
+var previousRestart = map[string]string{
+	rollout.SwitchPeers: rollout.Serve,
+	rollout.Require:     rollout.SwitchPeers,
+}
 
 // reconfigure restarts the member with the settings of the step or, in a rollback, without them.
 func reconfigure(ctx context.Context, j *job) error {
@@ -84,6 +92,9 @@ func reconfigure(ctx context.Context, j *job) error {
 	if len(j.record.Etcd[action]) == 0 && !dropSelfSigned && address.SameSet(before.peerURLs,
 		after.peerURLs) {
 		return nil
+	}
+	if action == rollout.Require && j.record.Anonymous {
+		after.check = func(since time.Time) error { return checkRejected(ctx, j, since) }
 	}
 	return j.change(ctx, before, after)
 }
@@ -145,7 +156,7 @@ func switchClientsBack(ctx context.Context, j *job) error {
 	m := j.here
 	j.setSecure(false)
 	for _, w := range m.apiServers {
-		if len(setup.EditsOf(m.Machine, w, j.tag())) == 0 {
+		if len(j.record.APIServers[w.Name]) == 0 {
 			continue
 		}
 		if err := j.restartAPIServer(ctx, w, func() error { return undoSettings(j, w) }); err != nil {
@@ -160,16 +171,17 @@ func switchClientsBack(ctx context.Context, j *job) error {
 	return m.control.UndoSwitchDaemon(ctx, j.tag())
 }
 
-// switchPeers first tries the second peer ports, which a firewall may block.
+// switchPeers first tries the peer ports that have TLS already. The gate after a restart proves only the link
+// to the leader.
 func switchPeers(ctx context.Context, j *job) error {
-	if j.basis.PeerPortShift != 0 {
-		for _, m := range j.basis.Members {
-			if m.ID == j.here.member.ID {
-				continue
-			}
-			if err := j.await(ctx, "connecting to the second peer port of "+m.Name, j.pace.Start,
+	for _, s := range j.plan.Steps {
+		if s.Name == j.Step.Name && j.basis.PeerPortShift == 0 {
+			break
+		}
+		if m, _ := j.basis.MemberOf(s.Party); s.Action == rollout.SwitchPeers && s.Party != j.party {
+			if err := j.await(ctx, "connecting to the peer port of "+m.Name, j.pace.Start,
 				func() error { return probePeer(ctx, j, m) }); err != nil {
-				return fail.Hint(err, "open that port in the firewall, then resume: steward tls enable")
+				return fail.Hint(err, "check the firewall and resume; behind NAT, roll back and add --san IP")
 			}
 		}
 	}
@@ -187,7 +199,12 @@ func awaitClients(ctx context.Context, j *job) error {
 			return err
 		}
 	}
-	if !dropsPlaintext(j) {
+	return awaitNoPlaintext(ctx, j)
+}
+
+func awaitNoPlaintext(ctx context.Context, j *job) error {
+	if e := j.here.etcd; !strings.Contains(e.Value("listen-client-urls")+e.Value("listen-client-http-urls"),
+		"http:") {
 		return nil
 	}
 	if err := awaitObserved(ctx, j); err != nil {
@@ -207,11 +224,6 @@ func awaitClients(ctx context.Context, j *job) error {
 
 func unchanged() error { return nil }
 
-func dropsPlaintext(j *job) bool {
-	changes := j.record.Etcd[rollout.Require]
-	return changes["listen-client-urls"] != "" || changes["listen-client-http-urls"] != ""
-}
-
 // observedTooLate reports whether etcd may have connections that are older than the observer.
 func (j *job) observedTooLate(ctx context.Context) bool {
 	pid, _ := j.here.control.Running(ctx, j.here.etcd)
@@ -221,10 +233,8 @@ func (j *job) observedTooLate(ctx context.Context) bool {
 
 // requireTLS checks once more, since a client may have come while other members restarted.
 func requireTLS(ctx context.Context, j *job) error {
-	if dropsPlaintext(j) && !slices.Contains(j.record.Restarted, rollout.Require) {
-		if err := awaitGone(ctx, j, clients.Plaintext, 0); err != nil {
-			return err
-		}
+	if err := awaitNoPlaintext(ctx, j); err != nil {
+		return err
 	}
 	return reconfigure(ctx, j)
 }
@@ -234,8 +244,6 @@ func awaitGone(ctx context.Context, j *job, protocol clients.Protocol, quiet tim
 	protocols, what, advice := []clients.Protocol{protocol}, "TLS", "switch them back to http"
 	if protocol == clients.Plaintext {
 		what, advice = "plaintext", "switch them to https (steward tls issue --client NAME --out DIR)"
-	}
-	if j.Step.Action == rollout.AwaitClients {
 		protocols = append(protocols, clients.Unknown)
 	}
 	return j.await(ctx, "waiting for the "+what+" clients of "+j.here.member.Name, 0, func() error {

@@ -33,8 +33,8 @@ func (m *masters) kill(name string) {
 	})
 }
 
-// With a second peer port, a member that returns with its unit from before the plan stays in the cluster. While
-// it is down, no other member restarts.
+// With a second peer port, a member that returns with its unit from before the plan stays in the cluster.
+// While it is down, no other member restarts.
 func TestEnableSafe(t *testing.T) {
 	t.Parallel()
 	m, ca := newMasters(t, shape{spaced: true}), newCA("etcd-ca")
@@ -122,7 +122,8 @@ func TestEnableMemberDiesAfterReady(t *testing.T) {
 
 func TestEnableSingleMemberWithPassword(t *testing.T) {
 	t.Parallel()
-	m, ca := newMasters(t, shape{members: 1, settings: rollout.Settings{"bcrypt-cost": "4"}}), newCA("etcd-ca")
+	m, ca := newMasters(t, shape{members: 1, settings: rollout.Settings{"bcrypt-cost": "4"}}),
+		newCA("etcd-ca")
 	client := must(clientv3.New(m.config(nil)))
 	must(client.UserAdd(t.Context(), "root", "secret"))
 	must(client.UserGrantRole(t.Context(), "root", "root"))

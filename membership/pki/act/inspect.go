@@ -73,7 +73,7 @@ func (m *machine) inspect() (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &record{Layout: inUse, Bundles: map[string]certificates{}, Ports: m.clientPorts()}
+	r := &record{Layout: inUse, Bundles: map[string]certificates{}, Ports: clientPorts(m.etcd)}
 	for _, file := range inUse.Bundles() {
 		if r.Bundles[file], err = certfile.ReadBundle(m.Machine, file); err != nil {
 			return nil, fail.Refused(err, "steward tls check")
@@ -81,6 +81,9 @@ func (m *machine) inspect() (*record, error) {
 	}
 	for _, pair := range inUse.Pairs {
 		if slices.ContainsFunc(pair.Roles, func(r certfile.Role) bool { return m.basis.Covers(sideOf(r)) }) {
+			if err := certfile.CheckReplaceable(m.Machine, pair); err != nil {
+				return nil, err
+			}
 			r.Renewed.Pairs = append(r.Renewed.Pairs, pair)
 		}
 	}
@@ -101,7 +104,7 @@ func (m *machine) inspect() (*record, error) {
 			"steward tls enable")
 	case m.basis.Kind == rollout.RotateCA:
 		r.OldKeys = m.oldKeys(r)
-		return r, m.checkNotShared(r)
+		return r, m.planSharing(r)
 	}
 	return r, nil
 }
@@ -116,18 +119,23 @@ func (m *machine) checkWorkloads() error {
 			"steward config show")
 	case m.etcd == nil, m.basis.Kind == rollout.RotateLeaf:
 		return nil
-	case m.etcd.Settings["force-new-cluster"].On():
-		return fail.Refused(fmt.Errorf("%s has force-new-cluster set, so a restart is unsafe",
-			m.etcd.Label()), "remove it from "+m.etcd.Settings["force-new-cluster"].Source)
 	}
-	return m.etcd.CheckWritable()
+	return checkRestartable(m.etcd)
 }
 
-func (m *machine) clientPorts() (ports []int) {
-	if m.etcd == nil {
+func checkRestartable(e *host.Workload) error {
+	if forced := e.Settings["force-new-cluster"]; forced.On() {
+		return fail.Refused(fmt.Errorf("%s has force-new-cluster set, so a restart is unsafe", e.Label()),
+			"remove it from "+forced.Source)
+	}
+	return e.CheckWritable()
+}
+
+func clientPorts(e *host.Workload) (ports []int) {
+	if e == nil {
 		return nil
 	}
-	for _, raw := range append(m.etcd.ClientURLs(), m.etcd.URLs("listen-client-http-urls")...) {
+	for _, raw := range append(e.ClientURLs(), e.URLs("listen-client-http-urls")...) {
 		if u, err := url.Parse(raw); err == nil {
 			if port, err := strconv.Atoi(u.Port()); err == nil && !slices.Contains(ports, port) {
 				ports = append(ports, port)
@@ -171,40 +179,12 @@ func (m *machine) checkIssuers(r *record) error {
 		return fail.Refused(errors.New("peers and clients have separate CAs, which must not be merged"),
 			"rotate each to its own CA, with --only peer and --only client")
 	}
+	r.Issuers = r.Issuers.with(m.basis.Retired...)
 	if kind == rollout.RotateCA && len(r.Issuers) == 1 && r.Issuers[0].Equal(ca.Anchor()) {
 		return fail.Refused(fmt.Errorf("the certificates are from the CA %s already", ca.Cert.Subject),
-			"steward tls init new-ca && steward tls rotate ca --ca new-ca")
+			"pass a new CA (steward tls init DIR) with --ca, or name an old one with --retire FILE")
 	}
 	return nil
-}
-
-// checkNotShared refuses to move files to another CA if they have a use that the plan does not cover.
-func (m *machine) checkNotShared(r *record) error {
-	files := slices.Clone(r.Rewritten)
-	for _, pair := range r.Renewed.Pairs {
-		files = append(files, pair.Cert)
-	}
-	for _, w := range slices.Concat(m.Etcds, m.Parts) {
-		for flag, s := range w.Settings {
-			file, err := w.HostPath(s.Value)
-			if err == nil && slices.Contains(files, file) && !m.covers(&w, flag) {
-				return fail.Refused(fmt.Errorf("%s also uses %s, for --%s, and would break with the new CA",
-					w.Label(), file, flag), "point that flag to a copy of the file, then repeat the command")
-			}
-		}
-	}
-	return nil
-}
-
-// covers reports whether the plan looks after the file in a flag of a workload.
-func (m *machine) covers(w *host.Workload, flag string) bool {
-	if m.etcd == nil || !w.SameAs(m.etcd) {
-		return strings.HasPrefix(flag, "etcd-") && slices.ContainsFunc(m.apiServers, w.SameAs)
-	}
-	if strings.HasPrefix(flag, "peer-") {
-		return m.basis.Covers(rollout.PeerSide)
-	}
-	return m.basis.Covers(rollout.ClientSide)
 }
 
 func settingsOf(w *host.Workload) rollout.Settings {
@@ -221,14 +201,23 @@ func (m *machine) planSettings(r *record) (err error) {
 		return err
 	}
 	r.Renewed, r.Rewritten, r.APIServers = r.Layout, r.Layout.Bundles(), map[string]rollout.Settings{}
+	r.PeerBundle = r.Layout.Trusted(certfile.Peer)
+	for _, file := range r.Rewritten {
+		if other, err := certfile.ReadBundle(m.Machine, file); err == nil && r.Bundles[file] == nil {
+			if r.Bundles[file] = other; !m.basis.Authority.TrustedBy(other) {
+				return fail.Refused(fmt.Errorf("%s exists, and has another CA (%s)", file, other[0].Subject),
+					"use it with --ca "+file+", or rename it")
+			}
+		}
+	}
 	for _, w := range m.apiServers {
 		pair, _ := r.Layout.Of(certfile.APIServer)
-		files := rollout.Settings{"etcd-cafile": pair.CA, "etcd-certfile": pair.Cert,
-			"etcd-keyfile": pair.Key}
+		files := rollout.Settings{
+			"etcd-cafile": pair.CA, "etcd-certfile": pair.Cert,
+			"etcd-keyfile": pair.Key,
+		}
 		if !m.leadsHere(w.EtcdServers()) {
-			return fail.Refused(fmt.Errorf("%s reaches etcd at %s, which no member advertises", w.Name,
-				strings.Join(w.EtcdServers(), ",")),
-				"if that leads to this cluster, pass its host with --san")
+			return refuseOtherEtcd(w, w.EtcdServers())
 		}
 		r.APIServers[w.Name] = rollout.APIServerChanges(settingsOf(w), files, m.leadsHere)
 		if err := setup.CheckTLS(m.Machine, w, r.APIServers[w.Name]); err != nil {
@@ -280,7 +269,7 @@ func (m *machine) selfSigned() (certificates, error) {
 		if err != nil || chain[0].VerifyHostname(u.Hostname()) != nil || time.Now().After(chain[0].NotAfter) {
 			return nil, fail.Refused(fmt.Errorf("the certificate in %s has expired or is not valid for %s",
 				dir,
-				raw), "list that URL in listen-peer-urls, rename the directory, and restart this member")
+				raw), "use one IP address in both of its peer URLs, rename the directory, and restart it")
 		}
 	}
 	return chain[:1], nil

@@ -72,7 +72,8 @@ func foreignClients(ctx context.Context, j *job) ([]string, error) {
 			return nil, err
 		}
 		found = slices.DeleteFunc(found, func(c clients.Client) bool {
-			return c.Addr.Addr().IsLoopback() || slices.Contains(all.Addresses, c.Addr.Addr())
+			ofMaster := c.Addr.Addr().IsLoopback() || slices.Contains(all.Addresses, c.Addr.Addr())
+			return ofMaster && (c.Open || c.PID == 0 || isManaged(c))
 		})
 	}
 	urls := j.basis.Endpoints(false)
@@ -83,18 +84,16 @@ func foreignClients(ctx context.Context, j *job) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	managed := []int{os.Getpid()}
-	for _, w := range append(slices.Clone(j.here.apiServers), j.here.etcd) {
-		if w != nil {
-			pid, _ := j.here.control.Running(ctx, w) // otherwise it is listed
-			managed = append(managed, pid)
-		}
-	}
 	local = slices.DeleteFunc(local, func(c clients.Client) bool {
-		return slices.Contains(managed, c.PID) || c.Process == "stewardd" || c.Process == "steward" ||
-			slices.Contains(j.site.Ignored, c.Addr.Addr())
+		return isManaged(c) || slices.Contains(j.site.Ignored, c.Addr.Addr())
 	})
 	return append(clients.Describe(append(found, local...)), j.unmanagedCertificate()...), nil
+}
+
+// isManaged reports whether a process of this machine reads the files that the plan replaces.
+func isManaged(c clients.Client) bool {
+	return c.PID == os.Getpid() || slices.Contains([]string{"etcd", "kube-apiserver", "steward", "stewardd"},
+		c.Process)
 }
 
 // unmanagedCertificate describes the certificate of this very command, unless the plan replaces it.
@@ -111,6 +110,12 @@ func (j *job) unmanagedCertificate() []string {
 
 func inventory(ctx context.Context, j *job) error {
 	lines, err := foreignClients(ctx, j)
+	if j.here.etcd != nil {
+		if _, err := clients.Rejected(ctx, j.here.Machine, j.here.etcd, time.Now()); err != nil {
+			lines = slices.Insert(lines, 0,
+				"any client that is rejected, which would go unnoticed: "+err.Error())
+		}
+	}
 	size := 0
 	for i, line := range lines {
 		if size += len(line) + 16; size > maxListed {

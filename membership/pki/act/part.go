@@ -35,6 +35,7 @@ type Part struct {
 	quiet    *quiet.Session    // nil without a member
 	observer *clients.Observer // likewise
 	observed time.Time         // since when
+	siblings []*Part
 }
 
 // Join prepares a runner for a party of an open plan: it sets the runner's actions. The caller
@@ -65,13 +66,22 @@ func (p *Part) recordPath() string {
 
 func (p *Part) startBackground() {
 	p.canary = startCanary(p.key("canary"), p.access(), p.site.Say)
-	member, ok := p.basis.MemberOf(p.party)
-	if !ok || p.basis.Kind == rollout.RotateLeaf {
+	if _, ok := p.basis.MemberOf(p.party); !ok {
 		return
 	}
 	p.observer, p.observed = clients.Observe(p.site.Control.Machine, p.record.Ports), time.Now()
+	if p.basis.Kind != rollout.RotateLeaf {
+		p.startSession(p.record.Ports)
+	}
+	for _, s := range p.record.Siblings {
+		p.siblings = append(p.siblings, p.siblingPart(s))
+	}
+}
+
+func (p *Part) startSession(ports []int) {
+	member, _ := p.basis.MemberOf(p.party)
 	p.quiet = quiet.Start(quiet.Options{
-		Plan: p.plan.ID, Member: uint64(member.ID), Ports: p.record.Ports, Say: p.site.Say,
+		Plan: p.plan.ID, Member: uint64(member.ID), Ports: ports, Say: p.site.Say,
 		Off: p.basis.NoHold, Access: func() (probe.Access, error) { return p.access(), nil },
 	})
 }
@@ -83,7 +93,12 @@ func (p *Part) key(use string) string { return "/steward/tls/" + use + "/" + p.p
 func (p *Part) Close() {
 	if p.quiet != nil {
 		p.quiet.Close()
+	}
+	if p.observer != nil {
 		p.observer.Close()
+	}
+	for _, s := range p.siblings {
+		s.Close()
 	}
 	if p.canary != nil {
 		p.canary.close()

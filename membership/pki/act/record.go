@@ -31,7 +31,10 @@ type record struct {
 	// Issuers are the CAs in those files that vouch for the replaced certificates.
 	Issuers certificates `json:"issuers"`
 	// OldKeys are the files with their keys.
-	OldKeys []string `json:"old_keys"`
+	OldKeys  []string  `json:"old_keys"`
+	Siblings []sibling `json:"siblings"`
+	// PeerBundle is the CA file for peers.
+	PeerBundle string `json:"peer_bundle"`
 	// SelfSigned is the member's certificate from peer-auto-tls.
 	SelfSigned certificates `json:"self_signed"`
 	// Anonymous reports that the member served TLS to clients without certificates.

@@ -83,15 +83,26 @@ func (j *job) restart(ctx context.Context, to state) error {
 	return to.check(begun)
 }
 
+// brokenAfter is how long a member must not serve before its restart cannot make things worse.
+const brokenAfter = 20 * time.Second
+
 // awaitTurn waits until the cluster can do without this member, and moves the leadership away from it.
 func (j *job) awaitTurn(ctx context.Context) error {
 	own := j.here.member
+	served := time.Now()
 	return j.await(ctx, "waiting to restart "+own.Name, 0, func() error {
 		if pid, err := j.here.control.Running(ctx, j.here.etcd); err != nil || pid == 0 {
 			return err // a member that is down loses nothing
 		}
 		c, err := j.survey(ctx)
-		alone := len(j.basis.Members) == 1
+		if c != nil && (err != nil || slices.ContainsFunc(c.Members,
+			func(m membership.Member) bool { return m.ID == own.ID && m.Answer != nil && m.Answer.Quorum })) {
+			served = time.Now()
+		}
+		if time.Since(served) > brokenAfter && slices.Contains(j.record.Restarted, j.Step.Action) {
+			return nil // this step may have broken it, and the quorum may depend on it
+		}
+		alone := len(j.basis.Members) == 1 || c != nil && len(c.Members) == 1
 		if err != nil && (!alone || fail.ExitCode(err) == fail.Unsafe) {
 			return err
 		}
@@ -138,15 +149,19 @@ func (j *job) checkOthers(c *membership.Cluster) error {
 
 // successor returns the member that restarted first in this round, so that it need not hand over again.
 func (j *job) successor(c *membership.Cluster) (m membership.Member) {
-	steps := slices.Clone(j.plan.Steps)
-	if j.undoing {
-		slices.Reverse(steps)
+	var order []rollout.Member
+	for _, s := range j.plan.Steps {
+		if planned, ok := j.basis.MemberOf(s.Party); ok && s.Action == j.Step.Action {
+			order = append(order, planned)
+		}
 	}
-	for _, s := range steps {
-		if planned, ok := j.basis.MemberOf(s.Party); ok && s.Action == j.Step.Action && s.Party != j.party {
-			if m, _ = c.Member(planned.ID); c.Up(m) && m.Answer.Unapplied() <= gate.MaxLag {
-				break
-			}
+	if j.undoing {
+		slices.Reverse(order)
+	}
+	for _, planned := range append(order, j.basis.Members...) { // a sibling has no steps
+		m, _ = c.Member(planned.ID)
+		if m.ID != c.Leader && c.Up(m) && m.Answer.Unapplied() <= gate.MaxLag {
+			break
 		}
 	}
 	return m
@@ -173,8 +188,10 @@ func (j *job) register(ctx context.Context, urls []string) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	_, err = pb.NewClusterClient(conn).MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: uint64(own.ID),
-		PeerURLs: urls})
+	_, err = pb.NewClusterClient(conn).MemberUpdate(ctx, &pb.MemberUpdateRequest{
+		ID:       uint64(own.ID),
+		PeerURLs: urls,
+	})
 	return refusePermission(err)
 }
 

@@ -2,6 +2,7 @@ package act
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,12 +59,23 @@ func loadBundles(ctx context.Context, j *job, after state) (err error) {
 	default:
 		err = after.write()
 	}
-	if err == nil && j.Step.Action == rollout.Distrust {
-		err = retireKeys(j)
+	if err == nil {
+		err = restartSiblings(ctx, j)
 	}
 	if err != nil {
 		return err
 	}
+	if err = restartClients(ctx, j); err != nil && !j.undoing && ctx.Err() == nil {
+		j.Say("%v; restoring its previous CA file", err)
+		return errors.Join(err, before.write(), restartClients(ctx, j))
+	}
+	if err != nil || j.Step.Action != rollout.Distrust {
+		return err
+	}
+	return retireKeys(j)
+}
+
+func restartClients(ctx context.Context, j *job) error {
 	for _, w := range j.here.apiServers {
 		if err := j.restartAPIServer(ctx, w, unchanged); err != nil {
 			return err
@@ -74,9 +86,12 @@ func loadBundles(ctx context.Context, j *job, after state) (err error) {
 
 // reconnect ends the connections from before the swap, which hide whether a client trusts the new CA.
 func reconnect(ctx context.Context, j *job) error {
-	return j.change(ctx, state{}, state{
+	if err := j.change(ctx, state{}, state{
 		write: unchanged, check: func(since time.Time) error { return checkRejected(ctx, j, since) },
-	})
+	}); err != nil {
+		return err
+	}
+	return restartSiblings(ctx, j)
 }
 
 const (
@@ -87,7 +102,7 @@ const (
 )
 
 func rejectedBefore(ctx context.Context, j *job) (all []string) {
-	if j.here.etcd == nil || j.basis.Kind != rollout.RotateCA {
+	if j.here.etcd == nil || j.basis.Kind != rollout.RotateCA && !j.record.Anonymous {
 		return nil
 	}
 	found, err := clients.Rejected(ctx, j.here.Machine, j.here.etcd, time.Now().Add(-noiseTime))
@@ -122,5 +137,5 @@ func checkRejected(ctx context.Context, j *job, since time.Time) error {
 	}
 	return fail.Refused(fmt.Errorf("clients cannot connect to %s: %s", j.here.member.Name,
 		strings.Join(lines, "; ")),
-		"give them the new files (or pass --ignore-client IP), then: steward tls rotate ca")
+		"give them the new files (or pass --ignore-client IP), then: "+rollout.Command(j.plan.Kind))
 }

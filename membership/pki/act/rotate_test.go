@@ -35,7 +35,8 @@ func TestRotateForgottenClient(t *testing.T) {
 	t.Parallel()
 	old, next := newCA("old"), newCA("new")
 	m := newMasters(t, shape{client: old, peer: old})
-	fixture.Put(t, m.hosts["m2"].Root, "etc/etcd/pki/trusted-ca-key.pem", string(must(pki.EncodeKey(old.Key))))
+	fixture.Put(t, m.hosts["m2"].Root, "etc/etcd/pki/trusted-ca-key.pem",
+		string(must(pki.EncodeKey(old.Key))))
 	conf, switched := following(old, next)
 	writer := m.write("/tls/", conf)
 	tr := m.open(rollout.RotateCA, next, rollout.Options{})
@@ -88,7 +89,8 @@ func TestRotateOneSideByExternalCA(t *testing.T) {
 	answer := func(ca *pki.Authority) {
 		for _, file := range must(filepath.Glob(tr.CSRDir + "/*.csr")) {
 			chain := must(ca.Sign(must(pki.ParseRequest(must(os.ReadFile(file)))), time.Now(), 0))
-			fixture.Put(t, "/", strings.TrimSuffix(file, "csr")+"crt", string(pki.EncodeCertificates(chain...)))
+			fixture.Put(t, "/", strings.TrimSuffix(file, "csr")+"crt",
+				string(pki.EncodeCertificates(chain...)))
 		}
 	}
 	answer(peer)

@@ -31,7 +31,8 @@ type Signer func(ctx context.Context, b *rollout.Basis, requests []Request) ([][
 // SignWith returns a signer that has the CA's key.
 func SignWith(ca *pki.Authority) Signer {
 	return func(_ context.Context, b *rollout.Basis, requests []Request) (chains [][]*x509.Certificate,
-		_ error) {
+		_ error,
+	) {
 		if !ca.Cert.Equal(b.Authority.Cert) {
 			return nil, fail.New(fail.Usage, fmt.Errorf("the plan was made with another CA (%s)",
 				b.Authority.Cert.Subject), rollout.Command(b.Kind)+" --ca DIR")
@@ -50,7 +51,8 @@ func SignWith(ca *pki.Authority) Signer {
 // SignElsewhere returns a signer that writes NAME.csr into a directory, and waits for a fitting NAME.crt.
 func SignElsewhere(dir string, say func(format string, a ...any)) Signer {
 	return func(ctx context.Context, b *rollout.Basis, requests []Request) (chains [][]*x509.Certificate,
-		_ error) {
+		_ error,
+	) {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return nil, err
 		}

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"etcd-steward/internal/fail"
@@ -100,9 +101,9 @@ func (s *Site) Survey(ctx context.Context, unverified bool, o probe.Options) (*p
 	return v, nil
 }
 
-// Enabled reports whether all members advertise only https, and this machine's member demands certificates on
+// Enabled reports whether all members serve only https, and this machine's member demands certificates on
 // all its ports.
-func (s *Site) Enabled(c *membership.Cluster) (enabled bool) {
+func (s *Site) Enabled(ctx context.Context, c *membership.Cluster) (enabled bool) {
 	for _, m := range c.Members {
 		urls := slices.Concat(m.PeerURLs, m.ClientURLs)
 		if e := etcdOf(s.Control.Machine, c.ID, m.ID); e != nil {
@@ -111,6 +112,13 @@ func (s *Site) Enabled(c *membership.Cluster) (enabled bool) {
 		}
 		if slices.ContainsFunc(urls, func(u string) bool { return rollout.HTTPS(u) != u }) {
 			return false
+		}
+	}
+	for _, m := range c.Members { // a plan may have been closed in its last phase
+		if m.Answer != nil && enabled {
+			a := probe.Access{Endpoints: []string{strings.Replace(m.Answer.Endpoint, "https:", "http:", 1)}}
+			v, err := probe.Look(ctx, a, probe.Options{GivenOnly: true})
+			enabled = err == nil && v.Answers[0].Err != nil
 		}
 	}
 	return enabled

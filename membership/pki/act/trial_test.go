@@ -279,7 +279,8 @@ func (tr trial) execute(ctx context.Context, interrupt func(), plans *planstore.
 		site.Sign = SignElsewhere(tr.CSRDir, say)
 	}
 	site.Confirm = func(_ context.Context, s Statement) (bool,
-		error) {
+		error,
+	) {
 		return !slices.Contains(tr.Unconfirmed, s), nil
 	}
 	part, err := site.Join(ctx, r, p, tr.Party)

@@ -19,11 +19,19 @@ import (
 
 const probeTimeout = 5 * time.Second
 
-// checkAccess returns an error unless this process can write through every member.
-func checkAccess(ctx context.Context, j *job) error {
+// checkAccess returns an error unless this process can write through every member, with the files of a
+// record. It completes the record's siblings.
+func checkAccess(ctx context.Context, j *job, r *record) error {
+	a := (&Part{site: j.site, basis: j.basis, record: r}).access()
+	for i, s := range r.Siblings {
+		if err := j.await(ctx, "checking "+s.Etcd, j.pace.Start,
+			func() error { return surveySibling(ctx, j, a, &r.Siblings[i]) }); err != nil {
+			return err
+		}
+	}
 	for _, m := range j.basis.Members {
 		if err := j.await(ctx, "writing to "+m.Name, j.pace.Start, func() error {
-			return refusePermission(writeThrough(ctx, j.access(), m, j.key("probe")))
+			return refusePermission(writeThrough(ctx, a, m, j.key("probe")))
 		}); err != nil {
 			return err
 		}
@@ -145,6 +153,12 @@ func verify(ctx context.Context, j *job) error {
 		if err := j.await(ctx, "checking the served certificate", j.pace.Start,
 			func() error { return checkServed(ctx, j) }); err != nil {
 			return err
+		}
+	}
+	if j.basis.Kind == rollout.RotateLeaf && j.basis.Covers(rollout.ClientSide) {
+		others, _ := foreignClients(ctx, j) // only for information
+		for _, line := range others {
+			j.Say("not renewed, since it has its own files: %s", line)
 		}
 	}
 	j.record.Canary.add(j.canary.take())

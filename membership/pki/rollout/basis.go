@@ -59,6 +59,8 @@ type Options struct {
 	Observe time.Duration `json:"observe,omitempty"`
 	// Only limits a rotation to one side; "" means both.
 	Only Side `json:"only,omitempty"`
+	// Retire has further CAs in PEM that a rotation removes, although they issued no present certificate.
+	Retire string `json:"retire,omitempty"`
 	// PeerPortShift, unless 0, is added to each plaintext peer port to get a second one for TLS.
 	PeerPortShift int `json:"peer_port_shift,omitempty"`
 	// Unverified accepts any server certificate until the members have theirs, as auto-TLS requires.
@@ -102,8 +104,9 @@ type Basis struct {
 	// CA is the issuer of the new certificates, followed by the certificates above it, in PEM.
 	CA string `json:"ca"`
 
-	Kind      string         `json:"-"`
-	Authority *pki.Authority `json:"-"` // without its key
+	Kind      string              `json:"-"`
+	Authority *pki.Authority      `json:"-"` // without its key
+	Retired   []*x509.Certificate `json:"-"`
 }
 
 // BasisOf returns the basis of a plan.
@@ -113,6 +116,9 @@ func BasisOf(p *plan.Plan) (*Basis, error) {
 	err := json.Unmarshal(p.Basis, b)
 	if err == nil {
 		chain, err = pki.ParseCertificates([]byte(b.CA))
+	}
+	if err == nil && b.Retire != "" {
+		b.Retired, err = pki.ParseCertificates([]byte(b.Retire))
 	}
 	if err == nil && (len(chain) == 0 || len(b.Members) == 0) {
 		err = errors.New("the CA or the members are missing")
@@ -165,10 +171,14 @@ func (b *Basis) PeerURLs(m Member, after string) []string {
 }
 
 // Outdated returns an error if the cluster is another one, or if anything but the plan changed its members.
-func (b *Basis) Outdated(c *membership.Cluster) error {
+// A rollback accepts that members were removed, since a lost one would block it.
+func (b *Basis) Outdated(c *membership.Cluster, rollback bool) error {
 	expected := membership.Basis{ClusterID: b.ClusterID}
 	for _, m := range b.Members {
-		now, _ := c.Member(m.ID)
+		now, ok := c.Member(m.ID)
+		if !ok && rollback {
+			continue
+		}
 		if address.SameSet(now.PeerURLs, b.PeerURLs(m, SwitchPeers)) ||
 			address.SameSet(now.PeerURLs, b.PeerURLs(m, Require)) {
 			m.PeerURLs = now.PeerURLs

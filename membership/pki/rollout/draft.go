@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -93,14 +94,9 @@ func New(o membership.Origin, kind string, ca *pki.Authority, opts Options) (*pl
 
 // MembersOf returns the members by name, with the leader last.
 func MembersOf(c *membership.Cluster, v *probe.View) (all []Member) {
-	listed := v.Agreed().Members
-	for _, m := range listed {
+	for _, m := range v.Agreed().Members {
 		own, _ := c.Member(membership.ID(m.ID))
-		endpoint := cmp.Or(m.ClientURLs...)
-		if probe.Misled(m, listed) && len(listed) > 1 {
-			endpoint = m.AtPeer()
-		}
-		all = append(all, Member{Spec: own.Spec, Endpoint: endpoint})
+		all = append(all, Member{Spec: own.Spec, Endpoint: endpointOf(m, v)})
 	}
 	slices.SortFunc(all, func(a, b Member) int {
 		switch c.Leader {
@@ -112,6 +108,21 @@ func MembersOf(c *membership.Cluster, v *probe.View) (all []Member) {
 		return strings.Compare(a.Name, b.Name)
 	})
 	return all
+}
+
+// endpointOf returns the URL that is most likely to lead every machine to a member.
+func endpointOf(m probe.Member, v *probe.View) string {
+	var local []string
+	for _, url := range append(slices.Clone(m.ClientURLs), m.AtPeer()) {
+		if slices.ContainsFunc(v.Answers,
+			func(a probe.Answer) bool { return a.MemberID == m.ID && address.Same(a.Endpoint, url) }) {
+			if !address.IsLoopback(url) {
+				return url
+			}
+			local = append(local, url)
+		}
+	}
+	return cmp.Or(append(local, m.ClientURLs...)...)
 }
 
 // A draft is a plan in the making. Each group of steps waits for the whole group before it.
@@ -131,10 +142,16 @@ func (d *draft) addSteps() string {
 	defer d.together(Verify, machines...)
 	switch d.Kind {
 	case Enable:
-		d.together(Prepare, machines...)
+		if d.Unverified { // clients that pin the self-signed certificates need the CA first
+			d.inTurn(Prepare, machines...)
+			d.confirm(ConfirmTrust)
+		} else {
+			d.together(Prepare, machines...)
+		}
 		d.inTurn(Serve, d.round()...)
 		d.inTurn(SwitchClients, machines...)
 		d.inTurn(SwitchPeers, d.round()...)
+		d.together(Probe, machines...)
 		d.inTurn(AwaitClients, d.order...)
 		d.inTurn(Require, d.round()...)
 		return "enable mutual TLS on %s, with the CA %s"
@@ -202,6 +219,9 @@ func (d *draft) warnings() (all []string) {
 		all = append(all, "the only member restarts 3 times; writes stall for seconds each time")
 	case len(d.Members) == 2:
 		all = append(all, "2 members lose the quorum at each of 6 restarts; writes stall or fail")
+	}
+	if d.Kind == RotateCA {
+		all = append(all, "kubeadm and kubespray need the new CA's key afterwards (docs/TLS.md)")
 	}
 	if d.PeerPortShift != 0 {
 		all = append(all, "the members keep their new peer ports, as in "+
