@@ -69,6 +69,7 @@ soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK r
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^TestQuorumKilled' ./restore/survivor
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestMachines(Survivor|Drills|Layouts)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -run '^TestVerdictsOfEtcd$$' ./membership/pki/check/collect
+	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^Test(MachinesExpired|KilledAtEveryPoint)$$' ./cmd/steward ./membership/pki/certfile
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -run '^TestRestore(Killed|KilledEmpty|InGuest)$$' ./cmd/steward

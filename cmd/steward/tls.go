@@ -9,5 +9,8 @@ func tlsGroup() *cli.Command {
 		tlsIssueCommand(),
 		tlsEnableCommand(),
 		tlsRotateGroup(),
+		tlsCSRCommand(),
+		tlsInstallCommand(),
+		tlsRecoverCommand(),
 	)
 }

@@ -43,7 +43,7 @@ Examples:
 			textFlag("layout", "`NAME` of the installer: kubeadm (default), kubespray, kops, kube-aws, plain"),
 			textFlag("node", "`NAME` of the member's machine in kubespray's file names"),
 			listFlag("host", "further DNS `NAME` or IP address; may be repeated"),
-			listFlag("role", "only this `ROLE`, such as server, peer, admin or apiserver; may be repeated"),
+			certificateRoleFlag(),
 			textFlag("common-name", "common `NAME` of a client or a future member (default: its name)"),
 			keyTypeFlag(), validityFlag(), dryRunFlag()),
 		Action: configured(tlsIssue),

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki/repair"
+)
+
+// requestsDir is the default directory of requests and their answers.
+const requestsDir = "etcd-requests"
+
+func tlsCSRCommand() *cli.Command {
+	return &cli.Command{
+		Name: "csr", Usage: "write this machine's signing requests for an external CA", ArgsUsage: "[DIR]",
+		Description: `Writes HOST-ROLE.csr to DIR (default: ./` + requestsDir + `) for each certificate
+of etcd and its clients. Subjects, names and key types are kept. The new keys stay on this machine, and no
+file in use changes. Until an answer is installed, the command writes the same request again.
+
+Examples:
+   steward tls csr
+   steward tls csr --role server --host etcd.example.org`,
+		Flags: []cli.Flag{
+			certificateRoleFlag(), listFlag("host", "further DNS `NAME` or IP address; may be repeated"),
+		},
+		Action: action(tlsCSR),
+	}
+}
+
+func certificateRoleFlag() cli.Flag {
+	return listFlag("role", "only this `ROLE`, such as server, peer, admin or apiserver; may be repeated")
+}
+
+func openCertificates(c *call) (*repair.Site, error) {
+	site, err := repair.Open(host.Detect("/"), c.String("etcd"), c.note)
+	if err == nil {
+		site.AllowNewNames = c.Bool("allow-new-names")
+	}
+	return site, err
+}
+
+func tlsCSR(ctx context.Context, c *call) error {
+	site, err := openCertificates(c)
+	if err != nil {
+		return err
+	}
+	dir := cmp.Or(c.Args().First(), requestsDir)
+	all, err := site.WriteRequests(ctx, dir, c.words("role"), c.words("host"))
+	if err != nil {
+		return err
+	}
+	sign, install := "steward tls issue --csr ", "steward tls install "
+	if site.Expired() {
+		sign, install = "steward tls recover --sign ", "steward tls recover --answers "
+	}
+	return c.answer(map[string]any{"requests": all}, func(p *term.Page) {
+		t := term.NewTable("request", "+for", "+subject", "~hosts")
+		for _, r := range all {
+			t.Row(r.File, r.Cert, r.Subject, strings.Join(r.Hosts, ", "))
+		}
+		p.Table(t)
+		p.Line("Have the CA sign the requests with their names and usages.")
+		p.Line("with the CA's key: %s", sign+term.ShellWord(dir))
+		p.Line("then here: %s", install+term.ShellWord(dir)+repeatFlags(c, "etcd"))
+	})
+}
+
+// repeatFlags returns those of the flags that are set, for a command that a person will type.
+func repeatFlags(c *call, flags ...string) (text string) {
+	for _, flag := range flags {
+		values := c.words(flag)
+		if len(values) == 0 && c.IsSet(flag) {
+			values = []string{c.String(flag)}
+		}
+		for _, value := range values {
+			text += " --" + flag + " " + term.ShellWord(value)
+		}
+	}
+	return text
+}

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"context"
+	"crypto/x509"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki/cadir"
+	"etcd-steward/membership/pki/repair"
+)
+
+func tlsInstallCommand() *cli.Command {
+	return &cli.Command{
+		Name: "install", Usage: "install certificates that were signed elsewhere", ArgsUsage: "PATH...",
+		Description: `PATH is a file or a directory with the answers to "steward tls csr" and their
+intermediates, in PEM or DER. It can also be the directory of "steward tls issue --out".
+
+All certificates are checked and shown to the running members before the first one is installed. A new
+handshake then verifies that etcd serves them. etcd and API servers need no restart.
+
+Examples:
+   steward tls install etcd-requests
+   steward tls install server.cer intermediate.pem
+   steward tls install certs/m1`,
+		Flags: []cli.Flag{
+			textFlag("ca", "`DIR` or file of the CA, for a machine that has no trust bundle yet"),
+			certificateRoleFlag(), newNamesFlag(), dryRunFlag(),
+		},
+		Action: action(tlsInstall),
+	}
+}
+
+func newNamesFlag() cli.Flag {
+	return boolFlag("allow-new-names", "accept another common name, and fewer hosts than before")
+}
+
+func prepareAnswers(ctx context.Context, c *call, site *repair.Site) error {
+	answers, err := repair.ReadAnswers(c.Args().Slice())
+	if err != nil {
+		return err
+	}
+	var trusted []*x509.Certificate
+	if c.IsSet("ca") {
+		ca, err := cadir.Load(c.String("ca"), cadir.Options{NoKey: true})
+		if err != nil {
+			return err
+		}
+		trusted, answers.CAs = append(trusted, ca.Anchor()), append(answers.CAs, ca.Certificates()...)
+	}
+	if err := site.Take(ctx, answers, c.words("role"), trusted); err != nil {
+		return err
+	}
+	return site.CheckAccepted(ctx)
+}
+
+// replacedFiles is the part of an answer that lists certificate files.
+type replacedFiles struct {
+	Changes []repair.Change `json:"changes"`
+	DryRun  bool            `json:"dry_run"`
+}
+
+func (a replacedFiles) printChanges(p *term.Page) {
+	if len(a.Changes) == 0 {
+		p.Line("no file of this machine needs to be replaced")
+		return
+	}
+	t := term.NewTable("new file", "valid until", "+previous files")
+	for _, c := range a.Changes {
+		t.Row(c.File, c.NotAfter.UTC().Format(time.DateOnly), c.Kept)
+	}
+	p.Table(t)
+	if a.DryRun {
+		p.Line("dry run: no file was replaced")
+	}
+}
+
+func (a replacedFiles) confirmChanges(ctx context.Context, c *call, question string) error {
+	if c.Bool("yes") {
+		return nil
+	}
+	if err := c.preview(a.printChanges); err != nil {
+		return err
+	}
+	return c.confirm(ctx, question)
+}
+
+func tlsInstall(ctx context.Context, c *call) error {
+	site, err := openCertificates(c)
+	if err != nil {
+		return err
+	}
+	if err := prepareAnswers(ctx, c, site); err != nil {
+		return err
+	}
+	a := struct {
+		replacedFiles
+		Verified []string `json:"verified,omitempty"`
+	}{replacedFiles: replacedFiles{site.Changes(), c.Bool("dry-run")}}
+	if a.DryRun {
+		return c.answer(a, a.printChanges)
+	}
+	if len(a.Changes) > 0 {
+		if err := a.confirmChanges(ctx, c, "Install these files?"); err != nil {
+			return err
+		}
+	}
+	if err := site.Install(ctx); err != nil {
+		return err
+	}
+	if a.Verified, err = site.VerifyServed(ctx); err != nil {
+		return err
+	}
+	return c.answer(a, func(p *term.Page) {
+		a.printChanges(p)
+		for _, url := range a.Verified {
+			p.Line("verified by a new handshake: %s", url)
+		}
+	})
+}
