@@ -32,7 +32,7 @@ func TestJudge(t *testing.T) {
 	pinned, stale := roleOf(Server, leaf, Verifier{}), roleOf(Server, leaf, Verifier{})
 	pinned.Ciphers = []string{"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"}
 	stale.Probes = []*Probe{{
-		Outcome: Accepted, Served: []*x509.Certificate{forge.New("leaf", old,
+		Asked: true, Outcome: Accepted, Served: []*x509.Certificate{forge.New("leaf", old,
 			forge.Days(-1, 40)).Certificate},
 	}}
 	orphan := roleOf(Client, leaf, Verifier{CA: fileWith(old.PEM())})
@@ -67,6 +67,14 @@ func TestJudge(t *testing.T) {
 	}
 	if !Superseded(bundle[0], bundle) || Superseded(bundle[1], bundle) {
 		t.Error("only a CA of the same key supersedes another")
+	}
+}
+
+func TestAnonymousClients(t *testing.T) {
+	p := &Probe{Outcome: Accepted, Served: []*x509.Certificate{forge.New("leaf", nil).Certificate}}
+	r := judgeOne(Role{Kind: Endpoint, Probes: []*Probe{p}})
+	if r.State != "ok" || len(r.Problems) != 1 || r.Problems[0].Code != "anonymous" {
+		t.Errorf("%+v", r)
 	}
 }
 

@@ -62,6 +62,8 @@ func (j *judge) judgeListener(p *Probe, file []*x509.Certificate) {
 		accepts := "clients without a certificate"
 		if p.Asked {
 			accepts = "certificates of " + describeSubjects(p.Trusted)
+		} else if !j.Foreign && j.Kind != AutoTLS {
+			j.notef(Info, "anonymous", "", "%s accepts %s", p.URL, accepts)
 		}
 		leaf := p.Served[0]
 		j.sawf("%s serves serial %x and accepts %s", p.URL, leaf.SerialNumber, accepts)
