@@ -19,7 +19,8 @@ func TestNextExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files = append(files, "../../docs/HEALTH.md")
+	roles, _ := filepath.Glob("../../membership/pki/check/*.go")
+	files = append(append(files, roles...), "../../docs/HEALTH.md")
 	command := regexp.MustCompile(`\bsteward ([a-z-]+)(?: ([a-z-]+))?`)
 	n := 0
 	for _, path := range files {
