@@ -84,6 +84,11 @@ var elsewhere = map[string]string{
 	"tls: unknown certificate authority":      "crypto/tls: an alert",
 	"remote error: tls: bad certificate":      "crypto/tls: an alert",
 	"remote error: tls: certificate required": "crypto/tls: an alert",
+	"remote error: tls: protocol version":     "crypto/tls: an alert",
+	"remote error: tls: handshake failure":    "crypto/tls: an alert",
+	"remote error: tls: internal error":       "crypto/tls: an alert",
+	"[-]etcd failed":                          "kube-apiserver",
+	"error getting data from etcd":            "kube-apiserver",
 	"bind: address already in use":            "net and the kernel",
 	"bind: cannot assign requested address":   "net and the kernel", "mkdir /": "os: a path error",
 	"range cannot find rev": "etcd 3.4", "streaming request ignored (ID mismatch": "etcd 3.4",
@@ -109,7 +114,8 @@ var partly = map[string][]string{
 	"Detected compaction hash mismatch":             {"3.6", "3.7"},
 	"detected disallowed custom content in v2store": {"3.5", "3.6"},
 	"illegal v2store content":                       {"3.5", "3.6"}, "detected disallowed v2 WAL": {"3.6"},
-	"alarm raised": {"3.5"}, "wal: crc mismatch": {"3.5"},
+	"x509: malformed crl": {"3.6", "3.7"},
+	"alarm raised":        {"3.5"}, "wal: crc mismatch": {"3.5"},
 	"assertion failed: Page expected to be": {"3.7"},
 }
 

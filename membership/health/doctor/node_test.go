@@ -22,7 +22,6 @@ type node struct {
 	version, name, dir    string
 	client, peer          string // addresses
 	token, initial, state string
-	clientTLS             bool
 	extra                 []string
 	user                  *syscall.Credential
 }
@@ -55,13 +54,9 @@ func newNodes(t *testing.T, version string, n int) []*node {
 // start runs it, with the logs that etcd writes by default.
 func (n *node) start(t *testing.T) *lab.Process {
 	t.Helper()
-	scheme := "http://"
-	if n.clientTLS {
-		scheme = "https://"
-	}
 	args := []string{
-		"--name", n.name, "--data-dir", n.dir, "--listen-client-urls", scheme + n.client,
-		"--advertise-client-urls", scheme + n.client,
+		"--name", n.name, "--data-dir", n.dir, "--listen-client-urls", "http://" + n.client,
+		"--advertise-client-urls", "http://" + n.client,
 		"--listen-peer-urls", "http://" + n.peer, "--initial-advertise-peer-urls", "http://" + n.peer,
 		"--initial-cluster", n.initial,
 		"--initial-cluster-state", n.state, "--initial-cluster-token", n.token, "--unsafe-no-fsync",

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -195,8 +196,25 @@ var harmless = []string{
 	`W0228 03:26:50.5 1 logging.go:55] grpc: addrConn.createTransport failed to connect to {Addr: "127.0.0.1:2379", }. Err: connection error: desc = "transport: authentication handshake failed: context canceled"`,
 }
 
-// TestStopIsNoLossOfQuorum: none of them is a sign of a lost quorum or an unreachable etcd, and every text
-// that says so is in one.
+// ambiguous are lines with the texts of two signatures, and the one that explains them.
+var ambiguous = map[string]string{
+	"creating peer listener failed: listen tcp :2380: bind: address already in use": "address-in-use",
+	"rejected connection: open /pki/server.key: permission denied":                  "tls-file-unreadable",
+	"certificate has expired or is not yet valid: current time 1 is before 2":       "certificate-early",
+	"certificate signed by unknown authority (insecure algorithm SHA1-RSA)":         "certificate-weak",
+}
+
+// TestAmbiguous checks that each of them has one explanation.
+func TestAmbiguous(t *testing.T) {
+	for line, want := range ambiguous {
+		if got := ids(read(t, line)); !slices.Equal(got, []string{want}) {
+			t.Errorf("%s shows %v, want %s", line, got, want)
+		}
+	}
+}
+
+// TestStopIsNoLossOfQuorum: no harmless line is a sign of a lost quorum or an unreachable etcd, and every text
+// that excludes a line is in a known one.
 func TestStopIsNoLossOfQuorum(t *testing.T) {
 	for _, line := range harmless {
 		if r := read(t, line); len(r.Found) != 0 {
@@ -205,7 +223,7 @@ func TestStopIsNoLossOfQuorum(t *testing.T) {
 	}
 	for _, s := range Signatures {
 		for _, text := range s.Not { // or it would never be left out
-			if !slices.ContainsFunc(harmless,
+			if !slices.ContainsFunc(append(slices.Collect(maps.Keys(ambiguous)), harmless...),
 				func(line string) bool { return strings.Contains(line, text) }) {
 				t.Errorf("%s: no line is known that holds %q", s.ID, text)
 			}

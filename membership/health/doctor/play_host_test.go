@@ -2,10 +2,7 @@ package doctor
 
 import (
 	"bytes"
-	"crypto/tls"
 	"errors"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -85,92 +82,6 @@ func playSnapshotFile(t *testing.T, version string) string {
 		t.Fatal("restored")
 	}
 	return written(t, string(out))
-}
-
-// secured is a member with TLS for its clients, and the authority of its certificate.
-func secured(t *testing.T, version string) (*node, *lab.CA) {
-	t.Helper()
-	n, ca := newNode(t, version, "m0"), lab.NewCA(t)
-	pair := ca.Issue(t, "server", time.Now().Add(time.Hour))
-	n.clientTLS = true
-	n.extra = []string{
-		"--cert-file", pair.Cert, "--key-file", pair.Key, "--trusted-ca-file", ca.File,
-		"--client-cert-auth",
-	}
-	return n, ca
-}
-
-// shake makes handshakes with it until the process's end of the test; etcd writes what it thinks of them.
-func (n *node) shake(t *testing.T, cfg *tls.Config) error {
-	t.Helper()
-	client := &http.Client{
-		Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true},
-		Timeout:   5 * time.Second,
-	}
-	var last error
-	lab.Eventually(t, 30*time.Second, "it listens", func() error {
-		resp, err := client.Get("https://" + n.client + "/health")
-		if err == nil {
-			_ = resp.Body.Close()
-		}
-		if last = err; err != nil && strings.Contains(err.Error(), "connection refused") {
-			return err
-		}
-		return nil
-	})
-	return last
-}
-
-func playExpired(t *testing.T, version string) string {
-	n, ca := secured(t, version)
-	p := n.start(t)
-	_ = n.shake(t, lab.ClientTLS(t, ca, ca.Issue(t, "late", time.Now().Add(-time.Hour))))
-	return p.Log
-}
-
-// playOtherCA: the client's own authority is another one, and then what the client says of the server.
-func playOtherCA(t *testing.T, version string) string {
-	n, ca := secured(t, version)
-	p := n.start(t)
-	other := lab.NewCA(t)
-	_ = n.shake(t, lab.ClientTLS(t, ca, other.Issue(t, "stranger", time.Now().Add(time.Hour))))
-	return p.Log
-}
-
-func playNoCertificate(t *testing.T, version string) string {
-	n, ca := secured(t, version)
-	p := n.start(t)
-	_ = n.shake(t, lab.ClientTLS(t, ca, lab.Pair{}))
-	return p.Log
-}
-
-func playPlaintext(t *testing.T, version string) string {
-	n, _ := secured(t, version)
-	p := n.start(t)
-	lab.Eventually(t, 30*time.Second, "it listens", func() error {
-		resp, err := http.Get("http://" + n.client + "/health")
-		if err == nil {
-			_, _ = io.Copy(io.Discard, resp.Body)
-			_ = resp.Body.Close()
-		}
-		if err != nil && strings.Contains(err.Error(), "connection refused") {
-			return err
-		}
-		return nil
-	})
-	return p.Log
-}
-
-func playKeyPair(t *testing.T, version string) string {
-	n, ca := secured(t, version)
-	n.extra[3] = ca.Issue(t, "other", time.Now().Add(time.Hour)).Key
-	p := n.start(t)
-	select {
-	case <-p.Done():
-	case <-time.After(2 * time.Second): // it notices at the first handshake
-		_ = n.shake(t, lab.ClientTLS(t, ca, lab.Pair{}))
-	}
-	return p.Log
 }
 
 func playPortTaken(t *testing.T, version string) string {

@@ -32,6 +32,7 @@ var machine = []Signature{
 			"mkdir /…: permission denied",
 			"open /…: permission denied",
 		),
+		Not:   []string{rejected},
 		Means: "permission denied: etcd cannot read or write its files",
 		Cause: "wrong owner or mode, often after a restore as root, or SELinux",
 		Next: []string{

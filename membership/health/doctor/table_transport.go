@@ -2,61 +2,148 @@ package doctor
 
 import "time"
 
+const (
+	// rejected begins etcd's message about a failed handshake. Only newer patch releases name the port.
+	rejected = "rejected connection"
+
+	checkTLS = "steward tls check  # which certificate fails, and why"
+	issueTLS = "steward tls issue  # replaces the certificates of this machine"
+)
+
 // transport has problems of TLS, between members and with clients.
 var transport = []Signature{
 	{ // crypto/x509
 		ID: "certificate-expired", Severity: Serious, Any: or("certificate has expired or is not yet valid",
 			"remote error: tls: expired certificate"),
+		Not:   []string{" is before "},
 		Means: "a certificate has expired, or is not valid yet",
 		Cause: "it was not renewed, or a clock is wrong",
 		Next: []string{
-			"steward health  # the expiry of every certificate",
-			"kubeadm: kubeadm certs renew all; otherwise issue it again, with the same names",
+			"steward tls check  # the expiry of every certificate",
+			"steward tls recover  # restart nothing: open connections still work",
 			"check the clocks of both hosts (date)",
 		},
+	},
+	{ // crypto/x509
+		ID: "certificate-early", Severity: Serious,
+		Any:   or("certificate has expired or is not yet valid… is before "),
+		Means: "a certificate is not valid yet",
+		Cause: "this host's clock is behind, or the clock of the issuing host was ahead",
+		Next:  []string{"timedatectl  # on both hosts", checkTLS},
 	},
 	{ // crypto/x509
 		ID: "certificate-names", Severity: Serious,
 		Any: or("certificate is valid for ", "doesn't contain any IP SANs",
 			"certificate is not valid for any names"),
+		Not:   []string{rejected},
 		Means: "a certificate is not valid for the address at which it is used",
 		Cause: "a member's address changed, or was missing when the certificate was issued",
+		Next:  []string{checkTLS, "steward tls issue  # on that member: adds its addresses"},
+	},
+	{ // client/pkg/transport/listener_tls.go
+		ID: "peer-address", Severity: Serious,
+		Any:   or(rejected+"…certificate is valid for ", "does not match any of DNSNames"),
+		Means: "a peer connects from an address that its certificate does not name",
+		Cause: "the peer has several addresses or is behind NAT, or DNS does not map its names to that " +
+			"address",
 		Next: []string{
-			"steward health",
-			"issue it again with every address and name of the member, and 127.0.0.1 and localhost",
+			checkTLS, "steward tls issue  # on that peer: adds its source addresses",
+			"behind NAT, the certificate must name the remote-addr of the line",
 		},
 	},
 	{ // crypto/x509
 		ID: "certificate-authority", Severity: Serious,
 		Any:   or("certificate signed by unknown authority", "tls: unknown certificate authority"),
+		Not:   []string{"insecure algorithm"},
 		Means: "one side does not trust the authority that signed the other's certificate",
-		Cause: "members or clients have different CA files, or a new CA replaced the old one in the bundle",
+		Cause: "the CA is not in the bundle that the process loaded, the bundle is empty or damaged, or an " +
+			"intermediate was not sent",
 		Next: []string{
-			"steward health",
+			"steward tls check  # what each bundle and each running process trusts",
 			"use the same CA bundle everywhere, old and new together, and restart etcd: it reads CA files " +
 				"only at its start",
 		},
 	},
 	{ // crypto/tls
-		ID: "bad-certificate", Severity: Serious, Any: or("remote error: tls: bad certificate",
-			"x509: certificate specifies an incompatible key usage"),
+		ID: "bad-certificate", Severity: Serious, Any: or("remote error: tls: bad certificate"),
 		Rare:  time.Hour,
 		Means: "one side refuses the other's certificate",
-		Cause: "another authority, a missing name or address, an expired certificate, or one without " +
-			"clientAuth or serverAuth",
+		Cause: "another authority, a name that is missing or not allowed, an expired certificate, or one " +
+			"without clientAuth or serverAuth",
+		Next: []string{checkTLS, "check the log of the other side: it has the reason"},
+	},
+	{ // crypto/x509
+		ID: "certificate-usage", Severity: Serious, Rare: time.Hour,
+		Any:   or("x509: certificate specifies an incompatible key usage"),
+		Means: "a certificate lacks clientAuth or serverAuth",
+		Cause: "peers need both; if the connection is from etcd's own address, its gateway uses the server " +
+			"certificate as a client",
+		Next: []string{checkTLS, "steward tls issue  # members' certificates get both usages"},
+	},
+	{ // crypto/tls, crypto/x509
+		ID: "certificate-weak", Severity: Serious,
+		Any: or("certificate RSA key size too small", "unsupported certificate curve",
+			"insecure algorithm"),
+		Means: "a certificate has a key or a signature that is no longer accepted",
+		Cause: "an RSA key below 1024 bits, the curve P-224, or a signature with SHA-1 or MD5",
+		Next:  []string{checkTLS, issueTLS},
+	},
+	{ // client/pkg/transport/listener.go
+		ID: "certificate-not-allowed", Severity: Serious, Rare: time.Hour,
+		Any:   or("client certificate authentication failed"),
+		Means: "a certificate is valid, but its name is not allowed",
+		Cause: "it does not match --peer-cert-allowed-cn, --peer-cert-allowed-hostname or " +
+			"--client-cert-allowed-hostname",
+		Next: []string{checkTLS, "issue it with an allowed name, or extend the list and restart etcd"},
+	},
+	{ // server/auth/store.go
+		ID: "certificate-user", Severity: Warning, Rare: time.Hour,
+		Any:   or("cannot find a user for permission check"),
+		Means: "a client is denied because its user does not exist",
+		Cause: "the common name of its certificate has changed, or the user was removed",
+		Next:  []string{checkTLS, "etcdctl user list  # the common name must be one of them"},
+	},
+	{ // client/pkg/transport/listener_tls.go
+		ID: "certificate-revoked", Severity: Serious, Rare: time.Hour,
+		Any:   or("transport: certificate serial … revoked"),
+		Means: "a certificate's serial number is in etcd's revocation list",
+		Cause: "it was revoked, or the list of another CA has the same number: etcd ignores the issuer",
+		Next:  []string{checkTLS, "issue a new certificate if that client should have access"},
+	},
+	{ // crypto/tls
+		ID: "tls-negotiation", Severity: Warning, Rare: time.Hour,
+		Any: or("no cipher suite supported by both client and server",
+			"client offered only unsupported versions", "remote error: tls: protocol version",
+			"remote error: tls: handshake failure"),
+		Means: "the two sides share no TLS version, cipher suite or signature algorithm",
+		Cause: "a client with TLS 1.1 or older, --cipher-suites that do not fit the key type, or a weak key",
 		Next: []string{
-			"steward health",
-			"check the log of the side that refused it",
-			"openssl verify -CAfile CA CERT; openssl x509 -noout -text -in CERT",
+			checkTLS, "compare --cipher-suites and --tls-min-version with what the client offers",
 		},
+	},
+	{ // server/etcdserver/api/rafthttp/probing_status.go
+		ID: "peer-tls", Severity: Serious, Over: []string{"peer became active"}, Brief: time.Minute,
+		Any:   or("prober detected unhealthy status…x509: ", "prober detected unhealthy status…remote error"),
+		Means: "TLS fails between this member and the one in remote-peer-id",
+		Cause: `"remote error" means that the peer ended the handshake; otherwise this member refuses the ` +
+			"peer's certificate",
+		Next: []string{"steward tls check  # on both members; restart neither before it passes"},
+	},
+	{ // server/embed/etcd.go
+		ID: "plaintext-open", Severity: Warning, Over: []string{"configuring peer listeners"},
+		Any:   or("while --client-cert-auth is enabled"),
+		Means: "etcd also serves clients without TLS, and those need no certificate",
+		Cause: "--listen-client-urls has an http or unix URL, as it does while TLS is being enabled",
+		Next:  []string{"steward plan list  # whether TLS is still being enabled", checkTLS},
 	},
 	{ // crypto/tls
 		ID: "no-client-certificate", Severity: Warning, Any: or("client didn't provide a certificate",
 			"remote error: tls: certificate required"),
 		Rare:  time.Hour,
 		Means: "a client has sent no certificate, and etcd requires one",
-		Cause: "a client or a health check without --cert and --key",
-		Next:  []string{"steward config show  # which certificate is used"},
+		Cause: "a client or a health check without --cert and --key; --trusted-ca-file alone makes etcd " +
+			"require one",
+		Next: []string{"steward config show  # which certificate is used", checkTLS},
 	},
 	{ // crypto/tls, net/http
 		ID: "plaintext", Severity: Warning,
@@ -66,16 +153,6 @@ var transport = []Signature{
 		Means: "one side uses TLS and the other does not",
 		Cause: "http:// in an endpoint or a peer URL where the other has https://, or the reverse",
 		Next:  []string{"steward member list  # the scheme of each URL"},
-	},
-	{ // crypto/tls
-		ID: "key-pair", Severity: Fatal, Any: or("tls: private key does not match public key",
-			"tls: failed to find any PEM data"), Over: started,
-		Means: "etcd's certificate and key do not match",
-		Cause: "only one of the two was renewed, or a file is empty or the wrong one",
-		Next: []string{
-			"steward config show  # which files etcd uses",
-			"openssl x509 -noout -pubkey -in CERT and openssl pkey -pubout -in KEY must print the same",
-		},
 	},
 	{ // server/etcdserver/api/rafthttp/probing_status.go
 		ID: "clock", Severity: Warning,
