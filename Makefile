@@ -70,6 +70,7 @@ soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK r
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestMachines(Survivor|Drills|Layouts)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -run '^TestVerdictsOfEtcd$$' ./membership/pki/check/collect
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^Test(MachinesExpired|KilledAtEveryPoint)$$' ./cmd/steward ./membership/pki/certfile
+	STEWARD_SOAK=5m go test -count 1 -run '^TestTLSAPIServer$$' ./membership/health/doctor
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -run '^TestRestore(Killed|KilledEmpty|InGuest)$$' ./cmd/steward
@@ -95,8 +96,9 @@ bin/steward bin/stewardd:
 install: bin/steward bin/stewardd ## install what `make build` built below PREFIX and /etc (DESTDIR is honoured)
 	install -Dm755 -t $(DESTDIR)$(PREFIX)/bin bin/steward bin/stewardd
 	install -Dm644 -t $(DESTDIR)/etc/systemd/system systemd/stewardd.service systemd/stewardd-credentials.path systemd/stewardd-credentials.service \
-	  systemd/steward-kit.service systemd/steward-kit.timer
-	sed -i 's|/usr/local/bin|$(PREFIX)/bin|' $(DESTDIR)/etc/systemd/system/stewardd.service $(DESTDIR)/etc/systemd/system/steward-kit.service
+	  systemd/steward-kit.service systemd/steward-kit.timer systemd/steward-renew.service systemd/steward-renew.timer
+	sed -i 's|/usr/local/bin|$(PREFIX)/bin|' $(DESTDIR)/etc/systemd/system/stewardd.service $(DESTDIR)/etc/systemd/system/steward-kit.service \
+	  $(DESTDIR)/etc/systemd/system/steward-renew.service
 	install -Dm644 systemd/steward.sysusers $(DESTDIR)/usr/lib/sysusers.d/steward.conf
 	install -Dm644 systemd/steward.tmpfiles $(DESTDIR)/usr/lib/tmpfiles.d/steward.conf
 	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/doc/etcd-steward systemd/steward.yaml.example systemd/10-kubespray.conf docs/*.md LICENSE

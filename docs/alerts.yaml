@@ -44,6 +44,11 @@ groups:
         expr: increase(steward_job_failures_total{reason!="found-wanting"}[1h]) > 3
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.task }} of {{ $labels.cluster }} fails on {{ $labels.instance }}: {{ $labels.reason }}"}
+      - alert: EtcdCertificateRenewalFails
+        expr: steward_renewal_ok == 0
+        for: 3h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot renew its certificates: run steward tls renew there"}
       - alert: EtcdBackupShrank
         expr: steward_backup_keys < 0.5 * max_over_time(steward_backup_keys[1d])
         labels: {severity: warning}

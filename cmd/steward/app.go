@@ -170,6 +170,7 @@ var uses = map[string]part{
 	"tls csr":             whichEtcd,
 	"tls install":         whichEtcd | asking,
 	"tls recover":         whichEtcd | asking | opening,
+	"tls renew":           anyStore | anyEtcd | opening,
 	"keys get":            reading,
 	"keys history":        reading,
 	"keys diff":           reading | anyEtcd,

@@ -12,5 +12,6 @@ func tlsGroup() *cli.Command {
 		tlsCSRCommand(),
 		tlsInstallCommand(),
 		tlsRecoverCommand(),
+		tlsRenewCommand(),
 	)
 }

@@ -52,6 +52,8 @@ func (c *Config) check() Problems {
 		k.checkChanges(cl)
 		k.checkHealth(cl)
 		k.checkRetention(cl)
+		const day = Duration(24 * time.Hour) // a third of it leaves the hourly timer several attempts
+		checkRange(k, cl.at+".renew.validity", cl.Renew.Validity, day, 3650*day)
 		for _, p := range cl.Kit.Paths {
 			if !filepath.IsAbs(p) || filepath.Clean(p) == "/" {
 				k.reject(cl.at+".kit.paths", "%q is not an absolute path below /", p)
@@ -106,6 +108,8 @@ func (c *Config) fileFields() []secretFile {
 	for _, cl := range c.Clusters {
 		all = append(all, secretFile{field: cl.at + ".tls.ca", path: cl.TLS.CA},
 			secretFile{field: cl.at + ".tls.cert", path: cl.TLS.Cert},
+			secretFile{field: cl.at + ".renew.ca", path: cl.Renew.CA},
+			secretFile{field: cl.at + ".renew.ca_key", path: cl.Renew.CAKey},
 			secretFile{field: cl.at + ".snapshot.spool", path: cl.Snapshot.Spool})
 	}
 	return all

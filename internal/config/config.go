@@ -76,6 +76,7 @@ type Cluster struct {
 	Verify       Verify    `yaml:"verify"`
 	Health       Health    `yaml:"health"`
 	Kit          Kit       `yaml:"kit"`
+	Renew        Renew     `yaml:"renew"`
 
 	ambiguous error   // the etcd of this cluster is one of several on this machine
 	password  secret  // from ETCDCTL_USER or ETCDCTL_PASSWORD
@@ -153,6 +154,15 @@ type Kit struct {
 	CAKeys bool     `yaml:"ca_keys"`
 }
 
+// Renew configures the automatic renewal of this machine's certificates. CA and CAKey default to etcd's CA
+// file and the key beside it. Only root reads them, never the daemon.
+type Renew struct {
+	Enabled  bool     `yaml:"enabled"`
+	CA       string   `yaml:"ca"`
+	CAKey    string   `yaml:"ca_key"`
+	Validity Duration `yaml:"validity"`
+}
+
 // Log configures the daemon's log on standard error.
 type Log struct {
 	Level  string `yaml:"level"`
@@ -189,6 +199,8 @@ var defaults = map[string]string{
 	"clusters[].health.enabled":         "true",
 	"clusters[].health.interval":        "30s",
 	"clusters[].health.compare":         "5m",
+	"clusters[].renew.enabled":          "false",
+	"clusters[].renew.validity":         "365d",
 	"clusters[].kit.ca_keys":            "false",
 }
 

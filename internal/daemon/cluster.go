@@ -128,6 +128,7 @@ func (c *cluster) run(loop, work context.Context) {
 		c.changes.configure(paceOf(c.cfg.Changes).limit, int64(c.cfg.Changes.Spool))
 	}
 	c.followTLSFiles()
+	c.state.keepRenewal(c.name, c.cfg.Renew.Enabled)
 	jobs := c.jobs()
 	c.state.keepJobs(jobs, c.maxAge)
 	if c.health = c.state.keepHealth(c.cfg.Watched()); c.health != nil {

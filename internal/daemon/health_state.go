@@ -226,6 +226,9 @@ func (n news) logTo(l *slog.Logger) {
 		return
 	}
 	level := map[health.Severity]slog.Level{health.Critical: slog.LevelError, health.Warning: slog.LevelWarn}
+	if n.Kind == "certificate" {
+		level[health.Info] = slog.LevelWarn // 30 days before it expires
+	}
 	l.Log(context.Background(), level[n.Severity], "finding reported",
 		append(args, "evidence", n.Evidence, "next", n.Next)...)
 }

@@ -105,6 +105,9 @@ func (c *clusterState) collect(to sink) {
 	for job, j := range c.jobs {
 		j.collect(to, job)
 	}
+	if c.renewal != nil {
+		gauge(to, mRenewalOK, truth(c.renewal().Failing.IsZero()))
+	}
 	if c.maxAge > 0 {
 		gauge(to, mAgeLimit, c.maxAge.Seconds())
 	}

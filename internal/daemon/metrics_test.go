@@ -93,6 +93,7 @@ func TestMetricsContent(t *testing.T) {
 	s := newState()
 	s.setReload(true)
 	c := s.cluster("main")
+	c.keepRenewal("main", true)
 	now := time.Now()
 	m := &manifest.Manifest{
 		ID:       object.NewSnapshotID(now.Add(-time.Minute)),

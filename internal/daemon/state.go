@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/status"
 )
 
 // state is the source of the health pages, the metrics and systemd's status line.
@@ -38,8 +39,9 @@ type clusterState struct {
 	storeErrs map[string]uint64 // by kind
 	changes   *changesState     // nil if this daemon records no changes
 	demands   *demands
-	health    *healthState   // nil if this daemon does not survey the members
-	daemons   []marks.Daemon // of all masters, from the store
+	health    *healthState      // nil if this daemon does not survey the members
+	daemons   []marks.Daemon    // of all masters, from the store
+	renewal   func() status.Job // nil unless certificates are renewed automatically
 }
 
 // holding summarises the content of a repository.

@@ -45,11 +45,14 @@ const maxError = 400
 // outcomes returns the last results of this daemon's jobs, by name.
 func (c *clusterState) outcomes() []status.Job {
 	c.mu.Lock()
-	jobs := maps.Clone(c.jobs)
+	jobs, renewal := maps.Clone(c.jobs), c.renewal
 	c.mu.Unlock()
 	all := []status.Job{}
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		all = append(all, jobs[name].outcome(name))
+	}
+	if renewal != nil {
+		all = append(all, renewal())
 	}
 	return all
 }

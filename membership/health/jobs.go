@@ -20,6 +20,7 @@ var jobNext = map[string]string{
 	"permission": "on its host, check who owns the directory in the error: " +
 		"its user must be able to write there",
 	"disk-full":     "on its host, free space on the disk that holds the spool directory: df -h",
+	"certificates":  "on its host: steward tls renew; systemctl status steward-renew.timer",
 	"found-wanting": "steward backup verify --all",
 }
 

@@ -213,8 +213,8 @@ func TestAmbiguous(t *testing.T) {
 	}
 }
 
-// TestStopIsNoLossOfQuorum: no harmless line is a sign of a lost quorum or an unreachable etcd, and every text
-// that excludes a line is in a known one.
+// TestStopIsNoLossOfQuorum: no harmless line is a sign of a lost quorum or an unreachable etcd, and every
+// text that excludes a line is in a known one.
 func TestStopIsNoLossOfQuorum(t *testing.T) {
 	for _, line := range harmless {
 		if r := read(t, line); len(r.Found) != 0 {

@@ -45,6 +45,7 @@ type Batch struct {
 
 	view  probe.View
 	files []cadir.File
+	due   map[string]*x509.Certificate // by file; nil outside of RenewDue
 }
 
 // A Certificate describes a certificate of a batch.

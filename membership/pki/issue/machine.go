@@ -42,7 +42,7 @@ func (b *Batch) Machine(ctx context.Context, m *host.Machine, e *host.Workload) 
 	r.hosts = slices.Concat(b.Hosts, certfile.Hosts(m, e, r.peerURLs))
 	for _, p := range r.pairs {
 		profile, err := certfile.ProfileOf(m, e, p, r.hosts)
-		if err = cmp.Or(err, certfile.CheckReplaceable(m, p)); err != nil {
+		if err = cmp.Or(err, certfile.CheckReplaceable(m, p), b.checkStillDue(p, profile.Old)); err != nil {
 			return nil, err
 		}
 		trial, err := b.newCredential(profile, "")
@@ -86,7 +86,7 @@ func (r *Renewal) findPairs() (err error) {
 			"pass --member, --all, --client or --csr; on the machine of a future member, pass --host ADDRESS")
 	}
 	r.pairs = slices.DeleteFunc(slices.Clone(r.layout.Pairs),
-		func(p certfile.Pair) bool { return !slices.ContainsFunc(p.Roles, r.batch.wantsRole) })
+		func(p certfile.Pair) bool { return !r.batch.wantsPair(p) })
 	return err
 }
 
@@ -210,8 +210,12 @@ func (r *Renewal) checkMembers(ctx context.Context, p certfile.Pair, old *x509.C
 // Install swaps the pairs once all of them have passed the test load, and creates missing bundles. Old and
 // new pairs work together, so an interruption does no harm.
 func (r *Renewal) Install(ctx context.Context) error {
+	stamp := strings.ReplaceAll(r.batch.Now.UTC().Format("20060102-150405.000"), ".", "")
+	return r.installAs(ctx, "issue-"+stamp)
+}
+
+func (r *Renewal) installAs(ctx context.Context, tag string) error {
 	b, m := r.batch, r.machine
-	tag := "issue-" + strings.ReplaceAll(b.Now.UTC().Format("20060102-150405.000"), ".", "")
 	chains := make([][]*x509.Certificate, len(r.pairs))
 	for i, p := range r.pairs {
 		csr, err := certfile.Request(m, r.etcd, p, r.hosts, tag)
