@@ -126,7 +126,7 @@ func TestListenTLS(t *testing.T) {
 	plain.expect(true, "")
 
 	ca, clients, until := lab.NewCA(t), lab.NewCA(t), time.Now().Add(lab.Valid)
-	own := r.copyPair("listen", ca.Issue(t, "first", until))
+	own := r.copyPair("listen", ca.Issue(t, "first", time.Now().AddDate(0, 0, 29)))
 	d.settings.top = fmt.Sprintf("listen_tls: {cert: %s, key: %s, token_file: %s, client_ca: %s}", own.Cert,
 		own.Key, r.write("token", firstToken, 0o600), r.write("clients", readFile(t, clients.File), 0o600))
 	r.config(d.settings)
@@ -135,6 +135,7 @@ func TestListenTLS(t *testing.T) {
 	}
 	d.awaitLog(time.Minute, "config reloaded")
 	plain.expect(false, firstToken)
+	d.awaitLog(time.Minute, `level=WARN.*expires in.*listen\.crt`)
 
 	with := func(p lab.Pair) scraper {
 		return newScraper(t, "https://"+d.settings.listen, lab.ClientTLS(t, ca, p))

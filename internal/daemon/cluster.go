@@ -40,6 +40,7 @@ type cluster struct {
 	boot           verify.Boot
 	spool          string // the cluster's own directory
 	changesDir     string // likewise, for the change log
+	pagesCert      string // listen_tls.cert
 	host           string
 	generation     int
 	maxAge         time.Duration
@@ -63,7 +64,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 		name: cl.Name, cfg: cl, spool: filepath.Join(cl.Snapshot.Spool, cl.Name),
 		wake: make(chan struct{}, 1), begun: make(chan struct{}),
 	}
-	c.unencrypted = cfg.Encryption.None
+	c.unencrypted, c.pagesCert = cfg.Encryption.None, cfg.ListenTLS.Cert
 	var err error
 	if c.storeCfg, err = cfg.StoreConfig(); err != nil {
 		return nil, err

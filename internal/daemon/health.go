@@ -22,7 +22,7 @@ func (c *cluster) watch(loop context.Context) {
 	w := &watcher{
 		jobs: c.failingJobs, state: c.health, interval: time.Duration(h.Interval),
 		compare:      time.Duration(h.Compare),
-		certificates: func() []health.Certificate { return health.OfFiles(c.cfg.TLS.CA, c.cfg.TLS.Cert) },
+		certificates: c.ownCertificates,
 		machine:      host.Detect("/"),
 		here:         address.IsHere,
 		survey: func(ctx context.Context, o probe.Options) (*probe.View, error) {
@@ -38,6 +38,15 @@ func (c *cluster) watch(loop context.Context) {
 		cancel()
 		c.pulse.sleep(loop, c.id(name), max(time.Until(due), time.Second))
 	}
+}
+
+// ownCertificates returns those of the daemon's pages, and of its connections to etcd.
+func (c *cluster) ownCertificates() []health.Certificate {
+	pages := health.OfFiles(c.pagesCert)
+	for i := range pages {
+		pages[i].Foreign = true
+	}
+	return append(health.OfFiles(c.cfg.TLS.CA, c.cfg.TLS.Cert), pages...)
 }
 
 // failingJobs returns the failing jobs of the daemons on all masters.
