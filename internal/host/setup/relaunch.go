@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -211,14 +213,15 @@ const (
 // awaitKubelet reports whether the kubelet replaces the pod by itself.
 func (r *podRestart) awaitKubelet(ctx context.Context) (bool, error) {
 	began, limit := time.Now(), max(kubeletActs, r.kubeletWindow())
-	stops := limit
-	if r.w.Program != "etcd" { // an API server drains its requests, and a second signal aborts that
-		stops += podGrace
-	}
-	if gone, err := pollFor(ctx, stops, func() (bool, error) {
+	isGone := func() (bool, error) {
 		stale, _ := r.sortProcesses()
 		return len(stale) == 0, nil
-	}); err != nil || !gone {
+	}
+	gone, err := pollFor(ctx, limit, isGone)
+	if err == nil && !gone && r.mayBeDraining(ctx) {
+		gone, err = pollFor(ctx, podGrace, isGone)
+	}
+	if err != nil || !gone {
 		return false, err
 	}
 	if done, err := pollFor(ctx, sandboxEnds, r.isReplaced); err != nil || done {
@@ -228,6 +231,16 @@ func (r *podRestart) awaitKubelet(ctx context.Context) (bool, error) {
 		_ = announceAgain(r.Machine, r.w.Manifest) // it only saves time
 	}
 	return pollFor(ctx, limit+latestRetry, r.isReplaced)
+}
+
+// mayBeDraining reports whether the old process may be shutting down already. etcd closes a listener, and
+// then waits for its watches for 5 seconds plus two election timeouts. An API server can keep listening.
+func (r *podRestart) mayBeDraining(ctx context.Context) bool {
+	return r.w.Program != "etcd" || slices.ContainsFunc(r.w.ClientURLs(), func(url string) bool {
+		_, addr, _ := strings.Cut(strings.TrimSuffix(url, "/"), "://")
+		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", addr)
+		return err != nil || conn.Close() != nil
+	})
 }
 
 // announceAgain makes the kubelet try a waiting pod now. It exchanges the manifest with a copy, which inotify
