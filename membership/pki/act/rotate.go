@@ -127,7 +127,7 @@ func checkRejected(ctx context.Context, j *job, since time.Time) error {
 	}
 	var lines []string
 	for _, r := range found {
-		if strings.Contains(r.Reason, "certificate") && !slices.Contains(j.site.Ignored, r.Addr) &&
+		if r.OverCertificate() && !slices.Contains(j.site.Ignored, r.Addr) &&
 			!slices.Contains(j.record.Rejected, r.Addr.String()+" "+r.Reason) {
 			lines = append(lines, r.String())
 		}

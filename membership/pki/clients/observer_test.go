@@ -297,4 +297,13 @@ func checkRejected(t *testing.T, m *host.Machine, addr string, cfg *tls.Config) 
 	if all, err := Rejected(t.Context(), m, &m.Etcds[0], time.Now()); len(all) > 0 || err != nil {
 		t.Errorf("later rejections: %v, %v", all, err)
 	}
+	began = time.Now()
+	out, _ := exec.Command("curl", "-sS", "--noproxy", "*", "https://"+addr).CombinedOutput()
+	lab.Eventually(t, time.Minute, "a client that does not trust the CA", func() error {
+		all, err := Rejected(t.Context(), m, &m.Etcds[0], began)
+		if len(all) != 1 || !all[0].OverCertificate() {
+			return fmt.Errorf("%v after %s", all, out)
+		}
+		return err
+	})
 }

@@ -35,6 +35,12 @@ func (r Rejection) String() string {
 	return text
 }
 
+// OverCertificate reports whether one side refused the other's certificate. OpenSSL sends that alert without
+// encryption in TLS 1.3, so etcd logs a bad record instead.
+func (r Rejection) OverCertificate() bool {
+	return strings.Contains(r.Reason, "certificate") || r.Reason == "local error: tls: bad record MAC"
+}
+
 // maxRejections bounds the result of Rejected.
 const maxRejections = 1000
 
