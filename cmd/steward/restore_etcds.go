@@ -23,7 +23,7 @@ import (
 	"etcd-steward/restore/cluster"
 )
 
-// inferEtcd lets a restore on a machine with several etcds do without --etcd and --cluster. Each follows from
+// inferEtcd lets a command on a machine with several etcds do without --etcd and --cluster. Each follows from
 // the other; if the cluster names none, the etcd is the one in --etcd-servers of the API server.
 func inferEtcd(s *session) (err error) {
 	m := host.Detect("/")

@@ -30,7 +30,7 @@ func rolloutFlags(own ...cli.Flag) []cli.Flag {
 	return slices.Concat(caFlags(), own, []cli.Flag{
 		validityFlag(),
 		textFlag("csr-dir", "write requests for an external CA to `DIR`, and wait for the certificates"),
-		listFlag("san", "add the address or DNS `NAME` to every member's certificates"),
+		listFlag("host", "add the address or DNS `NAME` to every member's certificates"),
 		listFlag("api-server", "`HOST` that runs an API server but no member, and takes part"),
 		textFlag("force", "override soft preconditions, recording `REASON` in the plan"),
 		boolFlag("dry-run", "print the plan and change nothing"),
@@ -50,6 +50,9 @@ func restartFlags() []cli.Flag {
 // rolloutAction joins the open plan of a kind, or makes one.
 func rolloutAction(kind string) cli.ActionFunc {
 	return configured(func(ctx context.Context, s *session) error {
+		if err := inferEtcd(s); err != nil {
+			return err
+		}
 		all, err := s.openPlans(ctx)
 		if err != nil {
 			return err
@@ -135,11 +138,16 @@ func rolloutParty(p *plan.Plan) (string, error) {
 // rolloutOptions returns the choices in the flags, for a cluster whose members have these peer URLs.
 func rolloutOptions(c *call, members []rollout.Member) (o rollout.Options, err error) {
 	o = rollout.Options{
-		Hosts: c.words("san"), Observe: c.Duration("observe"), Only: rollout.Side(c.String("only")),
+		Hosts: c.words("host"), Observe: c.Duration("observe"), Only: rollout.Side(c.String("only")),
 		Unverified: c.Bool("insecure-skip-tls-verify"), NoHold: c.Bool("no-hold"),
 	}
 	for _, name := range c.words("api-server") {
 		o.APIServers = append(o.APIServers, rollout.HostParty(name))
+	}
+	for i, name := range o.Hosts {
+		if o.Hosts[i], err = pki.ParseHost(name); err != nil {
+			return o, c.usage("--host: %v", err)
+		}
 	}
 	port := c.Int("peer-port")
 	switch {
@@ -192,7 +200,7 @@ func checkSameOptions(j *joined, b *rollout.Basis) error {
 		return err
 	}
 	for flag, same := range map[string]bool{
-		"san": slices.Equal(o.Hosts, b.Hosts), "api-server": slices.Equal(o.APIServers, b.APIServers),
+		"host": slices.Equal(o.Hosts, b.Hosts), "api-server": slices.Equal(o.APIServers, b.APIServers),
 		"observe": o.Observe == b.Observe, "only": o.Only == b.Only, "validity": o.Validity == b.Validity,
 		"safe": o.PeerPortShift == b.PeerPortShift, "no-hold": o.NoHold == b.NoHold,
 		"insecure-skip-tls-verify": o.Unverified == b.Unverified, "retire": o.Retire == b.Retire,
@@ -258,6 +266,9 @@ func draftRollout(ctx context.Context, s *session, kind string) (p *plan.Plan, p
 		return nil, "", err
 	}
 	members := rollout.MembersOf(c, v)
+	if kind != rollout.Enable && !slices.ContainsFunc(members, rollout.Member.HasTLS) {
+		return nil, "", fail.Refused(errors.New("the cluster does not use TLS"), "steward tls enable")
+	}
 	opts, err := rolloutOptions(s.call, members)
 	if err != nil {
 		return nil, "", err

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership"
 	tlsact "etcd-steward/membership/pki/act"
 	"etcd-steward/membership/pki/rollout"
 )
@@ -60,6 +61,9 @@ func rolloutSite(s *session) (*tlsact.Site, error) {
 // joinRolloutParty gives a runner the actions of a TLS plan. The caller closes the part.
 func joinRolloutParty(ctx context.Context, s *session, r *plan.Runner, p *plan.Plan, party string,
 ) (*tlsact.Part, error) {
+	if err := inferEtcdOf(s, p); err != nil {
+		return nil, err
+	}
 	site, err := rolloutSite(s)
 	if err != nil {
 		return nil, err
@@ -77,6 +81,18 @@ func joinRolloutParty(ctx context.Context, s *session, r *plan.Runner, p *plan.P
 	}
 	r.Invitation = joinCommand
 	return site.Join(ctx, r, p, party)
+}
+
+// inferEtcdOf chooses the etcd of a plan's cluster on a machine that has several.
+func inferEtcdOf(s *session, p *plan.Plan) (err error) {
+	m := host.Detect("/")
+	for i := 0; i < len(m.Etcds) && len(m.Etcds) > 1 && !s.IsSet("etcd"); i++ {
+		if id, _ := m.Whose(&m.Etcds[i]); membership.ID(id.Cluster).String() == p.Cluster {
+			s.inferred = map[string]string{"etcd": m.Etcds[i].Name, "cluster": s.clusterName()}
+			s.cfg, err = s.resolveConfig()
+		}
+	}
+	return err
 }
 
 // rolloutResult is the answer of a TLS plan that is done.

@@ -32,6 +32,17 @@ type Profile struct {
 
 var dnsName = regexp.MustCompile(`^(\*\.)?[\w-]+(\.[\w-]+)*$`)
 
+// ParseHost returns a DNS name or an IP address as a certificate has it.
+func ParseHost(host string) (string, error) {
+	if ip, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
+		return ip.WithZone("").Unmap().String(), nil
+	}
+	if host = strings.TrimSuffix(host, "."); !dnsName.MatchString(host) {
+		return "", fmt.Errorf("%q is neither a DNS name nor an IP address", host)
+	}
+	return host, nil
+}
+
 // Request returns a signing request for a key.
 func (p Profile) Request(key crypto.Signer) (*x509.CertificateRequest, error) {
 	model := x509.Certificate{Subject: pkix.Name{CommonName: p.CommonName}}
@@ -41,10 +52,9 @@ func (p Profile) Request(key crypto.Signer) (*x509.CertificateRequest, error) {
 	model.Extensions = usageExtensions(key.Public(), usages{server: p.Server, client: true})
 	leaf := reissue.LeafOf(&model)
 	for _, host := range p.Hosts {
-		if ip, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-			host = ip.WithZone("").Unmap().String()
-		} else if host = strings.TrimSuffix(host, "."); !dnsName.MatchString(host) {
-			return nil, fmt.Errorf("%q is neither a DNS name nor an IP address", host)
+		host, err := ParseHost(host)
+		if err != nil {
+			return nil, err
 		}
 		if !hasHost(leaf.Hosts, host) {
 			leaf.Hosts = append(leaf.Hosts, host)

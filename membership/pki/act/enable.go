@@ -181,7 +181,8 @@ func switchPeers(ctx context.Context, j *job) error {
 		if m, _ := j.basis.MemberOf(s.Party); s.Action == rollout.SwitchPeers && s.Party != j.party {
 			if err := j.await(ctx, "connecting to the peer port of "+m.Name, j.pace.Start,
 				func() error { return probePeer(ctx, j, m) }); err != nil {
-				return fail.Hint(err, "check the firewall and resume; behind NAT, roll back and add --san IP")
+				return fail.Hint(err,
+					"check the firewall and resume; behind NAT, roll back and add --host IP")
 			}
 		}
 	}

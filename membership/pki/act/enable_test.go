@@ -40,9 +40,7 @@ func TestEnableSafe(t *testing.T) {
 	m, ca := newMasters(t, shape{spaced: true}), newCA("etcd-ca")
 	safe := rollout.Options{PeerPortShift: 1}
 	busy := must(net.Listen("tcp", strings.Replace(m.peers[0], ":2380", ":2381", 1)[len("http://"):]))
-	if _, err := m.draft(rollout.Enable, ca, safe); fail.ExitCode(err) != fail.Unsafe {
-		t.Errorf("with the second port in use: %v", err)
-	}
+	m.refuses(rollout.Enable, ca, safe, "second peer port is not free")
 	_ = busy.Close()
 	tr := m.open(rollout.Enable, ca, safe)
 	switches := tr.steps(rollout.SwitchPeers)

@@ -66,21 +66,9 @@ func TestRotateOneSideByExternalCA(t *testing.T) {
 	client, peer, next := newCA("clients"), newCA("peers"), newCA("new peers")
 	m := newMasters(t, shape{client: client, peer: peer})
 	peers := rollout.Options{Only: rollout.PeerSide}
-	for _, c := range []struct {
-		kind string
-		ca   *pki.Authority
-		opts rollout.Options
-		want string
-	}{
-		{rollout.RotateCA, next, rollout.Options{}, "separate CAs"},
-		{rollout.RotateCA, peer, peers, "from the CA CN=peers already"},
-		{rollout.RotateLeaf, next, peers, "issued by another CA (CN=peers)"},
-	} {
-		if _, err := m.draft(c.kind, c.ca, c.opts); fail.ExitCode(err) != fail.Unsafe ||
-			!strings.Contains(err.Error(), c.want) {
-			t.Errorf("%v, want a refusal with %q", err, c.want)
-		}
-	}
+	m.refuses(rollout.RotateCA, next, rollout.Options{}, "separate CAs")
+	m.refuses(rollout.RotateCA, peer, peers, "from the CA CN=peers already")
+	m.refuses(rollout.RotateLeaf, next, peers, "issued by another CA (CN=peers)")
 	before := m.files()
 	tr := m.open(rollout.RotateCA, next, peers)
 	tr.CSRDir = t.TempDir()

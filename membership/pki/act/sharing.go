@@ -64,7 +64,7 @@ func (m *machine) planSharing(r *record) error {
 
 func refuseOtherEtcd(apiServer *host.Workload, urls []string) error {
 	return fail.Refused(fmt.Errorf("%s uses the etcd at %s, which the plan does not cover", apiServer.Name,
-		strings.Join(urls, ",")), "if that is another name of this cluster, pass its host with --san")
+		strings.Join(urls, ",")), "if that is another name of this cluster, pass its host with --host")
 }
 
 // isReplaced reports whether the plan replaces the file in a flag of a workload, under whichever name.

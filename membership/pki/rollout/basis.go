@@ -90,6 +90,12 @@ func (m Member) Party() string {
 	return membership.PartyOf(m.Spec)
 }
 
+// HasTLS reports whether the member advertises an https URL.
+func (m Member) HasTLS() bool {
+	return slices.ContainsFunc(slices.Concat(m.PeerURLs, m.ClientURLs),
+		func(u string) bool { return strings.HasPrefix(u, "https:") })
+}
+
 // HostParty returns the party of a machine that runs an API server, but no member.
 func HostParty(hostname string) string {
 	short, _, _ := strings.Cut(hostname, ".")

@@ -87,7 +87,8 @@ func New(o membership.Origin, kind string, ca *pki.Authority, opts Options) (*pl
 	}
 	return plan.New(plan.Plan{
 		Kind: kind, Cluster: c.ID.String(), Made: o.View.At, MadeBy: o.Host, Basis: basis, Steps: d.steps,
-		Title:    fmt.Sprintf(title, term.Counted(len(d.Members), "member", "members"), ca.Cert.Subject),
+		Title: fmt.Sprintf(title, term.Counted(len(d.Members), "member", "members"),
+			cmp.Or(ca.Cert.Subject.CommonName, "without a name")),
 		Warnings: append(warnings, d.warnings()...),
 	})
 }
@@ -154,10 +155,10 @@ func (d *draft) addSteps() string {
 		d.together(Probe, machines...)
 		d.inTurn(AwaitClients, d.order...)
 		d.inTurn(Require, d.round()...)
-		return "enable mutual TLS on %s, with the CA %s"
+		return "enable mutual TLS on %s (CA %s)"
 	case RotateLeaf:
 		d.inTurn(Install, machines...)
-		return "renew the certificates of %s, with the CA %s"
+		return "renew the certificates of %s (CA %s)"
 	}
 	d.inTurn(Trust, append(d.round(), d.APIServers...)...)
 	d.confirm(ConfirmTrust)
