@@ -1,8 +1,9 @@
 package main
 
 import (
-	"context"
 	"fmt"
+	"net/http"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -16,6 +17,8 @@ const (
 	mortalName = "mortal-steward"
 	// deathVariable lists the points at which mortalSteward dies, with commas.
 	deathVariable = "STEWARD_TEST_DIE_AT"
+	// reportVariable has a URL to which mortalSteward reports each point instead.
+	reportVariable = "STEWARD_TEST_REPORT_TO"
 	// announced is the point at which `restore plan` has printed the code, and has begun no step.
 	announced = "announced"
 )
@@ -25,10 +28,9 @@ var killedAt = regexp.MustCompile(`killed at "(.*)"\n`)
 // mortalSteward is steward, except that it sends itself SIGKILL at points of [plan.Runner.Hook]. It exists in
 // the test program only.
 func mortalSteward() {
-	actions := planActions
-	planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
-		j.runner.Hook = reachPoint
-		return actions(ctx, j)
+	planHook = reachPoint
+	if os.Getenv(reportVariable) != "" {
+		planHook = reportPoint
 	}
 	os.Exit(int(run(os.Args, os.Stdin, os.Stdout, announcements{})))
 }
@@ -39,6 +41,15 @@ func reachPoint(point string) {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		select {}
 	}
+}
+
+// reportPoint returns when the test lets the command continue.
+func reportPoint(point string) {
+	answer, err := http.PostForm(os.Getenv(reportVariable), url.Values{"point": {point}})
+	if err != nil {
+		panic(err)
+	}
+	_ = answer.Body.Close()
 }
 
 // announcements is standard error, which reaches the points announced and "prints STEP".

@@ -49,6 +49,9 @@ var planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
 	return site.Actions(), operate.ReachAsMember(site, *cl, j.plan)
 }
 
+// planHook is the [plan.Runner.Hook] of restores and TLS plans. Only tests set it.
+var planHook func(point string)
+
 func stateFlag() cli.Flag {
 	return textFlag("state-dir",
 		"`DIR` for journals and codes of plans, which only root can change (default: "+
@@ -124,7 +127,7 @@ func (s *session) joinPlan(ctx context.Context, id string) (*joined, error) {
 	if j.state, err = j.runner.State(ctx, j.plan); err != nil {
 		return nil, err
 	}
-	j.runner.TakeOver = s.Bool("take-over")
+	j.runner.TakeOver, j.runner.Hook = s.Bool("take-over"), planHook
 	j.runner.Actions, err = planActions(ctx, j)
 	return j, err
 }

@@ -238,6 +238,7 @@ func beginRollout(ctx context.Context, all *plans, kind string) error {
 	if err != nil {
 		return err
 	}
+	r.Hook = planHook
 	if err := r.Open(ctx, p); err != nil {
 		return err
 	}

@@ -32,6 +32,12 @@ func Tests(t lab.T, dir string) string {
 	if !lab.Racing {
 		return os.Args[0]
 	}
+	return TestsOf(t, dir)
+}
+
+// TestsOf is Program for the tests of any package.
+func TestsOf(t lab.T, dir string) string {
+	t.Helper()
 	return build(t, dir, "test", "-c")
 }
 
