@@ -2,6 +2,7 @@ package quiet
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -34,7 +35,16 @@ const (
 
 // MoveLeader moves the leadership from this member to another. Meanwhile all sessions of the plan delay the
 // requests to their members.
-func (s *Session) MoveLeader(ctx context.Context, to uint64) error {
+func (s *Session) MoveLeader(ctx context.Context, to uint64) error { return s.moveLeader(ctx, to, false) }
+
+// MoveLeaderWithAll is MoveLeader, but returns an error instead of moving without the session of a voter.
+func (s *Session) MoveLeaderWithAll(ctx context.Context, to uint64) error {
+	return s.moveLeader(ctx, to, true)
+}
+
+var errAbsent = errors.New("does not answer; if its command has ended, repeat it")
+
+func (s *Session) moveLeader(ctx context.Context, to uint64, withAll bool) error {
 	c, err := s.dialMember(ctx)
 	if err != nil {
 		return err
@@ -43,9 +53,11 @@ func (s *Session) MoveLeader(ctx context.Context, to uint64) error {
 	s.mover.Store(&c.source)
 	defer s.mover.Store(nil)
 	if !s.o.Off {
-		m := &move{Session: s, link: c}
+		m := &move{Session: s, link: c, withAll: withAll}
 		defer m.endDelays(ctx)
-		if err := m.startDelays(ctx); err != nil && ctx.Err() == nil {
+		if err := m.startDelays(ctx); errors.Is(err, errAbsent) {
+			return err
+		} else if err != nil && ctx.Err() == nil {
 			s.warnUnprotected(err)
 		}
 	}
@@ -59,6 +71,8 @@ type move struct {
 	link   *link
 	lease  int64
 	voters []*pb.Member // that still take part
+
+	withAll bool
 }
 
 // startDelays leads the sessions through both phases. If one is too slow, all start over.
@@ -77,6 +91,9 @@ func (m *move) startDelays(ctx context.Context) error {
 		absent, err := m.runPhase(ctx, phasePrepare, prepareLimit)
 		if err != nil {
 			return err
+		}
+		if m.withAll && len(absent) > 0 {
+			return fmt.Errorf("steward on %s %w", absent[0].Name, errAbsent)
 		}
 		m.leaveOut(absent, "does not answer")
 		slow, err := m.runPhase(ctx, phaseDelay, drainLimit)

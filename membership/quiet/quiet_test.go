@@ -80,6 +80,18 @@ func (r *rig) enableAuth() {
 	r.password = "secret"
 }
 
+func TestMoveWaitsForAll(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "3.6", "plaintext", 3, patient)
+	r.startSessions(false)
+	leader, absent := r.leader(), r.follower()
+	r.sessions[absent].Close()
+	err := r.sessions[leader].MoveLeaderWithAll(t.Context(), r.ids[absent])
+	if now := r.leader(); !errors.Is(err, errAbsent) || now != leader {
+		t.Errorf("member %d leads, want %d: %v", now, leader, err)
+	}
+}
+
 // TestMoveWithoutHelp: the leadership moves although one session is absent and another cannot delay requests.
 func TestMoveWithoutHelp(t *testing.T) {
 	t.Parallel()

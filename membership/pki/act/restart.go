@@ -115,7 +115,11 @@ func (j *job) awaitTurn(ctx context.Context) error {
 		}
 		to := j.successor(c)
 		j.Say("moving the leadership to %s", to.Name)
-		if err := j.quiet.MoveLeader(ctx, uint64(to.ID)); err != nil {
+		move := j.quiet.MoveLeaderWithAll
+		if j.undoing { // a rollback can leave machines out
+			move = j.quiet.MoveLeader
+		}
+		if err := move(ctx, uint64(to.ID)); err != nil {
 			return refusePermission(err)
 		}
 		return errors.New("the leadership is moving")
