@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"syscall"
@@ -72,6 +73,19 @@ const http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x
 func (a Access) Handshake(ctx context.Context, e Endpoint) (shown []*x509.Certificate, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Bound())
 	defer cancel()
+	shown, err = a.sendGreeting(ctx, e, "h2", http2Preface)
+	if len(shown) > 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
+		// The peer port of etcd 3.5 negotiates HTTP/2, but then closes the connection.
+		if _, err := a.sendGreeting(ctx, e, "http/1.1", "GET /version HTTP/1.0\r\n\r\n"); err == nil {
+			return shown, nil
+		}
+	}
+	return shown, err
+}
+
+// sendGreeting is Handshake with one application protocol.
+func (a Access) sendGreeting(ctx context.Context, e Endpoint, protocol, greeting string,
+) (shown []*x509.Certificate, err error) {
 	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", e.Addr)
 	if err != nil {
 		return nil, err
@@ -87,7 +101,7 @@ func (a Access) Handshake(ctx context.Context, e Endpoint) (shown []*x509.Certif
 		if conf.ServerName == "" {
 			conf.ServerName, _, _ = net.SplitHostPort(e.Addr)
 		}
-		conf.NextProtos = []string{"h2"}
+		conf.NextProtos = []string{protocol}
 		secure := tls.Client(raw, conf)
 		err := secure.HandshakeContext(ctx)
 		shown = secure.ConnectionState().PeerCertificates
@@ -100,7 +114,7 @@ func (a Access) Handshake(ctx context.Context, e Endpoint) (shown []*x509.Certif
 		}
 		conn = secure
 	}
-	if _, err := conn.Write([]byte(http2Preface)); err != nil {
+	if _, err := conn.Write([]byte(greeting)); err != nil {
 		return shown, err
 	}
 	if _, err := conn.Read(make([]byte, 1)); err != nil && !errors.Is(err, syscall.EAGAIN) {
