@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/user"
+	"strconv"
 
 	"golang.org/x/sys/unix"
 )
@@ -36,23 +38,44 @@ func (l privateListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if isRootOrSelf(conn) {
+		if isTrusted(conn) {
 			return conn, nil
 		}
 		_ = conn.Close()
 	}
 }
 
-func isRootOrSelf(conn *net.UnixConn) (ok bool) {
+// daemonUser is User= of stewardd.service.
+const daemonUser = "steward"
+
+// isTrusted reports whether the other end of a connection is root, this user or the daemon's.
+func isTrusted(conn *net.UnixConn) bool {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return false
 	}
-	err = raw.Control(func(fd uintptr) {
-		peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-		ok = err == nil && (peer.Uid == 0 || int(peer.Uid) == os.Geteuid())
+	var peer *unix.Ucred
+	closed := raw.Control(func(fd uintptr) {
+		peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	})
-	return err == nil && ok
+	if closed != nil || err != nil {
+		return false
+	}
+	if peer.Uid == 0 || int(peer.Uid) == os.Geteuid() {
+		return true
+	}
+	daemon, err := user.Lookup(daemonUser)
+	return err == nil && daemon.Uid == strconv.Itoa(int(peer.Uid))
+}
+
+// dialDaemon refuses the socket of another user, since anybody can bind an abstract name.
+func dialDaemon(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
+	if local, ok := conn.(*net.UnixConn); ok && !isTrusted(local) {
+		_ = conn.Close()
+		return nil, fmt.Errorf("socket %s belongs to another user", addr)
+	}
+	return conn, err
 }
 
 // Ask reads the document of this machine's stewardd: over plain HTTP at the address, or else through the

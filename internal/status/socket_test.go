@@ -41,3 +41,27 @@ func TestSocketIsPrivate(t *testing.T) {
 		_ = conn.Close()
 	}
 }
+
+func TestImpostorIsNotAsked(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("not root: cannot become another user")
+	}
+	for uid, asked := range map[uintptr]bool{0: true, 65534: false} {
+		name := socketName(t.TempDir())
+		runtime.LockOSThread()
+		_, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, 0, uid, 0)
+		l, err := net.Listen("unix", name)
+		_, _, _ = unix.RawSyscall(unix.SYS_SETRESUID, 0, 0, 0)
+		runtime.UnlockOSThread()
+		if err != nil || errno != 0 {
+			t.Fatal(err, errno)
+		}
+		answer := func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{}") }
+		s := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(answer)}}
+		s.Start()
+		if d := fetchDocument(t.Context(), "unix", name); (d != nil) != asked {
+			t.Errorf("the socket of user %d returned %v", uid, d)
+		}
+		s.Close()
+	}
+}

@@ -110,7 +110,7 @@ func fetchDocument(ctx context.Context, network, addr string) *Document {
 	transport := &http.Transport{ // without a proxy
 		MaxResponseHeaderBytes: 64 << 10,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, network, addr)
+			return dialDaemon(ctx, network, addr)
 		},
 	}
 	defer transport.CloseIdleConnections()
