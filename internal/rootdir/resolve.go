@@ -14,14 +14,38 @@ const maxLinks = 40
 
 // Resolve returns the path without links. Parts that do not exist are kept. For root, a link that belongs to
 // another user is a [*LinkError].
-func Resolve(path string) (string, error) {
+func Resolve(path string) (string, error) { return resolveTrusting(path, 0) }
+
+// ReadResolved is [ReadNamed], except that root follows only its own links and those of a trusted user, even
+// if the path changes meanwhile. Any other link is a [*LinkError].
+func ReadResolved(path string, limit int64, trusted int) ([]byte, error) {
+	if os.Geteuid() != 0 {
+		return ReadNamed(path, limit)
+	}
+	real, err := resolveTrusting(path, trusted)
+	if err != nil {
+		return nil, err
+	}
+	if filepath.Dir(real) == "/proc/self/fd" { // as for /dev/stdin
+		return ReadNamed(real, limit)
+	}
+	dir, err := OpenDir(filepath.Dir(real))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }()
+	text, err := ReadFile(dir.Join(filepath.Base(real)), limit)
+	return text, dir.Explain(err)
+}
+
+func resolveTrusting(path string, trusted int) (string, error) {
 	return followPath(path, func(at string, st fs.FileInfo) (bool, error) {
 		// The text of a link in /proc is not its target: /proc/PID/root reads as "/", but is the root of that
 		// process.
 		if st.Mode()&fs.ModeSymlink == 0 || strings.HasPrefix(at, "/proc/") {
 			return false, nil
 		}
-		if uid, _ := ownerOf(st); os.Geteuid() == 0 && uid != 0 {
+		if uid, _ := ownerOf(st); os.Geteuid() == 0 && uid != 0 && uid != trusted {
 			target, err := os.Readlink(at)
 			if err == nil {
 				err = &LinkError{Path: at, Target: target, UID: uid}

@@ -10,7 +10,6 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/rootdir"
 )
 
 // Default is the directory that `steward tls init` creates.
@@ -24,7 +23,7 @@ func Find(m *host.Machine, etcd string, withKey bool) (string, error) {
 	}
 	// The working directory may be /tmp, where anybody can plant a CA.
 	uid := int(st.Sys().(*syscall.Stat_t).Uid)
-	if uid != 0 && uid != os.Geteuid() && strconv.Itoa(uid) != os.Getenv("SUDO_UID") {
+	if uid != 0 && uid != os.Geteuid() && uid != sudoUser() {
 		return "", fail.Refused(fmt.Errorf("./%s belongs to another user (uid %d)", Default, uid),
 			"if you trust it, pass --ca "+Default)
 	}
@@ -50,13 +49,15 @@ func OnMachine(m *host.Machine, etcd string, withKey bool) (string, error) {
 		if err != nil || withKey && l.Key == "" {
 			continue
 		}
-		// With a link, etcd's user could make root sign with any key of this machine.
-		if _, err := rootdir.Resolve(l.Key); withKey && err != nil {
-			return "", fail.Refused(err, "pass the CA with --ca DIR|FILE")
-		}
 		return l.Cert, nil
 	}
 	return "", fail.New(fail.Usage,
 		errors.New("no CA found: ./"+Default+" does not exist, and this machine has no key of etcd's CA"),
 		"pass the CA with --ca DIR|FILE, or create one with `steward tls init`")
+}
+
+// sudoUser returns the user who has called sudo, or else root.
+func sudoUser() int {
+	uid, _ := strconv.Atoi(os.Getenv("SUDO_UID"))
+	return uid
 }

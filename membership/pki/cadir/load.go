@@ -54,10 +54,19 @@ func Locate(path string) (Location, error) {
 	for _, name := range []string{stem + ".key", stem + "-key.pem", "private/" + stem + ".key"} {
 		l.Key = cmp.Or(l.Key, firstExisting(filepath.Dir(l.Cert), name, name+".age"))
 	}
-	if text, _ := rootdir.ReadNamed(l.Cert, rootdir.MaxPEM); bytes.Contains(text, []byte("PRIVATE KEY--")) {
+	if text, _ := readFile(l.Cert); bytes.Contains(text, []byte("PRIVATE KEY--")) {
 		l.Key = l.Cert
 	}
 	return l, nil
+}
+
+// readFile refuses the links of other users: etcd's user could make root sign with any key of this machine.
+func readFile(path string) ([]byte, error) {
+	text, err := rootdir.ReadResolved(path, rootdir.MaxPEM, sudoUser())
+	if link, ok := errors.AsType[*rootdir.LinkError](err); ok {
+		err = fail.Refused(err, "if the link is intended: chown -h root "+term.ShellWord(link.Path))
+	}
+	return text, err
 }
 
 func firstExisting(dir string, names ...string) string {
@@ -86,7 +95,7 @@ func Load(path string, o Options) (*pki.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := rootdir.ReadNamed(l.Cert, rootdir.MaxPEM)
+	text, err := readFile(l.Cert)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA: %w", err)
 	}
@@ -122,7 +131,7 @@ func ReadPEM(o Options) (text []byte, err error) {
 	if o.Key == "-" && o.Stdin != nil {
 		text, err = io.ReadAll(io.LimitReader(o.Stdin, rootdir.MaxPEM))
 	} else {
-		text, err = rootdir.ReadNamed(o.Key, rootdir.MaxPEM)
+		text, err = readFile(o.Key)
 	}
 	switch {
 	case bytes.HasPrefix(bytes.TrimSpace(text), []byte(armor.Header)):
