@@ -49,7 +49,12 @@ func TestMachinesTLSCheck(t *testing.T) {
 			defer m.replaceFiles(c.files)()
 			page := m.says(c.code, "tls check", c.texts...)
 			if strings.Contains(page, "steward tls issue") {
-				m.says(0, "tls issue --yes --ca /root/ca")
+				command := "tls issue --yes --ca /root/ca"
+				if strings.Contains(page, "--trust-subject") {
+					m.says(4, command)
+					command += " --trust-subject"
+				}
+				m.says(0, command)
 				m.says(0, "tls check", "No problems found.")
 			}
 		})

@@ -27,6 +27,7 @@ Examples:
    steward tls csr --role server --host etcd.example.org`,
 		Flags: []cli.Flag{
 			certificateRoleFlag(), listFlag("host", "further DNS `NAME` or IP address; may be repeated"),
+			trustSubjectFlag(),
 		},
 		Action: action(tlsCSR),
 	}
@@ -36,10 +37,14 @@ func certificateRoleFlag() cli.Flag {
 	return listFlag("role", "only this `ROLE`, such as server, peer, admin or apiserver; may be repeated")
 }
 
+func trustSubjectFlag() cli.Flag {
+	return boolFlag("trust-subject", "keep the subject of a certificate with a wrong key or an unknown CA")
+}
+
 func openCertificates(c *call) (*repair.Site, error) {
 	site, err := repair.Open(host.Detect("/"), c.String("etcd"), c.note)
 	if err == nil {
-		site.AllowNewNames = c.Bool("allow-new-names")
+		site.AllowNewNames, site.TrustSubject = c.Bool("allow-new-names"), c.Bool("trust-subject")
 	}
 	return site, err
 }
@@ -66,13 +71,19 @@ func tlsCSR(ctx context.Context, c *call) error {
 		p.Table(t)
 		p.Line("Have the CA sign the requests with their names and usages.")
 		p.Line("with the CA's key: %s", sign+term.ShellWord(dir))
-		p.Line("then here: %s", install+term.ShellWord(dir)+repeatFlags(c, "etcd"))
+		p.Line("then here: %s", install+term.ShellWord(dir)+repeatFlags(c, "etcd", "trust-subject"))
 	})
 }
 
 // repeatFlags returns those of the flags that are set, for a command that a person will type.
 func repeatFlags(c *call, flags ...string) (text string) {
 	for _, flag := range flags {
+		if v, ok := c.Generic(flag).(interface{ IsBoolFlag() bool }); ok && v.IsBoolFlag() {
+			if c.Bool(flag) {
+				text += " --" + flag
+			}
+			continue
+		}
 		values := c.words(flag)
 		if len(values) == 0 && c.IsSet(flag) {
 			values = []string{c.String(flag)}

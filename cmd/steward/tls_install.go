@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"crypto/x509"
+	"fmt"
+	"path"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -27,7 +29,7 @@ Examples:
    steward tls install certs/m1`,
 		Flags: []cli.Flag{
 			textFlag("ca", "`DIR` or file of the CA, for a machine that has no trust bundle yet"),
-			certificateRoleFlag(), newNamesFlag(), dryRunFlag(),
+			certificateRoleFlag(), newNamesFlag(), trustSubjectFlag(), dryRunFlag(),
 		},
 		Action: action(tlsInstall),
 	}
@@ -72,6 +74,11 @@ func (a replacedFiles) printChanges(p *term.Page) {
 		t.Row(c.File, c.NotAfter.UTC().Format(time.DateOnly), c.Kept)
 	}
 	p.Table(t)
+	for _, c := range a.Changes { // not a column, which could be left out or cut off
+		for _, line := range term.Wrap(fmt.Sprintf("%s is for %q", path.Base(c.File), c.Subject), 80) {
+			p.Line("%s", line)
+		}
+	}
 	if a.DryRun {
 		p.Line("dry run: no file was replaced")
 	}

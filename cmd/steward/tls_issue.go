@@ -45,7 +45,7 @@ Examples:
 			listFlag("host", "further DNS `NAME` or IP address; may be repeated"),
 			certificateRoleFlag(),
 			textFlag("common-name", "common `NAME` of a client or a future member (default: its name)"),
-			keyTypeFlag(), validityFlag(), dryRunFlag()),
+			keyTypeFlag(), validityFlag(), trustSubjectFlag(), dryRunFlag()),
 		Action: configured(tlsIssue),
 	}
 }
@@ -70,7 +70,7 @@ func checkIssueFlags(c *call) (local bool, err error) {
 		if mode.flag != "csr" && c.String("out") == "" {
 			return false, c.usage("--%s needs --out DIR", mode.flag)
 		}
-		return false, rejectFlags(c, "with --"+mode.flag, strings.Fields(mode.excludes)...)
+		return false, rejectFlags(c, "with --"+mode.flag, strings.Fields(mode.excludes+" trust-subject")...)
 	}
 	return true, rejectFlags(c, "without --member, --all or --client", "out", "layout", "common-name",
 		"key-type")
@@ -121,6 +121,7 @@ func newIssueBatch(ctx context.Context, s *session) (b *issue.Batch, err error) 
 	warned := map[string]bool{}
 	b = &issue.Batch{
 		KeyType: pki.KeyType(s.String("key-type")), Hosts: s.words("host"),
+		TrustSubject: s.Bool("trust-subject"),
 		Warn: func(format string, a ...any) {
 			if text := fmt.Sprintf(format, a...); !warned[text] {
 				warned[text] = true

@@ -40,7 +40,8 @@ With an offline CA:
 			textFlag("sign", "`DIR` of requests to answer; an expired CA is renewed as ca.crt there"),
 			textFlag("answers", "`DIR` or file with the answers of an offline CA"),
 			boolFlag("no-restart", "renew an expired CA's files, and leave the restarts to a second run"),
-			newNamesFlag(), dryRunFlag()),
+			boolFlag("allow-outage", "restart etcd even if another order would keep the quorum"),
+			newNamesFlag(), trustSubjectFlag(), dryRunFlag()),
 		Action: configured(tlsRecover),
 	}
 }
@@ -67,7 +68,12 @@ func tlsRecover(ctx context.Context, s *session) error {
 	a := tlsRecoverAnswer{replacedFiles: replacedFiles{r.Changes(), s.Bool("dry-run")}, Stale: staleNames(r)}
 	question := "Install these files?"
 	restart := len(r.Stale) > 0 && len(r.Due()) == 0 && !s.Bool("no-restart")
+	again := "steward tls recover" + repeatFlags(s.call, "config", "ca", "ca-key", "identity", "answers",
+		"allow-new-names", "validity", "etcd")
 	if restart {
+		if err := r.CheckOrder(ctx, s.Bool("allow-outage"), again); err != nil {
+			return err
+		}
 		question = "Continue, and restart " + strings.Join(a.Stale, " and ") + "?"
 		s.note("The CA has expired, so this command restarts %s.", strings.Join(a.Stale, " and "))
 		s.note("Restarted members reach only each other. Begin with any member that is down.")
@@ -91,8 +97,7 @@ func tlsRecover(ctx context.Context, s *session) error {
 	if err = cmp.Or(err, s.answer(a, a.printRecovery)); err != nil {
 		return err
 	}
-	return r.Verdict(a.Members, "steward tls recover"+
-		repeatFlags(s.call, "ca", "ca-key", "identity", "answers", "validity", "etcd"))
+	return r.Verdict(a.Members, again)
 }
 
 func staleNames(r *repair.Recovery) (all []string) {
@@ -171,7 +176,8 @@ func (a tlsRecoverAnswer) printRecovery(p *term.Page) {
 
 // signForRecovery is `tls issue --csr` for a CA that may have expired.
 func signForRecovery(ctx context.Context, s *session) error {
-	if err := rejectFlags(s.call, "with --sign", "answers", "no-restart", "allow-new-names"); err != nil {
+	if err := rejectFlags(s.call, "with --sign", "answers", "no-restart", "allow-new-names", "allow-outage",
+		"trust-subject"); err != nil {
 		return err
 	}
 	b, err := newIssueBatch(ctx, s)

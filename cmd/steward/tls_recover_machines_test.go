@@ -22,6 +22,7 @@ func TestMachinesExpired(t *testing.T) {
 		x.startDaemon()
 		x.leavesWithQuorum()
 		x.awaitDaemon()
+		x.newerBundleAlone()
 		x.externalCA()
 		x.caWithoutQuorum("3.6")
 		x.awaitDaemon()
@@ -35,6 +36,10 @@ func TestMachinesExpired(t *testing.T) {
 	})
 	if !lab.Soaking() {
 		return
+	}
+	for _, version := range []string{"3.5", "3.6", "3.7"} {
+		t.Run("alone "+version,
+			func(t *testing.T) { newExpiry(t, machines.DropIn, version).caWithOneAlone() })
 	}
 	for _, flavour := range []machines.Flavour{machines.DropIn, machines.StaticPod} {
 		for _, version := range []string{"3.5", "3.6", "3.7"} {
@@ -58,7 +63,8 @@ func (x *expiryRig) leavesWithQuorum() {
 		Pause: 50 * time.Millisecond, Write: lab.Busy(30 * time.Second),
 	})
 	x.expireLeaves()
-	x.typeOn(x.Members[1], "steward tls recover --ca /ca --dry-run", 0, x.Members[1].Files.Peer.Cert)
+	x.typeOn(x.Members[1], "steward tls recover --ca /ca --dry-run", 0, x.Members[1].Files.Peer.Cert,
+		`is for "CN=`)
 	x.followHints("steward tls recover --ca /ca", "")
 	x.wantProcesses(before)
 	w.Finish(x.t, x.Client(x.t)).Check(x.t, lab.Busy(30*time.Second))
@@ -85,9 +91,11 @@ func (x *expiryRig) caWithoutQuorum(version string) {
 	})
 	// This is also the state after a kill between the swap and the restart.
 	before := x.processes()
-	out := x.typeOn(x.Members[0], x.signOffline()+" --no-restart", 3, "still runs with the expired CA")
+	command := x.signOffline() + " --allow-new-names"
+	x.typeOn(x.Members[0], command+" --no-restart", 3, "still runs with the expired CA",
+		"hint: on "+x.Members[1].IP+": "+command+" --no-restart\n")
 	x.wantProcesses(before)
-	x.followHints(x.advised(out, "hint: "), "No quorum is reachable yet")
+	x.followHints(command, "No quorum is reachable yet")
 }
 
 // caWithQuorum lets the CA expire below a running cluster. With static pods, one machine has an API server.
@@ -132,6 +140,31 @@ func (x *expiryRig) caWithQuorum(api *machines.Member) {
 	}
 }
 
+// caWithOneAlone restarts a member after the CA has expired. The quorum then needs both of the others.
+func (x *expiryRig) caWithOneAlone() {
+	m := x.Members
+	end, _ := x.startBeforeExpiry(18 * time.Second)
+	time.Sleep(time.Until(end) + time.Second)
+	x.Stop(x.t, m[2])
+	x.startAll()
+	out := x.typeOn(m[0], "steward tls recover --ca /ca", 4, "is down or alone")
+	x.typeOn(m[0], "steward tls recover --ca /ca --allow-outage --dry-run", 0, "can cost the quorum")
+	out = x.typeOn(m[2], x.advised(out, "begin on "+m[2].IP+": "), 3)
+	x.typeOn(m[0], x.advised(out, "hint: on "+m[0].IP+": "), 3, "the cluster has a quorum")
+}
+
+// newerBundleAlone wants no restart for a valid CA, although its file is new and etcd rejects this machine.
+func (x *expiryRig) newerBundleAlone() {
+	m := x.Members[1]
+	key := x.hostFile(m.Root + m.Files.Client.Key)
+	x.overwrite(m, m.Files.Client.Key, "")
+	m.Must(x.t, "touch", m.Files.CA)
+	if strings.Contains(x.typeOn(m, "steward tls recover --dry-run", 0), "The CA has expired") {
+		x.t.Error("a valid CA counts as expired")
+	}
+	x.overwrite(m, m.Files.Client.Key, key)
+}
+
 // lostKey follows docs/TLS-EXPIRED.md. The test's own clients cannot connect afterwards.
 func (x *expiryRig) lostKey() {
 	x.typeOn(x.Members[0], "steward tls init /new --no-encryption", 0)
@@ -150,7 +183,8 @@ func (x *expiryRig) stoppedMember() {
 	x.Stop(x.t, m)
 	old := x.CA.IssueFor(x.t, m.Name, time.Now().Add(-time.Minute), m.IP)
 	x.overwrite(m, m.Files.Peer.Cert, x.hostFile(old.Cert))
-	out := x.typeOn(m, "steward tls recover --ca /ca", 3, "etcd is not running")
+	out := x.typeOn(m, "steward tls recover --ca /ca", 4, "its key does not match")
+	out = x.typeOn(m, "steward tls recover --ca /ca "+x.advised(out, ", add "), 3, "etcd is not running")
 	x.typeOn(m, x.advised(out, "hint: "), 0, "All members are recovered")
 }
 
@@ -172,6 +206,9 @@ func (x *expiryRig) externalCA() {
 	x.awaitDaemon()
 	x.proveRecovered()
 	x.wantProcesses(before)
+
+	x.typeOn(m, "steward tls issue --ca /ca --role admin", 0)
+	x.awaitDaemon()
 
 	// Other callers of the swap rely on the path unit.
 	m.WriteFile(x.t, "/etc/systemd/system/stewardd-credentials.path.d/test.conf",

@@ -11,7 +11,6 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/status"
 	"etcd-steward/internal/term"
@@ -96,17 +95,48 @@ func renewCluster(ctx context.Context, s *session, cl *config.Cluster) ([]issue.
 	if err != nil {
 		return nil, fail.Refused(err, hint)
 	}
-	renewed, err := b.RenewDue(ctx, m, e, func() error {
-		if err := refuseDuringPlan(ctx, s); err != nil {
+	return b.RenewDue(ctx, m, e, func(left time.Duration) error {
+		refuse := refuseDuringPlan
+		if left < urgentRenewal {
+			refuse = refuseDuringOwnPlan
+		}
+		if err := refuse(ctx, s); err != nil {
 			return err
 		}
 		_, err := surveyForIssue(ctx, s, b)
 		return err
 	})
-	if len(renewed) > 0 { // stewardd can hold a copy, and its path unit watches only kubeadm's files
-		err = errors.Join(err, setup.NewControl(m).RestartDaemon(ctx))
+}
+
+const (
+	// urgentRenewal is the time before an expiry from which the store alone cannot hold up a renewal.
+	urgentRenewal = 14 * 24 * time.Hour
+	// presumedOpen is the age up to which a joined plan counts as open if the store cannot tell.
+	presumedOpen = 7 * 24 * time.Hour
+)
+
+// refuseDuringOwnPlan refuses while the plan that this machine has joined last is open.
+func refuseDuringOwnPlan(ctx context.Context, s *session) error {
+	runner, err := planstore.Offline(s.stateDir(), s.note)
+	if err != nil {
+		return err
 	}
-	return renewed, err
+	own, err := runner.Local().Kept()
+	if own == nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	open := time.Since(own.Made) < presumedOpen
+	if all, err := s.openPlans(ctx); err == nil {
+		if st, err := all.store.Status(ctx, own.ID); err == nil && st.Problem == "" {
+			open = !st.Phase.Finished()
+		}
+	}
+	if open {
+		return refuseRenewal(own.ID)
+	}
+	return nil
 }
 
 // refuseDuringPlan refuses while a plan is open. TLS plans and restores replace the same files.
@@ -125,6 +155,10 @@ func refuseDuringPlan(ctx context.Context, s *session) error {
 	if err != nil || st.Phase.Finished() {
 		return err
 	}
+	return refuseRenewal(id)
+}
+
+func refuseRenewal(id string) error {
 	return fail.Refused(fmt.Errorf("certificates are not renewed while plan %s is open", id),
 		"finish it or roll it back: steward plan status "+id)
 }

@@ -8,16 +8,19 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path"
 	"strings"
 	"testing"
 	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/planstore"
+	"etcd-steward/membership/pki/cadir"
 )
 
 const pagesToken = "0123456789abcdef"
@@ -145,6 +148,28 @@ func (r *renewingMaster) renewsByTimer(validity time.Duration) {
 	}
 }
 
+// leaveDays replaces all pairs with one that is due.
+func (r *renewingMaster) leaveDays(days time.Duration) {
+	ca, err := cadir.Load(r.c.CA.File, cadir.Options{Key: "-", Stdin: strings.NewReader(r.c.CA.KeyPEM(r.t))})
+	r.must(err)
+	c := forge.New("renewable", &forge.Cert{Certificate: ca.Cert, Key: ca.Key},
+		forge.For(r.m.IP, "127.0.0.1"), forge.Days(-100, days))
+	for _, p := range []lab.Pair{r.m.Files.Server, r.m.Files.Peer, r.m.Files.Client} {
+		r.must(os.WriteFile(r.m.Root+p.Cert, []byte(c.PEM()), 0o600))
+		r.must(os.WriteFile(r.m.Root+p.Key, []byte(c.KeyPEM()), 0o600))
+	}
+}
+
+// completesInterrupted leaves the traces of a renewal that was killed after its swap.
+func (r *renewingMaster) completesInterrupted() {
+	dir, name := path.Split(r.m.Files.Client.Cert)
+	work, pid := dir+"."+name+".steward-swap", r.m.Property(r.t, "stewardd", "MainPID")
+	r.m.Script(r.t, "mkdir -m 0711 "+work+"; touch "+dir+name+"; steward tls renew; test ! -e "+work)
+	if r.m.Property(r.t, "stewardd", "MainPID") == pid {
+		r.t.Error("stewardd is older than its certificate")
+	}
+}
+
 func (r *renewingMaster) waitsForPlan() {
 	ctx := r.t.Context()
 	st, err := store.Open(ctx, r.s3.StoreConfig())
@@ -156,10 +181,19 @@ func (r *renewingMaster) waitsForPlan() {
 		Steps: []plan.Step{{Name: "swap", Party: "m1", Action: "swap", Text: "swap"}},
 	})
 	r.must(err)
-	all := planstore.Open(rp, r.t.TempDir()+"/state", r.t.Logf)
+	state := r.t.TempDir() + "/state"
+	all := planstore.Open(rp, state, r.t.Logf)
 	runner, err := all.Runner(ctx, p, nil)
 	r.must(err)
 	r.must(runner.Open(ctx, p))
+	r.leaveDays(20)
+	r.keepsFiles(4, "while plan "+p.ID+" is open")
+
+	// Shortly before the expiry, only a plan that this machine has joined counts.
+	r.leaveDays(10)
+	r.keepsFiles(4, "clocks cannot be compared", "--endpoints", "https://127.0.0.1:1")
+	r.must(os.CopyFS(r.m.Root+defaultState, os.DirFS(state)))
+	r.m.Must(r.t, "chmod", "-R", "go=", defaultState)
 	r.keepsFiles(4, "while plan "+p.ID+" is open")
 	r.must(all.Close(ctx, p.ID, "tested"))
 }
@@ -178,7 +212,6 @@ func (r *renewingMaster) waitsForClocks() {
 	ahead.StartTLS()
 	defer ahead.Close()
 	r.keepsFiles(4, "clocks differ by more than a minute", "--endpoints", r.m.Endpoint+","+ahead.URL)
-	r.keepsFiles(4, "clocks cannot be compared", "--endpoints", "https://127.0.0.1:1")
 }
 
 // TestMachinesRenewKubeadm renews with the defaults, and reads the results from an unprivileged stewardd.
@@ -221,6 +254,10 @@ func TestMachinesRenewRefused(t *testing.T) {
 		sed s/HOSTNAME/m1/ /usr/local/share/doc/etcd-steward/10-kubespray.conf > stewardd.service.d/10.conf
 		systemctl daemon-reload; systemctl start stewardd`)
 	r.renewsByTimer(90 * 24 * time.Hour)
+	r.completesInterrupted()
+	if !strings.Contains(r.m.Property(t, "steward-renew", "CapabilityBoundingSet"), "cap_lease") {
+		t.Error("the unit cannot delay the readers of etcd's files")
+	}
 
 	r.putPair(r.m.Files.Client, lab.NewCA(t), time.Hour)
 	r.keepsFiles(4, "has not issued it")

@@ -103,8 +103,7 @@ func (a *Authority) Issued(cert *x509.Certificate) bool { return issuedBy(cert, 
 
 // issuedBy also accepts SHA-1, so that such a certificate can be replaced.
 func issuedBy(cert, ca *x509.Certificate) bool {
-	return bytes.Equal(cert.RawIssuer, ca.RawSubject) && canSign(ca) &&
-		ca.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil
+	return canSign(ca) && SignedBy(cert, ca)
 }
 
 func (a *Authority) requireKey() error {
@@ -156,4 +155,25 @@ func checkRequest(csr *x509.CertificateRequest) error {
 		return fail.Refused(fmt.Errorf("request for %q asks for a CA", csr.Subject.CommonName), hint)
 	}
 	return nil
+}
+
+// AnchorsOf returns the CAs of a bundle to which the signatures of a chain lead, whatever the dates.
+func AnchorsOf(chain, bundle []*x509.Certificate) (all []*x509.Certificate) {
+	for i, c := range chain {
+		if i > 0 && (!c.IsCA || !SignedBy(chain[i-1], c)) {
+			break
+		}
+		for _, ca := range bundle {
+			if SignedBy(c, ca) {
+				all = append(all, ca)
+			}
+		}
+	}
+	return all
+}
+
+// SignedBy reports whether ca's key has signed c, whatever the dates and constraints.
+func SignedBy(c, ca *x509.Certificate) bool {
+	return bytes.Equal(c.RawIssuer, ca.RawSubject) &&
+		ca.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
 }

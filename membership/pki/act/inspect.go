@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
 )
@@ -63,6 +64,24 @@ func sideOf(role certfile.Role) rollout.Side {
 
 // inspect returns what the plan changes on this machine, or why it cannot. It changes nothing.
 func (m *machine) inspect() (*record, error) {
+	r, err := m.planChanges()
+	if r == nil || err != nil {
+		return r, err
+	}
+	cas := certificates(m.basis.Authority.Certificates())
+	if cas = cas.with(pki.AnchorsOf(cas, r.Issuers)...); m.basis.Kind == rollout.RotateCA {
+		cas = cas.with(r.Issuers...)
+	}
+	for i, pair := range r.Renewed.Pairs {
+		if r.Renewed.Pairs[i], err = certfile.Prove(m.Machine, pair, cas, false); err != nil {
+			return nil, fail.Hint(err, "rename the file if it is unused; if its subject is right: "+
+				"steward tls issue --trust-subject --role "+string(pair.Roles[0]))
+		}
+	}
+	return r, nil
+}
+
+func (m *machine) planChanges() (*record, error) {
 	if !m.changes {
 		return nil, nil
 	}

@@ -42,6 +42,18 @@ func TestRotationSparesOtherUses(t *testing.T) {
 	m.refuses(rollout.RotateCA, next, rollout.Options{}, "force-new-cluster")
 }
 
+func TestRotationRefusesAPlantedKey(t *testing.T) {
+	t.Parallel()
+	ca := newCA("old")
+	m := newMasters(t, shape{members: 1, client: ca, peer: ca})
+	root := m.hosts["m1"].Root
+	fixture.Put(t, root, "etc/etcd/pki/peer-key.pem", "junk")
+	if err := os.Chmod(root+"/etc/etcd/pki", 0o777); err != nil {
+		t.Fatal(err)
+	}
+	m.refuses(rollout.RotateLeaf, ca, rollout.Options{}, "its key does not match")
+}
+
 func TestEnableSparesAnotherCA(t *testing.T) {
 	t.Parallel()
 	m := newMasters(t, shape{members: 1})

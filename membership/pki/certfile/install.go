@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -83,16 +84,16 @@ func (s *fileSet) restoreKept() error {
 // their owner, mode, ACL and SELinux label; new ones belong to the pair's user. A child process loads them
 // as that user before the swap. Symbolic links stay, and other hard links keep the previous pair.
 func Install(ctx context.Context, m *host.Machine, p Pair, chain []*x509.Certificate, tag string) error {
-	return withLoaded(ctx, m, p, chain, tag, (*fileSet).replaceKeeping)
+	return withLoaded(ctx, m, p, chain, tag, true)
 }
 
-// CheckInstall is [Install] without the swap.
+// CheckInstall is [Install] without the swap. The pair's user sees only a worthless pair.
 func CheckInstall(ctx context.Context, m *host.Machine, p Pair, chain []*x509.Certificate, tag string) error {
-	return withLoaded(ctx, m, p, chain, tag, func(*fileSet, []*content, []*content) error { return nil })
+	return withLoaded(ctx, m, p, chain, tag, false)
 }
 
 func withLoaded(ctx context.Context, m *host.Machine, p Pair, chain []*x509.Certificate, tag string,
-	then func(s *fileSet, old, next []*content) error,
+	swap bool,
 ) error {
 	return withFiles(m, []string{p.Cert, p.Key}, tag, true, func(s *fileSet) error {
 		key, errKey := s.keptEntry(stagedKey).read()
@@ -108,29 +109,43 @@ func withLoaded(ctx context.Context, m *host.Machine, p Pair, chain []*x509.Cert
 		if _, err := tls.X509KeyPair(cert, key.data); err != nil {
 			return fail.Refused(fmt.Errorf("new certificate for %s: %w", p.Cert, err), hint)
 		}
-		like := func(c *content, fresh content) *content {
-			fresh.uid, fresh.gid = p.UID, p.GID
-			return cmp.Or(c, &fresh)
+		secret, err := p.keyAccess(old[len(old)-1], chain[0])
+		if err != nil {
+			return err
 		}
-		secret := like(old[len(old)-1], content{mode: 0o600})
 		// A key that stays keeps its encoding: kube-apiserver cannot verify tokens with ECDSA in PKCS #8.
 		if _, err := tls.X509KeyPair(cert, secret.data); err == nil {
 			if key.data = secret.data; len(old) == 1 {
 				key.data = withoutCertificates(secret.data)
 			}
 		}
-		next := []*content{like(old[0], content{mode: 0o644}).withData(cert), secret.withData(key.data)}
+		if !swap {
+			if cert, key.data, err = worthlessPair(); err != nil {
+				return err
+			}
+		}
+		public := cmp.Or(old[0], &content{uid: p.UID, gid: p.GID, mode: 0o644})
+		next := []*content{public.withData(cert), secret.withData(key.data)}
 		if len(old) == 1 {
 			next = []*content{secret.withData(slices.Concat(cert, key.data))}
 		}
 		if err := s.writeVersion("new", next); err != nil {
 			return err
 		}
-		if err := s.loadAsUser(ctx, m, p); err != nil {
+		if err := s.loadAsUser(ctx, m, p); err != nil || !swap {
 			return err
 		}
-		return then(s, old, next)
+		return s.replaceKeeping(old, next)
 	})
+}
+
+func worthlessPair() (cert, key []byte, err error) {
+	self, err := pki.NewAuthority("load test", "", time.Now(), 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	key, err = pki.EncodeKey(self.Key)
+	return pki.EncodeCertificates(self.Cert), key, err
 }
 
 func withoutCertificates(text []byte) (others []byte) {

@@ -39,6 +39,8 @@ type Pair struct {
 	// UID, GID and the supplementary Groups are those of the process that reads the pair.
 	UID, GID int
 	Groups   []int
+	// Proof is set by [Prove] if another user can replace the files.
+	Proof *Proof `json:",omitempty"`
 }
 
 // Has reports whether the pair is used in a role.

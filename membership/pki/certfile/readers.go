@@ -2,10 +2,12 @@ package certfile
 
 import (
 	"cmp"
+	"context"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
@@ -105,4 +107,31 @@ func daemonCluster(m *host.Machine, e *host.Workload) (config.Cluster, bool) {
 		}
 	}
 	return config.Cluster{}, false
+}
+
+// Predates reports whether a process runs, and may have started before one of the files was written. A time
+// in the future is from before the clock was set back, and does not count.
+func Predates(m *host.Machine, pid int, files ...string) bool {
+	started, _ := m.StartedAt(pid)
+	return pid != 0 && slices.ContainsFunc(files, func(file string) bool {
+		st, err := m.Tree().Stat(file)
+		return file != "" && err == nil && st.ModTime().After(started) && !st.ModTime().After(time.Now())
+	})
+}
+
+// RefreshDaemon restarts stewardd if it is older than one of the pairs or bundles. It can hold copies, and
+// its path unit watches only kubeadm's files.
+func RefreshDaemon(ctx context.Context, m *host.Machine, pairs []Pair, bundles ...string,
+) (restarted bool, err error) {
+	if m.Root != "/" { // systemd is not that machine's
+		return false, nil
+	}
+	files, control := slices.Clone(bundles), setup.NewControl(m)
+	for _, p := range pairs {
+		files = append(files, p.Cert)
+	}
+	if st, _ := control.Services.State(ctx, "stewardd.service"); !Predates(m, st.PID, files...) {
+		return false, nil
+	}
+	return true, control.RestartDaemon(ctx)
 }

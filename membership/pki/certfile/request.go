@@ -75,15 +75,17 @@ func HostsOf(urls []string) (all []string) {
 // Request stages a key under a tag, unless there is one, and returns a signing request for it. The subject,
 // the names and the key type of the present certificate are kept. A first certificate satisfies e's allowed
 // names and cipher suites. Only servers and peers get the hosts. A key file with other uses is not replaced.
+// The pair must come from [Prove].
 func Request(m *host.Machine, e *host.Workload, p Pair, hosts []string, tag string,
 ) (*x509.CertificateRequest, error) {
 	profile, err := ProfileOf(m, e, p, hosts)
-	if err != nil {
+	if err = cmp.Or(err, p.checkCertificate(profile.Old)); err != nil {
 		return nil, err
 	}
 	key, err := stageKey(m, p, tag, func() ([]byte, error) {
 		if profile.Old != nil && sharesKey(m, p) {
-			return presentKey(m, p)
+			text, err := presentKey(m, p)
+			return text, cmp.Or(err, p.checkKey(text))
 		}
 		key, err := pki.NewKey(keyTypeFor(e, profile.Old))
 		if err != nil {

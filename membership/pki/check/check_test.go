@@ -131,3 +131,13 @@ func FuzzFiles(f *testing.F) {
 		}
 	})
 }
+
+func TestBundleFromTheFuture(t *testing.T) {
+	r := Role{Kind: Bundle, File: fileWith(forge.New("ca", nil, forge.CA).PEM())}
+	r.Started = time.Now().Add(-time.Hour)
+	for offset, want := range map[time.Duration]string{-time.Minute: "warning", time.Hour: "ok"} {
+		if r.File.Modified = time.Now().Add(offset); judgeOne(r).State != want {
+			t.Errorf("modified in %v: %+v", offset, judgeOne(r).Problems)
+		}
+	}
+}

@@ -122,7 +122,7 @@ func (j *judge) judgeKey(chain []*x509.Certificate) {
 		j.failf("key", "move the leaf certificate to the top of the file",
 			"%s has another certificate before the one of its key", j.File.Path)
 	case strings.Contains(err.Error(), "does not match"):
-		j.failf("key", j.reissue(), "key %s does not match certificate %s", j.Key.Path, j.File.Path)
+		j.failf("key", j.vouch(), "key %s does not match certificate %s", j.Key.Path, j.File.Path)
 	default:
 		cause, next := explainEncoding(j.Key, "private key")
 		j.failf("key", next, "key %s %s", j.Key.Path, cause)

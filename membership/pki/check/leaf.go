@@ -20,6 +20,14 @@ func (r Role) reissue() string {
 	return nextIssue
 }
 
+// vouch is reissue for a certificate that another user could have planted.
+func (r Role) vouch() string {
+	if r.Foreign {
+		return nextForeign
+	}
+	return "if its subject is right: steward tls issue --trust-subject"
+}
+
 func (j *judge) judgePair() {
 	if j.Kind == AutoTLS {
 		j.notef(Warning, "auto-tls", nextEnable,

@@ -49,8 +49,10 @@ func (j *judge) judgeBundle() {
 			return
 		}
 	}
-	// The start of a process is known to a clock tick.
-	if !j.Started.IsZero() && j.File.Modified.Sub(j.Started) > 20*time.Millisecond {
+	// The start of a process is known to a clock tick. A time in the future is from before the clock was set
+	// back.
+	if !j.Started.IsZero() && j.File.Modified.Sub(j.Started) > 20*time.Millisecond &&
+		!j.File.Modified.After(j.now) {
 		j.notef(Warning, "not-loaded", next, "%s is not loaded: it changed %s after %s started", j.File.Path,
 			term.Age(j.File.Modified.Sub(j.Started)), j.Holder)
 	}
@@ -140,7 +142,7 @@ func (j *judge) judgeChain(chain []*x509.Certificate, v Verifier) {
 	path := tracePath(chain, anchors, j.now)
 	valid := j.dependOn(path...)
 	if top := path[len(path)-1]; !slices.ContainsFunc(anchors, top.Equal) {
-		j.failf("untrusted", "add the missing CA or intermediate, or replace the certificate; "+j.reissue(),
+		j.failf("untrusted", "add the missing CA or intermediate, or replace the certificate; "+j.vouch(),
 			"certificate %q is not trusted by %s: %s", nameOf(chain[0]), where, explainStranger(top, anchors))
 	} else if valid && allows(chain[0], usage) { // those two have their own sentences
 		j.failf("chain", j.reissue(), "certificate %q has no valid chain to %s: %v", nameOf(chain[0]), where,

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -41,8 +42,10 @@ func (b *Batch) isDue(leaf *x509.Certificate) (bool, error) {
 
 // RenewDue renews the certificates of this machine that have a third of their lifetime left, and returns
 // them. One that cannot be renewed is an error, but does not hold up the others. If any is due, allow is
-// called first, and must call Survey. If new handshakes fail afterwards, the previous files are restored.
-func (b *Batch) RenewDue(ctx context.Context, m *host.Machine, e *host.Workload, allow func() error,
+// called first with the shortest time left, and must call Survey. If new handshakes fail afterwards, the
+// previous files are restored. Every call completes an interrupted swap and the restart of stewardd.
+func (b *Batch) RenewDue(ctx context.Context, m *host.Machine, e *host.Workload,
+	allow func(left time.Duration) error,
 ) (renewed []Certificate, skipped error) {
 	layout, err := certfile.Find(m, e)
 	if err != nil {
@@ -51,26 +54,31 @@ func (b *Batch) RenewDue(ctx context.Context, m *host.Machine, e *host.Workload,
 	if len(layout.Pairs) == 0 {
 		return nil, fail.Refused(errors.New("this machine uses no certificates of etcd"), checkHint)
 	}
+	defer func() {
+		if _, err := certfile.RefreshDaemon(ctx, m, layout.Pairs); err != nil {
+			skipped = errors.Join(skipped, err)
+		}
+	}()
 	b.due = map[string]*x509.Certificate{}
-	digest := sha256.New()
+	digest, left := sha256.New(), time.Duration(math.MaxInt64)
 	for _, p := range layout.Pairs {
-		// The key must match: etcd's user could plant the public certificate of somebody else.
+		unsettled := certfile.Settle(m, p)
 		pair, err := rootdir.KeyPair(m.Path(p.Cert), m.Path(p.Key))
 		due := false
-		if err = fail.Refused(err, checkHint); err == nil {
+		if err = cmp.Or(unsettled, fail.Refused(err, checkHint)); err == nil {
 			due, err = b.isDue(pair.Leaf)
 		}
 		if err != nil {
 			skipped = cmp.Or(skipped, fmt.Errorf("%s cannot be renewed: %w", p.Cert, err))
 		} else if due {
-			b.due[p.Cert] = pair.Leaf
+			b.due[p.Cert], left = pair.Leaf, min(left, pair.Leaf.NotAfter.Sub(b.Now))
 			digest.Write(pair.Leaf.Raw)
 		}
 	}
 	if len(b.due) == 0 {
 		return nil, skipped
 	}
-	if err := cmp.Or(allow(), b.requireClocks()); err != nil {
+	if err := cmp.Or(allow(left), b.requireClocks()); err != nil {
 		return nil, err
 	}
 	r, err := b.Machine(ctx, m, e)

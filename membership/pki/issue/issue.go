@@ -37,6 +37,8 @@ type Batch struct {
 	Hosts []string
 	// Roles limit the certificates of a machine; none means all.
 	Roles []certfile.Role
+	// TrustSubject copies the subjects that [certfile.Prove] would refuse.
+	TrustSubject bool
 	// Warn reports a check that was not possible.
 	Warn func(format string, a ...any)
 

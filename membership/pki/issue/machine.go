@@ -40,7 +40,7 @@ func (b *Batch) Machine(ctx context.Context, m *host.Machine, e *host.Workload) 
 	}
 	r.findURLs()
 	r.hosts = slices.Concat(b.Hosts, certfile.Hosts(m, e, r.peerURLs))
-	for _, p := range r.pairs {
+	for i, p := range r.pairs {
 		profile, err := certfile.ProfileOf(m, e, p, r.hosts)
 		if err = cmp.Or(err, certfile.CheckReplaceable(m, p), b.checkStillDue(p, profile.Old)); err != nil {
 			return nil, err
@@ -51,6 +51,9 @@ func (b *Batch) Machine(ctx context.Context, m *host.Machine, e *host.Workload) 
 		}
 		if err == nil {
 			err = r.checkMembers(ctx, p, profile.Old, trial.Certificate)
+		}
+		if err == nil {
+			r.pairs[i], err = certfile.Prove(m, p, b.CA.Certificates(), b.TrustSubject)
 		}
 		if err != nil {
 			return nil, err
@@ -208,10 +211,16 @@ func (r *Renewal) checkMembers(ctx context.Context, p certfile.Pair, old *x509.C
 }
 
 // Install swaps the pairs once all of them have passed the test load, and creates missing bundles. Old and
-// new pairs work together, so an interruption does no harm.
+// new pairs work together, so an interruption does no harm. It then restarts stewardd.
 func (r *Renewal) Install(ctx context.Context) error {
 	stamp := strings.ReplaceAll(r.batch.Now.UTC().Format("20060102-150405.000"), ".", "")
-	return r.installAs(ctx, "issue-"+stamp)
+	if err := r.installAs(ctx, "issue-"+stamp); err != nil {
+		return err
+	}
+	if _, err := certfile.RefreshDaemon(ctx, r.machine, r.pairs); err != nil {
+		r.batch.Warn("%v", err)
+	}
+	return nil
 }
 
 func (r *Renewal) installAs(ctx context.Context, tag string) error {

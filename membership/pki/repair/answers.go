@@ -91,7 +91,7 @@ func readPEMOrDER(file string) ([]*x509.Certificate, error) {
 func completeChain(leaf *x509.Certificate, cas []*x509.Certificate) []*x509.Certificate {
 	for chain := []*x509.Certificate{leaf}; ; {
 		i := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
-			return signedBy(chain[len(chain)-1], ca) && !signedBy(ca, ca) && isCurrent(ca) &&
+			return pki.SignedBy(chain[len(chain)-1], ca) && !pki.SignedBy(ca, ca) && isCurrent(ca) &&
 				!slices.ContainsFunc(chain, ca.Equal)
 		})
 		if i < 0 {
@@ -123,7 +123,7 @@ func (s *Site) Take(ctx context.Context, a *Answers, roles []string, trusted []*
 		case next == nil:
 			unanswered = append(unanswered, p.Cert)
 		case p.present == nil || !next.chain[0].Equal(p.present[0]):
-			err = s.prepareSwap(ctx, p, next, slices.Concat(trusted, anchorsOf(p.present, a.CAs)))
+			err = s.prepareSwap(ctx, p, next, slices.Concat(trusted, pki.AnchorsOf(p.present, a.CAs)))
 		}
 		if err != nil {
 			return err

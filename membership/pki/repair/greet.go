@@ -19,6 +19,7 @@ import (
 
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 )
 
@@ -110,7 +111,7 @@ func (s *Site) greetURL(ctx context.Context, url, path string, p *pair) greeting
 		g.clock = new(time.Until(at))
 	}
 	if g.served == nil || slices.ContainsFunc(s.layout.Bundles(),
-		func(file string) bool { return anchorsOf(g.served, s.bundles[file]) != nil }) {
+		func(file string) bool { return pki.AnchorsOf(g.served, s.bundles[file]) != nil }) {
 		g.body, g.err = io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	}
 	return g

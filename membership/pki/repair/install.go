@@ -17,6 +17,9 @@ func (s *Site) prepareSwap(ctx context.Context, p *pair, next *answer, trusted [
 	if err := s.checkAnswer(p, next, trusted); err != nil {
 		return fmt.Errorf("%s: %w", next.file, err)
 	}
+	if err := s.provePair(p, slices.Concat(trusted, s.knownCAs())); err != nil {
+		return err
+	}
 	if err := certfile.Stage(s.machine, p.Pair, next.key, next.tag); err != nil {
 		return err
 	}
@@ -28,14 +31,14 @@ func (s *Site) prepareSwap(ctx context.Context, p *pair, next *answer, trusted [
 // present certificate are the only ones that every running process is known to have loaded.
 func (s *Site) verifiersOf(p *pair, trusted []*x509.Certificate) (all [][]*x509.Certificate) {
 	for _, file := range s.layout.Bundles() {
-		if anchors := anchorsOf(p.present, s.bundles[file]); anchors != nil {
+		if anchors := pki.AnchorsOf(p.present, s.bundles[file]); anchors != nil {
 			all = append(all, anchors)
 		}
 	}
 	switch {
 	case all != nil:
 		return all
-	case s.bundles[p.CA] == nil || anchorsOf(p.present, trusted) != nil:
+	case s.bundles[p.CA] == nil || pki.AnchorsOf(p.present, trusted) != nil:
 		return append(all, trusted)
 	}
 	return append(all, s.bundles[p.CA])
@@ -61,7 +64,7 @@ func (s *Site) checkAnswer(p *pair, next *answer, trusted []*x509.Certificate) e
 		switch {
 		case len(anchors) == 0:
 			hint = "pass the CA's certificate with --ca FILE"
-		case anchorsOf(next.chain, anchors) == nil:
+		case pki.AnchorsOf(next.chain, anchors) == nil:
 			hint = "also pass the intermediates; to change to another CA, use `steward tls rotate ca`"
 		case !slices.ContainsFunc(anchors, isCurrent):
 			hint = "an expired CA must be renewed first: steward tls recover --help"
@@ -98,6 +101,7 @@ type Change struct {
 	File string `json:"file"`
 	// Roles are empty for a trust bundle.
 	Roles    []certfile.Role `json:"roles,omitempty"`
+	Subject  string          `json:"subject"`
 	NotAfter time.Time       `json:"not_after"`
 	// Kept is the directory for the previous files.
 	Kept string `json:"kept"`
@@ -108,12 +112,14 @@ func (s *Site) Changes() []Change {
 	all := []Change{}
 	for _, file := range s.changedBundles {
 		kept := certfile.KeptDir(s.machine, file, s.bundleTag)
-		all = append(all, Change{file, nil, s.bundles[file][0].NotAfter, kept})
+		ca := s.bundles[file][0]
+		all = append(all, Change{file, nil, ca.Subject.String(), ca.NotAfter, kept})
 	}
 	for _, p := range s.pairs {
 		if p.next != nil {
 			kept := certfile.KeptDir(s.machine, p.Key, p.next.tag)
-			all = append(all, Change{p.Cert, p.Roles, p.next.chain[0].NotAfter, kept})
+			leaf := p.next.chain[0]
+			all = append(all, Change{p.Cert, p.Roles, leaf.Subject.String(), leaf.NotAfter, kept})
 		}
 	}
 	return all
@@ -153,9 +159,7 @@ func (s *Site) Install(ctx context.Context) error {
 			return err
 		}
 	}
-	files := s.layout.Bundles()
 	for _, p := range s.pairs {
-		files = append(files, p.Cert)
 		err := certfile.Settle(s.machine, p.Pair)
 		if err == nil && p.next != nil {
 			err = certfile.Install(ctx, s.machine, p.Pair, p.next.chain, p.next.tag)
@@ -164,25 +168,13 @@ func (s *Site) Install(ctx context.Context) error {
 			return err
 		}
 	}
-	if s.machine.Root != "/" { // systemd is not that machine's
-		return nil
-	}
-	if st, _ := s.control.Services.State(ctx, "stewardd.service"); s.predates(st.PID, files) {
-		s.say("restarting stewardd, which has copies of its files")
-		if err := s.control.RestartDaemon(ctx); err != nil { // etcd comes first
-			s.say("warning: %v", err)
-		}
+	done, err := certfile.RefreshDaemon(ctx, s.machine, s.layout.Pairs, s.layout.Bundles()...)
+	if err != nil {
+		s.say("warning: %v", err) // etcd comes first
+	} else if done {
+		s.say("restarted stewardd, which has copies of its files")
 	}
 	return nil
-}
-
-// predates reports whether a process runs, and may have started before one of the files was written.
-func (s *Site) predates(pid int, files []string) bool {
-	started, _ := s.machine.StartedAt(pid)
-	return pid != 0 && slices.ContainsFunc(files, func(file string) bool {
-		st, err := s.machine.Tree().Stat(file)
-		return file != "" && err == nil && st.ModTime().After(started)
-	})
 }
 
 // VerifyServed makes a new handshake with each port of this machine's etcd, and returns the URLs that serve

@@ -35,6 +35,9 @@ func Recover(ctx context.Context, s *Site) (*Recovery, error) {
 	}
 	for _, p := range s.pairs {
 		if p.present == nil {
+			if slices.ContainsFunc(s.knownCAs(), isExpired) { // `tls issue` would refuse
+				continue
+			}
 			return nil, fail.Refused(fmt.Errorf("%s does not exist", p.Cert),
 				"steward tls issue --role "+string(p.Roles[0]))
 		}
@@ -67,7 +70,7 @@ func (r *Recovery) compareClocks(ctx context.Context) ([]greeting, error) {
 // were issued one after the other, and the next one would otherwise expire right after the recovery.
 func (p *pair) isDue() bool {
 	if p.next != nil || p.present == nil {
-		return false
+		return p.next == nil
 	}
 	leaf := p.present[0]
 	return hasExpired(p.present) ||
@@ -78,14 +81,14 @@ func (p *pair) isDue() bool {
 // certificate of auto-TLS.
 func hasExpired(chain []*x509.Certificate) bool {
 	return slices.ContainsFunc(chain,
-		func(c *x509.Certificate) bool { return isExpired(c) && !signedBy(c, c) })
+		func(c *x509.Certificate) bool { return isExpired(c) && !pki.SignedBy(c, c) })
 }
 
 // expiredIn returns the expired CAs on which a bundle depends. One that has merely stayed in it is harmless.
 func (r *Recovery) expiredIn(file string) (all []*x509.Certificate) {
 	needed := [][]*x509.Certificate{r.bundles[file]}
 	for _, p := range r.pairs {
-		needed = append(needed, anchorsOf(p.present, r.bundles[file]))
+		needed = append(needed, pki.AnchorsOf(p.present, r.bundles[file]))
 	}
 	for _, anchors := range needed {
 		if !slices.ContainsFunc(anchors, isCurrent) {
@@ -107,14 +110,16 @@ func (r *Recovery) Due() []string {
 }
 
 // Expired reports whether a recovery would replace a file.
-func (s *Site) Expired() bool { return !s.proposed && len((&Recovery{Site: s}).Due()) > 0 }
+func (s *Site) Expired() bool {
+	return !s.proposed && slices.ContainsFunc((&Recovery{Site: s}).Due(), s.machine.Tree().Exists)
+}
 
 // renewalOf returns the valid certificate among candidates that has the subject and the key of a CA, or nil.
 func renewalOf(ca *x509.Certificate, candidates []*x509.Certificate) *x509.Certificate {
 	for _, c := range candidates {
 		if c.IsCA && isCurrent(c) && bytes.Equal(c.RawSubject, ca.RawSubject) &&
 			pki.HasKey(c, ca.PublicKey) &&
-			(signedBy(c, c) || !signedBy(ca, ca)) {
+			(pki.SignedBy(c, c) || !pki.SignedBy(ca, ca)) {
 			return c
 		}
 	}
@@ -147,26 +152,20 @@ func (r *Recovery) renewBundles(candidates []*x509.Certificate) {
 // Sign prepares the replacement of the due files that belong to a CA, which is renewed if it has expired.
 // It copies no subject from a certificate that the CA has not signed: etcd's user could have forged it.
 func (r *Recovery) Sign(ctx context.Context, ca *pki.Authority, validity time.Duration) error {
-	var known []*x509.Certificate
-	for _, file := range r.layout.Bundles() {
-		known = append(known, r.bundles[file]...)
-	}
-	ca, err := Renewed(ca, known)
+	ca, err := Renewed(ca, r.knownCAs())
 	if err != nil {
 		return err
 	}
 	r.renewBundles(ca.Certificates())
 	for _, p := range r.pairs {
-		if !p.isDue() || anchorsOf(p.present, ca.Certificates()) == nil {
+		missing := p.present == nil && (p.CA == "" || ca.TrustedBy(r.bundles[p.CA]))
+		if !p.isDue() || !missing && pki.AnchorsOf(p.present, ca.Certificates()) == nil {
 			continue
 		}
 		next := &answer{file: "new " + p.Cert, tag: p.requestTag()}
-		csr, err := r.requestFor(p, nil)
+		csr, err := r.requestFor(p, nil, ca.Certificates())
 		if err != nil {
 			return err
-		}
-		if !bytes.Equal(csr.RawSubject, p.present[0].RawSubject) {
-			return fail.Refused(fmt.Errorf("%s has changed since it was read", p.Cert), "repeat the command")
 		}
 		if next.chain, err = ca.Sign(csr, time.Now(), validity); err != nil {
 			return err

@@ -231,3 +231,45 @@ func TestMajorityFirst(t *testing.T) {
 		t.Errorf("%d lacking; remaining: %v", v.Lacking(), left)
 	}
 }
+
+func TestRecoverRefusesAPlantedCertificate(t *testing.T) {
+	ca := newCA("ca", nil, unchanged)
+	m := newMember(t, ca, expire, nowhere)
+	m.put("server.crt", text(certify(ca, ca.Key.Public(), expire)))
+	wantResult(t, os.Chmod(m.root+pkiDir, 0o777), "")
+	wantResult(t, must(Recover(t.Context(), m.open())).Sign(t.Context(), ca, 0), "--trust-subject")
+	_, err := m.open().WriteRequests(t.Context(), t.TempDir(), nil, nil)
+	wantResult(t, err, "--trust-subject")
+}
+
+func TestMissingCertificateOfAnExpiredCA(t *testing.T) {
+	ca := newCA("ca", nil, expire)
+	m := newMember(t, ca, expire, nowhere)
+	wantResult(t, os.Remove(m.root+pkiDir+"peer.crt"), "")
+	r := must(Recover(t.Context(), m.open()))
+	wantResult(t, r.Sign(t.Context(), ca, 0), "")
+	wantResult(t, r.Install(t.Context()), "")
+	if s := m.open(); s.Expired() || s.peerPair().present == nil {
+		t.Error("the recovery is incomplete")
+	}
+}
+
+func TestLoneMemberFirst(t *testing.T) {
+	own, valid := Member{Own: true, State: Valid, Serves: true}, Member{State: Valid}
+	old, alone := Member{State: Rejecting, Serves: true}, Member{State: Rejecting}
+	for name, c := range map[string]struct {
+		voters Survey
+		first  int
+	}{
+		"needed":         {Survey{own, old, alone}, 1},
+		"needed of five": {Survey{own, old, old, valid, alone}, 1},
+		"spare":          {Survey{own, old, old, old, alone}, 0},
+		"no quorum":      {Survey{own, alone, alone}, 0},
+		"alone itself":   {Survey{{Own: true, State: Valid}, old, alone}, 0},
+		"unavoidable":    {Survey{own, old, old, alone}, 0},
+	} {
+		if got := c.voters.recoverFirst(); len(got) != c.first {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

@@ -33,7 +33,11 @@ func (s *Site) requestName(p *pair) string {
 	return name + "-" + string(p.Roles[0])
 }
 
-func (s *Site) requestFor(p *pair, hosts []string) (*x509.CertificateRequest, error) {
+func (s *Site) requestFor(p *pair, hosts []string, cas []*x509.Certificate,
+) (*x509.CertificateRequest, error) {
+	if err := s.provePair(p, cas); err != nil {
+		return nil, err
+	}
 	var peers []string
 	for _, m := range s.members {
 		peers = append(peers, m.PeerURLs...)
@@ -58,7 +62,7 @@ func (s *Site) WriteRequests(ctx context.Context, dir string, roles, hosts []str
 	var all []Request
 	var files []cadir.File
 	for _, p := range pairs {
-		csr, err := s.requestFor(p, hosts)
+		csr, err := s.requestFor(p, hosts, s.knownCAs())
 		if err != nil {
 			return nil, err
 		}

@@ -35,25 +35,16 @@ func (r *Recovery) Check(ctx context.Context) error {
 			return err
 		}
 	}
-	for i, m := range r.members {
-		if len(r.Stale) > 0 && !r.isOwn(m) && stateOf(peers[i]) == Unreachable {
-			r.say("warning: %s is unreachable; a restart here can cost the quorum", m.Name)
-		}
-	}
-	bundle := r.bundles[r.layout.Trusted(certfile.APIServer)]
-	renewed := func() bool {
-		return len(r.Stale) > 0 || slices.ContainsFunc(bundle,
-			func(ca *x509.Certificate) bool { return isExpired(ca) && renewalOf(ca, bundle) != nil })
-	}
 	for _, w := range certfile.APIServers(r.machine, r.etcd) {
-		if err := r.noteStale(ctx, w, renewed, certfile.APIServer); err != nil {
+		if err := r.noteStale(ctx, w, func() bool { return true }, certfile.APIServer); err != nil {
 			return err
 		}
 	}
 	return ctx.Err()
 }
 
-// noteStale adds a running workload whose bundle is about to change, or has changed since it started.
+// noteStale adds a running workload whose bundle is about to change, or has got the renewal of an expired
+// CA since it started.
 func (r *Recovery) noteStale(ctx context.Context, w *host.Workload, confirmed func() bool,
 	roles ...certfile.Role,
 ) error {
@@ -61,12 +52,79 @@ func (r *Recovery) noteStale(ctx context.Context, w *host.Workload, confirmed fu
 	for _, role := range roles {
 		file := r.layout.Trusted(role)
 		if pid != 0 && slices.Contains(r.changedBundles, file) ||
-			r.predates(pid, []string{file}) && confirmed() {
+			certfile.Predates(r.machine, pid, file) && hasRenewal(r.bundles[file]) && confirmed() {
 			r.Stale = append(r.Stale, w)
 			break
 		}
 	}
 	return err
+}
+
+func hasRenewal(bundle []*x509.Certificate) bool {
+	return slices.ContainsFunc(bundle,
+		func(ca *x509.Certificate) bool { return isExpired(ca) && renewalOf(ca, bundle) != nil })
+}
+
+// CheckOrder follows Check if the stale workloads will be restarted. Unless outage is set, it refuses to end
+// a quorum of old connections that another order would keep. again is the command for other machines.
+func (r *Recovery) CheckOrder(ctx context.Context, outage bool, again string) error {
+	if !slices.Contains(r.Stale, r.etcd) {
+		return nil
+	}
+	var v Survey
+	var urls []string
+	for i, g := range r.askPeers(ctx) {
+		m := r.describeMember(r.members[i], stateOf(g))
+		if m.Learner {
+			continue
+		}
+		if m.Own {
+			m.State = Valid // after the restart
+		} else if m.State != Valid {
+			r.say("warning: %s is not recovered; a restart here can cost the quorum", m.Name)
+		}
+		v, urls = append(v, m), append(urls, r.clientURL(r.members[i]))
+	}
+	if outage || v.Lacking() == 0 {
+		return ctx.Err()
+	}
+	var first Survey
+	for range 3 { // a busy member can be silent, too
+		// No member accepts a read now. But the client port of one that restarted alone is silent.
+		for i, g := range r.greetAll(ctx, urls, "/version", r.clientPair()) {
+			v[i].Serves = v[i].Serves || g.err == nil || g.served != nil
+		}
+		if first = v.recoverFirst(); len(first) == 0 {
+			return ctx.Err()
+		}
+	}
+	return fail.Refused(
+		fmt.Errorf("%s is down or alone, so a restart here would cost the quorum", first[0].Name),
+		"if it cannot be recovered, add --allow-outage; otherwise begin on "+first[0].Host+": "+again)
+}
+
+// recoverFirst returns the voters that are down or alone, if the old quorum needs this machine's member and
+// they would give it a new one.
+func (v Survey) recoverFirst() Survey {
+	left := v.Remaining()
+	alone := slices.DeleteFunc(slices.Clone(left), func(m Member) bool { return m.Serves })
+	if len(left)-len(alone) != len(v)/2 || len(alone) < v.Lacking() ||
+		!slices.ContainsFunc(v, func(m Member) bool { return m.Own && m.Serves }) {
+		return nil
+	}
+	return alone
+}
+
+// nextToPrepare returns the host that gets its files next while restarts are put off, or "". A renewed bundle
+// cannot be seen from here, so members with unexpired certificates take turns by name.
+func (v Survey) nextToPrepare() string {
+	own := slices.IndexFunc(v, func(m Member) bool { return m.Own })
+	for _, m := range v.Remaining() {
+		if !m.Own && (m.State == Expired || own >= 0 && m.State == Rejecting && m.Name > v[own].Name) {
+			return m.Host
+		}
+	}
+	return ""
 }
 
 // Finish follows Install. It waits until this machine's etcd accepts new connections and, once a majority
@@ -171,6 +229,9 @@ func (r *Recovery) Verdict(v Survey, again string) error {
 		hint = "repeat the command with that file's CA or answer"
 	case slices.Contains(r.Stale, r.etcd) || len(r.Stale) > 0 && (v.Quorum() || len(left) == 0):
 		text, hint = r.Stale[0].Name+" still runs with the expired CA", again
+		if next := v.nextToPrepare(); next != "" && slices.Contains(r.Stale, r.etcd) {
+			hint = "on " + next + ": " + again + " --no-restart"
+		}
 	case slices.ContainsFunc(left, func(m Member) bool { return m.Own }):
 		text, hint = "the files are valid, but "+r.etcd.Name+" is not running", "steward doctor"
 		if r.etcd.Unit != "" && !r.etcd.Held {

@@ -27,6 +27,8 @@ import (
 type Site struct {
 	// AllowNewNames accepts a certificate without the common name or the hosts of the present one.
 	AllowNewNames bool
+	// TrustSubject accepts the present certificates that [certfile.Prove] would refuse.
+	TrustSubject bool
 
 	machine *host.Machine
 	etcd    *host.Workload // nil on a machine with API servers only
@@ -139,24 +141,35 @@ func (s *Site) pairsOf(roles []string) (all []*pair, err error) {
 	return all, nil
 }
 
-// anchorsOf returns the CAs of a bundle to which the signatures of a chain lead, whatever the dates.
-func anchorsOf(chain, bundle []*x509.Certificate) (all []*x509.Certificate) {
-	for i, c := range chain {
-		if i > 0 && (!c.IsCA || !signedBy(chain[i-1], c)) {
-			break
-		}
-		for _, ca := range bundle {
-			if signedBy(c, ca) {
-				all = append(all, ca)
-			}
-		}
+// provePair binds a pair to its present files. The first proof counts.
+func (s *Site) provePair(p *pair, cas []*x509.Certificate) error {
+	if p.Proof != nil {
+		return nil
 	}
-	return all
+	proven, err := certfile.Prove(s.machine, p.Pair, cas, s.TrustSubject)
+	if err != nil {
+		return err
+	}
+	if proven.Proof != nil && !bytes.Equal(proven.Proof.Cert, p.presentDER()) {
+		return fail.Refused(fmt.Errorf("%s has changed since it was read", p.Cert), "repeat the command")
+	}
+	p.Pair = proven
+	return nil
 }
 
-func signedBy(c, ca *x509.Certificate) bool {
-	return bytes.Equal(c.RawIssuer, ca.RawSubject) &&
-		ca.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
+func (p *pair) presentDER() []byte {
+	if p.present == nil {
+		return nil
+	}
+	return p.present[0].Raw
+}
+
+// knownCAs returns the content of all bundles.
+func (s *Site) knownCAs() (all []*x509.Certificate) {
+	for _, file := range s.layout.Bundles() {
+		all = append(all, s.bundles[file]...)
+	}
+	return all
 }
 
 func isExpired(c *x509.Certificate) bool { return time.Now().After(c.NotAfter) }

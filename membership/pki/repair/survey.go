@@ -136,6 +136,11 @@ func stateOf(g greeting) State {
 	return Valid
 }
 
+func (r *Recovery) describeMember(m probe.Member, state State) Member {
+	host := cmp.Or(certfile.HostsOf([]string{peerURL(m), r.clientURL(m)})...)
+	return Member{Name: m.Name, Host: host, Own: r.isOwn(m), Learner: m.Learner, State: state}
+}
+
 func (r *Recovery) surveyMembers(ctx context.Context) Survey {
 	peers := r.askPeers(ctx)
 	all := make(Survey, len(peers))
@@ -151,10 +156,8 @@ func (r *Recovery) surveyMembers(ctx context.Context) Survey {
 				state = stateOf(client)
 			}
 			conf := r.lenientTLS(r.clientPair(), func([]*x509.Certificate) {})
-			all[i] = Member{
-				Name: m.Name, Host: cmp.Or(certfile.HostsOf([]string{peerURL(m), url})...), Own: r.isOwn(m),
-				Learner: m.Learner, State: state, Serves: client.err == nil && hasQuorum(ctx, url, conf),
-			}
+			all[i] = r.describeMember(m, state)
+			all[i].Serves = client.err == nil && hasQuorum(ctx, url, conf)
 		})
 	}
 	wg.Wait()
