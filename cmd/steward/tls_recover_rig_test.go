@@ -145,6 +145,9 @@ func (x *expiryRig) typeOn(m *machines.Member, line string, code int, want ...st
 			x.t.Fatalf("the output lacks %q", text)
 		}
 	}
+	if strings.HasPrefix(line, "steward tls issue") { // its warnings quote errors of any length
+		return r.Stdout
+	}
 	for line := range strings.Lines(r.Stdout) {
 		if len(line) > 81 && !strings.HasPrefix(line, "hint: ") && !strings.HasPrefix(line, "steward: ") {
 			x.t.Errorf("wider than 80 columns: %s", line)
