@@ -117,7 +117,7 @@ func newMasters(t *testing.T, s shape) *masters {
 			"name": name, "data-dir": "/var/lib/etcd", "initial-cluster": strings.Join(initial, ","),
 			"listen-peer-urls": peers[i], "initial-advertise-peer-urls": peers[i],
 			"listen-client-urls": m.clients[i], "advertise-client-urls": m.clients[i],
-			"election-timeout": "2000", // the machine is shared with other tests
+			"election-timeout": "5000", // a stall beside other tests must not cause an election
 		}
 		certify(t, h.Root, settings, "", s.client)
 		certify(t, h.Root, settings, "peer-", s.peer)

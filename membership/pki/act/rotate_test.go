@@ -39,7 +39,7 @@ func TestRotateForgottenClient(t *testing.T) {
 		string(must(pki.EncodeKey(old.Key))))
 	conf, switched := following(old, next)
 	writer := m.write("/tls/", conf)
-	tr := m.open(rollout.RotateCA, next, rollout.Options{})
+	tr := m.open(rollout.RotateCA, next, rollout.Options{Observe: 5 * time.Second})
 	first := tr.steps(rollout.Distrust)[0].Party
 	others := tr.startAll(first)
 	stop := m.knock(conf)

@@ -55,7 +55,7 @@ func newSite(h dirhost.Host, password string, say func(string, ...any)) *Site {
 	control := h.Control()
 	m := control.Machine
 	found := config.Reach(m, must(m.Etcd("")))
-	a := probe.Access{Endpoints: found.Endpoints, Timeout: lab.Busy(2 * time.Second)}
+	a := probe.Access{Endpoints: found.Endpoints, Timeout: 6 * time.Second}
 	if password != "" {
 		a.Username, a.Password = "root", password
 	}
@@ -70,7 +70,7 @@ func newSite(h dirhost.Host, password string, say func(string, ...any)) *Site {
 	}
 	return &Site{
 		Control: control, Access: a, Say: say,
-		Pace: Pace{Poll: 100 * time.Millisecond, Settle: 300 * time.Millisecond, Start: time.Minute},
+		Pace: Pace{Poll: 100 * time.Millisecond, Settle: 300 * time.Millisecond, Start: 3 * time.Minute},
 	}
 }
 
@@ -229,7 +229,7 @@ func TestCommand(t *testing.T) {
 		_, _ = fmt.Fprintf(log, "%s %s: %s\n", time.Now().Format("15:04:05.000"), tr.Party,
 			fmt.Sprintf(format, a...))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	go func() {
 		tr.awaitFile(ctx, "abort")

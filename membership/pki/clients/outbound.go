@@ -37,8 +37,10 @@ func Outbound(m *host.Machine, urls []string) (all []Client, err error) {
 		anywhere := servers[netip.AddrPortFrom(netip.IPv4Unspecified(), port)] ||
 			servers[netip.AddrPortFrom(netip.IPv6Unspecified(), port)]
 		if servers[s.remote] || anywhere && own[s.remote.Addr()] {
-			flows[flowKey{s.local, port}] = &flow{Client: Client{Addr: s.local, Protocol: Unknown,
-				Open: true}}
+			flows[flowKey{s.local, port}] = &flow{Client: Client{
+				Addr: s.local, Protocol: Unknown,
+				Open: true,
+			}}
 		}
 	}
 	nameProcesses(m, flows, sockets)
