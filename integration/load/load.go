@@ -130,6 +130,17 @@ func (w *Writer) Stop() Report {
 	return w.report
 }
 
+// StopAll stops writers whose prefixes all begin with prefix, and returns the sum of their reports.
+func StopAll(prefix string, writers ...*Writer) Report {
+	sum := Report{prefix: prefix}
+	for _, w := range writers {
+		r := w.Stop()
+		sum.Failed, sum.writes = append(sum.Failed, r.Failed...), append(sum.writes, r.writes...)
+	}
+	sum.Acknowledged = len(sum.writes)
+	return sum
+}
+
 // Between returns the report of the writes that were due in a period.
 func (r Report) Between(from, to time.Time) Report {
 	outside := func(at time.Time) bool { return at.Before(from) || !at.Before(to) }
