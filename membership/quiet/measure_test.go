@@ -29,7 +29,7 @@ func TestMeasure(t *testing.T) {
 			{"move", "plaintext", (*rig).moveLeader},
 			{"move-unprotected", "plaintext", (*rig).moveLeader},
 			{"tls-no-gateway", "tls", (*rig).restartFollower},
-			{"single", "tls", (*rig).restartFollower},
+			{"single", "tls", func(r *rig) { r.restart(0); time.Sleep(3 * time.Second) }}, // as plans do
 			{"plaintext", "plaintext", (*rig).restartFollower},
 			{"plaintext-watched", "plaintext", (*rig).restartWatched},
 			{"mixed", "mixed", (*rig).restartFollower},
@@ -40,7 +40,6 @@ func TestMeasure(t *testing.T) {
 			{"peer-port", "plaintext", func(r *rig) { r.switchPeerURL(true) }},
 		} {
 			t.Run(version+"/"+c.name, func(t *testing.T) {
-				t.Parallel()
 				members, gateway, off := 3, c.name != "tls-no-gateway", c.name == "move-unprotected"
 				if c.name == "single" {
 					members = 1

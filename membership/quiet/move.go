@@ -35,7 +35,9 @@ const (
 
 // MoveLeader moves the leadership from this member to another. Meanwhile all sessions of the plan delay the
 // requests to their members.
-func (s *Session) MoveLeader(ctx context.Context, to uint64) error { return s.moveLeader(ctx, to, false) }
+func (s *Session) MoveLeader(ctx context.Context, to uint64) error {
+	return s.moveLeader(ctx, to, false)
+}
 
 // MoveLeaderWithAll is MoveLeader, but returns an error instead of moving without the session of a voter.
 func (s *Session) MoveLeaderWithAll(ctx context.Context, to uint64) error {

@@ -122,12 +122,11 @@ func (c *link) drainWrites(ctx context.Context) error {
 	return nil
 }
 
-// pollUntil reports whether a condition came true within a limit.
-func pollUntil(ctx context.Context, interval, limit time.Duration, done func() bool) bool {
+// pollUntil returns when a condition is true, or after a limit.
+func pollUntil(ctx context.Context, interval, limit time.Duration, done func() bool) {
 	for start := time.Now(); !done(); {
 		if time.Since(start) > limit || probe.Pause(ctx, interval) != nil {
-			return false
+			return
 		}
 	}
-	return true
 }

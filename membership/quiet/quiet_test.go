@@ -37,11 +37,13 @@ func TestMoveAndRestart(t *testing.T) {
 			}
 			r.startSessions(false)
 			failed := r.underLoad(serves, 1, 50, func() {
-				defer r.keepWriting()()
+				stop := r.keepWriting()
+				defer stop()
 				leader := r.leader()
 				for range 4 {
 					r.moveLeader()
 				}
+				stop() // a member cannot catch up with writers that take all capacity
 				r.restart(leader)
 			})
 			if failed > 0 || len(r.said) > 0 {

@@ -42,6 +42,7 @@ func request(ctx context.Context, j *job) (err error) {
 		j.record = r
 		j.record.Rejected = rejectedBefore(ctx, j)
 		j.startBackground()
+		warnOfAbruptStops(ctx, j)
 	}
 	var peers []string
 	for _, m := range j.basis.Members {

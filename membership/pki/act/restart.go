@@ -19,6 +19,7 @@ import (
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/quiet"
 	"etcd-steward/membership/quorum"
 )
 
@@ -81,6 +82,23 @@ func (j *job) restart(ctx context.Context, to state) error {
 		return err
 	}
 	return to.check(begun)
+}
+
+// warnOfAbruptStops says so if the restarts of this member can fail writes.
+func warnOfAbruptStops(ctx context.Context, j *job) {
+	if j.quiet == nil { // no member restarts here
+		return
+	}
+	version := ""
+	if c, err := j.survey(ctx); err == nil {
+		if own, _ := c.Member(j.here.member.ID); own.Answer != nil {
+			version = own.Answer.Version
+		}
+	}
+	gateway := j.here.etcd.Settings["enable-grpc-gateway"]
+	if err := quiet.CheckStop(version, gateway.Value == "" || gateway.On()); err != nil {
+		j.Say("warning: %v", err)
+	}
 }
 
 // brokenAfter is how long a member must not serve before its restart cannot make things worse.
