@@ -124,10 +124,16 @@ func (r *rig) startSessions(off bool) {
 	}
 }
 
-func (r *rig) leader() int {
-	v, err := probe.Settled(r.t.Context(), r.access(r.schemes[0]), probe.Options{})
-	r.must(err)
-	return slices.Index(r.ids, v.Agreed().Leader)
+func (r *rig) leader() (i int) {
+	lab.Eventually(r.t, time.Minute, "a member leads", func() error {
+		v, err := probe.Settled(r.t.Context(), r.access(r.schemes[0]), probe.Options{})
+		r.must(err)
+		if i = slices.Index(r.ids, v.Agreed().Leader); i < 0 {
+			return fmt.Errorf("the leader is %x", v.Agreed().Leader)
+		}
+		return nil
+	})
+	return i
 }
 
 func (r *rig) follower() int { return (r.leader() + 1) % len(r.ids) }

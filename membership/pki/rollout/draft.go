@@ -221,6 +221,9 @@ func (d *draft) warnings() (all []string) {
 	case len(d.Members) == 2:
 		all = append(all, "2 members lose the quorum at each of 6 restarts; writes stall or fail")
 	}
+	if d.Kind != RotateLeaf && len(d.Members) > 1 && !d.NoHold {
+		all = append(all, "nftables rules delay requests while the leadership moves (--no-hold)")
+	}
 	if d.Kind == RotateCA {
 		all = append(all, "kubeadm and kubespray need the new CA's key afterwards (docs/TLS.md)")
 	}
