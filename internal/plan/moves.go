@@ -293,7 +293,7 @@ func (s *State) beginRollback(p *Plan, by author) error {
 	}
 	for _, step := range p.Steps {
 		if _, err := next(s.markOf(step.Name), undoBegins, step); err != nil {
-			return p.onlyForward(step, err)
+			return p.onlyForward(s.partyOn(p, by.Machine, step.Party), err)
 		}
 	}
 	s.Phase = RollingBack
@@ -303,9 +303,19 @@ func (s *State) beginRollback(p *Plan, by author) error {
 }
 
 // onlyForward refuses a rollback because of a step that cannot be undone.
-func (p *Plan) onlyForward(step Step, why error) error {
+func (p *Plan) onlyForward(party string, why error) error {
 	return fail.Refused(fmt.Errorf("plan %s can only go forward: %w", p.ID, why),
-		fmt.Sprintf("resume it: steward plan run %s --party %s", p.ID, step.Party))
+		fmt.Sprintf("resume it: steward plan run %s --party %s", p.ID, party))
+}
+
+// partyOn returns the preferred party, unless the machine executes only other ones.
+func (s *State) partyOn(p *Plan, m Machine, preferred string) string {
+	for _, party := range append([]string{preferred}, p.Parties()...) {
+		if have := s.Parties[party]; have != nil && have.Machine == m {
+			return party
+		}
+	}
+	return preferred
 }
 
 // leaveParty takes over a party whose machine is permanently lost, so that its steps count as undone.

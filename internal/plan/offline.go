@@ -183,7 +183,7 @@ func (w *partyRun) checkUnseen(ctx context.Context, st *State) error {
 		// With a board, a step that is begun only in the journal was killed before its action.
 		if w.journal.offline[step.Name] || w.Board == nil {
 			if _, err := next(w.journal.markOf(step.Name), undoBegins, step); err != nil {
-				return w.plan.onlyForward(step, err)
+				return w.plan.onlyForward(step.Party, err)
 			}
 		}
 		if check := w.Actions[step.Action].CheckRollback; check != nil && st.Phase == Open {

@@ -136,6 +136,15 @@ func TestRollback(t *testing.T) {
 	wantCode(t, pl.on(t, "m1").Run(t.Context(), p, "m1"), fail.Unsafe, "rolled back", "make a new one")
 }
 
+func TestFinalHintNamesOwnParty(t *testing.T) {
+	t.Parallel()
+	pl := filePlace(t)
+	p := pl.opened(t, "a m2", "b m1 final", "c m3 after b")
+	together(t, pl, p, "m1", "m2")
+	_, err := pl.on(t, "m2").Rollback(t.Context(), p, "m2")
+	wantCode(t, err, fail.Unsafe, "only go forward", "--party m2")
+}
+
 func TestFinal(t *testing.T) {
 	t.Parallel()
 	pl := filePlace(t)
