@@ -43,7 +43,7 @@ setup: ## install what the tests need besides Go: Debian packages, and as root t
 # Without this every process sleeps for a second when it exits under the race detector, and the tests start hundreds.
 export GORACE = atexit_sleep_ms=0
 # The slowest packages start first, so that no CPU is idle while the last one runs.
-LONGEST = ./cmd/steward ./membership/act ./internal/host/setup
+LONGEST = ./cmd/steward ./integration/tlsway ./membership/act ./internal/host/setup
 test: setup tools build ## everything that can be tested on this machine, with the race detector
 	+$(MAKE) --no-print-directory -j2 test-race test-full
 	@echo; echo "slowest packages:"; cat bin/test-*.log | awk '$$1 == "ok" && $$3 != "(cached)" {print $$3 "\t" $$2}' | sort -rn | head -15
@@ -72,6 +72,7 @@ soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK r
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^Test(MachinesExpired|KilledAtEveryPoint)$$' ./cmd/steward ./membership/pki/certfile
 	STEWARD_SOAK=5m go test -count 1 -run '^TestTLSAPIServer$$' ./membership/health/doctor
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
+	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(WayLayouts|Relaunch)$$' ./integration/tlsway ./internal/host/setup
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -v -run '^TestMeasure$$' ./membership/quiet
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -run '^TestRestore(Killed|KilledEmpty|InGuest)$$' ./cmd/steward

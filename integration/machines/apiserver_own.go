@@ -133,6 +133,9 @@ spec:
     - ` + strings.Join(flags, "\n    - ") + `
     image: ` + apiServerImage + `
     name: kube-apiserver
+    resources:
+      requests:
+        cpu: 250m
     volumeMounts:
 ` + mounts.String() + `  hostNetwork: true
   volumes:
