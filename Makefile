@@ -76,6 +76,7 @@ soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK r
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -v -run '^TestMeasure$$' ./membership/quiet
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -run '^TestRestore(Killed|KilledEmpty|InGuest)$$' ./cmd/steward
+	STEWARD_SOAK=5m go test -count 1 -timeout 4h -v -run '^Test(Killed.+|RolledBack|MemberCrashes|CrashInRestart)$$' ./integration/tlsway
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m go test -race -count 1 -timeout 2h \
 	  -run 'TestExact|TestAnyCover|TestStorm|TestRandom' ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
 lint: bin/tools/golangci-lint ## golangci-lint, which also checks the import rules
