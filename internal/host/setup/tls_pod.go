@@ -2,6 +2,7 @@ package setup
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"maps"
 	"net"
@@ -175,6 +176,6 @@ func (t *tlsEdit) portTaken(port string) bool {
 	if t.m.Root != "/" { // its network is not this process's
 		return false
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:"+port)
+	l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:"+port)
 	return err != nil || l.Close() != nil
 }
