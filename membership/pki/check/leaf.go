@@ -123,7 +123,7 @@ func (j *judge) judgeNames(leaf *x509.Certificate, v Verifier) {
 	switch {
 	case j.Gateway && len(v.AllowedCNs)+len(v.AllowedHosts) > 0:
 		// The gateway applies the list to the verified chains of its server, and verifies none.
-		j.failf("not-allowed", "if no client needs the gateway, set enable-grpc-gateway to false",
+		j.failf("not-allowed", "ignore this if no client needs the gateway; otherwise remove that list",
 			"etcd's HTTP gateway does not work with an allowed-hostname or allowed-cn for clients")
 	case len(v.AllowedCNs) > 0 && !slices.Contains(v.AllowedCNs, leaf.Subject.CommonName):
 		j.failf("not-allowed", widen, "common name %q is not in etcd's allowed-cn (%s)",
