@@ -203,8 +203,8 @@ func (r *run) awaitRefusal(pattern string) string {
 
 func (r *run) resume(command string) { r.commands[r.refused] = r.typeOn(r.refused, command) }
 
-// finish waits until all commands have succeeded. The API server may be unready only for its own restarts.
-func (r *run) finish(restarts int) {
+// awaitEnd waits until all commands have succeeded.
+func (r *run) awaitEnd() {
 	t := r.t
 	t.Helper()
 	lab.Eventually(t, patience, "the end of the plan", func() (err error) {
@@ -223,6 +223,13 @@ func (r *run) finish(restarts int) {
 			t.Errorf("%s restarted a kubelet that works", p.Name)
 		}
 	}
+}
+
+// finish is awaitEnd. The API server may be unready only for its own restarts.
+func (r *run) finish(restarts int) {
+	t := r.t
+	t.Helper()
+	r.awaitEnd()
 	r.server.WaitReady(t)
 	for _, o := range r.outages() {
 		switch t.Logf("the API server was not ready %v", o); {
