@@ -35,7 +35,10 @@ func startDelay(ports []int, exempt ...netip.AddrPort) (delay, error) {
 	table := c.AddTable(&nftables.Table{
 		Family: nftables.TableFamilyINet, Name: tablePrefix(ports[0]) + rand.Text()[:8],
 	})
-	set := &nftables.Set{Table: table, Name: "ports", KeyType: nftables.TypeInetService, HasTimeout: true}
+	set := &nftables.Set{
+		ID:    1, // otherwise the library increments a global counter, without a lock
+		Table: table, Name: "ports", KeyType: nftables.TypeInetService, HasTimeout: true,
+	}
 	var elements []nftables.SetElement
 	for _, p := range ports {
 		elements = append(elements, nftables.SetElement{Key: encodePort(uint16(p)), Timeout: delayExpiry})
