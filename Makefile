@@ -9,7 +9,7 @@ SHELL    = /bin/bash -o pipefail
 TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen kube-apiserver kubelet)
 KUBE     = k8s.io/component-base/version.git
 
-.PHONY: help build check tools setup test test-race test-full soak demo bench lint lint-rules fmt count install tarball clean
+.PHONY: help build check tools setup test test-race test-full test-load soak demo bench lint lint-rules fmt count install tarball clean
 help: ## list the targets
 	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 10
 
@@ -43,9 +43,10 @@ setup: ## install what the tests need besides Go: Debian packages, and as root t
 # Without this every process sleeps for a second when it exits under the race detector, and the tests start hundreds.
 export GORACE = atexit_sleep_ms=0
 # The slowest packages start first, so that no CPU is idle while the last one runs.
-LONGEST = ./cmd/steward ./integration/tlsway ./membership/act ./internal/host/setup
+LONGEST = ./cmd/steward ./membership/pki/act ./membership/act ./internal/host/setup
 test: setup tools build ## everything that can be tested on this machine, with the race detector
 	+$(MAKE) --no-print-directory -j2 test-race test-full
+	+$(MAKE) --no-print-directory test-load
 	@echo; echo "slowest packages:"; cat bin/test-*.log | awk '$$1 == "ok" && $$3 != "(cached)" {print $$3 "\t" $$2}' | sort -rn | head -15
 # The tests pass damaged files to bbolt, which trusts its pages: without checkptr that is an error to catch, not the end
 # of the process. -trimpath: packages that one clone compiled are reused by the next. -count=1: Go's cache does not know
@@ -53,7 +54,7 @@ test: setup tools build ## everything that can be tested on this machine, with t
 test-race:
 	@mkdir -p bin
 	go test -p $$(($$(nproc) + 1)) -count=1 -race -trimpath -vet=all -gcflags=go.etcd.io/bbolt/...=-d=checkptr=0 \
-	  -timeout 80m $(LONGEST) ./... | tee bin/test-race.log
+	  -timeout 80m $(LONGEST) $$(go list ./... | grep -v $(LOAD)) | tee bin/test-race.log
 # The two longest tests in full, without the race detector, which would multiply their time. They use the CPU while the
 # others wait. The first one starts no server, so its result can be cached.
 FULL = -trimpath -timeout 40m -run '^(TestEveryFlipIsFound|TestExact)$$'
@@ -61,6 +62,11 @@ test-full:
 	@mkdir -p bin
 	nice -n 5 go test $(FULL) ./backup | tee bin/test-full.log
 	nice -n 5 go test -count=1 $(FULL) ./backup/rebuild | tee -a bin/test-full.log
+# Machines under 200 writes a second would starve the other tests. They run programs that have no race detector.
+LOAD = integration/tlsway
+test-load:
+	@mkdir -p bin
+	CGO_ENABLED=0 go test -count=1 -trimpath -timeout 30m ./$(LOAD) | tee bin/test-load.log
 SOAK ?= 8
 soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK rounds of the random histories and storms, longer and each with a new seed, which a failure prints
 	STEWARD_SOAK=5m go test -race -count 1 -timeout 1h -run '^TestRealKubelet' ./cmd/steward
@@ -72,7 +78,7 @@ soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK r
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^Test(MachinesExpired|KilledAtEveryPoint)$$' ./cmd/steward ./membership/pki/certfile
 	STEWARD_SOAK=5m go test -count 1 -run '^TestTLSAPIServer$$' ./membership/health/doctor
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
-	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(WayLayouts|Relaunch)$$' ./integration/tlsway ./internal/host/setup
+	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(Way.+|Relaunch)$$' ./integration/tlsway ./internal/host/setup
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -v -run '^TestMeasure$$' ./membership/quiet
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -run '^TestRestore(Killed|KilledEmpty|InGuest)$$' ./cmd/steward

@@ -58,7 +58,7 @@ func newWay(t *testing.T, l layout) *way {
 	l.etcd.PlainHTTP, l.etcd.Machines = true, w.net.Machines[:3]
 	// With the default, an overloaded host causes elections, which fail writes. More makes each stop slower.
 	l.etcd.Settings = map[string]string{
-		"election-timeout": fmt.Sprint(lab.Busy(1500 * time.Millisecond).Milliseconds()),
+		"election-timeout": fmt.Sprint(lab.Busy(2 * time.Second).Milliseconds()),
 	}
 	w.cluster = machines.Etcd(t, w.net, l.etcd)
 	if l.docker {

@@ -1,6 +1,7 @@
 package act
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -301,7 +302,7 @@ func (m *machine) checkFree(urls []string) error {
 		if err != nil || slices.Contains(m.etcd.URLs("listen-peer-urls"), raw) {
 			continue
 		}
-		l, err := net.Listen("tcp", u.Host)
+		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", u.Host)
 		if err != nil {
 			return fail.Refused(fmt.Errorf("the second peer port is not free: %w", err),
 				"choose another one with --peer-port")
