@@ -138,7 +138,7 @@ func explainConnection(e Endpoint, err error) error {
 			"pass the CA of etcd's certificates with --cacert; on kubeadm: /etc/kubernetes/pki/etcd/ca.crt"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		err, hint = explainExpired(invalid.Cert),
-			"renew etcd's certificate (steward tls issue, on its host), or set this host's clock"
+			"renew etcd's certificate (steward tls recover, on its host), or set this host's clock"
 	case errors.As(err, &host):
 		err, hint = fmt.Errorf("the server certificate is not valid for this name: %w", host),
 			"use a name or an address that is in the certificate"

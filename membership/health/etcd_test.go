@@ -329,7 +329,9 @@ func TestExpired(t *testing.T) {
 		Endpoints: c.Endpoints(),
 		TLS:       lab.ClientTLS(t, ca, ca.Issue(t, "client", time.Now().Add(3*24*time.Hour))),
 	}
-	finds(t, a, nil, finding{Critical, "certificate", "shown by " + c.Endpoint(0), "has expired", "renew"})
-	finds(t, a, nil, finding{Critical, NoAnswer, "", "server certificate expired at", "doctor"})
-	finds(t, a, nil, finding{Critical, "certificate", "shown by this client", "expires in 2 days", "renew"})
+	finds(t, a, nil,
+		finding{Critical, "certificate", "shown by " + c.Endpoint(0), "has expired", "tls recover"})
+	finds(t, a, nil, finding{Critical, NoAnswer, "", "server certificate expired at", "tls recover"})
+	finds(t, a, nil,
+		finding{Critical, "certificate", "shown by this client", "expires in 2 days", "tls issue"})
 }

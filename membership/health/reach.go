@@ -15,12 +15,16 @@ import (
 func (j *judge) reach() {
 	refused := slices.ContainsFunc(j.View.Answers, func(a probe.Answer) bool { return a.AuthRefused })
 	if len(j.up) == 0 && !refused {
-		j.add(Critical, NoAnswer, 0, Finding{
-			Text: "no member answers", Evidence: j.View.Silence(),
-			Next: steps("on each master: steward doctor",
-				"if no member can be started and a data directory is left, on its machine: "+restoreSurvivor,
-				when("if none is left", j.advice.Recover())),
-		})
+		next := steps("on each master: steward doctor",
+			"if no member can be started and a data directory is left, on its machine: "+restoreSurvivor,
+			when("if none is left", j.advice.Recover()))
+		if slices.ContainsFunc(j.View.Answers, func(a probe.Answer) bool {
+			return len(a.Certificates) > 0 && j.Now.After(a.Certificates[0].NotAfter)
+		}) { // the members run, and need no restore
+			next = "restart nothing: steward tls recover"
+		}
+		j.add(Critical, NoAnswer, 0,
+			Finding{Text: "no member answers", Evidence: j.View.Silence(), Next: next})
 	}
 	for i := range j.View.Answers {
 		j.endpoint(&j.View.Answers[i])
