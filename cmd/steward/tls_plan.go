@@ -282,6 +282,9 @@ func draftRollout(ctx context.Context, s *session, kind string) (p *plan.Plan, p
 		return nil, "", err
 	}
 	opts.Signer = tlsact.Party(site.Control.Machine, c.ID, members, opts.APIServers)
+	if opts.Signer == membership.Operator {
+		s.note("no member was detected here, so this machine only signs (steward config show)")
+	}
 	origin := membership.Origin{View: v, Host: hostname(), Force: s.String("force")}
 	if p, err = rollout.New(origin, kind, ca, opts); err != nil {
 		return nil, "", err

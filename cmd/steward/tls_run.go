@@ -110,8 +110,9 @@ func runRollout(ctx context.Context, all *plans, r *plan.Runner, p *plan.Plan, p
 	err = part.Run(ctx)
 	part.Close()
 	if err != nil && ctx.Err() != nil {
-		return fail.Hint(err, "repeat this command to resume, or undo it with: steward plan rollback "+p.ID)
-	} else if err != nil {
+		all.note("the plan stays open: repeat this command, or run: steward plan rollback %s", p.ID)
+	}
+	if err != nil {
 		return err
 	}
 	status, err := all.store.Status(ctx, p.ID)
