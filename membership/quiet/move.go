@@ -52,7 +52,11 @@ func (s *Session) moveLeader(ctx context.Context, to uint64, withAll bool) error
 		return err
 	}
 	defer func() { _ = c.Close() }()
-	s.mover.Store(&c.source)
+	source, err := c.sourceAddress(ctx)
+	if err != nil {
+		return err
+	}
+	s.mover.Store(&source)
 	defer s.mover.Store(nil)
 	if !s.o.Off {
 		m := &move{Session: s, link: c, withAll: withAll}
@@ -184,7 +188,11 @@ func (s *Session) assistMove(ctx context.Context, c *link, lease int64) {
 	if answer(phasePrepare, 2*prepareLimit) != (signal{phaseDelay, lease}) {
 		return
 	}
-	exempt := []netip.AddrPort{c.source}
+	source, err := c.sourceAddress(ctx)
+	if err != nil {
+		return
+	}
+	exempt := []netip.AddrPort{source}
 	if mover := s.mover.Load(); mover != nil {
 		exempt = append(exempt, *mover)
 	}

@@ -72,9 +72,8 @@ func (s *Session) warnUnprotected(err error) {
 // A link is a connection to the session's member.
 type link struct {
 	*probe.Conn
-	source    netip.AddrPort // by which a delay exempts it
-	prefix    string         // of the plan's keys
-	endpoints []string       // of the access that it was made with
+	prefix    string   // of the plan's keys
+	endpoints []string // of the access that it was made with
 }
 
 // dialMember connects to the session's member. It ignores the URLs that members advertise, which may still be
@@ -94,15 +93,18 @@ func (s *Session) dialMember(ctx context.Context) (*link, error) {
 		}
 		s.endpoint.Store(int64(i))
 		c.Limit = max(c.Limit, delayExpiry)
-		var p peer.Peer
-		if _, err = pb.NewMaintenanceClient(c).Status(ctx, &pb.StatusRequest{}, grpc.Peer(&p)); err != nil {
-			_ = c.Close()
-			continue
-		}
-		source, _ := netip.ParseAddrPort(p.LocalAddr.String())
-		return &link{c, source, "/steward/quiet/" + s.o.Plan + "/", a.Endpoints}, nil
+		return &link{c, "/steward/quiet/" + s.o.Plan + "/", a.Endpoints}, nil
 	}
 	return nil, err
+}
+
+// sourceAddress returns the address by which a delay exempts the link. It changes whenever gRPC reconnects.
+func (c *link) sourceAddress(ctx context.Context) (netip.AddrPort, error) {
+	var p peer.Peer
+	if _, err := pb.NewMaintenanceClient(c).Status(ctx, &pb.StatusRequest{}, grpc.Peer(&p)); err != nil {
+		return netip.AddrPort{}, err
+	}
+	return netip.ParseAddrPort(p.LocalAddr.String())
 }
 
 // drainWrites returns when the member has answered the writes that it has received. A member applies its

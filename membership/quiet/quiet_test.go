@@ -155,6 +155,36 @@ func TestMoveStartsOver(t *testing.T) {
 	}
 }
 
+// TestMoveAfterReconnect: a link that outlives a restart has another source port. The delay once held the
+// session's own requests then, and so all clients until it expired.
+func TestMoveAfterReconnect(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "3.6", "plaintext", 3, patient)
+	r.startSessions(false)
+	follower, ctx := r.follower(), t.Context()
+	s := r.sessions[follower]
+	s.Close()
+	c, err := s.dialMember(ctx)
+	r.must(err)
+	defer func() { _ = c.Close() }()
+	r.restart(follower)
+	var assisting sync.WaitGroup
+	defer assisting.Wait()
+	assisting.Go(func() {
+		pollUntil(ctx, busyPoll, time.Minute, func() bool {
+			signals, _ := c.readSignals(ctx)
+			phase := signals[phaseKey]
+			if phase.value == phasePrepare {
+				s.assistMove(ctx, c, phase.lease)
+			}
+			return phase.value == phasePrepare
+		})
+	})
+	if r.moveLeader(); len(r.said) > 0 {
+		t.Errorf("warnings: %q", r.said)
+	}
+}
+
 // TestSessionLeavesPlaintext: a plan waits for plaintext clients to go, so the session must not stay one.
 func TestSessionLeavesPlaintext(t *testing.T) {
 	t.Parallel()
