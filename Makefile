@@ -6,7 +6,8 @@ GOBUILD  = CGO_ENABLED=0 go build -trimpath -buildvcs=false
 PREFIX  ?= /usr/local
 T        = integration/tools
 SHELL    = /bin/bash -o pipefail
-TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen kube-apiserver kubelet)
+TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen kwok) $(KUBERNETES)
+KUBERNETES = $(addprefix bin/tools/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet)
 KUBE     = k8s.io/component-base/version.git
 
 .PHONY: help build check tools setup test test-race test-full test-load soak demo bench lint lint-rules fmt count install tarball clean
@@ -19,7 +20,7 @@ build: ## bin/steward and bin/stewardd
 check: lint ## for every edit: vet, lint, and the tests that start no server and no machine
 	go test -short -trimpath ./...
 
-tools: $(TOOLS) ## the real etcd 3.5, 3.6, 3.7, etcdctl, etcdutl, versitygw, MinIO, age, kube-apiserver and kubelet that the tests run
+tools: $(TOOLS) ## the real etcd 3.5, 3.6, 3.7, etcdctl, etcdutl, versitygw, MinIO, age, Kubernetes and kwok that the tests run
 bin/tools/etcd-%: $(T)/etcd-%/go.mod $(T)/etcd-%/go.sum
 	cd $(T)/etcd-$* && $(GOBUILD) -o $(CURDIR)/$@ go.etcd.io/etcd/server/v3
 bin/tools/etcdctl bin/tools/etcdutl: $(T)/etcd-3.7/go.mod $(T)/etcd-3.7/go.sum
@@ -32,9 +33,11 @@ bin/tools/seaweedfs: $(T)/seaweedfs/go.mod $(T)/seaweedfs/go.sum # for soak alon
 	cd $(T)/seaweedfs && $(GOBUILD) -o $(CURDIR)/$@ github.com/seaweedfs/seaweedfs/weed
 bin/tools/age bin/tools/age-keygen: $(T)/age/go.mod $(T)/age/go.sum
 	cd $(T)/age && $(GOBUILD) -o $(CURDIR)/$@ filippo.io/age/cmd/$(@F)
-bin/tools/kube-apiserver bin/tools/kubelet: $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum
+$(KUBERNETES): $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum
 	cd $(T)/kubernetes && $(GOBUILD) -ldflags '-s -w -X $(KUBE)Version=v1.36.3 -X $(KUBE)Major=1 -X $(KUBE)Minor=36' \
 	  -o $(CURDIR)/$@ k8s.io/kubernetes/cmd/$(@F)
+bin/tools/kwok: $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum
+	cd $(T)/kubernetes && $(GOBUILD) -ldflags '-s -w' -o $(CURDIR)/$@ sigs.k8s.io/kwok/cmd/kwok
 bin/tools/golangci-lint: $(T)/golangci-lint/go.mod $(T)/golangci-lint/go.sum
 	cd $(T)/golangci-lint && $(GOBUILD) -o $(CURDIR)/$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
