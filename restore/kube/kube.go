@@ -1,0 +1,77 @@
+// Package kube reads the objects of Kubernetes as etcd stores them, without an API server.
+//
+// A decoded object equals what an API server of the same version serves. An object that is encrypted,
+// damaged or of an unknown type is still listed: only decoding it fails. Memory does not grow with the number
+// of objects.
+package kube
+
+import "etcd-steward/internal/term"
+
+// A Type is a resource of the API.
+type Type struct {
+	Group   string `json:"group,omitempty"`
+	Version string `json:"version,omitempty"`
+	// Kind is empty if only the keys of the type are known.
+	Kind string `json:"kind,omitempty"`
+	// Resource is the plural name in lower case.
+	Resource   string   `json:"resource"`
+	Namespaced bool     `json:"namespaced"`
+	ShortNames []string `json:"-"`
+	// Singular is empty if it is Kind in lower case.
+	Singular   string   `json:"-"`
+	Categories []string `json:"-"`
+	// Custom reports that a CustomResourceDefinition defines the type.
+	Custom bool `json:"-"`
+}
+
+// String returns a name that kubectl accepts, such as "pods" or "deployments.apps". It is safe to print.
+func (t Type) String() string { return t.Ref("", "").Type() }
+
+// APIVersion returns the apiVersion of the type's objects.
+func (t Type) APIVersion() string {
+	if t.Group == "" {
+		return t.Version
+	}
+	return t.Group + "/" + t.Version
+}
+
+// Ref returns the reference to an object of the type.
+func (t Type) Ref(namespace, name string) Ref {
+	return Ref{Group: t.Group, Resource: t.Resource, Namespace: namespace, Name: name}
+}
+
+// A Ref names an object, in any version of its type.
+type Ref struct {
+	Group     string `json:"group,omitempty"`
+	Resource  string `json:"resource"`
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+}
+
+// Is reports whether the object is of a type.
+func (r Ref) Is(group, resource string) bool { return r.Resource == resource && r.Group == group }
+
+// Type returns the name of the object's type, as Type.String does.
+func (r Ref) Type() string {
+	if r.Group == "" {
+		return term.Clean(r.Resource)
+	}
+	return term.Clean(r.Resource + "." + r.Group)
+}
+
+// String returns the arguments that name the object for kubectl, such as "deployments.apps/web -n shop". It
+// is safe to print and to paste into a shell. It is empty for the zero Ref.
+func (r Ref) String() string {
+	if r == (Ref{}) {
+		return ""
+	}
+	s := r.Type()
+	if r.Name != "" {
+		s += "/" + term.Clean(r.Name)
+	}
+	s = term.ShellWord(s)
+	if r.Namespace != "" {
+		s += " -n " + term.ShellWord(term.Clean(r.Namespace))
+	}
+	return s
+}
