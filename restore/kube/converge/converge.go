@@ -1,0 +1,256 @@
+// Package converge judges whether an object has reached its specification, and names the component that it
+// waits for. It uses kstatus, with rules of its own where kstatus calls a broken object current or a resting
+// one unfinished. It reads no clock and does no I/O.
+package converge
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/tree"
+)
+
+// The IDs of the checks.
+const (
+	Check           = "converged"
+	CheckNamespace  = "namespace-stuck"
+	CheckAPIService = "api-service"
+	CheckCSR        = "csr-pending"
+	CheckVolume     = "volume"
+)
+
+// Reasons that callers act on.
+const (
+	NotObserved    = "NotObserved"    // the controller has not seen the current specification
+	NotScheduled   = "NotScheduled"   // no scheduler has seen the pod
+	ReplicaFailure = "ReplicaFailure" // the API server rejects the controller's pods
+	Crashing       = "CrashLoopBackOff"
+	NoNodes        = "NoNodes" // a DaemonSet has lost all its nodes
+)
+
+// An Env is what Judge cannot read from the object. The zero value is valid.
+type Env struct {
+	// Kubectl returns a quoted command line. The default calls kubectl without a kubeconfig.
+	Kubectl func(args ...string) string
+	// Resource is the plural name of the object's type. The default is derived from its kind.
+	Resource string
+	// LateBinding has the storage classes whose binding mode is WaitForFirstConsumer.
+	LateBinding map[string]bool
+}
+
+// Command returns the kubectl command line that applies verb to an object, or to its type if it has no name.
+func (e Env) Command(verb string, ref kube.Ref, flags ...string) string {
+	// In TYPE/NAME, a name that begins with a dash cannot pass for a flag.
+	args := append(strings.Fields(verb), strings.TrimSuffix(ref.Type()+"/"+ref.Name, "/"))
+	if ref.Namespace != "" {
+		args = append(args, "-n", ref.Namespace)
+	}
+	args = append(args, flags...)
+	if e.Kubectl != nil {
+		return e.Kubectl(args...)
+	}
+	for i := range args {
+		args[i] = term.ShellWord(args[i])
+	}
+	return "kubectl " + strings.Join(args, " ")
+}
+
+// A subject is an object that is being judged.
+type subject struct {
+	tree.Map
+	ref kube.Ref
+	env Env
+}
+
+type rule struct {
+	check string
+	judge func(subject) finding.Finding
+}
+
+func ruleOf(group, resource string) (rule, bool) {
+	switch group + "/" + resource {
+	case "/pods":
+		return rule{Check, judgePod}, true
+	case "/replicationcontrollers", "apps/replicasets", "apps/deployments", "apps/statefulsets",
+		"apps/daemonsets":
+		return rule{Check, judgeWorkload}, true
+	case "batch/jobs":
+		return rule{Check, judgeJob}, true
+	case "/namespaces":
+		return rule{CheckNamespace, judgeNamespace}, true
+	case "/persistentvolumeclaims":
+		return rule{CheckVolume, judgeClaim}, true
+	case "/persistentvolumes":
+		return rule{CheckVolume, judgeVolume}, true
+	case "storage.k8s.io/volumeattachments":
+		return rule{CheckVolume, judgeAttachment}, true
+	case "apiregistration.k8s.io/apiservices":
+		return rule{CheckAPIService, judgeAPIService}, true
+	case "certificates.k8s.io/certificatesigningrequests":
+		return rule{CheckCSR, judgeCSR}, true
+	case "apiextensions.k8s.io/customresourcedefinitions":
+		return rule{Check, func(s subject) finding.Finding { return s.kstatus(finding.APIServer) }}, true
+	}
+	if Custom(group) {
+		return rule{Check, judgeCustom}, true
+	}
+	return rule{Check, func(subject) finding.Finding { return done("exists") }}, false
+}
+
+// Custom reports whether an API group is not one of Kubernetes' own.
+func Custom(group string) bool {
+	if name, ok := strings.CutSuffix(group, ".k8s.io"); ok {
+		return !slices.Contains([]string{
+			"admissionregistration", "apiextensions", "apiregistration", "authentication", "authorization",
+			"certificates", "coordination", "discovery", "events", "flowcontrol.apiserver", "internal.apiserver",
+			"networking", "node", "rbac.authorization", "resource", "scheduling", "storage", "storagemigration",
+		}, name)
+	}
+	return strings.Contains(group, ".")
+}
+
+// Judges reports whether objects of a type have a state to converge to. All others only have to exist.
+func Judges(group, resource string) bool {
+	_, ok := ruleOf(group, resource)
+	return ok
+}
+
+// Judge returns the state of an object. It does not change u.
+func Judge(u *unstructured.Unstructured, env Env) finding.Finding {
+	guess, _ := meta.UnsafeGuessKindToResource(u.GroupVersionKind())
+	s := subject{Map: u.Object, env: env, ref: kube.Ref{
+		Group: guess.Group, Resource: cmp.Or(env.Resource, guess.Resource),
+		Namespace: u.GetNamespace(), Name: u.GetName(),
+	}}
+	r, _ := ruleOf(s.ref.Group, s.ref.Resource)
+	if s.Text("metadata.deletionTimestamp") != "" && r.check != CheckNamespace {
+		r.judge = judgeDeletion
+	}
+	f := r.judge(s)
+	f.Check, f.Object = r.check, s.ref
+	if f.Component == finding.Kubelet {
+		f.Node = s.Text("spec.nodeName")
+	}
+	if f.State != finding.OK && f.Next == "" {
+		f.Next = env.Command("describe", s.ref)
+	}
+	return f.Clean()
+}
+
+// Blame attributes the finding of an owner to the component that holds up one of its dependents. An owner
+// that has a cause of its own is returned unchanged.
+func Blame(owner, dependent finding.Finding) finding.Finding {
+	if !WaitsForDependents(owner) || !dependent.State.Blocks() {
+		return owner
+	}
+	if dependent.State == finding.Failed {
+		owner.State = finding.Failed
+	}
+	owner.Component, owner.Reason, owner.Next = dependent.Component, dependent.Reason, dependent.Next
+	cause := dependent.Object.Type() + "/" + dependent.Object.Name + ": " + dependent.Message
+	owner.Evidence = slices.Concat(owner.Evidence, []string{cause}, dependent.Evidence)
+	return owner.Clean()
+}
+
+// WaitsForDependents reports whether the state of the objects that f's object owns can explain f.
+func WaitsForDependents(f finding.Finding) bool {
+	return f.State.Blocks() && f.Reason != NotObserved && f.Reason != ReplicaFailure
+}
+
+func done(message string) finding.Finding { return finding.Finding{State: finding.OK, Message: message} }
+
+func waiting(c finding.Component, reason, message string, evidence ...string) finding.Finding {
+	return finding.Finding{
+		State: finding.Waiting, Component: c, Reason: reason, Message: message, Evidence: evidence,
+	}
+}
+
+func failed(c finding.Component, reason, message string, evidence ...string) finding.Finding {
+	f := waiting(c, reason, message, evidence...)
+	f.State = finding.Failed
+	return f
+}
+
+func noted(c finding.Component, reason, message string, evidence ...string) finding.Finding {
+	f := waiting(c, reason, message, evidence...)
+	f.State = finding.Note
+	return f
+}
+
+// kstatus returns the verdict of kstatus, attributed to c.
+func (s subject) kstatus(c finding.Component) finding.Finding {
+	result, err := status.Compute(&unstructured.Unstructured{Object: s.Map})
+	if err != nil {
+		return failed(c, unreadable, "status cannot be interpreted", err.Error())
+	}
+	if result.Status == status.CurrentStatus {
+		return done("converged")
+	}
+	f := waiting(c, "", "not ready", result.Message)
+	if len(result.Conditions) > 0 {
+		f.Reason = result.Conditions[0].Reason
+	}
+	if result.Status == status.FailedStatus {
+		f.State = finding.Failed
+	}
+	return f
+}
+
+const unreadable = "UnreadableStatus"
+
+func (s subject) unobserved(c finding.Component) (finding.Finding, bool) {
+	want, seen := s.Int("metadata.generation"), s.Int("status.observedGeneration")
+	if seen >= want {
+		return finding.Finding{}, false
+	}
+	return waiting(c, NotObserved, "the controller has not seen the current specification",
+		fmt.Sprintf("generation %d, observedGeneration %d", want, seen)), true
+}
+
+func judgeDeletion(s subject) finding.Finding {
+	finalizers := s.Texts("metadata.finalizers")
+	if len(finalizers) == 0 && s.ref.Type() == "pods" {
+		return waiting(finding.Kubelet, "Terminating", "the kubelet has not stopped the deleted pod")
+	}
+	f := waiting(finding.ControllerManager, "Terminating", "deletion has not finished")
+	for _, name := range finalizers {
+		f.Evidence = append(f.Evidence, "finalizer "+name)
+		if name != "orphan" && name != "foregroundDeletion" && !strings.Contains(name, "kubernetes.io/") {
+			f.Component = finding.Controller
+		}
+	}
+	return f
+}
+
+func judgeCustom(s subject) finding.Finding {
+	if s.Bool("spec.suspend") || s.Bool("spec.paused") {
+		return done("suspended")
+	}
+	if _, counted := s.Get("status.observedGeneration").(int64); counted {
+		if f, lags := s.unobserved(finding.Controller); lags {
+			return f
+		}
+	}
+	// Some controllers keep a string in observedGeneration, which kstatus rejects.
+	s.Map = maps.Clone(s.Map)
+	s.Map["status"] = map[string]any{"conditions": s.Get("status.conditions")}
+	f := s.kstatus(finding.Controller)
+	available := s.Condition("Available")
+	switch {
+	case f.Reason == unreadable:
+		return done("exists; its conditions follow no convention")
+	case f.State == finding.OK && available.Status == "False" && !s.Condition("Ready").True():
+		return waiting(finding.Controller, available.Reason, "not available", available.String())
+	}
+	return f
+}
