@@ -6,11 +6,11 @@ GOBUILD  = CGO_ENABLED=0 go build -trimpath -buildvcs=false
 PREFIX  ?= /usr/local
 T        = integration/tools
 SHELL    = /bin/bash -o pipefail
-TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen kwok) $(KUBERNETES)
+TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen kwok kubernetes-1.34) $(KUBERNETES)
 KUBERNETES = $(addprefix bin/tools/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet)
 KUBE     = k8s.io/component-base/version.git
 
-.PHONY: help build check tools setup test test-race test-full test-load soak demo bench lint lint-rules fmt count install tarball clean
+.PHONY: help build check tools setup test test-race test-full test-load test-kube soak demo bench lint lint-rules fmt count install tarball clean
 help: ## list the targets
 	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 10
 
@@ -36,6 +36,8 @@ bin/tools/age bin/tools/age-keygen: $(T)/age/go.mod $(T)/age/go.sum
 $(KUBERNETES): $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum
 	cd $(T)/kubernetes && $(GOBUILD) -ldflags '-s -w -X $(KUBE)Version=v1.36.3 -X $(KUBE)Major=1 -X $(KUBE)Minor=36' \
 	  -o $(CURDIR)/$@ k8s.io/kubernetes/cmd/$(@F)
+bin/tools/kubernetes-1.34:
+	@$(T)/kubernetes/older 1.34.3 $@
 bin/tools/kwok: $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum
 	cd $(T)/kubernetes && $(GOBUILD) -ldflags '-s -w' -o $(CURDIR)/$@ sigs.k8s.io/kwok/cmd/kwok
 bin/tools/golangci-lint: $(T)/golangci-lint/go.mod $(T)/golangci-lint/go.sum
@@ -48,7 +50,7 @@ export GORACE = atexit_sleep_ms=0
 # The slowest packages start first, so that no CPU is idle while the last one runs.
 LONGEST = ./cmd/steward ./membership/pki/act ./membership/act ./internal/host/setup
 test: setup tools build ## everything that can be tested on this machine, with the race detector
-	+$(MAKE) --no-print-directory -j2 test-race test-full
+	+$(MAKE) --no-print-directory -j2 test-race test-full test-kube
 	+$(MAKE) --no-print-directory test-load
 	@echo; echo "slowest packages:"; cat bin/test-*.log | awk '$$1 == "ok" && $$3 != "(cached)" {print $$3 "\t" $$2}' | sort -rn | head -15
 # The tests pass damaged files to bbolt, which trusts its pages: without checkptr that is an error to catch, not the end
@@ -57,7 +59,7 @@ test: setup tools build ## everything that can be tested on this machine, with t
 test-race:
 	@mkdir -p bin
 	go test -p $$(($$(nproc) + 1)) -count=1 -race -trimpath -vet=all -gcflags=go.etcd.io/bbolt/...=-d=checkptr=0 \
-	  -timeout 80m $(LONGEST) $$(go list ./... | grep -v $(LOAD)) | tee bin/test-race.log
+	  -timeout 80m $(LONGEST) $$(go list ./... | grep -v -e $(LOAD) -e $(DRILLS)) | tee bin/test-race.log
 # The two longest tests in full, without the race detector, which would multiply their time. They use the CPU while the
 # others wait. The first one starts no server, so its result can be cached.
 FULL = -trimpath -timeout 40m -run '^(TestEveryFlipIsFound|TestExact)$$'
@@ -70,6 +72,11 @@ LOAD = integration/tlsway
 test-load:
 	@mkdir -p bin
 	CGO_ENABLED=0 go test -count=1 -trimpath -timeout 30m ./$(LOAD) | tee bin/test-load.log
+# The drills on control planes run the built programs too. They mostly wait, so they follow test-full beside test-race.
+DRILLS = integration/kubedrill
+test-kube:
+	@mkdir -p bin
+	CGO_ENABLED=0 go test -count=1 -trimpath -timeout 40m ./$(DRILLS) | tee bin/test-kube.log
 SOAK ?= 8
 soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK rounds of the random histories and storms, longer and each with a new seed, which a failure prints
 	STEWARD_SOAK=5m go test -race -count 1 -timeout 1h -run '^TestRealKubelet' ./cmd/steward
@@ -86,6 +93,8 @@ soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK r
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -run '^TestRestore(Killed|KilledEmpty|InGuest)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 4h -v -run '^Test(Killed.+|RolledBack|MemberCrashes|CrashInRestart)$$' ./integration/tlsway
+	STEWARD_SOAK=5m STEWARD_KUBERNETES=1.36 go test -count 1 -timeout 2h -v ./$(DRILLS)
+	STEWARD_SOAK=5m STEWARD_KUBERNETES=1.34 go test -count 1 -timeout 2h -v ./$(DRILLS)
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m go test -race -count 1 -timeout 2h \
 	  -run 'TestExact|TestAnyCover|TestStorm|TestRandom' ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
 lint: bin/tools/golangci-lint ## golangci-lint, which also checks the import rules
