@@ -83,6 +83,27 @@ func EncryptionOn(m *host.Machine) (*Encryption, error) {
 	return e, nil
 }
 
+// ParseEncryption reads the keys of an EncryptionConfiguration. It fails if the text configures nothing.
+func ParseEncryption(file string, text []byte) (*Encryption, error) {
+	e := newEncryption(file)
+	var c encryptionConfig
+	if yaml.Unmarshal(text, &c) != nil || len(c.Resources) == 0 {
+		return nil, fmt.Errorf("parse %s: not an EncryptionConfiguration", file)
+	}
+	return e, e.addKeys(file, text)
+}
+
+// Merge adds the keys of other that e does not have.
+func (e *Encryption) Merge(other *Encryption) {
+	for name, secrets := range other.keys {
+		for _, secret := range secrets {
+			if !slices.ContainsFunc(e.keys[name], func(s []byte) bool { return bytes.Equal(s, secret) }) {
+				e.keys[name] = append(e.keys[name], secret)
+			}
+		}
+	}
+}
+
 func (e *Encryption) addKeys(file string, text []byte) error {
 	var c encryptionConfig
 	if yaml.Unmarshal(text, &c) != nil { // its error could quote a key
@@ -151,17 +172,42 @@ func (e *Encryption) Decrypt(key, value []byte) error {
 	case string(parts[0]) == "kms":
 		return nil
 	}
-	provider, secrets := string(parts[0]), e.keys[string(bytes.Join(parts[:3], []byte(":")))]
-	if secrets == nil {
+	switch _, err := e.Open(key, value); {
+	case errors.Is(err, ErrNoKey):
 		return fmt.Errorf("%s is encrypted with the key %s of %s, which %s does not have", key, parts[2],
-			provider, e.owner)
+			parts[0], e.owner)
+	case err != nil:
+		return fmt.Errorf("%s cannot be decrypted with %s's key %s of %s", key, e.owner, parts[2], parts[0])
 	}
-	for _, secret := range secrets {
-		if plain, err := decrypt(provider, secret, key, parts[3]); err == nil && isObject(plain) {
-			return nil
+	return nil
+}
+
+// EncryptedWith returns the provider of an encrypted value, and the name of its key or of its key management
+// service. Both are empty for other values.
+func EncryptedWith(value []byte) (provider, name string) {
+	if parts := splitEncrypted(value); len(parts) == 4 && len(parts[0]) > 0 {
+		return string(parts[0]), string(parts[2])
+	}
+	return "", ""
+}
+
+// ErrNoKey is returned if no key has the provider and the name that a value asks for.
+var ErrNoKey = errors.New("key not found")
+
+// Open returns the plain text of the encrypted value of an etcd key.
+func (e *Encryption) Open(key, value []byte) ([]byte, error) {
+	parts := splitEncrypted(value)
+	if len(parts) < 4 {
+		return nil, ErrNoKey
+	}
+	failure := ErrNoKey
+	for _, secret := range e.keys[string(bytes.Join(parts[:3], []byte(":")))] {
+		if plain, err := decrypt(string(parts[0]), secret, key, parts[3]); err == nil && isObject(plain) {
+			return plain, nil
 		}
+		failure = errDecrypt
 	}
-	return fmt.Errorf("%s cannot be decrypted with %s's key %s of %s", key, e.owner, parts[2], provider)
+	return nil, failure
 }
 
 // isObject reports whether a text begins as Kubernetes' protobuf, JSON or CBOR does. CBC has no
@@ -202,7 +248,17 @@ func decrypt(provider string, secret, key, data []byte) ([]byte, error) {
 		}
 		plain := make([]byte, len(data)-aes.BlockSize)
 		cipher.NewCBCDecrypter(block, data[:aes.BlockSize]).CryptBlocks(plain, data[aes.BlockSize:])
-		return plain, nil
+		return trimPadding(plain)
 	}
 	return nil, fmt.Errorf("unknown provider %s", provider)
+}
+
+// trimPadding removes the padding of PKCS #7 from at least one block.
+func trimPadding(padded []byte) ([]byte, error) {
+	n := padded[len(padded)-1]
+	plain, ok := bytes.CutSuffix(padded, bytes.Repeat([]byte{n}, int(n)))
+	if !ok || n == 0 || n > aes.BlockSize {
+		return nil, errDecrypt
+	}
+	return plain, nil
 }
