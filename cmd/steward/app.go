@@ -58,6 +58,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 				memberMoveLeaderCommand()),
 			healthCommand(),
 			tlsGroup(),
+			kubeGroup(),
 			group("keys", "read keys at any restore point, without restoring anything", keysGetCommand(),
 				keysHistoryCommand(), keysDiffCommand()),
 			group("plan", "list, resume and roll back multi-host plans", planListCommand(), planShowCommand(),

@@ -1,0 +1,151 @@
+// Package keyring finds the keys of Kubernetes' encryption at rest: in files, on this machine, and in every
+// version of a repository's node kits. It reads the next of them only when the keys so far have failed.
+package keyring
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/kits"
+	"etcd-steward/internal/host"
+)
+
+// maxFile bounds an EncryptionConfiguration.
+const maxFile = 1 << 20
+
+// Options say where keys are searched, in this order.
+type Options struct {
+	// Given are the keys that the user has passed; nil if none.
+	Given *kit.Encryption
+	// Root is the root directory of this machine; "" skips the machine.
+	Root string
+	// Repo has the node kits, which Identities decrypt; nil skips the kits.
+	Repo       *repo.Repo
+	Identities []age.Identity
+	// Note reports where a key was found, and what could not be searched.
+	Note func(format string, a ...any)
+}
+
+// A Keyring is a kube.Decrypter. It is safe for concurrent use.
+type Keyring struct {
+	mu      sync.Mutex
+	keys    *kit.Encryption // nil until the first ones are loaded
+	pending []location
+	note    func(format string, a ...any)
+	warned  map[string]bool
+}
+
+// location may have keys, or lead to further locations.
+type location struct {
+	name string
+	host string // one warning for all kits of a host is enough
+	load func() (*kit.Encryption, error)
+}
+
+// ReadFile reads an EncryptionConfiguration. The file may be a pipe.
+func ReadFile(name string) (*kit.Encryption, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	text, err := io.ReadAll(io.LimitReader(f, maxFile))
+	if err != nil {
+		return nil, err
+	}
+	return kit.ParseEncryption(name, text)
+}
+
+// New returns a Keyring that reads from the repository until ctx ends.
+func New(ctx context.Context, o Options) *Keyring {
+	k := &Keyring{keys: o.Given, note: o.Note, warned: map[string]bool{}}
+	if o.Root != "" {
+		k.pending = append(k.pending, location{
+			name: "this machine's API server",
+			load: func() (*kit.Encryption, error) { return kit.EncryptionOn(host.Detect(o.Root)) },
+		})
+	}
+	if o.Repo != nil {
+		k.pending = append(k.pending, location{
+			name: "the node kits",
+			load: func() (*kit.Encryption, error) { return nil, k.queueKits(ctx, o) },
+		})
+	}
+	return k
+}
+
+// queueKits adds all versions of all kits, the newest first: only an old one has a retired key.
+func (k *Keyring) queueKits(ctx context.Context, o Options) error {
+	stored := kits.Of(o.Repo.Documents())
+	all, err := stored.All(ctx)
+	slices.SortStableFunc(all, func(a, b *kits.Kit) int { return b.Time().Compare(a.Time()) })
+	for _, listed := range all {
+		k.pending = append(k.pending, location{
+			name: fmt.Sprintf("node kit %s of %s", listed.ID, listed.Host), host: listed.Host,
+			load: func() (*kit.Encryption, error) { return keysOfKit(ctx, stored, listed, o.Identities) },
+		})
+	}
+	return err
+}
+
+func keysOfKit(ctx context.Context, stored kits.Kits, listed *kits.Kit, ids []age.Identity) (
+	*kit.Encryption, error,
+) {
+	trusted, err := stored.Find(ctx, listed.Host, listed.ID) // checks the signature
+	if err != nil {
+		return nil, err
+	}
+	archive, err := stored.Open(ctx, trusted, ids)
+	if err != nil {
+		return nil, err
+	}
+	content, err := kit.Read(archive)
+	if err != nil {
+		return nil, err
+	}
+	return content.Encryption()
+}
+
+// Open returns the plain text of the encrypted value of an etcd key.
+func (k *Keyring) Open(key, value []byte) (plain []byte, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for from := ""; ; from = k.loadNext() {
+		if err = kit.ErrNoKey; k.keys != nil {
+			plain, err = k.keys.Open(key, value)
+		}
+		if err == nil && from != "" {
+			provider, name := kit.EncryptedWith(value)
+			k.note("using %s key %.200q from %s", provider, name, from)
+		}
+		if err == nil || len(k.pending) == 0 {
+			return plain, err
+		}
+	}
+}
+
+// loadNext adds the keys of the next location, and returns its name.
+func (k *Keyring) loadNext() string {
+	next := k.pending[0]
+	k.pending = k.pending[1:]
+	switch keys, err := next.load(); {
+	case err != nil:
+		if next.host == "" || !k.warned[next.host] {
+			k.note("warning: cannot search %s for encryption keys: %v", next.name, err)
+		}
+		k.warned[next.host] = true
+	case k.keys == nil:
+		k.keys = keys
+	case keys != nil:
+		k.keys.Merge(keys)
+	}
+	return next.name
+}

@@ -1,0 +1,228 @@
+package kube
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"path"
+	"strings"
+	"sync"
+
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/revision"
+)
+
+// DefaultPrefix is the default of kube-apiserver's --etcd-prefix.
+const DefaultPrefix = "/registry"
+
+// maxTypes bounds the types that a Reader remembers. The objects of further ones are still listed.
+const maxTypes = 20_000
+
+// A Source returns the keys of a range in order. A KeyValue is valid until the next one.
+type Source func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error]
+
+// A Decrypter opens values that are encrypted at rest. It returns kit.ErrNoKey if it has no key of the name
+// that the value asks for.
+type Decrypter interface {
+	Open(key, value []byte) ([]byte, error)
+}
+
+// Options configure a Reader.
+type Options struct {
+	// Prefix is the API server's --etcd-prefix. If it is empty, Open detects it.
+	Prefix string
+	// Keys may be nil.
+	Keys Decrypter
+}
+
+// A Reader turns keys into objects. It is safe for concurrent use if its Source and its Decrypter are.
+type Reader struct {
+	source  Source
+	keys    Decrypter
+	prefix  string // ends with a slash
+	cluster string
+
+	mu     sync.RWMutex
+	types  []*storedType // built-in ones first
+	byPath map[string]*storedType
+	byName map[Ref]*storedType
+}
+
+// NewReader returns a Reader without a Source, for keys that come from elsewhere. It knows the built-in
+// types, and learns others from the objects that it sees.
+func NewReader(o Options) *Reader {
+	r := &Reader{
+		keys: o.Keys, byPath: map[string]*storedType{}, byName: map[Ref]*storedType{},
+		prefix: strings.TrimSuffix(path.Join("/", cmp.Or(o.Prefix, DefaultPrefix)), "/") + "/",
+	}
+	for _, t := range builtinTypes() {
+		r.addType(t)
+	}
+	return r
+}
+
+// addType remembers a type, unless its path or its name is taken.
+func (r *Reader) addType(t *storedType) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	name := t.Ref("", "")
+	if len(r.types) < maxTypes && r.byPath[t.path] == nil && r.byName[name] == nil {
+		r.types, r.byPath[t.path], r.byName[name] = append(r.types, t), t, t
+	}
+}
+
+// Prefix returns the API server's --etcd-prefix, such as "/registry".
+func (r *Reader) Prefix() string { return path.Clean(r.prefix) }
+
+// ClusterUID returns the UID of the namespace kube-system; "" if that is missing or unreadable.
+func (r *Reader) ClusterUID() string { return r.cluster }
+
+// TypeOf returns the type of an object. Kind and Version are empty if the type is unknown.
+func (r *Reader) TypeOf(ref Ref) Type { return r.typeNamed(ref).Type }
+
+func (r *Reader) typeNamed(ref Ref) *storedType {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if t := r.byName[Ref{Group: ref.Group, Resource: ref.Resource}]; t != nil {
+		return t
+	}
+	if strings.Contains(ref.Group, ".") {
+		return unknownType(ref.Group+"/"+ref.Resource, ref.Namespace != "")
+	}
+	t := unknownType(ref.Resource, ref.Namespace != "")
+	t.Group = ref.Group
+	return t
+}
+
+// unknownType returns what a path alone tells about a type.
+func unknownType(dir string, namespaced bool) *storedType {
+	t := &storedType{path: dir, Type: Type{Resource: dir, Namespaced: namespaced}}
+	if group, resource, ok := strings.Cut(dir, "/"); ok {
+		t.Group, t.Resource, t.Custom = group, resource, true
+	}
+	return t
+}
+
+// Key returns the etcd key of an object. Without a name, it returns the prefix of such keys.
+func (r *Reader) Key(ref Ref) string {
+	key := r.prefix + r.typeNamed(ref).path + "/"
+	if ref.Namespace != "" {
+		key += ref.Namespace + "/"
+	}
+	return key + ref.Name
+}
+
+// splitKey divides a key without its prefix. The name is empty if the key cannot be that of an object.
+func splitKey(key string) (dir, namespace, name string) {
+	dir, name, _ = strings.Cut(key, "/")
+	if dir == "" || strings.Contains(key, "//") {
+		return "", "", ""
+	}
+	// The group of a custom resource always has a dot.
+	if second, rest, _ := strings.Cut(name, "/"); strings.Contains(dir, ".") ||
+		dir == "services" && (second == "specs" || second == "endpoints") {
+		dir, name = dir+"/"+second, rest
+	}
+	if first, rest, ok := strings.Cut(name, "/"); ok {
+		namespace, name = first, rest
+	}
+	return dir, namespace, name
+}
+
+// Object returns the object of a key, which is valid as long as kv is. It reports false for a key that no
+// API server with this prefix writes. The value may be missing, as that of a deletion is.
+func (r *Reader) Object(kv revision.KeyValue) (*Object, bool) {
+	key := string(kv.Key)
+	rest, ok := strings.CutPrefix(key, r.prefix)
+	dir, namespace, name := splitKey(rest)
+	if !ok || name == "" {
+		return nil, false
+	}
+	o := &Object{
+		Key: key, Revision: kv.ModRevision, Created: kv.CreateRevision, Lease: kv.Lease, Size: len(kv.Value),
+		stored: kv.Value, keys: r.keys,
+	}
+	r.mu.RLock()
+	t := r.byPath[dir]
+	r.mu.RUnlock()
+	if t == nil {
+		t = unknownType(dir, namespace != "")
+		o.Ref, o.of = t.Ref(namespace, name), t
+		if t = r.learnType(o); t == nil {
+			return nil, false
+		}
+	}
+	o.Ref, o.of = t.Ref(namespace, name), t
+	return o, true
+}
+
+// learnType completes an unknown type from one of its objects. It returns nil if a type of that name is
+// stored elsewhere: two keys must never have the same Ref.
+func (r *Reader) learnType(o *Object) *storedType {
+	t := *o.of
+	if meta, err := o.Meta(); err == nil {
+		kind := meta.GroupVersionKind()
+		t.Group, t.Version, t.Kind = cmp.Or(t.Group, kind.Group), kind.Version, kind.Kind
+		r.addType(&t)
+	}
+	if r.typeNamed(t.Ref("", "")).path != t.path {
+		return nil
+	}
+	return &t
+}
+
+// Range returns the smallest range of keys that holds all objects of a query.
+func (r *Reader) Range(q Query) keys.Range {
+	span := keys.Prefix(r.prefix)
+	for i, t := range q.Types {
+		ref := t.Ref("", "")
+		if t.Namespaced {
+			ref.Namespace = q.Namespace
+		}
+		one := keys.Prefix(r.Key(ref))
+		if q.Name != "" && t.Namespaced == (ref.Namespace != "") {
+			key := r.Key(ref) + q.Name
+			one = keys.Range{Key: []byte(key), End: []byte(key + "\x00")}
+		}
+		if i == 0 || bytes.Compare(one.Key, span.Key) < 0 {
+			span.Key = one.Key
+		}
+		if i == 0 || bytes.Compare(one.End, span.End) > 0 {
+			span.End = one.End
+		}
+	}
+	return span
+}
+
+// Keys returns the keys of a range from the Source, whether they are objects or not.
+func (r *Reader) Keys(ctx context.Context, span keys.Range) iter.Seq2[revision.KeyValue, error] {
+	return func(yield func(revision.KeyValue, error) bool) {
+		if r.source == nil {
+			yield(revision.KeyValue{}, errors.New("list objects: the reader has no source"))
+			return
+		}
+		for kv, err := range r.source(ctx, span) {
+			if err = cmp.Or(err, ctx.Err()); !yield(kv, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// Objects returns the objects of a query in the order of their keys. An Object is valid until the next one.
+// Errors are those of the Source, and end the iteration. Each call is a pass over the Source.
+func (r *Reader) Objects(ctx context.Context, q Query) iter.Seq2[*Object, error] {
+	return func(yield func(*Object, error) bool) {
+		for kv, err := range r.Keys(ctx, r.Range(q)) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if o, ok := r.Object(kv); ok && q.Matches(o) && !yield(o, nil) {
+				return
+			}
+		}
+	}
+}
