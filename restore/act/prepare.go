@@ -5,25 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 )
 
-const (
-	apiPrefix = "/registry" // kube-apiserver's default --etcd-prefix
-	// testKey is written, read and deleted.
-	testKey = "etcd-steward/restore-test"
-	// keptLeases and keptBytes bound the removed leases that the plan keeps. All of them are in the backup.
-	keptLeases = 20
-	keptBytes  = 2 << 10
-)
+// testKey is written, read and deleted.
+const testKey = "etcd-steward/restore-test"
 
 // prepare makes the restored cluster ready for the control plane. API servers that no longer exist would stay
 // endpoints of the kubernetes service for as long as their leases are there; those that start write new ones.
@@ -76,42 +67,6 @@ func (j restored) disarm(ctx context.Context, conn *probe.Conn) error {
 			return fmt.Errorf("disarm alarm %s: %w", a.GetAlarm(), err)
 		}
 		j.Say("disarmed alarm %s of member %x", a.GetAlarm(), a.GetMemberID())
-	}
-	return nil
-}
-
-// leasePrefix returns where the API servers of a machine keep their leases.
-func leasePrefix(m *host.Machine) string { return objectPrefix(m) + "masterleases/" }
-
-// objectPrefix returns the prefix of all keys of a machine's API servers.
-func objectPrefix(m *host.Machine) string {
-	prefix := apiPrefix
-	for _, p := range m.Part("kube-apiserver") {
-		prefix = "/" + strings.Trim(cmp.Or(p.Settings["etcd-prefix"].Value, apiPrefix), "/")
-	}
-	return strings.TrimSuffix(prefix, "/") + "/"
-}
-
-// removeLeases deletes the leases of API servers, and reports them with their values. They are read at the
-// restored revision, which still has them after an interrupted run.
-func (j restored) removeLeases(ctx context.Context, kv pb.KVClient) error {
-	prefix := leasePrefix(j.machine)
-	from, end := []byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix))
-	old, err := kv.Range(ctx, &pb.RangeRequest{
-		Key: from, RangeEnd: end, Revision: int64(j.basis.NewRevision), Limit: keptLeases,
-	})
-	if err != nil && !isCompacted(err) {
-		return fmt.Errorf("read %s: %w", prefix, err)
-	}
-	removed, room := map[string][]byte{}, keptBytes
-	for _, item := range old.GetKvs() {
-		if room -= len(item.GetKey()) + len(item.GetValue()); room >= 0 {
-			removed[string(item.GetKey())] = item.GetValue()
-		}
-	}
-	j.Output = map[string]any{"removed": removed}
-	if _, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: from, RangeEnd: end}); err != nil {
-		return fmt.Errorf("remove %s: %w", prefix, err)
 	}
 	return nil
 }

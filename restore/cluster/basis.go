@@ -87,10 +87,7 @@ func (b Basis) OtherAPIServers() []string {
 	if b.Trial == nil {
 		return nil
 	}
-	others := slices.DeleteFunc(slices.Clone(b.Trial.MasterLeases), func(at string) bool {
-		return slices.ContainsFunc(slices.Concat(b.Members, b.Old),
-			func(m Member) bool { return m.HasHost(at) })
-	})
+	others := b.foreignServers(b.Trial.MasterLeases)
 	if len(others) == len(b.Trial.MasterLeases) {
 		return nil
 	}
@@ -103,4 +100,22 @@ func (b Basis) Unfenced(late []string) []string {
 	rest.Members = slices.DeleteFunc(slices.Clone(b.Members),
 		func(m Member) bool { return slices.Contains(late, b.Party(m)) })
 	return rest.Outsiders()
+}
+
+// UnfencedMasters returns the masters whose control plane may run during the restore: those that are late or
+// left out, and API servers on other machines. servers are the addresses of the backup's API servers.
+func (b Basis) UnfencedMasters(late, servers []string) []string {
+	others := b.foreignServers(servers)
+	if len(others) == len(servers) && len(servers) <= len(b.Members) {
+		others = nil // the members' own, on another network
+	}
+	return slices.Concat(late, b.Outsiders(), others)
+}
+
+// foreignServers returns the addresses that belong to no member.
+func (b Basis) foreignServers(servers []string) []string {
+	return slices.DeleteFunc(slices.Clone(servers), func(at string) bool {
+		return slices.ContainsFunc(slices.Concat(b.Members, b.Old),
+			func(m Member) bool { return m.HasHost(at) })
+	})
 }

@@ -75,7 +75,7 @@ func Draft(b Basis, o Origin) (plan.Plan, error) {
 	for i := range b.Secondaries {
 		d.add(first, i+1, Prepare, "disarm alarms, and test a write", "")
 	}
-	d.add(first, 0, Prepare, "disarm alarms, remove the leases of old API servers, and test a write", "")
+	d.add(first, 0, Prepare, "disarm alarms, remove stale leases, and test a write", "")
 	d.add(all, 0, Resume, "start the control plane", Prepare)
 	for i, etcd := range b.Etcds() {
 		if !etcd.Empty() {
