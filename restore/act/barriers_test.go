@@ -130,7 +130,9 @@ func TestLeaderLost(t *testing.T) {
 func TestReadyGate(t *testing.T) {
 	var asked atomic.Int32
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/readyz" || asked.Add(1) < 3 {
+		if n := asked.Add(1); n == 1 {
+			w.WriteHeader(http.StatusForbidden) // as until it has loaded its RBAC roles
+		} else if r.URL.Path != "/readyz" || n < 3 {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	}))

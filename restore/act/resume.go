@@ -2,7 +2,6 @@ package act
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,7 +12,8 @@ import (
 	"etcd-steward/internal/probe"
 )
 
-// resume starts the API server, waits until it is ready, and starts the rest of the control plane.
+// resume starts the API server, waits until it is ready, and starts the rest of the control plane. A
+// controller manager that starts earlier is denied access, and exits.
 func (j *job) resume(ctx context.Context) error {
 	all, err := j.inUse()
 	if err != nil {
@@ -53,10 +53,11 @@ func (j *job) inUse() (all []*host.Workload, err error) {
 // one.
 func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
 	began, told := time.Now(), time.Now()
+	var gate readyz.Gate
 	for {
-		why := readyz.Ask(ctx, j.machine, w)
+		why := gate.Ask(ctx, j.machine, w)
 		switch {
-		case why == nil, errors.Is(why, readyz.ErrHidden):
+		case why == nil:
 			j.Say("%s is ready", w.Label())
 			return nil
 		case time.Since(began) > j.pace.Ready:

@@ -61,6 +61,28 @@ func Ask(ctx context.Context, m *host.Machine, w *host.Workload) error {
 	return getPage(ctx, cfg, URL(w)+"/readyz")
 }
 
+// hiddenReady is how long an API server that hides /readyz must serve to count as ready. It begins to serve
+// only after it has connected to etcd.
+const hiddenReady = 15 * time.Second
+
+// A Gate asks one API server repeatedly. The zero value is ready to use.
+type Gate struct{ hiddenSince time.Time }
+
+// Ask is like the function [Ask], but also accepts a server that has denied access for some time. One denial
+// proves nothing: every API server denies access until it has loaded its RBAC roles.
+func (g *Gate) Ask(ctx context.Context, m *host.Machine, w *host.Workload) error {
+	err := Ask(ctx, m, w)
+	switch {
+	case !errors.Is(err, ErrHidden):
+		g.hiddenSince = time.Time{}
+	case g.hiddenSince.IsZero():
+		g.hiddenSince = time.Now()
+	case time.Since(g.hiddenSince) > hiddenReady:
+		return nil
+	}
+	return err
+}
+
 var failedCheck = regexp.MustCompile(`\[-\][\w/-]+`)
 
 func getPage(ctx context.Context, cfg *tls.Config, url string) error {

@@ -86,20 +86,14 @@ func printable(text string) string {
 	}, text[:min(len(text), 300)])
 }
 
-// hiddenReady is how long an API server that hides /readyz must serve to count as ready. It begins to serve
-// only after it has connected to etcd.
-const hiddenReady = 15 * time.Second
-
 // AwaitAPIServer waits until an API server of this machine is ready, which includes its check of etcd. The
 // context bounds the wait.
 func AwaitAPIServer(ctx context.Context, m *host.Machine, w *host.Workload) error {
 	var why error
-	for failed := time.Now(); ; {
-		err := readyz.Ask(ctx, m, w)
-		if !errors.Is(err, readyz.ErrHidden) {
-			failed = time.Now()
-		}
-		if err == nil || time.Since(failed) > hiddenReady {
+	var gate readyz.Gate
+	for {
+		err := gate.Ask(ctx, m, w)
+		if err == nil {
 			return nil
 		}
 		if why == nil || ctx.Err() == nil {
