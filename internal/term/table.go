@@ -172,16 +172,19 @@ func (p *Page) row(columns []column, shown []int, row []string) {
 
 // Wrap breaks a text into lines, never inside a word.
 func Wrap(s string, width int) []string {
-	lines := []string{""}
+	lines, used := []string{""}, 0
 	for _, word := range strings.Fields(s) {
-		last := &lines[len(lines)-1]
+		last, need := &lines[len(lines)-1], len(word)
+		if strings.ContainsFunc(word, func(r rune) bool { return r < ' ' || r > '~' }) {
+			need = text.StringWidth(word) // slow, and every start of steward wraps all help texts
+		}
 		switch {
 		case *last == "":
-			*last = word
-		case text.StringWidth(*last+" "+word) <= width:
-			*last += " " + word
+			*last, used = word, need
+		case used+1+need <= width:
+			*last, used = *last+" "+word, used+1+need
 		default:
-			lines = append(lines, word)
+			lines, used = append(lines, word), need
 		}
 	}
 	return lines
