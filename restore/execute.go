@@ -45,6 +45,9 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 	if err != nil {
 		return res, err
 	}
+	if err := confirmStaleCaches(ctx, p); err != nil {
+		return res, err
+	}
 	if err := ctx.Err(); err != nil {
 		return res, err
 	}

@@ -60,6 +60,8 @@ type Plan struct {
 	rebuilt   *rebuild.Result    // nil for a snapshot alone
 	history   history
 	placement *placement
+
+	staleCaches bool // the data belong to Kubernetes, and get no bump
 }
 
 // Source describes the restored snapshot.
@@ -114,6 +116,10 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	p.Bump, p.BumpFrom, p.TokenFrom = d.bump, d.bumpFrom, d.tokenFrom
 	if d.note != "" {
 		p.Notes = append(p.Notes, d.note)
+	}
+	if p.Bump == 0 {
+		p.addNote("a Kubernetes database needs a separate confirmation (--allow-stale-caches): %s",
+			staleWarning)
 	}
 	p.setIdentity(d.token, d.cluster, s.revision)
 	return p, nil

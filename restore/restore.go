@@ -10,6 +10,7 @@
 package restore
 
 import (
+	"context"
 	"os"
 
 	"filippo.io/age"
@@ -57,6 +58,9 @@ type Options struct {
 	// clients of the lost history notice. By default (nil) no known revision is repeated; 0 restores the
 	// exact history.
 	BumpRevision *int64
+	// ConfirmStaleCaches, if set, is called before a Kubernetes database is restored without a bump. An error
+	// aborts the restore.
+	ConfirmStaleCaches func(ctx context.Context, warning string) error
 	// Served is a revision that the present cluster has reached. The repository may not know it, as that of a
 	// clone. The default bump leads past it, unless it is implausible.
 	Served revision.Revision

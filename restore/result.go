@@ -102,6 +102,9 @@ func (p *Plan) otherCommands() (all []Command) {
 				"--initial-cluster", p.InitialCluster, "--initial-cluster-token", p.Token,
 				"--bump-revision", strconv.FormatInt(p.Bump, 10),
 			})
+		if p.staleCaches {
+			args = append(args, "--allow-stale-caches")
+		}
 		if p.options.ServerVersion != "" {
 			args = append(args, "--server-version", p.options.ServerVersion)
 		}

@@ -139,6 +139,11 @@ func (c *call) confirm(ctx context.Context, question string) error {
 		return fail.New(fail.Usage, errors.New(
 			"refusing to proceed without confirmation: stdin is not a terminal"), hint)
 	}
+	return askYes(ctx, c, question)
+}
+
+// askYes asks a person, whatever the flags say.
+func askYes(ctx context.Context, c *call, question string) error {
 	ok, err := typed(ctx, c, func() (bool, error) { return term.Confirm(c.stdin, c.stderr, question) })
 	if err == nil && !ok {
 		err = fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")

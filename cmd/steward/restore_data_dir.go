@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"strconv"
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/restore"
 	"etcd-steward/restore/survivor"
@@ -63,6 +65,7 @@ The new cluster gets its own token and ID, and a revision above all earlier ones
 				Name: "bump-revision", Usage: "add this `NUMBER` to the revision; 0 keeps the exact history",
 				DefaultText: "above every revision in the repository",
 			},
+			boolFlag("allow-stale-caches", "accept --bump-revision 0 for a Kubernetes database"),
 			boolFlag("mark-compacted", "mark the history as compacted, as etcdutl does; a bump implies it"),
 			textFlag("server-version",
 				"`MINOR` version of the etcd that will run, if older than the backed-up one (3.5)"),
@@ -92,6 +95,9 @@ func restoreDataDir(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	if s.Bool("allow-stale-caches") && plan.Bump > 0 {
+		return s.usage("--allow-stale-caches requires --bump-revision 0")
+	}
 	if s.Bool("dry-run") {
 		if err := s.answer(plan, plan.Print); err != nil {
 			return err
@@ -114,6 +120,19 @@ func restoreDataDir(ctx context.Context, s *session) error {
 	return s.answer(res, res.Print)
 }
 
+// confirmStaleCaches asks before a Kubernetes database is restored without a bump. --yes is no answer.
+func confirmStaleCaches(ctx context.Context, c *call, warning string) error {
+	c.note("warning: %s", warning)
+	switch {
+	case c.Bool("allow-stale-caches"):
+		return nil
+	case c.interactive() && !c.Bool("yes"):
+		return askYes(ctx, c, "Restore this Kubernetes database without a bump?")
+	}
+	return fail.Refused(errors.New("refusing to restore a Kubernetes database without a revision bump"),
+		"omit --bump-revision 0; or add --allow-stale-caches, and restart every Kubernetes component")
+}
+
 func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 	o := restore.Options{
 		File: s.String("from-file"), SkipHashCheck: s.Bool("skip-hash-check"),
@@ -127,6 +146,9 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 		Etcd:       restore.EtcdHere(host.Detect("/"), s.String("etcd"), s.String("data-dir")),
 		CommonArgs: s.commonArgs(),
 		Progress:   s.bars.Update,
+		ConfirmStaleCaches: func(ctx context.Context, warning string) error {
+			return confirmStaleCaches(ctx, s.call, warning)
+		},
 	}
 	if s.IsSet("bump-revision") {
 		n, err := strconv.ParseInt(s.String("bump-revision"), 10, 64)

@@ -95,7 +95,8 @@ func (s *show) restore(point int64) {
 		s.run("restore", "data-dir", "--to-revision", strconv.FormatInt(point, 10), "--identity", s.identity,
 			"--data-dir", s.etcd.DataDir(i),
 			"--name", m.Name, "--initial-cluster", strings.Join(initial, ","),
-			"--initial-advertise-peer-urls", m.PeerURL, "--bump-revision", "0", "--yes")
+			"--initial-advertise-peer-urls", m.PeerURL, "--bump-revision", "0", "--allow-stale-caches",
+			"--yes")
 	}
 }
 
