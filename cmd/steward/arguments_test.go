@@ -97,6 +97,7 @@ func TestHelpOfEveryCommand(t *testing.T) {
 				continue
 			}
 			n++
+			help := helpOf(t, here)
 			for line := range strings.Lines(strings.ReplaceAll(c.Description, "\\\n", "")) {
 				example, ok := strings.CutPrefix(strings.TrimSpace(line), strings.Join(here, " "))
 				if !ok {
@@ -104,8 +105,7 @@ func TestHelpOfEveryCommand(t *testing.T) {
 				}
 				example, _, _ = strings.Cut(example, " (")
 				for _, word := range strings.Fields(example) {
-					if name, ok := strings.CutPrefix(word, "--"); ok &&
-						!strings.Contains(helpOf(t, here), "--"+name) {
+					if name, ok := strings.CutPrefix(word, "--"); ok && !strings.Contains(help, "--"+name) {
 						t.Errorf("%v: the example uses --%s, which its help does not list", here, name)
 					}
 				}

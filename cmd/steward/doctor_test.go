@@ -55,7 +55,12 @@ func TestDoctorNextIsTyped(t *testing.T) {
 		next[s.ID] = s.Next[0]
 	}
 	placeholder := regexp.MustCompile(`\b[A-Z][A-Z_]+\b`)
+	seen := map[string]bool{}
 	for id, typed := range next {
+		if seen[typed] {
+			continue
+		}
+		seen[typed] = true
 		command, _, _ := strings.Cut(typed, "  #")
 		if placeholder.MatchString(command) || strings.Contains(command, ": ") {
 			t.Errorf("%s: %q cannot be typed", id, typed)
@@ -72,9 +77,10 @@ func TestDoctorNextIsTyped(t *testing.T) {
 			}
 			continue
 		}
-		args, err := arrange(testApp(), append(words, "--help"))
+		app := testApp()
+		args, err := arrange(app, append(words, "--help"))
 		if err == nil {
-			err = testApp().Run(args)
+			err = app.Run(args)
 		}
 		if err != nil {
 			t.Errorf("%s: %s: %v", id, command, err)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -22,7 +21,7 @@ func TestNextExists(t *testing.T) {
 	roles, _ := filepath.Glob("../../membership/pki/check/*.go")
 	files = append(append(files, roles...), "../../docs/HEALTH.md")
 	command := regexp.MustCompile(`\bsteward ([a-z-]+)(?: ([a-z-]+))?`)
-	n := 0
+	app, n := testApp(), 0
 	for _, path := range files {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
@@ -33,7 +32,7 @@ func TestNextExists(t *testing.T) {
 		}
 		for _, m := range command.FindAllStringSubmatch(string(text), -1) {
 			n++
-			c := named(newApp(nil, io.Discard, io.Discard).Commands, m[1])
+			c := named(app.Commands, m[1])
 			if c == nil || len(c.Subcommands) > 0 && named(c.Subcommands, m[2]) == nil {
 				t.Errorf("%s: %q is not a command", filepath.Base(path), m[0])
 			}

@@ -26,6 +26,7 @@ type checkedMaster struct {
 // TestMachinesTLSCheck breaks the files of a running member in turn, and reads the sentence and the exit
 // code.
 func TestMachinesTLSCheck(t *testing.T) {
+	t.Parallel()
 	lab.SkipShort(t)
 	etcd := machines.Etcd(t, machines.Start(t, machines.Options{Count: 2, IPv6: true}),
 		machines.EtcdOptions{IPv6: true})
@@ -84,6 +85,7 @@ func TestMachinesTLSCheck(t *testing.T) {
 
 // TestMachinesTLSCheckPods checks a master as kubeadm sets it up, with a real API server and stewardd.
 func TestMachinesTLSCheckPods(t *testing.T) {
+	t.Parallel()
 	lab.SkipShort(t)
 	etcd := machines.Etcd(t, machines.Start(t, machines.Options{}),
 		machines.EtcdOptions{Flavour: machines.StaticPod, Version: "3.7"})

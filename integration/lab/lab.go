@@ -99,8 +99,10 @@ func Busy(d time.Duration) time.Duration {
 func Eventually(t T, within time.Duration, what string, cond func() error) {
 	t.Helper()
 	within = Busy(within)
-	deadline := time.Now().Add(within)
+	start := time.Now()
+	deadline := start.Add(within)
 	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		asked := time.Now()
 		err := cond()
 		if err == nil {
 			return
@@ -109,6 +111,9 @@ func Eventually(t T, within time.Duration, what string, cond func() error) {
 			t.Fatalf("%s: not within %v: %v", what, within, err)
 		}
 		begun := time.Now()
+		if testing.Testing() { // a condition that starts processes must not starve the work that it waits for
+			pause = max(pause, min(3*begun.Sub(asked), begun.Sub(start)/4, time.Second))
+		}
 		select {
 		case <-time.After(pause):
 			if late := time.Since(begun) - pause; late > time.Second {

@@ -38,7 +38,7 @@ func Tests(t lab.T, dir string) string {
 // TestsOf is Program for the tests of any package.
 func TestsOf(t lab.T, dir string) string {
 	t.Helper()
-	return build(t, dir, "test", "-c")
+	return build(t, dir, "test", "-c", "-vet=off")
 }
 
 func build(t lab.T, dir string, how ...string) string {
@@ -50,7 +50,7 @@ func build(t lab.T, dir string, how ...string) string {
 	f := programs.files[key]
 	if f == nil {
 		path := filepath.Join(t.TempDir(), "program")
-		cmd := exec.Command("go", append(how, "-trimpath", "-o", path, "./"+dir)...)
+		cmd := exec.Command("go", append(how, "-trimpath", "-ldflags=-s -w", "-o", path, "./"+dir)...)
 		cmd.Dir, cmd.Env = lab.Root(), append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("build %s: %v\n%s", dir, err, out)
