@@ -167,7 +167,9 @@ func WaitsForDependents(f finding.Finding) bool {
 	return f.State.Blocks() && f.Reason != NotObserved && f.Reason != ReplicaFailure
 }
 
-func done(message string) finding.Finding { return finding.Finding{State: finding.OK, Message: message} }
+func done(message string) finding.Finding {
+	return finding.Finding{State: finding.OK, Message: message}
+}
 
 func waiting(c finding.Component, reason, message string, evidence ...string) finding.Finding {
 	return finding.Finding{

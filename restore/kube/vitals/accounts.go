@@ -1,0 +1,167 @@
+package vitals
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/util/keyutil"
+
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/tree"
+)
+
+const (
+	checkToken      = "service-account-token"
+	checkAccountKey = "service-account-key"
+	jwksPath        = "/openid/v1/jwks"
+	maxTokens       = 5
+	maxTokenSize    = 16 << 10
+	keyRemedy       = "add the old public key to --service-account-key-file, and restart kube-apiserver"
+	keyCommand      = "steward kit list"
+)
+
+// A token is a service account token out of the backup. Its value is never printed.
+type token struct {
+	secret  kube.Ref
+	created int64
+	value   string
+}
+
+func mayHoldToken(o *kube.Object) bool {
+	if !o.Is("", "secrets") {
+		return false
+	}
+	meta, err := o.Meta()
+	return err == nil && meta.Annotations["kubernetes.io/service-account.name"] != ""
+}
+
+// keepToken keeps the newest tokens. Older ones can be signed with a key that was retired on purpose.
+func keepToken(tokens []token, ref kube.Ref, created int64, secret tree.Map) []token {
+	value, _ := base64.StdEncoding.DecodeString(secret.Text("data.token"))
+	if secret.Text("type") != "kubernetes.io/service-account-token" ||
+		len(value) > maxTokenSize || strings.Count(string(value), ".") != 2 ||
+		secret.Entry("metadata.labels", "kubernetes.io/legacy-token-invalid-since") != "" {
+		return tokens
+	}
+	tokens = append(tokens, token{ref, created, string(value)})
+	slices.SortFunc(tokens, func(a, b token) int { return cmp.Compare(b.created, a.created) })
+	return tokens[:min(len(tokens), maxTokens)]
+}
+
+// checkAccounts checks that tokens from before the restore still work. With another key, every object looks
+// healthy while every pod is locked out of the API.
+func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (findings []finding.Finding) {
+	ask := func(check func(*api.Client) finding.Finding) {
+		var answers []finding.Finding
+		for _, server := range servers {
+			f := check(server)
+			if f.State == finding.Failed {
+				f.Evidence = append(f.Evidence, "API server "+server.Server(), keyRemedy)
+				f.Next = keyCommand
+			}
+			answers = append(answers, f)
+		}
+		finding.Sort(answers)
+		findings = append(findings, answers[0])
+	}
+	if len(m.tokens) > 0 {
+		ask(func(server *api.Client) finding.Finding { return m.reviewTokens(ctx, server) })
+	}
+	if ids := keyIDs(m.options.AccountKeys); len(ids) > 0 {
+		ask(func(server *api.Client) finding.Finding { return m.compareKeys(ctx, server, ids) })
+	}
+	if len(findings) == 0 {
+		return []finding.Finding{{
+			Check: checkAccountKey, State: finding.Note, Component: finding.Key,
+			Message:  "a changed service account key cannot be ruled out",
+			Evidence: []string{"the backup has neither a readable token Secret nor a node kit with the key"},
+		}}
+	}
+	return findings
+}
+
+func (m *Monitor) reviewTokens(ctx context.Context, server *api.Client) finding.Finding {
+	t := kube.Type{Group: "authentication.k8s.io", Version: "v1", Kind: "TokenReview", Resource: "tokenreviews"}
+	f := finding.Finding{
+		Check: checkToken, State: finding.Note, Component: finding.Key,
+		Message: "the tokens of the backup have been revoked, and say nothing about the key",
+	}
+	for _, token := range m.tokens {
+		review, err := server.Resource(t, "").Create(ctx, &unstructured.Unstructured{Object: map[string]any{
+			"apiVersion": t.APIVersion(), "kind": t.Kind, "spec": map[string]any{"token": token.value},
+		}}, metav1.CreateOptions{})
+		if err != nil {
+			return m.unanswered(checkToken, "create "+t.String(), err)
+		}
+		answer := tree.Map(review.Object)
+		if answer.Bool("status.authenticated") {
+			return passed(checkToken, finding.Key, "a service account token of the backup is accepted")
+		}
+		reason := strings.ReplaceAll(answer.Text("status.error"), token.value, "(token)")
+		f.Evidence = append(f.Evidence, token.secret.String()+": "+reason)
+		if !isRevocation(reason) {
+			f.State = finding.Failed
+			f.Message = "the tokens of the backup are rejected: the service account key has changed"
+		}
+	}
+	return f
+}
+
+// isRevocation reports whether a token was rejected because of its Secret or account, not its signature.
+func isRevocation(reason string) bool {
+	return slices.ContainsFunc([]string{"invalidated", "deleted", "expired", "does not match", `" not found`},
+		func(phrase string) bool { return strings.Contains(reason, phrase) })
+}
+
+// keyIDs returns the IDs under which an API server publishes the keys in files.
+func keyIDs(files [][]byte) (ids []string) {
+	for _, file := range files {
+		keys, _ := keyutil.ParsePublicKeysPEM(file)
+		for _, key := range keys {
+			if der, err := x509.MarshalPKIXPublicKey(key); err == nil {
+				sum := sha256.Sum256(der)
+				ids = append(ids, base64.RawURLEncoding.EncodeToString(sum[:]))
+			}
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+func (m *Monitor) compareKeys(ctx context.Context, server *api.Client, ids []string) finding.Finding {
+	type key struct{ Kid string }
+	var published struct{ Keys []key }
+	body, err := server.Raw(ctx, jwksPath)
+	if err == nil {
+		err = json.Unmarshal(body, &published)
+	}
+	if err != nil {
+		f := m.unanswered(checkAccountKey, "get "+jwksPath, err)
+		if apierrors.IsNotFound(err) { // the issuer is not an HTTPS URL
+			f.State, f.Message, f.Next = finding.Note, "the API server does not publish its keys", ""
+		}
+		return f
+	}
+	f := passed(checkAccountKey, finding.Key, "the service account keys of the node kit are accepted")
+	for _, id := range ids {
+		if !slices.Contains(published.Keys, key{id}) {
+			f.Evidence = append(f.Evidence, "key "+id+" of the node kit is not in "+jwksPath)
+			f.State, f.Message = finding.Note, "some service account keys of the node kit have been retired"
+		}
+	}
+	if len(f.Evidence) == len(ids) {
+		f.State, f.Message = finding.Failed, "the service account key has changed, so pods' tokens are rejected"
+	}
+	return f
+}

@@ -1,0 +1,278 @@
+package vitals
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/finding"
+)
+
+const (
+	checkPodsKept = "pods-kept"
+	// chronicAge tells an object that was stuck at the time of the backup from one that was on its way. It is
+	// the default progress deadline of a Deployment, and far more than clocks differ.
+	chronicAge = 10 * time.Minute
+	// maxOwners bounds a chain of owners, which can be a cycle.
+	maxOwners = 8
+)
+
+// A lineage finds the objects that have a state to converge to, by UID.
+type lineage map[string]*item
+
+func lineageOf(in inventory) lineage {
+	l := lineage{}
+	for _, items := range in {
+		for _, it := range items {
+			if !converge.Judges(it.ref.Group, it.ref.Resource) {
+				break
+			}
+			l[cmp.Or(it.uid, it.ref.String())] = it
+		}
+	}
+	return l
+}
+
+// owners returns the controller of an object, the controller of that one, and so on.
+func (l lineage) owners(it *item) (chain []*item) {
+	for owner := l[it.owner]; owner != nil; owner = l[owner.owner] {
+		if chain = append(chain, owner); len(chain) > maxOwners {
+			return nil
+		}
+	}
+	return chain
+}
+
+// An ailment is a fault among objects that replace each other, such as the pods of one ReplicaSet.
+type ailment struct {
+	family, kind, reason string
+	recurring            bool
+}
+
+func (l lineage) ailmentOf(it *item, reason string) ailment {
+	if reason == "NotReady" && !factsOf[podFacts](it).crashed.IsZero() {
+		reason = converge.Crashing // between two crashes
+	}
+	a := ailment{family: it.uid, kind: it.kind, reason: reason}
+	switch owner := l[it.owner]; {
+	case it.recurring:
+		a.family, a.recurring = it.owner, true
+	case owner != nil && owner.recurring:
+		a.family, a.recurring = owner.owner, true
+	case owner != nil && it.ref.Type() == typePods:
+		a.family = it.owner
+	}
+	return a
+}
+
+// chronicFaults counts the faults of the backup that a restore cannot be expected to cure.
+func (c *cluster) chronicFaults() map[ailment]int {
+	l, hosts, chronic := lineageOf(c.backup), hostnames(c.backup), map[ailment]int{}
+	for _, it := range l {
+		f := cmp.Or(c.danglingVolume(c.backup, hosts, it), it.fault)
+		crashed := factsOf[podFacts](it).crashed
+		switch {
+		case f != nil && (f.State == finding.Failed || c.backupTime.Sub(it.changed) > chronicAge):
+			chronic[l.ailmentOf(it, f.Reason)]++
+		case !crashed.IsZero() && c.backupTime.Sub(crashed).Abs() < chronicAge:
+			chronic[l.ailmentOf(it, converge.Crashing)]++
+		}
+	}
+	return chronic
+}
+
+// An attribution traces the faults of objects to their causes, for one round.
+type attribution struct {
+	*cluster
+	lineage lineage
+	chronic map[ailment]int
+	// nodes has the findings of nodes that are not well, and components those of leaders and webhooks.
+	nodes      map[string]finding.Finding
+	components []finding.Finding
+	// held has the worst finding among the dependents of an object.
+	held map[*item]finding.Finding
+}
+
+// judgeObjects returns a finding for each object that has not converged, unless its owner's includes it.
+func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Finding) {
+	a := attribution{
+		cluster: c, lineage: lineageOf(c.live), chronic: c.chronicFaults(),
+		nodes: map[string]finding.Finding{}, held: map[*item]finding.Finding{},
+	}
+	for _, f := range causes {
+		if f.Node != "" && f.Check != checkKubeletPods {
+			a.nodes[f.Node] = f
+		} else if f.State.Blocks() && f.Component != finding.Kubelet {
+			a.components = append(a.components, f)
+		}
+	}
+	faults, hosts, depth := map[*item]finding.Finding{}, hostnames(c.live), map[*item]int{}
+	for _, it := range a.lineage {
+		if f := cmp.Or(c.danglingVolume(c.live, hosts, it), it.fault, c.desertedDaemonSet(it)); f != nil {
+			faults[it], depth[it] = *f, len(a.lineage.owners(it))
+		}
+	}
+	var findings []finding.Finding
+	for _, it := range slices.SortedFunc(maps.Keys(faults), func(x, y *item) int {
+		return cmp.Or(depth[y]-depth[x], compareItems(x, y)) // dependents first
+	}) {
+		f := a.trace(it, faults[it])
+		faults[it] = f
+		if owner := a.lineage[it.owner]; depth[it] > 0 && converge.WaitsForDependents(faults[owner]) {
+			if severity(f.State) > severity(a.held[owner].State) {
+				a.held[owner] = f
+			}
+		} else if f.State != finding.OK {
+			findings = append(findings, f)
+		}
+	}
+	if len(finding.Blocking(findings)) == 0 && len(c.unread) == 0 {
+		findings = append(findings, passed(converge.Check, finding.Workload,
+			term.Counted(len(a.lineage)-len(faults), "object has", "objects have")+" converged"))
+	}
+	return countKinds(a.lineage, faults), findings
+}
+
+func severity(s finding.State) int {
+	return slices.Index([]finding.State{finding.Note, finding.Waiting, finding.Failed}, s)
+}
+
+// trace returns the final finding of an object, after those of its dependents are known.
+func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
+	if !f.State.Blocks() {
+		return f
+	}
+	if dependent, ok := a.held[it]; ok {
+		if dependent.State.Blocks() {
+			return converge.Blame(f, dependent)
+		}
+		dependent.State = finding.Waiting
+		return excuse(converge.Blame(f, dependent))
+	}
+	node, unwell := a.nodes[factsOf[podFacts](it).node]
+	ailment := a.lineage.ailmentOf(it, f.Reason)
+	switch {
+	case unwell && node.State == finding.Note:
+		return excuse(because(f, node))
+	case a.chronic[ailment] > 0 && f.Component != finding.Webhook:
+		if !ailment.recurring { // one broken pod in the backup does not excuse ten
+			a.chronic[ailment]--
+		}
+		return excuse(f)
+	case ailment.recurring && f.Check == converge.Check && f.State == finding.Waiting && a.backup.same(it) == nil:
+		f.State = finding.OK // a CronJob always has something that is just starting
+		return f
+	case ailment.recurring && f.Reason == "JobFailed":
+		f.State = finding.Note // its next tick tries again
+		return f
+	case unwell && f.State == finding.Waiting:
+		return because(f, node)
+	}
+	for _, cause := range a.components {
+		if explains(cause, f) {
+			return because(f, cause)
+		}
+	}
+	return f
+}
+
+// explains reports whether the fault of a leader or webhook is the reason for an object's.
+func explains(cause, f finding.Finding) bool {
+	if cause.Component != f.Component {
+		return false
+	}
+	if f.Component == finding.Webhook {
+		name := converge.FailedWebhook(strings.Join(f.Evidence, " "))
+		return strings.HasPrefix(cause.Message, "webhook "+name+" ")
+	}
+	return f.State == finding.Waiting
+}
+
+// because attributes f to the component of cause.
+func because(f, cause finding.Finding) finding.Finding {
+	if cause.State == finding.Failed {
+		f.State = finding.Failed
+	}
+	f.Component, f.Next = cause.Component, cause.Next
+	f.Evidence = append(slices.Clip(f.Evidence), strings.TrimPrefix(cause.Node+": "+cause.Message, ": "))
+	return f
+}
+
+// desertedDaemonSet finds a DaemonSet that has no nodes any more. Its own status cannot tell it from one that
+// is meant for other hardware.
+func (c *cluster) desertedDaemonSet(it *item) *finding.Finding {
+	if now, ok := it.facts.(nodeCount); !ok || now > 0 {
+		return nil
+	}
+	was := factsOf[nodeCount](c.backup.same(it))
+	if was == 0 {
+		return nil
+	}
+	return &finding.Finding{
+		Check: converge.Check, State: finding.Waiting, Component: finding.Kubelet, Object: it.ref,
+		Reason: converge.NoNodes, Message: "no node qualifies for its pods",
+		Evidence: []string{fmt.Sprintf("desiredNumberScheduled is 0, and %d in the backup", was)},
+		Next:     c.env.Command("describe", it.ref),
+	}
+}
+
+func countKinds(all lineage, faults map[*item]finding.Finding) []Kind {
+	kinds := map[string]Kind{}
+	for _, it := range all {
+		k := kinds[it.kind]
+		k.Kind = term.Clean(it.kind)
+		switch faults[it].State {
+		case finding.Failed:
+			k.Failed++
+		case finding.Waiting:
+			k.Waiting++
+		default:
+			k.Done++
+		}
+		kinds[it.kind] = k
+	}
+	return slices.SortedFunc(maps.Values(kinds), func(a, b Kind) int { return cmp.Compare(a.Kind, b.Kind) })
+}
+
+// countPods measures the downtime of applications. Static pods restart with every restore, and do not count.
+func (c *cluster) countPods() (n Pods, findings []finding.Finding) {
+	if c.unread[typePods] {
+		return n, nil
+	}
+	f := passed(checkPodsKept, finding.Workload, "")
+	for name, before := range c.backup[typePods] {
+		now := c.live[typePods][name]
+		switch was, is := factsOf[podFacts](before), factsOf[podFacts](now); {
+		case !was.running || was.static:
+		case now == nil:
+			n.Gone++
+		case now.uid != before.uid:
+			n.Replaced++
+			f.Evidence = append(f.Evidence, before.ref.String()+": new UID")
+		case is.restarts != was.restarts:
+			n.Restarted++
+			f.Evidence = append(f.Evidence,
+				fmt.Sprintf("%s: restart count %d, was %d", before.ref, is.restarts, was.restarts))
+		default:
+			n.Kept++
+		}
+	}
+	if n == (Pods{}) {
+		return n, nil
+	}
+	f.Message = term.Counted(n.Kept, "pod", "pods") + " kept UID and restart count, " +
+		term.Count(int64(n.Replaced+n.Restarted)) + " did not"
+	if n.Gone > 0 {
+		f.Message += ", " + term.Counted(n.Gone, "is", "are") + " gone"
+	}
+	if n != (Pods{Kept: n.Kept}) {
+		f.State = finding.Note
+		slices.Sort(f.Evidence)
+	}
+	return n, []finding.Finding{f}
+}

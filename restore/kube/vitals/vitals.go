@@ -1,0 +1,225 @@
+// Package vitals checks that a restored cluster lives: its objects converge, its components renew their
+// leases and answer canaries, and none of the known incidents of restores has occurred.
+//
+// A steady state looks converged with every controller dead, so a check passes only on positive evidence. A
+// fault that the backup already had is a note. Of each object, only a summary is kept in memory.
+package vitals
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/vitals/canary"
+)
+
+// Options configure a Monitor.
+type Options struct {
+	Client *api.Client
+	Backup *kube.Reader
+	// Revision is the restore point, and NewRevision the revision at which the restored etcd started.
+	Revision, NewRevision int64
+	// PodCanary is the image of a pod to start. If it is empty, no pod is created.
+	PodCanary string
+	// AccountKeys are the files of --service-account-key-file at the time of the backup, in PEM.
+	AccountKeys [][]byte
+	// Servers returns a client of each API server that answers. Their keys and versions can differ. If it is
+	// nil or returns none, Client stands for all.
+	Servers func() []*api.Client
+}
+
+// A Round is the result of running every check once.
+type Round struct {
+	Findings []finding.Finding `json:"findings"`
+	Kinds    []Kind            `json:"kinds"`
+	Nodes    []Node            `json:"nodes"`
+	Pods     Pods              `json:"pods"`
+}
+
+// A Kind counts the objects of one kind by their state.
+type Kind struct {
+	Kind    string `json:"kind"`
+	Done    int    `json:"done"`
+	Waiting int    `json:"waiting"`
+	Failed  int    `json:"failed"`
+}
+
+// A Node is the state of one node.
+type Node struct {
+	Name    string `json:"name"`
+	Ready   string `json:"ready"` // as the API claims: True, False or Unknown
+	Version string `json:"version"`
+	// Heartbeat is "alive", "waiting", "stopped" (after the restore) or "none" (since the restore).
+	Heartbeat string `json:"heartbeat"`
+	Pods      int    `json:"pods"`
+	// Orphans counts the pods that the kubelet runs and the API does not know. It is valid if Inspected.
+	Orphans        int  `json:"orphans"`
+	Inspected      bool `json:"inspected"`
+	RestartKubelet bool `json:"restartKubelet"`
+}
+
+// Pods counts what became of the pods that ran at the time of the backup. Static pods are left out.
+type Pods struct {
+	Kept      int `json:"kept"`      // same UID and restart count
+	Replaced  int `json:"replaced"`  // same name, new UID
+	Restarted int `json:"restarted"` // same UID, different restart count
+	Gone      int `json:"gone"`
+}
+
+// A Monitor keeps what checks need from one round to the next. It is not safe for concurrent use.
+type Monitor struct {
+	options  Options
+	cluster  *cluster
+	canaries *canary.Set
+	tokens   []token
+}
+
+// A cluster is everything that has been observed. Its methods judge it, without I/O.
+type cluster struct {
+	env          converge.Env
+	backup, live inventory
+	// backupTime is the last renewal of a control plane lease in the backup.
+	backupTime time.Time
+	// unread has the types whose list has failed in this round.
+	unread map[string]bool
+	// floor is the revision above which a write has happened after the restore.
+	floor    int64
+	leases   map[kube.Ref]*pulse
+	kubelets map[string]*kubeletView
+	// started and now are readings of this machine's clock.
+	started, now time.Time
+}
+
+// IsCanary reports whether an object is a canary or lies in a canary's namespace.
+func IsCanary(ref kube.Ref) bool { return canary.Is(ref) }
+
+// New reads the leases and then the backup. Call it early: a lease proves nothing until it is seen to move.
+// An API server that does not answer yet is not an error.
+func New(ctx context.Context, o Options) (*Monitor, error) {
+	env := converge.Env{Kubectl: o.Client.Kubectl}
+	m := &Monitor{
+		options: o, cluster: newCluster(env, max(o.Revision, o.NewRevision), time.Now()),
+		canaries: canary.NewSet(o.Client, o.PodCanary),
+	}
+	first, cancel := context.WithTimeout(ctx, 5*time.Second)
+	m.readLeases(first) // Round reports what cannot be read
+	cancel()
+	if err := m.readBackup(ctx); err != nil {
+		return nil, fmt.Errorf("read the objects of the backup: %w", err)
+	}
+	return m, nil
+}
+
+func newCluster(env converge.Env, floor int64, now time.Time) *cluster {
+	return &cluster{
+		env: env, floor: floor, started: now, now: now, backup: inventory{}, live: inventory{},
+		unread: map[string]bool{}, leases: map[kube.Ref]*pulse{}, kubelets: map[string]*kubeletView{},
+	}
+}
+
+// Round runs every check once. A check that cannot run yields a finding that blocks.
+func (m *Monitor) Round(ctx context.Context, d *api.Discovery) Round {
+	c := m.cluster
+	clear(c.unread)
+	var canaries, accounts, webhooks, skew []finding.Finding
+	var wg sync.WaitGroup
+	servers := m.servers()
+	wg.Go(func() { canaries = m.canaries.Check(ctx, d) })
+	wg.Go(func() { accounts = m.checkAccounts(ctx, servers) })
+	unread := m.refresh(ctx, d)
+	wg.Go(func() { webhooks = m.checkWebhooks(ctx) })
+	wg.Go(func() { skew = m.checkVersions(ctx, servers) })
+	m.inspectKubelets(ctx)
+	wg.Wait()
+	// Leases come last. A leader that has answered a canary has written its lease by now.
+	unread = append(unread, m.readLeases(ctx)...)
+
+	r := c.judge(canaries, webhooks)
+	r.Findings = abridge(slices.Concat(r.Findings, unread, canaries, accounts, webhooks, skew))
+	return r
+}
+
+// Close removes the canaries. It does so even if ctx is canceled.
+func (m *Monitor) Close(ctx context.Context) error { return m.canaries.Close(ctx) }
+
+func (m *Monitor) servers() []*api.Client {
+	if m.options.Servers != nil {
+		if all := m.options.Servers(); len(all) > 0 {
+			return all
+		}
+	}
+	return []*api.Client{m.options.Client}
+}
+
+func (c *cluster) judge(canaries, webhooks []finding.Finding) Round {
+	leaders := c.judgeLeaders(canaries)
+	table, nodes := c.judgeNodes()
+	kinds, objects := c.judgeObjects(slices.Concat(leaders, nodes, webhooks))
+	pods, kept := c.countPods()
+	return Round{Findings: slices.Concat(leaders, nodes, objects, kept), Kinds: kinds, Nodes: table, Pods: pods}
+}
+
+// abridge sorts findings, and replaces the tail of a long series by its length.
+func abridge(all []finding.Finding) []finding.Finding {
+	const maxBlocking, maxOthers = 100, 10
+	type series struct {
+		check     string
+		state     finding.State
+		component finding.Component
+	}
+	finding.Sort(all)
+	total, seen := map[series]int{}, map[series]int{}
+	for _, f := range all {
+		total[series{f.Check, f.State, f.Component}]++
+	}
+	var out []finding.Finding
+	for _, f := range all {
+		s, limit := series{f.Check, f.State, f.Component}, maxOthers
+		if f.State.Blocks() {
+			limit = maxBlocking
+		}
+		if seen[s]++; seen[s] > limit {
+			continue
+		}
+		f = f.Clean()
+		if seen[s] == limit && total[s] > limit {
+			f.Evidence = append(f.Evidence,
+				"not listed: "+term.Counted(total[s]-limit, "similar finding", "similar findings"))
+		}
+		out = append(out, f)
+	}
+	return out
+}
+
+// unanswered returns the finding for a request that has failed. The action is named as RBAC names it.
+func (m *Monitor) unanswered(check, action string, err error) finding.Finding {
+	f := finding.Finding{
+		Check: check, State: finding.Waiting, Component: finding.APIServer, Message: "cannot " + action,
+		Evidence: []string{err.Error()}, Next: m.options.Client.Kubectl("get", "--raw", "/readyz?verbose"),
+	}
+	if apierrors.IsForbidden(err) {
+		f.State, f.Message = finding.NotChecked, "permission denied: "+f.Message
+		f.Next = m.options.Client.Kubectl("auth", "can-i", "--list")
+	}
+	return f
+}
+
+// passed returns the finding of a check that has positive evidence.
+func passed(check string, c finding.Component, message string) finding.Finding {
+	return finding.Finding{Check: check, State: finding.OK, Component: c, Message: message}
+}
+
+// excuse turns the finding of a fault that the backup already had into a note.
+func excuse(f finding.Finding) finding.Finding {
+	f.State, f.Message = finding.Note, f.Message+" (as in the backup)"
+	return f
+}

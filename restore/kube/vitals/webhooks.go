@@ -1,0 +1,214 @@
+package vitals
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"errors"
+	"net"
+	"net/url"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/tree"
+)
+
+const (
+	checkWebhook   = "webhook"
+	webhookTimeout = 3 * time.Second
+	parallelDials  = 16
+)
+
+// A webhook is behind either a service or a URL.
+type webhook struct {
+	name, url, authority string
+	service              objectName
+	optional             bool // requests succeed without it
+}
+
+type externalName string
+
+// sliceFacts are the ready addresses that an EndpointSlice has for its service.
+type sliceFacts struct {
+	service   objectName
+	addresses []string
+}
+
+func readSlice(o tree.Map) any {
+	s := sliceFacts{service: objectName{
+		o.Text("metadata.namespace"), o.Entry("metadata.labels", "kubernetes.io/service-name"),
+	}}
+	for _, e := range o.Items("endpoints") {
+		if e.Get("conditions.ready") == nil || e.Bool("conditions.ready") {
+			s.addresses = append(s.addresses, e.Texts("addresses")...)
+		}
+	}
+	return s
+}
+
+func readWebhooks(o tree.Map) any {
+	var hooks []webhook
+	add := func(name string, h tree.Map, optional bool) {
+		hooks = append(hooks, webhook{
+			name: name, url: h.Text("clientConfig.url"), authority: h.Text("clientConfig.caBundle"),
+			service:  objectName{h.Text("clientConfig.service.namespace"), h.Text("clientConfig.service.name")},
+			optional: optional,
+		})
+	}
+	for _, h := range o.Items("webhooks") {
+		if len(h.Items("rules")) > 0 {
+			add(h.Text("name"), h, h.Text("failurePolicy") == "Ignore")
+		}
+	}
+	// If stored objects need the conversion, their list fails, and that is a finding of its own.
+	if h, ok := o.Get("spec.conversion.webhook").(map[string]any); ok && len(o.Items("spec.versions")) > 1 {
+		add("for conversion", h, true)
+	}
+	return hooks
+}
+
+// checkWebhooks finds webhooks that are gone before a request runs into them.
+func (m *Monitor) checkWebhooks(ctx context.Context) []finding.Finding {
+	c := m.cluster
+	if c.unread[typeServices] || c.unread[typeSlices] || c.unread[typeValidating] || c.unread[typeMutating] {
+		return nil
+	}
+	dialed := map[webhook]*error{}
+	var group errgroup.Group
+	group.SetLimit(parallelDials)
+	for _, config := range c.webhookConfigs() {
+		for _, h := range factsOf[[]webhook](config) {
+			if h.url == "" || dialed[h] != nil {
+				continue
+			}
+			result := new(error)
+			dialed[h] = result
+			group.Go(func() error {
+				*result = dialWebhook(ctx, h)
+				return nil
+			})
+		}
+	}
+	_ = group.Wait()
+	return c.judgeWebhooks(func(h webhook) error { return *dialed[h] }, len(dialed) > 0 && m.isOnMaster())
+}
+
+func (c *cluster) webhookConfigs() (configs []*item) {
+	for _, typ := range []string{typeValidating, typeMutating, typeCRDs} {
+		for _, it := range c.live[typ] {
+			if len(factsOf[[]webhook](it)) > 0 {
+				configs = append(configs, it)
+			}
+		}
+	}
+	return configs
+}
+
+func (c *cluster) readyAddresses() map[objectName][]string {
+	ready := map[objectName][]string{}
+	for _, it := range c.live[typeSlices] {
+		s := factsOf[sliceFacts](it)
+		ready[s.service] = append(ready[s.service], s.addresses...)
+	}
+	return ready
+}
+
+// isOnMaster reports whether this machine sees the network as an API server does.
+func (m *Monitor) isOnMaster() bool {
+	servers := m.cluster.readyAddresses()[objectName{"default", "kubernetes"}]
+	if u, err := url.Parse(m.options.Client.Server()); err == nil {
+		if net.ParseIP(u.Hostname()).IsLoopback() || u.Hostname() == "localhost" {
+			return true
+		}
+		servers = append(servers, u.Hostname())
+	}
+	own, _ := net.InterfaceAddrs()
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && slices.Contains(servers, network.IP.String())
+	})
+}
+
+// dialWebhook makes the TLS handshake that an API server would. It sends no request and no credentials.
+func dialWebhook(ctx context.Context, h webhook) error {
+	u, err := url.Parse(h.url)
+	if err != nil {
+		return errors.New("its URL is invalid")
+	}
+	verified := false
+	config := &tls.Config{MinVersion: tls.VersionTLS12, VerifyConnection: func(tls.ConnectionState) error {
+		verified = true
+		return nil
+	}}
+	if bundle, _ := base64.StdEncoding.DecodeString(h.authority); len(bundle) > 0 {
+		config.RootCAs = x509.NewCertPool()
+		config.RootCAs.AppendCertsFromPEM(bundle)
+	}
+	ctx, cancel := context.WithTimeout(ctx, webhookTimeout)
+	defer cancel()
+	dialer := tls.Dialer{Config: config}
+	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
+	if conn != nil {
+		_ = conn.Close()
+	}
+	if verified { // the rest of the handshake fails if the webhook demands a client certificate
+		return nil
+	}
+	return err
+}
+
+// judgeWebhooks returns the worst finding of each configuration. A required webhook that is gone rejects
+// writes, so it is a fault even if the backup had it.
+func (c *cluster) judgeWebhooks(dialed func(webhook) error, onMaster bool) (findings []finding.Finding) {
+	ready, count := c.readyAddresses(), 0
+	for _, config := range c.webhookConfigs() {
+		var faults []finding.Finding
+		for _, h := range factsOf[[]webhook](config) {
+			count++
+			f := finding.Finding{
+				Check: checkWebhook, State: finding.Failed, Component: finding.Webhook, Object: config.ref,
+				Message: "webhook " + h.name + " is unreachable", Next: c.env.Command("describe", config.ref),
+			}
+			ref := kube.Ref{Resource: typeServices, Namespace: h.service.namespace, Name: h.service.name}
+			switch service := c.live[typeServices][h.service]; {
+			case h.url != "" && dialed(h) == nil, len(ready[h.service]) > 0 && service != nil:
+				continue
+			case h.url != "" && !onMaster:
+				f.State, f.Evidence = finding.NotChecked, []string{dialed(h).Error()}
+				f.Message += " from this machine; run the check on a master"
+			case h.url != "":
+				f.Evidence = []string{dialed(h).Error()}
+			case service == nil:
+				f.Evidence = []string{ref.String() + " does not exist"}
+			case factsOf[externalName](service) != "":
+				f.State, f.Message = finding.Note, "webhook "+h.name+" is behind an ExternalName and was not probed"
+			default:
+				f.State, f.Evidence = finding.Waiting, []string{ref.String() + " has no ready endpoint"}
+				f.Next = c.env.Command("get", kube.Ref{Resource: typePods, Namespace: ref.Namespace}, "-o", "wide")
+			}
+			if h.optional {
+				f.State = finding.Note
+			} else if f.State == finding.Failed {
+				f.Evidence = append(f.Evidence, "failurePolicy is Fail, so every request that it covers is rejected",
+					"start the webhook, or else remove its configuration and with it the policy that it enforces")
+				f.Next = c.env.Command("delete", config.ref)
+			}
+			faults = append(faults, f)
+		}
+		finding.Sort(faults)
+		findings = append(findings, faults[:min(len(faults), 1)]...)
+	}
+	if count > 0 && len(findings) == 0 {
+		return []finding.Finding{
+			passed(checkWebhook, finding.Webhook, term.Counted(count, "webhook has", "webhooks have")+" a server"),
+		}
+	}
+	return findings
+}
