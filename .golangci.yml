@@ -109,9 +109,21 @@ linters:
           deny: [{pkg: go.etcd.io/etcd/etcdutl, desc: "one package builds data directories"}]
         rule-26:
           list-mode: lax
+          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/integration/**"]
+          deny: [{pkg: k8s.io, desc: "only restore/kube knows Kubernetes"}]
+        rule-27:
+          list-mode: lax
+          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/integration/**"]
+          deny: [{pkg: sigs.k8s.io, desc: "only restore/kube knows Kubernetes"}]
+        rule-28:
+          list-mode: lax
+          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/cmd/steward/**", "!${config-path}/integration/**"]
+          deny: [{pkg: etcd-steward/restore/kube, desc: "backups and restores work for any etcd"}]
+        rule-29:
+          list-mode: lax
           files: ["!$test", "!${config-path}/cmd/**"]
           deny: [{pkg: github.com/urfave/cli, desc: "flags stay in the programs"}]
-        rule-27:
+        rule-30:
           list-mode: lax
           files: ["!$test", "!${config-path}/internal/term/**"]
           deny: [{pkg: github.com/jedib0t, desc: "one package writes tables"}]

@@ -3,6 +3,7 @@
 package conventions
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 )
@@ -58,6 +59,13 @@ var importRules = []importRule{
 		[]string{"restore/datadir", "integration"},
 		"one package builds data directories",
 	},
+	{"", "k8s.io", []string{"restore/kube", "integration"}, "only restore/kube knows Kubernetes"},
+	{"", "sigs.k8s.io", []string{"restore/kube", "integration"}, "only restore/kube knows Kubernetes"},
+	{
+		"", "restore/kube",
+		[]string{"restore/kube", "cmd/steward", "integration"},
+		"backups and restores work for any etcd",
+	},
 	{"", "github.com/urfave/cli", []string{"cmd"}, "flags stay in the programs"},
 	{"", "github.com/jedib0t", []string{"internal/term"}, "one package writes tables"},
 }
@@ -67,6 +75,30 @@ func TestImports(t *testing.T) {
 	all := packages(t)
 	for _, r := range importRules {
 		checkRule(t, r, all)
+	}
+}
+
+// TestLinked: the daemon has no part of Kubernetes, and steward none of those that cost megabytes and run at
+// every start.
+func TestLinked(t *testing.T) {
+	for program, forbidden := range map[string][]string{
+		"cmd/stewardd": {"k8s.io/api", "k8s.io/apimachinery", "k8s.io/client-go", module + "restore/kube"},
+		"cmd/steward": {
+			"k8s.io/client-go/kubernetes", "k8s.io/client-go/discovery", "k8s.io/kubectl",
+			module + "restore/kube/kubetest",
+		},
+	} {
+		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+program).Output()
+		if err != nil {
+			t.Fatalf("go list %s: %v", program, err)
+		}
+		for linked := range strings.FieldsSeq(string(out)) {
+			for _, dir := range forbidden {
+				if within(linked, dir) {
+					t.Errorf("%s links %s", program, linked)
+				}
+			}
+		}
 	}
 }
 
