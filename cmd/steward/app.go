@@ -172,6 +172,8 @@ var uses = map[string]part{
 	"tls install":         whichEtcd | asking,
 	"tls recover":         whichEtcd | asking | opening,
 	"tls renew":           anyStore | anyEtcd | opening,
+	"kube get":            reading | objectFormats,
+	"kube census":         reading,
 	"keys get":            reading,
 	"keys history":        reading,
 	"keys diff":           reading | anyEtcd,

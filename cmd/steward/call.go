@@ -41,12 +41,12 @@ var errTimeout = errors.New("--timeout has expired")
 func action(f func(ctx context.Context, c *call) error) cli.ActionFunc {
 	return func(cc *cli.Context) error {
 		c := &call{Context: cc, stdin: cc.App.Reader, stdout: cc.App.Writer, stderr: cc.App.ErrWriter}
-		switch out := c.String("output"); out {
-		case "table", "wide":
+		used := uses[strings.TrimPrefix(c.Command.HelpName, "steward ")]
+		switch out := c.String("output"); {
+		case out == "table", out == "wide", used&objectFormats != 0 && (out == "name" || out == "yaml"):
 			c.bars = term.NewBars(c.stderr)
-		case "json":
-		default:
-			return c.usage("-o %s: want table, wide or json", out)
+		case out != "json":
+			return c.usage("-o %s: want table, wide%s or json", out, used.furtherFormats())
 		}
 		if err := checkArgs(c); err != nil {
 			return err

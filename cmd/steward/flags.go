@@ -17,20 +17,29 @@ import (
 type part uint
 
 const (
-	everywhere part = 1 << iota
-	anyStore        // how an S3 store is reached
-	anyEtcd         // how etcd is reached
-	sealing         // recipients of encrypted backups
-	opening         // identities that decrypt them
-	asking          // --yes
-	signatures      // whose backups are used
-	whichEtcd       // which etcd of this machine is meant
-	always          // shown by every command
-	all        = everywhere | anyStore | anyEtcd | sealing | opening | asking | signatures | whichEtcd
-	reading    = anyStore | opening | signatures
-	rolling    = anyStore | anyEtcd | opening | asking
-	changing   = anyStore | anyEtcd | sealing | asking
+	everywhere    part = 1 << iota
+	anyStore           // how an S3 store is reached
+	anyEtcd            // how etcd is reached
+	sealing            // recipients of encrypted backups
+	opening            // identities that decrypt them
+	asking             // --yes
+	signatures         // whose backups are used
+	whichEtcd          // which etcd of this machine is meant
+	objectFormats      // -o also takes yaml and name
+	always             // shown by every command
+	all           = everywhere | anyStore | anyEtcd | sealing | opening | asking | signatures | whichEtcd
+	reading       = anyStore | opening | signatures
+	rolling       = anyStore | anyEtcd | opening | asking
+	changing      = anyStore | anyEtcd | sealing | asking
 )
+
+// furtherFormats continues the list of output formats in a message.
+func (p part) furtherFormats() string {
+	if p&objectFormats != 0 {
+		return ", name, yaml"
+	}
+	return ""
+}
 
 var categories = map[part]string{
 	anyStore: "S3", anyEtcd: "etcd", anyEtcd | whichEtcd: "etcd", sealing: "encryption",
@@ -134,7 +143,7 @@ func globalFlags(shown part) (flags []cli.Flag) {
 		textFlag("cluster", "`NAME` of the cluster in the configuration and in the store [$STEWARD_CLUSTER]"),
 		&cli.StringFlag{
 			Name: "output", Aliases: []string{"o"}, Value: "table",
-			Usage: "`FORMAT`: table, wide (all columns) or json",
+			Usage: "`FORMAT`: table, wide (all columns)" + shown.furtherFormats() + " or json",
 		},
 		&cli.GenericFlag{
 			Name: "timeout", Value: new(seconds), DefaultText: "never",

@@ -21,7 +21,9 @@ import (
 )
 
 func kubeGroup() *cli.Command {
-	return group("kube", "read, compare and bring back Kubernetes objects; verify a restore")
+	return group("kube", "read, compare and bring back Kubernetes objects; verify a restore",
+		kubeGetCommand(), kubeCensusCommand(),
+	)
 }
 
 // objectFlags are for the commands that read the objects of a backup.
@@ -163,15 +165,16 @@ func (b *backupObjects) query(arg string) (kube.Query, error) {
 
 // suggestType returns the hint for a list of types that cannot be resolved.
 func suggestType(r *kube.Reader, types string) string {
-	const census = "`steward kube census` lists the types in the backup"
+	const census = "`steward kube census -o wide` lists the types in the backup"
 	var known []string
 	for _, t := range r.Types() {
 		known = append(append(known, t.Resource, t.String()), t.ShortNames...)
 	}
-	known = slices.DeleteFunc(known, func(name string) bool { return len(name) < 3 }) // they resemble too much
+	// Two letters resemble too many words.
+	known = slices.DeleteFunc(known, func(name string) bool { return len(name) < 3 })
 	for name := range strings.SplitSeq(types, ",") {
-		_, err := r.ResolveList(name)
-		if best := resembling(strings.ToLower(name), known); errors.Is(err, kube.ErrUnknownType) && best != "" {
+		best := resembling(strings.ToLower(name), known)
+		if _, err := r.ResolveList(name); errors.Is(err, kube.ErrUnknownType) && best != "" {
 			return fmt.Sprintf("did you mean %s? %s", term.Clean(best), census)
 		}
 	}

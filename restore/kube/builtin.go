@@ -7,8 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// builtinTable lists the types that kube-apiserver stores, below their apiVersion. A row has the resource, the
-// kind and the scope. Short names, a +category, and a /path that differs from the resource may follow.
+// builtinTable lists the types that kube-apiserver stores, below their apiVersion. A row has the resource,
+// the kind and the scope. Short names, a +category, and a /path that differs from the resource may follow.
 // integration/kubedrill compares the table with the discovery of real API servers.
 const builtinTable = `
 v1

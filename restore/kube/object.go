@@ -44,7 +44,9 @@ type Object struct {
 // FromAPI returns an object that an API server has served. It has no key and no stored value.
 func FromAPI(t Type, u *unstructured.Unstructured) *Object {
 	rev, _ := strconv.ParseInt(u.GetResourceVersion(), 10, 64) // aggregated APIs need not use numbers
-	return &Object{Ref: t.Ref(u.GetNamespace(), u.GetName()), Revision: rev, of: &storedType{Type: t}, live: u}
+	return &Object{
+		Ref: t.Ref(u.GetNamespace(), u.GetName()), Revision: rev, of: &storedType{Type: t}, live: u,
+	}
 }
 
 // Clone returns a copy that stays valid.

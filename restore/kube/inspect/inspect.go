@@ -1,0 +1,107 @@
+// Package inspect prints and counts the Kubernetes objects of a restore point, in one pass and in bounded
+// memory. An object that cannot be decoded is reported, and ends nothing. Only YAML and JSON show the values
+// of Secrets.
+package inspect
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+)
+
+// Options say how objects are printed.
+type Options struct {
+	// Format is table, wide, yaml, json or name.
+	Format string
+	// ManagedFields keeps metadata.managedFields in YAML and JSON.
+	ManagedFields bool
+	// Now is the time at which ages are given.
+	Now time.Time
+}
+
+// A Listing is the outcome of Print.
+type Listing struct {
+	Printed  int
+	Problems Problems
+	// Unread counts the objects whose content or labels were asked for, but are encrypted or malformed.
+	// FirstUnread is the error of the first.
+	Unread      int
+	FirstUnread error
+}
+
+func (l *Listing) addUnread(o *kube.Object, err error) {
+	l.Problems.addError(o, err)
+	if !errors.Is(err, kube.ErrUnknownType) {
+		l.Unread++
+		l.FirstUnread = cmp.Or(l.FirstUnread, err)
+	}
+}
+
+// A printer returns only the errors of its writer.
+type printer interface {
+	printObject(o *kube.Object) error
+	finish() error
+}
+
+// Print writes the objects of a query. It leaves out internal ones, unless the query names their type.
+func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Options) (*Listing, error) {
+	l, out := &Listing{}, bufio.NewWriterSize(w, 64<<10)
+	var p printer
+	switch o.Format {
+	case "name":
+		p = namePrinter{out}
+	case "yaml", "json":
+		single := q.Name != "" && len(q.Types) == 1 && (q.Namespace != "" || !q.Types[0].Namespaced)
+		p = &documentPrinter{Options: o, out: out, listing: l, list: !single}
+	default:
+		p = &tablePrinter{Options: o, out: out, problems: &l.Problems, reader: r, query: q}
+	}
+	for object, err := range r.Objects(ctx, q) {
+		if err != nil {
+			return nil, err
+		}
+		if object.Internal() && len(q.Types) == 0 {
+			continue
+		}
+		if !q.Selector.Empty() {
+			if _, err := object.Meta(); err != nil {
+				l.addUnread(object, err)
+				continue
+			}
+		}
+		l.Problems.addProblem(object, object.Unserved(), "")
+		if err := p.printObject(object); err != nil {
+			return nil, err
+		}
+		l.Printed++
+	}
+	if err := p.finish(); err != nil {
+		return nil, err
+	}
+	return l, out.Flush()
+}
+
+type namePrinter struct{ out io.Writer }
+
+func (p namePrinter) printObject(o *kube.Object) error {
+	_, err := fmt.Fprintf(p.out, "%s/%s\n", o.Type(), term.Clean(o.Name))
+	return err
+}
+
+func (namePrinter) finish() error { return nil }
+
+// shorten bounds a text from a backup. The longest valid name fits.
+func shorten(text string) string {
+	const longest = 400
+	if len(text) > longest {
+		return text[:longest] + "..."
+	}
+	return text
+}
