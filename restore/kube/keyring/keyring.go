@@ -99,6 +99,15 @@ func (k *Keyring) queueKits(ctx context.Context, o Options) error {
 func keysOfKit(ctx context.Context, stored kits.Kits, listed *kits.Kit, ids []age.Identity) (
 	*kit.Encryption, error,
 ) {
+	content, err := ReadKit(ctx, stored, listed, ids)
+	if err != nil {
+		return nil, err
+	}
+	return content.Encryption()
+}
+
+// ReadKit returns the content of a listed node kit, if its host has signed it.
+func ReadKit(ctx context.Context, stored kits.Kits, listed *kits.Kit, ids []age.Identity) (*kit.Kit, error) {
 	trusted, err := stored.Find(ctx, listed.Host, listed.ID) // checks the signature
 	if err != nil {
 		return nil, err
@@ -107,11 +116,7 @@ func keysOfKit(ctx context.Context, stored kits.Kits, listed *kits.Kit, ids []ag
 	if err != nil {
 		return nil, err
 	}
-	content, err := kit.Read(archive)
-	if err != nil {
-		return nil, err
-	}
-	return content.Encryption()
+	return kit.Read(archive)
 }
 
 // Open returns the plain text of the encrypted value of an etcd key.

@@ -1,0 +1,278 @@
+// Package servers checks every API server of a restored cluster on its own address: that it is ready, serves
+// the restored etcd rather than a stale cache, was started after the restore, has the keys that the backup
+// needs, and renews its lease. It only reads.
+package servers
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/verify/inventory"
+)
+
+// The checks of this package.
+const (
+	CheckReady     = "api-server-ready"
+	CheckFresh     = "api-server-fresh"
+	CheckRestarted = "api-server-restarted"
+	CheckLease     = "api-server-lease"
+	CheckEndpoints = "api-server-endpoints"
+	CheckKey       = "encryption-key"
+)
+
+const (
+	// grace covers the start of an API server, three renewals of its lease, and the 24 s for which a dead one
+	// stays in the endpoints.
+	grace = 30 * time.Second
+	// askWithin bounds a small request, so that a dead address does not stall a round.
+	askWithin = 10 * time.Second
+	// maxServers bounds the addresses that are taken from an object.
+	maxServers = 32
+)
+
+// Etcd reads a key from etcd itself. It returns the key's revision, which is 0 if it does not exist, and
+// etcd's current revision.
+type Etcd func(ctx context.Context, key string) (modified, current int64, err error)
+
+// Options say which API servers are expected, and what they must serve.
+type Options struct {
+	Client *api.Client
+	Backup *inventory.Inventory
+	Etcd   Etcd // nil if etcd cannot be reached
+	// Revision is the restore point's, and NewRevision the one after the bump.
+	Revision, NewRevision int64
+	Restored              time.Time // zero if unknown
+	// Addresses replace the API servers of the backup. Those in the endpoints are always checked.
+	Addresses []string
+	// Expected is the number of API servers, if it is lower than in the backup.
+	Expected int
+}
+
+// A Status describes one API server.
+type Status struct {
+	Address  string    `json:"address"`
+	Answers  bool      `json:"answers"`
+	Ready    bool      `json:"ready"`
+	Fresh    bool      `json:"fresh"`
+	Revision int64     `json:"revision,omitempty"`
+	Started  time.Time `json:"started,omitzero"`
+}
+
+// A Round is the outcome of checking all API servers once.
+type Round struct {
+	Servers  []Status
+	Findings []finding.Finding
+	// Reliable reports that the kubeconfig's address is ready, and that no API server serves wrong data.
+	Reliable bool
+	// Unrestored reports that every API server that has named a revision is below the bump.
+	Unrestored bool
+}
+
+// A Checker checks API servers in rounds.
+type Checker struct {
+	options Options
+	former  []string // the addresses in the backup
+	servers map[string]*server
+	ready   []*api.Client
+	leases  leaseWatch
+	waiting map[finding.ID]time.Time
+}
+
+// New returns a Checker.
+func New(o Options) *Checker {
+	c := &Checker{options: o, servers: map[string]*server{}, leases: leaseWatch{}}
+	if u, err := o.Backup.Load(endpointSlices.Ref("default", "kubernetes")); err == nil {
+		c.former = addressesOf(u)
+	}
+	return c
+}
+
+var endpointSlices = kube.Type{
+	Group: "discovery.k8s.io", Version: "v1", Kind: "EndpointSlice", Resource: "endpointslices",
+	Namespaced: true,
+}
+
+// addressesOf returns the addresses in the EndpointSlice of the service "kubernetes".
+func addressesOf(u *unstructured.Unstructured) (all []string) {
+	ports, _ := u.Object["ports"].([]any)
+	if len(ports) == 0 {
+		return nil
+	}
+	port, _ := ports[0].(map[string]any)
+	endpoints, _ := u.Object["endpoints"].([]any)
+	for _, item := range endpoints[:min(len(endpoints), maxServers)] {
+		endpoint, _ := item.(map[string]any)
+		if hosts, _, _ := unstructured.NestedStringSlice(endpoint, "addresses"); len(hosts) > 0 {
+			all = append(all, net.JoinHostPort(hosts[0], fmt.Sprint(port["port"])))
+		}
+	}
+	return all
+}
+
+// chooseAddresses returns the addresses to check, and those of the backup that others have replaced.
+func (c *Checker) chooseAddresses(listed []string) (check, replaced []string) {
+	o, expected := c.options, len(c.former)
+	if o.Expected > 0 {
+		expected = min(expected, o.Expected)
+	}
+	check = slices.Concat(listed, o.Addresses)
+	for _, address := range c.former {
+		switch {
+		case slices.Contains(check, address):
+		case len(o.Addresses) > 0 || len(listed) >= expected:
+			replaced = append(replaced, address)
+		default:
+			check = append(check, address)
+		}
+	}
+	slices.Sort(check)
+	return slices.Compact(check), replaced
+}
+
+// Check checks all API servers once.
+func (c *Checker) Check(ctx context.Context) Round {
+	listed, listErr := c.readEndpoints(ctx)
+	leaseErr := c.leases.readLeases(ctx, c.options.Client)
+	own, replaced := c.chooseAddresses(listed)
+	// The kubeconfig's address may be a load balancer. It counts as a server only if no other is known.
+	front := c.options.Client.Server()
+	if u, err := url.Parse(front); err == nil {
+		front = u.Host
+	}
+	if len(own) == 0 {
+		own = []string{front}
+	}
+	c.checkAll(ctx, own, front)
+	r := Round{Reliable: c.servers[front].Ready}
+	if !slices.Contains(own, front) {
+		r.Findings = finding.Blocking(c.servers[front].findings)
+	}
+	newest := c.servers[front].Status.Revision
+	c.ready = nil
+	for _, address := range own {
+		s := c.servers[address]
+		if !s.Answers && listErr == nil && !slices.Contains(listed, address) && len(c.options.Addresses) == 0 {
+			s.findings[0].Evidence = append(s.findings[0].Evidence,
+				"it ran at the restore point; if it was removed, name all others with --api-server")
+		}
+		r.Servers, r.Findings = append(r.Servers, s.Status), append(r.Findings, s.findings...)
+		if newest = max(newest, s.Status.Revision); s.Ready && slices.Contains(listed, address) {
+			c.ready = append(c.ready, s.direct)
+		}
+	}
+	r.Unrestored = newest > 0 && newest < c.options.NewRevision
+	if r.Reliable {
+		r.Findings = append(r.Findings, c.judgeEndpoints(listed, replaced, listErr),
+			c.leases.judgeLeases(c.options.Client, max(1, len(c.ready)), leaseErr, time.Now()))
+	}
+	r.Reliable = r.Reliable && !slices.ContainsFunc(r.Findings, func(f finding.Finding) bool {
+		return f.Check == CheckFresh && f.State == finding.Failed
+	})
+	c.expireGrace(r.Findings, time.Now())
+	return r
+}
+
+// Ready returns the API servers in the endpoints that were ready in the last round.
+func (c *Checker) Ready() []*api.Client { return c.ready }
+
+// checkAll checks the servers at once. The kubeconfig's address is checked in full only if no server answers
+// on its own: otherwise every finding would appear twice.
+func (c *Checker) checkAll(ctx context.Context, own []string, front string) {
+	for _, address := range append(slices.Clone(own), front) {
+		if c.servers[address] == nil {
+			c.servers[address] = &server{Options: c.options, Status: Status{Address: address}}
+		}
+	}
+	var wg sync.WaitGroup
+	for _, address := range own {
+		wg.Go(func() { c.servers[address].checkServer(ctx, true) })
+	}
+	wg.Wait()
+	if !slices.Contains(own, front) {
+		c.servers[front].checkServer(ctx,
+			!slices.ContainsFunc(own, func(a string) bool { return c.servers[a].Answers }))
+	}
+}
+
+func (c *Checker) readEndpoints(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	u, err := c.options.Client.Get(ctx, endpointSlices, "default", "kubernetes")
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return addressesOf(u), nil
+}
+
+func (c *Checker) judgeEndpoints(listed, replaced []string, err error) finding.Finding {
+	f := finding.Finding{
+		Check: CheckEndpoints, State: finding.Waiting, Component: finding.APIServer,
+		Next: c.options.Client.Kubectl("-n", "default", "get", "endpointslice", "kubernetes"),
+	}
+	dead := slices.DeleteFunc(slices.Clone(listed), func(a string) bool { return c.servers[a].Answers })
+	switch {
+	case err != nil:
+		return withError(f, "get endpointslices.discovery.k8s.io kubernetes in namespace default", err)
+	case len(dead) > 0 && c.servers[dead[0]].findings[0].State == finding.NotChecked:
+		f.State, f.Message = finding.NotChecked, "the kubernetes endpoints cannot be contacted"
+	case len(dead) > 0:
+		f.Message = "no API server answers at these kubernetes endpoints: " + strings.Join(dead, ", ")
+		f.Evidence = []string{"a dead one is removed within 30s; if one stays, check its --advertise-address " +
+			"and that this machine can reach it"}
+	case len(listed) == 0 && len(c.former) > 0:
+		f.Message = "the kubernetes endpoints are empty: pods cannot reach an API server"
+	case len(listed) == 0:
+		f.State, f.Next = finding.Note, ""
+		f.Message = "the kubernetes endpoints are empty, as in the backup; name API servers with --api-server"
+	default:
+		f.State, f.Next = finding.OK, ""
+		f.Message = term.Counted(len(listed), "kubernetes endpoint answers", "kubernetes endpoints answer")
+		if len(replaced) > 0 {
+			f.Evidence = []string{"no longer listed: " + strings.Join(replaced, ", ")}
+		}
+	}
+	return f
+}
+
+// withError returns f for a request that failed. access names the request, as in "list namespaces".
+func withError(f finding.Finding, access string, err error) finding.Finding {
+	f.State, f.Message, f.Evidence = finding.Waiting, "cannot "+access, []string{err.Error()}
+	if apierrors.IsForbidden(err) {
+		f.State, f.Message, f.Evidence = finding.NotChecked, "permission denied: "+access, nil
+	}
+	return f
+}
+
+// expireGrace fails the findings that have been waiting for too long without a break.
+func (c *Checker) expireGrace(all []finding.Finding, now time.Time) {
+	waiting := map[finding.ID]time.Time{}
+	for i, f := range all {
+		if f.State != finding.Waiting {
+			continue
+		}
+		since, ok := c.waiting[f.ID()]
+		if !ok {
+			since = now
+		}
+		if waiting[f.ID()] = since; now.Sub(since) >= grace {
+			all[i].State = finding.Failed
+		}
+	}
+	c.waiting = waiting
+}

@@ -1,0 +1,80 @@
+package servers
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/finding"
+)
+
+func TestChooseAddresses(t *testing.T) {
+	for name, c := range map[string]struct {
+		listed, named string
+		expected      int
+		want          string
+	}{
+		"endpoints unknown":     {"", "", 0, "a b c"},
+		"one has not come back": {"a b", "", 0, "a b c"},
+		"masters replaced":      {"x y z", "", 0, "x y z"},
+		"named":                 {"a x", "a y", 0, "a x y"},
+		"restored with fewer":   {"a", "", 1, "a"},
+	} {
+		k := &Checker{
+			former:  []string{"a", "b", "c"},
+			options: Options{Addresses: strings.Fields(c.named), Expected: c.expected},
+		}
+		if got, _ := k.chooseAddresses(strings.Fields(c.listed)); strings.Join(got, " ") != c.want {
+			t.Errorf("%s: %v, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestDeadEndpointHasNoVerdictBefore30Seconds(t *testing.T) {
+	dead := &server{findings: []finding.Finding{{State: finding.Waiting}}}
+	c := &Checker{options: Options{Client: &api.Client{}}, servers: map[string]*server{"a": dead}}
+	for _, step := range []struct {
+		second int64
+		want   finding.State
+	}{{0, finding.Waiting}, {29, finding.Waiting}, {30, finding.Failed}, {31, finding.OK}, {32, finding.Waiting}} {
+		dead.Answers = step.want == finding.OK
+		all := []finding.Finding{c.judgeEndpoints([]string{"a"}, nil, nil)}
+		if c.expireGrace(all, time.Unix(step.second, 0)); all[0].State != step.want {
+			t.Errorf("after %ds: %+v", step.second, all[0])
+		}
+	}
+}
+
+func TestLeases(t *testing.T) {
+	now := time.Now()
+	moving, stopped := identity{moved: now}, identity{moved: now.Add(-time.Minute)}
+	for name, c := range map[string]struct {
+		leases leaseWatch
+		ready  int
+		err    error
+		want   finding.State
+	}{
+		"never moved":      {leaseWatch{"a": {}}, 1, nil, finding.Waiting},
+		"moved long ago":   {leaseWatch{"a": moving, "b": stopped}, 2, nil, finding.Waiting},
+		"replaced master":  {leaseWatch{"a": moving, "b": {}}, 1, nil, finding.OK},
+		"shared host name": {leaseWatch{"a": moving}, 2, nil, finding.OK},
+		"unreadable":       {leaseWatch{"a": moving}, 1, errors.New("timeout"), finding.Waiting},
+	} {
+		if f := c.leases.judgeLeases(&api.Client{}, c.ready, c.err, now); f.State != c.want {
+			t.Errorf("%s: %+v", name, f)
+		}
+	}
+}
+
+func FuzzStartTime(f *testing.F) {
+	for _, value := range []string{"1.7e+09", "NaN", "-1", "1e300", ""} {
+		f.Add("# TYPE process_start_time_seconds gauge\nprocess_start_time_seconds " + value + "\n")
+	}
+	f.Fuzz(func(t *testing.T, page string) {
+		if _, err := startTime(page).MarshalJSON(); err != nil {
+			t.Error(err)
+		}
+	})
+}
