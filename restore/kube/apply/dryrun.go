@@ -1,0 +1,119 @@
+package apply
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/diff"
+)
+
+var dryRunAll = []string{metav1.DryRunAll}
+
+// dryRun has the server validate every write that it can, with its defaults and admission webhooks.
+func (p *Plan) dryRun(ctx context.Context) error {
+	created := p.With(Created)
+	return forEach(ctx, p.With(Created, Changed), func(ctx context.Context, it *Item) (err error) {
+		if it.live != nil {
+			err = p.tryChange(ctx, it)
+		} else if !it.Unvalidated {
+			_, err = p.sendItem(ctx, it, dryRunAll)
+		}
+		switch {
+		case !isRejection(err):
+			return err
+		case it.live == nil && slices.ContainsFunc(created, func(other *Item) bool {
+			return other != it && strings.Contains(err.Error(), strconv.Quote(other.Object.Name)+" not found")
+		}):
+			it.Unvalidated = true // such as a pod without its service account
+		case it.live != nil && apierrors.IsInvalid(err) && prepare.IsReplaceable(it.Object):
+			it.decide(Blocked, p.rejectionText(it, err),
+				"if the field is immutable, delete the object and apply again: "+p.kubectl("delete", it.Object))
+		default:
+			it.decide(Blocked, p.rejectionText(it, err), "")
+		}
+		return nil
+	})
+}
+
+// tryChange finds out what an update would change, and whether server-side apply has the same result. It has
+// not if another manager has set or added a field.
+func (p *Plan) tryChange(ctx context.Context, it *Item) error {
+	it.classic = true
+	exact, err := p.sendItem(ctx, it, dryRunAll)
+	if err != nil {
+		it.Fields = p.differences(it.live, it.want)
+		return err
+	}
+	it.Fields = p.differences(it.live, exact)
+	switch {
+	case len(it.Fields) == 0:
+		it.Action = Unchanged
+		p.noteOverridden(it, exact)
+		return nil
+	case it.stored == nil, p.ResumeCronJobs && it.Object.Is("batch", "cronjobs") && len(it.Fields) == 1 &&
+		it.Fields[0].Path == "spec.suspend" && prepare.IsSuspended(it.live):
+		return nil
+	}
+	it.classic = false
+	applied, err := p.sendItem(ctx, it, dryRunAll)
+	if err != nil && !isRejection(err) || err == nil && p.sameContent(applied, exact) {
+		return err
+	}
+	it.classic = true
+	changes := "changes made after the restore point"
+	if managers := diff.Managers(it.live, it.Fields); len(managers) > 0 {
+		changes = "changes by " + strings.Join(managers, ", ")
+	}
+	if p.Force {
+		it.addNotes("overwrites " + changes)
+	} else {
+		it.decide(Conflict, "would overwrite "+changes, "")
+	}
+	return nil
+}
+
+// noteOverridden names the fields that the server does not store as sent, as after a mutating webhook.
+func (p *Plan) noteOverridden(it *Item, result *object) {
+	var paths []string
+	for _, f := range p.differences(it.want, result) {
+		if f.Before != nil {
+			paths = append(paths, f.Path)
+		}
+	}
+	if len(paths) > 0 {
+		it.addNotes("the server overrides " + strings.Join(paths, ", "))
+	}
+}
+
+// isRejection reports whether an error concerns one object, and not the connection.
+func isRejection(err error) bool {
+	_, answered := errors.AsType[*apierrors.StatusError](err)
+	return answered && !apierrors.IsUnauthorized(err) || errors.Is(err, errChanged)
+}
+
+// rejectionText returns the text of an error without the values of a Secret, which webhooks may quote.
+func (p *Plan) rejectionText(it *Item, err error) string {
+	text := err.Error()
+	for _, u := range []*object{it.want, it.live} {
+		if u == nil || p.ShowSecrets || !it.Object.Is("", "secrets") {
+			continue
+		}
+		data, _ := u.Object["data"].(map[string]any)
+		for _, v := range data {
+			encoded, _ := v.(string)
+			// Shorter values are parts of ordinary words.
+			if plain, _ := base64.StdEncoding.DecodeString(encoded); len(plain) > 3 {
+				text = strings.NewReplacer(encoded, diff.Hidden, string(plain), diff.Hidden).Replace(text)
+			}
+		}
+	}
+	return text
+}

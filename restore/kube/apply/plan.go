@@ -1,0 +1,249 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/converge"
+)
+
+// undecided is the action of an item that has not been compared with the cluster yet.
+const undecided Action = ""
+
+// A planner holds what is needed only while a plan is made.
+type planner struct {
+	*Plan
+	index map[kube.Ref]*Item
+	// spare are namespaces, CRDs and volumes of the backup. They join the plan if the cluster lacks them.
+	spare    map[kube.Ref]*Item
+	pointing []kube.Ref
+	// scaled are the targets of autoscalers, and holders the Services by their addresses.
+	scaled      map[kube.Ref]bool
+	holders     map[string]string
+	liveVolumes []*object
+	reserved    map[kube.Ref]bool
+	// extra are permissions that no item stands for.
+	extra []api.Access
+
+	mu   sync.Mutex
+	seen map[kube.Ref]sighting
+}
+
+// A sighting is the answer to a request for one object.
+type sighting struct {
+	live   *object
+	denied bool
+}
+
+// NewPlan compares the selected objects with the cluster, and has the server validate each write in a dry
+// run. It refuses another cluster, a namespace that is being deleted, and a user who lacks permissions.
+func NewPlan(ctx context.Context, o Options) (_ *Plan, err error) {
+	if o.Into != "" && len(validation.IsDNS1123Label(o.Into)) > 0 {
+		return nil, fail.New(fail.Usage, fmt.Errorf("--into %q is not a valid name of a namespace", o.Into),
+			"use at most 63 lower-case letters, digits and dashes")
+	}
+	if err := o.Client.CheckCluster(ctx, o.Backup.ClusterUID()); err != nil {
+		return nil, err
+	}
+	p := &planner{
+		Plan: &Plan{Options: o}, index: map[kube.Ref]*Item{}, spare: map[kube.Ref]*Item{},
+		seen: map[kube.Ref]sighting{}, reserved: map[kube.Ref]bool{},
+	}
+	if p.served, err = o.Client.Types(ctx); err != nil {
+		return nil, o.Client.Explain(err)
+	}
+	for _, step := range []func(context.Context) error{
+		p.readSelection, p.readSurroundings, p.planNamespaces, p.planTypes, p.readLive, p.adjustAll,
+		p.checkRights, p.dryRun, p.listPointing,
+	} {
+		if err := step(ctx); err != nil {
+			return nil, o.Client.Explain(err)
+		}
+	}
+	slices.SortFunc(p.Items, func(a, b *Item) int { return prepare.Compare(a.Object, b.Object) })
+	for _, it := range p.With(Created, Changed) {
+		if reason := it.unmetNeed(); reason != "" {
+			it.decide(Blocked, reason, "")
+		}
+	}
+	return p.Plan, nil
+}
+
+// lookUp reads an object once. A denial is no error yet, so that all missing permissions are named together.
+func (p *planner) lookUp(ctx context.Context, t kube.Type, ref kube.Ref) (s sighting, err error) {
+	p.mu.Lock()
+	s, known := p.seen[ref]
+	p.mu.Unlock()
+	if known {
+		return s, nil
+	}
+	s.live, err = p.getLive(ctx, t, ref)
+	if s.denied = apierrors.IsForbidden(err); err != nil && !s.denied {
+		return s, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.seen[ref] = s
+	return s, nil
+}
+
+// require adds an object that an item needs, and that the cluster lacks, to the plan.
+func (p *planner) require(it *Item, ref kube.Ref) *Item {
+	other := p.index[ref]
+	if other == nil || other.Action == LeftOut {
+		if other = p.spare[ref]; other == nil || p.index[ref] != nil {
+			it.decide(Blocked, "needs "+ref.String()+", which does not exist and cannot be applied", "")
+			return nil
+		}
+		p.addItem(other)
+	}
+	it.needs, it.Unvalidated = append(it.needs, other), true
+	return other
+}
+
+func (p *planner) planNamespaces(ctx context.Context) error {
+	if p.WholeNamespace() {
+		switch own := p.spare[namespaces.Ref("", cmp.Or(p.Into, p.Query.Namespace))]; {
+		case own == nil:
+			return ErrNoObjects
+		case own.stored != nil && own.stored.GetDeletionTimestamp() != nil && !p.Partial:
+			return fail.Refused(fmt.Errorf("namespace %s was already being deleted at the restore point, "+
+				"so objects are missing", p.Query.Namespace), "choose a revision before the deletion: "+
+				p.Command("history", namespaces.Ref("", p.Query.Namespace)))
+		case p.Into == "":
+			p.addItem(own)
+		}
+	}
+	for _, it := range p.With(undecided) {
+		ref := namespaces.Ref("", it.Object.Namespace)
+		if it.hasType(namespaces) {
+			ref = it.Object
+		} else if ref.Name == "" {
+			continue
+		}
+		switch s, err := p.lookUp(ctx, namespaces, ref); {
+		case err != nil:
+			return err
+		case s.denied:
+			p.extra = append(p.extra, accessTo(ref, "get")...)
+		case s.live == nil && ref != it.Object:
+			p.require(it, ref)
+		case s.live != nil && s.live.GetDeletionTimestamp() != nil:
+			return p.explainTerminating(ctx, s.live)
+		}
+	}
+	return nil
+}
+
+// explainTerminating names what keeps a deleted namespace from disappearing. Nothing can be created in it.
+func (p *Plan) explainTerminating(ctx context.Context, namespace *object) error {
+	f := converge.Judge(namespace, converge.Env{Kubectl: p.Client.Kubectl})
+	evidence := strings.Join(f.Evidence, "; ")
+	if evidence == "" {
+		return fail.Refused(fmt.Errorf("namespace %s is still Terminating", namespace.GetName()),
+			"wait, then try again: "+p.kubectl("wait", f.Object, "--for", "delete", "--timeout", "10m"))
+	}
+	for _, t := range p.served.Resources {
+		if !strings.Contains(evidence, " "+t.Resource+"."+t.Group+" has ") {
+			continue
+		}
+		_, err := p.Client.List(ctx, t.Type, api.ListOptions{Namespace: namespace.GetName()},
+			func(u *object) error { return p.explainFinalizer(t.Ref(u.GetNamespace(), u.GetName()), u) })
+		if fail.ExitCode(err) == fail.Unsafe {
+			return err
+		}
+	}
+	return fail.Refused(fmt.Errorf("namespace %s is Terminating: %s", namespace.GetName(), evidence), f.Next)
+}
+
+// explainFinalizer refuses if an object has a finalizer that Kubernetes does not remove by itself.
+func (p *Plan) explainFinalizer(ref kube.Ref, u *object) error {
+	for i, name := range u.GetFinalizers() {
+		if strings.Contains(name, "kubernetes.io/") || name == "orphan" || name == "foregroundDeletion" {
+			continue
+		}
+		patch := fmt.Sprintf(`[{"op":"test","path":"/metadata/finalizers/%d","value":%q},`+
+			`{"op":"remove","path":"/metadata/finalizers/%[1]d"}]`, i, name)
+		return fail.Refused(fmt.Errorf("namespace %s is stuck in Terminating: %s/%s has the finalizer %s",
+			ref.Namespace, ref.Type(), printable(ref.Name), printable(name)),
+			"if the finalizer's controller is gone, skip its cleanup: "+
+				p.kubectl("patch", ref, "--type", "json", "-p", patch))
+	}
+	return nil
+}
+
+// planTypes finds the version in which each object is sent, and adds the CRDs that the cluster lacks.
+func (p *planner) planTypes(ctx context.Context) error {
+	for _, it := range p.With(undecided) {
+		t, _ := p.served.Find(it.of.Group, it.of.Resource)
+		served, ref := slices.Contains(t.Versions, it.of.Version), definitionOf(it)
+		if !it.of.Custom {
+			if !served {
+				it.decide(Blocked, "the cluster does not serve this type in "+it.of.APIVersion(),
+					p.Client.Kubectl("api-resources"))
+			}
+			continue
+		}
+		switch s, err := p.lookUp(ctx, definitions, ref); {
+		case err != nil:
+			return err
+		case s.live != nil:
+			p.fitVersion(it, s.live)
+			it.Unvalidated = it.Unvalidated || t.Kind == "" // the CRD is not established yet
+		case served && (s.denied || p.spare[ref] == nil):
+		case s.denied:
+			p.extra = append(p.extra, accessTo(ref, "get")...)
+		default:
+			if crd := p.require(it, ref); crd != nil && crd.want != nil {
+				p.fitVersion(it, crd.want)
+			}
+		}
+	}
+	return nil
+}
+
+func (p *Plan) fitVersion(it *Item, crd *object) {
+	version := prepare.ServedVersion(crd, it.of.Version)
+	switch version {
+	case "":
+		it.decide(Blocked, "stored in version "+it.of.Version+", which its CRD no longer serves, and cannot "+
+			"be converted", "serve that version again: "+p.kubectl("edit", definitionOf(it)))
+	case it.of.Version:
+	default:
+		it.addNotes("converted from " + it.of.Version + ", which its CRD no longer serves, to " + version)
+		it.of.Version = version
+		it.want.SetAPIVersion(it.of.APIVersion())
+	}
+	if prepare.HasPlainStatus(crd, version) {
+		prepare.Carry(it.want, it.stored, "status")
+	}
+}
+
+func (p *planner) readLive(ctx context.Context) error {
+	return forEach(ctx, p.With(undecided), func(ctx context.Context, it *Item) error {
+		s, err := p.lookUp(ctx, it.of, it.Object)
+		switch {
+		case isRejection(err): // as for a lost encryption key, or a conversion webhook that is down
+			it.decide(Blocked, err.Error(), p.kubectl("get", it.Object))
+		case err != nil:
+			return err
+		case s.live != nil && s.live.GetDeletionTimestamp() != nil:
+			it.decide(Blocked, "is being deleted; finalizers: "+
+				cmp.Or(strings.Join(s.live.GetFinalizers(), ", "), "none"), p.kubectl("describe", it.Object))
+		default:
+			it.live = s.live
+		}
+		return nil
+	})
+}

@@ -1,0 +1,140 @@
+package apply
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/tree"
+)
+
+const pollInterval, maxPollInterval = 250 * time.Millisecond, 4 * time.Second
+
+// Wait waits until all objects of an executed plan have converged in the same round, for at most d. It
+// returns what has not, and reports that to progress after every round. Unchanged objects count too: an
+// interrupted execution may have written them.
+func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]finding.Finding)) (
+	[]finding.Finding, error,
+) {
+	w := &waiter{Plan: p, env: converge.Env{Kubectl: p.Client.Kubectl, LateBinding: map[string]bool{}}}
+	classes := kube.Type{Group: "storage.k8s.io", Version: "v1", Resource: "storageclasses"}
+	// Without the permission, a claim that waits for its first pod is reported as not bound.
+	_, _ = p.Client.List(ctx, classes, api.ListOptions{}, func(u *object) error {
+		w.env.LateBinding[u.GetName()] = prepare.Text(u, "volumeBindingMode") == "WaitForFirstConsumer"
+		return nil
+	})
+	all, deadline := p.With(Created, Changed, Unchanged), time.Now().Add(d)
+	items := all
+	for pause := pollInterval; ; pause = min(2*pause, maxPollInterval) {
+		if err := pauseFor(ctx, min(pause, time.Until(deadline))); err != nil {
+			return w.open, err
+		}
+		w.open, w.pending = nil, nil
+		if err := forEach(ctx, items, w.checkItem); err != nil {
+			return w.open, err
+		}
+		finding.Sort(w.open)
+		switch over := len(w.pending) == 0 || !time.Now().Before(deadline); {
+		case over && len(items) == len(all):
+			return w.open, nil
+		case over:
+			items, pause = all, pollInterval/2
+		default:
+			items = w.pending
+			progress(w.open)
+		}
+	}
+}
+
+// A waiter collects the results of one round.
+type waiter struct {
+	*Plan
+	env converge.Env
+
+	mu      sync.Mutex
+	open    []finding.Finding
+	pending []*Item // those for which waiting can help
+}
+
+func (w *waiter) checkItem(ctx context.Context, it *Item) error {
+	f := finding.Finding{
+		Check: converge.Check, State: finding.Failed, Component: finding.Controller, Object: it.Object,
+	}
+	final := true
+	switch now, err := w.getLive(ctx, it.of, it.Object); {
+	case err != nil:
+		f.State, f.Component, f.Message, final = finding.Waiting, finding.APIServer, err.Error(), false
+	case now == nil && tree.Map(it.want.Object).Get("spec.ttlSecondsAfterFinished") != nil:
+		return nil
+	case now == nil:
+		f.Reason, f.Message, f.Next = "Deleted", "was deleted again", w.Command("history", it.Object)
+	case it.Action == Changed && w.sameContent(now, it.live):
+		f.Reason, f.Message, f.Next = "Reverted", "was changed back", w.Command("history", it.Object)
+		for _, name := range diff.Managers(now, it.Fields) {
+			f.Evidence = append(f.Evidence, "field manager "+name)
+		}
+	default:
+		f = w.judgeItem(ctx, it, now)
+		final = f.Reason == "JobFailed" || f.Reason == "PodFailed"
+	}
+	if f.State.Blocks() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.open = append(w.open, f.Clean()); !final {
+			w.pending = append(w.pending, it)
+		}
+	}
+	return ctx.Err()
+}
+
+func (w *waiter) judgeItem(ctx context.Context, it *Item, now *object) finding.Finding {
+	env := w.env
+	env.Resource = it.of.Resource
+	f := converge.Judge(now, env)
+	switch {
+	case f.State.Blocks():
+		f = w.blameDependents(ctx, f, now)
+		if it.stored != nil && converge.Judge(it.stored, env).State.Blocks() {
+			f.Evidence = append(f.Evidence, "it had not converged at the restore point either")
+		}
+		return f
+	case prepare.TokenAccount(now) != "" && prepare.Text(now, "data.token") == "":
+		f.Component, f.Message = finding.ControllerManager, "has no token yet"
+	case it.of.Custom && f.Message != "suspended" && tree.Map(it.stored.Object).Condition("Ready").True() &&
+		tree.Map(now.Object).Condition("Ready").Status == "":
+		f.Component, f.Message = finding.Controller, "was Ready in the backup; no controller has reported yet"
+	default:
+		return f
+	}
+	f.State, f.Reason, f.Next = finding.Waiting, converge.NotObserved, env.Command("describe", it.Object)
+	return f
+}
+
+// maxInspected bounds the pods that are read to explain one workload.
+const maxInspected = 200
+
+// blameDependents explains a workload by the worst of its pods, if the user can read them.
+func (w *waiter) blameDependents(ctx context.Context, f finding.Finding, owner *object) finding.Finding {
+	selector := prepare.PodSelector(owner)
+	if selector == "" || !converge.WaitsForDependents(f) {
+		return f
+	}
+	var pods []finding.Finding
+	o := api.ListOptions{Namespace: owner.GetNamespace(), Labels: selector, Limit: maxInspected}
+	_, _ = w.Client.List(ctx, builtIn("", "Pod", true), o, func(pod *object) error {
+		pods = append(pods, converge.Judge(pod, w.env))
+		return nil
+	})
+	finding.Sort(pods)
+	if i := slices.IndexFunc(pods, func(pod finding.Finding) bool { return pod.State.Blocks() }); i >= 0 {
+		return converge.Blame(f, pods[i])
+	}
+	return f
+}
