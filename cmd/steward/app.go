@@ -177,6 +177,7 @@ var uses = map[string]part{
 	"keys get":            reading,
 	"keys history":        reading,
 	"keys diff":           reading | anyEtcd,
+	"kube apply":          reading | asking,
 	"kube verify":         reading | anyEtcd,
 	"doctor":              whichEtcd,
 	"defrag":              anyStore | anyEtcd | asking,

@@ -23,6 +23,7 @@ import (
 func kubeGroup() *cli.Command {
 	return group("kube", "read, compare and bring back Kubernetes objects; verify a restore",
 		kubeGetCommand(), kubeCensusCommand(),
+		kubeApplyCommand(),
 		kubeVerifyCommand(),
 	)
 }
