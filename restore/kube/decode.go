@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -58,7 +59,10 @@ func (o *Object) content() (c content, err error) {
 		if c.message == nil || c.kind.Unmarshal(fieldOf(envelope, fieldTypeMeta)) != nil {
 			return c, o.malformed(badProtobuf)
 		}
-		return c, nil
+		// CRDs are stored as JSON. The protobuf decoder of their schemas recurses without a bound.
+		if !strings.HasPrefix(c.kind.APIVersion, "apiextensions.k8s.io/") {
+			return c, nil
+		}
 	case bytes.HasPrefix(plain, []byte(cborMark)):
 		var fields map[string]any
 		if cbor.Unmarshal(plain, &fields) == nil {
@@ -116,6 +120,12 @@ func (o *Object) Meta() (*metav1.PartialObjectMetadata, error) {
 	}
 	if err := o.bindToKey(meta); err != nil {
 		return nil, err
+	}
+	if o.Is("batch", "jobs") && len(meta.Labels) == 0 { // see fillOnRead
+		value, _ := o.Typed()
+		if job, ok := value.(metav1.Object); ok {
+			meta.Labels = job.GetLabels()
+		}
 	}
 	o.meta = meta
 	return meta, nil

@@ -136,12 +136,9 @@ func definedType(o *Object) *storedType {
 			} `json:"versions"`
 		} `json:"spec"`
 	}
-	text, err := o.Plain()
-	if !bytes.HasPrefix(text, []byte("{")) {
-		text, err = o.JSON()
-	}
+	c, err := o.content()
 	spec, names := &crd.Spec, &crd.Spec.Names
-	readable := err == nil && json.Unmarshal(text, &crd) == nil
+	readable := err == nil && json.Unmarshal(c.json, &crd) == nil
 	if !readable || names.Plural+"."+spec.Group != o.Name || !strings.Contains(spec.Group, ".") {
 		return nil
 	}

@@ -1,6 +1,8 @@
 package kube
 
 import (
+	"cmp"
+	"maps"
 	"strings"
 	"sync"
 
@@ -132,5 +134,23 @@ func asServed(m Message, kind schema.GroupVersionKind) (Message, error) {
 		kind.Version = "v1"
 	}
 	m.GetObjectKind().SetGroupVersionKind(kind)
+	fillOnRead(m)
 	return m, nil
+}
+
+// fillOnRead sets the fields that an API server serves without having stored them.
+func fillOnRead(m Message) {
+	switch o := m.(type) {
+	case *appsv1.StatefulSet:
+		for i := range o.Spec.VolumeClaimTemplates {
+			claim := &o.Spec.VolumeClaimTemplates[i]
+			claim.APIVersion, claim.Kind = "v1", "PersistentVolumeClaim"
+		}
+	case *batchv1.Job:
+		if len(o.Labels) == 0 {
+			o.Labels = maps.Clone(o.Spec.Template.Labels)
+		}
+	case *corev1.PersistentVolumeClaim:
+		o.Status.Phase = cmp.Or(o.Status.Phase, corev1.ClaimPending)
+	}
 }

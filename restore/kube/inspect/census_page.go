@@ -29,7 +29,7 @@ func (c *Census) Print(p *term.Page) {
 	if len(c.Encryption) == 0 {
 		return
 	}
-	t = term.NewTable("type", "encryption", ">objects", ">readable")
+	t = term.NewTable("type", "encryption", ">total", ">readable")
 	for _, use := range c.Encryption {
 		key := use.Provider + ":" + use.Key
 		if use.Provider == plainText {

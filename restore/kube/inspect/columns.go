@@ -61,10 +61,10 @@ func coreColumns() map[string]columns {
 		"replicationcontrollers": columnsOf("ready +images", func(r *corev1.ReplicationController) []any {
 			return []any{ratio(r.Status.ReadyReplicas, r.Spec.Replicas), images(orZero(r.Spec.Template))}
 		}),
-		"persistentvolumeclaims": columnsOf("status >capacity class +volume",
+		"persistentvolumeclaims": columnsOf("status >request class +volume",
 			func(c *corev1.PersistentVolumeClaim) []any {
 				return []any{
-					statusOf(c, string(c.Status.Phase)), c.Status.Capacity.Storage(),
+					statusOf(c, string(c.Status.Phase)), c.Spec.Resources.Requests.Storage(),
 					orZero(c.Spec.StorageClassName), c.Spec.VolumeName,
 				}
 			}),

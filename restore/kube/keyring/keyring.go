@@ -128,8 +128,7 @@ func (k *Keyring) Open(key, value []byte) (plain []byte, err error) {
 			plain, err = k.keys.Open(key, value)
 		}
 		if err == nil && from != "" {
-			provider, name := kit.EncryptedWith(value)
-			k.note("using %s key %.200q from %s", provider, name, from)
+			k.note("using the encryption keys of %s", from)
 		}
 		if err == nil || len(k.pending) == 0 {
 			return plain, err
