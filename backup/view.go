@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/scratch"
 )
@@ -43,6 +44,7 @@ func (o *ViewOptions) tell(notes []string) {
 type View struct {
 	options ViewOptions
 	file    *dbfile.File
+	id      object.SnapshotID
 }
 
 // OpenView fetches a snapshot and checks every byte. The caller must close the view.
@@ -63,7 +65,7 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 	if err != nil {
 		return nil, damage.Wanting(ctx, fmt.Errorf("backup %s: %w", m.ID, err))
 	}
-	return &View{options: o, file: f}, nil
+	return &View{options: o, file: f, id: m.ID}, nil
 }
 
 // Get returns the keys of a range at a restore point that begins with the view's snapshot, in order. A
@@ -99,8 +101,13 @@ func (v *View) Close() error { return v.file.Close() }
 // History returns the changes of a range of keys in a span, oldest first. They can be trusted only if the
 // iteration ends without an error. A Change is valid until the next one.
 func History(ctx context.Context, s *point.Span, r keys.Range, o ViewOptions) iter.Seq2[keys.Change, error] {
+	return (&View{options: o}).History(ctx, s, r)
+}
+
+// History is like the function History, but does not fetch the view's snapshot again.
+func (v *View) History(ctx context.Context, s *point.Span, r keys.Range) iter.Seq2[keys.Change, error] {
 	return func(yield func(keys.Change, error) bool) {
-		err := readHistory(ctx, s, r, o, yield)
+		err := v.readHistory(ctx, s, r, yield)
 		if err != nil && !errors.Is(err, errStopped) {
 			yield(keys.Change{}, err)
 		}
@@ -110,9 +117,10 @@ func History(ctx context.Context, s *point.Span, r keys.Range, o ViewOptions) it
 // errStopped is returned if the caller ended the iteration.
 var errStopped = errors.New("stopped")
 
-func readHistory(ctx context.Context, s *point.Span, r keys.Range, o ViewOptions,
+func (v *View) readHistory(ctx context.Context, s *point.Span, r keys.Range,
 	yield func(keys.Change, error) bool,
 ) (err error) {
+	o := v.options
 	notes, err := s.Settle(ctx)
 	if err != nil {
 		return err
@@ -123,11 +131,12 @@ func readHistory(ctx context.Context, s *point.Span, r keys.Range, o ViewOptions
 		When: s.Seen(),
 	}
 	if s.Snapshot != nil {
-		v, err := OpenView(ctx, s.Snapshot, o)
-		if err != nil {
-			return err
+		if s.Snapshot.ID != v.id {
+			if v, err = OpenView(ctx, s.Snapshot, o); err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, v.Close()) }()
 		}
-		defer func() { err = errors.Join(err, v.Close()) }()
 		h.File = v.file
 	}
 	for c, err := range keys.History(ctx, h, r) {

@@ -179,6 +179,8 @@ var uses = map[string]part{
 	"keys diff":           reading | anyEtcd,
 	"kube apply":          reading | asking,
 	"kube verify":         reading | anyEtcd,
+	"kube diff":           reading | anyEtcd,
+	"kube history":        reading,
 	"doctor":              whichEtcd,
 	"defrag":              anyStore | anyEtcd | asking,
 	"compact":             anyStore | anyEtcd,

@@ -29,7 +29,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 		case arg == "--":
 			rest = append(rest, args[i+1:]...)
 			i = len(args)
-		case len(arg) > 1 && arg[0] == '-':
+		case len(arg) > 1 && arg[0] == '-' && (arg[1] < '0' || arg[1] > '9'): // -15m is a time
 			flags = append(flags, arg)
 			if takesValue[strings.TrimLeft(arg, "-")] && i+1 < len(args) {
 				i++

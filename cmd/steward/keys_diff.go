@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
 )
 
 func keysDiffCommand() *cli.Command {
@@ -52,7 +53,7 @@ type sides struct {
 	From point.Resolved `json:"from"`
 	To   any            `json:"to"` // a point.Resolved, or a liveSide
 
-	before, after iter.Seq2[revision.KeyValue, error]
+	before, after kube.Source
 	close         []func() error
 }
 
@@ -79,7 +80,7 @@ func keysDiff(ctx context.Context, s *session) (err error) {
 		same = keys.Identical
 	}
 	out := newStream(s.call, d, "differences", q.differenceText, q.differenceJSON)
-	for diff, err := range keys.Diff(d.before, d.after, same) {
+	for diff, err := range keys.Diff(d.before(ctx, q.keys), d.after(ctx, q.keys), same) {
 		if err == nil {
 			err = out.add(&diff)
 		}
@@ -124,7 +125,7 @@ func (q *keyQuery) openSides(ctx context.Context, d *sides) error {
 	q.notePoint("from ", d.From)
 	var b *point.Located
 	if live {
-		err = q.openLive(ctx, d, a)
+		err = d.openLive(ctx, q.session, a, "to")
 	} else if b, err = point.Locate(ctx, o.Repo, to, locate); err == nil {
 		d.To = b.Resolved()
 		q.notePoint("to ", b.Resolved())
@@ -133,19 +134,17 @@ func (q *keyQuery) openSides(ctx context.Context, d *sides) error {
 		return err
 	}
 	o.Progress = q.bars.Update
-	return d.openViews(ctx, o, a, b, q.keys)
+	return d.openViews(ctx, o, a, b)
 }
 
 // openViews downloads the snapshots, or the one that both points begin with. b is nil for the live cluster.
-func (d *sides) openViews(ctx context.Context, o backup.ViewOptions, a, b *point.Located,
-	r keys.Range,
-) error {
+func (d *sides) openViews(ctx context.Context, o backup.ViewOptions, a, b *point.Located) error {
 	v, err := backup.OpenView(ctx, a.Snapshot, o)
 	if err != nil {
 		return err
 	}
 	d.close = append(d.close, v.Close)
-	d.before = v.Get(ctx, a, r)
+	d.before = sourceAt(v, a)
 	if b == nil {
 		return nil
 	}
@@ -155,8 +154,13 @@ func (d *sides) openViews(ctx context.Context, o backup.ViewOptions, a, b *point
 		}
 		d.close = append(d.close, v.Close)
 	}
-	d.after = v.Get(ctx, b, r)
+	d.after = sourceAt(v, b)
 	return nil
+}
+
+// sourceAt returns the keys of a restore point that begins with the snapshot of a view.
+func sourceAt(v *backup.View, l *point.Located) kube.Source {
+	return func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] { return v.Get(ctx, l, r) }
 }
 
 // liveSide is the running cluster.
@@ -170,9 +174,9 @@ type liveSide struct {
 // liveTimeout bounds the first request. Those for keys have only --timeout.
 const liveTimeout = 5 * time.Second
 
-// openLive connects to the cluster, and chooses the revision to read.
-func (q *keyQuery) openLive(ctx context.Context, d *sides, a *point.Located) error {
-	cl, err := q.cluster()
+// openLive connects to the cluster, and chooses the revision to read. Its note begins with which.
+func (d *sides) openLive(ctx context.Context, s *session, a *point.Located, which string) error {
+	cl, err := s.cluster()
 	if err != nil {
 		return err
 	}
@@ -201,13 +205,15 @@ func (q *keyQuery) openLive(ctx context.Context, d *sides, a *point.Located) err
 		Endpoints: etcd.Endpoints,
 	}
 	d.To = at
-	q.note("to the cluster at %v, revision %d", etcd.Endpoints, at.Revision)
+	s.note("%s the cluster at %v, revision %d", which, etcd.Endpoints, at.Revision)
 	if at.ClusterID != a.Timeline.Cluster {
-		q.note(
+		s.note(
 			"warning: the restore point is of cluster %s, not of the running cluster %s: "+
 				"their revisions are unrelated", a.Timeline.Cluster, at.ClusterID)
 	}
-	d.after = keys.Live(ctx, cli, q.keys, at.Revision)
+	d.after = func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
+		return keys.Live(ctx, cli, r, at.Revision)
+	}
 	return nil
 }
 

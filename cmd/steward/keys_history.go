@@ -55,11 +55,7 @@ func keysHistory(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	last, err := s.point(s.String("id"), "to")
-	if err != nil {
-		return err
-	}
-	first, err := s.point("", "from")
+	first, last, err := spanPoints(s.call)
 	if err != nil {
 		return err
 	}
@@ -67,26 +63,45 @@ func keysHistory(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	span, err := point.LocateSpan(ctx, o.Repo, first, last, point.Options{Identities: o.Identities})
+	span, err := locateSpan(ctx, s.call, o, first, last)
 	if err != nil {
 		return err
-	}
-	if span.Current != (object.Timeline{}) {
-		s.note("history of timeline %s, not of the current %s", span.Timeline, span.Current)
 	}
 	o.Progress = s.bars.Update
 	n, err := q.printChanges(span, backup.History(ctx, span, q.keys, o))
 	if err != nil {
 		return err
 	}
-	if span.First < span.Complete && span.Complete > 1 {
-		s.note("complete from revision %d on; before that, only the last change of each key is known",
-			span.Complete)
-	}
+	noteIncomplete(s.call, span)
 	if n == 0 {
 		return q.notFound("not changed in revisions %d to %d", max(span.First, 1), span.Last)
 	}
 	return nil
+}
+
+// spanPoints reads fromFlags and pointFlags.
+func spanPoints(c *call) (first, last point.Point, err error) {
+	if last, err = c.point(c.String("id"), "to"); err == nil {
+		first, err = c.point("", "from")
+	}
+	return first, last, err
+}
+
+func locateSpan(ctx context.Context, c *call, o backup.ViewOptions, first, last point.Point) (*point.Span,
+	error,
+) {
+	span, err := point.LocateSpan(ctx, o.Repo, first, last, point.Options{Identities: o.Identities})
+	if err == nil && span.Current != (object.Timeline{}) {
+		c.note("history of timeline %s, not of the current %s", span.Timeline, span.Current)
+	}
+	return span, err
+}
+
+func noteIncomplete(c *call, span *point.Span) {
+	if span.First < span.Complete && span.Complete > 1 {
+		c.note("complete from revision %d on; before that, only the last change of each key is known",
+			span.Complete)
+	}
 }
 
 // printChanges prints all changes, or the last ones, and counts all.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -12,8 +11,6 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
-	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
@@ -22,7 +19,7 @@ import (
 
 func kubeGroup() *cli.Command {
 	return group("kube", "read, compare and bring back Kubernetes objects; verify a restore",
-		kubeGetCommand(), kubeCensusCommand(),
+		kubeGetCommand(), kubeCensusCommand(), kubeHistoryCommand(), kubeDiffCommand(),
 		kubeApplyCommand(),
 		kubeVerifyCommand(),
 	)
@@ -95,12 +92,16 @@ func openObjects(ctx context.Context, s *session, at point.Point) (*backupObject
 	if err != nil {
 		return nil, err
 	}
-	l, err := point.Locate(ctx, r.view.Repo, at, point.Options{Identities: r.view.Identities})
+	l, err := r.locatePoint(ctx, at)
 	if err != nil {
 		return nil, err
 	}
 	s.notePoint("", l.Resolved())
 	return r.objectsAt(ctx, l)
+}
+
+func (r *objectRepo) locatePoint(ctx context.Context, at point.Point) (*point.Located, error) {
+	return point.Locate(ctx, r.view.Repo, at, point.Options{Identities: r.view.Identities})
 }
 
 // objectsAt fetches a located restore point. The caller must close the result.
@@ -109,10 +110,7 @@ func (r *objectRepo) objectsAt(ctx context.Context, l *point.Located) (*backupOb
 	if err != nil {
 		return nil, err
 	}
-	source := func(ctx context.Context, span keys.Range) iter.Seq2[revision.KeyValue, error] {
-		return v.Get(ctx, l, span)
-	}
-	reader, err := kube.Open(ctx, source, r.options)
+	reader, err := kube.Open(ctx, sourceAt(v, l), r.options)
 	if err != nil {
 		return nil, errors.Join(err, v.Close())
 	}

@@ -14,9 +14,11 @@ import (
 const streamMemory = 110 << 20
 
 // boundMemory limits the heap, which could otherwise double before garbage is collected.
-func boundMemory() {
+func boundMemory() { boundMemoryTo(streamMemory) }
+
+func boundMemoryTo(limit int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(streamMemory)
+		debug.SetMemoryLimit(limit)
 	}
 }
 

@@ -73,6 +73,23 @@ func (r *Reader) addType(t *storedType) {
 	}
 }
 
+// Learn adds types that are known from elsewhere, such as another restore point. Call Discover first: only
+// its objects tell where a type of another release of Kubernetes is stored.
+func (r *Reader) Learn(types ...Type) {
+	for _, t := range types {
+		r.addType(&storedType{Type: t, path: r.typeNamed(t.Ref("", "")).path})
+	}
+}
+
+// Define adds the type of a key from the change log and, if the key holds a CRD, the type that it defines.
+func (r *Reader) Define(kv revision.KeyValue) {
+	if o, ok := r.Object(kv); ok && o.of.path == crdPath {
+		if t := definedType(o); t != nil {
+			r.addType(t)
+		}
+	}
+}
+
 // Prefix returns the API server's --etcd-prefix, such as "/registry".
 func (r *Reader) Prefix() string { return path.Clean(r.prefix) }
 
