@@ -14,12 +14,13 @@ import (
 	"etcd-steward/backup/revision"
 )
 
-// Undone counts the objects of one type that a restore to an earlier revision changes.
+// Undone counts the keys of one type that a restore to an earlier revision changes.
 type Undone struct {
-	Type   string `json:"type"`             // deployments, example.com/widgets; for other keys, their first part
-	Vanish int    `json:"vanish,omitempty"` // they were created since
-	Return int    `json:"return,omitempty"` // they were deleted since
-	Change int    `json:"change,omitempty"` // they get another value
+	Type    string
+	Example string // the lowest of the keys
+	Vanish  int    // they were created since
+	Return  int    // they were deleted since
+	Change  int    // they get another value
 }
 
 // undoneMax bounds how many keys are counted.
@@ -29,8 +30,10 @@ const undoneMax = 300_000
 var ErrUncounted = errors.New("the changes since the restore point cannot be counted")
 
 // CountUndone reads the change log after a restore point, and counts by type what the restore undoes. It
-// downloads no snapshot. Types whose objects expire by themselves are left out.
-func CountUndone(ctx context.Context, l *point.Located, o ViewOptions) ([]Undone, error) {
+// downloads no snapshot. Keys for which typeOf returns "" are left out.
+func CountUndone(ctx context.Context, l *point.Located, o ViewOptions,
+	typeOf func(revision.KeyValue) string,
+) ([]Undone, error) {
 	if l.Revision >= l.Top {
 		return nil, nil
 	}
@@ -42,7 +45,6 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions) ([]Undone
 	if span.Snapshot != nil {
 		return nil, fmt.Errorf("%w: they are in a snapshot", ErrUncounted)
 	}
-	type fate struct{ before, after bool }
 	touched := map[string]fate{}
 	for c, err := range History(ctx, span, keys.Prefix(""), o) {
 		if err != nil {
@@ -51,6 +53,9 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions) ([]Undone
 		key := string(c.KeyValue.Key)
 		f, known := touched[key]
 		if !known {
+			if f.kind = typeOf(c.KeyValue); f.kind == "" {
+				continue
+			}
 			if len(touched) == undoneMax {
 				return nil, fmt.Errorf("%w: more than %d keys", ErrUncounted, undoneMax)
 			}
@@ -59,17 +64,27 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions) ([]Undone
 		f.after = !c.Deleted
 		touched[key] = f
 	}
+	return countFates(touched), nil
+}
+
+// A fate is the type of a key, and whether it exists before and after some changes.
+type fate struct {
+	kind          string
+	before, after bool
+}
+
+func countFates(touched map[string]fate) (all []Undone) {
 	byType := map[string]*Undone{}
 	for key, f := range touched {
-		name := typeOf(key)
-		if name == "" || !f.before && !f.after {
+		if !f.before && !f.after {
 			continue
 		}
-		u := byType[name]
+		u := byType[f.kind]
 		if u == nil {
-			u = &Undone{Type: name}
-			byType[name] = u
+			u = &Undone{Type: f.kind, Example: key}
+			byType[f.kind] = u
 		}
+		u.Example = min(u.Example, key)
 		switch {
 		case !f.before:
 			u.Vanish++
@@ -79,10 +94,6 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions) ([]Undone
 			u.Change++
 		}
 	}
-	return sortUndone(byType), nil
-}
-
-func sortUndone(byType map[string]*Undone) (all []Undone) {
 	for _, u := range slices.SortedFunc(maps.Values(byType), func(a, b *Undone) int {
 		return cmp.Or(cmp.Compare(b.Vanish+b.Return, a.Vanish+a.Return), cmp.Compare(b.Change, a.Change),
 			cmp.Compare(a.Type, b.Type))
@@ -92,22 +103,11 @@ func sortUndone(byType map[string]*Undone) (all []Undone) {
 	return all
 }
 
-// shortLived are types of Kubernetes that come and go by themselves.
-var shortLived = []string{"events", "leases", "masterleases"}
-
-// typeOf returns the type of the object that a key of Kubernetes holds, else the first part of the key; ""
-// for those that do not count. Keys are /registry/TYPE/..., or /registry/GROUP/TYPE/... for custom resources.
-func typeOf(key string) string {
-	parts := strings.Split(strings.TrimPrefix(key, "/"), "/")
-	if len(parts) < 3 {
-		return parts[0]
+// KeyGroup returns a type for a key of any application: its first part, or the second of three or more.
+func KeyGroup(kv revision.KeyValue) string {
+	parts := strings.SplitN(strings.TrimPrefix(string(kv.Key), "/"), "/", 3)
+	if len(parts) == 3 {
+		parts = parts[1:]
 	}
-	name := parts[1]
-	if strings.Contains(name, ".") && len(parts) > 3 {
-		return name + "/" + parts[2]
-	}
-	if parts[0] == "registry" && slices.Contains(shortLived, name) {
-		return ""
-	}
-	return name
+	return cmp.Or(parts[0], "/")
 }

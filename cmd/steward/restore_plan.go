@@ -71,7 +71,6 @@ type restoration struct {
 	keys    *envelope.FileKeys // of the objects that the plan needs
 	point   *restore.Plan
 	ids     []age.Identity
-	undone  []backup.Undone
 	basis   cluster.Basis
 	moved   []manifest.ClusterMember // the members at the addresses of siteMap
 	siteMap *move.Map
@@ -86,25 +85,6 @@ func (r *restoration) warn(format string, a ...any) {
 	r.warnings = append(r.warnings, fmt.Sprintf(format, a...))
 }
 
-// undoneShown is how many types of objects are listed.
-const undoneShown = 12
-
-func (r *restoration) printUndone(page *term.Page) {
-	if len(r.undone) == 0 {
-		return
-	}
-	page.Line("")
-	page.Line("Changes since the restore point that will be lost:")
-	t := term.NewTable("type", ">created", ">deleted", ">changed")
-	for _, u := range r.undone[:min(undoneShown, len(r.undone))] {
-		t.Row(u.Type, u.Vanish, u.Return, u.Change)
-	}
-	page.Table(t)
-	if more := len(r.undone) - undoneShown; more > 0 {
-		page.Line("and %s; steward keys diff lists all keys", term.Counted(more, "more type", "more types"))
-	}
-}
-
 // restoreCluster plans a restore, asks, and executes this machine's part.
 func restoreCluster(ctx context.Context, s *session, single bool) error {
 	if err := refuseDistribution(s); err != nil {
@@ -116,6 +96,14 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 	}
 	r, err := planRestore(ctx, s, single)
 	if err != nil {
+		return err
+	}
+	lost := &loss{}
+	if !s.json() { // not with r.keys: the other masters do not need the keys of these segments
+		lost = findLoss(ctx, s, r.point.Located(), backup.ViewOptions{Repo: r.site.Repo, Identities: r.ids},
+			lossPatience)
+	}
+	if err := ctx.Err(); err != nil {
 		return err
 	}
 	draft, err := cluster.Draft(r.basis, cluster.Origin{
@@ -132,7 +120,7 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 	show := func(page *term.Page) {
 		restore.PrintCluster(r.point, page)
 		printTrial(page, r.basis)
-		r.printUndone(page)
+		lost.printLoss(page)
 		page.Line("")
 		planPage(page, p)
 	}
@@ -245,12 +233,6 @@ func encryptAsBefore(s *session, before []string) []string {
 func (r *restoration) prepare(ctx context.Context, o restore.Options) (err error) {
 	if r.point, err = prepareBeside(ctx, o); err != nil {
 		return err
-	}
-	r.undone, err = backup.CountUndone(ctx, r.point.Located(), backup.ViewOptions{
-		Repo: o.Repo, Identities: r.ids, // the others do not need the keys of these segments
-	})
-	if err != nil && ctx.Err() == nil {
-		r.note("cannot list the changes that will be lost: %v", err)
 	}
 	r.basis = cluster.NewBasis(r.point, o)
 	return ctx.Err()
