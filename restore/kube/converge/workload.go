@@ -171,7 +171,7 @@ func judgeContainer(s subject, c tree.Map) (finding.Finding, bool) {
 	case reason == Crashing, restarts > 0 && c.Int("state.terminated.exitCode") != 0:
 		f := failed(finding.Workload, Crashing, "container "+name+" keeps crashing",
 			fmt.Sprintf("restart count %d", restarts), detail)
-		f.Next = s.env.Command("logs", s.ref, "--container="+name, "--previous")
+		f.Next = s.env.Command("logs", s.ref, "-c", name, "--previous")
 		return f, true
 	case strings.Contains(reason, "Image"):
 		return failed(finding.Workload, "ImagePullBackOff",

@@ -28,14 +28,14 @@ const (
 	maxTokens       = 5
 	maxTokenSize    = 16 << 10
 	keyRemedy       = "add the old public key to --service-account-key-file, and restart kube-apiserver"
-	keyCommand      = "steward kit list"
+	keyCommand      = "steward backup kit --list"
 )
 
 // A token is a service account token out of the backup. Its value is never printed.
 type token struct {
-	secret  kube.Ref
-	created int64
-	value   string
+	secret     kube.Ref
+	created    int64
+	uid, value string
 }
 
 func mayHoldToken(o *kube.Object) bool {
@@ -54,7 +54,7 @@ func keepToken(tokens []token, ref kube.Ref, created int64, secret tree.Map) []t
 		secret.Entry("metadata.labels", "kubernetes.io/legacy-token-invalid-since") != "" {
 		return tokens
 	}
-	tokens = append(tokens, token{ref, created, string(value)})
+	tokens = append(tokens, token{ref, created, secret.Text("metadata.uid"), string(value)})
 	slices.SortFunc(tokens, func(a, b token) int { return cmp.Compare(b.created, a.created) })
 	return tokens[:min(len(tokens), maxTokens)]
 }
@@ -67,7 +67,8 @@ func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (fin
 		for _, server := range servers {
 			f := check(server)
 			if f.State == finding.Failed {
-				f.Evidence = append(f.Evidence, "API server "+server.Server(), keyRemedy)
+				f.Evidence = append(f.Evidence, "API server "+server.Server(), keyRemedy,
+					"a node kit has the old key: steward restore kit --host HOST --to DIR")
 				f.Next = keyCommand
 			}
 			answers = append(answers, f)
@@ -110,7 +111,7 @@ func (m *Monitor) reviewTokens(ctx context.Context, server *api.Client) finding.
 		}
 		reason := strings.ReplaceAll(answer.Text("status.error"), token.value, "(token)")
 		f.Evidence = append(f.Evidence, token.secret.String()+": "+reason)
-		if !isRevocation(reason) {
+		if !isRevocation(reason) && !isWithdrawn(ctx, server, token) {
 			f.State = finding.Failed
 			f.Message = "the tokens of the backup are rejected: the service account key has changed"
 		}
@@ -122,6 +123,18 @@ func (m *Monitor) reviewTokens(ctx context.Context, server *api.Client) finding.
 func isRevocation(reason string) bool {
 	return slices.ContainsFunc([]string{"invalidated", "deleted", "expired", "does not match", `" not found`},
 		func(phrase string) bool { return strings.Contains(reason, phrase) })
+}
+
+// isWithdrawn reports whether the Secret of a token has been deleted or replaced. That is the way out for an
+// operator who has lost the key.
+func isWithdrawn(ctx context.Context, server *api.Client, t token) bool {
+	exists := false
+	_, err := server.ListMeta(ctx, kube.Builtin("secrets"), byName(t.secret.Namespace, t.secret.Name),
+		func(o *metav1.PartialObjectMetadata) error {
+			exists = string(o.UID) == t.uid
+			return nil
+		})
+	return err == nil && !exists
 }
 
 // keyIDs returns the IDs under which an API server publishes the keys in files.

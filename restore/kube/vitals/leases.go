@@ -26,10 +26,8 @@ const (
 	leaseSlack = 30 * time.Second
 )
 
-func leaseType() kube.Type {
-	return kube.Type{
-		Group: "coordination.k8s.io", Version: "v1", Kind: "Lease", Resource: "leases", Namespaced: true,
-	}
+func leaseRef(namespace, name string) kube.Ref {
+	return kube.Ref{Group: "coordination.k8s.io", Resource: "leases", Namespace: namespace, Name: name}
 }
 
 // A pulse follows one lease. The holder's timestamps are compared with each other, never with a clock.
@@ -37,7 +35,8 @@ type pulse struct {
 	holder, renewed string
 	revision        int64
 	duration        time.Duration
-	// first, seen and moved are when the lease was first read, last read, and last seen to move.
+	// first is when the current renewal was first read, seen when it was last read. moved is the last time at
+	// which a renewal was known to be recent.
 	first, seen, moved time.Time
 	changed            bool // between the last two readings
 }
@@ -59,6 +58,9 @@ func (c *cluster) observeLease(ref kube.Ref, lease tree.Map) {
 	if changed && (p.changed || c.now.Sub(p.seen) <= p.window()) {
 		p.moved = c.now
 	}
+	if changed {
+		p.first = c.now
+	}
 	p.renewed, p.seen, p.changed = renewed, c.now, changed
 }
 
@@ -66,16 +68,16 @@ func (m *Monitor) readLeases(ctx context.Context) []finding.Finding {
 	c := m.cluster
 	c.now = time.Now()
 	for _, namespace := range []string{nodeLeases, metav1.NamespaceSystem} {
-		_, err := m.options.Client.List(ctx, leaseType(), api.ListOptions{Namespace: namespace},
+		_, err := m.options.Client.List(ctx, kube.Builtin("leases"), api.ListOptions{Namespace: namespace},
 			func(u *unstructured.Unstructured) error {
-				c.observeLease(leaseType().Ref(namespace, u.GetName()), u.Object)
+				c.observeLease(leaseRef(namespace, u.GetName()), u.Object)
 				return nil
 			})
 		if err != nil {
 			// No component can renew its lease without an API server, so grace periods begin again.
 			clear(c.leases)
 			c.started = time.Now()
-			return []finding.Finding{m.unreadable(leaseType().Ref("", ""), err)}
+			return []finding.Finding{m.unreadable(leaseRef("", ""), err)}
 		}
 	}
 	c.observeNodesWithoutLease()
@@ -86,7 +88,7 @@ func (m *Monitor) readLeases(ctx context.Context) []finding.Finding {
 // observeNodesWithoutLease takes the status of a virtual node as its lease, as the controller manager does.
 func (c *cluster) observeNodesWithoutLease() {
 	for _, node := range c.live[typeNodes] {
-		if c.leases[leaseType().Ref(nodeLeases, node.ref.Name)] == nil {
+		if c.leases[leaseRef(nodeLeases, node.ref.Name)] == nil {
 			c.observeLease(node.ref, tree.Map{
 				"metadata": map[string]any{"resourceVersion": node.version},
 				"spec": map[string]any{
@@ -99,7 +101,7 @@ func (c *cluster) observeNodesWithoutLease() {
 }
 
 func (c *cluster) pulseOf(node *item) *pulse {
-	return cmp.Or(c.leases[leaseType().Ref(nodeLeases, node.ref.Name)], c.leases[node.ref])
+	return cmp.Or(c.leases[leaseRef(nodeLeases, node.ref.Name)], c.leases[node.ref])
 }
 
 // isWritten reports whether a lease has been written since the restore.
@@ -109,7 +111,7 @@ func (c *cluster) isWritten(p *pulse) bool { return p != nil && p.revision > c.f
 func (c *cluster) judgePulse(p *pulse) (finding.State, string) {
 	since, grace, evidence := c.started, leaseSlack, "the lease does not exist"
 	if p != nil {
-		since, grace = later(p.first, p.moved), p.duration+leaseSlack
+		since, grace = p.first, p.duration+leaseSlack
 		when := "before"
 		if c.isWritten(p) {
 			when = "after"
@@ -145,7 +147,7 @@ func (c *cluster) judgeLeaders(canaries []finding.Finding) []finding.Finding {
 // judgeLeader judges a component by its lease. Without leader election, the state of its canary decides.
 func (c *cluster) judgeLeader(component finding.Component, canaryState finding.State) finding.Finding {
 	name := "kube-" + string(component)
-	ref := leaseType().Ref(metav1.NamespaceSystem, name)
+	ref := leaseRef(metav1.NamespaceSystem, name)
 	p := c.leases[ref]
 	state, evidence := c.judgePulse(p)
 	f := finding.Finding{

@@ -162,7 +162,7 @@ func (c *cluster) judgeDuplicates() (findings []finding.Finding) {
 	wasReady := func(node *item) bool { return factsOf[nodeFacts](c.backup.same(node)).ready.True() }
 	for _, node := range c.live[typeNodes] {
 		p := c.pulseOf(node)
-		if p == nil || c.now.Sub(later(p.first, p.moved)) <= p.window() {
+		if p == nil || c.now.Sub(p.first) <= p.window() {
 			continue
 		}
 		for _, id := range factsOf[nodeFacts](node).machine {

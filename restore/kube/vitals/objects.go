@@ -113,7 +113,8 @@ func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Find
 	}
 	faults, hosts, depth := map[*item]finding.Finding{}, hostnames(c.live), map[*item]int{}
 	for _, it := range a.lineage {
-		if f := cmp.Or(c.danglingVolume(c.live, hosts, it), it.fault, c.desertedDaemonSet(it)); f != nil {
+		f := cmp.Or(c.danglingVolume(c.live, hosts, it), c.strandedPod(it), it.fault, c.desertedDaemonSet(it))
+		if f != nil {
 			faults[it], depth[it] = *f, len(a.lineage.owners(it))
 		}
 	}
@@ -123,7 +124,8 @@ func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Find
 	}) {
 		f := a.trace(it, faults[it])
 		faults[it] = f
-		if owner := a.lineage[it.owner]; depth[it] > 0 && converge.WaitsForDependents(faults[owner]) {
+		owner := a.lineage[it.owner]
+		if above, ok := faults[owner]; ok && depth[it] > 0 && converge.WaitsForDependents(above) {
 			if severity(f.State) > severity(a.held[owner].State) {
 				a.held[owner] = f
 			}
@@ -151,8 +153,12 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 		if dependent.State.Blocks() {
 			return converge.Blame(f, dependent)
 		}
-		dependent.State = finding.Waiting
-		return excuse(converge.Blame(f, dependent))
+		// An owner that was well despite this dependent has another problem, unless the dependent flaps.
+		before := a.backup.same(it)
+		if before != nil && before.fault != nil || dependent.Reason == converge.Crashing {
+			dependent.State = finding.Waiting
+			return excuse(converge.Blame(f, dependent))
+		}
 	}
 	node, unwell := a.nodes[factsOf[podFacts](it).node]
 	ailment := a.lineage.ailmentOf(it, f.Reason)
@@ -163,6 +169,7 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 		if !ailment.recurring { // one broken pod in the backup does not excuse ten
 			a.chronic[ailment]--
 		}
+		f.Reason = ailment.reason
 		return excuse(f)
 	case ailment.recurring && f.Check == converge.Check && f.State == finding.Waiting && a.backup.same(it) == nil:
 		f.State = finding.OK // a CronJob always has something that is just starting
@@ -201,6 +208,20 @@ func because(f, cause finding.Finding) finding.Finding {
 	f.Component, f.Next = cause.Component, cause.Next
 	f.Evidence = append(slices.Clip(f.Evidence), strings.TrimPrefix(cause.Node+": "+cause.Message, ": "))
 	return f
+}
+
+// strandedPod finds a pod that still claims to run on a node that has been deleted.
+func (c *cluster) strandedPod(it *item) *finding.Finding {
+	p := factsOf[podFacts](it)
+	if !p.running || c.unread[typeNodes] || c.live.find(typeNodes, "", p.node) != nil {
+		return nil
+	}
+	return &finding.Finding{
+		Check: converge.Check, State: finding.Waiting, Component: finding.ControllerManager, Object: it.ref,
+		Reason: "NodeMissing", Message: "shown as running on node " + p.node + ", which does not exist",
+		Evidence: []string{"the controller manager removes such a pod after about a minute"},
+		Next:     c.env.Command("describe", it.ref),
+	}
 }
 
 // desertedDaemonSet finds a DaemonSet that has no nodes any more. Its own status cannot tell it from one that

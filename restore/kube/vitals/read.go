@@ -131,6 +131,10 @@ func (m *Monitor) unreadable(ref kube.Ref, err error) finding.Finding {
 	return f
 }
 
+func byName(namespace, name string) api.ListOptions {
+	return api.ListOptions{Namespace: namespace, Fields: "metadata.name=" + fields.EscapeValue(name)}
+}
+
 // readType lists metadata, and fetches in full only what differs from known. It needs no verb but list.
 func (m *Monitor) readType(ctx context.Context, t kube.Type, known map[objectName]*item,
 ) (map[objectName]*item, error) {
@@ -143,9 +147,7 @@ func (m *Monitor) readType(ctx context.Context, t kube.Type, known map[objectNam
 			if it := known[name]; it != nil && it.version == o.ResourceVersion && it.uid == string(o.UID) {
 				items[name] = it
 			} else {
-				changed = append(changed, api.ListOptions{
-					Namespace: o.Namespace, Fields: "metadata.name=" + fields.EscapeValue(o.Name),
-				})
+				changed = append(changed, byName(o.Namespace, o.Name))
 			}
 			return nil
 		})

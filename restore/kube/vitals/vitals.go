@@ -64,7 +64,7 @@ type Node struct {
 	// Orphans counts the pods that the kubelet runs and the API does not know. It is valid if Inspected.
 	Orphans        int  `json:"orphans"`
 	Inspected      bool `json:"inspected"`
-	RestartKubelet bool `json:"restartKubelet"`
+	RestartKubelet bool `json:"restart_kubelet"`
 }
 
 // Pods counts what became of the pods that ran at the time of the backup. Static pods are left out.

@@ -26,15 +26,11 @@ type species struct {
 	grace, validity time.Duration
 }
 
-func coreType(kind, resource string) kube.Type {
-	return kube.Type{Version: "v1", Kind: kind, Resource: resource, Namespaced: kind != "Namespace"}
-}
-
 func (s *Set) controllerSpecies() species {
 	// No pod has this label, so the controller adopts and deletes none.
 	selector := fields{label: s.run + "-none"}
 	return species{
-		check: CheckController, typ: coreType("ReplicationController", "replicationcontrollers"),
+		check: CheckController, typ: kube.Builtin("replicationcontrollers"),
 		grace: 45 * time.Second, validity: 15 * time.Second,
 		spec: fields{"replicas": int64(0), "selector": selector, "template": fields{
 			"metadata": fields{"labels": selector}, "spec": podSpec(PauseImage, "Always"),
@@ -48,9 +44,9 @@ func (s *Set) controllerSpecies() species {
 
 func (s *Set) namespaceSpecies() species {
 	return species{
-		check: CheckNamespace, typ: coreType("Namespace", "namespaces"), spec: fields{}, grace: 45 * time.Second,
+		check: CheckNamespace, typ: kube.Builtin("namespaces"), spec: fields{}, grace: 45 * time.Second,
 		judge: func(ctx context.Context, u *unstructured.Unstructured) (finding.Finding, error) {
-			accounts, err := s.list(ctx, coreType("ServiceAccount", "serviceaccounts"),
+			accounts, err := s.list(ctx, kube.Builtin("serviceaccounts"),
 				api.ListOptions{Namespace: u.GetName(), Fields: "metadata.name=default"})
 			return s.byControllers(len(accounts) > 0, "given a new namespace its default ServiceAccount"), err
 		},
@@ -70,7 +66,7 @@ func (s *Set) byControllers(answered bool, deed string) finding.Finding {
 
 func (s *Set) podSpecies(image string) species {
 	return species{
-		check: CheckPod, typ: coreType("Pod", "pods"), spec: podSpec(image, "Never"),
+		check: CheckPod, typ: kube.Builtin("pods"), spec: podSpec(image, "Never"),
 		grace: 2 * time.Minute, validity: 2 * time.Minute,
 		judge: func(_ context.Context, u *unstructured.Unstructured) (finding.Finding, error) {
 			pod := tree.Map(u.Object)
