@@ -18,6 +18,7 @@ import (
 const (
 	verifyPath    = "/api/v1/namespaces/default/"
 	verifyWeb     = "/apis/apps/v1/namespaces/default/deployments/web"
+	verifyScalers = "/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers"
 	verifyNoEtcd  = "--endpoints=http://127.0.0.1:1"
 	verifyObjects = `
 {apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {color: blue}}
@@ -123,6 +124,8 @@ func verifyNeverRestored(t *testing.T, r *rig) {
 }
 
 func verifyStaleCache(t *testing.T, r *rig) {
+	r.AwaitField(t, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes",
+		"endpoints.1.conditions.ready", true)
 	point := r.mark()
 	r.Create(t, verifyPath+"configmaps", "metadata: {name: phantom}")
 	for i := range 300 { // keeps the caches ahead of the restored etcd
@@ -185,6 +188,8 @@ func verifyEncryption(t *testing.T, r *rig) {
 	r.SetEncryption(t, verifyKeys("new", "old"))
 	server.Start(t)
 	r.Patch(t, verifyPath+"secrets/password", "{}") // stores it with the new key
+	r.Create(t, verifyScalers, "metadata: {name: web}\nspec: {minReplicas: 2, maxReplicas: 2, "+
+		"scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}")
 	r.StartControllers(t)
 	w.red(sight{"encryption-key", finding.OK, "", ""},
 		sight{"object-changed", finding.NotChecked, finding.Key, "secrets/password"})
@@ -205,18 +210,20 @@ func verifyRoles(t *testing.T, r *rig) {
 		w.fatalf("read-only: %v", left)
 	}
 	r.Kubectl(t, "apply", "-f", filepath.Join(lab.Root(), "docs", "rbac", "verify.yaml"))
+	r.AwaitField(t, verifyWeb, "spec.replicas", 2) // the autoscaler has moved on
+	r.Delete(t, verifyScalers+"/web")
 	r.Kubectl(t, "rollout", "restart", "deployment/web")
 	verifyPrints(r, args, 0, "Reconciled:", "steward-verify: created since the restore by kubectl")
 	verifyNoCanary(r)
 }
 
 func verifyChanges(t *testing.T, r *rig) {
-	r.Kubectl(t, "scale", "deployment/web", "--replicas=2")
+	r.Kubectl(t, "scale", "deployment/web", "--replicas=3")
 	r.Patch(t, verifyPath+"secrets/password", "stringData: {password: hunter}")
 	r.Delete(t, verifyPath+"configmaps/settings")
 	accepted := watchVerify(r, verifyKeyFlag(r), "--accept=manager=kubectl,cm/default/settings,secrets")
 	text := verifyPrints(r, []string{verifyKeyFlag(r)}, 3,
-		"deployments.apps/web -n default: rewritten since the restore by kubectl", "spec.replicas: 1 -> 2",
+		"deployments.apps/web -n default: rewritten since the restore by kubectl", "spec.replicas: 1 -> 3",
 		"--accept configmaps/default/settings", "next: steward kube apply secrets/password -n default")
 	if strings.Contains(text, "hunter") || strings.Contains(text, "aHVudGVy") {
 		t.Error("the report shows the value of a Secret")

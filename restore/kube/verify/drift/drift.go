@@ -44,7 +44,7 @@ type Options struct {
 	Revision, NewRevision int64
 	Restored              time.Time // zero if unknown
 	Accepted              Accepted
-	// Ignore reports whether a new object is the caller's own.
+	// Ignore reports whether an object is the caller's own.
 	Ignore func(kube.Ref) bool
 	// Command returns the line `steward kube ARGUMENTS` with the flags that select the restore point.
 	Command func(arguments string) string
@@ -196,6 +196,7 @@ func (s *sweep) judgeMetadata(r kube.Ref, m metav1.Object) (inFull bool) {
 	s.uids[string(m.GetUID())] = !deleting
 	created, maintained := m.GetCreationTimestamp().Time, whyMaintained(r, m)
 	switch {
+	case s.Ignore(r):
 	case known && revision == e.Revision:
 		s.counts.Untouched++
 	case known && revision <= s.NewRevision:

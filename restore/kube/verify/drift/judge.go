@@ -159,9 +159,6 @@ func (s *sweep) recordUnlessAccepted(f finding.Finding, managers []string, count
 }
 
 func (s *sweep) judgeExtra(r kube.Ref, m metav1.Object) {
-	if s.Ignore(r) {
-		return
-	}
 	if why := whyCreated(r, m); why != "" {
 		s.recordMovedOn(r, "created: "+why)
 		return
@@ -190,6 +187,9 @@ func (s *sweep) wasDeleting(r kube.Ref) bool {
 }
 
 func (s *sweep) judgeGone(r kube.Ref) {
+	if s.Ignore(r) {
+		return
+	}
 	f := finding.Finding{
 		Check: CheckMissing, State: finding.Failed, Component: finding.Workload, Object: r,
 		Message: "in the backup, but deleted from the cluster", Next: s.Command("apply " + r.String()),

@@ -19,7 +19,7 @@ import (
 
 // Commands for the master of an API server, which runs as a static pod or as a unit.
 const (
-	restartCommand = "pkill -x kube-apiserver  # on its master; the kubelet or systemd restarts it"
+	restartCommand = "systemctl restart kube-apiserver || pkill -x kube-apiserver  # on its master"
 	inspectCommand = "crictl ps -a --name kube-apiserver || systemctl status kube-apiserver"
 )
 
