@@ -117,8 +117,8 @@ func reconcile(ctx context.Context, s *session, r reconcileRequest) (err error) 
 		return s.usage("--accept %w", err)
 	}
 	// The keys that count are those that signed the tokens of the pods that kept running.
-	o.AccountKeys, err = verify.AccountKeys(ctx, kits.Of(stored.view.Repo.Documents()), stored.view.Identities,
-		o.Restore.Time)
+	o.AccountKeys, err = verify.AccountKeys(ctx, kits.Of(stored.view.Repo.Documents()),
+		stored.view.Identities, o.Restore.Time)
 	if err != nil {
 		s.note("warning: cannot read the service account keys from the node kits: %v", err)
 	}
@@ -134,7 +134,8 @@ func commandsAt(c *call, at verify.Restore) func(string) string {
 		flags := []string{"identity", "trust", "allow-unsigned", "etcd-prefix", "without-segment"}
 		switch verb, _, _ := strings.Cut(arguments, " "); verb {
 		case "verify":
-			flags = append(flags, "kubeconfig", "context", "restored-at", "bump-revision", "api-server", "accept")
+			flags = append(flags, "kubeconfig", "context", "restored-at", "bump-revision", "api-server",
+				"accept")
 		case "apply":
 			flags = append(flags, "kubeconfig", "context", "encryption-config")
 		default:

@@ -86,7 +86,8 @@ func (r *reconcileRequest) locateRestored(ctx context.Context, stored *objectRep
 		p.Without = r.at.Without
 		return point.Locate(ctx, stored.view.Repo, p, point.Options{Identities: stored.view.Identities})
 	}
-	if record == nil || r.namesPoint() && r.at != (point.Point{Revision: record.Revision, Without: r.at.Without}) {
+	if record == nil ||
+		r.namesPoint() && r.at != (point.Point{Revision: record.Revision, Without: r.at.Without}) {
 		return locate(r.at)
 	}
 	l, err := locate(point.Point{ID: record.From, Revision: record.Revision})
@@ -100,9 +101,12 @@ func (r *reconcileRequest) locateRestored(ctx context.Context, stored *objectRep
 }
 
 // describeRestore combines what the caller knows with the records.
-func (r *reconcileRequest) describeRestore(l *point.Located, records []repo.Successor, running object.ClusterID,
+func (r *reconcileRequest) describeRestore(l *point.Located, records []repo.Successor,
+	running object.ClusterID,
 ) verify.Restore {
-	at := verify.Restore{Timeline: l.Timeline, Revision: int64(l.Revision), Time: r.restored, Running: running}
+	at := verify.Restore{
+		Timeline: l.Timeline, Revision: int64(l.Revision), Time: r.restored, Running: running,
+	}
 	at.NewRevision = max(r.newRevision, at.Revision+r.bump)
 	if !r.restored.IsZero() {
 		return at

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -47,7 +48,8 @@ func verifyKeys(names ...string) string {
 		keys = append(keys, fmt.Sprintf("{name: %s, secret: %q}", name, secret))
 	}
 	return "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\n" +
-		"resources: [{resources: [secrets], providers: [{aescbc: {keys: [" + strings.Join(keys, ", ") + "]}}]}]\n"
+		"resources: [{resources: [secrets], providers: [{aescbc: {keys: [" +
+		strings.Join(keys, ", ") + "]}}]}]\n"
 }
 
 func verifyAddress(r *rig, i int) string {
@@ -128,18 +130,24 @@ func verifyStaleCache(t *testing.T, r *rig) {
 		"endpoints.1.conditions.ready", true)
 	point := r.mark()
 	r.Create(t, verifyPath+"configmaps", "metadata: {name: phantom}")
-	for i := range 300 { // keeps the caches ahead of the restored etcd
+	for i := range 100 { // keeps the caches ahead of the restored etcd
 		r.Patch(t, verifyPath+"configmaps/phantom", fmt.Sprintf("data: {count: '%d'}", i))
 	}
 	for _, s := range r.APIServers {
 		s.List(t, verifyPath+"configmaps")
 	}
+	ahead := r.Revision(t) + 100
 	r.restore(point, restoreOptions{
 		flags: []string{"--bump-revision=0", "--allow-stale-caches"}, keepAPIServers: true, etcdOnly: true,
 	})
 	r.StartAPIServers(t)
 	stale := sight{"api-server-fresh", finding.Failed, finding.APIServer, "configmaps/phantom"}
 	verifySees(r, []string{verifyNoEtcd, verifyAccountFlag(r)}, stale)
+
+	for r.Revision(t) <= ahead { // from here on the caches follow etcd again, and keep their phantoms
+		_, err := r.KV.Put(t.Context(), "/filler", "")
+		must(t, err)
+	}
 
 	// The kubeconfig's server is cured. The other one is found on its own address.
 	r.APIServers[0].Kill()
@@ -251,19 +259,31 @@ func verifyInterrupted(t *testing.T, r *rig) {
 		w.fatalf("want exit code 130 and the last result")
 	}
 	verifyNoCanary(r)
+
+	// A terminal shows the progress on its alternate screen, and the report after leaving it.
+	cmd := exec.CommandContext(t.Context(), "script", "-qec",
+		r.command("kube", "verify", "--wait=0").String(), "/dev/null")
+	cmd.Env = r.environment()
+	out, err := cmd.CombinedOutput()
+	live, final, _ := strings.Cut(string(out), "\x1b[?1049l")
+	if !strings.Contains(live, "DONE  WAITING  FAILED") || !strings.Contains(final, "controller-manager:") {
+		t.Errorf("%v: %q", err, out)
+	}
 }
 
 func verifyBadInput(t *testing.T, r *rig) {
 	verifyPrints(r, []string{"--kubeconfig", r.ServiceAccountKubeconfig(t, "default", "default")}, 1,
 		"get namespaces kube-system", "create tokenreviews.authentication.k8s.io", "hint:")
-	verifyPrints(r, []string{"--kubeconfig", r.TokenKubeconfig(t, "expired")}, 1, "expired or invalid", "hint:")
+	verifyPrints(r, []string{"--kubeconfig", r.TokenKubeconfig(t, "expired")}, 1,
+		"expired or invalid", "hint:")
 	verifyPrints(r, []string{"--accept=cm/settings"}, 2, "want TYPE/NAMESPACE/NAME")
 	verifyPrints(r, []string{"--api-server=master"}, 2, "want HOST:PORT")
 	verifyPrints(r, []string{"--restored-at=-5m"}, 2, "requires the restore point")
 
 	r.Kubectl(t, "patch", "clusterrole", "steward-read-only", "--type=json", "-p",
 		`[{"op": "replace", "path": "/rules/0/apiGroups", "value": ["", "coordination.k8s.io"]}]`)
-	verifySees(r, []string{verifyAccountFlag(r)}, sight{"rights", finding.NotChecked, "", "list deployments.apps"})
+	verifySees(r, []string{verifyAccountFlag(r)},
+		sight{"rights", finding.NotChecked, "", "list deployments.apps"})
 
 	// A cluster is identified by this UID.
 	_, err := r.KV.Put(t.Context(), r.Key("namespaces/kube-system"),

@@ -172,7 +172,8 @@ func isSettled(all []finding.Finding) bool {
 			settled = false
 		case f.Check == CheckRestore, f.Check == drift.CheckHistory:
 			return true
-		case f.Check != drift.CheckMissing && f.Check != drift.CheckChanged && f.Check != drift.CheckNotServed:
+		case !slices.Contains([]string{drift.CheckMissing, drift.CheckChanged, drift.CheckNotServed},
+			f.Check):
 			settled = false
 		}
 	}
@@ -209,7 +210,8 @@ func (c *checker) checkOnce(ctx context.Context, end time.Time) (*Result, error)
 		return nil, err
 	}
 	// Listing every type is the costly part. It is repeated for a verdict, and otherwise now and then.
-	if began := time.Now(); began.After(c.due) || began.After(end) || isSettled(r.Findings) && isSettled(c.compared) {
+	began := time.Now()
+	if began.After(c.due) || began.After(end) || isSettled(r.Findings) && isSettled(c.compared) {
 		c.counts, c.compared = c.comparer.Compare(ctx, types)
 		c.due = time.Now().Add(max(15*time.Second, 10*time.Since(began)))
 	}
@@ -223,7 +225,8 @@ const CheckPostponed = "postponed"
 func (c *checker) checkVitals(ctx context.Context, types *api.Discovery, r *Result) (err error) {
 	if c.monitor == nil {
 		c.monitor, err = vitals.New(ctx, vitals.Options{
-			Client: c.Client, Backup: c.Backup, Revision: c.Restore.Revision, NewRevision: c.Restore.NewRevision,
+			Client: c.Client, Backup: c.Backup,
+			Revision: c.Restore.Revision, NewRevision: c.Restore.NewRevision,
 			PodCanary: c.PodCanary, AccountKeys: c.AccountKeys, Servers: c.servers.Ready,
 		})
 		if err != nil {

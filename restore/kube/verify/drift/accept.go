@@ -71,6 +71,6 @@ func (a Accepted) hasManagers(managers []string) bool {
 
 // acceptWord returns the word that accepts the changes of an object.
 func acceptWord(r kube.Ref) string {
-	parts := slices.DeleteFunc([]string{r.Type(), r.Namespace, r.Name}, func(s string) bool { return s == "" })
-	return strings.Join(parts, "/")
+	parts := []string{r.Type(), r.Namespace, r.Name}
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), "/")
 }

@@ -205,7 +205,8 @@ func (s *sweep) judgeMetadata(r kube.Ref, m metav1.Object) (inFull bool) {
 			e.Revision))
 	case revision <= s.NewRevision,
 		// Without a bump, revisions do not tell what was written before the restore.
-		!known && s.NewRevision == s.Revision && !created.IsZero() && created.Add(clockSlack).Before(s.Restored):
+		!known && s.NewRevision == s.Revision && !created.IsZero() &&
+			created.Add(clockSlack).Before(s.Restored):
 		s.counts.Extra++
 		s.foreign = append(s.foreign, fmt.Sprintf("%s (revision %d, created %s) is not in the backup", r,
 			revision, term.Time(created)))
@@ -247,8 +248,9 @@ func (s *sweep) summarize() {
 	if denied := slices.Compact(s.denied); len(denied) > 0 {
 		f := finding.Finding{
 			Check: CheckRights, State: finding.NotChecked, Component: finding.APIServer,
-			Message: "permission denied: " + term.Counted(len(denied), "type is", "types are") + " not compared",
-			Next:    s.Client.Kubectl("auth", "can-i", "--list"),
+			Message: "permission denied: " + term.Counted(len(denied), "type is", "types are") +
+				" not compared",
+			Next: s.Client.Kubectl("auth", "can-i", "--list"),
 		}
 		for some := range slices.Chunk(denied, 8) {
 			f.Evidence = append(f.Evidence, strings.Join(some, ", "))

@@ -130,7 +130,8 @@ func (s *sweep) judgeComparison(r kube.Ref, c comparison) {
 	}
 	switch {
 	case c.err != nil:
-		f.State, f.Evidence, f.Next = finding.NotChecked, []string{c.err.Error()}, s.Command("get "+r.String())
+		f.State, f.Evidence = finding.NotChecked, []string{c.err.Error()}
+		f.Next = s.Command("get " + r.String())
 		f.Message += ", and cannot be compared with the backup"
 		if errors.Is(c.err, kube.ErrEncrypted) {
 			f.Component, f.Next = finding.Key, s.Command("verify --encryption-config FILE")
@@ -226,7 +227,8 @@ func (s *sweep) judgeUnserved(t kube.Ref, d *api.Discovery) {
 	case s.wasDeleting(definition):
 		s.counts.MovedOn += n
 	case s.isGone(definition):
-		f.State, f.Component, f.Next = finding.Failed, finding.Workload, s.Command("apply "+definition.String())
+		f.State, f.Component = finding.Failed, finding.Workload
+		f.Next = s.Command("apply " + definition.String())
 		f.Evidence = []string{"its CustomResourceDefinition was deleted"}
 		s.recordUnlessAccepted(f, nil, &s.counts.Missing)
 	case s.wasServed(t, d):

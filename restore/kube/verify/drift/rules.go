@@ -40,7 +40,8 @@ func isKubernetes(manager string) bool {
 }
 
 func areKubernetes(managers []string) bool {
-	return len(managers) > 0 && !slices.ContainsFunc(managers, func(m string) bool { return !isKubernetes(m) })
+	return len(managers) > 0 &&
+		!slices.ContainsFunc(managers, func(m string) bool { return !isKubernetes(m) })
 }
 
 func isKubectl(manager string) bool { return strings.HasPrefix(manager, "kubectl") }
@@ -161,7 +162,8 @@ func dropMarks(r kube.Ref, u *unstructured.Unstructured) {
 		spec["taints"] = slices.DeleteFunc(taints, func(item any) bool {
 			taint, _ := item.(map[string]any)
 			key, _ := taint["key"].(string)
-			return hasAnyPrefix(key, "node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "node.cilium.io/")
+			return hasAnyPrefix(key, "node.kubernetes.io/", "node.cloudprovider.kubernetes.io/",
+				"node.cilium.io/")
 		})
 	}
 }
@@ -192,7 +194,7 @@ func movesOn(r kube.Ref, f diff.Field, after *unstructured.Unstructured) bool {
 	case "clusterroles.rbac.authorization.k8s.io":
 		return in("rules") && hasField(after, "aggregationRule")
 	case "configmaps":
-		return r.Namespace == metav1.NamespacePublic && r.Name == "cluster-info" && in("data.jws-kubeconfig-") ||
+		return r.Namespace == "kube-public" && r.Name == "cluster-info" && in("data.jws-kubeconfig-") ||
 			r.Name == "cluster-autoscaler-status"
 	}
 	return false

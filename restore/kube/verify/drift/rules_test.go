@@ -47,7 +47,7 @@ func TestDeclaredChanges(t *testing.T) {
 		"new field":         {"", "metadata: {generation: 1}", "metadata: {generation: 2}, " + one, true},
 		"binding":           {"pods", "spec: {}", "spec: {nodeName: b}", false},
 		"other node":        {"pods", "spec: {nodeName: a}", "spec: {nodeName: b}", true},
-		"taint removed":     {"nodes", "spec: {taints: [{key: node.kubernetes.io/not-ready}]}", "spec: {}", false},
+		"taint removed":     {"nodes", "spec: {taints: [{key: node.kubernetes.io/not-ready}]}", "", false},
 		"own taint removed": {"nodes", "spec: {taints: [{key: gpu}]}", "spec: {}", true},
 		"cordon":            {"nodes", "spec: {}", "spec: {unschedulable: true}", true},
 		"own finalizer":     {"", "metadata: {finalizers: [example.com/keep]}", "metadata: {}", true},
@@ -133,8 +133,11 @@ func TestRevisionsTellHistories(t *testing.T) {
 }
 
 func TestDeletionInProgressMovesOn(t *testing.T) {
-	for deletion, want := range map[string]Counts{"null": {Missing: 1}, "'2026-01-01T00:00:00Z'": {MovedOn: 1}} {
-		s := newSweep(t, "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, deletionTimestamp: "+deletion+"}")
+	for deletion, want := range map[string]Counts{
+		"null": {Missing: 1}, "'2026-01-01T00:00:00Z'": {MovedOn: 1},
+	} {
+		s := newSweep(t,
+			"apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, deletionTimestamp: "+deletion+"}")
 		if s.judgeGone(refOf("configmaps")); s.counts != want {
 			t.Errorf("namespace deleted at %s: %+v", deletion, s.counts)
 		}

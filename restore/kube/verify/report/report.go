@@ -15,7 +15,7 @@ import (
 
 const (
 	width = 80
-	// Unless a page is wide, it shows this many findings of one check, lines of evidence, and rows of a table.
+	// Unless a page is wide, it shows this many findings of one check, lines of evidence, and rows.
 	maxAlike, maxEvidence, maxRows = 5, 8, 15
 )
 

@@ -19,8 +19,10 @@ func TestTextIsBoundedAndBeginsWithTheCause(t *testing.T) {
 	for i := range 1000 {
 		r.Nodes = append(r.Nodes, vitals.Node{Name: fmt.Sprint("node-", i), RestartKubelet: i == 999})
 		r.Findings = append(r.Findings, finding.Finding{
-			Check: "converged", State: finding.Failed, Component: finding.Workload, Message: "symptom \x1b[2J",
-			Object: kube.Ref{Resource: "pods", Name: fmt.Sprint(i)}, Evidence: []string{strings.Repeat("word ", 40)},
+			Check: "converged", State: finding.Failed, Component: finding.Workload,
+			Message:  "symptom \x1b[2J",
+			Object:   kube.Ref{Resource: "pods", Name: fmt.Sprint(i)},
+			Evidence: []string{strings.Repeat("word ", 40)},
 		})
 	}
 	r.Findings = append(r.Findings,

@@ -36,7 +36,8 @@ func (s *server) checkFresh(ctx context.Context) finding.Finding {
 		return withError(f, "list namespaces", err)
 	}
 	if s.Status.Revision < s.NewRevision {
-		f.State, f.Message, f.Next = finding.Failed, "does not serve the restored etcd", "steward restore status"
+		f.State, f.Message = finding.Failed, "does not serve the restored etcd"
+		f.Next = "steward restore status"
 		f.Evidence = []string{fmt.Sprintf("it is at revision %d; the restored etcd began at %d",
 			s.Status.Revision, s.NewRevision)}
 		return f
@@ -47,8 +48,8 @@ func (s *server) checkFresh(ctx context.Context) finding.Finding {
 		f.State, f.Message, f.Next = finding.Failed, "serves a stale watch cache", restartCommand
 		f.Evidence = slices.Concat(stale, mismatch)
 	case len(mismatch) > 0:
-		f.State, f.Message, f.Next = finding.Failed, "serves a stale watch cache, or another etcd", restartCommand
-		f.Evidence = mismatch
+		f.State, f.Message = finding.Failed, "serves a stale watch cache, or another etcd"
+		f.Evidence, f.Next = mismatch, restartCommand
 	case err != nil:
 		return withError(f, "get and list namespaces and leases", err)
 	case s.Etcd == nil:
@@ -153,7 +154,8 @@ func (s *server) listSuspects(ctx context.Context, t kube.Type) (found []suspect
 	}
 	byAge := func(a, b kube.Ref) int { return cmp.Compare(differing[a], differing[b]) }
 	for _, refs := range [][]kube.Ref{
-		slices.SortedFunc(maps.Keys(differing), byAge), slices.SortedFunc(maps.Keys(unlisted), inventory.Compare),
+		slices.SortedFunc(maps.Keys(differing), byAge),
+		slices.SortedFunc(maps.Keys(unlisted), inventory.Compare),
 	} {
 		for _, r := range refs[:min(len(refs), maxSuspects)] {
 			found = append(found, suspect{t, r})

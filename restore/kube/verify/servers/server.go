@@ -182,8 +182,8 @@ func (s *server) checkKeys(ctx context.Context) []finding.Finding {
 		case isUndecryptable(err):
 			if cause == nil {
 				cause, f.State, f.Evidence, f.Next = err, finding.Failed, nil, "steward backup kit --list"
-				f.Message = fmt.Sprintf("this API server cannot decrypt %s: key %q of %s is missing from its "+
-					"--encryption-provider-config, or differs", t, use.Key, use.Provider)
+				f.Message = fmt.Sprintf("this API server cannot decrypt %s: key %q of %s is missing from "+
+					"its --encryption-provider-config, or differs", t, use.Key, use.Provider)
 			}
 			f.Evidence = append(f.Evidence, fmt.Sprintf("%s: %s key %q of %s", t,
 				term.Counted(use.Objects, "object needs", "objects need"), use.Key, use.Provider))

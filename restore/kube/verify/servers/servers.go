@@ -164,7 +164,8 @@ func (c *Checker) Check(ctx context.Context) Round {
 	c.ready = nil
 	for _, address := range own {
 		s := c.servers[address]
-		if !s.Answers && listErr == nil && !slices.Contains(listed, address) && len(c.options.Addresses) == 0 {
+		if !s.Answers && listErr == nil && !slices.Contains(listed, address) &&
+			len(c.options.Addresses) == 0 {
 			s.findings[0].Evidence = append(s.findings[0].Evidence,
 				"it ran at the restore point; if it was removed, name all others with --api-server")
 		}
@@ -233,8 +234,8 @@ func (c *Checker) judgeEndpoints(listed, replaced []string, err error) finding.F
 		f.State, f.Message = finding.NotChecked, "the kubernetes endpoints cannot be contacted"
 	case len(dead) > 0:
 		f.Message = "no API server answers at these kubernetes endpoints: " + strings.Join(dead, ", ")
-		f.Evidence = []string{"a dead one is removed within 30s; if one stays, check its --advertise-address " +
-			"and that this machine can reach it"}
+		f.Evidence = []string{"a dead one is removed within 30s; if one stays, check its " +
+			"--advertise-address and that this machine can reach it"}
 	case len(listed) == 0 && len(c.former) > 0:
 		f.Message = "the kubernetes endpoints are empty: pods cannot reach an API server"
 	case len(listed) == 0:

@@ -38,7 +38,9 @@ func TestDeadEndpointHasNoVerdictBefore30Seconds(t *testing.T) {
 	for _, step := range []struct {
 		second int64
 		want   finding.State
-	}{{0, finding.Waiting}, {29, finding.Waiting}, {30, finding.Failed}, {31, finding.OK}, {32, finding.Waiting}} {
+	}{
+		{0, finding.Waiting}, {29, finding.Waiting}, {30, finding.Failed}, {31, finding.OK}, {32, finding.Waiting},
+	} {
 		dead.Answers = step.want == finding.OK
 		all := []finding.Finding{c.judgeEndpoints([]string{"a"}, nil, nil)}
 		if c.expireGrace(all, time.Unix(step.second, 0)); all[0].State != step.want {
