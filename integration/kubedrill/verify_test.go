@@ -219,19 +219,18 @@ func verifyRoles(t *testing.T, r *rig) {
 	}
 	r.Kubectl(t, "apply", "-f", filepath.Join(lab.Root(), "docs", "rbac", "verify.yaml"))
 	r.AwaitField(t, verifyWeb, "spec.replicas", 2) // the autoscaler has moved on
-	r.Delete(t, verifyScalers+"/web")
 	r.Kubectl(t, "rollout", "restart", "deployment/web")
 	verifyPrints(r, args, 0, "Reconciled:", "steward-verify: created since the restore by kubectl")
 	verifyNoCanary(r)
 }
 
 func verifyChanges(t *testing.T, r *rig) {
-	r.Kubectl(t, "scale", "deployment/web", "--replicas=3")
+	r.Kubectl(t, "set", "image", "deployment/web", "web=other")
 	r.Patch(t, verifyPath+"secrets/password", "stringData: {password: hunter}")
 	r.Delete(t, verifyPath+"configmaps/settings")
-	accepted := watchVerify(r, verifyKeyFlag(r), "--accept=manager=kubectl,cm/default/settings,secrets")
+	accepted := watchVerify(r, verifyKeyFlag(r), "--accept=manager=kubectl-set,cm/default/settings,secrets")
 	text := verifyPrints(r, []string{verifyKeyFlag(r)}, 3,
-		"deployments.apps/web -n default: rewritten since the restore by kubectl", "spec.replicas: 1 -> 3",
+		"deployments.apps/web -n default: rewritten since the restore by kubectl-set", `"web" -> "other"`,
 		"--accept configmaps/default/settings", "next: steward kube apply secrets/password -n default")
 	if strings.Contains(text, "hunter") || strings.Contains(text, "aHVudGVy") {
 		t.Error("the report shows the value of a Secret")

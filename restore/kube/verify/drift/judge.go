@@ -75,8 +75,12 @@ func (s *sweep) readAndCompare(ctx context.Context, t kube.Type, sorted []kube.R
 			return nil
 		}
 		before, err := s.Backup.Load(r)
+		if err != nil {
+			return err
+		}
+		changes, err := s.withoutAutoscaling(ctx, after, declaredChanges(r, before, after))
 		if err == nil {
-			s.compared[r] = compareVersions(r, before, after)
+			s.compared[r] = newComparison(before, after, changes)
 		}
 		return err
 	}
@@ -95,8 +99,7 @@ func (s *sweep) readAndCompare(ctx context.Context, t kube.Type, sorted []kube.R
 
 const maxChangesShown = 5
 
-func compareVersions(r kube.Ref, before, after *unstructured.Unstructured) comparison {
-	changes := declaredChanges(r, before, after)
+func newComparison(before, after *unstructured.Unstructured, changes []diff.Field) comparison {
 	c := comparison{
 		revision: inventory.RevisionOf(after), recreated: before.GetUID() != after.GetUID(),
 		managers: diff.Managers(after, changes),

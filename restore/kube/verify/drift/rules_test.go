@@ -173,3 +173,16 @@ func TestAccepted(t *testing.T) {
 		t.Error("a change is accepted if and only if all its managers are")
 	}
 }
+
+func TestAutoscalerExplainsOnlyItsTargetAndRange(t *testing.T) {
+	scaler := object("spec: {minReplicas: 1, maxReplicas: 3, scaleTargetRef: {kind: Any, name: a}}")
+	for text, want := range map[string]bool{
+		"metadata: {name: a}, spec: {replicas: 3}": true,
+		"metadata: {name: a}, spec: {replicas: 0}": false,
+		"metadata: {name: b}, spec: {replicas: 3}": false,
+	} {
+		if couldHaveScaled(scaler, object(text)) != want {
+			t.Errorf("%s: want %v", text, want)
+		}
+	}
+}
