@@ -39,8 +39,8 @@ func (s *APIServer) Launch(t lab.T) {
 		"--client-ca-file=" + p.CA.File, "--token-auth-file=" + filepath.Join(p.dir, "tokens.csv"),
 		"--authorization-mode=Node,RBAC", "--encryption-provider-config=" + p.EncryptionFile,
 		"--service-account-issuer=https://kubernetes.default.svc",
-		"--service-account-key-file=" + p.serviceAccountKey,
-		"--service-account-signing-key-file=" + p.serviceAccountKey,
+		"--service-account-key-file=" + p.ServiceAccountKey,
+		"--service-account-signing-key-file=" + p.ServiceAccountKey,
 		"--service-cluster-ip-range=10.96.0.0/16",
 		// Only the addresses of pods and nodes are this machine's: dial no cluster IP and no host name.
 		"--enable-aggregator-routing", "--kubelet-preferred-address-types=InternalIP",
@@ -110,7 +110,7 @@ func (c *Controller) Launch(t lab.T) {
 	}
 	if c == p.ControllerManager {
 		args = append(args, "--root-ca-file="+p.CA.File, "--flex-volume-plugin-dir="+p.dir+"/volume-plugins",
-			"--service-account-private-key-file="+p.serviceAccountKey)
+			"--service-account-private-key-file="+p.ServiceAccountKey)
 	}
 	c.supervise(t, p.APIServers[0].Host, p.tool(t, c.name), args...)
 }

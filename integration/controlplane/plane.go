@@ -51,11 +51,12 @@ type Plane struct {
 	ControllerManager, Scheduler *Controller // nil with APIOnly
 	Kubelets                     *Kubelets   // nil with APIOnly
 
-	owner             lab.T // processes outlive the subtest that restarts them
-	dir, token        string
-	subnet            subnet
-	serving           lab.Pair
-	serviceAccountKey string
+	owner      lab.T // processes outlive the subtest that restarts them
+	dir, token string
+	subnet     subnet
+	serving    lab.Pair
+
+	ServiceAccountKey string // the path of the key that signs tokens
 }
 
 // Start starts a plane and waits until it can run pods in the namespace default.
@@ -167,9 +168,9 @@ func (p *Plane) SetEncryption(t lab.T, text string) {
 // ReplaceServiceAccountKey makes a new key for the components that start from now on.
 func (p *Plane) ReplaceServiceAccountKey(t lab.T) (undo func()) {
 	t.Helper()
-	old := p.serviceAccountKey
-	p.serviceAccountKey = p.CA.Issue(t, "sa-"+rand.Text(), time.Now().Add(lab.Valid)).Key
-	return func() { p.serviceAccountKey = old }
+	old := p.ServiceAccountKey
+	p.ServiceAccountKey = p.CA.Issue(t, "sa-"+rand.Text(), time.Now().Add(lab.Valid)).Key
+	return func() { p.ServiceAccountKey = old }
 }
 
 // TokenKubeconfig returns the path of a new kubeconfig with a bearer token.

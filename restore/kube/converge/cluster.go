@@ -36,7 +36,7 @@ func judgeNamespace(s subject) finding.Finding {
 		f.Component, f.Evidence = finding.Controller, append(f.Evidence, c.Message)
 	}
 	if f.Component == finding.Controller {
-		f.Message = "stuck in Terminating until a finalizer is removed"
+		f.Reason, f.Message = "Finalizer", "stuck in Terminating until a finalizer is removed"
 	}
 	for _, name := range []string{"NamespaceDeletionContentFailure", "NamespaceContentRemaining"} {
 		c := s.Condition(name)
