@@ -72,7 +72,7 @@ spec: {replicas: 0, template: {metadata: {labels: {a: b}}, spec: {containers: [{
 	must(t, first.Close(t.Context()))
 
 	canaryAwait(r, canarySet(r, r.ServiceAccountKubeconfig(t, "default", "default")),
-		sight{canary.CheckController, finding.NotChecked, "", "create replicationcontrollers in namespace default"})
+		sight{canary.CheckController, finding.NotChecked, "", "create replicationcontrollers"})
 
 	const quota = incidentsHome + "resourcequotas"
 	r.Create(t, quota, "{metadata: {name: none}, spec: {hard: {replicationcontrollers: 0}}}")

@@ -118,7 +118,8 @@ func incidentsFixed(t *testing.T, r *rig) {
 	shows(sight{"volume", finding.Failed, finding.Storage, "its data is on node scrapped"}, "scrapped")
 	r.Delete(t, "/api/v1/persistentvolumes/local")
 	shows(sight{"converged", finding.Failed, finding.Scheduler, "FailedScheduling: 0/"}, "disk=fast")
-	r.Patch(t, "/apis/apps/v1/namespaces/default/deployments/picky", "spec: {template: {spec: {nodeSelector: }}}")
+	r.Patch(t, "/apis/apps/v1/namespaces/default/deployments/picky",
+		"spec: {template: {spec: {nodeSelector: }}}")
 	shows(sight{"converged", blocking, finding.Controller, "orders"}, "NoQuorum")
 	r.Patch(t, "/apis/example.com/v1/namespaces/default/databases/orders",
 		`status: {conditions: [{type: Ready, status: "True"}]}`)
@@ -173,7 +174,8 @@ func incidentsRequestCertificate(r *rig) {
 	_, key, err := ed25519.GenerateKey(nil)
 	must(r.t, err)
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
-		Subject: pkix.Name{CommonName: user, Organization: []string{"system:nodes"}}, DNSNames: []string{"node-0"},
+		Subject:  pkix.Name{CommonName: user, Organization: []string{"system:nodes"}},
+		DNSNames: []string{"node-0"},
 	}, key)
 	must(r.t, err)
 	file := r.t.TempDir() + "/request.yaml"
@@ -234,7 +236,8 @@ func incidentsAccountKey(t *testing.T, r *rig, master repotest.Host) {
 	t.Log(describeFinding(f), r.mustSteward(strings.Fields(f.Next)[1:]...))
 	undo()
 	restart()
-	w.green(sight{"service-account-token", finding.OK, "", ""}, sight{"service-account-key", finding.OK, "", ""})
+	w.green(sight{"service-account-token", finding.OK, "", ""},
+		sight{"service-account-key", finding.OK, "", ""})
 	if strings.Contains(fmt.Sprint(w.seen, &w.stderr), "eyJhbGci") {
 		t.Error("a token was printed")
 	}

@@ -138,7 +138,8 @@ func judgeVolume(s subject) finding.Finding {
 			"claim "+s.Text("spec.claimRef.namespace")+"/"+s.Text("spec.claimRef.name")+" was deleted",
 			"reclaim policy "+s.Text("spec.persistentVolumeReclaimPolicy"))
 	case "Failed":
-		return failed(finding.Storage, "ReclaimFailed", "the volume cannot be reclaimed", s.Text("status.message"))
+		return failed(finding.Storage, "ReclaimFailed", "the volume cannot be reclaimed",
+			s.Text("status.message"))
 	}
 	return waiting(finding.ControllerManager, NotObserved, "the volume has not been made available")
 }

@@ -112,8 +112,9 @@ func Custom(group string) bool {
 	if name, ok := strings.CutSuffix(group, ".k8s.io"); ok {
 		return !slices.Contains([]string{
 			"admissionregistration", "apiextensions", "apiregistration", "authentication", "authorization",
-			"certificates", "coordination", "discovery", "events", "flowcontrol.apiserver", "internal.apiserver",
-			"networking", "node", "rbac.authorization", "resource", "scheduling", "storage", "storagemigration",
+			"certificates", "coordination", "discovery", "events", "flowcontrol.apiserver",
+			"internal.apiserver", "networking", "node", "rbac.authorization", "resource", "scheduling",
+			"storage", "storagemigration",
 		}, name)
 	}
 	return strings.Contains(group, ".")
@@ -201,6 +202,7 @@ func (s subject) kstatus(c finding.Component) finding.Finding {
 	f := waiting(c, "", "not ready", result.Message)
 	if len(result.Conditions) > 0 {
 		f.Reason = result.Conditions[0].Reason
+		f.Evidence[0] = cmp.Or(result.Message, f.Reason)
 	}
 	if result.Status == status.FailedStatus {
 		f.State = finding.Failed

@@ -48,8 +48,8 @@ func judgeWorkload(s subject) finding.Finding {
 		f.Component = finding.ControllerManager
 	}
 	if f.State == finding.OK && misplaced > 0 {
-		return noted(finding.Workload, "Misscheduled", "some pods are on nodes that no longer qualify", counts,
-			fmt.Sprintf("numberMisscheduled %d", misplaced))
+		return noted(finding.Workload, "Misscheduled", "some pods are on nodes that no longer qualify",
+			counts, fmt.Sprintf("numberMisscheduled %d", misplaced))
 	}
 	return f
 }
@@ -75,7 +75,8 @@ func FailedWebhook(message string) string {
 
 // ListWebhooks returns the command line that lists all admission webhooks.
 func (e Env) ListWebhooks() string {
-	return e.Command("get", kube.Ref{Resource: "validatingwebhookconfigurations,mutatingwebhookconfigurations"})
+	return e.Command("get",
+		kube.Ref{Resource: "validatingwebhookconfigurations,mutatingwebhookconfigurations"})
 }
 
 func judgeReplicaFailure(s subject, c tree.Condition) finding.Finding {
@@ -134,7 +135,7 @@ func judgePod(s subject) finding.Finding {
 		return done("running")
 	case s.Condition("ContainersReady").True() && len(s.Items("spec.readinessGates")) == 0:
 		// The controller manager does this to the pods of a silent node. Only the kubelet undoes it.
-		return waiting(finding.Kubelet, "NotReady", "the kubelet of "+node+" has not reported the pod as ready",
+		return waiting(finding.Kubelet, "NotReady", "the kubelet of "+node+" has not reported readiness",
 			ready.String(), "ContainersReady=True")
 	}
 	return waiting(finding.Workload, "NotReady", "running, but not ready", ready.String())

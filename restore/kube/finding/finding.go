@@ -112,7 +112,8 @@ func Blocking(all []Finding) []Finding {
 func Sort(all []Finding) {
 	states := []State{Failed, Waiting, NotChecked, Note, MovedOn, OK}
 	components := []Component{
-		Etcd, Key, APIServer, Webhook, ControllerManager, Scheduler, Kubelet, Storage, Controller, Workload, "",
+		Etcd, Key, APIServer, Webhook, ControllerManager, Scheduler, Kubelet,
+		Storage, Controller, Workload, "",
 	}
 	slices.SortStableFunc(all, func(a, b Finding) int {
 		return cmp.Or(

@@ -93,7 +93,9 @@ func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (fin
 }
 
 func (m *Monitor) reviewTokens(ctx context.Context, server *api.Client) finding.Finding {
-	t := kube.Type{Group: "authentication.k8s.io", Version: "v1", Kind: "TokenReview", Resource: "tokenreviews"}
+	t := kube.Type{
+		Group: "authentication.k8s.io", Version: "v1", Kind: "TokenReview", Resource: "tokenreviews",
+	}
 	f := finding.Finding{
 		Check: checkToken, State: finding.Note, Component: finding.Key,
 		Message: "the tokens of the backup have been revoked, and say nothing about the key",
@@ -174,7 +176,7 @@ func (m *Monitor) compareKeys(ctx context.Context, server *api.Client, ids []str
 		}
 	}
 	if len(f.Evidence) == len(ids) {
-		f.State, f.Message = finding.Failed, "the service account key has changed, so pods' tokens are rejected"
+		f.State, f.Message = finding.Failed, "the service account key has changed, which locks pods out"
 	}
 	return f
 }

@@ -104,7 +104,8 @@ func TestKubeletDisagrees(t *testing.T) {
 		c.observeKubelet("n1", c.podsByNode()["n1"], step.running, step.err)
 		var row Node
 		got := brief(c.judgeKubelet(c.sortedNodes()[0], &row))
-		if got != step.want || row.Orphans != step.orphans || row.RestartKubelet != strings.Contains(got, "failed") {
+		if got != step.want || row.Orphans != step.orphans ||
+			row.RestartKubelet != strings.Contains(got, "failed") {
 			t.Errorf("step %d: got %q, %+v", i, got, row)
 		}
 	}
@@ -160,7 +161,8 @@ endpoints: [{addresses: [10.0.0.1], conditions: {ready: ` + ready + `}}]`}
 		{byURL, nil, true, finding.Failed},
 		{byURL, nil, false, finding.NotChecked},
 	} {
-		all := append(tc.others, object("admissionregistration.k8s.io/v1 MutatingWebhookConfiguration", "w", "",
+		all := append(tc.others, object("admissionregistration.k8s.io/v1 MutatingWebhookConfiguration",
+			"w", "",
 			"webhooks: [{rules: [{}], "+tc.hook+"}]"))
 		got := restored(all, all).judgeWebhooks(func(webhook) error { return io.EOF }, tc.onMaster)
 		if len(got) != 1 || got[0].State != tc.want {
@@ -173,9 +175,11 @@ func TestWebhookWithOutdatedBundle(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	defer server.Close()
 	dial := func(bundle []byte) error {
-		return dialWebhook(t.Context(), webhook{url: server.URL, authority: base64.StdEncoding.EncodeToString(bundle)})
+		authority := base64.StdEncoding.EncodeToString(bundle)
+		return dialWebhook(t.Context(), webhook{url: server.URL, authority: authority})
 	}
-	if err := dial(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})); err != nil {
+	own := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	if err := dial(own); err != nil {
 		t.Error(err)
 	}
 	if dial([]byte("another")) == nil {

@@ -35,13 +35,14 @@ type inventory map[string]map[objectName]*item
 
 type objectName struct{ namespace, name string }
 
-func (in inventory) find(typ, namespace, name string) *item {
+func (in inventory) findItem(typ, namespace, name string) *item {
 	return in[typ][objectName{namespace, name}]
 }
 
-// same returns the object that has the name and the UID of it, or nil.
-func (in inventory) same(it *item) *item {
-	if other := in.find(it.ref.Type(), it.ref.Namespace, it.ref.Name); other != nil && other.uid == it.uid {
+// sameItem returns the object that has the name and the UID of it, or nil.
+func (in inventory) sameItem(it *item) *item {
+	other := in.findItem(it.ref.Type(), it.ref.Namespace, it.ref.Name)
+	if other != nil && other.uid == it.uid {
 		return other
 	}
 	return nil
@@ -106,7 +107,9 @@ func factReader(typ string) func(tree.Map) any {
 	case typeServices:
 		return func(o tree.Map) any { return externalName(o.Text("spec.externalName")) }
 	case typeClasses:
-		return func(o tree.Map) any { return lateBinding(o.Text("volumeBindingMode") == "WaitForFirstConsumer") }
+		return func(o tree.Map) any {
+			return lateBinding(o.Text("volumeBindingMode") == "WaitForFirstConsumer")
+		}
 	case typeDaemonSets:
 		return func(o tree.Map) any { return nodeCount(o.Int("status.desiredNumberScheduled")) }
 	}

@@ -154,7 +154,8 @@ func (c *cluster) judgeLeader(component finding.Component, canaryState finding.S
 		Check: string(component) + "-lease", State: state, Component: component, Object: ref,
 		Evidence: []string{evidence}, Next: c.logsCommand(name),
 	}
-	neverElected := p == nil && !c.backupTime.IsZero() && c.backup.find(typeLeases, ref.Namespace, name) == nil
+	neverElected := p == nil && !c.backupTime.IsZero() &&
+		c.backup.findItem(typeLeases, ref.Namespace, name) == nil
 	switch {
 	case state == finding.OK:
 		f.Message, f.Next = name+" renews its lease", ""
@@ -174,8 +175,8 @@ func (c *cluster) judgeLeader(component finding.Component, canaryState finding.S
 // logsCommand returns the command that shows the log of a component, which is a static pod or else a unit.
 func (c *cluster) logsCommand(component string) string {
 	for node := range c.live[typeNodes] {
-		if c.live.find(typePods, metav1.NamespaceSystem, component+"-"+node.name) != nil {
-			return c.env.Kubectl("logs", "-n", metav1.NamespaceSystem, "-l", "component="+component, "--prefix")
+		if c.live.findItem(typePods, metav1.NamespaceSystem, component+"-"+node.name) != nil {
+			return c.env.Kubectl("logs", "-n", "kube-system", "-l", "component="+component, "--prefix")
 		}
 	}
 	return "journalctl -n 50 -u " + component

@@ -52,7 +52,8 @@ func readNode(o tree.Map) any {
 		}
 	}
 	for _, t := range o.Items("spec.taints") {
-		if key := t.Text("key"); key == "node.kubernetes.io/unreachable" || key == "node.kubernetes.io/not-ready" {
+		key := t.Text("key")
+		if key == "node.kubernetes.io/unreachable" || key == "node.kubernetes.io/not-ready" {
 			n.taint = key
 		}
 	}
@@ -125,7 +126,8 @@ func (c *cluster) judgeNode(node *item) finding.Finding {
 	facts := factsOf[nodeFacts](node)
 	state, evidence := c.judgePulse(c.pulseOf(node))
 	f := finding.Finding{
-		Check: checkHeartbeat, State: state, Component: finding.Kubelet, Object: node.ref, Node: node.ref.Name,
+		Check: checkHeartbeat, State: state, Component: finding.Kubelet,
+		Object: node.ref, Node: node.ref.Name,
 		Evidence: []string{evidence, facts.ready.String()}, Next: onNode(node, "journalctl -n 50 -u kubelet"),
 	}
 	switch {
@@ -143,8 +145,9 @@ func (c *cluster) judgeNode(node *item) finding.Finding {
 	if state != finding.OK && facts.ready.True() {
 		f.Evidence[1] = "Ready=True proves nothing: a silent node stays Ready for about 70 s after a restore"
 	}
-	if before := c.backup.same(node); before != nil && !facts.ready.True() {
-		if was := factsOf[nodeFacts](before).ready; was.Status == facts.ready.Status || was.Status == "False" {
+	if before := c.backup.sameItem(node); before != nil && !facts.ready.True() {
+		was := factsOf[nodeFacts](before).ready
+		if was.Status == facts.ready.Status || was.Status == "False" {
 			return excuse(f)
 		}
 	}
@@ -159,7 +162,7 @@ func (c *cluster) judgeDuplicates() (findings []finding.Finding) {
 			machines[id] = append(machines[id], node)
 		}
 	}
-	wasReady := func(node *item) bool { return factsOf[nodeFacts](c.backup.same(node)).ready.True() }
+	wasReady := func(node *item) bool { return factsOf[nodeFacts](c.backup.sameItem(node)).ready.True() }
 	for _, node := range c.live[typeNodes] {
 		p := c.pulseOf(node)
 		if p == nil || c.now.Sub(p.first) <= p.window() {
@@ -223,7 +226,7 @@ func (c *cluster) judgeVersions(servers []string) (findings []finding.Finding) {
 			Node: node.ref.Name, Message: problem,
 			Next: c.env.Command("get", kube.Ref{Resource: typeNodes}, "-o", "wide"),
 		}
-		if was := factsOf[nodeFacts](c.backup.same(node)).version; was != "" {
+		if was := factsOf[nodeFacts](c.backup.sameItem(node)).version; was != "" {
 			f.Evidence = []string{"the backup has kubelet " + was}
 		}
 		if c.judgeNode(node).State == finding.Note { // it was down and still is
@@ -252,7 +255,7 @@ func versionSkew(kubelet string, servers []string) (problem string, known bool) 
 			return fmt.Sprintf("kubelet %s is newer than API server %s; upgrade the control plane",
 				kubelet, server), true
 		case k.Minor()+maxSkew < s.Minor():
-			return fmt.Sprintf("kubelet %s is more than %d minor versions older than API server %s; upgrade it",
+			return fmt.Sprintf("kubelet %s is over %d minor versions older than API server %s; upgrade it",
 				kubelet, maxSkew, server), true
 		}
 	}

@@ -154,7 +154,7 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 			return converge.Blame(f, dependent)
 		}
 		// An owner that was well despite this dependent has another problem, unless the dependent flaps.
-		before := a.backup.same(it)
+		before := a.backup.sameItem(it)
 		if before != nil && before.fault != nil || dependent.Reason == converge.Crashing {
 			dependent.State = finding.Waiting
 			return excuse(converge.Blame(f, dependent))
@@ -171,7 +171,8 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 		}
 		f.Reason = ailment.reason
 		return excuse(f)
-	case ailment.recurring && f.Check == converge.Check && f.State == finding.Waiting && a.backup.same(it) == nil:
+	case ailment.recurring && f.Check == converge.Check && f.State == finding.Waiting &&
+		a.backup.sameItem(it) == nil:
 		f.State = finding.OK // a CronJob always has something that is just starting
 		return f
 	case ailment.recurring && f.Reason == "JobFailed":
@@ -213,7 +214,7 @@ func because(f, cause finding.Finding) finding.Finding {
 // strandedPod finds a pod that still claims to run on a node that has been deleted.
 func (c *cluster) strandedPod(it *item) *finding.Finding {
 	p := factsOf[podFacts](it)
-	if !p.running || c.unread[typeNodes] || c.live.find(typeNodes, "", p.node) != nil {
+	if !p.running || c.unread[typeNodes] || c.live.findItem(typeNodes, "", p.node) != nil {
 		return nil
 	}
 	return &finding.Finding{
@@ -230,7 +231,7 @@ func (c *cluster) desertedDaemonSet(it *item) *finding.Finding {
 	if now, ok := it.facts.(nodeCount); !ok || now > 0 {
 		return nil
 	}
-	was := factsOf[nodeCount](c.backup.same(it))
+	was := factsOf[nodeCount](c.backup.sameItem(it))
 	if was == 0 {
 		return nil
 	}

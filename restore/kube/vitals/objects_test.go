@@ -48,7 +48,8 @@ func pod(name, owner, node, status string) string {
 
 func node(name, ready, machine string) string {
 	return object("v1 Node", name, "",
-		fmt.Sprintf("spec: {providerID: %q}\nstatus: {conditions: [{type: Ready, status: %q}]}", machine, ready))
+		fmt.Sprintf("spec: {providerID: %q}\nstatus: {conditions: [{type: Ready, status: %q}]}",
+			machine, ready))
 }
 
 // web returns a Deployment that lacks ready pods, with a pod for each status.
@@ -75,7 +76,8 @@ func restored(backup, live list) *cluster {
 	c := newCluster(converge.Env{}, bump, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 	c.backupTime = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	fill := func(in inventory, documents list) {
-		for _, u := range kubetest.Parse(strings.Join(append(list{node("n1", "True", "")}, documents...), "\n---\n")) {
+		documents = append(list{node("n1", "True", "")}, documents...)
+		for _, u := range kubetest.Parse(strings.Join(documents, "\n---\n")) {
 			r, _ := meta.UnsafeGuessKindToResource(u.GroupVersionKind())
 			in.add(summarize(kube.Ref{Group: r.Group, Resource: r.Resource, Name: u.GetName()}, u, c.env))
 		}
@@ -145,14 +147,17 @@ func play(t *testing.T, scenes []scene) {
 
 func TestAttribution(t *testing.T) {
 	daemons := func(n int) list {
-		return list{object("apps/v1 DaemonSet", "ds", "", fmt.Sprintf("spec: {updateStrategy: {type: OnDelete}}\n"+
-			"status: {desiredNumberScheduled: %d, currentNumberScheduled: %[1]d, numberReady: %[1]d}", n))}
+		return list{object("apps/v1 DaemonSet", "ds", "", fmt.Sprintf(
+			"spec: {updateStrategy: {type: OnDelete}}\n"+
+				"status: {desiredNumberScheduled: %d, currentNumberScheduled: %[1]d, numberReady: %[1]d}",
+			n))}
 	}
+	const manager, scheduler = "kube-controller-manager", "kube-scheduler"
 	cycle := list{pod("a", "Pod/b", "n1", crashing), pod("b", "Pod/a", "n1", crashing)}
 	play(t, []scene{
 		{"steady", nil, nil, "", ""},
-		{"steady but dead", nil, nil, "kube-controller-manager", "kube-controller-manager failed controller-manager"},
-		{"no scheduler", nil, web("", ""), "kube-scheduler", "kube-scheduler failed scheduler; web failed scheduler"},
+		{"steady but dead", nil, nil, manager, manager + " failed controller-manager"},
+		{"no scheduler", nil, web("", ""), scheduler, scheduler + " failed scheduler; web failed scheduler"},
 		{"about to be scheduled", nil, web("", ""), "", "web waiting scheduler"},
 		{"unschedulable", nil, web("", "", unschedulable), "", "web failed scheduler"},
 		{"no kubelet", nil, web("n1", unready), "n1", "n1 failed kubelet; web failed kubelet"},
@@ -173,7 +178,8 @@ func TestFaultsOfTheBackup(t *testing.T) {
 	down := append(web("n2", unready), node("n2", "Unknown", ""))
 	database := func(ready string) list {
 		return list{
-			object("a.io/v1 Database", "db", "", `status: {conditions: [{type: Ready, status: "`+ready+`"}]}`),
+			object("a.io/v1 Database", "db", "",
+				`status: {conditions: [{type: Ready, status: "`+ready+`"}]}`),
 			pod("p", "Database/db", "", unschedulable),
 		}
 	}
@@ -186,7 +192,7 @@ func TestFaultsOfTheBackup(t *testing.T) {
 		{"new crash", starting, crash, "", "web failed workload"},
 		{"more crashes", crash, web("n1", crashing, crashing), "", "web failed workload"},
 		{"another fault", crash, web("", unschedulable), "", "web failed scheduler"},
-		{"between two crashes", web("n1", ready+flapping), web("n1", unready+flapping), "", "web note workload"},
+		{"between crashes", web("n1", ready+flapping), web("n1", unready+flapping), "", "web note workload"},
 		{"a rollout must finish", starting, starting, "", "web waiting workload"},
 		{"never got ready", stuck, stuck, "", "p note workload"},
 		{"node was down", down, down, "n2", "n2 note kubelet; web note kubelet"},
@@ -212,7 +218,7 @@ func TestDanglingVolumes(t *testing.T) {
 	claim := object("v1 PersistentVolumeClaim", "c", "", "spec: {volumeName: pv}\nstatus: {phase: Bound}")
 	play(t, []scene{
 		{"bound", nil, append(volume("claimRef: {name: c, uid: c}"), claim), "", ""},
-		{"claim replaced", nil, append(volume("claimRef: {name: c, uid: b}"), claim), "", "pv failed storage"},
+		{"new claim", nil, append(volume("claimRef: {name: c, uid: b}"), claim), "", "pv failed storage"},
 		{"volume gone", nil, list{claim}, "", "c failed storage"},
 		{"local", nil, local("n1"), "", ""},
 		{"node gone", append(local("n2"), node("n2", "True", "")), local("n2"), "", "pv failed storage"},
@@ -223,9 +229,11 @@ func TestDanglingVolumes(t *testing.T) {
 func TestCountPods(t *testing.T) {
 	running := func(name string) string { return pod(name, "", "n1", ready) }
 	static := strings.Replace(running("s"), "uid:", "annotations: {kubernetes.io/config.mirror: x}, uid:", 1)
+	completed := pod("e", "", "n1", "phase: Succeeded")
+	replaced := strings.Replace(running("b"), "uid: b", "uid: z", 1)
 	got, findings := restored(
-		list{running("a"), running("b"), running("c"), running("d"), static, pod("e", "", "n1", "phase: Succeeded")},
-		list{running("a"), strings.Replace(running("b"), "uid: b", "uid: z", 1), pod("c", "", "n1", ready+flapping)},
+		list{running("a"), running("b"), running("c"), running("d"), static, completed},
+		list{running("a"), replaced, pod("c", "", "n1", ready+flapping)},
 	).countPods()
 	if got != (Pods{1, 1, 1, 1}) || findings[0].State != finding.Note ||
 		findings[0].Message != "1 pod kept UID and restart count, 2 did not, 1 is gone" {
@@ -236,7 +244,8 @@ func TestCountPods(t *testing.T) {
 func TestAbridgeKeepsEverySeries(t *testing.T) {
 	many := slices.Repeat([]finding.Finding{{Check: "a", State: finding.Failed}}, 5000)
 	got := abridge(append(many, finding.Finding{Check: "b", State: finding.Waiting}))
-	if len(got) != 101 || got[100].Check != "b" || got[99].Evidence[0] != "not listed: 4,900 similar findings" {
+	if len(got) != 101 || got[100].Check != "b" ||
+		got[99].Evidence[0] != "not listed: 4,900 similar findings" {
 		t.Errorf("got %d findings: %v", len(got), got[99:])
 	}
 }

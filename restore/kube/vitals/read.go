@@ -77,7 +77,7 @@ func (m *Monitor) refresh(ctx context.Context, d *api.Discovery) []finding.Findi
 	}
 	failures = append(failures, m.readTypes(ctx, d, previous, func(t kube.Type) bool {
 		if converge.Custom(t.Group) { // without a definition it is aggregated, and not stored in this etcd
-			return c.live.find(typeCRDs, "", t.String()) != nil
+			return c.live.findItem(typeCRDs, "", t.String()) != nil
 		}
 		return isTracked(t.Ref("", "")) && t.String() != typeClasses && t.String() != typeCRDs
 	})...)

@@ -165,7 +165,8 @@ func (c *cluster) judge(canaries, webhooks []finding.Finding) Round {
 	table, nodes := c.judgeNodes()
 	kinds, objects := c.judgeObjects(slices.Concat(leaders, nodes, webhooks))
 	pods, kept := c.countPods()
-	return Round{Findings: slices.Concat(leaders, nodes, objects, kept), Kinds: kinds, Nodes: table, Pods: pods}
+	all := slices.Concat(leaders, nodes, objects, kept)
+	return Round{Findings: all, Kinds: kinds, Nodes: table, Pods: pods}
 }
 
 // abridge sorts findings, and replaces the tail of a long series by its length.

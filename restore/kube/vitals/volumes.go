@@ -60,10 +60,11 @@ func (c *cluster) danglingVolume(in inventory, hosts map[string]bool, it *item) 
 	}
 	verb := "describe"
 	switch claim := in[typeClaims][l.claim]; {
-	case l.node != "" && in.find(typeNodes, "", l.node) == nil:
-		f.Reason, f.Message, verb = "NodeMissing", "attached to node "+l.node+", which does not exist", "delete"
-		f.Evidence = []string{"deleting the attachment detaches the volume; make sure that the machine is gone"}
-	case l.volume != "" && in.find(typeVolumes, "", l.volume) == nil:
+	case l.node != "" && in.findItem(typeNodes, "", l.node) == nil:
+		f.Reason, verb = "NodeMissing", "delete"
+		f.Message = "attached to node " + l.node + ", which does not exist"
+		f.Evidence = []string{"deleting the attachment detaches the volume; check that the machine is gone"}
+	case l.volume != "" && in.findItem(typeVolumes, "", l.volume) == nil:
 		f.Reason, f.Message = "VolumeMissing", "refers to volume "+l.volume+", which does not exist"
 	case l.claimUID != "" && (claim == nil || claim.uid != l.claimUID):
 		f.Reason = "ClaimMissing"

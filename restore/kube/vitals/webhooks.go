@@ -58,7 +58,9 @@ func readWebhooks(o tree.Map) any {
 	add := func(name string, h tree.Map, optional bool) {
 		hooks = append(hooks, webhook{
 			name: name, url: h.Text("clientConfig.url"), authority: h.Text("clientConfig.caBundle"),
-			service:  objectName{h.Text("clientConfig.service.namespace"), h.Text("clientConfig.service.name")},
+			service: objectName{
+				h.Text("clientConfig.service.namespace"), h.Text("clientConfig.service.name"),
+			},
 			optional: optional,
 		})
 	}
@@ -97,7 +99,8 @@ func (m *Monitor) checkWebhooks(ctx context.Context) []finding.Finding {
 		}
 	}
 	_ = group.Wait()
-	return c.judgeWebhooks(func(h webhook) error { return *dialed[h] }, len(dialed) > 0 && m.isOnMaster())
+	onMaster := len(dialed) > 0 && m.isOnMaster(ctx)
+	return c.judgeWebhooks(func(h webhook) error { return *dialed[h] }, onMaster)
 }
 
 func (c *cluster) webhookConfigs() (configs []*item) {
@@ -121,18 +124,15 @@ func (c *cluster) readyAddresses() map[objectName][]string {
 }
 
 // isOnMaster reports whether this machine sees the network as an API server does.
-func (m *Monitor) isOnMaster() bool {
+func (m *Monitor) isOnMaster(ctx context.Context) bool {
 	servers := m.cluster.readyAddresses()[objectName{"default", "kubernetes"}]
 	if u, err := url.Parse(m.options.Client.Server()); err == nil {
-		if net.ParseIP(u.Hostname()).IsLoopback() || u.Hostname() == "localhost" {
-			return true
-		}
 		servers = append(servers, u.Hostname())
 	}
-	own, _ := net.InterfaceAddrs()
-	return slices.ContainsFunc(own, func(a net.Addr) bool {
-		network, ok := a.(*net.IPNet)
-		return ok && slices.Contains(servers, network.IP.String())
+	return slices.ContainsFunc(servers, func(host string) bool {
+		// Only a local address can be bound. The interfaces do not list those that a route makes local.
+		conn, err := new(net.ListenConfig).ListenPacket(ctx, "udp", net.JoinHostPort(host, "0"))
+		return err == nil && conn.Close() == nil
 	})
 }
 
@@ -188,16 +188,16 @@ func (c *cluster) judgeWebhooks(dialed func(webhook) error, onMaster bool) (find
 			case service == nil:
 				f.Evidence = []string{ref.String() + " does not exist"}
 			case factsOf[externalName](service) != "":
-				f.State, f.Message = finding.Note, "webhook "+h.name+" is behind an ExternalName and was not probed"
+				f.State, f.Message = finding.Note, "webhook "+h.name+" has an ExternalName and was not probed"
 			default:
 				f.State, f.Evidence = finding.Waiting, []string{ref.String() + " has no ready endpoint"}
-				f.Next = c.env.Command("get", kube.Ref{Resource: typePods, Namespace: ref.Namespace}, "-o", "wide")
+				f.Next = c.env.Command("get", kube.Ref{Resource: typePods, Namespace: ref.Namespace})
 			}
 			if h.optional {
 				f.State = finding.Note
 			} else if f.State == finding.Failed {
-				f.Evidence = append(f.Evidence, "failurePolicy is Fail, so every request that it covers is rejected",
-					"start the webhook, or else remove its configuration and with it the policy that it enforces")
+				f.Evidence = append(f.Evidence, "failurePolicy is Fail, so matching requests are rejected",
+					"start the webhook, or else remove its configuration, which lifts its policy")
 				f.Next = c.env.Command("delete", config.ref)
 			}
 			faults = append(faults, f)
@@ -207,7 +207,8 @@ func (c *cluster) judgeWebhooks(dialed func(webhook) error, onMaster bool) (find
 	}
 	if count > 0 && len(findings) == 0 {
 		return []finding.Finding{
-			passed(checkWebhook, finding.Webhook, term.Counted(count, "webhook has", "webhooks have")+" a server"),
+			passed(checkWebhook, finding.Webhook,
+				term.Counted(count, "webhook has", "webhooks have")+" a server"),
 		}
 	}
 	return findings

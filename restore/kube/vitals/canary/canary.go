@@ -43,8 +43,8 @@ const (
 	label = "steward-canary"
 	// writeTimeout exceeds the default timeout of a webhook, whose error says more.
 	writeTimeout = 15 * time.Second
-	// A live controller answers within 0.1 s. A round waits a little for that, and leaves the rest to the next.
-	polls, pollInterval = 5, 100 * time.Millisecond
+	// A live controller answers within 0.1 s. A round waits a little for that.
+	pollFor, pollInterval = 500 * time.Millisecond, 100 * time.Millisecond
 )
 
 var errNoName = errors.New("all names for canaries are in use")
@@ -123,8 +123,9 @@ func (s *Set) checkBird(ctx context.Context, b *bird) finding.Finding {
 	if !b.answered.IsZero() && (b.validity == 0 || time.Since(b.answered) < b.validity) {
 		return b.proof
 	}
+	began := time.Now()
 	f, err := s.advance(ctx, b)
-	for i := 0; i < polls && err == nil && f.State == finding.Waiting && time.Since(b.sent) < time.Second; i++ {
+	for err == nil && f.State == finding.Waiting && b.sent.After(began) && time.Since(began) < pollFor {
 		time.Sleep(pollInterval)
 		f, err = s.advance(ctx, b)
 	}
@@ -227,7 +228,7 @@ func (s *Set) create(ctx context.Context, b *bird, others []*unstructured.Unstru
 	return nil, err
 }
 
-func (s *Set) list(ctx context.Context, t kube.Type, o api.ListOptions,
+func (s *Set) listObjects(ctx context.Context, t kube.Type, o api.ListOptions,
 ) (all []*unstructured.Unstructured, err error) {
 	_, err = s.client.List(ctx, t, o, func(u *unstructured.Unstructured) error {
 		all = append(all, u)
@@ -238,7 +239,7 @@ func (s *Set) list(ctx context.Context, t kube.Type, o api.ListOptions,
 
 // listCanaries returns the canaries of all runs that are not being deleted.
 func (s *Set) listCanaries(ctx context.Context, b *bird) ([]*unstructured.Unstructured, error) {
-	all, err := s.list(ctx, b.typ, api.ListOptions{Namespace: Namespace, Labels: label})
+	all, err := s.listObjects(ctx, b.typ, api.ListOptions{Namespace: Namespace, Labels: label})
 	return slices.DeleteFunc(all, func(u *unstructured.Unstructured) bool {
 		return !isName(u.GetName()) || u.GetDeletionTimestamp() != nil
 	}), err
@@ -273,8 +274,10 @@ func (s *Set) explain(b *bird, err error) finding.Finding {
 		f.Message += ": webhook " + webhook + " does not answer"
 		f.Next = converge.Env{Kubectl: s.client.Kubectl}.ListWebhooks()
 	case errors.Is(err, errNoName):
-		f.Component, f.Next = finding.ControllerManager, s.client.Kubectl("get", b.typ.Resource, "-n", Namespace)
-	case apierrors.IsForbidden(err), apierrors.IsInvalid(err), strings.Contains(err.Error(), "denied the request"):
+		f.Component = finding.ControllerManager
+		f.Next = s.client.Kubectl("get", b.typ.Resource, "-n", Namespace)
+	case apierrors.IsForbidden(err), apierrors.IsInvalid(err),
+		strings.Contains(err.Error(), "denied the request"):
 		// A policy that works is no fault, and the leases remain as proof. A pod was asked for explicitly.
 		f.State, f.Message, f.Next = finding.Note, "an admission policy rejects the canary "+b.typ.Kind, ""
 		if b == s.pod {

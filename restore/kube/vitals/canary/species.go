@@ -46,7 +46,7 @@ func (s *Set) namespaceSpecies() species {
 	return species{
 		check: CheckNamespace, typ: kube.Builtin("namespaces"), spec: fields{}, grace: 45 * time.Second,
 		judge: func(ctx context.Context, u *unstructured.Unstructured) (finding.Finding, error) {
-			accounts, err := s.list(ctx, kube.Builtin("serviceaccounts"),
+			accounts, err := s.listObjects(ctx, kube.Builtin("serviceaccounts"),
 				api.ListOptions{Namespace: u.GetName(), Fields: "metadata.name=default"})
 			return s.byControllers(len(accounts) > 0, "given a new namespace its default ServiceAccount"), err
 		},
@@ -55,7 +55,8 @@ func (s *Set) namespaceSpecies() species {
 
 func (s *Set) byControllers(answered bool, deed string) finding.Finding {
 	f := finding.Finding{
-		State: finding.OK, Component: finding.ControllerManager, Message: "the controller manager has " + deed,
+		State: finding.OK, Component: finding.ControllerManager,
+		Message: "the controller manager has " + deed,
 	}
 	if !answered {
 		f.State, f.Message = finding.Waiting, "the controller manager has not "+deed
@@ -95,7 +96,8 @@ func podSpec(image, restartPolicy string) fields {
 		"restartPolicy": restartPolicy, "automountServiceAccountToken": false,
 		"terminationGracePeriodSeconds": int64(0),
 		"securityContext": fields{
-			"runAsNonRoot": true, "runAsUser": int64(65534), "seccompProfile": fields{"type": "RuntimeDefault"},
+			"runAsNonRoot": true, "runAsUser": int64(65534),
+			"seccompProfile": fields{"type": "RuntimeDefault"},
 		},
 		"containers": []any{fields{
 			"name": "canary", "image": image,
