@@ -136,7 +136,9 @@ func (o origin) connect() (*Client, error) {
 			"run as root, or pass --kubeconfig FILE")
 	}
 	if err != nil {
-		return nil, fail.New(fail.Usage, fmt.Errorf("read kubeconfig: %.300s", err), "pass --kubeconfig FILE")
+		// The parser can quote the whole file.
+		return nil, fail.New(fail.Usage, fmt.Errorf("read kubeconfig: %.300s", err.Error()),
+			"pass --kubeconfig FILE")
 	}
 	config, err := clientcmd.NewNonInteractiveClientConfig(*file, o.context, &clientcmd.ConfigOverrides{},
 		nil).ClientConfig()

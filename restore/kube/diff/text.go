@@ -34,7 +34,9 @@ func (f Field) String() string {
 // Full is String with whole values.
 func (f Field) Full() string { return fieldLine(f.Path, valueText(f.Before), valueText(f.After)) }
 
-func fieldLine(path, before, after string) string { return term.Clean(path + ": " + before + " -> " + after) }
+func fieldLine(path, before, after string) string {
+	return term.Clean(path + ": " + before + " -> " + after)
+}
 
 // excerpt returns about n bytes of a text, with dots where it was cut.
 func excerpt(text string, from, n int) string {

@@ -86,7 +86,7 @@ func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (fin
 		return []finding.Finding{{
 			Check: checkAccountKey, State: finding.Note, Component: finding.Key,
 			Message:  "a changed service account key cannot be ruled out",
-			Evidence: []string{"the backup has neither a readable token Secret nor a node kit with the key"},
+			Evidence: []string{"the backup has no readable token Secret or node kit with the key"},
 		}}
 	}
 	return findings

@@ -46,8 +46,10 @@ func TestEventsReportOnlyChanges(t *testing.T) {
 	var out strings.Builder
 	events := NewEvents(&out)
 	for _, round := range [][]finding.Finding{
-		{{State: finding.Waiting, Message: "1s"}}, {{State: finding.Waiting, Message: "2s"}},
-		{{State: finding.Failed}}, nil,
+		{{State: finding.Waiting, Message: "1s"}},
+		{{State: finding.Waiting, Message: "2s"}},
+		{{State: finding.Failed}},
+		nil,
 	} {
 		if err := events.Round(&verify.Result{Findings: round}); err != nil {
 			t.Fatal(err)

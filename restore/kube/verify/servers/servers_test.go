@@ -39,7 +39,11 @@ func TestDeadEndpointHasNoVerdictBefore30Seconds(t *testing.T) {
 		second int64
 		want   finding.State
 	}{
-		{0, finding.Waiting}, {29, finding.Waiting}, {30, finding.Failed}, {31, finding.OK}, {32, finding.Waiting},
+		{0, finding.Waiting},
+		{29, finding.Waiting},
+		{30, finding.Failed},
+		{31, finding.OK},
+		{32, finding.Waiting},
 	} {
 		dead.Answers = step.want == finding.OK
 		all := []finding.Finding{c.judgeEndpoints([]string{"a"}, nil, nil)}
