@@ -25,8 +25,8 @@ type sight struct {
 }
 
 func describeFinding(f finding.Finding) string {
-	return fmt.Sprintf("%s %s [%s] %v %s %s: %s %s; next: %s", f.State, f.Check, f.Component, f.Object, f.Node,
-		f.Reason, f.Message, f.Evidence, f.Next)
+	return fmt.Sprintf("%s %s [%s] %v %s %s: %s %s; next: %s", f.State, f.Check, f.Component, f.Object,
+		f.Node, f.Reason, f.Message, f.Evidence, f.Next)
 }
 
 func (s sight) matches(f finding.Finding) bool {
@@ -39,6 +39,7 @@ func (s sight) matches(f finding.Finding) bool {
 type verifyEvent struct {
 	finding.Finding
 	Event      string
+	Seconds    float64
 	Reconciled bool
 	Findings   []finding.Finding
 	line       json.RawMessage
@@ -46,8 +47,9 @@ type verifyEvent struct {
 
 // A verifyWatch follows a run of `steward kube verify`.
 type verifyWatch struct {
-	seen   []finding.Finding // every event so far
-	result verifyEvent       // after green or red
+	seen    []finding.Finding // every event so far
+	seconds float64           // at the end of the last round
+	result  verifyEvent       // after green or red
 
 	t      *testing.T
 	cmd    *exec.Cmd
@@ -91,6 +93,8 @@ func (w *verifyWatch) next() bool {
 	switch e.Event {
 	case "finding":
 		w.seen = append(w.seen, e.Finding)
+	case "progress":
+		w.seconds = e.Seconds
 	case "result":
 		w.result = e
 	}
