@@ -49,9 +49,11 @@ Exits with 0 if the cluster has reconciled, with 3 if a check has failed, is wai
 	}
 }
 
+const defaultWait = 10 * time.Minute
+
 func waitFlag() cli.Flag {
 	return &cli.GenericFlag{
-		Name: "wait", Value: new(seconds(10 * time.Minute)), DefaultText: "10m",
+		Name: "wait", Value: new(seconds(defaultWait)), DefaultText: "10m",
 		Usage: "wait this `DURATION` for Kubernetes to reconcile",
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"etcd-steward/restore/cluster"
 )
 
-// runRestore runs a party of a restore. The first one's machine then says what is left for people.
+// runRestore runs a party of a restore. The first one's machine then concludes it.
 func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, party string) error {
 	r.Invitation = func(*plan.Plan, string) string { return a.restoreCommand("run") }
 	r.Without = func(party string) string { return a.restoreCommand("run") + " --without " + party }
@@ -35,28 +35,40 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 	}
 	st, first := p.Status(state), party == p.Parties()[0]
 	last := (first || slices.Contains(state.Late, party)) && st.Finished && len(st.Behind()) == 0
+	if first {
+		keepFileKeys(ctx, a.session, r, p)
+	}
 	if err := forgetKeys(ctx, r, p, last); err != nil || !first {
 		return err
 	}
 	a.note("the cluster is restored")
-	b, err := cluster.BasisOf(p)
-	if err != nil {
+	f := finishedRestore{session: a.session, behind: len(st.Behind())}
+	if f.basis, err = cluster.BasisOf(p); err != nil {
 		return err
 	}
-	if err := a.preview(func(page *term.Page) { checklist(page, a.call, st, b) }); err != nil {
-		return err
+	if step := state.Steps[cluster.StepName(cluster.Replace, 0, party)]; step != nil {
+		f.fenced = step.Began
 	}
-	if len(st.Behind()) > 0 { // another plan would keep the late masters from joining
-		for _, m := range b.Grow {
-			a.note("once all masters of this plan are back: %s", addCommand(m))
-		}
-		return nil
-	}
-	return grow(ctx, a.session, b.Grow)
+	return f.conclude(ctx, st)
 }
 
-// checklist prints what is left for people after a restore.
-func checklist(page *term.Page, c *call, st *plan.Status, b cluster.Basis) {
+// conclude checks Kubernetes, says what is left for people, and adds the members of --then-grow.
+func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
+	reconciled, unverified := f.verifyKubernetes(ctx, host.Detect("/"))
+	if err := f.preview(func(page *term.Page) { f.printChecklist(page, st, reconciled) }); err != nil {
+		return err
+	}
+	if f.behind > 0 { // another plan would keep the late masters from joining
+		for _, m := range f.basis.Grow {
+			f.note("once all masters of this plan are back: %s", addCommand(m))
+		}
+		return unverified
+	}
+	return cmp.Or(grow(ctx, f.session, f.basis.Grow), unverified)
+}
+
+// printChecklist prints what is left for people after a restore.
+func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconciled bool) {
 	item := func(text string, commands ...string) {
 		page.Line("[ ] %s", text)
 		for _, command := range commands {
@@ -67,9 +79,9 @@ func checklist(page *term.Page, c *call, st *plan.Status, b cluster.Basis) {
 	page.Line("Left for you:")
 	for _, party := range st.Behind() {
 		item("On "+party+", when it is back (until then, one failure less is tolerated):",
-			c.restoreCommand("run"))
+			f.restoreCommand("run"))
 	}
-	if others := otherClients(host.Detect("/"), b); others != "" {
+	if others := otherClients(host.Detect("/"), f.basis); others != "" {
 		item("Start or restart " + others + ".")
 		item("Then restart their controller managers and schedulers.")
 	}
@@ -78,13 +90,9 @@ func checklist(page *term.Page, c *call, st *plan.Status, b cluster.Basis) {
 		"kubectl -n kube-system rollout restart daemonset,deployment")
 	item("Restart every operator and ingress controller:",
 		"kubectl -n NAMESPACE rollout restart deployment")
-	item("Check for missing nodes, pending CSRs, lost volumes and unknown pods:",
-		"kubectl get nodes,csr,pv,volumeattachments", "kubectl get pods -A")
-	item("Check that only running API servers are listed, and that webhooks answer:",
-		"kubectl -n default get endpointslice kubernetes",
-		"kubectl run test --image=test --dry-run=server")
-	item("Check that old service account tokens work (401: the keys have changed):",
-		"kubectl -n kube-system logs -l k8s-app=kube-dns")
+	if !reconciled {
+		item("Check that Kubernetes has reconciled:", f.verifyCommand())
+	}
 	for _, party := range st.Parties {
 		var commands []string
 		for _, dir := range act.SetAside(party) {

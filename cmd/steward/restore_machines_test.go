@@ -27,13 +27,13 @@ import (
 var restoreCode = regexp.MustCompile(`asks for this code: ([0-9A-Z-]{29})\n`)
 
 // restoreAll types the commands of a restore: the first one on m1, `steward restore run` on the others. The
-// identity is on m1 alone.
-func (f *fleet) restoreAll(args ...string) {
+// identity is on m1 alone. It returns the output of m1.
+func (f *fleet) restoreAll(args ...string) string {
 	f.t.Helper()
-	f.restoreAllBy("plan", args...)
+	return f.restoreAllBy("plan", args...)
 }
 
-func (f *fleet) restoreAllBy(command string, args ...string) {
+func (f *fleet) restoreAllBy(command string, args ...string) string {
 	f.t.Helper()
 	m1 := f.n.Machines[0]
 	m1.WriteFile(f.t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
@@ -61,6 +61,7 @@ func (f *fleet) restoreAllBy(command string, args ...string) {
 	for _, p := range append(others, first) {
 		f.end(p)
 	}
+	return first.Tail(64 << 10)
 }
 
 // TestMachinesRestore restores a live cluster of three masters to a moment before a mistake, with one command
@@ -100,13 +101,26 @@ func TestMachinesRestorePods(t *testing.T) {
 		}
 		return pids
 	}
-	before := controlPlane()
-	f.restoreUnderLoad(f.makeMistake())
+	before, cli := controlPlane(), f.c.Client(t)
+	if _, err := cli.Put(t.Context(), "/registry/masterleases/192.0.2.7", "it is gone"); err != nil {
+		t.Fatal(err)
+	}
+	printed := f.restoreUnderLoad(f.makeMistake())
+	if !strings.Contains(printed, "NOT VERIFIED: API servers on other machines must be started first") {
+		t.Errorf("no warning about Kubernetes:\n%s", printed)
+	}
 	for _, pid := range controlPlane() {
 		if slices.Contains(before, pid) {
 			t.Errorf("process %s was not fenced", pid)
 		}
 	}
+	lab.Eventually(t, time.Minute, "only living API servers have leases", func() error {
+		got, err := cli.Get(t.Context(), "/registry/masterleases/", clientv3.WithPrefix())
+		if err == nil && got.Count != 3 {
+			err = fmt.Errorf("there are %v", got.Kvs)
+		}
+		return err
+	})
 }
 
 // makeMistake creates 1 key, deletes 11 and changes 2, and returns all keys as they were before. The change
@@ -153,11 +167,12 @@ func (f *fleet) checkDryRuns(revision string) {
 	f.c.WaitHealthy(t)
 }
 
-// restoreUnderLoad restores the revision of good, and wants exactly its keys on every member.
-func (f *fleet) restoreUnderLoad(good *clientv3.GetResponse) {
+// restoreUnderLoad restores the revision of good, and wants exactly its keys on every member. It returns the
+// output of m1.
+func (f *fleet) restoreUnderLoad(good *clientv3.GetResponse) string {
 	t, m1, old := f.t, f.n.Machines[0], good.Header.Revision
 	w := machines.Write(t, f.c.ClientConfig(t), machines.WriterOptions{})
-	f.restoreAll("--to-revision", fmt.Sprint(old))
+	printed := f.restoreAll("--to-revision", fmt.Sprint(old))
 	w.Report() // it wrote to the lost history
 	f.c.WaitHealthy(t)
 	same := func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }
@@ -182,6 +197,7 @@ func (f *fleet) restoreUnderLoad(good *clientv3.GetResponse) {
 		t.Errorf("cluster %x has the hashes %v", id, hashes)
 	}
 	findAdvice(t, f.run(0, m1, "restore", "status"), "done")
+	return printed
 }
 
 // restoreSingle loses all masters but one, and restores that one alone.

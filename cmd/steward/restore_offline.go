@@ -171,7 +171,8 @@ func runOffline(ctx context.Context, s *session) error {
 		return err
 	}
 	s.note("this master is restored, but the cluster has NO BACKUP yet")
-	if err := s.preview(func(page *term.Page) { checklist(page, s.call, &plan.Status{}, b) }); err != nil {
+	f := finishedRestore{session: s, basis: b}
+	if err := s.preview(func(page *term.Page) { f.printChecklist(page, &plan.Status{}, false) }); err != nil {
 		return err
 	}
 	return answerOffline(j, party, "run")

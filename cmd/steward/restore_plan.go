@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,10 +36,11 @@ masters have rebuilt the same data. Then each of them stops its control plane an
 API servers, controller managers and schedulers start in this order, and the new cluster gets its first backup. Until the API servers start,
 ` + "`steward restore rollback`" + ` brings the old state back.
 By default it restores the newest reachable revision. The age identity is needed here only. An empty master first gets its node kit.
+On a Kubernetes master, it ends with the checks of ` + "`steward kube verify`" + `, and exits with 3 if they do not pass within --wait.
 
    steward restore plan
    steward restore plan --to-time "10 minutes ago"`,
-		Flags: append(pointFlags(), restorePlanFlags()...),
+		Flags: slices.Concat(pointFlags(), restorePlanFlags(), reconcileFlags()),
 		Action: restoring(func(ctx context.Context, s *session) error {
 			return restoreCluster(ctx, s, s.Bool("single"))
 		}),
@@ -163,7 +165,7 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	if err != nil {
 		return nil, err
 	}
-	r.ids, r.keys = ids, envelope.CollectFileKeys(ids)
+	s.typedIdentities, r.ids, r.keys = ids, ids, envelope.CollectFileKeys(ids)
 	r.site.Identities = func(context.Context, *plan.Plan) ([]age.Identity, error) {
 		return []age.Identity{r.keys}, nil
 	}

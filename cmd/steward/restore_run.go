@@ -26,11 +26,12 @@ an error or Ctrl-C, the same command resumes.
 With --single, it needs no plan: it restores a cluster of this machine's member alone.
 If a master is down, --without continues with the others, as long as they are a quorum. If the store fails once the data are rebuilt, --offline finishes
 without it.
+The master that has made the plan ends with the checks of ` + "`steward kube verify`" + `. Only there do --wait, --kubeconfig and --no-kube-verify apply.
 
    steward restore run
    steward restore run --without m3
    steward restore run --single --to-time "10 minutes ago"`,
-		Flags:  slices.Concat(pointFlags(), restorePlanFlags(), joiningFlags()),
+		Flags:  slices.Concat(pointFlags(), restorePlanFlags(), joiningFlags(), reconcileFlags()),
 		Action: restoring(restoreRun),
 	}
 }

@@ -57,7 +57,7 @@ func survivorFlags() []cli.Flag {
 		boolFlag("in-place", "start the etcd of a single member once with force-new-cluster"),
 		boolFlag("plan", "stop this machine's etcd, and continue with a restore plan for all masters"),
 		dryRunFlag(),
-	}, slices.DeleteFunc(restorePlanFlags(), func(f cli.Flag) bool {
+	}, slices.DeleteFunc(survivorPlanFlags(), func(f cli.Flag) bool {
 		// A clone must not add backups to the repository of a cluster that continues.
 		return f.Names()[0] == "dry-run" || f.Names()[0] == "clone"
 	})...)

@@ -21,9 +21,11 @@ import (
 	"etcd-steward/restore/survivor"
 )
 
+func survivorPlanFlags() []cli.Flag { return append(restorePlanFlags(), reconcileFlags()...) }
+
 // planRequested reports whether --plan is set, or a flag that only a plan has.
 func (s survivors) planRequested() bool {
-	return s.Bool("plan") || slices.ContainsFunc(restorePlanFlags(), func(f cli.Flag) bool {
+	return s.Bool("plan") || slices.ContainsFunc(survivorPlanFlags(), func(f cli.Flag) bool {
 		name := f.Names()[0]
 		return s.IsSet(name) && !slices.Contains([]string{"dry-run", "spool-dir", "state-dir"}, name)
 	})

@@ -15,6 +15,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -96,7 +97,8 @@ func (a *attendant) ends() {
 var runbookBlock = regexp.MustCompile("(?ms)^```sh run=([a-z]+)\n(.*?)^```$")
 
 // TestRunbook types the commands of docs/RUNBOOK-3AM.md literally, and answers their questions. All three
-// kubeadm masters, with real API servers, are new and empty. Afterwards they serve the objects of the backup.
+// kubeadm masters, with a real control plane, are new and empty; the workers keep running. Afterwards
+// Kubernetes has reconciled to the backup. This is drill (p) of docs/KUBERNETES-TESTS.md.
 func TestRunbook(t *testing.T) {
 	t.Parallel()
 	f := newFleetWith(t, 3, 3, machines.EtcdOptions{Flavour: machines.StaticPod},
@@ -106,40 +108,70 @@ func TestRunbook(t *testing.T) {
 		m.WriteFile(t, "/etc/steward/credentials/s3-access-key-id", "backup\n", 0o600, "")
 		m.WriteFile(t, "/etc/steward/credentials/s3-secret-access-key", "backupbackup\n", 0o600, "")
 	}
-	for _, m := range f.c.Members {
-		f.c.RunAPIServer(t, m)
-	}
+	f.c.RunControlPlane(t)
 	for _, m := range f.c.Members {
 		f.c.WaitAPIServer(t, m)
 	}
+	workers := controlplane.Join(t, f.c.Members[0].APIServerURL(), f.c.CA, machines.AdminToken)
+	const web = "/apis/apps/v1/namespaces/default/deployments/web"
+	workers.Apply(t, runbookWorkload)
+	workers.AwaitField(t, web, "status.readyReplicas", 2)
 	for _, m := range f.n.Machines {
 		f.run(0, m, "backup", "kit")
 	}
+	workers.Kubelets.Kill() // the backup has a rollout that only the restored cluster can finish
+	workers.Patch(t, web, "spec: {replicas: 5}")
 	const namespace = "/registry/namespaces/default"
 	cli := f.c.Client(t)
 	was := awaitValue(t, cli, namespace) // API servers would create it again, but with another UID
-	if _, err := cli.Put(t.Context(), "/registry/masterleases/192.0.2.7", "it is gone"); err != nil {
-		t.Fatal(err)
-	}
-	f.c.WaitHealthy(t) // every member has applied it
+	f.c.WaitHealthy(t)                   // every member has applied it
 	f.run(0, f.n.Machines[0], "backup", "create")
 	f.trustEachOther()
+	workers.Patch(t, web, "spec: {replicas: 0}")
 	f.replaceDisks(f.n.Machines...)
+	workers.Kubelets.Start(t)
 	f.typeRunbook()
+	if got := controlplane.Field(workers.Get(t, web), "status.readyReplicas"); got != "5" {
+		t.Errorf("%q pods are ready, want 5", got)
+	}
 	for _, m := range f.c.Members {
 		got, err := f.c.Client(t, m.Endpoint).Get(t.Context(), namespace, clientv3.WithSerializable())
 		if err != nil || got.Count != 1 || string(got.Kvs[0].Value) != was {
 			t.Errorf("%s: %v, %v", m.Name, got, err)
 		}
 	}
-	lab.Eventually(t, time.Minute, "only living API servers have leases", func() error {
-		got, err := cli.Get(t.Context(), "/registry/masterleases/", clientv3.WithPrefix())
-		if err == nil && got.Count != 3 {
-			err = fmt.Errorf("there are %v", got.Kvs)
-		}
-		return err
-	})
+	f.restoreUnreconciled()
 }
+
+// restoreUnreconciled restores again, and gives Kubernetes no time. The first master's command is
+// interrupted, and resumed without the identity.
+func (f *fleet) restoreUnreconciled() {
+	t, m1 := f.t, f.n.Machines[0]
+	first := f.types(m1, "steward restore plan --yes --skip-check trial", true)
+	first.answers("Age secret key", f.identity.String())
+	code := first.awaits("asks for this code: ([0-9A-Z-]{29})")[1]
+	m1.Must(t, "pkill", "-INT", "-x", "steward")
+	<-first.done
+	all := []*attendant{f.types(m1, "steward restore run --wait 0; echo exit code $?", true)}
+	for _, m := range f.n.Machines[1:] {
+		all = append(all, f.types(m, "STEWARD_PLAN_CODE="+code+" steward restore run --yes", false))
+	}
+	f.restoredBy(all)
+	all[0].awaits(`(?s)Not reconciled after.*has reconciled:\s+steward kube verify\s.*` +
+		`steward: etcd is restored; kube verify: .*hint: .*exit code 3`)
+	if strings.Contains(all[0].seen(), "Age secret key") {
+		t.Error("the resumed command has asked for the identity")
+	}
+}
+
+const runbookWorkload = `apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: web}}
+  template: {metadata: {labels: {app: web}}, spec: {containers: [{name: web, image: web}]}}
+`
 
 // awaitValue waits for a key, and returns its value.
 func awaitValue(t *testing.T, cli *clientv3.Client, key string) (value string) {
@@ -181,7 +213,7 @@ func (f *fleet) trustEachOther() {
 func (f *fleet) replaceDisks(all ...*machines.Machine) {
 	f.t.Helper()
 	for _, m := range all {
-		m.Script(f.t, "systemctl stop kubelet; pkill -9 -x 'etcd|kube-apiserver' || true; "+
+		m.Script(f.t, "systemctl stop kubelet; pkill -9 -x 'etcd|kube-.*' || true; "+
 			"rm -rf /var/lib/etcd /etc/kubernetes /var/lib/steward* /run/kubelet-stand-in; "+
 			"mkdir -p /etc/kubernetes/manifests; systemctl start kubelet")
 	}
@@ -233,16 +265,19 @@ func (f *fleet) typeRunbook() {
 			case "steward restore run":
 				a.answers("Code of plan", code)
 				a.answers("Restore this master", "y")
+				continue
+			case "steward kube verify":
+				a.answers("Age secret key", f.identity.String())
 			}
-			if command != "steward restore run" {
-				a.ends()
-			}
+			a.ends()
 		}
 		if command == "steward restore run" { // they wait for each other
 			f.restoredBy(append(all, first))
+			first.awaits(`(?s)removed the stale leader lease.*the cluster is restored.*` +
+				`Pods: +2 kept.*Reconciled: .*Left for you:`)
 		}
 	}
-	if first == nil || typed != 8 {
-		f.t.Errorf("the page has %d commands to type on three masters, want 8", typed)
+	if first == nil || typed != 9 {
+		f.t.Errorf("the page has %d commands to type on three masters, want 9", typed)
 	}
 }

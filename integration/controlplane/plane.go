@@ -81,7 +81,8 @@ func Start(t lab.T, o Options) *Plane {
 		p.APIServers = append(p.APIServers, p.newAPIServer(t, i, port))
 	}
 	p.serving = p.CA.IssueFor(t, "kube-apiserver", time.Now().Add(lab.Valid), names...)
-	p.Client, p.Kubeconfig = p.APIServers[0].Client, p.TokenKubeconfig(t, p.token)
+	p.Client = p.APIServers[0].Client
+	p.Kubeconfig = p.TokenKubeconfig(t, p.token)
 	if !o.APIOnly {
 		p.ControllerManager = p.newController(t, "kube-controller-manager")
 		p.Scheduler = p.newController(t, "kube-scheduler")
@@ -91,12 +92,32 @@ func Start(t lab.T, o Options) *Plane {
 	if !o.APIOnly {
 		p.Kubelets.register(t)
 		p.StartControllers(t)
-		p.Await(t, "/api/v1/namespaces/default/serviceaccounts/default", nil)
-		for _, node := range p.Kubelets.Nodes {
-			p.AwaitField(t, "/api/v1/nodes/"+node, "spec.taints", "")
-		}
+		p.awaitSchedulable(t)
 	}
 	return p
+}
+
+// Join adds two nodes to a control plane that runs elsewhere, and waits until they can run pods. The result
+// has only its Client, Kubeconfig and Kubelets.
+func Join(t lab.T, url string, ca *lab.CA, token string) *Plane {
+	t.Helper()
+	p := &Plane{
+		Options: Options{Version: newest, Nodes: 2}, Client: newClient(t, url, ca, token), CA: ca,
+		dir: t.TempDir(), subnet: claimSubnet(t),
+	}
+	p.Kubeconfig, p.Kubelets = p.TokenKubeconfig(t, token), p.newKubelets(t)
+	p.Kubelets.register(t)
+	p.Kubelets.Start(t)
+	p.awaitSchedulable(t)
+	return p
+}
+
+func (p *Plane) awaitSchedulable(t lab.T) {
+	t.Helper()
+	p.Await(t, "/api/v1/namespaces/default/serviceaccounts/default", nil)
+	for _, node := range p.Kubelets.Nodes {
+		p.AwaitField(t, "/api/v1/nodes/"+node, "spec.taints", "")
+	}
 }
 
 // StartAPIServers starts the API servers that do not run, and waits until all are ready.
@@ -182,7 +203,7 @@ current-context: lab
 contexts: [{name: lab, context: {cluster: lab, user: lab}}]
 clusters: [{name: lab, cluster: {server: %q, certificate-authority: %q}}]
 users: [{name: lab, user: {token: %q}}]
-`, p.APIServers[0].URL, p.CA.File, token))
+`, p.URL, p.CA.File, token))
 }
 
 // ServiceAccountKubeconfig returns the path of a kubeconfig of a service account, which must exist.

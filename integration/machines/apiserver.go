@@ -3,7 +3,6 @@ package machines
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"path/filepath"
 	"time"
@@ -57,7 +56,7 @@ func (c *Cluster) WaitAPIServer(t lab.T, m *Member) {
 	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: lab.ClientTLS(t, c.CA, c.Pair),
 	}}
-	url := "https://" + net.JoinHostPort(m.IP, "6443") + "/readyz"
+	url := m.APIServerURL() + "/readyz"
 	lab.Eventually(t, 2*time.Minute, "the API server on "+m.Name+" is ready", func() error {
 		res, err := client.Get(url)
 		if err != nil {

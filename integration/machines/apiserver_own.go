@@ -58,7 +58,7 @@ func (c *Cluster) StartAPIServer(t lab.T, m *Machine, o APIServerOptions) *APISe
 	}
 	if !o.Unit {
 		a.File = "/etc/kubernetes/manifests/kube-apiserver.yaml"
-		m.WriteFile(t, a.File, apiServerPod(flags, dirs), 0o600, "")
+		m.WriteFile(t, a.File, componentPod("kube-apiserver", flags, dirs), 0o600, "")
 		return a
 	}
 	a.File = "/etc/systemd/system/kube-apiserver.service"
@@ -115,7 +115,8 @@ func (a *APIServer) installEtcdFiles(t lab.T, c *Cluster, kubespray bool) []stri
 	return []string{"--etcd-cafile=" + ca, "--etcd-certfile=" + a.Etcd.Cert, "--etcd-keyfile=" + a.Etcd.Key}
 }
 
-func apiServerPod(flags, dirs []string) string {
+// componentPod returns the manifest of a part of the control plane. Only kube-apiserver has an image.
+func componentPod(program string, flags, dirs []string) string {
 	var mounts, volumes strings.Builder
 	for i, dir := range dirs {
 		fmt.Fprintf(&mounts, "    - mountPath: %s\n      name: certs-%d\n      readOnly: true\n", dir, i)
@@ -124,15 +125,15 @@ func apiServerPod(flags, dirs []string) string {
 	return `apiVersion: v1
 kind: Pod
 metadata:
-  name: kube-apiserver
+  name: ` + program + `
   namespace: kube-system
 spec:
   containers:
   - command:
-    - kube-apiserver
+    - ` + program + `
     - ` + strings.Join(flags, "\n    - ") + `
-    image: ` + apiServerImage + `
-    name: kube-apiserver
+    image: ` + strings.Replace(apiServerImage, "kube-apiserver", program, 1) + `
+    name: ` + program + `
     resources:
       requests:
         cpu: 250m
