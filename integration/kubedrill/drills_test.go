@@ -139,7 +139,8 @@ func TestDrills(t *testing.T) {
 		r.run("a, b, g, h, j: the old state", func(_ *testing.T, r *rig) { drillOldState(r, labeled) }) &&
 		r.run("j: definition deleted", drillDefinitionDeleted) &&
 		r.run("c, q, r: API server killed, kubelets and pods", drillWorkers) &&
-		r.run("f: heartbeat, drain and uncordon", drillHeartbeat)
+		r.run("f: heartbeat, drain and uncordon", drillHeartbeat) &&
+		r.run("KUBERNETES.md", typeOverview)
 }
 
 // drillInterruptRollouts returns a restore point with three rollouts under way.
