@@ -76,6 +76,8 @@ func (f finishedRestore) verifyKubernetes(ctx context.Context, m *host.Machine) 
 	switch {
 	case f.Bool("no-kube-verify"):
 		skipped = "--no-kube-verify is set"
+	case f.basis.Clone && !f.IsSet("kubeconfig"):
+		skipped = "the kubeconfig of a clone can lead to the original"
 	case otherClients(m, f.basis) != "":
 		skipped = "API servers on other machines must be started first"
 	case errors.Is(err, api.ErrNoKubeconfig):

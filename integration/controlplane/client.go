@@ -38,7 +38,8 @@ type Client struct {
 	resources sync.Map // metav1.APIResource by apiVersion and kind
 }
 
-func newClient(t lab.T, url string, ca *lab.CA, token string) *Client {
+// NewClient returns a Client with a bearer token.
+func NewClient(t lab.T, url string, ca *lab.CA, token string) *Client {
 	t.Helper()
 	transport := &http.Transport{TLSClientConfig: lab.ClientTLS(t, ca, lab.Pair{}), MaxIdleConnsPerHost: 16}
 	t.Cleanup(transport.CloseIdleConnections)

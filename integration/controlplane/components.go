@@ -23,7 +23,7 @@ func (p *Plane) newAPIServer(t lab.T, i int, port string) *APIServer {
 	t.Helper()
 	s := &APIServer{Host: fmt.Sprint("master-", i), IP: p.subnet.master(i), Port: port, plane: p}
 	s.service = p.newService(t, fmt.Sprint("kube-apiserver-", i))
-	s.Client = newClient(t, "https://"+net.JoinHostPort(s.IP, port), p.CA, p.token)
+	s.Client = NewClient(t, "https://"+net.JoinHostPort(s.IP, port), p.CA, p.token)
 	return s
 }
 

@@ -102,7 +102,7 @@ func Start(t lab.T, o Options) *Plane {
 func Join(t lab.T, url string, ca *lab.CA, token string) *Plane {
 	t.Helper()
 	p := &Plane{
-		Options: Options{Version: newest, Nodes: 2}, Client: newClient(t, url, ca, token), CA: ca,
+		Options: Options{Version: newest, Nodes: 2}, Client: NewClient(t, url, ca, token), CA: ca,
 		dir: t.TempDir(), subnet: claimSubnet(t),
 	}
 	p.Kubeconfig, p.Kubelets = p.TokenKubeconfig(t, token), p.newKubelets(t)

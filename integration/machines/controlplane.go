@@ -47,6 +47,21 @@ func (c *Cluster) RunControlPlane(t lab.T) {
 	}
 }
 
+// RunWorker makes a machine a node of the first member's API server, with a real kubelet that opens its
+// read-only port. Only pods on the host's network can run.
+func (c *Cluster) RunWorker(t lab.T, m *Machine) {
+	t.Helper()
+	const ca, config = "/etc/kubernetes/pki/ca.crt", "/var/lib/kubelet/config.yaml"
+	m.WriteFile(t, "/etc/cni/net.d/loopback.conf", `{"cniVersion": "1.0.0", "name": "lo", "type": "loopback"}`,
+		0o644, "")
+	Kubelet{Real: true, Unsynced: true}.Install(t, m)
+	m.WriteFile(t, ca, readHost(t, c.CA.File), 0o644, "")
+	m.WriteFile(t, "/etc/kubernetes/kubelet.conf", fmt.Sprintf(adminKubeconfig, c.Members[0].APIServerURL(), ca),
+		0o600, "")
+	m.WriteFile(t, config, m.ReadFile(t, config)+"readOnlyPort: 10255\n", 0o644, "")
+	m.Systemctl(t, "restart", "kubelet")
+}
+
 // APIServerURL returns the URL of an API server on the machine.
 func (m *Member) APIServerURL() string { return "https://" + net.JoinHostPort(m.IP, "6443") }
 
