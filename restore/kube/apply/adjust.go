@@ -53,9 +53,16 @@ func (p *Plan) findScaled(items []*Item) map[kube.Ref]bool {
 	return scaled
 }
 
+func replicasOf(u *object) int64 {
+	if u == nil {
+		return 0
+	}
+	return tree.Map(u.Object).Int("spec.replicas")
+}
+
 func (p *planner) adjustItem(ctx context.Context, it *Item) error {
 	// An autoscaler does not act on a workload without replicas.
-	if p.scaled[it.Object] && it.live != nil && tree.Map(it.live.Object).Int("spec.replicas") > 0 {
+	if n := replicasOf(it.live); p.scaled[it.Object] && n > 0 && n != replicasOf(it.want) {
 		prepare.Carry(it.want, it.live, "spec", "replicas")
 		it.addNotes("spec.replicas is left to its autoscaler")
 	}
@@ -76,7 +83,8 @@ func (p *planner) adjustItem(ctx context.Context, it *Item) error {
 			}
 		}
 		if it.live == nil && tree.Map(it.want.Object).Get("spec.volumeClaimTemplates") != nil &&
-			!p.WholeNamespace() && !slices.ContainsFunc(it.needs, func(o *Item) bool { return o.hasType(claims) }) {
+			!p.WholeNamespace() &&
+			!slices.ContainsFunc(it.needs, func(o *Item) bool { return o.hasType(claims) }) {
 			p.warnAbout(it, "its claims are not selected; those that are missing start with empty volumes")
 		}
 	case "cronjobs.batch":
@@ -208,7 +216,7 @@ func (p *planner) adjustClaim(ctx context.Context, it *Item) error {
 		return err
 	}
 	claim := prepare.Claim{Want: it.want, Live: it.live, From: it.stored.GetNamespace(), LiveVolume: s.live}
-	if spare := p.spare[ref]; spare != nil && s.live == nil {
+	if spare := p.spare[ref]; spare != nil {
 		claim.StoredVolume = spare.stored
 	}
 	p.reserveVolume(it, claim)
@@ -236,8 +244,13 @@ func (p *planner) reserveVolume(it *Item, claim prepare.Claim) {
 		p.forgoVolume(it, fmt.Errorf("volume %s belongs to another claim of the backup", ref.Name))
 		return
 	}
-	if volume.stored == nil || volume.live == nil || p.sameContent(volume.live, volume.want) {
+	if volume.live == nil {
 		volume.stored = claim.StoredVolume
+	} else if p.sameContent(volume.live, volume.want) {
+		volume.stored = nil
+	}
+	if p.Into != "" {
+		p.warnAbout(it, "takes volume "+ref.Name+", which the original claim then cannot have back")
 	}
 	prepare.Carry(volume.want, want, "spec", "claimRef")
 	volume.addNotes("reserved for claim " + it.Object.Name + " in namespace " + it.Object.Namespace)
@@ -255,6 +268,7 @@ func (p *Plan) forgoVolume(it *Item, why error) {
 		it.decide(Blocked, why.Error(),
 			p.kubectl("patch", volumeOf(it), "-p", `{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}`))
 	default:
-		it.decide(Blocked, why.Error(), "to accept a volume without that data, add --new-volumes")
+		it.decide(Blocked, why.Error(), "")
+		it.addNotes("--new-volumes accepts a volume without that data")
 	}
 }

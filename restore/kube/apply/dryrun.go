@@ -2,7 +2,6 @@ package apply
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"slices"
 	"strconv"
@@ -33,9 +32,9 @@ func (p *Plan) dryRun(ctx context.Context) error {
 			return other != it && strings.Contains(err.Error(), strconv.Quote(other.Object.Name)+" not found")
 		}):
 			it.Unvalidated = true // such as a pod without its service account
-		case it.live != nil && apierrors.IsInvalid(err) && prepare.IsReplaceable(it.Object):
-			it.decide(Blocked, p.rejectionText(it, err),
-				"if the field is immutable, delete the object and apply again: "+p.kubectl("delete", it.Object))
+		case it.live != nil && isImmutable(err) && prepare.IsReplaceable(it.Object):
+			it.decide(Blocked, p.rejectionText(it, err), p.kubectl("delete", it.Object))
+			it.addNotes("cannot be changed in place: delete it, then apply again")
 		default:
 			it.decide(Blocked, p.rejectionText(it, err), "")
 		}
@@ -99,21 +98,43 @@ func isRejection(err error) bool {
 	return answered && !apierrors.IsUnauthorized(err) || errors.Is(err, errChanged)
 }
 
-// rejectionText returns the text of an error without the values of a Secret, which webhooks may quote.
+// isImmutable reports whether the server rejects an update only for fields that cannot change. An object
+// that is rejected for another reason could not be created again after its deletion.
+func isImmutable(err error) bool {
+	e, ok := errors.AsType[*apierrors.StatusError](err)
+	if !ok || !apierrors.IsInvalid(err) || e.ErrStatus.Details == nil {
+		return false
+	}
+	causes := e.ErrStatus.Details.Causes
+	return len(causes) > 0 && !slices.ContainsFunc(causes, func(c metav1.StatusCause) bool {
+		return c.Field == "" || !strings.Contains(c.Message, "field is immutable") &&
+			!strings.Contains(c.Message, "cannot change roleRef") &&
+			!strings.Contains(c.Message, "not change once set")
+	})
+}
+
+// rejectionText returns the text of an error without the values of a Secret. Webhooks and admission policies
+// can quote those in any form, so their messages are withheld.
 func (p *Plan) rejectionText(it *Item, err error) string {
 	text := err.Error()
-	for _, u := range []*object{it.want, it.live} {
-		if u == nil || p.ShowSecrets || !it.Object.Is("", "secrets") {
-			continue
-		}
-		data, _ := u.Object["data"].(map[string]any)
-		for _, v := range data {
-			encoded, _ := v.(string)
-			// Shorter values are parts of ordinary words.
-			if plain, _ := base64.StdEncoding.DecodeString(encoded); len(plain) > 3 {
-				text = strings.NewReplacer(encoded, diff.Hidden, string(plain), diff.Hidden).Replace(text)
-			}
+	if p.ShowSecrets || !it.Object.Is("", "secrets") {
+		return text
+	}
+	for _, verdict := range []string{" denied the request: ", " denied request: "} {
+		if author, _, found := strings.Cut(text, verdict); found {
+			text = author + " denied the request; --show-secrets shows why"
 		}
 	}
-	return text
+	var values, pairs []string
+	for _, u := range []*object{it.want, it.live} {
+		values = append(values, prepare.SecretValues(u)...)
+	}
+	// One value can begin with another.
+	slices.SortFunc(values, func(a, b string) int { return len(b) - len(a) })
+	for _, v := range values {
+		if len(v) > 3 { // shorter ones are parts of ordinary words
+			pairs = append(pairs, v, diff.Hidden)
+		}
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
 }

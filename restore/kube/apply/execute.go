@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,10 +45,14 @@ func (p *Plan) Execute(ctx context.Context) (err error) {
 			it.decide(Pending, "", "")
 		}
 	}
-	if err == nil {
-		err = forEach(ctx, p.With(Created, Changed, Unchanged), p.handBack)
+	done := p.With(Created, Changed, Unchanged)
+	if err != nil {
+		// The next plan lacks the namespaces, CRDs and volumes that exist. Owners may still be missing.
+		done = slices.DeleteFunc(done, func(it *Item) bool {
+			return it.stored != nil && len(it.stored.GetOwnerReferences()) > 0
+		})
 	}
-	return err
+	return cmp.Or(err, forEach(ctx, done, p.handBack))
 }
 
 func (p *Plan) executeItem(ctx context.Context, it *Item, deadline time.Time) error {
@@ -117,7 +122,9 @@ func (p *Plan) handBack(ctx context.Context, it *Item) (err error) {
 	return err
 }
 
-func (p *Plan) patchOwnership(ctx context.Context, it *Item, now *object, owners []metav1.OwnerReference) error {
+func (p *Plan) patchOwnership(ctx context.Context, it *Item, now *object,
+	owners []metav1.OwnerReference,
+) error {
 	send := func(field string, value any) error {
 		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
 			"resourceVersion": now.GetResourceVersion(), field: value,

@@ -100,12 +100,12 @@ func (p *planner) lookUp(ctx context.Context, t kube.Type, ref kube.Ref) (s sigh
 
 // require adds an object that an item needs, and that the cluster lacks, to the plan.
 func (p *planner) require(it *Item, ref kube.Ref) *Item {
-	other := p.index[ref]
+	other := cmp.Or(p.index[ref], p.spare[ref])
 	if other == nil || other.Action == LeftOut {
-		if other = p.spare[ref]; other == nil || p.index[ref] != nil {
-			it.decide(Blocked, "needs "+ref.String()+", which does not exist and cannot be applied", "")
-			return nil
-		}
+		it.decide(Blocked, "needs "+ref.String()+", which does not exist and cannot be applied", "")
+		return nil
+	}
+	if p.index[ref] == nil {
 		p.addItem(other)
 	}
 	it.needs, it.Unvalidated = append(it.needs, other), true
@@ -188,6 +188,10 @@ func (p *planner) planTypes(ctx context.Context) error {
 	for _, it := range p.With(undecided) {
 		t, _ := p.served.Find(it.of.Group, it.of.Resource)
 		served, ref := slices.Contains(t.Versions, it.of.Version), definitionOf(it)
+		if t.Kind != "" && t.Namespaced != it.of.Namespaced {
+			it.decide(Blocked, "its type has another scope in the cluster", p.Client.Kubectl("api-resources"))
+			continue
+		}
 		if !it.of.Custom {
 			if !served {
 				it.decide(Blocked, "the cluster does not serve this type in "+it.of.APIVersion(),

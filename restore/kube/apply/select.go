@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
+
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply/prepare"
@@ -58,7 +60,7 @@ func (p *planner) newItem(o *kube.Object) *Item {
 	}
 	switch reason, ifNamed := prepare.Omit(stored); {
 	case reason == "", ifNamed && (named || !p.Query.Matches(o)):
-		if err := checkIntact(o, stored); err != nil {
+		if err := checkIntact(o, it.of); err != nil {
 			it.decide(Blocked, err.Error(), fail.HintOf(err))
 			break
 		}
@@ -77,12 +79,15 @@ func (p *planner) newItem(o *kube.Object) *Item {
 	return it
 }
 
-// checkIntact fails unless an object is complete, and is the one that its key names.
-func checkIntact(o *kube.Object, stored *object) error {
-	if stored.GetName() != o.Name || stored.GetNamespace() != o.Namespace {
-		return fmt.Errorf("%w: its name differs from its key", kube.ErrMalformed)
-	}
-	if o.Lossy() {
+// checkIntact fails unless an object is complete, and would be written where its key says. API servers ignore
+// the namespace of a cluster-scoped object: a forged key could hide a ClusterRoleBinding in a namespace.
+func checkIntact(o *kube.Object, t kube.Type) error {
+	switch {
+	case t.Namespaced != (o.Namespace != ""):
+		return fmt.Errorf("%w: its key does not fit the scope of its type", kube.ErrMalformed)
+	case len(content.IsPathSegmentName(o.Name))+len(content.IsPathSegmentName(o.Namespace)) > 0:
+		return fmt.Errorf("%w: its name or namespace is invalid", kube.ErrMalformed)
+	case o.Lossy():
 		return fail.Hint(errors.New("has fields of a newer Kubernetes, which would be lost"),
 			"install a newer steward")
 	}

@@ -60,7 +60,8 @@ func (p *Plan) requestWrite(ctx context.Context, it *Item, dryRun []string) (*ob
 	case !it.hasType(accounts) || it.Object.Name != "default": // that one appears with its namespace
 		body.SetResourceVersion(noVersion)
 	}
-	return resource.Apply(ctx, it.Object.Name, body, metav1.ApplyOptions{DryRun: dryRun, FieldManager: manager})
+	return resource.Apply(ctx, it.Object.Name, body,
+		metav1.ApplyOptions{DryRun: dryRun, FieldManager: manager})
 }
 
 // settleRace inspects an object that was written by others meanwhile. It returns the object if that is as
@@ -87,7 +88,8 @@ func dropRejectedAddress(it *Item, err error) bool {
 	}
 	all := prepare.Addresses(it.want)
 	i := slices.IndexFunc(all, func(a prepare.Address) bool { return a.Field == cause.Field })
-	if i < 0 || !strings.Contains(cause.Message, "allocate") && !strings.Contains(cause.Message, "valid range") {
+	if i < 0 || !strings.Contains(cause.Message, "allocate") &&
+		!strings.Contains(cause.Message, "valid range") {
 		return false
 	}
 	all[i].Drop()

@@ -17,7 +17,7 @@ const (
 	otherTypes        = "(namespaced)"
 )
 
-// order lists types so that each comes after those that it needs. Webhooks and quotas could reject the others.
+// order lists types so that each comes after those that it needs. Webhooks and quotas could reject others.
 var order = []string{
 	"customresourcedefinitions.apiextensions.k8s.io", "namespaces",
 	"clusterroles.rbac.authorization.k8s.io", otherClusterTypes,

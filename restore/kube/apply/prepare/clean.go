@@ -6,11 +6,13 @@ package prepare
 
 import (
 	"bytes"
+	"encoding/base64"
 	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
 	"etcd-steward/restore/kube/tree"
 )
@@ -140,8 +142,7 @@ func Clean(stored *object) *object {
 // isPinned reports whether a pod's author chose its node. The scheduler's binding has no field manager.
 func isPinned(pod *object) bool {
 	return slices.ContainsFunc(pod.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool {
-		return e.Subresource == "" && e.FieldsV1 != nil &&
-			bytes.Contains(e.FieldsV1.GetRawBytes(), []byte(`"f:nodeName"`))
+		return e.Subresource == "" && ownedFields(e).Has(fieldpath.MakePathOrDie("spec", "nodeName"))
 	})
 }
 
@@ -163,6 +164,17 @@ func TokenAccount(u *object) string {
 		return ""
 	}
 	return u.GetAnnotations()["kubernetes.io/service-account.name"]
+}
+
+// SecretValues returns the values of a Secret, which may be nil, both in base64 and decoded.
+func SecretValues(secret *object) (all []string) {
+	data, _ := valueAt(secret, "data").(map[string]any)
+	for _, v := range data {
+		encoded, _ := v.(string)
+		plain, _ := base64.StdEncoding.DecodeString(encoded)
+		all = append(all, encoded, string(bytes.TrimSpace(plain)))
+	}
+	return all
 }
 
 // Remarks returns what a user should know before an object is created again.

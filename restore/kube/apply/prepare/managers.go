@@ -9,7 +9,7 @@ import (
 )
 
 // Managers returns the field managers of live, with those of the stored object in place of a temporary one.
-// Otherwise the next server-side apply by Helm or kubectl would conflict with that, and could remove no field.
+// Otherwise the next server-side apply by Helm or kubectl would conflict, and could remove no field.
 func Managers(stored, live *object, temporary string) []metav1.ManagedFieldsEntry {
 	all := live.GetManagedFields()
 	for _, e := range stored.GetManagedFields() {

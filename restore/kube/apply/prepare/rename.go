@@ -28,6 +28,10 @@ func Rename(u *object, from, into string) (notes []string) {
 		}
 	case "Ingress.networking.k8s.io":
 		notes = append(notes, "has the same hosts as the original, and may receive its traffic")
+	case "Service":
+		if valueAt(u, "spec", "externalIPs") != nil || Text(u, "spec.loadBalancerIP") != "" {
+			notes = append(notes, "has the same external IP as the original, and may receive its traffic")
+		}
 	}
 	for _, path := range mentions(u.Object, "", from, kindOf(u) == "Secret") {
 		notes = append(notes, path[1:]+" still refers to namespace "+from)

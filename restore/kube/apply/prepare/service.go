@@ -21,12 +21,14 @@ func Addresses(service *object) (all []Address) {
 	ips, _ := valueAt(service, "spec", "clusterIPs").([]any)
 	for _, v := range ips {
 		if ip, ok := v.(string); ok && ip != "None" {
-			all = append(all, Address{"cluster IP " + ip, "spec.clusterIPs", func() { carryIPs(service, nil) }})
+			drop := func() { carryIPs(service, nil) }
+			all = append(all, Address{"cluster IP " + ip, "spec.clusterIPs", drop})
 		}
 	}
 	addPort := func(field string, in *object, path ...string) {
 		if port, _ := valueAt(in, path...).(int64); port != 0 {
-			all = append(all, Address{fmt.Sprint("node port ", port), field, func() { Carry(in, nil, path...) }})
+			drop := func() { Carry(in, nil, path...) }
+			all = append(all, Address{fmt.Sprint("node port ", port), field, drop})
 		}
 	}
 	for i, port := range itemsAt(service, "spec.ports") {

@@ -29,7 +29,7 @@ func (c Claim) Reserve() (volume *object, err error) {
 		"namespace": c.Want.GetNamespace(), "name": c.Want.GetName(),
 	}
 	if bound == name { // a Lost claim recovers only by its UID
-		ref["uid"] = string(c.Live.GetUID())
+		ref["uid"] = Text(c.Live, "metadata.uid")
 	}
 	holder := Text(c.LiveVolume, "spec.claimRef.uid")
 	switch {
@@ -43,6 +43,8 @@ func (c Claim) Reserve() (volume *object, err error) {
 		volume, err = Clean(c.StoredVolume), CheckRetained(c.StoredVolume)
 	case c.LiveVolume.GetDeletionTimestamp() != nil:
 		err = errors.New("is being deleted")
+	case c.StoredVolume != nil && !hasSameSource(c.StoredVolume, c.LiveVolume):
+		err = errors.New("now leads to other storage than in the backup")
 	case c.isClaimedFrom(c.Want.GetNamespace()) && holder == "" && Text(c.Live, "status.phase") != "Lost":
 		return nil, nil
 	default:
@@ -81,7 +83,7 @@ func (c Claim) checkFree() error {
 
 func reclaimPolicy(volume *object) string { return Text(volume, "spec.persistentVolumeReclaimPolicy") }
 
-// CheckRetained fails unless the data of a stored volume has outlived the object. The error lacks its subject.
+// CheckRetained fails unless the data of a stored volume has outlived the object. The error has no subject.
 func CheckRetained(volume *object) error {
 	if policy := reclaimPolicy(volume); policy != "Retain" {
 		return fmt.Errorf("was deleted with reclaim policy %s: its data is probably lost", policy)
@@ -89,8 +91,10 @@ func CheckRetained(volume *object) error {
 	return nil
 }
 
-// SameStorage reports whether two volumes lead to the same disk.
-func SameStorage(a, b *object) bool {
+// SameStorage reports whether two volumes lead to the same disk. NFS exports are meant to be shared.
+func SameStorage(a, b *object) bool { return hasSameSource(a, b) && valueAt(a, "spec", "nfs") == nil }
+
+func hasSameSource(a, b *object) bool {
 	same := func(path ...string) bool { return reflect.DeepEqual(valueAt(a, path...), valueAt(b, path...)) }
 	if valueAt(a, "spec", "csi") != nil {
 		return same("spec", "csi", "driver") && same("spec", "csi", "volumeHandle")
@@ -102,7 +106,7 @@ func SameStorage(a, b *object) bool {
 			return false
 		}
 	}
-	return spec["nfs"] == nil // exports are meant to be shared
+	return true
 }
 
 // GeneratesClaim reports whether a StatefulSet creates a claim of this name if it is missing.
