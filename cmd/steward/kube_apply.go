@@ -136,8 +136,8 @@ func (r *applyRun) proceed(ctx context.Context) error {
 	c := r.call
 	agreed := c.Bool("yes") && !c.Bool("dry-run")
 	if len(r.With(apply.LeftOut)) == len(r.Items) {
-		return errors.Join(r.printItems(), wanting("for objects that a controller creates, apply their owner",
-			"all selected objects are left out"))
+		return errors.Join(r.printItems(), wanting("apply their owners, if any; to print the objects: "+
+			r.selecting("get")+" -o yaml", "all selected objects are left out"))
 	}
 	next, obstacles := r.findObstacles()
 	if stopped := obstacles != nil && !r.Partial; stopped || !agreed {
@@ -183,7 +183,8 @@ func (r *applyRun) findObstacles() (next string, err error) {
 	case !r.Partial && len(r.With(apply.Created, apply.Changed)) > 0:
 		hint, next = "resolve the causes above, or apply only the others: ", next+" --partial"
 	}
-	return next, wanting(hint+next, "%s cannot be applied", term.Counted(conflicts+blocked, "object", "objects"))
+	return next, wanting(hint+next, "%s cannot be applied",
+		term.Counted(conflicts+blocked, "object", "objects"))
 }
 
 func (r *applyRun) executePlan(ctx context.Context) error {
@@ -227,13 +228,23 @@ func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 
 // commandLine returns the command that executes this run's plan, however much later it is typed.
 func (r *applyRun) commandLine() string {
-	line := "steward kube apply"
+	line := r.selecting("apply") + repeatFlags(r.call, "into", "kubeconfig", "context",
+		"partial", "new-volumes", "resume-cronjobs", "wait")
+	// After the execution, force would overwrite changes that were never shown, such as the user's own fix.
+	if r.DryRun {
+		line += repeatFlags(r.call, "force-conflicts")
+	}
+	return line + " --yes"
+}
+
+// selecting returns `kube apply` or `kube get` with this run's objects and restore point.
+func (r *applyRun) selecting(verb string) string {
+	line := "steward kube " + verb
 	if arg := r.call.Args().First(); arg != "" {
 		line += " " + term.ShellWord(arg)
 	}
-	return line + repeatFlags(r.call, "namespace", "all-namespaces", "selector", "into") + r.pinnedPoint() +
-		r.sourceFlags() + repeatFlags(r.call, "kubeconfig", "context", "force-conflicts", "partial",
-		"new-volumes", "resume-cronjobs", "wait") + " --yes"
+	return line + repeatFlags(r.call, "namespace", "all-namespaces", "selector") + r.pinnedPoint() +
+		r.sourceFlags()
 }
 
 // commandFor returns `kube apply` or `kube history` for one object.

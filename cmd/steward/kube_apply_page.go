@@ -116,8 +116,8 @@ func (r *applyRun) writeSummary(p *term.Page) {
 	if r.Query.Name == "" && len(r.With(apply.Unchanged, apply.Conflict)) > 0 {
 		p.Line("objects that were created after the restore point stay")
 	}
-	if first := r.Items[0].Object; r.Query.Name != "" && len(r.Items) == 1 && first.Is("", "namespaces") {
-		p.Line("this is only the Namespace object; -n %s selects its contents", term.ShellWord(first.Name))
+	if r.Query.Name != "" && len(r.Items) == 1 && r.Items[0].Object.Is("", "namespaces") {
+		p.Line("this is only the Namespace object; -n %s selects its contents", term.ShellWord(r.Query.Name))
 	}
 }
 
