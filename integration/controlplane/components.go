@@ -110,7 +110,7 @@ func (c *Controller) Launch(t lab.T) {
 	}
 	if c == p.ControllerManager {
 		args = append(args, "--root-ca-file="+p.CA.File, "--flex-volume-plugin-dir="+p.dir+"/volume-plugins",
-			"--service-account-private-key-file="+p.ServiceAccountKey)
+			"--service-account-private-key-file="+p.ServiceAccountKey, "--pvclaimbinder-sync-period=2s")
 	}
 	c.supervise(t, p.APIServers[0].Host, p.tool(t, c.name), args...)
 }
