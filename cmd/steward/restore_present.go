@@ -50,7 +50,7 @@ func (p presentCluster) losses(to *point.Located, clone bool) (all []string) {
 	if p.Quorum {
 		all = append(all, fmt.Sprintf("THIS CLUSTER WORKS: %d of %s answer. Everything written after the "+
 			"restore point, also from now on, will be lost. If only one member is broken: steward member "+
-			"replace NAME; for single objects: steward keys history KEY", p.answering,
+			"replace NAME; for Kubernetes objects: steward kube apply --help", p.answering,
 			term.Counted(len(p.Members), "member", "members")))
 	}
 	if clone || p.revision <= to.Top {
