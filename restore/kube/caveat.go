@@ -40,15 +40,18 @@ func (o *Object) Lossy() bool {
 		return false
 	}
 	kept, err := m.Marshal()
-	return err == nil && dropsFields(c.message, kept)
+	return err == nil && dropsFields(c.message, kept, maxNesting)
 }
+
+// maxNesting is above the depth of all built-in types. A string can look like a message of any depth.
+const maxNesting = 32
 
 var errDropped = errors.New("field dropped")
 
 // dropsFields reports whether a stored message has a field, at any depth, that is missing after it was
 // decoded and encoded again. Sizes cannot tell: encoding adds the fields that an older release did not have.
-func dropsFields(stored, kept []byte) bool {
-	if bytes.Equal(stored, kept) {
+func dropsFields(stored, kept []byte, depth int) bool {
+	if depth == 0 || bytes.Equal(stored, kept) {
 		return false
 	}
 	left := map[protowire.Number][][]byte{}
@@ -62,7 +65,7 @@ func dropsFields(stored, kept []byte) bool {
 	err = wire.EachField(stored, func(field protowire.Number, number uint64, data []byte) error {
 		dropped := number != 0 || len(data) > 0
 		if values := left[field]; len(values) > 0 {
-			dropped, left[field] = dropsFields(data, values[0]), values[1:]
+			dropped, left[field] = dropsFields(data, values[0], depth-1), values[1:]
 		}
 		if dropped {
 			return errDropped

@@ -136,12 +136,14 @@ func (o *Object) Meta() (*metav1.PartialObjectMetadata, error) {
 func (o *Object) bindToKey(value runtime.Object) error {
 	kind := value.GetObjectKind().GroupVersionKind()
 	meta, ok := value.(metav1.Object)
+	// Deployments, Ingresses and others were once stored in the group "extensions".
+	ownGroup := kind.Group == o.Group || kind.Group == "extensions" && !o.of.Custom
 	switch {
 	case o.live != nil:
 		return nil
 	case !ok || kind.Kind == "" || kind.Version == "":
 		return o.malformed("kind or apiVersion is missing")
-	case o.of.origin == fromTable && kind.Kind != o.of.Kind, o.of.Custom && kind.Group != o.Group:
+	case o.of.origin == fromTable && (kind.Kind != o.of.Kind || !ownGroup), o.of.Custom && !ownGroup:
 		return o.malformed("its kind does not match its key")
 	case !o.Internal() && (meta.GetName() != o.Name || meta.GetNamespace() != o.Namespace):
 		return o.malformed("its name does not match its key")

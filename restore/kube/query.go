@@ -96,8 +96,8 @@ func (r *Reader) Discover(ctx context.Context) error {
 }
 
 // Resolve returns a type by a name that kubectl accepts: its plural, singular, kind or short name, optionally
-// followed by ".GROUP" or ".VERSION.GROUP". The group may be abbreviated. Built-in types take precedence over
-// others, and full names over short ones. A name that is still ambiguous is an error.
+// followed by ".GROUP" or ".VERSION.GROUP". The group may be abbreviated. Full names take precedence over
+// short ones, and then built-in types over others. A name that is still ambiguous is an error.
 func (r *Reader) Resolve(name string) (Type, error) {
 	word, qualifier, _ := strings.Cut(strings.ToLower(name), ".")
 	r.mu.RLock()
@@ -124,7 +124,7 @@ func (r *Reader) Resolve(name string) (Type, error) {
 
 // matchName returns how well a name fits the type; 0 if it does not.
 func (t *storedType) matchName(word, qualifier string) (score int) {
-	const shortName, fullName, builtIn, fullGroup = 1, 2, 4, 8
+	const shortName, builtIn, fullName, fullGroup = 1, 2, 4, 8
 	switch {
 	case word == "":
 		return 0
@@ -135,7 +135,9 @@ func (t *storedType) matchName(word, qualifier string) (score int) {
 	default:
 		return 0
 	}
-	if t.origin == fromTable {
+	if t.internal { // kubectl does not know it
+		score = shortName
+	} else if t.origin == fromTable {
 		score += builtIn
 	}
 	group := t.Group
