@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"etcd-steward/internal/term"
@@ -56,7 +57,7 @@ func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Opt
 	var p printer
 	switch o.Format {
 	case "name":
-		p = namePrinter{out}
+		p = namePrinter{out, r}
 	case "yaml", "json":
 		single := q.Name != "" && len(q.Types) == 1 && (q.Namespace != "" || !q.Types[0].Namespaced)
 		p = &documentPrinter{Options: o, out: out, listing: l, list: !single}
@@ -88,10 +89,18 @@ func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Opt
 	return l, out.Flush()
 }
 
-type namePrinter struct{ out io.Writer }
+// namePrinter prints kind and name, as kubectl does. If no kind names the type, its resource does.
+type namePrinter struct {
+	out    io.Writer
+	reader *kube.Reader
+}
 
 func (p namePrinter) printObject(o *kube.Object) error {
-	_, err := fmt.Fprintf(p.out, "%s/%s\n", o.Type(), term.Clean(o.Name))
+	t := p.reader.TypeOf(o.Ref)
+	if t.Kind != "" && !o.Internal() {
+		t.Resource = strings.ToLower(t.Kind)
+	}
+	_, err := fmt.Fprintf(p.out, "%s/%s\n", t, term.Clean(o.Name))
 	return err
 }
 
