@@ -97,7 +97,8 @@ func (h *History) describeFirst(o *kube.Object) *Object {
 // that has removed a field.
 func renewedManagers(before, after []metav1.ManagedFieldsEntry) (names []string) {
 	for _, now := range after {
-		if !slices.ContainsFunc(before, func(old metav1.ManagedFieldsEntry) bool { return isSameWrite(old, now) }) {
+		same := func(old metav1.ManagedFieldsEntry) bool { return isSameWrite(old, now) }
+		if !slices.ContainsFunc(before, same) {
 			names = append(names, now.Manager)
 		}
 	}

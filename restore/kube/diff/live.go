@@ -75,7 +75,8 @@ func (c *Comparison) Served(ctx context.Context, backup *kube.Reader, s *Server)
 		outside := c.Query.Namespace != "" && len(c.Query.Types) == 0 && !r.Namespaced
 		return !c.selectsType(r.Ref("", "")) || outside && r.String() != "namespaces"
 	})
-	if slices.ContainsFunc(types, func(r api.Resource) bool { return backup.TypeOf(r.Ref("", "")).Kind == "" }) {
+	unknown := func(r api.Resource) bool { return backup.TypeOf(r.Ref("", "")).Kind == "" }
+	if slices.ContainsFunc(types, unknown) {
 		if err := backup.Discover(ctx); err != nil { // only its objects tell where an unknown type is stored
 			return err
 		}

@@ -91,7 +91,8 @@ func hasField(v any, path []step) bool {
 		case s.by == "" || s.index == everyItem:
 			return len(list) > 0
 		default:
-			i := slices.IndexFunc(list, func(item any) bool { return fieldOf(item, s.by) == fieldOf(s.item, s.by) })
+			id := fieldOf(s.item, s.by)
+			i := slices.IndexFunc(list, func(item any) bool { return fieldOf(item, s.by) == id })
 			if i < 0 {
 				return false
 			}

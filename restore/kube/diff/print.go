@@ -10,7 +10,8 @@ import (
 
 // Table returns groups as a table. It has columns for moved and unreadable objects only if there are any.
 func Table(groups []*Group) *term.Table {
-	t := term.NewTable("namespace", "kind", "+type", ">added", ">removed", ">changed", ">moved", ">unreadable")
+	t := term.NewTable("namespace", "kind", "+type", ">added", ">removed", ">changed", ">moved",
+		">unreadable")
 	var total Counts
 	for _, g := range groups {
 		total.Moved += g.Moved

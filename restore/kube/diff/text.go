@@ -68,7 +68,7 @@ func valueText(v any) string {
 	return strings.TrimSuffix(out.String(), "\n")
 }
 
-// pathText returns a path for people. Names are cut, or one long name would be copied for all fields below it.
+// pathText returns a path for people. Names are cut, because each is copied for all fields below it.
 func pathText(path []step) string {
 	var out strings.Builder
 	for _, s := range path {
@@ -80,7 +80,8 @@ func pathText(path []step) string {
 		case s.index == everyItem:
 			out.WriteString("[*]." + s.by)
 		case s.by != "":
-			fmt.Fprintf(&out, "[%s=%s]", s.by, term.Clean(excerpt(fmt.Sprint(fieldOf(s.item, s.by)), 0, maxName)))
+			id := excerpt(fmt.Sprint(fieldOf(s.item, s.by)), 0, maxName)
+			fmt.Fprintf(&out, "[%s=%s]", s.by, term.Clean(id))
 		default:
 			fmt.Fprintf(&out, "[%d]", s.index)
 		}
