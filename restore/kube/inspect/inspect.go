@@ -89,19 +89,23 @@ func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Opt
 	return l, out.Flush()
 }
 
-// namePrinter prints kind and name, as kubectl does. If no kind names the type, its resource does.
 type namePrinter struct {
 	out    io.Writer
 	reader *kube.Reader
 }
 
 func (p namePrinter) printObject(o *kube.Object) error {
-	t := p.reader.TypeOf(o.Ref)
+	_, err := fmt.Fprintln(p.out, kindAndName(p.reader.TypeOf(o.Ref), o))
+	return err
+}
+
+// kindAndName returns a name such as "deployment.apps/web", as kubectl does. If no kind names the type, its
+// resource does.
+func kindAndName(t kube.Type, o *kube.Object) string {
 	if t.Kind != "" && !o.Internal() {
 		t.Resource = strings.ToLower(t.Kind)
 	}
-	_, err := fmt.Fprintf(p.out, "%s/%s\n", t, term.Clean(o.Name))
-	return err
+	return t.String() + "/" + term.Clean(o.Name)
 }
 
 func (namePrinter) finish() error { return nil }

@@ -81,23 +81,23 @@ func TestTable(t *testing.T) {
 	got, l := printed(t, troubled(t), kube.Query{}, Options{Format: "table"})
 	wantText(t, got, `
 NAMESPACE NAME DATA AGE PROBLEM
-shop configmaps/c 1 1h
-shop configmaps/half - - malformed
+shop configmap/c 1 1h
+shop configmap/half - - malformed
 
 NAMESPACE NAME AGE
-shop widgets.example.com/w 1h
+shop widget.example.com/w 1h
 
 NAMESPACE NAME AGE
-shop futures/f -
+shop future.future.k8s.io/f -
 
 NAME STATUS AGE
-namespaces/kube-system - -
+namespace/kube-system - -
 
 NAMESPACE NAME TYPE DATA AGE PROBLEM
-shop secrets/kms - - - needs kms:vault
-shop secrets/lost-1 - - - needs aesgcm:lost
-shop secrets/lost-2 - - - needs aesgcm:lost
-shop secrets/open Opaque 1 1h`)
+shop secret/kms - - - needs kms:vault
+shop secret/lost-1 - - - needs aesgcm:lost
+shop secret/lost-2 - - - needs aesgcm:lost
+shop secret/open Opaque 1 1h`)
 	wantText(t, fmt.Sprintf("%d %d %q", l.Printed, l.Unread, l.Problems), fmt.Sprintf("9 0 %q", []string{
 		"configmaps/half -n shop: malformed: truncated or invalid protobuf",
 		"widgets.example.com/w -n shop: the CRD is missing or unreadable",

@@ -76,12 +76,8 @@ func (p *tablePrinter) rowOf(o *kube.Object) []any {
 	if p.query.Namespace == "" {
 		namespace = o.Namespace
 	}
-	switch {
-	case len(p.query.Types) == 1:
-	case p.current.Custom:
-		name = o.Type() + "/" + name
-	default:
-		name = o.Resource + "/" + name
+	if len(p.query.Types) != 1 {
+		name = kindAndName(p.current, o)
 	}
 	cells, created, err := p.readCells(o)
 	if err != nil {
