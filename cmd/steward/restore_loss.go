@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -48,7 +47,7 @@ func findLoss(ctx context.Context, s *session, at *point.Located, o backup.ViewO
 	var uncounted error
 	l.keys, uncounted = backup.CountUndone(ctx, at, o, func(kv revision.KeyValue) string {
 		object, ok := types.Object(kv)
-		isKubernetes = isKubernetes || ok || bytes.HasPrefix(kv.Value, []byte("k8s"))
+		isKubernetes = isKubernetes || ok || kube.ResemblesObject(kv.Value)
 		switch {
 		case !ok:
 			return backup.KeyGroup(kv)
@@ -58,11 +57,14 @@ func findLoss(ctx context.Context, s *session, at *point.Located, o backup.ViewO
 		return ""
 	})
 	from, to, timeline := fmt.Sprint(at.Revision), fmt.Sprint(at.Top), at.Timeline.String()
-	args := []string{"keys", "diff", "--from-revision", from, "--to-revision", to, "--from-timeline", timeline}
+	args := []string{
+		"keys", "diff", "--from-revision", from, "--to-revision", to, "--from-timeline", timeline,
+	}
 	if isKubernetes || uncounted != nil {
-		bounded, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not finished within %v", patience))
+		bounded, cancel := context.WithTimeoutCause(ctx, patience,
+			fmt.Errorf("not finished within %v", patience))
 		defer cancel()
-		if err := l.compareObjects(bounded, s, at, o); !errors.Is(err, kube.ErrNotKubernetes) {
+		if err := l.compareInTime(bounded, s, at, o); !errors.Is(err, kube.ErrNotKubernetes) {
 			if err == nil || isKubernetes {
 				args = []string{"kube", "diff", from, to}
 			}
@@ -83,14 +85,34 @@ func findLoss(ctx context.Context, s *session, at *point.Located, o backup.ViewO
 	return l
 }
 
-// compareObjects is `steward kube diff` from the restore point to the end of its timeline.
-func (l *loss) compareObjects(ctx context.Context, s *session, at *point.Located, o backup.ViewOptions) (err error) {
+// compareInTime is compareObjects that returns when ctx ends, even if a decoder does not. The lost changes
+// may be an attacker's, and a quantity such as 1e-2000000000 takes hours to parse.
+func (l *loss) compareInTime(ctx context.Context, s *session, at *point.Located, o backup.ViewOptions) (
+	err error,
+) {
 	if o.Scratch, err = s.spoolDir(); err != nil {
 		return err
 	}
+	found, done := &loss{keys: slices.Clone(l.keys)}, make(chan error, 1)
+	go func() { done <- found.compareObjects(ctx, s.silent(), at, o) }()
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err == nil {
+		*l = *found
+	}
+	return err
+}
+
+// compareObjects is `steward kube diff` from the restore point to the end of its timeline.
+func (l *loss) compareObjects(ctx context.Context, s *session, at *point.Located, o backup.ViewOptions) (
+	err error,
+) {
 	d := &objectSides{repo: &objectRepo{view: o}}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	if d.repo.options, err = kubeOptions(ctx, s.silent(), o); err != nil {
+	if d.repo.options, err = kubeOptions(ctx, s, o); err != nil {
 		return err
 	}
 	var ends [2]*point.Located

@@ -18,7 +18,9 @@ import (
 
 func TestMain(m *testing.M) {
 	lab.RunAtOnce(4)
-	testscript.Main(m, map[string]func(){"steward": main, "planner": planner, mortalName: mortalSteward})
+	testscript.Main(m, map[string]func(){
+		"steward": main, "planner": planner, "losses": losses, mortalName: mortalSteward,
+	})
 }
 
 // secretValue is a value in every etcd of the scripts. It must never appear in a store.

@@ -62,6 +62,11 @@ func (r *Reader) readCluster(ctx context.Context) (found bool, _ error) {
 	return found, nil
 }
 
+// ResemblesObject reports whether an API server can have written a value, without decoding it.
+func ResemblesObject(value []byte) bool {
+	return bytes.HasPrefix(value, []byte("k8s")) || bytes.Contains(value, []byte(`"apiVersion"`))
+}
+
 // choosePrefix searches all keys for objects. An etcd that holds only events has no namespaces.
 func (r *Reader) choosePrefix(ctx context.Context, fixed bool) error {
 	var found []string
@@ -69,7 +74,7 @@ func (r *Reader) choosePrefix(ctx context.Context, fixed bool) error {
 		if err != nil {
 			return err
 		}
-		if !bytes.HasPrefix(kv.Value, []byte("k8s")) && !bytes.Contains(kv.Value, []byte(`"apiVersion"`)) {
+		if !ResemblesObject(kv.Value) {
 			continue
 		}
 		switch prefix := r.prefixOf(string(kv.Key)); {
