@@ -57,7 +57,9 @@ func fieldFlags() []cli.Flag {
 }
 
 func fieldOptions(c *call) diff.Options {
-	return diff.Options{Status: c.Bool("status"), Metadata: c.Bool("metadata"), Secrets: c.Bool("show-secrets")}
+	return diff.Options{
+		Status: c.Bool("status"), Metadata: c.Bool("metadata"), Secrets: c.Bool("show-secrets"),
+	}
 }
 
 func kubeDiff(ctx context.Context, s *session) (err error) {
@@ -165,11 +167,11 @@ func diffVerdict(c *call, q kube.Query, found *diff.Summary) error {
 			}
 			c.note("not compared: %s", gap.Reason)
 		}
-		return fail.New(fail.Failed, fmt.Errorf("%s, and %s not be listed", differ,
-			term.Counted(len(found.Gaps), "type could", "types could")),
-			strings.TrimSuffix("add --direct to read from etcd, or: "+fail.HintOf(found.Gaps[0].Err), ", or: "))
+		hint := "add --direct to read from etcd, or: " + fail.HintOf(found.Gaps[0].Err)
+		return fail.New(fail.Failed, fmt.Errorf("%s, and %s could not be listed", differ,
+			term.Counted(len(found.Gaps), "type", "types")), strings.TrimSuffix(hint, ", or: "))
 	case unreadable > 0:
-		return wanting("if a key is missing, pass --encryption-config FILE; if a type is not served, --direct",
+		return wanting("pass --encryption-config FILE for a missing key, or --direct for an unserved type",
 			"%s, and %d cannot be compared", differ, unreadable)
 	case found.Total.Sum() > 0:
 		return wanting("`steward kube history TYPE/NAME -n NAMESPACE` shows who changed an object and when",

@@ -54,7 +54,8 @@ func parseSide(c *call, arg, timeline string) (_ *point.Point, err error) {
 
 // parseSides reads A and B, and rejects the flags that apply to neither.
 func parseSides(c *call) (a, b *point.Point, err error) {
-	if a, err = parseSide(c, c.Args().Get(0), cmp.Or(c.String("from-timeline"), c.String("timeline"))); err == nil {
+	a, err = parseSide(c, c.Args().Get(0), cmp.Or(c.String("from-timeline"), c.String("timeline")))
+	if err == nil {
 		b, err = parseSide(c, c.Args().Get(1), c.String("timeline"))
 	}
 	fixed := func(p *point.Point) bool { return p == nil || p.ID != "" }

@@ -198,7 +198,9 @@ func (p *objectPast) printVersions(ctx context.Context, ref kube.Ref) error {
 		return wanting("leave out --from-time and --from-revision to see its earlier versions",
 			"%s not changed after revision %d, up to %d", ref, predecessor.Revision, p.span.Last)
 	}
-	list := restore.Command{Args: append([]string{"steward", "kube", "get", ref.Type(), "-A"}, p.call.commonArgs()...)}
+	list := restore.Command{
+		Args: append([]string{"steward", "kube", "get", ref.Type(), "-A"}, p.call.commonArgs()...),
+	}
 	return wanting("check the name and the namespace: "+list.String(),
 		"%s not found in revisions %d to %d", ref, min(max(p.span.First, 1), p.span.Last), p.span.Last)
 }
@@ -208,8 +210,9 @@ func (p *objectPast) versionText() func(*diff.Version) string {
 	width, wide := max(len("revision"), len(fmt.Sprint(p.span.Last))), p.call.page().Wide
 	title := fmt.Sprintf(row, width, "REVISION", "SEEN", "CHANGE", "MANAGER")
 	return func(v *diff.Version) string {
-		text := title + fmt.Sprintf(row, width, v.Revision, changeTime(rebuild.Time{After: v.SeenAfter, By: v.SeenBy}),
-			v.Change, cmp.Or(strings.Join(v.Managers, ", "), "-"))
+		seen := changeTime(rebuild.Time{After: v.SeenAfter, By: v.SeenBy})
+		text := title + fmt.Sprintf(row, width, v.Revision, seen, v.Change,
+			cmp.Or(strings.Join(v.Managers, ", "), "-"))
 		title = ""
 		return text + v.Details(wide)
 	}
