@@ -110,17 +110,19 @@ func TestDiff(t *testing.T) {
 type diffOutput struct {
 	t              *testing.T
 	stdout, stderr string
+	raw            string // stdout with all its spaces
 }
 
 // diffRun runs `steward kube` with the keys of encryption at rest, unless the command names others.
 func diffRun(r *rig, exit int, format string, a ...any) diffOutput {
 	r.t.Helper()
 	args := strings.Fields(fmt.Sprintf(format, a...))
-	stdout, stderr, got := r.steward(append([]string{"kube", "--encryption-config", r.EncryptionFile}, args...)...)
+	keys := []string{"kube", "--encryption-config", r.EncryptionFile}
+	stdout, stderr, got := r.steward(append(keys, args...)...)
 	if r.t.Logf("steward kube %s\n%.2000s%s", args, stdout, stderr); got != exit {
 		r.t.Errorf("exit code %d, want %d", got, exit)
 	}
-	return diffOutput{r.t, regexp.MustCompile(` +`).ReplaceAllString(stdout, " "), stderr}
+	return diffOutput{r.t, regexp.MustCompile(` +`).ReplaceAllString(stdout, " "), stderr, stdout}
 }
 
 // has wants patterns in the standard output or error.
@@ -134,12 +136,18 @@ func (o diffOutput) has(patterns ...string) diffOutput {
 	return o
 }
 
-// diffRewritten writes every key again, so that each stored object is compared in full with the served one.
-func diffRewritten(t *testing.T, r *rig) {
+// awaitBootstrap waits for the objects that an API server creates after it has become ready.
+func awaitBootstrap(t *testing.T, r *rig) {
+	const configMaps = "/api/v1/namespaces/kube-system/configmaps/"
 	r.Await(t, "/api/v1/namespaces/default/endpoints/kubernetes", nil)
 	r.Await(t, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes", nil)
-	r.Await(t, "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication", nil)
-	r.Await(t, "/api/v1/namespaces/kube-system/configmaps/kube-apiserver-legacy-service-account-token-tracking", nil)
+	r.Await(t, configMaps+"extension-apiserver-authentication", nil)
+	r.Await(t, configMaps+"kube-apiserver-legacy-service-account-token-tracking", nil)
+}
+
+// diffRewritten writes every key again, so that each stored object is compared in full with the served one.
+func diffRewritten(t *testing.T, r *rig) {
+	awaitBootstrap(t, r)
 	for i := range 510 { // more than a page
 		r.Create(t, "/api/v1/namespaces/shop-2/configmaps", fmt.Sprintf("metadata: {name: c%d}", i))
 	}
@@ -196,7 +204,8 @@ func diffSides(t *testing.T, r *rig, from, to int64) {
 	moment := time.Now().Format(time.RFC3339Nano)
 	id := regexp.MustCompile(`\b[0-9A-Z]{26}\b`).FindString(r.mustSteward("backup", "create", "-o", "json"))
 	for _, side := range []any{to, "newest", moment, id, "live", "live --direct"} {
-		if got := diffRun(r, 3, "diff %d %v", from, side).has("5 objects differ"); got.stdout != diffExpected {
+		got := diffRun(r, 3, "diff %d %v", from, side).has("5 objects differ")
+		if got.stdout != diffExpected {
 			t.Errorf("want:\n%s", diffExpected)
 		}
 	}
@@ -226,7 +235,9 @@ func diffSides(t *testing.T, r *rig, from, to int64) {
 
 func diffSelection(r *rig, from, to int64) {
 	for _, side := range []any{to, "live"} {
-		run := func(exit int, args string) diffOutput { return diffRun(r, exit, "diff %d %v %s", from, side, args) }
+		run := func(exit int, args string) diffOutput {
+			return diffRun(r, exit, "diff %d %v %s", from, side, args)
+		}
 		run(3, "-l app=web").has("2 objects differ", "changed deployments.apps/web")
 		run(3, "-n shop --events").has("5 objects differ", "added events/e")
 		run(3, "-n shop --leases").has("5 objects differ", "added leases.coordination.k8s.io/l")
@@ -258,10 +269,12 @@ func diffSecrets(t *testing.T, r *rig, from, to int64) {
 
 func diffHistory(t *testing.T, r *rig, from, to int64) {
 	const row = `\d+ \S*20\d\d-\S+Z `
-	diffRun(r, 0, "history deploy/web -n shop --from-revision %d", from+1).has("^REVISION SEEN CHANGE MANAGER\n"+
-		row+"changed autoscaler\n spec.replicas: 1 -> 5\n"+row+"changed kubectl-set\n.*web:2\"\n"+
-		row+"changed -\n metadata.labels.app", "1 more version differs only in status")
-	diffRun(r, 0, "history deploy/web -n shop --status").has("created lab", "changed controller\n status.replicas")
+	diffRun(r, 0, "history deploy/web -n shop --from-revision %d", from+1).has(
+		"^REVISION SEEN CHANGE MANAGER\n"+row+"changed autoscaler\n spec.replicas: 1 -> 5\n"+
+			row+"changed kubectl-set\n.*web:2\"\n"+row+"changed -\n metadata.labels.app",
+		"1 more version differs only in status")
+	diffRun(r, 0, "history deploy/web -n shop --status").has("created lab",
+		"changed controller\n status.replicas")
 	diffRun(r, 0, "history cm/gone -n shop").has("created lab", "deleted -")
 	diffRun(r, 0, "history ns/shop").has("created")
 	diffRun(r, 3, "history cm/kept -n shop-2 --from-revision %d", to).has("not changed after revision")
