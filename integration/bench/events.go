@@ -23,6 +23,8 @@ import (
 type eventLog struct {
 	keys, valueSize int
 	recipient       string
+	// next returns the key and value of the next revision; nil means those of lab.Fill.
+	next func() (key string, value []byte, ok bool)
 }
 
 // distinctValues is how many different values there are: more than fit into what a compressor looks back at.
@@ -66,10 +68,13 @@ func (l eventLog) segment(ctx context.Context, r *repo.Repo, line object.Timelin
 		EtcdVersion: "3.6.0", Host: "bench", Steward: "bench", Created: time.Now().UTC(),
 	})
 	for rev := first; rev <= last && err == nil; rev++ {
-		i := int(rev) % l.keys
+		key, value := fill.Key(int(rev)%l.keys), values[int(rev)%len(values)]
+		if l.next != nil {
+			key, value, _ = l.next()
+		}
 		ev := revision.Record{Revision: revision.Revision(rev), Value: changestest.Marshal(revision.KeyValue{
-			Key: []byte(fill.Key(i)), CreateRevision: 2, ModRevision: rev, Version: 2 + rev/int64(l.keys),
-			Value: values[int(rev)%len(values)],
+			Key: []byte(key), CreateRevision: 2, ModRevision: rev, Version: 2 + rev/int64(l.keys),
+			Value: value,
 		})}
 		err = enc.Add(&changes.Record{Kind: changes.KindEvent, Event: ev})
 	}

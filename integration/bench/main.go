@@ -19,7 +19,7 @@ func main() {
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
 	only := flag.String("only", "",
 		"comma-separated parts: snapshot, restore, rebuild, record, oversize, list, garbage, health, "+
-			"replace, cluster, tls, kube-verify (default: all)")
+			"replace, cluster, tls, kube-inspect, kube-verify (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	flag.Parse()
 	if *child {
@@ -42,6 +42,7 @@ func main() {
 			{"replace", b.replaces},
 			{"cluster", b.clusters},
 			{"tls", b.tlsPlans},
+			{"kube-inspect", b.kubeInspect},
 			{"kube-verify", b.kubeVerify},
 		} {
 			if *only == "" || slices.Contains(strings.Split(*only, ","), part.name) {

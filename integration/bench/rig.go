@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fail"
 )
 
 // rig is what all parts share: one etcd member with the data, one S3 server over TLS, one age key pair.
@@ -92,6 +93,12 @@ func (r *rig) curl(args ...string) *exec.Cmd {
 // memory of any, in MB. The page cache is written back first, so that no command pays for the one before.
 func (b *bench) took(cmds ...*exec.Cmd) (seconds, anonMB float64) {
 	b.Helper()
+	return b.tookExiting(fail.OK, cmds...)
+}
+
+// tookExiting is took for commands that must end with an exit code.
+func (b *bench) tookExiting(exit fail.Code, cmds ...*exec.Cmd) (seconds, anonMB float64) {
+	b.Helper()
 	syscall.Sync()
 	start := time.Now()
 	for _, cmd := range cmds {
@@ -109,8 +116,8 @@ func (b *bench) took(cmds ...*exec.Cmd) (seconds, anonMB float64) {
 		err := cmd.Wait()
 		close(stop)
 		anonMB = max(anonMB, <-peak)
-		if err != nil {
-			b.Fatalf("%v: %v: %s", cmd, err, out.String())
+		if cmd.ProcessState.ExitCode() != int(exit) {
+			b.Fatalf("%v: %v, want exit code %d: %s", cmd, err, exit, out.String())
 		}
 	}
 	return time.Since(start).Seconds(), anonMB
