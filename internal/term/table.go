@@ -99,9 +99,9 @@ func (p *Page) Table(t *Table) {
 		c := &t.columns[i]
 		c.width, c.least = 0, max(proseMin, len(c.title))
 		for _, row := range t.rows {
-			c.width = max(c.width, text.StringWidth(row[i]))
+			c.width = max(c.width, widthOf(row[i]))
 			for word := range strings.FieldsSeq(row[i]) {
-				c.least = max(c.least, text.StringWidth(word))
+				c.least = max(c.least, widthOf(word))
 			}
 		}
 		if c.width == 0 && len(t.rows) > 0 || c.wide && !p.Wide {
@@ -170,14 +170,20 @@ func (p *Page) row(columns []column, shown []int, row []string) {
 	}
 }
 
+// widthOf returns the columns that a text takes. The general way is slow: every start of steward wraps all
+// help texts, and a table can have a million cells.
+func widthOf(s string) int {
+	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return text.StringWidth(s)
+	}
+	return len(s)
+}
+
 // Wrap breaks a text into lines, never inside a word.
 func Wrap(s string, width int) []string {
 	lines, used := []string{""}, 0
 	for _, word := range strings.Fields(s) {
-		last, need := &lines[len(lines)-1], len(word)
-		if strings.ContainsFunc(word, func(r rune) bool { return r < ' ' || r > '~' }) {
-			need = text.StringWidth(word) // slow, and every start of steward wraps all help texts
-		}
+		last, need := &lines[len(lines)-1], widthOf(word)
 		switch {
 		case *last == "":
 			*last, used = word, need
