@@ -11,7 +11,7 @@ import (
 	"etcd-steward/restore/kube"
 )
 
-// A Comparison compares two states of a cluster, once. It holds one object of each at a time.
+// A Comparison compares two states of a cluster, once. It holds a bounded number of objects.
 type Comparison struct {
 	Options
 	// Query selects the objects that match on either side. A namespace without types includes the Namespace.
@@ -21,7 +21,6 @@ type Comparison struct {
 	// Each is called for every object that differs, in the order of etcd's keys.
 	Each func(*Object) error
 
-	sets    fieldSets
 	summary Summary
 	groups  map[kube.Ref]*Group
 }
@@ -84,23 +83,28 @@ func (c *Comparison) Summary() *Summary {
 	return &c.summary
 }
 
-// Stored compares two states as etcd stores them. Both must have the same prefix.
+// Stored compares two states as etcd stores them. Both must have the same prefix, and a Decrypter that is
+// safe for concurrent use.
 func (c *Comparison) Stored(ctx context.Context, before, after *kube.Reader) error {
 	never := func(_, _ *revision.KeyValue) bool { return false } // equal objects are counted too
+	p := &pipeline{options: c.Options, report: func(d *Object) error { return c.record(after, d) }}
 	for pair, err := range keys.Diff(before.Keys(ctx, before.Range(c.Query)),
 		after.Keys(ctx, after.Range(c.Query)), never) {
 		if err != nil {
 			return err
 		}
 		a, b := objectOf(before, pair.Before), objectOf(after, pair.After)
-		if !c.Selects(a) && !c.Selects(b) {
-			continue
-		}
-		if err := c.record(after, c.comparePair(a, b)); err != nil {
-			return err
+		switch {
+		case !c.Selects(a) && !c.Selects(b):
+		case a != nil && b != nil && isUntouched(a, b): // most are, and need no copy
+			c.summary.Compared++
+		default:
+			if err := p.addPair(ctx, [2]*kube.Object{a, b}); err != nil {
+				return err
+			}
 		}
 	}
-	return nil
+	return p.startBatch(ctx, 0)
 }
 
 func objectOf(r *kube.Reader, kv *revision.KeyValue) (o *kube.Object) {
@@ -134,17 +138,13 @@ func (c *Comparison) selectsType(r kube.Ref) bool {
 	return true
 }
 
-func (c *Comparison) comparePair(a, b *kube.Object) *Object {
-	if c.sets == nil {
-		c.sets, c.groups = fieldSets{}, map[kube.Ref]*Group{}
-	}
-	return (&comparer{c.Options, c.sets}).compareObjects(a, b)
-}
-
-// record counts a result of comparePair, and reports it unless it is nil.
+// record counts a result of compareObjects, and reports it unless it is nil.
 func (c *Comparison) record(types *kube.Reader, d *Object) error {
 	if c.summary.Compared++; d == nil {
 		return nil
+	}
+	if c.groups == nil {
+		c.groups = map[kube.Ref]*Group{}
 	}
 	d.Kind = cmp.Or(d.Kind, types.TypeOf(d.Ref).Kind)
 	in, kind := kube.Ref{Group: d.Group, Resource: d.Resource, Namespace: d.Namespace}, d.Kind

@@ -1,7 +1,9 @@
 package diff
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
@@ -21,7 +23,9 @@ func document(kind, metadata, rest string) string {
 		apiVersion, kind, metadata, rest)
 }
 
-func oneLine(o *Object) string { return strings.Join(strings.Fields(o.Title()+" "+o.Details(false)), " ") }
+func oneLine(o *Object) string {
+	return strings.Join(strings.Fields(o.Title()+" "+o.Details(false)), " ")
+}
 
 func compared(t *testing.T, c *Comparison, before, after *kubetest.Store) string {
 	t.Helper()
@@ -61,10 +65,12 @@ func TestChanges(t *testing.T) {
 			`changed configmaps/a -n shop data.k: "a" -> "b"`,
 		},
 		"default of a newer CRD": {
-			document(widget, first, "spec: {size: 1}"), document(widget, first, "spec: {size: 1, color: red}"), "",
+			document(widget, first, "spec: {size: 1}"),
+			document(widget, first, "spec: {size: 1, color: red}"), "",
 		},
 		"field without a manager": {
-			document(widget, first, "spec: {size: 1}"), document(widget, second, "spec: {size: 1, color: red}"),
+			document(widget, first, "spec: {size: 1}"),
+			document(widget, second, "spec: {size: 1, color: red}"),
 			`changed widgets.example.com/a -n shop spec.color: (none) -> "red"`,
 		},
 		"generation repeats after a restore": {
@@ -88,12 +94,44 @@ func TestChanges(t *testing.T) {
 	}
 }
 
+// TestOrder has enough objects for several batches. The first 100 do not differ.
+func TestOrder(t *testing.T) {
+	const n = (maxRunning + 2) * maxPairs
+	before, after := kubetest.New(), kubetest.New()
+	for key, value := range kubetest.Many(n, 0) {
+		before.Put(key, value)
+	}
+	for key, value := range kubetest.Many(n, 1) {
+		after.Put(key, value)
+	}
+	for key, value := range kubetest.Many(100, 0) {
+		after.Put(key, value)
+	}
+	r, last := after.Reader(t.Context()), ""
+	c := &Comparison{Events: true, Each: func(o *Object) error {
+		if r.Key(o.Ref) <= last || len(o.Fields) != 1 || len(o.Managers) != 1 {
+			t.Errorf("got %s after %s", oneLine(o), last)
+		}
+		last = r.Key(o.Ref)
+		return nil
+	}}
+	must(t, c.Stored(t.Context(), before.Reader(t.Context()), r))
+	if got := c.Summary(); got.Compared != n+1 || got.Total != (Counts{Changed: n - 100}) {
+		t.Errorf("got %+v", got)
+	}
+	c = &Comparison{Each: func(*Object) error { return io.ErrClosedPipe }}
+	if err := c.Stored(t.Context(), before.Reader(t.Context()), r); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("got %v", err)
+	}
+}
+
 // TestUnreadable: an object that cannot be decoded is equal only if its bytes are.
 func TestUnreadable(t *testing.T) {
 	const key, unreadable = "/registry/secrets/shop/a", "unreadable secrets/a -n shop note: "
 	plain := kubetest.Value(kubetest.Parse(document("Secret", "uid: u", "data: {k: YQ==}"))[0])
 	with := func(name string) []byte { return kubetest.Encrypt(name, key, plain) }
-	lost, future := with("aesgcm:lost"), kubetest.Envelope("v2", "Secret", []byte("\n\x09\n\x01a\x1a\x04shop"))
+	lost := with("aesgcm:lost")
+	future := kubetest.Envelope("v2", "Secret", []byte("\n\x09\n\x01a\x1a\x04shop"))
 	for _, c := range []struct {
 		before, after []byte
 		want          string
@@ -122,7 +160,8 @@ func TestSelection(t *testing.T) {
 			s.Apply(document(kind, "labels: {app: "+label+"}", ""))
 		}
 		for _, kind := range []string{"Namespace", "Node"} {
-			s.Apply("{apiVersion: v1, kind: " + kind + ", metadata: {name: shop, labels: {x: " + label + "}}}")
+			s.Apply(fmt.Sprintf(`{apiVersion: v1, kind: %s, metadata: {name: shop, labels: {x: %s}}}`,
+				kind, label))
 		}
 		s.Put("/registry/masterleases/"+label, nil)
 		s.Put("/other", []byte(label))

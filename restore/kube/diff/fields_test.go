@@ -49,18 +49,22 @@ func TestFields(t *testing.T) {
 
 		{"args: [a, b]", "args: [b, a]", `args: ["a","b"] -> ["b","a"]`},
 		{"metadata: {finalizers: [a, b]}", "metadata: {finalizers: [b, a]}", ""},
-		{"l: [{name: a, v: 1}]", "l: [{name: b}, {name: a, v: 2}]",
-			`l[name=b]: (none) -> {"name":"b"}; l[name=a].v: 1 -> 2`},
+		{
+			"l: [{name: a, v: 1}]", "l: [{name: b}, {name: a, v: 2}]",
+			`l[name=b]: (none) -> {"name":"b"}; l[name=a].v: 1 -> 2`,
+		},
 		{"l: [{name: a}, {name: b}]", "l: [{name: b}, {name: a}]", `l[*].name: ["a","b"] -> ["b","a"]`},
-		{"l: [{name: a, mountPath: /a}, {name: a, mountPath: /b}]", "l: [{name: a, mountPath: /b}]",
-			`l[mountPath=/a]: {"mountPath":"/a","name":"a"} -> (none)`},
-		{"l: [{port: 53, v: 1}, {port: 53, v: 2}]", "l: [{port: 53, v: 1}, {port: 53, v: 3}]", "l[1].v: 2 -> 3"},
+		{
+			"l: [{name: a, mountPath: /a}, {name: a, mountPath: /b}]", "l: [{name: a, mountPath: /b}]",
+			`l[mountPath=/a]: {"mountPath":"/a","name":"a"} -> (none)`,
+		},
+		{"l: [{port: 53}, {port: 53, v: 2}]", "l: [{port: 53}, {port: 53, v: 3}]", "l[1].v: 2 -> 3"},
 		{"l: [{v: 1}, {v: 2}]", "l: [{v: 0}, {v: 1}, {v: 2}]", `l[0]: (none) -> {"v":0}`},
 		{"l: [{v: 1}, {v: 2}]", "l: [{v: 1}, {v: 3}, {v: 2}]", `l[1]: (none) -> {"v":3}`},
 
 		// Only the object's own status and metadata are noise.
 		{"spec: {status: a, uid: a}", "spec: {status: b}", `spec.status: "a" -> "b"; spec.uid: "a" -> (none)`},
-		{"spec: {volumeClaimTemplates: [{}]}", "spec: {volumeClaimTemplates: [{kind: K, status: {a: b}}]}", ""},
+		{"spec: {volumeClaimTemplates: [{}]}", "spec: {volumeClaimTemplates: [{kind: K, status: s}]}", ""},
 		{"{}", "metadata: {deletionTimestamp: t}", `metadata.deletionTimestamp: (none) -> "t"`},
 	} {
 		if got := fieldLines(Fields(parsed(t, c.before), parsed(t, c.after), Options{})); got != c.want {
@@ -84,7 +88,8 @@ func TestSecretsAreHidden(t *testing.T) {
 	secret := parsed(t, `{kind: Secret, type: Opaque, data: {a: hunter2}, stringData: {a: hunter2},
   metadata: {labels: {app: web}, annotations: {owner: me, kapp.k14s.io/original: '{"a":"hunter2"}',
     `+lastApplied+`: '{"a":"hunter2"}', token: `+strings.Repeat("hunter2", 20)+`}}}`)
-	for _, other := range []*unstructured.Unstructured{nil, parsed(t, "{kind: Secret, metadata: 1, data: 1}")} {
+	odd := parsed(t, "{kind: Secret, metadata: 1, data: 1}")
+	for _, other := range []*unstructured.Unstructured{nil, odd} {
 		got := fmt.Sprint(Fields(other, secret, Options{Metadata: true}), Fields(secret, other, Options{}))
 		if strings.Contains(got, "hunter2") || !strings.Contains(got, "Opaque") {
 			t.Errorf("got %s", got)
@@ -104,12 +109,14 @@ func TestSecretsAreHidden(t *testing.T) {
 func TestLongValues(t *testing.T) {
 	same := strings.Repeat("é", 500)
 	f := Field{Path: "a", Before: same + "old" + same, After: same + "new" + same}
-	if got := f.String(); len(got) > 250 || !strings.Contains(got, "éoldé") || !strings.Contains(got, "énewé") ||
+	got := f.String()
+	if len(got) > 250 || !strings.Contains(got, "éoldé") || !strings.Contains(got, "énewé") ||
 		strings.Contains(got, "?") || strings.Count(f.Full(), same) != 4 {
 		t.Errorf("got %s", got)
 	}
 	d := &Object{Fields: make([]Field, fieldsShown+3)}
-	if !strings.Contains(d.Details(false), "and 3 more") || strings.Count(d.Details(true), "\n") != len(d.Fields) {
+	if !strings.Contains(d.Details(false), "and 3 more") ||
+		strings.Count(d.Details(true), "\n") != len(d.Fields) {
 		t.Errorf("got %s", d.Details(false))
 	}
 }

@@ -86,7 +86,9 @@ func (c *Comparison) Served(ctx context.Context, backup *kube.Reader, s *Server)
 	})
 	pull, stop := iter.Pull2(backup.Keys(ctx, backup.Range(c.Query)))
 	defer stop()
-	m := &merger{Comparison: c, Server: s, backup: backup, pull: pull, listed: map[string]bool{}}
+	m := &merger{
+		Comparison: c, Server: s, backup: backup, pull: pull, listed: map[string]bool{}, sets: fieldSets{},
+	}
 	if err := m.advanceBackup(); err != nil {
 		return err
 	}
@@ -106,6 +108,7 @@ type merger struct {
 	pull   func() (revision.KeyValue, error, bool)
 	next   *kube.Object    // of the backup; nil at its end
 	listed map[string]bool // by type; false after an error
+	sets   fieldSets
 }
 
 func (m *merger) advanceBackup() error {
@@ -201,7 +204,7 @@ func (m *merger) reportPair(stored, served *kube.Object) error {
 	if m.First {
 		a, b = b, a
 	}
-	d := m.comparePair(a, b)
+	d := (&comparer{m.Options, m.sets}).compareObjects(a, b)
 	if served == nil && !m.listed[stored.Type()] {
 		d.Note = "the API server does not serve this type"
 		// Deleting a CRD deletes its objects. Any others may still be in etcd.
