@@ -245,8 +245,8 @@ func getDamaged(t *testing.T, r *rig) {
 	_, hint, _ := strings.Cut(half.stderr, "may be intact: steward ")
 	r.mustSteward(strings.Fields(hint)...)
 	diffRun(r, 0, "get po/web -n shop -o yaml %s", toRevision(intact)).has("kind: Pod")
-	diffRun(r, 0, "get futures/f -n shop -o json").has("kind.*RawObject", "cannot decode Future of future.k8s.io",
-		regexp.QuoteMeta(base64.StdEncoding.EncodeToString(future)))
+	diffRun(r, 0, "get futures/f -n shop -o json").has("kind.*RawObject",
+		"cannot decode Future of future.k8s.io", regexp.QuoteMeta(base64.StdEncoding.EncodeToString(future)))
 	diffRun(r, 0, "get ip/old -o yaml").has("kind: IP", "stored as v1alpha1, which the CRD no longer defines")
 	diffRun(r, 3, "get secrets -n vault -o json").has(`\(KMS\) "vault"`, "hint: only an API server")
 }

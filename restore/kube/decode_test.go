@@ -40,7 +40,8 @@ func objectAt(key string, value []byte, keys kube.Decrypter) *kube.Object {
 
 // field returns a field of a protobuf message.
 func field(number protowire.Number, content ...[]byte) []byte {
-	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), slices.Concat(content...))
+	tag := protowire.AppendTag(nil, number, protowire.BytesType)
+	return protowire.AppendBytes(tag, slices.Concat(content...))
 }
 
 // metadata is that of the object "a" in the namespace "n1".
@@ -66,7 +67,8 @@ func TestDecode(t *testing.T) {
 		o := objectAt(kubetest.Key(in), kubetest.Value(in), nil)
 		u, err := o.Decode()
 		must(t, err)
-		if got := fmt.Sprint([]any{tree.Map(u.Object).Get(c.path)}); !strings.Contains(got, c.want) || o.Lossy() {
+		got := fmt.Sprint([]any{tree.Map(u.Object).Get(c.path)})
+		if !strings.Contains(got, c.want) || o.Lossy() {
 			t.Errorf("%s of %v: got %s, want %s; lossy: %v", c.path, o, got, c.want, o.Lossy())
 		}
 		text, err := o.JSON()
@@ -154,8 +156,8 @@ func TestUnknownType(t *testing.T) {
 		o.String() != "futures.future.k8s.io/a -n n1" || !bytes.Equal(o.Stored(), value) {
 		t.Errorf("got %v of kind %s, %v", o, meta.Kind, err)
 	}
-	ancient := kubetest.Envelope("extensions/v1beta1", "Ingress", metadata)
-	if _, err := objectAt("/registry/ingress/n1/a", ancient, nil).Decode(); !errors.Is(err, kube.ErrUnknownType) {
+	o = objectAt("/registry/ingress/n1/a", kubetest.Envelope("extensions/v1beta1", "Ingress", metadata), nil)
+	if _, err := o.Decode(); !errors.Is(err, kube.ErrUnknownType) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -171,7 +173,8 @@ func TestLossy(t *testing.T) {
 		"in container":  {field(2, field(2, field(1, []byte("web"))), field(2, unknown)), true},
 		"new but empty": {field(2, field(999)), false},
 	} {
-		o := objectAt("/registry/pods/n1/a", kubetest.Envelope("v1", "Pod", slices.Concat(metadata, c.rest)), nil)
+		value := kubetest.Envelope("v1", "Pod", slices.Concat(metadata, c.rest))
+		o := objectAt("/registry/pods/n1/a", value, nil)
 		if _, err := o.Decode(); err != nil || o.Lossy() != c.want {
 			t.Errorf("%s: lossy: %v, %v", name, o.Lossy(), err)
 		}
@@ -198,8 +201,8 @@ func TestUnserved(t *testing.T) {
 		{widgets, "v1alpha1", "stored as v1alpha1, which the CRD no longer defines"},
 		{"", "v1", "the CRD is missing or unreadable"},
 	} {
-		r := kubetest.New(kubetest.System, c.crd, strings.Replace(widget, "v1", c.version, 1)).Reader(t.Context())
-		got := "not listed"
+		s := kubetest.New(kubetest.System, c.crd, strings.Replace(widget, "v1", c.version, 1))
+		r, got := s.Reader(t.Context()), "not listed"
 		for o, err := range r.Objects(t.Context(), kube.Query{Name: "a"}) {
 			must(t, err)
 			u, err := o.Decode()
@@ -218,7 +221,8 @@ func TestEncrypted(t *testing.T) {
 	want, err := objectAt(secretKey, stored(secret), nil).JSON()
 	must(t, err)
 	for _, provider := range []string{"aescbc", "aesgcm", "secretbox"} {
-		value, keys := kubetest.Encrypt(provider+":k", secretKey, stored(secret)), kubetest.Keys(provider+":k")
+		value := kubetest.Encrypt(provider+":k", secretKey, stored(secret))
+		keys := kubetest.Keys(provider + ":k")
 		if got, err := objectAt(secretKey, value, keys).JSON(); !bytes.Equal(got, want) {
 			t.Errorf("%s: got %s, %v", provider, got, err)
 		}

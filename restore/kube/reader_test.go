@@ -37,7 +37,8 @@ spec:
 `, plural, group, names)
 }
 
-var widgets = crd("widgets", "example.com", "kind: Widget, singular: widget, shortNames: [wd], categories: [all]")
+var widgets = crd("widgets", "example.com",
+	"kind: Widget, singular: widget, shortNames: [wd], categories: [all]")
 
 func list(t *testing.T, r *kube.Reader, q kube.Query) string {
 	t.Helper()
@@ -115,7 +116,8 @@ func TestPrefix(t *testing.T) {
 			if !strings.Contains(err.Error(), c.want) || fail.HintOf(err) == "" {
 				t.Errorf("%+v: got %v, hint %q", c, err, fail.HintOf(err))
 			}
-		case r.Prefix() != c.want, strings.Contains(c.keys, system) != (r.ClusterUID() == kubetest.ClusterUID):
+		case r.Prefix() != c.want,
+			strings.Contains(c.keys, system) != (r.ClusterUID() == kubetest.ClusterUID):
 			t.Errorf("%+v: got prefix %q, cluster %q", c, r.Prefix(), r.ClusterUID())
 		}
 	}

@@ -134,10 +134,14 @@ func TestColumns(t *testing.T) {
 		{"v1", "Pod", sidecar + `{phase: Running, initContainerStatuses: [{name: i, ready: true}],
   containerStatuses: [{ready: true}]}`, "2/2 Running 0 - -"},
 		{"v1", "ReplicationController", "", "0/1 -"},
-		{"v1", "Event", "type: Normal\nreason: R\nmessage: \"a\\n\\e\"\ninvolvedObject: {kind: Pod, name: p}",
-			"Normal R pod/p a ?"},
-		{"apps/v1", "Deployment", "spec: {replicas: 3, " + template + "}\nstatus: {readyReplicas: 2}",
-			"2/3 0 0 a,b"},
+		{
+			"v1", "Event", "type: Normal\nreason: R\nmessage: \"a\\n\\e\"\ninvolvedObject: {kind: Pod}",
+			"Normal R pod/ a ?",
+		},
+		{
+			"apps/v1", "Deployment", "spec: {replicas: 3, " + template + "}\nstatus: {readyReplicas: 2}",
+			"2/3 0 0 a,b",
+		},
 		{"batch/v1", "Job", `status: {succeeded: 1, conditions: [{type: SuccessCriteriaMet, status: "True"},
   {type: Complete, status: "True"}]}`, "Complete 1/1 -"},
 		{"batch/v1beta1", "CronJob", "spec: {schedule: '@daily'}", "- - - -"}, // another Go type
@@ -196,7 +200,8 @@ func TestDocuments(t *testing.T) {
 			raw.Text("key") != "/registry/futures/shop/f" {
 			t.Errorf("%s: got %v", format, raw)
 		}
-		if one, _ := parsed(ofType("configmaps", "c"), true); one.Text("data.a") != "\x1b[2J\u009b\u202e<é>" ||
+		one, _ := parsed(ofType("configmaps", "c"), true)
+		if one.Text("data.a") != "\x1b[2J\u009b\u202e<é>" ||
 			len(one.Items("metadata.managedFields")) != 1 {
 			t.Errorf("%s: got %q", format, one)
 		}
