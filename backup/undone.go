@@ -26,8 +26,8 @@ type Undone struct {
 // undoneMax bounds how many keys are counted.
 const undoneMax = 300_000
 
-// ErrUncounted is returned if the changes since a restore point cannot be counted.
-var ErrUncounted = errors.New("the changes since the restore point cannot be counted")
+// errUncounted is returned if the changes since a restore point cannot be counted.
+var errUncounted = errors.New("the changes since the restore point cannot be counted")
 
 // CountUndone reads the change log after a restore point, and counts by type what the restore undoes. It
 // downloads no snapshot. Keys for which typeOf returns "" are left out.
@@ -43,7 +43,7 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions,
 		return nil, err
 	}
 	if span.Snapshot != nil {
-		return nil, fmt.Errorf("%w: they are in a snapshot", ErrUncounted)
+		return nil, fmt.Errorf("%w: they are in a snapshot", errUncounted)
 	}
 	touched := map[string]fate{}
 	for c, err := range History(ctx, span, keys.Prefix(""), o) {
@@ -57,7 +57,7 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions,
 				continue
 			}
 			if len(touched) == undoneMax {
-				return nil, fmt.Errorf("%w: more than %d keys", ErrUncounted, undoneMax)
+				return nil, fmt.Errorf("%w: more than %d keys", errUncounted, undoneMax)
 			}
 			f.before = c.Deleted || revision.Revision(c.KeyValue.CreateRevision) <= l.Revision
 		}

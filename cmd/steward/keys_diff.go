@@ -160,7 +160,9 @@ func (d *sides) openViews(ctx context.Context, o backup.ViewOptions, a, b *point
 
 // sourceAt returns the keys of a restore point that begins with the snapshot of a view.
 func sourceAt(v *backup.View, l *point.Located) kube.Source {
-	return func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] { return v.Get(ctx, l, r) }
+	return func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
+		return v.Get(ctx, l, r)
+	}
 }
 
 // liveSide is the running cluster.
