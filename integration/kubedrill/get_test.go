@@ -67,8 +67,10 @@ func getParsed[T any](t *testing.T, text string) (value T) {
 // getDiscovery returns the served types that are stored in etcd, by the path of their collection.
 func getDiscovery(t *testing.T, r *rig) map[string]metav1.APIResource {
 	paths, served := []string{"/api/v1"}, map[string]metav1.APIResource{}
-	r.Await(t, "/apis/example.com", nil)
-	for _, group := range tree.Map(r.Await(t, "/apis", nil).Object).Items("groups") {
+	apis := r.Await(t, "/apis", func(o *controlplane.Object) bool {
+		return strings.Contains(controlplane.Field(o, "groups"), "example.com/v1")
+	})
+	for _, group := range tree.Map(apis.Object).Items("groups") {
 		if group.Text("name") != "events.k8s.io" { // a second view of the core group's events
 			paths = append(paths, "/apis/"+group.Text("preferredVersion.groupVersion"))
 		}
