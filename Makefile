@@ -2,6 +2,8 @@
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 COMMIT  ?= $(shell git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
 LDFLAGS  = -s -w -X etcd-steward/internal/version.Version=$(VERSION) -X etcd-steward/internal/version.Commit=$(COMMIT)
+# Inlining in the generated AWS clients costs 1.5 MB, and they wait for the network anyway.
+GCFLAGS  = github.com/aws/aws-sdk-go-v2/service/...=-l
 GOBUILD  = CGO_ENABLED=0 go build -trimpath -buildvcs=false
 PREFIX  ?= /usr/local
 T        = integration/tools
@@ -15,7 +17,7 @@ help: ## list the targets
 	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 10
 
 build: ## bin/steward and bin/stewardd
-	$(GOBUILD) -ldflags '$(LDFLAGS)' -o bin/ ./cmd/steward ./cmd/stewardd
+	$(GOBUILD) -gcflags '$(GCFLAGS)' -ldflags '$(LDFLAGS)' -o bin/ ./cmd/steward ./cmd/stewardd
 
 check: lint ## for every edit: vet, lint, and the tests that start no server and no machine
 	go test -short -trimpath ./...
