@@ -42,7 +42,8 @@ func TestRealKubeletWorker(t *testing.T) {
 	command := strings.Fields(findAdvice(t, r, `steward kube verify --identity \S+`))
 	r = f.run(0, master.Machine, append(command[1:], "-o", "wide")...)
 	for _, want := range []string{
-		"Pods: 1 kept, 0 restarted, 0 replaced, 0 gone", "every kubelet runs the pods that the API has for it",
+		"Pods: 1 kept, 0 restarted, 0 replaced, 0 gone",
+		"every kubelet runs the pods that the API has for it",
 		fmt.Sprintf(`%s True \S+ alive 1 0 `, worker.Name),
 	} {
 		findAdvice(t, r, want)

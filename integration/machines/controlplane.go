@@ -56,8 +56,8 @@ func (c *Cluster) RunWorker(t lab.T, m *Machine) {
 		0o644, "")
 	Kubelet{Real: true, Unsynced: true}.Install(t, m)
 	m.WriteFile(t, ca, readHost(t, c.CA.File), 0o644, "")
-	m.WriteFile(t, "/etc/kubernetes/kubelet.conf", fmt.Sprintf(adminKubeconfig, c.Members[0].APIServerURL(), ca),
-		0o600, "")
+	m.WriteFile(t, "/etc/kubernetes/kubelet.conf",
+		fmt.Sprintf(adminKubeconfig, c.Members[0].APIServerURL(), ca), 0o600, "")
 	m.WriteFile(t, config, m.ReadFile(t, config)+"readOnlyPort: 10255\n", 0o644, "")
 	m.Systemctl(t, "restart", "kubelet")
 }
