@@ -67,7 +67,7 @@ func judgeAPIService(s subject) finding.Finding {
 	f := waiting(finding.Controller, "Unavailable", "the aggregated API is not available", c.String())
 	if c.Reason == "ServiceNotFound" {
 		f.Evidence = append(f.Evidence, "install its server again, or else remove the registration")
-		f.Next = s.env.Command("delete", s.ref)
+		f = s.env.AdviseDeletion(f, s.ref)
 	}
 	return f
 }

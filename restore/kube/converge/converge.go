@@ -65,6 +65,14 @@ func (e Env) Command(verb string, ref kube.Ref, flags ...string) string {
 	return "kubectl " + strings.Join(args, " ")
 }
 
+// AdviseDeletion makes the deletion of an object the next command of a finding. If the backup has the object,
+// its absence would fail in turn, so the evidence says how to accept it.
+func (e Env) AdviseDeletion(f finding.Finding, ref kube.Ref) finding.Finding {
+	f.Next = e.Command("delete", ref)
+	f.Evidence = append(f.Evidence, "after deleting it, "+finding.HowToAccept(ref))
+	return f
+}
+
 // A subject is an object that is being judged.
 type subject struct {
 	tree.Map

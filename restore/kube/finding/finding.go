@@ -102,6 +102,14 @@ func cleanText(s string) string {
 	return term.Clean(strings.Join(strings.Fields(s), " "))
 }
 
+// HowToAccept returns the advice that declares the change or deletion of an object intended. It names the
+// command, because a restore that ends with the checks has no such flag.
+func HowToAccept(r kube.Ref) string {
+	parts := slices.DeleteFunc([]string{r.Type(), r.Namespace, r.Name},
+		func(s string) bool { return s == "" })
+	return "run `steward kube verify` with --accept " + term.ShellWord(strings.Join(parts, "/"))
+}
+
 // Blocking returns the findings that keep a cluster from counting as reconciled.
 func Blocking(all []Finding) []Finding {
 	return slices.DeleteFunc(slices.Clone(all), func(f Finding) bool { return !f.State.Blocks() })

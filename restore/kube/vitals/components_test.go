@@ -111,6 +111,35 @@ func TestKubeletDisagrees(t *testing.T) {
 	}
 }
 
+func TestKubeletIsAskedAgain(t *testing.T) {
+	for failures, want := range []finding.State{
+		finding.Waiting, finding.Waiting, finding.Waiting, finding.Note,
+	} {
+		c := restored(nil, nil)
+		elapse(c, "")
+		clear(c.kubelets)
+		for range failures {
+			c.observeKubelet("n1", nil, nil, io.EOF)
+		}
+		if f := c.summarizeKubelets()[0]; f.State != want {
+			t.Errorf("after %d failures: got %+v", failures, f)
+		}
+		c.observeKubelet("n1", nil, map[string]string{"orphan": "x"}, nil)
+		if got := brief(c.judge(nil, nil).Findings); got != "n1 waiting kubelet" {
+			t.Errorf("an orphan after %d failures: got %q", failures, got)
+		}
+	}
+}
+
+func TestBackupDoesNotExcuseAllNodes(t *testing.T) {
+	down := list{node("n1", "Unknown", "")}
+	c := restored(down, down)
+	elapse(c, "n1")
+	if got := finding.Blocking(c.judge(nil, nil).Findings); len(got) != 1 || got[0].Check != checkHeartbeat {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestFirewalledKubeletsAreNotAllAsked(t *testing.T) {
 	var nodes list
 	for i := range 5000 {

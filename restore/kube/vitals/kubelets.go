@@ -1,6 +1,7 @@
 package vitals
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,6 +25,7 @@ const (
 	parallelKubelets = 32
 	readOnlyPort     = 10255
 	maxPodList       = 16 << 20
+	kubeletAttempts  = 3
 	proxyTimeout     = 5 * time.Second
 	portTimeout      = 2 * time.Second
 	// inspectionBudget is the time after which a round leaves the remaining kubelets to the next one.
@@ -34,7 +36,8 @@ const (
 
 // A kubeletView is the difference between a kubelet's pods and those that the API has for its node.
 type kubeletView struct {
-	err error // why the kubelet has never answered
+	err      error // why the kubelet has never answered
+	attempts int   // that have failed
 	// orphans are known only to the kubelet, unknown only to the API. Both map UIDs to names.
 	orphans, unknown map[string]string
 	first, last      time.Time
@@ -51,8 +54,8 @@ func (c *cluster) podsByNode() map[string][]*item {
 	return pods
 }
 
-// dueKubelets returns the nodes to ask: first those that have been heard from since the restore and not been
-// asked, then those that differed, longest ago first.
+// dueKubelets returns the nodes to ask: first those that have been heard from since the restore and have not
+// answered yet, then those that differed, longest ago first.
 func (c *cluster) dueKubelets() (unasked, differing []*item) {
 	silent := 0
 	for _, node := range c.live[typeNodes] {
@@ -62,7 +65,9 @@ func (c *cluster) dueKubelets() (unasked, differing []*item) {
 		case v == nil && c.isWritten(c.pulseOf(node)):
 			unasked = append(unasked, node)
 		case v != nil && v.err != nil:
-			silent++
+			if silent++; v.attempts < kubeletAttempts {
+				unasked = append(unasked, node)
+			}
 		}
 	}
 	slices.SortFunc(differing, func(a, b *item) int {
@@ -102,19 +107,20 @@ func (m *Monitor) inspectKubelets(ctx context.Context) {
 
 func (c *cluster) observeKubelet(node string, pods []*item, running map[string]string, err error) {
 	before := c.kubelets[node]
-	if before != nil && err != nil { // the difference stands until the kubelet says otherwise
-		before.last = c.now
+	if err != nil { // a difference stands until the kubelet says otherwise
+		v := cmp.Or(before, &kubeletView{err: err})
+		v.last, v.attempts, c.kubelets[node] = c.now, v.attempts+1, v
 		return
 	}
-	v := &kubeletView{err: err, orphans: running, unknown: map[string]string{}, first: c.now, last: c.now}
+	v := &kubeletView{orphans: running, unknown: map[string]string{}, first: c.now, last: c.now}
 	for _, pod := range pods {
-		if p := factsOf[podFacts](pod); err == nil && p.running && !p.static && running[pod.uid] == "" {
+		if p := factsOf[podFacts](pod); p.running && !p.static && running[pod.uid] == "" {
 			v.unknown[pod.uid] = pod.ref.Namespace + "/" + pod.ref.Name
 		}
 		delete(v.orphans, pod.uid)
 	}
 	// The two lists are not of the same moment. On a busy node, only a difference that lasts is one.
-	if before != nil {
+	if before != nil && before.err == nil {
 		v.first = before.first
 		maps.DeleteFunc(v.orphans, func(uid, _ string) bool { return before.orphans[uid] == "" })
 		maps.DeleteFunc(v.unknown, func(uid, _ string) bool { return before.unknown[uid] == "" })

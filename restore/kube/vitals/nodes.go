@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"k8s.io/apimachinery/pkg/util/version"
 
@@ -30,6 +31,8 @@ const (
 type nodeFacts struct {
 	ready                                 tree.Condition
 	heartbeat, version, hostname, address string
+	// since is when ready got its status.
+	since time.Time
 	// taint is the one that the controller manager puts on a node that is not ready.
 	taint string
 	// machine has the identifiers that survive a change of name.
@@ -43,7 +46,7 @@ func readNode(o tree.Map) any {
 	}
 	for _, c := range o.Items("status.conditions") {
 		if c.Text("type") == "Ready" {
-			n.heartbeat = c.Text("lastHeartbeatTime")
+			n.heartbeat, n.since = c.Text("lastHeartbeatTime"), c.Time("lastTransitionTime")
 		}
 	}
 	for _, a := range o.Items("status.addresses") {
@@ -100,11 +103,16 @@ func (c *cluster) judgeNodes() (table []Node, findings []finding.Finding) {
 		findings = append(findings, c.judgeKubelet(node, &row)...)
 		table = append(table, row)
 	}
-	if alive > 0 && !slices.ContainsFunc(findings, func(f finding.Finding) bool {
+	if len(table) > 0 && !slices.ContainsFunc(findings, func(f finding.Finding) bool {
 		return f.Check == checkHeartbeat && f.State.Blocks()
 	}) {
-		findings = append(findings, passed(checkHeartbeat, finding.Kubelet,
-			term.Counted(alive, "node renews its lease", "nodes renew their leases")))
+		f := passed(checkHeartbeat, finding.Kubelet,
+			term.Counted(alive, "node renews its lease", "nodes renew their leases"))
+		if alive == 0 { // a backup excuses some nodes, never all
+			f.State, f.Message = finding.Waiting, "no node sends a heartbeat"
+			f.Next = onNode(c.sortedNodes()[0], "journalctl -n 50 -u kubelet")
+		}
+		findings = append(findings, f)
 	}
 	return table, slices.Concat(findings, c.judgeDuplicates(), c.summarizeKubelets())
 }
@@ -146,8 +154,10 @@ func (c *cluster) judgeNode(node *item) finding.Finding {
 		f.Evidence[1] = "Ready=True proves nothing: a silent node stays Ready for about 70 s after a restore"
 	}
 	if before := c.backup.sameItem(node); before != nil && !facts.ready.True() {
-		was := factsOf[nodeFacts](before).ready
-		if was.Status == facts.ready.Status || was.Status == "False" {
+		// A node that failed just before the restore point may be a victim of the incident, and must return.
+		was := factsOf[nodeFacts](before)
+		same := was.ready.Status == facts.ready.Status || was.ready.Status == "False"
+		if same && c.backupTime.Sub(was.since) > chronicAge {
 			return excuse(f)
 		}
 	}
@@ -182,8 +192,8 @@ func (c *cluster) judgeDuplicates() (findings []finding.Finding) {
 				Check: checkDuplicate, State: finding.Failed, Component: finding.Kubelet, Object: node.ref,
 				Node: node.ref.Name, Message: "the machine has registered again as " + twin.ref.Name,
 				Evidence: []string{"both nodes have " + id, "only " + twin.ref.Name + " sends a heartbeat"},
-				Next:     c.env.Command("delete", node.ref),
 			}
+			f = c.env.AdviseDeletion(f, node.ref)
 			if c.judgeNode(node).State == finding.Note {
 				f.State = finding.Note
 			}

@@ -48,7 +48,7 @@ func (l lineage) owners(it *item) (chain []*item) {
 	return chain
 }
 
-// An ailment is a fault among objects that replace each other, such as the pods of one ReplicaSet.
+// An ailment is a fault among objects that replace each other, such as the pods of one Deployment.
 type ailment struct {
 	family, kind, reason string
 	recurring            bool
@@ -65,7 +65,7 @@ func (l lineage) ailmentOf(it *item, reason string) ailment {
 	case owner != nil && owner.recurring:
 		a.family, a.recurring = owner.owner, true
 	case owner != nil && it.ref.Type() == typePods:
-		a.family = it.owner
+		a.family = cmp.Or(l[owner.owner], owner).uid // a rollout replaces the ReplicaSet too
 	}
 	return a
 }
@@ -79,11 +79,16 @@ func (c *cluster) chronicFaults() map[ailment]int {
 		switch {
 		case f != nil && (f.State == finding.Failed || c.backupTime.Sub(it.changed) > chronicAge):
 			chronic[l.ailmentOf(it, f.Reason)]++
-		case !crashed.IsZero() && c.backupTime.Sub(crashed).Abs() < chronicAge:
+		case f != nil && !crashed.IsZero() && c.backupTime.Sub(crashed).Abs() < chronicAge:
 			chronic[l.ailmentOf(it, converge.Crashing)]++
 		}
 	}
 	return chronic
+}
+
+type ownedAilment struct {
+	ailment
+	owner string
 }
 
 // An attribution traces the faults of objects to their causes, for one round.
@@ -91,6 +96,8 @@ type attribution struct {
 	*cluster
 	lineage lineage
 	chronic map[ailment]int
+	// excused counts the uses of chronic by owner: during a rollout, two ReplicaSets have the same fault.
+	excused map[ownedAilment]int
 	// nodes has the findings of nodes that are not well, and components those of leaders and webhooks.
 	nodes      map[string]finding.Finding
 	components []finding.Finding
@@ -101,7 +108,7 @@ type attribution struct {
 // judgeObjects returns a finding for each object that has not converged, unless its owner's includes it.
 func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Finding) {
 	a := attribution{
-		cluster: c, lineage: lineageOf(c.live), chronic: c.chronicFaults(),
+		cluster: c, lineage: lineageOf(c.live), chronic: c.chronicFaults(), excused: map[ownedAilment]int{},
 		nodes: map[string]finding.Finding{}, held: map[*item]finding.Finding{},
 	}
 	for _, f := range causes {
@@ -155,7 +162,7 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 		}
 		// An owner that was well despite this dependent has another problem, unless the dependent flaps.
 		before := a.backup.sameItem(it)
-		if before != nil && before.fault != nil || dependent.Reason == converge.Crashing {
+		if before == nil || before.fault != nil || dependent.Reason == converge.Crashing {
 			dependent.State = finding.Waiting
 			return excuse(converge.Blame(f, dependent))
 		}
@@ -165,9 +172,9 @@ func (a *attribution) trace(it *item, f finding.Finding) finding.Finding {
 	switch {
 	case unwell && node.State == finding.Note:
 		return excuse(because(f, node))
-	case a.chronic[ailment] > 0 && f.Component != finding.Webhook:
+	case a.chronic[ailment] > a.excused[ownedAilment{ailment, it.owner}] && f.Component != finding.Webhook:
 		if !ailment.recurring { // one broken pod in the backup does not excuse ten
-			a.chronic[ailment]--
+			a.excused[ownedAilment{ailment, it.owner}]++
 		}
 		f.Reason = ailment.reason
 		return excuse(f)

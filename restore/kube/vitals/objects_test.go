@@ -176,6 +176,11 @@ func TestFaultsOfTheBackup(t *testing.T) {
 	crash, starting := web("n1", crashing), web("n1", unready)
 	stuck := list{old(pod("p", "", "n1", unready))}
 	down := append(web("n2", unready), node("n2", "Unknown", ""))
+	justDown := append(web("n2", unready),
+		strings.Replace(node("n2", "Unknown", ""), "type:", "lastTransitionTime: '"+recently+"', type:", 1))
+	unplaced := web("", unschedulable)
+	restarted := append(web("", unschedulable), pod("q", "ReplicaSet/new", "", unschedulable),
+		object("apps/v1 ReplicaSet", "new", "Deployment/web", "status: {replicas: 1}"))
 	database := func(ready string) list {
 		return list{
 			object("a.io/v1 Database", "db", "",
@@ -192,7 +197,10 @@ func TestFaultsOfTheBackup(t *testing.T) {
 		{"new crash", starting, crash, "", "web failed workload"},
 		{"more crashes", crash, web("n1", crashing, crashing), "", "web failed workload"},
 		{"another fault", crash, web("", unschedulable), "", "web failed scheduler"},
-		{"between crashes", web("n1", ready+flapping), web("n1", unready+flapping), "", "web note workload"},
+		{"between crashes", web("n1", unready+flapping), crash, "", "web note workload"},
+		{"was ready again", web("n1", ready+flapping), crash, "", "web failed workload"},
+		{"rollout restart", unplaced, restarted, "", "web note scheduler"},
+		{"node has just failed", justDown, justDown, "n2", "n2 failed kubelet; web failed kubelet"},
 		{"a rollout must finish", starting, starting, "", "web waiting workload"},
 		{"never got ready", stuck, stuck, "", "p note workload"},
 		{"node was down", down, down, "n2", "n2 note kubelet; web note kubelet"},

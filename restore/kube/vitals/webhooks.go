@@ -198,7 +198,7 @@ func (c *cluster) judgeWebhooks(dialed func(webhook) error, onMaster bool) (find
 			} else if f.State == finding.Failed {
 				f.Evidence = append(f.Evidence, "failurePolicy is Fail, so matching requests are rejected",
 					"start the webhook, or else remove its configuration, which lifts its policy")
-				f.Next = c.env.Command("delete", config.ref)
+				f = c.env.AdviseDeletion(f, config.ref)
 			}
 			faults = append(faults, f)
 		}

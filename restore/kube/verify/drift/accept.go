@@ -68,9 +68,3 @@ func (a Accepted) hasManagers(managers []string) bool {
 	return len(managers) > 0 &&
 		!slices.ContainsFunc(managers, func(m string) bool { return !slices.Contains(a.managers, m) })
 }
-
-// acceptWord returns the word that accepts the changes of an object.
-func acceptWord(r kube.Ref) string {
-	parts := []string{r.Type(), r.Namespace, r.Name}
-	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), "/")
-}

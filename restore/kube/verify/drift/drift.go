@@ -214,6 +214,8 @@ func (s *sweep) judgeMetadata(r kube.Ref, m metav1.Object) (inFull bool) {
 		s.judgeExtra(r, m)
 	case deleting:
 		s.gone = append(s.gone, r)
+	case holdsData(r, m):
+		return true
 	case isBookkeeping(r), maintained != "" && !slices.ContainsFunc(managersOf(m), isKubectl):
 		s.recordMovedOn(r, "rewritten: "+maintained)
 	default:

@@ -152,7 +152,7 @@ func (s *sweep) recordUnlessAccepted(f finding.Finding, managers []string, count
 	if s.Accepted.hasObject(f.Object) || s.Accepted.hasManagers(managers) {
 		f.State, f.Message, f.Next, count = finding.Note, f.Message+" (accepted)", "", &s.counts.Accepted
 	} else {
-		f.Evidence = append(f.Evidence, "if intended, pass --accept "+term.ShellWord(acceptWord(f.Object)))
+		f.Evidence = append(f.Evidence, "if intended, "+finding.HowToAccept(f.Object))
 	}
 	if f.Object.Name == "" {
 		*count += len(s.Backup.Of(f.Object))

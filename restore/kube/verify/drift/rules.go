@@ -71,6 +71,13 @@ func whyMaintained(r kube.Ref, o metav1.Object) string {
 	return ""
 }
 
+// holdsData reports whether an object is a claim that outlives its pods. A controller can create such a claim
+// again, but not its data.
+func holdsData(r kube.Ref, o metav1.Object) bool {
+	owner := metav1.GetControllerOfNoCopy(o)
+	return r.Is("", "persistentvolumeclaims") && (owner == nil || owner.Kind != "Pod")
+}
+
 // whyCreated explains an object that the backup does not have; "" if nothing does.
 func whyCreated(r kube.Ref, o metav1.Object) string {
 	switch why, owners := whyMaintained(r, o), o.GetOwnerReferences(); {
@@ -101,7 +108,7 @@ func whyDeleted(r kube.Ref, u *unstructured.Unstructured, exists func(uid string
 	isGone := func(uid string) bool { return uid != "" && !exists(uid) }
 	phase, owners := textAt(u, "status", "phase"), u.GetOwnerReferences()
 	switch why := whyMaintained(r, u); {
-	case why != "":
+	case why != "" && !holdsData(r, u):
 		return why
 	case len(owners) > 0 &&
 		!slices.ContainsFunc(owners, func(o metav1.OwnerReference) bool { return exists(string(o.UID)) }):
@@ -133,6 +140,9 @@ func declaredChanges(r kube.Ref, before, after *unstructured.Unstructured) []dif
 		before.GetGeneration() == after.GetGeneration()
 	judged := 0
 	return slices.DeleteFunc(diff.Fields(before, after, diff.Options{}), func(f diff.Field) bool {
+		if f.Path == "spec.volumeName" && f.Before != nil && holdsData(r, before) {
+			return false
+		}
 		if movesOn(r, f, after) {
 			return true
 		}

@@ -24,13 +24,21 @@ func refOf(name string) kube.Ref {
 	return kube.Ref{Group: group, Resource: resource, Namespace: "shop", Name: "a"}
 }
 
-const controlled = "ownerReferences: [{kind: CronJob, name: tick, uid: alive, controller: true}]"
+const (
+	controlled = "ownerReferences: [{kind: CronJob, name: tick, uid: alive, controller: true}]"
+	ephemeral  = "ownerReferences: [{kind: Pod, name: p, uid: alive, controller: true}]"
+	claims     = "persistentvolumeclaims"
+)
 
 func TestDeclaredChanges(t *testing.T) {
 	const one, owned = "spec: {replicas: 1}", "spec: {replicas: 1}, metadata: {" + controlled + "}"
 	scaled := func(manager, more string) string {
 		return "spec: {replicas: 2}, metadata: {managedFields: [{manager: " + manager +
 			`, fieldsV1: {"f:spec": {"f:replicas": {}}}}], ` + more + "}"
+	}
+	boundTo := func(volume, more string) string {
+		return "spec: {volumeName: " + volume + "}, metadata: {managedFields: [{manager: " +
+			`kube-controller-manager, fieldsV1: {"f:spec": {"f:volumeName": {}}}}], ` + more + "}"
 	}
 	for name, c := range map[string]struct {
 		kind, before, after string
@@ -51,6 +59,10 @@ func TestDeclaredChanges(t *testing.T) {
 		"own taint removed": {"nodes", "spec: {taints: [{key: gpu}]}", "spec: {}", true},
 		"cordon":            {"nodes", "spec: {}", "spec: {unschedulable: true}", true},
 		"own finalizer":     {"", "metadata: {finalizers: [example.com/keep]}", "metadata: {}", true},
+		"claim bound":       {claims, "spec: {}", boundTo("new", ""), false},
+		"empty volume":      {claims, boundTo("old", ""), boundTo("new", ""), true},
+		"operator's volume": {claims, boundTo("old", controlled), boundTo("new", controlled), true},
+		"ephemeral volume":  {claims, boundTo("old", ephemeral), boundTo("new", ephemeral), false},
 		"rollout restart": {
 			"", "spec: {template: {}}",
 			"spec: {template: {metadata: {annotations: {kubectl.kubernetes.io/restartedAt: now}}}}", false,
@@ -76,6 +88,8 @@ func TestWhyDeleted(t *testing.T) {
 		{"pods", "status: {phase: Running}", true},
 		{"configmaps", "metadata: {ownerReferences: [{uid: gone}]}", false},
 		{"configmaps", "metadata: {ownerReferences: [{uid: gone}, {uid: alive}]}", true},
+		{claims, "metadata: {" + controlled + "}", true},
+		{claims, "metadata: {" + ephemeral + "}", false},
 		{"secrets", "", true},
 		{"secrets", "type: bootstrap.kubernetes.io/token, data: {expiration: x}", false},
 		{"persistentvolumes", volume + "Delete}", false},
@@ -132,6 +146,13 @@ func TestRevisionsTellHistories(t *testing.T) {
 	}
 }
 
+func TestOperatorsClaimIsComparedInFull(t *testing.T) {
+	s := newSweep(t, "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: a, namespace: shop}")
+	if !s.judgeMetadata(refOf(claims), object("metadata: {resourceVersion: '1101', "+controlled+"}")) {
+		t.Errorf("it counts as %v", s.counts)
+	}
+}
+
 func TestDeletionInProgressMovesOn(t *testing.T) {
 	for deletion, want := range map[string]Counts{
 		"null": {Missing: 1}, "'2026-01-01T00:00:00Z'": {MovedOn: 1},
@@ -155,8 +176,9 @@ func TestUnservedTypeBlocksOnlyIfItWasServed(t *testing.T) {
 
 func TestAccepted(t *testing.T) {
 	r, resolve := refOf("configmaps"), kube.NewReader(kube.Options{}).Resolve
+	_, advised, _ := strings.Cut(finding.HowToAccept(r), "--accept ")
 	for word, want := range map[string]bool{
-		acceptWord(r): true, "all": true, "cm": true, "ns/shop": true,
+		advised: true, "all": true, "cm": true, "ns/shop": true,
 		"ns": false, "cm/other/a": false, "secrets": false, "manager=helm": false,
 	} {
 		if a, err := ParseAccepted([]string{word}, resolve); err != nil || a.hasObject(r) != want {
