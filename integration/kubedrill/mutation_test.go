@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -246,8 +247,10 @@ func mutationTrial(r *rig, timeline string, revision int64, faults []fault) {
 		return
 	}
 	// The command ends with its first green round. It gets the time for one, and to attribute each fault.
+	named := false
 	for w.next() {
-		if w.seconds > verdictSeconds && mutationSeen(w.seen, faults, hidden) {
+		named = mutationSeen(slices.Collect(maps.Values(w.current)), faults, hidden)
+		if named && w.seconds > verdictSeconds {
 			break
 		}
 	}
@@ -255,8 +258,8 @@ func mutationTrial(r *rig, timeline string, revision int64, faults []fault) {
 	switch exit := w.exitCode(); {
 	case exit != 3 && exit != 130 || w.result.Reconciled:
 		w.fatalf("false green")
-	case !mutationSeen(w.result.Findings, faults, hidden):
-		w.fatalf("the result lacks a fault")
+	case !named:
+		w.fatalf("the last round lacks a fault")
 	}
 }
 

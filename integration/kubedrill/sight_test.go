@@ -48,8 +48,9 @@ type verifyEvent struct {
 // A verifyWatch follows a run of `steward kube verify`.
 type verifyWatch struct {
 	seen    []finding.Finding // every event so far
-	seconds float64           // at the end of the last round
-	result  verifyEvent       // after green or red
+	current map[finding.ID]finding.Finding
+	seconds float64     // at the end of a round; 0 within one
+	result  verifyEvent // after green or red
 
 	t      *testing.T
 	cmd    *exec.Cmd
@@ -64,7 +65,7 @@ func watchVerify(r *rig, args ...string) *verifyWatch {
 	}
 	w := &verifyWatch{
 		t: r.t, cmd: r.command(append([]string{"kube", "verify", "-o", "json"}, args...)...),
-		events: make(chan verifyEvent, 1<<12),
+		events: make(chan verifyEvent, 1<<12), current: map[finding.ID]finding.Finding{},
 	}
 	w.cmd.Stderr = &w.stderr
 	w.cmd.Cancel, w.cmd.WaitDelay = w.interrupt, controlplane.Patience
@@ -90,11 +91,11 @@ func (w *verifyWatch) interrupt() error { return w.cmd.Process.Signal(os.Interru
 // next reads one event, and reports whether there was one.
 func (w *verifyWatch) next() bool {
 	e, ok := <-w.events
-	switch e.Event {
+	switch w.seconds = e.Seconds; e.Event {
 	case "finding":
-		w.seen = append(w.seen, e.Finding)
-	case "progress":
-		w.seconds = e.Seconds
+		w.seen, w.current[e.ID()] = append(w.seen, e.Finding), e.Finding
+	case "cleared":
+		delete(w.current, e.ID())
 	case "result":
 		w.result = e
 	}
