@@ -45,7 +45,7 @@ Exits with 3 if an object cannot be applied or has not converged, and with 4 if 
 			},
 			dryRunFlag(),
 		}, pointFlags(), objectFlags(), apiFlags()),
-		Action: configured(kubeApply),
+		Action: restoring(kubeApply),
 	}
 }
 

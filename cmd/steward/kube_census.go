@@ -27,7 +27,7 @@ key encrypts which objects, and whether that key was found. Sizes are those of t
 			textFlag("namespace", "only objects in this `NAMESPACE`", "n"),
 			&cli.IntFlag{Name: "top", Value: 10, Usage: "show this `NUMBER` of types, namespaces and keys"},
 		}, pointFlags(), objectFlags()),
-		Action: configured(kubeCensus),
+		Action: restoring(kubeCensus),
 	}
 }
 

@@ -43,7 +43,7 @@ Exits with 0 if nothing differs, with 3 if something does, and with 1 if a type 
 			textFlag("timeline", "`TIMELINE` of the revisions and times, if several have them"),
 			textFlag("from-timeline", "`TIMELINE` of A, if it is not that of B"), withoutFlag(),
 		}, apiFlags(), objectFlags()),
-		Action: configured(kubeDiff),
+		Action: restoring(kubeDiff),
 	}
 }
 

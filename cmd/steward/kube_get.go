@@ -35,7 +35,7 @@ Exits with 3 if nothing matches, or if requested content cannot be read.`,
 		Flags: slices.Concat(selectFlags(), pointFlags(), objectFlags(), []cli.Flag{
 			boolFlag("show-managed-fields", "keep metadata.managedFields in YAML and JSON"),
 		}),
-		Action: configured(kubeGet),
+		Action: restoring(kubeGet),
 	}
 }
 

@@ -38,7 +38,7 @@ With --from-time or --from-revision, less is downloaded. Nothing is restored.
 Exits with 3 if there is no change.`,
 		Flags: slices.Concat([]cli.Flag{textFlag("namespace", "`NAMESPACE` of the object (default: default)", "n")},
 			fieldFlags(), fromFlags(), pointFlags(), objectFlags()),
-		Action: configured(kubeHistory),
+		Action: restoring(kubeHistory),
 	}
 }
 

@@ -45,7 +45,7 @@ Exits with 0 if the cluster has reconciled, with 3 if a check has failed, is wai
 			textFlag("restored-at", "`TIME` of a restore that the repository has no record of"),
 			textFlag("bump-revision", "`NUMBER` that the restore of --restored-at added to the revision"),
 		}, apiFlags(), pointFlags(), objectFlags()),
-		Action: configured(kubeVerify),
+		Action: restoring(kubeVerify),
 	}
 }
 
@@ -66,8 +66,6 @@ type reconcileRequest struct {
 	// restored is a time before the first API server was started.
 	restored time.Time
 	wait     time.Duration
-	// apiServers is their number, if it is lower than in the backup.
-	apiServers int
 	// client is chosen by apiFlags if it is nil.
 	client *api.Client
 }
@@ -86,7 +84,7 @@ func kubeVerify(ctx context.Context, s *session) (err error) {
 // reconcile waits until a restored cluster has reconciled, and prints the report.
 func reconcile(ctx context.Context, s *session, r reconcileRequest) (err error) {
 	o := verify.Options{
-		Client: r.client, Wait: r.wait, Expected: r.apiServers, APIServers: s.words("api-server"),
+		Client: r.client, Wait: r.wait, APIServers: s.words("api-server"),
 		PodCanary: s.String("pod-canary"),
 	}
 	if o.Client == nil {
@@ -144,7 +142,7 @@ func commandsAt(c *call, at verify.Restore) func(string) string {
 			flags = append(flags, "encryption-config")
 		}
 		for _, flag := range flags {
-			if value := c.value(flag, ""); value != "" {
+			if value := cmp.Or(c.inferred[flag], c.value(flag, "")); value != "" {
 				args = append(args, "--"+flag, value)
 			}
 		}

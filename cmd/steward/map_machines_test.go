@@ -88,7 +88,7 @@ func (f *fleet) cloneTo(m *machines.Member, entry string) {
 	f.refuses(m, "not an address of the clone", clone...)
 	m.WriteFile(t, apiManifest, manifest, 0o600, "")
 	r := f.run(0, m.Machine, clone...)
-	findAdvice(t, r, "NOT VERIFIED: the kubeconfig of a clone")
+	findAdvice(t, r, "NOT VERIFIED: masters are late, left out or moved")
 	// The command is valid, but this machine has no kubeconfig.
 	verify := strings.Fields(findAdvice(t, r, `kube verify .* --bump-revision 1000000000 --restored-at \S+`))
 	findAdvice(t, f.run(2, m.Machine, verify...), "no kubeconfig found")
@@ -148,7 +148,7 @@ func (f *fleet) moveTo(site []*machines.Member, entries string) {
 	for _, a := range slices.Backward(all) { // the first one would wait for one that has failed
 		a.ends()
 	}
-	all[0].awaits("NOT VERIFIED: ")
+	all[0].awaits("NOT VERIFIED: masters are late, left out or moved")
 	f.c.WaitHealthy(t, site...)
 	f.servesBackup(site[0])
 	f.want(f.c.Client(t, site[2].Endpoint), "n1", "n2", "n3")

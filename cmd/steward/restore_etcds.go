@@ -53,7 +53,7 @@ func inferEtcd(s *session) (err error) {
 	return err
 }
 
-// restoring is configured for the commands of a restore.
+// restoring is configured for the commands of a restore, and for those that read Kubernetes' etcd.
 func restoring(f func(context.Context, *session) error) cli.ActionFunc {
 	return configured(func(ctx context.Context, s *session) error {
 		if err := inferEtcd(s); err != nil {

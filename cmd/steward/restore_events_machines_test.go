@@ -42,8 +42,13 @@ func TestMachinesEvents(t *testing.T) {
 	}
 	f.putRecorded(both, "bad")
 	w := machines.Write(t, f.c.ClientConfig(t), machines.WriterOptions{})
-	f.restoreAll("--to-time", moment.Format(time.RFC3339))
+	printed := f.restoreAll("--to-time", moment.Format(time.RFC3339))
 	w.Report()
+	if !strings.Contains(printed, "NOT VERIFIED: no kubeconfig found") {
+		t.Errorf("no warning about Kubernetes:\n%s", printed)
+	}
+	// Of the two clusters in the configuration, the main one is meant.
+	findAdvice(t, f.run(0, m1, "kube", "get", "ns", "--identity", "/root/identity.txt"), "kube-system")
 	wantValue(t, f.c, "good")
 	wantValue(t, events, "good")
 	for _, m := range f.c.Members {

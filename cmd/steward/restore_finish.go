@@ -90,7 +90,7 @@ func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconc
 		"kubectl -n kube-system rollout restart daemonset,deployment")
 	item("Restart every operator and ingress controller:",
 		"kubectl -n NAMESPACE rollout restart deployment")
-	if !reconciled {
+	if !reconciled && !f.isSecondary(host.Detect("/")) {
 		item("Check that Kubernetes has reconciled:", f.verifyCommand())
 	}
 	for _, party := range st.Parties {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -47,9 +49,16 @@ func keepFileKeys(ctx context.Context, s *session, r *plan.Runner, p *plan.Plan)
 
 // verifyCommand returns the command that checks the restored cluster again.
 func (f finishedRestore) verifyCommand() string {
+	b := f.basis
 	args := slices.Concat([]string{"steward", "kube", "verify"}, f.storeArgs(),
-		repeatArgs(f.session, "identity", "trust", "allow-unsigned", "kubeconfig", "context"))
-	if b := f.basis; b.Clone && !f.fenced.IsZero() { // its restore is not recorded
+		repeatArgs(f.session, "identity", "trust", "allow-unsigned", "context"))
+	if file := f.String("kubeconfig"); file != "" {
+		args = append(args, "--kubeconfig", file)
+	}
+	if b.Without != "" {
+		args = append(args, "--without-segment", b.Without)
+	}
+	if b.Clone && !f.fenced.IsZero() { // its restore is not recorded
 		restored := int64(b.NewRevision) - b.Bump
 		args = append(args, "--id", string(b.Snapshot), "--to-revision", fmt.Sprint(restored),
 			"--bump-revision", fmt.Sprint(b.Bump), "--restored-at", f.fenced.UTC().Format(time.RFC3339))
@@ -57,59 +66,71 @@ func (f finishedRestore) verifyCommand() string {
 	return restore.Command{Args: args}.String()
 }
 
-// servesKubernetes reports whether the restored etcd is the one of an API server on this machine.
-func (f finishedRestore) servesKubernetes(m *host.Machine) bool {
-	restored, err := m.Etcd(f.String("etcd"))
-	return len(m.Part("kube-apiserver")) > 0 && (len(m.Etcds) < 2 || err == nil && restored == m.MainEtcd())
+// isSecondary reports whether the restored etcd is not the main one of this machine's API server.
+func (f finishedRestore) isSecondary(m *host.Machine) bool {
+	restored, err := m.Named(f.String("etcd"))
+	return err == nil && m.MainEtcd() != nil && restored != m.MainEtcd()
 }
 
-// verifyKubernetes waits until Kubernetes has reconciled. If the check has nothing to start with, it says so
-// and returns neither success nor an error.
-func (f finishedRestore) verifyKubernetes(ctx context.Context, m *host.Machine) (reconciled bool, _ error) {
-	if !f.servesKubernetes(m) {
-		return false, nil
-	}
-	client, err := api.Connect(api.Options{
-		Kubeconfig: f.String("kubeconfig"), Context: f.String("context"), Master: true,
-	})
-	var skipped string
+// whyPostponed returns why a person must start the check; "" if it can pass without one.
+func (f finishedRestore) whyPostponed(m *host.Machine) string {
 	switch {
 	case f.Bool("no-kube-verify"):
-		skipped = "--no-kube-verify is set"
-	case f.basis.Clone && !f.IsSet("kubeconfig"):
-		skipped = "the kubeconfig of a clone can lead to the original"
+		return "--no-kube-verify is set"
+	case f.behind > 0, len(f.basis.Outsiders()) > 0: // their nodes and API servers would fail it
+		return "masters are late, left out or moved"
 	case otherClients(m, f.basis) != "":
-		skipped = "API servers on other machines must be started first"
-	case errors.Is(err, api.ErrNoKubeconfig):
-		skipped = api.ErrNoKubeconfig.Error()
-	case err == nil:
-		err = f.reconcileWith(ctx, client)
+		return "API servers on other machines must be started first"
 	}
+	return ""
+}
+
+// verifyKubernetes waits until Kubernetes has reconciled. If the check cannot start, it says so and returns
+// neither success nor an error.
+func (f finishedRestore) verifyKubernetes(ctx context.Context, m *host.Machine) (reconciled bool, err error) {
+	if len(m.Part("kube-apiserver")) == 0 || f.isSecondary(m) {
+		return false, nil
+	}
+	why := f.whyPostponed(m)
+	if why == "" {
+		if err = f.awaitReconciled(ctx); errors.Is(err, api.ErrNoKubeconfig) {
+			why = api.ErrNoKubeconfig.Error()
+		}
+	}
+	// Another exit code than 3, or the hint to allow more time, would suggest that the restore be repeated.
 	switch {
-	case skipped != "":
-		f.note("warning: Kubernetes is NOT VERIFIED: %s", skipped)
+	case why != "":
+		f.note("warning: Kubernetes is NOT VERIFIED: %s", why)
 		return false, nil
 	case err == nil:
 		return true, nil
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return false, wanting(f.verifyCommand(), "etcd is restored; kube verify: %w", context.Cause(ctx))
 	case ctx.Err() != nil:
 		return false, errors.New("etcd is restored, but Kubernetes is not verified")
 	}
-	// Any other exit code would suggest that the restore must be repeated.
 	return false, fail.New(fail.Wanting, fmt.Errorf("etcd is restored; kube verify: %w", err),
 		cmp.Or(hintFor(err), f.verifyCommand()))
 }
 
-func (f finishedRestore) reconcileWith(ctx context.Context, client *api.Client) error {
-	b := f.basis
+func (f finishedRestore) awaitReconciled(ctx context.Context) error {
+	client, err := api.Connect(api.Options{
+		Kubeconfig: f.String("kubeconfig"), Context: f.String("context"), Master: true,
+	})
+	if err != nil {
+		return err
+	}
+	if os.Getenv("KUBECONFIG") == "" { // the commands that are printed would prefer ~/.kube/config
+		inferred := map[string]string{"kubeconfig": client.Kubeconfig()}
+		maps.Copy(inferred, f.inferred)
+		f.inferred = inferred
+	}
 	r := reconcileRequest{
-		at: b.Point(), newRevision: int64(b.NewRevision), restored: f.fenced,
+		at: f.basis.Point(), newRevision: int64(f.basis.NewRevision), restored: f.fenced,
 		wait: defaultWait, client: client,
 	}
 	if f.IsSet("wait") { // `plan run` lacks the flag, and its default
 		r.wait = f.Duration("wait")
-	}
-	if f.behind > 0 || len(b.Outsiders()) > 0 {
-		r.apiServers = len(b.Members) - f.behind
 	}
 	boundMemoryTo(math.MaxInt64) // the limit was for streams
 	// Standard output already has the result of the command, which is the plan's status.

@@ -157,7 +157,8 @@ func (f *fleet) restoreUnreconciled() {
 		all = append(all, f.types(m, "STEWARD_PLAN_CODE="+code+" steward restore run --yes", false))
 	}
 	f.restoredBy(all)
-	all[0].awaits(`(?s)Not reconciled after.*has reconciled:\s+steward kube verify\s.*` +
+	all[0].awaits(`(?s)Not reconciled after.*has reconciled:\s+` +
+		`steward kube verify --kubeconfig /etc/kubernetes/admin.conf\s.*` +
 		`steward: etcd is restored; kube verify: .*hint: .*exit code 3`)
 	if strings.Contains(all[0].seen(), "Age secret key") {
 		t.Error("the resumed command has asked for the identity")

@@ -33,9 +33,8 @@ type Options struct {
 	Scratch string // the directory for temporary files
 	Restore Restore
 	Etcd    servers.Etcd // nil if etcd cannot be reached
-	// APIServers and Expected are Addresses and Expected of servers.Options.
+	// APIServers are the Addresses of servers.Options.
 	APIServers []string
-	Expected   int
 	Accepted   drift.Accepted
 	// PodCanary and AccountKeys are those of vitals.Options.
 	PodCanary   string
@@ -95,7 +94,7 @@ func Run(ctx context.Context, o Options) (last *Result, err error) {
 		Options: o,
 		servers: servers.New(servers.Options{
 			Client: o.Client, Backup: backup, Etcd: o.Etcd, Revision: r.Revision, NewRevision: r.NewRevision,
-			Restored: r.Time, Addresses: o.APIServers, Expected: o.Expected,
+			Restored: r.Time, Addresses: o.APIServers,
 		}),
 		comparer: drift.New(drift.Options{
 			Client: o.Client, Backup: backup, Revision: r.Revision, NewRevision: r.NewRevision,

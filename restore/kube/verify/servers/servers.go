@@ -57,8 +57,6 @@ type Options struct {
 	Restored              time.Time // zero if unknown
 	// Addresses replace the API servers of the backup. Those in the endpoints are always checked.
 	Addresses []string
-	// Expected is the number of API servers, if it is lower than in the backup.
-	Expected int
 }
 
 // A Status describes one API server.
@@ -124,15 +122,12 @@ func addressesOf(u *unstructured.Unstructured) (all []string) {
 
 // chooseAddresses returns the addresses to check, and those of the backup that others have replaced.
 func (c *Checker) chooseAddresses(listed []string) (check, replaced []string) {
-	o, expected := c.options, len(c.former)
-	if o.Expected > 0 {
-		expected = min(expected, o.Expected)
-	}
+	o := c.options
 	check = slices.Concat(listed, o.Addresses)
 	for _, address := range c.former {
 		switch {
 		case slices.Contains(check, address):
-		case len(o.Addresses) > 0 || len(listed) >= expected:
+		case len(o.Addresses) > 0 || len(listed) >= len(c.former):
 			replaced = append(replaced, address)
 		default:
 			check = append(check, address)

@@ -13,18 +13,16 @@ import (
 func TestChooseAddresses(t *testing.T) {
 	for name, c := range map[string]struct {
 		listed, named string
-		expected      int
 		want          string
 	}{
-		"endpoints unknown":     {"", "", 0, "a b c"},
-		"one has not come back": {"a b", "", 0, "a b c"},
-		"masters replaced":      {"x y z", "", 0, "x y z"},
-		"named":                 {"a x", "a y", 0, "a x y"},
-		"restored with fewer":   {"a", "", 1, "a"},
+		"endpoints unknown":     {"", "", "a b c"},
+		"one has not come back": {"a b", "", "a b c"},
+		"masters replaced":      {"x y z", "", "x y z"},
+		"named":                 {"a x", "a y", "a x y"},
 	} {
 		k := &Checker{
 			former:  []string{"a", "b", "c"},
-			options: Options{Addresses: strings.Fields(c.named), Expected: c.expected},
+			options: Options{Addresses: strings.Fields(c.named)},
 		}
 		if got, _ := k.chooseAddresses(strings.Fields(c.listed)); strings.Join(got, " ") != c.want {
 			t.Errorf("%s: %v, want %s", name, got, c.want)
