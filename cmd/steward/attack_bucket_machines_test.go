@@ -133,8 +133,14 @@ func (b *besieged) masterRevoked() {
 	b.t.Helper()
 	b.types(b.desk, "credentials", 0, "backup", "trust", "revoke", "m3", "--since", "1 hour ago", "--yes")
 	b.types(b.master, "credentials", 0, "backup", "create")
-	b.recorded("/second")
+	// The recorder may still have to follow into the new timeline. Its snapshot then has this write, and no
+	// segment does.
+	if _, err := b.c.Client(b.t).Put(b.t.Context(), "/second", "written"); err != nil {
+		b.t.Fatal(err)
+	}
 	b.awaitKey("/second")
+	b.recorded("/third")
+	b.awaitKey("/third")
 	b.forge(newID(0), b.trusted()[0].Timeline, 50)
 	b.says(b.restore(0, "/opt/revoked"), "m3 after its key was revoked", "Signed by:    m1")
 	b.says(b.types(b.desk, "credentials", 0, "backup", "list", "--all"), "revoked")
