@@ -67,8 +67,8 @@ func TestFlagsMeanOneThing(t *testing.T) {
 					}
 					takes[name], seen[name] = value, true
 				}
-				if secret := strings.Join(f.Names(), " "); strings.Contains(secret, "secret") ||
-					strings.Contains(secret, "password ") {
+				secret := strings.Join(f.Names(), " ")
+				if value && (strings.Contains(secret, "secret") || strings.Contains(secret, "password ")) {
 					t.Errorf("%s %s: --%s would show a secret to every user of the machine", path, c.Name,
 						secret)
 				}
