@@ -77,7 +77,8 @@ func (f finishedRestore) whyPostponed(m *host.Machine) string {
 	switch {
 	case f.Bool("no-kube-verify"):
 		return "--no-kube-verify is set"
-	case f.behind > 0, len(f.basis.Outsiders()) > 0: // their nodes and API servers would fail it
+	case f.behind > 0, len(f.basis.Outsiders()) > 0, f.basis.Moved:
+		// The old nodes would fail it, and the kubeconfig of a clone can lead to the original.
 		return "masters are late, left out or moved"
 	case otherClients(m, f.basis) != "":
 		return "API servers on other machines must be started first"
