@@ -160,7 +160,7 @@ func verifyStaleCache(t *testing.T, r *rig) {
 	w := watchVerify(r, verifyKeyFlag(r), "--api-server", verifyAddress(r, 0))
 	w.await(stale)
 	r.APIServers[1].Kill()
-	w.green(sight{"api-server-lease", finding.OK, "", "1 identity lease"},
+	w.green(sight{"api-server-lease", finding.OK, "", "being renewed"},
 		sight{"type-not-served", finding.Note, "", "relics.example.com"})
 	verifySees(r, nil, sight{"api-server-ready", blocking, finding.APIServer, "it ran at the restore point"})
 	r.APIServers = r.APIServers[:1]
