@@ -1,5 +1,5 @@
 // Package marks has the notes below coordination/ that daemons and commands share: verifications, the
-// progress of recorders, failing jobs.
+// progress of recorders, failing jobs, drills.
 package marks
 
 import "etcd-steward/backup/repo/sealed"
