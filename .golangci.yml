@@ -125,6 +125,10 @@ linters:
           deny: [{pkg: github.com/urfave/cli, desc: "flags stay in the programs"}]
         rule-30:
           list-mode: lax
+          files: ["!$test", "!${config-path}/internal/term/live/**"]
+          deny: [{pkg: charm.land, desc: "one package draws live screens"}]
+        rule-31:
+          list-mode: lax
           files: ["!$test", "!${config-path}/internal/term/**"]
           deny: [{pkg: github.com/jedib0t, desc: "one package writes tables"}]
     gosec:

@@ -44,7 +44,7 @@ func backupExport(ctx context.Context, s *session) error {
 	case o.To == "":
 		return s.usage("missing flag: --to FILE")
 	case o.To == "-" && s.json():
-		return s.usage("--to - and -o json both write to standard output")
+		return s.usage("--to - and -o %s both write to standard output", s.String("output"))
 	case o.To == "-" && term.IsTerminal(s.stdout):
 		return fail.Refused(errors.New("refusing to write a database to a terminal"),
 			"--to FILE, or redirect the output")

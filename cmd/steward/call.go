@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/term/yamlout"
 )
 
 // call is one run of a command: its flags and arguments, and its streams.
@@ -39,14 +40,18 @@ var errTimeout = errors.New("--timeout has expired")
 
 // action wraps a command: arguments and -o are checked before it runs, and --timeout bounds it.
 func action(f func(ctx context.Context, c *call) error) cli.ActionFunc {
-	return func(cc *cli.Context) error {
+	return func(cc *cli.Context) (err error) {
 		c := &call{Context: cc, stdin: cc.App.Reader, stdout: cc.App.Writer, stderr: cc.App.ErrWriter}
 		used := uses[strings.TrimPrefix(c.Command.HelpName, "steward ")]
 		switch out := c.String("output"); {
 		case out == "table", out == "wide", used&objectFormats != 0 && (out == "name" || out == "yaml"):
 			c.bars = term.NewBars(c.stderr)
+		case out == "yaml":
+			converted := yamlout.NewWriter(c.stdout)
+			c.stdout = converted
+			defer func() { err = cmp.Or(err, converted.Close()) }()
 		case out != "json":
-			return c.usage("-o %s: want table, wide%s or json", out, used.furtherFormats())
+			return c.usage("-o %s: want table, wide%s, yaml or json", out, used.furtherFormats())
 		}
 		if err := checkArgs(c); err != nil {
 			return err
@@ -57,7 +62,7 @@ func action(f func(ctx context.Context, c *call) error) cli.ActionFunc {
 			ctx, cancel = context.WithTimeoutCause(ctx, d, errTimeout)
 			defer cancel()
 		}
-		err := f(ctx, c)
+		err = f(ctx, c)
 		if err != nil && errors.Is(context.Cause(ctx), errTimeout) && !errors.Is(err, errAnswered) {
 			return fail.New(fail.Failed, fmt.Errorf("not finished within --timeout %v: %w",
 				c.Duration("timeout"), err), "allow more time with --timeout")
@@ -86,8 +91,8 @@ func checkArgs(c *call) error {
 	return nil
 }
 
-// json reports whether the answer is one JSON document.
-func (c *call) json() bool { return c.String("output") == "json" }
+// json reports whether the answer is written as JSON. With -o yaml, stdout converts it.
+func (c *call) json() bool { return c.String("output") == "json" || c.String("output") == "yaml" }
 
 // answer writes the result to standard output: v as one JSON document, or a page for people.
 func (c *call) answer(v any, page func(*term.Page)) error {

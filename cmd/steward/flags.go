@@ -25,7 +25,7 @@ const (
 	asking             // --yes
 	signatures         // whose backups are used
 	whichEtcd          // which etcd of this machine is meant
-	objectFormats      // -o also takes yaml and name
+	objectFormats      // -o also takes name, and the command writes YAML itself
 	always             // shown by every command
 	all           = everywhere | anyStore | anyEtcd | sealing | opening | asking | signatures | whichEtcd
 	reading       = anyStore | opening | signatures
@@ -36,7 +36,7 @@ const (
 // furtherFormats continues the list of output formats in a message.
 func (p part) furtherFormats() string {
 	if p&objectFormats != 0 {
-		return ", name, yaml"
+		return ", name"
 	}
 	return ""
 }
@@ -143,7 +143,7 @@ func globalFlags(shown part) (flags []cli.Flag) {
 		textFlag("cluster", "`NAME` of the cluster in the configuration and in the store [$STEWARD_CLUSTER]"),
 		&cli.StringFlag{
 			Name: "output", Aliases: []string{"o"}, Value: "table",
-			Usage: "`FORMAT`: table, wide (all columns)" + shown.furtherFormats() + " or json",
+			Usage: "`FORMAT`: table, wide (all columns)" + shown.furtherFormats() + ", yaml or json",
 		},
 		&cli.GenericFlag{
 			Name: "timeout", Value: new(seconds), DefaultText: "never",

@@ -17,9 +17,6 @@ import (
 	"etcd-steward/membership/health"
 )
 
-// drawEvery is how often --watch examines the cluster.
-const drawEvery = 2 * time.Second
-
 func healthCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "health",
@@ -33,8 +30,7 @@ endpoints belong to different clusters.
    steward health --timeout 1m -o json
    steward health --watch`,
 		Flags: []cli.Flag{
-			boolFlag("watch",
-				"refresh every 2 seconds until Ctrl-C, and show findings that need several looks", "w"),
+			boolFlag("watch", "show a live screen, with the findings that need a history", "w"),
 		},
 		Action: configured(showHealth),
 	}
@@ -44,7 +40,7 @@ func showHealth(ctx context.Context, s *session) error {
 	watch := s.Bool("watch")
 	switch {
 	case watch && s.json():
-		return s.usage("--watch and -o json are mutually exclusive")
+		return s.usage("--watch and -o %s are mutually exclusive", s.String("output"))
 	case watch && s.IsSet("timeout"):
 		return s.usage("--watch and --timeout are mutually exclusive")
 	case watch && !term.IsTerminal(s.stdout):
@@ -89,36 +85,6 @@ func (s *session) checkup() (*checkup.Checkup, error) {
 	k.Place = restorePlace(s, k.Machine)
 	k.Access, err = s.readAccess()
 	return k, err
-}
-
-// watchHealth draws the report until it is interrupted.
-func (s *session) watchHealth(ctx context.Context, k *checkup.Checkup) error {
-	screen, _ := term.NewScreen(s.stdout)
-	defer screen.Close()
-	if err := screen.Draw("waiting for the members ..."); err != nil {
-		return fmt.Errorf("draw: %w", err)
-	}
-	w, tick := checkup.NewWatch(k), time.NewTicker(drawEvery)
-	defer tick.Stop()
-	for {
-		survey, cancel := s.surveyContext(ctx)
-		in, err := w.Next(survey)
-		cancel()
-		if err != nil {
-			return err
-		}
-		p := s.page()
-		p.Line("%s  every %v, Ctrl-C ends it", term.Time(in.Now), drawEvery)
-		newHealthReport(k.Cluster.Name, in).printReport(p, in.Now)
-		if err := screen.Draw(p.String()); err != nil {
-			return fmt.Errorf("draw: %w", err)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
-	}
 }
 
 // tally counts the findings by severity.
@@ -185,6 +151,16 @@ func newHealthReport(cluster string, in health.Input) healthReport {
 
 // printReport shows the members, the state of the backups and the findings, the worst first.
 func (r healthReport) printReport(p *term.Page, now time.Time) {
+	r.printState(p, now)
+	for _, f := range r.Findings {
+		p.Line("")
+		p.Line("%s", findingTitle(f))
+		printFindingDetails(p, f)
+	}
+}
+
+// printState shows what comes before the findings.
+func (r healthReport) printState(p *term.Page, now time.Time) {
 	id := ""
 	if r.ClusterID != "" {
 		id = " (" + r.ClusterID + ")"
@@ -204,10 +180,6 @@ func (r healthReport) printReport(p *term.Page, now time.Time) {
 	if r.Backup != nil {
 		p.Line("")
 		p.Line("Backups in %s: %s.", r.Backup.Store, r.Backup.text(now))
-	}
-	for _, f := range r.Findings {
-		p.Line("")
-		printFinding(p, f)
 	}
 	if len(r.Findings) == 0 {
 		p.Line("")
@@ -231,7 +203,7 @@ func (b *backupReport) text(now time.Time) string {
 	return text
 }
 
-func printFinding(p *term.Page, f health.Finding) {
+func findingTitle(f health.Finding) string {
 	who, sure := "", ""
 	if f.Member != "" {
 		who = f.Member + ": "
@@ -239,7 +211,10 @@ func printFinding(p *term.Page, f health.Finding) {
 	if f.Confidence != health.Certain {
 		sure = " (" + string(f.Confidence) + ")"
 	}
-	p.Line("%-8s  %s%s%s [%s]", strings.ToUpper(f.Severity.String()), who, f.Text, sure, f.Kind)
+	return fmt.Sprintf("%-8s  %s%s%s [%s]", strings.ToUpper(f.Severity.String()), who, f.Text, sure, f.Kind)
+}
+
+func printFindingDetails(p *term.Page, f health.Finding) {
 	if f.Evidence != "" {
 		p.Line("          %s", f.Evidence)
 	}

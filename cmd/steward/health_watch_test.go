@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -43,14 +45,7 @@ func terminal(t *testing.T) (screen, tty *os.File) {
 	return screen, tty
 }
 
-// watched is a terminal with everything that was written to it.
-func watched(t *testing.T) (seen func() string, tty *os.File) {
-	t.Helper()
-	_, seen, tty = attended(t)
-	return seen, tty
-}
-
-// attended is watched with a keyboard.
+// attended is a terminal with a keyboard, and everything that was written to it.
 func attended(t *testing.T) (screen *os.File, seen func() string, tty *os.File) {
 	t.Helper()
 	screen, tty = terminal(t)
@@ -75,57 +70,103 @@ func attended(t *testing.T) (screen *os.File, seen func() string, tty *os.File) 
 	}, tty
 }
 
-// TestWatch checks that --watch redraws one page with the current state, and restores the terminal when it is
-// interrupted.
+// emulator is a real terminal emulator of 80 by 24 characters.
+type emulator struct {
+	t      *testing.T
+	socket string
+}
+
+// inTmux runs steward in an emulator. When it ends, the shell prints its exit code and whether the terminal's
+// modes are the same as before.
+func inTmux(t *testing.T, env []string, args ...string) emulator {
+	t.Helper()
+	if _, err := exec.LookPath("tmux"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("needs tmux: make setup")
+	}
+	exe, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := emulator{t, filepath.Join(t.TempDir(), "tmux")}
+	// testscript runs the program by its name.
+	script := `modes=$(stty -g); (exec -a steward "$@"); code=$?
+		[ "$(stty -g)" = "$modes" ] && echo "terminal restored"; echo "exit code $code"; read -r`
+	e.tmux(slices.Concat([]string{"-f", os.DevNull, "new-session", "-d", "-x", "80", "-y", "24", "env"}, env,
+		[]string{"bash", "-c", script, "bash", exe}, args)...)
+	t.Cleanup(func() { e.tmux("kill-server") })
+	return e
+}
+
+func (e emulator) tmux(args ...string) string {
+	e.t.Helper()
+	out, err := exec.Command("tmux", append([]string{"-S", e.socket}, args...)...).CombinedOutput()
+	if err != nil {
+		e.t.Fatalf("tmux %s: %v: %s", args, err, out)
+	}
+	return string(out)
+}
+
+func (e emulator) press(keys ...string) { e.tmux(append([]string{"send-keys"}, keys...)...) }
+
+// await returns the first screen that shows all texts, wherever their lines break.
+func (e emulator) await(texts ...string) (screen string) {
+	e.t.Helper()
+	lab.Eventually(e.t, time.Minute, "the screen", func() error {
+		screen = e.tmux("capture-pane", "-p")
+		for _, text := range texts {
+			if !strings.Contains(strings.Join(strings.Fields(screen), " "), text) {
+				return fmt.Errorf("no %q on\n%s", text, screen)
+			}
+		}
+		return nil
+	})
+	return screen
+}
+
+// TestWatch checks that --watch shows the current state, answers its keys, and restores the terminal however
+// it ends.
 func TestWatch(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts etcd")
 	}
 	c := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
-	seen, tty := watched(t)
-	exe, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
+	env := []string{"STEWARD_CONFIG=", "STEWARD_STORE="}
+	args := []string{"health", "--watch", "--endpoints", c.Endpoint(0)}
+	screen := inTmux(t, env, args...)
+	screen.await("3 voters, 3 up, quorum 2: tolerates 1 more failure")
+	c.Kill(2)
+	if closed := screen.await("[unreachable]", "Enter details"); strings.Contains(closed, "next:") {
+		t.Errorf("details are shown unasked:\n%s", closed)
 	}
-	cmd := exec.Command(exe, "health", "--watch", "--endpoints", c.Endpoint(0))
-	cmd.Args[0] = "steward" // testscript runs the program by its name
-	cmd.Env = append(os.Environ(), "STEWARD_CONFIG=", "STEWARD_STORE=")
-	cmd.Stdout, cmd.Stderr = tty, tty
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
+	screen.press("Enter")
+	t.Log(screen.await("next:"))
+	screen.press("?")
+	screen.await("scroll by a screen")
+	screen.press("q")
+	if after := screen.await("terminal restored exit code 0"); strings.Contains(after, "scroll") {
+		t.Errorf("the screen was not given back:\n%s", after)
 	}
-	ended := make(chan struct{})
-	go func() {
-		_ = cmd.Wait()
-		close(ended)
-	}()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-ended
-	})
-	wait := func(what string, words ...string) {
-		t.Helper()
-		lab.Eventually(t, 20*time.Second, what, func() error {
-			for _, w := range words {
-				if !strings.Contains(seen(), w) {
-					return fmt.Errorf("no %q in %q", w, seen())
-				}
+
+	screen = inTmux(t, env, args...)
+	screen.await("q quit")
+	screen.press("C-c")
+	screen.await("steward: interrupted terminal restored exit code 130")
+
+	cmd, _, seen := onTerminal(t, env, args...)
+	awaitOutput := func(what, text string) {
+		lab.Eventually(t, time.Minute, what, func() error {
+			if !strings.Contains(seen(), text) {
+				return fmt.Errorf("no %q in %q", text, seen())
 			}
 			return nil
 		})
 	}
-	wait("it draws", "\x1b[?1049h", "3 voters, 3 up, quorum 2: tolerates 1 more failure")
-	c.Kill(2)
-	wait("it sees a member die", ": does not answer from here [unreachable]")
-	if err := cmd.Process.Signal(os.Interrupt); err != nil {
+	awaitOutput("the alternate screen", "\x1b[?1049h")
+	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	<-ended
-	if code := cmd.ProcessState.ExitCode(); code != int(fail.Interrupted) {
-		t.Errorf("exit code %d", code)
+	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != int(fail.Interrupted) {
+		t.Errorf("after SIGTERM: %v", cmd.ProcessState)
 	}
-	wait("the terminal is given back", "\x1b[?25h\x1b[?1049l")
-	if after := seen()[strings.LastIndex(seen(), "\x1b[?1049l"):]; strings.Contains(after, "\x1b[H") {
-		t.Errorf("it continued to draw: %q", after)
-	}
+	awaitOutput("the first screen", "\x1b[?1049l")
 }

@@ -12,10 +12,8 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/term/live"
 )
-
-// watchEvery is how often --watch reads the status.
-const watchEvery = time.Second
 
 func planStatusCommand() *cli.Command {
 	return &cli.Command{
@@ -25,7 +23,7 @@ func planStatusCommand() *cli.Command {
 		Description: `Without PLAN, the plan that was opened last. Exits with 3 if a step has failed, and with 4 if the plan was tampered with. Without the plan's code,
 the status is shown, but not authenticated.
 A step that is "begun" is running, or its command was killed. If in doubt, repeat the command on that host: it resumes.
-With --watch, the status is refreshed until the plan is finished. Without a terminal, each change is printed.
+With --watch, the status is refreshed until the plan is finished or q is pressed. Without a terminal, each change is printed.
 
    steward plan status
    steward plan status member-replace-0123456789abcdef --watch`,
@@ -47,7 +45,9 @@ func planStatus(ctx context.Context, s *session) error {
 	}
 	var st *plan.Status
 	if s.Bool("watch") {
-		st, err = all.watchPlan(ctx, id)
+		if st, err = all.watchPlan(ctx, id); errors.Is(err, live.ErrQuit) {
+			return nil
+		}
 	} else if st, err = all.store.Status(ctx, id); err == nil {
 		err = s.answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
 	}
@@ -78,88 +78,19 @@ func statusVerdict(s *plan.Status) error {
 		return nil
 	}
 	f := failed[0]
-	args := fmt.Sprintf("%s --party %s", s.ID, f.Party)
+	return wanting(resumeAdvice(s, f.Party), "step %s of plan %s failed on %s: %s", f.Name, s.ID, f.Host, f.Error)
+}
+
+// resumeAdvice returns the commands that continue after a party has stopped.
+func resumeAdvice(s *plan.Status, party string) string {
+	args := fmt.Sprintf("%s --party %s", s.ID, party)
 	next := "steward plan run " + args
 	if s.Phase == plan.RollingBack {
 		next = "steward plan rollback " + args
 	} else if !s.RollbackOver {
 		next += "; or undo it: steward plan rollback " + args
 	}
-	return wanting(next, "step %s of plan %s failed on %s: %s", f.Name, s.ID, f.Host, f.Error)
-}
-
-// watchPlan shows the status until the plan is finished, and returns the last one. On a terminal it has a
-// page of its own, and the last status stays when that is closed.
-func (a *plans) watchPlan(ctx context.Context, id string) (st *plan.Status, err error) {
-	show := a.printChanged()
-	if !a.json() {
-		if screen, ok := term.NewScreen(a.stdout); ok {
-			show = a.drawStatus(screen)
-			defer func() {
-				screen.Close()
-				if st != nil {
-					err = errors.Join(err, a.printTo(a.stdout,
-						func(p *term.Page) { statusPage(p, st, time.Now()) }))
-				}
-			}()
-		}
-	}
-	for {
-		now, err := a.store.Status(ctx, id)
-		if now != nil {
-			st = now
-		}
-		if err != nil && (st == nil || !a.store.Away(err)) {
-			return st, err
-		}
-		if err := show(st, err); err != nil {
-			return st, err
-		}
-		if st.Finished || st.Phase == "" || st.Problem != "" {
-			return st, nil
-		}
-		select {
-		case <-ctx.Done():
-			return st, ctx.Err()
-		case <-time.After(watchEvery):
-		}
-	}
-}
-
-// drawStatus draws each status over the previous one. away is the reason why the store did not return a newer
-// one.
-func (a *plans) drawStatus(screen *term.Screen) func(s *plan.Status, away error) error {
-	return func(s *plan.Status, away error) error {
-		p := a.page()
-		p.Line("%s  every %v, Ctrl-C ends it", term.Time(time.Now()), watchEvery)
-		if away != nil {
-			p.Line("warning: the store does not answer; this is the last known status: %v", away)
-		}
-		statusPage(p, s, time.Now())
-		return screen.Draw(p.String())
-	}
-}
-
-// printChanged prints a status if it differs from the previous one. Ages are left out.
-func (a *plans) printChanged() func(s *plan.Status, away error) error {
-	var last string
-	told := false
-	return func(s *plan.Status, away error) error {
-		if away != nil && !told {
-			a.note("warning: the store does not answer; retrying: %v", away)
-		}
-		told = away != nil
-		text := a.page()
-		statusPage(text, s, time.Time{})
-		if text.String() == last {
-			return nil
-		}
-		last = text.String()
-		return a.answer(s, func(p *term.Page) {
-			statusPage(p, s, time.Time{})
-			p.Line("")
-		})
-	}
+	return next
 }
 
 // statusPage shows all parties of a plan. Ages are relative to now; if that is zero, there are none.

@@ -99,18 +99,15 @@ func TestPlansOnATerminal(t *testing.T) {
 	}
 	wait(seen, "the line of the question ends", "[y/N] \r\nsteward: interrupted")
 
-	cmd, _, seen = onTerminal(t, env, "plan", "status", "--watch")
-	wait(seen, "it draws", "\x1b[?1049h")
-	wait(seen, "it shows the plan", "possible until the plan is done")
+	screen := inTmux(t, env, "plan", "status", "--watch")
+	screen.await("possible until the plan is done", "q quit")
+	screen.press("q")
+	screen.await("possible until the plan is done", "exit code 0")
+
+	screen = inTmux(t, env, "plan", "status", "--watch")
+	screen.await("possible until the plan is done", "q quit")
 	if err := runner.Close(t.Context(), p.ID, "seen enough"); err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Wait(); err != nil {
-		t.Error(err)
-	}
-	wait(seen, "the terminal is given back", "\x1b[?25h\x1b[?1049l")
-	if after := seen()[strings.LastIndex(seen(), "\x1b[?1049l"):]; !strings.Contains(after, "abandoned") ||
-		strings.Contains(after, "\x1b[H") {
-		t.Errorf("the final status disappeared: %q", after)
-	}
+	screen.await("abandoned", "exit code 0")
 }

@@ -30,7 +30,7 @@ func checkPlanFlags(s *session) error {
 		}
 	}
 	if s.Bool("then-grow") && s.json() && !s.Bool("dry-run") {
-		return s.usage("--then-grow runs several plans: it cannot be combined with -o json")
+		return s.usage("--then-grow runs several plans: it cannot be combined with -o %s", s.String("output"))
 	}
 	return nil
 }

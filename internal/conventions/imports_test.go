@@ -67,6 +67,7 @@ var importRules = []importRule{
 		"backups and restores work for any etcd",
 	},
 	{"", "github.com/urfave/cli", []string{"cmd"}, "flags stay in the programs"},
+	{"", "charm.land", []string{"internal/term/live"}, "one package draws live screens"},
 	{"", "github.com/jedib0t", []string{"internal/term"}, "one package writes tables"},
 }
 

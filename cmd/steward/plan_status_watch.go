@@ -1,0 +1,106 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+	"etcd-steward/internal/term/live"
+)
+
+// watchEvery is how often --watch reads the status.
+const watchEvery = time.Second
+
+// watchPlan shows the status until the plan is finished, and returns the last one. On a terminal it has a
+// screen of its own, and the last status stays when that is closed.
+func (a *plans) watchPlan(ctx context.Context, id string) (st *plan.Status, err error) {
+	if a.json() || !term.IsTerminal(a.stdout) {
+		return a.followPlan(ctx, id, a.printChanged())
+	}
+	err = live.Show(ctx, a.stdin, a.stdout, func(ctx context.Context, draw func(live.Frame)) (err error) {
+		draw(live.Frame{Title: "waiting for the store ..."})
+		st, err = a.followPlan(ctx, id, func(s *plan.Status, away error) error {
+			draw(a.statusFrame(s, away))
+			return nil
+		})
+		return err
+	})
+	if st != nil {
+		err = errors.Join(err, a.printTo(a.stdout, func(p *term.Page) { statusPage(p, st, time.Now()) }))
+	}
+	return st, err
+}
+
+// followPlan passes each status to show. away is the reason why the store did not return a newer one.
+func (a *plans) followPlan(ctx context.Context, id string, show func(s *plan.Status, away error) error,
+) (st *plan.Status, _ error) {
+	for {
+		now, err := a.store.Status(ctx, id)
+		if now != nil {
+			st = now
+		}
+		if err != nil && (st == nil || !a.store.Away(err)) {
+			return st, err
+		}
+		if err := show(st, err); err != nil {
+			return st, err
+		}
+		if st.Finished || st.Phase == "" || st.Problem != "" {
+			return st, nil
+		}
+		select {
+		case <-ctx.Done():
+			return st, ctx.Err()
+		case <-time.After(watchEvery):
+		}
+	}
+}
+
+// statusFrame has an item for each step that has failed.
+func (a *plans) statusFrame(s *plan.Status, away error) live.Frame {
+	p := a.page()
+	if away != nil {
+		p.Line("warning: the store does not answer; this is the last known status: %v", away)
+	}
+	statusPage(p, s, time.Now())
+	p.Line("")
+	frame := live.Frame{Title: watchTitle(time.Now(), watchEvery), Text: p.String()}
+	if s.Finished {
+		return frame
+	}
+	for _, f := range s.Failed() {
+		details := a.page()
+		details.Line("          %s", f.Error)
+		printNext(details, resumeAdvice(s, f.Party))
+		frame.Items = append(frame.Items, live.Item{
+			Key: f.Name, Summary: term.Clean(fmt.Sprintf("FAILED  step %s on %s", f.Name, f.Host)),
+			Details: details.String(),
+		})
+	}
+	return frame
+}
+
+// printChanged prints a status if it differs from the previous one. Ages are left out.
+func (a *plans) printChanged() func(s *plan.Status, away error) error {
+	var last string
+	told := false
+	return func(s *plan.Status, away error) error {
+		if away != nil && !told {
+			a.note("warning: the store does not answer; retrying: %v", away)
+		}
+		told = away != nil
+		text := a.page()
+		statusPage(text, s, time.Time{})
+		if text.String() == last {
+			return nil
+		}
+		last = text.String()
+		return a.answer(s, func(p *term.Page) {
+			statusPage(p, s, time.Time{})
+			p.Line("")
+		})
+	}
+}

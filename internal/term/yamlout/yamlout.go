@@ -1,0 +1,141 @@
+// Package yamlout rewrites JSON as YAML while it is written. YAML libraries hold a document in memory, and an
+// answer can list millions of keys.
+package yamlout
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// A Writer takes a sequence of JSON objects or arrays, and writes a YAML document for each. Fields keep their
+// order and numbers their digits. Output that does not begin like JSON is passed on unchanged.
+type Writer struct {
+	*io.PipeWriter
+	done chan error
+}
+
+// NewWriter returns a Writer to w. Close must be called.
+func NewWriter(w io.Writer) *Writer {
+	from, to := io.Pipe()
+	y := &Writer{to, make(chan error, 1)}
+	go func() {
+		err := convertAll(bufio.NewWriter(w), bufio.NewReader(from))
+		_ = from.CloseWithError(err)
+		y.done <- err
+	}()
+	return y
+}
+
+// Close returns once everything is written. It fails if the JSON was incomplete.
+func (y *Writer) Close() error {
+	_ = y.PipeWriter.Close()
+	if err := <-y.done; err != nil {
+		return fmt.Errorf("write YAML: %w", err)
+	}
+	return nil
+}
+
+func convertAll(w *bufio.Writer, r *bufio.Reader) error {
+	if first, err := r.Peek(1); err != nil || first[0] != '{' && first[0] != '[' {
+		_, err := r.WriteTo(w)
+		return errors.Join(err, w.Flush())
+	}
+	c := converter{w, json.NewDecoder(r)}
+	c.from.UseNumber()
+	for separator := ""; c.from.More(); separator = "---\n" {
+		c.print(separator)
+		// A flush for each document shows the events of a watch when they happen.
+		if err := errors.Join(c.convertValue("", false), w.Flush()); err != nil {
+			return err
+		}
+	}
+	if _, err := c.from.Token(); !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
+}
+
+type converter struct {
+	to   *bufio.Writer // keeps its first error until Flush
+	from *json.Decoder
+}
+
+func (c converter) print(text string) { _, _ = c.to.WriteString(text) }
+
+// convertValue writes the next value. margin is that of its entries. After a key they begin on the next line;
+// otherwise the cursor is at the margin already.
+func (c converter) convertValue(margin string, afterKey bool) error {
+	token, err := c.from.Token()
+	if err != nil {
+		return err
+	}
+	inline, lead := "", ""
+	if afterKey {
+		inline, lead = " ", "\n"+margin
+	}
+	open, nested := token.(json.Delim)
+	if !nested {
+		c.print(inline + scalar(token) + "\n")
+		return nil
+	}
+	empty := !c.from.More()
+	for ; c.from.More(); lead = margin {
+		c.print(lead)
+		if err := c.convertEntry(margin, open == '{'); err != nil {
+			return err
+		}
+	}
+	end, err := c.from.Token()
+	if err == nil && empty {
+		c.print(fmt.Sprintf("%s%v%v\n", inline, open, end))
+	}
+	return err
+}
+
+// keyMax is the length that YAML allows for a key without the explicit form.
+const keyMax = 1024
+
+func (c converter) convertEntry(margin string, keyed bool) error {
+	label := "- "
+	if keyed {
+		key, err := c.from.Token()
+		if err != nil {
+			return err
+		}
+		if label = scalar(key); len(label) >= keyMax {
+			label = "? " + label + "\n" + margin
+		}
+		label += ":"
+	}
+	c.print(label)
+	return c.convertValue(margin+"  ", keyed)
+}
+
+var (
+	plainText = regexp.MustCompile(`^[A-Za-z/]([A-Za-z0-9_./ -]*[A-Za-z0-9_./])?$`)
+	// reservedWord matches the booleans and nulls of YAML 1.1, which Ansible reads.
+	reservedWord = regexp.MustCompile(`(?i)^(y|n|yes|no|on|off|true|false|null)$`)
+)
+
+func scalar(token json.Token) string {
+	switch v := token.(type) {
+	case nil:
+		return "null"
+	case string:
+		if plainText.MatchString(v) && !reservedWord.MatchString(v) {
+			return v
+		}
+		return strconv.Quote(v) // YAML has all of Go's escapes
+	case json.Number:
+		if !strings.Contains(string(v), ".") {
+			return strings.Replace(string(v), "e", ".0e", 1) // in YAML 1.1, 1e-7 is a string
+		}
+	}
+	return fmt.Sprint(token)
+}
