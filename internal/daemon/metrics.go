@@ -139,6 +139,7 @@ func (c *clusterState) collect(to sink) {
 		gauge(to, mRevision, m.Database.Revision)
 		gauge(to, mKeys, m.Database.Keys)
 	}
+	collectDrills(to, h.drills)
 	if v := h.verified; v != nil {
 		timestamp(to, mVerified, v.At, v.Level)
 		gauge(to, mVerifiedRevision, h.verifiedRevision)

@@ -101,7 +101,10 @@ func TestMetricsContent(t *testing.T) {
 	}
 	v := &marks.Verification{ID: m.ID, Level: marks.LevelDeep, OK: true, At: now, RestoreSeconds: 2}
 	c.storeFailed(&store.Error{Kind: store.Unavailable})
-	c.storeAnswered(holding{backups: 1, objects: 2, bytes: 60, newest: m, verified: v, verifiedRevision: 7})
+	c.storeAnswered(holding{
+		backups: 1, objects: 2, bytes: 60, newest: m, verified: v, verifiedRevision: 7,
+		drills: []marks.Drill{{At: now, OK: true}},
+	})
 	c.maxAge = time.Hour
 	j := c.job("snapshot")
 	j.start()

@@ -85,6 +85,9 @@ func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*m
 		}
 		break
 	}
+	if h.drills, err = c.repo.Marks().Drills(ctx); err != nil {
+		return h.newest, err
+	}
 	c.reportIgnored()
 	if c.state.storeAnswered(h) {
 		c.log.Info("store reachable", "backups", h.backups)

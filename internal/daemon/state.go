@@ -52,6 +52,7 @@ type holding struct {
 	newest              *manifest.Manifest // nil if there is none
 	verified            *marks.Verification
 	verifiedRevision    object.Revision
+	drills              []marks.Drill // newest first
 }
 
 // jobState is the state of one job.

@@ -39,8 +39,9 @@ type Drill struct {
 
 	Bytes int64 `json:"bytes,omitempty"` // of the database
 	Keys  int64 `json:"keys,omitempty"`  // read back from etcd
-	// Objects is how many a Kubernetes API server has served.
+	// Objects is how many a Kubernetes API server has served, Skipped how many it could not be asked for.
 	Objects int64 `json:"objects,omitempty"`
+	Skipped int64 `json:"objects_skipped,omitempty"`
 	// NoAPI is why the Kubernetes API was not rehearsed.
 	NoAPI string `json:"api_not_rehearsed,omitempty"`
 }
@@ -61,7 +62,7 @@ func (d Drill) withHost(host string) Drill {
 
 func (d Drill) isPlausible() bool {
 	isSeconds := func(s float64) bool { return s >= 0 && s <= maxDrillSeconds }
-	counts := []int64{int64(d.Revision), int64(d.Segments), d.Bytes, d.Keys, d.Objects}
+	counts := []int64{int64(d.Revision), int64(d.Segments), d.Bytes, d.Keys, d.Objects, d.Skipped}
 	_, badID := object.ParseSnapshotID(string(d.Snapshot))
 	return d.At.Unix() > 0 && trust.ValidateHost(d.Host) == nil && d.OK == (d.Problem == "") &&
 		(badID == nil || d.Snapshot == "" && !d.OK) &&
@@ -113,6 +114,18 @@ func (m Marks) Drills(ctx context.Context) ([]Drill, error) { return m.drills().
 func LastProven(drills []Drill) (Drill, bool) {
 	if i := slices.IndexFunc(drills, Drill.succeeded); i >= 0 {
 		return drills[i], true
+	}
+	return Drill{}, false
+}
+
+// StandingFailure returns the newest failure among the reports that Drills returned, unless a later drill has
+// succeeded with the same snapshot or a newer one. An older backup that works does not make up for it.
+func StandingFailure(drills []Drill) (Drill, bool) {
+	for i, d := range drills {
+		cures := func(later Drill) bool { return later.OK && later.Snapshot >= d.Snapshot }
+		if !d.OK && !slices.ContainsFunc(drills[:i], cures) {
+			return d, true
+		}
 	}
 	return Drill{}, false
 }

@@ -110,3 +110,21 @@ func TestForgedDrills(t *testing.T) {
 	strict.Ring.Add(m2.Pin(), trust.Verifier)
 	wantDrills(t, trusting(t, st, strict), "m2:")
 }
+
+// TestStandingFailure checks that only a later success with the same snapshot or a newer one ends a failure.
+func TestStandingFailure(t *testing.T) {
+	older, bad, newer := drillAt("a", 2*time.Hour, ""), drillAt("a", time.Hour, "bad"), drillAt("a", 0, "")
+	for i, c := range []struct {
+		drills []marks.Drill
+		stands bool
+	}{
+		{nil, false},
+		{[]marks.Drill{bad, newer}, true},
+		{[]marks.Drill{older, bad}, true},
+		{[]marks.Drill{older, newer, bad}, false},
+	} {
+		if _, stands := marks.StandingFailure(c.drills); stands != c.stands {
+			t.Errorf("case %d: stands %t", i, stands)
+		}
+	}
+}

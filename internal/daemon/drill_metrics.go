@@ -1,0 +1,28 @@
+package daemon
+
+import "etcd-steward/backup/repo/marks"
+
+// The metrics of drills, whichever machine ran them.
+var (
+	mDrill   = metric("drill_timestamp_seconds", "When the last drill ended.")
+	mDrillOK = metric("drill_ok", "0 while a failed drill stands, else 1.")
+
+	mDrillSuccess = metric("drill_success_timestamp_seconds", "When the last successful drill ended.")
+	mDrillSeconds = metric("drill_duration_seconds", "Duration of the last successful drill.")
+	mDrillRestore = metric("drill_restore_seconds",
+		"How long the last successful drill took until etcd answered.")
+)
+
+func collectDrills(to sink, drills []marks.Drill) {
+	if len(drills) == 0 {
+		return
+	}
+	_, failed := marks.StandingFailure(drills)
+	timestamp(to, mDrill, drills[0].At)
+	gauge(to, mDrillOK, truth(!failed))
+	if d, ok := marks.LastProven(drills); ok {
+		timestamp(to, mDrillSuccess, d.At)
+		gauge(to, mDrillSeconds, d.Seconds)
+		gauge(to, mDrillRestore, d.RestoreSeconds)
+	}
+}
