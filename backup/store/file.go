@@ -30,14 +30,15 @@ const (
 // Such objects are never overwritten here.
 type fileStore struct {
 	root      string
+	up, down  *pace
 	cleanOnce sync.Once
 	durable   sync.Map // relative directories whose names are on disk
 }
 
 var _ Store = (*fileStore)(nil)
 
-func openFile(root string) (Store, error) {
-	s := &fileStore{root: filepath.Clean(root)}
+func openFile(root string, limits Limits) (Store, error) {
+	s := &fileStore{root: filepath.Clean(root), up: newPace(limits.Upload), down: newPace(limits.Download)}
 	if err := s.checkRoot("open"); err != nil {
 		return nil, err
 	}
@@ -161,7 +162,9 @@ type fileReader struct {
 }
 
 // Read implements io.Reader.
-func (r *fileReader) Read(p []byte) (int, error) {
+func (r *fileReader) Read(p []byte) (int, error) { return r.s.down.read(r.readRange, p) }
+
+func (r *fileReader) readRange(p []byte) (int, error) {
 	if r.ctx.Err() != nil {
 		return 0, interrupted(r.ctx, "get", r.key)
 	}

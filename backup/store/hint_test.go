@@ -75,7 +75,7 @@ func read(t *testing.T, name string) string {
 
 // TestLocalDiskFails checks the hints for I/O errors of the store's disk, and of the disk with the source.
 func TestLocalDiskFails(t *testing.T) {
-	s, err := openFile(t.TempDir())
+	s, err := openFile(t.TempDir(), Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}

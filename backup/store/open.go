@@ -12,8 +12,9 @@ import (
 // Config has the location of a store, and access to it.
 type Config struct {
 	// URL is s3://bucket/prefix, file:///absolute/path, or an absolute path alone.
-	URL string
-	S3  S3Options
+	URL    string
+	S3     S3Options
+	Limits Limits
 }
 
 // S3Options are for s3:// URLs; the zero value is AWS with the SDK's own credential chain (environment,
@@ -67,14 +68,14 @@ func Open(ctx context.Context, cfg Config) (Store, error) {
 	case err != nil:
 		return nil, &Error{Op: "open", Kind: Invalid, Err: fmt.Errorf("store URL: %w", err)}
 	case at.dir == "":
-		return openS3(ctx, at.bucket, at.prefix, cfg.S3)
+		return openS3(ctx, at.bucket, at.prefix, cfg.S3, cfg.Limits)
 	case cfg.S3.ObjectLock != (ObjectLock{}):
 		return nil, &Error{
 			Op: "open", Kind: Unsupported,
 			Err: fmt.Errorf("%s: a directory cannot lock objects; object_lock needs an s3:// store", cfg.URL),
 		}
 	}
-	return openFile(at.dir)
+	return openFile(at.dir, cfg.Limits)
 }
 
 func (o S3Options) withDefaults() (S3Options, error) {

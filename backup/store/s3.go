@@ -27,7 +27,7 @@ type s3Store struct {
 
 var _ Store = (*s3Store)(nil)
 
-func openS3(ctx context.Context, bucket, prefix string, opts S3Options) (Store, error) {
+func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits Limits) (Store, error) {
 	invalid := func(err error) error {
 		return &Error{Op: "open", Kind: Invalid, Err: fmt.Errorf("s3 options: %w", err)}
 	}
@@ -35,7 +35,7 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options) (Store, 
 	if err != nil {
 		return nil, invalid(err)
 	}
-	transport, err := newTransport(opts)
+	transport, err := newTransport(opts, limits)
 	if err != nil {
 		return nil, invalid(err)
 	}

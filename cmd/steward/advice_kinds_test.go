@@ -24,6 +24,7 @@ var untypedAdvice = map[health.Kind]string{
 	health.HashUnknown:    "takes a database that is not hashed in 5 seconds",
 	"force-new-cluster":   "takes an etcd that this machine starts",
 	"kit-none":            "takes a master: TestMachinesKit",
+	"paused":              "typed in pause.txtar",
 	"tls":                 "takes a master: TestMachinesTLSCheck",
 	"alarm-other":         "no etcd raises another alarm",
 	"server-error":        "every error that an idle etcd reports is another finding",

@@ -55,6 +55,9 @@ func (k *Checkup) backup(ctx context.Context) *health.Backup {
 	}
 	k.setExpected(b)
 	summarize(b, l)
+	if p, err := r.Marks().Pause(ctx); err == nil && p.Holds(time.Now()) {
+		b.PausedUntil, b.PausedWhy = p.Until, "from "+p.Host+": "+p.Reason
+	}
 	b.WithoutKit = k.withoutKit(ctx, r)
 	b.Untrusted = slices.ContainsFunc(r.Documents().Ignored(),
 		func(o sealed.Ignored) bool { return strings.HasPrefix(o.Key, "coordination/verified/") })

@@ -23,6 +23,7 @@ type Config struct {
 	Encryption Encryption `yaml:"encryption"`
 	Trust      Trust      `yaml:"trust"`
 	Clusters   []Cluster  `yaml:"clusters"`
+	Limits     Limits     `yaml:"limits"`
 	Listen     string     `yaml:"listen"`
 	// ListenNames are further host names that the daemon answers to.
 	ListenNames []string  `yaml:"listen_names"`

@@ -95,6 +95,7 @@ func TestDefaults(t *testing.T) {
 		"listen":                             "127.0.0.1:7379 (default)", "listen_names": " (default)",
 		"listen_tls.cert": " (default)", "listen_tls.key": " (default)",
 		"listen_tls.token_file": " (default)", "listen_tls.client_ca": " (default)",
+		"limits.upload": "unlimited (default)", "limits.download": "unlimited (default)",
 		"log.level":  "info (default)",
 		"log.format": "text (default)",
 	}

@@ -87,6 +87,12 @@ func setLeaf(v reflect.Value, text string) error {
 			return err
 		}
 		*p = n
+	case *Rate:
+		n, err := parseRate(text)
+		if err != nil {
+			return err
+		}
+		*p = n
 	case *int:
 		n, err := strconv.ParseInt(text, 10, 32)
 		if err != nil {

@@ -30,6 +30,7 @@ type cluster struct {
 	name           string
 	cfg            *config.Cluster
 	storeCfg       store.Config
+	limits         store.Limits
 	etcd           snapshot.Cluster
 	recipients     []age.Recipient
 	identities     []age.Identity
@@ -62,7 +63,7 @@ type cluster struct {
 func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 	c := &cluster{
 		name: cl.Name, cfg: cl, spool: filepath.Join(cl.Snapshot.Spool, cl.Name),
-		wake: make(chan struct{}, 1), begun: make(chan struct{}),
+		wake: make(chan struct{}, 1), begun: make(chan struct{}), limits: cfg.Limits.OfStore(),
 	}
 	c.unencrypted, c.pagesCert = cfg.Encryption.None, cfg.ListenTLS.Cert
 	var err error
@@ -153,7 +154,7 @@ func (c *cluster) run(loop, work context.Context) {
 		r := &runner{
 			job: j, store: c.repo.Store(), holder: fmt.Sprintf("%s pid %d", c.host, os.Getpid()),
 			log: c.log.With("job", j.name), state: c.state.job(j.name), pulse: c.pulse, id: c.id(j.name),
-			work: work, after: c.requestObserve, now: wallNow,
+			work: work, after: c.requestObserve, now: wallNow, paused: c.readPause,
 		}
 		wg.Go(func() { r.loop(loop) })
 	}
@@ -205,7 +206,9 @@ func (c *cluster) open(loop context.Context) error {
 	if _, err := c.trust.Signer(); err != nil {
 		return err
 	}
-	st, err := store.Open(ctx, c.storeCfg)
+	limited := c.storeCfg // the recorder opens the store itself
+	limited.Limits = c.limits
+	st, err := store.Open(ctx, limited)
 	if err != nil {
 		return err
 	}

@@ -67,6 +67,8 @@ type runner struct {
 	demanded string           // the demands logged last
 	now      func() time.Time // wallNow, except in tests
 	after    func()           // called after every attempt
+	// paused reports within a limit whether ticks are postponed; nil means never.
+	paused func(ctx context.Context, limit time.Duration) bool
 }
 
 // span is the time between two ticks.
@@ -166,6 +168,12 @@ func (r *runner) runTick(ctx context.Context, at span) {
 		return
 	}
 	for failures := 0; ctx.Err() == nil; {
+		if r.isPaused(ctx) {
+			if !r.waitWithin(ctx, at, pausePoll) {
+				return
+			}
+			continue
+		}
 		o, until, err := r.attempt(ctx, claim{tick: tick, ttl: leaseFor(interval), done: r.job.done})
 		// Another daemon's lease is checked when it expires, and regularly before, since it can be released.
 		wait := min(max(interval/4, time.Second), heldRetry, max(until.Sub(r.now()), time.Second))

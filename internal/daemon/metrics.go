@@ -108,6 +108,7 @@ func (c *clusterState) collect(to sink) {
 	if c.renewal != nil {
 		gauge(to, mRenewalOK, truth(c.renewal().Failing.IsZero()))
 	}
+	c.pause.collect(to)
 	if c.maxAge > 0 {
 		gauge(to, mAgeLimit, c.maxAge.Seconds())
 	}

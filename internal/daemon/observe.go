@@ -25,6 +25,7 @@ func (c *cluster) observe(loop context.Context) {
 				c.storeFailed(err)
 			}
 			c.shareJobs(loop)
+			c.readPause(loop, pauseLimit)
 			due = time.Now().Add(every)
 			if c.changes != nil && c.changes.isBroken() {
 				due = time.Now().Add(min(every, observeBroken)) // the recorder fixes it soon

@@ -35,6 +35,7 @@ type clusterState struct {
 	storeErr  error         // of the last attempt
 	seen      bool          // the store was read
 	held      holding
+	pause     pauseState
 	jobs      map[string]*jobState
 	storeErrs map[string]uint64 // by kind
 	changes   *changesState     // nil if this daemon records no changes

@@ -56,6 +56,7 @@ func refusal(v *probe.View, command string) error {
 	case "backup create", "backup list", "backup verify", "doctor", "config show", "member list", "plan list",
 		"alarm list", "restore data-dir", "restore plan", "restore survivor", "backup kit":
 	case "tls check", "tls init", "tls issue", "tls recover", "tls rotate":
+	case "pause", "pause --end":
 	default:
 		return errors.New("this test does not know it")
 	}

@@ -36,6 +36,9 @@ type Backup struct {
 	VerifyProblem    string
 	VerifiedMaxAge   time.Duration // 0: 2 days
 
+	// PausedUntil is when the pause of scheduled jobs ends, and PausedWhy its host and reason; zero: none.
+	PausedUntil time.Time
+	PausedWhy   string
 	// WithoutKit is this machine's host name if it is a master, and has no node kit in the store.
 	WithoutKit string
 }
@@ -92,6 +95,12 @@ func (b backupJudge) judgeAll() {
 	}
 	if !b.Newest.IsZero() {
 		b.judgeVerification()
+	}
+	if b.PausedUntil.After(b.Now) {
+		b.add(Info, "paused", 0, Finding{
+			Text:     "scheduled jobs are paused for another " + span(b.PausedUntil.Sub(b.Now)),
+			Evidence: b.PausedWhy, Next: "steward pause --end",
+		})
 	}
 	if b.WithoutKit != "" { // no warning: a deployment tool may be able to set the machine up again
 		b.add(Info, "kit-none", 0, Finding{

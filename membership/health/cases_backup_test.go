@@ -140,6 +140,10 @@ var backupCases = []judgeCase{
 		[]finding{{Critical, "verify-failed", "", "block 3", "verify --all"}},
 	},
 	{
+		"a pause", func(in *Input) { in.Backup.PausedUntil, in.Backup.PausedWhy = in.Now.Add(time.Hour), "disks" },
+		[]finding{{Info, "paused", "", "disks", "pause --end"}},
+	},
+	{
 		"a master without a kit", func(in *Input) { in.Backup.WithoutKit = "node1" },
 		[]finding{{Info, "kit-none", "", "no kit of node1", "backup kit"}},
 	},

@@ -1,0 +1,52 @@
+package marks_test
+
+import (
+	"testing"
+	"time"
+
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/repo/sealed"
+)
+
+// TestForgedPause checks that only a pinned host can pause jobs, in its own name and for a bounded time.
+func TestForgedPause(t *testing.T) {
+	st, now := repotest.StoreOf(t), time.Now()
+	m1, m2, stranger := repotest.NewHost(t, "m1"), repotest.NewHost(t, "m2"), repotest.NewHost(t, "m3")
+	reader := trusting(t, st, m1.Policy(m2))
+	holds := func(what string, want bool) {
+		t.Helper()
+		if p, err := reader.Marks().Pause(t.Context()); err != nil || p.Holds(now) != want {
+			t.Errorf("%s: %+v, %v", what, p, err)
+		}
+	}
+	put := func(by repotest.Host, name string) {
+		t.Helper()
+		p := marks.Pause{Host: name, At: now, Until: now.Add(time.Hour), Reason: "disks"}
+		if err := trusting(t, st, by.Policy()).Marks().PutPause(t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	holds("no document", false)
+	put(m2, "m2")
+	holds("of a pinned host", true)
+	put(stranger, "m3")
+	holds("of a stranger", false)
+	put(m2, "m1")
+	holds("in the name of another host", false)
+
+	const key = "coordination/pause.json"
+	p := marks.Pause{Host: "m2", At: now, Until: now.Add(time.Hour)}
+	doc, err := sealed.Seal("pause", 1, p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	repotest.PutRaw(t, reader.Store(), key, doc)
+	holds("unsigned", false)
+	p.Until = now.Add(marks.PauseMax + time.Second)
+	if doc, err = trusting(t, st, m2.Policy()).Documents().Seal(key, "pause", 1, p); err != nil {
+		t.Fatal(err)
+	}
+	repotest.PutRaw(t, reader.Store(), key, doc)
+	holds("too long", false)
+}

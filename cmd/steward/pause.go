@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+func pauseCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "pause",
+		Usage:     "postpone scheduled jobs on all masters during maintenance",
+		ArgsUsage: "[REASON...]",
+		Description: `Run it on a master. Until the pause ends, no stewardd of the cluster starts a scheduled job. Running jobs finish, changes are
+still recorded, and commands still work. A job that was due runs after the pause. Without flags, the current pause is shown.
+
+   steward pause --for 1h replacing the disks
+   steward pause
+   steward pause --end`,
+		Flags: []cli.Flag{
+			&cli.GenericFlag{
+				Name: "for", Value: new(seconds), DefaultText: "none", Usage: "`DURATION` of the pause, at most 24h",
+			},
+			boolFlag("end", "end the pause now"),
+		},
+		Action: configured(pauseJobs),
+	}
+}
+
+func pauseJobs(ctx context.Context, s *session) error {
+	length, reason := s.Duration("for"), strings.TrimSpace(strings.Join(s.Args().Slice(), " "))
+	switch {
+	case s.IsSet("for") && s.Bool("end"):
+		return s.usage("--for and --end are mutually exclusive")
+	case s.IsSet("for") && (length < time.Second || length > marks.PauseMax):
+		return s.usage("--for %v: want between 1s and 24h", length)
+	case s.IsSet("for") != (reason != ""):
+		return fail.New(fail.Usage, errors.New("a pause needs both --for and a reason"),
+			"steward pause --for 1h replacing the disks")
+	}
+	r, err := s.intactRepository(ctx)
+	if err != nil {
+		return err
+	}
+	if _, ok := r.Identity(); !ok { // probably a typo: no daemon would see the pause
+		return fail.New(fail.Failed, fmt.Errorf("%s holds no backups of this cluster", r.Store()),
+			"check the store and the cluster's name: steward config show")
+	}
+	if s.IsSet("for") || s.Bool("end") {
+		now := time.Now()
+		err := r.Marks().PutPause(ctx, marks.Pause{Host: hostname(), At: now, Until: now.Add(length), Reason: reason})
+		if err != nil {
+			return err
+		}
+	}
+	p, err := r.Marks().Pause(ctx)
+	if err != nil {
+		return err
+	}
+	return s.printPause(p)
+}
+
+func (c *call) printPause(p marks.Pause) error {
+	var out struct {
+		Paused bool `json:"paused"`
+		*marks.Pause
+	}
+	if out.Paused = p.Holds(time.Now()); out.Paused {
+		out.Pause = &p
+	}
+	return c.answer(out, func(page *term.Page) {
+		if !out.Paused {
+			page.Line("Scheduled jobs are not paused.")
+			return
+		}
+		page.Line("Scheduled jobs are paused. Changes are still recorded.")
+		page.Fields("until", fmt.Sprintf("%s (%s left)", term.Time(p.Until), term.Age(time.Until(p.Until))),
+			"reason", p.Reason, "from", p.Host, "to end it", "steward pause --end")
+	})
+}

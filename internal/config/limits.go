@@ -1,0 +1,46 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+
+	"etcd-steward/backup/store"
+)
+
+// Limits bound the traffic between the store and stewardd's scheduled jobs, for each cluster. The change log
+// and the commands of steward are never limited.
+type Limits struct {
+	Upload   Rate `yaml:"upload"`
+	Download Rate `yaml:"download"`
+}
+
+// OfStore returns the limits in the form that store.Open takes.
+func (l Limits) OfStore() store.Limits {
+	return store.Limits{Upload: int64(l.Upload), Download: int64(l.Download)}
+}
+
+// A Rate is a number of bytes per second, written as in "20MiB/s". Zero is written "unlimited".
+type Rate Size
+
+// rateMin lets a job renew its lease in time beside its own transfers.
+const rateMin = 256 << 10
+
+func parseRate(text string) (Rate, error) {
+	if text == Rate(0).String() {
+		return 0, nil
+	}
+	size, perSecond := strings.CutSuffix(text, "/s")
+	n, err := ParseSize(size)
+	if !perSecond || err != nil || n < rateMin {
+		return 0, fmt.Errorf("invalid rate %q: want at least %v, as in 20MiB/s, or unlimited", text, Rate(rateMin))
+	}
+	return Rate(n), nil
+}
+
+// String returns the form that the configuration has.
+func (r Rate) String() string {
+	if r == 0 {
+		return "unlimited"
+	}
+	return Size(r).String() + "/s"
+}
