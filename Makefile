@@ -62,12 +62,12 @@ test-race:
 	@mkdir -p bin
 	go test -p $$(($$(nproc) + 1)) -count=1 -race -trimpath -vet=all -gcflags=go.etcd.io/bbolt/...=-d=checkptr=0 \
 	  -timeout 80m $(LONGEST) $$(go list ./... | grep -v -e $(LOAD) -e $(DRILLS)) | tee bin/test-race.log
-# The two longest tests in full, without the race detector, which would multiply their time. They use the CPU while the
-# others wait. The first one starts no server, so its result can be cached.
-FULL = -trimpath -timeout 40m -run '^(TestEveryFlipIsFound|TestExact)$$'
+# The longest tests in full, without the race detector, which would multiply their time. They use the CPU while the
+# others wait. The flips start no server, so their results can be cached.
+FULL = -trimpath -timeout 40m -run '^(TestEveryFlipIsFound|TestFlips|TestExact)$$'
 test-full:
 	@mkdir -p bin
-	nice -n 5 go test $(FULL) ./backup | tee bin/test-full.log
+	nice -n 5 go test $(FULL) ./backup ./backup/repo/envelope | tee bin/test-full.log
 	nice -n 5 go test -count=1 $(FULL) ./backup/rebuild | tee -a bin/test-full.log
 # Machines under 200 writes a second would starve the other tests. They run programs that have no race detector.
 LOAD = integration/tlsway

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"reflect"
 	"testing"
 	"time"
 
@@ -188,8 +189,9 @@ func same(t *testing.T, got, want sample) {
 	}
 	for i := range want.records {
 		g, w := &got.records[i], &want.records[i]
-		if d := cmp.Diff(w, g); d != "" {
-			t.Fatalf("record %d differs (-want +got):\n%s", i, d)
+		// cmp compares byte by byte through reflection, which takes minutes under the race detector.
+		if !reflect.DeepEqual(w, g) {
+			t.Fatalf("record %d differs (-want +got):\n%s", i, cmp.Diff(w, g))
 		}
 	}
 }

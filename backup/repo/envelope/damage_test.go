@@ -16,6 +16,8 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+
+	"etcd-steward/integration/lab"
 )
 
 const smallBlock = 32 << 10
@@ -28,11 +30,15 @@ func TestFlips(t *testing.T) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	content := mixed(seed, 3*smallBlock-777)
+	step := 1
+	if lab.Racing { // make test runs all flips without the race detector
+		step = 15
+	}
 	for name, to := range map[string][]age.Recipient{"plain": nil, "encrypted": {id.Recipient()}} {
 		t.Run(name, func(t *testing.T) {
 			stored, s := sealWith(t, content, Options{Recipients: to}, smallBlock)
 			opts := DecodeOptions{Identities: []age.Identity{id}, Workers: 1}
-			for i := range 1500 {
+			for i := 0; i < 1500; i += step {
 				at := rng.IntN(len(stored))
 				if i < 300 {
 					at = i // the header, the nonce, the first frame's header
