@@ -55,7 +55,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 	return &cli.App{
 		Name: "stewardd", Usage: "take, prune and verify backups of etcd on schedule",
 		Version:   version.Get().String(),
-		UsageText: "stewardd [--config FILE]\nstewardd check-config [--config FILE]",
+		UsageText: "stewardd [--config FILE]\nstewardd check-config|test-notify [--config FILE]",
 		Description: "SIGHUP reloads the configuration; an invalid one is ignored. " +
 			"SIGTERM stops the daemon within 35 s.\n" +
 			"The file must belong to root or to the user that runs this, and must not be readable by " +
@@ -90,7 +90,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 				Flags:  []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "as JSON"}},
 				Action: printVersion,
 			},
-			bootCommand(),
+			bootCommand(), testNotifyCommand(file), deliverCommand(),
 		},
 	}
 }

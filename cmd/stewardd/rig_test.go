@@ -34,7 +34,7 @@ import (
 const asDaemon = "STEWARDD_TEST_IS_DAEMON"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asDaemon) != "" || len(os.Args) > 1 && os.Args[1] == bootName {
+	if os.Getenv(asDaemon) != "" || len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
 		os.Exit(int(execute(os.Args, os.Stdout, os.Stderr)))
 	}
 	// These tests mostly wait for ticks and leases.

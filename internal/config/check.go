@@ -38,6 +38,7 @@ func (c *Config) check() Problems {
 	k.checkStore()
 	k.checkS3()
 	k.checkEncryption()
+	k.checkNotify()
 	for _, p := range c.Trust.pins() {
 		if _, err := trust.ParsePin(p.line); err != nil {
 			k.reject(p.field, "%v", err)

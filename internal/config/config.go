@@ -28,6 +28,7 @@ type Config struct {
 	// ListenNames are further host names that the daemon answers to.
 	ListenNames []string  `yaml:"listen_names"`
 	ListenTLS   ListenTLS `yaml:"listen_tls"`
+	Notify      Notify    `yaml:"notify"`
 	Log         Log       `yaml:"log"`
 
 	sources
@@ -76,6 +77,7 @@ type Cluster struct {
 	Prune        Prune     `yaml:"prune"`
 	Verify       Verify    `yaml:"verify"`
 	Health       Health    `yaml:"health"`
+	Ping         Ping      `yaml:"ping"`
 	Kit          Kit       `yaml:"kit"`
 	Renew        Renew     `yaml:"renew"`
 
@@ -174,6 +176,7 @@ type Log struct {
 // cluster. applyDefaults adds those that depend on the machine.
 var defaults = map[string]string{
 	"listen":                            "127.0.0.1:7379",
+	"notify.after":                      "1m",
 	"log.level":                         "info",
 	"log.format":                        "text",
 	"clusters[].dial_timeout":           "5s",

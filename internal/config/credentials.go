@@ -25,6 +25,8 @@ var credentialNames = map[string]string{
 	"clusters[].tls.cert":        "etcd-cert",
 	"clusters[].tls.key":         "etcd-key",
 	"clusters[].password_file":   "etcd-password",
+	"clusters[].ping.url_file":   pingCredential,
+	"notify.urls_file":           "notify-urls",
 	"listen_tls.cert":            "listen-cert",
 	"listen_tls.key":             "listen-key",
 	"listen_tls.token_file":      "listen-token",
@@ -63,6 +65,9 @@ func (r *resolver) applyCredentials() {
 				return // files of two sources do not fit each other
 			}
 			names = []string{name + "." + r.Clusters[i].Name, name}
+			if name == pingCredential && i > 0 {
+				names = names[:1]
+			}
 		}
 		for _, name := range names {
 			if file := filepath.Join(dir, name); !isBlank(file) {

@@ -86,7 +86,7 @@ func TestLinked(t *testing.T) {
 		"cmd/stewardd": {"k8s.io/api", "k8s.io/apimachinery", "k8s.io/client-go", module + "restore/kube"},
 		"cmd/steward": {
 			"k8s.io/client-go/kubernetes", "k8s.io/client-go/discovery", "k8s.io/kubectl",
-			module + "restore/kube/kubetest",
+			module + "restore/kube/kubetest", "github.com/nicholas-fedor/shoutrrr",
 		},
 	} {
 		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+program).Output()

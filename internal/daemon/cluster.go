@@ -57,6 +57,8 @@ type cluster struct {
 	begun   chan struct{} // closed when the recorder knows whether it needs a snapshot
 	health  *healthState  // nil if this daemon does not survey the members
 	members probe.Access
+
+	channels *channels
 }
 
 // prepare reads every file that the config names, so that errors are found before the config is used.
@@ -66,6 +68,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 		wake: make(chan struct{}, 1), begun: make(chan struct{}), limits: cfg.Limits.OfStore(),
 	}
 	c.unencrypted, c.pagesCert = cfg.Encryption.None, cfg.ListenTLS.Cert
+	c.channels = readChannels(cfg, cl)
 	var err error
 	if c.storeCfg, err = cfg.StoreConfig(); err != nil {
 		return nil, err
@@ -141,6 +144,7 @@ func (c *cluster) run(loop, work context.Context) {
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	c.startChannels(loop, work, &wg)
 	if c.health != nil {
 		wg.Go(func() { c.watch(loop) })
 	}
@@ -150,6 +154,7 @@ func (c *cluster) run(loop, work context.Context) {
 	if !c.connect(loop) {
 		return
 	}
+	c.channels.documents.Store(c.repo.Documents())
 	for _, j := range jobs {
 		r := &runner{
 			job: j, store: c.repo.Store(), holder: fmt.Sprintf("%s pid %d", c.host, os.Getpid()),

@@ -4,6 +4,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -102,15 +103,19 @@ func (s *supervisor) listenForSignals(ctx context.Context) error {
 	}
 }
 
-// Check returns an error if the daemon would not start with the config at path. It reads all files that the
-// config names.
+// Check returns an error if the daemon would not start with the config at path, or would ignore one of its
+// URLs. It reads all files that the config names.
 func Check(path string) error {
 	cfg, err := config.Load(path)
 	if err != nil {
 		return err
 	}
 	for i := range cfg.Clusters {
-		if _, err := prepare(cfg, &cfg.Clusters[i]); err != nil {
+		c, err := prepare(cfg, &cfg.Clusters[i])
+		if err == nil {
+			err = cmp.Or(c.channels.targetsErr, c.channels.pingErr)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -108,6 +108,9 @@ func (c *cluster) snapshot(ctx context.Context) error {
 	log.Info("backup done", "id", m.ID, "revision", m.Database.Revision, "keys",
 		m.Database.Keys, "bytes", m.Database.Size, "stored", m.Object.Size, "member", m.Source.MemberName,
 		"stream_seconds", m.Source.Seconds)
+	if c.channels.backedUp != nil {
+		c.channels.backedUp()
+	}
 	return nil
 }
 

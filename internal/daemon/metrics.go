@@ -105,6 +105,7 @@ func (c *clusterState) collect(to sink) {
 	for job, j := range c.jobs {
 		j.collect(to, job)
 	}
+	c.channels.collect(to)
 	if c.renewal != nil {
 		gauge(to, mRenewalOK, truth(c.renewal().Failing.IsZero()))
 	}

@@ -94,6 +94,7 @@ func TestMetricsContent(t *testing.T) {
 	s.setReload(true)
 	c := s.cluster("main")
 	c.keepRenewal("main", true)
+	c.channels.configure(&channels{pingErr: errors.New("invalid")}, "")
 	now := time.Now()
 	m := &manifest.Manifest{
 		ID:       object.NewSnapshotID(now.Add(-time.Minute)),

@@ -40,6 +40,7 @@ type clusterState struct {
 	storeErrs map[string]uint64 // by kind
 	changes   *changesState     // nil if this daemon records no changes
 	demands   *demands
+	channels  channelState
 	health    *healthState      // nil if this daemon does not survey the members
 	daemons   []marks.Daemon    // of all masters, from the store
 	renewal   func() status.Job // nil unless certificates are renewed automatically

@@ -1,0 +1,27 @@
+package main
+
+import (
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/internal/daemon"
+	"etcd-steward/internal/notify"
+)
+
+func testNotifyCommand(file cli.Flag) *cli.Command {
+	return &cli.Command{
+		Name: "test-notify", Usage: "send a test message to every notification URL",
+		Flags: []cli.Flag{file}, OnUsageError: usageError("stewardd test-notify --help"),
+		Action: func(c *cli.Context) error {
+			return daemon.SendTestMessage(c.Context, c.String("config"), c.App.Writer)
+		},
+	}
+}
+
+func deliverCommand() *cli.Command {
+	return &cli.Command{
+		Name: notify.ChildCommand, Hidden: true, Usage: "send the notification on standard input",
+		Action: func(c *cli.Context) error { return notify.Child(os.Stdin, c.App.Writer) },
+	}
+}

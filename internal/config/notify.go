@@ -1,0 +1,67 @@
+package config
+
+import (
+	"cmp"
+	"path/filepath"
+	"time"
+
+	"etcd-steward/internal/rootdir"
+)
+
+// Notify configures messages about critical problems. URLsFile has one URL per line. After is how long a
+// problem must last to be announced.
+type Notify struct {
+	URLsFile string   `yaml:"urls_file"`
+	After    Duration `yaml:"after"`
+}
+
+// Ping configures a dead man's switch. URLFile has the URL that is requested after each backup.
+type Ping struct {
+	URLFile string `yaml:"url_file"`
+}
+
+// pingCredential is not shared by several clusters: the backups of one would hide the failures of another.
+const pingCredential = "ping-url"
+
+// NotifyURLs returns the content of notify.urls_file; "" if none is configured. Load does not check this
+// file, so that it cannot stop backups.
+func (c *Config) NotifyURLs() (string, error) {
+	const field = "notify.urls_file"
+	if c.Notify.URLsFile == "" {
+		return "", nil
+	}
+	if err := c.checkSecret(secretFile{field: field, path: c.Notify.URLsFile}); err != nil {
+		return "", err
+	}
+	text, err := rootdir.ReadNamed(c.Notify.URLsFile, maxFile)
+	if err != nil {
+		return "", c.fileError(field, err)
+	}
+	return string(text), nil
+}
+
+// PingURL returns the content of the cluster's ping.url_file; "" if none is configured. Load does not check
+// this file either.
+func (cl *Cluster) PingURL() (string, error) {
+	url, err := cl.config.readSecret(cl.at+".ping.url_file", cl.Ping.URLFile)
+	return string(url), err
+}
+
+// NotifyState returns the file in which the daemon remembers which problems of the cluster it has announced.
+func (cl *Cluster) NotifyState() string {
+	return filepath.Join(cmp.Or(cl.config.serviceDir("STATE_DIRECTORY"), stateDir), "notify", cl.Name+".json")
+}
+
+// checkNotify never quotes a path, which may be a URL in the wrong place.
+func (c *checker) checkNotify() {
+	checkRange(c, "notify.after", c.Notify.After, shortest, Duration(time.Hour))
+	files := map[string]string{"notify.urls_file": c.Notify.URLsFile}
+	for _, cl := range c.Clusters {
+		files[cl.at+".ping.url_file"] = cl.Ping.URLFile
+	}
+	for field, path := range files {
+		if path != "" && !filepath.IsAbs(path) && c.origin(field).Kind == originFile {
+			c.reject(field, "want the absolute path of a file: URLs are secrets")
+		}
+	}
+}
