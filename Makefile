@@ -126,6 +126,8 @@ install: bin/steward bin/stewardd ## install what `make build` built below PREFI
 	install -Dm644 systemd/steward.tmpfiles $(DESTDIR)/usr/lib/tmpfiles.d/steward.conf
 	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/doc/etcd-steward systemd/steward.yaml.example systemd/10-kubespray.conf docs/*.md LICENSE
 	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/doc/etcd-steward/rbac docs/rbac/*.yaml
+	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/doc/etcd-steward/monitoring docs/monitoring/*
+	sed -i 's|/usr/local/share/doc/|$(PREFIX)/share/doc/|' $(DESTDIR)$(PREFIX)/share/doc/etcd-steward/monitoring/alerts.yaml
 	install -d $(addprefix $(DESTDIR)$(PREFIX)/share/,man/man8 bash-completion/completions zsh/site-functions fish/vendor_completions.d)
 	bin/steward man > $(DESTDIR)$(PREFIX)/share/man/man8/steward.8
 	bin/steward completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/steward

@@ -24,17 +24,8 @@ var heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
 // TestLinks: every link from one page of the project to another leads to a file, and to a heading of it, that
 // exist.
 func TestLinks(t *testing.T) {
-	pages, err := filepath.Glob("../../*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	docs, err := filepath.Glob("../../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	n := 0
-	for _, page := range append(pages, docs...) {
-		text := read(t, page)
+	for page, text := range pages(t) {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			if strings.Contains(m[1], "://") {
 				continue
@@ -75,12 +66,11 @@ func TestNamedTests(t *testing.T) {
 			}
 		}
 	}
-	pages, err := filepath.Glob("../../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	n := 0
-	for _, page := range pages {
+	for page := range pages(t) {
+		if !strings.Contains(page, "/docs/") {
+			continue
+		}
 		for _, name := range testName.FindAllString(read(t, page), -1) {
 			if n++; !have[name] {
 				t.Errorf("%s names %s, which does not exist", page, name)

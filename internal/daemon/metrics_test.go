@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"regexp"
@@ -14,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
-	"go.yaml.in/yaml/v3"
 
 	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/repo/manifest"
@@ -45,46 +43,6 @@ func TestMetricsDocumented(t *testing.T) {
 	}
 	if diff := cmp.Diff(exists, documented, cmpopts.EquateEmpty()); diff != "" {
 		t.Errorf("metrics (-exist +documented):\n%s", diff)
-	}
-}
-
-// TestAlerts: docs/alerts.yaml is a file of rules for Prometheus, which use metrics that exist.
-func TestAlerts(t *testing.T) {
-	text, err := os.ReadFile("../../docs/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var file struct {
-		Groups []struct {
-			Name  string
-			Rules []struct {
-				Alert, Expr, For    string
-				Labels, Annotations map[string]string
-			}
-		}
-	}
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	if err := d.Decode(&file); err != nil {
-		t.Fatal(err)
-	}
-	exists := map[string]bool{}
-	for _, d := range descs {
-		exists[descName.FindStringSubmatch(d.String())[1]] = true
-	}
-	rules := file.Groups[0].Rules
-	for _, r := range rules {
-		if r.Alert == "" || r.Expr == "" || r.Labels["severity"] == "" || r.Annotations["summary"] == "" {
-			t.Errorf("incomplete rule: %+v", r)
-		}
-		for _, name := range regexp.MustCompile(`steward_[a-z_]+`).FindAllString(r.Expr, -1) {
-			if !exists[name] {
-				t.Errorf("%s uses %s, which does not exist", r.Alert, name)
-			}
-		}
-	}
-	if len(rules) < 20 {
-		t.Errorf("only %d rules", len(rules))
 	}
 }
 

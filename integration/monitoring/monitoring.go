@@ -1,0 +1,113 @@
+// Package monitoring reads the rules and the dashboard in docs/monitoring for tests, and finds Prometheus.
+package monitoring
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"etcd-steward/integration/lab"
+)
+
+// Path returns the path of a file in docs/monitoring.
+func Path(name string) string { return filepath.Join(lab.Root(), "docs", "monitoring", name) }
+
+// Read returns the content of a file in docs/monitoring.
+func Read(t *testing.T, name string) []byte {
+	t.Helper()
+	text, err := os.ReadFile(Path(name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+// Program returns the path of prometheus or promtool. Without it the test is skipped, or fails in CI.
+func Program(t *testing.T, name string) string {
+	t.Helper()
+	lab.SkipShort(t)
+	cache, _ := os.UserCacheDir()
+	for _, file := range []string{filepath.Join(cache, "etcd-steward/prometheus/usr/bin", name), name} {
+		if path, err := exec.LookPath(file); err == nil {
+			return path
+		}
+	}
+	if os.Getenv("CI") == "" && !lab.Soaking() {
+		t.Skipf("%s is missing: run `make setup`", name)
+	}
+	t.Fatalf("%s is missing: run `make setup`", name)
+	return ""
+}
+
+// A Rule is an alert or a recording rule.
+type Rule struct {
+	Alert, Record, Expr, For string
+	Labels, Annotations      map[string]string
+}
+
+// Rules returns the rules of both files.
+func Rules(t *testing.T) (all []Rule) {
+	t.Helper()
+	for _, name := range []string{"alerts.yaml", "recording.yaml"} {
+		var file struct{ Groups []struct{ Rules []Rule } }
+		if err := yaml.Unmarshal(Read(t, name), &file); err != nil || len(file.Groups) == 0 {
+			t.Fatalf("%s has no rules: %v", name, err)
+		}
+		for _, g := range file.Groups {
+			all = append(all, g.Rules...)
+		}
+	}
+	return all
+}
+
+// A Query is one of a panel, or of a variable.
+type Query struct {
+	Panel        string // its title, or the variable's name
+	Expr         string
+	LegendFormat string
+}
+
+// panel has panels if it is a collapsed row.
+type panel struct {
+	Title   string
+	Targets []Query
+	Panels  []panel
+}
+
+// Queries returns the queries of the dashboard. That of a variable is converted to PromQL.
+func Queries(t *testing.T) (all []Query) {
+	t.Helper()
+	var dashboard struct {
+		Panels     []panel
+		Templating struct {
+			List []struct{ Name, Type, Query string }
+		}
+	}
+	if err := json.Unmarshal(Read(t, "dashboard.json"), &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	for left := dashboard.Panels; len(left) > 0; left = append(left[1:], left[0].Panels...) {
+		for _, q := range left[0].Targets {
+			q.Panel = left[0].Title
+			all = append(all, q)
+		}
+	}
+	if len(all) == 0 {
+		t.Fatal("the dashboard has no queries")
+	}
+	for _, v := range dashboard.Templating.List {
+		if m := labelValues.FindStringSubmatch(v.Query); m != nil {
+			all = append(all, Query{Panel: v.Name, Expr: m[1], LegendFormat: "{{" + m[2] + "}}"})
+		} else if v.Type == "query" {
+			t.Fatalf("variable %s: unsupported query %q", v.Name, v.Query)
+		}
+	}
+	return all
+}
+
+var labelValues = regexp.MustCompile(`^label_values\((.+), (\w+)\)$`)

@@ -1,0 +1,71 @@
+package daemon
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"etcd-steward/integration/monitoring"
+	"etcd-steward/membership/health"
+)
+
+// Parts of PromQL.
+var (
+	// notMetric matches functions, lists of labels, ranges, numbers, durations and keywords.
+	notMetric = regexp.MustCompile(`\b(by|on|ignoring) \([^)]*\)|\w+\(|\[[^]]*\]|\b\d[\w.]*|` +
+		`(^|[ (])(min|max|sum|and|or|unless|offset) `)
+	selector = regexp.MustCompile(`([a-zA-Z_][\w:]*)(?:\{([^}]*)\})?`)
+	matcher  = regexp.MustCompile(`(\w+)(?:=~|!~|!=|=)"([^"]*)"`)
+)
+
+// TestMonitoringMetrics checks that the rules and panels in docs/monitoring use only metrics, labels and
+// kinds of findings that exist.
+func TestMonitoringMetrics(t *testing.T) {
+	labelsOf := map[string][]string{"up": {"job"}}
+	for _, d := range descs {
+		labels := regexp.MustCompile(`variableLabels: \{([^}]*)\}`).FindStringSubmatch(d.String())[1]
+		labelsOf[descName.FindStringSubmatch(d.String())[1]] = strings.Split(labels, ",")
+	}
+	labelsOf["steward_changes_lag_seconds_bucket"] = labelsOf["steward_changes_lag_seconds"]
+	var queries []string
+	for _, r := range monitoring.Rules(t) {
+		if queries = append(queries, r.Expr); r.Record != "" {
+			level, _, _ := strings.Cut(r.Record, ":")
+			labelsOf[r.Record] = strings.Split(level, "_")
+		}
+	}
+	for _, q := range monitoring.Queries(t) {
+		queries = append(queries, q.Expr)
+	}
+	for _, q := range queries {
+		bare := notMetric.ReplaceAllString(notMetric.ReplaceAllString(q, " "), " ") // keywords share spaces
+		selectors := selector.FindAllStringSubmatch(bare, -1)
+		if len(selectors) == 0 {
+			t.Errorf("%s: no metric found", q)
+		}
+		for _, s := range selectors {
+			if labelsOf[s[1]] == nil {
+				t.Errorf("%s: metric %s does not exist", q, s[1])
+			}
+			for _, m := range matcher.FindAllStringSubmatch(s[2], -1) {
+				if !slices.Contains(labelsOf[s[1]], m[1]) {
+					t.Errorf("%s: %s has no label %s", q, s[1], m[1])
+				}
+				if s[1] == "steward_health_findings" && m[1] == "kind" {
+					checkKinds(t, m[2])
+				}
+			}
+		}
+	}
+}
+
+func checkKinds(t *testing.T, alternatives string) {
+	t.Helper()
+	for pattern := range strings.SplitSeq(alternatives, "|") {
+		matches := func(k health.Kind) bool { return regexp.MustCompile("^" + pattern + "$").MatchString(string(k)) }
+		if !slices.ContainsFunc(health.Kinds, matches) {
+			t.Errorf("no finding is of kind %s", pattern)
+		}
+	}
+}
