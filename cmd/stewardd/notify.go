@@ -1,11 +1,13 @@
 package main
 
 import (
+	"errors"
 	"os"
 
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/internal/daemon"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/notify"
 )
 
@@ -14,6 +16,10 @@ func testNotifyCommand(file cli.Flag) *cli.Command {
 		Name: "test-notify", Usage: "send a test message to every notification URL",
 		Flags: []cli.Flag{file}, OnUsageError: usageError("stewardd test-notify --help"),
 		Action: func(c *cli.Context) error {
+			if c.NArg() > 0 { // not quoted: it may be a URL
+				return fail.New(fail.Usage, errors.New("test-notify takes no arguments"),
+					"write the URLs to /etc/steward/credentials/notify-urls")
+			}
 			return daemon.SendTestMessage(c.Context, c.String("config"), c.App.Writer)
 		},
 	}

@@ -124,7 +124,8 @@ func TestPingHangs(t *testing.T) {
 	defer server.Close()
 	defer close(release)
 	d := r.start(settings{
-		name: "a", schedule: "* * * * * *", more: "  ping: {url_file: " + r.write("ping", server.URL, 0o600) + "}",
+		name: "a", schedule: "* * * * * *",
+		more: "  ping: {url_file: " + r.write("ping", server.URL, 0o600) + "}",
 	})
 	lab.Eventually(t, time.Minute, "three pings hang at once", func() error {
 		if len(pings) < 3 {
@@ -159,7 +160,8 @@ func TestNotifyCommands(t *testing.T) {
 		var out bytes.Buffer
 		err := app(&out, &out).RunContext(t.Context(), []string{"stewardd", c.command, "--config", config})
 		got := fmt.Sprint(&out, err, fail.HintOf(err))
-		if fail.ExitCode(err) != c.code || !strings.Contains(got, c.want) || strings.Contains(got, urlSecret) {
+		if fail.ExitCode(err) != c.code || !strings.Contains(got, c.want) ||
+			strings.Contains(got, urlSecret) {
 			t.Errorf("%s with %s: exit code %d: %s", c.command, c.url, fail.ExitCode(err), got)
 		}
 	}

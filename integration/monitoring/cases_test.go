@@ -16,7 +16,10 @@ var alertCases = []alertCase{
 	{"EtcdBackupMissing", "15m", "repository_backups 0", "repository_backups 0+1x15"},
 	{"EtcdBackupMissing", "15m", "store_up 0", "repository_backups 1"},
 	{"EtcdBackupDamaged", "0m", "verified_ok 0", "verified_ok 1"},
-	{"EtcdBackupUnverified", "1h", "verified_timestamp_seconds -260000", "verified_timestamp_seconds -250000"},
+	{
+		"EtcdBackupUnverified", "1h", "verified_timestamp_seconds -260000",
+		"verified_timestamp_seconds -250000",
+	},
 	{"EtcdBackupUnverified", "73h", "repository_backups 1", "repository_backups 0+1x73"},
 	{"EtcdDrillFailed", "0m", "drill_ok 0", "drill_ok 1"},
 	{

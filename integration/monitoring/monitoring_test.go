@@ -100,7 +100,9 @@ func TestRules(t *testing.T) {
 		}
 	}
 	for step, tests := range groups {
-		text, err := yaml.Marshal(object{"rule_files": files, "evaluation_interval": step.String(), "tests": tests})
+		text, err := yaml.Marshal(object{
+			"rule_files": files, "evaluation_interval": step.String(), "tests": tests,
+		})
 		file := filepath.Join(t.TempDir(), "cases.yaml")
 		if err := cmp.Or(err, os.WriteFile(file, text, 0o600)); err != nil {
 			t.Fatal(err)

@@ -63,8 +63,8 @@ func TestMonitoringMetrics(t *testing.T) {
 func checkKinds(t *testing.T, alternatives string) {
 	t.Helper()
 	for pattern := range strings.SplitSeq(alternatives, "|") {
-		matches := func(k health.Kind) bool { return regexp.MustCompile("^" + pattern + "$").MatchString(string(k)) }
-		if !slices.ContainsFunc(health.Kinds, matches) {
+		re := regexp.MustCompile("^" + pattern + "$")
+		if !slices.ContainsFunc(health.Kinds, func(k health.Kind) bool { return re.MatchString(string(k)) }) {
 			t.Errorf("no finding is of kind %s", pattern)
 		}
 	}

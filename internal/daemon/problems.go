@@ -76,7 +76,8 @@ func (c *clusterState) backupProblems(now time.Time) (all []notify.Problem, read
 	}
 	if d, failed := marks.StandingFailure(c.held.drills); failed {
 		all = append(all, notify.Problem{
-			Kind: kindDrill, Text: "a drill on " + d.Host + " has failed: " + d.Problem, Next: "steward health",
+			Kind: kindDrill, Text: "a drill on " + d.Host + " has failed: " + d.Problem,
+			Next: "steward health",
 		})
 	}
 	return all, true

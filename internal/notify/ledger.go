@@ -129,14 +129,14 @@ func (l ledger) claimNews(problems map[string]*tracked, host string, now time.Ti
 // settleNews releases the claims of a host, and records whether its news were sent.
 func (l ledger) settleNews(news []*tracked, host string, now time.Time, sent bool) {
 	for _, p := range news {
-		e := l[p.key()]
+		e := l[p.identifier()]
 		if sent {
 			e.setOpen(p.Phase == firm, now)
 		}
 		if e.Sender == host {
 			e.Sender, e.Claimed = "", time.Time{}
 		}
-		l[p.key()] = e
+		l[p.identifier()] = e
 	}
 }
 

@@ -176,7 +176,7 @@ func (n *Notifier) loadMemory(log *slog.Logger, now time.Time) {
 	kept := map[string]*tracked{}
 	for _, p := range n.Problems {
 		if p != nil {
-			p.counted, kept[p.key()] = now, p
+			p.counted, kept[p.identifier()] = now, p
 		}
 	}
 	n.Problems = kept

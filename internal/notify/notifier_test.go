@@ -228,8 +228,9 @@ func TestSenderDies(t *testing.T) {
 	m := c.all[0]
 	m.dead = true
 	m.Ledger = ledger{}
-	m.updateLedger(t.Context(), m.Options, c.now.Add(time.Minute), func(l ledger) {
-		l.claimNews(map[string]*tracked{noQuorum.key(): {Phase: firm}}, m.Host, c.now.Add(time.Minute), true)
+	at := c.now.Add(time.Minute)
+	m.updateLedger(t.Context(), m.Options, at, func(l ledger) {
+		l.claimNews(map[string]*tracked{noQuorum.identifier(): {Phase: firm}}, m.Host, at, true)
 	})
 	c.see(noQuorum)
 	c.pass(3)
@@ -256,7 +257,7 @@ func TestWithoutStore(t *testing.T) {
 	c.expect(chat, found)
 
 	c.see(noQuorum)
-	c.pass(2)
+	c.pass(3) // one more round, in which the others read that the message was sent
 	c.expect(chat, lost)
 	offline(true)
 	c.see()
@@ -273,7 +274,7 @@ func TestHostileLedger(t *testing.T) {
 	c := newMasters(t)
 	docs := c.documents(repotest.NewHost(t, "m1").Policy())
 	forged, err := docs.Seal(ledgerKey, ledgerKind, ledgerFormat, ledgerDocument{ledger{
-		noQuorum.key(): {Open: true, At: c.now, Seen: map[string]time.Time{"m9": c.now}},
+		noQuorum.identifier(): {Open: true, At: c.now, Seen: map[string]time.Time{"m9": c.now}},
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -341,12 +342,14 @@ func TestRateLimit(t *testing.T) {
 // TestMessage checks the example of the documentation, and the limits of a message.
 func TestMessage(t *testing.T) {
 	at := time.Date(2026, 3, 1, 3, 4, 5, 0, time.UTC)
-	full := Problem{Kind: "alarm-nospace", Subject: "m2", Text: "the database is full", Next: "steward nospace"}
+	full := noSpace
+	full.Next = "steward nospace"
 	got := compose("main", "m1", []*tracked{
 		{Problem: noQuorum, Phase: gone, Since: at.Add(-time.Hour), Ended: at.Add(-4 * time.Minute)},
 		{Problem: full, Phase: firm, Since: at},
 	})
-	if page, err := os.ReadFile("../../docs/NOTIFICATIONS.md"); err != nil || !strings.Contains(string(page), got) {
+	page, err := os.ReadFile("../../docs/NOTIFICATIONS.md")
+	if err != nil || !strings.Contains(string(page), got) {
 		t.Errorf("NOTIFICATIONS.md lacks this message (%v):\n%s", err, got)
 	}
 	hostile := strings.Repeat("ä\x1b[2J\n", 1000)

@@ -18,7 +18,7 @@ type Problem struct {
 	Next    string `json:"next,omitempty"`
 }
 
-func (p Problem) key() string { return p.Kind + "/" + shorten(p.Subject, maxName) }
+func (p Problem) identifier() string { return p.Kind + "/" + shorten(p.Subject, maxName) }
 
 // An Observation is the state of a cluster, as one daemon sees it.
 type Observation struct {
@@ -56,7 +56,7 @@ type tracked struct {
 func (m *memory) trackProblems(seen Observation, now time.Time, after time.Duration) {
 	present := map[string]bool{}
 	for _, p := range seen.Problems {
-		key := p.key()
+		key := p.identifier()
 		if present[key] {
 			continue
 		}
@@ -101,7 +101,7 @@ const (
 func compose(cluster, host string, news []*tracked) string {
 	news = slices.Clone(news)
 	slices.SortFunc(news, func(a, b *tracked) int {
-		return cmp.Or(cmp.Compare(a.Phase, b.Phase), cmp.Compare(a.key(), b.key()))
+		return cmp.Or(cmp.Compare(a.Phase, b.Phase), cmp.Compare(a.identifier(), b.identifier()))
 	})
 	var kinds []string
 	var body strings.Builder

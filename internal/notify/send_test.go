@@ -94,7 +94,8 @@ func TestSendMail(t *testing.T) {
 	if err := Send(t.Context(), targetOf(t, url), lost+"\n\ndetails"); err != nil {
 		t.Fatal(err)
 	}
-	if text := string(<-got); !strings.Contains(text, "Subject: "+lost) || !strings.Contains(text, "details") {
+	text := string(<-got)
+	if !strings.Contains(text, "Subject: "+lost) || !strings.Contains(text, "details") {
 		t.Errorf("got %q", text)
 	}
 }
