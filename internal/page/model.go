@@ -1,0 +1,150 @@
+package page
+
+import "time"
+
+// A Model is everything that the page shows. Its texts and numbers may be hostile: the page cleans, escapes
+// and bounds them.
+type Model struct {
+	Now           time.Time
+	Host, Version string
+	// Problem concerns the daemon as a whole; empty if there is none.
+	Problem  string
+	Clusters []Cluster
+}
+
+// A Cluster is one etcd cluster and its repository.
+type Cluster struct {
+	Name     string
+	Findings []Finding
+	// Backups is nil until the store was read.
+	Backups *Backups
+	// Survey is nil if the members were not surveyed.
+	Survey *Survey
+	// Plan is the unfinished plan; nil if there is none.
+	Plan         *Plan
+	Certificates []Certificate
+}
+
+// A Level says how urgent something is.
+type Level int
+
+// The levels, by urgency.
+const (
+	Good Level = iota
+	Info
+	Warning
+	Critical
+)
+
+// String returns the level as a word, which is also its CSS class.
+func (l Level) String() string {
+	return [...]string{"good", "info", "warning", "critical"}[min(max(l, Good), Critical)]
+}
+
+// A Finding is one problem, with evidence and the next steps.
+type Finding struct {
+	Level                  Level
+	Member, Text, Evidence string
+	Since                  time.Time // zero if unknown
+	// Next has the next steps, separated by "; ". Those that end in one of Commands get a button to copy it.
+	Next     string
+	Commands []string
+}
+
+// Backups is the content of a repository.
+type Backups struct {
+	Store string
+	Read  time.Time
+	Bytes int64
+	// Newest is the newest restore point; nil if nothing can be restored.
+	Newest    *Point
+	Snapshots []Snapshot
+	// Windows are the ranges in which every revision can be restored, Gaps those in which none can.
+	Windows, Gaps []Range
+	// Verifications and Drills are in order, the newest first.
+	Verifications, Drills []Check
+}
+
+// A Point is a restore point.
+type Point struct {
+	Revision int64
+	At       time.Time // when Revision was last known to be the newest
+	Snapshot Snapshot  // that the restore starts from
+}
+
+// A Snapshot is a full snapshot.
+type Snapshot struct {
+	ID       string
+	Revision int64
+	At       time.Time
+	Size     int64 // of the database; 0 if unknown
+	Damaged  bool
+}
+
+// A Range is a range of revisions, and the time that it covers.
+type Range struct {
+	First, Last int64
+	From, Until time.Time
+	Reason      string // of a gap
+}
+
+// A Check is a verification or a drill.
+type Check struct {
+	At         time.Time
+	Kind, Host string
+	OK         bool
+	Problem    string
+	Seconds    float64
+	// RestoreSeconds is how long it took until a restored etcd answered; 0 if the check started none.
+	RestoreSeconds float64
+}
+
+// A Survey is the state of the members.
+type Survey struct {
+	At       time.Time
+	Summary  string // "3 voters, 3 up, quorum 2"
+	NoQuorum bool
+	Members  []Member
+}
+
+// A Member is a member of the cluster. One that is not up has only a name and a role.
+type Member struct {
+	Name, Role, Version string
+	Up                  bool
+	Size, InUse, Quota  int64
+	Lag                 uint64 // committed entries that are not applied yet
+}
+
+// A Plan is the progress of a plan.
+type Plan struct {
+	ID, Title, Phase string
+	Changed          time.Time
+	Left             time.Duration // estimated; 0 if unknown
+	Steps            []Step
+}
+
+// A Step is one step of a plan.
+type Step struct {
+	Party, Text, Error string
+	State              StepState
+}
+
+// A StepState is the progress of a step, as the page names it.
+type StepState string
+
+// The states of a step.
+const (
+	Waiting StepState = "waiting"
+	Running StepState = "running"
+	Done    StepState = "done"
+	Failed  StepState = "failed"
+	Undoing StepState = "undoing"
+	Undone  StepState = "undone"
+)
+
+// A Certificate is a certificate in use.
+type Certificate struct {
+	Name, Where string
+	Expires     time.Time
+	Level       Level
+}
