@@ -17,6 +17,8 @@ type ListOptions struct {
 	Repo *repo.Repo
 	// Last is how many of the newest backups are shown in full; 0 means all.
 	Last int
+	// Catalog is a recent listing of Repo; nil means that List makes one.
+	Catalog *repo.Catalog
 }
 
 // Listing is the content of a repository, the newest backup first.
@@ -44,9 +46,12 @@ type Listing struct {
 // List returns what can be restored. It costs one listing, one or two small reads for every backup shown, and
 // one for every timeline with a change log. An unreadable manifest is a Problem of its backup, not an error.
 func List(ctx context.Context, o ListOptions) (*Listing, error) {
-	c, err := o.Repo.Catalog(ctx)
-	if err != nil {
-		return nil, err
+	var err error
+	c := o.Catalog
+	if c == nil {
+		if c, err = o.Repo.Catalog(ctx); err != nil {
+			return nil, err
+		}
 	}
 	l := &Listing{
 		Store: o.Repo.Store().String(), Cluster: o.Repo.Cluster(), Backups: []verify.Backup{},

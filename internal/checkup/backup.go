@@ -30,10 +30,16 @@ const (
 	reportTime = 50 * time.Millisecond
 )
 
-// backup returns the state of the backups. An unreachable store is a finding, not a failure.
 func (k *Checkup) backup(ctx context.Context) *health.Backup {
+	b, _ := k.Backups(ctx, nil)
+	return b
+}
+
+// Backups returns the state of the backups, and the newest trusted ones. It lists the store if the catalog is
+// nil. An unreachable store is a finding, not a failure; the listing is nil then.
+func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup, *backup.Listing) {
 	if k.Config.Store == "" {
-		return &health.Backup{}
+		return &health.Backup{}, nil
 	}
 	b := &health.Backup{Configured: true, Store: k.Config.Store}
 	r, err := k.Repo(ctx)
@@ -41,17 +47,17 @@ func (k *Checkup) backup(ctx context.Context) *health.Backup {
 	if err == nil {
 		daemons, _ := r.Marks().Daemons(ctx) // errors are reported below
 		k.daemons.Store(&daemons)
-		l, err = trustedBackups(ctx, r, listed)
+		l, err = trustedBackups(ctx, r, c, listed)
 		if err == nil && len(l.Backups) == 0 && l.Older > 0 { // forged backups must not hide good ones
-			l, err = trustedBackups(ctx, r, 0)
+			l, err = trustedBackups(ctx, r, c, 0)
 		}
 	}
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return k.noAnswer()
+		return k.noAnswer(), nil
 	case err != nil:
 		b.Err, b.Hint = err, k.Hint(err)
-		return b
+		return b, nil
 	}
 	k.setExpected(b)
 	summarize(b, l)
@@ -61,7 +67,7 @@ func (k *Checkup) backup(ctx context.Context) *health.Backup {
 	b.WithoutKit = k.withoutKit(ctx, r)
 	b.Untrusted = slices.ContainsFunc(r.Documents().Ignored(),
 		func(o sealed.Ignored) bool { return strings.HasPrefix(o.Key, "coordination/verified/") })
-	return b
+	return b, l
 }
 
 // withoutKit returns this machine's host name if it could store a node kit, and has stored none.
@@ -78,8 +84,8 @@ func (k *Checkup) withoutKit(ctx context.Context, r *repo.Repo) string {
 
 // trustedBackups lists the newest backups without those that the pinned keys show to be forged; last 0 means
 // all.
-func trustedBackups(ctx context.Context, r *repo.Repo, last int) (*backup.Listing, error) {
-	l, err := backup.List(ctx, backup.ListOptions{Repo: r, Last: last})
+func trustedBackups(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (*backup.Listing, error) {
+	l, err := backup.List(ctx, backup.ListOptions{Repo: r, Last: last, Catalog: c})
 	if err == nil {
 		l.Backups = slices.DeleteFunc(l.Backups,
 			func(row verify.Backup) bool { return !r.Trust().Decides(row.Signed) })

@@ -59,6 +59,7 @@ type cluster struct {
 	members probe.Access
 
 	channels *channels
+	shown    *pageReader
 }
 
 // prepare reads every file that the config names, so that errors are found before the config is used.
@@ -67,6 +68,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 		name: cl.Name, cfg: cl, spool: filepath.Join(cl.Snapshot.Spool, cl.Name),
 		wake: make(chan struct{}, 1), begun: make(chan struct{}), limits: cfg.Limits.OfStore(),
 	}
+	c.shown = newPageReader(c, cfg)
 	c.unencrypted, c.pagesCert = cfg.Encryption.None, cfg.ListenTLS.Cert
 	c.channels = readChannels(cfg, cl)
 	var err error
@@ -163,6 +165,7 @@ func (c *cluster) run(loop, work context.Context) {
 		}
 		wg.Go(func() { r.loop(loop) })
 	}
+	wg.Go(func() { c.shown.run(loop) })
 	c.observe(loop)
 }
 

@@ -36,7 +36,7 @@ func TestPagesAnswerToOwnNames(t *testing.T) {
 		"evil.example:7379": 403, "localhost.evil.example": 403, "127.0.0.1.evil.example:7379": 403,
 		"evil.example": 403, ":7379": 403,
 	} {
-		for _, page := range []string{"/status", status.Path, "/metrics", "/healthz", "/readyz"} {
+		for _, page := range []string{"/", "/status", status.Path, "/metrics", "/healthz", "/readyz"} {
 			r := httptest.NewRequest(http.MethodGet, page, nil)
 			r.Host = host
 			w := httptest.NewRecorder()

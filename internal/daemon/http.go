@@ -15,10 +15,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/page"
 	"etcd-steward/internal/status"
 )
 
-// server serves /healthz, /readyz, /status, /status.json and /metrics. A reload can change its address.
+// server serves /, /healthz, /readyz, /status, /status.json and /metrics. A reload can change its address.
 type server struct {
 	handler http.Handler
 	names   atomic.Pointer[[]string] // accepted besides this machine's own
@@ -40,6 +41,7 @@ func newServer(s *state, p *pulse, log *slog.Logger) *server {
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		writeReasons(w, s.notReady(time.Now()))
 	})
+	mux.Handle("GET /{$}", page.Handler(s.pageModel))
 	mux.HandleFunc("GET /status", s.statusPage)
 	mux.HandleFunc("GET "+status.Path, s.statusJSON)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.registry(),

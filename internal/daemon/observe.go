@@ -51,10 +51,12 @@ func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*m
 	ctx, cancel := context.WithTimeout(loop, observeLimit)
 	defer cancel()
 	c.applySigners(ctx)
+	began := time.Now()
 	catalog, err := c.repo.Catalog(ctx)
 	if err != nil {
 		return last, err
 	}
+	defer c.shown.offer(catalog, began)
 	backups := catalog.Backups()
 	if c.changes != nil {
 		c.removeMetDemands(ctx, catalog)

@@ -41,6 +41,7 @@ type clusterState struct {
 	changes   *changesState     // nil if this daemon records no changes
 	demands   *demands
 	channels  channelState
+	shown     *pageState
 	health    *healthState      // nil if this daemon does not survey the members
 	daemons   []marks.Daemon    // of all masters, from the store
 	renewal   func() status.Job // nil unless certificates are renewed automatically
@@ -81,7 +82,7 @@ func (s *state) cluster(name string) *clusterState {
 	if c == nil {
 		c = &clusterState{
 			recorder: make(chan struct{}, 1), jobs: map[string]*jobState{},
-			storeErrs: map[string]uint64{}, demands: newDemands(),
+			storeErrs: map[string]uint64{}, demands: newDemands(), shown: newPageState(),
 		}
 		s.clusters[name] = c
 	}

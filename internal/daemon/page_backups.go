@@ -1,0 +1,153 @@
+package daemon
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/verify"
+	"etcd-steward/internal/page"
+)
+
+// pageBackups is a repository as the page shows it.
+type pageBackups struct {
+	page.Backups
+	// growing is the window that the recorder of timeline extends; nil if the log does not lead to its end.
+	growing  *page.Range
+	timeline object.Timeline
+}
+
+// newPageBackups converts a listing. newestID names its newest good backup, and is empty if there is none.
+func newPageBackups(l *backup.Listing, c datedCatalog, newestID string) *pageBackups {
+	b := &pageBackups{Backups: page.Backups{Store: l.Store, Read: c.at, Bytes: l.Bytes}}
+	for _, e := range c.Backups()[:l.Older] { // known by their names only
+		b.Snapshots = append(b.Snapshots,
+			page.Snapshot{ID: string(e.ID), Revision: int64(e.Revision), At: e.Time()})
+	}
+	var newest verify.Backup
+	for _, row := range l.Backups {
+		s := page.Snapshot{
+			ID: string(row.ID), Revision: int64(row.Revision), At: row.Time, Size: row.Size,
+			Damaged: !row.Good(),
+		}
+		if b.Snapshots = append(b.Snapshots, s); s.ID == newestID {
+			newest, b.Newest = row, &page.Point{Revision: s.Revision, At: s.At, Snapshot: s}
+		}
+		if row.Verified != nil {
+			b.Verifications = append(b.Verifications, verificationCheck(row.Verified))
+		}
+	}
+	slices.SortStableFunc(b.Verifications, func(a, b page.Check) int { return b.At.Compare(a.At) })
+	for _, w := range l.AnyMoment.Windows {
+		b.addWindow(w, newest, l.AnyMoment)
+	}
+	for _, g := range l.AnyMoment.Gaps {
+		b.Gaps = append(b.Gaps, gapRange(g, l.AnyMoment.Windows, c.at))
+	}
+	return b
+}
+
+// addWindow adds a window. If it holds the newest backup, the newest restore point moves to its end.
+func (b *pageBackups) addWindow(w backup.MomentWindow, newest verify.Backup, all *backup.AnyMoment) {
+	r := page.Range{First: int64(w.From), Last: int64(w.To), From: w.FromTime, Until: w.Until}
+	if r.Until.After(b.Read.Add(maxSkew)) || r.Until.Before(r.From) {
+		r.Until = r.From // a wrong clock must not make a restore point look fresh
+	}
+	current := b.Newest != nil && slices.Contains(w.Snapshots, newest.ID)
+	damaged := slices.ContainsFunc(w.Verified,
+		func(v marks.VerifiedRange) bool { return !v.OK && v.Last > newest.Revision })
+	switch {
+	case current && damaged:
+		r.Last, r.Until = b.Newest.Revision, b.Newest.At
+		b.Gaps = append(b.Gaps, page.Range{
+			First: r.Last + 1, Last: int64(w.To), From: r.Until, Until: b.Read,
+			Reason: "a verification found damage in the change log",
+		})
+	case current:
+		if b.Newest.Revision = r.Last; r.Until.After(b.Newest.At) {
+			b.Newest.At = r.Until
+		}
+		if !slices.ContainsFunc(all.Recorded,
+			func(t backup.RecordedThrough) bool { return t.Timeline == w.Timeline && t.Through > w.To }) {
+			b.growing, b.timeline = &r, w.Timeline
+		}
+	}
+	if w.Segments > 0 { // else it is a snapshot alone
+		b.Windows = append(b.Windows, r)
+	}
+}
+
+// gapRange dates a gap by the windows beside it. Without a later window it lasts until now.
+func gapRange(g backup.MomentGap, windows []backup.MomentWindow, now time.Time) page.Range {
+	r := page.Range{
+		First: int64(g.From), Last: int64(g.To), From: now, Until: now,
+		Reason: cmp.Or(g.Reason, "not recorded"),
+	}
+	for _, w := range windows {
+		switch {
+		case w.Timeline != g.Timeline:
+		case w.To+1 == g.From:
+			r.From = cmp.Or(w.Until, w.FromTime)
+		case w.From == g.To+1:
+			r.Until = w.FromTime
+		}
+	}
+	return r
+}
+
+// extendedBy returns the backups with the changes that this daemon's recorder has stored since the listing.
+func (b *pageBackups) extendedBy(s record.Status) page.Backups {
+	out := b.Backups
+	if b.growing == nil || s.Timeline != b.timeline || int64(s.Through) < b.Newest.Revision ||
+		!s.ThroughTime.After(b.Newest.At) {
+		return out
+	}
+	out.Newest = &page.Point{Revision: int64(s.Through), At: s.ThroughTime, Snapshot: b.Newest.Snapshot}
+	grown := *b.growing
+	grown.Last, grown.Until = int64(s.Through), s.ThroughTime
+	out.Windows = slices.DeleteFunc(slices.Clone(b.Windows),
+		func(r page.Range) bool { return r == *b.growing })
+	out.Windows = append(out.Windows, grown)
+	return out
+}
+
+// unbrokenSince returns the status of this daemon's recorder if it has seen no gap since t and lacks no
+// snapshot. It does not use the mark of another recorder, whose gaps this daemon does not see.
+func (c *changesState) unbrokenSince(t time.Time, pending []demand) record.Status {
+	if slices.ContainsFunc(pending, func(d demand) bool { return d.revision > 0 }) {
+		return record.Status{}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.broken == "" && c.lastGap.Before(t) {
+		return c.statusLocked()
+	}
+	return record.Status{}
+}
+
+func verificationCheck(v *marks.Verification) page.Check {
+	c := page.Check{
+		At: v.At, Kind: "verification", Host: v.Host, OK: v.OK, Problem: v.Problem, Seconds: v.Seconds,
+	}
+	switch v.Level {
+	case marks.LevelBytes:
+		c.Kind = "checksum"
+	case marks.LevelDeep: // its own RestoreSeconds leave out the download
+		c.Kind, c.RestoreSeconds = "deep verification", v.Seconds
+	}
+	return c
+}
+
+func drillChecks(drills []marks.Drill) (all []page.Check) {
+	for _, d := range drills {
+		all = append(all, page.Check{
+			At: d.At, Kind: "drill", Host: d.Host, OK: d.OK, Problem: d.Problem, Seconds: d.Seconds,
+			RestoreSeconds: d.RestoreSeconds,
+		})
+	}
+	return all
+}
