@@ -32,6 +32,8 @@ type Listing struct {
 	AnyMoment *AnyMoment `json:"any_moment"`
 	// Older counts the backups that are not shown.
 	Older int `json:"older"`
+	// OlderIDs are their IDs.
+	OlderIDs []object.SnapshotID `json:"-"`
 	// Timelines counts the timelines of all backups.
 	Timelines int `json:"timelines"`
 	// Forged are the first of ForgedCount segments that are ignored because no trusted host has signed them.
@@ -70,6 +72,9 @@ func List(ctx context.Context, o ListOptions) (*Listing, error) {
 	if o.Last > 0 && len(backups) > o.Last {
 		l.Older = len(backups) - o.Last
 		older, backups = backups[:l.Older], backups[l.Older:]
+	}
+	for _, e := range older {
+		l.OlderIDs = append(l.OlderIDs, e.ID)
 	}
 	l.Backups = make([]verify.Backup, len(backups))
 	err = point.Each(ctx, backups, func(ctx context.Context, i int, e repo.Entry) (err error) {

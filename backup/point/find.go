@@ -20,6 +20,9 @@ const Newest object.SnapshotID = "newest"
 // ErrNone is returned for a repository without backups.
 var ErrNone = errors.New("no backup found")
 
+// ErrNoSuchID is returned for an abbreviated ID that no backup has.
+var ErrNoSuchID = errors.New("no backup ID begins with")
+
 // idPrefix matches the beginning of an ID, of at least four characters: they change every twelve days.
 var idPrefix = regexp.MustCompile(`^[0-7][0-9A-HJKMNP-TV-Z]{3,25}$`)
 
@@ -78,7 +81,7 @@ func completeID(c *repo.Catalog, prefix object.SnapshotID) (object.SnapshotID, e
 	}
 	switch len(found) {
 	case 0:
-		return "", fail.New(fail.Usage, fmt.Errorf("no backup ID begins with %q", prefix),
+		return "", fail.New(fail.Usage, fmt.Errorf("%w %q", ErrNoSuchID, prefix),
 			"steward backup list --all")
 	case 1:
 		return object.SnapshotID(found[0]), nil

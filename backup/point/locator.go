@@ -177,9 +177,8 @@ func (l *locator) byRevision(ctx context.Context) (*Located, error) {
 				names = append(names, w.Timeline.String())
 			}
 			return nil, fail.Refused(
-				fmt.Errorf("revision %d is ambiguous: it exists on the timelines %s, with different data",
-					rev,
-					strings.Join(names, ", ")),
+				fmt.Errorf("revision %d is %w: it exists on the timelines %s, with different data",
+					rev, cover.ErrAmbiguous, strings.Join(names, ", ")),
 				"choose one: --timeline "+names[len(names)-1]+" (`steward backup list` describes them)")
 		}
 	}

@@ -37,6 +37,8 @@ type Backup struct {
 	Verified    *marks.Verification `json:"verified,omitempty"`
 	LockedUntil time.Time           `json:"locked_until,omitzero"`
 	Signed      trust.Verdict       `json:"signed"` // who signed the manifest
+	// Stores are the names of the stores in which it is good, if several were listed.
+	Stores []string `json:"stores,omitempty"`
 	// Compact is the beginning of the snapshot's own history; cover.Unknown if its manifest is unreadable.
 	Compact object.Revision `json:"-"`
 	// Unreadable is set if the store does not return the manifest's bytes.

@@ -26,6 +26,8 @@ var untypedAdvice = map[health.Kind]string{
 	"kit-none":            "takes a master: TestMachinesKit",
 	"paused":              "typed in pause.txtar",
 	"tls":                 "takes a master: TestMachinesTLSCheck",
+	"copy-store":          "takes a copy: copies.txtar",
+	"copy-lag":            "takes a copy: copies.txtar",
 	"alarm-other":         "no etcd raises another alarm",
 	"server-error":        "every error that an idle etcd reports is another finding",
 	"version-bug":         "the lab has the newest patch versions",

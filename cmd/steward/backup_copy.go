@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/term"
@@ -22,17 +23,11 @@ func backupCopyCommand() *cli.Command {
 		Description: `Copies all backups and the change log, or only the named backups. Nothing is decrypted, so no identity is needed. Every object is verified
 before and after it is copied. Objects that the second store already has are skipped, so an interrupted copy can be repeated.
 If the second store is on another S3 server, describe that with the --to-s3-... flags. Its keys come from its profile.
+For a copy on a schedule, see docs/COPIES.md.
 
    steward backup copy --to /mnt/usb/backups
    steward backup copy --to s3://elsewhere/backups --to-s3-endpoint https://s3.example.org --to-s3-profile elsewhere`,
-		Flags: []cli.Flag{
-			textFlag("to", "`URL` of the second store"),
-			boolFlag("all", "copy every backup (the default without IDs)"),
-			textFlag("to-s3-endpoint", "`URL` of the second S3 server"),
-			textFlag("to-s3-region", "`REGION` of the second bucket"),
-			textFlag("to-s3-ca-file", "`FILE` with the only authorities to trust for the second S3 server"),
-			textFlag("to-s3-profile", "`PROFILE` with its keys in the shared AWS files"),
-		},
+		Flags:  append(targetFlags(), boolFlag("all", "copy every backup (the default without IDs)")),
 		Action: configured(backupCopy),
 	}
 }
@@ -50,14 +45,7 @@ func backupCopy(ctx context.Context, s *session) error {
 	if o.From, err = s.repository(ctx); err != nil {
 		return err
 	}
-	target, err := s.copyTarget(ctx)
-	if err != nil {
-		return err
-	}
-	if target.String()+"/"+o.From.Cluster() == o.From.Store().String() {
-		return s.usage("--to %s is the store to copy from", target)
-	}
-	if o.To, err = s.openRepository(ctx, target, o.From.Cluster()); err != nil {
+	if o.To, err = targetRepository(ctx, s, o.From); err != nil {
 		return err
 	}
 	o.Progress = s.bars.Update
@@ -72,15 +60,36 @@ func backupCopy(ctx context.Context, s *session) error {
 		term.Counted(out.Failed, "backup", "backups"), logSegments(out.Changes.Failed))
 }
 
-// copyTarget opens the second store, with the settings of the first one unless another server is named.
-func (s *session) copyTarget(ctx context.Context) (store.Store, error) {
-	sc := store.Config{URL: s.String("to")}
-	if first, err := s.cfg.StoreConfig(); err == nil && !s.IsSet("to-s3-endpoint") &&
-		!s.IsSet("to-s3-profile") {
-		sc.S3 = first.S3
+// targetFlags describe the store that a command writes to, beside the one that it reads.
+func targetFlags() []cli.Flag {
+	return []cli.Flag{
+		textFlag("to", "`URL` of the second store, or the name of a configured one"),
+		textFlag("to-s3-endpoint", "`URL` of the second S3 server"),
+		textFlag("to-s3-region", "`REGION` of the second bucket"),
+		textFlag("to-s3-ca-file", "`FILE` with the only authorities to trust for the second S3 server"),
+		textFlag("to-s3-profile", "`PROFILE` with its keys in the shared AWS files"),
 	}
-	if store.Directory(sc.URL) != "" {
-		sc.S3 = store.S3Options{}
+}
+
+// targetRepository opens the cluster's repository in the store of targetFlags. A URL gets the settings of the
+// store in use unless another server is named.
+func targetRepository(ctx context.Context, s *session, from *repo.Repo) (*repo.Repo, error) {
+	source, err := s.cfg.StoreConfig()
+	if err != nil {
+		return nil, err
+	}
+	sc, named, err := s.cfg.Stores().NamedStore(s.String("to"))
+	if err != nil {
+		return nil, err
+	}
+	if !named {
+		sc.URL = s.String("to")
+		if !s.IsSet("to-s3-endpoint") && !s.IsSet("to-s3-profile") && store.Directory(sc.URL) == "" {
+			sc.S3 = source.S3
+		}
+	}
+	if s.IsSet("to-s3-profile") {
+		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.SessionToken = "", "", ""
 	}
 	for flag, field := range map[string]*string{
 		"to-s3-endpoint": &sc.S3.Endpoint, "to-s3-region": &sc.S3.Region, "to-s3-ca-file": &sc.S3.CAFile,
@@ -94,7 +103,11 @@ func (s *session) copyTarget(ctx context.Context) (store.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--to: %w", err)
 	}
-	return st, nil
+	if st.String()+"/"+from.Cluster() == from.Store().String() &&
+		(store.Directory(sc.URL) != "" || sc.S3.Endpoint == source.S3.Endpoint) {
+		return nil, s.usage("--to %s is the store to copy from", st)
+	}
+	return s.openRepository(ctx, st, from.Cluster())
 }
 
 func copyPage(p *term.Page, out *backup.Copied) {

@@ -51,6 +51,9 @@ func backupExport(ctx context.Context, s *session) error {
 	case o.To == "-":
 		o.Stream, o.To = s.stdout, ""
 	}
+	if err := fallBack(ctx, s, at); err != nil {
+		return err
+	}
 	if o.Identities, o.Scratch, o.Repo, err = s.forReading(ctx); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -28,7 +29,7 @@ func backupListCommand() *cli.Command {
 		Usage:   "list what can be restored",
 		Description: `Lists the newest backups first. VERIFIED shows the level of the last verification (bytes, database, deep) and its age.
 If changes are recorded, a second table shows the ranges in which any revision or time can be restored (--to-revision, --to-time), and the gaps between
-them. Exits with 3 if there is nothing to restore from.
+them. If copies are configured, their backups are listed too, and IN names the stores that have each. Exits with 3 if there is nothing to restore from.
 
    steward backup list
    steward backup list --all -o wide`,
@@ -52,6 +53,9 @@ func backupList(ctx context.Context, s *session) error {
 		last = 0
 	case last < 1:
 		return s.usage("--last %d: want 1 or more", last)
+	}
+	if len(s.cfg.Stores().Spares()) > 0 {
+		return listMerged(ctx, s, last)
 	}
 	r, err := s.repository(ctx)
 	if err != nil {
@@ -91,8 +95,12 @@ func backupTable(p *term.Page, l *backup.Listing, now time.Time) {
 	if len(l.Backups) == 0 {
 		return
 	}
-	t := term.NewTable("id", "time", "+>age", ">revision", "+>size", "+>stored", "+>keys", "+etcd",
-		"+timeline", "verified", "+signed by", "+locked until", "problem", "+made from")
+	when, age := "time", "+>age"
+	if slices.ContainsFunc(l.Backups, func(b verify.Backup) bool { return len(b.Stores) > 0 }) {
+		when, age = "+time", ">age" // to make room for the stores
+	}
+	t := term.NewTable("id", when, age, ">revision", "+>size", "+>stored", "+>keys", "+etcd",
+		"+timeline", "verified", "+signed by", "+locked until", "problem", "+made from", "~in")
 	for _, b := range l.Backups {
 		size, keys, timeline, locked, problem := "", "", "", "", ""
 		if b.Size > 0 {
@@ -113,7 +121,8 @@ func backupTable(p *term.Page, l *backup.Listing, now time.Time) {
 		}
 		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
 			keys,
-			b.EtcdVersion, timeline, lastVerified(b.Verified, now), b.Signed, locked, problem, b.MadeFrom)
+			b.EtcdVersion, timeline, lastVerified(b.Verified, now), b.Signed, locked, problem, b.MadeFrom,
+			strings.Join(b.Stores, ", "))
 	}
 	p.Table(t)
 }

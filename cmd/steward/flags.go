@@ -61,7 +61,7 @@ type setting struct {
 var settings = []setting{
 	{
 		"store", "store", "STEWARD_STORE", everywhere,
-		"`URL` of the store: s3://bucket/prefix, or a directory's absolute path", textFlag,
+		"`URL` of the store: s3://bucket/prefix, a directory's absolute path, or the name of a copy", textFlag,
 	},
 	{
 		"s3-endpoint", "s3.endpoint", "STEWARD_S3_ENDPOINT", anyStore, "`URL` of an S3 server other than AWS",

@@ -117,6 +117,10 @@ func restoreDataDir(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	if s.cfg.Stores().CopyInUse() != "" {
+		defer s.note("restored from a copy: once etcd runs and the first store answers, type: %s",
+			adoptAfterCopy)
+	}
 	return s.answer(res, res.Print)
 }
 
@@ -171,6 +175,11 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 	if o.Identities, err = s.identitiesOrAsk(ctx); err != nil || o.File != "" {
 		return o, err
 	}
+	s.typedIdentities = o.Identities
+	if err := fallBack(ctx, s, o.Point); err != nil {
+		return o, err
+	}
+	o.CommonArgs = s.commonArgs()
 	o.Repo, err = s.repository(ctx)
 	return o, err
 }

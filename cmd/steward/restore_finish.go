@@ -81,6 +81,10 @@ func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconc
 		item("On "+party+", when it is back (until then, one failure less is tolerated):",
 			f.restoreCommand("run"))
 	}
+	if f.cfg.Stores().CopyInUse() != "" {
+		item("Once the first store answers, on one master (until then, stewardd stores no backup):",
+			adoptAfterCopy)
+	}
 	if others := otherClients(host.Detect("/"), f.basis); others != "" {
 		item("Start or restart " + others + ".")
 		item("Then restart their controller managers and schedulers.")

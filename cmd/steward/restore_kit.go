@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/kit"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/kits"
@@ -50,7 +51,12 @@ With --map, the kit is rewritten for other names and addresses. The command is t
 			listFlag("signed", "`FILES` with the certificates for the signing requests of an earlier run"),
 			dryRunFlag(), spoolFlag(), stateFlag(),
 		},
-		Action: configured(restoreKit),
+		Action: configured(func(ctx context.Context, s *session) error {
+			if err := fallBack(ctx, s, point.Point{}); err != nil {
+				return err
+			}
+			return restoreKit(ctx, s)
+		}),
 	}
 }
 

@@ -96,6 +96,9 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 	if err := checkPlanFlags(s); err != nil {
 		return err
 	}
+	if err := choosePlanStore(ctx, s); err != nil {
+		return err
+	}
 	r, err := planRestore(ctx, s, single)
 	if err != nil {
 		return err
@@ -204,6 +207,9 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 // slow.
 func (r *restoration) completeBasis(ctx context.Context, o restore.Options) error {
 	r.basis.Recipients = encryptAsBefore(r.session, r.point.Located().Snapshot.Object.Recipients)
+	if r.fellBack != "" {
+		r.warn("%s", r.fellBack)
+	}
 	if err := r.checkOld(ctx); err != nil {
 		return err
 	}

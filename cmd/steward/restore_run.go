@@ -104,6 +104,9 @@ func restoreRun(ctx context.Context, s *session) error {
 
 // joinRestore is joinPlan for the restore that is in progress, or the one that the argument names.
 func joinRestore(ctx context.Context, s *session) (*joined, error) {
+	if err := followPlan(ctx, s); err != nil {
+		return nil, err
+	}
 	id, err := restoreInProgress(ctx, s)
 	if err != nil {
 		return nil, err
@@ -192,7 +195,12 @@ func restoreStatusCommand() *cli.Command {
 	c := planStatusCommand()
 	c.Usage = "show the progress of the restore on all masters"
 	c.Description = "The same as `steward plan status`.\n\n   steward restore status --watch"
-	c.Action = restoring(planStatus)
+	c.Action = restoring(func(ctx context.Context, s *session) error {
+		if err := followPlan(ctx, s); err != nil {
+			return err
+		}
+		return planStatus(ctx, s)
+	})
 	return c
 }
 

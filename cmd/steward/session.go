@@ -40,6 +40,10 @@ type session struct {
 	vouched []trust.Pin
 	// typedIdentities spare a person a second question.
 	typedIdentities []age.Identity
+	// fellBack is the warning that a copy is used instead of the first store, and firstDown whether that is
+	// unreachable.
+	fellBack  string
+	firstDown bool
 	// ca is kept once its key was read, which may have come from standard input.
 	ca *pki.Authority
 }

@@ -49,6 +49,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach the store of {{ $labels.cluster }}"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupstoredown
+      - alert: EtcdBackupCopyBehind
+        expr: max by (cluster, copy) (steward_copy_lag_seconds > steward_copy_lag_limit_seconds) or max by (cluster, copy) (steward_copy_up) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Copy {{ $labels.copy }} of {{ $labels.cluster }} is behind or cannot be read"
+          runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupcopybehind
       - alert: EtcdChangesNotRecorded
         expr: min by (cluster) (steward_changes_age_seconds > on (cluster, instance) steward_changes_age_limit_seconds)
         for: 1m

@@ -26,6 +26,12 @@ var alertCases = []alertCase{
 		"EtcdDrillTooOld", "0m", "drill_success_timestamp_seconds -7800000",
 		"drill_success_timestamp_seconds -7700000",
 	},
+	{"EtcdBackupCopyBehind", "15m", `copy_up{copy="a"} 0`, `copy_up{copy="a"} 1 0x14`},
+	{
+		"EtcdBackupCopyBehind", "15m",
+		`copy_lag_seconds{copy="a"} 7300; copy_lag_limit_seconds{copy="a"} 7200`,
+		`copy_lag_seconds{copy="a"} 7100; copy_lag_limit_seconds{copy="a"} 7200`,
+	},
 	{"EtcdBackupStoreDown", "15m", "store_up 0", "store_up 1 0x14"},
 	{
 		"EtcdChangesNotRecorded", "1m", "changes_age_seconds 200; changes_age_limit_seconds 180",

@@ -50,6 +50,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	wg.Go(func() { own = status.Ask(ctx, k.Config.Listen) })
 	if o.Store {
 		wg.Go(func() { in.Backup = k.backupWithin(ctx, k.backup) })
+		wg.Go(func() { in.Copies = k.copies(ctx) })
 	}
 	v, err := probe.Look(ctx, k.Access, probe.Options{Hash: o.Hash, Metrics: true, Peers: o.Peers})
 	wg.Wait()
@@ -90,6 +91,7 @@ type Watch struct {
 	history           *health.History
 	hashed, last      *probe.View
 	backup            *health.Backup
+	spares            []health.Copy
 	hashedAt, storeAt time.Time
 }
 
@@ -109,12 +111,12 @@ func (w *Watch) Next(ctx context.Context) (health.Input, error) {
 		keepHashes(in.View, w.hashed)
 	}
 	if o.Store {
-		w.backup, w.storeAt = in.Backup, time.Now()
+		w.backup, w.spares, w.storeAt = in.Backup, in.Copies, time.Now()
 	}
 	if w.last != nil {
 		w.history.Add(w.last)
 	}
-	in.Backup, in.History, w.last = w.backup, w.history, in.View
+	in.Backup, in.Copies, in.History, w.last = w.backup, w.spares, w.history, in.View
 	return in, nil
 }
 

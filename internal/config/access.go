@@ -69,12 +69,13 @@ type secretFile struct {
 // secretFiles returns all secret files that the config names.
 func (c *Config) secretFiles() []secretFile {
 	all := []secretFile{
-		{field: "s3.access_key_id_file", path: c.S3.AccessKeyIDFile},
-		{field: "s3.secret_access_key_file", path: c.S3.SecretAccessKeyFile},
-		{field: "s3.session_token_file", path: c.S3.SessionTokenFile},
 		{field: "encryption.identity_file", path: c.Encryption.IdentityFile},
 		{field: "listen_tls.key", path: c.ListenTLS.Key, bad: othersAll, anyOwner: true},
 		{field: "listen_tls.token_file", path: c.ListenTLS.TokenFile},
+	}
+	all = append(c.S3.secretFiles("s3"), all...)
+	for _, cp := range c.Copies {
+		all = append(all, cp.S3.secretFiles(cp.at+".s3")...)
 	}
 	for _, cl := range c.Clusters {
 		all = append(all, secretFile{field: cl.at + ".password_file", path: cl.PasswordFile},

@@ -35,8 +35,9 @@ func (c *checker) reject(path, format string, args ...any) {
 // check returns every problem that concerns both programs.
 func (c *Config) check() Problems {
 	k := &checker{Config: c}
-	k.checkStore()
-	k.checkS3()
+	k.checkStore("", c.Store)
+	k.checkS3("s3", c.S3)
+	k.checkCopies()
 	k.checkEncryption()
 	k.checkNotify()
 	for _, p := range c.Trust.pins() {
@@ -106,6 +107,9 @@ func (c *Config) fileFields() []secretFile {
 		secretFile{field: "listen_tls.cert", path: c.ListenTLS.Cert},
 		secretFile{field: "listen_tls.client_ca", path: c.ListenTLS.ClientCA},
 		secretFile{field: "trust.key_file", path: c.Trust.KeyFile})
+	for _, cp := range c.Copies {
+		all = append(all, secretFile{field: cp.at + ".s3.ca_file", path: cp.S3.CAFile})
+	}
 	for _, cl := range c.Clusters {
 		all = append(all, secretFile{field: cl.at + ".tls.ca", path: cl.TLS.CA},
 			secretFile{field: cl.at + ".tls.cert", path: cl.TLS.Cert},
@@ -116,48 +120,48 @@ func (c *Config) fileFields() []secretFile {
 	return all
 }
 
-func (c *checker) checkStore() {
-	if c.Store == "" {
+func (c *checker) checkStore(block, url string) {
+	at := join(block, "s3")
+	if url == "" {
 		return // checkDaemon and StoreConfig require it
 	}
-	if err := store.CheckURL(c.Store); err != nil {
-		c.reject("store", "%v", err)
+	if err := store.CheckURL(url); err != nil {
+		c.reject(join(block, "store"), "%v", err)
 		return
 	}
-	if store.Directory(c.Store) == "" || !c.given("s3") {
+	if store.Directory(url) == "" || !c.given(at) {
 		return
 	}
-	if lock := c.firstGiven("s3.object_lock.mode", "s3.object_lock.days"); c.given(lock) {
+	if lock := c.firstGiven(at+".object_lock.mode", at+".object_lock.days"); c.given(lock) {
 		c.reject(lock, "directories do not support Object Lock")
 		return
 	}
-	c.reject("s3", "not applicable: the store is the directory %s", c.Store)
+	c.reject(at, "not applicable: the store is the directory %s", url)
 }
 
-func (c *checker) checkS3() {
-	s := c.S3
+func (c *checker) checkS3(at string, s S3) {
 	if s.Endpoint != "" {
 		if err := store.CheckEndpoint(s.Endpoint); err != nil {
-			c.reject("s3.endpoint", "%v", err)
+			c.reject(at+".endpoint", "%v", err)
 		} else if strings.HasPrefix(s.Endpoint, "http:") && s.CAFile != "" {
-			c.reject("s3.ca_file", "not applicable to a plain http endpoint")
+			c.reject(at+".ca_file", "not applicable to a plain http endpoint")
 		}
 	}
-	c.checkPair("s3", "access_key_id_file", "secret_access_key_file", s.AccessKeyIDFile != "",
+	c.checkPair(at, "access_key_id_file", "secret_access_key_file", s.AccessKeyIDFile != "",
 		s.SecretAccessKeyFile != "")
 	if s.SessionTokenFile != "" && s.AccessKeyIDFile == "" {
-		c.reject("s3.session_token_file", "requires access_key_id_file and secret_access_key_file")
+		c.reject(at+".session_token_file", "requires access_key_id_file and secret_access_key_file")
 	}
-	if s.Profile != "" && c.given("s3.access_key_id_file") {
-		c.reject("s3.profile", "cannot be combined with access_key_id_file")
+	if s.Profile != "" && c.given(at+".access_key_id_file") {
+		c.reject(at+".profile", "cannot be combined with access_key_id_file")
 	}
 	lock := s.ObjectLock
-	if c.given("s3.object_lock.mode") {
-		c.checkWord("s3.object_lock.mode", lock.Mode, "governance", "compliance")
+	if c.given(at + ".object_lock.mode") {
+		c.checkWord(at+".object_lock.mode", lock.Mode, "governance", "compliance")
 	}
-	c.checkPair("s3.object_lock", "days", "mode", lock.Days != 0, lock.Mode != "")
+	c.checkPair(at+".object_lock", "days", "mode", lock.Days != 0, lock.Mode != "")
 	if lock.Days != 0 && lock.Mode != "" {
-		checkRange(c, "s3.object_lock.days", lock.Days, 1, 36500)
+		checkRange(c, at+".object_lock.days", lock.Days, 1, 36500)
 	}
 }
 
@@ -308,6 +312,9 @@ func (c *Config) checkDaemon() Problems {
 		writes = writes || cl.Snapshot.Schedule != schedule.Never || cl.Snapshot.Compact != schedule.Never
 		work = work || cl.Prune.Schedule != schedule.Never || cl.Verify.Schedule != schedule.Never ||
 			cl.Verify.Deep != schedule.Never
+	}
+	for _, cp := range c.Copies {
+		work = work || cp.Schedule != schedule.Never || cp.Prune != schedule.Never
 	}
 	if !work && !writes {
 		k.reject("clusters", "every schedule is never: there is nothing to do")

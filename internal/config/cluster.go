@@ -142,16 +142,18 @@ type Schedules struct{ Snapshot, Compact, Prune, Verify, Deep schedule.Schedule 
 
 // Schedules returns the cluster's parsed schedules.
 func (cl *Cluster) Schedules() Schedules {
-	parse := func(text string) schedule.Schedule {
-		s, err := schedule.Parse(text, cl.Location())
-		if err != nil {
-			panic("unreachable: a schedule that was checked: " + err.Error())
-		}
-		return s
-	}
+	parse := cl.parseSchedule
 	return Schedules{
 		Snapshot: parse(cl.Snapshot.Schedule), Compact: parse(cl.Snapshot.Compact),
 		Prune:  parse(cl.Prune.Schedule),
 		Verify: parse(cl.Verify.Schedule), Deep: parse(cl.Verify.Deep),
 	}
+}
+
+func (cl *Cluster) parseSchedule(text string) schedule.Schedule {
+	s, err := schedule.Parse(text, cl.Location())
+	if err != nil {
+		panic("unreachable: a schedule that was checked: " + err.Error())
+	}
+	return s
 }

@@ -20,6 +20,7 @@ const DefaultCluster = "main"
 type Config struct {
 	Store      string     `yaml:"store"`
 	S3         S3         `yaml:"s3"`
+	Copies     []Copy     `yaml:"copies"`
 	Encryption Encryption `yaml:"encryption"`
 	Trust      Trust      `yaml:"trust"`
 	Clusters   []Cluster  `yaml:"clusters"`
@@ -32,7 +33,8 @@ type Config struct {
 	Log         Log       `yaml:"log"`
 
 	sources
-	lookup func(string) (string, bool)
+	lookup    func(string) (string, bool)
+	copyInUse string
 }
 
 // S3 configures access to an s3:// store. Keys are read from files; without them, the SDK's chain applies:
@@ -179,6 +181,8 @@ var defaults = map[string]string{
 	"notify.after":                      "1m",
 	"log.level":                         "info",
 	"log.format":                        "text",
+	"copies[].schedule":                 "@hourly",
+	"copies[].prune":                    schedule.Never,
 	"clusters[].dial_timeout":           "5s",
 	"clusters[].snapshot.schedule":      "0 */6 * * *",
 	"clusters[].snapshot.timezone":      "UTC",

@@ -22,20 +22,25 @@ func (c *Config) StoreConfig() (store.Config, error) {
 		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
 			"set --store s3://bucket/prefix, or store: in "+DefaultPath)
 	}
+	return c.storeConfig(c.Store, c.S3, "s3")
+}
+
+// storeConfig is StoreConfig for the S3 block at a path.
+func (c *Config) storeConfig(url string, s3 S3, at string) (store.Config, error) {
 	s := store.S3Options{
-		Endpoint: c.S3.Endpoint, Region: c.S3.Region, CAFile: c.S3.CAFile, Profile: c.S3.Profile,
-		ObjectLock: store.ObjectLock{Mode: c.S3.ObjectLock.Mode, Days: c.S3.ObjectLock.Days},
+		Endpoint: s3.Endpoint, Region: s3.Region, CAFile: s3.CAFile, Profile: s3.Profile,
+		ObjectLock: store.ObjectLock{Mode: s3.ObjectLock.Mode, Days: s3.ObjectLock.Days},
 	}
-	if c.given("s3.path_style") {
-		s.PathStyle = &c.S3.PathStyle
+	if c.given(at + ".path_style") {
+		s.PathStyle = &s3.PathStyle
 	}
 	for _, k := range []struct {
 		field, path string
 		to          *string
 	}{
-		{"s3.access_key_id_file", c.S3.AccessKeyIDFile, &s.AccessKeyID},
-		{"s3.secret_access_key_file", c.S3.SecretAccessKeyFile, &s.SecretAccessKey},
-		{"s3.session_token_file", c.S3.SessionTokenFile, &s.SessionToken},
+		{at + ".access_key_id_file", s3.AccessKeyIDFile, &s.AccessKeyID},
+		{at + ".secret_access_key_file", s3.SecretAccessKeyFile, &s.SecretAccessKey},
+		{at + ".session_token_file", s3.SessionTokenFile, &s.SessionToken},
 	} {
 		text, err := c.readSecret(k.field, k.path)
 		if err != nil {
@@ -43,7 +48,7 @@ func (c *Config) StoreConfig() (store.Config, error) {
 		}
 		*k.to = string(text)
 	}
-	return store.Config{URL: c.Store, S3: s}, nil
+	return store.Config{URL: url, S3: s}, nil
 }
 
 // Recipients returns the public keys that can decrypt backups. It returns none without an error only for

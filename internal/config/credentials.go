@@ -15,22 +15,25 @@ import (
 // credentialNames are the credentials of systemd's LoadCredential= (systemd.exec(5)) that stand for fields
 // missing in the file. The credential of one of several clusters has its name as a suffix: etcd-key.events.
 var credentialNames = map[string]string{
-	"s3.access_key_id_file":      "s3-access-key-id",
-	"s3.secret_access_key_file":  "s3-secret-access-key",
-	"s3.session_token_file":      "s3-session-token",
-	"s3.ca_file":                 "s3-ca",
-	"encryption.recipients_file": "age-recipients",
-	"encryption.identity_file":   "age-identity",
-	"clusters[].tls.ca":          "etcd-ca",
-	"clusters[].tls.cert":        "etcd-cert",
-	"clusters[].tls.key":         "etcd-key",
-	"clusters[].password_file":   "etcd-password",
-	"clusters[].ping.url_file":   pingCredential,
-	"notify.urls_file":           "notify-urls",
-	"listen_tls.cert":            "listen-cert",
-	"listen_tls.key":             "listen-key",
-	"listen_tls.token_file":      "listen-token",
-	"listen_tls.client_ca":       "listen-client-ca",
+	"s3.access_key_id_file":              "s3-access-key-id",
+	"s3.secret_access_key_file":          "s3-secret-access-key",
+	"s3.session_token_file":              "s3-session-token",
+	"s3.ca_file":                         "s3-ca",
+	"encryption.recipients_file":         "age-recipients",
+	"encryption.identity_file":           "age-identity",
+	"clusters[].tls.ca":                  "etcd-ca",
+	"clusters[].tls.cert":                "etcd-cert",
+	"clusters[].tls.key":                 "etcd-key",
+	"clusters[].password_file":           "etcd-password",
+	"clusters[].ping.url_file":           pingCredential,
+	"notify.urls_file":                   "notify-urls",
+	"listen_tls.cert":                    "listen-cert",
+	"listen_tls.key":                     "listen-key",
+	"listen_tls.token_file":              "listen-token",
+	"listen_tls.client_ca":               "listen-client-ca",
+	"copies[].s3.access_key_id_file":     "copy-access-key-id",
+	"copies[].s3.secret_access_key_file": "copy-secret-access-key",
+	"copies[].s3.ca_file":                "copy-ca",
 }
 
 // credentialsDir is where the unit's LoadCredential= reads credentials. Root uses them without systemd too,
@@ -58,6 +61,9 @@ func (r *resolver) applyCredentials() {
 			return
 		}
 		names := []string{name}
+		if strings.HasPrefix(path, "copies[") {
+			names = r.copyCredentials(path, name)
+		}
 		if i := slices.IndexFunc(r.Clusters, func(cl Cluster) bool {
 			return strings.HasPrefix(path, cl.at+".")
 		}); i >= 0 {

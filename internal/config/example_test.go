@@ -2,6 +2,7 @@ package config
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -55,6 +56,23 @@ func TestExample(t *testing.T) {
 	}
 	if bare.Clusters[0].Snapshot.Spool != c.Clusters[0].Snapshot.Spool {
 		t.Error("the example's spool is not the default one")
+	}
+}
+
+// TestExampleCopy: the commented copy is right as well, and shows the defaults.
+func TestExampleCopy(t *testing.T) {
+	text, err := os.ReadFile(example)
+	if err != nil {
+		t.Fatal(err)
+	}
+	block := regexp.MustCompile(`(?m)^# copies:\n(#.*\n)+`).Find(text)
+	c, err := resolve(t, small+regexp.MustCompile(`(?m)^# `).ReplaceAllString(string(block), ""), Options{})
+	if err != nil || len(c.Copies) != 1 {
+		t.Fatalf("%+v, %v", c, err)
+	}
+	if cp := c.Copies[0]; cp.Name != defaultCopy || cp.Schedule != defaults["copies[].schedule"] ||
+		cp.Prune != defaults["copies[].prune"] {
+		t.Errorf("got %+v", cp)
 	}
 }
 

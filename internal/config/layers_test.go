@@ -256,7 +256,7 @@ func TestNoFile(t *testing.T) {
 
 // TestDefaultsAreFields: the tables name fields that exist.
 func TestDefaultsAreFields(t *testing.T) {
-	c, err := resolve(t, small, Options{})
+	c, err := resolve(t, small+"copies: [{store: /a}]", Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,6 +24,13 @@ type Flag struct {
 // Variable is the prefix of a Flag's Name that stands for an environment variable.
 const Variable = "environment "
 
+func (f Flag) origin() Origin {
+	if name, ok := strings.CutPrefix(f.Name, Variable); ok {
+		return Origin{Kind: originEnvironment, Name: name}
+	}
+	return Origin{Kind: originFlag, Name: f.Name}
+}
+
 // Options say where values may come from. The order of precedence is: flags, environment, file, credentials,
 // detection, defaults.
 type Options struct {
@@ -51,6 +58,8 @@ type Options struct {
 type resolver struct {
 	*Config
 	opts Options
+	// named is the flag that has the name of a store instead of a URL, if there is one.
+	named Flag
 }
 
 // Load reads the daemon's configuration from the file at path alone, without flags and etcdctl's variables.
@@ -75,7 +84,7 @@ func Resolve(opts Options) (*Config, error) {
 	}
 	c := &Config{sources: sources{origins: map[string]Origin{}}, lookup: opts.LookupEnv}
 	c.ListenTLS.config = c
-	r := &resolver{c, opts}
+	r := &resolver{Config: c, opts: opts}
 	if err := r.readFile(); err != nil {
 		return nil, err
 	}
@@ -85,7 +94,7 @@ func Resolve(opts Options) (*Config, error) {
 	if err := c.check().err(); err != nil {
 		return nil, fail.New(fail.Usage, err, "")
 	}
-	return c, nil
+	return c.Stores().using(r.named), nil
 }
 
 func (r *resolver) readFile() error {
@@ -140,12 +149,14 @@ func (r *resolver) fillDefaults() error {
 			return err
 		}
 	}
-	for _, f := range r.opts.Flags {
-		from := Origin{Kind: originFlag, Name: f.Name}
-		if name, ok := strings.CutPrefix(f.Name, Variable); ok {
-			from = Origin{Kind: originEnvironment, Name: name}
-		}
-		if err := r.override(f.Field, f.Value, from); err != nil {
+	r.nameCopies()
+	flags, named, err := r.divertFlags()
+	if err != nil {
+		return err
+	}
+	r.named = named
+	for _, f := range flags {
+		if err := r.override(f.Field, f.Value, f.origin()); err != nil {
 			return err
 		}
 	}
@@ -168,6 +179,11 @@ func (r *resolver) applyDefaults() {
 		"trust.key_file":            r.defaultKeyFile(),
 		"trust.operator_key_file":   r.userFile("XDG_CONFIG_HOME", ".config", "operator-key"),
 		"s3.path_style":             fmt.Sprint(r.S3.Endpoint != ""), // as backup/store does
+	}
+	for i, cp := range r.Copies {
+		if !r.given(cp.at + ".s3.path_style") {
+			r.Copies[i].S3.PathStyle = cp.S3.Endpoint != ""
+		}
 	}
 	eachLeaf(reflect.ValueOf(r.Config).Elem(), "", func(path string, v reflect.Value) {
 		text, ok := defaults[anyCluster(path)]

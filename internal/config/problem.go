@@ -8,14 +8,14 @@ import (
 	"github.com/xrash/smetrics"
 )
 
-// Problem is one error in the configuration and its origin.
-type Problem struct {
+// problem is one error in the configuration and its origin.
+type problem struct {
 	At   Origin
 	Text string
 }
 
 // String returns "steward.yaml:12: text" or "--flag: text".
-func (p Problem) String() string {
+func (p problem) String() string {
 	where := p.At.String()
 	if p.At.Kind == originDefault || p.At.Kind == "" {
 		where = p.At.Name // the file that lacks the field
@@ -24,7 +24,7 @@ func (p Problem) String() string {
 }
 
 // Problems are all errors in the configuration, in the order of the file.
-type Problems []Problem
+type Problems []problem
 
 // Error returns one line per problem.
 func (ps Problems) Error() string {
@@ -40,12 +40,12 @@ func (ps Problems) err() error {
 	if len(ps) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(ps, func(a, b Problem) int { return a.At.Line - b.At.Line })
+	slices.SortStableFunc(ps, func(a, b problem) int { return a.At.Line - b.At.Line })
 	return ps
 }
 
 func (ps *Problems) add(at Origin, format string, args ...any) {
-	*ps = append(*ps, Problem{At: at, Text: fmt.Sprintf(format, args...)})
+	*ps = append(*ps, problem{At: at, Text: fmt.Sprintf(format, args...)})
 }
 
 // nearest returns the known name that a misspelt one probably stands for, or "".

@@ -60,6 +60,7 @@ type cluster struct {
 
 	channels *channels
 	shown    *pageReader
+	copies   []*copying
 }
 
 // prepare reads every file that the config names, so that errors are found before the config is used.
@@ -109,6 +110,9 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 			return nil, err
 		}
 	}
+	if c.copies, err = prepareCopies(c, cfg); err != nil {
+		return nil, err
+	}
 	if c.host, err = os.Hostname(); err != nil {
 		return nil, fmt.Errorf("get the host name: %w", err)
 	}
@@ -136,6 +140,7 @@ func (c *cluster) run(loop, work context.Context) {
 	}
 	c.followTLSFiles()
 	c.state.keepRenewal(c.name, c.cfg.Renew.Enabled)
+	c.state.keepCopies(c.copies)
 	jobs := c.jobs()
 	c.state.keepJobs(jobs, c.maxAge)
 	if c.health = c.state.keepHealth(c.cfg.Watched()); c.health != nil {
@@ -166,6 +171,9 @@ func (c *cluster) run(loop, work context.Context) {
 		wg.Go(func() { r.loop(loop) })
 	}
 	wg.Go(func() { c.shown.run(loop) })
+	for _, cp := range c.copies {
+		wg.Go(func() { cp.observe(loop) })
+	}
 	c.observe(loop)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
@@ -40,7 +41,7 @@ func (c *cluster) jobs() []job {
 		first = c.begun
 	}
 	var due []job
-	for _, j := range []job{
+	for _, j := range append([]job{
 		{
 			name: "snapshot", schedule: at.Snapshot, retries: c.cfg.Snapshot.Retries, limit: snapshotLimit,
 			done: func(ctx context.Context, tick time.Time) (bool, error) { // c.repo is not set yet
@@ -64,7 +65,7 @@ func (c *cluster) jobs() []job {
 			name: "verify-deep", schedule: at.Deep, retries: otherRetries, limit: verifyLimit,
 			run: c.withBackups(func(ctx context.Context) error { return c.verify(ctx, c.boot) }),
 		},
-	} {
+	}, copyJobs(c)...) {
 		if j.jitter = jitter; !j.schedule.IsNever() {
 			due = append(due, j)
 		}
@@ -174,9 +175,12 @@ func stages(log *slog.Logger) point.Progress {
 
 // prune removes what retention does not keep.
 func (c *cluster) prune(ctx context.Context) error {
-	log := c.log.With("job", "prune")
+	return pruneIn(ctx, c, c.repo.Repo, c.log.With("job", "prune"))
+}
+
+func pruneIn(ctx context.Context, c *cluster, r *repo.Repo, log *slog.Logger) error {
 	o := backup.PruneOptions{
-		Repo: c.repo.Repo, Policy: c.cfg.Policy(), Location: c.cfg.Location(),
+		Repo: r, Policy: c.cfg.Policy(), Location: c.cfg.Location(),
 		Host: c.host,
 	}
 	if c.canDecrypt() {

@@ -110,6 +110,9 @@ func (c *clusterState) collect(to sink) {
 		gauge(to, mRenewalOK, truth(c.renewal().Failing.IsZero()))
 	}
 	c.pause.collect(to)
+	for name, cp := range c.copies {
+		cp.collect(to, name)
+	}
 	if c.maxAge > 0 {
 		gauge(to, mAgeLimit, c.maxAge.Seconds())
 	}

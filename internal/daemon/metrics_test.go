@@ -15,6 +15,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -65,6 +66,7 @@ func TestMetricsContent(t *testing.T) {
 		drills: []marks.Drill{{At: now, OK: true}},
 	})
 	c.maxAge = time.Hour
+	c.copies = map[string]copyState{"second": {limit: time.Hour, asked: true, lag: &copies.Lag{}}}
 	j := c.job("snapshot")
 	j.start()
 	j.fail("other", errors.New("no"))

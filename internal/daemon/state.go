@@ -42,9 +42,10 @@ type clusterState struct {
 	demands   *demands
 	channels  channelState
 	shown     *pageState
-	health    *healthState      // nil if this daemon does not survey the members
-	daemons   []marks.Daemon    // of all masters, from the store
-	renewal   func() status.Job // nil unless certificates are renewed automatically
+	health    *healthState         // nil if this daemon does not survey the members
+	daemons   []marks.Daemon       // of all masters, from the store
+	renewal   func() status.Job    // nil unless certificates are renewed automatically
+	copies    map[string]copyState // by name
 }
 
 // holding summarises the content of a repository.

@@ -126,6 +126,17 @@ var backupCases = []judgeCase{
 		Warning, "peer-unreachable", "m3", "connection refused",
 		"steward member update m3 https://ADDRESS:2380",
 	}}},
+	{"copies", func(in *Input) {
+		in.Copies = []Copy{
+			{Name: "a", Waiting: 1, Since: now.Add(-time.Hour), Limit: 2 * time.Hour},
+			{Name: "b", Waiting: 7, Since: now.Add(-3 * time.Hour), Limit: 2 * time.Hour},
+			{Name: "c", Err: errors.New("connection refused")},
+			{Name: "d", Limit: 2 * time.Hour},
+		}
+	}, []finding{
+		{Warning, "copy-store", "", "connection refused", "steward backup list --store c"},
+		{Warning, "copy-lag", "", "copy b is 3 hours behind", "steward backup copy --to b"},
+	}},
 	{"a job fails on one master", func(in *Input) {
 		in.Jobs = []FailingJob{{
 			Host: "m2", Job: "snapshot", Since: now, Reason: "permission",

@@ -86,6 +86,8 @@ type Input struct {
 	Roles []check.Result
 	// Backup is the state of the cluster's backups; nil: not checked.
 	Backup *Backup
+	// Copies are the further stores.
+	Copies []Copy
 	// Jobs are the failing jobs of the masters' daemons.
 	Jobs []FailingJob
 	// Forced are etcds of this machine that form a new cluster whenever they start.
@@ -117,6 +119,7 @@ func Judge(in Input) []Finding {
 	if in.Backup != nil {
 		backupJudge{j, *in.Backup}.judgeAll()
 	}
+	judgeCopies(j)
 	j.jobs()
 	j.needStore()
 	slices.SortStableFunc(j.found, func(a, b Finding) int {

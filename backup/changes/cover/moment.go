@@ -2,6 +2,7 @@ package cover
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -86,13 +87,17 @@ func resolveOn(marks []Mark, at time.Time) (Moment, bool) {
 	return m, m.Next != nil
 }
 
+// ErrAmbiguous is returned for a time or a revision that several timelines have.
+var ErrAmbiguous = errors.New("ambiguous")
+
 func ambiguous(at time.Time, found []Moment) error {
 	var names []string
 	for _, m := range found {
 		names = append(names, fmt.Sprintf("revision %d of timeline %s", m.Revision, m.Timeline))
 	}
 	slices.Sort(names)
-	return fail.Refused(fmt.Errorf("%s is ambiguous: it was %s", stamp(at), strings.Join(names, ", or ")),
+	return fail.Refused(
+		fmt.Errorf("%s is %w: it was %s", stamp(at), ErrAmbiguous, strings.Join(names, ", or ")),
 		"choose one: --timeline "+found[0].Timeline.String()+" (`steward backup list` describes them)")
 }
 

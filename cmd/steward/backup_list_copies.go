@@ -1,0 +1,77 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/copies"
+	"etcd-steward/backup/trust"
+	"etcd-steward/backup/verify"
+	"etcd-steward/internal/term"
+)
+
+// listMerged is backup list for a store with copies. A store that cannot be listed is a warning, as long as
+// another one can.
+func listMerged(ctx context.Context, s *session, last int) error {
+	names := storeNames(s)
+	all, errs := make([]copies.Listed, len(names)), make([]error, len(names))
+	sessions := make([]*session, len(names))
+	for i, name := range names {
+		sessions[i] = inStore(s, name)
+	}
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() {
+			all[i].Name = name
+			r, err := reachRepository(ctx, sessions[i])
+			if err == nil {
+				all[i].Listing, err = backup.List(ctx, backup.ListOptions{Repo: r, Last: last})
+			}
+			if errs[i] = err; err != nil {
+				all[i].Error = err.Error()
+			}
+		})
+	}
+	wg.Wait()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	m := copies.Merge(all, last)
+	if m.Store != "" {
+		if err := s.answer(m, func(p *term.Page) { mergedPage(p, m, time.Now()) }); err != nil {
+			return err
+		}
+		s.noteUnlisted(&m.Listing)
+	}
+	for i, l := range all {
+		if l.Error != "" {
+			s.note("WARNING: store %s is not listed: %s", l.Name, l.Error)
+		} else if l.Name == copies.First {
+			s.repos = append(s.repos, sessions[i].repos...)
+		}
+	}
+	switch {
+	case m.Store == "":
+		return errs[0]
+	case slices.ContainsFunc(m.Backups, func(b verify.Backup) bool { return len(b.Stores) > 0 }):
+		return nil
+	}
+	return nothingToRestore(&m.Listing)
+}
+
+func mergedPage(p *term.Page, m *copies.Merged, now time.Time) {
+	backupTable(p, &m.Listing, now)
+	signersLine(p, slices.Values(m.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
+	for _, l := range m.Stores {
+		if l.Listing == nil {
+			continue
+		}
+		p.Line("")
+		p.Line("Store %s (%s): %s", l.Name, l.Store,
+			term.Counted(len(l.Backups)+l.Older, "backup", "backups"))
+		momentsTable(p, l.Listing, now)
+	}
+}

@@ -1,0 +1,36 @@
+package health
+
+import (
+	"fmt"
+	"time"
+)
+
+// Copy is what is known of a further store, compared with the first one.
+type Copy struct {
+	Name, Store string
+	Err         error // why it cannot be compared; the fields below are empty then
+	// Waiting backups and segments await copying, the oldest one since Since.
+	Waiting int
+	Since   time.Time
+	Limit   time.Duration // how long it can wait
+}
+
+// judgeCopies judges the further stores. None of its findings is critical: the first store has the backups.
+func judgeCopies(j *judge) {
+	for _, c := range j.Copies {
+		switch lag := j.Now.Sub(c.Since); {
+		case c.Err != nil:
+			j.add(Warning, "copy-store", 0, Finding{
+				Text: "copy " + c.Name + " cannot be checked", Evidence: c.Err.Error(),
+				Next: "steward backup list --store " + c.Name,
+			})
+		case c.Waiting > 0 && lag > c.Limit:
+			j.add(Warning, "copy-lag", 0, Finding{
+				Text: fmt.Sprintf("copy %s is %s behind", c.Name, span(lag)),
+				Evidence: fmt.Sprintf("backups and segments missing from %s: %d; at most %s is expected",
+					c.Store, c.Waiting, span(c.Limit)),
+				Next: "steward backup copy --to " + c.Name,
+			})
+		}
+	}
+}
