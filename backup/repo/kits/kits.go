@@ -20,6 +20,8 @@ import (
 
 const (
 	format = 1
+	// rekeyedFormat is that of a manifest with an Original.
+	rekeyedFormat = 2
 	// SizeMax bounds the content of a kit, which is held in memory.
 	SizeMax = 64 << 20
 	// versionsListed bounds how many versions of one host All returns.
@@ -39,6 +41,8 @@ type Kit struct {
 	Size   int64           `json:"size"`
 	SHA256 object.SHA256   `json:"sha256"`
 	Object manifest.Object `json:"object"`
+	// Original is the manifest that the host has signed, if Object was rekeyed since.
+	Original []byte `json:"original,omitempty"`
 
 	// Signed is who signed a stored manifest.
 	Signed trust.Verdict `json:"-"`
@@ -61,6 +65,9 @@ func (k *Kit) validate() error {
 		return errors.New("not encrypted")
 	case k.Size <= 0 || k.Size > SizeMax:
 		return fmt.Errorf("%d bytes of content", k.Size)
+	}
+	if err := k.checkOriginal(); err != nil {
+		return err
 	}
 	return k.Object.Validate(k.Size)
 }
@@ -210,7 +217,7 @@ func (ks Kits) read(ctx context.Context, l sealed.Named[object.KitName]) (*Kit, 
 	k := &Kit{}
 	doc, err := ks.docs.Read(ctx, l.Key)
 	if err == nil {
-		err = sealed.Unseal("kit", format, doc, k)
+		err = sealed.Unseal("kit", rekeyedFormat, doc, k)
 	}
 	if err == nil {
 		if bad := k.validate(); bad != nil {
@@ -225,10 +232,7 @@ func (ks Kits) read(ctx context.Context, l sealed.Named[object.KitName]) (*Kit, 
 		return nil, fmt.Errorf("read %s: %w", l.Key, err)
 	}
 	if ks.docs.Trust != nil {
-		k.Signed, _ = ks.docs.Judge(ctx, trust.Host, l.Key, doc, l.Modified)
-		if k.Signed.State == trust.Trusted && k.Signed.Host != k.Host {
-			k.Signed.State = trust.Forged // no host speaks for another one
-		}
+		k.Signed = ks.judgeKit(ctx, l, k, doc)
 	}
 	return k, nil
 }

@@ -1,0 +1,156 @@
+package rekey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/damage"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/trust"
+)
+
+// The new bytes need a new signature, which must not vouch for more than the old one did. So an object is
+// signed only if a trusted host had signed it. One that --allow-unsigned lets through is written unsigned.
+
+// rekeyBackup stores a snapshot's data, and then its manifest.
+func (r *run) rekeyBackup(ctx context.Context, e repo.Entry) error {
+	defer r.advance(e.Data.Size)
+	o, err := r.putBackup(ctx, e)
+	return r.record(ctx, &r.result.Backups, e.Manifest.Key, o, err)
+}
+
+func (r *run) putBackup(ctx context.Context, e repo.Entry) (outcome, error) {
+	m, err := r.From.Manifest(ctx, e)
+	if err != nil {
+		return outcome{}, err
+	}
+	if twin, ok := r.there.Find(e.ID); ok && twin.Manifest.Key != "" {
+		has, err := r.To.Manifest(ctx, twin)
+		if err != nil || has.Database.SHA256 != m.Database.SHA256 {
+			return outcome{}, r.occupied(ctx, err)
+		}
+		return outcome{}, nil
+	}
+	out := *m
+	if out.Object, out.RetainUntil, err = r.putData(ctx, m.Object); err != nil {
+		return outcome{}, err
+	}
+	out.Signed, out.Signature = trust.Verdict{}, trust.Signature{}
+	if m.Signed.State != trust.Trusted {
+		out.Signed.State = trust.Unsigned
+	}
+	return outcome{out.Object.Size, out.Object.Encrypted()}, r.To.PutManifest(ctx, &out)
+}
+
+// occupied returns the error for a name that something else has taken in To. A failure of the store stays
+// one.
+func (r *run) occupied(ctx context.Context, err error) error {
+	if _, about := damage.Of(ctx, err); err != nil && !about {
+		return err
+	}
+	return damage.Errorf("%s holds something else under this name", r.To.Store())
+}
+
+// segmentRekeyer returns the function that rekeys a segment. The hash in its name changes, so an earlier
+// run's result is recognized by the rest of the name.
+func (r *run) segmentRekeyer() func(context.Context, object.Segment) error {
+	there := map[string]bool{}
+	for _, s := range r.there.Segments {
+		if plain, _ := object.SplitProof(s.Key); r.To.Trust().Uses(r.To.JudgeSegment(s)) {
+			there[plain] = true
+		}
+	}
+	return func(ctx context.Context, s object.Segment) (err error) {
+		defer r.advance(s.Size)
+		var o outcome
+		if plain, _ := object.SplitProof(s.Key); !there[plain] {
+			o, err = r.putSegment(ctx, s)
+		}
+		return r.record(ctx, &r.result.Segments, s.Key, o, err)
+	}
+}
+
+func (r *run) putSegment(ctx context.Context, s object.Segment) (outcome, error) {
+	signed := r.From.JudgeSegment(s)
+	if err := r.From.Trust().Accept("the segment", signed, ""); err != nil {
+		return outcome{}, err
+	}
+	body, err := r.From.SegmentData(ctx, s) // it checks the signed hash
+	if err != nil {
+		return outcome{}, err
+	}
+	f, err := r.rewrap(body, s.Size, s.Encrypted)
+	if err != nil {
+		return outcome{}, err
+	}
+	defer f.close()
+	s.Key, _ = object.SplitProof(s.Key)
+	s.Proof = ""
+	put := r.To.PutSegment
+	if signed.State != trust.Trusted {
+		put = r.To.PutSegmentCopy
+	}
+	return outcome{f.size, s.Encrypted}, put(ctx, s, f.source())
+}
+
+// splitOverlaps returns the segments that share no revision with another one, and the others in the order in
+// which the store received them. That order decides contradictions, so it must be kept.
+func splitOverlaps(sorted []object.Segment) (apart, overlapping []object.Segment) {
+	var top object.Segment // reaches furthest so far
+	for i, s := range sorted {
+		before := top.Timeline == s.Timeline && top.Last >= s.First
+		after := i+1 < len(sorted) && sorted[i+1].Timeline == s.Timeline && sorted[i+1].First <= s.Last
+		if before || after {
+			overlapping = append(overlapping, s)
+		} else {
+			apart = append(apart, s)
+		}
+		if top.Timeline != s.Timeline || s.Last > top.Last {
+			top = s
+		}
+	}
+	slices.SortFunc(overlapping, cover.ByAge)
+	return apart, overlapping
+}
+
+type listedKit = sealed.Named[object.KitName]
+
+func kitManifests(c *repo.Catalog) []listedKit {
+	return slices.DeleteFunc(slices.Clone(c.Kits), func(l listedKit) bool { return !l.ID.Manifest })
+}
+
+// rekeyKit stores a node kit's data, and then a manifest that contains the host's own.
+func (r *run) rekeyKit(ctx context.Context, l listedKit) error {
+	o, err := r.putKit(ctx, l)
+	return r.record(ctx, &r.result.Kits, l.Key, o, err)
+}
+
+func (r *run) putKit(ctx context.Context, l listedKit) (outcome, error) {
+	from, to := kits.Of(r.From.Documents()), kits.Of(r.To.Documents())
+	k, err := from.Inspect(ctx, l)
+	if err == nil {
+		err = r.From.Trust().Accept(fmt.Sprintf("node kit %s of %s", k.ID, k.Host), k.Signed, k.Host)
+	}
+	if err != nil {
+		return outcome{}, err
+	}
+	switch has, err := to.Inspect(ctx, l); {
+	case err == nil && has.SHA256 == k.SHA256 &&
+		(r.To.Trust().Uses(has.Signed) || has.Signed.State == trust.Revoked):
+		return outcome{}, nil
+	case !errors.Is(err, store.NotFound):
+		return outcome{}, r.occupied(ctx, err)
+	}
+	data, _, err := r.putData(ctx, k.Object)
+	if err != nil {
+		return outcome{}, err
+	}
+	return outcome{data.Size, true}, to.PutRekeyed(ctx, from, k, data)
+}

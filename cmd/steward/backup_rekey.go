@@ -1,0 +1,89 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/rekey"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/term"
+)
+
+func backupRekeyCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "rekey",
+		Usage:     "write the repository to another location, for other age recipients",
+		UsageText: "steward backup rekey --to URL --identity FILE [flags]",
+		Description: `Gives every backup, segment and node kit a new age header for the configured recipients, or those of --recipient. The data are not encrypted
+again, and the old repository is only read. The new location must be empty. Repeat the command to resume, or to add newer backups.
+This machine signs the new objects: pin its key before you use them.
+
+The file keys stay the same. An old identity still decrypts every object whose old header its holder has seen. docs/REKEY.md has the whole procedure.
+
+   steward backup rekey --to s3://backups/etcd-2 --identity old.txt --identity new.txt --recipient age1...`,
+		Flags:  append(targetFlags(), spoolFlag()),
+		Action: configured(backupRekey),
+	}
+}
+
+func backupRekey(ctx context.Context, s *session) (err error) {
+	if s.String("to") == "" {
+		return s.usage("missing flag: --to URL (stored objects are never changed, so rekey writes new ones)")
+	}
+	o := rekey.Options{Progress: s.bars.Update}
+	if o.Recipients, err = s.cfg.Recipients(); err != nil {
+		return err
+	}
+	if s.typedIdentities, err = s.identitiesOrAsk(ctx); err != nil {
+		return err
+	}
+	if o.Identities, o.Scratch, o.From, err = s.forReading(ctx); err != nil {
+		return err
+	}
+	if o.To, err = targetRepository(ctx, s, o.From); err != nil {
+		return err
+	}
+	out, err := rekey.Run(ctx, o)
+	if err != nil {
+		return err
+	}
+	if err := s.answer(out, func(p *term.Page) { rekeyPage(p, out) }); err != nil {
+		return err
+	}
+	if n := len(out.Problems); n > 0 {
+		return wanting(cmp.Or(out.Hint, "for details: steward backup verify --all"),
+			"%s not rekeyed: keep the old repository", term.Counted(n, "object was", "objects were"))
+	}
+	s.note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: hostname(), Key: out.Signer})
+	s.note("then verify the new repository with only the new identity: see docs/REKEY.md")
+	s.note("warning: an old identity still decrypts every object whose old header its holder has seen")
+	return nil
+}
+
+func rekeyPage(p *term.Page, out *rekey.Result) {
+	for _, f := range out.Problems[:min(len(out.Problems), notesMax)] {
+		p.Line("%s failed: %s", f.Key, f.Problem)
+	}
+	if more := len(out.Problems) - notesMax; more > 0 {
+		p.Line("%d more failed; -o json lists them", more)
+	}
+	t := term.NewTable("objects", ">rekeyed", ">skipped")
+	t.Row("backups", out.Backups.Written, out.Backups.Skipped)
+	t.Row("segments", out.Segments.Written, out.Segments.Skipped)
+	t.Row("node kits", out.Kits.Written, out.Kits.Skipped)
+	p.Table(t)
+	p.Line("%s written to %s", term.Bytes(out.Bytes), out.To)
+	p.Line("recipients: %s", strings.Join(out.Recipients, ", "))
+	if n := out.Unencrypted; n > 0 {
+		p.Line("%s NOT ENCRYPTED, as before", term.Counted(n, "object is", "objects are"))
+	}
+	if n := out.Ignored; n > 0 {
+		p.Line("left out %s that no trusted host has signed", term.Counted(n, "object", "objects"))
+	}
+	if out.Authority {
+		p.Line("the CA's key in %s/ca/ was not rekeyed", out.From)
+	}
+}
