@@ -42,6 +42,11 @@ bin/tools/kubernetes-1.34:
 	@$(T)/kubernetes/older 1.34.3 $@
 bin/tools/kwok: $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum
 	cd $(T)/kubernetes && $(GOBUILD) -ldflags '-s -w' -o $(CURDIR)/$@ sigs.k8s.io/kwok/cmd/kwok
+# The version that must be able to share a plan with this one. After a release, this is its tag.
+PREVIOUS = 3a8523ba43b7
+bin/tools/previous: Makefile
+	rm -rf $@ $@.src && mkdir -p $@.src && git archive $(PREVIOUS) | tar -x -C $@.src
+	$(MAKE) -C $@.src build VERSION=previous COMMIT=$(PREVIOUS) && mv $@.src/bin $@ && rm -rf $@.src
 bin/tools/golangci-lint: $(T)/golangci-lint/go.mod $(T)/golangci-lint/go.sum
 	cd $(T)/golangci-lint && $(GOBUILD) -o $(CURDIR)/$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
@@ -80,12 +85,12 @@ test-kube:
 	@mkdir -p bin
 	CGO_ENABLED=0 go test -count=1 -trimpath -timeout 40m ./$(DRILLS) | tee bin/test-kube.log
 SOAK ?= 8
-soak: setup tools build bin/tools/seaweedfs ## SeaweedFS as a store, then SOAK rounds of the random histories and storms, longer and each with a new seed, which a failure prints
+soak: setup tools build bin/tools/seaweedfs bin/tools/previous ## SeaweedFS as a store, then SOAK rounds of the random histories and storms, longer and each with a new seed, which a failure prints
 	STEWARD_SOAK=5m go test -race -count 1 -timeout 1h -run '^TestRealKubelet' ./cmd/steward
 	STEWARD_SOAK=5m go test -race -count 1 -run '^TestSeaweedFS' ./backup/store ./backup
 	STEWARD_SOAK=5m go test -race -count 1 -run '^TestMachinesKitReplace$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^TestQuorumKilled' ./restore/survivor
-	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestMachines(Survivor|Drills|Layouts)$$' ./cmd/steward
+	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestMachines(Survivor|Drills|Layouts|TwoVersions)$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -run '^TestVerdictsOfEtcd$$' ./membership/pki/check/collect
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^Test(MachinesExpired|KilledAtEveryPoint)$$' ./cmd/steward ./membership/pki/certfile
 	STEWARD_SOAK=5m go test -count 1 -run '^TestTLSAPIServer$$' ./membership/health/doctor
