@@ -6,18 +6,21 @@ LDFLAGS  = -s -w -X etcd-steward/internal/version.Version=$(VERSION) -X etcd-ste
 GCFLAGS  = github.com/aws/aws-sdk-go-v2/service/...=-l
 GOBUILD  = CGO_ENABLED=0 go build -trimpath -buildvcs=false
 PREFIX  ?= /usr/local
+UNITDIR  = /etc/systemd/system
+ZSHDIR   = $(PREFIX)/share/zsh/site-functions
+PROGRAMS = bin
 T        = integration/tools
 SHELL    = /bin/bash -o pipefail
-TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen kwok kubernetes-1.34) $(KUBERNETES)
+TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen nfpm kwok kubernetes-1.34) $(KUBERNETES)
 KUBERNETES = $(addprefix bin/tools/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet)
 KUBE     = k8s.io/component-base/version.git
 
-.PHONY: help build check tools setup test test-race test-full test-load test-kube soak demo bench lint lint-rules fmt count install tarball clean
+.PHONY: help build check tools setup test test-race test-full test-load test-kube soak demo bench lint lint-rules fmt count install tarball release image clean
 help: ## list the targets
 	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 10
 
 build: ## bin/steward and bin/stewardd
-	$(GOBUILD) -gcflags '$(GCFLAGS)' -ldflags '$(LDFLAGS)' -o bin/ ./cmd/steward ./cmd/stewardd
+	$(GOBUILD) -gcflags '$(GCFLAGS)' -ldflags '$(LDFLAGS)' -o $(PROGRAMS)/ ./cmd/steward ./cmd/stewardd
 
 check: lint ## for every edit: vet, lint, and the tests that start no server and no machine
 	go test -short -trimpath ./...
@@ -35,6 +38,8 @@ bin/tools/seaweedfs: $(T)/seaweedfs/go.mod $(T)/seaweedfs/go.sum # for soak alon
 	cd $(T)/seaweedfs && $(GOBUILD) -o $(CURDIR)/$@ github.com/seaweedfs/seaweedfs/weed
 bin/tools/age bin/tools/age-keygen: $(T)/age/go.mod $(T)/age/go.sum
 	cd $(T)/age && $(GOBUILD) -o $(CURDIR)/$@ filippo.io/age/cmd/$(@F)
+bin/tools/nfpm: $(T)/nfpm/go.mod $(T)/nfpm/go.sum
+	cd $(T)/nfpm && $(GOBUILD) -o $(CURDIR)/$@ github.com/goreleaser/nfpm/v2/cmd/nfpm
 $(KUBERNETES): $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum
 	cd $(T)/kubernetes && $(GOBUILD) -ldflags '-s -w -X $(KUBE)Version=v1.36.3 -X $(KUBE)Major=1 -X $(KUBE)Minor=36' \
 	  -o $(CURDIR)/$@ k8s.io/kubernetes/cmd/$(@F)
@@ -96,6 +101,7 @@ soak: setup tools build bin/tools/seaweedfs bin/tools/previous ## SeaweedFS as a
 	STEWARD_SOAK=5m go test -count 1 -run '^TestTLSAPIServer$$' ./membership/health/doctor
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestMachinesCopy$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
+	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(Rebuilt|PodsInContainers)$$' ./integration/release
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(Way.+|Relaunch)$$' ./integration/tlsway ./internal/host/setup
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -v -run '^TestMeasure$$' ./membership/quiet
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward
@@ -122,29 +128,48 @@ bench: setup tools build ## the figures, as ratios of two things run in turn, in
 
 bin/steward bin/stewardd:
 	$(MAKE) build
-install: bin/steward bin/stewardd ## install what `make build` built below PREFIX and /etc (DESTDIR is honoured)
-	install -Dm755 -t $(DESTDIR)$(PREFIX)/bin bin/steward bin/stewardd
-	install -Dm644 -t $(DESTDIR)/etc/systemd/system systemd/stewardd.service systemd/stewardd-credentials.path systemd/stewardd-credentials.service \
-	  systemd/steward-kit.service systemd/steward-kit.timer systemd/steward-renew.service systemd/steward-renew.timer
-	sed -i 's|/usr/local/bin|$(PREFIX)/bin|' $(DESTDIR)/etc/systemd/system/stewardd.service $(DESTDIR)/etc/systemd/system/steward-kit.service \
-	  $(DESTDIR)/etc/systemd/system/steward-renew.service
+# PROGRAMS can be for another architecture, so bin/steward prints the man page and the completions.
+install: bin/steward bin/stewardd ## install what `make build` built below PREFIX and /etc, without Go (DESTDIR is honoured)
+	install -Dm755 -t $(DESTDIR)$(PREFIX)/bin $(PROGRAMS)/steward $(PROGRAMS)/stewardd
+	install -Dm644 -t $(DESTDIR)$(UNITDIR) $(UNITS)
 	install -Dm644 systemd/steward.sysusers $(DESTDIR)/usr/lib/sysusers.d/steward.conf
 	install -Dm644 systemd/steward.tmpfiles $(DESTDIR)/usr/lib/tmpfiles.d/steward.conf
-	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/doc/etcd-steward systemd/steward.yaml.example systemd/10-kubespray.conf docs/*.md LICENSE
-	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/doc/etcd-steward/rbac docs/rbac/*.yaml
-	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/doc/etcd-steward/monitoring docs/monitoring/*
-	sed -i 's|/usr/local/share/doc/|$(PREFIX)/share/doc/|' $(DESTDIR)$(PREFIX)/share/doc/etcd-steward/monitoring/alerts.yaml
-	install -d $(addprefix $(DESTDIR)$(PREFIX)/share/,man/man8 bash-completion/completions zsh/site-functions fish/vendor_completions.d)
-	bin/steward man > $(DESTDIR)$(PREFIX)/share/man/man8/steward.8
-	bin/steward completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/steward
-	bin/steward completion zsh > $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_steward
-	bin/steward completion fish > $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/steward.fish
+	install -Dm644 -t $(DOCDIR) systemd/steward.yaml.example systemd/10-kubespray.conf docs/*.md LICENSE
+	install -Dm644 -t $(DOCDIR)/rbac docs/rbac/*.yaml
+	install -Dm644 -t $(DOCDIR)/monitoring docs/monitoring/*
+	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/man/man8 systemd/package/stewardd.8
+	sed -i 's|/usr/local/bin|$(PREFIX)/bin|' $(addprefix $(DESTDIR)$(UNITDIR)/,$(notdir $(UNITS)))
+	sed -i 's|/usr/local/share/doc/|$(PREFIX)/share/doc/|' $(DOCDIR)/*.md $(DOCDIR)/monitoring/alerts.yaml \
+	  $(DESTDIR)$(PREFIX)/share/man/man8/stewardd.8
+	bin/steward man | $(PUT) $(DESTDIR)$(PREFIX)/share/man/man8/steward.8
+	bin/steward completion bash | $(PUT) $(DESTDIR)$(PREFIX)/share/bash-completion/completions/steward
+	bin/steward completion zsh | $(PUT) $(DESTDIR)$(ZSHDIR)/_steward
+	bin/steward completion fish | $(PUT) $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/steward.fish
 	[ -n "$(DESTDIR)" ] || { systemd-sysusers && systemd-tmpfiles --create && systemctl daemon-reload; }
-# Files only: extracting directories would change the owner and mode of those that exist.
+UNITS  = $(wildcard systemd/*.service systemd/*.path systemd/*.timer)
+DOCDIR = $(DESTDIR)$(PREFIX)/share/doc/etcd-steward
+PUT    = install -Dm644 /dev/stdin
+
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
+PACK    = VERSION=$(VERSION) SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) systemd/package/pack
+ARCHS   = amd64 arm64
+RELEASE = bin/release
 tarball: build ## bin/etcd-steward.tar.gz, for machines without Go (docs/INSTALL.md)
 	rm -rf bin/tarball
-	$(MAKE) --no-print-directory install DESTDIR=$(CURDIR)/bin/tarball
-	cd bin/tarball && find . -type f -print0 | tar --null -T - --owner=0 --group=0 -czf ../etcd-steward.tar.gz
-	rm -rf bin/tarball
+	LEVEL=6 $(PACK) $$(go env GOARCH) bin bin/tarball tar
+	mv bin/tarball/*.tar.gz bin/etcd-steward.tar.gz && rmdir bin/tarball
+release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 in bin/release, reproducibly (docs/PACKAGES.md)
+	rm -f $(RELEASE)/etcd-steward[-_]* $(RELEASE)/SHA256SUMS
+	for arch in $(ARCHS); do \
+	  GOOS=linux GOARCH=$$arch GOAMD64=v1 GOARM64=v8.0 $(MAKE) --no-print-directory build PROGRAMS=bin/linux-$$arch && \
+	  $(PACK) $$arch bin/linux-$$arch $(RELEASE) tar deb rpm sbom || exit; done
+	cd $(RELEASE) && sha256sum etcd-steward[-_]* | LC_ALL=C sort -k2 >SHA256SUMS
+ENGINE ?= podman
+IMAGE  ?= localhost/etcd-steward:latest
+CAS    ?= $(firstword $(wildcard /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt))
+image: build ## the container IMAGE, built by ENGINE: podman, buildah or docker (docs/PACKAGES.md)
+	install -Dm755 -t bin/image bin/steward bin/stewardd
+	install -m644 $(CAS) bin/image/ca-certificates.crt
+	$(ENGINE) build -f systemd/container/Containerfile -t $(IMAGE) bin/image
 clean:
 	rm -rf bin

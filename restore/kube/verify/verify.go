@@ -282,5 +282,6 @@ func (c *checker) nameMissingRights(ctx context.Context) error {
 		lines = append(lines, a.String())
 	}
 	return fail.Hint(fmt.Errorf("verify %s: %s", c.Client.Server(), strings.Join(lines, "\n")),
-		"pass an administrator's --kubeconfig, or use the roles in /usr/local/share/doc/etcd-steward/rbac")
+		"pass an administrator's --kubeconfig, or use the roles in "+
+			"/usr/share/doc/etcd-steward/rbac (from a tarball: /usr/local/share/doc)")
 }

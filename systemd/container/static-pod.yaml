@@ -1,0 +1,61 @@
+# stewardd as a static pod of a kubeadm master: /etc/kubernetes/manifests/stewardd.yaml (docs/PACKAGES.md).
+apiVersion: v1
+kind: Pod
+metadata:
+  name: stewardd
+  namespace: kube-system
+  labels: {app.kubernetes.io/name: stewardd}
+spec:
+  # etcd listens on the master's loopback, and backups must not depend on the pod network.
+  hostNetwork: true
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  priorityClassName: system-cluster-critical
+  # A running backup has 10 s to finish and 25 s to clean up.
+  terminationGracePeriodSeconds: 45
+  securityContext:
+    # Only root can read etcd's client key. Without capabilities it can read no other user's files, and it
+    # sees only the volumes below.
+    runAsUser: 0
+    runAsGroup: 0
+    seccompProfile: {type: RuntimeDefault}
+  containers:
+    - name: stewardd
+      image: localhost/etcd-steward:latest
+      imagePullPolicy: IfNotPresent
+      command: [stewardd, --config, /etc/steward/steward.yaml]
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities: {drop: [ALL]}
+        readOnlyRootFilesystem: true
+      # No memory limit: a deep verification needs room for an etcd.
+      resources:
+        requests: {cpu: 50m, memory: 128Mi}
+      livenessProbe:
+        httpGet: {host: 127.0.0.1, port: 7379, path: /healthz}
+        periodSeconds: 30
+        timeoutSeconds: 10
+        failureThreshold: 4
+      volumeMounts:
+        - {name: config, mountPath: /etc/steward, readOnly: true}
+        - {name: etcd-ca, mountPath: /etc/kubernetes/pki/etcd/ca.crt, readOnly: true}
+        - {name: etcd-cert, mountPath: /etc/kubernetes/pki/etcd/healthcheck-client.crt, readOnly: true}
+        - {name: etcd-key, mountPath: /etc/kubernetes/pki/etcd/healthcheck-client.key, readOnly: true}
+        - {name: state, mountPath: /var/lib/steward}
+        - {name: cache, mountPath: /var/cache/steward}
+  volumes:
+    - name: config
+      hostPath: {path: /etc/steward, type: Directory}
+    # Three files, not their directory, which has the key of etcd's CA.
+    - name: etcd-ca
+      hostPath: {path: /etc/kubernetes/pki/etcd/ca.crt, type: File}
+    - name: etcd-cert
+      hostPath: {path: /etc/kubernetes/pki/etcd/healthcheck-client.crt, type: File}
+    - name: etcd-key
+      hostPath: {path: /etc/kubernetes/pki/etcd/healthcheck-client.key, type: File}
+    # The signing key, and recorded changes that are not in the store yet. They must outlive the pod.
+    - name: state
+      hostPath: {path: /var/lib/steward, type: DirectoryOrCreate}
+    # The spool directory needs room for the database and its compressed copy.
+    - name: cache
+      hostPath: {path: /var/cache/steward, type: DirectoryOrCreate}
