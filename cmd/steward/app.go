@@ -34,18 +34,17 @@ Results go to standard output, everything else to standard error.`
 // newApp returns the command line. None of it is global, so that every test can have its own.
 func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
-		Name:                 "steward",
-		Usage:                "keep etcd recoverable",
-		UsageText:            "steward COMMAND [flags] [arguments]",
-		Description:          wrapped(description),
-		Version:              version.Get().Version,
-		Reader:               stdin,
-		Writer:               stdout,
-		ErrWriter:            stderr,
-		Flags:                globalFlags(all),
-		HideHelpCommand:      true,
-		EnableBashCompletion: true,
-		ExitErrHandler:       func(*cli.Context, error) {}, // run prints errors and returns the exit code
+		Name:            "steward",
+		Usage:           "keep etcd recoverable",
+		UsageText:       "steward COMMAND [flags] [arguments]",
+		Description:     wrapped(description),
+		Version:         version.Get().Version,
+		Reader:          stdin,
+		Writer:          stdout,
+		ErrWriter:       stderr,
+		Flags:           globalFlags(all),
+		HideHelpCommand: true,
+		ExitErrHandler:  func(*cli.Context, error) {}, // run prints errors and returns the exit code
 		Commands: []*cli.Command{
 			group("backup", "take, list, verify, prune, compact, export and copy backups",
 				backupCreateCommand(), backupKitCommand(), backupListCommand(), backupShowCommand(),
@@ -70,7 +69,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			nospaceCommand(),
 			pauseCommand(),
 			group("config", "show the configuration of steward and stewardd", configShowCommand()),
-			versionCommand(), completionCommand(), manCommand(),
+			versionCommand(), completionCommand(), completeCommand(), manCommand(),
 			survivorEtcdCommand(), survivorCheckCommand(),
 		},
 	}

@@ -17,20 +17,19 @@ func testApp() *cli.App { return newApp(strings.NewReader(""), io.Discard, io.Di
 // TestArrange checks that flags may stand anywhere, and that an argument after -- is no flag.
 func TestArrange(t *testing.T) {
 	for in, want := range map[string]string{
-		"steward":                                      "steward",
-		"steward --store s3://b/p backup list":         "steward backup list --store s3://b/p",
-		"steward backup --cluster x show ID -o json":   "steward backup show --cluster x -o json -- ID",
-		"steward backup show ID --store=file:///x -y":  "steward backup show --store=file:///x -y -- ID",
-		"steward backup verify A --deep B --last 3":    "steward backup verify --deep --last 3 -- A B",
-		"steward backup show -- -ID --store x":         "steward backup show -- -ID --store x",
-		"steward backup export X --to -":               "steward backup export --to - -- X",
-		"steward help":                                 "steward --help",
-		"steward help backup show":                     "steward backup show --help",
-		"steward backup help":                          "steward backup --help",
-		"steward backup list --unknown value":          "steward backup list --unknown -- value",
-		"steward backup list --store":                  "steward backup list --store",
-		"steward --version":                            "steward --version",
-		"steward backup ls --generate-bash-completion": "steward backup ls --generate-bash-completion",
+		"steward":                                     "steward",
+		"steward --store s3://b/p backup list":        "steward backup list --store s3://b/p",
+		"steward backup --cluster x show ID -o json":  "steward backup show --cluster x -o json -- ID",
+		"steward backup show ID --store=file:///x -y": "steward backup show --store=file:///x -y -- ID",
+		"steward backup verify A --deep B --last 3":   "steward backup verify --deep --last 3 -- A B",
+		"steward backup show -- -ID --store x":        "steward backup show -- -ID --store x",
+		"steward backup export X --to -":              "steward backup export --to - -- X",
+		"steward help":                                "steward --help",
+		"steward help backup show":                    "steward backup show --help",
+		"steward backup help":                         "steward backup --help",
+		"steward backup list --unknown value":         "steward backup list --unknown -- value",
+		"steward backup list --store":                 "steward backup list --store",
+		"steward --version":                           "steward --version",
 	} {
 		got, err := arrange(testApp(), strings.Fields(in))
 		if err != nil {
@@ -140,7 +139,7 @@ func TestUses(t *testing.T) {
 	walk("", testApp().Commands)
 	for name := range leaves {
 		switch name {
-		case "config show", "version", "completion", "man", serveName, checkerName:
+		case "config show", "version", "completion", completeName, "man", serveName, checkerName:
 			// They describe all flags, or use none.
 		default:
 			if uses[name] == 0 {

@@ -11,14 +11,16 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-// The scripts run steward with the hidden flag --generate-bash-completion of urfave/cli.
+// The scripts pass the words up to the cursor to `steward complete`, and expand nothing of its answer.
+// Without an answer they complete file names.
 const bashCompletion = `# bash completion for steward: source it, or put it into /usr/share/bash-completion/completions/steward
 _steward() {
-  local cur words
-  cur="${COMP_WORDS[COMP_CWORD]}"
-  words=("${COMP_WORDS[@]:0:COMP_CWORD}")
-  [[ "$cur" == -* ]] && words+=("$cur")
-  COMPREPLY=($(compgen -W "$("${words[@]}" --generate-bash-completion 2>/dev/null)" -- "$cur"))
+  # COMP_WORDS would be split at the colon of s3://.
+  local line="${COMP_LINE:0:COMP_POINT}" words
+  read -ra words <<<"$line"
+  [[ "$line" == *[[:space:]] ]] && words+=("")
+  mapfile -t COMPREPLY < <("${words[0]/#\~/$HOME}" complete -- "${words[@]:1}" 2>/dev/null </dev/null)
+  [[ "$COMP_WORDBREAKS" != *=* ]] || COMPREPLY=("${COMPREPLY[@]#*=}")
 }
 complete -o bashdefault -o default -F _steward steward
 `
@@ -26,14 +28,25 @@ complete -o bashdefault -o default -F _steward steward
 const zshCompletion = `#compdef steward
 # zsh completion for steward: put it into a directory of $fpath as _steward
 _steward() {
-  local -a opts
-  local cur="${words[CURRENT]}"
-  local -a asked=("${(@)words[1,CURRENT-1]}")
-  [[ "$cur" == -* ]] && asked+=("$cur")
-  opts=("${(@f)$(_CLI_ZSH_AUTOCOMPLETE_HACK=1 "${asked[@]}" --generate-bash-completion 2>/dev/null)}")
-  if [[ -n "${opts[1]}" ]]; then _describe 'values' opts; else _files; fi
+  local -a found
+  found=(${(f)"$("${words[1]/#\~/$HOME}" complete -- "${(@)words[2,CURRENT]}" 2>/dev/null </dev/null)"})
+  if (( $#found )); then compadd -V steward -a found; else _files; fi
 }
 if [[ "${funcstack[1]}" == _steward ]]; then _steward "$@"; else compdef _steward steward; fi
+`
+
+const fishCompletion = `# fish completion for steward: put it into ~/.config/fish/completions as steward.fish
+function __steward_complete
+    set -l words (commandline -opc)
+    set -l word (commandline -ct)
+    set -l found ($words[1] complete -- $words[2..] "$word" 2>/dev/null </dev/null)
+    if set -q found[1]
+        printf '%s\n' $found
+    else
+        __fish_complete_path "$word"
+    end
+end
+complete -c steward -f -k -a '(__steward_complete)'
 `
 
 func completionCommand() *cli.Command {
@@ -50,10 +63,7 @@ func completionCommand() *cli.Command {
 			case "zsh":
 				script = zshCompletion
 			case "fish":
-				var err error
-				if script, err = documented().ToFishCompletion(); err != nil {
-					return fmt.Errorf("make the fish completion: %w", err)
-				}
+				script = fishCompletion
 			default:
 				return fail.New(fail.Usage, errors.New("want a shell: bash, zsh or fish"),
 					"steward completion bash")
