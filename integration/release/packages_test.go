@@ -149,7 +149,7 @@ func liveWithDeb(t *testing.T, dir string) {
 // replaceTarball installs the deb over the tarball, and follows docs/PACKAGES.md.
 func replaceTarball(t *testing.T, m *machines.Machine, dir string) {
 	m.Install(t, only(t, dir, "*.tar.gz"), "/root/etcd-steward.tar.gz")
-	m.Script(t, "tar -xzf /root/etcd-steward.tar.gz -C /; systemctl daemon-reload; systemctl enable -q stewardd")
+	m.Script(t, "tar -xzf /root/etcd-steward.tar.gz -C /; systemctl enable -q stewardd")
 	contains(t, "the installation over the tarball", installDeb(t, m, dir),
 		"/usr/local/bin/steward overrides this package", "systemctl enable --now stewardd")
 	m.Must(t, "bash", "-ec", block(t, "sh override"))

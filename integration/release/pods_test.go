@@ -36,7 +36,8 @@ func manifests(t *testing.T) (static, ofSet *core.Pod) {
 	if !reflect.DeepEqual(set.Spec.Selector.MatchLabels, set.Spec.Template.Labels) {
 		t.Errorf("the DaemonSet selects %v, not its pods", set.Spec.Selector)
 	}
-	return static, &core.Pod{TypeMeta: static.TypeMeta, ObjectMeta: set.ObjectMeta, Spec: set.Spec.Template.Spec}
+	ofSet = &core.Pod{TypeMeta: static.TypeMeta, ObjectMeta: set.ObjectMeta, Spec: set.Spec.Template.Spec}
+	return static, ofSet
 }
 
 // TestLeastPrivilege checks what the stand-in kubelet ignores.
@@ -59,7 +60,8 @@ func TestLeastPrivilege(t *testing.T) {
 			}
 		}
 		for _, v := range pod.Volumes {
-			if h := v.HostPath; h != nil && filepath.Base(h.Path) != "steward" && *h.Type != core.HostPathFile {
+			h := v.HostPath
+			if h != nil && filepath.Base(h.Path) != "steward" && *h.Type != core.HostPathFile {
 				t.Errorf("the pod sees all of %s", h.Path)
 			}
 		}

@@ -1,0 +1,103 @@
+package release
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
+)
+
+// unpackGolden returns a shell in a copy of a golden repository, which trusts only its operator.
+//
+//	store, plain   the daemon's repository, and one without encryption
+//	identity.txt   decrypts the first; it protects nothing else
+//	steward.yaml   names the operator, whose list in the store names the host
+//	host           the host's pin
+//	values         revisions with the value of /golden, oldest first
+//	etcd.yaml      a file of the node kit
+//	plan, code     the ID and the code of an open plan
+//	version        of the programs that wrote all this
+func unpackGolden(t *testing.T, archive string) *shell {
+	t.Helper()
+	needPrograms(t, "jq")
+	s := newShell(t)
+	s.run(`tar -xzf "$TOP/integration/release/$1"; chmod 0600 steward.yaml code`, archive)
+	s.env = append(s.env, "STEWARD_CONFIG="+s.dir+"/steward.yaml", "STEWARD_STORE="+s.dir+"/store",
+		"STEWARD_IDENTITY="+s.dir+"/identity.txt")
+	return s
+}
+
+// TestGolden verifies and restores what earlier versions wrote.
+func TestGolden(t *testing.T) {
+	t.Parallel()
+	archives, err := filepath.Glob("testdata/golden/*.tar.gz")
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("no golden repositories: %v", err)
+	}
+	for _, archive := range archives {
+		t.Run(filepath.Base(archive), func(t *testing.T) { readGolden(t, unpackGolden(t, archive)) })
+	}
+}
+
+func readGolden(t *testing.T, s *shell) {
+	list := s.run("steward backup list 2>&1")
+	if strings.Contains(list, "warning") || strings.Count(list, "deep, ") != 3 {
+		t.Errorf("want three backups with their verifications:\n%s", list)
+	}
+	contains(t, "the list", list, "Recorded through revision")
+	contains(t, "the verification", s.run("steward backup verify --all"), "changes ", "node kit of m1")
+	values := strings.Fields(s.run("cat values"))
+	for i := 0; i < len(values); i += 2 {
+		if got := s.run(`steward keys get /golden --print-value-only --to-revision "$1"`,
+			values[i]); got != values[i+1] {
+			t.Errorf("revision %s has %q, want %q", values[i], got, values[i+1])
+		}
+	}
+	if got := s.run(`STEWARD_IDENTITY= steward keys get /golden --print-value-only --store "$PWD/plain" \
+		--trust "$(cat host)"`); got != "second" {
+		t.Errorf("the unencrypted backup has %q", got)
+	}
+	s.run(`steward restore kit --host m1 --to kit --yes
+		cmp etcd.yaml kit/etc/kubernetes/manifests/etcd.yaml`)
+	contains(t, "the plan", s.run(`umask 077; mkdir -p "$STEWARD_STATE/plans/$(cat plan)"
+		cp code "$STEWARD_STATE/plans/$(cat plan)"
+		steward plan status`),
+		"authenticated with the plan's code", "operator  m1")
+
+	s.run(`steward restore data-dir --data-dir "$PWD/restored" --single --name m1 --yes \
+		--initial-advertise-peer-urls http://127.0.0.1:2380 --owner "$(id -u):$(id -g)"`)
+	etcd := lab.StartEtcdOn(t, "3.6", s.dir+"/restored")
+	got, err := etcd.Client(t).Get(t.Context(), "/golden")
+	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != values[len(values)-1] {
+		t.Errorf("the restored etcd has %v, %v", got, err)
+	}
+}
+
+// TestRecordGolden adds the golden repository that STEWARD_GOLDEN names. It never replaces one.
+func TestRecordGolden(t *testing.T) {
+	name := os.Getenv("STEWARD_GOLDEN")
+	if name == "" {
+		t.Skip("records only if STEWARD_GOLDEN is set")
+	}
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := machines.Start(t, machines.Options{})
+	m := n.Machines[0]
+	// Certificates in the node kit would expire one day, and fail its verification.
+	machines.Etcd(t, n, machines.EtcdOptions{Flavour: machines.StaticPod, PlainHTTP: true})
+	installDeb(t, m, pack(t, name, "deb"))
+	m.Install(t, lab.Tool(t, "etcdctl"), "/usr/bin/etcdctl")
+	m.WriteFile(t, "/srv/golden/identity.txt", id.String()+"\n", 0o600, "")
+	m.Script(t, "ENCRYPTION='recipients: ["+id.Recipient().String()+"]'\n"+configure)
+	awaitBackup(t, m)
+	t.Log(m.Must(t, "timeout", "10m", "bash", "-exc", "exec 2>&1\n"+read(t, "testdata/record-golden")))
+	newShell(t).run(`set -o noclobber; cat "$1" >"$2"`, m.Root+"/srv/golden.tar.gz",
+		inTree("integration/release/testdata/golden/"+name+".tar.gz"))
+}
