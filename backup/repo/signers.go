@@ -1,6 +1,7 @@
 package repo
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -52,9 +54,19 @@ type stored struct {
 	unknown trust.Key
 }
 
-// Apply pins the keys of the newest list of allowed signers, if the configuration has operators. The warning
-// is why there is no list, or why an older or a remembered one applies.
+// Apply pins the keys of the roster and of the newest list of allowed signers, if the configuration has keys
+// for them. The warning is why there is no list, or why an older or a remembered one applies.
 func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
+	hosts, failed := roster.Hosts(ctx, l.docs)
+	for _, pin := range hosts {
+		// A master that is missing from the roster may have the best backup, so it is refused, not ignored.
+		l.docs.Trust.Ring.AddMore(pin)
+	}
+	warning, err = l.applyNewest(ctx)
+	return warning, cmp.Or(failed, err)
+}
+
+func (l signersLists) applyNewest(ctx context.Context) (warning string, err error) {
 	if l.docs.Trust == nil || !l.docs.Trust.Ring.Knows(trust.Operator) {
 		return "", nil
 	}

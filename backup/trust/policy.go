@@ -24,6 +24,8 @@ type Policy struct {
 	// StateDir remembers the newest list of allowed signers, so that deleting it from the store does not
 	// restore an older one. If empty, it is not remembered.
 	StateDir string
+	// RosterKey signs the roster of the masters that `steward setup` has joined; zero without one.
+	RosterKey Key
 }
 
 // Accept returns nil if an object may be used, and otherwise ErrUntrusted with exit code Unsafe. The object's

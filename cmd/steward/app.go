@@ -46,6 +46,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		HideHelpCommand: true,
 		ExitErrHandler:  func(*cli.Context, error) {}, // run prints errors and returns the exit code
 		Commands: []*cli.Command{
+			setupCommand(),
 			group("backup", "take, list, verify, prune, compact, export and copy backups",
 				backupCreateCommand(), backupKitCommand(), backupListCommand(), backupShowCommand(),
 				backupVerifyCommand(), backupPruneCommand(), backupCompactCommand(), backupExportCommand(),
@@ -134,6 +135,7 @@ func wrapped(text string) string {
 // machine for an etcd.
 var uses = map[string]part{
 	"backup create":       anyStore | anyEtcd | sealing,
+	"setup":               changing,
 	"backup kit":          anyStore | sealing,
 	"backup list":         anyStore,
 	"backup show":         anyStore,

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
 )
@@ -25,6 +26,7 @@ Without quorum any surviving member is used, and the backup says so.
 The backup exists once this command has printed its ID.
 
    steward backup create
+   steward backup create --store /var/backups/etcd --no-encryption
    steward backup create --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert etcd.crt --key etcd.key \
       --store s3://backups/prod --recipient age1...`,
 		Flags: []cli.Flag{
@@ -42,6 +44,9 @@ The backup exists once this command has printed its ID.
 func backupCreate(ctx context.Context, s *session) error {
 	boundMemory()
 	begun := time.Now()
+	if s.IsSet("store") && setup.CreateLocal(s.cfg.Store) {
+		s.note("created %s; it is lost with this machine, so keep a copy elsewhere", s.cfg.Store)
+	}
 	create := createBackup
 	if s.String("from-file") != "" {
 		create = importBackup

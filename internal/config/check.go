@@ -45,6 +45,9 @@ func (c *Config) check() Problems {
 			k.reject(p.field, "%v", err)
 		}
 	}
+	if _, err := trust.ParseKey(c.Trust.RosterKey); err != nil && c.Trust.RosterKey != "" {
+		k.reject("trust.roster_key", "%v", err)
+	}
 	seen := map[string]bool{}
 	for i := range c.Clusters {
 		cl := &c.Clusters[i]

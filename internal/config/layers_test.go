@@ -50,6 +50,7 @@ func TestDefaults(t *testing.T) {
 		"encryption.none":             "false (default)",
 		"trust.hosts":                 " (default)",
 		"trust.verifiers":             " (default)",
+		"trust.roster_key":            " (default)",
 		"trust.operators":             " (default)",
 		"trust.key_file":              "/var/lib/steward/signing-key (default)",
 		"trust.operator_key_file":     " (default)",

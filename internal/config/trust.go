@@ -15,10 +15,12 @@ import (
 // Trust lists trusted signers. Hosts, Verifiers and Operators are lines of a name and a public key, as
 // `steward config show` and `steward backup trust add` print them. Operators sign the lists of allowed
 // signers. KeyFile holds this machine's private key, OperatorKeyFile that of the current operator.
+// RosterKey is the public key of the join code, whose roster in the store lists further hosts.
 type Trust struct {
 	Hosts           []string `yaml:"hosts"`
 	Verifiers       []string `yaml:"verifiers"`
 	Operators       []string `yaml:"operators"`
+	RosterKey       string   `yaml:"roster_key"`
 	KeyFile         string   `yaml:"key_file"`
 	OperatorKeyFile string   `yaml:"operator_key_file"`
 }
@@ -102,6 +104,7 @@ func (c *Config) TrustPolicy(more ...trust.Pin) (*trust.Policy, error) {
 		}
 		p.Ring.Add(pin, f.role)
 	}
+	p.RosterKey, _ = trust.ParseKey(c.Trust.RosterKey) // zero if unset; check rejects an invalid one
 	for _, pin := range more {
 		p.Ring.AddMore(pin)
 	}

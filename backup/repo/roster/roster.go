@@ -1,0 +1,169 @@
+// Package roster keeps the document through which masters join a repository: the settings that they share,
+// and their public keys. It is signed with a key that is derived from the join code. Masters keep only the
+// public half, so neither the store nor a compromised master can change the roster.
+package roster
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/rootdir"
+)
+
+const (
+	objectKey = "coordination/roster.json"
+	kind      = "roster"
+	format    = 1
+	maxHosts  = 256
+)
+
+var (
+	// ErrMissing is returned if the repository has no roster.
+	ErrMissing = errors.New("no master has run `steward setup` for this store and cluster")
+	// ErrForeign is returned for a roster that is damaged, forged, or signed for another join code.
+	ErrForeign = errors.New("the roster in the store is not signed for this join code")
+)
+
+// Settings are the same on all masters. Without recipients, backups are not encrypted.
+type Settings struct {
+	Recipients []string `json:"recipients,omitempty"`
+	LockMode   string   `json:"lock_mode,omitempty"`
+	LockDays   int      `json:"lock_days,omitempty"`
+}
+
+// Equal reports whether both have the same values.
+func (s Settings) Equal(o Settings) bool {
+	return slices.Equal(s.Recipients, o.Recipients) && s.LockMode == o.LockMode && s.LockDays == o.LockDays
+}
+
+// A Roster lists the masters of a repository. Hosts are only added, so a longer roster is a newer one.
+type Roster struct {
+	Settings Settings    `json:"settings"`
+	Hosts    []trust.Pin `json:"hosts"`
+}
+
+// Has reports whether a key is listed.
+func (r *Roster) Has(k trust.Key) bool {
+	return slices.ContainsFunc(r.Hosts, func(p trust.Pin) bool { return p.Key == k })
+}
+
+// Add lists the hosts whose keys are not listed yet.
+func (r *Roster) Add(hosts ...trust.Pin) {
+	for _, p := range hosts {
+		if !r.Has(p.Key) {
+			r.Hosts = append(r.Hosts, p)
+		}
+	}
+}
+
+func (r *Roster) validate() error {
+	if len(r.Hosts) > maxHosts {
+		return fmt.Errorf("roster has %d hosts (limit %d)", len(r.Hosts), maxHosts)
+	}
+	for _, p := range r.Hosts {
+		if err := trust.ValidateHost(p.Host); err != nil {
+			return err
+		}
+	}
+	_, err := envelope.ParseRecipients(r.Settings.Recipients)
+	return err
+}
+
+// verify returns the roster in a document, if key has signed it for this cluster.
+func verify(ctx context.Context, d *sealed.Documents, key trust.Key, doc []byte) (*Roster, error) {
+	if doc == nil {
+		return nil, ErrMissing
+	}
+	judge := &sealed.Documents{Store: d.Store, Cluster: d.Cluster, Trust: &trust.Policy{Ring: &trust.Ring{}}}
+	judge.Trust.Ring.Add(trust.Pin{Key: key}, trust.Operator)
+	v, _ := judge.Judge(ctx, trust.Operator, objectKey, doc, time.Time{})
+	if v.State != trust.Trusted || key == (trust.Key{}) { // anybody can sign for the zero key
+		return nil, ErrForeign
+	}
+	r := &Roster{}
+	if err := errors.Join(sealed.Unseal(kind, format, doc, r), r.validate()); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrForeign, err)
+	}
+	return r, nil
+}
+
+// Read returns the repository's roster, if key has signed it.
+func Read(ctx context.Context, d *sealed.Documents, key trust.Key) (*Roster, error) {
+	doc, _, err := d.ReadVersion(ctx, objectKey)
+	if err != nil {
+		return nil, err
+	}
+	return verify(ctx, d, key, doc)
+}
+
+// Replace stores a roster for a new join code.
+func Replace(ctx context.Context, d *sealed.Documents, code *trust.Signer, r *Roster) error {
+	return update(ctx, d, code, func([]byte) (*Roster, error) { return r, nil })
+}
+
+// Join adds a host to the roster. Several hosts can do so at once.
+func Join(ctx context.Context, d *sealed.Documents, code *trust.Signer, host trust.Pin) error {
+	return update(ctx, d, code, func(doc []byte) (*Roster, error) {
+		r, err := verify(ctx, d, code.Key(), doc)
+		if err == nil {
+			r.Add(host)
+		}
+		return r, err
+	})
+}
+
+func update(ctx context.Context, d *sealed.Documents, code *trust.Signer,
+	next func(doc []byte) (*Roster, error),
+) error {
+	return d.Update(ctx, objectKey, func() ([]byte, string, error) {
+		doc, info, err := d.ReadVersion(ctx, objectKey)
+		if err != nil {
+			return nil, "", err
+		}
+		r, err := next(doc)
+		if err == nil {
+			err = r.validate()
+		}
+		if err == nil {
+			doc, err = sealed.Seal(kind, format, r)
+		}
+		if err == nil {
+			doc, err = d.Sign(objectKey, doc, code)
+		}
+		return doc, info.ETag, err
+	})
+}
+
+// Hosts returns the hosts of the roster that the policy's key has signed. This machine remembers the newest
+// one, so they are returned even with an error of the store, or if the store has an older or a foreign one.
+func Hosts(ctx context.Context, d *sealed.Documents) ([]trust.Pin, error) {
+	if d.Trust == nil || d.Trust.RosterKey == (trust.Key{}) {
+		return nil, nil
+	}
+	known, path := &Roster{}, ""
+	if d.Trust.StateDir != "" {
+		sum := sha256.Sum256([]byte(d.Cluster))
+		path = filepath.Join(d.Trust.StateDir, fmt.Sprintf("roster-%x.json", sum[:8]))
+		doc, _ := rootdir.ReadFile(path, sealed.MaxDocument)
+		if r, err := verify(ctx, d, d.Trust.RosterKey, doc); err == nil {
+			known = r
+		}
+	}
+	doc, _, err := d.ReadVersion(ctx, objectKey)
+	if r, bad := verify(ctx, d, d.Trust.RosterKey, doc); bad == nil {
+		if path != "" && len(r.Hosts) > len(known.Hosts) {
+			_ = atomicfile.Write(path, doc, 0o600) // without the file, the store alone decides
+		}
+		known.Add(r.Hosts...)
+	}
+	return known.Hosts, err
+}

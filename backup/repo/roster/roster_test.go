@@ -1,0 +1,130 @@
+package roster
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/trust"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newSigner() *trust.Signer {
+	_, private, _ := ed25519.GenerateKey(nil)
+	return trust.NewSigner(private)
+}
+
+func newHost(name string) trust.Pin { return trust.Pin{Host: name, Key: newSigner().Key()} }
+
+// newRoster returns a repository whose roster lists m1, the roster's file, and the key of the code.
+func newRoster(t *testing.T) (d *sealed.Documents, file string, code *trust.Signer) {
+	dir, code := t.TempDir(), newSigner()
+	st, err := store.Open(t.Context(), store.Config{URL: dir})
+	must(t, err)
+	d = &sealed.Documents{
+		Store: st, Cluster: "main", Trust: &trust.Policy{RosterKey: code.Key(), StateDir: t.TempDir()},
+	}
+	must(t, Replace(t.Context(), d, code, &Roster{Hosts: []trust.Pin{newHost("m1")}}))
+	return d, filepath.Join(dir, objectKey), code
+}
+
+func wantHosts(t *testing.T, d *sealed.Documents, want string) {
+	t.Helper()
+	hosts, err := Hosts(t.Context(), d)
+	must(t, err)
+	var names []string
+	for _, p := range hosts {
+		names = append(names, p.Host)
+	}
+	slices.Sort(names)
+	if got := strings.Join(names, " "); got != want {
+		t.Errorf("hosts are %q, want %q", got, want)
+	}
+}
+
+func TestJoinAtOnce(t *testing.T) {
+	d, _, code := newRoster(t)
+	var wg sync.WaitGroup
+	m2 := newHost("m2")
+	for _, p := range []trust.Pin{m2, newHost("m3"), m2} {
+		wg.Go(func() {
+			if err := Join(t.Context(), d, code, p); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	wantHosts(t, d, "m1 m2 m3")
+}
+
+// TestHostileStore checks that nothing without the code's signature is read, joined or pinned.
+func TestHostileStore(t *testing.T) {
+	evil := &Roster{Hosts: []trust.Pin{newHost("evil")}}
+	for name, attack := range map[string]func(*testing.T, *sealed.Documents, string, *trust.Signer){
+		"another key": func(t *testing.T, d *sealed.Documents, _ string, _ *trust.Signer) {
+			must(t, Replace(t.Context(), d, newSigner(), evil))
+		},
+		"another cluster": func(t *testing.T, d *sealed.Documents, _ string, code *trust.Signer) {
+			must(t, Replace(t.Context(), &sealed.Documents{Store: d.Store, Cluster: "test"}, code, evil))
+		},
+		"unsigned": func(t *testing.T, _ *sealed.Documents, file string, _ *trust.Signer) {
+			doc, err := sealed.Seal(kind, format, evil)
+			must(t, errors.Join(err, os.WriteFile(file, doc, 0o600)))
+		},
+		"copied signature": func(t *testing.T, _ *sealed.Documents, file string, _ *trust.Signer) {
+			text, err := os.ReadFile(file)
+			must(t, err)
+			_, rest, _ := strings.Cut(string(text), `"signature": "`)
+			rest, _, _ = strings.Cut(rest, `"`)
+			signature, err := trust.ParseSignature(rest)
+			must(t, err)
+			doc, err := sealed.Seal(kind, format, evil)
+			must(t, err)
+			doc, err = sealed.WithSignature(doc, signature)
+			must(t, errors.Join(err, os.WriteFile(file, doc, 0o600)))
+		},
+		"empty": func(t *testing.T, _ *sealed.Documents, file string, _ *trust.Signer) {
+			must(t, os.WriteFile(file, nil, 0o600))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d, file, code := newRoster(t)
+			attack(t, d, file, code)
+			if _, err := Read(t.Context(), d, code.Key()); !errors.Is(err, ErrForeign) {
+				t.Errorf("read: %v", err)
+			}
+			if err := Join(t.Context(), d, code, newHost("m2")); !errors.Is(err, ErrForeign) {
+				t.Errorf("join: %v", err)
+			}
+			wantHosts(t, d, "")
+		})
+	}
+}
+
+// TestRemembered checks that neither an older roster nor a deleted one removes a host.
+func TestRemembered(t *testing.T) {
+	d, file, code := newRoster(t)
+	old, err := os.ReadFile(file)
+	must(t, err)
+	must(t, Join(t.Context(), d, code, newHost("m2")))
+	wantHosts(t, d, "m1 m2")
+	must(t, os.WriteFile(file, old, 0o600))
+	wantHosts(t, d, "m1 m2")
+	must(t, os.Remove(file))
+	wantHosts(t, d, "m1 m2")
+	d.Trust.RosterKey = newSigner().Key()
+	wantHosts(t, d, "")
+}

@@ -1,0 +1,268 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/setup"
+	"etcd-steward/internal/term"
+)
+
+func setupCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "setup",
+		Usage: "configure stewardd on this master, start it, and wait for the first proven backup",
+		Description: `Run it as root. It finds etcd, asks for the store and for who can read backups, and shows every file before it writes it. Then it prints the
+command and the code for the other masters. Run it again to change or repair; every answer is also a flag. docs/SETUP.md has the details.
+
+   steward setup
+   steward setup --store s3://backups/prod --recipient age1... --yes
+   steward setup --join --store s3://backups/prod
+   steward setup --undo`,
+		Flags: []cli.Flag{
+			boolFlag("join", "take the settings of the first master, authenticated by its join code"),
+			textFlag("code-file", "`FILE` with the join code, - for standard input (default: asked)"),
+			boolFlag("new-code", "replace the join code, if it is lost or was disclosed"),
+			textFlag("new-identity", "create an age identity in `FILE`, unless recipients are configured"),
+			textFlag("s3-keys-file",
+				"`FILE` with the S3 access key ID and the secret key on two lines, - for standard input"),
+			boolFlag("undo", "stop stewardd and set its configuration aside; backups stay"),
+			dryRunFlag(),
+		},
+		Action: action(runSetup),
+	}
+}
+
+// setupRun is one run of `steward setup`.
+type setupRun struct {
+	*session
+	machine setup.Machine
+	service setup.Service
+	// before is the configuration without flags.
+	before  *config.Config
+	answers setup.Answers
+	// identity is the file of a new identity, if one is created.
+	identity  []setup.File
+	clusterID object.ClusterID
+	// repo is nil until the directory of a new store is created.
+	repo *repo.Repo
+	// code is set if the roster changes: it is the typed one with --join, otherwise a new one.
+	code *setup.Code
+	// roster has the settings that apply, and the masters that are known so far.
+	roster roster.Roster
+	result setupResult
+}
+
+// setupResult is the answer of `steward setup`.
+type setupResult struct {
+	Changed bool           `json:"changed"`
+	DryRun  bool           `json:"dry_run,omitempty"`
+	Files   []setup.Change `json:"files,omitempty"`
+	Store   string         `json:"store,omitempty"`
+	Cluster string         `json:"cluster,omitempty"`
+	// Backup is the newest one, and Revision its revision.
+	Backup     object.SnapshotID `json:"backup,omitempty"`
+	Revision   object.Revision   `json:"revision,omitempty"`
+	Recipients []string          `json:"recipients,omitempty"`
+	Identity   string            `json:"identity_file,omitempty"`
+	Masters    []trust.Pin       `json:"masters,omitempty"`
+	Join       string            `json:"join_command,omitempty"`
+	Code       string            `json:"join_code,omitempty"` // only when it is new
+}
+
+func runSetup(ctx context.Context, c *call) (err error) {
+	if err := checkSetupFlags(c); err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 {
+		return fail.New(fail.Usage, errors.New("setup needs root"), "run it with sudo")
+	}
+	u := &setupRun{session: &session{call: c}, machine: setup.Machine{Root: "/", Now: time.Now()}}
+	u.result.DryRun = c.Bool("dry-run")
+	if u.service, err = setup.InspectService(ctx); err != nil {
+		return err
+	}
+	if c.Bool("undo") {
+		return u.undoSetup(ctx)
+	}
+	for _, step := range []func(context.Context) error{
+		u.readConfig, u.findEtcd, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return u.changeMachine(ctx)
+}
+
+func checkSetupFlags(c *call) error {
+	for _, rule := range [][]string{
+		{"undo", "join", "new-code", "new-identity", "s3-keys-file", "recipient", "no-encryption"},
+		{"join", "new-code", "new-identity", "recipient", "no-encryption"},
+		{"new-identity", "recipient", "no-encryption"},
+		{"s3-keys-file", "s3-profile"},
+	} {
+		if i := slices.IndexFunc(rule[1:], c.IsSet); c.IsSet(rule[0]) && i >= 0 {
+			return c.usage("--%s cannot be combined with --%s", rule[0], rule[i+1])
+		}
+	}
+	switch path := c.value("config", "STEWARD_CONFIG"); {
+	case c.IsSet("code-file") && !c.Bool("join"):
+		return c.usage("--code-file requires --join")
+	case c.String("code-file") == "-" && c.String("s3-keys-file") == "-":
+		return c.usage("--code-file and --s3-keys-file cannot both read standard input")
+	case path != "" && path != config.DefaultPath:
+		return c.usage("setup writes only %s, which stewardd.service reads, not %s", config.DefaultPath, path)
+	}
+	return nil
+}
+
+// changeMachine shows what differs from the answers, asks, changes it, and proves that backups work.
+func (u *setupRun) changeMachine(ctx context.Context) error {
+	current, err := u.machine.Config()
+	if err != nil {
+		return err
+	}
+	files, err := setup.Files(u.answers, current)
+	if err != nil {
+		return err
+	}
+	// The identity comes first: no configuration names a recipient whose identity is not on disk.
+	if u.result.Files, err = u.machine.Compare(append(u.identity, files...)); err != nil {
+		return err
+	}
+	u.result.Changed = len(u.result.Files) > 0 || u.code != nil ||
+		u.service != setup.Service{Enabled: true, Active: true}
+	if u.result.Changed {
+		if err := u.previewChanges("enable and restart stewardd"); err != nil {
+			return err
+		}
+	}
+	if u.result.DryRun {
+		return u.answer(u.result, u.result.printDryRun)
+	}
+	if u.result.Changed {
+		if err := u.confirm(ctx, "Proceed?"); err != nil {
+			return err
+		}
+		if err := u.applyChanges(ctx); err != nil {
+			return err
+		}
+	}
+	if err := u.proveBackups(ctx); err != nil {
+		return err
+	}
+	return u.answer(u.result, u.printProtection)
+}
+
+// applyChanges writes no file until the store has passed its test.
+func (u *setupRun) applyChanges(ctx context.Context) error {
+	var dirs, files []setup.Change
+	for _, c := range u.result.Files {
+		if c.Mode.IsDir() {
+			dirs = append(dirs, c)
+		} else {
+			files = append(files, c)
+		}
+	}
+	if err := setup.Begin(ctx); err != nil {
+		return err
+	}
+	if err := u.machine.Apply(dirs); err != nil {
+		return err
+	}
+	if err := u.testStore(ctx); err != nil {
+		if !u.service.Pending {
+			_ = setup.Finish() // no file has changed; a mark that stays only costs a restart
+		}
+		return err
+	}
+	if err := u.machine.Apply(files); err != nil {
+		return err
+	}
+	if u.identity != nil {
+		u.note("created the identity %s", u.result.Identity)
+	}
+	return setup.Start(ctx)
+}
+
+func (u *setupRun) previewChanges(last string) error {
+	return u.preview(func(p *term.Page) {
+		p.Line("")
+		for _, c := range u.result.Files {
+			if c.Action == setup.SetAside {
+				p.Line("rename %s to %s", c.Path, c.Kept)
+				continue
+			}
+			p.Line("%s %s (%s:%s %04o)", c.Action, c.Path, c.Owner, c.Group, c.Mode.Perm())
+			if c.Kept != "" {
+				p.Line("  keeping the old one as %s", c.Kept)
+			}
+			switch {
+			case c.Secret || c.Action == setup.Repair:
+			case c.Mode.Type() == fs.ModeSymlink:
+				p.Line("    -> %s", c.Content)
+			case strings.HasSuffix(c.Path, ".pem"):
+				p.Line("    a copy of %s", u.cfg.S3.CAFile)
+			default:
+				for line := range strings.Lines(string(c.Content)) {
+					p.Line("    %s", strings.TrimRight(line, "\n"))
+				}
+			}
+		}
+		if u.code != nil {
+			p.Line("list this master's signing key in the store's roster")
+		}
+		p.Line("%s", last)
+	})
+}
+
+func (r setupResult) printDryRun(p *term.Page) {
+	if r.Changed {
+		p.Line("dry run: nothing was changed")
+	} else {
+		p.Line("unchanged")
+	}
+}
+
+// undoSetup reads no configuration, so it also works with an invalid one.
+func (u *setupRun) undoSetup(ctx context.Context) error {
+	u.result.Files = u.machine.Undo()
+	u.result.Changed = len(u.result.Files) > 0 || u.service.Enabled || u.service.Active
+	if u.result.Changed {
+		if err := u.previewChanges("stop and disable stewardd"); err != nil {
+			return err
+		}
+	}
+	if u.result.DryRun || !u.result.Changed {
+		return u.answer(u.result, u.result.printDryRun)
+	}
+	if err := u.confirm(ctx, "Stop taking backups on this master?"); err != nil {
+		return err
+	}
+	if err := setup.Stop(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(u.machine.Apply(u.result.Files), setup.Reload(ctx), setup.Finish()); err != nil {
+		return fmt.Errorf("stewardd is stopped: %w", err)
+	}
+	return u.answer(u.result, func(p *term.Page) {
+		p.Line("stewardd is stopped and disabled; %s renamed",
+			term.Counted(len(u.result.Files), "file", "files"))
+		p.Line("Backups, identities and this master's signing key are unchanged.")
+	})
+}

@@ -1,0 +1,168 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/roster"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/setup"
+	"etcd-steward/internal/status"
+	"etcd-steward/internal/term"
+)
+
+// How long the daemon may be not ready: while it takes a backup, and for any other reason.
+const (
+	firstBackupLimit = 30 * time.Minute
+	readyLimit       = 90 * time.Second
+)
+
+// proveBackups waits until the daemon works and a backup with the new settings is stored. From here on only
+// the files that were written count. A new roster comes last, so that its code is printed.
+func (u *setupRun) proveBackups(ctx context.Context) (err error) {
+	u.result.Join = u.joinCommand()
+	if u.cfg, err = daemonConfig(); err != nil {
+		return err
+	}
+	r, err := u.intactRepository(ctx)
+	if err == nil && u.Bool("join") { // the others must know the key before they meet its first backup
+		err = u.publishKey(ctx, r)
+		u.code = nil
+	}
+	if err == nil {
+		err = u.awaitDaemon(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	m, err := newestManifest(ctx, r)
+	switch {
+	case !u.result.Changed && err != nil:
+		return err
+	case !u.result.Changed:
+	case err == nil && m.Source.Host == hostname() &&
+		!m.ID.Time().Before(u.machine.Now.Truncate(time.Second)) &&
+		slices.Equal(m.Object.Recipients, u.roster.Settings.Recipients):
+		addKit(ctx, u.session, r)
+	default: // the daemon had nothing to do, so this master's keys and recipients are not proven yet
+		boundMemory()
+		if m, err = createBackup(ctx, u.session); err != nil {
+			return err
+		}
+	}
+	if err := u.publishKey(ctx, r); err != nil {
+		return err
+	}
+	out := &u.result
+	out.Masters, _ = roster.Hosts(ctx, r.Documents()) // an error must not lose the new code
+	out.Store, out.Cluster, out.Recipients = u.cfg.Store, r.Cluster(), u.roster.Settings.Recipients
+	out.Backup, out.Revision = m.ID, m.Database.Revision
+	if name := cmp.Or(u.String("new-identity"), defaultIdentity); unix.Access(name, unix.F_OK) == nil {
+		out.Identity = name // every run reminds of it
+	}
+	return setup.Finish()
+}
+
+func newestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, error) {
+	catalog, err := r.JudgedCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	newest, ok := catalog.Newest()
+	if !ok {
+		return nil, wanting("take a backup now: steward backup create", "no backup in %s", r.Store())
+	}
+	return r.Manifest(ctx, newest)
+}
+
+// awaitDaemon waits until the daemon has a recent backup and reaches etcd.
+func (u *setupRun) awaitDaemon(ctx context.Context) error {
+	const hint = "see journalctl -u stewardd, then run the same command again"
+	if u.result.Changed {
+		u.note("waiting for stewardd and a proven backup")
+	}
+	cl := &u.cfg.Clusters[0]
+	for begun := time.Now(); ; {
+		why, limit := whyNotReady(status.Ask(ctx, u.cfg.Listen).Cluster(cl.Name), cl)
+		if why == "" {
+			return nil
+		}
+		if time.Since(begun) > limit {
+			return fail.Hint(errors.New("stewardd is set up but does not work: "+why), hint)
+		}
+		if err := probe.Pause(ctx, 200*time.Millisecond); err != nil {
+			return fail.Hint(fmt.Errorf("waiting for stewardd (%s): %w", why, err), hint)
+		}
+	}
+}
+
+// whyNotReady returns what the daemon lacks, and how long that may last; "" if it works.
+func whyNotReady(c *status.Cluster, cl *config.Cluster) (string, time.Duration) {
+	if c == nil {
+		return "no answer", readyLimit
+	}
+	why := strings.Join(c.NotReady, "; ")
+	for _, j := range c.Jobs {
+		if j.Name == "snapshot" && j.Error != "" {
+			return j.Error, 0
+		}
+	}
+	answers := func(m status.Member) bool { return m.Answers }
+	switch {
+	case strings.Contains(why, "no backup yet"), strings.Contains(why, " old (limit "):
+		return why, firstBackupLimit
+	case why == "" && cl.Watched() && (c.View == nil || !slices.ContainsFunc(c.View.Members, answers)):
+		why = "no member of etcd answers it"
+	}
+	return why, readyLimit
+}
+
+// printProtection says what is protected now, and what is left for a person to do.
+func (u *setupRun) printProtection(p *term.Page) {
+	r, cl := u.result, &u.cfg.Clusters[0]
+	if r.Changed {
+		p.Line("changed: cluster %s is backed up to %s", r.Cluster, r.Store)
+	} else {
+		p.Line("unchanged: cluster %s is backed up to %s", r.Cluster, r.Store)
+	}
+	readers, changes := strings.Join(r.Recipients, ", "), "not recorded"
+	if readers == "" {
+		readers = "everybody with access to the store (not encrypted)"
+	}
+	if cl.Records() {
+		changes = fmt.Sprintf("stored within %v; any moment of the last %v can be restored", cl.Changes.Flush,
+			cl.Retention.AnyMoment)
+	}
+	var masters []string
+	for _, pin := range r.Masters {
+		masters = append(masters, pin.String())
+	}
+	p.Fields(append([]string{
+		"Backup", fmt.Sprintf("%s, revision %d, proven", r.Backup, r.Revision),
+		"Snapshots", cl.Snapshot.Schedule + " (" + cl.Snapshot.Timezone + ")",
+		"Changes", changes, "Readable by", readers,
+	}, repeated("Masters", masters)...)...)
+	if r.Identity != "" {
+		p.Line("")
+		p.Line("Move %s off this master now.", r.Identity)
+		p.Line("Without it no backup can be restored. Keep two copies, neither in the store.")
+	}
+	if r.Code != "" {
+		p.Line("")
+		p.Line("On each of the other masters, run as root:")
+		p.Line("  %s", r.Join)
+		p.Line("Join code: %s", r.Code)
+		p.Line("Keep it secret. It is stored nowhere, and shown only once.")
+	}
+}
