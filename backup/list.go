@@ -8,6 +8,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
 )
@@ -30,6 +31,8 @@ type Listing struct {
 	Backups   []verify.Backup `json:"backups"`
 	// AnyMoment is what the change log adds.
 	AnyMoment *AnyMoment `json:"any_moment"`
+	// Drills are the reports of rehearsed restores, newest first.
+	Drills []marks.Drill `json:"drills,omitempty"`
 	// Older counts the backups that are not shown.
 	Older int `json:"older"`
 	// OlderIDs are their IDs.
@@ -45,8 +48,9 @@ type Listing struct {
 	verify.Leftovers
 }
 
-// List returns what can be restored. It costs one listing, one or two small reads for every backup shown, and
-// one for every timeline with a change log. An unreadable manifest is a Problem of its backup, not an error.
+// List returns what can be restored. It costs two listings, one or two small reads for every backup shown,
+// and one for every timeline with a change log and for every machine with drills. An unreadable manifest is a
+// Problem of its backup, not an error.
 func List(ctx context.Context, o ListOptions) (*Listing, error) {
 	var err error
 	c := o.Catalog
@@ -87,6 +91,9 @@ func List(ctx context.Context, o ListOptions) (*Listing, error) {
 	c = l.leaveOutForged(o.Repo, c)
 	snaps := usable(o.Repo, older, backups, l.Backups)
 	if l.AnyMoment, err = anyMoment(ctx, o.Repo, c, snaps, time.Now()); err != nil {
+		return nil, err
+	}
+	if l.Drills, err = o.Repo.Marks().Drills(ctx); err != nil {
 		return nil, err
 	}
 	slices.Reverse(l.Backups)

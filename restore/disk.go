@@ -1,11 +1,15 @@
 package restore
 
 import (
+	"errors"
 	"fmt"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
 )
+
+// ErrNoSpace is returned if a restore cannot fit on its disk.
+var ErrNoSpace = errors.New("not enough space")
 
 // roomHint is for a full disk.
 const roomHint = "free some space: old data directories end with .bak-TIME, unused new ones with " +
@@ -69,6 +73,6 @@ func CheckSpace(dir string, need, free int64) error {
 	if free >= need {
 		return nil
 	}
-	return fail.Refused(fmt.Errorf("not enough space for %s: %d MiB needed, %d MiB free", dir, need>>20,
+	return fail.Refused(fmt.Errorf("%w for %s: %d MiB needed, %d MiB free", ErrNoSpace, dir, need>>20,
 		free>>20), roomHint)
 }

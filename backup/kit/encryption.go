@@ -196,18 +196,29 @@ var ErrNoKey = errors.New("key not found")
 
 // Open returns the plain text of the encrypted value of an etcd key.
 func (e *Encryption) Open(key, value []byte) ([]byte, error) {
+	plain, _, err := e.tryKeys(key, value)
+	return plain, err
+}
+
+// Secret returns the key that opens a value; nil if none does.
+func (e *Encryption) Secret(key, value []byte) []byte {
+	_, secret, _ := e.tryKeys(key, value)
+	return secret
+}
+
+func (e *Encryption) tryKeys(key, value []byte) (plain, secret []byte, err error) {
 	parts := splitEncrypted(value)
 	if len(parts) < 4 {
-		return nil, ErrNoKey
+		return nil, nil, ErrNoKey
 	}
 	failure := ErrNoKey
 	for _, secret := range e.keys[string(bytes.Join(parts[:3], []byte(":")))] {
 		if plain, err := decrypt(string(parts[0]), secret, key, parts[3]); err == nil && isObject(plain) {
-			return plain, nil
+			return plain, secret, nil
 		}
 		failure = errDecrypt
 	}
-	return nil, failure
+	return nil, nil, failure
 }
 
 // isObject reports whether a text begins as Kubernetes' protobuf, JSON or CBOR does. CBC has no

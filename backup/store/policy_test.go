@@ -339,6 +339,13 @@ func TestPolicyRestore(t *testing.T) {
 		rights[key] = "rl"
 	}
 	expect(t, s3, "restore", rights)
+	for _, dir := range []string{"drills", "identities"} {
+		key := "main/coordination/" + dir + "/unsigned.json"
+		if _, err := as(t, s3, "restore").Put(t.Context(), key, src([]byte("new")),
+			store.PutOptions{}); err != nil {
+			t.Errorf("restore may write %s, but got %v", key, err)
+		}
+	}
 	if info, err := as(t, s3, "restore").Head(t.Context(), dataKey); err != nil || info.RetainUntil.IsZero() {
 		t.Errorf("Head: got %+v, %v, want its lock", info, err)
 	}

@@ -82,6 +82,18 @@ func (p *Policy) Pins() []Pinned {
 	return p.Ring.Pins()
 }
 
+// IgnoredElsewhere returns this machine's key if its verifications and drills count only here.
+func (p *Policy) IgnoredElsewhere() (Key, bool) {
+	if p == nil {
+		return Key{}, false
+	}
+	s, err := p.Signer()
+	if err != nil {
+		return Key{}, false
+	}
+	return s.Key(), !p.Ring.verifiesElsewhere(s.Key())
+}
+
 // overrideHint returns the command that pins the key, if there is one, and the override.
 func overrideHint(v Verdict, host string) string {
 	override := `to use it anyway: --allow-unsigned "REASON"`

@@ -56,7 +56,8 @@ type Ring struct {
 	keys      map[Key]Pinned
 	ids       map[KeyID]Key
 	decided   bool
-	verifiers bool // only verifiers may sign verifications
+	shared    map[Key]Role // the roles that Add has pinned: other machines know them too
+	verifiers bool         // only verifiers may sign verifications
 }
 
 // Add pins a key for a role.
@@ -65,7 +66,18 @@ func (r *Ring) Add(p Pin, role Role) {
 	defer r.mu.Unlock()
 	r.decided = r.decided || role&(Host|Operator) != 0
 	r.verifiers = r.verifiers || role&Verifier != 0
+	if r.shared == nil {
+		r.shared = map[Key]Role{}
+	}
+	r.shared[p.Key] |= role
 	r.add(p, role)
+}
+
+// verifiesElsewhere reports whether the verifications of a key count on other machines with the same pins.
+func (r *Ring) verifiesElsewhere(k Key) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return !r.decided || r.shared[k]&Verifier != 0 || !r.verifiers && r.shared[k]&Host != 0
 }
 
 // AddMore pins a key for backups. Other keys remain undecided: their newer objects are refused, not ignored.

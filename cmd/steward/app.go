@@ -52,6 +52,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 				backupVerifyCommand(), backupPruneCommand(), backupCompactCommand(), backupExportCommand(),
 				backupCopyCommand(), backupRekeyCommand(), backupTrustGroup()),
 			restoreGroup(),
+			drillCommand(), identityGroup(),
 			group("member", "list, add, join, replace and remove members of a cluster",
 				memberListCommand(), memberAddCommand(), memberJoinCommand(), memberReplaceCommand(),
 				memberRemoveCommand(), memberPromoteCommand(), memberUpdateCommand(),
@@ -71,7 +72,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			pauseCommand(),
 			group("config", "show the configuration of steward and stewardd", configShowCommand()),
 			versionCommand(), completionCommand(), completeCommand(), manCommand(),
-			survivorEtcdCommand(), survivorCheckCommand(),
+			survivorEtcdCommand(), survivorCheckCommand(), drillEtcdCommand(),
 		},
 	}
 	equip("", app.Commands)
@@ -156,6 +157,8 @@ var uses = map[string]part{
 	"restore rollback":    anyStore | anyEtcd | asking,
 	"restore survivor":    reading | changing,
 	"restore kit":         reading | asking,
+	"drill":               reading,
+	"identity check":      reading,
 	"member list":         anyEtcd,
 	"member add":          changing,
 	"member join":         anyStore | anyEtcd | asking,

@@ -139,7 +139,8 @@ func TestUses(t *testing.T) {
 	walk("", testApp().Commands)
 	for name := range leaves {
 		switch name {
-		case "config show", "version", "completion", completeName, "man", serveName, checkerName:
+		case "config show", "version", "completion", completeName, "man", serveName, checkerName,
+			drillEtcdName:
 			// They describe all flags, or use none.
 		default:
 			if uses[name] == 0 {

@@ -69,6 +69,7 @@ func backupList(ctx context.Context, s *session) error {
 		backupTable(p, l, time.Now())
 		signersLine(p, slices.Values(l.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 		momentsTable(p, l, time.Now())
+		drillsLine(p, l.Drills, time.Now())
 	}); err != nil {
 		return err
 	}

@@ -14,18 +14,18 @@ import (
 	"etcd-steward/restore/survivor"
 )
 
-// A drill is a single master on which a common runbook is rehearsed.
-type drill struct {
+// An exercise is a single master on which a common runbook is rehearsed.
+type exercise struct {
 	*fleet
 	m    *machines.Member
 	unit string // "" for a static pod
 }
 
-func newDrill(t *testing.T, o machines.EtcdOptions) *drill {
+func newDrill(t *testing.T, o machines.EtcdOptions) *exercise {
 	t.Helper()
 	t.Parallel()
 	f := newFleet(t, 1, 1, o)
-	d := &drill{fleet: f, m: f.c.Members[0]}
+	d := &exercise{fleet: f, m: f.c.Members[0]}
 	if d.m.Files.Unit != "" {
 		d.unit = "etcd"
 	}
@@ -76,7 +76,7 @@ func TestMachinesDrills(t *testing.T) {
 }
 
 // becomeEtcd2 moves etcd to a unit as CoreOS had it: the vendor's file, and variables in drop-ins.
-func (d *drill) becomeEtcd2() {
+func (d *exercise) becomeEtcd2() {
 	d.unit, d.m.DataDir = "etcd2", "/var/lib/etcd2"
 	d.m.Files.Config = "/etc/systemd/system/etcd2.service.d/30-certificates.conf"
 	d.m.WriteFile(d.t, "/usr/lib/systemd/system/etcd2.service", `[Unit]
@@ -102,7 +102,7 @@ rm /etc/etcd.env /etc/systemd/system/etcd.service
 systemctl daemon-reload; systemctl enable --now etcd2`)
 }
 
-func (d *drill) setLabel(value string) {
+func (d *exercise) setLabel(value string) {
 	d.t.Helper()
 	d.c.WaitHealthy(d.t)
 	if _, err := d.c.Client(d.t).Put(d.t.Context(), "label", value); err != nil {
@@ -110,7 +110,7 @@ func (d *drill) setLabel(value string) {
 	}
 }
 
-func (d *drill) wantLabel(value string) (revision int64) {
+func (d *exercise) wantLabel(value string) (revision int64) {
 	d.t.Helper()
 	d.c.WaitHealthy(d.t)
 	got, err := d.c.Client(d.t).Get(d.t.Context(), "label")
@@ -121,7 +121,7 @@ func (d *drill) wantLabel(value string) (revision int64) {
 }
 
 // whileStopped runs a script between a stop and a start of the unit.
-func (d *drill) whileStopped(script string) {
+func (d *exercise) whileStopped(script string) {
 	d.t.Helper()
 	d.m.Script(d.t, fmt.Sprintf("systemctl stop %s; %s; systemctl reset-failed; systemctl start %[1]s",
 		d.unit, script))
@@ -130,7 +130,7 @@ func (d *drill) whileStopped(script string) {
 var inPlaceArgs = []string{"restore", "survivor", "--in-place", "--yes"}
 
 // tarDrill unpacks a tar backup, and starts it with a drop-in that is removed afterwards.
-func (d *drill) tarDrill() {
+func (d *exercise) tarDrill() {
 	d.setLabel("in the tar")
 	d.whileStopped("tar -czf /root/etcd.tgz -C " + d.m.DataDir + " member")
 	d.setLabel("in the store")
@@ -152,7 +152,7 @@ func (d *drill) tarDrill() {
 }
 
 // chooseFork continues the history of the tar, which the store has continued in another way.
-func (d *drill) chooseFork() {
+func (d *exercise) chooseFork() {
 	d.setLabel("forked")
 	d.setLabel("forked, and longer")
 	d.m.Systemctl(d.t, "stop", d.unit)
@@ -181,7 +181,7 @@ func (d *drill) chooseFork() {
 }
 
 // fireDrill copies the data directory, changes a key, and replaces the running etcd's data by the copy.
-func (d *drill) fireDrill() {
+func (d *exercise) fireDrill() {
 	d.setLabel("copied")
 	d.whileStopped("cp -a " + d.m.DataDir + " /root/copy")
 	d.setLabel("changed")
@@ -194,7 +194,7 @@ func (d *drill) fireDrill() {
 }
 
 // settings returns the text of all that configures etcd.
-func (d *drill) settings() string {
+func (d *exercise) settings() string {
 	text := d.m.ReadFile(d.t, d.m.Files.Config)
 	if d.unit != "" {
 		text += d.m.Systemctl(d.t, "cat", d.unit) + d.m.Property(d.t, d.unit, "DropInPaths")
@@ -204,12 +204,12 @@ func (d *drill) settings() string {
 	return text
 }
 
-func (d *drill) healthFindsFlag() bool {
+func (d *exercise) healthFindsFlag() bool {
 	r := d.m.Run(d.t.Context(), stewardArgs("health", "-o", "json")...)
 	return strings.Contains(r.Stdout, `"force-new-cluster"`)
 }
 
-func (d *drill) wantUnforced(settings string) {
+func (d *exercise) wantUnforced(settings string) {
 	d.t.Helper()
 	d.c.WaitHealthy(d.t)
 	if now := d.settings(); now != settings || d.healthFindsFlag() {
@@ -218,7 +218,7 @@ func (d *drill) wantUnforced(settings string) {
 }
 
 // wantForcedStarts counts them in etcd's own log.
-func (d *drill) wantForcedStarts(want int) {
+func (d *exercise) wantForcedStarts(want int) {
 	d.t.Helper()
 	lab.Eventually(d.t, time.Minute, "etcd has logged its starts", func() error {
 		starts := strings.Split(d.m.Journal(d.t, d.unit), `"force-new-cluster":true`)
@@ -230,7 +230,7 @@ func (d *drill) wantForcedStarts(want int) {
 }
 
 // crashInPlace kills etcd under load, and then the steward that forces it. No acknowledged write is lost.
-func (d *drill) crashInPlace() {
+func (d *exercise) crashInPlace() {
 	settings := d.settings()
 	w := machines.Write(d.t, d.c.ClientConfig(d.t), machines.WriterOptions{})
 	p := d.beginInPlace("with force-new-cluster")
@@ -267,7 +267,7 @@ func (d *drill) crashInPlace() {
 
 // beginInPlace kills etcd, and returns a steward that has printed a text. It has the wrong CA, and so never
 // gets past the check of the forced etcd.
-func (d *drill) beginInPlace(text string) *machines.Process {
+func (d *exercise) beginInPlace(text string) *machines.Process {
 	d.t.Helper()
 	if d.unit != "" {
 		d.killUnit(d.m)
@@ -289,7 +289,7 @@ func (d *drill) beginInPlace(text string) *machines.Process {
 }
 
 // awaitListening waits for a peer port and two client ports of etcd, and returns all ports.
-func (d *drill) awaitListening() (ports string) {
+func (d *exercise) awaitListening() (ports string) {
 	d.t.Helper()
 	lab.Eventually(d.t, 2*time.Minute, "etcd listens", func() error {
 		if ports = d.m.Must(d.t, "ss", "-ltnp"); strings.Count(ports, `"etcd"`) < 3 {

@@ -6,13 +6,13 @@ import (
 )
 
 // refuseRestartPolicy: docker would start etcd again at the next boot, whatever holds its unit.
-func (d *drill) refuseRestartPolicy() {
+func (d *exercise) refuseRestartPolicy() {
 	d.m.Must(d.t, "docker", "update", "--restart=always", "etcd")
 	d.m.Script(d.t, findAdvice(d.t, d.run(4, d.m.Machine, restoreAlone...), `docker update --restart=no \w+`))
 }
 
 // refuseInPlace: a rename would take a mount along, and an unfinished plan may hold etcd.
-func (d *drill) refuseInPlace() {
+func (d *exercise) refuseInPlace() {
 	d.setLabel("kept")
 	o := newOrdeal(d.fleet)
 	d.m.Script(d.t, "systemctl stop etcd; cd /var/lib/etcd; mkdir log; mount --bind member/wal log; "+
@@ -25,14 +25,14 @@ func (d *drill) refuseInPlace() {
 }
 
 // stopWith stops etcd, adds a line to its unit, and returns its settings.
-func (d *drill) stopWith(line string) string {
+func (d *exercise) stopWith(line string) string {
 	d.m.WriteFile(d.t, "/etc/systemd/system/etcd.service.d/mishap.conf", "[Service]\n"+line+"\n", 0o644, "")
 	d.m.Script(d.t, "systemctl stop etcd; systemctl reset-failed; systemctl daemon-reload")
 	return d.settings()
 }
 
 // failForcedStart: the flag is removed although etcd never started with it.
-func (d *drill) failForcedStart() {
+func (d *exercise) failForcedStart() {
 	settings := d.stopWith("ExecCondition=test -z ${ETCD_FORCE_NEW_CLUSTER}")
 	findAdvice(d.t, d.run(1, d.m.Machine, inPlaceArgs...), "force-new-cluster is removed")
 	d.wantUnforced(settings)
@@ -40,7 +40,7 @@ func (d *drill) failForcedStart() {
 }
 
 // killWhileUnforcing kills steward while it stops the forced etcd. The next run does not force it again.
-func (d *drill) killWhileUnforcing() {
+func (d *exercise) killWhileUnforcing() {
 	settings := d.stopWith("ExecStopPost=-+pkill -9 -x steward")
 	p := d.m.Exec(d.t, stewardArgs(inPlaceArgs...)...)
 	<-p.Done()
@@ -54,7 +54,7 @@ func (d *drill) killWhileUnforcing() {
 }
 
 // forceWithAuth needs no user of etcd.
-func (d *drill) forceWithAuth() {
+func (d *exercise) forceWithAuth() {
 	d.enableAuth()
 	settings := d.stopWith("")
 	d.run(0, d.m.Machine, inPlaceArgs...)

@@ -127,6 +127,8 @@ type backupReport struct {
 	VerifiedID      string    `json:"verified_id,omitempty"`
 	VerifiedTo      int64     `json:"verified_revision,omitempty"`
 	VerifiedSuccess bool      `json:"verified_ok"`
+	Drilled         time.Time `json:"drilled,omitzero"` // the last successful drill
+	RestoreSeconds  float64   `json:"drill_restore_seconds,omitempty"`
 }
 
 func newHealthReport(cluster string, in health.Input) healthReport {
@@ -143,7 +145,7 @@ func newHealthReport(cluster string, in health.Input) healthReport {
 		r.Backup = &backupReport{
 			b.Store, b.Newest, b.NewestID, b.NewestRevision, b.Through, b.ThroughRevision, b.Verified,
 			b.VerifiedID,
-			b.VerifiedRevision, b.VerifiedOK,
+			b.VerifiedRevision, b.VerifiedOK, b.Rehearsal.Proven, b.Rehearsal.RestoreSeconds,
 		}
 	}
 	return r
@@ -199,6 +201,10 @@ func (b *backupReport) text(now time.Time) string {
 	if !b.LastVerified.IsZero() {
 		text += fmt.Sprintf(", verified %s ago (revision %d)", term.Age(now.Sub(b.LastVerified)),
 			b.VerifiedTo)
+	}
+	if !b.Drilled.IsZero() {
+		text += fmt.Sprintf(", restored by a drill %s ago in %s", term.Age(now.Sub(b.Drilled)),
+			term.Seconds(b.RestoreSeconds))
 	}
 	return text
 }

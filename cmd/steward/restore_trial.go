@@ -41,6 +41,7 @@ func (r *restoration) rehearse(ctx context.Context) error {
 	if len(skipped) > 0 {
 		r.warn("checks that are skipped: %s", strings.Join(skipped, ", "))
 	}
+	r.consultDrills(ctx)
 	r.basis.IgnoreClocks = slices.Contains(skipped, clockCheck)
 	r.basis.IgnoreSecrets = slices.Contains(skipped, secretsCheck)
 	warnings, err := r.site.Check(ctx, r.basis)

@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/drill"
 	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
 )
@@ -76,6 +77,16 @@ func bootCommand() *cli.Command {
 			}
 			return json.NewEncoder(c.App.Writer).Encode(served)
 		},
+	}
+}
+
+// drillEtcdName is the hidden command of a drill's scratch etcd.
+const drillEtcdName = "drill-etcd"
+
+func drillEtcdCommand() *cli.Command {
+	return &cli.Command{
+		Name: drillEtcdName, Hidden: true, Usage: "serve the data directory of a drill",
+		Action: func(c *cli.Context) error { return drill.Serve(c.Context, c.Args().First(), c.App.Writer) },
 	}
 }
 

@@ -75,7 +75,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 			return daemon.Run(c.Context, daemon.Options{
 				Config: c.String("config"), Log: stderr,
-				Boot: bootElsewhere,
+				Boot: bootElsewhere, DrillEtcd: []string{"/proc/self/exe", drillEtcdName},
 			})
 		},
 		Commands: []*cli.Command{
@@ -90,7 +90,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 				Flags:  []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "as JSON"}},
 				Action: printVersion,
 			},
-			bootCommand(), testNotifyCommand(file), deliverCommand(),
+			bootCommand(), testNotifyCommand(file), deliverCommand(), drillEtcdCommand(),
 		},
 	}
 }

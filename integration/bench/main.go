@@ -18,7 +18,7 @@ func main() {
 	size := flag.Int("mb", 2000, "size of the database in MB")
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
 	only := flag.String("only", "",
-		"comma-separated parts: snapshot, restore, rebuild, record, oversize, list, garbage, health, "+
+		"comma-separated parts: snapshot, restore, drill, rebuild, record, oversize, list, garbage, health, "+
 			"replace, cluster, tls, kube-inspect, kube-verify, page (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	flag.Parse()
@@ -33,6 +33,7 @@ func main() {
 		}{
 			{"snapshot", b.snapshots},
 			{"restore", b.restores},
+			{"drill", b.drills},
 			{"rebuild", b.rebuilds},
 			{"record", b.records},
 			{"oversize", b.oversize},

@@ -52,6 +52,9 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 			l, err = trustedBackups(ctx, r, c, 0)
 		}
 	}
+	if err == nil {
+		b.Rehearsal, err = k.rehearsal(ctx, r, l)
+	}
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return k.noAnswer(), nil

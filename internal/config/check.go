@@ -67,6 +67,7 @@ func (c *Config) check() Problems {
 		k.checkSchedule(cl, "prune.schedule", cl.Prune.Schedule)
 		k.checkSchedule(cl, "verify.schedule", cl.Verify.Schedule)
 		k.checkDecrypting(cl, "verify.deep", cl.Verify.Deep)
+		k.checkDecrypting(cl, "drill.schedule", cl.Drill.Schedule)
 	}
 	if _, port, err := net.SplitHostPort(c.Listen); err != nil || port == "" {
 		k.reject("listen", "invalid address %q: want host:port", c.Listen)
@@ -314,7 +315,7 @@ func (c *Config) checkDaemon() Problems {
 		}
 		writes = writes || cl.Snapshot.Schedule != schedule.Never || cl.Snapshot.Compact != schedule.Never
 		work = work || cl.Prune.Schedule != schedule.Never || cl.Verify.Schedule != schedule.Never ||
-			cl.Verify.Deep != schedule.Never
+			cl.Verify.Deep != schedule.Never || cl.Drill.Schedule != schedule.Never
 	}
 	for _, cp := range c.Copies {
 		work = work || cp.Schedule != schedule.Never || cp.Prune != schedule.Never

@@ -138,7 +138,7 @@ func (cl *Cluster) Location() *time.Location {
 }
 
 // Schedules are the schedules of a cluster's jobs.
-type Schedules struct{ Snapshot, Compact, Prune, Verify, Deep schedule.Schedule }
+type Schedules struct{ Snapshot, Compact, Prune, Verify, Deep, Drill schedule.Schedule }
 
 // Schedules returns the cluster's parsed schedules.
 func (cl *Cluster) Schedules() Schedules {
@@ -146,7 +146,7 @@ func (cl *Cluster) Schedules() Schedules {
 	return Schedules{
 		Snapshot: parse(cl.Snapshot.Schedule), Compact: parse(cl.Snapshot.Compact),
 		Prune:  parse(cl.Prune.Schedule),
-		Verify: parse(cl.Verify.Schedule), Deep: parse(cl.Verify.Deep),
+		Verify: parse(cl.Verify.Schedule), Deep: parse(cl.Verify.Deep), Drill: parse(cl.Drill.Schedule),
 	}
 }
 

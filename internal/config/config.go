@@ -78,6 +78,7 @@ type Cluster struct {
 	Retention    Retention `yaml:"retention"`
 	Prune        Prune     `yaml:"prune"`
 	Verify       Verify    `yaml:"verify"`
+	Drill        Drill     `yaml:"drill"`
 	Health       Health    `yaml:"health"`
 	Ping         Ping      `yaml:"ping"`
 	Kit          Kit       `yaml:"kit"`
@@ -144,6 +145,13 @@ type Verify struct {
 	Deep     string `yaml:"deep"`
 }
 
+// Drill schedules rehearsals of a restore. They need the identity, so the daemon refuses them on a master
+// unless AllowIdentityOnMaster is set.
+type Drill struct {
+	Schedule              string `yaml:"schedule"`
+	AllowIdentityOnMaster bool   `yaml:"allow_identity_on_master"`
+}
+
 // Health configures how often the daemon surveys the members and compares their data. To compare,
 // each member reads its whole database.
 type Health struct {
@@ -204,6 +212,7 @@ var defaults = map[string]string{
 	"clusters[].prune.schedule":         "@daily",
 	"clusters[].verify.schedule":        "@daily",
 	"clusters[].verify.deep":            schedule.Never,
+	"clusters[].drill.schedule":         schedule.Never,
 	"clusters[].health.enabled":         "true",
 	"clusters[].health.interval":        "30s",
 	"clusters[].health.compare":         "5m",

@@ -96,7 +96,11 @@ func TestDefaults(t *testing.T) {
 		"clusters[0].prune.schedule":         "@daily (default)",
 		"clusters[0].verify.schedule":        "@daily (default)",
 		"clusters[0].verify.deep":            "never (default)",
-		"listen":                             "127.0.0.1:7379 (default)", "listen_names": " (default)",
+
+		"clusters[0].drill.schedule":                 "never (default)",
+		"clusters[0].drill.allow_identity_on_master": "false (default)",
+
+		"listen": "127.0.0.1:7379 (default)", "listen_names": " (default)",
 		"listen_tls.cert": " (default)", "listen_tls.key": " (default)",
 		"listen_tls.token_file": " (default)", "listen_tls.client_ca": " (default)",
 		"limits.upload": "unlimited (default)", "limits.download": "unlimited (default)",

@@ -39,6 +39,7 @@ type cluster struct {
 	ignored        int    // number of ignored objects already logged
 	unencrypted    bool   // as the config demands
 	boot           verify.Boot
+	drillEtcd      []string
 	spool          string // the cluster's own directory
 	changesDir     string // likewise, for the change log
 	pagesCert      string // listen_tls.cert
@@ -102,6 +103,9 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 		}
 		c.members = etcd.Access
 		c.members.Timeout = 0 // the short default of surveys
+	}
+	if err := refuseDrills(cl, "/"); err != nil {
+		return nil, err
 	}
 	if path := cfg.Encryption.IdentityFile; path != "" {
 		if c.identities, err = envelope.LoadIdentities(path); fail.ExitCode(err) == fail.Failed {

@@ -28,6 +28,8 @@ type Options struct {
 	// Boot starts a scratch etcd on a backup, for deep verifications. A damaged database can crash etcd, so
 	// it must run in another process.
 	Boot verify.Boot
+	// DrillEtcd is the command line of the scratch etcd of drills (drill.Options.Etcd).
+	DrillEtcd []string
 }
 
 // errStopped ends the group after SIGTERM.
@@ -52,7 +54,7 @@ func Run(ctx context.Context, o Options) error {
 	s := &supervisor{
 		path: o.Config, log: log, logging: handler, state: state, pulse: pulse,
 		server: newServer(state, pulse, log), notifier: newNotifier(state, pulse, log),
-		reload: make(chan struct{}, 1), signals: signals, boot: o.Boot,
+		reload: make(chan struct{}, 1), signals: signals, boot: o.Boot, drillEtcd: o.DrillEtcd,
 	}
 	if err := s.apply(cfg); err != nil {
 		return errors.Join(err, s.stop())

@@ -65,6 +65,10 @@ func (c *cluster) jobs() []job {
 			name: "verify-deep", schedule: at.Deep, retries: otherRetries, limit: verifyLimit,
 			run: c.withBackups(func(ctx context.Context) error { return c.verify(ctx, c.boot) }),
 		},
+		{
+			name: "drill", schedule: at.Drill, retries: otherRetries, limit: verifyLimit,
+			run: c.withBackups(c.drill),
+		},
 	}, copyJobs(c)...) {
 		if j.jitter = jitter; !j.schedule.IsNever() {
 			due = append(due, j)

@@ -24,17 +24,18 @@ const (
 // supervisor owns the clusters' loops. A reload starts a new generation of them. The loops of the old one
 // end, and its running attempts finish with their old config.
 type supervisor struct {
-	path     string
-	log      *slog.Logger
-	logging  *logging
-	state    *state
-	pulse    *pulse
-	server   *server
-	notifier *notifier
-	reload   chan struct{}
-	signals  chan os.Signal
-	boot     verify.Boot
-	stopErr  error
+	path      string
+	log       *slog.Logger
+	logging   *logging
+	state     *state
+	pulse     *pulse
+	server    *server
+	notifier  *notifier
+	reload    chan struct{}
+	signals   chan os.Signal
+	boot      verify.Boot
+	drillEtcd []string
+	stopErr   error
 
 	generations []*generation // the last is current
 	counter     int
@@ -108,7 +109,7 @@ func (s *supervisor) apply(cfg *config.Config) error {
 			return err
 		}
 		c.log = s.log.With("cluster", c.name)
-		c.pulse, c.generation, c.boot = s.pulse, s.counter, s.boot
+		c.pulse, c.generation, c.boot, c.drillEtcd = s.pulse, s.counter, s.boot, s.drillEtcd
 		clusters = append(clusters, c)
 		names[c.name] = true
 	}

@@ -39,6 +39,8 @@ type Backup struct {
 	// PausedUntil is when the pause of scheduled jobs ends, and PausedWhy its host and reason; zero: none.
 	PausedUntil time.Time
 	PausedWhy   string
+	Rehearsal   Rehearsal
+
 	// WithoutKit is this machine's host name if it is a master, and has no node kit in the store.
 	WithoutKit string
 }
@@ -102,6 +104,7 @@ func (b backupJudge) judgeAll() {
 			Evidence: b.PausedWhy, Next: "steward pause --end",
 		})
 	}
+	b.judgeRehearsal()
 	if b.WithoutKit != "" { // no warning: a deployment tool may be able to set the machine up again
 		b.add(Info, "kit-none", 0, Finding{
 			Text:     "this master has no node kit: backups alone cannot restore an empty machine",

@@ -155,6 +155,25 @@ var backupCases = []judgeCase{
 		[]finding{{Info, "paused", "", "disks", "pause --end"}},
 	},
 	{
+		"a failed drill",
+		func(in *Input) { in.Backup.Rehearsal = Rehearsal{Proven: now, Failure: "block 3"} },
+		[]finding{{Critical, "drill-failed", "", "block 3", "steward drill"}},
+	},
+	{"a recent drill and check", func(in *Input) {
+		in.Backup.Rehearsal = Rehearsal{Proven: now.Add(-89 * day), IdentitySince: now.Add(-89 * day)}
+	}, nil},
+	{"a missed drill", func(in *Input) {
+		in.Backup.Rehearsal = Rehearsal{Proven: now.Add(-15 * day), MaxAge: 14 * day}
+	}, []finding{{Warning, "drill-old", "", "15 days old", "steward drill"}}},
+	{"reminders", func(in *Input) {
+		old := now.Add(-91 * day)
+		in.Backup.Rehearsal = Rehearsal{Proven: old, IdentitySince: old, IdentityOnMaster: true}
+	}, []finding{
+		{Info, "drill-old", "", "91 days old", "steward drill"},
+		{Info, "identity-unchecked", "", "never checked", "steward identity check"},
+		{Info, "identity-on-master", "", "allow_identity_on_master", "another machine"},
+	}},
+	{
 		"a master without a kit", func(in *Input) { in.Backup.WithoutKit = "node1" },
 		[]finding{{Info, "kit-none", "", "no kit of node1", "backup kit"}},
 	},

@@ -29,7 +29,8 @@ var Kinds = []Kind{
 	"even-voters", "single-voter", "quota", "growth", "fragmentation", "version-bug",
 	"version-skew", "version-old", "downgrade", "slow-fsync", "slow-commit", "clock", "certificate", "tls",
 	"backup-none", "backup-old", "backup-store", "backup-not-configured", "record-lag", "record-gap",
-	"copy-store", "copy-lag", "verify-failed", "verify-old", "paused", "kit-none", "job-failing", HashUnknown,
+	"copy-store", "copy-lag", "verify-failed", "verify-old", "drill-failed", "drill-old",
+	"identity-unchecked", "identity-on-master", "paused", "kit-none", "job-failing", HashUnknown,
 }
 
 func order(k Kind) int { return slices.Index(Kinds, k) }

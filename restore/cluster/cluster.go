@@ -80,6 +80,8 @@ type Basis struct {
 	DiskNeed int64 `json:"disk_need,omitempty"`
 	// Trial is the result of a rebuild on the first machine; nil if that was skipped.
 	Trial *restore.Trial `json:"trial,omitempty"`
+	// Expected has the times of the last drill, for the estimates of a plan without a trial.
+	Expected *restore.Trial `json:"-"`
 	// IgnoreClocks accepts machines whose clocks differ from the store's.
 	IgnoreClocks bool `json:"ignore_clocks,omitempty"`
 	// IgnoreSecrets accepts data that an API server cannot decrypt.

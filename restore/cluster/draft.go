@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"strconv"
 	"time"
@@ -125,16 +126,17 @@ func (d *draft) others(action, party string) (all []string) {
 // controlPlaneSeconds is about how long API servers take to stop, and to become ready.
 const controlPlaneSeconds = 10
 
-// estimate returns how many seconds an action will take, judging by the trial; 0 without one.
+// estimate returns how many seconds an action will take, judging by the trial or a drill; 0 without both.
 func estimate(action string, b Basis) int {
-	if b.Trial == nil {
+	t := cmp.Or(b.Trial, b.Expected)
+	if t == nil {
 		return 0
 	}
 	switch action {
 	case Rebuild, Backup:
-		return 1 + int(b.Trial.RebuildSeconds)
+		return 1 + int(t.RebuildSeconds)
 	case Verify: // etcd reads the database at its start, and again to compact and hash it
-		return 1 + int(2*b.Trial.BootSeconds)
+		return 1 + int(2*t.BootSeconds)
 	case Fence, Resume:
 		return controlPlaneSeconds
 	}

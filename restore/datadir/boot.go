@@ -61,20 +61,27 @@ func Boot(ctx context.Context, dbPath, scratch string, at revision.Revision) (s 
 		return s, fmt.Errorf("start etcd on the restored directory: %w", err)
 	}
 	defer e.Close()
-	late := time.NewTimer(startWithin)
-	defer late.Stop()
-	select {
-	case <-e.Server.ReadyNotify():
-	case <-e.Server.StopNotify():
-		return s, errors.New("etcd stopped while it was starting on the restored directory")
-	case <-late.C:
-		return s, fmt.Errorf("etcd was not ready within %v on the restored directory", startWithin)
-	case <-ctx.Done():
-		return s, ctx.Err()
+	if err := awaitReady(ctx, e); err != nil {
+		return s, err
 	}
 	s, err = readServed(ctx, e, at)
 	s.Seconds = time.Since(began).Seconds()
 	return s, err
+}
+
+func awaitReady(ctx context.Context, e *embed.Etcd) error {
+	late := time.NewTimer(startWithin)
+	defer late.Stop()
+	select {
+	case <-e.Server.ReadyNotify():
+		return nil
+	case <-e.Server.StopNotify():
+		return errors.New("etcd stopped while it was starting on the restored directory")
+	case <-late.C:
+		return fmt.Errorf("etcd was not ready within %v on the restored directory", startWithin)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // bootURL is a placeholder in the restored membership. Nothing listens there.

@@ -52,8 +52,8 @@ type DrillPhase struct {
 	Seconds float64 `json:"seconds"`
 }
 
-func (d Drill) ended() time.Time { return d.At }
-func (d Drill) succeeded() bool  { return d.OK }
+func (d Drill) endedAt() time.Time { return d.At }
+func (d Drill) succeeded() bool    { return d.OK }
 
 func (d Drill) withHost(host string) Drill {
 	d.Host = host

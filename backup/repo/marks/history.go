@@ -26,7 +26,7 @@ const (
 
 // A report is an entry of a history.
 type report[T any] interface {
-	ended() time.Time
+	endedAt() time.Time
 	succeeded() bool
 	isPlausible() bool
 	// withHost returns the report in the name of a host.
@@ -108,7 +108,7 @@ func (h history[T]) decode(doc []byte, stored time.Time) []T {
 		stored = now
 	}
 	return slices.DeleteFunc(d.Reports, func(r T) bool {
-		return !r.isPlausible() || r.ended().After(stored.Add(object.SkewMax))
+		return !r.isPlausible() || r.endedAt().After(stored.Add(object.SkewMax))
 	})
 }
 
@@ -163,7 +163,7 @@ func (h history[T]) believed(ctx context.Context, n sealed.Named[string], doc []
 	return reports
 }
 
-func newerFirst[T report[T]](a, b T) int { return b.ended().Compare(a.ended()) }
+func newerFirst[T report[T]](a, b T) int { return b.endedAt().Compare(a.endedAt()) }
 
 // newestReports sorts reports and keeps maxReports. The last success stays, however many failures follow it.
 func newestReports[T report[T]](all []T) []T {

@@ -16,8 +16,8 @@ type IdentityCheck struct {
 	Snapshot object.SnapshotID `json:"snapshot"`
 }
 
-func (c IdentityCheck) ended() time.Time { return c.At }
-func (c IdentityCheck) succeeded() bool  { return true }
+func (c IdentityCheck) endedAt() time.Time { return c.At }
+func (c IdentityCheck) succeeded() bool    { return true }
 
 func (c IdentityCheck) withHost(host string) IdentityCheck {
 	c.Host = host

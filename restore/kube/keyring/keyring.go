@@ -136,6 +136,16 @@ func (k *Keyring) Open(key, value []byte) (plain []byte, err error) {
 	}
 }
 
+// Secret returns the key with which Open has opened a value; nil if it has not.
+func (k *Keyring) Secret(key, value []byte) []byte {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.keys == nil {
+		return nil
+	}
+	return k.keys.Secret(key, value)
+}
+
 // loadNext adds the keys of the next location, and returns its name.
 func (k *Keyring) loadNext() string {
 	next := k.pending[0]

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/internal/drill"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+func identityGroup() *cli.Command {
+	return group("identity", "prove that you can still decrypt the backups", &cli.Command{
+		Name:  "check",
+		Usage: "prove that your identity opens the newest backup",
+		Description: `Decrypts the beginning of the newest backup and of its change log, and records that in the repository. Use the copy of the identity that you would
+use after a disaster: the configured one does not count. Without --identity, it asks for the key. ` + "`steward health`" + ` reminds you after 90 days.
+Exits with 3 if the identity does not match.
+
+   steward identity check --identity steward-identity.txt`,
+		Action: configured(identityCheck),
+	})
+}
+
+func identityCheck(ctx context.Context, s *session) error {
+	s.cfg.Encryption.IdentityFile = "" // it would be lost with this machine
+	ids, err := s.identitiesOrAsk(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := s.repository(ctx)
+	if err != nil {
+		return err
+	}
+	m, err := drill.OpenNewest(ctx, r, ids)
+	if err != nil {
+		return err
+	}
+	if !m.Object.Encrypted() {
+		return s.usage("the newest backup, %s, is not encrypted: it needs no identity", m.ID)
+	}
+	check := marks.IdentityCheck{At: time.Now().UTC(), Host: hostname(), Snapshot: m.ID}
+	if err := r.Marks().PutIdentityCheck(ctx, check); err != nil {
+		return fail.Hint(fmt.Errorf("the identity opens backup %s, but that is not recorded: %w", m.ID, err),
+			"allow writing to coordination/identities/ (the role restore of docs/SECURITY.md)")
+	}
+	noteUnpinned(s, r)
+	return s.answer(check, func(p *term.Page) {
+		p.Line("The identity opens the newest backup, %s (%s old).", m.ID, term.Age(time.Since(m.ID.Time())))
+	})
+}

@@ -1,0 +1,68 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/drill"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+)
+
+// refuseDrills refuses a schedule of drills on a master, unless the configuration allows it. root is that of
+// this machine.
+func refuseDrills(cl *config.Cluster, root string) error {
+	if cl.Schedules().Drill.IsNever() || cl.Drill.AllowIdentityOnMaster {
+		return nil
+	}
+	// The daemon's user may be unable to see the control plane, so its own work counts too.
+	why := "this daemon backs up an etcd of this machine"
+	if cl.Schedules().Snapshot.IsNever() || !slices.ContainsFunc(cl.Endpoints, address.IsHere) {
+		m := host.Detect(root)
+		found := m.Part("kube-apiserver")
+		for i := range m.Etcds {
+			if !m.Etcds[i].Bare() {
+				found = append(found, &m.Etcds[i])
+			}
+		}
+		if len(found) == 0 {
+			return nil
+		}
+		why = "this machine runs " + found[0].Label()
+	}
+	return fail.Refused(fmt.Errorf("cluster %s: refusing scheduled drills on a master: %s", cl.Name, why),
+		"schedule them on another machine, with snapshot.schedule: never; or accept that an intruder here "+
+			"can read every backup, with drill.allow_identity_on_master: true")
+}
+
+// drill rehearses a restore of the newest revision.
+func (c *cluster) drill(ctx context.Context) error {
+	log := c.log.With("job", "drill")
+	res, err := drill.Run(ctx, drill.Options{
+		Repo: c.repo.Repo, Identities: c.identities, Scratch: filepath.Join(c.spool, "scratch"), Host: c.host,
+		Etcd: c.drillEtcd, NoAPI: "stewardd starts no API server", Progress: stages(log),
+		Note: func(format string, a ...any) { log.Warn("drill detail", "note", fmt.Sprintf(format, a...)) },
+	})
+	if err != nil {
+		return err
+	}
+	log.Info("drilled", "ok", res.OK, "id", res.Snapshot, "revision", res.Revision, "keys", res.Keys,
+		"seconds", res.Seconds, "restore_seconds", res.RestoreSeconds)
+	err = c.repo.Marks().PutDrill(ctx, res.Drill)
+	if key, ignored := c.trust.IgnoredElsewhere(); ignored {
+		log.Warn("other machines ignore this drill: key not pinned as a verifier", "key", key.String())
+	}
+	if res.OK {
+		return err
+	}
+	if err != nil {
+		log.Error("failed drill not recorded", "error", err, "hint", hint(err))
+	}
+	return fail.New(fail.Wanting, errors.New("the drill has failed: "+res.Problem),
+		"run `steward drill` for details, and `steward backup create` for a new backup")
+}

@@ -1,0 +1,220 @@
+// Package drill rehearses a restore on a copy: it builds a data directory with the code of a real restore,
+// starts a scratch etcd on it, and reads every key back. It never connects to the cluster, and writes only
+// its report to the store.
+//
+// A drill that fails says that the restore point is bad. A drill that cannot run, as without the store, the
+// identity or enough space, says nothing about it and leaves no report.
+package drill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/changes"
+	"etcd-steward/backup/damage"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/store"
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore"
+)
+
+// Options choose the restore point, and how it is rehearsed.
+type Options struct {
+	Repo       *repo.Repo
+	Point      point.Point // the zero value is the newest
+	Identities []age.Identity
+	// Scratch is the directory in which the drill creates its private one.
+	Scratch string
+	Host    string
+	// Etcd is the command line of a process that calls Serve with the one argument that is appended.
+	Etcd []string
+	// API rehearses the Kubernetes API, and sets its fields of the report. An error of package damage fails
+	// the drill. If API is nil, NoAPI is the reason.
+	API   func(ctx context.Context, e Etcd, report *marks.Drill) error
+	NoAPI string
+
+	Progress point.Progress
+	// Located is called with the restore point before it is fetched.
+	Located func(point.Resolved)
+	// Note receives details that can name keys, and so are not for the report.
+	Note func(format string, a ...any)
+}
+
+// A Result is a drill that has reached a verdict.
+type Result struct {
+	marks.Drill
+	// Hint is the next step after a failure, if one is known.
+	Hint string `json:"-"`
+}
+
+// Run rehearses a restore. It returns an error only if the drill has no verdict. The caller records the
+// result with marks.PutDrill.
+func Run(ctx context.Context, o Options) (Result, error) {
+	r := &run{Options: o, report: marks.Drill{Host: o.Host}, began: time.Now()}
+	r.beginPhase("locate")
+	err := r.rehearse(ctx)
+	if err != nil && !r.isVerdict(ctx, err) {
+		return Result{}, err
+	}
+	r.beginPhase("")
+	out := Result{Drill: r.report}
+	out.At, out.OK, out.Seconds = time.Now().UTC(), err == nil, time.Since(r.began).Seconds()
+	if err != nil {
+		out.Problem, out.Hint = err.Error(), fail.HintOf(err)
+	}
+	return out, nil
+}
+
+// run is one drill.
+type run struct {
+	Options
+	report marks.Drill
+	began  time.Time
+
+	mu    sync.Mutex // progress is reported from several goroutines
+	phase string
+	since time.Time
+}
+
+// isVerdict reports whether an error is about the restore point.
+func (r *run) isVerdict(ctx context.Context, err error) bool {
+	elsewhere := []error{point.ErrNone, store.Unreadable, sealed.ErrNewerFormat, changes.ErrNewerFormat}
+	if ctx.Err() != nil || slices.ContainsFunc(elsewhere, func(e error) bool { return errors.Is(err, e) }) {
+		return false
+	}
+	_, damaged := damage.Of(ctx, err)
+	code := fail.ExitCode(err)
+	if !damaged && r.report.Snapshot == "" && r.Point != (point.Point{}) {
+		return false // the named point does not exist
+	}
+	return code == fail.Wanting || code == fail.Failed && damaged
+}
+
+// beginPhase ends the current phase, and begins another unless name is empty.
+func (r *run) beginPhase(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if name == r.phase {
+		return
+	}
+	now := time.Now()
+	if r.phase != "" {
+		r.report.Phases = append(r.report.Phases,
+			marks.DrillPhase{Name: r.phase, Seconds: now.Sub(r.since).Seconds()})
+	}
+	r.phase, r.since = name, now
+}
+
+func (r *run) followProgress(stage string, done, total int64) {
+	if stage == "rebuild" || stage == "fetch" && done >= total {
+		r.beginPhase("rebuild")
+	}
+	r.Progress.Report(stage, done, total)
+}
+
+func (r *run) rehearse(ctx context.Context) (err error) {
+	dir, err := scratch.New(r.Scratch, 0) // the restore checks the space
+	if err != nil {
+		return err
+	}
+	defer dir.Remove(&err)
+	var exact int64 // a bump would compact the revision that is compared
+	plan, err := restore.Prepare(ctx, restore.Options{
+		Repo: r.Repo, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
+		DataDir: dir.Beside(dataName), Name: "drill", Single: true, Clone: true, BumpRevision: &exact,
+		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
+	})
+	if err != nil {
+		return explainSpace(err)
+	}
+	at := plan.Located().Resolved()
+	r.report.Timeline, r.report.Revision = at.Timeline, at.Revision
+	r.report.Snapshot, r.report.Segments = at.Snapshot, at.Segments
+	if r.Located != nil {
+		r.Located(at)
+	}
+	r.beginPhase("fetch")
+	_, err = restore.Try(ctx, plan, func(dataDir string, t *restore.Trial) error {
+		r.report.Bytes = t.Size
+		if filepath.Base(dataDir) != dataName {
+			return fmt.Errorf("the restored directory %s is not called %q", dataDir, dataName)
+		}
+		return r.serveAndRead(ctx, filepath.Dir(dataDir))
+	})
+	return explainSpace(err)
+}
+
+// explainSpace replaces the advice of a restore that lacks space.
+func explainSpace(err error) error {
+	if errors.Is(err, restore.ErrNoSpace) {
+		return fail.Refused(errors.New(err.Error()), "choose another directory with --spool-dir")
+	}
+	return err
+}
+
+// serveAndRead runs the phases after the data directory in dir was built.
+func (r *run) serveAndRead(ctx context.Context, dir string) error {
+	built := time.Since(r.began)
+	r.beginPhase("digest")
+	want, err := digestFile(ctx, filepath.Join(dir, dataName), r.report.Revision)
+	if err != nil {
+		return err
+	}
+	r.beginPhase("boot")
+	booting := time.Now()
+	e, err := startEtcd(ctx, dir, r.Etcd, r.report.Revision)
+	if err != nil {
+		return err
+	}
+	defer e.close()
+	alive, cancel := e.process.While(ctx)
+	defer cancel()
+	if err := e.awaitReady(); err != nil {
+		return r.blameEtcd(ctx, e, "etcd does not start on the restored data", err)
+	}
+	r.report.RestoreSeconds = (built + time.Since(booting)).Seconds()
+	r.Progress.Report("boot", r.report.Bytes, r.report.Bytes)
+	r.beginPhase("read")
+	if err := e.readBack(alive, want, r.Progress); err != nil {
+		return r.blameEtcd(ctx, e, "etcd does not serve the restored data", err)
+	}
+	r.report.Keys = want.database.Keys
+	if r.report.NoAPI = r.NoAPI; r.API == nil {
+		return nil
+	}
+	r.beginPhase("api")
+	err = r.API(alive, e.Etcd, &r.report)
+	if err != nil && alive.Err() != nil {
+		return r.blameEtcd(ctx, e, "etcd has stopped while the API server read from it", err)
+	}
+	if r.report.NoAPI != "" {
+		r.phase = "" // it has no time worth reporting
+	}
+	return err
+}
+
+// blameEtcd returns the verdict after an error of the scratch etcd, unless this machine has caused it.
+func (r *run) blameEtcd(ctx context.Context, e *server, verdict string, cause error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err := e.process.Starved(); err != nil {
+		return fail.Hint(fmt.Errorf("scratch etcd: %w", err), "run the drill with more memory and disk space")
+	}
+	r.Note("%v", cause)
+	if words := e.process.LastWords(); words != "" {
+		r.Note("scratch etcd: %s", words)
+	}
+	return damage.Errorf("%s", verdict)
+}

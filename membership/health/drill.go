@@ -1,0 +1,67 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// remindAfter is how long a drill, or the check of an identity, is taken as proof.
+const remindAfter = 90 * 24 * time.Hour
+
+// Rehearsal is what is known of drills, and of the checks of the operator's identity.
+type Rehearsal struct {
+	// Proven is the end of the last successful drill; zero: there was none. RestoreSeconds is how long it
+	// took until etcd answered.
+	Proven         time.Time
+	RestoreSeconds float64
+	// MaxAge is set if this machine has a schedule of drills.
+	MaxAge time.Duration
+	// Failure describes a failed drill that no later one has made up for.
+	Failure string
+	// IdentityOnMaster reports that this machine's configuration allows drills on a master.
+	IdentityOnMaster bool
+	// IdentitySince is the last check of the identity or, if IdentityChecked is not set, the time of the
+	// first backup. It is zero if backups are not encrypted.
+	IdentitySince   time.Time
+	IdentityChecked bool
+}
+
+// judgeRehearsal judges drills and the checks of the identity.
+func (b backupJudge) judgeRehearsal() {
+	const drill = "steward drill --identity FILE"
+	r := b.Rehearsal
+	switch age, limit := b.Now.Sub(r.Proven), cmp.Or(r.MaxAge, remindAfter); {
+	case r.Failure != "":
+		b.add(Critical, "drill-failed", 0, Finding{
+			Text: "a drill has failed: a restore would fail too", Evidence: r.Failure,
+			Next: "steward backup create; " + drill,
+		})
+	case !r.Proven.IsZero() && age > limit:
+		severity := Info
+		if r.MaxAge > 0 {
+			severity = Warning
+		}
+		b.add(severity, "drill-old", 0, Finding{
+			Text:     "the last successful drill is " + span(age) + " old",
+			Evidence: fmt.Sprintf("at most %s is expected", span(limit)), Next: drill,
+		})
+	}
+	if age := b.Now.Sub(r.IdentitySince); !r.IdentitySince.IsZero() && age > remindAfter {
+		evidence := "it was never checked, and the repository is " + span(age) + " old"
+		if r.IdentityChecked {
+			evidence = "the last check is " + span(age) + " old"
+		}
+		b.add(Info, "identity-unchecked", 0, Finding{
+			Text: "check that you still have the identity that decrypts the backups", Evidence: evidence,
+			Next: "steward identity check --identity FILE",
+		})
+	}
+	if r.IdentityOnMaster {
+		b.add(Info, "identity-on-master", 0, Finding{
+			Text:     "this master may hold the identity: an intruder here could read every backup",
+			Evidence: "drill.allow_identity_on_master is true",
+			Next:     "schedule drills on another machine, then remove the setting and the identity here",
+		})
+	}
+}
