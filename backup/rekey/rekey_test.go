@@ -86,6 +86,21 @@ func TestOldHeaderStillDecrypts(t *testing.T) {
 	must(io.ReadAll(must(age.Decrypt(strings.NewReader(string(header)+payload), r.old))))
 }
 
+// TestUnencrypted checks that an object without a file key is written unchanged, and counted.
+func TestUnencrypted(t *testing.T) {
+	r := newRig(t)
+	s := object.Segment{Key: object.SegmentKey(line, 21, 22, object.NewSnapshotID(time.Now()), false)}
+	if err := r.open(r.st, r.m1).PutSegment(t.Context(), s, repotest.Source([]byte("plain"))); err != nil {
+		t.Fatal(err)
+	}
+	o := r.options(repotest.StoreOf(t))
+	out := must(Run(t.Context(), o))
+	got := repotest.GetRaw(t, o.To.Store(), must(o.To.Catalog(t.Context())).Segments[1].Key)
+	if out.Unencrypted != 1 || string(got) != "plain" {
+		t.Errorf("%q, %+v", got, out)
+	}
+}
+
 // TestVouchesForNothingNew checks that forged and damaged objects do not get this machine's signature.
 func TestVouchesForNothingNew(t *testing.T) {
 	r := newRig(t)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,7 +42,11 @@ func inStore(s *session, name string) *session {
 func reachRepository(ctx context.Context, s *session) (*repo.Repo, error) {
 	ctx, cancel := context.WithTimeout(ctx, storePatience)
 	defer cancel()
-	return copies.Within(ctx, s.repository)
+	r, err := copies.Within(ctx, s.repository)
+	if errors.Is(err, copies.ErrSilent) {
+		err = fail.Hint(err, "to wait longer, add --store "+cmp.Or(s.cfg.Stores().CopyInUse(), copies.First))
+	}
+	return r, err
 }
 
 // switchStore continues the command as if --store had named a copy. The commands that it prints for other
@@ -160,7 +165,8 @@ func choosePlanStore(ctx context.Context, s *session) error {
 		open, err := hasRestore(ctx, inStore(s, name), "")
 		if unreachable = unreachable || err != nil; open {
 			return fail.Refused(fmt.Errorf("a restore is in progress in store %s", name), fmt.Sprintf(
-				"resume it: steward restore run --store %s; undo it: steward restore rollback --store %[1]s",
+				"resume it: steward restore run --store %s; undo it: steward restore rollback --store %[1]s; "+
+					"to ignore that store, pass --store with a URL",
 				name))
 		}
 	}

@@ -52,3 +52,18 @@ func TestCopies(t *testing.T) {
 	d.awaitMetric(patience, "steward_copy_lag_seconds", is(0), "copy=disk")
 	d.term()
 }
+
+// TestCopiesRoles checks that a master that cannot read backups leaves the copy to a host with the restore
+// role, and still sees the lag end.
+func TestCopiesRoles(t *testing.T) {
+	r := newRig(t, lab.S3Options{Accounts: true})
+	r.giveRoles("backup", "restore")
+	top := fmt.Sprintf(`copies: [{store: %s, schedule: "@every 2s"}]`, t.TempDir())
+	const patience = 2 * time.Minute
+	master := r.as("backup", settings{schedule: yearly, top: top})
+	master.awaitMetric(patience, "steward_job_not_allowed", is(1), "task=copy-second")
+	master.awaitMetric(patience, "steward_copy_lag_seconds", positive)
+	r.as("restore", settings{schedule: "never", top: top}).awaitLog(patience, `msg=copied .*backups=1 `)
+	master.awaitMetric(patience, "steward_copy_lag_seconds", is(0))
+	master.noFailures("main")
+}

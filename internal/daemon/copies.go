@@ -47,6 +47,7 @@ func prepareCopies(c *cluster, cfg *config.Config) (all []*copying, err error) {
 		if err != nil {
 			return nil, err
 		}
+		sc.Limits = c.limits
 		all = append(all, &copying{cluster: c, cfg: cp, store: sc, wake: make(chan struct{}, 1)})
 	}
 	return all, nil
@@ -110,7 +111,9 @@ func (cp *copying) fill(ctx context.Context) error {
 
 // openFirst reads the first store's identity again: another daemon may have written it since the start.
 func (cp *copying) openFirst(ctx context.Context) (*repo.Repo, error) {
-	r, err := copies.Open(ctx, cp.cluster.storeCfg, cp.cluster.name, nil)
+	limited := cp.cluster.storeCfg
+	limited.Limits = cp.cluster.limits
+	r, err := copies.Open(ctx, limited, cp.cluster.name, nil)
 	if err != nil {
 		return nil, err
 	}
