@@ -165,9 +165,9 @@ func choosePlanStore(ctx context.Context, s *session) error {
 		open, err := hasRestore(ctx, inStore(s, name), "")
 		if unreachable = unreachable || err != nil; open {
 			return fail.Refused(fmt.Errorf("a restore is in progress in store %s", name), fmt.Sprintf(
-				"resume it: steward restore run --store %s; undo it: steward restore rollback --store %[1]s; "+
-					"to ignore that store, pass --store with a URL",
-				name))
+				"resume it: steward restore run --store %s; "+
+					"undo it: steward restore rollback --store %[1]s; "+
+					"to ignore that store, pass --store with a URL", name))
 		}
 	}
 	if j, _, none := keptRestore(s); unreachable && none == nil {
