@@ -111,6 +111,9 @@ func sweepScratch(around *rootdir.Dir) {
 	}
 }
 
+// Name returns the path of the directory, for code that itself checks whether another user has replaced it.
+func (s *Dir) Name() string { return s.dir.Name() }
+
 // Beside returns the path of another file in the directory. If another user could replace the directory, only
 // this process can use the path.
 func (s *Dir) Beside(name string) string {

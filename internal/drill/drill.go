@@ -132,7 +132,8 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	var exact int64 // a bump would compact the revision that is compared
 	plan, err := restore.Prepare(ctx, restore.Options{
 		Repo: r.Repo, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
-		DataDir: dir.Beside(dataName), Name: "drill", Single: true, Clone: true, BumpRevision: &exact,
+		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
+		BumpRevision:             &exact,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
 	})
 	if err != nil {

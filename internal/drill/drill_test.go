@@ -84,6 +84,11 @@ func newRecorded(t *testing.T, version string) recorded {
 	etcd.Kill(0)
 	// The path is longer than that of a socket can be.
 	scratch := filepath.Join(t.TempDir(), strings.Repeat("long", 30))
+	if os.Geteuid() == 0 { // as on a master, where the spool directory is the daemon's
+		if err := errors.Join(os.Mkdir(scratch, 0o700), os.Chown(scratch, 1234, 1234)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	return recorded{Options{
 		Repo: r, Identities: []age.Identity{id}, Scratch: scratch, Host: "h", Note: t.Logf, NoAPI: "none",
 		Etcd: []string{must(os.Executable()), "serve"},

@@ -1,6 +1,10 @@
 package cluster
 
-import "testing"
+import (
+	"testing"
+
+	"etcd-steward/restore"
+)
 
 // TestUnfenced: a late master and a member outside the plan can be a quorum of the old cluster together.
 func TestUnfenced(t *testing.T) {
@@ -15,5 +19,17 @@ func TestUnfenced(t *testing.T) {
 		if names := b.Unfenced([]string{late}); b.CouldReturn(names) != want {
 			t.Errorf("without %s, %q are not fenced; want a quorum: %v", late, names, want)
 		}
+	}
+}
+
+// TestEstimate: a drill gives the estimates of a plan only if that has no trial of its own.
+func TestEstimate(t *testing.T) {
+	b := Basis{Expected: &restore.Trial{RebuildSeconds: 40}}
+	if got := estimate(Rebuild, b); got != 41 {
+		t.Errorf("by the drill: %d s", got)
+	}
+	b.Trial = &restore.Trial{RebuildSeconds: 9}
+	if got := estimate(Rebuild, b); got != 10 {
+		t.Errorf("by the trial: %d s", got)
 	}
 }
