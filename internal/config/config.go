@@ -78,7 +78,7 @@ type Cluster struct {
 	Retention    Retention `yaml:"retention"`
 	Prune        Prune     `yaml:"prune"`
 	Verify       Verify    `yaml:"verify"`
-	Drill        Drill     `yaml:"drill"`
+	Drill        drill     `yaml:"drill"`
 	Health       Health    `yaml:"health"`
 	Ping         Ping      `yaml:"ping"`
 	Kit          Kit       `yaml:"kit"`
@@ -145,9 +145,9 @@ type Verify struct {
 	Deep     string `yaml:"deep"`
 }
 
-// Drill schedules rehearsals of a restore. They need the identity, so the daemon refuses them on a master
+// drill schedules rehearsals of a restore. They need the identity, so the daemon refuses them on a master
 // unless AllowIdentityOnMaster is set.
-type Drill struct {
+type drill struct {
 	Schedule              string `yaml:"schedule"`
 	AllowIdentityOnMaster bool   `yaml:"allow_identity_on_master"`
 }

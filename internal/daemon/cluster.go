@@ -104,7 +104,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 		c.members = etcd.Access
 		c.members.Timeout = 0 // the short default of surveys
 	}
-	if err := refuseDrills(cl, "/"); err != nil {
+	if err := refuseDrills(cl); err != nil {
 		return nil, err
 	}
 	if path := cfg.Encryption.IdentityFile; path != "" {

@@ -14,16 +14,15 @@ import (
 	"etcd-steward/internal/host"
 )
 
-// refuseDrills refuses a schedule of drills on a master, unless the configuration allows it. root is that of
-// this machine.
-func refuseDrills(cl *config.Cluster, root string) error {
+// refuseDrills refuses a schedule of drills on a master, unless the configuration allows it.
+func refuseDrills(cl *config.Cluster) error {
 	if cl.Schedules().Drill.IsNever() || cl.Drill.AllowIdentityOnMaster {
 		return nil
 	}
 	// The daemon's user may be unable to see the control plane, so its own work counts too.
 	why := "this daemon backs up an etcd of this machine"
 	if cl.Schedules().Snapshot.IsNever() || !slices.ContainsFunc(cl.Endpoints, address.IsHere) {
-		m := host.Detect(root)
+		m := host.Detect("/")
 		found := m.Part("kube-apiserver")
 		for i := range m.Etcds {
 			if !m.Etcds[i].Bare() {
@@ -40,8 +39,8 @@ func refuseDrills(cl *config.Cluster, root string) error {
 			"can read every backup, with drill.allow_identity_on_master: true")
 }
 
-// drill rehearses a restore of the newest revision.
-func (c *cluster) drill(ctx context.Context) error {
+// runDrill rehearses a restore of the newest revision.
+func runDrill(ctx context.Context, c *cluster) error {
 	log := c.log.With("job", "drill")
 	res, err := drill.Run(ctx, drill.Options{
 		Repo: c.repo.Repo, Identities: c.identities, Scratch: filepath.Join(c.spool, "scratch"), Host: c.host,

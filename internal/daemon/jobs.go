@@ -67,7 +67,7 @@ func (c *cluster) jobs() []job {
 		},
 		{
 			name: "drill", schedule: at.Drill, retries: otherRetries, limit: verifyLimit,
-			run: c.withBackups(c.drill),
+			run: c.withBackups(func(ctx context.Context) error { return runDrill(ctx, c) }),
 		},
 	}, copyJobs(c)...) {
 		if j.jitter = jitter; !j.schedule.IsNever() {
