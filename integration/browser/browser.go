@@ -5,6 +5,7 @@ package browser
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -177,6 +178,12 @@ func (b *Browser) Open(url string, scripts bool) {
 	for !b.loaded {
 		b.receive()
 	}
+	lab.Eventually(b.t, callLimit, "open "+url, func() error { // the event may have been the last page's
+		if state := Eval[string](b, `location.href + " " + document.readyState`); state != url+" complete" {
+			return errors.New(state)
+		}
+		return nil
+	})
 }
 
 // Emulate sets the width of the window and the theme, light or dark.

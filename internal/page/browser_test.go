@@ -241,7 +241,7 @@ func (s *site) checkDetectors() {
 	browser.Eval[any](s.Browser, `{
 		const script = document.createElement("script"), image = new Image(5000, 1);
 		script.textContent = "window.injected = true";
-		document.querySelector("main").append(script, image); }`)
+		document.body.append(script, image); }`) // outside of the part that is refreshed
 	if browser.Eval[bool](s.Browser, `"injected" in window`) {
 		s.t.Error("the policy allows an injected script")
 	}
