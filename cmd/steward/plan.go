@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/operate"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/upgrade"
 	"etcd-steward/restore/cluster"
 )
 
@@ -35,7 +36,7 @@ var planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
 	if j.plan.Kind == cluster.Kind {
 		return j.restoreActions(ctx)
 	}
-	if rollout.Command(j.plan.Kind) != "" {
+	if rollout.Command(j.plan.Kind) != "" || j.plan.Kind == upgrade.Kind {
 		return nil, nil // they depend on the party
 	}
 	site, err := j.site()
@@ -143,7 +144,7 @@ func (s *session) joinParty(ctx context.Context) (j *joined, party string, err e
 		err = s.usage("--confirm and --ignore-client are only for TLS plans")
 	case party == "" && isTLS:
 		party, err = rolloutParty(j.plan)
-	case party == "":
+	case party == "" && j.plan.Kind != upgrade.Kind: // an upgrade infers it from the member
 		party, err = j.store.Party(j.plan, j.state)
 	}
 	return j, party, err

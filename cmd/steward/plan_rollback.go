@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/upgrade"
 )
 
 func planRollbackCommand() *cli.Command {
@@ -56,6 +57,14 @@ func planRollback(ctx context.Context, s *session) error {
 			return err
 		}
 		defer part.Close()
+	}
+	if j.plan.Kind == upgrade.Kind {
+		part, err := j.joinUpgradeParty(party)
+		if err != nil {
+			return err
+		}
+		defer part.Close()
+		party = part.Party()
 	}
 	return j.rollback(ctx, party, lost)
 }

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/upgrade"
 	"etcd-steward/restore/cluster"
 )
 
@@ -33,6 +34,9 @@ func planRunCommand() *cli.Command {
 
 // execute runs a party of an open plan, and shows the plan's status.
 func (j *joined) execute(ctx context.Context, party string) error {
+	if j.plan.Kind == upgrade.Kind {
+		return j.runUpgrade(ctx, party)
+	}
 	question := fmt.Sprintf("Execute %s of party %s on %s?",
 		term.Counted(len(j.plan.Of(party)), "step", "steps"), party, j.store.Machine.Host)
 	if err := j.confirmPart(ctx, party, question); err != nil {

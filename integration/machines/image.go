@@ -22,6 +22,14 @@ const (
 	apiServerImage = "lab.invalid/kube-apiserver:v1.36.3"
 )
 
+// ImportEtcd loads an image of an etcd ("3.7") for the real kubelet, and returns its name, which has a tag.
+func (m *Machine) ImportEtcd(t lab.T, version, tag string) string {
+	t.Helper()
+	image := "lab.invalid/etcd:" + tag
+	m.importImage(t, image, lab.Tool(t, "etcd-"+version), "etcd")
+	return image
+}
+
 // importImage makes an image of one program of the host, and loads it into the machine's containerd.
 func (m *Machine) importImage(t lab.T, image, program, command string) {
 	t.Helper()

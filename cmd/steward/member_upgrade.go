@@ -1,0 +1,212 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership"
+	"etcd-steward/membership/upgrade"
+	upgradeact "etcd-steward/membership/upgrade/act"
+)
+
+func memberUpgradeGroup() *cli.Command {
+	return group("member upgrade", "change etcd's version, one member at a time", &cli.Command{
+		Name:  "plan",
+		Usage: "plan an upgrade or a downgrade of etcd",
+		Description: `One plan changes the patch, or the minor version by one. For a longer way, the command
+names the path. The plan takes a verified backup, then restarts one member at a time, the leader last. This
+command only stores the plan, and prints the command for all masters.
+
+   steward member upgrade plan --to 3.6
+   steward member upgrade plan --to 3.6.16 --dry-run`,
+		Flags: []cli.Flag{
+			textFlag("to", "`VERSION` of etcd: a release, or a minor version for any of its releases"),
+			boolFlag("no-hold", "never delay the packets of clients; some writes may fail"),
+			textFlag("force", "override soft preconditions, recording `REASON` in the plan"),
+			boolFlag("dry-run", "print the plan and change nothing"), stateFlag(),
+		},
+		Action: configured(planUpgrade),
+	}, &cli.Command{
+		Name:      "run",
+		Usage:     "execute or resume this machine's part of an upgrade",
+		ArgsUsage: "[PLAN]",
+		Description: `Run it on all masters at the same time. Without a flag, it asks you to put the new etcd in
+place when it is this member's turn. Settings that the new version has renamed or removed are changed too.
+After a crash, an error or Ctrl-C, the same command resumes; this machine remembers its flag.
+
+   steward member upgrade run --etcd-binary /root/etcd-v3.6.16-linux-amd64/etcd
+   steward member upgrade run --image registry.k8s.io/etcd:3.6.16-0
+   steward member upgrade run --install-command /root/install-etcd.sh`,
+		Flags: append([]cli.Flag{
+			textFlag("etcd-binary", "etcd program `FILE` that replaces the one of this machine's unit"),
+			textFlag("image", "`IMAGE` that replaces the one of this machine's static pod"),
+			textFlag("install-command", "shell `COMMAND` that installs etcd $"+upgradeact.VersionVariable),
+			boolFlag("by-hand", "ask for the new etcd, although an earlier run had another flag"),
+			spoolFlag(),
+		}, partyFlags()[2:]...),
+		Action: configured(joinUpgrade),
+	})
+}
+
+func planUpgrade(ctx context.Context, s *session) error {
+	if !s.IsSet("to") {
+		return s.usage("missing flag: --to VERSION")
+	}
+	to, err := upgrade.ParseVersion(s.String("to"))
+	if err != nil {
+		return s.usage("--to: %v", err)
+	}
+	if err := upgrade.CheckTarget(to); err != nil {
+		return err
+	}
+	m, err := s.newChange(ctx, host.Other)
+	if err != nil {
+		return err
+	}
+	p, err := upgrade.New(m.origin,
+		upgrade.Options{To: to, Local: localMember(m.origin.View), NoHold: s.Bool("no-hold")})
+	if errors.Is(err, upgrade.ErrReached) {
+		return s.answer(map[string]bool{"reached": true},
+			func(page *term.Page) { page.Line("all members run etcd %s already", to) })
+	} else if err != nil {
+		return err
+	}
+	show := func(page *term.Page) { planPage(page, p) }
+	if s.Bool("dry-run") {
+		return s.answer(p, show)
+	}
+	if err := s.preview(show); err != nil {
+		return err
+	}
+	if err := s.confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
+		return err
+	}
+	r, err := m.store.Runner(ctx, p, nil)
+	if err != nil {
+		return err
+	}
+	if err := r.Open(ctx, p); err != nil {
+		return err
+	}
+	s.note("add --etcd-binary, --image or --install-command to the next command, or be asked for etcd %s", to)
+	parties := strings.Join(slices.Sorted(slices.Values(p.Parties())), ", ")
+	if err := m.invite(r, p, []string{"on " + parties + ": " + upgradeact.RunCommand + p.ID}); err != nil {
+		return err
+	}
+	return s.answer(p, func(page *term.Page) { page.Line("plan %s is open", p.ID) })
+}
+
+// localMember returns the member that runs on this machine; 0 if there is none.
+func localMember(v *probe.View) membership.ID {
+	here, agreed := host.Detect("/"), v.Agreed()
+	for _, m := range agreed.Members {
+		if upgradeact.EtcdOf(here, membership.ID(agreed.ClusterID), membership.ID(m.ID)) != nil {
+			return membership.ID(m.ID)
+		}
+	}
+	return 0
+}
+
+func joinUpgrade(ctx context.Context, s *session) error {
+	if _, err := upgradeSource(s.call); err != nil { // before any request
+		return err
+	}
+	id := s.Args().First()
+	if id == "" {
+		all, err := s.openPlans(ctx)
+		if err != nil {
+			return err
+		}
+		if id, err = openPlanOf(ctx, all, upgrade.Kind); err != nil {
+			return err
+		}
+	}
+	switch {
+	case id == "":
+		return fail.New(fail.Usage, errors.New("no upgrade is planned"), upgrade.Command+"VERSION")
+	case !strings.HasPrefix(id, upgrade.Kind+"-"):
+		return fail.New(fail.Usage, fmt.Errorf("%q is not a plan of this command", id), "steward plan list")
+	}
+	j, err := s.joinPlan(ctx, id)
+	if err != nil {
+		return err
+	}
+	return j.runUpgrade(ctx, "")
+}
+
+func upgradeSource(c *call) (s upgradeact.Source, err error) {
+	given := slices.DeleteFunc([]string{"etcd-binary", "image", "install-command", "by-hand"},
+		func(flag string) bool { return !c.IsSet(flag) })
+	s = upgradeact.Source{
+		Image: c.String("image"), Command: c.String("install-command"), Manual: c.Bool("by-hand"),
+	}
+	switch {
+	case len(given) > 1:
+		return s, c.usage("--%s cannot be combined with --%s", given[0], given[1])
+	case strings.ContainsFunc(s.Image, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return s, c.usage("--image %q: want the name of an image", s.Image)
+	case c.String("etcd-binary") != "":
+		s.Binary, err = filepath.Abs(c.String("etcd-binary"))
+	}
+	return s, err
+}
+
+// joinUpgradeParty gives the runner the actions of an upgrade. The caller closes the part.
+func (j *joined) joinUpgradeParty(party string) (*upgradeact.Part, error) {
+	if err := inferEtcdOf(j.session, j.plan); err != nil {
+		return nil, err
+	}
+	site := &upgradeact.Site{Backup: j.backupNow, Say: j.note, Output: j.stderr}
+	var err error
+	if site.Source, err = upgradeSource(j.call); err != nil {
+		return nil, err
+	}
+	if site.Access, err = j.access(); err != nil {
+		return nil, err
+	}
+	return site.Join(j.runner, j.plan, party)
+}
+
+// runUpgrade executes a party of an upgrade; "" is that of this machine's member.
+func (j *joined) runUpgrade(ctx context.Context, party string) error {
+	part, err := j.joinUpgradeParty(party)
+	if err != nil {
+		return err
+	}
+	defer part.Close()
+	if party = part.Party(); !j.state.Phase.Finished() && !j.store.Executes(j.state, party) {
+		lines, err := part.Preview(ctx)
+		if err != nil {
+			return err
+		}
+		if err := j.preview(func(page *term.Page) {
+			planPage(page, j.plan)
+			page.Line("")
+			for _, line := range lines {
+				page.Line("here: %s", line)
+			}
+		}); err != nil {
+			return err
+		}
+		if err := j.confirmPlan(ctx, "Execute the steps of "+party+" on this machine?"); err != nil {
+			return err
+		}
+	}
+	if err := part.Run(ctx); err != nil {
+		if ctx.Err() != nil {
+			j.note("the plan stays open: repeat this command, or run: steward plan rollback %s", j.plan.ID)
+		}
+		return err
+	}
+	return j.showStatus(ctx, j.plan.ID)
+}

@@ -1,0 +1,259 @@
+// Package act executes the plans of package upgrade on one machine.
+//
+// Every action can be repeated after a crash. A member restarts only while all others are up, and returns to
+// its previous program if it does not serve afterwards. Programs, images and commands come from this
+// machine's own flags, never from the store.
+package act
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+	"etcd-steward/membership/quiet"
+	"etcd-steward/membership/upgrade"
+)
+
+// RunCommand is the command that executes and resumes a machine's part, without the plan's ID.
+const RunCommand = "steward member upgrade run "
+
+// A Site is a machine that takes part in a plan.
+type Site struct {
+	// Access has the configured user and certificates. The endpoints come from the plan.
+	Access probe.Access
+	// Source, unless zero, replaces the one that an earlier run on this machine has recorded.
+	Source Source
+	// Backup takes and verifies a backup, and returns its ID.
+	Backup func(ctx context.Context, say func(format string, a ...any)) (string, error)
+	Say    func(format string, a ...any)
+	// Output receives what the source's command prints.
+	Output io.Writer
+}
+
+// EtcdOf returns the etcd of a machine that is a member, as its WAL says; nil if there is none.
+func EtcdOf(m *host.Machine, cluster, member membership.ID) *host.Workload {
+	want := host.Identity{Cluster: uint64(cluster), Member: uint64(member)}
+	for i := range m.Etcds {
+		if id, err := m.Whose(&m.Etcds[i]); err == nil && id == want {
+			return &m.Etcds[i]
+		}
+	}
+	return nil
+}
+
+// A record is what a party remembers beside its journal, where only root can write.
+type record struct {
+	Source Source `json:"source"`
+	// Changed reports that the member's program or settings may differ from those before the plan.
+	Changed bool `json:"changed"`
+}
+
+// A Part is one party of a plan on this machine.
+type Part struct {
+	site   *Site
+	runner *plan.Runner
+	plan   *plan.Plan
+	basis  *upgrade.Basis
+	own    upgrade.Member
+	access probe.Access
+	record record
+	quiet  *quiet.Session
+}
+
+// Join prepares a runner for a party of a plan; "" is that of this machine's member. The caller closes the
+// part.
+func (s *Site) Join(r *plan.Runner, pl *plan.Plan, party string) (*Part, error) {
+	b, err := upgrade.BasisOf(pl)
+	if err != nil {
+		return nil, err
+	}
+	p := &Part{site: s, runner: r, plan: pl, basis: b, access: s.Access}
+	p.access.Endpoints, p.access.Others = nil, nil
+	m := host.Detect("/")
+	var etcd *host.Workload
+	for _, member := range b.Members {
+		p.access.Endpoints = append(p.access.Endpoints, member.Endpoint)
+		if etcd == nil && (party == "" || party == member.Party()) {
+			p.own, etcd = member, EtcdOf(m, b.ClusterID, member.ID)
+		}
+	}
+	if etcd == nil {
+		return nil, fail.Refused(fmt.Errorf("this machine has no such part in plan %s", pl.ID),
+			"run this as root on the machine of each member: steward plan show "+pl.ID)
+	}
+	if text, err := os.ReadFile(p.recordPath()); !errors.Is(err, fs.ErrNotExist) {
+		if err := cmp.Or(err, json.Unmarshal(text, &p.record)); err != nil {
+			return nil, fmt.Errorf("read %s: %w", p.recordPath(), err)
+		}
+	}
+	p.record.Source = cmp.Or(s.Source, p.record.Source)
+	r.Actions, r.AwaitRepair = p.actions(), true
+	r.Invitation = func(pl *plan.Plan, _ string) string { return RunCommand + pl.ID }
+	p.quiet = quiet.Start(quiet.Options{
+		Plan: pl.ID, Member: uint64(p.own.ID), Ports: clientPorts(etcd), Say: s.Say, Off: b.NoHold,
+		Access: func() (probe.Access, error) { return p.access, nil },
+	})
+	return p, nil
+}
+
+func clientPorts(e *host.Workload) (ports []int) {
+	for _, raw := range append(e.ClientURLs(), e.URLs("listen-client-http-urls")...) {
+		if u, err := url.Parse(raw); err == nil {
+			if port, err := strconv.Atoi(u.Port()); err == nil && !slices.Contains(ports, port) {
+				ports = append(ports, port)
+			}
+		}
+	}
+	return ports
+}
+
+// Party returns the party that the part executes.
+func (p *Part) Party() string { return p.own.Party() }
+
+// Close ends the part's help with moves of the leadership.
+func (p *Part) Close() { p.quiet.Close() }
+
+func (p *Part) recordPath() string {
+	return filepath.Join(p.runner.Dir, p.plan.ID, "upgrade-"+p.Party()+".json")
+}
+
+func (p *Part) saveRecord(changed bool) error {
+	p.record.Changed = changed
+	text, err := json.Marshal(p.record)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(p.recordPath(), text, 0o600)
+}
+
+// A job is a step that is being done or undone, on the machine as it is at its beginning.
+type job struct {
+	*Part
+	*plan.Task
+	*machine
+	undoing bool
+}
+
+type step = func(*job, context.Context) error
+
+func (p *Part) actions() plan.Actions {
+	all := plan.Actions{}
+	for name, s := range map[string]struct{ do, undo step }{
+		upgrade.Check:     {(*job).check, nil},
+		upgrade.Advance:   {(*job).advanceLog, nil},
+		upgrade.Backup:    {(*job).backup, nil},
+		upgrade.Downgrade: {(*job).enableDowngrade, (*job).cancelDowngrade},
+		upgrade.Restart:   {(*job).restartNew, (*job).restartOld},
+		upgrade.Compare:   {(*job).compare, nil},
+		upgrade.Verify:    {(*job).verify, nil},
+	} {
+		all[name] = plan.Action{Do: p.action(s.do, false), Undo: p.action(s.undo, true)}
+	}
+	return all
+}
+
+func (p *Part) action(f step, undoing bool) func(context.Context, *plan.Task) error {
+	if f == nil {
+		return nil
+	}
+	return func(ctx context.Context, t *plan.Task) error {
+		here, err := p.detect()
+		if err != nil {
+			return err
+		}
+		if err := p.saveRecord(p.record.Changed); err != nil { // with the source of this run
+			return err
+		}
+		err = f(&job{p, t, here, undoing}, ctx)
+		if !undoing && fail.HintOf(err) == "" {
+			err = fail.Hint(err, "find the cause with steward doctor, then resume: "+RunCommand+p.plan.ID)
+		}
+		return err
+	}
+}
+
+// Run executes the party, and returns when the plan is done on all machines. While a step of another party
+// has failed, it waits. If the plan is rolled back meanwhile, it undoes the party's steps and returns an
+// error.
+func (p *Part) Run(ctx context.Context) error {
+	runErr := p.runner.Run(ctx, p.plan, p.Party())
+	st, err := p.runner.State(ctx, p.plan)
+	for runErr == nil && err == nil && st.Phase == plan.Open {
+		if err = probe.Pause(ctx, 3*poll); err == nil {
+			st, err = p.runner.State(ctx, p.plan)
+		}
+	}
+	switch {
+	case err == nil && st.Phase == plan.RollingBack:
+		p.site.Say("the plan is being rolled back: undoing the steps of %s", p.Party())
+		if _, err := p.runner.Rollback(ctx, p.plan, p.Party()); err != nil {
+			return err
+		}
+		return fail.New(fail.Failed, fmt.Errorf("plan %s was rolled back", p.plan.ID),
+			"steward plan status "+p.plan.ID)
+	case runErr != nil || err != nil || st.Phase == plan.Done:
+		return cmp.Or(runErr, err)
+	}
+	return fail.Refused(fmt.Errorf("plan %s is %s", p.plan.ID, st.Phase), "steward plan list")
+}
+
+const (
+	poll     = 200 * time.Millisecond
+	sayEvery = 15 * time.Second
+	// patience bounds the waits for what etcd does by itself.
+	patience = 2 * time.Minute
+	// whileOpen is the limit of a wait for people or for other members.
+	whileOpen = 0
+)
+
+var (
+	errPhase = errors.New("the plan is no longer open")
+	errDied  = errors.New("etcd exited after its start")
+)
+
+// await calls try until it returns nil, a refusal or errDied.
+func (j *job) await(ctx context.Context, what string, limit time.Duration, try func() error) error {
+	begun := time.Now()
+	next := begun.Add(2 * time.Second)
+	for {
+		err := try()
+		switch {
+		case err == nil, fail.ExitCode(err) == fail.Unsafe, errors.Is(err, errDied):
+			return err
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case limit != whileOpen && time.Since(begun) > limit:
+			return fmt.Errorf("%s: gave up after %v: %w", what, limit, err)
+		case time.Now().After(next):
+			j.Say("%s: %v", what, err)
+			next = time.Now().Add(sayEvery)
+		}
+		pause := poll
+		if limit == whileOpen && time.Since(begun) > 2*time.Second {
+			pause *= 5
+			st, err := j.runner.State(ctx, j.plan)
+			if err == nil && (st.Phase.Finished() || st.Phase == plan.RollingBack && !j.undoing) {
+				return errPhase
+			}
+		}
+		if err := probe.Pause(ctx, pause); err != nil {
+			return err
+		}
+	}
+}

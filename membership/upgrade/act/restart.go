@@ -1,0 +1,301 @@
+package act
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership/upgrade"
+)
+
+// restartNew restarts the member with the plan's version. If it does not serve then, it returns to its own.
+func (j *job) restartNew(ctx context.Context) error {
+	to, source := j.basis.To, j.record.Source
+	if j.serves(ctx, to) == nil { // an earlier run, or a person, has done it
+		if err := j.saveRecord(true); err != nil {
+			return err
+		}
+		return j.awaitServing(ctx, to)
+	}
+	if _, err := j.Preview(ctx); err != nil {
+		return err
+	}
+	if err := j.awaitTurn(ctx); err != nil {
+		return err
+	}
+	if err := j.saveRecord(true); err != nil {
+		return err
+	}
+	err := j.switchTo(ctx, to, source.Image != "", func() error { return j.writeNew(ctx) })
+	if err == nil || ctx.Err() != nil || errors.Is(err, errPhase) || source.byHand() || j.isRaised(ctx) {
+		return err
+	}
+	j.Say("%v", err)
+	j.Say("returning %s to etcd %s", j.own.Short(), j.own.Version)
+	if second := j.restartOld(ctx); second != nil {
+		return fmt.Errorf("%w; on the way back: %w", err, second)
+	}
+	return fmt.Errorf("%w; %s runs etcd %s again", err, j.own.Short(), j.own.Version)
+}
+
+// writeNew changes the member's files. The settings come first, since both versions accept them.
+func (j *job) writeNew(ctx context.Context) error {
+	source := j.record.Source
+	changes, err := j.changesFor(j.basis.Hop, source)
+	if err != nil {
+		return err
+	}
+	if source.Image != "" {
+		return setup.SetImage(j.host, j.etcd, source.Image, changes, j.plan.ID)
+	}
+	if len(changes) > 0 {
+		if _, err := setup.Configure(j.host, j.etcd, changes, j.plan.ID); err != nil {
+			return err
+		}
+		if err := j.control.Reload(ctx); err != nil { // a package may restart the unit
+			return err
+		}
+	}
+	if source.Binary == "" {
+		return nil
+	}
+	file, _, err := checkBinary(ctx, source.Binary, j.basis.To)
+	if err != nil {
+		return err
+	}
+	return replaceProgram(j.etcd.Path, file, j.plan.ID)
+}
+
+// restartOld returns the member to the version and the settings that it had before the plan.
+func (j *job) restartOld(ctx context.Context) error {
+	if !j.record.Changed {
+		return nil
+	}
+	if j.isRaised(ctx) {
+		return fail.Refused(fmt.Errorf("the cluster version is %s already, so etcd %s would not start",
+			j.basis.To.Series(), j.own.Version), fmt.Sprintf("steward plan close %s --force REASON; %s%s",
+			j.plan.ID, upgrade.Command, j.own.Version))
+	}
+	running := j.serves(ctx, j.own.Version) == nil
+	if !running {
+		if err := j.awaitTurn(ctx); err != nil {
+			return err
+		}
+	}
+	edits := setup.EditsOf(j.host, j.etcd, j.plan.ID)
+	byManifest := j.etcd.Kind == host.StaticPod && len(edits) > 0 && !running
+	err := j.switchTo(ctx, j.own.Version, byManifest, func() error {
+		if j.etcd.Kind == host.Unit && !j.etcd.Container {
+			if err := restoreProgram(j.etcd.Path, j.plan.ID); err != nil {
+				return err
+			}
+		}
+		if len(edits) == 0 {
+			return nil
+		}
+		if err := setup.Undo(j.host, j.plan.ID, edits); err != nil {
+			return err
+		}
+		return j.control.Reload(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	return j.saveRecord(false)
+}
+
+// switchTo calls write, and makes the member serve with a version. With byManifest, write alone does that.
+func (j *job) switchTo(ctx context.Context, v upgrade.Version, byManifest bool, write func() error) error {
+	if byManifest {
+		if err := j.control.Relaunch(ctx, j.etcd, j.Say, write); err != nil {
+			return err
+		}
+		return j.awaitServing(ctx, v)
+	}
+	if err := write(); err != nil {
+		return err
+	}
+	if err := j.putInPlace(ctx, v); err != nil {
+		return err
+	}
+	if j.etcd.Kind == host.Unit && j.serves(ctx, v) != nil {
+		if err := j.awaitTurn(ctx); err != nil { // again, since a person or a command takes any time
+			return err
+		}
+		j.Say("restarting %s", j.etcd.Label())
+		if err := j.control.Relaunch(ctx, j.etcd, j.Say, nil); err != nil {
+			return err
+		}
+	}
+	return j.awaitServing(ctx, v)
+}
+
+var errUnknownVersion = errors.New("its files do not tell its version, so restart it yourself")
+
+// checkInstalled returns nil if the member's next start is with a version.
+func (j *job) checkInstalled(ctx context.Context, want upgrade.Version) error {
+	now, err := j.detect()
+	if err != nil {
+		return err
+	}
+	j.machine = now
+	switch v, err := setup.EtcdVersion(ctx, j.host, j.etcd); {
+	case err != nil:
+		return err
+	case v == nil && j.serves(ctx, want) != nil:
+		return errUnknownVersion
+	case v != nil && !want.Matches(v.String()):
+		return fmt.Errorf("%s has etcd %s, not %s", j.place(), v, want)
+	}
+	return nil
+}
+
+// place names the file that decides the member's version.
+func (j *job) place() string {
+	switch {
+	case j.etcd.Kind == host.StaticPod:
+		return j.etcd.Manifest
+	case j.etcd.Container:
+		return j.etcd.Label()
+	}
+	return j.etcd.Path
+}
+
+// putInPlace runs the source's command, or waits for a person, unless the version is installed.
+func (j *job) putInPlace(ctx context.Context, v upgrade.Version) error {
+	source, err := j.record.Source, j.checkInstalled(ctx, v)
+	if err == nil {
+		return nil
+	}
+	if source.Command != "" {
+		if err := j.runCommand(ctx, v); err != nil {
+			return err
+		}
+		err = j.checkInstalled(ctx, v)
+	}
+	if !source.byHand() && errors.Is(err, errUnknownVersion) { // the restart will tell
+		return nil
+	}
+	if source.Command != "" {
+		return err
+	}
+	j.Say("your turn: put etcd %s in place now (%s)", v, j.place())
+	return j.await(ctx, "waiting for you", whileOpen, func() error { return j.checkInstalled(ctx, v) })
+}
+
+func (j *job) runCommand(ctx context.Context, v upgrade.Version) error {
+	j.Say("installing etcd %s: %s", v, j.record.Source.Command)
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", j.record.Source.Command)
+	cmd.Env = append(os.Environ(), VersionVariable+"="+v.String(), "STEWARD_PLAN_CODE=")
+	cmd.Stdout, cmd.Stderr = j.site.Output, j.site.Output
+	// A package manager that is killed leaves its work half done.
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(unix.SIGTERM) }, sayEvery
+	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return fmt.Errorf("the command that installs etcd %s failed: %w", v, err)
+	}
+	return nil
+}
+
+// brokenAfter is how long a member must not serve before its restart cannot make things worse.
+const brokenAfter = 20 * time.Second
+
+// awaitTurn waits until the cluster can do without this member, and moves the leadership away from it.
+func (j *job) awaitTurn(ctx context.Context) error {
+	served := time.Now()
+	return j.await(ctx, "waiting to restart "+j.own.Short(), whileOpen, func() error {
+		if pid, err := j.control.Running(ctx, j.etcd); err != nil || pid == 0 {
+			return err // a member that is down loses nothing
+		}
+		c, err := j.survey(ctx, probe.Options{})
+		if c != nil {
+			if own, _ := c.Member(j.own.ID); err != nil || own.Answer != nil && own.Answer.Quorum {
+				served = time.Now()
+			}
+		}
+		if time.Since(served) > brokenAfter && j.record.Changed {
+			return nil // this plan may have broken it, and the quorum may depend on it
+		}
+		if err != nil {
+			return err
+		}
+		if err := upgrade.CheckTurn(c, j.own.ID, j.undoing); err != nil {
+			return err
+		}
+		to, ok := j.basis.Successor(c, j.undoing)
+		if c.Leader != j.own.ID || !ok {
+			return nil
+		}
+		j.Say("moving the leadership to %s", to.Short())
+		move := j.quiet.MoveLeaderWithAll
+		if j.undoing { // a rollback can leave machines out
+			move = j.quiet.MoveLeader
+		}
+		if err := move(ctx, uint64(to.ID)); err != nil {
+			return refusePermission(err)
+		}
+		return errors.New("the leadership is moving")
+	})
+}
+
+// settle is how long a restarted etcd must survive.
+const settle = 3 * time.Second
+
+// awaitServing is the gate after a restart: a linearizable read from the wanted version, and the same again a
+// little later from the same process.
+func (j *job) awaitServing(ctx context.Context, v upgrade.Version) error {
+	seen := 0 // the first process that is not the one before the restart
+	serves := func() error {
+		pid, err := j.control.Running(ctx, j.etcd)
+		if err != nil {
+			return err
+		}
+		if seen != 0 && pid != seen {
+			return errDied
+		}
+		// The kubelet may not have stopped the previous process yet.
+		if err = j.serves(ctx, v); err == nil || j.etcd.Kind == host.Unit {
+			if seen = pid; pid == 0 && err != nil {
+				return errDied
+			}
+		}
+		return err
+	}
+	what := fmt.Sprintf("waiting for %s to serve with etcd %s", j.own.Short(), v)
+	if err := j.await(ctx, what, patience, serves); err != nil {
+		return err
+	}
+	if err := probe.Pause(ctx, settle); err != nil {
+		return err
+	}
+	return j.await(ctx, what, patience, serves)
+}
+
+// serves makes a linearizable read at the member over a new connection, and checks its version.
+func (j *job) serves(ctx context.Context, want upgrade.Version) error {
+	a := j.access
+	a.Endpoints = []string{j.own.Endpoint}
+	v, err := probe.Look(ctx, a, probe.Options{GivenOnly: true})
+	if err != nil {
+		return err
+	}
+	switch answer := v.Answers[0]; {
+	case answer.Err != nil:
+		return fmt.Errorf("%s: %w", answer.Endpoint, answer.Err)
+	case answer.MemberID != uint64(j.own.ID):
+		return fmt.Errorf("%s is member %x, not %s", answer.Endpoint, answer.MemberID, j.own.ID)
+	case !want.Matches(answer.Version):
+		return fmt.Errorf("%s runs etcd %.40q", answer.Endpoint, answer.Version)
+	case !answer.Quorum:
+		return fmt.Errorf("%s does not answer linearizable reads", answer.Endpoint)
+	}
+	return nil
+}
