@@ -19,7 +19,7 @@ func main() {
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
 	only := flag.String("only", "",
 		"comma-separated parts: snapshot, restore, drill, rebuild, record, oversize, list, garbage, health, "+
-			"replace, cluster, tls, kube-inspect, kube-verify, page (default: all)")
+			"replace, cluster, tls, kube-inspect, kube-verify, setup, page (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	flag.Parse()
 	if *child {
@@ -46,6 +46,7 @@ func main() {
 			{"kube-inspect", b.kubeInspect},
 			{"kube-verify", b.kubeVerify},
 			{"page", b.statusPage},
+			{"setup", b.firstBackup},
 		} {
 			if *only == "" || slices.Contains(strings.Split(*only, ","), part.name) {
 				part.run()
