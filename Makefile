@@ -169,7 +169,7 @@ release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 
 ENGINE ?= podman
 IMAGE  ?= localhost/etcd-steward:latest
 CAS    ?= $(firstword $(wildcard /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt))
-image: build ## the container IMAGE, built by ENGINE: podman, buildah or docker (docs/PACKAGES.md)
+image: build ## the container IMAGE, built by ENGINE: podman or buildah (docs/PACKAGES.md)
 	install -Dm755 -t bin/image bin/steward bin/stewardd
 	install -m644 $(CAS) bin/image/ca-certificates.crt
 	$(ENGINE) build -f systemd/container/Containerfile -t $(IMAGE) bin/image

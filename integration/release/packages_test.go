@@ -35,9 +35,10 @@ func packAgain(t *testing.T, dir string) {
 		diff -r "$1" out`, dir)
 }
 
-// checkSBOM compares the SBOM with what the programs say about themselves.
+// checkSBOM compares the SBOM and the licenses with what the programs say about themselves.
 func checkSBOM(t *testing.T, dir string) {
 	s, sbom := newShell(t), only(t, dir, "*.cdx.json")
+	licenses := s.run(`tar -xzOf "$1" --wildcards '*/THIRD-PARTY-LICENSES'`, only(t, dir, "*.tar.gz"))
 	for _, name := range []string{"steward", "stewardd"} {
 		info, err := buildinfo.ReadFile(inTree("bin/" + name))
 		if err != nil || len(info.Deps) == 0 {
@@ -47,6 +48,9 @@ func checkSBOM(t *testing.T, dir string) {
 		for _, d := range info.Deps {
 			if d.Replace != nil {
 				d = d.Replace
+			}
+			if !strings.Contains(licenses, "======== "+d.Path+": ") {
+				t.Errorf("the packages have no license of %s", d.Path)
 			}
 			want += d.Path + " " + d.Version + "\n"
 		}
@@ -122,6 +126,7 @@ func liveWithDeb(t *testing.T, dir string) {
 	awaitBackup(t, m)
 	const kept = "sha256sum /etc/steward/steward.yaml /var/lib/steward/signing-key; id steward"
 	before, pid := m.Script(t, kept), m.Property(t, unit, "MainPID")
+	m.Script(t, "steward member add m2 https://192.0.2.2:2380 --no-wait --yes --timeout 5m")
 
 	out := installDeb(t, m, pack(t, "v1.0.0-1-g0123abc", "deb"))
 	if strings.Contains(out, "etcd-steward: ") || !strings.Contains(out, "1 upgraded") {
@@ -133,6 +138,8 @@ func liveWithDeb(t *testing.T, dir string) {
 	}
 	m.Systemctl(t, "is-enabled", unit)
 	m.Systemctl(t, "is-active", "steward-kit.timer")
+	contains(t, "the plan that was open during the upgrade", m.Script(t, "steward plan status"),
+		"open", "authenticated with the plan's code")
 
 	contains(t, "the removal", m.Must(t, "dpkg", "--purge", "etcd-steward"), "kept the user steward")
 	checkFiles(t, m, false, "/etc/systemd/system/multi-user.target.wants/"+unit, "/proc/"+now)
