@@ -78,6 +78,16 @@ func readGolden(t *testing.T, s *shell) {
 	}
 }
 
+// configure lets the daemon of a kubeadm master store its backups in a directory.
+const configure = `install -d -o steward -g steward -m 0700 /var/backups/etcd
+install -d /etc/systemd/system/stewardd.service.d
+printf '[Service]\nReadWritePaths=/var/backups/etcd\n' > /etc/systemd/system/stewardd.service.d/store.conf
+printf 'store: /var/backups/etcd\nencryption: {%s}\n' "$ENCRYPTION" |
+	install -g steward -m 0640 /dev/stdin /etc/steward/steward.yaml
+systemctl daemon-reload
+systemctl enable -q --now stewardd
+`
+
 // TestRecordGolden adds the golden repository that STEWARD_GOLDEN names. It never replaces one.
 func TestRecordGolden(t *testing.T) {
 	name := os.Getenv("STEWARD_GOLDEN")

@@ -100,30 +100,19 @@ func awaitBackup(t *testing.T, m *machines.Machine, flags ...string) {
 	})
 }
 
-// configure lets the daemon of a kubeadm master store its backups in a directory.
-const configure = `install -d -o steward -g steward -m 0700 /var/backups/etcd
-install -d /etc/systemd/system/stewardd.service.d
-printf '[Service]\nReadWritePaths=/var/backups/etcd\n' > /etc/systemd/system/stewardd.service.d/store.conf
-printf 'store: /var/backups/etcd\nencryption: {%s}\n' "$ENCRYPTION" |
-	install -g steward -m 0640 /dev/stdin /etc/steward/steward.yaml
-systemctl daemon-reload
-systemctl enable -q --now stewardd
-`
-
 // liveWithDeb installs, upgrades and removes the deb on a master.
 func liveWithDeb(t *testing.T, dir string) {
 	const unit = "stewardd.service"
 	n := machines.Start(t, machines.Options{})
 	m := n.Machines[0]
 	machines.Etcd(t, n, machines.EtcdOptions{Flavour: machines.StaticPod})
-	contains(t, "the installation", installDeb(t, m, dir), "no backups are taken yet")
+	contains(t, "the installation", installDeb(t, m, dir), "to begin: steward setup")
 	checkFiles(t, m, true, "/usr/share/zsh/vendor-completions/_steward")
 	if got := m.Script(t, "stat -c '%a %U:%G' /etc/steward; dpkg --verify etcd-steward") +
 		m.Property(t, unit, "UnitFileState"); got != "750 root:steward\ndisabled" {
 		t.Errorf("after the installation: %s", got)
 	}
-	m.Script(t, "ENCRYPTION='none: true'\n"+configure)
-	awaitBackup(t, m)
+	m.Script(t, "steward setup --store /var/backups/etcd --new-identity /root/identity.txt --yes")
 	const kept = "sha256sum /etc/steward/steward.yaml /var/lib/steward/signing-key; id steward"
 	before, pid := m.Script(t, kept), m.Property(t, unit, "MainPID")
 	m.Script(t, "steward member add m2 https://192.0.2.2:2380 --no-wait --yes --timeout 5m")
