@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/internal/checkup"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -75,8 +76,8 @@ func showHealth(ctx context.Context, s *session) error {
 
 func (s *session) checkup() (*checkup.Checkup, error) {
 	k := &checkup.Checkup{
-		Config: s.cfg, Machine: host.Detect("/"), Repo: s.silent().repository,
-		Hint: hintFor,
+		Config: s.cfg, Machine: host.Detect("/"), Hint: hintFor,
+		Repo: func(ctx context.Context) (*repo.Repo, error) { return s.silent().repository(ctx) },
 	}
 	var err error
 	if k.Cluster, err = s.cluster(); err != nil {

@@ -26,7 +26,7 @@ type Checkup struct {
 	Access  probe.Access
 	Machine *host.Machine
 	Place   membership.Place
-	// Repo opens the cluster's repository for reading.
+	// Repo opens the cluster's repository for reading. It is called concurrently.
 	Repo func(context.Context) (*repo.Repo, error)
 	// Hint returns the command that helps with an error of the store.
 	Hint func(error) string
