@@ -9,14 +9,15 @@ import (
 	"strings"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/fail"
 )
 
-// copyDocuments copies the identity, the successors and the lists of allowed signers before any backup, so
-// that the second store is a repository of this cluster from its first object on. Plans, leases and probes
-// belong to a store and are not copied.
+// copyDocuments copies the identity, the successors, the lists of allowed signers and the roster before any
+// backup, so that the second store is a repository of this cluster from its first object on. Plans, leases
+// and probes belong to a store and are not copied.
 func (o *CopyOptions) copyDocuments(ctx context.Context) (int, error) {
 	n := 0
 	for _, prefix := range []string{"repository.json", "successors/", "signers/"} {
@@ -33,7 +34,10 @@ func (o *CopyOptions) copyDocuments(ctx context.Context) (int, error) {
 			}
 		}
 	}
-	return n, nil
+	if err := roster.CopyTo(ctx, o.From.Documents(), o.To.Documents()); !errors.Is(err, store.Denied) {
+		return n, err
+	}
+	return n, nil // the backups matter more
 }
 
 // copyResults copies the verification results of the backups that are now in both stores, as they apply to

@@ -4,6 +4,7 @@
 package roster
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/rootdir"
@@ -141,6 +143,38 @@ func update(ctx context.Context, d *sealed.Documents, code *trust.Signer,
 		}
 		return doc, info.ETag, err
 	})
+}
+
+// CopyTo stores the roster of a repository in a copy of it. It replaces a roster only with one that the
+// policy's key has signed, that was stored later, and that is not shorter.
+func CopyTo(ctx context.Context, from, to *sealed.Documents) error {
+	doc, source, err := from.ReadVersion(ctx, objectKey)
+	if err != nil || len(doc) == 0 || len(doc) > sealed.MaxDocument {
+		return err
+	}
+	old, target, err := to.ReadVersion(ctx, objectKey)
+	if err != nil || bytes.Equal(old, doc) {
+		return err
+	}
+	if old != nil && (!source.Modified.After(target.Modified) || !supersedes(ctx, from, doc, old)) {
+		return nil
+	}
+	if _, err := to.Write(ctx, objectKey, doc, store.PutOptions{}); err != nil {
+		return fmt.Errorf("copy %s: %w", objectKey, err)
+	}
+	return nil
+}
+
+func supersedes(ctx context.Context, d *sealed.Documents, doc, old []byte) bool {
+	if d.Trust == nil {
+		return false
+	}
+	next, err := verify(ctx, d, d.Trust.RosterKey, doc)
+	if err != nil {
+		return false
+	}
+	before, err := verify(ctx, d, d.Trust.RosterKey, old)
+	return err != nil || len(next.Hosts) >= len(before.Hosts)
 }
 
 // Hosts returns the hosts of the roster that the policy's key has signed. This machine remembers the newest

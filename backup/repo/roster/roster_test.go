@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
@@ -53,6 +54,29 @@ func wantHosts(t *testing.T, d *sealed.Documents, want string) {
 	if got := strings.Join(names, " "); got != want {
 		t.Errorf("hosts are %q, want %q", got, want)
 	}
+}
+
+// TestCopyTo checks that a copy follows the roster, and that an older or a forged one replaces nothing.
+func TestCopyTo(t *testing.T) {
+	from, file, code := newRoster(t)
+	st, err := store.Open(t.Context(), store.Config{URL: t.TempDir()})
+	must(t, err)
+	to := &sealed.Documents{Store: st, Cluster: "main", Trust: &trust.Policy{RosterKey: code.Key()}}
+	copyAs := func(stored time.Duration, want string) {
+		t.Helper()
+		must(t, os.Chtimes(file, time.Time{}, time.Now().Add(stored)))
+		must(t, CopyTo(t.Context(), from, to))
+		wantHosts(t, to, want)
+	}
+	copyAs(0, "m1")
+	must(t, Join(t.Context(), from, code, newHost("m2")))
+	copyAs(-time.Hour, "m1")
+	copyAs(time.Hour, "m1 m2")
+	must(t, Replace(t.Context(), from, code, &Roster{Hosts: []trust.Pin{newHost("m1")}}))
+	copyAs(time.Hour, "m1 m2")
+	forged := &Roster{Hosts: []trust.Pin{newHost("a"), newHost("b"), newHost("c")}}
+	must(t, Replace(t.Context(), from, newSigner(), forged))
+	copyAs(time.Hour, "m1 m2")
 }
 
 func TestJoinAtOnce(t *testing.T) {
