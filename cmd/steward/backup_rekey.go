@@ -58,8 +58,14 @@ func backupRekey(ctx context.Context, s *session) (err error) {
 			"%s not rekeyed: keep the old repository", term.Counted(n, "object was", "objects were"))
 	}
 	s.note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: hostname(), Key: out.Signer})
+	s.note("pin all masters there too: with any pin, the backups of unpinned hosts are ignored")
 	s.note("then verify the new repository with only the new identity: see docs/REKEY.md")
 	s.note("warning: an old identity still decrypts every object whose old header its holder has seen")
+	if n := out.Ignored; n > 0 { // a former master's backups look the same as forged ones
+		return wanting("pin every host that was ever a master (docs/SIGNATURES.md), and repeat the command",
+			"left out %s that no trusted host has signed: keep the old repository unless that is intended",
+			term.Counted(n, "object", "objects"))
+	}
 	return nil
 }
 
@@ -79,9 +85,6 @@ func rekeyPage(p *term.Page, out *rekey.Result) {
 	p.Line("recipients: %s", strings.Join(out.Recipients, ", "))
 	if n := out.Unencrypted; n > 0 {
 		p.Line("%s NOT ENCRYPTED, as before", term.Counted(n, "object is", "objects are"))
-	}
-	if n := out.Ignored; n > 0 {
-		p.Line("left out %s that no trusted host has signed", term.Counted(n, "object", "objects"))
 	}
 	if out.Authority {
 		p.Line("the CA's key in %s/ca/ was not rekeyed", out.From)
