@@ -46,6 +46,7 @@ type cluster struct {
 	host           string
 	generation     int
 	maxAge         time.Duration
+	verifiedMaxAge time.Duration // 0 if this daemon does not verify
 
 	log   *slog.Logger
 	state *clusterState
@@ -95,6 +96,9 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 		}
 		c.maxAge = 2 * due.Snapshot.MaxInterval(time.Now())
 		c.changesDir = cl.ChangesDir()
+	}
+	if !due.Verify.IsNever() {
+		c.verifiedMaxAge = 2 * due.Verify.MaxInterval(time.Now())
 	}
 	if cl.Watched() {
 		etcd, err := cl.Etcd()

@@ -17,6 +17,7 @@ func (c *cluster) observe(loop context.Context) {
 		every = 5 * time.Minute
 	}
 	var newest *manifest.Manifest
+	findings := &publisher{cluster: c}
 	for due := time.Now(); loop.Err() == nil; {
 		c.pulse.beat(c.id("store"))
 		if !time.Now().Before(due) {
@@ -31,6 +32,7 @@ func (c *cluster) observe(loop context.Context) {
 				due = time.Now().Add(min(every, observeBroken)) // the recorder fixes it soon
 			}
 		}
+		findings.publishIfDue(loop, time.Now())
 		select {
 		case <-loop.Done():
 		case <-time.After(min(time.Until(due), beatEvery)):
