@@ -17,9 +17,10 @@ func main() {
 	out := flag.String("o", "", "write the page here (default: standard output)")
 	size := flag.Int("mb", 2000, "size of the database in MB")
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
+	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
 	only := flag.String("only", "",
 		"comma-separated parts: snapshot, restore, drill, rebuild, record, oversize, list, garbage, health, "+
-			"replace, cluster, tls, kube-inspect, kube-verify, setup, page (default: all)")
+			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	flag.Parse()
 	if *child {
@@ -39,6 +40,7 @@ func main() {
 			{"oversize", b.oversize},
 			{"list", b.lists},
 			{"garbage", b.garbage},
+			{"fleet", func() { b.fleets(*clusters) }},
 			{"health", b.health},
 			{"replace", b.replaces},
 			{"cluster", b.clusters},

@@ -60,7 +60,14 @@ func (b *Bars) begin() {
 
 // Update sets how many bytes of a stage are done. A total of 0 or less is unknown. It is cheap, and safe for
 // concurrent use.
-func (b *Bars) Update(stage string, done, total int64) {
+func (b *Bars) Update(stage string, done, total int64) { b.update(stage, done, total, Bytes) }
+
+// UpdateCount is Update for a number of things.
+func (b *Bars) UpdateCount(stage string, done, total int) {
+	b.update(stage, int64(done), int64(total), Count)
+}
+
+func (b *Bars) update(stage string, done, total int64, unit func(int64) string) {
 	if b == nil {
 		return
 	}
@@ -75,7 +82,7 @@ func (b *Bars) Update(stage string, done, total int64) {
 			return
 		}
 		t = &progress.Tracker{
-			Message: stage, Total: max(total, 0), Units: progress.Units{Formatter: Bytes},
+			Message: stage, Total: max(total, 0), Units: progress.Units{Formatter: unit},
 			AutoStopDisabled: true,
 		}
 		b.stages[stage] = t

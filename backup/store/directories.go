@@ -1,0 +1,74 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Directories returns the names of the directories in a directory ("" is the top), in byte order. It needs
+// one request for 1,000 entries. A directory with more than limit entries of any kind is TooLarge.
+func (s *s3Store) Directories(ctx context.Context, dir string, limit int) ([]string, error) {
+	list := func(dir string) ([]string, error) { return s.entries(ctx, dir, limit) }
+	return directoryNames(dir, limit, list)
+}
+
+// Directories is the same as that of S3.
+func (s *fileStore) Directories(_ context.Context, dir string, limit int) ([]string, error) {
+	return directoryNames(dir, limit, s.entries)
+}
+
+func directoryNames(dir string, limit int, list func(string) ([]string, error)) (names []string, err error) {
+	if dir != "" {
+		dir += "/"
+	}
+	if err := checkList(dir, ""); err != nil {
+		return nil, err
+	}
+	entries, err := list(dir)
+	if err != nil {
+		return nil, err
+	}
+	if len(entries) > limit {
+		return nil, &Error{Op: "list", Key: dir, Kind: TooLarge, Err: fmt.Errorf("over %d entries", limit)}
+	}
+	for _, key := range entries {
+		name, isDirectory := strings.CutSuffix(strings.TrimPrefix(key, dir), "/")
+		if isDirectory && validateKey(name) == nil && !strings.Contains(name, "/") {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// entries returns the keys in a directory, those of directories with a slash. It stops after limit.
+func (s *s3Store) entries(ctx context.Context, dir string, limit int) (keys []string, err error) {
+	for q := (pageQuery{prefix: dir, directories: true}); len(keys) <= limit; {
+		page, err := s.page(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, page.directories...)
+		for _, info := range page.infos {
+			keys = append(keys, info.Key)
+		}
+		if q.token = page.next; q.token == "" {
+			break
+		}
+	}
+	return keys, nil
+}
+
+// entries returns the keys in a directory, those of directories with a slash.
+func (s *fileStore) entries(dir string) ([]string, error) {
+	if err := s.checkRoot("list"); err != nil {
+		return nil, err
+	}
+	keys, err := (&fileWalk{root: s.root, prefix: dir}).keys(directoryOf(dir))
+	if err != nil {
+		return nil, s.fail("list", dir, err)
+	}
+	return keys, nil
+}
