@@ -128,7 +128,8 @@ func (c *Catalog) add(info store.Info) {
 		}
 	case strings.HasPrefix(key, marks.RecordedPrefix):
 		collect(c, &c.Recorded, key, marks.ParseRecordedKey)
-	case strings.HasPrefix(key, object.CoordinationPrefix), strings.HasPrefix(key, object.CAPrefix):
+	case strings.HasPrefix(key, object.CoordinationPrefix), strings.HasPrefix(key, object.CAPrefix),
+		strings.HasPrefix(key, object.AuditPrefix):
 	case object.IsSegmentKey(key):
 		collect(c, &c.Segments, key, func(key string) (object.Segment, error) {
 			s, err := object.ParseSegmentKey(key)

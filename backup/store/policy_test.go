@@ -3,6 +3,7 @@ package store_test
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -49,6 +50,7 @@ func roles(t *testing.T, names ...string) *lab.S3 {
 		names = []string{"backup", "janitor", "restore"}
 	}
 	var all []any
+	principals := map[string]map[string][]string{} // by statement; roles share equal ones
 	for _, role := range names {
 		s3.CreateUser(role, role+role)
 		statements, ok := documented[role]["Statement"].([]any)
@@ -57,9 +59,14 @@ func roles(t *testing.T, names ...string) *lab.S3 {
 		}
 		for _, st := range statements {
 			statement := st.(map[string]any)
-			statement["Principal"] = map[string]any{"AWS": []string{role}}
 			delete(statement, "Sid") // versitygw keeps the policy in an extended attribute of 4 KiB
-			all = append(all, statement)
+			text := fmt.Sprint(statement)
+			if principals[text] == nil {
+				principals[text] = map[string][]string{}
+				statement["Principal"] = principals[text]
+				all = append(all, statement)
+			}
+			principals[text]["AWS"] = append(principals[text]["AWS"], role)
 		}
 	}
 	doc, err := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": all})
@@ -95,12 +102,13 @@ const (
 	looseKey = timeline + "snapshots/2026-11/0000000000000030-01J0000000000000000000000C.db.zst.age"
 	plan     = "main/plans/prune-01J0000000000000000000000D.json"
 	signers  = "main/signers/00000001.json"
+	audited  = "main/audit/2026-11/01J0000000000000000000000F.json"
 	probeIn  = "main/coordination/probe"
 )
 
 var layout = []string{
 	dataKey, manifest, segment, looseKey, looseSeg, "main/repository.json",
-	"main/successors/0000000000000def.json", signers, plan,
+	"main/successors/0000000000000def.json", signers, plan, audited,
 	"main/coordination/snapshot.json", "main/coordination/verified/01J0000000000000000000000A.json",
 	"other/repository.json",
 }
@@ -123,6 +131,7 @@ func fillAsRoot(t *testing.T, s3 *lab.S3) {
 // error that it is l(ocked). All others must be denied.
 func expect(t *testing.T, s3 *lab.S3, role string, rights map[string]string) {
 	t.Helper()
+	rights[audited] = "rc" // every role adds to the audit log, and none deletes from it
 	s := as(t, s3, role)
 	check := func(op, key string, err error, allowed bool) {
 		t.Helper()

@@ -64,6 +64,7 @@ func backupPrune(ctx context.Context, s *session) error {
 	}
 	o.Progress = s.bars.Update
 	res, err := backup.Prune(ctx, o)
+	s.storeFull = res != nil && res.Full
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -31,6 +32,10 @@ type call struct {
 	inferred map[string]string
 	// chosenPoint is the restore point of a command that has no flags for one.
 	chosenPoint *point.Point
+	// configured is the session of a command that has read the configuration.
+	configured *session
+	// storeFull reports that the store has no space to spare for an entry in the audit log.
+	storeFull bool
 }
 
 // String returns the value of a flag, or the one that was inferred for it.
@@ -62,6 +67,7 @@ func action(f func(ctx context.Context, c *call) error) cli.ActionFunc {
 			ctx, cancel = context.WithTimeoutCause(ctx, d, errTimeout)
 			defer cancel()
 		}
+		defer func(started time.Time) { recordRun(c, started, err) }(time.Now())
 		err = f(ctx, c)
 		if err != nil && errors.Is(context.Cause(ctx), errTimeout) && !errors.Is(err, errAnswered) {
 			return fail.New(fail.Failed, fmt.Errorf("not finished within --timeout %v: %w",

@@ -56,6 +56,7 @@ func configured(f func(ctx context.Context, s *session) error) cli.ActionFunc {
 			return err
 		}
 		s := &session{call: c, cfg: cfg}
+		c.configured = s
 		err = f(ctx, s)
 		s.bars.Close(err == nil)
 		s.noteIgnored()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -31,15 +32,22 @@ func (r *rig) giveRoles(roles ...string) {
 			"main").Replace(m[2])
 	}
 	var all []any
+	principals := map[string]map[string][]string{} // by statement; roles share equal ones
 	for _, role := range roles {
 		var doc struct{ Statement []map[string]any }
 		if err := json.Unmarshal([]byte(documented[role]), &doc); err != nil || len(doc.Statement) == 0 {
 			r.t.Fatalf("policy %s: %v", role, err)
 		}
 		r.s3.CreateUser(role, role+role)
-		for i, s := range doc.Statement {
-			s["Principal"], s["Sid"] = map[string]any{"AWS": []string{role}}, fmt.Sprint(role, i)
-			all = append(all, s)
+		for _, s := range doc.Statement {
+			delete(s, "Sid")
+			text := fmt.Sprint(s)
+			if principals[text] == nil {
+				principals[text] = map[string][]string{}
+				s["Principal"] = principals[text]
+				all = append(all, s)
+			}
+			principals[text]["AWS"] = append(principals[text]["AWS"], role)
 		}
 	}
 	text, err := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": all})
@@ -85,6 +93,13 @@ func TestRoles(t *testing.T) {
 	if n := r.oldOnes(); n != 6 {
 		t.Errorf("%d of 6 old backups are left by a master without permission to delete", n)
 	}
+	lab.Eventually(t, 60*time.Second, "the master publishes its findings", func() error {
+		all, _, err := r.repo("").Marks().Findings(t.Context())
+		if len(all) != 1 || all[0].BackupMaxAge == 0 {
+			return errors.Join(fmt.Errorf("%+v", all), err)
+		}
+		return nil
+	})
 
 	janitor := r.as("janitor", settings{schedule: "never", prune: "@every 2s", more: keepOne})
 	lab.Eventually(t, 60*time.Second, "the janitor prunes", func() error {

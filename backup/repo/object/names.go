@@ -18,6 +18,7 @@ const (
 	PlansPrefix        = "plans/"
 	CoordinationPrefix = "coordination/"
 	CAPrefix           = "ca/"
+	AuditPrefix        = "audit/"
 	snapshotsDir       = "snapshots"
 	monthLayout        = "2006-01"
 	dayLayout          = "2006-01-02"
