@@ -191,6 +191,9 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 		}
 		return err
 	}
+	if err := setup.StopWatcher(ctx); err != nil {
+		return err
+	}
 	if err := u.machine.Apply(files); err != nil {
 		return err
 	}

@@ -139,6 +139,9 @@ cat /etc/steward/credentials/s3-secret-access-key.before-*`)
 	wantShell(t, m1, 0, "etcd-key:/root/ssl/(.|\n)*Join code: ",
 		"cp -r /etc/ssl/etcd/ssl /root; cd /root/ssl; "+
 			"steward setup --new-code --cacert ca.pem --cert admin-m1.pem --key admin-m1-key.pem --yes")
+	wantShell(t, m1, 0, "^active\nInactiveExitTimestampMonotonic=0\n$",
+		"systemctl is-active stewardd-credentials.path\n"+
+			"systemctl show -p InactiveExitTimestampMonotonic stewardd-credentials.service")
 	wantUnchanged(t, m1, "steward setup")
 }
 

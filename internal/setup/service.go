@@ -73,6 +73,13 @@ func Finish() error {
 	return nil
 }
 
+// StopWatcher keeps new credentials from restarting the daemon a second time, after it was proven to work.
+// Start starts the watcher again.
+func StopWatcher(ctx context.Context) error {
+	_, err := runProgram(ctx, "systemctl", "stop", "stewardd-credentials.path")
+	return err
+}
+
 // Start enables the daemon, and starts it with the files as they are now.
 func Start(ctx context.Context) error {
 	for _, args := range [][]string{{"daemon-reload"}, {"enable", unitName}, {"restart", unitName}} {
