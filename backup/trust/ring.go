@@ -80,6 +80,13 @@ func (r *Ring) verifiesElsewhere(k Key) bool {
 	return !r.decided || r.shared[k]&Verifier != 0 || !r.verifiers && r.shared[k]&Host != 0
 }
 
+// IsHostElsewhere reports whether the marks of a key count on other machines with the same pins.
+func (r *Ring) IsHostElsewhere(k Key) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return !r.decided || r.shared[k]&Host != 0
+}
+
 // AddMore pins a key for backups. Other keys remain undecided: their newer objects are refused, not ignored.
 func (r *Ring) AddMore(p Pin) { r.addSilently(p, Host) }
 

@@ -57,6 +57,9 @@ func pauseJobs(ctx context.Context, s *session) error {
 	if s.IsSet("for") || s.Bool("end") {
 		now := time.Now()
 		err := r.Marks().PutPause(ctx, marks.Pause{Host: hostname(), At: now, Until: now.Add(length), Reason: reason})
+		if errors.Is(err, marks.ErrNotAHost) {
+			return fail.Refused(err, "run it as root on a master that is in: steward backup trust list")
+		}
 		if err != nil {
 			return err
 		}

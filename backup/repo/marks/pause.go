@@ -2,6 +2,7 @@ package marks
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,6 +19,9 @@ const (
 	// PauseMax bounds a pause, so that a forgotten or replayed one cannot stop backups for good.
 	PauseMax = 24 * time.Hour
 )
+
+// ErrNotAHost is returned for a pause that daemons would ignore because of its signature.
+var ErrNotAHost = errors.New("this machine's key is not pinned as a host: daemons would ignore the pause")
 
 // A Pause asks the daemons of a cluster to postpone their scheduled jobs. One that was ended early has Until
 // equal to At.
@@ -38,14 +42,29 @@ func (p Pause) isPlausible() bool {
 		!p.Until.Before(p.At) && p.Until.Sub(p.At) <= PauseMax
 }
 
-// PutPause replaces the cluster's pause.
+// PutPause replaces the cluster's pause. It refuses one that machines with the same pins would ignore.
 func (m Marks) PutPause(ctx context.Context, p Pause) error {
 	p.At, p.Until, p.Reason = p.At.UTC(), p.Until.UTC(), boundedText(p.Reason)
 	if !p.isPlausible() {
 		return fmt.Errorf("invalid pause %+v", p)
 	}
+	last, err := m.Pause(ctx)
+	if err != nil {
+		return err
+	}
+	// Daemons take an earlier date for a replay, and the last pause may come from a faster clock.
+	if ahead := last.At.Sub(p.At); ahead >= 0 && ahead < object.SkewMax {
+		if p.At = last.At.Add(time.Millisecond); p.Until.Before(p.At) {
+			p.Until = p.At
+		}
+	}
 	doc, err := m.docs.Seal(pauseKey, "pause", pauseFormat, p)
 	if err == nil {
+		signed, counts := m.judgePause(ctx, doc, p.Host)
+		t := m.docs.Trust // the keys of a roster count without being among the shared pins
+		if !counts || t.Decided() && t.RosterKey == (trust.Key{}) && !t.Ring.IsHostElsewhere(signed.Key) {
+			return ErrNotAHost
+		}
 		_, err = m.docs.Write(ctx, pauseKey, doc, store.PutOptions{})
 	}
 	if err != nil {
@@ -63,10 +82,15 @@ func (m Marks) Pause(ctx context.Context) (Pause, error) {
 	}
 	var p Pause
 	if err == nil && sealed.Unseal("pause", pauseFormat, doc, &p) == nil && p.isPlausible() {
-		signed, believed := m.docs.BelievedBy(ctx, trust.Host, pauseKey, doc, time.Time{})
-		if believed && m.docs.SpeaksFor(signed, p.Host) {
+		if _, counts := m.judgePause(ctx, doc, p.Host); counts {
 			return p, nil
 		}
 	}
 	return Pause{}, nil
+}
+
+// judgePause returns who signed a pause in the name of a host, and whether it counts on this machine.
+func (m Marks) judgePause(ctx context.Context, doc []byte, host string) (trust.Verdict, bool) {
+	signed, believed := m.docs.BelievedBy(ctx, trust.Host, pauseKey, doc, time.Time{})
+	return signed, believed && m.docs.SpeaksFor(signed, host)
 }

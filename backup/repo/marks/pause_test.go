@@ -1,6 +1,7 @@
 package marks_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -49,4 +50,28 @@ func TestForgedPause(t *testing.T) {
 	}
 	repotest.PutRaw(t, reader.Store(), key, doc)
 	holds("too long", false)
+}
+
+// TestPauseReplaced checks that a pause from a slower clock still follows the last one, and that a machine
+// whose key does not count replaces none.
+func TestPauseReplaced(t *testing.T) {
+	st, now := repotest.StoreOf(t), time.Now()
+	m1, laptop := repotest.NewHost(t, "m1"), repotest.NewHost(t, "laptop")
+	master := trusting(t, st, m1.Policy(m1)).Marks()
+	begun := marks.Pause{Host: "m1", At: now, Until: now.Add(time.Hour), Reason: "disks"}
+	if err := master.PutPause(t.Context(), begun); err != nil {
+		t.Fatal(err)
+	}
+	unpinned := trusting(t, st, laptop.Policy(m1)).Marks()
+	err := unpinned.PutPause(t.Context(), marks.Pause{Host: "laptop", At: now, Until: begun.Until})
+	if !errors.Is(err, marks.ErrNotAHost) {
+		t.Errorf("a pause with a key that is not pinned: %v", err)
+	}
+	slow := now.Add(-time.Minute)
+	if err := master.PutPause(t.Context(), marks.Pause{Host: "m1", At: slow, Until: slow}); err != nil {
+		t.Fatal(err)
+	}
+	if p, err := master.Pause(t.Context()); err != nil || !p.At.After(begun.At) || p.Holds(now) {
+		t.Errorf("the end of a pause at %v: %+v, %v", begun.At, p, err)
+	}
 }
