@@ -28,6 +28,8 @@ type call struct {
 	// bars draw the progress of work until the next output. Without a terminal, and with -o json, they draw
 	// nothing.
 	bars *term.Bars
+	// convertsJSON is set if stdout rewrites JSON as YAML.
+	convertsJSON bool
 	// inferred has values for flags, by name, that follow from this machine.
 	inferred map[string]string
 	// chosenPoint is the restore point of a command that has no flags for one.
@@ -53,7 +55,7 @@ func action(f func(ctx context.Context, c *call) error) cli.ActionFunc {
 			c.bars = term.NewBars(c.stderr)
 		case out == "yaml":
 			converted := yamlout.NewWriter(c.stdout)
-			c.stdout = converted
+			c.stdout, c.convertsJSON = converted, true
 			defer func() { err = cmp.Or(err, converted.Close()) }()
 		case out != "json":
 			return c.usage("-o %s: want table, wide%s, yaml or json", out, used.furtherFormats())
@@ -98,7 +100,7 @@ func checkArgs(c *call) error {
 }
 
 // json reports whether the answer is written as JSON. With -o yaml, stdout converts it.
-func (c *call) json() bool { return c.String("output") == "json" || c.String("output") == "yaml" }
+func (c *call) json() bool { return c.String("output") == "json" || c.convertsJSON }
 
 // answer writes the result to standard output: v as one JSON document, or a page for people.
 func (c *call) answer(v any, page func(*term.Page)) error {
