@@ -44,6 +44,7 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 	c.shown.mu.Unlock()
 	c.mu.Lock()
 	changes, storeErr, drills := c.changes, c.storeErr, c.held.drills
+	found = slices.Concat(found, copyFindings(c.copies, now))
 	c.mu.Unlock()
 
 	addWarning := func(text, evidence, next string) {
@@ -74,6 +75,20 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 		b := backups.extendedBy(live)
 		b.Drills, out.Backups = drillChecks(drills), &b
 	}
+}
+
+// copyFindings judges the last comparisons as `steward health` does.
+func copyFindings(all map[string]copyState, now time.Time) []health.Finding {
+	in := health.Input{Now: now}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		s := all[name]
+		c := health.Copy{Name: name, Store: "the copy", Err: s.err, Limit: s.limit}
+		if s.lag != nil {
+			c.Waiting, c.Since = s.lag.Waiting, s.lag.Since
+		}
+		in.Copies = append(in.Copies, c)
+	}
+	return health.Judge(in)
 }
 
 func pageFinding(f since) page.Finding {

@@ -1,12 +1,15 @@
 package daemon
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -77,5 +80,25 @@ func TestPageRestorePoint(t *testing.T) {
 				t.Errorf("%s: gap %+v does not last from the restore point until the listing", name, g)
 			}
 		}
+	}
+}
+
+// TestPageCopies checks that a cluster has findings while a copy is unreadable or behind.
+func TestPageCopies(t *testing.T) {
+	s := newState()
+	waiting := &copies.Lag{Waiting: 1, Since: time.Now().Add(-2 * time.Hour)}
+	s.cluster("main").copies = map[string]copyState{
+		"disk": {limit: time.Hour, err: errors.New("not mounted")},
+		"far":  {limit: time.Hour, lag: waiting},
+		"new":  {limit: time.Hour},
+		"slow": {limit: 24 * time.Hour, lag: waiting},
+	}
+	var got []string
+	for _, f := range s.pageModel().Clusters[0].Findings {
+		got = append(got, f.Next)
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, []string{"steward backup copy --to far", "steward backup list --store disk"}) {
+		t.Errorf("next steps: %q", got)
 	}
 }
