@@ -170,6 +170,8 @@ func (c *cluster) run(loop, work context.Context) {
 		return
 	}
 	c.channels.documents.Store(c.repo.Documents())
+	c.pulse.beat(c.id("store"))
+	c.readPause(loop, firstPauseLimit)
 	for _, j := range jobs {
 		r := &runner{
 			job: j, store: c.repo.Store(), holder: fmt.Sprintf("%s pid %d", c.host, os.Getpid()),

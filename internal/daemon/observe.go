@@ -28,8 +28,9 @@ func (c *cluster) observe(loop context.Context) {
 			c.shareJobs(loop)
 			c.readPause(loop, pauseLimit)
 			due = time.Now().Add(every)
-			if c.changes != nil && c.changes.isBroken() {
-				due = time.Now().Add(min(every, observeBroken)) // the recorder fixes it soon
+			// The recorder fixes the log soon, and a short outage must not last long enough to be announced.
+			if err != nil || c.changes != nil && c.changes.isBroken() {
+				due = time.Now().Add(min(every, observeBroken))
 			}
 		}
 		findings.publishIfDue(loop, time.Now())
@@ -42,7 +43,7 @@ func (c *cluster) observe(loop context.Context) {
 	}
 }
 
-// observeBroken is the interval while the end of the change log cannot be restored.
+// observeBroken is the interval while the store cannot be read or the change log's end cannot be restored.
 const observeBroken = 15 * time.Second
 
 // observeLimit is shorter than staleAfter.

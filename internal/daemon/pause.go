@@ -14,6 +14,8 @@ var mPausedUntil = metric("paused_until_timestamp_seconds",
 const (
 	pausePoll  = 10 * time.Second // at which a postponed job checks for an early end
 	pauseLimit = 2 * time.Second  // to read the pause; a slow store must not delay a job
+	// firstPauseLimit applies at the start, when there is no earlier answer to act on.
+	firstPauseLimit = 10 * time.Second
 )
 
 // pauseState is the newest pause that this daemon has read.
