@@ -27,7 +27,7 @@ func (s *session) watchHealth(ctx context.Context, k *checkup.Checkup) error {
 			if err != nil {
 				return err
 			}
-			draw(s.healthFrame(newHealthReport(k.Cluster.Name, in)))
+			draw(healthFrame(s.call, newHealthReport(k.Cluster.Name, in)))
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
@@ -42,7 +42,7 @@ func (s *session) watchHealth(ctx context.Context, k *checkup.Checkup) error {
 }
 
 // healthFrame has an item for each finding.
-func (c *call) healthFrame(r healthReport) live.Frame {
+func healthFrame(c *call, r healthReport) live.Frame {
 	p := c.page()
 	r.printState(p, r.Time)
 	p.Line("")

@@ -56,7 +56,8 @@ func pauseJobs(ctx context.Context, s *session) error {
 	}
 	if s.IsSet("for") || s.Bool("end") {
 		now := time.Now()
-		err := r.Marks().PutPause(ctx, marks.Pause{Host: hostname(), At: now, Until: now.Add(length), Reason: reason})
+		p := marks.Pause{Host: hostname(), At: now, Until: now.Add(length), Reason: reason}
+		err := r.Marks().PutPause(ctx, p)
 		if errors.Is(err, marks.ErrNotAHost) {
 			return fail.Refused(err, "run it as root on a master that is in: steward backup trust list")
 		}
@@ -68,10 +69,10 @@ func pauseJobs(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	return s.printPause(p)
+	return printPause(s.call, p)
 }
 
-func (c *call) printPause(p marks.Pause) error {
+func printPause(c *call, p marks.Pause) error {
 	var out struct {
 		Paused bool `json:"paused"`
 		*marks.Pause

@@ -78,7 +78,8 @@ func statusVerdict(s *plan.Status) error {
 		return nil
 	}
 	f := failed[0]
-	return wanting(resumeAdvice(s, f.Party), "step %s of plan %s failed on %s: %s", f.Name, s.ID, f.Host, f.Error)
+	return wanting(resumeAdvice(s, f.Party), "step %s of plan %s failed on %s: %s", f.Name, s.ID, f.Host,
+		f.Error)
 }
 
 // resumeAdvice returns the commands that continue after a party has stopped.

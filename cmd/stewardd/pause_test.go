@@ -26,7 +26,9 @@ func TestPause(t *testing.T) {
 	scheduled := r.start(settings{
 		name: "scheduled", prefix: "scheduled", schedule: yearly, top: "limits: {upload: 1MiB/s}",
 	})
-	recording := r.start(settings{name: "recording", prefix: "recording", schedule: yearly, changes: "flush: 1s"})
+	recording := r.start(settings{
+		name: "recording", prefix: "recording", schedule: yearly, changes: "flush: 1s",
+	})
 	scheduled.awaitMetric(time.Minute, metric, func(v float64) bool { return v > 0 })
 	recording.awaitLog(time.Minute, "backup done")
 	recording.awaitRecorded(time.Minute, r.put(3))

@@ -32,7 +32,8 @@ func parseRate(text string) (Rate, error) {
 	size, perSecond := strings.CutSuffix(text, "/s")
 	n, err := ParseSize(size)
 	if !perSecond || err != nil || n < rateMin {
-		return 0, fmt.Errorf("invalid rate %q: want at least %v, as in 20MiB/s, or unlimited", text, Rate(rateMin))
+		return 0, fmt.Errorf("invalid rate %q: want at least %v, as in 20MiB/s, or unlimited", text,
+			Rate(rateMin))
 	}
 	return Rate(n), nil
 }

@@ -151,7 +151,8 @@ var backupCases = []judgeCase{
 		[]finding{{Critical, "verify-failed", "", "block 3", "verify --all"}},
 	},
 	{
-		"a pause", func(in *Input) { in.Backup.PausedUntil, in.Backup.PausedWhy = in.Now.Add(time.Hour), "disks" },
+		"a pause",
+		func(in *Input) { in.Backup.PausedUntil, in.Backup.PausedWhy = in.Now.Add(time.Hour), "disks" },
 		[]finding{{Info, "paused", "", "disks", "pause --end"}},
 	},
 	{

@@ -33,7 +33,8 @@ func TestSelectionFollowsItsItem(t *testing.T) {
 	m := newModel(true)
 	m.Update(frameOf("b"))
 	m.Update(frameOf("a", "b")) // no key was pressed: the worst finding is selected
-	if screen := press(m); !strings.Contains(screen, "> summary of a") || strings.Contains(screen, "evidence") {
+	if screen := press(m); !strings.Contains(screen, "> summary of a") ||
+		strings.Contains(screen, "evidence") {
 		t.Errorf("at first:\n%s", screen)
 	}
 	press(m, "down", "enter")

@@ -42,7 +42,8 @@ func TestWriter(t *testing.T) {
 // FuzzText checks that a YAML 1.1 parser reads every key and string as JSON had it.
 func FuzzText(f *testing.F) {
 	for _, text := range []string{
-		"", "Off", "~", "a: b", "a #b", "- a", "a ", "0x10", "2026-12-25", "\x1b[2J\n\x7f\u0085\u2028\ufeff", "😀",
+		"", "Off", "~", "a: b", "a #b", "- a", "a ", "0x10", "2026-12-25", "\x1b[2J\n\x7f\u0085\u2028\ufeff",
+		"😀",
 		"<<", strings.Repeat("k", 1023), strings.Repeat("k", 2000),
 	} {
 		f.Add(text)
