@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
+
+	"etcd-steward/backup/store/pace"
 )
 
 const (
@@ -30,15 +32,15 @@ const (
 // Such objects are never overwritten here.
 type fileStore struct {
 	root      string
-	up, down  *pace
+	up, down  *pace.Pace
 	cleanOnce sync.Once
 	durable   sync.Map // relative directories whose names are on disk
 }
 
 var _ Store = (*fileStore)(nil)
 
-func openFile(root string, limits Limits) (Store, error) {
-	s := &fileStore{root: filepath.Clean(root), up: newPace(limits.Upload), down: newPace(limits.Download)}
+func openFile(root string, limits pace.Limits) (Store, error) {
+	s := &fileStore{root: filepath.Clean(root), up: pace.New(limits.Upload), down: pace.New(limits.Download)}
 	if err := s.checkRoot("open"); err != nil {
 		return nil, err
 	}
@@ -162,7 +164,7 @@ type fileReader struct {
 }
 
 // Read implements io.Reader.
-func (r *fileReader) Read(p []byte) (int, error) { return r.s.down.read(r.readRange, p) }
+func (r *fileReader) Read(p []byte) (int, error) { return r.s.down.Chunk(r.readRange, p) }
 
 func (r *fileReader) readRange(p []byte) (int, error) {
 	if r.ctx.Err() != nil {

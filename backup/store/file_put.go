@@ -43,7 +43,7 @@ func (s *fileStore) Put(ctx context.Context, key string, src Source, opts PutOpt
 	}()
 
 	body := newVerifiedReader(ctx, key, src)
-	if _, err := io.Copy(tmp, pacedReader{body, s.up}); err != nil {
+	if _, err := io.Copy(tmp, s.up.Reader(body)); err != nil {
 		if err := body.failure(); err != nil {
 			return Info{}, err
 		}

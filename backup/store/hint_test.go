@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"etcd-steward/backup/store/pace"
 )
 
 // TestHintsAreTyped checks that a script in cmd/steward produces the error of each hint with a real server or
@@ -75,7 +77,7 @@ func read(t *testing.T, name string) string {
 
 // TestLocalDiskFails checks the hints for I/O errors of the store's disk, and of the disk with the source.
 func TestLocalDiskFails(t *testing.T) {
-	s, err := openFile(t.TempDir(), Limits{})
+	s, err := openFile(t.TempDir(), pace.Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"etcd-steward/backup/store/pace"
 )
 
 // Config has the location of a store, and access to it.
@@ -14,7 +16,7 @@ type Config struct {
 	// URL is s3://bucket/prefix, file:///absolute/path, or an absolute path alone.
 	URL    string
 	S3     S3Options
-	Limits Limits
+	Limits pace.Limits
 }
 
 // S3Options are for s3:// URLs; the zero value is AWS with the SDK's own credential chain (environment,

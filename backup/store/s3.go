@@ -15,6 +15,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/logging"
+
+	"etcd-steward/backup/store/pace"
 )
 
 // s3Store is a prefix in a bucket.
@@ -27,7 +29,7 @@ type s3Store struct {
 
 var _ Store = (*s3Store)(nil)
 
-func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits Limits) (Store, error) {
+func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits pace.Limits) (Store, error) {
 	invalid := func(err error) error {
 		return &Error{Op: "open", Kind: Invalid, Err: fmt.Errorf("s3 options: %w", err)}
 	}

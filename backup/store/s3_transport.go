@@ -10,14 +10,16 @@ import (
 	"net/http"
 	"os"
 	"time"
+
+	"etcd-steward/backup/store/pace"
 )
 
 const dialTimeout = 10 * time.Second
 
 // newTransport returns the HTTP transport of one store: verified TLS 1.2 or newer, and HTTP/1.1 with one
 // connection for each concurrent request.
-func newTransport(opts S3Options, limits Limits) (http.RoundTripper, error) {
-	up, down := newPace(limits.Upload), newPace(limits.Download)
+func newTransport(opts S3Options, limits pace.Limits) (http.RoundTripper, error) {
+	up, down := pace.New(limits.Upload), pace.New(limits.Download)
 	dialer := &net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}
 	t := &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
@@ -27,7 +29,7 @@ func newTransport(opts S3Options, limits Limits) (http.RoundTripper, error) {
 			if err != nil {
 				return nil, err
 			}
-			return pacedConn{&stallConn{Conn: c, timeout: opts.StallTimeout}, up, down}, nil
+			return pace.Conn(&stallConn{Conn: c, timeout: opts.StallTimeout}, up, down), nil
 		},
 		TLSClientConfig:       &tls.Config{MinVersion: tls.VersionTLS12},
 		TLSHandshakeTimeout:   dialTimeout,

@@ -50,7 +50,8 @@ func TestMachinesTwoVersions(t *testing.T) {
 		if found == nil {
 			return errors.New(first.Tail(4 << 10))
 		}
-		run = append([]string{"env", "STEWARD_PLAN_CODE=" + found[1]}, stewardArgs("restore", "run", "--yes")...)
+		run = append([]string{"env", "STEWARD_PLAN_CODE=" + found[1]},
+			stewardArgs("restore", "run", "--yes")...)
 		return nil
 	})
 	interrupted := m3.Exec(t, run...)
@@ -67,8 +68,9 @@ func TestMachinesTwoVersions(t *testing.T) {
 		f.end(p)
 	}
 	f.c.WaitHealthy(t)
-	if got := f.keysAt(f.c.Client(t), 0); got.Count != good.Count || got.Header.ClusterId == good.Header.ClusterId {
-		t.Fatalf("cluster %x has %d keys, want a new one with %d", got.Header.ClusterId, got.Count, good.Count)
+	got := f.keysAt(f.c.Client(t), 0)
+	if got.Count != good.Count || got.Header.ClusterId == good.Header.ClusterId {
+		t.Fatalf("cluster %x has %d keys, want a new one: %d", got.Header.ClusterId, got.Count, good.Count)
 	}
 
 	f.installVersion(m1, false)

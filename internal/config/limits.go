@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"etcd-steward/backup/store"
+	"etcd-steward/backup/store/pace"
 )
 
 // Limits bound the traffic between the store and stewardd's scheduled jobs, for each cluster. The change log
@@ -15,8 +15,8 @@ type Limits struct {
 }
 
 // OfStore returns the limits in the form that store.Open takes.
-func (l Limits) OfStore() store.Limits {
-	return store.Limits{Upload: int64(l.Upload), Download: int64(l.Download)}
+func (l Limits) OfStore() pace.Limits {
+	return pace.Limits{Upload: int64(l.Upload), Download: int64(l.Download)}
 }
 
 // A Rate is a number of bytes per second, written as in "20MiB/s". Zero is written "unlimited".

@@ -30,7 +30,7 @@ type cluster struct {
 	name           string
 	cfg            *config.Cluster
 	storeCfg       store.Config
-	limits         store.Limits
+	limits         config.Limits
 	etcd           snapshot.Cluster
 	recipients     []age.Recipient
 	identities     []age.Identity
@@ -69,7 +69,7 @@ type cluster struct {
 func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 	c := &cluster{
 		name: cl.Name, cfg: cl, spool: filepath.Join(cl.Snapshot.Spool, cl.Name),
-		wake: make(chan struct{}, 1), begun: make(chan struct{}), limits: cfg.Limits.OfStore(),
+		wake: make(chan struct{}, 1), begun: make(chan struct{}), limits: cfg.Limits,
 	}
 	c.shown = newPageReader(c, cfg)
 	c.unencrypted, c.pagesCert = cfg.Encryption.None, cfg.ListenTLS.Cert
@@ -233,7 +233,7 @@ func (c *cluster) open(loop context.Context) error {
 		return err
 	}
 	limited := c.storeCfg // the recorder opens the store itself
-	limited.Limits = c.limits
+	limited.Limits = c.limits.OfStore()
 	st, err := store.Open(ctx, limited)
 	if err != nil {
 		return err

@@ -47,7 +47,7 @@ func prepareCopies(c *cluster, cfg *config.Config) (all []*copying, err error) {
 		if err != nil {
 			return nil, err
 		}
-		sc.Limits = c.limits
+		sc.Limits = c.limits.OfStore()
 		all = append(all, &copying{cluster: c, cfg: cp, store: sc, wake: make(chan struct{}, 1)})
 	}
 	return all, nil
@@ -112,7 +112,7 @@ func (cp *copying) fill(ctx context.Context) error {
 // openFirst reads the first store's identity again: another daemon may have written it since the start.
 func (cp *copying) openFirst(ctx context.Context) (*repo.Repo, error) {
 	limited := cp.cluster.storeCfg
-	limited.Limits = cp.cluster.limits
+	limited.Limits = cp.cluster.limits.OfStore()
 	r, err := copies.Open(ctx, limited, cp.cluster.name, nil)
 	if err != nil {
 		return nil, err
