@@ -74,7 +74,7 @@ const identityPrompt = "Age secret key, or path of the identity file (input is h
 
 // identityFrom reads what a person has typed. No error repeats it: it may be most of a secret.
 func identityFrom(text string) ([]age.Identity, error) {
-	if strings.Contains(strings.ToUpper(text), "SECRET-KEY") {
+	if strings.Contains(strings.ToUpper(text), "SECRET-KEY") || strings.HasPrefix(text, "AGE-PLUGIN-") {
 		return envelope.ParseIdentities(text)
 	}
 	if rest, ok := strings.CutPrefix(text, "~/"); ok {

@@ -10,12 +10,15 @@ import (
 	"strings"
 
 	"filippo.io/age"
+	"filippo.io/age/plugin"
+	"filippo.io/age/tag"
 
 	"etcd-steward/internal/fail"
 )
 
 // ParseRecipients parses age public keys of one kind: age1… (X25519), or age1pq1… (hybrid, resistant to
-// quantum computers). SSH keys and plugins are not supported.
+// quantum computers). Hardware keys have age1tag1…, age1tagpq1…, or age1NAME1…, which needs the program
+// age-plugin-NAME wherever something is encrypted. SSH keys are not supported.
 func ParseRecipients(keys []string) ([]age.Recipient, error) {
 	var out []age.Recipient
 	seen := map[string]bool{}
@@ -31,7 +34,7 @@ func ParseRecipients(keys []string) ([]age.Recipient, error) {
 			return nil, fail.New(fail.Usage, fmt.Errorf("duplicate recipient %s", key), "remove one of them")
 		}
 		seen[key] = true
-		if _, hybrid := r.(*age.HybridRecipient); hybrid {
+		if strings.HasPrefix(key, "age1pq1") || strings.HasPrefix(key, "age1tagpq1") {
 			hybrids++
 		}
 		out = append(out, r)
@@ -47,10 +50,15 @@ func ParseRecipients(keys []string) ([]age.Recipient, error) {
 // parseRecipient repeats only public keys in errors: the user may have pasted a secret.
 func parseRecipient(key string) (r age.Recipient, err error) {
 	switch {
-	case strings.HasPrefix(strings.ToUpper(key), "AGE-SECRET-KEY-"):
+	case strings.HasPrefix(strings.ToUpper(key), "AGE-SECRET-KEY-"),
+		strings.HasPrefix(strings.ToUpper(key), "AGE-PLUGIN-"):
 		return nil, errors.New("this is a secret key; replace it if others could read it here")
 	case strings.HasPrefix(key, "age1pq1"):
 		r, err = age.ParseHybridRecipient(key)
+	case strings.HasPrefix(key, "age1tag1"), strings.HasPrefix(key, "age1tagpq1"):
+		r, err = tag.ParseRecipient(key)
+	case strings.HasPrefix(key, "age1") && strings.Count(key, "1") > 1: // Bech32 data have no 1
+		r, err = plugin.NewRecipient(key, pluginUI())
 	case strings.HasPrefix(key, "age1"):
 		r, err = age.ParseX25519Recipient(key)
 	case strings.HasPrefix(key, "ssh-"):
@@ -126,9 +134,12 @@ func parseIdentities(text []byte) ([]age.Identity, error) {
 		}
 		var id age.Identity
 		var err error
-		if strings.HasPrefix(line, "AGE-SECRET-KEY-PQ-1") {
+		switch {
+		case strings.HasPrefix(line, "AGE-SECRET-KEY-PQ-1"):
 			id, err = age.ParseHybridIdentity(line)
-		} else {
+		case strings.HasPrefix(line, "AGE-PLUGIN-"):
+			id, err = parsePluginIdentity(line)
+		default:
 			id, err = age.ParseX25519Identity(line)
 		}
 		if err != nil {
