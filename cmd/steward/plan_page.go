@@ -25,7 +25,11 @@ func planPage(page *term.Page, p *plan.Plan) {
 		}
 		if s.Final {
 			if !final {
-				rollback, final = "until step "+shortStep(s.Name, s.Party)+" begins", true
+				name := shortStep(s.Name, s.Party)
+				if i > 0 && rows[i-1][0].Action == s.Action { // not the first step of that name
+					name = s.Name
+				}
+				rollback, final = "until step "+name+" begins", true
 			}
 			notes = append(notes, "no way back")
 		}

@@ -100,9 +100,6 @@ func (b *Basis) steps(local membership.ID) (all []plan.Step) {
 		s.After, last = last, nil
 		for _, m := range members {
 			s.Name, s.Party = rollout.StepName(s.Action, m.Party()), m.Party()
-			if s.Final {
-				s.Name = "last-" + s.Name
-			}
 			all, last = append(all, s), append(last, s.Name)
 		}
 	}

@@ -84,9 +84,9 @@ func TestMixedVersions(t *testing.T) {
 	o := healthy(1, "3.7.3", "3.6.16", "3.7.3")
 	o.Force = "the plan was closed"
 	for to, want := range map[Version]string{
-		{7, anyPatch}: "advance-m2 backup-m3 last-restart-m2",
-		{7, 4}:        "backup-m3 last-restart-m2 restart-m3 restart-m1",
-		{6, anyPatch}: "backup-m3 downgrade-m3 restart-m3 last-restart-m1",
+		{7, anyPatch}: "advance-m2 backup-m3 restart-m2!",
+		{7, 4}:        "backup-m3 restart-m2! restart-m3 restart-m1",
+		{6, anyPatch}: "backup-m3 downgrade-m3 restart-m3 restart-m1!",
 	} {
 		p, err := New(o, Options{To: to, Local: 3})
 		if err != nil {
@@ -94,7 +94,7 @@ func TestMixedVersions(t *testing.T) {
 		}
 		var got []string
 		for _, s := range p.Steps[3 : len(p.Steps)-4] {
-			got = append(got, s.Name)
+			got = append(got, s.Name+map[bool]string{true: "!"}[s.Final])
 		}
 		if strings.Join(got, " ") != want {
 			t.Errorf("to %s: got %s, want %s", to, got, want)
