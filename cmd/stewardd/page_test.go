@@ -55,6 +55,7 @@ func TestPage(t *testing.T) {
 	rp := r.repo("")
 	d := r.start(settings{
 		name: "a", schedule: yearly, changes: "enabled: true, flush: 1s", more: "  health: {interval: 1s}",
+		top: "page: {fleet: true}",
 	})
 	d.awaitPage("backup", "Any moment · revisions", "0 gaps", "1 voter, 1 up", "leader", "of 2.0 GiB",
 		"not measured",
@@ -77,6 +78,7 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.awaitPage("drill", "Snapshot "+string(newest.ID), "in about 41s measured by a drill", "passed drill on")
+	d.awaitPage("fleet", "1 of 1 cluster in need of attention", "warning main no backup was ever verified")
 
 	p, err := plan.New(plan.Plan{
 		Kind: "test", Title: "count", Cluster: fmt.Sprintf("%016x", put.Header.ClusterId), Made: time.Now(),

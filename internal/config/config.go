@@ -27,14 +27,21 @@ type Config struct {
 	Limits     Limits     `yaml:"limits"`
 	Listen     string     `yaml:"listen"`
 	// ListenNames are further host names that the daemon answers to.
-	ListenNames []string  `yaml:"listen_names"`
-	ListenTLS   ListenTLS `yaml:"listen_tls"`
-	Notify      Notify    `yaml:"notify"`
-	Log         Log       `yaml:"log"`
+	ListenNames []string     `yaml:"listen_names"`
+	ListenTLS   ListenTLS    `yaml:"listen_tls"`
+	Notify      Notify       `yaml:"notify"`
+	Page        pageSettings `yaml:"page"`
+	Log         Log          `yaml:"log"`
 
 	sources
 	lookup    func(string) (string, bool)
 	copyInUse string
+}
+
+// pageSettings configure the status page.
+type pageSettings struct {
+	// Fleet adds every cluster in the store.
+	Fleet bool `yaml:"fleet"`
 }
 
 // S3 configures access to an s3:// store. Keys are read from files; without them, the SDK's chain applies:

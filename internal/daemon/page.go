@@ -23,6 +23,9 @@ func (s *state) pageModel() page.Model {
 	if !s.reloaded().ok {
 		m.Problem = badConfig
 	}
+	if r := s.fleet.Load(); r != nil {
+		m.Fleet = r.view()
+	}
 	clusters := s.all()
 	for _, name := range slices.Sorted(maps.Keys(clusters)) {
 		c := page.Cluster{Name: name}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/backup/repo/manifest"
@@ -19,6 +20,7 @@ type state struct {
 	mu       sync.Mutex
 	clusters map[string]*clusterState
 	reload   reloadState
+	fleet    atomic.Pointer[fleetReader] // nil unless the page shows the fleet
 }
 
 // reloadState is the result of the last reload.

@@ -128,11 +128,11 @@ func (s *supervisor) apply(cfg *config.Config) error {
 		g.stopLoops()
 	}
 	s.state.keep(names)
-	s.generations = append(s.generations, startGeneration(clusters))
+	s.generations = append(s.generations, startGeneration(clusters, s.state.keepFleet(cfg)))
 	return nil
 }
 
-func startGeneration(clusters []*cluster) *generation {
+func startGeneration(clusters []*cluster, fleet *fleetReader) *generation {
 	loops, stopLoops := context.WithCancel(context.Background())
 	work, stopWork := context.WithCancel(context.Background())
 	g := &generation{
@@ -143,6 +143,9 @@ func startGeneration(clusters []*cluster) *generation {
 	for _, c := range clusters {
 		g.stores[c.name] = c.storeCfg
 		wg.Go(func() { c.run(loops, work) })
+	}
+	if fleet != nil {
+		wg.Go(func() { fleet.run(loops) })
 	}
 	go func() {
 		defer close(g.ended)

@@ -49,7 +49,8 @@ var states = []struct {
 	}, []string{"\u202e", "NaN"}},
 	{"several-clusters", several(), []string{
 		"events Protected", "not measured", "staging Not known yet", "The store has not been read yet",
-		"STEWARD_CLUSTER=production steward backup create",
+		"STEWARD_CLUSTER=production steward backup create", "1 of 2 clusters in need of attention",
+		"critical eu/prod the last drill failed 2h59m none none failed 8.0 GiB", "ok us/prod 59m 10s 3d 19d",
 	}, nil},
 }
 

@@ -10,6 +10,25 @@ type Model struct {
 	// Problem concerns the daemon as a whole; empty if there is none.
 	Problem  string
 	Clusters []Cluster
+	// Fleet is nil unless the page shows all clusters in the store.
+	Fleet *Fleet
+}
+
+// A Fleet is the state of all clusters in a store.
+type Fleet struct {
+	Read    time.Time  // zero until the store was read
+	Problem string     // of the last attempt; Rows are older then
+	Rows    []FleetRow // the worst first
+}
+
+// A FleetRow is one cluster of a fleet. Its times are zero if there is no such thing.
+type FleetRow struct {
+	Name, State, Finding    string
+	Level                   Level
+	Backup, Recorded, Drill time.Time
+	DrillFailed             bool
+	Window                  time.Duration
+	Bytes                   int64
 }
 
 // A Cluster is one etcd cluster and its repository.

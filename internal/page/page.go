@@ -35,6 +35,7 @@ var parsed = sync.OnceValue(func() *template.Template {
 		"text":    cleanText,
 		"path":    func(s string) []string { return strings.SplitAfter(cleanText(s), "/") },
 		"words":   func(s string) []string { return strings.Split(s, " ") },
+		"since":   formatSince,
 		"ago":     formatAgo,
 		"age":     term.Age,
 		"stamp":   formatStamp,
@@ -98,6 +99,13 @@ func formatAgo(now, t time.Time) string {
 		return term.Age(d) // "in 2m"
 	}
 	return term.Age(d) + " ago"
+}
+
+func formatSince(now, t time.Time) string {
+	if t.IsZero() {
+		return "none"
+	}
+	return strings.TrimSuffix(formatAgo(now, t), " ago")
 }
 
 func formatStamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -149,11 +149,23 @@ func hostile() Model {
 	b.Drills[0] = Check{Kind: "drill", Host: evil, Problem: evil, Seconds: math.Inf(1)}
 	m := modelOf(c)
 	m.Host, m.Version, m.Problem = evil, evil, evil
+	m.Fleet = &Fleet{Problem: evil, Rows: []FleetRow{{Name: evil, Finding: evil, State: "unknown"}}}
 	return m
 }
 
 func several() Model {
 	events := healthy()
 	events.Name, events.Backups.Drills, events.Backups.Verifications = "events", nil, nil
-	return modelOf(events, nothingBackedUp(), Cluster{Name: "staging"})
+	m := modelOf(events, nothingBackedUp(), Cluster{Name: "staging"})
+	m.Fleet = &Fleet{Read: before(time.Minute), Rows: []FleetRow{
+		{
+			Name: "eu/prod", State: "critical", Level: Critical, Finding: "the last drill failed",
+			Backup: before(3 * time.Hour), DrillFailed: true, Bytes: 8 << 30,
+		},
+		{
+			Name: "us/prod", State: "ok", Backup: before(time.Hour), Recorded: before(70 * time.Second),
+			Window: 3 * day, Drill: before(20 * day), Bytes: 7 << 30,
+		},
+	}}
+	return m
 }

@@ -23,12 +23,18 @@ const (
 	maxRanges       = 25
 )
 
+// maxFleet limits the rows of a fleet.
+const maxFleet = 100
+
 // view is a Model with everything computed that the template needs.
 type view struct {
 	Model
 	Title string
 	Icon  template.URL
 	Parts []clusterView
+
+	FleetRows limited[FleetRow]
+	Wanting   int // clusters of the fleet that need attention
 }
 
 type clusterView struct {
@@ -83,6 +89,14 @@ func newView(m Model) view {
 			part.Prefix = "STEWARD_CLUSTER=" + term.ShellWord(cleanText(c.Name)) + " "
 		}
 		v.Parts = append(v.Parts, part)
+	}
+	if m.Fleet != nil {
+		v.FleetRows = limitTo(maxFleet, m.Fleet.Rows)
+		for _, r := range m.Fleet.Rows {
+			if r.Level >= Warning {
+				v.Wanting++
+			}
+		}
 	}
 	worst := clusterView{Level: Info, Verdict: "No clusters"}
 	if len(v.Parts) > 0 {
