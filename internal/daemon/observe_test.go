@@ -63,7 +63,7 @@ func TestCompactedTakesNoTick(t *testing.T) {
 		state: newState().cluster("main"),
 	}
 	c.cfg.Snapshot.Schedule, c.cfg.Snapshot.Compact, c.cfg.Prune.Schedule, c.cfg.Verify.Schedule,
-		c.cfg.Verify.Deep = "@hourly", "never", "never", "never", "never"
+		c.cfg.Verify.Deep, c.cfg.Drill.Schedule = "@hourly", "never", "never", "never", "never", "never"
 	tick := time.Now().Add(-time.Minute)
 	id := object.NewSnapshotID(tick.Add(-time.Hour))
 	putBackup(t, r, 10, tick.Add(-time.Hour), nil)
