@@ -69,6 +69,7 @@ func action(f func(ctx context.Context, c *call) error) cli.ActionFunc {
 			ctx, cancel = context.WithTimeoutCause(ctx, d, errTimeout)
 			defer cancel()
 		}
+		err = errors.New("crashed") // what the audit log gets after a panic
 		defer func(started time.Time) { recordRun(c, started, err) }(time.Now())
 		err = f(ctx, c)
 		if err != nil && errors.Is(context.Cause(ctx), errTimeout) && !errors.Is(err, errAnswered) {
