@@ -193,6 +193,9 @@ func Hosts(ctx context.Context, d *sealed.Documents) ([]trust.Pin, error) {
 		}
 	}
 	doc, _, err := d.ReadVersion(ctx, objectKey)
+	if sealed.Unusable(err) { // one object must not block a restore
+		err = nil
+	}
 	if r, bad := verify(ctx, d, d.Trust.RosterKey, doc); bad == nil {
 		if path != "" && len(r.Hosts) > len(known.Hosts) {
 			_ = atomicfile.Write(path, doc, 0o600) // without the file, the store alone decides

@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"context"
 	"crypto/ed25519"
 	"errors"
 	"os"
@@ -77,6 +78,21 @@ func TestCopyTo(t *testing.T) {
 	forged := &Roster{Hosts: []trust.Pin{newHost("a"), newHost("b"), newHost("c")}}
 	must(t, Replace(t.Context(), from, newSigner(), forged))
 	copyAs(time.Hour, "m1 m2")
+}
+
+// denying refuses to describe an object, like S3 for one that belongs to another account.
+type denying struct{ store.Store }
+
+func (denying) Head(_ context.Context, key string) (store.Info, error) {
+	return store.Info{}, &store.Error{Op: "head", Key: key, Kind: store.Denied, Err: os.ErrPermission}
+}
+
+// TestUnusableRoster checks that the remembered hosts apply if the store refuses to return the roster.
+func TestUnusableRoster(t *testing.T) {
+	d, _, _ := newRoster(t)
+	wantHosts(t, d, "m1")
+	d.Store = denying{d.Store}
+	wantHosts(t, d, "m1")
 }
 
 func TestJoinAtOnce(t *testing.T) {
