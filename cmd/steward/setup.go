@@ -179,7 +179,7 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 			files = append(files, c)
 		}
 	}
-	if err := setup.Begin(ctx); err != nil {
+	if err := setup.Begin(ctx, u.before.Trust.RosterKey); err != nil {
 		return err
 	}
 	if err := u.machine.Apply(dirs); err != nil {

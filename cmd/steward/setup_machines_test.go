@@ -181,7 +181,11 @@ func changeRecipients(t *testing.T, m1, m2 *machines.Machine, join string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m1.Script(t, "rm /etc/systemd/system/stewardd.service.d/50-setup.conf\n"+
+	// The first attempt ends after the configuration has a new code, and before the store has its roster.
+	const dropIns = "/etc/systemd/system/stewardd.service.d/"
+	m1.WriteFile(t, dropIns+"fail.conf", "[Service]\nExecStartPre=/bin/false\nRestart=no\n", 0o644, "")
+	wantShell(t, m1, 1, "journalctl", fmt.Sprint("steward setup --yes --recipient ", id.Recipient()))
+	m1.Script(t, "rm "+dropIns+"50-setup.conf "+dropIns+"fail.conf\n"+
 		"systemctl disable -q --now stewardd")
 	var result setupResult
 	out := wantShell(t, m1, 0, "", fmt.Sprint("steward setup --yes -o json --recipient ", id.Recipient()))
@@ -204,6 +208,13 @@ func TestSetupDirectory(t *testing.T) {
 	m.InstallSteward(t)
 	wantShell(t, m, 1, "does not exist", "steward backup create --store /mnt/etcd --no-encryption")
 	wantShell(t, m, 0, "proven", setupBlock(t, "plain"))
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.WriteFile(t, "/srv/planted", id.String()+"\n", 0o600, "")
+	wantShell(t, m, 4, "another user's", "chown 65534 /srv/planted; "+
+		"steward setup --store /srv/etcd --new-identity /srv/planted --yes")
 	const command = "steward setup --store /var/backups/etcd --no-encryption --yes"
 	hint := regexp.MustCompile("chown .*").FindString(wantShell(t, m, 4, "not empty", command+" 2>&1"))
 	wantShell(t, m, 0, "ReadWritePaths(.|\n)*not encrypted", hint+"; "+command)

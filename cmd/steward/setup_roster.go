@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
@@ -79,9 +80,27 @@ func (u *setupRun) testStore(ctx context.Context) error {
 }
 
 // isListed reports whether a roster has this master's signing key.
-func (u *setupRun) isListed(r *roster.Roster) bool {
-	own, err := keyfile.Load(u.before.Trust.KeyFile)
+func isListed(cfg *config.Config, r *roster.Roster) bool {
+	own, err := keyfile.Load(cfg.Trust.KeyFile)
 	return err == nil && r.Has(own.Key())
+}
+
+// readOwnRoster returns the roster that this master has used. An unfinished run may have configured a new
+// code without storing its roster: then the key before it applies again, and resumed is true.
+func (u *setupRun) readOwnRoster(ctx context.Context) (stored *roster.Roster, resumed bool, err error) {
+	if u.repo == nil {
+		return nil, false, roster.ErrMissing
+	}
+	key, _ := trust.ParseKey(u.before.Trust.RosterKey)
+	stored, err = roster.Read(ctx, u.repo.Documents(), key)
+	if !errors.Is(err, roster.ErrForeign) || u.service.RosterKey == "" {
+		return stored, false, err
+	}
+	key, _ = trust.ParseKey(u.service.RosterKey)
+	if stored, err = roster.Read(ctx, u.repo.Documents(), key); err == nil {
+		u.before.Trust.RosterKey = u.service.RosterKey
+	}
+	return stored, err == nil, err
 }
 
 // agreeOnRoster decides who can read backups, and whether the roster must change. No master keeps the code,
@@ -90,11 +109,7 @@ func (u *setupRun) agreeOnRoster(ctx context.Context) error {
 	if u.Bool("join") {
 		return u.readInvitation(ctx)
 	}
-	key, _ := trust.ParseKey(u.before.Trust.RosterKey)
-	stored, err := (*roster.Roster)(nil), roster.ErrMissing
-	if u.repo != nil {
-		stored, err = roster.Read(ctx, u.repo.Documents(), key)
-	}
+	stored, resumed, err := u.readOwnRoster(ctx)
 	switch foreign := errors.Is(err, roster.ErrForeign); {
 	case foreign && !u.Bool("new-code"):
 		return fail.Refused(fmt.Errorf("%s is already set up, with a join code that this master has not used",
@@ -105,8 +120,8 @@ func (u *setupRun) agreeOnRoster(ctx context.Context) error {
 	if err := u.chooseSettings(ctx); err != nil {
 		return err
 	}
-	if stored != nil && stored.Settings.Equal(u.roster.Settings) && u.isListed(stored) &&
-		!u.Bool("new-code") {
+	if stored != nil && stored.Settings.Equal(u.roster.Settings) && isListed(u.before, stored) &&
+		!u.Bool("new-code") && !resumed {
 		return nil
 	}
 	if u.repo != nil { // the masters of the old code stay trusted
@@ -158,7 +173,7 @@ func (u *setupRun) readInvitation(ctx context.Context) error {
 		return err
 	}
 	u.roster, u.answers.Shared, u.answers.RosterKey = *stored, &stored.Settings, key.String()
-	if !u.isListed(stored) {
+	if !isListed(u.before, stored) {
 		u.code = &code
 	}
 	return nil
@@ -206,6 +221,12 @@ func (u *setupRun) newIdentity(name string) error {
 		return err
 	}
 	ids, err := envelope.LoadIdentities(name)
+	if err == nil { // whoever has put the file there could read every backup
+		if _, err := rootdir.TrustedFile(name); err != nil {
+			return fail.Refused(fmt.Errorf("identity %s exists, and may be another user's: %w", name, err),
+				"name a new file; or, if it is yours, pass its public key with --recipient")
+		}
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		var id *age.X25519Identity
 		if id, err = age.GenerateX25519Identity(); err == nil {

@@ -16,7 +16,8 @@ import (
 const (
 	unitName = "stewardd.service"
 	// pendingFile exists from the first change until the daemon has proven to work with it. After an
-	// interruption, the next run thus restarts the daemon although all files are in place.
+	// interruption, the next run thus restarts the daemon although all files are in place. It holds the key
+	// of the roster that the run began with.
 	pendingFile = "/run/steward-setup.pending"
 )
 
@@ -25,6 +26,8 @@ type Service struct {
 	Enabled, Active bool
 	// Pending reports that an earlier run has not finished.
 	Pending bool
+	// RosterKey is the one that the unfinished run began with. The store may not have the new roster yet.
+	RosterKey string
 }
 
 func runProgram(ctx context.Context, name string, args ...string) (string, error) {
@@ -48,21 +51,21 @@ func InspectService(ctx context.Context) (Service, error) {
 		return Service{}, fail.New(fail.Usage, errors.New(unitName+" is not installed"),
 			"install the package or the tarball first (docs/INSTALL.md)")
 	}
-	_, err = os.Stat(pendingFile)
+	key, err := os.ReadFile(pendingFile)
 	return Service{
 		Enabled: strings.Contains(out+"\n", "UnitFileState=enabled\n"), Pending: err == nil,
-		Active: strings.Contains(out, "ActiveState=active"),
+		Active: strings.Contains(out, "ActiveState=active"), RosterKey: string(key),
 	}, nil
 }
 
 // Begin records that changes are pending, and creates the daemon's user if a tarball has not.
-func Begin(ctx context.Context) error {
+func Begin(ctx context.Context, rosterKey string) error {
 	if _, err := user.Lookup(User); err != nil {
 		if _, err := runProgram(ctx, "systemd-sysusers", "steward.conf"); err != nil {
 			return err
 		}
 	}
-	return os.WriteFile(pendingFile, nil, 0o600)
+	return os.WriteFile(pendingFile, []byte(rosterKey), 0o600)
 }
 
 // Finish records that no change is pending.
