@@ -42,7 +42,7 @@ func isAudited(command string, exit fail.Code) bool {
 // nor the output that a program reads.
 func recordRun(c *call, started time.Time, err error) {
 	exit, limit := fail.ExitCode(err), auditLimit
-	if c.Context.Context.Err() != nil && err != nil && !errors.Is(err, errAnswered) {
+	if c.Err() != nil && err != nil && !errors.Is(err, errAnswered) {
 		exit, limit = fail.Interrupted, auditLimit/2
 	}
 	command := strings.TrimPrefix(c.Command.HelpName, "steward ")

@@ -31,7 +31,7 @@ func (s *shell) offers(name, line string, want ...string) {
 	lab.Eventually(s.t, time.Minute, name+" completes "+line, func() error {
 		stdout, stderr, err := s.try(pressTab[name], line)
 		if got := strings.Fields(stdout); err != nil || stderr != "" || !slices.Equal(got, want) {
-			return fmt.Errorf("got %q, want %q; %v %s", got, want, err, stderr)
+			return fmt.Errorf("got %q, want %q; %w %s", got, want, err, stderr)
 		}
 		return nil
 	})

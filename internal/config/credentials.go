@@ -14,7 +14,7 @@ import (
 
 // credentialNames are the credentials of systemd's LoadCredential= (systemd.exec(5)) that stand for fields
 // missing in the file. The credential of one of several clusters has its name as a suffix: etcd-key.events.
-var credentialNames = map[string]string{
+var credentialNames = map[string]string{ //nolint:gosec // names, not values
 	"s3.access_key_id_file":              "s3-access-key-id",
 	"s3.secret_access_key_file":          "s3-secret-access-key",
 	"s3.session_token_file":              "s3-session-token",
