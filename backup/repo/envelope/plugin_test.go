@@ -39,8 +39,9 @@ func TestPlugins(t *testing.T) {
 	}
 	// This is the fixed key of age's own test plugin.
 	const tagged = "age1tag1qwe0kafsjrar4txm6heqnhpfuggzr0gvznz7fvygxrlq90u5mq2pysxtw6h"
+	onToken := plugin.EncodeRecipient("token", []byte(native.Recipient().String()))
 	for _, c := range []struct{ name, program, recipient, key string }{
-		{"token", self, plugin.EncodeRecipient("token", []byte(native.Recipient().String())), native.String()},
+		{"token", self, onToken, native.String()},
 		{"tagtest", lab.Tool(t, "age-plugin-tagtest"), tagged, ""},
 	} {
 		dir := t.TempDir()
