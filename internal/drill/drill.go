@@ -62,6 +62,7 @@ type Result struct {
 // result with marks.PutDrill.
 func Run(ctx context.Context, o Options) (Result, error) {
 	r := &run{Options: o, report: marks.Drill{Host: o.Host}, began: time.Now()}
+	r.report.Named = o.Point != point.Point{}
 	r.beginPhase("locate")
 	err := r.rehearse(ctx)
 	if err != nil && !r.isVerdict(ctx, err) {
@@ -95,7 +96,7 @@ func (r *run) isVerdict(ctx context.Context, err error) bool {
 	}
 	_, damaged := damage.Of(ctx, err)
 	code := fail.ExitCode(err)
-	if !damaged && r.report.Snapshot == "" && r.Point != (point.Point{}) {
+	if !damaged && r.report.Snapshot == "" && r.report.Named {
 		return false // the named point does not exist
 	}
 	return code == fail.Wanting || code == fail.Failed && damaged
@@ -159,7 +160,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 // explainSpace replaces the advice of a restore that lacks space.
 func explainSpace(err error) error {
 	if errors.Is(err, restore.ErrNoSpace) {
-		return fail.Refused(errors.New(err.Error()), "choose another directory with --spool-dir")
+		return fail.Refused(err, "choose another directory with --spool-dir")
 	}
 	return err
 }

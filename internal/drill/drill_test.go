@@ -140,7 +140,7 @@ func TestDrill(t *testing.T) {
 			}
 		})
 		if err != nil || !res.OK || res.Revision != r.newest || res.Segments == 0 ||
-			res.Keys != spanKeys+13 ||
+			res.Keys != spanKeys+13 || res.Named ||
 			phases(res) != "locate fetch rebuild digest boot read api" || res.RestoreSeconds <= 0 {
 			t.Errorf("etcd %s: %+v, %v", version, res, err)
 		}

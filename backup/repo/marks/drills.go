@@ -36,6 +36,8 @@ type Drill struct {
 	Revision object.Revision   `json:"revision,omitempty"`
 	Snapshot object.SnapshotID `json:"snapshot,omitempty"`
 	Segments int               `json:"segments,omitempty"`
+	// Named reports that a person has named the point, so it may not be the newest.
+	Named bool `json:"point_named,omitempty"`
 
 	Bytes int64 `json:"bytes,omitempty"` // of the database
 	Keys  int64 `json:"keys,omitempty"`  // read back from etcd
@@ -119,13 +121,24 @@ func LastProven(drills []Drill) (Drill, bool) {
 }
 
 // StandingFailure returns the newest failure among the reports that Drills returned, unless a later drill has
-// succeeded with the same snapshot or a newer one. An older backup that works does not make up for it.
+// succeeded with the same restore point or a newer one. An older point that works does not make up for it.
 func StandingFailure(drills []Drill) (Drill, bool) {
 	for i, d := range drills {
-		cures := func(later Drill) bool { return later.OK && later.Snapshot >= d.Snapshot }
-		if !d.OK && !slices.ContainsFunc(drills[:i], cures) {
+		if !d.OK && !slices.ContainsFunc(drills[:i], d.isCuredBy) {
 			return d, true
 		}
 	}
 	return Drill{}, false
+}
+
+func (d Drill) isCuredBy(later Drill) bool {
+	switch {
+	case !later.OK:
+		return false
+	case d.Snapshot == "": // the point is unknown, but existed when the drill ended
+		return !later.Named || later.Snapshot.Time().After(d.At)
+	case later.Snapshot == d.Snapshot: // the damage may be in the change log
+		return later.Revision >= d.Revision
+	}
+	return later.Snapshot > d.Snapshot
 }

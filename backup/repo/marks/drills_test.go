@@ -111,9 +111,14 @@ func TestForgedDrills(t *testing.T) {
 	wantDrills(t, trusting(t, st, strict), "m2:")
 }
 
-// TestStandingFailure checks that only a later success with the same snapshot or a newer one ends a failure.
+// TestStandingFailure checks that only a later success with the same point or a newer one ends a failure.
 func TestStandingFailure(t *testing.T) {
 	older, bad, newer := drillAt("a", 2*time.Hour, ""), drillAt("a", time.Hour, "bad"), drillAt("a", 0, "")
+	older.Named, newer.Named, bad.Revision = true, true, 150
+	unlocated := marks.Drill{At: bad.At}
+	upTo := func(rev object.Revision, named bool) marks.Drill {
+		return marks.Drill{OK: true, Snapshot: bad.Snapshot, Revision: rev, Named: named}
+	}
 	for i, c := range []struct {
 		drills []marks.Drill
 		stands bool
@@ -122,6 +127,12 @@ func TestStandingFailure(t *testing.T) {
 		{[]marks.Drill{bad, newer}, true},
 		{[]marks.Drill{older, bad}, true},
 		{[]marks.Drill{older, newer, bad}, false},
+		{[]marks.Drill{upTo(149, true), bad}, true},
+		{[]marks.Drill{upTo(150, true), bad}, false},
+		{[]marks.Drill{older, unlocated}, true},
+		{[]marks.Drill{upTo(149, true), unlocated}, true},
+		{[]marks.Drill{upTo(150, false), unlocated}, false},
+		{[]marks.Drill{newer, unlocated}, false},
 	} {
 		if _, stands := marks.StandingFailure(c.drills); stands != c.stands {
 			t.Errorf("case %d: stands %t", i, stands)
