@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/daemon"
 	"etcd-steward/internal/fail"
@@ -35,5 +36,21 @@ func TestScheduledDrill(t *testing.T) {
 		t.Errorf("steward_drill_ok is %v", ok)
 	}
 	d.noFailures("main")
+	d.term()
+
+	// The page agrees with steward health: a success with an earlier revision does not end a failure.
+	newest, _ := r.catalog("").Newest()
+	for _, report := range []marks.Drill{
+		{Problem: "keys differ", Revision: newest.Revision + 1},
+		{OK: true, Revision: newest.Revision, RestoreSeconds: 1},
+	} {
+		report.At, report.Host, report.Snapshot = time.Now(), "vault", newest.ID
+		if err := r.repo("").Marks().PutDrill(t.Context(), report); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d = r.start(settings{name: "viewer", schedule: yearly})
+	d.awaitPage("failed-drill", "At risk", "The store has revision", "in doubt a drill failed",
+		"a drill has failed: a restore would fail too")
 	d.term()
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/version"
 	"etcd-steward/membership"
@@ -77,6 +78,9 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 		}
 		b := backups.extendedBy(live)
 		b.Drills, out.Backups = drillChecks(drills), &b
+		if d, failed := marks.StandingFailure(drills); failed {
+			b.FailedDrill = &drillChecks([]marks.Drill{d})[0]
+		}
 	}
 }
 

@@ -82,6 +82,8 @@ type Backups struct {
 	Windows, Gaps []Range
 	// Verifications and Drills are in order, the newest first.
 	Verifications, Drills []Check
+	// FailedDrill is a drill whose failure no later one has made up for.
+	FailedDrill *Check
 }
 
 // A Point is a restore point.

@@ -159,7 +159,7 @@ func verdictOf(c Cluster) (Level, string) {
 		return Critical, "No quorum"
 	case c.Backups != nil && c.Backups.Newest == nil:
 		return Critical, "No backup"
-	case worst >= Critical:
+	case worst >= Critical, c.Backups != nil && c.Backups.FailedDrill != nil:
 		return Critical, "At risk"
 	case worst == Warning:
 		return Warning, "Needs attention"
