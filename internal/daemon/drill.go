@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
 	"path/filepath"
 	"slices"
 
@@ -12,6 +15,7 @@ import (
 	"etcd-steward/internal/drill"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/restore"
 )
 
 // refuseDrills refuses a schedule of drills on a master, unless the configuration allows it.
@@ -21,7 +25,7 @@ func refuseDrills(cl *config.Cluster) error {
 	}
 	// The daemon's user may be unable to see the control plane, so its own work counts too.
 	why := "this daemon backs up an etcd of this machine"
-	if cl.Schedules().Snapshot.IsNever() || !slices.ContainsFunc(cl.Endpoints, address.IsHere) {
+	if cl.Schedules().Snapshot.IsNever() || !slices.ContainsFunc(cl.Endpoints, leadsHere) {
 		m := host.Detect("/")
 		found := m.Part("kube-apiserver")
 		for i := range m.Etcds {
@@ -39,6 +43,27 @@ func refuseDrills(cl *config.Cluster) error {
 			"can read every backup, with drill.allow_identity_on_master: true")
 }
 
+// leadsHere reports whether an endpoint is on this machine. The unit forbids netlink, and so the list of the
+// machine's addresses. Instead, a route to an own address begins at that address. No packet is sent.
+func leadsHere(endpoint string) bool {
+	u, err := url.Parse(endpoint)
+	if err != nil || address.IsHere(endpoint) {
+		return err == nil
+	}
+	ip, err := netip.ParseAddr(u.Hostname())
+	if err != nil {
+		return false
+	}
+	to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, 1))
+	conn, err := net.DialUDP("udp", nil, to)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }()
+	from, ok := conn.LocalAddr().(*net.UDPAddr)
+	return ok && from.IP.Equal(to.IP)
+}
+
 // runDrill rehearses a restore of the newest revision.
 func runDrill(ctx context.Context, c *cluster) error {
 	log := c.log.With("job", "drill")
@@ -47,7 +72,9 @@ func runDrill(ctx context.Context, c *cluster) error {
 		Etcd: c.drillEtcd, NoAPI: "stewardd starts no API server", Progress: stages(log),
 		Note: func(format string, a ...any) { log.Warn("drill detail", "note", fmt.Sprintf(format, a...)) },
 	})
-	if err != nil {
+	if errors.Is(err, restore.ErrNoSpace) { // not final, unlike a refusal
+		return fail.Hint(errors.New(err.Error()), "free some space, or set snapshot.spool")
+	} else if err != nil {
 		return err
 	}
 	log.Info("drilled", "ok", res.OK, "id", res.Snapshot, "revision", res.Revision, "keys", res.Keys,
