@@ -135,6 +135,7 @@ func noteUnpinned(s *session, r *repo.Repo) {
 	if key, ignored := r.Trust().IgnoredElsewhere(); ignored {
 		s.note("warning: other machines ignore this report: this machine's key is not pinned as a verifier")
 		s.note("to pin it (see docs/DRILLS.md): steward backup trust add %s %s --verifier", hostname(), key)
+		s.note("once any verifier is pinned, the masters' own verifications no longer count")
 	}
 }
 
