@@ -42,6 +42,12 @@ func (p *Policy) Uses(v Verdict) bool {
 	return p == nil || v.State == Trusted || p.AllowUnsigned != "" || p.Caretaker && !p.Ring.Decided()
 }
 
+// Obeys reports whether a document can hold back a job or a notification. It is Believes, except that a
+// roster counts like pinned keys: ignoring an unknown master costs at most a backup or a message too many.
+func (p *Policy) Obeys(v Verdict) bool {
+	return p == nil || v.State == Trusted || p.RosterKey == (Key{}) && p.Believes(v)
+}
+
 // Believes reports whether a mark counts: a verification, a recorder's progress or the record of a restore.
 // Until keys are pinned, every mark counts that is not forged. AllowUnsigned applies only to backups.
 func (p *Policy) Believes(v Verdict) bool {

@@ -203,7 +203,8 @@ func readLedger(ctx context.Context, docs *sealed.Documents) (ledger, string, er
 	case errors.Is(err, sealed.ErrNewerFormat):
 		return nil, "", err
 	case err == nil:
-		if _, ok := docs.BelievedBy(ctx, trust.Host, ledgerKey, doc, info.Modified); ok {
+		signed, ok := docs.BelievedBy(ctx, trust.Host, ledgerKey, doc, info.Modified)
+		if ok && docs.Trust.Obeys(signed) {
 			return content.Problems, info.ETag, nil
 		}
 	}

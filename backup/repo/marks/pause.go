@@ -92,5 +92,5 @@ func (m Marks) Pause(ctx context.Context) (Pause, error) {
 // judgePause returns who signed a pause in the name of a host, and whether it counts on this machine.
 func (m Marks) judgePause(ctx context.Context, doc []byte, host string) (trust.Verdict, bool) {
 	signed, believed := m.docs.BelievedBy(ctx, trust.Host, pauseKey, doc, time.Time{})
-	return signed, believed && m.docs.SpeaksFor(signed, host)
+	return signed, believed && m.docs.Trust.Obeys(signed) && m.docs.SpeaksFor(signed, host)
 }

@@ -75,3 +75,23 @@ func TestPauseReplaced(t *testing.T) {
 		t.Errorf("the end of a pause at %v: %+v, %v", begun.At, p, err)
 	}
 }
+
+// TestPauseWithRoster is a regression test: on masters that `steward setup` had joined, anyone with write
+// access to the store could pause backups.
+func TestPauseWithRoster(t *testing.T) {
+	st, now := repotest.StoreOf(t), time.Now()
+	joined, stranger := repotest.NewHost(t, "m2"), repotest.NewHost(t, "m3")
+	policy := repotest.NewHost(t, "m1").Policy()
+	policy.RosterKey = repotest.NewHost(t, "code").Pin().Key
+	policy.Ring.AddMore(joined.Pin())
+	for by, want := range map[*repotest.Host]bool{&joined: true, &stranger: false} {
+		p := marks.Pause{Host: by.Pin().Host, At: now, Until: now.Add(time.Hour)}
+		if err := trusting(t, st, by.Policy()).Marks().PutPause(t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+		got, err := trusting(t, st, policy).Marks().Pause(t.Context())
+		if err != nil || got.Holds(now) != want {
+			t.Errorf("by %s: %+v, %v", p.Host, got, err)
+		}
+	}
+}
