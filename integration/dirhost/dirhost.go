@@ -165,12 +165,11 @@ func (h Host) Do(_ context.Context, verb setup.Verb, _ string) error {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	cmd := exec.Command(h.Etcd, args...)
-	if verb == setup.VerbRestart {
-		cmd = exec.Command("sh", append([]string{"-c", restartJob, h.pidFile(), h.Etcd}, args...)...)
-		cmd.Env = append(os.Environ(), "OLD="+strconv.Itoa(h.PID()))
-		cmd.ExtraFiles = []*os.File{lock}
-	}
+	// A start is a job too. If its caller recorded the process, a crash before that would leave an etcd that
+	// nothing can stop.
+	cmd := exec.Command("sh", append([]string{"-c", restartJob, h.pidFile(), h.Etcd}, args...)...)
+	cmd.Env = append(os.Environ(), "OLD="+strconv.Itoa(h.PID()))
+	cmd.ExtraFiles = []*os.File{lock}
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return err
@@ -179,7 +178,9 @@ func (h Host) Do(_ context.Context, verb setup.Verb, _ string) error {
 	if verb == setup.VerbRestart {
 		return nil
 	}
-	return os.WriteFile(h.pidFile(), []byte(strconv.Itoa(cmd.Process.Pid)), 0o600)
+	_ = lock.Close()
+	lock, err = h.awaitJob() // until the process is recorded
+	return err
 }
 
 func (h Host) stop() error {
