@@ -21,6 +21,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/term"
 )
 
 // What each cluster of the fleet has.
@@ -43,7 +44,7 @@ func (b *bench) fleets(clusters int) {
 		cmd := withoutCluster(r.steward("fleet", "--config", config))
 		cmd.Stdout = &out
 		s, _ := b.took(cmd)
-		want := fmt.Sprintf("%d clusters: %d ok", clusters, clusters)
+		want := fmt.Sprintf("%s clusters: %d ok", term.Count(int64(clusters)), clusters)
 		if !strings.Contains(out.String(), want) {
 			b.Fatalf("steward fleet does not print %q: %.2000s", want, out.String())
 		}
