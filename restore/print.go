@@ -84,7 +84,7 @@ func (s Source) fields(now time.Time) (l fieldList) {
 		size = fmt.Sprintf("%s, %s to read", term.Bytes(s.Size), term.Bytes(s.Stored))
 	}
 	if s.Keys > 0 {
-		size += fmt.Sprintf(", %s keys", term.Count(s.Keys))
+		size += ", " + term.Counted(int(s.Keys), "key", "keys")
 	}
 	l.add("Size", "%s", size)
 	if s.Point != nil {

@@ -85,8 +85,8 @@ func compactText(out *backup.Compacted) string {
 	if m == nil {
 		return fmt.Sprintf("would make a backup of revision %d from %s", out.Revision, source)
 	}
-	return fmt.Sprintf("%s  revision %d, %s keys, %s stored as %s, made in %s from %s; %s", m.ID,
-		m.Database.Revision, term.Count(m.Database.Keys), term.Bytes(m.Database.Size),
+	return fmt.Sprintf("%s  revision %d, %s, %s stored as %s, made in %s from %s; %s", m.ID,
+		m.Database.Revision, term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),
 		term.Bytes(m.Object.Size),
 		term.Seconds(m.MadeFrom.Seconds), source, provenBy(m.MadeFrom.Proof, m.Database.Revision))
 }

@@ -56,9 +56,9 @@ func backupCreate(ctx context.Context, s *session) error {
 		return err
 	}
 	return s.answer(m, func(p *term.Page) {
-		p.Line("%s  revision %d, %s keys, %s stored as %s, proven, in %s", m.ID, m.Database.Revision,
-			term.Count(m.Database.Keys), term.Bytes(m.Database.Size), term.Bytes(m.Object.Size),
-			term.Seconds(time.Since(begun).Seconds()))
+		p.Line("%s  revision %d, %s, %s stored as %s, proven, in %s", m.ID, m.Database.Revision,
+			term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),
+			term.Bytes(m.Object.Size), term.Seconds(time.Since(begun).Seconds()))
 	})
 }
 
