@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
 )
 
@@ -32,7 +33,7 @@ func sealFile(ctx context.Context, path string, dst *os.File, full rebuild.Full,
 		return sealed, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	w, err := envelope.NewWriter(dst, envelope.Options{Recipients: to})
+	w, err := envelope.NewWriter(disklimit.Writer(ctx, dst), envelope.Options{Recipients: to})
 	if err != nil {
 		return sealed, err
 	}

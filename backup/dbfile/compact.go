@@ -92,6 +92,7 @@ func (f *File) copyBucket(ctx context.Context, db *bolt.DB, name string, b bucke
 	size := 0
 	commit := func() error {
 		err := db.Update(func(tx *bolt.Tx) error {
+			tx.OnCommit(func() { limitDisk(ctx, db.Path(), tx) })
 			dst := tx.Bucket([]byte(name))
 			dst.FillPercent = fillPercent
 			// The values are in the mapped source, which outlives the transaction, as bbolt requires.

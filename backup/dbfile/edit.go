@@ -11,6 +11,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/disklimit"
 )
 
 // EditOptions tune an Edit. The zero value suits a restore.
@@ -46,8 +47,9 @@ var (
 //
 // Nothing is durable before Finish; after a crash, discard the file. An Edit is not safe for concurrent use.
 type Edit struct {
-	db    *bolt.DB
-	batch int // EditOptions.BatchBytes
+	db        *bolt.DB
+	batch     int            // EditOptions.BatchBytes
+	committed func(*bolt.Tx) // waits for the limit on the disk
 
 	tx      *bolt.Tx
 	records *bolt.Bucket
@@ -75,6 +77,7 @@ func OpenEdit(ctx context.Context, path string, o EditOptions) (e *Edit, err err
 		o.BatchBytes = defaultBatchBytes
 	}
 	e = &Edit{batch: o.BatchBytes, arena: make([]byte, 0, o.BatchBytes)}
+	e.committed = func(tx *bolt.Tx) { limitDisk(ctx, path, tx) }
 	size := f.size
 	err = f.guard(func() (err error) {
 		if err := f.tree.checkAll(ctx, ""); err != nil {
@@ -173,7 +176,17 @@ func (e *Edit) commit() error {
 			_ = tx.Rollback()
 		}
 	}()
-	return tx.Commit()
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+	e.committed(tx)
+	return nil
+}
+
+// limitDisk accounts for the pages that a committed transaction has written.
+func limitDisk(ctx context.Context, path string, tx *bolt.Tx) {
+	stats := tx.Stats()
+	disklimit.WroteTo(ctx, path, stats.GetPageAlloc())
 }
 
 // guardEdit makes a panic of bbolt, or a fault in the mapped file, an error, and says in every error what was

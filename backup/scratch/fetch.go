@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
 )
 
@@ -30,7 +31,7 @@ func fetcher(r *repo.Repo, m *manifest.Manifest) envelope.Fetch {
 func Fetch(ctx context.Context, r *repo.Repo, m *manifest.Manifest, f *os.File, ids []age.Identity,
 	progress func(int64), whole bool,
 ) error {
-	w := &localWriter{File: f}
+	w := &localWriter{File: f, wrote: func(n int) { disklimit.Wrote(ctx, f, int64(n)) }}
 	err := envelope.Decode(ctx, m.Object, m.ContentSize(), fetcher(r, m), w,
 		envelope.DecodeOptions{Identities: ids, Progress: progress, WholeObject: whole})
 	w.mu.Lock()
@@ -51,8 +52,9 @@ func Fetch(ctx context.Context, r *repo.Repo, m *manifest.Manifest, f *os.File, 
 // localWriter remembers which writes failed. Several goroutines may write at once.
 type localWriter struct {
 	*os.File
-	mu  sync.Mutex
-	err error
+	wrote func(n int)
+	mu    sync.Mutex
+	err   error
 }
 
 func (w *localWriter) WriteAt(p []byte, off int64) (int, error) {
@@ -62,6 +64,7 @@ func (w *localWriter) WriteAt(p []byte, off int64) (int, error) {
 		w.err = errors.Join(w.err, err)
 		w.mu.Unlock()
 	}
+	w.wrote(n)
 	return n, err
 }
 

@@ -23,4 +23,7 @@ type SpoolOptions struct {
 	StallTimeout time.Duration
 	// Progress is called now and then with the bytes received and the total that the member announced.
 	Progress func(done, total int64)
+	// LimitLifted is called if the context's limit on the disk (package disklimit) is lifted for the rest of
+	// the stream, to protect the member. It may be nil.
+	LimitLifted func(why string)
 }

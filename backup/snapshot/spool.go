@@ -99,6 +99,7 @@ type spoolFile struct {
 	dir       string
 	written   int64
 	allocated int64
+	wrote     func(f *os.File, n int) // waits for the limit on the disk; may be nil
 }
 
 // allocateStep is how far ahead of a growing file the disk is allocated.
@@ -115,6 +116,9 @@ func (w *spoolFile) Write(p []byte) (int, error) {
 	w.written += int64(n)
 	if err != nil {
 		return n, spoolError(w.dir, err)
+	}
+	if w.wrote != nil {
+		w.wrote(w.f, n)
 	}
 	return n, checkReserve(w.dir)
 }

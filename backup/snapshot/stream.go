@@ -70,7 +70,7 @@ func Stream(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, e
 	if err != nil {
 		return nil, err
 	}
-	s.EtcdVersion, t.spool, t.raw = now.GetVersion(), s, &spoolFile{f: s.raw, dir: o.Dir}
+	s.EtcdVersion, t.before, t.spool, t.raw = now.GetVersion(), now, s, &spoolFile{f: s.raw, dir: o.Dir}
 	if err := t.run(authed); err != nil {
 		return nil, errors.Join(fmt.Errorf("take a snapshot of %s: %w", e.URL, err), s.Close())
 	}
@@ -88,6 +88,7 @@ type transfer struct {
 	access   endpoint.Access
 	endpoint endpoint.Endpoint
 	conn     *grpc.ClientConn
+	before   *pb.StatusResponse // the member's, before the stream
 	spool    *Spool
 	raw      *spoolFile
 	options  SpoolOptions
@@ -136,8 +137,11 @@ func (t *transfer) run(ctx context.Context) error {
 	defer cancel(nil)
 	t.dog = startWatchdog(t.options.StallTimeout, cancel)
 	defer t.dog.timer.Stop()
+	wrote, stop := t.limitDisk(ctx)
+	defer stop()
+	t.raw.wrote = wrote
 	// Two workers compress 1 GB/s, more than any member sends.
-	object, err := envelope.NewWriter(&spoolFile{f: t.spool.object, dir: t.options.Dir},
+	object, err := envelope.NewWriter(&spoolFile{f: t.spool.object, dir: t.options.Dir, wrote: wrote},
 		envelope.Options{Recipients: t.options.Recipients, Workers: 2})
 	if err != nil {
 		return err

@@ -36,5 +36,8 @@ func (w *watchdog) reason() error {
 // progress notes that the stream has moved, and whether it waits for the spool now.
 func (w *watchdog) progress(spooling bool) {
 	w.spooling.Store(spooling)
-	w.timer.Reset(w.timeout)
+	w.postpone()
 }
+
+// postpone restarts the timeout.
+func (w *watchdog) postpone() { w.timer.Reset(w.timeout) }

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -41,4 +43,26 @@ func TestPause(t *testing.T) {
 	scheduled.awaitMetric(time.Minute, metric, is(0))
 	scheduled.term()
 	recording.term()
+}
+
+// TestDiskLimit checks that the limit reaches a snapshot and its verification. A slow machine can only make
+// them take longer, so only lower bounds are checked.
+func TestDiskLimit(t *testing.T) {
+	r := newRig(t, lab.S3Options{})
+	if _, err := r.cli.Put(t.Context(), "large", strings.Repeat("x", 1<<20)); err != nil {
+		t.Fatal(err)
+	}
+	d := r.start(settings{
+		name: "a", schedule: yearly, verify: "@every 2s", identity: true, top: "limits: {disk: 512KiB/s}",
+	})
+	for _, pattern := range []string{
+		`backup done.* stream_seconds=([0-9.]+)`, `msg=verified .*level=database ok=true.* seconds=([0-9.]+)`,
+	} {
+		found := regexp.MustCompile(pattern).FindStringSubmatch(d.awaitLog(2*time.Minute, pattern))
+		if seconds, err := strconv.ParseFloat(found[1], 64); err != nil || seconds < 1.5 {
+			t.Errorf("over 1 MiB was written too fast for 512 KiB/s: %s", found[0])
+		}
+	}
+	d.noFailures("main")
+	d.term()
 }

@@ -104,9 +104,10 @@ func TestDefaults(t *testing.T) {
 		"listen_tls.cert": " (default)", "listen_tls.key": " (default)",
 		"listen_tls.token_file": " (default)", "listen_tls.client_ca": " (default)",
 		"limits.upload": "unlimited (default)", "limits.download": "unlimited (default)",
-		"page.fleet": "false (default)",
-		"log.level":  "info (default)",
-		"log.format": "text (default)",
+		"limits.disk": "unlimited (default)",
+		"page.fleet":  "false (default)",
+		"log.level":   "info (default)",
+		"log.format":  "text (default)",
 	}
 	if diff := cmp.Diff(want, settings(c)); diff != "" {
 		t.Errorf("effective (-want +got):\n%s", diff)

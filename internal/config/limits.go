@@ -7,11 +7,12 @@ import (
 	"etcd-steward/backup/store/pace"
 )
 
-// Limits bound the traffic between the store and stewardd's scheduled jobs, for each cluster. The change log
-// and the commands of steward are never limited.
+// Limits bound the traffic between the store and stewardd's scheduled jobs, and the jobs' writes to the spool
+// directory, for each cluster. The change log and the commands of steward are never limited.
 type Limits struct {
 	Upload   Rate `yaml:"upload"`
 	Download Rate `yaml:"download"`
+	Disk     Rate `yaml:"disk"`
 }
 
 // OfStore returns the limits in the form that store.Open takes.

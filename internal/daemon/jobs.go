@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
 )
 
@@ -41,6 +42,7 @@ func (c *cluster) jobs() []job {
 		first = c.begun
 	}
 	var due []job
+	disk := disklimit.New(int64(c.limits.Disk))
 	for _, j := range append([]job{
 		{
 			name: "snapshot", schedule: at.Snapshot, retries: c.cfg.Snapshot.Retries, limit: snapshotLimit,
@@ -70,6 +72,8 @@ func (c *cluster) jobs() []job {
 			run: c.withBackups(func(ctx context.Context) error { return runDrill(ctx, c) }),
 		},
 	}, copyJobs(c)...) {
+		work := j.run
+		j.run = func(ctx context.Context) error { return work(disklimit.With(ctx, disk)) }
 		if j.jitter = jitter; !j.schedule.IsNever() {
 			due = append(due, j)
 		}
@@ -99,6 +103,7 @@ func (c *cluster) snapshot(ctx context.Context) error {
 		Spool: snapshot.SpoolOptions{
 			Dir: c.spool, Recipients: c.recipients,
 			StallTimeout: time.Duration(c.cfg.Snapshot.StallTimeout),
+			LimitLifted:  func(why string) { log.Warn("disk limit lifted for this snapshot", "reason", why) },
 		},
 		Chosen: func(m snapshot.Member) {
 			log.Info("streaming", "member", m.Name, "endpoint", m.Endpoint, "note", m.Note)

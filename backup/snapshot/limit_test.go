@@ -1,0 +1,76 @@
+package snapshot
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/internal/disklimit"
+)
+
+func TestSizeAllowed(t *testing.T) {
+	const mib = 1 << 20
+	for _, tc := range []struct{ size, quota, want int64 }{
+		{100, 0, 164}, {100, -1, 164}, {100, 2048, 164}, {2008, 2048, 2018}, {2100, 2048, 2100},
+	} {
+		if got := sizeAllowed(tc.size*mib, tc.quota*mib); got != tc.want*mib {
+			t.Errorf("%d of %d MiB may grow to %d MiB, want %d", tc.size, tc.quota, got/mib, tc.want)
+		}
+	}
+}
+
+// TestLimitIsNoStall waits for the disk for longer than the stall timeout.
+func TestLimitIsNoStall(t *testing.T) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "spool"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, abort := context.WithCancelCause(disklimit.With(t.Context(), disklimit.New(256<<10)))
+		tr, began := transfer{dog: startWatchdog(time.Second, abort)}, time.Now()
+		defer tr.dog.timer.Stop()
+		tr.awaitDisk(ctx, f, 8<<20)
+		if took := time.Since(began); context.Cause(ctx) != nil || took < 31*time.Second {
+			t.Errorf("8 MiB at 256 KiB/s: %v after %v", context.Cause(ctx), took)
+		}
+	})
+}
+
+// TestLimitLifted takes a snapshot at a limit that would need hours, while the member's database grows
+// towards its quota.
+func TestLimitLifted(t *testing.T) {
+	slow(t)
+	c := filled(t, lab.EtcdOptions{ExtraArgs: []string{"--quota-backend-bytes=67108864"}}, 12000)
+	cli, m := c.Client(t), choose(t, cluster(t, c))
+	var grow sync.Once
+	why := ""
+	o := SpoolOptions{Dir: t.TempDir(), StallTimeout: time.Hour, LimitLifted: func(s string) { why = s }}
+	o.Progress = func(int64, int64) {
+		grow.Do(func() {
+			for i := range 24 {
+				if _, err := cli.Put(t.Context(), fmt.Sprint(i), strings.Repeat("x", 1<<20)); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	ctx, cancel := context.WithCancel(disklimit.With(t.Context(), disklimit.New(1<<10)))
+	defer time.AfterFunc(lab.Busy(time.Minute), cancel).Stop()
+	s, err := Stream(ctx, cluster(t, c), m, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if !strings.Contains(why, "has grown by") {
+		t.Errorf("the limit was lifted because %q", why)
+	}
+	checkSealed(t, s, nil, content(t, s))
+}
