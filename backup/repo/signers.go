@@ -93,9 +93,7 @@ func (l signersLists) applyNewest(ctx context.Context) (warning string, err erro
 		return warning, nil
 	}
 	s.list.Apply(ring)
-	if path := l.rememberedFile(); path != "" {
-		_ = atomicfile.Write(path, s.doc, 0o600) // without the file, the store alone decides
-	}
+	l.remember(s.doc)
 	return warning, nil
 }
 
@@ -230,15 +228,27 @@ func (l signersLists) writeList(ctx context.Context, list *trust.AllowedSigners,
 	if err != nil {
 		return fmt.Errorf("store %s: %w", key, err)
 	}
+	l.remember(doc)
 	return nil
+}
+
+// remember keeps the newest list on this host. If that fails, the store alone decides.
+func (l signersLists) remember(doc []byte) {
+	if path := l.rememberedFile(); path != "" {
+		_ = atomicfile.Write(path, doc, 0o600)
+	}
 }
 
 // rememberedFile returns where this host remembers the newest list of this repository; "" if nowhere.
 func (l signersLists) rememberedFile() string {
-	if l.docs.Trust.StateDir == "" {
+	if l.docs.Trust == nil || l.docs.Trust.StateDir == "" {
 		return ""
 	}
-	sum := sha256.Sum256([]byte(l.docs.Store.String()))
+	repository := l.docs.Store.String()
+	if first := l.docs.Trust.FirstStore; first != "" {
+		repository = first + "/" + filepath.Base(repository)
+	}
+	sum := sha256.Sum256([]byte(repository))
 	return filepath.Join(l.docs.Trust.StateDir, fmt.Sprintf("allowed-signers-%x.json", sum[:8]))
 }
 

@@ -24,6 +24,9 @@ type Policy struct {
 	// StateDir remembers the newest list of allowed signers, so that deleting it from the store does not
 	// restore an older one. If empty, it is not remembered.
 	StateDir string
+	// FirstStore is set if the store is a copy of the one with this URL, as its String method returns it. A
+	// copy lags, so the list that is remembered for the first store applies to it too.
+	FirstStore string
 	// RosterKey signs the roster of the masters that `steward setup` has joined; zero without one.
 	RosterKey Key
 }

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -96,6 +97,18 @@ func (c stores) OtherStores() (names []string) {
 
 // CopyInUse returns the name of the copy that was chosen as the store; "" if none was.
 func (c stores) CopyInUse() string { return c.copyInUse }
+
+// firstOfCopy returns the first store's URL in its normal form if a copy is in use, and otherwise "".
+func (c stores) firstOfCopy() string {
+	if c.copyInUse == "" {
+		return ""
+	}
+	first := c.Copies[0].config.Store
+	if dir := store.Directory(first); dir != "" {
+		return (&url.URL{Scheme: "file", Path: dir}).String()
+	}
+	return strings.TrimRight(first, "/")
+}
 
 // NamedStore returns the configuration of copies.First or of a copy, and whether the name is one of them.
 func (c stores) NamedStore(name string) (sc store.Config, known bool, err error) {
@@ -228,11 +241,11 @@ func (c *checker) checkCopies() {
 }
 
 // placeOf returns equal values for the usual ways to write one store.
-func placeOf(url string, s S3) [2]string {
-	if dir := store.Directory(url); dir != "" {
+func placeOf(text string, s S3) [2]string {
+	if dir := store.Directory(text); dir != "" {
 		return [2]string{dir}
 	}
-	return [2]string{strings.TrimRight(url, "/"), strings.TrimRight(s.Endpoint, "/")}
+	return [2]string{strings.TrimRight(text, "/"), strings.TrimRight(s.Endpoint, "/")}
 }
 
 // secretFiles returns the files with the keys, of the block at a path.

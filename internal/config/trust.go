@@ -105,6 +105,7 @@ func (c *Config) TrustPolicy(more ...trust.Pin) (*trust.Policy, error) {
 		p.Ring.Add(pin, f.role)
 	}
 	p.RosterKey, _ = trust.ParseKey(c.Trust.RosterKey) // zero if unset; check rejects an invalid one
+	p.FirstStore = c.Stores().firstOfCopy()
 	for _, pin := range more {
 		p.Ring.AddMore(pin)
 	}
