@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash"
+	"runtime/debug"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -65,7 +66,8 @@ func digestFile(ctx context.Context, dataDir string, at revision.Revision) (*dig
 			return err
 		}
 		d.database = verify.Database(info, object.SHA256{})
-		for kv, err := range keys.Get(ctx, keys.Point{File: f, Revision: at}, keys.Prefix("")) {
+		from := keys.Point{File: f, Revision: at, Budget: sortBudget()}
+		for kv, err := range keys.Get(ctx, from, keys.Prefix("")) {
 			if err != nil {
 				return err
 			}
@@ -77,8 +79,13 @@ func digestFile(ctx context.Context, dataDir string, at revision.Revision) (*dig
 		}
 		return nil
 	})
+	debug.FreeOSMemory()
 	return d, err
 }
+
+// sortBudget returns how much memory may be used to sort the keys. Keys that do not fit cost further passes
+// over the file. The scratch etcd, which starts afterwards, needs as much for its own index.
+func sortBudget() int { return int(min(512<<20, debug.SetMemoryLimit(-1)/2)) }
 
 // compare returns an error unless etcd serves the same keys, values, revisions, versions and leases.
 func (d *digest) compare(ctx context.Context, kv clientv3.KV, progress point.Progress) error {
