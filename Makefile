@@ -11,7 +11,7 @@ ZSHDIR   = $(PREFIX)/share/zsh/site-functions
 PROGRAMS = bin
 T        = integration/tools
 SHELL    = /bin/bash -o pipefail
-TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen age-plugin-tagtest nfpm kwok kubernetes-1.34) $(KUBERNETES)
+TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw minio age age-keygen age-plugin-tagtest nfpm promtool kwok kubernetes-1.34) $(KUBERNETES)
 KUBERNETES = $(addprefix bin/tools/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet)
 KUBE     = k8s.io/component-base/version.git
 
@@ -40,6 +40,8 @@ bin/tools/age bin/tools/age-keygen: $(T)/age/go.mod $(T)/age/go.sum
 	cd $(T)/age && $(GOBUILD) -o $(CURDIR)/$@ filippo.io/age/cmd/$(@F)
 bin/tools/nfpm: $(T)/nfpm/go.mod $(T)/nfpm/go.sum
 	cd $(T)/nfpm && $(GOBUILD) -o $(CURDIR)/$@ github.com/goreleaser/nfpm/v2/cmd/nfpm
+bin/tools/promtool: $(T)/promtool/go.mod $(T)/promtool/go.sum # without the SDKs of all clouds
+	cd $(T)/promtool && $(GOBUILD) -tags remove_all_sd -o $(CURDIR)/$@ github.com/prometheus/prometheus/cmd/promtool
 bin/tools/age-plugin-tagtest: $(T)/age/go.mod $(T)/age/go.sum
 	cd $(T)/age && $(GOBUILD) -o $(CURDIR)/$@ filippo.io/age/tag/internal/$(@F)
 $(KUBERNETES): $(T)/kubernetes/go.mod $(T)/kubernetes/go.sum

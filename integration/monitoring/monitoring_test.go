@@ -68,13 +68,16 @@ func alertGroups(t *testing.T, r Rule, c alertCase) (step time.Duration, groups 
 	}
 }
 
-// TestRules runs promtool on the rules, and on cases for each of them.
+// TestRules runs promtool on the rules, and on cases for each of them. Prometheus 3 has changed the bounds of
+// ranges, so both major versions are run: Debian 12 has version 2.
 func TestRules(t *testing.T) {
-	promtool := Program(t, "promtool")
+	promtools := []string{lab.Tool(t, "promtool"), Program(t, "promtool")}
 	files := []string{Path("alerts.yaml"), Path("recording.yaml")}
 	run := func(args ...string) {
-		if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {
-			t.Errorf("promtool %s: %v\n%s", args[0], err, out)
+		for _, promtool := range promtools {
+			if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {
+				t.Errorf("%s %s: %v\n%s", promtool, args[0], err, out)
+			}
 		}
 	}
 	run(append([]string{"check", "rules", "--lint-fatal"}, files...)...)
