@@ -35,15 +35,21 @@ func unpackGolden(t *testing.T, archive string) *shell {
 // TestGolden verifies and restores what earlier versions wrote.
 func TestGolden(t *testing.T) {
 	t.Parallel()
-	archives, err := filepath.Glob("testdata/golden/*.tar.gz")
-	if err != nil || len(archives) == 0 {
-		t.Fatalf("no golden repositories: %v", err)
-	}
-	for _, archive := range archives {
+	for _, archive := range goldenArchives(t) {
 		t.Run(filepath.Base(archive), func(t *testing.T) { readGolden(t, unpackGolden(t, archive)) })
 	}
 }
 
+func goldenArchives(t *testing.T) []string {
+	t.Helper()
+	archives, err := filepath.Glob("testdata/golden/*.tar.gz")
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("no golden repositories: %v", err)
+	}
+	return archives
+}
+
+// readGolden verifies and restores a golden repository with the steward in the shell's PATH.
 func readGolden(t *testing.T, s *shell) {
 	list := s.run("steward backup list 2>&1")
 	if strings.Contains(list, "warning") || strings.Count(list, "deep, ") != 3 {

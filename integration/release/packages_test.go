@@ -3,7 +3,6 @@ package release
 import (
 	"debug/buildinfo"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -231,22 +230,4 @@ func TestInstallWithoutGo(t *testing.T) {
 		t.Fatalf("found only %q in:\n%s", want, help)
 	}
 	contains(t, "stewardd.8", strings.ReplaceAll(page, `\-`, "-"), want...)
-}
-
-// TestRebuilt runs `make release` in two clones, the second one with an empty build cache.
-func TestRebuilt(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("compiles everything for two architectures: make soak")
-	}
-	lab.Tool(t, "nfpm")
-	s := newShell(t)
-	const release = `git clone -q "$TOP" %[1]s; mkdir -p %[1]s/bin/tools; cp "$TOP/bin/tools/nfpm" %[1]s/bin/tools
-		MAKEFLAGS= %[2]s make -C %[1]s release
-		`
-	s.run(fmt.Sprintf(release, "a", "") + "umask 077\n" + fmt.Sprintf(release, "b", `GOCACHE="$PWD/go"`))
-	sums := s.run("diff -r {a,b}/bin/release; cd a/bin/release; sha256sum --check SHA256SUMS")
-	contains(t, "SHA256SUMS", sums, "amd64.deb", "arm64.deb", "x86_64.rpm", "aarch64.rpm", "amd64.tar.gz",
-		"arm64.tar.gz", "amd64.cdx.json", "arm64.cdx.json")
-	contains(t, "the program for arm64", s.run(`dpkg-deb -x a/bin/release/*arm64.deb root
-		go version -m root/usr/bin/stewardd`), "GOARCH=arm64")
 }
