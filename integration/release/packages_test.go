@@ -13,12 +13,15 @@ import (
 	"etcd-steward/integration/machines"
 )
 
+// nextVersion is what the packages are upgraded to.
+const nextVersion = "v1.0.0-1-g0123abc"
+
 // TestPackages makes all packages once, and examines each.
 func TestPackages(t *testing.T) {
 	t.Parallel()
 	dir := pack(t, "v1.0.0", "tar", "deb", "rpm", "sbom")
 	for name, check := range map[string]func(*testing.T, string){
-		"again": packAgain, "sbom": checkSBOM, "deb": liveWithDeb, "rpm": installRPM,
+		"again": packAgain, "sbom": checkSBOM, "deb": liveWithDeb, "rpm": liveWithRPM,
 	} {
 		t.Run(name, func(t *testing.T) { check(t, dir) })
 	}
@@ -116,16 +119,11 @@ func liveWithDeb(t *testing.T, dir string) {
 	before, pid := m.Script(t, kept), m.Property(t, unit, "MainPID")
 	m.Script(t, "steward member add m2 https://192.0.2.2:2380 --no-wait --yes --timeout 5m")
 
-	out := installDeb(t, m, pack(t, "v1.0.0-1-g0123abc", "deb"))
+	out := installDeb(t, m, pack(t, nextVersion, "deb"))
 	if strings.Contains(out, "etcd-steward: ") || !strings.Contains(out, "1 upgraded") {
 		t.Errorf("the upgrade says:\n%s", out)
 	}
-	now := m.Property(t, unit, "MainPID")
-	if now == pid || now == "0" || m.Must(t, "readlink", "/proc/"+now+"/exe") != "/usr/bin/stewardd\n" {
-		t.Errorf("process %s was not replaced by the new program: %s", pid, now)
-	}
-	m.Systemctl(t, "is-enabled", unit)
-	m.Systemctl(t, "is-active", "steward-kit.timer")
+	now := checkRestarted(t, m, pid)
 	contains(t, "the plan that was open during the upgrade", m.Script(t, "steward plan status"),
 		"open", "authenticated with the plan's code")
 
@@ -141,6 +139,18 @@ func liveWithDeb(t *testing.T, dir string) {
 	replaceTarball(t, m, dir)
 }
 
+// checkRestarted checks that an upgrade has replaced the daemon's process, and returns the new one.
+func checkRestarted(t *testing.T, m *machines.Machine, pid string) string {
+	t.Helper()
+	now := m.Property(t, "stewardd", "MainPID")
+	if now == pid || now == "0" || m.Must(t, "readlink", "/proc/"+now+"/exe") != "/usr/bin/stewardd\n" {
+		t.Errorf("process %s was not replaced by the new program: %s", pid, now)
+	}
+	m.Systemctl(t, "is-enabled", "stewardd")
+	m.Systemctl(t, "is-active", "steward-kit.timer")
+	return now
+}
+
 // replaceTarball installs the deb over the tarball, and follows docs/PACKAGES.md.
 func replaceTarball(t *testing.T, m *machines.Machine, dir string) {
 	m.Install(t, only(t, dir, "*.tar.gz"), "/root/etcd-steward.tar.gz")
@@ -153,36 +163,6 @@ func replaceTarball(t *testing.T, m *machines.Machine, dir string) {
 		"/usr/bin/stewardd\n/usr/lib/systemd/system/stewardd.service\n" {
 		t.Errorf("the tarball's files are still in use:\n%s", got)
 	}
-}
-
-// installRPM installs the rpm into the disk of a machine that is off, as into an image, and boots it.
-func installRPM(t *testing.T, dir string) {
-	needPrograms(t, "rpm")
-	m := machines.Start(t, machines.Options{}).Machines[0]
-	m.Shutdown(t)
-	// The machine's systemd is from a deb, which rpm does not know.
-	s := newShell(t, "ROOT="+m.Root, "RPM="+only(t, dir, "*.rpm"))
-	contains(t, "the requirements", s.run(`rpm -qp --requires "$RPM"`), "systemd")
-	if _, stderr, err := s.try(`rpm --root "$ROOT" --upgrade --nodeps "$RPM"`); err != nil ||
-		strings.Contains(stderr, "scriptlet failed") {
-		t.Fatalf("install the rpm: %v\n%s", err, stderr)
-	}
-	s.run(`rpm --root "$ROOT" --verify --nodeps etcd-steward`)
-	for path := range strings.Lines(s.run(`rpm --root "$ROOT" -ql etcd-steward`)) {
-		if !strings.Contains(path, "steward") && !strings.Contains(path, ".build-id") {
-			t.Errorf("the rpm owns %s", path)
-		}
-	}
-	checkFiles(t, m, true, "/usr/share/zsh/site-functions/_steward")
-	m.Boot(t)
-	if got := m.Must(t, "stat", "-c", "%a %U:%G", "/etc/steward"); got != "750 root:steward\n" {
-		t.Errorf("/etc/steward is %s", got)
-	}
-	m.Script(t, "steward --version; systemd-analyze verify --man=no /usr/lib/systemd/system/steward*")
-	m.Systemctl(t, "enable", "-q", "stewardd")
-	m.PowerCut(t)
-	s.run(`rpm --root "$ROOT" --erase etcd-steward`)
-	checkFiles(t, m, false, "/etc/systemd/system/multi-user.target.wants/stewardd.service")
 }
 
 // TestVersions: dpkg and rpm sort the versions of packages as git's history does.
