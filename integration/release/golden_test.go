@@ -22,6 +22,13 @@ import (
 //	etcd.yaml      a file of the node kit
 //	plan, code     the ID and the code of an open plan
 //	version        of the programs that wrote all this
+//
+// All but format-1 also have:
+//
+//	rekeyed        the first repository after a rekey, with an open plan of a restore
+//	rekeyed.txt    decrypts it
+//	restore-plan   the code and the one-time identity of that plan
+//	join-code      has signed the roster
 func unpackGolden(t *testing.T, archive string) *shell {
 	t.Helper()
 	needPrograms(t, "jq")
@@ -84,25 +91,11 @@ func readGolden(t *testing.T, s *shell) {
 	}
 }
 
-// configure lets the daemon of a kubeadm master store its backups in a directory.
-const configure = `install -d -o steward -g steward -m 0700 /var/backups/etcd
-install -d /etc/systemd/system/stewardd.service.d
-printf '[Service]\nReadWritePaths=/var/backups/etcd\n' > /etc/systemd/system/stewardd.service.d/store.conf
-printf 'store: /var/backups/etcd\nencryption: {%s}\n' "$ENCRYPTION" |
-	install -g steward -m 0640 /dev/stdin /etc/steward/steward.yaml
-systemctl daemon-reload
-systemctl enable -q --now stewardd
-`
-
 // TestRecordGolden adds the golden repository that STEWARD_GOLDEN names. It never replaces one.
 func TestRecordGolden(t *testing.T) {
 	name := os.Getenv("STEWARD_GOLDEN")
 	if name == "" {
 		t.Skip("records only if STEWARD_GOLDEN is set")
-	}
-	id, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
 	}
 	n := machines.Start(t, machines.Options{})
 	m := n.Machines[0]
@@ -110,10 +103,21 @@ func TestRecordGolden(t *testing.T) {
 	machines.Etcd(t, n, machines.EtcdOptions{Flavour: machines.StaticPod, PlainHTTP: true})
 	installDeb(t, m, pack(t, name, "deb"))
 	m.Install(t, lab.Tool(t, "etcdctl"), "/usr/bin/etcdctl")
-	m.WriteFile(t, "/srv/golden/identity.txt", id.String()+"\n", 0o600, "")
-	m.Script(t, "ENCRYPTION='recipients: ["+id.Recipient().String()+"]'\n"+configure)
-	awaitBackup(t, m)
-	t.Log(m.Must(t, "timeout", "10m", "bash", "-exc", "exec 2>&1\n"+read(t, "testdata/record-golden")))
+	record := []string{
+		"timeout", "10m", "bash", "-exc", "exec 2>&1\n" + read(t, "testdata/record-golden"), "record-golden",
+	}
+	for _, file := range []string{"identity.txt", "rekeyed.txt"} {
+		id, err := age.GenerateX25519Identity()
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.WriteFile(t, "/srv/golden/"+file, id.String()+"\n", 0o600, "")
+		record = append(record, id.Recipient().String())
+	}
+	r := m.Run(t.Context(), record...)
+	if t.Log(r.Stdout); r.Code != 0 {
+		t.Fatalf("record-golden exited with %d", r.Code)
+	}
 	newShell(t).run(`set -o noclobber; cat "$1" >"$2"`, m.Root+"/srv/golden.tar.gz",
 		inTree("integration/release/testdata/golden/"+name+".tar.gz"))
 }

@@ -1,0 +1,140 @@
+package release
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// computedKinds has the files that pass a variable as the kind of a document, each with the pattern of the
+// kinds in the product's sources.
+var computedKinds = map[string]string{
+	"backup/repo/marks/history.go": `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
+	"backup/repo/sealed/board.go":  `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
+}
+
+// notInRepository has the files whose calls of Seal add no format to a repository.
+var notInRepository = []string{
+	"backup/changes/record/spool_end.go", // on the daemon's own disk
+	"backup/repo/sealed/signature.go",    // passes its arguments on
+}
+
+// TestGoldenHasAllFormats: every format that the code writes is documented, is in a golden repository, and is
+// read from there.
+func TestGoldenHasAllFormats(t *testing.T) {
+	t.Parallel()
+	kept := map[string]string{}
+	for _, archive := range goldenArchives(t) {
+		maps.Copy(kept, openGolden(t, archive).formats)
+	}
+	written := writtenFormats(t)
+	for _, format := range written {
+		if kept[format] == "" {
+			t.Errorf("no golden repository has %s: let testdata/record-golden write it, "+
+				"and record another one (docs/PACKAGES.md)", format)
+		}
+		if goldenReaders[format].read == nil {
+			t.Errorf("goldenReaders lacks %s", format)
+		}
+	}
+	// This also notices if writtenFormats misses one.
+	var documented []string
+	for _, m := range regexp.MustCompile("`(?:etcd-steward/)?([a-z-]+/[0-9]+)`").FindAllStringSubmatch(
+		read(t, inTree("docs/REPOSITORY.md"))+read(t, inTree("docs/SEGMENTS.md")), -1) {
+		documented = append(documented, m[1])
+	}
+	slices.Sort(documented)
+	if documented = slices.Compact(documented); !slices.Equal(written, documented) {
+		t.Errorf("the code writes\n%q\nbut REPOSITORY.md and SEGMENTS.md describe\n%q", written, documented)
+	}
+}
+
+// writtenFormats returns the "kind/version" of all calls of Seal in the product, and that of segments.
+func writtenFormats(t *testing.T) (formats []string) {
+	sources := map[string]string{}
+	for _, top := range []string{"backup", "cmd", "internal", "membership", "restore"} {
+		for path := range strings.FieldsSeq(newShell(t).run(
+			`cd "$TOP"; find "$1" -name '*.go' ! -name '*_test.go'`, top)) {
+			sources[path] = read(t, inTree(path))
+		}
+	}
+	all := strings.Join(slices.Collect(maps.Values(sources)), "")
+	for path, text := range sources {
+		if !strings.Contains(text, "Seal(") || slices.Contains(notInRepository, path) {
+			continue
+		}
+		for _, args := range sealCalls(t, inTree(path)) {
+			kinds := []string{args[0]}
+			if args[0] == "" && computedKinds[path] != "" {
+				kinds = submatches(computedKinds[path], all)
+			}
+			if len(kinds) == 0 || kinds[0] == "" || args[1] == "" {
+				t.Fatalf("%s: cannot determine the format of a call of Seal: extend computedKinds", path)
+			}
+			for _, kind := range kinds {
+				formats = append(formats, kind+"/"+args[1])
+			}
+		}
+	}
+	for _, version := range submatches(`magicStem \+ "([0-9]+)`, sources["backup/changes/encoder.go"]) {
+		formats = append(formats, "changes/"+version)
+	}
+	slices.Sort(formats)
+	return slices.Compact(formats)
+}
+
+func submatches(pattern, text string) (found []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		found = append(found, m[1])
+	}
+	return found
+}
+
+// sealCalls returns the kind and the version of each call of Seal in a file; "" for what is not constant.
+func sealCalls(t *testing.T, path string) (calls [][2]string) {
+	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ast.Inspect(file, func(n ast.Node) bool {
+		call, ok := n.(*ast.CallExpr)
+		if !ok || len(call.Args) < 3 {
+			return true
+		}
+		if name := types.ExprString(call.Fun); name == "Seal" || strings.HasSuffix(name, ".Seal") {
+			args := call.Args[len(call.Args)-3:]
+			if types.ExprString(args[0]) != "nil" && !strings.Contains(path, "/kubetest/") { // ciphers
+				calls = append(calls, [2]string{constant(t, path, args[0]), constant(t, path, args[1])})
+			}
+		}
+		return true
+	})
+	return calls
+}
+
+// constant returns the value of a literal, or of a constant in a file's package or in one below it.
+func constant(t *testing.T, path string, e ast.Expr) string {
+	dir, name := filepath.Dir(path), types.ExprString(e)
+	if _, isLiteral := e.(*ast.BasicLit); isLiteral {
+		return strings.Trim(name, `"`)
+	}
+	if pkg, rest, qualified := strings.Cut(name, "."); qualified {
+		dir, name = filepath.Join(dir, pkg), rest
+	}
+	files, _ := filepath.Glob(dir + "/*.go")
+	for _, file := range files {
+		values := submatches(`(?m)^(?:const |\t)`+regexp.QuoteMeta(name)+` += "?([a-z0-9-]+)"?(?: +//.*)?$`,
+			read(t, file))
+		if len(values) == 1 && !strings.HasSuffix(file, "_test.go") {
+			return values[0]
+		}
+	}
+	return ""
+}
