@@ -136,7 +136,7 @@ func (c *call) preview(page func(*term.Page)) error {
 // note writes one line for people.
 func (c *call) note(format string, a ...any) {
 	c.bars.Close(true)
-	_, _ = fmt.Fprintf(c.stderr, "%s\n", term.Clean(fmt.Sprintf(format, a...)))
+	_, _ = fmt.Fprintf(c.stderr, "%s\n", term.Clean(locatePages(fmt.Sprintf(format, a...))))
 }
 
 // confirm asks before something is changed. Without a terminal it requires --yes.
@@ -176,7 +176,7 @@ func typed[T any](ctx context.Context, c *call, read func() (T, error)) (T, erro
 		value T
 		err   error
 	}
-	answers := make(chan answer, 1)
+	answers, restore := make(chan answer, 1), term.SaveModes(c.stdin)
 	// A read from a terminal cannot be interrupted: after Ctrl-C this goroutine ends with the process.
 	go func() {
 		value, err := read()
@@ -184,6 +184,7 @@ func typed[T any](ctx context.Context, c *call, read func() (T, error)) (T, erro
 	}()
 	select {
 	case <-ctx.Done():
+		restore()                     // a question for a secret has turned the echo off
 		_, _ = fmt.Fprintln(c.stderr) // ends the line of the question
 		return *new(T), ctx.Err()
 	case a := <-answers:

@@ -52,7 +52,7 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 	}
 	_, _ = fmt.Fprintf(w, "steward: %s\n", sentence(err))
 	if hint := hintFor(err); hint != "" {
-		_, _ = fmt.Fprintf(w, "hint: %s\n", term.Clean(hint))
+		_, _ = fmt.Fprintf(w, "hint: %s\n", term.Clean(locatePages(hint)))
 	}
 	return fail.ExitCode(err)
 }

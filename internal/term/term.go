@@ -111,6 +111,16 @@ func Confirm(in io.Reader, out io.Writer, question string) (bool, error) {
 	return answer == "y" || answer == "yes", err
 }
 
+// SaveModes returns a function that restores the current modes of in, if it is a terminal.
+func SaveModes(in io.Reader) (restore func()) {
+	if f, ok := in.(*os.File); ok {
+		if modes, err := term.GetState(int(f.Fd())); err == nil {
+			return func() { _ = term.Restore(int(f.Fd()), modes) }
+		}
+	}
+	return func() {}
+}
+
 // AskSecret is Ask without an echo, if in is a terminal.
 func AskSecret(in io.Reader, out io.Writer, prompt string) (string, error) {
 	f, ok := in.(*os.File)
