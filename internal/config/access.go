@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -34,7 +35,13 @@ func checkConfigAccess(f *os.File) error {
 	if !st.Mode().IsRegular() {
 		return fail.New(fail.Usage, fmt.Errorf("config %s is not a regular file", f.Name()), "")
 	}
-	return checkAccess(f.Name(), st, othersRead|othersWrite, "chmod 0640 "+f.Name())
+	fix := "chmod 0640 " + f.Name()
+	if f.Name() == DefaultPath { // an editor's new file has root's group, and the daemon could not read it
+		if _, err := user.LookupGroup("steward"); err == nil {
+			fix = "chgrp steward " + DefaultPath + " && " + fix
+		}
+	}
+	return checkAccess(f.Name(), st, othersRead|othersWrite, fix)
 }
 
 // checkAccess refuses a file that has one of the permission bits in bad, or an owner other than root and the

@@ -20,7 +20,7 @@ import (
 func (c *Config) StoreConfig() (store.Config, error) {
 	if c.Store == "" {
 		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
-			"set --store s3://bucket/prefix, or store: in "+DefaultPath)
+			"set --store s3://bucket/prefix, or store: in "+DefaultPath+"; on a new master: steward setup")
 	}
 	return c.storeConfig(c.Store, c.S3, "s3")
 }

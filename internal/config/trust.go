@@ -25,20 +25,24 @@ type Trust struct {
 	OperatorKeyFile string   `yaml:"operator_key_file"`
 }
 
+const keyName = "signing-key"
+
 // defaultKeyFile returns the path of the signing key: in systemd's StateDirectory=, or in the user's state
 // directory on a machine without the daemon.
 func (c *Config) defaultKeyFile() string {
-	const name = "signing-key"
 	if dir := c.serviceDir("STATE_DIRECTORY"); dir != "" {
-		return filepath.Join(dir, name)
+		return filepath.Join(dir, keyName)
 	}
 	if st, err := os.Stat(stateDir); err != nil || !st.IsDir() || os.Geteuid() != 0 {
-		if file := c.userFile("XDG_STATE_HOME", ".local/state", name); file != "" {
+		if file := c.UserKeyFile(); file != "" {
 			return file
 		}
 	}
-	return filepath.Join(stateDir, name)
+	return filepath.Join(stateDir, keyName)
 }
+
+// UserKeyFile returns the path of the signing key that this user has on a machine without the daemon.
+func (c *Config) UserKeyFile() string { return c.userFile("XDG_STATE_HOME", ".local/state", keyName) }
 
 type pinLine struct {
 	field, line string
