@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
@@ -83,10 +84,19 @@ func verifyOptions(ctx context.Context, s *session) (o verify.Options, err error
 	if o.Identities, o.Scratch, o.Repo, err = s.forReading(ctx); err != nil || !s.Bool("deep") {
 		return o, err
 	}
-	if len(o.Identities) == 0 && !s.cfg.Encryption.None {
+	if len(o.Identities) == 0 && !isUnencrypted(ctx, s, o.Repo) {
 		return o, fail.New(fail.Usage, errors.New("--deep needs an identity to decrypt the backups"),
 			"--identity FILE, or --no-encryption if they are not encrypted")
 	}
 	o.Boot = deepBoot()
 	return o, nil
+}
+
+// isUnencrypted reports whether backups need no identity. If no setting says so, the newest backup decides.
+func isUnencrypted(ctx context.Context, s *session, r *repo.Repo) bool {
+	if e := s.cfg.Encryption; e.None || len(e.Recipients) > 0 || e.RecipientsFile != "" {
+		return e.None
+	}
+	m, err := newestManifest(ctx, r)
+	return err == nil && len(m.Object.Recipients) == 0
 }
