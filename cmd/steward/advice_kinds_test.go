@@ -24,6 +24,7 @@ var untypedAdvice = map[health.Kind]string{
 	health.HashUnknown:    "takes a database that is not hashed in 5 seconds",
 	"force-new-cluster":   "takes an etcd that this machine starts",
 	"kit-none":            "takes a master: TestMachinesKit",
+	"keys-unpinned":       "takes a master: TestSetupRepairs",
 	"paused":              "typed in pause.txtar",
 	"tls":                 "takes a master: TestMachinesTLSCheck",
 	"copy-store":          "takes a copy: copies.txtar",

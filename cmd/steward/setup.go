@@ -32,11 +32,13 @@ command and the code for the other masters. Run it again to change or repair; ev
    steward setup
    steward setup --store s3://backups/prod --recipient age1... --yes
    steward setup --join --store s3://backups/prod
+   steward setup --pin
    steward setup --undo`,
 		Flags: []cli.Flag{
 			boolFlag("join", "take the settings of the first master, authenticated by its join code"),
 			textFlag("code-file", "`FILE` with the join code, - for standard input (default: asked)"),
 			boolFlag("new-code", "replace the join code, if it is lost or was disclosed"),
+			boolFlag("pin", "pin the masters that have joined, and ignore what other keys have signed"),
 			textFlag("new-identity", "create an age identity in `FILE`, unless recipients are configured"),
 			textFlag("s3-keys-file",
 				"`FILE` with the S3 access key ID and the secret key on two lines, - for standard input"),
@@ -80,6 +82,7 @@ type setupResult struct {
 	Recipients []string          `json:"recipients,omitempty"`
 	Identity   string            `json:"identity_file,omitempty"`
 	Masters    []trust.Pin       `json:"masters,omitempty"`
+	Pinned     bool              `json:"pinned,omitempty"`
 	Join       string            `json:"join_command,omitempty"`
 	Code       string            `json:"join_code,omitempty"` // only when it is new
 }
@@ -106,6 +109,14 @@ func runSetup(ctx context.Context, c *call) (err error) {
 			return err
 		}
 	}
+	if err := checkPlugins(u.machine, u.roster.Settings.Recipients); err != nil {
+		return err
+	}
+	if c.Bool("pin") {
+		if err := pinMasters(ctx, u); err != nil {
+			return err
+		}
+	}
 	return u.changeMachine(ctx)
 }
 
@@ -113,6 +124,7 @@ func checkSetupFlags(c *call) error {
 	for _, rule := range [][]string{
 		{"undo", "join", "new-code", "new-identity", "s3-keys-file", "recipient", "no-encryption"},
 		{"join", "new-code", "new-identity", "recipient", "no-encryption"},
+		{"pin", "undo", "join", "new-code"},
 		{"new-identity", "recipient", "no-encryption"},
 		{"s3-keys-file", "s3-profile"},
 	} {
@@ -141,6 +153,9 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if u.originOf("trust.key_file") == "default" {
+		files = append(files, u.machine.EarlierKey(u.cfg.UserKeyFile())...)
+	}
 	// The identity comes first: no configuration names a recipient whose identity is not on disk.
 	if u.result.Files, err = u.machine.Compare(append(u.identity, files...)); err != nil {
 		return err
@@ -159,11 +174,15 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 		if err := u.confirm(ctx, "Proceed?"); err != nil {
 			return err
 		}
-		if err := u.applyChanges(ctx); err != nil {
-			return err
-		}
+		err = u.applyChanges(ctx)
 	}
-	if err := u.proveBackups(ctx); err != nil {
+	if err == nil {
+		err = u.proveBackups(ctx)
+	}
+	if err != nil && ctx.Err() != nil && u.result.Changed {
+		u.note("setup is unfinished: run the same command again")
+	}
+	if err != nil {
 		return err
 	}
 	return u.answer(u.result, u.printProtection)
@@ -198,7 +217,7 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 		return err
 	}
 	if u.identity != nil {
-		u.note("created the identity %s", u.result.Identity)
+		u.note("created the identity %s", u.identity[0].Path)
 	}
 	return setup.Start(ctx)
 }
@@ -226,6 +245,9 @@ func (u *setupRun) previewChanges(last string) error {
 					p.Line("    %s", strings.TrimRight(line, "\n"))
 				}
 			}
+		}
+		if u.code != nil && !u.Bool("join") && len(u.roster.Hosts) > 0 {
+			p.Line("replace the join code: the other masters must join again")
 		}
 		if u.code != nil {
 			p.Line("list this master's signing key in the store's roster")

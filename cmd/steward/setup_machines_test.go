@@ -106,8 +106,8 @@ func TestSetup(t *testing.T) {
 	printed := regexp.MustCompile(`(?m)^  (steward setup --join .*)\nJoin code: (.*)$`).
 		FindStringSubmatch(screen)
 	if printed == nil || strings.Contains(screen, "AGE-SECRET") ||
-		!strings.Contains(screen, "LoadCredential=") {
-		t.Fatal("want the drop-in, the command and the code, but not the identity")
+		!strings.Contains(screen, "LoadCredential=") || !strings.Contains(screen, "Move "+defaultIdentity) {
+		t.Fatal("want the drop-in, the reminder, the command and the code, but not the identity")
 	}
 	join, code := printed[1], printed[2]
 	env := fmt.Sprintf("export STORE=%s STEWARD_S3_ENDPOINT=%s STEWARD_S3_CA_FILE=/root/ca.pem\n", url,
@@ -192,6 +192,9 @@ func changeRecipients(t *testing.T, m1, m2 *machines.Machine, join string) {
 	if err := json.Unmarshal([]byte(out), &result); err != nil || len(result.Masters) != 2 {
 		t.Fatalf("want two masters: %v", err)
 	}
+	if result.Identity != "" {
+		t.Errorf("a reminder of %s, which is no longer a recipient", result.Identity)
+	}
 	wantShell(t, m2, 4, "use the newest code", join+" --code-file /root/join-code")
 	converse(t, m2, join, "Join code", "ABC", "typo in the join code",
 		strings.ToLower(result.Code), "[y/N]", "y")
@@ -208,6 +211,7 @@ func TestSetupDirectory(t *testing.T) {
 	m.InstallSteward(t)
 	wantShell(t, m, 1, "does not exist", "steward backup create --store /mnt/etcd --no-encryption")
 	wantShell(t, m, 0, "proven", setupBlock(t, "plain"))
+	wantShell(t, m, 0, "deep +ok", "steward backup verify --deep --store /var/backups/etcd")
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -218,6 +222,10 @@ func TestSetupDirectory(t *testing.T) {
 	const command = "steward setup --store /var/backups/etcd --no-encryption --yes"
 	hint := regexp.MustCompile("chown .*").FindString(wantShell(t, m, 4, "not empty", command+" 2>&1"))
 	wantShell(t, m, 0, "ReadWritePaths(.|\n)*not encrypted", hint+"; "+command)
+	wantShell(t, m, 0, `signed by: m1 \(\d\)\n`, "steward backup list") // also the one before the setup
+	edited := "chown root:root /etc/steward/steward.yaml; chmod 644 /etc/steward/steward.yaml; "
+	_, hint, _ = strings.Cut(wantShell(t, m, 4, "others can read", edited+command+" 2>&1"), "hint: ")
+	m.Script(t, hint)
 	wantUnchanged(t, m, command)
 	wantShell(t, m, 0, "changed: .* /srv/new/etcd", "umask 077; steward setup --store /srv/new/etcd --yes")
 	wantShell(t, m, 0, "^$", "find /srv/new/etcd ! -user steward")

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
@@ -68,9 +65,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	out.Masters, _ = roster.Hosts(ctx, r.Documents()) // an error must not lose the new code
 	out.Store, out.Cluster, out.Recipients = u.cfg.Store, r.Cluster(), u.roster.Settings.Recipients
 	out.Backup, out.Revision = m.ID, m.Database.Revision
-	if name := cmp.Or(u.String("new-identity"), defaultIdentity); unix.Access(name, unix.F_OK) == nil {
-		out.Identity = name // every run reminds of it
-	}
+	out.Identity, out.Pinned = identityLeft(u.String("new-identity"), out.Recipients), r.Trust().Decided()
 	return setup.Finish()
 }
 
@@ -164,5 +159,14 @@ func (u *setupRun) printProtection(p *term.Page) {
 		p.Line("  %s", r.Join)
 		p.Line("Join code: %s", r.Code)
 		p.Line("Keep it secret. It is stored nowhere, and shown only once.")
+	} else if !u.Bool("join") { // an interrupted run may have stored its roster without printing the code
+		p.Line("")
+		p.Line("To add a master, run there: %s", r.Join)
+		p.Line("If you do not have the join code: steward setup --new-code")
+	}
+	if !r.Pinned {
+		p.Line("")
+		p.Line("Until keys are pinned, whoever can write to the store can forge verifications.")
+		p.Line("When all masters have joined, run on each: steward setup --pin")
 	}
 }

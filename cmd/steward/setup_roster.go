@@ -7,26 +7,20 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
-	"filippo.io/age"
-
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
-
-// defaultIdentity is where an identity is created if a person names no recipient.
-const defaultIdentity = "/root/steward-identity.txt"
 
 // openAnswered opens the repository as the daemon will, before any file is written.
 func (u *setupRun) openAnswered(ctx context.Context) error {
@@ -93,13 +87,12 @@ func (u *setupRun) readOwnRoster(ctx context.Context) (stored *roster.Roster, re
 	}
 	key, _ := trust.ParseKey(u.before.Trust.RosterKey)
 	stored, err = roster.Read(ctx, u.repo.Documents(), key)
-	if !errors.Is(err, roster.ErrForeign) || u.service.RosterKey == "" {
+	if err == nil || u.service.RosterKey == "" {
 		return stored, false, err
 	}
+	u.before.Trust.RosterKey = u.service.RosterKey // the roster that this master remembers has that key too
 	key, _ = trust.ParseKey(u.service.RosterKey)
-	if stored, err = roster.Read(ctx, u.repo.Documents(), key); err == nil {
-		u.before.Trust.RosterKey = u.service.RosterKey
-	}
+	stored, err = roster.Read(ctx, u.repo.Documents(), key)
 	return stored, err == nil, err
 }
 
@@ -110,11 +103,14 @@ func (u *setupRun) agreeOnRoster(ctx context.Context) error {
 		return u.readInvitation(ctx)
 	}
 	stored, resumed, err := u.readOwnRoster(ctx)
-	switch foreign := errors.Is(err, roster.ErrForeign); {
-	case foreign && !u.Bool("new-code"):
+	switch foreign, unusable := errors.Is(err, roster.ErrForeign), errors.Is(err, roster.ErrUnusable); {
+	case err == nil, errors.Is(err, roster.ErrMissing), (foreign || unusable) && u.Bool("new-code"):
+	case unusable:
+		return fail.Refused(err, "find out who wrote it; to replace it, repeat this command with --new-code")
+	case foreign:
 		return fail.Refused(fmt.Errorf("%s is already set up, with a join code that this master has not used",
 			u.repo.Store()), "to join: "+u.joinCommand()+"; if the code is lost, add --new-code instead")
-	case err != nil && !foreign && !errors.Is(err, roster.ErrMissing):
+	default:
 		return err
 	}
 	if err := u.chooseSettings(ctx); err != nil {
@@ -166,6 +162,8 @@ func (u *setupRun) readInvitation(ctx context.Context) error {
 	switch {
 	case errors.Is(err, roster.ErrMissing):
 		return fail.Hint(err, "compare --store and --cluster with the command that the first master printed")
+	case errors.Is(err, roster.ErrUnusable):
+		return fail.Refused(err, "replace it, on a master that is set up: steward setup --new-code")
 	case errors.Is(err, roster.ErrForeign):
 		return fail.Refused(err, "use the newest code; for a new one, run on the first master: "+
 			"steward setup --new-code")
@@ -179,71 +177,26 @@ func (u *setupRun) readInvitation(ctx context.Context) error {
 	return nil
 }
 
-// chooseSettings takes the recipients from flags, the configuration, a new identity or a person.
-func (u *setupRun) chooseSettings(ctx context.Context) error {
-	s, e := &u.roster.Settings, u.cfg.Encryption
-	s.LockMode, s.LockDays = u.cfg.S3.ObjectLock.Mode, u.cfg.S3.ObjectLock.Days
-	if e.RecipientsFile == "" || u.isPassed("encryption.recipients") {
-		u.answers.Shared = s
+// pinMasters adds the masters of the roster to trust.hosts.
+func pinMasters(ctx context.Context, u *setupRun) error {
+	if u.code != nil {
+		return fail.New(fail.Usage, errors.New("--pin needs a roster with this master's key and settings"),
+			"run setup without --pin first, and let the other masters join")
 	}
-	switch {
-	case u.isPassed("encryption.recipients"):
-		s.Recipients = e.Recipients
-		return nil
-	case len(e.Recipients) > 0 || e.RecipientsFile != "":
-		all, err := u.cfg.Recipients()
-		for _, r := range all {
-			s.Recipients = append(s.Recipients, fmt.Sprint(r))
-		}
-		return err
-	case u.IsSet("new-identity"):
-		return u.newIdentity(u.String("new-identity"))
-	case e.None:
-		return nil
-	case !u.interactive():
-		return fail.New(fail.Usage, errors.New("no encryption recipients configured"),
-			"add --recipient age1..., --new-identity FILE or --no-encryption")
-	}
-	return u.askUntilValid(ctx, "Public keys that can read backups (age1...; empty: create an identity):",
-		func(text string) error {
-			if s.Recipients = strings.Fields(strings.ReplaceAll(text, ",", " ")); len(s.Recipients) == 0 {
-				return u.newIdentity(defaultIdentity)
-			}
-			_, err := envelope.ParseRecipients(s.Recipients)
-			return err
-		})
-}
-
-// newIdentity plans the file of a new identity. An existing one is used, never replaced.
-func (u *setupRun) newIdentity(name string) error {
-	name, err := filepath.Abs(name)
+	policy, err := u.before.TrustPolicy()
 	if err != nil {
 		return err
 	}
-	ids, err := envelope.LoadIdentities(name)
-	if err == nil { // whoever has put the file there could read every backup
-		if _, err := rootdir.TrustedFile(name); err != nil {
-			return fail.Refused(fmt.Errorf("identity %s exists, and may be another user's: %w", name, err),
-				"name a new file; or, if it is yours, pass its public key with --recipient")
+	masters, err := roster.Hosts(ctx, u.repo.Trusting(policy).Documents())
+	u.answers.Hosts = slices.Clone(u.before.Trust.Hosts)
+	for _, pin := range masters {
+		if !slices.Contains(u.answers.Hosts, pin.String()) {
+			u.answers.Hosts = append(u.answers.Hosts, pin.String())
 		}
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		var id *age.X25519Identity
-		if id, err = age.GenerateX25519Identity(); err == nil {
-			text := fmt.Appendf(nil, "# public key: %s\n%s\n", id.Recipient(), id)
-			ids, u.identity = []age.Identity{id}, []setup.File{setup.Secret(name, text)}
-		}
-	}
-	u.result.Identity = name
-	for _, id := range ids {
-		switch s := &u.roster.Settings; id := id.(type) {
-		case *age.X25519Identity:
-			s.Recipients = append(s.Recipients, id.Recipient().String())
-		case *age.HybridIdentity:
-			s.Recipients = append(s.Recipients, id.Recipient().String())
-		default: // no recipients would mean no encryption
-			return u.usage("the public key of %s is unknown: pass it with --recipient", name)
-		}
+	if len(u.answers.Hosts) > len(u.before.Trust.Hosts) {
+		u.note("warning: --pin ignores the backups of masters that have not joined, and the verifications")
+		u.note("warning: and drills of machines that are not in trust.verifiers (docs/SETUP.md)")
 	}
 	return err
 }

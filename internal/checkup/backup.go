@@ -67,6 +67,7 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 	if p, err := r.Marks().Pause(ctx); err == nil && p.Holds(time.Now()) {
 		b.PausedUntil, b.PausedWhy = p.Until, "from "+p.Host+": "+p.Reason
 	}
+	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
 	b.WithoutKit = k.withoutKit(ctx, r)
 	b.Untrusted = slices.ContainsFunc(r.Documents().Ignored(),
 		func(o sealed.Ignored) bool { return strings.HasPrefix(o.Key, "coordination/verified/") })

@@ -83,6 +83,7 @@ func (e *editor) setShared(a Answers) {
 		e.setValue(s.LockDays, "s3", "object_lock", "days")
 	}
 	e.setValue(a.RosterKey, "trust", "roster_key")
+	e.setValue(a.Hosts, "trust", "hosts")
 }
 
 func (e *editor) setCluster(a Answers) {
@@ -140,7 +141,7 @@ func (e *editor) setValue(value any, path ...string) {
 	}
 	n := e.findField(true, path)
 	comment := n.LineComment
-	if e.err = n.Encode(value); n.Kind == yaml.SequenceNode {
+	if e.err = n.Encode(value); n.Kind == yaml.SequenceNode && path[0] != "trust" { // a pin is long
 		n.Style = yaml.FlowStyle
 	}
 	n.LineComment = comment

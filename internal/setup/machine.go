@@ -71,6 +71,23 @@ func (m Machine) StoredKeys() Keys {
 	return Keys{}
 }
 
+// EarlierKey returns a copy of root's own signing key for a daemon that has none. The backups that root took
+// before the setup thus stay trusted.
+func (m Machine) EarlierKey(name string) []File {
+	if _, err := os.Lstat(m.realPath(SigningKey)); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	name, err := rootdir.TrustedFile(m.realPath(name))
+	if err != nil {
+		return nil
+	}
+	text, err := rootdir.ReadNamed(name, maxFile)
+	if err != nil {
+		return nil
+	}
+	return []File{{Path: SigningKey, Mode: 0o600, Owner: User, Group: User, Content: text, Secret: true}}
+}
+
 // Compare returns the changes that give the machine these files.
 func (m Machine) Compare(files []File) (changes []Change, err error) {
 	for _, f := range files {
@@ -194,7 +211,7 @@ func (m Machine) Undo() (changes []Change) {
 	return changes
 }
 
-// Apply makes changes in their order. It deletes nothing.
+// Apply makes changes in their order. It deletes nothing but its own temporary files.
 func (m Machine) Apply(changes []Change) error {
 	for _, c := range changes {
 		if err := m.applyChange(c); err != nil {
@@ -232,6 +249,9 @@ func (m Machine) applyChange(c Change) error {
 		if err := os.Link(name, m.realPath(c.Kept)); err != nil {
 			return err
 		}
+	}
+	if err := atomicfile.RemoveLeftovers(name); err != nil { // a killed run may have left a secret
+		return err
 	}
 	return atomicfile.WriteWith(name, c.Content, prepare)
 }

@@ -10,6 +10,7 @@ import (
 	"os/user"
 	"strings"
 
+	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 )
 
@@ -33,6 +34,9 @@ type Service struct {
 func runProgram(ctx context.Context, name string, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	text := strings.TrimSpace(string(out))
+	if err != nil && ctx.Err() != nil {
+		return "", ctx.Err()
+	}
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, text)
 	}
@@ -65,7 +69,7 @@ func Begin(ctx context.Context, rosterKey string) error {
 			return err
 		}
 	}
-	return os.WriteFile(pendingFile, []byte(rosterKey), 0o600)
+	return atomicfile.Write(pendingFile, []byte(rosterKey), 0o600)
 }
 
 // Finish records that no change is pending.

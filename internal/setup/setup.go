@@ -57,6 +57,8 @@ type Answers struct {
 	// Shared replaces the recipients and the Object Lock.
 	Shared    *roster.Settings
 	RosterKey string
+	// Hosts replaces the pinned hosts.
+	Hosts []string
 
 	Cluster   string
 	Endpoints []string
@@ -120,13 +122,21 @@ func checkPaths(a Answers) error {
 				"use a path without quotes, backslashes and percent signs")
 		}
 	}
-	for _, hidden := range []string{"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev", configDir} {
-		if dir != "" && strings.HasPrefix(path.Clean(dir)+"/", hidden+"/") {
-			return fail.New(fail.Usage, fmt.Errorf("stewardd cannot keep backups below %s", hidden),
-				"use another directory, such as --store /var/backups/etcd")
-		}
+	if hidden := hiddenParent(dir); hidden != "" {
+		return fail.New(fail.Usage, fmt.Errorf("stewardd cannot keep backups below %s", hidden),
+			"use another directory, such as --store /var/backups/etcd")
 	}
 	return nil
+}
+
+// hiddenParent returns the directory above a path that the unit hides from the daemon; "" if there is none.
+func hiddenParent(name string) string {
+	for _, hidden := range []string{"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev", configDir} {
+		if strings.HasPrefix(path.Clean(name)+"/", hidden+"/") {
+			return hidden
+		}
+	}
+	return ""
 }
 
 // etcdFiles returns the names of etcd's credentials, each with its file.

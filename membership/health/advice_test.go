@@ -57,7 +57,7 @@ func refusal(v *probe.View, command string) error {
 		"alarm list", "restore data-dir", "restore plan", "restore survivor", "backup kit":
 	case "backup copy":
 	case "tls check", "tls init", "tls issue", "tls recover", "tls rotate":
-	case "pause", "pause --end", "drill --identity", "identity check":
+	case "pause", "pause --end", "drill --identity", "identity check", "setup --pin":
 	default:
 		return errors.New("this test does not know it")
 	}

@@ -41,6 +41,9 @@ type Backup struct {
 	PausedWhy   string
 	Rehearsal   Rehearsal
 
+	// Unpinned reports that this master was set up with a roster, and that the marks of any key still count.
+	Unpinned bool
+
 	// WithoutKit is this machine's host name if it is a master, and has no node kit in the store.
 	WithoutKit string
 }
@@ -105,6 +108,18 @@ func (b backupJudge) judgeAll() {
 		})
 	}
 	b.judgeRehearsal()
+	b.judgeMaster()
+}
+
+// judgeMaster reports the steps that remain after the setup of this master.
+func (b backupJudge) judgeMaster() {
+	if b.Unpinned { // no warning: other masters may still have to join
+		b.add(Info, "keys-unpinned", 0, Finding{
+			Text:     "no keys are pinned: verifications can be forged",
+			Evidence: "trust.roster_key is set, but not trust.hosts",
+			Next:     "when all masters have joined, on each: steward setup --pin",
+		})
+	}
 	if b.WithoutKit != "" { // no warning: a deployment tool may be able to set the machine up again
 		b.add(Info, "kit-none", 0, Finding{
 			Text:     "this master has no node kit: backups alone cannot restore an empty machine",

@@ -175,6 +175,10 @@ var backupCases = []judgeCase{
 		{Info, "identity-on-master", "", "allow_identity_on_master", "another machine"},
 	}},
 	{
+		"a roster without pins", func(in *Input) { in.Backup.Unpinned = true },
+		[]finding{{Info, "keys-unpinned", "", "trust.hosts", "setup --pin"}},
+	},
+	{
 		"a master without a kit", func(in *Input) { in.Backup.WithoutKit = "node1" },
 		[]finding{{Info, "kit-none", "", "no kit of node1", "backup kit"}},
 	},

@@ -30,7 +30,8 @@ var Kinds = []Kind{
 	"version-skew", "version-old", "downgrade", "slow-fsync", "slow-commit", "clock", "certificate", "tls",
 	"backup-none", "backup-old", "backup-store", "backup-not-configured", "record-lag", "record-gap",
 	"copy-store", "copy-lag", "verify-failed", "verify-old", "drill-failed", "drill-old",
-	"identity-unchecked", "identity-on-master", "paused", "kit-none", "job-failing", HashUnknown,
+	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none",
+	"job-failing", HashUnknown,
 }
 
 func order(k Kind) int { return slices.Index(Kinds, k) }

@@ -31,8 +31,10 @@ const (
 var (
 	// ErrMissing is returned if the repository has no roster.
 	ErrMissing = errors.New("no master has run `steward setup` for this store and cluster")
-	// ErrForeign is returned for a roster that is damaged, forged, or signed for another join code.
+	// ErrForeign is returned for a roster that is signed with another key than that of the join code.
 	ErrForeign = errors.New("the roster in the store is not signed for this join code")
+	// ErrUnusable is returned for a roster that no join code has signed, or that the store refuses to return.
+	ErrUnusable = errors.New("the roster in the store (" + objectKey + ") is damaged or unreadable")
 )
 
 // Settings are the same on all masters. Without recipients, backups are not encrypted.
@@ -88,6 +90,9 @@ func verify(ctx context.Context, d *sealed.Documents, key trust.Key, doc []byte)
 	judge := &sealed.Documents{Store: d.Store, Cluster: d.Cluster, Trust: &trust.Policy{Ring: &trust.Ring{}}}
 	judge.Trust.Ring.Add(trust.Pin{Key: key}, trust.Operator)
 	v, _ := judge.Judge(ctx, trust.Operator, objectKey, doc, time.Time{})
+	if v.State == trust.Unsigned || v.State == trust.Forged {
+		return nil, ErrUnusable
+	}
 	if v.State != trust.Trusted || key == (trust.Key{}) { // anybody can sign for the zero key
 		return nil, ErrForeign
 	}
@@ -101,15 +106,28 @@ func verify(ctx context.Context, d *sealed.Documents, key trust.Key, doc []byte)
 // Read returns the repository's roster, if key has signed it.
 func Read(ctx context.Context, d *sealed.Documents, key trust.Key) (*Roster, error) {
 	doc, _, err := d.ReadVersion(ctx, objectKey)
+	if sealed.Unusable(err) {
+		err = fmt.Errorf("%w: %w", ErrUnusable, err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	return verify(ctx, d, key, doc)
 }
 
-// Replace stores a roster for a new join code.
+// Replace stores a roster for a new join code, also in place of an object that the store refuses to return.
 func Replace(ctx context.Context, d *sealed.Documents, code *trust.Signer, r *Roster) error {
-	return update(ctx, d, code, func([]byte) (*Roster, error) { return r, nil })
+	if _, _, err := d.ReadVersion(ctx, objectKey); !sealed.Unusable(err) {
+		return update(ctx, d, code, func([]byte) (*Roster, error) { return r, nil })
+	}
+	doc, err := sign(d, code, r)
+	if err == nil {
+		_, err = d.Write(ctx, objectKey, doc, store.PutOptions{})
+	}
+	if err == nil { // the policy may deny reading any roster
+		_, _, err = d.ReadVersion(ctx, objectKey)
+	}
+	return err
 }
 
 // Join adds a host to the roster. Several hosts can do so at once.
@@ -133,16 +151,18 @@ func update(ctx context.Context, d *sealed.Documents, code *trust.Signer,
 		}
 		r, err := next(doc)
 		if err == nil {
-			err = r.validate()
-		}
-		if err == nil {
-			doc, err = sealed.Seal(kind, format, r)
-		}
-		if err == nil {
-			doc, err = d.Sign(objectKey, doc, code)
+			doc, err = sign(d, code, r)
 		}
 		return doc, info.ETag, err
 	})
+}
+
+func sign(d *sealed.Documents, code *trust.Signer, r *Roster) ([]byte, error) {
+	doc, err := sealed.Seal(kind, format, r)
+	if err = errors.Join(r.validate(), err); err != nil {
+		return nil, err
+	}
+	return d.Sign(objectKey, doc, code)
 }
 
 // CopyTo stores the roster of a repository in a copy of it. It replaces a roster only with one that the

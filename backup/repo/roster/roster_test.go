@@ -81,9 +81,15 @@ func TestCopyTo(t *testing.T) {
 }
 
 // denying refuses to describe an object, like S3 for one that belongs to another account.
-type denying struct{ store.Store }
+type denying struct {
+	store.Store
+	etag string // of that object; "": all
+}
 
-func (denying) Head(_ context.Context, key string) (store.Info, error) {
+func (s denying) Head(ctx context.Context, key string) (store.Info, error) {
+	if info, err := s.Store.Head(ctx, key); s.etag != "" && info.ETag != s.etag {
+		return info, err
+	}
 	return store.Info{}, &store.Error{Op: "head", Key: key, Kind: store.Denied, Err: os.ErrPermission}
 }
 
@@ -91,8 +97,25 @@ func (denying) Head(_ context.Context, key string) (store.Info, error) {
 func TestUnusableRoster(t *testing.T) {
 	d, _, _ := newRoster(t)
 	wantHosts(t, d, "m1")
-	d.Store = denying{d.Store}
+	d.Store = denying{Store: d.Store}
 	wantHosts(t, d, "m1")
+}
+
+// TestReplaceDenied checks that an object that cannot be read is replaced, unless that does not help.
+func TestReplaceDenied(t *testing.T) {
+	d, _, code := newRoster(t)
+	info, err := d.Store.Head(t.Context(), objectKey)
+	must(t, err)
+	d.Store = denying{d.Store, info.ETag}
+	if _, err := Read(t.Context(), d, code.Key()); !errors.Is(err, ErrUnusable) {
+		t.Errorf("read: %v", err)
+	}
+	must(t, Replace(t.Context(), d, code, &Roster{Hosts: []trust.Pin{newHost("m2")}}))
+	wantHosts(t, d, "m2")
+	d.Store = denying{Store: d.Store}
+	if err := Replace(t.Context(), d, code, &Roster{}); !errors.Is(err, store.Denied) {
+		t.Errorf("a roster that nobody can read: %v", err)
+	}
 }
 
 func TestJoinAtOnce(t *testing.T) {
@@ -143,10 +166,14 @@ func TestHostileStore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d, file, code := newRoster(t)
 			attack(t, d, file, code)
-			if _, err := Read(t.Context(), d, code.Key()); !errors.Is(err, ErrForeign) {
+			want := ErrUnusable
+			if name == "another key" {
+				want = ErrForeign
+			}
+			if _, err := Read(t.Context(), d, code.Key()); !errors.Is(err, want) {
 				t.Errorf("read: %v", err)
 			}
-			if err := Join(t.Context(), d, code, newHost("m2")); !errors.Is(err, ErrForeign) {
+			if err := Join(t.Context(), d, code, newHost("m2")); !errors.Is(err, want) {
 				t.Errorf("join: %v", err)
 			}
 			wantHosts(t, d, "")
