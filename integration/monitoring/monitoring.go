@@ -27,7 +27,8 @@ func Read(t *testing.T, name string) []byte {
 	return text
 }
 
-// Program returns the path of Debian's prometheus or promtool. Without it the test is skipped, or fails in CI.
+// Program returns the path of Debian's prometheus or promtool. Without it the test is skipped, or fails in
+// CI.
 func Program(t *testing.T, name string) string {
 	t.Helper()
 	lab.SkipShort(t)
