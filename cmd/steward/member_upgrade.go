@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
+	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
 	upgradeact "etcd-steward/membership/upgrade/act"
 )
@@ -110,7 +111,7 @@ func planUpgrade(ctx context.Context, s *session) error {
 func localMember(v *probe.View) membership.ID {
 	here, agreed := host.Detect("/"), v.Agreed()
 	for _, m := range agreed.Members {
-		if upgradeact.EtcdOf(here, membership.ID(agreed.ClusterID), membership.ID(m.ID)) != nil {
+		if rolling.EtcdOf(here, membership.ID(agreed.ClusterID), membership.ID(m.ID)) != nil {
 			return membership.ID(m.ID)
 		}
 	}

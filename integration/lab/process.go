@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -65,6 +66,19 @@ func (p *Process) PID() int { return p.cmd.Process.Pid }
 // Done is closed when the child has ended.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
+// Ended reports whether the child has ended.
+func (p *Process) Ended() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// Printed returns the child's output on one line, since programs wrap their text.
+func (p *Process) Printed() string { return strings.Join(strings.Fields(p.Tail(1<<20)), " ") }
+
 // Err is how the child ended; only after Done.
 func (p *Process) Err() error { return p.err }
 
@@ -107,10 +121,8 @@ func (p *Process) Tail(n int64) string {
 
 // alive is an error once the child has ended: nothing to wait for then.
 func (p *Process) alive() error {
-	select {
-	case <-p.done:
+	if p.Ended() {
 		return fmt.Errorf("%s ended: %s\n%s", p.Name, p.cmd.ProcessState, p.Tail(2<<10))
-	default:
-		return nil
 	}
+	return nil
 }

@@ -1,11 +1,14 @@
 package machines
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync/atomic"
 
+	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
@@ -21,6 +24,29 @@ func (m *Machine) InstallSteward(t lab.T) {
 	t.Helper()
 	runMake(t, "install", "DESTDIR="+m.Root)
 	m.Script(t, "systemd-sysusers; systemd-tmpfiles --create steward.conf; systemctl daemon-reload")
+}
+
+// ConfigureSteward starts an S3 server, and makes it the store of all machines, where steward is installed.
+// more is appended to their configuration.
+func (n *Net) ConfigureSteward(t lab.T, more string) {
+	t.Helper()
+	s3 := lab.StartS3(t, lab.S3Options{Host: n.HostIP})
+	ca, readErr := os.ReadFile(s3.CA.File)
+	id, err := age.GenerateX25519Identity()
+	if err := errors.Join(readErr, err); err != nil {
+		t.Fatalf("configure steward: %v", err)
+	}
+	text := fmt.Sprintf(`store: %s
+s3: {endpoint: %q, ca_file: /etc/steward/s3-ca.pem}
+encryption: {recipients: [%s]}
+%s`, s3.URL(), s3.Endpoint, id.Recipient(), more)
+	for _, m := range n.Machines {
+		m.WriteFile(t, "/etc/steward/credentials/s3-access-key-id", s3.Access, 0o600, "")
+		m.WriteFile(t, "/etc/steward/credentials/s3-secret-access-key", s3.Secret, 0o600, "")
+		m.WriteFile(t, "/etc/steward/s3-ca.pem", string(ca), 0o644, "")
+		m.WriteFile(t, "/etc/steward/steward.yaml", text, 0o640, "")
+		m.Must(t, "chgrp", "steward", "/etc/steward/steward.yaml")
+	}
 }
 
 // runMake runs make with what steward needs built first. Only one of all test processes does so at a time.

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"filippo.io/age"
-
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/load"
 	"etcd-steward/integration/machines"
@@ -75,27 +73,11 @@ func newWay(t *testing.T, l layout) *way {
 }
 
 func (w *way) configureSteward() {
-	t := w.t
-	s3 := lab.StartS3(t, lab.S3Options{Host: w.net.HostIP})
-	id, err := age.GenerateX25519Identity()
-	must(t, err)
-	text := fmt.Sprintf(`store: %s
-s3: {endpoint: %q, ca_file: /etc/steward/s3-ca.pem}
-encryption: {recipients: [%s]}
-clusters:
-  - name: main
-    changes: {flush: 2s}
-`, s3.URL(), s3.Endpoint, id.Recipient())
+	text := "clusters:\n  - name: main\n    changes: {flush: 2s}\n"
 	if w.listed {
 		text += "    endpoints: ['" + strings.Join(w.cluster.Endpoints(), "', '") + "']\n"
 	}
-	for _, m := range w.net.Machines {
-		m.WriteFile(t, "/etc/steward/credentials/s3-access-key-id", s3.Access, 0o600, "")
-		m.WriteFile(t, "/etc/steward/credentials/s3-secret-access-key", s3.Secret, 0o600, "")
-		m.WriteFile(t, "/etc/steward/s3-ca.pem", readFile(t, s3.CA.File), 0o644, "")
-		m.WriteFile(t, "/etc/steward/steward.yaml", text, 0o640, "")
-		m.Must(t, "chgrp", "steward", "/etc/steward/steward.yaml")
-	}
+	w.net.ConfigureSteward(w.t, text)
 }
 
 // hostAddress returns a pattern for the address from which the test's clients come.
@@ -109,10 +91,7 @@ func (w *way) hostAddress() string {
 // documented returns a command, which must be in docs/TLS.md.
 func (w *way) documented(command string) string {
 	w.t.Helper()
-	if !strings.Contains(readFile(w.t, lab.Root(), "docs/TLS.md"), command) {
-		w.t.Errorf("docs/TLS.md lacks the command %s", command)
-	}
-	return command
+	return lab.Documented(w.t, "docs/TLS.md", command)
 }
 
 func (w *way) mustType(command string) {
@@ -153,28 +132,16 @@ func (r *run) typeOn(machine int, command string) *machines.Process {
 	return r.net.Machines[machine].Exec(r.t, "sh", "-c", "cd /root; exec "+command+" --yes")
 }
 
-// output returns what a command has printed, on one line.
-func output(p *machines.Process) string { return strings.Join(strings.Fields(p.Tail(1<<20)), " ") }
-
-func hasEnded(p *machines.Process) bool {
-	select {
-	case <-p.Done():
-		return true
-	default:
-		return false
-	}
-}
-
 // awaitText waits until a command has printed a pattern. None may end meanwhile.
 func (r *run) awaitText(pattern string) (found []string) {
 	r.t.Helper()
 	re := regexp.MustCompile(pattern)
 	lab.Eventually(r.t, patience, pattern, func() error {
 		for _, p := range r.commands {
-			if hasEnded(p) {
+			if p.Ended() {
 				r.t.Fatalf("%s ended before %q: %v\n%s", p.Name, pattern, p.Err(), p.Tail(4000))
 			}
-			if found = re.FindStringSubmatch(output(p)); found != nil {
+			if found = re.FindStringSubmatch(p.Printed()); found != nil {
 				return nil
 			}
 		}
@@ -187,14 +154,14 @@ func (r *run) awaitText(pattern string) (found []string) {
 func (r *run) awaitRefusal(pattern string) string {
 	r.t.Helper()
 	lab.Eventually(r.t, patience, "a refusal", func() error {
-		if r.refused = slices.IndexFunc(r.commands, hasEnded); r.refused < 0 {
+		if r.refused = slices.IndexFunc(r.commands, (*machines.Process).Ended); r.refused < 0 {
 			return errors.New("all commands run")
 		}
 		return nil
 	})
 	p := r.commands[r.refused]
 	re := regexp.MustCompile(pattern + `.*hint: .*?(steward tls rotate ca[\w -]*)`)
-	found := re.FindStringSubmatch(output(p))
+	found := re.FindStringSubmatch(p.Printed())
 	if found == nil || fmt.Sprint(p.Err()) != "exit status 4" {
 		r.t.Fatalf("%s did not refuse with %q: %v\n%s", p.Name, pattern, p.Err(), p.Tail(4000))
 	}
@@ -209,7 +176,7 @@ func (r *run) awaitEnd() {
 	t.Helper()
 	lab.Eventually(t, patience, "the end of the plan", func() (err error) {
 		for _, p := range r.commands {
-			if !hasEnded(p) {
+			if !p.Ended() {
 				err = fmt.Errorf("%s runs", p.Name)
 			} else if p.Err() != nil {
 				t.Fatalf("%s: %v\n%s", p.Name, p.Err(), p.Tail(4000))
@@ -219,7 +186,7 @@ func (r *run) awaitEnd() {
 	})
 	t.Logf("after %v:\n%s", time.Since(r.began), r.commands[0].Tail(250))
 	for _, p := range r.commands {
-		if strings.Contains(output(p), "restarting the kubelet") {
+		if strings.Contains(p.Printed(), "restarting the kubelet") {
 			t.Errorf("%s restarted a kubelet that works", p.Name)
 		}
 	}

@@ -4,14 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
-
-	"filippo.io/age"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/load"
@@ -37,32 +33,16 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func readFile(t *testing.T, path ...string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(path...))
-	must(t, err)
-	return string(text)
-}
-
 // newRig also puts programs such as /root/etcd-3.7 on the machines.
 func newRig(t *testing.T, o machines.EtcdOptions, programs ...string) *rig {
 	net := machines.Start(t, machines.Options{Count: 3})
-	s3 := lab.StartS3(t, lab.S3Options{Host: net.HostIP})
-	id, err := age.GenerateX25519Identity()
-	must(t, err)
 	for _, m := range net.Machines {
 		m.InstallSteward(t)
-		m.WriteFile(t, "/etc/steward/credentials/s3-access-key-id", s3.Access, 0o600, "")
-		m.WriteFile(t, "/etc/steward/credentials/s3-secret-access-key", s3.Secret, 0o600, "")
-		m.WriteFile(t, "/etc/steward/s3-ca.pem", readFile(t, s3.CA.File), 0o644, "")
-		m.WriteFile(t, "/etc/steward/steward.yaml", fmt.Sprintf(`store: %s
-s3: {endpoint: %q, ca_file: /etc/steward/s3-ca.pem}
-encryption: {recipients: [%s]}
-`, s3.URL(), s3.Endpoint, id.Recipient()), 0o640, "")
 		for _, version := range programs {
 			m.Install(t, lab.Tool(t, "etcd-"+version), "/root/etcd-"+version)
 		}
 	}
+	net.ConfigureSteward(t, "")
 	// With the default, an overloaded host causes elections, which fail writes.
 	o.Settings["election-timeout"] = "5000"
 	r := &rig{Cluster: machines.Etcd(t, net, o), t: t}
@@ -74,10 +54,7 @@ encryption: {recipients: [%s]}
 // documented returns a command, which must be in docs/UPGRADES.md.
 func (r *rig) documented(command string) string {
 	r.t.Helper()
-	if !strings.Contains(readFile(r.t, lab.Root(), "docs/UPGRADES.md"), command) {
-		r.t.Errorf("docs/UPGRADES.md lacks %s", command)
-	}
-	return command
+	return lab.Documented(r.t, "docs/UPGRADES.md", command)
 }
 
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
@@ -140,26 +117,17 @@ func (h *hop) start(flags string, places ...int) {
 	}
 }
 
-func hasEnded(p *machines.Process) bool {
-	select {
-	case <-p.Done():
-		return true
-	default:
-		return false
-	}
-}
-
 // awaitText waits until a command has printed a pattern. No other may fail meanwhile.
 func (h *hop) awaitText(place int, pattern string) {
 	h.t.Helper()
 	lab.Eventually(h.t, patience, pattern, func() error {
 		var ended *machines.Process
 		for _, p := range h.commands {
-			if hasEnded(p) && (p == h.commands[place] || p.Err() != nil) {
+			if p.Ended() && (p == h.commands[place] || p.Err() != nil) {
 				ended = p
 			}
 		}
-		if regexp.MustCompile(pattern).MatchString(oneLine(h.commands[place].Tail(1 << 20))) {
+		if regexp.MustCompile(pattern).MatchString(h.commands[place].Printed()) {
 			return nil
 		}
 		if ended != nil {
@@ -178,7 +146,7 @@ func (h *hop) awaitExit(code int, places ...int) {
 	}
 	lab.Eventually(h.t, patience, "the end of the commands", func() (err error) {
 		for _, i := range places {
-			if p := h.commands[i]; !hasEnded(p) {
+			if p := h.commands[i]; !p.Ended() {
 				err = fmt.Errorf("%s runs:\n%s", p.Name, p.Tail(1000))
 			} else if fmt.Sprint(p.Err()) != want {
 				h.t.Fatalf("%s: %v, want %s\n%s", p.Name, p.Err(), want, p.Tail(4000))

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/rolling"
 )
 
 const (
@@ -92,7 +93,7 @@ func (c *canary) write(ctx context.Context, a probe.Access) error {
 		conf.TLS = a.TLS
 	}
 	if a.Username != "" {
-		conf.DialTimeout = sayEvery
+		conf.DialTimeout = rolling.SayEvery
 	}
 	client, err := clientv3.New(conf)
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/rolling"
 )
 
 // A machine is this one at one moment.
@@ -40,7 +41,7 @@ func (s *Site) detect(b *rollout.Basis, party string) (*machine, error) {
 		Machine: control.Machine, control: &control, basis: b, changes: slices.Contains(b.Machines(), party),
 	}
 	if member, ok := b.MemberOf(party); ok {
-		if m.member, m.etcd = member, etcdOf(m.Machine, b.ClusterID, member.ID); m.etcd == nil {
+		if m.member, m.etcd = member, rolling.EtcdOf(m.Machine, b.ClusterID, member.ID); m.etcd == nil {
 			return nil, fail.Refused(fmt.Errorf("no etcd on this machine has the data of %s", member.Spec),
 				"run this as root on that member's machine; steward config show lists what runs here")
 		}

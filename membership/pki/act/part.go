@@ -3,7 +3,6 @@ package act
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/membership/quiet"
+	"etcd-steward/membership/rolling"
 )
 
 // A Part is one party of a plan on this machine, with the background work that lasts as long as the command.
@@ -183,37 +183,10 @@ func (p *Part) saveRecord() error {
 	return p.record.save(p.recordPath())
 }
 
-// sayEvery is how often a step repeats why it waits.
-const sayEvery = 15 * time.Second
+func (j *job) waiter() rolling.Party {
+	return rolling.Party{Runner: j.runner, Plan: j.plan, Poll: j.pace.Poll, Say: j.Say, Undoing: j.undoing}
+}
 
-// await calls try until it returns nil or a refusal. With a limit of 0, it waits as long as the plan is open,
-// or being rolled back.
 func (j *job) await(ctx context.Context, what string, limit time.Duration, try func() error) error {
-	begun := time.Now()
-	next := begun.Add(2 * time.Second)
-	for {
-		err := try()
-		switch {
-		case err == nil, fail.ExitCode(err) == fail.Unsafe, errors.Is(err, errDied):
-			return err
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case limit > 0 && time.Since(begun) > limit:
-			return fmt.Errorf("%s: gave up after %v: %w", what, limit, err)
-		case time.Now().After(next):
-			j.Say("%s: %v", what, err)
-			next = time.Now().Add(sayEvery)
-		}
-		pause := j.pace.Poll
-		if limit == 0 && time.Since(begun) > 2*time.Second {
-			pause *= 5
-			st, err := j.runner.State(ctx, j.plan)
-			if err == nil && (st.Phase.Finished() || st.Phase == plan.RollingBack && !j.undoing) {
-				return errPhase
-			}
-		}
-		if err := probe.Pause(ctx, pause); err != nil {
-			return err
-		}
-	}
+	return j.waiter().Await(ctx, what, limit, try)
 }

@@ -11,7 +11,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
 	"etcd-steward/internal/host"
@@ -21,6 +20,7 @@ import (
 	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/membership/quiet"
 	"etcd-steward/membership/quorum"
+	"etcd-steward/membership/rolling"
 )
 
 // A state is a configuration with which the member is restarted.
@@ -53,7 +53,7 @@ func (j *job) change(ctx context.Context, before, after state) error {
 		return err
 	}
 	err := j.restart(ctx, after)
-	if err == nil || ctx.Err() != nil || before.write == nil || errors.Is(err, errPhase) {
+	if err == nil || ctx.Err() != nil || before.write == nil || errors.Is(err, rolling.ErrPhase) {
 		return err
 	}
 	j.Say("%v", err)
@@ -101,47 +101,26 @@ func warnOfAbruptStops(ctx context.Context, j *job) {
 	}
 }
 
-// brokenAfter is how long a member must not serve before its restart cannot make things worse.
-const brokenAfter = 20 * time.Second
-
 // awaitTurn waits until the cluster can do without this member, and moves the leadership away from it.
 func (j *job) awaitTurn(ctx context.Context) error {
-	own := j.here.member
-	served := time.Now()
-	return j.await(ctx, "waiting to restart "+own.Name, 0, func() error {
-		if pid, err := j.here.control.Running(ctx, j.here.etcd); err != nil || pid == 0 {
-			return err // a member that is down loses nothing
-		}
-		c, err := j.survey(ctx)
-		if c != nil && (err != nil || slices.ContainsFunc(c.Members,
-			func(m membership.Member) bool { return m.ID == own.ID && m.Answer != nil && m.Answer.Quorum })) {
-			served = time.Now()
-		}
-		if time.Since(served) > brokenAfter && slices.Contains(j.record.Restarted, j.Step.Action) {
-			return nil // this step may have broken it, and the quorum may depend on it
-		}
-		alone := len(j.basis.Members) == 1 || c != nil && len(c.Members) == 1
-		if err != nil && (!alone || fail.ExitCode(err) == fail.Unsafe) {
-			return err
-		}
-		if alone {
-			j.Say("writes stall until the only member has restarted")
-			return nil
-		}
-		if err := j.checkOthers(c); err != nil || c.Leader != own.ID {
-			return err
-		}
-		to := j.successor(c)
-		j.Say("moving the leadership to %s", to.Name)
-		move := j.quiet.MoveLeaderWithAll
-		if j.undoing { // a rollback can leave machines out
-			move = j.quiet.MoveLeader
-		}
-		if err := move(ctx, uint64(to.ID)); err != nil {
-			return refusePermission(err)
-		}
-		return errors.New("the leadership is moving")
+	return j.waiter().AwaitTurn(ctx, rolling.Turn{
+		Member: j.here.member.Spec, Etcd: j.here.etcd, Control: j.here.control, Quiet: j.quiet,
+		Touched: slices.Contains(j.record.Restarted, j.Step.Action), Survey: j.survey, Judge: j.judgeTurn,
 	})
+}
+
+func (j *job) judgeTurn(c *membership.Cluster, err error) (to membership.Member, _ error) {
+	if len(j.basis.Members) == 1 || c != nil && len(c.Members) == 1 {
+		j.Say("writes stall until the only member has restarted")
+		return to, nil
+	}
+	if err == nil {
+		err = j.checkOthers(c)
+	}
+	if err != nil || c.Leader != j.here.member.ID {
+		return to, err
+	}
+	return j.successor(c), nil
 }
 
 // checkOthers returns an error unless all other members are up. A rollback needs only a quorum of them.
@@ -214,17 +193,8 @@ func (j *job) register(ctx context.Context, urls []string) error {
 		ID:       uint64(own.ID),
 		PeerURLs: urls,
 	})
-	return refusePermission(err)
+	return rolling.RefusePermission(err)
 }
-
-func refusePermission(err error) error {
-	if err == nil || !endpoint.NeedsUser(err) {
-		return err
-	}
-	return fail.Refused(err, "pass a user with the role root: --user root --password-file FILE")
-}
-
-var errDied = errors.New("etcd exited after its start")
 
 // awaitServing is the gate after a restart: a new connection and a linearizable read, and the same again
 // after Pace.Settle from the same process.
@@ -241,7 +211,7 @@ func (j *job) awaitServing(ctx context.Context, to state, begun time.Time) error
 		if pid, err := j.here.control.Running(ctx, j.here.etcd); err != nil {
 			return err
 		} else if pid == 0 || pid != first {
-			return errDied
+			return rolling.ErrDied
 		}
 		if err := j.register(ctx, to.peerURLs); err != nil {
 			return err
@@ -267,15 +237,7 @@ func readFrom(ctx context.Context, a probe.Access, id membership.ID) error {
 	if err != nil {
 		return err
 	}
-	switch answer := v.Answers[0]; {
-	case answer.Err != nil:
-		return fmt.Errorf("%s: %w", answer.Endpoint, answer.Err)
-	case answer.MemberID != uint64(id):
-		return fmt.Errorf("%s is member %x, not %s", answer.Endpoint, answer.MemberID, id)
-	case !answer.Quorum:
-		return fmt.Errorf("%s does not answer linearizable reads", answer.Endpoint)
-	}
-	return nil
+	return rolling.CheckServing(v.Answers[0], id)
 }
 
 // clockTicks allows for the resolution of a process's start time.

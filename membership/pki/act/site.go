@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -24,6 +23,7 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/rolling"
 )
 
 // A Site is a machine that takes part in a plan.
@@ -56,7 +56,7 @@ var normalPace = Pace{Poll: 200 * time.Millisecond, Settle: 3 * time.Second, Sta
 // host name if that is among apiServers, else the operator's.
 func Party(m *host.Machine, cluster membership.ID, members []rollout.Member, apiServers []string) string {
 	for _, member := range members {
-		if etcdOf(m, cluster, member.ID) != nil {
+		if rolling.EtcdOf(m, cluster, member.ID) != nil {
 			return member.Party()
 		}
 	}
@@ -64,16 +64,6 @@ func Party(m *host.Machine, cluster membership.ID, members []rollout.Member, api
 		return name
 	}
 	return membership.Operator
-}
-
-func etcdOf(m *host.Machine, cluster, member membership.ID) *host.Workload {
-	want := host.Identity{Cluster: uint64(cluster), Member: uint64(member)}
-	for i := range m.Etcds {
-		if id, err := m.Whose(&m.Etcds[i]); err == nil && id == want {
-			return &m.Etcds[i]
-		}
-	}
-	return nil
 }
 
 // Survey returns the view for a new plan. With unverified, it accepts any server certificate.
@@ -106,7 +96,7 @@ func (s *Site) Survey(ctx context.Context, unverified bool, o probe.Options) (*p
 func (s *Site) Enabled(ctx context.Context, c *membership.Cluster) (enabled bool) {
 	for _, m := range c.Members {
 		urls := slices.Concat(m.PeerURLs, m.ClientURLs)
-		if e := etcdOf(s.Control.Machine, c.ID, m.ID); e != nil {
+		if e := rolling.EtcdOf(s.Control.Machine, c.ID, m.ID); e != nil {
 			urls = slices.Concat(urls, e.URLs("listen-client-urls"), e.URLs("listen-peer-urls"))
 			enabled = e.Value("trusted-ca-file") != "" && e.Value("peer-trusted-ca-file") != ""
 		}
@@ -137,49 +127,7 @@ func (s *Site) Check(p *plan.Plan, party string) error {
 	return err
 }
 
-// errPhase interrupts a step that waits while its plan is no longer open.
-var errPhase = errors.New("the plan is no longer open")
-
-// Run executes the party, and returns when the plan is done on all machines. While a step of another party
-// has failed, it waits. If the plan is rolled back meanwhile, it undoes the party's steps and returns an
-// error.
+// Run executes the party as [rolling.Party.Run] does.
 func (p *Part) Run(ctx context.Context) error {
-	runErr := p.runner.Run(ctx, p.plan, p.party)
-	if runErr == nil {
-		runErr = p.awaitOthers(ctx)
-	}
-	st, err := p.runner.State(ctx, p.plan)
-	switch {
-	case err == nil && st.Phase == plan.RollingBack:
-		p.site.Say("the plan is being rolled back: undoing the steps of %s", p.party)
-		if _, err := p.runner.Rollback(ctx, p.plan, p.party); err != nil {
-			return err
-		}
-		return fail.New(fail.Failed, fmt.Errorf("plan %s was rolled back", p.plan.ID),
-			"steward plan status "+p.plan.ID)
-	case runErr != nil || err != nil || st.Phase == plan.Done:
-		return cmp.Or(runErr, err)
-	}
-	return fail.Refused(fmt.Errorf("plan %s is %s", p.plan.ID, st.Phase), "steward plan list")
-}
-
-// awaitOthers waits until the plan is no longer open.
-func (p *Part) awaitOthers(ctx context.Context) error {
-	for said := ""; ; {
-		st, err := p.runner.State(ctx, p.plan)
-		if err != nil || st.Phase != plan.Open {
-			return err
-		}
-		text := "waiting for the other machines to finish"
-		if failed := p.plan.Status(st).Failed(); len(failed) > 0 {
-			text = fmt.Sprintf("waiting for %s to resume after: %s", failed[0].Party, failed[0].Error)
-		}
-		if text != said {
-			p.site.Say("%s", text)
-			said = text
-		}
-		if err := probe.Pause(ctx, 3*p.pace.Poll); err != nil {
-			return err
-		}
-	}
+	return rolling.Party{Runner: p.runner, Plan: p.plan, Poll: p.pace.Poll, Say: p.site.Say}.Run(ctx, p.party)
 }

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
+	"etcd-steward/membership/rolling"
 )
 
 const probeTimeout = 5 * time.Second
@@ -31,7 +32,7 @@ func checkAccess(ctx context.Context, j *job, r *record) error {
 	}
 	for _, m := range j.basis.Members {
 		if err := j.await(ctx, "writing to "+m.Name, j.pace.Start, func() error {
-			return refusePermission(writeThrough(ctx, a, m, j.key("probe")))
+			return rolling.RefusePermission(writeThrough(ctx, a, m, j.key("probe")))
 		}); err != nil {
 			return err
 		}

@@ -11,10 +11,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
+	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
 )
 
@@ -31,13 +31,6 @@ func (j *job) survey(ctx context.Context, o probe.Options) (*membership.Cluster,
 	return c, j.basis.Outdated(c, j.undoing)
 }
 
-func refusePermission(err error) error {
-	if err == nil || !endpoint.NeedsUser(err) {
-		return err
-	}
-	return fail.Refused(err, "pass a user with the role root: --user root --password-file FILE")
-}
-
 // requestLimit outlasts etcd's own timeout for a request.
 const requestLimit = 15 * time.Second
 
@@ -49,7 +42,7 @@ func (j *job) maintain(ctx context.Context, m upgrade.Member, f func(pb.Maintena
 	}
 	defer func() { _ = conn.Close() }()
 	conn.Limit = max(conn.Limit, requestLimit)
-	return refusePermission(f(pb.NewMaintenanceClient(conn)))
+	return rolling.RefusePermission(f(pb.NewMaintenanceClient(conn)))
 }
 
 func (j *job) requestDowngrade(ctx context.Context, m upgrade.Member, a pb.DowngradeRequest_DowngradeAction,

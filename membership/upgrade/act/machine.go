@@ -18,6 +18,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/quiet"
+	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
 )
 
@@ -50,7 +51,7 @@ func (p *Part) detect() (*machine, error) {
 	if err := m.Refuse(host.Other); err != nil {
 		return nil, err
 	}
-	e := EtcdOf(m, p.basis.ClusterID, p.own.ID)
+	e := rolling.EtcdOf(m, p.basis.ClusterID, p.own.ID)
 	if e == nil {
 		return nil, fail.Refused(fmt.Errorf("this machine does not have the data of %s", p.own.Short()),
 			"steward config show")

@@ -25,8 +25,8 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
-	"etcd-steward/membership"
 	"etcd-steward/membership/quiet"
+	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
 )
 
@@ -44,17 +44,6 @@ type Site struct {
 	Say    func(format string, a ...any)
 	// Output receives what the source's command prints.
 	Output io.Writer
-}
-
-// EtcdOf returns the etcd of a machine that is a member, as its WAL says; nil if there is none.
-func EtcdOf(m *host.Machine, cluster, member membership.ID) *host.Workload {
-	want := host.Identity{Cluster: uint64(cluster), Member: uint64(member)}
-	for i := range m.Etcds {
-		if id, err := m.Whose(&m.Etcds[i]); err == nil && id == want {
-			return &m.Etcds[i]
-		}
-	}
-	return nil
 }
 
 // A record is what a party remembers beside its journal, where only root can write.
@@ -90,7 +79,7 @@ func (s *Site) Join(r *plan.Runner, pl *plan.Plan, party string) (*Part, error) 
 	for _, member := range b.Members {
 		p.access.Endpoints = append(p.access.Endpoints, member.Endpoint)
 		if etcd == nil && (party == "" || party == member.Party()) {
-			p.own, etcd = member, EtcdOf(m, b.ClusterID, member.ID)
+			p.own, etcd = member, rolling.EtcdOf(m, b.ClusterID, member.ID)
 		}
 	}
 	if etcd == nil {
@@ -188,72 +177,21 @@ func (p *Part) action(f step, undoing bool) func(context.Context, *plan.Task) er
 	}
 }
 
-// Run executes the party, and returns when the plan is done on all machines. While a step of another party
-// has failed, it waits. If the plan is rolled back meanwhile, it undoes the party's steps and returns an
-// error.
+// Run executes the party as [rolling.Party.Run] does.
 func (p *Part) Run(ctx context.Context) error {
-	runErr := p.runner.Run(ctx, p.plan, p.Party())
-	st, err := p.runner.State(ctx, p.plan)
-	for runErr == nil && err == nil && st.Phase == plan.Open {
-		if err = probe.Pause(ctx, 3*poll); err == nil {
-			st, err = p.runner.State(ctx, p.plan)
-		}
-	}
-	switch {
-	case err == nil && st.Phase == plan.RollingBack:
-		p.site.Say("the plan is being rolled back: undoing the steps of %s", p.Party())
-		if _, err := p.runner.Rollback(ctx, p.plan, p.Party()); err != nil {
-			return err
-		}
-		return fail.New(fail.Failed, fmt.Errorf("plan %s was rolled back", p.plan.ID),
-			"steward plan status "+p.plan.ID)
-	case runErr != nil || err != nil || st.Phase == plan.Done:
-		return cmp.Or(runErr, err)
-	}
-	return fail.Refused(fmt.Errorf("plan %s is %s", p.plan.ID, st.Phase), "steward plan list")
+	return rolling.Party{Runner: p.runner, Plan: p.plan, Poll: poll, Say: p.site.Say}.Run(ctx, p.Party())
 }
 
 const (
-	poll     = 200 * time.Millisecond
-	sayEvery = 15 * time.Second
+	poll = 200 * time.Millisecond
 	// patience bounds the waits for what etcd does by itself.
 	patience = 2 * time.Minute
-	// whileOpen is the limit of a wait for people or for other members.
-	whileOpen = 0
 )
 
-var (
-	errPhase = errors.New("the plan is no longer open")
-	errDied  = errors.New("etcd exited after its start")
-)
+func (j *job) waiter() rolling.Party {
+	return rolling.Party{Runner: j.runner, Plan: j.plan, Poll: poll, Say: j.Say, Undoing: j.undoing}
+}
 
-// await calls try until it returns nil, a refusal or errDied.
 func (j *job) await(ctx context.Context, what string, limit time.Duration, try func() error) error {
-	begun := time.Now()
-	next := begun.Add(2 * time.Second)
-	for {
-		err := try()
-		switch {
-		case err == nil, fail.ExitCode(err) == fail.Unsafe, errors.Is(err, errDied):
-			return err
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case limit != whileOpen && time.Since(begun) > limit:
-			return fmt.Errorf("%s: gave up after %v: %w", what, limit, err)
-		case time.Now().After(next):
-			j.Say("%s: %v", what, err)
-			next = time.Now().Add(sayEvery)
-		}
-		pause := poll
-		if limit == whileOpen && time.Since(begun) > 2*time.Second {
-			pause *= 5
-			st, err := j.runner.State(ctx, j.plan)
-			if err == nil && (st.Phase.Finished() || st.Phase == plan.RollingBack && !j.undoing) {
-				return errPhase
-			}
-		}
-		if err := probe.Pause(ctx, pause); err != nil {
-			return err
-		}
-	}
+	return j.waiter().Await(ctx, what, limit, try)
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership/rolling"
 )
 
 // A round of empty requests is small beside etcd's limit of 5,000 entries that wait to be applied.
@@ -28,7 +29,7 @@ func (j *job) advanceLog(ctx context.Context) error {
 		return err
 	}
 	var mark uint64
-	return j.await(ctx, "waiting for a raft snapshot", whileOpen, func() error {
+	return j.await(ctx, "waiting for a raft snapshot", rolling.WhileOpen, func() error {
 		conn, err := probe.DialURL(ctx, j.access, j.own.Endpoint, uint64(j.own.ID))
 		if err != nil {
 			return err
@@ -43,12 +44,12 @@ func (j *job) advanceLog(ctx context.Context) error {
 			mark = st.GetRaftIndex()
 		}
 		var newest uint64
-		for begun := time.Now(); time.Since(begun) < sayEvery; {
+		for begun := time.Now(); time.Since(begun) < rolling.SayEvery; {
 			if newest, err = newestSnapshot(j.host.Path(dir)); err != nil || newest >= mark {
 				return err
 			}
 			if err := sendEmptyRequests(ctx, pb.NewKVClient(conn)); err != nil {
-				return refusePermission(err)
+				return rolling.RefusePermission(err)
 			}
 		}
 		return fmt.Errorf("over %d entries since the last one; snapshot-count sets the interval",

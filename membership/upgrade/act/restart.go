@@ -14,6 +14,8 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
 )
 
@@ -36,7 +38,7 @@ func (j *job) restartNew(ctx context.Context) error {
 		return err
 	}
 	err := j.switchTo(ctx, to, source.Image != "", func() error { return j.writeNew(ctx) })
-	if err == nil || ctx.Err() != nil || errors.Is(err, errPhase) || source.byHand() || j.isRaised(ctx) {
+	if err == nil || ctx.Err() != nil || errors.Is(err, rolling.ErrPhase) || source.byHand() || j.isRaised(ctx) {
 		return err
 	}
 	j.Say("%v", err)
@@ -189,7 +191,7 @@ func (j *job) putInPlace(ctx context.Context, v upgrade.Version) error {
 		return err
 	}
 	j.Say("your turn: put etcd %s in place now (%s)", v, j.place())
-	return j.await(ctx, "waiting for you", whileOpen, func() error { return j.checkInstalled(ctx, v) })
+	return j.await(ctx, "waiting for you", rolling.WhileOpen, func() error { return j.checkInstalled(ctx, v) })
 }
 
 func (j *job) runCommand(ctx context.Context, v upgrade.Version) error {
@@ -198,51 +200,29 @@ func (j *job) runCommand(ctx context.Context, v upgrade.Version) error {
 	cmd.Env = append(os.Environ(), VersionVariable+"="+v.String(), "STEWARD_PLAN_CODE=")
 	cmd.Stdout, cmd.Stderr = j.site.Output, j.site.Output
 	// A package manager that is killed leaves its work half done.
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(unix.SIGTERM) }, sayEvery
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(unix.SIGTERM) }, rolling.SayEvery
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("the command that installs etcd %s failed: %w", v, err)
 	}
 	return nil
 }
 
-// brokenAfter is how long a member must not serve before its restart cannot make things worse.
-const brokenAfter = 20 * time.Second
-
 // awaitTurn waits until the cluster can do without this member, and moves the leadership away from it.
 func (j *job) awaitTurn(ctx context.Context) error {
-	served := time.Now()
-	return j.await(ctx, "waiting to restart "+j.own.Short(), whileOpen, func() error {
-		if pid, err := j.control.Running(ctx, j.etcd); err != nil || pid == 0 {
-			return err // a member that is down loses nothing
-		}
-		c, err := j.survey(ctx, probe.Options{})
-		if c != nil {
-			if own, _ := c.Member(j.own.ID); err != nil || own.Answer != nil && own.Answer.Quorum {
-				served = time.Now()
+	return j.waiter().AwaitTurn(ctx, rolling.Turn{
+		Member: j.own.Spec, Etcd: j.etcd, Control: j.control, Quiet: j.quiet, Touched: j.record.Changed,
+		Survey: func(ctx context.Context) (*membership.Cluster, error) {
+			return j.survey(ctx, probe.Options{})
+		},
+		Judge: func(c *membership.Cluster, err error) (to membership.Member, _ error) {
+			if err == nil {
+				err = upgrade.CheckTurn(c, j.own.ID, j.undoing)
 			}
-		}
-		if time.Since(served) > brokenAfter && j.record.Changed {
-			return nil // this plan may have broken it, and the quorum may depend on it
-		}
-		if err != nil {
-			return err
-		}
-		if err := upgrade.CheckTurn(c, j.own.ID, j.undoing); err != nil {
-			return err
-		}
-		to, ok := j.basis.Successor(c, j.undoing)
-		if c.Leader != j.own.ID || !ok {
-			return nil
-		}
-		j.Say("moving the leadership to %s", to.Short())
-		move := j.quiet.MoveLeaderWithAll
-		if j.undoing { // a rollback can leave machines out
-			move = j.quiet.MoveLeader
-		}
-		if err := move(ctx, uint64(to.ID)); err != nil {
-			return refusePermission(err)
-		}
-		return errors.New("the leadership is moving")
+			if err == nil && c.Leader == j.own.ID {
+				to, _ = j.basis.Successor(c, j.undoing)
+			}
+			return to, err
+		},
 	})
 }
 
@@ -259,12 +239,12 @@ func (j *job) awaitServing(ctx context.Context, v upgrade.Version) error {
 			return err
 		}
 		if seen != 0 && pid != seen {
-			return errDied
+			return rolling.ErrDied
 		}
 		// The kubelet may not have stopped the previous process yet.
 		if err = j.serves(ctx, v); err == nil || j.etcd.Kind == host.Unit {
 			if seen = pid; pid == 0 && err != nil {
-				return errDied
+				return rolling.ErrDied
 			}
 		}
 		return err
@@ -287,15 +267,9 @@ func (j *job) serves(ctx context.Context, want upgrade.Version) error {
 	if err != nil {
 		return err
 	}
-	switch answer := v.Answers[0]; {
-	case answer.Err != nil:
-		return fmt.Errorf("%s: %w", answer.Endpoint, answer.Err)
-	case answer.MemberID != uint64(j.own.ID):
-		return fmt.Errorf("%s is member %x, not %s", answer.Endpoint, answer.MemberID, j.own.ID)
-	case !want.Matches(answer.Version):
+	answer := v.Answers[0]
+	if answer.MemberID == uint64(j.own.ID) && !want.Matches(answer.Version) {
 		return fmt.Errorf("%s runs etcd %.40q", answer.Endpoint, answer.Version)
-	case !answer.Quorum:
-		return fmt.Errorf("%s does not answer linearizable reads", answer.Endpoint)
 	}
-	return nil
+	return rolling.CheckServing(answer, j.own.ID)
 }
