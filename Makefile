@@ -109,7 +109,7 @@ soak: setup tools build bin/tools/seaweedfs bin/tools/previous ## SeaweedFS as a
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestSetupKilled$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(Rebuilt|PodsInContainers)$$' ./integration/release
-	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestWay' ./integration/upgradeway
+	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestWay' ./integration/upgradeway ./membership/upgrade/act
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(Way.+|Relaunch)$$' ./integration/tlsway ./internal/host/setup
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h -v -run '^TestMeasure$$' ./membership/quiet
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestIssue(InGuest|ForPods)$$' ./cmd/steward

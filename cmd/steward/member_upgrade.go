@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,10 +13,8 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership"
-	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
 	upgradeact "etcd-steward/membership/upgrade/act"
 )
@@ -74,8 +73,8 @@ func planUpgrade(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	p, err := upgrade.New(m.origin,
-		upgrade.Options{To: to, Local: localMember(m.origin.View), NoHold: s.Bool("no-hold")})
+	local := upgradeact.LocalMember(host.Detect("/"), m.origin.View)
+	p, err := upgrade.New(m.origin, upgrade.Options{To: to, Local: local, NoHold: s.Bool("no-hold")})
 	if errors.Is(err, upgrade.ErrReached) {
 		return s.answer(map[string]bool{"reached": true},
 			func(page *term.Page) { page.Line("all members run etcd %s already", to) })
@@ -105,17 +104,6 @@ func planUpgrade(ctx context.Context, s *session) error {
 		return err
 	}
 	return s.answer(p, func(page *term.Page) { page.Line("plan %s is open", p.ID) })
-}
-
-// localMember returns the member that runs on this machine; 0 if there is none.
-func localMember(v *probe.View) membership.ID {
-	here, agreed := host.Detect("/"), v.Agreed()
-	for _, m := range agreed.Members {
-		if rolling.EtcdOf(here, membership.ID(agreed.ClusterID), membership.ID(m.ID)) != nil {
-			return membership.ID(m.ID)
-		}
-	}
-	return 0
 }
 
 func joinUpgrade(ctx context.Context, s *session) error {
@@ -158,6 +146,8 @@ func upgradeSource(c *call) (s upgradeact.Source, err error) {
 		return s, c.usage("--image %q: want the name of an image", s.Image)
 	case c.String("etcd-binary") != "":
 		s.Binary, err = filepath.Abs(c.String("etcd-binary"))
+	case s.Command != "":
+		s.Dir, err = os.Getwd()
 	}
 	return s, err
 }
@@ -167,7 +157,9 @@ func (j *joined) joinUpgradeParty(party string) (*upgradeact.Part, error) {
 	if err := inferEtcdOf(j.session, j.plan); err != nil {
 		return nil, err
 	}
-	site := &upgradeact.Site{Backup: j.backupNow, Say: j.note, Output: j.stderr}
+	site := &upgradeact.Site{
+		Control: setup.NewControl(host.Detect("/")), Backup: j.backupNow, Say: j.note, Output: j.stderr,
+	}
 	var err error
 	if site.Source, err = upgradeSource(j.call); err != nil {
 		return nil, err
@@ -205,7 +197,8 @@ func (j *joined) runUpgrade(ctx context.Context, party string) error {
 	}
 	if err := part.Run(ctx); err != nil {
 		if ctx.Err() != nil {
-			j.note("the plan stays open: repeat this command, or run: steward plan rollback %s", j.plan.ID)
+			j.note("the plan stays open: repeat this command; before the last restart, you can also run: "+
+				"steward plan rollback %s", j.plan.ID)
 		}
 		return err
 	}

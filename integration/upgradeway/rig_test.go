@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/load"
 	"etcd-steward/integration/machines"
@@ -19,7 +21,7 @@ import (
 // patience bounds each wait for a plan.
 const patience = 10 * time.Minute
 
-// A rig is three masters with a store, and a client that writes.
+// A rig is masters with a store, and a client that writes.
 type rig struct {
 	*machines.Cluster
 	t      *testing.T
@@ -35,7 +37,18 @@ func must(t *testing.T, err error) {
 
 // newRig also puts programs such as /root/etcd-3.7 on the machines.
 func newRig(t *testing.T, o machines.EtcdOptions, programs ...string) *rig {
-	net := machines.Start(t, machines.Options{Count: 3})
+	r := newMasters(t, 3, o, programs...)
+	r.startWriter(r.ClientConfig(t))
+	return r
+}
+
+func (r *rig) startWriter(conf clientv3.Config) {
+	r.writer = load.Start(r.t, conf, load.Options{Rate: 20})
+	r.writer.Await(r.t, 10)
+}
+
+func newMasters(t *testing.T, count int, o machines.EtcdOptions, programs ...string) *rig {
+	net := machines.Start(t, machines.Options{Count: count})
 	for _, m := range net.Machines {
 		m.InstallSteward(t)
 		for _, version := range programs {
@@ -45,10 +58,7 @@ func newRig(t *testing.T, o machines.EtcdOptions, programs ...string) *rig {
 	net.ConfigureSteward(t, "")
 	// With the default, an overloaded host causes elections, which fail writes.
 	o.Settings["election-timeout"] = "5000"
-	r := &rig{Cluster: machines.Etcd(t, net, o), t: t}
-	r.writer = load.Start(t, r.ClientConfig(t), load.Options{Rate: 20})
-	r.writer.Await(t, 10)
-	return r
+	return &rig{Cluster: machines.Etcd(t, net, o), t: t}
 }
 
 // documented returns a command, which must be in docs/UPGRADES.md.
@@ -123,7 +133,7 @@ func (h *hop) awaitText(place int, pattern string) {
 	lab.Eventually(h.t, patience, pattern, func() error {
 		var ended *machines.Process
 		for _, p := range h.commands {
-			if p.Ended() && (p == h.commands[place] || p.Err() != nil) {
+			if p != nil && p.Ended() && (p == h.commands[place] || p.Err() != nil) {
 				ended = p
 			}
 		}

@@ -3,9 +3,11 @@
 package upgradeway
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
@@ -165,4 +167,42 @@ func TestWayOfPods(t *testing.T) {
 	h.finish("3.7")
 	r.checkConfig("--feature-gates=InitialCorruptCheck=true", "--experimental-")
 	r.checkWrites()
+}
+
+// A downgrade has the most requests that need the role root.
+func TestWayOfTwoWithAUser(t *testing.T) {
+	soakOnly(t)
+	r := newMasters(t, 2, machines.EtcdOptions{PlainHTTP: true, Settings: oldFlags()}, "3.5")
+	client, conf := r.Client(t), r.ClientConfig(t)
+	_, added := client.UserAdd(t.Context(), "root", "secret")
+	_, granted := client.UserGrantRole(t.Context(), "root", "root")
+	_, enabled := client.AuthEnable(t.Context())
+	must(t, errors.Join(added, granted, enabled))
+	for _, m := range r.Members {
+		m.WriteFile(t, "/root/password", "secret\n", 0o600, "")
+	}
+	conf.Username, conf.Password = "root", "secret"
+	r.startWriter(conf)
+
+	user := " " + r.documented("--user root --password-file ") + "/root/password"
+	h := r.plan("3.5" + user)
+	r.refused(h.order[0], h.runCommand("--etcd-binary /root/etcd-3.5"), 4, "hint: .*--user root")
+	h.start("--etcd-binary /root/etcd-3.5"+user, 0, 1)
+	h.awaitExit(0, 0, 1)
+	t.Log(h.commands[1].Tail(6000))
+
+	r.writer.Await(t, 10)
+	report := r.writer.Stop()
+	client, err := clientv3.New(conf)
+	must(t, err)
+	defer func() { _ = client.Close() }()
+	if t.Logf("writes: %v", report); len(report.Lost(t, client)) > 0 {
+		t.Error("acknowledged writes were lost")
+	}
+	for _, m := range r.Members {
+		st, err := client.Status(t.Context(), m.Endpoint)
+		if err != nil || !strings.HasPrefix(st.Version, "3.5.") {
+			t.Errorf("%s: %v, %v", m.Name, st, err)
+		}
+	}
 }

@@ -191,12 +191,14 @@ func (s *asked) authenticate(ctx context.Context) (string, error) {
 // errNoLogin is an ErrUserEmpty: the member answers, but not to this user.
 var errNoLogin = fmt.Errorf("%w: no answer to the login", rpctypes.ErrUserEmpty)
 
+// ErrLoginQuorum is the AuthErr of a member that has not judged the user at all.
+var ErrLoginQuorum = errors.New("etcd needs a quorum to check a password")
+
 // noteRefusal notes that a request was refused for want of rights. Other errors show as missing answers.
 func (s *asked) noteRefusal(ctx context.Context, err error) {
 	switch {
 	case errors.Is(err, errNoLogin):
-		s.AuthErr = fail.Hint(fmt.Errorf("cannot log in as %s: etcd needs a quorum to check a password",
-			s.looker.access.Username),
+		s.AuthErr = fail.Hint(fmt.Errorf("cannot log in as %s: %w", s.looker.access.Username, ErrLoginQuorum),
 			"use a client certificate whose common name is a user with the role root: it needs no quorum")
 	case endpoint.IsRefused(err):
 		s.AuthErr = s.looker.access.Explain(ctx, s.e, err, nil)

@@ -27,6 +27,9 @@ type Turn struct {
 	Judge func(*membership.Cluster, error) (membership.Member, error)
 }
 
+// ErrUnseen is for a Survey whose failure may be this command's own. Then no member counts as broken.
+var ErrUnseen = errors.New("no member answers this command")
+
 // brokenAfter is how long a member must not serve before its restart cannot make things worse.
 const brokenAfter = 20 * time.Second
 
@@ -41,7 +44,9 @@ func (p Party) AwaitTurn(ctx context.Context, t Turn) error {
 		if fail.ExitCode(err) == fail.Unsafe {
 			return err
 		}
-		if c != nil {
+		if errors.Is(err, ErrUnseen) {
+			served = time.Now()
+		} else if c != nil {
 			if own, _ := c.Member(t.Member.ID); err != nil || own.Answer != nil && own.Answer.Quorum {
 				served = time.Now()
 			}

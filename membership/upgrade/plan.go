@@ -70,12 +70,17 @@ func New(o membership.Origin, opts Options) (*plan.Plan, error) {
 		b.Members, running = append(b.Members, Member{m, v}), append(running, v)
 		downgrade = max(downgrade, now.Answer.Downgrade)
 	}
-	if b.Hop, err = Route(running, opts.To); err != nil {
+	b.Hop, err = Route(running, opts.To)
+	// With a downgrade in progress, the cluster has not reached the version that its members run.
+	reached := errors.Is(err, ErrReached) && !opts.To.Series().Matches(downgrade)
+	if downgrade != "" && (reached || err == nil && !b.Down()) {
+		hint := "run: etcdctl downgrade cancel"
+		if v, err := ParseVersion(downgrade); err == nil {
+			hint = "finish it: " + Command + v.Series().String() + "; or " + hint
+		}
+		return nil, fail.Refused(fmt.Errorf("a downgrade to %.20q is in progress", downgrade), hint)
+	} else if err != nil {
 		return nil, err
-	}
-	if downgrade != "" && !b.Down() {
-		return nil, fail.Refused(fmt.Errorf("a downgrade to %.20q is in progress", downgrade),
-			"finish it, or run: etcdctl downgrade cancel")
 	}
 	basis, err := json.Marshal(b)
 	if err != nil {

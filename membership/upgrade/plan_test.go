@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -116,6 +117,20 @@ func TestRefusedDespiteForce(t *testing.T) {
 		if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want a refusal with %q", err, want)
 		}
+	}
+}
+
+// A plan was closed after it had enabled the downgrade.
+func TestNotReachedInADowngrade(t *testing.T) {
+	o := three()
+	o.View.Answers[0].Downgrade = "3.5.0"
+	_, err := New(o, Options{To: Version{6, anyPatch}})
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), Command+"3.5;") {
+		t.Errorf("got %v; %s", err, fail.HintOf(err))
+	}
+	o.View.Answers[0].Downgrade = "3.6.0" // etcd ends it by itself
+	if _, err := New(o, Options{To: Version{6, anyPatch}}); !errors.Is(err, ErrReached) {
+		t.Errorf("at the end of a downgrade: %v", err)
 	}
 }
 

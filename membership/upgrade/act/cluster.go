@@ -18,11 +18,29 @@ import (
 	"etcd-steward/membership/upgrade"
 )
 
-// survey returns the cluster. If its members are not those of the plan, it also returns a refusal.
-func (j *job) survey(ctx context.Context, o probe.Options) (*membership.Cluster, error) {
-	v, err := probe.Look(ctx, j.access, o)
+// look asks members, and refuses if one of them rejects the user. That must not pass for a broken member.
+func look(ctx context.Context, a probe.Access, o probe.Options) (*probe.View, error) {
+	v, err := probe.Look(ctx, a, o)
 	if err != nil {
 		return nil, err
+	}
+	for _, answer := range v.Answers {
+		if answer.AuthRefused && !errors.Is(answer.AuthErr, probe.ErrLoginQuorum) {
+			return nil, fail.Refused(fmt.Errorf("%s: %w", answer.Endpoint, answer.AuthErr), rolling.RootHint)
+		}
+	}
+	return v, nil
+}
+
+// survey returns the cluster. If its members are not those of the plan, it also returns a refusal.
+func (j *job) survey(ctx context.Context, o probe.Options) (*membership.Cluster, error) {
+	v, err := look(ctx, j.access, o)
+	if err != nil {
+		return nil, err
+	}
+	if len(j.basis.Members) > 1 && !slices.ContainsFunc(v.Answers,
+		func(a probe.Answer) bool { return a.Err == nil || a.AuthRefused }) {
+		return nil, fmt.Errorf("%w: %s: %w", rolling.ErrUnseen, v.Answers[0].Endpoint, v.Answers[0].Err)
 	}
 	c, err := membership.Read(v)
 	if err != nil {
@@ -38,7 +56,7 @@ const requestLimit = 15 * time.Second
 func (j *job) maintain(ctx context.Context, m upgrade.Member, f func(pb.MaintenanceClient) error) error {
 	conn, err := probe.DialURL(ctx, j.access, m.Endpoint, uint64(m.ID))
 	if err != nil {
-		return err
+		return rolling.RefusePermission(err)
 	}
 	defer func() { _ = conn.Close() }()
 	conn.Limit = max(conn.Limit, requestLimit)
@@ -66,11 +84,38 @@ func (j *job) checkSettled(ctx context.Context, m upgrade.Member, minor int) err
 	return err
 }
 
-// isRaised reports whether an upgrade has raised the cluster version, after which older programs refuse the
-// data.
-func (j *job) isRaised(ctx context.Context) bool {
-	return j.basis.Up() && slices.ContainsFunc(j.basis.Members,
-		func(m upgrade.Member) bool { return j.checkSettled(ctx, m, j.basis.To.Minor) == nil })
+var errRaised = errors.New("the cluster version has risen")
+
+// checkNotRaised refuses the way back once an upgrade has raised the cluster version, since older programs
+// reject the data then. It asks only members with a quorum: the others would prolong an outage.
+func (j *job) checkNotRaised(ctx context.Context) error {
+	if !j.basis.Up() {
+		return nil
+	}
+	c, err := j.survey(ctx, probe.Options{})
+	if c == nil {
+		return onlyRefusal(err)
+	}
+	for _, m := range j.basis.Members {
+		if now, _ := c.Member(m.ID); now.Answer == nil || !now.Answer.Quorum {
+			continue
+		}
+		if err := j.checkSettled(ctx, m, j.basis.To.Minor); onlyRefusal(err) != nil {
+			return err
+		} else if err == nil {
+			return fail.Refused(fmt.Errorf("%w to %s, so etcd %s would not start", errRaised,
+				j.basis.To.Series(), j.own.Version), fmt.Sprintf("steward plan close %s --force REASON; %s%s",
+				j.plan.ID, upgrade.Command, j.own.Version))
+		}
+	}
+	return nil
+}
+
+func onlyRefusal(err error) error {
+	if fail.ExitCode(err) != fail.Unsafe {
+		return nil
+	}
+	return err
 }
 
 // check is the first step on every machine, so that nothing restarts unless all can.
@@ -91,11 +136,16 @@ func (j *job) check(ctx context.Context) error {
 			return fail.Refused(fmt.Errorf("%s ran etcd %s when the plan was made, and runs %.40q now",
 				j.own.Short(), j.own.Version, own.Answer.Version), "steward plan rollback "+j.plan.ID)
 		}
-		if !j.basis.Up() {
-			return nil
+		if j.basis.To.Includes(j.own.Version) { // no restart will put it in place
+			if err := j.checkLasting(ctx); err != nil {
+				return err
+			}
 		}
 		// After a hop by other means, the cluster version follows some seconds later.
-		return j.checkSettled(ctx, j.own, j.basis.From.Minor)
+		if err = j.checkSettled(ctx, j.own, j.basis.From.Minor); j.basis.Up() {
+			return err
+		}
+		return onlyRefusal(err) // of a user without the role root
 	})
 }
 
@@ -182,6 +232,19 @@ func (j *job) verify(ctx context.Context) error {
 		if err := j.serves(ctx, j.basis.To); err != nil {
 			return err
 		}
+		if err := j.checkLasting(ctx); err != nil {
+			return err
+		}
 		return j.checkSettled(ctx, j.own, j.basis.To.Minor)
 	})
+}
+
+// checkLasting refuses if the member, which runs the plan's version, would start with another one next time.
+func (j *job) checkLasting(ctx context.Context) error {
+	err := j.checkInstalled(ctx, j.basis.To)
+	if err == nil || errors.Is(err, errUnknownVersion) {
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("the next start of %s: %w", j.own.Short(), err),
+		fmt.Sprintf("put etcd %s in place, then resume: %s%s", j.basis.To, RunCommand, j.plan.ID))
 }

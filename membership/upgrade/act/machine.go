@@ -22,7 +22,7 @@ import (
 	"etcd-steward/membership/upgrade"
 )
 
-// A Source says what puts a version of etcd in place. At most one field is set. If none is, a person does it.
+// A Source says what puts a version of etcd in place. If it has no binary, image or command, a person does.
 type Source struct {
 	// Binary is copied over the program of a unit.
 	Binary string `json:"binary,omitempty"`
@@ -30,6 +30,8 @@ type Source struct {
 	Image string `json:"image,omitempty"`
 	// Command is run by the shell, with the wanted version in VersionVariable.
 	Command string `json:"command,omitempty"`
+	// Dir is where Command runs, also when a later command in another directory resumes or rolls back.
+	Dir string `json:"dir,omitempty"`
 	// Manual forgets the source of an earlier run.
 	Manual bool `json:"manual,omitempty"`
 }
@@ -47,7 +49,8 @@ type machine struct {
 }
 
 func (p *Part) detect() (*machine, error) {
-	m := host.Detect("/")
+	control := *p.site.Control
+	m := host.Detect(control.Machine.Root)
 	if err := m.Refuse(host.Other); err != nil {
 		return nil, err
 	}
@@ -56,7 +59,8 @@ func (p *Part) detect() (*machine, error) {
 		return nil, fail.Refused(fmt.Errorf("this machine does not have the data of %s", p.own.Short()),
 			"steward config show")
 	}
-	return &machine{m, e, setup.NewControl(m)}, nil
+	control.Machine = m
+	return &machine{m, e, &control}, nil
 }
 
 // Preview returns what the plan will change on this machine, or why it cannot. It changes nothing.

@@ -23,8 +23,10 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
 	"etcd-steward/membership/quiet"
 	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
@@ -35,6 +37,7 @@ const RunCommand = "steward member upgrade run "
 
 // A Site is a machine that takes part in a plan.
 type Site struct {
+	Control *setup.Control
 	// Access has the configured user and certificates. The endpoints come from the plan.
 	Access probe.Access
 	// Source, unless zero, replaces the one that an earlier run on this machine has recorded.
@@ -44,6 +47,17 @@ type Site struct {
 	Say    func(format string, a ...any)
 	// Output receives what the source's command prints.
 	Output io.Writer
+}
+
+// LocalMember returns the member that runs on a machine; 0 if there is none.
+func LocalMember(here *host.Machine, v *probe.View) membership.ID {
+	agreed := v.Agreed()
+	for _, m := range agreed.Members {
+		if rolling.EtcdOf(here, membership.ID(agreed.ClusterID), membership.ID(m.ID)) != nil {
+			return membership.ID(m.ID)
+		}
+	}
+	return 0
 }
 
 // A record is what a party remembers beside its journal, where only root can write.
@@ -74,24 +88,20 @@ func (s *Site) Join(r *plan.Runner, pl *plan.Plan, party string) (*Part, error) 
 	}
 	p := &Part{site: s, runner: r, plan: pl, basis: b, access: s.Access}
 	p.access.Endpoints, p.access.Others = nil, nil
-	m := host.Detect("/")
 	var etcd *host.Workload
 	for _, member := range b.Members {
 		p.access.Endpoints = append(p.access.Endpoints, member.Endpoint)
 		if etcd == nil && (party == "" || party == member.Party()) {
-			p.own, etcd = member, rolling.EtcdOf(m, b.ClusterID, member.ID)
+			p.own, etcd = member, rolling.EtcdOf(s.Control.Machine, b.ClusterID, member.ID)
 		}
 	}
 	if etcd == nil {
 		return nil, fail.Refused(fmt.Errorf("this machine has no such part in plan %s", pl.ID),
 			"run this as root on the machine of each member: steward plan show "+pl.ID)
 	}
-	if text, err := os.ReadFile(p.recordPath()); !errors.Is(err, fs.ErrNotExist) {
-		if err := cmp.Or(err, json.Unmarshal(text, &p.record)); err != nil {
-			return nil, fmt.Errorf("read %s: %w", p.recordPath(), err)
-		}
+	if err := p.loadRecord(); err != nil {
+		return nil, err
 	}
-	p.record.Source = cmp.Or(s.Source, p.record.Source)
 	r.Actions, r.AwaitRepair = p.actions(), true
 	r.Invitation = func(pl *plan.Plan, _ string) string { return RunCommand + pl.ID }
 	p.quiet = quiet.Start(quiet.Options{
@@ -122,6 +132,17 @@ func (p *Part) recordPath() string {
 	return filepath.Join(p.runner.Dir, p.plan.ID, "upgrade-"+p.Party()+".json")
 }
 
+func (p *Part) loadRecord() error {
+	var r record
+	if text, err := os.ReadFile(p.recordPath()); !errors.Is(err, fs.ErrNotExist) {
+		if err := cmp.Or(err, json.Unmarshal(text, &r)); err != nil {
+			return fmt.Errorf("read %s: %w", p.recordPath(), err)
+		}
+	}
+	p.record = record{cmp.Or(p.site.Source, r.Source), r.Changed}
+	return nil
+}
+
 func (p *Part) saveRecord(changed bool) error {
 	p.record.Changed = changed
 	text, err := json.Marshal(p.record)
@@ -137,6 +158,8 @@ type job struct {
 	*plan.Task
 	*machine
 	undoing bool
+	// served reports that the member has served after a restart of this step.
+	served bool
 }
 
 type step = func(*job, context.Context) error
@@ -166,10 +189,14 @@ func (p *Part) action(f step, undoing bool) func(context.Context, *plan.Task) er
 		if err != nil {
 			return err
 		}
+		// Until this command got the party's lock, another one could change the record.
+		if err := p.loadRecord(); err != nil {
+			return err
+		}
 		if err := p.saveRecord(p.record.Changed); err != nil { // with the source of this run
 			return err
 		}
-		err = f(&job{p, t, here, undoing}, ctx)
+		err = f(&job{Part: p, Task: t, machine: here, undoing: undoing}, ctx)
 		if !undoing && fail.HintOf(err) == "" {
 			err = fail.Hint(err, "find the cause with steward doctor, then resume: "+RunCommand+p.plan.ID)
 		}

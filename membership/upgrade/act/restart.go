@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
@@ -22,7 +21,7 @@ import (
 // restartNew restarts the member with the plan's version. If it does not serve then, it returns to its own.
 func (j *job) restartNew(ctx context.Context) error {
 	to, source := j.basis.To, j.record.Source
-	if j.serves(ctx, to) == nil { // an earlier run, or a person, has done it
+	if j.hasArrived(ctx) { // an earlier run, or a person, has done it
 		if err := j.saveRecord(true); err != nil {
 			return err
 		}
@@ -38,15 +37,33 @@ func (j *job) restartNew(ctx context.Context) error {
 		return err
 	}
 	err := j.switchTo(ctx, to, source.Image != "", func() error { return j.writeNew(ctx) })
-	if err == nil || ctx.Err() != nil || errors.Is(err, rolling.ErrPhase) || source.byHand() || j.isRaised(ctx) {
+	if err == nil || ctx.Err() != nil || errors.Is(err, rolling.ErrPhase) || source.byHand() {
 		return err
+	}
+	// A member that is down cannot tell whether it has raised the cluster version, and no other may be left.
+	raised := j.checkNotRaised(ctx)
+	if errors.Is(raised, errRaised) || j.served && j.Step.Final && j.basis.Up() && len(j.basis.Members) < 3 {
+		return fmt.Errorf("%w; %s keeps etcd %s, since the older one would reject its data", err,
+			j.own.Short(), to)
+	} else if raised != nil {
+		return errors.Join(err, raised)
 	}
 	j.Say("%v", err)
 	j.Say("returning %s to etcd %s", j.own.Short(), j.own.Version)
-	if second := j.restartOld(ctx); second != nil {
+	if second := j.goBack(ctx); second != nil {
 		return fmt.Errorf("%w; on the way back: %w", err, second)
 	}
 	return fmt.Errorf("%w; %s runs etcd %s again", err, j.own.Short(), j.own.Version)
+}
+
+// hasArrived reports whether the member serves with the plan's version, and its files are those for it. An
+// interrupted way back leaves the previous files under the new process.
+func (j *job) hasArrived(ctx context.Context) bool {
+	if j.serves(ctx, j.basis.To) != nil || j.checkInstalled(ctx, j.basis.To) != nil {
+		return false
+	}
+	changes, err := j.changesFor(j.basis.Hop, j.record.Source)
+	return err == nil && len(changes) == 0
 }
 
 // writeNew changes the member's files. The settings come first, since both versions accept them.
@@ -74,30 +91,37 @@ func (j *job) writeNew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return replaceProgram(j.etcd.Path, file, j.plan.ID)
+	return replaceProgram(j.host.Path(j.etcd.Path), file, j.plan.ID)
 }
 
 // restartOld returns the member to the version and the settings that it had before the plan.
 func (j *job) restartOld(ctx context.Context) error {
 	if !j.record.Changed {
-		return nil
+		if err := j.serves(ctx, j.basis.To); err != nil { // else a person has changed it before its turn
+			return onlyRefusal(err)
+		}
 	}
-	if j.isRaised(ctx) {
-		return fail.Refused(fmt.Errorf("the cluster version is %s already, so etcd %s would not start",
-			j.basis.To.Series(), j.own.Version), fmt.Sprintf("steward plan close %s --force REASON; %s%s",
-			j.plan.ID, upgrade.Command, j.own.Version))
+	if err := j.checkNotRaised(ctx); err != nil {
+		return err
 	}
-	running := j.serves(ctx, j.own.Version) == nil
-	if !running {
+	return j.goBack(ctx)
+}
+
+func (j *job) goBack(ctx context.Context) error {
+	edits := setup.EditsOf(j.host, j.etcd, j.plan.ID)
+	// Whichever version a pod runs, it restarts when its manifest is put back.
+	byManifest := j.etcd.Kind == host.StaticPod && len(edits) > 0
+	if byManifest || j.serves(ctx, j.own.Version) != nil {
 		if err := j.awaitTurn(ctx); err != nil {
 			return err
 		}
+		if err := j.checkNotRaised(ctx); err != nil { // again, since the wait takes any time
+			return err
+		}
 	}
-	edits := setup.EditsOf(j.host, j.etcd, j.plan.ID)
-	byManifest := j.etcd.Kind == host.StaticPod && len(edits) > 0 && !running
 	err := j.switchTo(ctx, j.own.Version, byManifest, func() error {
 		if j.etcd.Kind == host.Unit && !j.etcd.Container {
-			if err := restoreProgram(j.etcd.Path, j.plan.ID); err != nil {
+			if err := restoreProgram(j.host.Path(j.etcd.Path), j.plan.ID); err != nil {
 				return err
 			}
 		}
@@ -157,6 +181,8 @@ func (j *job) checkInstalled(ctx context.Context, want upgrade.Version) error {
 		return errUnknownVersion
 	case v != nil && !want.Matches(v.String()):
 		return fmt.Errorf("%s has etcd %s, not %s", j.place(), v, want)
+	case v != nil && want == want.Series():
+		return checkRelease(j.place(), v.String(), want)
 	}
 	return nil
 }
@@ -178,27 +204,32 @@ func (j *job) putInPlace(ctx context.Context, v upgrade.Version) error {
 	if err == nil {
 		return nil
 	}
+	if source.Command == "" && !source.byHand() && errors.Is(err, errUnknownVersion) {
+		return nil // the restart will tell
+	}
+	// A command or a person may restart etcd, also on a way back that needed no turn so far.
+	if err := j.awaitTurn(ctx); err != nil {
+		return err
+	}
 	if source.Command != "" {
 		if err := j.runCommand(ctx, v); err != nil {
 			return err
 		}
-		err = j.checkInstalled(ctx, v)
-	}
-	if !source.byHand() && errors.Is(err, errUnknownVersion) { // the restart will tell
+		if err := j.checkInstalled(ctx, v); !errors.Is(err, errUnknownVersion) {
+			return err
+		}
 		return nil
 	}
-	if source.Command != "" {
-		return err
-	}
 	j.Say("your turn: put etcd %s in place now (%s)", v, j.place())
-	return j.await(ctx, "waiting for you", rolling.WhileOpen, func() error { return j.checkInstalled(ctx, v) })
+	return j.await(ctx, "waiting for you", rolling.WhileOpen,
+		func() error { return j.checkInstalled(ctx, v) })
 }
 
 func (j *job) runCommand(ctx context.Context, v upgrade.Version) error {
 	j.Say("installing etcd %s: %s", v, j.record.Source.Command)
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", j.record.Source.Command)
 	cmd.Env = append(os.Environ(), VersionVariable+"="+v.String(), "STEWARD_PLAN_CODE=")
-	cmd.Stdout, cmd.Stderr = j.site.Output, j.site.Output
+	cmd.Dir, cmd.Stdout, cmd.Stderr = j.record.Source.Dir, j.site.Output, j.site.Output
 	// A package manager that is killed leaves its work half done.
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(unix.SIGTERM) }, rolling.SayEvery
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
@@ -226,8 +257,8 @@ func (j *job) awaitTurn(ctx context.Context) error {
 	})
 }
 
-// settle is how long a restarted etcd must survive.
-const settle = 3 * time.Second
+// settle is how long a restarted etcd must survive. Tests shorten it.
+var settle = 3 * time.Second
 
 // awaitServing is the gate after a restart: a linearizable read from the wanted version, and the same again a
 // little later from the same process.
@@ -247,6 +278,7 @@ func (j *job) awaitServing(ctx context.Context, v upgrade.Version) error {
 				return rolling.ErrDied
 			}
 		}
+		j.served = j.served || err == nil
 		return err
 	}
 	what := fmt.Sprintf("waiting for %s to serve with etcd %s", j.own.Short(), v)
@@ -263,7 +295,7 @@ func (j *job) awaitServing(ctx context.Context, v upgrade.Version) error {
 func (j *job) serves(ctx context.Context, want upgrade.Version) error {
 	a := j.access
 	a.Endpoints = []string{j.own.Endpoint}
-	v, err := probe.Look(ctx, a, probe.Options{GivenOnly: true})
+	v, err := look(ctx, a, probe.Options{GivenOnly: true})
 	if err != nil {
 		return err
 	}
