@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -54,19 +55,43 @@ func configShow(_ context.Context, s *session) error {
 			s.note("the store's keys come from the environment: %s", name)
 		}
 		if out.PublicKey != "" {
-			s.note(
-				"this machine signs its backups; " +
-					"to trust them elsewhere, add this line to trust.hosts, or run:")
+			s.note("to trust this machine's backups elsewhere, add its key to trust.hosts, or run:")
 			s.note("steward backup trust add %s", out.PublicKey)
 		}
 	}
 	return s.answer(out, func(p *term.Page) {
-		t := term.NewTable("field", "~value", "~from")
-		for _, setting := range out.Settings {
-			t.Row(setting.Field, cmp.Or(setting.Value, "-"), setting.From)
-		}
-		p.Table(t)
+		printSettings(p, out.Settings)
 		p.Line("")
 		out.Machine.printFields(p, time.Now())
 	})
+}
+
+// printSettings writes one row for each setting. Names and paths cannot be wrapped, so on a narrow page a
+// long cell moves the rest of its row to the next line instead of widening all rows.
+func printSettings(p *term.Page, settings []config.Setting) {
+	rows := [][]string{{"FIELD", "VALUE", "FROM"}}
+	t := term.NewTable(rows[0]...)
+	for _, s := range settings {
+		value := cmp.Or(s.Value, "-")
+		rows = append(rows, []string{s.Field, value, s.From})
+		t.Row(s.Field, value, s.From)
+	}
+	if p.Wide {
+		p.Table(t)
+		return
+	}
+	const valueAt, fromAt, width = 36, 50, 80
+	for _, row := range rows {
+		line := row[0]
+		for i, at := range []int{valueAt, fromAt} {
+			for _, cell := range term.Wrap(row[i+1], width-at) {
+				if max(at, len(line)+2)+len(cell) > width {
+					p.Line("%s", line)
+					line, at = "", max(2, min(at, width-len(cell)))
+				}
+				line = fmt.Sprintf("%-*s  %s", at-2, line, cell)
+			}
+		}
+		p.Line("%s", line)
+	}
 }
