@@ -2,7 +2,7 @@ package snapshot
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,26 +44,30 @@ func TestLimitIsNoStall(t *testing.T) {
 	})
 }
 
-// TestLimitLifted takes a snapshot at a limit that would need hours, while the member's database grows
-// towards its quota.
+// TestLimitLifted takes a snapshot at a limit that would need hours, while the member's database grows.
 func TestLimitLifted(t *testing.T) {
 	slow(t)
-	c := filled(t, lab.EtcdOptions{ExtraArgs: []string{"--quota-backend-bytes=67108864"}}, 12000)
+	c := filled(t, lab.EtcdOptions{}, 12000)
 	cli, m := c.Client(t), choose(t, cluster(t, c))
 	var grow sync.Once
 	why := ""
 	o := SpoolOptions{Dir: t.TempDir(), StallTimeout: time.Hour, LimitLifted: func(s string) { why = s }}
-	o.Progress = func(int64, int64) {
+	o.Progress = func(_, size int64) {
+		// How much a write adds depends on how etcd batches it, so the size decides when to stop.
 		grow.Do(func() {
-			for i := range 24 {
-				if _, err := cli.Put(t.Context(), fmt.Sprint(i), strings.Repeat("x", 1<<20)); err != nil {
+			for now := size; now <= size+growthMax+1<<20; {
+				_, failed := cli.Put(t.Context(), "large", strings.Repeat("x", 1<<20))
+				status, err := cli.Status(t.Context(), m.Endpoint)
+				if err = errors.Join(failed, err); err != nil {
 					t.Error(err)
+					return
 				}
+				now = status.DbSize
 			}
 		})
 	}
 	ctx, cancel := context.WithCancel(disklimit.With(t.Context(), disklimit.New(1<<10)))
-	defer time.AfterFunc(lab.Busy(time.Minute), cancel).Stop()
+	defer time.AfterFunc(lab.Busy(3*time.Minute), cancel).Stop()
 	s, err := Stream(ctx, cluster(t, c), m, o)
 	if err != nil {
 		t.Fatal(err)
