@@ -252,12 +252,11 @@ func TestBounded(t *testing.T) {
 			16<<10)+"\n", 64),
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := io.MultiReader(strings.NewReader("slow fdatasync\n"),
-				&repeat{piece: []byte(piece), left: size}, strings.NewReader("\nno space left on device\n"))
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
+			var before, after liveHeap
+			in := io.MultiReader(&before, strings.NewReader("slow fdatasync\n"),
+				&repeat{piece: []byte(piece), left: size}, &after,
+				strings.NewReader("\nno space left on device\n"))
 			r, err := Read(t.Context(), in, now)
-			runtime.ReadMemStats(&after)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -265,7 +264,7 @@ func TestBounded(t *testing.T) {
 				name != "one line in CRI's pieces" {
 				t.Errorf("found %v", got)
 			}
-			if grown := int64(after.HeapSys) - int64(before.HeapSys); grown > 48<<20 {
+			if grown := after - before; after == 0 || grown > 24<<20 {
 				t.Errorf("the heap grew by %d bytes", grown)
 			}
 			if name == "one line" && r.Cut != 1 {
@@ -273,6 +272,18 @@ func TestBounded(t *testing.T) {
 			}
 		})
 	}
+}
+
+// liveHeap is an empty reader that notes the bytes in use when it is read. The heap's size would include
+// garbage, which piles up on a busy machine.
+type liveHeap int64
+
+func (h *liveHeap) Read([]byte) (int, error) {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	*h = liveHeap(stats.HeapAlloc)
+	return 0, io.EOF
 }
 
 // repeat gives a piece again and again.
