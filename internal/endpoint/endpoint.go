@@ -34,6 +34,8 @@ type Access struct {
 	Username, Password string
 	// Timeout bounds each request; 0 means 5 s.
 	Timeout time.Duration
+	// DialOptions are added to those of every gRPC connection. They are for tests.
+	DialOptions []grpc.DialOption
 }
 
 // Bound returns how long a request may take.
@@ -84,6 +86,7 @@ func (a Access) Dial(e Endpoint, opts ...grpc.DialOption) (*grpc.ClientConn, err
 	}
 	// Proxies in the environment are for the outside world.
 	opts = append(opts, grpc.WithTransportCredentials(creds), grpc.WithNoProxy())
+	opts = append(opts, a.DialOptions...)
 	conn, err := grpc.NewClient("passthrough:///"+e.Addr, opts...)
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)

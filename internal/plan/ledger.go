@@ -209,8 +209,11 @@ func (l *ledger) updateOnce(ctx context.Context, change func(*State, author) err
 		if ok {
 			return st, nil
 		}
-		wait := mrand.N(swapPause) * time.Duration(1+min(try, 10)) //nolint:gosec // chance, not secrecy
-		if err := pauseFor(ctx, wait); err != nil {
+		wait := mrand.N(swapPause) //nolint:gosec // chance, not secrecy
+		if l.Jitter != nil {
+			wait = l.Jitter(swapPause)
+		}
+		if err := pauseFor(ctx, wait*time.Duration(1+min(try, 10))); err != nil {
 			return nil, err
 		}
 	}

@@ -55,6 +55,8 @@ type Runner struct {
 	// Hook, unless nil, is called before and after everything that is journaled, and every action: "before
 	// board begin X". It is for tests.
 	Hook func(point string)
+	// Jitter, unless nil, replaces the random choice of a pause below a bound. It is for tests.
+	Jitter func(bound time.Duration) time.Duration
 }
 
 func (r *Runner) say(format string, a ...any) {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 )
@@ -26,6 +28,8 @@ type Access struct {
 	// Others return further client URLs. One list after the other is asked, until a member answers, if none
 	// of Endpoints does: a machine whose own etcd is dead may know others.
 	Others []func(context.Context) []string
+	// DialOptions are added to those of every gRPC connection. They are for tests.
+	DialOptions []grpc.DialOption
 }
 
 const defaultTimeout = 2 * time.Second
@@ -41,7 +45,10 @@ func (a Access) Credentials() endpoint.Access {
 	if a.CurrentTLS != nil {
 		a.TLS = a.CurrentTLS()
 	}
-	return endpoint.Access{TLS: a.TLS, Username: a.Username, Password: a.Password, Timeout: a.Timeout}
+	return endpoint.Access{
+		TLS: a.TLS, Username: a.Username, Password: a.Password, Timeout: a.Timeout,
+		DialOptions: a.DialOptions,
+	}
 }
 
 // parseEndpoints returns the given endpoints, without duplicates, and whether one uses TLS: then the password

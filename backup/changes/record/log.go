@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/slowlock"
 )
 
 // openLog is the end of the change log: the segment that is open, and what is known of the history that it
@@ -20,7 +20,7 @@ type openLog struct {
 	*reporter
 	queue *queue
 
-	mu     sync.Mutex // held while the tail changes and a segment is made
+	mu     slowlock.Mutex // held while the tail changes and a segment is made
 	tail   tail
 	sealer sealer
 	notes  notes
@@ -135,7 +135,7 @@ func (l *openLog) flushLate(ctx context.Context) {
 		l.mu.Lock()
 		pause := time.Duration(forever)
 		if !l.tail.empty() && !l.late {
-			pause = time.Until(l.tail.since.Add(l.o.Flush))
+			pause = l.tail.since.Add(l.o.Flush).Sub(l.o.now())
 		}
 		if pause <= 0 {
 			pause = forever
@@ -167,7 +167,7 @@ func (l *openLog) sealTail() error {
 	if l.tail.halfway() {
 		l.tail.rollback()
 	}
-	if err := l.tail.markLast(time.Now()); err != nil {
+	if err := l.tail.markLast(l.o.now()); err != nil {
 		return err
 	}
 	check, err := l.tail.fingerprint()
@@ -311,7 +311,7 @@ func (l *openLog) gap(to object.Revision, reason GapReason, why string, needFull
 		return err
 	}
 	g := marks.RecordedGap{
-		From: l.tail.have + 1, To: to, Reason: why, Time: time.Now().UTC(),
+		From: l.tail.have + 1, To: to, Reason: why, Time: l.o.now().UTC(),
 		Final: reason == GapOversized || reason == GapUndecodable,
 	}
 	if err := l.tail.restart(to); err != nil {

@@ -78,10 +78,10 @@ func (r *Recorder) dial(ctx context.Context, a *probe.Answer) (*member, error) {
 		Password:    r.o.Cluster.Password,
 		DialTimeout: askTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
 		Logger: zap.NewNop(), Context: context.WithoutCancel(ctx),
-		DialOptions: []grpc.DialOption{
+		DialOptions: append([]grpc.DialOption{
 			grpc.WithNoProxy(), grpc.WithInitialWindowSize(streamWindow),
 			grpc.WithInitialConnWindowSize(connWindow),
-		},
+		}, r.o.Cluster.DialOptions...),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", a.Endpoint, err)

@@ -78,7 +78,7 @@ func (s *session) recordProofOf(ctx context.Context, endpoint string) error {
 			"%s returned the hash of revision %d of cluster %s, compacted at %d, not of %d of %s",
 			endpoint, resp.HashRevision, id, compact, rev, t.Cluster)
 	}
-	now := time.Now()
+	now := r.o.now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.known.timeline != t || !r.known.located {

@@ -66,6 +66,15 @@ type Options struct {
 	// SuspectEvery is how often a full snapshot is demanded while the server's version is known to lose
 	// events; 0 means hourly.
 	SuspectEvery time.Duration
+	// Now dates segments and marks. It is time.Now, except in tests.
+	Now func() time.Time
+}
+
+func (o *Options) now() time.Time {
+	if o.Now == nil {
+		return time.Now()
+	}
+	return o.Now()
 }
 
 func (o *Options) setDefaults() error {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"io"
-	"time"
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/repo/object"
@@ -22,7 +21,7 @@ func steward() string { return version.Get().Version }
 // makeSegment makes a segment of the log's tail and notes, and queues it. What is too large for memory goes
 // to the spool directory at once.
 func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
-	t, now := &l.tail, time.Now()
+	t, now := &l.tail, l.o.now()
 	seg := object.Segment{
 		Timeline: l.known.timeline, First: t.first, Last: t.have, ID: object.NewSnapshotID(now),
 		Encrypted: len(l.o.Recipients) > 0,

@@ -75,12 +75,11 @@ func (s *session) receive() error {
 		if err != nil {
 			return err
 		}
-		now := time.Now()
-		s.heard.Store(now.UnixNano())
+		s.heard.Store(time.Now().UnixNano())
 		if resp.Created {
 			s.prompt.Store(s.from <= resp.Revision)
 		}
-		leased, err := s.r.add(resp, now)
+		leased, err := s.r.add(resp, s.r.o.now())
 		if err != nil {
 			return err
 		}
@@ -149,7 +148,7 @@ func (s *session) compareRevision(ctx context.Context) (behind, final bool, err 
 	if ended != "" { // the next full snapshots are of another timeline, and so must the log be
 		return false, true, newTrouble(timelineEnded, 0, "%s", ended)
 	}
-	asked := time.Now()
+	asked := r.o.now()
 	now := *s.m
 	if now.rev, now.term, err = s.m.newest(ctx); err != nil {
 		return false, false, err
@@ -160,7 +159,7 @@ func (s *session) compareRevision(ctx context.Context) (behind, final bool, err 
 	if now.rev-have > r.o.CatchUpMax {
 		return true, true, tooFarBehind(have, now.rev)
 	}
-	if at, ok := seenAt(now.rev, max(have, known.highest), asked, time.Now()); ok {
+	if at, ok := seenAt(now.rev, max(have, known.highest), asked, r.o.now()); ok {
 		r.queue.noteMoment(now.rev, at)
 	}
 	r.mu.Lock()

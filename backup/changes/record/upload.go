@@ -90,7 +90,7 @@ func (u *uploader) store(ctx context.Context, s *pending) error {
 		st.Bytes += s.seg.Size
 	})
 	if !s.since.IsZero() {
-		u.o.Stored(s.seg, time.Since(s.since))
+		u.o.Stored(s.seg, u.o.now().Sub(s.since))
 	}
 	return nil
 }

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/slowlock"
 )
 
 const (
@@ -58,7 +58,7 @@ type Lease struct {
 	mine bool
 	ttl  time.Duration
 
-	mu    sync.Mutex
+	mu    slowlock.Mutex
 	rec   record
 	etag  string
 	until time.Time // by this clock: when the lease ends unless renewed

@@ -41,6 +41,9 @@ var order = []Fault{
 	LostAnswer, Refused, Reset, Error500, Error503, LateError500, Conflict, CutBody, Slow, ClockSkew,
 }
 
+// All returns the faults of a transport.
+func All() []Fault { return slices.Clone(order) }
+
 type refusal struct {
 	status int
 	code   string
