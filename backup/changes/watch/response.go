@@ -26,8 +26,11 @@ type Response struct {
 	// Events is the number of events in the message.
 	Events int
 
-	data  []byte
-	value []byte // of a tombstone, for Each
+	watchID int64
+	through object.Revision // if set, Each omits later revisions
+	data    []byte
+	last    []byte // the last event
+	value   []byte // of a tombstone, for Each
 }
 
 // Progress reports whether the message is a progress notification: everything up to Revision has been sent.
@@ -37,6 +40,7 @@ func (r *Response) Progress() bool { return !r.Created && !r.Canceled && !r.Frag
 // (api/mvccpb/kv.proto).
 const (
 	respHeader   = 1
+	respWatchID  = 2
 	respCreated  = 3
 	respCanceled = 4
 	respCompact  = 5
@@ -62,6 +66,8 @@ func (r *Response) Parse(b []byte) error {
 		switch field {
 		case respHeader:
 			return r.parseHeader(data)
+		case respWatchID:
+			r.watchID = int64(number)
 		case respCreated:
 			r.Created = number != 0
 		case respCanceled:
@@ -74,6 +80,7 @@ func (r *Response) Parse(b []byte) error {
 			r.Fragment = number != 0
 		case respEvents:
 			r.Events++
+			r.last = data
 		}
 		return nil
 	})
@@ -104,7 +111,7 @@ func (r *Response) Each(visit func(event revision.Record, lease int64) error) er
 			return nil
 		}
 		event, lease, err := r.parseEvent(data)
-		if err != nil {
+		if err != nil || r.through > 0 && event.Revision > r.through {
 			return err
 		}
 		return visit(event, lease)

@@ -60,49 +60,63 @@ func (e *CompactedError) Error() string {
 
 // Stream is one watch on one member. Next and RequestProgress may be called from two goroutines.
 type Stream struct {
-	from   object.Revision
-	stream grpc.ClientStream
-	cancel context.CancelFunc
-	msg    wire.Message
-	resp   Response
+	from      object.Revision
+	fragments bool
+	stream    grpc.ClientStream
+	cancel    context.CancelFunc
+	msg       wire.Message
+	resp      Response
 }
 
 // Open begins a watch on every key on the member that conn leads to. The stream ends with an error when the
 // member loses its leader, so that an isolated member does not look like an idle cluster. Close it after use.
 func Open(ctx context.Context, conn *grpc.ClientConn, o Options) (*Stream, error) {
-	from, limit := o.From, cmp.Or(o.Fragment, MaxFragment)
-	if o.Whole > 0 {
-		limit = o.Whole
+	s, err := newStream(ctx, conn, o)
+	if err != nil {
+		return nil, err
 	}
-	if from < 1 {
-		return nil, fmt.Errorf("watch from revision %d", from)
+	if err := s.create(o.From); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// newStream opens a stream without a watch.
+func newStream(ctx context.Context, conn *grpc.ClientConn, o Options) (*Stream, error) {
+	if o.From < 1 {
+		return nil, fmt.Errorf("watch from revision %d", o.From)
 	}
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	s := &Stream{from: from, cancel: cancel}
-	var err error
-	s.stream, err = conn.NewStream(ctx, &grpc.StreamDesc{
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{
 		StreamName: "Watch", ServerStreams: true,
 		ClientStreams: true,
 	}, method,
-		grpc.ForceCodecV2(wire.Codec{}), grpc.MaxCallRecvMsgSize(limit),
+		grpc.ForceCodecV2(wire.Codec{}), grpc.MaxCallRecvMsgSize(cmp.Or(o.Whole, o.Fragment, MaxFragment)),
 		grpc.MaxCallSendMsgSize(math.MaxInt32))
-	if err == nil {
-		err = s.stream.SendMsg(&etcdserverpb.WatchRequest{
-			RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{
-				// "\x00" to "\x00" is every key there can be. ProgressNotify is the server's own, every ten
-				// minutes; RequestProgress asks sooner.
-				CreateRequest: &etcdserverpb.WatchCreateRequest{
-					Key: []byte{0}, RangeEnd: []byte{0},
-					StartRevision: int64(from), ProgressNotify: true, Fragment: o.Whole == 0,
-				},
-			},
-		})
-	}
 	if err != nil {
 		cancel()
-		return nil, fmt.Errorf("watch from revision %d: %w", from, err)
+		return nil, fmt.Errorf("watch from revision %d: %w", o.From, err)
 	}
-	return s, nil
+	return &Stream{from: o.From, fragments: o.Whole == 0, stream: stream, cancel: cancel}, nil
+}
+
+// create adds a watch to the stream.
+func (s *Stream) create(from object.Revision) error {
+	err := s.stream.SendMsg(&etcdserverpb.WatchRequest{
+		RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{
+			// "\x00" to "\x00" is every key there can be. ProgressNotify is the server's own, every ten
+			// minutes; RequestProgress asks sooner.
+			CreateRequest: &etcdserverpb.WatchCreateRequest{
+				Key: []byte{0}, RangeEnd: []byte{0},
+				StartRevision: int64(from), ProgressNotify: true, Fragment: s.fragments,
+			},
+		},
+	})
+	if err != nil {
+		return fmt.Errorf("watch from revision %d: %w", from, err)
+	}
+	return nil
 }
 
 // RequestProgress asks the member for a progress notification. It answers once it has sent everything up to
@@ -122,24 +136,40 @@ func (s *Stream) RequestProgress() error {
 // Next waits for the next message and returns it, valid until the next call. A cancelled watch is an error:
 // *CompactedError if the member's history begins later.
 func (s *Stream) Next() (*Response, error) {
+	if err := s.receive(); err != nil {
+		return nil, err
+	}
+	if err := s.resp.ended(s.from); err != nil {
+		return nil, err
+	}
+	return &s.resp, nil
+}
+
+// receive waits for the next message and parses it into s.resp.
+func (s *Stream) receive() error {
 	if err := s.stream.RecvMsg(&s.msg); err != nil {
 		// gRPC gives no other sign (rpc_util.go, recv), and an overloaded server returns the same code.
 		if st := status.Convert(err); st.Code() == codes.ResourceExhausted &&
 			strings.Contains(st.Message(), "received message larger than max") {
 			err = fmt.Errorf("%w: %w", ErrTooLarge, err)
 		}
-		return nil, fmt.Errorf("watch: %w", err)
+		return fmt.Errorf("watch: %w", err)
 	}
 	if err := s.resp.Parse(s.msg.Data); err != nil {
-		return nil, fmt.Errorf("watch: %w", err)
+		return fmt.Errorf("watch: %w", err)
 	}
-	switch r := &s.resp; {
+	return nil
+}
+
+// ended returns why the message ends the watch that began at a revision, or nil.
+func (r *Response) ended(from object.Revision) error {
+	switch {
 	case r.CompactRevision > 0:
-		return nil, &CompactedError{From: s.from, Compacted: r.CompactRevision}
+		return &CompactedError{From: from, Compacted: r.CompactRevision}
 	case r.Canceled:
-		return nil, fmt.Errorf("watch: cancelled by the member: %w", errors.New(r.Reason))
+		return fmt.Errorf("watch: cancelled by the member: %w", errors.New(r.Reason))
 	}
-	return &s.resp, nil
+	return nil
 }
 
 // Close ends the watch, and a waiting Next.
