@@ -168,8 +168,8 @@ func (c recording) options(to *repo.Repo) record.Options {
 	ch, p := c.cfg.Changes, paceOf(c.cfg.Changes)
 	return record.Options{
 		Repo: to, Cluster: c.etcd, Recipients: c.recipients, SpoolDir: c.changesDir,
-		SpoolMax: int64(ch.Spool),
-		Flush:    time.Duration(ch.Flush), SegmentSize: int64(ch.Segment), Host: c.host,
+		SpoolMax: int64(ch.Spool), SnapshotDir: c.spool,
+		Flush: time.Duration(ch.Flush), SegmentSize: int64(ch.Segment), Host: c.host,
 		Log:    c.log,
 		Signal: c.handleSignal, Stored: c.changes.countStored, Progress: p.progress, MarkEvery: p.mark,
 		TurnTTL: p.turn,

@@ -99,7 +99,7 @@ func TestKilledAtFirst(t *testing.T) {
 }
 
 // TestBehindSnapshot: with a snapshot and no segment, the log begins right after the snapshot and demands
-// nothing. A log that is too far behind for a watch continues after a newer snapshot.
+// nothing. A log that is too far behind for a watch, and gets no snapshot, continues after a stored one.
 func TestBehindSnapshot(t *testing.T) {
 	r := newRig(t, lab.EtcdOptions{})
 	at := r.put(10)
@@ -128,6 +128,7 @@ func TestBehindSnapshot(t *testing.T) {
 	r.publish(line, at, 1)
 	r.put(10)
 	o.CatchUpMax = 50
+	refuseSnapshots(&o)
 	run = r.start(o)
 	gap := run.has(SignalGap)
 	if gap.NeedFull || gap.From != object.Revision(last+1) || gap.To != object.Revision(at) {

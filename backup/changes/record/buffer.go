@@ -40,14 +40,11 @@ func (b *buffer) Write(p []byte) (int, error) {
 
 func (b *buffer) spill() error {
 	if b.file == nil {
-		f, err := os.CreateTemp(b.dir, tempPrefix)
+		f, err := createUnlinked(b.dir)
 		if err != nil {
 			return err
 		}
 		b.file = f
-		if err := os.Remove(f.Name()); err != nil { // unlinked, it vanishes with the process
-			return err
-		}
 	}
 	if _, err := b.file.WriteAt(b.mem, b.saved); err != nil {
 		return err

@@ -235,7 +235,7 @@ func (f *follower) readSnapshot(ctx context.Context, c *repo.Catalog, t object.T
 		f.o.Log.Warn("manifest of the newest snapshot not readable", "snapshot", string(e.ID), "error", err)
 		return e.Revision
 	}
-	f.based = m.Database.Size
+	f.based, f.basedAt = m.Database.Size, e.Revision
 	rec.AuthRevision, rec.RaftTerm = m.Database.AuthRevision, max(rec.RaftTerm, m.Source.RaftTerm)
 	return e.Revision
 }

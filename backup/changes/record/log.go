@@ -29,6 +29,7 @@ type openLog struct {
 	// whole is how many bytes of a message are read whole, piece how many of a fragment.
 	whole, piece int
 	based        int64           // size of the newest snapshot's database
+	basedAt      object.Revision // its revision
 	unsure       bool            // nothing shows that the held segments follow the spooled ones
 	ended        *marks.Recorded // the mark of a timeline that has ended
 	followed     time.Time       // when a timeline was last ended because of another recorder's mark
@@ -50,6 +51,7 @@ type knowledge struct {
 	authSeen bool // auth is of this timeline
 	faults   int  // faulty watches in a row
 	stalls   int  // silent watches in a row
+	refusals int  // snapshots for a catch-up that failed in a row
 	large    bool // the next message is too large to be read whole
 	compared bool // the watch that met it had confirmed the history
 	gaps     []marks.RecordedGap
@@ -83,8 +85,15 @@ func (l *openLog) addLocked(resp *watch.Response, now time.Time) error {
 	if resp.Progress() && !trustProgress(k.version) {
 		return nil
 	}
+	return l.extend(func() error { return l.tail.addResponse(resp, now) })
+}
+
+// extend calls add, which appends to the tail, and closes the segment if it is due. The caller holds mu.
+// errFull means that the events were added, and that no more should be.
+func (l *openLog) extend(add func() error) error {
+	k := &l.known
 	before, empty := l.tail.have, l.tail.empty()
-	if err := l.tail.addResponse(resp, now); err != nil {
+	if err := add(); err != nil {
 		return err
 	}
 	if l.tail.have == before {

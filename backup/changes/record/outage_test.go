@@ -354,8 +354,8 @@ func testLarge(t *testing.T, whole int) {
 	r.mustEqual(l, int64(first.To)+1, last)
 }
 
-// TestFarBehind: if catching up would harm the member, a full snapshot takes over. If there is one already,
-// the log continues after it.
+// TestFarBehind: if watches would harm the member and it delivers no snapshot, the missing revisions are a
+// gap, and a full snapshot is demanded.
 func TestFarBehind(t *testing.T) {
 	r := newRig(t, lab.EtcdOptions{})
 	o := r.options()
@@ -366,6 +366,7 @@ func TestFarBehind(t *testing.T) {
 	_ = run.stop()
 	r.put(60)
 	o.CatchUpMax = 50
+	refuseSnapshots(&o)
 	run = r.start(o)
 	gap := run.has(SignalGap)
 	if !gap.NeedFull || gap.From != object.Revision(held+1) || gap.To < object.Revision(held+60) {

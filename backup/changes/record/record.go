@@ -33,6 +33,8 @@ type Options struct {
 	// with mode 0700. SpoolMax is how many bytes may wait; 0 means 1 GiB. Beyond it the watch is not read.
 	SpoolDir string
 	SpoolMax int64
+	// SnapshotDir holds a snapshot while missing revisions are extracted from it; "" means SpoolDir.
+	SnapshotDir string
 	// Flush is how long the first change of a segment waits at most; 0 means 10 s. SegmentSize is the content
 	// in bytes at which a segment is closed earlier; 0 means 8 MiB.
 	Flush       time.Duration
@@ -46,10 +48,8 @@ type Options struct {
 	// must not block.
 	Stored func(s object.Segment, lag time.Duration)
 
-	// CatchUpMax is how many revisions a watch may be behind; 0 means 100,000. For every 1000 revisions that
-	// etcd sends to a watch that is behind, it reads all that are missing, so the work grows with the square:
-	// 100,000 revisions of 500 bytes cost a member some 12 s of one core with etcd 3.6, 40 s with 3.7. Beyond
-	// that a full snapshot takes over, which holds every revision since its compaction.
+	// CatchUpMax is how many missing revisions are read with watches at most; 0 means 100,000. etcd blocks
+	// all writes while it reads them. More are extracted from a snapshot, and are a gap if that fails.
 	CatchUpMax object.Revision
 	// Progress is how often the member is asked for its revision; 0 means 5 s. After Stall without an answer
 	// another member is asked; 0 means 30 s.
@@ -98,6 +98,7 @@ func (o *Options) setDefaults() error {
 	setDefault(&o.ProofEvery, time.Hour)
 	setDefault(&o.TurnTTL, 30*time.Second)
 	setDefault(&o.SuspectEvery, time.Hour)
+	setDefault(&o.SnapshotDir, o.SpoolDir)
 	setDefault(&o.SpoolMax, 1<<30)
 	setDefault(&o.SegmentSize, 8<<20)
 	setDefault(&o.CatchUpMax, 100000)
@@ -114,8 +115,9 @@ func setDefault[T comparable](v *T, standard T) {
 // Recorder records one cluster. Status and Prove may be called at any time.
 type Recorder struct {
 	openLog
-	prove chan struct{}
-	reach func(context.Context) (*member, error)
+	prove  chan struct{}
+	reach  func(context.Context) (*member, error)
+	choose func(backlog) method
 
 	interrupted atomic.Bool // a problem was logged, and no event has come since
 }
@@ -138,7 +140,7 @@ func New(o Options) (*Recorder, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Recorder{openLog: newOpenLog(&o, q), prove: make(chan struct{}, 1)}
+	r := &Recorder{openLog: newOpenLog(&o, q), prove: make(chan struct{}, 1), choose: cheapest}
 	r.reach = r.connect
 	if end := q.end.mark; end.Ended != "" {
 		r.ended = &end
@@ -241,13 +243,8 @@ func (r *Recorder) record(ctx context.Context) error {
 func (r *Recorder) connectAndRecord(ctx context.Context) error {
 	// Held segments are released only when the store answers, for which there must be a member.
 	if _, held, _ := r.queue.held(); held == 0 {
-		for changed := r.queue.change(); r.queue.full(); changed = r.queue.change() {
-			r.update(func(s *Status) { s.State = Full })
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
+		if err := r.awaitRoom(ctx); err != nil {
+			return err
 		}
 	}
 	r.mu.Lock()
@@ -272,15 +269,20 @@ func (r *Recorder) connectAndRecord(ctx context.Context) error {
 		r.reportFull(r.queue)
 		return errWaits
 	}
-	r.mu.Lock()
-	if m.rev-r.tail.have > r.o.CatchUpMax {
-		err = tooFarBehind(r.tail.have, m.rev)
+	return f.conclude(ctx, r.recordFrom(ctx, m))
+}
+
+// awaitRoom waits until the spool is not full.
+func (r *Recorder) awaitRoom(ctx context.Context) error {
+	for changed := r.queue.change(); r.queue.full(); changed = r.queue.change() {
+		r.update(func(s *Status) { s.State = Full })
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
-	r.mu.Unlock()
-	if err == nil {
-		err = r.recordFrom(ctx, m)
-	}
-	return f.conclude(ctx, err)
+	return nil
 }
 
 var (
@@ -295,10 +297,6 @@ var (
 
 // refusedError is a decision that retrying would not change.
 type refusedError struct{ error }
-
-func tooFarBehind(have, now object.Revision) error {
-	return newTrouble(logBehind, 0, "the change log is %d revisions behind, too many for a watch", now-have)
-}
 
 // ticks yields at intervals until ctx ends.
 func ticks(ctx context.Context, every time.Duration) iter.Seq[struct{}] {

@@ -20,6 +20,7 @@ import (
 
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/rootdir"
@@ -74,6 +75,9 @@ func lockSpool(dir string) (*os.File, error) {
 
 // takeOver reads what an earlier process left.
 func (q *queue) takeOver() error {
+	if err := snapshot.CleanSpool(q.dir); err != nil {
+		return err
+	}
 	files, err := os.ReadDir(q.dir)
 	if err != nil {
 		return fmt.Errorf("read spool directory: %w", err)

@@ -125,6 +125,11 @@ func (t *tail) addResponse(r *watch.Response, now time.Time) error {
 	if err != nil || r.Fragment || r.Events == 0 {
 		return err
 	}
+	return t.endBatch(now)
+}
+
+// endBatch notes that the last event was the last of its revision.
+func (t *tail) endBatch(now time.Time) error {
 	t.completeRevision()
 	t.open = false
 	if err := t.compareCheck(t.main); err != nil {
