@@ -97,18 +97,32 @@ func (f *File) mapFile() error {
 	if err != nil {
 		return err
 	}
-	if f.size = databaseSize(st.Size()); f.size < minSize || f.size > math.MaxInt {
-		return fmt.Errorf("%w: %d bytes", ErrDamaged, st.Size())
+	if err := f.setSize(st.Size()); err != nil {
+		return err
 	}
-	// Not MAP_POPULATE, as etcd does: it would read the whole file before the first answer.
-	if f.data, err = unix.Mmap(int(f.file.Fd()), 0, int(f.size), unix.PROT_READ,
-		unix.MAP_SHARED); err != nil {
-		return fmt.Errorf("map: %w", err)
+	if err := f.mapBytes(f.size); err != nil {
+		return err
 	}
 	return f.guard(func() (err error) {
 		f.tree, err = openTree(f.data)
 		return err
 	})
+}
+
+// setSize notes the size of the database in a file of this length.
+func (f *File) setSize(length int64) error {
+	if f.size = databaseSize(length); f.size < minSize || f.size > math.MaxInt {
+		return fmt.Errorf("%w: %d bytes", ErrDamaged, length)
+	}
+	return nil
+}
+
+func (f *File) mapBytes(n int64) (err error) {
+	// Not MAP_POPULATE, as etcd does: it would read the whole file before the first answer.
+	if f.data, err = unix.Mmap(int(f.file.Fd()), 0, int(n), unix.PROT_READ, unix.MAP_SHARED); err != nil {
+		return fmt.Errorf("map: %w", err)
+	}
+	return nil
 }
 
 // Close releases the file. It waits for methods that still read it.
@@ -177,17 +191,16 @@ func (f *File) Records(ctx context.Context, from, last revision.Revision, backwa
 		if err != nil {
 			return err
 		}
-		return f.tree.walk(ctx, keys, backwards, func(k, v []byte) error {
-			r, err := revision.ParseRecord(k, v)
+		return f.tree.walkRecords(ctx, keys, backwards, func(r *stored) error {
 			switch {
-			case err != nil:
-				return err
 			case backwards && r.Revision < from, !backwards && r.Revision > last:
 				return errStop
 			case r.Revision < from || r.Revision > last:
 				return nil
+			case r.stub:
+				return undecided("revision %d", r.Revision)
 			}
-			more, err := visit(r)
+			more, err := visit(r.Record)
 			if err == nil && !more {
 				err = errStop
 			}

@@ -59,11 +59,7 @@ func (f *File) history(ctx context.Context, at, compact revision.Revision) (h hi
 	}
 	h.hash = crc32.Update(0, castagnoli, keyBucket)
 	n := old.records
-	err = f.tree.walk(ctx, keys, false, func(k, v []byte) error {
-		r, err := revision.ParseRecord(k, v)
-		if err != nil {
-			return err
-		}
+	err = f.tree.walkRecords(ctx, keys, false, func(r *stored) error {
 		if r.Revision > at {
 			return errStop
 		}
@@ -74,8 +70,7 @@ func (f *File) history(ctx context.Context, at, compact revision.Revision) (h hi
 				return nil
 			}
 		}
-		h.hash = crc32.Update(h.hash, castagnoli, k)
-		h.hash = crc32.Update(h.hash, castagnoli, v)
+		h.hash = r.updateCRC(h.hash)
 		return nil
 	})
 	return h, err

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
+
+	"etcd-steward/backup/dbfile/outline"
 )
 
 // The layout is bbolt's, which is the memory of its structs (internal/common/page.go, meta.go, bucket.go), in
@@ -67,29 +69,35 @@ func metaSum(b []byte) uint64 {
 type tree struct {
 	data []byte
 	meta
+	outline *outline.Index // if data is the outline of a file
 }
 
-// openTree finds the newest valid meta page and compares it with the file's size.
 func openTree(data []byte) (tree, error) {
-	first, found := readMeta(data)
-	t := tree{data: data, meta: first}
+	m, err := newestMeta(data, int64(len(data)))
+	return tree{data: data, meta: m}, err
+}
+
+// newestMeta finds the newest valid meta page in the head of a file, and compares it with the file's length.
+func newestMeta(head []byte, length int64) (meta, error) {
+	first, found := readMeta(head)
+	m := first
 	// The second one lies at the page size, which only a valid meta page tells: bbolt tries all sizes, too.
-	for size := minPageSize; size <= maxPageSize && size < len(data); size *= 2 {
-		if second, ok := readMeta(data[size:]); ok && int(second.PageSize) == size &&
-			(!found || second.Txid > t.Txid && second.PageSize == first.PageSize) {
-			t.meta, found = second, true
+	for size := minPageSize; size <= maxPageSize && size < len(head); size *= 2 {
+		if second, ok := readMeta(head[size:]); ok && int(second.PageSize) == size &&
+			(!found || second.Txid > m.Txid && second.PageSize == first.PageSize) {
+			m, found = second, true
 		}
 	}
-	switch size := uint64(t.PageSize); {
+	switch size := uint64(m.PageSize); {
 	case !found:
-		return t, fmt.Errorf("%w: no valid meta page", ErrDamaged)
+		return m, fmt.Errorf("%w: no valid meta page", ErrDamaged)
 	case size < minPageSize || size > maxPageSize || size&(size-1) != 0:
-		return t, fmt.Errorf("%w: pages of %d bytes", ErrDamaged, size)
-	case t.Pages < 3 || t.Pages > uint64(len(data))/size:
-		return t, fmt.Errorf("%w: it should have %d pages of %d bytes, but has %d bytes", ErrDamaged, t.Pages,
-			size, len(data))
+		return m, fmt.Errorf("%w: pages of %d bytes", ErrDamaged, size)
+	case m.Pages < 3 || m.Pages > uint64(length)/size:
+		return m, fmt.Errorf("%w: it should have %d pages of %d bytes, but has %d bytes", ErrDamaged, m.Pages,
+			size, length)
 	}
-	return t, nil
+	return m, nil
 }
 
 // page is one page with its overflow pages.
@@ -98,6 +106,7 @@ type page struct {
 	b     []byte
 	flags uint16
 	count int
+	stubs bool // its values are those of an outline
 }
 
 // pageAt returns the page of an ID after checking its header.
@@ -106,19 +115,29 @@ func (t *tree) pageAt(id uint64) (page, error) {
 		return page{}, fmt.Errorf("%w: reference to page %d of %d", ErrDamaged, id, t.Pages)
 	}
 	size := uint64(t.PageSize)
-	b := t.data[id*size : (id+1)*size]
+	var b []byte
+	var form outline.Form
+	if t.outline != nil {
+		b, form = t.outline.Page(t.data, id)
+	} else {
+		b = t.data[id*size : (id+1)*size]
+	}
 	if got := order.Uint64(b); got != id {
 		return page{}, fmt.Errorf("%w: page %d has ID %d in its header", ErrDamaged, id, got)
 	}
-	if over := uint64(order.Uint32(b[12:])); over > 0 {
-		if over >= t.Pages-id {
-			return page{}, fmt.Errorf("%w: page %d has %d overflow pages, beyond the last page", ErrDamaged,
-				id, over)
-		}
-		b = t.data[id*size : (id+1+over)*size]
+	over := uint64(order.Uint32(b[12:]))
+	if over >= t.Pages-id {
+		return page{}, fmt.Errorf("%w: page %d has %d overflow pages, beyond the last page", ErrDamaged, id,
+			over)
 	}
-	return newPage(id, b)
+	if t.outline != nil {
+		return outlinedPage(id, b, form)
+	}
+	return newPage(id, t.data[id*size:(id+1+over)*size])
 }
+
+// overflow returns the number of pages that continue p.
+func (p page) overflow() uint64 { return uint64(order.Uint32(p.b[12:])) }
 
 // newPage checks that a page has room for its elements.
 func newPage(id uint64, b []byte) (page, error) {

@@ -27,16 +27,15 @@ type share struct{ mask, want uint64 }
 const (
 	minSlots = 1 << 13
 	maxSlots = 1 << 22 // 32 MiB
-	// minRecord is less than the shortest record takes in a file.
+	// minRecord is less than the shortest record takes in a file or an outline.
 	minRecord = 32
 )
 
 // superseded reads the records backwards from the revision at. If the keys do not fit into the table of one
 // pass, two passes read half of them each.
 func (f *File) superseded(ctx context.Context, key bucket, at revision.Revision) (superseded, error) {
-	slots := max(minSlots, 1<<bits.Len64(uint64(f.size)/minRecord))
-	// With a random seed, no file can be crafted whose keys collide.
-	p := pass{seed: maphash.MakeSeed(), slots: make([]uint64, min(slots, f.maxSlots))}
+	slots := max(minSlots, 1<<bits.Len64(uint64(len(f.data))/minRecord))
+	p := pass{seed: f.tree.keySeed(), slots: make([]uint64, min(slots, f.maxSlots))}
 	for todo := []share{{}}; len(todo) > 0; {
 		p.share, todo = todo[0], todo[1:]
 		err := p.read(ctx, f, key, at)
@@ -67,12 +66,11 @@ func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revisi
 	clear(p.slots)
 	met, records := 0, 0
 	var kept, keys int64
-	err := f.tree.walk(ctx, key, true, func(k, v []byte) error {
-		r, err := revision.ParseRecord(k, v)
-		if err != nil || r.Revision > at {
-			return err
+	err := f.tree.walkRecords(ctx, key, true, func(r *stored) error {
+		if r.Revision > at {
+			return nil
 		}
-		name, err := r.Key()
+		hash, named, err := r.hashKey(p.seed)
 		if err != nil {
 			return err
 		}
@@ -80,7 +78,6 @@ func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revisi
 		if records++; records > len(p.bits)*64 {
 			p.bits = append(p.bits, 0)
 		}
-		hash := maphash.Bytes(p.seed, name)
 		if hash&p.mask != p.want {
 			return nil
 		}
@@ -95,7 +92,7 @@ func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revisi
 		*slot = hash | 1<<63
 		if !r.Tombstone {
 			kept++
-			if len(name) > 0 {
+			if named {
 				keys++
 			}
 		}

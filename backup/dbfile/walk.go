@@ -55,6 +55,7 @@ type walker struct {
 	// lastOnly leaves out the pages that do not lead to the last key.
 	lastOnly bool
 	last     []byte // the key that was visited last; nil before the first
+	stubs    bool   // the values that are visited now are those of an outline
 }
 
 // walk visits every element of b in key order, or in reverse. The slices are those of the mapped file: valid
@@ -85,7 +86,7 @@ func (w *walker) walkBucket(b bucket) error {
 func (w *walker) pageOnce(id uint64) (page, error) {
 	p, err := w.tree.pageAt(id)
 	if err == nil {
-		err = w.seen.addPages(id, uint64(len(p.b))/uint64(w.tree.PageSize))
+		err = w.seen.addPages(id, 1+p.overflow())
 	}
 	return p, err
 }
@@ -140,6 +141,7 @@ func (w *walker) walkLeaf(p page, first, end []byte) error {
 	if p.flags != leafFlag {
 		return fmt.Errorf("%w: page %d has unknown flags %#x", ErrDamaged, p.id, p.flags)
 	}
+	w.stubs = p.stubs
 	for i := range p.count {
 		if w.reverse {
 			i = p.count - 1 - i
