@@ -19,7 +19,8 @@ func main() {
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
 	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
 	only := flag.String("only", "",
-		"comma-separated parts: snapshot, restore, drill, rebuild, record, oversize, list, garbage, health, "+
+		"comma-separated parts: snapshot, snapshot-dense, "+
+			"restore, drill, rebuild, record, oversize, list, garbage, health, "+
 			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	flag.Parse()
@@ -33,6 +34,7 @@ func main() {
 			run  func()
 		}{
 			{"snapshot", b.snapshots},
+			{"snapshot-dense", b.denseSnapshots},
 			{"restore", b.restores},
 			{"drill", b.drills},
 			{"rebuild", b.rebuilds},

@@ -34,9 +34,14 @@ const (
 )
 
 func (b *bench) start() *rig {
-	if b.rig != nil {
-		return b.rig
+	if b.rig == nil {
+		b.rig = b.startFilled(false)
 	}
+	return b.rig
+}
+
+// startFilled starts a rig whose values compress 5:1, or 2:1 if they are dense.
+func (b *bench) startFilled(dense bool) *rig {
 	r := &rig{dir: b.TempDir()}
 	r.etcd = lab.StartEtcd(b, lab.EtcdOptions{
 		Version: "3.6", UnsafeNoFsync: true,
@@ -45,8 +50,9 @@ func (b *bench) start() *rig {
 	r.s3 = lab.StartS3(b, lab.S3Options{})
 	r.newIdentity(b)
 	fmt.Fprintf(os.Stderr, "bench: loading %d MB into etcd\n", b.mb)
-	lab.Fill(b, r.etcd.Client(b), lab.FillOptions{Keys: b.mb * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
-	b.rig = r
+	lab.Fill(b, r.etcd.Client(b), lab.FillOptions{
+		Keys: b.mb * 1e6 / perKey, ValueSize: valueBytes, Seed: 1, Dense: dense,
+	})
 	return r
 }
 

@@ -2,16 +2,59 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 
 	"etcd-steward/integration/lab"
 )
 
+const (
+	againstSave = "`backup create` to S3, compressed and encrypted, against `etcdctl snapshot save` to " +
+		"local disk"
+	againstPipeline = "`backup create` against save, `zstd -T0`, `age`, upload"
+)
+
 // snapshots compares `steward backup create` to S3 with `etcdctl snapshot save` to the local disk alone, and
 // with the usual pipeline that ends at the same place: save, zstd, age, upload.
 func (b *bench) snapshots() {
-	r := b.start()
+	s := b.timeSnapshots(b.start())
+	b.ratio(againstSave, 1.0, "create", s.ours, "save", s.alone)
+	b.ratio(againstPipeline, 0.6, "create", s.ours, "pipeline", s.usual)
+	b.figures[len(b.figures)-1].detail += fmt.Sprintf(
+		"; the pipeline's first step, save, alone takes %.2f of it on this machine; the file compresses %.1f:1",
+		median(s.alone)/median(s.usual), s.compression)
+	b.limit("`backup create`, anonymous memory", 120, "MB", s.anon)
+}
+
+// denseSnapshots reports the same for values that compress 2:1, in an etcd of its own.
+func (b *bench) denseSnapshots() {
+	r := b.startFilled(true)
+	defer r.etcd.Stop(0)
+	s := b.timeSnapshots(r)
+	report := func(what string, theirs []float64) {
+		var ratios []float64
+		for i, ours := range s.ours {
+			ratios = append(ratios, ours/theirs[i])
+		}
+		b.add(figure{
+			what: what + ", values that compress 2:1", target: "none", value: median(ratios), format: "%.2f",
+			ok: true, detail: fmt.Sprintf("create %s s; the other %s s; the file compresses %.1f:1",
+				list(s.ours), list(theirs), s.compression),
+		})
+	}
+	report(againstSave, s.alone)
+	report(againstPipeline, s.usual)
+	b.limit("`backup create`, anonymous memory, values that compress 2:1", 120, "MB", s.anon)
+}
+
+// snapshotTimes has one value per round: seconds, and MB of anonymous memory.
+type snapshotTimes struct {
+	ours, alone, usual, anon []float64
+	compression              float64 // by the pipeline's zstd
+}
+
+func (b *bench) timeSnapshots(r *rig) (t snapshotTimes) {
 	plain, packed, sealed := filepath.Join(r.dir, "usual.db"), filepath.Join(r.dir, "usual.db.zst"),
 		filepath.Join(r.dir, "usual.db.zst.age")
 	save := func() *exec.Cmd {
@@ -22,22 +65,23 @@ func (b *bench) snapshots() {
 		return r.steward("backup", "create", "--endpoints", r.etcd.Endpoint(0), "--recipient", r.recipient)
 	}
 	b.took(save()) // warm: the server has read its file once
-	var ours, alone, usual, anon []float64
 	for range b.rounds {
 		s, _ := b.took(save())
-		alone = append(alone, s)
+		t.alone = append(t.alone, s)
 		s, mb := b.took(create())
-		ours, anon = append(ours, s), append(anon, mb)
+		t.ours, t.anon = append(t.ours, s), append(t.anon, mb)
 		s, _ = b.took(save(), exec.Command("zstd", "-q", "-f", "-T0", plain, "-o", packed),
 			exec.Command(lab.Tool(b, "age"), "-r", r.recipient, "-o", sealed, packed),
 			r.curl("-T", sealed, r.s3.Endpoint+"/"+r.s3.Bucket+"/usual/backup.db.zst.age"))
-		usual = append(usual, s)
+		t.usual = append(t.usual, s)
 	}
-	b.ratio("`backup create` to S3, compressed and encrypted, against `etcdctl snapshot save` to local disk",
-		1.1, "create", ours, "save", alone)
-	b.ratio("`backup create` against save, `zstd -T0`, `age`, upload", 0.6, "create", ours, "pipeline", usual)
-	b.figures[len(b.figures)-1].detail += fmt.Sprintf(
-		"; the pipeline's first step, save, alone takes %.2f of it on this machine",
-		median(alone)/median(usual))
-	b.limit("`backup create`, anonymous memory", 120, "MB", anon)
+	length := func(path string) float64 {
+		st, err := os.Stat(path)
+		if err != nil {
+			b.Fatalf("%v", err)
+		}
+		return float64(st.Size())
+	}
+	t.compression = length(plain) / length(packed)
+	return t
 }

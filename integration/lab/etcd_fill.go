@@ -19,6 +19,7 @@ type FillOptions struct {
 	Seed      uint64 // of the values
 	Prefix    string // of the keys; "" means "/registry/"
 	First     int    // index of the first key
+	Dense     bool   // values compress to a half instead of a fifth
 }
 
 const (
@@ -119,7 +120,7 @@ func (o FillOptions) Value(i int) []byte {
 				noise[j+k] = byte(n >> (8 * k))
 			}
 		}
-		if i%8 == 2 {
+		if i%8 == 2 || o.Dense && i%2 == 1 {
 			v = base64.StdEncoding.AppendEncode(v, noise[:])
 			continue
 		}
