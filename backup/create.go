@@ -26,7 +26,7 @@ type CreateOptions struct {
 	Repo    *repo.Repo
 	Cluster snapshot.Cluster
 	// Spool holds the snapshot until it is uploaded and verified, and names the recipients. Create sets its
-	// Progress.
+	// Progress, Outline and Keep.
 	Spool snapshot.SpoolOptions
 	// Unencrypted must be set if Spool has no recipients, and only then, so that they are not left out by
 	// mistake.
@@ -66,6 +66,7 @@ func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 	begun := o.Now()
 	spool := o.Spool
 	spool.Progress = func(done, total int64) { o.Progress.Report("snapshot", done, total) }
+	spool.Outline, spool.Keep = true, past.checkedRevisions()
 	s, err := snapshot.Stream(ctx, o.Cluster, member, spool)
 	if err != nil {
 		return nil, err
@@ -112,6 +113,8 @@ func requireDecision(recipients []age.Recipient, unencrypted bool) error {
 type history struct {
 	*repo.Past
 	marks []marks.Recorded // read only if the newest backup may be forged
+	// open has the marks of the timelines that the snapshot may continue.
+	open map[object.Timeline]marks.Recorded
 }
 
 // prepare chooses the member, checks that its cluster belongs here, and reads the history.
@@ -146,6 +149,9 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 	var err error
 	if past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID); err == nil && past.Doubtful {
 		past.marks, err = point.ReadRecorded(ctx, o.Repo, past.Catalog)
+	}
+	if err == nil {
+		past.open, err = o.readOpenMarks(ctx, past.Past, member.ClusterID)
 	}
 	return member, past, err
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -26,15 +27,15 @@ const recorderAlive = 10 * time.Minute
 
 // timeline returns the timeline of a spooled snapshot. Revisions and raft terms alone do not decide it, since
 // a history that was cut may have grown past both. So the snapshot is compared with the newest timeline: with
-// the revision that its recorder noted last, or else with the hash of its newest snapshot. A timeline that
-// has ended gets no further snapshot.
+// the last revision that its recorder noted before the stream, or else with the hash of its newest snapshot.
+// A timeline that has ended gets no further snapshot.
 //
 // If the newest backup may be forged, a running recorder takes precedence: if the snapshot contains what it
 // noted, no history was cut.
 func (o *CreateOptions) timeline(ctx context.Context, s *snapshot.Spool, member snapshot.Member,
 	past history,
 ) (object.Timeline, error) {
-	f, err := dbfile.Open(s.Path())
+	f, err := s.Open()
 	if err != nil {
 		return object.Timeline{}, err
 	}
@@ -53,7 +54,7 @@ func (o *CreateOptions) timeline(ctx context.Context, s *snapshot.Spool, member 
 		if known && rec.Ended != "" {
 			continue
 		}
-		why, err := contradicts(ctx, f, s, rec, past.Last, t)
+		why, err := contradicts(ctx, f, s, past.open[t], past.Last, t)
 		if err != nil {
 			return t, err
 		}
@@ -74,10 +75,39 @@ func (o *CreateOptions) timeline(ctx context.Context, s *snapshot.Spool, member 
 	return t, fmt.Errorf("cluster %s has reached the maximum of %d timelines", t.Cluster, t.Cut)
 }
 
+// readOpenMarks reads the marks of the timelines that a cluster's next snapshot may be compared with.
+func (o *CreateOptions) readOpenMarks(ctx context.Context, past *repo.Past, id object.ClusterID,
+) (map[object.Timeline]marks.Recorded, error) {
+	open := map[object.Timeline]marks.Recorded{}
+	first := repo.NextTimeline(past.Catalog, past.Last, id, 0, 0, false) // without quorum, nothing is cut
+	for t := first; t.Cut < repo.CutMax; t.Cut++ {
+		rec, known, err := o.Repo.Marks().Recorded(ctx, t)
+		switch {
+		case err != nil && !errors.Is(err, store.Denied):
+			return nil, err
+		case !known && t != first:
+			return open, nil
+		case known && rec.Ended == "":
+			open[t] = rec
+		}
+	}
+	return open, nil
+}
+
+// checkedRevisions returns the revisions whose records are compared with marks.
+func (h history) checkedRevisions() (revs []revision.Revision) {
+	for _, rec := range slices.AppendSeq(slices.Clone(h.marks), maps.Values(h.open)) {
+		if rec.Ended == "" {
+			revs = append(revs, rec.Check)
+		}
+	}
+	return revs
+}
+
 // continued returns the newest timeline whose recorder was running just before the snapshot, if the snapshot
 // contains everything that it noted.
 func continued(
-	ctx context.Context, f *dbfile.File, s *snapshot.Spool, member snapshot.Member,
+	ctx context.Context, f dbfile.History, s *snapshot.Spool, member snapshot.Member,
 	marked []marks.Recorded, now time.Time,
 ) (object.Timeline, bool, error) {
 	slices.SortFunc(marked, func(a, b marks.Recorded) int {
@@ -130,7 +160,7 @@ func (h history) wentBack(t object.Timeline, rev object.Revision, term uint64) s
 }
 
 // contradicts returns the reason why a snapshot does not continue a timeline; "" if it may.
-func contradicts(ctx context.Context, f *dbfile.File, s *snapshot.Spool, rec marks.Recorded,
+func contradicts(ctx context.Context, f dbfile.History, s *snapshot.Spool, rec marks.Recorded,
 	last *manifest.Manifest, t object.Timeline,
 ) (string, error) {
 	// Up to the revision of a compaction, events may be missing.
@@ -156,7 +186,7 @@ func contradicts(ctx context.Context, f *dbfile.File, s *snapshot.Spool, rec mar
 }
 
 // revisionSum returns the hash of a revision's event records, as in a recorder's mark (docs/SEGMENTS.md).
-func revisionSum(ctx context.Context, f *dbfile.File, rev object.Revision) (sum object.SHA256, err error) {
+func revisionSum(ctx context.Context, f dbfile.History, rev object.Revision) (sum object.SHA256, err error) {
 	var records [][]byte // the last change first, as the revision is probably near the end of the file
 	err = f.Records(ctx, rev, rev, true, func(r revision.Record) (bool, error) {
 		records = append(records, changes.AppendEvent(nil, r))

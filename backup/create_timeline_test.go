@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -105,6 +106,44 @@ func TestCutHistoryGrownPast(t *testing.T) {
 	if rec, _, err := repos[0].Repo.Marks().Recorded(t.Context(), first.Timeline); err != nil ||
 		rec.Ended == "" {
 		t.Errorf("the first timeline's mark is %+v, %v; want it ended", rec, err)
+	}
+}
+
+// TestCreateWhileMarkMoves moves the recorder's mark to another revision during each stream. The snapshot is
+// compared with the mark from before the stream: it has the records of that revision alone.
+func TestCreateWhileMarkMoves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts etcd")
+	}
+	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	_, st := directory(t)
+	o, cli := createOptions(t, st, etcd), etcd.Client(t)
+	grow := func() {
+		for range 30 {
+			if _, err := cli.Put(t.Context(), "key", string(make([]byte, 3000))); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	var line object.Timeline
+	recordUntil(t, o, func() {
+		line = create(t, o).Timeline
+		grow()
+	}, 31)
+	grow()
+	// The first snapshot is compared with the recorder's own mark, the second with a wrong one.
+	for i, check := range []object.Revision{45, 55} {
+		move := sync.OnceFunc(func() {
+			rec, _, err := o.Repo.Marks().Recorded(t.Context(), line)
+			rec.Check, rec.CheckSHA256 = check, object.SHA256{1}
+			if err = errors.Join(err, o.Repo.Marks().PutRecorded(t.Context(), rec)); err != nil {
+				t.Error(err)
+			}
+		})
+		o.Progress = func(string, int64, int64) { move() }
+		if m := create(t, o); int(m.Timeline.Cut) != 1+i {
+			t.Errorf("snapshot %d: stored on timeline %s", i, m.Timeline)
+		}
 	}
 }
 

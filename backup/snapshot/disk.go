@@ -18,11 +18,17 @@ const (
 		"(snapshot.spool in the config, --spool-dir)"
 )
 
-// checkDisk refuses a database that does not fit with its sealed object, assumed to be at most half its size,
-// and the reserve. Encrypted or compressed values may take more; then checkReserve stops the spool.
-func checkDisk(dir string, size int64) error {
+// checkDisk refuses a database whose raw copy or outline does not fit with the sealed object and the reserve.
+// The object is assumed to take at most half of the database's size. The outline, with what is allocated
+// ahead of both, is assumed to take a quarter. Encrypted, compressed or tiny values may take more; then
+// checkReserve stops the spool.
+func checkDisk(dir string, size int64, outline bool) error {
+	need := size + size/2 + diskReserve
+	if outline {
+		need = size/4 + size/2 + diskReserve
+	}
 	has, err := disk.FreeBytes(dir)
-	if need := size + size/2 + diskReserve; err == nil && has < uint64(need) {
+	if err == nil && has < uint64(need) {
 		err = fail.Hint(fmt.Errorf("the spool directory %s has %s free; a database of %s needs %s",
 			dir, humanize.IBytes(has), bytesOf(size), bytesOf(need)), diskHint)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -70,16 +71,22 @@ func TestDiskTooSmall(t *testing.T) {
 func TestDiskFills(t *testing.T) {
 	slow(t)
 	c := filled(t, lab.EtcdOptions{}, 60000)
-	for name, left := range map[string]int64{"reserve": diskReserve + 8<<20, "all": 0} {
+	for name, left := range map[string]int64{
+		"reserve": diskReserve + 1<<20, "all": 0, "outline, reserve": diskReserve + 1<<20, "outline, all": 0,
+	} {
 		t.Run(name, func(t *testing.T) {
+			outline, taken := strings.HasPrefix(name, "outline"), int64(8<<20)
+			if outline {
+				taken = 0 // it may not have written yet
+			}
 			small := smallDisk(t, "220")
 			dir := filepath.Join(small, "spool")
 			p := startProxy(t, c.Endpoint(0), 16<<20, func() { fillDisk(t, small, left) })
 			_, err := Stream(t.Context(), through(t, c, p), choose(t, through(t, c, p)),
-				SpoolOptions{Dir: dir})
+				SpoolOptions{Dir: dir, Outline: outline})
 			wantError(t, err, "is full", "spool directory")
 			nothingLeft(t, dir)
-			if has, err := disk.FreeBytes(small); err != nil || int64(has) < left+8<<20 {
+			if has, err := disk.FreeBytes(small); err != nil || int64(has) < left+taken {
 				t.Errorf("%d bytes are free, want the %d that were left and what the spool had taken (%v)",
 					has, left, err)
 			}

@@ -1,16 +1,18 @@
 // Package snapshot takes one full snapshot from a live member. It chooses the member, streams the database
 // once into a spool directory while it hashes, compresses and encrypts, and proves the result from its own
-// bytes.
+// bytes: from a raw copy, or from an outline that is made on the way.
 //
 // A Spool holds what etcd's own SHA-256 trailer says. Memory does not grow with the database, the disk is not
 // filled, and a stalled stream is aborted. Nothing in the cluster is changed, nothing is uploaded, and
-// nothing is retried: the caller decides whether to take another snapshot.
+// no failure is retried: the caller decides whether to take another snapshot.
 package snapshot
 
 import (
 	"time"
 
 	"filippo.io/age"
+
+	"etcd-steward/backup/revision"
 )
 
 // SpoolOptions say where and how a snapshot is spooled.
@@ -26,4 +28,12 @@ type SpoolOptions struct {
 	// LimitLifted is called if the context's limit on the disk (package disklimit) is lifted for the rest of
 	// the stream, to protect the member. It may be nil.
 	LimitLifted func(why string)
+	// Outline spools only an outline of the database instead of a raw copy. The Spool then has no Path, and
+	// has the records of only the revisions in Keep.
+	//
+	// If the outline cannot prove the database, as with a page above 16 MiB, a second snapshot is taken with
+	// a raw copy. Repeated is called before that, if it is not nil.
+	Outline  bool
+	Keep     []revision.Revision
+	Repeated func(why string)
 }

@@ -11,14 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/dbfile/outline"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )
 
-// Spool is one snapshot on local disk: the raw database, and the sealed object to upload. The files have no
-// names, so the disk is free again however the process ends.
+// Spool is one snapshot on local disk: the raw database or its outline, and the sealed object to upload. The
+// files have no names, so the disk is free again however the process ends.
 type Spool struct {
 	// Revision and CompactRevision are read from the spooled bytes.
 	Revision, CompactRevision object.Revision
@@ -31,7 +32,8 @@ type Spool struct {
 	// Seconds is how long the stream took, until the sealed object was complete.
 	Seconds float64
 
-	raw    *os.File
+	raw    *os.File       // the database or its outline
+	index  *outline.Index // nil unless it is an outline
 	object *os.File
 }
 
@@ -40,7 +42,7 @@ func newSpool(o SpoolOptions, size int64) (*Spool, error) {
 	if err := rootdir.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the spool directory: %w", err)
 	}
-	if err := checkDisk(o.Dir, size); err != nil {
+	if err := checkDisk(o.Dir, size, o.Outline); err != nil {
 		return nil, err
 	}
 	s := &Spool{}
@@ -99,16 +101,17 @@ type spoolFile struct {
 	dir       string
 	written   int64
 	allocated int64
+	step      int64                   // how far ahead the disk is allocated
 	wrote     func(f *os.File, n int) // waits for the limit on the disk; may be nil
 }
 
-// allocateStep is how far ahead of a growing file the disk is allocated.
-const allocateStep = 64 << 20
+// allocateStep returns how far ahead of a growing file the disk is allocated, for a database of this size.
+func allocateStep(size int64) int64 { return min(max(size/32, 256<<10), 64<<20) }
 
 // Write implements io.Writer. It fails if the disk is nearly full.
 func (w *spoolFile) Write(p []byte) (int, error) {
-	if w.written+int64(len(p)) > w.allocated {
-		if err := w.allocate(allocateStep); err != nil {
+	if missing := w.written + int64(len(p)) - w.allocated; missing > 0 {
+		if err := w.allocate(max(missing, w.step)); err != nil {
 			return 0, err
 		}
 	}
@@ -141,13 +144,45 @@ func (w *spoolFile) allocate(n int64) error {
 	return nil
 }
 
-// Path returns a path of the spooled database, which is valid in this process until Close.
-func (s *Spool) Path() string { return fmt.Sprintf("/proc/self/fd/%d", s.raw.Fd()) }
+// Path returns a path of the spooled database, which is valid in this process until Close. It is empty if the
+// spool has only an outline.
+func (s *Spool) Path() string {
+	if s.index != nil {
+		return ""
+	}
+	return pathOf(s.raw)
+}
 
-// readRevisions reads the revisions, which name the snapshot.
-func (s *Spool) readRevisions() error {
-	err := dbfile.Read(s.Path(), func(f *dbfile.File) (err error) {
+func pathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
+
+// Open opens the spooled database or its outline. The caller must close it.
+func (s *Spool) Open() (dbfile.History, error) {
+	if s.index != nil {
+		return dbfile.OpenOutline(pathOf(s.raw), s.index)
+	}
+	f, err := dbfile.Open(s.Path())
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+func (s *Spool) readHistory(read func(dbfile.History) error) error {
+	f, err := s.Open()
+	if err != nil {
+		return err
+	}
+	return errors.Join(read(f), f.Close())
+}
+
+// readRevisions reads the revisions, which name the snapshot. If an outline lacks pages, it also finds out
+// whether they are in use, so that no later question is undecided.
+func (s *Spool) readRevisions(ctx context.Context) error {
+	err := s.readHistory(func(f dbfile.History) (err error) {
 		s.Revision, s.CompactRevision, err = f.Revisions()
+		if err == nil && s.index != nil && s.index.Skipped > 0 {
+			_, err = f.Info(ctx)
+		}
 		return err
 	})
 	if err != nil {
@@ -159,9 +194,10 @@ func (s *Spool) readRevisions() error {
 // Object returns the sealed object, which can be read at any offset until Close.
 func (s *Spool) Object() *os.File { return s.object }
 
-// Prove walks the spooled database, which takes about 0.4 s per GB. It may run during the upload.
+// Prove walks the spooled database or its outline, which takes up to 0.4 s per GB. It may run during the
+// upload.
 func (s *Spool) Prove(ctx context.Context) (info dbfile.Info, err error) {
-	err = dbfile.Read(s.Path(), func(f *dbfile.File) (err error) {
+	err = s.readHistory(func(f dbfile.History) (err error) {
 		info, err = f.Info(ctx)
 		return err
 	})

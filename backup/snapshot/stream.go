@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"etcd-steward/backup/dbfile/outline"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/wire"
@@ -37,7 +38,7 @@ const (
 	readBuffer   = 128 << 10
 
 	// etcd sends 32 KiB at once (server, v3rpc/maintenance.go snapshotSendBufferSize). writeSize is how
-	// many bytes are hashed and written together.
+	// many bytes of a raw copy are written together.
 	maxMessage = 4 << 20
 	writeSize  = 1 << 20
 )
@@ -45,8 +46,21 @@ const (
 // Stream takes a snapshot of m into the spool directory. After an error, a cancelled context included,
 // nothing is left in the directory. The caller must close the Spool.
 //
-// Errors have a hint and say what failed: the member, the disk, or the received bytes. Nothing is retried.
+// Errors have a hint and say what failed: the member, the disk, or the received bytes. None is retried.
 func Stream(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, error) {
+	s, err := streamOnce(ctx, c, m, o)
+	var undecided *outline.UndecidedError
+	if !errors.As(err, &undecided) {
+		return s, err
+	}
+	if o.Repeated != nil {
+		o.Repeated(undecided.Error())
+	}
+	o.Outline = false
+	return streamOnce(ctx, c, m, o)
+}
+
+func streamOnce(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, error) {
 	o.StallTimeout = cmp.Or(max(o.StallTimeout, 0), defaultStall)
 	access := c.Credentials()
 	e, err := access.Parse(m.Endpoint)
@@ -70,16 +84,16 @@ func Stream(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, e
 	if err != nil {
 		return nil, err
 	}
-	s.EtcdVersion, t.before, t.spool, t.raw = now.GetVersion(), now, s, &spoolFile{f: s.raw, dir: o.Dir}
+	s.EtcdVersion, t.before, t.spool = now.GetVersion(), now, s
 	if err := t.run(authed); err != nil {
 		return nil, errors.Join(fmt.Errorf("take a snapshot of %s: %w", e.URL, err), s.Close())
-	}
-	if err := s.readRevisions(); err != nil {
-		return nil, errors.Join(err, s.Close())
 	}
 	// The compression's buffers go back to the system before the proof allocates its own: together they would
 	// be the process's peak.
 	debug.FreeOSMemory()
+	if err := s.readRevisions(ctx); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	return s, nil
 }
 
@@ -139,18 +153,21 @@ func (t *transfer) run(ctx context.Context) error {
 	defer t.dog.timer.Stop()
 	wrote, stop := t.limitDisk(ctx)
 	defer stop()
-	t.raw.wrote = wrote
+	step := allocateStep(t.before.GetDbSize())
+	t.raw = &spoolFile{f: t.spool.raw, dir: t.options.Dir, step: step, wrote: wrote}
 	// Two workers compress 1 GB/s, more than any member sends.
-	object, err := envelope.NewWriter(&spoolFile{f: t.spool.object, dir: t.options.Dir, wrote: wrote},
+	object, err := envelope.NewWriter(
+		&spoolFile{f: t.spool.object, dir: t.options.Dir, step: step, wrote: wrote},
 		envelope.Options{Recipients: t.options.Recipients, Workers: 2})
 	if err != nil {
 		return err
 	}
 	defer object.Abort()
 	hash := sha256.New()
-	out := bufio.NewWriterSize(io.MultiWriter(hash, t.raw, object), writeSize)
-	if err = t.receive(ctx, out); err == nil {
-		err = out.Flush()
+	plain, finish := t.plainWriter()
+	// Each message passes all three while it is in the processor's cache.
+	if err = t.receive(ctx, io.MultiWriter(hash, plain, object)); err == nil {
+		err = finish()
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		return cause // why receiving ended
@@ -172,6 +189,19 @@ func (t *transfer) run(ctx context.Context) error {
 	t.spool.Seconds = time.Since(begun).Seconds()
 	t.reportProgress()
 	return nil
+}
+
+// plainWriter returns the writer of the raw copy or the outline, and a function that completes it.
+func (t *transfer) plainWriter() (w io.Writer, finish func() error) {
+	if !t.options.Outline {
+		raw := bufio.NewWriterSize(t.raw, writeSize)
+		return raw, raw.Flush
+	}
+	o := outline.NewWriter(t.raw, t.options.Keep)
+	return o, func() (err error) {
+		t.spool.index, err = o.Close()
+		return err
+	}
 }
 
 // explainInterruption returns why receiving ended early: because of the connection before the first message,
@@ -256,8 +286,10 @@ func (t *transfer) accept(message []byte, out io.Writer) error {
 			return t.invalid("%d bytes announced in a first message of %d", remaining, size)
 		}
 		t.total = int64(remaining) + size
-		if err := t.raw.allocate(t.total); err != nil {
-			return err
+		if !t.options.Outline {
+			if err := t.raw.allocate(t.total); err != nil {
+				return err
+			}
 		}
 	}
 	switch {

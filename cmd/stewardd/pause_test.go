@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"regexp"
 	"strconv"
 	"strings"
@@ -49,7 +50,9 @@ func TestPause(t *testing.T) {
 // them take longer, so only lower bounds are checked.
 func TestDiskLimit(t *testing.T) {
 	r := newRig(t, lab.S3Options{})
-	if _, err := r.cli.Put(t.Context(), "large", strings.Repeat("x", 1<<20)); err != nil {
+	large := make([]byte, 1<<20)
+	rand.Read(large) // a snapshot is written only in compressed form
+	if _, err := r.cli.Put(t.Context(), "large", string(large)); err != nil {
 		t.Fatal(err)
 	}
 	d := r.start(settings{

@@ -104,6 +104,7 @@ func (c *cluster) snapshot(ctx context.Context) error {
 			Dir: c.spool, Recipients: c.recipients,
 			StallTimeout: time.Duration(c.cfg.Snapshot.StallTimeout),
 			LimitLifted:  func(why string) { log.Warn("disk limit lifted for this snapshot", "reason", why) },
+			Repeated:     func(why string) { log.Warn("snapshot repeated with a raw copy", "reason", why) },
 		},
 		Chosen: func(m snapshot.Member) {
 			log.Info("streaming", "member", m.Name, "endpoint", m.Endpoint, "note", m.Note)

@@ -56,6 +56,6 @@ spec:
     # The signing key, and recorded changes that are not in the store yet. They must outlive the pod.
     - name: state
       hostPath: {path: /var/lib/steward, type: DirectoryOrCreate}
-    # The spool directory needs room for the database and its compressed copy.
+    # The spool directory needs room for the database: see docs/SPOOL.md.
     - name: cache
       hostPath: {path: /var/cache/steward, type: DirectoryOrCreate}
