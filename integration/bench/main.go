@@ -19,7 +19,7 @@ func main() {
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
 	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
 	only := flag.String("only", "",
-		"comma-separated parts: snapshot, snapshot-dense, "+
+		"comma-separated parts: snapshot, snapshot-dense, catchup, "+
 			"restore, drill, rebuild, record, oversize, list, garbage, health, "+
 			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
@@ -39,6 +39,7 @@ func main() {
 			{"drill", b.drills},
 			{"rebuild", b.rebuilds},
 			{"record", b.records},
+			{"catchup", b.catchUps},
 			{"oversize", b.oversize},
 			{"list", b.lists},
 			{"garbage", b.garbage},

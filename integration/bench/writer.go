@@ -19,6 +19,7 @@ type writer struct {
 	b        *bench
 	cli      *clientv3.Client
 	fill     lab.FillOptions
+	rate     int // puts per second
 	revision atomic.Int64
 	n        atomic.Int64
 }
@@ -29,7 +30,9 @@ const (
 )
 
 func newWriter(b *bench, c *lab.Cluster) *writer {
-	return &writer{b: b, cli: c.Client(b), fill: lab.FillOptions{ValueSize: valueBytes, Seed: 3}}
+	return &writer{
+		b: b, cli: c.Client(b), fill: lab.FillOptions{ValueSize: valueBytes, Seed: 3}, rate: recordRate,
+	}
 }
 
 // sliceOf is what one measurement saw.
@@ -51,7 +54,7 @@ func (w *writer) run(d time.Duration, until func() bool) *sliceOf {
 	for range writerWorkers {
 		wg.Go(func() {
 			for !done.Load() {
-				at := start.Add(time.Duration(due.Add(1)) * time.Second / recordRate)
+				at := start.Add(time.Duration(due.Add(1)) * time.Second / time.Duration(w.rate))
 				if at.Sub(start) > d {
 					return
 				}
