@@ -66,6 +66,7 @@ func (b *bench) catchUps() {
 // catchUpTimes are the durations of catch-ups, and the methods of their rounds.
 type catchUpTimes struct {
 	seconds []float64
+	anon []float64 // stewardd's peak, in MB
 	methods []string
 }
 
@@ -74,7 +75,8 @@ func (c *catchUpTimes) report(b *bench, when string, limit float64) {
 	b.add(figure{
 		what: "catching up with 50,000 revisions of 1 KiB " + when, target: fmt.Sprintf("≤ %g s", limit),
 		value: v, format: "%.2f s", ok: v <= limit,
-		detail: fmt.Sprintf("median of %s; by %s", list(c.seconds), strings.Join(c.methods, ", ")),
+		detail: fmt.Sprintf("median of %s; by %s; anonymous memory %s MB", list(c.seconds),
+			strings.Join(c.methods, ", "), list(c.anon)),
 	})
 }
 
@@ -96,10 +98,14 @@ func (r *recordRig) catchUp(b *bench, w *writer, times *catchUpTimes, meanwhile 
 	syscall.Sync()
 	began := time.Now()
 	d := r.startDaemon(b)
+	stop, peak := make(chan struct{}), make(chan float64)
+	go func() { peak <- watchAnon(d.PID(), stop) }()
 	if meanwhile != nil {
 		meanwhile()
 	}
 	r.settle(b, absence.last)
+	close(stop)
+	times.anon = append(times.anon, <-peak)
 	segs := r.segments(b)
 	slices.SortFunc(segs, func(a, z stored) int { return cmp.Compare(a.first, z.first) })
 	have := absence.first - 1

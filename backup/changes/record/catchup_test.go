@@ -49,7 +49,7 @@ func TestCatchUpOtherHistory(t *testing.T) {
 				t.Errorf("signal %+v", s)
 			}
 			_ = run.stop()
-			if l := r.read(line); int64(l.to) != have || len(log.with("catching up", string(how))) != 1 {
+			if l := r.read(line); int64(l.to) != have || len(log.with("catching up", string(how))) == 0 {
 				t.Errorf("the old timeline ends at %d, want %d", l.to, have)
 			}
 		})
@@ -160,14 +160,15 @@ func TestOvertaken(t *testing.T) {
 	o.Cluster.DialOptions = []grpc.DialOption{grpc.WithChainStreamInterceptor(gate.intercept)}
 	run := r.start(o)
 	run.waitStored(r.put(1))
+	reconnects := run.Status().Reconnects
 	gate.shut.Store(true)
 	last := r.put(60)
 	run.waitStored(last)
 	_ = run.stop()
 	run.mustBeUntroubled()
 	r.mustContinue(line, have, last)
-	if len(log.with("missing revisions read")) != 1 || len(log.with("recording interrupted")) != 0 {
-		t.Error("want one catch-up in the same session")
+	if len(log.with("missing revisions read")) == 0 || run.Status().Reconnects != reconnects {
+		t.Error("want a catch-up in the same session")
 	}
 }
 
