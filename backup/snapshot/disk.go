@@ -22,10 +22,13 @@ const (
 // The object is assumed to take at most half of the database's size. The outline, with what is allocated
 // ahead of both, is assumed to take a quarter. Encrypted, compressed or tiny values may take more; then
 // checkReserve stops the spool.
-func checkDisk(dir string, size int64, outline bool) error {
-	need := size + size/2 + diskReserve
-	if outline {
-		need = size/4 + size/2 + diskReserve
+func checkDisk(o SpoolOptions, size int64) error {
+	dir, need := o.Dir, size+diskReserve
+	if o.Outline {
+		need = size/4 + diskReserve
+	}
+	if !o.Unsealed {
+		need += size / 2
 	}
 	has, err := disk.FreeBytes(dir)
 	if err == nil && has < uint64(need) {

@@ -21,6 +21,8 @@ type SpoolOptions struct {
 	Dir string
 	// Recipients can read the sealed object. Without any, it is not encrypted.
 	Recipients []age.Recipient
+	// Unsealed omits the sealed object, for a caller that only reads the database. Object is then nil.
+	Unsealed bool
 	// StallTimeout is how long the stream may make no progress; 0 means 30 s.
 	StallTimeout time.Duration
 	// Progress is called now and then with the bytes received and the total that the member announced.

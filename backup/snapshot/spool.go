@@ -42,12 +42,12 @@ func newSpool(o SpoolOptions, size int64) (*Spool, error) {
 	if err := rootdir.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the spool directory: %w", err)
 	}
-	if err := checkDisk(o.Dir, size, o.Outline); err != nil {
+	if err := checkDisk(o, size); err != nil {
 		return nil, err
 	}
 	s := &Spool{}
 	var err error
-	if s.raw, err = createNameless(o.Dir); err == nil {
+	if s.raw, err = createNameless(o.Dir); err == nil && !o.Unsealed {
 		s.object, err = createNameless(o.Dir)
 	}
 	if err != nil {

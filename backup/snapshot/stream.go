@@ -155,10 +155,7 @@ func (t *transfer) run(ctx context.Context) error {
 	defer stop()
 	step := allocateStep(t.before.GetDbSize())
 	t.raw = &spoolFile{f: t.spool.raw, dir: t.options.Dir, step: step, wrote: wrote}
-	// Two workers compress 1 GB/s, more than any member sends.
-	object, err := envelope.NewWriter(
-		&spoolFile{f: t.spool.object, dir: t.options.Dir, step: step, wrote: wrote},
-		envelope.Options{Recipients: t.options.Recipients, Workers: 2})
+	object, err := t.objectWriter(&spoolFile{f: t.spool.object, dir: t.options.Dir, step: step, wrote: wrote})
 	if err != nil {
 		return err
 	}
@@ -189,6 +186,31 @@ func (t *transfer) run(ctx context.Context) error {
 	t.spool.Seconds = time.Since(begun).Seconds()
 	t.reportProgress()
 	return nil
+}
+
+// sealer writes the sealed object.
+type sealer interface {
+	io.Writer
+	Close() (envelope.Sealed, error)
+	Abort()
+}
+
+// noSealer is the sealer of a spool without a sealed object.
+type noSealer struct{ io.Writer }
+
+// Close implements sealer.
+func (noSealer) Close() (envelope.Sealed, error) { return envelope.Sealed{}, nil }
+
+// Abort implements sealer.
+func (noSealer) Abort() {}
+
+// objectWriter returns the writer of the sealed object.
+func (t *transfer) objectWriter(to io.Writer) (sealer, error) {
+	if t.options.Unsealed {
+		return noSealer{io.Discard}, nil
+	}
+	// Two workers compress 1 GB/s, more than any member sends.
+	return envelope.NewWriter(to, envelope.Options{Recipients: t.options.Recipients, Workers: 2})
 }
 
 // plainWriter returns the writer of the raw copy or the outline, and a function that completes it.

@@ -27,7 +27,7 @@ func (c *catchUp) readSnapshot(ctx context.Context, from object.Revision) error 
 	o := c.r.o
 	file, err := snapshot.Stream(ctx, o.Cluster,
 		snapshot.Member{Endpoint: c.m.Endpoint, ID: c.m.MemberID, ClusterID: c.m.cluster},
-		snapshot.SpoolOptions{Dir: o.SnapshotDir, Recipients: o.Recipients, StallTimeout: c.stall})
+		snapshot.SpoolOptions{Dir: o.SnapshotDir, Unsealed: true, StallTimeout: c.stall})
 	if err != nil {
 		return &unavailableError{err}
 	}
