@@ -66,7 +66,7 @@ func (b *bench) catchUps() {
 // catchUpTimes are the durations of catch-ups, and the methods of their rounds.
 type catchUpTimes struct {
 	seconds []float64
-	anon []float64 // stewardd's peak, in MB
+	anon    []float64 // stewardd's peak, in MB
 	methods []string
 }
 

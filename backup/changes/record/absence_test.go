@@ -124,6 +124,9 @@ func TestAbsences(t *testing.T) {
 			for i := range each {
 				how := []method{byStagger, bySnapshot, byStagger}[i%3]
 				have = r.absence(o, rng, how, run.timeline(), have)
+				if (i+1)%10 == 0 {
+					t.Logf("etcd %s: %d absences, %d revisions compared", version, i+1, have)
+				}
 			}
 			// On a busy machine a method may time out, and a single watch takes over.
 			for _, how := range roundMethods {
