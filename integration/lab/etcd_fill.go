@@ -120,7 +120,7 @@ func (o FillOptions) Value(i int) []byte {
 				noise[j+k] = byte(n >> (8 * k))
 			}
 		}
-		if i%8 == 2 || o.Dense && i%2 == 1 {
+		if i%8 == 2 || o.Dense && i%4 != 0 {
 			v = base64.StdEncoding.AppendEncode(v, noise[:])
 			continue
 		}
