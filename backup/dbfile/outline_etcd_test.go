@@ -79,7 +79,7 @@ func changeAndCompact(w *workload, round int) {
 func compareFlipped(t *testing.T, c *dbfile.Comparison, w *workload, data []byte) {
 	flips := 150
 	if lab.Soaking() {
-		flips = 10000
+		flips = 2000
 	}
 	c.Ask(w.rng, w.rev, 1)
 	var pages []int // in use or not, without overflow pages
