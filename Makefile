@@ -104,6 +104,7 @@ soak: setup tools build bin/tools/seaweedfs bin/tools/previous ## SeaweedFS as a
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^Test(MachinesExpired|KilledAtEveryPoint)$$' ./cmd/steward ./membership/pki/certfile
 	STEWARD_SOAK=5m go test -count 1 -run '^Test(Drill|Rehearse)$$' ./internal/drill ./restore/kube/rehearse
 	STEWARD_SOAK=5m go test -count 1 -run '^TestInstalledDrill$$' ./integration/machines
+	STEWARD_SOAK=5m go test -count 1 -run '^TestKilled$$' ./backup/standby
 	STEWARD_SOAK=5m go test -count 1 -run '^TestTLSAPIServer$$' ./membership/health/doctor
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestMachinesCopy$$' ./cmd/steward
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestSetupKilled$$' ./cmd/steward

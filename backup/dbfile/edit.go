@@ -20,6 +20,9 @@ type EditOptions struct {
 	// transaction's pages on the heap until it commits, so an Edit takes several times this much memory.
 	// Larger batches gain nothing.
 	BatchBytes int
+	// Durable syncs every transaction, so that a crash leaves an intact file with some of the changes. Its
+	// last revision may be incomplete.
+	Durable bool
 }
 
 const (
@@ -45,7 +48,8 @@ var (
 // changes nothing else, least of all the consistent index and the raft term, which must agree with a WAL that
 // a restore writes.
 //
-// Nothing is durable before Finish; after a crash, discard the file. An Edit is not safe for concurrent use.
+// By default nothing is durable before Finish; after a crash, discard the file. An Edit is not safe for
+// concurrent use.
 type Edit struct {
 	db        *bolt.DB
 	batch     int            // EditOptions.BatchBytes
@@ -93,6 +97,9 @@ func OpenEdit(ctx context.Context, path string, o EditOptions) (e *Edit, err err
 		return nil, err
 	}
 	e.db, err = openForWriting(path, int(size)+mmapGrowth, 0)
+	if err == nil && o.Durable {
+		e.db.NoSync, e.db.NoGrowSync = false, false
+	}
 	return e, err
 }
 

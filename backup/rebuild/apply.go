@@ -18,6 +18,23 @@ type applier struct {
 	segs   []Segment
 	res    Result
 	leases leases
+	// next is what Advance keeps beside the result; nil in other rebuilds.
+	next *Checkpoint
+}
+
+// applySegments brings the file's records to the target, as far as the segments reach.
+func (a *applier) applySegments(ctx context.Context) error {
+	if err := a.returnToCheckpoint(ctx); err != nil {
+		return err
+	}
+	if err := a.prepare(ctx); err != nil {
+		return err
+	}
+	a.resume()
+	return readSegments(ctx, a.segs, a.applyRecord, func(Segment) error {
+		a.reportProgress()
+		return contradiction(a.edit.EndSegment())
+	})
 }
 
 // prepare rewinds a file that is beyond the target, and decides which segments are needed.
@@ -60,8 +77,11 @@ func (a *applier) applyRecord(r *changes.Record) error {
 		return a.applyEvent(r.Event)
 	case changes.KindTime:
 		a.res.When.addMark(r.Time, a.opts.Target)
+		if a.next != nil {
+			a.next.LastMark = r.Time.Time
+		}
 	case changes.KindLeases:
-		a.leases.addSeen(r.Leases)
+		a.addLeases(r.Leases)
 	case changes.KindProof:
 		if r.Proof.Revision > a.opts.Target || r.Proof.CompactRevision < a.res.CompactRevision {
 			return nil

@@ -64,6 +64,8 @@ type Options struct {
 	Progress func(events int64, r revision.Revision)
 	// Edit tunes how the file is written.
 	Edit dbfile.EditOptions
+	// From, if set, describes a file that Advance has written. Segments are then those that follow it.
+	From *Checkpoint
 }
 
 // Result describes a finished rebuild.
@@ -102,13 +104,7 @@ func To(ctx context.Context, o Options) (res Result, err error) {
 	}
 	defer edit.Abort()
 	a := applier{edit: edit, opts: o}
-	if err := a.prepare(ctx); err != nil {
-		return res, err
-	}
-	if err := readSegments(ctx, a.segs, a.applyRecord, func(Segment) error {
-		a.reportProgress()
-		return contradiction(edit.EndSegment())
-	}); err != nil {
+	if err := a.applySegments(ctx); err != nil {
 		return res, err
 	}
 	if err := a.finish(ctx); err != nil {

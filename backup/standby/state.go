@@ -1,0 +1,195 @@
+// Package standby keeps the database of the newest restore point on this machine, so that a restore downloads
+// only the last segments. It compares the database with each HashKV that the change log brings.
+//
+// A standby is the snapshot that a restore would choose, with the records of the segments after it. Each new
+// snapshot replaces it, so it is compacted as the cluster is. It holds nothing that the store does not: if
+// anything about it is in doubt, a restore reads the store, and Update fetches it again.
+//
+// The directory has two files. The database is changed in durable transactions, and state.json is replaced
+// afterwards. Records above the state's revision are left by a crash, and removed before use.
+package standby
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"strings"
+	"syscall"
+	"time"
+	"unicode"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/rootdir"
+)
+
+const (
+	dbName      = "standby.db"
+	stateName   = "state.json"
+	stateFormat = 1
+	maxState    = 32 << 20 // some 20 bytes for each lease since the snapshot
+	maxProblem  = 400
+)
+
+// Status describes a standby to people and scripts.
+type Status struct {
+	// Revision is the newest one that the standby holds; 0 if it holds none.
+	Revision object.Revision `json:"revision"`
+	// Updated is when it last held the newest restore point. At first, it is when the standby was begun.
+	Updated time.Time `json:"updated"`
+	// ProvenRevision is the newest revision at which it has a member's HashKV, and Proven the time of that.
+	ProvenRevision object.Revision `json:"proven_revision,omitempty"`
+	Proven         time.Time       `json:"proven,omitzero"`
+	// Divergence stands until there is a newer snapshot.
+	Divergence *Divergence `json:"divergence,omitempty"`
+	// Problem is why the last update failed.
+	Problem string `json:"problem,omitempty"`
+}
+
+// A Divergence is a revision at which the snapshot and the change log do not lead to a member's HashKV.
+type Divergence struct {
+	Revision        object.Revision `json:"revision"`
+	CompactRevision object.Revision `json:"compact_revision"`
+	Hash            uint32          `json:"hash_kv"`
+	MemberHash      uint32          `json:"member_hash_kv"`
+	MemberID        uint64          `json:"member_id"`
+}
+
+// String names the revision and both hashes.
+func (d Divergence) String() string {
+	return fmt.Sprintf("HashKV at revision %d (compacted at %d) is %08x, but member %x reported %08x",
+		d.Revision, d.CompactRevision, d.Hash, d.MemberID, d.MemberHash)
+}
+
+// state is the content of state.json.
+type state struct {
+	Format int    `json:"format"`
+	Status Status `json:"status"`
+	Held   *held  `json:"database,omitempty"` // nil while there is none
+}
+
+// held describes the database file.
+type held struct {
+	Snapshot object.SnapshotID `json:"snapshot"`
+	SHA256   object.SHA256     `json:"sha256"`
+	Head     point.Head        `json:"head"`
+	// Compared reports that the file has the hash of Head.Proof.
+	Compared bool `json:"proof_compared"`
+	// Checksums against bit rot: of the records up to the snapshot's revision and up to the head's, and of
+	// leases, users, roles, alarms and members.
+	SnapshotSum uint64        `json:"snapshot_sum"`
+	HeadSum     uint64        `json:"head_sum"`
+	Others      object.SHA256 `json:"others"`
+}
+
+// isOf reports whether the file began as that snapshot. h can be nil.
+func (h *held) isOf(m *manifest.Manifest) bool {
+	return h != nil && h.Snapshot == m.ID && h.SHA256 == m.Database.SHA256
+}
+
+// resetTo makes from the head. It is the present one, or the snapshot's.
+func (h *held) resetTo(from point.Head) {
+	if from.Segments == 0 {
+		h.Head, h.HeadSum, h.Compared = from, h.SnapshotSum, false
+	}
+}
+
+// checkFile returns dbfile.ErrDamaged unless the file has the checksums, up to the head. It reads all of it.
+func (h *held) checkFile(ctx context.Context, path string, m *manifest.Manifest) error {
+	return dbfile.Read(path, func(f *dbfile.File) error {
+		rev, compact, err := f.Revisions()
+		if err != nil {
+			return err
+		}
+		others, err := f.Digest()
+		if err != nil {
+			return err
+		}
+		sum, err := sumRecords(ctx, f, 0, h.Head.Revision)
+		if err == nil && (sum != h.HeadSum || others != h.Others || rev < h.Head.Revision ||
+			compact != m.Database.CompactRevision) {
+			return fmt.Errorf("%w: checksum mismatch", dbfile.ErrDamaged)
+		}
+		return err
+	})
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// sumRecords adds the CRCs of the records of the revisions from to last. Unlike HashKV, the sum covers every
+// record and can be extended. A tail is read from the end of the file.
+func sumRecords(ctx context.Context, f *dbfile.File, from, last object.Revision) (sum uint64, err error) {
+	var key []byte
+	err = f.Records(ctx, from, last, from > 0, func(r revision.Record) (bool, error) {
+		key = r.AppendKey(key[:0])
+		sum += uint64(crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, r.Value))
+		return true, nil
+	})
+	return sum, err
+}
+
+// openDir opens a standby's directory, which may belong to another user, and returns its owner.
+func openDir(dir string) (*rootdir.Dir, uint32, error) {
+	real, err := rootdir.Resolve(dir)
+	if err != nil {
+		return nil, 0, err
+	}
+	d, err := rootdir.OpenDir(real)
+	if err != nil {
+		return nil, 0, err
+	}
+	st, err := d.File().Stat()
+	if err == nil && st.Mode().Perm()&0o077 != 0 {
+		err = fmt.Errorf("%s has mode %04o, want 0700", dir, st.Mode().Perm())
+	}
+	if err != nil {
+		return nil, 0, errors.Join(err, d.Close())
+	}
+	return d, ownerOf(st), nil
+}
+
+func ownerOf(st fs.FileInfo) uint32 { return st.Sys().(*syscall.Stat_t).Uid }
+
+// errState is returned for a state.json that this program has not written. Its content is not quoted.
+var errState = errors.New("invalid " + stateName)
+
+func readState(d *rootdir.Dir) (s state, err error) {
+	data, err := rootdir.ReadFile(d.Join(stateName), maxState)
+	if err != nil {
+		return s, err
+	}
+	if json.Unmarshal(data, &s) != nil || s.Format != stateFormat {
+		return state{}, errState
+	}
+	s.Status.Problem = oneLine(s.Status.Problem)
+	return s, nil
+}
+
+// oneLine returns a text as one short line of printable characters.
+func oneLine(s string) string {
+	if len(s) > maxProblem {
+		s = s[:maxProblem-len("...")] + "..."
+	}
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, strings.ToValidUTF8(s, ""))
+}
+
+// ReadStatus returns the status of the standby in dir.
+func ReadStatus(dir string) (Status, error) {
+	d, _, err := openDir(dir)
+	if err != nil {
+		return Status{}, err
+	}
+	s, err := readState(d)
+	return s.Status, errors.Join(d.Explain(err), d.Close())
+}
