@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"os"
 
 	"filippo.io/age"
 
@@ -18,6 +20,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/standby"
 )
 
 // ViewOptions are the options for reading keys without restoring. Encrypted backups need Identities.
@@ -25,7 +28,9 @@ type ViewOptions struct {
 	Repo       *repo.Repo
 	Identities []age.Identity
 	// Scratch is the directory for the decrypted snapshot.
-	Scratch  string
+	Scratch string
+	// Standby is the directory of a standby, from which a snapshot is taken if it holds that one.
+	Standby  string
 	Progress point.Progress
 	// Note is called with notes about the result; nil ignores them.
 	Note func(string)
@@ -57,8 +62,7 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 		return nil, err
 	}
 	defer s.Remove(&err) // the open file remains usable
-	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage("fetch", m.Object.Size),
-		false); err != nil {
+	if err := o.fetchSnapshot(ctx, m, s.File); err != nil {
 		return nil, damage.Wanting(ctx, err)
 	}
 	f, err := dbfile.Open(s.File.Name())
@@ -66,6 +70,22 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 		return nil, damage.Wanting(ctx, fmt.Errorf("backup %s: %w", m.ID, err))
 	}
 	return &View{options: o, file: f, id: m.ID}, nil
+}
+
+// fetchSnapshot writes a snapshot to f: from the standby if possible, else from the store.
+func (o *ViewOptions) fetchSnapshot(ctx context.Context, m *manifest.Manifest, f *os.File) error {
+	if o.Standby != "" && standby.Check(o.Standby, m) == nil {
+		err := standby.Snapshot(ctx, o.Standby, m, f, o.Progress)
+		if err == nil {
+			o.tell([]string{fmt.Sprintf("backup %s read from the standby in %s", m.ID, o.Standby)})
+			return nil
+		}
+		if err := cmp.Or(ctx.Err(), f.Truncate(0)); err != nil {
+			return err
+		}
+		o.tell([]string{fmt.Sprintf("standby not used: %v", err)})
+	}
+	return scratch.Fetch(ctx, o.Repo, m, f, o.Identities, o.Progress.Stage("fetch", m.Object.Size), false)
 }
 
 // Get returns the keys of a range at a restore point that begins with the view's snapshot, in order. A

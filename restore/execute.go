@@ -27,7 +27,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 		if errors.Is(err, syscall.ENOSPC) {
 			err = fail.Hint(err, roomHint)
 		}
-		err = pl.explainPaths(err)
+		err = pl.explainPaths(suspectStandby(p, err))
 		switch e := pl.removeWorkDirs(); {
 		case e == nil:
 		case err == nil:
@@ -70,6 +70,11 @@ func buildInWorkDirs(ctx context.Context, p *Plan) (r datadir.Report, err error)
 		return r, err
 	}
 	p.options.beforeStep("fetch")
+	if used, err := startFromStandby(ctx, p); err != nil {
+		return r, err
+	} else if used {
+		return p.buildDataDir(ctx, p.manifest.Database.SHA256)
+	}
 	sum, err := p.fetchDatabase(ctx)
 	if err != nil {
 		return r, err

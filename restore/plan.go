@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/backup/standby"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
 )
@@ -53,6 +54,10 @@ type Plan struct {
 	TokenFrom      string           `json:"token_from"`
 	OldClusterID   object.ClusterID `json:"old_cluster_id,omitzero"`
 	BumpFrom       string           `json:"bump_from"`
+	// StandbyDir is the standby that the restore will try first.
+	StandbyDir string `json:"standby_dir,omitempty"`
+	// StandbyUse is set while the plan is executed, if the database comes from the standby.
+	StandbyUse *standby.Use `json:"-"`
 
 	options   Options
 	manifest  *manifest.Manifest // nil for a file
@@ -60,6 +65,8 @@ type Plan struct {
 	rebuilt   *rebuild.Result    // nil for a snapshot alone
 	history   history
 	placement *placement
+
+	standbyNote string // why the standby is not used
 
 	staleCaches bool // the data belong to Kubernetes, and get no bump
 }

@@ -23,6 +23,7 @@ func (l *fieldList) addAll(name string, values []string) {
 // Print prints the plan for people.
 func (p *Plan) Print(page *term.Page) {
 	l := p.Source.fields(time.Now())
+	l.add("Standby", "%s", p.StandbyDir)
 	l.add("Into", "%s", p.DataDir)
 	l.add("WAL", "%s", p.WALDir)
 	l.add("Owner", "%s, mode %s", p.Owner, p.Mode)
@@ -97,6 +98,9 @@ func (s Source) fields(now time.Time) (l fieldList) {
 // Print prints the result for people, with the next steps.
 func (r Result) Print(page *term.Page) {
 	l := r.Source.fields(time.Now())
+	if r.Standby != nil {
+		l.add("Standby", "%s", r.Standby)
+	}
 	l.add("Restored to", "%s in %s, owner %d:%d", r.DataDir, term.Seconds(r.Seconds), r.Owner.UID,
 		r.Owner.GID)
 	l.add("WAL", "%s", r.WALDir)

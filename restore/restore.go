@@ -30,6 +30,9 @@ type Options struct {
 	File  string
 	// SkipHashCheck accepts a File without etcd's SHA-256 trailer (a db file copied from a data directory).
 	SkipHashCheck bool
+	// Standby is the directory of a standby to start from, if it holds the point's snapshot. Its owner is
+	// trusted not to forge it.
+	Standby string
 	// Identities decrypt; IdentitiesFrom names their file, for messages.
 	Identities     []age.Identity
 	IdentitiesFrom string

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
+	"etcd-steward/backup/standby"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
 )
@@ -23,6 +24,8 @@ type Result struct {
 	CompactRevision revision.Revision `json:"compact_revision"`  // before the bump
 	HashKV          uint32            `json:"hash_kv"`           // of the restored file, before the bump
 	Rebuilt         *point.Rebuilt    `json:"rebuilt,omitempty"` // nil for a snapshot alone
+	// Standby is set if the restore started from one.
+	Standby *standby.Use `json:"standby,omitempty"`
 	// Cleared lists what was removed from the database, Kept what remains and needs a decision.
 	Cleared []string `json:"cleared,omitempty"`
 	Kept    []string `json:"kept,omitempty"`
@@ -50,7 +53,10 @@ func (p *Plan) newResult(r datadir.Report, hash uint32) Result {
 		Target: p.Target, CompactRevision: r.CompactRevision, HashKV: hash, Cleared: r.Cleared, Kept: r.Kept,
 		EtcdFlags: p.etcdFlags(), Others: p.otherCommands(),
 	}
-	res.Notes = nil
+	res.Notes, res.Standby = nil, p.StandbyUse
+	if p.standbyNote != "" {
+		res.addNote("%s", p.standbyNote)
+	}
 	if p.rebuilt != nil {
 		res.Rebuilt = point.RebuiltFrom(p.rebuilt)
 		res.Notes = append(res.Notes, res.Rebuilt.Lines(*p.Source.Point)...)

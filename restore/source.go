@@ -59,6 +59,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		p.Source.Keys = 0 // the manifest has the snapshot's
 	}
 	p.Notes = append(p.Notes, p.history.notes...)
+	inspectStandby(p)
 	p.noteManifest(m)
 	p.notePoint(l)
 	p.noteVerification(ctx, m.ID)

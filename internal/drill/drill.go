@@ -24,6 +24,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore"
@@ -36,6 +37,8 @@ type Options struct {
 	Identities []age.Identity
 	// Scratch is the directory in which the drill creates its private one.
 	Scratch string
+	// Standby is restore.Options.Standby.
+	Standby string
 	Host    string
 	// Etcd is the command line of a process that calls Serve with the one argument that is appended.
 	Etcd []string
@@ -54,6 +57,8 @@ type Options struct {
 // A Result is a drill that has reached a verdict.
 type Result struct {
 	marks.Drill
+	// Standby is set if the snapshot came from there, and not from the store.
+	Standby *standby.Use `json:"standby,omitempty"`
 	// Hint is the next step after a failure, if one is known.
 	Hint string `json:"-"`
 }
@@ -69,7 +74,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 		return Result{}, err
 	}
 	r.beginPhase("")
-	out := Result{Drill: r.report}
+	out := Result{Drill: r.report, Standby: r.standby}
 	out.At, out.OK, out.Seconds = time.Now().UTC(), err == nil, time.Since(r.began).Seconds()
 	if err != nil {
 		out.Problem, out.Hint = err.Error(), fail.HintOf(err)
@@ -80,8 +85,9 @@ func Run(ctx context.Context, o Options) (Result, error) {
 // run is one drill.
 type run struct {
 	Options
-	report marks.Drill
-	began  time.Time
+	report  marks.Drill
+	began   time.Time
+	standby *standby.Use
 
 	mu    sync.Mutex // progress is reported from several goroutines
 	phase string
@@ -134,7 +140,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	plan, err := restore.Prepare(ctx, restore.Options{
 		Repo: r.Repo, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
 		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
-		BumpRevision:             &exact,
+		BumpRevision: &exact, Standby: r.Standby,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
 	})
 	if err != nil {
@@ -154,6 +160,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		}
 		return r.serveAndRead(ctx, filepath.Dir(dataDir))
 	})
+	r.standby = plan.StandbyUse
 	return explainSpace(err)
 }
 

@@ -1,0 +1,57 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/standby"
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore/datadir"
+)
+
+// inspectStandby decides whether the restore tries the standby.
+func inspectStandby(p *Plan) {
+	dir := p.options.Standby
+	if dir == "" {
+		return
+	}
+	if err := standby.Check(dir, p.manifest); err != nil {
+		p.standbyNote = fmt.Sprintf("standby not used: %v", err)
+		p.addNote("%s", p.standbyNote)
+		return
+	}
+	p.StandbyDir = dir
+}
+
+// startFromStandby writes the point's database into the working directory. After any problem with the standby
+// it reports false, and the store is read.
+func startFromStandby(ctx context.Context, p *Plan) (used bool, err error) {
+	if p.StandbyDir == "" {
+		return false, nil
+	}
+	path := datadir.DBPath(p.placement.data.built())
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return false, err
+	}
+	res, use, err := standby.Materialise(ctx, p.StandbyDir, p.point,
+		point.MaterialiseOptions{Path: path, Progress: p.options.Progress})
+	if err != nil {
+		p.standbyNote = fmt.Sprintf("standby not used: %v", p.placement.explainPaths(err))
+		return false, ctx.Err()
+	}
+	if p.StandbyUse = &use; p.point.Rebuilt() {
+		p.rebuilt = res
+	}
+	return true, nil
+}
+
+// suspectStandby replaces the hint about a damaged backup if the database came from the standby.
+func suspectStandby(p *Plan, err error) error {
+	if p.StandbyUse == nil || fail.ExitCode(err) != fail.Wanting {
+		return err
+	}
+	return fail.New(fail.Wanting, err, "the database came from the standby: repeat with --no-standby")
+}
