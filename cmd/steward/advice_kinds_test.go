@@ -30,6 +30,8 @@ var untypedAdvice = map[health.Kind]string{
 	"copy-store":          "takes a copy: copies.txtar",
 	"copy-lag":            "takes a copy: copies.txtar",
 	"drill-failed":        "takes a drill: drill.txtar",
+	"standby-diverged":    "takes a change log with a wrong hash: backup/standby",
+	"standby-stale":       "advises no command of steward",
 	"drill-old":           "takes a schedule of drills that has lapsed",
 	"identity-unchecked":  "takes 90 days",
 	"identity-on-master":  "takes a master; its advice is to edit the configuration",

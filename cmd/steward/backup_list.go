@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
 )
 
 const (
@@ -65,11 +66,16 @@ func backupList(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if err := s.answer(l, func(p *term.Page) {
+	here := standbyStatus(s)
+	if err := s.answer(struct {
+		*backup.Listing
+		Standby *health.Standby `json:"standby,omitempty"`
+	}{l, here}, func(p *term.Page) {
 		backupTable(p, l, time.Now())
 		signersLine(p, slices.Values(l.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 		momentsTable(p, l, time.Now())
 		drillsLine(p, l.Drills, time.Now())
+		standbyLine(p, here, time.Now())
 	}); err != nil {
 		return err
 	}

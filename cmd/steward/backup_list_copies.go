@@ -41,7 +41,10 @@ func listMerged(ctx context.Context, s *session, last int) error {
 	}
 	m := copies.Merge(all, last)
 	if m.Store != "" {
-		if err := s.answer(m, func(p *term.Page) { mergedPage(p, m, time.Now()) }); err != nil {
+		if err := s.answer(m, func(p *term.Page) {
+			mergedPage(p, m, time.Now())
+			standbyLine(p, standbyStatus(s), time.Now())
+		}); err != nil {
 			return err
 		}
 		s.noteUnlisted(&m.Listing)

@@ -32,7 +32,7 @@ func drillCommand() *cli.Command {
 		Description: `Restores the newest revision, or the named restore point, into a private directory. Starts a scratch etcd on it, and reads every key back.
 If kube-apiserver is in $PATH, it also reads every Kubernetes object through a scratch API server. It never connects to the cluster.
 The report is kept in the repository, where ` + "`steward backup list`" + ` and ` + "`steward health`" + ` find it. Exits with 3 if the drill fails.
-A drill that cannot run, as without the store or the identity, leaves no report.
+A drill that cannot run, as without the store or the identity, leaves no report. Neither does one that starts from this machine's standby.
 
    steward drill --identity steward-identity.txt
    steward drill --to-time -1h --kube-apiserver ./kube-apiserver`,
@@ -60,6 +60,9 @@ func runDrill(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	if res.Standby != nil {
+		return answerStandbyDrill(s, res)
+	}
 	unrecorded := o.Repo.Marks().PutDrill(ctx, res.Drill)
 	if err := s.answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
 		return err
@@ -79,10 +82,24 @@ func runDrill(ctx context.Context, s *session) error {
 		"the drill has failed: %s", res.Problem)
 }
 
+// answerStandbyDrill prints a drill that started from the standby. It is not recorded: it proves neither that
+// the stored snapshot can be read, nor how long other machines need.
+func answerStandbyDrill(s *session, res drill.Result) error {
+	if err := s.answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
+		return err
+	}
+	s.note("started from the standby in %s", res.Standby)
+	if !res.OK {
+		return wanting("repeat it with --no-standby", "the drill has failed: %s", res.Problem)
+	}
+	s.note("not recorded, because the stored snapshot was not read; for that, add --no-standby")
+	return nil
+}
+
 func drillOptions(ctx context.Context, s *session) (o drill.Options, err error) {
 	o = drill.Options{
 		Host: hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.bars.Update, Note: s.note,
-		Located: func(p point.Resolved) { s.notePoint("", p) },
+		Located: func(p point.Resolved) { s.notePoint("", p) }, Standby: standbyToUse(s),
 	}
 	if o.Point, err = s.point(s.Args().First(), "to"); err != nil {
 		return o, err

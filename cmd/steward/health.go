@@ -113,6 +113,7 @@ type healthReport struct {
 	State     clusterState     `json:"state"`
 	Members   []memberRow      `json:"members"`
 	Backup    *backupReport    `json:"backup"`
+	Standby   *health.Standby  `json:"standby,omitempty"`
 	Findings  []health.Finding `json:"findings"`
 }
 
@@ -137,7 +138,7 @@ func newHealthReport(cluster string, in health.Input) healthReport {
 	r := healthReport{
 		Time: in.Now.UTC().Truncate(time.Millisecond), Cluster: cluster, Verdict: health.Worst(findings),
 		State: stateOf(in.View), Members: memberRows(in.View),
-		Findings: append([]health.Finding{}, findings...),
+		Findings: append([]health.Finding{}, findings...), Standby: in.Standby,
 	}
 	if id := in.View.Agreed().ClusterID; id != 0 {
 		r.ClusterID = fmt.Sprintf("%016x", id)
@@ -184,6 +185,7 @@ func (r healthReport) printState(p *term.Page, now time.Time) {
 		p.Line("")
 		p.Line("Backups in %s: %s.", r.Backup.Store, r.Backup.text(now))
 	}
+	standbyLine(p, r.Standby, now)
 	if len(r.Findings) == 0 {
 		p.Line("")
 		p.Line("No problems found.")

@@ -90,6 +90,7 @@ func (q *keyQuery) notFound(format string, a ...any) error {
 // viewOptions opens the repository to read keys.
 func (q *keyQuery) viewOptions(ctx context.Context) (o backup.ViewOptions, err error) {
 	o.Note = func(n string) { q.note("%s", n) }
+	o.Standby = standbyToUse(q.session)
 	o.Identities, o.Scratch, o.Repo, err = q.forReading(ctx)
 	return o, err
 }

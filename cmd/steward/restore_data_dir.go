@@ -76,7 +76,7 @@ The new cluster gets its own token and ID, and a revision above all earlier ones
 				DefaultText: "the user of this machine's etcd, or the previous owner",
 			},
 			&cli.StringFlag{Name: "mode", Usage: "octal `MODE` of the data directory", DefaultText: "0700"},
-			dryRunFlag(),
+			noStandbyFlag(), dryRunFlag(),
 		}...),
 		Action: restoring(restoreDataDir),
 	}
@@ -179,7 +179,7 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 	if err := fallBack(ctx, s, o.Point); err != nil {
 		return o, err
 	}
-	o.CommonArgs = s.commonArgs()
+	o.CommonArgs, o.Standby = s.commonArgs(), standbyToUse(s)
 	o.Repo, err = s.repository(ctx)
 	return o, err
 }

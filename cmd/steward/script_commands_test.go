@@ -45,6 +45,7 @@ var commands = map[string]func(ts *testscript.TestScript, neg bool, args []strin
 	"interrupt": cmdInterrupt,
 	"ended":     cmdEnded,
 	"record":    cmdRecord,
+	"standby":   cmdStandby,
 	"moment":    cmdMoment,
 	"follow":    cmdFollow,
 	"front":     cmdFront,

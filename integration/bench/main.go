@@ -21,7 +21,7 @@ func main() {
 	only := flag.String("only", "",
 		"comma-separated parts: snapshot, snapshot-dense, catchup, "+
 			"restore, drill, rebuild, record, oversize, list, garbage, health, "+
-			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page (default: all)")
+			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page, standby (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	flag.Parse()
 	if *child {
@@ -37,6 +37,7 @@ func main() {
 			{"snapshot-dense", b.denseSnapshots},
 			{"restore", b.restores},
 			{"drill", b.drills},
+			{"standby", b.standbys},
 			{"rebuild", b.rebuilds},
 			{"record", b.records},
 			{"catchup", b.catchUps},

@@ -10,7 +10,7 @@ import (
 )
 
 // TestInstalledDrill checks that, within the hardening of its unit, stewardd recognises a master by its
-// address, and runs a drill where that is allowed.
+// address, and runs a drill and keeps a standby where that is allowed.
 func TestInstalledDrill(t *testing.T) {
 	if !lab.Soaking() {
 		t.Skip("runs only in `make soak`")
@@ -45,5 +45,15 @@ func TestInstalledDrill(t *testing.T) {
 	await("drilled")
 	if r := s.run("backup", "list"); !strings.Contains(r.Stdout, "Last proven by a drill") {
 		t.Errorf("%+v\n%s", r, s.Journal(t, unit))
+	}
+
+	restart("standby: {dir: /srv/standby, allow_identity_on_master: true}")
+	await("ReadWritePaths=")
+	restart("standby: {dir: /var/lib/steward/standby, allow_identity_on_master: true}")
+	await("standby proven")
+	r := s.run("restore", "data-dir", "--data-dir", "/srv/restored", "--single", "--yes",
+		"--identity", "/etc/steward/credentials/age-identity")
+	if r.Code != 0 || !strings.Contains(r.Stdout, "/var/lib/steward/standby/main up to revision") {
+		t.Errorf("root restores from the daemon's standby: %+v", r)
 	}
 }

@@ -66,6 +66,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	if known != nil {
 		here = marks.Daemon{Host: own.Host, Failing: status.FailingJobs(known.Jobs)}
 	}
+	in.Standby = k.standby()
 	in.LedSince = LeaderAge(known, v, in.Now)
 	in.Jobs = status.Failing(shared, here, in.Now)
 	in.Roles = collect.ForHealth(ctx, k.Machine, v, in.Now)

@@ -17,7 +17,8 @@ func (k *Checkup) rehearsal(ctx context.Context, r *repo.Repo, l *backup.Listing
 	var out health.Rehearsal
 	if k.Config.Path() != "" {
 		out.MaxAge = 2 * interval(k.Cluster.Schedules().Drill, time.Now())
-		out.IdentityOnMaster = k.Cluster.Drill.AllowIdentityOnMaster
+		out.IdentityOnMaster = k.Cluster.Drill.AllowIdentityOnMaster ||
+			k.Cluster.Standby.AllowIdentityOnMaster
 	}
 	if d, ok := marks.LastProven(l.Drills); ok {
 		out.Proven, out.RestoreSeconds = d.At, d.RestoreSeconds

@@ -68,6 +68,9 @@ func (c *Config) check() Problems {
 		k.checkSchedule(cl, "verify.schedule", cl.Verify.Schedule)
 		k.checkDecrypting(cl, "verify.deep", cl.Verify.Deep)
 		k.checkDecrypting(cl, "drill.schedule", cl.Drill.Schedule)
+		if cl.Standby.Dir != "" && c.Encryption.IdentityFile == "" && !c.Encryption.None {
+			k.reject(cl.at+".standby.dir", "requires encryption.identity_file, to decrypt backups")
+		}
 	}
 	if _, port, err := net.SplitHostPort(c.Listen); err != nil || port == "" {
 		k.reject("listen", "invalid address %q: want host:port", c.Listen)
@@ -119,6 +122,7 @@ func (c *Config) fileFields() []secretFile {
 			secretFile{field: cl.at + ".tls.cert", path: cl.TLS.Cert},
 			secretFile{field: cl.at + ".renew.ca", path: cl.Renew.CA},
 			secretFile{field: cl.at + ".renew.ca_key", path: cl.Renew.CAKey},
+			secretFile{field: cl.at + ".standby.dir", path: cl.Standby.Dir},
 			secretFile{field: cl.at + ".snapshot.spool", path: cl.Snapshot.Spool})
 	}
 	return all
@@ -269,6 +273,7 @@ func (c *checker) checkChanges(cl *Cluster) {
 		c.reject(at+".enabled", "requires snapshot.schedule: changes cannot be restored without a snapshot")
 	}
 	checkRange(c, at+".flush", ch.Flush, shortest, Duration(time.Hour))
+	checkRange(c, at+".proof", ch.Proof, shortest, Duration(24*time.Hour))
 	segment := checkRange(c, at+".segment", ch.Segment, Size(64<<10), Size(64<<20)) // it is built in memory
 	spool := checkRange(c, at+".spool", ch.Spool, Size(1<<20), Size(1<<40))
 	if segment && spool && ch.Spool < 2*ch.Segment {
@@ -315,7 +320,7 @@ func (c *Config) checkDaemon() Problems {
 		}
 		writes = writes || cl.Snapshot.Schedule != schedule.Never || cl.Snapshot.Compact != schedule.Never
 		work = work || cl.Prune.Schedule != schedule.Never || cl.Verify.Schedule != schedule.Never ||
-			cl.Verify.Deep != schedule.Never || cl.Drill.Schedule != schedule.Never
+			cl.Verify.Deep != schedule.Never || cl.Drill.Schedule != schedule.Never || cl.Standby.Dir != ""
 	}
 	for _, cp := range c.Copies {
 		work = work || cp.Schedule != schedule.Never || cp.Prune != schedule.Never

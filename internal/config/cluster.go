@@ -137,6 +137,14 @@ func (cl *Cluster) Location() *time.Location {
 	return loc
 }
 
+// StandbyDir returns the directory of the cluster's standby; "" if it has none.
+func (cl *Cluster) StandbyDir() string {
+	if cl.Standby.Dir == "" {
+		return ""
+	}
+	return filepath.Join(cl.Standby.Dir, cl.Name)
+}
+
 // Schedules are the schedules of a cluster's jobs.
 type Schedules struct{ Snapshot, Compact, Prune, Verify, Deep, Drill schedule.Schedule }
 

@@ -86,6 +86,7 @@ type Cluster struct {
 	Prune        Prune     `yaml:"prune"`
 	Verify       Verify    `yaml:"verify"`
 	Drill        drill     `yaml:"drill"`
+	Standby      standby   `yaml:"standby"`
 	Health       Health    `yaml:"health"`
 	Ping         Ping      `yaml:"ping"`
 	Kit          Kit       `yaml:"kit"`
@@ -120,12 +121,14 @@ type Snapshot struct {
 }
 
 // Changes configures the change log. A segment is stored after Flush, or when it
-// reaches the size Segment. Spool limits the disk space used while the store is unreachable.
+// reaches the size Segment. Spool limits the disk space used while the store is unreachable. Proof is how
+// often a member's HashKV is recorded.
 type Changes struct {
 	Enabled bool     `yaml:"enabled"`
 	Flush   Duration `yaml:"flush"`
 	Segment Size     `yaml:"segment"`
 	Spool   Size     `yaml:"spool"`
+	Proof   Duration `yaml:"proof"`
 }
 
 // Retention holds the rules for backups: prune keeps a backup that matches one of them.
@@ -156,6 +159,12 @@ type Verify struct {
 // unless AllowIdentityOnMaster is set.
 type drill struct {
 	Schedule              string `yaml:"schedule"`
+	AllowIdentityOnMaster bool   `yaml:"allow_identity_on_master"`
+}
+
+// standby keeps the database of the newest restore point below Dir. It needs the identity, like a drill.
+type standby struct {
+	Dir                   string `yaml:"dir"`
 	AllowIdentityOnMaster bool   `yaml:"allow_identity_on_master"`
 }
 
@@ -210,6 +219,7 @@ var defaults = map[string]string{
 	"clusters[].changes.flush":          "10s",
 	"clusters[].changes.segment":        "8MiB",
 	"clusters[].changes.spool":          "1GiB",
+	"clusters[].changes.proof":          "1h",
 	"clusters[].retention.last":         "4",
 	"clusters[].retention.hourly":       "24",
 	"clusters[].retention.daily":        "7",

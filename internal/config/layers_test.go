@@ -100,6 +100,10 @@ func TestDefaults(t *testing.T) {
 		"clusters[0].drill.schedule":                 "never (default)",
 		"clusters[0].drill.allow_identity_on_master": "false (default)",
 
+		"clusters[0].changes.proof":                    "1h (default)",
+		"clusters[0].standby.dir":                      " (default)",
+		"clusters[0].standby.allow_identity_on_master": "false (default)",
+
 		"listen": "127.0.0.1:7379 (default)", "listen_names": " (default)",
 		"listen_tls.cert": " (default)", "listen_tls.key": " (default)",
 		"listen_tls.token_file": " (default)", "listen_tls.client_ca": " (default)",

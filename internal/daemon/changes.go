@@ -172,7 +172,7 @@ func (c recording) options(to *repo.Repo) record.Options {
 		Flush: time.Duration(ch.Flush), SegmentSize: int64(ch.Segment), Host: c.host,
 		Log:    c.log,
 		Signal: c.handleSignal, Stored: c.changes.countStored, Progress: p.progress, MarkEvery: p.mark,
-		TurnTTL: p.turn,
+		TurnTTL: p.turn, ProofEvery: time.Duration(ch.Proof),
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
@@ -31,6 +32,7 @@ type cluster struct {
 	cfg            *config.Cluster
 	storeCfg       store.Config
 	limits         config.Limits
+	disk           *disklimit.Limit // shared by the jobs and the standby
 	etcd           snapshot.Cluster
 	recipients     []age.Recipient
 	identities     []age.Identity
@@ -108,7 +110,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 		c.members = etcd.Access
 		c.members.Timeout = 0 // the short default of surveys
 	}
-	if err := refuseDrills(cl); err != nil {
+	if err := cmp.Or(refuseDrills(cl), refuseStandby(cl)); err != nil {
 		return nil, err
 	}
 	if path := cfg.Encryption.IdentityFile; path != "" {
@@ -149,6 +151,8 @@ func (c *cluster) run(loop, work context.Context) {
 	c.followTLSFiles()
 	c.state.keepRenewal(c.name, c.cfg.Renew.Enabled)
 	c.state.keepCopies(c.copies)
+	c.state.standby.configure(c.cfg.StandbyDir())
+	c.disk = disklimit.New(int64(c.limits.Disk))
 	jobs := c.jobs()
 	c.state.keepJobs(jobs, c.maxAge)
 	if c.health = c.state.keepHealth(c.cfg.Watched()); c.health != nil {
@@ -181,6 +185,7 @@ func (c *cluster) run(loop, work context.Context) {
 		wg.Go(func() { r.loop(loop) })
 	}
 	wg.Go(func() { c.shown.run(loop) })
+	wg.Go(func() { keepStandby(loop, c) })
 	for _, cp := range c.copies {
 		wg.Go(func() { cp.observe(loop) })
 	}

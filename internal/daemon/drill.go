@@ -23,24 +23,32 @@ func refuseDrills(cl *config.Cluster) error {
 	if cl.Schedules().Drill.IsNever() || cl.Drill.AllowIdentityOnMaster {
 		return nil
 	}
-	// The daemon's user may be unable to see the control plane, so its own work counts too.
-	why := "this daemon backs up an etcd of this machine"
-	if cl.Schedules().Snapshot.IsNever() || !slices.ContainsFunc(cl.Endpoints, leadsHere) {
-		m := host.Detect("/")
-		found := m.Part("kube-apiserver")
-		for i := range m.Etcds {
-			if !m.Etcds[i].Bare() {
-				found = append(found, &m.Etcds[i])
-			}
-		}
-		if len(found) == 0 {
-			return nil
-		}
-		why = "this machine runs " + found[0].Label()
+	why := whyMaster(cl)
+	if why == "" {
+		return nil
 	}
 	return fail.Refused(fmt.Errorf("cluster %s: refusing scheduled drills on a master: %s", cl.Name, why),
 		"schedule them on another machine, with snapshot.schedule: never; or accept that an intruder here "+
 			"can read every backup, with drill.allow_identity_on_master: true")
+}
+
+// whyMaster returns why this machine counts as a master; "" if it does not.
+func whyMaster(cl *config.Cluster) string {
+	// The daemon's user may be unable to see the control plane, so its own work counts too.
+	if !cl.Schedules().Snapshot.IsNever() && slices.ContainsFunc(cl.Endpoints, leadsHere) {
+		return "this daemon backs up an etcd of this machine"
+	}
+	m := host.Detect("/")
+	found := m.Part("kube-apiserver")
+	for i := range m.Etcds {
+		if !m.Etcds[i].Bare() {
+			found = append(found, &m.Etcds[i])
+		}
+	}
+	if len(found) == 0 {
+		return ""
+	}
+	return "this machine runs " + found[0].Label()
 }
 
 // leadsHere reports whether an endpoint is on this machine. The unit forbids netlink, and so the list of the

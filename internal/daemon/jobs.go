@@ -42,7 +42,6 @@ func (c *cluster) jobs() []job {
 		first = c.begun
 	}
 	var due []job
-	disk := disklimit.New(int64(c.limits.Disk))
 	for _, j := range append([]job{
 		{
 			name: "snapshot", schedule: at.Snapshot, retries: c.cfg.Snapshot.Retries, limit: snapshotLimit,
@@ -73,7 +72,7 @@ func (c *cluster) jobs() []job {
 		},
 	}, copyJobs(c)...) {
 		work := j.run
-		j.run = func(ctx context.Context) error { return work(disklimit.With(ctx, disk)) }
+		j.run = func(ctx context.Context) error { return work(disklimit.With(ctx, c.disk)) }
 		if j.jitter = jitter; !j.schedule.IsNever() {
 			due = append(due, j)
 		}

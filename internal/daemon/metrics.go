@@ -110,6 +110,7 @@ func (c *clusterState) collect(to sink) {
 		gauge(to, mRenewalOK, truth(c.renewal().Failing.IsZero()))
 	}
 	c.pause.collect(to)
+	c.standby.collect(to)
 	for name, cp := range c.copies {
 		cp.collect(to, name)
 	}

@@ -19,7 +19,9 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/checkup"
 )
 
 var descName = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)"`)
@@ -66,6 +68,7 @@ func TestMetricsContent(t *testing.T) {
 		drills: []marks.Drill{{At: now, OK: true}},
 	})
 	c.maxAge = time.Hour
+	c.standby.status = checkup.StandbyOf(standby.Status{Revision: 7, Updated: now, Proven: now})
 	c.copies = map[string]copyState{"second": {limit: time.Hour, asked: true, lag: &copies.Lag{}}}
 	j := c.job("snapshot")
 	j.start()

@@ -48,7 +48,7 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 	c.shown.mu.Unlock()
 	c.mu.Lock()
 	changes, storeErr, drills := c.changes, c.storeErr, c.held.drills
-	found = slices.Concat(found, copyFindings(c.copies, now))
+	found = slices.Concat(found, copyFindings(c.copies, now), c.standby.findings(now))
 	c.mu.Unlock()
 
 	addWarning := func(text, evidence, next string) {
@@ -78,6 +78,7 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 		}
 		b := backups.extendedBy(live)
 		b.Drills, out.Backups = drillChecks(drills), &b
+		b.Standby = c.standby.pageModel()
 		if d, failed := marks.StandingFailure(drills); failed {
 			b.FailedDrill = &drillChecks([]marks.Drill{d})[0]
 		}

@@ -18,11 +18,19 @@ const (
 	kindOld     = "backup-old"
 	kindDamaged = "verify-failed"
 	kindDrill   = "drill-failed"
+	kindStandby = "standby-diverged"
 )
 
 // observation returns the critical findings, and the reasons why there are no new or no intact backups.
 func (c *clusterState) observation(host string, now time.Time) notify.Observation {
 	problems, read := c.backupProblems(now)
+	for _, f := range c.standby.findings(now) {
+		if f.Severity == health.Critical {
+			problems = append(problems, notify.Problem{
+				Kind: string(f.Kind), Subject: host, Text: f.Text + ": " + f.Evidence, Next: f.Next,
+			})
+		}
+	}
 	answered, compared := true, true // without surveys, old findings end
 	if h := c.watched(); h != nil {
 		var found []notify.Problem
@@ -33,6 +41,8 @@ func (c *clusterState) observation(host string, now time.Time) notify.Observatio
 		switch kind {
 		case kindStore, kindJob, kindNone, kindOld, kindDamaged, kindDrill:
 			return !read
+		case kindStandby: // only the machine with the standby knows
+			return c.standby.current() == nil
 		case string(health.Divergence):
 			return !answered || !compared
 		}

@@ -67,6 +67,8 @@ func currentFindings(c *cluster, now time.Time) (marks.DaemonFindings, bool) {
 		}
 		found = c.health.worstFirst()
 	}
+	found = append(found, c.state.standby.findings(now)...)
+	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	for _, f := range found {
 		report.Findings = append(report.Findings, marks.Finding{
 			Severity: f.Severity.String(), Kind: string(f.Kind), Member: f.Member, Text: f.Text,

@@ -38,6 +38,7 @@ type clusterState struct {
 	seen      bool          // the store was read
 	held      holding
 	pause     pauseState
+	standby   standbyState
 	jobs      map[string]*jobState
 	storeErrs map[string]uint64 // by kind
 	changes   *changesState     // nil if this daemon records no changes

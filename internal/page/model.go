@@ -84,6 +84,14 @@ type Backups struct {
 	Verifications, Drills []Check
 	// FailedDrill is a drill whose failure no later one has made up for.
 	FailedDrill *Check
+	// Standby is nil unless this machine has one that is proven.
+	Standby *Standby
+}
+
+// A Standby is the database that this machine keeps up to date.
+type Standby struct {
+	Revision, ProvenRevision int64
+	Proven                   time.Time
 }
 
 // A Point is a restore point.

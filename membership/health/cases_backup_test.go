@@ -155,6 +155,16 @@ var backupCases = []judgeCase{
 		func(in *Input) { in.Backup.PausedUntil, in.Backup.PausedWhy = in.Now.Add(time.Hour), "disks" },
 		[]finding{{Info, "paused", "", "disks", "pause --end"}},
 	},
+	{"a current standby", func(in *Input) { in.Standby = &Standby{Updated: now.Add(-time.Minute)} }, nil},
+	{
+		"a stale standby",
+		func(in *Input) { in.Standby = &Standby{Updated: now.Add(-time.Hour), Problem: "no space"} },
+		[]finding{{Warning, "standby-stale", "", "no space", "journalctl"}},
+	},
+	{
+		"a diverged standby", func(in *Input) { in.Standby = &Standby{Divergence: "two hashes"} },
+		[]finding{{Critical, "standby-diverged", "", "two hashes", "steward backup create"}},
+	},
 	{
 		"a failed drill",
 		func(in *Input) { in.Backup.Rehearsal = Rehearsal{Proven: now, Failure: "block 3"} },

@@ -19,7 +19,7 @@ type Rehearsal struct {
 	MaxAge time.Duration
 	// Failure describes a failed drill that no later one has made up for.
 	Failure string
-	// IdentityOnMaster reports that this machine's configuration allows drills on a master.
+	// IdentityOnMaster reports that this machine's configuration allows drills or a standby on a master.
 	IdentityOnMaster bool
 	// IdentitySince is the last check of the identity or, if IdentityChecked is not set, the time of the
 	// first backup. It is zero if backups are not encrypted.
@@ -60,8 +60,8 @@ func (b backupJudge) judgeRehearsal() {
 	if r.IdentityOnMaster {
 		b.add(Info, "identity-on-master", 0, Finding{
 			Text:     "this master may hold the identity: an intruder here could read every backup",
-			Evidence: "drill.allow_identity_on_master is true",
-			Next:     "schedule drills on another machine, then remove the setting and the identity here",
+			Evidence: "allow_identity_on_master is true for drill or standby",
+			Next:     "move them to another machine, then remove the setting and the identity here",
 		})
 	}
 }

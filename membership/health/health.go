@@ -88,6 +88,8 @@ type Input struct {
 	Backup *Backup
 	// Copies are the further stores.
 	Copies []Copy
+	// Standby is this machine's; nil: it has none.
+	Standby *Standby
 	// Jobs are the failing jobs of the masters' daemons.
 	Jobs []FailingJob
 	// Forced are etcds of this machine that form a new cluster whenever they start.
@@ -120,6 +122,7 @@ func Judge(in Input) []Finding {
 		backupJudge{j, *in.Backup}.judgeAll()
 	}
 	judgeCopies(j)
+	judgeStandby(j)
 	j.jobs()
 	j.needStore()
 	slices.SortStableFunc(j.found, func(a, b Finding) int {

@@ -30,6 +30,7 @@ var Kinds = []Kind{
 	"version-skew", "version-old", "downgrade", "slow-fsync", "slow-commit", "clock", "certificate", "tls",
 	"backup-none", "backup-old", "backup-store", "backup-not-configured", "record-lag", "record-gap",
 	"copy-store", "copy-lag", "verify-failed", "verify-old", "drill-failed", "drill-old",
+	"standby-diverged", "standby-stale",
 	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none",
 	"job-failing", HashUnknown,
 }

@@ -1,0 +1,29 @@
+package main
+
+import (
+	"context"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/standby"
+	"etcd-steward/backup/store"
+)
+
+// standby DIR: updates a standby from the script's store, with id.txt, as stewardd does.
+func cmdStandby(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: standby DIR")
+	}
+	ctx := context.Background()
+	st, err := store.Open(ctx, store.Config{URL: ts.Getenv("STEWARD_STORE")})
+	ts.Check(err)
+	o := standby.Options{Dir: ts.MkAbs(args[0])}
+	o.Repo, err = repo.Open(ctx, st, "main")
+	ts.Check(err)
+	o.Identities, err = envelope.LoadIdentities(ts.MkAbs("id.txt"))
+	ts.Check(err)
+	_, err = standby.Update(ctx, o)
+	ts.Check(err)
+}
