@@ -63,6 +63,9 @@ const reasonMax = 200
 func (r *Response) Parse(b []byte) error {
 	*r = Response{data: b, value: r.value}
 	err := wire.EachField(b, func(field protowire.Number, number uint64, data []byte) error {
+		if (field == respHeader || field == respReason || field == respEvents) != (data != nil) {
+			return nil // protobuf treats a field of another type as unknown
+		}
 		switch field {
 		case respHeader:
 			return r.parseHeader(data)
@@ -107,7 +110,7 @@ func (r *Response) parseHeader(b []byte) error {
 // attached its key to.
 func (r *Response) Each(visit func(event revision.Record, lease int64) error) error {
 	return wire.EachField(r.data, func(field protowire.Number, _ uint64, data []byte) error {
-		if field != respEvents {
+		if field != respEvents || data == nil {
 			return nil
 		}
 		event, lease, err := r.parseEvent(data)
