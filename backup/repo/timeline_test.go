@@ -135,3 +135,30 @@ func TestNextTimelineStories(t *testing.T) {
 		}
 	}
 }
+
+// TestTimelineOfRecorder: a cut that only a recorder has begun counts, for its own cluster alone.
+func TestTimelineOfRecorder(t *testing.T) {
+	a := func(cut uint32) object.Timeline { return object.Timeline{Cluster: repotest.ClusterA, Cut: cut} }
+	b := object.Timeline{Cluster: repotest.ClusterB, Cut: 9}
+	for _, c := range []*Catalog{{}, newCatalog(entry(a(1), 5, repotest.Day, true, true))} {
+		for _, cuts := range [][2]uint32{{3, 2}, {2, 3}} {
+			c.Recorded = []object.Timeline{a(cuts[0]), a(1), b}
+			c.Segments = []object.Segment{{Timeline: a(cuts[1])}, {Timeline: a(1)}, {Timeline: b}}
+			if got := NextTimeline(c, nil, repotest.ClusterA, 6, 1, true); got != a(3) {
+				t.Errorf("%d backups, a mark and a segment of the cuts %v: %s", len(c.Entries), cuts, got)
+			}
+		}
+	}
+}
+
+// TestTimelineByManifest: the name of a backup can have a lower revision than its database.
+func TestTimelineByManifest(t *testing.T) {
+	line := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+	c := newCatalog(entry(line, 5, repotest.Day, true, true))
+	last := &manifest.Manifest{Timeline: line, Database: manifest.Database{Revision: 7}}
+	for rev, want := range map[object.Revision]uint32{6: 2, 7: 1} {
+		if got := NextTimeline(c, last, line.Cluster, rev, 1, true); got.Cut != want {
+			t.Errorf("revision %d: %s, want cut %d", rev, got, want)
+		}
+	}
+}
