@@ -6,10 +6,13 @@ package main
 import (
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 )
 
@@ -19,11 +22,16 @@ func main() {
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
 	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
 	only := flag.String("only", "",
-		"comma-separated parts: snapshot, snapshot-dense, catchup, "+
+		"comma-separated parts: snapshot, snapshot-dense, catchup, live, "+
 			"restore, drill, rebuild, record, oversize, list, garbage, health, "+
 			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page, standby (default: all)")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
+	watched := flag.String("bare-watch", "", "watch this etcd from a revision (for this program itself)")
 	flag.Parse()
+	if *watched != "" {
+		from, _ := strconv.ParseInt(flag.Arg(0), 10, 64)
+		log.Fatal(bareWatch(*watched, object.Revision(from)))
+	}
 	if *child {
 		os.Exit(runChild())
 	}
@@ -41,6 +49,7 @@ func main() {
 			{"rebuild", b.rebuilds},
 			{"record", b.records},
 			{"catchup", b.catchUps},
+			{"live", b.live},
 			{"oversize", b.oversize},
 			{"list", b.lists},
 			{"garbage", b.garbage},

@@ -97,7 +97,7 @@ func (b *bench) records() {
 // recordRig is a member that syncs, as a master's does, and a daemon's configuration.
 type recordRig struct {
 	*rig
-	slice time.Duration
+	slice, flush time.Duration
 }
 
 func (b *bench) startRecording() *recordRig {
@@ -116,7 +116,7 @@ func (b *bench) startRecording() *recordRig {
 	})
 	yields(b, base.s3.Proc.PID(), unix.SCHED_NORMAL, storeNice)
 	base.newIdentity(b)
-	return &recordRig{rig: base, slice: recordSlice}
+	return &recordRig{rig: base, slice: recordSlice, flush: recordFlush}
 }
 
 // begin makes a new repository, and runs stewardd, and the writes at their rate, until the full snapshot that
@@ -151,7 +151,7 @@ clusters:
     snapshot: {schedule: "0 0 1 1 *"}
     verify: {schedule: never, deep: never}
     changes: {flush: %s}
-`, r.s3.URL(), st.Endpoint, st.CAFile, r.recipient, r.cluster, r.etcd.Endpoint(0), recordFlush), 0o600)
+`, r.s3.URL(), st.Endpoint, st.CAFile, r.recipient, r.cluster, r.etcd.Endpoint(0), r.flush), 0o600)
 	if err != nil {
 		b.Fatalf("%v", err)
 	}
