@@ -15,7 +15,7 @@ TOOLS    = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl ver
 KUBERNETES = $(addprefix bin/tools/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet)
 KUBE     = k8s.io/component-base/version.git
 
-.PHONY: help build check tools setup test test-race test-full test-load test-kube soak demo bench lint lint-rules fmt count install tarball release image clean
+.PHONY: help build check tools setup test test-race test-full test-load test-kube soak fuzz mutants demo bench lint lint-rules fmt count install tarball release image clean
 help: ## list the targets
 	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 10
 
@@ -121,8 +121,13 @@ soak: setup tools build bin/tools/seaweedfs bin/tools/previous ## SeaweedFS as a
 	STEWARD_SOAK=5m go test -count 1 -timeout 4h -v -run '^Test(Killed.+|RolledBack|MemberCrashes|CrashInRestart)$$' ./integration/tlsway
 	STEWARD_SOAK=5m STEWARD_KUBERNETES=1.36 go test -count 1 -timeout 2h -v ./$(DRILLS)
 	STEWARD_SOAK=5m STEWARD_KUBERNETES=1.34 go test -count 1 -timeout 2h -v ./$(DRILLS)
+	$(MAKE) --no-print-directory fuzz mutants
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m go test -race -count 1 -timeout 2h \
 	  -run 'TestExact|TestAnyCover|TestStorm|TestRandom' ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
+fuzz: ## every fuzz target for 10,000,000 executions, which takes most of a day (docs/FUZZING.md)
+	go run ./integration/fuzz
+mutants: ## whether the tests of the pure packages kill 200 random mutants (docs/FUZZING.md)
+	go run ./integration/mutation
 lint: bin/tools/golangci-lint ## golangci-lint, which also checks the import rules
 	bin/tools/golangci-lint run ./...
 lint-rules: ## write the import rules of internal/conventions into .golangci.yml

@@ -128,12 +128,12 @@ func FuzzResolve(f *testing.F) {
 	} {
 		f.Add(seed)
 	}
+	path, root := filepath.Join(f.TempDir(), "steward.yaml"), f.TempDir()
 	f.Fuzz(func(t *testing.T, text string) {
-		path := filepath.Join(t.TempDir(), "steward.yaml")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		c, err := Resolve(Options{Path: path, Root: t.TempDir(), LookupEnv: noEnv})
+		c, err := Resolve(Options{Path: path, Root: root, LookupEnv: noEnv})
 		if err != nil {
 			return
 		}

@@ -17,8 +17,9 @@ func FuzzManifest(f *testing.F) {
 	f.Add(
 		"spec:\n  containers:\n  - image: q/etcd:1\n    args: [\"--name=a\"]\n    env: [{name: ETCD_NAME, "+
 			"value: x}]\n", "y")
+	root := f.TempDir()
 	f.Fuzz(func(t *testing.T, text, value string) {
-		m := &host.Machine{Root: t.TempDir(), Manifests: "/etc/kubernetes/manifests"}
+		m := &host.Machine{Root: root, Manifests: "/etc/kubernetes/manifests"}
 		read := func(text []byte) *host.Workload {
 			e, _ := m.WithManifest(&host.Workload{Kind: host.StaticPod, Manifest: "/m/e.yaml"}, text)
 			return e

@@ -1,0 +1,76 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"etcd-steward/integration/fixture"
+	"etcd-steward/integration/lab"
+)
+
+func TestFollow(t *testing.T) {
+	const begun = "fuzz: elapsed: 0s, gathering baseline coverage: 0/4 completed\n"
+	for output, want := range map[string]struct {
+		rate    float64
+		stopped bool
+	}{
+		"fuzz: elapsed: 0s, execs: 900 (9000/sec), new interesting: 1 (total: 5)\n":  {900, false},
+		"fuzz: elapsed: 57s, execs: 570 (10/sec), new interesting: 1 (total: 5)\n":   {10, false},
+		"fuzz: elapsed: 1m0s, execs: 600 (10/sec), new interesting: 1 (total: 5)\n":  {10, true},
+		"fuzz: elapsed: 1m0s, execs: 30000 (0/sec), new interesting: 1 (total: 5)\n": {500, false},
+	} {
+		stopped := false
+		p, rest := follow(strings.NewReader(begun+output+"PASS"), func() { stopped = true })
+		if p.rate() != want.rate || stopped != want.stopped || rest != begun+"PASS" {
+			t.Errorf("%q: %v a second, stopped: %t, other lines: %q", output, p.rate(), stopped, rest)
+		}
+	}
+}
+
+func TestFillCorpus(t *testing.T) {
+	kept, found := t.TempDir(), t.TempDir()
+	fixture.Put(t, kept, "regression", "")
+	for i := range 2 * keptMax {
+		fixture.Put(t, found, fmt.Sprint(i), "")
+		if err := os.Chtimes(filepath.Join(found, fmt.Sprint(i)), time.Time{}, time.Unix(int64(i), 0)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	fixture.Put(t, found, "large", strings.Repeat("x", keptSizeMax+1))
+	if err := fillCorpus(kept, found); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{
+		"regression": true, "large": false, fmt.Sprint(keptMax): false, fmt.Sprint(keptMax + 1): true,
+	} {
+		if _, err := os.Stat(filepath.Join(kept, name)); (err == nil) != want {
+			t.Errorf("%s is kept: %t, want %t", name, err == nil, want)
+		}
+	}
+}
+
+// TestCorporaHaveTargets: `go test` silently ignores the corpus of a target that was renamed.
+func TestCorporaHaveTargets(t *testing.T) {
+	t.Chdir(lab.Root())
+	targets, err := findTargets(".", regexp.MustCompile(""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	known := map[string]bool{}
+	for _, target := range targets {
+		known[filepath.Join(target.dir, "testdata", "fuzz", target.name)] = true
+	}
+	for depth := range 6 {
+		corpora, _ := filepath.Glob(strings.Repeat("*/", depth) + "testdata/fuzz/*")
+		for _, dir := range corpora {
+			if !known[dir] {
+				t.Errorf("%s has no target", dir)
+			}
+		}
+	}
+}

@@ -1,0 +1,134 @@
+// Command mutation measures whether the tests of the pure packages notice a wrong program. It draws mutants
+// by a seed, runs the short tests of each mutant's package, and lists the mutants that survive. It never
+// changes the tree. See docs/FUZZING.md.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// A subject is code to mutate: the files of one package that match a pattern.
+type subject struct {
+	name, pattern string
+	functions     []string // nil means all of the code
+	tests         string   // a pattern for `go test -run`
+}
+
+var subjects = []subject{
+	{name: "quorum", pattern: "membership/quorum/*.go"},
+	{name: "cover", pattern: "backup/changes/cover/*.go"},
+	{name: "retention", pattern: "backup/repo/retention/*.go"},
+	{
+		name: "timeline", pattern: "backup/repo/*.go", tests: "Timeline",
+		functions: []string{"NextTimeline", "CutOf", "NewestOf", "newest", "compareProgress"},
+	},
+	{name: "plan table", pattern: "internal/plan/transition.go", tests: "Transitions"},
+}
+
+// wanted is the share of mutants that the tests must kill, in percent.
+const wanted = 95
+
+func main() {
+	seed := flag.Uint64("seed", rand.Uint64N(1e6), "chooses the mutants")
+	count := flag.Int("n", 200, "how many mutants to test")
+	only := flag.String("only", "", "test only the drawn mutants whose description contains this text")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	err := measure(ctx, *seed, *count, *only)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "mutation:", err)
+		os.Exit(1)
+	}
+}
+
+func measure(ctx context.Context, seed uint64, count int, only string) error {
+	fmt.Printf("seed %d\n", seed)
+	drawn, err := draw(subjects, seed)
+	if err != nil {
+		return err
+	}
+	for _, s := range subjects {
+		if err := s.checkPasses(ctx); err != nil {
+			return err
+		}
+	}
+	tested, dead := map[string]int{}, map[string]int{}
+	for _, d := range drawn {
+		if tested["all"] == count {
+			break
+		} else if !strings.Contains(d.String(), only) {
+			continue
+		}
+		result, err := d.subject.try(ctx, d.mutant)
+		if err != nil {
+			return err
+		}
+		for _, name := range []string{"all", d.subject.name} {
+			if result != invalid {
+				tested[name]++
+			}
+			if result == killed || result == hung {
+				dead[name]++
+			}
+		}
+		if result == survived {
+			fmt.Println("survived:", d.mutant)
+		} else if result == hung {
+			fmt.Println("killed by the time limit:", d.mutant)
+		}
+	}
+	for _, s := range append(slices.Clone(subjects), subject{name: "all"}) {
+		fmt.Printf("%-10s %3d of %3d killed\n", s.name, dead[s.name], tested[s.name])
+	}
+	if tested["all"] == 0 || 100*dead["all"] < wanted*tested["all"] {
+		return fmt.Errorf("the tests killed fewer than %d%% of the mutants", wanted)
+	}
+	return nil
+}
+
+type candidate struct {
+	mutant
+	subject subject
+}
+
+// draw returns all mutants in a random order. Each is as likely to come first as any other, so a subject's
+// share is that of its code.
+func draw(subjects []subject, seed uint64) (all []candidate, _ error) {
+	for _, s := range subjects {
+		files, err := filepath.Glob(s.pattern)
+		if err != nil {
+			return nil, err
+		}
+		before := len(all)
+		for _, file := range files {
+			if strings.HasSuffix(file, "_test.go") {
+				continue
+			}
+			source, err := os.ReadFile(file)
+			if err != nil {
+				return nil, err
+			}
+			mutants, err := mutantsOf(file, source, s.functions)
+			if err != nil {
+				return nil, err
+			}
+			for _, m := range mutants {
+				all = append(all, candidate{m, s})
+			}
+		}
+		if len(all) == before {
+			return nil, fmt.Errorf("%s has no code to mutate; run this at the top of the tree", s.pattern)
+		}
+	}
+	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all, nil
+}
