@@ -31,7 +31,8 @@ func (side *liveSide) measure(b *bench, r *recordRig, w *writer) {
 	before := cpuOf(b, pid)
 	s := w.run(liveSlice, nil)
 	at := func(percent int) float64 { return 1000 * s.latencies[len(s.latencies)*percent/100] }
-	side.p50, side.p90, side.p99 = append(side.p50, at(50)), append(side.p90, at(90)), append(side.p99, at(99))
+	side.p50, side.p90 = append(side.p50, at(50)), append(side.p90, at(90))
+	side.p99 = append(side.p99, at(99))
 	side.etcdCPU = append(side.etcdCPU, 100*(cpuOf(b, pid)-before)/s.seconds)
 }
 

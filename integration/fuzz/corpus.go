@@ -49,7 +49,8 @@ func fillCorpus(kept, found string) error {
 		}
 		text, err := os.ReadFile(filepath.Join(found, input.Name()))
 		if err == nil {
-			err = errors.Join(os.MkdirAll(kept, 0o755), os.WriteFile(filepath.Join(kept, input.Name()), text, 0o644))
+			err = errors.Join(os.MkdirAll(kept, 0o755),
+				os.WriteFile(filepath.Join(kept, input.Name()), text, 0o644))
 		}
 		if err != nil {
 			return err

@@ -37,7 +37,8 @@ func TestFillCorpus(t *testing.T) {
 	fixture.Put(t, kept, "regression", "")
 	for i := range 2 * keptMax {
 		fixture.Put(t, found, fmt.Sprint(i), "")
-		if err := os.Chtimes(filepath.Join(found, fmt.Sprint(i)), time.Time{}, time.Unix(int64(i), 0)); err != nil {
+		at := time.Unix(int64(i), 0)
+		if err := os.Chtimes(filepath.Join(found, fmt.Sprint(i)), at, at); err != nil {
 			t.Fatal(err)
 		}
 	}

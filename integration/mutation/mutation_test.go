@@ -59,7 +59,8 @@ func TestOutcomes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{
 		"go.mod": "module p\n", "p.go": sample,
-		"p_test.go": "package p\nimport \"testing\"\nfunc TestP(t *testing.T) { if Quorum(3) != 2 { t.Fail() } }",
+		"p_test.go": "package p\nimport \"testing\"\n" +
+			"func TestP(t *testing.T) { if Quorum(3) != 2 { t.Fail() } }",
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

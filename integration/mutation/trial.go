@@ -59,7 +59,8 @@ func (s subject) try(ctx context.Context, m mutant) (outcome, error) {
 	}
 	changed, overlay := filepath.Join(dir, "mutant.go"), filepath.Join(dir, "overlay.json")
 	replace, err := json.Marshal(map[string]map[string]string{"Replace": {m.file: changed}})
-	err = errors.Join(err, os.WriteFile(changed, m.apply(source), 0o600), os.WriteFile(overlay, replace, 0o600))
+	err = errors.Join(err, os.WriteFile(changed, m.apply(source), 0o600),
+		os.WriteFile(overlay, replace, 0o600))
 	if err != nil {
 		return invalid, err
 	}

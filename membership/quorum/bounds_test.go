@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// voters returns a cluster from one letter for each member: u is up, d is down, n has never started. A capital
-// letter is a learner.
+// voters returns a cluster from one letter for each member: u is up, d is down, n has never started. A
+// capital letter is a learner.
 func voters(letters string) (c Cluster) {
 	for i, letter := range letters {
 		m := Member{ID: uint64(i + 1), Learner: letter < 'a', Up: letter|' ' == 'u'}

@@ -111,7 +111,8 @@ func TestByAge(t *testing.T) {
 		{1, "0000000002W", 10, 11},
 		{1, "0000000002X", 10, 11},
 	} {
-		ordered = append(ordered, object.Segment{Modified: at(s.stored), ID: s.id, First: s.first, Last: s.last})
+		ordered = append(ordered,
+			object.Segment{Modified: at(s.stored), ID: s.id, First: s.first, Last: s.last})
 	}
 	for i, a := range ordered {
 		for j, b := range ordered {
@@ -153,7 +154,8 @@ func TestContradictingMarks(t *testing.T) {
 			want.Exact = slices.ContainsFunc(marks,
 				func(m Mark) bool { return m.Revision == last.Revision && seconds(m) >= 2 })
 			if !want.Exact {
-				want.Next = extreme(marks, func(m Mark) bool { return seconds(m) > 2 && m.Revision > last.Revision },
+				want.Next = extreme(marks,
+					func(m Mark) bool { return seconds(m) > 2 && m.Revision > last.Revision },
 					func(m Mark) int64 { return 10*seconds(m) + int64(m.Revision) })
 			}
 			if !want.Exact && (want.Next == nil || last.Revision < 3 && want.Next.Revision > 3) {

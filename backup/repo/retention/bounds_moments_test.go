@@ -11,7 +11,8 @@ import (
 )
 
 // parseHistory reads words such as 10@5h, a backup of revision 10 that is five hours old, 4:10@5h for one
-// with its history from revision 4, and 11-20@4h, a segment. Suffixes are those of aged; b is another timeline.
+// with its history from revision 4, and 11-20@4h, a segment. Suffixes are those of aged; b is another
+// timeline.
 func parseHistory(text string) (h history) {
 	for word := range strings.FieldsSeq(text) {
 		what, age, _ := strings.Cut(word, "@")
@@ -70,7 +71,7 @@ func TestSegmentReasons(t *testing.T) {
 		{window, "10@55h 20@50h 30@39h 11-20@51h", []string{before}},
 		{window, "10@55h 20@50h 30@41h 40@1h? 50@1h! 60@-9h 11-20@51h", []string{in}},
 		{window, "10@55h 20@50h 11-20@51h 21-22@39h", []string{before, in}},
-		{window, fmt.Sprint("10@15h 20@", 10*time.Hour+skew-time.Second, " 11-20@11h 30@", -skew), []string{in}},
+		{window, "10@15h 20@10h14m59s 11-20@11h 30@-15m", []string{in}},
 		// A timeline that ended before the window has no part in it.
 		{window, "10@30h 11-20@10h 5@0sb", []string{before}},
 		{window, "10@30h 11-20@9h59m 5@0sb", []string{in}},

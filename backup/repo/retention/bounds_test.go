@@ -72,14 +72,11 @@ func TestReasons(t *testing.T) {
 		{Policy{}, "2h!", []string{"+retention: the policy keeps nothing"}},
 	} {
 		items := aged(c.ages)
-		for i := range items { // of equally old ones, the later is given first
-			items[i].ID = object.SnapshotID(fmt.Sprint(len(items) - i))
+		for i := range items { // IDs order those of equal age
+			items[i].ID = object.SnapshotID(fmt.Sprint(i))
 		}
-		got := verdicts(Apply(c.p, items, now, nil))
-		if strings.Contains(c.ages, "4h 4h!") {
-			got[1], got[2] = got[2], got[1]
-		}
-		if !slices.Equal(got, c.want) {
+		slices.Reverse(items)
+		if got := verdicts(Apply(c.p, items, now, nil)); !slices.Equal(got, c.want) {
 			t.Errorf("%s, %s:\ngot  %q\nwant %q", c.p, c.ages, got, c.want)
 		}
 	}
