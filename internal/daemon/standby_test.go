@@ -1,13 +1,18 @@
 package daemon
 
 import (
+	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
 	"etcd-steward/backup/standby"
+	"etcd-steward/internal/config"
 )
 
 // TestStandbyRest checks the share of a core, and its bound.
@@ -34,5 +39,32 @@ func TestStandbyAnnounced(t *testing.T) {
 	if len(seen.Problems) != 1 || !strings.Contains(seen.Problems[0].Text, "00000abc") ||
 		seen.Unknown(seen.Problems[0].Kind) {
 		t.Errorf("problems: %+v", seen.Problems)
+	}
+}
+
+// TestStandbyDocumented checks that the daemon accepts the configuration of docs/STANDBY.md.
+func TestStandbyDocumented(t *testing.T) {
+	text, err := os.ReadFile("../../docs/STANDBY.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, example, _ := strings.Cut(string(text), "```yaml\n")
+	example, _, _ = strings.Cut(example, "```")
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	example = strings.NewReplacer("/etc/steward", dir, "s3://bucket/prefix", dir).Replace(example)
+	if err := errors.Join(os.WriteFile(dir+"/identity", []byte(id.String()), 0o600),
+		os.WriteFile(dir+"/steward.yaml", []byte(example), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := config.Load(dir + "/steward.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := cfg.Clusters[0].StandbyDir(); got != "/var/lib/steward/standby/main" {
+		t.Errorf("directory %q", got)
 	}
 }
