@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 )
@@ -123,6 +124,31 @@ func TestCatchUpTooLarge(t *testing.T) {
 	r.mustContinue(line, have, last)
 	if n := len(log.with("catching up", "staggered")); n != 2 {
 		t.Errorf("%d staggered rounds, want one with whole messages and one with fragments", n)
+	}
+}
+
+// TestCatchUpFragments: parts that exceed what may be held in memory are read in fragments, which end within
+// revisions.
+func TestCatchUpFragments(t *testing.T) {
+	r := newRig(t, lab.EtcdOptions{ExtraArgs: []string{"--max-request-bytes=131072"}})
+	o, line, have := r.away()
+	o.CatchUpMax = 0
+	o, log := r.logged(o)
+	// etcd does not fragment a message that overtakes the creation of its watch; then a single watch is used.
+	for try := 0; len(log.with("missing revisions read", string(byStagger))) == 0; try++ {
+		if try == 5 {
+			t.Fatal("staggered watches never succeeded")
+		}
+		for range 2 {
+			fill(t, r.cli, "/"+strings.Repeat("long", 150), 20*128) // 1.6 MB
+			r.writeUntil(1, r.newest()+watch.PartSize)
+		}
+		last := r.put(1)
+		run := r.start(o, prefer(byStagger, func() {}),
+			func(rec *Recorder) { rec.whole, rec.piece = 1<<20, 1<<20 })
+		run.waitStored(last)
+		_ = run.stop()
+		have = r.mustContinue(line, have, last)
 	}
 }
 
