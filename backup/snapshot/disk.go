@@ -50,6 +50,15 @@ func checkReserve(dir string) error {
 	return nil
 }
 
+// spareBytes returns how much is free beyond the reserve; 0 if that is unknown.
+func spareBytes(dir string) int64 {
+	has, err := disk.FreeBytes(dir)
+	if err != nil || has < diskReserve {
+		return 0
+	}
+	return int64(min(has-diskReserve, maxTotal))
+}
+
 func diskFull(dir string, has uint64) error {
 	return fail.Hint(
 		fmt.Errorf("the disk of the spool directory %s is full: %s free, and %s are reserved for etcd",

@@ -94,6 +94,22 @@ func TestDiskFills(t *testing.T) {
 	}
 }
 
+// TestAllocationSparesReserve: what is allocated ahead for a large database is not taken from the reserve.
+func TestAllocationSparesReserve(t *testing.T) {
+	dir := smallDisk(t, "68")
+	f, err := createNameless(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	w := spoolFile{f: f, dir: dir, step: allocateStep(8 << 30)}
+	for range 3 {
+		if _, err := w.Write(make([]byte, 1<<20)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestCleanSpool: files that a killed run left are removed, all others stay, and a spool in use is not
 // disturbed.
 func TestCleanSpool(t *testing.T) {

@@ -111,7 +111,8 @@ func allocateStep(size int64) int64 { return min(max(size/32, 256<<10), 64<<20) 
 // Write implements io.Writer. It fails if the disk is nearly full.
 func (w *spoolFile) Write(p []byte) (int, error) {
 	if missing := w.written + int64(len(p)) - w.allocated; missing > 0 {
-		if err := w.allocate(max(missing, w.step)); err != nil {
+		// Each of the two files may take half of what is spare.
+		if err := w.allocate(max(missing, min(w.step, spareBytes(w.dir)/2))); err != nil {
 			return 0, err
 		}
 	}
