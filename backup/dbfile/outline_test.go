@@ -201,7 +201,8 @@ func tiny(t testing.TB) []byte {
 	return out.Bytes()
 }
 
-// TestOutlineOfEveryFlip flips one bit of every byte of a file; while soaking, every bit.
+// TestOutlineOfEveryFlip flips one bit of every byte of a file, and of one in 31 amid zeros; while
+// soaking, every bit.
 func TestOutlineOfEveryFlip(t *testing.T) {
 	data, c := tiny(t), NewComparison(t)
 	c.Keep, c.Hashes = []revision.Revision{3}, [][2]revision.Revision{{20, 15}}
@@ -210,8 +211,9 @@ func TestOutlineOfEveryFlip(t *testing.T) {
 	}
 	flips := 0
 	for at := range data {
+		padding := at%31 != 0 && len(bytes.Trim(data[max(at-16, 0):min(at+16, len(data))], "\x00")) == 0
 		for bit := range 8 {
-			if !lab.Soaking() && bit != (at+at/16)%8 {
+			if !lab.Soaking() && (padding || bit != (at+at/16)%8) {
 				continue
 			}
 			flips++
