@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/dbfile/outline"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
@@ -59,6 +60,22 @@ func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 	if err := requireDecision(o.Spool.Recipients, o.Unencrypted); err != nil {
 		return nil, err
 	}
+	o.Spool.Outline = true
+	m, err := o.attempt(ctx)
+	undecided, ok := errors.AsType[*outline.UndecidedError](err)
+	if !ok {
+		return m, err
+	}
+	// A timeline began during the stream, and its mark names a revision that the outline did not keep.
+	if o.Spool.Repeated != nil {
+		o.Spool.Repeated(undecided.Error())
+	}
+	o.Spool.Outline = false
+	return o.attempt(ctx)
+}
+
+// attempt reads the history, takes a snapshot and stores it.
+func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error) {
 	member, past, err := o.prepare(ctx)
 	if err != nil {
 		return nil, err
@@ -66,7 +83,7 @@ func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 	begun := o.Now()
 	spool := o.Spool
 	spool.Progress = func(done, total int64) { o.Progress.Report("snapshot", done, total) }
-	spool.Outline, spool.Keep = true, past.checkedRevisions()
+	spool.Keep = past.checkedRevisions()
 	s, err := snapshot.Stream(ctx, o.Cluster, member, spool)
 	if err != nil {
 		return nil, err

@@ -28,7 +28,8 @@ const recorderAlive = 10 * time.Minute
 // timeline returns the timeline of a spooled snapshot. Revisions and raft terms alone do not decide it, since
 // a history that was cut may have grown past both. So the snapshot is compared with the newest timeline: with
 // the last revision that its recorder noted before the stream, or else with the hash of its newest snapshot.
-// A timeline that has ended gets no further snapshot.
+// A timeline that has ended gets no further snapshot. If its successor began during the stream, the snapshot
+// may be of either history, so it is compared with that one's present mark. An outline may be undecided then.
 //
 // If the newest backup may be forged, a running recorder takes precedence: if the snapshot contains what it
 // noted, no history was cut.
@@ -46,7 +47,7 @@ func (o *CreateOptions) timeline(ctx context.Context, s *snapshot.Spool, member 
 	id, term := member.ClusterID, member.RaftTerm
 	t := repo.NextTimeline(past.Catalog, past.Last, id, s.Revision, term, member.Quorum)
 	began := past.wentBack(t, s.Revision, term)
-	for ; t.Cut < repo.CutMax; t.Cut++ {
+	for first := t; t.Cut < repo.CutMax; t.Cut++ {
 		rec, known, err := o.Repo.Marks().Recorded(ctx, t)
 		if err != nil && !errors.Is(err, store.Denied) {
 			return t, err
@@ -54,7 +55,11 @@ func (o *CreateOptions) timeline(ctx context.Context, s *snapshot.Spool, member 
 		if known && rec.Ended != "" {
 			continue
 		}
-		why, err := contradicts(ctx, f, s, past.open[t], past.Last, t)
+		noted, before := past.open[t]
+		if !before && t != first {
+			noted = rec
+		}
+		why, err := contradicts(ctx, f, s, noted, past.Last, t)
 		if err != nil {
 			return t, err
 		}

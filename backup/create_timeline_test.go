@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
 )
@@ -144,6 +145,37 @@ func TestCreateWhileMarkMoves(t *testing.T) {
 		if m := create(t, o); int(m.Timeline.Cut) != 1+i {
 			t.Errorf("snapshot %d: stored on timeline %s", i, m.Timeline)
 		}
+	}
+}
+
+// TestCreateWhileTimelineBegins lets a recorder end the timeline during the stream, and begin one with other
+// changes. The snapshot must not become the base of those.
+func TestCreateWhileTimelineBegins(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts etcd")
+	}
+	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	_, st := directory(t)
+	o, cli := createOptions(t, st, etcd), etcd.Client(t)
+	for range 10 {
+		if _, err := cli.Put(t.Context(), "key", string(make([]byte, 3000))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ended := marks.Recorded{Timeline: create(t, o).Timeline, Highest: 11, Through: 11, Ended: "it was cut"}
+	begun := marks.Recorded{Timeline: ended.Timeline, Highest: 5, Through: 5, Check: 5}
+	begun.Timeline.Cut, begun.CheckSHA256 = 2, object.SHA256{1}
+	cut := sync.OnceFunc(func() {
+		m := o.Repo.Marks()
+		if err := errors.Join(m.PutRecorded(t.Context(), ended),
+			m.PutRecorded(t.Context(), begun)); err != nil {
+			t.Error(err)
+		}
+	})
+	repeated := 0
+	o.Progress, o.Spool.Repeated = func(string, int64, int64) { cut() }, func(string) { repeated++ }
+	if m := create(t, o); m.Timeline.Cut != 3 || repeated != 1 {
+		t.Errorf("stored on timeline %s after %d repetitions, want the third after one", m.Timeline, repeated)
 	}
 }
 

@@ -139,7 +139,7 @@ func (s *session) createOptions(ctx context.Context) (o backup.CreateOptions, er
 	o.Cluster.Local = o.Cluster.Local || s.Bool("local")
 	o.Cluster.Others = s.sources(cl).Lists(o.Cluster.TLS, o.Cluster.Username)
 	o.Spool.StallTimeout = time.Duration(cl.Snapshot.StallTimeout)
-	o.Spool.Repeated = func(why string) { s.note("warning: repeating the snapshot with a raw copy: %s", why) }
+	o.Spool.Repeated = func(why string) { s.note("warning: snapshot repeated with a raw copy: %s", why) }
 	if err := snapshot.CleanSpool(o.Spool.Dir); err != nil {
 		s.note("warning: spool directory not cleaned: %v", err)
 	}
