@@ -70,9 +70,7 @@ func main() {
 		page := b.page()
 		if *out == "" {
 			fmt.Print(page)
-			return
-		}
-		if err := os.WriteFile(*out, []byte(page), 0o644); err != nil {
+		} else if err := os.WriteFile(*out, []byte(page), 0o644); err != nil {
 			t.Fatalf("write %s: %v", *out, err)
 		}
 	}))
