@@ -22,7 +22,7 @@ type SegmentDecision struct {
 
 // Moments decides about the change log, in the order of object.SortSegments. It also keeps the backups in ds
 // (made by Apply) that the window of any moment needs: the newest good one before the window begins, and
-// those after gaps of the log.
+// those after gaps of the log. Unverified backups stay if no verified one gives their restore points.
 //
 // Every restore point from the window's first backup on remains. Older segments go: of that time, only
 // backups stay. Whatever the policy says, these stay: what follows the newest good backup of the current
@@ -45,6 +45,7 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 			n++
 		}
 		line := newLine(good[segs[0].Timeline], segs[:n], now)
+		line.unproven = unproven[segs[0].Timeline]
 		if invalid == nil {
 			line.window(p.AnyMoment, begins, now)
 		}
@@ -53,7 +54,7 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 			switch {
 			case invalid != nil:
 				d.Why = invalid.Error()
-			case len(line.all) == 0 && unproven[s.Timeline]:
+			case len(line.all) == 0 && len(line.unproven) > 0:
 				d.Why = "no verified backup leads to it yet"
 			default:
 				d.Keep, d.Why = line.decide(s, p.AnyMoment, now, s.Timeline == current)
@@ -67,12 +68,14 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 
 // line is one timeline with a change log.
 type line struct {
-	segs   []object.Segment
-	all    []*Decision // good ones, by revision
-	snaps  []*Decision // of them, those that are not dated in the future
-	runs   spans
-	from   object.Revision // the window's first backup
-	inside bool            // the window has a part of this timeline
+	segs  []object.Segment
+	all   []*Decision // good ones, by revision
+	snaps []*Decision // of them, those that are not dated in the future
+	// unproven are the good ones that do not count.
+	unproven []*Decision
+	runs     spans
+	from     object.Revision // the window's first backup
+	inside   bool            // the window has a part of this timeline
 }
 
 // span is a range of revisions, both ends included.
@@ -92,16 +95,16 @@ func currentLine(ds []Decision, now time.Time) object.Timeline {
 	return current(good).Item.Timeline
 }
 
-// goodOf returns the good backups that count, by timeline, and the timelines with others, whose segments stay
-// until these are verified.
-func goodOf(ds []Decision) (good map[object.Timeline][]*Decision, unproven map[object.Timeline]bool) {
-	good, unproven = map[object.Timeline][]*Decision{}, map[object.Timeline]bool{}
+// goodOf returns the good backups that count, by timeline, and the others. The segments of a timeline with
+// only others stay until these are verified.
+func goodOf(ds []Decision) (good, unproven map[object.Timeline][]*Decision) {
+	good, unproven = map[object.Timeline][]*Decision{}, map[object.Timeline][]*Decision{}
 	for i := range ds {
 		switch it := ds[i].Item; {
 		case it.Good && it.Counts:
 			good[it.Timeline] = append(good[it.Timeline], &ds[i])
 		case it.Good:
-			unproven[it.Timeline] = true
+			unproven[it.Timeline] = append(unproven[it.Timeline], &ds[i])
 		}
 	}
 	return good, unproven
@@ -146,13 +149,18 @@ func newestDate(ds []Decision, segs []object.Segment, now time.Time) time.Time {
 // window keeps the backups that the window needs.
 func (l *line) window(length time.Duration, begins, now time.Time) {
 	after := func(t time.Time) bool { return t.After(begins) }
-	l.inside = length > 0 && len(l.all) > 0 &&
+	l.inside = length > 0 && len(l.all)+len(l.unproven) > 0 &&
 		(slices.ContainsFunc(l.segs, func(s object.Segment) bool { return after(s.Time()) }) ||
-			slices.ContainsFunc(l.all, func(d *Decision) bool { return after(d.Item.Time) }))
+			slices.ContainsFunc(slices.Concat(l.all, l.unproven),
+				func(d *Decision) bool { return after(d.Item.Time) }))
 	if !l.inside {
 		return
 	}
-	anchor := l.anchor(begins, now)
+	if len(l.all) == 0 {
+		l.keepUnproven(length, nil)
+		return
+	}
+	anchor, before := l.anchor(begins, now)
 	l.from = anchor.Item.Revision
 	anchor.keepAnyway(fmt.Sprintf("any moment of the last %s begins with it", formatWindow(length)))
 	var have spans
@@ -173,20 +181,37 @@ func (l *line) window(length time.Duration, begins, now time.Time) {
 			have.add(reach)
 		}
 	}
+	older := func(d *Decision) bool { return d.Item.Revision < l.from }
+	if !before && slices.ContainsFunc(l.unproven, older) {
+		l.from = 0 // any of them may be the one that the window begins with
+	}
+	l.keepUnproven(length, have)
+}
+
+// keepUnproven keeps the unverified backups that add restore points to those that verified ones have. None
+// of them replaces another.
+func (l *line) keepUnproven(length time.Duration, have spans) {
+	for _, d := range l.unproven {
+		reach := l.reachOf(d.Item)
+		reach.first = max(reach.first, l.from)
+		if d.Item.Revision >= l.from && !have.covers(reach) {
+			d.keepAnyway(fmt.Sprintf("any moment of the last %s (not verified)", formatWindow(length)))
+		}
+	}
 }
 
 // anchor returns the backup that the window begins with: the one with the highest revision before everything
 // dated within. One date alone decides nothing, as its clock may be wrong. So a backup dated before the
 // window is skipped if one of a lower revision is dated later, or if a segment with revisions up to its own
-// was closed within the window. By default, it is the lowest revision.
-func (l *line) anchor(begins, now time.Time) *Decision {
+// was closed within the window. By default, it is the lowest revision, and before is false.
+func (l *line) anchor(begins, now time.Time) (anchor *Decision, before bool) {
 	lowest := object.Revision(math.MaxInt64) // that may be of the window, by the change log
 	for _, s := range l.segs {
 		if at := s.Time(); at.After(begins) && !at.After(now.Add(object.SkewMax)) {
 			lowest = min(lowest, s.First)
 		}
 	}
-	anchor := l.all[0]
+	anchor = l.all[0]
 	var seen time.Time
 	for _, d := range l.snaps {
 		at := d.Item.Time
@@ -195,13 +220,13 @@ func (l *line) anchor(begins, now time.Time) *Decision {
 			break
 		}
 		if d.Item.Revision < lowest && !at.Before(seen.Add(-object.SkewMax)) {
-			anchor = d
+			anchor, before = d, true
 		}
 		if at.After(seen) {
 			seen = at
 		}
 	}
-	return anchor
+	return anchor, before
 }
 
 // reachOf returns the restore points that a backup stands for: its own history, and what the log adds.
