@@ -194,15 +194,15 @@ func lastOf(segs []object.Segment) (last object.Revision) {
 	return last
 }
 
-// restartEmpty begins a log without any stored segment: where it was begun before, or else after the newest
-// snapshot.
+// restartEmpty begins a log without any stored segment: where it was begun before, where it ended before
+// its segments were pruned, or else after the newest snapshot.
 func (f *follower) restartEmpty(ctx context.Context, t object.Timeline, snapshot object.Revision,
 	rec marks.Recorded,
 ) (have object.Revision, err error) {
 	have = snapshot
 	begun := rec.From
-	if begun > 0 && begun < have && rec.Through <= begun {
-		have = begun
+	if end := max(begun, rec.Through); end > 0 && end < have {
+		have = end
 	}
 	rec.From = have
 	if err := f.resumeAt(t, have, f.m, rec); err != nil || have == begun {
