@@ -1,0 +1,141 @@
+package memstore
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/store/faults"
+)
+
+// A Link carries one message between a client and the bucket, and takes at least the delay. After an error
+// the message is lost, and the request fails without another attempt.
+type Link func(ctx context.Context, message string, delay time.Duration) error
+
+const (
+	backoff = 100 * time.Millisecond
+	// slowMax is longer than most callers wait.
+	slowMax = 40 * time.Second
+)
+
+// failures has the error of each fault that fails an attempt, and whether the request is executed before.
+var failures = map[faults.Fault]struct {
+	kind     store.Kind
+	executed bool
+}{
+	faults.LostAnswer:   {store.Unreachable, true},
+	faults.LateError500: {store.Unavailable, true},
+	faults.CutBody:      {store.Unreachable, true},
+	faults.Refused:      {store.Unreachable, false},
+	faults.Reset:        {store.Unreachable, false},
+	faults.Error500:     {store.Unavailable, false},
+	faults.Error503:     {store.Unavailable, false},
+	faults.Conflict:     {store.Unavailable, false},
+	faults.ClockSkew:    {store.ClockSkew, false},
+}
+
+type request struct {
+	op, key     string
+	conditional bool
+}
+
+func (r request) canHave(f faults.Fault) bool {
+	switch f {
+	case faults.Conflict:
+		return r.conditional
+	case faults.CutBody:
+		return r.op == "get" || r.op == "list"
+	}
+	return true
+}
+
+func (r request) fail(kind store.Kind, cause error) error {
+	return &store.Error{Op: r.op, Key: r.key, Kind: kind, Err: cause}
+}
+
+// validKey reports whether a key has the form that docs/REPOSITORY.md allows.
+func validKey(key string) bool {
+	for segment := range strings.SplitSeq(key, "/") {
+		if segment == "" || segment[0] == '.' || len(segment) > 255 {
+			return false
+		}
+	}
+	odd := func(c rune) bool { return c <= ' ' || c >= 0x7f || c == '\\' }
+	return len(key) <= 1024 && !strings.ContainsFunc(key, odd)
+}
+
+// cutError is the error of a request whose last answer ended after a share of its body.
+type cutError struct{ share float64 }
+
+func (cutError) Error() string { return string(faults.CutBody) }
+
+// send makes the attempts of a request. execute returns the bucket's refusal, if any.
+func (c *client) send(ctx context.Context, r request, execute func() store.Kind) error {
+	valid := validKey(r.key) || r.op == "list" && (r.key == "" || validKey(strings.TrimSuffix(r.key, "/")))
+	if !valid {
+		return r.fail(store.Invalid, errors.New("invalid key"))
+	}
+	for n := range max(1, c.bucket.o.Attempts) - 1 {
+		if again, err := c.attempt(ctx, r, backoff*time.Duration(n), execute); !again {
+			return err
+		}
+	}
+	_, err := c.attempt(ctx, r, 0, execute)
+	return err
+}
+
+func (c *client) attempt(ctx context.Context, r request, pause time.Duration, execute func() store.Kind) (
+	again bool, err error,
+) {
+	if err := c.carry(ctx, r, "", pause); err != nil {
+		return false, err
+	}
+	var fault faults.Fault
+	var random float64
+	if !c.direct {
+		fault, random = c.bucket.drawFault(r)
+	}
+	var late time.Duration
+	if fault == faults.Slow { // the request or the answer
+		if late = time.Duration(random * float64(slowMax)); late%2 == 0 {
+			if err := c.carry(ctx, r, " (slow)", late); err != nil {
+				return false, err
+			}
+			late = 0
+		}
+	}
+	failure, failed := failures[fault]
+	if failed && !failure.executed {
+		return true, r.fail(failure.kind, errors.New(string(fault)))
+	}
+	refusal := execute()
+	if late > 0 || r.op == "put" || r.op == "delete" { // a client can die between a change and its answer
+		if err := c.carry(ctx, r, " (answer)", late); err != nil {
+			return false, err
+		}
+	}
+	switch {
+	case fault == faults.CutBody && refusal == "":
+		return true, r.fail(failure.kind, cutError{random})
+	case failed:
+		return true, r.fail(failure.kind, errors.New(string(fault)))
+	case refusal != "":
+		return false, r.fail(refusal, nil)
+	}
+	return false, nil
+}
+
+func (c *client) carry(ctx context.Context, r request, suffix string, delay time.Duration) (err error) {
+	if c.link != nil {
+		err = c.link(ctx, r.op+" "+r.key+suffix, delay)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return r.fail(store.Interrupted, ctx.Err())
+	case err != nil:
+		return r.fail(store.Unreachable, err)
+	}
+	return nil
+}
