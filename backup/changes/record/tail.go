@@ -100,13 +100,14 @@ func (t *tail) rollback() {
 // restart moves the end of the log, behind a gap or at the start. What was recorded must have been sealed.
 func (t *tail) restart(have object.Revision) error {
 	t.have, t.unmarked = have, time.Time{}
+	t.main, t.open = have, false
 	return t.reset()
 }
 
-// reset empties buf after its revisions were sealed.
+// reset empties buf after its revisions were sealed. The watch keeps its position: it may still be sending
+// recorded revisions again.
 func (t *tail) reset() error {
 	t.events, t.partial, t.length, t.last, t.first = 0, 0, 0, 0, 0
-	t.rollback()
 	return t.buf.Reset()
 }
 

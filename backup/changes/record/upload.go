@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -67,6 +69,9 @@ func (u *uploader) store(ctx context.Context, s *pending) error {
 	case !intact:
 		return u.giveUp(ctx, s, errors.New("its bytes are not those that were written"))
 	}
+	if err := u.markGaps(ctx, s); err != nil {
+		return err
+	}
 	r, err := s.open()
 	if err != nil {
 		return err
@@ -93,6 +98,28 @@ func (u *uploader) store(ctx context.Context, s *pending) error {
 		u.o.Stored(s.seg, u.o.now().Sub(s.since))
 	}
 	return nil
+}
+
+// markGaps adds the gaps to the store's mark if one of them ends right before a segment. Once that is stored,
+// no later recorder finds the gap again. A mark that cannot be written at all does not hold the segment back.
+func (u *uploader) markGaps(ctx context.Context, s *pending) error {
+	gaps := s.end.Gaps
+	if s.since.IsZero() { // an earlier process recorded it
+		gaps = u.spooledGaps(s.seg.Timeline)
+	}
+	if !slices.ContainsFunc(gaps, func(g marks.RecordedGap) bool { return g.To+1 == s.seg.First }) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, uploadMin)
+	defer cancel()
+	err := u.o.Repo.Marks().PutRecorded(ctx, marks.Recorded{
+		Timeline: s.seg.Timeline, Highest: s.seg.Last, Gaps: gaps, Host: u.o.Host, Steward: steward(),
+	})
+	if sealed.Unusable(err) {
+		u.o.Log.Warn("recorder mark not written", "error", err)
+		return nil
+	}
+	return err
 }
 
 // unreadMax is how often a segment's file must be unreadable, within a quarter of a minute, before it is
