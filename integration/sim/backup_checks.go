@@ -69,8 +69,9 @@ func (m *backupModel) checkListing(ctx context.Context) {
 	}
 	logged := m.logged()
 	for r := range m.w.etcd.newest() + 1 {
-		// Before the first segment, prune has made the holes, except within the window of any moment.
-		inLog := r >= logged.lowest() || r >= m.everLogged.lowest() && m.inWindow(r)
+		// Before the first segment, prune has made the holes, except within the window of any moment. There,
+		// only the mark shows a gap, and a store that ignores conditions can lose what was added to it.
+		inLog := r >= logged.lowest() || m.w.conditions && r >= m.everLogged.lowest() && m.inWindow(r)
 		switch can := m.restorable.has(r); {
 		case can && (!offered.has(r) || gaps.has(r)):
 			m.w.violated(nothingLost, "revision %d is in the store, but not listed as a restore point", r)

@@ -113,6 +113,9 @@ func (d *daemon) handleSignal(s record.Signal) {
 	}
 	d.w.event(d.name+" recorder", "signal "+string(s.Kind), s.From, s.To, s.Reason)
 	d.w.backups.noteSignal(s)
+	if s.Kind == record.SignalHealed || s.Kind == record.SignalEnded || s.Kind == record.SignalDamaged {
+		d.w.violated(nothingLost, "false alarm: %s", s.Text)
+	}
 	if s.NeedFull {
 		d.demands.Add(1)
 	}
