@@ -40,6 +40,7 @@ type PruneOptions struct {
 	Now func() time.Time
 
 	denied bool // the store refuses new objects: see runFull
+	leased bool // the lease was just written, so the newest object tells the store's time
 }
 
 // PruneResult is the decision of a prune and its outcome.
@@ -131,6 +132,7 @@ func Prune(ctx context.Context, o PruneOptions) (*PruneResult, error) {
 	if outcome != lease.Mine {
 		return nil, otherPruneError(l.Status())
 	}
+	o.leased = true
 	held, stop := l.Hold(ctx)
 	res, err := o.run(held)
 	stop()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -57,7 +58,7 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 		}
 		res.Remove = append(res.Remove, f)
 	}
-	for _, e := range catalog.Abandoned(now) {
+	for _, e := range o.abandonedUploads(catalog, now) {
 		res.Remove = append(res.Remove, fateOf(e, []string{"upload unfinished for a day"}))
 	}
 	slices.SortStableFunc(res.Remove, func(a, b Fate) int { return a.Time.Compare(b.Time) })
@@ -69,6 +70,15 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 		res.Refused = err.Error()
 	}
 	return res, o.decideKits(ctx, res, catalog)
+}
+
+// abandonedUploads returns the uploads that are abandoned by this clock and, if it is known, by the store's.
+// With a clock that is a day ahead, a running upload would lose its data and then get a manifest.
+func (o *PruneOptions) abandonedUploads(c *repo.Catalog, now time.Time) []repo.Entry {
+	if o.leased && c.Latest.Before(now) {
+		now = c.Latest
+	}
+	return c.Abandoned(now)
 }
 
 func fateOf(e repo.Entry, why []string) Fate {

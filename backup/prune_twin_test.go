@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +17,7 @@ import (
 // objects. Once the real one is removed, the next prune removes the other one like any backup.
 func TestPruneTwin(t *testing.T) {
 	r := newRig(t)
-	now := time.Now()
+	now := time.Now().Add(-25 * time.Hour) // the data alone has existed for a day
 	all := r.hours(t, 8, now)
 	var forged []string
 	// One is removed, one stays, and one is removed as data alone.
@@ -27,6 +28,9 @@ func TestPruneTwin(t *testing.T) {
 		m.Object.Key = object.DataKey(m.Timeline, info.Revision, m.ID, false)
 		if i == 2 {
 			r.putData(t, m, obj)
+			if err := os.Chtimes(r.file(m.Object.Key), now, now); err != nil {
+				t.Fatal(err)
+			}
 			forged = append(forged, m.Object.Key)
 			continue
 		}
@@ -35,7 +39,6 @@ func TestPruneTwin(t *testing.T) {
 	}
 	o := PruneOptions{Repo: r.repo, Policy: retention.Policy{Last: 3}, AllowUnverified: "a test", Host: "h"}
 	o.AllowLarge = true
-	o.Now = func() time.Time { return now.Add(25 * time.Hour) } // the data alone has existed for a day
 	for _, want := range []int{5, 2} {
 		if res, err := Prune(t.Context(), o); err != nil || res.Removed != want {
 			t.Fatalf("removed %+v, %v; want %d backups", res, err, want)

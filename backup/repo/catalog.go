@@ -69,6 +69,8 @@ type Catalog struct {
 	ImplausibleCount int
 	Objects          int   // all objects seen, of every kind
 	Bytes            int64 // their size
+	// Latest is when the store received the newest of them, by its own clock.
+	Latest time.Time
 
 	ceilings map[object.Timeline]ceiling
 }
@@ -90,6 +92,9 @@ func (r *Repo) catalog(ctx context.Context, seen func([]object.Segment)) (*Catal
 		}
 		c.Objects++
 		c.Bytes += info.Size
+		if info.Modified.After(c.Latest) {
+			c.Latest = info.Modified
+		}
 		c.add(info)
 		seen(c.Segments)
 	}
