@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/backup/repo"
@@ -22,6 +23,7 @@ type process struct {
 	log    *slog.Logger
 	cancel context.CancelFunc
 	dead   chan struct{}
+	killed atomic.Bool // set before any of its goroutines wakes
 }
 
 // runProcess runs main in a new process, and reports whether that was killed.
@@ -47,14 +49,7 @@ func (w *world) runProcess(ctx context.Context, h *host, name string, main func(
 	return p.isDead()
 }
 
-func (p *process) isDead() bool {
-	select {
-	case <-p.dead:
-		return true
-	default:
-		return false
-	}
-}
+func (p *process) isDead() bool { return p.killed.Load() }
 
 func (p *process) kill() {
 	if p.isDead() {
@@ -71,6 +66,7 @@ func (p *process) kill() {
 		}
 		return os.WriteFile(to, must(os.ReadFile(path)), 0o600)
 	}))
+	p.killed.Store(true)
 	p.cancel()
 	close(p.dead)
 }
