@@ -174,14 +174,16 @@ func (l *line) window(length time.Duration, begins, now time.Time) {
 			continue
 		}
 		reach := l.reachOf(d.Item)
-		reach.first = max(reach.first, l.from)
+		if before { // otherwise its own history lies within the window too
+			reach.first = max(reach.first, l.from)
+		}
 		if !have.covers(reach) {
 			d.keepFor(fmt.Sprintf("any moment of the last %s: the change log has a gap before it",
 				formatWindow(length)))
 			have.add(reach)
 		}
 	}
-	older := func(d *Decision) bool { return d.Item.Revision < l.from }
+	older := func(d *Decision) bool { return d.Item.Revision <= l.from }
 	if !before && slices.ContainsFunc(l.unproven, older) {
 		l.from = 0 // any of them may be the one that the window begins with
 	}

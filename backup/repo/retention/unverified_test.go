@@ -42,3 +42,18 @@ func TestWindowKeepsUnverified(t *testing.T) {
 		}
 	}
 }
+
+// TestWindowKeepsLongerHistory has two first backups of one revision, the first taken after a compaction.
+func TestWindowKeepsLongerHistory(t *testing.T) {
+	var h history
+	for i, rev := range []object.Revision{60, 60, 120, 180} {
+		h.snapshot(lineA, rev, now.Add(time.Duration(i-5)*time.Hour))
+	}
+	h.items[1].Compact = 0
+	h.segment(lineA, 61, 180, now)
+	p := Policy{Last: 2, AnyMoment: 24 * time.Hour}
+	ds := Apply(p, h.items, now, nil)
+	if Moments(p, ds, h.segs, now); !ds[1].Keep {
+		t.Errorf("the only backup with revisions 1 to 54 is removed: %v", ds[1].Why)
+	}
+}
