@@ -1,5 +1,5 @@
 // Package standby keeps the database of the newest restore point on this machine, so that a restore downloads
-// only the last segments. It compares the database with each HashKV that the change log brings.
+// only the last segments. It compares the database with the newest HashKV in the change log.
 //
 // A standby is the snapshot that a restore would choose, with the records of the segments after it. Each new
 // snapshot replaces it, so it is compacted as the cluster is. It holds nothing that the store does not: if
@@ -35,6 +35,8 @@ const (
 	stateFormat = 1
 	maxState    = 32 << 20 // some 20 bytes for each lease since the snapshot
 	maxProblem  = 400
+	// maxClockStep is how far the clock may have been set back since a time was recorded.
+	maxClockStep = 5 * time.Minute
 )
 
 // Status describes a standby to people and scripts.
@@ -160,15 +162,41 @@ func ownerOf(st fs.FileInfo) uint32 { return st.Sys().(*syscall.Stat_t).Uid }
 var errState = errors.New("invalid " + stateName)
 
 func readState(d *rootdir.Dir) (s state, err error) {
+	var h *held
+	if s, err = decodeState(d, &h); err == nil {
+		s.Held = h
+	}
+	return s, err
+}
+
+// decodeState returns the state without Held, which it decodes into database.
+func decodeState(d *rootdir.Dir, database any) (state, error) {
 	data, err := rootdir.ReadFile(d.Join(stateName), maxState)
 	if err != nil {
-		return s, err
+		return state{}, err
 	}
-	if json.Unmarshal(data, &s) != nil || s.Format != stateFormat {
+	file := struct {
+		Format int    `json:"format"`
+		Status Status `json:"status"`
+		Held   any    `json:"database"`
+	}{Held: database}
+	if json.Unmarshal(data, &file) != nil || file.Format != stateFormat {
 		return state{}, errState
 	}
-	s.Status.Problem = oneLine(s.Status.Problem)
-	return s, nil
+	s := file.Status
+	s.Problem, s.Updated, s.Proven = oneLine(s.Problem), pastTime(s.Updated), pastTime(s.Proven)
+	if s.Proven.IsZero() {
+		s.ProvenRevision = 0
+	}
+	return state{Format: file.Format, Status: s}, nil
+}
+
+// pastTime returns t in UTC; zero if it cannot be true. A time in the future would stay fresh.
+func pastTime(t time.Time) time.Time {
+	if t.Unix() <= 0 || time.Until(t) > maxClockStep {
+		return time.Time{}
+	}
+	return t.UTC()
 }
 
 // oneLine returns a text as one short line of printable characters.
@@ -190,6 +218,6 @@ func ReadStatus(dir string) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	s, err := readState(d)
+	s, err := decodeState(d, &struct{}{}) // lists of leases can take a hundred times their size in memory
 	return s.Status, errors.Join(d.Explain(err), d.Close())
 }

@@ -163,10 +163,11 @@ func (u *update) replaceDatabase(ctx context.Context, l *point.Located) error {
 		return damage.Wanting(ctx, err)
 	}
 	u.Held, u.Status.Revision = h, m.Database.Revision
-	if m.MadeFrom == nil {
+	switch from := m.MadeFrom; {
+	case from == nil && m.Source.MemberID != "": // a member's own file; an imported one is of unknown age
 		u.setProven(m.Database.Revision, m.ID.Time())
-	} else if p := m.MadeFrom.Proof; p != nil {
-		u.setProven(p.Revision, p.Time)
+	case from != nil && from.Proof != nil:
+		u.setProven(from.Proof.Revision, from.Proof.Time)
 	}
 	return u.save() // which also makes the file's name durable
 }
