@@ -12,7 +12,10 @@ import (
 const example = "../../systemd/steward.yaml.example"
 
 // optional are the fields that the example shows commented out, since they contradict others.
-var optional = []string{"  # profile: backups", "      # server_name: etcd.example.org", "  # none: false"}
+var optional = []string{
+	"  # profile: backups", "      # server_name: etcd.example.org", "  # none: false",
+	"      # dir: /var/lib/steward/standby",
+}
 
 // TestExample: the example that is installed is accepted, names every field, and tells the truth about the
 // defaults.
@@ -45,7 +48,9 @@ func TestExample(t *testing.T) {
 			t.Errorf("%s is %q in the example, and %q by default", s.Field, s.Value, want)
 		}
 	}
-	want := []string{"s3.profile", "encryption.none", "clusters[0].tls.server_name"}
+	want := []string{
+		"s3.profile", "encryption.none", "clusters[0].tls.server_name", "clusters[0].standby.dir",
+	}
 	if diff := cmp.Diff(want, absent); diff != "" {
 		t.Errorf("fields that the example leaves out (-want +got):\n%s", diff)
 	}
@@ -53,6 +58,9 @@ func TestExample(t *testing.T) {
 		if !strings.Contains(string(text), name) {
 			t.Errorf("the example does not name the credential %s", name)
 		}
+	}
+	if c.Clusters[0].StandbyDir() != "" {
+		t.Error("the example has a standby, with which a master's daemon refuses to start")
 	}
 	if bare.Clusters[0].Snapshot.Spool != c.Clusters[0].Snapshot.Spool {
 		t.Error("the example's spool is not the default one")
