@@ -7,13 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/daemon"
 	"etcd-steward/internal/fail"
 )
 
 // TestStandby checks that a master refuses a standby unless it is allowed, and that another machine follows
-// the change log, proves it, and reports a divergence that it finds at its start.
+// the change log after a pause, proves it, and reports a divergence that it finds at its start.
 func TestStandby(t *testing.T) {
 	r := newRig(t, lab.S3Options{})
 	block := fmt.Sprintf("  standby: {dir: %s/standby", r.dir)
@@ -39,7 +40,21 @@ func TestStandby(t *testing.T) {
 	m1.awaitRecorded(3*time.Minute, r.put(1)) // a proof is stored with the next segment
 	other := settings{name: "other", schedule: "never", identity: true, changes: "flush: 1s"}
 	other.more = block + "}"
+	pause := func(length time.Duration) {
+		now := time.Now()
+		p := marks.Pause{Host: "m9", At: now, Until: now.Add(length), Reason: "disks"}
+		if err := r.repo("").Marks().PutPause(t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pause(time.Hour)
 	d := r.start(other)
+	d.awaitLog(time.Minute, "scheduled jobs paused")
+	m1.awaitRecorded(3*time.Minute, r.put(1))
+	if _, err := os.Stat(r.dir + "/standby"); err == nil {
+		t.Errorf("the standby was begun during a pause:\n%s", d.log())
+	}
+	pause(0)
 	d.awaitMetric(3*time.Minute, "steward_standby_proven_revision",
 		func(v float64) bool { return int64(v) >= first })
 	last := r.put(5)

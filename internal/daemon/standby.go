@@ -64,7 +64,7 @@ func keepStandby(loop context.Context, c *cluster) {
 		return
 	}
 	log := c.log.With("job", "standby")
-	interval := time.Duration(c.cfg.Changes.Flush)
+	interval := min(time.Duration(c.cfg.Changes.Flush), standbyRestMax) // or health would call it stale
 	for wait := interval; loop.Err() == nil; {
 		if c.readPause(loop, pauseLimit) {
 			sleep(loop, min(interval, pausePoll))
