@@ -29,7 +29,8 @@ type ViewOptions struct {
 	Identities []age.Identity
 	// Scratch is the directory for the decrypted snapshot.
 	Scratch string
-	// Standby is the directory of a standby, from which a snapshot is taken if it holds that one.
+	// Standby is the directory of a standby, from which a snapshot is taken if it holds that one. Its owner
+	// is trusted not to forge it.
 	Standby  string
 	Progress point.Progress
 	// Note is called with notes about the result; nil ignores them.
@@ -74,7 +75,7 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 
 // fetchSnapshot writes a snapshot to f: from the standby if possible, else from the store.
 func (o *ViewOptions) fetchSnapshot(ctx context.Context, m *manifest.Manifest, f *os.File) error {
-	if o.Standby != "" && standby.Check(o.Standby, m) == nil {
+	if o.Standby != "" {
 		err := standby.Snapshot(ctx, o.Standby, m, f, o.Progress)
 		if err == nil {
 			o.tell([]string{fmt.Sprintf("backup %s read from the standby in %s", m.ID, o.Standby)})

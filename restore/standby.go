@@ -53,5 +53,5 @@ func suspectStandby(p *Plan, err error) error {
 	if p.StandbyUse == nil || fail.ExitCode(err) != fail.Wanting {
 		return err
 	}
-	return fail.New(fail.Wanting, err, "the database came from the standby: repeat with --no-standby")
+	return fail.New(fail.Wanting, err, "the database came from the standby: repeat without --standby")
 }

@@ -63,6 +63,9 @@ func runDrill(ctx context.Context, s *session) error {
 	if res.Standby != nil {
 		return answerStandbyDrill(s, res)
 	}
+	if o.Standby != "" {
+		s.note("standby not used: the drill has read the store")
+	}
 	unrecorded := o.Repo.Marks().PutDrill(ctx, res.Drill)
 	if err := s.answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
 		return err
@@ -90,16 +93,19 @@ func answerStandbyDrill(s *session, res drill.Result) error {
 	}
 	s.note("started from the standby in %s", res.Standby)
 	if !res.OK {
-		return wanting("repeat it with --no-standby", "the drill has failed: %s", res.Problem)
+		return wanting("repeat it without --standby", "the drill has failed: %s", res.Problem)
 	}
-	s.note("not recorded, because the stored snapshot was not read; for that, add --no-standby")
+	s.note("not recorded, because the stored snapshot was not read; for that, omit --standby")
 	return nil
 }
 
 func drillOptions(ctx context.Context, s *session) (o drill.Options, err error) {
 	o = drill.Options{
 		Host: hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.bars.Update, Note: s.note,
-		Located: func(p point.Resolved) { s.notePoint("", p) }, Standby: standbyToUse(s),
+		Located: func(p point.Resolved) { s.notePoint("", p) },
+	}
+	if o.Standby, err = standbyToUse(s); err != nil {
+		return o, err
 	}
 	if o.Point, err = s.point(s.Args().First(), "to"); err != nil {
 		return o, err

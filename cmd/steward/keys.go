@@ -90,7 +90,9 @@ func (q *keyQuery) notFound(format string, a ...any) error {
 // viewOptions opens the repository to read keys.
 func (q *keyQuery) viewOptions(ctx context.Context) (o backup.ViewOptions, err error) {
 	o.Note = func(n string) { q.note("%s", n) }
-	o.Standby = standbyToUse(q.session)
+	if o.Standby, err = standbyToUse(q.session); err != nil {
+		return o, err
+	}
 	o.Identities, o.Scratch, o.Repo, err = q.forReading(ctx)
 	return o, err
 }

@@ -36,7 +36,7 @@ Exits with 3 if there is no change.`,
 				Name: "limit", Usage: "print only this `NUMBER` of the newest changes",
 				DefaultText: "all",
 			},
-		), append(pointFlags(), spoolFlag(), noStandbyFlag())...),
+		), append(pointFlags(), spoolFlag(), standbyFlag())...),
 		Action: configured(keysHistory),
 	}
 }

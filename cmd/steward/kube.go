@@ -31,7 +31,7 @@ func objectFlags() []cli.Flag {
 		textFlag("etcd-prefix", "the API server's --etcd-`PREFIX` (default: detected)"),
 		textFlag("encryption-config",
 			"`FILE` with an EncryptionConfiguration, tried before this machine's and the node kits'"),
-		spoolFlag(), noStandbyFlag(),
+		spoolFlag(), standbyFlag(),
 	}
 }
 
@@ -70,7 +70,9 @@ func openObjectRepo(ctx context.Context, s *session) (_ *objectRepo, err error) 
 	}
 	r := &objectRepo{call: s.call}
 	r.view.Note, r.view.Progress = func(n string) { s.note("%s", n) }, s.bars.Update
-	r.view.Standby = standbyToUse(s)
+	if r.view.Standby, err = standbyToUse(s); err != nil {
+		return nil, err
+	}
 	if r.view.Identities, r.view.Scratch, r.view.Repo, err = s.forReading(ctx); err != nil {
 		return nil, err
 	}

@@ -76,7 +76,7 @@ The new cluster gets its own token and ID, and a revision above all earlier ones
 				DefaultText: "the user of this machine's etcd, or the previous owner",
 			},
 			&cli.StringFlag{Name: "mode", Usage: "octal `MODE` of the data directory", DefaultText: "0700"},
-			noStandbyFlag(), dryRunFlag(),
+			standbyFlag(), dryRunFlag(),
 		}...),
 		Action: restoring(restoreDataDir),
 	}
@@ -97,6 +97,9 @@ func restoreDataDir(ctx context.Context, s *session) error {
 	}
 	if s.Bool("allow-stale-caches") && plan.Bump > 0 {
 		return s.usage("--allow-stale-caches requires --bump-revision 0")
+	}
+	if o.File == "" && o.Standby == "" && standbyDir(s) != "" {
+		s.note("this machine has a standby: if you trust its stewardd, --standby saves the download")
 	}
 	if s.Bool("dry-run") {
 		if err := s.answer(plan, plan.Print); err != nil {
@@ -169,6 +172,12 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 		o.Mode = os.FileMode(n)
 	}
 	var err error
+	if o.Standby, err = standbyToUse(s); err != nil {
+		return o, err
+	}
+	if o.Standby != "" && o.File != "" {
+		return o, s.usage("--standby cannot be combined with --from-file")
+	}
 	if o.Point, err = s.point(s.String("id"), "to"); err != nil {
 		return o, err
 	}
@@ -179,7 +188,7 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 	if err := fallBack(ctx, s, o.Point); err != nil {
 		return o, err
 	}
-	o.CommonArgs, o.Standby = s.commonArgs(), standbyToUse(s)
+	o.CommonArgs = s.commonArgs()
 	o.Repo, err = s.repository(ctx)
 	return o, err
 }

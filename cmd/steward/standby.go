@@ -10,21 +10,37 @@ import (
 	"etcd-steward/membership/health"
 )
 
-func noStandbyFlag() cli.Flag {
-	return boolFlag("no-standby", "read everything from the store, not from this machine's standby")
+func standbyFlag() cli.Flag {
+	return boolFlag("standby", "start from this machine's standby, and trust stewardd not to have forged it")
 }
 
-// standbyToUse returns the directory of the cluster's standby; "" if there is none, or with --no-standby.
-func standbyToUse(s *session) string {
+// standbyDir returns the directory of the cluster's standby; "" if there is none.
+func standbyDir(s *session) string {
 	cl, err := s.cluster()
-	if err != nil || s.Bool("no-standby") {
+	if err != nil {
 		return ""
 	}
 	return cl.StandbyDir()
 }
 
+// standbyToUse returns the directory for --standby; "" without the flag. No signature covers a standby, and
+// the daemon's user can write it, so it is never used unasked.
+func standbyToUse(s *session) (string, error) {
+	if !s.Bool("standby") {
+		return "", nil
+	}
+	cl, err := s.cluster()
+	if err != nil {
+		return "", err
+	}
+	if cl.StandbyDir() == "" {
+		return "", s.usage("--standby requires standby.dir in this machine's configuration")
+	}
+	return cl.StandbyDir(), nil
+}
+
 // standbyStatus returns the state of the cluster's standby; nil without one.
-func standbyStatus(s *session) *health.Standby { return checkup.ReadStandby(standbyToUse(s)) }
+func standbyStatus(s *session) *health.Standby { return checkup.ReadStandby(standbyDir(s)) }
 
 // standbyLine says how far the standby is, and when it was last proven.
 func standbyLine(p *term.Page, s *health.Standby, now time.Time) {

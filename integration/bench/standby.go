@@ -76,8 +76,9 @@ func (r *standbyRig) compareRestores(b *bench) {
 	}
 	var cloned, copied, stored []float64
 	for range b.rounds {
-		cloned, copied = append(cloned, restore(r.disk)), append(copied, restore(r.dir))
-		stored = append(stored, restore(r.dir, "--no-standby"))
+		cloned = append(cloned, restore(r.disk, "--standby"))
+		copied = append(copied, restore(r.dir, "--standby"))
+		stored = append(stored, restore(r.dir))
 	}
 	b.limit(fmt.Sprintf("`restore data-dir` of %d MB from a standby, by reflink on a loop-mounted XFS", b.mb),
 		3, "s", cloned)

@@ -51,7 +51,7 @@ func TestInstalledDrill(t *testing.T) {
 	await("ReadWritePaths=")
 	restart("standby: {dir: /var/lib/steward/standby, allow_identity_on_master: true}")
 	await("standby proven")
-	r := s.run("restore", "data-dir", "--data-dir", "/srv/restored", "--single", "--yes",
+	r := s.run("restore", "data-dir", "--data-dir", "/srv/restored", "--single", "--yes", "--standby",
 		"--identity", "/etc/steward/credentials/age-identity")
 	if r.Code != 0 || !strings.Contains(r.Stdout, "/var/lib/steward/standby/main up to revision") {
 		t.Errorf("root restores from the daemon's standby: %+v", r)
