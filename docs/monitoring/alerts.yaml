@@ -36,6 +36,12 @@ groups:
         annotations:
           summary: "A rehearsed restore of {{ $labels.cluster }} has failed: steward health"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcddrillfailed
+      - alert: EtcdStandbyDiverged
+        expr: steward_standby_diverged == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The backups of {{ $labels.cluster }} differ from a member's data: steward health on {{ $labels.instance }}"
+          runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdstandbydiverged
       - alert: EtcdDrillTooOld
         expr: time() - max by (cluster) (steward_drill_success_timestamp_seconds) > 90 * 86400
         labels: {severity: warning}

@@ -22,6 +22,7 @@ var alertCases = []alertCase{
 	},
 	{"EtcdBackupUnverified", "73h", "repository_backups 1", "repository_backups 0+1x73"},
 	{"EtcdDrillFailed", "0m", "drill_ok 0", "drill_ok 1"},
+	{"EtcdStandbyDiverged", "0m", "standby_diverged 1", "standby_diverged 0"},
 	{
 		"EtcdDrillTooOld", "0m", "drill_success_timestamp_seconds -7800000",
 		"drill_success_timestamp_seconds -7700000",
