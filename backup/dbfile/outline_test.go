@@ -78,7 +78,7 @@ func (c *Comparison) Compare(t testing.TB, data []byte) error {
 	got, err := c.askAll(t, o, opened)
 	if isUndecided(err) && (opened != nil || index.Skipped > 0) {
 		c.Undecided++
-		return nil
+		return nil //nolint:nilerr // it is counted
 	}
 	if refusal != nil {
 		c.Refused++

@@ -80,9 +80,10 @@ func measure(ctx context.Context, seed uint64, count int, only string) error {
 				dead[name]++
 			}
 		}
-		if result == survived {
+		switch result {
+		case survived:
 			fmt.Println("survived:", d.mutant)
-		} else if result == hung {
+		case hung:
 			fmt.Println("killed by the time limit:", d.mutant)
 		}
 	}

@@ -145,7 +145,7 @@ func (b *Backlog) accept(r *Response) (complete bool, err error) {
 	case r.Created || p == nil:
 		return false, fmt.Errorf("watch: %w: unexpected watch ID %d", wire.ErrMalformed, r.watchID)
 	case p.complete || p.err != nil: // what a watch sends until it is cancelled belongs to the next part
-		return false, nil
+		return false, nil //nolint:nilerr // a part's error is returned in its turn
 	}
 	if p.err = r.ended(p.first); p.err == nil {
 		if err := b.keep(p, r); err != nil {
