@@ -58,6 +58,7 @@ func (c *catchUp) chooseMethod(ctx context.Context) (method, error) {
 	}
 	b.revisions, b.limit = c.newest-from, r.o.CatchUpMax+r.tail.have-from
 	b.noStagger = b.noStagger || r.known.stalls > 1
+	b.noSnapshot = b.noSnapshot || r.known.attempts >= faultsMax
 	based, basedAt := r.based, r.basedAt
 	r.mu.Unlock()
 	if err != nil || b.revisions <= few {
@@ -82,11 +83,9 @@ func (c *catchUp) chooseMethod(ctx context.Context) (method, error) {
 func (c *catchUp) giveUp() error {
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()
-	k := &c.r.known
-	if k.refusals++; c.failure != nil && k.refusals < faultsMax {
+	if c.failure != nil && c.r.known.attempts < faultsMax {
 		return c.failure
 	}
-	k.refusals = 0
 	return newTrouble(logBehind, 0, "the change log is %d revisions behind, too many for a watch",
 		c.newest-c.r.tail.have)
 }
@@ -116,7 +115,7 @@ func (c *catchUp) runRound(ctx context.Context, how method) (err error) {
 	if r.tail.have < to {
 		return omitted(r.tail.have, to)
 	}
-	c.compared, r.known.refusals = true, 0
+	c.compared = true
 	if how == bySnapshot {
 		b.extracted = b.revisions
 	} else {

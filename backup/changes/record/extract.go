@@ -25,6 +25,9 @@ const (
 // every revision since its compaction, as the records that a watch would send. The snapshot is not kept.
 func (c *catchUp) readSnapshot(ctx context.Context, from object.Revision) error {
 	o := c.r.o
+	c.r.mu.Lock()
+	c.r.known.attempts++ // beforehand, as a failure may end the session
+	c.r.mu.Unlock()
 	file, err := snapshot.Stream(ctx, o.Cluster,
 		snapshot.Member{Endpoint: c.m.Endpoint, ID: c.m.MemberID, ClusterID: c.m.cluster},
 		snapshot.SpoolOptions{Dir: o.SnapshotDir, Unsealed: true, StallTimeout: c.stall})
@@ -67,6 +70,9 @@ func eachBatch(ctx context.Context, db *dbfile.File, from, to object.Revision,
 	var batch []event
 	size := 0
 	err := db.Records(ctx, from, to, false, func(rec revision.Record) (bool, error) {
+		if len(rec.Value) == 0 { // written by etcdutl's --bump-revision, and not sent by a watch
+			return true, nil
+		}
 		kv, err := revision.ParseKeyValue(rec.Value)
 		if err != nil || len(kv.Key) == 0 {
 			return false, errors.Join(fmt.Errorf("revision %d has a record without a key", rec.Revision), err)

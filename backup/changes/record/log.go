@@ -51,7 +51,7 @@ type knowledge struct {
 	authSeen bool // auth is of this timeline
 	faults   int  // faulty watches in a row
 	stalls   int  // silent watches in a row
-	refusals int  // snapshots for a catch-up that failed in a row
+	attempts int  // snapshots begun for a catch-up since the log last advanced
 	large    bool // the next message is too large to be read whole
 	compared bool // the watch that met it had confirmed the history
 	gaps     []marks.RecordedGap
@@ -100,6 +100,7 @@ func (l *openLog) extend(add func() error) error {
 		return nil
 	}
 	k.highest, k.plain, k.large, k.stalls = max(k.highest, l.tail.have), false, false, 0
+	k.attempts = 0
 	if k.faults > 0 {
 		k.faults = 0
 		l.update(func(s *Status) { s.Healed++ })
@@ -329,6 +330,7 @@ func (l *openLog) gap(to object.Revision, reason GapReason, why string, needFull
 	l.queue.skipGap(to)
 	k := &l.known
 	k.check, k.plain, k.faults, k.highest = fingerprint{}, false, 0, max(k.highest, to)
+	k.attempts = 0
 	k.gaps = append(k.gaps, g)[max(0, len(k.gaps)+1-gapsMax):]
 	l.signal(Signal{
 		Kind: SignalGap, NeedFull: needFull, Timeline: k.timeline, From: g.From, To: g.To, Reason: reason,
