@@ -31,8 +31,9 @@ func (b *bench) standbys() {
 	cli := r.etcd.Client(b)
 	awaitUpdate := func(after time.Time) time.Time { // and write meanwhile
 		for limit := time.Now().Add(5 * time.Minute); time.Now().Before(limit); {
+			// The standby's download shares etcd's disk here, and can make a write time out.
 			if _, err := cli.Put(b.Context(), "standby", "1"); err != nil {
-				b.Fatalf("put: %v", err)
+				fmt.Fprintln(os.Stderr, "bench: put:", err)
 			}
 			time.Sleep(50 * time.Millisecond)
 			s, _ := standby.ReadStatus(filepath.Join(r.disk, "standby", r.cluster))

@@ -57,8 +57,8 @@ func fuzzAll(ctx context.Context, only string, execs int, keep bool) error {
 			return context.Cause(ctx)
 		}
 		fmt.Printf("%-52s %9d executions %7.0f/s\n", t, p.execs, p.rate())
-		if err == nil && keep {
-			err = t.keepInputs(ctx)
+		if keep {
+			err = errors.Join(err, t.keepInputs(ctx))
 		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", t, err))
