@@ -48,7 +48,8 @@ func fillCorpus(kept, found string) error {
 			break
 		}
 		text, err := os.ReadFile(filepath.Join(found, input.Name()))
-		if err == nil {
+		// Some targets start from a key that they generate. It is worthless, but would alarm secret scanners.
+		if err == nil && !strings.Contains(string(text), "PRIVATE KEY") {
 			err = errors.Join(os.MkdirAll(kept, 0o755),
 				os.WriteFile(filepath.Join(kept, input.Name()), text, 0o644))
 		}

@@ -43,11 +43,13 @@ func TestFillCorpus(t *testing.T) {
 		}
 	}
 	fixture.Put(t, found, "large", strings.Repeat("x", keptSizeMax+1))
+	fixture.Put(t, found, "key", "-----END PRIVATE KEY-----")
 	if err := fillCorpus(kept, found); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]bool{
-		"regression": true, "large": false, fmt.Sprint(keptMax): false, fmt.Sprint(keptMax + 1): true,
+		"regression": true, "large": false, "key": false,
+		fmt.Sprint(keptMax): false, fmt.Sprint(keptMax + 1): true,
 	} {
 		if _, err := os.Stat(filepath.Join(kept, name)); (err == nil) != want {
 			t.Errorf("%s is kept: %t, want %t", name, err == nil, want)
