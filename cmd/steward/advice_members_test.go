@@ -169,6 +169,7 @@ func (f *follower) restore(command string) {
 
 func adviseFirstStart(t *testing.T, f *follower) {
 	f.start(lab.EtcdOptions{})
+	f.AwaitClusterVersion(t) // etcd cannot decide it without a quorum
 	m := &lab.EtcdMember{Name: "m1", DataDir: f.path("m1"), PeerURL: "http://" + lab.FreeAddr(t)}
 	if _, err := f.Client(t).MemberAdd(t.Context(), []string{m.PeerURL}); err != nil {
 		t.Fatal(err)

@@ -332,6 +332,7 @@ func (c *Cluster) Leader(t T) int {
 // caught up so far that it answers.
 func (c *Cluster) AddLearner(t T) int {
 	t.Helper()
+	c.AwaitClusterVersion(t)
 	i := len(c.Members)
 	name := fmt.Sprintf("m%d", i)
 	m := &EtcdMember{Name: name, DataDir: filepath.Join(c.opts.Dir, name), PeerURL: "http://" + FreeAddr(t)}
