@@ -10,6 +10,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/uptime"
 )
 
 // Basis is the cluster from which a plan was made, and what the plan changes. Any other change makes the plan
@@ -28,7 +29,7 @@ type Basis struct {
 
 	// Silent is when the member that the plan removes was seen to be unreachable from every member; nil if it
 	// was not.
-	Silent *Moment `json:"silent,omitempty"`
+	Silent *uptime.Moment `json:"silent,omitempty"`
 
 	// Like is the etcd of the machine on which the plan was made: a new one without configuration resembles
 	// it.

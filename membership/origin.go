@@ -7,6 +7,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/uptime"
 	"etcd-steward/membership/quorum"
 	"etcd-steward/membership/step"
 )
@@ -27,7 +28,7 @@ const (
 type Origin struct {
 	View *probe.View
 	// At is when the view was complete; zero: a silent member is watched from when the plan is executed.
-	At    Moment
+	At    uptime.Moment
 	Host  string // the name of this machine
 	Force string // the reason for which preconditions are overridden, or ""
 	// LedSince is how long ago the leader changed; 0: unknown.

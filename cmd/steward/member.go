@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/status"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/uptime"
 	"etcd-steward/membership"
 	"etcd-steward/membership/act"
 	"etcd-steward/membership/operate"
@@ -59,7 +60,7 @@ func (s *session) newChange(ctx context.Context, op host.Operation) (*change, er
 		return nil, err
 	}
 	origin := membership.Origin{
-		View: v, At: membership.Now(), Host: hostname(), Force: s.String("force"),
+		View: v, At: uptime.Now(), Host: hostname(), Force: s.String("force"),
 		Like: site.Host.Like(v), Place: restorePlace(s, site.Host.Machine),
 		Lookup: func(name string) ([]string, error) {
 			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)

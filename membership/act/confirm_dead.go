@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/uptime"
 	"etcd-steward/membership"
 )
 
@@ -15,7 +16,7 @@ const watchLeast = 3
 
 // watchFor returns how long to watch a member until it has been silent for long enough: since the plan was
 // made, if that was during the same boot of this machine, or else from now.
-func watchFor(b membership.Basis, now membership.Moment, p Pace) time.Duration {
+func watchFor(b membership.Basis, now uptime.Moment, p Pace) time.Duration {
 	left := p.Dead
 	if b.Silent != nil {
 		left -= now.Since(*b.Silent)
@@ -26,7 +27,7 @@ func watchFor(b membership.Basis, now membership.Moment, p Pace) time.Duration {
 // confirmDead waits until the member has been silent for long enough, here and for the others. An answer ends
 // it.
 func (j *job) confirmDead(ctx context.Context) error {
-	end := time.Now().Add(watchFor(j.basis, membership.Now(), j.pace))
+	end := time.Now().Add(watchFor(j.basis, uptime.Now(), j.pace))
 	// A survey that nobody answers ends it: it says nothing of the member, and its time must not count.
 	r := j.retry("watching the member", 0, j.survey)
 	for round := 1; r.next(ctx); round++ {

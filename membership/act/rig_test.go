@@ -22,6 +22,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/uptime"
 	"etcd-steward/membership"
 	"etcd-steward/membership/step"
 )
@@ -90,7 +91,7 @@ func (r *rig) origin(force string) membership.Origin {
 	})
 	r.plans++
 	return membership.Origin{
-		View: v, At: membership.Now(), Host: fmt.Sprint("test-", r.plans), Force: force,
+		View: v, At: uptime.Now(), Host: fmt.Sprint("test-", r.plans), Force: force,
 		Lookup: address.Lookup,
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/uptime"
 	"etcd-steward/membership"
 	"etcd-steward/membership/step"
 )
@@ -16,12 +17,12 @@ import (
 // machine, or after a reboot, it starts again.
 func TestWatchFor(t *testing.T) {
 	p := normalPace
-	now := membership.Moment{Boot: "a", Up: time.Hour}
-	at := func(boot string, ago time.Duration) *membership.Moment {
-		return &membership.Moment{Boot: boot, Up: now.Up - ago}
+	now := uptime.Moment{Boot: "a", Up: time.Hour}
+	at := func(boot string, ago time.Duration) *uptime.Moment {
+		return &uptime.Moment{Boot: boot, Up: now.Up - ago}
 	}
 	for name, x := range map[string]struct {
-		silent *membership.Moment
+		silent *uptime.Moment
 		want   time.Duration
 	}{
 		"not known":           {nil, time.Minute},
@@ -32,17 +33,17 @@ func TestWatchFor(t *testing.T) {
 		"elsewhere":           {at("b", 30*time.Minute), time.Minute},
 		"in the future":       {at("a", -time.Second), time.Minute},
 		"no boot":             {at("", 30*time.Minute), time.Minute},
-		"the zero value of a": {&membership.Moment{}, time.Minute},
+		"the zero value of a": {&uptime.Moment{}, time.Minute},
 	} {
 		if got := watchFor(membership.Basis{Silent: x.silent}, now, p); got != x.want {
 			t.Errorf("%s: %v, want %v", name, got, x.want)
 		}
 	}
-	if got := watchFor(membership.Basis{Silent: &membership.Moment{}}, membership.Moment{},
+	if got := watchFor(membership.Basis{Silent: &uptime.Moment{}}, uptime.Moment{},
 		p); got != time.Minute {
 		t.Errorf("where no boot is known: %v, want a minute", got)
 	}
-	if a, b := membership.Now(), membership.Now(); a.Boot == "" || a.Boot != b.Boot || b.Up < a.Up ||
+	if a, b := uptime.Now(), uptime.Now(); a.Boot == "" || a.Boot != b.Boot || b.Up < a.Up ||
 		a.Up <= 0 {
 		t.Errorf("this machine's moments are %+v and %+v", a, b)
 	}
@@ -86,7 +87,7 @@ func TestDeadSince(t *testing.T) {
 		t.Errorf("it was watched for %v, though it was silent for long before (%v)", took, err)
 	}
 	wrong := made
-	wrong.At = membership.Moment{Boot: "another machine's", Up: made.At.Up - time.Hour}
+	wrong.At = uptime.Moment{Boot: "another machine's", Up: made.At.Up - time.Hour}
 	v := *made.View
 	v.At = v.At.Add(-time.Hour) // the wall clock, on which nothing depends
 	wrong.View = &v

@@ -1,4 +1,5 @@
-package membership
+// Package uptime measures time across processes with a clock that cannot be set.
+package uptime
 
 import (
 	"os"
