@@ -6,13 +6,15 @@ import (
 	"fmt"
 
 	bolt "go.etcd.io/bbolt"
+
+	"etcd-steward/backup/revision"
 )
 
 // Check checks the whole structure: every page referenced once, keys in order, free pages free. If that finds
 // nothing, bbolt's own check must agree; it may crash on a file that was not checked before. Memory grows
 // with the file, by about 20 MB per GB.
 func (f *File) Check(ctx context.Context) error {
-	if err := f.read("check", func() error { return f.tree.checkAll(ctx, "") }); err != nil {
+	if err := f.read("check", func() error { return f.tree.checkAll(ctx, nil) }); err != nil {
 		return err
 	}
 	if err := f.checkWithBolt(ctx); err != nil {
@@ -21,33 +23,65 @@ func (f *File) Check(ctx context.Context) error {
 	return nil
 }
 
-// checkAll checks the freelist and all buckets. Of the bucket named edge, if any, it checks only the pages to
-// its last key; then not every page is accounted for.
-func (t *tree) checkAll(ctx context.Context, edge string) error {
-	w := walker{ctx: ctx, tree: t, seen: t.newPageSet()}
-	if err := w.checkFreelist(); err != nil {
+// CheckRecords is Check without bbolt's own, in one pass that also visits every record in order.
+func (f *File) CheckRecords(ctx context.Context, visit func(revision.Record)) error {
+	return f.read("check", func() error {
+		return f.tree.checkAll(ctx, func(k, v []byte) error {
+			r, err := revision.ParseRecord(k, v)
+			if err == nil {
+				visit(r)
+			}
+			return err
+		})
+	})
+}
+
+// checkAll checks the freelist and all buckets, and accounts for every page. Unless record is nil, it is
+// called for each element of the key bucket.
+func (t *tree) checkAll(ctx context.Context, record func(k, v []byte) error) error {
+	seen, err := t.checkBuckets(ctx, nil, record)
+	if err != nil || t.Freelist == noFreelist { // pages that were not reached are free
 		return err
-	}
-	buckets, err := t.readBuckets(&w)
-	if err != nil {
-		return err
-	}
-	w.visit = func(_, _ []byte) error { return nil }
-	for name, b := range buckets {
-		w.lastOnly = name == edge
-		if err := w.walkBucket(b); err != nil {
-			return fmt.Errorf("bucket %q: %w", name, err)
-		}
-	}
-	if t.Freelist == noFreelist || edge != "" {
-		return nil // pages that were not reached are free, or were skipped
 	}
 	for id := range t.Pages {
-		if !w.seen.has(id) {
+		if !seen.has(id) {
 			return fmt.Errorf("%w: page %d is neither in use nor free", ErrDamaged, id)
 		}
 	}
 	return nil
+}
+
+// checkFrom checks the freelist and the small buckets. Of the key bucket it checks the pages that lead to the
+// records from a revision on, and to the one before them.
+func (t *tree) checkFrom(ctx context.Context, from revision.Revision) error {
+	_, err := t.checkBuckets(ctx, revision.Record{Revision: from}.AppendKey(nil), nil)
+	return err
+}
+
+// checkBuckets returns the pages that it has checked. floor and record apply to the key bucket.
+func (t *tree) checkBuckets(ctx context.Context, floor []byte, record func(k, v []byte) error) (
+	pageSet, error,
+) {
+	w := walker{ctx: ctx, tree: t, seen: t.newPageSet()}
+	if err := w.checkFreelist(); err != nil {
+		return nil, err
+	}
+	buckets, err := t.readBuckets(&w)
+	if err != nil {
+		return nil, err
+	}
+	for name, b := range buckets {
+		w.visit, w.floor, w.reverse = func(_, _ []byte) error { return nil }, nil, false
+		if name == string(keyBucket) {
+			if w.floor, w.reverse = floor, floor != nil; record != nil {
+				w.visit = record
+			}
+		}
+		if err := w.walkBucket(b); err != nil {
+			return nil, fmt.Errorf("bucket %q: %w", name, err)
+		}
+	}
+	return w.seen, nil
 }
 
 // checkFreelist checks the stored list of free pages, if there is one.

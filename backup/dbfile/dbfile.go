@@ -93,6 +93,11 @@ func (f *File) mapFile() error {
 	if err != nil {
 		return err
 	}
+	return f.mapTree()
+}
+
+// mapTree maps the file, and finds its newest meta page.
+func (f *File) mapTree() error {
 	st, err := f.file.Stat()
 	if err != nil {
 		return err

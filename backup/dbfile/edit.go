@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"runtime/debug"
 
@@ -12,6 +13,7 @@ import (
 
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/disklimit"
+	"etcd-steward/internal/rootdir"
 )
 
 // EditOptions tune an Edit. The zero value suits a restore.
@@ -23,6 +25,10 @@ type EditOptions struct {
 	// Durable syncs every transaction, so that a crash leaves an intact file with some of the changes. Its
 	// last revision may be incomplete.
 	Durable bool
+	// Lazy checks only the pages that the Edit reads, so that appending costs the same at any size of the
+	// file. Deleting records still checks all. A Durable edit stores the list of free pages in the file, and
+	// trusts it the next time. Any other one uses no free pages, and leaves a file without a list.
+	Lazy bool
 }
 
 const (
@@ -54,6 +60,9 @@ type Edit struct {
 	db        *bolt.DB
 	batch     int            // EditOptions.BatchBytes
 	committed func(*bolt.Tx) // waits for the limit on the disk
+	// checkFrom must be called before bbolt reads the records from a revision on.
+	checkFrom func(revision.Revision) error
+	dropList  bool // the stored list of free pages is incomplete
 
 	tx      *bolt.Tx
 	records *bolt.Bucket
@@ -82,25 +91,64 @@ func OpenEdit(ctx context.Context, path string, o EditOptions) (e *Edit, err err
 	}
 	e = &Edit{batch: o.BatchBytes, arena: make([]byte, 0, o.BatchBytes)}
 	e.committed = func(tx *bolt.Tx) { limitDisk(ctx, path, tx) }
-	size := f.size
+	size, m := f.size, f.tree.meta
+	e.dropList = o.Lazy && !o.Durable
+	checked := revision.Revision(0)
 	err = f.guard(func() (err error) {
-		if err := f.tree.checkAll(ctx, ""); err != nil {
+		if e.rev, e.compact, err = f.tree.revisions(); err != nil {
 			return err
 		}
-		e.rev, e.compact, err = f.tree.revisions()
-		return err
+		if !e.dropList && (!o.Lazy || m.Freelist == noFreelist) { // then bbolt walks the whole tree
+			return f.tree.checkAll(ctx, nil)
+		}
+		checked = math.MaxInt64
+		return f.tree.checkFrom(ctx, checked)
 	})
+	e.checkFrom = lazyCheck(ctx, path, checked)
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Truncate(path, size)
+		err = cutTrailer(path, size)
+	}
+	if err == nil && e.dropList {
+		err = skipScan(path, m)
 	}
 	if err != nil {
 		return nil, err
 	}
-	e.db, err = openForWriting(path, int(size)+mmapGrowth, 0)
-	if err == nil && o.Durable {
-		e.db.NoSync, e.db.NoGrowSync = false, false
+	if e.db, err = openForWriting(path, int(size)+mmapGrowth, 0); err != nil {
+		return nil, err
 	}
-	return e, err
+	// Without a stored list, bbolt would also walk the whole tree after a failed commit.
+	e.db.NoSync, e.db.NoGrowSync, e.db.NoFreelistSync = !o.Durable, !o.Durable, !o.Lazy
+	return e, nil
+}
+
+// cutTrailer truncates a file to size. A file of that size keeps its times.
+func cutTrailer(path string, size int64) error {
+	if st, err := os.Stat(path); err != nil || st.Size() == size {
+		return err
+	}
+	return os.Truncate(path, size)
+}
+
+// lazyCheck returns Edit.checkFrom for a file that was checked from a revision on. It reads the last commit,
+// which has every page that the open transaction can reach, under the Edit's own lock.
+func lazyCheck(ctx context.Context, path string, checked revision.Revision) func(revision.Revision) error {
+	return func(from revision.Revision) (err error) {
+		if from = max(from, 0); from >= checked {
+			return nil
+		}
+		f := &File{path: path}
+		if f.file, err = rootdir.OpenNamed(path); err != nil {
+			return err
+		}
+		if err = f.mapTree(); err == nil {
+			err = f.guard(func() error { return f.tree.checkFrom(ctx, from) })
+		}
+		if err == nil {
+			checked = from
+		}
+		return errors.Join(err, f.Close())
+	}
 }
 
 // openForWriting opens or creates a db file; pageSize 0 is the machine's.
@@ -132,7 +180,14 @@ func (e *Edit) Finish() (err error) {
 	if e.db == nil {
 		return errClosed
 	}
-	if err := e.commit(); err != nil {
+	if e.dropList {
+		e.db.NoFreelistSync = true
+		err = e.beginTx()
+	}
+	if err == nil {
+		err = e.commit()
+	}
+	if err != nil {
 		e.Abort()
 		return err
 	}

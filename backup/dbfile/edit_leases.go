@@ -160,6 +160,9 @@ func (e *Edit) walkBack(ctx context.Context, from revision.Revision,
 	visit func(revision.Record) (more bool, err error),
 ) (err error) {
 	defer guardEdit(&err, "read records")()
+	if err := e.checkFrom(from); err != nil {
+		return err
+	}
 	if err := e.beginTx(); err != nil {
 		return err
 	}

@@ -88,6 +88,9 @@ func (e *Edit) store(value []byte) (err error) {
 func (e *Edit) compareStored(r revision.Record) (err error) {
 	defer guardEdit(&err, "compare records")()
 	const otherValue = "the file has another value for it"
+	if err := e.checkFrom(r.Revision); err != nil {
+		return err
+	}
 	if r.Revision <= e.compact {
 		if stored := e.records.Get(e.key); stored != nil && !bytes.Equal(stored, r.Value) {
 			return recordError(r, otherValue)

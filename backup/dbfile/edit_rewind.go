@@ -29,6 +29,11 @@ func (e *Edit) Rewind(ctx context.Context, r revision.Revision) (deleted int64, 
 		}); err != nil {
 			return deleted, err
 		}
+		if len(keys) > 0 { // bbolt merges the pages that shrink with their neighbours
+			if err := e.checkFrom(0); err != nil {
+				return deleted, err
+			}
+		}
 		for _, k := range keys {
 			if err := e.records.Delete(k); err != nil {
 				return deleted, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math"
 	"os"
 
 	bolt "go.etcd.io/bbolt"
@@ -39,7 +40,7 @@ const updateGrowth = 64 << 20
 // keys', and of those the pages that lead to the last one. bbolt would read whatever memory a damaged page
 // points at.
 func (f *File) checkEdit() error {
-	return f.guard(func() error { return f.tree.checkAll(context.Background(), string(keyBucket)) })
+	return f.guard(func() error { return f.tree.checkFrom(context.Background(), math.MaxInt64) })
 }
 
 // skipScan commits a meta page with an empty list of free pages, so that bbolt does not search for them when
@@ -50,11 +51,9 @@ func (f *File) checkEdit() error {
 // the list again, so etcd starts with a file like its own.
 //
 // This is a transaction as bbolt makes it: the other meta slot, a higher number, a checksum. After a crash
-// the older meta page is valid.
+// the older meta page is valid. A stored list is replaced too: only a walk of the whole tree could show that
+// its pages are free.
 func skipScan(path string, m meta) (err error) {
-	if m.Freelist != noFreelist {
-		return nil // the file has a list, so there is no search
-	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err

@@ -52,10 +52,10 @@ type walker struct {
 	flags   uint32
 	visit   func(key, value []byte) error
 	reverse bool
-	// lastOnly leaves out the pages that do not lead to the last key.
-	lastOnly bool
-	last     []byte // the key that was visited last; nil before the first
-	stubs    bool   // the values that are visited now are those of an outline
+	// floor, if set, ends a reverse walk at the first key below it. Pages that were begun are checked whole.
+	floor []byte
+	last  []byte // the key that was visited last; nil before the first
+	stubs bool   // the values that are visited now are those of an outline
 }
 
 // walk visits every element of b in key order, or in reverse. The slices are those of the mapped file: valid
@@ -127,7 +127,7 @@ func (w *walker) walkPage(id uint64, first, end []byte, depth int) error {
 		if bytes.Compare(key, first) < 0 || to != nil && bytes.Compare(key, to) >= 0 {
 			return errOrder(id)
 		}
-		if w.lastOnly && i+1 < p.count {
+		if w.last != nil && bytes.Compare(w.last, w.floor) < 0 {
 			continue
 		}
 		if err := w.walkPage(child, key, to, depth+1); err != nil {
