@@ -36,7 +36,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 			err = errors.Join(err, e)
 		}
 	}()
-	report, err := buildInWorkDirs(ctx, p)
+	report, err := buildInWorkDirs(ctx, p, true)
 	if err != nil {
 		return res, err
 	}
@@ -65,12 +65,12 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 }
 
 // buildInWorkDirs creates the working directories, and the data directory in them.
-func buildInWorkDirs(ctx context.Context, p *Plan) (r datadir.Report, err error) {
+func buildInWorkDirs(ctx context.Context, p *Plan, tailOnly bool) (r datadir.Report, err error) {
 	if err := p.makeWorkDirs(); err != nil {
 		return r, err
 	}
 	p.options.beforeStep("fetch")
-	if used, err := startFromStandby(ctx, p); err != nil {
+	if used, err := startFromStandby(ctx, p, tailOnly); err != nil {
 		return r, err
 	} else if used {
 		return p.buildDataDir(ctx, p.manifest.Database.SHA256)
@@ -143,6 +143,9 @@ func (p *Plan) buildDataDir(ctx context.Context, sum object.SHA256) (datadir.Rep
 func (p *Plan) proveAndSync(ctx context.Context, r datadir.Report) (hash uint32, err error) {
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
+		if leavesUnread(p.StandbyUse) {
+			return nil
+		}
 		done := p.reportStage("prove")
 		err := dbfile.Read(datadir.DBPath(p.placement.data.built()), func(f *dbfile.File) (err error) {
 			hash, err = f.HashKV(gctx, r.Revision, r.CompactRevision)
@@ -189,7 +192,7 @@ func (p *Plan) compareHash(hash uint32, r datadir.Report) error {
 			want = k.Hash
 		}
 	}
-	if hash == want && r.Revision == at && r.CompactRevision == compact {
+	if (hash == want || leavesUnread(p.StandbyUse)) && r.Revision == at && r.CompactRevision == compact {
 		return nil
 	}
 	return fail.New(fail.Wanting, fmt.Errorf(

@@ -110,7 +110,12 @@ func (r Result) Print(page *term.Page) {
 	if r.Rebuilt != nil { // the notes say with what it was compared
 		compared = ""
 	}
-	l.add("Revision", "%d, HashKV %08x%s", r.Revision, r.HashKV, compared)
+	if leavesUnread(r.Standby) {
+		l.add("Revision", "%d, HashKV not computed", r.Revision)
+		l.add("Checked", "%s", r.Standby.Unread)
+	} else {
+		l.add("Revision", "%d, HashKV %08x%s", r.Revision, r.HashKV, compared)
+	}
 	if r.Bump > 0 {
 		l.add("Bumped to", "%d", r.NewRevision)
 	}

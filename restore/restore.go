@@ -3,7 +3,7 @@
 //
 //   - the directory appears complete or not at all, whatever crashes;
 //   - every byte was checked, and the HashKV equals the backup's or, between two backups, the newest that a
-//     member reported;
+//     member reported; with Options.Standby, the daemon may have done that for the older records;
 //   - what would endanger data or give one cluster two histories is refused, with a hint to the safe way.
 //
 // It neither starts nor stops etcd, and deletes only what it wrote itself.

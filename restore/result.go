@@ -21,9 +21,10 @@ import (
 // Result describes a finished restore.
 type Result struct {
 	Target
-	CompactRevision revision.Revision `json:"compact_revision"`  // before the bump
-	HashKV          uint32            `json:"hash_kv"`           // of the restored file, before the bump
-	Rebuilt         *point.Rebuilt    `json:"rebuilt,omitempty"` // nil for a snapshot alone
+	CompactRevision revision.Revision `json:"compact_revision"` // before the bump
+	// HashKV is that of the restored file, before the bump. It is omitted if Standby.Unread is set.
+	HashKV  uint32         `json:"hash_kv,omitempty"`
+	Rebuilt *point.Rebuilt `json:"rebuilt,omitempty"` // nil for a snapshot alone
 	// Standby is set if the restore started from one.
 	Standby *standby.Use `json:"standby,omitempty"`
 	// Cleared lists what was removed from the database, Kept what remains and needs a decision.

@@ -27,8 +27,8 @@ func inspectStandby(p *Plan) {
 }
 
 // startFromStandby writes the point's database into the working directory. After any problem with the standby
-// it reports false, and the store is read.
-func startFromStandby(ctx context.Context, p *Plan) (used bool, err error) {
+// it reports false, and the store is read. tailOnly accepts the daemon's recent check of the older records.
+func startFromStandby(ctx context.Context, p *Plan, tailOnly bool) (used bool, err error) {
 	if p.StandbyDir == "" {
 		return false, nil
 	}
@@ -37,7 +37,7 @@ func startFromStandby(ctx context.Context, p *Plan) (used bool, err error) {
 		return false, err
 	}
 	res, use, err := standby.Materialise(ctx, p.StandbyDir, p.point,
-		point.MaterialiseOptions{Path: path, Progress: p.options.Progress})
+		point.MaterialiseOptions{Path: path, Progress: p.options.Progress, TailOnly: tailOnly})
 	if err != nil {
 		p.standbyNote = fmt.Sprintf("standby not used: %v", p.placement.explainPaths(err))
 		return false, ctx.Err()
@@ -47,6 +47,9 @@ func startFromStandby(ctx context.Context, p *Plan) (used bool, err error) {
 	}
 	return true, nil
 }
+
+// leavesUnread reports whether the older records are not read, so that the file has no known HashKV.
+func leavesUnread(use *standby.Use) bool { return use != nil && use.Unread != nil }
 
 // suspectStandby replaces the hint about a damaged backup if the database came from the standby.
 func suspectStandby(p *Plan, err error) error {

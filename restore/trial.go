@@ -27,7 +27,7 @@ type Trial struct {
 func Try(ctx context.Context, p *Plan, boot func(dataDir string, t *Trial) error) (t Trial, err error) {
 	began, pl := time.Now(), p.placement
 	defer func() { err = errors.Join(pl.explainPaths(err), pl.removeWorkDirs()) }()
-	report, err := buildInWorkDirs(ctx, p)
+	report, err := buildInWorkDirs(ctx, p, false)
 	if err != nil {
 		return t, err
 	}

@@ -23,6 +23,8 @@ type MaterialiseOptions struct {
 	Path string
 	// NoProof skips the comparison with the newest HashKV that a member reported: some 0.4 s per GB.
 	NoProof bool
+	// TailOnly is for the copy of a standby. It allows leaving out the checks of older records.
+	TailOnly bool
 	// Progress has two stages, "fetch" and "rebuild", both in stored bytes.
 	Progress Progress
 }
@@ -39,6 +41,8 @@ type Rebuilt struct {
 	// ProvenAt is the newest revision at which the file has the HashKV that a member reported; 0 if the log
 	// holds none.
 	ProvenAt object.Revision `json:"proven_at,omitempty"`
+	// NotCompared is the revision of a later HashKV in the log, with which the file was not compared.
+	NotCompared object.Revision `json:"not_compared,omitempty"`
 	// SeenBy is the time by which a recorder had seen the revision, if known.
 	SeenBy time.Time `json:"seen_by,omitzero"`
 }
@@ -50,6 +54,9 @@ func RebuiltFrom(r *rebuild.Result) *Rebuilt {
 	}
 	if r.Proof != nil {
 		out.ProvenAt = r.Proof.Revision
+	}
+	if n := len(r.Proofs); n > 0 && r.Proofs[n-1].Revision > out.ProvenAt {
+		out.NotCompared = r.Proofs[n-1].Revision
 	}
 	return out
 }

@@ -52,7 +52,10 @@ func (r *Rebuilt) Lines(p Resolved) (lines []string) {
 	add := func(format string, a ...any) { lines = append(lines, fmt.Sprintf(format, a...)) }
 	if r.ProvenAt > 0 {
 		add("its HashKV at revision %d matches what a member reported", r.ProvenAt)
-	} else {
+	}
+	if r.NotCompared > 0 {
+		add("the HashKV that a member reported for revision %d was not compared", r.NotCompared)
+	} else if r.ProvenAt == 0 {
 		add("no member reported a HashKV up to this revision: only the segments' own checksums prove it")
 	}
 	if p.At.IsZero() && !r.SeenBy.IsZero() {

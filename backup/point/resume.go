@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
@@ -103,7 +104,7 @@ func (l *Located) Resume(ctx context.Context, o MaterialiseOptions, from Head) (
 	rest := slices.Concat(l.Segments[from.Segments:], l.Behind)
 	res, err := rebuild.To(ctx, rebuild.Options{
 		Path: o.Path, Target: l.Revision, From: &from.Checkpoint, NoProof: o.NoProof,
-		Segments: rebuild.FromRepo(l.repo, rest, l.identities),
+		Segments: rebuild.FromRepo(l.repo, rest, l.identities), Edit: dbfile.EditOptions{Lazy: o.TailOnly},
 	})
 	if err != nil {
 		return nil, err

@@ -36,14 +36,15 @@ type Checkpoint struct {
 
 // Advance appends the records of whole segments to a file, and returns the next checkpoint. o.From is
 // required, and o.Target must be the end of the last segment. The file keeps the leases of its snapshot: To
-// finishes it. After an error or a crash, the file is still good for o.From.
+// finishes it. After an error or a crash, the file is still good for o.From. Only the first call for a file
+// reads all of it.
 func Advance(ctx context.Context, o Options) (next Checkpoint, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("advance to revision %d: %w", o.Target, err)
 		}
 	}()
-	o.Edit.Durable = true
+	o.Edit.Durable, o.Edit.Lazy = true, true
 	edit, err := dbfile.OpenEdit(ctx, o.Path, o.Edit)
 	if err != nil {
 		return next, err

@@ -47,13 +47,8 @@ func New(dir string, space int64) (_ *Dir, err error) {
 		}
 	}()
 	sweepScratch(around)
-	var st unix.Statfs_t
-	if err := unix.Statfs(around.Join(), &st); err != nil {
-		return nil, fmt.Errorf("get the free space of %s: %w", dir, err)
-	}
-	if free := int64(st.Bavail) * st.Bsize; free < space {
-		return nil, fail.Hint(fmt.Errorf("%s has %d MiB free, %d MiB are needed", dir, free>>20, space>>20+1),
-			"choose another directory with --spool-dir")
+	if err := CheckSpace(around.File(), dir, space); err != nil {
+		return nil, fail.Hint(err, "choose another directory with --spool-dir")
 	}
 	for range 10 { // another process's sweep may take the directory before it is locked
 		s, err := lockedScratch(around)
@@ -131,4 +126,16 @@ func (s *Dir) Remove(err *error) {
 	_ = unix.Rmdir(s.around.Join(s.name))
 	_ = s.dir.Close()
 	_ = s.around.Close()
+}
+
+// CheckSpace returns an error unless the file system of f has need bytes free. The error calls it name.
+func CheckSpace(f *os.File, name string, need int64) error {
+	var st unix.Statfs_t
+	if err := unix.Fstatfs(int(f.Fd()), &st); err != nil {
+		return fmt.Errorf("get the free space of %s: %w", name, err)
+	}
+	if free := int64(st.Bavail) * st.Bsize; free < need {
+		return fmt.Errorf("%s has %d MiB free, %d MiB are needed", name, free>>20, need>>20+1)
+	}
+	return nil
 }

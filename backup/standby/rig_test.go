@@ -46,11 +46,13 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t *testing.T) *rig { return newRigOn(t, "") }
+
+func newRigOn(t *testing.T, version string) *rig {
 	if testing.Short() {
 		t.Skip("starts etcd")
 	}
-	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	etcd := lab.StartEtcd(t, lab.EtcdOptions{Version: version, UnsafeNoFsync: true})
 	st, dir := repotest.FileStore(t)
 	id := must(age.GenerateX25519Identity())
 	r := &rig{t: t, storeDir: dir, cli: etcd.Client(t), Options: standby.Options{
@@ -122,6 +124,9 @@ func (r *rig) locate(p point.Point) *point.Located {
 // content identifies all that a db file holds.
 func content(t *testing.T, path string) (text string) {
 	if err := dbfile.Read(path, func(f *dbfile.File) error {
+		if err := f.Check(t.Context()); err != nil {
+			return err
+		}
 		info := must(f.Info(t.Context()))
 		info.Size = 0
 		text = fmt.Sprintf("%+v %x", info, must(f.Digest()))
@@ -132,10 +137,20 @@ func content(t *testing.T, path string) (text string) {
 	return text
 }
 
-// wantEqual materialises a point from the standby and from the store, and compares files and results.
+// wantEqual materialises a point from the standby and from the store, and compares files and results. It
+// does that with and without TailOnly, and returns the first use.
 func (r *rig) wantEqual(p point.Point) standby.Use {
 	r.t.Helper()
-	ours := point.MaterialiseOptions{Path: filepath.Join(filepath.Dir(r.Dir), "copy")}
+	use := r.compareCopy(p, true)
+	if full := r.compareCopy(p, false); full.Unread != nil {
+		r.t.Errorf("%+v: without TailOnly: %+v", p, full.Unread)
+	}
+	return use
+}
+
+func (r *rig) compareCopy(p point.Point, tailOnly bool) standby.Use {
+	r.t.Helper()
+	ours := point.MaterialiseOptions{Path: filepath.Join(filepath.Dir(r.Dir), "copy"), TailOnly: tailOnly}
 	theirs := point.MaterialiseOptions{Path: filepath.Join(r.t.TempDir(), "db")}
 	got, use, err := standby.Materialise(r.t.Context(), r.Dir, r.locate(p), ours)
 	if err != nil {
@@ -147,6 +162,9 @@ func (r *rig) wantEqual(p point.Point) standby.Use {
 		r.t.Errorf("%+v:\nstandby %s\nstore   %s", p, a, b)
 	}
 	a, b := point.RebuiltFrom(got), point.RebuiltFrom(want)
+	if use.Unread != nil && a.NotCompared > 0 {
+		a.ProvenAt, a.NotCompared = a.NotCompared, 0
+	}
 	if a.SeenBy, b.SeenBy = a.SeenBy.UTC(), b.SeenBy.UTC(); !reflect.DeepEqual(a, b) {
 		r.t.Errorf("%+v:\nstandby %+v\nstore   %+v", p, a, b)
 	}

@@ -128,7 +128,7 @@ func TestRecovers(t *testing.T) {
 
 func (r *rig) wantRefused(why string) {
 	r.t.Helper()
-	o := point.MaterialiseOptions{Path: filepath.Join(r.t.TempDir(), "db")}
+	o := point.MaterialiseOptions{Path: filepath.Join(r.t.TempDir(), "db"), TailOnly: true}
 	_, _, err := standby.Materialise(r.t.Context(), r.Dir, r.locate(point.Point{}), o)
 	if _, left := os.Stat(o.Path); err == nil || !errors.Is(left, fs.ErrNotExist) {
 		r.t.Errorf("%s: Materialise returns %v, and leaves %v", why, err, left)
@@ -282,7 +282,7 @@ func TestReflink(t *testing.T) {
 	r.update()
 	before := must(os.ReadFile(r.file("standby.db")))
 	r.write(20)
-	if use := r.wantEqual(point.Point{}); !use.Reflink {
+	if use := r.wantEqual(point.Point{}); !use.Reflink || r.wantEqual(point.Point{}).Unread == nil {
 		t.Errorf("on XFS: %+v", use)
 	}
 	if !bytes.Equal(before, must(os.ReadFile(r.file("standby.db")))) {

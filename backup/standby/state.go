@@ -10,22 +10,18 @@
 package standby
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"strings"
 	"syscall"
 	"time"
 	"unicode"
 
-	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/revision"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -88,6 +84,8 @@ type held struct {
 	SnapshotSum uint64        `json:"snapshot_sum"`
 	HeadSum     uint64        `json:"head_sum"`
 	Others      object.SHA256 `json:"others"`
+	// Checked is the last check of the whole file; nil if it no longer counts.
+	Checked *check `json:"checked,omitempty"`
 }
 
 // isOf reports whether the file began as that snapshot. h can be nil.
@@ -97,43 +95,12 @@ func (h *held) isOf(m *manifest.Manifest) bool {
 
 // resetTo makes from the head. It is the present one, or the snapshot's.
 func (h *held) resetTo(from point.Head) {
+	if from.Revision != h.Head.Revision {
+		h.Checked = nil
+	}
 	if from.Segments == 0 {
 		h.Head, h.HeadSum, h.Compared = from, h.SnapshotSum, false
 	}
-}
-
-// checkFile returns dbfile.ErrDamaged unless the file has the checksums, up to the head. It reads all of it.
-func (h *held) checkFile(ctx context.Context, path string, m *manifest.Manifest) error {
-	return dbfile.Read(path, func(f *dbfile.File) error {
-		rev, compact, err := f.Revisions()
-		if err != nil {
-			return err
-		}
-		others, err := f.Digest()
-		if err != nil {
-			return err
-		}
-		sum, err := sumRecords(ctx, f, 0, h.Head.Revision)
-		if err == nil && (sum != h.HeadSum || others != h.Others || rev < h.Head.Revision ||
-			compact != m.Database.CompactRevision) {
-			return fmt.Errorf("%w: checksum mismatch", dbfile.ErrDamaged)
-		}
-		return err
-	})
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// sumRecords adds the CRCs of the records of the revisions from to last. Unlike HashKV, the sum covers every
-// record and can be extended. A tail is read from the end of the file.
-func sumRecords(ctx context.Context, f *dbfile.File, from, last object.Revision) (sum uint64, err error) {
-	var key []byte
-	err = f.Records(ctx, from, last, from > 0, func(r revision.Record) (bool, error) {
-		key = r.AppendKey(key[:0])
-		sum += uint64(crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, r.Value))
-		return true, nil
-	})
-	return sum, err
 }
 
 // openDir opens a standby's directory, which may belong to another user, and returns its owner.

@@ -60,6 +60,9 @@ func RefuseDataDir(dir string, dataDirs ...string) error {
 // Update brings a standby to the newest restore point, and compares it with the newest proof. It creates the
 // directory if needed. A divergence is in the status, and is no error. The status is valid after an error
 // too, unless the directory cannot be used.
+//
+// It reads the whole file for a new proof, if something else has changed the file, and every few minutes.
+// Otherwise its cost does not depend on the file's size.
 func Update(ctx context.Context, o Options) (_ Status, err error) {
 	if err := RefuseDataDir(o.Dir); err != nil {
 		return Status{}, err
@@ -154,7 +157,7 @@ func (u *update) replaceDatabase(ctx context.Context, l *point.Located) error {
 		return err
 	}
 	_, growth := l.Growth()
-	if err := checkSpace(u.dir.File(), m.ContentSize()+growth); err != nil {
+	if err := scratch.CheckSpace(u.dir.File(), u.Dir, m.ContentSize()+growth); err != nil {
 		return fail.Hint(err, "free some space, or set standby.dir to another disk")
 	}
 	h, err := u.writeSnapshot(ctx, m)
@@ -186,7 +189,14 @@ func (u *update) writeSnapshot(ctx context.Context, m *manifest.Manifest) (*held
 		return nil, err
 	}
 	h := &held{Snapshot: m.ID, SHA256: want.SHA256, Head: point.HeadOf(m)}
-	err = dbfile.Read(u.path, func(f *dbfile.File) error {
+	c, err := u.beginCheck(h)
+	if err != nil {
+		return nil, err
+	}
+	err = dbfile.Read(u.path, func(f *dbfile.File) (err error) {
+		if h.SnapshotSum, err = sumAll(ctx, f, want.Revision); err != nil {
+			return err
+		}
 		hash, err := f.HashKV(ctx, want.Revision, want.CompactRevision)
 		if err != nil {
 			return err
@@ -195,13 +205,10 @@ func (u *update) writeSnapshot(ctx context.Context, m *manifest.Manifest) (*held
 			return damage.Errorf("backup %s has HashKV %08x, but its manifest has %08x", m.ID, hash,
 				want.HashKV)
 		}
-		if h.Others, err = f.Digest(); err != nil {
-			return err
-		}
-		h.SnapshotSum, err = sumRecords(ctx, f, 0, want.Revision)
+		h.Others, err = f.Digest()
 		return err
 	})
-	h.HeadSum = h.SnapshotSum
+	h.HeadSum, h.Checked, c.Sum = h.SnapshotSum, c, h.SnapshotSum
 	return h, err
 }
 
@@ -216,6 +223,9 @@ func (u *update) advance(ctx context.Context, l *point.Located) error {
 		return err
 	}); err != nil {
 		return fmt.Errorf("%w: %w", errLost, err)
+	}
+	if h.Checked != nil && h.Checked.File != stampAt(u.path) {
+		h.Checked = nil
 	}
 	from, err := l.AdvanceFrom(ctx, h.Head)
 	if err != nil {
@@ -233,7 +243,7 @@ func (u *update) advance(ctx context.Context, l *point.Located) error {
 	} else if err != nil {
 		return err
 	}
-	return u.compareProof(ctx, l.Snapshot)
+	return u.checkIfDue(ctx, l.Snapshot)
 }
 
 func (u *update) appendSegments(ctx context.Context, l *point.Located) error {
@@ -244,45 +254,17 @@ func (u *update) appendSegments(ctx context.Context, l *point.Located) error {
 	}
 	var sum uint64
 	if err := dbfile.Read(u.path, func(f *dbfile.File) (err error) {
-		sum, err = sumRecords(ctx, f, h.Head.Revision+1, next.Revision)
+		sum, err = sumTail(ctx, f, h.Head.Revision+1, next.Revision)
 		return err
 	}); err != nil {
 		return err
 	}
+	if h.Checked != nil {
+		h.Checked.File = stampAt(u.path)
+	}
 	h.Compared = h.Compared && sameProof(h.Head.Proof, next.Proof)
 	h.Head, h.HeadSum, u.Status.Revision = next, h.HeadSum+sum, next.Revision
 	return u.save()
-}
-
-// compareProof hashes the file if there is a new proof. Only an intact file can diverge.
-func (u *update) compareProof(ctx context.Context, m *manifest.Manifest) error {
-	h, p := u.Held, u.Held.Head.Proof
-	if p == nil || h.Compared {
-		return nil
-	}
-	var hash uint32
-	err := dbfile.Read(u.path, func(f *dbfile.File) (err error) {
-		hash, err = f.HashKV(ctx, p.Revision, p.CompactRevision)
-		return err
-	})
-	if err == nil && hash == p.Hash {
-		h.Compared = true
-		u.setProven(p.Revision, p.Time)
-		return nil
-	}
-	if err == nil {
-		err = h.checkFile(ctx, u.path, m)
-	}
-	if errors.Is(err, dbfile.ErrDamaged) {
-		return fmt.Errorf("%w: %w", errLost, err)
-	} else if err != nil {
-		return err
-	}
-	u.Status.Divergence = &Divergence{
-		Revision: p.Revision, CompactRevision: p.CompactRevision, Hash: hash, MemberHash: p.Hash,
-		MemberID: p.MemberID,
-	}
-	return nil
 }
 
 // setProven records a proof. Its time is by another host's clock, and must not stay fresh for long.
@@ -298,16 +280,4 @@ func (u *update) setProven(rev revision.Revision, at time.Time) {
 func sameProof(a, b *changes.Proof) bool {
 	return a != nil && b != nil && a.Revision == b.Revision && a.CompactRevision == b.CompactRevision &&
 		a.Hash == b.Hash
-}
-
-// checkSpace returns an error unless the file system of f has need bytes free.
-func checkSpace(f *os.File, need int64) error {
-	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &st); err != nil {
-		return fmt.Errorf("get the free space: %w", err)
-	}
-	if free := int64(st.Bavail) * st.Bsize; free < need {
-		return fmt.Errorf("not enough space: %d MiB needed, %d MiB free", need>>20+1, free>>20)
-	}
-	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 )
@@ -27,6 +29,21 @@ type Use struct {
 	Segments int             `json:"segments_read"`
 	// Reflink is false if the file was copied.
 	Reflink bool `json:"reflink"`
+	// Unread is set if the copy's older records were not read.
+	Unread *Unread `json:"unread,omitempty"`
+}
+
+// Unread describes the records that only the daemon has checked.
+type Unread struct {
+	// Revision is the last of them, and Checked the time of the daemon's check.
+	Revision object.Revision `json:"revision"`
+	Checked  time.Time       `json:"checked"`
+}
+
+// String says what was and what was not checked.
+func (u Unread) String() string {
+	return fmt.Sprintf("later records, leases and users; not the records up to revision %d, which stewardd "+
+		"checked %s ago", u.Revision, term.Age(time.Since(u.Checked)))
 }
 
 // String describes the use for people.
@@ -68,7 +85,8 @@ func Check(dir string, m *manifest.Manifest) error {
 // removed, and the caller reads the store.
 //
 // The caller's trust decides which snapshot and segments count. The checks of the file detect damage, but not
-// a forgery by the directory's owner.
+// a forgery by the directory's owner. With o.TailOnly, they leave out the records that an update has checked
+// within the last ten minutes, if only updates have changed the file since. Use.Unread then reports that.
 func Materialise(ctx context.Context, dir string, l *point.Located, o point.MaterialiseOptions) (
 	res *rebuild.Result, use Use, err error,
 ) {
@@ -90,28 +108,48 @@ func Materialise(ctx context.Context, dir string, l *point.Located, o point.Mate
 		return nil, use, err
 	}
 	h.resetTo(from)
-	if err := h.checkFile(ctx, o.Path, l.Snapshot); err != nil {
-		return nil, use, err
+	use = Use{
+		Dir: dir, Revision: min(from.Revision, l.Revision), Segments: len(l.Segments) - from.Segments,
+		Reflink: reflink,
 	}
-	use = Use{dir, min(from.Revision, l.Revision), len(l.Segments) - from.Segments, reflink}
+	age := h.Checked.age()
+	if o.TailOnly = o.TailOnly && age <= checkCounts && l.Revision >= from.Revision; o.TailOnly {
+		use.Unread = &Unread{h.Checked.Revision, time.Now().Add(-age).UTC()}
+		err = dbfile.Read(o.Path, func(f *dbfile.File) error { return h.checkTail(ctx, f, l.Snapshot) })
+	} else {
+		err = dbfile.Read(o.Path, func(f *dbfile.File) error { return h.checkFile(ctx, f, l.Snapshot) })
+	}
+	if err == nil {
+		res, err = h.finishCopy(ctx, l, o)
+	}
+	return res, use, err
+}
+
+// finishCopy brings the checked copy from the head to the point.
+func (h *held) finishCopy(ctx context.Context, l *point.Located, o point.MaterialiseOptions) (
+	*rebuild.Result, error,
+) {
 	if !l.Rebuilt() {
-		if err := rewind(ctx, o.Path, l.Revision); err != nil {
-			return nil, use, err
+		if err := rewind(ctx, o.Path, l.Revision, o.TailOnly); err != nil {
+			return nil, err
 		}
-		res, err = l.Forward(ctx, o) // which only describes the snapshot
-		return res, use, err
+		return l.Forward(ctx, o) // which only describes the snapshot
 	}
 	wanted := !o.NoProof
 	o.NoProof = true
-	if res, err = l.Resume(ctx, o, from); err != nil {
-		return nil, use, err
+	res, err := l.Resume(ctx, o, h.Head)
+	if err != nil || len(res.Proofs) == 0 || !wanted {
+		return res, err
 	}
-	if n := len(res.Proofs); n > 0 && wanted {
-		if res.Proof = &res.Proofs[n-1]; !h.Compared || !sameProof(res.Proof, from.Proof) {
-			err = rebuild.Prove(ctx, o.Path, res.Proofs[n-1:])
-		}
+	if o.TailOnly { // each HashKV takes the whole file
+		res.Proof = h.Checked.Proof
+		return res, nil
 	}
-	return res, use, err
+	newest := res.Proofs[len(res.Proofs)-1:]
+	if res.Proof = &newest[0]; !h.Compared || !sameProof(res.Proof, h.Head.Proof) {
+		err = rebuild.Prove(ctx, o.Path, newest)
+	}
+	return res, err
 }
 
 // Snapshot writes the content of a snapshot from the standby in dir to the empty file f. After an error, f
@@ -122,15 +160,16 @@ func Snapshot(ctx context.Context, dir string, m *manifest.Manifest, f *os.File,
 		return err
 	}
 	h.resetTo(point.HeadOf(m))
-	if err := h.checkFile(ctx, f.Name(), m); err != nil {
+	err = dbfile.Read(f.Name(), func(f *dbfile.File) error { return h.checkFile(ctx, f, m) })
+	if err != nil {
 		return err
 	}
-	return rewind(ctx, f.Name(), m.Database.Revision)
+	return rewind(ctx, f.Name(), m.Database.Revision, false)
 }
 
 // rewind removes the records above a revision.
-func rewind(ctx context.Context, path string, to object.Revision) error {
-	edit, err := dbfile.OpenEdit(ctx, path, dbfile.EditOptions{})
+func rewind(ctx context.Context, path string, to object.Revision, lazy bool) error {
+	edit, err := dbfile.OpenEdit(ctx, path, dbfile.EditOptions{Lazy: lazy})
 	if err != nil {
 		return err
 	}
@@ -159,15 +198,11 @@ func copyOut(ctx context.Context, dir string, m *manifest.Manifest, dst *os.File
 	if err := awaitUpdate(ctx, src); err != nil {
 		return nil, false, err
 	}
-	s, err := readState(d)
-	if err == nil {
-		err = s.usableFor(m)
-	}
+	st, err := src.Stat()
 	if err != nil {
 		return nil, false, err
 	}
-	st, err := src.Stat()
-	if err != nil {
+	if h, err = awaitState(d, m, st); err != nil {
 		return nil, false, err
 	}
 	if ownerOf(st) != owner { // a hard link to a file that the owner cannot read
@@ -180,11 +215,36 @@ func copyOut(ctx context.Context, dir string, m *manifest.Manifest, dst *os.File
 		}
 	}
 	p.Report("fetch", st.Size(), st.Size())
-	return s.Held, reflink, nil
+	if st, err = src.Stat(); err == nil && h.Checked != nil && h.Checked.File != stampOf(st) {
+		h.Checked = nil
+	}
+	return h, reflink, err
 }
 
-// updateWait is how long a reader waits for an update to close the database.
-const updateWait = 10 * time.Second
+// stateWait is how long after a change of the database a reader expects the state that describes it.
+const stateWait = 500 * time.Millisecond
+
+// awaitState returns the description of a snapshot's database. An update replaces it just after it has
+// unlocked the file, and with the earlier one the whole file would have to be checked.
+func awaitState(d *rootdir.Dir, m *manifest.Manifest, db fs.FileInfo) (*held, error) {
+	stamp := stampOf(db)
+	wait := min(stateWait, time.Until(time.Unix(0, stamp.Changed).Add(stateWait)))
+	for limit := time.Now().Add(wait); ; time.Sleep(lockPoll) {
+		s, err := readState(d)
+		if err == nil {
+			err = s.usableFor(m)
+		}
+		if err != nil || s.Held.Checked == nil || s.Held.Checked.File == stamp || time.Now().After(limit) {
+			return s.Held, err
+		}
+	}
+}
+
+const (
+	// updateWait is how long a reader waits for an update to close the database.
+	updateWait = 10 * time.Second
+	lockPoll   = 20 * time.Millisecond
+)
 
 // awaitUpdate takes bbolt's lock for readers, which keeps updates out until the file is closed.
 func awaitUpdate(ctx context.Context, f *os.File) error {
@@ -199,14 +259,14 @@ func awaitUpdate(ctx context.Context, f *os.File) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(lockPoll):
 		}
 	}
 }
 
 // copyFile copies size bytes within the kernel, and starts to flush them.
 func copyFile(ctx context.Context, dst, src *os.File, size int64, p point.Progress) error {
-	if err := checkSpace(dst, size); err != nil {
+	if err := scratch.CheckSpace(dst, "the disk of the copy", size); err != nil {
 		return err
 	}
 	const step = 32 << 20

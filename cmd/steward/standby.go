@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -29,14 +30,11 @@ func standbyToUse(s *session) (string, error) {
 	if !s.Bool("standby") {
 		return "", nil
 	}
-	cl, err := s.cluster()
-	if err != nil {
-		return "", err
+	if dir := standbyDir(s); dir != "" {
+		return dir, nil
 	}
-	if cl.StandbyDir() == "" {
-		return "", s.usage("--standby requires standby.dir in this machine's configuration")
-	}
-	return cl.StandbyDir(), nil
+	_, err := s.cluster()
+	return "", cmp.Or(err, s.usage("--standby requires standby.dir in this machine's configuration"))
 }
 
 // standbyStatus returns the state of the cluster's standby; nil without one.

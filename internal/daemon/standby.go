@@ -34,7 +34,8 @@ const (
 	// standbyCycle is the time between two updates for each unit of CPU time: 2.5 % of one core.
 	standbyCycle = 40
 	// standbyRestMax bounds the time between two updates, since the CPU time of other jobs is counted too.
-	standbyRestMax = 15 * time.Minute
+	// It is short enough that the last check of the file still counts for a restore.
+	standbyRestMax = 9 * time.Minute
 )
 
 // refuseStandby refuses a standby on a master, unless the configuration allows it, and one in etcd's data.
