@@ -5,8 +5,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/standby"
 	"etcd-steward/integration/lab"
@@ -16,11 +19,15 @@ import (
 type standbyRig struct {
 	rig
 	disk string
+	cli  *clientv3.Client
 }
 
-// standbys measures a restore from a standby, and what its daemon costs while proofs arrive. It needs root.
-func (b *bench) standbys() {
-	r := &standbyRig{rig: *b.start(), disk: b.TempDir()}
+func (b *bench) standbys() { b.measureStandby(b.start()) }
+
+// measureStandby measures a restore from a standby of a rig with b.mb of data, and one cycle of its daemon:
+// an update with a new proof, and the rest after it. The restores run during that rest. It needs root.
+func (b *bench) measureStandby(filled *rig) {
+	r := &standbyRig{rig: *filled, disk: b.TempDir(), cli: filled.etcd.Client(b)}
 	r.cluster = "standby"
 	b.took(exec.Command("sh", "-ec", `truncate -s "$2"M "$0"; mkfs.xfs -q "$0"; mount -o loop "$0" "$1"`,
 		filepath.Join(r.dir, "xfs"), r.disk, fmt.Sprint(4*b.mb+1000)))
@@ -28,48 +35,83 @@ func (b *bench) standbys() {
 	b.took(r.backUp())
 	master := r.startDaemon(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, changes: {flush: 1s, proof: 20s}, `+
 		`endpoints: [`+r.etcd.Endpoint(0)+`]`)
-	cli := r.etcd.Client(b)
-	awaitUpdate := func(after time.Time) time.Time { // and write meanwhile
-		for limit := time.Now().Add(5 * time.Minute); time.Now().Before(limit); {
-			// The standby's download shares etcd's disk here, and can make a write time out.
-			if _, err := cli.Put(b.Context(), "standby", "1"); err != nil {
-				fmt.Fprintln(os.Stderr, "bench: put:", err)
-			}
-			time.Sleep(50 * time.Millisecond)
-			s, _ := standby.ReadStatus(filepath.Join(r.disk, "standby", r.cluster))
-			if s.Revision > 0 && s.Updated.After(after) {
-				return s.Updated
-			}
+	d, _, first := r.updateOnce(b)
+	var began time.Time
+	status := first
+	for limit := time.Now().Add(standbyWait); status.ProvenRevision == first.ProvenRevision; {
+		if d.Stop(); time.Now().After(limit) { // it would rest for minutes after the download
+			b.Fatalf("the standby has compared no proof")
 		}
-		b.Fatalf("the standby was not updated")
-		return after
+		r.writeFor(b, 5*time.Second)
+		d, began, status = r.updateOnce(b)
 	}
-	settings := "snapshot: {schedule: never}, standby: {dir: " + r.disk + "/standby}"
-	d := r.startDaemon(b, "spare", settings)
-	awaitUpdate(time.Time{})
-	d.Stop() // it would rest for minutes after the download
-	began := time.Now()
-	d = r.startDaemon(b, "spare", settings)
-	began = awaitUpdate(began)
-	used, at := cpuOf(b, d.PID()), began
-	for at.Sub(began) < 30*time.Second {
-		at = awaitUpdate(at)
-	}
-	b.limit("stewardd with a standby, 20 writes a second and a proof every 20 s: share of one core", 3, "%",
-		[]float64{100 * (cpuOf(b, d.PID()) - used) / at.Sub(began).Seconds()})
-	d.Stop()
+	var cycle, cpu float64
+	var watcher sync.WaitGroup
+	watcher.Go(func() { // the next update appends before it compares
+		for time.Since(began) < standbyWait && r.status().Revision == status.Revision {
+			time.Sleep(50 * time.Millisecond)
+		}
+		cycle, cpu = time.Since(began).Seconds(), cpuOf(b, d.PID())
+	})
+	r.writeFor(b, 10*time.Second) // segments that a restore must download
 	master.Stop()
 	r.compareRestores(b)
+	watcher.Wait()
+	d.Stop()
+	b.limit(fmt.Sprintf("stewardd with a standby of %d MB, from one comparison with a proof to the next: "+
+		"share of one core", b.mb), 3, "%", []float64{100 * cpu / cycle})
+	b.limit("the time between these comparisons", 600, "s", []float64{cycle})
+}
+
+// standbyWait bounds each wait for the standby's daemon.
+const standbyWait = 12 * time.Minute
+
+// status returns that of the standby; the zero one if there is none yet.
+func (r *standbyRig) status() standby.Status {
+	s, _ := standby.ReadStatus(filepath.Join(r.disk, "standby", r.cluster))
+	return s
+}
+
+// writeFor makes about 20 writes a second.
+func (r *standbyRig) writeFor(b *bench, d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		// The standby's download shares etcd's disk here, and can make a write time out.
+		if _, err := r.cli.Put(b.Context(), "standby", "1"); err != nil {
+			fmt.Fprintln(os.Stderr, "bench: put:", err)
+		}
+	}
+}
+
+// updateOnce starts the standby's daemon, and writes until its first update has ended.
+func (r *standbyRig) updateOnce(b *bench) (d *lab.Process, began time.Time, s standby.Status) {
+	began, before := time.Now(), r.status().Updated
+	d = r.startDaemon(b, "spare", "snapshot: {schedule: never}, standby: {dir: "+r.disk+"/standby}")
+	for time.Since(began) < standbyWait {
+		r.writeFor(b, 50*time.Millisecond)
+		if s = r.status(); before.IsZero() { // a new standby has the time at which it was begun
+			before = s.Updated
+		} else if s.Updated.After(before) {
+			fmt.Fprintf(os.Stderr, "bench: standby updated in %.1f s, with %.2f s of CPU\n",
+				time.Since(began).Seconds(), cpuOf(b, d.PID()))
+			return d, began, s
+		}
+	}
+	b.Fatalf("the standby was not updated")
+	return d, began, s
 }
 
 func (r *standbyRig) compareRestores(b *bench) {
 	restore := func(dir string, more ...string) float64 {
 		target := filepath.Join(dir, "restored")
-		s, _ := b.took(r.steward(append([]string{
+		cmd := r.steward(append([]string{
 			"restore", "data-dir", "--config", filepath.Join(r.dir, "spare.yaml"), "--data-dir", target,
 			"--name", "default", "--single", "--initial-advertise-peer-urls", "http://localhost:2380",
 			"--yes",
-		}, more...)...))
+		}, more...)...)
+		s, _ := b.took(cmd)
+		usage := cmd.ProcessState.SysUsage().(*syscall.Rusage)
+		fmt.Fprintf(os.Stderr, "bench: restore %v in %.2f s: %d MB from the disk, %d MB resident\n", more,
+			s, usage.Inblock*512/1e6, usage.Maxrss/1e3)
 		if err := os.RemoveAll(target); err != nil {
 			b.Fatalf("clean up: %v", err)
 		}
