@@ -2,9 +2,9 @@ package dbfile
 
 import (
 	"context"
-	"errors"
 	"hash/maphash"
 	"math/bits"
+	"slices"
 
 	"etcd-steward/backup/revision"
 )
@@ -32,17 +32,13 @@ const (
 )
 
 // superseded reads the records backwards from the revision at. If the keys do not fit into the table of one
-// pass, two passes read half of them each.
+// pass, it continues with half of them, and leaves the others to another pass.
 func (f *File) superseded(ctx context.Context, key bucket, at revision.Revision) (superseded, error) {
 	slots := max(minSlots, 1<<bits.Len64(uint64(len(f.data))/minRecord))
 	p := pass{seed: f.tree.keySeed(), slots: make([]uint64, min(slots, f.maxSlots))}
-	for todo := []share{{}}; len(todo) > 0; {
-		p.share, todo = todo[0], todo[1:]
-		err := p.read(ctx, f, key, at)
-		if errors.Is(err, errFull) {
-			bit := p.mask + 1
-			todo = append(todo, share{p.mask | bit, p.want}, share{p.mask | bit, p.want | bit})
-		} else if err != nil {
+	for p.todo = []share{{}}; len(p.todo) > 0; {
+		p.share, p.todo = p.todo[0], p.todo[1:]
+		if err := p.read(ctx, f, key, at); err != nil {
 			return superseded{}, err
 		}
 	}
@@ -57,15 +53,14 @@ type pass struct {
 	// slots are the hashes of the keys that were met, by open addressing; 0: empty. Two keys with the same
 	// hash would give a wrong result: with 2^63 hashes, once in 100,000 files of ten million keys.
 	slots []uint64
+	todo  []share // of later passes
 }
-
-// errFull ends a pass that has more keys than slots.
-var errFull = errors.New("too many keys for one pass")
 
 func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revision) error {
 	clear(p.slots)
 	met, records := 0, 0
-	var kept, keys int64
+	// The counts are by the longest mask under which a key is in the share, since the share can shrink.
+	var counts [65]struct{ kept, keys int64 }
 	err := f.tree.walkRecords(ctx, key, true, func(r *stored) error {
 		if r.Revision > at {
 			return nil
@@ -86,24 +81,42 @@ func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revisi
 			p.bits[n/64] |= 1 << (n % 64)
 			return nil
 		}
-		if met++; met > len(p.slots)/4*3 {
-			return errFull
-		}
 		*slot = hash | 1<<63
-		if !r.Tombstone {
-			kept++
+		if c := &counts[bits.TrailingZeros64(hash^p.want)]; !r.Tombstone {
+			c.kept++
 			if named {
-				keys++
+				c.keys++
 			}
+		}
+		for met++; met > len(p.slots)/4*3; {
+			met = p.halveShare()
 		}
 		return nil
 	})
-	if err == nil {
-		p.records = records
-		p.kept += kept
-		p.keys += keys
+	p.records = records
+	for _, c := range counts[bits.Len64(p.mask):] {
+		p.kept += c.kept
+		p.keys += c.keys
 	}
 	return err
+}
+
+// halveShare leaves half of the share to a later pass, and returns how many keys remain in the table.
+func (p *pass) halveShare() (remain int) {
+	bit := p.mask + 1
+	p.mask |= bit
+	p.todo = append(p.todo, share{p.mask, p.want | bit})
+	// No search crosses an empty slot. From there on, each hash moves to a slot that was already visited.
+	empty := slices.Index(p.slots, 0)
+	for i := range p.slots {
+		slot := &p.slots[(empty+i)&(len(p.slots)-1)]
+		hash := *slot
+		if *slot = 0; hash != 0 && hash&bit == 0 {
+			*p.findSlot(hash) = hash
+			remain++
+		}
+	}
+	return remain
 }
 
 // findSlot returns the slot where a hash is, or belongs. The low bits of a hash choose its share.
