@@ -5,12 +5,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/standby"
 	"etcd-steward/integration/lab"
 )
@@ -35,8 +35,7 @@ func (b *bench) measureStandby(filled *rig) {
 	b.took(r.backUp())
 	master := r.startDaemon(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, changes: {flush: 1s, proof: 20s}, `+
 		`endpoints: [`+r.etcd.Endpoint(0)+`]`)
-	d, _, first := r.updateOnce(b)
-	var began time.Time
+	d, began, first := r.updateOnce(b)
 	status := first
 	for limit := time.Now().Add(standbyWait); status.ProvenRevision == first.ProvenRevision; {
 		if d.Stop(); time.Now().After(limit) { // it would rest for minutes after the download
@@ -45,19 +44,13 @@ func (b *bench) measureStandby(filled *rig) {
 		r.writeFor(b, 5*time.Second)
 		d, began, status = r.updateOnce(b)
 	}
-	var cycle, cpu float64
-	var watcher sync.WaitGroup
-	watcher.Go(func() { // the next update appends before it compares
-		for time.Since(began) < standbyWait && r.status().Revision == status.Revision {
-			time.Sleep(50 * time.Millisecond)
-		}
-		cycle, cpu = time.Since(began).Seconds(), cpuOf(b, d.PID())
-	})
+	ended := r.nextAppend(b, d, status.Revision)
 	r.writeFor(b, 10*time.Second) // segments that a restore must download
 	master.Stop()
 	r.compareRestores(b)
-	watcher.Wait()
+	end := <-ended
 	d.Stop()
+	cycle, cpu := end.at.Sub(began.at).Seconds(), end.cpu-began.cpu
 	b.limit(fmt.Sprintf("stewardd with a standby of %d MB, from one comparison with a proof to the next: "+
 		"share of one core", b.mb), 3, "%", []float64{100 * cpu / cycle})
 	b.limit("the time between these comparisons", 600, "s", []float64{cycle})
@@ -82,22 +75,43 @@ func (r *standbyRig) writeFor(b *bench, d time.Duration) {
 	}
 }
 
+// A cpuReading is the CPU time of a process, in seconds.
+type cpuReading struct {
+	at  time.Time
+	cpu float64
+}
+
+// nextAppend reads the daemon's CPU time when the standby leaves a revision. Each update appends before it
+// compares, so two readings enclose one comparison and the rest that pays for it.
+func (r *standbyRig) nextAppend(b *bench, d *lab.Process, from object.Revision) <-chan cpuReading {
+	reading := make(chan cpuReading, 1)
+	go func() {
+		for limit := time.Now().Add(standbyWait); time.Now().Before(limit) && r.status().Revision == from; {
+			time.Sleep(20 * time.Millisecond)
+		}
+		reading <- cpuReading{time.Now(), cpuOf(b, d.PID())}
+	}()
+	return reading
+}
+
 // updateOnce starts the standby's daemon, and writes until its first update has ended.
-func (r *standbyRig) updateOnce(b *bench) (d *lab.Process, began time.Time, s standby.Status) {
-	began, before := time.Now(), r.status().Updated
+func (r *standbyRig) updateOnce(b *bench) (d *lab.Process, appended cpuReading, s standby.Status) {
+	s = r.status()
+	began, before := time.Now(), s.Updated
 	d = r.startDaemon(b, "spare", "snapshot: {schedule: never}, standby: {dir: "+r.disk+"/standby}")
+	reading, from := r.nextAppend(b, d, s.Revision), s.Revision
 	for time.Since(began) < standbyWait {
 		r.writeFor(b, 50*time.Millisecond)
 		if s = r.status(); before.IsZero() { // a new standby has the time at which it was begun
 			before = s.Updated
-		} else if s.Updated.After(before) {
+		} else if s.Updated.After(before) && s.Revision != from {
 			fmt.Fprintf(os.Stderr, "bench: standby updated in %.1f s, with %.2f s of CPU\n",
 				time.Since(began).Seconds(), cpuOf(b, d.PID()))
-			return d, began, s
+			return d, <-reading, s
 		}
 	}
 	b.Fatalf("the standby was not updated")
-	return d, began, s
+	return d, appended, s
 }
 
 func (r *standbyRig) compareRestores(b *bench) {
