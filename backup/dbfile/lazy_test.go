@@ -1,8 +1,13 @@
 package dbfile
 
 import (
+	"encoding/binary"
 	"errors"
+	"math"
+	"slices"
 	"testing"
+
+	bolt "go.etcd.io/bbolt"
 
 	"etcd-steward/backup/revision"
 )
@@ -47,5 +52,31 @@ func TestLazyEdit(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 		e.Abort()
+	}
+}
+
+// TestForgedMeta: bbolt chose another meta page than the one that was checked or written. So it trusted an
+// unchecked tree and list of free pages, and an update was lost without an error.
+func TestForgedMeta(t *testing.T) {
+	good := sample(t)
+	tr, err := openTree(good)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, forge := range map[string]func(second *meta){
+		"the number wraps in skipScan":   func(m *meta) { m.Txid = math.MaxUint64 },
+		"the number wraps in the commit": func(m *meta) { m.Txid = math.MaxUint64 - 1 },
+		"another page size":              func(m *meta) { m.Txid, m.PageSize = m.Txid|1+100, 2*m.PageSize },
+	} {
+		data, m := slices.Clone(good), tr.meta
+		forge(&m)
+		b := data[tr.PageSize+pageHeaderSize:]
+		binary.Encode(b, order, m)
+		order.PutUint64(b[metaSize-8:], metaSum(b))
+		path := write(t, t.TempDir(), data)
+		err := Update(path, func(tx *bolt.Tx) error { return tx.DeleteBucket(keyBucket) })
+		if !errors.Is(err, ErrDamaged) {
+			t.Errorf("%s: %v, want ErrDamaged; reading the deleted records: %v", name, err, use(t, path))
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
+	"math"
 
 	"etcd-steward/backup/dbfile/outline"
 )
@@ -79,12 +80,17 @@ func openTree(data []byte) (tree, error) {
 
 // newestMeta finds the newest valid meta page in the head of a file, and compares it with the file's length.
 func newestMeta(head []byte, length int64) (meta, error) {
-	first, found := readMeta(head)
-	m := first
+	m, found := readMeta(head)
 	// The second one lies at the page size, which only a valid meta page tells: bbolt tries all sizes, too.
 	for size := minPageSize; size <= maxPageSize && size < len(head); size *= 2 {
-		if second, ok := readMeta(head[size:]); ok && int(second.PageSize) == size &&
-			(!found || second.Txid > m.Txid && second.PageSize == first.PageSize) {
+		second, ok := readMeta(head[size:])
+		if !ok || found && int(m.PageSize) != size {
+			continue
+		}
+		if int(second.PageSize) != size { // bbolt would use it nevertheless
+			return m, fmt.Errorf("%w: the second meta page has another page size", ErrDamaged)
+		}
+		if !found || second.Txid > m.Txid {
 			m, found = second, true
 		}
 	}
@@ -93,6 +99,8 @@ func newestMeta(head []byte, length int64) (meta, error) {
 		return m, fmt.Errorf("%w: no valid meta page", ErrDamaged)
 	case size < minPageSize || size > maxPageSize || size&(size-1) != 0:
 		return m, fmt.Errorf("%w: pages of %d bytes", ErrDamaged, size)
+	case m.Txid > math.MaxInt64: // if it wrapped around, the older meta page would count
+		return m, fmt.Errorf("%w: transaction number %d", ErrDamaged, m.Txid)
 	case m.Pages < 3 || m.Pages > uint64(length)/size:
 		return m, fmt.Errorf("%w: it should have %d pages of %d bytes, but has %d bytes", ErrDamaged, m.Pages,
 			size, length)
