@@ -88,6 +88,9 @@ func TestUnitAgrees(t *testing.T) {
 			t.Errorf("the unit lacks %q", want)
 		}
 	}
+	if strings.Contains(unit, "\nProcSubset=pid") {
+		t.Error("the unit hides the boot ID, so no check of the standby counts")
+	}
 	example := readFile(t, filepath.Join(lab.Root(), "systemd", "steward.yaml.example"))
 	for line := range strings.SplitSeq(unit, "\n") {
 		name, _, ok := strings.Cut(strings.TrimPrefix(line, "LoadCredential="), ":")
