@@ -116,6 +116,7 @@ func (u *update) checkIfDue(ctx context.Context, m *manifest.Manifest) error {
 	})
 	switch {
 	case errors.Is(err, dbfile.ErrDamaged):
+		h.Checked = nil // the file stays if it was fetched in this update
 		return fmt.Errorf("%w: %w", errLost, err)
 	case err != nil:
 		return err

@@ -34,7 +34,7 @@ const (
 	// standbyCycle is the time between two updates for each unit of CPU time: 2.5 % of one core.
 	standbyCycle = 40
 	// standbyRestMax bounds the time between two updates, since the CPU time of other jobs is counted too.
-	// It is short enough that the last check of the file still counts for a restore.
+	// If the update has checked the file, that check still counts for a restore at the end of the rest.
 	standbyRestMax = 9 * time.Minute
 )
 
