@@ -17,10 +17,11 @@ type content struct {
 	large  []byte            // a record that is longer than r's buffer
 }
 
+// readSize is the buffer for a stream of unknown length.
 const readSize = 256 << 10
 
-func newContent(r io.Reader, sum hash.Hash) content {
-	return content{r: bufio.NewReaderSize(r, readSize), sum: sum}
+func newContent(r io.Reader, sum hash.Hash, buffer int) content {
+	return content{r: bufio.NewReaderSize(r, buffer), sum: sum}
 }
 
 var errTruncated = damaged("it is truncated")
@@ -36,7 +37,7 @@ func explainEnd(err error) error {
 // takeBytes returns the next n bytes, valid until the next call.
 func (c *content) takeBytes(n int) ([]byte, error) {
 	b, err := c.large[:0], error(nil)
-	if n <= readSize {
+	if n <= c.r.Size() {
 		b, err = c.r.Peek(n)
 		_, _ = c.r.Discard(len(b))
 	}

@@ -24,8 +24,10 @@ type Decoder struct {
 
 // NewDecoder reads the magic line and the header from r, a segment's content (see NewUnsealReader). Every
 // error that is not r's own is ErrDamaged or ErrNewerFormat.
-func NewDecoder(r io.Reader) (*Decoder, error) {
-	d := &Decoder{in: newContent(r, sha256.New())}
+func NewDecoder(r io.Reader) (*Decoder, error) { return newDecoder(r, readSize) }
+
+func newDecoder(r io.Reader, buffer int) (*Decoder, error) {
+	d := &Decoder{in: newContent(r, sha256.New(), buffer)}
 	if err := d.readHeader(); err != nil {
 		return nil, fmt.Errorf("read segment: %w", err)
 	}
@@ -125,7 +127,7 @@ func damaged(format string, args ...any) error {
 // one. The iteration ends after an error.
 func Records(r io.Reader) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		c, rec := newContent(r, nil), Record{}
+		c, rec := newContent(r, nil, readSize), Record{}
 		for {
 			if _, err := c.r.Peek(1); err == io.EOF { //nolint:errorlint // io.Reader's contract is this value
 				return

@@ -37,11 +37,13 @@ func OpenSegment(ctx context.Context, r *repo.Repo, s object.Segment, identities
 
 // NewSegment decodes a segment from its stored bytes. Close closes body.
 func NewSegment(body io.ReadCloser, s object.Segment, identities []age.Identity) (*Segment, error) {
-	unseal, err := NewUnsealReader(body, s.Encrypted, identities)
+	// Most segments are small, and full buffers would cost more than decoding them.
+	buffer := 8 * int(min(max(s.Size, 512), readSize/8))
+	unseal, err := newUnsealReader(body, s.Encrypted, identities, min(buffer, streamBuffer))
 	if err != nil {
 		return nil, err
 	}
-	dec, err := NewDecoder(unseal)
+	dec, err := newDecoder(unseal, buffer)
 	if err == nil {
 		if h := dec.header; h.Timeline != s.Timeline || h.First != s.First || h.Last != s.Last {
 			err = damaged("it is named revisions %d to %d of %s, its header says %d to %d of %s", s.First,

@@ -22,6 +22,11 @@ type UnsealReader struct {
 // NewUnsealReader reads a sealed segment from r. It takes a few frames' memory, whatever r holds. Close it
 // after use.
 func NewUnsealReader(r io.Reader, encrypted bool, identities []age.Identity) (*UnsealReader, error) {
+	return newUnsealReader(r, encrypted, identities, streamBuffer)
+}
+
+func newUnsealReader(r io.Reader, encrypted bool, identities []age.Identity, buffer int,
+) (*UnsealReader, error) {
 	src := &source{r: r}
 	var plain io.Reader = src
 	if encrypted {
@@ -31,7 +36,7 @@ func NewUnsealReader(r io.Reader, encrypted bool, identities []age.Identity) (*U
 		}
 		plain = dec
 	}
-	t := &trailed{r: plain, sum: sha256.New(), src: src}
+	t := &trailed{r: plain, sum: sha256.New(), src: src, buf: make([]byte, buffer)}
 	dec, err := zstd.NewReader(t, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxWindow(frameSize), zstd.WithDecoderMaxMemory(2*frameSize))
 	if err != nil {
@@ -89,15 +94,15 @@ type trailed struct {
 	r    io.Reader
 	src  *source
 	sum  hash.Hash
-	buf  [streamBuffer]byte
-	from int // buf[from:to] was read; all of it but the last trailerLen bytes may be returned
+	buf  []byte // longer than the trailer
+	from int    // buf[from:to] was read; all of it but the last trailerLen bytes may be returned
 	to   int
 	done bool
 }
 
 func (t *trailed) Read(p []byte) (int, error) {
 	for empty := 0; t.to-t.from <= trailerLen; empty++ {
-		t.to = copy(t.buf[:], t.buf[t.from:t.to])
+		t.to = copy(t.buf, t.buf[t.from:t.to])
 		t.from = 0
 		n, err := t.r.Read(t.buf[t.to:])
 		t.to += n

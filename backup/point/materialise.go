@@ -111,12 +111,13 @@ func (l *Located) Forward(ctx context.Context, o MaterialiseOptions) (*rebuild.R
 	total := max(segmentBytes(l.Segments), 1)
 	o.Progress.Report("rebuild", 0, total)
 	run := func(with []object.Segment) (rebuild.Result, error) {
+		applied := appliedBytes{rest: with}
 		return rebuild.To(ctx, rebuild.Options{
 			Path: o.Path, Target: l.Revision,
 			Segments: rebuild.FromRepo(l.repo, slices.Concat(with, l.Behind), l.identities),
 			NoProof:  o.NoProof && len(l.disputes) == 0,
 			Progress: func(_ int64, at object.Revision) {
-				o.Progress.Report("rebuild", min(l.appliedBytes(at), total-1), total)
+				o.Progress.Report("rebuild", min(applied.at(at), total-1), total)
 			},
 		})
 	}
@@ -149,15 +150,21 @@ func (l *Located) Growth() (least, likely int64) {
 	return n, growthFactor * n
 }
 
-// appliedBytes estimates how much of the segments has been applied at a revision.
-func (l *Located) appliedBytes(at object.Revision) (n int64) {
-	for _, s := range l.Segments {
-		switch {
-		case at >= s.Last:
-			n += s.Size
-		case at >= s.First:
-			n += s.Size * int64(at-s.First+1) / int64(s.Last-s.First+1)
-		}
+// appliedBytes estimates how much of some segments has been applied. They are in order.
+type appliedBytes struct {
+	rest []object.Segment
+	done int64 // the size of those before rest
+}
+
+// at returns the estimate at a revision, which must not decrease from call to call. It is called for every
+// segment, so it must not look at all of them.
+func (a *appliedBytes) at(rev object.Revision) int64 {
+	for len(a.rest) > 0 && a.rest[0].Last <= rev {
+		a.done, a.rest = a.done+a.rest[0].Size, a.rest[1:]
 	}
-	return n
+	if len(a.rest) == 0 || rev < a.rest[0].First {
+		return a.done
+	}
+	s := a.rest[0]
+	return a.done + s.Size*int64(rev-s.First+1)/int64(s.Last-s.First+1)
 }

@@ -132,17 +132,17 @@ type refusedSegment struct {
 
 // siftSegments removes the untrusted segments from the search.
 func (l *locator) siftSegments() {
-	kept := make([]object.Segment, 0, len(l.catalog.Segments))
 	verdicts := judgeSegments(l.repo, l.catalog.Segments)
+	if !slices.ContainsFunc(verdicts, func(v trust.Verdict) bool { return !l.repo.Trust().Uses(v) }) {
+		return
+	}
+	kept := make([]object.Segment, 0, len(l.catalog.Segments))
 	for i, s := range l.catalog.Segments {
 		if l.repo.Trust().Uses(verdicts[i]) {
 			kept = append(kept, s)
 		} else {
 			l.refused = append(l.refused, refusedSegment{s, verdicts[i]})
 		}
-	}
-	if len(l.refused) == 0 {
-		return
 	}
 	c := *l.catalog
 	c.Segments = kept

@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/revision"
@@ -55,11 +54,12 @@ func (c *chunk) add(rec *changes.Record) {
 	c.records = append(c.records, r)
 }
 
-// pipeline decodes segments ahead of their reader, a few at a time.
+// pipeline decodes segments ahead of their reader, a few at a time. It keeps nothing for the others.
 type pipeline struct {
-	wg    sync.WaitGroup
-	stop  context.CancelFunc
-	outs  []chan *chunk // one per segment, each closed after a chunk with an error
+	wg   sync.WaitGroup
+	stop context.CancelFunc
+	// outs has a channel for each segment, in order, which is closed after a chunk with an error.
+	outs  chan chan *chunk
 	ahead chan struct{} // one item per segment that was taken and not read to its end
 	free  sync.Pool     // of *chunk
 }
@@ -67,64 +67,71 @@ type pipeline struct {
 // startPipeline begins to decode. The pipeline ends with its segments, with ctx, or with close.
 func startPipeline(ctx context.Context, segs []Segment) *pipeline {
 	ctx, stop := context.WithCancel(ctx)
-	p := &pipeline{stop: stop, ahead: make(chan struct{}, segmentsAhead)}
-	p.free.New = func() any { return &chunk{data: make([]byte, 0, chunkBytes)} }
-	for range segs {
-		p.outs = append(p.outs, make(chan *chunk, chunksAhead))
+	p := &pipeline{
+		stop: stop, outs: make(chan chan *chunk, segmentsAhead), ahead: make(chan struct{}, segmentsAhead),
 	}
-	segs = p.fetchSmall(ctx, segs)
+	p.free.New = func() any { return &chunk{data: make([]byte, 0, chunkBytes)} }
+	queue := make(chan Segment, fetchAhead)
+	p.wg.Go(func() { p.fetchSmall(ctx, segs, queue) })
 	// Segments are taken in order, so the one that the reader needs is always among those being decoded.
-	var taken atomic.Int64
-	for range min(decodeAhead, len(segs)) {
+	work := make(chan func())
+	p.wg.Go(func() {
+		defer close(p.outs)
+		defer close(work)
+		for s := range queue {
+			if !send(ctx, p.ahead, struct{}{}) {
+				return
+			}
+			out := make(chan *chunk, chunksAhead)
+			p.outs <- out
+			work <- func() { p.decode(ctx, s, out) }
+		}
+	})
+	for range decodeAhead {
 		p.wg.Go(func() {
-			for {
-				select {
-				case p.ahead <- struct{}{}:
-				case <-ctx.Done(): // the rest is only closed
-				}
-				i := int(taken.Add(1)) - 1
-				if i >= len(segs) {
-					return
-				}
-				p.decode(ctx, segs[i], p.outs[i])
+			for decode := range work {
+				decode()
 			}
 		})
 	}
 	return p
 }
 
-// fetchSmall starts to fetch the small segments, and returns segments of which each can be opened once.
-func (p *pipeline) fetchSmall(ctx context.Context, segs []Segment) []Segment {
-	segs = slices.Clone(segs)
-	places := make(chan struct{}, fetchAhead)
-	var fetches []func()
-	for i, s := range segs {
-		if s.fetch == nil || s.Size > fetchMax {
-			continue
-		}
-		fetched := make(chan openFunc, 1)
-		fetches = append(fetches, func() { fetched <- s.fetch(ctx) })
-		segs[i].Open = func(ctx context.Context) (*changes.Segment, error) {
-			select {
-			case open := <-fetched:
-				<-places
-				return open(ctx)
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
-		}
+// send reports whether it sent the value before ctx ended.
+func send[T any](ctx context.Context, to chan<- T, v T) bool {
+	select {
+	case to <- v:
+		return true
+	case <-ctx.Done():
+		return false
 	}
-	p.wg.Go(func() {
-		for _, fetch := range fetches {
-			select {
-			case places <- struct{}{}:
-				p.wg.Go(fetch)
-			case <-ctx.Done():
+}
+
+// fetchSmall queues the segments, and starts to fetch the small ones. Each can then be opened once.
+func (p *pipeline) fetchSmall(ctx context.Context, segs []Segment, queue chan<- Segment) {
+	defer close(queue)
+	places := make(chan struct{}, fetchAhead)
+	for _, s := range segs {
+		if s.origin != nil && s.Size <= fetchMax {
+			if !send(ctx, places, struct{}{}) {
 				return
 			}
+			fetched, from, name := make(chan openFunc, 1), s.origin, s.Segment
+			p.wg.Go(func() { fetched <- from.fetch(ctx, name) })
+			s.Open = func(ctx context.Context) (*changes.Segment, error) {
+				select {
+				case open := <-fetched:
+					<-places
+					return open(ctx)
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			}
 		}
-	})
-	return segs
+		if !send(ctx, queue, s) {
+			return
+		}
+	}
 }
 
 // close ends the pipeline and waits for its goroutines.
@@ -170,9 +177,7 @@ func (c *chunk) send(ctx context.Context, out chan<- *chunk) error {
 		used = make(chan struct{})
 		c.used = used
 	}
-	select {
-	case out <- c:
-	case <-ctx.Done():
+	if !send(ctx, out, c) {
 		return errStopped
 	}
 	if used == nil {
@@ -208,9 +213,13 @@ func readSegments(ctx context.Context, segs []Segment, visit func(*changes.Recor
 ) error {
 	p := startPipeline(ctx, segs)
 	defer p.close()
-	for i, s := range segs {
+	for _, s := range segs {
+		out, ok := <-p.outs
+		if !ok {
+			return ctx.Err()
+		}
 		at := s.First
-		err := p.readSegment(p.outs[i], &at, visit)
+		err := p.readSegment(out, &at, visit)
 		if err == nil {
 			<-p.ahead
 			err = ended(s)

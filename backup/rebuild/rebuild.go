@@ -7,8 +7,8 @@
 // segments (backup/changes/cover does). Authentication, alarms and members stay those of the snapshot. It
 // makes no data directory (restore does). After an error, discard the file.
 //
-// Memory does not grow with the file, the log, a segment or a transaction: it stays below 100 MB, or some
-// fifteen times the largest event (etcd's own limit for one is 1.5 MiB).
+// Beside the list of segments, memory does not grow with the file, the log, a segment or a transaction: it
+// stays below 100 MB, or some fifteen times the largest event (etcd's own limit for one is 1.5 MiB).
 package rebuild
 
 import (

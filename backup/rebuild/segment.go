@@ -23,35 +23,40 @@ type openFunc = func(ctx context.Context) (*changes.Segment, error)
 type Segment struct {
 	object.Segment
 	Open openFunc
-	// fetch reads the whole object, and returns how to open what was read. It is optional.
-	fetch func(ctx context.Context) openFunc
+	// origin can fetch the object ahead of time. It is optional.
+	origin *origin
+}
+
+// origin is a repository with the identities that decrypt its segments.
+type origin struct {
+	repo       *repo.Repo
+	identities []age.Identity
 }
 
 // FromRepo makes the segments of a repository readable. Without an identity, only unencrypted ones are.
 func FromRepo(r *repo.Repo, segs []object.Segment, identities []age.Identity) []Segment {
-	var out []Segment
-	for _, s := range segs {
-		out = append(out, Segment{
-			s,
-			func(ctx context.Context) (*changes.Segment, error) {
-				return changes.OpenSegment(ctx, r, s, identities)
-			},
-			func(ctx context.Context) openFunc {
-				data, err := readObject(ctx, r, s)
-				return func(context.Context) (*changes.Segment, error) {
-					if err != nil {
-						return nil, err
-					}
-					seg, err := changes.NewSegment(io.NopCloser(bytes.NewReader(data)), s, identities)
-					if err != nil {
-						return nil, fmt.Errorf("open segment %s: %w", s.Key, err)
-					}
-					return seg, nil
-				}
-			},
-		})
+	from, out := &origin{r, identities}, make([]Segment, len(segs))
+	for i, s := range segs {
+		out[i] = Segment{s, func(ctx context.Context) (*changes.Segment, error) {
+			return changes.OpenSegment(ctx, r, s, identities)
+		}, from}
 	}
 	return out
+}
+
+// fetch reads the whole object, and returns how to open what was read.
+func (o *origin) fetch(ctx context.Context, s object.Segment) openFunc {
+	data, err := readObject(ctx, o.repo, s)
+	return func(context.Context) (*changes.Segment, error) {
+		if err != nil {
+			return nil, err
+		}
+		seg, err := changes.NewSegment(io.NopCloser(bytes.NewReader(data)), s, o.identities)
+		if err != nil {
+			return nil, fmt.Errorf("open segment %s: %w", s.Key, err)
+		}
+		return seg, nil
+	}
 }
 
 func readObject(ctx context.Context, r *repo.Repo, s object.Segment) (data []byte, err error) {
@@ -73,7 +78,9 @@ func readObject(ctx context.Context, r *repo.Repo, s object.Segment) (data []byt
 // revisions between the snapshot at base and the target are missing: nothing is fetched for a rebuild that
 // cannot succeed.
 func needed(segs []Segment, base, target revision.Revision) ([]Segment, error) {
-	segs = slices.DeleteFunc(slices.Clone(segs), func(s Segment) bool { return s.First > target })
+	if later := func(s Segment) bool { return s.First > target }; slices.ContainsFunc(segs, later) {
+		segs = slices.DeleteFunc(slices.Clone(segs), later)
+	}
 	if !slices.IsSortedFunc(segs, func(a, b Segment) int { return int(a.First - b.First) }) {
 		return nil, errors.New("segments are not in order of their first revision")
 	}

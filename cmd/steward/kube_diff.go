@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/diff"
@@ -63,7 +64,7 @@ func fieldOptions(c *call) diff.Options {
 }
 
 func kubeDiff(ctx context.Context, s *session) (err error) {
-	boundMemoryTo(2 * streamMemory)
+	heaplimit.Set(2 * streamMemory)
 	d := &objectSides{}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if _, _, err := parseSelection(s.call, s.Args().Get(2)); err != nil {

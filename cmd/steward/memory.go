@@ -1,11 +1,8 @@
 package main
 
 import (
-	"math"
-	"os"
-	"runtime/debug"
-
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/heaplimit"
 	"etcd-steward/restore"
 )
 
@@ -14,17 +11,11 @@ import (
 const streamMemory = 110 << 20
 
 // boundMemory limits the heap, which could otherwise double before garbage is collected.
-func boundMemory() { boundMemoryTo(streamMemory) }
-
-func boundMemoryTo(limit int64) {
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit)
-	}
-}
+func boundMemory() { heaplimit.Set(streamMemory) }
 
 // deepBoot returns the scratch etcd of `verify --deep`, which backup cannot import. It runs in this process,
 // so the limit is lifted.
 func deepBoot() verify.Boot {
-	debug.SetMemoryLimit(math.MaxInt64)
+	heaplimit.Lift()
 	return restore.Boot
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore"
@@ -133,7 +134,7 @@ func (f finishedRestore) awaitReconciled(ctx context.Context) error {
 	if f.IsSet("wait") { // `plan run` lacks the flag, and its default
 		r.wait = f.Duration("wait")
 	}
-	boundMemoryTo(math.MaxInt64) // the limit was for streams
+	heaplimit.Set(math.MaxInt64) // the limit was for streams
 	// Standard output already has the result of the command, which is the plan's status.
 	result := f.stdout
 	defer func() { f.stdout = result }()

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/daemon"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/version"
 )
 
@@ -34,9 +35,7 @@ func execute(args []string, stdout, stderr io.Writer) fail.Code {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(memoryLimit)
-	}
+	heaplimit.Set(memoryLimit)
 	err := app(stdout, stderr).RunContext(context.Background(), args)
 	if err == nil {
 		return fail.OK

@@ -64,7 +64,7 @@ func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*m
 	if c.changes != nil {
 		c.removeMetDemands(ctx, catalog)
 		c.readMark(ctx, c.repo.Repo)
-		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
+		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, afterBackups(catalog)))
 	}
 	h := holding{
 		backups: len(backups), unfinished: len(catalog.Unfinished()), objects: catalog.Objects,
