@@ -142,7 +142,7 @@ count: ## the size of the product: packages, files, lines, and lines that are ne
 demo: setup tools build ## a cluster is backed up to S3, lost, and brought back, in two minutes
 	go run ./integration/demo
 bench: setup tools build ## the figures, as ratios of two things run in turn, into docs/BENCHMARKS.md
-	go run ./integration/bench -o docs/BENCHMARKS.md
+	go run ./integration/bench -o docs/BENCHMARKS.md -plot docs/scale.svg
 
 bin/steward bin/stewardd:
 	$(MAKE) build

@@ -25,6 +25,8 @@ type eventLog struct {
 	recipient       string
 	// next returns the key and value of the next revision; nil means those of lab.Fill.
 	next func() (key string, value []byte, ok bool)
+	// began, if set, makes each revision a segment, closed as many seconds after it as its number says.
+	began time.Time
 }
 
 // distinctValues is how many different values there are: more than fit into what a compressor looks back at.
@@ -42,30 +44,48 @@ func (l eventLog) put(ctx context.Context, r *repo.Repo, line object.Timeline, f
 		values[i] = fill.Value(i)
 	}
 	per := int64(8<<20/(l.valueSize+80)) + 1
+	if !l.began.IsZero() {
+		per = 1
+	}
+	var buf bytes.Buffer
+	w, err := changes.NewSealWriter(&buf, nil)
+	if err != nil {
+		return err
+	}
 	for ; first <= last; first += per {
-		if err := l.segment(ctx, r, line, first, min(first+per-1, last), to, fill, values); err != nil {
+		buf.Reset()
+		if err := w.Reset(&buf, []age.Recipient{to}); err != nil {
+			return err
+		}
+		seg, err := l.encode(w, line, first, min(first+per-1, last), values)
+		if err == nil {
+			err = r.PutSegment(ctx, seg, store.Source{
+				Reader: bytes.NewReader(buf.Bytes()), Size: int64(buf.Len()),
+				SHA256: sha256.Sum256(buf.Bytes()),
+			})
+		}
+		if err != nil {
 			return fmt.Errorf("segment from revision %d: %w", first, err)
 		}
 	}
 	return nil
 }
 
-func (l eventLog) segment(ctx context.Context, r *repo.Repo, line object.Timeline, first, last int64,
-	to age.Recipient, fill lab.FillOptions, values [][]byte,
-) error {
-	var buf bytes.Buffer
-	w, err := changes.NewSealWriter(&buf, []age.Recipient{to})
-	if err != nil {
-		return err
+// encode writes one segment and closes w.
+func (l eventLog) encode(w *changes.SealWriter, line object.Timeline, first, last int64, values [][]byte,
+) (object.Segment, error) {
+	closed, fill := time.Now(), lab.FillOptions{}
+	if !l.began.IsZero() {
+		closed = l.began.Add(time.Duration(last) * time.Second)
 	}
 	seg := object.Segment{
 		Timeline: line, First: object.Revision(first), Last: object.Revision(last),
-		ID: object.NewSnapshotID(time.Now()), Encrypted: true,
+		ID: object.NewSnapshotID(closed), Encrypted: true,
 	}
 	seg.Key = object.SegmentKey(line, seg.First, seg.Last, seg.ID, true)
 	enc, err := changes.NewEncoder(w, changes.Header{
 		ClusterID: line.Cluster, Timeline: line, First: seg.First, Last: seg.Last, Events: last - first + 1,
-		EtcdVersion: "3.6.0", Host: "bench", Steward: "bench", Created: time.Now().UTC(),
+		EtcdVersion: "3.6.0", Host: "bench", Steward: "bench", Created: closed.UTC(),
 	})
 	for rev := first; rev <= last && err == nil; rev++ {
 		key, value := fill.Key(int(rev)%l.keys), values[int(rev)%len(values)]
@@ -84,11 +104,5 @@ func (l eventLog) segment(ctx context.Context, r *repo.Repo, line object.Timelin
 	if err == nil {
 		err = w.Close()
 	}
-	if err != nil {
-		return err
-	}
-	return r.PutSegment(ctx, seg, store.Source{
-		Reader: bytes.NewReader(buf.Bytes()), Size: int64(buf.Len()),
-		SHA256: sha256.Sum256(buf.Bytes()),
-	})
+	return seg, err
 }

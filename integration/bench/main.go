@@ -24,7 +24,10 @@ func main() {
 	only := flag.String("only", "",
 		"comma-separated parts: snapshot, snapshot-dense, catchup, live, "+
 			"restore, drill, rebuild, record, oversize, list, garbage, health, "+
-			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page, standby (default: all)")
+			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page, standby, "+
+			"scale-size, scale-segments (default: all)")
+	segments := flag.Int("segments", 1_000_000, "how many segments the part scale-segments ends with")
+	plot := flag.String("plot", "", "write the SVG plot of the parts scale-size and scale-segments here")
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	watched := flag.String("bare-watch", "", "watch this etcd from a revision (for this program itself)")
 	flag.Parse()
@@ -37,43 +40,59 @@ func main() {
 	}
 	os.Exit(lab.Run(func(t lab.T) {
 		b := &bench{T: t, mb: *size, rounds: *rounds}
-		for _, part := range []struct {
-			name string
-			run  func()
-		}{
-			{"snapshot", b.snapshots},
-			{"snapshot-dense", b.denseSnapshots},
-			{"restore", b.restores},
-			{"drill", b.drills},
-			{"standby", b.standbys},
-			{"rebuild", b.rebuilds},
-			{"record", b.records},
-			{"catchup", b.catchUps},
-			{"live", b.live},
-			{"oversize", b.oversize},
-			{"list", b.lists},
-			{"garbage", b.garbage},
-			{"fleet", func() { b.fleets(*clusters) }},
-			{"health", b.health},
-			{"replace", b.replaces},
-			{"cluster", b.clusters},
-			{"tls", b.tlsPlans},
-			{"kube-inspect", b.kubeInspect},
-			{"kube-verify", b.kubeVerify},
-			{"page", b.statusPage},
-			{"setup", b.firstBackup},
-		} {
+		for _, part := range b.parts(*clusters, *segments) {
 			if *only == "" || slices.Contains(strings.Split(*only, ","), part.name) {
 				part.run()
 			}
 		}
-		page := b.page()
-		if *out == "" {
-			fmt.Print(page)
-		} else if err := os.WriteFile(*out, []byte(page), 0o644); err != nil {
-			t.Fatalf("write %s: %v", *out, err)
+		if *plot != "" {
+			b.write(*plot, drawPanels(b.panels))
 		}
+		b.write(*out, b.page())
 	}))
+}
+
+// write writes a file; the path "" is standard output.
+func (b *bench) write(path, text string) {
+	if path == "" {
+		fmt.Print(text)
+	} else if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		b.Fatalf("write %s: %v", path, err)
+	}
+}
+
+// part is a group of figures that -only can name.
+type part struct {
+	name string
+	run  func()
+}
+
+func (b *bench) parts(clusters, segments int) []part {
+	return []part{
+		{"snapshot", b.snapshots},
+		{"snapshot-dense", b.denseSnapshots},
+		{"restore", b.restores},
+		{"drill", b.drills},
+		{"standby", b.standbys},
+		{"rebuild", b.rebuilds},
+		{"record", b.records},
+		{"catchup", b.catchUps},
+		{"live", b.live},
+		{"oversize", b.oversize},
+		{"list", b.lists},
+		{"garbage", b.garbage},
+		{"fleet", func() { b.fleets(clusters) }},
+		{"health", b.health},
+		{"replace", b.replaces},
+		{"cluster", b.clusters},
+		{"tls", b.tlsPlans},
+		{"kube-inspect", b.kubeInspect},
+		{"kube-verify", b.kubeVerify},
+		{"page", b.statusPage},
+		{"setup", b.firstBackup},
+		{"scale-segments", func() { b.scaleSegments(segments) }},
+		{"scale-size", b.scaleSize},
+	}
 }
 
 // bench is one run: what it has started, and what it has found.
@@ -82,6 +101,7 @@ type bench struct {
 	mb, rounds int
 	rig        *rig
 	figures    []figure
+	panels     []panel
 }
 
 // figure is one line of the page.

@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/integration/lab"
 )
 
@@ -71,7 +72,17 @@ func (r *rig) backUp() *exec.Cmd {
 
 // recorded makes the change log behind the repository's only snapshot; the last revision is returned.
 func (b *bench) recorded(r *rig, l eventLog, events int64) int64 {
-	rp, _, err := openRepo(b.Context(), r.s3.StoreConfig(), r.cluster, "")
+	rp, snap := b.onlyBackup(r)
+	last := int64(snap.Revision) + events
+	if err := l.put(b.Context(), rp, snap.Timeline, int64(snap.Revision)+1, last); err != nil {
+		b.Fatalf("write the change log: %v", err)
+	}
+	return last
+}
+
+// onlyBackup opens a repository for writing, and returns its only snapshot.
+func (b *bench) onlyBackup(r *rig) (*repo.Repo, repo.Entry) {
+	rp, _, err := openRepo(b.Context(), r.store(), r.cluster, "")
 	if err != nil {
 		b.Fatalf("open the repository: %v", err)
 	}
@@ -84,12 +95,7 @@ func (b *bench) recorded(r *rig, l eventLog, events int64) int64 {
 	if err != nil || len(cat.Backups()) != 1 {
 		b.Fatalf("the repository has not one backup: %v", err)
 	}
-	snap := cat.Backups()[0]
-	last := int64(snap.Revision) + events
-	if err := l.put(b.Context(), rp, snap.Timeline, int64(snap.Revision)+1, last); err != nil {
-		b.Fatalf("write the change log: %v", err)
-	}
-	return last
+	return rp, cat.Backups()[0]
 }
 
 // whole times `steward restore data-dir` from a snapshot of a small cluster and the revisions behind it.
@@ -101,14 +107,9 @@ func (b *bench) whole(r *rig, events int64) {
 	target := filepath.Join(r.dir, "whole")
 	var took, anon []float64
 	for range b.rounds {
-		s, mb := b.took(c.steward("restore", "data-dir", "--to-revision", fmt.Sprint(last), "--identity",
-			r.identity, "--data-dir", target, "--name", "default",
-			"--initial-cluster", "default=http://localhost:2380", "--initial-advertise-peer-urls",
-			"http://localhost:2380", "--yes"))
+		s, mb := b.took(c.restore(target, "--to-revision", fmt.Sprint(last)))
 		took, anon = append(took, s), append(anon, mb)
-		if err := os.RemoveAll(target); err != nil {
-			b.Fatalf("clean up: %v", err)
-		}
+		b.remove(target)
 	}
 	b.add(figure{
 		what: fmt.Sprintf("`restore data-dir --to-revision` over %d revisions of 1 KiB, from S3, decrypted",

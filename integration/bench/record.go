@@ -101,12 +101,7 @@ type recordRig struct {
 }
 
 func (b *bench) startRecording() *recordRig {
-	memory, err := os.MkdirTemp("/dev/shm", "steward-bench-")
-	if err != nil {
-		b.Fatalf("a directory for the store: %v", err)
-	}
-	b.Cleanup(func() { _ = os.RemoveAll(memory) })
-	base := &rig{dir: b.TempDir(), s3: lab.StartS3(b, lab.S3Options{Dir: memory})}
+	base := &rig{dir: b.TempDir(), s3: lab.StartS3(b, lab.S3Options{Dir: b.memoryDir()})}
 	base.etcd = lab.StartEtcd(b, lab.EtcdOptions{
 		Version: "3.6",
 		ExtraArgs: []string{

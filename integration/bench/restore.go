@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 
@@ -26,17 +25,12 @@ func (b *bench) restores() {
 	for range b.rounds {
 		run := func(cmds ...*exec.Cmd) (float64, float64) {
 			s, mb := b.took(cmds...)
-			if err := os.RemoveAll(target); err != nil {
-				b.Fatalf("clean up: %v", err)
-			}
+			b.remove(target)
 			return s, mb
 		}
 		s, _ := run(etcdutl(plain))
 		local = append(local, s)
-		s, mb := run(r.steward("restore", "data-dir", "--identity", r.identity, "--data-dir", target,
-			"--name", "default",
-			"--initial-cluster", "default=http://localhost:2380", "--initial-advertise-peer-urls",
-			"http://localhost:2380", "--yes"))
+		s, mb := run(r.restore(target))
 		ours, anon = append(ours, s), append(anon, mb)
 		fetched := filepath.Join(r.dir, "fetched.db")
 		s, _ = run(r.curl("-o", fetched+".zst", object),

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/integration/lab"
@@ -24,6 +25,7 @@ type rig struct {
 	dir                 string
 	identity, recipient string
 	cluster             string // of the repository; "" is bench
+	directory           string // the store, in place of s3
 }
 
 // valueBytes is the size of one value; with its key and etcd's own fields a record takes about 100 bytes
@@ -42,6 +44,12 @@ func (b *bench) start() *rig {
 
 // startFilled starts a rig whose values compress 5:1, or 2:1 if they are dense.
 func (b *bench) startFilled(dense bool) *rig {
+	r := b.startEmpty()
+	r.fill(b, 0, b.mb, dense)
+	return r
+}
+
+func (b *bench) startEmpty() *rig {
 	r := &rig{dir: b.TempDir()}
 	r.etcd = lab.StartEtcd(b, lab.EtcdOptions{
 		Version: "3.6", UnsafeNoFsync: true,
@@ -49,11 +57,16 @@ func (b *bench) startFilled(dense bool) *rig {
 	})
 	r.s3 = lab.StartS3(b, lab.S3Options{})
 	r.newIdentity(b)
-	fmt.Fprintf(os.Stderr, "bench: loading %d MB into etcd\n", b.mb)
-	lab.Fill(b, r.etcd.Client(b), lab.FillOptions{
-		Keys: b.mb * 1e6 / perKey, ValueSize: valueBytes, Seed: 1, Dense: dense,
-	})
 	return r
+}
+
+// fill lets the database grow from one size to another, in MB.
+func (r *rig) fill(b *bench, from, to int, dense bool) {
+	fmt.Fprintf(os.Stderr, "bench: loading %d MB into etcd\n", to-from)
+	first := from * 1e6 / perKey
+	lab.Fill(b, r.etcd.Client(b), lab.FillOptions{
+		First: first, Keys: to*1e6/perKey - first, ValueSize: valueBytes, Seed: 1, Dense: dense,
+	})
 }
 
 func (r *rig) newIdentity(b *bench) {
@@ -67,13 +80,47 @@ func (r *rig) newIdentity(b *bench) {
 
 // steward is a run of the program under test against the rig.
 func (r *rig) steward(args ...string) *exec.Cmd {
-	st := r.s3.StoreConfig().S3
+	st := r.store()
 	cmd := exec.Command(filepath.Join(lab.Root(), "bin", "steward"), append(args,
-		"--store", r.s3.URL(), "--s3-endpoint", st.Endpoint, "--s3-ca-file", st.CAFile, "--cluster",
-		cmp.Or(r.cluster, "bench"))...)
-	cmd.Env = append(os.Environ(), "AWS_ACCESS_KEY_ID="+r.s3.Access, "AWS_SECRET_ACCESS_KEY="+r.s3.Secret,
-		"STATE_DIRECTORY="+r.dir)
+		"--store", st.URL, "--cluster", cmp.Or(r.cluster, "bench"))...)
+	cmd.Env = append(os.Environ(), "STATE_DIRECTORY="+r.dir)
+	if r.s3 != nil {
+		cmd.Args = append(cmd.Args, "--s3-endpoint", st.S3.Endpoint, "--s3-ca-file", st.S3.CAFile)
+		cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID="+r.s3.Access, "AWS_SECRET_ACCESS_KEY="+r.s3.Secret)
+	}
 	return cmd
+}
+
+func (r *rig) store() store.Config {
+	if r.s3 == nil {
+		return store.Config{URL: "file://" + r.directory}
+	}
+	return r.s3.StoreConfig()
+}
+
+// restore writes a data directory of one member.
+func (r *rig) restore(target string, more ...string) *exec.Cmd {
+	return r.steward(append([]string{
+		"restore", "data-dir", "--identity", r.identity, "--data-dir", target, "--name", "default",
+		"--initial-cluster", "default=http://localhost:2380", "--initial-advertise-peer-urls",
+		"http://localhost:2380", "--yes",
+	}, more...)...)
+}
+
+// memoryDir returns a temporary directory that is not on the disk.
+func (b *bench) memoryDir() string {
+	dir, err := os.MkdirTemp("/dev/shm", "steward-bench-")
+	if err != nil {
+		b.Fatalf("a directory for the store: %v", err)
+	}
+	b.Cleanup(func() { b.remove(dir) })
+	return dir
+}
+
+func (b *bench) remove(path string) {
+	if err := os.RemoveAll(path); err != nil {
+		b.Fatalf("clean up: %v", err)
+	}
 }
 
 // policy signs as steward does in the rig: a restore refuses a change log that nobody has signed.

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"etcd-steward/integration/lab"
+)
+
+// Time counts as linear, and memory as flat, if the largest input stays within these ratios of the smallest.
+const (
+	linearMax = 1.5
+	flatMax   = 1.5
+)
+
+// scaling is what one command took for each size of its input.
+type scaling struct {
+	command       string
+	seconds, anon []float64
+}
+
+// measure adds the median time and the highest memory of some rounds.
+func (s *scaling) measure(b *bench, rounds int, run func() (seconds, anonMB float64)) {
+	var seconds, anon []float64
+	for range rounds {
+		took, mb := run()
+		seconds, anon = append(seconds, took), append(anon, mb)
+	}
+	s.seconds, s.anon = append(s.seconds, median(seconds)), append(s.anon, slices.Max(anon))
+}
+
+// scaleSize measures backups and restores of a database that grows from half of -mb to four times as much.
+func (b *bench) scaleSize() {
+	r := b.startEmpty()
+	defer r.etcd.Stop(0)
+	create, restore := &scaling{command: "backup create"}, &scaling{command: "restore data-dir"}
+	var sizes []float64
+	target, filled := filepath.Join(r.dir, "restored"), 0
+	for mb := b.mb / 2; mb <= 4*b.mb; mb *= 2 {
+		r.fill(b, filled, mb, false)
+		filled, sizes = mb, append(sizes, float64(mb)/1000)
+		create.measure(b, b.rounds, func() (float64, float64) { return b.took(r.backUp()) })
+		restore.measure(b, b.rounds, func() (float64, float64) {
+			defer b.remove(target)
+			return b.took(r.restore(target))
+		})
+	}
+	b.reportScaling("GB", "GB of database, to and from S3", sizes, create, restore)
+	b.limit(fmt.Sprintf("`backup create` of %d MB, anonymous memory", filled), 120, "MB",
+		create.anon[len(sizes)-1:])
+}
+
+// scaleSegments measures a listing, and a restore that reads every segment, while the change log grows to
+// `most` segments of one revision. The store is a directory in memory: the lab's S3 server would take most
+// of the time, and minutes to list them.
+func (b *bench) scaleSegments(most int) {
+	r := &rig{
+		dir: b.TempDir(), directory: b.memoryDir(), cluster: "segments",
+		etcd: lab.StartEtcd(b, lab.EtcdOptions{Version: "3.6"}),
+	}
+	defer b.remove(r.directory)
+	defer debug.SetGCPercent(debug.SetGCPercent(2000)) // or writing the segments mostly collects garbage
+	r.newIdentity(b)
+	b.took(r.backUp())
+	r.etcd.Stop(0)
+	rp, snap := b.onlyBackup(r)
+	changes := eventLog{
+		keys: 10_000, valueSize: 400, recipient: r.recipient,
+		began: time.Now().Add(-time.Duration(most)*time.Second - time.Hour),
+	}
+	list, restore := &scaling{command: "backup list"}, &scaling{command: "restore data-dir"}
+	var sizes []float64
+	target, have := filepath.Join(r.dir, "restored"), int64(snap.Revision)
+	for n := most / 100; n <= most; n *= 10 {
+		last := int64(snap.Revision) + int64(n)
+		var g errgroup.Group
+		for _, half := range [][2]int64{{have, (have + last) / 2}, {(have + last) / 2, last}} {
+			g.Go(func() error { return changes.put(b.Context(), rp, snap.Timeline, half[0]+1, half[1]) })
+		}
+		if err := g.Wait(); err != nil {
+			b.Fatalf("write the change log: %v", err)
+		}
+		have, sizes = last, append(sizes, float64(n))
+		measure := func(s *scaling, cmd func() *exec.Cmd) {
+			s.measure(b, b.rounds, func() (float64, float64) {
+				defer b.remove(target)
+				return b.took(cmd())
+			})
+		}
+		measure(list, func() *exec.Cmd { return r.steward("backup", "list") })
+		measure(restore, func() *exec.Cmd { return r.restore(target, "--to-revision", fmt.Sprint(last)) })
+	}
+	b.reportScaling("segments", "segments, in a directory", sizes, list, restore)
+}
+
+// reportScaling compares the largest size with the smallest, and adds a panel each for time and memory.
+func (b *bench) reportScaling(unit, axis string, sizes []float64, all ...*scaling) {
+	times := panel{title: "Seconds", axis: axis, x: sizes, slope: 1}
+	memory := panel{title: "Anonymous memory in MB", axis: axis, x: sizes}
+	end := len(sizes) - 1
+	between := fmt.Sprintf("at %s %s against %s", number(sizes[end]), unit, number(sizes[0]))
+	for _, s := range all {
+		each := s.seconds[end] / sizes[end] / (s.seconds[0] / sizes[0])
+		b.add(figure{
+			what:   fmt.Sprintf("`%s` %s: time for each", s.command, between),
+			target: fmt.Sprintf("≤ %.2f", linearMax), value: each, format: "%.2f", ok: each <= linearMax,
+			detail: list(s.seconds) + " s",
+		})
+		grown := s.anon[end] / s.anon[0]
+		b.add(figure{
+			what:   fmt.Sprintf("`%s` %s: anonymous memory", s.command, between),
+			target: fmt.Sprintf("≤ %.2f", flatMax), value: grown, format: "%.2f", ok: grown <= flatMax,
+			detail: list(s.anon) + " MB",
+		})
+		times.lines = append(times.lines, line{s.command, s.seconds})
+		memory.lines = append(memory.lines, line{s.command, s.anon})
+	}
+	b.panels = append(b.panels, times, memory)
+}
