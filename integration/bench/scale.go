@@ -35,7 +35,8 @@ func (s *scaling) measure(b *bench, rounds int, run func() (seconds, anonMB floa
 	s.seconds, s.anon = append(s.seconds, median(seconds)), append(s.anon, slices.Max(anon))
 }
 
-// scaleSize measures backups and restores of a database that grows from half of -mb to four times as much.
+// scaleSize measures backups and restores of a database that grows from half of -mb to four times as much,
+// and a standby of the largest.
 func (b *bench) scaleSize() {
 	r := b.startEmpty()
 	defer r.etcd.Stop(0)
@@ -54,6 +55,7 @@ func (b *bench) scaleSize() {
 	b.reportScaling("GB", "GB of database, to and from S3", sizes, create, restore)
 	b.limit(fmt.Sprintf("`backup create` of %d MB, anonymous memory", filled), 120, "MB",
 		create.anon[len(sizes)-1:])
+	b.measureStandby(r, filled)
 }
 
 // scaleSegments measures a listing, and a restore that reads every segment, while the change log grows to

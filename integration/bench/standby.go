@@ -22,15 +22,15 @@ type standbyRig struct {
 	cli  *clientv3.Client
 }
 
-func (b *bench) standbys() { b.measureStandby(b.start()) }
+func (b *bench) standbys() { b.measureStandby(b.start(), b.mb) }
 
-// measureStandby measures a restore from a standby of a rig with b.mb of data, and one cycle of its daemon:
+// measureStandby measures a restore from a standby of a rig with mb of data, and one cycle of its daemon:
 // an update with a new proof, and the rest after it. The restores run during that rest. It needs root.
-func (b *bench) measureStandby(filled *rig) {
+func (b *bench) measureStandby(filled *rig, mb int) {
 	r := &standbyRig{rig: *filled, disk: b.TempDir(), cli: filled.etcd.Client(b)}
 	r.cluster = "standby"
 	b.took(exec.Command("sh", "-ec", `truncate -s "$2"M "$0"; mkfs.xfs -q "$0"; mount -o loop "$0" "$1"`,
-		filepath.Join(r.dir, "xfs"), r.disk, fmt.Sprint(4*b.mb+1000)))
+		filepath.Join(r.dir, "xfs"), r.disk, fmt.Sprint(4*mb+1000)))
 	defer func() { _ = syscall.Unmount(r.disk, syscall.MNT_DETACH) }()
 	b.took(r.backUp())
 	master := r.startDaemon(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, changes: {flush: 1s, proof: 20s}, `+
@@ -47,12 +47,12 @@ func (b *bench) measureStandby(filled *rig) {
 	ended := r.nextAppend(b, d, status.Revision)
 	r.writeFor(b, 10*time.Second) // segments that a restore must download
 	master.Stop()
-	r.compareRestores(b)
+	r.compareRestores(b, mb)
 	end := <-ended
 	d.Stop()
 	cycle, cpu := end.at.Sub(began.at).Seconds(), end.cpu-began.cpu
 	b.limit(fmt.Sprintf("stewardd with a standby of %d MB, from one comparison with a proof to the next: "+
-		"share of one core", b.mb), 3, "%", []float64{100 * cpu / cycle})
+		"share of one core", mb), 3, "%", []float64{100 * cpu / cycle})
 	b.limit("the time between these comparisons", 600, "s", []float64{cycle})
 }
 
@@ -114,7 +114,7 @@ func (r *standbyRig) updateOnce(b *bench) (d *lab.Process, appended cpuReading, 
 	return d, appended, s
 }
 
-func (r *standbyRig) compareRestores(b *bench) {
+func (r *standbyRig) compareRestores(b *bench, mb int) {
 	restore := func(dir string, more ...string) float64 {
 		target := filepath.Join(dir, "restored")
 		cmd := r.steward(append([]string{
@@ -126,9 +126,7 @@ func (r *standbyRig) compareRestores(b *bench) {
 		usage := cmd.ProcessState.SysUsage().(*syscall.Rusage)
 		fmt.Fprintf(os.Stderr, "bench: restore %v in %.2f s: %d MB from the disk, %d MB resident\n", more,
 			s, usage.Inblock*512/1e6, usage.Maxrss/1e3)
-		if err := os.RemoveAll(target); err != nil {
-			b.Fatalf("clean up: %v", err)
-		}
+		b.remove(target)
 		return s
 	}
 	var cloned, copied, stored []float64
@@ -137,7 +135,7 @@ func (r *standbyRig) compareRestores(b *bench) {
 		copied = append(copied, restore(r.dir, "--standby"))
 		stored = append(stored, restore(r.dir))
 	}
-	b.limit(fmt.Sprintf("`restore data-dir` of %d MB from a standby, by reflink on a loop-mounted XFS", b.mb),
+	b.limit(fmt.Sprintf("`restore data-dir` of %d MB from a standby, by reflink on a loop-mounted XFS", mb),
 		3, "s", cloned)
 	b.ratio("the same against a restore from S3 on this machine", 1, "reflink", cloned, "S3", stored)
 	b.ratio("a restore from a standby by copy against one from S3 on this machine", 1, "copy", copied, "S3",
