@@ -22,7 +22,8 @@ import (
 	"etcd-steward/internal/version"
 )
 
-// Limits for a daemon beside a control plane. GOMEMLIMIT and GOGC, which the unit sets, have precedence.
+// Limits for a daemon beside a control plane. GOMEMLIMIT and GOGC, which the unit sets, replace them.
+// Either memory limit rises if a listing needs more.
 const (
 	gcPercent   = 50
 	memoryLimit = 100 << 20

@@ -34,16 +34,19 @@ func TestFollowsLiveHeap(t *testing.T) {
 		}
 		t.Fatalf("the limit is %d, want it %s", debug.SetMemoryLimit(-1), what)
 	}
-	t.Setenv("GOMEMLIMIT", "")
-	Set(limit)
+	if wanted != 0 {
+		t.Skip("the limit of a process is first set only once")
+	}
+	t.Setenv("GOMEMLIMIT", "16MiB")
+	debug.SetMemoryLimit(limit) // as the runtime does when it starts
+	Set(2 * limit)
 	defer Lift()
 	held := make([]byte, listing)
 	await("above the live heap", func(l int64) bool { return l > listing })
 	runtime.KeepAlive(held)
-	await("as it was set", func(l int64) bool { return l == limit })
+	await("that of GOMEMLIMIT", func(l int64) bool { return l == limit })
 
-	t.Setenv("GOMEMLIMIT", "16MiB")
-	if Set(2 * limit); debug.SetMemoryLimit(-1) != limit {
-		t.Errorf("the limit is %d, although GOMEMLIMIT has set %d", debug.SetMemoryLimit(-1), limit)
-	}
+	t.Setenv("GOMEMLIMIT", "")
+	Set(2 * limit)
+	await("as it was set", func(l int64) bool { return l == 2*limit })
 }
