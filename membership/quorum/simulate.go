@@ -61,7 +61,6 @@ func Simulate(c Cluster, steps []Step) ([]After, error) {
 			Safe: "without a majority nothing can be changed: bring members back, or recover a survivor",
 		}
 	}
-	c.Members = slices.Clone(c.Members)
 	var out []After
 	for i, step := range steps {
 		if r := c.simulate(step); r != nil {

@@ -44,10 +44,6 @@ func Cover(snaps []Snapshot, segs []object.Segment, t object.Timeline, r object.
 			below = i
 		}
 	}
-	if below >= 0 && snaps[below].Revision == r {
-		plan.Snapshot = snaps[below]
-		return plan, nil
-	}
 	if below >= 0 {
 		if chain, ok := fewest(segs, snaps[below].Revision, r); ok {
 			plan.Snapshot, plan.Segments = snaps[below], chain
@@ -115,16 +111,15 @@ func (u *Unreachable) Error() string {
 		u.Timeline, u.Below+1, u.Above-1)
 }
 
-// unreachable refuses a revision that is in none of its timeline's windows.
+// unreachable refuses a revision that is in none of its timeline's windows, which are in order.
 func unreachable(ws []Window, t object.Timeline, r object.Revision) error {
 	u := &Unreachable{Timeline: t, Revision: r}
 	for _, w := range ws {
-		if w.To < r {
-			u.Below = max(u.Below, w.To)
-		}
-		if w.From > r && (u.Above == 0 || w.From < u.Above) {
+		if w.From > r {
 			u.Above = w.From
+			break
 		}
+		u.Below = w.To
 	}
 	return fail.Refused(u, u.nearestHint())
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -219,9 +220,14 @@ func TestRandom(t *testing.T) {
 		}
 		rng.Shuffle(len(segs), func(i, j int) { segs[i], segs[j] = segs[j], segs[i] })
 		check(t, snaps, segs, top+2)
-		for _, o := range Orphans(snaps, segs) {
-			if reachable(snaps, segs, o.First) && reachable(snaps, segs, o.Last) {
-				t.Fatalf("segment %d-%d is called an orphan\n%s", o.First, o.Last, show(snaps, segs))
+		orphans := Orphans(snaps, segs)
+		for _, s := range segs {
+			usable := false
+			for r := s.First - 1; r <= s.Last; r++ {
+				usable = usable || reachable(snaps, segs, r)
+			}
+			if slices.Contains(orphans, s) == usable {
+				t.Fatalf("segment %d-%d is an orphan: %t\n%s", s.First, s.Last, usable, show(snaps, segs))
 			}
 		}
 	}

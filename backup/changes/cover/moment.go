@@ -42,7 +42,7 @@ func Resolve(ws []Window, marks []Mark, t object.Timeline, at, now time.Time) (M
 	}
 	byLine := groupBy(marks, func(m Mark) object.Timeline { return m.Timeline })
 	var found []Moment
-	for _, line := range slices.SortedFunc(maps.Keys(byLine), compareTimelines) {
+	for _, line := range slices.SortedFunc(maps.Keys(byLine), object.CompareTimelines) {
 		if m, ok := resolveOn(byLine[line], at); ok && (t == line || t == object.Timeline{}) {
 			found = append(found, m)
 		}

@@ -55,7 +55,7 @@ func newUnclaimed(segs []object.Segment) *unclaimed {
 	}
 	slices.Sort(u.starts)
 	u.starts = slices.Compact(u.starts)
-	u.next = make([]int, len(u.starts)+1)
+	u.next = make([]int, len(u.starts)) // the last start begins no piece, and stays free
 	for i := range u.next {
 		u.next[i] = i
 	}

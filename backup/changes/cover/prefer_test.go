@@ -25,6 +25,9 @@ func TestPrefer(t *testing.T) {
 			segs = append(segs, s)
 		}
 		first, rest := Prefer(segs)
+		if !inOrder(first) || !inOrder(rest) {
+			t.Fatalf("not in the order of SortSegments: %v, %v", first, rest)
+		}
 		if len(first)+len(rest) != len(segs) {
 			t.Fatalf("%d and %d of %d", len(first), len(rest), len(segs))
 		}
@@ -63,8 +66,8 @@ func TestCost(t *testing.T) {
 	for _, s := range segs {
 		u.claimRange(s.First, s.Last)
 	}
-	if most := 8 * n; u.steps > most {
-		t.Errorf("%d steps to claim %d segments, want at most %d", u.steps, n, most)
+	if least, most := n/2, 8*n; u.steps < least || u.steps > most { // most begin in a claimed piece
+		t.Errorf("%d steps to claim %d segments, want %d to %d", u.steps, n, least, most)
 	}
 	first, _ := Prefer(segs)
 	if len(first) > 20_000 {

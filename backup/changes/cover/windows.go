@@ -33,7 +33,7 @@ func Windows(snaps []Snapshot, segs []object.Segment) []Window {
 	bySnap := groupBy(snaps, func(s Snapshot) object.Timeline { return s.Timeline })
 	bySeg := groupBy(segs, func(s object.Segment) object.Timeline { return s.Timeline })
 	var out []Window
-	for _, t := range slices.SortedFunc(maps.Keys(bySnap), compareTimelines) {
+	for _, t := range slices.SortedFunc(maps.Keys(bySnap), object.CompareTimelines) {
 		out = append(out, windowsOf(onTimeline(t, bySnap[t], bySeg[t]))...)
 	}
 	return out
@@ -60,7 +60,7 @@ func windowsOf(snaps []Snapshot, segs []object.Segment) []Window {
 			out[n-1].To = max(out[n-1].To, to)
 			continue
 		}
-		out = append(out, Window{Timeline: s.Timeline, From: from, To: to, Snapshots: []object.SnapshotID{}})
+		out = append(out, Window{Timeline: s.Timeline, From: from, To: to})
 	}
 	for _, s := range snaps {
 		if w := findWindow(out, s.Timeline, s.Revision, s.Revision); w != nil {
@@ -80,7 +80,7 @@ func windowsOf(snaps []Snapshot, segs []object.Segment) []Window {
 // segment lies in two: what touches a window belongs to it.
 func findWindow(ws []Window, t object.Timeline, first, last object.Revision) *Window {
 	i, _ := slices.BinarySearchFunc(ws, first, func(w Window, first object.Revision) int {
-		return cmp.Or(compareTimelines(w.Timeline, t), cmp.Compare(w.To, first))
+		return cmp.Or(object.CompareTimelines(w.Timeline, t), cmp.Compare(w.To, first))
 	})
 	if i == len(ws) || ws[i].Timeline != t || ws[i].From > last {
 		return nil
@@ -105,7 +105,7 @@ func Orphans(snaps []Snapshot, segs []object.Segment) []object.Segment {
 	ws := Windows(snaps, segs)
 	var out []object.Segment
 	for _, s := range segs {
-		if findWindow(ws, s.Timeline, s.First-1, s.Last) == nil {
+		if findWindow(ws, s.Timeline, s.First, s.Last) == nil {
 			out = append(out, s)
 		}
 	}
@@ -121,8 +121,4 @@ func Holding(ws []Window, r object.Revision) []Window {
 		}
 	}
 	return out
-}
-
-func compareTimelines(a, b object.Timeline) int {
-	return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Cut, b.Cut))
 }

@@ -72,18 +72,31 @@ func TestSegmentReasons(t *testing.T) {
 		{window, "10@55h 20@50h 30@41h 40@1h? 50@1h! 60@-9h 11-20@51h", []string{in}},
 		{window, "10@55h 20@50h 11-20@51h 21-22@39h", []string{before, in}},
 		{window, "10@15h 20@10h14m59s 11-20@11h 30@-15m", []string{in}},
+		// An unverified backup that may begin the window keeps the whole log; a later one does not.
+		{window, "5@30h? 10@5h 1-1@40h 6-10@6h", []string{in, in}},
+		{window, "10@6h? 10@5h 1-1@40h", []string{in}},
+		{window, "11@6h? 10@5h 1-1@40h", []string{before}},
+		{window, "5@30h? 10@20h 20@0s 6-10@21h", []string{before}},
 		// A timeline that ended before the window has no part in it.
 		{window, "10@30h 11-20@10h 5@0sb", []string{before}},
 		{window, "10@30h 11-20@9h59m 5@0sb", []string{in}},
 		{window, "10@30h 11-20@20h 20@9h59m 5@0sb", []string{in}},
+		{window, "10@30h 11-20@20h 20@9h59m? 5@0sb", []string{in}},
+		// The current timeline is that of the newest backup that counts.
+		{plain, "10@50h 11-20@45h", []string{after}},
+		{plain, "10@50h 11-20@45h 5@30hb", []string{no}},
 	} {
 		h := parseHistory(c.history)
+		listed := slices.Clone(h.segs)
 		var got []string
 		for _, d := range Moments(c.p, Apply(c.p, h.items, now, nil), h.segs, now) {
 			got = append(got, map[bool]string{true: "+", false: "-"}[d.Keep]+d.Why)
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s, %s:\ngot  %q\nwant %q", c.p, c.history, got, c.want)
+		}
+		if !slices.Equal(h.segs, listed) {
+			t.Errorf("%s: the caller's segments were changed", c.history)
 		}
 	}
 }
@@ -93,6 +106,7 @@ func TestSegmentReasons(t *testing.T) {
 func TestBackupsOfTheWindow(t *testing.T) {
 	for history, want := range map[string]string{
 		"5@30h 10@20h 20@5h 11-20@6h":                        "10 begins",
+		"10@20h 20@5h 8-9@21h 11-20@6h":                      "10 begins",
 		"10@20h 21@5h 11-20@6h":                              "10 begins, 21 gap",
 		"10@20h 20@5h 12-20@6h":                              "10 begins, 20 gap",
 		"10@20h 11@5h 11-11@6h":                              "10 begins",
@@ -130,6 +144,49 @@ func TestBackupsOfTheWindow(t *testing.T) {
 	}
 }
 
+// TestOverdueIgnoresLaterSegments: a segment that did not exist 8 days ago does not move the window of then.
+func TestOverdueIgnoresLaterSegments(t *testing.T) {
+	h := parseHistory("10@230h 20@220h 30@215h 11-20@221h 31-32@191h59m")
+	ds := Apply(window, h.items, now, nil)
+	segs := Moments(window, ds, h.segs, now)
+	if got := OverdueMoments(window, ds, segs, now, nil); segs[0].Keep || got != 0 {
+		t.Errorf("%d are overdue, want none; the first segment: %s", got, segs[0].Why)
+	}
+}
+
+// TestUnverifiedOfTheWindow: the window keeps exactly those unverified backups that add a restore point to
+// it. The policy keeps the backups of the other timeline.
+func TestUnverifiedOfTheWindow(t *testing.T) {
+	for history, want := range map[string][]object.Revision{
+		"10@20h? 20@5h? 11-20@6h":         {10, 20},
+		"10@20h? 11-20@19h":               nil,
+		"10@20h 20@5h? 11-20@6h":          nil,
+		"10@20h 21@5h? 11-20@6h":          {21},
+		"10@20h 2:20@5h? 11-20@6h":        nil,
+		"10@20h 10@5h? 11-20@6h":          nil,
+		"5@30h? 10@20h 11-20@6h":          nil,
+		"10@20h 30@5h 30@4h? 11-20@6h":    nil,
+		"10@20h 30@5h 29:30@4h? 11-20@6h": {30},
+		"10@20h 30@5h? 30@4h? 11-20@6h":   {30, 30},
+		"1@6h? 2:10@5h 11-20@4h":          {1},
+		"0:9@6h? 2:10@5h 11-20@4h":        {9},
+		"0:9@6h? 1:10@5h 11-20@4h":        nil,
+	} {
+		h := parseHistory(history + " 98@2hb 99@0sb")
+		ds := Apply(window, h.items, now, nil)
+		Moments(window, ds, h.segs, now)
+		var got []object.Revision
+		for _, it := range keptItems(ds) {
+			if !it.Counts {
+				got = append(got, it.Revision)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: %v stay, want %v", history, got, want)
+		}
+	}
+}
+
 func TestOverdueSegments(t *testing.T) {
 	p := Policy{Last: 1}
 	for _, c := range []struct {
@@ -143,6 +200,7 @@ func TestOverdueSegments(t *testing.T) {
 		{"10@300h 20@250h 1-2@310h 3-4@305h", 118 * time.Hour, 1},
 		{"10@300h 20@250h 1-2@310h 3-4@305h", 119 * time.Hour, 0},
 		{"10@300h 1-2@310h 3-4@191h 5-6@305h", 0, 2},
+		{"10@191h59m 1-2@200h", 0, 0},
 	} {
 		h := parseHistory(c.history)
 		if c.lock > 0 {

@@ -2,12 +2,14 @@ package retention
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/integration/lab"
 )
 
 // The tests of this file are examples on both sides of each limit.
@@ -62,6 +64,12 @@ func TestReasons(t *testing.T) {
 		{one, "5h 4h 3h? 2h?", []string{two, first, first + " (not verified)", first + " (not verified)"}},
 		{one, "5h! 4h 4h! 3h! 2h", []string{gone, two, gone, spared, first}},
 		{one, "9h!", []string{spared}},
+		{one, "9h! 2h", []string{gone, first}},
+		{one, "5h? 4h? 3h? 2h", []string{none, none, two, first}},
+		{one, "5h 4hv 3h 2hv", []string{none, none, two, first}},
+		{one, "5hv 4h 3h 2h", []string{"+newest verified backup", none, two, first}},
+		{Policy{Hourly: 1, Monthly: 1}, "2h", []string{"+hourly 2026-11-20 10 +0000; monthly 2026-11"}},
+		{Policy{Last: 1, Daily: 1}, "0s", []string{first + "; daily 2026-11-20"}},
 		{one, fmt.Sprint(-object.SkewMax, " ", -object.SkewMax-time.Second), []string{first, future}},
 		{Policy{Last: 2}, "3h 2h", []string{"+last 2 of 2", "+last 1 of 2"}},
 		{Policy{Within: 4 * time.Hour}, "4h1s 4h 3h 2h", append([]string{none},
@@ -76,9 +84,16 @@ func TestReasons(t *testing.T) {
 			items[i].ID = object.SnapshotID(fmt.Sprint(i))
 		}
 		slices.Reverse(items)
+		before := slices.Clone(items)
 		if got := verdicts(Apply(c.p, items, now, nil)); !slices.Equal(got, c.want) {
 			t.Errorf("%s, %s:\ngot  %q\nwant %q", c.p, c.ages, got, c.want)
 		}
+		if !slices.Equal(items, before) {
+			t.Errorf("%s: the caller's items were changed", c.ages)
+		}
+	}
+	if ds := Apply(one, []Item{{}}, now, nil); !ds[0].Keep {
+		t.Errorf("the only backup is removed, as it is damaged and has no date: %v", ds[0].Why)
 	}
 }
 
@@ -190,6 +205,33 @@ func TestDisplacedLimits(t *testing.T) {
 		c.change(items)
 		if got := Displaced(p, Apply(p, items, now, nil), now, nil); len(got) != c.want {
 			t.Errorf("%s: %d are displaced, want %d", name, len(got), c.want)
+		}
+	}
+}
+
+// TestDisplacedByDefinition compares every pair of backups, for any order of dates and of storing.
+func TestDisplacedByDefinition(t *testing.T) {
+	rng, p := rand.New(rand.NewPCG(lab.Seed(t), 0)), Policy{Last: 3}
+	for range 1000 {
+		items := make([]Item, 6)
+		for i := range items {
+			items[i] = item(ago(time.Duration(2+rng.IntN(8)) * time.Hour))
+			items[i].Stored, items[i].Good = ago(time.Duration(rng.IntN(5))*time.Hour), rng.IntN(6) > 0
+		}
+		regular := slices.DeleteFunc(slices.Clone(items), func(it Item) bool {
+			return slices.ContainsFunc(items, func(o Item) bool {
+				return o.Good && o.Time.After(it.Time) && it.Stored.Sub(o.Stored) > time.Hour
+			})
+		})
+		ds, without := Apply(p, items, now, nil), keptItems(Apply(p, regular, now, nil))
+		var want []Item
+		for _, d := range ds {
+			if !d.Keep && d.Item.Good && slices.Contains(without, d.Item) {
+				want = append(want, d.Item)
+			}
+		}
+		if got := Displaced(p, ds, now, nil); !slices.Equal(got, want) {
+			t.Fatalf("%+v:\ngot  %+v\nwant %+v", items, got, want)
 		}
 	}
 }

@@ -54,8 +54,7 @@ func Displaced(p Policy, decisions []Decision, now time.Time, loc *time.Location
 		byStored = append(byStored, d.Item)
 	}
 	slices.SortStableFunc(byStored, func(a, b Item) int { return a.Stored.Compare(b.Stored) })
-	late := map[object.SnapshotID]bool{}
-	var rest []Item
+	var rest []Item                 // without the latecomers
 	newest, there := time.Time{}, 0 // of those stored at least lateBy before
 	for _, it := range byStored {
 		for ; byStored[there].Stored.Add(lateBy).Before(it.Stored); there++ {
@@ -63,13 +62,11 @@ func Displaced(p Policy, decisions []Decision, now time.Time, loc *time.Location
 				newest = byStored[there].Time
 			}
 		}
-		if it.Time.Before(newest) {
-			late[it.ID] = true
-		} else {
+		if !it.Time.Before(newest) {
 			rest = append(rest, it)
 		}
 	}
-	if len(late) == 0 {
+	if len(rest) == len(decisions) {
 		return nil
 	}
 	stays := map[object.SnapshotID]bool{}
@@ -78,7 +75,7 @@ func Displaced(p Policy, decisions []Decision, now time.Time, loc *time.Location
 	}
 	var out []Item
 	for _, d := range decisions {
-		if !d.Keep && d.Item.Good && !late[d.Item.ID] && stays[d.Item.ID] {
+		if !d.Keep && d.Item.Good && stays[d.Item.ID] {
 			out = append(out, d.Item)
 		}
 	}
