@@ -84,7 +84,7 @@ func measure(ctx context.Context, seed uint64, count int, only string) error {
 		case survived:
 			fmt.Println("survived:", d.mutant)
 		case hung:
-			fmt.Println("killed by the time limit:", d.mutant)
+			fmt.Println("killed by the limit on CPU time:", d.mutant)
 		}
 	}
 	for _, s := range append(slices.Clone(subjects), subject{name: "all"}) {

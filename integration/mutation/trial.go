@@ -17,21 +17,21 @@ type outcome int
 const (
 	invalid outcome = iota // it does not compile, and does not count
 	killed
-	hung // killed by the time limit, which an overloaded machine can reach too
+	hung // killed by the limit on CPU time
 	survived
 )
 
 const (
-	// hangsAfter ends a mutant that loops. The slowest package takes 6 s.
-	hangsAfter = "2m"
+	// cpuSeconds ends a mutant that loops. Unlike a timeout, it is not reached because the machine is busy.
+	cpuSeconds = "--cpu=30"
 	// addressSpace ends a mutant that allocates in its loop, before the kernel kills something else.
 	addressSpace = "--as=6000000000"
 )
 
 func (s subject) runTests(ctx context.Context, flags ...string) (output string, _ error) {
 	cmd := exec.CommandContext(ctx, "go", append(append([]string{
-		"test", "-short", "-failfast", "-count=1", "-trimpath", "-vet=off", "-timeout", hangsAfter,
-		"-exec", "prlimit " + addressSpace, "-run", s.tests,
+		"test", "-short", "-failfast", "-count=1", "-trimpath", "-vet=off", "-timeout", "0",
+		"-exec", "prlimit " + cpuSeconds + " " + addressSpace, "-run", s.tests,
 	}, flags...), "./"+filepath.Dir(s.pattern))...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.CombinedOutput()
@@ -72,7 +72,7 @@ func (s subject) try(ctx context.Context, m mutant) (outcome, error) {
 		return survived, nil
 	case strings.Contains(out, "[build failed]"), strings.Contains(out, "[setup failed]"):
 		return invalid, nil
-	case strings.Contains(out, "panic: test timed out"):
+	case strings.Contains(out, "signal: killed"):
 		return hung, nil
 	case strings.Contains(out, "\nFAIL\t"):
 		return killed, nil
