@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,12 +18,11 @@ const (
 
 // keepInputs fills the target's directory below testdata/fuzz, whose inputs every `go test` runs.
 func (t target) keepInputs(ctx context.Context) error {
-	cache, err := exec.CommandContext(ctx, "go", "env", "GOCACHE").Output()
+	cache, err := t.cacheDir(ctx)
 	if err != nil {
 		return err
 	}
-	return fillCorpus(filepath.Join(t.dir, "testdata", "fuzz", t.name),
-		filepath.Join(strings.TrimSpace(string(cache)), "fuzz", "etcd-steward", t.dir, t.name))
+	return fillCorpus(filepath.Join(t.dir, "testdata", "fuzz", t.name), filepath.Join(cache, t.name))
 }
 
 // fillCorpus copies the inputs that were found last, since those reach furthest into the code. It removes

@@ -56,7 +56,7 @@ func fuzzAll(ctx context.Context, only string, execs int, keep bool) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		fmt.Printf("%-52s %9d executions %7.0f/s\n", t, p.execs, p.rate())
+		fmt.Printf("%-52s %9d executions %7.0f/s %7.0f/CPU s\n", t, p.execs, p.rate(), p.cpuRate())
 		if keep {
 			err = errors.Join(err, t.keepInputs(ctx))
 		}
@@ -95,10 +95,23 @@ func findTargets(root string, only *regexp.Regexp) (all []target, _ error) {
 }
 
 func (t target) fuzz(ctx context.Context, execs int) (progress, error) {
+	dir, err := os.MkdirTemp("", "steward-fuzz-")
+	if err != nil {
+		return progress{}, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	binary, err := t.build(ctx, dir)
+	if err != nil {
+		return progress{}, err
+	}
+	cache, err := t.cacheDir(ctx)
+	if err != nil {
+		return progress{}, err
+	}
 	// By default Go minimises each new input for a minute, during which a decoder makes no executions.
-	cmd := exec.CommandContext(ctx, "go", "test", "-trimpath", "-vet=off", "-run", "^$", "-timeout", "0",
-		"-fuzz", "^"+t.name+"$", "-fuzztime", fmt.Sprintf("%dx", execs), "-fuzzminimizetime", "1x", ".")
-	cmd.Dir, cmd.Env = t.dir, append(os.Environ(), "CGO_ENABLED=0")
+	cmd := exec.CommandContext(ctx, binary, "-test.run=^$", "-test.fuzz=^"+t.name+"$",
+		"-test.fuzzcachedir="+cache, fmt.Sprintf("-test.fuzztime=%dx", execs), "-test.fuzzminimizetime=1x")
+	cmd.Dir = t.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	out, err := cmd.StdoutPipe()
@@ -110,9 +123,15 @@ func (t target) fuzz(ctx context.Context, execs int) (progress, error) {
 		return progress{}, err
 	}
 	p, rest := follow(out, func() { _ = cmd.Cancel() })
-	switch err := cmd.Wait(); {
+	err = cmd.Wait()
+	if state := cmd.ProcessState; state != nil {
+		p.cpu = state.UserTime() + state.SystemTime()
+	}
+	switch {
 	case err != nil && (!p.hopeless() || strings.Contains(rest, "--- FAIL")):
 		return p, fmt.Errorf("%w\n%s", err, rest)
+	case strings.Contains(rest, "not built with coverage instrumentation"):
+		return p, fmt.Errorf("the binary has no coverage counters\n%s", rest)
 	case p.rate() < rateMin:
 		return p, fmt.Errorf("%.0f executions a second, want at least %d", p.rate(), rateMin)
 	case p.execs < execs:
@@ -125,7 +144,11 @@ func (t target) fuzz(ctx context.Context, execs int) (progress, error) {
 type progress struct {
 	elapsed time.Duration // in whole seconds
 	execs   int
+	cpu     time.Duration // of the fuzzer and its workers, with their start; known at the end
 }
+
+// cpuRate returns the executions per second of CPU time, which depend little on the machine's load.
+func (p progress) cpuRate() float64 { return float64(p.execs) / max(time.Millisecond, p.cpu).Seconds() }
 
 func (p progress) rate() float64 { return float64(p.execs) / max(1, p.elapsed.Seconds()) }
 

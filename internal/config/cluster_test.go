@@ -130,6 +130,7 @@ func FuzzResolve(f *testing.F) {
 	}
 	path, root := filepath.Join(f.TempDir(), "steward.yaml"), f.TempDir()
 	f.Fuzz(func(t *testing.T, text string) {
+		_ = os.Remove(path) // ext4 flushes a file that is overwritten
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -103,7 +103,9 @@ func FuzzFiles(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
+	leafFile, intact := fileWith(leaf.PEM()), Verifier{CA: fileWith(ca.PEM())}
 	f.Fuzz(func(t *testing.T, data []byte) {
+		_ = os.Remove(path) // ext4 flushes a file that is overwritten
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -121,14 +123,17 @@ func FuzzFiles(f *testing.F) {
 			Outcome: Accepted, Served: []*x509.Certificate{leaf.Certificate}, Asked: true,
 			Trusted: [][]byte{data},
 		}
-		for kind := range Endpoint + 1 {
-			for _, own := range []string{string(data), forge.Block("CERTIFICATE", data), leaf.PEM()} {
-				judgeOne(Role{
-					Kind: kind, File: fileWith(own), Key: file, Probes: []*Probe{probe},
-					Verifiers: []Verifier{{CA: file, CRL: file}, {CA: fileWith(ca.PEM())}},
-				})
-			}
+		both, wrapped := []Verifier{{CA: file, CRL: file}, intact}, fileWith(forge.Block("CERTIFICATE", data))
+		judgeAs := func(kind Kind, own File, verifiers []Verifier) {
+			judgeOne(Role{Kind: kind, File: own, Key: file, Probes: []*Probe{probe}, Verifiers: verifiers})
 		}
+		// Signatures are slow, and that of the intact leaf by the intact CA does not depend on the input.
+		for kind := range Endpoint {
+			judgeAs(kind, file, both)
+			judgeAs(kind, wrapped, both)
+			judgeAs(kind, leafFile, both[:1])
+		}
+		judgeAs(Endpoint, File{}, both[:1]) // it has no file
 	})
 }
 
