@@ -52,6 +52,9 @@ func (w *partyRun) undoSteps(ctx context.Context) (*State, error) {
 		}
 		return s.beginRollback(w.plan, by)
 	})
+	if err == nil {
+		err = w.checkUndoneKept(st)
+	}
 	for _, step := range slices.Backward(w.plan.Of(w.party)) {
 		if err != nil {
 			return st, err

@@ -119,6 +119,9 @@ func (w *partyRun) doSteps(ctx context.Context) error {
 		}
 		return s.claimParty(w.plan, w.party, w.takeOver, by)
 	})
+	if err == nil {
+		err = w.checkDoneKept(st)
+	}
 	for _, step := range w.plan.Of(w.party) {
 		if err == nil && st.markOf(step.Name) != DoneOK {
 			st, err = w.perform(ctx, step, doing)

@@ -1,0 +1,53 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/fail"
+)
+
+// The journal is written before the state, and is durable by then. So if the state is ahead of it, the disk
+// has lost writes that it had reported as durable, and the steps' own changes may be lost with them.
+
+// checkDoneKept refuses to continue after a step that is done in the state, but not in the journal. Steps
+// before the journal's first one prove nothing: it may have been renamed, or the party taken over.
+func (w *partyRun) checkDoneKept(st *State) error {
+	noted, warned := false, false
+	for _, step := range w.plan.Of(w.party) {
+		here := w.journal.markOf(step.Name)
+		noted = noted || here != ""
+		switch {
+		case st.markOf(step.Name) != DoneOK || here == DoneOK:
+		case noted:
+			return w.lostWrites(step, DoneOK,
+				fmt.Sprintf("steward plan rollback %s --party %s; if that is refused, %s", w.plan.ID, w.party,
+					inspectAndClose(w.plan.ID)))
+		case !warned && st.Steps[step.Name].Host == w.Machine.Host:
+			warned = true
+			w.say("warning: step %q is done in the store, but not in this machine's journal; "+
+				"if the disk has lost writes, roll the plan back", step.Name)
+		}
+	}
+	return nil
+}
+
+// checkUndoneKept refuses to continue a rollback after a step that is undone in the state, but not in the
+// journal.
+func (w *partyRun) checkUndoneKept(st *State) error {
+	for _, step := range slices.Backward(w.plan.Of(w.party)) {
+		here := w.journal.markOf(step.Name)
+		if st.markOf(step.Name) == Undone && !st.Steps[step.Name].Left && here != "" && here != Undone {
+			return w.lostWrites(step, Undone, fmt.Sprintf(
+				"undo the step by hand if needed, rename %s, and run the same command again",
+				w.journal.f.Name()))
+		}
+	}
+	return nil
+}
+
+func (w *partyRun) lostWrites(step Step, mark Mark, hint string) error {
+	return fail.Refused(fmt.Errorf(
+		"step %q of plan %s is %s in the store, but not in this machine's journal: the disk has lost writes",
+		step.Name, w.plan.ID, mark), "check the disk, then: "+hint)
+}
