@@ -1,13 +1,18 @@
 package restore
 
 import (
+	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -20,6 +25,8 @@ type journal struct {
 	// Log identifies a separate write-ahead log. It is renamed before the data directory, whose rename
 	// finishes the restore.
 	Log *fileID `json:"log,omitempty"`
+	// Nonce distinguishes it from an earlier journal in the same block of the disk.
+	Nonce string `json:"nonce,omitempty"`
 }
 
 // A fileID identifies a file or directory on its file system, whatever its name.
@@ -29,11 +36,32 @@ type fileID struct {
 }
 
 func (j journal) write(work *rootdir.Dir) error {
+	j.Nonce = rand.Text()
 	b, err := json.Marshal(j)
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(work.Join(journalName), b, 0o600)
+	if err := atomicfile.Write(work.Join(journalName), b, 0o600); err != nil {
+		return err
+	}
+	return readBack(work.Join(journalName), b)
+}
+
+// readBack reads a synced journal from the disk instead of the page cache. If the disk discards writes, a
+// restore would seem to succeed, and the old data would be back after the next boot.
+func readBack(path string, want []byte) error {
+	f, err := rootdir.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // without it, the cache answers
+	got, err := rootdir.ReadAll(f, journalMax)
+	if err == nil && !bytes.Equal(got, want) {
+		err = fail.Hint(fmt.Errorf("%s differs from what was just synced: the disk has lost writes", path),
+			"look for disk errors (dmesg), and restore to a healthy disk")
+	}
+	return err
 }
 
 const journalMax = 4 << 10
