@@ -111,6 +111,7 @@ soak: setup tools build bin/tools/seaweedfs bin/tools/previous ## SeaweedFS as a
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^TestAbsences$$' ./backup/changes/record
 	STEWARD_SOAK=5m go test -count 1 -timeout 1h -run '^TestOutlineOf' ./backup/dbfile
 	STEWARD_SOAK=5m go test -count 1 ./integration/guest
+	STEWARD_SOAK=5m go test -count 1 -timeout 1h -v ./integration/powercut
 	STEWARD_SOAK=5m go test -count 1 -timeout 3h ./integration/sim
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h ./membership/pki/act
 	STEWARD_SOAK=5m go test -count 1 -timeout 2h -run '^Test(Rebuilt|PodsInContainers)$$' ./integration/release

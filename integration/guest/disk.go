@@ -1,12 +1,12 @@
 package guest
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 
+	"etcd-steward/integration/guest/writelog"
 	"etcd-steward/integration/lab"
 )
 
@@ -15,6 +15,9 @@ const (
 	baseFile = "base.img" // the disk before the recorded writes
 	logFile  = "log.img"
 	diskSize = "16G" // sparse
+
+	spareFile = "spare.img"
+	spareSize = "256G" // sparse
 )
 
 // fileNode returns a block node of QEMU. The host outlives every power cut, so it need not sync the file.
@@ -38,42 +41,44 @@ func (g *Guest) BootRecording(t lab.T) {
 		"-blockdev", "driver=blklogwrites,node-name=disk,file=data,log=log,log-sector-size=512")
 }
 
-// The log has the format of Linux's dm-log-writes: a sector with a logHeader, then for each request a sector
-// with a logEntry, followed by the data.
-type (
-	logHeader struct{ Magic, Version, Entries uint64 }
-	logEntry  struct{ Sector, Sectors, Flags int64 }
-)
+// BootWithSpare is Boot with an empty second disk, /dev/vdb. Log has all writes to it.
+func (g *Guest) BootWithSpare(t lab.T) {
+	t.Helper()
+	onHost(t, "truncate", "-s", "0", g.file(spareFile), g.file(logFile))
+	onHost(t, "truncate", "-s", spareSize, g.file(spareFile))
+	g.bootFrom(t, "-blockdev", g.fileNode("disk", diskFile),
+		"-blockdev", g.fileNode("data", spareFile), "-blockdev", g.fileNode("log", logFile),
+		"-blockdev", "driver=blklogwrites,node-name=spare,file=data,log=log,log-sector-size=512",
+		"-device", "virtio-blk-pci,drive=spare,addr=0x10,discard=off,write-zeroes=off")
+	g.Script(t, "dd if=/dev/zero of=/dev/vdb count=1 conv=fsync") // the first flush writes the log's header
+}
 
-const (
-	sectorSize  = 512
-	logMagic    = 0x6a736677736872
-	discardFlag = 1 << 2 // no data follow
-)
+// Log opens the log of BootRecording or BootWithSpare, until the test ends. Read it while the disk is idle.
+func (g *Guest) Log(t lab.T) *writelog.Reader {
+	t.Helper()
+	f, err := os.Open(g.file(logFile))
+	if err != nil {
+		t.Fatalf("open the write log: %v", err)
+	}
+	t.Cleanup(func() { _ = f.Close() })
+	log, err := writelog.NewReader(f)
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	return log
+}
 
 // Recorded returns the number of requests in the log, up to the last flush. Each is a crash point.
 func (g *Guest) Recorded(t lab.T) int {
 	t.Helper()
-	var h logHeader
-	log, err := os.Open(g.file(logFile))
-	if err == nil {
-		err = errors.Join(readSector(log, &h), log.Close())
-	}
-	if err != nil || h.Magic != logMagic {
-		t.Fatalf("read the log of writes: header %+v: %v", h, err)
-	}
-	return int(h.Entries)
+	return g.Log(t).Flushed
 }
 
 // Rewind gives a guest that is off the disk that it had after the first n recorded requests.
 func (g *Guest) Rewind(t lab.T, n int) {
 	t.Helper()
 	onHost(t, "cp", "--sparse=always", g.file(baseFile), g.file(diskFile))
-	log, err := os.Open(g.file(logFile))
-	if err != nil {
-		t.Fatalf("rewind the disk: %v", err)
-	}
-	defer func() { _ = log.Close() }()
+	log := g.Log(t)
 	disk, err := os.OpenFile(g.file(diskFile), os.O_WRONLY, 0)
 	if err == nil {
 		err = errors.Join(replayLog(disk, log, n), disk.Close())
@@ -83,29 +88,15 @@ func (g *Guest) Rewind(t lab.T, n int) {
 	}
 }
 
-func replayLog(disk io.WriterAt, log io.Reader, n int) error {
-	if err := readSector(log, new(logHeader)); err != nil {
-		return err
-	}
+func replayLog(disk io.WriterAt, log *writelog.Reader, n int) error {
 	for i := range n {
-		var e logEntry
-		err := readSector(log, &e)
-		if err == nil && e.Flags&discardFlag == 0 {
-			_, err = io.CopyN(io.NewOffsetWriter(disk, e.Sector*sectorSize), log, e.Sectors*sectorSize)
+		r, err := log.Next()
+		if err == nil {
+			_, err = disk.WriteAt(r.Data, r.Offset)
 		}
 		if err != nil {
 			return fmt.Errorf("request %d: %w", i, err)
 		}
 	}
 	return nil
-}
-
-// readSector reads one sector, and decodes its beginning.
-func readSector(r io.Reader, v any) error {
-	sector := make([]byte, sectorSize)
-	if _, err := io.ReadFull(r, sector); err != nil {
-		return err
-	}
-	_, err := binary.Decode(sector, binary.LittleEndian, v)
-	return err
 }
