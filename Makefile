@@ -153,7 +153,7 @@ install: bin/steward bin/stewardd ## install what `make build` built below PREFI
 	install -Dm644 -t $(DESTDIR)$(UNITDIR) $(UNITS)
 	install -Dm644 systemd/steward.sysusers $(DESTDIR)/usr/lib/sysusers.d/steward.conf
 	install -Dm644 systemd/steward.tmpfiles $(DESTDIR)/usr/lib/tmpfiles.d/steward.conf
-	install -Dm644 -t $(DOCDIR) systemd/steward.yaml.example systemd/10-kubespray.conf docs/*.md LICENSE
+	install -Dm644 -t $(DOCDIR) systemd/steward.yaml.example systemd/10-kubespray.conf docs/*.md docs/*.svg LICENSE
 	install -Dm644 -t $(DOCDIR)/rbac docs/rbac/*.yaml
 	install -Dm644 -t $(DOCDIR)/monitoring docs/monitoring/*
 	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/man/man8 systemd/package/stewardd.8

@@ -79,7 +79,7 @@ func startPipeline(ctx context.Context, segs []Segment) *pipeline {
 		defer close(p.outs)
 		defer close(work)
 		for s := range queue {
-			if !send(ctx, p.ahead, struct{}{}) {
+			if !sendBefore(ctx, p.ahead, struct{}{}) {
 				return
 			}
 			out := make(chan *chunk, chunksAhead)
@@ -97,8 +97,8 @@ func startPipeline(ctx context.Context, segs []Segment) *pipeline {
 	return p
 }
 
-// send reports whether it sent the value before ctx ended.
-func send[T any](ctx context.Context, to chan<- T, v T) bool {
+// sendBefore reports whether it sent the value before ctx ended.
+func sendBefore[T any](ctx context.Context, to chan<- T, v T) bool {
 	select {
 	case to <- v:
 		return true
@@ -113,11 +113,11 @@ func (p *pipeline) fetchSmall(ctx context.Context, segs []Segment, queue chan<- 
 	places := make(chan struct{}, fetchAhead)
 	for _, s := range segs {
 		if s.origin != nil && s.Size <= fetchMax {
-			if !send(ctx, places, struct{}{}) {
+			if !sendBefore(ctx, places, struct{}{}) {
 				return
 			}
 			fetched, from, name := make(chan openFunc, 1), s.origin, s.Segment
-			p.wg.Go(func() { fetched <- from.fetch(ctx, name) })
+			p.wg.Go(func() { fetched <- from.prefetch(ctx, name) })
 			s.Open = func(ctx context.Context) (*changes.Segment, error) {
 				select {
 				case open := <-fetched:
@@ -128,7 +128,7 @@ func (p *pipeline) fetchSmall(ctx context.Context, segs []Segment, queue chan<- 
 				}
 			}
 		}
-		if !send(ctx, queue, s) {
+		if !sendBefore(ctx, queue, s) {
 			return
 		}
 	}
@@ -177,7 +177,7 @@ func (c *chunk) send(ctx context.Context, out chan<- *chunk) error {
 		used = make(chan struct{})
 		c.used = used
 	}
-	if !send(ctx, out, c) {
+	if !sendBefore(ctx, out, c) {
 		return errStopped
 	}
 	if used == nil {

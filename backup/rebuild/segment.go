@@ -44,8 +44,8 @@ func FromRepo(r *repo.Repo, segs []object.Segment, identities []age.Identity) []
 	return out
 }
 
-// fetch reads the whole object, and returns how to open what was read.
-func (o *origin) fetch(ctx context.Context, s object.Segment) openFunc {
+// prefetch reads the whole object, and returns how to open what was read.
+func (o *origin) prefetch(ctx context.Context, s object.Segment) openFunc {
 	data, err := readObject(ctx, o.repo, s)
 	return func(context.Context) (*changes.Segment, error) {
 		if err != nil {

@@ -44,7 +44,7 @@ func (b *bench) page() string {
 		fmt.Fprintf(&p, "| %s | %s | "+f.format+" | %s |\n", f.what, f.target, f.value, verdict)
 	}
 	if len(b.panels) > 0 {
-		p.WriteString("\n## Scale\n\n![Time and memory by database size and by number of segments](scale.svg)\n")
+		p.WriteString("\n## Scale\n\n![Time and memory by size and by segments](scale.svg)\n")
 	}
 	p.WriteString("\n## The rounds\n\n")
 	for _, f := range b.figures {
