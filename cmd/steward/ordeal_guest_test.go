@@ -55,7 +55,7 @@ func testPowerCuts(t *testing.T) {
 		g.Boot(t)
 	}
 	for range lies {
-		window := o.somePoints(2, all)
+		window := o.somePoints(2, pointsOf(steps[1:], doMoments...)) // the rebuild itself detects the loss
 		o.killAt(window[0])
 		g.DropWrites(t)
 		cut(window[1])

@@ -3,6 +3,8 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"etcd-steward/internal/fail"
 )
@@ -19,6 +21,8 @@ func (w *partyRun) checkDoneKept(st *State) error {
 		noted = noted || here != ""
 		switch {
 		case st.markOf(step.Name) != DoneOK || here == DoneOK:
+		case noted && st.Phase == Done:
+			return w.lostWrites(step, DoneOK, "inspect this machine, and make a new plan if it needs one")
 		case noted:
 			return w.lostWrites(step, DoneOK,
 				fmt.Sprintf("steward plan rollback %s --party %s; if that is refused, %s", w.plan.ID, w.party,
@@ -35,19 +39,24 @@ func (w *partyRun) checkDoneKept(st *State) error {
 // checkUndoneKept refuses to continue a rollback after a step that is undone in the state, but not in the
 // journal.
 func (w *partyRun) checkUndoneKept(st *State) error {
+	var lost []Step
+	var names []string
 	for _, step := range slices.Backward(w.plan.Of(w.party)) {
 		here := w.journal.markOf(step.Name)
 		if st.markOf(step.Name) == Undone && !st.Steps[step.Name].Left && here != "" && here != Undone {
-			return w.lostWrites(step, Undone, fmt.Sprintf(
-				"undo the step by hand if needed, rename %s, and run the same command again",
-				w.journal.f.Name()))
+			lost, names = append(lost, step), append(names, strconv.Quote(step.Name))
 		}
 	}
-	return nil
+	if len(lost) == 0 {
+		return nil
+	}
+	return w.lostWrites(lost[0], Undone, fmt.Sprintf(
+		"undo %s by hand if needed, rename %s, and run the same command again", strings.Join(names, ", "),
+		w.journal.f.Name()))
 }
 
 func (w *partyRun) lostWrites(step Step, mark Mark, hint string) error {
 	return fail.Refused(fmt.Errorf(
 		"step %q of plan %s is %s in the store, but not in this machine's journal: the disk has lost writes",
-		step.Name, w.plan.ID, mark), "check the disk, then: "+hint)
+		step.Name, w.plan.ID, mark), "check the disk and --state-dir, then: "+hint)
 }

@@ -47,9 +47,9 @@ func TestLostWrites(t *testing.T) {
 		if lines < 5 {
 			continue
 		}
-		name := keepLines(t, r, p, 8)
+		name := keepLines(t, r, p, 6)
 		_, err := r.Rollback(ctx, p, "m1")
-		wantCode(t, err, fail.Unsafe, `"a"`, "the disk has lost writes", name)
+		wantCode(t, err, fail.Unsafe, `undo "b", "a" by hand`, "the disk has lost writes", name)
 		err = os.Rename(name, name+".old")
 		if _, again := r.Rollback(ctx, p, "m1"); err != nil || again != nil {
 			t.Errorf("after the hint was followed: %v, %v", err, again)
