@@ -39,8 +39,8 @@ func (s *session) recordProofs(ctx context.Context) {
 	}
 }
 
-// recordProof asks a follower if there is one: hashing costs a member one core for a second, and the leader
-// is busy enough.
+// recordProof asks a follower if there is one. A member applies no write while it hashes, because it holds
+// the lock that a commit needs (server/v3 storage/mvcc/kvstore.go, hashByRev).
 func (s *session) recordProof(ctx context.Context) (err error) {
 	endpoint := s.m.Endpoint
 	for _, v := range s.m.voters {
