@@ -26,7 +26,7 @@ type scaling struct {
 }
 
 // measure adds the median time and the highest memory of some rounds.
-func (s *scaling) measure(b *bench, rounds int, run func() (seconds, anonMB float64)) {
+func (s *scaling) measure(rounds int, run func() (seconds, anonMB float64)) {
 	var seconds, anon []float64
 	for range rounds {
 		took, mb := run()
@@ -46,8 +46,8 @@ func (b *bench) scaleSize() {
 	for mb := b.mb / 2; mb <= 4*b.mb; mb *= 2 {
 		r.fill(b, filled, mb, false)
 		filled, sizes = mb, append(sizes, float64(mb)/1000)
-		create.measure(b, b.rounds, func() (float64, float64) { return b.took(r.backUp()) })
-		restore.measure(b, b.rounds, func() (float64, float64) {
+		create.measure(b.rounds, func() (float64, float64) { return b.took(r.backUp()) })
+		restore.measure(b.rounds, func() (float64, float64) {
 			defer b.remove(target)
 			return b.took(r.restore(target))
 		})
@@ -90,7 +90,7 @@ func (b *bench) scaleSegments(most int) {
 		}
 		have, sizes = last, append(sizes, float64(n))
 		measure := func(s *scaling, cmd func() *exec.Cmd) {
-			s.measure(b, b.rounds, func() (float64, float64) {
+			s.measure(b.rounds, func() (float64, float64) {
 				defer b.remove(target)
 				return b.took(cmd())
 			})
