@@ -189,7 +189,7 @@ func (f *fleet) want(cli *clientv3.Client, want ...string) {
 }
 
 // stallMax is how long writes may be blocked: an election on a busy machine.
-const stallMax = 8 * time.Second
+var stallMax = lab.Busy(8 * time.Second)
 
 // TestMachinesGrowAndShrink grows a kubespray cluster from one master to three, and shrinks it again, under a
 // constant write load.

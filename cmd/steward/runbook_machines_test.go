@@ -150,6 +150,7 @@ func (f *fleet) restoreUnreconciled() {
 	first := f.types(m1, "steward restore plan --yes --skip-check trial", true)
 	first.answers("Age secret key", f.identity.String())
 	code := first.awaits("asks for this code: ([0-9A-Z-]{29})")[1]
+	first.awaits("check-machine-m1: ") // before its first step, the resumed command would ask for a yes
 	m1.Must(t, "pkill", "-INT", "-x", "steward")
 	<-first.done
 	all := []*attendant{f.types(m1, "steward restore run --wait 0; echo exit code $?", true)}
