@@ -82,6 +82,36 @@ func (c *Cluster) Allow(s quorum.Step) error {
 	return err
 }
 
+// CheckCaughtUp refuses to remove a working voter until a quorum of the others has every entry that the
+// leader had committed. A member that returns from a partition follows the leader before it has the entries.
+// etcd counts it as connected, but nothing could be committed after the removal until it has caught up.
+func (c *Cluster) CheckCaughtUp(leaves ID) error {
+	leader, _ := c.Member(c.Leader)
+	if m, _ := c.Member(leaves); m.Learner || !c.Up(m) || leader.Answer == nil {
+		return nil
+	}
+	var behind []string
+	voters, caughtUp := 0, 0
+	for _, m := range c.Members {
+		if m.Learner || m.ID == leaves {
+			continue
+		}
+		voters++
+		switch {
+		case !c.Up(m):
+		case max(m.Answer.Index, m.Answer.After.Index) < leader.Answer.Index:
+			behind = append(behind, m.Short())
+		default:
+			caughtUp++
+		}
+	}
+	if len(behind) == 0 || caughtUp >= quorum.Of(voters) {
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("not now: the quorum would depend on %s, which must catch up first",
+		strings.Join(behind, " and ")), "find out why (steward health), then run the same command again")
+}
+
 // CheckLeader refuses a cluster without a leader.
 func (c *Cluster) CheckLeader() error {
 	if c.Leader != 0 {

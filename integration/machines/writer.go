@@ -38,7 +38,7 @@ type WriterOptions struct {
 	Prefix string        // of its keys; "" means "/writer/"
 	Pause  time.Duration // between two writes; 0 means 5 ms
 	Try    time.Duration // how long one member has for one write; 0 means 1 s
-	Write  time.Duration // how long one write is tried, on all members in turn; 0 means 10 s
+	Write  time.Duration // how long one write is tried, on all members in turn; 0 means lab.Busy(10 s)
 }
 
 // Report is what became of the writes.
@@ -77,7 +77,7 @@ func Write(t lab.T, cfg clientv3.Config, opts WriterOptions) *Writer {
 	}
 	for d, fallback := range map[*time.Duration]time.Duration{
 		&opts.Pause: 5 * time.Millisecond,
-		&opts.Try:   time.Second, &opts.Write: 10 * time.Second,
+		&opts.Try:   time.Second, &opts.Write: lab.Busy(10 * time.Second),
 	} {
 		if *d == 0 {
 			*d = fallback

@@ -76,6 +76,9 @@ func (a *attempts) remove(ctx context.Context, id membership.ID) bool {
 	if a.err = a.cluster.Allow(quorum.Step{Kind: quorum.Remove, ID: uint64(id)}); a.err != nil {
 		return false
 	}
+	if a.err = a.cluster.CheckCaughtUp(id); a.err != nil {
+		return false
+	}
 	if a.cluster.Leader == id && len(a.cluster.Members) > 1 {
 		if _, a.err = a.moveLeader(ctx, a.cluster, id, 0); a.err == nil {
 			a.err = errors.New("it was the leader until now")
