@@ -23,8 +23,9 @@ type changesState struct {
 	since    time.Time // start of this daemon
 	live     func() record.Status
 	prove    func()
-	last     record.Status // of the last recorder that ended, with the counters of all
-	problem  error         // why no recorder runs
+	proven   object.SnapshotID // the last one for which a proof was requested
+	last     record.Status     // of the last recorder that ended, with the counters of all
+	problem  error             // why no recorder runs
 	gaps     map[record.GapReason]uint64
 	lastGap  time.Time // seen by this daemon
 	demanded map[record.SignalKind]uint64
@@ -116,11 +117,15 @@ func (c *changesState) countStored(_ object.Segment, lag time.Duration) {
 	c.lag.add(lag)
 }
 
-// proveNow requests a proof if this daemon records.
-func (c *changesState) proveNow() {
+// proveAfter requests one proof for a snapshot, if this daemon records. A snapshot from before the daemon's
+// start gets none: a proof delays a member's writes, and so does the catch-up that follows a start.
+func (c *changesState) proveAfter(id object.SnapshotID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.prove != nil {
+	if id == c.proven || id.Time().Before(c.since.Truncate(time.Millisecond)) {
+		return
+	}
+	if c.proven = id; c.prove != nil {
 		c.prove()
 	}
 }

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"testing"
+	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -33,5 +34,21 @@ func TestAfterBackups(t *testing.T) {
 	}
 	if dropped == 0 || broken == 0 {
 		t.Errorf("%d segments were left out, and %d bytes of verdicts compared", dropped, broken)
+	}
+}
+
+// TestNoProofAtStart is a regression test: every start asked a member for its HashKV, during the catch-up.
+func TestNoProofAtStart(t *testing.T) {
+	c, proofs := newChangesState(), 0
+	c.attach(nil, func() { proofs++ })
+	if c.proveAfter(object.NewSnapshotID(c.since.Add(-time.Second))); proofs != 0 {
+		t.Errorf("%d proofs for a snapshot from before the start", proofs)
+	}
+	for _, id := range []object.SnapshotID{object.NewSnapshotID(c.since), object.NewSnapshotID(time.Now())} {
+		c.proveAfter(id)
+		c.proveAfter(id) // at the next listing, or after a reload
+	}
+	if proofs != 2 {
+		t.Errorf("%d proofs for two new snapshots", proofs)
 	}
 }

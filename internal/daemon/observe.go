@@ -74,8 +74,8 @@ func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*m
 		if h.newest, err = c.repo.newest(ctx, backups, last); err != nil {
 			return last, fmt.Errorf("newest backup: %w", err)
 		}
-		if c.changes != nil && h.newest != nil && (last == nil || last.ID != h.newest.ID) {
-			c.changes.proveNow() // the change log must lead to this snapshot
+		if c.changes != nil && h.newest != nil {
+			c.changes.proveAfter(h.newest.ID) // the change log must lead to this snapshot
 		}
 	}
 	for i := len(backups) - 1; i >= 0; i-- {
