@@ -40,6 +40,8 @@ type Options struct {
 	Hash  bool // compare the members' data
 	Store bool // read the state of the backups
 	Peers bool // test the members' peer ports
+
+	Compaction int64 // as in [probe.Options]
 }
 
 // Examine asks the members, the store and this machine's stewardd, all at once.
@@ -52,7 +54,9 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 		wg.Go(func() { in.Backup = k.backupWithin(ctx, k.backup) })
 		wg.Go(func() { in.Copies = k.copies(ctx) })
 	}
-	v, err := probe.Look(ctx, k.Access, probe.Options{Hash: o.Hash, Metrics: true, Peers: o.Peers})
+	v, err := probe.Look(ctx, k.Access, probe.Options{
+		Hash: o.Hash, Compaction: o.Compaction, Metrics: true, Peers: o.Peers,
+	})
 	wg.Wait()
 	if err != nil {
 		return in, err
@@ -80,7 +84,7 @@ func LeaderAge(known *status.Cluster, v *probe.View, now time.Time) time.Duratio
 	return known.LeaderAge(v.Agreed().Term, now)
 }
 
-// How often a Watch repeats its expensive parts.
+// How often a Watch repeats its expensive parts at most.
 const (
 	hashEvery  = 30 * time.Second
 	storeEvery = time.Minute
@@ -94,6 +98,7 @@ type Watch struct {
 	backup            *health.Backup
 	spares            []health.Copy
 	hashedAt, storeAt time.Time
+	hashes            probe.HashSchedule
 }
 
 // NewWatch returns a Watch without any state.
@@ -101,12 +106,16 @@ func NewWatch(k *Checkup) *Watch { return &Watch{Checkup: k, history: health.New
 
 // Next examines the cluster once more.
 func (w *Watch) Next(ctx context.Context) (health.Input, error) {
-	o := Options{Hash: time.Since(w.hashedAt) >= hashEvery, Store: time.Since(w.storeAt) >= storeEvery}
+	o := Options{Hash: w.hashed == nil, Store: time.Since(w.storeAt) >= storeEvery}
+	if !o.Hash && time.Since(w.hashedAt) >= hashEvery {
+		next := w.hashes.Next(time.Now(), 1)
+		o.Hash, o.Compaction = next.Hash, next.Compaction
+	}
 	in, err := w.Examine(ctx, o)
 	if err != nil {
 		return in, err
 	}
-	if o.Hash {
+	if w.hashes.Observe(in.View, time.Now()); in.View.Hashed {
 		w.hashed, w.hashedAt = in.View, time.Now()
 	} else {
 		keepHashes(in.View, w.hashed)

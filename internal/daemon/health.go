@@ -75,18 +75,20 @@ type watcher struct {
 	jobs              func(now time.Time) []health.FailingJob // nil if unknown
 
 	compared time.Time // last comparison by this daemon
+	hashes   probe.HashSchedule
 }
 
 // surveyOnce surveys the members, and logs new and resolved findings.
 func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
-	compare := w.dueToCompare(time.Now())
+	o := w.comparison(time.Now())
+	o.Metrics, o.HashTimeout = true, compareLimit
 	limit := watchLimit
-	if compare {
+	if o.Hash || o.Compaction > 0 {
 		limit += compareLimit
 	}
 	ctx, cancel := context.WithTimeout(loop, limit)
 	defer cancel()
-	v, err := w.survey(ctx, probe.Options{Metrics: true, Hash: compare, HashTimeout: compareLimit})
+	v, err := w.survey(ctx, o)
 	if err != nil {
 		if loop.Err() == nil {
 			log.Error("members not reachable", "error", err, "hint", hint(err))
@@ -96,7 +98,7 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	if loop.Err() != nil {
 		return // an interrupted survey shows nothing
 	}
-	if compare {
+	if w.hashes.Observe(v, time.Now()); v.Hashed {
 		w.compared = time.Now()
 	}
 	in := health.Input{Now: time.Now(), View: v, History: w.state.history, Certificates: w.certificates()}
@@ -117,19 +119,21 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	}
 }
 
-// dueToCompare reports whether this daemon compares the members' data now. It does so at every interval if
-// the leader is on this host or unknown, else rarely.
-func (w *watcher) dueToCompare(now time.Time) bool {
-	since := now.Sub(w.compared)
-	switch {
-	case w.compared.IsZero() && w.state.lastView() == nil:
-		return false // the first survey finds the leader
-	case w.compared.IsZero() || since < 0:
-		return true
-	case since < w.compare:
-		return false
+// comparison returns how this daemon compares the members' data now, if at all. It does so at every interval
+// if the leader is on this host or unknown, else rarely.
+func (w *watcher) comparison(now time.Time) probe.Options {
+	last := w.state.lastView()
+	if last == nil {
+		return probe.Options{} // the first survey finds the leader
 	}
-	return since >= compareRarely*w.compare || w.leadsHere(w.state.lastView())
+	factor := compareRarely
+	if w.leadsHere(last) {
+		factor = 1
+	}
+	if since := now.Sub(w.compared); since >= 0 && since < time.Duration(factor)*w.compare {
+		return probe.Options{}
+	}
+	return w.hashes.Next(now, factor)
 }
 
 // leadsHere reports whether the leader is or may be on this host: also if it is unknown, or if no member is

@@ -21,8 +21,9 @@ const (
 	hashPause  = 100 * time.Millisecond // in which a compaction may end
 )
 
-// compareHashes asks the voters of each cluster for their hash at the smallest revision that any of them has.
-func (l *looker) compareHashes(ctx context.Context) {
+// compareHashes asks the voters of each cluster for their hash, and reports whether the answers hold a
+// comparison.
+func (l *looker) compareHashes(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(max(l.options.HashTimeout, 0), defaultHashTimeout))
 	defer cancel()
 	clusters := map[uint64][]*asked{}
@@ -37,6 +38,36 @@ func (l *looker) compareHashes(ctx context.Context) {
 			clusters[s.ClusterID] = append(clusters[s.ClusterID], s)
 		}
 	}
+	if at := l.options.Compaction; at > 0 {
+		complete, equal := readKeptHashes(ctx, clusters, at)
+		if complete && equal {
+			return true
+		}
+		for _, s := range l.all {
+			s.Hash = nil
+		}
+		if equal && !l.options.Hash {
+			return false
+		}
+	}
+	l.computeHashes(ctx, clusters)
+	return true
+}
+
+// readKeptHashes asks for the hashes of a past compaction. Since 3.5.5, a member keeps those of its last ten
+// until it restarts, and refuses other compacted revisions (server/v3 storage/mvcc/hash.go, HashByRev).
+func readKeptHashes(ctx context.Context, clusters map[uint64][]*asked, at int64) (complete, equal bool) {
+	complete, equal = len(clusters) > 0, true
+	for _, voters := range clusters {
+		inTurn(ctx, voters, func(s *asked) { _ = s.hashAt(ctx, at) }) // its error is a missing hash
+		complete = complete && !slices.ContainsFunc(voters, func(s *asked) bool { return s.Hash == nil })
+		equal = equal && sameHashes(voters)
+	}
+	return complete, equal
+}
+
+// computeHashes asks for the hashes at the smallest revision that any voter of a cluster has.
+func (l *looker) computeHashes(ctx context.Context, clusters map[uint64][]*asked) {
 	for round := range hashRounds {
 		if round > 0 {
 			_ = Pause(ctx, hashPause)
@@ -55,6 +86,23 @@ func (l *looker) compareHashes(ctx context.Context) {
 	}
 }
 
+// inTurn asks one voter after the other, so that the others can serve writes, and waits for all. A voter that
+// hangs delays the next only by its share of the time until the deadline of ctx.
+func inTurn(ctx context.Context, voters []*asked, ask func(*asked)) {
+	deadline, _ := ctx.Deadline()
+	share := time.Until(deadline) / time.Duration(len(voters)+1)
+	var wg sync.WaitGroup
+	for _, s := range voters {
+		turn, end := context.WithTimeout(ctx, share)
+		wg.Go(func() {
+			defer end()
+			ask(s)
+		})
+		<-turn.Done()
+	}
+	wg.Wait()
+}
+
 // hashOnce asks each of a cluster's voters for its hash at their smallest revision. A voter that lags so far
 // behind that the others have compacted its revision cannot be compared, and is left out.
 func hashOnce(ctx context.Context, voters []*asked, again bool) {
@@ -66,11 +114,7 @@ func hashOnce(ctx context.Context, voters []*asked, again bool) {
 		unnamed := same && again && slices.ContainsFunc(voters, func(s *asked) bool {
 			return errors.Is(s.HashErr, rpctypes.ErrCompacted) || s.Hash != nil && s.Hash.Compact >= at
 		})
-		var wg sync.WaitGroup
-		for _, s := range voters {
-			wg.Go(func() { s.readHash(ctx, at, same, unnamed) })
-		}
-		wg.Wait()
+		inTurn(ctx, voters, func(s *asked) { s.readHash(ctx, at, same, unnamed) })
 		if same || !slices.ContainsFunc(voters,
 			func(s *asked) bool { return errors.Is(s.HashErr, rpctypes.ErrCompacted) }) {
 			return

@@ -13,9 +13,13 @@ import (
 
 // Options select what is requested besides each member's status and member list.
 type Options struct {
-	// Hash asks every voter for its HashKV at one revision. Each reads its whole database for that: about a
-	// second for 2 GB.
+	// Hash asks the voters in turn for their HashKV at one revision. Each reads its whole database for that,
+	// about a second for 2 GB, and applies no write meanwhile. Repeated surveys use a [HashSchedule].
 	Hash bool
+	// Compaction is the revision of a past compaction, or 0. The hashes that the voters have kept of it are
+	// compared first, which costs nothing. If all are equal, none is computed. If they differ, new ones are
+	// computed even without Hash.
+	Compaction int64
 	// HashTimeout bounds the wait for hashes, which members continue to compute; 0 means 30 s.
 	HashTimeout time.Duration
 	// Metrics reads every member's /metrics.
@@ -35,7 +39,7 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &View{At: time.Now(), Shown: clientCertificates(a.TLS), Hashed: o.Hash}
+	v := &View{At: time.Now(), Shown: clientCertificates(a.TLS)}
 	l := &looker{
 		access: a.Credentials(), options: o, secure: secure,
 		done: make(chan *asked), tried: map[string]*asked{},
@@ -59,8 +63,8 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 		_ = Pause(ctx, handover)
 	}
 	l.askAgain(ctx)
-	if o.Hash {
-		l.compareHashes(ctx)
+	if o.Hash || o.Compaction > 0 {
+		v.Hashed = l.compareHashes(ctx)
 	}
 	if err := context.Cause(ctx); err != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return nil, err

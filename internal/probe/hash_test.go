@@ -1,0 +1,125 @@
+package probe
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"etcd-steward/integration/lab"
+)
+
+// TestInTurn checks that no two voters are asked at once, unless one exceeds its share of the time.
+func TestInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		start := time.Now()
+		takes := []time.Duration{time.Second, 40 * time.Second, 2 * time.Second, time.Second}
+		began := make([]time.Duration, len(takes))
+		var voters []*asked
+		for i := range takes {
+			voters = append(voters, &asked{Answer: Answer{MemberID: uint64(i)}})
+		}
+		inTurn(ctx, voters, func(s *asked) {
+			began[s.MemberID] = time.Since(start) / time.Second
+			time.Sleep(takes[s.MemberID])
+		})
+		if !slices.Equal(began, []time.Duration{0, 1, 13, 15}) || time.Since(start) != 41*time.Second {
+			t.Errorf("turns began at seconds %d, and ended after %v", began, time.Since(start))
+		}
+	})
+}
+
+var computedMetric = regexp.MustCompile(`\netcd_mvcc_hash_rev_duration_seconds_count (\d+)`)
+
+// computedHashes returns how many hashes each member has computed on request.
+func computedHashes(t *testing.T, c *lab.Cluster) (counts string) {
+	t.Helper()
+	for _, endpoint := range c.Endpoints() {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, endpoint+"/metrics", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		page, err := io.ReadAll(resp.Body)
+		_ = resp.Body.Close()
+		count := computedMetric.FindSubmatch(page)
+		if err != nil || count == nil {
+			t.Fatalf("%s does not count its hashes: %v", endpoint, err)
+		}
+		counts += string(count[1]) + " "
+	}
+	return counts
+}
+
+// compactTwice returns the revision of the first compaction, once its hashes were compared.
+func compactTwice(t *testing.T, c *lab.Cluster, a Access) (first int64) {
+	t.Helper()
+	cli := c.Client(t)
+	var schedule HashSchedule
+	for i := range 2 {
+		put, err := cli.Put(t.Context(), "key", fmt.Sprint("value", i))
+		if err == nil {
+			_, err = cli.Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		lab.Eventually(t, 20*time.Second, "the schedule sees the compaction", func() error {
+			schedule.Observe(look(t, 20*time.Second, a, Options{Metrics: true}), time.Now())
+			if schedule.newest != put.Header.Revision || schedule.voters != len(c.Members) {
+				return fmt.Errorf("%+v", schedule)
+			}
+			return nil
+		})
+	}
+	first = schedule.Next(time.Now(), 1).Compaction
+	lab.Eventually(t, 20*time.Second, "the kept hashes are compared", func() error {
+		v := look(t, 20*time.Second, a, Options{Compaction: first})
+		for _, a := range v.Answers {
+			if !v.Hashed || a.Hash == nil || a.Hash.Revision != first || *a.Hash != *v.Answers[0].Hash {
+				return fmt.Errorf("got %s", text(v))
+			}
+		}
+		return nil
+	})
+	return first
+}
+
+// TestKeptHashes checks that members compute nothing for the comparison of a past compaction, even one that
+// has lost its hash.
+func TestKeptHashes(t *testing.T) {
+	slow(t)
+	for _, version := range versions {
+		t.Run(version, func(t *testing.T) {
+			c := start(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})
+			a := Access{Endpoints: c.Endpoints(), Timeout: lab.Busy(5 * time.Second)}
+			first := compactTwice(t, c, a)
+			if counts := computedHashes(t, c); counts != "0 0 0 " {
+				t.Errorf("hashes computed for a past compaction: %s", counts)
+			}
+			c.Stop(2)
+			c.Restart(t, 2)
+			c.WaitHealthy(t)
+			v := look(t, 20*time.Second, a, Options{Compaction: first})
+			if counts := computedHashes(t, c); v.Hashed || v.Answers[0].Hash != nil || counts != "0 0 0 " {
+				t.Errorf("after a restart: computed %s, got %s", counts, text(v))
+			}
+			v = look(t, 20*time.Second, a, Options{Compaction: first, Hash: true})
+			if h := v.Answers[2].Hash; !v.Hashed || h == nil || h.Revision <= first {
+				t.Errorf("with Hash: got %s", text(v))
+			}
+		})
+	}
+}
