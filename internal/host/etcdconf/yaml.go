@@ -9,23 +9,28 @@ import (
 	"etcd-steward/internal/host/yamledit"
 )
 
-// ReadYAML reads etcd's YAML file.
+// ReadYAML reads etcd's YAML file. Like etcd, it ignores a setting that is not at its [YAMLPath].
 func ReadYAML(text []byte, source string) (Settings, error) {
 	d, err := yamledit.Parse(text)
 	if err != nil {
 		return nil, err
 	}
 	settings := Settings{}
+	set := func(flag string, value *yaml.Node, path ...string) {
+		if slices.Equal(YAMLPath(flag), path) {
+			settings[flag] = Setting{Value: yamledit.Text(value), Source: source}
+		}
+	}
 	for i := 0; i+1 < len(d.Root.Content); i += 2 {
 		key, value := d.Root.Content[i].Value, d.Root.Content[i+1]
 		if (key == clientBlock || key == peerBlock) && value.Kind == yaml.MappingNode {
 			for j := 0; j+1 < len(value.Content); j += 2 {
-				flag := fromYAML(key, value.Content[j].Value)
-				settings[flag] = Setting{Value: yamledit.Text(value.Content[j+1]), Source: source}
+				field := value.Content[j].Value
+				set(fromYAML(key, field), value.Content[j+1], key, field)
 			}
 			continue
 		}
-		settings[key] = Setting{Value: yamledit.Text(value), Source: source}
+		set(key, value, key)
 	}
 	return settings, nil
 }

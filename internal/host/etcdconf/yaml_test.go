@@ -75,6 +75,16 @@ func sortedKeys(m map[string]string) []string {
 	return slices.Sorted(maps.Keys(m))
 }
 
+// TestMisplacedInYAML is a regression test: a cert-file outside its block, which etcd ignores, was read as
+// the member's certificate.
+func TestMisplacedInYAML(t *testing.T) {
+	got, err := ReadYAML([]byte("name: a\ncert-file: /x\npeer-key-file: /y\n"+
+		"client-transport-security: {name: b, key-file: /z}\n"), "")
+	if err != nil || len(got) != 2 || got["name"].Value != "a" || got["key-file"].Value != "/z" {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
 // FuzzYAML checks for any YAML file that a changed flag is read back and that no other setting changes.
 func FuzzYAML(f *testing.F) {
 	f.Add("~", "0")
