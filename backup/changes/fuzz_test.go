@@ -20,7 +20,7 @@ func FuzzDecoder(f *testing.F) {
 		f.Add(b.Bytes())
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s, err := decodeAll(bytes.NewReader(b))
+		s, err := decodeBuffered(bytes.NewReader(b), bufferFor(0)) // the smallest is refilled most often
 		size := 0
 		for i := range s.records {
 			size += len(s.records[i].Event.Value)

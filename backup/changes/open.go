@@ -37,8 +37,7 @@ func OpenSegment(ctx context.Context, r *repo.Repo, s object.Segment, identities
 
 // NewSegment decodes a segment from its stored bytes. Close closes body.
 func NewSegment(body io.ReadCloser, s object.Segment, identities []age.Identity) (*Segment, error) {
-	// Most segments are small, and full buffers would cost more than decoding them.
-	buffer := 8 * int(min(max(s.Size, 512), readSize/8))
+	buffer := bufferFor(s.Size)
 	unseal, err := newUnsealReader(body, s.Encrypted, identities, min(buffer, streamBuffer))
 	if err != nil {
 		return nil, err
@@ -56,6 +55,10 @@ func NewSegment(body io.ReadCloser, s object.Segment, identities []age.Identity)
 	}
 	return &Segment{Decoder: dec, unseal: unseal, body: body}, nil
 }
+
+// bufferFor returns the size of the buffer for a segment of so many stored bytes. Most segments are small,
+// and full buffers would cost more than decoding them.
+func bufferFor(stored int64) int { return 8 * int(min(max(stored, 512), readSize/8)) }
 
 // Close frees the segment's buffers and closes its source.
 func (s *Segment) Close() error {

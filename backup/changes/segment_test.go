@@ -137,8 +137,10 @@ func (s sample) sealed(t testing.TB, recipients ...age.Recipient) []byte {
 }
 
 // decodeAll decodes everything. With an error it also returns the records before it.
-func decodeAll(r io.Reader) (sample, error) {
-	d, err := NewDecoder(r)
+func decodeAll(r io.Reader) (sample, error) { return decodeBuffered(r, readSize) }
+
+func decodeBuffered(r io.Reader, buffer int) (sample, error) {
+	d, err := newDecoder(r, buffer)
 	if err != nil {
 		return sample{}, err
 	}
@@ -170,13 +172,15 @@ func decodeAll(r io.Reader) (sample, error) {
 	}
 }
 
+// unseal decodes a sealed segment with the buffers that NewSegment uses for it.
 func unseal(b []byte, ids ...age.Identity) (sample, error) {
-	u, err := NewUnsealReader(bytes.NewReader(b), len(ids) > 0, ids)
+	buffer := bufferFor(int64(len(b)))
+	u, err := newUnsealReader(bytes.NewReader(b), len(ids) > 0, ids, min(buffer, streamBuffer))
 	if err != nil {
 		return sample{}, err
 	}
 	defer u.Close()
-	return decodeAll(u)
+	return decodeBuffered(u, buffer)
 }
 
 func same(t *testing.T, got, want sample) {
