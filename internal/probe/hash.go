@@ -21,6 +21,8 @@ const (
 	hashPause  = 100 * time.Millisecond // in which a compaction may end
 )
 
+var errHashTimeout = errors.New("timed out while computing the hash")
+
 // compareHashes asks the voters of each cluster for their hash, and reports whether the answers hold a
 // comparison.
 func (l *looker) compareHashes(ctx context.Context) bool {
@@ -43,11 +45,13 @@ func (l *looker) compareHashes(ctx context.Context) bool {
 		if complete && equal {
 			return true
 		}
-		for _, s := range l.all {
-			s.Hash = nil
-		}
-		if equal && !l.options.Hash {
-			return false
+		if equal { // but some are missing
+			for _, s := range l.all {
+				s.Hash = nil
+			}
+			if !l.options.Hash {
+				return false
+			}
 		}
 	}
 	l.computeHashes(ctx, clusters)
@@ -77,10 +81,29 @@ func (l *looker) computeHashes(ctx context.Context, clusters map[uint64][]*asked
 		}
 		equal := true
 		for _, voters := range clusters {
-			hashOnce(ctx, voters, round > 0)
+			keepingDifference(voters, func() { hashOnce(ctx, voters, round > 0) })
 			equal = equal && sameHashes(voters)
 		}
 		if equal {
+			return
+		}
+	}
+}
+
+// keepingDifference calls ask for new hashes. If the voters' hashes differed and the new ones do not arrive
+// in time, the old ones stay: a confirmation that times out must not hide a difference.
+func keepingDifference(voters []*asked, ask func()) {
+	differed := !sameHashes(voters)
+	var before []Answer
+	for _, s := range voters {
+		before = append(before, s.Answer)
+	}
+	ask()
+	for i, s := range voters {
+		if differed && before[i].Hash != nil && errors.Is(s.HashErr, errHashTimeout) {
+			for i, s := range voters {
+				s.Hash, s.HashErr = before[i].Hash, before[i].HashErr
+			}
 			return
 		}
 	}
@@ -145,7 +168,7 @@ func (s *asked) readHash(ctx context.Context, at int64, same, unnamed bool) {
 	s.Hash = nil
 	s.noteRefusal(ctx, err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		s.HashErr = errors.New("timed out while computing the hash")
+		s.HashErr = errHashTimeout
 	}
 }
 

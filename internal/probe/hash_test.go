@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"reflect"
 	"regexp"
 	"slices"
 	"testing"
@@ -36,6 +37,34 @@ func TestInTurn(t *testing.T) {
 			t.Errorf("turns began at seconds %d, and ended after %v", began, time.Since(start))
 		}
 	})
+}
+
+// TestConfirmationTimesOut is a regression test: a round that timed out erased the difference that the round
+// before had found.
+func TestConfirmationTimesOut(t *testing.T) {
+	for name, tc := range map[string]struct {
+		first    *Hash // the second voter's has the sum 1
+		timesOut bool
+		want     *Hash
+	}{
+		"a difference stays":           {&Hash{Sum: 2}, true, &Hash{Sum: 2}},
+		"a difference is refuted":      {&Hash{Sum: 2}, false, &Hash{Sum: 7}},
+		"equal hashes prove no others": {&Hash{Sum: 1}, true, nil},
+	} {
+		voters := []*asked{{Answer: Answer{Hash: tc.first}}, {Answer: Answer{Hash: &Hash{Sum: 1}}}}
+		keepingDifference(voters, func() {
+			voters[0].Hash, voters[1].Hash = &Hash{Sum: 7}, &Hash{Sum: 7}
+			if tc.timesOut {
+				voters[0].Hash, voters[0].HashErr = nil, errHashTimeout
+			}
+		})
+		if got := voters[0].Hash; !reflect.DeepEqual(got, tc.want) || got != nil && voters[0].HashErr != nil {
+			t.Errorf("%s: got %v (%v), want %v", name, got, voters[0].HashErr, tc.want)
+		}
+		if stays := tc.timesOut && tc.want != nil; (voters[1].Hash.Sum == 1) != stays {
+			t.Errorf("%s: the other voter has %v", name, voters[1].Hash)
+		}
+	}
 }
 
 var computedMetric = regexp.MustCompile(`\netcd_mvcc_hash_rev_duration_seconds_count (\d+)`)

@@ -14,7 +14,7 @@ import (
 // Options select what is requested besides each member's status and member list.
 type Options struct {
 	// Hash asks the voters in turn for their HashKV at one revision. Each reads its whole database for that,
-	// about a second for 2 GB, and applies no write meanwhile. Repeated surveys use a [HashSchedule].
+	// about a second per GB, and applies no write meanwhile. Repeated surveys use a [HashSchedule].
 	Hash bool
 	// Compaction is the revision of a past compaction, or 0. The hashes that the voters have kept of it are
 	// compared first, which costs nothing. If all are equal, none is computed. If they differ, new ones are

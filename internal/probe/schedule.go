@@ -1,13 +1,18 @@
 package probe
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// restRate is how many bytes of a database earn a second between two computed hashes. A member hashes
-	// at least 1 GB a second, so its writes wait for at most a thousandth of the time.
+	// about 1 GB a second, so its writes wait for about a thousandth of the time.
 	restRate = 1e6
-	// restMax keeps comparisons within the hour after which an alert reports their absence.
-	restMax = 45 * time.Minute
+	// The alert EtcdDataNotCompared reports an hour without a comparison, or ten minutes without a first one.
+	// Kubernetes compacts every five minutes, so its first comparison needs no computed hash either.
+	restMax      = 45 * time.Minute
+	firstRestMax = 7 * time.Minute
 )
 
 // HashSchedule chooses how repeated surveys compare the members' data, so that writes are rarely delayed. It
@@ -16,10 +21,11 @@ type HashSchedule struct {
 	// The newest compaction may still be running, and asking for it would then compute a hash.
 	newest, previous int64
 	// covered is the revision up to which a kept hash says nothing new.
-	covered int64
-	since   time.Time // of the last comparison, or of the first survey
-	rest    time.Duration
-	voters  int // that answered
+	covered  int64
+	since    time.Time // of the last comparison, or of the first survey
+	compared bool
+	size     int64 // of the largest database
+	voters   int   // that answered
 }
 
 // Next returns the Hash and Compaction of the next survey; neither is set if nothing can be compared yet.
@@ -31,17 +37,21 @@ func (s *HashSchedule) Next(now time.Time, factor int) (o Options) {
 	if s.previous > s.covered {
 		o.Compaction = s.previous
 	}
-	rested := now.Sub(s.since)
-	o.Hash = rested < 0 || rested >= time.Duration(factor)*s.rest
+	limit := firstRestMax
+	if s.compared {
+		limit = restMax
+	}
+	rested := now.Sub(s.since).Seconds()
+	o.Hash = rested < 0 || rested >= min(float64(factor)*float64(s.size)/restRate, limit.Seconds())
 	return o
 }
 
 // Observe takes note of a survey. It finds compactions only in one with metrics.
 func (s *HashSchedule) Observe(v *View, now time.Time) {
 	if v.Hashed || s.since.IsZero() {
-		s.since = now
+		s.since, s.compared = now, v.Hashed
 	}
-	var size, compacted int64
+	var size, compacted, highest int64
 	var first *Hash
 	voters, cluster := map[uint64]bool{}, v.Agreed().ClusterID
 	for _, a := range v.Answers {
@@ -49,8 +59,8 @@ func (s *HashSchedule) Observe(v *View, now time.Time) {
 			continue
 		}
 		voters[a.MemberID], size = true, max(size, a.DBInUse)
-		if m := a.Metrics; m != nil && m.Compacted > 0 && (compacted == 0 || m.Compacted < compacted) {
-			compacted = m.Compacted
+		if m := a.Metrics; m != nil && m.Compacted > 0 {
+			compacted, highest = min(cmp.Or(compacted, m.Compacted), m.Compacted), max(highest, m.Compacted)
 		}
 		if first == nil {
 			first = a.Hash
@@ -60,12 +70,11 @@ func (s *HashSchedule) Observe(v *View, now time.Time) {
 			s.covered = max(s.covered, h.Revision)
 		}
 	}
-	s.voters = len(voters)
-	s.rest = time.Duration(min(float64(size)/restRate, restMax.Seconds()) * float64(time.Second))
+	s.voters, s.size = len(voters), size
 	switch {
 	case compacted > s.newest:
 		s.previous, s.newest = s.newest, compacted
-	case compacted > 0 && compacted < s.previous: // the cluster was restored
+	case highest > 0 && highest < s.previous: // the cluster was restored
 		s.previous, s.newest, s.covered = 0, compacted, 0
 	}
 }

@@ -34,11 +34,11 @@ func TestScheduleDay(t *testing.T) {
 		compactEvery   time.Duration
 		kept, computed int
 	}{
-		"Kubernetes":           {3, 1, 8e9, 5 * time.Minute, 286, 0},
+		"Kubernetes":           {3, 1, 8e9, 5 * time.Minute, 287, 0},
 		"small, not compacted": {3, 1, 1e6, 0, 0, 288},
-		"2 GB, not compacted":  {3, 1, 2e9, 0, 0, 42},
-		"8 GB, not compacted":  {3, 1, 8e9, 0, 0, 31},
-		"beside a follower":    {3, 6, 8e9, 0, 0, 5},
+		"2 GB, not compacted":  {3, 1, 2e9, 0, 0, 43},
+		"8 GB, not compacted":  {3, 1, 8e9, 0, 0, 32},
+		"beside a follower":    {3, 6, 4e8, 0, 0, 36},
 		"one voter":            {1, 1, 1e6, 5 * time.Minute, 0, 0},
 	} {
 		var s HashSchedule
@@ -46,7 +46,7 @@ func TestScheduleDay(t *testing.T) {
 		for at := time.Duration(0); at < 24*time.Hour; at += 30 * time.Second {
 			v := surveyed(tc.voters, tc.size, 0)
 			if tc.compactEvery > 0 {
-				v = surveyed(tc.voters, tc.size, int64(at/tc.compactEvery))
+				v = surveyed(tc.voters, tc.size, int64(1+at/tc.compactEvery))
 			}
 			switch o := s.Next(start.Add(at), tc.factor); {
 			case at < due:
@@ -69,6 +69,8 @@ func TestScheduleDay(t *testing.T) {
 func TestScheduleCompactions(t *testing.T) {
 	lagging := surveyed(3, 0, 300)
 	lagging.Answers[1].Metrics.Compacted = 200
+	returned := surveyed(3, 0, 300)
+	returned.Answers[1].Metrics.Compacted = 100
 	var s HashSchedule
 	for _, step := range []struct {
 		name string
@@ -82,6 +84,7 @@ func TestScheduleCompactions(t *testing.T) {
 		{"all have a newer one", surveyed(3, 0, 300), 200},
 		{"newer hashes are equal", surveyed(3, 0, 300).withSums(350, 1, 1, 1), 200},
 		{"newer hashes differ", surveyed(3, 0, 300).withSums(400, 1, 2, 1), 0},
+		{"a voter returns, which is no restore", returned, 0},
 		{"before the difference", surveyed(3, 0, 400), 0},
 		{"at the difference", surveyed(3, 0, 500), 0},
 		{"after the difference", surveyed(3, 0, 600), 500},
