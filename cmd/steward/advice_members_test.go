@@ -33,7 +33,12 @@ func (f *follower) join(name string, replaces bool) {
 		lab.FreeAddr(f.t)}
 	initial := m.Name + "=" + m.PeerURL
 	lab.Eventually(f.t, time.Minute, "etcd accepts a learner", func() error {
-		r, err := f.ClientOf(f.t, f.alive()).MemberAddAsLearner(f.t.Context(), []string{m.PeerURL})
+		cli := f.ClientOf(f.t, f.alive())
+		_, err := cli.MemberAddAsLearner(f.t.Context(), []string{m.PeerURL})
+		if lab.UnlessRepeated(err) != nil {
+			return err
+		}
+		r, err := cli.MemberList(f.t.Context())
 		if err != nil {
 			return err
 		}
@@ -70,6 +75,7 @@ func (f *follower) change(name string, change func(ctx context.Context, cli *cli
 ) {
 	f.t.Helper()
 	cli := f.ClientOf(f.t, f.alive())
+	var id uint64 // kept, because a removal that timed out may still take the member off the list
 	lab.Eventually(f.t, time.Minute, "etcd accepts the change of "+name, func() error {
 		ctx, cancel := context.WithTimeout(f.t.Context(), 5*time.Second)
 		defer cancel()
@@ -79,10 +85,13 @@ func (f *follower) change(name string, change func(ctx context.Context, cli *cli
 		}
 		for _, m := range list.Members {
 			if m.Name == name {
-				return change(ctx, cli, m.ID)
+				id = m.ID
 			}
 		}
-		return fmt.Errorf("%s is not known", name)
+		if id == 0 {
+			return fmt.Errorf("%s is not known", name)
+		}
+		return lab.UnlessRepeated(change(ctx, cli, id))
 	})
 }
 
@@ -104,9 +113,10 @@ var memberAdvice = []adviceCase{
 	}},
 	{"added and never started", []health.Kind{"never-started"}, func(t *testing.T, f *follower) {
 		f.start(lab.EtcdOptions{Members: 3})
+		peer := "http://" + lab.FreeAddr(t)
 		lab.Eventually(t, time.Minute, "etcd adds a voter", func() error {
-			_, err := f.ClientOf(t, 0).MemberAdd(t.Context(), []string{"http://" + lab.FreeAddr(t)})
-			return err
+			_, err := f.ClientOf(t, 0).MemberAdd(t.Context(), []string{peer})
+			return lab.UnlessRepeated(err)
 		})
 		f.follow()
 	}},

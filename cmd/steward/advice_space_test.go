@@ -109,7 +109,7 @@ var spaceAdvice = []adviceCase{
 			f.raise(gone, pb.AlarmType_NOSPACE)
 			lab.Eventually(t, time.Minute, "etcd accepts the removal", func() error {
 				_, err := f.ClientOf(t, 0).MemberRemove(t.Context(), gone)
-				return err
+				return lab.UnlessRepeated(err)
 			})
 			f.Kill(1)
 			f.Members = f.Members[:1]

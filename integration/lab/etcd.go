@@ -341,10 +341,7 @@ func (c *Cluster) AddLearner(t T) int {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		_, err := cli.MemberAddAsLearner(ctx, []string{m.PeerURL})
-		if errors.Is(err, rpctypes.ErrPeerURLExist) {
-			return nil // an earlier attempt was answered too late
-		}
-		return err
+		return UnlessRepeated(err)
 	})
 	initial := []string{m.Name + "=" + m.PeerURL}
 	for _, o := range c.Members {
@@ -388,4 +385,14 @@ func Etcdutl(t T, args ...string) string {
 		t.Fatalf("etcdutl %v: %v\n%s", args, err, out)
 	}
 	return string(out)
+}
+
+// UnlessRepeated returns the error of a member change that is being retried, or nil if it says that the
+// change is already made. etcd may apply an attempt although it timed out.
+func UnlessRepeated(err error) error {
+	if errors.Is(err, rpctypes.ErrPeerURLExist) || errors.Is(err, rpctypes.ErrMemberNotLearner) ||
+		errors.Is(err, rpctypes.ErrMemberNotFound) {
+		return nil
+	}
+	return err
 }

@@ -87,7 +87,7 @@ func TestPrepareEtcd(t *testing.T) {
 		try, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		_, err := cli.MemberPromote(try, added.Member.ID)
-		return err
+		return lab.UnlessRepeated(err)
 	})
 	c.WaitHealthy(t)
 	put(t, c)

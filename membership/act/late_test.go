@@ -56,7 +56,7 @@ func TestLateCleanUp(t *testing.T) {
 	// etcd wants the others to have been connected for a while
 	lab.Eventually(t, 20*time.Second, "the member is removed", func() error {
 		_, err := cli.MemberRemove(t.Context(), uint64(gone.ID))
-		return err
+		return lab.UnlessRepeated(err)
 	})
 	late := func(m membership.Spec, cluster membership.ID, endpoint string, again bool) error {
 		doc, err := json.Marshal(membership.Basis{

@@ -258,7 +258,7 @@ func TestFull(t *testing.T) {
 	raise(t, c, gone)
 	lab.Eventually(t, 20*time.Second, "etcd takes the removal", func() error {
 		_, err := cli.MemberRemove(t.Context(), gone)
-		return err
+		return lab.UnlessRepeated(err)
 	})
 	finds(t, a, nil, finding{
 		Warning, "alarm-of-gone-member", fmt.Sprintf("%016x", gone), "NOSPACE",

@@ -53,7 +53,7 @@ func playRemoved(t *testing.T, version string) string {
 		}
 		lab.Eventually(t, 30*time.Second, "it is removed", func() error {
 			_, err := cli.MemberRemove(t.Context(), m.ID)
-			return err
+			return lab.UnlessRepeated(err)
 		})
 	}
 	return ends(t, nodes[2].start(t))
