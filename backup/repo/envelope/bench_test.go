@@ -35,32 +35,27 @@ func BenchmarkWriter(b *testing.B) {
 		b.Fatal(err)
 	}
 	for name, content := range benchContents(b) {
-		for _, verify := range []bool{false, true} {
-			b.Run(fmt.Sprintf("%s/verify=%t", name, verify), func(b *testing.B) {
-				m := startMeter(b, len(content))
-				for b.Loop() {
-					w, err := NewWriter(io.Discard, Options{
-						Recipients:    []age.Recipient{id.Recipient()},
-						VerifyEncoded: verify,
-					})
-					if err != nil {
-						b.Fatal(err)
-					}
-					// as etcd's messages
-					for rest := content; len(rest) > 0; rest = rest[min(len(rest), 32<<10):] {
-						if _, err := w.Write(rest[:min(len(rest), 32<<10)]); err != nil {
-							b.Fatal(err)
-						}
-					}
-					s, err := w.Close()
-					if err != nil {
-						b.Fatal(err)
-					}
-					b.ReportMetric(float64(len(content))/float64(s.Size), "ratio")
+		b.Run(name, func(b *testing.B) {
+			m := startMeter(b, len(content))
+			for b.Loop() {
+				w, err := NewWriter(io.Discard, Options{Recipients: []age.Recipient{id.Recipient()}})
+				if err != nil {
+					b.Fatal(err)
 				}
-				m.report(b)
-			})
-		}
+				// as etcd's messages
+				for rest := content; len(rest) > 0; rest = rest[min(len(rest), 32<<10):] {
+					if _, err := w.Write(rest[:min(len(rest), 32<<10)]); err != nil {
+						b.Fatal(err)
+					}
+				}
+				s, err := w.Close()
+				if err != nil {
+					b.Fatal(err)
+				}
+				b.ReportMetric(float64(len(content))/float64(s.Size), "ratio")
+			}
+			m.report(b)
+		})
 	}
 }
 

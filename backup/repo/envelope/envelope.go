@@ -36,12 +36,9 @@ var ErrAborted = errors.New("aborted")
 type Options struct {
 	// Recipients can read the object. Without any, it is not encrypted.
 	Recipients []age.Recipient
-	// Workers compress in parallel; 0 means GOMAXPROCS, at most 4. A Writer holds Workers+1 blocks and their
-	// frames.
+	// Workers compress in parallel; 0 means GOMAXPROCS, at most 4. There are at least two. A Writer holds
+	// two frames, and about 2 MiB for each worker.
 	Workers int
-	// VerifyEncoded decodes every frame and compares it with its content before it is encrypted, to detect a
-	// bug in the compressor. It needs a third more CPU time, and memory for another Workers+1 blocks.
-	VerifyEncoded bool
 }
 
 // Sealed describes an object for its manifest.

@@ -1,70 +1,67 @@
 package envelope
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 
 	"github.com/klauspost/compress/zstd"
 )
 
 // encoderWindow is how far back a frame may refer. etcd's pages resemble their neighbours: for a 2 GB file,
-// windows from 512 KiB to 8 MiB had the same ratio (6.06), while an encoder holds twice its window.
+// windows from 512 KiB to 8 MiB had the same ratio (6.06). It is also the share of one worker.
 const encoderWindow = 1 << 20
 
-// codec makes and reads the zstd frames of blocks. It is safe for concurrent use.
-type codec struct {
-	enc *zstd.Encoder
-	dec *zstd.Decoder // nil: frames are not verified
-}
-
-func newCodec(workers int, verify bool, blockSize int) (c codec, err error) {
-	// These are all options that affect the bytes: frames with the size and the checksum of their content,
-	// for decoders with any window from 8 MiB.
-	c.enc, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest),
-		zstd.WithEncoderConcurrency(workers), zstd.WithEncoderCRC(true), zstd.WithWindowSize(encoderWindow),
-		zstd.WithZeroFrames(true), zstd.WithEncoderPadding(1))
-	if err == nil && verify {
-		c.dec, err = newDecoder(workers, blockSize)
-	}
+// newEncoder returns a streaming encoder that compresses its input where it has collected it. EncodeAll would
+// copy each block twice more, into the window and within it.
+func newEncoder(workers int) (*zstd.Encoder, error) {
+	// These are all options that affect the bytes. With one worker, the library would not work in place.
+	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(true),
+		zstd.WithWindowSize(encoderWindow), zstd.WithConcurrentBlocks(true),
+		zstd.WithEncoderConcurrency(max(workers, 2)))
 	if err != nil {
-		return c, fmt.Errorf("open the compressor: %w", err)
+		return nil, fmt.Errorf("open the compressor: %w", err)
 	}
-	return c, nil
+	return enc, nil
 }
 
-// encode makes the frame of a block.
-func (c codec) encode(b *block) error {
-	if b.out == nil {
-		b.out = c.newBuffer(b.in)
-	}
-	b.out = c.enc.EncodeAll(b.in, b.out[:0])
-	if c.dec == nil {
-		return nil
-	}
-	if cap(b.verified) < len(b.in) {
-		b.verified = make([]byte, len(b.in))
-	}
-	err := decodeFrame(c.dec, b.out, b.verified[:len(b.in)])
-	if err == nil && !bytes.Equal(b.verified[:len(b.in)], b.in) {
-		err = errors.New("it decodes to other bytes")
-	}
-	if err != nil {
-		return fmt.Errorf("the compressor made a wrong frame: %w", err)
-	}
-	return nil
+// A frame collects the compressed form of one block.
+type frame struct {
+	data    []byte // room for a longer header, then what the encoder has written
+	content int    // bytes of the block so far
 }
 
-// probeSize is how much of a block is encoded to estimate the length of its frame.
-const probeSize = 256 << 10
+// headerRoom is what a header grows by at most: the field with the content's size (RFC 8878, 3.1.1.1.4).
+const headerRoom = 8
 
-// newBuffer returns a buffer for the frame of in, whose length it estimates. A buffer that grows in steps
+// reset empties the frame. Its buffer has room for content that does not compress: one that grows in steps
 // would leave several times its size as garbage.
-func (c codec) newBuffer(in []byte) []byte {
-	mid := in[len(in)/2:]
-	mid = mid[:min(len(mid), probeSize)]
-	guess := len(c.enc.EncodeAll(mid, nil)) * (len(in)/len(mid) + 1)
-	return make([]byte, 0, min(guess+guess/4, len(in))+4096)
+func (f *frame) reset(blockSize int) {
+	if f.data == nil {
+		f.data = make([]byte, 0, blockSize+4096)
+	}
+	f.data, f.content = f.data[:headerRoom], 0
+}
+
+// Write implements io.Writer for the encoder.
+func (f *frame) Write(p []byte) (int, error) {
+	f.data = append(f.data, p...)
+	return len(p), nil
+}
+
+// withSize returns the complete frame. A stream's header lacks the size of the content, which is added here.
+func (f *frame) withSize() ([]byte, error) {
+	var h zstd.Header
+	blocks, err := h.DecodeAndStrip(f.data[headerRoom:])
+	if err != nil || h.HasFCS { // the encoder writes a short frame in one piece, with the size
+		return f.data[headerRoom:], err
+	}
+	h.HasFCS, h.FrameContentSize = true, uint64(f.content)
+	header, err := h.AppendTo(nil)
+	if err != nil {
+		return nil, err
+	}
+	whole := f.data[len(f.data)-len(blocks)-len(header):]
+	copy(whole, header)
+	return whole, nil
 }
 
 // newDecoder bounds what a hostile frame can allocate: blockSize of content, and no larger window.

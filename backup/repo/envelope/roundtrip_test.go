@@ -84,7 +84,6 @@ func TestRoundTrip(t *testing.T) {
 					var stored bytes.Buffer
 					w, err := newWriter(&stored, Options{
 						Recipients: key.to, Workers: workers,
-						VerifyEncoded: workers == 2,
 					}, block)
 					if err != nil {
 						t.Fatal(err)

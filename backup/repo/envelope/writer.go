@@ -10,26 +10,28 @@ import (
 	"sync"
 
 	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
 
 	"etcd-steward/backup/repo/manifest"
 )
 
 // Writer seals content. Write and Close are for one goroutine; any can call Abort.
 //
-// Workers compress blocks of content. One goroutine writes the frames to the destination, in order.
+// Content goes straight to the compressor, whose workers share one block at a time. Another goroutine
+// encrypts and writes the frame of the block before.
 type Writer struct {
 	blockSize int
-	codec     codec
 
 	ctx    context.Context // ends with the first error, as its cause
 	cancel context.CancelCauseFunc
 	joined sync.WaitGroup
 
-	free  chan *block
-	work  chan *block
-	order chan *block
-	cur   *block // being filled; nil if there is none
+	mu    sync.Mutex // held while enc is used, which Abort must end
+	enc   *zstd.Encoder
+	cur   *frame // being filled; nil if there is none
 	ended bool   // Close was called
+
+	free, full chan *frame
 
 	dst    counted
 	plain  io.Writer // dst, or age on it
@@ -37,23 +39,16 @@ type Writer struct {
 	sealed Sealed    // of the writing goroutine until it is joined
 }
 
-// block has the buffers for one piece of content.
-type block struct {
-	in       []byte            // content
-	out      []byte            // its frame
-	verified []byte            // the frame's content
-	sum      [sha256.Size]byte // of the frame
-	ready    chan struct{}
-}
+// frames is how many a Writer holds: one is filled while the other is written.
+const frames = 2
 
 // NewWriter begins an object on dst and writes the age header. The caller must Close or Abort.
 func NewWriter(dst io.Writer, o Options) (*Writer, error) { return newWriter(dst, o, BlockSize) }
 
 func newWriter(dst io.Writer, o Options, blockSize int) (*Writer, error) {
-	n := workers(o.Workers, 4)
 	w := &Writer{
-		blockSize: blockSize, dst: counted{w: dst, sum: sha256.New()}, free: make(chan *block, n+1),
-		work: make(chan *block, n+1), order: make(chan *block, n+1),
+		blockSize: blockSize, dst: counted{w: dst, sum: sha256.New()}, free: make(chan *frame, frames),
+		full: make(chan *frame, frames),
 	}
 	w.sealed.BlockSize = int64(blockSize)
 	w.plain = &w.dst
@@ -72,23 +67,22 @@ func newWriter(dst io.Writer, o Options, blockSize int) (*Writer, error) {
 		w.plain, w.age = enc, enc
 	}
 	var err error
-	if w.codec, err = newCodec(n, o.VerifyEncoded, blockSize); err != nil {
+	if w.enc, err = newEncoder(workers(o.Workers, 4)); err != nil {
 		return nil, err
 	}
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
-	for range n + 1 {
-		w.free <- &block{}
-	}
-	for range n {
-		w.joined.Go(w.encode)
+	for range frames {
+		w.free <- &frame{}
 	}
 	w.joined.Go(w.deliver)
 	return w, nil
 }
 
-// Write accepts content in pieces of any size. It blocks while all workers are busy, and fails once the
-// destination has failed or Abort was called.
+// Write accepts content in pieces of any size. It blocks while the workers or the destination are busy, and
+// fails once the destination has failed or Abort was called.
 func (w *Writer) Write(p []byte) (n int, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if w.ended {
 		return 0, errors.New("write to a closed envelope")
 	}
@@ -98,41 +92,45 @@ func (w *Writer) Write(p []byte) (n int, err error) {
 			if w.cur, ok = receive(w.ctx, w.free); !ok {
 				return n, context.Cause(w.ctx)
 			}
-			if w.cur.in == nil {
-				w.cur.in = make([]byte, 0, w.blockSize)
-			}
-			w.cur.in, w.cur.ready = w.cur.in[:0], make(chan struct{})
+			w.cur.reset(w.blockSize)
+			w.enc.Reset(w.cur)
 		}
-		in := w.cur.in
-		k := copy(in[len(in):w.blockSize], p)
-		w.cur.in = in[:len(in)+k]
-		n, p = n+k, p[k:]
-		if len(w.cur.in) == w.blockSize {
-			w.submit()
+		k, err := w.enc.Write(p[:min(len(p), w.blockSize-w.cur.content)])
+		n, p, w.cur.content = n+k, p[k:], w.cur.content+k
+		if err != nil {
+			w.cancel(fmt.Errorf("compress: %w", err))
+		}
+		if err != nil || w.cur.content == w.blockSize {
+			w.endFrame()
 		}
 	}
 	return n, nil
 }
 
-// submit never blocks: the channels have room for all blocks.
-func (w *Writer) submit() {
-	w.order <- w.cur
-	w.work <- w.cur
+// endFrame stops the compressor's workers, and passes the frame on if there is one. The channel has room for
+// all frames.
+func (w *Writer) endFrame() {
+	if w.cur == nil {
+		return
+	}
+	if err := w.enc.Close(); err != nil {
+		w.cancel(fmt.Errorf("compress: %w", err))
+	}
+	w.full <- w.cur
 	w.cur = nil
 }
 
 // Close completes the object and describes it. The object is complete only without an error. Close does not
 // close the destination.
 func (w *Writer) Close() (Sealed, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if w.ended {
 		return Sealed{}, errors.New("close a closed envelope")
 	}
 	w.ended = true
-	if w.cur != nil {
-		w.submit()
-	}
-	close(w.work)
-	close(w.order)
+	w.endFrame()
+	close(w.full)
 	w.joined.Wait()
 	err := context.Cause(w.ctx)
 	w.cancel(nil)
@@ -147,6 +145,9 @@ func (w *Writer) Close() (Sealed, error) {
 func (w *Writer) Abort() {
 	w.cancel(ErrAborted)
 	w.joined.Wait()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.endFrame()
 }
 
 // receive returns the next value; false if the channel is closed or ctx has ended.
@@ -161,38 +162,25 @@ func receive[T any](ctx context.Context, from <-chan T) (v T, ok bool) {
 	return v, ok
 }
 
-func (w *Writer) encode() {
-	for {
-		b, ok := receive(w.ctx, w.work)
-		if !ok {
-			return
-		}
-		if err := w.codec.encode(b); err != nil {
-			w.cancel(err)
-			return
-		}
-		b.sum = sha256.Sum256(b.out)
-		close(b.ready)
-	}
-}
-
-// deliver writes the frames in order, then age's last chunk.
+// deliver writes the frames, then age's last chunk.
 func (w *Writer) deliver() {
 	for {
-		b, ok := receive(w.ctx, w.order)
+		f, ok := receive(w.ctx, w.full)
 		if !ok {
 			break
 		}
-		if receive(w.ctx, b.ready); w.ctx.Err() != nil {
-			return
+		data, err := f.withSize()
+		if err == nil {
+			_, err = w.plain.Write(data)
 		}
-		if _, err := w.plain.Write(b.out); err != nil {
+		if err != nil {
 			w.cancel(fmt.Errorf("write the sealed object: %w", err))
 			return
 		}
-		w.sealed.Blocks = append(w.sealed.Blocks, manifest.Block{Size: int64(len(b.out)), SHA256: b.sum})
-		w.sealed.ContentSize += int64(len(b.in))
-		w.free <- b
+		block := manifest.Block{Size: int64(len(data)), SHA256: sha256.Sum256(data)}
+		w.sealed.Blocks = append(w.sealed.Blocks, block)
+		w.sealed.ContentSize += int64(f.content)
+		w.free <- f
 	}
 	if w.ctx.Err() != nil {
 		return
