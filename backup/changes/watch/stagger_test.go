@@ -23,7 +23,7 @@ type feed struct {
 	*Backlog
 }
 
-const firstID = 40
+const firstID = 1
 
 func newFeed(t *testing.T, from, to object.Revision, room int64) feed {
 	t.Helper()
