@@ -26,13 +26,19 @@ func (f *File) Check(ctx context.Context) error {
 // CheckRecords is Check without bbolt's own, in one pass that also visits every record in order.
 func (f *File) CheckRecords(ctx context.Context, visit func(revision.Record)) error {
 	return f.read("check", func() error {
-		return f.tree.checkAll(ctx, func(k, v []byte) error {
-			r, err := revision.ParseRecord(k, v)
-			if err == nil {
-				visit(r)
-			}
-			return err
-		})
+		return f.tree.checkRecords(ctx, func(r *stored) { visit(r.Record) })
+	})
+}
+
+// checkRecords is not for outlines: it takes every value for a whole one.
+func (t *tree) checkRecords(ctx context.Context, visit func(*stored)) error {
+	var r stored
+	return t.checkAll(ctx, func(k, v []byte) (err error) {
+		if r.Record, err = revision.ParseRecord(k, v); err == nil {
+			r.key = k
+			visit(&r)
+		}
+		return err
 	})
 }
 

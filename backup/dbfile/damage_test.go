@@ -12,6 +12,8 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/server/v3/lease"
+
+	"etcd-steward/backup/revision"
 )
 
 // sample is a db file with branch pages, overflow pages, inline buckets and free pages, as etcd writes it:
@@ -78,7 +80,8 @@ func use(t *testing.T, path string) error {
 	_, _, err1 := f.Revisions()
 	_, err2 := f.Info(t.Context())
 	_, err3 := f.HashKV(t.Context(), 500, 100)
-	return errors.Join(err1, err2, err3, f.Check(t.Context()))
+	_, err4 := f.CheckAndHash(t.Context(), 500, 100, func(revision.Record) {})
+	return errors.Join(err1, err2, err3, err4, f.Check(t.Context()))
 }
 
 const pageSize = 4096

@@ -184,6 +184,10 @@ func compare(t *testing.T, path string, answers []answer) int {
 				"%s (revision %d, compacted at %d): hash at %d with compaction at %d is %d, want %d (%v)",
 				filepath.Base(path), info.Revision, info.CompactRevision, at, compact, got, a.hash, err)
 		}
+		checked, err := f.CheckAndHash(t.Context(), at, compact, func(revision.Record) {})
+		if err != nil || checked != got {
+			t.Errorf("%s: a check's hash at %d is %d, want %d (%v)", path, at, checked, got, err)
+		}
 		if at == info.Revision && a.keys >= 0 && info.Keys != a.keys {
 			t.Errorf("%s: %d keys at %d, want %d", filepath.Base(path), info.Keys, at, a.keys)
 		}

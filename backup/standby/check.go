@@ -109,10 +109,14 @@ func (u *update) checkIfDue(ctx context.Context, m *manifest.Manifest) error {
 	}
 	var hash uint32
 	err = dbfile.Read(u.path, func(f *dbfile.File) (err error) {
-		if err = h.checkFile(ctx, f, m); err == nil && compare {
-			hash, err = f.HashKV(ctx, p.Revision, p.CompactRevision)
+		if !compare {
+			return h.checkFile(ctx, f, m)
 		}
-		return err
+		s := recordSum{last: h.Head.Revision}
+		if hash, err = f.CheckAndHash(ctx, p.Revision, p.CompactRevision, s.addRecord); err != nil {
+			return err
+		}
+		return h.compareSums(f, m, s.sum)
 	})
 	switch {
 	case errors.Is(err, dbfile.ErrDamaged):
@@ -170,29 +174,29 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // A recordSum adds the CRCs of records. Unlike HashKV, it covers every record and can be extended.
 type recordSum struct {
-	sum uint64
-	key []byte
+	last revision.Revision // later records do not count
+	sum  uint64
+	key  []byte
 }
 
 func (s *recordSum) addRecord(r revision.Record) {
+	if r.Revision > s.last {
+		return
+	}
 	s.key = r.AppendKey(s.key[:0])
 	s.sum += uint64(crc32.Update(crc32.Checksum(s.key, castagnoli), castagnoli, r.Value))
 }
 
 // sumAll checks the file's structure, and returns the sum of the records up to the revision last.
 func sumAll(ctx context.Context, f *dbfile.File, last revision.Revision) (uint64, error) {
-	var s recordSum
-	err := f.CheckRecords(ctx, func(r revision.Record) {
-		if r.Revision <= last {
-			s.addRecord(r)
-		}
-	})
+	s := recordSum{last: last}
+	err := f.CheckRecords(ctx, s.addRecord)
 	return s.sum, err
 }
 
 // sumTail returns the sum of the records of the revisions from to last. It reads from the end of the file.
 func sumTail(ctx context.Context, f *dbfile.File, from, last revision.Revision) (uint64, error) {
-	var s recordSum
+	s := recordSum{last: last}
 	err := f.Records(ctx, from, last, true, func(r revision.Record) (bool, error) {
 		s.addRecord(r)
 		return true, nil
