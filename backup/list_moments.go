@@ -64,7 +64,7 @@ func anyMoment(ctx context.Context, r *repo.Repo, c *repo.Catalog, snaps []cover
 		Windows: []MomentWindow{}, Gaps: []MomentGap{}, Recorded: recordedThrough(recorded, c, restored, now),
 		Orphans: len(cover.Orphans(snaps, c.Segments)), Segments: len(c.Segments),
 	}
-	until, begins := lastSeen(snaps, c.Segments, recorded), logBegins(c.Segments)
+	until, begins := lastSeen(ws, snaps, c.Segments, recorded), logBegins(c.Segments)
 	for _, w := range ws {
 		out := MomentWindow{Window: w, Until: until[moment{w.Timeline, w.To}]}
 		if len(w.Snapshots) > 0 {
@@ -94,11 +94,16 @@ type moment struct {
 	revision object.Revision
 }
 
-// lastSeen returns the last time at which each revision is known to have been the newest.
-func lastSeen(snaps []cover.Snapshot, segs []object.Segment, recorded []marks.Recorded) map[moment]time.Time {
+// lastSeen returns the last time at which the end of each window is known to have been the newest revision.
+func lastSeen(ws []cover.Window, snaps []cover.Snapshot, segs []object.Segment,
+	recorded []marks.Recorded,
+) map[moment]time.Time {
 	seen := map[moment]time.Time{}
+	for _, w := range ws {
+		seen[moment{w.Timeline, w.To}] = time.Time{}
+	}
 	see := func(t object.Timeline, r object.Revision, at time.Time) {
-		if at.After(seen[moment{t, r}]) {
+		if last, wanted := seen[moment{t, r}]; wanted && at.After(last) {
 			seen[moment{t, r}] = at
 		}
 	}
@@ -153,7 +158,7 @@ func (a *AnyMoment) addVerified(ctx context.Context, r *repo.Repo, c *repo.Catal
 		if err != nil {
 			return err
 		}
-		held := verify.RunsOf(c.SegmentsOf(t))
+		held := verify.RunsOf(object.OnTimeline(c.Segments, t))
 		for i := range a.Windows {
 			if w := &a.Windows[i]; w.Timeline == t {
 				w.Verified, w.Reach = held.Verified(marks, w.From, w.To)

@@ -127,8 +127,7 @@ func WithoutSegments(c *repo.Catalog, list string) (*repo.Catalog, error) {
 		keys[i] = strings.Join(parts[max(0, len(parts)-segmentParts):], "/")
 		out[keys[i]] = true
 	}
-	less := *c
-	less.Segments = slices.DeleteFunc(slices.Clone(c.Segments), func(s object.Segment) bool {
+	less := c.WithoutSegments(func(s object.Segment) bool {
 		found := out[s.Key]
 		delete(out, s.Key)
 		return found
@@ -139,7 +138,7 @@ func WithoutSegments(c *repo.Catalog, list string) (*repo.Catalog, error) {
 				"pass the key exactly as printed in the message about the segment")
 		}
 	}
-	return &less, nil
+	return less, nil
 }
 
 // throughSegment returns the catalog without the segments that were closed after the one with that ID.
@@ -147,10 +146,7 @@ func throughSegment(c *repo.Catalog, id object.SnapshotID) *repo.Catalog {
 	if id == "" {
 		return c
 	}
-	less := *c
-	less.Segments = slices.DeleteFunc(slices.Clone(c.Segments),
-		func(s object.Segment) bool { return s.ID > id })
-	return &less
+	return c.WithoutSegments(func(s object.Segment) bool { return s.ID > id })
 }
 
 // Through returns the ID of the segment that was closed last, for Point.Through; "" if there is none.

@@ -187,7 +187,7 @@ func (l *locator) byRevision(ctx context.Context) (*Located, error) {
 
 // cover chooses the snapshot and the segments that lead to a revision.
 func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revision) (*Located, error) {
-	first, _ := cover.Prefer(l.catalog.SegmentsOf(t))
+	first, _ := cover.Prefer(object.OnTimeline(l.catalog.Segments, t))
 	plan, err := cover.Cover(l.snaps, first, t, rev)
 	if err == nil {
 		return l.located(plan), nil
@@ -218,7 +218,7 @@ func (l *locator) located(p cover.Plan) *Located {
 		reader:   l.reader,
 		Timeline: p.Timeline, Revision: p.Revision, Snapshot: l.manifests[p.Snapshot.ID],
 		Segments: p.Segments, Unreadable: l.bad,
-		Notes: l.notes, snaps: l.snaps, segments: l.catalog.SegmentsOf(p.Timeline),
+		Notes: l.notes, snaps: l.snaps, segments: object.OnTimeline(l.catalog.Segments, p.Timeline),
 	}
 	if w, ok := LastWindow(l.windows, p.Timeline); ok {
 		out.Top = w.To

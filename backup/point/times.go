@@ -125,8 +125,6 @@ func (l *locator) preferred() (all []object.Segment) {
 
 // leaveOut removes segments from the search.
 func (l *locator) leaveOut(bad map[string]error) {
-	less := *l.catalog
-	less.Segments = slices.DeleteFunc(slices.Clone(less.Segments),
-		func(s object.Segment) bool { return bad[s.Key] != nil })
-	l.catalog, l.windows = &less, cover.Windows(l.snaps, less.Segments)
+	l.catalog = l.catalog.WithoutSegments(func(s object.Segment) bool { return bad[s.Key] != nil })
+	l.windows = cover.Windows(l.snaps, l.catalog.Segments)
 }

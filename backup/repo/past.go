@@ -121,11 +121,7 @@ func WithoutForgedSegments(r *Repo, c *Catalog) *Catalog {
 	if r.Trust() == nil {
 		return c
 	}
-	out := *c
-	out.Segments = slices.DeleteFunc(slices.Clone(c.Segments), func(s object.Segment) bool {
-		return !r.Trust().Decides(r.JudgeSegment(s))
-	})
-	return &out
+	return c.WithoutSegments(func(s object.Segment) bool { return !r.Trust().Decides(r.JudgeSegment(s)) })
 }
 
 // below returns the catalog without some of a cluster's entries, and without segments and marks that do not
@@ -138,9 +134,9 @@ func below(ctx context.Context, r *Repo, c *Catalog, newest Entry, without []Ent
 	}
 	later := func(o object.Timeline) bool { return o.Cluster == t.Cluster && o.Cut > t.Cut }
 	out.Entries = c.filter(func(e Entry) bool { return !drop[e.key()] })
-	out.Segments = slices.DeleteFunc(slices.Clone(c.Segments), func(s object.Segment) bool {
+	out.Segments = c.WithoutSegments(func(s object.Segment) bool {
 		return later(s.Timeline) && !r.Trust().Decides(r.JudgeSegment(s))
-	})
+	}).Segments
 	out.Recorded = nil
 	for _, o := range c.Recorded {
 		if later(o) {

@@ -1,7 +1,6 @@
 package repo
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -13,12 +12,18 @@ import (
 
 // SegmentsOf returns the segments of one timeline, in the order of SortSegments.
 func (c *Catalog) SegmentsOf(t object.Timeline) []object.Segment {
-	compare := func(s object.Segment, t object.Timeline) int { return object.CompareTimelines(s.Timeline, t) }
-	from, _ := slices.BinarySearchFunc(c.Segments, t, compare)
-	to, _ := slices.BinarySearchFunc(c.Segments, t, func(s object.Segment, t object.Timeline) int {
-		return cmp.Or(compare(s, t), -1) // the first one after t
-	})
-	return slices.Clone(c.Segments[from:to])
+	return slices.Clone(object.OnTimeline(c.Segments, t))
+}
+
+// WithoutSegments returns a catalog without some segments. It calls drop once for each, and shares the list
+// with c if none is dropped.
+func (c *Catalog) WithoutSegments(drop func(object.Segment) bool) *Catalog {
+	less := *c
+	if i := slices.IndexFunc(c.Segments, drop); i >= 0 {
+		kept := slices.DeleteFunc(slices.Clone(c.Segments[i+1:]), drop)
+		less.Segments = slices.Concat(c.Segments[:i], kept)
+	}
+	return &less
 }
 
 // SegmentData reads a segment's object. The caller closes the reader.

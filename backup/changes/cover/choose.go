@@ -2,6 +2,7 @@ package cover
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"etcd-steward/backup/repo/object"
@@ -62,6 +63,7 @@ func Cover(snaps []Snapshot, segs []object.Segment, t object.Timeline, r object.
 // fewest chooses segments that hold every revision above `from` up to `to`. Always taking the one that
 // reaches furthest gives the fewest.
 func fewest(segs []object.Segment, from, to object.Revision) (chain []object.Segment, ok bool) {
+	var chosen []int // a chain that grew in steps would leave several times its size as garbage
 	for i := 0; from < to; {
 		best := -1
 		for ; i < len(segs) && segs[i].First <= from+1; i++ {
@@ -72,8 +74,11 @@ func fewest(segs []object.Segment, from, to object.Revision) (chain []object.Seg
 		if best < 0 {
 			return nil, false
 		}
-		chain = append(chain, segs[best])
-		from = segs[best].Last
+		chosen, from = append(chosen, best), segs[best].Last
+	}
+	chain = slices.Grow(chain, len(chosen))
+	for _, i := range chosen {
+		chain = append(chain, segs[i])
 	}
 	return chain, true
 }

@@ -73,31 +73,24 @@ func reachFrom(spans []span, r object.Revision) object.Revision {
 // Reach returns a function that says how far a snapshot of a revision can be taken forward with segments of
 // one timeline.
 func Reach(segs []object.Segment) func(object.Revision) object.Revision {
-	spans := mergeSpans(sorted(segs))
+	spans := mergeSpans(object.Sorted(segs))
 	return func(r object.Revision) object.Revision { return reachFrom(spans, r) }
 }
 
-func sorted(segs []object.Segment) []object.Segment {
-	segs = slices.Clone(segs)
-	object.SortSegments(segs)
-	return segs
-}
-
-// onTimeline returns the snapshots and the segments of one timeline, sorted.
+// onTimeline returns the snapshots and the segments of one timeline, sorted. The segments can be those
+// of the caller.
 func onTimeline(t object.Timeline, snaps []Snapshot, segs []object.Segment) ([]Snapshot, []object.Segment) {
 	snaps = slices.DeleteFunc(slices.Clone(snaps), func(s Snapshot) bool { return s.Timeline != t })
 	slices.SortFunc(snaps, func(a, b Snapshot) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.ID, b.ID))
 	})
-	segs = slices.DeleteFunc(slices.Clone(segs), func(s object.Segment) bool { return s.Timeline != t })
-	object.SortSegments(segs)
-	return snaps, segs
+	return snaps, object.OnTimeline(object.Sorted(segs), t)
 }
 
 // Overlaps returns pairs of segments that share revisions: each segment with the one before it that reaches
 // furthest. If all pairs agree (changes.Agree), no two segments of a chain disagree.
 func Overlaps(segs []object.Segment) [][2]object.Segment {
-	segs = sorted(segs)
+	segs = object.Sorted(segs)
 	var out [][2]object.Segment
 	furthest := 0
 	for i := 1; i < len(segs); i++ {

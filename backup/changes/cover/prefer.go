@@ -12,16 +12,17 @@ import (
 // the store has, and the rest. The rest adds no revision, so whatever is put beside a log later is neither
 // needed nor chosen. Both are in the order of object.SortSegments.
 func Prefer(segs []object.Segment) (first, rest []object.Segment) {
-	byAge := slices.Clone(segs)
-	slices.SortFunc(byAge, ByAge)
-	free := newUnclaimed(segs)
-	for _, s := range byAge {
+	first = slices.Clone(segs)
+	slices.SortFunc(first, ByAge)
+	free, kept := newUnclaimed(segs), 0
+	for _, s := range first {
 		if free.claimRange(s.First, s.Last) {
-			first = append(first, s)
+			first[kept], kept = s, kept+1
 		} else {
 			rest = append(rest, s)
 		}
 	}
+	first = first[:kept]
 	object.SortSegments(first)
 	object.SortSegments(rest)
 	return first, rest

@@ -31,10 +31,10 @@ type Gap struct {
 // snapshot leads to are in none.
 func Windows(snaps []Snapshot, segs []object.Segment) []Window {
 	bySnap := groupBy(snaps, func(s Snapshot) object.Timeline { return s.Timeline })
-	bySeg := groupBy(segs, func(s object.Segment) object.Timeline { return s.Timeline })
+	segs = object.Sorted(segs)
 	var out []Window
 	for _, t := range slices.SortedFunc(maps.Keys(bySnap), object.CompareTimelines) {
-		out = append(out, windowsOf(onTimeline(t, bySnap[t], bySeg[t]))...)
+		out = append(out, windowsOf(onTimeline(t, bySnap[t], object.OnTimeline(segs, t)))...)
 	}
 	return out
 }

@@ -74,6 +74,9 @@ func ParseSegmentKey(key string) (Segment, error) {
 	case s.First < 1 || s.Last < s.First:
 		return Segment{}, fmt.Errorf("object %q: invalid revisions %d to %d", key, s.First, s.Last)
 	}
+	// As a part of the key, the ID keeps no second string alive.
+	id := strings.Index(key, string(s.ID))
+	s.ID = SnapshotID(key[id : id+len(s.ID)])
 	return s, nil
 }
 
@@ -84,11 +87,31 @@ func IsSegmentKey(key string) bool {
 }
 
 // SortSegments sorts segments by timeline, first revision, length (longer ones first) and ID.
-func SortSegments(segs []Segment) {
-	slices.SortFunc(segs, func(a, b Segment) int {
-		return cmp.Or(CompareTimelines(a.Timeline, b.Timeline), cmp.Compare(a.First, b.First),
-			cmp.Compare(b.Last, a.Last), cmp.Compare(a.ID, b.ID))
+func SortSegments(segs []Segment) { slices.SortFunc(segs, compareSegments) }
+
+// Sorted returns the segments in the order of SortSegments. It copies them only if they are not in that
+// order, so the caller must not change the result.
+func Sorted(segs []Segment) []Segment {
+	if !slices.IsSortedFunc(segs, compareSegments) {
+		segs = slices.Clone(segs)
+		SortSegments(segs)
+	}
+	return segs
+}
+
+func compareSegments(a, b Segment) int {
+	return cmp.Or(CompareTimelines(a.Timeline, b.Timeline), cmp.Compare(a.First, b.First),
+		cmp.Compare(b.Last, a.Last), cmp.Compare(a.ID, b.ID))
+}
+
+// OnTimeline returns the part of sorted segments that is on one timeline, without a copy.
+func OnTimeline(sorted []Segment, t Timeline) []Segment {
+	compare := func(s Segment, t Timeline) int { return CompareTimelines(s.Timeline, t) }
+	from, _ := slices.BinarySearchFunc(sorted, t, compare)
+	to, _ := slices.BinarySearchFunc(sorted, t, func(s Segment, t Timeline) int {
+		return cmp.Or(compare(s, t), -1) // the first one after t
 	})
+	return sorted[from:to:to]
 }
 
 // CompareTimelines orders timelines by cluster and cut.
