@@ -1,5 +1,9 @@
 package watch
 
+// queueSize is how many messages etcd queues for a stream, and how many answers to requests (server/v3
+// storage/mvcc, chanBufLen; v3rpc, ctrlStreamBufLen). A release discards those that did not fit.
+const queueSize = 128
+
 // A fetch is one stream of staggered watches.
 //
 // etcd queues the messages of all watches in one pass, but needs longer to send them than it waits for the
@@ -8,7 +12,8 @@ package watch
 // once a watch has that ID again (server/v3 etcdserver/api/v3rpc/watch.go, sendLoop).
 //
 // That is not documented, and a watch may have missed the pass. Either only leaves its part open for another
-// fetch. A progress notification is queued behind all events, and so tells that no more will come.
+// fetch. A progress notification is queued behind all events, and so tells that no more will come. A member
+// that receives a raft snapshot meanwhile can omit it; the caller's timeout then ends the fetch.
 type fetch struct {
 	*Backlog
 	stream  *Stream
@@ -66,7 +71,7 @@ func (f *fetch) handle(r *Response) error {
 	return nil
 }
 
-// releaseWatches cancels first, since etcd takes only 128 requests ahead of its answers.
+// releaseWatches cancels first, since etcd takes only queueSize requests ahead of its answers.
 func (f *fetch) releaseWatches() error {
 	f.released, f.awaited = true, f.awaited+len(f.ids)
 	for _, send := range []func(int64) error{f.stream.cancelWatch, f.stream.createSilent} {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo/object"
@@ -19,7 +20,7 @@ func TestReleasedWatches(t *testing.T) {
 			cli := lab.StartEtcd(t, lab.EtcdOptions{Version: version, UnsafeNoFsync: true}).Client(t)
 			var g errgroup.Group
 			g.SetLimit(50)
-			for i := range 3*PartSize + 500 {
+			for i := range 5*PartSize + 500 {
 				g.Go(func() error {
 					_, err := cli.Put(t.Context(), fmt.Sprint(i), strings.Repeat("v", 2000))
 					return err
@@ -34,38 +35,59 @@ func TestReleasedWatches(t *testing.T) {
 			}
 			last := object.Revision(now.Header.Revision)
 			o := StaggerOptions{Options: Options{From: 2, Whole: 1 << 25}}
-			fetch := func(f feed, release bool) {
+			fetchOpen := func(f feed, release bool) {
 				if err := f.fetchParts(t.Context(), cli.ActiveConnection(), o, release); err != nil {
 					t.Fatal(err)
 				}
 			}
 
-			// A pass can begin while the watches are created. Only an etcd that drops the messages never ends
-			// this loop.
-			f := newFeed(t, 2, last, 1<<30)
-			for try := 0; f.whole < len(f.parts); try++ {
-				if try == 50 {
-					t.Fatalf("only %d of %d parts arrive after a release", f.whole, len(f.parts))
+			// etcd chooses at random between sending a message and confirming a cancellation.
+			for try := 0; !sendsHeldEvents(t, cli, o.Options, last); try++ {
+				if try == 100 {
+					t.Fatal("no events arrive after their watch was cancelled")
 				}
-				f = newFeed(t, 2, last, 1<<30)
-				fetch(f, true)
-			}
-			if err := f.mustYield(2, last); err != nil {
-				t.Fatal(err)
 			}
 
 			// No pass can serve the last part before its revision is written.
-			f = newFeed(t, 2, last+1, 1<<30)
-			if fetch(f, true); f.whole == len(f.parts) {
+			f := newFeed(t, 2, last+1, 1<<30)
+			if fetchOpen(f, true); f.whole == len(f.parts) {
 				t.Fatal("a part is complete without its revision")
 			}
 			if _, err := cli.Put(t.Context(), "late", ""); err != nil {
 				t.Fatal(err)
 			}
-			fetch(f, false)
+			fetchOpen(f, false)
 			if err := f.mustYield(2, last+1); err != nil {
 				t.Fatal(err)
 			}
 		})
 	}
+}
+
+// sendsHeldEvents fetches the revisions up to last with a release. It reports whether they all arrive, and
+// some of them after the member has confirmed that their watch is cancelled.
+func sendsHeldEvents(t *testing.T, cli *clientv3.Client, o Options, last object.Revision) (held bool) {
+	t.Helper()
+	s, err := newStream(t.Context(), cli.ActiveConnection(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	parts, cancelled := newFeed(t, o.From, last, 1<<30), map[int64]bool{}
+	f := fetch{Backlog: parts.Backlog, stream: s, release: true}
+	for err = f.createWatches(); err == nil && f.whole < len(f.parts) && !f.drained; {
+		if err = s.receive(); err == nil {
+			r := &s.resp
+			cancelled[r.watchID] = cancelled[r.watchID] || r.Canceled
+			held = held || r.Events > 0 && cancelled[r.watchID]
+			err = f.handle(r)
+		}
+	}
+	if err == nil && f.whole == len(f.parts) {
+		err = parts.mustYield(o.From, last)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return held && f.whole == len(f.parts)
 }

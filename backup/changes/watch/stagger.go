@@ -78,7 +78,8 @@ type extent struct{ offset, length int64 }
 // If the fetch fails, the Backlog has the revisions up to the first incomplete part, and then the error.
 func Stagger(ctx context.Context, conn *grpc.ClientConn, o StaggerOptions) *Backlog {
 	b := newBacklog(o)
-	if b.err == nil && o.Whole > 0 { // etcd does not fragment what it sends after a release
+	// etcd does not fragment what it sends after a release.
+	if b.err == nil && o.Whole > 0 && len(b.parts) <= queueSize {
 		b.err = b.fetchParts(ctx, conn, o, true)
 	}
 	if b.err == nil && b.whole < len(b.parts) {

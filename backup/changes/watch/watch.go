@@ -119,7 +119,7 @@ func (s *Stream) create(id int64, from object.Revision) error {
 	return nil
 }
 
-// createSilent adds a watch that is never behind, and reports no events.
+// createSilent adds a watch from the newest revision that reports no events.
 func (s *Stream) createSilent(id int64) error {
 	return s.stream.SendMsg(&etcdserverpb.WatchRequest{
 		RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{

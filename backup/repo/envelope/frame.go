@@ -51,7 +51,7 @@ func (f *frame) Write(p []byte) (int, error) {
 func (f *frame) withSize() ([]byte, error) {
 	var h zstd.Header
 	blocks, err := h.DecodeAndStrip(f.data[headerRoom:])
-	if err != nil || h.HasFCS { // the encoder writes a short frame in one piece, with the size
+	if err != nil || h.HasFCS { // short frames are written in one piece, and have it
 		return f.data[headerRoom:], err
 	}
 	h.HasFCS, h.FrameContentSize = true, uint64(f.content)
