@@ -1,15 +1,12 @@
 package restore
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
@@ -41,25 +38,11 @@ func (j journal) write(work *rootdir.Dir) error {
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.Write(work.Join(journalName), b, 0o600); err != nil {
-		return err
-	}
-	return readBack(work.Join(journalName), b)
-}
-
-// readBack reads a synced journal from the disk instead of the page cache. If the disk discards writes, a
-// restore would seem to succeed, and the old data would be back after the next boot.
-func readBack(path string, want []byte) error {
-	f, err := rootdir.Open(path)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // without it, the cache answers
-	got, err := rootdir.ReadAll(f, journalMax)
-	if err == nil && !bytes.Equal(got, want) {
-		err = fail.Hint(fmt.Errorf("%s differs from what was just synced: the disk has lost writes", path),
-			"look for disk errors (dmesg), and restore to a healthy disk")
+	// If the disk discards writes, a restore would seem to succeed, and the old data would be back after the
+	// next boot.
+	err = atomicfile.WriteChecked(work.Join(journalName), b, 0o600)
+	if errors.Is(err, atomicfile.ErrLostWrites) {
+		return fail.Hint(err, "look for disk errors (dmesg), and restore to a healthy disk")
 	}
 	return err
 }

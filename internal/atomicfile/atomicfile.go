@@ -15,9 +15,11 @@ import (
 // Write writes data to path with the given mode. After an error path is unchanged. If root writes into
 // another user's directory, the file belongs to that user.
 func Write(path string, data []byte, mode os.FileMode) error {
-	return WriteWith(path, data, func(f *os.File) error {
-		return errors.Join(f.Chmod(mode), rootdir.InheritOwner(f))
-	})
+	return WriteWith(path, data, func(f *os.File) error { return setModeAndOwner(f, mode) })
+}
+
+func setModeAndOwner(f *os.File, mode os.FileMode) error {
+	return errors.Join(f.Chmod(mode), rootdir.InheritOwner(f))
 }
 
 // WriteWith is [Write] with a function that sets the mode and the owner of the new file.
