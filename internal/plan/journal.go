@@ -186,7 +186,7 @@ func (j *journal) applyLine(l journalLine) {
 	}
 }
 
-// appendLine writes one line and returns when it is on disk.
+// appendLine writes one line and returns when it has been read back from the disk.
 func (j *journal) appendLine(l journalLine) error {
 	if j.broken != nil {
 		return j.broken
@@ -203,8 +203,16 @@ func (j *journal) appendLine(l journalLine) error {
 	if _, err = j.f.Write(line); err == nil {
 		err = j.f.Sync()
 	}
+	if err == nil {
+		err = atomicfile.ReadBack(j.f, j.size, line)
+	}
+	if errors.Is(err, atomicfile.ErrLostWrites) {
+		// The disk's old content is in the line's place now, and could be taken for damage.
+		_ = j.f.Truncate(j.size)
+		err = fmt.Errorf("write %s: %w", j.f.Name(), err)
+	}
 	if err != nil {
-		j.broken = fmt.Errorf("journal of plan %s: %w", j.plan, err)
+		j.broken = hintLostWrites(fmt.Errorf("journal of plan %s: %w", j.plan, err))
 		return j.broken
 	}
 	j.size += int64(len(line))

@@ -1,13 +1,25 @@
 package plan
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 )
+
+// hintLostWrites adds a hint to the error of a write that did not reach the disk. Until a reboot, the page
+// cache can show an action's files that the disk does not have.
+func hintLostWrites(err error) error {
+	if !errors.Is(err, atomicfile.ErrLostWrites) {
+		return err
+	}
+	return fail.Hint(err, "repair the disk that holds --state-dir, reboot this machine to clear its page "+
+		"cache, then run the same command again")
+}
 
 // The journal is written before the state, and is durable by then. So if the state is ahead of it, the disk
 // has lost writes that it had reported as durable, and the steps' own changes may be lost with them.

@@ -56,3 +56,46 @@ func TestLostWrites(t *testing.T) {
 		}
 	}
 }
+
+// TestLostWritesOfDonePlan checks that the hint does not suggest a rollback, which a done plan refuses.
+func TestLostWritesOfDonePlan(t *testing.T) {
+	t.Parallel()
+	pl := filePlace(t)
+	p, r := pl.opened(t, "a m1", "b m1"), pl.on(t, "m1")
+	together(t, pl, p, "m1")
+	keepLines(t, r, p, 3)
+	wantCode(t, r.Run(t.Context(), p, "m1"), fail.Unsafe, "the disk has lost writes", "make a new plan")
+	_, err := r.Rollback(t.Context(), p, "m1")
+	wantCode(t, err, fail.Unsafe)
+	if err := r.Open(t.Context(), sample(t, "c m1")); err != nil {
+		t.Errorf("after the hint was followed: %v", err)
+	}
+}
+
+// TestJournalIsReadBack checks that a run stops at a line that cannot be read back, and that it resumes.
+// Foreign bytes take the line's place, as a disk's old content does. TestPowerCuts has the real disk.
+func TestJournalIsReadBack(t *testing.T) {
+	t.Parallel()
+	for line, done := range [][]string{nil, nil, {"a"}, {"a"}, {"a", "b"}} {
+		pl, seen := filePlace(t), 0
+		p, r := pl.opened(t, "a m1", "b m1"), pl.on(t, "m1")
+		r.Hook = func(point string) {
+			if !strings.HasPrefix(point, "before local ") {
+				return
+			}
+			if seen++; seen != line+1 {
+				return
+			}
+			name := filepath.Join(r.Dir, p.ID, "journal-m1.log")
+			text, err := os.ReadFile(name)
+			text = append(text, "old\nblock\n"...)
+			if err = errors.Join(err, os.WriteFile(name, text, 0o600)); err != nil {
+				t.Error(err)
+			}
+		}
+		wantCode(t, r.Run(t.Context(), p, "m1"), fail.Failed, "the disk has lost writes", "the same command")
+		pl.world.want(t, done...)
+		together(t, pl, p, "m1")
+		pl.world.want(t, "a", "b")
+	}
+}

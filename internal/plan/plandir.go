@@ -102,7 +102,7 @@ func (d planDir) keepPlan(p *Plan, c Code) error {
 	if err := d.comparePlan(p); err != nil {
 		return err
 	}
-	return atomicfile.Write(d.filePath(codeLeaf), []byte(c.Reveal()+"\n"), fileMode)
+	return hintLostWrites(atomicfile.WriteChecked(d.filePath(codeLeaf), []byte(c.Reveal()+"\n"), fileMode))
 }
 
 // comparePlan keeps the plan. If there is one already, it must be the same to the byte.
