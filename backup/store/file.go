@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"etcd-steward/backup/store/pace"
+	"etcd-steward/internal/atomicfile"
 )
 
 const (
@@ -194,6 +195,8 @@ func (s *fileStore) fail(op, key string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		kind, hint = Exists, ""
+	case errors.Is(err, atomicfile.ErrLostWrites):
+		hint = hintLostWrites.text(shellWord(s.root))
 	case errors.Is(err, syscall.EROFS):
 		kind, hint = Denied, hintReadOnly.text(shellWord(s.root))
 	case errors.Is(err, fs.ErrPermission):

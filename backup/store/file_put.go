@@ -15,8 +15,8 @@ import (
 	"etcd-steward/internal/atomicfile"
 )
 
-// Put implements Store: a temporary file, fsync, then a link (which never replaces) or, under the lock, a
-// rename; then fsync of the directory.
+// Put implements Store: a temporary file, fsync, a read-back, then a link (which never replaces) or, under
+// the lock, a rename; then fsync of the directory.
 func (s *fileStore) Put(ctx context.Context, key string, src Source, opts PutOptions) (Info, error) {
 	if err := checkPut("", key, src, opts); err != nil {
 		return Info{}, err
@@ -43,7 +43,8 @@ func (s *fileStore) Put(ctx context.Context, key string, src Source, opts PutOpt
 	}()
 
 	body := newVerifiedReader(ctx, key, src)
-	if _, err := io.Copy(tmp, s.up.Reader(body)); err != nil {
+	var start firstBytes
+	if _, err := io.Copy(tmp, io.TeeReader(s.up.Reader(body), &start)); err != nil {
 		if err := body.failure(); err != nil {
 			return Info{}, err
 		}
@@ -59,10 +60,23 @@ func (s *fileStore) Put(ctx context.Context, key string, src Source, opts PutOpt
 	if err := tmp.Sync(); err != nil {
 		return Info{}, s.writeError(key, err)
 	}
+	if err := atomicfile.ReadBack(tmp, 0, start); err != nil {
+		return Info{}, s.writeError(key, err)
+	}
 	if err := s.commit(ctx, root, key, temporary{tmp, name, st}, opts); err != nil {
 		return Info{}, err
 	}
 	return info, nil
+}
+
+// firstBytes keeps the first smallMax bytes that are written to it. Only they are read back: reading whole
+// snapshots would double the disk's work.
+type firstBytes []byte
+
+// Write implements io.Writer.
+func (b *firstBytes) Write(p []byte) (int, error) {
+	*b = append(*b, p[:min(len(p), smallMax-len(*b))]...)
+	return len(p), nil
 }
 
 // temporary is a complete file that has no key yet.

@@ -31,6 +31,7 @@ const (
 	hintReadOnly     hintID = "read-only file system"
 	hintObstacle     hintID = "a file in place of a directory in the store"
 	hintDisk         hintID = "disk error"
+	hintLostWrites   hintID = "disk that discards writes"
 )
 
 // hints has all hints of this package. The text after the last ": " is a command that works when typed.
@@ -84,6 +85,8 @@ var hints = map[hintID]string{
 	hintReadOnly:     "remount the file system for writing; see how it is mounted: findmnt -T %s",
 	hintObstacle:     "move the file that is in the way: namei -l %s",
 	hintDisk:         "check the disk that holds the store: dmesg",
+	hintLostWrites: "use a store on another disk until this one is repaired; " +
+		"see which disk it is: findmnt -T %s",
 }
 
 // text returns the hint with arguments of its command: words of a shell.

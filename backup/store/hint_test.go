@@ -31,7 +31,7 @@ func TestHintsAreTyped(t *testing.T) {
 		hintID(Unavailable): "TestGivesUp", hintSlow: "TestStalledServer",
 		hintID(Damaged): "TestFlippedOnTheWay",
 		hintID(Changed): "TestSwapLostThenReplaced", hintDeleteFull: "TestLocalDiskFails",
-		hintID(Unreadable): "TestUnreadable",
+		hintID(Unreadable): "TestUnreadable", hintLostWrites: "TestPutReadsBack",
 	}
 	for id, hint := range hints {
 		found := elsewhere[id] != ""
