@@ -156,7 +156,7 @@ func (s *scene) recoverPlan(verb, age string, finish func(*plan.Runner, *plan.Pl
 	if err := json.Unmarshal(doc, p); err != nil {
 		return "", err
 	}
-	if err := errors.Join(s.findOldData(), s.findBegunSteps(p)); err != nil && !s.lied {
+	if err := errors.Join(s.findOldData(), s.findBegunSteps(p)); err != nil {
 		return "", err
 	}
 	warned := false
@@ -169,21 +169,15 @@ func (s *scene) recoverPlan(verb, age string, finish func(*plan.Runner, *plan.Pl
 		err = finish(runner, p)
 	}
 	if err != nil {
-		return s.ifLied("detected: "+verb+" fails", err)
+		return "", fmt.Errorf("%s: %w", verb, err)
 	}
 	if warned {
-		return s.ifLied("detected: "+verb+" warns", errors.New("the journal is behind the store"))
+		return "", fmt.Errorf("%s: the journal is behind the store", verb)
 	}
 	for _, name := range []string{plainDir, mountPoint} {
-		dir := filepath.Join(s.disk, name)
-		if hasData(dir, age) {
-			continue
+		if !hasData(filepath.Join(s.disk, name), age) {
+			return "", fmt.Errorf("after the %s, %s does not have the %s data", verb, name, age)
 		}
-		err := fmt.Errorf("after the %s, %s does not have the %s data", verb, name, age)
-		if hasFile(dir, dataFiles[0], map[string]string{"old": "new", "new": "old"}[age]) {
-			return "", err // etcd would serve the wrong history
-		}
-		return s.ifLied("unnoticed by the engine: damaged or missing files after the "+verb, err)
 	}
 	return "ok: " + verb, s.findOldData()
 }

@@ -30,17 +30,19 @@ type path struct {
 	work func(*worker) error
 	// checks run on the host, each on a disk of its own.
 	checks []check
+	// readsBack is set if the work must fail in the first step whose writes are dropped.
+	readsBack bool
 }
 
 // A check recovers from a cut, and returns what it saw in a few words.
 type check func(*scene) (outcome string, err error)
 
 var paths = []path{
-	{"data-dir", 3, restoreDirs, []check{checkDataDirs}},
-	{"journal", 11, runPlan, []check{checkResume, checkRollback}},
-	{"spool", 9, spoolSegments, []check{checkSpool}},
-	{"store", 3, createBackups, []check{checkBackups}},
-	{"standby", 6, updateStandby, []check{checkStandby}},
+	{"data-dir", 3, restoreDirs, []check{checkDataDirs}, true},
+	{"journal", 11, runPlan, []check{checkResume, checkRollback}, true},
+	{"spool", 9, spoolSegments, []check{checkSpool}, false},
+	{"store", 3, createBackups, []check{checkBackups}, true},
+	{"standby", 6, updateStandby, []check{checkStandby}, false},
 }
 
 // The faults of dm-flakey.
@@ -72,6 +74,12 @@ func (r *rig) testPath(t *testing.T, p path, chance *rand.Rand) {
 		{Fault: dropWrites, From: chance.IntN(p.steps), Until: p.steps},
 		{Fault: dropWrites, From: from, Until: from + 1},
 		{Fault: errorWrites, From: chance.IntN(p.steps), Until: p.steps},
+	}
+	if p.readsBack { // the work ends with the fault's first step, so every step can be tried
+		faults = faults[2:]
+		for step := range p.steps {
+			faults = append(faults, job{Fault: dropWrites, From: step, Until: p.steps})
+		}
 	}
 	t.Run("honest", func(t *testing.T) {
 		writes := 0
@@ -142,7 +150,7 @@ func (r *rig) record(t *testing.T, p path, j job) *recording {
 	failure, want := c.marks.last(workFails).Name, ""
 	if j.Fault == errorWrites {
 		want = "input/output error"
-	} else if j.Fault == dropWrites && p.name == "data-dir" { // it reads its last write back
+	} else if j.Fault == dropWrites && p.readsBack {
 		want = "the disk has lost writes"
 	} else if j.Fault == dropWrites && p.name == "standby" && failure != "" { // it reads a new snapshot back
 		want = "damaged db file"
@@ -151,6 +159,9 @@ func (r *rig) record(t *testing.T, p path, j job) *recording {
 		t.Fatalf("with the fault %q, the product's error is %q, want %q", j.Fault, failure, want)
 	} else if failure != "" {
 		t.Logf("detected: %s", failure)
+	}
+	if steps := c.marks.named(stepBegins); j.Fault == dropWrites && p.readsBack && len(steps) != j.From+1 {
+		t.Fatalf("the disk drops writes from step %d on, but the steps %q have begun", j.From, steps)
 	}
 	return c
 }

@@ -196,7 +196,7 @@ func checkBackups(s *scene) (string, error) {
 		err = s.site.createBackup(s.ctx, r, spool)
 	}
 	if err != nil {
-		return s.ifLied("detected: the next backup fails", err)
+		return "", fmt.Errorf("next backup: %w", err)
 	}
 	report, err := verify.Run(s.ctx, verify.Options{
 		Repo: r, All: true, Identities: s.site.identities(), Scratch: s.scratch, Host: "host",
@@ -205,7 +205,7 @@ func checkBackups(s *scene) (string, error) {
 		err = fmt.Errorf("%q", report.Problems())
 	}
 	if err != nil {
-		return s.ifLied("detected: verify finds damage", err)
+		return "", fmt.Errorf("verify: %w", err)
 	}
 	backups := must(r.Catalog(s.ctx)).Backups()
 	for _, b := range backups {
@@ -217,7 +217,7 @@ func checkBackups(s *scene) (string, error) {
 		return "", fmt.Errorf("the spool still has %v", left)
 	}
 	if want := len(s.past.named(acknowledged)) + 1; len(backups) < want {
-		return s.ifLied("lost: whole backups", fmt.Errorf("%d of %d are left", len(backups), want))
+		return "", fmt.Errorf("only %d of %d backups are left", len(backups), want)
 	}
 	return "ok: all backups verified", nil
 }
