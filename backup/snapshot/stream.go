@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"runtime"
 	"runtime/debug"
 	"time"
 
@@ -89,7 +90,8 @@ func streamOnce(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spoo
 		return nil, errors.Join(fmt.Errorf("take a snapshot of %s: %w", e.URL, err), s.Close())
 	}
 	// The compression's buffers go back to the system before the proof allocates its own: together they would
-	// be the process's peak.
+	// be the process's peak. They are in pools, which take two collections to empty.
+	runtime.GC()
 	debug.FreeOSMemory()
 	if err := s.readRevisions(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
