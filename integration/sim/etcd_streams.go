@@ -167,9 +167,7 @@ func (s *watchStream) answerRequest(req *pb.WatchRequest) *pb.WatchResponse {
 			w.id = s.nextID
 			s.nextID++
 		}
-		if len(c.Filters) == 0 { // the product filters all events or none
-			s.watches = append(s.watches, w)
-		}
+		s.watches = append(s.watches, w)
 		return &pb.WatchResponse{Header: e.header(), WatchId: w.id, Created: true}
 	}
 	if c := req.GetCancelRequest(); c != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"etcd-steward/backup/repo/object"
@@ -47,9 +48,10 @@ type StaggerOptions struct {
 type Backlog struct {
 	spool      Spool
 	size, room int64
-	parts      []part // the watch of a part has its index plus one as its ID
-	whole      int    // parts at the start that are complete
-	err        error  // why no more are
+	parts      []part
+	byID       map[int64]*part // the parts whose watches were created
+	whole      int             // parts at the start that are complete
+	err        error           // why no more are
 
 	next int // the part that Next reads
 	data []byte
@@ -64,32 +66,26 @@ type part struct {
 	err         error // why its watch ended early
 }
 
-func (p *part) open() bool { return !p.complete && p.err == nil }
-
 // extent is the place of a message in the spool.
 type extent struct{ offset, length int64 }
 
 // Stagger fetches the revisions From to To with one watch for each PartSize of them, all on one stream.
 //
 // In each pass, etcd blocks writes, reads every revision that any watch lacks, and hands each watch PartSize
-// of them. So one watch needs a pass per part, while staggered watches are served together. Each watch
-// causes further passes until it is cancelled, so Stagger only spools what arrives; see also fetch.
+// of them. So one watch needs a pass per part, while staggered watches are served together. Stagger only
+// spools what arrives, because each watch causes further passes until it is cancelled.
 //
 // If the fetch fails, the Backlog has the revisions up to the first incomplete part, and then the error.
 func Stagger(ctx context.Context, conn *grpc.ClientConn, o StaggerOptions) *Backlog {
 	b := newBacklog(o)
-	// etcd does not fragment what it sends after a release.
-	if b.err == nil && o.Whole > 0 && len(b.parts) <= queueSize {
-		b.err = b.fetchParts(ctx, conn, o, true)
-	}
-	if b.err == nil && b.whole < len(b.parts) {
-		b.err = b.fetchParts(ctx, conn, o, false)
+	if b.err == nil {
+		b.err = b.fetchParts(ctx, conn, o)
 	}
 	return b
 }
 
 func newBacklog(o StaggerOptions) *Backlog {
-	b := &Backlog{spool: o.Spool, room: o.SpoolMax}
+	b := &Backlog{spool: o.Spool, room: o.SpoolMax, byID: map[int64]*part{}}
 	if o.From < 1 || o.To < o.From || o.To-o.From >= MaxParts*PartSize {
 		b.err = fmt.Errorf("watch: cannot fetch revisions %d to %d at once", o.From, o.To)
 		return b
@@ -100,29 +96,34 @@ func newBacklog(o StaggerOptions) *Backlog {
 	return b
 }
 
-// fetchParts watches the parts that are still open, on a new stream. With release, it can return nil although
-// some remain open.
-func (b *Backlog) fetchParts(ctx context.Context, conn *grpc.ClientConn, o StaggerOptions,
-	release bool,
-) error {
+func (b *Backlog) fetchParts(ctx context.Context, conn *grpc.ClientConn, o StaggerOptions) error {
 	s, err := newStream(ctx, conn, o.Options)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	f := fetch{Backlog: b, stream: s, release: release}
 	// Sending fails with io.EOF once the stream has ended; receiving returns the reason.
-	if err := f.createWatches(); err != nil && !errors.Is(err, io.EOF) {
-		return err
+	for _, p := range b.parts {
+		if err := s.create(p.first); err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
 	}
-	for b.whole < len(b.parts) && !f.drained {
+	for b.whole < len(b.parts) {
 		if err := s.receive(); err != nil {
 			return err
 		}
 		if o.Heard != nil {
 			o.Heard()
 		}
-		if err := f.handle(&s.resp); err != nil && !errors.Is(err, io.EOF) {
+		complete, err := b.accept(&s.resp)
+		if err == nil && complete {
+			err = s.stream.SendMsg(&etcdserverpb.WatchRequest{
+				RequestUnion: &etcdserverpb.WatchRequest_CancelRequest{
+					CancelRequest: &etcdserverpb.WatchCancelRequest{WatchId: s.resp.watchID},
+				},
+			})
+		}
+		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
 	}
@@ -132,17 +133,19 @@ func (b *Backlog) fetchParts(ctx context.Context, conn *grpc.ClientConn, o Stagg
 // accept files a message under its part and reports whether it completes the part. A part that has failed is
 // an error only after all parts before it are complete.
 func (b *Backlog) accept(r *Response) (complete bool, err error) {
+	p := b.byID[r.watchID]
 	switch {
 	case r.Created && r.Canceled: // refused
 		return false, r.ended(b.parts[0].first)
+	case r.Created && p == nil && len(b.byID) < len(b.parts): // etcd answers in the order of the requests
+		b.byID[r.watchID] = &b.parts[len(b.byID)]
+		return false, nil
 	case r.Progress() && r.CompactRevision == 0:
 		return false, nil
-	case r.watchID < 1 || r.watchID > int64(len(b.parts)):
+	case r.Created || p == nil:
 		return false, fmt.Errorf("watch: %w: unexpected watch ID %d", wire.ErrMalformed, r.watchID)
-	}
-	p := &b.parts[r.watchID-1]
-	if r.Created || !p.open() { // what a watch sends until it is cancelled belongs to the next part
-		return false, nil
+	case p.complete || p.err != nil: // what a watch sends until it is cancelled belongs to the next part
+		return false, nil //nolint:nilerr // a part's error is returned in its turn
 	}
 	if p.err = r.ended(p.first); p.err == nil {
 		if err := b.keep(p, r); err != nil {

@@ -23,7 +23,7 @@ type feed struct {
 	*Backlog
 }
 
-const firstID = 1
+const firstID = 40
 
 func newFeed(t *testing.T, from, to object.Revision, room int64) feed {
 	t.Helper()

@@ -75,7 +75,7 @@ func Open(ctx context.Context, conn *grpc.ClientConn, o Options) (*Stream, error
 	if err != nil {
 		return nil, err
 	}
-	if err := s.create(0, o.From); err != nil {
+	if err := s.create(o.From); err != nil {
 		s.Close()
 		return nil, err
 	}
@@ -101,14 +101,14 @@ func newStream(ctx context.Context, conn *grpc.ClientConn, o Options) (*Stream, 
 	return &Stream{from: o.From, fragments: o.Whole == 0, stream: stream, cancel: cancel}, nil
 }
 
-// create adds a watch to the stream. With the ID 0, the member chooses one.
-func (s *Stream) create(id int64, from object.Revision) error {
+// create adds a watch to the stream.
+func (s *Stream) create(from object.Revision) error {
 	err := s.stream.SendMsg(&etcdserverpb.WatchRequest{
 		RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{
 			// "\x00" to "\x00" is every key there can be. ProgressNotify is the server's own, every ten
 			// minutes; RequestProgress asks sooner.
 			CreateRequest: &etcdserverpb.WatchCreateRequest{
-				Key: []byte{0}, RangeEnd: []byte{0}, WatchId: id,
+				Key: []byte{0}, RangeEnd: []byte{0},
 				StartRevision: int64(from), ProgressNotify: true, Fragment: s.fragments,
 			},
 		},
@@ -117,29 +117,6 @@ func (s *Stream) create(id int64, from object.Revision) error {
 		return fmt.Errorf("watch from revision %d: %w", from, err)
 	}
 	return nil
-}
-
-// createSilent adds a watch from the newest revision that reports no events.
-func (s *Stream) createSilent(id int64) error {
-	return s.stream.SendMsg(&etcdserverpb.WatchRequest{
-		RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{
-			CreateRequest: &etcdserverpb.WatchCreateRequest{
-				Key: []byte{0}, WatchId: id,
-				Filters: []etcdserverpb.WatchCreateRequest_FilterType{
-					etcdserverpb.WatchCreateRequest_NOPUT, etcdserverpb.WatchCreateRequest_NODELETE,
-				},
-			},
-		},
-	})
-}
-
-// cancelWatch ends one watch of the stream.
-func (s *Stream) cancelWatch(id int64) error {
-	return s.stream.SendMsg(&etcdserverpb.WatchRequest{
-		RequestUnion: &etcdserverpb.WatchRequest_CancelRequest{
-			CancelRequest: &etcdserverpb.WatchCancelRequest{WatchId: id},
-		},
-	})
 }
 
 // RequestProgress asks the member for a progress notification. It answers once it has sent everything up to
