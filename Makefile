@@ -78,7 +78,7 @@ test-race:
 	  -timeout 80m $(LONGEST) $$(go list ./... | grep -v -e $(LOAD) -e $(DRILLS)) | tee bin/test-race.log
 # The longest tests in full, without the race detector, which would multiply their time. They use the CPU while the
 # others wait. The flips start no server, so their results can be cached.
-FULL = -trimpath -timeout 60m -run '^(TestEveryFlipIsFound|TestFlips|TestExact)$$'
+FULL = -trimpath -timeout 60m -run '^(TestEveryFlipIsFound|TestFlips|TestBuffersReused|TestExact)$$'
 test-full:
 	@mkdir -p bin
 	nice -n 5 go test $(FULL) ./backup ./backup/repo/envelope | tee bin/test-full.log

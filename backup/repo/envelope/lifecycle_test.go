@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"filippo.io/age"
+
+	"etcd-steward/integration/lab"
 )
 
 // Every test here runs in a synctest bubble, which fails when a goroutine is left behind or everything
@@ -198,8 +200,8 @@ type failingAt struct{ err error }
 
 func (f failingAt) WriteAt([]byte, int64) (int, error) { return 0, f.err }
 
-// TestMemory checks that buffers are reused: allocations do not grow with the content.
-func TestMemory(t *testing.T) {
+// TestBuffersReused checks that allocations do not grow with the content.
+func TestBuffersReused(t *testing.T) {
 	id := classic(t)
 	for name, content := range map[string][]byte{
 		"text":  likeKubernetes(1, 6*BlockSize),
@@ -230,7 +232,9 @@ func TestMemory(t *testing.T) {
 				want = 4*BlockSize + 3*BlockSize + 12<<20
 			}
 			t.Logf("%d MiB of %s with 2 workers: %d MiB allocated", len(content)>>20, name, sealing>>20)
-			if sealing > want {
+			// Under the race detector, the compressor's pools drop buffers at random. `make test` also runs
+			// this test without it.
+			if sealing > want && !lab.Racing {
 				t.Errorf("the writer allocated %d MiB, more than %d", sealing>>20, want>>20)
 			}
 

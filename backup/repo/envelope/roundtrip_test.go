@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/integration/lab"
@@ -82,9 +83,7 @@ func TestRoundTrip(t *testing.T) {
 				for workers := 1; workers <= 3; workers++ {
 					content := mixed(seed, size)
 					var stored bytes.Buffer
-					w, err := newWriter(&stored, Options{
-						Recipients: key.to, Workers: workers,
-					}, block)
+					w, err := newWriter(&stored, Options{Recipients: key.to, Workers: workers}, block)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -151,6 +150,26 @@ func readBack(t *testing.T, s Sealed, stored, content []byte, opts DecodeOptions
 	opts.Progress = nil
 	if err := Decode(t.Context(), s.Object("k"), s.ContentSize, fetchFrom(stored), nil, opts); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// TestFramesStateSize: each frame has the size of its content and a checksum, whether the compressor wrote it
+// in one piece or in several.
+func TestFramesStateSize(t *testing.T) {
+	const block = 2 * encoderWindow
+	for _, size := range []int{256, 65791, 65792, 128<<10 + 1, encoderWindow, block, block + 300_000} {
+		content := mixed(1, size)
+		stored, s := sealWith(t, content, Options{}, block)
+		readBack(t, s, stored, content, DecodeOptions{})
+		for i, b := range s.Blocks {
+			var h zstd.Header
+			err := h.Decode(stored)
+			if want := uint64(min(block, size-i*block)); err != nil || h.FrameContentSize != want ||
+				!h.HasCheckSum {
+				t.Errorf("frame %d of %d bytes has %+v (%v), want the size %d", i, size, h, err, want)
+			}
+			stored = stored[b.Size:]
+		}
 	}
 }
 
