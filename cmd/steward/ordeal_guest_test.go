@@ -55,11 +55,14 @@ func testPowerCuts(t *testing.T) {
 		g.Boot(t)
 	}
 	for range lies {
-		window := o.somePoints(2, pointsOf(steps[1:], doMoments...)) // the rebuild itself detects the loss
-		o.killAt(window[0])
+		point := o.somePoints(1, pointsOf(steps[1:len(steps)-1], doMoments...))[0]
+		o.killAt(point)
 		g.DropWrites(t)
-		cut(window[1])
-		o.rollBack(fmt.Sprintf("the loss of all writes in %q", window))
+		lost := "the loss of all writes " + point
+		o.wantRefusal(lost, o.advance([]int{1})[1], 1, "the disk has lost writes")
+		g.PowerCut()
+		g.Boot(t)
+		o.rollBack(lost)
 		o.openPlan()
 	}
 	for _, point := range back {
