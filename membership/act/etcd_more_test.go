@@ -304,7 +304,8 @@ func TestWrongCluster(t *testing.T) {
 func TestNoRights(t *testing.T) {
 	slow(t)
 	t.Parallel()
-	r := newRig(t, lab.EtcdOptions{})
+	// On a busy machine, a login at the default cost takes longer than a survey waits.
+	r := newRig(t, lab.EtcdOptions{ExtraArgs: []string{"--bcrypt-cost=4"}})
 	cli := r.ClientOf(t, 0)
 	for _, f := range []func(context.Context) error{
 		func(ctx context.Context) error { _, err := cli.RoleAdd(ctx, "root"); return err },
@@ -323,6 +324,7 @@ func TestNoRights(t *testing.T) {
 	} {
 		a := r.access()
 		a.Username, a.Password = user, map[bool]string{true: "pw"}[user != ""]
+		a.Timeout = time.Minute
 		v, err := probe.Look(t.Context(), a, probe.Options{Hash: true})
 		if err != nil {
 			t.Fatal(err)
