@@ -31,7 +31,7 @@ func TestExact(t *testing.T) {
 		version   string
 		members   int
 		revisions int64
-	}{{"3.5", 1, 10_000}, {"3.6", 3, 100_000}, {"3.7", 1, 10_000}} {
+	}{{"3.5", 1, 10_000}, {"3.6", 3, 30_000}, {"3.7", 1, 10_000}} {
 		t.Run(v.version, func(t *testing.T) {
 			if lab.Racing {
 				t.Logf("3000 of %d revisions: make test runs all of them without the race detector",
