@@ -16,6 +16,7 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -142,6 +143,9 @@ var givenAddrs sync.Map
 func FreeAddr(t T) string {
 	t.Helper()
 	const first, ports, tries = 10000, 22000, 100
+	// A process that another test starts inherits the probing listener, and holds the port until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	var err error
 	for range tries {
 		var l net.Listener

@@ -216,21 +216,26 @@ func TestDelayExpires(t *testing.T) {
 	must := (&rig{t: t}).must
 	port := int(netip.MustParseAddrPort(lab.FreeAddr(t)).Port())
 	type path struct{ from, to net.Conn }
-	connect := func(addr string) path {
+	listen := func(addr string) net.Listener {
 		l, err := net.Listen("tcp", addr)
 		must(err)
-		from, err := net.Dial("tcp", addr)
+		t.Cleanup(func() { _ = l.Close() })
+		return l
+	}
+	connect := func(l net.Listener) path {
+		from, err := net.Dial("tcp", l.Addr().String())
 		must(err)
 		to, err := l.Accept()
-		must(errors.Join(err, l.Close()))
+		must(err)
 		t.Cleanup(func() { _, _ = from.Close(), to.Close() })
 		return path{from, to}
 	}
 	var delayed []path
 	var exempt []netip.AddrPort
-	spared := []path{connect(lab.FreeAddr(t))}
+	spared := []path{connect(listen(lab.FreeAddr(t)))}
 	for _, host := range []string{"127.0.0.1:", "[::1]:"} {
-		client, own := connect(fmt.Sprint(host, port)), connect(fmt.Sprint(host, port))
+		l := listen(fmt.Sprint(host, port)) // once: a port is not free right after Close; see lab.FreeAddr
+		client, own := connect(l), connect(l)
 		delayed, spared = append(delayed, client), append(spared, own, path{client.to, client.from})
 		exempt = append(exempt, netip.MustParseAddrPort(own.from.LocalAddr().String()))
 	}
