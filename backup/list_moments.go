@@ -60,11 +60,18 @@ func anyMoment(ctx context.Context, r *repo.Repo, c *repo.Catalog, snaps []cover
 		return nil, err
 	}
 	ws := cover.Windows(snaps, c.Segments)
+	// A fold can begin with orphans, and end in a window.
+	segs, err := repo.Unfold(ctx, r, c.Segments,
+		func(s object.Segment) bool { return cover.BeginsWindow(ws, s) })
+	if err != nil {
+		return nil, err
+	}
+	ws = cover.Windows(snaps, segs)
 	a := &AnyMoment{
 		Windows: []MomentWindow{}, Gaps: []MomentGap{}, Recorded: recordedThrough(recorded, c, restored, now),
-		Orphans: len(cover.Orphans(snaps, c.Segments)), Segments: len(c.Segments),
+		Orphans: object.Count(cover.Orphans(snaps, segs)...), Segments: object.Count(segs...),
 	}
-	until, begins := lastSeen(ws, snaps, c.Segments, recorded), logBegins(c.Segments)
+	until, begins := lastSeen(ws, snaps, segs, recorded), logBegins(segs)
 	for _, w := range ws {
 		out := MomentWindow{Window: w, Until: until[moment{w.Timeline, w.To}]}
 		if len(w.Snapshots) > 0 {

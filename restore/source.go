@@ -20,7 +20,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		return p.inspectFile()
 	}
 	r := p.options.Repo
-	c, err := r.JudgedCatalog(ctx)
+	c, err := r.FoldedCatalog(ctx)
 	if err != nil {
 		return subject{}, err
 	}

@@ -88,7 +88,7 @@ func (c *segmentChoice) openAll(ctx context.Context, others []object.Segment) (a
 		c.opened = map[string]bool{}
 	}
 	all := slices.DeleteFunc(append(slices.Clone(c.chosen), others...),
-		func(s object.Segment) bool { return c.opened[s.Key] })
+		func(s object.Segment) bool { return c.opened[s.Key] || s.Fold != nil }) // nothing can replace a fold
 	bad, err := c.unreadable(ctx, all)
 	if err != nil {
 		return false, err

@@ -158,27 +158,42 @@ func (l *Located) Through() (id object.SnapshotID) {
 }
 
 // Objects returns the keys of all objects that the point may need, relative to the repository.
-func (l *Located) Objects() []string {
+func (l *Located) Objects(ctx context.Context) ([]string, error) {
+	segs, err := l.needed(ctx)
+	if err != nil {
+		return nil, err
+	}
 	keys := []string{l.Snapshot.Object.Key}
-	for _, s := range l.needed() {
+	for _, s := range segs {
 		keys = append(keys, s.Key)
 	}
-	return keys
+	return keys, nil
+}
+
+// between reports whether a segment has revisions after the snapshot's, up to the point's.
+func (l *Located) between(s object.Segment) bool {
+	return s.Last > l.Snapshot.Database.Revision && s.First <= l.Revision
 }
 
 // needed returns the segments that the point may need: also those that could replace damaged ones.
-func (l *Located) needed() (all []object.Segment) {
+func (l *Located) needed(ctx context.Context) (all []object.Segment, _ error) {
+	if err := l.unfoldChain(ctx); err != nil {
+		return nil, err
+	}
 	for _, s := range l.segments {
-		if s.Last > l.Snapshot.Database.Revision && s.First <= l.Revision || hasKey(l.Behind, s.Key) {
+		if l.between(s) || hasKey(l.Behind, s.Key) {
 			all = append(all, s)
 		}
 	}
-	return all
+	return all, nil
 }
 
 // OpenAll opens every object that the point may need, to the end of its header. A store that does not return
 // one of them is an error; a damaged one is not, as another may replace it.
 func (l *Located) OpenAll(ctx context.Context) error {
-	_, err := l.unreadable(ctx, l.needed())
+	segs, err := l.needed(ctx)
+	if err == nil {
+		_, err = l.unreadable(ctx, segs)
+	}
 	return err
 }

@@ -187,8 +187,17 @@ func (l *locator) byRevision(ctx context.Context) (*Located, error) {
 
 // cover chooses the snapshot and the segments that lead to a revision.
 func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revision) (*Located, error) {
-	first, _ := cover.Prefer(object.OnTimeline(l.catalog.Segments, t))
-	plan, err := cover.Cover(l.snaps, first, t, rev)
+	choose := func() (cover.Plan, error) {
+		first, _ := cover.Prefer(object.OnTimeline(l.catalog.Segments, t))
+		return cover.Cover(l.snaps, first, t, rev)
+	}
+	plan, err := choose()
+	if had := len(l.catalog.Segments); err == nil {
+		err = l.unfold(ctx, endFolds(plan, object.OnTimeline(l.catalog.Segments, t)))
+		if err == nil && len(l.catalog.Segments) > had {
+			plan, err = choose()
+		}
+	}
 	if err == nil {
 		return l.located(plan), nil
 	}

@@ -4,6 +4,7 @@ package point
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -41,7 +42,8 @@ type Point struct {
 type Options struct {
 	// Identities open the segments near a Time.
 	Identities []age.Identity
-	// Catalog is the listing to use; nil lists the repository.
+	// Catalog is the listing to use; nil lists the repository. With a folded one, Located.Segments can have
+	// folds, but not at either end.
 	Catalog *repo.Catalog
 	// Now bounds a Time; zero means the current time.
 	Now time.Time
@@ -104,8 +106,8 @@ type Resolved struct {
 func (l *Located) Resolved() Resolved {
 	return Resolved{
 		Timeline: l.Timeline, Revision: l.Revision, At: l.At, Moment: l.Moment, Snapshot: l.Snapshot.ID,
-		SnapshotRevision: l.Snapshot.Database.Revision, Current: l.Current, Segments: len(l.Segments),
-		StoredBytes: l.Stored(), Notes: slices.Clone(l.Notes), Signed: l.Snapshot.Signed,
+		SnapshotRevision: l.Snapshot.Database.Revision, Current: l.Current, StoredBytes: l.Stored(),
+		Segments: object.Count(l.Segments...), Notes: slices.Clone(l.Notes), Signed: l.Snapshot.Signed,
 	}
 }
 
@@ -136,24 +138,34 @@ func Locate(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, er
 	if err := p.validate(o.Now); err != nil {
 		return nil, err
 	}
-	c := o.Catalog
-	var err error
-	if c == nil {
-		if c, err = r.JudgedCatalog(ctx); err != nil {
-			return nil, err
+	if o.Catalog != nil {
+		if out, err := locateIn(ctx, r, o.Catalog, p, o); !errors.Is(err, repo.ErrFoldChanged) {
+			return out, err
 		}
 	}
-	if c, err = WithoutSegments(c, p.Without); err != nil {
+	c, err := r.JudgedCatalog(ctx)
+	if err != nil {
 		return nil, err
 	}
-	c = throughSegment(c, p.Through)
+	return locateIn(ctx, r, c, p, o)
+}
+
+func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Options) (*Located, error) {
 	l := locator{
 		reader: reader{r, o.Identities}, catalog: c, point: p, Options: o, notes: noteImplausible(c),
 	}
+	err := l.unfold(ctx, namedFolds(p))
+	if err != nil {
+		return nil, err
+	}
+	if c, err = WithoutSegments(l.catalog, p.Without); err != nil {
+		return nil, err
+	}
+	l.catalog = throughSegment(c, p.Through)
 	if p.ID == "" && len(c.Backups()) == 0 {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNone, r.Store()), "steward backup list")
 	}
-	if l.recorded, err = ReadRecorded(ctx, r, c); err != nil {
+	if l.recorded, err = ReadRecorded(ctx, r, l.catalog); err != nil {
 		return nil, err
 	}
 	out, err := l.locate(ctx)

@@ -55,6 +55,9 @@ func (l *Located) ResumeFrom(ctx context.Context, h Head) (Head, error) {
 	if len(l.disputes) > 0 {
 		return h, fmt.Errorf("%w from revision %d on", errDisputed, l.disputes[0].from)
 	}
+	if err := l.unfoldChain(ctx); err != nil {
+		return h, err
+	}
 	if l.continues(h) {
 		return h, nil
 	}

@@ -61,7 +61,7 @@ func (l *Located) hintDetour(err error) error {
 		return err
 	}
 	rest := slices.DeleteFunc(slices.Clone(l.segments),
-		func(s object.Segment) bool { return s.Key == at.Segment })
+		func(s object.Segment) bool { return s.Key == at.Segment || s.Fold != nil && s.Holds(at.Revision) })
 	p, none := cover.Cover(l.snaps, rest, l.Timeline, l.Revision)
 	if none != nil || p.Snapshot.ID == l.Snapshot.ID {
 		return err

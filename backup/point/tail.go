@@ -44,6 +44,9 @@ func (t *tail) locate(ctx context.Context) (*Located, error) {
 		if len(found) == 0 {
 			return out, t.judgeLoss(out)
 		}
+		if err := t.unfold(ctx, everyFold); err != nil { // the search widens
+			return nil, err
+		}
 		more, err := t.findUnreadable(ctx, t.beside(found, tried*tailTried))
 		if err != nil {
 			return nil, err

@@ -14,6 +14,9 @@ import (
 
 // byTime resolves a time to the last revision at or before it.
 func (l *locator) byTime(ctx context.Context) (*Located, error) {
+	if err := l.unfoldNear(ctx, l.point.Time); err != nil {
+		return nil, err
+	}
 	marks := l.nameMarks()
 	if !l.outside(marks) {
 		more, err := l.segmentMarks(ctx)
@@ -92,6 +95,9 @@ func (l *locator) segmentMarks(ctx context.Context) ([]cover.Mark, error) {
 		}
 		if len(bad) == 0 {
 			return all, nil
+		}
+		if err := l.unfold(ctx, everyFold); err != nil { // the search widens
+			return nil, err
 		}
 		before := l.windows
 		l.leaveOut(bad)

@@ -54,12 +54,17 @@ func (c *chunk) add(rec *changes.Record) {
 	c.records = append(c.records, r)
 }
 
+// decoding is a segment with its chunks. The channel is closed after a chunk with an error.
+type decoding struct {
+	Segment
+	chunks chan *chunk
+}
+
 // pipeline decodes segments ahead of their reader, a few at a time. It keeps nothing for the others.
 type pipeline struct {
-	wg   sync.WaitGroup
-	stop context.CancelFunc
-	// outs has a channel for each segment, in order, which is closed after a chunk with an error.
-	outs  chan chan *chunk
+	wg    sync.WaitGroup
+	stop  context.CancelFunc
+	outs  chan decoding // in order
 	ahead chan struct{} // one item per segment that was taken and not read to its end
 	free  sync.Pool     // of *chunk
 }
@@ -68,7 +73,7 @@ type pipeline struct {
 func startPipeline(ctx context.Context, segs []Segment) *pipeline {
 	ctx, stop := context.WithCancel(ctx)
 	p := &pipeline{
-		stop: stop, outs: make(chan chan *chunk, segmentsAhead), ahead: make(chan struct{}, segmentsAhead),
+		stop: stop, outs: make(chan decoding, segmentsAhead), ahead: make(chan struct{}, segmentsAhead),
 	}
 	p.free.New = func() any { return &chunk{data: make([]byte, 0, chunkBytes)} }
 	queue := make(chan Segment, fetchAhead)
@@ -83,7 +88,7 @@ func startPipeline(ctx context.Context, segs []Segment) *pipeline {
 				return
 			}
 			out := make(chan *chunk, chunksAhead)
-			p.outs <- out
+			p.outs <- decoding{s, out}
 			work <- func() { p.decode(ctx, s, out) }
 		}
 	})
@@ -111,7 +116,7 @@ func sendBefore[T any](ctx context.Context, to chan<- T, v T) bool {
 func (p *pipeline) fetchSmall(ctx context.Context, segs []Segment, queue chan<- Segment) {
 	defer close(queue)
 	places := make(chan struct{}, fetchAhead)
-	for _, s := range segs {
+	for s := range unfolded(ctx, segs) {
 		if s.origin != nil && s.Size <= fetchMax {
 			if !sendBefore(ctx, places, struct{}{}) {
 				return
@@ -213,16 +218,12 @@ func readSegments(ctx context.Context, segs []Segment, visit func(*changes.Recor
 ) error {
 	p := startPipeline(ctx, segs)
 	defer p.close()
-	for _, s := range segs {
-		out, ok := <-p.outs
-		if !ok {
-			return ctx.Err()
-		}
+	for s := range p.outs {
 		at := s.First
-		err := p.readSegment(out, &at, visit)
+		err := p.readSegment(s.chunks, &at, visit)
 		if err == nil {
 			<-p.ahead
-			err = ended(s)
+			err = ended(s.Segment)
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -231,7 +232,7 @@ func readSegments(ctx context.Context, segs []Segment, visit func(*changes.Recor
 			return &SegmentError{Segment: s.Key, Revision: at, Err: err}
 		}
 	}
-	return nil
+	return ctx.Err() // which ends the pipeline early
 }
 
 // readSegment visits one segment's records. at is the revision of the last event.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 
 	"filippo.io/age"
@@ -33,7 +34,8 @@ type origin struct {
 	identities []age.Identity
 }
 
-// FromRepo makes the segments of a repository readable. Without an identity, only unencrypted ones are.
+// FromRepo makes the segments of a repository readable. Without an identity, only unencrypted ones are. To,
+// Advance and Stream also accept folds up to their target.
 func FromRepo(r *repo.Repo, segs []object.Segment, identities []age.Identity) []Segment {
 	from, out := &origin{r, identities}, make([]Segment, len(segs))
 	for i, s := range segs {
@@ -42,6 +44,33 @@ func FromRepo(r *repo.Repo, segs []object.Segment, identities []age.Identity) []
 		}, from}
 	}
 	return out
+}
+
+// unfolded yields the segments, and in place of a fold its members, which it lists only then. If that fails,
+// it yields the fold, whose Open returns the error.
+func unfolded(ctx context.Context, segs []Segment) iter.Seq[Segment] {
+	return func(yield func(Segment) bool) {
+		for i, s := range segs {
+			next := segs[i : i+1]
+			if s.Fold != nil {
+				next = s.origin.members(ctx, s.Segment)
+			}
+			for _, s := range next {
+				if !yield(s) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (o *origin) members(ctx context.Context, fold object.Segment) []Segment {
+	members, err := repo.ListMembers(ctx, o.repo, fold)
+	if err != nil {
+		failed := func(context.Context) (*changes.Segment, error) { return nil, err }
+		return []Segment{{Segment: fold, Open: failed}}
+	}
+	return FromRepo(o.repo, members, o.identities)
 }
 
 // prefetch reads the whole object, and returns how to open what was read.

@@ -72,7 +72,8 @@ type Catalog struct {
 	// Latest is when the store received the newest of them, by its own clock.
 	Latest time.Time
 
-	ceilings map[object.Timeline]ceiling
+	ceilings        map[object.Timeline]ceiling
+	implausibleFold bool // which of its members are implausible is not known
 }
 
 // strangeMax bounds the memory for foreign objects.
@@ -80,14 +81,17 @@ const strangeMax = 100
 
 // Catalog lists the repository once. It needs about 700 bytes per backup.
 func (r *Repo) Catalog(ctx context.Context) (*Catalog, error) {
-	return r.catalog(ctx, func([]object.Segment) {})
+	return r.catalog(ctx, func(segs []object.Segment) []object.Segment { return segs })
 }
 
-// catalog calls seen with the segments so far, after each object.
-func (r *Repo) catalog(ctx context.Context, seen func([]object.Segment)) (*Catalog, error) {
-	c := &Catalog{Verified: map[object.SnapshotID]store.Info{}}
+// catalog keeps what process returns for each batch of segments, which are in the order of the listing.
+func (r *Repo) catalog(ctx context.Context,
+	process func([]object.Segment) []object.Segment,
+) (*Catalog, error) {
+	c, segments := &Catalog{Verified: map[object.SnapshotID]store.Info{}}, newBatches(process)
 	for info, err := range r.docs.Store.List(ctx, "", "") {
 		if err != nil {
+			segments.wait()
 			return nil, fmt.Errorf("list repository %q: %w", r.docs.Cluster, err)
 		}
 		c.Objects++
@@ -95,9 +99,13 @@ func (r *Repo) catalog(ctx context.Context, seen func([]object.Segment)) (*Catal
 		if info.Modified.After(c.Latest) {
 			c.Latest = info.Modified
 		}
-		c.add(info)
-		seen(c.Segments)
+		if c.add(info); len(c.Segments) == batchSize {
+			segments.add(c.Segments)
+			c.Segments = make([]object.Segment, 0, batchSize)
+		}
 	}
+	segments.add(c.Segments)
+	c.Segments = segments.wait()
 	slices.SortStableFunc(c.Entries, func(a, b Entry) int { return cmp.Compare(a.ID, b.ID) })
 	object.SortSegments(c.Segments)
 	c.VerifiedChanges = slices.Compact(c.VerifiedChanges) // one document per host
@@ -136,14 +144,16 @@ func (c *Catalog) add(info store.Info) {
 	case strings.HasPrefix(key, object.CoordinationPrefix), strings.HasPrefix(key, object.CAPrefix),
 		strings.HasPrefix(key, object.AuditPrefix):
 	case object.IsSegmentKey(key):
-		collect(c, &c.Segments, key, func(key string) (object.Segment, error) {
-			s, err := object.ParseSegmentKey(key)
-			s.Size, s.Modified = info.Size, info.Modified
-			return s, err
-		})
+		collect(c, &c.Segments, key, func(string) (object.Segment, error) { return parseSegment(info) })
 	default:
 		c.addSnapshot(info)
 	}
+}
+
+func parseSegment(info store.Info) (object.Segment, error) {
+	s, err := object.ParseSegmentKey(info.Key)
+	s.Size, s.Modified = info.Size, info.Modified
+	return s, err
 }
 
 // collect adds what parse reads in a key to a list; other keys are strange.

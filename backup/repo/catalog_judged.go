@@ -2,16 +2,13 @@ package repo
 
 import (
 	"context"
+	"runtime"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/trust"
 )
-
-// judgeShare is how many segments one goroutine checks.
-const judgeShare = 500
 
 // JudgedCatalog is Catalog for commands that read the change log. It checks the signatures of segments during
 // the listing, as an attacker can forge very many of them.
@@ -19,27 +16,53 @@ func (r *Repo) JudgedCatalog(ctx context.Context) (*Catalog, error) {
 	if r.docs.Trust == nil {
 		return r.Catalog(ctx)
 	}
-	var g errgroup.Group
-	judged := 0
-	c, err := r.catalog(ctx, func(segs []object.Segment) {
-		if len(segs)-judged >= judgeShare {
-			r.judgeAhead(&g, segs[judged:])
-			judged = len(segs)
-		}
-	})
-	_ = g.Wait() // nothing fails
-	return c, err
+	return r.catalog(ctx, r.judgeBatch)
 }
 
-func (r *Repo) judgeAhead(g *errgroup.Group, segs []object.Segment) {
-	share, verdicts := slices.Clone(segs), make([]trust.Verdict, len(segs))
+// judgeBatch sets Judged in the segments, and returns them.
+func (r *Repo) judgeBatch(segs []object.Segment) []object.Segment {
 	for i := range segs {
-		segs[i].Judged = &verdicts[i]
-	}
-	g.Go(func() error {
-		for i, s := range share {
-			verdicts[i] = r.JudgeSegment(s)
+		if v := r.JudgeSegment(segs[i]); i > 0 && v == *segs[i-1].Judged {
+			segs[i].Judged = segs[i-1].Judged
+		} else {
+			segs[i].Judged = new(v)
 		}
+	}
+	return segs
+}
+
+// batchSize is how many segments are processed together: with their neighbours, one page of a listing in S3.
+const batchSize = 1000
+
+// batches passes segments through a function on every processor while the listing continues.
+type batches struct {
+	process func([]object.Segment) []object.Segment
+	group   errgroup.Group
+	results []*[]object.Segment
+}
+
+func newBatches(process func([]object.Segment) []object.Segment) *batches {
+	b := &batches{process: process}
+	b.group.SetLimit(runtime.GOMAXPROCS(0))
+	return b
+}
+
+// add takes over a batch. It waits while all processors are busy.
+func (b *batches) add(segs []object.Segment) {
+	result := new([]object.Segment)
+	b.results = append(b.results, result)
+	b.group.Go(func() error {
+		*result = b.process(segs)
 		return nil
 	})
+}
+
+// wait returns the results in the order of the batches.
+func (b *batches) wait() []object.Segment {
+	_ = b.group.Wait() // nothing fails
+	all := make([][]object.Segment, len(b.results))
+	for i, result := range b.results {
+		all[i] = *result
+	}
+	return slices.Concat(all...)
 }

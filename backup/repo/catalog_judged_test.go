@@ -16,7 +16,7 @@ func TestJudgedCatalog(t *testing.T) {
 	m1 := repotest.NewHost(t, "m1")
 	writer := openAs(t, st, "main", m1.Policy())
 	directory := ""
-	for i := range object.Revision(judgeShare + 100) {
+	for i := range object.Revision(batchSize + 100) {
 		s := object.Segment{
 			Timeline: object.Timeline{Cluster: repotest.ClusterA, Cut: 1}, First: i + 2, Last: i + 2,
 			ID: object.NewSnapshotID(repotest.Day),
@@ -47,7 +47,7 @@ func TestJudgedCatalog(t *testing.T) {
 	}
 	reader := openAs(t, st, "main", repotest.NewHost(t, "here").Policy(m1))
 	c, err := reader.JudgedCatalog(t.Context())
-	if err != nil || len(c.Segments) != judgeShare+100 {
+	if err != nil || len(c.Segments) != batchSize+100 {
 		t.Fatalf("%d segments, %v", len(c.Segments), err)
 	}
 	ahead := 0
@@ -60,7 +60,7 @@ func TestJudgedCatalog(t *testing.T) {
 			t.Fatalf("%s: %v, want %v", s.Key, got, want)
 		}
 	}
-	if ahead != judgeShare {
-		t.Errorf("%d segments were checked during the listing, want %d", ahead, judgeShare)
+	if ahead != len(c.Segments) {
+		t.Errorf("%d segments were checked during the listing, want %d", ahead, len(c.Segments))
 	}
 }

@@ -58,9 +58,7 @@ func (c *Catalog) sieve() {
 		claims = append(claims, newClaim(e.Timeline, e.Revision, e.ID, e.Stored(), e.key()))
 	}
 	for _, s := range c.Segments {
-		one := newClaim(s.Timeline, s.Last, s.ID, s.Modified, s.Key)
-		one.bytes, one.span = s.Size, s.Last-s.First+1
-		claims = append(claims, one)
+		claims = append(claims, segmentClaim(s))
 	}
 	slices.SortFunc(claims, func(a, b claim) int {
 		return cmp.Or(a.stored.Compare(b.stored), a.dated.Compare(b.dated),
@@ -76,7 +74,10 @@ func (c *Catalog) sieve() {
 		}
 	}
 	c.Entries = slices.DeleteFunc(c.Entries, func(e Entry) bool { return out[e.key()] })
-	c.Segments = slices.DeleteFunc(c.Segments, func(s object.Segment) bool { return out[s.Key] })
+	c.Segments = slices.DeleteFunc(c.Segments, func(s object.Segment) bool {
+		c.implausibleFold = c.implausibleFold || out[s.Key] && s.Fold != nil
+		return out[s.Key]
+	})
 	c.Recorded = slices.DeleteFunc(c.Recorded, func(t object.Timeline) bool {
 		problem := cutProblem(t, cuts)
 		if problem != "" {
@@ -92,15 +93,26 @@ func newClaim(t object.Timeline, r object.Revision, id object.SnapshotID, stored
 	return claim{timeline: t, revision: r, stored: stored, dated: object.CredibleTime(id, stored), key: key}
 }
 
-// judge returns why a claim is impossible; "" if it is plausible, and then later ones are compared with it.
-func (c claim) judge(tops map[object.Timeline]ceiling, cuts map[object.ClusterID]uint32) string {
-	if c.revision > object.RevisionMax {
+func segmentClaim(s object.Segment) claim {
+	c := newClaim(s.Timeline, s.Last, s.ID, s.Modified, s.Key)
+	c.bytes, c.span = s.Size, s.Last-s.First+1
+	return c
+}
+
+// sizeProblem returns why a claim is impossible whatever the others are; "" if it is not.
+func (c claim) sizeProblem() string {
+	switch {
+	case c.revision > object.RevisionMax:
 		return fmt.Sprintf("revision %d is higher than any etcd reaches", c.revision)
-	}
-	if c.bytes > 0 && c.span > object.Revision(c.bytes) {
+	case c.bytes > 0 && c.span > object.Revision(c.bytes):
 		return fmt.Sprintf("%d bytes cannot hold %d revisions", c.bytes, c.span)
 	}
-	if problem := cutProblem(c.timeline, cuts); problem != "" {
+	return ""
+}
+
+// judge returns why a claim is impossible; "" if it is plausible, and then later ones are compared with it.
+func (c claim) judge(tops map[object.Timeline]ceiling, cuts map[object.ClusterID]uint32) string {
+	if problem := cmp.Or(c.sizeProblem(), cutProblem(c.timeline, cuts)); problem != "" {
 		return problem
 	}
 	top, known := tops[c.timeline]

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"iter"
 	"os"
@@ -75,24 +76,42 @@ func (w *fileWalk) directory(dir string) error {
 
 // keys returns what a directory has in the range, sorted: keys of objects, and of directories with a slash.
 func (w *fileWalk) keys(dir string) (keys []string, err error) {
-	entries, err := os.ReadDir(filepath.Join(w.root, dir))
+	f, err := os.OpenFile(filepath.Join(w.root, dir), os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, nil
 	}
-	for _, e := range entries {
-		key := joinKey(dir, e.Name())
-		switch {
-		case validateKey(key) != nil: // private, or not ours
-		case e.IsDir():
-			if key += "/"; w.mayContain(key) {
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	for {
+		entries, err := f.ReadDir(entriesRead)
+		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // or it was removed meanwhile
+			slices.Sort(keys)
+			return keys, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range entries {
+			if key, ok := w.keyOf(dir, e); ok {
 				keys = append(keys, key)
 			}
-		case e.Type().IsRegular() && strings.HasPrefix(key, w.prefix) && key > w.after:
-			keys = append(keys, key)
 		}
 	}
-	slices.Sort(keys)
-	return keys, err
+}
+
+// entriesRead is how many entries of a directory are read at once, so that those out of range need no memory.
+const entriesRead = 1024
+
+// keyOf returns the key of an entry, and whether it is in the range. Invalid keys are private, or not ours.
+func (w *fileWalk) keyOf(dir string, e fs.DirEntry) (string, bool) {
+	key := joinKey(dir, e.Name())
+	if e.IsDir() {
+		return key + "/", w.mayContain(key+"/") && validateKey(key) == nil
+	}
+	return key, e.Type().IsRegular() && strings.HasPrefix(key, w.prefix) && key > w.after &&
+		validateKey(key) == nil
 }
 
 // mayContain reports whether keys below a directory can be in the range.

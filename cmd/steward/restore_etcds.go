@@ -203,10 +203,14 @@ func (r *restoration) locateSecondary(ctx context.Context, s *cluster.Secondary,
 	if err != nil {
 		return err
 	}
+	objects, err := objectsOf(ctx, site.Repo, p)
+	if err != nil {
+		return err
+	}
 	b := cluster.NewBasis(p, o)
 	b.Members, b.Old = s.Basis.Members, s.Basis.Old // as configured: the backup may have other addresses
 	s.Basis = b
-	r.secondaryObjects = append(r.secondaryObjects, objectsOf(site.Repo, p)...)
+	r.secondaryObjects = append(r.secondaryObjects, objects...)
 	r.warn("%s is restored too: to revision %d, from backup %s of %s", s.Etcd, p.Revision, p.Source.ID,
 		term.Time(p.Source.Taken))
 	return nil

@@ -21,12 +21,12 @@ import (
 const linksValid = 24 * time.Hour
 
 // objectsOf returns the keys in the store of the objects that a restore reads.
-func objectsOf(r *repo.Repo, p *restore.Plan) []string {
-	keys := p.Located().Objects()
+func objectsOf(ctx context.Context, r *repo.Repo, p *restore.Plan) ([]string, error) {
+	keys, err := p.Located().Objects(ctx)
 	for i, key := range keys {
 		keys[i] = r.Cluster() + "/" + key
 	}
-	return keys
+	return keys, err
 }
 
 // offerKeys prepares the plan's secret: the file keys of the objects that it reads, and links to them.
@@ -35,7 +35,11 @@ func (r *restoration) offerKeys(ctx context.Context, m handover.Machine) error {
 	if err != nil {
 		return err
 	}
-	objects := append(objectsOf(r.site.Repo, r.point), r.secondaryObjects...)
+	objects, err := objectsOf(ctx, r.site.Repo, r.point)
+	if err != nil {
+		return err
+	}
+	objects = append(objects, r.secondaryObjects...)
 	links, err := sc.LinksTo(ctx, objects, linksValid)
 	if err != nil {
 		return err

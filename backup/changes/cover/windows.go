@@ -69,7 +69,7 @@ func windowsOf(snaps []Snapshot, segs []object.Segment) []Window {
 	}
 	for _, s := range segs {
 		if w := findWindow(out, s.Timeline, s.First, s.Last); w != nil {
-			w.Segments++
+			w.Segments += object.Count(s)
 			w.Bytes += s.Size
 		}
 	}
@@ -86,6 +86,12 @@ func findWindow(ws []Window, t object.Timeline, first, last object.Revision) *Wi
 		return nil
 	}
 	return &ws[i]
+}
+
+// BeginsWindow reports whether a segment has the first revision of a window.
+func BeginsWindow(ws []Window, s object.Segment) bool {
+	w := findWindow(ws, s.Timeline, s.First, s.Last)
+	return w != nil && s.Holds(w.From)
 }
 
 // Gaps returns the ranges between the windows of each timeline.

@@ -26,7 +26,11 @@ type Segment struct {
 	Proof     string    // the signature in its name; "" if unsigned
 
 	Judged *trust.Verdict // who signed it, if JudgedCatalog has checked; see JudgeSegment
+	Fold   *Fold          // set if it stands for many objects; only FoldedCatalog returns such segments
 }
+
+// Holds reports whether the segment has a revision.
+func (s Segment) Holds(r Revision) bool { return s.First <= r && r <= s.Last }
 
 // Time is when the segment was closed; see CredibleTime.
 func (s Segment) Time() time.Time { return CredibleTime(s.ID, s.Modified) }

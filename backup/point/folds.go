@@ -1,0 +1,85 @@
+package point
+
+import (
+	"context"
+	"time"
+
+	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+)
+
+// A search in a folded catalog unfolds wherever single segments matter, so that it finds the same point as in
+// a plain one. The remaining folds lie wholly inside or outside the point's chain, and rebuild lists their
+// members when it reaches them.
+
+// The fold on either side of a revision has all segments that are opened there at first.
+const _ = uint(object.FoldMin-tailTried) + uint(object.FoldMin-behindTried)
+
+func everyFold(object.Segment) bool { return true }
+
+// unfold replaces folds of the catalog with their members. The windows remain the same.
+func (l *locator) unfold(ctx context.Context, wanted func(object.Segment) bool) (err error) {
+	c := *l.catalog
+	if c.Segments, err = repo.Unfold(ctx, l.repo, c.Segments, wanted); err == nil {
+		l.catalog = &c
+	}
+	return err
+}
+
+// namedFolds returns whether a fold may have segments on both sides of p.Through, or one of p.Without.
+func namedFolds(p Point) func(object.Segment) bool {
+	return func(s object.Segment) bool {
+		return p.Without != "" || s.Fold.FirstID <= p.Through && p.Through < s.ID
+	}
+}
+
+// endFolds returns whether a fold is at an end of a plan: where its chain begins, at its revision, or the
+// nearest on either side of that. segs are those of the plan's timeline.
+func endFolds(p cover.Plan, segs []object.Segment) func(object.Segment) bool {
+	var before, after *object.Fold
+	for _, s := range segs {
+		switch {
+		case s.Fold == nil:
+		case s.Last < p.Revision:
+			before = s.Fold
+		case s.First > p.Revision && after == nil:
+			after = s.Fold
+		}
+	}
+	return func(s object.Segment) bool {
+		return s.Fold == before || s.Fold == after ||
+			s.Timeline == p.Timeline && (s.Holds(p.Revision) || s.Holds(p.Snapshot.Revision+1))
+	}
+}
+
+// unfoldNear unfolds what decides about a time: the segments near it, and those at which windows begin.
+func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
+	for {
+		near := map[*object.Fold]bool{}
+		for _, s := range cover.Near(l.preferred(), at, cover.NearDefault) {
+			near[s.Fold] = true
+		}
+		had := len(l.catalog.Segments)
+		err := l.unfold(ctx, func(s object.Segment) bool {
+			return near[s.Fold] || cover.BeginsWindow(l.windows, s) ||
+				!at.Before(s.Fold.FirstID.Time()) && !at.After(s.ID.Time())
+		})
+		if err != nil || len(l.catalog.Segments) == had {
+			return err
+		}
+	}
+}
+
+// unfoldChain unfolds all segments that the point may need, for callers that count or name them.
+func (l *Located) unfoldChain(ctx context.Context) error {
+	all, err := repo.Unfold(ctx, l.repo, l.segments, l.between)
+	if err != nil {
+		return err
+	}
+	if len(all) > len(l.segments) && l.Rebuilt() {
+		l.Segments, _ = l.coverFrom(all) // nothing overlaps a fold, so only they are replaced
+	}
+	l.segments = all
+	return nil
+}

@@ -1,0 +1,103 @@
+package repo
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/trust"
+)
+
+// putNames writes n segments that follow each other from a revision on, and returns the next revision. They
+// are sparse files of zeros.
+func putNames(t *testing.T, by *Repo, dir string, n int, first, span object.Revision, size int64,
+) object.Revision {
+	t.Helper()
+	for ; n > 0; n, first = n-1, first+span {
+		at := repotest.Day.Add(time.Duration(first%10_007) * time.Millisecond)
+		if span > 1000 {
+			at = repotest.Day.Add(time.Hour - time.Duration(n)*time.Millisecond)
+		}
+		line := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+		key := object.SegmentKey(line, first, first+span-1, object.NewSnapshotID(at), false)
+		s, err := signSegment(by.docs, object.Segment{Key: key}, [32]byte{1})
+		path := filepath.Join(dir, "main", s.Key)
+		for _, step := range []func() error{
+			func() error { return os.MkdirAll(filepath.Dir(path), 0o700) },
+			func() error { return os.WriteFile(path, nil, 0o600) },
+			func() error { return os.Truncate(path, size) },
+		} {
+			if err == nil {
+				err = step()
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return first
+}
+
+// foldedLikeJudged returns the folded catalog, after checking that it unfolds to the judged one.
+func foldedLikeJudged(t *testing.T, r *Repo) *Catalog {
+	t.Helper()
+	want, err := r.JudgedCatalog(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := r.FoldedCatalog(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	all, err := Unfold(t.Context(), r, c.Segments, func(object.Segment) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if d := cmp.Diff(want.Segments, all) + cmp.Diff(want.Implausible, c.Implausible); d != "" {
+		t.Errorf("-judged +unfolded:\n%s", d)
+	}
+	return c
+}
+
+// TestFoldedCatalog checks that a fold has one trusted signer and only plausible members.
+func TestFoldedCatalog(t *testing.T) {
+	st, dir := repotest.FileStore(t)
+	m1, m2 := repotest.NewHost(t, "m1"), repotest.NewHost(t, "m2")
+	first, second := openAs(t, st, "main", m1.Policy()), openAs(t, st, "main", m2.Policy())
+	next := putNames(t, first, dir, 30, 2, 1, 100)
+	next = putNames(t, second, dir, 40, next, 1, 100)
+	next = putNames(t, openAs(t, st, "main", repotest.NewHost(t, "stranger").Policy()), dir, 20, next, 1, 100)
+	next = putNames(t, first, dir, 20, next, 1, 100)
+	next = putNames(t, first, dir, 1, next, 101, 100) // too small for its revisions
+	next = putNames(t, first, dir, 20, next, 1, 100)
+	reader := openAs(t, st, "main", repotest.NewHost(t, "here").Policy(m1, m2))
+	c := foldedLikeJudged(t, reader)
+	var counts []int
+	for _, s := range c.Segments {
+		if s.Fold != nil && reader.JudgeSegment(s).State == trust.Trusted {
+			counts = append(counts, s.Fold.Count)
+		}
+	}
+	if d := cmp.Diff([]int{28, 38, 18, 18}, counts); d != "" || len(c.Segments) != 4*3+20 {
+		t.Errorf("%d segments; members of folds:\n%s", len(c.Segments), d)
+	}
+	// Each of these is plausible after the one before, but their fold is not.
+	putNames(t, first, dir, 20, next, 1<<30, 1<<30)
+	foldedLikeJudged(t, reader)
+}
+
+// TestFoldedSize checks that a batch of segments leaves three entries.
+func TestFoldedSize(t *testing.T) {
+	st, dir := repotest.FileStore(t)
+	r := openRepo(t, st)
+	putNames(t, r, dir, 3*batchSize, 2, 1, 100)
+	c, err := r.FoldedCatalog(t.Context())
+	if err != nil || len(c.Segments) != 9 || object.Count(c.Segments...) != 3*batchSize {
+		t.Errorf("%d entries for %d segments, %v", len(c.Segments), object.Count(c.Segments...), err)
+	}
+}
