@@ -88,7 +88,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	base := l.Snapshot
 	out := &Compacted{
 		Timeline: l.Timeline, Revision: l.Revision, From: base.ID, FromRevision: base.Database.Revision,
-		Segments: len(l.Segments), Stored: l.Stored(),
+		Segments: object.Count(l.Segments...), Stored: l.Stored(),
 	}
 	switch asked := o.Point.ID != "" || o.Point.Revision != 0 || !o.Point.Time.IsZero(); {
 	case !l.Rebuilt() && asked:
@@ -118,7 +118,8 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.Segments, out.Stored, out.Notes = len(l.Segments), l.Stored(), append(out.Notes, l.Notes...)
+	out.Segments, out.Stored = object.Count(l.Segments...), l.Stored()
+	out.Notes = append(out.Notes, l.Notes...)
 	return out, nil
 }
 
@@ -192,7 +193,7 @@ func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *manifest.
 		ID: object.NewSnapshotID(c.contentTime(res)), Cluster: c.Repo.Cluster(), Timeline: c.located.Timeline,
 		Database: verify.Database(full.Info, full.SHA256), Source: base.Source,
 		MadeFrom: &manifest.MadeFrom{
-			Snapshot: base.ID, Revision: base.Database.Revision, Segments: len(c.located.Segments),
+			Snapshot: base.ID, Revision: base.Database.Revision, Segments: object.Count(c.located.Segments...),
 			AssumedLeases: len(res.Assumed),
 			Made:          c.begun.UTC().Truncate(time.Millisecond), Host: c.Host,
 			Steward: version.Get().Version,

@@ -154,7 +154,7 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 		return o.Repo.Admit(gctx, member.ClusterID, o.Now())
 	})
 	g.Go(func() (err error) {
-		catalog, err = o.Repo.Catalog(gctx)
+		catalog, err = repo.BackupCatalog(gctx, o.Repo)
 		return err
 	})
 	if err := g.Wait(); err != nil {

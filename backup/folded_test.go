@@ -108,6 +108,7 @@ func (l *longLog) outcome(t *testing.T, c *repo.Catalog, p point.Point, rebuild 
 	}
 	if rebuild {
 		path := filepath.Join(t.TempDir(), "db")
+		out = append(out, problem(at.Settle(t.Context())))
 		res, err := at.Materialise(t.Context(), point.MaterialiseOptions{Path: path})
 		if out = append(out, problem(err), at.Notes); err != nil {
 			return out
@@ -129,6 +130,10 @@ func TestFoldedLikePlain(t *testing.T) {
 		"overlap": func(t *testing.T, l *longLog, s object.Segment) {
 			l.record(t, s.First-1, s.Last+90, "plain") // listed on another day
 			l.damage(t, s)
+		},
+		"overlap and damage": func(t *testing.T, l *longLog, _ object.Segment) {
+			l.record(t, 30, 33, "plain")
+			l.damage(t, l.segments[100])
 		},
 		"contradiction": func(t *testing.T, l *longLog, s object.Segment) {
 			l.record(t, s.First, s.Last+1, "other")
@@ -190,6 +195,26 @@ func (l *longLog) compareListings(t *testing.T, plain *repo.Catalog) {
 	}
 }
 
+// TestFoldAfterClockStep: the segments after a fold are dated nearer to a time than its last member is.
+func TestFoldAfterClockStep(t *testing.T) {
+	t.Parallel()
+	l := newLongLog(t)
+	began, from := l.began, object.Revision(480) // of the first segment of a day
+	l.began = began.Add(-time.Duration(longLogLast-from-3) * longLogStep)
+	for i := range object.Revision(4) {
+		l.record(t, longLogLast+1+i, longLogLast+1+i, "plain")
+	}
+	l.began = began
+	plain, err := l.repo.Catalog(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := point.Point{Time: l.timeOf(from + 1).Add(time.Minute)}
+	if d := cmp.Diff(l.outcome(t, plain, p, false), l.outcome(t, l.folded(t), p, false)); d != "" {
+		t.Errorf("-plain +folded:\n%s", d)
+	}
+}
+
 // TestFoldChanged changes a fold between the listing and its use.
 func TestFoldChanged(t *testing.T) {
 	t.Parallel()
@@ -210,7 +235,10 @@ func TestFoldChanged(t *testing.T) {
 		return res.Applied, nil
 	}
 	member := l.segments[100]
-	l.record(t, member.First, member.Last, "other")
+	added := l.record(t, member.First, member.Last, "other")
+	if err := os.Chtimes(l.file(added.Key), l.began, l.began); err != nil { // as S3 dates a multipart upload
+		t.Fatal(err)
+	}
 	if n, err := materialise(); err != nil || n != longLogLast-20 {
 		t.Errorf("with a segment that was added later: %d events, %v", n, err)
 	}

@@ -129,7 +129,7 @@ func readImport(ctx context.Context, path string) (full rebuild.Full, raft dbfil
 
 // timeline returns the timeline after all that are known of the cluster.
 func (o *ImportOptions) timeline(ctx context.Context, raft dbfile.Raft) (object.Timeline, error) {
-	c, err := o.Repo.Catalog(ctx)
+	c, err := repo.BackupCatalog(ctx, o.Repo)
 	if err != nil {
 		return object.Timeline{}, err
 	}

@@ -43,7 +43,7 @@ func Signers(ctx context.Context, r *repo.Repo) ([]Signer, error) {
 			Revoked: p.Revoked,
 		}
 	}
-	catalog, err := r.Catalog(ctx)
+	catalog, err := repo.BackupCatalog(ctx, r)
 	if err != nil {
 		return nil, err
 	}

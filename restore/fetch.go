@@ -100,7 +100,7 @@ const othersMax = 10
 // It skips those that failed a verification.
 func (p *Plan) otherSnapshot(ctx context.Context, l *point.Located) (object.SnapshotID, bool) {
 	r := p.options.Repo
-	c, err := r.Catalog(ctx)
+	c, err := r.FoldedCatalog(ctx)
 	if err != nil {
 		return "", false
 	}

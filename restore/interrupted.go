@@ -25,7 +25,7 @@ func RemoveLeftovers(dataDir, walDir string) error {
 // Record tells the repository that a backup was restored as a new cluster with this content. It completes a
 // restore that was interrupted once its directory was in place.
 func (b Built) Record(ctx context.Context, r *repo.Repo, from object.SnapshotID, as object.ClusterID) error {
-	c, err := r.Catalog(ctx)
+	c, err := repo.BackupCatalog(ctx, r)
 	if err != nil {
 		return err
 	}

@@ -88,8 +88,14 @@ func (c *segmentChoice) openAll(ctx context.Context, others []object.Segment) (a
 		c.opened = map[string]bool{}
 	}
 	all := slices.DeleteFunc(append(slices.Clone(c.chosen), others...),
-		func(s object.Segment) bool { return c.opened[s.Key] || s.Fold != nil }) // nothing can replace a fold
-	bad, err := c.unreadable(ctx, all)
+		func(s object.Segment) bool { return c.opened[s.Key] })
+	isFold := func(s object.Segment) bool { return s.Fold != nil }
+	bad, err := c.unreadable(ctx, slices.DeleteFunc(slices.Clone(all), isFold))
+	if err == nil {
+		err = c.openFolds(ctx, slices.DeleteFunc(slices.Clone(all), func(s object.Segment) bool {
+			return !isFold(s)
+		}))
+	}
 	if err != nil {
 		return false, err
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 )
@@ -57,7 +58,14 @@ func endFolds(p cover.Plan, segs []object.Segment) func(object.Segment) bool {
 func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 	for {
 		near := map[*object.Fold]bool{}
-		for _, s := range cover.Near(l.preferred(), at, cover.NearDefault) {
+		segs := l.preferred()
+		for _, s := range segs { // either end of a fold can be near
+			if s.Fold != nil {
+				s.ID = s.Fold.FirstID
+				segs = append(segs, s)
+			}
+		}
+		for _, s := range cover.Near(segs, at, cover.NearDefault) {
 			near[s.Fold] = true
 		}
 		had := len(l.catalog.Segments)
@@ -69,6 +77,25 @@ func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 			return err
 		}
 	}
+}
+
+// openFolds opens the members of folds. An unreadable one is an error, as nothing overlaps it.
+func (r reader) openFolds(ctx context.Context, folds []object.Segment) error {
+	for members, err := range repo.InBatches(ctx, r.repo, folds) {
+		var bad map[string]error
+		if err == nil {
+			bad, err = r.unreadable(ctx, members)
+		}
+		if err != nil {
+			return err
+		}
+		for _, s := range members {
+			if why := bad[s.Key]; why != nil {
+				return WantingSegment(ctx, &rebuild.SegmentError{Segment: s.Key, Revision: s.First, Err: why})
+			}
+		}
+	}
+	return nil
 }
 
 // unfoldChain unfolds all segments that the point may need, for callers that count or name them.

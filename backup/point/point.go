@@ -42,8 +42,7 @@ type Point struct {
 type Options struct {
 	// Identities open the segments near a Time.
 	Identities []age.Identity
-	// Catalog is the listing to use; nil lists the repository. With a folded one, Located.Segments can have
-	// folds, but not at either end.
+	// Catalog is the listing to use; nil lists the repository. It must not be a repo.BackupCatalog.
 	Catalog *repo.Catalog
 	// Now bounds a Time; zero means the current time.
 	Now time.Time
@@ -63,7 +62,8 @@ type Located struct {
 	Moment *cover.Moment
 	// Snapshot is the base of the rebuild. It may be newer than Revision if its own history contains that.
 	Snapshot *manifest.Manifest
-	// Segments follow the snapshot, in the order in which they are applied.
+	// Segments follow the snapshot, in the order in which they are applied. All but the first and the last
+	// can be folds (object.Fold), unless the catalog had none.
 	Segments []object.Segment
 	// Behind are up to two segments after Revision, which may contain more about leases.
 	Behind []object.Segment
@@ -138,13 +138,17 @@ func Locate(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, er
 	if err := p.validate(o.Now); err != nil {
 		return nil, err
 	}
-	if o.Catalog != nil {
-		if out, err := locateIn(ctx, r, o.Catalog, p, o); !errors.Is(err, repo.ErrFoldChanged) {
-			return out, err
+	c := o.Catalog
+	var err error
+	if c == nil {
+		if c, err = r.FoldedCatalog(ctx); err != nil {
+			return nil, err
 		}
 	}
-	c, err := r.JudgedCatalog(ctx)
-	if err != nil {
+	if out, err := locateIn(ctx, r, c, p, o); !errors.Is(err, repo.ErrFoldChanged) {
+		return out, err
+	}
+	if c, err = r.JudgedCatalog(ctx); err != nil {
 		return nil, err
 	}
 	return locateIn(ctx, r, c, p, o)

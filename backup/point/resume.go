@@ -67,6 +67,9 @@ func (l *Located) ResumeFrom(ctx context.Context, h Head) (Head, error) {
 // AdvanceFrom is ResumeFrom for a head that this process has written itself. If the segments after it are in
 // order, those before it are not compared again.
 func (l *Located) AdvanceFrom(ctx context.Context, h Head) (Head, error) {
+	if err := l.unfoldChain(ctx); err != nil {
+		return h, err
+	}
 	if !l.continues(h) {
 		return l.ResumeFrom(ctx, h)
 	}

@@ -228,6 +228,9 @@ func readSegments(ctx context.Context, segs []Segment, visit func(*changes.Recor
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		if s.unlisted {
+			return err
+		}
 		if err != nil {
 			return &SegmentError{Segment: s.Key, Revision: at, Err: err}
 		}

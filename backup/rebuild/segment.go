@@ -26,6 +26,8 @@ type Segment struct {
 	Open openFunc
 	// origin can fetch the object ahead of time. It is optional.
 	origin *origin
+	// unlisted marks a placeholder: Open returns why the next segments could not be listed.
+	unlisted bool
 }
 
 // origin is a repository with the identities that decrypt its segments.
@@ -41,36 +43,36 @@ func FromRepo(r *repo.Repo, segs []object.Segment, identities []age.Identity) []
 	for i, s := range segs {
 		out[i] = Segment{s, func(ctx context.Context) (*changes.Segment, error) {
 			return changes.OpenSegment(ctx, r, s, identities)
-		}, from}
+		}, from, false}
 	}
 	return out
 }
 
-// unfolded yields the segments, and in place of a fold its members, which it lists only then. If that fails,
-// it yields the fold, whose Open returns the error.
+// unfolded yields the segments, and in place of a fold its members, which it lists shortly before. If that
+// fails, it ends with a segment whose Open returns the error.
 func unfolded(ctx context.Context, segs []Segment) iter.Seq[Segment] {
+	i := slices.IndexFunc(segs, func(s Segment) bool { return s.Fold != nil })
+	if i < 0 {
+		return slices.Values(segs)
+	}
+	from, names := segs[i].origin, make([]object.Segment, len(segs))
+	for i, s := range segs {
+		names[i] = s.Segment
+	}
 	return func(yield func(Segment) bool) {
-		for i, s := range segs {
-			next := segs[i : i+1]
-			if s.Fold != nil {
-				next = s.origin.members(ctx, s.Segment)
+		for batch, err := range repo.InBatches(ctx, from.repo, names) {
+			if err != nil {
+				failed := func(context.Context) (*changes.Segment, error) { return nil, err }
+				yield(Segment{Open: failed, unlisted: true})
+				return
 			}
-			for _, s := range next {
+			for _, s := range FromRepo(from.repo, batch, from.identities) {
 				if !yield(s) {
 					return
 				}
 			}
 		}
 	}
-}
-
-func (o *origin) members(ctx context.Context, fold object.Segment) []Segment {
-	members, err := repo.ListMembers(ctx, o.repo, fold)
-	if err != nil {
-		failed := func(context.Context) (*changes.Segment, error) { return nil, err }
-		return []Segment{{Segment: fold, Open: failed}}
-	}
-	return FromRepo(o.repo, members, o.identities)
 }
 
 // prefetch reads the whole object, and returns how to open what was read.

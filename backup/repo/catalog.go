@@ -72,8 +72,9 @@ type Catalog struct {
 	// Latest is when the store received the newest of them, by its own clock.
 	Latest time.Time
 
-	ceilings        map[object.Timeline]ceiling
-	implausibleFold bool // which of its members are implausible is not known
+	ceilings map[object.Timeline]ceiling
+	// foldsInDoubt is set if what is plausible may depend on single members of a fold.
+	foldsInDoubt bool
 }
 
 // strangeMax bounds the memory for foreign objects.

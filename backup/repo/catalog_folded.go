@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"path"
 	"slices"
 
 	"etcd-steward/backup/repo/object"
@@ -13,20 +15,19 @@ import (
 // ErrFoldChanged means that a member of a fold was removed or replaced after the listing.
 var ErrFoldChanged = errors.New("the store has changed since it was listed")
 
-// FoldedCatalog is JudgedCatalog with folds (object.Fold) in place of most segments: about 3 kB for 1,000 of
+// FoldedCatalog is JudgedCatalog with folds (object.Fold) in place of most segments: about 7 kB for 1,000 of
 // them instead of 1 MB. The segments of a fold are trusted, and nothing overlaps them. A fold cannot be read,
 // copied or removed: see Unfold.
 func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
 	c, err := r.catalog(ctx, func(segs []object.Segment) []object.Segment {
 		return object.Folded(r.judgeBatch(segs), func(s object.Segment) bool {
-			return r.Trust().Uses(*s.Judged) && r.Trust().Decides(*s.Judged) &&
-				segmentClaim(s).sizeProblem() == ""
+			return r.Trust().Uses(*s.Judged) && r.Trust().Decides(*s.Judged) && plausibleAlone(s)
 		})
 	})
 	if err == nil {
 		c.Segments, err = Unfold(ctx, r, c.Segments, overlapped(c.Segments))
 	}
-	if errors.Is(err, ErrFoldChanged) || err == nil && c.implausibleFold {
+	if errors.Is(err, ErrFoldChanged) || err == nil && c.foldsInDoubt {
 		return r.JudgedCatalog(ctx)
 	}
 	if err != nil {
@@ -34,6 +35,20 @@ func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
 	}
 	return c, nil
 }
+
+// BackupCatalog is Catalog for callers that need backups and timelines, but no single segments. It checks no
+// signatures, so its folds count as unsigned, and others may overlap them.
+func BackupCatalog(ctx context.Context, r *Repo) (*Catalog, error) {
+	c, err := r.catalog(ctx, func(segs []object.Segment) []object.Segment {
+		return object.Folded(segs, plausibleAlone)
+	})
+	if err == nil && c.foldsInDoubt {
+		return r.Catalog(ctx)
+	}
+	return c, err
+}
+
+func plausibleAlone(s object.Segment) bool { return segmentClaim(s).sizeProblem() == "" }
 
 // overlapped returns whether a fold among sorted segments shares a revision with another of them.
 func overlapped(sorted []object.Segment) func(object.Segment) bool {
@@ -52,7 +67,9 @@ func overlapped(sorted []object.Segment) func(object.Segment) bool {
 }
 
 // Unfold returns sorted segments with the members of the wanted folds in their places, at the cost of one
-// listing for each. It does not change segs, and returns them if no fold is wanted.
+// listing for each directory with such folds. The members are those of the first listing, whatever was added
+// since; if one is missing, the error is ErrFoldChanged. It does not change segs, and returns them if no fold
+// is wanted.
 func Unfold(ctx context.Context, r *Repo, segs []object.Segment,
 	wanted func(object.Segment) bool,
 ) ([]object.Segment, error) {
@@ -60,13 +77,17 @@ func Unfold(ctx context.Context, r *Repo, segs []object.Segment,
 	if !slices.ContainsFunc(segs, isWanted) {
 		return segs, nil
 	}
-	out := make([]object.Segment, 0, len(segs)+batchSize)
+	byDirectory := map[string][]object.Segment{}
+	var out []object.Segment
 	for _, s := range segs {
-		if !isWanted(s) {
+		if dir := path.Dir(s.Key); isWanted(s) {
+			byDirectory[dir] = append(byDirectory[dir], s)
+		} else {
 			out = append(out, s)
-			continue
 		}
-		members, err := ListMembers(ctx, r, s)
+	}
+	for _, folds := range byDirectory {
+		members, err := listMembers(ctx, r, folds)
 		if err != nil {
 			return nil, err
 		}
@@ -76,30 +97,48 @@ func Unfold(ctx context.Context, r *Repo, segs []object.Segment,
 	return out, nil
 }
 
-// ListMembers lists the segments that a fold stands for. They are those of the first listing, or the error is
-// ErrFoldChanged.
-func ListMembers(ctx context.Context, r *Repo, fold object.Segment) ([]object.Segment, error) {
-	after, before, common := fold.Fold.After, fold.Fold.Before, 0
+// InBatches yields sorted segments without folds, about 1,000 at a time. It ends after an error.
+func InBatches(ctx context.Context, r *Repo, segs []object.Segment) iter.Seq2[[]object.Segment, error] {
+	return func(yield func([]object.Segment, error) bool) {
+		for from, to := 0, 0; from < len(segs); from = to {
+			for n := 0; to < len(segs) && n < batchSize; to++ {
+				n += object.Count(segs[to])
+			}
+			batch, err := Unfold(ctx, r, segs[from:to], func(object.Segment) bool { return true })
+			if !yield(batch, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// listMembers lists the members of sorted folds that are in one directory.
+func listMembers(ctx context.Context, r *Repo, folds []object.Segment) ([]object.Segment, error) {
+	after, before, common := folds[0].Fold.After, folds[len(folds)-1].Fold.Before, 0
 	for after[common] == before[common] { // they differ in their first revisions
 		common++
 	}
-	listed := make([]object.Segment, 0, fold.Fold.Count)
+	members, i := make([][]object.Segment, len(folds)), 0
 	for info, err := range r.docs.Store.List(ctx, after[:common], after) {
 		if err != nil {
-			return nil, fmt.Errorf("list the segments of revisions %d to %d: %w", fold.First, fold.Last, err)
+			return nil, fmt.Errorf("list the segments in %s: %w", path.Dir(after), err)
 		}
 		if info.Key >= before {
 			break
 		}
+		for info.Key >= folds[i].Fold.Before {
+			i++
+		}
 		if s, err := parseSegment(info); err == nil {
-			listed = append(listed, s)
+			members[i] = folds[i].AppendMember(members[i], s)
 		}
 	}
-	members, same := fold.Members(listed)
-	if !same {
-		return nil, fail.New(fail.Wanting,
-			fmt.Errorf("segments of revisions %d to %d: %w", fold.First, fold.Last, ErrFoldChanged),
-			"repeat the command; `steward backup list` shows what can be restored now")
+	for i, f := range folds {
+		if !f.Fold.Complete(members[i]) {
+			return nil, fail.New(fail.Wanting,
+				fmt.Errorf("segments of revisions %d to %d: %w", f.First, f.Last, ErrFoldChanged),
+				"repeat the command; `steward backup list` shows what can be restored now")
+		}
 	}
-	return members, nil
+	return slices.Concat(members...), nil
 }

@@ -80,7 +80,7 @@ func TestFoldedCatalog(t *testing.T) {
 	var counts []int
 	for _, s := range c.Segments {
 		if s.Fold != nil && reader.JudgeSegment(s).State == trust.Trusted {
-			counts = append(counts, s.Fold.Count)
+			counts = append(counts, object.Count(s))
 		}
 	}
 	if d := cmp.Diff([]int{28, 38, 18, 18}, counts); d != "" || len(c.Segments) != 4*3+20 {
@@ -89,6 +89,46 @@ func TestFoldedCatalog(t *testing.T) {
 	// Each of these is plausible after the one before, but their fold is not.
 	putNames(t, first, dir, 20, next, 1<<30, 1<<30)
 	foldedLikeJudged(t, reader)
+}
+
+// TestLeapDuringFold: an object that was stored between the members of a fold is compared with them.
+func TestLeapDuringFold(t *testing.T) {
+	st, dir := repotest.FileStore(t)
+	r := openRepo(t, st)
+	put := func(rev object.Revision, at time.Time) {
+		key := object.SegmentKey(object.Timeline{Cluster: repotest.ClusterA, Cut: 1}, rev, rev,
+			object.NewSnapshotID(at), false)
+		repotest.PutRaw(t, r.Store(), key, []byte{0})
+		if err := os.Chtimes(filepath.Join(dir, "main", key), at, at); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range 20 {
+		put(object.Revision(2+i), repotest.Day.Add(time.Duration(i)*time.Minute))
+	}
+	put(revisionJump+300*revisionsPerSecond, repotest.Day.Add(10*time.Minute+time.Second))
+	if c := foldedLikeJudged(t, r); c.ImplausibleCount != 1 {
+		t.Errorf("%d implausible objects", c.ImplausibleCount)
+	}
+}
+
+// TestPastInFold checks that forged neighbours cannot hide the trusted segments of a later timeline.
+func TestPastInFold(t *testing.T) {
+	st, dir := repotest.FileStore(t)
+	m1 := repotest.NewHost(t, "m1")
+	forger := openAs(t, st, "main", repotest.NewHost(t, "stranger").Policy())
+	next := putNames(t, forger, dir, 1, 2, 1, 100)
+	next = putNames(t, openAs(t, st, "main", m1.Policy()), dir, 20, next, 1, 100)
+	putNames(t, forger, dir, 1, next, 1, 100)
+	reader := openAs(t, st, "main", repotest.NewHost(t, "here").Policy(m1))
+	c, err := BackupCatalog(t.Context(), reader)
+	if err != nil || len(c.Segments) != 3 {
+		t.Fatalf("%+v, %v", c, err)
+	}
+	past, err := ReadPast(t.Context(), reader, c, repotest.ClusterA)
+	if err != nil || past.Catalog.CutOf(repotest.ClusterA) != 1 || len(past.Catalog.Segments) != 20 {
+		t.Errorf("%+v, %v", past, err)
+	}
 }
 
 // TestFoldedSize checks that a batch of segments leaves three entries.

@@ -134,7 +134,12 @@ func below(ctx context.Context, r *Repo, c *Catalog, newest Entry, without []Ent
 	}
 	later := func(o object.Timeline) bool { return o.Cluster == t.Cluster && o.Cut > t.Cut }
 	out.Entries = c.filter(func(e Entry) bool { return !drop[e.key()] })
-	out.Segments = c.WithoutSegments(func(s object.Segment) bool {
+	var err error
+	out.Segments, err = Unfold(ctx, r, c.Segments, func(s object.Segment) bool { return later(s.Timeline) })
+	if err != nil {
+		return nil, err
+	}
+	out.Segments = out.WithoutSegments(func(s object.Segment) bool {
 		return later(s.Timeline) && !r.Trust().Decides(r.JudgeSegment(s))
 	}).Segments
 	out.Recorded = nil

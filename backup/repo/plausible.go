@@ -67,15 +67,19 @@ func (c *Catalog) sieve() {
 	c.ceilings = map[object.Timeline]ceiling{}
 	cuts := map[object.ClusterID]uint32{}
 	out := map[string]bool{}
+	leap := false // accepted only because of the time since the previous claim
 	for _, one := range claims {
+		top, known := c.ceilings[one.timeline]
 		if problem := one.judge(c.ceilings, cuts); problem != "" {
 			out[one.key] = true
 			c.implausible(one.key, problem)
+		} else if known && one.revision > top.revision+revisionJump {
+			leap = true
 		}
 	}
 	c.Entries = slices.DeleteFunc(c.Entries, func(e Entry) bool { return out[e.key()] })
 	c.Segments = slices.DeleteFunc(c.Segments, func(s object.Segment) bool {
-		c.implausibleFold = c.implausibleFold || out[s.Key] && s.Fold != nil
+		c.foldsInDoubt = c.foldsInDoubt || s.Fold != nil && (leap || out[s.Key])
 		return out[s.Key]
 	})
 	c.Recorded = slices.DeleteFunc(c.Recorded, func(t object.Timeline) bool {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/internal/probe"
 )
 
@@ -158,7 +159,7 @@ func backupNames(ctx context.Context, s *session) (ids []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	catalog, err := r.Catalog(ctx)
+	catalog, err := repo.BackupCatalog(ctx, r)
 	if err != nil {
 		return nil, err
 	}

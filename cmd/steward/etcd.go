@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/discover"
@@ -66,7 +67,7 @@ func (s *session) newestMembers(ctx context.Context) []manifest.ClusterMember {
 	if err != nil {
 		return nil
 	}
-	catalog, err := r.Catalog(ctx)
+	catalog, err := repo.BackupCatalog(ctx, r)
 	if err != nil || len(catalog.Backups()) == 0 {
 		return nil
 	}

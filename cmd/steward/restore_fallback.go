@@ -109,7 +109,7 @@ func locateIn(ctx context.Context, r *repo.Repo, at point.Point, o point.Options
 		_, err := point.Locate(ctx, r, at, o)
 		return err
 	}
-	c, err := r.Catalog(ctx)
+	c, err := repo.BackupCatalog(ctx, r)
 	if err == nil && len(c.Backups()) == 0 {
 		err = fmt.Errorf("%w in %s", point.ErrNone, r.Store())
 	}

@@ -25,7 +25,7 @@ import (
 // resolveMap takes the old addresses from the newest backup that has the map's members. Of each timeline it
 // tries the last one, as the cluster may have moved already.
 func resolveMap(ctx context.Context, r *repo.Repo, m *move.Map) error {
-	c, err := r.Catalog(ctx)
+	c, err := repo.BackupCatalog(ctx, r)
 	if err == nil {
 		c, err = repo.WithoutForged(ctx, r, c)
 	}

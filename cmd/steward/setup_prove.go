@@ -70,7 +70,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 }
 
 func newestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, error) {
-	catalog, err := r.JudgedCatalog(ctx)
+	catalog, err := repo.BackupCatalog(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -61,7 +61,7 @@ func (u *setupRun) testStore(ctx context.Context) error {
 	}
 	can, err := store.Probe(ctx, u.repo.Store(), "coordination/probe")
 	if err == nil {
-		_, err = u.repo.Catalog(ctx)
+		_, err = repo.BackupCatalog(ctx, u.repo)
 	}
 	if err != nil {
 		return fmt.Errorf("test the store: %w", err)

@@ -105,7 +105,7 @@ func (d *demands) clear() {
 func (c *cluster) demandsMet(ctx context.Context, _ time.Time) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, observeLimit)
 	defer cancel()
-	catalog, err := c.repo.Catalog(ctx)
+	catalog, err := repo.BackupCatalog(ctx, c.repo.Repo)
 	if err != nil {
 		return false, err
 	}

@@ -53,7 +53,7 @@ func (r repository) streamedSince(ctx context.Context, t time.Time) (bool, error
 }
 
 func (r repository) anySince(ctx context.Context, t time.Time, counts func(repo.Entry) bool) (bool, error) {
-	catalog, err := r.Catalog(ctx)
+	catalog, err := repo.BackupCatalog(ctx, r.Repo)
 	if err != nil {
 		return false, err
 	}

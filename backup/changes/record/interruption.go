@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"etcd-steward/backup/changes/watch"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/wire"
 )
@@ -98,7 +99,7 @@ func (f *follower) skipTo(ctx context.Context, at object.Revision, reason GapRea
 		return err
 	}
 	rev = max(rev, at)
-	if c, err := f.o.Repo.Catalog(ctx); err == nil {
+	if c, err := repo.BackupCatalog(ctx, f.o.Repo); err == nil {
 		if s := newestSnapshot(c, f.known.timeline).Revision; s >= at && s <= rev && rev-s <= f.o.CatchUpMax {
 			return f.gap(s, reason, why, false)
 		}

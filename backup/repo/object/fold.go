@@ -3,8 +3,8 @@ package object
 import (
 	"crypto/sha256"
 	"fmt"
+	"hash/maphash"
 	"path"
-	"slices"
 )
 
 // A Fold makes one Segment stand for many, so that a long change log needs little memory. Its members follow
@@ -12,13 +12,19 @@ import (
 // signer. The Segment has their revisions, their total size, the ID of the last one and the latest Modified.
 // Its Key names no object.
 type Fold struct {
-	Count   int
 	FirstID SnapshotID
-	// The members are the segments with keys between After and Before, both excluded.
+	// The keys of the members are between After and Before, both excluded.
 	After, Before string
 
-	sum [sha256.Size]byte
+	// prints tell each member from whatever is put beside it later, and sum proves the choice.
+	prints []uint32
+	sum    [sha256.Size]byte
 }
+
+// printSeed is secret, so that nobody can construct a name with the fingerprint of a member.
+var printSeed = maphash.MakeSeed()
+
+func fingerprint(s Segment) uint32 { return uint32(maphash.String(printSeed, s.Key)) } //nolint:gosec // a hash
 
 // FoldMin is the fewest members of a fold.
 const FoldMin = 16
@@ -29,7 +35,7 @@ func Count(segs ...Segment) (n int) {
 		if s.Fold == nil {
 			n++
 		} else {
-			n += s.Fold.Count
+			n += len(s.Fold.prints)
 		}
 	}
 	return n
@@ -66,31 +72,31 @@ func foldInner(segs []Segment) Segment {
 	s := members[len(members)-1]
 	s.First, s.Size, s.Proof = members[0].First, 0, ""
 	s.Key = fmt.Sprintf("%s/%s..%s", path.Dir(s.Key), s.First.Hex(), s.Last.Hex())
-	for _, m := range members {
+	s.Fold = &Fold{
+		FirstID: members[0].ID, After: segs[0].Key, Before: segs[len(segs)-1].Key,
+		prints: make([]uint32, len(members)), sum: sumNames(members),
+	}
+	for i, m := range members {
+		s.Fold.prints[i] = fingerprint(m)
 		s.Size += m.Size
 		if m.Modified.After(s.Modified) {
 			s.Modified = m.Modified
 		}
 	}
-	s.Fold = &Fold{
-		Count: len(members), FirstID: members[0].ID, After: segs[0].Key, Before: segs[len(segs)-1].Key,
-		sum: sumNames(members),
-	}
 	return s
 }
 
-// Members returns the members of a folded segment from a later listing of their keys; false if one is missing
-// or has changed. It ignores what the store has received since.
-func (s Segment) Members(listed []Segment) ([]Segment, bool) {
-	members := slices.DeleteFunc(listed, func(m Segment) bool { return m.Modified.After(s.Modified) })
-	if sumNames(members) != s.Fold.sum {
-		return nil, false
+// AppendMember appends a segment of a later listing to the members of a fold, if it is the next one.
+func (s Segment) AppendMember(members []Segment, listed Segment) []Segment {
+	if n := len(members); n == len(s.Fold.prints) || fingerprint(listed) != s.Fold.prints[n] {
+		return members
 	}
-	for i := range members {
-		members[i].Judged = s.Judged
-	}
-	return members, true
+	listed.Judged = s.Judged
+	return append(members, listed)
 }
+
+// Complete reports whether the segments have the keys and sizes of all members.
+func (f *Fold) Complete(members []Segment) bool { return sumNames(members) == f.sum }
 
 func sumNames(segs []Segment) (sum [sha256.Size]byte) {
 	h := sha256.New()

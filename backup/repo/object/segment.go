@@ -26,7 +26,7 @@ type Segment struct {
 	Proof     string    // the signature in its name; "" if unsigned
 
 	Judged *trust.Verdict // who signed it, if JudgedCatalog has checked; see JudgeSegment
-	Fold   *Fold          // set if it stands for many objects; only FoldedCatalog returns such segments
+	Fold   *Fold          // set if it stands for many objects; never in a plain or a judged catalog
 }
 
 // Holds reports whether the segment has a revision.
