@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -88,7 +89,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	base := l.Snapshot
 	out := &Compacted{
 		Timeline: l.Timeline, Revision: l.Revision, From: base.ID, FromRevision: base.Database.Revision,
-		Segments: object.Count(l.Segments...), Stored: l.Stored(),
+		Segments: fold.Count(l.Segments...), Stored: l.Stored(),
 	}
 	switch asked := o.Point.ID != "" || o.Point.Revision != 0 || !o.Point.Time.IsZero(); {
 	case !l.Rebuilt() && asked:
@@ -118,7 +119,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.Segments, out.Stored = object.Count(l.Segments...), l.Stored()
+	out.Segments, out.Stored = fold.Count(l.Segments...), l.Stored()
 	out.Notes = append(out.Notes, l.Notes...)
 	return out, nil
 }
@@ -193,7 +194,7 @@ func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *manifest.
 		ID: object.NewSnapshotID(c.contentTime(res)), Cluster: c.Repo.Cluster(), Timeline: c.located.Timeline,
 		Database: verify.Database(full.Info, full.SHA256), Source: base.Source,
 		MadeFrom: &manifest.MadeFrom{
-			Snapshot: base.ID, Revision: base.Database.Revision, Segments: object.Count(c.located.Segments...),
+			Snapshot: base.ID, Revision: base.Database.Revision, Segments: fold.Count(c.located.Segments...),
 			AssumedLeases: len(res.Assumed),
 			Made:          c.begun.UTC().Truncate(time.Millisecond), Host: c.Host,
 			Steward: version.Get().Version,

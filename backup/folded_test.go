@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"etcd-steward/backup/changes/changestest"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/integration/lab"
@@ -64,7 +66,8 @@ func (l *longLog) record(t *testing.T, first, last object.Revision, value string
 			Key: fmt.Appendf(nil, "/registry/pods/default/pod-%04d", rev-2), Version: 1,
 			Value: fmt.Appendf(nil, "%s-value-%04d", value, rev-2), CreateRevision: rev, ModRevision: rev,
 		}
-		events = append(events, revision.Record{Revision: object.Revision(rev), Value: changestest.Marshal(kv)})
+		events = append(events,
+			revision.Record{Revision: object.Revision(rev), Value: changestest.Marshal(kv)})
 	}
 	return l.addSegment(t, changes.Header{
 		ClusterID: testCluster, Timeline: object.Timeline{Cluster: testCluster, Cut: 1}, First: first,
@@ -150,7 +153,7 @@ func TestFoldedLikePlain(t *testing.T) {
 				t.Fatal(err)
 			}
 			folded := l.folded(t)
-			if n := len(folded.Segments); object.Count(folded.Segments...) != len(plain.Segments) || n > 160 {
+			if n := len(folded.Segments); fold.Count(folded.Segments...) != len(plain.Segments) || n > 160 {
 				t.Fatalf("%d segments are folded into %d", len(plain.Segments), n)
 			}
 			l.compareListings(t, plain)
@@ -192,6 +195,39 @@ func (l *longLog) compareListings(t *testing.T, plain *repo.Catalog) {
 	}
 	if d := cmp.Diff(texts[0], texts[1]); d != "" {
 		t.Errorf("the listing (-plain +folded):\n%s", d)
+	}
+}
+
+// TestFoldedHead checks that a standby's head does not depend on folds, which differ between listings.
+func TestFoldedHead(t *testing.T) {
+	t.Parallel()
+	l := newLongLog(t)
+	locate := func(c *repo.Catalog) *point.Located {
+		at, err := point.Locate(t.Context(), l.repo, point.Point{}, point.Options{Catalog: c})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return at
+	}
+	plain, err := l.repo.Catalog(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	content, info := snapshotFile(t, 19)
+	path, at := filepath.Join(t.TempDir(), "db"), locate(plain)
+	if err := os.WriteFile(path, content[:info.Size], 0o600); err != nil {
+		t.Fatal(err)
+	}
+	head, err := at.Advance(t.Context(), path, point.HeadOf(at.Snapshot))
+	if err != nil || head.Revision != longLogLast {
+		t.Fatalf("%+v, %v", head, err)
+	}
+	for _, from := range []func(context.Context, point.Head) (point.Head, error){
+		locate(l.folded(t)).ResumeFrom, locate(l.folded(t)).AdvanceFrom,
+	} {
+		if got, err := from(t.Context(), head); err != nil || got.Keys != head.Keys {
+			t.Errorf("continues at revision %d: %v", got.Revision, err)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
@@ -69,7 +70,7 @@ func anyMoment(ctx context.Context, r *repo.Repo, c *repo.Catalog, snaps []cover
 	ws = cover.Windows(snaps, segs)
 	a := &AnyMoment{
 		Windows: []MomentWindow{}, Gaps: []MomentGap{}, Recorded: recordedThrough(recorded, c, restored, now),
-		Orphans: object.Count(cover.Orphans(snaps, segs)...), Segments: object.Count(segs...),
+		Orphans: fold.Count(cover.Orphans(snaps, segs)...), Segments: fold.Count(segs...),
 	}
 	until, begins := lastSeen(ws, snaps, segs, recorded), logBegins(segs)
 	for _, w := range ws {

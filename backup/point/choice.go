@@ -89,12 +89,10 @@ func (c *segmentChoice) openAll(ctx context.Context, others []object.Segment) (a
 	}
 	all := slices.DeleteFunc(append(slices.Clone(c.chosen), others...),
 		func(s object.Segment) bool { return c.opened[s.Key] })
-	isFold := func(s object.Segment) bool { return s.Fold != nil }
-	bad, err := c.unreadable(ctx, slices.DeleteFunc(slices.Clone(all), isFold))
+	single, folds := splitFolds(all)
+	bad, err := c.unreadable(ctx, single)
 	if err == nil {
-		err = c.openFolds(ctx, slices.DeleteFunc(slices.Clone(all), func(s object.Segment) bool {
-			return !isFold(s)
-		}))
+		err = c.openFolds(ctx, folds)
 	}
 	if err != nil {
 		return false, err

@@ -7,6 +7,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -14,8 +15,8 @@ import (
 // a plain one. The remaining folds lie wholly inside or outside the point's chain, and rebuild lists their
 // members when it reaches them.
 
-// The fold on either side of a revision has all segments that are opened there at first.
-const _ = uint(object.FoldMin-tailTried) + uint(object.FoldMin-behindTried)
+// This compiles only if one fold has all segments that are first opened on either side of a revision.
+const _ = uint(fold.MinMembers-tailTried) + uint(fold.MinMembers-behindTried)
 
 func everyFold(object.Segment) bool { return true }
 
@@ -54,7 +55,7 @@ func endFolds(p cover.Plan, segs []object.Segment) func(object.Segment) bool {
 	}
 }
 
-// unfoldNear unfolds what decides about a time: the segments near it, and those at which windows begin.
+// unfoldNear unfolds the segments that resolve a time: those near it, and those at which windows begin.
 func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 	for {
 		near := map[*object.Fold]bool{}
@@ -77,6 +78,17 @@ func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 			return err
 		}
 	}
+}
+
+func splitFolds(segs []object.Segment) (single, folds []object.Segment) {
+	for _, s := range segs {
+		if s.Fold == nil {
+			single = append(single, s)
+		} else {
+			folds = append(folds, s)
+		}
+	}
+	return single, folds
 }
 
 // openFolds opens the members of folds. An unreadable one is an error, as nothing overlaps it.

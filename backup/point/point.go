@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
@@ -107,7 +108,7 @@ func (l *Located) Resolved() Resolved {
 	return Resolved{
 		Timeline: l.Timeline, Revision: l.Revision, At: l.At, Moment: l.Moment, Snapshot: l.Snapshot.ID,
 		SnapshotRevision: l.Snapshot.Database.Revision, Current: l.Current, StoredBytes: l.Stored(),
-		Segments: object.Count(l.Segments...), Notes: slices.Clone(l.Notes), Signed: l.Snapshot.Signed,
+		Segments: fold.Count(l.Segments...), Notes: slices.Clone(l.Notes), Signed: l.Snapshot.Signed,
 	}
 }
 

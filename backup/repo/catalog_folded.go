@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 )
@@ -20,7 +21,7 @@ var ErrFoldChanged = errors.New("the store has changed since it was listed")
 // copied or removed: see Unfold.
 func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
 	c, err := r.catalog(ctx, func(segs []object.Segment) []object.Segment {
-		return object.Folded(r.judgeBatch(segs), func(s object.Segment) bool {
+		return fold.Sequences(r.judgeBatch(segs), func(s object.Segment) bool {
 			return r.Trust().Uses(*s.Judged) && r.Trust().Decides(*s.Judged) && plausibleAlone(s)
 		})
 	})
@@ -40,7 +41,7 @@ func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
 // signatures, so its folds count as unsigned, and others may overlap them.
 func BackupCatalog(ctx context.Context, r *Repo) (*Catalog, error) {
 	c, err := r.catalog(ctx, func(segs []object.Segment) []object.Segment {
-		return object.Folded(segs, plausibleAlone)
+		return fold.Sequences(segs, plausibleAlone)
 	})
 	if err == nil && c.foldsInDoubt {
 		return r.Catalog(ctx)
@@ -102,7 +103,7 @@ func InBatches(ctx context.Context, r *Repo, segs []object.Segment) iter.Seq2[[]
 	return func(yield func([]object.Segment, error) bool) {
 		for from, to := 0, 0; from < len(segs); from = to {
 			for n := 0; to < len(segs) && n < batchSize; to++ {
-				n += object.Count(segs[to])
+				n += fold.Count(segs[to])
 			}
 			batch, err := Unfold(ctx, r, segs[from:to], func(object.Segment) bool { return true })
 			if !yield(batch, err) || err != nil {
@@ -130,11 +131,11 @@ func listMembers(ctx context.Context, r *Repo, folds []object.Segment) ([]object
 			i++
 		}
 		if s, err := parseSegment(info); err == nil {
-			members[i] = folds[i].AppendMember(members[i], s)
+			members[i] = fold.AppendMember(folds[i], members[i], s)
 		}
 	}
 	for i, f := range folds {
-		if !f.Fold.Complete(members[i]) {
+		if !fold.Complete(f, members[i]) {
 			return nil, fail.New(fail.Wanting,
 				fmt.Errorf("segments of revisions %d to %d: %w", f.First, f.Last, ErrFoldChanged),
 				"repeat the command; `steward backup list` shows what can be restored now")

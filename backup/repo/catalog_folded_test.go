@@ -8,9 +8,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/integration/lab"
 )
 
 // putNames writes n segments that follow each other from a revision on, and returns the next revision. They
@@ -19,10 +22,7 @@ func putNames(t *testing.T, by *Repo, dir string, n int, first, span object.Revi
 ) object.Revision {
 	t.Helper()
 	for ; n > 0; n, first = n-1, first+span {
-		at := repotest.Day.Add(time.Duration(first%10_007) * time.Millisecond)
-		if span > 1000 {
-			at = repotest.Day.Add(time.Hour - time.Duration(n)*time.Millisecond)
-		}
+		at := repotest.Day.Add(time.Duration(min(first, 1e6-object.Revision(n))) * time.Millisecond)
 		line := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
 		key := object.SegmentKey(line, first, first+span-1, object.NewSnapshotID(at), false)
 		s, err := signSegment(by.docs, object.Segment{Key: key}, [32]byte{1})
@@ -80,7 +80,7 @@ func TestFoldedCatalog(t *testing.T) {
 	var counts []int
 	for _, s := range c.Segments {
 		if s.Fold != nil && reader.JudgeSegment(s).State == trust.Trusted {
-			counts = append(counts, object.Count(s))
+			counts = append(counts, fold.Count(s))
 		}
 	}
 	if d := cmp.Diff([]int{28, 38, 18, 18}, counts); d != "" || len(c.Segments) != 4*3+20 {
@@ -131,13 +131,37 @@ func TestPastInFold(t *testing.T) {
 	}
 }
 
+// TestUnfoldInS3 checks that real servers list a part of a directory, from a key on, as a fold needs it.
+func TestUnfoldInS3(t *testing.T) {
+	for name, o := range map[string]lab.S3Options{"versitygw": {}, "MinIO": {MinIO: true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			st, err := store.Open(t.Context(), lab.StartS3(t, o).StoreConfig())
+			if err != nil {
+				t.Fatal(err)
+			}
+			r := openRepo(t, st)
+			line := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+			for rev := object.Revision(240); rev < 280; rev++ {
+				id := object.NewSnapshotID(repotest.Day.Add(time.Duration(rev) * time.Second))
+				if rev != 260 {
+					repotest.PutRaw(t, r.Store(), object.SegmentKey(line, rev, rev, id, false), []byte{0})
+				}
+			}
+			if c := foldedLikeJudged(t, r); len(c.Segments) != 2*3 {
+				t.Errorf("%d entries", len(c.Segments))
+			}
+		})
+	}
+}
+
 // TestFoldedSize checks that a batch of segments leaves three entries.
 func TestFoldedSize(t *testing.T) {
 	st, dir := repotest.FileStore(t)
 	r := openRepo(t, st)
 	putNames(t, r, dir, 3*batchSize, 2, 1, 100)
 	c, err := r.FoldedCatalog(t.Context())
-	if err != nil || len(c.Segments) != 9 || object.Count(c.Segments...) != 3*batchSize {
-		t.Errorf("%d entries for %d segments, %v", len(c.Segments), object.Count(c.Segments...), err)
+	if err != nil || len(c.Segments) != 9 || fold.Count(c.Segments...) != 3*batchSize {
+		t.Errorf("%d entries for %d segments, %v", len(c.Segments), fold.Count(c.Segments...), err)
 	}
 }

@@ -94,7 +94,7 @@ func (w *fileWalk) keys(dir string) (keys []string, err error) {
 			return nil, err
 		}
 		for _, e := range entries {
-			if key, ok := w.keyOf(dir, e); ok {
+			if key, ok := w.entryKey(dir, e); ok {
 				keys = append(keys, key)
 			}
 		}
@@ -104,8 +104,8 @@ func (w *fileWalk) keys(dir string) (keys []string, err error) {
 // entriesRead is how many entries of a directory are read at once, so that those out of range need no memory.
 const entriesRead = 1024
 
-// keyOf returns the key of an entry, and whether it is in the range. Invalid keys are private, or not ours.
-func (w *fileWalk) keyOf(dir string, e fs.DirEntry) (string, bool) {
+// entryKey returns an entry's key, and whether it is in the range. Invalid keys are private, or not ours.
+func (w *fileWalk) entryKey(dir string, e fs.DirEntry) (string, bool) {
 	key := joinKey(dir, e.Name())
 	if e.IsDir() {
 		return key + "/", w.mayContain(key+"/") && validateKey(key) == nil

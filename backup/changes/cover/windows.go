@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -69,7 +70,7 @@ func windowsOf(snaps []Snapshot, segs []object.Segment) []Window {
 	}
 	for _, s := range segs {
 		if w := findWindow(out, s.Timeline, s.First, s.Last); w != nil {
-			w.Segments += object.Count(s)
+			w.Segments += fold.Count(s)
 			w.Bytes += s.Size
 		}
 	}

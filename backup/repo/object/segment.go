@@ -29,6 +29,20 @@ type Segment struct {
 	Fold   *Fold          // set if it stands for many objects; never in a plain or a judged catalog
 }
 
+// A Fold makes one Segment stand for many, so that a long change log needs little memory. Its members follow
+// each other in one directory without a gap or an overlap, their IDs ascend, and they agree in encryption and
+// signer. The Segment has their revisions, their total size, the ID of the last one and the latest Modified.
+// Its Key names no object. See package fold.
+type Fold struct {
+	FirstID SnapshotID
+	// The keys of the members are between After and Before, both excluded.
+	After, Before string
+
+	// Prints tell each member from whatever is put beside it later, and Sum proves the choice.
+	Prints []uint32
+	Sum    [sha256.Size]byte
+}
+
 // Holds reports whether the segment has a revision.
 func (s Segment) Holds(r Revision) bool { return s.First <= r && r <= s.Last }
 

@@ -1,0 +1,100 @@
+// Package fold replaces sequences of segments in a listing with one entry each (object.Fold), and recognizes
+// their members in a later listing. It does no I/O. See docs/LONG-LOGS.md.
+package fold
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"hash/maphash"
+	"path"
+
+	"etcd-steward/backup/repo/object"
+)
+
+// printSeed is secret, so that nobody can construct a name with the fingerprint of a member.
+var printSeed = maphash.MakeSeed()
+
+func fingerprint(s object.Segment) uint32 { return uint32(maphash.String(printSeed, s.Key) >> 32) }
+
+// MinMembers is the fewest members of a fold.
+const MinMembers = 16
+
+// Count returns how many objects the segments stand for.
+func Count(segs ...object.Segment) (n int) {
+	for _, s := range segs {
+		if s.Fold == nil {
+			n++
+		} else {
+			n += len(s.Fold.Prints)
+		}
+	}
+	return n
+}
+
+// Sequences replaces sequences of segments with folds. They are in the order of a listing, and none is
+// left out. The first and the last one of each sequence remain, as do those that are not foldable. The
+// result shares no array with listed.
+func Sequences(listed []object.Segment, foldable func(object.Segment) bool) (out []object.Segment) {
+	for len(listed) > 0 {
+		n := 1
+		for n < len(listed) && follows(listed[n-1], listed[n]) && foldable(listed[0]) && foldable(listed[n]) {
+			n++
+		}
+		if n < MinMembers+2 {
+			out = append(out, listed[:n]...)
+		} else {
+			out = append(out, listed[0], foldInner(listed[:n]), listed[n-1])
+		}
+		listed = listed[n:]
+	}
+	return out
+}
+
+func follows(a, b object.Segment) bool {
+	sameSigner := a.Judged == b.Judged || a.Judged != nil && b.Judged != nil && *a.Judged == *b.Judged
+	return b.First == a.Last+1 && b.ID > a.ID && path.Dir(a.Key) == path.Dir(b.Key) &&
+		a.Encrypted == b.Encrypted && sameSigner
+}
+
+// foldInner returns the fold of all segments but the first and the last.
+func foldInner(segs []object.Segment) object.Segment {
+	members := segs[1 : len(segs)-1]
+	s := members[len(members)-1]
+	s.First, s.Size, s.Proof = members[0].First, 0, ""
+	s.Key = fmt.Sprintf("%s/%s..%s", path.Dir(s.Key), s.First.Hex(), s.Last.Hex())
+	s.Fold = &object.Fold{
+		FirstID: members[0].ID, After: segs[0].Key, Before: segs[len(segs)-1].Key,
+		Prints: make([]uint32, len(members)), Sum: sumNames(members),
+	}
+	for i, m := range members {
+		s.Fold.Prints[i] = fingerprint(m)
+		s.Size += m.Size
+		if m.Modified.After(s.Modified) {
+			s.Modified = m.Modified
+		}
+	}
+	return s
+}
+
+// AppendMember appends a segment of a later listing to the members of the fold s, if it is the next one.
+func AppendMember(s object.Segment, members []object.Segment, listed object.Segment) []object.Segment {
+	if n := len(members); n == len(s.Fold.Prints) || fingerprint(listed) != s.Fold.Prints[n] {
+		return members
+	}
+	listed.Judged = s.Judged
+	return append(members, listed)
+}
+
+// Complete reports whether the segments have the keys and sizes of all members of the fold s.
+func Complete(s object.Segment, members []object.Segment) bool {
+	return sumNames(members) == s.Fold.Sum
+}
+
+func sumNames(segs []object.Segment) (sum [sha256.Size]byte) {
+	h := sha256.New()
+	for _, s := range segs {
+		_, _ = fmt.Fprintf(h, "%s %d\n", s.Key, s.Size) // a hash's Write does not fail
+	}
+	h.Sum(sum[:0])
+	return sum
+}
