@@ -78,11 +78,11 @@ test-race:
 	  -timeout 80m $(LONGEST) $$(go list ./... | grep -v -e $(LOAD) -e $(DRILLS)) | tee bin/test-race.log
 # The longest tests in full, without the race detector, which would multiply their time. They use the CPU while the
 # others wait. The flips start no server, so their results can be cached.
-FULL = -trimpath -timeout 60m -run '^(TestEveryFlipIsFound|TestFlips|TestBuffersReused|TestExact)$$'
+FULL = -trimpath -timeout 60m -run '^(TestEveryFlipIsFound|TestFlips|TestBuffersReused|TestExact|TestSeeds)$$'
 test-full:
 	@mkdir -p bin
 	nice -n 5 go test $(FULL) ./backup ./backup/repo/envelope | tee bin/test-full.log
-	nice -n 5 go test -count=1 $(FULL) ./backup/rebuild | tee -a bin/test-full.log
+	nice -n 5 go test -count=1 $(FULL) ./backup/rebuild ./integration/sim | tee -a bin/test-full.log
 # Machines under 200 writes a second would starve the other tests. They run programs that have no race detector.
 LOAD = integration/tlsway
 test-load:

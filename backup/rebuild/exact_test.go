@@ -33,6 +33,9 @@ func TestExact(t *testing.T) {
 		revisions int64
 	}{{"3.5", 1, 10_000}, {"3.6", 3, 30_000}, {"3.7", 1, 10_000}} {
 		t.Run(v.version, func(t *testing.T) {
+			if lab.Racing && v.members == 1 && !lab.Soaking() {
+				t.Skip("make test runs it without the race detector")
+			}
 			if lab.Racing {
 				t.Logf("3000 of %d revisions: make test runs all of them without the race detector",
 					v.revisions)

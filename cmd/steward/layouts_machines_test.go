@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -42,14 +43,18 @@ var layouts = map[string]struct {
 	}},
 }
 
+// everyRun are the layouts that `make test` has time for. TestMachinesDrills and TestMachinesEvents also
+// restore etcd in Docker, and a second one for events.
+var everyRun = []string{"3.5 on IPv6", "3.7, WAL apart", "authentication"}
+
 // TestMachinesLayouts restores each layout from a backup, and then from its last master.
 func TestMachinesLayouts(t *testing.T) {
 	t.Parallel()
 	for name, l := range layouts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if l.Kubelet.Real && !lab.Soaking() {
-				t.Skip("three real kubelets run in `make soak`")
+			if !slices.Contains(everyRun, name) && !lab.Soaking() {
+				t.Skip("make soak runs it")
 			}
 			f := newFleet(t, 3, 3, l.EtcdOptions)
 			if l.arrange != nil {

@@ -17,6 +17,9 @@ import (
 
 // TestRestoreInGuest restores masters that have a kernel, a clock and a disk of their own.
 func TestRestoreInGuest(t *testing.T) {
+	if !lab.Soaking() {
+		t.Skip("an emulated machine takes most of a processor for ten minutes: make soak runs it")
+	}
 	t.Parallel()
 	t.Run("power", testPowerCuts)
 	t.Run("writes", testCrashPoints)
@@ -44,11 +47,7 @@ func testPowerCuts(t *testing.T) {
 	// The points from the first write of data to the last one at which a rollback is possible.
 	steps := reversibleSteps(o.plan.Of(o.c.Members[1].MemberName))
 	steps = steps[slices.IndexFunc(steps, func(s plan.Step) bool { return s.Action == cluster.Rebuild }):]
-	all := pointsOf(steps, doMoments...)
-	lies, back, forward := 1, []string(nil), o.somePoints(1, all[2:])
-	if lab.Soaking() {
-		lies, back, forward = 5, pointsOf(steps, "after do"), all
-	}
+	const lies = 5
 	cut := func(point string) {
 		o.killAt(point)
 		g.PowerCut()
@@ -65,12 +64,12 @@ func testPowerCuts(t *testing.T) {
 		o.rollBack(lost)
 		o.openPlan()
 	}
-	for _, point := range back {
+	for _, point := range pointsOf(steps, "after do") {
 		cut(point)
 		o.rollBack("a power cut " + point)
 		o.openPlan()
 	}
-	for _, point := range forward {
+	for _, point := range pointsOf(steps, doMoments...) {
 		cut(point)
 	}
 	o.complete("run")
@@ -89,9 +88,6 @@ func (o *ordeal) refuseWrongClock(g *guest.Guest) {
 // testCrashPoints records all writes of a single master's restore, and boots from the disk as it was after
 // some of them. That reaches the instants inside of steps. The store is on the same disk.
 func testCrashPoints(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
 	f := newFleet(t, 1, 1, machines.EtcdOptions{})
 	f.n.Machines[0].Script(t, `mkdir /var/backups/store
 		sed -i '/^s3:/d; s|^store:.*|store: file:///var/backups/store|' /etc/steward/steward.yaml`)

@@ -76,11 +76,18 @@ func TestSeeds(t *testing.T) {
 	if lab.Soaking() {
 		first, n = lab.Seed(t)>>1, 10_000
 	}
+	few := lab.Racing && !lab.Soaking() // make test runs all of them without the race detector
+	if few {
+		n = 20
+	}
 	counts := map[string]int{}
 	for i := range n {
 		for kind, times := range simulate(t, first+i, false).Counts {
 			counts[kind] += times
 		}
+	}
+	if few {
+		return
 	}
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
 		t.Logf("%7d %s", counts[kind], kind)
