@@ -27,7 +27,7 @@ import (
 )
 
 // longLog is a repository with 40 segments a day, each day of which makes a fold. Segment i has the revisions
-// 2i+2 and 2i+3. The first snapshot is in the first fold, after some orphans.
+// 2i+2 and 2i+3. The first snapshot is in the second fold, after orphans.
 type longLog struct {
 	*rig
 	began    time.Time
@@ -36,6 +36,7 @@ type longLog struct {
 
 const (
 	longLogSegments = 280
+	longLogFirst    = 100 // the first snapshot
 	longLogLast     = 2*longLogSegments + 1
 	longLogStep     = 18 * time.Minute // per revision
 )
@@ -43,8 +44,9 @@ const (
 func newLongLog(t *testing.T, snapshots ...int) *longLog {
 	t.Helper()
 	l := &longLog{rig: newRig(t), began: time.Now().Truncate(24*time.Hour).AddDate(0, 0, -9)}
-	for _, rev := range append(snapshots, 20) {
+	for _, rev := range append(snapshots, longLogFirst) {
 		content, info := snapshotFile(t, rev-1)
+		info.CompactRevision = longLogFirst - 5
 		l.add(t, content, info, l.timeOf(info.Revision), false)
 	}
 	for i := range object.Revision(longLogSegments) {
@@ -126,16 +128,19 @@ func (l *longLog) outcome(t *testing.T, c *repo.Catalog, p point.Point, rebuild 
 func TestFoldedLikePlain(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*testing.T, *longLog, object.Segment){
-		"whole":       func(*testing.T, *longLog, object.Segment) {},
-		"gap":         func(t *testing.T, l *longLog, s object.Segment) { _ = os.Remove(l.file(s.Key)) },
-		"damaged":     func(t *testing.T, l *longLog, s object.Segment) { l.damage(t, s) },
-		"damaged end": func(t *testing.T, l *longLog, _ object.Segment) { l.damage(t, l.segments[275]) },
+		"whole":   func(*testing.T, *longLog, object.Segment) {},
+		"gap":     func(t *testing.T, l *longLog, s object.Segment) { _ = os.Remove(l.file(s.Key)) },
+		"damaged": func(t *testing.T, l *longLog, s object.Segment) { l.damage(t, s) },
+		"damaged end": func(t *testing.T, l *longLog, _ object.Segment) {
+			l.damage(t, l.segments[275])
+			l.damage(t, l.segments[225])
+		},
 		"overlap": func(t *testing.T, l *longLog, s object.Segment) {
 			l.record(t, s.First-1, s.Last+90, "plain") // listed on another day
 			l.damage(t, s)
 		},
 		"overlap and damage": func(t *testing.T, l *longLog, _ object.Segment) {
-			l.record(t, 30, 33, "plain")
+			l.record(t, 110, 113, "plain")
 			l.damage(t, l.segments[100])
 		},
 		"contradiction": func(t *testing.T, l *longLog, s object.Segment) {
@@ -146,7 +151,7 @@ func TestFoldedLikePlain(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(lab.Seed(t), 0))
 			l := newLongLog(t, 450+random.IntN(20))
-			odd := l.segments[50+random.IntN(100)]
+			odd := l.segments[55+random.IntN(100)]
 			change(t, l, odd)
 			plain, err := l.repo.Catalog(t.Context())
 			if err != nil {
@@ -213,7 +218,7 @@ func TestFoldedHead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	content, info := snapshotFile(t, 19)
+	content, info := snapshotFile(t, longLogFirst-1)
 	path, at := filepath.Join(t.TempDir(), "db"), locate(plain)
 	if err := os.WriteFile(path, content[:info.Size], 0o600); err != nil {
 		t.Fatal(err)
@@ -275,7 +280,7 @@ func TestFoldChanged(t *testing.T) {
 	if err := os.Chtimes(l.file(added.Key), l.began, l.began); err != nil { // as S3 dates a multipart upload
 		t.Fatal(err)
 	}
-	if n, err := materialise(); err != nil || n != longLogLast-20 {
+	if n, err := materialise(); err != nil || n != longLogLast-longLogFirst {
 		t.Errorf("with a segment that was added later: %d events, %v", n, err)
 	}
 	if err := os.Remove(l.file(l.segments[140].Key)); err != nil {

@@ -22,7 +22,8 @@ var ErrFoldChanged = errors.New("the store has changed since it was listed")
 func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
 	c, err := r.catalog(ctx, func(segs []object.Segment) []object.Segment {
 		return fold.Sequences(r.judgeBatch(segs), func(s object.Segment) bool {
-			return r.Trust().Uses(*s.Judged) && r.Trust().Decides(*s.Judged) && plausibleAlone(s)
+			v := r.JudgeSegment(s)
+			return r.Trust().Uses(v) && r.Trust().Decides(v) && plausibleAlone(s)
 		})
 	})
 	if err == nil {

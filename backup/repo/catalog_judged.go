@@ -13,14 +13,14 @@ import (
 // JudgedCatalog is Catalog for commands that read the change log. It checks the signatures of segments during
 // the listing, as an attacker can forge very many of them.
 func (r *Repo) JudgedCatalog(ctx context.Context) (*Catalog, error) {
-	if r.docs.Trust == nil {
-		return r.Catalog(ctx)
-	}
 	return r.catalog(ctx, r.judgeBatch)
 }
 
 // judgeBatch sets Judged in the segments, and returns them.
 func (r *Repo) judgeBatch(segs []object.Segment) []object.Segment {
+	if r.docs.Trust == nil {
+		return segs
+	}
 	for i := range segs {
 		if v := r.JudgeSegment(segs[i]); i > 0 && v == *segs[i-1].Judged {
 			segs[i].Judged = segs[i-1].Judged
