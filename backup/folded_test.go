@@ -128,13 +128,10 @@ func (l *longLog) outcome(t *testing.T, c *repo.Catalog, p point.Point, rebuild 
 func TestFoldedLikePlain(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*testing.T, *longLog, object.Segment){
-		"whole":   func(*testing.T, *longLog, object.Segment) {},
-		"gap":     func(t *testing.T, l *longLog, s object.Segment) { _ = os.Remove(l.file(s.Key)) },
-		"damaged": func(t *testing.T, l *longLog, s object.Segment) { l.damage(t, s) },
-		"damaged end": func(t *testing.T, l *longLog, _ object.Segment) {
-			l.damage(t, l.segments[275])
-			l.damage(t, l.segments[225])
-		},
+		"whole":       func(*testing.T, *longLog, object.Segment) {},
+		"gap":         func(t *testing.T, l *longLog, s object.Segment) { _ = os.Remove(l.file(s.Key)) },
+		"damaged":     func(t *testing.T, l *longLog, s object.Segment) { l.damage(t, s) },
+		"damaged end": func(t *testing.T, l *longLog, _ object.Segment) { l.damage(t, l.segments[275]) },
 		"overlap": func(t *testing.T, l *longLog, s object.Segment) {
 			l.record(t, s.First-1, s.Last+90, "plain") // listed on another day
 			l.damage(t, s)
@@ -173,9 +170,17 @@ func TestFoldedLikePlain(t *testing.T) {
 
 func (l *longLog) points(random *rand.Rand, odd object.Segment, oldest object.SnapshotID) []point.Point {
 	all := []point.Point{
-		{}, {Revision: 440}, {ID: oldest, Revision: longLogLast}, {ID: oldest}, {Revision: odd.First},
-		{Time: l.timeOf(odd.First)}, {Time: l.timeOf(5)}, {Time: l.timeOf(longLogLast + 9)},
-		{Without: l.segments[260].Key}, {Through: l.segments[100].ID}, {Revision: longLogLast + 1},
+		{},
+		{Revision: 440},
+		{ID: oldest, Revision: longLogLast},
+		{ID: oldest},
+		{Revision: odd.First},
+		{Time: l.timeOf(odd.First)},
+		{Time: l.timeOf(5)},
+		{Time: l.timeOf(longLogLast + 9)},
+		{Without: l.segments[260].Key},
+		{Through: l.segments[100].ID},
+		{Revision: longLogLast + 1},
 	}
 	for range 10 {
 		rev := object.Revision(1 + random.IntN(longLogLast))
@@ -246,11 +251,24 @@ func TestFoldAfterClockStep(t *testing.T) {
 		l.record(t, longLogLast+1+i, longLogLast+1+i, "plain")
 	}
 	l.began = began
+	l.comparePoint(t, point.Point{Time: l.timeOf(from + 1).Add(time.Minute)})
+}
+
+// TestFoldedSearchWidens: after two unreadable segments, the search for the newest point opens all others.
+func TestFoldedSearchWidens(t *testing.T) {
+	t.Parallel()
+	l := newLongLog(t)
+	l.damage(t, l.segments[275])
+	l.damage(t, l.segments[225])
+	l.comparePoint(t, point.Point{})
+}
+
+func (l *longLog) comparePoint(t *testing.T, p point.Point) {
+	t.Helper()
 	plain, err := l.repo.Catalog(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := point.Point{Time: l.timeOf(from + 1).Add(time.Minute)}
 	if d := cmp.Diff(l.outcome(t, plain, p, false), l.outcome(t, l.folded(t), p, false)); d != "" {
 		t.Errorf("-plain +folded:\n%s", d)
 	}
