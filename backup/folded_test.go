@@ -208,6 +208,15 @@ func (l *longLog) compareListings(t *testing.T, plain *repo.Catalog) {
 	}
 }
 
+// TestShowLongLog checks that Show counts segments, not folds.
+func TestShowLongLog(t *testing.T) {
+	t.Parallel()
+	d, err := Show(t.Context(), newLongLog(t).repo, point.Newest)
+	if err != nil || d.Log.Segments != (longLogLast-longLogFirst+1)/2 {
+		t.Errorf("%+v, %v", d, err)
+	}
+}
+
 // TestFoldedHead checks that a standby's head does not depend on folds, which differ between listings.
 func TestFoldedHead(t *testing.T) {
 	t.Parallel()

@@ -50,7 +50,7 @@ type Stored struct {
 // Show reads one backup's manifest and the result of its last verification, and asks the store about its
 // data. It does not read the data.
 func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description, error) {
-	c, err := repo.BackupCatalog(ctx, r)
+	c, err := r.Catalog(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"path"
 	"slices"
 
@@ -88,8 +89,8 @@ func Unfold(ctx context.Context, r *Repo, segs []object.Segment,
 			out = append(out, s)
 		}
 	}
-	for _, folds := range byDirectory {
-		members, err := listMembers(ctx, r, folds)
+	for _, dir := range slices.Sorted(maps.Keys(byDirectory)) { // a simulation must repeat its requests
+		members, err := listMembers(ctx, r, byDirectory[dir])
 		if err != nil {
 			return nil, err
 		}

@@ -127,7 +127,14 @@ func TestPastInFold(t *testing.T) {
 	}
 	past, err := ReadPast(t.Context(), reader, c, repotest.ClusterA)
 	if err != nil || past.Catalog.CutOf(repotest.ClusterA) != 1 || len(past.Catalog.Segments) != 20 {
-		t.Errorf("%+v, %v", past, err)
+		t.Fatalf("%+v, %v", past, err)
+	}
+	if err := os.Remove(filepath.Join(dir, "main", past.Catalog.Segments[5].Key)); err != nil {
+		t.Fatal(err)
+	}
+	past, err = ReadPast(t.Context(), reader, c, repotest.ClusterA)
+	if err != nil || len(past.Catalog.Segments) != 19 {
+		t.Errorf("after a change of the fold: %+v, %v", past, err)
 	}
 }
 

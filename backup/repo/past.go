@@ -2,6 +2,7 @@ package repo
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -136,6 +137,12 @@ func below(ctx context.Context, r *Repo, c *Catalog, newest Entry, without []Ent
 	out.Entries = c.filter(func(e Entry) bool { return !drop[e.key()] })
 	var err error
 	out.Segments, err = Unfold(ctx, r, c.Segments, func(s object.Segment) bool { return later(s.Timeline) })
+	if errors.Is(err, ErrFoldChanged) { // any writer can cause that, and must not prevent a backup
+		var plain *Catalog
+		if plain, err = r.Catalog(ctx); err == nil {
+			out.Segments = plain.Segments
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
