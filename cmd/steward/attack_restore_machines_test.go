@@ -37,10 +37,17 @@ func TestAttackedRestore(t *testing.T) {
 	together := func() machines.Result { return o.advance([]int{1})[1] }
 	swapSegment := b.overwrite(segment.Key, b.forgedSegment(segment))
 	const data = ".db.zst.age"
+	swapSnapshot := func(longer int) func() func() {
+		key := b.object(backups[0], data)
+		other := make([]byte, len(b.get(key))+longer)
+		copy(other, b.get(b.object(backups[1], data)))
+		return b.overwrite(key, other)
+	}
 	o.refuseAll([]badInput{
+		{"a swapped snapshot", swapSnapshot(1), together, 3, string(backups[0].ID)},
 		{
-			"a swapped snapshot", b.overwrite(b.object(backups[0], data), b.get(b.object(backups[1], data))),
-			together, 3, string(backups[0].ID),
+			"a swapped snapshot of the same size", swapSnapshot(0), together, 3,
+			"replaced after planning.*" + string(backups[0].ID),
 		},
 		{"a swapped segment", swapSegment, together, 3, "replaced after planning"},
 		{

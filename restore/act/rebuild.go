@@ -77,7 +77,8 @@ func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string) 
 
 // explainReplaced names the cause if the shared keys do not decrypt an object. They did when it was planned.
 func explainReplaced(ctx context.Context, j *job, err error) error {
-	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); !ok {
+	_, noMatch := errors.AsType[*age.NoIdentityMatchError](err)
+	if !noMatch && !errors.Is(err, envelope.ErrNoIdentity) { // of a segment, of a snapshot
 		return err
 	}
 	ids, _ := j.site.Identities(ctx, j.Plan)
