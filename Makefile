@@ -66,8 +66,9 @@ export GORACE = atexit_sleep_ms=0
 # The slowest packages start first, so that no CPU is idle while the last one runs.
 LONGEST = ./cmd/steward ./membership/pki/act ./membership/act ./internal/host/setup
 test: setup tools build ## everything that can be tested on this machine, with the race detector
-	+$(MAKE) --no-print-directory -j2 test-race test-full test-kube
-	+$(MAKE) --no-print-directory test-load
+	@rm -f bin/test-*.log
+	+$(MAKE) --no-print-directory -j2 test-race test-full test-kube && $(MAKE) --no-print-directory test-load || \
+	  { integration/failures bin/test-*.log; false; }
 	@echo; echo "slowest packages:"; cat bin/test-*.log | awk '$$1 == "ok" && $$3 != "(cached)" {print $$3 "\t" $$2}' | sort -rn | head -15
 # The tests pass damaged files to bbolt, which trusts its pages: without checkptr that is an error to catch, not the end
 # of the process. -trimpath: packages that one clone compiled are reused by the next. -count=1: Go's cache does not know
