@@ -90,7 +90,10 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 			o.To.Store(), to.ClusterID, to.Created.Format("2006-01-02"), o.From.Store()),
 			"copy to an empty location: another prefix, or another --cluster name there")
 	}
-	catalog, _, err := point.UsableCatalog(ctx, o.From, o.IDs)
+	catalog, there, err := repo.ComparedCatalogs(ctx, o.From, o.To)
+	if err == nil {
+		catalog, _, err = point.UsableCatalog(ctx, o.From, catalog, o.IDs)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -100,10 +103,6 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		if entries, err = point.Find(o.From, catalog, o.IDs); err != nil {
 			return nil, err
 		}
-	}
-	there, err := o.To.Catalog(ctx)
-	if err != nil {
-		return nil, err
 	}
 	out := &Copied{
 		From: o.From.Store().String(), To: o.To.Store().String(),

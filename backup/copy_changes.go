@@ -9,15 +9,16 @@ import (
 	"io"
 	"reflect"
 	"slices"
-	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/term"
 )
 
 // CopiedChanges is the outcome for the change log.
@@ -39,44 +40,57 @@ const (
 
 // copyChanges copies all segments, byte for byte, and then the marks about them.
 func (c *copier) copyChanges(ctx context.Context, from *repo.Catalog, out *Copied) error {
-	there := map[string]int64{}
-	for _, s := range c.there.Segments {
-		there[s.Key] = s.Size
+	var missing []object.Segment
+	for _, s := range from.Segments {
+		if !s.Copied {
+			missing = append(missing, s)
+			continue
+		}
+		out.Changes.Skipped += fold.Count(s) // its copy was hashed, and written exclusively
+		c.advance(s.Size)
 	}
-	problems := make([]string, len(from.Segments))
-	var copied, skipped, size atomic.Int64
+	for batch, err := range repo.RemainingInBatches(ctx, c.o.From, missing) {
+		if err == nil {
+			err = c.copyBatch(ctx, batch, &out.Changes)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if n := fold.Count(missing...) - out.Changes.Copied - out.Changes.Failed; n > 0 {
+		out.Changes.Failed += n
+		out.Changes.Problems = append(out.Changes.Problems, verify.Damage{
+			Key: c.o.From.Store().String(), Problem: term.Counted(n, "segment was", "segments were") +
+				" removed during the copy",
+		})
+	}
+	return c.copyLogMarks(ctx, from, out)
+}
+
+// copyBatch copies single segments, and counts them in out.
+func (c *copier) copyBatch(ctx context.Context, segs []object.Segment, out *CopiedChanges) error {
+	problems := make([]string, len(segs))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(copySegmentWorkers)
-	for i, s := range from.Segments {
-		g.Go(func() error {
-			// its copy was hashed, and written exclusively
-			if has, ok := there[s.Key]; ok && has == s.Size {
-				skipped.Add(1)
-				c.advance(s.Size)
-				return nil
-			}
-			err := c.copySegment(gctx, s)
-			if err == nil {
-				copied.Add(1)
-				size.Add(s.Size)
-				return nil
-			}
-			problems[i], err = copyProblem(gctx, err)
+	for i, s := range segs {
+		g.Go(func() (err error) {
+			problems[i], err = copyProblem(gctx, c.copySegment(gctx, s))
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	out.Changes = CopiedChanges{Copied: int(copied.Load()), Skipped: int(skipped.Load()), Bytes: size.Load()}
-	for i, p := range problems {
-		if p != "" {
-			out.Changes.Failed++
-			out.Changes.Problems = append(out.Changes.Problems,
-				verify.Damage{Key: from.Segments[i].Key, Problem: p})
+	for i, s := range segs {
+		if problems[i] != "" {
+			out.Failed++
+			out.Problems = append(out.Problems, verify.Damage{Key: s.Key, Problem: problems[i]})
+			continue
 		}
+		out.Copied++
+		out.Bytes += s.Size
 	}
-	return c.copyLogMarks(ctx, from, out)
+	return nil
 }
 
 // copySegment copies one segment. Without a manifest, it checks the store's own hash, the content unless that

@@ -43,10 +43,18 @@ const (
 
 func newLongLog(t *testing.T, snapshots ...int) *longLog {
 	t.Helper()
-	l := &longLog{rig: newRig(t), began: time.Now().Truncate(24*time.Hour).AddDate(0, 0, -9)}
+	return newLogCompactedAt(t, longLogFirst-5, snapshots...)
+}
+
+// newLogCompactedAt makes manifests that claim a compaction. They pass a verification only with 0.
+func newLogCompactedAt(t *testing.T, compact object.Revision, snapshots ...int) *longLog {
+	t.Helper()
+	l := &longLog{rig: newRig(t), began: time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -9)}
 	for _, rev := range append(snapshots, longLogFirst) {
 		content, info := snapshotFile(t, rev-1)
-		info.CompactRevision = longLogFirst - 5
+		if compact > 0 {
+			info.CompactRevision = compact
+		}
 		l.add(t, content, info, l.timeOf(info.Revision), false)
 	}
 	for i := range object.Revision(longLogSegments) {

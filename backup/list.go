@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -52,25 +51,13 @@ type Listing struct {
 // List returns what can be restored. It costs two listings and a short one for each window, one or two small
 // reads for every backup shown, and one for every timeline with a change log and for every machine with
 // drills. An unreadable manifest is a Problem of its backup, not an error.
-func List(ctx context.Context, o ListOptions) (*Listing, error) {
-	if o.Catalog != nil {
-		return listCatalog(ctx, o, o.Catalog)
+func List(ctx context.Context, o ListOptions) (l *Listing, err error) {
+	c := o.Catalog
+	if c == nil {
+		if c, err = o.Repo.FoldedCatalog(ctx); err != nil {
+			return nil, err
+		}
 	}
-	c, err := o.Repo.FoldedCatalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	l, err := listCatalog(ctx, o, c)
-	if !errors.Is(err, repo.ErrFoldChanged) { // by a prune, for example
-		return l, err
-	}
-	if c, err = o.Repo.JudgedCatalog(ctx); err != nil {
-		return nil, err
-	}
-	return listCatalog(ctx, o, c)
-}
-
-func listCatalog(ctx context.Context, o ListOptions, c *repo.Catalog) (l *Listing, err error) {
 	l = &Listing{
 		Store: o.Repo.Store().String(), Cluster: o.Repo.Cluster(), Backups: []verify.Backup{},
 		Objects: c.Objects, Bytes: c.Bytes, Leftovers: verify.LeftoversOf(c),

@@ -62,7 +62,7 @@ func anyMoment(ctx context.Context, r *repo.Repo, c *repo.Catalog, snaps []cover
 	}
 	ws := cover.Windows(snaps, c.Segments)
 	// A fold can begin with orphans, and end in a window.
-	segs, err := repo.Unfold(ctx, r, c.Segments,
+	segs, err := repo.TryUnfold(ctx, r, c.Segments,
 		func(s object.Segment) bool { return cover.BeginsWindow(ws, s) })
 	if err != nil {
 		return nil, err

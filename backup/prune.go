@@ -164,8 +164,7 @@ func (o *PruneOptions) run(ctx context.Context) (*PruneResult, error) {
 			remove = append(remove, prune.RemovalOf(f.entry, f.Why[0]))
 		}
 	}
-	segs, _ := res.segmentsToGo()
-	if len(remove)+len(segs)+len(res.Kits) == 0 {
+	if len(remove)+res.segmentsToGo().objects()+len(res.Kits) == 0 {
 		return res, nil
 	}
 	if o.Confirm != nil {
@@ -202,15 +201,15 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 		})
 	}
 	plans := prune.PlansOf(o.Repo)
-	segs, why := res.segmentsToGo()
-	kits := res.Kits
-	total, done := int64(len(remove)+len(segs)), int64(0)
-	for len(remove)+len(segs)+len(kits) > 0 {
-		p, segments := plans.New(o.Now(), o.Host, res.Policy, remove, keep), 0
+	segs, kits := res.segmentsToGo(), res.Kits
+	total, done := int64(len(remove)+segs.objects()), int64(0)
+	for len(remove)+segs.objects()+len(kits) > 0 {
+		p := plans.New(o.Now(), o.Host, res.Policy, remove, keep)
 		// backups first: an interrupted prune then leaves segments after a backup, not the other way round
 		if p.RemoveLater == 0 {
-			segments = p.AddSegments(segs, why)
-			p.SegmentsLater = len(segs) - segments
+			if err := segs.moveTo(ctx, o.Repo, p); err != nil {
+				return err
+			}
 		}
 		if p.RemoveLater+p.SegmentsLater == 0 {
 			kits = kits[p.AddKits(kits):]
@@ -232,8 +231,8 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 		if err != nil {
 			return err
 		}
-		done += int64(segments)
-		remove, segs = remove[len(p.Remove):], segs[segments:]
+		remove = remove[len(p.Remove):]
+		done = total - int64(len(remove)+segs.objects())
 		o.Progress.Report("prune", done, total)
 	}
 	return nil

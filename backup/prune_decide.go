@@ -14,7 +14,7 @@ import (
 
 // decidePrune reads the repository and applies the policy. In a dry run, a refusal is part of the result.
 func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
-	catalog, err := o.Repo.Catalog(ctx)
+	catalog, err := o.Repo.FoldedCatalog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -40,24 +40,13 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	} else {
 		res.Unverified = o.countUnverified(items, now)
 	}
+	segs, err := o.unfoldMixed(ctx, catalog.Segments, items, now)
+	if err != nil {
+		return nil, err
+	}
 	decisions := retention.Apply(o.Policy, items, now, o.Location)
-	refused := o.decideSegments(res, catalog, decisions)
-	byID := map[object.SnapshotID]repo.Entry{}
-	for _, e := range entries {
-		byID[e.ID] = e
-	}
-	for _, d := range decisions {
-		e := byID[d.Item.ID]
-		f := fateOf(e, d.Why)
-		if d.Keep {
-			res.Keep = append(res.Keep, f)
-			continue
-		}
-		if d.Item.RetainUntil.After(now) {
-			f.LockedUntil = d.Item.RetainUntil
-		}
-		res.Remove = append(res.Remove, f)
-	}
+	refused := o.decideSegments(res, segs, decisions, now)
+	res.addBackups(entries, decisions, now)
 	for _, e := range o.abandonedUploads(catalog, now) {
 		res.Remove = append(res.Remove, fateOf(e, []string{"upload unfinished for a day"}))
 	}
@@ -70,6 +59,25 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 		res.Refused = err.Error()
 	}
 	return res, o.decideKits(ctx, res, catalog)
+}
+
+// addBackups sorts the backups into Keep and Remove.
+func (r *PruneResult) addBackups(entries []repo.Entry, decisions []retention.Decision, now time.Time) {
+	byID := map[object.SnapshotID]repo.Entry{}
+	for _, e := range entries {
+		byID[e.ID] = e
+	}
+	for _, d := range decisions {
+		f := fateOf(byID[d.Item.ID], d.Why)
+		if d.Keep {
+			r.Keep = append(r.Keep, f)
+			continue
+		}
+		if d.Item.RetainUntil.After(now) {
+			f.LockedUntil = d.Item.RetainUntil
+		}
+		r.Remove = append(r.Remove, f)
+	}
 }
 
 // abandonedUploads returns the uploads that are abandoned by this clock and, if it is known, by the store's.

@@ -1,12 +1,15 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/internal/fail"
 )
@@ -25,10 +28,28 @@ type SegmentsFate struct {
 	Why    string    `json:"why"`
 }
 
+// unfoldMixed unfolds until the policy can decide about each fold as a whole.
+func (o *PruneOptions) unfoldMixed(ctx context.Context, segs []object.Segment, items []retention.Item,
+	now time.Time,
+) (_ []object.Segment, err error) {
+	for {
+		mixed := retention.MixedFolds(o.Policy, items, segs, now, o.Location)
+		if len(mixed) == 0 {
+			return segs, nil
+		}
+		segs, err = repo.UnfoldRemaining(ctx, o.Repo, segs,
+			func(s object.Segment) bool { return mixed[s.Fold] })
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
 // decideSegments decides about the change log, and changes ds to keep the backups that it needs.
-func (o *PruneOptions) decideSegments(res *PruneResult, c *repo.Catalog, ds []retention.Decision) error {
-	now := o.Now()
-	res.segments = retention.Moments(o.Policy, ds, c.Segments, now)
+func (o *PruneOptions) decideSegments(res *PruneResult, segs []object.Segment, ds []retention.Decision,
+	now time.Time,
+) error {
+	res.segments = retention.Moments(o.Policy, ds, segs, now)
 	for _, d := range res.segments {
 		res.Segments = addFate(res.Segments, d)
 	}
@@ -51,14 +72,14 @@ const overdueSegments = 2
 // addFate joins consecutive segments with the same fate, so that thousands of them need only a few lines.
 func addFate(all []SegmentsFate, d retention.SegmentDecision) []SegmentsFate {
 	s := d.Segment
-	at := s.ID.Time()
+	oldest, at := fold.FirstID(s).Time(), s.ID.Time()
 	if n := len(all); n > 0 {
 		if last := &all[n-1]; last.Timeline == s.Timeline && last.Keep == d.Keep && last.Why == d.Why {
 			last.Last = max(last.Last, s.Last)
-			last.Segments++
+			last.Segments += fold.Count(s)
 			last.Bytes += s.Size
-			if at.Before(last.Oldest) {
-				last.Oldest = at
+			if oldest.Before(last.Oldest) {
+				last.Oldest = oldest
 			}
 			if at.After(last.Newest) {
 				last.Newest = at
@@ -67,19 +88,52 @@ func addFate(all []SegmentsFate, d retention.SegmentDecision) []SegmentsFate {
 		}
 	}
 	return append(all, SegmentsFate{
-		Timeline: s.Timeline, First: s.First, Last: s.Last, Segments: 1, Bytes: s.Size, Oldest: at,
-		Newest: at, Keep: d.Keep, Why: d.Why,
+		Timeline: s.Timeline, First: s.First, Last: s.Last, Segments: fold.Count(s), Bytes: s.Size,
+		Oldest: oldest, Newest: at, Keep: d.Keep, Why: d.Why,
 	})
 }
 
-// segmentsToGo returns the segments to remove, and a function that returns the reason.
-func (r *PruneResult) segmentsToGo() (segs []object.Segment, why func(object.Segment) string) {
-	reasons := map[string]string{}
-	for _, d := range r.segments {
-		if !d.Keep {
-			segs = append(segs, d.Segment)
-			reasons[d.Segment.Key] = d.Why
+// A removalQueue has the segments that a prune is still to remove, oldest first. It lists the members of a
+// fold only when the next plan has room for them.
+type removalQueue struct {
+	ready   []object.Segment
+	reasons map[string]string // of the ready ones, by key
+	later   []retention.SegmentDecision
+}
+
+func (r *PruneResult) segmentsToGo() *removalQueue {
+	return &removalQueue{
+		reasons: map[string]string{},
+		later: slices.DeleteFunc(slices.Clone(r.segments),
+			func(d retention.SegmentDecision) bool { return d.Keep }),
+	}
+}
+
+func (q *removalQueue) objects() int {
+	n := len(q.ready)
+	for _, d := range q.later {
+		n += fold.Count(d.Segment)
+	}
+	return n
+}
+
+// moveTo moves as many segments to a plan as that can have.
+func (q *removalQueue) moveTo(ctx context.Context, r *repo.Repo, p *prune.Plan) error {
+	for ; len(q.later) > 0 && len(q.ready) < prune.SegmentsMax; q.later = q.later[1:] {
+		d := q.later[0]
+		members, err := repo.UnfoldRemaining(ctx, r, []object.Segment{d.Segment}, fold.Every)
+		if err != nil {
+			return err
+		}
+		for _, s := range members {
+			q.ready, q.reasons[s.Key] = append(q.ready, s), d.Why
 		}
 	}
-	return segs, func(s object.Segment) string { return reasons[s.Key] }
+	n := p.AddSegments(q.ready, func(s object.Segment) string { return q.reasons[s.Key] })
+	for _, s := range q.ready[:n] {
+		delete(q.reasons, s.Key)
+	}
+	q.ready = slices.Delete(q.ready, 0, n)
+	p.SegmentsLater = q.objects()
+	return nil
 }

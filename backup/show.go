@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -50,7 +51,7 @@ type Stored struct {
 // Show reads one backup's manifest and the result of its last verification, and asks the store about its
 // data. It does not read the data.
 func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description, error) {
-	c, err := r.Catalog(ctx)
+	c, err := r.FoldedCatalog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -87,14 +88,18 @@ func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description
 
 // logAfter returns the segments that continue a backup, by their names.
 func logAfter(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (*Follows, error) {
-	segs := slices.DeleteFunc(c.SegmentsOf(e.Timeline),
-		func(s object.Segment) bool { return s.Last <= e.Revision })
+	segs, err := repo.TryUnfold(ctx, r, c.SegmentsOf(e.Timeline),
+		func(s object.Segment) bool { return s.Holds(e.Revision) })
+	if err != nil {
+		return nil, err
+	}
+	segs = slices.DeleteFunc(segs, func(s object.Segment) bool { return s.Last <= e.Revision })
 	w := cover.Windows([]cover.Snapshot{{Entry: e, Compact: cover.Unknown}}, segs)[0]
 	if w.To == e.Revision {
 		return nil, nil //nolint:nilnil // nothing follows
 	}
 	segs = slices.DeleteFunc(segs, func(s object.Segment) bool { return s.First > w.To })
-	f := &Follows{To: w.To, Segments: len(segs), Bytes: 0}
+	f := &Follows{To: w.To, Segments: fold.Count(segs...)}
 	for _, s := range segs {
 		f.Bytes += s.Size
 	}

@@ -91,7 +91,7 @@ func Lacks(p point.Point, err error) bool {
 // Newest returns the time of the newest backup or segment of a repository that counts; zero if it has no
 // backup.
 func Newest(ctx context.Context, r *repo.Repo) (at time.Time, err error) {
-	c, err := r.Catalog(ctx)
+	c, err := r.FoldedCatalog(ctx)
 	if err == nil {
 		c, err = repo.WithoutForged(ctx, r, c)
 	}

@@ -79,6 +79,32 @@ func TestMeasure(t *testing.T) {
 	}
 }
 
+// TestMeasureFolds counts the members of a fold that were stored after the last segment that was copied.
+func TestMeasureFolds(t *testing.T) {
+	ctx, line := t.Context(), object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+	st, dir := repotest.FileStore(t)
+	first, second := must(repo.Open(ctx, st, "main")), must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+	timeOf := func(i object.Revision) time.Time { return repotest.Day.Add(time.Duration(i) * time.Second) }
+	for i := range object.Revision(60) {
+		s := object.Segment{Key: object.SegmentKey(line, i+2, i+2, object.NewSnapshotID(timeOf(i)), true)}
+		stored, into := timeOf(i), []*repo.Repo{first}
+		if i < 20 {
+			stored, into = timeOf(30), append(into, second) // they waited in a spool
+		}
+		for _, r := range into {
+			if err := r.PutSegment(ctx, s, repotest.Source(make([]byte, 99))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := os.Chtimes(filepath.Join(dir, "main", s.Key), stored, stored); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := must(Measure(ctx, first, second)); got.Waiting != 30 || !got.Since.Equal(timeOf(30)) {
+		t.Errorf("%+v, want 30 since %v", got, timeOf(30))
+	}
+}
+
 func TestMerge(t *testing.T) {
 	m := Merge([]Listed{
 		{Name: "down", Error: "unreachable"},

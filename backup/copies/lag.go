@@ -51,46 +51,47 @@ func Measure(ctx context.Context, first, second *repo.Repo) (Lag, error) {
 	if err := CheckRelated(first, second); err != nil {
 		return Lag{}, err
 	}
-	have, err := first.Catalog(ctx)
+	have, there, err := repo.ComparedCatalogs(ctx, first, second)
 	if err != nil {
 		return Lag{}, err
 	}
-	there, err := second.Catalog(ctx)
+	backups, _ := afterLast(have.Backups(), repo.Entry.Stored, func(e repo.Entry) bool {
+		twin, ok := there.Find(e.ID)
+		return ok && twin.Complete()
+	})
+	waiting, err := repo.WithoutForged(ctx, first, &repo.Catalog{Entries: backups})
 	if err != nil {
-		return Lag{}, err
-	}
-	sizes := map[string]int64{}
-	for _, s := range there.Segments {
-		sizes[s.Key] = s.Size
-	}
-	waiting := &repo.Catalog{
-		Entries: afterLast(have.Backups(), repo.Entry.Stored, func(e repo.Entry) bool {
-			twin, ok := there.Find(e.ID)
-			return ok && twin.Complete()
-		}),
-		Segments: afterLast(have.Segments, func(s object.Segment) time.Time { return s.Modified },
-			func(s object.Segment) bool { return sizes[s.Key] == s.Size }),
-	}
-	if waiting, err = repo.WithoutForged(ctx, first, waiting); err != nil {
 		return Lag{}, err
 	}
 	var lag Lag
 	for _, e := range waiting.Entries {
 		lag.add(e.Stored())
 	}
-	for _, s := range waiting.Segments {
-		lag.add(s.Modified)
+	segs, last := afterLast(have.Segments, func(s object.Segment) time.Time { return s.Modified },
+		func(s object.Segment) bool { return s.Copied })
+	for batch, err := range repo.RemainingInBatches(ctx, first, segs) {
+		if err == nil {
+			waiting, err = repo.WithoutForged(ctx, first, &repo.Catalog{Segments: batch})
+		}
+		if err != nil {
+			return Lag{}, err
+		}
+		for _, s := range waiting.Segments {
+			if !s.Modified.Before(last) { // a fold has the time of its latest member
+				lag.add(s.Modified)
+			}
+		}
 	}
 	return lag, nil
 }
 
-// afterLast returns the objects that were not copied, and not stored before the last one that was.
-func afterLast[T any](all []T, stored func(T) time.Time, copied func(T) bool) []T {
-	var last time.Time
+// afterLast returns when the last copied object was stored, and the others that were not stored before.
+func afterLast[T any](all []T, stored func(T) time.Time, copied func(T) bool) (others []T, last time.Time) {
 	for _, o := range all {
 		if copied(o) && stored(o).After(last) {
 			last = stored(o)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(o T) bool { return copied(o) || stored(o).Before(last) })
+	done := func(o T) bool { return copied(o) || stored(o).Before(last) }
+	return slices.DeleteFunc(slices.Clone(all), done), last
 }

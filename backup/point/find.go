@@ -90,15 +90,14 @@ func completeID(c *repo.Catalog, prefix object.SnapshotID) (object.SnapshotID, e
 		strings.Join(found[:min(len(found), 3)], ", ")), "type more of the ID: steward backup list --all")
 }
 
-// UsableCatalog returns the catalog. If the newest backup is among the IDs, untrusted backups are left out,
+// UsableCatalog sifts a catalog. If the newest backup is among the IDs, untrusted backups are left out,
 // and damaged contains the newest one if its manifest is damaged: a verification must not skip that, although
 // it may be garbage.
-func UsableCatalog(ctx context.Context, r *repo.Repo, ids []object.SnapshotID) (usable *repo.Catalog,
-	damaged []repo.Entry, err error,
+func UsableCatalog(ctx context.Context, r *repo.Repo, all *repo.Catalog, ids []object.SnapshotID) (
+	usable *repo.Catalog, damaged []repo.Entry, err error,
 ) {
-	all, err := r.Catalog(ctx)
-	if err != nil || !slices.Contains(ids, Newest) {
-		return all, nil, err
+	if !slices.Contains(ids, Newest) {
+		return all, nil, nil
 	}
 	if usable, err = siftNewest(ctx, r, all); err != nil {
 		return nil, nil, err

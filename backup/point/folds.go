@@ -18,8 +18,6 @@ import (
 // This compiles only if one fold has all segments that are first opened on either side of a revision.
 const _ = uint(fold.MinMembers-tailTried) + uint(fold.MinMembers-behindTried)
 
-func everyFold(object.Segment) bool { return true }
-
 // unfold replaces folds of the catalog with their members. The windows remain the same.
 func (l *locator) unfold(ctx context.Context, wanted func(object.Segment) bool) (err error) {
 	c := *l.catalog

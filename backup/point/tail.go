@@ -10,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
@@ -44,7 +45,7 @@ func (t *tail) locate(ctx context.Context) (*Located, error) {
 		if len(found) == 0 {
 			return out, t.judgeLoss(out)
 		}
-		if err := t.unfold(ctx, everyFold); err != nil { // the search widens
+		if err := t.unfold(ctx, fold.Every); err != nil { // the search widens
 			return nil, err
 		}
 		more, err := t.findUnreadable(ctx, t.beside(found, tried*tailTried))

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -96,7 +97,7 @@ func (l *locator) segmentMarks(ctx context.Context) ([]cover.Mark, error) {
 		if len(bad) == 0 {
 			return all, nil
 		}
-		if err := l.unfold(ctx, everyFold); err != nil { // the search widens
+		if err := l.unfold(ctx, fold.Every); err != nil { // the search widens
 			return nil, err
 		}
 		before := l.windows

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -82,36 +83,79 @@ const strangeMax = 100
 
 // Catalog lists the repository once. It needs about 700 bytes per backup.
 func (r *Repo) Catalog(ctx context.Context) (*Catalog, error) {
-	return r.catalog(ctx, func(segs []object.Segment) []object.Segment { return segs })
+	return r.catalog(ctx, keepSingle)
 }
+
+func keepSingle(segs []object.Segment) []object.Segment { return segs }
 
 // catalog keeps what process returns for each batch of segments, which are in the order of the listing.
 func (r *Repo) catalog(ctx context.Context,
 	process func([]object.Segment) []object.Segment,
 ) (*Catalog, error) {
-	c, segments := &Catalog{Verified: map[object.SnapshotID]store.Info{}}, newBatches(process)
-	for info, err := range r.docs.Store.List(ctx, "", "") {
+	l := newCatalogBuilder(r, process)
+	for info, err := range l.objects(ctx) {
 		if err != nil {
-			segments.wait()
-			return nil, fmt.Errorf("list repository %q: %w", r.docs.Cluster, err)
+			return nil, err
 		}
-		c.Objects++
-		c.Bytes += info.Size
-		if info.Modified.After(c.Latest) {
-			c.Latest = info.Modified
-		}
-		if c.add(info); len(c.Segments) == batchSize {
-			segments.add(c.Segments)
-			c.Segments = make([]object.Segment, 0, batchSize)
+		l.addObject(info, false)
+	}
+	return l.finishCatalog(ctx)
+}
+
+// A catalogBuilder makes a catalog of objects that are added in the order of their keys.
+type catalogBuilder struct {
+	repo     *Repo
+	catalog  *Catalog
+	segments *batches
+}
+
+func newCatalogBuilder(r *Repo, process func([]object.Segment) []object.Segment) *catalogBuilder {
+	return &catalogBuilder{r, &Catalog{Verified: map[object.SnapshotID]store.Info{}}, newBatches(process)}
+}
+
+// objects lists the repository.
+func (l *catalogBuilder) objects(ctx context.Context) iter.Seq2[store.Info, error] {
+	return func(yield func(store.Info, error) bool) {
+		n := 0
+		for info, err := range l.repo.docs.Store.List(ctx, "", "") {
+			if err != nil {
+				err = fmt.Errorf("list repository %q: %w", l.repo.docs.Cluster, err)
+			}
+			if !yield(info, err) {
+				return
+			}
+			if n++; n%batchSize == 0 {
+				extendTimeout(ctx)
+			}
 		}
 	}
-	segments.add(c.Segments)
-	c.Segments = segments.wait()
+}
+
+func (l *catalogBuilder) addObject(info store.Info, copied bool) {
+	c, had := l.catalog, len(l.catalog.Segments)
+	c.Objects++
+	c.Bytes += info.Size
+	if info.Modified.After(c.Latest) {
+		c.Latest = info.Modified
+	}
+	if c.add(info); len(c.Segments) > had {
+		c.Segments[had].Copied = copied
+	}
+	if len(c.Segments) == batchSize {
+		l.segments.add(c.Segments)
+		c.Segments = make([]object.Segment, 0, batchSize)
+	}
+}
+
+func (l *catalogBuilder) finishCatalog(ctx context.Context) (*Catalog, error) {
+	c := l.catalog
+	l.segments.add(c.Segments)
+	c.Segments = l.segments.wait()
 	slices.SortStableFunc(c.Entries, func(a, b Entry) int { return cmp.Compare(a.ID, b.ID) })
 	object.SortSegments(c.Segments)
 	c.VerifiedChanges = slices.Compact(c.VerifiedChanges) // one document per host
 	c.sieve()
-	if err := r.dropTwins(ctx, c); err != nil {
+	if err := l.repo.dropTwins(ctx, c); err != nil {
 		return nil, err
 	}
 	return c, nil

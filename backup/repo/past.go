@@ -136,7 +136,8 @@ func below(ctx context.Context, r *Repo, c *Catalog, newest Entry, without []Ent
 	later := func(o object.Timeline) bool { return o.Cluster == t.Cluster && o.Cut > t.Cut }
 	out.Entries = c.filter(func(e Entry) bool { return !drop[e.key()] })
 	var err error
-	out.Segments, err = Unfold(ctx, r, c.Segments, func(s object.Segment) bool { return later(s.Timeline) })
+	out.Segments, err = Unfold(ctx, r, c.Segments,
+		func(s object.Segment) bool { return later(s.Timeline) && s.Judged == nil })
 	if errors.Is(err, ErrFoldChanged) { // any writer can cause that, and must not prevent a backup
 		var plain *Catalog
 		if plain, err = r.Catalog(ctx); err == nil {

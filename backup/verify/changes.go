@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -56,14 +57,13 @@ type ChangesFinding struct {
 
 // logCheck verifies the change log of one timeline.
 type logCheck struct {
+	segmentSet
 	o         *Options
 	timeline  object.Timeline
 	snaps     []cover.Snapshot // readable, and without known problems
 	manifests map[object.SnapshotID]*manifest.Manifest
-	all       []object.Segment // of the timeline
-	want      []span           // revisions to verify
+	want      []span // revisions to verify
 	chosen    []object.Segment
-	bad       map[string]bool // segments with a finding, and snapshots that cannot be used as a base
 	proofs    []changes.Proof
 	opened    bool // an identity has decrypted a backup, so it is not simply a wrong one
 	verdict   ChangesVerdict
@@ -104,8 +104,9 @@ func (o *Options) newLogCheck(ctx context.Context, c *repo.Catalog, t object.Tim
 	*logCheck, error,
 ) {
 	l := &logCheck{
-		o: o, timeline: t, all: c.SegmentsOf(t), manifests: map[object.SnapshotID]*manifest.Manifest{},
-		bad: map[string]bool{}, verdict: ChangesVerdict{Timeline: t, Level: marks.LevelContent},
+		segmentSet: segmentSet{c.SegmentsOf(t), map[string]bool{}, map[*object.Fold][]object.Segment{}},
+		o:          o, timeline: t, manifests: map[object.SnapshotID]*manifest.Manifest{},
+		verdict: ChangesVerdict{Timeline: t, Level: marks.LevelContent},
 	}
 	var usable []repo.Entry
 	for _, e := range c.Backups() {
@@ -153,6 +154,9 @@ func (l *logCheck) choose(ctx context.Context, entries []repo.Entry) error {
 			return err
 		}
 		l.want = append(l.want, unread...)
+	}
+	if err := l.unfoldEdges(ctx); err != nil {
+		return err
 	}
 	for _, s := range l.all {
 		if l.wanted(s.First, s.Last) {
@@ -208,7 +212,7 @@ func (l *logCheck) unverified(ctx context.Context) ([]span, error) {
 // run reads, compares and, in a deep verification, rebuilds.
 func (l *logCheck) run(ctx context.Context) error {
 	v := &l.verdict
-	v.Segments = len(l.chosen)
+	v.Segments = fold.Count(l.chosen...)
 	v.First, v.Last = l.chosen[0].First, l.chosen[0].Last
 	for _, s := range l.chosen {
 		v.Bytes += s.Size
@@ -225,8 +229,7 @@ func (l *logCheck) run(ctx context.Context) error {
 	if err := l.findHoles(ctx); err != nil {
 		return err
 	}
-	good := slices.DeleteFunc(slices.Clone(l.chosen), func(s object.Segment) bool { return l.bad[s.Key] })
-	for _, r := range RunsOf(good) {
+	for _, r := range RunsOf(l.withoutBad(l.chosen)) {
 		l.addRange(r.first, r.last, v.Level)
 	}
 	if l.o.Boot != nil && v.Level != marks.LevelBytes {
@@ -248,11 +251,6 @@ func (l *logCheck) report(f ChangesFinding) {
 
 func (l *logCheck) notef(format string, a ...any) {
 	l.verdict.Notes = append(l.verdict.Notes, fmt.Sprintf(format, a...))
-}
-
-// usable returns the segments without findings, including those that were not read.
-func (l *logCheck) usable() []object.Segment {
-	return slices.DeleteFunc(slices.Clone(l.all), func(s object.Segment) bool { return l.bad[s.Key] })
 }
 
 // addRange records that a range is good at a level.

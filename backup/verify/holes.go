@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/term"
@@ -44,7 +46,7 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 			l.notef("gap: revisions %d to %d were not recorded: %s", g.From, g.To, g.Reason)
 		}
 	}
-	if n := len(cover.Orphans(l.snaps, l.all)); n > 0 {
+	if n := fold.Count(cover.Orphans(l.snaps, l.all)...); n > 0 {
 		l.notef("%s nowhere: no backup directly before", term.Counted(n, "segment leads", "segments lead"))
 	}
 	return nil
@@ -59,7 +61,7 @@ func (l *logCheck) newestStored(ctx context.Context, last, through object.Revisi
 	if last >= through {
 		return last
 	}
-	again, err := l.o.Repo.Catalog(ctx)
+	again, err := repo.BackupCatalog(ctx, l.o.Repo)
 	if err != nil {
 		return through
 	}

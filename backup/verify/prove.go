@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/term"
@@ -134,20 +135,22 @@ func (l *logCheck) reportRebuild(ctx context.Context, base cover.Snapshot, err e
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, repo.ErrFoldChanged) {
+		l.notef("%v", err)
+		return nil
+	}
 	problem, about := damage.Of(ctx, err)
 	if !about {
 		return err
 	}
 	var at *rebuild.SegmentError
 	if errors.As(err, &at) {
-		for _, s := range l.all {
-			if s.Key == at.Segment {
-				l.report(ChangesFinding{
-					Key: s.Key, First: max(s.First, at.Revision), Last: s.Last,
-					Problem: problem, level: marks.LevelRebuilt,
-				})
-				return nil
-			}
+		if s, err := object.ParseSegmentKey(at.Segment); err == nil && !l.isBad(s) {
+			l.report(ChangesFinding{
+				Key: s.Key, First: max(s.First, at.Revision), Last: s.Last,
+				Problem: problem, level: marks.LevelRebuilt,
+			})
+			return l.listAgain(ctx, l.o.Repo, l.all, func(f object.Segment) bool { return f.Holds(s.First) })
 		}
 	}
 	l.bad[string(base.ID)] = true

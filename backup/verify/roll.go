@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
@@ -26,6 +27,9 @@ type Limits struct {
 func (r Limits) orDefault() Limits {
 	return Limits{LegBytes: cmp.Or(r.LegBytes, 64<<20), Growth: cmp.Or(r.Growth, 512<<20)}
 }
+
+// legSegments bounds the memory for the names of a leg.
+const legSegments = 10_000
 
 // roll takes one snapshot forward along its segments, leg by leg, and compares hashes on the way.
 type roll struct {
@@ -46,7 +50,12 @@ type roll struct {
 func (r *roll) run(ctx context.Context) (err error) {
 	l, limits := r.check, r.check.o.Limits.orDefault()
 	last := r.targets[len(r.targets)-1].Revision
-	plan, err := cover.Cover([]cover.Snapshot{{Entry: r.base.Entry, Compact: cover.Unknown}}, l.usable(),
+	usable, err := l.unfoldUsable(ctx, l.o.Repo, l.usable(),
+		func(s object.Segment) bool { return s.Holds(r.base.Revision) || s.Holds(last) })
+	if err != nil {
+		return err
+	}
+	plan, err := cover.Cover([]cover.Snapshot{{Entry: r.base.Entry, Compact: cover.Unknown}}, usable,
 		l.timeline, last)
 	if err != nil {
 		return err
@@ -57,20 +66,27 @@ func (r *roll) run(ctx context.Context) (err error) {
 	}
 	defer s.Remove(&err)
 	stage, applied := "rebuild "+l.timeline.String(), int64(0)
-	for segs := plan.Segments; len(segs) > 0 && r.failedAt == 0 && r.done < len(r.targets); {
-		n, bytes := 1, segs[0].Size
-		for n < len(segs) && bytes+segs[n].Size <= limits.LegBytes {
-			bytes += segs[n].Size
-			n++
-		}
-		if err := r.applyLeg(ctx, segs[:n], last); err != nil {
+	for group := range fold.Groups(plan.Segments, legSegments) {
+		segs, err := l.unfoldUsable(ctx, l.o.Repo, group, fold.Every)
+		if err != nil {
 			return err
 		}
-		applied += bytes
-		l.o.Progress.Report(stage, applied, plan.Bytes()-r.base.Data.Size)
-		segs = segs[n:]
-		if err := r.compactGrown(ctx, limits.Growth); err != nil {
-			return err
+		for len(segs) > 0 {
+			n, bytes := 1, segs[0].Size
+			for ; n < len(segs) && bytes+segs[n].Size <= limits.LegBytes; n++ {
+				bytes += segs[n].Size
+			}
+			if err := r.applyLeg(ctx, segs[:n], last); err != nil {
+				return err
+			}
+			applied, segs = applied+bytes, segs[n:]
+			l.o.Progress.Report(stage, applied, plan.Bytes()-r.base.Data.Size)
+			if r.failedAt != 0 || r.done == len(r.targets) {
+				return nil
+			}
+			if err := r.compactGrown(ctx, limits.Growth); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

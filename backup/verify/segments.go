@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
@@ -26,6 +28,8 @@ import (
 const (
 	// segmentWorkers is how many segments are decoded at once; each takes some 20 MiB.
 	segmentWorkers = 4
+	// segmentBatch is how many are listed at once.
+	segmentBatch = 1000
 	// segmentProofsMax bounds the proofs that are kept of one segment.
 	segmentProofsMax = 256
 )
@@ -41,40 +45,29 @@ type segmentRead struct {
 
 // readSegments reads every chosen segment to its end.
 func (l *logCheck) readSegments(ctx context.Context) error {
-	reads := make([]segmentRead, len(l.chosen))
 	var done atomic.Int64
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(segmentWorkers)
-	for i, s := range l.chosen {
-		g.Go(func() (err error) {
-			reads[i], err = l.o.readSegment(gctx, s)
-			l.o.Progress.Report("changes", done.Add(s.Size), l.verdict.Bytes)
+	var locked error
+	opened, removed := l.opened, 0
+	for group := range fold.Groups(l.chosen, segmentBatch) {
+		segs, err := repo.UnfoldRemaining(ctx, l.o.Repo, group, fold.Every)
+		if err != nil {
 			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return err
-	}
-	if err := noneOpened(reads); err != nil && !l.opened {
-		return err
-	}
-	removed := 0
-	for i, r := range reads {
-		s := l.chosen[i]
-		switch {
-		case r.removed:
-			removed++
-			l.bad[s.Key] = true
-		case r.problem != "":
-			l.report(ChangesFinding{
-				Key: s.Key, First: s.First, Last: s.Last, Problem: r.problem,
-				level: l.verdict.Level,
-			})
 		}
-		if r.blind {
-			l.verdict.Level = marks.LevelBytes
+		reads, err := l.o.readBatch(ctx, segs, &done, l.verdict.Bytes)
+		if err != nil {
+			return err
 		}
-		l.proofs = append(l.proofs, r.proofs...)
+		removed += max(0, fold.Count(group...)-len(segs))
+		for i, r := range reads {
+			locked, opened = cmp.Or(locked, r.locked), opened || r.locked == nil
+			if l.addRead(segs[i], r); r.removed {
+				removed++
+			}
+		}
+		l.splitFolds(group, segs)
+	}
+	if locked != nil && !opened { // then the identities are wrong, not the segments damaged
+		return fail.Hint(locked, "--identity FILE with one of the keys that it is encrypted to")
 	}
 	if removed > 0 {
 		l.notef("%s removed while the log was verified",
@@ -86,15 +79,36 @@ func (l *logCheck) readSegments(ctx context.Context) error {
 	return nil
 }
 
-// noneOpened returns an error if the identities decrypt no segment: then the identities are wrong, not the
-// segments damaged.
-func noneOpened(reads []segmentRead) error {
-	for _, r := range reads {
-		if r.locked == nil {
-			return nil
-		}
+func (l *logCheck) addRead(s object.Segment, r segmentRead) {
+	switch {
+	case r.removed:
+		l.bad[s.Key] = true
+	case r.problem != "":
+		l.report(ChangesFinding{
+			Key: s.Key, First: s.First, Last: s.Last, Problem: r.problem, level: l.verdict.Level,
+		})
 	}
-	return fail.Hint(reads[0].locked, "--identity FILE with one of the keys that it is encrypted to")
+	if r.blind {
+		l.verdict.Level = marks.LevelBytes
+	}
+	l.proofs = append(l.proofs, r.proofs...)
+}
+
+// readBatch reads single segments, and adds their bytes to done.
+func (o *Options) readBatch(ctx context.Context, segs []object.Segment, done *atomic.Int64, total int64) (
+	[]segmentRead, error,
+) {
+	reads := make([]segmentRead, len(segs))
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(segmentWorkers)
+	for i, s := range segs {
+		g.Go(func() (err error) {
+			reads[i], err = o.readSegment(gctx, s)
+			o.Progress.Report("changes", done.Add(s.Size), total)
+			return err
+		})
+	}
+	return reads, g.Wait()
 }
 
 // readSegment reads one segment as thoroughly as possible. Its error is about the connection to it.

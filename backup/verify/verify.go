@@ -203,7 +203,15 @@ func (o *Options) choose(ctx context.Context) (*repo.Catalog, []repo.Entry, erro
 	if len(ids) == 0 && !o.All && o.Last == 0 {
 		ids = []object.SnapshotID{point.Newest}
 	}
-	catalog, damaged, err := point.UsableCatalog(ctx, o.Repo, ids)
+	list := o.Repo.FoldedCatalog
+	if o.Without != "" {
+		list = o.Repo.Catalog
+	}
+	all, err := list(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	catalog, damaged, err := point.UsableCatalog(ctx, o.Repo, all, ids)
 	if err != nil {
 		return nil, nil, err
 	}

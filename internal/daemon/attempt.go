@@ -26,6 +26,9 @@ func (r *runner) tryDemand(ctx context.Context, now time.Time) (lease.Outcome, e
 		demanded: true,
 	})
 	if err == nil && o == lease.Mine {
+		ctx, cancel := context.WithTimeout(ctx, r.job.limit)
+		defer cancel()
+		defer r.pulse.beatDuring(ctx, r.id)()
 		_, err = r.job.met(ctx, now) // removes met demands
 	}
 	return o, err

@@ -151,23 +151,6 @@ func (c *changesState) isBroken() bool {
 	return c.broken != ""
 }
 
-// afterBackups returns the catalog with only the segments that end after all backups of their timeline.
-// findUnreached needs no others, and each one costs the check of a signature every few minutes.
-func afterBackups(catalog *repo.Catalog) *repo.Catalog {
-	top := map[object.Timeline]object.Revision{}
-	for _, e := range catalog.Backups() {
-		top[e.Timeline] = max(top[e.Timeline], e.Revision)
-	}
-	out := *catalog
-	out.Segments = nil
-	for _, s := range catalog.Segments {
-		if s.Last > top[s.Timeline] {
-			out.Segments = append(out.Segments, s)
-		}
-	}
-	return &out
-}
-
 // findUnreached returns why the newest segment of a timeline cannot be restored; "" if a full snapshot leads
 // to it.
 func findUnreached(catalog *repo.Catalog, t object.Timeline) string {

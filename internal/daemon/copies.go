@@ -146,7 +146,7 @@ func (cp *copying) requestObserve() {
 	}
 }
 
-// measureLimit bounds one comparison of two stores.
+// measureLimit bounds a comparison of two stores that makes no progress.
 const measureLimit = 2 * time.Minute
 
 // observe compares the stores regularly and after every copy, until loop ends. It has no pulse: a copy that
@@ -154,7 +154,7 @@ const measureLimit = 2 * time.Minute
 func (cp *copying) observe(loop context.Context) {
 	every := min(max(cp.cfg.LagLimit(cp.cluster.cfg)/8, beatEvery), 5*time.Minute)
 	for {
-		ctx, cancel := context.WithTimeout(loop, measureLimit)
+		ctx, cancel := repo.WithListTimeout(loop, measureLimit)
 		lag, err := copies.Within(ctx, cp.measure)
 		cancel()
 		if loop.Err() != nil {

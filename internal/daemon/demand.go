@@ -103,7 +103,7 @@ func (d *demands) clear() {
 
 // demandsMet reports whether the store has everything that was demanded.
 func (c *cluster) demandsMet(ctx context.Context, _ time.Time) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, observeLimit)
+	ctx, cancel := repo.WithListTimeout(ctx, observeLimit)
 	defer cancel()
 	catalog, err := repo.BackupCatalog(ctx, c.repo.Repo)
 	if err != nil {

@@ -22,6 +22,7 @@ func (c *cluster) observe(loop context.Context) {
 		c.pulse.beat(c.id("store"))
 		if !time.Now().Before(due) {
 			var err error
+			began := time.Now()
 			if newest, err = c.observeOnce(loop, newest); err != nil && loop.Err() == nil {
 				c.storeFailed(err)
 			}
@@ -29,8 +30,10 @@ func (c *cluster) observe(loop context.Context) {
 			c.readPause(loop, pauseLimit)
 			due = time.Now().Add(every)
 			// The recorder fixes the log soon, and a short outage must not last long enough to be announced.
-			if err != nil || c.changes != nil && c.changes.isBroken() {
+			if err != nil {
 				due = time.Now().Add(min(every, observeBroken))
+			} else if c.changes != nil && c.changes.isBroken() { // a long log has many signatures to check
+				due = time.Now().Add(min(every, max(observeBroken, 4*time.Since(began))))
 			}
 		}
 		findings.publishIfDue(loop, time.Now())
@@ -51,11 +54,12 @@ const observeLimit = 30 * time.Second
 
 // observeOnce lists the repository and reads the manifest of the newest backup, if that is a new one.
 func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*manifest.Manifest, error) {
-	ctx, cancel := context.WithTimeout(loop, observeLimit)
+	ctx, cancel := repo.WithListTimeout(loop, observeLimit)
 	defer cancel()
+	defer c.pulse.beatDuring(ctx, c.id("store"))()
 	c.applySigners(ctx)
 	began := time.Now()
-	catalog, err := c.repo.Catalog(ctx)
+	catalog, err := c.repo.FoldedCatalog(ctx)
 	if err != nil {
 		return last, err
 	}
@@ -64,7 +68,7 @@ func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*m
 	if c.changes != nil {
 		c.removeMetDemands(ctx, catalog)
 		c.readMark(ctx, c.repo.Repo)
-		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, afterBackups(catalog)))
+		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
 	}
 	h := holding{
 		backups: len(backups), unfinished: len(catalog.Unfinished()), objects: catalog.Objects,

@@ -99,7 +99,7 @@ func (f *follower) askStore(ctx context.Context) (c *repo.Catalog, t object.Time
 // trustedCatalog returns the catalog without forged backups and segments: those of later revisions or
 // timelines would end the existing log.
 func (f *follower) trustedCatalog(ctx context.Context, id object.ClusterID) (*repo.Catalog, error) {
-	c, err := f.o.Repo.Catalog(ctx)
+	c, err := f.o.Repo.FoldedCatalog(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"hash/maphash"
+	"iter"
 	"path"
+	"slices"
 
 	"etcd-steward/backup/repo/object"
 )
@@ -31,6 +33,31 @@ func Count(segs ...object.Segment) (n int) {
 	return n
 }
 
+// FirstID returns the ID of a segment, or of the first member of a fold.
+func FirstID(s object.Segment) object.SnapshotID {
+	if s.Fold == nil {
+		return s.ID
+	}
+	return s.Fold.FirstID
+}
+
+// Every selects all folds for unfolding.
+func Every(object.Segment) bool { return true }
+
+// Groups divides segments into parts that stand for at most size objects, or are a single fold.
+func Groups(segs []object.Segment, size int) iter.Seq[[]object.Segment] {
+	return func(yield func([]object.Segment) bool) {
+		for from, to := 0, 1; from < len(segs); from, to = to, to+1 {
+			for n := Count(segs[from]); to < len(segs) && n+Count(segs[to]) <= size; to++ {
+				n += Count(segs[to])
+			}
+			if !yield(segs[from:to]) {
+				return
+			}
+		}
+	}
+}
+
 // Sequences replaces sequences of segments with folds. They are in the order of a listing, and none is
 // left out. The first and the last one of each sequence remain, as do those that are not foldable. The
 // result shares no array with listed.
@@ -53,7 +80,7 @@ func Sequences(listed []object.Segment, foldable func(object.Segment) bool) (out
 func follows(a, b object.Segment) bool {
 	sameSigner := a.Judged == b.Judged || a.Judged != nil && b.Judged != nil && *a.Judged == *b.Judged
 	return b.First == a.Last+1 && b.ID > a.ID && path.Dir(a.Key) == path.Dir(b.Key) &&
-		a.Encrypted == b.Encrypted && sameSigner
+		a.Encrypted == b.Encrypted && sameSigner && a.Copied == b.Copied && b.Time().Equal(b.ID.Time())
 }
 
 // foldInner returns the fold of all segments but the first and the last.
@@ -82,6 +109,17 @@ func AppendMember(s object.Segment, members []object.Segment, listed object.Segm
 		return members
 	}
 	listed.Judged = s.Judged
+	return append(members, listed)
+}
+
+// AppendRemaining is AppendMember for a listing in which members may be missing. Nothing proves its choice,
+// so the segment does not get the fold's verdict. Its revisions and its ID are within those of the fold.
+// One in four million other names there is accepted too, but never in place of a member.
+func AppendRemaining(s object.Segment, members []object.Segment, listed object.Segment) []object.Segment {
+	if listed.First < s.First || listed.Last > s.Last || listed.ID < s.Fold.FirstID || listed.ID > s.ID ||
+		!slices.Contains(s.Fold.Prints, fingerprint(listed)) {
+		return members
+	}
 	return append(members, listed)
 }
 

@@ -27,12 +27,13 @@ type Segment struct {
 
 	Judged *trust.Verdict // who signed it, if JudgedCatalog has checked; see JudgeSegment
 	Fold   *Fold          // set if it stands for many objects; never in a plain or a judged catalog
+	Copied bool           // the copy has it too; set by ComparedCatalogs only
 }
 
 // A Fold makes one Segment stand for many, so that a long change log needs little memory. Its members follow
-// each other in one directory without a gap or an overlap, their IDs ascend, and they agree in encryption and
-// signer. The Segment has their revisions, their total size, the ID of the last one and the latest Modified.
-// Its Key names no object. See package fold.
+// each other in one directory without a gap or an overlap, their IDs ascend, and they agree in encryption,
+// signer and Copied. The Time of each is that of its ID. The Segment has their revisions, their total size,
+// the ID of the last one and the latest Modified. Its Key names no object. See package fold.
 type Fold struct {
 	FirstID SnapshotID
 	// The keys of the members are between After and Before, both excluded.

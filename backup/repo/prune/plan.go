@@ -80,11 +80,11 @@ type Plans struct {
 // PlansOf returns the prune plans of a repository.
 func PlansOf(r *repo.Repo) Plans { return Plans{repo: r, docs: r.Documents()} }
 
-// planMax bounds the removals and the kept backups of a plan, and planSegmentsMax its segments, so that it
+// planMax bounds the removals and the kept backups of a plan, and SegmentsMax its segments, so that it
 // fits into a document.
 const (
-	planMax         = 2000
-	planSegmentsMax = 10000
+	planMax     = 2000
+	SegmentsMax = 10000
 )
 
 // RemovalOf returns the removal of an entry.

@@ -23,7 +23,7 @@ type SegmentsRemoved struct {
 // AddSegments adds removals of segments to a plan, up to its maximum, and returns their number. segs are
 // oldest first; why returns the reason of each.
 func (p *Plan) AddSegments(segs []object.Segment, why func(object.Segment) string) int {
-	segs = segs[:min(len(segs), planSegmentsMax)]
+	segs = segs[:min(len(segs), SegmentsMax)]
 	for _, s := range segs {
 		w := why(s)
 		if n := len(p.Segments); n == 0 || p.Segments[n-1].Timeline != s.Timeline ||
@@ -50,8 +50,8 @@ func (p *Plan) validateSegments() error {
 			}
 		}
 	}
-	if n > planSegmentsMax {
-		return fmt.Errorf("prune plan %s: %d segments, more than %d", p.ID, n, planSegmentsMax)
+	if n > SegmentsMax {
+		return fmt.Errorf("prune plan %s: %d segments, more than %d", p.ID, n, SegmentsMax)
 	}
 	return nil
 }

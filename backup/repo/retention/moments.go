@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -18,6 +19,8 @@ type SegmentDecision struct {
 	Segment object.Segment
 	Keep    bool
 	Why     string
+
+	mixed bool // see MixedFolds
 }
 
 // Moments decides about the change log, in the order of object.SortSegments. It also keeps the backups in ds
@@ -31,6 +34,8 @@ type SegmentDecision struct {
 // No wrong clock moves the window's beginning past a change of the window: not that of any number of backups
 // while the segments are dated right, nor the other way round, nor `now`, since the window ends with the
 // newest backup or segment. Dates that contradict each other keep more.
+//
+// None of the segments may be one of MixedFolds.
 func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []SegmentDecision {
 	segs = slices.Clone(segs)
 	object.SortSegments(segs)
@@ -51,6 +56,7 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 		}
 		for _, s := range segs[:n] {
 			d := SegmentDecision{Segment: s, Keep: true}
+			d.mixed = straddles(s, begins) || straddles(s, now.Add(object.SkewMax))
 			switch {
 			case invalid != nil:
 				d.Why = invalid.Error()
@@ -58,6 +64,8 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 				d.Why = "no verified backup leads to it yet"
 			default:
 				d.Keep, d.Why = line.decide(s, p.AnyMoment, now, s.Timeline == current)
+				_, first := line.decide(earliestOf(s), p.AnyMoment, now, s.Timeline == current)
+				d.mixed = d.mixed || first != d.Why
 			}
 			out = append(out, d)
 		}
@@ -307,7 +315,15 @@ func (all spans) covers(s span) bool {
 // OverdueMoments counts the removed segments that this policy would have removed 8 days ago already; see
 // Overdue. A segment's lock is unknown: it is assumed to be as long as the longest of the backups.
 func OverdueMoments(p Policy, ds []Decision, segs []SegmentDecision, now time.Time, loc *time.Location) int {
-	then := now.Add(-overdueAfter)
+	n, _ := overdueMoments(p, ds, segs, now, loc)
+	return n
+}
+
+// overdueMoments also returns the folds that make the count inexact.
+func overdueMoments(p Policy, ds []Decision, segs []SegmentDecision, now time.Time, loc *time.Location) (
+	n int, mixed map[*object.Fold]bool,
+) {
+	then, mixed := now.Add(-overdueAfter), map[*object.Fold]bool{}
 	var items []Item
 	var lock time.Duration
 	for _, d := range ds {
@@ -321,6 +337,9 @@ func OverdueMoments(p Policy, ds []Decision, segs []SegmentDecision, now time.Ti
 	var were []object.Segment
 	goes := map[string]bool{}
 	for _, s := range segs {
+		if straddles(s.Segment, then) || straddles(s.Segment, then.Add(-lock)) {
+			mixed[s.Segment.Fold] = true
+		}
 		at := s.Segment.ID.Time()
 		if at.After(then) {
 			continue
@@ -328,11 +347,13 @@ func OverdueMoments(p Policy, ds []Decision, segs []SegmentDecision, now time.Ti
 		were = append(were, s.Segment)
 		goes[s.Segment.Key] = !s.Keep && !at.Add(lock).After(then)
 	}
-	n := 0
 	for _, d := range Moments(p, Apply(p, items, then, loc), were, then) {
+		if d.mixed {
+			mixed[d.Segment.Fold] = true
+		}
 		if !d.Keep && goes[d.Segment.Key] {
-			n++
+			n += fold.Count(d.Segment)
 		}
 	}
-	return n
+	return n, mixed
 }
