@@ -1,11 +1,13 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -58,9 +60,9 @@ func (b *bench) scaleSize() {
 	b.measureStandby(r, filled)
 }
 
-// scaleSegments measures a listing, and a restore that reads every segment, while the change log grows to
-// `most` segments of one revision. The store is a directory in memory: the lab's S3 server would take most
-// of the time, and minutes to list them.
+// scaleSegments measures the commands that list the change log, while that grows to `most` segments of one
+// revision. The restore and the verification read every segment. The store is a directory in memory: the
+// lab's S3 server would take most of the time, and minutes to list them.
 func (b *bench) scaleSegments(most int) {
 	r := &rig{
 		dir: b.TempDir(), directory: b.memoryDir(), cluster: "segments",
@@ -77,6 +79,8 @@ func (b *bench) scaleSegments(most int) {
 		began: time.Now().Add(-time.Duration(most)*time.Second - time.Hour),
 	}
 	list, restore := &scaling{command: "backup list"}, &scaling{command: "restore data-dir"}
+	prune, verify := &scaling{command: "backup prune --dry-run"}, &scaling{command: "backup verify --all"}
+	daemon, copying := &scaling{command: "stewardd"}, &scaling{command: "backup copy"}
 	var sizes []float64
 	target, have := filepath.Join(r.dir, "restored"), int64(snap.Revision)
 	for n := most / 100; n <= most; n *= 10 {
@@ -97,8 +101,40 @@ func (b *bench) scaleSegments(most int) {
 		}
 		measure(list, func() *exec.Cmd { return r.steward("backup", "list") })
 		measure(restore, func() *exec.Cmd { return r.restore(target, "--to-revision", fmt.Sprint(last)) })
+		measure(prune, func() *exec.Cmd { return r.steward("backup", "prune", "--dry-run") })
+		measure(verify, func() *exec.Cmd { return r.steward("backup", "verify", "--all") })
+		daemon.measure(b.rounds, func() (float64, float64) { return r.firstListing(b) })
+		copying.measure(b.rounds, func() (float64, float64) { return r.copyAgain(b) })
 	}
-	b.reportScaling("segments", "segments, in a directory", sizes, list, restore)
+	for pair := range slices.Chunk([]*scaling{list, restore, prune, verify, daemon, copying}, 2) {
+		b.reportScaling("segments", "segments, in a directory", sizes, pair...)
+	}
+}
+
+// firstListing measures stewardd, with the memory settings of its unit, until it has read the store.
+func (r *rig) firstListing(b *bench) (seconds, anonMB float64) {
+	began, stop, peak := time.Now(), make(chan struct{}), make(chan float64, 1)
+	d := r.startStewardd(b, "observer", "snapshot: {schedule: never}", "GOMEMLIMIT=100MiB", "GOGC=50")
+	defer d.Stop()
+	go func() { peak <- watchAnon(d.PID(), stop) }()
+	lab.Eventually(b, 10*time.Minute, "stewardd has listed the store", func() error {
+		if text := d.Printed(); !d.Ended() && !strings.Contains(text, "store reachable") {
+			return errors.New(text)
+		}
+		return nil
+	})
+	if close(stop); d.Ended() {
+		b.Fatalf("stewardd has ended: %s", d.Printed())
+	}
+	return time.Since(began).Seconds(), <-peak
+}
+
+// copyAgain measures a copy to a store that has everything, as the scheduled job mostly finds it.
+func (r *rig) copyAgain(b *bench) (seconds, anonMB float64) {
+	second := b.memoryDir()
+	defer b.remove(second)
+	b.took(exec.Command("cp", "-al", filepath.Join(r.directory, r.cluster), second))
+	return b.took(r.steward("backup", "copy", "--to", second))
 }
 
 // reportScaling compares the largest size with the smallest, and adds a panel each for time and memory.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -33,7 +34,7 @@ func (b *bench) measureStandby(filled *rig, mb int) {
 		filepath.Join(r.dir, "xfs"), r.disk, fmt.Sprint(4*mb+1000)))
 	defer func() { _ = syscall.Unmount(r.disk, syscall.MNT_DETACH) }()
 	b.took(r.backUp())
-	master := r.startDaemon(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, changes: {flush: 1s, proof: 20s}, `+
+	master := r.startStewardd(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, changes: {flush: 1s, proof: 20s}, `+
 		`endpoints: [`+r.etcd.Endpoint(0)+`]`)
 	d, began, first := r.updateOnce(b)
 	status := first
@@ -98,7 +99,7 @@ func (r *standbyRig) nextAppend(b *bench, d *lab.Process, from object.Revision) 
 func (r *standbyRig) updateOnce(b *bench) (d *lab.Process, appended cpuReading, s standby.Status) {
 	s = r.status()
 	began, before := time.Now(), s.Updated
-	d = r.startDaemon(b, "spare", "snapshot: {schedule: never}, standby: {dir: "+r.disk+"/standby}")
+	d = r.startStewardd(b, "spare", "snapshot: {schedule: never}, standby: {dir: "+r.disk+"/standby}")
 	reading, from := r.nextAppend(b, d, s.Revision), s.Revision
 	for time.Since(began) < standbyWait {
 		r.writeFor(b, 50*time.Millisecond)
@@ -142,19 +143,20 @@ func (r *standbyRig) compareRestores(b *bench, mb int) {
 		stored)
 }
 
-func (r *standbyRig) startDaemon(b *bench, name, settings string) *lab.Process {
-	st, path := r.s3.StoreConfig().S3, filepath.Join(r.dir, name+".yaml")
-	if err := os.WriteFile(path, fmt.Appendf(nil, `store: %s
-s3: {endpoint: %q, ca_file: %s, path_style: true}
+func (r *rig) startStewardd(b *bench, name, settings string, env ...string) *lab.Process {
+	st, path := r.store(), filepath.Join(r.dir, name+".yaml")
+	text := fmt.Appendf(nil, `store: %s
 encryption: {recipients: [%s], identity_file: %s}
 listen: 127.0.0.1:0
 clusters:
   - {name: %s, verify: {schedule: never}, prune: {schedule: never}, health: {enabled: false}, %s}
-`, r.s3.URL(), st.Endpoint, st.CAFile, r.recipient, r.identity, r.cluster, settings), 0o600); err != nil {
-		b.Fatalf("%v", err)
+`, st.URL, r.recipient, r.identity, r.cluster, settings)
+	if r.s3 != nil {
+		text = fmt.Appendf(text, "s3: {endpoint: %q, ca_file: %s, path_style: true}\n", st.S3.Endpoint,
+			st.S3.CAFile)
 	}
+	b.write(path, string(text))
 	cmd := exec.Command(filepath.Join(lab.Root(), "bin", "stewardd"), "--config", path)
-	cmd.Env = append(os.Environ(), "AWS_ACCESS_KEY_ID="+r.s3.Access, "AWS_SECRET_ACCESS_KEY="+r.s3.Secret,
-		"STATE_DIRECTORY="+r.dir, "CACHE_DIRECTORY="+r.dir)
+	cmd.Env = slices.Concat(r.steward().Env, env, []string{"CACHE_DIRECTORY=" + r.dir})
 	return lab.Start(b, "stewardd-"+name, cmd)
 }
