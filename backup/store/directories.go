@@ -66,9 +66,9 @@ func (s *fileStore) entries(dir string) ([]string, error) {
 	if err := s.checkRoot("list"); err != nil {
 		return nil, err
 	}
-	keys, err := (&fileWalk{root: s.root, prefix: dir}).keys(directoryOf(dir))
-	if err != nil {
+	var all keyPart
+	if err := (&fileWalk{root: s.root, prefix: dir}).readPart(directoryOf(dir), &all); err != nil {
 		return nil, s.fail("list", dir, err)
 	}
-	return keys, nil
+	return all.keys, nil
 }
