@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	livePairs = 20
+	livePairs = 60 // with 20, the intervals were wider than the targets
 	liveSlice = 5 * time.Second
 )
 

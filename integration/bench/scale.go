@@ -111,10 +111,12 @@ func (b *bench) scaleSegments(most int) {
 	}
 }
 
-// firstListing measures stewardd, with the memory settings of its unit, until it has read the store.
+// firstListing measures stewardd, with the memory settings of its unit, until it has read the store. Its
+// snapshot job lists the store at the same time, and has nothing to do.
 func (r *rig) firstListing(b *bench) (seconds, anonMB float64) {
 	began, stop, peak := time.Now(), make(chan struct{}), make(chan float64, 1)
-	d := r.startStewardd(b, "observer", "snapshot: {schedule: never}", "GOMEMLIMIT=100MiB", "GOGC=50")
+	d := r.startStewardd(b, "observer", `snapshot: {schedule: "0 0 1 1 *"}, changes: {enabled: false}, `+
+		`endpoints: [`+r.etcd.Endpoint(0)+`]`, "GOMEMLIMIT=100MiB", "GOGC=50")
 	defer d.Stop()
 	go func() { peak <- watchAnon(d.PID(), stop) }()
 	lab.Eventually(b, 10*time.Minute, "stewardd has listed the store", func() error {

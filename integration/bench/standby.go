@@ -34,8 +34,8 @@ func (b *bench) measureStandby(filled *rig, mb int) {
 		filepath.Join(r.dir, "xfs"), r.disk, fmt.Sprint(4*mb+1000)))
 	defer func() { _ = syscall.Unmount(r.disk, syscall.MNT_DETACH) }()
 	b.took(r.backUp())
-	master := r.startStewardd(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, changes: {flush: 1s, proof: 20s}, `+
-		`endpoints: [`+r.etcd.Endpoint(0)+`]`)
+	master := r.startStewardd(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, `+
+		`changes: {flush: 1s, proof: 20s}, endpoints: [`+r.etcd.Endpoint(0)+`]`)
 	d, began, first := r.updateOnce(b)
 	status := first
 	for limit := time.Now().Add(standbyWait); status.ProvenRevision == first.ProvenRevision; {
@@ -155,7 +155,9 @@ clusters:
 		text = fmt.Appendf(text, "s3: {endpoint: %q, ca_file: %s, path_style: true}\n", st.S3.Endpoint,
 			st.S3.CAFile)
 	}
-	b.write(path, string(text))
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		b.Fatalf("%v", err)
+	}
 	cmd := exec.Command(filepath.Join(lab.Root(), "bin", "stewardd"), "--config", path)
 	cmd.Env = slices.Concat(r.steward().Env, env, []string{"CACHE_DIRECTORY=" + r.dir})
 	return lab.Start(b, "stewardd-"+name, cmd)
