@@ -134,24 +134,15 @@ type history struct {
 	open map[object.Timeline]marks.Recorded
 }
 
-// prepare chooses the member, checks that its cluster belongs here, and reads the history.
+// prepare chooses the member and reads the history.
 func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, error) {
 	var member snapshot.Member
 	var past history
 	var catalog *repo.Catalog
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		v, err := o.Cluster.Look(gctx)
-		if err != nil {
-			return err
-		}
-		if member, err = snapshot.Choose(v, o.Cluster.Local); err != nil {
-			return err
-		}
-		if o.Adopt {
-			return o.Repo.Adopt(gctx, member.ClusterID, o.Host, o.Now())
-		}
-		return o.Repo.Admit(gctx, member.ClusterID, o.Now())
+		member, err = o.admitMember(gctx)
+		return err
 	})
 	g.Go(func() (err error) {
 		catalog, err = repo.BackupCatalog(gctx, o.Repo)
@@ -160,17 +151,42 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 	if err := g.Wait(); err != nil {
 		return member, past, err
 	}
+	var err error
+	past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID)
+	// A lower term proves a cut only if it was read after the listing: that backup may follow an election.
+	if err == nil && past.Last != nil && member.RaftTerm < past.Last.Source.RaftTerm {
+		if member, err = o.admitMember(ctx); err == nil {
+			past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID)
+		}
+	}
+	if err != nil {
+		return member, past, err
+	}
 	if o.Chosen != nil {
 		o.Chosen(member)
 	}
-	var err error
-	if past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID); err == nil && past.Doubtful {
+	if past.Doubtful {
 		past.marks, err = point.ReadRecorded(ctx, o.Repo, past.Catalog)
 	}
 	if err == nil {
 		past.open, err = o.readOpenMarks(ctx, past.Past, member.ClusterID)
 	}
 	return member, past, err
+}
+
+// admitMember chooses the member, and checks that its cluster belongs here.
+func (o *CreateOptions) admitMember(ctx context.Context) (member snapshot.Member, err error) {
+	v, err := o.Cluster.Look(ctx)
+	if err != nil {
+		return member, err
+	}
+	if member, err = snapshot.Choose(v, o.Cluster.Local); err != nil {
+		return member, err
+	}
+	if o.Adopt {
+		return member, o.Repo.Adopt(ctx, member.ClusterID, o.Host, o.Now())
+	}
+	return member, o.Repo.Admit(ctx, member.ClusterID, o.Now())
 }
 
 // publish uploads the snapshot while it is checked, and writes the manifest.
