@@ -156,13 +156,16 @@ func Arguments(words []Word, env map[string]string, s Specifiers, expand bool) (
 	return args, nil
 }
 
-var inBraces = regexp.MustCompile(`\$(\$|\{[^}]*\})`)
+var inBraces = regexp.MustCompile(`\$(\$|\{[^}]*\}?)`)
 
-// expandBraces expands ${A}, and $$ to one dollar.
+// expandBraces expands ${A}, and $$ to one dollar. After an unclosed brace, systemd expands nothing.
 func expandBraces(text string, env map[string]string) (_ string, used []string) {
 	text = inBraces.ReplaceAllStringFunc(text, func(found string) string {
 		if found == "$$" {
 			return "$"
+		}
+		if !strings.HasSuffix(found, "}") {
+			return found
 		}
 		name := found[2 : len(found)-1]
 		used = append(used, name)

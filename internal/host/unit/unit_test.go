@@ -105,6 +105,7 @@ func TestArguments(t *testing.T) {
 		`$MANY x$ONE ${MANY} p${ONE}q`: {"a", "b c", "x$ONE", "a 'b c'", "p1q"},
 		`$EMPTY ${EMPTY} $NONE`:        {""},
 		`$$ONE $${ONE} $ a$$b ${ONE`:   {"$ONE", "${ONE}", "a$b", "${ONE"},
+		`a$$b${$$`:                     {"a$b${$$"},
 		`%n %N %p %% 5%`:               {"etcd@a.service", "etcd@a", "etcd", "%", "5%"},
 		`%i %I %H %l`:                  {"a", "a", "m1.example", "m1"},
 	} {
