@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
+
+	"etcd-steward/integration/lab"
 )
 
 func members(ids ...uint64) (all []Member) {
@@ -142,11 +141,7 @@ func TestCluster(t *testing.T) {
 // TestAgreedAny: for any answers, everything that is agreed on was in one, and the order of the answers
 // makes no difference.
 func TestAgreedAny(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("STEWARD_SEED"); s != "" {
-		seed, _ = strconv.ParseUint(s, 10, 64)
-	}
-	t.Logf("STEWARD_SEED=%d", seed)
+	seed := lab.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 3000 {
 		v := &View{}

@@ -7,26 +7,18 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/probe"
 )
 
 // seed is new for each run, or STEWARD_SEED's.
 func seed(t *testing.T) *rand.Rand {
 	t.Helper()
-	n := uint64(time.Now().UnixNano())
-	if s := os.Getenv("STEWARD_SEED"); s != "" {
-		var err error
-		if n, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("STEWARD_SEED=%d", n)
+	n := lab.Seed(t)
 	return rand.New(rand.NewPCG(n, 0))
 }
 

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/integration/lab"
 )
 
 // TestMergeRanges compares merged ranges with the last checks of each revision, in random order.
 func TestMergeRanges(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := lab.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	levels := []string{LevelBytes, LevelContent, LevelRebuilt, LevelProven}
 	type kind struct {

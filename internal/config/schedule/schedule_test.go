@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"etcd-steward/integration/lab"
 )
 
 func at(t *testing.T, text string) time.Time {
@@ -134,8 +136,7 @@ func TestParseErrors(t *testing.T) {
 
 // TestLast: at any time, no tick lies between the last one and now, and the last one is a tick.
 func TestLast(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := lab.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	for _, zone := range []string{
 		"UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe",

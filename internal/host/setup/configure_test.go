@@ -12,11 +12,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"etcd-steward/integration/fixture"
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
@@ -60,14 +60,11 @@ func snapshot(t testing.TB, root string) map[string]string {
 // TestConfigure checks that changed settings are detected again, that other settings and lines are unchanged,
 // and that Undo restores the files.
 func TestConfigure(t *testing.T) {
-	seed := time.Now().UnixNano()
-	if s, err := strconv.ParseInt(os.Getenv("STEWARD_SEED"), 10, 64); err == nil {
-		seed = s
-	}
+	seed := lab.Seed(t)
 	for _, name := range configurable {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := rand.New(rand.NewPCG(uint64(seed), 1))
+			r := rand.New(rand.NewPCG(seed, 1))
 			const rounds = 25
 			refused := 0
 			for round := range rounds {

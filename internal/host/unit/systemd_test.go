@@ -3,13 +3,11 @@ package unit
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
 
+	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/host/tree"
 )
@@ -24,12 +22,8 @@ tr '\0' '\1' < /proc/$$/environ > /out/$1.env
 // TestAgainstSystemd: random units, drop-ins and environment files are read here as the real systemd reads
 // them. STEWARD_SEED repeats one run.
 func TestAgainstSystemd(t *testing.T) {
-	seed := time.Now().UnixNano()
-	if s, err := strconv.ParseInt(os.Getenv("STEWARD_SEED"), 10, 64); err == nil {
-		seed = s
-	}
-	t.Logf("STEWARD_SEED=%d", seed)
-	r := rand.New(rand.NewPCG(uint64(seed), 2))
+	seed := lab.Seed(t)
+	r := rand.New(rand.NewPCG(seed, 2))
 	m := machines.Start(t, machines.Options{}).Machines[0]
 	m.WriteFile(t, "/usr/bin/dump", dump, 0o755, "")
 	const units = 120
