@@ -54,13 +54,28 @@ type pass struct {
 	// hash would give a wrong result: with 2^63 hashes, once in 100,000 files of ten million keys.
 	slots []uint64
 	todo  []share // of later passes
+
+	met int // slots in use
+	// counts are by the longest mask under which a key is in the share, since the share can shrink.
+	counts [65]struct{ kept, keys int64 }
+	batch  []hashedRecord
+	loaded uint64 // keeps the loads that fill the processor's cache
 }
+
+// A hashedRecord waits for its slot.
+type hashedRecord struct {
+	hash             uint64
+	number           int
+	named, tombstone bool
+}
+
+// slotBatch is how many slots are loaded together; see prefetch.go.
+const slotBatch = 64
 
 func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revision) error {
 	clear(p.slots)
-	met, records := 0, 0
-	// The counts are by the longest mask under which a key is in the share, since the share can shrink.
-	var counts [65]struct{ kept, keys int64 }
+	clear(p.counts[:])
+	p.met, p.records = 0, 0
 	err := f.tree.walkRecords(ctx, key, true, func(r *stored) error {
 		if r.Revision > at {
 			return nil
@@ -69,36 +84,51 @@ func (p *pass) read(ctx context.Context, f *File, key bucket, at revision.Revisi
 		if err != nil {
 			return err
 		}
-		n := records
-		if records++; records > len(p.bits)*64 {
+		if hash&p.mask == p.want {
+			p.batch = append(p.batch, hashedRecord{hash, p.records, named, r.Tombstone})
+		}
+		if p.records++; p.records > len(p.bits)*64 {
 			p.bits = append(p.bits, 0)
 		}
-		if hash&p.mask != p.want {
-			return nil
-		}
-		slot := p.findSlot(hash | 1<<63)
-		if *slot != 0 {
-			p.bits[n/64] |= 1 << (n % 64)
-			return nil
-		}
-		*slot = hash | 1<<63
-		if c := &counts[bits.TrailingZeros64(hash^p.want)]; !r.Tombstone {
-			c.kept++
-			if named {
-				c.keys++
-			}
-		}
-		for met++; met > len(p.slots)/4*3; {
-			met = p.halveShare()
+		if len(p.batch) == slotBatch {
+			p.insertBatch()
 		}
 		return nil
 	})
-	p.records = records
-	for _, c := range counts[bits.Len64(p.mask):] {
+	p.insertBatch()
+	for _, c := range p.counts[bits.Len64(p.mask):] {
 		p.kept += c.kept
 		p.keys += c.keys
 	}
 	return err
+}
+
+// insertBatch marks the records whose keys were met before, and counts the others.
+func (p *pass) insertBatch() {
+	for _, r := range p.batch {
+		p.loaded += p.slots[r.hash>>32&uint64(len(p.slots)-1)]
+	}
+	for _, r := range p.batch {
+		if r.hash&p.mask != p.want { // the share has shrunk within the batch
+			continue
+		}
+		slot := p.findSlot(r.hash | 1<<63)
+		if *slot != 0 {
+			p.bits[r.number/64] |= 1 << (r.number % 64)
+			continue
+		}
+		*slot = r.hash | 1<<63
+		if c := &p.counts[bits.TrailingZeros64(r.hash^p.want)]; !r.tombstone {
+			c.kept++
+			if r.named {
+				c.keys++
+			}
+		}
+		for p.met++; p.met > len(p.slots)/8*7; {
+			p.met = p.halveShare()
+		}
+	}
+	p.batch = p.batch[:0]
 }
 
 // halveShare leaves half of the share to a later pass, and returns how many keys remain in the table.

@@ -53,9 +53,19 @@ type walker struct {
 	visit   func(key, value []byte) error
 	reverse bool
 	// floor, if set, ends a reverse walk at the first key below it. Pages that were begun are checked whole.
-	floor []byte
-	last  []byte // the key that was visited last; nil before the first
-	stubs bool   // the values that are visited now are those of an outline
+	floor  []byte
+	last   []byte // the key that was visited last; nil before the first
+	stubs  bool   // the values that are visited now are those of an outline
+	pages  int    // how many it has read
+	loaded byte   // keeps the compiler from dropping the loads of prefetchChildren
+}
+
+// elementAt returns the index of the element of p that is visited as the nth.
+func (w *walker) elementAt(p page, n int) int {
+	if w.reverse {
+		return p.count - 1 - n
+	}
+	return n
 }
 
 // walk visits every element of b in key order, or in reverse. The slices are those of the mapped file: valid
@@ -84,6 +94,7 @@ func (w *walker) walkBucket(b bucket) error {
 
 // pageOnce returns a page that must not have been seen before.
 func (w *walker) pageOnce(id uint64) (page, error) {
+	w.pages++
 	p, err := w.tree.pageAt(id)
 	if err == nil {
 		err = w.seen.addPages(id, 1+p.overflow())
@@ -110,10 +121,11 @@ func (w *walker) walkPage(id uint64, first, end []byte, depth int) error {
 		// bbolt would follow an element that does not exist.
 		return fmt.Errorf("%w: branch page %d has no children", ErrDamaged, id)
 	}
-	for i := range p.count {
-		if w.reverse {
-			i = p.count - 1 - i
+	for n := range p.count {
+		if n%prefetchPages == 0 && w.pages > prefetchAfter && w.floor == nil && w.tree.outline == nil {
+			w.prefetchChildren(p, n)
 		}
+		i := w.elementAt(p, n)
 		key, child, err := p.branch(i)
 		if err != nil {
 			return err
@@ -142,11 +154,8 @@ func (w *walker) walkLeaf(p page, first, end []byte) error {
 		return fmt.Errorf("%w: page %d has unknown flags %#x", ErrDamaged, p.id, p.flags)
 	}
 	w.stubs = p.stubs
-	for i := range p.count {
-		if w.reverse {
-			i = p.count - 1 - i
-		}
-		flags, key, value, err := p.leaf(i)
+	for n := range p.count {
+		flags, key, value, err := p.leaf(w.elementAt(p, n))
 		if err != nil {
 			return err
 		}
