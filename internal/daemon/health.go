@@ -23,7 +23,7 @@ func (c *cluster) watch(loop context.Context) {
 		jobs: c.failingJobs, state: c.health, interval: time.Duration(h.Interval),
 		compare:      time.Duration(h.Compare),
 		certificates: c.ownCertificates,
-		machine:      host.Detect("/"),
+		machine:      &host.Machine{Root: "/"}, // each survey examines it
 		here:         address.IsHere,
 		survey: func(ctx context.Context, o probe.Options) (*probe.View, error) {
 			return probe.Look(ctx, c.members, o)

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/probe"
 )
@@ -80,7 +81,7 @@ func (r *Recorder) dial(ctx context.Context, a *probe.Answer) (*member, error) {
 		Logger: zap.NewNop(), Context: context.WithoutCancel(ctx),
 		DialOptions: append([]grpc.DialOption{
 			grpc.WithNoProxy(), grpc.WithInitialWindowSize(streamWindow),
-			grpc.WithInitialConnWindowSize(connWindow),
+			grpc.WithInitialConnWindowSize(connWindow), grpc.WithContextDialer(watch.DialBatching),
 		}, r.o.Cluster.DialOptions...),
 	})
 	if err != nil {

@@ -18,8 +18,8 @@ const (
 	// PartSize is how many revisions etcd sends to a watch that is behind, in each pass over its history
 	// (server/v3 storage/mvcc/watcher_group.go, watchBatchMaxRevs).
 	PartSize = 1000
-	// MaxParts is how many watches Stagger creates at most. etcd serves 512 in a pass, those of other clients
-	// included.
+	// MaxParts is how many full parts Stagger fetches at most. etcd serves 512 watches in a pass, those of
+	// other clients included.
 	MaxParts = 256
 )
 
@@ -90,9 +90,12 @@ func newBacklog(o StaggerOptions) *Backlog {
 		b.err = fmt.Errorf("watch: cannot fetch revisions %d to %d at once", o.From, o.To)
 		return b
 	}
-	for first := o.From; first <= o.To; first += PartSize {
-		b.parts = append(b.parts, part{first: first, last: min(o.To, first+PartSize-1)})
+	for first := o.From; first < o.To; first += PartSize {
+		b.parts = append(b.parts, part{first: first, last: min(o.To, first+PartSize) - 1})
 	}
+	// The last revision is a part of its own, whose watch catches up in the first pass despite new writes.
+	// etcd then pauses for as long as that pass took (syncWatchersLoop), which often saves the second one.
+	b.parts = append(b.parts, part{first: o.To, last: o.To})
 	return b
 }
 

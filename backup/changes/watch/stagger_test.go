@@ -158,7 +158,7 @@ func TestPartsRefused(t *testing.T) {
 		t.Errorf("refused watch: %v", err)
 	}
 	f = newFeed(t, 1, 3000, 1<<20)
-	f.send(eventsOf(3, 1, 1000, false))
+	f.send(eventsOf(4, 1, 1000, false))
 	if err := f.mustYield(1, 0); !errors.Is(err, wire.ErrMalformed) {
 		t.Errorf("unknown watch: %v", err)
 	}
