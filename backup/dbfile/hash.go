@@ -22,10 +22,6 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (f *File) HashKV(ctx context.Context, at, compact revision.Revision) (uint32, error) {
 	var h history
 	err := f.read("hash", func() (err error) {
-		if compact <= 0 && at >= 0 { // no record is omitted, so none need be compared with another
-			h = *newHistory(at, 0)
-			return f.hashRecords(ctx, &h)
-		}
 		h, err = f.history(ctx, at, compact)
 		return err
 	})
@@ -69,27 +65,18 @@ func (f *File) history(ctx context.Context, at, compact revision.Revision) (hist
 	if err != nil {
 		return history{}, err
 	}
-	err = f.hashRecords(ctx, h)
-	return *h, err
-}
-
-func newHistory(at, compact revision.Revision) *history {
-	return &history{hash: crc32.Update(0, castagnoli, keyBucket), at: at, compact: compact}
-}
-
-// hashRecords completes the hash of h.
-func (f *File) hashRecords(ctx context.Context, h *history) error {
 	keys, err := f.tree.keys()
 	if err != nil {
-		return err
+		return history{}, err
 	}
-	return f.tree.walkRecords(ctx, keys, false, func(r *stored) error {
-		if r.Revision > h.at {
+	err = f.tree.walkRecords(ctx, keys, false, func(r *stored) error {
+		if r.Revision > at {
 			return errStop
 		}
 		h.addToHash(r)
 		return nil
 	})
+	return *h, err
 }
 
 // beginHistory counts the keys, and finds the records that the hash omits.
@@ -105,8 +92,7 @@ func (f *File) beginHistory(ctx context.Context, at, compact revision.Revision) 
 	if err != nil {
 		return nil, err
 	}
-	h := newHistory(at, compact)
-	h.keys = old.keys
+	h := &history{keys: old.keys, hash: crc32.Update(0, castagnoli, keyBucket), at: at, compact: compact}
 	if old.kept == 0 && compact > 0 {
 		// If there is nothing to keep, etcd keeps everything (len(h.keep) > 0 in hash.go), and so hashes what
 		// its compaction left: the records that were the newest of their key at compact. This file may hold

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 
@@ -195,9 +196,15 @@ func (s *Spool) readRevisions(ctx context.Context) error {
 // Object returns the sealed object, which can be read at any offset until Close.
 func (s *Spool) Object() *os.File { return s.object }
 
+// collectAbove is the size of a database from which on its table of keys takes megabytes.
+const collectAbove = 64 << 20
+
 // Prove walks the spooled database or its outline, which takes up to 0.4 s per GB. It may run during the
 // upload.
 func (s *Spool) Prove(ctx context.Context) (info dbfile.Info, err error) {
+	if s.Size > collectAbove {
+		runtime.GC() // the table of keys from an earlier hash would stay beside this one's
+	}
 	err = s.readHistory(func(f dbfile.History) (err error) {
 		info, err = f.Info(ctx)
 		return err
