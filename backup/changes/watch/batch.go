@@ -8,15 +8,19 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
 	// BatchDelay is how much later a connection of DialBatching delivers a message at most.
-	BatchDelay = 5 * time.Millisecond
+	BatchDelay = 10 * time.Millisecond
 	// batchBytes end that wait. They fit into the default receive buffer, which the kernel would resize.
-	batchBytes = 32 << 10
-	// batchAfter is how many reads follow a write before they are batched: an answer should not wait.
-	batchAfter = 8
+	batchBytes = 48 << 10
+	// batchAfter is how many reads follow a write or a pause unbatched: an answer should not wait.
+	batchAfter = 4
+	// ackTimeout ends a connection whose peer acknowledges nothing. gRPC sets it only on a bare net.TCPConn.
+	ackTimeout = 5 * time.Second
 )
 
 // DialBatching is a dialer for gRPC whose TCP connections read a dense stream of small messages in batches.
@@ -29,6 +33,9 @@ func DialBatching(ctx context.Context, address string) (net.Conn, error) {
 		return nil, err
 	}
 	socket, err := conn.(*net.TCPConn).SyscallConn()
+	if err == nil {
+		err = setOption(socket, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
+	}
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
@@ -43,7 +50,7 @@ type batchingConn struct {
 	delay  time.Duration
 
 	mu       sync.Mutex
-	reads    int       // since the last write
+	reads    int       // since the last write or pause
 	raised   bool      // the low-water mark
 	deadline time.Time // the caller's, for reads
 }
@@ -59,7 +66,12 @@ func (c *batchingConn) Read(p []byte) (int, error) {
 	if err := c.prepareRead(false); err != nil {
 		return 0, err
 	}
-	return c.Conn.Read(p)
+	began := time.Now()
+	n, err := c.Conn.Read(p)
+	if err == nil && time.Since(began) > c.delay { // in a sparse stream, the deadline is one more wake-up
+		err = c.endBatching()
+	}
+	return n, err
 }
 
 // prepareRead sets the mark and the deadline for the first or the second attempt of a Read.
@@ -102,7 +114,7 @@ func (c *batchingConn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// setMark raises or lowers the low-water mark. A kernel that refuses it does not batch. The caller holds mu.
+// setMark raises or lowers the low-water mark. The caller holds mu.
 func (c *batchingConn) setMark(raised bool) error {
 	if raised == c.raised {
 		return nil
@@ -111,7 +123,10 @@ func (c *batchingConn) setMark(raised bool) error {
 	if c.raised = raised; raised {
 		mark = batchBytes
 	}
-	return c.socket.Control(func(fd uintptr) {
-		_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, mark)
-	})
+	return setOption(c.socket, unix.SOL_SOCKET, unix.SO_RCVLOWAT, mark)
+}
+
+// setOption fails only for a closed socket. The connection also works if the kernel refuses an option.
+func setOption(socket syscall.RawConn, level, name, value int) error {
+	return socket.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), level, name, value) })
 }
