@@ -36,8 +36,8 @@ func (w *recorded) compactOptions(t *testing.T) CompactOptions {
 // not change any more.
 func (w *recorded) changed(t *testing.T, n int) object.Revision {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	w.loads++
+	seed := lab.Seed(t) + w.loads
 	load := changestest.Workload{Client: w.cli, Seed: seed, Leases: true, TTL: 600}
 	rev, err := load.Run(t.Context(), n)
 	if err != nil {

@@ -172,6 +172,7 @@ func TestFoldedLikePlain(t *testing.T) {
 					t.Errorf("%+v (-plain +folded):\n%s", p, d)
 				}
 			}
+			l.compareHistories(t, random, plain)
 		})
 	}
 }

@@ -34,6 +34,8 @@ type recorded struct {
 	repo *repo.Repo
 	id   *age.X25519Identity
 	rec  *recordtest.Recorder
+
+	loads uint64 // how many workloads have run
 }
 
 func newRecorded(t *testing.T) *recorded {

@@ -2,6 +2,7 @@ package point
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/changes/cover"
@@ -76,6 +77,27 @@ func (l *locator) unfoldNear(ctx context.Context, at time.Time) error {
 			return err
 		}
 	}
+}
+
+// unfoldSpanEdges unfolds where a span ends, and wherever it can begin. Afterwards end and the catalog
+// have the same folds in its timeline, or a fold of one would overlap its members in the other.
+func (l *locator) unfoldSpanEdges(ctx context.Context, end *Located, first object.Revision) (err error) {
+	segs, _ := cover.Prefer(l.catalog.SegmentsOf(end.Timeline))
+	snaps, _ := l.spanSnapshots(segs, end, first)
+	edges := []object.Revision{first, end.Revision}
+	for _, s := range snaps {
+		edges = append(edges, s.Revision+1)
+	}
+	end.segments, err = repo.Unfold(ctx, l.repo, end.segments,
+		func(s object.Segment) bool { return slices.ContainsFunc(edges, s.Holds) })
+	if err != nil {
+		return err
+	}
+	kept := map[*object.Fold]bool{}
+	for _, s := range end.segments {
+		kept[s.Fold] = true
+	}
+	return l.unfold(ctx, func(s object.Segment) bool { return s.Timeline == end.Timeline && !kept[s.Fold] })
 }
 
 func splitFolds(segs []object.Segment) (single, folds []object.Segment) {

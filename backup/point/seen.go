@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 )
@@ -16,6 +17,10 @@ import (
 // time marks of the segment that holds a revision.
 type seenTimes struct {
 	reader
+	listed []object.Segment // with folds
+	snaps  []*manifest.Manifest
+	opened *object.Fold // the one whose members were listed last
+
 	segments []object.Segment // in the order of their last revisions
 	bounds   []seenBound      // in the order of their revisions
 	left     int              // segments that may still be read
@@ -36,13 +41,19 @@ type seenBound struct {
 const seenReads = 500
 
 func newSeenTimes(r reader, segs []object.Segment, snaps []*manifest.Manifest) *seenTimes {
-	s := &seenTimes{reader: r, segments: slices.Clone(segs), left: seenReads}
+	s := &seenTimes{reader: r, listed: segs, snaps: snaps, left: seenReads}
+	s.setBounds(segs)
+	return s
+}
+
+func (s *seenTimes) setBounds(segs []object.Segment) {
+	s.segments, s.bounds = slices.Clone(segs), s.bounds[:0]
 	slices.SortStableFunc(s.segments, func(a, b object.Segment) int { return cmp.Compare(a.Last, b.Last) })
 	for _, seg := range segs {
 		// IDs carry milliseconds, rounded down
 		s.bounds = append(s.bounds, seenBound{seg.Last, seg.ID.Time(), seg.ID.Time().Add(time.Millisecond)})
 	}
-	for _, m := range snaps {
+	for _, m := range s.snaps {
 		s.bounds = append(s.bounds, seenBound{m.Database.Revision, m.ID.Time(), seenAt(m)})
 	}
 	slices.SortFunc(s.bounds, func(a, b seenBound) int { return cmp.Compare(a.revision, b.revision) })
@@ -56,12 +67,36 @@ func newSeenTimes(r reader, segs []object.Segment, snaps []*manifest.Manifest) *
 			s.bounds[i].by = next
 		}
 	}
-	return s
+}
+
+// segmentWith returns the segment or the fold that has a revision.
+func (s *seenTimes) segmentWith(rev object.Revision) (object.Segment, bool) {
+	i, _ := slices.BinarySearchFunc(s.segments, rev,
+		func(g object.Segment, r object.Revision) int { return cmp.Compare(g.Last, r) })
+	if i == len(s.segments) || s.segments[i].First > rev {
+		return object.Segment{}, false
+	}
+	return s.segments[i], true
+}
+
+// unfoldAt unfolds the fold with a revision, in place of the one before. If that fails, the bounds of the
+// whole fold apply.
+func (s *seenTimes) unfoldAt(ctx context.Context, rev object.Revision) {
+	seg, _ := s.segmentWith(rev)
+	if seg.Fold == nil || seg.Fold == s.opened {
+		return
+	}
+	s.opened = seg.Fold
+	segs, err := repo.Unfold(ctx, s.repo, s.listed, func(g object.Segment) bool { return g.Fold == s.opened })
+	if err == nil {
+		s.setBounds(segs)
+	}
 }
 
 // whenSeen returns when a revision was seen, as closely as is known. Without a readable segment, the bounds
 // remain.
 func (s *seenTimes) whenSeen(ctx context.Context, rev object.Revision) rebuild.Time {
+	s.unfoldAt(ctx, rev)
 	var t rebuild.Time
 	i, _ := slices.BinarySearchFunc(s.bounds, rev,
 		func(b seenBound, r object.Revision) int { return cmp.Compare(b.revision, r) })
@@ -87,12 +122,10 @@ func (s *seenTimes) whenSeen(ctx context.Context, rev object.Revision) rebuild.T
 
 // marksAround returns the time marks of the segment with a revision, if there is one and it is readable.
 func (s *seenTimes) marksAround(ctx context.Context, rev object.Revision) []cover.Mark {
-	i, _ := slices.BinarySearchFunc(s.segments, rev,
-		func(g object.Segment, r object.Revision) int { return cmp.Compare(g.Last, r) })
-	if i == len(s.segments) || s.segments[i].First > rev {
+	seg, ok := s.segmentWith(rev)
+	if !ok || seg.Fold != nil {
 		return nil
 	}
-	seg := s.segments[i]
 	if seg.Key == s.of {
 		return s.marks
 	}

@@ -3,6 +3,7 @@ package point
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -28,7 +29,8 @@ type Span struct {
 	Complete object.Revision `json:"complete_from"`
 	// Snapshot is nil if the segments alone hold the span.
 	Snapshot *manifest.Manifest `json:"-"`
-	Segments []object.Segment   `json:"-"`
+	// Segments can include folds.
+	Segments []object.Segment `json:"-"`
 
 	reader
 	all   []object.Segment     // of the timeline
@@ -85,11 +87,26 @@ func LocateSpan(ctx context.Context, r *repo.Repo, since, until Point, o Options
 	}
 	var err error
 	if o.Catalog == nil {
-		if o.Catalog, err = r.Catalog(ctx); err != nil {
+		if o.Catalog, err = r.FoldedCatalog(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if o.Catalog, err = WithoutSegments(o.Catalog, until.Without); err != nil {
+	if s, err := locateSpanIn(ctx, r, since, until, o); !errors.Is(err, repo.ErrFoldChanged) {
+		return s, err
+	}
+	if o.Catalog, err = r.JudgedCatalog(ctx); err != nil {
+		return nil, err
+	}
+	return locateSpanIn(ctx, r, since, until, o)
+}
+
+// locateSpanIn is LocateSpan in o.Catalog.
+func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Options) (_ *Span, err error) {
+	c := *o.Catalog
+	if c.Segments, err = repo.Unfold(ctx, r, c.Segments, namedFolds(until)); err != nil {
+		return nil, err
+	}
+	if o.Catalog, err = WithoutSegments(&c, until.Without); err != nil {
 		return nil, err
 	}
 	since.Without, until.Without = "", ""
@@ -103,6 +120,9 @@ func LocateSpan(ctx context.Context, r *repo.Repo, since, until Point, o Options
 	}
 	l := locator{reader: end.reader, catalog: o.Catalog, point: Point{Timeline: end.Timeline}, Options: o}
 	if err := l.readManifests(ctx); err != nil {
+		return nil, err
+	}
+	if err := l.unfoldSpanEdges(ctx, end, first); err != nil {
 		return nil, err
 	}
 	s, err := l.span(end, first)

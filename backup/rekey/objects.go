@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
@@ -58,23 +59,86 @@ func (r *run) occupied(ctx context.Context, err error) error {
 	return damage.Errorf("%s holds something else under this name", r.To.Store())
 }
 
-// segmentRekeyer returns the function that rekeys a segment. The hash in its name changes, so an earlier
-// run's result is recognized by the rest of the name.
-func (r *run) segmentRekeyer() func(context.Context, object.Segment) error {
-	there := map[string]bool{}
-	for _, s := range r.there.Segments {
-		if plain, _ := object.SplitProof(s.Key); r.To.Trust().Uses(r.To.JudgeSegment(s)) {
-			there[plain] = true
+// batchSize is how many segments are unfolded at a time.
+const batchSize = 1000
+
+// rekeyInBatches rekeys sorted segments and the members of folds. Members that were removed since the listing
+// are a problem, as a single segment is.
+func (r *run) rekeyInBatches(ctx context.Context, sorted []object.Segment) error {
+	for group := range fold.Groups(sorted, batchSize) {
+		batch, err := repo.UnfoldRemaining(ctx, r.From, group, fold.Every)
+		if err == nil {
+			err = r.rekeySegments(ctx, batch, segmentWorkers)
+		}
+		for _, s := range group {
+			if err == nil && s.Fold != nil {
+				err = r.recordRemoved(ctx, s, batch)
+			}
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return func(ctx context.Context, s object.Segment) (err error) {
+	return nil
+}
+
+// recordRemoved records a problem if the batch lacks a member of the fold f.
+func (r *run) recordRemoved(ctx context.Context, f object.Segment, batch []object.Segment) error {
+	members := slices.DeleteFunc(slices.Clone(batch),
+		func(s object.Segment) bool { return s.Timeline != f.Timeline || !f.Holds(s.First) })
+	if fold.Complete(f, members) {
+		return nil
+	}
+	return r.record(ctx, &r.result.Segments, f.Key, outcome{},
+		damage.Errorf("segments between revisions %d and %d were removed during the rekey", f.First, f.Last))
+}
+
+// rekeySegments rekeys single segments in their order.
+func (r *run) rekeySegments(ctx context.Context, segs []object.Segment, workers int) error {
+	there, err := r.findRekeyed(ctx, segs)
+	if err != nil {
+		return err
+	}
+	return each(ctx, segs, workers, func(ctx context.Context, s object.Segment) (err error) {
 		defer r.advance(s.Size)
 		var o outcome
 		if plain, _ := object.SplitProof(s.Key); !there[plain] {
 			o, err = r.putSegment(ctx, s)
 		}
 		return r.record(ctx, &r.result.Segments, s.Key, o, err)
+	})
+}
+
+// findRekeyed returns which of the segments an earlier run has written. The hash in a name changes, so they
+// are recognized by the rest of it.
+func (r *run) findRekeyed(ctx context.Context, segs []object.Segment) (map[string]bool, error) {
+	there, firsts := map[string]bool{}, map[object.Timeline][]object.Revision{}
+	for _, s := range segs {
+		plain, _ := object.SplitProof(s.Key)
+		there[plain], firsts[s.Timeline] = false, append(firsts[s.Timeline], s.First)
 	}
+	for _, revs := range firsts {
+		slices.Sort(revs)
+	}
+	var near []object.Segment
+	for _, s := range r.there.Segments {
+		revs := firsts[s.Timeline]
+		if i, _ := slices.BinarySearch(revs, s.First); i < len(revs) && revs[i] <= s.Last {
+			near = append(near, s)
+		}
+	}
+	for batch, err := range repo.RemainingInBatches(ctx, r.To, near) {
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range batch {
+			plain, _ := object.SplitProof(s.Key)
+			if _, wanted := there[plain]; wanted && r.To.Trust().Uses(r.To.JudgeSegment(s)) {
+				there[plain] = true
+			}
+		}
+	}
+	return there, nil
 }
 
 func (r *run) putSegment(ctx context.Context, s object.Segment) (outcome, error) {

@@ -102,11 +102,10 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		r.result.Problems = append(r.result.Problems,
 			verify.Damage{Key: lost.Manifest.Key, Problem: repo.ErrNoData.Error()})
 	}
-	segment := r.segmentRekeyer()
 	for _, step := range []func() error{
 		func() error { return each(ctx, backups, backupWorkers, r.rekeyBackup) },
-		func() error { return each(ctx, apart, segmentWorkers, segment) },
-		func() error { return each(ctx, overlapping, 1, segment) },
+		func() error { return r.rekeyInBatches(ctx, apart) },
+		func() error { return r.rekeySegments(ctx, overlapping, 1) },
 		func() error { return each(ctx, kits, backupWorkers, r.rekeyKit) },
 		func() error { return r.copyMarks(ctx, catalog) },
 	} {
@@ -138,7 +137,7 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	for _, to := range r.Recipients {
 		r.result.Recipients = append(r.result.Recipients, fmt.Sprint(to))
 	}
-	catalog, err := r.From.Catalog(ctx)
+	catalog, err := r.From.FoldedCatalog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +151,7 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	if err := r.copyDocuments(ctx); err != nil {
 		return nil, err
 	}
-	r.there, err = r.To.Catalog(ctx)
+	r.there, err = r.To.FoldedCatalog(ctx)
 	return catalog, err
 }
 

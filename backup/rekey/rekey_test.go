@@ -210,3 +210,44 @@ func TestSplitOverlaps(t *testing.T) {
 		t.Errorf("%d apart, order %v", len(apart), got)
 	}
 }
+
+// TestLongLog rekeys a log that is folded, and then only what the target has lost from the middle of it.
+func TestLongLog(t *testing.T) {
+	const more = 60
+	r, to := newRig(t), repotest.StoreOf(t)
+	from := r.open(r.st, r.m1)
+	for rev := object.Revision(21); rev < 21+more; rev++ {
+		id := object.NewSnapshotID(repotest.Day.Add(time.Duration(rev) * time.Second))
+		s := object.Segment{Key: object.SegmentKey(line, rev, rev, id, true)}
+		if err := from.PutSegment(t.Context(), s, repotest.Source(r.encrypt(make([]byte, 500)))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantWritten := func(n int) {
+		t.Helper()
+		out := must(Run(t.Context(), r.options(to)))
+		if out.Segments != (Count{Written: n, Skipped: more + 1 - n}) || len(out.Problems) > 0 ||
+			!maps.Equal(r.payloads(to, r.fresh, r.old), r.payloads(r.st, r.old, r.fresh)) {
+			t.Fatalf("%+v, want %d written and equal payloads", out, n)
+		}
+	}
+	wantWritten(more + 1)
+	target := r.open(to, r.admin)
+	lost := must(target.Catalog(t.Context())).Segments[30]
+	if err := target.Store().Delete(t.Context(), lost.Key); err != nil {
+		t.Fatal(err)
+	}
+	if n := len(must(target.FoldedCatalog(t.Context())).Segments); n > 10 {
+		t.Fatalf("the target is folded into %d entries", n)
+	}
+	wantWritten(1)
+	wantWritten(0)
+
+	o, removed := r.options(repotest.StoreOf(t)), must(from.Catalog(t.Context())).Segments[30]
+	o.Progress = func(string, int64, int64) { _ = from.Store().Delete(t.Context(), removed.Key) }
+	out := must(Run(t.Context(), o))
+	if out.Segments.Written != more || len(out.Problems) != 1 ||
+		!strings.Contains(out.Problems[0].Problem, "removed during the rekey") {
+		t.Errorf("with a segment that is removed after the listing: %+v", out)
+	}
+}

@@ -81,6 +81,7 @@ func (b *bench) scaleSegments(most int) {
 	list, restore := &scaling{command: "backup list"}, &scaling{command: "restore data-dir"}
 	prune, verify := &scaling{command: "backup prune --dry-run"}, &scaling{command: "backup verify --all"}
 	daemon, copying := &scaling{command: "stewardd"}, &scaling{command: "backup copy"}
+	history := &scaling{command: "keys history"}
 	var sizes []float64
 	target, have := filepath.Join(r.dir, "restored"), int64(snap.Revision)
 	for n := most / 100; n <= most; n *= 10 {
@@ -103,10 +104,13 @@ func (b *bench) scaleSegments(most int) {
 		measure(restore, func() *exec.Cmd { return r.restore(target, "--to-revision", fmt.Sprint(last)) })
 		measure(prune, func() *exec.Cmd { return r.steward("backup", "prune", "--dry-run") })
 		measure(verify, func() *exec.Cmd { return r.steward("backup", "verify", "--all") })
+		measure(history, func() *exec.Cmd {
+			return r.steward("keys", "history", "--identity", r.identity, lab.FillOptions{}.Key(7))
+		})
 		daemon.measure(b.rounds, func() (float64, float64) { return r.firstListing(b) })
 		copying.measure(b.rounds, func() (float64, float64) { return r.copyAgain(b) })
 	}
-	for pair := range slices.Chunk([]*scaling{list, restore, prune, verify, daemon, copying}, 2) {
+	for pair := range slices.Chunk([]*scaling{list, restore, prune, verify, daemon, copying, history}, 2) {
 		b.reportScaling("segments", "segments, in a directory", sizes, pair...)
 	}
 }
