@@ -19,8 +19,10 @@ import (
 )
 
 const (
-	livePairs = 60 // with 20, the intervals were wider than the targets
-	liveSlice = 5 * time.Second
+	livePairs = 120
+	liveSlice = 2 * time.Second // longer than a segment takes to fill
+	// livePause lets the upload of a segment end before the other watcher's slice.
+	livePause = 100 * time.Millisecond
 )
 
 // A liveSide has what the slices under one kind of watcher measured.
@@ -34,29 +36,35 @@ func (side *liveSide) measure(b *bench, r *recordRig, w *writer) {
 	side.p50, side.p90 = append(side.p50, at(50)), append(side.p90, at(90))
 	side.p99 = append(side.p99, at(99))
 	side.etcdCPU = append(side.etcdCPU, 100*(cpuOf(b, pid)-before)/s.seconds)
+	time.Sleep(livePause)
 }
 
 // live compares what etcd's clients pay for a recorder that is not behind with what they pay for any watch.
-// Every other pair begins with stewardd, so that a drift favours neither.
+//
+// The machine's speed drifts within seconds, so the slices of a pair must follow each other at once. Each
+// watcher therefore has an etcd of its own, and the writes alternate. The watchers change places halfway.
 func (b *bench) live() {
-	r := b.startRecording()
-	r.slice = liveSlice
-	w := newWriter(b, r.etcd)
-	r.begin(b, w, "live")
+	r, other := b.startRecording(), b.startRecording()
+	w, otherWriter := newWriter(b, r.etcd), newWriter(b, other.etcd)
 	var ours, bare liveSide
-	underBareWatch := func() {
-		defer b.startBareWatch(r.etcd.Endpoint(0), w.revision.Load())()
-		w.run(time.Second, nil)
-		bare.measure(b, r, w)
-	}
-	for range livePairs / 2 {
-		underBareWatch()
+	for range 2 {
+		r, other, w, otherWriter = other, r, otherWriter, w
+		r.slice = liveSlice
+		r.begin(b, w, "live")
 		d := r.resume(b, w)
-		ours.measure(b, r, w)
-		ours.measure(b, r, w)
+		otherWriter.run(liveSlice, nil)
+		stop := b.startBareWatch(other.etcd.Endpoint(0), otherWriter.revision.Load())
+		otherWriter.run(liveSlice, nil)
+		for range livePairs / 4 { // every other pair begins with stewardd
+			bare.measure(b, other, otherWriter)
+			ours.measure(b, r, w)
+			ours.measure(b, r, w)
+			bare.measure(b, other, otherWriter)
+		}
+		stop()
 		d.Stop()
-		underBareWatch()
 	}
+	other.etcd.Stop(0)
 	const what = "while stewardd records 5,000 writes/s of 1 KiB, against a bare watch: "
 	b.pairs(what+"put latency, p50", 1.10, "ms", ours.p50, bare.p50)
 	b.pairs("the same: p90", 1.10, "ms", ours.p90, bare.p90)
