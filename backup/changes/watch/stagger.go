@@ -94,7 +94,7 @@ func newBacklog(o StaggerOptions) *Backlog {
 		b.parts = append(b.parts, part{first: first, last: min(o.To, first+PartSize) - 1})
 	}
 	// The last revision is a part of its own, whose watch catches up in the first pass despite new writes.
-	// etcd then pauses for as long as that pass took (syncWatchersLoop), which often saves the second one.
+	// etcd then pauses for as long as that pass took (syncWatchersLoop), which can save the second one.
 	b.parts = append(b.parts, part{first: o.To, last: o.To})
 	return b
 }
