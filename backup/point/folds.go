@@ -2,6 +2,7 @@ package point
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -18,6 +19,25 @@ import (
 
 // This compiles only if one fold has all segments that are first opened on either side of a revision.
 const _ = uint(fold.MinMembers-tailTried) + uint(fold.MinMembers-behindTried)
+
+// searchCatalog searches c, or a folded listing if c is nil. If a fold has changed since, it repeats the
+// search in a plain listing, which no writer can invalidate.
+func searchCatalog[T any](ctx context.Context, r *repo.Repo, c *repo.Catalog,
+	search func(*repo.Catalog) (*T, error),
+) (found *T, err error) {
+	if c == nil {
+		if c, err = r.FoldedCatalog(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if found, err = search(c); !errors.Is(err, repo.ErrFoldChanged) {
+		return found, err
+	}
+	if c, err = r.JudgedCatalog(ctx); err != nil {
+		return nil, err
+	}
+	return search(c)
+}
 
 // unfold replaces folds of the catalog with their members. The windows remain the same.
 func (l *locator) unfold(ctx context.Context, wanted func(object.Segment) bool) (err error) {

@@ -4,7 +4,6 @@ package point
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -139,20 +138,9 @@ func Locate(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, er
 	if err := p.validate(o.Now); err != nil {
 		return nil, err
 	}
-	c := o.Catalog
-	var err error
-	if c == nil {
-		if c, err = r.FoldedCatalog(ctx); err != nil {
-			return nil, err
-		}
-	}
-	if out, err := locateIn(ctx, r, c, p, o); !errors.Is(err, repo.ErrFoldChanged) {
-		return out, err
-	}
-	if c, err = r.JudgedCatalog(ctx); err != nil {
-		return nil, err
-	}
-	return locateIn(ctx, r, c, p, o)
+	return searchCatalog(ctx, r, o.Catalog, func(c *repo.Catalog) (*Located, error) {
+		return locateIn(ctx, r, c, p, o)
+	})
 }
 
 func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Options) (*Located, error) {

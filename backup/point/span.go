@@ -3,7 +3,6 @@ package point
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -85,19 +84,10 @@ func LocateSpan(ctx context.Context, r *repo.Repo, since, until Point, o Options
 	if o.Now.IsZero() {
 		o.Now = time.Now()
 	}
-	var err error
-	if o.Catalog == nil {
-		if o.Catalog, err = r.FoldedCatalog(ctx); err != nil {
-			return nil, err
-		}
-	}
-	if s, err := locateSpanIn(ctx, r, since, until, o); !errors.Is(err, repo.ErrFoldChanged) {
-		return s, err
-	}
-	if o.Catalog, err = r.JudgedCatalog(ctx); err != nil {
-		return nil, err
-	}
-	return locateSpanIn(ctx, r, since, until, o)
+	return searchCatalog(ctx, r, o.Catalog, func(c *repo.Catalog) (*Span, error) {
+		o.Catalog = c
+		return locateSpanIn(ctx, r, since, until, o)
+	})
 }
 
 // locateSpanIn is LocateSpan in o.Catalog.

@@ -59,13 +59,10 @@ func (r *run) occupied(ctx context.Context, err error) error {
 	return damage.Errorf("%s holds something else under this name", r.To.Store())
 }
 
-// batchSize is how many segments are unfolded at a time.
-const batchSize = 1000
-
 // rekeyInBatches rekeys sorted segments and the members of folds. Members that were removed since the listing
 // are a problem, as a single segment is.
 func (r *run) rekeyInBatches(ctx context.Context, sorted []object.Segment) error {
-	for group := range fold.Groups(sorted, batchSize) {
+	for group := range fold.Groups(sorted, fold.BatchSize) {
 		batch, err := repo.UnfoldRemaining(ctx, r.From, group, fold.Every)
 		if err == nil {
 			err = r.rekeySegments(ctx, batch, segmentWorkers)
@@ -84,9 +81,7 @@ func (r *run) rekeyInBatches(ctx context.Context, sorted []object.Segment) error
 
 // recordRemoved records a problem if the batch lacks a member of the fold f.
 func (r *run) recordRemoved(ctx context.Context, f object.Segment, batch []object.Segment) error {
-	members := slices.DeleteFunc(slices.Clone(batch),
-		func(s object.Segment) bool { return s.Timeline != f.Timeline || !f.Holds(s.First) })
-	if fold.Complete(f, members) {
+	if fold.Complete(f, fold.MembersIn(f, batch)) {
 		return nil
 	}
 	return r.record(ctx, &r.result.Segments, f.Key, outcome{},

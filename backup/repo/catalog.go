@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
@@ -124,7 +125,7 @@ func (l *catalogBuilder) objects(ctx context.Context) iter.Seq2[store.Info, erro
 			if !yield(info, err) {
 				return
 			}
-			if n++; n%batchSize == 0 {
+			if n++; n%fold.BatchSize == 0 {
 				extendTimeout(ctx)
 			}
 		}
@@ -141,9 +142,9 @@ func (l *catalogBuilder) addObject(info store.Info, copied bool) {
 	if c.add(info); len(c.Segments) > had {
 		c.Segments[had].Copied = copied
 	}
-	if len(c.Segments) == batchSize {
+	if len(c.Segments) == fold.BatchSize {
 		l.segments.add(c.Segments)
-		c.Segments = make([]object.Segment, 0, batchSize)
+		c.Segments = make([]object.Segment, 0, fold.BatchSize)
 	}
 }
 

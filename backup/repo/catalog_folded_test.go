@@ -166,9 +166,9 @@ func TestUnfoldInS3(t *testing.T) {
 func TestFoldedSize(t *testing.T) {
 	st, dir := repotest.FileStore(t)
 	r := openRepo(t, st)
-	putNames(t, r, dir, 3*batchSize, 2, 1, 100)
+	putNames(t, r, dir, 3*fold.BatchSize, 2, 1, 100)
 	c, err := r.FoldedCatalog(t.Context())
-	if err != nil || len(c.Segments) != 9 || fold.Count(c.Segments...) != 3*batchSize {
+	if err != nil || len(c.Segments) != 9 || fold.Count(c.Segments...) != 3*fold.BatchSize {
 		t.Errorf("%d entries for %d segments, %v", len(c.Segments), fold.Count(c.Segments...), err)
 	}
 }

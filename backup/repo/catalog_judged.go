@@ -31,9 +31,6 @@ func (r *Repo) judgeBatch(segs []object.Segment) []object.Segment {
 	return segs
 }
 
-// batchSize is how many segments are processed together: with their neighbours, one page of a listing in S3.
-const batchSize = 1000
-
 // batches passes segments through a function on every processor while the listing continues.
 type batches struct {
 	process func([]object.Segment) []object.Segment

@@ -89,7 +89,7 @@ func batchesBy(ctx context.Context, r *Repo, segs []object.Segment,
 	list memberLister,
 ) iter.Seq2[[]object.Segment, error] {
 	return func(yield func([]object.Segment, error) bool) {
-		for group := range fold.Groups(segs, batchSize) {
+		for group := range fold.Groups(segs, fold.BatchSize) {
 			batch, err := unfoldBy(ctx, r, group, fold.Every, list)
 			if !yield(batch, err) || err != nil {
 				return

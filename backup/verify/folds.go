@@ -42,8 +42,7 @@ func (set *segmentSet) splitFolds(group, singles []object.Segment) {
 		if f.Fold == nil {
 			continue
 		}
-		members := slices.DeleteFunc(slices.Clone(singles),
-			func(s object.Segment) bool { return !f.Holds(s.First) }) // nothing overlaps a fold
+		members := fold.MembersIn(f, singles)
 		if !fold.Complete(f, members) || slices.ContainsFunc(members, set.isBad) {
 			set.split[f.Fold] = members
 		}

@@ -28,8 +28,6 @@ import (
 const (
 	// segmentWorkers is how many segments are decoded at once; each takes some 20 MiB.
 	segmentWorkers = 4
-	// segmentBatch is how many are listed at once.
-	segmentBatch = 1000
 	// segmentProofsMax bounds the proofs that are kept of one segment.
 	segmentProofsMax = 256
 )
@@ -48,7 +46,7 @@ func (l *logCheck) readSegments(ctx context.Context) error {
 	var done atomic.Int64
 	var locked error
 	opened, removed := l.opened, 0
-	for group := range fold.Groups(l.chosen, segmentBatch) {
+	for group := range fold.Groups(l.chosen, fold.BatchSize) {
 		segs, err := repo.UnfoldRemaining(ctx, l.o.Repo, group, fold.Every)
 		if err != nil {
 			return err

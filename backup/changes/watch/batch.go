@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// BatchDelay is how much later a connection of DialBatching delivers a message at most.
-	BatchDelay = 10 * time.Millisecond
+	// batchDelay is how much later a connection of DialBatching delivers a message at most.
+	batchDelay = 10 * time.Millisecond
 	// batchBytes end that wait. They fit into the default receive buffer, which the kernel would resize.
 	batchBytes = 48 << 10
 	// batchAfter is how many reads follow a write or a pause unbatched: an answer should not wait.
@@ -26,7 +26,7 @@ const (
 // DialBatching is a dialer for gRPC whose TCP connections read a dense stream of small messages in batches.
 //
 // etcd sends each revision as a message of its own. At 5,000 a second, waking up less often saves a fifth of
-// the recorder's CPU time. A message that follows a pause of BatchDelay is delivered at once.
+// the recorder's CPU time. A message that follows a pause of 10 ms is delivered at once.
 func DialBatching(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -39,7 +39,7 @@ func DialBatching(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return &batchingConn{Conn: conn, socket: socket, delay: BatchDelay}, nil
+	return &batchingConn{Conn: conn, socket: socket, delay: batchDelay}, nil
 }
 
 // batchingConn raises the socket's low-water mark (SO_RCVLOWAT in socket(7)) while it batches. Sleeping

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"etcd-steward/integration/lab"
 )
 
@@ -116,4 +118,17 @@ func TestBatchDelayPasses(t *testing.T) {
 	p.send(1)
 	p.wantRead(read, nil)
 	p.awaitMark(1)
+}
+
+// TestAckTimeout: gRPC does not set this option on a connection that is wrapped.
+func TestAckTimeout(t *testing.T) {
+	err := newBatchingPair(t, time.Hour).socket.Control(func(fd uintptr) {
+		ms, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+		if err != nil || ms != 5000 {
+			t.Errorf("TCP_USER_TIMEOUT is %d ms (%v), want 5000", ms, err)
+		}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }

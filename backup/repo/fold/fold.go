@@ -21,6 +21,9 @@ func fingerprint(s object.Segment) uint32 { return uint32(maphash.String(printSe
 // MinMembers is the fewest members of a fold.
 const MinMembers = 16
 
+// BatchSize is how many segments are folded or unfolded at a time: one page of a listing in S3.
+const BatchSize = 1000
+
 // Count returns how many objects the segments stand for.
 func Count(segs ...object.Segment) (n int) {
 	for _, s := range segs {
@@ -121,6 +124,12 @@ func AppendRemaining(s object.Segment, members []object.Segment, listed object.S
 		return members
 	}
 	return append(members, listed)
+}
+
+// MembersIn returns the members of the fold s among unfolded segments. No other segment may overlap the fold.
+func MembersIn(s object.Segment, unfolded []object.Segment) []object.Segment {
+	return slices.DeleteFunc(slices.Clone(unfolded),
+		func(m object.Segment) bool { return m.Timeline != s.Timeline || !s.Holds(m.First) })
 }
 
 // Complete reports whether the segments have the keys and sizes of all members of the fold s.
