@@ -107,7 +107,8 @@ func (r *Record) decode(k Kind, body []byte) (err error) {
 		if len(body) == 0 || len(body) < 1+int(body[0]) {
 			return errors.New("event without a revision key")
 		}
-		r.Event, err = revision.ParseRecord(body[1:1+body[0]], body[1+body[0]:])
+		keyEnd := 1 + int(body[0])
+		r.Event, err = revision.ParseRecord(body[1:keyEnd], body[keyEnd:])
 		return err
 	case KindTime:
 		r.Time = TimeMark{Revision: f.revision(), Time: f.time()}
