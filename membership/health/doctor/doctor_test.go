@@ -334,6 +334,9 @@ func FuzzRead(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if strings.HasPrefix(text, "\xfe\xff") || strings.HasPrefix(text, "\xff\xfe") {
+			return // UTF-16 has other lines
+		}
 		lines := int64(strings.Count(text, "\n"))
 		if !strings.HasSuffix(text, "\n") {
 			lines++
@@ -344,7 +347,8 @@ func FuzzRead(f *testing.F) {
 		i := slices.IndexFunc(r.Found, func(f Found) bool { return f.ID == s.ID })
 		// it may be the beginning of what follows, and that too long
 		partial := bytes.Contains(noise, []byte(" P ")) || bytes.Contains(noise, []byte("{"))
-		if i < 0 && (!partial || len(noise) <= lineMax/2) {
+		// A time in the noise can make the log so long that a rare line is ordinary.
+		if i < 0 && s.Rare == 0 && (!partial || len(noise) <= lineMax/2) {
 			t.Errorf("%s is not found in %q", s.ID, text)
 		}
 		for _, f := range r.Found {
