@@ -168,7 +168,7 @@ func (p *composeProject) addFile(file string) error {
 	if err := yaml.Unmarshal(text, &doc); err != nil {
 		return fmt.Errorf("parse %s: %w", file, err)
 	}
-	root, err := yamledit.Plain(&doc)
+	root, err := yamledit.Plain(&doc, yamledit.OwnWins)
 	if err != nil {
 		return fmt.Errorf("parse %s: %w", file, err)
 	}

@@ -62,9 +62,9 @@ func parseFlags(args []Argument, toggle func(name, next string) bool) (flags Set
 		switch {
 		case found:
 			s.Value = value
-		case toggle(name, next.Text):
+		case i+1 == len(args), toggle(name, next.Text): // only a boolean can be the last word
 			s.Value = "true"
-		case i+1 < len(args):
+		default:
 			i++
 			s.takeNext(next)
 		}

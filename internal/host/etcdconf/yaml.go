@@ -1,6 +1,7 @@
 package etcdconf
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -9,11 +10,16 @@ import (
 	"etcd-steward/internal/host/yamledit"
 )
 
-// ReadYAML reads etcd's YAML file. Like etcd, it ignores a setting that is not at its [YAMLPath].
+// ReadYAML reads etcd's YAML file. Like etcd, it follows aliases, and ignores a setting that is not at its
+// [YAMLPath].
 func ReadYAML(text []byte, source string) (Settings, error) {
 	d, err := yamledit.Parse(text)
 	if err != nil {
 		return nil, err
+	}
+	root, err := yamledit.Plain(d.Root, yamledit.LastWins)
+	if err != nil {
+		return nil, fmt.Errorf("parse YAML: %w", err)
 	}
 	settings := Settings{}
 	set := func(flag string, value *yaml.Node, path ...string) {
@@ -21,8 +27,8 @@ func ReadYAML(text []byte, source string) (Settings, error) {
 			settings[flag] = Setting{Value: yamledit.Text(value), Source: source}
 		}
 	}
-	for i := 0; i+1 < len(d.Root.Content); i += 2 {
-		key, value := d.Root.Content[i].Value, d.Root.Content[i+1]
+	for pair := range slices.Chunk(root.Content, 2) {
+		key, value := pair[0].Value, pair[1]
 		if (key == clientBlock || key == peerBlock) && value.Kind == yaml.MappingNode {
 			for j := 0; j+1 < len(value.Content); j += 2 {
 				field := value.Content[j].Value
@@ -51,8 +57,29 @@ func yamlValue(flag, value string) string {
 	return yamledit.Scalar(value)
 }
 
-// SetYAML changes one flag in the text of etcd's YAML file; an empty value removes it.
+// SetYAML changes one flag in the text of etcd's YAML file; an empty value removes it. If aliases prevent
+// changing that flag alone, it replaces them all with their values.
 func SetYAML(text []byte, flag, value string) ([]byte, error) {
+	before, err := ReadYAML(text, "")
+	if err != nil {
+		return nil, err
+	}
+	edited, err := editYAML(text, flag, value)
+	if err != nil {
+		return nil, err
+	}
+	after, err := ReadYAML(edited, "")
+	applied := yamlValue(flag, after[flag].Value) == yamlValue(flag, value)
+	if err == nil && applied && before.EqualExcept(after, flag, clientBlock, peerBlock) {
+		return edited, nil
+	}
+	if text, err = yamledit.Expand(text, yamledit.LastWins); err != nil {
+		return nil, err
+	}
+	return editYAML(text, flag, value)
+}
+
+func editYAML(text []byte, flag, value string) ([]byte, error) {
 	d, err := yamledit.Parse(text)
 	if err != nil {
 		return nil, err
@@ -65,7 +92,13 @@ func SetYAML(text []byte, flag, value string) ([]byte, error) {
 		if value != "" {
 			return d.Replace(old, yamlValue(flag, value))
 		}
-		return d.Remove(block.Content[slices.Index(block.Content, old)-1], old)
+		var pairs []*yaml.Node // all of them, or an earlier value would apply again
+		for pair := range slices.Chunk(block.Content, 2) {
+			if pair[0].Value == name {
+				pairs = append(pairs, pair...)
+			}
+		}
+		return d.Remove(pairs...)
 	}
 	switch {
 	case value == "":

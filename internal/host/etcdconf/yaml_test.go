@@ -43,14 +43,7 @@ func TestYAMLForEtcd(t *testing.T) {
 		if start != "" && !strings.HasPrefix(string(text), "# mine\nname: m1 # x\n") {
 			t.Errorf("comments are lost:\n%s", text)
 		}
-		file := filepath.Join(t.TempDir(), "etcd.yml")
-		if err := os.WriteFile(file, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c, err := embed.ConfigFromFile(file)
-		if err != nil {
-			t.Fatalf("etcd: %v\n%s", err, text)
-		}
+		c := readByEtcd(t, text)
 		if c.Name != "m1" || len(c.ListenClientUrls) != 2 || c.QuotaBackendBytes != 8589934592 ||
 			!c.ClientTLSInfo.ClientCertAuth || c.ClientTLSInfo.CertFile != "/c" ||
 			!c.PeerTLSInfo.ClientCertAuth || c.PeerTLSInfo.TrustedCAFile != "/pca" ||
@@ -60,6 +53,7 @@ func TestYAMLForEtcd(t *testing.T) {
 			t.Errorf("etcd reads %+v from\n%s", c, text)
 		}
 		for _, f := range sortedKeys(values) {
+			var err error
 			if text, err = SetYAML(text, f, ""); err != nil {
 				t.Fatal(err)
 			}
@@ -67,6 +61,68 @@ func TestYAMLForEtcd(t *testing.T) {
 		left, err := ReadYAML(text, "")
 		if err != nil || len(left) > 2 { // blocks that are empty now
 			t.Errorf("left over: %v, %v\n%s", left, err, text)
+		}
+	}
+}
+
+func readByEtcd(t *testing.T, text []byte) *embed.Config {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "etcd.yml")
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, err := embed.ConfigFromFile(file)
+	if err != nil {
+		t.Fatalf("etcd: %v\n%s", err, text)
+	}
+	return c
+}
+
+const (
+	anchoredTLS = clientBlock + ": &tls\n  cert-file: /c\n  key-file: /k\n"
+	aliasedTLS  = anchoredTLS + peerBlock + ": *tls\n"
+	mergedTLS   = anchoredTLS + peerBlock + ":\n  <<: *tls\n  key-file: /pk\n"
+	mergedLast  = anchoredTLS + peerBlock + ":\n  key-file: /pk\n  <<: *tls\n"
+)
+
+// TestAliasesAndRepeats is a regression test: peer certificates behind an alias were not read, and an edit
+// dropped them. Removing a repeated key brought its earlier value back.
+func TestAliasesAndRepeats(t *testing.T) {
+	for _, c := range []struct {
+		text, flag, value string
+		want              string // the files for clients and for peers
+	}{
+		{aliasedTLS, "name", "a", "/c,/k,/c,/k"},
+		{aliasedTLS, "cert-file", "/new", "/new,/k,/c,/k"},
+		{aliasedTLS, "peer-cert-file", "/new", "/c,/k,/new,/k"},
+		{mergedTLS, "peer-cert-file", "/new", "/c,/k,/new,/pk"},
+		{mergedTLS, "key-file", "/new", "/c,/new,/c,/pk"},
+		{mergedTLS, "peer-key-file", "", "/c,/k,/c,"},
+		{mergedLast, "cert-file", "/new", "/new,/k,/c,/k"},
+		{mergedLast, "peer-key-file", "/new", "/c,/k,/c,/new"},
+		{strings.Replace(mergedTLS, "  cert-file: /c\n", "", 1), "key-file", "", ",,,/pk"},
+		{anchoredTLS + "  cert-file: /again\n", "cert-file", "", ",/k,,"},
+		{anchoredTLS + clientBlock + ": {key-file: /again}\n", "name", "a", ",/again,,"},
+	} {
+		out, err := SetYAML([]byte(c.text), c.flag, c.value)
+		if err != nil || c.flag == "name" && !strings.HasPrefix(string(out), c.text) {
+			t.Fatalf("%+v: got %q, %v", c, out, err)
+		}
+		s, err := ReadYAML(out, "")
+		e := readByEtcd(t, out)
+		for reader, files := range map[string][]string{
+			"ReadYAML": {
+				s["cert-file"].Value, s["key-file"].Value,
+				s["peer-cert-file"].Value, s["peer-key-file"].Value,
+			},
+			"etcd": {
+				e.ClientTLSInfo.CertFile, e.ClientTLSInfo.KeyFile,
+				e.PeerTLSInfo.CertFile, e.PeerTLSInfo.KeyFile,
+			},
+		} {
+			if got := strings.Join(files, ","); err != nil || got != c.want {
+				t.Errorf("%+v: %s reads %s (%v)", c, reader, got, err)
+			}
 		}
 	}
 }
@@ -88,6 +144,7 @@ func TestMisplacedInYAML(t *testing.T) {
 // FuzzYAML checks for any YAML file that a changed flag is read back and that no other setting changes.
 func FuzzYAML(f *testing.F) {
 	f.Add("~", "0")
+	f.Add(mergedTLS, "")
 	f.Add("name: a\nclient-transport-security: {cert-file: /x}\n", "b")
 	f.Add("# c\npeer-transport-security:\n  cert-file: 'x'\n  # d\nname: \"a\"\n...\n", "c: d")
 	f.Fuzz(func(t *testing.T, text, value string) {

@@ -3,7 +3,6 @@
 package yamledit
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -62,51 +61,4 @@ func Text(n *yaml.Node) string {
 		return strings.Join(parts, ",")
 	}
 	return ""
-}
-
-// maxNodes bounds a document whose aliases are replaced.
-const maxNodes = 100_000
-
-// Plain returns a copy in which aliases and merge keys (<<) are replaced by what they refer to.
-func Plain(n *yaml.Node) (*yaml.Node, error) {
-	budget := maxNodes
-	return plain(n, &budget)
-}
-
-func plain(n *yaml.Node, budget *int) (*yaml.Node, error) {
-	if *budget--; *budget < 0 {
-		return nil, errors.New("its aliases make it too long")
-	}
-	if n.Kind == yaml.AliasNode {
-		return plain(n.Alias, budget)
-	}
-	out := *n
-	out.Anchor, out.Content = "", nil
-	var merged []*yaml.Node
-	for i, c := range n.Content {
-		isKey := n.Kind == yaml.MappingNode && i%2 == 0
-		if isKey && c.Tag == "!!merge" {
-			continue
-		}
-		c, err := plain(c, budget)
-		if err != nil {
-			return nil, err
-		}
-		switch {
-		case n.Kind != yaml.MappingNode || isKey || n.Content[i-1].Tag != "!!merge":
-			out.Content = append(out.Content, c)
-		case c.Kind == yaml.SequenceNode:
-			merged = append(merged, c.Content...)
-		default:
-			merged = append(merged, c)
-		}
-	}
-	for _, from := range merged { // a key of the mapping itself wins, then the first that is merged
-		for i := 0; i+1 < len(from.Content); i += 2 {
-			if Field(&out, from.Content[i].Value) == nil {
-				out.Content = append(out.Content, from.Content[i], from.Content[i+1])
-			}
-		}
-	}
-	return &out, nil
 }

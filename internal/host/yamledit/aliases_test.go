@@ -1,0 +1,38 @@
+package yamledit
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestPrecedence(t *testing.T) {
+	const text = "a: own\n<<: [{a: first, b: first, c: first}, {b: second}]\nc: own\n"
+	for p, want := range map[Precedence]string{
+		OwnWins: "a: own\nb: first\nc: own\n", LastWins: "a: first\nb: first\nc: own\n",
+	} {
+		if got, err := Expand([]byte(text), p); err != nil || string(got) != want {
+			t.Errorf("precedence %d: got %q (%v), want %q", p, got, err, want)
+		}
+		if _, err := Expand([]byte(text+"c: again\n"), p); (err != nil) != (p == OwnWins) {
+			t.Errorf("precedence %d with a repeated key: got %v", p, err)
+		}
+	}
+}
+
+func TestExpansionIsBounded(t *testing.T) {
+	var keys strings.Builder
+	for i := range 1000 {
+		fmt.Fprintf(&keys, "k%d,", i)
+	}
+	for name, text := range map[string]string{
+		"cycle":         "a: &a [*a]",
+		"long value":    "a: &a " + strings.Repeat("x", 1<<16) + "\nb: [" + strings.Repeat("*a,", 200) + "]",
+		"nested merges": strings.Repeat("<<: {", 200) + keys.String() + strings.Repeat("}", 200),
+	} {
+		_, err := Expand([]byte(text), LastWins)
+		if err == nil || !strings.Contains(err.Error(), "too long") {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
