@@ -6,34 +6,38 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// unguided are the packages whose coverage does not guide the fuzzer. They still run. After each execution
-// Go reads every counter of the binary twice, and `go test -fuzz` has counters in all that a test links.
-var unguided = []string{
-	// Go omits these too: the fuzzer itself uses them.
-	"context", "internal/fuzz", "internal/godebug", "internal/runtime/...", "internal/sync", "reflect",
-	"runtime", "sync/...", "syscall", "testing", "time",
-	// The fuzzer sends all counters to its workers as JSON. With counters of their own, these two took most
-	// of the time.
-	"encoding/base64", "encoding/json",
-	// No target makes a connection.
-	"github.com/aws/...", "github.com/godbus/...", "github.com/grpc-ecosystem/...", "go.uber.org/...",
-	"go.etcd.io/etcd/client/v3/...", "golang.org/x/net/...", "google.golang.org/grpc/...",
-	"k8s.io/client-go/...", "net/http/...",
-	// The generated code of Kubernetes has so many counters that FuzzObject was too slow.
-	"k8s.io/api/...", "k8s.io/apiextensions-apiserver/...",
-	// The branches of ciphers and signatures depend on random keys.
-	"crypto/internal/...",
+// guiding are the prefixes of the packages whose coverage guides the fuzzer: ours, and some large parsers
+// that they use. After each execution Go reads every counter of the binary twice, and `go test -fuzz` has
+// counters in all that a test links. That takes many times as long as most targets.
+var guiding = []string{
+	"etcd-steward/", "github.com/klauspost/compress/", "github.com/prometheus/common/expfmt",
+	"go.yaml.in/yaml/v3", "mvdan.cc/sh/", "sigs.k8s.io/cli-utils/",
+}
+
+// guidingPackages returns the target's package and its guiding dependencies, without those of its tests.
+func (t target) guidingPackages(ctx context.Context) ([]string, error) {
+	cmd := exec.CommandContext(ctx, "go", "list", "-deps")
+	cmd.Dir, cmd.Stderr = t.dir, os.Stderr
+	out, err := cmd.Output()
+	return slices.DeleteFunc(strings.Fields(string(out)), func(pkg string) bool {
+		return !slices.ContainsFunc(guiding, func(p string) bool { return strings.HasPrefix(pkg, p) })
+	}), err
 }
 
 // build compiles the tests of the target's package with coverage counters, and returns the binary's path.
 func (t target) build(ctx context.Context, dir string) (string, error) {
+	packages, err := t.guidingPackages(ctx)
+	if err != nil {
+		return "", fmt.Errorf("list the dependencies: %w", err)
+	}
 	binary := filepath.Join(dir, "fuzz.test")
-	args := []string{"test", "-c", "-o", binary, "-trimpath", "-vet=off", "-gcflags=all=-d=libfuzzer"}
-	for _, pattern := range unguided {
-		args = append(args, "-gcflags="+pattern+"=")
+	args := []string{"test", "-c", "-o", binary, "-trimpath", "-vet=off", "-ldflags=-s -w"}
+	for _, pkg := range packages {
+		args = append(args, "-gcflags="+pkg+"=-d=libfuzzer")
 	}
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir, cmd.Env = t.dir, append(os.Environ(), "CGO_ENABLED=0")
