@@ -34,7 +34,14 @@ func KubeFlags(args []Argument) Settings {
 
 // isToggle reports whether a flag takes no value from the next word. An unknown flag of a newer etcd does not
 // take another flag for its value either.
-func isToggle(name, next string) bool { return toggles[name] || strings.HasPrefix(next, "--") }
+func isToggle(name, next string) bool {
+	return toggles[name] || !needsValue(name) && strings.HasPrefix(next, "--")
+}
+
+// needsValue reports whether a flag is known to be no boolean.
+func needsValue(name string) bool {
+	return numbers[name] || lists[name] || name == "config-file" || slices.Contains(Vital, name)
+}
 
 // parseFlags reads flags as Go's flag package does: up to the first other word. doubt is why there may be
 // more flags: an unclear word can be any.
@@ -62,8 +69,10 @@ func parseFlags(args []Argument, toggle func(name, next string) bool) (flags Set
 		switch {
 		case found:
 			s.Value = value
-		case i+1 == len(args), toggle(name, next.Text): // only a boolean can be the last word
+		case toggle(name, next.Text), i+1 == len(args) && !needsValue(name):
 			s.Value = "true"
+		case i+1 == len(args):
+			return flags, args[i:], doubt
 		default:
 			i++
 			s.takeNext(next)
@@ -116,7 +125,7 @@ func (g Given) Shadowed() []string {
 func (g Given) Settings(read func(path string) (Settings, error)) (settings, ignored Settings, err error) {
 	flags, rest, doubt := parseFlags(g.Args, isToggle)
 	if len(rest) > 0 {
-		return flags, nil, fmt.Errorf("unexpected argument %q: etcd takes only flags", rest[0].Text)
+		return flags, nil, strayArgument(rest[0].Text)
 	}
 	all := Settings{}
 	for name, s := range g.Env {
@@ -145,4 +154,12 @@ func (g Given) Settings(read func(path string) (Settings, error)) (settings, ign
 	delete(all, "config-file")
 	settings, err = read(config.Value)
 	return settings, all, err
+}
+
+// strayArgument explains why etcd refuses the argument at which parseFlags has stopped.
+func strayArgument(arg string) error {
+	if name := strings.TrimLeft(arg, "-"); name != arg && needsValue(name) {
+		return fmt.Errorf("flag %s has no value", arg)
+	}
+	return fmt.Errorf("unexpected argument %q: etcd takes only flags", arg)
 }
