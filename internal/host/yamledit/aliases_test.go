@@ -36,3 +36,11 @@ func TestExpansionIsBounded(t *testing.T) {
 		}
 	}
 }
+
+// TestRewriteKeepsFoldedText is a regression test: indented lines of a folded scalar gained empty lines.
+func TestRewriteKeepsFoldedText(t *testing.T) {
+	out, err := Expand([]byte("a: &a x\nb: *a\ncommand: >\n  etcd \\\n    --name=a\n"), OwnWins)
+	if want := "a: x\nb: x\n" + `command: "etcd \\\n  --name=a\n"` + "\n"; err != nil || string(out) != want {
+		t.Errorf("got %q (%v), want %q", out, err, want)
+	}
+}

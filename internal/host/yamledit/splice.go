@@ -2,7 +2,9 @@ package yamledit
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -123,13 +125,36 @@ func (d *Document) result(text []byte) ([]byte, error) {
 		}
 		return json.MarshalIndent(value, "", "  ")
 	}
+	if out, err := d.encode(); err == nil {
+		return out, nil
+	}
+	quoteBlocks(&d.doc)
+	return d.encode()
+}
+
+// quoteBlocks gives scalars of several lines the one style that the encoder always gets right. In a folded
+// scalar it adds an empty line before each indented line, which cuts a shell command in two.
+func quoteBlocks(n *yaml.Node) {
+	if n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0 || strings.Contains(n.Value, "\n") {
+		n.Style = n.Style&yaml.TaggedStyle | yaml.DoubleQuotedStyle
+	}
+	for _, child := range n.Content {
+		quoteBlocks(child)
+	}
+}
+
+// encode writes the nodes anew. It fails unless the text parses to them again.
+func (d *Document) encode() ([]byte, error) {
 	var out bytes.Buffer
 	enc := yaml.NewEncoder(&out)
 	enc.SetIndent(2)
-	if err := enc.Encode(&d.doc); err != nil {
+	if err := cmp.Or(enc.Encode(&d.doc), enc.Close()); err != nil {
 		return nil, fmt.Errorf("write YAML: %w", err)
 	}
-	return out.Bytes(), enc.Close()
+	if !d.means(out.Bytes()) {
+		return nil, errors.New("cannot rewrite the YAML without changing other values")
+	}
+	return out.Bytes(), nil
 }
 
 // means reports whether a text parses to the nodes.
