@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/term"
 )
 
 const head = `# Benchmarks
@@ -48,7 +49,7 @@ func (b *bench) page() string {
 	}
 	p.WriteString("\n## The rounds\n\n")
 	for _, f := range b.figures {
-		fmt.Fprintf(&p, "- %s: %s\n", f.what, f.detail)
+		fmt.Fprintf(&p, "- %s\n", strings.Join(term.Wrap(f.what+": "+f.detail, 108), "\n  "))
 	}
 	return p.String()
 }
