@@ -17,6 +17,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add(
 		"spec:\n  containers:\n  - image: q/etcd:1\n    args: [\"--name=a\"]\n    env: [{name: ETCD_NAME, "+
 			"value: x}]\n", "y")
+	f.Add("spec: {containers: [{command: [etcd], env: [{name: A, value: a}]}]}", "$(A)$")
 	root := f.TempDir()
 	f.Fuzz(func(t *testing.T, text, value string) {
 		m := &host.Machine{Root: root, Manifests: "/etc/kubernetes/manifests"}
@@ -39,7 +40,7 @@ func FuzzManifest(f *testing.F) {
 		if now == nil || now.Settings["name"].Value != value ||
 			!e.Settings.EqualExcept(now.Settings, "name") {
 			// Configure would detect and undo this, but it should be rare.
-			if strings.ContainsAny(text, "&*$|>?!\\") || strings.Contains(value, "$(") {
+			if strings.ContainsAny(text, "&*$|>?!\\") {
 				return
 			}
 			t.Fatalf("name=%q made %q of %q", value, out, text)
