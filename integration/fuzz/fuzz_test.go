@@ -23,9 +23,10 @@ func TestFollow(t *testing.T) {
 		"fuzz: elapsed: 57s, execs: 570 (10/sec), new interesting: 1 (total: 5)\n":   {10, false},
 		"fuzz: elapsed: 1m0s, execs: 600 (10/sec), new interesting: 1 (total: 5)\n":  {10, true},
 		"fuzz: elapsed: 1m0s, execs: 30000 (0/sec), new interesting: 1 (total: 5)\n": {500, false},
+		"fuzz: elapsed: 3s, execs: 60000 (0/sec), new interesting: 1 (total: 5)\n":   {20000, true},
 	} {
 		stopped := false
-		p, rest := follow(strings.NewReader(begun+output+"PASS"), func() { stopped = true })
+		p, rest := follow(strings.NewReader(begun+output+"PASS"), 60000, func() { stopped = true })
 		if p.rate() != want.rate || stopped != want.stopped || rest != begun+"PASS" {
 			t.Errorf("%q: %v a second, stopped: %t, other lines: %q", output, p.rate(), stopped, rest)
 		}

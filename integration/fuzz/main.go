@@ -14,8 +14,10 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -28,7 +30,7 @@ const (
 )
 
 func main() {
-	execs := flag.Int("execs", 10_000_000, "executions of each target")
+	execs := flag.Int("execs", 10_000_000, "minimum executions of each target")
 	only := flag.String("only", "", "a regular expression for DIRECTORY/TARGET")
 	keep := flag.Bool("keep", false, "add inputs that reached new code to testdata/fuzz")
 	flag.Parse()
@@ -110,9 +112,11 @@ func (t target) fuzz(ctx context.Context, execs int) (progress, error) {
 	}
 	// By default Go minimises each new input for a minute, during which a decoder makes no executions.
 	cmd := exec.CommandContext(ctx, binary, "-test.run=^$", "-test.fuzz=^"+t.name+"$",
-		"-test.fuzzcachedir="+cache, fmt.Sprintf("-test.fuzztime=%dx", execs), "-test.fuzzminimizetime=1x")
-	cmd.Dir = t.dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		"-test.fuzzcachedir="+cache, "-test.fuzzminimizetime=1x",
+		fmt.Sprintf("-test.parallel=%d", runtime.GOMAXPROCS(0)))
+	// Each core has a worker process, and each execution starts a goroutine. A second thread only spins.
+	cmd.Dir, cmd.Env = t.dir, append(os.Environ(), "GOMAXPROCS=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGINT}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -122,7 +126,8 @@ func (t target) fuzz(ctx context.Context, execs int) (progress, error) {
 	if err := cmd.Start(); err != nil {
 		return progress{}, err
 	}
-	p, rest := follow(out, func() { _ = cmd.Cancel() })
+	// With -fuzztime=Nx, one worker can reserve all remaining executions, and the others then idle.
+	p, rest := follow(out, execs, sync.OnceFunc(func() { _ = cmd.Process.Signal(os.Interrupt) }))
 	err = cmd.Wait()
 	if state := cmd.ProcessState; state != nil {
 		p.cpu = state.UserTime() + state.SystemTime()
@@ -157,15 +162,15 @@ func (p progress) hopeless() bool { return p.elapsed >= judgedAfter && p.rate() 
 var report = regexp.MustCompile(`^fuzz: elapsed: (\w+), execs: (\d+)`)
 
 // follow reads the fuzzer's output to its end, and returns the last progress and all other lines. It calls
-// stop when the target is too slow.
-func follow(output io.Reader, stop func()) (p progress, rest string) {
+// stop when the target has made enough executions, or is too slow.
+func follow(output io.Reader, enough int, stop func()) (p progress, rest string) {
 	for lines := bufio.NewReader(output); ; {
 		line, err := lines.ReadString('\n')
 		if m := report.FindStringSubmatch(line); m == nil {
 			rest += line
 		} else {
 			p.elapsed, _ = time.ParseDuration(m[1])
-			if p.execs, _ = strconv.Atoi(m[2]); p.hopeless() {
+			if p.execs, _ = strconv.Atoi(m[2]); p.execs >= enough || p.hopeless() {
 				stop()
 			}
 		}
