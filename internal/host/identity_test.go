@@ -54,6 +54,7 @@ func TestWhose(t *testing.T) {
 // FuzzIdentity checks that reading any segment terminates with little memory.
 func FuzzIdentity(f *testing.F) {
 	f.Add([]byte{8, 0, 0, 0, 0, 0, 0, 0x84, 8, 4, 16, 0, 26, 0, 0, 0, 0, 0, 0, 0})
+	f.Add([]byte{8, 0, 0, 0, 0, 0, 0, 0, 8, walMetadata, 26, 4, 8, 1, 16, 2}) // member 1 of cluster 2
 	f.Add(bytes.Repeat([]byte{0xff}, 64))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if id, err := readIdentity(bytes.NewReader(b)); err == nil && (id.Cluster == 0 || id.Member == 0) {

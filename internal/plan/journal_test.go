@@ -220,6 +220,11 @@ func FuzzJournal(f *testing.F) {
 	}
 	f.Add(whole)
 	f.Add(whole[:len(whole)-5])
+	var bodies []byte
+	for line := range bytes.Lines(whole) {
+		bodies = append(bodies, line[sumDigits+1:]...)
+	}
+	f.Add(bodies)
 	f.Add([]byte(`{"seq":1,"plan":"x","party":"m1","what":"begun","step":"a"}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		var summed []byte // so that chance gets past the checksum

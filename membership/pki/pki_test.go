@@ -220,9 +220,9 @@ func FuzzPEM(f *testing.F) {
 
 // FuzzSign checks that no extension of a validly signed request yields more than a TLS leaf.
 func FuzzSign(f *testing.F) {
-	ca, key := foreignCA("ca", nil, day), must(NewKey(""))
-	for _, e := range slices.Concat(serverRequest().Extensions,
-		must(NewAuthority("ca", "", now, 0)).Cert.Extensions) {
+	// Signatures take most of the time, and those of Ed25519 are the fastest.
+	ca, key := must(NewAuthority("ca", Ed25519, now, 0)), must(NewKey(Ed25519))
+	for _, e := range slices.Concat(serverRequest().Extensions, ca.Cert.Extensions) {
 		f.Add(byte(e.Id[3]), e.Value)
 	}
 	f.Fuzz(func(t *testing.T, id byte, value []byte) {

@@ -173,41 +173,44 @@ func TestWholeObject(t *testing.T) {
 	}
 }
 
-// FuzzDecode checks that a hostile object with a hostile manifest neither panics nor exceeds the memory
-// limit, and that decoded content has the requested length.
+// FuzzDecode checks that a hostile object with a hostile manifest causes no panic, and that decoded content
+// has the requested length. Each block is an input of its own, and the manifest has its size and hash.
 func FuzzDecode(f *testing.F) {
-	content := mixed(6, 3*4096+1)
-	stored, s := sealWith(f, content, Options{}, 4096)
-	f.Add(stored, int64(4096), int64(len(content)), uint8(len(s.Blocks)), int64(0))
-	f.Add(stored, int64(manifest.MaxBlockSize), int64(len(content)), uint8(1), int64(1))
-	f.Add([]byte("\x28\xb5\x2f\xfd\xa4\xff\xff\xff\xff\x01\x00\x00"), int64(1<<20), int64(1<<20), uint8(1),
-		int64(0))
-	f.Fuzz(func(t *testing.T, stored []byte, blockSize, contentSize int64, blocks uint8, skew int64) {
-		if len(stored) == 0 || blockSize > 1<<22 {
-			return
+	for _, blockSize := range []int64{64, 1024} {
+		stored, s := sealWith(f, mixed(6, int(3*blockSize-1)), Options{}, int(blockSize))
+		next := bytes.NewBuffer(stored).Next
+		a, b, c := next(int(s.Blocks[0].Size)), next(int(s.Blocks[1].Size)), next(int(s.Blocks[2].Size))
+		if err := decodeBlocks(f, blockSize, s.ContentSize, a, b, c); err != nil {
+			f.Fatalf("the seed does not decode: %v", err)
 		}
-		o := manifest.Object{Key: "k", Size: int64(len(stored)), BlockSize: blockSize}
-		rest := stored
-		for i := range int(blocks) {
-			n := min(len(rest), len(stored)/int(blocks)+int(skew)%64)
-			if i == int(blocks)-1 {
-				n = len(rest)
-			}
-			if n <= 0 {
-				return
-			}
-			o.Blocks = append(o.Blocks, manifest.Block{Size: int64(n), SHA256: sumOf(rest[:n])})
-			rest = rest[n:]
-		}
-		w := &extent{}
-		err := Decode(t.Context(), o, contentSize, fetchFrom(stored), w, DecodeOptions{Workers: 1})
-		if err == nil && (w.written != contentSize || w.end != contentSize) {
-			t.Fatalf("decoded %d bytes up to %d without error, want %d", w.written, w.end, contentSize)
-		}
+		f.Add(blockSize, s.ContentSize, a, b, c)
+		f.Add(int64(manifest.MaxBlockSize), s.ContentSize, stored, []byte{}, []byte{})
+	}
+	claims4GiB := []byte("\x28\xb5\x2f\xfd\xa4\xff\xff\xff\xff\x01\x00\x00")
+	f.Add(int64(4096), int64(4096), claims4GiB, []byte{}, []byte{})
+	f.Fuzz(func(t *testing.T, blockSize, contentSize int64, a, b, c []byte) {
+		err := decodeBlocks(t, blockSize, contentSize, a, b, c)
 		if err != nil && !errors.Is(err, ErrDamaged) {
 			t.Fatalf("%v, want %v", err, ErrDamaged)
 		}
 	})
+}
+
+// decodeBlocks decodes an object that consists of the non-empty blocks, and checks what was written.
+func decodeBlocks(t testing.TB, blockSize, contentSize int64, blocks ...[]byte) error {
+	stored := bytes.Join(blocks, nil)
+	o := manifest.Object{Key: "k", Size: int64(len(stored)), BlockSize: blockSize}
+	for _, b := range blocks {
+		if len(b) > 0 {
+			o.Blocks = append(o.Blocks, manifest.Block{Size: int64(len(b)), SHA256: sumOf(b)})
+		}
+	}
+	w := &extent{}
+	err := Decode(t.Context(), o, contentSize, fetchFrom(stored), w, DecodeOptions{Workers: 1})
+	if w.end > max(0, contentSize) || err == nil && (w.written != contentSize || w.end != contentSize) {
+		t.Fatalf("decoded %d bytes up to %d (%v), want %d", w.written, w.end, err, contentSize)
+	}
+	return err
 }
 
 // extent counts the written bytes, and has the highest position.

@@ -101,10 +101,12 @@ func FuzzFiles(f *testing.F) {
 		string(leaf.Raw), string(ca.Revoke(leaf)), forge.Block("X509 CRL", ca.Revoke(leaf)),
 		string(ca.RawSubject),
 	} {
-		f.Add([]byte(seed))
+		for kind := range Endpoint {
+			f.Add([]byte(seed), byte(kind))
+		}
 	}
 	leafFile, intact := fileWith(leaf.PEM()), Verifier{CA: fileWith(ca.PEM())}
-	f.Fuzz(func(t *testing.T, data []byte) {
+	f.Fuzz(func(t *testing.T, data []byte, which byte) {
 		_ = os.Remove(path) // ext4 flushes a file that is overwritten
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
@@ -128,11 +130,10 @@ func FuzzFiles(f *testing.F) {
 			judgeOne(Role{Kind: kind, File: own, Key: file, Probes: []*Probe{probe}, Verifiers: verifiers})
 		}
 		// Signatures are slow, and that of the intact leaf by the intact CA does not depend on the input.
-		for kind := range Endpoint {
-			judgeAs(kind, file, both)
-			judgeAs(kind, wrapped, both)
-			judgeAs(kind, leafFile, both[:1])
-		}
+		kind := Kind(which) % Endpoint
+		judgeAs(kind, file, both)
+		judgeAs(kind, wrapped, both)
+		judgeAs(kind, leafFile, both[:1])
 		judgeAs(Endpoint, File{}, both[:1]) // it has no file
 	})
 }
