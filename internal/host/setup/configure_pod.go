@@ -55,7 +55,7 @@ func setPodFlag(text []byte, w *host.Workload, flag, value string) ([]byte, erro
 		return nil, errors.New("the manifest no longer has the container")
 	}
 	p, s := podEdit{all.Content[w.PodContainer]}, w.Settings[flag]
-	value = strings.ReplaceAll(value, "$", "$$") // the kubelet expands $$ and $(NAME)
+	value = escapeDollars(value)
 	item, list, write := "--"+flag+"="+value, p.flagList(), yamledit.Scalar
 	if list != nil && list.Style&yaml.FlowStyle != 0 {
 		write = yamledit.FlowScalar

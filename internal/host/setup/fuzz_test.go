@@ -47,3 +47,16 @@ func FuzzManifest(f *testing.F) {
 		}
 	})
 }
+
+func TestNewManifestKeepsDollars(t *testing.T) {
+	const dir = "/data/$$"
+	text, err := newManifest("etcd", "etcd:3", map[string]string{"data-dir": dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &host.Machine{Root: t.TempDir()}
+	e, err := m.WithManifest(&host.Workload{Kind: host.StaticPod, Manifest: "/m/e.yaml"}, text)
+	if err != nil || e.Settings["data-dir"].Value != dir {
+		t.Errorf("got %+v (%v), want the data directory %s", e, err, dir)
+	}
+}

@@ -13,7 +13,9 @@ import (
 )
 
 // manifest is a static pod as kubeadm writes it. Kubeadm reads the members' client URLs from its annotation.
-var manifest = template.Must(template.New("").Funcs(template.FuncMap{"scalar": yamledit.Scalar}).Parse(
+var manifest = template.Must(template.New("").Funcs(template.FuncMap{
+	"scalar": yamledit.Scalar, "escapeDollars": escapeDollars,
+}).Parse(
 	`{{define "probe"}}
         port: {{.}}
         scheme: HTTP
@@ -39,7 +41,7 @@ spec:
   - command:
     - etcd
 {{- range $flag, $value := .Settings}}
-    - {{scalar (printf "--%s=%s" $flag $value)}}
+    - {{scalar (printf "--%s=%s" $flag (escapeDollars $value))}}
 {{- end}}
     image: {{scalar .Image}}
     imagePullPolicy: IfNotPresent
@@ -84,6 +86,9 @@ spec:
 {{- end}}
 status: {}
 `))
+
+// escapeDollars keeps the kubelet from expanding $$ and $(NAME) in an argument or a variable.
+func escapeDollars(value string) string { return strings.ReplaceAll(value, "$", "$$") }
 
 func newManifest(name, image string, settings map[string]string) ([]byte, error) {
 	var b bytes.Buffer
