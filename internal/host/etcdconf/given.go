@@ -40,7 +40,8 @@ func isToggle(name, next string) bool {
 
 // needsValue reports whether a flag is known to be no boolean.
 func needsValue(name string) bool {
-	return numbers[name] || lists[name] || name == "config-file" || slices.Contains(Vital, name)
+	return numbers[name] || lists[name] || slices.Contains(Vital, name) ||
+		strings.HasSuffix(name, "-file") || strings.HasSuffix(name, "-urls")
 }
 
 // parseFlags reads flags as Go's flag package does: up to the first other word. doubt is why there may be

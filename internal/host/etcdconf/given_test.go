@@ -10,6 +10,7 @@ func TestFlagWithoutValue(t *testing.T) {
 	for line, want := range map[string]string{
 		"--name=a --data-dir":          "flag --data-dir has no value",
 		"--data-dir=/d -config-file":   "flag -config-file has no value",
+		"--listen-metrics-urls":        "flag --listen-metrics-urls has no value",
 		"--data-dir --name a":          `unexpected argument "a": etcd takes only flags`,
 		"--data-dir /d name":           `unexpected argument "name": etcd takes only flags`,
 		"--data-dir --name=a":          "--name=a",

@@ -64,14 +64,12 @@ func SetYAML(text []byte, flag, value string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	edited, err := editYAML(text, flag, value)
-	if err != nil {
-		return nil, err
-	}
-	after, err := ReadYAML(edited, "")
-	applied := yamlValue(flag, after[flag].Value) == yamlValue(flag, value)
-	if err == nil && applied && before.EqualExcept(after, flag, clientBlock, peerBlock) {
-		return edited, nil
+	if edited, err := editYAML(text, flag, value); err == nil { // it fails if an alias loses its anchor
+		after, err := ReadYAML(edited, "")
+		applied := yamlValue(flag, after[flag].Value) == yamlValue(flag, value)
+		if err == nil && applied && before.EqualExcept(after, flag, clientBlock, peerBlock) {
+			return edited, nil
+		}
 	}
 	if text, err = yamledit.Expand(text, yamledit.LastWins); err != nil {
 		return nil, err

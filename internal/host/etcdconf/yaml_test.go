@@ -101,6 +101,7 @@ func TestAliasesAndRepeats(t *testing.T) {
 		{mergedLast, "cert-file", "/new", "/new,/k,/c,/k"},
 		{mergedLast, "peer-key-file", "/new", "/c,/k,/c,/new"},
 		{strings.Replace(mergedTLS, "  cert-file: /c\n", "", 1), "key-file", "", ",,,/pk"},
+		{clientBlock + ":\n  key-file: &k /k\n" + peerBlock + ":\n  key-file: *k\n", "key-file", "", ",,,/k"},
 		{anchoredTLS + "  cert-file: /again\n", "cert-file", "", ",/k,,"},
 		{anchoredTLS + clientBlock + ": {key-file: /again}\n", "name", "a", ",/again,,"},
 	} {

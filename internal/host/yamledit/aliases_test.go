@@ -37,10 +37,26 @@ func TestExpansionIsBounded(t *testing.T) {
 	}
 }
 
-// TestRewriteKeepsFoldedText is a regression test: indented lines of a folded scalar gained empty lines.
-func TestRewriteKeepsFoldedText(t *testing.T) {
-	out, err := Expand([]byte("a: &a x\nb: *a\ncommand: >\n  etcd \\\n    --name=a\n"), OwnWins)
-	if want := "a: x\nb: x\n" + `command: "etcd \\\n  --name=a\n"` + "\n"; err != nil || string(out) != want {
-		t.Errorf("got %q (%v), want %q", out, err, want)
+// TestRewriteKeepsValues is a regression test: indented lines of a folded scalar gained empty lines, and an
+// omitted value became a string.
+func TestRewriteKeepsValues(t *testing.T) {
+	for value, want := range map[string]string{
+		">\n  etcd\n    --name=a": `"etcd\n  --name=a\n"`,
+		"{omitted: }":             "{omitted: null}",
+	} {
+		out, err := Expand([]byte("a: &a x\nb: *a\nc: "+value+"\n"), OwnWins)
+		if want = "a: x\nb: x\nc: " + want + "\n"; err != nil || string(out) != want {
+			t.Errorf("got %q (%v), want %q", out, err, want)
+		}
+	}
+}
+
+func TestRefuseDanglingAlias(t *testing.T) {
+	d, err := Parse([]byte("a: &a x\nb: *a\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, err := d.Remove(d.Root.Content[0], d.Root.Content[1]); err == nil {
+		t.Errorf("got %q, want an error", out)
 	}
 }

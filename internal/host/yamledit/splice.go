@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"etcd-steward/internal/fail"
 )
 
 // A Document takes one edit. It changes the nodes, and returns the edited text if that still means the same.
@@ -128,18 +130,21 @@ func (d *Document) result(text []byte) ([]byte, error) {
 	if out, err := d.encode(); err == nil {
 		return out, nil
 	}
-	quoteBlocks(&d.doc)
+	respell(&d.doc)
 	return d.encode()
 }
 
-// quoteBlocks gives scalars of several lines the one style that the encoder always gets right. In a folded
-// scalar it adds an empty line before each indented line, which cuts a shell command in two.
-func quoteBlocks(n *yaml.Node) {
+// respell avoids two bugs of the encoder. In a folded scalar it adds an empty line before each indented line,
+// which cuts a shell command in two. Between braces it writes an omitted value as an empty string.
+func respell(n *yaml.Node) {
+	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
+		n.Value = cmp.Or(n.Value, "null")
+	}
 	if n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0 || strings.Contains(n.Value, "\n") {
 		n.Style = n.Style&yaml.TaggedStyle | yaml.DoubleQuotedStyle
 	}
 	for _, child := range n.Content {
-		quoteBlocks(child)
+		respell(child)
 	}
 }
 
@@ -152,7 +157,8 @@ func (d *Document) encode() ([]byte, error) {
 		return nil, fmt.Errorf("write YAML: %w", err)
 	}
 	if !d.means(out.Bytes()) {
-		return nil, errors.New("cannot rewrite the YAML without changing other values")
+		return nil, fail.Refused(errors.New("cannot rewrite the YAML without changing other values"),
+			"make the change by hand, then repeat the command")
 	}
 	return out.Bytes(), nil
 }
