@@ -137,13 +137,13 @@ func (d *Document) result(text []byte) ([]byte, error) {
 // respell avoids two bugs of the encoder. In a folded scalar it adds an empty line before each indented line,
 // which cuts a shell command in two. Between braces it writes an omitted value as an empty string.
 func respell(n *yaml.Node) {
-	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
-		n.Value = cmp.Or(n.Value, "null")
-	}
 	if n.Style&(yaml.FoldedStyle|yaml.LiteralStyle) != 0 || strings.Contains(n.Value, "\n") {
 		n.Style = n.Style&yaml.TaggedStyle | yaml.DoubleQuotedStyle
 	}
-	for _, child := range n.Content {
+	for i, child := range n.Content {
+		if isValue := n.Kind == yaml.MappingNode && i%2 == 1; isValue && child.Tag == "!!null" {
+			child.Value = cmp.Or(child.Value, "null")
+		}
 		respell(child)
 	}
 }
