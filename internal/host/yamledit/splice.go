@@ -148,7 +148,7 @@ func respell(n *yaml.Node) {
 	}
 }
 
-// encode writes the nodes anew. It fails unless the text parses to them again.
+// encode writes the nodes as text. It fails unless the text parses to them again.
 func (d *Document) encode() ([]byte, error) {
 	var out bytes.Buffer
 	enc := yaml.NewEncoder(&out)
