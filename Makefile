@@ -127,7 +127,7 @@ soak: setup tools build bin/tools/seaweedfs bin/tools/previous ## SeaweedFS as a
 	$(MAKE) --no-print-directory fuzz mutants
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m go test -race -count 1 -timeout 2h \
 	  -run 'TestExact|TestAnyCover|TestStorm|TestRandom' ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
-fuzz: ## every fuzz target for 10,000,000 executions, which takes about four hours (docs/FUZZING.md)
+fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/FUZZING.md)
 	go run ./integration/fuzz
 mutants: ## whether the tests of the pure packages kill 200 random mutants (docs/FUZZING.md)
 	go run ./integration/mutation
