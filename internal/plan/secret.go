@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"bytes"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
@@ -35,7 +36,7 @@ func (c Code) secretCipher() (cipher.AEAD, error) {
 }
 
 // Share stores a secret that only machines with the plan's code can read. It replaces an earlier one, so an
-// empty secret removes it from the board.
+// empty secret removes it from the board. Several machines may share the same secret at once.
 func (r *Runner) Share(ctx context.Context, p *Plan, secret []byte) error {
 	if len(secret) > maxSecret {
 		return fmt.Errorf("share a secret of %d bytes (limit %d)", len(secret), maxSecret)
@@ -63,11 +64,19 @@ func (r *Runner) Share(ctx context.Context, p *Plan, secret []byte) error {
 		if err != nil {
 			return err
 		}
-		ok, err := writeDocument(ctx, r.Board, name, version, doc)
-		if err == nil && !ok {
-			err = fmt.Errorf("share the secret of plan %s: another machine changed it", p.ID)
+		if ok, err := writeDocument(ctx, r.Board, name, version, doc); err != nil || ok {
+			return err
 		}
-		return err
+		// The other write may be this very one, whose answer was lost.
+		d, _, err := readTagged(ctx, r.Board, name)
+		if err != nil {
+			return err
+		}
+		if have, err := code.openSecret(name, d); err == nil && bytes.Equal(have, secret) {
+			return nil
+		}
+		return fail.Hint(fmt.Errorf("share the secret of plan %s: another machine changed it", p.ID),
+			"run the same command again")
 	})
 }
 
