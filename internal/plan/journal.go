@@ -191,7 +191,7 @@ func (j *journal) appendLine(l journalLine) error {
 	if j.broken != nil {
 		return j.broken
 	}
-	l.Seq, l.At, l.Plan, l.Party = j.seq+1, now(), j.plan, j.party
+	l.Seq, l.At, l.Plan, l.Party = j.seq+1, clock(time.Now).now(), j.plan, j.party
 	body, err := json.Marshal(l)
 	if err != nil {
 		return fmt.Errorf("journal of plan %s: %w", j.plan, err)

@@ -101,7 +101,13 @@ func (r *Runner) Accept(ctx context.Context, p *Plan, code Code) error {
 	if err != nil {
 		return err
 	}
-	return dir.keepPlan(p, code)
+	if err := dir.keepPlan(p, code); err != nil {
+		return err
+	}
+	if ptr, _, _ := readPointer(ctx, r.Board); ptr.Plan != p.ID { // after an error, the first run ranks it
+		return nil
+	}
+	return assignRank(r.Dir, p.ID)
 }
 
 // State reads the state of a plan, as [Load] does, and authenticates it with the code that this machine has.
@@ -142,7 +148,7 @@ func (l *ledger) readState(ctx context.Context) (*State, string, error) {
 			"nothing was done; find out who changed the store, then "+inspectAndClose(p.ID))}
 	}
 	if version == "" {
-		return newState(p, now()), "", nil
+		return newState(p, l.Clock.now()), "", nil
 	}
 	st, err := decodeState(p, d.Content)
 	if err != nil {
@@ -193,7 +199,7 @@ func (l *ledger) updateOnce(ctx context.Context, change func(*State, author) err
 		}
 		before, err := json.Marshal(st)
 		if err == nil {
-			err = change(st, author{l.Machine, now()})
+			err = change(st, author{l.Machine, l.Clock.now()})
 		}
 		if err != nil {
 			return nil, err
@@ -201,7 +207,7 @@ func (l *ledger) updateOnce(ctx context.Context, change func(*State, author) err
 		if after, err := json.Marshal(st); version != "" && (err != nil || bytes.Equal(before, after)) {
 			return st, err
 		}
-		st.Nonce, st.Changed = rand.Text(), now()
+		st.Nonce, st.Changed = rand.Text(), l.Clock.now()
 		ok, err := l.writeState(ctx, version, st)
 		if err != nil {
 			return nil, fmt.Errorf("write the state of plan %s: %w", l.plan.ID, err)

@@ -45,7 +45,7 @@ func readPointer(ctx context.Context, b Board) (pointer, string, error) {
 // writePointer names a plan as the newest. It returns false if another machine was faster.
 func (r *Runner) writePointer(ctx context.Context, version, id, abandoned string) (bool, error) {
 	doc, err := json.Marshal(pointer{
-		Plan: id, Nonce: rand.Text(), At: now(), Host: r.Machine.Host, Abandoned: abandoned,
+		Plan: id, Nonce: rand.Text(), At: r.Clock.now(), Host: r.Machine.Host, Abandoned: abandoned,
 	})
 	if err != nil {
 		return false, err

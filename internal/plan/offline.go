@@ -50,12 +50,13 @@ func (l *ledger) keepState(sequence uint64, doc []byte) {
 	}
 }
 
-// Kept returns the newest plan whose code this machine has, without asking the board; nil if there is none.
+// Kept returns the plan that this machine has joined last, without asking the board; nil if there is none.
 func (r localRunner) Kept() (newest *Plan, err error) {
 	entries, err := os.ReadDir(r.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fail.Hint(fmt.Errorf("list this machine's plans: %w", err), asRoot)
 	}
+	var highest uint64
 	for _, e := range entries {
 		if !idForm.MatchString(e.Name()) {
 			continue
@@ -74,8 +75,9 @@ func (r localRunner) Kept() (newest *Plan, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if newest == nil || p.Made.After(newest.Made) {
-			newest = p
+		rank := dir.readRank()
+		if newest == nil || rank > highest || rank == highest && p.Made.After(newest.Made) {
+			newest, highest = p, rank
 		}
 	}
 	return newest, nil
@@ -96,7 +98,7 @@ func (r localRunner) Run(ctx context.Context, p *Plan, party string, late []stri
 	if err := w.checkNotUndone(); err != nil {
 		return nil, err
 	}
-	if err := st.addLate(p, late, author{r.Machine, now()}); err != nil {
+	if err := st.addLate(p, late, author{r.Machine, r.Clock.now()}); err != nil {
 		return nil, err
 	}
 	for _, step := range p.Of(party) {
@@ -126,7 +128,7 @@ func (r localRunner) Rollback(ctx context.Context, p *Plan, party string) error 
 	if err := w.checkUnseen(ctx, st); err != nil {
 		return err
 	}
-	if err := st.beginRollback(p, author{r.Machine, now()}); err != nil {
+	if err := st.beginRollback(p, author{r.Machine, r.Clock.now()}); err != nil {
 		return err
 	}
 	for _, step := range slices.Backward(p.Of(party)) {

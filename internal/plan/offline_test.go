@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
@@ -103,4 +104,29 @@ func TestOfflineAfterClose(t *testing.T) {
 		t.Errorf("got %v, want a refusal", err)
 	}
 	pl.world.want(t, "a")
+}
+
+// TestKeptWithSkew: a plan from a machine whose clock is ahead must not hide the plans that follow it.
+func TestKeptWithSkew(t *testing.T) {
+	t.Parallel()
+	pl := filePlace(t)
+	m1, first := pl.on(t, "m1"), pl.opened(t, "a m1", "b m2")
+	second, err := plan.New(plan.Plan{
+		Kind: first.Kind, Cluster: first.Cluster, Made: first.Made.Add(-time.Hour), Steps: first.Steps,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = errors.Join(m1.Close(t.Context(), first.ID, "wrong clock"), m1.Open(t.Context(), second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pl.share(t, second, "m2", "m4")
+	pl.share(t, first, "m2", "m4") // neither the code of an old plan counts, nor a plan that is refused
+	wantCode(t, m1.Open(t.Context(), sample(t, "c m1")), fail.Unsafe, "one plan at a time")
+	for _, host := range []string{"m1", "m2", "m4"} {
+		if kept, err := pl.on(t, host).Local().Kept(); err != nil || kept.ID != second.ID {
+			t.Errorf("%s has kept %+v, %v; want %s", host, kept, err, second.ID)
+		}
+	}
 }

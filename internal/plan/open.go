@@ -50,7 +50,10 @@ func (r *Runner) Open(ctx context.Context, p *Plan) error {
 		return err
 	}
 	return r.around("board open", func() error {
-		return r.retryAway(held, func() error { return r.makeNewest(held, p) })
+		if err := r.retryAway(held, func() error { return r.makeNewest(held, p) }); err != nil {
+			return err
+		}
+		return assignRank(r.Dir, p.ID)
 	})
 }
 

@@ -21,7 +21,8 @@ import (
 const (
 	codeLeaf = "code"
 	seenLeaf = "seen"    // the highest sequence number of a state that this machine has read or written
-	maxSmall = 1 << 10   // bytes of either
+	rankLeaf = "rank"    // 1 for the first plan that this machine has joined, and so on
+	maxSmall = 1 << 10   // bytes of each
 	fileMode = 0o600     // of every file
 	seenForm = "%020d\n" // of one length, so that it is overwritten in one piece
 )
@@ -103,6 +104,34 @@ func (d planDir) keepPlan(p *Plan, c Code) error {
 		return err
 	}
 	return hintLostWrites(atomicfile.WriteChecked(d.filePath(codeLeaf), []byte(c.Reveal()+"\n"), fileMode))
+}
+
+// assignRank ranks a plan above all others of this machine, unless it has a rank. The plan must be in
+// progress. Plans cannot be ordered by their times, which come from the clocks of different machines.
+func assignRank(dir, id string) error {
+	d, err := openPlanDir(dir, id)
+	if err != nil || d.readRank() > 0 {
+		return err
+	}
+	parent := filepath.Dir(string(d))
+	names, err := rootdir.Names(parent)
+	if err != nil {
+		return fmt.Errorf("list this machine's plans: %w", err)
+	}
+	var highest uint64
+	for _, name := range names {
+		highest = max(highest, planDir(filepath.Join(parent, name)).readRank())
+	}
+	return atomicfile.Write(d.filePath(rankLeaf), fmt.Appendln(nil, highest+1), fileMode)
+}
+
+// readRank returns 0 if there is no readable rank, as for a plan that was never opened.
+func (d planDir) readRank() uint64 {
+	text, _ := rootdir.ReadFile(d.filePath(rankLeaf), maxSmall)
+	if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 32); err == nil {
+		return n
+	}
+	return 0
 }
 
 // comparePlan keeps the plan. If there is one already, it must be the same to the byte.

@@ -105,7 +105,7 @@ func (r *Runner) RollbackWithout(ctx context.Context, p *Plan, party string, los
 // checkRollback returns an error if a party cannot be rolled back here: before any other is left as it is.
 func (r *Runner) checkRollback(ctx context.Context, p *Plan, party string) error {
 	st, err := r.State(ctx, p) // a copy
-	by := author{r.Machine, now()}
+	by := author{r.Machine, r.Clock.now()}
 	if err == nil && st.Parties[party] != nil {
 		err = st.claimParty(p, party, r.TakeOver, by)
 	}

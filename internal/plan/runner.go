@@ -57,6 +57,8 @@ type Runner struct {
 	Hook func(point string)
 	// Jitter, unless nil, replaces the random choice of a pause below a bound. It is for tests.
 	Jitter func(bound time.Duration) time.Duration
+	// Clock is this machine's wall clock. It is for tests.
+	Clock clock
 }
 
 func (r *Runner) say(format string, a ...any) {
@@ -78,8 +80,16 @@ func (r *Runner) around(point string, f func() error) error {
 	return f()
 }
 
+// A clock returns the times that other machines read; nil is time.Now. Durations are not measured with it.
+type clock func() time.Time
+
 // now returns the time as it is written: to the second, in UTC.
-func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
+func (c clock) now() time.Time {
+	if c == nil {
+		c = time.Now
+	}
+	return c().UTC().Truncate(time.Second)
+}
 
 // runOptions say how one run treats its party.
 type runOptions struct {
@@ -181,6 +191,9 @@ func (w *partyRun) enter(ctx context.Context, what string, change func(*State, a
 		return nil, err
 	}
 	st, err := w.updateAs(ctx, what, change)
+	if err == nil && st.hasWork(w.plan, w.party) {
+		err = assignRank(w.Dir, w.plan.ID)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func (p *Plan) Status(st *State) *Status {
 	s := &Status{
 		ID: p.ID, Kind: p.Kind, Title: p.Title, Cluster: p.Cluster, Made: p.Made, MadeBy: p.MadeBy,
 		Phase: st.Phase, Finished: st.Phase.Finished(), Changed: st.Changed, Events: st.Events,
-		SecondsLeft: p.secondsLeft(st, now()),
+		SecondsLeft: p.secondsLeft(st, time.Now()),
 	}
 	for _, party := range p.Parties() {
 		ps := PartyStatus{Party: party, Late: slices.Contains(st.Late, party)}

@@ -76,7 +76,7 @@ func TestWithoutCode(t *testing.T) {
 	pl.share(t, p, "m4")
 	together(t, pl, p, "m1", "m4")
 	pl.world.want(t, "a", "b")
-	for _, leaf := range []string{"code", "plan.json", "seen", "journal-m4.log"} {
+	for _, leaf := range []string{"code", "plan.json", "seen", "rank", "journal-m4.log"} {
 		if st, err := os.Stat(filepath.Join(m4.Dir, p.ID, leaf)); err != nil || st.Mode() != 0o600 {
 			t.Errorf("%s: %v, %v, want it closed to others", leaf, st, err)
 		}
