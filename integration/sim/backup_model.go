@@ -150,6 +150,18 @@ func (m *backupModel) inWindow(r object.Revision) bool {
 	return r == m.w.etcd.newest() || time.Since(m.w.etcd.history[r+1].at) < m.policy.AnyMoment
 }
 
+// keptHourly reports whether a backup is the newest of one of the last hours that have one.
+func (m *backupModel) keptHourly(b *manifest.Manifest) bool {
+	hourOf := func(b *manifest.Manifest) int64 { return b.ID.Time().Unix() / 3600 }
+	later := map[int64]bool{}
+	for _, other := range m.manifests {
+		if other.ID > b.ID {
+			later[hourOf(other)] = true
+		}
+	}
+	return !later[hourOf(b)] && len(later) < m.policy.Hourly
+}
+
 // pruneMax is longer than a prune can take: it ends with its shift.
 const pruneMax = 5 * time.Minute
 
@@ -168,6 +180,9 @@ func (m *backupModel) noteDeleted(key string) {
 		}
 		if newer < max(2, m.policy.Last) {
 			m.w.violated(keptStays, "%s was removed with only %d newer backups (%s)", key, newer, m.policy)
+		}
+		if !m.w.wrongClock && m.keptHourly(b) {
+			m.w.violated(keptStays, "%s was the newest of a recent hour (%s)", key, m.policy)
 		}
 	} else if _, ok := m.segments[key]; ok {
 		m.w.event("model", "segment removed")

@@ -30,6 +30,7 @@ type planModel struct {
 
 type modelPlan struct {
 	*plan.Plan
+	maker   *host
 	doubt   float64    // chance that an operator wants to roll back
 	state   plan.State // as last stored
 	effects map[string]effect

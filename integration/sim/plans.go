@@ -53,9 +53,11 @@ func (w *world) drawPlan(kind string) *modelPlan {
 		}
 		steps = append(steps, s)
 	}
+	maker := oneOf(w.scheduler, w.hosts...)
 	return &modelPlan{
+		maker: maker,
 		Plan: must(plan.New(plan.Plan{
-			Kind: kind, Cluster: fmt.Sprintf("%x", clusterID), Made: time.Now(), Steps: steps,
+			Kind: kind, Cluster: fmt.Sprintf("%x", clusterID), Made: maker.now(), Steps: steps,
 		})),
 		doubt: oneOf(w.scheduler, 0, 0.2, 0.5), state: plan.State{Phase: plan.Open},
 		effects: map[string]effect{}, working: map[string]*process{},
@@ -75,7 +77,7 @@ type operator struct {
 // conductPlan opens a plan, and then has an operator execute each party. Some parties get a rival.
 func (w *world) conductPlan(ctx context.Context, p *modelPlan) {
 	var code plan.Code
-	opener := &operator{w: w, plan: p, host: w.hosts[0], name: p.Kind + "-opener"}
+	opener := &operator{w: w, plan: p, host: p.maker, name: p.Kind + "-opener"}
 	for opened := false; !opened; {
 		if !w.pause(ctx, opener.name, 0, 30*time.Second) {
 			return
@@ -120,8 +122,7 @@ func (o *operator) executeParty(ctx context.Context, party string, code plan.Cod
 				}
 			}
 			if rollback {
-				_, err := r.Rollback(ctx, p.Plan, party)
-				return err
+				return o.rollBack(ctx, r, party)
 			}
 			return r.Run(ctx, p.Plan, party)
 		})
@@ -130,6 +131,19 @@ func (o *operator) executeParty(ctx context.Context, party string, code plan.Cod
 			w.event(o.name, "machine replaced")
 		}
 	}
+}
+
+// rollBack ends as `steward restore rollback` does: every machine that sees the end removes the secret.
+func (o *operator) rollBack(ctx context.Context, r *plan.Runner, party string) error {
+	st, err := r.Rollback(ctx, o.plan.Plan, party)
+	if err != nil || !st.Phase.Finished() {
+		return err
+	}
+	calm := !o.w.stormy
+	if err = r.Share(ctx, o.plan.Plan, nil); err != nil && calm && ctx.Err() == nil {
+		o.w.violated(recovers, "%s cannot remove the secret: %v", o.name, err)
+	}
+	return err
 }
 
 // runCommand runs a command, which the operator interrupts after a while. It reports whether it was killed.
@@ -149,6 +163,8 @@ func (o *operator) runCommand(ctx context.Context, name string,
 			Dir: p.dir, Machine: plan.Machine{ID: o.name, Host: o.name}, TakeOver: o.replacement,
 			Poll:    5 * time.Second,
 			Jitter:  jitter,
+			Clock:   o.host.now,
+			Secret:  []byte("keys"),
 			Actions: plan.Actions{"work": {Do: workFor(complete), Undo: workFor(absent)}},
 		}))
 	})
