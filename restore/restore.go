@@ -6,7 +6,8 @@
 //     member reported; with Options.Standby, the daemon may have done that for the older records;
 //   - what would endanger data or give one cluster two histories is refused, with a hint to the safe way.
 //
-// It neither starts nor stops etcd, and deletes only what it wrote itself.
+// It neither starts nor stops etcd, and deletes only what it wrote itself. That includes a standby's database
+// that it has taken by Options.MoveStandby.
 package restore
 
 import (
@@ -33,6 +34,8 @@ type Options struct {
 	// Standby is the directory of a standby to start from, if it holds the point's snapshot. Its owner is
 	// trusted not to forge it.
 	Standby string
+	// MoveStandby lets the restore take the standby's database instead of copying it: see standby.Move.
+	MoveStandby bool
 	// Identities decrypt; IdentitiesFrom names their file, for messages.
 	Identities     []age.Identity
 	IdentitiesFrom string

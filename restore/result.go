@@ -55,6 +55,9 @@ func (p *Plan) newResult(r datadir.Report, hash uint32) Result {
 		EtcdFlags: p.etcdFlags(), Others: p.otherCommands(),
 	}
 	res.Notes, res.Standby = nil, p.StandbyUse
+	if p.standbyMoved {
+		res.addNote(standbyMoved)
+	}
 	if p.standbyNote != "" {
 		res.addNote("%s", p.standbyNote)
 	}

@@ -23,8 +23,12 @@ func inspectStandby(p *Plan) {
 		p.addNote("%s", p.standbyNote)
 		return
 	}
-	p.StandbyDir = dir
+	if p.StandbyDir = dir; p.options.MoveStandby {
+		p.addNote("without reflinks, the standby's database may be moved; --keep-standby copies it")
+	}
 }
+
+const standbyMoved = "the standby has no database until stewardd has downloaded it again"
 
 // startFromStandby writes the point's database into the working directory. After any problem with the standby
 // it reports false, and the store is read. tailOnly accepts the daemon's recent check of the older records.
@@ -36,8 +40,13 @@ func startFromStandby(ctx context.Context, p *Plan, tailOnly bool) (used bool, e
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return false, err
 	}
-	res, use, err := standby.Materialise(ctx, p.StandbyDir, p.point,
+	materialise := standby.Materialise
+	if p.options.MoveStandby && p.Bump > 0 { // without a bump, the finished directory can still be refused
+		materialise = standby.Move
+	}
+	res, use, err := materialise(ctx, p.StandbyDir, p.point,
 		point.MaterialiseOptions{Path: path, Progress: p.options.Progress, TailOnly: tailOnly})
+	p.standbyMoved = use.Renamed
 	if err != nil {
 		p.standbyNote = fmt.Sprintf("standby not used: %v", p.placement.explainPaths(err))
 		return false, ctx.Err()
@@ -51,8 +60,12 @@ func startFromStandby(ctx context.Context, p *Plan, tailOnly bool) (used bool, e
 // leavesUnread reports whether the older records are not read, so that the file has no known HashKV.
 func leavesUnread(use *standby.Use) bool { return use != nil && use.Unread != nil }
 
-// suspectStandby replaces the hint about a damaged backup if the database came from the standby.
+// suspectStandby replaces the hint about a damaged backup if the database came from the standby. It also
+// says if the standby's database is lost with the restore.
 func suspectStandby(p *Plan, err error) error {
+	if err != nil && p.standbyMoved {
+		err = fmt.Errorf("%w (%s)", err, standbyMoved)
+	}
 	if p.StandbyUse == nil || fail.ExitCode(err) != fail.Wanting {
 		return err
 	}

@@ -37,6 +37,7 @@ type rig struct {
 	create   backup.CreateOptions
 	load     changestest.Workload
 	first    *manifest.Manifest
+	move     bool // makes wantEqual use standby.Move
 }
 
 func must[T any](v T, err error) T {
@@ -152,7 +153,11 @@ func (r *rig) compareCopy(p point.Point, tailOnly bool) standby.Use {
 	r.t.Helper()
 	ours := point.MaterialiseOptions{Path: filepath.Join(filepath.Dir(r.Dir), "copy"), TailOnly: tailOnly}
 	theirs := point.MaterialiseOptions{Path: filepath.Join(r.t.TempDir(), "db")}
-	got, use, err := standby.Materialise(r.t.Context(), r.Dir, r.locate(p), ours)
+	materialise := standby.Materialise
+	if r.move {
+		materialise = standby.Move
+	}
+	got, use, err := materialise(r.t.Context(), r.Dir, r.locate(p), ours)
 	if err != nil {
 		r.t.Fatalf("%+v: %v", p, err)
 	}

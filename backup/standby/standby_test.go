@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -267,15 +266,7 @@ func TestRefuseDataDir(t *testing.T) {
 // TestReflink checks on XFS that the copy shares the standby's blocks, and leaves it unchanged.
 func TestReflink(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("mkfs.xfs"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and xfsprogs")
-	}
-	image, mount := filepath.Join(t.TempDir(), "image"), t.TempDir()
-	if out, err := exec.Command("sh", "-ec", `truncate -s 320M "$0"; mkfs.xfs -q "$0"; mount -o loop "$0" "$1"`,
-		image, mount).CombinedOutput(); err != nil {
-		t.Skipf("cannot mount XFS: %v: %s", err, out)
-	}
-	t.Cleanup(func() { syscall.Unmount(mount, syscall.MNT_DETACH) })
+	mount := mountNew(t, "mkfs.xfs")
 	r := newRig(t)
 	r.Dir = filepath.Join(mount, "standby")
 	r.write(20)
@@ -285,6 +276,8 @@ func TestReflink(t *testing.T) {
 	if use := r.wantEqual(point.Point{}); !use.Reflink || r.wantEqual(point.Point{}).Unread == nil {
 		t.Errorf("on XFS: %+v", use)
 	}
+	r.move = true // which prefers the reflink
+	r.wantEqual(point.Point{})
 	if !bytes.Equal(before, must(os.ReadFile(r.file("standby.db")))) {
 		t.Error("the restore has changed the standby")
 	}

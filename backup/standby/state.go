@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -186,5 +187,14 @@ func ReadStatus(dir string) (Status, error) {
 		return Status{}, err
 	}
 	s, err := decodeState(d, &struct{}{}) // lists of leases can take a hundred times their size in memory
+	if lacksDatabase(d) {
+		s.Status.Revision, s.Status.ProvenRevision, s.Status.Proven = 0, 0, time.Time{}
+	}
 	return s.Status, errors.Join(d.Explain(err), d.Close())
+}
+
+// lacksDatabase reports whether the file is missing. A restore that moves it leaves the state unchanged.
+func lacksDatabase(d *rootdir.Dir) bool {
+	_, err := os.Lstat(d.Join(dbName))
+	return errors.Is(err, fs.ErrNotExist)
 }

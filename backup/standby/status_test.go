@@ -21,7 +21,7 @@ import (
 // statusOf reads a state.json with these fields.
 func statusOf(t *testing.T, fields string) standby.Status {
 	dir := filepath.Join(t.TempDir(), "standby")
-	if err := errors.Join(os.Mkdir(dir, 0o700),
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(dir+"/standby.db", nil, 0o600),
 		os.WriteFile(dir+"/state.json", []byte(`{"format":1,`+fields+`}`), 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -76,14 +76,21 @@ func Update(ctx context.Context, o Options) (_ Status, err error) {
 	}
 	defer func() { err = errors.Join(d.Explain(err), d.Close()) }()
 	if err := unix.Flock(int(d.File().Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		if unix.Flock(int(d.File().Fd()), unix.LOCK_SH|unix.LOCK_NB) == nil { // a restore is moving the file
+			return ReadStatus(o.Dir)
+		}
 		return Status{}, fmt.Errorf("lock %s against other updates: %w", o.Dir, err)
 	}
+	defer func() { _ = unix.Flock(int(d.File().Fd()), unix.LOCK_UN) }() // a child would keep it until exec
 	if err := atomicfile.RemoveLeftovers(d.Join(stateName)); err != nil {
 		return Status{}, err
 	}
 	u := update{Options: o, dir: d, path: d.Join(dbName)}
 	if u.state, err = readState(d); err != nil { // the store has everything
 		u.state = state{Format: stateFormat, Status: Status{Updated: time.Now().UTC()}}
+	}
+	if u.Status.Divergence == nil && lacksDatabase(d) { // also if the store is unreachable
+		u.Held, u.Status = nil, Status{Updated: u.Status.Updated}
 	}
 	err = u.follow(ctx)
 	switch {

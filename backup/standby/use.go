@@ -4,20 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/scratch"
-	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 )
 
@@ -27,8 +21,9 @@ type Use struct {
 	// Revision is the last one that came from the standby. Segments is how many were read from the store.
 	Revision object.Revision `json:"revision"`
 	Segments int             `json:"segments_read"`
-	// Reflink is false if the file was copied.
+	// Reflink and Renamed are both false if the file was copied. After a rename, the standby has no database.
 	Reflink bool `json:"reflink"`
+	Renamed bool `json:"renamed"`
 	// Unread is set if the copy's older records were not read.
 	Unread *Unread `json:"unread,omitempty"`
 }
@@ -51,6 +46,8 @@ func (u Use) String() string {
 	how := "copied"
 	if u.Reflink {
 		how = "by reflink"
+	} else if u.Renamed {
+		how = "by rename"
 	}
 	return fmt.Sprintf("%s up to revision %d (%s), then %s from the store", u.Dir, u.Revision, how,
 		term.Counted(u.Segments, "segment", "segments"))
@@ -67,7 +64,7 @@ func (s state) usableFor(m *manifest.Manifest) error {
 	return nil
 }
 
-// Check returns why the standby in dir cannot stand in for a snapshot, judged by its state alone.
+// Check returns why the standby in dir cannot stand in for a snapshot, without reading its database.
 func Check(dir string, m *manifest.Manifest) error {
 	d, _, err := openDir(dir)
 	if err != nil {
@@ -76,6 +73,9 @@ func Check(dir string, m *manifest.Manifest) error {
 	s, err := readState(d)
 	if err == nil {
 		err = s.usableFor(m)
+	}
+	if err == nil && lacksDatabase(d) {
+		err = errors.New("it has no database until the next update")
 	}
 	return errors.Join(d.Explain(err), d.Close())
 }
@@ -88,8 +88,27 @@ func Check(dir string, m *manifest.Manifest) error {
 // a forgery by the directory's owner. With o.TailOnly, they leave out the records that an update has checked
 // within the last ten minutes, if only updates have changed the file since. Use.Unread then reports that.
 func Materialise(ctx context.Context, dir string, l *point.Located, o point.MaterialiseOptions) (
-	res *rebuild.Result, use Use, err error,
+	*rebuild.Result, Use, error,
 ) {
+	return materialise(ctx, dir, l, o, nil)
+}
+
+// Move is Materialise, except that it renames the standby's file where it would have to copy it. It does so
+// only if the point keeps all of its revisions, and no other process is found to have access to it. The
+// standby then has no database until its next update. Use.Renamed reports that, also after an error.
+// No other user may have access to the directory of o.Path.
+func Move(ctx context.Context, dir string, l *point.Located, o point.MaterialiseOptions) (
+	*rebuild.Result, Use, error,
+) {
+	return materialise(ctx, dir, l, o, func(h *held) bool {
+		from, err := l.ResumeFrom(ctx, h.Head)
+		return err == nil && min(from.Revision, l.Revision) == h.Head.Revision
+	})
+}
+
+func materialise(ctx context.Context, dir string, l *point.Located, o point.MaterialiseOptions,
+	move func(*held) bool,
+) (res *rebuild.Result, use Use, err error) {
 	f, err := os.OpenFile(o.Path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, use, err
@@ -99,7 +118,7 @@ func Materialise(ctx context.Context, dir string, l *point.Located, o point.Mate
 			_ = os.Remove(o.Path)
 		}
 	}()
-	h, reflink, err := copyOut(ctx, dir, l.Snapshot, f, o.Progress)
+	h, use, err := transfer(ctx, dir, l.Snapshot, f, move, o.Progress)
 	if err != nil {
 		return nil, use, err
 	}
@@ -108,10 +127,7 @@ func Materialise(ctx context.Context, dir string, l *point.Located, o point.Mate
 		return nil, use, err
 	}
 	h.resetTo(from)
-	use = Use{
-		Dir: dir, Revision: min(from.Revision, l.Revision), Segments: len(l.Segments) - from.Segments,
-		Reflink: reflink,
-	}
+	use.Dir, use.Revision, use.Segments = dir, min(from.Revision, l.Revision), len(l.Segments)-from.Segments
 	age := h.Checked.age()
 	if o.TailOnly = o.TailOnly && age <= checkCounts && l.Revision >= from.Revision; o.TailOnly {
 		use.Unread = &Unread{h.Checked.Revision, time.Now().Add(-age).UTC()}
@@ -121,6 +137,9 @@ func Materialise(ctx context.Context, dir string, l *point.Located, o point.Mate
 	}
 	if err == nil {
 		res, err = h.finishCopy(ctx, l, o)
+	}
+	if err == nil && use.Renamed {
+		err = checkMoved(f)
 	}
 	return res, use, err
 }
@@ -155,7 +174,7 @@ func (h *held) finishCopy(ctx context.Context, l *point.Located, o point.Materia
 // Snapshot writes the content of a snapshot from the standby in dir to the empty file f. After an error, f
 // has any content.
 func Snapshot(ctx context.Context, dir string, m *manifest.Manifest, f *os.File, p point.Progress) error {
-	h, _, err := copyOut(ctx, dir, m, f, p)
+	h, _, err := transfer(ctx, dir, m, f, nil, p)
 	if err != nil {
 		return err
 	}
@@ -178,107 +197,4 @@ func rewind(ctx context.Context, path string, to object.Revision, lazy bool) err
 		return err
 	}
 	return edit.Finish()
-}
-
-// copyOut copies the database of a snapshot's standby to dst. Only the copy is ever parsed: the directory's
-// owner can change the original at any moment, also after a rename, through a file that it keeps open.
-func copyOut(ctx context.Context, dir string, m *manifest.Manifest, dst *os.File, p point.Progress) (
-	h *held, reflink bool, err error,
-) {
-	d, owner, err := openDir(dir)
-	if err != nil {
-		return nil, false, err
-	}
-	defer func() { err = errors.Join(d.Explain(err), d.Close()) }()
-	src, err := rootdir.Open(d.Join(dbName))
-	if err != nil {
-		return nil, false, err
-	}
-	defer func() { err = errors.Join(err, src.Close()) }()
-	if err := awaitUpdate(ctx, src); err != nil {
-		return nil, false, err
-	}
-	st, err := src.Stat()
-	if err != nil {
-		return nil, false, err
-	}
-	if h, err = awaitState(d, m, st); err != nil {
-		return nil, false, err
-	}
-	if ownerOf(st) != owner { // a hard link to a file that the owner cannot read
-		return nil, false, fmt.Errorf("%s does not belong to the owner of its directory", dbName)
-	}
-	p.Report("fetch", 0, st.Size())
-	if reflink = unix.IoctlFileClone(int(dst.Fd()), int(src.Fd())) == nil; !reflink {
-		if err := copyFile(ctx, dst, src, st.Size(), p); err != nil {
-			return nil, false, err
-		}
-	}
-	p.Report("fetch", st.Size(), st.Size())
-	if st, err = src.Stat(); err == nil && h.Checked != nil && h.Checked.File != stampOf(st) {
-		h.Checked = nil
-	}
-	return h, reflink, err
-}
-
-// stateWait is how long after a change of the database a reader expects the state that describes it.
-const stateWait = 500 * time.Millisecond
-
-// awaitState returns the description of a snapshot's database. An update replaces it just after it has
-// unlocked the file, and with the earlier one the whole file would have to be checked.
-func awaitState(d *rootdir.Dir, m *manifest.Manifest, db fs.FileInfo) (*held, error) {
-	stamp := stampOf(db)
-	wait := min(stateWait, time.Until(time.Unix(0, stamp.Changed).Add(stateWait)))
-	for limit := time.Now().Add(wait); ; time.Sleep(lockPoll) {
-		s, err := readState(d)
-		if err == nil {
-			err = s.usableFor(m)
-		}
-		if err != nil || s.Held.Checked == nil || s.Held.Checked.File == stamp || time.Now().After(limit) {
-			return s.Held, err
-		}
-	}
-}
-
-const (
-	// updateWait is how long a reader waits for an update to close the database.
-	updateWait = 10 * time.Second
-	lockPoll   = 20 * time.Millisecond
-)
-
-// awaitUpdate takes bbolt's lock for readers, which keeps updates out until the file is closed.
-func awaitUpdate(ctx context.Context, f *os.File) error {
-	for limit := time.Now().Add(updateWait); ; {
-		err := unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
-		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return err
-		}
-		if time.Now().After(limit) {
-			return fmt.Errorf("an update has locked it for more than %v", updateWait)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(lockPoll):
-		}
-	}
-}
-
-// copyFile copies size bytes within the kernel, and starts to flush them.
-func copyFile(ctx context.Context, dst, src *os.File, size int64, p point.Progress) error {
-	if err := scratch.CheckSpace(dst, "the disk of the copy", size); err != nil {
-		return err
-	}
-	const step = 32 << 20
-	for done := int64(0); done < size; done += step {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		p.Report("fetch", done, size)
-		if _, err := io.CopyN(dst, src, min(step, size-done)); err != nil {
-			return fmt.Errorf("copy %s: %w", dbName, err)
-		}
-		_ = unix.SyncFileRange(int(dst.Fd()), done, step, unix.SYNC_FILE_RANGE_WRITE)
-	}
-	return nil
 }

@@ -76,7 +76,8 @@ The new cluster gets its own token and ID, and a revision above all earlier ones
 				DefaultText: "the user of this machine's etcd, or the previous owner",
 			},
 			&cli.StringFlag{Name: "mode", Usage: "octal `MODE` of the data directory", DefaultText: "0700"},
-			standbyFlag(), dryRunFlag(),
+			standbyFlag(), boolFlag("keep-standby", "copy the standby's database instead of moving it"),
+			dryRunFlag(),
 		}...),
 		Action: restoring(restoreDataDir),
 	}
@@ -174,6 +175,9 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 	var err error
 	if o.Standby, err = standbyToUse(s); err != nil {
 		return o, err
+	}
+	if o.MoveStandby = !s.Bool("keep-standby"); !o.MoveStandby && o.Standby == "" {
+		return o, s.usage("--keep-standby requires --standby")
 	}
 	if o.Standby != "" && o.File != "" {
 		return o, s.usage("--standby cannot be combined with --from-file")

@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/rogpeppe/go-internal/testscript"
+	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
 )
@@ -128,6 +129,11 @@ func prepare(e *testscript.Env, env map[string]string) error {
 func condition(cond string) (bool, error) {
 	if cond == "root" {
 		return os.Geteuid() == 0, nil
+	}
+	if cond == "ext4" {
+		var fs unix.Statfs_t
+		err := unix.Statfs(os.TempDir(), &fs)
+		return fs.Type == unix.EXT4_SUPER_MAGIC, err
 	}
 	return false, fmt.Errorf("unknown condition %q", cond)
 }

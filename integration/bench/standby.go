@@ -32,10 +32,9 @@ func (b *bench) measureStandby(filled *rig, mb int) {
 	r.cluster = "standby"
 	b.took(exec.Command("sh", "-ec", `truncate -s "$2"M "$0"; mkfs.xfs -q "$0"; mount -o loop "$0" "$1"`,
 		filepath.Join(r.dir, "xfs"), r.disk, fmt.Sprint(4*mb+1000)))
-	defer func() { _ = syscall.Unmount(r.disk, syscall.MNT_DETACH) }()
+	defer func(xfs string) { _ = syscall.Unmount(xfs, syscall.MNT_DETACH) }(r.disk)
 	b.took(r.backUp())
-	master := r.startStewardd(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, `+
-		`changes: {flush: 1s, proof: 20s}, endpoints: [`+r.etcd.Endpoint(0)+`]`)
+	master := r.startMaster(b, "20s")
 	d, began, first := r.updateOnce(b)
 	status := first
 	for limit := time.Now().Add(standbyWait); status.ProvenRevision == first.ProvenRevision; {
@@ -55,6 +54,32 @@ func (b *bench) measureStandby(filled *rig, mb int) {
 	b.limit(fmt.Sprintf("stewardd with a standby of %d MB, from one comparison with a proof to the next: "+
 		"share of one core", mb), 3, "%", []float64{100 * cpu / cycle})
 	b.limit("the time between these comparisons", 600, "s", []float64{cycle})
+	r.measureRename(b, mb)
+}
+
+// measureRename measures restores from a standby on the machine's own disk, which must have no reflinks. Each
+// takes the database, so the daemon fetches it again.
+func (r *standbyRig) measureRename(b *bench, mb int) {
+	b.remove(filepath.Join(r.disk, "standby"))
+	r.disk = b.TempDir()
+	defer r.startMaster(b, "1h").Stop()
+	var renamed []float64
+	for range b.rounds {
+		d, _, _ := r.updateOnce(b)
+		r.writeFor(b, 10*time.Second)
+		renamed = append(renamed, r.timeRestore(b, r.disk, "--standby"))
+		if d.Stop(); r.status().Revision != 0 {
+			fmt.Fprintln(os.Stderr, "bench: not measured: the standby on this disk was not renamed")
+			return
+		}
+	}
+	b.limit(fmt.Sprintf("`restore data-dir` of %d MB from a standby, by rename", mb), 3, "s", renamed)
+}
+
+// startMaster starts the daemon that records changes, and a proof at that interval.
+func (r *standbyRig) startMaster(b *bench, proof string) *lab.Process {
+	return r.startStewardd(b, "master", `snapshot: {schedule: "0 0 1 1 *"}, `+
+		`changes: {flush: 1s, proof: `+proof+`}, endpoints: [`+r.etcd.Endpoint(0)+`]`)
 }
 
 // standbyWait bounds each wait for the standby's daemon.
@@ -115,26 +140,27 @@ func (r *standbyRig) updateOnce(b *bench) (d *lab.Process, appended cpuReading, 
 	return d, appended, s
 }
 
+func (r *standbyRig) timeRestore(b *bench, dir string, more ...string) float64 {
+	target := filepath.Join(dir, "restored")
+	cmd := r.steward(append([]string{
+		"restore", "data-dir", "--config", filepath.Join(r.dir, "spare.yaml"), "--data-dir", target,
+		"--name", "default", "--single", "--initial-advertise-peer-urls", "http://localhost:2380",
+		"--yes",
+	}, more...)...)
+	s, _ := b.took(cmd)
+	usage := cmd.ProcessState.SysUsage().(*syscall.Rusage)
+	fmt.Fprintf(os.Stderr, "bench: restore %v in %.2f s: %d MB from the disk, %d MB resident\n", more,
+		s, usage.Inblock*512/1e6, usage.Maxrss/1e3)
+	b.remove(target)
+	return s
+}
+
 func (r *standbyRig) compareRestores(b *bench, mb int) {
-	restore := func(dir string, more ...string) float64 {
-		target := filepath.Join(dir, "restored")
-		cmd := r.steward(append([]string{
-			"restore", "data-dir", "--config", filepath.Join(r.dir, "spare.yaml"), "--data-dir", target,
-			"--name", "default", "--single", "--initial-advertise-peer-urls", "http://localhost:2380",
-			"--yes",
-		}, more...)...)
-		s, _ := b.took(cmd)
-		usage := cmd.ProcessState.SysUsage().(*syscall.Rusage)
-		fmt.Fprintf(os.Stderr, "bench: restore %v in %.2f s: %d MB from the disk, %d MB resident\n", more,
-			s, usage.Inblock*512/1e6, usage.Maxrss/1e3)
-		b.remove(target)
-		return s
-	}
 	var cloned, copied, stored []float64
 	for range b.rounds {
-		cloned = append(cloned, restore(r.disk, "--standby"))
-		copied = append(copied, restore(r.dir, "--standby"))
-		stored = append(stored, restore(r.dir))
+		cloned = append(cloned, r.timeRestore(b, r.disk, "--standby"))
+		copied = append(copied, r.timeRestore(b, r.dir, "--standby"))
+		stored = append(stored, r.timeRestore(b, r.dir))
 	}
 	b.limit(fmt.Sprintf("`restore data-dir` of %d MB from a standby, by reflink on a loop-mounted XFS", mb),
 		3, "s", cloned)

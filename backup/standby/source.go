@@ -1,0 +1,155 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/scratch"
+	"etcd-steward/internal/rootdir"
+)
+
+// A source is a standby's database, opened by a reader. It is never parsed in place: the directory's owner
+// can change it at any moment.
+type source struct {
+	dir   *rootdir.Dir
+	owner uint32
+	file  *os.File
+	info  fs.FileInfo
+	held  *held
+}
+
+// transfer puts the database of a snapshot's standby in the place of the empty file dst: by reflink, else
+// by rename if move agrees, else as a copy. move can be nil. Of the Use, it sets only how.
+func transfer(ctx context.Context, dir string, m *manifest.Manifest, dst *os.File, move func(*held) bool,
+	p point.Progress,
+) (_ *held, use Use, err error) {
+	var s source
+	if s.dir, s.owner, err = openDir(dir); err != nil {
+		return nil, use, err
+	}
+	defer func() { err = errors.Join(s.dir.Explain(err), s.closeFile(), s.dir.Close()) }()
+	if err := s.openFile(ctx, m); err != nil {
+		return nil, use, err
+	}
+	p.Report("fetch", 0, s.info.Size())
+	use.Reflink = unix.IoctlFileClone(int(dst.Fd()), int(s.file.Fd())) == nil
+	if !use.Reflink && move != nil && s.movableTo(dst) && move(s.held) {
+		use.Renamed, err = s.moveBetweenUpdates(ctx, m, dst, move)
+	}
+	if err == nil && !use.Reflink && !use.Renamed {
+		err = copyFile(ctx, dst, s.file, s.info.Size(), p)
+	}
+	if err != nil {
+		return nil, use, err
+	}
+	p.Report("fetch", s.info.Size(), s.info.Size())
+	if !use.Renamed {
+		s.compareStamp()
+	}
+	return s.held, use, nil
+}
+
+// openFile takes bbolt's lock for readers, which keeps updates from writing until the file is closed.
+func (s *source) openFile(ctx context.Context, m *manifest.Manifest) (err error) {
+	if s.file, err = rootdir.Open(s.dir.Join(dbName)); err != nil {
+		return err
+	}
+	if err := awaitUpdate(ctx, s.file, unix.LOCK_SH); err != nil {
+		return err
+	}
+	if s.info, err = s.file.Stat(); err != nil {
+		return err
+	}
+	if s.held, err = awaitState(s.dir, m, s.info); err != nil {
+		return err
+	}
+	if ownerOf(s.info) != s.owner { // a hard link to a file that the owner cannot read
+		return fmt.Errorf("%s does not belong to the owner of its directory", dbName)
+	}
+	return nil
+}
+
+func (s *source) closeFile() (err error) {
+	if s.file != nil {
+		err, s.file = s.file.Close(), nil
+	}
+	return err
+}
+
+// compareStamp forgets the daemon's check if anything but an update has changed the file since.
+func (s *source) compareStamp() {
+	if st, err := s.file.Stat(); err != nil || s.held.Checked != nil && s.held.Checked.File != stampOf(st) {
+		s.held.Checked = nil
+	}
+}
+
+// stateWait is how long after a change of the database a reader expects the state that describes it.
+const stateWait = 500 * time.Millisecond
+
+// awaitState returns the description of a snapshot's database. An update replaces it just after it has
+// unlocked the file, and with the earlier one the whole file would have to be checked.
+func awaitState(d *rootdir.Dir, m *manifest.Manifest, db fs.FileInfo) (*held, error) {
+	stamp := stampOf(db)
+	wait := min(stateWait, time.Until(time.Unix(0, stamp.Changed).Add(stateWait)))
+	for limit := time.Now().Add(wait); ; time.Sleep(lockPoll) {
+		s, err := readState(d)
+		if err == nil {
+			err = s.usableFor(m)
+		}
+		if err != nil || s.Held.Checked == nil || s.Held.Checked.File == stamp || time.Now().After(limit) {
+			return s.Held, err
+		}
+	}
+}
+
+const (
+	// updateWait is how long a reader waits for an update to close the database.
+	updateWait = 10 * time.Second
+	lockPoll   = 20 * time.Millisecond
+)
+
+// awaitUpdate locks the database or its directory, as soon as no update has it locked.
+func awaitUpdate(ctx context.Context, f *os.File, how int) error {
+	for limit := time.Now().Add(updateWait); ; {
+		err := unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
+		if !errors.Is(err, unix.EWOULDBLOCK) {
+			return err
+		}
+		if time.Now().After(limit) {
+			return fmt.Errorf("an update has locked it for more than %v", updateWait)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(lockPoll):
+		}
+	}
+}
+
+// copyFile copies size bytes within the kernel, and starts to flush them.
+func copyFile(ctx context.Context, dst, src *os.File, size int64, p point.Progress) error {
+	if err := scratch.CheckSpace(dst, "the disk of the copy", size); err != nil {
+		return err
+	}
+	const step = 32 << 20
+	for done := int64(0); done < size; done += step {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		p.Report("fetch", done, size)
+		if _, err := io.CopyN(dst, src, min(step, size-done)); err != nil {
+			return fmt.Errorf("copy %s: %w", dbName, err)
+		}
+		_ = unix.SyncFileRange(int(dst.Fd()), done, step, unix.SYNC_FILE_RANGE_WRITE)
+	}
+	return nil
+}
