@@ -42,7 +42,7 @@ var paths = []path{
 	{"journal", 11, runPlan, []check{checkResume, checkRollback}, true},
 	{"spool", 9, spoolSegments, []check{checkSpool}, false},
 	{"store", 3, createBackups, []check{checkBackups}, true},
-	{"standby", 6, updateStandby, []check{checkStandby}, false},
+	{"standby", 7, updateStandby, []check{checkStandby}, false},
 }
 
 // The faults of dm-flakey.
@@ -82,7 +82,7 @@ func (r *rig) testPath(t *testing.T, p path, chance *rand.Rand) {
 		}
 	}
 	t.Run("honest", func(t *testing.T) {
-		writes := 0
+		writes, dropped := 0, 0
 		// With async only an fsync makes anything durable. With dirsync every change of a directory is a
 		// commit, as if another program on the disk had called fsync at that moment.
 		for _, mode := range []string{"async", "dirsync"} {
@@ -90,10 +90,11 @@ func (r *rig) testPath(t *testing.T, p path, chance *rand.Rand) {
 			if steps := c.marks.named(stepBegins); len(steps) != p.steps {
 				t.Fatalf("got the steps %q, want %d", steps, p.steps)
 			}
-			writes += c.checkCuts(t, chance)
+			w, d := c.checkCuts(t, chance)
+			writes, dropped = writes+w, dropped+d
 		}
-		if writes < leastCuts {
-			t.Errorf("only %d writes, want %d", writes, leastCuts)
+		if min(writes, dropped) < leastCuts {
+			t.Errorf("%d writes and %d cuts with dropped blocks, want %d each", writes, dropped, leastCuts)
 		}
 	})
 	for _, j := range faults {
@@ -166,11 +167,11 @@ func (r *rig) record(t *testing.T, p path, j job) *recording {
 	return c
 }
 
-// checkCuts checks the disk of every cut, and returns the number of writes.
-func (c *recording) checkCuts(t *testing.T, chance *rand.Rand) (writes int) {
+// checkCuts checks the disk of every cut. It returns the numbers of writes and of cuts with dropped blocks.
+func (c *recording) checkCuts(t *testing.T, chance *rand.Rand) (writes, dropped int) {
 	group, ctx := errgroup.WithContext(t.Context())
 	group.SetLimit(checkers)
-	var prefixes, dropped int
+	var prefixes int
 	for cut := range writelog.Cuts(c.log, c.first, chance) {
 		if ctx.Err() != nil {
 			break
@@ -199,7 +200,7 @@ func (c *recording) checkCuts(t *testing.T, chance *rand.Rand) (writes int) {
 			t.Logf("      such as: %v", example)
 		}
 	}
-	return writes
+	return writes, dropped
 }
 
 // checkCut runs the path's checks, unless another cut had the same files and the same marks.

@@ -20,8 +20,8 @@ type stage struct {
 }
 
 // stagePlan has what happens before each stage, beside changes.
-var stagePlan = []struct{ snapshot, proof bool }{
-	{snapshot: true}, {proof: true}, {}, {snapshot: true}, {}, {proof: true},
+var stagePlan = []struct{ snapshot, proof, move bool }{
+	{snapshot: true}, {proof: true}, {}, {snapshot: true}, {}, {proof: true}, {move: true},
 }
 
 func stageName(i int) string { return fmt.Sprint("stage", i) }
@@ -60,18 +60,34 @@ func (r *rig) prepareStages(t *testing.T) {
 
 // updateStandby calls what the job of stewardd calls, for each stage.
 func updateStandby(w *worker) error {
-	for i := range stagePlan {
+	for i, next := range stagePlan {
 		w.beginStep(stageName(i))
-		status, err := standby.Update(w.ctx, standby.Options{
+		o := standby.Options{
 			Dir: guestDisk + "/standby", Identities: w.Site.identities(),
 			Repo: must(repo.Open(w.ctx, w.Site.openStore(w.ctx, stageName(i)), cluster)),
-		})
+		}
+		if next.move {
+			if err := moveStandby(w, o); err != nil {
+				return err
+			}
+		}
+		status, err := standby.Update(w.ctx, o)
 		if err != nil {
 			return err
 		}
 		w.note(mark{Kind: acknowledged, Revision: status.Revision})
 	}
 	return nil
+}
+
+// moveStandby takes the database as a restore does, which then changes it.
+func moveStandby(w *worker, o standby.Options) error {
+	l := must(point.Locate(w.ctx, o.Repo, point.Point{}, point.Options{Identities: o.Identities}))
+	_, use, err := standby.Move(w.ctx, o.Dir, l, point.MaterialiseOptions{Path: guestDisk + "/moved"})
+	if err == nil && !use.Renamed {
+		return fmt.Errorf("the standby was not renamed: %s", use)
+	}
+	return err
 }
 
 var errUnusable = errors.New("the standby is not used")
@@ -89,8 +105,9 @@ func checkStandby(s *scene) (string, error) {
 		}
 		return s.compareWithEtcd(s.ctx, to.Path, now.head)
 	}
-	// Only a new snapshot may interrupt the standby's service.
-	replacing := stagePlan[at].snapshot && s.past.last(acknowledged).Revision != now.head
+	// Only a new snapshot or a move may interrupt the standby's service.
+	next := stagePlan[at]
+	replacing := (next.snapshot || next.move) && s.past.last(acknowledged).Revision != now.head
 	outcome, before := "ok: usable before the update", restore()
 	switch {
 	case before == nil:

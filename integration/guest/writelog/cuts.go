@@ -54,17 +54,35 @@ func splitWrite(w Request) (parts []Request) {
 	return parts
 }
 
+// partialDraws is how many random parts of the unflushed blocks are tried at each cut.
+const partialDraws = 3
+
+// drawLosses returns different random choices of some, but not all, of n blocks.
+func drawLosses(n int, chance *rand.Rand) (all [][]bool) {
+	for range partialDraws {
+		lost := make([]bool, n)
+		for i := range lost {
+			lost[i] = chance.IntN(2) == 0
+		}
+		same := func(other []bool) bool { return slices.Equal(lost, other) }
+		if slices.Contains(lost, true) && slices.Contains(lost, false) && !slices.ContainsFunc(all, same) {
+			all = append(all, lost)
+		}
+	}
+	return all
+}
+
 // Cuts yields the disks that a power cut can leave of one that began as zeros. After each write and each mark
-// from index first on, these are the disk with all writes, and one that has lost a random part of the blocks
-// since the last flush. After a mark, a third one has lost all of those. A flush changes no content.
+// from index first on, these are the disk with all writes, and up to three that have lost a random part of
+// the blocks since the last flush. After a mark, another has lost all of those. A flush changes no content.
 func Cuts(log []Request, first int, chance *rand.Rand) iter.Seq[Cut] {
 	return func(yield func(Cut) bool) {
 		durable := blocks{}
 		var cached []Request
-		cut := func(after int, keep func() bool) Cut {
+		cut := func(after int, lost []bool) Cut {
 			c := Cut{After: after, blocks: maps.Clone(durable)}
-			for _, w := range cached {
-				if keep() {
+			for i, w := range cached {
+				if !lost[i] {
 					c.blocks.apply(w)
 				} else {
 					c.Dropped++
@@ -84,16 +102,12 @@ func Cuts(log []Request, first int, chance *rand.Rand) iter.Seq[Cut] {
 			if i < first || len(r.Data) == 0 {
 				continue
 			}
-			cuts := []Cut{cut(i+1, func() bool { return true })}
-			some := cut(i+1, func() bool { return chance.IntN(2) == 0 })
-			if some.Dropped > 0 && some.Dropped < len(cached) {
-				cuts = append(cuts, some)
-			}
+			losses := append([][]bool{make([]bool, len(cached))}, drawLosses(len(cached), chance)...)
 			if r.Mark && len(cached) > 0 {
-				cuts = append(cuts, cut(i+1, func() bool { return false }))
+				losses = append(losses, slices.Repeat([]bool{true}, len(cached)))
 			}
-			for _, c := range cuts {
-				if !yield(c) {
+			for _, lost := range losses {
+				if !yield(cut(i+1, lost)) {
 					return
 				}
 			}

@@ -92,8 +92,10 @@ func TestCuts(t *testing.T) {
 		if !slices.Equal(cuts, describeCuts(t, log, seed)) {
 			t.Fatalf("seed %d does not repeat", seed)
 		}
-		for _, c := range cuts {
-			seen[c]++
+		for i, c := range cuts {
+			if seen[c]++; slices.Index(cuts, c) != i {
+				t.Errorf("seed %d yields %s twice", seed, c)
+			}
 		}
 	}
 	always := strings.Fields("3:abbb..-0 4:abbb..-0 4:aa....-2 6:abbbc.-0 8:abbbc.-0")
