@@ -6,8 +6,8 @@
 //     member reported; with Options.Standby, the daemon may have done that for the older records;
 //   - what would endanger data or give one cluster two histories is refused, with a hint to the safe way.
 //
-// It neither starts nor stops etcd, and deletes only what it wrote itself. That includes a standby's database
-// that it has taken by Options.MoveStandby.
+// It neither starts nor stops etcd, and deletes only what it wrote itself, with one exception: after a
+// failure, a standby's database that it has taken by Options.MoveStandby.
 package restore
 
 import (

@@ -60,7 +60,7 @@ const evictTries = 25
 // closed file there, and shows what is written to them later.
 func evictPages(f *os.File) error {
 	for range evictTries {
-		if err := errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)); err != nil {
+		if err := dropCache(f); err != nil {
 			return err
 		}
 		if cached, err := isCached(f); err != nil || !cached {

@@ -92,7 +92,12 @@ func (u *update) beginCheck(h *held) (*check, error) {
 		return nil, err
 	}
 	c.FromDisk = c.Began
-	return c, errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
+	return c, errors.Join(dropCache(f), f.Close())
+}
+
+// dropCache asks the kernel to remove f from the page cache. Pages that are in use stay.
+func dropCache(f *os.File) error {
+	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }
 
 // checkIfDue reads the whole file if there is a new proof, or if the last check is old or no longer counts.

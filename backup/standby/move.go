@@ -14,7 +14,8 @@ import (
 )
 
 // movableTo reports whether both files are on one file system whose leases show every user of a file. Those
-// of overlayfs miss a mapping, and those of network file systems can miss other machines.
+// of overlayfs miss a mapping, and those of network file systems can miss other machines. It also checks the
+// inode, so that a file that will be copied anyway waits for no update.
 func (s *source) movableTo(dst *os.File) bool {
 	var fs unix.Statfs_t
 	st, err := dst.Stat()
@@ -31,7 +32,7 @@ func (s *source) moveBetweenUpdates(ctx context.Context, m *manifest.Manifest, d
 	if err := s.closeFile(); err != nil { // an update may need it to finish
 		return false, err
 	}
-	locked := awaitUpdate(ctx, s.dir.File(), unix.LOCK_SH) == nil
+	locked := awaitUpdate(ctx, s.dir.File()) == nil
 	defer func() { _ = unix.Flock(int(s.dir.File().Fd()), unix.LOCK_UN) }() // or it ends with the copy
 	if err := cmp.Or(s.openFile(ctx, m), ctx.Err()); err != nil || !locked || !wanted(s.held) {
 		return false, err

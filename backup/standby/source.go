@@ -63,7 +63,7 @@ func (s *source) openFile(ctx context.Context, m *manifest.Manifest) (err error)
 	if s.file, err = rootdir.Open(s.dir.Join(dbName)); err != nil {
 		return err
 	}
-	if err := awaitUpdate(ctx, s.file, unix.LOCK_SH); err != nil {
+	if err := awaitUpdate(ctx, s.file); err != nil {
 		return err
 	}
 	if s.info, err = s.file.Stat(); err != nil {
@@ -117,10 +117,10 @@ const (
 	lockPoll   = 20 * time.Millisecond
 )
 
-// awaitUpdate locks the database or its directory, as soon as no update has it locked.
-func awaitUpdate(ctx context.Context, f *os.File, how int) error {
+// awaitUpdate takes a shared lock on the database or its directory, as soon as no update has it locked.
+func awaitUpdate(ctx context.Context, f *os.File) error {
 	for limit := time.Now().Add(updateWait); ; {
-		err := unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
+		err := unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return err
 		}
