@@ -31,8 +31,10 @@ type ViewOptions struct {
 	Scratch string
 	// Standby is the directory of a standby, from which a snapshot is taken if it holds that one. Its owner
 	// is trusted not to forge it.
-	Standby  string
-	Progress point.Progress
+	Standby string
+	// StandbyCache is the Dir of a standby.Cache, which is tried next.
+	StandbyCache string
+	Progress     point.Progress
 	// Note is called with notes about the result; nil ignores them.
 	Note func(string)
 }
@@ -84,7 +86,15 @@ func (o *ViewOptions) fetchSnapshot(ctx context.Context, m *manifest.Manifest, f
 		if err := cmp.Or(ctx.Err(), f.Truncate(0)); err != nil {
 			return err
 		}
-		o.tell([]string{fmt.Sprintf("standby not used: %v", err)})
+		o.tell([]string{fmt.Sprintf("standby's database not used: %v", err)})
+	}
+	note := func(n string) { o.tell([]string{n}) }
+	cache := standby.Cache{Dir: o.StandbyCache, Identities: o.Identities, Progress: o.Progress, Note: note}
+	if cached, err := cache.Fetch(ctx, m, f); err != nil {
+		return err
+	} else if cached {
+		note(fmt.Sprintf("backup %s read from the standby's cache", m.ID))
+		return nil
 	}
 	return scratch.Fetch(ctx, o.Repo, m, f, o.Identities, o.Progress.Stage("fetch", m.Object.Size), false)
 }

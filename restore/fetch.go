@@ -141,6 +141,9 @@ func reportDamage(ctx context.Context, err error, hint string) error {
 
 func (p *Plan) fetchBackup(ctx context.Context, f *os.File) (sum object.SHA256, err error) {
 	m, o := p.manifest, p.options
+	if cached, err := fetchCached(ctx, p, f); cached || err != nil {
+		return m.Database.SHA256, err
+	}
 	get := func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
 		return o.Repo.Data(ctx, m, offset, length)
 	}

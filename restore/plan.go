@@ -66,7 +66,7 @@ type Plan struct {
 	history   history
 	placement *placement
 
-	standbyNote  string // why the standby is not used
+	standbyNotes []string // why the standby is not used
 	standbyMoved bool
 
 	staleCaches bool // the data belong to Kubernetes, and get no bump

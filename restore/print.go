@@ -133,6 +133,11 @@ func (r Result) Print(page *term.Page) {
 	page.Line("")
 	page.Line("Then start etcd on all of them, with:")
 	page.Line("  %s", shell(r.EtcdFlags))
+	if r.Verify != nil {
+		page.Line("")
+		page.Line("As soon as etcd runs, compare this member with the signed backups:")
+		page.Line("  %s", shell(r.Verify))
+	}
 }
 
 // PrintCluster prints, for a restore of the whole cluster, what all its members have in common.

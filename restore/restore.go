@@ -34,6 +34,8 @@ type Options struct {
 	// Standby is the directory of a standby to start from, if it holds the point's snapshot. Its owner is
 	// trusted not to forge it.
 	Standby string
+	// StandbyCache is the Dir of a standby.Cache, which is tried before the store.
+	StandbyCache string
 	// MoveStandby lets the restore take the standby's database instead of copying it: see standby.Move.
 	MoveStandby bool
 	// Identities decrypt; IdentitiesFrom names their file, for messages.

@@ -38,6 +38,8 @@ type Result struct {
 	// members.
 	EtcdFlags []string  `json:"etcd_flags"`
 	Others    []Command `json:"others,omitempty"`
+	// Verify is the command to run once etcd has started, after a restore from a standby's database.
+	Verify []string `json:"verify,omitempty"`
 }
 
 // Command is a command for another host.
@@ -52,15 +54,13 @@ func (c Command) String() string { return shell(c.Args) }
 func (p *Plan) newResult(r datadir.Report, hash uint32) Result {
 	res := Result{
 		Target: p.Target, CompactRevision: r.CompactRevision, HashKV: hash, Cleared: r.Cleared, Kept: r.Kept,
-		EtcdFlags: p.etcdFlags(), Others: p.otherCommands(),
+		EtcdFlags: p.etcdFlags(), Others: p.otherCommands(), Verify: verifyCommand(p),
 	}
 	res.Notes, res.Standby = nil, p.StandbyUse
 	if p.standbyMoved {
 		res.addNote(standbyMoved)
 	}
-	if p.standbyNote != "" {
-		res.addNote("%s", p.standbyNote)
-	}
+	res.Notes = append(res.Notes, p.standbyNotes...)
 	if p.rebuilt != nil {
 		res.Rebuilt = point.RebuiltFrom(p.rebuilt)
 		res.Notes = append(res.Notes, res.Rebuilt.Lines(*p.Source.Point)...)

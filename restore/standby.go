@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/standby"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/readback"
 )
 
 // inspectStandby decides whether the restore tries the standby.
@@ -19,8 +21,8 @@ func inspectStandby(p *Plan) {
 		return
 	}
 	if err := standby.Check(dir, p.manifest); err != nil {
-		p.standbyNote = fmt.Sprintf("standby not used: %v", err)
-		p.addNote("%s", p.standbyNote)
+		p.standbyNotes = []string{fmt.Sprintf(standbyUnused, err)}
+		p.Notes = append(p.Notes, p.standbyNotes...)
 		return
 	}
 	if p.StandbyDir = dir; p.options.MoveStandby {
@@ -28,7 +30,10 @@ func inspectStandby(p *Plan) {
 	}
 }
 
-const standbyMoved = "the standby has no database until stewardd has downloaded it again"
+const (
+	standbyUnused = "standby's database not used: %v"
+	standbyMoved  = "the standby has no database until stewardd has rebuilt it"
+)
 
 // startFromStandby writes the point's database into the working directory. After any problem with the standby
 // it reports false, and the store is read. tailOnly accepts the daemon's recent check of the older records.
@@ -41,20 +46,56 @@ func startFromStandby(ctx context.Context, p *Plan, tailOnly bool) (used bool, e
 		return false, err
 	}
 	materialise := standby.Materialise
-	if p.options.MoveStandby && p.Bump > 0 { // without a bump, the finished directory can still be refused
+	if p.options.MoveStandby && p.options.Point.Without == "" { // or it may have the only intact copy
 		materialise = standby.Move
 	}
 	res, use, err := materialise(ctx, p.StandbyDir, p.point,
 		point.MaterialiseOptions{Path: path, Progress: p.options.Progress, TailOnly: tailOnly})
 	p.standbyMoved = use.Renamed
 	if err != nil {
-		p.standbyNote = fmt.Sprintf("standby not used: %v", p.placement.explainPaths(err))
+		p.standbyNotes = []string{fmt.Sprintf(standbyUnused, p.placement.explainPaths(err))}
 		return false, ctx.Err()
 	}
 	if p.StandbyUse = &use; p.point.Rebuilt() {
 		p.rebuilt = res
 	}
 	return true, nil
+}
+
+// fetchCached writes the snapshot to f from a standby's cache. It reports false if the store must be read.
+func fetchCached(ctx context.Context, p *Plan, f *os.File) (bool, error) {
+	o, m := p.options, p.manifest
+	fetched := o.reportFetched(f, m.Object.Size)
+	cached, err := standby.Cache{
+		Dir: o.StandbyCache, Identities: o.Identities, Progress: func(_ string, n, _ int64) { fetched(n) },
+		Note: func(n string) { p.standbyNotes = append(p.standbyNotes, n) },
+	}.Fetch(ctx, m, f)
+	if cached {
+		p.StandbyUse = &standby.Use{
+			Dir: o.StandbyCache, Revision: min(m.Database.Revision, p.point.Revision),
+			Segments: p.Source.Point.Segments, Cached: true,
+		}
+	}
+	return cached, err
+}
+
+// trustsStandby reports whether the data came from a standby's database, which no signature covers.
+func trustsStandby(use *standby.Use) bool { return use != nil && !use.Cached }
+
+// verifyCommand returns the command that completes a restore from a standby's database; nil for others.
+func verifyCommand(p *Plan) []string {
+	if !trustsStandby(p.StandbyUse) {
+		return nil
+	}
+	origin := readback.Origin{
+		ClusterID: p.ClusterID, Snapshot: p.manifest.ID, Revision: p.Revision, First: p.NewRevision,
+	}
+	args := slices.Concat([]string{"steward", "restore", "verify", p.Name}, p.options.CommonArgs,
+		origin.Flags())
+	if keys := p.options.Point.Without; keys != "" {
+		args = append(args, "--without-segment", keys)
+	}
+	return args
 }
 
 // leavesUnread reports whether the older records are not read, so that the file has no known HashKV.
@@ -66,7 +107,7 @@ func suspectStandby(p *Plan, err error) error {
 	if err != nil && p.standbyMoved {
 		err = fmt.Errorf("%w (%s)", err, standbyMoved)
 	}
-	if p.StandbyUse == nil || fail.ExitCode(err) != fail.Wanting {
+	if !trustsStandby(p.StandbyUse) || fail.ExitCode(err) != fail.Wanting {
 		return err
 	}
 	return fail.New(fail.Wanting, err, "the database came from the standby: repeat without --standby")

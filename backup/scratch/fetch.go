@@ -31,16 +31,31 @@ func fetcher(r *repo.Repo, m *manifest.Manifest) envelope.Fetch {
 func Fetch(ctx context.Context, r *repo.Repo, m *manifest.Manifest, f *os.File, ids []age.Identity,
 	progress func(int64), whole bool,
 ) error {
-	w := &localWriter{File: f, wrote: func(n int) { disklimit.Wrote(ctx, f, int64(n)) }}
-	err := envelope.Decode(ctx, m.Object, m.ContentSize(), fetcher(r, m), w,
+	return decodeTo(ctx, m, fetcher(r, m), f,
 		envelope.DecodeOptions{Identities: ids, Progress: progress, WholeObject: whole})
+}
+
+// Unpack is Fetch for a local copy of the stored object.
+func Unpack(ctx context.Context, stored io.ReaderAt, m *manifest.Manifest, f *os.File, ids []age.Identity,
+	progress func(int64),
+) error {
+	return decodeTo(ctx, m, func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+		return io.NopCloser(io.NewSectionReader(stored, offset, length)), ctx.Err()
+	}, f, envelope.DecodeOptions{Identities: ids, Progress: progress})
+}
+
+func decodeTo(ctx context.Context, m *manifest.Manifest, fetch envelope.Fetch, f *os.File,
+	o envelope.DecodeOptions,
+) error {
+	w := &localWriter{File: f, wrote: func(n int) { disklimit.Wrote(ctx, f, int64(n)) }}
+	err := envelope.Decode(ctx, m.Object, m.ContentSize(), fetch, w, o)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
 		return fail.Hint(fmt.Errorf("write the scratch file: %w", w.err),
 			"choose a directory with more space with --spool-dir")
 	}
-	if err != nil || whole {
+	if err != nil || o.WholeObject {
 		return err
 	}
 	if err := checkEnd(m, f); err != nil {

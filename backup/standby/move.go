@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 )
 
 // movableTo reports whether both files are on one file system whose leases show every user of a file. Those
@@ -25,16 +26,19 @@ func (s *source) movableTo(dst *os.File) bool {
 		checkInode(s.file, dst) == nil
 }
 
+// endsBy reports whether the database has no revision after last. It is false for 0.
+func (s *source) endsBy(last object.Revision) bool { return last > 0 && s.held.Head.Revision <= last }
+
 // moveBetweenUpdates is moveOver while no update runs. It gives up if one takes long.
 func (s *source) moveBetweenUpdates(ctx context.Context, m *manifest.Manifest, dst *os.File,
-	wanted func(*held) bool,
+	upTo object.Revision,
 ) (bool, error) {
 	if err := s.closeFile(); err != nil { // an update may need it to finish
 		return false, err
 	}
 	locked := awaitUpdate(ctx, s.dir.File()) == nil
 	defer func() { _ = unix.Flock(int(s.dir.File().Fd()), unix.LOCK_UN) }() // or it ends with the copy
-	if err := cmp.Or(s.openFile(ctx, m), ctx.Err()); err != nil || !locked || !wanted(s.held) {
+	if err := cmp.Or(s.openFile(ctx, m), ctx.Err()); err != nil || !locked || !s.endsBy(upTo) {
 		return false, err
 	}
 	return s.moveOver(dst)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/standby"
 )
 
@@ -38,15 +39,12 @@ func TestMove(t *testing.T) {
 	for _, mkfs := range []string{"mkfs.ext4", "mkfs.xfs -m reflink=0"} {
 		r.Dir = filepath.Join(mountNew(t, mkfs), "standby")
 		early := r.write(20)
-		for range 2 {
+		for _, p := range []point.Point{{}, {Revision: early}, {ID: r.first.ID}, {}} {
 			if head := r.write(20); r.update().Revision != head {
 				t.Fatalf("%s: the standby was not rebuilt", mkfs)
 			}
 			r.write(20)
-			if use := r.compareCopy(point.Point{Revision: early}, true); use.Renamed {
-				t.Fatalf("%s: an earlier point has taken the standby", mkfs)
-			}
-			if use := r.compareCopy(point.Point{}, true); !use.Renamed || use.Unread == nil {
+			if use := r.compareCopy(p, true); !use.Renamed || (use.Unread != nil) != (p == point.Point{}) {
 				t.Errorf("%s: %+v", mkfs, use)
 			}
 			s := must(standby.ReadStatus(r.Dir))
@@ -55,6 +53,7 @@ func TestMove(t *testing.T) {
 			}
 		}
 		r.wantLossReported()
+		r.wantOnlyCopyKept(early)
 		r.wantUpdatesApart()
 		r.wantAccessRespected()
 		r.wantOwnerChanged()
@@ -136,5 +135,17 @@ func (r *rig) wantUpdatesApart() {
 	defer cancel()
 	if _, use, err := standby.Move(ctx, r.Dir, l, to); err == nil || standby.Check(r.Dir, r.first) != nil {
 		r.t.Errorf("a move during an update: %+v, %v", use, err)
+	}
+}
+
+// wantOnlyCopyKept checks that a standby is copied while it has revisions that the store has lost.
+func (r *rig) wantOnlyCopyKept(early object.Revision) {
+	r.update()
+	segs := r.locate(point.Point{}).Segments
+	last, aside := filepath.Join(r.storeDir, "main", segs[len(segs)-1].Key), r.storeDir+"/aside"
+	os.Rename(last, aside)
+	defer os.Rename(aside, last)
+	if use := r.compareCopy(point.Point{Revision: early}, true); use.Renamed {
+		r.t.Error("the restore has taken the only copy of the last revisions")
 	}
 }

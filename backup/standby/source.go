@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/rootdir"
 )
@@ -28,8 +29,8 @@ type source struct {
 }
 
 // transfer puts the database of a snapshot's standby in the place of the empty file dst: by reflink, else
-// by rename if move agrees, else as a copy. move can be nil. Of the Use, it sets only how.
-func transfer(ctx context.Context, dir string, m *manifest.Manifest, dst *os.File, move func(*held) bool,
+// by rename if it ends at moveUpTo or earlier, else as a copy. Of the Use, it sets only how.
+func transfer(ctx context.Context, dir string, m *manifest.Manifest, dst *os.File, moveUpTo object.Revision,
 	p point.Progress,
 ) (_ *held, use Use, err error) {
 	var s source
@@ -42,8 +43,8 @@ func transfer(ctx context.Context, dir string, m *manifest.Manifest, dst *os.Fil
 	}
 	p.Report("fetch", 0, s.info.Size())
 	use.Reflink = unix.IoctlFileClone(int(dst.Fd()), int(s.file.Fd())) == nil
-	if !use.Reflink && move != nil && s.movableTo(dst) && move(s.held) {
-		use.Renamed, err = s.moveBetweenUpdates(ctx, m, dst, move)
+	if !use.Reflink && s.endsBy(moveUpTo) && s.movableTo(dst) {
+		use.Renamed, err = s.moveBetweenUpdates(ctx, m, dst, moveUpTo)
 	}
 	if err == nil && !use.Reflink && !use.Renamed {
 		err = copyFile(ctx, dst, s.file, s.info.Size(), p)

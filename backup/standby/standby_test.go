@@ -69,7 +69,7 @@ func TestEqualsTheStore(t *testing.T) {
 	r.write(10)
 	r.update()
 	r.wantEqual(point.Point{})
-	if err := standby.Check(r.Dir, r.first); err == nil || len(must(os.ReadDir(r.Dir))) != 2 {
+	if err := standby.Check(r.Dir, r.first); err == nil || len(must(os.ReadDir(r.Dir))) != 3 {
 		t.Errorf("the first snapshot is still there: %v", err)
 	}
 }

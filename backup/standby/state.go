@@ -5,8 +5,9 @@
 // snapshot replaces it, so it is compacted as the cluster is. It holds nothing that the store does not: if
 // anything about it is in doubt, a restore reads the store, and Update fetches it again.
 //
-// The directory has two files. The database is changed in durable transactions, and state.json is replaced
-// afterwards. Records above the state's revision are left by a crash, and removed before use.
+// The directory has three files. The database is changed in durable transactions, and state.json is replaced
+// afterwards. Records above the state's revision are left by a crash, and removed before use. The third is
+// the snapshot as it is stored, the only one that a signature covers: see Cache.
 package standby
 
 import (

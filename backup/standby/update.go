@@ -160,11 +160,12 @@ func (u *update) replaceDatabase(ctx context.Context, l *point.Located) error {
 	if err := os.Remove(u.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := u.save(); err != nil {
+	download, err := u.evictOthers(m) // first, since the disk may be too full for the state
+	if err := errors.Join(err, u.save()); err != nil {
 		return err
 	}
 	_, growth := l.Growth()
-	if err := scratch.CheckSpace(u.dir.File(), u.Dir, m.ContentSize()+growth); err != nil {
+	if err := scratch.CheckSpace(u.dir.File(), u.Dir, download+m.ContentSize()+growth); err != nil {
 		return fail.Hint(err, "free some space, or set standby.dir to another disk")
 	}
 	h, err := u.writeSnapshot(ctx, m)
@@ -188,7 +189,7 @@ func (u *update) writeSnapshot(ctx context.Context, m *manifest.Manifest) (*held
 	if err != nil {
 		return nil, err
 	}
-	if err := scratch.Fetch(ctx, u.Repo, m, f, u.Identities, func(int64) {}, false); err != nil {
+	if err := u.fetchSnapshot(ctx, m, f); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	want := m.Database

@@ -24,6 +24,8 @@ type Use struct {
 	// Reflink and Renamed are both false if the file was copied. After a rename, the standby has no database.
 	Reflink bool `json:"reflink"`
 	Renamed bool `json:"renamed"`
+	// Cached reports that the cached snapshot was read, and not the database.
+	Cached bool `json:"cached"`
 	// Unread is set if the copy's older records were not read.
 	Unread *Unread `json:"unread,omitempty"`
 }
@@ -44,10 +46,13 @@ func (u Unread) String() string {
 // String describes the use for people.
 func (u Use) String() string {
 	how := "copied"
-	if u.Reflink {
+	switch {
+	case u.Reflink:
 		how = "by reflink"
-	} else if u.Renamed {
+	case u.Renamed:
 		how = "by rename"
+	case u.Cached:
+		how = "cached snapshot"
 	}
 	return fmt.Sprintf("%s up to revision %d (%s), then %s from the store", u.Dir, u.Revision, how,
 		term.Counted(u.Segments, "segment", "segments"))
@@ -90,24 +95,24 @@ func Check(dir string, m *manifest.Manifest) error {
 func Materialise(ctx context.Context, dir string, l *point.Located, o point.MaterialiseOptions) (
 	*rebuild.Result, Use, error,
 ) {
-	return materialise(ctx, dir, l, o, nil)
+	return materialise(ctx, dir, l, o, 0)
 }
 
 // Move is Materialise, except that it renames the standby's file where it would have to copy it. It does so
-// only if the point keeps all of its revisions, and no other process is found to have access to it. The
-// standby then has no database until its next update. Use.Renamed reports that, also after an error.
+// only if the store reaches its revision, and no other process is found to have access to it. The standby
+// then has no database until its next update. Use.Renamed reports that, also after an error.
 // No other user may have access to the directory of o.Path.
 func Move(ctx context.Context, dir string, l *point.Located, o point.MaterialiseOptions) (
 	*rebuild.Result, Use, error,
 ) {
-	return materialise(ctx, dir, l, o, func(h *held) bool {
-		from, err := l.ResumeFrom(ctx, h.Head)
-		return err == nil && min(from.Revision, l.Revision) == h.Head.Revision
-	})
+	if _, err := l.ResumeFrom(ctx, point.HeadOf(l.Snapshot)); err != nil { // before it costs the database
+		return nil, Use{}, err
+	}
+	return materialise(ctx, dir, l, o, l.Top)
 }
 
 func materialise(ctx context.Context, dir string, l *point.Located, o point.MaterialiseOptions,
-	move func(*held) bool,
+	moveUpTo object.Revision,
 ) (res *rebuild.Result, use Use, err error) {
 	f, err := os.OpenFile(o.Path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -118,7 +123,7 @@ func materialise(ctx context.Context, dir string, l *point.Located, o point.Mate
 			_ = os.Remove(o.Path)
 		}
 	}()
-	h, use, err := transfer(ctx, dir, l.Snapshot, f, move, o.Progress)
+	h, use, err := transfer(ctx, dir, l.Snapshot, f, moveUpTo, o.Progress)
 	if err != nil {
 		return nil, use, err
 	}
@@ -174,7 +179,7 @@ func (h *held) finishCopy(ctx context.Context, l *point.Located, o point.Materia
 // Snapshot writes the content of a snapshot from the standby in dir to the empty file f. After an error, f
 // has any content.
 func Snapshot(ctx context.Context, dir string, m *manifest.Manifest, f *os.File, p point.Progress) error {
-	h, _, err := transfer(ctx, dir, m, f, nil, p)
+	h, _, err := transfer(ctx, dir, m, f, 0, p)
 	if err != nil {
 		return err
 	}

@@ -157,6 +157,7 @@ var uses = map[string]part{
 	"restore status":      anyStore,
 	"restore rollback":    anyStore | anyEtcd | asking,
 	"restore survivor":    reading | changing,
+	"restore verify":      reading | anyEtcd,
 	"restore kit":         reading | asking,
 	"drill":               reading,
 	"identity check":      reading,

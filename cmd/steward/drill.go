@@ -32,7 +32,7 @@ func drillCommand() *cli.Command {
 		Description: `Restores the newest revision, or the named restore point, into a private directory. Starts a scratch etcd on it, and reads every key back.
 If kube-apiserver is in $PATH, it also reads every Kubernetes object through a scratch API server. It never connects to the cluster.
 The report is kept in the repository, where ` + "`steward backup list`" + ` and ` + "`steward health`" + ` find it. Exits with 3 if the drill fails.
-A drill that cannot run, as without the store or the identity, leaves no report. Neither does one that starts from this machine's standby.
+A drill that cannot run, as without the store or the identity, leaves no report. Neither does one that succeeds from this machine's standby: pass --no-standby there.
 
    steward drill --identity steward-identity.txt
    steward drill --to-time -1h --kube-apiserver ./kube-apiserver`,
@@ -60,10 +60,11 @@ func runDrill(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if res.Standby != nil {
+	// A cached snapshot has the signed content, so a failure with it is one of the backup.
+	if res.Standby != nil && (res.OK || !res.Standby.Cached) {
 		return answerStandbyDrill(s, res)
 	}
-	if o.Standby != "" {
+	if o.Standby != "" && res.Standby == nil {
 		s.note("standby not used: the drill has read the store")
 	}
 	unrecorded := o.Repo.Marks().PutDrill(ctx, res.Drill)
@@ -95,14 +96,14 @@ func answerStandbyDrill(s *session, res drill.Result) error {
 	if !res.OK {
 		return wanting("repeat it without --standby", "the drill has failed: %s", res.Problem)
 	}
-	s.note("not recorded, because the stored snapshot was not read; for that, omit --standby")
+	s.note("not recorded, because the stored snapshot was not read; for that, use --no-standby")
 	return nil
 }
 
 func drillOptions(ctx context.Context, s *session) (o drill.Options, err error) {
 	o = drill.Options{
 		Host: hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.bars.Update, Note: s.note,
-		Located: func(p point.Resolved) { s.notePoint("", p) },
+		Located: func(p point.Resolved) { s.notePoint("", p) }, StandbyCache: standbyCache(s),
 	}
 	if o.Standby, err = standbyToUse(s); err != nil {
 		return o, err

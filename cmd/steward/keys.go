@@ -89,7 +89,7 @@ func (q *keyQuery) notFound(format string, a ...any) error {
 
 // viewOptions opens the repository to read keys.
 func (q *keyQuery) viewOptions(ctx context.Context) (o backup.ViewOptions, err error) {
-	o.Note = func(n string) { q.note("%s", n) }
+	o.Note, o.StandbyCache = func(n string) { q.note("%s", n) }, standbyCache(q.session)
 	if o.Standby, err = standbyToUse(q.session); err != nil {
 		return o, err
 	}

@@ -43,7 +43,7 @@ Exits with 0 if nothing differs, and with 3 if something does.`,
 			textFlag("from-timeline", "`TIMELINE` of the point to begin at, if several have it"),
 			boolFlag("live", "compare with the running cluster"),
 			boolFlag("exact", "also show keys that were written again with the same value"),
-		), append(pointFlags(), spoolFlag(), standbyFlag())...),
+		), append(pointFlags(), spoolFlag(), standbyFlag(), noStandbyFlag())...),
 		Action: configured(keysDiff),
 	}
 }

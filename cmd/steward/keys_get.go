@@ -31,7 +31,7 @@ Exits with 3 if no such key exists at that point.`,
 		Flags: append(append(rangeFlags(),
 			boolFlag("print-value-only", "print only values"),
 			&cli.IntFlag{Name: "limit", Usage: "print at most this `NUMBER` of keys", DefaultText: "all"},
-		), append(pointFlags(), spoolFlag(), standbyFlag())...),
+		), append(pointFlags(), spoolFlag(), standbyFlag(), noStandbyFlag())...),
 		Action: configured(keysGet),
 	}
 }

@@ -36,7 +36,7 @@ Exits with 3 if there is no change.`,
 				Name: "limit", Usage: "print only this `NUMBER` of the newest changes",
 				DefaultText: "all",
 			},
-		), append(pointFlags(), spoolFlag(), standbyFlag())...),
+		), append(pointFlags(), spoolFlag(), standbyFlag(), noStandbyFlag())...),
 		Action: configured(keysHistory),
 	}
 }

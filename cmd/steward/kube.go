@@ -31,7 +31,7 @@ func objectFlags() []cli.Flag {
 		textFlag("etcd-prefix", "the API server's --etcd-`PREFIX` (default: detected)"),
 		textFlag("encryption-config",
 			"`FILE` with an EncryptionConfiguration, tried before this machine's and the node kits'"),
-		spoolFlag(), standbyFlag(),
+		spoolFlag(), standbyFlag(), noStandbyFlag(),
 	}
 }
 
@@ -68,7 +68,7 @@ func openObjectRepo(ctx context.Context, s *session) (_ *objectRepo, err error) 
 	if s.typedIdentities, err = s.identitiesOrAsk(ctx); err != nil {
 		return nil, err
 	}
-	r := &objectRepo{call: s.call}
+	r := &objectRepo{call: s.call, view: backup.ViewOptions{StandbyCache: standbyCache(s)}}
 	r.view.Note, r.view.Progress = func(n string) { s.note("%s", n) }, s.bars.Update
 	if r.view.Standby, err = standbyToUse(s); err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ func restoreGroup() *cli.Command {
 	dataDir := restoreDataDirCommand()
 	g := group("restore", "restore a whole cluster by plan, or one member offline",
 		restorePlanCommand(), restoreRunCommand(), restoreStatusCommand(), restoreRollbackCommand(), dataDir,
-		restoreSurvivorCommand(), restoreKitCommand())
+		restoreVerifyCommand(), restoreSurvivorCommand(), restoreKitCommand())
 	empty := g.Action
 	g.UsageText = "steward restore COMMAND [flags] [arguments]\n" +
 		"steward restore --to-time TIME [flags]   (the same as steward restore data-dir --to-time TIME)"
@@ -77,7 +77,7 @@ The new cluster gets its own token and ID, and a revision above all earlier ones
 			},
 			&cli.StringFlag{Name: "mode", Usage: "octal `MODE` of the data directory", DefaultText: "0700"},
 			standbyFlag(), boolFlag("keep-standby", "copy the standby's database instead of moving it"),
-			dryRunFlag(),
+			noStandbyFlag(), dryRunFlag(),
 		}...),
 		Action: restoring(restoreDataDir),
 	}
@@ -99,8 +99,8 @@ func restoreDataDir(ctx context.Context, s *session) error {
 	if s.Bool("allow-stale-caches") && plan.Bump > 0 {
 		return s.usage("--allow-stale-caches requires --bump-revision 0")
 	}
-	if o.File == "" && o.Standby == "" && standbyDir(s) != "" {
-		s.note("this machine has a standby: if you trust its stewardd, --standby saves the download")
+	if o.File == "" && o.Standby == "" && o.StandbyCache != "" {
+		s.note("this machine has a standby: if you trust its stewardd, --standby is faster")
 	}
 	if s.Bool("dry-run") {
 		if err := s.answer(plan, plan.Print); err != nil {
@@ -172,15 +172,9 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 		}
 		o.Mode = os.FileMode(n)
 	}
-	var err error
-	if o.Standby, err = standbyToUse(s); err != nil {
+	err := chooseStandby(s, &o)
+	if err != nil {
 		return o, err
-	}
-	if o.MoveStandby = !s.Bool("keep-standby"); !o.MoveStandby && o.Standby == "" {
-		return o, s.usage("--keep-standby requires --standby")
-	}
-	if o.Standby != "" && o.File != "" {
-		return o, s.usage("--standby cannot be combined with --from-file")
 	}
 	if o.Point, err = s.point(s.String("id"), "to"); err != nil {
 		return o, err
@@ -195,6 +189,22 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 	o.CommonArgs = s.commonArgs()
 	o.Repo, err = s.repository(ctx)
 	return o, err
+}
+
+// chooseStandby sets how a restore uses this machine's standby.
+func chooseStandby(s *session, o *restore.Options) (err error) {
+	switch o.Standby, err = standbyToUse(s); {
+	case err != nil:
+		return err
+	case s.Bool("keep-standby") && o.Standby == "":
+		return s.usage("--keep-standby requires --standby")
+	case o.Standby != "" && o.File != "":
+		return s.usage("--standby cannot be combined with --from-file")
+	}
+	// A refusal must change nothing, and confirmStaleCaches is called for the finished directory.
+	mayRefuse := o.BumpRevision != nil && *o.BumpRevision == 0 && !s.Bool("allow-stale-caches")
+	o.StandbyCache, o.MoveStandby = standbyCache(s), !s.Bool("keep-standby") && !mayRefuse
+	return nil
 }
 
 // commonArgs returns the flags and variables of this run that name store, cluster, identity and trusted

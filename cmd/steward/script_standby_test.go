@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -9,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/lab"
 )
 
 // standby DIR: updates a standby from the script's store, with id.txt, as stewardd does.
@@ -26,4 +28,14 @@ func cmdStandby(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	_, err = standby.Update(ctx, o)
 	ts.Check(err)
+}
+
+// restored DIR: starts the member "default" on a restored data directory. It sets ETCDCTL_ENDPOINTS.
+func restoredFor(t *testing.T) func(ts *testscript.TestScript, neg bool, args []string) {
+	return func(ts *testscript.TestScript, neg bool, args []string) {
+		if neg || len(args) != 1 {
+			ts.Fatalf("usage: restored DIR")
+		}
+		ts.Setenv("ETCDCTL_ENDPOINTS", lab.StartEtcdOn(t, "", ts.MkAbs(args[0])).Endpoint(0))
+	}
 }

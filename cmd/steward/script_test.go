@@ -32,7 +32,7 @@ const secretValue = "plain-text-that-must-not-leak"
 func TestScripts(t *testing.T) {
 	env := startServers(t)
 	cmds := maps.Clone(commands)
-	cmds["etcd"] = etcdFor(t)
+	cmds["etcd"], cmds["restored"] = etcdFor(t), restoredFor(t)
 	maps.Copy(cmds, clusterCommands(t))
 	cmds["rewrite"] = cmdRewrite
 	testscript.Run(t, testscript.Params{

@@ -12,7 +12,19 @@ import (
 )
 
 func standbyFlag() cli.Flag {
-	return boolFlag("standby", "start from this machine's standby, and trust stewardd not to have forged it")
+	return boolFlag("standby", "start from the standby's database, and trust stewardd not to have forged it")
+}
+
+func noStandbyFlag() cli.Flag {
+	return boolFlag("no-standby", "download the snapshot even if this machine's standby has cached it")
+}
+
+// standbyCache returns the directory of the standby whose cached snapshot is read; "" for none.
+func standbyCache(s *session) string {
+	if s.Bool("no-standby") {
+		return ""
+	}
+	return standbyDir(s)
 }
 
 // standbyDir returns the directory of the cluster's standby; "" if there is none.
@@ -24,11 +36,14 @@ func standbyDir(s *session) string {
 	return cl.StandbyDir()
 }
 
-// standbyToUse returns the directory for --standby; "" without the flag. No signature covers a standby, and
-// the daemon's user can write it, so it is never used unasked.
+// standbyToUse returns the directory for --standby; "" without the flag. No signature covers a standby's
+// database, and the daemon's user can write it, so it is never used unasked.
 func standbyToUse(s *session) (string, error) {
 	if !s.Bool("standby") {
 		return "", nil
+	}
+	if s.Bool("no-standby") {
+		return "", s.usage("--standby and --no-standby are mutually exclusive")
 	}
 	if dir := standbyDir(s); dir != "" {
 		return dir, nil

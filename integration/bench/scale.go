@@ -48,6 +48,7 @@ func (b *bench) scaleSize() {
 	for mb := b.mb / 2; mb <= 4*b.mb; mb *= 2 {
 		r.fill(b, filled, mb, false)
 		filled, sizes = mb, append(sizes, float64(mb)/1000)
+		b.took(r.backUp()) // each measured backup is then compared with one of its own size
 		create.measure(b.rounds, func() (float64, float64) { return b.took(r.backUp()) })
 		restore.measure(b.rounds, func() (float64, float64) {
 			defer b.remove(target)

@@ -58,22 +58,34 @@ func (b *bench) measureStandby(filled *rig, mb int) {
 }
 
 // measureRename measures restores from a standby on the machine's own disk, which must have no reflinks. Each
-// takes the database, so the daemon fetches it again.
+// takes the database, so the daemon rebuilds it.
 func (r *standbyRig) measureRename(b *bench, mb int) {
 	b.remove(filepath.Join(r.disk, "standby"))
 	r.disk = b.TempDir()
 	defer r.startMaster(b, "1h").Stop()
-	var renamed []float64
+	var renamed, verified, anon, earlier, copied []float64
 	for range b.rounds {
 		d, _, _ := r.updateOnce(b)
 		r.writeFor(b, 10*time.Second)
-		renamed = append(renamed, r.timeRestore(b, r.disk, "--standby"))
-		if d.Stop(); r.status().Revision != 0 {
+		d.Stop() // or it could rebuild the database during the verification
+		restore, verify, mb := r.timeVerified(b)
+		renamed, verified, anon = append(renamed, restore), append(verified, verify), append(anon, mb)
+		if r.status().Revision != 0 {
 			fmt.Fprintln(os.Stderr, "bench: not measured: the standby on this disk was not renamed")
 			return
 		}
+		d, _, s := r.updateOnce(b)
+		d.Stop()
+		at := fmt.Sprint("--to-revision=", s.Revision-1)
+		copied = append(copied, r.timeRestore(b, r.disk, "--standby", at, "--keep-standby"))
+		earlier = append(earlier, r.timeRestore(b, r.disk, "--standby", at))
 	}
 	b.limit(fmt.Sprintf("`restore data-dir` of %d MB from a standby, by rename", mb), 3, "s", renamed)
+	b.ratio("an earlier point by rename against by copy", 1, "rename", earlier, "copy", copied)
+	b.add(figure{
+		what: fmt.Sprintf("`restore verify` of %d MB, once etcd has started", mb), target: "none", ok: true,
+		value: median(verified), format: "%.1f s", detail: list(verified) + " s; " + list(anon) + " MB",
+	})
 }
 
 // startMaster starts the daemon that records changes, and a proof at that interval.
@@ -142,6 +154,23 @@ func (r *standbyRig) updateOnce(b *bench) (d *lab.Process, appended cpuReading, 
 
 func (r *standbyRig) timeRestore(b *bench, dir string, more ...string) float64 {
 	target := filepath.Join(dir, "restored")
+	defer b.remove(target)
+	return r.restoreInto(b, target, more...)
+}
+
+// timeVerified restores from the standby, starts etcd, and verifies it.
+func (r *standbyRig) timeVerified(b *bench) (restore, verify, anonMB float64) {
+	target := filepath.Join(r.disk, "restored")
+	defer b.remove(target)
+	restore = r.restoreInto(b, target, "--standby")
+	etcd := lab.StartEtcdOn(b, r.etcd.Version, target)
+	defer etcd.Stop(0)
+	verify, anonMB = b.took(r.steward("restore", "verify", "--config", filepath.Join(r.dir, "spare.yaml"),
+		"--endpoints", etcd.Endpoint(0), "--spool-dir", r.dir))
+	return restore, verify, anonMB
+}
+
+func (r *standbyRig) restoreInto(b *bench, target string, more ...string) float64 {
 	cmd := r.steward(append([]string{
 		"restore", "data-dir", "--config", filepath.Join(r.dir, "spare.yaml"), "--data-dir", target,
 		"--name", "default", "--single", "--initial-advertise-peer-urls", "http://localhost:2380",
@@ -151,21 +180,23 @@ func (r *standbyRig) timeRestore(b *bench, dir string, more ...string) float64 {
 	usage := cmd.ProcessState.SysUsage().(*syscall.Rusage)
 	fmt.Fprintf(os.Stderr, "bench: restore %v in %.2f s: %d MB from the disk, %d MB resident\n", more,
 		s, usage.Inblock*512/1e6, usage.Maxrss/1e3)
-	b.remove(target)
 	return s
 }
 
 func (r *standbyRig) compareRestores(b *bench, mb int) {
-	var cloned, copied, stored []float64
+	var cloned, copied, cached, stored []float64
 	for range b.rounds {
 		cloned = append(cloned, r.timeRestore(b, r.disk, "--standby"))
 		copied = append(copied, r.timeRestore(b, r.dir, "--standby"))
-		stored = append(stored, r.timeRestore(b, r.dir))
+		cached = append(cached, r.timeRestore(b, r.dir))
+		stored = append(stored, r.timeRestore(b, r.dir, "--no-standby"))
 	}
 	b.limit(fmt.Sprintf("`restore data-dir` of %d MB from a standby, by reflink on a loop-mounted XFS", mb),
 		3, "s", cloned)
 	b.ratio("the same against a restore from S3 on this machine", 1, "reflink", cloned, "S3", stored)
 	b.ratio("a restore from a standby by copy against one from S3 on this machine", 1, "copy", copied, "S3",
+		stored)
+	b.ratio("a restore from a standby's cache against one from S3 on this machine", 1, "cache", cached, "S3",
 		stored)
 }
 

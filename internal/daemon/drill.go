@@ -98,5 +98,5 @@ func runDrill(ctx context.Context, c *cluster) error {
 		log.Error("failed drill not recorded", "error", err, "hint", hint(err))
 	}
 	return fail.New(fail.Wanting, errors.New("the drill has failed: "+res.Problem),
-		"run `steward drill` for details, and `steward backup create` for a new backup")
+		"run `steward drill --no-standby` for details, and `steward backup create` for a new backup")
 }

@@ -37,9 +37,9 @@ type Options struct {
 	Identities []age.Identity
 	// Scratch is the directory in which the drill creates its private one.
 	Scratch string
-	// Standby is restore.Options.Standby.
-	Standby string
-	Host    string
+	// Standby and StandbyCache are those of restore.Options.
+	Standby, StandbyCache string
+	Host                  string
 	// Etcd is the command line of a process that calls Serve with the one argument that is appended.
 	Etcd []string
 	// API rehearses the Kubernetes API, and sets its fields of the report. An error of package damage fails
@@ -140,7 +140,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	plan, err := restore.Prepare(ctx, restore.Options{
 		Repo: r.Repo, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
 		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
-		BumpRevision: &exact, Standby: r.Standby,
+		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
 	})
 	if err != nil {

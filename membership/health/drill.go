@@ -29,7 +29,7 @@ type Rehearsal struct {
 
 // judgeRehearsal judges drills and the checks of the identity.
 func (b backupJudge) judgeRehearsal() {
-	const drill = "steward drill --identity FILE"
+	const drill = "steward drill --identity FILE --no-standby" // a success from a standby is not recorded
 	r := b.Rehearsal
 	switch age, limit := b.Now.Sub(r.Proven), cmp.Or(r.MaxAge, remindAfter); {
 	case r.Failure != "":

@@ -1,0 +1,111 @@
+// Package readback verifies a restore after etcd has started. It rebuilds the restore point from the signed
+// snapshot and change log, compares it with the newest HashKV in that log, and reads every key back from the
+// members. It completes a restore from a standby, which leaves that out to be fast.
+//
+// Keys, values, revisions, versions and lease IDs are compared byte by byte, so a forgery is found too. Older
+// versions of keys, the TTLs of leases, users and roles are not compared. Nothing is changed.
+package readback
+
+import (
+	"context"
+	"os"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/damage"
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/standby"
+	"etcd-steward/internal/probe"
+)
+
+// Options name the repository and the members that were restored from it.
+type Options struct {
+	Repo       *repo.Repo
+	Identities []age.Identity
+	Origin     Origin
+	// Without is point.Point.Without, as the restore had it.
+	Without string
+	// Scratch is the directory for the rebuilt database.
+	Scratch string
+	// StandbyCache is the Dir of a standby.Cache.
+	StandbyCache string
+
+	Access probe.Access
+	// View is a survey of the origin's cluster, and Members are those to verify.
+	View    *probe.View
+	Members []probe.Member
+
+	Progress point.Progress
+	// Located is called with the restore point before it is fetched.
+	Located func(point.Resolved)
+	Note    func(string)
+}
+
+// A Result has the restore point, and how each member compares with it.
+type Result struct {
+	Origin
+	// HashKV is the one that a restore from the store prints.
+	HashKV uint32 `json:"hash_kv"`
+	// ProvenAt is the newest revision at which the point has the HashKV that a member reported; 0 if its
+	// segments have none.
+	ProvenAt object.Revision `json:"proven_at,omitempty"`
+	Members  []Member        `json:"members"`
+}
+
+// Run verifies the members. One that differs or cannot be read is in the result, and is no error. Damaged
+// backups, and a change log that contradicts a recorded HashKV, are fail.Wanting.
+func Run(ctx context.Context, o Options) (res Result, err error) {
+	res.Origin = o.Origin
+	at := point.Point{ID: o.Origin.Snapshot, Revision: o.Origin.Revision, Without: o.Without}
+	l, err := point.Locate(ctx, o.Repo, at, point.Options{Identities: o.Identities})
+	if err == nil {
+		err = l.NeedIdentity(o.Identities)
+	}
+	if err != nil {
+		return res, err
+	}
+	o.Located(l.Resolved())
+	_, growth := l.Growth()
+	dir, err := scratch.New(o.Scratch, l.Snapshot.ContentSize()+growth)
+	if err != nil {
+		return res, err
+	}
+	defer dir.Remove(&err)
+	rebuilt, err := rebuildPoint(ctx, o, l, dir.File)
+	if err != nil {
+		return res, err
+	}
+	res.ProvenAt = point.RebuiltFrom(rebuilt).ProvenAt
+	err = dbfile.Read(dir.File.Name(), func(f *dbfile.File) error {
+		info, err := f.Info(ctx)
+		if err != nil {
+			return err
+		}
+		res.HashKV = info.HashKV
+		res.Members, err = compareMembers(ctx, o, f, info)
+		return err
+	})
+	return res, err
+}
+
+// rebuildPoint writes the point's database to f.
+func rebuildPoint(ctx context.Context, o Options, l *point.Located, f *os.File) (*rebuild.Result, error) {
+	m := l.Snapshot
+	cache := standby.Cache{Dir: o.StandbyCache, Identities: o.Identities, Progress: o.Progress, Note: o.Note}
+	cached, err := cache.Fetch(ctx, m, f)
+	if err == nil && !cached {
+		err = scratch.Fetch(ctx, o.Repo, m, f, o.Identities, o.Progress.Stage("fetch", m.Object.Size), false)
+	}
+	if err != nil {
+		return nil, damage.Wanting(ctx, err)
+	}
+	if err := f.Truncate(m.Database.Size); err != nil {
+		return nil, err
+	}
+	return l.Forward(ctx, point.MaterialiseOptions{Path: f.Name(), Progress: o.Progress})
+}
