@@ -23,7 +23,7 @@ import (
 func restoreVerifyCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "verify",
-		Usage:     "compare restored members with their restore point, while etcd runs",
+		Usage:     "compare running members with their restore point",
 		ArgsUsage: "[MEMBER]",
 		Description: `Rebuilds the point from which the running cluster was restored, and compares it with the newest HashKV in its change log. Then reads every key
 back from MEMBER, or from all members. Clients can write meanwhile. Run it after each restore with --standby, before etcd's next compaction:
