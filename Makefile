@@ -63,6 +63,8 @@ setup: ## install what the tests need besides Go: Debian packages, and as root t
 	@integration/setup
 # Without this every process sleeps for a second when it exits under the race detector, and the tests start hundreds.
 export GORACE = atexit_sleep_ms=0
+# Without keys, the AWS SDK would ask the metadata service of EC2.
+export AWS_EC2_METADATA_DISABLED = true
 # The slowest packages start first, so that no CPU is idle while the last one runs.
 LONGEST = ./cmd/steward ./membership/pki/act ./membership/act ./internal/host/setup
 test: setup tools build ## everything that can be tested on this machine, with the race detector

@@ -60,8 +60,9 @@ func TestBadDays(t *testing.T) {
 			store.Unreachable, "connection refused",
 		},
 		{
-			"no such host", with(func(c *store.Config) { c.S3.Endpoint = "https://s3.invalid" }),
-			store.Unreachable, "s3.invalid",
+			// A resolver rejects the empty label without asking a name server.
+			"no such host", with(func(c *store.Config) { c.S3.Endpoint = "https://s3..invalid" }),
+			store.Unreachable, "s3..invalid",
 		},
 		{
 			"wrong CA", with(func(c *store.Config) { c.S3.CAFile = lab.NewCA(t).File }), store.Untrusted,

@@ -106,7 +106,8 @@ func TestWrongWays(t *testing.T) {
 		},
 		{"http instead of https", "closed the connection", "https://", good, "http" + url[len("https"):]},
 		{"nothing there", "connection refused", "why etcd does not answer", good, "https://" + lab.FreeAddr(t)},
-		{"no such name", "no such host", "endpoint", good, "https://nowhere.invalid:2379"},
+		// A resolver rejects the empty label without asking a name server.
+		{"no such name", "no such host", "endpoint", good, "https://nowhere..invalid:2379"},
 		{"no URL", "is not a client URL", "https://host:2379", good, "https://host/path"},
 		{"no port", "is not a client URL", "https://host:2379", good, "host"},
 	} {

@@ -98,13 +98,13 @@ func TestHostileMember(t *testing.T) {
 	for i := range 100 {
 		m := &pb.Member{ID: uint64(i + 1), Name: strings.Repeat("n", 1000), ClientURLs: []string{"unix://x"}}
 		for k := range 1000 {
-			m.PeerURLs = append(m.PeerURLs, fmt.Sprintf("http://10.%d.0.%d:2380", i, k))
+			m.PeerURLs = append(m.PeerURLs, fmt.Sprintf("http://127.%d.0.%d:1", i, k))
 		}
 		list.Members = append(list.Members, m)
 	}
 	l := &liar{status: func(int64) *pb.StatusResponse { return st }, list: list}
 	access := Access{Endpoints: []string{l.listen(t)}, Timeout: 15 * time.Second}
-	v := look(t, 20*time.Second, access, Options{})
+	v := look(t, 20*time.Second, access, Options{GivenOnly: true}) // the listed members are made up
 	a := v.Answers[0]
 	if a.Err != nil || len(a.Alarms) > maxErrors || len(a.Members) != maxMembers || len(a.Version) > maxName {
 		t.Fatalf("%v, %d alarms, %d members, a version of %d bytes", a.Err, len(a.Alarms), len(a.Members),
