@@ -26,9 +26,7 @@ import (
 // TestPruneFullStore checks that prune works on a full disk that refuses every new object, including the
 // lease, and that backups can be stored again afterwards.
 func TestPruneFullStore(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small disk")
-	}
+	lab.NeedRoot(t)
 	for name, open := range map[string]func(t *testing.T, disk string) store.Config{
 		"directory": func(_ *testing.T, disk string) store.Config {
 			return store.Config{URL: "file://" +
@@ -119,9 +117,7 @@ func testHeld(t *testing.T, says store.Kind) {
 
 // TestSeaweedFSQuota checks that a SeaweedFS bucket over its quota, which denies all writes, can be pruned.
 func TestSeaweedFSQuota(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	s3 := lab.StartS3(t, lab.S3Options{SeaweedFS: true})
 	st, err := store.Open(t.Context(), s3.StoreConfig())
 	if err != nil {

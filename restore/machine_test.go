@@ -16,9 +16,7 @@ import (
 // mountTmpfs mounts a small file system for the test. It needs root.
 func mountTmpfs(t *testing.T, dir, size string) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("a file system can only be mounted by root")
-	}
+	lab.NeedRoot(t)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -103,9 +101,7 @@ func TestMountPoint(t *testing.T) {
 
 // TestOwner: the result belongs to the requested user, the user that etcd runs as, or the previous owner.
 func TestOwner(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can give files to another user")
-	}
+	lab.NeedRoot(t)
 	s := snapshotOf(t, "3.6")
 	r, _ := folderRepo(t)
 	publish(t, r, s, nil, nil)

@@ -24,14 +24,7 @@ func TestByHand(t *testing.T) {
 	if !ok || !ok2 {
 		t.Fatal("docs/SEGMENTS.md has no commands for a segment")
 	}
-	for _, name := range []string{"bash", "zstd", "sha256sum"} {
-		if _, err := exec.LookPath(name); err != nil {
-			if os.Getenv("CI") != "" {
-				t.Fatal(err)
-			}
-			t.Skip(err)
-		}
-	}
+	lab.NeedPrograms(t, "bash", "zstd", "sha256sum")
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

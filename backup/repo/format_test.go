@@ -53,23 +53,11 @@ func commands(t *testing.T) map[string]string {
 	return out
 }
 
-// tool returns the path of a program, from the machine or from bin/tools.
-func tool(t *testing.T, name string) {
-	t.Helper()
-	if _, err := exec.LookPath(name); err == nil {
-		return
-	}
-	if os.Getenv("CI") != "" {
-		t.Fatalf("%s is not installed", name)
-	}
-	t.Skipf("%s is not installed", name)
-}
-
 // TestRestoreByHand runs the commands of docs/FORMAT.md on a backup of a real etcd, from a directory and
 // from S3.
 func TestRestoreByHand(t *testing.T) {
 	for _, name := range []string{"bash", "jq", "zstd", "sha256sum", "curl"} {
-		tool(t, name)
+		lab.NeedPrograms(t, name)
 	}
 	lab.Tool(t, "age")
 	lab.Tool(t, "etcdutl")
@@ -285,7 +273,7 @@ func putSnapshot(t *testing.T, st store.Store, snap []byte, to []age.Recipient, 
 // TestVerificationByHand checks the signature of a verification with jq, openssl and the commands of
 // docs/SIGNATURES.md. It must be invalid with another outcome, cluster or key.
 func TestVerificationByHand(t *testing.T) {
-	tool(t, "openssl")
+	lab.NeedPrograms(t, "openssl")
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -337,7 +325,7 @@ func TestVerificationByHand(t *testing.T) {
 // TestSignatureByHand checks a manifest's signature with openssl and the commands of docs/SIGNATURES.md. It
 // must be invalid with another byte, name or key.
 func TestSignatureByHand(t *testing.T) {
-	tool(t, "openssl")
+	lab.NeedPrograms(t, "openssl")
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)

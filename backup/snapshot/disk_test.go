@@ -16,9 +16,7 @@ import (
 // smallDisk mounts a disk of n MiB.
 func smallDisk(t *testing.T, n string) string {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small disk")
-	}
+	lab.NeedRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+n+"m"); err != nil {
 		if errors.Is(err, unix.EPERM) && os.Getenv("CI") == "" {

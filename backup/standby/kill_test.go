@@ -45,9 +45,7 @@ func TestKilledChild(t *testing.T) {
 // TestKilled kills updates while they fetch and while they append several transactions. Each time a reader
 // must get the right database or none, and the last update must finish.
 func TestKilled(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("writes 60 MB: make soak")
-	}
+	lab.Soak(t)
 	r := newRig(t)
 	for i := range 60 {
 		must(r.cli.Put(t.Context(), fmt.Sprint("large", i), strings.Repeat("x", 1<<20)))

@@ -268,9 +268,7 @@ func TestNoKeysAnywhere(t *testing.T) {
 // TestDirectoryOfAnother checks that files of root in the daemon's directory belong to the daemon's user, and
 // that root follows no link out of it.
 func TestDirectoryOfAnother(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	lab.NeedRoot(t)
 	const daemon = 4711
 	dir, outside := t.TempDir(), t.TempDir()
 	victim := filepath.Join(outside, "put-victim")

@@ -12,9 +12,7 @@ import (
 // TestSeaweedFS runs the conformance suite on SeaweedFS. Only `make soak` runs it, as the server takes
 // minutes to build.
 func TestSeaweedFS(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{SeaweedFS: true})
 	cfg := s3.StoreConfig()
@@ -31,9 +29,7 @@ func TestSeaweedFS(t *testing.T) {
 
 // TestSeaweedFSLock checks that a locked object cannot be deleted on SeaweedFS.
 func TestSeaweedFSLock(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{SeaweedFS: true, ObjectLock: true})
 	cfg := below(t, s3, s3.StoreConfig())

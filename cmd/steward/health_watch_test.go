@@ -80,9 +80,7 @@ type emulator struct {
 // modes are the same as before.
 func inTmux(t *testing.T, env []string, args ...string) emulator {
 	t.Helper()
-	if _, err := exec.LookPath("tmux"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("needs tmux: make setup")
-	}
+	lab.NeedPrograms(t, "tmux")
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -90,9 +90,7 @@ func (f *fleet) verifySays(m *machines.Member, want string) {
 // TestMachinesKitReplace gives a lost master its kit, and takes it back into the living cluster with the
 // command that `restore kit` prints. Only `make soak` runs it: a member counts as dead after a minute.
 func TestMachinesKitReplace(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{})
 	m1, lost := f.n.Machines[0], f.c.Members[2]

@@ -41,7 +41,7 @@ func TestMachinesMap(t *testing.T) {
 		m.WriteFile(t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
 		site, entries = append(site, m), append(entries, fmt.Sprintf("%s=n%d@%s", old.MemberName, i+1, m.IP))
 	}
-	site[0].Install(t, lab.Tool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
+	site[0].Install(t, lab.KubeTool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
 	f.trustEachOther()
 	f.replaceDisks(f.n.Machines[3:]...)
 	f.c.WaitAPIServer(t, first)

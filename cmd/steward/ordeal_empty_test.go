@@ -15,9 +15,7 @@ import (
 // rolled back. Then all masters are emptied, and their restore is killed at every moment of the steps for
 // node kits and for the second etcd.
 func TestRestoreKilledEmpty(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	t.Parallel()
 	o := newOrdeal(newFleet(t, 3, 3, machines.EtcdOptions{}))
 	events := o.c.Events(t)

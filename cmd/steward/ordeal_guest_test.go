@@ -17,9 +17,7 @@ import (
 
 // TestRestoreInGuest restores masters that have a kernel, a clock and a disk of their own.
 func TestRestoreInGuest(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("an emulated machine takes most of a processor for ten minutes: make soak runs it")
-	}
+	lab.Soak(t)
 	t.Parallel()
 	t.Run("power", testPowerCuts)
 	t.Run("writes", testCrashPoints)

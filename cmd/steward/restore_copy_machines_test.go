@@ -13,9 +13,7 @@ import (
 // the plan without a flag. Afterwards the first store accepts the new cluster by the command that was
 // printed.
 func TestMachinesCopy(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("run by make soak")
-	}
+	lab.Soak(t)
 	t.Parallel()
 	all := newFleet(t, 3, 3, machines.EtcdOptions{})
 	f := mishaps{all, all.n.Machines[0], all.n.Machines[1], all.n.Machines[2]}

@@ -87,9 +87,7 @@ func TestRealKubelet(t *testing.T) {
 // TestRealKubeletRollback: the old etcd runs again, although the kubelet has started the restored one.
 func TestRealKubeletRollback(t *testing.T) {
 	t.Parallel()
-	if !lab.Soaking() {
-		t.Skip("runs in `make soak`")
-	}
+	lab.Soak(t)
 	f, m := newKubeletFleet(t)
 	run := m.Exec(t, stewardArgs(restoreAlone...)...)
 	lab.Eventually(t, 3*time.Minute, "the kubelet is restarted", func() error {

@@ -14,9 +14,7 @@ import (
 // of the backup keeps its process. The verdict waits until the pod that the backup lacks is no orphan.
 func TestRealKubeletWorker(t *testing.T) {
 	t.Parallel()
-	if !lab.Soaking() {
-		t.Skip("runs in `make soak`")
-	}
+	lab.Soak(t)
 	f := newFleet(t, 2, 1, machines.EtcdOptions{Flavour: machines.StaticPod})
 	master, worker := f.c.Members[0], f.n.Machines[1]
 	f.c.RunControlPlane(t)

@@ -183,9 +183,7 @@ func pinKeys(t *testing.T, m *machines.Machine) {
 // TestSetupKilled interrupts a first setup, or a change of the join code, later in each round. Then it
 // repeats or undoes it.
 func TestSetupKilled(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("takes minutes: make soak")
-	}
+	lab.Soak(t)
 	m, _ := plainMaster(t)
 	for round := range 40 {
 		first := fmt.Sprintf("steward setup --store /srv/%d --new-identity /root/id%[1]d --yes", round)

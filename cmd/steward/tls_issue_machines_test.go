@@ -119,9 +119,7 @@ func TestIssueComparesClocks(t *testing.T) {
 
 // TestIssueForPods replaces the certificates of a static pod and of a real API server.
 func TestIssueForPods(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	f := newFleet(t, 1, 1, machines.EtcdOptions{Flavour: machines.StaticPod, Version: "3.5", IPv6: true})
 	m := f.c.Members[0]
 	f.c.RunAPIServer(t, m)
@@ -140,9 +138,7 @@ func TestIssueForPods(t *testing.T) {
 
 // TestIssueInGuest gives one of two members a clock that is a day off.
 func TestIssueInGuest(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	f := newFleet(t, 2, 2, machines.EtcdOptions{})
 	for _, m := range f.c.Members {
 		placeCAKey(f, m)

@@ -31,9 +31,7 @@ func (f *fleet) installVersion(m *machines.Machine, previous bool) {
 // previous version makes the plan, and one master is upgraded in the middle of its part. Then this version
 // makes the plan.
 func TestMachinesTwoVersions(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it: the previous version is built from the history of the repository")
-	}
+	lab.Soak(t)
 	f := newFleet(t, 3, 3, machines.EtcdOptions{})
 	m1, m2, m3 := f.n.Machines[0], f.n.Machines[1], f.n.Machines[2]
 	f.installVersion(m1, true)

@@ -13,12 +13,7 @@ import (
 // unitFolder returns a directory with the units, in which another program replaces the daemon.
 func unitFolder(t *testing.T) string {
 	t.Helper()
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("systemd-analyze is missing")
-		}
-		t.Skip("systemd-analyze is missing: apt-get install systemd")
-	}
+	lab.NeedPrograms(t, "systemd-analyze")
 	dir := t.TempDir()
 	units, err := filepath.Glob(filepath.Join(lab.Root(), "systemd", "stewardd*"))
 	if err != nil || len(units) < 3 {

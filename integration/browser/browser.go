@@ -51,9 +51,9 @@ type message struct {
 // Start starts Chromium. It cannot resolve any name, and ends with the test.
 func Start(t lab.T) *Browser {
 	t.Helper()
-	lab.SkipShort(t)
+	lab.RequireSystem(t)
 	path, err := exec.LookPath("chromium")
-	skipWithout(t, err)
+	requireInstalled(t, err)
 	commands, to, err := os.Pipe()
 	if err != nil {
 		t.Fatalf("start chromium: %v", err)
@@ -91,14 +91,11 @@ func Start(t lab.T) *Browser {
 	return b
 }
 
-// skipWithout skips the test if something is not installed. In CI nothing may be skipped, so it fails.
-func skipWithout(t lab.T, err error) {
+// requireInstalled fails the test if something is not installed.
+func requireInstalled(t lab.T, err error) {
 	t.Helper()
 	if err == nil {
 		return
-	}
-	if s, ok := t.(interface{ Skip(...any) }); ok && os.Getenv("CI") == "" && !lab.Soaking() {
-		s.Skip(err, ": run `make setup`")
 	}
 	t.Fatalf("%v: run `make setup`", err)
 }
@@ -226,9 +223,9 @@ func (b *Browser) Violations() []string {
 	b.t.Helper()
 	if !Eval[bool](b, `"axe" in window`) {
 		cache, err := os.UserCacheDir()
-		skipWithout(b.t, err)
+		requireInstalled(b.t, err)
 		source, err := os.ReadFile(filepath.Join(cache, "etcd-steward", fmt.Sprintf("axe-%s.js", axeVersion)))
-		skipWithout(b.t, err)
+		requireInstalled(b.t, err)
 		Eval[any](b, string(source)+"\n;0")
 	}
 	return Eval[[]string](b, `axe.run({preload: false, resultTypes: ["violations"]}).then(r =>

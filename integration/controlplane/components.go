@@ -31,7 +31,7 @@ func (p *Plane) newAPIServer(t lab.T, i int, port string) *APIServer {
 func (s *APIServer) Launch(t lab.T) {
 	t.Helper()
 	p := s.plane
-	s.supervise(t, s.Host, p.tool(t, "kube-apiserver"), append([]string{
+	s.supervise(t, s.Host, lab.KubeTool(t, "kube-apiserver"), append([]string{
 		"--etcd-servers=" + p.Etcd.Endpoint(0), "--etcd-prefix=" + p.Options.Prefix,
 		"--etcd-healthcheck-timeout=15s", "--etcd-readycheck-timeout=15s",
 		"--advertise-address=" + s.IP, "--bind-address=" + s.IP, "--secure-port=" + s.Port,
@@ -112,5 +112,5 @@ func (c *Controller) Launch(t lab.T) {
 		args = append(args, "--root-ca-file="+p.CA.File, "--flex-volume-plugin-dir="+p.dir+"/volume-plugins",
 			"--service-account-private-key-file="+p.ServiceAccountKey, "--pvclaimbinder-sync-period=2s")
 	}
-	c.supervise(t, p.APIServers[0].Host, p.tool(t, c.name), args...)
+	c.supervise(t, p.APIServers[0].Host, lab.KubeTool(t, c.name), args...)
 }

@@ -3,9 +3,7 @@ package controlplane
 import (
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 
 	"etcd-steward/integration/lab"
@@ -28,9 +26,7 @@ func (s subnet) pods() string        { return s.address(8, 1) + "/21" }
 // claimSubnet configures a subnet until the test ends. The next plane inherits that of a killed test.
 func claimSubnet(t lab.T) subnet {
 	t.Helper()
-	if os.Getuid() != 0 {
-		skip(t, "the addresses of a control plane need root")
-	}
+	lab.NeedRoot(t)
 	for s := range subnet(subnets) {
 		lock, err := net.Listen("unix", fmt.Sprintf("@etcd-steward-plane-%d", s))
 		if err != nil {
@@ -53,34 +49,11 @@ func claimSubnet(t lab.T) subnet {
 	return 0
 }
 
-func skip(t lab.T, reason string) {
-	t.Helper()
-	if s, ok := t.(interface{ Skip(...any) }); ok {
-		s.Skip(reason)
-	}
-	t.Fatalf("%s", reason)
-}
-
-// tool returns the path of a program of the plane's version.
-func (p *Plane) tool(t lab.T, name string) string {
-	t.Helper()
-	if p.Options.Version == newest {
-		return lab.Tool(t, name)
-	}
-	name = filepath.Join("kubernetes-"+p.Options.Version, name)
-	if _, err := os.Stat(filepath.Join(lab.Root(), "bin", "tools", name)); err != nil {
-		if _, err := exec.LookPath("micromamba"); err != nil {
-			skip(t, "Kubernetes "+p.Options.Version+" is not installed: `make tools` needs micromamba for it")
-		}
-	}
-	return lab.Tool(t, name)
-}
-
 // Kubectl runs kubectl as an administrator and returns its standard output. The Client costs far less.
 func (p *Plane) Kubectl(t lab.T, args ...string) string {
 	t.Helper()
 	var stderr strings.Builder
-	cmd := exec.CommandContext(t.Context(), p.tool(t, "kubectl"), args...)
+	cmd := exec.CommandContext(t.Context(), lab.KubeTool(t, "kubectl"), args...)
 	cmd.Env, cmd.Stderr = []string{"KUBECONFIG=" + p.Kubeconfig, "HOME=" + p.dir, "GOGC=400"}, &stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -54,7 +54,7 @@ status:
   daemonEndpoints: {kubeletEndpoint: {Port: 10250}}
   capacity: {cpu: 1k, memory: 1Ti, pods: 100k}
   nodeInfo: {kubeletVersion: v%[3]s.0, machineID: id-%[1]s, systemUUID: uuid-%[1]s, bootID: boot-%[1]s}
-`, node, k.IP(node), k.plane.Options.Version))
+`, node, k.IP(node), lab.KubernetesVersion()))
 	}
 }
 

@@ -24,11 +24,8 @@ import (
 // Patience bounds every wait. It finds what hangs on an overloaded machine, and measures nothing.
 const Patience = 4 * time.Minute
 
-const newest = "1.36"
-
 // Options describe a plane. The zero value has one API server, both controllers and two nodes.
 type Options struct {
-	Version    string   // "1.34" or "1.36"; "" means $STEWARD_KUBERNETES, or else "1.36"
 	APIServers int      // 0 means 1
 	Nodes      int      // named node-0, node-1, ...; 0 means 2
 	APIOnly    bool     // no controller manager, scheduler or nodes
@@ -62,10 +59,9 @@ type Plane struct {
 // Start starts a plane and waits until it can run pods in the namespace default.
 func Start(t lab.T, o Options) *Plane {
 	t.Helper()
-	o.Version = cmp.Or(o.Version, os.Getenv("STEWARD_KUBERNETES"), newest)
 	o.APIServers, o.Nodes, o.Prefix = max(o.APIServers, 1), cmp.Or(o.Nodes, 2), cmp.Or(o.Prefix, "/registry")
 	p := &Plane{Options: o, owner: t, dir: t.TempDir(), token: rand.Text()}
-	p.tool(t, "kube-apiserver")
+	lab.KubeTool(t, "kube-apiserver")
 	p.subnet, p.CA = claimSubnet(t), lab.NewCA(t)
 	p.Etcd = lab.StartEtcd(t, lab.EtcdOptions{
 		UnsafeNoFsync: true, GOGC: "400", ExtraArgs: []string{"--watch-progress-notify-interval=5s"},
@@ -102,7 +98,7 @@ func Start(t lab.T, o Options) *Plane {
 func Join(t lab.T, url string, ca *lab.CA, token string) *Plane {
 	t.Helper()
 	p := &Plane{
-		Options: Options{Version: newest, Nodes: 2}, Client: NewClient(t, url, ca, token), CA: ca,
+		Options: Options{Nodes: 2}, Client: NewClient(t, url, ca, token), CA: ca,
 		dir: t.TempDir(), subnet: claimSubnet(t),
 	}
 	p.Kubeconfig, p.Kubelets = p.TokenKubeconfig(t, token), p.newKubelets(t)

@@ -9,9 +9,7 @@ import (
 
 // TestDisk checks that each kind of fault loses the writes that it promises to lose, and no others.
 func TestDisk(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	g := From(t, machines.Start(t, machines.Options{}).Machines[0])
 	write := func(word string) { g.Script(t, "echo "+word+" >>/words; sync") }
 	boot := func(after, want string) {

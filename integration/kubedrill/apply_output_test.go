@@ -26,8 +26,8 @@ type applyOutput struct {
 func applyShell(r *rig, line string) *exec.Cmd {
 	bin := filepath.Join(lab.Root(), "bin")
 	cmd := exec.CommandContext(r.t.Context(), "sh", "-c", "exec "+line)
-	cmd.Env = append(r.environment(), fmt.Sprintf("PATH=%s:%[1]s/tools/kubernetes-%s:%[1]s/tools:%[3]s", bin,
-		r.Options.Version, os.Getenv("PATH")))
+	cmd.Env = append(r.environment(), fmt.Sprintf("PATH=%s:%[1]s/tools/kubernetes-%s:%[3]s", bin,
+		lab.KubernetesVersion(), os.Getenv("PATH")))
 	return cmd
 }
 

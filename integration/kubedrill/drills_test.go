@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/lab"
 	"etcd-steward/restore/kube/finding"
 	"etcd-steward/restore/kube/verify"
 )
@@ -273,7 +274,7 @@ func drillWorkers(t *testing.T, r *rig) {
 	w.await(sight{"api-server-ready", blocking, finding.APIServer, "does not answer"})
 	r.StartAPIServers(t)
 	for _, node := range r.Kubelets.Nodes {
-		setVersion(node, "v"+r.Options.Version+".0")
+		setVersion(node, "v"+lab.KubernetesVersion()+".0")
 	}
 	w.green(sight{"pods-kept", finding.Note, "", "2 did not"},
 		sight{"pods-kept", "", "", "db-0 -n default: new UID"},

@@ -1,7 +1,6 @@
 package kubedrill
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -156,7 +155,7 @@ func TestMutations(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(seed, uint64(1+plane)))
 			r := newRig(t, controlplane.Options{
-				Version: cmp.Or(os.Getenv("STEWARD_KUBERNETES"), "1.34"), Encryption: verifyKeys("old"),
+				Encryption: verifyKeys("old"),
 			})
 			first, last := mutationHistory(r, random)
 			timeline := mutationTimeline(r)

@@ -314,9 +314,7 @@ func TestNotSynced(t *testing.T) {
 
 // TestVolumes: a volume is where the container wants it, made on the host, and seen by nobody else.
 func TestVolumes(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("mounting takes root")
-	}
+	lab.NeedRoot(t)
 	n := newNode(t)
 	n.manifest("a.yaml", "a", "echo hello > "+n.dir+"/inside/file; exec sleep 100")
 	n.starts("a", 1)

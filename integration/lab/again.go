@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 )
 
 // repeatable are writes whose repetition leaves the keys as one of them would, though at a later revision.
@@ -34,6 +35,14 @@ func Again() grpc.DialOption {
 			}
 		}
 		return err
+	})
+}
+
+// redialSoon spares each start of a member the second that gRPC waits after a refused connection.
+func redialSoon() grpc.DialOption {
+	return grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff:           backoff.Config{BaseDelay: 30 * time.Millisecond, Multiplier: 1.3, MaxDelay: time.Second},
+		MinConnectTimeout: 20 * time.Second,
 	})
 }
 

@@ -256,7 +256,7 @@ func (c *Cluster) ClientAs(t T, user, password string) *clientv3.Client {
 func (c *Cluster) client(t T, cfg clientv3.Config) *clientv3.Client {
 	t.Helper()
 	cfg.TLS, cfg.Logger = c.TLSConfig(t), zap.NewNop()
-	cfg.DialOptions = append(cfg.DialOptions, Again())
+	cfg.DialOptions = append(cfg.DialOptions, Again(), redialSoon())
 	cli, err := clientv3.New(cfg)
 	if err != nil {
 		t.Fatalf("connect to %v: %v", cfg.Endpoints, err)

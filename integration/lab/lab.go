@@ -57,35 +57,6 @@ func Root() string {
 	return root
 }
 
-// Soaking reports whether `make soak` runs the test.
-func Soaking() bool { return os.Getenv("STEWARD_SOAK") != "" }
-
-// Tool is the path of a binary that `make tools` built (etcd-3.6, etcdctl, versitygw, age, ...). When it is
-// missing the test is skipped with the reason; in CI (CI set) and in `make soak` it fails, since there
-// nothing may be skipped.
-func Tool(t T, name string) string {
-	t.Helper()
-	SkipShort(t)
-	path := filepath.Join(Root(), "bin", "tools", name)
-	if _, err := os.Stat(path); err == nil {
-		return path
-	}
-	reason := fmt.Sprintf("%s is not built: run `make tools`", name)
-	if s, ok := t.(interface{ Skip(...any) }); ok && os.Getenv("CI") == "" && !Soaking() {
-		s.Skip(reason)
-	}
-	t.Fatalf("%s", reason)
-	return ""
-}
-
-// SkipShort skips the test under `go test -short`, which starts no server and no machine.
-func SkipShort(t T) {
-	t.Helper()
-	if s, ok := t.(interface{ Skip(...any) }); ok && testing.Testing() && testing.Short() {
-		s.Skip("starts servers")
-	}
-}
-
 // Busy returns how long something may take in a test that takes less than d on an idle machine: three times
 // as long under the race detector. Such limits find what hangs; they measure nothing.
 func Busy(d time.Duration) time.Duration {

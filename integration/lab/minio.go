@@ -19,6 +19,7 @@ import (
 // versitygw.
 func (s *S3) minio(opts S3Options, addr string) {
 	s.t.Helper()
+	RequireSystem(s.t)
 	certs := filepath.Join(opts.Dir, "certs")
 	s.cmd = []string{Tool(s.t, "minio"), "server", "--quiet", "--address", addr, "--certs-dir", certs, s.Dir}
 	s.health = "/minio/health/live"

@@ -14,9 +14,9 @@ import (
 func (c *Cluster) RunAPIServer(t lab.T, m *Member) {
 	t.Helper()
 	if c.Opts.Kubelet.Real {
-		m.importImage(t, apiServerImage, lab.Tool(t, "kube-apiserver"), "kube-apiserver")
+		m.importImage(t, apiServerImage, lab.KubeTool(t, "kube-apiserver"), "kube-apiserver")
 	} else {
-		m.Install(t, lab.Tool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
+		m.Install(t, lab.KubeTool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
 	}
 	dir := filepath.Dir(m.Files.CA)
 	m.WriteFile(t, filepath.Join(filepath.Dir(m.Files.Manifest), "kube-apiserver.yaml"), fmt.Sprintf(`apiVersion: v1

@@ -51,7 +51,7 @@ func (c *Cluster) StartAPIServer(t lab.T, m *Machine, o APIServerOptions) *APISe
 	if !o.Unit && !m.Exists(t, "/usr/bin/kubelet") {
 		c.Opts.Kubelet.Install(t, m)
 	}
-	if program := lab.Tool(t, "kube-apiserver"); c.Opts.Kubelet.Real && !o.Unit {
+	if program := lab.KubeTool(t, "kube-apiserver"); c.Opts.Kubelet.Real && !o.Unit {
 		m.importImage(t, apiServerImage, program, "kube-apiserver")
 	} else {
 		m.Install(t, program, "/usr/local/bin/kube-apiserver")

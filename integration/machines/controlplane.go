@@ -40,7 +40,7 @@ func (c *Cluster) RunControlPlane(t lab.T) {
 				"ca.crt --service-account-private-key-file=" + pki + "sa.key",
 			"kube-scheduler": controller + "scheduler.conf",
 		} {
-			m.Install(t, lab.Tool(t, program), "/usr/local/bin/"+program)
+			m.Install(t, lab.KubeTool(t, program), "/usr/local/bin/"+program)
 			m.WriteFile(t, dir+"manifests/"+program+".yaml",
 				componentPod(program, strings.Fields(flags), []string{"/etc/kubernetes"}), 0o600, "")
 		}

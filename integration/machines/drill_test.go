@@ -12,9 +12,7 @@ import (
 // TestInstalledDrill checks that, within the hardening of its unit, stewardd recognises a master by its
 // address, and runs a drill and keeps a standby where that is allowed.
 func TestInstalledDrill(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("runs only in `make soak`")
-	}
+	lab.Soak(t)
 	s, _ := newSteward(t, EtcdOptions{Flavour: Kubespray})
 	s.WriteFile(t, "/etc/systemd/system/stewardd.service.d/10-kubespray.conf",
 		strings.ReplaceAll(s.ReadFile(t, "/usr/local/share/doc/etcd-steward/10-kubespray.conf"), "HOSTNAME",

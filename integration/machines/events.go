@@ -35,7 +35,7 @@ func (c *Cluster) Events(t lab.T) *Cluster {
 // cluster.
 func (c *Cluster) RunAPIServerUnit(t lab.T, m *Member, events *Cluster) {
 	t.Helper()
-	m.Install(t, lab.Tool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
+	m.Install(t, lab.KubeTool(t, "kube-apiserver"), "/usr/local/bin/kube-apiserver")
 	m.WriteFile(t, "/etc/systemd/system/kube-apiserver.service", fmt.Sprintf(`[Service]
 ExecStart=/usr/local/bin/kube-apiserver --advertise-address=%s --authorization-mode=Node,RBAC \
   --etcd-servers=%s "--etcd-servers-overrides=/events#%s" \

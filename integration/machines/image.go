@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"crypto/sha256"
+	"debug/elf"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -50,8 +51,12 @@ func writeImage(w io.Writer, image, program, command string) error {
 	if err != nil {
 		return err
 	}
+	root := fstest.MapFS{"bin/" + command: {Data: text, Mode: 0o755}}
+	if err := addLoader(root, text); err != nil {
+		return err
+	}
 	var files bytes.Buffer
-	if err := writeTar(&files, fstest.MapFS{"bin/" + command: {Data: text, Mode: 0o755}}); err != nil {
+	if err := writeTar(&files, root); err != nil {
 		return err
 	}
 	layout := fstest.MapFS{"oci-layout": {Data: document{"imageLayoutVersion": "1.0.0"}.encode()}}
@@ -74,6 +79,27 @@ func writeImage(w io.Writer, image, program, command string) error {
 	index := document{"schemaVersion": 2, "manifests": []any{top}}
 	layout["index.json"] = &fstest.MapFile{Data: index.encode()}
 	return writeTar(w, layout)
+}
+
+// addLoader adds the host's dynamic loader if the program names one. conda-forge builds Kubernetes as
+// position-independent programs, which need the loader but no library.
+func addLoader(root fstest.MapFS, program []byte) error {
+	file, err := elf.NewFile(bytes.NewReader(program))
+	if err != nil {
+		return err
+	}
+	section := file.Section(".interp")
+	if section == nil {
+		return nil
+	}
+	name, err := section.Data()
+	if err != nil {
+		return err
+	}
+	path := string(bytes.TrimRight(name, "\x00"))
+	loader, err := os.ReadFile(path)
+	root[rel(path)] = &fstest.MapFile{Data: loader, Mode: 0o755}
+	return err
 }
 
 // A document is a JSON object of texts, numbers, lists and documents.

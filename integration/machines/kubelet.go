@@ -24,7 +24,7 @@ func (k Kubelet) Install(t lab.T, m *Machine) {
 	t.Helper()
 	m.Mkdir(t, "/etc/kubernetes/manifests", 0o700, "")
 	if k.Real {
-		m.Install(t, lab.Tool(t, "kubelet"), "/usr/bin/kubelet")
+		m.Install(t, lab.KubeTool(t, "kubelet"), "/usr/bin/kubelet")
 		installRuntime(t, m)
 	} else {
 		m.Install(t, Program(t, "integration/kubelet"), "/usr/bin/kubelet")
@@ -79,7 +79,7 @@ func installUnpacked(t lab.T, m *Machine, pkg string, programs ...string) {
 	t.Helper()
 	from := filepath.Join(filepath.Dir(require(t)), pkg, "usr")
 	if _, err := os.Stat(from); err != nil {
-		skipOrFail(t, "a container runtime is missing: run `make setup`")
+		t.Fatalf("a container runtime is missing: run `make setup`")
 	}
 	for _, name := range programs {
 		m.Install(t, filepath.Join(from, name), "/usr/"+name)

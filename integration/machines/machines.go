@@ -5,16 +5,15 @@
 //
 // It promises that nothing outlives the test that started it, or, when that was killed, the next start of any
 // machines; that several tests, also of several processes, run side by side; and that no traffic leaves the
-// bridge. It needs root and what integration/setup installs: without, tests are skipped; where CI is set,
-// only for want of root. The machines share the kernel, the clock and the page cache with the host: a power
-// cut loses processes, not writes that were not synced.
+// bridge. It needs root and what integration/setup installs, so its tests call lab.System. The machines
+// share the kernel, the clock and the page cache with the host: a power cut loses processes, not writes that
+// were not synced.
 package machines
 
 import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -150,37 +149,17 @@ func clip(journal string) string {
 	return strings.Join(lines[max(0, len(lines)-most):], "")
 }
 
-// require returns the root file system, or skips the test with what is missing.
+// require returns the root file system, or fails the test with what is missing.
 func require(t lab.T) string {
 	t.Helper()
-	lab.SkipShort(t)
-	reason := ""
+	lab.RequireSystem(t)
+	lab.NeedRoot(t)
+	lab.NeedPrograms(t, "systemd-nspawn", "ip", "nft", "nsenter", "curl")
 	base, err := rootfs()
-	switch {
-	case os.Getuid() != 0:
-		reason = "real machines take root"
-	case err != nil:
-		reason = err.Error()
-	default:
-		for _, tool := range []string{"systemd-nspawn", "ip", "nft", "nsenter", "curl"} {
-			if _, err := exec.LookPath(tool); err != nil {
-				reason = tool + " is missing: run `make setup`"
-			}
-		}
-	}
-	if reason != "" {
-		skipOrFail(t, reason)
+	if err != nil {
+		t.Fatalf("%v", err)
 	}
 	return base
-}
-
-// skipOrFail ends a test that lacks something. In CI, only the lack of root is a reason to skip.
-func skipOrFail(t lab.T, reason string) {
-	t.Helper()
-	if s, ok := t.(interface{ Skip(...any) }); ok && (os.Getenv("CI") == "" || os.Getuid() != 0) {
-		s.Skip(reason)
-	}
-	t.Fatalf("%s", reason)
 }
 
 // rootfs is the directory that integration/setup made.

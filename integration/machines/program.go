@@ -10,8 +10,8 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// programs are those that Program has built for this test process: open files whose names are gone, so that
-// nothing is left behind.
+// programs are those that Program has built for this test process. They stay open, since the tests of
+// another checkout may replace the files.
 var programs = struct {
 	sync.Mutex
 	files map[string]*os.File
@@ -47,22 +47,35 @@ func build(t lab.T, dir string, how ...string) string {
 	programs.Lock()
 	defer programs.Unlock()
 	key := how[0] + " " + dir
-	f := programs.files[key]
-	if f == nil {
-		path := filepath.Join(t.TempDir(), "program")
-		cmd := exec.Command("go", append(how, "-trimpath", "-ldflags=-s -w", "-o", path, "./"+dir)...)
-		cmd.Dir, cmd.Env = lab.Root(), append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v\n%s", dir, err, out)
-		}
-		var err error
-		if f, err = os.Open(path); err == nil {
-			err = os.Remove(path)
-		}
+	if programs.files[key] == nil {
+		f, err := compile(dir, how)
 		if err != nil {
 			t.Fatalf("build %s: %v", dir, err)
 		}
 		programs.files[key] = f
 	}
-	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd())
+	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), programs.files[key].Fd())
+}
+
+// compile builds a program in the user's cache directory, where Go links it again only after a change.
+func compile(dir string, how []string) (*os.File, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return nil, err
+	}
+	path := filepath.Join(cache, "etcd-steward", "programs", dir+"."+how[0])
+	unlock, err := lab.LockFile(path + ".lock")
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	cmd := exec.Command("go", append(how, "-ldflags=-s -w", "-o", path, "./"+dir)...)
+	cmd.Dir = lab.Root()
+	if lab.Thorough() || lab.Racing { // otherwise, the packages that `go test` has just compiled will do
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, out)
+	}
+	return os.Open(path)
 }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"filippo.io/age"
-	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
 )
@@ -52,14 +51,11 @@ encryption: {recipients: [%s]}
 // runMake runs make with what steward needs built first. Only one of all test processes does so at a time.
 func runMake(t lab.T, args ...string) {
 	t.Helper()
-	lock, err := os.OpenFile(filepath.Join(slots, "make.lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	unlock, err := lab.LockFile(filepath.Join(slots, "make.lock"))
 	if err != nil {
 		t.Fatalf("make %v: %v", args, err)
 	}
-	defer func() { _ = lock.Close() }()
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
-		t.Fatalf("make %v: %v", args, err)
-	}
+	defer unlock()
 	if !built.Load() {
 		args = append([]string{"build"}, args...)
 	}

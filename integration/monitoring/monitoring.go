@@ -27,19 +27,15 @@ func Read(t *testing.T, name string) []byte {
 	return text
 }
 
-// Program returns the path of Debian's prometheus or promtool. Without it the test is skipped, or fails in
-// CI.
+// Program returns the path of Debian's prometheus or promtool.
 func Program(t *testing.T, name string) string {
 	t.Helper()
-	lab.SkipShort(t)
+	lab.RequireSystem(t)
 	cache, _ := os.UserCacheDir()
 	for _, file := range []string{filepath.Join(cache, "etcd-steward/prometheus/usr/bin", name), name} {
 		if path, err := exec.LookPath(file); err == nil {
 			return path
 		}
-	}
-	if os.Getenv("CI") == "" && !lab.Soaking() {
-		t.Skipf("%s is missing: run `make setup`", name)
 	}
 	t.Fatalf("%s is missing: run `make setup`", name)
 	return ""

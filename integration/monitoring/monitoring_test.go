@@ -69,9 +69,12 @@ func alertGroups(t *testing.T, r Rule, c alertCase) (step time.Duration, groups 
 }
 
 // TestRules runs promtool on the rules, and on cases for each of them. Prometheus 3 has changed the bounds of
-// ranges, so both major versions are run: Debian 12 has version 2.
+// ranges, so the soak runs both major versions: Debian 12 has version 2.
 func TestRules(t *testing.T) {
-	promtools := []string{lab.Tool(t, "promtool"), Program(t, "promtool")}
+	promtools := []string{Program(t, "promtool")}
+	if lab.Soaking() {
+		promtools = append(promtools, lab.Tool(t, "promtool"))
+	}
 	files := []string{Path("alerts.yaml"), Path("recording.yaml")}
 	run := func(args ...string) {
 		for _, promtool := range promtools {
@@ -142,8 +145,8 @@ func TestRunbooks(t *testing.T) {
 		name := regexp.MustCompile(`^[a-z]+( [a-z][a-z-]+)+`).FindString(line)
 		words := strings.Fields(name)
 		program := filepath.Join(lab.Root(), "bin", words[0])
-		if _, err := os.Stat(program); err != nil && os.Getenv("CI") == "" {
-			t.Skipf("%s is not built: run `make build`", program)
+		if _, err := os.Stat(program); err != nil {
+			lab.Unavailable(t, words[0]+" is not built", "make test")
 		}
 		help, err := exec.Command(program, append(words[1:], "--help")...).CombinedOutput()
 		for _, want := range append(regexp.MustCompile(`--[a-z-]+`).FindAllString(line, -1), name) {

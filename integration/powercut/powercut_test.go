@@ -59,9 +59,7 @@ const (
 
 // TestPowerCuts runs each path on an honest disk, on one that drops writes, and on one that refuses them.
 func TestPowerCuts(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	r := newRig(t)
 	for i, p := range paths {
 		t.Run(p.name, func(t *testing.T) { r.testPath(t, p, rand.New(rand.NewPCG(r.seed, uint64(i)))) })

@@ -79,9 +79,7 @@ func TestPods(t *testing.T) {
 
 // TestPodsInContainers builds the image, and runs both pods under a real kubelet.
 func TestPodsInContainers(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("builds an image and runs containerd: make soak")
-	}
+	lab.Soak(t)
 	needPrograms(t, "buildah")
 	s := newShell(t, "IMAGE=localhost/etcd-steward:latest", "BUILDAH_ISOLATION=chroot", "MAKEFLAGS=")
 	s.run(`export ENGINE="buildah --storage-driver vfs --root $PWD/images --runroot $PWD/run"

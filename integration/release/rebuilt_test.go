@@ -10,9 +10,7 @@ import (
 // TestRebuilt runs `make release` in two clones of HEAD, the second one with an empty build cache, another
 // umask and another time zone. In between, it runs the programs for arm64.
 func TestRebuilt(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("compiles everything for two architectures: make soak")
-	}
+	lab.Soak(t)
 	needPrograms(t, "jq", "dpkg-deb", "qemu-aarch64")
 	lab.Tool(t, "nfpm")
 	s := newShell(t, "MAKEFLAGS=")

@@ -20,27 +20,14 @@ const epoch = "1700000000"
 // inTree returns the path of a file of the repository.
 func inTree(path string) string { return filepath.Join(lab.Root(), path) }
 
-// unavailable skips the test, or fails it where nothing may be skipped.
-func unavailable(t *testing.T, reason string) {
-	t.Helper()
-	if os.Getenv("CI") != "" || lab.Soaking() {
-		t.Fatal(reason)
-	}
-	t.Skip(reason)
-}
-
 // needPrograms requires steward and stewardd in bin, and further programs in PATH.
 func needPrograms(t *testing.T, further ...string) {
 	t.Helper()
 	lab.SkipShort(t)
 	if _, err := os.Stat(inTree("bin/stewardd")); err != nil {
-		unavailable(t, "the programs are not built: run `make build`")
+		lab.Unavailable(t, "the programs are not built", "make test")
 	}
-	for _, name := range further {
-		if _, err := exec.LookPath(name); err != nil {
-			unavailable(t, name+" is missing: run `make setup`")
-		}
-	}
+	lab.NeedPrograms(t, further...)
 }
 
 // A shell runs bash scripts in a directory, with the built programs first in PATH.
@@ -83,6 +70,7 @@ func (s *shell) run(script string, args ...string) string {
 // pack packs the built programs with cheap compression, and returns the directory with the results.
 func pack(t *testing.T, version string, formats ...string) string {
 	t.Helper()
+	lab.RequireSystem(t)
 	needPrograms(t, "jq")
 	lab.Tool(t, "nfpm")
 	s := newShell(t, "VERSION="+version, "SOURCE_DATE_EPOCH="+epoch, "LEVEL=1")

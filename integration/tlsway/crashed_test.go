@@ -28,7 +28,7 @@ type crash struct {
 
 // TestMemberCrashes crashes another member in each phase, and repeats those crashes after the plan.
 func TestMemberCrashes(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	t.Run("default", func(t *testing.T) { newOrdeal(t, "3.6", assorted).compareCrashes("", planKinds...) })
 	t.Run("safe", func(t *testing.T) {
 		newOrdeal(t, "3.7", allUnits).compareCrashes(safeFlags, rollout.Enable)
@@ -163,7 +163,7 @@ func (o *ordeal) repeatCrashes(crashes []*crash) (all []*crash) {
 // TestCrashInRestart crashes a member while the plan restarts another one. That costs three members their
 // quorum, so writes may fail. None may be lost, and the plan must finish by itself.
 func TestCrashInRestart(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	o := newOrdeal(t, "3.6", assorted)
 	o.shortenRestarts()
 	for _, kind := range []string{rollout.Enable, rollout.RotateCA} {

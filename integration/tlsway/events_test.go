@@ -12,7 +12,7 @@ import (
 // Kubespray's second etcd has the same files, and the API server one certificate for both. The operator works
 // on a machine without a member.
 func TestWayWithEvents(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	w := &way{t: t, dir: t.TempDir(), net: machines.Start(t, machines.Options{Count: 4})}
 	laptop, masters := w.net.Machines[0], w.net.Machines[1:]
 	for _, m := range w.net.Machines {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/integration/lab"
 	"etcd-steward/membership/pki/rollout"
 )
 
@@ -25,7 +26,7 @@ func TestKilled(t *testing.T) {
 }
 
 func TestKilledEverywhere(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	killEverywhere := func(o *ordeal, moments ...string) {
 		for _, kind := range planKinds {
 			tr := o.openTrial(kind, "")
@@ -80,7 +81,7 @@ func (tr *trial) killAt(points []string, absence time.Duration) {
 
 // TestKilledInRestarts kills each step that restarts a member three times, at random moments.
 func TestKilledInRestarts(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	o := newOrdeal(t, "3.6", assorted)
 	for _, kind := range []string{rollout.Enable, rollout.RotateCA} {
 		tr, tries, kills := o.openTrial(kind, ""), map[string]int{}, 0

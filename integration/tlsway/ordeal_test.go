@@ -44,12 +44,6 @@ const (
 	safeFlags       = " --safe --peer-port 2390"
 )
 
-func soakOnly(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
-}
-
 func newOrdeal(t *testing.T, version string, flavours []machines.Flavour) *ordeal {
 	w := &way{t: t, dir: t.TempDir(), net: machines.Start(t, machines.Options{Count: 3})}
 	c := &machines.Cluster{Opts: machines.EtcdOptions{

@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/pki/rollout"
@@ -13,7 +14,7 @@ import (
 
 // TestRolledBack rolls each plan back from each of its phases, with a new plan every time.
 func TestRolledBack(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	t.Run("enable", func(t *testing.T) {
 		o := newOrdeal(t, "3.6", assorted).withDaemon()
 		o.openTrial(rollout.Enable, safeFlags).rollBackFrom(rollout.AwaitClients)

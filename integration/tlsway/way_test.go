@@ -30,9 +30,7 @@ func TestWay(t *testing.T) {
 }
 
 func TestWayLayouts(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	type etcd = machines.EtcdOptions
 	unit := machines.APIServerOptions{AllMembers: true, Unit: true}
 	kubelet := machines.Kubelet{Real: true}

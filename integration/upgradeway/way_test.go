@@ -14,12 +14,6 @@ import (
 	"etcd-steward/integration/machines"
 )
 
-func soakOnly(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
-}
-
 // oldFlags are what kubeadm passes to etcd 3.5. With either, etcd 3.7 does not start.
 func oldFlags() map[string]string {
 	return map[string]string{
@@ -54,7 +48,7 @@ systemctl restart etcd
 `
 
 func TestWayUpAndDown(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	settings := oldFlags()
 	settings["enable-v2"] = "false"
 	r := newRig(t, machines.EtcdOptions{Version: "3.5", Settings: settings}, "3.5", "3.6", "3.7")
@@ -107,7 +101,7 @@ const (
 )
 
 func TestWayWithSetbacks(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	r := newRig(t, machines.EtcdOptions{Flavour: machines.DropIn, Settings: oldFlags()}, "3.5", "3.6", "3.7")
 
 	h := r.plan("3.5")
@@ -142,7 +136,7 @@ func TestWayWithSetbacks(t *testing.T) {
 }
 
 func TestWayOfPods(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	r := newRig(t, machines.EtcdOptions{
 		Version: "3.5", Flavour: machines.StaticPod, Kubelet: machines.Kubelet{Real: true},
 		Settings: map[string]string{},
@@ -171,7 +165,7 @@ func TestWayOfPods(t *testing.T) {
 
 // A downgrade has the most requests that need the role root.
 func TestWayOfTwoWithAUser(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	r := newMasters(t, 2, machines.EtcdOptions{PlainHTTP: true, Settings: oldFlags()}, "3.5")
 	client, conf := r.Client(t), r.ClientConfig(t)
 	_, added := client.UserAdd(t.Context(), "root", "secret")

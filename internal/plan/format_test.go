@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/plan"
 )
 
@@ -26,11 +27,7 @@ func TestTagByHand(t *testing.T) {
 	if !ok || !end {
 		t.Fatal("docs/REPOSITORY.md has no such commands")
 	}
-	for _, tool := range []string{"openssl", "jq"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip(err)
-		}
-	}
+	lab.NeedPrograms(t, "openssl", "jq")
 	pl := filePlace(t)
 	p := pl.opened(t, "a m1")
 	if err := pl.on(t, "m1").Close(t.Context(), p.ID, "is <this> & that ü safe?"); err != nil {

@@ -151,7 +151,7 @@ func TestOpenPrivate(t *testing.T) {
 // not.
 func TestOwnerIsInherited(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		t.Skip("needs root: run `sudo make test`")
 	}
 	const daemon = 4711
 	dir := t.TempDir()

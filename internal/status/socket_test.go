@@ -15,7 +15,7 @@ import (
 // TestSocketIsPrivate checks that root is served, and another user is not.
 func TestSocketIsPrivate(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("not root: cannot become another user")
+		t.Skip("needs root: run `sudo make test`")
 	}
 	name := t.TempDir() // unique
 	l, err := Listen(name)
@@ -44,7 +44,7 @@ func TestSocketIsPrivate(t *testing.T) {
 
 func TestImpostorIsNotAsked(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("not root: cannot become another user")
+		t.Skip("needs root: run `sudo make test`")
 	}
 	for uid, asked := range map[uintptr]bool{0: true, 65534: false} {
 		name := socketName(t.TempDir())

@@ -18,9 +18,7 @@ var (
 
 // TestMeasure prints the figures of docs/RESTARTS.md.
 func TestMeasure(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
+	lab.Soak(t)
 	for _, version := range []string{"3.5", "3.6", "3.7"} {
 		for _, c := range []struct {
 			name, serves string

@@ -3,7 +3,6 @@ package quiet
 import (
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -37,9 +36,7 @@ type rig struct {
 func needNftables(t *testing.T) {
 	t.Helper()
 	lab.SkipShort(t)
-	if os.Geteuid() != 0 {
-		t.Skip("nftables needs root")
-	}
+	lab.NeedRoot(t)
 }
 
 func newRig(t *testing.T, version, serves string, members int, flags ...string) *rig {

@@ -115,7 +115,7 @@ func storedIn(t *testing.T, st store.Store, root string, id *age.X25519Identity)
 // of the same names, whose numbers differ. Manifests are parked. A second restore changes nothing.
 func TestRestored(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root: files get owners")
+		t.Skip("needs root: run `sudo make test`")
 	}
 	for _, name := range []string{"kubeadm", "kubespray", "hard-way"} {
 		t.Run(name, func(t *testing.T) {

@@ -188,13 +188,7 @@ func TestRoundTripRealSizes(t *testing.T) {
 // TestStockTools reads an object with the real age and zstd.
 func TestStockTools(t *testing.T) {
 	ageTool := lab.Tool(t, "age")
-	zstd, err := exec.LookPath("zstd")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("zstd is not installed")
-		}
-		t.Skip("zstd is not installed: apt-get install zstd")
-	}
+	lab.NeedPrograms(t, "zstd")
 	for name, id := range map[string]interface{ String() string }{
 		"classic": classic(t),
 		"hybrid":  hybrid(t),
@@ -215,8 +209,8 @@ func TestStockTools(t *testing.T) {
 			if err := os.WriteFile(object, stored, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			cmd := exec.Command("sh", "-c", fmt.Sprintf("%s -d -i %s -o frames %s && %s -d -c frames",
-				ageTool, identity, object, zstd))
+			cmd := exec.Command("sh", "-c", fmt.Sprintf("%s -d -i %s -o frames %s && zstd -d -c frames",
+				ageTool, identity, object))
 			cmd.Dir, cmd.Stderr = dir, os.Stderr
 			got, err := cmd.Output()
 			if err != nil || !bytes.Equal(got, content) {

@@ -100,9 +100,7 @@ func playNoSuchAddress(t *testing.T, version string) string {
 }
 
 func playNotAllowed(t *testing.T, version string) string {
-	if os.Getuid() != 0 {
-		t.Skip("not root: cannot become another user")
-	}
+	lab.NeedRoot(t)
 	n := stopped(t, version)
 	n.user = &syscall.Credential{Uid: 65534, Gid: 65534}
 	return ends(t, n.start(t))

@@ -87,7 +87,7 @@ func (s *secured) startAPIServer(t *testing.T, client lab.Pair) (p *lab.Process,
 	addr := lab.FreeAddr(t)
 	ip, port, _ := net.SplitHostPort(addr)
 	own := s.ca.IssueFor(t, "apiserver-"+port, time.Now().Add(lab.Valid), ip)
-	p = lab.Start(t, "kube-apiserver", exec.Command(lab.Tool(t, "kube-apiserver"),
+	p = lab.Start(t, "kube-apiserver", exec.Command(lab.KubeTool(t, "kube-apiserver"),
 		"--bind-address", ip, "--secure-port", port, "--advertise-address=192.0.2.1",
 		"--etcd-servers", "https://"+s.client, "--etcd-cafile", s.ca.File, "--etcd-certfile", client.Cert,
 		"--etcd-keyfile", client.Key, "--service-account-issuer=https://kubernetes.default.svc",

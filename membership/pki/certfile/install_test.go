@@ -71,9 +71,7 @@ func unitWith(flags string) string {
 }
 
 func newRig(t *testing.T, cert, key, flags string) *rig {
-	if os.Geteuid() != 0 {
-		t.Skip("changing the owner of files needs root")
-	}
+	lab.NeedRoot(t)
 	m := machineWith(t, etcdUnit, unitWith("--cert-file "+cert+" --key-file "+key+" "+flags))
 	return &rig{m, must(pki.NewAuthority("ca", "", time.Now(), 0)), must(Find(m, &m.Etcds[0])).Pairs[0]}
 }

@@ -34,9 +34,7 @@ func must(t *testing.T, err error) {
 
 func observe(t *testing.T, addr string) *Observer {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("capturing packets needs root")
-	}
+	lab.NeedRoot(t)
 	o := Observe(&host.Machine{Root: "/"}, []int{int(netip.MustParseAddrPort(addr).Port())})
 	t.Cleanup(o.Close)
 	return o

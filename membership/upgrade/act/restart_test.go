@@ -23,12 +23,6 @@ import (
 
 // No test here is parallel: a program cannot start while the child of another test has it open for writing.
 
-func soakOnly(t *testing.T) {
-	if !lab.Soaking() {
-		t.Skip("make soak runs it")
-	}
-}
-
 // binary returns a copy, since other users may be able to change the checkout.
 func binary(t *testing.T, version string) Source {
 	file := filepath.Join(t.TempDir(), "etcd")
@@ -55,7 +49,7 @@ func TestOnlyMember(t *testing.T) {
 }
 
 func TestWayOfEachSize(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	for count := 1; count <= 3; count++ {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
 			newMasters(t, count, "3.5").walk("3.6", "3.7", "3.6", "3.5")
@@ -151,7 +145,7 @@ func TestInstalledReleaseIsJudged(t *testing.T) {
 
 // The other member has no quorum meanwhile, and so cannot check a password.
 func TestWayBackOfTwo(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	m := newMasters(t, 2, "3.5")
 	m.open("3.6")
 	h := m.hosts[m.order[0]]
@@ -167,7 +161,7 @@ esac`, VersionVariable, lab.Tool(t, "etcd-3.6"), lab.Tool(t, "etcd-3.5"))}
 
 // The only member raises the cluster version as soon as it starts.
 func TestWayOfAnOnlyMemberThatDies(t *testing.T) {
-	soakOnly(t)
+	lab.Soak(t)
 	m := newMasters(t, 1, "3.5")
 	m.open("3.6")
 	p := m.join("m1", binary(t, "3.6"))

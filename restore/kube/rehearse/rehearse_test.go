@@ -165,7 +165,7 @@ func (p *production) wantStrangersRefused(t *testing.T, dir string) {
 // nothing of production's.
 func TestRehearse(t *testing.T) {
 	lab.SkipShort(t)
-	p, program, keys := newProduction(t), lab.Tool(t, "kube-apiserver"), kubetest.Keys(secretKey)
+	p, program, keys := newProduction(t), lab.KubeTool(t, "kube-apiserver"), kubetest.Keys(secretKey)
 	res, notes := p.drill(t, program, keys)
 	if !res.OK || res.NoAPI != "" || res.Objects < 100 || res.Skipped != 2 ||
 		!strings.Contains(notes, "mixeds.example.com: they need a conversion webhook") {

@@ -1,0 +1,88 @@
+package lab
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// Soaking reports whether `make soak` runs the test.
+func Soaking() bool { return os.Getenv("STEWARD_SOAK") != "" }
+
+// Thorough reports whether `make test-system` or `make soak` runs the test. A test function that calls it
+// runs in `make test`, and again in `make test-system` with its further cases.
+func Thorough() bool { return os.Getenv("STEWARD_SYSTEM") != "" || Soaking() }
+
+// System leaves a test or subtest to `make test-system`, because it needs a prepared host or much time. The
+// test function itself must call it: that is how integration/suite finds the test.
+func System(t T) {
+	t.Helper()
+	if !Thorough() {
+		skip(t, "run by `make test-system`")
+	}
+}
+
+// Soak leaves a test or subtest to `make soak`.
+func Soak(t T) {
+	t.Helper()
+	if !Soaking() {
+		skip(t, "run by `make soak`")
+	}
+}
+
+// RequireSystem guards the parts of the lab that only `make test-system` provides. It fails a test that has
+// not called System. A skip would hide that no tier runs the test.
+func RequireSystem(t T) {
+	t.Helper()
+	SkipShort(t)
+	if testing.Testing() && !Thorough() {
+		t.Fatalf("this test needs a prepared host: call lab.System(t) in its test function")
+	}
+}
+
+// SkipShort skips the test under `go test -short`, which starts no server and no machine.
+func SkipShort(t T) {
+	t.Helper()
+	if testing.Testing() && testing.Short() {
+		skip(t, "starts servers: run by `make test`")
+	}
+}
+
+// Unavailable ends a test that lacks something which command provides. It skips the test, except where
+// everything was installed before: in the later tiers, and in .ci/run, which sets STEWARD_PREPARED.
+func Unavailable(t T, reason, command string) {
+	t.Helper()
+	reason = fmt.Sprintf("%s: run `%s`", reason, command)
+	if Thorough() || os.Getenv("STEWARD_PREPARED") != "" {
+		t.Fatalf("%s", reason)
+	}
+	skip(t, reason)
+}
+
+// NeedRoot skips the test for other users.
+func NeedRoot(t T) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		Unavailable(t, "needs root", "sudo make test")
+	}
+}
+
+// NeedPrograms skips the test unless the programs are in PATH.
+func NeedPrograms(t T, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			Unavailable(t, name+" is not installed", "sudo make setup test")
+		}
+	}
+}
+
+// skip skips a test. The demo and the benchmarks cannot be skipped, and fail.
+func skip(t T, reason string) {
+	t.Helper()
+	if test, ok := t.(testing.TB); ok {
+		test.Skip(reason)
+	}
+	t.Fatalf("%s", reason)
+}

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+const sample = `package p
+
+import ("fmt"; "os"; "testing")
+
+var lab = struct{ System func(*testing.T) }{func(t *testing.T) {
+	if os.Getenv("STEWARD_SYSTEM") == "" { t.Skip() }
+}}
+
+func TestGood(t *testing.T)    { fmt.Println("--- FAIL: TestQuoted (0.00s)"); t.Run("sub", func(*testing.T) {}) }
+func TestMachine(t *testing.T) { lab.System(t) }
+func TestBad(t *testing.T)     { t.Error("got 1, want 2") }
+func TestCrash(t *testing.T)   { os.Exit(3) }
+`
+
+// TestRunTier runs a module with two packages of the same name. No kind of failure may end in success.
+func TestRunTier(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, fstest.MapFS{
+		"go.mod":        {Data: []byte("module m\n")},
+		"a/p/p_test.go": {Data: []byte(sample)},
+		"b/p/p_test.go": {Data: []byte(strings.Replace(sample, "TestGood", "TestGoodToo", 1))},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(dir)
+	t.Setenv("STEWARD_SYSTEM", "")
+	for _, c := range []struct {
+		tier, only, wrapper, want string
+		fails                     bool
+	}{
+		{"main", "Good|Machine", "", "\n2 passed, 0 failed, 2 skipped\n", false},
+		{"system", "", "", "\n2 passed, 0 failed, 0 skipped\n", false},
+		{"main", "Bad", "", "got 1, want 2", true},
+		{"main", "Good|Crash", "", "\n2 passed, 2 failed, 0 skipped\n", true},
+		{"main", "Good", "false", "\n0 passed, 2 failed, 0 skipped\n", true},
+		{"main", "Mistyped", "", "", true},
+	} {
+		var out strings.Builder
+		err := runTier(t.Context(), &out, request{c.tier, []string{"./..."}, c.only, c.wrapper})
+		if (err != nil) != c.fails || !strings.Contains(out.String(), c.want) {
+			t.Errorf("%+v: got %v and\n%s", c, err, &out)
+		}
+	}
+}
+
+// TestMarksAreFound checks that no helper calls lab.System or lab.Thorough. `make test` would skip its
+// callers, and `make test-system` would not find them.
+func TestMarksAreFound(t *testing.T) {
+	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+		if path == "../../bin" || path == "../../.git" {
+			return fs.SkipDir
+		}
+		if err != nil || !strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		for _, decl := range file.Decls {
+			if f, ok := decl.(*ast.FuncDecl); ok && isMarked(f) && !testName.MatchString(f.Name.Name) {
+				t.Errorf("%s: %s chooses a tier, but is not a test function", path, f.Name)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"time"
+)
+
+// A tier says which tests run, and how.
+type tier struct {
+	name       string
+	markedOnly bool // only the test functions that call lab.System or lab.Thorough
+	race       bool
+	env        []string
+	jobSize    int // test functions in one process
+	jobsPerCPU int // at most; 0 runs one job at a time
+	timeout    time.Duration
+}
+
+func findTier(name string) (tier, error) {
+	for _, t := range []tier{
+		{name: "main", jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute},
+		{
+			name: "system", markedOnly: true, env: []string{"STEWARD_SYSTEM=1"},
+			jobSize: 1, jobsPerCPU: 3, timeout: 20 * time.Minute,
+		},
+		{
+			// By default, the race detector sleeps for a second at each exit.
+			name: "race", race: true, env: []string{"GORACE=atexit_sleep_ms=0"},
+			jobSize: 8, jobsPerCPU: 3, timeout: 30 * time.Minute,
+		},
+		{
+			name: "soak", env: []string{"STEWARD_SOAK=" + cmp.Or(os.Getenv("STEWARD_SOAK"), "5m")},
+			jobSize: 1, timeout: 4 * time.Hour,
+		},
+	} {
+		if t.name == name {
+			return t, nil
+		}
+	}
+	return tier{}, fmt.Errorf("unknown tier %q", name)
+}
