@@ -19,7 +19,7 @@ import (
 
 // pageModel returns the content of the status page, from memory only.
 func (s *state) pageModel() page.Model {
-	m := page.Model{Now: time.Now(), Version: version.Version}
+	m := page.Model{Now: time.Now(), Version: version.Get().Version}
 	m.Host, _ = os.Hostname()
 	if !s.reloaded().ok {
 		m.Problem = badConfig
