@@ -324,6 +324,9 @@ func (c *Config) checkDaemon() Problems {
 	}
 	for _, cp := range c.Copies {
 		work = work || cp.Schedule != schedule.Never || cp.Prune != schedule.Never
+		if placeOf(cp.Store, cp.S3) == placeOf(c.Store, c.S3) {
+			k.reject("store", "%s is the copy %q, which is filled from the store", c.Store, cp.Name)
+		}
 	}
 	if !work && !writes {
 		k.reject("clusters", "every schedule is never: there is nothing to do")

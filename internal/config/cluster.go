@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -106,9 +105,9 @@ func (cl *Cluster) Records() bool {
 const stateDir = "/var/lib/steward"
 
 // ChangesDir returns the spool directory of the cluster's change log. It must outlive a restart, so it is in
-// systemd's StateDirectory=.
+// the state directory.
 func (cl *Cluster) ChangesDir() string {
-	return filepath.Join(cmp.Or(cl.config.serviceDir("STATE_DIRECTORY"), stateDir), "changes", cl.Name)
+	return filepath.Join(cl.config.statePath("changes"), cl.Name)
 }
 
 // Watched reports whether the daemon surveys the cluster's members. A daemon that takes no snapshots may be

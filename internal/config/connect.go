@@ -20,7 +20,8 @@ import (
 func (c *Config) StoreConfig() (store.Config, error) {
 	if c.Store == "" {
 		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
-			"set --store s3://bucket/prefix, or store: in "+DefaultPath+"; on a new master: steward setup")
+			"set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in "+DefaultPath+
+				"; on a new master: steward setup")
 	}
 	return c.storeConfig(c.Store, c.S3, "s3")
 }
@@ -72,7 +73,8 @@ func (c *Config) Recipients() ([]age.Recipient, error) {
 	}
 	if len(all) == 0 {
 		return nil, fail.Refused(errors.New("no encryption recipients configured"),
-			"set --recipient age1..., encryption.recipients in the config, or --no-encryption")
+			"set --recipient age1... (from `steward identity new` or age-keygen), "+
+				"encryption.recipients in the config, or --no-encryption")
 	}
 	return all, nil
 }

@@ -157,8 +157,9 @@ func (r *resolver) divertFlags() (rest []Flag, named Flag, err error) {
 		for _, cp := range r.Copies {
 			names = append(names, cp.Name)
 		}
-		return nil, named, fmt.Errorf("%s: unknown store %q: want a URL, or one of %s", named.Name,
-			named.Value, strings.Join(names, ", "))
+		return nil, named, fmt.Errorf(
+			"%s: unknown store %q: want a URL, or one of %s; a directory is ./%[2]s",
+			named.Name, named.Value, strings.Join(names, ", "))
 	}
 	for i, f := range rest {
 		if strings.HasPrefix(f.Field, "s3.") {

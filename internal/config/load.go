@@ -62,16 +62,21 @@ type resolver struct {
 	named Flag
 }
 
-// Load reads the daemon's configuration from the file at path alone, without flags and etcdctl's variables.
-// It is complete: there is a store, a decision on encryption and at least one schedule, and no other user can
-// read a file that holds a secret.
-func Load(path string) (*Config, error) {
-	c, err := Resolve(Options{Path: path})
+// Load reads the daemon's configuration from the file at path and from flags. etcdctl's variables apply only
+// without a file. The result is complete: there is a store, a decision on encryption and at least one
+// schedule, and no other user can read a file that holds a secret.
+func Load(path string, flags ...Flag) (*Config, error) {
+	c, err := Resolve(Options{Path: path, Flags: flags, Etcdctl: path == ""})
 	if err != nil {
 		return nil, err
 	}
 	if err := c.checkDaemon().err(); err != nil {
-		return nil, fail.New(fail.Usage, err, "see steward.yaml.example for every field")
+		hint := "see steward.yaml.example for every field"
+		if path == "" {
+			hint = "set --store and --recipient (`steward identity new` prints one); " +
+				"or name the file with --config, or write " + DefaultPath
+		}
+		return nil, fail.New(fail.Usage, err, hint)
 	}
 	return c, c.checkSecrets()
 }
@@ -156,7 +161,11 @@ func (r *resolver) fillDefaults() error {
 	}
 	r.named = named
 	for _, f := range flags {
-		if err := r.override(f.Field, f.Value, f.origin()); err != nil {
+		value, err := r.flagValue(f)
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.Name, err)
+		}
+		if err := r.override(f.Field, value, f.origin()); err != nil {
 			return err
 		}
 	}
@@ -170,10 +179,8 @@ func (r *resolver) fillDefaults() error {
 }
 
 func (r *resolver) applyDefaults() {
-	spool := "/var/cache/steward/spool"
-	if dir := r.serviceDir("CACHE_DIRECTORY"); dir != "" {
-		spool = filepath.Join(dir, "spool")
-	}
+	spool := choosePath(r.serviceDir("CACHE_DIRECTORY"), "/var/cache/steward", "spool",
+		r.userFile("XDG_CACHE_HOME", ".cache", "spool"))
 	fallback := map[string]string{
 		"clusters[].snapshot.spool": spool,
 		"trust.key_file":            r.defaultKeyFile(),

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"path/filepath"
 	"time"
 
@@ -49,7 +48,7 @@ func (cl *Cluster) PingURL() (string, error) {
 
 // NotifyState returns the file in which the daemon remembers which problems of the cluster it has announced.
 func (cl *Cluster) NotifyState() string {
-	return filepath.Join(cmp.Or(cl.config.serviceDir("STATE_DIRECTORY"), stateDir), "notify", cl.Name+".json")
+	return filepath.Join(cl.config.statePath("notify"), cl.Name+".json")
 }
 
 // checkNotify never quotes a path, which may be a URL in the wrong place.
