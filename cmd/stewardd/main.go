@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/daemon"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
@@ -51,19 +51,22 @@ func execute(args []string, stdout, stderr io.Writer) fail.Code {
 }
 
 func app(stdout, stderr io.Writer) *cli.App {
-	file := &cli.StringFlag{Name: "config", Usage: "configuration `FILE`", Value: config.DefaultPath}
 	return &cli.App{
 		Name: "stewardd", Usage: "take, prune and verify backups of etcd on schedule",
-		Version:   version.Get().String(),
-		UsageText: "stewardd [--config FILE]\nstewardd check-config|test-notify [--config FILE]",
+		Version: version.Get().String(),
+		UsageText: "stewardd [--config FILE]\nstewardd --store URL --recipient KEY\n" +
+			"stewardd check-config|test-notify [--config FILE]",
 		Description: "SIGHUP reloads the configuration; an invalid one is ignored. " +
 			"SIGTERM stops the daemon within 35 s.\n" +
 			"The file must belong to root or to the user that runs this, and must not be readable by " +
 			"others.\n" +
+			"Flags override the file. Without a file, the STEWARD_* and ETCDCTL_* variables apply.\n" +
+			"State and spool are in STATE_DIRECTORY and CACHE_DIRECTORY, by default /var/lib/steward and\n" +
+			"/var/cache/steward; for an ordinary user, ~/.local/state/steward and ~/.cache/steward.\n" +
 			"Exit codes: 0 stopped by a signal, 1 failed, 2 invalid configuration or usage, 4 refused as " +
 			"unsafe, 130 interrupted.",
 		Writer: stdout, ErrWriter: stderr, HideHelpCommand: true, HideVersion: true,
-		Flags:          []cli.Flag{file},
+		Flags:          daemonFlags(),
 		ExitErrHandler: func(*cli.Context, error) {}, // execute prints errors and returns the exit code
 		OnUsageError:   usageError("stewardd --help"),
 		Action: func(c *cli.Context) error {
@@ -73,8 +76,9 @@ func app(stdout, stderr io.Writer) *cli.App {
 			}
 			// Signals after the daemon has stopped must not kill the process: that would look like a crash.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+			path, flags := configSources(c)
 			return daemon.Run(c.Context, daemon.Options{
-				Config: c.String("config"), Log: stderr,
+				Config: path, Flags: flags, Log: stderr,
 				Boot: bootElsewhere, DrillEtcd: []string{"/proc/self/exe", drillEtcdName},
 			})
 		},
@@ -82,7 +86,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 			{
 				Name:  "check-config",
 				Usage: "check the configuration and the files that it names",
-				Flags: []cli.Flag{file}, Action: checkConfig,
+				Flags: daemonFlags(), Action: checkConfig,
 				OnUsageError: usageError("stewardd check-config --help"),
 			},
 			{
@@ -90,7 +94,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 				Flags:  []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "as JSON"}},
 				Action: printVersion,
 			},
-			bootCommand(), testNotifyCommand(file), deliverCommand(), drillEtcdCommand(),
+			bootCommand(), testNotifyCommand(configFlag()), deliverCommand(), drillEtcdCommand(),
 		},
 	}
 }
@@ -99,13 +103,13 @@ func usageError(hint string) cli.OnUsageErrorFunc {
 	return func(_ *cli.Context, err error, _ bool) error { return fail.New(fail.Usage, err, hint) }
 }
 
-// checkConfig succeeds if the daemon would start with this file.
+// checkConfig succeeds if the daemon would start with this configuration.
 func checkConfig(c *cli.Context) error {
-	path := c.String("config")
-	if err := daemon.Check(path); err != nil {
+	path, flags := configSources(c)
+	if err := daemon.Check(path, flags...); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(c.App.Writer, "%s is valid\n", path)
+	_, err := fmt.Fprintf(c.App.Writer, "%s is valid\n", cmp.Or(path, "the configuration"))
 	return err
 }
 

@@ -20,7 +20,7 @@ func testNotifyCommand(file cli.Flag) *cli.Command {
 				return fail.New(fail.Usage, errors.New("test-notify takes no arguments"),
 					"write the URLs to /etc/steward/credentials/notify-urls")
 			}
-			return daemon.SendTestMessage(c.Context, c.String("config"), c.App.Writer)
+			return daemon.SendTestMessage(c.Context, configPath(c), c.App.Writer)
 		},
 	}
 }

@@ -138,6 +138,8 @@ func TestPingHangs(t *testing.T) {
 
 // TestNotifyCommands runs check-config and test-notify.
 func TestNotifyCommands(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
+	t.Setenv("CACHE_DIRECTORY", t.TempDir())
 	hook, dir := newWebhook(t), t.TempDir()
 	config, urls := filepath.Join(dir, "steward.yaml"), filepath.Join(dir, "urls")
 	text := fmt.Sprintf("store: %s\nencryption: {none: true}\nnotify: {urls_file: %s}\n", t.TempDir(), urls)

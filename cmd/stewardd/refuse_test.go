@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,7 +13,13 @@ import (
 // TestRefuse checks the messages and exit codes of a daemon that cannot start. It must neither listen nor
 // write anything.
 func TestRefuse(t *testing.T) {
-	dir := t.TempDir()
+	dir, untouched := t.TempDir(), t.TempDir()
+	t.Setenv("STATE_DIRECTORY", untouched)
+	t.Setenv("CACHE_DIRECTORY", untouched)
+	store, create := "file://"+untouched, "mkdir -p -m 0700 '"+dir+"/none'\n"
+	if os.Geteuid() == 0 {
+		create = "\ninstall -d -o steward -m 0700 " + dir + "/none\nprintf "
+	}
 	file := func(name, text string, mode os.FileMode) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -25,7 +30,7 @@ func TestRefuse(t *testing.T) {
 		}
 		return path
 	}
-	const good = "store: file:///var/backups\nencryption: {none: true}\nclusters: [{endpoints: " +
+	good := "store: " + store + "\nencryption: {none: true}\nclusters: [{endpoints: " +
 		"['http://127.0.0.1:1']}]\n"
 	key := file("key", "secret\n", 0o644)
 	s3 := "store: s3://b\nencryption: {none: true}\nclusters: [{endpoints: ['http://127.0.0.1:1']}]\ns3: " +
@@ -84,7 +89,7 @@ func TestRefuse(t *testing.T) {
 			"a store that never opens",
 			[]string{
 				"check-config", "--config",
-				file("query.yaml", strings.Replace(good, "file:///var/backups", "s3://b/a b", 1), 0o600),
+				file("query.yaml", strings.Replace(good, store, "s3://b/a b", 1), 0o600),
 			},
 			fail.Usage, "",
 			[]string{"query.yaml:1: store: ", "invalid character"},
@@ -93,11 +98,10 @@ func TestRefuse(t *testing.T) {
 			"no directory",
 			[]string{
 				"--config",
-				file("nowhere.yaml", strings.Replace(good, "file:///var/backups", dir+"/none", 1), 0o600),
+				file("nowhere.yaml", strings.Replace(good, store, dir+"/none", 1), 0o600),
 			},
 			fail.Usage, "",
-			[]string{"cannot write to " + dir + "/none", "\ninstall -d -o steward -m 0700 " +
-				dir + "/none\nprintf "},
+			[]string{"cannot write to " + dir + "/none", create},
 		},
 		{
 			"good",
@@ -138,7 +142,7 @@ func TestRefuse(t *testing.T) {
 			}
 		})
 	}
-	if _, err := os.Stat("/var/backups/main"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("files were written: %v", err)
+	if files, err := os.ReadDir(untouched); err != nil || len(files) > 0 {
+		t.Errorf("files were written: %v, %v", files, err)
 	}
 }

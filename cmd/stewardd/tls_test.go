@@ -31,6 +31,8 @@ func (r *rig) copyPair(name string, p lab.Pair) lab.Pair {
 
 // TestListenRefused checks which addresses are accepted with which protection.
 func TestListenRefused(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
+	t.Setenv("CACHE_DIRECTORY", t.TempDir())
 	r, ca := &rig{t: t, dir: t.TempDir()}, lab.NewCA(t)
 	p := ca.Issue(t, "server", time.Now().Add(lab.Valid))
 	pair := "cert: " + p.Cert + ", key: " + p.Key

@@ -80,7 +80,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 	if c.storeCfg, err = cfg.StoreConfig(); err != nil {
 		return nil, err
 	}
-	if err := checkStore(c.storeCfg); err != nil {
+	if err := cmp.Or(checkStore(c.storeCfg), checkOwnDirectories(cfg, c)); err != nil {
 		return nil, err
 	}
 	if c.trust, err = trustPolicy(cfg); err != nil {

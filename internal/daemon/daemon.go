@@ -23,8 +23,9 @@ import (
 
 // Options are the arguments of Run.
 type Options struct {
-	Config string    // path of the file
-	Log    io.Writer // standard error
+	Config string        // path of the file; "" for none
+	Flags  []config.Flag // override the file, also after a reload
+	Log    io.Writer     // standard error
 	// Boot starts a scratch etcd on a backup, for deep verifications. A damaged database can crash etcd, so
 	// it must run in another process.
 	Boot verify.Boot
@@ -40,7 +41,7 @@ var errStopped = errors.New("stopped")
 func Run(ctx context.Context, o Options) error {
 	handler := newLogging(o.Log)
 	log := slog.New(handler)
-	cfg, err := config.Load(o.Config)
+	cfg, err := config.Load(o.Config, o.Flags...)
 	if err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func Run(ctx context.Context, o Options) error {
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer signal.Stop(signals)
 	s := &supervisor{
-		path: o.Config, log: log, logging: handler, state: state, pulse: pulse,
+		path: o.Config, flags: o.Flags, log: log, logging: handler, state: state, pulse: pulse,
 		server: newServer(state, pulse, log), notifier: newNotifier(state, pulse, log),
 		reload: make(chan struct{}, 1), signals: signals, boot: o.Boot, drillEtcd: o.DrillEtcd,
 	}
@@ -107,8 +108,8 @@ func (s *supervisor) listenForSignals(ctx context.Context) error {
 
 // Check returns an error if the daemon would not start with the config at path, or would ignore one of its
 // URLs. It reads all files that the config names.
-func Check(path string) error {
-	cfg, err := config.Load(path)
+func Check(path string, flags ...config.Flag) error {
+	cfg, err := config.Load(path, flags...)
 	if err != nil {
 		return err
 	}

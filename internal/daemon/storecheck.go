@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"os/user"
 	"reflect"
 	"time"
@@ -36,8 +38,11 @@ func checkDirectory(dir string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fail.New(fail.Usage, fmt.Errorf("store: this service cannot write to %s: %w", dir, err),
-		fmt.Sprintf(allowDirectory, daemonUser(), term.ShellWord(dir)))
+	hint := fmt.Sprintf(allowDirectory, daemonUser(), term.ShellWord(dir))
+	if !isService() && os.Geteuid() != 0 { // an ordinary user has no unit to change
+		hint = cmp.Or(store.HintFor(err), "set --store to a directory that you can write to")
+	}
+	return fail.New(fail.Usage, fmt.Errorf("store: this service cannot write to %s: %w", dir, err), hint)
 }
 
 // allowDirectory holds the commands that let the daemon write to a directory.

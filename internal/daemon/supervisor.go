@@ -25,6 +25,7 @@ const (
 // end, and its running attempts finish with their old config.
 type supervisor struct {
 	path      string
+	flags     []config.Flag
 	log       *slog.Logger
 	logging   *logging
 	state     *state
@@ -82,7 +83,7 @@ func (s *supervisor) run(ctx context.Context) error {
 func (s *supervisor) reloadConfig() {
 	s.notifier.reloading()
 	defer s.notifier.ready()
-	cfg, err := config.Load(s.path)
+	cfg, err := config.Load(s.path, s.flags...)
 	if err == nil {
 		err = s.apply(cfg)
 	}
