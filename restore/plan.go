@@ -93,6 +93,11 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	if err := o.checkUsage(); err != nil {
 		return nil, err
 	}
+	o, taken, err := o.withBackedUpMember(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defaults = cmp.Or(defaults, taken)
 	p := &Plan{
 		options: o, Target: Target{Name: o.Name}, PeerURLs: o.InitialAdvertisePeerURLs,
 		Mode: fmt.Sprintf("%04o", o.mode().Perm()),
@@ -157,15 +162,10 @@ func (o Options) checkUsage() error {
 				"--to-revision, --to-time or --timeline")
 	case o.SkipHashCheck && o.File == "":
 		return usage("--skip-hash-check requires --from-file")
-	case o.DataDir == "":
-		return usage("--data-dir is required: no single etcd was found on this machine")
 	case o.Single && o.InitialCluster != "":
 		return usage("--single and --initial-cluster are mutually exclusive")
 	case versionErr != nil:
 		return fail.New(fail.Usage, versionErr, "pass a minor version, such as 3.5")
-	case o.Name == "" || len(o.InitialAdvertisePeerURLs) == 0:
-		return usage(
-			"--name and --initial-advertise-peer-urls are required: no single etcd was found on this machine")
 	}
 	return nil
 }

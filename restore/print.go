@@ -131,7 +131,11 @@ func (r Result) Print(page *term.Page) {
 		page.Line("  %s", c)
 	}
 	page.Line("")
-	page.Line("Then start etcd on all of them, with:")
+	if len(r.Others) == 0 {
+		page.Line("Start etcd with:")
+	} else {
+		page.Line("Then start etcd on all of them, with:")
+	}
 	page.Line("  %s", shell(r.EtcdFlags))
 	if r.Verify != nil {
 		page.Line("")

@@ -48,6 +48,7 @@ type Options struct {
 	WALDir  string
 	// Name, InitialCluster and InitialAdvertisePeerURLs are the flags with which etcd will be started. By
 	// default they, and the directories, are those of Etcd, and the members those of the backed-up cluster.
+	// Without Etcd, the member is the only one of the backup that agrees with them.
 	Name                     string
 	InitialCluster           string
 	InitialAdvertisePeerURLs []string

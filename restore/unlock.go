@@ -33,8 +33,7 @@ func (p *Plan) tryIdentities(ctx context.Context, m *manifest.Manifest) error {
 		return nil
 	}
 	if len(o.Identities) == 0 {
-		return fail.Hint(fmt.Errorf("backup %s is encrypted to %v, and no identity was given",
-			m.ID, m.Object.Recipients), identityHint)
+		return fail.Hint(fail.Missing{needIdentity(m)}, identityHint)
 	}
 	head, err := readHead(ctx, o.Repo, m)
 	if err != nil {
