@@ -15,7 +15,7 @@ import (
 // pointFlags name a restore point. The default is the newest one.
 func pointFlags() []cli.Flag {
 	return append([]cli.Flag{
-		textFlag("id", "restore point: the snapshot `BACKUP` alone, or \"newest\""),
+		textFlag("id", "restore point: the snapshot `BACKUP` alone, or \"newest\" (or \"latest\")"),
 	}, momentFlags()...)
 }
 
@@ -79,7 +79,7 @@ func (c *call) point(id, which string) (p point.Point, err error) {
 
 // backupID returns an argument as the ID of a backup.
 func backupID(arg string) object.SnapshotID {
-	if strings.EqualFold(arg, string(point.Newest)) {
+	if strings.EqualFold(arg, string(point.Newest)) || strings.EqualFold(arg, "latest") {
 		return point.Newest
 	}
 	return object.SnapshotID(strings.ToUpper(arg))
