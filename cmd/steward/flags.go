@@ -45,6 +45,7 @@ var categories = map[part]string{
 	anyStore: "S3", anyEtcd: "etcd", anyEtcd | whichEtcd: "etcd", sealing: "encryption",
 	opening:    "encryption",
 	everywhere: "everywhere", always: "everywhere", asking: "everywhere", signatures: "trust",
+	sealing | signatures: "trust",
 }
 
 // setting is a global flag for a field of the configuration, and the environment variable with the same
@@ -61,7 +62,7 @@ type setting struct {
 var settings = []setting{
 	{
 		"store", "store", "STEWARD_STORE", everywhere,
-		"`URL` of the store: s3://bucket/prefix, a directory's absolute path, or the name of a copy", textFlag,
+		"`URL` of the store: s3://bucket/prefix, a directory, or the name of a copy", textFlag,
 	},
 	{
 		"s3-endpoint", "s3.endpoint", "STEWARD_S3_ENDPOINT", anyStore, "`URL` of an S3 server other than AWS",
@@ -84,6 +85,10 @@ var settings = []setting{
 	{
 		"no-encryption", "encryption.none", "", sealing,
 		"write backups that anyone with access to the store can read", boolFlag,
+	},
+	{
+		"signing-key-file", "trust.key_file", "", sealing | signatures,
+		"`FILE` with this machine's signing key, created on first use", textFlag,
 	},
 	{
 		"endpoints", "cluster.endpoints", "", anyEtcd,

@@ -92,7 +92,8 @@ func runSetup(ctx context.Context, c *call) (err error) {
 		return err
 	}
 	if os.Geteuid() != 0 {
-		return fail.New(fail.Usage, errors.New("setup needs root"), "run it with sudo")
+		return fail.New(fail.Usage, errors.New("setup needs root"),
+			"run it with sudo; or take backups without root, beginning with: steward identity new")
 	}
 	u := &setupRun{session: &session{call: c}, machine: setup.Machine{Root: "/", Now: time.Now()}}
 	u.result.DryRun = c.Bool("dry-run")
@@ -133,6 +134,9 @@ func checkSetupFlags(c *call) error {
 		}
 	}
 	switch path := c.value("config", "STEWARD_CONFIG"); {
+	case c.IsSet("signing-key-file"):
+		return c.usage("stewardd would not use --signing-key-file: set trust.key_file in %s",
+			config.DefaultPath)
 	case c.IsSet("code-file") && !c.Bool("join"):
 		return c.usage("--code-file requires --join")
 	case c.String("code-file") == "-" && c.String("s3-keys-file") == "-":

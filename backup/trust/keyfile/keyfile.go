@@ -65,13 +65,16 @@ func parse(path string, text []byte) (*trust.Signer, error) {
 
 // LoadOrCreate reads the key, or creates one for the owner of the directory.
 func LoadOrCreate(path string) (*trust.Signer, error) {
+	const hint = "set another path: trust.key_file in the configuration, or --signing-key-file FILE"
 	s, err := Load(path)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fail.Hint(err, hint)
+	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return s, err
 	}
 	if err := create(path); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, fail.Hint(fmt.Errorf("create signing key %s: %w", path, err),
-			"set another path: trust.key_file in the configuration, or --signing-key-file FILE")
+		return nil, fail.Hint(fmt.Errorf("create signing key %s: %w", path, err), hint)
 	}
 	return Load(path)
 }
