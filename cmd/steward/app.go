@@ -16,7 +16,10 @@ const description = `stewardd takes backups on schedule. steward lists, verifies
 
 At 3 a.m. with a dead control plane, in this order:
    steward backup list
-   steward restore plan
+   steward restore plan       (if you start etcd yourself: restore data-dir)
+
+A first backup of any etcd, without root; each command prints the next one:
+   steward identity new
 
 Flags may stand anywhere. Their defaults come from /etc/steward/steward.yaml, then from what runs on this machine;
 ` + "`steward config show`" + ` prints all values and their sources.
@@ -160,6 +163,7 @@ var uses = map[string]part{
 	"restore verify":      reading | anyEtcd,
 	"restore kit":         reading | asking,
 	"drill":               reading,
+	"identity new":        everywhere,
 	"identity check":      reading,
 	"member list":         anyEtcd,
 	"member add":          changing,

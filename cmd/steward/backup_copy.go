@@ -83,7 +83,9 @@ func targetRepository(ctx context.Context, s *session, from *repo.Repo) (*repo.R
 		return nil, err
 	}
 	if !named {
-		sc.URL = s.String("to")
+		if sc.URL, err = s.cfg.Stores().Absolute(s.String("to")); err != nil {
+			return nil, s.usage("--to: %v", err)
+		}
 		if !s.IsSet("to-s3-endpoint") && !s.IsSet("to-s3-profile") && store.Directory(sc.URL) == "" {
 			sc.S3 = source.S3
 		}

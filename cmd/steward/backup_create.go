@@ -26,6 +26,7 @@ Without quorum any surviving member is used, and the backup says so.
 The backup exists once this command has printed its ID.
 
    steward backup create
+   steward backup create --store ./backups --recipient age1...
    steward backup create --store /var/backups/etcd --no-encryption
    steward backup create --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert etcd.crt --key etcd.key \
       --store s3://backups/prod --recipient age1...`,
@@ -47,6 +48,9 @@ func backupCreate(ctx context.Context, s *session) error {
 	if s.IsSet("store") && setup.CreateLocal(s.cfg.Store) {
 		s.note("created %s; it is lost with this machine, so keep a copy elsewhere", s.cfg.Store)
 	}
+	if err := checkBackupNeeds(s); err != nil {
+		return err
+	}
 	create := createBackup
 	if s.String("from-file") != "" {
 		create = importBackup
@@ -55,6 +59,7 @@ func backupCreate(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	defer noteHowToRestore(s, m)
 	return s.answer(m, func(p *term.Page) {
 		p.Line("%s  revision %d, %s, %s stored as %s, proven, in %s", m.ID, m.Database.Revision,
 			term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),

@@ -29,6 +29,7 @@ func backupListCommand() *cli.Command {
 		Aliases: []string{"ls"},
 		Usage:   "list what can be restored",
 		Description: `Lists the newest backups first. VERIFIED shows the level of the last verification (bytes, database, deep) and its age.
+Every backup was proven when it was taken; "never" means that it has not been read back from the store.
 If changes are recorded, a second table shows the ranges in which any revision or time can be restored (--to-revision, --to-time), and the gaps between
 them. If copies are configured, their backups are listed too, and IN names the stores that have each. Exits with 3 if there is nothing to restore from.
 

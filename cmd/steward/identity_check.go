@@ -14,7 +14,12 @@ import (
 )
 
 func identityGroup() *cli.Command {
-	return group("identity", "prove that you can still decrypt the backups", &cli.Command{
+	return group("identity", "create the key that decrypts backups, and prove that it still does",
+		identityNewCommand(), identityCheckCommand())
+}
+
+func identityCheckCommand() *cli.Command {
+	return &cli.Command{
 		Name:  "check",
 		Usage: "prove that your identity opens the newest backup",
 		Description: `Decrypts the beginning of the newest backup and of its change log, and records that in the repository. Use the copy of the identity that you would
@@ -23,7 +28,7 @@ Exits with 3 if the identity does not match.
 
    steward identity check --identity steward-identity.txt`,
 		Action: configured(identityCheck),
-	})
+	}
 }
 
 func identityCheck(ctx context.Context, s *session) error {

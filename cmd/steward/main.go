@@ -54,6 +54,11 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 	if hint := hintFor(err); hint != "" {
 		_, _ = fmt.Fprintf(w, "hint: %s\n", term.Clean(locatePages(hint)))
 	}
+	if long, ok := errors.AsType[*longHintError](err); ok {
+		for _, line := range long.lines {
+			_, _ = fmt.Fprintf(w, "  %s\n", term.Clean(line))
+		}
+	}
 	return fail.ExitCode(err)
 }
 

@@ -90,7 +90,7 @@ func (a *plans) invite(r *plan.Runner, p *plan.Plan, commands []string) error {
 		{"cluster", a.clusterName()},
 	} {
 		if f.value != "" {
-			flags += fmt.Sprintf(" --%s %s", f.flag, f.value)
+			flags += " " + shellLine([]string{"--" + f.flag, f.value})
 		}
 	}
 	for _, command := range commands {

@@ -182,5 +182,5 @@ func (c *call) restoreCommand(verb string) string {
 	if c.IsSet("etcd") {
 		args = append(args, "--etcd", c.String("etcd"))
 	}
-	return strings.Join(args, " ")
+	return shellLine(args)
 }

@@ -42,10 +42,12 @@ func restoreDataDirCommand() *cli.Command {
 		Description: `Run it on each master, after you have stopped etcd and kube-apiserver on all of them. On a master it needs no flags: name, directories and URLs
 are those of this machine's etcd, and the members are those of the backed-up cluster. By default it restores the newest reachable revision. It
 verifies every byte, then prints the flags for etcd's first start and the commands for the other members.
+Elsewhere it needs --data-dir, and also --name if the backup has several members.
 A directory that is not empty is refused: move it aside first. ` + "`steward restore plan`" + ` does all of this on all masters.
 The new cluster gets its own token and ID, and a revision above all earlier ones, so that Kubernetes' caches notice.
 
    steward restore data-dir --dry-run
+   steward restore data-dir --data-dir restored
    steward restore data-dir --to-time "10 minutes ago"`,
 		Flags: append(pointFlags(), []cli.Flag{
 			textFlag("from-file",
@@ -90,11 +92,11 @@ func restoreDataDir(ctx context.Context, s *session) error {
 	}
 	o, err := restoreOptions(ctx, s)
 	if err != nil {
-		return err
+		return hintMissingFlags(s, err)
 	}
 	plan, err := restore.Prepare(ctx, o)
 	if err != nil {
-		return err
+		return hintMissingFlags(s, err)
 	}
 	if s.Bool("allow-stale-caches") && plan.Bump > 0 {
 		return s.usage("--allow-stale-caches requires --bump-revision 0")
@@ -179,6 +181,9 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 	if o.Point, err = s.point(s.String("id"), "to"); err != nil {
 		return o, err
 	}
+	if err := checkRestoreStore(s, o); err != nil {
+		return o, err
+	}
 	if o.Identities, err = s.identitiesOrAsk(ctx); err != nil || o.File != "" {
 		return o, err
 	}
@@ -228,6 +233,9 @@ func (c *call) storeArgs() []string {
 	var args []string
 	add := func(flag, env string) {
 		if v := c.value(flag, env); v != "" {
+			if flag == "store" {
+				v = absoluteStore(c, v)
+			}
 			args = append(args, "--"+flag, v)
 		}
 	}

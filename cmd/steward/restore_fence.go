@@ -38,6 +38,8 @@ func refuseDistribution(s *session) error {
 	for _, key := range s.words("without-segment") {
 		args = append(args, "--without-segment", term.ShellWord(key))
 	}
-	args = append(args, s.storeArgs()...)
+	if store := s.storeArgs(); len(store) > 0 {
+		args = append(args, shellLine(store))
+	}
 	return m.RefuseRestore(strings.Join(args, " "))
 }

@@ -96,6 +96,9 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 	if err := checkPlanFlags(s); err != nil {
 		return err
 	}
+	if s.cfg.Store == "" && !hasMember(host.Detect("/")) {
+		s.note(useDataDir)
+	}
 	if err := choosePlanStore(ctx, s); err != nil {
 		return err
 	}
@@ -159,7 +162,7 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	}
 	m := r.site.Machine
 	if err := checkConfigured(s, m, s.value("map", "")); err != nil {
-		return nil, err
+		return nil, hintDataDir(ctx, s, r.site.Repo, m, err)
 	}
 	if err := checkFence(m, r.site.Etcd); err != nil {
 		return nil, err

@@ -124,7 +124,8 @@ func (s *session) cluster() (*config.Cluster, error) {
 
 // silent returns a copy without notes, for optional requests.
 func (s *session) silent() *session {
-	return &session{call: &call{Context: s.Context, stderr: io.Discard, inferred: s.inferred}, cfg: s.cfg}
+	c := &call{Context: s.Context, stderr: io.Discard, inferred: s.inferred, configured: s.configured}
+	return &session{call: c, cfg: s.cfg}
 }
 
 // forReading returns what reading backups takes: identities, a directory for temporary files and the
@@ -170,6 +171,11 @@ func (s *session) spoolDir() (string, error) {
 			s.note("warning: spool directory not used: %v", err)
 		}
 	}
+	return userSpoolDir()
+}
+
+// userSpoolDir returns the spool directory in the user's cache.
+func userSpoolDir() (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", fail.New(fail.Usage, fmt.Errorf("no directory for temporary files: %w", err),

@@ -154,7 +154,7 @@ func (u *setupRun) passClientFiles(files config.TLS) (err error) {
 func (u *setupRun) askStore(ctx context.Context) (err error) {
 	if u.cfg.Store == "" && !u.interactive() {
 		return fail.New(fail.Usage, errors.New("no store configured"),
-			"add --store s3://bucket/prefix, or --store with the absolute path of a directory")
+			"add --store s3://bucket/prefix, or --store with a directory")
 	}
 	if u.cfg.Store == "" {
 		const prompt = "Store for backups (s3://bucket/prefix, or a directory):"

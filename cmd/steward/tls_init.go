@@ -133,7 +133,8 @@ func caRecipients(s *session) ([]age.Recipient, error) {
 		return all, nil
 	case len(e.Recipients) == 0 && e.RecipientsFile == "":
 		return nil, fail.Refused(errors.New("no age recipients for the CA's key"),
-			"run `age-keygen -o ca-identity.txt` and pass its public key with --recipient, or pass --no-encryption")
+			"run `steward identity new ca-identity.txt` and pass its public key with --recipient, "+
+				"or pass --no-encryption")
 	}
 	return s.cfg.Recipients()
 }
