@@ -2,142 +2,108 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"math/rand/v2"
-	"time"
+	"io"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
-
-	"etcd-steward/integration/lab"
 )
 
-// writer puts, deletes and leases keys until it is stopped.
-type writer struct {
-	cancel context.CancelFunc
-	done   chan int
-}
+const (
+	orderPrefix = "/orders/"
+	orders      = 500
+)
 
-func (w *writer) stop() int { w.cancel(); return <-w.done }
+func orderKey(n int) string { return fmt.Sprintf("%s%d", orderPrefix, n) }
 
-func (s *show) startWriter() *writer {
-	s.say("Writing to etcd all the while: puts, deletes, transactions, keys with leases.")
-	ctx, cancel := context.WithCancel(s.Context())
-	w := &writer{cancel: cancel, done: make(chan int, 1)}
-	cli := s.etcd.Client(s)
-	lease, err := cli.Grant(ctx, 3600)
-	s.must(err)
-	go func() {
-		r, n := rand.New(rand.NewPCG(1, 1)), 0
-		for ctx.Err() == nil {
-			if err := write(ctx, cli, r, lease.ID); err == nil {
-				n++
-			}
-			time.Sleep(2 * time.Millisecond) // a pace, not a wait: about 300 writes/s
-		}
-		w.done <- n
-	}()
-	return w
-}
-
-func write(ctx context.Context, cli *clientv3.Client, r *rand.Rand, lease clientv3.LeaseID) error {
-	key := func() string { return fmt.Sprintf("/registry/things/%05d", r.IntN(5000)) }
-	value := fmt.Sprintf("%0*x", 64+r.IntN(960), r.Uint64())
-	var err error
-	switch r.IntN(10) {
-	case 0:
-		_, err = cli.Delete(ctx, key())
-	case 1:
-		_, err = cli.Put(ctx, key(), value, clientv3.WithLease(lease))
-	case 2:
-		_, err = cli.Txn(ctx).Then(clientv3.OpPut("/registry/a/"+key(), value),
-			clientv3.OpPut("/registry/b/"+key(), value)).Commit()
-	default:
-		_, err = cli.Put(ctx, key(), value)
+// placeOrders writes the keys that the snapshot will have.
+func (d *demo) placeOrders() {
+	ctx, cancel := context.WithTimeout(d.Context(), patience)
+	defer cancel()
+	var puts []clientv3.Op
+	for n := range orders {
+		puts = append(puts, clientv3.OpPut(orderKey(n), "placed"))
 	}
-	return err
+	for batch := range slices.Chunk(puts, 10) {
+		_, err := d.members[0].client.Txn(ctx).Then(batch...).Commit()
+		d.must(err)
+	}
 }
 
-// waitForWrites waits for n more revisions and returns the newest.
-func (s *show) waitForWrites(n int64) (revision int64) {
-	cli := s.etcd.Client(s)
-	var first int64
-	lab.Eventually(s, 60*time.Second, "more writes", func() error {
-		r, err := cli.Get(s.Context(), "\x00")
-		if err != nil {
-			return err
+// payOrders makes the changes that only the change log will have: puts, keys with a lease, and transactions
+// with a deletion. It returns the last revision.
+func (d *demo) payOrders() (revision int64) {
+	ctx, cancel := context.WithTimeout(d.Context(), patience)
+	defer cancel()
+	client := d.members[0].client
+	lease, err := client.Grant(ctx, 3600)
+	d.must(err)
+	for n := range orders / 2 {
+		ops := []clientv3.Op{clientv3.OpPut(orderKey(n), "paid")}
+		switch n % 10 {
+		case 0:
+			ops = []clientv3.Op{clientv3.OpPut(orderKey(n), "reserved", clientv3.WithLease(lease.ID))}
+		case 1:
+			ops = []clientv3.Op{clientv3.OpDelete(orderKey(n)), clientv3.OpPut(orderKey(orders+n), "placed")}
 		}
-		if revision = r.Header.Revision; first == 0 {
-			first = revision
-		}
-		if revision < first+n {
-			return fmt.Errorf("%d", revision-first)
-		}
-		return nil
-	})
+		resp, err := client.Txn(ctx).Then(ops...).Commit()
+		d.must(err)
+		revision = resp.Header.Revision
+	}
 	return revision
 }
 
-// mistake deletes most of what there is, and compacts history, as Kubernetes does every five minutes: from
-// then on no snapshot can go back behind it.
-func (s *show) mistake() {
-	r, err := s.etcd.Client(s).Delete(s.Context(), "/registry/things", clientv3.WithPrefix())
-	s.must(err)
-	_, err = s.etcd.Client(s).Compact(s.Context(), r.Header.Revision)
-	s.must(err)
-	s.say("%d keys are gone at revision %d, and etcd's history before it is compacted.", r.Deleted,
-		r.Header.Revision)
+func (d *demo) deleteOrders() (deleted, revision int64) {
+	ctx, cancel := context.WithTimeout(d.Context(), patience)
+	defer cancel()
+	resp, err := d.members[0].client.Delete(ctx, orderPrefix, clientv3.WithPrefix())
+	d.must(err)
+	return resp.Deleted, resp.Header.Revision
 }
 
-// content is everything that a client can see of a cluster at one revision.
-type content struct {
-	hash []uint32 // of each member
-	keys map[string]*mvccpb.KeyValue
+// A state is the data of one member. It is read with etcd's client, so steward does not judge its own work.
+type state struct {
+	member   string
+	revision int64
+	hash     uint32
+	keys     []*mvccpb.KeyValue
 }
 
-func (s *show) observe(revision int64) content {
-	c := content{keys: map[string]*mvccpb.KeyValue{}}
-	for i := range s.etcd.Members {
-		c.hash = append(c.hash, s.etcd.HashKV(s, i, revision).Hash)
-	}
-	cli := s.etcd.Client(s)
-	for from := "\x00"; ; {
-		r, err := cli.Get(s.Context(), from, clientv3.WithFromKey(), clientv3.WithRev(revision),
-			clientv3.WithLimit(2000))
-		s.must(err)
-		for _, kv := range r.Kvs {
-			c.keys[string(kv.Key)] = kv
-			from = string(kv.Key) + "\x00"
-		}
-		if !r.More {
-			break
-		}
-	}
-	s.say("HashKV %08x, %d keys.", c.hash, len(c.keys))
-	return c
+func (s state) String() string { return fmt.Sprintf("%08x at revision %d", s.hash, s.revision) }
+
+func (s state) equal(other state) bool {
+	return s.revision == other.revision && s.hash == other.hash &&
+		slices.EqualFunc(s.keys, other.keys, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) })
 }
 
-// compare ends the demo when a hash, a key or any field of a key differs.
-func (s *show) compare(before, after content) {
-	if len(before.keys) == 0 {
-		s.Fatalf("demo: nothing was written, so nothing is proven")
+func (d *demo) readStates() (all []state) {
+	ctx, cancel := context.WithTimeout(d.Context(), patience)
+	defer cancel()
+	for _, m := range d.members {
+		keys, err := m.client.Get(ctx, "", clientv3.WithPrefix())
+		d.must(err)
+		hash, err := m.client.HashKV(ctx, m.clientURL, keys.Header.Revision)
+		d.must(err)
+		all = append(all, state{m.name, keys.Header.Revision, hash.Hash, keys.Kvs})
 	}
-	for _, h := range append(before.hash, after.hash...) {
-		if h != before.hash[0] {
-			s.Fatalf("demo: HashKV differs: before %08x, after %08x", before.hash, after.hash)
+	return all
+}
+
+// compareStates prints a row for each member, and returns an error unless all states are the same.
+func compareStates(w io.Writer, before, after []state) (err error) {
+	if len(before[0].keys) == 0 {
+		return errors.New("the original cluster had no keys to compare")
+	}
+	for i, restored := range after {
+		verdict := "equal"
+		if !restored.equal(before[i]) || !restored.equal(before[0]) {
+			verdict, err = "DIFFERENT", errors.New("the restored cluster differs from the original")
 		}
+		_, _ = fmt.Fprintf(w, "%s  before: %s  after: %s  %s\n", restored.member, before[i], restored,
+			verdict)
 	}
-	if len(before.keys) != len(after.keys) {
-		s.Fatalf("demo: %d keys before, %d after", len(before.keys), len(after.keys))
-	}
-	for k, b := range before.keys {
-		a := after.keys[k]
-		if !proto.Equal(a, b) {
-			s.Fatalf("demo: %s differs: before %v, after %v", k, b, a)
-		}
-	}
-	s.say(
-		"HashKV of all three members is %08x before and after; all %d keys are equal: value, create and "+
-			"mod revision, version, lease.", before.hash[0], len(before.keys))
+	return err
 }

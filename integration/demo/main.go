@@ -1,134 +1,126 @@
-// Command demo shows the whole promise on real parts: three etcd members and an S3 server with TLS, three
-// stewardd that share one schedule and record every change while data is being written, a mistake, the loss
-// of all three data directories, and their restore from S3 to the revision before the mistake, which no
-// snapshot is of. It ends non-zero when anything differs from what was there then, and leaves nothing
-// running.
+// Command demo shows the main job on real parts. stewardd backs up three etcd members, a mistake deletes
+// their keys, and the cluster is lost. steward restores the revision before the mistake, which no snapshot
+// has. The demo exits with 1 if any restored member differs from the original.
+//
+// It needs only steward and stewardd, and with -s3 the lab's S3 server. It uses free loopback ports and one
+// temporary directory, and leaves nothing behind.
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
-	"os/exec"
+	"os/signal"
 	"path/filepath"
-	"strconv"
-	"strings"
+	"syscall"
 	"time"
 
 	"etcd-steward/integration/lab"
 )
 
-func main() { os.Exit(lab.Run(demo)) }
+// patience bounds each wait. It only has to end a demo that hangs.
+const patience = time.Minute
 
-// show is one run of the demo.
-type show struct {
+func main() {
+	if os.Args[0] == memberProgram {
+		fmt.Fprintln(os.Stderr, serveMember(os.Args[1]))
+		os.Exit(1)
+	}
+	s3 := flag.Bool("s3", false, "back up to an S3 server (bin/tools/versitygw) instead of a directory")
+	bin := flag.String("bin", "bin", "`directory` with steward and stewardd")
+	flag.Parse()
+	// A closed pipe or terminal must not end the process before it has cleaned up.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
+	os.Exit(lab.Run(func(t lab.T) {
+		defer func() {
+			// Ctrl-C fails the current step, which is no reason to print every server's log.
+			if t.Context().Err() != nil {
+				_ = recover()
+				fmt.Println("\nInterrupted.")
+			}
+		}()
+		newDemo(t, *bin).play(*s3)
+	}))
+}
+
+// A demo is one run.
+type demo struct {
 	lab.T
-	start    time.Time
-	dir      string
-	etcd     *lab.Cluster
-	s3       *lab.S3
-	config   string
-	identity string
+	bin     string // has steward and stewardd
+	dir     string // the working directory of all children
+	members []*member
+	daemon  *lab.Process
 }
 
-func demo(t lab.T) {
-	s := &show{T: t, start: time.Now(), dir: t.TempDir()}
-	s.say("Starting a three-member etcd 3.6 and an S3 server (versitygw), both with TLS, on loopback.")
-	s.etcd = lab.StartEtcd(t, lab.EtcdOptions{Version: "3.6", Members: 3, TLS: true})
-	s.s3 = lab.StartS3(t, lab.S3Options{})
-	s.say("etcd: %s", strings.Join(s.etcd.Endpoints(), " "))
-	s.say("S3:   %s at %s", s.s3.URL(), s.s3.StoreConfig().S3.Endpoint)
-	s.configure()
-
-	s.say(
-		"Starting stewardd on each of the three masters: one schedule, a snapshot every 8 s, taken by " +
-			"whoever is first; one of them records every change.")
-	daemons := s.startDaemons()
-	w := s.startWriter()
-	s.waitForBackups(2)
-	point := s.waitForWrites(500)
-	s.say("Noting what the living cluster holds at revision %d: HashKV of each member, and every key.", point)
-	before := s.observe(point)
-	s.say(
-		"A mistake: everything below /registry/things is deleted, and the snapshot after it has it so. The " +
-			"writer goes on until then.")
-	s.mistake()
-	s.waitForBackups(s.countBackups() + 1)
-	s.say("Stopping the writer after %d writes, and the daemons, which store what they have recorded.",
-		w.stop())
-	for _, d := range daemons {
-		d.Stop()
+// newDemo replaces this process's environment, so that no child inherits the host's settings or keys.
+func newDemo(t lab.T, bin string) *demo {
+	d := &demo{T: t}
+	var err error
+	d.bin, err = filepath.Abs(bin)
+	d.must(err)
+	for _, program := range []string{"steward", "stewardd"} {
+		if _, err := os.Stat(filepath.Join(d.bin, program)); err != nil {
+			d.Fatalf("demo: %v\nhint: run `make demo` in the checkout", err)
+		}
 	}
-	s.say("What can be restored:")
-	s.run("backup", "list")
-	newest := s.mustLieBetween(point)
-	s.say("Proving %s: every byte read, decrypted, opened, restored with stock etcdutl, booted, read back.",
-		newest.ID)
-	s.run("backup", "verify", "--deep", "--identity", s.identity, newest.ID)
-
-	s.say("Disaster: all three members are killed, and their data directories moved away.")
-	for i := range s.etcd.Members {
-		s.etcd.Kill(i)
-		s.must(os.Rename(s.etcd.DataDir(i), s.etcd.DataDir(i)+".lost"))
+	d.dir, err = filepath.Abs(t.TempDir())
+	d.must(err)
+	os.Clearenv()
+	// Without CREDENTIALS_DIRECTORY, root would use those in /etc/steward.
+	for _, name := range []string{"HOME", "TMPDIR", "CREDENTIALS_DIRECTORY"} {
+		d.must(os.Setenv(name, d.dir))
 	}
-	s.restore(point)
-	s.say("Starting the three restored members.")
-	for i := range s.etcd.Members {
-		s.etcd.Restart(t, i)
+	d.must(os.Setenv("AWS_EC2_METADATA_DISABLED", "true"))
+	return d
+}
+
+func (d *demo) play(s3 bool) {
+	began := time.Now()
+	where, store := "a directory", d.directoryStore
+	if s3 {
+		where, store = "S3", d.s3Store
 	}
-	s.etcd.WaitHealthy(t)
-	s.compare(before, s.observe(point))
-	s.say("Done in %d s: everything is back as it was before the mistake, exactly.",
-		int(time.Since(s.start).Seconds()))
-}
+	heading("1. Back up three etcd members to %s, encrypted and signed", where)
+	d.createCluster()
+	d.placeOrders()
+	say("Started m1, m2 and m3 on loopback, and wrote %d keys below %s.", orders, orderPrefix)
+	d.configure(store())
+	d.startDaemon()
+	snapshot := d.awaitSnapshot()
+	good := d.payOrders()
+	d.awaitRecorded(good)
+	say("stewardd took a snapshot at revision %d, then recorded %d more changes.", snapshot, good-snapshot)
+	d.showSteward("backup", "verify", "--identity", identityFile)
+	d.showHealth()
+	before := d.readStates()
 
-// restore runs `steward restore data-dir` for each member, as the operator of three masters would.
-func (s *show) restore(point int64) {
-	var initial []string
-	for _, m := range s.etcd.Members {
-		initial = append(initial, m.Name+"="+m.PeerURL)
+	heading("\n2. Make a mistake, then lose the cluster")
+	deleted, bad := d.deleteOrders()
+	say("Deleted all %d keys below %s.", deleted, orderPrefix)
+	if d.awaitRecorded(bad).Snapshot >= good {
+		d.Fatalf("demo: a snapshot has revision %d, so the change log would not be needed", good)
 	}
-	s.say(
-		"Restoring each member from S3, to the revision before the mistake: a snapshot and the change log. " +
-			"(--bump-revision 0 asks for the exact history, so that it can be compared; " +
-			"the default bumps, for Kubernetes.)")
-	for i, m := range s.etcd.Members {
-		s.run("restore", "data-dir", "--to-revision", strconv.FormatInt(point, 10), "--identity", s.identity,
-			"--data-dir", s.etcd.DataDir(i),
-			"--name", m.Name, "--initial-cluster", strings.Join(initial, ","),
-			"--initial-advertise-peer-urls", m.PeerURL, "--bump-revision", "0", "--allow-stale-caches",
-			"--yes")
-	}
+	d.destroyDaemon()
+	d.destroyCluster()
+	say("Killed stewardd and all members, and removed their data directories.")
+
+	heading("\n3. Find the mistake in the backup")
+	d.showSteward("keys", "history", orderKey(42), "--identity", identityFile)
+
+	heading("\n4. Restore revision %d, the moment before", good)
+	d.restoreMembers(good)
+	d.startMembers()
+	say("Restored m2 and m3 the same way, and started all three.")
+	say("(--bump-revision 0 keeps the hashes comparable. For Kubernetes, omit it.)")
+
+	heading("\n5. Compare etcd's own hash of all keys and their history (HashKV)")
+	d.must(compareStates(os.Stdout, before, d.readStates()))
+	say("\nAll %d keys are back, with their revisions and leases. The demo took %.0f s.", deleted,
+		time.Since(began).Seconds())
 }
 
-// run shows and runs one steward command, and ends the demo if it fails.
-func (s *show) run(args ...string) {
-	s.say("$ steward %s", strings.Join(args, " "))
-	cmd := s.steward(args...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stdout
-	if err := cmd.Run(); err != nil {
-		s.Fatalf("steward %s: %v", args[0], err)
-	}
-}
-
-func (s *show) steward(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(s.Context(), filepath.Join(lab.Root(), "bin", "steward"), args...)
-	cmd.Env = s.env()
-	return cmd
-}
-
-// env is what both programs get: the S3 keys, and where the configuration is.
-func (s *show) env() []string {
-	return append(os.Environ(), "STEWARD_CONFIG="+s.config, "AWS_ACCESS_KEY_ID="+s.s3.Access,
-		"AWS_SECRET_ACCESS_KEY="+s.s3.Secret)
-}
-
-func (s *show) say(format string, a ...any) {
-	fmt.Printf("[%5.1fs] %s\n", time.Since(s.start).Seconds(), fmt.Sprintf(format, a...))
-}
-
-func (s *show) must(err error) {
-	s.Helper()
+func (d *demo) must(err error) {
 	if err != nil {
-		s.Fatalf("demo: %v", err)
+		d.Fatalf("demo: %v", err)
 	}
 }
