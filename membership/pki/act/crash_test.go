@@ -27,14 +27,12 @@ func (tr trial) mortal() trial {
 	return tr
 }
 
-// checkDone fails the test unless the plan is done, without a failed write of its canary. Timeouts count as
-// they do for checkWrites.
+// checkDone fails the test unless the plan is done, without a failed write of its canary.
 func (tr trial) checkDone() {
 	tr.m.t.Helper()
+	tr.m.needQuietMoves()
 	status := tr.status()
-	count := Canary(status)
-	excused := !lab.Soaking() && count.SlowestMillis >= requestTimeout.Milliseconds()
-	if status.Phase != plan.Done || count.Failed > 0 && !excused || count.Writes == 0 {
+	if count := Canary(status); status.Phase != plan.Done || count.Failed > 0 || count.Writes == 0 {
 		tr.m.t.Errorf("the plan is %s; canary: %+v", status.Phase, count)
 	}
 	for _, s := range tr.plan.Steps {

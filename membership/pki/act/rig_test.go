@@ -118,6 +118,8 @@ func newMasters(t *testing.T, s shape) *masters {
 			"listen-peer-urls": peers[i], "initial-advertise-peer-urls": peers[i],
 			"listen-client-urls": m.clients[i], "advertise-client-urls": m.clients[i],
 			"election-timeout": "5000", // a stall beside other tests must not cause an election
+			// Nor must it close peer connections, which would drop the forwarded writes in them.
+			"raft-read-timeout": "1m", "raft-write-timeout": "1m",
 		}
 		certify(t, h.Root, settings, "", s.client)
 		certify(t, h.Root, settings, "peer-", s.peer)
@@ -189,9 +191,18 @@ func (m *masters) config(conf *tls.Config) clientv3.Config {
 	return clientv3.Config{Endpoints: urls, TLS: conf, Logger: zap.NewNop()}
 }
 
+// needQuietMoves skips a test that counts failed writes if steward cannot delay them while the leader moves.
+func (m *masters) needQuietMoves() {
+	m.t.Helper()
+	if len(m.names) > 1 && os.Geteuid() != 0 {
+		m.t.Skip("nftables needs root: run `make test-system`")
+	}
+}
+
 // write starts a client that is not ours.
 func (m *masters) write(prefix string, conf *tls.Config) *load.Writer {
 	m.t.Helper()
+	m.needQuietMoves()
 	w := load.Start(m.t, m.config(conf), load.Options{Prefix: prefix, Rate: 20})
 	w.Await(m.t, 1)
 	return w
@@ -215,21 +226,13 @@ func (m *masters) knock(conf *tls.Config) (stop func()) {
 	}
 }
 
-// requestTimeout is when these members give up on a write: 5 seconds and two election timeouts.
-const requestTimeout = 15 * time.Second
-
-// checkWrites fails the test if a write was lost or has failed. Only a soak counts those that etcd timed out:
-// these tests share two cores with all others, and an overloaded etcd drops forwarded writes without any
-// plan. integration/tlsway has the machine to itself, and counts every failure.
+// checkWrites fails the test if a write has failed or was lost.
 func (m *masters) checkWrites(r load.Report, conf *tls.Config) {
 	m.t.Helper()
 	client := must(clientv3.New(m.config(conf)))
 	defer func() { _ = client.Close() }()
 	m.t.Log(r)
-	failed := slices.ContainsFunc(r.Failed, func(f load.Failure) bool {
-		return lab.Soaking() || !strings.Contains(f.Err.Error(), "request timed out")
-	})
-	if lost := r.Lost(m.t, client); failed || len(lost) > 0 {
+	if lost := r.Lost(m.t, client); len(r.Failed) > 0 || len(lost) > 0 {
 		m.t.Errorf("%s; lost: %v", r, lost)
 	}
 }
