@@ -2,12 +2,12 @@ package record
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math"
 	"math/rand/v2"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +16,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/repo/object"
@@ -81,14 +83,40 @@ func (r *rig) largeClient() *clientv3.Client {
 	return cli
 }
 
+// patientOptions returns options with which a slow member interrupts nothing. A test can then blame the
+// recorder for every reconnect and every warning, even on a busy machine.
+func (r *rig) patientOptions() Options {
+	o := r.options()
+	o.Stall, o.Cluster.Timeout, o.TurnTTL = time.Minute, time.Minute, 30*time.Second
+	o.Cluster.DialOptions = []grpc.DialOption{
+		grpc.WithChainUnaryInterceptor(extendDeadline),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Minute, Timeout: time.Minute}),
+	}
+	return o
+}
+
+// extendDeadline gives a request a minute instead of askTimeout. It can still be canceled.
+func extendDeadline(ctx context.Context, name string, request, reply any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
+	extended, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	stop := context.AfterFunc(ctx, func() {
+		if errors.Is(ctx.Err(), context.Canceled) {
+			cancel()
+		}
+	})
+	defer stop()
+	return invoke(extended, name, request, reply, conn, opts...)
+}
+
 // TestValueBeyondFormat: a value that no segment can hold is a gap of one revision, reported once. Earlier
 // and later changes are recorded, and a later recorder neither widens the gap nor reports another one.
 func TestValueBeyondFormat(t *testing.T) {
 	r := newRig(t, lab.EtcdOptions{ExtraArgs: []string{"--max-request-bytes=104857600"}})
-	o := r.options()
+	o := r.patientOptions()
 	log := &lines{}
 	o.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	o.Stall = time.Minute
 	run := r.start(o)
 	run.has(SignalFirst)
 	before := r.put(3)
@@ -103,21 +131,13 @@ func TestValueBeyondFormat(t *testing.T) {
 	if n := run.got(SignalGap); n != 1 {
 		t.Errorf("%d gaps, want 1", n)
 	}
-	// A busy member may also fail to list its leases in time, or lose its leadership for a moment.
-	interrupted := int64(0)
-	for _, line := range log.with(`msg="recording interrupted"`) {
-		if regexp.MustCompile("no voter|leader|timed out|deadline").MatchString(line) {
-			interrupted++
-		}
+	if s := run.Status(); s.Reconnects == 0 || s.Reconnects > 4 || s.State != Recording {
+		t.Errorf("%d reconnects, state %s: %q", s.Reconnects, s.State, log.with())
 	}
-	run.waitState(Recording)
-	if s := run.Status(); s.Reconnects == 0 || s.Reconnects > 4+interrupted {
-		t.Errorf("%d reconnects", s.Reconnects)
-	}
-	said := log.with(`msg="revisions not recorded"`)
-	if len(said) != 1 || !strings.Contains(said[0], "level=WARN") ||
+	said := log.with("level=WARN")
+	if len(said) != 1 || !strings.Contains(said[0], `msg="revisions not recorded"`) ||
 		!strings.Contains(said[0], "reason=oversized") {
-		t.Errorf("reports of the gap: %q", said)
+		t.Errorf("warnings %q, want one about the gap", said)
 	}
 	l := r.segmentsFrom(run.timeline(), 0)
 	r.mustEqual(l, before-2, before)
