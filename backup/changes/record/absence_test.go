@@ -113,34 +113,53 @@ func TestAbsences(t *testing.T) {
 	for _, version := range []string{"3.5", "3.6", "3.7"} {
 		t.Run(version, func(t *testing.T) {
 			r := newRig(t, lab.EtcdOptions{Version: version})
-			o, log := r.logged(r.options())
-			o.Stall, o.Flush, o.Progress = time.Minute, 50*time.Millisecond, 50*time.Millisecond
+			o, log := r.logged(r.patientOptions())
+			o.Flush, o.Progress = 50*time.Millisecond, 50*time.Millisecond
 			rng := rand.New(rand.NewPCG(lab.Seed(t), 1))
 			run := r.start(o)
 			run.has(SignalFirst)
 			have := r.put(3)
 			run.waitStored(have)
 			_ = run.stop()
+			first := rng.IntN(int(disturbances))
 			for i := range each {
 				how := []method{byStagger, bySnapshot, byStagger}[i%3]
-				have = r.absence(o, rng, how, run.timeline(), have)
+				// They take turns, so that no seed stops every round of a method.
+				meanwhile := disturbance(first+i) % disturbances
+				rounds := func(msg string) int { return len(log.with(msg, string(how))) }
+				begun, finished := rounds("catching up"), rounds("missing revisions read")
+				have = r.absence(o, rng, how, meanwhile, run.timeline(), have)
+				if failed := log.with("catch-up method failed"); len(failed) > 0 {
+					t.Fatalf("absence %d: %q", i, failed)
+				}
+				// A recorder that is stopped may leave so little that the next one needs no round.
+				if rounds("catching up") == begun ||
+					rounds("missing revisions read") == finished && meanwhile != withRestart {
+					t.Fatalf("absence %d was not read with %s", i, how)
+				}
 				if (i+1)%10 == 0 {
 					t.Logf("etcd %s: %d absences, %d revisions compared", version, i+1, have)
-				}
-			}
-			// On a busy machine a method may time out, and a single watch takes over.
-			for _, how := range roundMethods {
-				n := len(log.with("missing revisions read", string(how)))
-				if t.Logf("%d rounds by %s", n, how); n < each/4 {
-					t.Errorf("too few; failures: %q", log.with("catch-up method failed"))
 				}
 			}
 		})
 	}
 }
 
+// A disturbance is an event during a catch-up.
+type disturbance int
+
+const (
+	withWrites disturbance = iota
+	withCompaction
+	withRestart
+	undisturbed
+	disturbances // their number
+)
+
 // absence writes while no recorder runs, has one catch up, and checks the log. It returns the log's end.
-func (r *rig) absence(o Options, rng *rand.Rand, how method, line object.Timeline, have int64) int64 {
+func (r *rig) absence(o Options, rng *rand.Rand, how method, meanwhile disturbance, line object.Timeline,
+	have int64,
+) int64 {
 	r.t.Helper()
 	missing := fewRevisions + 10 + rng.Int64N(1200)
 	if rng.IntN(10) == 0 {
@@ -157,13 +176,14 @@ func (r *rig) absence(o Options, rng *rand.Rand, how method, line object.Timelin
 		r.t.Fatalf("no catch-up: %+v", run.Status())
 	}
 	moment := time.After(time.Duration(rng.IntN(150)) * time.Millisecond)
-	switch rng.IntN(4) {
-	case 0:
+	switch meanwhile {
+	case undisturbed:
+	case withWrites:
 		r.writeUntil(rng.Uint64(), r.newest()+rng.Int64N(800))
-	case 1: // up to the first missing revision: nothing is lost
+	case withCompaction: // up to the first missing revision: nothing is lost
 		<-moment
 		r.compact(have + rng.Int64N(2))
-	case 2:
+	case withRestart:
 		<-moment
 		_ = run.stop()
 		run.mustBeUntroubled()
