@@ -20,7 +20,7 @@ export AWS_EC2_METADATA_DISABLED = true
 .PHONY: help build demo demo-s3 check tools setup test test-system soak fuzz mutants bench lint lint-rules fmt count \
   install tarball release image clean bin/demo bin/suite
 help: ## list the targets
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
+	@grep -h -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
 
 include integration/tools/tools.mk
 
@@ -48,7 +48,7 @@ test: tools build bin/suite ## the main job on real etcd and S3; needs no root
 	@$(SUITE) main $(PKG)
 test-system: setup build bin/suite ## machines, Kubernetes, packages and the race detector; as root
 	@$(SUITE) system $(PKG)
-	@$(SUITE) race $(PKG)
+	@$(SUITE) race $(CONCURRENT)
 
 fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/FUZZING.md)
 	go run ./integration/fuzz

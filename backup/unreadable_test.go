@@ -23,9 +23,7 @@ import (
 // revision, nor garbage, nor such copies of all documents except backups prevent others from restoring,
 // listing, verifying, taking backups and recording.
 func TestUnreadableObjects(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd")
-	}
+	lab.System(t)
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
 	s3 := lab.StartS3(t, lab.S3Options{MinIO: true})
 	st, err := store.Open(t.Context(), s3.StoreConfig())

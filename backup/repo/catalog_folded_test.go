@@ -140,6 +140,7 @@ func TestPastInFold(t *testing.T) {
 
 // TestUnfoldInS3 checks that real servers list a part of a directory, from a key on, as a fold needs it.
 func TestUnfoldInS3(t *testing.T) {
+	lab.System(t)
 	for name, o := range map[string]lab.S3Options{"versitygw": {}, "MinIO": {MinIO: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

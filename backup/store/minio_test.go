@@ -11,6 +11,7 @@ import (
 
 // TestMinIO runs the conformance suite on MinIO, with the credentials of a session.
 func TestMinIO(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{MinIO: true})
 	cfg := s3.StoreConfig()
@@ -43,6 +44,7 @@ func TestMinIO(t *testing.T) {
 
 // TestMinIOLock checks that a locked object cannot be deleted on MinIO.
 func TestMinIOLock(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{MinIO: true, ObjectLock: true})
 	cfg := below(t, s3, s3.StoreConfig())
@@ -81,6 +83,7 @@ func wantServerLock(t *testing.T, s3 *lab.S3) {
 // TestUnreadable checks that an object that is encrypted with another key is Unreadable, not Denied, and can
 // be replaced and deleted.
 func TestUnreadable(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{MinIO: true})
 	s := open(t, below(t, s3, s3.StoreConfig()))

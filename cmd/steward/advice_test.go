@@ -48,7 +48,6 @@ func newFollower(t *testing.T) *follower {
 			t.Fatal(err)
 		}
 	}
-	// Without the race detector, since a case runs `steward health` dozens of times.
 	if err := os.Symlink(machines.Program(t, "cmd/steward"), f.path("bin", "steward")); err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +90,7 @@ func (f *follower) path(names ...string) string {
 func (f *follower) run(command string, more ...string) (stdout, stderr string, code fail.Code) {
 	f.t.Helper()
 	f.seen = nil
-	config := "encryption: {none: true}\nclusters:\n  - name: main\n"
+	config := "listen: " + lab.NoListener + "\nencryption: {none: true}\nclusters:\n  - name: main\n"
 	for _, line := range f.settings {
 		config += "    " + line + "\n"
 	}

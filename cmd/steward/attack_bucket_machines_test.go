@@ -22,6 +22,7 @@ import (
 // can destroy data, but can neither hide that changes are not recorded nor cause other data to be restored.
 // The commands of docs/SECURITY.md recover what was overwritten or deleted.
 func TestAttackedBucket(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	b := newBesieged(t)
 	b.arm()

@@ -84,6 +84,7 @@ func (b *battle) get(key string) []byte {
 // rename, start or undo anything. A rollback is forged in a plan while a new machine is invited: both
 // machines refuse it, with a hint that works.
 func TestAttackedPlan(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	b := newBattle(t, 2)
 	m1, victim := b.n.Machines[0], b.prepare("m2")
@@ -171,6 +172,7 @@ var daemonAttacks = []struct {
 // TestAttackedMaster checks that neither the daemon's user nor etcd's can make root write elsewhere, change
 // the owner of files, or wait forever, and that root's commands name the obstacle.
 func TestAttackedMaster(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	b := newBattle(t, 1)
 	m1 := b.n.Machines[0]

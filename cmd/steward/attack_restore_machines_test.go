@@ -14,6 +14,7 @@ import (
 // TestAttackedRestore checks that an attacker with the backup role can delay a restore, but cannot make a
 // master change anything, or restore other data than were planned.
 func TestAttackedRestore(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	b := besiege(newFleetWith(t, 2, 2, machines.EtcdOptions{}, lab.S3Options{Accounts: true}))
 	b.hosts = `, "m2 ` + b.verifier.Key().String() + `"`

@@ -67,6 +67,7 @@ var storeAttacks = []struct {
 // out backups, block a restore, begin a timeline, or hide that changes are not recorded. The operator's usual
 // commands report each attempt.
 func TestAttackedStore(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	b := newBesieged(t)
 	for days := 4; days > 0; days-- {

@@ -14,6 +14,7 @@ import (
 // TestDoctorReadsTheJournal checks that `steward doctor`, run by root, finds in systemd's journal that etcd
 // cannot read its data, despite the unit's own crash loop, and reports it as resolved once etcd serves again.
 func TestDoctorReadsTheJournal(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("boots a machine")

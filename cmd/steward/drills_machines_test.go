@@ -35,6 +35,7 @@ func newDrill(t *testing.T, o machines.EtcdOptions) *exercise {
 
 // TestMachinesDrills rehearses what people do by hand with copies of a data directory.
 func TestMachinesDrills(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	t.Run("kubespray", func(t *testing.T) {
 		d := newDrill(t, machines.EtcdOptions{})

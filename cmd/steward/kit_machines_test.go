@@ -11,6 +11,7 @@ import (
 // TestMachinesKit brings a master back of which nothing is left but its programs, not even etcd's user: two
 // commands restore its kit and its data. TestRunbook does so for static pods. Then the master moves.
 func TestMachinesKit(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 2, 1, machines.EtcdOptions{})
 	m, identity := f.c.Members[0], "/root/identity.txt"

@@ -14,6 +14,7 @@ import (
 // the initial cluster in etcd's settings, whose hosts it asks at the client port, or by stewardd's last
 // survey if those settings are outdated. testdata/own-etcd-dead.txtar covers the newest backup as the source.
 func TestOwnEtcdIsDead(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{})
 	dead := f.c.Members[0]

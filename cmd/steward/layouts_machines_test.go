@@ -49,6 +49,7 @@ var everyRun = []string{"3.5 on IPv6", "3.7, WAL apart", "authentication"}
 
 // TestMachinesLayouts restores each layout from a backup, and then from its last master.
 func TestMachinesLayouts(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	for name, l := range layouts {
 		t.Run(name, func(t *testing.T) {
@@ -112,6 +113,7 @@ func (f *fleet) awaitNoLeader(m *machines.Member) {
 // TestMachinesSurvivorMoves restores a survivor that then grows to three, and later its data directory on a
 // machine with another address.
 func TestMachinesSurvivorMoves(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 4, 3, machines.EtcdOptions{})
 	m1 := f.c.Members[0]

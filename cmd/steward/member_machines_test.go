@@ -194,6 +194,7 @@ var stallMax = lab.Busy(8 * time.Second)
 // TestMachinesGrowAndShrink grows a kubespray cluster from one master to three, and shrinks it again, under a
 // constant write load.
 func TestMachinesGrowAndShrink(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 3, 1, machines.EtcdOptions{})
 	m1 := f.n.Machines[0]
@@ -284,6 +285,7 @@ func (f *fleet) wipe(m *machines.Member) {
 // middle, and a permanently lost one at another address and by another name, which comes back too late. All
 // this under a constant write load.
 func TestMachinesReplace(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 4, 3, machines.EtcdOptions{Flavour: machines.DropIn})
 	m1, lost, burnt := f.n.Machines[0], f.c.Members[2], f.c.Members[1]
@@ -354,6 +356,7 @@ func TestMachinesReplace(t *testing.T) {
 // TestMachinesStaticPods replaces a live kubeadm master with IPv6 at its own address, with --force, and
 // removes it. The API server on the machine of the command learns about the removal.
 func TestMachinesStaticPods(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{Flavour: machines.StaticPod, IPv6: true})
 	m1, sick := f.n.Machines[0], f.c.Members[2]

@@ -13,6 +13,7 @@ import (
 // TestRestoreFaults gives one master of three a wrong certificate, then a full disk. Nothing changes on any
 // master, and the same plan finishes after the repair. Later, members return with their old data.
 func TestRestoreFaults(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	o := newOrdeal(newFleet(t, 3, 3, machines.EtcdOptions{}))
 	o.varyLayouts()

@@ -28,6 +28,7 @@ type badInput struct {
 // TestRestoreBadInput wants one sentence, a hint and the exit code for each bad input, and nothing changed.
 // TestRestoreInGuest has the wrong clock.
 func TestRestoreBadInput(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	o := newOrdeal(newFleet(t, 3, 2, machines.EtcdOptions{}))
 	o.freeze()

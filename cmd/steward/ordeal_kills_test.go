@@ -13,6 +13,7 @@ import (
 // and one with its WAL apart. A rollback gives the old state back byte for byte, and a resumed run restores
 // the cluster. It takes twelve points by chance; `make soak` takes all, and kills the rollback too.
 func TestRestoreKilled(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	o := newOrdeal(newFleet(t, 3, 3, machines.EtcdOptions{}))
 	o.varyLayouts()

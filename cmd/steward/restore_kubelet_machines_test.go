@@ -37,6 +37,7 @@ func newKubeletFleet(t *testing.T) (*fleet, *machines.Member) {
 // TestRealKubelet restores static pods after a reboot without an API server. A copy of etcd's manifest and a
 // cron job are refused first. Then etcd runs in two sandboxes, and the kubelet neither stops nor replaces it.
 func TestRealKubelet(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f, m := newKubeletFleet(t)
 	wantDistributionsRefused(f, m.Machine)

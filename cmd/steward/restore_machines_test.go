@@ -67,6 +67,7 @@ func (f *fleet) restoreAllBy(command string, args ...string) string {
 // TestMachinesRestore restores a live cluster of three masters to a moment before a mistake, with one command
 // on each. The writes go on until the cluster is stopped.
 func TestMachinesRestore(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{})
 	f.startDaemon(f.n.Machines[0])
@@ -79,6 +80,7 @@ func TestMachinesRestore(t *testing.T) {
 // TestMachinesRestorePods does the same with static pods whose kubelets stop none of them. The API servers
 // are real; controller managers and schedulers do nothing.
 func TestMachinesRestorePods(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{
 		Flavour: machines.StaticPod, Kubelet: machines.Kubelet{Unsynced: true},

@@ -100,6 +100,7 @@ var runbookBlock = regexp.MustCompile("(?ms)^```sh run=([a-z]+)\n(.*?)^```$")
 // kubeadm masters, with a real control plane, are new and empty; the workers keep running. Afterwards
 // Kubernetes has reconciled to the backup. This is drill (p) of docs/KUBERNETES-TESTS.md.
 func TestRunbook(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleetWith(t, 3, 3, machines.EtcdOptions{Flavour: machines.StaticPod},
 		lab.S3Options{Accounts: true})

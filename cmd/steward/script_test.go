@@ -15,13 +15,22 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/config"
 )
 
 func TestMain(m *testing.M) {
 	lab.RunAtOnce(4)
 	testscript.Main(m, map[string]func(){
-		"steward": main, "planner": planner, "losses": losses, mortalName: mortalSteward,
+		"steward": confinedSteward, "planner": planner, "losses": losses, mortalName: mortalSteward,
 	})
+}
+
+// confinedSteward is steward without this host's configuration and daemon.
+func confinedSteward() {
+	hostSources = config.Options{
+		Flags: []config.Flag{{Name: "the test", Field: "listen", Value: lab.NoListener}},
+	}
+	main()
 }
 
 // secretValue is a value in every etcd of the scripts. It must never appear in a store.
@@ -99,6 +108,7 @@ func prepare(e *testscript.Env, env map[string]string) error {
 	}
 	// With the race detector, each of the 600 commands would sleep for a second before it exits.
 	e.Setenv("GORACE", "atexit_sleep_ms=0")
+	e.Vars = append(e.Vars, lab.Threads())
 	e.Setenv("ETCDCTL_COMMAND_TIMEOUT", "1m") // of etcdctl itself
 	for _, dir := range []string{"store", "cache", "home"} {
 		if err := os.Mkdir(filepath.Join(e.WorkDir, dir), 0o700); err != nil {

@@ -64,13 +64,14 @@ func configured(f func(ctx context.Context, s *session) error) cli.ActionFunc {
 	})
 }
 
+// hostSources apply unless the user names others. Tests replace them, so that they leave their host alone.
+var hostSources = config.Options{Path: config.DefaultPath}
+
 // resolveConfig returns the effective configuration: flags, environment, file, what this machine runs,
 // defaults.
 func (c *call) resolveConfig() (*config.Config, error) {
-	opts := config.Options{
-		Path: config.DefaultPath, Optional: true, Etcdctl: true, Cluster: c.clusterName(),
-		Etcd: c.String("etcd"),
-	}
+	opts := hostSources
+	opts.Optional, opts.Etcdctl, opts.Cluster, opts.Etcd = true, true, c.clusterName(), c.String("etcd")
 	for _, s := range settings {
 		if s.part == sealing && c.Command.HelpName == "steward tls init" {
 			continue // they apply to the CA's key, whatever is configured for backups

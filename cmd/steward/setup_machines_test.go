@@ -80,6 +80,7 @@ mv /etc/systemd/system/steward* /usr/lib/systemd/system/; systemctl daemon-reloa
 // TestSetup sets two kubespray masters up with the keys of the backup role: the first on a terminal, the
 // second with flags and with a package's paths.
 func TestSetup(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := machines.Start(t, machines.Options{Count: 2})
 	machines.Etcd(t, n, machines.EtcdOptions{})
@@ -204,6 +205,7 @@ func changeRecipients(t *testing.T, m1, m2 *machines.Machine, join string) {
 // TestSetupDirectory takes a backup of a plain etcd without any configuration, then hands the directory to
 // the daemon.
 func TestSetupDirectory(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := machines.Start(t, machines.Options{})
 	machines.Etcd(t, n, machines.EtcdOptions{PlainHTTP: true})

@@ -49,6 +49,7 @@ find /etc/steward /etc/systemd/system -name steward.yaml -o -name 50-setup.conf`
 
 // TestSetupRepairs interrupts a setup for hardware keys, damages its roster, and pins its keys.
 func TestSetupRepairs(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m, etcd := plainMaster(t)
 	interruptSecret(t, m)

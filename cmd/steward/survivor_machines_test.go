@@ -14,6 +14,7 @@ import (
 // TestMachinesSurvivor follows the advice of `steward health` on the last of three masters: every command and
 // hint is typed as printed, and no key is lost.
 func TestMachinesSurvivor(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	flavours := []machines.Flavour{machines.StaticPod}
 	if lab.Soaking() {
@@ -104,6 +105,7 @@ func (f *fleet) mountData(m *machines.Member) {
 // TestMachinesSurvivorPlan restores from a survivor with one command, first all masters and then one. etcd
 // reads a config file, and has its data on a mount.
 func TestMachinesSurvivorPlan(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{Flavour: machines.YAML})
 	m1, others := f.c.Members[0], f.c.Members[1:]

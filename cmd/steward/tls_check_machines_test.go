@@ -26,6 +26,7 @@ type checkedMaster struct {
 // TestMachinesTLSCheck breaks the files of a running member in turn, and reads the sentence and the exit
 // code.
 func TestMachinesTLSCheck(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	lab.SkipShort(t)
 	etcd := machines.Etcd(t, machines.Start(t, machines.Options{Count: 2, IPv6: true}),
@@ -85,6 +86,7 @@ func TestMachinesTLSCheck(t *testing.T) {
 
 // TestMachinesTLSCheckPods checks a master as kubeadm sets it up, with a real API server and stewardd.
 func TestMachinesTLSCheckPods(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	lab.SkipShort(t)
 	etcd := machines.Etcd(t, machines.Start(t, machines.Options{}),

@@ -38,6 +38,7 @@ func typeIssueHint(f *fleet, m *machines.Member, r machines.Result) {
 
 // TestMachinesIssue replaces a running member's certificates, but never by ones that are not trusted.
 func TestMachinesIssue(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	f := newFleet(t, 2, 2, machines.EtcdOptions{})
 	m := f.c.Members[0]

@@ -15,6 +15,7 @@ import (
 // TestMachinesExpired recovers from expired leaves and an expired CA, each with and without a quorum, by
 // typing the hints. `make soak` runs every case with every version, as units and as static pods.
 func TestMachinesExpired(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	lab.SkipShort(t)
 	t.Run("units", func(t *testing.T) {

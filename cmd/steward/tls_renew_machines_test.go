@@ -216,6 +216,7 @@ func (r *renewingMaster) waitsForClocks() {
 
 // TestMachinesRenewKubeadm renews with the defaults, and reads the results from an unprivileged stewardd.
 func TestMachinesRenewKubeadm(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRenewingMaster(t, machines.StaticPod)
 	r.keepsFiles(0, "automatic renewal is off")
@@ -235,6 +236,7 @@ func TestMachinesRenewKubeadm(t *testing.T) {
 
 // TestMachinesRenewRefused provokes refusals and a rollback, and then renews for an etcd with its own user.
 func TestMachinesRenewRefused(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRenewingMaster(t, machines.Kubespray)
 	r.m.WriteFile(t, "/root/ca.key", r.c.CA.KeyPEM(t), 0o600, "")

@@ -117,6 +117,7 @@ func (p prometheus) activeAlerts(n int) (map[string]string, error) {
 // TestPrometheus runs every rule and every panel's query on the metrics of a real daemon: first while all is
 // well, then without etcd.
 func TestPrometheus(t *testing.T) {
+	lab.System(t)
 	program := monitoring.Program(t, "prometheus")
 	r := newRig(t, lab.S3Options{})
 	now := time.Now()

@@ -22,10 +22,8 @@ import (
 const module = "etcd-steward/"
 
 var loadProduct = sync.OnceValues(func() ([]*packages.Package, error) {
-	// These are the settings of machines.Program, so the dependencies are compiled only once.
 	all, err := packages.Load(&packages.Config{
 		Mode: packages.LoadSyntax, Dir: lab.Root(),
-		Env: append(os.Environ(), "CGO_ENABLED=0"), BuildFlags: []string{"-trimpath", "-buildvcs=false"},
 	}, "./cmd/...", "./internal/...", "./backup/...", "./restore/...", "./membership/...")
 	if packages.PrintErrors(all) > 0 {
 		return nil, errors.New("the product does not compile")

@@ -57,7 +57,8 @@ func (s *service) supervise(t lab.T, host, program string, args ...string) {
 		cmd := exec.CommandContext(ctx, "/bin/sh", append([]string{
 			"-c", `echo "$0" >/proc/sys/kernel/hostname && exec "$@"`, host, program,
 		}, args...)...)
-		cmd.Env, cmd.Stdout, cmd.Stderr = []string{"GOGC=400", "HOME=" + filepath.Dir(s.Log)}, out, out
+		cmd.Env = []string{"GOGC=400", lab.Threads(), "HOME=" + filepath.Dir(s.Log)}
+		cmd.Stdout, cmd.Stderr = out, out
 		cmd.SysProcAttr = &syscall.SysProcAttr{
 			Setpgid: true, Pdeathsig: syscall.SIGKILL, Cloneflags: syscall.CLONE_NEWUTS,
 		}

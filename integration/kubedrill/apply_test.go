@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/lab"
 )
 
 const (
@@ -22,6 +23,7 @@ const (
 )
 
 func TestApply(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, controlplane.Options{Nodes: 1})
 	before := applyOpenShop(r)

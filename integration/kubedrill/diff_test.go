@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/lab"
 )
 
 const diffEncryption = `
@@ -87,6 +88,7 @@ const (
 )
 
 func TestDiff(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, controlplane.Options{
 		APIOnly: true, Prefix: "/other/prefix", Encryption: fmt.Sprintf(diffEncryption, ""),

@@ -119,6 +119,7 @@ func drillAwaitPods(r *rig, app string, replicas int, image string) {
 // TestDrills runs the fire drills (a) to (h), (j), (q) and (r) of docs/KUBERNETES-TESTS.md. They share one
 // restore, and each step begins where the previous one has ended.
 func TestDrills(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, controlplane.Options{})
 	r.Apply(t, drillObjects+"\n---\n"+drillCustom("Widget"))

@@ -19,6 +19,7 @@ import (
 
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/lab"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/inspect"
 	"etcd-steward/restore/kube/kubetest"
@@ -42,6 +43,7 @@ resources:
 
 // TestGet compares `steward kube get` and `census` with an API server and kubectl, and then uses neither.
 func TestGet(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, controlplane.Options{APIOnly: true, Prefix: "/k8s/one", Encryption: getEncryption})
 	r.ApplyIn(t, "shop", getObjects)

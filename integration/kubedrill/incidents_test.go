@@ -22,6 +22,7 @@ import (
 
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/lab"
 	"etcd-steward/restore/kube/finding"
 )
 
@@ -41,6 +42,7 @@ const (
 
 // TestIncidents: each incident is seen and attributed, its next command works, and the verdict turns green.
 func TestIncidents(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, controlplane.Options{})
 	r.Patch(t, "/api/v1/nodes/node-1", "spec: {unschedulable: true}")

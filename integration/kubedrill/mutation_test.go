@@ -144,6 +144,7 @@ func mutationTrials(random *rand.Rand) (trials [][]fault) {
 // TestMutations tests the checker itself: it must be green exactly if no fault was left in. Each trial
 // restores a random revision of a busy cluster. By default it runs on the older Kubernetes.
 func TestMutations(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	seed, planes := lab.Seed(t), 1
 	if lab.Soaking() {

@@ -92,6 +92,7 @@ func verifyPrints(r *rig, args []string, exit int, want ...string) string {
 
 // The steps share one plane, and each begins where the previous one has ended.
 func TestVerify(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	events := lab.StartEtcd(t, lab.EtcdOptions{})
 	r := newRig(t, controlplane.Options{

@@ -30,6 +30,7 @@ var unsyncedMoves = []move{
 
 // TestLikeTheRealOne makes the same moves under the stand-in and under a real kubelet.
 func TestLikeTheRealOne(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	for name, k := range map[string]machines.Kubelet{"stand-in": {}, "real": {Real: true}} {
 		t.Run(name, func(t *testing.T) {

@@ -49,6 +49,9 @@ func (t *task) spawn(p *pod, c container) error {
 	cmd := exec.Command(self, append(args, c.Args...)...)
 	cmd.Dir = c.WorkingDir
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+	if n := os.Getenv("GOMAXPROCS"); n != "" { // as in the lab's images
+		cmd.Env = append(cmd.Env, "GOMAXPROCS="+n)
+	}
 	for _, e := range c.Env {
 		cmd.Env = append(cmd.Env, e.Name+"="+e.Value)
 	}

@@ -41,7 +41,9 @@ func Again() grpc.DialOption {
 // redialSoon spares each start of a member the second that gRPC waits after a refused connection.
 func redialSoon() grpc.DialOption {
 	return grpc.WithConnectParams(grpc.ConnectParams{
-		Backoff:           backoff.Config{BaseDelay: 30 * time.Millisecond, Multiplier: 1.3, MaxDelay: time.Second},
+		Backoff: backoff.Config{
+			BaseDelay: 30 * time.Millisecond, Multiplier: 1.3, MaxDelay: time.Second,
+		},
 		MinConnectTimeout: 20 * time.Second,
 	})
 }

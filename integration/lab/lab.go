@@ -105,6 +105,9 @@ func RunAtOnce(n int) {
 	}
 }
 
+// NoListener is an address that refuses every connection, since no server can have port 0.
+const NoListener = "127.0.0.1:0"
+
 // givenAddrs are those that FreeAddr gave in this process, each with a socket that tells other processes.
 var givenAddrs sync.Map
 

@@ -60,6 +60,9 @@ func Start(t T, name string, cmd *exec.Cmd) *Process {
 	return p
 }
 
+// Threads returns the tier's GOMAXPROCS, for a child that does not inherit the environment.
+func Threads() string { return "GOMAXPROCS=" + os.Getenv("GOMAXPROCS") }
+
 // PID is the child's process id.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 

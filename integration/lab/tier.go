@@ -21,6 +21,7 @@ func System(t T) {
 	if !Thorough() {
 		skip(t, "run by `make test-system`")
 	}
+	SkipShort(t)
 }
 
 // Soak leaves a test or subtest to `make soak`.

@@ -131,6 +131,7 @@ func (m *Machine) command(args []string) (*exec.Cmd, error) {
 	enter := []string{
 		"-t", strconv.Itoa(leader), "-a", "env", "-i", "-C", "/",
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "USER=root",
+		lab.Threads(),
 		"LANG=C.UTF-8",
 	}
 	cmd := exec.Command("nsenter", append(enter, args...)...)

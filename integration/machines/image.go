@@ -70,7 +70,7 @@ func writeImage(w io.Writer, image, program, command string) error {
 	layer := addBlob("layer.v1.tar", files.Bytes())
 	config := addBlob("config.v1+json", document{
 		"architecture": runtime.GOARCH, "os": "linux",
-		"config": document{"Entrypoint": []string{command}, "Env": []string{"PATH=/bin"}},
+		"config": document{"Entrypoint": []string{command}, "Env": []string{"PATH=/bin", lab.Threads()}},
 		"rootfs": document{"type": "layers", "diff_ids": []any{layer["digest"]}},
 	}.encode())
 	top := addBlob("manifest.v1+json",

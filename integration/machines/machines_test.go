@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 // TestMachines: machines boot without a failed unit, differ in what must differ, reach each other by name and
 // the test, and hold files.
 func TestMachines(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	begin := time.Now()
 	n := Start(t, Options{Count: 2, IPv6: true})
@@ -111,6 +112,7 @@ func reach(from, to *Machine, addr string) error {
 // TestTrouble: a machine that is cut off, in front of a black hole, without power or rebooting is so, and
 // comes back.
 func TestTrouble(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := Start(t, Options{Count: 2})
 	m1, m2 := n.Machine("m1"), n.Machine("m2")
@@ -172,6 +174,7 @@ func TestTrouble(t *testing.T) {
 // TestLeftovers: what a killed owner left is cleared by the next who starts machines, and what a living one
 // has is not touched.
 func TestLeftovers(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := Start(t, Options{})
 	m := n.Machine("m1")

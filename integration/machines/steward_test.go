@@ -117,6 +117,7 @@ func (s *steward) awaitNew(old, why string) string {
 // with all of the unit's hardening, backs up and records; systemd supervises it, and it comes back whatever
 // ends it.
 func TestInstalled(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	s, n := newSteward(t, EtcdOptions{Flavour: Kubespray})
 	s3 := lab.StartS3(t, lab.S3Options{Host: n.HostIP})
@@ -187,6 +188,7 @@ func TestInstalled(t *testing.T) {
 // but for a store that is a directory. Without it the daemon refuses to start and prints two lines, which are
 // typed here as they are. What root writes there afterwards stays the daemon's.
 func TestInstalledKubeadm(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	s, _ := newSteward(t, EtcdOptions{Flavour: StaticPod, Version: "3.5"})
 	const store = "store: /var/backups/etcd"
@@ -284,6 +286,7 @@ func (s *steward) uid() string {
 // TestTarball installs the tarball on a machine without Go or the sources, with the commands of
 // docs/INSTALL.md.
 func TestTarball(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m := Start(t, Options{}).Machine("m1")
 	page := readHost(t, filepath.Join(lab.Root(), "docs", "INSTALL.md"))

@@ -71,6 +71,7 @@ func alertGroups(t *testing.T, r Rule, c alertCase) (step time.Duration, groups 
 // TestRules runs promtool on the rules, and on cases for each of them. Prometheus 3 has changed the bounds of
 // ranges, so the soak runs both major versions: Debian 12 has version 2.
 func TestRules(t *testing.T) {
+	lab.System(t)
 	promtools := []string{Program(t, "promtool")}
 	if lab.Soaking() {
 		promtools = append(promtools, lab.Tool(t, "promtool"))

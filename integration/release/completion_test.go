@@ -103,7 +103,8 @@ func TestCompletionInTrouble(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer mute.Close()
-	s := newShell(t, "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b")
+	s := newShell(t, "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", "STEWARD_CONFIG=steward.yaml")
+	s.run(`echo "listen: $1" >steward.yaml`, lab.NoListener)
 	s.run("mkfifo -m 0600 fifo")
 	for _, line := range []string{
 		"plan show", "plan show --store /missing", "plan show --config fifo", "plan show --timeout x",

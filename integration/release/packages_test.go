@@ -18,6 +18,7 @@ const nextVersion = "v1.0.0-1-g0123abc"
 
 // TestPackages makes all packages once, and examines each.
 func TestPackages(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	dir := pack(t, "v1.0.0", "tar", "deb", "rpm", "sbom")
 	for name, check := range map[string]func(*testing.T, string){

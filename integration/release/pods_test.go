@@ -70,6 +70,7 @@ func TestLeastPrivilege(t *testing.T) {
 
 // TestPods runs both pods under the stand-in kubelet.
 func TestPods(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	needPrograms(t)
 	p := newPodMaster(t, machines.Kubelet{})

@@ -36,6 +36,7 @@ func split(t tier, packages []*testPackage) (jobs []job) {
 func (j job) execute(ctx context.Context, t tier, wrapper string) result {
 	args := []string{
 		j.pkg.program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=" + t.timeout.String(),
+		fmt.Sprint("-test.cpu=", max(2, runtime.GOMAXPROCS(0))),
 		"-test.run=^(" + strings.Join(j.tests, "|") + ")$",
 	}
 	if wrapper != "" {

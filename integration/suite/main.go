@@ -71,7 +71,13 @@ func runTier(ctx context.Context, out io.Writer, req request) error {
 	}
 	_, _ = fmt.Fprintf(out, "%s: compiled in %v\n", tier.name, time.Since(start).Round(time.Second))
 	jobs := split(tier, packages)
-	report := newReport(out, jobs)
+	base := filepath.Join("bin", "test-"+tier.name)
+	log, err := os.Create(base + ".log")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Close() }()
+	report := newReport(out, log, jobs)
 	schedule(ctx, jobs, tier.jobsPerCPU, func(j job) {
 		if result := j.execute(ctx, tier, req.wrapper); ctx.Err() == nil {
 			report.record(j, result)
@@ -80,5 +86,5 @@ func runTier(ctx context.Context, out io.Writer, req request) error {
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}
-	return report.conclude(filepath.Join("bin", "test-"+tier.name))
+	return report.conclude(base)
 }

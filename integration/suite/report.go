@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -38,11 +37,11 @@ type report struct {
 	start    time.Time
 	packages map[*testPackage]*progress
 	verdicts []verdict
-	log      strings.Builder
+	log      io.Writer
 }
 
-func newReport(out io.Writer, jobs []job) *report {
-	r := &report{out: out, start: time.Now(), packages: map[*testPackage]*progress{}}
+func newReport(out, log io.Writer, jobs []job) *report {
+	r := &report{out: out, log: log, start: time.Now(), packages: map[*testPackage]*progress{}}
 	for _, j := range jobs {
 		r.packages[j.pkg] = cmp.Or(r.packages[j.pkg], &progress{})
 		r.packages[j.pkg].pending++
@@ -63,7 +62,7 @@ func (r *report) record(j job, res result) {
 		r.verdicts = append(r.verdicts, verdict{pkg: name, test: strings.Join(j.tests, "|"), outcome: "FAIL"})
 	}
 	output := strings.ReplaceAll(res.output, frame, "")
-	fmt.Fprintf(&r.log, "##### %s %v: %.1fs CPU\n%s", name, j.tests, res.cpu.Seconds(), output)
+	_, _ = fmt.Fprintf(r.log, "##### %s %v: %.1fs CPU\n%s", name, j.tests, res.cpu.Seconds(), output)
 	p := r.packages[j.pkg]
 	p.pending, p.cpu = p.pending-1, p.cpu+res.cpu
 	if res.err != nil {
@@ -112,7 +111,7 @@ func digest(output string) string {
 	return strings.Join(messages, "")
 }
 
-// conclude writes base.log and base.times, and prints the closing line.
+// conclude writes base.times, and prints the closing line.
 func (r *report) conclude(base string) error {
 	slices.SortStableFunc(r.verdicts, func(a, b verdict) int { return cmp.Compare(b.took, a.took) })
 	var times strings.Builder
@@ -129,8 +128,7 @@ func (r *report) conclude(base string) error {
 			_, _ = fmt.Fprintf(r.out, "failed: %s %s\n", v.pkg, v.test)
 		}
 	}
-	err := errors.Join(os.WriteFile(base+".log", []byte(r.log.String()), 0o644),
-		os.WriteFile(base+".times", []byte(times.String()), 0o644))
+	err := os.WriteFile(base+".times", []byte(times.String()), 0o644)
 	_, _ = fmt.Fprintf(r.out, "ran for %v; %s.log has all output, with the reason for each skip\n",
 		time.Since(r.start).Round(time.Second), base)
 	_, _ = fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", passed, failed, skipped)

@@ -18,16 +18,20 @@ type tier struct {
 	timeout    time.Duration
 }
 
+// oneThread applies to the servers and commands that tests start. Dozens of them share the processors, and
+// with further threads each spends a third of its time looking for work. The tests themselves keep theirs.
+const oneThread = "GOMAXPROCS=1"
+
 func findTier(name string) (tier, error) {
 	for _, t := range []tier{
-		{name: "main", jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute},
+		{name: "main", env: []string{oneThread}, jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute},
 		{
-			name: "system", markedOnly: true, env: []string{"STEWARD_SYSTEM=1"},
+			name: "system", markedOnly: true, env: []string{"STEWARD_SYSTEM=1", oneThread},
 			jobSize: 1, jobsPerCPU: 3, timeout: 20 * time.Minute,
 		},
 		{
 			// By default, the race detector sleeps for a second at each exit.
-			name: "race", race: true, env: []string{"GORACE=atexit_sleep_ms=0"},
+			name: "race", race: true, env: []string{"GORACE=atexit_sleep_ms=0", oneThread},
 			jobSize: 8, jobsPerCPU: 3, timeout: 30 * time.Minute,
 		},
 		{

@@ -25,6 +25,7 @@ type layout struct {
 }
 
 func TestWay(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	walk(t, layout{api: machines.APIServerOptions{AllMembers: true}, listed: true})
 }

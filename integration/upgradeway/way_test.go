@@ -22,6 +22,7 @@ func oldFlags() map[string]string {
 }
 
 func TestOneHop(t *testing.T) {
+	lab.System(t)
 	settings := oldFlags()
 	settings["snapshot-count"] = "500"
 	r := newRig(t, machines.EtcdOptions{Settings: settings}, "3.7")

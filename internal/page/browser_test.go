@@ -104,6 +104,7 @@ func (s *site) checkQuiet(name string) {
 // TestInBrowser uses one browser for everything, because starting it costs more than any state. Screenshots
 // are kept in the directory that STEWARD_SCREENSHOTS names.
 func TestInBrowser(t *testing.T) {
+	lab.System(t)
 	s := &site{t: t, Browser: browser.Start(t)}
 	server := httptest.NewServer(s)
 	defer server.Close()

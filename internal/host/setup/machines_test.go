@@ -48,6 +48,7 @@ func check(t *testing.T, e *host.Workload, mem *machines.Member, kind host.Kind)
 // TestUnits: under a real systemd an etcd is found, stopped, kept from starting over a reboot with every way
 // of starting it tried, changed, released and started; for every way of setting it up.
 func TestUnits(t *testing.T) {
+	lab.System(t)
 	for _, o := range []machines.EtcdOptions{
 		{Flavour: machines.Kubespray},
 		{Flavour: machines.DropIn, WALDir: "/srv/wal/etcd"},
@@ -170,6 +171,7 @@ func command(pid int) string {
 // TestOnTheMachine: on the machine itself everything goes over the system's bus, and without that over
 // systemd's own socket.
 func TestOnTheMachine(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := machines.Start(t, machines.Options{})
 	cluster := machines.Etcd(t, n, machines.EtcdOptions{})
@@ -199,6 +201,7 @@ func TestOnTheMachine(t *testing.T) {
 // TestMasked: a mask that somebody else put above a package's unit does not hide what is there, and Release
 // takes it away.
 func TestMasked(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := machines.Start(t, machines.Options{})
 	m1 := n.Machines[0]
@@ -246,6 +249,7 @@ func TestMasked(t *testing.T) {
 // TestStaticPods: a static pod is found, held until its process is gone, stays away over a reboot, is changed
 // while it is held, and runs again.
 func TestStaticPods(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := machines.Start(t, machines.Options{})
 	cluster := machines.Etcd(t, n, machines.EtcdOptions{Flavour: machines.StaticPod})

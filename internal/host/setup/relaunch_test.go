@@ -32,6 +32,7 @@ func relaunchHere(t *testing.T, level string) {
 // TestRelaunch restarts an etcd that is unchanged, changed, crash-looping, and below a kubelet that stops no
 // pods.
 func TestRelaunch(t *testing.T) {
+	lab.System(t)
 	if level, ok := os.LookupEnv("STEWARD_RELAUNCH"); ok {
 		relaunchHere(t, level)
 		return

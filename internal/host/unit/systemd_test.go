@@ -22,6 +22,7 @@ tr '\0' '\1' < /proc/$$/environ > /out/$1.env
 // TestAgainstSystemd: random units, drop-ins and environment files are read here as the real systemd reads
 // them. STEWARD_SEED repeats one run.
 func TestAgainstSystemd(t *testing.T) {
+	lab.System(t)
 	seed := lab.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	m := machines.Start(t, machines.Options{}).Machines[0]

@@ -111,6 +111,7 @@ func (s *secured) startAPIServer(t *testing.T, client lab.Pair) (p *lab.Process,
 
 // TestTLSAPIServer diagnoses the log and the pages of a real kube-apiserver.
 func TestTLSAPIServer(t *testing.T) {
+	lab.System(t)
 	eachVersion(t, func(t *testing.T, version string) {
 		if version != "3.6" && !lab.Soaking() {
 			t.Skip("the texts are the API server's; make soak runs every version of etcd")

@@ -120,6 +120,7 @@ func TestObserve(t *testing.T) {
 
 // TestOtherNamespace names a process whose network is its own, like that of a pod.
 func TestOtherNamespace(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	n := machines.Start(t, machines.Options{})
 	addr, m := sink(t, n.HostIP), n.Machines[0]

@@ -164,6 +164,7 @@ func (p *production) wantStrangersRefused(t *testing.T, dir string) {
 // TestRehearse reads a real cluster's backup through a real API server, which refuses strangers and calls
 // nothing of production's.
 func TestRehearse(t *testing.T) {
+	lab.System(t)
 	lab.SkipShort(t)
 	p, program, keys := newProduction(t), lab.KubeTool(t, "kube-apiserver"), kubetest.Keys(secretKey)
 	res, notes := p.drill(t, program, keys)
