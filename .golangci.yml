@@ -1,8 +1,8 @@
-# A short list: each linter is here for a bug that it finds.
+# A short list: each linter is here for a bug that it finds. `make lint` runs go vet itself.
 version: "2"
 linters:
   default: none
-  enable: [bodyclose, copyloopvar, depguard, errcheck, errorlint, gosec, govet, ineffassign, misspell, nilerr, noctx, revive, sloglint, staticcheck, unconvert, unparam, unused]
+  enable: [bodyclose, copyloopvar, depguard, errcheck, errorlint, gosec, ineffassign, misspell, nilerr, noctx, revive, sloglint, staticcheck, unconvert, unparam, unused]
   settings:
     depguard:
       rules: # from internal/conventions, by `make lint-rules`

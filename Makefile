@@ -17,7 +17,7 @@ GOBUILD = GOGC=400 go build
 # Without keys, the AWS SDK would ask the metadata service of EC2.
 export AWS_EC2_METADATA_DISABLED = true
 
-.PHONY: help build demo demo-s3 check tools setup test test-system soak fuzz mutants bench lint lint-rules fmt count \
+.PHONY: help build demo demo-s3 check tools setup test test-system test-race soak fuzz mutants bench lint lint-rules fmt count \
   install tarball release image clean bin/demo bin/suite
 help: ## list the targets
 	@grep -h -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
@@ -36,26 +36,55 @@ demo-s3: build bin/demo bin/tools/versitygw ## the same on a real S3 server
 	@bin/demo -s3
 
 tools: $(TOOLS) ## etcd 3.5 to 3.7, its tools, an S3 server and age, in bin/tools
-setup: tools $(SYSTEM_TOOLS) ## install what test-system needs; as root on Debian
+setup: ## install the Debian packages and build the tools that test-system needs; as root
 	@integration/setup
+	@$(MAKE) --silent tools $(SYSTEM_TOOLS)
 
-# docs/TESTING.md describes the tiers. PKG and RUN narrow them: make test PKG=./restore RUN=TestExact
-PKG  ?= ./...
-SUITE = bin/suite -run '$(value RUN)' $(if $(ISOLATE),-exec integration/isolate)
+# docs/TESTING.md describes the tiers. PKG and RUN narrow them: make test PKG=./restore RUN=TestAnyMoment
+PKG   = ./...
+RUN   =
+SUITE = bin/suite -run '$(value RUN)' $(if $(ISOLATE),-exec "$(CURDIR)/integration/isolate")
 check: lint ## lint, and the tests that start no server
 	go test -short -vet=off $(PKG)
 test: tools build bin/suite ## the main job on real etcd and S3; needs no root
 	@$(SUITE) main $(PKG)
 test-system: setup build bin/suite ## machines, Kubernetes, packages and the race detector; as root
 	@$(SUITE) system $(PKG)
-	@$(SUITE) race $(CONCURRENT)
+	@$(if $(RUN)$(filter-out ./...,$(PKG)),,$(MAKE) --no-print-directory test-race)
+test-race: PKG = ./backup/changes/record ./backup/changes/watch ./backup/repo/envelope ./backup/repo/lease \
+  ./backup/store ./internal/daemon ./internal/notify ./internal/plan ./internal/probe
+test-race: tools bin/suite ## the concurrent packages under the race detector; needs a C compiler
+	@$(SUITE) race $(PKG)
 
+SOAK_TREES = $(addprefix soak-,backup cmd integration internal membership restore)
+SOAK_PARTS = $(SOAK_TREES) soak-kubernetes soak-race soak-histories
+.PHONY: soak-setup $(SOAK_PARTS)
+soak: $(SOAK_PARTS) fuzz mutants ## every layout, version and kill point, for many hours; docs/TESTING.md names its parts
+$(SOAK_PARTS): soak-setup build bin/suite
+soak-setup: setup
+	@integration/setup soak
+soak-backup: bin/tools/seaweedfs
+soak-cmd: bin/tools/previous
+soak-integration: bin/tools/promtool
+$(SOAK_TREES): soak-%:
+	@$(SUITE) soak ./$*/...
+soak-kubernetes: $(call kubernetes,1.36)
+	@STEWARD_KUBERNETES=1.36 $(SUITE) soak ./integration/kubedrill ./integration/kubelet ./restore/kube/...
+soak-race:
+	@STEWARD_SYSTEM=1 $(SUITE) race $(PKG)
+SOAK ?= 8
+soak-histories: RUN = TestExact|TestAnyCover|TestStorm|TestRandom
+soak-histories:
+	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m \
+	  $(SUITE) race ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
 fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/FUZZING.md)
 	go run ./integration/fuzz
 mutants: ## whether the tests of the pure packages kill 200 random mutants (docs/FUZZING.md)
 	go run ./integration/mutation
-lint: bin/tools/golangci-lint ## golangci-lint, which also checks the import rules
-	bin/tools/golangci-lint run ./...
+lint: bin/tools/golangci-lint ## the compiler, vet, and golangci-lint, which also checks the import rules
+	$(GOBUILD) ./...
+	GOGC=400 go vet ./...
+	GOGC=200 bin/tools/golangci-lint run ./...
 lint-rules: ## write the import rules of internal/conventions into .golangci.yml
 	STEWARD_UPDATE=1 go test -count=1 -run '^TestLintRules$$' ./internal/conventions
 fmt: bin/tools/golangci-lint
@@ -64,7 +93,7 @@ PRODUCT = $(shell git ls-files 'cmd/*.go' 'backup/*.go' 'restore/*.go' 'membersh
 count: ## the size of the product: packages, files, lines, and lines that are neither blank nor comments
 	@echo "$(words $(sort $(dir $(PRODUCT)))) packages, $(words $(PRODUCT)) files, $$(cat $(PRODUCT) | wc -l) lines," \
 	  "$$(cat $(PRODUCT) | grep -cvE '^\s*(//|$$)') of code"
-bench: setup tools build ## the figures, as ratios of two things run in turn, into docs/BENCHMARKS.md
+bench: setup build ## the figures, as ratios of two things run in turn, into docs/BENCHMARKS.md
 	go run ./integration/bench -o docs/BENCHMARKS.md -plot docs/scale.svg
 
 bin/steward bin/stewardd:

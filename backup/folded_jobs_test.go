@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/lab"
 )
 
 func (r *rig) removeSegments(t *testing.T, segs ...object.Segment) {
@@ -117,6 +118,7 @@ func (l *longLog) verifyLog(t *testing.T, o verify.Options) verify.ChangesVerdic
 
 // TestVerifyFolds compares verdicts with those from a plain catalog, which Without asks for.
 func TestVerifyFolds(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	for name, change := range map[string]func(*testing.T, *longLog, object.Segment){
 		"whole":   func(*testing.T, *longLog, object.Segment) {},

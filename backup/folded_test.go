@@ -134,6 +134,7 @@ func (l *longLog) outcome(t *testing.T, c *repo.Catalog, p point.Point, rebuild 
 
 // TestFoldedLikePlain checks that folds change no listing, restore point, note or error.
 func TestFoldedLikePlain(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	for name, change := range map[string]func(*testing.T, *longLog, object.Segment){
 		"whole":       func(*testing.T, *longLog, object.Segment) {},

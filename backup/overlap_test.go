@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
 
@@ -315,6 +316,7 @@ func TestProofTellsWhich(t *testing.T) {
 // can be restored nor, beyond a limit, what is read: garbage over the log, before and after its end, and
 // garbage that is older than the log.
 func TestGarbageSegments(t *testing.T) {
+	lab.System(t)
 	const garbage = 5000
 	content, info := snapshotFile(t, 20)
 	base := info.Revision

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/lab"
 )
 
 // booted stands for a scratch etcd that finds no problem. Its findings are tested elsewhere.
@@ -106,6 +107,7 @@ func TestVerifyChanges(t *testing.T) {
 // TestVerifyChangesVersions checks the other versions of etcd: their logs lead to their hashes, and a false
 // one is found.
 func TestVerifyChangesVersions(t *testing.T) {
+	lab.System(t)
 	for _, version := range []string{"3.5", "3.7"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()

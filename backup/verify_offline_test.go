@@ -12,10 +12,12 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/integration/lab"
 )
 
 // TestVerifyOffline checks that a snapshot that was made from the change log does not prove the log.
 func TestVerifyOffline(t *testing.T) {
+	lab.System(t)
 	r := loggedRig(t, "3.6")
 	t.Run("is no witness", func(t *testing.T) { r.copy(t).noWitness(t) })
 	t.Run("its member's hash is one", func(t *testing.T) { r.copy(t).membersWord(t) })

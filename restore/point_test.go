@@ -207,7 +207,7 @@ func (w *recorded) wantServed(t *testing.T, p point.Point, want noted) Result {
 // cluster had there, and a stock etcd serves them.
 func TestAnyMoment(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{})
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			cfg := s3.StoreConfig()
 			cfg.URL += "/" + version

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/server/v3/lease"
 
 	"etcd-steward/backup/revision"
+	"etcd-steward/integration/lab"
 )
 
 // sample is a db file with branch pages, overflow pages, inline buckets and free pages, as etcd writes it:
@@ -116,6 +117,7 @@ func usedPages(t *testing.T, path string) (ids []int) {
 // TestFlippedBits: no wrong bit of a file causes a crash or an error of an unknown kind. A third of the
 // flips hit headers and elements of pages; most of those are found even without the hash in the trailer.
 func TestFlippedBits(t *testing.T) {
+	lab.System(t)
 	for name, data := range map[string][]byte{"etcd": sample(t), "freelist": withFreelist(t, sample(t))} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

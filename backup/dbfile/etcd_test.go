@@ -123,9 +123,7 @@ type liveHash struct {
 // TestHashOfLiveMembers: for each version of etcd, snapshots of a busy member give every hash that the member
 // reported, also those for later compactions.
 func TestHashOfLiveMembers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd")
-	}
+	lab.System(t)
 	for i, version := range []string{"3.5", "3.6", "3.7"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()

@@ -17,9 +17,7 @@ import (
 // say. They have deletions, leases, large values, free pages, and finished and unfinished compactions. The
 // last one is also compared with flipped bits.
 func TestOutlineOfLiveMembers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd")
-	}
+	lab.System(t)
 	for i, version := range []string{"3.5", "3.6", "3.7"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()

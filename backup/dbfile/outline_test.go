@@ -204,6 +204,7 @@ func tiny(t testing.TB) []byte {
 // TestOutlineOfEveryFlip flips one bit of every byte of a file, and of one in 31 amid zeros; while
 // soaking, every bit.
 func TestOutlineOfEveryFlip(t *testing.T) {
+	lab.System(t)
 	data, c := tiny(t), NewComparison(t)
 	c.Keep, c.Hashes = []revision.Revision{3}, [][2]revision.Revision{{20, 15}}
 	if err := c.Compare(t, data); err != nil || c.Refused+c.Undecided > 0 {

@@ -20,8 +20,6 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-var versions = []string{"3.5", "3.6", "3.7"}
-
 // boot restores a db file with stock etcdutl and starts a member on it.
 func boot(t *testing.T, version, path string, args ...string) (*lab.Cluster, *clientv3.Client) {
 	t.Helper()
@@ -72,7 +70,7 @@ func TestBoot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts etcd")
 	}
-	for _, v := range versions {
+	for _, v := range lab.Versions() {
 		t.Run(v, func(t *testing.T) {
 			t.Parallel() // it waits most of the time
 			testBoot(t, v)
@@ -166,7 +164,7 @@ func TestRemainingTTL(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts etcd")
 	}
-	for _, v := range versions {
+	for _, v := range lab.Versions() {
 		t.Run(v, func(t *testing.T) {
 			t.Parallel()
 			c := lab.StartEtcd(t, lab.EtcdOptions{Version: v, UnsafeNoFsync: true})

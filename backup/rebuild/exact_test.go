@@ -31,14 +31,10 @@ func TestExact(t *testing.T) {
 		version   string
 		members   int
 		revisions int64
-	}{{"3.5", 1, 10_000}, {"3.6", 3, 30_000}, {"3.7", 1, 10_000}} {
+	}{{"3.5", 1, 10_000}, {"3.6", 3, 100_000}, {"3.7", 1, 10_000}} {
 		t.Run(v.version, func(t *testing.T) {
-			if lab.Racing && v.members == 1 && !lab.Soaking() {
-				t.Skip("make test runs it without the race detector")
-			}
-			if lab.Racing {
-				t.Logf("3000 of %d revisions: make test runs all of them without the race detector",
-					v.revisions)
+			if !lab.Thorough() || lab.Racing {
+				t.Logf("3000 of %d revisions: make test-system runs all of them", v.revisions)
 				v.revisions = 3000
 			}
 			exact(t, number("STEWARD_REVISIONS", v.revisions), lab.EtcdOptions{

@@ -40,9 +40,7 @@ func equalAt(t *testing.T, c *lab.Cluster, snap string, segs []rebuild.Segment, 
 // TestPrefixDelete: one transaction deletes more keys than a client can put in one, which no replay through
 // the API can reproduce.
 func TestPrefixDelete(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd")
-	}
+	lab.System(t)
 	for _, keys := range []int{20_000, 150_000} {
 		t.Run(fmt.Sprint(keys), func(t *testing.T) {
 			c := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})

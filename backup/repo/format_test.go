@@ -56,6 +56,7 @@ func commands(t *testing.T) map[string]string {
 // TestRestoreByHand runs the commands of docs/FORMAT.md on a backup of a real etcd, from a directory and
 // from S3.
 func TestRestoreByHand(t *testing.T) {
+	lab.System(t)
 	for _, name := range []string{"bash", "jq", "zstd", "sha256sum", "curl"} {
 		lab.NeedPrograms(t, name)
 	}

@@ -37,7 +37,7 @@ func raise(t *testing.T, c *lab.Cluster, i int, kind pb.AlarmType, id uint64) {
 // its quorum lost.
 func TestChoose(t *testing.T) {
 	slow(t)
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			c := lab.StartEtcd(t, lab.EtcdOptions{

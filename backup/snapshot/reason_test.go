@@ -45,7 +45,7 @@ func TestWrongEndpoints(t *testing.T) {
 // certificate.
 func TestAuth(t *testing.T) {
 	slow(t)
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			c := lab.StartEtcd(t, lab.EtcdOptions{

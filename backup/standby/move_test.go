@@ -35,6 +35,7 @@ func mountNew(t *testing.T, mkfs string) string {
 
 // TestMove is not parallel: the child of another test has this one's files open between fork and exec.
 func TestMove(t *testing.T) {
+	lab.System(t)
 	r := newRig(t)
 	r.move = true
 	for _, mkfs := range []string{"mkfs.ext4", "mkfs.xfs -m reflink=0"} {

@@ -155,6 +155,7 @@ func TestS3PlainHTTP(t *testing.T) {
 
 // TestS3Faulty runs the same suite while about every fourth request fails.
 func TestS3Faulty(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{})
 	storetest.Run(t, func(t *testing.T) store.Store {

@@ -40,6 +40,7 @@ func (p *pattern) Seek(offset int64, whence int) (int64, error) {
 // TestMemory checks that allocations do not grow with the object. Puts allocate less than 1 MiB, or about 30
 // MiB with the race detector, which empties sync.Pools at random.
 func TestMemory(t *testing.T) {
+	lab.System(t)
 	const size = 128 << 20
 	s3 := lab.StartS3(t, lab.S3Options{})
 	h := sha256.New()

@@ -380,9 +380,7 @@ func adviceCases() []adviceCase {
 // TestAdviceTyped follows the advice literally. It must lead to a healthy cluster or to a working restore,
 // never to a refusal or back to an earlier command.
 func TestAdviceTyped(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd")
-	}
+	lab.System(t)
 	for _, c := range adviceCases() {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -44,19 +44,22 @@ func TestMachinesDrills(t *testing.T) {
 		d.fireDrill()
 	})
 	t.Run("etcd2 unit", func(t *testing.T) {
+		lab.Soak(t)
 		d := newDrill(t, machines.EtcdOptions{Version: "3.5"})
 		d.becomeEtcd2()
 		d.tarDrill()
 		d.fireDrill()
 	})
 	t.Run("config file", func(t *testing.T) {
+		lab.Soak(t)
 		d := newDrill(t, machines.EtcdOptions{Flavour: machines.YAML, WALDir: "/srv/etcd/wal"})
 		d.mountData(d.m)
 		d.crashInPlace()
 	})
 	for _, flavour := range []machines.Flavour{machines.StaticPod, machines.PodYAML} {
 		t.Run(string(flavour), func(t *testing.T) {
-			kubelet := machines.Kubelet{Real: lab.Soaking(), Unsynced: true}
+			lab.Soak(t)
+			kubelet := machines.Kubelet{Real: true, Unsynced: true}
 			newDrill(t, machines.EtcdOptions{Flavour: flavour, Kubelet: kubelet}).crashInPlace()
 		})
 	}

@@ -35,7 +35,7 @@ type emptyMasters struct {
 // TestMachinesEmpty restores empty masters off the runbook: without a configuration, from older kits, after
 // interruptions, and with one master late.
 func TestMachinesEmpty(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	all := newFleet(t, 3, 3, machines.EtcdOptions{})
 	f := &emptyMasters{

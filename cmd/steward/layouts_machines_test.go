@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"time"
 
@@ -43,20 +42,13 @@ var layouts = map[string]struct {
 	}},
 }
 
-// everyRun are the layouts that `make test` has time for. TestMachinesDrills and TestMachinesEvents also
-// restore etcd in Docker, and a second one for events.
-var everyRun = []string{"3.5 on IPv6", "3.7, WAL apart", "authentication"}
-
 // TestMachinesLayouts restores each layout from a backup, and then from its last master.
 func TestMachinesLayouts(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	for name, l := range layouts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if !slices.Contains(everyRun, name) && !lab.Soaking() {
-				t.Skip("make soak runs it")
-			}
 			f := newFleet(t, 3, 3, l.EtcdOptions)
 			if l.arrange != nil {
 				l.arrange(f)
@@ -113,7 +105,7 @@ func (f *fleet) awaitNoLeader(m *machines.Member) {
 // TestMachinesSurvivorMoves restores a survivor that then grows to three, and later its data directory on a
 // machine with another address.
 func TestMachinesSurvivorMoves(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 4, 3, machines.EtcdOptions{})
 	m1 := f.c.Members[0]

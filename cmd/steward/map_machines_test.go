@@ -25,7 +25,7 @@ const (
 // TestMachinesMap restores three kubeadm masters onto other addresses: as a clone while they run, and at
 // another site once they are lost. The first one has a real API server, which uses all three members.
 func TestMachinesMap(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 6, 3, machines.EtcdOptions{Flavour: machines.StaticPod})
 	first := f.c.Members[0]

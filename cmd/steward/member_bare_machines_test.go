@@ -18,7 +18,7 @@ import (
 // kubelet, and certificates: its etcd is configured like the first member's. If certificates are missing, or
 // valid for another address only, it is refused and nothing changes.
 func TestMachinesWithoutConfiguration(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	for flavour, look := range map[machines.Flavour]string{
 		machines.Kubespray: `sed -n 's/^ETCD_/--/p' /etc/etcd.env`,

@@ -14,7 +14,7 @@ import (
 // replacement, between removal and addition. Nothing may be changed blindly meanwhile. When the network is
 // back, the plan is completed. Clients that write notice nothing.
 func TestMachinesCutOff(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 4, 3, machines.EtcdOptions{PlainHTTP: true})
 	by, lost := f.n.Machine("m4"), f.c.Members[2]

@@ -194,7 +194,7 @@ var stallMax = lab.Busy(8 * time.Second)
 // TestMachinesGrowAndShrink grows a kubespray cluster from one master to three, and shrinks it again, under a
 // constant write load.
 func TestMachinesGrowAndShrink(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 3, 1, machines.EtcdOptions{})
 	m1 := f.n.Machines[0]

@@ -16,7 +16,7 @@ import (
 // moment in time, under a writer. No flag names an etcd. Both etcds return to that moment. Without backups of
 // its own, the second one starts empty.
 func TestMachinesEvents(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{})
 	events, m1 := f.c.Events(t), f.n.Machines[0]

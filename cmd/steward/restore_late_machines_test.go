@@ -20,7 +20,7 @@ type mishaps struct {
 // TestMachinesMishaps types the commands for a master that is down, for a store that fails, and for a single
 // master that grows to three again.
 func TestMachinesMishaps(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	all := newFleet(t, 3, 3, machines.EtcdOptions{})
 	f := mishaps{all, all.n.Machines[0], all.n.Machines[1], all.n.Machines[2]}

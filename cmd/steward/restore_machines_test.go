@@ -80,7 +80,7 @@ func TestMachinesRestore(t *testing.T) {
 // TestMachinesRestorePods does the same with static pods whose kubelets stop none of them. The API servers
 // are real; controller managers and schedulers do nothing.
 func TestMachinesRestorePods(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{
 		Flavour: machines.StaticPod, Kubelet: machines.Kubelet{Unsynced: true},

@@ -17,8 +17,8 @@ import (
 func TestMachinesExpired(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
-	lab.SkipShort(t)
 	t.Run("units", func(t *testing.T) {
+		lab.Soak(t)
 		t.Parallel()
 		x := newExpiry(t, machines.Kubespray, "3.5")
 		x.startDaemon()

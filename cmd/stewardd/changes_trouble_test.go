@@ -45,6 +45,7 @@ func (d *stewardd) total(name string) (sum float64) {
 // killed, and the third one at once when that is stopped. Then the watched member dies. The others report the
 // progress, and no change is missing.
 func TestChangesHandOver(t *testing.T) {
+	lab.System(t)
 	r := newRigOf(t, lab.S3Options{}, lab.EtcdOptions{Members: 3})
 	var all []*stewardd
 	for i := range 3 {
@@ -114,6 +115,7 @@ func (r *rig) alive() int {
 // TestChangesStoreAway checks that recorded changes wait on disk while the store is unreachable, across a
 // kill and a restart of the daemon, and that all of them are stored afterwards.
 func TestChangesStoreAway(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	d := r.start(settings{name: "a", schedule: yearly, changes: quick})
 	d.awaitReady(30*time.Second, http.StatusOK, "ok")

@@ -105,6 +105,7 @@ func (d *stewardd) killAt(s stage) bool {
 // TestKill checks that the next run recovers from a SIGKILL at any stage: it takes its backup, only complete
 // backups are listed, and the newest one is intact.
 func TestKill(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	// Enough incompressible data to make every stage take a while.
 	lab.Fill(t, r.etcd.Client(t), lab.FillOptions{Keys: 1000, ValueSize: 8 << 10, Prefix: "/large/"})
@@ -172,6 +173,7 @@ func (r *rig) uploads(prefix string) []string {
 
 // TestTakeover checks that another daemon does the tick of a dead one after its lease has expired.
 func TestTakeover(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	resume := r.etcd.Pause(t, 0) // the first daemon's stream hangs
 	a := r.start(settings{name: "a", schedule: yearly, more: "  dial_timeout: 60s"})

@@ -47,6 +47,7 @@ type note struct {
 // the first full snapshot on must be restorable, without a gap, with the HashKV that members reported.
 // STEWARD_SEED repeats the choices, STEWARD_SOAK sets the duration.
 func TestStorm(t *testing.T) {
+	lab.System(t)
 	r := newRigOf(t, lab.S3Options{}, lab.EtcdOptions{Members: 3})
 	s := &storm{rig: r, rng: rand.New(rand.NewPCG(lab.Seed(t), 0x5708)), down: -1}
 	for i := range 3 {

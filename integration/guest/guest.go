@@ -82,7 +82,7 @@ func requireKernel(t lab.T) string {
 	_, noKernel := os.Stat(dir)
 	_, noEmulator := exec.LookPath(emulator)
 	if err = errors.Join(err, noKernel, noEmulator); err != nil {
-		reason := fmt.Sprintf("guests are not installed: run `make setup`: %v", err)
+		reason := fmt.Sprintf("guests are not installed: run `make soak-setup`: %v", err)
 		required := os.Getenv("CI") != "" && runtime.GOARCH == "amd64"
 		if s, ok := t.(interface{ Skip(...any) }); ok && !required {
 			s.Skip(reason)

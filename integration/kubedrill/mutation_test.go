@@ -142,7 +142,7 @@ func mutationTrials(random *rand.Rand) (trials [][]fault) {
 }
 
 // TestMutations tests the checker itself: it must be green exactly if no fault was left in. Each trial
-// restores a random revision of a busy cluster. By default it runs on the older Kubernetes.
+// restores a random revision of a busy cluster.
 func TestMutations(t *testing.T) {
 	lab.System(t)
 	t.Parallel()

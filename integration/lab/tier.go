@@ -24,6 +24,23 @@ func System(t T) {
 	SkipShort(t)
 }
 
+// Versions returns the tier's share of the supported etcd versions: 3.6 for `make test`, the others for
+// `make test-system`, and all for the soak. Like System, it belongs in the test function itself.
+func Versions() []string {
+	if Thorough() && !Soaking() {
+		return []string{"3.5", "3.7"}
+	}
+	return SoakVersions()
+}
+
+// SoakVersions returns etcd 3.6, and in the soak all supported versions.
+func SoakVersions() []string {
+	if Soaking() {
+		return []string{"3.5", "3.6", "3.7"}
+	}
+	return []string{"3.6"}
+}
+
 // Soak leaves a test or subtest to `make soak`.
 func Soak(t T) {
 	t.Helper()

@@ -12,7 +12,7 @@ import (
 // TestEtcdUnits: each way of setting etcd up under systemd gives a cluster that accepts writes, on every
 // version, and that is up again after a power cut.
 func TestEtcdUnits(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	for _, o := range []EtcdOptions{
 		{Flavour: Kubespray, Version: "3.6"},
 		{Flavour: DropIn, Version: "3.5", IPv6: true},
@@ -42,7 +42,7 @@ func TestEtcdUnits(t *testing.T) {
 // TestEtcdStaticPod: the stand-in kubelet runs what kubeadm writes; without its manifest etcd stops, and with
 // it it is back; it is there after a reboot, and outlives the kubelet.
 func TestEtcdStaticPod(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	n := Start(t, Options{Count: 2})
 	c := Etcd(t, n, EtcdOptions{Flavour: StaticPod, WALDir: "/srv/wal/etcd"})
@@ -67,7 +67,7 @@ func TestEtcdStaticPod(t *testing.T) {
 // TestPrepareEtcd: a prepared machine has what a member needs and is none; what the cluster is told and
 // Configure then makes it one.
 func TestPrepareEtcd(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	n := Start(t, Options{Count: 2})
 	c := Etcd(t, n, EtcdOptions{Flavour: YAML, Machines: n.Machines[:1]})

@@ -89,6 +89,11 @@ func (m *Machine) build(base string) error {
 			return fmt.Errorf("mask %s: %w", unit, err)
 		}
 	}
+	if !lab.Soaking() {
+		if err := m.trim(); err != nil {
+			return err
+		}
+	}
 	return m.cable()
 }
 

@@ -112,7 +112,7 @@ func reach(from, to *Machine, addr string) error {
 // TestTrouble: a machine that is cut off, in front of a black hole, without power or rebooting is so, and
 // comes back.
 func TestTrouble(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	n := Start(t, Options{Count: 2})
 	m1, m2 := n.Machine("m1"), n.Machine("m2")

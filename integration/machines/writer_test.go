@@ -13,7 +13,7 @@ import (
 // TestWriter: a writer loses nothing and fails nothing while the leader's machine loses its power or is cut
 // off, and says so when there is no quorum, and when something was lost.
 func TestWriter(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	n := Start(t, Options{Count: 3})
 	c := Etcd(t, n, EtcdOptions{})

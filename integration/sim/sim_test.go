@@ -76,7 +76,7 @@ func TestSeeds(t *testing.T) {
 	if lab.Soaking() {
 		first, n = lab.Seed(t)>>1, 10_000
 	}
-	few := lab.Racing && !lab.Soaking() // make test runs all of them without the race detector
+	few := !lab.Thorough() || lab.Racing && !lab.Soaking()
 	if few {
 		n = 20
 	}
@@ -105,6 +105,7 @@ func TestSeeds(t *testing.T) {
 
 // TestSeedRepeats compares every request of two runs: its process, its key and its time to the nanosecond.
 func TestSeedRepeats(t *testing.T) {
+	lab.System(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4)) // so that goroutines do race
 	n := uint64(8)
 	if lab.Soaking() {

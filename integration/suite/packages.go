@@ -73,12 +73,13 @@ func testFunctions(file *ast.File, markedOnly bool) (names []string) {
 	return names
 }
 
+// marks are the calls by which a test function joins the system tier.
+var marks = []string{"lab.System", "lab.Thorough", "lab.Versions"}
+
 func isMarked(f *ast.FuncDecl) bool {
 	for node := range ast.Preorder(f) {
-		if s, ok := node.(*ast.SelectorExpr); ok {
-			if name := types.ExprString(s); name == "lab.System" || name == "lab.Thorough" {
-				return true
-			}
+		if s, ok := node.(*ast.SelectorExpr); ok && slices.Contains(marks, types.ExprString(s)) {
+			return true
 		}
 	}
 	return false

@@ -57,7 +57,7 @@ func TestRunTier(t *testing.T) {
 	}
 }
 
-// TestMarksAreFound checks that no helper calls lab.System or lab.Thorough. `make test` would skip its
+// TestMarksAreFound checks that no helper calls one of the marks. `make test` would skip its
 // callers, and `make test-system` would not find them.
 func TestMarksAreFound(t *testing.T) {
 	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {

@@ -12,7 +12,7 @@ import (
 
 // TestKilled kills the commands at twelve random points, and rolls one plan back.
 func TestKilled(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	o := newOrdeal(t, "3.6", assorted)
 	for i, count := range []int{5, 2, 5} {

@@ -21,6 +21,9 @@ bin/tools/nfpm: $(call source,nfpm)
 	$(COMPILE) github.com/goreleaser/nfpm/v2/cmd/nfpm
 bin/tools/kwok: $(call source,kubernetes)
 	$(COMPILE) sigs.k8s.io/kwok/cmd/kwok
+# conda-forge's MinIO is too old: it ignores If-Match for a missing object.
+bin/tools/minio: $(call source,minio)
+	$(COMPILE) github.com/minio/minio
 bin/tools/seaweedfs: $(call source,seaweedfs)
 	$(COMPILE) github.com/seaweedfs/seaweedfs/weed
 bin/tools/promtool: $(call source,promtool) # without the SDKs of all clouds
@@ -29,7 +32,7 @@ bin/tools/kubernetes-1.36/%: STAMP = $(addprefix -X k8s.io/component-base/versio
 bin/tools/kubernetes-1.36/%: $(call source,kubernetes)
 	$(COMPILE) k8s.io/kubernetes/cmd/$*
 
-# Compiling these takes longer than all tests, so conda-forge's builds are used where micromamba is installed.
+# Compiling these takes many minutes, so conda-forge's builds are used where micromamba is installed.
 ifneq ($(shell command -v micromamba),)
 export STEWARD_KUBERNETES ?= 1.34
 bin/tools/kubernetes-1.34/kube-%:
@@ -38,14 +41,10 @@ bin/tools/kubernetes-1.34/kubectl:
 	@$(T)/conda kubernetes-client=1.34.3 $@
 bin/tools/kubernetes-1.34/kubelet:
 	@$(T)/conda kubernetes-node=1.34.3 $@
-bin/tools/minio:
-	@$(T)/conda minio-server=2025.01.20.14.49.07 $@
 bin/tools/golangci-lint:
 	@$(T)/conda golangci-lint=2.12.2 $@
 else
 export STEWARD_KUBERNETES ?= 1.36
-bin/tools/minio: $(call source,minio)
-	$(COMPILE) github.com/minio/minio
 bin/tools/golangci-lint: $(call source,golangci-lint)
 	$(COMPILE) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 endif

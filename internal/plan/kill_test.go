@@ -306,6 +306,7 @@ func TestKillThenResume(t *testing.T) {
 }
 
 func TestKillThenRollback(t *testing.T) {
+	lab.System(t)
 	for name, lines := range killPlans {
 		t.Run(name, func(t *testing.T) {
 			forEveryKill(t, filePlace, "run", neverDone(lines),
@@ -317,6 +318,7 @@ func TestKillThenRollback(t *testing.T) {
 }
 
 func TestKillRollback(t *testing.T) {
+	lab.System(t)
 	for name, lines := range killPlans {
 		t.Run(name, func(t *testing.T) {
 			forEveryKill(t, filePlace, "rollback", neverDone(lines),
@@ -352,6 +354,7 @@ func TestKillOpen(t *testing.T) {
 
 // On S3, which answers over a network: one party's kills of each sort.
 func TestKillS3(t *testing.T) {
+	lab.System(t)
 	s3 := lab.StartS3(t, lab.S3Options{})
 	newPlace := func(t *testing.T) *place { return s3Place(t, s3) }
 	lines := killPlans["two parties"]

@@ -37,7 +37,7 @@ func enableAuth(t *testing.T, cli *clientv3.Client) {
 // can be checked.
 func TestAuth(t *testing.T) {
 	slow(t)
-	for _, version := range versions {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			c := start(t, lab.EtcdOptions{Version: version, Members: 3, TLS: true, UnsafeNoFsync: true})

@@ -130,7 +130,7 @@ func compactTwice(t *testing.T, c *lab.Cluster, a Access) (first int64) {
 // has lost its hash.
 func TestKeptHashes(t *testing.T) {
 	slow(t)
-	for _, version := range versions {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			c := start(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})
 			a := Access{Endpoints: c.Endpoints(), Timeout: lab.Busy(5 * time.Second)}

@@ -14,8 +14,6 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-var versions = []string{"3.5", "3.6", "3.7"}
-
 // slow says why a test that starts servers does not run with -short.
 func slow(t *testing.T) {
 	t.Helper()
@@ -69,7 +67,7 @@ func text(v *View) string {
 // each.
 func TestLook(t *testing.T) {
 	slow(t)
-	for _, version := range versions {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			c := start(t, lab.EtcdOptions{Version: version, Members: 3, TLS: true, UnsafeNoFsync: true})
@@ -140,7 +138,7 @@ func TestLook(t *testing.T) {
 // TestOneLeft: of three members one answers, without a quorum; it tells what it knows, and whom it misses.
 func TestOneLeft(t *testing.T) {
 	slow(t)
-	for _, version := range versions {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			c := start(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})

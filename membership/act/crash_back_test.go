@@ -114,7 +114,7 @@ func back(t *testing.T, points []string, shards int, on func(*testing.T) turned)
 		}
 	}
 	t.Logf("%d points, %d of them before something", len(points), len(at))
-	for shard := range shards {
+	for _, shard := range chosenShards(len(at), shards) {
 		t.Run(fmt.Sprint("back ", shard), func(t *testing.T) {
 			t.Parallel()
 			r := on(t)
@@ -193,6 +193,7 @@ func (r *readdressing) at(url, other string) {
 // TestCrashUpdate: a change of address is killed before and after everything that is journaled, and comes to
 // its end all the same; and is rolled back from each point, and that too is killed everywhere.
 func TestCrashUpdate(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	t.Parallel()
 	r := newReaddressing(t)

@@ -131,13 +131,14 @@ func (r *rig) crash(roots map[string]string, draft func() (plan.Plan, error)) tr
 // comes to its end all the same; and is rolled back from each point, which leaves the cluster and the new
 // machine as they were.
 func TestCrashAdd(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	t.Parallel()
 	a := newAddition(t, 1)
 	points := a.begin().points(t)
 	t.Logf("%d points", len(points))
 	const shards = 6 // each waits most of its time
-	for shard := range shards {
+	for _, shard := range chosenShards(len(points), shards) {
 		t.Run(fmt.Sprint("back ", shard), func(t *testing.T) {
 			t.Parallel()
 			a := newAddition(t, 1)
@@ -158,6 +159,16 @@ func TestCrashAdd(t *testing.T) {
 		t.Errorf("only %d points", n)
 	}
 	a.want(a.ClientOf(t, 0), "m0", "m1")
+}
+
+// chosenShards returns all shards of kill points in the soak, and otherwise the one with the last point.
+func chosenShards(points, shards int) (chosen []int) {
+	for shard := range shards {
+		if lab.Soaking() || shard == (points-1)%shards {
+			chosen = append(chosen, shard)
+		}
+	}
+	return chosen
 }
 
 // addition is a cluster, and a machine that may be added.
@@ -227,6 +238,7 @@ func (a *addition) untouched() {
 // TestCrashReplace: as TestCrashAdd, for a dead member's replacement on its own machine with its old data
 // there.
 func TestCrashReplace(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	t.Parallel()
 	r := newReplacement(t)
@@ -278,6 +290,7 @@ func (r *removal) back([]string) { r.want(r.ClientOf(r.t, 0), "m0", "m1", "m2") 
 // TestCrashRemove: a removal is killed everywhere, and comes to its end; and before the member is removed it
 // is rolled back from each point, which leaves three.
 func TestCrashRemove(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	t.Parallel()
 	r := newRemoval(t)

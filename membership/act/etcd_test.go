@@ -12,7 +12,7 @@ import (
 // a client writes; on every version of etcd.
 func TestGrowReplaceShrink(t *testing.T) {
 	slow(t)
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, lab.EtcdOptions{Version: version})
@@ -50,6 +50,7 @@ func TestGrowReplaceShrink(t *testing.T) {
 
 // TestFiveAndBack: one member becomes five, and one again; nothing that is written fails.
 func TestFiveAndBack(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	t.Parallel()
 	r := newRig(t, lab.EtcdOptions{})

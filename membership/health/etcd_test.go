@@ -20,8 +20,6 @@ import (
 	"etcd-steward/internal/probe"
 )
 
-var versions = []string{"3.5", "3.6", "3.7"}
-
 // slow says why a test that starts servers does not run with -short.
 func slow(t *testing.T) {
 	t.Helper()
@@ -74,7 +72,7 @@ func finds(t *testing.T, a probe.Access, h *History, w finding) {
 // TestWellForReal: a cluster of three of which nothing is wrong, of every version, while it is written to.
 func TestWellForReal(t *testing.T) {
 	slow(t)
-	for _, version := range versions {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			c := start(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})
@@ -126,7 +124,7 @@ func TestWellForReal(t *testing.T) {
 // URLs, and joins them. etcd says that all is well.
 func TestSplit(t *testing.T) {
 	slow(t)
-	for _, version := range versions {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			old, restored := halfRestored(t, version)

@@ -29,7 +29,7 @@ func eachVersion(t *testing.T, f func(t *testing.T, version string)) {
 	if testing.Short() {
 		t.Skip("starts etcd")
 	}
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.SoakVersions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			f(t, version)
@@ -215,6 +215,7 @@ func TestNospaceOfData(t *testing.T) {
 // TestDefragWhileWriting: three members are defragmented while a client writes and reads through all of them.
 // Nothing that etcd could have served fails.
 func TestDefragWhileWriting(t *testing.T) {
+	lab.System(t)
 	eachVersion(t, func(t *testing.T, version string) {
 		lc := lab.StartEtcd(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})
 		cli := lc.Client(t)

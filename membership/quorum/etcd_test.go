@@ -20,7 +20,7 @@ func TestEtcdAgrees(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts etcd")
 	}
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			c := lab.StartEtcd(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})

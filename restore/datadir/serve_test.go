@@ -61,7 +61,7 @@ func wantHash(t *testing.T, s source, c *lab.Cluster) {
 // TestThreeMembers: three directories built apart form one cluster with the predicted IDs; leases are
 // attached.
 func TestThreeMembers(t *testing.T) {
-	for _, minor := range []string{"3.5", "3.6", "3.7"} {
+	for _, minor := range lab.Versions() {
 		t.Run(minor, func(t *testing.T) {
 			t.Parallel()
 			s := takeSnapshot(t, minor, variety)

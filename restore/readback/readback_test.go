@@ -114,7 +114,7 @@ func TestReadBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts etcd")
 	}
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			ctx, old := t.Context(), lab.StartEtcd(t, lab.EtcdOptions{Version: version, UnsafeNoFsync: true})

@@ -24,7 +24,7 @@ func TestBoot(t *testing.T) {
 	}
 	self, err := os.Executable()
 	check(nil, err)
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		c := lab.StartEtcd(t, lab.EtcdOptions{Version: version})
 		cli := c.Client(t)
 		check(cli.Put(ctx, "key", "value"))

@@ -43,7 +43,7 @@ func TestQuorumKilled(t *testing.T) {
 	if lab.Soaking() {
 		rounds = 100
 	}
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(lab.Seed(t), 0))

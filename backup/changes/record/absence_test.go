@@ -106,11 +106,12 @@ func (run *running) mustBeUntroubled() {
 // TestAbsences: after each of many absences, the log has every revision exactly once, as etcd's own client
 // reads it. Meanwhile the cluster is written to or compacted, or the recorder is stopped again.
 func TestAbsences(t *testing.T) {
+	lab.System(t)
 	each := 7
 	if lab.Soaking() {
 		each = 334
 	}
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.SoakVersions() {
 		t.Run(version, func(t *testing.T) {
 			r := newRig(t, lab.EtcdOptions{Version: version})
 			o, log := r.logged(r.patientOptions())

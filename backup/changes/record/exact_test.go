@@ -59,7 +59,7 @@ func (r *rig) snapshot(t object.Timeline) (string, cover.Snapshot) {
 // TestExact: segments applied to a snapshot give the live member's hash at any revision, for every version of
 // etcd.
 func TestExact(t *testing.T) {
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			r := newRig(t, lab.EtcdOptions{Version: version})
 			o := r.options()

@@ -64,6 +64,7 @@ func (r *rig) replay(l *log, to int64) {
 // TestMembers: members die, restart and lose leadership, history is compacted, leases expire; the log stays
 // complete.
 func TestMembers(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.EtcdOptions{Members: 3})
 	o := r.options()
 	o.Stall = 2 * time.Second

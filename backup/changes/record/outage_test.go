@@ -68,6 +68,7 @@ func TestStoreDown(t *testing.T) {
 // TestSpoolFull: if the spool is full, the watch is not read and nothing grows; afterwards the log is
 // complete.
 func TestSpoolFull(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.EtcdOptions{})
 	o := r.options()
 	o.SpoolMax, o.SegmentSize = 100<<10, 20<<10
@@ -316,6 +317,7 @@ func TestHandover(t *testing.T) {
 // TestLarge: a transaction that exceeds the memory limit is read in fragments, goes through a file, and is
 // complete.
 func TestLarge(t *testing.T) {
+	lab.System(t)
 	for name, whole := range map[string]int{"whole messages": wholeMax, "fragments": 1 << 20} {
 		t.Run(name, func(t *testing.T) { testLarge(t, whole) })
 	}

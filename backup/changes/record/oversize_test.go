@@ -113,6 +113,7 @@ func extendDeadline(ctx context.Context, name string, request, reply any, conn *
 // TestValueBeyondFormat: a value that no segment can hold is a gap of one revision, reported once. Earlier
 // and later changes are recorded, and a later recorder neither widens the gap nor reports another one.
 func TestValueBeyondFormat(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.EtcdOptions{ExtraArgs: []string{"--max-request-bytes=104857600"}})
 	o := r.patientOptions()
 	log := &lines{}
@@ -165,6 +166,7 @@ func TestValueBeyondFormat(t *testing.T) {
 // TestLargeBatch: ordinary values that were written while no recorder ran arrive in one message of the
 // server's --max-request-bytes, and are recorded.
 func TestLargeBatch(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.EtcdOptions{ExtraArgs: []string{"--max-request-bytes=104857600"}})
 	run := r.start(r.options())
 	run.has(SignalFirst)

@@ -12,7 +12,7 @@ import (
 // TestRecord: a random history on each version of etcd is recorded exactly as a late watch returns it, with
 // all other records of a segment.
 func TestRecord(t *testing.T) {
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			r := newRig(t, lab.EtcdOptions{Version: version})
 			o := r.options()

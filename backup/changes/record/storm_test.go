@@ -98,6 +98,7 @@ func (r *rig) reached(rev int64) error {
 
 // TestHuge: the deletion of 150,000 keys is one revision of one segment.
 func TestHuge(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.EtcdOptions{ExtraArgs: []string{"--max-txn-ops", "20000"}})
 	run := r.start(r.options())
 	first := run.has(SignalFirst)

@@ -121,7 +121,7 @@ func (r records) mustBe(t *testing.T, want records, what string) {
 // TestRecords: the events of live and late watches give the records that each version of etcd stores, byte
 // for byte.
 func TestRecords(t *testing.T) {
-	for _, version := range []string{"3.5", "3.6", "3.7"} {
+	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
 			c := lab.StartEtcd(t, lab.EtcdOptions{Version: version, UnsafeNoFsync: true})
 			cli := c.Client(t)

@@ -60,6 +60,7 @@ func snapshot(t testing.TB, root string) map[string]string {
 // TestConfigure checks that changed settings are detected again, that other settings and lines are unchanged,
 // and that Undo restores the files.
 func TestConfigure(t *testing.T) {
+	lab.System(t)
 	seed := lab.Seed(t)
 	for _, name := range configurable {
 		t.Run(name, func(t *testing.T) {

@@ -49,9 +49,7 @@ var scenarios = []struct {
 
 // TestRealLogs: what etcd really writes is recognised, in every version.
 func TestRealLogs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd")
-	}
+	lab.System(t)
 	for _, s := range scenarios {
 		for _, version := range versions {
 			if s.only != nil && !slices.Contains(s.only, version) {

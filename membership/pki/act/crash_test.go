@@ -92,12 +92,14 @@ func (m *masters) checkMutual(ca *pki.Authority) {
 }
 
 func TestEnableKilled(t *testing.T) {
+	lab.Soak(t)
 	t.Parallel()
 	ca := newCA("etcd-ca")
 	newMasters(t, shape{version: "3.5"}).open(rollout.Enable, ca, rollout.Options{}).mortal().enable(ca)
 }
 
 func TestRotateKilled(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	old, next := newCA("etcd-ca"), newCA("etcd-ca") // of one name
 	m := newMasters(t, shape{version: "3.7", client: old, peer: old})
@@ -155,6 +157,7 @@ func (tr trial) rollBackAfter(s plan.Step, forward, back func()) {
 
 // The rollback from the last phase passes through all others.
 func TestEnableRolledBack(t *testing.T) {
+	lab.Soak(t)
 	t.Parallel()
 	m, ca := newMasters(t, shape{version: "3.7"}), newCA("etcd-ca")
 	writer := m.write("/plain/", nil)
@@ -165,6 +168,7 @@ func TestEnableRolledBack(t *testing.T) {
 }
 
 func TestRotateRolledBack(t *testing.T) {
+	lab.Soak(t)
 	t.Parallel()
 	old, next := newCA("old"), newCA("new")
 	m := newMasters(t, shape{version: "3.5", client: old, peer: old})

@@ -36,6 +36,7 @@ func (m *masters) kill(name string) {
 // With a second peer port, a member that returns with its unit from before the plan stays in the cluster.
 // While it is down, no other member restarts.
 func TestEnableSafe(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m, ca := newMasters(t, shape{spaced: true}), newCA("etcd-ca")
 	safe := rollout.Options{PeerPortShift: 1}
@@ -79,6 +80,7 @@ func TestEnableSafe(t *testing.T) {
 }
 
 func TestEnableFromAutoTLS(t *testing.T) {
+	lab.Soak(t)
 	t.Parallel()
 	m, ca := newMasters(t, shape{settings: rollout.Settings{"auto-tls": "true", "peer-auto-tls": "true"}}),
 		newCA("etcd-ca")
@@ -99,6 +101,7 @@ func TestEnableFromAutoTLS(t *testing.T) {
 
 // etcd reports READY before it loads its client files.
 func TestEnableMemberDiesAfterReady(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m, ca := newMasters(t, shape{}), newCA("etcd-ca")
 	tr := m.open(rollout.Enable, ca, rollout.Options{})

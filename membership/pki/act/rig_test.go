@@ -194,8 +194,8 @@ func (m *masters) config(conf *tls.Config) clientv3.Config {
 // needQuietMoves skips a test that counts failed writes if steward cannot delay them while the leader moves.
 func (m *masters) needQuietMoves() {
 	m.t.Helper()
-	if len(m.names) > 1 && os.Geteuid() != 0 {
-		m.t.Skip("nftables needs root: run `make test-system`")
+	if len(m.names) > 1 {
+		lab.NeedRoot(m.t) // for nftables
 	}
 }
 

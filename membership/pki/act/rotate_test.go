@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/integration/fixture"
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/rollout"
@@ -32,6 +33,7 @@ func (m *masters) checkNoKeys() {
 
 // A client that was confirmed by mistake loses one member for a moment, and no write.
 func TestRotateForgottenClient(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	old, next := newCA("old"), newCA("new")
 	m := newMasters(t, shape{client: old, peer: old})
@@ -62,6 +64,7 @@ func TestRotateForgottenClient(t *testing.T) {
 }
 
 func TestRotateOneSideByExternalCA(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	client, peer, next := newCA("clients"), newCA("peers"), newCA("new peers")
 	m := newMasters(t, shape{client: client, peer: peer})

@@ -70,7 +70,7 @@ func newSite(h dirhost.Host, password string, say func(string, ...any)) *Site {
 	}
 	return &Site{
 		Control: control, Access: a, Say: say,
-		Pace: Pace{Poll: 100 * time.Millisecond, Settle: 300 * time.Millisecond, Start: 3 * time.Minute},
+		Pace: Pace{Poll: 200 * time.Millisecond, Settle: 300 * time.Millisecond, Start: 3 * time.Minute},
 	}
 }
 
@@ -257,7 +257,7 @@ func (tr trial) execute(ctx context.Context, interrupt func(), plans *planstore.
 	if err := r.Accept(ctx, p, must(plan.ParseCode(tr.Code))); err != nil {
 		return err
 	}
-	r.Poll, r.Hook = 100*time.Millisecond, func(point string) {
+	r.Poll, r.Hook = 250*time.Millisecond, func(point string) {
 		if name := strings.TrimPrefix(strings.TrimPrefix(point, "before "),
 			"do "); tr.exists("pause-" + name) {
 			say("paused before %s", name)

@@ -81,6 +81,7 @@ func (r *rig) checkSettled(t *testing.T) {
 
 // Install and Revert are killed after every change on disk, and then either repeated or undone.
 func TestKilledAtEveryPoint(t *testing.T) {
+	lab.System(t)
 	lab.SkipShort(t)
 	const dir = "/etc/kubernetes/pki/"
 	for name, key := range map[string]string{

@@ -32,6 +32,7 @@ type trial struct {
 // TestVerdictsOfEtcd compares the verdict on each role with that of a real etcd, for random trees of CAs,
 // leaf certificates, bundles and CRLs. The documentation must list each way in which openssl differs.
 func TestVerdictsOfEtcd(t *testing.T) {
+	lab.System(t)
 	lab.SkipShort(t)
 	seed, want := lab.Seed(t), 500
 	if lab.Soaking() {
