@@ -93,6 +93,7 @@ func readGolden(t *testing.T, s *shell) {
 
 // TestRecordGolden adds the golden repository that STEWARD_GOLDEN names. It never replaces one.
 func TestRecordGolden(t *testing.T) {
+	lab.System(t)
 	name := os.Getenv("STEWARD_GOLDEN")
 	if name == "" {
 		t.Skip("records only if STEWARD_GOLDEN is set")
