@@ -11,6 +11,12 @@ import (
 
 const defaultClientPort = "2379"
 
+// usesDefaultPorts reports whether the member has etcd's default peer port. Beside any other, the default
+// client port probably belongs to another cluster of that host.
+func usesDefaultPorts(m Member) bool {
+	return slices.ContainsFunc(m.PeerURLs, func(u string) bool { return strings.HasSuffix(u, ":2380") })
+}
+
 // Leads reports whether an endpoint that was asked is one of the member's client URLs.
 func (m Member) Leads(endpoint string) bool {
 	return slices.ContainsFunc(m.ClientURLs,

@@ -117,6 +117,21 @@ func TestHostileMember(t *testing.T) {
 	}
 }
 
+// TestNoGuessBesideOtherPorts checks that a member without a client URL, such as one of a second etcd for
+// events, is not looked for at the port of the host's main etcd.
+func TestNoGuessBesideOtherPorts(t *testing.T) {
+	st := &pb.StatusResponse{Header: &pb.ResponseHeader{ClusterId: 7, MemberId: 1, Revision: 1}, Leader: 1}
+	l := &liar{status: func(int64) *pb.StatusResponse { return st }, list: &pb.MemberListResponse{
+		Header:  st.Header,
+		Members: []*pb.Member{{ID: 2, Name: "m2", PeerURLs: []string{"http://127.0.0.1:2382"}}},
+	}}
+	access := Access{Endpoints: []string{l.listen(t)}, Timeout: 15 * time.Second}
+	v := look(t, 20*time.Second, access, Options{})
+	if len(v.Answers) != 1 || len(v.Answers[0].Members) != 1 {
+		t.Errorf("got %+v, want only the given endpoint's answer", v.Answers)
+	}
+}
+
 // TestHugeMetrics: a page without end costs no memory beyond what is read of it.
 func TestHugeMetrics(t *testing.T) {
 	var page strings.Builder

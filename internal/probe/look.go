@@ -139,7 +139,7 @@ func (l *looker) collect(ctx context.Context) {
 		for _, m := range s.Members {
 			urls := m.ClientURLs
 			// At the address of a member that never started, another cluster of that host may answer.
-			if m.Name != "" && (len(urls) == 0 || Misled(m, s.Members)) {
+			if m.Name != "" && (len(urls) == 0 && usesDefaultPorts(m) || Misled(m, s.Members)) {
 				urls = append(slices.Clone(urls), m.AtPeer())
 			}
 			for _, u := range urls {

@@ -43,14 +43,9 @@ func start(t *testing.T, o lab.EtcdOptions) *lab.Cluster {
 // judged looks at a cluster and judges what it sees.
 func judged(t *testing.T, a probe.Access, h *History) (*probe.View, []Finding) {
 	t.Helper()
-	return judgedWith(t, a, h, probe.Options{Hash: true, Metrics: true})
-}
-
-func judgedWith(t *testing.T, a probe.Access, h *History, o probe.Options) (*probe.View, []Finding) {
-	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), lab.Busy(5*time.Second))
 	defer cancel()
-	v, err := probe.Look(ctx, a, o)
+	v, err := probe.Look(ctx, a, probe.Options{Hash: true, Metrics: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,8 +157,7 @@ func TestSplitLate(t *testing.T) {
 		for i := range 20 { // until the restored members' log is as long as the other's
 			_, _ = cli.Put(t.Context(), fmt.Sprint("new", i), fmt.Sprint(round))
 		}
-		// A member that has published no client URL would be looked for on this host's port 2379.
-		v, got := judgedWith(t, a, nil, probe.Options{Hash: true, Metrics: true, GivenOnly: true})
+		v, got := judged(t, a, nil)
 		if hasKindFound(got, Divergence) {
 			return
 		}

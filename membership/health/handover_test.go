@@ -17,6 +17,7 @@ import (
 // TestHandovers: while the leadership goes from member to member, and writes and compactions continue,
 // nothing critical but a read that failed in passing is found, and nothing certain of two histories.
 func TestHandovers(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	// With fsync: how long a new leader tells the old term is how long its disk takes.
 	c := start(t, lab.EtcdOptions{Members: 3})

@@ -69,6 +69,7 @@ func TestWell(t *testing.T) {
 // TestAnyView: no view makes Judge panic or an unfinished finding, whatever is missing in it, or said by
 // members that lie; and the history stays bounded.
 func TestAnyView(t *testing.T) {
+	lab.System(t)
 	rng := seed(t)
 	h := NewHistory()
 	kinds := map[Kind]int{}
