@@ -61,6 +61,7 @@ func at(marked []marks.VerifiedRange, rev object.Revision) marks.VerifiedRange {
 // TestVerifyChanges checks that a true log passes with every hash of its member, and is marked with the level
 // of proof, and that a false or incomplete log is found although its checksums are valid.
 func TestVerifyChanges(t *testing.T) {
+	lab.System(t)
 	r := loggedRig(t, "3.6")
 	segs := r.segments(t)
 	t.Logf("%d segments, backups at %d and %d, the log ends at %d", len(segs), r.first.Database.Revision,

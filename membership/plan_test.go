@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -185,6 +186,7 @@ func walk(t *testing.T, s shape, p *plan.Plan) error {
 // that the engine takes and that is not outdated at once, and every refusal has a code, a rule and a safe
 // way.
 func TestPlansKeepQuorum(t *testing.T) {
+	lab.System(t)
 	accepted, refused := map[string]int{}, 0
 	everyShape(func(s shape) {
 		for _, force := range []string{"", "because the test says so"} {

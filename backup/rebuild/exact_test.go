@@ -33,6 +33,9 @@ func TestExact(t *testing.T) {
 		revisions int64
 	}{{"3.5", 1, 10_000}, {"3.6", 3, 100_000}, {"3.7", 1, 10_000}} {
 		t.Run(v.version, func(t *testing.T) {
+			if v.members == 1 {
+				lab.System(t)
+			}
 			if !lab.Thorough() || lab.Racing {
 				t.Logf("3000 of %d revisions: make test-system runs all of them", v.revisions)
 				v.revisions = 3000

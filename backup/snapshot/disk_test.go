@@ -67,6 +67,7 @@ func TestDiskTooSmall(t *testing.T) {
 // TestDiskFills: if something else fills the disk while a snapshot is spooled, the snapshot is aborted before
 // it uses the reserve, and its space is free again.
 func TestDiskFills(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	c := filled(t, lab.EtcdOptions{}, 60000)
 	for name, left := range map[string]int64{

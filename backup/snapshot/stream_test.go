@@ -22,6 +22,7 @@ import (
 // was taken during writes, and the member that starts on it has the hash and the number of keys that were
 // read from the spool.
 func TestStream(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	for _, tc := range []struct {
 		version        string

@@ -130,6 +130,7 @@ func TestDirectoryMarkers(t *testing.T) {
 
 // TestS3Multipart sends everything above 1000 bytes in parts.
 func TestS3Multipart(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	s3 := lab.StartS3(t, lab.S3Options{})
 	storetest.Run(t, func(t *testing.T) store.Store {

@@ -28,7 +28,7 @@ func (f *fleet) said(p *machines.Process, words string) {
 // left, and the operator closes the plan alone. If the leader is cut off while another member is removed,
 // nothing is changed until it is back. Clients that write notice only the election.
 func TestMachinesPartitioned(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 4, 3, machines.EtcdOptions{})
 	leader := f.c.Leader(t)

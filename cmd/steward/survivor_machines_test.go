@@ -105,7 +105,7 @@ func (f *fleet) mountData(m *machines.Member) {
 // TestMachinesSurvivorPlan restores from a survivor with one command, first all masters and then one. etcd
 // reads a config file, and has its data on a mount.
 func TestMachinesSurvivorPlan(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	f := newFleet(t, 3, 3, machines.EtcdOptions{Flavour: machines.YAML})
 	m1, others := f.c.Members[0], f.c.Members[1:]

@@ -229,6 +229,7 @@ func TestChangesReload(t *testing.T) {
 // TestChangesCut restarts etcd with an older data directory. The timeline ends, the next one begins with a
 // full snapshot at once, and both can be restored.
 func TestChangesCut(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	d := r.start(settings{name: "a", schedule: yearly, changes: quick})
 	d.awaitReady(30*time.Second, http.StatusOK, "ok")

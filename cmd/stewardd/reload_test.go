@@ -123,6 +123,7 @@ func readFile(t *testing.T, path string) string {
 // TestReloadInTheMiddle checks that an attempt that runs during a reload is completed with its old config,
 // and that the tick is done once.
 func TestReloadInTheMiddle(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	resume := r.etcd.Pause(t, 0)
 	d := r.start(settings{name: "a", schedule: yearly, more: "  dial_timeout: 60s"})

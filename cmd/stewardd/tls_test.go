@@ -180,6 +180,7 @@ func TestListenTLS(t *testing.T) {
 // TestFollowsNewCA moves etcd to another CA. The recorder, the snapshots and the survey of a running daemon
 // continue with the replaced files, without a reload.
 func TestFollowsNewCA(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	r.etcd.CA.File = r.write("bundle", readFile(t, r.etcd.CA.File), 0o600)
 	r.etcd.Pair = r.copyPair("client", r.etcd.Pair)

@@ -78,6 +78,7 @@ func TestEtcdDown(t *testing.T) {
 // TestStopInTheMiddle sends SIGTERM while a stream hangs. The daemon waits a little, cancels it, removes the
 // spool, releases the tick, and exits with code 0.
 func TestStopInTheMiddle(t *testing.T) {
+	lab.System(t)
 	r := newRig(t, lab.S3Options{})
 	lab.Fill(t, r.etcd.Client(t), lab.FillOptions{Keys: 8000, ValueSize: 8 << 10, Prefix: "/large/"})
 	for name, again := range map[string]bool{"grace": false, "a second SIGTERM": true} {

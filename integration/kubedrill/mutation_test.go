@@ -126,10 +126,9 @@ var componentFaults = []fault{
 // mutationTrials returns the faults of each restore. A soak has each fault alone, 20 pairs, and 20 restores
 // without any.
 func mutationTrials(random *rand.Rand) (trials [][]fault) {
-	all, count := slices.Concat(objectFaults, componentFaults), 2
-	if lab.Soaking() {
-		trials, count = slices.Collect(slices.Chunk(all, 1)), 20
-	}
+	const count = 20
+	all := slices.Concat(objectFaults, componentFaults)
+	trials = slices.Collect(slices.Chunk(all, 1))
 	chosen := map[[2]int]bool{}
 	for len(chosen) < count {
 		if i, j := random.IntN(len(all)), random.IntN(len(all)); i < j && !chosen[[2]int{i, j}] {
@@ -144,12 +143,9 @@ func mutationTrials(random *rand.Rand) (trials [][]fault) {
 // TestMutations tests the checker itself: it must be green exactly if no fault was left in. Each trial
 // restores a random revision of a busy cluster.
 func TestMutations(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
-	seed, planes := lab.Seed(t), 1
-	if lab.Soaking() {
-		planes = 5
-	}
+	seed, planes := lab.Seed(t), 5
 	trials := mutationTrials(rand.New(rand.NewPCG(seed, 0)))
 	for plane := range planes {
 		t.Run(fmt.Sprint("plane-", plane), func(t *testing.T) {

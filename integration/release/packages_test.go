@@ -33,7 +33,7 @@ func packAgain(t *testing.T, dir string) {
 	s := newShell(t, "VERSION=v1.0.0", "SOURCE_DATE_EPOCH="+epoch, "LEVEL=1", "TZ=Asia/Tokyo")
 	s.run(`umask 077
 		cp -r "$TOP"/{Makefile,LICENSE,docs,systemd} .
-		ln -s "$TOP/bin" bin
+		ln -s "$TOP"/{bin,integration} .
 		systemd/package/pack "$(go env GOARCH)" bin out tar deb rpm sbom
 		diff -r "$1" out`, dir)
 }

@@ -60,7 +60,7 @@ func (j job) execute(ctx context.Context, t tier, wrapper string) result {
 // schedule runs the jobs in order, one for each processor, and up to perCPU while processors are idle. Many
 // tests wait for elections and timeouts, but on an overloaded machine etcd misses its own deadlines.
 func schedule(ctx context.Context, jobs []job, perCPU int, run func(job)) {
-	const interval = 400 * time.Millisecond
+	const interval = 250 * time.Millisecond
 	most := max(1, perCPU*runtime.GOMAXPROCS(0))
 	least := min(most, runtime.GOMAXPROCS(0))
 	ticks, ended := time.Tick(interval), make(chan struct{})

@@ -88,7 +88,7 @@ func (w *way) connect(c client) *clientv3.Client {
 
 func (w *way) startWriter(c client) *load.Writer {
 	prefix := fmt.Sprintf("/load/%d/", len(w.writers))
-	writer := load.Start(w.t, w.clientConfig(c), load.Options{Prefix: prefix})
+	writer := load.Start(w.t, w.clientConfig(c), load.Options{Rate: writeRate(), Prefix: prefix})
 	w.writers = append(w.writers, writer)
 	writer.Await(w.t, 10)
 	return writer
@@ -219,4 +219,13 @@ func (w *way) checkPhase(phase string, accepted ...client) {
 		}
 	}
 	w.awaitDaemon(accepted[0], "received")
+}
+
+// writeRate returns each client's writes per second. The full rate takes a whole processor, which only the
+// soak can spare.
+func writeRate() int {
+	if lab.Soaking() {
+		return 200
+	}
+	return 20
 }

@@ -193,7 +193,7 @@ func (r *readdressing) at(url, other string) {
 // TestCrashUpdate: a change of address is killed before and after everything that is journaled, and comes to
 // its end all the same; and is rolled back from each point, and that too is killed everywhere.
 func TestCrashUpdate(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	slow(t)
 	t.Parallel()
 	r := newReaddressing(t)

@@ -342,6 +342,7 @@ func TestNoRights(t *testing.T) {
 // TestVoterLostMidway: a voter that is cut off after the learner has caught up holds the promotion up, and
 // nothing else; when it is back, the plan continues.
 func TestVoterLostMidway(t *testing.T) {
+	lab.System(t)
 	slow(t)
 	t.Parallel()
 	r := newRig(t, lab.EtcdOptions{Members: 3})

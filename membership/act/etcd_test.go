@@ -50,7 +50,7 @@ func TestGrowReplaceShrink(t *testing.T) {
 
 // TestFiveAndBack: one member becomes five, and one again; nothing that is written fails.
 func TestFiveAndBack(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	slow(t)
 	t.Parallel()
 	r := newRig(t, lab.EtcdOptions{})

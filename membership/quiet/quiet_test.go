@@ -28,6 +28,7 @@ const patient = "--election-timeout=3000"
 
 // TestMoveAndRestart: no write fails in moves, or in the restart of the former leader that follows at once.
 func TestMoveAndRestart(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	for version, serves := range map[string]string{"3.5": "plaintext", "3.6": "mixed", "3.7": "tls"} {
 		t.Run(version, func(t *testing.T) {
@@ -83,6 +84,7 @@ func (r *rig) enableAuth() {
 }
 
 func TestMoveWaitsForAll(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, "3.6", "plaintext", 3, patient)
 	r.startSessions(false)
@@ -96,6 +98,7 @@ func TestMoveWaitsForAll(t *testing.T) {
 
 // TestMoveWithoutHelp: the leadership moves although one session is absent and another cannot delay requests.
 func TestMoveWithoutHelp(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, "3.6", "plaintext", 3, patient)
 	r.startSessions(false)
@@ -125,6 +128,7 @@ func TestMoveWithoutHelp(t *testing.T) {
 
 // TestMoveStartsOver: a command dies between the two phases and is repeated. The move waits for it.
 func TestMoveStartsOver(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	r := newRig(t, "3.7", "plaintext", 2, patient)
 	r.startSessions(false)

@@ -110,6 +110,7 @@ func (m *masters) checkCommonHash(b cluster.Basis) {
 // TestLeaderLost is a regression test: a restore failed if the new cluster had no leader for a moment after
 // it was verified.
 func TestLeaderLost(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m := newMasters(t)
 	c := m.crew(m.begin())

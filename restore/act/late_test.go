@@ -98,6 +98,7 @@ func (c crew) runUntil(ctx context.Context, name, action string) error {
 // TestLateMaster: a master disappears before each of its steps. The others name it, finish without it, and
 // take writes. It then joins, and has those writes.
 func TestLateMaster(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m := newMasters(t)
 	for _, action := range []string{

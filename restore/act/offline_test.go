@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/cluster"
@@ -32,6 +33,7 @@ func (m *masters) stoppedBefore(action string) crew {
 // TestFinishWithoutStore: the store is lost at each phase after the rebuild, and the restore finishes. When
 // the store is back, the plan ends there, and nothing is done again.
 func TestFinishWithoutStore(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m := newMasters(t)
 	for _, action := range []string{
@@ -66,6 +68,7 @@ func TestFinishWithoutStore(t *testing.T) {
 
 // TestRollbackWithoutStore: the store is lost at each phase, and the old state returns byte for byte.
 func TestRollbackWithoutStore(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m := newMasters(t)
 	before := m.allFiles()
@@ -91,6 +94,7 @@ func TestRollbackWithoutStore(t *testing.T) {
 // TestRollbackAfterOffline: the store returns after some masters have continued without it. If they have not
 // resumed, the rollback ends on all. If they have, it is refused also on a master that knows nothing of it.
 func TestRollbackAfterOffline(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m := newMasters(t)
 	before := m.allFiles()

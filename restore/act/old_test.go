@@ -31,6 +31,7 @@ func (m *masters) serves(name, want string) {
 // TestRollbackOfALivingCluster: a restore of a cluster that works is rolled back once it was stopped, and the
 // cluster goes on where it was.
 func TestRollbackOfALivingCluster(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	m := newMasters(t)
 	m.each(setup.VerbBegin)

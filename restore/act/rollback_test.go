@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"etcd-steward/integration/crash"
+	"etcd-steward/integration/lab"
 	"etcd-steward/restore/cluster"
 )
 
 // TestCrashBack kills a restore after every step that can be undone, and rolls it back, killed everywhere:
 // the old data and configuration return byte for byte, and nothing runs.
 func TestCrashBack(t *testing.T) {
+	lab.Soak(t)
 	t.Parallel()
 	m := newMasters(t)
 	before := map[string]map[string]string{}

@@ -36,7 +36,7 @@ func (m *masters) kill(name string) {
 // With a second peer port, a member that returns with its unit from before the plan stays in the cluster.
 // While it is down, no other member restarts.
 func TestEnableSafe(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	m, ca := newMasters(t, shape{spaced: true}), newCA("etcd-ca")
 	safe := rollout.Options{PeerPortShift: 1}
@@ -101,7 +101,7 @@ func TestEnableFromAutoTLS(t *testing.T) {
 
 // etcd reports READY before it loads its client files.
 func TestEnableMemberDiesAfterReady(t *testing.T) {
-	lab.System(t)
+	lab.Soak(t)
 	t.Parallel()
 	m, ca := newMasters(t, shape{}), newCA("etcd-ca")
 	tr := m.open(rollout.Enable, ca, rollout.Options{})
