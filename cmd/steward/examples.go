@@ -47,6 +47,15 @@ func hintWithExample(err error, advice []string, commands ...string) error {
 	return &longHintError{fail.Hint(err, advice[0]), lines}
 }
 
+// hintSameStore completes the advice to list the backups, which comes from packages that know no flags.
+func hintSameStore(c *call, err error) error {
+	const list = "steward backup list"
+	if fail.HintOf(err) != list || !c.IsSet("store") && !c.IsSet("config") && !c.IsSet("cluster") {
+		return err
+	}
+	return fail.Hint(err, shellLine(strings.Fields(list), c.storeArgs()))
+}
+
 // noteCommands prints commands to type next.
 func noteCommands(c *call, text string, commands ...string) {
 	c.note("%s:", text)

@@ -60,7 +60,7 @@ func configured(f func(ctx context.Context, s *session) error) cli.ActionFunc {
 		err = f(ctx, s)
 		s.bars.Close(err == nil)
 		s.noteIgnored()
-		return err
+		return hintSameStore(c, err)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
 )
 
 // Permission bits that a file must not have.
@@ -35,7 +36,7 @@ func checkConfigAccess(f *os.File) error {
 	if !st.Mode().IsRegular() {
 		return fail.New(fail.Usage, fmt.Errorf("config %s is not a regular file", f.Name()), "")
 	}
-	fix := "chmod 0640 " + f.Name()
+	fix := "chmod 0640 " + term.ShellWord(f.Name())
 	if f.Name() == DefaultPath { // an editor's new file has root's group, and the daemon could not read it
 		if _, err := user.LookupGroup("steward"); err == nil {
 			fix = "chgrp steward " + DefaultPath + " && " + fix
@@ -61,7 +62,7 @@ func checkAccess(path string, st fs.FileInfo, bad fs.FileMode, fix string) error
 	}
 	if uid := int(sys.Uid); uid != 0 && uid != os.Geteuid() {
 		return fail.Refused(fmt.Errorf("%s belongs to user %d, not to root or the current user", path, uid),
-			"chown root "+path)
+			"chown root "+term.ShellWord(path))
 	}
 	return nil
 }
@@ -122,7 +123,7 @@ func (c *Config) checkSecret(s secretFile) error {
 	if st.Mode().Perm()&s.bad == 0 && s.anyOwner {
 		return nil
 	}
-	return checkAccess(s.path, st, s.bad, "chmod 0600 "+s.path)
+	return checkAccess(s.path, st, s.bad, "chmod 0600 "+term.ShellWord(s.path))
 }
 
 // readSecret reads a secret of one line. Errors never contain it.

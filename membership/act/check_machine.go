@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 )
 
@@ -118,7 +119,7 @@ func (h *Host) checkOwner(e *host.Workload) error {
 		}
 		if what := setup.Unreadable(h.Machine, uid, gid, file); what != "" {
 			return fail.Refused(fmt.Errorf("etcd runs as %s here, which cannot read %s", e.User, what),
-				"chown "+e.User+" "+what+", and run the same command again")
+				"chown "+e.User+" "+term.ShellWord(what)+", and run the same command again")
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"filippo.io/age/tag"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
 )
 
 // ParseRecipients parses age public keys of one kind: age1… (X25519), or age1pq1… (hybrid, resistant to
@@ -80,7 +81,7 @@ func LoadIdentities(path string) ([]age.Identity, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fail.Hint(fmt.Errorf("read identities: %w", err),
-			"pass the file that age-keygen wrote: --identity FILE")
+			"pass the file with the secret key: --identity FILE")
 	}
 	defer func() { _ = f.Close() }()
 	st, err := f.Stat()
@@ -93,7 +94,7 @@ func LoadIdentities(path string) ([]age.Identity, error) {
 	}
 	if st.Mode().Perm()&others != 0 {
 		return nil, fail.Refused(fmt.Errorf("identity file %s can be read or changed by others (mode %04o)",
-			path, st.Mode().Perm()), "chmod 600 "+path)
+			path, st.Mode().Perm()), "chmod 600 "+term.ShellWord(path))
 	}
 	text, err := io.ReadAll(io.LimitReader(f, identityFileMax+1))
 	if err != nil {

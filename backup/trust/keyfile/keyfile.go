@@ -18,6 +18,7 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
 )
 
 const (
@@ -39,7 +40,7 @@ func Load(path string) (*trust.Signer, error) {
 	}
 	if st.Mode().Perm()&0o077 != 0 {
 		return nil, fail.Refused(fmt.Errorf("signing key %s has mode %04o: others can read it", path,
-			st.Mode().Perm()), "chmod 0600 "+path)
+			st.Mode().Perm()), "chmod 0600 "+term.ShellWord(path))
 	}
 	text, err := rootdir.ReadAll(f, maxSize)
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
 )
 
 // Dir is the state of a data directory, or of a WAL's.
@@ -116,7 +117,7 @@ func Resolve(path string) (string, error) {
 		return "", fail.Refused(fmt.Errorf("root does not follow a link that another user can change: %w",
 			err),
 			fmt.Sprintf("ls -l %s; if the target is right, make root its owner: chown -h root %[1]s",
-				link.Path))
+				term.ShellWord(link.Path)))
 	}
 	return real, err
 }

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
 )
 
 // reached is called after every change on disk. Tests kill the process there.
@@ -33,7 +34,7 @@ func resolvePath(m *host.Machine, name string) (string, error) {
 		}
 		if uid := int(st.Sys().(*syscall.Stat_t).Uid); uid != 0 && uid != os.Geteuid() {
 			return "", fail.Refused(&rootdir.LinkError{Path: at, Target: target, UID: uid},
-				"if the link is intended: chown -h root "+at)
+				"if the link is intended: chown -h root "+term.ShellWord(at))
 		}
 		if links++; links > 40 {
 			return "", &fs.PathError{Op: "open", Path: name, Err: syscall.ELOOP}
