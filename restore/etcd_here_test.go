@@ -31,7 +31,7 @@ func TestEtcdHere(t *testing.T) {
 		},
 		"a unit without User=": {
 			map[string]string{"etcd": unit("", "/var/lib/etcd")},
-			"/var/lib/etcd", 0,
+			"/var/lib/etcd", os.Geteuid(), // only root can give files to root
 			"etcd runs as root",
 		},
 		"one of two": {map[string]string{

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -339,9 +340,9 @@ func TestDemandWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sleepUntil(t, "2026-11-20T12:00:30Z")
 		g, d := &demandRig{}, newDemands()
-		away := true
+		var back atomic.Bool
 		r := g.runner(t, newStore(t), "a", d, 0, func() error {
-			if away {
+			if !back.Load() {
 				return errors.New("etcd is away")
 			}
 			return nil
@@ -352,7 +353,7 @@ func TestDemandWakes(t *testing.T) {
 		ended := make(chan struct{})
 		go func() { defer close(ended); r.loop(ctx) }()
 		time.Sleep(6 * time.Hour)
-		away = false
+		back.Store(true)
 		before := len(g.h.all())
 		d.add(demand{kind: record.SignalFirst, timeline: line, revision: 5, at: wallNow()})
 		time.Sleep(time.Second)
