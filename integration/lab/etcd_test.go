@@ -72,9 +72,7 @@ func TestValueSize(t *testing.T) {
 
 // TestDriver: the lab serves programs as it serves tests.
 func TestDriver(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd")
-	}
+	Tool(t, "etcd-3.6") // a driver cannot skip
 	var proc *Process
 	if code := Run(func(t T) {
 		proc = StartEtcd(t, EtcdOptions{UnsafeNoFsync: true}).Members[0].Proc
