@@ -3,7 +3,9 @@ package host
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -156,7 +158,8 @@ func (m *Machine) isElsewhere(p process) bool {
 		return false
 	}
 	root, err := os.Stat(filepath.Join(p.dir, "root") + "/")
-	return err == nil && !os.SameFile(own, root)
+	// A process that has just ended has no root any more, and may have been another machine's.
+	return errors.Is(err, fs.ErrNotExist) && m.ProcDir() == "/proc" || err == nil && !os.SameFile(own, root)
 }
 
 // PodProcess returns the process of a static pod; 0 if there is none.
