@@ -44,6 +44,17 @@ func (c *collector) sortOutCAKeys() {
 	}
 }
 
+// OmittedCAKeys returns all keys of authorities that are not in the kit. kubeadm needs each of them to renew
+// certificates and to join a master.
+func (k *Kit) OmittedCAKeys() (files []string) {
+	for _, m := range k.Missing {
+		if m.CAKey {
+			files = append(files, m.Path)
+		}
+	}
+	return files
+}
+
 // NeededKeys returns the keys of authorities that are not in the kit, although a program reads them. Unless
 // they are copied from elsewhere, the controller manager does not start.
 func (k *Kit) NeededKeys() (files []string) {

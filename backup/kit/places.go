@@ -58,6 +58,7 @@ var always = []string{
 	"/etc/kubernetes/admin.conf", "/etc/kubernetes/super-admin.conf", "/etc/kubernetes/kubeadm-config.yaml",
 	"/etc/kubernetes/pki", "/etc/kubernetes/ssl", "/etc/containerd", "/etc/crio", "/etc/crictl.yaml",
 	"/usr/local/share/ca-certificates", "/etc/pki/ca-trust/source/anchors",
+	"/var/lib/kubelet/instance-config.yaml", // since 1.34, kubeadm upgrades no node without it
 }
 
 // Bundles are where distributions keep all certificate authorities of the system in one file.

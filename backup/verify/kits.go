@@ -80,7 +80,7 @@ func (o *Options) openKit(ctx context.Context, k *kits.Kit, v *KitVerdict) error
 	if _, v.Problems, err = content.RenewAndCheck(kit.RenewOptions{Now: o.Now()}); err != nil {
 		return err
 	}
-	v.NeededKeys = content.NeededKeys()
+	v.NeededKeys = content.OmittedCAKeys()
 	v.keys, err = content.Encryption()
 	return err
 }
