@@ -61,6 +61,8 @@ type Answer struct {
 	PeerErr   error
 	PeerAsked bool
 	Metrics   *Metrics // nil if they were not asked for, or cannot be read
+	// V2Keys is what HasV2Keys reports. It is read with the metrics.
+	V2Keys bool
 }
 
 // Again is a second answer.

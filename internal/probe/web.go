@@ -17,6 +17,7 @@ type web struct {
 	clock      time.Duration
 	clockKnown bool
 	metrics    *Metrics
+	v2Keys     bool
 }
 
 // Bounds of what is read.
@@ -27,12 +28,8 @@ const (
 
 // readWeb asks for the version, whose answer is dated, and for the metrics. What fails is left out.
 func readWeb(ctx context.Context, a endpoint.Access, e endpoint.Endpoint, metrics bool) (w web) {
-	transport := &http.Transport{TLSClientConfig: a.TLSFor(e), MaxResponseHeaderBytes: 64 << 10}
-	defer transport.CloseIdleConnections()
-	client := &http.Client{
-		Transport:     transport,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+	client := webClient(a, e)
+	defer client.CloseIdleConnections()
 	begun := time.Now()
 	resp, err := getOK(ctx, client, e.URL+"/version")
 	if err != nil {
@@ -58,7 +55,15 @@ func readWeb(ctx context.Context, a endpoint.Access, e endpoint.Endpoint, metric
 	}
 	defer func() { _ = resp.Body.Close() }()
 	w.metrics = parseMetrics(io.LimitReader(resp.Body, maxMetrics))
+	w.v2Keys = canServeV2.MatchString(w.version) && listsV2Keys(ctx, client, e.URL)
 	return w
+}
+
+func webClient(a endpoint.Access, e endpoint.Endpoint) *http.Client {
+	return &http.Client{
+		Transport:     &http.Transport{TLSClientConfig: a.TLSFor(e), MaxResponseHeaderBytes: 64 << 10},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
 // getOK returns a response with status 200, whose body the caller closes.
@@ -77,7 +82,7 @@ func getOK(ctx context.Context, client *http.Client, url string) (*http.Response
 
 // addWeb adds what came over HTTP to the answer, where gRPC has told nothing better.
 func (s *asked) addWeb(w web) {
-	s.Clock, s.ClockKnown, s.Metrics = w.clock, w.clockKnown, w.metrics
+	s.Clock, s.ClockKnown, s.Metrics, s.V2Keys = w.clock, w.clockKnown, w.metrics, w.v2Keys
 	s.Version = cmp.Or(s.Version, w.version)
 	if s.Metrics != nil {
 		s.Quota = cmp.Or(s.Quota, s.Metrics.Quota)
