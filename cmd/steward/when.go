@@ -3,7 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,9 +20,11 @@ const whenHint = `"2006-01-02 15:04:05Z" as in tables, "2006-01-02 15:04" or 15:
 // now), a time of day (the last one that has passed), or a distance into the past.
 func parseWhen(text string, now time.Time) (time.Time, error) {
 	s := strings.Join(strings.Fields(text), " ")
-	at, ok := parseClock(s, now)
-	if ok {
+	if at, ok := parseZoned(s, now); ok {
 		return at, nil
+	}
+	if wall, ok := parseWall(s, now); ok {
+		return resolveWall(s, wall, now)
 	}
 	back, err := parseBack(s)
 	if err != nil {
@@ -29,62 +33,101 @@ func parseWhen(text string, now time.Time) (time.Time, error) {
 	return now.Add(-back), nil
 }
 
-// dates are the layouts of complete dates, with a space for the "T". Go accepts a fraction after the seconds.
-var dates = []string{
+// zoned are the layouts of dates with a zone, with a space for the "T". Go accepts a fraction after the
+// seconds.
+var zoned = []string{
 	"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05 Z07:00", "2006-01-02 15:04:05-0700",
-	"2006-01-02 15:04:05 -0700", "2006-01-02 15:04Z07:00", "2006-01-02 15:04:05", "2006-01-02 15:04",
+	"2006-01-02 15:04:05 -0700", "2006-01-02 15:04Z07:00", "2006-01-02 15:04 Z07:00",
 }
 
 // listed is the layout of tables. Their times are cut to seconds, so each means the end of its second: the
 // backup that was listed with it must not be after it.
 const listed = "2006-01-02 15:04:05Z"
 
-func parseClock(s string, now time.Time) (time.Time, bool) {
+func parseZoned(s string, now time.Time) (time.Time, bool) {
 	if at, err := time.Parse(listed, s); err == nil && len(s) == len(listed) {
 		if end := at.Add(time.Second - time.Millisecond); end.Before(now) {
 			return end, true
 		}
 		return at, true
 	}
-	date := strings.Replace(strings.Replace(s, " UTC", "Z", 1), "T", " ", 1)
-	for _, layout := range dates {
-		if at, err := time.ParseInLocation(layout, date, now.Location()); err == nil {
-			return at, true
-		}
-	}
-	return parsePartial(s, now)
+	return parseFirst(strings.Replace(s, " UTC", "Z", 1), zoned...)
 }
 
-// parsePartial reads times without a date or a year: the last such time that has passed.
-func parsePartial(s string, now time.Time) (time.Time, bool) {
-	day := now
-	if rest, ok := strings.CutPrefix(s, "yesterday "); ok {
-		s, day = rest, now.AddDate(0, 0, -1)
-	} else {
-		s = strings.TrimPrefix(s, "today ")
-	}
-	for _, layout := range []string{"15:04:05", "15:04"} {
-		if t, err := time.Parse(layout, s); err == nil {
-			at := onDay(t, day.Year(), day.Month(), day.Day(), now.Location())
-			if at.After(now) {
-				at = at.AddDate(0, 0, -1)
-			}
+func parseFirst(s string, layouts ...string) (time.Time, bool) {
+	for _, layout := range layouts {
+		if at, err := time.Parse(layout, strings.Replace(s, "T", " ", 1)); err == nil {
 			return at, true
 		}
-	}
-	if t, err := time.Parse(time.Stamp, s); err == nil { // "Jan _2 15:04:05", as in the journal
-		at := onDay(t, now.Year(), t.Month(), t.Day(), now.Location())
-		if at.After(now) {
-			at = at.AddDate(-1, 0, 0)
-		}
-		return at, true
 	}
 	return time.Time{}, false
 }
 
-// onDay returns the time of day of t on another day.
-func onDay(t time.Time, year int, month time.Month, day int, zone *time.Location) time.Time {
-	return time.Date(year, month, day, t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), zone)
+// parseWall reads a time without a zone, and returns that reading of the local clock as if it were UTC. A
+// missing date or year is the last one at which the reading has passed.
+func parseWall(s string, now time.Time) (time.Time, bool) {
+	if wall, ok := parseFirst(s, time.DateTime, "2006-01-02 15:04"); ok {
+		return wall, true
+	}
+	if t, err := time.Parse(time.Stamp, s); err == nil { // "Jan _2 15:04:05", as in the journal
+		wall := t.AddDate(now.Year(), 0, 0)
+		if isAhead(wall, now) {
+			wall = t.AddDate(now.Year()-1, 0, 0)
+		}
+		return wall, wall.Day() == t.Day() // February 29 is not March 1
+	}
+	day, clock, named := strings.Cut(s, " ")
+	if !named {
+		clock = s
+	}
+	t, ok := parseFirst(clock, time.TimeOnly, "15:04")
+	wall := t.AddDate(now.Year(), int(now.Month())-1, now.Day()-1)
+	if day == "yesterday" || !named && isAhead(wall, now) {
+		return wall.AddDate(0, 0, -1), ok
+	}
+	return wall, ok && (!named || day == "today")
+}
+
+// wallMoments returns when the clocks of a zone show a reading, the earlier first. Around a change of
+// daylight saving time, that is twice or never.
+func wallMoments(wall time.Time, zone *time.Location) (all []time.Time) {
+	for _, days := range []int{-1, 1} {
+		_, offset := wall.AddDate(0, 0, days).In(zone).Zone()
+		at := wall.Add(-time.Duration(offset) * time.Second).In(zone)
+		if _, actual := at.Zone(); actual == offset && !slices.ContainsFunc(all, at.Equal) {
+			all = append(all, at)
+		}
+	}
+	return all
+}
+
+// isAhead reports whether the local clock has yet to reach a reading.
+func isAhead(wall, now time.Time) bool {
+	if all := wallMoments(wall, now.Location()); len(all) > 0 {
+		return all[0].After(now)
+	}
+	return wall.Format(time.DateTime) > now.Format(time.DateTime)
+}
+
+// resolveWall returns the one moment that a reading of the local clock means. It does not guess: the later of
+// two can be after the accident.
+func resolveWall(text string, wall, now time.Time) (time.Time, error) {
+	var problem, hint string
+	clock, today := strings.CutPrefix(text, "today ")
+	switch all := wallMoments(wall, now.Location()); {
+	case len(all) == 0:
+		problem, hint = "does not exist in local time: the clocks were set forward", whenHint
+	case len(all) == 2 && !all[1].After(now):
+		problem = "is ambiguous in local time: the clocks were set back"
+		hint = fmt.Sprintf("pass %s for the earlier moment, or %s for the later one",
+			all[0].Format(time.RFC3339Nano), all[1].Format(time.RFC3339Nano))
+	case today && all[0].After(now):
+		problem = "lies in the future: the local time is " + now.Format("15:04 MST")
+		hint = fmt.Sprintf("did you mean %q?", "yesterday "+clock)
+	default:
+		return all[0], nil
+	}
+	return time.Time{}, fail.New(fail.Usage, fmt.Errorf("time %q %s", text, problem), hint)
 }
 
 // spoken are the units of "10 minutes ago". Months and years have no fixed length.
@@ -95,7 +138,7 @@ var spoken = map[string]time.Duration{
 	"day": 24 * time.Hour, "d": 24 * time.Hour, "week": 7 * 24 * time.Hour, "w": 7 * 24 * time.Hour,
 }
 
-var spokenPart = regexp.MustCompile(`^(\d{1,6}|an?|one) ?([a-z]+?)s?(?:,? and |, | |$)`)
+var spokenPart = regexp.MustCompile(`^(\d{1,6}|an?|one) ?(ms|[a-z]+?)s?(?:,? and |, | |$)`)
 
 // parseBack reads a distance into the past: -15m, -1d12h, 15m ago, 1 hour 30 minutes ago.
 func parseBack(s string) (time.Duration, error) {
@@ -123,6 +166,9 @@ func parseBack(s string) (time.Duration, error) {
 		n, err := strconv.Atoi(m[1])
 		if err != nil {
 			n = 1 // a, an, one
+		}
+		if time.Duration(n) > (math.MaxInt64-total)/spoken[m[2]] {
+			return 0, errors.New("too long ago")
 		}
 		total += time.Duration(n) * spoken[m[2]]
 		long = long[len(m[0]):]

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +29,8 @@ func TestParseWhen(t *testing.T) {
 		"2026-03-04 11:00":                 time.Date(2026, 3, 4, 10, 0, 0, 0, time.UTC),
 		"11:00":                            time.Date(2026, 3, 4, 10, 0, 0, 0, time.UTC),
 		"12:30:01":                         time.Date(2026, 3, 3, 11, 30, 1, 0, time.UTC),
+		"today 11:00":                      ago(90 * time.Minute),
+		"yesterday 23:00":                  ago(13*time.Hour + 30*time.Minute),
 		"yesterday 11:00":                  time.Date(2026, 3, 3, 10, 0, 0, 0, time.UTC),
 		"Mar  4 11:00:01":                  time.Date(2026, 3, 4, 10, 0, 1, 0, time.UTC),
 		"Dec 31 23:00:00":                  time.Date(2025, 12, 31, 22, 0, 0, 0, time.UTC),
@@ -53,9 +56,46 @@ func TestParseWhen(t *testing.T) {
 	for _, in := range []string{
 		"", "15m", "yesterday", "2026-03-04", "+1h", "ago", "10 ago", "10 months ago",
 		"in 5 minutes", "1 30 minutes ago", "2026-13-04 10:00", "25:00", "--5m",
+		"today 23:00", "tomorrow 11:00", "Feb 29 10:00:00", "500 ms ago", "30501 weeks ago", "-", " ago",
 	} {
 		if got, err := parseWhen(in, now); fail.ExitCode(err) != fail.Usage || fail.HintOf(err) == "" {
 			t.Errorf("%q: got %v (%v), want wrong usage", in, got, err)
+		}
+	}
+}
+
+// TestDaylightSaving checks that a local time is refused if it has passed twice or never, in every spelling.
+func TestDaylightSaving(t *testing.T) {
+	const berlin, autumn, spring = "Europe/Berlin", "2026-10-25T09:00:00Z", "2026-03-29T09:00:00Z"
+	const both = "pass 2026-10-25T02:30:00+02:00 for the earlier moment, or 2026-10-25T02:30:00+01:00"
+	for _, c := range []struct{ zone, now, text, want string }{
+		{berlin, autumn, "2026-10-25 02:30", both},
+		{berlin, autumn, "02:30", both},
+		{berlin, autumn, "today 02:30", both},
+		{berlin, autumn, "Oct 25 02:30:00", both},
+		{berlin, "2026-10-26T00:00:00Z", "yesterday 02:30", both},
+		{berlin, autumn, "2026-10-25T02:30:00+02:00", "2026-10-25T00:30:00Z"},
+		{berlin, autumn, "01:59", "2026-10-24T23:59:00Z"},
+		{berlin, autumn, "03:00", "2026-10-25T02:00:00Z"},
+		{berlin, "2026-10-25T01:10:00Z", "02:30", "2026-10-25T00:30:00Z"}, // it has passed only once
+		{berlin, spring, "2026-03-29 02:30", "does not exist"},
+		{berlin, spring, "02:30", "does not exist"},
+		{berlin, "2026-03-29T00:00:00Z", "02:30", "2026-03-28T01:30:00Z"},
+		{"America/New_York", "2026-11-02T00:00:00Z", "01:30", "is ambiguous"},
+		{"Australia/Lord_Howe", autumn, "2026-04-05 01:45", "is ambiguous"},
+	} {
+		zone, err := time.LoadLocation(c.zone)
+		if err != nil {
+			t.Fatal(err)
+		}
+		now, _ := time.Parse(time.RFC3339, c.now)
+		at, err := parseWhen(c.text, now.In(zone))
+		got := at.UTC().Format(time.RFC3339)
+		if fail.ExitCode(err) == fail.Usage {
+			got = err.Error() + "; " + fail.HintOf(err)
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%q at %s: got %s, want %s", c.text, c.now, got, c.want)
 		}
 	}
 }
