@@ -1,19 +1,22 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 	"github.com/xrash/smetrics"
 
+	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
 )
 
 // arrange sorts a command line into commands, flags and arguments, so that flags may stand anywhere: the flag
 // parser itself stops at the first argument. It also turns `help X` into `X --help`, and an unknown command
-// into an error with a suggestion.
+// into an error with a suggestion. Values that are missing or blank are refused here, for all commands.
 func arrange(app *cli.App, args []string) ([]string, error) {
 	if len(args) == 0 {
 		return args, nil
@@ -21,39 +24,43 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 	takesValue := map[string]bool{}
 	flagArity(takesValue, app.Flags, app.Commands)
 
-	var path, flags, rest []string
-	commands, help := app.Commands, false
+	l := sortedLine{command: &cli.Command{Subcommands: app.Commands}}
+	help := false
 	for i := 1; i < len(args); i++ {
 		arg := args[i]
+		isFlag := len(arg) > 1 && arg[0] == '-' && (arg[1] < '0' || arg[1] > '9') // -15m is a time
 		switch {
 		case arg == "--":
-			rest = append(rest, args[i+1:]...)
+			l.rest = append(l.rest, args[i+1:]...)
 			i = len(args)
-		case len(arg) > 1 && arg[0] == '-' && (arg[1] < '0' || arg[1] > '9'): // -15m is a time
-			flags = append(flags, arg)
-			if takesValue[strings.TrimLeft(arg, "-")] && i+1 < len(args) {
-				i++
-				flags = append(flags, args[i])
-			}
-		case len(commands) == 0:
-			rest = append(rest, arg)
+		case isFlag && takesValue[argv.Name(arg)]:
+			words, err := argv.Cut(args[i:])
+			l.flags, l.valued = append(l.flags, words...), append(l.valued, valuedFlag{words, err})
+			i += len(words) - 1
+		case isFlag:
+			l.flags = append(l.flags, arg)
+		case len(l.command.Subcommands) == 0:
+			l.rest = append(l.rest, arg)
 		case arg == "help":
 			help = true
 		default:
-			c := find(commands, arg)
+			c := find(l.command.Subcommands, arg)
 			if c == nil {
-				return nil, unknownCommand(path, arg, commands)
+				return nil, unknownCommand(l.path, arg, l.command.Subcommands)
 			}
-			path, commands = append(path, arg), c.Subcommands
+			l.path, l.command = append(l.path, arg), c
 		}
 	}
 	if help {
-		flags, rest = []string{"--help"}, nil
+		return slices.Concat(args[:1], l.path, []string{"--help"}), nil
 	}
-	out := append([]string{args[0]}, path...)
-	out = append(out, flags...)
-	if len(rest) > 0 {
-		out = append(append(out, "--"), rest...)
+	if err := cmp.Or(l.checkFlagValues(), l.checkArguments()); err != nil {
+		return nil, err
+	}
+	l.lowerSchemes()
+	out := slices.Concat(args[:1], l.path, l.flags)
+	if len(l.rest) > 0 {
+		out = append(append(out, "--"), l.rest...)
 	}
 	return out, nil
 }

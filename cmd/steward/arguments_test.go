@@ -17,19 +17,24 @@ func testApp() *cli.App { return newApp(strings.NewReader(""), io.Discard, io.Di
 // TestArrange checks that flags may stand anywhere, and that an argument after -- is no flag.
 func TestArrange(t *testing.T) {
 	for in, want := range map[string]string{
-		"steward":                                     "steward",
-		"steward --store s3://b/p backup list":        "steward backup list --store s3://b/p",
-		"steward backup --cluster x show ID -o json":  "steward backup show --cluster x -o json -- ID",
-		"steward backup show ID --store=file:///x -y": "steward backup show --store=file:///x -y -- ID",
-		"steward backup verify A --deep B --last 3":   "steward backup verify --deep --last 3 -- A B",
-		"steward backup show -- -ID --store x":        "steward backup show -- -ID --store x",
-		"steward backup export X --to -":              "steward backup export --to - -- X",
-		"steward help":                                "steward --help",
-		"steward help backup show":                    "steward backup show --help",
-		"steward backup help":                         "steward backup --help",
-		"steward backup list --unknown value":         "steward backup list --unknown -- value",
-		"steward backup list --store":                 "steward backup list --store",
-		"steward --version":                           "steward --version",
+		"steward":                                      "steward",
+		"steward --store s3://b/p backup list":         "steward backup list --store s3://b/p",
+		"steward backup --cluster x show ID -o json":   "steward backup show --cluster x -o json -- ID",
+		"steward backup show ID --store=file:///x -y":  "steward backup show --store=file:///x -y -- ID",
+		"steward backup verify A --deep B --last 3":    "steward backup verify --deep --last 3 -- A B",
+		"steward backup show -- -ID --store x":         "steward backup show -- -ID --store x",
+		"steward backup export X --to -":               "steward backup export --to - -- X",
+		"steward help":                                 "steward --help",
+		"steward help backup show":                     "steward backup show --help",
+		"steward backup help":                          "steward backup --help",
+		"steward backup list --unknown value":          "steward backup list --unknown -- value",
+		"steward restore --to-time -15m":               "steward restore --to-time -15m",
+		"steward backup export X --to -old.db":         "steward backup export --to -old.db -- X",
+		"steward compact --force=--why":                "steward compact --force=--why",
+		"steward member add M HTTPS://H:1":             "steward member add -- M https://H:1",
+		"steward health --endpoints=Http://A,HTTP://B": "steward health --endpoints=http://A,http://B",
+		"steward keys get HTTPS://H":                   "steward keys get -- HTTPS://H",
+		"steward --version":                            "steward --version",
 	} {
 		got, err := arrange(testApp(), strings.Fields(in))
 		if err != nil {

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
 
@@ -20,15 +18,11 @@ some seconds.
 
    steward member move-leader m2`,
 		Action: configured(func(ctx context.Context, s *session) error {
-			to := s.Args().First()
-			if s.NArg() == 1 && to == "" {
-				return fail.New(fail.Usage, errors.New("MEMBER is empty"), "steward member list")
-			}
 			site, err := s.site()
 			if err != nil {
 				return err
 			}
-			leader, err := site.MoveLeader(ctx, to, s.note)
+			leader, err := site.MoveLeader(ctx, s.Args().First(), s.note)
 			if err != nil {
 				return err
 			}

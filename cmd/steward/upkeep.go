@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -43,9 +42,6 @@ func pauseFlag(pause time.Duration, text string) cli.Flag {
 
 // newUpkeep surveys the cluster.
 func (s *session) newUpkeep(ctx context.Context) (*upkeep, error) {
-	if s.IsSet("force") && strings.TrimSpace(s.String("force")) == "" {
-		return nil, s.usage("--force needs a reason, as in --force \"m3 is permanently lost\"")
-	}
 	access, err := s.access()
 	if err != nil {
 		return nil, err

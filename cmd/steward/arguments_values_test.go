@@ -1,0 +1,99 @@
+package main
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/internal/fail"
+)
+
+// everyCommand returns the commands and groups by their words, such as "backup list".
+func everyCommand(prefix string, commands []*cli.Command) map[string]*cli.Command {
+	found := map[string]*cli.Command{}
+	for _, c := range commands {
+		found[prefix+c.Name] = c
+		maps.Copy(found, everyCommand(prefix+c.Name+" ", c.Subcommands))
+	}
+	return found
+}
+
+// appOf returns an app with only the command at path, so that sorting a line need not visit all others.
+func appOf(path string, c *cli.Command) *cli.App {
+	words := strings.Fields(path)
+	c = &cli.Command{Name: c.Name, Flags: c.Flags}
+	for _, name := range slices.Backward(words[:len(words)-1]) {
+		c = &cli.Command{Name: name, Subcommands: []*cli.Command{c}}
+	}
+	return &cli.App{Commands: []*cli.Command{c}}
+}
+
+// spellings returns the flags as they are typed, and those of them that take a value.
+func spellings(flags []cli.Flag) (every, valued []string) {
+	for _, f := range flags {
+		for _, name := range f.Names() {
+			flag := "--"[:min(2, len(name))] + name
+			if every = append(every, flag); f.(cli.DocGenerationFlag).TakesValue() {
+				valued = append(valued, flag)
+			}
+		}
+	}
+	return every, valued
+}
+
+// TestEveryFlagNeedsItsValue passes every flag of every command without a value, with a blank one, and
+// before other flags. Each pair of flags is tried in one of the commands that have both.
+func TestEveryFlagNeedsItsValue(t *testing.T) {
+	t.Parallel()
+	pairs, mayBeEmpty := map[[2]string]bool{}, map[string]bool{}
+	for path, c := range everyCommand("", testApp().Commands) {
+		app := appOf(path, c)
+		every, valued := spellings(c.Flags)
+		for _, flag := range valued {
+			refused := func(words ...string) bool {
+				_, err := arrange(app, append(strings.Fields("steward "+path), words...))
+				return fail.ExitCode(err) == fail.Usage && strings.HasPrefix(err.Error(), flag+" ")
+			}
+			lines := [][]string{{"m3", flag}, {flag, "--dry-run"}, {flag, " \t"}, {flag + "=,"}}
+			for _, next := range append(every, "--", "--dryrun", "-dry-run", "—dry-run", "--yes=1", "-y -h") {
+				if pair := [2]string{flag, next}; !pairs[pair] {
+					pairs[pair], lines = true, append(lines, pair[:])
+				}
+			}
+			for _, line := range lines {
+				if !refused(line...) {
+					t.Errorf("%s %q is accepted", path, line)
+				}
+			}
+			if refused(flag, "-15m") {
+				t.Errorf("%s %s accepts no value", path, flag)
+			}
+			if !refused(flag, "") || !refused(flag+"=") {
+				mayBeEmpty[flag] = true
+			}
+		}
+	}
+	// No flag that names a restore point or a target belongs here.
+	want := strings.Fields(`--cacert --cert --common-name --encryption-config --key --password-file
+		--s3-ca-file --s3-profile --s3-region --selector --to-s3-ca-file --to-s3-profile --to-s3-region
+		--user -l`)
+	if got := slices.Sorted(maps.Keys(mayBeEmpty)); !slices.Equal(got, want) {
+		t.Errorf("an empty value is accepted by %v, want %v", got, want)
+	}
+}
+
+// TestEveryArgumentNeedsItsValue checks that no command takes a blank argument for an omitted one.
+func TestEveryArgumentNeedsItsValue(t *testing.T) {
+	for path, c := range everyCommand("", testApp().Commands) {
+		anyText := strings.HasPrefix(path, "keys") || path == completeName
+		for _, args := range [][]string{{""}, {" "}, {"a", ""}, {"--", "\n"}} {
+			_, err := arrange(appOf(path, c), append(strings.Fields("steward "+path), args...))
+			if refused := fail.ExitCode(err) == fail.Usage; refused == anyText {
+				t.Errorf("%s %q: got %v", path, args, err)
+			}
+		}
+	}
+}
