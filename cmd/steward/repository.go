@@ -101,7 +101,7 @@ func (s *session) openRepository(ctx context.Context, st store.Store, name strin
 
 // caretakers keep backups without using their content. Until keys are pinned, they treat all backups alike,
 // as stewardd does: the masters of a cluster verify, copy and prune each other's.
-var caretakers = []string{"verify", "copy", "prune"}
+var caretakers = []string{"steward backup verify", "steward backup copy", "steward backup prune"}
 
 // trustPolicy returns the policy on signatures from configuration and flags.
 func (s *session) trustPolicy() (*trust.Policy, error) {
@@ -117,15 +117,11 @@ func (s *session) trustPolicy() (*trust.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.IsSet("allow-unsigned") {
-		if policy.AllowUnsigned = s.String("allow-unsigned"); policy.AllowUnsigned == "" {
-			return nil, s.usage("--allow-unsigned needs a reason")
-		}
-	}
+	policy.AllowUnsigned = s.String("allow-unsigned")
 	for _, pin := range s.vouched {
 		policy.Ring.AddMore(pin)
 	}
-	policy.Caretaker = slices.Contains(caretakers, s.Command.Name)
+	policy.Caretaker = slices.Contains(caretakers, s.Command.HelpName)
 	return policy, nil
 }
 
