@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/version"
 )
 
@@ -32,8 +33,7 @@ type CreateOptions struct {
 	// Unencrypted must be set if Spool has no recipients, and only then, so that they are not left out by
 	// mistake.
 	Unencrypted bool
-	// Adopt accepts a cluster with an unknown ID: a person confirms that it was restored from this
-	// repository.
+	// Adopt accepts the cluster's history, and an unknown ID: a person confirms that it has the right data.
 	Adopt bool
 	// Host names the machine in the manifest.
 	Host     string
@@ -53,6 +53,7 @@ type CreateOptions struct {
 // unfinished. The spool is always empty afterwards.
 //
 // A cluster that does not belong to this repository is refused (fail.Unsafe) before anything is streamed.
+// One that contradicts a history which is still being recorded is refused before anything is stored.
 func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -89,7 +90,7 @@ func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error)
 		return nil, err
 	}
 	var m *manifest.Manifest
-	line, err := o.timeline(ctx, s, member, past)
+	line, d, err := o.placeSnapshot(ctx, s, member, past)
 	if err == nil {
 		m = o.draft(s, member, line, begun)
 		err = o.publish(ctx, s, m)
@@ -98,6 +99,7 @@ func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error)
 		return nil, errors.Join(err, wrapNonNil("remove the spool", closed))
 	}
 	// From here on errors are ignored: the backup exists.
+	_ = past.lineage.NoteSample(ctx, d.sample, line)
 	o.endOlder(ctx, past.Catalog, line)
 	return m, nil
 }
@@ -129,7 +131,8 @@ func requireDecision(recipients []age.Recipient, unencrypted bool) error {
 // another daemon publishes meanwhile may be newer although no history was cut.
 type history struct {
 	*repo.Past
-	marks []marks.Recorded // read only if the newest backup may be forged
+	lineage *lineage.History
+	marks   []marks.Recorded // read only if the newest backup may be forged
 	// open has the marks of the timelines that the snapshot may continue.
 	open map[object.Timeline]marks.Recorded
 }
@@ -141,11 +144,13 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 	var catalog *repo.Catalog
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		member, err = o.admitMember(gctx)
+		member, err = o.chooseMember(gctx)
 		return err
 	})
 	g.Go(func() (err error) {
-		catalog, err = repo.BackupCatalog(gctx, o.Repo)
+		if catalog, err = repo.BackupCatalog(gctx, o.Repo); err == nil {
+			past.lineage, err = lineage.Read(gctx, o.Repo, catalog)
+		}
 		return err
 	})
 	if err := g.Wait(); err != nil {
@@ -155,9 +160,12 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 	past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID)
 	// A lower term proves a cut only if it was read after the listing: that backup may follow an election.
 	if err == nil && past.Last != nil && member.RaftTerm < past.Last.Source.RaftTerm {
-		if member, err = o.admitMember(ctx); err == nil {
+		if member, err = o.chooseMember(ctx); err == nil {
 			past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID)
 		}
+	}
+	if err == nil {
+		err = o.admit(ctx, member, past.lineage)
 	}
 	if err != nil {
 		return member, past, err
@@ -174,19 +182,12 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 	return member, past, err
 }
 
-// admitMember chooses the member, and checks that its cluster belongs here.
-func (o *CreateOptions) admitMember(ctx context.Context) (member snapshot.Member, err error) {
+func (o *CreateOptions) chooseMember(ctx context.Context) (member snapshot.Member, err error) {
 	v, err := o.Cluster.Look(ctx)
 	if err != nil {
 		return member, err
 	}
-	if member, err = snapshot.Choose(v, o.Cluster.Local); err != nil {
-		return member, err
-	}
-	if o.Adopt {
-		return member, o.Repo.Adopt(ctx, member.ClusterID, o.Host, o.Now())
-	}
-	return member, o.Repo.Admit(ctx, member.ClusterID, o.Now())
+	return snapshot.Choose(v, o.Cluster.Local)
 }
 
 // publish uploads the snapshot while it is checked, and writes the manifest.

@@ -14,12 +14,12 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/lineage"
 )
 
 // recorderAlive is the maximum age of the mark of a running recorder, which writes it every minute.
@@ -33,20 +33,15 @@ const recorderAlive = 10 * time.Minute
 //
 // If the newest backup may be forged, a running recorder takes precedence: if the snapshot contains what it
 // noted, no history was cut.
-func (o *CreateOptions) timeline(ctx context.Context, s *snapshot.Spool, member snapshot.Member,
-	past history,
+func (o *CreateOptions) timeline(ctx context.Context, f dbfile.History, s *snapshot.Spool,
+	member snapshot.Member, past history, d *descent,
 ) (object.Timeline, error) {
-	f, err := s.Open()
-	if err != nil {
-		return object.Timeline{}, err
-	}
-	defer func() { _ = f.Close() }() // it was only read
 	if t, ok, err := continued(ctx, f, s, member, past.marks, o.Now()); ok || err != nil {
 		return t, err
 	}
 	id, term := member.ClusterID, member.RaftTerm
 	t := repo.NextTimeline(past.Catalog, past.Last, id, s.Revision, term, member.Quorum)
-	began := past.wentBack(t, s.Revision, term)
+	d.cause = past.wentBack(t, s.Revision, term)
 	for first := t; t.Cut < repo.CutMax; t.Cut++ {
 		rec, known, err := o.Repo.Marks().Recorded(ctx, t)
 		if err != nil && !errors.Is(err, store.Denied) {
@@ -59,17 +54,17 @@ func (o *CreateOptions) timeline(ctx context.Context, s *snapshot.Spool, member 
 		if !before && t != first {
 			noted = rec
 		}
-		why, err := contradicts(ctx, f, s, noted, past.Last, t)
-		if err != nil {
+		why, err := d.contradicts(ctx, f, s, noted, past, t)
+		if err == nil && why == "" {
+			why = o.fellBehind(ctx, s, noted)
+		}
+		if err != nil || why == "" {
 			return t, err
 		}
-		if why == "" {
-			if began != "" && o.Began != nil {
-				o.Began(t, began)
-			}
-			return t, nil
+		if err := o.yield(ctx, *d, past.lineage, why); err != nil {
+			return t, err
 		}
-		began = why
+		d.cause = why
 		if known { // for future recorders; a running one detects it itself
 			rec.Ended = why
 			if err := o.Repo.Marks().PutRecorded(ctx, rec); err != nil && !errors.Is(err, store.Denied) {
@@ -143,7 +138,7 @@ func (o *CreateOptions) endOlder(ctx context.Context, c *repo.Catalog, line obje
 	marks, _ := point.ReadRecorded(ctx, o.Repo, &older)
 	for _, rec := range marks {
 		if rec.Ended == "" {
-			rec.Ended = "continued as timeline " + line.String()
+			rec.Ended = lineage.ContinuedAs + line.String()
 			_ = o.Repo.Marks().PutRecorded(ctx, rec)
 		}
 	}
@@ -165,9 +160,19 @@ func (h history) wentBack(t object.Timeline, rev object.Revision, term uint64) s
 }
 
 // contradicts returns the reason why a snapshot does not continue a timeline; "" if it may.
-func contradicts(ctx context.Context, f dbfile.History, s *snapshot.Spool, rec marks.Recorded,
-	last *manifest.Manifest, t object.Timeline,
+func (d descent) contradicts(ctx context.Context, f dbfile.History, s *snapshot.Spool, rec marks.Recorded,
+	past history, t object.Timeline,
 ) (string, error) {
+	last := past.Last
+	if last != nil && last.Timeline == t {
+		if d.resumes && past.lineage.Aside(t) {
+			return "the history before the break has returned", nil
+		}
+		// First, since a recorder that has skipped a compaction may have noted a revision of another history.
+		if why, err := d.unlike(ctx, past.lineage, last, s, rec); err != nil || why != "" {
+			return why, err
+		}
+	}
 	// Up to the revision of a compaction, events may be missing.
 	if rec.Check > s.CompactRevision && rec.Check <= s.Revision {
 		sum, err := revisionSum(ctx, f, rec.Check)
@@ -188,6 +193,18 @@ func contradicts(ctx context.Context, f dbfile.History, s *snapshot.Spool, rec m
 	}
 	return fmt.Sprintf("the snapshot of revision %d and backup %s have different histories up to revision %d",
 		s.Revision, last.ID, last.Database.Revision), nil
+}
+
+// fellBehind returns the reason if not only a snapshot's member lacks recorded revisions, but its quorum.
+func (o *CreateOptions) fellBehind(ctx context.Context, s *snapshot.Spool, rec marks.Recorded) string {
+	if s.Revision >= rec.Through {
+		return ""
+	}
+	now, ok := lineage.Ask(ctx, o.Cluster.Look, o.Host)
+	if !ok || now.Revision >= rec.Through {
+		return ""
+	}
+	return fmt.Sprintf("the cluster is at revision %d, its change log at %d", now.Revision, rec.Through)
 }
 
 // revisionSum returns the hash of a revision's event records, as in a recorder's mark (docs/SEGMENTS.md).

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/version"
 )
@@ -40,14 +42,16 @@ type ImportOptions struct {
 	// Host names the machine in the manifest.
 	Host string
 	// Adopt accepts a file that has no member of the cluster that was backed up last.
-	Adopt    bool
+	Adopt bool
+	// Survivor says that the file is what is left of that cluster, which has stopped. It then keeps its ID.
+	Survivor bool
 	Progress point.Progress
 	// Now is time.Now, except in tests.
 	Now func() time.Time
 }
 
-// Import stores a snapshot file as a backup of the cluster that was backed up last. How the file relates to
-// the recorded history is unknown, so it begins a timeline. The file is checked completely first.
+// Import stores a snapshot file as a backup, on a timeline of its own: how it relates to the recorded history
+// is unknown. Beside that history it is never the default restore point. The file is checked completely first.
 func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err error) {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -89,6 +93,9 @@ func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err err
 	if err := uploadFile(ctx, o.Repo, m, s.File, o.Progress); err != nil {
 		return nil, err
 	}
+	if info, err := os.Stat(o.File); err == nil {
+		_ = lineage.NoteImport(ctx, o.Repo, line, info.ModTime()) // without it, the age is shown as unknown
+	}
 	return m, o.Repo.PutManifest(ctx, m)
 }
 
@@ -127,31 +134,35 @@ func readImport(ctx context.Context, path string) (full rebuild.Full, raft dbfil
 	return full, raft, nil
 }
 
-// timeline returns the timeline after all that are known of the cluster.
+// timeline returns an unused timeline. It is not one of the live cluster, whose recorder would move there.
 func (o *ImportOptions) timeline(ctx context.Context, raft dbfile.Raft) (object.Timeline, error) {
+	t := object.Timeline{Cluster: importedID(raft), Cut: 1}
 	c, err := repo.BackupCatalog(ctx, o.Repo)
 	if err != nil {
-		return object.Timeline{}, err
+		return t, err
 	}
-	t := object.Timeline{Cluster: importedID(raft)}
-	if known, ok := o.Repo.Identity(); ok {
-		t.Cluster = known.ClusterID
+	h, err := lineage.Read(ctx, o.Repo, c)
+	if err != nil {
+		return t, err
 	}
-	if newest, ok := c.Newest(); ok {
+	established := point.WithoutEntries(c, func(e repo.Entry) bool { return h.Aside(e.Timeline) })
+	if newest, ok := established.Newest(); ok {
 		if err := o.refuseForeign(ctx, newest, raft); err != nil {
 			return t, err
 		}
-		t = newest.Timeline
+		if o.Survivor {
+			t.Cluster = newest.Timeline.Cluster
+		}
 	}
-	t.Cut = max(t.Cut, c.CutOf(t.Cluster)) + 1
-	if t.Cut > repo.CutMax {
+	last, _ := c.NewestOf(t.Cluster)
+	if t.Cut += max(last.Timeline.Cut, c.CutOf(t.Cluster)); t.Cut > repo.CutMax {
 		return t, fmt.Errorf("cluster %s has reached the maximum of %d timelines", t.Cluster, repo.CutMax)
 	}
-	return t, o.Repo.Admit(ctx, t.Cluster, o.Now())
+	owner, _ := o.Repo.Identity()
+	return t, o.Repo.Admit(ctx, cmp.Or(owner.ClusterID, t.Cluster), o.Now())
 }
 
-// refuseForeign refuses a file without any member of the newest backup: it would become the newest one, and
-// the default of every restore.
+// refuseForeign refuses a file without any member of the newest backup: file or store is probably mistaken.
 func (o *ImportOptions) refuseForeign(ctx context.Context, newest repo.Entry, raft dbfile.Raft) error {
 	if o.Adopt {
 		return nil
@@ -181,7 +192,7 @@ func isForeign(s manifest.Source, raft dbfile.Raft) bool {
 		})
 }
 
-// importedID stands for the ID of a cluster that was never backed up, which a snapshot does not tell.
+// importedID stands for the ID of the cluster, which a snapshot does not tell.
 func importedID(raft dbfile.Raft) object.ClusterID {
 	ids := slices.Clone(raft.Removed)
 	for _, m := range raft.Members {

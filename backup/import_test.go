@@ -26,7 +26,7 @@ func TestImport(t *testing.T) {
 	older, olderInfo := snapshotFile(t, 3)
 	o := ImportOptions{
 		Repo: r.repo, File: filepath.Join(t.TempDir(), "survivor.db"), Scratch: t.TempDir(), Host: "h",
-		Recipients: []age.Recipient{r.id.Recipient()},
+		Survivor: true, Recipients: []age.Recipient{r.id.Recipient()},
 	}
 	write := func(b []byte) {
 		t.Helper()

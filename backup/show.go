@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/lineage"
 )
 
 // Description is everything known about one backup.
@@ -26,6 +27,8 @@ type Description struct {
 	Data     Stored              `json:"data"`
 	// Signed is the signer of the manifest.
 	Signed trust.Verdict `json:"signed"`
+	// Imported says what is known of the age of an imported file; "" for any other backup.
+	Imported string `json:"imported,omitempty"`
 	// Log is the part of the change log after it; nil if there is none.
 	Log *Follows `json:"change_log,omitempty"`
 }
@@ -55,6 +58,13 @@ func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description
 	if err != nil {
 		return nil, err
 	}
+	h, err := lineage.Read(ctx, r, c)
+	if err != nil {
+		return nil, err
+	}
+	if id == point.Newest || id == "" {
+		c = point.WithoutEntries(c, func(e repo.Entry) bool { return h.Aside(e.Timeline) })
+	}
 	entries, err := point.Find(r, c, []object.SnapshotID{id})
 	if err != nil {
 		return nil, err
@@ -66,6 +76,11 @@ func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description
 	d := &Description{
 		Manifest: m, Signed: m.Signed,
 		Data: Stored{Store: r.Store().String(), Key: m.Object.Key, Bytes: m.Object.Size},
+	}
+	for _, file := range h.Imports() {
+		if file.ID == m.ID {
+			d.Imported = file.String()
+		}
 	}
 	if v, ok, err := r.Marks().Verification(ctx, m.ID); err != nil {
 		return nil, err

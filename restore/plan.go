@@ -85,6 +85,8 @@ type Source struct {
 	Encrypted   bool              `json:"encrypted"`
 	// Point is the resolved restore point; nil for a file.
 	Point *point.Resolved `json:"point,omitempty"`
+
+	imported bool // Taken is not the time of the data
 }
 
 // Prepare inspects the source and this machine, decides everything, and refuses what is unsafe.

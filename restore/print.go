@@ -78,6 +78,9 @@ func (s Source) fields(now time.Time) (l fieldList) {
 	} else {
 		l.add("Restore", "%s", s.Where)
 	}
+	if s.imported {
+		when = "Imported"
+	}
 	l.add(when, "%s, %s ago", term.Time(s.Taken), term.Age(now.Sub(s.Taken)))
 	l.add("etcd", "%s", s.EtcdVersion)
 	size := ""

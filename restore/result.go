@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/restore/datadir"
 )
 
@@ -138,13 +139,17 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 		ClusterID: p.ClusterID, From: p.manifest.ID, Timeline: p.manifest.Timeline, Revision: res.Revision,
 		NewRevision: res.NewRevision,
 	})
+	if _, lived := p.history.lived[p.ClusterID]; err == nil && lived {
+		// An earlier record of the ID may stand. Without the note, a person is asked to accept the restore.
+		_ = lineage.NoteRestore(ctx, p.options.Repo, p.ClusterID, res.NewRevision)
+	}
 	if err == nil {
 		res.Recorded = true
 		return
 	}
 	res.addNote(
 		"the data directory is restored, but the new cluster could not be recorded in the repository, so "+
-			"stewardd will refuse it: %v; %s", err, cmp.Or(fail.HintOf(err), hint))
+			"it counts as a break in history: %v; %s", err, cmp.Or(fail.HintOf(err), hint))
 }
 
 // addSuccessor records a cluster as restored here and now.

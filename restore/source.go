@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
 )
@@ -53,7 +54,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		EtcdVersion: m.Source.EtcdVersion,
 		Keys:        m.Database.Keys, Size: m.Database.Size, Stored: l.Stored(),
 		Encrypted: m.Object.Encrypted(),
-		Point:     &resolved,
+		Point:     &resolved, imported: lineage.IsImport(m),
 	}
 	if l.Rebuilt() {
 		p.Source.Keys = 0 // the manifest has the snapshot's

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/term"
 )
 
@@ -33,6 +34,7 @@ type locator struct {
 	reader
 	catalog *repo.Catalog
 	point   Point
+	lineage *lineage.History
 
 	manifests map[object.SnapshotID]*manifest.Manifest
 	bad       map[object.SnapshotID]error // unreadable manifests
@@ -69,6 +71,7 @@ func (l *locator) locate(ctx context.Context) (*Located, error) {
 func (l *locator) byID(ctx context.Context) (*Located, error) {
 	if l.point.ID == Newest {
 		var err error
+		l.catalog = candidates(l.catalog, l.lineage, l.point.Timeline)
 		if l.catalog, err = siftNewest(ctx, l.repo, l.catalog); err != nil {
 			return nil, err
 		}
@@ -105,7 +108,7 @@ func chooseAnother(id object.SnapshotID) string {
 		"verify the backup (`steward backup verify %s`), or choose another one (`steward backup list`)", id)
 }
 
-// newest locates the highest revision of the timeline that was backed up last.
+// newest locates the highest revision of the timeline.
 func (l *locator) newest(ctx context.Context) (*Located, error) {
 	if l.blocked != nil {
 		return nil, l.blocked
@@ -143,12 +146,12 @@ func (l *locator) newestSnapshot(t object.Timeline) (newest repo.Entry) {
 	return newest
 }
 
-// timeline returns the requested one, or the newest.
+// timeline returns the requested one, or the newest of the established history.
 func (l *locator) timeline() object.Timeline {
 	if l.point.Timeline != (object.Timeline{}) {
 		return l.point.Timeline
 	}
-	e, _ := l.catalog.Newest()
+	e, _ := candidates(l.catalog, l.lineage, object.Timeline{}).Newest()
 	return e.Timeline
 }
 

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 )
 
 // Point names a restore point by at most one of ID, Revision and Time. The zero value is the newest revision
@@ -28,7 +29,7 @@ type Point struct {
 	// Time stands for the last revision at or before it.
 	Time time.Time
 	// Timeline is needed only if Revision or Time exists on several. By default, it is the only one that has
-	// the revision, or else the newest.
+	// the revision, or else the newest that no break in history precedes.
 	Timeline object.Timeline
 	// Without lists the keys of segments to ignore, separated by commas: how a person resolves a
 	// contradiction.
@@ -143,30 +144,29 @@ func Locate(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, er
 	})
 }
 
-func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Options) (*Located, error) {
+func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, h *lineage.History, p Point,
+	o Options,
+) (*Located, traces, error) {
 	l := locator{
 		reader: reader{r, o.Identities}, catalog: c, point: p, Options: o, notes: noteImplausible(c),
+		lineage: h,
 	}
 	err := l.unfold(ctx, namedFolds(p))
 	if err != nil {
-		return nil, err
+		return nil, traces{}, err
 	}
 	if c, err = WithoutSegments(l.catalog, p.Without); err != nil {
-		return nil, err
+		return nil, traces{}, err
 	}
 	l.catalog = throughSegment(c, p.Through)
 	if p.ID == "" && len(c.Backups()) == 0 {
-		return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNone, r.Store()), "steward backup list")
+		return nil, traces{}, fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNone, r.Store()), "steward backup list")
 	}
 	if l.recorded, err = ReadRecorded(ctx, r, l.catalog); err != nil {
-		return nil, err
+		return nil, traces{}, err
 	}
 	out, err := l.locate(ctx)
-	if err != nil {
-		return nil, err
-	}
-	out.Current = l.traces().currentBeside(out.Timeline)
-	return out, nil
+	return out, l.traces(), err
 }
 
 func (p Point) validate(now time.Time) error {
@@ -176,7 +176,7 @@ func (p Point) validate(now time.Time) error {
 		problem = fmt.Sprintf("invalid revision %d", p.Revision)
 	case !p.Time.IsZero() && (p.Revision != 0 || p.ID != ""):
 		problem = "a time cannot be combined with a backup ID or a revision"
-	case p.ID != "" && p.Timeline != (object.Timeline{}):
+	case p.ID != "" && p.ID != Newest && p.Timeline != (object.Timeline{}):
 		problem = "a timeline cannot be combined with a backup ID"
 	case p.Time.After(now):
 		_, err := cover.Resolve(nil, nil, p.Timeline, p.Time, now)

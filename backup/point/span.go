@@ -30,6 +30,8 @@ type Span struct {
 	Snapshot *manifest.Manifest `json:"-"`
 	// Segments can include folds.
 	Segments []object.Segment `json:"-"`
+	// Notes are those of the point at its end.
+	Notes []string `json:"-"`
 
 	reader
 	all   []object.Segment     // of the timeline
@@ -119,7 +121,7 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 	if err != nil {
 		return nil, err
 	}
-	s.reader, s.Current, s.all = end.reader, end.Current, end.segments
+	s.reader, s.Current, s.all, s.Notes = end.reader, end.Current, end.segments, end.Notes
 	for _, m := range l.manifests {
 		s.snaps = append(s.snaps, m)
 	}

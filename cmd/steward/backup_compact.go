@@ -71,7 +71,9 @@ func compactOptions(ctx context.Context, s *session) (o backup.CompactOptions, e
 	if o.Scratch, err = s.spoolDir(); err != nil {
 		return o, err
 	}
-	o.Repo, err = s.intactRepository(ctx)
+	if o.Repo, err = s.intactRepository(ctx); err == nil {
+		o.Point, err = chooseHistory(ctx, s, o.Repo, o.Point)
+	}
 	return o, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
@@ -33,7 +34,7 @@ The backup exists once this command has printed its ID.
 		Flags: []cli.Flag{
 			boolFlag("local", "use the member of the first endpoint, not the healthiest one"),
 			boolFlag("adopt",
-				"accept a cluster new to this repository: restored by other means, or in --from-file"),
+				"accept this cluster's data after a break in history, or a --from-file of other members"),
 			textFlag("from-file",
 				"store this snapshot `FILE`, from etcdctl or `steward restore survivor`, instead of a new one"),
 			spoolFlag(),
@@ -59,7 +60,11 @@ func backupCreate(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	defer noteHowToRestore(s, m)
+	if lineage.IsImport(m) {
+		defer s.note("beside a cluster's own backups, an imported file is used only with --id %s", m.ID)
+	} else {
+		defer noteHowToRestore(s, m)
+	}
 	return s.answer(m, func(p *term.Page) {
 		p.Line("%s  revision %d, %s, %s stored as %s, proven, in %s", m.ID, m.Database.Revision,
 			term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),
@@ -76,6 +81,7 @@ func createBackup(ctx context.Context, s *session) (*manifest.Manifest, error) {
 	m, err := backup.Create(ctx, o)
 	if err == nil {
 		addKit(ctx, s, o.Repo)
+		warnOfBreaks(ctx, s, o.Repo)
 	}
 	return m, err
 }
@@ -84,15 +90,12 @@ func importBackup(ctx context.Context, s *session) (*manifest.Manifest, error) {
 	if err := survivor.RefuseV2Snapshot(s.String("from-file")); err != nil {
 		return nil, err
 	}
-	return importFile(ctx, s, s.String("from-file"))
+	return importFile(ctx, s, backup.ImportOptions{File: s.String("from-file"), Adopt: s.Bool("adopt")})
 }
 
 // importFile stores a snapshot file. It needs no etcd.
-func importFile(ctx context.Context, s *session, file string) (*manifest.Manifest, error) {
-	o := backup.ImportOptions{
-		File: file, Unencrypted: s.cfg.Encryption.None, Host: hostname(),
-		Adopt: s.Bool("adopt"), Progress: s.bars.Update,
-	}
+func importFile(ctx context.Context, s *session, o backup.ImportOptions) (*manifest.Manifest, error) {
+	o.Unencrypted, o.Host, o.Progress = s.cfg.Encryption.None, hostname(), s.bars.Update
 	var err error
 	if o.Recipients, err = s.cfg.Recipients(); err != nil {
 		return nil, err
@@ -165,6 +168,7 @@ func (s *session) createOptions(ctx context.Context) (o backup.CreateOptions, er
 				"warning: the cluster has no quorum: this backup may lack its last writes, or contain some " +
 					"that were never acknowledged")
 		}
+		noteV2Keys(ctx, s.call, o.Cluster.Access, m.Endpoint)
 	}
 	o.Began = func(t object.Timeline, why string) {
 		s.note("warning: timeline %s begins with this backup: %s; see `steward backup list`", t, why)

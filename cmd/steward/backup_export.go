@@ -32,7 +32,7 @@ A revision or a time is rebuilt from a snapshot and the change log.
 func backupExport(ctx context.Context, s *session) error {
 	boundMemory()
 	id := s.Args().First()
-	if id == "" && !s.IsSet("to-revision") && !s.IsSet("to-time") {
+	if id == "" && !s.IsSet("to-revision") && !s.IsSet("to-time") && !s.IsSet("timeline") {
 		return s.usage("missing argument: ID|newest, --to-revision or --to-time")
 	}
 	at, err := s.point(id, "to")
@@ -55,6 +55,9 @@ func backupExport(ctx context.Context, s *session) error {
 		return err
 	}
 	if o.Identities, o.Scratch, o.Repo, err = s.forReading(ctx); err != nil {
+		return err
+	}
+	if o.Point, err = chooseHistory(ctx, s, o.Repo, at); err != nil {
 		return err
 	}
 	o.Progress = s.bars.Update

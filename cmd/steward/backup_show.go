@@ -45,7 +45,9 @@ func describe(d *backup.Description, now time.Time) []string {
 	m := d.Manifest
 	db, src := m.Database, m.Source
 	when, at := "Moment", fmt.Sprintf("%s (%s ago)", term.Time(m.ID.Time()), term.Age(now.Sub(m.ID.Time())))
-	if m.MadeFrom == nil {
+	if d.Imported != "" {
+		when, at = "Stored", at+": "+d.Imported
+	} else if m.MadeFrom == nil {
 		when, at = "Taken", at+", in "+term.Seconds(src.Seconds)
 	}
 	auth := "off"

@@ -94,6 +94,11 @@ func locateSpan(ctx context.Context, c *call, o backup.ViewOptions, first, last 
 	if err == nil && span.Current != (object.Timeline{}) {
 		c.note("history of timeline %s, not of the current %s", span.Timeline, span.Current)
 	}
+	if err == nil {
+		for _, n := range span.Notes {
+			c.note("%s", n)
+		}
+	}
 	return span, err
 }
 

@@ -98,6 +98,13 @@ func (r *applyRun) makePlan(ctx context.Context, s *session) (err error) {
 	if o.Client, err = connectAPI(s.call); err != nil {
 		return err
 	}
+	stored, err := s.silent().repository(ctx)
+	if err == nil {
+		at, err = chooseHistory(ctx, s, stored, at)
+	}
+	if err != nil {
+		return err
+	}
 	objects, err := openObjects(ctx, s, at)
 	if err != nil {
 		return err

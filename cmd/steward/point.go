@@ -25,7 +25,7 @@ func momentFlags() []cli.Flag {
 		textFlag("to-revision", "restore point: this `REVISION`"),
 		textFlag("to-time",
 			"restore point: the last revision at or before `TIME`, as in \"2006-01-02 15:04\" or -15m"),
-		textFlag("timeline", "`TIMELINE` of the restore point, if several have it"),
+		textFlag("timeline", "`TIMELINE` of the restore point, if several have it, or after a break in history"),
 		withoutFlag(),
 	}
 }
@@ -50,7 +50,7 @@ func (c *call) point(id, which string) (p point.Point, err error) {
 		return p, c.usage("--%s and --%s are mutually exclusive", revision, moment)
 	case id != "" && at != "":
 		return p, c.usage("a backup and --%s are mutually exclusive", moment)
-	case id != "" && line != "":
+	case id != "" && backupID(id) != point.Newest && line != "":
 		return p, c.usage("a backup and --%s are mutually exclusive", timeline)
 	}
 	if id != "" {

@@ -192,7 +192,9 @@ func restoreOptions(ctx context.Context, s *session) (restore.Options, error) {
 		return o, err
 	}
 	o.CommonArgs = s.commonArgs()
-	o.Repo, err = s.repository(ctx)
+	if o.Repo, err = s.repository(ctx); err == nil {
+		o.Point, err = chooseHistory(ctx, s, o.Repo, o.Point)
+	}
 	return o, err
 }
 

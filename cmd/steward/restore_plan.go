@@ -35,7 +35,7 @@ func restorePlanCommand() *cli.Command {
 masters have rebuilt the same data. Then each of them stops its control plane and etcd, renames the old data and puts the new ones in place; etcd,
 API servers, controller managers and schedulers start in this order, and the new cluster gets its first backup. Until the API servers start,
 ` + "`steward restore rollback`" + ` brings the old state back.
-By default it restores the newest reachable revision. The age identity is needed here only. An empty master first gets its node kit.
+By default it restores the newest reachable revision; after a break in history, it asks which one. The age identity is needed here only. An empty master first gets its node kit.
 On a Kubernetes master, it ends with the checks of ` + "`steward kube verify`" + `, and exits with 3 if they do not pass within --wait.
 
    steward restore plan
@@ -106,10 +106,10 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 	if err != nil {
 		return err
 	}
-	lost := &loss{}
-	if !s.json() { // not with r.keys: the other masters do not need the keys of these segments
-		lost = findLoss(ctx, s, r.point.Located(), backup.ViewOptions{Repo: r.site.Repo, Identities: r.ids},
-			lossPatience)
+	// Not with r.keys: the other masters do not need the keys of these segments.
+	lost, view := &loss{}, backup.ViewOptions{Repo: r.site.Repo, Identities: r.ids}
+	if !s.json() {
+		lost = findLoss(ctx, s, r.point.Located(), view, lossPatience)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -133,11 +133,13 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 		planPage(page, p)
 	}
 	if s.Bool("dry-run") {
+		defer warnOfDrop(ctx, s.call, r.point.Located(), view)
 		return s.answer(p, show)
 	}
 	if err := s.preview(show); err != nil {
 		return err
 	}
+	warnOfDrop(ctx, s.call, r.point.Located(), view)
 	if err := s.confirm(ctx, "Restore the cluster?"); err != nil {
 		return err
 	}
@@ -176,6 +178,9 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 		return []age.Identity{r.keys}, nil
 	}
 	at, err := s.point(s.String("id"), "to")
+	if err == nil {
+		at, err = chooseHistory(ctx, s, r.site.Repo, at)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -121,8 +121,7 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error 
 		return err
 	}
 	if s.chosenPoint != nil {
-		s.note("warning: the survivor stays the newest backup (%s): `steward restore plan` restores it, "+
-			"unless --timeline names another one of `steward backup list`", s.chosenPoint.ID)
+		s.note("the survivor stays in the store: `steward restore plan --id %s` restores it", s.chosenPoint.ID)
 	}
 	return errors.Join(err, resume())
 }
@@ -362,8 +361,8 @@ func (s survivors) answerNext(r survivor.Result, h *survivor.History) error {
 		if side != survivor.Store {
 			section("Once etcd is stopped on all members, restore a cluster of one here:", next...)
 			if s.cfg.Store != "" {
-				section("Or restore it on several masters, as a backup:",
-					steward("backup", "create", "--from-file", r.File), fromStore)
+				section("Or restore it on several masters, as a backup with the ID that the first command prints:",
+					steward("backup", "create", "--from-file", r.File), steward("restore", "plan", "--id", "ID"))
 			}
 		}
 		if side != survivor.Survivor {

@@ -47,6 +47,7 @@ func (s survivors) forceInPlace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	explainRestart(ctx, s.session, p.Access, started.Revision)
 	return s.answer(started, func(page *term.Page) {
 		page.Line("%s runs at revision %d, without force-new-cluster.", p.Etcd.Name, started.Revision)
 		for _, dir := range started.Kept {

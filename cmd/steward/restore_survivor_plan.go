@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
@@ -194,10 +195,10 @@ func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *surviv
 		}
 	}
 	if side == survivor.Survivor {
-		if err := s.confirm(ctx, "Store the snapshot as the newest backup?"); err != nil {
+		if err := s.confirm(ctx, "Store the snapshot as a backup?"); err != nil {
 			return false, err
 		}
-		m, err := importFile(ctx, s.session, r.File)
+		m, err := importFile(ctx, s.session, backup.ImportOptions{File: r.File, Survivor: true})
 		if err != nil {
 			again := restore.Command{
 				Args: append([]string{"steward", "backup", "create", "--from-file", r.File},
@@ -207,7 +208,7 @@ func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *surviv
 			return false, err
 		}
 		s.chosenPoint = &point.Point{ID: m.ID}
-		s.note("stored as backup %s; `steward restore plan` restores it", m.ID)
+		s.note("stored as backup %s; `steward restore plan --id %[1]s` restores it", m.ID)
 	}
 	if s.IsSet("to") {
 		return single, nil

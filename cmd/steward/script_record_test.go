@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -25,11 +27,19 @@ import (
 )
 
 // etcd [VERSION [FLAGS...]]: starts an etcd for one script that deletes, compacts, or counts revisions. It
-// sets ETCDCTL_ENDPOINTS.
+// sets ETCDCTL_ENDPOINTS. etcd -wipe restarts the first member of `cluster` without its data.
 func etcdFor(t *testing.T) func(ts *testscript.TestScript, neg bool, args []string) {
 	return func(ts *testscript.TestScript, neg bool, args []string) {
 		if neg {
 			ts.Fatalf("usage: etcd [VERSION [FLAGS...]]")
+		}
+		if slices.Equal(args, []string{"-wipe"}) {
+			c := *ts.Value(clusterKey{}).(**lab.Cluster)
+			c.Kill(0)
+			ts.Check(os.RemoveAll(c.DataDir(0)))
+			c.Restart(t, 0)
+			c.WaitHealthy(t, 0)
+			return
 		}
 		o := lab.EtcdOptions{UnsafeNoFsync: true}
 		if len(args) > 0 {

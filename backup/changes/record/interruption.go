@@ -133,9 +133,8 @@ func (f *follower) otherHistory(ctx context.Context, rev object.Revision) error 
 		f.known.check, f.known.plain = fingerprint{}, true
 		return nil
 	}
-	f.endTimeline(ctx, fmt.Sprintf(
+	return f.cutTimeline(ctx, fmt.Sprintf(
 		"revision %d holds other events than were recorded: the history was cut and has grown past it", rev))
-	return nil
 }
 
 // tooLarge decides what to do about a message that is longer than what is read of a watch: first ask for

@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 )
 
 // checkMax is how many revisions are read again to compare the noted one; beyond that, none is compared.
@@ -31,13 +30,20 @@ func (f *follower) locate(ctx context.Context) error {
 	defer f.mu.Unlock()
 	if f.known.located {
 		if why := f.contradiction(f.m); why != "" {
-			f.endTimeline(ctx, why)
+			if err := f.cutTimeline(ctx, why); err != nil {
+				return err
+			}
 		}
 	}
 	if f.known.located && !f.known.away {
 		return nil
 	}
-	c, t, rec, err := f.askStore(ctx)
+	c, h, err := f.trustedCatalog(ctx, f.m.cluster)
+	var t object.Timeline
+	var rec marks.Recorded
+	if err == nil {
+		t, rec, err = f.askStore(ctx, c)
+	}
 	if err != nil {
 		if _, final := errors.AsType[*refusedError](err); final {
 			return err
@@ -52,6 +58,9 @@ func (f *follower) locate(ctx context.Context) error {
 		return err
 	}
 	if err := f.sealTail(); err != nil {
+		return err
+	}
+	if err := f.checkStanding(ctx, h, rec); err != nil {
 		return err
 	}
 	if err := f.decideHeld(ctx, t, rec); err != nil {
@@ -72,19 +81,10 @@ func (f *follower) locate(ctx context.Context) error {
 }
 
 // askStore returns the cluster's timeline and how far its log has come.
-func (f *follower) askStore(ctx context.Context) (c *repo.Catalog, t object.Timeline, rec marks.Recorded,
+func (f *follower) askStore(ctx context.Context, c *repo.Catalog) (t object.Timeline, rec marks.Recorded,
 	err error,
 ) {
 	id := f.m.cluster
-	if err = f.o.Repo.Admit(ctx, id, time.Now()); err != nil {
-		if fail.ExitCode(err) == fail.Unsafe {
-			err = &refusedError{err}
-		}
-		return c, t, rec, err
-	}
-	if c, err = f.trustedCatalog(ctx, id); err != nil {
-		return c, t, rec, err
-	}
 	t = object.Timeline{Cluster: id, Cut: max(1, c.CutOf(id))}
 	if e, ok := c.NewestOf(id); ok {
 		t.Cut = max(t.Cut, e.Timeline.Cut)
@@ -93,21 +93,26 @@ func (f *follower) askStore(ctx context.Context) (c *repo.Catalog, t object.Time
 		t = waits
 	}
 	rec, _, err = f.o.Repo.Marks().Recorded(ctx, t)
-	return c, t, rec, err
+	return t, rec, err
 }
 
 // trustedCatalog returns the catalog without forged backups and segments: those of later revisions or
-// timelines would end the existing log.
-func (f *follower) trustedCatalog(ctx context.Context, id object.ClusterID) (*repo.Catalog, error) {
+// timelines would end the existing log. It refuses a cluster that does not belong here.
+func (f *follower) trustedCatalog(ctx context.Context, id object.ClusterID,
+) (*repo.Catalog, *lineage.History, error) {
 	c, err := f.o.Repo.FoldedCatalog(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
+	}
+	h, err := f.admit(ctx, c)
+	if err != nil {
+		return nil, nil, err
 	}
 	past, err := repo.ReadPast(ctx, f.o.Repo, c, id)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return repo.WithoutForgedSegments(f.o.Repo, past.Catalog), nil
+	return repo.WithoutForgedSegments(f.o.Repo, past.Catalog), h, nil
 }
 
 // resumeStored continues the timeline's log where the store and the spool end.
@@ -148,8 +153,7 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 			"no full snapshot leads to revision %d, where the change log continues", have)
 	}
 	if why := f.contradiction(f.m); why != "" {
-		f.endTimeline(ctx, why)
-		return errors.New(why) // locate again, on the next timeline
+		return cmp.Or(f.cutTimeline(ctx, why), errors.New(why)) // locate again, on the next timeline
 	}
 	return nil
 }

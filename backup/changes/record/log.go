@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/backup/changes"
@@ -19,6 +20,7 @@ type openLog struct {
 	o *Options
 	*reporter
 	queue *queue
+	rival atomic.Bool // it records under rivalTurnKey
 
 	mu     slowlock.Mutex // held while the tail changes and a segment is made
 	tail   tail

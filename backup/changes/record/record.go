@@ -21,6 +21,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/internal/lineage"
 )
 
 // Options say what to record, and where to. Repo, Cluster and SpoolDir are required.
@@ -193,11 +194,10 @@ func (r *Recorder) takeTurns(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = r.record(mine)
-		lost := errors.Is(context.Cause(mine), errTurnLost)
+		again, why := r.recordTurn(mine)
 		release()
-		if ctx.Err() != nil || !lost {
-			return err
+		if ctx.Err() != nil || !again {
+			return why
 		}
 		r.mu.Lock()
 		err = r.sealTail()
@@ -206,7 +206,11 @@ func (r *Recorder) takeTurns(ctx context.Context) error {
 		if err != nil {
 			r.o.Log.Error("segment not closed", "error", err)
 		}
-		r.o.Log.Info("recording taken over by another daemon")
+		if errors.Is(why, lineage.ErrStray) {
+			r.standAside(ctx, why)
+		} else if errors.Is(why, errTurnLost) {
+			r.o.Log.Info("recording taken over by another daemon")
+		}
 	}
 }
 

@@ -48,7 +48,11 @@ func (r *Recorder) waitTurn(ctx context.Context) (mine context.Context, release 
 func (r *Recorder) claimTurn(ctx context.Context) (*lease.Lease, lease.Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.o.TurnTTL/2)
 	defer cancel()
-	return lease.Take(ctx, r.o.Repo.Store(), turnKey, lease.Claim{
+	key := turnKey
+	if r.rival.Load() {
+		key = rivalTurnKey
+	}
+	return lease.Take(ctx, r.o.Repo.Store(), key, lease.Claim{
 		Holder: fmt.Sprintf("%s (%d)", r.o.Host, os.Getpid()), Tick: time.Now(),
 		TTL: max(r.o.TurnTTL, time.Second),
 	})

@@ -1,0 +1,106 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
+)
+
+const (
+	// rivalTurnKey is the lease of a cluster after a break, while the earlier one could return. That one must
+	// find turnKey free.
+	rivalTurnKey = "coordination/recorder-after-break.json"
+	// rivalTurn is how often such a cluster checks whether it was accepted meanwhile.
+	rivalTurn = 10 * time.Minute
+)
+
+// errOtherTurn ends a turn that was taken under the wrong one of the two leases.
+var errOtherTurn = errors.New("the cluster's place in history has changed")
+
+func (f *follower) cluster() lineage.Cluster { return lineage.ClusterOf(f.m.Answer, f.m.rev, f.o.Host) }
+
+// grace is lineage.Grace at this recorder's pace.
+func (f *follower) grace() time.Duration { return min(2*(f.o.MarkEvery+f.o.TurnTTL), lineage.Grace) }
+
+// admit returns the repository's history if the cluster may write there.
+func (f *follower) admit(ctx context.Context, c *repo.Catalog) (*lineage.History, error) {
+	h, err := lineage.Read(ctx, f.o.Repo, c)
+	if err != nil {
+		return nil, err
+	}
+	if err = h.Admit(ctx, f.cluster(), time.Now()); fail.ExitCode(err) == fail.Unsafe {
+		err = &refusedError{err}
+	}
+	return h, err
+}
+
+// checkStanding ends the turn of a stray etcd, and that of a cluster which holds the wrong lease. rec is the
+// mark of the timeline that it would continue.
+func (f *follower) checkStanding(ctx context.Context, h *lineage.History, rec marks.Recorded) error {
+	c := f.cluster()
+	cause, rival := h.Cause(c), h.IsRival(c)
+	if cause == lineage.OtherMembers && rec.Check > 0 {
+		// All members may have been replaced since the snapshot. The watch compares the noted revision.
+		held, err := f.m.holds(ctx, min(rec.Check, f.m.rev))
+		if err != nil {
+			return err
+		}
+		if held {
+			cause, rival = "", false
+		}
+	}
+	if err := h.Yield(ctx, c, cause, f.grace()); err != nil {
+		f.rival.Store(true)
+		return &refusedError{err}
+	}
+	if f.rival.Swap(rival) != rival {
+		return &refusedError{errOtherTurn}
+	}
+	return nil
+}
+
+// cutTimeline ends the timeline because the cluster contradicts it, unless the cluster is a stray etcd and
+// the timeline goes on elsewhere.
+func (f *follower) cutTimeline(ctx context.Context, why string) error {
+	if err := f.yield(ctx, why); errors.Is(err, lineage.ErrStray) { // a silent store does not keep it open
+		f.rival.Store(true)
+		return &refusedError{err}
+	}
+	f.endTimeline(ctx, why)
+	return nil
+}
+
+func (f *follower) yield(ctx context.Context, why string) error {
+	c, err := repo.BackupCatalog(ctx, f.o.Repo)
+	if err != nil {
+		return err
+	}
+	h, err := lineage.Read(ctx, f.o.Repo, c)
+	if err != nil {
+		return err
+	}
+	return h.Yield(ctx, f.cluster(), why, f.grace())
+}
+
+// recordTurn records until the turn ends. again reports whether the recorder goes on with another one.
+func (r *Recorder) recordTurn(mine context.Context) (again bool, err error) {
+	if r.rival.Load() {
+		var cancel context.CancelFunc
+		mine, cancel = context.WithTimeoutCause(mine, rivalTurn, errOtherTurn)
+		defer cancel()
+	}
+	err = r.record(mine)
+	return errors.Is(err, errTurnLost) || errors.Is(err, errOtherTurn) || errors.Is(err, lineage.ErrStray), err
+}
+
+// standAside lets a stray etcd wait, without a lease.
+func (r *Recorder) standAside(ctx context.Context, why error) {
+	r.update(func(s *Status) { s.State, s.Problem = Standby, why.Error() })
+	r.o.Log.Error("changes not recorded", "error", why, "hint", fail.HintOf(why))
+	sleep(ctx, r.o.TurnTTL)
+}

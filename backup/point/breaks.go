@@ -1,0 +1,97 @@
+package point
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/lineage"
+)
+
+// readLineage returns how the timelines follow each other. A single one costs no request.
+func readLineage(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*lineage.History, error) {
+	if len(lineage.Timelines(c)) < 2 {
+		return &lineage.History{}, nil
+	}
+	return lineage.Read(ctx, r, c)
+}
+
+// candidates returns the catalog with those backups among which the newest one is sought: of the timeline
+// that was named, or else of the established history.
+func candidates(c *repo.Catalog, h *lineage.History, named object.Timeline) *repo.Catalog {
+	if named != (object.Timeline{}) {
+		return WithoutEntries(c, func(e repo.Entry) bool { return e.Timeline != named })
+	}
+	established := WithoutEntries(c, func(e repo.Entry) bool { return h.Aside(e.Timeline) })
+	if len(established.Backups()) == 0 {
+		return c
+	}
+	return established
+}
+
+// locateIn looks among imported files only for a point that names one, or for a revision that no live
+// history has: they are dated by their import, whatever the age of their data.
+func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Options) (*Located, error) {
+	h, err := readLineage(ctx, r, c)
+	if err != nil {
+		return nil, err
+	}
+	live := WithoutEntries(c, func(e repo.Entry) bool { return h.Imported(e.ID) && h.Aside(e.Timeline) })
+	among := live
+	if p.ID != "" || p.Timeline != (object.Timeline{}) {
+		among = c
+	}
+	out, recorded, err := locateAmong(ctx, r, among, h, p, o)
+	if err != nil && p.Revision != 0 && len(among.Entries) < len(c.Entries) {
+		if file, marks, failed := locateAmong(ctx, r, c, h, p, o); failed == nil {
+			out, recorded, err = file, marks, nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	recorded.catalog = WithoutEntries(recorded.catalog, func(e repo.Entry) bool {
+		_, isLive := live.Find(e.ID)
+		return !isLive
+	})
+	out.Current = recorded.currentBeside(out.Timeline)
+	if lineage.IsImport(out.Snapshot) && len(h.Imports()) == 0 {
+		if h, err = lineage.Read(ctx, r, c); err != nil {
+			return nil, err
+		}
+	}
+	out.Notes = slices.Concat(out.Notes, breakNotes(h, out.Timeline), importNotes(h, p, out))
+	return out, nil
+}
+
+// breakNotes say on which side of each open break a timeline is.
+func breakNotes(h *lineage.History, t object.Timeline) (notes []string) {
+	for _, b := range h.Open() {
+		switch {
+		case b.After.Timeline == t:
+			notes = append(notes, fmt.Sprintf("this point is AFTER a break in history (%s); before it: %s",
+				b.Cause, b.Before))
+		case b.After.BackedUp() && !h.Aside(t):
+			notes = append(notes, fmt.Sprintf("this point is before a break in history (%s); --timeline %s selects what followed",
+				b.Cause, b.After.Timeline))
+		case b.Stray == "" && !h.Aside(t):
+			notes = append(notes, fmt.Sprintf("this point is before a break in history (%s)", b.Cause))
+		}
+	}
+	return notes
+}
+
+// importNotes say that a point is an imported file, or that the default has passed over a new one.
+func importNotes(h *lineage.History, p Point, l *Located) []string {
+	for _, file := range slices.Backward(h.Imports()) {
+		switch {
+		case file.Timeline == l.Timeline:
+			return []string{fmt.Sprintf("backup %s is %s", file.ID, file)}
+		case p == Point{} && file.ID > l.Snapshot.ID:
+			return []string{fmt.Sprintf("an imported file is never the default; --id %s selects it", file.ID)}
+		}
+	}
+	return nil
+}

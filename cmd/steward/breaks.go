@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/keydrop"
+	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// A historyOption is one side of a break, with the restore point that it offers.
+type historyOption struct {
+	label string
+	side  lineage.Side
+	point point.Point
+}
+
+// chooseHistory lets a person decide on which side of a break a point lies, unless that is clear. Commands
+// that change something call it. --yes is no answer, and a dry run takes the default of those that only read.
+func chooseHistory(ctx context.Context, s *session, r *repo.Repo, at point.Point) (point.Point, error) {
+	if s.Bool("dry-run") || at.Timeline != (object.Timeline{}) || at.ID != "" && at.ID != point.Newest {
+		return at, nil
+	}
+	breaks, err := readBreaks(ctx, r)
+	breaks = slices.DeleteFunc(breaks, func(b lineage.Break) bool { return !b.After.BackedUp() })
+	if err != nil || len(breaks) == 0 {
+		return at, err
+	}
+	options := historyOptions(ctx, r, breaks, at)
+	if options == nil {
+		return at, nil
+	}
+	s.note("The backups have a break in history: %s.", breaks[0].Cause)
+	var commands []string
+	for i, o := range options {
+		s.note("  %d) %s: %s", i+1, o.label, o.side)
+		commands = append(commands, o.label+":", "  "+repeatAt(s.call, o.point))
+	}
+	if !s.interactive() || s.Bool("yes") {
+		return at, &longHintError{
+			fail.Refused(errors.New("a break in history needs a decision; nothing was changed"),
+				"type one of these; if the new history is intended, accept it with `"+lineage.AcceptCommand+"`"),
+			commands,
+		}
+	}
+	word, err := typed(ctx, s.call, func() (string, error) {
+		return term.Ask(s.stdin, s.stderr, fmt.Sprintf("Use which history? [1-%d]", len(options)))
+	})
+	if err != nil {
+		return at, err
+	}
+	if n, _ := strconv.Atoi(word); n >= 1 && n <= len(options) {
+		return options[n-1].point, nil
+	}
+	return at, fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")
+}
+
+func readBreaks(ctx context.Context, r *repo.Repo) ([]lineage.Break, error) {
+	c, err := repo.BackupCatalog(ctx, r)
+	if err != nil || len(lineage.Timelines(c)) < 2 {
+		return nil, err
+	}
+	h, err := lineage.Read(ctx, r, c)
+	if err != nil {
+		return nil, err
+	}
+	return h.Open(), nil
+}
+
+// historyOptions returns the earlier history and the later ones; nil if only the earlier one has the point.
+func historyOptions(ctx context.Context, r *repo.Repo, breaks []lineage.Break, at point.Point) []historyOption {
+	before := breaks[0].Before
+	if !at.Time.IsZero() && !at.Time.After(before.Time) && at.Time.Before(breaks[0].Began) {
+		return nil
+	}
+	if at.Revision != 0 {
+		l, err := point.Locate(ctx, r, at, point.Options{})
+		isAfter := func(b lineage.Break) bool { return b.After.Timeline == l.Timeline }
+		if err == nil && !slices.ContainsFunc(breaks, isAfter) {
+			return nil
+		}
+	}
+	earlier := at
+	if at.Time.After(before.Time) || at.Revision > before.Revision { // its end is the nearest that it has
+		earlier.Time, earlier.Revision = time.Time{}, 0
+	}
+	earlier.Timeline = before.Timeline
+	options := []historyOption{{"before the break", before, earlier}}
+	for _, b := range breaks {
+		at.Timeline = b.After.Timeline
+		options = append(options, historyOption{"after the break", b.After, at})
+	}
+	return options
+}
+
+// repeatAt returns the command as it was typed, for a point on a timeline.
+func repeatAt(c *call, at point.Point) string {
+	flags := slices.DeleteFunc(slices.Clone(c.Command.Flags), func(f cli.Flag) bool {
+		return slices.Contains([]string{"to-time", "to-revision", "timeline"}, f.Names()[0])
+	})
+	args := []string{"--timeline", at.Timeline.String()}
+	if at.Revision != 0 {
+		args = append(args, "--to-revision", fmt.Sprint(at.Revision))
+	}
+	if !at.Time.IsZero() {
+		args = append(args, "--to-time", at.Time.UTC().Format(time.RFC3339Nano))
+	}
+	return shellLine(strings.Fields(c.Command.HelpName), c.Args().Slice(), passedArgs(c, flags), args)
+}
+
+// warnOfBreaks says that a backup that has just been taken is not what a restore would use.
+func warnOfBreaks(ctx context.Context, s *session, r *repo.Repo) {
+	breaks, _ := readBreaks(ctx, r) // the backup exists all the same
+	if len(breaks) == 0 {
+		return
+	}
+	s.note("WARNING: the backups have a break in history: %s", breaks[0].Cause)
+	s.note("  before the break: %s", breaks[0].Before)
+	for _, b := range breaks {
+		s.note("  after the break: %s", b.After)
+	}
+	s.note("if data were lost: %s", shellLine([]string{"steward", "restore", "plan"}, s.storeArgs()))
+	s.note("if this cluster has the right data, repeat the command with --adopt")
+}
+
+// explainRestart records that steward has started the cluster under its old ID, perhaps at a lower revision.
+func explainRestart(ctx context.Context, s *session, access probe.Access, rev int64) {
+	if s.cfg.Store == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	var r *repo.Repo
+	v, err := probe.Look(ctx, access, probe.Options{})
+	if err == nil {
+		r, err = s.silent().repository(ctx)
+	}
+	if err == nil {
+		err = lineage.NoteRestore(ctx, r, object.ClusterID(v.Agreed().ClusterID), object.Revision(rev))
+	}
+	if err != nil {
+		s.note("warning: the store does not know of this restore: %v; later, type: %s", err, lineage.AcceptCommand)
+	}
+}
+
+// dropPatience bounds the search for lost keys: somebody is waiting to restore a cluster.
+const dropPatience = 10 * time.Second
+
+// warnOfDrop says so if a restore point has lost most of its keys.
+func warnOfDrop(ctx context.Context, c *call, at *point.Located, o backup.ViewOptions) {
+	ctx, cancel := context.WithTimeout(ctx, dropPatience)
+	defer cancel()
+	switch d, err := keydrop.Find(ctx, at, o); {
+	case err != nil:
+		c.note("not checked whether most keys were deleted before this point: %v", err)
+	case d != nil:
+		c.note("WARNING: MOST KEYS ARE GONE at this point: %d of %d are left. Before the drop: --timeline %s --to-revision %d",
+			d.Left, d.Before.Keys, at.Timeline, d.Before.Revision)
+	}
+}

@@ -1,0 +1,167 @@
+// Package lineage tells which of a repository's timelines is the history that people care about.
+//
+// A timeline that does not continue that history, and that no restore by steward explains, is a break. It
+// stays open until a person restores or accepts it. Breaks follow from manifests and recorders' marks, so
+// they are also found in copies and in what earlier releases wrote. Notes add what only the writer knew.
+package lineage
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/term"
+)
+
+const (
+	// unnotedFor is how long a break stays open that only an earlier release has seen.
+	unnotedFor = 7 * 24 * time.Hour
+	// heldFor is how long retention keeps the earlier history after a person has decided.
+	heldFor = 30 * 24 * time.Hour
+)
+
+// AcceptCommand accepts the history of the cluster that it backs up.
+const AcceptCommand = "steward backup create --adopt"
+
+// Side is the last known state of one history.
+type Side struct {
+	// Timeline has the cut 0 if nothing of the history is stored.
+	Timeline object.Timeline
+	Time     time.Time
+	Revision object.Revision
+	// Keys is the count in the snapshot of revision KeysAt, which is 0 if there is none.
+	Keys   int64
+	KeysAt object.Revision
+}
+
+// BackedUp reports whether the history has a snapshot.
+func (s Side) BackedUp() bool { return s.KeysAt > 0 }
+
+func (s Side) String() string {
+	name, keys := "timeline "+s.Timeline.String(), term.Counted(int(s.Keys), "key", "keys")
+	if s.Timeline.Cut == 0 {
+		name = "cluster " + s.Timeline.Cluster.String()
+	}
+	switch {
+	case !s.BackedUp():
+		keys = "not backed up"
+	case s.KeysAt != s.Revision:
+		keys += fmt.Sprintf(" in its snapshot of revision %d", s.KeysAt)
+	}
+	return fmt.Sprintf("%s: last seen %s, revision %d, %s", name, term.Time(s.Time), s.Revision, keys)
+}
+
+// Break is a history that does not continue the one before it.
+type Break struct {
+	Cause         string
+	Before, After Side
+	// Began is the time of the first snapshot after the break, if there is one.
+	Began time.Time
+	// Stray is the host of an etcd that is refused because the earlier history is still recorded.
+	Stray string
+}
+
+// History is how the timelines of a repository follow each other.
+type History struct {
+	repo *repo.Repo
+	now  time.Time
+
+	lines    []*line // of live clusters, oldest first
+	imports  []*line
+	restores []restoreNote
+	stray    *strayNote
+	noted    map[string]bool // keys of the notes that exist
+	// main is the established history; nil if no live cluster was ever backed up.
+	main *line
+}
+
+// Open returns the breaks that wait for a person, oldest first.
+func (h *History) Open() (all []Break) {
+	for _, l := range h.openLines() {
+		all = append(all, Break{Cause: l.cause, Before: h.main.side, After: l.side, Began: l.began})
+	}
+	if s := h.stray; s != nil && h.main != nil && h.now.Sub(s.At) < Grace && !h.supersedes(s) {
+		after := Side{Timeline: object.Timeline{Cluster: s.Cluster}, Time: s.At, Revision: s.Revision}
+		all = append(all, Break{Cause: s.Cause, Before: h.main.side, After: after, Stray: s.Host})
+	}
+	return all
+}
+
+func (h *History) openLines() []*line {
+	return slices.DeleteFunc(slices.Clone(h.lines), func(l *line) bool { return l.standing != undecided })
+}
+
+// supersedes reports whether a stray etcd has got a timeline, or a decision, since it was seen.
+func (h *History) supersedes(s *strayNote) bool {
+	own := h.newestOf(s.Cluster)
+	return own != nil && (own.standing == undecided || own.accepted != nil && own.accepted.At.After(s.At)) ||
+		slices.ContainsFunc(h.restores, func(r restoreNote) bool { return r.At.After(s.At) })
+}
+
+// Held returns the earlier histories that retention must keep: while a break is open, and for 30 days after
+// the decision.
+func (h *History) Held(now time.Time) (all []object.Timeline) {
+	open := len(h.openLines()) > 0
+	for _, l := range h.lines {
+		if l.last != nil && (open && l.standing == established || now.Before(l.heldUntil)) {
+			all = append(all, l.side.Timeline)
+		}
+	}
+	return all
+}
+
+// Aside reports whether a timeline is never the default restore point: it follows a break that was not
+// accepted, or it is an imported file beside the backups of a live cluster.
+func (h *History) Aside(t object.Timeline) bool {
+	if l := find(h.lines, t); l != nil {
+		return l.standing != established
+	}
+	return h.main != nil && find(h.imports, t) != nil
+}
+
+// Import is a snapshot file that was stored as a backup.
+type Import struct {
+	ID       object.SnapshotID
+	Timeline object.Timeline
+	// FileTime is when the file claimed to be written; zero if that is unknown.
+	FileTime time.Time
+}
+
+func (i Import) String() string {
+	if i.FileTime.IsZero() {
+		return "an imported file: the age of its data is unknown"
+	}
+	return "an imported file, which claims to be of " + term.Time(i.FileTime)
+}
+
+// Imports returns the imported files, oldest first.
+func (h *History) Imports() (all []Import) {
+	for _, l := range h.imports {
+		all = append(all, Import{ID: l.last.ID, Timeline: l.side.Timeline, FileTime: l.fileTime})
+	}
+	return all
+}
+
+// Imported reports whether a backup is an imported file.
+func (h *History) Imported(id object.SnapshotID) bool {
+	return slices.ContainsFunc(h.imports, func(l *line) bool { return l.first.ID == id || l.last.ID == id })
+}
+
+func find(lines []*line, t object.Timeline) *line {
+	if i := slices.IndexFunc(lines, func(l *line) bool { return l.side.Timeline == t }); i >= 0 {
+		return lines[i]
+	}
+	return nil
+}
+
+// newestOf returns the timeline that a cluster with this ID would continue; nil if there is none.
+func (h *History) newestOf(id object.ClusterID) *line {
+	for _, l := range slices.Backward(h.lines) {
+		if l.side.Timeline.Cluster == id {
+			return l
+		}
+	}
+	return nil
+}

@@ -1,0 +1,204 @@
+package lineage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// Grace is how long a history counts as live after its last mark. A recorder writes one every minute.
+const Grace = 3 * time.Minute
+
+// OtherMembers is the cause of a break under the same cluster ID, which all etcds with default settings share.
+const OtherMembers = "the cluster has none of the members that were backed up"
+
+// ErrStray is returned for an etcd that is not backed up because the cluster that it contradicts is live.
+var ErrStray = errors.New("this etcd is not the cluster that is being backed up")
+
+// Cluster is a running cluster, as one host sees it.
+type Cluster struct {
+	ID object.ClusterID
+	// Revision must be confirmed by a quorum after the history was read, or else be 0.
+	Revision object.Revision
+	Members  []manifest.ClusterMember
+	// MemberIDs are those of Members, if they are known.
+	MemberIDs []uint64
+	Host      string
+}
+
+// ClusterOf returns the cluster of a member.
+func ClusterOf(a *probe.Answer, rev object.Revision, host string) Cluster {
+	c := Cluster{ID: object.ClusterID(a.ClusterID), Revision: rev, Host: host}
+	for _, m := range a.Members {
+		c.Members = append(c.Members, manifest.ClusterMember{Name: m.Name, PeerURLs: m.PeerURLs})
+		c.MemberIDs = append(c.MemberIDs, m.ID)
+	}
+	return c
+}
+
+// Ask returns a cluster with a revision that includes every write before the call; false without a quorum.
+// It looks twice, since a member tells its revision before the linearizable read that makes it catch up.
+func Ask(ctx context.Context, look func(context.Context) (*probe.View, error), host string) (Cluster, bool) {
+	first, err := look(ctx)
+	if err != nil {
+		return Cluster{}, false
+	}
+	second, err := look(ctx)
+	if err != nil {
+		return Cluster{}, false
+	}
+	for _, a := range second.Answering() {
+		caughtUp := func(b *probe.Answer) bool { return b.Endpoint == a.Endpoint && b.Quorum }
+		if slices.ContainsFunc(first.Answering(), caughtUp) {
+			return ClusterOf(a, object.Revision(a.Revision), host), true
+		}
+	}
+	return Cluster{}, false
+}
+
+// shared counts the members of a backup that the cluster has.
+func (c Cluster) shared(m *manifest.Manifest) (n int) {
+	peers := map[string]bool{}
+	for _, member := range c.Members {
+		for _, u := range member.PeerURLs {
+			peers[hostPort(u)] = true
+		}
+	}
+	for _, member := range m.Source.Members {
+		if slices.ContainsFunc(member.PeerURLs, func(u string) bool { return peers[hostPort(u)] }) {
+			n++
+		}
+	}
+	return n
+}
+
+// hostPort leaves the scheme out, which changes when TLS is enabled.
+func hostPort(peerURL string) string {
+	if u, err := url.Parse(peerURL); err == nil && u.Host != "" {
+		return strings.ToLower(u.Host)
+	}
+	return peerURL
+}
+
+// IsStrangerTo reports whether the cluster and a backup both name their members, and have none in common.
+func (c Cluster) IsStrangerTo(m *manifest.Manifest) bool {
+	for i, id := range c.MemberIDs {
+		if fmt.Sprintf("%016x", id) == m.Source.MemberID && c.Members[i].Name == m.Source.MemberName {
+			return false // it has a new address
+		}
+	}
+	return len(c.Members) > 0 && len(m.Source.Members) > 0 && c.shared(m) == 0
+}
+
+// lacksMemberOf reports whether a line's cluster could run beside this one.
+func (c Cluster) lacksMemberOf(l *line) bool {
+	return l.last != nil && len(c.Members) > 0 && c.shared(l.last) < len(l.last.Source.Members)
+}
+
+// Compare returns the break that a running cluster is, if the store does not show it yet.
+func (h *History) Compare(c Cluster) (Break, bool) {
+	own := h.newestOf(c.ID)
+	if h.main == nil || own != nil && own.standing == undecided || h.expects(c) {
+		return Break{}, false
+	}
+	if own == nil || own.standing == dismissed || own.mark.Ended != "" {
+		own = h.main
+	}
+	b := Break{
+		Cause: own.contradictedBy(c), Before: h.main.side,
+		After: Side{Timeline: object.Timeline{Cluster: c.ID}, Time: h.now, Revision: c.Revision},
+	}
+	return b, b.Cause != ""
+}
+
+// expects reports whether a restore would explain the cluster's next timeline.
+func (h *History) expects(c Cluster) bool {
+	next := object.Timeline{Cluster: c.ID, Cut: 1}
+	if own := h.newestOf(c.ID); own != nil {
+		next.Cut = own.side.Timeline.Cut + 1
+	}
+	_, ok := h.restoreOf(next, c.Revision, h.now)
+	return ok
+}
+
+// Cause returns why a cluster is not the established history, whether or not that is stored; "" if it may be.
+func (h *History) Cause(c Cluster) string {
+	if own := h.newestOf(c.ID); own != nil && own.standing == undecided {
+		return own.cause
+	}
+	b, _ := h.Compare(c)
+	return b.Cause
+}
+
+// IsRival reports whether the established cluster could return while this one runs.
+func (h *History) IsRival(c Cluster) bool { return h.Cause(c) != "" && c.lacksMemberOf(h.main) }
+
+// Admit is the repository's Admit, which also lets a cluster in that has taken the place of the one that was
+// backed up: it has one of its members, or this host has recorded it. Any other is a mistake in an address.
+func (h *History) Admit(ctx context.Context, c Cluster, now time.Time) error {
+	err := h.repo.Admit(ctx, c.ID, now)
+	if fail.ExitCode(err) != fail.Unsafe {
+		return err
+	}
+	if _, intact := h.repo.Identity(); !intact {
+		return err
+	}
+	earlier := h.imports // their IDs are invented
+	if h.main != nil {
+		earlier = []*line{h.main}
+	}
+	for _, l := range earlier {
+		if c.shared(l.last) > 0 || c.Host != "" && l.mark.Host == c.Host {
+			return nil
+		}
+	}
+	return err
+}
+
+// Yield returns ErrStray (fail.Unsafe) if a cluster, which contradicts the established history for a cause,
+// must leave the repository to it: that history was recorded within grace, and can be running elsewhere. It
+// tells the other masters.
+func (h *History) Yield(ctx context.Context, c Cluster, cause string, grace time.Duration) error {
+	if cause == "" || h.main == nil || h.expects(c) {
+		return nil
+	}
+	live := h.main
+	// The established cluster may just have returned, on a timeline that has no snapshot yet.
+	if own := h.newestOf(c.ID); own != nil && own.last == nil && own.contradictedBy(c) != "" {
+		live = own
+	}
+	silent := h.now.Sub(live.mark.Time)
+	elsewhere := c.lacksMemberOf(h.main) || len(c.Members) == 1 && live.mark.Host != c.Host
+	if !elsewhere || silent > grace || live.mark.Ended != "" || live.beyondGap {
+		return nil
+	}
+	// The refusal matters more than the note.
+	_ = putNote(ctx, h.repo, strayKey, strayKind,
+		strayNote{Cluster: c.ID, Revision: c.Revision, Cause: cause, Host: c.Host, At: h.now.UTC()})
+	return fail.Refused(
+		fmt.Errorf("%w: %s, and %s recorded timeline %s %s ago", ErrStray, cause, live.mark.Host,
+			live.side.Timeline, term.Age(max(silent, 0))),
+		"run `steward health` on another master, and replace or stop this etcd; if it replaces that cluster: "+
+			AcceptCommand)
+}
+
+// Rejects returns why a timeline is not, or would not be, the established history; "" if it is.
+func (h *History) Rejects(t object.Timeline, c Cluster) string {
+	switch l := find(h.lines, t); {
+	case l == nil:
+		return h.Cause(c)
+	case l.standing != established:
+		return h.causeOf(l)
+	}
+	return ""
+}

@@ -1,0 +1,194 @@
+package lineage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/trust"
+)
+
+// readers is how many timelines are read at once.
+const readers = 16
+
+// A line is what counts of one timeline.
+type line struct {
+	side        Side
+	first, last *manifest.Manifest // nil before its first snapshot
+	mark        marks.Recorded
+	began       time.Time
+	// beyondGap reports that the recorder has skipped revisions since the last snapshot, so nothing shows
+	// whose history it records now.
+	beyondGap bool
+
+	origin   *originNote
+	accepted *acceptNote
+	fileTime time.Time
+
+	standing  standing
+	cause     string
+	heldUntil time.Time
+}
+
+// Read reads at most two manifests, the mark and the notes of each timeline, unless some do not count. Any
+// kind of catalog will do.
+func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*History, error) {
+	h := &History{repo: r, now: time.Now(), noted: map[string]bool{}}
+	if err := h.read(ctx, c); err != nil {
+		return nil, fmt.Errorf("compare the timelines: %w", err)
+	}
+	h.judge()
+	return h, nil
+}
+
+// Timelines returns the timelines that have a backup or a mark, by cluster and cut.
+func Timelines(c *repo.Catalog) []object.Timeline {
+	all := slices.Clone(c.Recorded)
+	for _, e := range c.Entries {
+		all = append(all, e.Timeline)
+	}
+	slices.SortFunc(all, func(a, b object.Timeline) int {
+		return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Cut, b.Cut))
+	})
+	return slices.Compact(all)
+}
+
+func (h *History) read(ctx context.Context, c *repo.Catalog) error {
+	timelines := Timelines(c)
+	if len(timelines) == 0 {
+		return nil
+	}
+	if err := h.readShared(ctx, c); err != nil {
+		return err
+	}
+	backups := map[object.Timeline][]repo.Entry{}
+	for _, e := range c.Backups() {
+		backups[e.Timeline] = append(backups[e.Timeline], e)
+	}
+	all := make([]*line, len(timelines))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(readers)
+	for i, t := range timelines {
+		g.Go(func() (err error) {
+			all[i], err = h.readLine(ctx, t, backups[t], slices.Contains(c.Recorded, t))
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	h.order(all)
+	return nil
+}
+
+// order sorts the lines by their beginnings. Those of one cluster keep the order of their cuts, whatever the
+// clocks said.
+func (h *History) order(byCut []*line) {
+	for _, l := range byCut {
+		switch {
+		case l.last == nil && (l.mark.Timeline.Cut == 0 || l.mark.Ended != ""):
+		case l.last != nil && IsImport(l.last) && l.mark.Timeline.Cut == 0:
+			h.imports = append(h.imports, l)
+		default:
+			if before := h.newestOf(l.side.Timeline.Cluster); before != nil && before.began.After(l.began) {
+				l.began = before.began
+			}
+			h.lines = append(h.lines, l)
+		}
+	}
+	byBeginning := func(a, b *line) int { return a.began.Compare(b.began) }
+	slices.SortStableFunc(h.lines, byBeginning)
+	slices.SortStableFunc(h.imports, byBeginning)
+}
+
+// IsImport reports whether a backup was made of a file, not streamed from a member.
+func IsImport(m *manifest.Manifest) bool {
+	return m.Source.MemberID == "" && !m.Source.Quorum && m.Source.Seconds == 0
+}
+
+func (h *History) readLine(ctx context.Context, t object.Timeline, backups []repo.Entry, marked bool,
+) (l *line, err error) {
+	l = &line{side: Side{Timeline: t}}
+	if l.first, l.began, err = h.firstCounting(ctx, backups); err != nil {
+		return nil, err
+	}
+	if l.last, l.side.Time = l.first, l.began; l.first != nil && len(backups) > 1 {
+		slices.SortFunc(backups, func(a, b repo.Entry) int {
+			return cmp.Or(cmp.Compare(b.Revision, a.Revision), cmp.Compare(b.ID, a.ID))
+		})
+		if l.last, l.side.Time, err = h.firstCounting(ctx, backups); err != nil {
+			return nil, err
+		}
+	}
+	if marked {
+		if l.mark, err = h.readMark(ctx, t); err != nil {
+			return nil, err
+		}
+	}
+	if l.last == nil {
+		l.first, l.began = nil, cmp.Or(l.mark.Time, h.now)
+		l.side.Time, l.side.Revision = l.began, l.mark.Highest
+	} else {
+		l.measure()
+	}
+	return l, h.readNotes(ctx, l)
+}
+
+// measure sets how far a line with a snapshot reaches.
+func (l *line) measure() {
+	db := l.last.Database
+	l.side.Keys, l.side.KeysAt, l.side.Revision = db.Keys, db.Revision, max(db.Revision, l.mark.Through)
+	for _, g := range l.mark.Gaps {
+		if g.To > db.Revision {
+			l.beyondGap, l.side.Revision = true, min(l.side.Revision, max(db.Revision, g.From-1))
+		}
+	}
+	if !l.beyondGap && l.mark.Time.After(l.side.Time) {
+		l.side.Time = l.mark.Time
+	}
+}
+
+// firstCounting returns the first manifest that counts, and the time of its backup; nil if none does.
+func (h *History) firstCounting(ctx context.Context, backups []repo.Entry,
+) (*manifest.Manifest, time.Time, error) {
+	for {
+		i, m, err := repo.FirstThatCounts(ctx, h.repo, backups, true)
+		if err != nil || i < 0 {
+			return nil, time.Time{}, err
+		}
+		if h.counts(m.Signed) {
+			return m, backups[i].Time(), nil
+		}
+		backups = backups[i+1:]
+	}
+}
+
+// counts reports whether a signer is heard. Who overrides signatures can restore every backup, and so must
+// see every break.
+func (h *History) counts(v trust.Verdict) bool {
+	return h.repo.Trust().Obeys(v) || h.repo.Trust().Override() != ""
+}
+
+// readMark returns a recorder's mark; zero if there is none that counts.
+func (h *History) readMark(ctx context.Context, t object.Timeline) (marks.Recorded, error) {
+	mark, _, err := h.repo.Marks().Recorded(ctx, t)
+	// Until keys are pinned, that also returns the marks of keys that are not on the roster.
+	if p := h.repo.Trust(); err == nil && p != nil && !p.Decided() && p.RosterKey != (trust.Key{}) {
+		if doc, err := h.readSigned(ctx, marks.RecordedKey(t)); doc == nil {
+			return marks.Recorded{}, err
+		}
+	}
+	if sealed.Unusable(err) {
+		return marks.Recorded{}, nil
+	}
+	return mark, err
+}
