@@ -55,10 +55,16 @@ func (l ListenTLS) ClientCAs() (*x509.CertPool, error) {
 	return l.config.readPool("listen_tls.client_ca", l.ClientCA)
 }
 
-// CheckAddress refuses an address other than loopback, unless clients are authenticated over TLS.
-func (l ListenTLS) CheckAddress(addr string) error {
+// Exposes reports whether other machines can read an address without TLS and authentication.
+func (l ListenTLS) Exposes(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
-	if host == "localhost" || net.ParseIP(host).IsLoopback() || l.Cert != "" && l.Authenticates() {
+	return host != "localhost" && !net.ParseIP(host).IsLoopback() && (l.Cert == "" || !l.Authenticates())
+}
+
+// CheckAddress refuses a protection that is only half configured. It accepts an address without any: that
+// was valid before there was listen_tls, and an upgrade must not stop the backups.
+func (l ListenTLS) CheckAddress(addr string) error {
+	if l.Cert == "" || !l.Exposes(addr) {
 		return nil
 	}
 	return fail.Refused(fmt.Errorf("%s: refusing to listen on %s without both TLS and authentication",

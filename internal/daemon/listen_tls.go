@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,13 +44,15 @@ func (g *lastGood[T]) current() T {
 type protection struct {
 	config.ListenTLS
 	server  *tls.Config // nil for plain HTTP
+	exposed bool        // other machines can connect without authentication
+	anyName bool        // no listen_names are configured
 	log     *slog.Logger
 	failing atomic.Bool // the last request found an invalid file
 }
 
 // newProtection returns an error if a file is invalid, or if the address needs more protection.
 func newProtection(cfg *config.Config, log *slog.Logger) (*protection, error) {
-	p := &protection{ListenTLS: cfg.ListenTLS, log: log}
+	p := &protection{ListenTLS: cfg.ListenTLS, anyName: len(cfg.ListenNames) == 0, log: log}
 	if err := p.CheckAddress(cfg.Listen); err != nil || p.Cert == "" {
 		return p, err
 	}
@@ -122,11 +125,16 @@ type protectedListener struct {
 
 // protect sets the protection, if it is sufficient for the address that the configured name resolved to.
 func (l *protectedListener) protect(p *protection) error {
-	err := p.CheckAddress(l.Addr().String())
-	if err == nil {
-		l.protection.Store(p)
+	addr := l.Addr().String()
+	if err := p.CheckAddress(addr); err != nil {
+		return err
 	}
-	return err
+	if p.exposed = p.Exposes(addr); p.exposed {
+		p.log.Warn("health and metrics are served without TLS and authentication; the status page is off",
+			"address", addr, "hint", protectHint)
+	}
+	l.protection.Store(p)
+	return nil
 }
 
 // Accept implements net.Listener.
@@ -142,7 +150,12 @@ func (l *protectedListener) Accept() (net.Conn, error) {
 func (l *protectedListener) authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, local := r.Context().Value(http.LocalAddrContextKey).(*net.UnixAddr)
-		if local || l.protection.Load().admits(r) {
+		p := l.protection.Load()
+		if p.exposed && !local {
+			p.serveExposed(w, r, next)
+			return
+		}
+		if local || p.admits(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -150,4 +163,23 @@ func (l *protectedListener) authenticate(next http.Handler) http.Handler {
 		w.Header().Set("Connection", "close")
 		http.Error(w, "a valid bearer token or client certificate is required", http.StatusUnauthorized)
 	})
+}
+
+const protectHint = "set listen_tls: {cert, key, and token_file or client_ca}, or listen on 127.0.0.1"
+
+// exposedRoutes are those that were served on any address before there was listen_tls.
+var exposedRoutes = []string{"/healthz", "/readyz", "/status", "/metrics"}
+
+// serveExposed serves only the exposedRoutes. Their clients may use any host name, as they always could,
+// until listen_names is set.
+func (p *protection) serveExposed(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	if !slices.Contains(exposedRoutes, r.URL.Path) {
+		http.Error(w, "this page needs TLS and authentication: "+protectHint, http.StatusForbidden)
+		return
+	}
+	if p.anyName {
+		r = r.Clone(r.Context())
+		r.Host = "" // passes the guard
+	}
+	next.ServeHTTP(w, r)
 }
