@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -180,6 +181,9 @@ func (c *call) givenCode() (*plan.Code, error) {
 // environment may be that of another plan.
 func (j *joined) acceptCode(ctx context.Context, given *plan.Code) error {
 	_, err := j.runner.Code(j.plan.ID)
+	if errors.Is(err, plan.ErrNoCode) {
+		err = cmp.Or(j.runner.RefuseUntagged(ctx, j.plan.ID), err)
+	}
 	switch {
 	case err != nil && !errors.Is(err, plan.ErrNoCode):
 		return err

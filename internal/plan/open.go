@@ -132,6 +132,9 @@ func (r *Runner) checkFinished(ctx context.Context, newest pointer) error {
 	if st.Phase.Finished() {
 		return nil
 	}
+	if err := r.RefuseUntagged(ctx, p.ID); err != nil {
+		return fmt.Errorf("one plan at a time: %w", err)
+	}
 	return fail.Refused(fmt.Errorf("plan %s (%s) is %s, since %s: one plan at a time", p.ID, p.Title,
 		st.Phase, newest.At.Format(time.RFC3339)),
 		fmt.Sprintf("see it: steward plan status %s; resume: steward plan run %s --party NAME (%s); "+
