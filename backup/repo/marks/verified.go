@@ -63,6 +63,13 @@ func (c signedCheck) signer() string {
 	return key
 }
 
+// misread reports whether a program from before signatures has called a manifest damaged only because it does
+// not know a field or a format. Every reader of the manifest notices itself if it really is invalid.
+func (c signedCheck) misread() bool {
+	return c.Signature == "" && (strings.Contains(c.Problem, `json: unknown field "`) ||
+		strings.Contains(c.Problem, sealed.ErrNewerFormat.Error()))
+}
+
 // VerifiedKey returns the name of a backup's verifications.
 func VerifiedKey(id object.SnapshotID) string { return VerifiedPrefix + string(id) + ".json" }
 
@@ -127,6 +134,9 @@ func (m Marks) Verification(ctx context.Context, id object.SnapshotID) (Verifica
 	}
 	var checks []Verification
 	for _, c := range mark {
+		if c.misread() {
+			continue
+		}
 		if v, ok := m.judgeCheck(ctx, c); ok {
 			checks = append(checks, v)
 		}
