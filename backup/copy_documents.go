@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/adoption"
 	"etcd-steward/internal/fail"
 )
 
@@ -62,6 +63,11 @@ func (o *CopyOptions) copyResults(ctx context.Context, catalog *repo.Catalog, ou
 // copyDocument copies one sealed document, byte for byte, and reads it back. It copies no damaged document
 // and replaces none.
 func (o *CopyOptions) copyDocument(ctx context.Context, key string) (wrote bool, err error) {
+	if strings.HasPrefix(key, adoption.Prefix) { // too large to transfer in every run
+		if _, err := o.To.Store().Head(ctx, key); err == nil {
+			return false, nil
+		}
+	}
 	doc, err := verify.ReadDocument(ctx, o.From.Store(), key)
 	if err != nil {
 		return false, fmt.Errorf("copy %s: %w", key, err)

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/adoption"
 	"etcd-steward/internal/fail"
 )
 
@@ -96,7 +97,8 @@ func (r *run) writeIntent(ctx context.Context, in intent) ([]byte, error) {
 func (r *run) copyDocuments(ctx context.Context) error {
 	for _, prefix := range []string{"successors/", "signers/"} {
 		for info, err := range r.From.Store().List(ctx, prefix, "") {
-			if err == nil {
+			// Adopted objects get new bytes, and signatures of their own.
+			if err == nil && !strings.HasPrefix(info.Key, adoption.Prefix) {
 				err = r.copyDocument(ctx, info.Key)
 			}
 			if err != nil {

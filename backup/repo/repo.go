@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/adoption"
 	"etcd-steward/internal/fail"
 )
 
@@ -20,6 +21,8 @@ import (
 type Repo struct {
 	docs  *sealed.Documents
 	owner *owner
+
+	adoptedSnapshots, adoptedSegments *adoption.Index
 }
 
 // Open opens a repository and reads its identity, if there is one. It refuses (fail.Unsafe) a repository of a
@@ -45,7 +48,11 @@ func OpenLater(st store.Store, cluster string) (*Repo, error) {
 			"name it with --cluster, or clusters[].name in the configuration")
 	}
 	docs := &sealed.Documents{Store: scoped{st: st, prefix: cluster + "/"}, Cluster: cluster}
-	return &Repo{docs: docs, owner: &owner{docs: docs}}, nil
+	return &Repo{
+		docs: docs, owner: &owner{docs: docs},
+		adoptedSnapshots: adoption.NewIndex(docs, adoption.Snapshots),
+		adoptedSegments:  adoption.NewIndex(docs, adoption.Segments),
+	}, nil
 }
 
 // Trusting makes the repository sign what it writes, and refuse what it reads and p does not accept. It must

@@ -32,7 +32,7 @@ func (r *Repo) SegmentData(ctx context.Context, s object.Segment) (io.ReadCloser
 	if err != nil {
 		return nil, fmt.Errorf("read segment %s: %w", s.Key, err)
 	}
-	return proven(s, body)
+	return r.proven(s, body)
 }
 
 // PutSegment signs a segment, and stores it exclusively and with the store's Object Lock.

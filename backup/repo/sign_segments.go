@@ -43,7 +43,7 @@ func signSegment(d *sealed.Documents, s object.Segment, sum [sha256.Size]byte) (
 	return s, nil
 }
 
-// JudgeSegment returns who signed a segment, according to its name. Reading the object checks its hash.
+// JudgeSegment returns who signed or adopted a segment, by its name. Reading the object checks its hash.
 func (r *Repo) JudgeSegment(s object.Segment) trust.Verdict {
 	switch {
 	case s.Judged != nil:
@@ -51,7 +51,8 @@ func (r *Repo) JudgeSegment(s object.Segment) trust.Verdict {
 	case r.docs.Trust == nil:
 		return trust.Verdict{}
 	case s.Proof == "":
-		return trust.Verdict{State: trust.Unsigned}
+		by, _ := r.adoptedSegments.Find(s.Key)
+		return by
 	}
 	raw, err := proofText.DecodeString(s.Proof)
 	if err != nil || len(raw) != object.ProofSize {
@@ -72,9 +73,12 @@ func (r *Repo) JudgeSegment(s object.Segment) trust.Verdict {
 }
 
 // proven returns a reader of body that fails at the end if the bytes do not have the hash in the segment's
-// name.
-func proven(s object.Segment, body io.ReadCloser) (io.ReadCloser, error) {
+// name, or in its adoption.
+func (r *Repo) proven(s object.Segment, body io.ReadCloser) (io.ReadCloser, error) {
 	if s.Proof == "" {
+		if _, sum := r.adoptedSegments.Find(s.Key); sum != (object.SHA256{}) {
+			body = &provenBody{ReadCloser: body, key: s.Key, want: sum, sum: sha256.New()}
+		}
 		return body, nil
 	}
 	raw, err := proofText.DecodeString(s.Proof)

@@ -78,6 +78,9 @@ func ReadManifest(ctx context.Context, r *Repo, e Entry) (*manifest.Manifest, er
 	if r.docs.Trust != nil {
 		m.Signed, m.Signature = r.docs.Judge(ctx, trust.Host, key, doc, e.Manifest.Modified)
 	}
+	if err := r.applyAdoption(ctx, key, m); err != nil {
+		return nil, fmt.Errorf("backup %s: %w", e.ID, err)
+	}
 	return m, nil
 }
 

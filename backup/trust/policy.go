@@ -106,6 +106,9 @@ func (p *Policy) IgnoredElsewhere() (Key, bool) {
 // overrideHint returns the command that pins the key, if there is one, and the override.
 func overrideHint(v Verdict, host string) string {
 	override := `to use it anyway: --allow-unsigned "REASON"`
+	if v.State == Unsigned {
+		return "if a release without signatures wrote it: steward backup trust adopt; " + override
+	}
 	if v.State != Unknown || v.Host != "" {
 		return override
 	}

@@ -153,6 +153,7 @@ var uses = map[string]part{
 	"backup trust list":   anyStore,
 	"backup trust add":    anyStore | asking,
 	"backup trust revoke": anyStore | asking,
+	"backup trust adopt":  anyStore | asking | opening,
 	"restore":             reading | asking | whichEtcd,
 	"restore data-dir":    reading | asking | whichEtcd,
 	"restore plan":        reading | changing,

@@ -55,7 +55,8 @@ A revoked key cannot be trusted again. If several keys of HOST are trusted, name
 				textFlag("since", "`TIME` from which the key does not count (default: now)"), replaceList,
 			},
 			Action: configured(trustRevoke),
-		})
+		},
+		trustAdoptCommand())
 }
 
 // signers are the hosts and operators that have signed an object in a repository, or are allowed to.

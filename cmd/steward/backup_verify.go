@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -25,7 +26,7 @@ The change log is verified after each of these backups, and wherever it never wa
 With --deep, each backup is restored with stock etcdutl into a scratch etcd on loopback and read back. The change log is proven by rebuilding databases
 and comparing them with the hashes of the cluster's members.
 The newest node kit of each master is verified as well: with an identity, also whether it and the backup can restore an empty machine.
-` + "`steward backup list`" + ` shows the results. Exits with 3 if anything is damaged or missing.
+` + "`steward backup list`" + ` shows the results. Exits with 3 if anything is damaged or missing, and otherwise with 4 if a backup was skipped because no trusted host has signed it.
 
    steward backup verify --identity steward-identity.txt
    steward backup verify --deep --last 3 --identity steward-identity.txt
@@ -66,8 +67,26 @@ func backupVerify(ctx context.Context, s *session) error {
 		return nil
 	}
 	n := len(rep.Problems()) + rep.ImplausibleCount - len(rep.Implausible)
+	if n == 0 {
+		return refusedBackups(rep)
+	}
 	return wanting("delete nothing; take a good backup now: steward backup create",
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
+}
+
+// refusedBackups returns the error of a verification that has found no damage, but has skipped backups.
+func refusedBackups(rep *verify.Report) error {
+	n, hint := 0, "see who signed them: steward backup trust list"
+	for _, v := range rep.Backups {
+		if v.Refused() {
+			n++
+		}
+		if v.Result == verify.ResultUnsigned {
+			hint = "if a release without signatures wrote them: steward backup trust adopt"
+		}
+	}
+	return fail.Refused(answered(fmt.Errorf("%s not verified: not signed by a trusted host",
+		term.Counted(n, "backup was", "backups were"))), hint)
 }
 
 func verifyOptions(ctx context.Context, s *session) (o verify.Options, err error) {

@@ -24,6 +24,9 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 		if v.RestoreSeconds > 0 {
 			restore = term.Seconds(v.RestoreSeconds)
 		}
+		if v.Refused() {
+			v.Level = "nothing"
+		}
 		t.Row(v.ID, term.Age(now.Sub(v.Time)), v.Revision, v.Level, resultWord(v.Result), term.Bytes(v.Bytes),
 			term.Seconds(v.Seconds), restore)
 		t.Note(string(v.ID), v.Problem)

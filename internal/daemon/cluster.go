@@ -39,6 +39,7 @@ type cluster struct {
 	trust          *trust.Policy
 	signersWarning string // the last one logged
 	ignored        int    // number of ignored objects already logged
+	signedChecked  bool   // by demandSigned
 	unencrypted    bool   // as the config demands
 	boot           verify.Boot
 	drillEtcd      []string
