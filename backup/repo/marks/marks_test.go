@@ -286,3 +286,25 @@ func openAs(t testing.TB, st store.Store, cluster string, p *trust.Policy) *repo
 	}
 	return r.Trusting(p)
 }
+
+// TestMisreadManifest checks which failures of a program without signatures count before keys are pinned.
+func TestMisreadManifest(t *testing.T) {
+	st, host := repotest.StoreOf(t), repotest.NewHost(t, "m1")
+	for problem, want := range map[string]bool{
+		`document is damaged: json: unknown field "signature"`: false,
+		`document is damaged: json: unknown field "members"`:   false,
+		"written in a newer format than this program knows":    false,
+		"document is damaged: its checksum does not match":     true,
+	} {
+		v := marks.Verification{
+			ID: object.NewSnapshotID(repotest.Day), Level: marks.LevelBytes, At: repotest.Day, Problem: problem,
+		}
+		if err := openAs(t, st, "main", nil).Marks().PutVerification(t.Context(), v); err != nil {
+			t.Fatal(err)
+		}
+		_, counts, err := openAs(t, st, "main", host.Policy()).Marks().Verification(t.Context(), v.ID)
+		if err != nil || counts != want {
+			t.Errorf("%s: counts is %t, %v", problem, counts, err)
+		}
+	}
+}
