@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/adoption"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 )
 
 // copyDocuments copies the identity, the successors, the lists of allowed signers and the roster before any
@@ -34,6 +35,9 @@ func (o *CopyOptions) copyDocuments(ctx context.Context) (int, error) {
 				n++
 			}
 		}
+	}
+	if err := lineage.CopyNotes(ctx, o.From, o.To); err != nil {
+		return n, err
 	}
 	if err := roster.CopyTo(ctx, o.From.Documents(), o.To.Documents()); !errors.Is(err, store.Denied) {
 		return n, err

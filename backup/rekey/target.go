@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/adoption"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
 )
 
 const (
@@ -105,6 +106,9 @@ func (r *run) copyDocuments(ctx context.Context) error {
 				return fmt.Errorf("copy %s: %w", prefix, err)
 			}
 		}
+	}
+	if err := lineage.CopyNotes(ctx, r.From, r.To); err != nil {
+		return err
 	}
 	for _, err := range r.From.Store().List(ctx, object.CAPrefix, "") {
 		r.result.Authority = true
