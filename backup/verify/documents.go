@@ -90,7 +90,8 @@ func documentKeys(ctx context.Context, r *repo.Repo, marks bool) ([]string, erro
 
 func checkDocument(ctx context.Context, r *repo.Repo, key string) (problem string, err error) {
 	doc, err := ReadDocument(ctx, r.Store(), key)
-	if errors.Is(err, store.NotFound) && strings.HasPrefix(key, "coordination/") {
+	dir, _, _ := strings.Cut(key, "/")
+	if errors.Is(err, store.NotFound) && (dir == "coordination" || dir == "plans" || dir == "kits") {
 		return "", nil // released or removed since it was listed
 	}
 	if err != nil {
