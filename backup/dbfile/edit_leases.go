@@ -1,10 +1,13 @@
 package dbfile
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"hash/maphash"
+	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -69,8 +72,10 @@ func (e *Edit) SetLeases(leases []Lease) (err error) {
 			delete(want, l.ID)
 		}
 	}
-	for id, ttl := range want {
-		v, err := proto.Marshal(&leasepb.Lease{ID: id, TTL: ttl})
+	// bbolt splits a page only at the commit. In any other order, each insertion would move the earlier ones.
+	byKey := func(a, b int64) int { return cmp.Compare(uint64(a), uint64(b)) }
+	for _, id := range slices.SortedFunc(maps.Keys(want), byKey) {
+		v, err := proto.Marshal(&leasepb.Lease{ID: id, TTL: want[id]})
 		if err != nil {
 			return err
 		}

@@ -17,9 +17,9 @@ import (
 const (
 	// leasesKnown bounds the leases that are remembered; of more, only the events tell.
 	leasesKnown = 200000
-	// leasesAsked is how many leases' TTLs are asked for at a time. A granted TTL never changes, so each is
-	// asked for once.
-	leasesAsked = 500
+	// leasesAsked is how many TTLs one round asks for, one after the other. The next round follows after
+	// leasesSoon. A granted TTL never changes, so each is asked for once.
+	leasesAsked = 2000
 	// leasesAll is how often all leases are listed in a segment, and not only the new ones. They are listed
 	// earlier after one has ended, but at most leasesRate a second on average, so that the log stays small.
 	leasesAll  = 10 * time.Minute
@@ -38,6 +38,8 @@ type leaseBook struct {
 	ended   bool      // one has ended since
 	limit   int       // how many are remembered; 0 means leasesKnown
 	denied  bool
+
+	backlog []clientv3.LeaseID // left for the next round
 }
 
 // due reports whether all n leases are to be listed again. Otherwise a lease without keys that has ended
@@ -63,9 +65,15 @@ func (s *session) recordLeases(ctx context.Context) {
 			book.denied = denied // logged once
 			s.r.o.Log.Warn("leases not recorded", "endpoint", s.m.Endpoint, "error", err)
 		}
+		var more <-chan time.Time
+		if len(book.backlog) > 0 {
+			more = time.After(leasesSoon)
+		}
 		select {
 		case <-ctx.Done():
 			return
+		case <-more:
+			all = false
 		case <-tick.C:
 			all = true
 		case <-s.leased:
@@ -86,6 +94,10 @@ func (s *session) noteLeases(ctx context.Context, all bool) error {
 	}
 	r.tail.leases = r.tail.leases[:0]
 	r.mu.Unlock()
+	if !all { // a list has them again
+		ids = append(ids, book.backlog...)
+	}
+	book.backlog = nil
 	asked, cut := time.Now(), false
 	present := map[clientv3.LeaseID]bool{}
 	if all {
@@ -141,7 +153,9 @@ func (s *session) askTTLs(ctx context.Context, ids []clientv3.LeaseID) (found []
 			continue
 		}
 		if len(found) == leasesAsked || len(book.granted) >= book.limit {
-			rest = true
+			if rest = true; len(book.granted)+len(book.backlog) < book.limit {
+				book.backlog = append(book.backlog, id)
+			}
 			continue
 		}
 		ask, cancel := context.WithTimeout(ctx, askTimeout)

@@ -74,3 +74,25 @@ func TestLeasesAnew(t *testing.T) {
 		})
 	}
 }
+
+// TestLeaseBurst has more leases than one round asks for. The others must not wait for the next listing.
+func TestLeaseBurst(t *testing.T) {
+	r := newRig(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	const burst = leasesAsked + 10
+	for range burst {
+		if _, err := r.cli.Grant(t.Context(), 5000); err != nil {
+			t.Fatal(err)
+		}
+	}
+	o := r.options()
+	o.LeasesEvery = time.Hour
+	run := r.start(o)
+	run.has(SignalFirst)
+	lab.Eventually(t, 30*time.Second, "all TTLs are in the log", func() error {
+		run.waitStored(r.put(1))
+		if n := len(r.read(run.timeline()).leases); n != burst {
+			return fmt.Errorf("%d of %d", n, burst)
+		}
+		return nil
+	})
+}
