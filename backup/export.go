@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"filippo.io/age"
 
@@ -61,9 +62,9 @@ func Export(ctx context.Context, o ExportOptions) (_ *Exported, err error) {
 	if err := l.NeedIdentity(o.Identities); err != nil {
 		return nil, err
 	}
-	dir := o.Scratch
+	dir, hint := o.Scratch, "choose another directory with --spool-dir"
 	if o.Stream == nil {
-		dir = filepath.Dir(o.To)
+		dir, hint = filepath.Dir(o.To), "choose a file in another directory with --to"
 		if _, err := os.Stat(dir); err != nil {
 			return nil, fmt.Errorf("export to %s: %w", o.To, err)
 		}
@@ -71,11 +72,14 @@ func Export(ctx context.Context, o ExportOptions) (_ *Exported, err error) {
 	growth, _ := l.Growth()
 	s, err := scratch.New(dir, l.Snapshot.ContentSize()+growth)
 	if err != nil {
-		return nil, err
+		return nil, fail.Hint(err, hint)
 	}
 	defer s.Remove(&err)
 	out := &Exported{ID: l.Snapshot.ID, Revision: l.Revision, Point: l.Resolved(), File: o.To}
 	if out.Rebuilt, err = o.writeContent(ctx, l, s); err != nil {
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG) {
+			err = fail.Hint(err, hint)
+		}
 		return nil, err
 	}
 	out.Point = l.Resolved() // with the notes of the rebuild

@@ -10,9 +10,7 @@ import (
 )
 
 const (
-	// diskReserve is what a spool leaves free. etcd may use the same disk, and stops if it cannot write: this
-	// is a little more than the next file of its log (64 MB).
-	diskReserve = 64 << 20
+	diskReserve = disk.Reserve
 
 	diskHint = "free space on that disk, or choose a spool directory on another one " +
 		"(snapshot.spool in the config, --spool-dir)"

@@ -27,6 +27,7 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/restore"
 )
 
@@ -133,7 +134,7 @@ func (r *run) followProgress(stage string, done, total int64) {
 func (r *run) rehearse(ctx context.Context) (err error) {
 	dir, err := scratch.New(r.Scratch, 0) // the restore checks the space
 	if err != nil {
-		return err
+		return explainSpace(err)
 	}
 	defer dir.Remove(&err)
 	var exact int64 // a bump would compact the revision that is compared
@@ -143,6 +144,9 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
 	})
+	if err == nil { // unlike a restore, a drill runs beside etcd
+		err = restore.CheckSpace(r.Scratch, plan.DiskNeed+disk.Reserve, plan.DiskFree)
+	}
 	if err != nil {
 		return explainSpace(err)
 	}
@@ -166,7 +170,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 
 // explainSpace replaces the advice of a restore that lacks space.
 func explainSpace(err error) error {
-	if errors.Is(err, restore.ErrNoSpace) {
+	if errors.Is(err, restore.ErrNoSpace) || errors.Is(err, disk.ErrReserve) {
 		return fail.Refused(err, "choose another directory with --spool-dir")
 	}
 	return err
