@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/membership"
@@ -36,15 +37,13 @@ func (l *local) readdress(ctx context.Context) error {
 				",")
 		}
 	}
-	edits, err := setup.Configure(l.Machine, l.etcd, settings, l.Plan.ID)
-	if err != nil {
+	return l.restart(ctx, func() error {
+		edits, err := setup.Configure(l.Machine, l.etcd, settings, l.Plan.ID)
+		if err == nil {
+			l.Output = Configured{Etcd: l.etcd.Name, Edits: edits}
+		}
 		return err
-	}
-	if err := l.Control.Reload(ctx); err != nil {
-		return err
-	}
-	l.Output = Configured{Etcd: l.etcd.Name, Edits: edits}
-	return l.restart(ctx)
+	})
 }
 
 // listenAt returns at which further URLs etcd must listen to serve these, which must lead to this machine.
@@ -69,13 +68,10 @@ func (l *local) readdressBack(ctx context.Context) error {
 	if err := l.checkUpdated(); err != nil {
 		return err
 	}
-	if _, err := l.revert(l.foundInEtcd); err != nil {
+	return l.restart(ctx, func() error {
+		_, err := l.revert(l.foundInEtcd)
 		return err
-	}
-	if err := l.Control.Reload(ctx); err != nil {
-		return err
-	}
-	return l.restart(ctx)
+	})
 }
 
 // checkUpdated wants this machine's etcd to be the member whose address changes.
@@ -88,14 +84,23 @@ func (l *local) checkUpdated() error {
 	return errors.New("the etcd of this machine is not the member whose address changes")
 }
 
-// restart restarts the etcd whose address the plan changes, and waits until the cluster knows it by its name
-// and it has opened its database. It returns an error if etcd has become something else.
-func (l *local) restart(ctx context.Context) error {
+// relaunch calls change, unless it is nil, and restarts a workload. That does not stay down if this process
+// is killed.
+func (l *local) relaunch(ctx context.Context, w *host.Workload, change func() error) error {
+	if err := l.Control.Relaunch(ctx, w, l.Say, change); err != nil || w.Kind != host.Unit {
+		return err
+	}
+	return l.Control.Start(ctx, w) // it runs already: this waits until systemd considers it ready
+}
+
+// restart calls change and restarts the etcd whose address the plan changes. It waits until the cluster knows
+// etcd by its name and it has opened its database. It returns an error if etcd has become something else.
+func (l *local) restart(ctx context.Context, change func() error) error {
 	dir, err := l.etcd.DataDir()
 	if err != nil {
 		return err
 	}
-	if err := l.Control.Restart(ctx, l.etcd); err != nil {
+	if err := l.relaunch(ctx, l.etcd, change); err != nil {
 		return err
 	}
 	id := l.basis.Updates.ID

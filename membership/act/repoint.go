@@ -47,7 +47,7 @@ func (j *job) repoint(ctx context.Context) error {
 		j.Say("%s now uses %s (%s)", p.Name, strings.Join(urls, ","), paths(edits))
 		all = append(all, edits...)
 	}
-	if err := h.restartAPIServer(ctx, all); err != nil {
+	if err := (&local{job: j, Host: h}).restartAPIServer(ctx, all); err != nil {
 		return err
 	}
 	j.reportMentions(h.Machine, old)
@@ -57,16 +57,13 @@ func (j *job) repoint(ctx context.Context) error {
 
 // restartAPIServer restarts the API server if it was changed and is a unit; the kubelet restarts a static
 // pod.
-func (h *Host) restartAPIServer(ctx context.Context, edits []setup.Edit) error {
+func (l *local) restartAPIServer(ctx context.Context, edits []setup.Edit) error {
 	if len(edits) == 0 {
 		return nil
 	}
-	if err := h.Control.Reload(ctx); err != nil {
-		return err
-	}
-	for _, p := range h.Machine.Part(apiServer) {
+	for _, p := range l.Machine.Part(apiServer) {
 		if p.Kind == host.Unit {
-			if err := h.Control.Restart(ctx, p); err != nil {
+			if err := l.relaunch(ctx, p, nil); err != nil {
 				return err
 			}
 		}
@@ -135,5 +132,5 @@ func (j *job) repointBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return h.restartAPIServer(ctx, edits)
+	return l.restartAPIServer(ctx, edits)
 }

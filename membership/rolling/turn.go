@@ -3,6 +3,8 @@ package rolling
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"etcd-steward/internal/fail"
@@ -10,6 +12,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/membership"
 	"etcd-steward/membership/quiet"
+	"etcd-steward/membership/quorum"
 )
 
 // A Turn is the wish of this machine's member to restart.
@@ -25,6 +28,34 @@ type Turn struct {
 	// Judge gets the results of Survey, and returns why the member must not restart now. Otherwise it returns
 	// the member to which it must first hand the leadership over; its ID is 0 if there is no need.
 	Judge func(*membership.Cluster, error) (membership.Member, error)
+}
+
+// CheckTurn returns why a member must not restart now, or nil. All other members must follow the leader, and
+// be up to date. A rollback needs only a quorum of them.
+func CheckTurn(c *membership.Cluster, own membership.ID, rollback bool) error {
+	if len(c.Members) == 1 {
+		return nil
+	}
+	others := c.Gates(own)
+	gates := slices.Concat(others.Answering(), others.Applied(), others.Alarms("CORRUPT"))
+	if len(gates) == 0 && len(c.Members) == 2 && c.Leader == 0 {
+		return nil // the quorum depends on this very member
+	}
+	if c.Leader == 0 {
+		return errors.New("the cluster has no leader")
+	}
+	if rollback && len(c.Members) > 3 && c.Allow(quorum.Step{Kind: quorum.Stop, ID: uint64(own)}) == nil {
+		return nil
+	}
+	if len(gates) > 0 {
+		return errors.New(gates[0].String())
+	}
+	for _, m := range c.Members {
+		if m.ID != own && (!c.Up(m) || !m.Answer.Quorum || others.Behind(m.Answer) > 0) {
+			return fmt.Errorf("%s does not keep up with the leader", m.Short())
+		}
+	}
+	return nil
 }
 
 // ErrUnseen is for a Survey whose failure may be this command's own. Then no member counts as broken.

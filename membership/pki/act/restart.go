@@ -19,7 +19,6 @@ import (
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/membership/quiet"
-	"etcd-steward/membership/quorum"
 	"etcd-steward/membership/rolling"
 )
 
@@ -115,37 +114,12 @@ func (j *job) judgeTurn(c *membership.Cluster, err error) (to membership.Member,
 		return to, nil
 	}
 	if err == nil {
-		err = j.checkOthers(c)
+		err = rolling.CheckTurn(c, j.here.member.ID, j.undoing)
 	}
 	if err != nil || c.Leader != j.here.member.ID {
 		return to, err
 	}
 	return j.successor(c), nil
-}
-
-// checkOthers returns an error unless all other members are up. A rollback needs only a quorum of them.
-func (j *job) checkOthers(c *membership.Cluster) error {
-	own := j.here.member.ID
-	others := c.Gates(own)
-	gates := slices.Concat(others.Answering(), others.Applied())
-	if len(gates) == 0 && len(c.Members) == 2 && c.Leader == 0 {
-		return nil // the quorum depends on this very member
-	}
-	if c.Leader == 0 {
-		return errors.New("the cluster has no leader")
-	}
-	if j.undoing && len(c.Members) > 3 && c.Allow(quorum.Step{Kind: quorum.Stop, ID: uint64(own)}) == nil {
-		return nil
-	}
-	if len(gates) > 0 {
-		return errors.New(gates[0].Evidence)
-	}
-	for _, m := range c.Members {
-		if m.ID != own && (!c.Up(m) || !m.Answer.Quorum) {
-			return fmt.Errorf("%s does not follow the leader", m.Name)
-		}
-	}
-	return nil
 }
 
 // successor returns the member that restarted first in this round, so that it need not hand over again.
