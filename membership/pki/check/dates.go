@@ -6,7 +6,10 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
+
+	"etcd-steward/internal/term"
 )
 
 const day = 24 * time.Hour
@@ -14,7 +17,8 @@ const day = 24 * time.Hour
 // The steps that fix a certificate.
 const (
 	nextIssue   = "on the machine that holds it: steward tls issue"
-	nextForeign = "issue it again with the same names; if kubeadm issued it: kubeadm certs renew all"
+	nextForeign = "issue it again with the same names; if kubeadm issued it: kubeadm certs renew all; then restart the programs that use it, on one machine at a time"
+	nextNode    = "issue it again with the same names; if the kubelet should have renewed it: journalctl -u kubelet"
 )
 
 // Dates judges the validity period of a certificate: info from 30 days before its end, a warning from 14,
@@ -48,6 +52,8 @@ func Dates(c *x509.Certificate, foreign bool, now time.Time) (Problem, bool) {
 	if foreign {
 		if p.Next = nextForeign; c.IsCA {
 			p.Next = "replace the CA by the procedure of the tool that created it"
+		} else if strings.HasPrefix(c.Subject.CommonName, "system:node:") { // kubeadm does not renew these
+			p.Next = nextNode
 		}
 	}
 	p.Text = fmt.Sprintf("%s %q %s %s", what, nameOf(c), verb, at.UTC().Format(time.RFC3339))
@@ -73,11 +79,24 @@ func (j *judge) dependOn(certs ...*x509.Certificate) bool {
 			if j.Kind == AutoTLS { // peers do not verify it
 				p.Next, p.Fails = nextEnable, false
 			}
+			if j.isKubeletsOwn(c) {
+				p.Level, p.Fails = Info, false
+				p.Text += "; it is self-signed, and the API server does not verify it by default"
+				p.Next = "rename " + term.ShellWord(j.File.Path) + " and kubelet.key beside it; systemctl restart kubelet"
+			}
 			j.addProblem(p)
 			valid = valid && !p.Fails
 		}
 	}
 	return valid
+}
+
+// isKubeletsOwn reports whether a kubelet has made a certificate for itself, with a CA called HOST-ca@TIME or
+// without one. It makes another only if both the certificate and the key are missing.
+func (r Role) isKubeletsOwn(c *x509.Certificate) bool {
+	return r.Holder == "" && strings.HasSuffix(r.File.Path, "/pki/kubelet.crt") &&
+		(strings.Contains(c.Issuer.CommonName, "-ca@") || !c.IsCA && bytes.Equal(c.RawIssuer, c.RawSubject) ||
+			r.Kind == Bundle)
 }
 
 func validAt(c *x509.Certificate, now time.Time) bool {

@@ -49,6 +49,7 @@ func (j *judge) judgePair() {
 	}
 	if len(chain) > 0 {
 		j.judgeLeaf(chain)
+		j.judgeLoaded()
 	}
 	for _, p := range j.Probes {
 		if j.Kind == Client {

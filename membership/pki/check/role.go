@@ -35,7 +35,7 @@ type Role struct {
 	Probes []*Probe
 	// Ciphers is etcd's cipher-suites, for a Server.
 	Ciphers []string
-	// Started is when the process started that has loaded a Bundle; zero if unknown.
+	// Started is when the process started that reads File only at its start; zero if unknown.
 	Started time.Time
 	// Version is that of the etcd that reads a CRL, as in "3.6.5"; "" if unknown.
 	Version string

@@ -41,20 +41,26 @@ func (j *judge) judgeBundle() {
 	}
 	j.dependOn(longestLived(certs, j.now))
 	j.sawf("%s loads %s", j.File.Path, term.Counted(len(certs), "CA", "CAs"))
-	next := "restart " + j.Holder + ", on one machine at a time"
 	for _, p := range j.Probes {
 		if len(p.Served) > 0 && !sameSubjects(certs, p.Trusted) {
-			j.notef(Warning, "not-loaded", next, "%s is not loaded: the running %s trusts %s", j.File.Path,
-				j.Holder, describeSubjects(p.Trusted))
+			j.notef(Warning, "not-loaded", j.nextRestart(), "%s is not loaded: the running %s trusts %s",
+				j.File.Path, j.Holder, describeSubjects(p.Trusted))
 			return
 		}
 	}
+	j.judgeLoaded()
+}
+
+func (r Role) nextRestart() string { return "restart " + r.Holder + ", on one machine at a time" }
+
+// judgeLoaded reports a file that is newer than the process that has read it.
+func (j *judge) judgeLoaded() {
 	// The start of a process is known to a clock tick. A time in the future is from before the clock was set
 	// back.
 	if !j.Started.IsZero() && j.File.Modified.Sub(j.Started) > 20*time.Millisecond &&
 		!j.File.Modified.After(j.now) {
-		j.notef(Warning, "not-loaded", next, "%s is not loaded: it changed %s after %s started", j.File.Path,
-			term.Age(j.File.Modified.Sub(j.Started)), j.Holder)
+		j.notef(Warning, "not-loaded", j.nextRestart(), "%s is not loaded: it changed %s after %s started",
+			j.File.Path, term.Age(j.File.Modified.Sub(j.Started)), j.Holder)
 	}
 }
 

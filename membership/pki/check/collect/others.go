@@ -183,6 +183,7 @@ func (c *collector) addKubeconfig(f check.File, w *host.Workload) bool {
 	addNew := func(r check.Role) {
 		if r.File.Path != "" && !slices.ContainsFunc(c.roles, func(other check.Role) bool {
 			return other.Kind == r.Kind && bytes.Equal(other.File.Data, r.File.Data) &&
+				(r.Holder == "" || r.Holder == other.Holder) &&
 				(other.File.Path == r.File.Path || r.Kind == check.Bundle && r.File.Err == nil)
 		}) {
 			c.addRole(r)
@@ -198,6 +199,10 @@ func (c *collector) addKubeconfig(f check.File, w *host.Workload) bool {
 			Name: "kubeconfig", Kind: check.Client, Foreign: true,
 			File: c.credentialOf(f, w, entry.User, "client-certificate"),
 			Key:  c.credentialOf(f, w, entry.User, "client-key"),
+		}
+		// client-go reloads a pair that is in files of its own, but not an embedded one.
+		if w != nil && r.File.Path == f.Path {
+			r.Holder, r.Started = w.Name, c.startOf(w)
 		}
 		if len(doc.Clusters) == 1 && namesIssuer(ca, r.File) {
 			r.Verifiers = []check.Verifier{{CA: ca}}

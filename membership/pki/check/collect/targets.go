@@ -58,7 +58,7 @@ func (t *targets) addTarget(name string) error {
 				filepath.Ext(entry) == ".pem" && bytes.Contains(f.Data, []byte("BEGIN CERTIFICATE-")) {
 				t.addFile(f)
 			} else {
-				t.addKubeconfig(f, nil)
+				t.addKubeconfigInUse(f)
 			}
 		}
 	case err != nil && !f.Hidden:
@@ -70,8 +70,20 @@ func (t *targets) addTarget(name string) error {
 	return nil
 }
 
+// addKubeconfigInUse is addKubeconfig, with the programs of this machine that have loaded the file.
+func (t *targets) addKubeconfigInUse(f check.File) bool {
+	if !t.hasRoleAt(f.Path) {
+		for _, r := range t.known {
+			if r.Name == "kubeconfig" && r.Holder != "" && r.File.Path == f.Path {
+				t.addRole(r)
+			}
+		}
+	}
+	return t.addKubeconfig(f, nil)
+}
+
 func (t *targets) addFile(f check.File) {
-	if t.hasRoleAt(f.Path) || t.addKubeconfig(f, nil) {
+	if t.hasRoleAt(f.Path) || t.addKubeconfigInUse(f) {
 		return
 	}
 	first := len(t.roles)
