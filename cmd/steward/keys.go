@@ -205,7 +205,7 @@ func (s *stream[T]) add(v T) error {
 	if err != nil {
 		return fmt.Errorf("encode the answer: %w", err)
 	}
-	_, err = s.w.WriteString(sep + string(b))
+	_, err = term.SafeJSON{Writer: s.w}.Write(append([]byte(sep), b...))
 	return err
 }
 
@@ -218,7 +218,7 @@ func (s *stream[T]) begin() error {
 	if len(b) > 1 {
 		b = append(b, ',')
 	}
-	_, err = fmt.Fprintf(s.w, "%s%q:[", b, s.list)
+	_, err = fmt.Fprintf(term.SafeJSON{Writer: s.w}, "%s%q:[", b, s.list)
 	return err
 }
 

@@ -36,7 +36,7 @@ func (o *Object) Lossy() bool {
 		return false
 	}
 	m, known := NewMessage(c.kind.GroupVersionKind())
-	if !known || m.Unmarshal(c.message) != nil {
+	if !known || c.checkBounds(m) != nil || m.Unmarshal(c.message) != nil {
 		return false
 	}
 	kept, err := m.Marshal()

@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/wire"
 	"etcd-steward/internal/fail"
+	"etcd-steward/restore/kube/internal/bounds"
 )
 
 // The first bytes of the binary formats.
@@ -72,6 +73,17 @@ func (o *Object) content() (c content, err error) {
 		}
 	}
 	return c, o.malformed("not in a format of Kubernetes")
+}
+
+// checkBounds must pass before the content is decoded. into is nil for a type that is not built in.
+func (c content) checkBounds(into Message) error {
+	switch {
+	case c.json != nil:
+		return bounds.JSON(c.json, into)
+	case into != nil:
+		return bounds.Protobuf(c.message, into)
+	}
+	return nil
 }
 
 // fieldOf returns a field of a message; nil if the message is damaged or does not have the field exactly
@@ -164,6 +176,9 @@ func (o *Object) Typed() (runtime.Object, error) {
 	}
 	kind := c.kind.GroupVersionKind()
 	m, known := NewMessage(kind)
+	if err := c.checkBounds(m); err != nil {
+		return nil, o.malformed(err.Error())
+	}
 	var value runtime.Object
 	switch {
 	case known && c.json == nil:

@@ -4,17 +4,18 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
 	"unicode"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v2" // the version that kubectl reads and writes
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"etcd-steward/internal/term"
+	"etcd-steward/internal/term/yamlout"
 	"etcd-steward/restore/kube"
 )
 
@@ -95,10 +96,10 @@ func (p *documentPrinter) encodeValue(value any) ([]byte, error) {
 		if p.list {
 			value = []any{value}
 		}
-		return yaml.Marshal(value)
+		return encodeYAML(value)
 	}
 	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
+	encoder := json.NewEncoder(term.SafeJSON{Writer: &text})
 	encoder.SetEscapeHTML(false)
 	margin, end := "", "\n"
 	if p.list {
@@ -106,26 +107,20 @@ func (p *documentPrinter) encodeValue(value any) ([]byte, error) {
 	}
 	encoder.SetIndent(margin, "  ")
 	err := encoder.Encode(value)
-	return append(escapeUnprintable(bytes.TrimSpace(text.Bytes())), end...), err
+	return append(bytes.TrimSpace(text.Bytes()), end...), err
 }
 
-// escapeUnprintable escapes the control characters that JSON allows in strings, but that terminals obey.
-func escapeUnprintable(text []byte) []byte {
-	plain := 0
-	for plain < len(text) && text[plain] < unicode.MaxASCII {
-		plain++
+// encodeYAML prints as kubectl does, unless a character such as U+202E would reach the terminal. The library
+// cannot escape those.
+func encodeYAML(value any) ([]byte, error) {
+	text, err := yaml.Marshal(value)
+	if err != nil || !bytes.ContainsFunc(text, func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }) {
+		return text, err
 	}
-	out := text[:plain]
-	for _, r := range string(text[plain:]) { // a copy, so that out can overwrite the text
-		if r == '\n' || unicode.IsPrint(r) {
-			out = utf8.AppendRune(out, r)
-			continue
-		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			out = fmt.Appendf(out, `\u%04x`, unit)
-		}
-	}
-	return out
+	var quoted bytes.Buffer
+	w := yamlout.NewWriter(&quoted)
+	err = errors.Join(json.NewEncoder(w).Encode(value), w.Close())
+	return quoted.Bytes(), err
 }
 
 // rawObject stands for an object that cannot be decoded. No API server has its kind: piped into kubectl, it

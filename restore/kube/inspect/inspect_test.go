@@ -277,3 +277,21 @@ secrets kms:vault 1 0`)
 		t.Errorf("got %d objects, problems %q", c.Total.Objects, c.Problems)
 	}
 }
+
+// TestInvisibleCharacters has no control character beside them, which would make the YAML library quote.
+func TestInvisibleCharacters(t *testing.T) {
+	r := kubetest.New(kubetest.System, object("v1", "ConfigMap", "a", ""),
+		object("v1", "ConfigMap", "b", `data: {a: "x\u202ey\n\u2066é\u200b\n", b: "no"}`),
+		object("v1", "ConfigMap", "c", "")).Reader(t.Context())
+	for _, format := range []string{"yaml", "json"} {
+		text, _ := printed(t, r, ofType("configmaps", ""), Options{Format: format})
+		var list struct {
+			Items []struct{ Data struct{ A, B string } }
+		}
+		must(t, yaml.Unmarshal([]byte(text), &list))
+		if strings.ContainsAny(text, "\u202e\u2066\u200b") || len(list.Items) != 3 ||
+			list.Items[1].Data.A != "x\u202ey\n\u2066é\u200b\n" || list.Items[1].Data.B != "no" {
+			t.Errorf("%s: got %q", format, text)
+		}
+	}
+}

@@ -87,7 +87,7 @@ type Events struct {
 
 // NewEvents returns Events that are written to w.
 func NewEvents(w io.Writer) *Events {
-	e := &Events{encoder: json.NewEncoder(w)}
+	e := &Events{encoder: json.NewEncoder(term.SafeJSON{Writer: w})}
 	e.encoder.SetEscapeHTML(false)
 	return e
 }
