@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/logging"
 
+	"etcd-steward/backup/store/internal/awsfiles"
 	"etcd-steward/backup/store/pace"
 )
 
@@ -40,6 +41,9 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	transport, err := newTransport(opts, limits)
 	if err != nil {
 		return nil, invalid(err)
+	}
+	if err := awsfiles.Check(); err != nil {
+		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err}
 	}
 	load := []func(*config.LoadOptions) error{
 		config.WithLogger(logging.Nop{}), config.WithClientLogMode(0), config.WithAppID("etcd-steward"),

@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"time"
 
 	"etcd-steward/backup/store/pace"
+	"etcd-steward/internal/input"
 )
 
 const dialTimeout = 10 * time.Second
@@ -42,7 +42,7 @@ func newTransport(opts S3Options, limits pace.Limits) (http.RoundTripper, error)
 		ReadBufferSize:     64 << 10,
 	}
 	if opts.CAFile != "" {
-		pem, err := os.ReadFile(opts.CAFile)
+		pem, err := input.ReadFile(opts.CAFile, input.MaxFile)
 		if err != nil {
 			return nil, fmt.Errorf("read the CA file: %w", err)
 		}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"syscall"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
 
@@ -134,7 +136,10 @@ func (c *Config) readSecret(field, path string) (secret, error) {
 	if err := c.checkSecret(secretFile{field: field, path: path}); err != nil {
 		return "", err
 	}
-	text, err := os.ReadFile(path)
+	text, err := input.ReadFile(path, maxFile)
+	if errors.Is(err, input.ErrTooLarge) {
+		return "", c.fileError(field, err)
+	}
 	if err != nil {
 		return "", fmt.Errorf("%s: read %s: %w", c.origin(field), field, err)
 	}

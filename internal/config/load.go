@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -11,6 +10,7 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 )
 
 // Flag is a value from the command line. Field is a path such as store or s3.endpoint. Paths that begin with
@@ -107,7 +107,7 @@ func (r *resolver) readFile() error {
 	if path == "" {
 		return nil
 	}
-	f, err := os.Open(path)
+	f, err := input.Open(path)
 	if errors.Is(err, os.ErrNotExist) && r.opts.Optional {
 		return nil
 	}
@@ -123,12 +123,12 @@ func (r *resolver) readFile() error {
 	if err := checkConfigAccess(f); err != nil {
 		return err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err != nil {
-		return fmt.Errorf("read config %s: %w", path, err)
+	text, err := input.ReadAll(f, maxFile)
+	if errors.Is(err, input.ErrTooLarge) {
+		return fail.New(fail.Usage, fmt.Errorf("config: %w", err), "")
 	}
-	if len(text) > maxFile {
-		return fail.New(fail.Usage, fmt.Errorf("config %s is longer than %d bytes", path, maxFile), "")
+	if err != nil {
+		return fmt.Errorf("config: %w", err)
 	}
 	r.path = path
 	if err := r.parse(text); err != nil {

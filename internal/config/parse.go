@@ -12,10 +12,16 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"etcd-steward/internal/input"
 )
 
-// maxFile limits the size of the config and of the file of recipients.
-const maxFile = 1 << 20
+const (
+	// maxFile limits the size of the config and of the files that it names.
+	maxFile = input.MaxFile
+	// maxEntries limits a list or a block. An entry takes far more memory than its text.
+	maxEntries = 10000
+)
 
 // parser fills a Config from a YAML tree and records the line of every field.
 type parser struct {
@@ -78,6 +84,8 @@ func (p *parser) value(n *yaml.Node, v reflect.Value, path string) {
 		p.problems.add(p.at(n), "%s: anchors and aliases are not supported", path)
 	case n.Kind == yaml.ScalarNode && (n.Tag == "!!null" || n.Value == ""):
 		p.problems.add(p.at(n), "%s is empty: set a value or remove the field", named(path))
+	case n.Kind == yaml.SequenceNode && len(n.Content) > maxEntries, len(n.Content) > 2*maxEntries:
+		p.problems.add(p.at(n), "%s has more than %d entries", named(path), maxEntries)
 	case v.Kind() == reflect.Struct:
 		p.block(n, v, path)
 	case isList(v):
@@ -127,7 +135,7 @@ func (p *parser) block(n *yaml.Node, v reflect.Value, path string) {
 // unknown reports an unknown field and suggests another.
 func (p *parser) unknown(key *yaml.Node, t reflect.Type, path string) {
 	known := fieldNames(t)
-	text := fmt.Sprintf("unknown field %q", key.Value)
+	text := fmt.Sprintf("unknown field %.80q", key.Value)
 	if in := strings.TrimPrefix(anyCluster(path), "clusters[]."); path != "" {
 		text += " in " + strings.TrimSuffix(strings.Replace(in, "clusters[]", "clusters", 1), ".")
 	}

@@ -28,9 +28,13 @@ type Problems []problem
 
 // Error returns one line per problem.
 func (ps Problems) Error() string {
-	lines := make([]string, len(ps))
-	for i, p := range ps {
-		lines[i] = p.String()
+	const maxShown = 50
+	var lines []string
+	for _, p := range ps[:min(len(ps), maxShown)] {
+		lines = append(lines, fmt.Sprintf("%.1000s", p)) // it can quote a value of any length
+	}
+	if len(ps) > maxShown {
+		lines = append(lines, fmt.Sprintf("and %d more", len(ps)-maxShown))
 	}
 	return strings.Join(lines, "\n")
 }

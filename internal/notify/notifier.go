@@ -18,6 +18,7 @@ import (
 
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/input"
 )
 
 // The rate limit of a daemon: a burst of messages, then one per refill. News wait; they are not dropped.
@@ -159,13 +160,16 @@ func (n *Notifier) broadcast(ctx context.Context, o Options, message string, now
 	return sent
 }
 
+// maxMemory bounds the file of a Notifier.
+const maxMemory = 16 << 20
+
 // loadMemory reads the file once. The time while the daemon was down does not count as a problem's absence.
 func (n *Notifier) loadMemory(log *slog.Logger, now time.Time) {
 	if n.loaded {
 		return
 	}
 	n.loaded = true
-	text, err := os.ReadFile(n.file)
+	text, err := input.ReadFile(n.file, maxMemory)
 	if err == nil {
 		err = json.Unmarshal(text, &n.memory)
 	}

@@ -16,6 +16,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"etcd-steward/internal/input"
 )
 
 // MaxNames bounds how many entries of a directory are read. The largest directory read this way, a
@@ -26,7 +28,7 @@ var (
 	// ErrNotRegular is returned for a FIFO, a device, a socket, a directory and a symbolic link.
 	ErrNotRegular = errors.New("not a regular file")
 	// ErrTooLong is returned for a file or directory beyond its limit.
-	ErrTooLong = errors.New("too large")
+	ErrTooLong = input.ErrTooLarge
 )
 
 // Open opens a regular file for reading.
@@ -77,19 +79,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 }
 
 // ReadAll reads the rest of an open file, which must not be longer than limit bytes.
-func ReadAll(f *os.File, limit int64) ([]byte, error) {
-	text, err := io.ReadAll(io.LimitReader(f, limit+1))
-	if err != nil {
-		return nil, err
-	}
-	if int64(len(text)) > limit {
-		return nil, &fs.PathError{
-			Op: "read", Path: f.Name(),
-			Err: fmt.Errorf("%w: more than %d bytes", ErrTooLong, limit),
-		}
-	}
-	return text, nil
-}
+func ReadAll(f *os.File, limit int64) ([]byte, error) { return input.ReadAll(f, limit) }
 
 // Names returns the sorted names in a directory of at most MaxNames entries.
 func Names(dir string) ([]string, error) {

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/input"
 )
 
 // A journal exists from the moment at which the copy is complete until etcd is started without the flag.
@@ -40,7 +41,7 @@ func (p *InPlace) Interrupted() (bool, error) {
 // readJournal returns nil if there is nothing to resume. An etcd that is neither held nor forced may have run
 // for months since: the copy and the kept settings are stale then.
 func (p *InPlace) readJournal() (*journal, error) {
-	text, err := os.ReadFile(p.journalPath())
+	text, err := input.ReadFile(p.journalPath(), input.MaxFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,13 +13,21 @@ import (
 	"filippo.io/age/tag"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
+
+// maxRecipients is the most that age decrypts for. It encrypts for any number.
+const maxRecipients = 1024
 
 // ParseRecipients parses age public keys of one kind: age1… (X25519), or age1pq1… (hybrid, resistant to
 // quantum computers). Hardware keys have age1tag1…, age1tagpq1…, or age1NAME1…, which needs the program
 // age-plugin-NAME wherever something is encrypted. SSH keys are not supported.
 func ParseRecipients(keys []string) ([]age.Recipient, error) {
+	if len(keys) > maxRecipients {
+		return nil, fail.New(fail.Usage, fmt.Errorf("%d recipients: age decrypts files with at most %d", len(keys),
+			maxRecipients), "remove some of them")
+	}
 	var out []age.Recipient
 	seen := map[string]bool{}
 	hybrids := 0
@@ -73,15 +80,15 @@ func parseRecipient(key string) (r age.Recipient, err error) {
 	return r, nil
 }
 
-const identityFileMax = 1 << 20
+const identityFileMax = input.MaxFile
 
 // LoadIdentities reads an identity file of age-keygen. It refuses (fail.Unsafe) a file that others can read.
 // A credential of systemd appears readable by its group, as systemd grants access with an ACL.
 func LoadIdentities(path string) ([]age.Identity, error) {
-	f, err := os.Open(path)
+	const hint = "pass the file with the secret key: --identity FILE"
+	f, err := input.Open(path)
 	if err != nil {
-		return nil, fail.Hint(fmt.Errorf("read identities: %w", err),
-			"pass the file with the secret key: --identity FILE")
+		return nil, fail.Hint(fmt.Errorf("read identities: %w", err), hint)
 	}
 	defer func() { _ = f.Close() }()
 	st, err := f.Stat()
@@ -96,9 +103,9 @@ func LoadIdentities(path string) ([]age.Identity, error) {
 		return nil, fail.Refused(fmt.Errorf("identity file %s can be read or changed by others (mode %04o)",
 			path, st.Mode().Perm()), "chmod 600 "+term.ShellWord(path))
 	}
-	text, err := io.ReadAll(io.LimitReader(f, identityFileMax+1))
+	text, err := input.ReadAll(f, identityFileMax)
 	if err != nil {
-		return nil, fmt.Errorf("read identities: %w", err)
+		return nil, fail.Hint(fmt.Errorf("read identities: %w", err), hint)
 	}
 	ids, err := parseIdentities(text)
 	if err != nil {

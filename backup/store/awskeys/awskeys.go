@@ -8,11 +8,15 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/backup/store/internal/awsfiles"
 )
 
 // Find returns the keys and the region that this user has in the environment or in AWS's shared files,
 // and where the keys are. A profile overrides the environment. Fields that were not found are empty.
 func Find(ctx context.Context, profile string) (found store.S3Options, place string) {
+	if awsfiles.Check() != nil {
+		return found, "" // opening the store reports it
+	}
 	env, _ := config.NewEnvConfig()
 	name := cmp.Or(profile, env.SharedConfigProfile, "default")
 	shared, _ := config.LoadSharedConfigProfile(ctx, name, func(o *config.LoadSharedConfigOptions) {

@@ -5,6 +5,7 @@ package cadir
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"filippo.io/age/armor"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
@@ -129,7 +131,7 @@ func Load(path string, o Options) (*pki.Authority, error) {
 // ReadPEM returns the content of o.Key, decrypted if it is an age file.
 func ReadPEM(o Options) (text []byte, err error) {
 	if o.Key == "-" && o.Stdin != nil {
-		text, err = io.ReadAll(io.LimitReader(o.Stdin, rootdir.MaxPEM))
+		text, err = input.ReadArgument(context.Background(), o.Key, o.Stdin, rootdir.MaxPEM)
 	} else {
 		text, err = readFile(o.Key)
 	}

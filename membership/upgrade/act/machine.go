@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/quiet"
 	"etcd-steward/membership/rolling"
@@ -220,9 +221,12 @@ func (m *machine) checkRevocationLists(hop upgrade.Hop) error {
 // keptProgram returns where a program is kept while another one has its name.
 func keptProgram(path, tag string) string { return path + ".steward-" + tag }
 
+// maxProgram is several times the size of etcd.
+const maxProgram = 256 << 20
+
 // replaceProgram copies a file over a program by one rename. The program, or the link to it, is kept.
 func replaceProgram(path, file, tag string) error {
-	text, err := os.ReadFile(file)
+	text, err := input.ReadFile(file, maxProgram)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,6 @@ import (
 	"io"
 	"io/fs"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -24,6 +23,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
@@ -134,7 +134,7 @@ func (p *Part) recordPath() string {
 
 func (p *Part) loadRecord() error {
 	var r record
-	if text, err := os.ReadFile(p.recordPath()); !errors.Is(err, fs.ErrNotExist) {
+	if text, err := input.ReadFile(p.recordPath(), input.MaxFile); !errors.Is(err, fs.ErrNotExist) {
 		if err := cmp.Or(err, json.Unmarshal(text, &r)); err != nil {
 			return fmt.Errorf("read %s: %w", p.recordPath(), err)
 		}

@@ -18,6 +18,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/version"
@@ -126,11 +127,10 @@ func (o origin) checkFound() error {
 }
 
 func (o origin) connect() (*Client, error) {
-	rules := &clientcmd.ClientConfigLoadingRules{ExplicitPath: o.path}
-	if list := filepath.SplitList(o.path); o.usual && len(list) > 1 {
-		rules = &clientcmd.ClientConfigLoadingRules{Precedence: list}
+	file, err := o.loadFiles()
+	if err == nil {
+		err = input.Check(input.MaxFile, filesOfContext(file, cmp.Or(o.context, file.CurrentContext))...)
 	}
-	file, err := rules.Load()
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, fail.Hint(fmt.Errorf("read kubeconfig %s: %w", o.path, fs.ErrPermission),
 			"run as root, or pass --kubeconfig FILE")

@@ -5,8 +5,6 @@ package keyring
 import (
 	"context"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"sync"
 
@@ -16,10 +14,8 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/input"
 )
-
-// maxFile bounds an EncryptionConfiguration.
-const maxFile = 1 << 20
 
 // Options say where keys are searched, in this order.
 type Options struct {
@@ -52,12 +48,7 @@ type location struct {
 
 // ReadFile reads an EncryptionConfiguration. The file may be a pipe.
 func ReadFile(name string) (*kit.Encryption, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	text, err := io.ReadAll(io.LimitReader(f, maxFile))
+	text, err := input.ReadFile(name, input.MaxFile)
 	if err != nil {
 		return nil, err
 	}
