@@ -169,6 +169,7 @@ func (r *resolver) fillDefaults() error {
 			return err
 		}
 	}
+	r.lowerSchemes()
 	r.dropS3()
 	r.applyCredentials()
 	if err := r.detect(); err != nil {
