@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/term"
@@ -108,7 +108,7 @@ type joined struct {
 // joinPlan reads a plan, and authenticates it with the code that this machine has
 // received. Until then, no data from the store is trusted.
 func (s *session) joinPlan(ctx context.Context, id string) (*joined, error) {
-	given, err := s.givenCode() // a typo ends the command before it does anything
+	given, err := s.givenCode(ctx) // a typo ends the command before it does anything
 	if err != nil {
 		return nil, err
 	}
@@ -152,22 +152,13 @@ func (s *session) joinParty(ctx context.Context) (j *joined, party string, err e
 }
 
 // givenCode returns the code that was passed to the command; nil if none was.
-func (c *call) givenCode() (*plan.Code, error) {
+func (c *call) givenCode(ctx context.Context) (*plan.Code, error) {
 	text := os.Getenv(codeVariable)
 	if file := c.String("code-file"); file != "" {
-		in := c.stdin
-		if file != "-" {
-			f, err := os.Open(file)
-			if err != nil {
-				return nil, fail.New(fail.Usage, fmt.Errorf("read the plan code: %w", err),
-					"--code-file FILE, or - for standard input")
-			}
-			defer func() { _ = f.Close() }()
-			in = f
-		}
-		b, err := io.ReadAll(io.LimitReader(in, maxCodeText))
+		b, err := input.ReadArgument(ctx, file, c.stdin, maxCodeText)
 		if err != nil {
-			return nil, fmt.Errorf("read the plan code: %w", err)
+			return nil, fail.New(fail.Usage, fmt.Errorf("read the plan code: %w", err),
+				"--code-file FILE, or - for standard input")
 		}
 		text = string(b)
 	} else if text == "" {

@@ -101,6 +101,7 @@ func (s *server) moveTo(addr string, p *protection) error {
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second,
 		IdleTimeout:    2 * time.Minute,
 		MaxHeaderBytes: 16 << 10,
+		ConnState:      new(connections).track,
 	}
 	s.log.Info("listening for health and metrics", "address", l.Addr().String())
 	h := s.current
