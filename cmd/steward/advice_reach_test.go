@@ -58,7 +58,7 @@ func adviseLoopback(t *testing.T, f *follower) {
 		members = append(members, &lab.EtcdMember{Name: name, DataDir: f.path(name), PeerURL: "http://" +
 			peer})
 	}
-	f.Cluster = lab.StartEtcdMembers(t, lab.EtcdOptions{UnsafeNoFsync: true}, members)
+	f.Cluster = lab.StartEtcdMembers(t, withLog(lab.EtcdOptions{UnsafeNoFsync: true}), members)
 	f.backUp()
 	f.Stop(1)
 	listens := strings.Replace(f.Endpoint(1), "127.0.0.1", "127.0.0.2", 1)

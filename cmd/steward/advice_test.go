@@ -58,7 +58,7 @@ func newFollower(t *testing.T) *follower {
 func (f *follower) start(o lab.EtcdOptions) {
 	f.t.Helper()
 	o.UnsafeNoFsync = true
-	f.Cluster = lab.StartEtcd(f.t, o)
+	f.Cluster = lab.StartEtcd(f.t, withLog(o))
 	f.backUp()
 }
 
@@ -66,7 +66,13 @@ func (f *follower) start(o lab.EtcdOptions) {
 func (f *follower) startBare(o lab.EtcdOptions) {
 	f.t.Helper()
 	o.UnsafeNoFsync, f.store = true, ""
-	f.Cluster = lab.StartEtcd(f.t, o)
+	f.Cluster = lab.StartEtcd(f.t, withLog(o))
+}
+
+// withLog sets etcd's default log level. The lab's leaves the log empty, which doctor does not clear.
+func withLog(o lab.EtcdOptions) lab.EtcdOptions {
+	o.ExtraArgs = append([]string{"--log-level=info"}, o.ExtraArgs...)
+	return o
 }
 
 func (f *follower) backUp() {

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health/doctor"
@@ -18,18 +22,18 @@ func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "doctor",
 		Usage:     "find known problems in a log of etcd, and show how to fix them",
-		UsageText: "steward doctor [flags] [LOGFILE | - | -u UNIT]",
-		ArgsUsage: "[LOGFILE]",
-		Description: `Reads the log of this machine's etcd, or the named one. For each problem it shows the meaning, the cause, when it occurred, and the next command
+		UsageText: "steward doctor [flags] [LOGFILE... | - | -u UNIT]",
+		ArgsUsage: "[LOGFILE...]",
+		Description: `Reads the log of this machine's etcd, or the named ones. For each problem it shows the meaning, the cause, when it occurred, and the next command
 to type. The worst and most recent problems come first. An unknown fatal error is shown with its line.
-It understands the logs of etcd and of API servers, also as container runtimes and journald store them. It uses no network: ` + "`steward health`" + ` does.
+It understands the logs of etcd, API servers and kubeadm, also as container runtimes, journald and gzip store them. It uses no network: ` + "`steward health`" + ` does.
 
    steward doctor
    steward doctor -u etcd
-   steward doctor /var/log/pods/kube-system_etcd-m1_*/etcd/1.log
+   steward doctor /var/log/pods/kube-system_etcd-m1_*/etcd/*.log*
    kubectl logs -n kube-system etcd-m1 | steward doctor -
 
-Exits with 0 if no problem was found, and with 3 if one was.`,
+Exits with 0 if no problem was found, with 3 if one was, and with 1 if a log is empty or cannot be understood.`,
 		Flags: []cli.Flag{
 			textFlag("unit", "read the journal of this systemd `UNIT`", "u"),
 			&cli.IntFlag{
@@ -61,24 +65,79 @@ func runDoctor(ctx context.Context, c *call) error {
 	switch {
 	case unit != "":
 		log, err = logs.Journal(ctx, unit, lines)
+	case c.NArg() > 1:
+		return diagnoseFiles(ctx, c)
 	case c.NArg() > 0:
 		log, err = logs.File(ctx, file, c.stdin)
 	default:
 		log, err = logs.Own(ctx, host.Detect("/"), c.String("etcd"), lines)
 	}
-	if err != nil {
+	if err != nil && !hasFindings(log) {
 		return err
 	}
 	if err := c.answer(log, func(p *term.Page) { printDiagnosis(p, log) }); err != nil {
 		return err
 	}
-	if n := len(log.Found); n > 0 {
-		return wanting(log.Found[0].Next[0], "%s shows %s", log.Name, term.Counted(n, "problem", "problems"))
+	return doctorVerdict(ctx, c, log, err)
+}
+
+func hasFindings(log logs.Log) bool { return log.Report != nil && len(log.Found) > 0 }
+
+// severalLogs has the fields of one log for their sum, since a pattern such as *.log can match one or many.
+type severalLogs struct {
+	logs.Log
+	Logs []logs.Log `json:"logs"`
+}
+
+// diagnoseFiles reads each file on its own: the start of one member does not resolve another one's problem.
+func diagnoseFiles(ctx context.Context, c *call) error {
+	sum := severalLogs{Log: logs.Log{
+		Name: fmt.Sprintf("the set of %d logs", c.NArg()), Report: &doctor.Report{Found: []doctor.Found{}},
+	}}
+	var unread []error
+	for _, file := range c.Args().Slice() {
+		log, err := logs.File(ctx, file, c.stdin)
+		if fail.ExitCode(err) == fail.Usage || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+		if unread = append(unread, err); err == nil || hasFindings(log) {
+			sum.Logs, sum.Found = append(sum.Logs, log), append(sum.Found, log.Found...)
+			sum.Lines += log.Lines
+			sum.Cut += log.Cut
+			sum.Unexplained += log.Unexplained
+		}
 	}
-	if log.Lines == 0 {
-		c.note("%s is empty", log.Name)
+	if len(sum.Logs) == 0 {
+		return errors.Join(unread...)
 	}
-	return nil
+	over := map[bool]int{true: 1}
+	slices.SortStableFunc(sum.Found, func(a, b doctor.Found) int {
+		return cmp.Or(over[a.Over]-over[b.Over], cmp.Compare(b.Severity, a.Severity))
+	})
+	if err := c.answer(sum, func(p *term.Page) {
+		for _, log := range sum.Logs {
+			p.Line("==> %s <==", log.Name)
+			printDiagnosis(p, log)
+			p.Line("")
+		}
+	}); err != nil {
+		return err
+	}
+	return doctorVerdict(ctx, c, sum.Log, unread...)
+}
+
+// doctorVerdict returns the command's result. A finding counts even if other input could not be read.
+func doctorVerdict(ctx context.Context, c *call, log logs.Log, unread ...error) error {
+	if err := errors.Join(unread...); !hasFindings(log) || err != nil && ctx.Err() != nil {
+		return err
+	}
+	for _, err := range unread {
+		if err != nil {
+			c.note("warning: %v", err)
+		}
+	}
+	return wanting(log.Found[0].Next[0], "%s shows %s", log.Name,
+		term.Counted(len(log.Found), "problem", "problems"))
 }
 
 // logKinds describe logs that are not those of a current etcd.
@@ -93,8 +152,14 @@ func printDiagnosis(p *term.Page, log logs.Log) {
 		p.Line("")
 	}
 	if len(log.Found) == 0 {
-		p.Line("no problem found in %s", term.Counted(int(log.Lines), "line", "lines"))
-		return
+		lines := term.Counted(int(log.Lines), "line", "lines")
+		if log.Unexplained == 0 {
+			p.Line("no problem found in %s", lines)
+		} else {
+			p.Line("no known problem in %s, but %s", lines,
+				term.Counted(int(log.Unexplained), "unknown error", "unknown errors"))
+			p.Fields("last", log.LastUnexplained)
+		}
 	}
 	for i, f := range log.Found {
 		severity := f.Severity.String()

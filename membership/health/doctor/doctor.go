@@ -85,6 +85,11 @@ type Report struct {
 	Lines int64   `json:"lines"`
 	Cut   int64   `json:"cut"`   // lines of which only the beginning was read
 	Found []Found `json:"found"` // the worst first, then the most recent
+	// Unexplained counts the lines of level error that no signature describes. A healthy etcd logs some.
+	Unexplained     int64  `json:"unexplained,omitempty"`
+	LastUnexplained string `json:"last_unexplained,omitempty"`
+
+	inconclusive error
 }
 
 // kindLines is how many lines may decide what kind of log it is.
@@ -93,11 +98,12 @@ const kindLines = 1000
 // exampleMax bounds an example, in bytes.
 const exampleMax = 400
 
-// Read reads a log to its end. now completes times without a year.
+// Read reads a log to its end, unless it is binary data. now completes times without a year.
 func Read(ctx context.Context, r io.Reader, now time.Time) (*Report, error) {
 	lines := newReader(r, now)
 	found, m := make([]sighting, len(Signatures)), theMatcher()
 	var last endings
+	var seen coverage
 	var begin time.Time
 	kind, probed := "", 0
 	for ctx.Err() == nil {
@@ -108,7 +114,9 @@ func Read(ctx context.Context, r io.Reader, now time.Time) (*Report, error) {
 					found[i] = sighting{}
 				}
 			}
-			return lines.report(kind, found, last.unknownEnds(), begin), nil
+			out := lines.report(kind, found, last.unknownEnds(), begin)
+			out.Found = last.withFailure(out.Found)
+			return seen.addTo(out), nil
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read the log: %w", err)
@@ -128,6 +136,9 @@ func Read(ctx context.Context, r io.Reader, now time.Time) (*Report, error) {
 				worst = max(worst, s.Severity)
 			}
 		})
+		if seen.read(l, worst > 0 || stops); !seen.recognized && seen.garbled.Lines > garbledMax {
+			return seen.addTo(lines.report("", nil, nil, begin)), nil
+		}
 		if last.read(l, worst); !stops && last.stopping {
 			for i := range found {
 				found[i].forgetRecent(l, &Signatures[i])

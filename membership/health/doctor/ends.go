@@ -29,6 +29,8 @@ type endings struct {
 	// stopping reports that etcd was told to stop, until it starts again.
 	stopping bool
 	stopped  time.Time
+	// failure is the last failure since etcd has served. What seems to explain it can turn out to be ordinary.
+	failure Found
 }
 
 const (
@@ -45,6 +47,7 @@ var (
 	level     = regexp.MustCompile(`(?i)\\?":\s*\\?"(fatal|panic|dpanic)\\?"|\t(fatal|panic|dpanic)\t`)
 	goPanic   = regexp.MustCompile(`(^|[\s:|\]])(panic: |fatal error: |SIGABRT: abort|SIGSEGV: )`)
 	goroutine = regexp.MustCompile(`(^|\s)goroutine \d+ (gp=\S+ m=\S+ (mp=\S+ )?)?\[[a-z]`)
+	unitStart = regexp.MustCompile(`Start(ing|ed) (?i:etcd)`)
 	oldEnd    = regexp.MustCompile(`\.\d+ C \| `)
 	klogEnd   = regexp.MustCompile(`(^|\s)F\d{4} \d\d:\d\d:\d\d\.\d+ `)
 )
@@ -64,10 +67,14 @@ func (e *endings) read(l line, worst Severity) {
 		quoted = len(head)
 	}
 	switch {
-	case containsAny(head, []string{"starting an etcd server", "etcdmain: etcd Version:"}):
+	case containsAny(head, []string{"starting an etcd server", "etcd Version: "}):
 		e.start(l)
 	case containsAny(head, []string{"received signal; shutting down", "signal, shutting down"}):
 		e.explained, e.stopping, e.stopped = true, true, l.at
+	case e.stopping && unitStart.Match(head[:quoted]): // the next run can fail before it logs its start
+		e.explained = false
+	case bytes.Contains(head, []byte(kubeadmFailed)):
+		e.noteFailure(l, "kubeadm failed with an error that this version of steward does not know")
 	case klogEnd.Match(head[:quoted]):
 		e.addEnd(l, worst,
 			"a component of Kubernetes ended with an error that this version of steward does not know")
@@ -125,7 +132,13 @@ func (e *endings) service(l line, head []byte, worst Severity) {
 		e.unit = name
 	}
 	e.units = e.units || name != e.unit
-	if e.explained || !containsAny(head, []string{": Failed with result '", " entered failed state"}) {
+	if !containsAny(head, []string{": Failed with result '", " entered failed state"}) {
+		return
+	}
+	if e.explained {
+		if strings.Contains(name, "etcd") && !e.isStopping(l) {
+			e.noteFailure(l, failedService)
+		}
 		return
 	}
 	if strings.Contains(name, "etcd") {
@@ -145,6 +158,28 @@ func (e *endings) addEnd(l line, worst Severity, means string) {
 	e.near, e.explained = l.count, true
 	if worst < Serious {
 		e.addUnknown(l, means)
+	} else if !e.isStopping(l) {
+		e.noteFailure(l, means)
+	}
+}
+
+func (e *endings) noteFailure(l line, means string) {
+	e.failure = unknownEnd(means)
+	e.failure.show(l)
+}
+
+// withFailure puts the last failure before the sorted findings, unless one of them can be its cause.
+func (e *endings) withFailure(found []Found) []Found {
+	if e.failure.Lines == 0 || len(found) > 0 && !found[0].Over && found[0].Severity >= Serious {
+		return found
+	}
+	return slices.Insert(found, 0, e.failure)
+}
+
+func unknownEnd(means string) Found {
+	return Found{
+		ID: UnknownID, Severity: Fatal, Means: means,
+		Cause: "unknown: the log has only the line below", Next: unknownNext,
 	}
 }
 
@@ -154,10 +189,7 @@ func (e *endings) addUnknown(l line, means string) {
 	if !ok {
 		i = min(len(e.unknown), unknownMax-1)
 		if len(e.unknown) < unknownMax {
-			e.unknown = append(e.unknown, Found{
-				ID: UnknownID, Severity: Fatal, Means: means,
-				Cause: "unknown: the log has only the line below", Next: unknownNext,
-			})
+			e.unknown = append(e.unknown, unknownEnd(means))
 		}
 		if e.keys == nil {
 			e.keys = map[string]int{}
@@ -198,6 +230,7 @@ func (e *endings) start(l line) {
 
 // markOver notes that etcd serves.
 func (e *endings) markOver() {
+	e.failure = Found{}
 	for i := range e.unknown {
 		e.unknown[i].Over = true
 	}

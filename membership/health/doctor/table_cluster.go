@@ -31,8 +31,7 @@ var quorumLost = []Signature{
 	{ // server/etcdserver/api/rafthttp
 		ID: "peer-unreachable", Severity: Warning,
 		Any: or("prober detected unhealthy status", "lost TCP streaming connection with remote peer",
-			"peer became inactive", "failed to reach the peer URL", "rafthttp: health check for peer",
-			"rafthttp: lost the TCP streaming connection"),
+			"peer became inactive", "failed to reach the peer URL"),
 		Over: []string{
 			"peer became active", "established TCP streaming connection with remote peer",
 			"established a TCP streaming connection with peer",
@@ -62,7 +61,8 @@ var quorumLost = []Signature{
 	{ // server/etcdserver/version/monitor.go
 		ID: "version-skew", Severity: Warning, Any: or("remotes server has mismatching etcd version",
 			"leader found higher-versioned member", "due to server version incompatibility"),
-		Over: []string{"updated cluster version", "cluster version is updated"}, Brief: time.Hour,
+		Over:  []string{"updated cluster version", "cluster version is updated", "updated the cluster version"},
+		Brief: time.Hour,
 		Means: "the members run different versions", Cause: "an unfinished upgrade",
 		Next: []string{"steward member list", "finish the upgrade, one member at a time"},
 	},

@@ -91,6 +91,17 @@ var identity = []Signature{
 				"enable, then one member at a time",
 		},
 	},
+	{ // server/etcdserver/bootstrap.go, cluster_util.go
+		ID: "version-refused", Severity: Fatal, Over: started,
+		Any: or("incompatible with current running cluster",
+			"cluster version of remote member is not compatible"),
+		Means: "this etcd cannot join: its version does not fit the cluster's",
+		Cause: "its program or image is older than the other members' or much newer, or none told its version",
+		Next: []string{
+			"steward member list  # the version of each member",
+			"install the others' version on this machine, then start etcd",
+		},
+	},
 	{ // server/etcdserver/bootstrap.go
 		ID: "upgrade-too-far", Severity: Fatal, Over: started,
 		Any: or("detected disallowed v2 WAL", "detected disallowed custom content in v2store",

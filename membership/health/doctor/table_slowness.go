@@ -5,7 +5,7 @@ import "time"
 // slowness has members that work, but too slowly.
 var slowness = []Signature{
 	{ // server/storage/wal/wal.go
-		ID: "slow-disk", Severity: Warning, Any: or("slow fdatasync", "wal: sync duration of"),
+		ID: "slow-disk", Severity: Warning, Any: or("slow fdatasync"),
 		Rare:  time.Hour,
 		Means: "a write to the log took more than a second",
 		Cause: "a slow or shared disk, backups or antivirus on it",
@@ -16,8 +16,7 @@ var slowness = []Signature{
 		},
 	},
 	{ // server/etcdserver/raft.go
-		ID: "slow-heartbeat", Severity: Warning, Any: or("leader failed to send out heartbeat on time",
-			"etcdserver: failed to send out heartbeat on time"),
+		ID: "slow-heartbeat", Severity: Warning, Any: or("leader failed to send out heartbeat on time"),
 		Rare:  time.Hour,
 		Means: "the leader was too busy to send its heartbeats", Cause: "a slow disk, or too little CPU",
 		Next: []string{"steward health", "check for slow-disk in the same log"},

@@ -31,26 +31,23 @@ type Log struct {
 	*doctor.Report
 }
 
-// File reads a file, or standard input if path is "-".
+// File reads a file, or standard input if path is "-". With an error, the log has the findings so far.
 func File(ctx context.Context, path string, stdin io.Reader) (Log, error) {
 	if path == "-" {
-		return examine(ctx, path, stdin)
+		return examineStream(ctx, path, stdin)
 	}
-	f, err := os.Open(path)
-	if err != nil {
-		return Log{}, fail.New(fail.Usage, fmt.Errorf("open the log: %w", err),
-			"to read the log of this machine's etcd: steward doctor")
-	}
-	defer func() { _ = f.Close() }()
-	if st, err := f.Stat(); err == nil && st.IsDir() {
-		return Log{}, fail.New(fail.Usage, fmt.Errorf("%s is a directory", path), "name a file in it")
-	}
-	return examine(ctx, path, f)
-}
-
-func examine(ctx context.Context, name string, in io.Reader) (Log, error) {
-	r, err := doctor.Read(ctx, in, time.Now())
-	return Log{Name: name, Report: r}, err
+	return examine(ctx, path, func(to io.Writer) error {
+		f, err := os.Open(path)
+		if err != nil {
+			return fail.New(fail.Usage, fmt.Errorf("open the log: %w", err),
+				"to read the log of this machine's etcd: steward doctor")
+		}
+		defer func() { _ = f.Close() }()
+		if st, err := f.Stat(); err == nil && st.IsDir() {
+			return fail.New(fail.Usage, fmt.Errorf("%s is a directory", path), "name a file in it")
+		}
+		return copyText(to, path, f, sizeMax)
+	})
 }
 
 // ErrWhole is returned when a number of lines is asked of a log that is not a journal.
@@ -74,7 +71,7 @@ func Own(ctx context.Context, m *host.Machine, etcd string, lines int) (Log, err
 	}
 	var log Log
 	err = readFiles(e, paths, func(in io.Reader) (err error) {
-		log, err = examine(ctx, paths[len(paths)-1], in)
+		log, err = examineStream(ctx, paths[len(paths)-1], in)
 		return err
 	})
 	return log, err
@@ -129,7 +126,10 @@ func Journal(ctx context.Context, unit string, lines int) (log Log, err error) {
 		lines = DefaultLines
 	}
 	err = readJournal(ctx, unit, func(in io.Reader) (err error) {
-		log, err = examine(ctx, "journal of "+unit, in)
+		log, err = examineStream(ctx, "journal of "+unit, in)
+		if err != nil && log.Report != nil && log.Lines <= 1 && errors.Is(err, log.Inconclusive()) {
+			return nil // journalctl's own error says more
+		}
 		return err
 	}, "--output", "short-iso", "--lines", strconv.Itoa(lines))
 	switch {
