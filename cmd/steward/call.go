@@ -108,7 +108,7 @@ func (c *call) answer(v any, page func(*term.Page)) error {
 	if !c.json() {
 		return c.printTo(c.stdout, page)
 	}
-	enc := json.NewEncoder(c.stdout)
+	enc := json.NewEncoder(term.SafeJSON{Writer: c.stdout})
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)
 	return enc.Encode(v)
