@@ -52,8 +52,7 @@ func (c *Cluster) RunControlPlane(t lab.T) {
 func (c *Cluster) RunWorker(t lab.T, m *Machine) {
 	t.Helper()
 	const ca, config = "/etc/kubernetes/pki/ca.crt", "/var/lib/kubelet/config.yaml"
-	m.WriteFile(t, "/etc/cni/net.d/loopback.conf", `{"cniVersion": "1.0.0", "name": "lo", "type": "loopback"}`,
-		0o644, "")
+	m.WriteFile(t, "/etc/cni/net.d/loopback.conf", loopbackNetwork, 0o644, "")
 	Kubelet{Real: true, Unsynced: true}.Install(t, m)
 	m.WriteFile(t, ca, readHost(t, c.CA.File), 0o644, "")
 	m.WriteFile(t, "/etc/kubernetes/kubelet.conf",

@@ -154,24 +154,27 @@ const containerdConfig = `version = 2
   disable_apparmor = true
 `
 
-// kubeletConfig neither evicts pods nor collects images, however full the host is.
-const kubeletConfig = `apiVersion: kubelet.config.k8s.io/v1beta1
+// confinedKubelet leaves the host's kernel alone. It neither evicts pods nor collects images, however full
+// the host is.
+const confinedKubelet = `apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
-staticPodPath: /etc/kubernetes/manifests
-containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 cgroupDriver: cgroupfs
 failCgroupV1: false
 failSwapOn: false
 protectKernelDefaults: true
-enableServer: false
 oomScoreAdj: 0
-enforceNodeAllocatable: []
+enforceNodeAllocatable: [none]
 localStorageCapacityIsolation: false
-authentication: {webhook: {enabled: false}}
-authorization: {mode: AlwaysAllow}
 evictionHard: {memory.available: 0%}
 imageGCHighThresholdPercent: 100
 makeIPTablesUtilChains: false
+`
+
+const kubeletConfig = confinedKubelet + `staticPodPath: /etc/kubernetes/manifests
+containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
+enableServer: false
+authentication: {webhook: {enabled: false}}
+authorization: {mode: AlwaysAllow}
 fileCheckFrequency: `
 
 const deadKubeconfig = `apiVersion: v1

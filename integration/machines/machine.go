@@ -61,6 +61,29 @@ var masked = []string{
 
 // build makes its disk and its network.
 func (m *Machine) build(base string) error {
+	if err := m.installSystem(base); err != nil {
+		return err
+	}
+	return m.cable()
+}
+
+// Wipe cuts the power, and boots the machine from a new disk. Only its name and address remain.
+func (m *Machine) Wipe(t lab.T) {
+	t.Helper()
+	m.PowerCut(t)
+	dir := filepath.Dir(m.Root)
+	_ = unix.Unmount(m.Root, unix.MNT_DETACH) // without overlayfs, it is a copy
+	err := errors.Join(removeCgroups(m.link()), removeControllerGroups(dir, m.link()), os.RemoveAll(dir))
+	if err == nil {
+		err = m.installSystem(require(t))
+	}
+	if err != nil {
+		t.Fatalf("wipe %s: %v", m.Name, err)
+	}
+	m.Boot(t)
+}
+
+func (m *Machine) installSystem(base string) error {
 	if err := m.disk(base); err != nil {
 		return fmt.Errorf("make the disk: %w", err)
 	}
@@ -89,12 +112,10 @@ func (m *Machine) build(base string) error {
 			return fmt.Errorf("mask %s: %w", unit, err)
 		}
 	}
-	if !lab.Soaking() {
-		if err := m.trim(); err != nil {
-			return err
-		}
+	if lab.Soaking() {
+		return nil
 	}
-	return m.cable()
+	return m.trim()
 }
 
 // disk lays an overlay over the root file system, or copies that where there is no overlayfs. What is written

@@ -4,7 +4,7 @@ TOOLS        = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl
 SYSTEM_TOOLS = $(addprefix bin/tools/,minio nfpm kwok) $(call kubernetes,$(STEWARD_KUBERNETES))
 
 source     = $(T)/$(1)/go.mod $(T)/$(1)/go.sum
-kubernetes = $(addprefix bin/tools/kubernetes-$(1)/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet)
+kubernetes = $(addprefix bin/tools/kubernetes-$(1)/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet kubeadm)
 COMPILE    = @echo "tools: building $(@F)" && cd $(<D) && $(GOBUILD) -o "$(CURDIR)/$@" -ldflags '-s -w $(STAMP)'
 
 bin/tools/etcd-%: $(call source,etcd-%)
@@ -39,7 +39,7 @@ bin/tools/kubernetes-1.34/kube-%:
 	@$(T)/conda kubernetes-server=1.34.3 $@
 bin/tools/kubernetes-1.34/kubectl:
 	@$(T)/conda kubernetes-client=1.34.3 $@
-bin/tools/kubernetes-1.34/kubelet:
+bin/tools/kubernetes-1.34/kubelet bin/tools/kubernetes-1.34/kubeadm:
 	@$(T)/conda kubernetes-node=1.34.3 $@
 bin/tools/golangci-lint:
 	@$(T)/conda golangci-lint=2.12.2 $@
