@@ -93,5 +93,6 @@ func (a *Advice) restore(survivor *Member) string {
 	if p.Flags != "" {
 		text += " " + p.Flags
 	}
-	return text
+	return "on an empty master, after pasting its recovery card: steward restore plan; " +
+		"if you start etcd yourself, " + text
 }

@@ -121,7 +121,12 @@ func TestNeededKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := collect(t, fixture.Certified(t, a), kit.Options{}).NeededKeys()
+	k := collect(t, fixture.Certified(t, a), kit.Options{})
+	all := []string{"/etc/kubernetes/pki/ca.key", "/etc/kubernetes/pki/etcd/ca.key"}
+	if diff := cmp.Diff(all, k.OmittedCAKeys()); diff != "" {
+		t.Errorf("omitted keys (-want +got):\n%s", diff)
+	}
+	got := k.NeededKeys()
 	if diff := cmp.Diff([]string{"/etc/kubernetes/pki/ca.key"}, got); diff != "" {
 		t.Errorf("keys (-want +got):\n%s", diff)
 	}

@@ -46,7 +46,8 @@ func recordRun(c *call, started time.Time, err error) {
 		exit, limit = fail.Interrupted, auditLimit/2
 	}
 	command := strings.TrimPrefix(c.Command.HelpName, "steward ")
-	onlyShows := c.Bool("dry-run") || command == "pause" && !c.IsSet("for") && !c.Bool("end")
+	onlyShows := c.Bool("dry-run") || command == "setup" && c.Bool("card") ||
+		command == "pause" && !c.IsSet("for") && !c.Bool("end")
 	if c.storeFull || onlyShows || !isAudited(command, exit) {
 		return
 	}

@@ -59,6 +59,7 @@ func memberJoin(ctx context.Context, s *session) error {
 		return j.offerRollback(ctx, b.Adds.Name, err)
 	}
 	s.note("the operator's machine promotes it once it has caught up: steward plan status %s", p.ID)
+	noteDaemonTask(ctx, s, false)
 	return nil
 }
 

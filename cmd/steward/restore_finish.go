@@ -38,8 +38,14 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 	if first {
 		keepFileKeys(ctx, a.session, r, p)
 	}
-	if err := forgetKeys(ctx, r, p, last); err != nil || !first {
+	if err := forgetKeys(ctx, r, p, last); err != nil {
 		return err
+	}
+	if !first {
+		if b, err := cluster.BasisOf(p); err == nil && !b.Clone {
+			noteDaemonTask(ctx, a.session, true)
+		}
+		return nil
 	}
 	a.note("the cluster is restored")
 	f := finishedRestore{session: a.session, behind: len(st.Behind())}
@@ -55,7 +61,7 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 // conclude checks Kubernetes, says what is left for people, and adds the members of --then-grow.
 func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 	reconciled, unverified := f.verifyKubernetes(ctx, host.Detect("/"))
-	if err := f.preview(func(page *term.Page) { f.printChecklist(page, st, reconciled) }); err != nil {
+	if err := f.showChecklist(ctx, st, reconciled); err != nil {
 		return err
 	}
 	if f.behind > 0 { // another plan would keep the late masters from joining
@@ -67,6 +73,24 @@ func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 	return cmp.Or(grow(ctx, f.session, f.basis.Grow), unverified)
 }
 
+// showChecklist begins with the daemon, which a program that reads JSON must not miss either.
+func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, reconciled bool) error {
+	var daemon daemonTask
+	switch {
+	case f.basis.Clone: // it must not write to the original's repository
+	case f.json():
+		noteDaemonTask(ctx, f.session, false)
+	default:
+		daemon = findDaemonTask(ctx, f.session)
+	}
+	return f.preview(func(page *term.Page) {
+		page.Line("")
+		page.Line("Left for you:")
+		daemon.printItem(page)
+		f.printChecklist(page, st, reconciled)
+	})
+}
+
 // printChecklist prints what is left for people after a restore.
 func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconciled bool) {
 	item := func(text string, commands ...string) {
@@ -75,8 +99,6 @@ func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconc
 			page.Line("      %s", command)
 		}
 	}
-	page.Line("")
-	page.Line("Left for you:")
 	for _, party := range st.Behind() {
 		item("On "+party+", when it is back (until then, one failure less is tolerated):",
 			f.restoreCommand("run"))

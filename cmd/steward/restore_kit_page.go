@@ -115,7 +115,12 @@ func (k *restoredKit) printRequests(p *term.Page) {
 func (k *restoredKit) printCheck(p *term.Page) {
 	p.Line("node kit %s of %s, taken %s", k.ID, k.Host, term.Time(k.Time()))
 	k.printProblems(p)
-	if len(k.Problems) == 0 {
+	switch {
+	case len(k.Problems) > 0:
+	case slices.ContainsFunc(k.Missing, func(m kit.Missing) bool { return m.CAKey }):
+		p.Line("this kit is enough only if you keep those keys elsewhere")
+		p.Line("to include them, on %s: steward setup --ca-keys", k.Host)
+	default:
 		p.Line("no problem found")
 	}
 }

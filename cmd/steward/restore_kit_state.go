@@ -113,7 +113,7 @@ func hintKitTrust(err error) error {
 		return err
 	case v.State == trust.Unknown && v.Host == "":
 		pin := trust.Pin{Host: trust.ClaimedHost(err), Key: v.Key}
-		return fail.Hint(err, fmt.Sprintf("if %s had this key (see trust.hosts in any master's "+
+		return fail.Hint(err, fmt.Sprintf("if %s had this key (see the recovery card, or trust.hosts in any master's "+
 			"steward.yaml), add --trust %q", pin.Host, pin))
 	}
 	return fail.Hint(err, "find a version that its host has signed with steward backup kit --list, and pass "+

@@ -172,7 +172,7 @@ func runOffline(ctx context.Context, s *session) error {
 	}
 	s.note("this master is restored, but the cluster has NO BACKUP yet")
 	f := finishedRestore{session: s, basis: b}
-	if err := s.preview(func(page *term.Page) { f.printChecklist(page, &plan.Status{}, false) }); err != nil {
+	if err := f.showChecklist(ctx, &plan.Status{}, false); err != nil {
 		return err
 	}
 	return answerOffline(j, party, "run")

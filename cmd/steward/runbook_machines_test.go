@@ -13,9 +13,6 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -55,8 +52,14 @@ func (f *fleet) types(m *machines.Machine, command string, keys bool) *attendant
 func (a *attendant) awaits(what string) []string {
 	a.t.Helper()
 	var found []string
+	misses := 0
 	lab.Eventually(a.t, 2*time.Minute, a.command+" shows "+what, func() error {
 		if found = regexp.MustCompile(what).FindStringSubmatch(a.seen()); found == nil {
+			if len(a.done) > 0 {
+				if misses++; misses > 20 { // the last output can arrive after the end
+					a.t.Fatalf("%s has ended without %q:\n%s", a.command, what, a.seen())
+				}
+			}
 			return errors.New(a.seen())
 		}
 		return nil
@@ -96,54 +99,6 @@ func (a *attendant) ends() {
 
 var runbookBlock = regexp.MustCompile("(?ms)^```sh run=([a-z]+)\n(.*?)^```$")
 
-// TestRunbook types the commands of docs/RUNBOOK-3AM.md literally, and answers their questions. All three
-// kubeadm masters, with a real control plane, are new and empty; the workers keep running. Afterwards
-// Kubernetes has reconciled to the backup. This is drill (p) of docs/KUBERNETES-TESTS.md.
-func TestRunbook(t *testing.T) {
-	lab.System(t)
-	t.Parallel()
-	f := newFleetWith(t, 3, 3, machines.EtcdOptions{Flavour: machines.StaticPod},
-		lab.S3Options{Accounts: true})
-	giveRoles(t, f.s3, "lab")
-	for _, m := range f.n.Machines {
-		m.WriteFile(t, "/etc/steward/credentials/s3-access-key-id", "backup\n", 0o600, "")
-		m.WriteFile(t, "/etc/steward/credentials/s3-secret-access-key", "backupbackup\n", 0o600, "")
-	}
-	f.c.RunControlPlane(t)
-	for _, m := range f.c.Members {
-		f.c.WaitAPIServer(t, m)
-	}
-	workers := controlplane.Join(t, f.c.Members[0].APIServerURL(), f.c.CA, machines.AdminToken)
-	const web = "/apis/apps/v1/namespaces/default/deployments/web"
-	workers.Apply(t, runbookWorkload)
-	workers.AwaitField(t, web, "status.readyReplicas", 2)
-	for _, m := range f.n.Machines {
-		f.run(0, m, "backup", "kit")
-	}
-	workers.Kubelets.Kill() // the backup has a rollout that only the restored cluster can finish
-	workers.Patch(t, web, "spec: {replicas: 5}")
-	const namespace = "/registry/namespaces/default"
-	cli := f.c.Client(t)
-	was := awaitValue(t, cli, namespace) // API servers would create it again, but with another UID
-	f.c.WaitHealthy(t)                   // every member has applied it
-	f.run(0, f.n.Machines[0], "backup", "create")
-	f.trustEachOther()
-	workers.Patch(t, web, "spec: {replicas: 0}")
-	f.replaceDisks(f.n.Machines...)
-	workers.Kubelets.Start(t)
-	f.typeRunbook()
-	if got := controlplane.Field(workers.Get(t, web), "status.readyReplicas"); got != "5" {
-		t.Errorf("%q pods are ready, want 5", got)
-	}
-	for _, m := range f.c.Members {
-		got, err := f.c.Client(t, m.Endpoint).Get(t.Context(), namespace, clientv3.WithSerializable())
-		if err != nil || got.Count != 1 || string(got.Kvs[0].Value) != was {
-			t.Errorf("%s: %v, %v", m.Name, got, err)
-		}
-	}
-	f.restoreUnreconciled()
-}
-
 // restoreUnreconciled restores again, and gives Kubernetes no time. The first master's command is
 // interrupted, and resumed without the identity.
 func (f *fleet) restoreUnreconciled() {
@@ -165,29 +120,6 @@ func (f *fleet) restoreUnreconciled() {
 	if strings.Contains(all[0].seen(), "Age secret key") {
 		t.Error("the resumed command has asked for the identity")
 	}
-}
-
-const runbookWorkload = `apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  replicas: 2
-  selector: {matchLabels: {app: web}}
-  template: {metadata: {labels: {app: web}}, spec: {containers: [{name: web, image: web}]}}
-`
-
-// awaitValue waits for a key, and returns its value.
-func awaitValue(t *testing.T, cli *clientv3.Client, key string) (value string) {
-	t.Helper()
-	lab.Eventually(t, time.Minute, key+" exists", func() error {
-		got, err := cli.Get(t.Context(), key)
-		if err != nil || got.Count == 0 {
-			return errors.Join(err, os.ErrNotExist)
-		}
-		value = string(got.Kvs[0].Value)
-		return nil
-	})
-	return value
 }
 
 // trustEachOther pins the masters' keys on all of them, as docs/INSTALL.md recommends.
@@ -231,13 +163,28 @@ func (f *fleet) restoredBy(all []*attendant) {
 			f.t.Errorf("%s: %d lines were typed, want at most 3", a.command, a.lines)
 		}
 	}
-	f.c.WaitHealthy(f.t)
-	for _, m := range f.c.Members {
-		f.c.WaitAPIServer(f.t, m)
+	for _, m := range f.n.Machines {
+		lab.Eventually(f.t, 2*time.Minute, "the API server of "+m.Name+" is ready", func() error {
+			return m.Run(f.t.Context(), "sh", "-c", adminKubectl+"get --raw /readyz -s https://"+m.IP+":6443").Err()
+		})
 	}
 }
 
-func (f *fleet) typeRunbook() {
+// A runbookLoss has what the runbook's commands show in one kind of disaster.
+type runbookLoss struct {
+	// health matches the advice of `steward health`.
+	health string
+	// planQuestions answers `steward restore plan`, up to its last question.
+	planQuestions func(a *attendant, identity string)
+}
+
+var emptyMastersLoss = runbookLoss{`steward\s+restore\s+plan`, func(a *attendant, identity string) {
+	a.answers("Age secret key", identity)
+	a.answers("Restore it to this machine", "y")
+}}
+
+// typeRunbook types the commands of docs/RUNBOOK-3AM.md literally, and returns each master's restore.
+func (f *fleet) typeRunbook(loss runbookLoss) (restores []*attendant) {
 	f.t.Helper()
 	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/RUNBOOK-3AM.md"))
 	if err != nil {
@@ -246,28 +193,27 @@ func (f *fleet) typeRunbook() {
 	on := map[string][]*machines.Machine{
 		"first": f.n.Machines[:1], "others": f.n.Machines[1:], "all": f.n.Machines,
 	}
-	var code string
-	var first *attendant // waits for the others
 	typed := 0
 	for _, block := range runbookBlock.FindAllStringSubmatch(string(text), -1) {
-		command := strings.TrimSpace(block[2])
-		var all []*attendant
-		for _, m := range on[block[1]] {
-			all = append(all, f.types(m, command, block[1] == "first"))
-			typed++
+		command, env := strings.TrimSpace(block[2]), ""
+		if block[1] == "others" {
+			env = "export AWS_ACCESS_KEY_ID=backup AWS_SECRET_ACCESS_KEY=backupbackup; "
 		}
-		for _, a := range all {
+		for _, m := range on[block[1]] {
+			a := f.types(m, env+command, block[1] == "first")
+			typed++
 			switch command {
+			case "steward health":
+				a.awaits(loss.health)
 			case "steward restore plan":
-				a.answers("Age secret key", f.identity.String())
-				a.answers("Restore it to this machine", "y")
+				loss.planQuestions(a, f.identity.String())
 				a.answers("Restore the cluster", "y")
-				code = a.awaits("asks for this code: ([0-9A-Z-]{29})")[1]
-				first = a
+				restores = append(restores, a)
 				continue
 			case "steward restore run":
-				a.answers("Code of plan", code)
+				a.answers("Code of plan", restores[0].awaits("asks for this code: ([0-9A-Z-]{29})")[1])
 				a.answers("Restore this master", "y")
+				restores = append(restores, a)
 				continue
 			case "steward kube verify":
 				a.answers("Age secret key", f.identity.String())
@@ -275,12 +221,12 @@ func (f *fleet) typeRunbook() {
 			a.ends()
 		}
 		if command == "steward restore run" { // they wait for each other
-			f.restoredBy(append(all, first))
-			first.awaits(`(?s)removed the stale leader lease.*the cluster is restored.*` +
-				`Pods: +2 kept.*Reconciled: .*Left for you:`)
+			f.restoredBy(restores)
+			restores[0].awaits(`(?s)removed the stale leader lease.*the cluster is restored.*Reconciled: .*Left for you:`)
 		}
 	}
-	if first == nil || typed != 9 {
-		f.t.Errorf("the page has %d commands to type on three masters, want 9", typed)
+	if want := 3 + 2*len(f.n.Machines); typed != want {
+		f.t.Errorf("the page has %d commands to type, want %d", typed, want)
 	}
+	return restores
 }

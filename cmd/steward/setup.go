@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
@@ -27,12 +30,13 @@ func setupCommand() *cli.Command {
 		Name:  "setup",
 		Usage: "configure stewardd on this master, start it, and wait for the first proven backup",
 		Description: `Run it as root. It finds etcd, asks for the store and for who can read backups, and shows every file before it writes it. Then it prints the
-command and the code for the other masters. Run it again to change or repair; every answer is also a flag. docs/SETUP.md has the details.
+command and the code for the other masters, and the recovery card. Run it again to change or repair; every answer is also a flag. docs/SETUP.md has the details.
 
    steward setup
    steward setup --store s3://backups/prod --recipient age1... --yes
    steward setup --join --store s3://backups/prod
    steward setup --pin
+   steward setup --card
    steward setup --undo`,
 		Flags: []cli.Flag{
 			boolFlag("join", "take the settings of the first master, authenticated by its join code"),
@@ -42,6 +46,8 @@ command and the code for the other masters. Run it again to change or repair; ev
 			textFlag("new-identity", "create an age identity in `FILE`, unless recipients are configured"),
 			textFlag("s3-keys-file",
 				"`FILE` with the S3 access key ID and the secret key on two lines, - for standard input"),
+			boolFlag("ca-keys", "include the CA keys in the encrypted node kit; --ca-keys=false declines"),
+			boolFlag("card", "only print the recovery card, which prepares an empty machine for a restore"),
 			boolFlag("undo", "stop stewardd and set its configuration aside; backups stay"),
 			dryRunFlag(),
 		},
@@ -58,8 +64,11 @@ type setupRun struct {
 	before  *config.Config
 	answers setup.Answers
 	// identity is the file of a new identity, if one is created.
-	identity  []setup.File
-	clusterID object.ClusterID
+	identity   []setup.File
+	etcd       lineage.Cluster
+	lookAtEtcd func(context.Context) (*probe.View, error)
+	// unprotected ends the command after its result, whose join code must not be lost.
+	unprotected error
 	// repo is nil until the directory of a new store is created.
 	repo *repo.Repo
 	// code is set if the roster changes: it is the typed one with --join, otherwise a new one.
@@ -85,6 +94,7 @@ type setupResult struct {
 	Pinned     bool              `json:"pinned,omitempty"`
 	Join       string            `json:"join_command,omitempty"`
 	Code       string            `json:"join_code,omitempty"` // only when it is new
+	Card       string            `json:"recovery_card,omitempty"`
 }
 
 func runSetup(ctx context.Context, c *call) (err error) {
@@ -95,6 +105,9 @@ func runSetup(ctx context.Context, c *call) (err error) {
 		return fail.New(fail.Usage, errors.New("setup needs root"),
 			"run it with sudo; or take backups without root, beginning with: steward identity new")
 	}
+	if c.Bool("card") {
+		return showCard(ctx, c)
+	}
 	u := &setupRun{session: &session{call: c}, machine: setup.Machine{Root: "/", Now: time.Now()}}
 	u.result.DryRun = c.Bool("dry-run")
 	if u.service, err = setup.InspectService(ctx); err != nil {
@@ -104,7 +117,7 @@ func runSetup(ctx context.Context, c *call) (err error) {
 		return u.undoSetup(ctx)
 	}
 	for _, step := range []func(context.Context) error{
-		u.readConfig, u.findEtcd, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster,
+		u.readConfig, u.findEtcd, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster, u.chooseCAKeys,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -122,8 +135,13 @@ func runSetup(ctx context.Context, c *call) (err error) {
 }
 
 func checkSetupFlags(c *call) error {
+	card := []string{"card", "undo", "join", "pin", "new-code", "new-identity", "s3-keys-file", "ca-keys", "trust"}
+	for _, s := range settings { // the card describes the daemon's configuration
+		card = append(card, s.flag)
+	}
 	for _, rule := range [][]string{
-		{"undo", "join", "new-code", "new-identity", "s3-keys-file", "recipient", "no-encryption"},
+		card,
+		{"undo", "ca-keys", "join", "new-code", "new-identity", "s3-keys-file", "recipient", "no-encryption"},
 		{"join", "new-code", "new-identity", "recipient", "no-encryption"},
 		{"pin", "undo", "join", "new-code"},
 		{"new-identity", "recipient", "no-encryption"},
@@ -189,7 +207,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return u.answer(u.result, u.printProtection)
+	return cmp.Or(u.answer(u.result, u.printProtection), u.unprotected)
 }
 
 // applyChanges writes no file until the store has passed its test.
@@ -252,6 +270,7 @@ func (u *setupRun) previewChanges(last string) error {
 		}
 		if u.code != nil && !u.Bool("join") && len(u.roster.Hosts) > 0 {
 			p.Line("replace the join code: the other masters must join again")
+			p.Line("  earlier recovery cards become outdated: keep the new one")
 		}
 		if u.code != nil {
 			p.Line("list this master's signing key in the store's roster")

@@ -5,17 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/store/awskeys"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/setup"
@@ -93,19 +93,23 @@ func (u *setupRun) findEtcd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 4*surveyTimeout)
-	defer cancel()
+	u.lookAtEtcd = func(ctx context.Context) (*probe.View, error) {
+		ctx, cancel := context.WithTimeout(ctx, 4*surveyTimeout)
+		defer cancel()
+		return probe.Look(ctx, etcd.Access, probe.Options{})
+	}
 	var members []*probe.Answer
-	view, err := probe.Look(ctx, etcd.Access, probe.Options{})
+	view, err := u.lookAtEtcd(ctx)
 	if err == nil {
 		members, err = view.OneCluster()
 	}
 	if err != nil {
-		return fail.Hint(err, "start etcd, or name it with --endpoints, --cacert, --cert and --key")
+		return fail.Hint(err, "start etcd, or name it with --endpoints, --cacert, --cert and --key; "+
+			"on an empty master, restore first: paste the recovery card")
 	}
-	u.clusterID = object.ClusterID(members[0].ClusterID)
+	u.etcd = lineage.ClusterOf(members[0], 0, hostname())
 	u.note("etcd %s at %s: cluster %s, %s", members[0].Version, strings.Join(cl.Endpoints, ", "),
-		u.clusterID, term.Counted(len(members[0].Members), "member", "members"))
+		u.etcd.ID, term.Counted(len(members[0].Members), "member", "members"))
 
 	a := &u.answers
 	a.Cluster, a.Username = cl.Name, cl.Username
@@ -219,7 +223,7 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	profile, stored := u.IsSet("s3-profile"), u.machine.StoredKeys()
 	switch {
 	case u.IsSet("s3-keys-file"):
-		text, err := u.readSecretFile("s3-keys-file")
+		text, err := u.readSecretFile(ctx, "s3-keys-file")
 		words := strings.Fields(text)
 		if err != nil || len(words) != 2 {
 			return cmp.Or(err, u.usage("--s3-keys-file: want the key ID and the secret key on two lines"))
@@ -258,16 +262,10 @@ func (u *setupRun) askKeys(ctx context.Context) (k setup.Keys, err error) {
 }
 
 // readSecretFile reads the short file that a flag names, or standard input.
-func (u *setupRun) readSecretFile(flag string) (string, error) {
-	in := u.stdin
-	if name := u.String(flag); name != "-" {
-		f, err := os.Open(name)
-		if err != nil {
-			return "", u.usage("--%s: %v", flag, err)
-		}
-		defer func() { _ = f.Close() }()
-		in = f
+func (u *setupRun) readSecretFile(ctx context.Context, flag string) (string, error) {
+	text, err := input.ReadArgument(ctx, u.String(flag), u.stdin, maxCodeText)
+	if err != nil {
+		return "", u.usage("--%s: %v", flag, err)
 	}
-	text, err := io.ReadAll(io.LimitReader(in, maxCodeText))
-	return string(text), err
+	return string(text), nil
 }

@@ -146,6 +146,33 @@ cat /etc/steward/credentials/s3-secret-access-key.before-*`)
 	wantUnchanged(t, m1, "steward setup")
 }
 
+// TestSetupStray joins a machine whose own, empty etcd has the ID of the cluster that is being recorded.
+func TestSetupStray(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	n := machines.Start(t, machines.Options{Count: 2})
+	s3 := lab.StartS3(t, lab.S3Options{Host: n.HostIP})
+	for _, m := range n.Machines {
+		m.Install(t, lab.Tool(t, "etcd-3.6"), "/usr/bin/etcd")
+		m.Install(t, s3.CA.File, "/root/ca.pem")
+		m.Must(t, "systemd-run", "-u", "etcd", "-p", "Type=notify", "etcd", "--data-dir=/var/lib/etcd")
+		m.InstallSteward(t)
+	}
+	m1, m2 := n.Machine("m1"), n.Machine("m2")
+	m1.Install(t, lab.Tool(t, "etcdctl"), "/usr/bin/etcdctl")
+	m1.Must(t, "etcdctl", "put", "a", "1")
+	m1.WriteFile(t, "/etc/steward/steward.yaml", "clusters: [{changes: {flush: 1s}}]\n", 0o640, "")
+	command := fmt.Sprintf("AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s steward setup --yes --store %s "+
+		"--s3-endpoint %s --s3-ca-file /root/ca.pem ", s3.Access, s3.Secret, s3.URL(), s3.Endpoint)
+	wantShell(t, m1, 2, "needs encryption", command+"--no-encryption --ca-keys")
+	code := printedJoinCode.FindStringSubmatch(wantShell(t, m1, 0, "NO NODE KIT", command+"--no-encryption"))[2]
+	lab.Eventually(t, time.Minute, "m1 records", func() error {
+		return m1.Run(t.Context(), "sh", "-c", "steward backup list | grep 'Recorded through'").Err()
+	})
+	wantShell(t, m2, 4, "m1 recorded timeline", "echo "+code+" | "+command+"--join --code-file -")
+	wantShell(t, m2, 0, "^$", "find /etc/steward -type f")
+}
+
 // wantUnchanged checks that commands report no change, and do not restart the daemon.
 func wantUnchanged(t *testing.T, m *machines.Machine, commands ...string) {
 	t.Helper()
@@ -171,6 +198,7 @@ func refuseToJoin(t *testing.T, m *machines.Machine, env, join string) {
 	join += " --code-file /root/join-code"
 	wantShell(t, m, 1, "--s3-keys-file", "AWS_ACCESS_KEY_ID=backup AWS_SECRET_ACCESS_KEY=typo "+join+" --yes")
 	wantShell(t, m, 1, "unreachable", join+keys+" --s3-endpoint https://127.0.0.1:1")
+	wantShell(t, m, 2, "no store configured", "steward setup --card")
 	wantShell(t, m, 0, "dry run", join+keys+" --dry-run")
 	wantShell(t, m, 0, "^$", "find /etc/steward -type f")
 }

@@ -58,6 +58,9 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if err := u.proveCAKeys(ctx, r); err != nil {
+		return err
+	}
 	if err := u.publishKey(ctx, r); err != nil {
 		return err
 	}
@@ -66,6 +69,10 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	out.Store, out.Cluster, out.Recipients = u.cfg.Store, r.Cluster(), u.roster.Settings.Recipients
 	out.Backup, out.Revision = m.ID, m.Database.Revision
 	out.Identity, out.Pinned = identityLeft(u.String("new-identity"), out.Recipients), r.Trust().Decided()
+	u.unprotected = u.checkHistory(ctx, r)
+	if out.Card, err = recoveryCard(ctx, u.session, r); err != nil {
+		u.note("warning: no recovery card: %v", err)
+	}
 	return setup.Finish()
 }
 
@@ -126,9 +133,12 @@ func whyNotReady(c *status.Cluster, cl *config.Cluster) (string, time.Duration) 
 // printProtection says what is protected now, and what is left for a person to do.
 func (u *setupRun) printProtection(p *term.Page) {
 	r, cl := u.result, &u.cfg.Clusters[0]
-	if r.Changed {
+	switch {
+	case u.unprotected != nil:
+		p.Line("NOT PROVEN: a restore from %s may not use this etcd's backups", r.Store)
+	case r.Changed:
 		p.Line("changed: cluster %s is backed up to %s", r.Cluster, r.Store)
-	} else {
+	default:
 		p.Line("unchanged: cluster %s is backed up to %s", r.Cluster, r.Store)
 	}
 	readers, changes := strings.Join(r.Recipients, ", "), "not recorded"
@@ -168,5 +178,11 @@ func (u *setupRun) printProtection(p *term.Page) {
 		p.Line("")
 		p.Line("Until keys are pinned, whoever can write to the store can forge verifications.")
 		p.Line("When all masters have joined, run on each: steward setup --pin")
+	}
+	p.Line("")
+	p.Line("To print the recovery card at any time: steward setup --card")
+	if r.Changed {
+		p.Line("")
+		r.printCard(p)
 	}
 }

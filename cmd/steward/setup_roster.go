@@ -59,9 +59,10 @@ func (u *setupRun) testStore(ctx context.Context) error {
 	if err := u.openAnswered(ctx); err != nil {
 		return err
 	}
+	var catalog *repo.Catalog
 	can, err := store.Probe(ctx, u.repo.Store(), "coordination/probe")
 	if err == nil {
-		_, err = repo.BackupCatalog(ctx, u.repo)
+		catalog, err = repo.BackupCatalog(ctx, u.repo)
 	}
 	if err != nil {
 		return fmt.Errorf("test the store: %w", err)
@@ -70,7 +71,7 @@ func (u *setupRun) testStore(ctx context.Context) error {
 	if can.Exclusive == store.No || can.CompareAndSwap == store.No {
 		u.note("warning: the store ignores conditional writes; set up one master at a time")
 	}
-	return u.repo.Admit(ctx, u.clusterID, time.Now())
+	return u.admitEtcd(ctx, catalog)
 }
 
 // isListed reports whether a roster has this master's signing key.
@@ -145,7 +146,7 @@ func (u *setupRun) readInvitation(ctx context.Context) error {
 	switch {
 	case u.IsSet("code-file"):
 		var text string
-		if text, err = u.readSecretFile("code-file"); err == nil {
+		if text, err = u.readSecretFile(ctx, "code-file"); err == nil {
 			err = parse(text)
 		}
 	case u.interactive():
@@ -242,6 +243,9 @@ func (u *setupRun) joinCommand() string {
 	}
 	if a.Cluster != config.DefaultCluster {
 		words = append(words, "--cluster", term.ShellWord(a.Cluster))
+	}
+	if a.CAKeys != nil {
+		words = append(words, fmt.Sprint("--ca-keys=", *a.CAKeys))
 	}
 	return strings.Join(words, " ")
 }

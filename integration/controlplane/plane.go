@@ -93,21 +93,6 @@ func Start(t lab.T, o Options) *Plane {
 	return p
 }
 
-// Join adds two nodes to a control plane that runs elsewhere, and waits until they can run pods. The result
-// has only its Client, Kubeconfig and Kubelets.
-func Join(t lab.T, url string, ca *lab.CA, token string) *Plane {
-	t.Helper()
-	p := &Plane{
-		Options: Options{Nodes: 2}, Client: NewClient(t, url, ca, token), CA: ca,
-		dir: t.TempDir(), subnet: claimSubnet(t),
-	}
-	p.Kubeconfig, p.Kubelets = p.TokenKubeconfig(t, token), p.newKubelets(t)
-	p.Kubelets.register(t)
-	p.Kubelets.Start(t)
-	p.awaitSchedulable(t)
-	return p
-}
-
 func (p *Plane) awaitSchedulable(t lab.T) {
 	t.Helper()
 	p.Await(t, "/api/v1/namespaces/default/serviceaccounts/default", nil)

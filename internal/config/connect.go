@@ -1,11 +1,8 @@
 package config
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -14,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
 )
 
 // StoreConfig returns the configuration for store.Open. It reads the S3 keys.
@@ -21,7 +19,7 @@ func (c *Config) StoreConfig() (store.Config, error) {
 	if c.Store == "" {
 		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
 			"set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in "+DefaultPath+
-				"; on a new master: steward setup")
+				"; on a running master: steward setup; on an empty one, paste the recovery card that setup printed")
 	}
 	return c.storeConfig(c.Store, c.S3, "s3")
 }
@@ -82,20 +80,15 @@ func (c *Config) Recipients() ([]age.Recipient, error) {
 // recipientsFile reads a file with one public key per line and comments, like age -R.
 func (c *Config) recipientsFile(path string) ([]string, error) {
 	const field = "encryption.recipients_file"
-	f, err := os.Open(path)
+	text, err := input.ReadFile(path, maxFile)
 	if err != nil {
 		return nil, c.fileError(field, err)
 	}
-	defer func() { _ = f.Close() }()
 	var keys []string
-	lines := bufio.NewScanner(io.LimitReader(f, maxFile))
-	for lines.Scan() {
-		if line := strings.TrimSpace(lines.Text()); line != "" && line[0] != '#' {
+	for line := range strings.Lines(string(text)) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			keys = append(keys, line)
 		}
-	}
-	if err := lines.Err(); err != nil {
-		return nil, c.fileError(field, err)
 	}
 	if _, err := envelope.ParseRecipients(keys); err != nil {
 		return nil, c.fileError(field, fmt.Errorf("%s: %w", path, err))

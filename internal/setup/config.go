@@ -92,6 +92,7 @@ func (e *editor) setCluster(a Answers) {
 	}
 	e.setValue(a.Endpoints, "clusters", "endpoints")
 	e.setValue(a.Username, "clusters", "username")
+	e.setValue(a.CAKeys, "clusters", "kit", "ca_keys")
 	if a.Password != nil {
 		e.removeField("clusters", "password_file")
 	}

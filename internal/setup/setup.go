@@ -59,6 +59,8 @@ type Answers struct {
 	RosterKey string
 	// Hosts replaces the pinned hosts.
 	Hosts []string
+	// CAKeys is whether the node kit has the keys of authorities.
+	CAKeys *bool
 
 	Cluster   string
 	Endpoints []string

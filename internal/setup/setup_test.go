@@ -50,6 +50,9 @@ func TestEditConfig(t *testing.T) {
 		"the roster replaces local recipients": {
 			"encryption:\n  none: true\n  recipients_file: /x\n", Answers{Shared: shared}, encryption,
 		},
+		"declining is a choice": {
+			"store: /b\n", Answers{CAKeys: new(bool)}, "store: /b\nclusters:\n  - kit:\n      ca_keys: false\n",
+		},
 		"an answer is never YAML": {
 			"store: /b\n",
 			Answers{Username: "a\nlisten: x"},

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"etcd-steward/backup/repo/roster"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/setup"
+	"etcd-steward/internal/status"
+	"etcd-steward/internal/term"
+)
+
+// A daemonTask starts stewardd on a master that was restored or has joined. It is zero if stewardd runs.
+type daemonTask struct {
+	command string
+	// withoutCode replaces a command that needs the join code.
+	withoutCode string
+	// afterPlanner is set on the other masters of a restore. They trust it only once its planner has joined.
+	afterPlanner bool
+}
+
+// findDaemonTask does not start the daemon itself: only a person has the S3 keys that it may keep.
+func findDaemonTask(ctx context.Context, s *session) daemonTask {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*surveyTimeout)
+	defer cancel()
+	if status.Ask(ctx, s.cfg.Listen) != nil {
+		return daemonTask{}
+	}
+	if service, _ := setup.InspectService(ctx); service.Active {
+		return daemonTask{}
+	}
+	if path := s.cfg.Path(); len(s.cfg.Clusters) > 1 || path != "" && path != config.DefaultPath {
+		return daemonTask{command: "systemctl enable --now stewardd"} // setup refuses these
+	}
+	command := func(flags ...string) string {
+		var env []string
+		if os.Getenv("AWS_ACCESS_KEY_ID") != "" { // setup would give the operator's keys to the daemon
+			env = []string{"env", "-u", "AWS_ACCESS_KEY_ID", "-u", "AWS_SECRET_ACCESS_KEY"}
+		}
+		if s.clusterName() == "" && s.cfg.Path() == "" && s.restored != "" && s.restored != config.DefaultCluster {
+			flags = append(flags, "--cluster", s.restored)
+		}
+		return shellLine(env, []string{"steward", "setup"}, flags, s.storeArgs(), repeatArgs(s, "etcd"))
+	}
+	if mustJoin(ctx, s) {
+		return daemonTask{command: command("--join"), withoutCode: command("--new-code")}
+	}
+	return daemonTask{command: command()}
+}
+
+// mustJoin reports whether the store has a roster without this machine's key.
+func mustJoin(ctx context.Context, s *session) bool {
+	if len(s.repos) == 0 { // the store is unreachable
+		return s.cfg.Trust.RosterKey != ""
+	}
+	r := s.repos[0]
+	stored, err := roster.Read(ctx, r.Documents(), r.Trust().RosterKey)
+	if err != nil {
+		return !errors.Is(err, roster.ErrMissing)
+	}
+	return !isListed(s.cfg, stored)
+}
+
+func (d daemonTask) printItem(page *term.Page) {
+	if d.command == "" {
+		return
+	}
+	page.Line("[ ] Start stewardd. Until then, this master takes NO BACKUPS:")
+	page.Line("      %s", d.command)
+	switch {
+	case d.withoutCode == "":
+	case d.afterPlanner:
+		page.Line("    Do so first on the master that has planned the restore.")
+	default:
+		page.Line("    If the join code is lost, instead:")
+		page.Line("      %s", d.withoutCode)
+	}
+}
+
+// noteDaemonTask ends a command that has no other checklist.
+func noteDaemonTask(ctx context.Context, s *session, afterPlanner bool) {
+	if d := findDaemonTask(ctx, s); d.command != "" {
+		d.afterPlanner = afterPlanner
+		_ = s.printTo(s.stderr, func(page *term.Page) {
+			page.Line("")
+			page.Line("Left for you:")
+			d.printItem(page)
+		})
+	}
+}
