@@ -53,7 +53,7 @@ func Parse(text string, loc *time.Location) (Schedule, error) {
 	case cron.ConstantDelaySchedule:
 		return s.parseEvery()
 	case *cron.SpecSchedule:
-		p.Location = loc
+		p.Location = time.UTC // see nextLocal
 		s.spec = p
 	default:
 		return Schedule{}, fmt.Errorf("schedule %q: not supported", s.text)
@@ -94,14 +94,7 @@ func (s Schedule) Next(t time.Time) time.Time {
 	case s.every > 0:
 		return floor(t, s.every).Add(s.every)
 	}
-	next := s.spec.Next(t.UTC())
-	if next.IsZero() {
-		return next
-	}
-	if at := s.skipped(t, next); !at.IsZero() {
-		return at
-	}
-	return next.UTC()
+	return s.nextLocal(t)
 }
 
 // floor returns the last multiple of d since the epoch that is not after t.
@@ -111,28 +104,35 @@ func floor(t time.Time, d time.Duration) time.Time {
 	return time.Unix(sec-((sec%step)+step)%step, 0).UTC()
 }
 
-// skipped returns when the clocks skip a tick between t and next; zero if they do not. cron itself omits such
-// a tick, and with it a daily backup.
-func (s Schedule) skipped(t, next time.Time) time.Time {
-	for at := t.In(s.loc); ; {
-		_, jump := at.ZoneBounds()
-		if jump.IsZero() || !jump.Before(next) {
-			return time.Time{}
+// nextLocal searches one period with a constant offset after the other, with local time written as UTC. In a
+// real zone, cron omits ticks that the clocks skip, and with them a daily backup.
+func (s Schedule) nextLocal(t time.Time) time.Time {
+	offset, end := s.periodAt(t)
+	for {
+		tick := s.spec.Next(t.UTC().Add(offset))
+		if tick.IsZero() {
+			return tick
 		}
-		_, before := jump.Add(-time.Second).Zone()
-		_, after := jump.Zone()
-		if after > before && jump.After(t) {
-			// The skipped hour, converted to UTC, where every hour exists.
-			wall := *s.spec
-			wall.Location = time.UTC
-			lost := jump.UTC().Add(time.Duration(before) * time.Second)
-			tick := wall.Next(lost.Add(-time.Second))
-			if !tick.IsZero() && tick.Before(lost.Add(time.Duration(after-before)*time.Second)) {
-				return jump.UTC()
-			}
+		if tick = tick.Add(-offset); end.IsZero() || tick.Before(end) {
+			return tick
 		}
-		at = jump
+		nextOffset, nextEnd := s.periodAt(end)
+		if tick.Before(end.Add(nextOffset - offset)) {
+			return end // the clocks skip it
+		}
+		t, offset, end = end.Add(-time.Second), nextOffset, nextEnd
 	}
+}
+
+// periodAt returns the zone's offset at t, and a time after t until which it holds; zero if it never changes.
+func (s Schedule) periodAt(t time.Time) (offset time.Duration, end time.Time) {
+	t = t.In(s.loc)
+	_, seconds := t.Zone()
+	// Where a zone is given as a rule, ZoneBounds ends a leap year one day early.
+	if _, end = t.ZoneBounds(); !end.IsZero() && !end.After(t) {
+		end = floor(t, 24*time.Hour).Add(24 * time.Hour)
+	}
+	return time.Duration(seconds) * time.Second, end.UTC()
 }
 
 // Last returns the newest tick that is not after t, or the zero time if there was none within five years.
