@@ -29,6 +29,8 @@ type PruneOptions struct {
 	AllowUnverified string
 	// VerifyFirst, if set, are the options for verifying backups that would then replace others.
 	VerifyFirst *verify.Options
+	// WithoutIdentity lets a backup replace others without being decrypted; see verify.Census.
+	WithoutIdentity bool
 	// DryRun decides and changes nothing.
 	DryRun bool
 	// Confirm, if set, is called before the plan is stored. Its error ends the prune.
@@ -50,6 +52,8 @@ type PruneResult struct {
 	Policy string `json:"policy"` // in readable form
 	// Unverified counts the backups that stay only because newer ones were not verified.
 	Unverified int `json:"kept_for_want_of_verification,omitempty"`
+	// Counting is the number of backups that can replace others.
+	Counting int `json:"-"`
 	// Unreadable counts the backups that stay because the store does not return their manifests, such as
 	// archived ones.
 	Unreadable int `json:"unreadable,omitempty"`

@@ -18,12 +18,12 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries := catalog.Backups()
-	items, forged, err := verify.RetentionItems(ctx, o.Repo, catalog, entries)
+	entries, now := catalog.Backups(), o.Now()
+	items, forged, err := o.census(now).Items(ctx, catalog, entries)
 	if err != nil {
 		return nil, err
 	}
-	now, unreadable := o.Now(), len(entries)-len(items)
+	unreadable := len(entries) - len(items)
 	if items, err = o.verifyFirst(ctx, catalog, items, forged, now); err != nil {
 		return nil, err
 	}
@@ -69,6 +69,9 @@ func (r *PruneResult) addBackups(entries []repo.Entry, decisions []retention.Dec
 	}
 	for _, d := range decisions {
 		f := fateOf(byID[d.Item.ID], d.Why)
+		if d.Item.Counts {
+			r.Counting++
+		}
 		if d.Keep {
 			r.Keep = append(r.Keep, f)
 			continue

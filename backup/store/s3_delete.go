@@ -52,3 +52,19 @@ func (s *s3Store) lockOf(ctx context.Context, key string) (time.Time, error) {
 	}
 	return time.Time{}, nil // no lock, no such object, or permission denied
 }
+
+// ProbeDelete deletes an object that must not exist, to learn whether that is Denied. Delete would not ask
+// the server for it.
+func ProbeDelete(ctx context.Context, st Store, key string) error {
+	inner, innerKey := innermost(st, key)
+	s, ok := inner.(*s3Store)
+	if !ok {
+		return st.Delete(ctx, key)
+	}
+	_, err := request(ctx, s, "delete", innerKey, s.client.DeleteObject,
+		&s3.DeleteObjectInput{Bucket: &s.bucket, Key: s.object(innerKey)})
+	if errors.Is(err, NotFound) {
+		return nil
+	}
+	return err
+}

@@ -192,3 +192,10 @@ func (r *Ring) Judge(role Role, text []byte, s Signature, at time.Time) Verdict 
 	}
 	return Verdict{State: Trusted, Key: s.Key, Host: p.Host}
 }
+
+// HasVerifier reports whether a verifier is pinned, so that the verifications of other hosts do not count.
+func (r *Ring) HasVerifier() bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.verifiers
+}

@@ -3,12 +3,14 @@ package verify
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/prune"
 	"etcd-steward/internal/term"
 )
 
@@ -28,11 +30,15 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 	if newest := l.newestStored(ctx, last, rec.Through); newest < rec.Through {
 		holes = append(holes, span{newest + 1, rec.Through})
 	}
+	explained := rec.Gaps
+	if slices.ContainsFunc(holes, func(h span) bool { return len(l.unexplained(h, explained)) > 0 }) {
+		explained = append(l.prunedMeanwhile(ctx), explained...)
+	}
 	for _, hole := range holes {
 		if l.o.named() && !l.wanted(hole.first, hole.last) {
 			continue
 		}
-		for _, h := range l.unexplained(hole, rec.Gaps) {
+		for _, h := range l.unexplained(hole, explained) {
 			l.report(ChangesFinding{
 				First: h.first, Last: h.last,
 				Problem: fmt.Sprintf(
@@ -50,6 +56,35 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 		l.notef("%s nowhere: no backup directly before", term.Counted(n, "segment leads", "segments lead"))
 	}
 	return nil
+}
+
+// prunedMeanwhile returns the revisions that a prune is removing, or has removed since the listing. It
+// removes many segments at once, so a listing beside it has holes. What cannot be read explains nothing.
+func (l *logCheck) prunedMeanwhile(ctx context.Context) (gone []marks.RecordedGap) {
+	if len(l.snaps) == 0 {
+		return nil
+	}
+	var through object.Revision
+	open, _ := prune.PlansOf(l.o.Repo).Unfinished(ctx) // first: it may finish before the second listing
+	for _, p := range open {
+		for _, rm := range p.Segments {
+			for _, key := range rm.Keys {
+				if s, err := object.ParseSegmentKey(key); err == nil && s.Timeline == l.timeline {
+					through = max(through, s.Last)
+				}
+			}
+		}
+	}
+	if again, err := repo.BackupCatalog(ctx, l.o.Repo); err == nil {
+		left := again.SegmentsOf(l.timeline)
+		if len(left) == 0 {
+			through = endless
+		} else {
+			through = max(through, left[0].First-1)
+		}
+	}
+	// No plan excuses a hole after the newest backup.
+	return []marks.RecordedGap{{From: 1, To: min(through, l.snaps[len(l.snaps)-1].Revision)}}
 }
 
 // newestStored returns the newest revision in a segment or a snapshot. The recorder's mark may be newer than

@@ -3,17 +3,13 @@ package verify
 import (
 	"context"
 	"errors"
-	"slices"
-	"sync"
 	"time"
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/damage"
-	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
@@ -41,6 +37,8 @@ type Backup struct {
 	Stores []string `json:"stores,omitempty"`
 	// Compact is the beginning of the snapshot's own history; cover.Unknown if its manifest is unreadable.
 	Compact object.Revision `json:"-"`
+	// Recipients are the public keys that it is encrypted to.
+	Recipients []string `json:"-"`
 	// Unreadable is set if the store does not return the manifest's bytes.
 	Unreadable bool `json:"-"`
 	// Problem is the reason why this is no good backup; empty if no problem is known.
@@ -65,7 +63,7 @@ func Inspect(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (
 		return out, err
 	}
 	out.Size, out.Keys, out.EtcdVersion = m.Database.Size, m.Database.Keys, m.Source.EtcdVersion
-	out.Compact, out.Signed = m.Database.CompactRevision, m.Signed
+	out.Compact, out.Signed, out.Recipients = m.Database.CompactRevision, m.Signed, m.Object.Recipients
 	if m.MadeFrom != nil {
 		out.MadeFrom = m.MadeFrom.Snapshot
 	}
@@ -84,34 +82,4 @@ func Inspect(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (
 		}
 	}
 	return out, err
-}
-
-// RetentionItems returns the input of a retention policy for every backup. Forged ones need no verification.
-// Those whose manifest the store does not return, such as archived ones, are left out.
-func RetentionItems(ctx context.Context, r *repo.Repo, c *repo.Catalog, entries []repo.Entry) (
-	items []retention.Item, forged map[object.SnapshotID]bool, err error,
-) {
-	items, forged = make([]retention.Item, len(entries)), map[object.SnapshotID]bool{}
-	var mu sync.Mutex
-	err = point.Each(ctx, entries, func(ctx context.Context, i int, e repo.Entry) error {
-		b, err := Inspect(ctx, r, c, e)
-		if err != nil {
-			return err
-		}
-		if b.Good() && !r.Trust().Decides(b.Signed) {
-			mu.Lock()
-			forged[e.ID] = true
-			mu.Unlock()
-		}
-		if !b.Unreadable {
-			proven := r.Trust().Uses(b.Signed) && b.Verified.Proves()
-			items[i] = retention.Item{
-				ID: e.ID, Time: b.Time, Stored: e.Stored(), Timeline: e.Timeline, Revision: e.Revision,
-				Compact: b.Compact, Good: b.Good(), Verified: proven, Counts: proven,
-				RetainUntil: b.LockedUntil,
-			}
-		}
-		return nil
-	})
-	return slices.DeleteFunc(items, func(it retention.Item) bool { return it.ID == "" }), forged, err
 }

@@ -39,7 +39,7 @@ func Due(p retention.Policy, items []retention.Item, skip map[object.SnapshotID]
 // unproven returns the backups that o.Kept would keep and that were never verified, followed by the chosen
 // ones.
 func (o *Options) unproven(ctx context.Context, c *repo.Catalog, chosen []repo.Entry) ([]repo.Entry, error) {
-	items, forged, err := RetentionItems(ctx, o.Repo, c, c.Backups())
+	items, forged, err := Census{Repo: o.Repo, Now: o.Now()}.Items(ctx, c, c.Backups())
 	if err != nil {
 		return nil, err
 	}

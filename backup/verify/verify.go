@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -29,7 +30,7 @@ import (
 type Options struct {
 	Repo *repo.Repo
 	// IDs are the backups to verify; point.Newest is allowed. By default: all with All, or the Last newest
-	// ones, or the newest one.
+	// ones, or the newest one of each history around a break.
 	IDs  []object.SnapshotID
 	Last int
 	All  bool
@@ -61,6 +62,9 @@ func (o *Options) named() bool {
 	return len(o.IDs) > 0 && !slices.Equal(o.IDs, []object.SnapshotID{point.Newest})
 }
 
+// byDefault reports whether the choice of backups is left to the verification.
+func (o *Options) byDefault() bool { return !o.named() && !o.All && o.Last == 0 }
+
 // Boot restores a snapshot file (with etcd's trailer) into a scratch etcd, reads it back and compares it with
 // the manifest. It returns how long it took until etcd answered. It may use the file's directory, and leaves
 // nothing there.
@@ -70,7 +74,7 @@ type Boot func(ctx context.Context, file string, m *manifest.Manifest) (seconds 
 type Report struct {
 	Store   string `json:"store"`
 	Cluster string `json:"cluster"`
-	// OK is set if no damage was found.
+	// OK is set if no damage was found and no backup was refused.
 	OK      bool      `json:"ok"`
 	Backups []Verdict `json:"backups"`
 	// Changes are the verified change logs, one for each timeline.
@@ -157,7 +161,13 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		if i == len(entries)-1 {
 			o.kits = rep.Kits
 		}
-		v, err := o.Backup(ctx, e, fmt.Sprintf("verify %d/%d", i+1, len(entries)))
+		stage := fmt.Sprintf("verify %d/%d", i+1, len(entries))
+		v, err := o.Backup(ctx, e, stage)
+		if errors.Is(err, envelope.ErrNoIdentity) && o.byDefault() && i < len(entries)-1 {
+			blind := o // a backup for former recipients must not keep the newest one from being verified
+			blind.Identities = nil
+			v, err = blind.Backup(ctx, e, stage)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -169,14 +179,14 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if rep.Changes, err = o.changeLogs(ctx, catalog, entries, rep.Backups); err != nil {
 		return nil, err
 	}
-	rep.OK = len(rep.Problems()) == 0
+	rep.OK = len(rep.Problems()) == 0 && !slices.ContainsFunc(rep.Backups, Verdict.Refused)
 	return rep, nil
 }
 
 // Problems describes everything that is damaged or missing.
 func (r *Report) Problems() (all []string) {
 	for _, v := range r.Backups {
-		if !v.OK {
+		if !v.OK && !v.Refused() {
 			all = append(all, fmt.Sprintf("backup %s: %s", v.ID, v.Problem))
 		}
 	}
@@ -217,6 +227,9 @@ func (o *Options) choose(ctx context.Context) (*repo.Catalog, []repo.Entry, erro
 	}
 	entries, err := point.Find(o.Repo, catalog, ids)
 	entries = append(damaged, entries...)
+	if err == nil && o.byDefault() {
+		entries, err = o.withOtherHistories(ctx, catalog, entries)
+	}
 	if err == nil && o.Kept != nil {
 		entries, err = o.unproven(ctx, catalog, entries)
 	}
@@ -242,7 +255,7 @@ func (o *Options) Backup(ctx context.Context, e repo.Entry, stage string) (Verdi
 	// Neither means that the data is damaged. A recorded result would make prune remove backups that are only
 	// archived.
 	if v.Unknown = untrusted || errors.Is(err, store.Unreadable); v.Unknown {
-		v.Problem, v.Result = err.Error(), ResultBad
+		v.Problem, v.Result = err.Error(), resultOfUnread(err)
 		several := o.All || o.Kept != nil || o.Last > 1 || len(o.IDs) > 1
 		if untrusted && !errors.Is(err, sealed.ErrDamaged) && !several {
 			return v, err

@@ -9,6 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/verify"
+	"etcd-steward/internal/pruning"
 	"etcd-steward/internal/term"
 )
 
@@ -36,7 +38,8 @@ func backupPruneCommand() *cli.Command {
 		Name:  "prune",
 		Usage: "remove backups that the retention policy does not keep",
 		Description: `Keeps a backup if any rule does. Only verified backups (` + "`steward backup verify`" + ` with an identity) replace others, so that write access
-to the store is not enough to push backups out. The newest good backups always stay, and locked ones until their lock expires.
+to the store is not enough to push backups out. With prune.without_identity, as setup writes it, it reads the backups of trusted hosts back,
+and that is enough (docs/RETENTION.md). The newest good backups always stay, and locked ones until their lock expires.
 Of the change log it keeps what any moment of the window (any_moment, --keep-any-moment) needs, and what follows the newest backup.
 An interrupted prune is finished by the next one.
 
@@ -63,7 +66,7 @@ func backupPrune(ctx context.Context, s *session) error {
 		return s.confirm(ctx, pruneQuestion(res))
 	}
 	o.Progress = s.bars.Update
-	res, err := backup.Prune(ctx, o)
+	res, err := pruning.Run(ctx, o)
 	s.storeFull = res != nil && res.Full
 	if err != nil {
 		return err
@@ -96,7 +99,16 @@ func pruneOptions(ctx context.Context, s *session) (backup.PruneOptions, error) 
 		return o, wanting("check --store and --cluster: steward config show", "no repository in %s",
 			o.Repo.Store())
 	}
-	return o, nil
+	for _, warning := range cl.RetentionWarnings(time.Now()) {
+		s.note("warning: %s", warning)
+	}
+	if o.WithoutIdentity = pruning.ReadsBack(o.Repo, cl); o.WithoutIdentity {
+		o.VerifyFirst = &verify.Options{Host: o.Host, Progress: s.bars.Update}
+		if !o.DryRun {
+			o.VerifyFirst.Scratch, err = s.spoolDir()
+		}
+	}
+	return o, err
 }
 
 // prunePlan shows what is removed and what stays, and why.

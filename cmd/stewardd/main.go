@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -101,16 +100,6 @@ func app(stdout, stderr io.Writer) *cli.App {
 
 func usageError(hint string) cli.OnUsageErrorFunc {
 	return func(_ *cli.Context, err error, _ bool) error { return fail.New(fail.Usage, err, hint) }
-}
-
-// checkConfig succeeds if the daemon would start with this configuration.
-func checkConfig(c *cli.Context) error {
-	path, flags := configSources(c)
-	if err := daemon.Check(path, flags...); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintf(c.App.Writer, "%s is valid\n", cmp.Or(path, "the configuration"))
-	return err
 }
 
 func printVersion(c *cli.Context) error {

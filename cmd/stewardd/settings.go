@@ -89,5 +89,9 @@ func configSources(c *cli.Context) (path string, flags []config.Flag) {
 				config.Flag{Name: config.Variable + o.variable, Field: o.field, Value: value})
 		}
 	}
+	if path == "" { // no release ran without a file, so no upgrade begins to prune by this
+		flags = append(flags,
+			config.Flag{Name: "default", Field: "cluster.prune.without_identity", Value: "true"})
+	}
 	return path, flags
 }

@@ -146,6 +146,9 @@ type Retention struct {
 // Prune schedules the removal of backups that Retention does not keep.
 type Prune struct {
 	Schedule string `yaml:"schedule"`
+	// WithoutIdentity lets a trusted host's backup replace others once it was read back. It is off unless it
+	// is set, so that an upgrade removes nothing new.
+	WithoutIdentity bool `yaml:"without_identity"`
 }
 
 // Verify schedules checks of backups: Schedule reads every byte of the newest one, Deep also restores it

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/pruning"
 )
 
 // Limits of one attempt. The stall timeout ends a snapshot without progress much earlier.
@@ -188,18 +189,13 @@ func (c *cluster) prune(ctx context.Context) error {
 }
 
 func pruneIn(ctx context.Context, c *cluster, r *repo.Repo, log *slog.Logger) error {
-	o := backup.PruneOptions{
-		Repo: r, Policy: c.cfg.Policy(), Location: c.cfg.Location(),
-		Host: c.host,
+	for _, warning := range c.cfg.RetentionWarnings(time.Now()) {
+		log.Warn("retention may be mistyped", "problem", warning)
 	}
-	if c.canDecrypt() {
-		o.VerifyFirst = &verify.Options{
-			Identities: c.identities,
-			Scratch:    filepath.Join(c.spool, "scratch"), Host: c.host,
-			Progress: stages(log),
-		}
-	}
-	res, err := backup.Prune(ctx, o)
+	res, err := pruning.Scheduled(ctx, c.cfg, c.canDecrypt(), verify.Options{
+		Repo: r, Identities: c.identities, Scratch: filepath.Join(c.spool, "scratch"), Host: c.host,
+		Progress: stages(log),
+	})
 	if err != nil {
 		return err
 	}
@@ -207,8 +203,7 @@ func pruneIn(ctx context.Context, c *cluster, r *repo.Repo, log *slog.Logger) er
 		"left", len(res.Left), "segments_removed", res.SegmentsRemoved, "segments_locked", res.SegmentsLocked)
 	if res.Unverified > 0 {
 		log.Warn("backups kept because newer ones are not verified", "count",
-			res.Unverified, "hint",
-			"run `steward backup verify --all` where an identity can decrypt them")
+			res.Unverified, "hint", "see docs/RETENTION.md for the backups that count")
 	}
 	for _, l := range res.Left {
 		log.Info("backup not removed yet", "id", l.ID, "why", l.Kept, "locked_until", l.LockedUntil)

@@ -14,6 +14,8 @@ const (
 	removeAgeMin = time.Hour
 	// keepMin is how many good backups stay whatever the policy says.
 	keepMin = 2
+	// importAgeMin is how long an imported file always stays.
+	importAgeMin = 30 * 24 * time.Hour
 )
 
 // Apply decides about every item, oldest first. Days, weeks and months are those of loc (nil means UTC). An
@@ -31,10 +33,45 @@ func Apply(p Policy, items []Item, now time.Time, loc *time.Location) []Decision
 		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID))
 	})
 	ds := make([]Decision, len(items))
-	var good []*Decision // newest first
-	for i := len(items) - 1; i >= 0; i-- {
-		d := &ds[i]
-		d.Item = items[i]
+	recorded := slices.ContainsFunc(items, func(it Item) bool { return it.Good && !it.Imported })
+	var shared []*Decision
+	held := map[object.Timeline][]*Decision{}
+	for i, it := range slices.Backward(items) {
+		it.Counts = it.Counts && (!it.Imported || !recorded)
+		if ds[i].Item = it; it.isHeld(now) {
+			held[it.Timeline] = append(held[it.Timeline], &ds[i])
+		} else {
+			shared = append(shared, &ds[i])
+		}
+	}
+	p.decideHistory(shared, now, now, loc)
+	for _, history := range held {
+		p.decideHistory(history, now, lastBackup(history, now), loc)
+		for _, d := range history {
+			if d.Keep {
+				d.keepFor("before a break in history")
+			}
+		}
+	}
+	return ds
+}
+
+// lastBackup returns the date of the newest backup that counts; zero if there is none. It is the present of a
+// held timeline, which a forged object thus cannot advance.
+func lastBackup(ds []*Decision, now time.Time) (last time.Time) {
+	for _, d := range ds {
+		if it := d.Item; it.Good && it.Counts && it.Time.After(last) && !it.Time.After(now) {
+			last = it.Time
+		}
+	}
+	return last
+}
+
+// decideHistory decides about backups that compete with each other, given newest first. Within is measured
+// back from end.
+func (p Policy) decideHistory(ds []*Decision, now, end time.Time, loc *time.Location) {
+	var good []*Decision
+	for _, d := range ds {
 		switch {
 		case d.Item.Time.After(now.Add(object.SkewMax)):
 			d.keepFor("dated in the future: a clock is wrong")
@@ -43,22 +80,24 @@ func Apply(p Policy, items []Item, now time.Time, loc *time.Location) []Decision
 		}
 	}
 	if err := p.Validate(); err != nil {
-		for i := range ds {
-			ds[i].keepFor(err.Error())
+		for _, d := range ds {
+			d.keepFor(err.Error())
 		}
-		return ds
+		return
 	}
 	for _, r := range p.rules() {
 		r.keepNewest(good, loc)
 	}
 	for _, d := range good {
-		if p.Within > 0 && !d.Item.Time.Before(now.Add(-p.Within)) {
+		if p.Within > 0 && !d.Item.Time.Before(end.Add(-p.Within)) {
 			d.keepFor(fmt.Sprintf("within %v", p.Within))
+		}
+		if d.Item.Imported && d.Item.Time.After(now.Add(-importAgeMin)) {
+			d.keepAnyway("imported in the last " + formatWindow(importAgeMin))
 		}
 	}
 	keepMinimum(good, now)
 	keepOthers(ds, good)
-	return ds
 }
 
 func (d *Decision) keepFor(why string) {
@@ -83,7 +122,11 @@ func (r rule) keepNewest(good []*Decision, loc *time.Location) {
 			why = fmt.Sprintf("last %d of %d", taken+1, r.n)
 		}
 		if !d.Item.Counts {
-			d.keepFor(why + " (not verified)")
+			note := " (not verified)"
+			if d.Item.Imported {
+				note = " (imported)"
+			}
+			d.keepFor(why + note)
 			continue
 		}
 		last = b
@@ -106,9 +149,8 @@ func keepMinimum(good []*Decision, now time.Time) {
 			d.keepAnyway("younger than an hour")
 		}
 	}
-	if i := slices.IndexFunc(good, func(d *Decision) bool { return d.Item.Verified }); i >= 0 {
-		good[i].keepAnyway("newest verified backup")
-	}
+	keepReadable(good)
+	keepReadable(count) // a backup that does not count takes no other's place here either
 	if len(good) > 0 {
 		current(good).keepAnyway("newest of the current timeline")
 	}
@@ -118,6 +160,20 @@ func keepMinimum(good []*Decision, now time.Time) {
 	}
 	for _, d := range good {
 		d.keepAnyway("no backup has been verified yet")
+	}
+}
+
+// keepReadable keeps a way back if nobody turns out to have the identity of newer backups.
+func keepReadable(ds []*Decision) {
+	if i := slices.IndexFunc(ds, func(d *Decision) bool { return d.Item.Verified }); i >= 0 {
+		ds[i].keepAnyway("newest verified backup")
+	}
+	seen := map[string]bool{"": true}
+	for _, d := range ds {
+		if !seen[d.Item.Recipients] {
+			seen[d.Item.Recipients] = true
+			d.keepAnyway("newest for its recipients")
+		}
 	}
 }
 
@@ -142,15 +198,14 @@ func current(good []*Decision) *Decision {
 	return best
 }
 
-func keepOthers(ds []Decision, good []*Decision) {
+func keepOthers(ds, good []*Decision) {
 	oldest := time.Time{}
 	for _, d := range good { // newest first
 		if d.Keep {
 			oldest = d.Item.Time
 		}
 	}
-	for i := range ds {
-		d := &ds[i]
+	for _, d := range ds {
 		switch {
 		case d.Keep:
 		case d.Item.Good:

@@ -10,9 +10,11 @@ import (
 	"etcd-steward/internal/fail"
 )
 
+// PruneGap is longer than the interval between two prunes may be.
+const PruneGap = 8 * 24 * time.Hour
+
 const (
-	// overdueAfter is longer than the interval between two prunes may be.
-	overdueAfter = 8 * 24 * time.Hour
+	overdueAfter = PruneGap
 	// overdueMax is how many backups can become overdue because verifications move the minimum.
 	overdueMax = 2
 )

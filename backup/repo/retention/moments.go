@@ -35,14 +35,15 @@ type SegmentDecision struct {
 // while the segments are dated right, nor the other way round, nor `now`, since the window ends with the
 // newest backup or segment. Dates that contradict each other keep more.
 //
+// A held timeline has a window of its own, which ends with its newest backup. All that follows stays.
+//
 // None of the segments may be one of MixedFolds.
 func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []SegmentDecision {
 	segs = slices.Clone(segs)
 	object.SortSegments(segs)
 	var out []SegmentDecision
 	invalid := p.Validate()
-	current := currentLine(ds, now)
-	begins := newestDate(ds, segs, now).Add(-p.AnyMoment)
+	newest, end := currentLine(ds, now), newestDate(ds, segs, now)
 	good, unproven := goodOf(ds)
 	for len(segs) > 0 {
 		n := 1
@@ -51,6 +52,12 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 		}
 		line := newLine(good[segs[0].Timeline], segs[:n], now)
 		line.unproven = unproven[segs[0].Timeline]
+		begins, current := end.Add(-p.AnyMoment), segs[0].Timeline == newest
+		held := slices.ContainsFunc(ds,
+			func(d Decision) bool { return d.Item.Timeline == segs[0].Timeline && d.Item.isHeld(now) })
+		if held {
+			begins, current = lastBackup(line.all, now).Add(-p.AnyMoment), true
+		}
 		if invalid == nil {
 			line.window(p.AnyMoment, begins, now)
 		}
@@ -62,9 +69,11 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 				d.Why = invalid.Error()
 			case len(line.all) == 0 && len(line.unproven) > 0:
 				d.Why = "no verified backup leads to it yet"
+			case held && len(line.snaps) == 0:
+				d.Why = "before a break in history"
 			default:
-				d.Keep, d.Why = line.decide(s, p.AnyMoment, now, s.Timeline == current)
-				_, first := line.decide(earliestOf(s), p.AnyMoment, now, s.Timeline == current)
+				d.Keep, d.Why = line.decide(s, p.AnyMoment, now, current)
+				_, first := line.decide(earliestOf(s), p.AnyMoment, now, current)
 				d.mixed = d.mixed || first != d.Why
 			}
 			out = append(out, d)
@@ -93,7 +102,8 @@ type span struct{ first, last object.Revision }
 func currentLine(ds []Decision, now time.Time) object.Timeline {
 	var good []*Decision
 	for i := len(ds) - 1; i >= 0; i-- {
-		if ds[i].Item.Good && ds[i].Item.Counts && !ds[i].Item.Time.After(now.Add(object.SkewMax)) {
+		if it := ds[i].Item; it.Good && it.Counts && !it.isHeld(now) &&
+			!it.Time.After(now.Add(object.SkewMax)) {
 			good = append(good, &ds[i])
 		}
 	}

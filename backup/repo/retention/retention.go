@@ -6,8 +6,8 @@
 // rules keep it, and counts for none of them.
 //
 // No policy, however mistyped, removes the newest good backup, the newest verified one, the newest one of the
-// current timeline, one of the last two, or one younger than an hour. Whether a backup is good is for the
-// caller to say.
+// current timeline or of a set of recipients, one of the last two, or one younger than an hour. Whether a
+// backup is good is for the caller to say.
 package retention
 
 import (
@@ -21,7 +21,7 @@ import (
 
 // Policy says what to keep: the newest Last backups; the newest of each of the last Hourly hours that have
 // one, likewise days, ISO weeks and months; and all that are younger than Within. A backup stays if one rule
-// keeps it. The rules consider only time, across all timelines.
+// keeps it. The rules consider only time, across all timelines that are not held (see Item.HeldUntil).
 type Policy struct {
 	Last, Hourly, Daily, Weekly, Monthly int
 
@@ -79,7 +79,16 @@ type Item struct {
 	// RetainUntil is when its Object Lock ends; zero without one. The decision ignores the lock, which
 	// whoever executes it respects.
 	RetainUntil time.Time
+	// Recipients identifies the set of keys that it is encrypted to; empty if there is none that matters.
+	Recipients string
+	// Imported is set for a file of unknown age. It stays for 30 days, and replaces no recorded backup.
+	Imported bool
+	// HeldUntil is set if its timeline lies before a break in history. Until then, the policy applies to that
+	// timeline alone, as of its newest backup.
+	HeldUntil time.Time
 }
+
+func (it Item) isHeld(now time.Time) bool { return it.HeldUntil.After(now) }
 
 // Decision says whether one item stays, and why.
 type Decision struct {

@@ -1,0 +1,81 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/lineage"
+)
+
+// addLineage marks imported files, and the backups before a break in history.
+func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retention.Item) error {
+	h, err := lineage.Read(ctx, s.Repo, c)
+	if err != nil {
+		return err
+	}
+	held, lately := h.Held(s.Now), h.Held(s.Now.Add(-retention.PruneGap))
+	for i := range items {
+		it := &items[i]
+		switch it.Imported = h.Imported(it.ID); {
+		case slices.Contains(held, it.Timeline):
+			it.HeldUntil = s.Now.Add(retention.PruneGap)
+		case slices.Contains(lately, it.Timeline): // what the end of a hold frees is not overdue
+			it.HeldUntil = s.Now
+		}
+	}
+	return nil
+}
+
+// withOtherHistories puts the newest backup of every history that a person may still choose before the chosen
+// ones: both sides of a break, and the recorded history beside an imported file.
+func (o *Options) withOtherHistories(ctx context.Context, c *repo.Catalog, chosen []repo.Entry) (
+	[]repo.Entry, error,
+) {
+	if len(lineage.Timelines(c)) < 2 {
+		return chosen, nil
+	}
+	h, err := lineage.Read(ctx, o.Repo, c)
+	if err != nil {
+		return nil, err
+	}
+	timelines := h.Held(o.Now())
+	for _, b := range h.Open() {
+		timelines = append(timelines, b.After.Timeline)
+	}
+	more := o.newestWithout(ctx, c, h.Aside)
+	for _, t := range timelines {
+		more = append(more, o.newestWithout(ctx, c, func(other object.Timeline) bool { return other != t })...)
+	}
+	for _, e := range more {
+		if !slices.ContainsFunc(chosen, func(other repo.Entry) bool { return other.ID == e.ID }) {
+			chosen = slices.Insert(chosen, 0, e)
+		}
+	}
+	return chosen, nil
+}
+
+// newestWithout returns the newest trusted backup apart from some timelines. If a newer one has a damaged
+// manifest, it returns that too.
+func (o *Options) newestWithout(ctx context.Context, c *repo.Catalog, omit func(object.Timeline) bool,
+) (found []repo.Entry) {
+	rest := repo.Catalog{
+		Entries: slices.DeleteFunc(c.Backups(), func(e repo.Entry) bool { return omit(e.Timeline) }),
+	}
+	for e, ok := rest.Newest(); ok; e, ok = rest.Newest() {
+		_, err := o.Repo.Manifest(ctx, e)
+		if !errors.Is(err, trust.ErrUntrusted) { // its verification reports any other error
+			return append(found, e)
+		}
+		if errors.Is(err, sealed.ErrDamaged) && len(found) == 0 {
+			found = append(found, e)
+		}
+		rest.Entries = slices.DeleteFunc(rest.Entries, func(other repo.Entry) bool { return other.ID == e.ID })
+	}
+	return found
+}

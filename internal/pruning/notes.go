@@ -1,0 +1,48 @@
+package pruning
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/store"
+)
+
+const (
+	appliedKey = object.CoordinationPrefix + "retention/applied.json"
+	deniedKey  = object.CoordinationPrefix + "retention/denied.json"
+	noteKind   = "retention"
+	noteFormat = 1
+)
+
+// A note says when a prune last applied its policy, or was denied. It is not signed, since masters need not
+// know the machine that prunes. It decides about a warning, never about a removal.
+type note struct {
+	At time.Time `json:"at"`
+}
+
+// NoteDenied records that a daemon's keys cannot delete. Check reports that until another machine prunes.
+func NoteDenied(ctx context.Context, r *repo.Repo, now time.Time) { putNote(ctx, r, deniedKey, now) }
+
+// putNote ignores errors: a full store must still be pruned, and without notes Check judges by the listing.
+func putNote(ctx context.Context, r *repo.Repo, key string, now time.Time) {
+	if doc, err := sealed.Seal(noteKind, noteFormat, note{At: now.UTC()}); err == nil {
+		_, _ = r.Documents().Write(ctx, key, doc, store.PutOptions{})
+	}
+}
+
+// readNote returns the time of a note; zero if it is missing, damaged or dated in the future.
+func readNote(ctx context.Context, r *repo.Repo, key string, now time.Time) (time.Time, error) {
+	doc, err := r.Documents().Read(ctx, key)
+	if err != nil && !sealed.Unusable(err) {
+		return time.Time{}, fmt.Errorf("read %s: %w", key, err)
+	}
+	var n note
+	if sealed.Unseal(noteKind, noteFormat, doc, &n) == nil && !n.At.After(now.Add(object.SkewMax)) {
+		return n.At, nil
+	}
+	return time.Time{}, nil
+}

@@ -1,0 +1,64 @@
+// Package pruning applies the configured retention, and tells if nothing does. Each prune leaves a note in
+// the store, so that machines which cannot prune know whether another one does.
+package pruning
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/prune"
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/verify"
+	"etcd-steward/internal/config"
+)
+
+// ReadsBack reports whether backups count for a cluster's retention without being decrypted.
+func ReadsBack(r *repo.Repo, cl *config.Cluster) bool {
+	return verify.Census{Repo: r, WithoutIdentity: cl.Prune.WithoutIdentity}.ReadBackCounts()
+}
+
+// Scheduled is the daemon's prune of v.Repo. If the keys cannot delete, it returns store.Denied even with
+// nothing to remove: a success would take the tick from a machine that can.
+func Scheduled(ctx context.Context, cl *config.Cluster, decrypts bool, v verify.Options) (
+	*backup.PruneResult, error,
+) {
+	if err := Allowed(ctx, v.Repo); err != nil {
+		NoteDenied(ctx, v.Repo, time.Now())
+		return nil, err
+	}
+	o := backup.PruneOptions{
+		Repo: v.Repo, Policy: cl.Policy(), Location: cl.Location(), Host: v.Host,
+		WithoutIdentity: ReadsBack(v.Repo, cl),
+	}
+	if decrypts || o.WithoutIdentity {
+		o.VerifyFirst = &v
+	}
+	return Run(ctx, o)
+}
+
+// Run prunes, removes old plans, and notes if the policy is in effect.
+func Run(ctx context.Context, o backup.PruneOptions) (*backup.PruneResult, error) {
+	res, err := backup.Prune(ctx, o)
+	if err != nil || o.DryRun {
+		return res, err
+	}
+	if res.Counting > 0 && (res.Removed > 0 || res.Unverified == 0 && Allowed(ctx, o.Repo) == nil) {
+		putNote(ctx, o.Repo, appliedKey, time.Now())
+	}
+	return res, prune.PlansOf(o.Repo).Expire(ctx, time.Now())
+}
+
+// Allowed returns store.Denied if the keys cannot delete backups. Other failures are left to the prune.
+func Allowed(ctx context.Context, r *repo.Repo) error {
+	// Policies grant the right by name. No backup has this one: it is dated 1970.
+	key := object.DataKey(object.Timeline{Cluster: 1, Cut: 1}, 1, "00000000000000000000000000", true)
+	if err := store.ProbeDelete(ctx, r.Store(), key); errors.Is(err, store.Denied) {
+		return fmt.Errorf("test the right to delete backups: %w", err)
+	}
+	return nil
+}
