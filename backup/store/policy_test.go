@@ -313,7 +313,7 @@ func TestPolicyJanitor(t *testing.T) {
 	expect(t, s3, "janitor", map[string]string{
 		dataKey: "l", segment: "l", manifest: "rl", looseKey: "d", looseSeg: "d", "main/repository.json": "r",
 		"main/successors/0000000000000def.json": "r", signers: "r",
-		plan: "rc", "main/coordination/snapshot.json": "rc",
+		plan: "rcd", "main/coordination/snapshot.json": "rc",
 		"main/coordination/verified/01J0000000000000000000000A.json": "rcd",
 	})
 	// Deleted objects are hidden, not lost.

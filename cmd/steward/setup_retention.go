@@ -60,8 +60,9 @@ func (r retentionResult) print(p *term.Page) {
 		p.Line("Old backups are not removed yet: %s.", r.Problem)
 		p.Line("Run this %s (docs/RETENTION.md):", r.where)
 		p.Line("  %s", r.Command)
-		if r.own {
-			p.Line("First copy retention and snapshot.timezone to %s there.", config.DefaultPath)
-		}
+	}
+	if r.own {
+		p.Line("Before another machine joins, copy retention and snapshot.timezone to its")
+		p.Line("%s. Otherwise it prunes by the defaults.", config.DefaultPath)
 	}
 }

@@ -189,7 +189,7 @@ func (d *Decision) keepAnyway(why string) {
 func current(good []*Decision) *Decision {
 	best := good[0]
 	for _, d := range good {
-		if d.Item.Timeline.Cluster == best.Item.Timeline.Cluster &&
+		if d.Item.Timeline.Cluster == best.Item.Timeline.Cluster && (!d.Item.Imported || d.Item.Counts) &&
 			cmp.Or(cmp.Compare(d.Item.Timeline.Cut, best.Item.Timeline.Cut),
 				cmp.Compare(d.Item.Revision, best.Item.Revision)) > 0 {
 			best = d
