@@ -40,10 +40,13 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	}
 	transport, err := newTransport(opts, limits)
 	if err != nil {
-		return nil, invalid(err)
+		return nil, &Error{
+			Op: "open", Kind: Invalid, Err: err,
+			Hint: "pass the S3 server's CA certificate in PEM: --s3-ca-file FILE, or s3.ca_file in the config",
+		}
 	}
 	if err := awsfiles.Check(); err != nil {
-		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err}
+		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: "check ~/.aws and the AWS_ variables"}
 	}
 	load := []func(*config.LoadOptions) error{
 		config.WithLogger(logging.Nop{}), config.WithClientLogMode(0), config.WithAppID("etcd-steward"),
