@@ -49,7 +49,7 @@ command and the code for the other masters, and the recovery card. Run it again 
 			boolFlag("ca-keys", "include the CA keys in the encrypted node kit; --ca-keys=false declines"),
 			boolFlag("card", "only print the recovery card, which prepares an empty machine for a restore"),
 			boolFlag("undo", "stop stewardd and set its configuration aside; backups stay"),
-			dryRunFlag(),
+			janitorFlag(), dryRunFlag(),
 		},
 		Action: action(runSetup),
 	}
@@ -95,6 +95,7 @@ type setupResult struct {
 	Join       string            `json:"join_command,omitempty"`
 	Code       string            `json:"join_code,omitempty"` // only when it is new
 	Card       string            `json:"recovery_card,omitempty"`
+	Retention  retentionResult   `json:"retention,omitzero"`
 }
 
 func runSetup(ctx context.Context, c *call) (err error) {
@@ -115,6 +116,9 @@ func runSetup(ctx context.Context, c *call) (err error) {
 	}
 	if c.Bool("undo") {
 		return u.undoSetup(ctx)
+	}
+	if c.Bool("janitor") {
+		return u.setUpJanitor(ctx)
 	}
 	for _, step := range []func(context.Context) error{
 		u.readConfig, u.findEtcd, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster, u.chooseCAKeys,
@@ -141,6 +145,7 @@ func checkSetupFlags(c *call) error {
 	}
 	for _, rule := range [][]string{
 		card,
+		{"janitor", "card", "ca-keys", "undo"},
 		{"undo", "ca-keys", "join", "new-code", "new-identity", "s3-keys-file", "recipient", "no-encryption"},
 		{"join", "new-code", "new-identity", "recipient", "no-encryption"},
 		{"pin", "undo", "join", "new-code"},

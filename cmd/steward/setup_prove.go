@@ -69,6 +69,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	out.Store, out.Cluster, out.Recipients = u.cfg.Store, r.Cluster(), u.roster.Settings.Recipients
 	out.Backup, out.Revision = m.ID, m.Database.Revision
 	out.Identity, out.Pinned = identityLeft(u.String("new-identity"), out.Recipients), r.Trust().Decided()
+	out.Retention = checkRetention(ctx, u.cfg, r)
 	u.unprotected = u.checkHistory(ctx, r)
 	if out.Card, err = recoveryCard(ctx, u.session, r); err != nil {
 		u.note("warning: no recovery card: %v", err)
@@ -158,6 +159,7 @@ func (u *setupRun) printProtection(p *term.Page) {
 		"Snapshots", cl.Snapshot.Schedule + " (" + cl.Snapshot.Timezone + ")",
 		"Changes", changes, "Readable by", readers,
 	}, repeated("Masters", masters)...)...)
+	r.Retention.print(p)
 	if r.Identity != "" {
 		p.Line("")
 		p.Line("Move %s off this master now.", r.Identity)

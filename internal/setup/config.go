@@ -31,6 +31,7 @@ func editConfig(current []byte, a Answers) ([]byte, error) {
 	e.setStore(a)
 	e.setShared(a)
 	e.setCluster(a)
+	e.setRetention(a.Janitor)
 	enc := yaml.NewEncoder(&out)
 	enc.SetIndent(2)
 	if err := errors.Join(e.err, enc.Encode(&doc), enc.Close(), doc.Decode(&after)); err != nil {

@@ -61,6 +61,8 @@ type Answers struct {
 	Hosts []string
 	// CAKeys is whether the node kit has the keys of authorities.
 	CAKeys *bool
+	// Janitor is set for a machine that verifies and prunes, and takes no backups.
+	Janitor bool
 
 	Cluster   string
 	Endpoints []string

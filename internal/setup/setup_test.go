@@ -24,6 +24,8 @@ func must(t *testing.T, err error) {
 
 func TestEditConfig(t *testing.T) {
 	shared := &roster.Settings{Recipients: []string{recipient}}
+	const prune = "prune:\n      without_identity: true\n"
+	const cluster, declined = "clusters:\n  - " + prune, "clusters: [{prune: {without_identity: false}}]\n"
 	encryption := "encryption:\n  recipients: [" + recipient + "]\n"
 	for name, c := range map[string]struct {
 		before string
@@ -33,30 +35,30 @@ func TestEditConfig(t *testing.T) {
 		"new": {
 			"",
 			Answers{Store: "s3://b/p", Shared: shared, Cluster: "main"},
-			configHeader + "store: s3://b/p\n" + encryption,
+			configHeader + "store: s3://b/p\n" + encryption + cluster,
 		},
 		"same values keep the text": {
-			"store:   '/b'\n\nencryption: {none: true}\n",
+			"store:   '/b'\n\nencryption: {none: true}\n" + declined,
 			Answers{Store: "/b", Shared: &roster.Settings{}},
-			"store:   '/b'\n\nencryption: {none: true}\n",
+			"store:   '/b'\n\nencryption: {none: true}\n" + declined,
 		},
 		"other settings and comments stay": {
 			"# ours\nstore: /a # old disk\nclusters:\n  - retention: {last: 9}\n",
 			Answers{Store: "/b", Cluster: "events", Endpoints: []string{"http://m1:2379"}},
 			"# ours\nstore: /b # old disk\nclusters:\n  - retention: {last: 9}\n    name: events\n" +
-				"    endpoints: ['http://m1:2379']\n",
+				"    endpoints: ['http://m1:2379']\n    " + prune,
 		},
-		"a directory has no S3": {"store: s3://b\ns3: {region: r}\n", Answers{Store: "/b"}, "store: /b\n"},
+		"a directory has no S3": {"store: s3://b\ns3: {region: r}\n", Answers{Store: "/b"}, "store: /b\n" + cluster},
 		"the roster replaces local recipients": {
-			"encryption:\n  none: true\n  recipients_file: /x\n", Answers{Shared: shared}, encryption,
+			"encryption:\n  none: true\n  recipients_file: /x\n", Answers{Shared: shared}, encryption + cluster,
 		},
 		"declining is a choice": {
-			"store: /b\n", Answers{CAKeys: new(bool)}, "store: /b\nclusters:\n  - kit:\n      ca_keys: false\n",
+			"store: /b\n", Answers{CAKeys: new(bool)}, "store: /b\nclusters:\n  - kit:\n      ca_keys: false\n    " + prune,
 		},
 		"an answer is never YAML": {
 			"store: /b\n",
 			Answers{Username: "a\nlisten: x"},
-			"store: /b\nclusters:\n  - username: |-\n      a\n      listen: x\n",
+			"store: /b\nclusters:\n  - username: |-\n      a\n      listen: x\n    " + prune,
 		},
 	} {
 		got, err := editConfig([]byte(c.before), c.a)
