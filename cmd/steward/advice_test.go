@@ -230,6 +230,9 @@ func (f *follower) rehearse(all []health.Finding) {
 		}
 		f.prepare(finding)
 		for _, command := range finding.Commands {
+			if strings.HasPrefix(command, "steward setup") {
+				continue // it would configure the host of this test
+			}
 			f.met[finding.Kind] = true
 			var flags []string
 			if f.changes(command) {
@@ -331,6 +334,8 @@ func (f *follower) applies(next, command string) bool {
 		return !f.runs(strings.Fields(command)[3])
 	case strings.HasSuffix(before, "a data directory is left, on its machine: "):
 		return false // the case "no quorum" has one
+	case strings.HasSuffix(before, "its recovery card: "):
+		return false // TestRunbook types it
 	case strings.HasSuffix(before, " is wrong: "):
 		return strings.HasSuffix(before, "if "+f.wrong+" is wrong: ")
 	}
