@@ -8,12 +8,15 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"filippo.io/age"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/probe"
@@ -126,11 +129,33 @@ func TestRoles(t *testing.T) {
 	}
 }
 
+// TestPruneWithoutIdentity: a master with only a public key begins to prune when the setting is added.
+func TestPruneWithoutIdentity(t *testing.T) {
+	r, m2 := newRig(t, lab.S3Options{}), repotest.NewHost(t, "m2")
+	for i := range 5 {
+		r.takeOldInto(r.repo("").Trusting(m2.Policy()), time.Duration(5-i)*24*time.Hour)
+	}
+	d := r.start(settings{
+		name: "m1", schedule: "never", prune: "@every 1s", top: fmt.Sprintf("trust: {hosts: [%q]}", m2.Pin()),
+		more: "  retention: {last: 2, hourly: 0, daily: 0, weekly: 0, monthly: 0}",
+	})
+	d.awaitLog(time.Minute, "kept=5 removed=0")
+	r.write("m1.yaml", strings.Replace(readFile(t, d.config), "prune: {", "prune: {without_identity: true, ", 1),
+		0o600)
+	d.Signal(syscall.SIGHUP)
+	d.awaitLog(time.Minute, "kept=2 removed=3")
+	if n := r.oldOnes(); n != 2 {
+		t.Errorf("%d backups are left, want 2", n)
+	}
+}
+
 // takeOld takes a backup dated some time ago.
-func (r *rig) takeOld(ago time.Duration) {
+func (r *rig) takeOld(ago time.Duration) { r.takeOldInto(r.repo(""), ago) }
+
+func (r *rig) takeOldInto(to *repo.Repo, ago time.Duration) {
 	r.t.Helper()
 	_, err := backup.Create(r.t.Context(), backup.CreateOptions{
-		Repo: r.repo(""), Host: "test", Cluster: snapshot.Cluster{Access: probe.Access{
+		Repo: to, Host: "test", Cluster: snapshot.Cluster{Access: probe.Access{
 			Endpoints: r.etcd.Endpoints(), TLS: r.etcd.TLSConfig(r.t), Timeout: time.Minute,
 		}},
 		Spool: snapshot.SpoolOptions{Dir: r.t.TempDir(), Recipients: []age.Recipient{r.identity.Recipient()}},

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"etcd-steward/internal/fail"
+)
+
+// TestCheckConfigExplains covers values that mean something else in restic or on AWS.
+func TestCheckConfigExplains(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("STATE_DIRECTORY", dir)
+	t.Setenv("CACHE_DIRECTORY", dir)
+	for _, c := range []struct{ settings, out, warning string }{
+		{"snapshot: {timezone: Asia/Kolkata}", `snapshot +(\S+ (00|06|12|18):00:00(, |\n)){3}`, "^$"},
+		{`snapshot: {schedule: "0 */6 * * ? *"}`, `snapshot .*:(06|18|30|42|54):00`, "is seconds here"},
+		{"retention: {within: 6m}", "within 6m", `yaml:3: .*within: 6m .*less than 6h \(m means minutes`},
+		{"retention: {any_moment: 3m}", "is valid", "any_moment: 3m"},
+		{"retention: {within: 183d}", "is valid", "^$"},
+	} {
+		path := filepath.Join(dir, "steward.yaml")
+		text := fmt.Appendf(nil, "store: %s\nencryption: {none: true}\nclusters: [{%s}]\n", dir, c.settings)
+		if err := os.WriteFile(path, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out, warning bytes.Buffer
+		if code := execute([]string{"stewardd", "check-config", "--config", path}, &out, &warning); code != fail.OK ||
+			!regexp.MustCompile(c.out).Match(out.Bytes()) || !regexp.MustCompile(c.warning).Match(warning.Bytes()) {
+			t.Errorf("%s: exit code %d\n%s%s", c.settings, code, &out, &warning)
+		}
+	}
+}
