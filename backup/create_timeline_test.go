@@ -212,7 +212,7 @@ func startRecorder(t *testing.T, o CreateOptions) (rec *record.Recorder, stop fu
 	t.Helper()
 	rec, err := record.New(record.Options{
 		Repo: o.Repo, Cluster: o.Cluster, Recipients: o.Spool.Recipients,
-		SpoolDir: filepath.Join(t.TempDir(), "spool"), Host: "test",
+		SpoolDir: filepath.Join(t.TempDir(), "spool"), Host: o.Host,
 		Flush: 200 * time.Millisecond, Progress: 200 * time.Millisecond, MarkEvery: 200 * time.Millisecond,
 		ProofEvery: -1,
 	})
