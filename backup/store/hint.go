@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"path"
 	"strings"
 )
 
@@ -15,6 +16,7 @@ type hintID string
 const (
 	hintSlow         hintID = "deadline exceeded"
 	hintDeleteFull   hintID = "no space for a deletion"
+	hintDataDenied   hintID = "keys that cannot read backups"
 	hintConnect      hintID = "connection failed"
 	hintCertificate  hintID = "certificate not trusted by the client"
 	hintPlainHTTP    hintID = "server without TLS"
@@ -64,6 +66,8 @@ var hints = map[hintID]string{
 
 	hintSlow:       "the store did not answer in time; check its load, and the network to it",
 	hintDeleteFull: "raise the store's quota; it has no room even for a deletion",
+	hintDataDenied: "use the keys of the restore role, which alone reads backups (docs/SECURITY.md); " +
+		"see which key applies: steward config show",
 	hintConnect: "check s3.endpoint (https or http, name, port) and the network: " +
 		"curl -sSv -o /dev/null %s",
 	hintCertificate: "check s3.ca_file, and the certificate's names and dates: curl -sSvk -o /dev/null %s",
@@ -105,6 +109,8 @@ func HintFor(err error) string {
 		return e.Hint
 	case e.Kind == Interrupted && errors.Is(err, context.DeadlineExceeded):
 		return hints[hintSlow]
+	case e.Kind == Denied && (e.Op == "get" || e.Op == "head") && strings.Contains(path.Base(e.Key), ".zst"):
+		return hints[hintDataDenied] // allowing it would let a master read the past
 	case e.Kind == NoSpace && e.Op == "delete":
 		return hints[hintDeleteFull]
 	}

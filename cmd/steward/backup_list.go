@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
@@ -29,9 +30,10 @@ func backupListCommand() *cli.Command {
 		Aliases: []string{"ls"},
 		Usage:   "list what can be restored",
 		Description: `Lists the newest backups first. VERIFIED shows the level of the last verification (bytes, database, deep) and its age.
-Every backup was proven when it was taken; "never" means that it has not been read back from the store.
+Every backup is proven: it was checked when it was taken. It is verified once it has been read back from the store.
 If changes are recorded, a second table shows the ranges in which any revision or time can be restored (--to-revision, --to-time), and the gaps between
-them. If copies are configured, their backups are listed too, and IN names the stores that have each. Exits with 3 if there is nothing to restore from.
+them. If copies are configured, their backups are listed too, and IN names the stores that have each. The findings of steward health about the backups follow.
+Exits with 3 if there is nothing to restore from.
 
    steward backup list
    steward backup list --all -o wide`,
@@ -63,20 +65,22 @@ func backupList(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	l, err := backup.List(ctx, backup.ListOptions{Repo: r, Last: last})
+	l, j, err := listJudged(ctx, s, r, last)
 	if err != nil {
 		return err
 	}
 	here := standbyStatus(s)
 	if err := s.answer(struct {
 		*backup.Listing
-		Standby *health.Standby `json:"standby,omitempty"`
-	}{l, here}, func(p *term.Page) {
-		backupTable(p, l, time.Now())
+		Standby  *health.Standby  `json:"standby,omitempty"`
+		Findings []health.Finding `json:"findings,omitempty"`
+	}{l, here, j.findings}, func(p *term.Page) {
+		backupTable(p, l, j.imports, time.Now())
 		signersLine(p, slices.Values(l.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 		momentsTable(p, l, time.Now())
 		drillsLine(p, l.Drills, time.Now())
 		standbyLine(p, here, time.Now())
+		printListFindings(p, j.findings)
 	}); err != nil {
 		return err
 	}
@@ -99,7 +103,7 @@ func nothingToRestore(l *backup.Listing) error {
 	return wanting("take a backup now: steward backup create", "nothing to restore from in %s", l.Store)
 }
 
-func backupTable(p *term.Page, l *backup.Listing, now time.Time) {
+func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now time.Time) {
 	if len(l.Backups) == 0 {
 		return
 	}
@@ -120,9 +124,13 @@ func backupTable(p *term.Page, l *backup.Listing, now time.Time) {
 		if !b.LockedUntil.IsZero() {
 			locked = term.Time(b.LockedUntil)
 		}
+		imported := slices.IndexFunc(imports, func(i lineage.Import) bool { return i.ID == b.ID })
 		if b.Problem != "" {
 			problem = "BAD"
 			t.Note(string(b.ID), b.Problem)
+		} else if imported >= 0 {
+			problem = "imported"
+			t.Note(string(b.ID), imports[imported].String())
 		} else if b.NoQuorum {
 			problem = "no quorum"
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")

@@ -10,7 +10,9 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
 )
 
 // listMerged is backup list for a store with copies. A store that cannot be listed is a warning, as long as
@@ -22,12 +24,15 @@ func listMerged(ctx context.Context, s *session, last int) error {
 	for i, name := range names {
 		sessions[i] = inStore(s, name)
 	}
+	var j judgement
 	var wg sync.WaitGroup
 	for i, name := range names {
 		wg.Go(func() {
 			all[i].Name = name
 			r, err := reachRepository(ctx, sessions[i])
-			if err == nil {
+			if err == nil && name == copies.First {
+				all[i].Listing, j, err = listJudged(ctx, s, r, last)
+			} else if err == nil {
 				all[i].Listing, err = backup.List(ctx, backup.ListOptions{Repo: r, Last: last})
 			}
 			if errs[i] = err; err != nil {
@@ -41,9 +46,13 @@ func listMerged(ctx context.Context, s *session, last int) error {
 	}
 	m := copies.Merge(all, last)
 	if m.Store != "" {
-		if err := s.answer(m, func(p *term.Page) {
-			mergedPage(p, m, time.Now())
+		if err := s.answer(struct {
+			*copies.Merged
+			Findings []health.Finding `json:"findings,omitempty"`
+		}{m, j.findings}, func(p *term.Page) {
+			mergedPage(p, m, j.imports, time.Now())
 			standbyLine(p, standbyStatus(s), time.Now())
+			printListFindings(p, j.findings)
 		}); err != nil {
 			return err
 		}
@@ -65,8 +74,8 @@ func listMerged(ctx context.Context, s *session, last int) error {
 	return nothingToRestore(&m.Listing)
 }
 
-func mergedPage(p *term.Page, m *copies.Merged, now time.Time) {
-	backupTable(p, &m.Listing, now)
+func mergedPage(p *term.Page, m *copies.Merged, imports []lineage.Import, now time.Time) {
+	backupTable(p, &m.Listing, imports, now)
 	signersLine(p, slices.Values(m.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 	for _, l := range m.Stores {
 		if l.Listing == nil {

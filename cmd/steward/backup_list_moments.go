@@ -49,8 +49,16 @@ func momentsTable(p *term.Page, l *backup.Listing, now time.Time) {
 				addGap(g)
 			}
 		}
+		whole := "yes"
+		for _, v := range w.Verified {
+			if !v.OK {
+				whole = "DAMAGED"
+				t.Note(fmt.Sprintf("damage from %d to %d", v.First, v.Last), v.Problem)
+				break
+			}
+		}
 		rows = append(rows, []any{
-			"yes", w.From, w.To, term.Time(w.FromTime), term.Time(w.Until), w.Segments, term.Bytes(w.Bytes),
+			whole, w.From, w.To, term.Time(w.FromTime), term.Time(w.Until), w.Segments, term.Bytes(w.Bytes),
 			timeline(w.Timeline), verifiedReach(w, now),
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -186,7 +187,8 @@ func (r healthReport) printState(p *term.Page, now time.Time) {
 		p.Line("Backups in %s: %s.", r.Backup.Store, r.Backup.text(now))
 	}
 	standbyLine(p, r.Standby, now)
-	if len(r.Findings) == 0 {
+	// Where the store lies is the operator's choice. It is remarked below, but is no problem.
+	if !slices.ContainsFunc(r.Findings, func(f health.Finding) bool { return f.Kind != health.StoreShared }) {
 		p.Line("")
 		p.Line("No problems found.")
 	}
@@ -202,7 +204,11 @@ func (b *backupReport) text(now time.Time) string {
 			b.RecordedTo)
 	}
 	if !b.LastVerified.IsZero() {
-		text += fmt.Sprintf(", verified %s ago (revision %d)", term.Age(now.Sub(b.LastVerified)),
+		result := "verified"
+		if !b.VerifiedSuccess {
+			result = "found damaged"
+		}
+		text += fmt.Sprintf(", %s %s ago (revision %d)", result, term.Age(now.Sub(b.LastVerified)),
 			b.VerifiedTo)
 	}
 	if !b.Drilled.IsZero() {
@@ -225,7 +231,13 @@ func findingTitle(f health.Finding) string {
 
 func printFindingDetails(p *term.Page, f health.Finding) {
 	if f.Evidence != "" {
-		p.Line("          %s", f.Evidence)
+		lines := []string{f.Evidence}
+		if f.Kind == health.HistoryBreak { // both histories, one below the other
+			lines = strings.Split(f.Evidence, "; ")
+		}
+		for _, line := range lines {
+			p.Line("          %s", line)
+		}
 	}
 	printNext(p, f.Next)
 }

@@ -58,7 +58,7 @@ func TestPage(t *testing.T) {
 		top: "page: {fleet: true}",
 	})
 	d.awaitPage("backup", "Any moment · revisions", "0 gaps", "1 voter, 1 up", "leader", "of 2.0 GiB",
-		"not measured",
+		"not measured", "steward restore plan", "logarithmic time axis",
 		"no backup was ever verified", "steward backup verify",
 		"shown by "+r.etcd.Endpoint(0))
 	put, err := r.cli.Put(t.Context(), "after", "the snapshot")

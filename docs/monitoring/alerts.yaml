@@ -11,18 +11,31 @@ groups:
           summary: "The newest backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackuptooold
       - alert: EtcdBackupMissing
-        expr: max by (cluster) (steward_repository_backups) == 0 or absent(steward_repository_backups)
+        expr: max by (cluster) (steward_repository_backups) == 0 or max by (cluster) (steward_health_findings{kind="backup-none"}) > 0 or absent(steward_repository_backups)
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "No daemon reports a backup of {{ or $labels.cluster `etcd` }}"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupmissing
       - alert: EtcdBackupDamaged
-        expr: max by (cluster) (steward_verified_ok) == 0
+        expr: min by (cluster) (steward_verified_ok) == 0
         labels: {severity: critical}
         annotations:
-          summary: "Verification found damage in a backup of {{ $labels.cluster }}: steward backup list"
+          summary: "A backup or the change log of {{ $labels.cluster }} is damaged: steward backup list"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupdamaged
+      - alert: EtcdHistoryBreak
+        expr: max by (cluster) (steward_health_findings{kind="history-break"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }} does not continue the history in its backups: steward health"
+          runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdhistorybreak
+      - alert: EtcdBackupWarning
+        expr: max by (cluster, kind) (steward_health_findings{severity="warning", kind=~"retention|signature|daemon-silent|verify-failed|record-gap|standby-stale"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups of {{ $labels.cluster }} need attention: {{ $labels.kind }}: steward health"
+          runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdbackupwarning
       - alert: EtcdBackupUnverified
         expr: time() - max by (cluster) (steward_verified_timestamp_seconds) > 3 * 86400 or (max by (cluster) (steward_repository_backups offset 3d) > 0 unless max by (cluster) (steward_verified_timestamp_seconds)) and max by (cluster) (steward_repository_backups)
         for: 1h
@@ -122,7 +135,7 @@ groups:
           summary: "{{ $labels.member }} of {{ $labels.cluster }} is unreachable: steward health"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdmemberdown
       - alert: EtcdCriticalFinding
-        expr: max by (cluster, kind) (steward_health_findings{severity="critical", kind!~"divergence|quorum-lost|alarm-.*|cluster-changed|revision-went-back|certificate"}) > 0
+        expr: max by (cluster, kind) (steward_health_findings{severity="critical", kind!~"divergence|quorum-lost|alarm-.*|cluster-changed|revision-went-back|certificate|history-break|backup-none|backup-old|verify-failed|drill-failed|standby-diverged"}) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

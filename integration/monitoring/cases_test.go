@@ -15,6 +15,13 @@ var alertCases = []alertCase{
 	},
 	{"EtcdBackupMissing", "15m", "repository_backups 0", "repository_backups 0+1x15"},
 	{"EtcdBackupMissing", "15m", "store_up 0", "repository_backups 1"},
+	{"EtcdBackupMissing", "15m", `repository_backups 1; health_findings{kind="backup-none"} 1`, "repository_backups 1"},
+	{"EtcdHistoryBreak", "0m", `health_findings{kind="history-break"} 1`, `health_findings{kind="lag"} 1`},
+	{
+		"EtcdBackupWarning", "15m", `health_findings{kind="retention",severity="warning"} 1`,
+		`health_findings{kind="signature",severity="info"} 1`,
+	},
+	{"EtcdBackupDamaged", "0m", `verified_ok 0; verified_ok{instance="b"} 1`, "verified_ok 1"},
 	{"EtcdBackupDamaged", "0m", "verified_ok 0", "verified_ok 1"},
 	{
 		"EtcdBackupUnverified", "1h", "verified_timestamp_seconds -260000",

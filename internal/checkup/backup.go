@@ -13,88 +13,106 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/object"
-	"etcd-steward/backup/repo/sealed"
-	"etcd-steward/backup/verify"
 	"etcd-steward/internal/config/schedule"
+	"etcd-steward/internal/pruning"
+	"etcd-steward/internal/status"
 	"etcd-steward/membership/health"
 )
 
-const (
-	// listed is how many of the newest backups are searched for the last verified one.
-	listed = 30
-	// clockSkew is how far in the future a backup may be dated.
-	clockSkew = 15 * time.Minute
-	// reportTime is how long a store may take to return the reason after its time is over.
-	reportTime = 50 * time.Millisecond
-)
+// reportTime is how long a store may take to return the reason after its time is over.
+const reportTime = 50 * time.Millisecond
 
 func (k *Checkup) backup(ctx context.Context) *health.Backup {
 	b, _ := k.Backups(ctx, nil)
 	return b
 }
 
-// Backups returns the state of the backups, and the newest trusted ones. It lists the store if the catalog is
-// nil. An unreachable store is a finding, not a failure; the listing is nil then.
+// Backups returns the state of the backups, and the newest ones. It lists the store if the catalog is nil. An
+// unreachable store is a finding, not a failure; the listing is nil then.
 func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup, *backup.Listing) {
 	if k.Config.Store == "" {
 		return &health.Backup{}, nil
 	}
-	b := &health.Backup{Configured: true, Store: k.Config.Store}
 	r, err := k.Repo(ctx)
-	var l *backup.Listing
-	if err == nil {
-		daemons, _ := r.Marks().Daemons(ctx) // errors are reported below
-		k.daemons.Store(&daemons)
-		l, err = trustedBackups(ctx, r, c, listed)
-		if err == nil && len(l.Backups) == 0 && l.Older > 0 { // forged backups must not hide good ones
-			l, err = trustedBackups(ctx, r, c, 0)
-		}
+	if err == nil && c == nil {
+		c, err = r.FoldedCatalog(ctx)
 	}
+	var f *Facts
 	if err == nil {
-		b.Rehearsal, err = k.rehearsal(ctx, r, l)
+		f, err = k.Read(ctx, r, c, nil)
 	}
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return k.noAnswer(), nil
 	case err != nil:
-		b.Err, b.Hint = err, k.Hint(err)
-		return b, nil
+		return &health.Backup{Configured: true, Store: k.Config.Store, Err: err, Hint: k.Hint(err)}, nil
 	}
-	k.setExpected(b)
-	summarize(b, l)
-	if p, err := r.Marks().Pause(ctx); err == nil && p.Holds(time.Now()) {
-		b.PausedUntil, b.PausedWhy = p.Until, "from "+p.Host+": "+p.Reason
-	}
-	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
-	b.WithoutKit = k.withoutKit(ctx, r)
-	b.Untrusted = slices.ContainsFunc(r.Documents().Ignored(),
-		func(o sealed.Ignored) bool { return strings.HasPrefix(o.Key, "coordination/verified/") })
-	return b, l
+	k.facts.Store(f)
+	return &f.Backup, f.Listing
 }
 
-// withoutKit returns this machine's host name if it could store a node kit, and has stored none.
-func (k *Checkup) withoutKit(ctx context.Context, r *repo.Repo) string {
-	name, err := os.Hostname()
-	if err != nil || k.Config.Encryption.None || k.Machine == nil || kit.CheckMaster(k.Machine) != nil {
+// Read is [Read] with the facts of this machine and its configuration, if that has the cluster.
+func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *backup.Listing) (
+	*Facts, error,
+) {
+	f, err := Read(ctx, r, c, l)
+	if err != nil || k.Cluster == nil {
+		return f, err
+	}
+	b := &f.Backup
+	k.setExpected(b)
+	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
+	if name := k.masterName(); !k.Config.Encryption.None && !slices.Contains(b.Kits, name) {
+		b.WithoutKit = name
+	}
+	b.CAKeys, b.SharedWith = UndecidedCAKeys(k.Config, k.Cluster, k.Machine), k.sharedDataDir()
+	lapse, err := pruning.Check(ctx, r, c, k.Config, k.Cluster, b.Read)
+	if lapse != nil {
+		b.Unpruned, b.UnprunedNext = lapse.Why, lapse.Next
+	}
+	return f, err
+}
+
+// masterName returns this machine's host name if it is a master, else "".
+func (k *Checkup) masterName() string {
+	if k.Machine == nil || kit.CheckMaster(k.Machine) != nil {
 		return ""
 	}
-	if hosts, err := kits.Of(r.Documents()).Hosts(ctx); err != nil || slices.Contains(hosts, name) {
-		return ""
-	}
+	name, _ := os.Hostname()
 	return name
 }
 
-// trustedBackups lists the newest backups without those that the pinned keys show to be forged; last 0 means
-// all.
-func trustedBackups(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (*backup.Listing, error) {
-	l, err := backup.List(ctx, backup.ListOptions{Repo: r, Last: last, Catalog: c})
-	if err == nil {
-		l.Backups = slices.DeleteFunc(l.Backups,
-			func(row verify.Backup) bool { return !r.Trust().Decides(row.Signed) })
+// AddDaemon adds what this machine's stewardd has answered; own is nil if it has not.
+func (k *Checkup) AddDaemon(b *health.Backup, own *status.Document) {
+	if k.Cluster == nil {
+		return
 	}
-	return l, err
+	if own == nil {
+		name := k.masterName()
+		if k.Config.Trust.RosterKey != "" || slices.ContainsFunc(b.Daemons,
+			func(d health.Daemon) bool { return d.Host == name && !d.Silent(b.Newest) }) {
+			b.WithoutDaemon = name
+		}
+		return
+	}
+	c := own.Cluster(k.Cluster.Name)
+	if c == nil || c.Store != b.Store { // --store can name another one
+		return
+	}
+	var jobs []string
+	for _, j := range c.Jobs {
+		jobs = append(jobs, j.Name)
+	}
+	SetRunning(b, own.Host, jobs, c.Recorder)
+}
+
+// SetRunning replaces the report of a daemon that is known to run: it may not have stored one yet.
+func SetRunning(b *health.Backup, host string, jobs []string, recorder *health.Recorder) {
+	others := slices.DeleteFunc(slices.Clone(b.Daemons), func(d health.Daemon) bool { return d.Host == host })
+	b.Recorder, b.Daemons = recorder, append(others, health.Daemon{
+		Host: host, At: time.Now(), Records: recorder != nil, Snapshots: slices.Contains(jobs, "snapshot"),
+		Verifies: slices.ContainsFunc(jobs, func(j string) bool { return strings.HasPrefix(j, "verify-") }),
+	})
 }
 
 func (k *Checkup) noAnswer() *health.Backup {
@@ -133,8 +151,12 @@ func (k *Checkup) setExpected(b *health.Backup) {
 		return
 	}
 	now, due := time.Now(), k.Cluster.Schedules()
-	b.MaxAge, b.VerifiedMaxAge = 2*interval(due.Snapshot, now), 2*interval(due.Verify, now)
-	b.Recording = k.Cluster.Records()
+	b.MaxAge = cmp.Or(2*interval(due.Snapshot, now), b.MaxAge)
+	b.VerifiedMaxAge = cmp.Or(2*interval(due.Verify, now), b.VerifiedMaxAge)
+	b.Recording = b.Recording || k.Cluster.Records()
+	b.Rehearsal.MaxAge = 2 * interval(due.Drill, now)
+	b.Rehearsal.IdentityOnMaster = k.Cluster.Drill.AllowIdentityOnMaster ||
+		k.Cluster.Standby.AllowIdentityOnMaster
 }
 
 func interval(s schedule.Schedule, now time.Time) time.Duration {
@@ -142,36 +164,4 @@ func interval(s schedule.Schedule, now time.Time) time.Duration {
 		return 0 // another host may do it: the default applies
 	}
 	return s.MaxInterval(now)
-}
-
-// summarize adds the state of a listing.
-func summarize(b *health.Backup, l *backup.Listing) {
-	b.Store = l.Store
-	var timeline object.Timeline
-	for _, row := range l.Backups { // the newest first
-		if v := row.Verified; v != nil && v.At.After(b.Verified) {
-			b.Verified, b.VerifiedOK, b.VerifyProblem, b.VerifiedID, b.VerifiedRevision = v.At, v.OK,
-				v.Problem, string(row.ID), int64(row.Revision)
-		}
-		if row.Good() && b.Newest.IsZero() && !row.Time.After(time.Now().Add(clockSkew)) {
-			b.Newest, b.NewestID, b.NewestRevision, timeline = row.Time, string(row.ID), int64(row.Revision),
-				row.Timeline
-		}
-	}
-	if l.AnyMoment == nil {
-		return
-	}
-	for _, r := range l.AnyMoment.Recorded {
-		if r.Ended == "" && r.Time.After(b.Through) {
-			b.Recording, b.Through, b.ThroughRevision = true, r.Time, int64(r.Through)
-		}
-	}
-	for _, g := range slices.Backward(l.AnyMoment.Gaps) {
-		if g.Timeline == timeline {
-			b.Gaps = append(b.Gaps, health.Gap{
-				Text: fmt.Sprintf("revisions %d to %d: %s", g.From, g.To, cmp.Or(g.Reason, "not recorded")),
-				Open: int64(g.To) >= b.NewestRevision,
-			})
-		}
-	}
 }

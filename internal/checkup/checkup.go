@@ -31,8 +31,8 @@ type Checkup struct {
 	// Hint returns the command that helps with an error of the store.
 	Hint func(error) string
 
-	pending chan *health.Backup // the store's answer to an earlier examination
-	daemons atomic.Pointer[[]marks.Daemon]
+	pending chan *health.Backup   // the store's answer to an earlier examination
+	facts   atomic.Pointer[Facts] // the last that were read
 }
 
 // Options choose what is examined in addition to the members' status.
@@ -63,12 +63,17 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	}
 	in.View, in.Now = v, time.Now()
 	var shared []marks.Daemon
-	if d := k.daemons.Load(); d != nil {
-		shared = *d
+	if f := k.facts.Load(); f != nil {
+		if shared = f.Jobs; in.Backup == &f.Backup {
+			f.CompareLive(ctx, k.Access, v)
+		}
 	}
 	known, here := own.Cluster(k.Cluster.Name), marks.Daemon{}
 	if known != nil {
 		here = marks.Daemon{Host: own.Host, Failing: status.FailingJobs(known.Jobs)}
+	}
+	if in.Backup != nil {
+		k.AddDaemon(in.Backup, own)
 	}
 	in.Standby = k.standby()
 	in.LedSince = LeaderAge(known, v, in.Now)
@@ -122,6 +127,9 @@ func (w *Watch) Next(ctx context.Context) (health.Input, error) {
 	}
 	if o.Store {
 		w.backup, w.spares, w.storeAt = in.Backup, in.Copies, time.Now()
+	} else if w.backup.Recorder != nil { // its progress is judged against the present
+		w.backup = new(*w.backup)
+		w.AddDaemon(w.backup, status.Ask(ctx, w.Config.Listen))
 	}
 	if w.last != nil {
 		w.history.Add(w.last)

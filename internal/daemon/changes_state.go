@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/membership/health"
 )
 
 // changesState is the state of one cluster's change log. It survives reloads.
@@ -181,41 +182,30 @@ func (c *changesState) recorded(s record.Status) (rev object.Revision, at time.T
 	return rev, at
 }
 
-// notReady returns every reason why the change log is not reliable now.
-func (c *changesState) notReady(now time.Time, pending []demand) (reasons []string) {
+// facts returns the state of the change log for package health.
+func (c *changesState) facts(pending []demand) *health.Recorder {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.statusLocked()
-	works := c.live != nil && (s.State == record.Recording || s.State == record.Standby)
-	if c.problem != nil && !works {
-		word := "failed"
-		if fail.ExitCode(c.problem) == fail.Unsafe {
-			word = "refused"
-		}
-		reasons = append(reasons, fmt.Sprintf("changes: recording %s: %v", word, c.problem))
-	}
 	rev, at := c.recorded(s)
-	from, what := at, fmt.Sprintf("changes after revision %d", rev)
-	if at.IsZero() {
-		from, what = c.since, "changes"
+	r := &health.Recorder{
+		Started: c.since, State: describeStatus(s), Through: at, Revision: int64(rev), Limit: c.limit,
+		Unreached: c.broken,
 	}
-	if age := now.Sub(from); age > c.limit {
-		reasons = append(reasons, fmt.Sprintf("changes: %s not recorded for %s (limit %s): %s", what,
-			age.Round(time.Second), c.limit, describeStatus(s)))
+	switch works := c.live != nil && (s.State == record.Recording || s.State == record.Standby); {
+	case s.State == record.Full:
+		r.Stopped = "spool full, recording paused until the store accepts uploads: " + s.UploadProblem
+	case c.problem == nil || works:
+	case fail.ExitCode(c.problem) == fail.Unsafe:
+		r.Stopped = "recording refused: " + c.problem.Error()
+	default:
+		r.Stopped = "recording failed: " + c.problem.Error()
 	}
-	if s.State == record.Full {
-		reasons = append(reasons, fmt.Sprintf(
-			"changes: spool full, recording paused until the store accepts uploads: %s",
-			s.UploadProblem))
+	if i := slices.IndexFunc(pending, func(d demand) bool { return d.revision > 0 }); i >= 0 && c.broken == "" {
+		r.Unreached = fmt.Sprintf("a full snapshot at revision %d or later is missing (%s)",
+			pending[i].revision, pending[i].kind)
 	}
-	if c.broken != "" {
-		reasons = append(reasons, "changes: "+c.broken)
-	} else if i := slices.IndexFunc(pending, func(d demand) bool { return d.revision > 0 }); i >= 0 {
-		d := pending[i] // without it, the end of the log cannot be restored
-		reasons = append(reasons, fmt.Sprintf(
-			"changes: a full snapshot at revision %d or later is missing (%s)", d.revision, d.kind))
-	}
-	return reasons
+	return r
 }
 
 // summary is shown by systemctl status.

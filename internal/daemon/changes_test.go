@@ -25,6 +25,14 @@ var (
 	later = object.Timeline{Cluster: 7, Cut: 2}
 )
 
+// recorderReasons returns why a daemon with this recorder, and without other problems, is not ready.
+func recorderReasons(changes *changesState, now time.Time, pending []demand) []string {
+	c := newState().cluster("main")
+	c.changes, c.demands.list = changes, pending
+	c.storeAnswered(heldSince(now))
+	return c.notReady(now)
+}
+
 // TestChangesNotReady checks each reason alone, and that an idle cluster is none.
 func TestChangesNotReady(t *testing.T) {
 	now := time.Now()
@@ -114,7 +122,7 @@ func TestChangesNotReady(t *testing.T) {
 		s := newChangesState()
 		s.configure(2*time.Minute, 1<<30)
 		c.change(s)
-		if diff := cmp.Diff(c.want, s.notReady(now, c.demand)); diff != "" {
+		if diff := cmp.Diff(c.want, recorderReasons(s, now, c.demand)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
 		}
 	}
@@ -375,7 +383,7 @@ func TestFutureMark(t *testing.T) {
 		Timeline: object.Timeline{Cluster: 1, Cut: 1}, Through: 9,
 		Time: time.Now().Add(6 * time.Hour),
 	})
-	if why := c.notReady(time.Now(), nil); len(why) == 0 {
+	if why := recorderReasons(c, time.Now(), nil); len(why) == 0 {
 		t.Error("ready although nothing has been recorded for an hour")
 	}
 	if _, at := c.recorded(c.status()); at.After(time.Now()) {
@@ -385,7 +393,7 @@ func TestFutureMark(t *testing.T) {
 		Timeline: object.Timeline{Cluster: 1, Cut: 1}, Through: 9,
 		Time: time.Now().Add(time.Minute),
 	})
-	if why := c.notReady(time.Now(), nil); len(why) != 0 {
+	if why := recorderReasons(c, time.Now(), nil); len(why) != 0 {
 		t.Errorf("not ready because of a clock that is a minute ahead: %v", why)
 	}
 }

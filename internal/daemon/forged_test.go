@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/checkup"
 )
 
 // TestForgedHidesNothing checks that garbage dated now does not hide that the newest real backup is old, and
@@ -40,6 +41,7 @@ func TestForgedHidesNothing(t *testing.T) {
 		sum := object.SHA256(sha256.Sum256(data))
 		m := &manifest.Manifest{
 			ID: object.NewSnapshotID(time.Now().Add(-ago)), Cluster: "main", Timeline: line,
+			Source:   manifest.Source{MemberID: "8e9e05c52164694d"},
 			Database: manifest.Database{Revision: 5, Size: 512, SHA256: sum},
 			Object: manifest.Object{
 				Size: 400, SHA256: sum, Recipients: []string{"age1x"},
@@ -71,8 +73,8 @@ func TestForgedHidesNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, err := repository{Repo: honest}.newest(t.Context(), c.Backups(), nil)
-		if err != nil || m == nil || m.ID != want {
+		f, err := checkup.Read(t.Context(), honest, c, nil)
+		if m := f.Newest; err != nil || m == nil || m.ID != want {
 			t.Errorf("%s: the newest backup is %+v, %v; want %s", why, m, err, want)
 		}
 	}

@@ -5,10 +5,12 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
 
@@ -67,7 +69,6 @@ func (h *healthState) collect(to sink) {
 		return
 	}
 	timestamp(to, mHeLooked, h.view.At)
-	h.collectFindings(to)
 	agreed, state := h.view.Agreed(), h.view.Cluster().State()
 	gauge(to, mHeQuorum, truth(agreed.Quorum))
 	gauge(to, mHeVoters, state.Voters)
@@ -92,24 +93,28 @@ func (h *healthState) collect(to sink) {
 	h.collectCertificates(to)
 }
 
-func (h *healthState) collectFindings(to sink) {
+// collectFindings counts the findings about backups together with those of the surveys. h can be nil.
+func collectFindings(to sink, found []health.Finding, h *healthState) {
 	type which struct {
 		kind     health.Kind
 		severity health.Severity
 	}
 	n := map[which]int{}
-	for k, s := range watchedKinds {
-		n[which{k, s}] = 0
+	if h != nil && h.lastView() != nil {
+		found = slices.Concat(found, h.worstFirst())
+		for k, s := range watchedKinds {
+			n[which{k, s}] = 0
+		}
 	}
-	worst := health.Info
-	for _, f := range h.found {
+	for _, f := range found {
 		n[which{f.Kind, f.Severity}]++
-		worst = max(worst, f.Severity)
 	}
 	for w, count := range n {
 		gauge(to, mHeFindings, count, string(w.kind), w.severity.String())
 	}
-	gauge(to, mHeWorst, worst)
+	if len(n) > 0 {
+		gauge(to, mHeWorst, health.Worst(found))
+	}
 }
 
 // collectMembers reports each member once, by name, or by ID if the name is not unique.
@@ -149,9 +154,9 @@ func (h *healthState) collectMembers(to sink, agreed probe.Agreement) {
 	}
 }
 
-// label converts foreign text to a short UTF-8 label.
+// label converts foreign text to a short label without control characters.
 func label(s string) string {
-	return strings.ToValidUTF8(s[:min(len(s), 128)], "?")
+	return term.Clean(strings.ToValidUTF8(s[:min(len(s), 128)], "?"))
 }
 
 // certificatesMax limits the series: a bundle can contain hundreds of certificates.

@@ -23,14 +23,22 @@ func (s *state) statusPage(w http.ResponseWriter, _ *http.Request) {
 		c := clusters[name]
 		page.Line("cluster %s", name)
 		h, reasons := c.watched(), c.notReady(now)
+		found := c.backupFindings(now)
 		if len(reasons) == 0 {
 			reasons = []string{"can be relied on"}
+			if health.Worst(found) == health.Critical {
+				reasons[0] = "at risk"
+			}
 			if h != nil && h.lacksQuorum() {
 				reasons[0] = "only stored ones: the cluster has no quorum, so nothing new is written"
 			}
 		}
 		for _, why := range reasons {
 			page.Line("backups: %s", why)
+		}
+		for _, f := range found {
+			page.Line("%s: %s (%s)", f.Severity, f.Text, f.Kind)
+			printDetails(page, f)
 		}
 		if h != nil {
 			h.print(page, now)
@@ -86,7 +94,7 @@ func (h *healthState) print(page *term.Page, now time.Time) {
 		page.Table(table)
 	}
 	if len(h.found) == 0 {
-		page.Line("no findings")
+		page.Line("no findings about the members")
 	}
 	for _, f := range h.found {
 		who := ""
@@ -94,11 +102,15 @@ func (h *healthState) print(page *term.Page, now time.Time) {
 			who = f.Member + ": "
 		}
 		page.Line("%s: %s%s (%s, since %s)", f.Severity, who, f.Text, f.Kind, f.at.UTC().Format(time.RFC3339))
-		if f.Evidence != "" {
-			page.Line("  evidence: %s", f.Evidence)
-		}
-		if f.Next != "" {
-			page.Line("  next: %s", f.Next)
-		}
+		printDetails(page, f.Finding)
+	}
+}
+
+func printDetails(page *term.Page, f health.Finding) {
+	if f.Evidence != "" {
+		page.Line("  evidence: %s", f.Evidence)
+	}
+	if f.Next != "" {
+		page.Line("  next: %s", f.Next)
 	}
 }

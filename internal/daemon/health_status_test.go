@@ -97,7 +97,7 @@ func TestStatusPage(t *testing.T) {
 	s := newState()
 	s.setReload(true)
 	c := s.cluster("main")
-	c.storeAnswered(holding{})
+	c.storeAnswered(heldSince(time.Now()))
 	page := func() string {
 		w := httptest.NewRecorder()
 		s.statusPage(w, nil)

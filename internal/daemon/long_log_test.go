@@ -63,10 +63,11 @@ func TestLongListing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := slowLog{pages: 5, pause: observeLimit - time.Second}.cluster(t)
 		c.pulse.beat(c.id("store"))
-		if _, err := c.observeOnce(t.Context(), nil); err != nil || len(c.pulse.silent()) > 0 {
+		catalog, err := c.observeOnce(t.Context())
+		if err != nil || len(c.pulse.silent()) > 0 {
 			t.Fatalf("observe: %v; %q", err, c.pulse.silent())
 		}
-		if segs := (<-c.shown.listed).Segments; fold.Count(segs...) != 5000 || len(segs) > 20 {
+		if segs := catalog.Segments; fold.Count(segs...) != 5000 || len(segs) > 20 {
 			t.Errorf("%d segments in %d entries", fold.Count(segs...), len(segs))
 		}
 		if _, err := c.demandsMet(t.Context(), time.Now()); err != nil {
@@ -82,7 +83,7 @@ func TestListingEnds(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			_, err := slowLog{pages: 1e6, pause: pause}.cluster(t).observeOnce(t.Context(), nil)
+			_, err := slowLog{pages: 1e6, pause: pause}.cluster(t).observeOnce(t.Context())
 			if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != want {
 				t.Errorf("%v after %v, want a timeout after %v", err, time.Since(began), want)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"etcd-steward/internal/version"
+	"etcd-steward/membership/health"
 )
 
 // descs are all metrics.
@@ -43,7 +44,7 @@ var (
 
 	mVerified         = metric("verified_timestamp_seconds", "When a backup was last verified.", "level")
 	mVerifiedRevision = metric("verified_revision", "Revision of the backup that was last verified.")
-	mVerifiedOK       = metric("verified_ok", "1 if the last verification found no damage, else 0.")
+	mVerifiedOK       = metric("verified_ok", "0 from damage until a later backup is verified, else 1.")
 	mRestoreSeconds   = metric("verified_restore_seconds",
 		"How long the last verification took to restore the backup into a scratch etcd.")
 
@@ -97,6 +98,7 @@ func (s *state) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (c *clusterState) collect(to sink) {
+	found := c.backupFindings(time.Now())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind, n := range c.storeErrs {
@@ -126,10 +128,13 @@ func (c *clusterState) collect(to sink) {
 	if c.health != nil {
 		c.health.collect(to)
 	}
-	if !c.seen {
-		return
+	collectFindings(to, found, c.health)
+	if c.seen {
+		c.held.collect(to, found)
 	}
-	h := c.held
+}
+
+func (h holding) collect(to sink, found []health.Finding) {
 	gauge(to, mBackups, h.backups)
 	gauge(to, mUnfinished, h.unfinished)
 	gauge(to, mRepoBytes, h.bytes)
@@ -146,10 +151,13 @@ func (c *clusterState) collect(to sink) {
 		gauge(to, mKeys, m.Database.Keys)
 	}
 	collectDrills(to, h.drills)
+	damaged := health.Worst(ofKind(found, health.BackupDamaged)) == health.Critical
+	if damaged || h.verified != nil {
+		gauge(to, mVerifiedOK, truth(!damaged))
+	}
 	if v := h.verified; v != nil {
 		timestamp(to, mVerified, v.At, v.Level)
-		gauge(to, mVerifiedRevision, h.verifiedRevision)
-		gauge(to, mVerifiedOK, truth(v.OK))
+		gauge(to, mVerifiedRevision, h.backup.VerifiedRevision)
 		if v.RestoreSeconds > 0 {
 			gauge(to, mRestoreSeconds, v.RestoreSeconds)
 		}

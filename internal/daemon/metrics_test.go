@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/checkup"
+	"etcd-steward/membership/health"
 )
 
 var descName = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)"`)
@@ -64,7 +65,7 @@ func TestMetricsContent(t *testing.T) {
 	v := &marks.Verification{ID: m.ID, Level: marks.LevelDeep, OK: true, At: now, RestoreSeconds: 2}
 	c.storeFailed(&store.Error{Kind: store.Unavailable})
 	c.storeAnswered(holding{
-		backups: 1, objects: 2, bytes: 60, newest: m, verified: v, verifiedRevision: 7,
+		backups: 1, objects: 2, bytes: 60, newest: m, verified: v, backup: heldSince(now).backup,
 		drills: []marks.Drill{{At: now, OK: true}},
 	})
 	c.maxAge = time.Hour
@@ -132,14 +133,23 @@ func count(t *testing.T, g prometheus.Gatherer, name string) int {
 	return 0
 }
 
+// heldSince returns a repository with a backup of that time, which was verified just now.
+func heldSince(taken time.Time) holding {
+	now := time.Now()
+	return holding{backup: health.Backup{Read: now, Newest: taken, Verified: now, VerifiedOK: true}}
+}
+
+// TestLabelIsText checks that a member's name cannot control the terminal of somebody who reads /metrics.
+func TestLabelIsText(t *testing.T) {
+	if got := label("m\x1b[2J\u202e\r\xffé"); got != "m?[2J???é" {
+		t.Errorf("got %q", got)
+	}
+}
+
 // TestNotReady checks each reason alone.
 func TestNotReady(t *testing.T) {
 	now := time.Now()
-	at := func(age time.Duration) *manifest.Manifest {
-		return &manifest.Manifest{
-			ID: object.NewSnapshotID(now.Add(-age)),
-		}
-	}
+	at := func(age time.Duration) holding { return heldSince(now.Add(-age)) }
 	for _, c := range []struct {
 		name   string
 		change func(*state, *clusterState)
@@ -159,12 +169,12 @@ func TestNotReady(t *testing.T) {
 			[]string{"main: no backup yet"},
 		},
 		{
-			"old", func(_ *state, c *clusterState) { c.storeAnswered(holding{newest: at(3 * time.Hour)}) },
+			"old", func(_ *state, c *clusterState) { c.storeAnswered(at(3 * time.Hour)) },
 			[]string{"main: the newest backup is 3h0m0s old (limit 2h0m0s)"},
 		},
 		{
 			"dated ahead", func(_ *state, c *clusterState) {
-				c.storeAnswered(holding{newest: at(-300 * time.Hour)})
+				c.held.backup.Ahead, c.held.backup.OnlyAhead = now.Add(300*time.Hour), true
 			},
 			[]string{
 				"main: the newest backup is dated 300h0m0s ahead: check the clocks of this host and of ",
@@ -172,13 +182,10 @@ func TestNotReady(t *testing.T) {
 		},
 		{"old, but this daemon takes none", func(_ *state, c *clusterState) {
 			c.maxAge = 0
-			c.storeAnswered(holding{newest: at(300 * time.Hour)})
+			c.storeAnswered(at(300 * time.Hour))
 		}, nil},
 		{"damaged", func(_ *state, c *clusterState) {
-			c.storeAnswered(holding{
-				newest:   at(0),
-				verified: &marks.Verification{ID: "01J", Problem: "a block"},
-			})
+			c.held.backup.Damaged = []health.DamagedBackup{{ID: "01J", Problem: "a block"}}
 		}, []string{"main: backup 01J is damaged: a block"}},
 		{
 			"config", func(s *state, _ *clusterState) { s.setReload(false) },
@@ -189,7 +196,7 @@ func TestNotReady(t *testing.T) {
 		s.setReload(true)
 		cl := s.cluster("main")
 		cl.maxAge = 2 * time.Hour
-		cl.storeAnswered(holding{newest: at(time.Hour)})
+		cl.storeAnswered(at(time.Hour))
 		c.change(s, cl)
 		if diff := cmp.Diff(c.want, s.notReady(now)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)

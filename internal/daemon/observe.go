@@ -1,12 +1,15 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/verify"
+	"etcd-steward/internal/checkup"
+	"etcd-steward/internal/host"
 )
 
 // observe reads the repository regularly and after every attempt, until loop ends. So metrics survive a
@@ -16,14 +19,13 @@ func (c *cluster) observe(loop context.Context) {
 	if c.maxAge == 0 {
 		every = 5 * time.Minute
 	}
-	var newest *manifest.Manifest
 	findings := &publisher{cluster: c}
 	for due := time.Now(); loop.Err() == nil; {
 		c.pulse.beat(c.id("store"))
-		if !time.Now().Before(due) {
-			var err error
+		if !time.Now().Before(due) || c.historyInDoubt() {
 			began := time.Now()
-			if newest, err = c.observeOnce(loop, newest); err != nil && loop.Err() == nil {
+			_, err := c.observeOnce(loop)
+			if err != nil && loop.Err() == nil {
 				c.storeFailed(err)
 			}
 			c.shareJobs(loop)
@@ -32,7 +34,7 @@ func (c *cluster) observe(loop context.Context) {
 			// The recorder fixes the log soon, and a short outage must not last long enough to be announced.
 			if err != nil {
 				due = time.Now().Add(min(every, observeBroken))
-			} else if c.changes != nil && c.changes.isBroken() { // a long log has many signatures to check
+			} else if c.state.awaitsSnapshot() { // a long log has many signatures to check
 				due = time.Now().Add(min(every, max(observeBroken, 4*time.Since(began))))
 			}
 		}
@@ -52,8 +54,8 @@ const observeBroken = 15 * time.Second
 // observeLimit is shorter than staleAfter.
 const observeLimit = 30 * time.Second
 
-// observeOnce lists the repository and reads the manifest of the newest backup, if that is a new one.
-func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*manifest.Manifest, error) {
+// observeOnce reads the facts about the backups, and returns the catalog from which they are.
+func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	ctx, cancel := repo.WithListTimeout(loop, observeLimit)
 	defer cancel()
 	defer c.pulse.beatDuring(ctx, c.id("store"))()
@@ -61,48 +63,39 @@ func (c *cluster) observeOnce(loop context.Context, last *manifest.Manifest) (*m
 	began := time.Now()
 	catalog, err := c.repo.FoldedCatalog(ctx)
 	if err != nil {
-		return last, err
+		return nil, err
 	}
-	defer c.shown.offer(catalog, began)
-	backups := catalog.Backups()
 	if c.changes != nil {
 		c.removeMetDemands(ctx, catalog)
 		c.readMark(ctx, c.repo.Repo)
 		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
 	}
+	k := &checkup.Checkup{Config: c.shown.config, Cluster: c.cfg, Machine: host.Detect("/")}
+	f, err := k.Read(ctx, c.repo.Repo, catalog, nil)
+	if err != nil {
+		return nil, err
+	}
+	c.compareLive(ctx, f)
+	f.Backup.VerifiedMaxAge = cmp.Or(c.verifiedMaxAge, f.Backup.VerifiedMaxAge)
+	f.Listing.Backups = slices.DeleteFunc(f.Listing.Backups,
+		func(row verify.Backup) bool { return !c.repo.Trust().Decides(row.Signed) })
 	h := holding{
-		backups: len(backups), unfinished: len(catalog.Unfinished()), objects: catalog.Objects,
-		bytes: catalog.Bytes,
-	}
-	if len(backups) > 0 {
-		if h.newest, err = c.repo.newest(ctx, backups, last); err != nil {
-			return last, fmt.Errorf("newest backup: %w", err)
-		}
-		if c.changes != nil && h.newest != nil {
-			c.changes.proveAfter(h.newest.ID) // the change log must lead to this snapshot
-		}
-	}
-	for i := len(backups) - 1; i >= 0; i-- {
-		if _, ok := catalog.Verified[backups[i].ID]; !ok {
-			continue
-		}
-		v, ok, err := c.repo.Marks().Verification(ctx, backups[i].ID)
-		if err != nil {
-			return h.newest, err
-		}
-		if ok {
-			h.verified, h.verifiedRevision = &v, backups[i].Revision
-		}
-		break
-	}
-	if h.drills, err = c.repo.Marks().Drills(ctx); err != nil {
-		return h.newest, err
+		backups: len(catalog.Backups()), unfinished: len(catalog.Unfinished()), objects: catalog.Objects,
+		bytes: catalog.Bytes, newest: f.Newest, verified: f.Verified, drills: f.Listing.Drills,
+		backup: f.Backup, host: c.host, history: f.History,
+		page: newPageBackups(f.Listing, datedCatalog{catalog, began}, f.Backup.NewestID),
 	}
 	c.reportIgnored()
 	if c.state.storeAnswered(h) {
 		c.log.Info("store reachable", "backups", h.backups)
 	}
-	return h.newest, nil
+	c.shown.noteListing()
+	c.demandSigned(catalog, h.newest)
+	if c.changes != nil && h.newest != nil {
+		c.changes.proveAfter(h.newest.ID) // the change log must lead to this snapshot
+		c.demandRepair(h)
+	}
+	return catalog, nil
 }
 
 // readMark reads how far the change log is, whichever daemon records it.

@@ -12,7 +12,6 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/version"
-	"etcd-steward/membership"
 	"etcd-steward/membership/health"
 	"etcd-steward/membership/pki/check"
 )
@@ -43,33 +42,14 @@ func (s *state) pageModel() page.Model {
 func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 	c.shown.noteView()
 	c.shown.mu.Lock()
-	backups, found := c.shown.backups, c.shown.found
 	out.Plan = c.shown.plan
 	c.shown.mu.Unlock()
 	c.mu.Lock()
-	changes, storeErr, drills := c.changes, c.storeErr, c.held.drills
-	found = slices.Concat(found, copyFindings(c.copies, now), c.standby.findings(now))
+	changes, backups, drills, newest := c.changes, c.held.page, c.held.drills, c.held.newest
 	c.mu.Unlock()
-
-	addWarning := func(text, evidence, next string) {
-		out.Findings = append(out.Findings, page.Finding{
-			Level: page.Warning, Text: text, Evidence: evidence, Next: next,
-			Commands: membership.Commands(next),
-		})
-	}
-	if storeErr != nil {
-		addWarning("the store cannot be read: restore points are shown as last listed", storeErr.Error(),
-			cmp.Or(hint(storeErr), "steward backup list"))
-	}
-	if changes != nil {
-		for _, why := range changes.notReady(now, c.demands.all()) {
-			addWarning("the change log cannot be relied on", why, "steward health")
-		}
-	}
-	for _, f := range found { // except those that are known more recently, above
-		if (f.Kind != "record-lag" || changes == nil) && (f.Kind != "backup-store" || storeErr == nil) {
-			out.Findings = append(out.Findings, pageFinding(since{Finding: f}))
-		}
+	found := c.backupFindings(now)
+	for _, f := range found {
+		out.Findings = append(out.Findings, pageFinding(since{Finding: f}))
 	}
 	if backups != nil {
 		var live record.Status
@@ -78,25 +58,14 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 		}
 		b := backups.extendedBy(live)
 		b.Drills, out.Backups = drillChecks(drills), &b
+		b.Unencrypted = newest != nil && !newest.Object.Encrypted()
+		b.OnEtcdDisk, b.AfterBreak = len(ofKind(found, health.StoreShared)) > 0,
+			len(ofKind(found, health.HistoryBreak)) > 0
 		b.Standby = c.standby.pageModel()
 		if d, failed := marks.StandingFailure(drills); failed {
 			b.FailedDrill = &drillChecks([]marks.Drill{d})[0]
 		}
 	}
-}
-
-// copyFindings judges the last comparisons as `steward health` does.
-func copyFindings(all map[string]copyState, now time.Time) []health.Finding {
-	in := health.Input{Now: now}
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		s := all[name]
-		c := health.Copy{Name: name, Store: "the copy", Err: s.err, Limit: s.limit}
-		if s.lag != nil {
-			c.Waiting, c.Since = s.lag.Waiting, s.lag.Since
-		}
-		in.Copies = append(in.Copies, c)
-	}
-	return health.Judge(in)
 }
 
 func pageFinding(f since) page.Finding {

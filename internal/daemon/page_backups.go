@@ -135,7 +135,7 @@ func verificationCheck(v *marks.Verification) page.Check {
 	}
 	switch v.Level {
 	case marks.LevelBytes:
-		c.Kind = "checksum"
+		c.Kind = "verification of bytes"
 	case marks.LevelDeep: // its own RestoreSeconds leave out the download
 		c.Kind, c.RestoreSeconds = "deep verification", v.Seconds
 	}

@@ -6,11 +6,9 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/checkup"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/plan"
-	"etcd-steward/membership/health"
 )
 
 // The pace at which the store is read for the page. No number of viewers makes it faster.
@@ -23,10 +21,8 @@ const (
 type pageState struct {
 	viewed chan struct{} // full if the page was requested since the last round
 
-	mu      sync.Mutex
-	backups *pageBackups // nil before the first listing
-	found   []health.Finding
-	plan    *page.Plan
+	mu   sync.Mutex
+	plan *page.Plan
 }
 
 func newPageState() *pageState { return &pageState{viewed: make(chan struct{}, 1)} }
@@ -41,10 +37,10 @@ func (s *pageState) noteView() {
 // pageReader reads the store for the page, so that no request does. It is apart from the watchdog: a store
 // that hangs here makes only the page stale.
 type pageReader struct {
-	c       *cluster
-	checkup *checkup.Checkup
-	listed  chan datedCatalog // the newest one that is not read yet
-	ended   string            // ID of the newest plan, if that is finished
+	c      *cluster
+	config *config.Config
+	listed chan struct{} // full if the store was listed since the last round
+	ended  string        // ID of the newest plan, if that is finished
 }
 
 type datedCatalog struct {
@@ -53,76 +49,36 @@ type datedCatalog struct {
 }
 
 func newPageReader(c *cluster, cfg *config.Config) *pageReader {
-	return &pageReader{c: c, listed: make(chan datedCatalog, 1), checkup: &checkup.Checkup{
-		Config: cfg, Cluster: c.cfg, Hint: hint,
-		Repo: func(context.Context) (*repo.Repo, error) { return c.repo.Repo, nil },
-	}}
+	return &pageReader{c: c, config: cfg, listed: make(chan struct{}, 1)}
 }
 
-// offer passes a listing to the reader without waiting. Only observe calls it. A nil reader drops it.
-func (r *pageReader) offer(c *repo.Catalog, at time.Time) {
-	if r == nil {
-		return
-	}
+func (r *pageReader) noteListing() {
 	select {
-	case <-r.listed:
+	case r.listed <- struct{}{}:
 	default:
 	}
-	r.listed <- datedCatalog{c, at}
 }
 
-// run reads the details of each listing, and follows the open plan while the page is viewed.
+// run reads the open plan after a listing, and follows it while the page is viewed.
 func (r *pageReader) run(loop context.Context) {
-	state, listed := r.c.state.shown, time.Now()
-	for loop.Err() == nil {
-		rest := false
+	var read time.Time
+	for listed := time.Now(); ; sleep(loop, pagePause) {
 		select {
 		case <-loop.Done():
 			return
-		case catalog := <-r.listed:
-			listed, rest = catalog.at, r.readBackups(loop, catalog) // the first backup is shown at once
-		case <-state.viewed:
-			if len(r.listed) > 0 {
+		case <-r.listed:
+			if listed = time.Now(); listed.Sub(read) < pageRest {
 				continue
 			}
+		case <-r.c.state.shown.viewed:
 			if time.Since(listed) > pageRest {
 				listed = time.Now()
 				r.c.requestObserve()
 			}
 		}
+		read = time.Now()
 		r.readPlan(loop)
-		if sleep(loop, pagePause); rest {
-			select {
-			case <-loop.Done():
-			case <-time.After(pageRest):
-			case <-state.viewed:
-				state.noteView()
-			}
-		}
 	}
-}
-
-// readBackups judges a listing as `steward health` does, and reports whether anything can be restored. After
-// an error the page keeps the last restore points.
-func (r *pageReader) readBackups(loop context.Context, catalog datedCatalog) (restorable bool) {
-	ctx, cancel := context.WithTimeout(loop, observeLimit)
-	defer cancel()
-	b, listing := r.checkup.Backups(ctx, catalog.Catalog)
-	if loop.Err() != nil {
-		return false
-	}
-	found := health.Judge(health.Input{Now: catalog.at, Backup: b})
-	var backups *pageBackups
-	if listing != nil {
-		backups = newPageBackups(listing, catalog, b.NewestID)
-	}
-	state := r.c.state.shown
-	state.mu.Lock()
-	defer state.mu.Unlock()
-	if state.found = found; backups != nil {
-		state.backups = backups
-	}
-	return state.backups != nil && state.backups.Newest != nil
 }
 
 // readPlan reads the unfinished plan. While the store is unreachable the page keeps its last state.

@@ -1,96 +1,71 @@
 package daemon
 
 import (
-	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"etcd-steward/backup/repo/marks"
 	"etcd-steward/internal/notify"
 	"etcd-steward/membership/health"
 )
 
-// The kinds of problems with backups that are announced. They are named like the findings of steward health.
-const (
-	kindStore   = "backup-store"
-	kindJob     = "job-failing"
-	kindNone    = "backup-none"
-	kindOld     = "backup-old"
-	kindDamaged = "verify-failed"
-	kindDrill   = "drill-failed"
-	kindStandby = "standby-diverged"
-)
-
-// observation returns the critical findings, and the reasons why there are no new or no intact backups.
+// observation returns the critical findings about the members, and those about backups that are no mere
+// advice.
 func (c *clusterState) observation(host string, now time.Time) notify.Observation {
-	problems, read := c.backupProblems(now)
-	for _, f := range c.standby.findings(now) {
-		if f.Severity == health.Critical {
-			problems = append(problems, notify.Problem{
-				Kind: string(f.Kind), Subject: host, Text: f.Text + ": " + f.Evidence, Next: f.Next,
-			})
-		}
-	}
+	read := c.storeWorks()
+	problems := c.backupProblems(host, now)
 	answered, compared := true, true // without surveys, old findings end
 	if h := c.watched(); h != nil {
 		var found []notify.Problem
 		found, answered, compared = h.criticalFindings(host)
 		problems = append(problems, found...)
 	}
-	return notify.Observation{At: now, Problems: problems, Unknown: func(kind string) bool {
-		switch kind {
-		case kindStore, kindJob, kindNone, kindOld, kindDamaged, kindDrill:
-			return !read
-		case kindStandby: // only the machine with the standby knows
+	return notify.Observation{At: now, Problems: problems, Unknown: func(name string) bool {
+		switch kind := health.Kind(name); {
+		case isOfStandby(kind): // only the machine with the standby knows
 			return c.standby.current() == nil
-		case string(health.Divergence):
+		case kind.OfBackups():
+			return !read
+		case kind == health.Divergence:
 			return !answered || !compared
 		}
 		return !answered
 	}}
 }
 
-// backupProblems also reports whether the store could be read.
-func (c *clusterState) backupProblems(now time.Time) (all []notify.Problem, read bool) {
-	const logs = "journalctl -u stewardd"
+func isOfStandby(k health.Kind) bool { return strings.HasPrefix(string(k), "standby-") }
+
+func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.Problem) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.storeErr != nil {
-		return []notify.Problem{{
-			Kind: kindStore, Text: "store not usable: " + c.storeErr.Error(), Next: "steward backup list",
-		}}, false
-	}
-	if !c.seen {
-		return nil, false
-	}
 	running, failure := c.jobs["snapshot"].progress(now)
-	newest := c.held.newest
-	switch {
-	case failure != nil:
+	c.mu.Unlock()
+	read := c.storeWorks()
+	if failure != nil && read {
 		all = append(all, notify.Problem{
-			Kind: kindJob, Subject: "snapshot", Text: "backup failed: " + failure.Error(), Next: logs,
-		})
-	case c.maxAge > 0 && newest == nil && !running:
-		all = append(all, notify.Problem{Kind: kindNone, Text: "the store holds no backup", Next: logs})
-	}
-	if newest != nil && c.maxAge > 0 && now.Sub(newest.ID.Time()) > c.maxAge {
-		all = append(all, notify.Problem{Kind: kindOld, Next: logs, Text: fmt.Sprintf(
-			"the newest backup is %s old (limit %s)", now.Sub(newest.ID.Time()).Round(time.Second), c.maxAge,
-		)})
-	}
-	if v := c.held.verified; v != nil && !v.OK {
-		all = append(all, notify.Problem{
-			Kind: kindDamaged, Text: fmt.Sprintf("backup %s is damaged: %s", v.ID, v.Problem),
-			Next: "steward backup create; steward backup verify --all",
+			Kind: "job-failing", Subject: "snapshot", Text: "backup failed: " + failure.Error(),
+			Next: "journalctl -u stewardd",
 		})
 	}
-	if d, failed := marks.StandingFailure(c.held.drills); failed {
-		all = append(all, notify.Problem{
-			Kind: kindDrill, Text: "a drill on " + d.Host + " has failed: " + d.Problem,
-			Next: "steward health",
-		})
+	for _, f := range c.backupFindings(now) {
+		p := notify.Problem{
+			Kind: string(f.Kind), Text: f.Text + ": " + f.Evidence, Next: f.Next,
+			Warning: f.Severity < health.Critical && f.NotReady == "",
+		}
+		switch {
+		case f.Severity == health.Info:
+			continue
+		case isOfStandby(f.Kind):
+			p.Subject = host
+		case !read && f.Kind != "backup-store": // one cause, one message
+			continue
+		case (f.Kind == health.BackupMissing || f.Kind == "record-gap") && (running || failure != nil):
+			continue // the snapshot that ends it is under way, or its failure is announced
+		case f.Kind == health.BackupDamaged && p.Warning: // it must not hide new damage
+			p.Subject = "older changes"
+		}
+		all = append(all, p)
 	}
-	return all, true
+	return all
 }
 
 // progress reports whether the job runs, or has succeeded too recently for the last listing to show it. It

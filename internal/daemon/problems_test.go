@@ -6,9 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/backup/repo/marks"
-	"etcd-steward/backup/repo/object"
 	"etcd-steward/membership/health"
 )
 
@@ -25,12 +22,9 @@ func TestObservation(t *testing.T) {
 		for _, p := range o.Problems {
 			got = append(got, p.Kind+"/"+p.Subject)
 		}
-		if strings.Join(got, " ") != want || o.Unknown(kindOld) != backupsUnknown || !o.Unknown("lag") {
-			t.Errorf("got %q (backups unknown: %t), want %q", got, o.Unknown(kindOld), want)
+		if strings.Join(got, " ") != want || o.Unknown("backup-old") != backupsUnknown || !o.Unknown("lag") {
+			t.Errorf("got %q (backups unknown: %t), want %q", got, o.Unknown("backup-old"), want)
 		}
-	}
-	backupOf := func(age time.Duration) *manifest.Manifest {
-		return &manifest.Manifest{ID: object.NewSnapshotID(now.Add(-age))}
 	}
 	expect("", true)
 	c.storeFailed(errors.New("unreachable"))
@@ -43,12 +37,11 @@ func TestObservation(t *testing.T) {
 	expect("job-failing/snapshot", false)
 	snapshot.succeed(time.Second)
 	expect("", false) // the listing is older than the backup
-	c.storeAnswered(holding{
-		newest: backupOf(2 * time.Hour), verified: &marks.Verification{},
-		drills: []marks.Drill{{At: now, Problem: "keys differ"}},
-	})
-	expect("backup-old/ verify-failed/ drill-failed/", false)
-	c.storeAnswered(holding{newest: backupOf(time.Minute)})
+	bad := heldSince(now.Add(-2 * time.Hour))
+	bad.backup.VerifiedOK, bad.backup.Rehearsal.Failure = false, "keys differ"
+	c.storeAnswered(bad)
+	expect("verify-failed/ drill-failed/ backup-old/", false)
+	c.storeAnswered(heldSince(now))
 	h.updateFindings([]health.Finding{
 		{Severity: health.Warning, Kind: "unreachable", Member: "m2"},
 		{Severity: health.Critical, Kind: "lag", Member: "m3"},

@@ -20,6 +20,13 @@ const (
 	surveyStale = 10 * time.Minute
 )
 
+// localKinds are the findings about backups that need a master's configuration or disks. A reader of the
+// store finds the others itself, and sooner.
+var localKinds = []health.Kind{
+	"retention", "record-lag", "copy-store", "copy-lag", "drill-old", "standby-diverged", "standby-stale",
+	health.StoreShared, "kit-ca-keys",
+}
+
 // publisher stores a daemon's findings for `steward fleet`.
 type publisher struct {
 	*cluster
@@ -67,7 +74,11 @@ func currentFindings(c *cluster, now time.Time) (marks.DaemonFindings, bool) {
 		}
 		found = c.health.worstFirst()
 	}
-	found = append(found, c.state.standby.findings(now)...)
+	for _, f := range c.state.backupFindings(now) {
+		if slices.Contains(localKinds, f.Kind) {
+			found = append(found, f)
+		}
+	}
 	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	for _, f := range found {
 		report.Findings = append(report.Findings, marks.Finding{

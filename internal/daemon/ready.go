@@ -1,9 +1,10 @@
 package daemon
 
 import (
-	"fmt"
 	"slices"
 	"time"
+
+	"etcd-steward/internal/term"
 )
 
 const badConfig = "config: the file on disk is invalid; the previous config is still in use"
@@ -23,33 +24,17 @@ func (s *state) notReady(now time.Time) []string {
 	return reasons
 }
 
-func (c *clusterState) notReady(now time.Time) []string {
+func (c *clusterState) notReady(now time.Time) (reasons []string) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	var reasons []string
-	switch {
-	case c.storeErr != nil:
-		reasons = append(reasons, fmt.Sprintf("store: %v", c.storeErr))
-	case !c.seen:
+	asked := c.seen || c.storeErr != nil
+	c.mu.Unlock()
+	if !asked {
 		return []string{"store: not read yet"}
 	}
-	if h := c.held; c.seen && c.maxAge > 0 {
-		if h.newest == nil {
-			reasons = append(reasons, "no backup yet")
-		} else if age := now.Sub(h.newest.ID.Time()); age > c.maxAge {
-			reasons = append(reasons, fmt.Sprintf("the newest backup is %s old (limit %s)",
-				age.Round(time.Second), c.maxAge))
-		} else if age < -maxSkew {
-			reasons = append(reasons, fmt.Sprintf(
-				"the newest backup is dated %s ahead: check the clocks of this host and of %s",
-				-age.Round(time.Second), h.newest.Source.Host))
+	for _, f := range c.backupFindings(now) {
+		if f.NotReady != "" {
+			reasons = append(reasons, term.Clean(f.NotReady))
 		}
-	}
-	if c.changes != nil {
-		reasons = append(reasons, c.changes.notReady(now, c.demands.all())...)
-	}
-	if v := c.held.verified; v != nil && !v.OK {
-		reasons = append(reasons, fmt.Sprintf("backup %s is damaged: %s", v.ID, v.Problem))
 	}
 	return reasons
 }

@@ -1,14 +1,12 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"slices"
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/store"
 )
 
@@ -21,25 +19,6 @@ type repository struct {
 // maxSkew is how far the clocks of two masters may differ. A backup dated further ahead comes from a host
 // with a wrong clock: it neither replaces a tick nor counts as fresh.
 const maxSkew = 15 * time.Minute
-
-// newest reads the manifest of the newest backup that counts. Garbage and forged backups must not hide that
-// backups have stopped. A backup dated in the future is the newest only if there is no other.
-func (r repository) newest(
-	ctx context.Context, backups []repo.Entry, last *manifest.Manifest,
-) (*manifest.Manifest, error) {
-	until := wallNow().Add(maxSkew)
-	future := func(e repo.Entry) int { return int(truth(e.ID.Time().After(until))) }
-	slices.Reverse(backups)
-	slices.SortStableFunc(backups, func(a, b repo.Entry) int { return cmp.Compare(future(a), future(b)) })
-	if last != nil && last.ID == backups[0].ID {
-		return last, nil
-	}
-	_, m, err := repo.FirstThatCounts(ctx, r.Repo, backups, true)
-	if m == nil && err == nil {
-		return r.Inspect(ctx, backups[0]) // returns why it does not count
-	}
-	return m, err
-}
 
 // hasBackup reports whether there is a complete backup.
 func (r repository) hasBackup(ctx context.Context) (bool, error) {

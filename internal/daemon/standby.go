@@ -154,10 +154,6 @@ func standbyHint(err error) string {
 	return hint(err)
 }
 
-func (s *standbyState) findings(now time.Time) []health.Finding {
-	return health.Judge(health.Input{Now: now, Standby: s.current()})
-}
-
 func (s *standbyState) pageModel() *page.Standby {
 	st := s.current()
 	if st == nil || st.Proven.IsZero() || st.Divergence != "" {

@@ -29,7 +29,7 @@ func TestStandbyRest(t *testing.T) {
 // resolved by a daemon without a standby.
 func TestStandbyAnnounced(t *testing.T) {
 	c, log, now := &clusterState{}, slog.New(slog.DiscardHandler), time.Now()
-	if !c.observation("h", now).Unknown(kindStandby) {
+	if !c.observation("h", now).Unknown("standby-diverged") {
 		t.Error("a daemon without a standby claims to know")
 	}
 	c.standby.configure(t.TempDir() + "/missing")

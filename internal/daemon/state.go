@@ -10,9 +10,10 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/status"
+	"etcd-steward/membership/health"
 )
 
 // state is the source of the health pages, the metrics and systemd's status line.
@@ -58,7 +59,10 @@ type holding struct {
 	bytes               int64
 	newest              *manifest.Manifest // nil if there is none
 	verified            *marks.Verification
-	verifiedRevision    object.Revision
+	backup              health.Backup
+	host                string // that has read it
+	history             *lineage.History
+	page                *pageBackups
 	drills              []marks.Drill // newest first
 }
 
@@ -172,6 +176,13 @@ func (c *clusterState) storeAnswered(h holding) bool {
 	news := c.storeErr != nil || !c.seen
 	c.storeErr, c.seen, c.held = nil, true, h
 	return news
+}
+
+// lastHeld returns what the last successful attempt read.
+func (c *clusterState) lastHeld() holding {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.held
 }
 
 // hasBackups reports whether the last listing contained a backup.

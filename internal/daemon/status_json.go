@@ -30,7 +30,10 @@ func (s *state) document(now time.Time) status.Document {
 	clusters := s.all()
 	for _, name := range slices.Sorted(maps.Keys(clusters)) {
 		c := clusters[name]
-		one := status.Cluster{Name: name, NotReady: c.notReady(now), Jobs: c.outcomes()}
+		one := status.Cluster{
+			Name: name, NotReady: c.notReady(now), Jobs: c.outcomes(), Store: c.lastHeld().backup.Store,
+			Findings: c.backupFindings(now), Recorder: c.recorderFacts(),
+		}
 		if h := c.watched(); h != nil {
 			one.View = h.document()
 		}

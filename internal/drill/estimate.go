@@ -9,8 +9,8 @@ import (
 	"etcd-steward/restore"
 )
 
-// Describe returns one line that says when a restore was last proven, and how long it took; "" without any
-// drill. The drills are those that marks.Drills returned.
+// Describe returns one line that says when a restore was last rehearsed, and how long it took; "" without
+// any drill. The drills are those that marks.Drills returned.
 func Describe(drills []marks.Drill, now time.Time) string {
 	text := ""
 	if d, ok := marks.StandingFailure(drills); ok {
@@ -27,7 +27,7 @@ func Describe(drills []marks.Drill, now time.Time) string {
 	if d.NoAPI != "" {
 		api = "; API not rehearsed"
 	}
-	return text + fmt.Sprintf("Last proven by a drill %s ago on %s: %s restored in %s%s.",
+	return text + fmt.Sprintf("Last rehearsed by a drill %s ago on %s: %s restored in %s%s.",
 		term.Age(now.Sub(d.At)), d.Host, term.Bytes(d.Bytes), term.Seconds(d.RestoreSeconds), api)
 }
 

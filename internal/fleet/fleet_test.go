@@ -56,13 +56,13 @@ var mishaps = map[string]mishap{
 			Host: "m2", At: time.Now(), Failing: []marks.FailingJob{{Job: "snapshot", Reason: "disk-full"}},
 		}))
 	}},
-	"drill":    {Critical, "drill failed: no", func(c, _ cluster, _ *manifest.Manifest) { c.drill("no") }},
-	"rotten":   {Critical, "bad: rot", func(c, _ cluster, m *manifest.Manifest) { c.verify(m, "rot") }},
+	"drill":    {Critical, "on m1: no", func(c, _ cluster, _ *manifest.Manifest) { c.drill("no") }},
+	"rotten":   {Critical, ": rot", func(c, _ cluster, m *manifest.Manifest) { c.verify(m, "rot") }},
 	"identity": {Critical, "repository.json", overwrite("repository.json")},
 	"report":   {Warning, "report is damaged", overwrite(ownFindings)},
 	"recorder": {Warning, "not being recorded", overwrite(marks.RecordedKey(timeline))},
 	"drills":   {Warning, "damaged", overwrite("coordination/drills/0000000000000000.json")},
-	"manifest": {Critical, "newest backup is bad", func(c, _ cluster, _ *manifest.Manifest) {
+	"manifest": {Critical, "newest backup is damaged", func(c, _ cluster, _ *manifest.Manifest) {
 		m := c.backUp(20, time.Minute)
 		repotest.PutRaw(c.t, c.Store(), object.ManifestKey(timeline, 20, m.ID), []byte("{}"))
 	}},
@@ -198,9 +198,9 @@ func (c counting) RoundTrip(r *http.Request) (*http.Response, error) {
 	return c.next.RoundTrip(r)
 }
 
-// TestRequests checks the cost in S3: a listing, five documents, and one for each daemon.
+// TestRequests checks the cost in S3: a listing, six documents, and one for each daemon.
 func TestRequests(t *testing.T) {
-	const clusters, each = 3, 1 + 5 + 3
+	const clusters, each = 3, 1 + 6 + 3
 	cfg, m1 := lab.StartS3(t, lab.S3Options{}).StoreConfig(), repotest.NewHost(t, "m1")
 	var requests atomic.Int64
 	cfg.S3.Transport = func(next http.RoundTripper) http.RoundTripper { return counting{next, &requests} }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -87,7 +86,8 @@ func (o *Options) readCluster(ctx context.Context, view *listing, dir string) *R
 		}
 	}
 	claimed := examine(ctx, view, dir, lenient)
-	if b := claimed.Backup; b == nil || b.Signed.State != trust.Unknown || row.hasFinding(kindDamaged) {
+	if b := claimed.Backup; b == nil || b.Signed.State != trust.Unknown || row.hasFinding(kindDamaged) ||
+		row.hasFinding(string(health.BackupDamaged)) {
 		return row.conclude()
 	}
 	claimed.Findings = slices.Insert(claimed.Findings, 0, Finding{
@@ -108,7 +108,7 @@ func examine(ctx context.Context, view *listing, dir string, policy *trust.Polic
 	if err != nil {
 		row.add(health.Critical, kindDamaged, "new backups are refused: %v", err)
 	}
-	e := &examination{Row: row, repo: r.Trusting(policy), view: view, now: time.Now()}
+	e := &examination{Row: row, repo: r.Trusting(policy), view: view}
 	if failed := e.readAll(ctx); failed != nil {
 		row.add(health.Warning, kindUnreadable, "%v", failed)
 	}

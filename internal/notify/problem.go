@@ -16,6 +16,8 @@ type Problem struct {
 	Subject string `json:"subject,omitempty"` // a member, host or job; "" for the cluster
 	Text    string `json:"text"`
 	Next    string `json:"next,omitempty"`
+	// Warning marks a problem that can wait until morning. It is not stored: each observation sets it again.
+	Warning bool `json:"-"`
 }
 
 func (p Problem) identifier() string { return p.Kind + "/" + shorten(p.Subject, maxName) }
@@ -93,7 +95,7 @@ func (m *memory) trackProblems(seen Observation, now time.Time, after time.Durat
 // Limits of a message, in bytes. Most services accept 4096.
 const (
 	maxName    = 80
-	maxText    = 300
+	maxText    = 500
 	maxMessage = 3000
 )
 
@@ -101,7 +103,8 @@ const (
 func compose(cluster, host string, news []*tracked) string {
 	news = slices.Clone(news)
 	slices.SortFunc(news, func(a, b *tracked) int {
-		return cmp.Or(cmp.Compare(a.Phase, b.Phase), cmp.Compare(a.identifier(), b.identifier()))
+		return cmp.Or(cmp.Compare(a.Phase, b.Phase), cmp.Compare(a.verdict(), b.verdict()),
+			cmp.Compare(a.identifier(), b.identifier()))
 	})
 	var kinds []string
 	var body strings.Builder
@@ -122,6 +125,9 @@ func compose(cluster, host string, news []*tracked) string {
 func (t *tracked) verdict() string {
 	if t.Phase == gone {
 		return "RESOLVED"
+	}
+	if t.Warning {
+		return "WARNING"
 	}
 	return "CRITICAL"
 }

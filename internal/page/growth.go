@@ -13,7 +13,8 @@ import (
 type growth struct {
 	Size, InUse, Quota int64 // of the member that is closest to its quota; Quota is 0 if unknown
 	Percent            int
-	// Line and Area are polygons in a square of 100, whose top is the quota. They are empty without history.
+	// Line and Area are polygons in a square of 100, whose top is Top bytes. They are empty without history.
+	Top        int64
 	Line, Area string
 	Since      time.Time
 	Trend      string
@@ -58,12 +59,13 @@ func newGrowth(c Cluster) *growth {
 // drawHistory draws at least two sizes, the oldest first, and extrapolates them.
 func (g *growth) drawHistory(sizes []Snapshot) {
 	first, last := sizes[0], sizes[len(sizes)-1]
-	span, top := last.At.Sub(first.At), float64(g.Quota)
-	if g.Quota == 0 {
-		for _, s := range sizes {
-			top = max(top, 1.25*float64(s.Size))
-		}
+	for _, s := range sizes {
+		g.Top = max(g.Top, min(s.Size, 1<<60))
 	}
+	if g.Top += g.Top / 4; g.Quota > 0 && g.Top > g.Quota/4 { // far below the quota, growth looks flat
+		g.Top = g.Quota
+	}
+	span, top := last.At.Sub(first.At), float64(g.Top)
 	var points []string
 	for _, s := range sizes {
 		points = append(points, fmt.Sprintf("%.1f,%.1f", 100*s.At.Sub(first.At).Seconds()/span.Seconds(),

@@ -75,6 +75,9 @@ type Backups struct {
 	Store string
 	Read  time.Time
 	Bytes int64
+	// Unencrypted is about the newest backup. AfterBreak reports that it may lack the data of earlier ones.
+	Unencrypted, AfterBreak bool
+	OnEtcdDisk              bool
 	// Newest is the newest restore point; nil if nothing can be restored.
 	Newest    *Point
 	Snapshots []Snapshot

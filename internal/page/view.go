@@ -165,6 +165,8 @@ func verdictOf(c Cluster) (Level, string) {
 		return Warning, "Needs attention"
 	case c.Backups == nil:
 		return Info, "Not known yet"
+	case c.Backups.OnEtcdDisk:
+		return Info, "On one disk"
 	}
 	return Good, "Protected"
 }

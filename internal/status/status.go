@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"etcd-steward/membership/health"
 )
 
 // Path is where stewardd serves the document.
@@ -29,6 +31,11 @@ type Cluster struct {
 	// NotReady lists the reasons why backups are not reliable.
 	NotReady []string `json:"not_ready,omitempty"`
 	Jobs     []Job    `json:"jobs"`
+	// Store is empty until it was read. Findings are those about its backups.
+	Store    string           `json:"store,omitempty"`
+	Findings []health.Finding `json:"findings,omitempty"`
+	// Recorder is nil if the daemon keeps no change log.
+	Recorder *health.Recorder `json:"recorder,omitempty"`
 	// View is the last survey of the members; nil before the first.
 	View *View `json:"view,omitempty"`
 }

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -11,13 +12,29 @@ type Backup struct {
 	// Configured reports that a store is configured. Without one, all other fields are empty.
 	Configured bool
 	Store      string
-	Err        error // why the store or its repository cannot be read; the fields below are empty then
+	Err        error // why the store or its repository cannot be read
 	Hint       string
+	// Read is when the store was read for the fields below; zero: just now, or never if Err is set.
+	Read time.Time
 
 	Newest         time.Time // when the newest good backup began; zero: there is none
 	NewestID       string
 	NewestRevision int64
 	MaxAge         time.Duration // 0: 12 h
+	First          time.Time     // when the oldest backup began
+	// Ahead is the date of a backup that lies in the future, and AheadHost its maker; zero: there is none.
+	// OnlyAhead reports that no other backup tells how fresh the store is.
+	Ahead     time.Time
+	AheadHost string
+	OnlyAhead bool
+	// Breaks describe the breaks in history that nobody has settled, each with both histories.
+	// Stray is the host of an etcd that is a break while the earlier history goes on.
+	Breaks []string
+	Stray  string
+	// Refusal is why a restore without further flags would not use some backups; nil: it would.
+	Refusal *Refusal
+	// Unpruned is why retention is not applied, and UnprunedNext the remedy; empty: it is applied.
+	Unpruned, UnprunedNext string
 
 	// Recording reports that a change log is kept. Every change until Through is in the store.
 	Recording       bool
@@ -25,6 +42,8 @@ type Backup struct {
 	ThroughRevision int64
 	Lag             time.Duration // how far that may be behind; 0: 5 min
 	Gaps            []Gap         // newest first
+	// Recorder is the state of this machine's stewardd; nil: none runs, or it keeps no change log.
+	Recorder *Recorder
 
 	// Verified is the newest verification of any backup; zero: there was none.
 	Verified   time.Time
@@ -35,6 +54,12 @@ type Backup struct {
 	VerifiedRevision int64
 	VerifyProblem    string
 	VerifiedMaxAge   time.Duration // 0: 2 days
+	// NewerIntact reports that a backup after VerifiedID has passed an earlier verification.
+	NewerIntact bool
+	// Damaged are the backups that are known to be bad, and DamagedLog the ranges of the change log on the
+	// newest backup's timeline. The newest come first.
+	Damaged    []DamagedBackup
+	DamagedLog []DamagedRange
 
 	// PausedUntil is when the pause of scheduled jobs ends, and PausedWhy its host and reason; zero: none.
 	PausedUntil time.Time
@@ -46,138 +71,159 @@ type Backup struct {
 
 	// WithoutKit is this machine's host name if it is a master, and has no node kit in the store.
 	WithoutKit string
+	// WithoutDaemon is this machine's host name if its stewardd should run, and does not.
+	WithoutDaemon string
+	// CAKeys are the files that this master's kit omits, although nobody has chosen that.
+	CAKeys []string
+	// SharedWith is etcd's data directory if the only store is on the same file system.
+	SharedWith string
+
+	// Members are the names of the members in the newest backup. Those of a view take precedence.
+	Members []string
+	// Daemons are those that have reported to the store, and Kits the hosts that have a node kit there.
+	Daemons []Daemon
+	Kits    []string
 }
 
-// Gap is a range of revisions that cannot be restored.
-type Gap struct {
-	Text string
-	// Open reports that no backup is newer: what happens now cannot be restored either.
-	Open bool
+// A Refusal names an object that a restore would not use because of its signature.
+type Refusal struct {
+	Cause    RefusalCause
+	Evidence string
 }
 
-// backupJudge judges what can be restored.
+// A RefusalCause is what a signature lacks.
+type RefusalCause int
+
+// The causes. All but OlderUnsigned are about the newest restore point.
+const (
+	Unsigned    RefusalCause = iota
+	KeyExcluded              // other keys are pinned, so a restore passes over it
+	KeyUnknown               // no keys are pinned here, so a restore asks for this one
+	OlderUnsigned
+)
+
+// backupJudge judges what can be restored. No other code does: every command, page, metric and message shows
+// its findings.
 type backupJudge struct {
 	*judge
 	Backup
 }
 
 func (b backupJudge) judgeAll() {
-	b.MaxAge, b.Lag = cmp.Or(max(b.MaxAge, 0), 12*time.Hour), cmp.Or(max(b.Lag, 0), 5*time.Minute)
-	b.VerifiedMaxAge = cmp.Or(max(b.VerifiedMaxAge, 0), 48*time.Hour)
-	age := b.Now.Sub(b.Newest)
-	switch {
-	case !b.Configured:
+	if !b.Configured {
 		b.add(Info, "backup-not-configured", 0, Finding{
 			Text: "no store is configured: the state of the backups is unknown",
-			Next: "set store in /etc/steward/steward.yaml; or once: steward health --store s3://BUCKET/PREFIX",
+			Next: "on a running master: steward setup; on an empty one, paste the recovery card; " +
+				"or once: steward health --store s3://BUCKET/PREFIX",
 		})
 		return
-	case b.Err != nil:
+	}
+	b.judgeRecorder()
+	if b.Err != nil {
 		b.add(Warning, "backup-store", 0, Finding{
 			Text:     "the backups cannot be read",
 			Evidence: b.Err.Error(), Next: cmp.Or(b.Hint, "steward backup list"),
+			NotReady: "store: " + b.Err.Error(),
 		})
+		if b.Read.IsZero() {
+			return
+		}
+	}
+	b.MaxAge, b.Lag = cmp.Or(max(b.MaxAge, 0), 12*time.Hour), cmp.Or(max(b.Lag, 0), 5*time.Minute)
+	b.VerifiedMaxAge, b.Read = cmp.Or(max(b.VerifiedMaxAge, 0), 48*time.Hour), cmp.Or(b.Read, b.Now)
+	for _, f := range []func(){
+		b.judgeBreaks, b.judgeAge, b.judgeRefusal, b.judgeLag, b.judgeGaps, b.judgeSnapshots, b.judgeLog,
+		b.judgeVerificationAge, b.judgeUpkeep, b.judgeRehearsal, b.judgeDaemons, b.judgeKits, b.judgeMaster,
+	} {
+		f()
+	}
+}
+
+// judgeBreaks leaves stewardd ready: both histories can be restored.
+func (b backupJudge) judgeBreaks() {
+	if len(b.Breaks) == 0 {
 		return
+	}
+	f := Finding{
+		Text: "etcd's history has a break: data may be lost", Evidence: strings.Join(b.Breaks, "; "),
+		Next: "to get the earlier data back: steward restore plan; " +
+			"to accept the new history: steward backup create --adopt",
+	}
+	if b.Stray != "" { // a restore would take writes from a cluster that works
+		f.Text = "the etcd on " + b.Stray + " has another history than the cluster that is backed up"
+		f.Next = "stop that etcd; to replace its member, follow the advice on another master: steward health"
+	}
+	b.add(Critical, HistoryBreak, 0, f)
+}
+
+func (b backupJudge) judgeAge() {
+	switch age := b.Now.Sub(b.Newest); {
 	case b.Newest.IsZero():
-		b.add(Critical, "backup-none", 0, Finding{
+		b.add(Critical, BackupMissing, 0, Finding{
 			Text: "there is no backup to restore from", Evidence: b.Store, Next: "steward backup create",
+			NotReady: "no backup yet",
 		})
 	case age > b.MaxAge:
 		severity := Warning
 		if age > 4*b.MaxAge {
 			severity = Critical
 		}
-		b.add(severity, "backup-old", 0, Finding{
+		b.add(severity, BackupStale, 0, Finding{
 			Text: "the newest backup is " + span(age) + " old",
 			Evidence: fmt.Sprintf("%s at revision %d; at most %s is expected", b.NewestID, b.NewestRevision,
 				span(b.MaxAge)),
 			Next: "steward backup create; find out on the masters why stewardd takes none: " +
 				"journalctl -u stewardd",
+			NotReady: fmt.Sprintf("the newest backup is %s old (limit %s)", age.Round(time.Second), b.MaxAge),
 		})
 	}
-	if b.Recording {
-		b.judgeRecording()
+	if ahead := b.Ahead.Sub(b.Now); ahead > 0 {
+		f := Finding{
+			Text:     "the newest backup is dated in the future",
+			Evidence: fmt.Sprintf("%s ahead, by the clock of %s", span(ahead), b.AheadHost),
+			Next:     "check the clocks there and here: timedatectl",
+		}
+		if b.OnlyAhead {
+			f.NotReady = fmt.Sprintf("the newest backup is dated %s ahead: check the clocks of this host and of %s",
+				ahead.Round(time.Second), b.AheadHost)
+		}
+		b.add(Warning, "clock", 0, f)
 	}
-	if !b.Newest.IsZero() {
-		b.judgeVerification()
+}
+
+// judgeRefusal leaves stewardd ready: with a flag, these backups can be restored.
+func (b backupJudge) judgeRefusal() {
+	if b.Refusal == nil {
+		return
+	}
+	severity, f := Warning, Finding{Evidence: b.Refusal.Evidence, Next: "steward backup trust adopt"}
+	switch b.Refusal.Cause {
+	case Unsigned:
+		f.Text = "a restore would refuse the newest restore point: it is not signed"
+		f.Next = "steward backup create; for what an older release has stored: " + f.Next
+	case KeyExcluded:
+		f.Text = "no trusted host has signed the newest backup: a restore would not use it"
+		f.Next = "if the key is a master's, pin it; compare: steward backup trust list"
+	case KeyUnknown: // this says nothing about the machine that will restore
+		severity, f.Text = Info, "a restore on this machine needs --trust: it does not know the backup's key"
+		f.Next = "add the masters' keys to trust.hosts; each master prints its own: steward config show"
+	case OlderUnsigned:
+		severity, f.Text = Info, "a restore would refuse older backups: they are not signed"
+	}
+	b.add(severity, "signature", 0, f)
+}
+
+func (b backupJudge) judgeUpkeep() {
+	if b.Unpruned != "" {
+		b.add(Warning, "retention", 0, Finding{
+			Text: "retention is not applied: the store grows without limit", Evidence: b.Unpruned,
+			Next: b.UnprunedNext,
+		})
 	}
 	if b.PausedUntil.After(b.Now) {
 		b.add(Info, "paused", 0, Finding{
 			Text:     "scheduled jobs are paused for another " + span(b.PausedUntil.Sub(b.Now)),
 			Evidence: b.PausedWhy, Next: "steward pause --end",
-		})
-	}
-	b.judgeRehearsal()
-	b.judgeMaster()
-}
-
-// judgeMaster reports the steps that remain after the setup of this master.
-func (b backupJudge) judgeMaster() {
-	if b.Unpinned { // no warning: other masters may still have to join
-		b.add(Info, "keys-unpinned", 0, Finding{
-			Text:     "no keys are pinned: verifications can be forged",
-			Evidence: "trust.roster_key is set, but not trust.hosts",
-			Next:     "when all masters have joined, on each: steward setup --pin",
-		})
-	}
-	if b.WithoutKit != "" { // no warning: a deployment tool may be able to set the machine up again
-		b.add(Info, "kit-none", 0, Finding{
-			Text:     "this master has no node kit: backups alone cannot restore an empty machine",
-			Evidence: "no kit of " + b.WithoutKit + " in " + b.Store, Next: "steward backup kit",
-		})
-	}
-}
-
-// judgeRecording judges the change log.
-func (b backupJudge) judgeRecording() {
-	if lag := b.Now.Sub(b.Through); lag > b.Lag {
-		evidence := "nothing is recorded yet"
-		if !b.Through.IsZero() {
-			evidence = fmt.Sprintf("every change until %s (revision %d) is in the store, %s ago",
-				b.Through.UTC().Format(time.RFC3339), b.ThroughRevision, span(lag))
-		}
-		b.add(Warning, "record-lag", 0, Finding{
-			Text: "changes are not being recorded: what happens now could be lost", Evidence: evidence,
-			Next: "on the masters: systemctl status stewardd",
-		})
-	}
-	if len(b.Gaps) == 0 {
-		return
-	}
-	// Nothing can be done about a gap that a later backup ends.
-	severity, f := Info, Finding{
-		Text: "some moments between backups cannot be restored", Evidence: b.Gaps[0].Text,
-		Next: "steward backup list",
-	}
-	if b.Gaps[0].Open {
-		severity, f.Next = Warning, "steward backup create"
-		f.Text = "what happens now cannot be restored: the change log has a gap, and no backup is newer"
-	}
-	b.add(severity, "record-gap", 0, f)
-}
-
-// judgeVerification judges the newest verification.
-func (b backupJudge) judgeVerification() {
-	switch age := b.Now.Sub(b.Verified); {
-	case b.Verified.IsZero():
-		evidence := b.Store
-		if b.Untrusted {
-			evidence += ": verifications by untrusted hosts are ignored (see steward backup trust list)"
-		}
-		b.add(Warning, "verify-old", 0, Finding{
-			Text: "no backup was ever verified", Evidence: evidence, Next: "steward backup verify",
-		})
-	case !b.VerifiedOK:
-		b.add(Critical, "verify-failed", 0, Finding{
-			Text:     "the last backup that was verified is damaged",
-			Evidence: b.VerifiedID + ": " + b.VerifyProblem,
-			Next:     "steward backup create; steward backup verify --all",
-		})
-	case age > b.VerifiedMaxAge:
-		b.add(Warning, "verify-old", 0, Finding{
-			Text:     "the last verification is " + span(age) + " old",
-			Evidence: fmt.Sprintf("%s at revision %d", b.VerifiedID, b.VerifiedRevision),
-			Next:     "steward backup verify",
 		})
 	}
 }

@@ -8,6 +8,15 @@ import (
 	"etcd-steward/membership/pki/check"
 )
 
+// justSetUp is a daemon that has neither recorded nor verified since its first backup.
+func justSetUp(ago time.Duration) func(*Input) {
+	return func(in *Input) {
+		b := in.Backup
+		b.First, b.Through, b.Verified = now.Add(-ago), time.Time{}, time.Time{}
+		b.Daemons = []Daemon{{Host: "h", At: now, Records: true, Verifies: true}}
+	}
+}
+
 // backupCases are of certificates, backups and jobs.
 var backupCases = []judgeCase{
 	{"certificates", func(in *Input) {
@@ -183,6 +192,53 @@ var backupCases = []judgeCase{
 		{Info, "drill-old", "", "91 days old", "steward drill"},
 		{Info, "identity-unchecked", "", "never checked", "steward identity check"},
 		{Info, "identity-on-master", "", "allow_identity_on_master", "another machine"},
+	}},
+	{
+		"a break", func(in *Input) { in.Backup.Breaks = []string{"from 450 to 348"} },
+		[]finding{{Critical, HistoryBreak, "", "from 450 to 348", "steward restore plan"}},
+	},
+	{
+		"a stray etcd", func(in *Input) { in.Backup.Breaks, in.Backup.Stray = []string{"another ID"}, "m1" },
+		[]finding{{Critical, HistoryBreak, "", "the etcd on m1", "stop that etcd"}},
+	},
+	{
+		"no retention", func(in *Input) { in.Backup.Unpruned, in.Backup.UnprunedNext = "denied", "allow it" },
+		[]finding{{Warning, "retention", "", "denied", "allow it"}},
+	},
+	{
+		"unsigned", func(in *Input) { in.Backup.Refusal = &Refusal{Unsigned, "backup 01ID"} },
+		[]finding{{Warning, "signature", "", "would refuse", "trust adopt"}},
+	},
+	{
+		"keys of the v2 API", func(in *Input) { in.View.Answers[1].V2Keys = true },
+		[]finding{{Warning, "v2-keys", "", "served by m2", "v3 API"}},
+	},
+	{"right after setup", justSetUp(time.Second), []finding{{Info, "verify-old", "", "scheduled", "restore role"}}},
+	{"days after setup", justSetUp(3 * day), []finding{
+		{Warning, "verify-old", "", "ever verified", ""}, {Warning, "record-lag", "", "nothing is recorded", ""},
+	}},
+	{"a listing that is minutes old", func(in *Input) {
+		in.Backup.Read, in.Backup.Through = now.Add(-5*time.Minute), now.Add(-6*time.Minute)
+	}, nil},
+	{"damage that a verified backup follows", func(in *Input) {
+		in.Backup.DamagedLog = []DamagedRange{{First: 5, Last: 9, Found: now}}
+	}, []finding{{Warning, BackupDamaged, "", "revisions 5 to 9", "verify --all"}}},
+	{"one master of three is set up", func(in *Input) {
+		in.Backup.Daemons = []Daemon{{Host: "M1.example.org", At: now, Snapshots: true}, {Host: "vault", At: now}}
+		in.Backup.Kits = []string{"gone", "m1", "m20"}
+	}, []finding{
+		{Info, "daemon-none", "", "runs on m2, m3", "setup --join"}, {Info, "kit-none", "", "of m2, m3:", "kit"},
+	}},
+	{"stopped daemons", func(in *Input) {
+		in.Backup.WithoutDaemon, in.Backup.Daemons = "m1", []Daemon{{Host: "m2", At: now.Add(-4 * time.Hour)}}
+	}, []finding{
+		{Warning, "daemon-none", "", "this master", "setup --join"}, {Warning, "daemon-silent", "", "on m2", ""},
+	}},
+	{"a removed daemon", func(in *Input) { in.Backup.Daemons = []Daemon{{Host: "m9", At: now.Add(-2 * day)}} }, nil},
+	{"choices of a master", func(in *Input) {
+		in.Backup.CAKeys, in.Backup.SharedWith = []string{"/pki/ca.key"}, "/var/lib/etcd"
+	}, []finding{
+		{Info, "kit-ca-keys", "", "/pki/ca.key", "--ca-keys"}, {Info, StoreShared, "", "/var/lib/etcd", "copies"},
 	}},
 	{
 		"a roster without pins", func(in *Input) { in.Backup.Unpinned = true },

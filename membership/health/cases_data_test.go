@@ -93,7 +93,7 @@ var dataCases = []judgeCase{
 		}))
 	}, []finding{{
 		Critical, ClusterChanged, "", "000000000000000c now, 000000000000000e before",
-		"restored on purpose",
+		"on purpose: steward backup create --adopt",
 	}}},
 	{"a leader that flaps", func(in *Input) {
 		lead := func(id uint64) func(v *probe.View) {

@@ -142,7 +142,8 @@ func (j *judge) past() {
 		}
 		if e.kind == ClusterChanged {
 			f.Text = "the cluster ID changed"
-			f.Next = "nothing, if it was restored on purpose; " +
+			f.Next = "if another tool restored it on purpose: steward backup create --adopt; " +
+				"if its data were lost: steward restore plan; " +
 				"otherwise check the endpoints: steward member list"
 		}
 		j.add(Critical, e.kind, e.member, f)

@@ -72,6 +72,8 @@ type Finding struct {
 	Next       string     `json:"next,omitempty"`
 	Commands   []string   `json:"commands,omitempty"`
 	Confidence Confidence `json:"confidence"`
+	// NotReady is the line of stewardd's /readyz. It is set only if backups are stale or cannot be restored.
+	NotReady string `json:"-"`
 }
 
 // Input is what Judge judges.
@@ -111,6 +113,7 @@ func Judge(in Input) []Finding {
 		for _, f := range []func(){
 			j.reach, j.quorum, j.membership, j.learners, j.leader, j.flapping, j.lag, j.hashes, j.revisions,
 			j.foreignEntries, j.past, j.alarms, j.size, j.fragments, j.versions, j.disks, j.clocks,
+			j.v2Keys,
 		} {
 			f()
 		}

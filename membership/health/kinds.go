@@ -16,23 +16,35 @@ const (
 	AlarmNoSpace   Kind = "alarm-nospace"
 	NoLeader       Kind = "no-leader"
 	HashUnknown    Kind = "hash-unknown"
+
+	HistoryBreak  Kind = "history-break"
+	BackupMissing Kind = "backup-none"
+	BackupStale   Kind = "backup-old"
+	BackupDamaged Kind = "verify-failed"
+	StoreShared   Kind = "store-shared"
 )
 
 // Kinds has all kinds, the most urgent first. Findings of one severity are shown in this order.
 var Kinds = []Kind{
-	NoAnswer, QuorumLost, "force-new-cluster", Divergence, "cluster-differs", ClusterChanged, WentBack,
-	AlarmCorrupt,
+	NoAnswer, QuorumLost, "force-new-cluster", Divergence, "cluster-differs", HistoryBreak, ClusterChanged,
+	WentBack, AlarmCorrupt,
 	AlarmNoSpace, "alarm-other", "alarm-of-gone-member", NoLeader, "read-fails", "fault-tolerance",
 	"members-differ",
 	"leader-differs", "leader-flapping", "term-differs", "unreachable", "endpoint", "misrouted",
 	"peer-unreachable", "auth-refused", "never-started", "server-error", "lag", "learner",
 	"even-voters", "single-voter", "quota", "growth", "fragmentation", "version-bug",
-	"version-skew", "version-old", "downgrade", "slow-fsync", "slow-commit", "clock", "certificate", "tls",
-	"backup-none", "backup-old", "backup-store", "backup-not-configured", "record-lag", "record-gap",
-	"copy-store", "copy-lag", "verify-failed", "verify-old", "drill-failed", "drill-old",
-	"standby-diverged", "standby-stale",
-	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none",
+	"version-skew", "version-old", "downgrade", "v2-keys",
+	"slow-fsync", "slow-commit", "clock", "certificate", "tls",
+	BackupMissing, BackupStale, "backup-store", "backup-not-configured", "daemon-none", "record-lag", "record-gap",
+	"copy-store", "copy-lag", BackupDamaged, "signature", "retention", "verify-old", "drill-failed", "drill-old",
+	"standby-diverged", "standby-stale", "daemon-silent", StoreShared,
+	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none", "kit-ca-keys",
 	"job-failing", HashUnknown,
+}
+
+// OfBackups reports whether findings of this kind follow from the backups, and not from the members' answers.
+func (k Kind) OfBackups() bool {
+	return k == HistoryBreak || order(k) >= order(BackupMissing) && k != HashUnknown
 }
 
 func order(k Kind) int { return slices.Index(Kinds, k) }

@@ -1,0 +1,97 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A DamagedBackup failed a verification, or lacks its data or an intact manifest.
+type DamagedBackup struct{ ID, Problem string }
+
+// A DamagedRange is a part of the change log that failed a verification.
+type DamagedRange struct {
+	First, Last int64
+	Problem     string
+	Found       time.Time
+}
+
+const afterDamage = "steward backup create; steward backup verify --all"
+
+// judgeSnapshots reports damaged backups. IDs sort by time.
+func (b backupJudge) judgeSnapshots() {
+	switch {
+	case len(b.Damaged) > 0 && b.Damaged[0].ID > b.NewestID:
+		d := b.Damaged[0]
+		b.add(Critical, BackupDamaged, 0, Finding{
+			Text: "the newest backup is damaged", Evidence: d.ID + ": " + d.Problem, Next: afterDamage,
+			NotReady: fmt.Sprintf("backup %s is damaged: %s", d.ID, d.Problem),
+		})
+	case !b.Verified.IsZero() && !b.VerifiedOK:
+		f := Finding{
+			Text:     "the last backup that was verified is damaged",
+			Evidence: b.VerifiedID + ": " + b.VerifyProblem, Next: afterDamage,
+		}
+		if !b.NewerIntact { // the store may have done the same to newer ones
+			f.NotReady = fmt.Sprintf("backup %s is damaged: %s", b.VerifiedID, b.VerifyProblem)
+		}
+		b.add(Critical, BackupDamaged, 0, f)
+	case len(b.Damaged) > 0:
+		b.add(Info, BackupDamaged, 0, Finding{
+			Text: "an older backup is damaged", Evidence: b.Damaged[0].ID + ": " + b.Damaged[0].Problem,
+			Next: "steward backup list --all",
+		})
+	}
+}
+
+// judgeLog reports damage in the change log. stewardd takes a snapshot within seconds, so the finding
+// outlasts that: otherwise nobody would learn that the store damages objects.
+func (b backupJudge) judgeLog() {
+	if len(b.DamagedLog) == 0 {
+		return
+	}
+	d := b.DamagedLog[0]
+	severity, f := Critical, Finding{
+		Text:     "the change log is damaged before the newest backup",
+		Evidence: fmt.Sprintf("revisions %d to %d: %s", d.First, d.Last, d.Problem),
+		Next:     "check the store's disks; steward backup verify --all",
+	}
+	switch {
+	case d.Last > b.NewestRevision:
+		f.Text, f.Next = "the change log is damaged after the newest backup", afterDamage
+		f.NotReady = "the change log is damaged: " + f.Evidence
+	case !b.VerifiedOK || b.VerifiedRevision < d.Last:
+	case b.Now.Sub(d.Found) <= b.VerifiedMaxAge:
+		severity = Warning
+	default:
+		severity = Info
+	}
+	b.add(severity, BackupDamaged, 0, f)
+}
+
+func (b backupJudge) judgeVerificationAge() {
+	severity, f := Warning, Finding{Next: "steward backup verify"}
+	if strings.HasPrefix(b.Store, "s3:") { // a master's own keys may only write
+		f.Next = "with keys that can read backups, as those of the restore role: " + f.Next
+	}
+	switch age := b.Now.Sub(b.Verified); {
+	case b.Newest.IsZero():
+		return
+	case b.Verified.IsZero():
+		f.Text = "no backup was ever verified"
+		f.Evidence = "each was proven when it was taken, but none was read back from the store"
+		if b.Untrusted {
+			f.Evidence = "verifications by untrusted hosts are ignored (see steward backup trust list)"
+		} else if b.Now.Sub(b.First) <= b.VerifiedMaxAge &&
+			slices.ContainsFunc(b.Daemons, func(d Daemon) bool { return d.Verifies }) {
+			severity, f.Text = Info, "no backup is verified yet: the first verification is scheduled"
+		}
+	case b.VerifiedOK && age > b.VerifiedMaxAge:
+		f.Text = "the last verification is " + span(age) + " old"
+		f.Evidence = fmt.Sprintf("%s at revision %d", b.VerifiedID, b.VerifiedRevision)
+	default:
+		return
+	}
+	b.add(severity, "verify-old", 0, f)
+}

@@ -1,0 +1,143 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A Daemon is a stewardd, by its last report.
+type Daemon struct {
+	Host string
+	At   time.Time
+	// Its schedules and settings:
+	Snapshots, Records, Verifies bool
+}
+
+const (
+	// silentAfter is three times the interval at which a daemon repeats its report.
+	silentAfter = 3 * time.Hour
+	// retiredAfter is how long backups go on without a daemon until it counts as removed.
+	retiredAfter = 24 * time.Hour
+)
+
+// Silent reports whether the daemon's report is overdue.
+func (d Daemon) Silent(now time.Time) bool { return now.Sub(d.At) > silentAfter }
+
+// judgeDaemons warns of daemons that have stopped. A member that never had one gets advice only: one daemon
+// is enough for backups.
+func (b backupJudge) judgeDaemons() {
+	const join = "steward setup --join"
+	var hosts []string
+	if b.WithoutDaemon != "" {
+		hosts = append(hosts, b.WithoutDaemon)
+		b.add(Warning, "daemon-none", 0, Finding{
+			Text: "stewardd does not run on this master", Evidence: "no answer on " + b.WithoutDaemon,
+			Next: "systemctl start stewardd; if the machine is new: " + join,
+		})
+	}
+	for _, d := range b.Daemons {
+		if d.Host == b.WithoutDaemon || b.Newest.Sub(d.At) > retiredAfter {
+			continue
+		}
+		if d.Snapshots {
+			hosts = append(hosts, d.Host)
+		}
+		if d.Silent(b.Read) {
+			b.add(Warning, "daemon-silent", 0, Finding{
+				Text:     fmt.Sprintf("stewardd on %s last reported %s ago", d.Host, span(b.Now.Sub(d.At))),
+				Evidence: "it reports every hour; a host that was removed is forgotten after a day",
+				Next:     "on that host: systemctl status stewardd",
+			})
+		}
+	}
+	// Without a kit or a member's name among the daemons, backups are taken from outside on purpose.
+	if who := b.membersWithout(hosts); who != "" && len(hosts) > 0 &&
+		(len(b.Kits) > 0 || slices.ContainsFunc(hosts, b.isMember)) {
+		b.add(Info, "daemon-none", 0, Finding{
+			Text: "no stewardd runs on " + who, Evidence: "backups depend on " + strings.Join(hosts, ", "),
+			Next: "there: " + join,
+		})
+	}
+}
+
+// judgeKits gives no warning: a deployment tool may be able to set a machine up again.
+func (b backupJudge) judgeKits() {
+	hosts := slices.Clone(b.Kits)
+	if b.WithoutKit != "" {
+		hosts = append(hosts, b.WithoutKit)
+		b.add(Info, "kit-none", 0, Finding{
+			Text:     "this master has no node kit: backups alone cannot restore an empty machine",
+			Evidence: "no kit of " + b.WithoutKit + " in " + b.Store, Next: "steward backup kit",
+		})
+	}
+	if who := b.membersWithout(hosts); who != "" && len(b.Kits) > 0 {
+		b.add(Info, "kit-none", 0, Finding{
+			Text:     "no node kit of " + who + ": backups alone cannot restore an empty machine",
+			Evidence: "the store has kits of " + strings.Join(b.Kits, ", "), Next: "there: steward backup kit",
+		})
+	}
+	if len(b.CAKeys) > 0 {
+		b.add(Info, "kit-ca-keys", 0, Finding{
+			Text:     "the node kit lacks the CA keys: without them, lost masters cannot be restored",
+			Evidence: strings.Join(b.CAKeys, ", "),
+			Next: "to include them, on each master: steward setup --ca-keys; " +
+				"if you keep them elsewhere: steward setup --ca-keys=false",
+		})
+	}
+}
+
+// judgeMaster reports what remains after the setup of this master.
+func (b backupJudge) judgeMaster() {
+	if b.Unpinned { // no warning: other masters may still have to join
+		b.add(Info, "keys-unpinned", 0, Finding{
+			Text:     "no keys are pinned: verifications can be forged",
+			Evidence: "trust.roster_key is set, but not trust.hosts",
+			Next:     "when all masters have joined, on each: steward setup --pin",
+		})
+	}
+	if b.SharedWith != "" { // no warning: another program may carry the directory away
+		b.add(Info, StoreShared, 0, Finding{
+			Text:     "the store is on etcd's disk: if that fails, data and backups are lost",
+			Evidence: "on one file system with " + b.SharedWith,
+			Next:     "use a store on another machine, or add one under copies (COPIES.md)",
+		})
+	}
+}
+
+// memberNames returns the names of the members that have started.
+func (b backupJudge) memberNames() (names []string) {
+	for _, m := range b.agreed.Members {
+		names = append(names, m.Name)
+	}
+	if names == nil {
+		names = slices.Clone(b.Members)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+}
+
+func (b backupJudge) isMember(host string) bool { return hasHost(b.memberNames(), host) }
+
+// membersWithout returns the members that are on none of the hosts, for a sentence; "" if there are none.
+// Members that are not named after their hosts can only be counted.
+func (b backupJudge) membersWithout(hosts []string) string {
+	names := b.memberNames()
+	if slices.ContainsFunc(hosts, b.isMember) {
+		return strings.Join(slices.DeleteFunc(names, func(n string) bool { return hasHost(hosts, n) }), ", ")
+	}
+	if len(hosts) >= len(names) {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d members", len(names)-len(hosts), len(names))
+}
+
+// hasHost reports whether a name is among others, with or without its domain.
+func hasHost(names []string, name string) bool {
+	name = strings.ToLower(name) + "."
+	return slices.ContainsFunc(names, func(other string) bool {
+		other = strings.ToLower(other) + "."
+		return strings.HasPrefix(name, other) || strings.HasPrefix(other, name)
+	})
+}
