@@ -54,7 +54,8 @@ func TestEveryQuantity(t *testing.T) {
 				m := v.Interface().(Message)
 				message, _ := m.Marshal()
 				document, _ := json.Marshal(m)
-				if a, b := bounds.Protobuf(message, m), bounds.JSON(document, m); (a == nil) != ok || (b == nil) != ok {
+				a, b := bounds.Protobuf(message, m), bounds.JSON(document, m)
+				if (a == nil) != ok || (b == nil) != ok {
 					t.Errorf("%s %s: protobuf: %v; JSON: %v", kind, document, a, b)
 				}
 			}

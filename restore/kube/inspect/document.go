@@ -113,8 +113,9 @@ func (p *documentPrinter) encodeValue(value any) ([]byte, error) {
 // encodeYAML prints as kubectl does, unless a character such as U+202E would reach the terminal. The library
 // cannot escape those.
 func encodeYAML(value any) ([]byte, error) {
+	invisible := func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }
 	text, err := yaml.Marshal(value)
-	if err != nil || !bytes.ContainsFunc(text, func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }) {
+	if err != nil || !bytes.ContainsFunc(text, invisible) {
 		return text, err
 	}
 	var quoted bytes.Buffer

@@ -1,0 +1,51 @@
+package daemon
+
+import (
+	"bufio"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"testing"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/internal/config"
+)
+
+// TestIdleConnections checks that new clients are served, and displace idle ones.
+func TestIdleConnections(t *testing.T) {
+	s, addr := newServer(newState(), newPulse(), slog.New(slog.DiscardHandler)), lab.FreeAddr(t)
+	if err := s.listen(&config.Config{Listen: addr}); err != nil {
+		t.Fatal(err)
+	}
+	defer s.close(s.current)
+	get := func(conn net.Conn) error {
+		io.WriteString(conn, "GET /healthz HTTP/1.1\r\nHost: "+addr+"\r\n\r\n")
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err != nil {
+			return err
+		}
+		return resp.Body.Close()
+	}
+	var all []net.Conn
+	for range maxConnections + 50 {
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if err := get(conn); err != nil {
+			t.Fatalf("connection %d: %v", len(all), err)
+		}
+		all = append(all, conn)
+	}
+	open := 0
+	for _, conn := range all {
+		if get(conn) == nil {
+			open++
+		}
+	}
+	if open != maxConnections {
+		t.Errorf("%d connections are open, want %d", open, maxConnections)
+	}
+}
