@@ -24,6 +24,8 @@ const (
 	partsMax        = 10000 // S3's limit
 	// abandonTimeout bounds requests that are sent although the caller's context has ended.
 	abandonTimeout = 30 * time.Second
+	// partsSettle is how long parts that are being sent may take to arrive after the upload has failed.
+	partsSettle = 3 * time.Second
 )
 
 // multipart sends a source of unknown length, one that is too long for a single request, or one that can be
@@ -101,12 +103,18 @@ func (p *put) sendParts(ctx context.Context, upload *string, part []byte) ([]*ty
 	spare := make(chan []byte, partConcurrency+1)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(partConcurrency)
+	// A server may store a part whose request was cancelled, even after the abort, and so revive the upload.
+	sending, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	defer context.AfterFunc(gctx, func() {
+		time.AfterFunc(partsSettle, func() { cancel(context.Cause(gctx)) })
+	})()
 	for len(part) > 0 && gctx.Err() == nil {
 		data, sent := part, &types.CompletedPart{PartNumber: aws.Int32(int32(len(parts) + 1))}
 		parts = append(parts, sent)
 		g.Go(func() error {
 			defer func() { spare <- data[:cap(data)] }()
-			return p.sendPart(gctx, upload, data, sent)
+			return p.sendPart(sending, upload, data, sent)
 		})
 		if p.body.err != nil {
 			break
