@@ -142,9 +142,11 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 	var member snapshot.Member
 	var past history
 	var catalog *repo.Catalog
+	var seen time.Time
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
 		member, err = o.chooseMember(gctx)
+		seen = o.Now()
 		return err
 	})
 	g.Go(func() (err error) {
@@ -165,7 +167,7 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 		}
 	}
 	if err == nil {
-		err = o.admit(ctx, member, past.lineage)
+		err = o.admit(ctx, member, past.lineage, seen)
 	}
 	if err != nil {
 		return member, past, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/manifest"
@@ -28,11 +29,13 @@ func (o *CreateOptions) clusterOf(member snapshot.Member) lineage.Cluster {
 }
 
 // admit checks that a member's cluster belongs here.
-func (o *CreateOptions) admit(ctx context.Context, member snapshot.Member, h *lineage.History) error {
+func (o *CreateOptions) admit(ctx context.Context, member snapshot.Member, h *lineage.History,
+	seen time.Time,
+) error {
 	if !o.Adopt {
-		return h.Admit(ctx, o.clusterOf(member), o.Now())
+		return h.Admit(ctx, o.clusterOf(member), seen)
 	}
-	err := o.Repo.Adopt(ctx, member.ClusterID, o.Host, o.Now())
+	err := o.Repo.Adopt(ctx, member.ClusterID, o.Host, seen)
 	if _, exists := o.Repo.Identity(); exists && errors.Is(err, store.Denied) {
 		return nil // a master's keys cannot write a successor; the backup itself admits the cluster
 	}
