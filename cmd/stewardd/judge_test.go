@@ -7,11 +7,16 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
+	"etcd-steward/backup"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/snapshot"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fleet"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/pruning"
 )
 
@@ -81,8 +86,14 @@ var faults = []fault{
 	},
 	{
 		name: "unsigned", happen: func(s *site) {
-			last := s.newest()
-			repotest.TakeBackup(s.t, s.repo(s.name), last.Timeline, last.Revision, time.Now())
+			_, err := backup.Create(s.t.Context(), backup.CreateOptions{
+				Repo: s.repo(s.name), Host: "old",
+				Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: s.etcd.Endpoints()}},
+				Spool: snapshot.SpoolOptions{
+					Dir: filepath.Join(s.dir, "old-spool"), Recipients: []age.Recipient{s.identity.Recipient()},
+				},
+			})
+			s.must(err)
 			s.schedule, s.prune = "never", yearly // or the daemon takes a signed one
 		},
 		findings: "warning signature", exit: 3, verdict: "Needs attention", state: fleet.Warning,
