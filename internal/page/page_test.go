@@ -87,3 +87,24 @@ func TestAxis(t *testing.T) {
 		}
 	}
 }
+
+// TestModestSetup checks that the page remarks plain backups on etcd's disk, and scales its chart.
+func TestModestSetup(t *testing.T) {
+	c := healthy()
+	c.Backups.Unencrypted, c.Backups.OnEtcdDisk = true, true
+	for i := range c.Survey.Members {
+		c.Survey.Members[i].Quota = 64 << 30
+	}
+	var b strings.Builder
+	if err := Render(&b, modelOf(c)); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]bool{"not encrypted": true, "On one disk": true, "Protected": false} {
+		if strings.Contains(b.String(), text) != want {
+			t.Errorf("%q is shown: %t", text, !want)
+		}
+	}
+	if g := newGrowth(c); g.Top < g.Size || g.Top > 2*g.Size {
+		t.Errorf("the chart of %d bytes ends at %d", g.Size, g.Top)
+	}
+}
