@@ -90,7 +90,8 @@ var faults = []fault{
 				Repo: s.repo(s.name), Host: "old",
 				Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: s.etcd.Endpoints()}},
 				Spool: snapshot.SpoolOptions{
-					Dir: filepath.Join(s.dir, "old-spool"), Recipients: []age.Recipient{s.identity.Recipient()},
+					Dir:        filepath.Join(s.dir, "old-spool"),
+					Recipients: []age.Recipient{s.identity.Recipient()},
 				},
 			})
 			s.must(err)
