@@ -44,7 +44,12 @@ func (r *restoration) rehearse(ctx context.Context) error {
 	r.consultDrills(ctx)
 	r.basis.IgnoreClocks = slices.Contains(skipped, clockCheck)
 	r.basis.IgnoreSecrets = slices.Contains(skipped, secretsCheck)
-	warnings, err := r.site.Check(ctx, r.basis)
+	checked := r.basis
+	if r.Bool("dry-run") && !checked.IgnoreClocks {
+		checked.IgnoreClocks = true
+		r.note("dry run: the clock is not checked, since that writes to the store")
+	}
+	warnings, err := r.site.Check(ctx, checked)
 	for _, w := range warnings {
 		if w = hostname() + ": " + w; !slices.Contains(r.warnings, w) {
 			r.warn("%.500s", w)

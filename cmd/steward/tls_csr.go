@@ -45,6 +45,7 @@ func openCertificates(c *call) (*repair.Site, error) {
 	site, err := repair.Open(host.Detect("/"), c.String("etcd"), c.note)
 	if err == nil {
 		site.AllowNewNames, site.TrustSubject = c.Bool("allow-new-names"), c.Bool("trust-subject")
+		site.DryRun = c.Bool("dry-run")
 	}
 	return site, err
 }

@@ -20,6 +20,10 @@ func (s *Site) prepareSwap(ctx context.Context, p *pair, next *answer, trusted [
 	if err := s.provePair(p, slices.Concat(trusted, s.knownCAs())); err != nil {
 		return err
 	}
+	if s.DryRun {
+		p.next = next
+		return certfile.CheckReplaceable(s.machine, p.Pair)
+	}
 	if err := certfile.Stage(s.machine, p.Pair, next.key, next.tag); err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
-	"etcd-steward/membership/pki/certfile"
 )
 
 // A Recovery replaces the expired certificates of a site.
@@ -162,16 +161,13 @@ func (r *Recovery) Sign(ctx context.Context, ca *pki.Authority, validity time.Du
 		if !p.isDue() || !missing && pki.AnchorsOf(p.present, ca.Certificates()) == nil {
 			continue
 		}
-		next := &answer{file: "new " + p.Cert, tag: p.requestTag()}
-		csr, err := r.requestFor(p, nil, ca.Certificates())
+		csr, key, err := r.requestFor(p, nil, ca.Certificates())
 		if err != nil {
 			return err
 		}
+		next := &answer{file: "new " + p.Cert, tag: p.requestTag(), key: key}
 		if next.chain, err = ca.Sign(csr, time.Now(), validity); err != nil {
 			return err
-		}
-		if next.key, err = certfile.Staged(r.machine, p.Pair, next.tag); next.key == nil {
-			return errors.Join(fmt.Errorf("staged key of %s not found", p.Cert), err)
 		}
 		if err := r.prepareSwap(ctx, p, next, ca.Certificates()); err != nil {
 			return err

@@ -3,6 +3,7 @@ package repair
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -34,16 +35,44 @@ func (s *Site) requestName(p *pair) string {
 }
 
 func (s *Site) requestFor(p *pair, hosts []string, cas []*x509.Certificate,
-) (*x509.CertificateRequest, error) {
+) (*x509.CertificateRequest, crypto.Signer, error) {
 	if err := s.provePair(p, cas); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var peers []string
 	for _, m := range s.members {
 		peers = append(peers, m.PeerURLs...)
 	}
 	hosts = slices.Concat(hosts, certfile.Hosts(s.machine, s.etcd, peers))
-	return certfile.Request(s.machine, s.etcd, p.Pair, hosts, p.requestTag())
+	if s.DryRun {
+		return s.requestInMemory(p, hosts)
+	}
+	csr, err := certfile.Request(s.machine, s.etcd, p.Pair, hosts, p.requestTag())
+	if err != nil {
+		return nil, nil, err
+	}
+	key, err := certfile.Staged(s.machine, p.Pair, p.requestTag())
+	if key == nil {
+		return nil, nil, errors.Join(fmt.Errorf("staged key of %s not found", p.Cert), err)
+	}
+	return csr, key, nil
+}
+
+func (s *Site) requestInMemory(p *pair, hosts []string) (*x509.CertificateRequest, crypto.Signer, error) {
+	profile, err := certfile.ProfileOf(s.machine, s.etcd, p.Pair, hosts)
+	if err != nil {
+		return nil, nil, err
+	}
+	var kind pki.KeyType
+	if profile.Old != nil {
+		kind = pki.KeyTypeOf(profile.Old.PublicKey)
+	}
+	key, err := pki.NewKey(kind)
+	if err != nil {
+		return nil, nil, err
+	}
+	csr, err := profile.Request(key)
+	return csr, key, err
 }
 
 // WriteRequests stages a key for each pair of the roles, and writes its request to a directory. hosts are
@@ -62,7 +91,7 @@ func (s *Site) WriteRequests(ctx context.Context, dir string, roles, hosts []str
 	var all []Request
 	var files []cadir.File
 	for _, p := range pairs {
-		csr, err := s.requestFor(p, hosts, s.knownCAs())
+		csr, _, err := s.requestFor(p, hosts, s.knownCAs())
 		if err != nil {
 			return nil, err
 		}

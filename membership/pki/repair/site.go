@@ -29,6 +29,8 @@ type Site struct {
 	AllowNewNames bool
 	// TrustSubject accepts the present certificates that [certfile.Prove] would refuse.
 	TrustSubject bool
+	// DryRun prepares changes without staging keys on the disk. They cannot be installed.
+	DryRun bool
 
 	machine *host.Machine
 	etcd    *host.Workload // nil on a machine with API servers only
