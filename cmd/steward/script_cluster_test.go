@@ -22,6 +22,7 @@ type clusterKey struct{}
 //	MEMBER0, MEMBER1, ... to each one's.
 //	crash MEMBER, pause MEMBER: by number.
 //	lead MEMBER: it becomes the leader.
+//	learner: adds and starts one.
 func clusterCommands(t *testing.T) map[string]func(ts *testscript.TestScript, neg bool, args []string) {
 	of := func(ts *testscript.TestScript) *lab.Cluster {
 		c, ok := ts.Value(clusterKey{}).(**lab.Cluster)
@@ -61,6 +62,7 @@ func clusterCommands(t *testing.T) map[string]func(ts *testscript.TestScript, ne
 				ts.Setenv(fmt.Sprint("MEMBER", i), c.Endpoint(i))
 			}
 		},
+		"learner": func(ts *testscript.TestScript, _ bool, _ []string) { of(ts).AddLearner(t) },
 		"lead": func(ts *testscript.TestScript, neg bool,
 			args []string,
 		) {

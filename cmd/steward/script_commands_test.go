@@ -49,6 +49,8 @@ var commands = map[string]func(ts *testscript.TestScript, neg bool, args []strin
 	"moment":    cmdMoment,
 	"follow":    cmdFollow,
 	"front":     cmdFront,
+	"dryrun":    cmdDryRun,
+	"alarm":     cmdAlarm,
 }
 
 // late is what a command says of a cluster on a busy machine. Scripts also make members silent on purpose.

@@ -12,7 +12,7 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-// checkArguments refuses a flag whose value is missing, blank or another flag. args follow the program's name.
+// checkArguments refuses a flag whose value is missing, blank or another flag. args lack the program.
 func checkArguments(app *cli.App, args []string) error {
 	flags, command := app.Flags, ""
 	for i := 0; i < len(args); i++ {

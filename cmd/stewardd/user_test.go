@@ -72,6 +72,8 @@ func TestSources(t *testing.T) {
 		{"--store ./typed check-config", r.dir, fail.Usage, r.dir + "/typed does not exist"},
 		{"check-config --store second", r.dir, fail.Usage, `is the copy "second"`},
 		{"check-config --config= --no-encryption", r.dir, fail.Usage, r.dir + "/exported does not exist"},
+		{"check-config --config= --store --no-encryption", r.dir, fail.Usage, "--store needs a value"},
+		{"check-config --config= other.yaml", r.dir, fail.Usage, "takes no arguments"},
 		{"check-config --config= --store .", r.dir, fail.Usage, "steward identity new"},
 		{"check-config --config= --store . --no-encryption", r.dir, fail.OK, "configuration is valid"},
 	} {
