@@ -64,5 +64,6 @@ func TestMachinesDryRun(t *testing.T) {
 	expired := f.c.CA.Issue(t, m.Name, time.Now().Add(-time.Minute))
 	m.Install(t, expired.Cert, m.Files.Client.Cert)
 	m.Install(t, expired.Key, m.Files.Client.Key)
+	m.Must(t, "chmod", "600", m.Files.Client.Key)
 	try(dryRunsWithoutEtcd, "")
 }
