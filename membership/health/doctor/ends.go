@@ -29,7 +29,7 @@ type endings struct {
 	// stopping reports that etcd was told to stop, until it starts again.
 	stopping bool
 	stopped  time.Time
-	// failure is the last failure since etcd has served. What seems to explain it can turn out to be ordinary.
+	// failure is the last failure since etcd has served. What seems to explain it can be ordinary.
 	failure Found
 }
 
