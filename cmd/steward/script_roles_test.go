@@ -78,6 +78,6 @@ func grant(t *testing.T, all []map[string]any, st map[string]any, role string) [
 		}
 	}
 	st["Principal"] = map[string]any{"AWS": []string{role}}
-	st["Sid"] = role + st["Sid"].(string)
+	delete(st, "Sid")
 	return append(all, st)
 }

@@ -36,7 +36,11 @@ func execute(args []string, stdout, stderr io.Writer) fail.Code {
 		debug.SetGCPercent(gcPercent)
 	}
 	heaplimit.Set(memoryLimit)
-	err := app(stdout, stderr).RunContext(context.Background(), args)
+	a := app(stdout, stderr)
+	err := checkArguments(a, args[1:])
+	if err == nil {
+		err = a.RunContext(context.Background(), args)
+	}
 	if err == nil {
 		return fail.OK
 	}
