@@ -50,7 +50,8 @@ func (o *Options) withOtherHistories(ctx context.Context, c *repo.Catalog, chose
 	}
 	more := o.newestWithout(ctx, c, h.Aside)
 	for _, t := range timelines {
-		more = append(more, o.newestWithout(ctx, c, func(other object.Timeline) bool { return other != t })...)
+		more = append(more,
+			o.newestWithout(ctx, c, func(other object.Timeline) bool { return other != t })...)
 	}
 	for _, e := range more {
 		if !slices.ContainsFunc(chosen, func(other repo.Entry) bool { return other.ID == e.ID }) {
@@ -75,7 +76,8 @@ func (o *Options) newestWithout(ctx context.Context, c *repo.Catalog, omit func(
 		if errors.Is(err, sealed.ErrDamaged) && len(found) == 0 {
 			found = append(found, e)
 		}
-		rest.Entries = slices.DeleteFunc(rest.Entries, func(other repo.Entry) bool { return other.ID == e.ID })
+		rest.Entries = slices.DeleteFunc(rest.Entries,
+			func(other repo.Entry) bool { return other.ID == e.ID })
 	}
 	return found
 }

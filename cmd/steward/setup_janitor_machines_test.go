@@ -12,7 +12,7 @@ import (
 	"etcd-steward/integration/machines"
 )
 
-// TestSetupJanitor types the command that setup prints for keys that cannot delete, on a machine without etcd.
+// TestSetupJanitor types the command that setup prints for keys that cannot delete, on another machine.
 func TestSetupJanitor(t *testing.T) {
 	lab.System(t)
 	t.Parallel()

@@ -29,8 +29,9 @@ func TestCheckConfigExplains(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out, warning bytes.Buffer
-		if code := execute([]string{"stewardd", "check-config", "--config", path}, &out, &warning); code != fail.OK ||
-			!regexp.MustCompile(c.out).Match(out.Bytes()) || !regexp.MustCompile(c.warning).Match(warning.Bytes()) {
+		code := execute([]string{"stewardd", "check-config", "--config", path}, &out, &warning)
+		if code != fail.OK || !regexp.MustCompile(c.out).Match(out.Bytes()) ||
+			!regexp.MustCompile(c.warning).Match(warning.Bytes()) {
 			t.Errorf("%s: exit code %d\n%s%s", c.settings, code, &out, &warning)
 		}
 	}

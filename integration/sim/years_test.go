@@ -136,7 +136,8 @@ func (in *installation) runUntil(end time.Time) {
 		in.taken = append(in.taken, tick)
 		repotest.TakeBackup(in, m.repo, yearsLine, object.Revision(len(in.taken)), tick)
 		if keeper := cmp.Or(in.janitor, m); due.Verify.Next(before).Equal(tick) {
-			if rep := must(verify.Run(in.Context(), verify.Options{Repo: keeper.repo, Host: keeper.name})); !rep.OK {
+			rep := must(verify.Run(in.Context(), verify.Options{Repo: keeper.repo, Host: keeper.name}))
+			if !rep.OK {
 				in.Fatalf("%v: %q", tick, rep.Problems())
 			}
 		}
@@ -153,7 +154,8 @@ var yearsLine = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
 func (in *installation) record(m *installed) {
 	rev, now := object.Revision(len(in.taken)+1), time.Now()
 	if rev > 1 {
-		s := must(object.ParseSegmentKey(object.SegmentKey(yearsLine, rev, rev, object.NewSnapshotID(now), true)))
+		key := object.SegmentKey(yearsLine, rev, rev, object.NewSnapshotID(now), true)
+		s := must(object.ParseSegmentKey(key))
 		in.check(m.repo.PutSegment(in.Context(), s, repotest.Source([]byte("age-encryption.org/v1\n"+s.Key))))
 	}
 	in.check(m.repo.Marks().PutRecorded(in.Context(),
@@ -161,7 +163,8 @@ func (in *installation) record(m *installed) {
 }
 
 func (in *installation) prune(m *installed) {
-	_, err := pruning.Scheduled(in.Context(), &m.cfg.Clusters[0], false, verify.Options{Repo: m.repo, Host: m.name})
+	_, err := pruning.Scheduled(in.Context(), &m.cfg.Clusters[0], false,
+		verify.Options{Repo: m.repo, Host: m.name})
 	if in.janitor != nil && m != in.janitor && errors.Is(err, store.Denied) { // it leaves the tick to others
 		in.prune(in.janitor)
 		return
@@ -187,8 +190,8 @@ func (in *installation) wantCalendar(m *installed) {
 	now := time.Now().In(m.cfg.Clusters[0].Location())
 	want := map[int]bool{} // revisions
 	lastBefore := func(month time.Month, day int) {
-		n, _ := slices.BinarySearchFunc(in.taken, time.Date(now.Year(), month, day, 0, 0, 0, 0, now.Location()),
-			time.Time.Compare)
+		n, _ := slices.BinarySearchFunc(in.taken,
+			time.Date(now.Year(), month, day, 0, 0, 0, 0, now.Location()), time.Time.Compare)
 		want[n] = true
 	}
 	for i := range 24 {
@@ -214,7 +217,8 @@ func (in *installation) wantCalendar(m *installed) {
 	}
 	// The log must lead from the last backup before the window to the present.
 	anchor, _ := slices.BinarySearchFunc(in.taken, now.Add(-72*time.Hour), time.Time.Compare)
-	if anchor = max(anchor, 1); len(c.Segments) != len(in.taken)-anchor || int(c.Segments[0].First) != anchor+1 {
+	anchor = max(anchor, 1)
+	if len(c.Segments) != len(in.taken)-anchor || int(c.Segments[0].First) != anchor+1 {
 		in.check(fmt.Errorf("%d segments from %d, want all after %d", len(c.Segments), c.Segments[0].First, anchor))
 	}
 	// A backup has three objects, each of a month's prunes two, and a few exist once.

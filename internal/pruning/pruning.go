@@ -47,7 +47,8 @@ func Run(ctx context.Context, o backup.PruneOptions) (*backup.PruneResult, error
 	if err != nil || o.DryRun {
 		return res, err
 	}
-	if res.Counting > 0 && (res.Removed > 0 || res.Unverified == 0 && Allowed(ctx, o.Repo) == nil) {
+	applied := res.Counting > 0 && (res.Removed > 0 || res.Unverified == 0 && Allowed(ctx, o.Repo) == nil)
+	if applied && !res.Full { // in a full store, the freed space is for the next backup
 		putNote(ctx, o.Repo, appliedKey, time.Now())
 	}
 	return res, prune.PlansOf(o.Repo).Expire(ctx, time.Now())

@@ -185,7 +185,8 @@ func TestWhatCounts(t *testing.T) {
 			m := newMachine(t, lastTwo+turnOn)
 			other := m.another("m2")
 			m.backUpDaily(first, 1, 3)
-			c.arrange(m, other, backups{other.backUp(first, 4, 5*time.Hour), other.backUp(first, 5, 4*time.Hour)})
+			c.arrange(m, other,
+				backups{other.backUp(first, 4, 5*time.Hour), other.backUp(first, 5, 4*time.Hour)})
 			m.prune()
 			m.wantBackups([]object.Revision{1, 2, 3, 4, 5}[c.oldest-1:]...)
 		})
