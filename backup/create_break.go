@@ -97,11 +97,15 @@ func (o *CreateOptions) placeSnapshot(ctx context.Context, s *snapshot.Spool, me
 	if t, err = o.timeline(ctx, f, s, member, past, &d); err != nil {
 		return t, d, err
 	}
+	began := d.cause
+	if past.Last != nil && !h.Hears(past.Last.Signed) {
+		d.cause = "" // until keys are pinned, a stranger's backup can end a timeline, but it is no evidence
+	}
 	if err := o.yield(ctx, d, h, cmp.Or(d.cause, h.Rejects(t, d.cluster))); err != nil {
 		return t, d, err
 	}
-	if d.cause != "" && o.Began != nil {
-		o.Began(t, d.cause)
+	if began != "" && o.Began != nil {
+		o.Began(t, began)
 	}
 	// Most breaks are also found without their note, and coordination must not stop a backup.
 	_ = h.NoteOrigin(ctx, t, d.cluster, d.cause, d.resumes)

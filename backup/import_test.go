@@ -12,12 +12,13 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/fail"
 )
 
-// TestImport: a snapshot file becomes the newest backup, on a timeline of its own, and is verified like any
+// TestImport: a snapshot file becomes a backup, on a timeline of its own, and is verified like any
 // other. A damaged one is refused before anything is stored.
 func TestImport(t *testing.T) {
 	r := newRig(t)
@@ -51,7 +52,7 @@ func TestImport(t *testing.T) {
 		t.Errorf("the newest backup is %+v, want %s", newest, m.ID)
 	}
 	rep, err := verify.Run(t.Context(), verify.Options{
-		Repo: r.repo, Identities: []age.Identity{r.id}, Scratch: t.TempDir(), Host: "h",
+		IDs: []object.SnapshotID{m.ID}, Repo: r.repo, Identities: []age.Identity{r.id}, Scratch: t.TempDir(), Host: "h",
 	})
 	if err != nil || !rep.OK || len(rep.Backups) == 0 || rep.Backups[0].ID != m.ID {
 		t.Errorf("verified: %+v, %v", rep, err)

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/adoption"
 )
 
 // Entry is one full snapshot as a listing shows it. Keys are relative to the repository.
@@ -118,7 +119,7 @@ func newCatalogBuilder(r *Repo, process func([]object.Segment) []object.Segment)
 func (l *catalogBuilder) objects(ctx context.Context) iter.Seq2[store.Info, error] {
 	return func(yield func(store.Info, error) bool) {
 		n := 0
-		for info, err := range l.repo.docs.Store.List(ctx, "", "") {
+		for info, err := range l.repo.listWithAdoptions(ctx) {
 			if err != nil {
 				err = fmt.Errorf("list repository %q: %w", l.repo.docs.Cluster, err)
 			}
@@ -165,7 +166,7 @@ func (l *catalogBuilder) finishCatalog(ctx context.Context) (*Catalog, error) {
 func (c *Catalog) add(info store.Info) {
 	key := info.Key
 	switch {
-	case key == identityKey:
+	case key == identityKey, strings.HasPrefix(key, adoption.Prefix):
 	case strings.HasPrefix(key, successorsPrefix):
 		collect(c, &c.Successors, key, parseSuccessorKey)
 	case strings.HasPrefix(key, signersPrefix):

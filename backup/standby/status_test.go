@@ -13,6 +13,8 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/standby"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/disklimit"
@@ -64,6 +66,7 @@ func TestImported(t *testing.T) {
 	if err := errors.Join(f.Close(), stream.Close()); err != nil {
 		t.Fatal(err)
 	}
+	r.Repo = must(repo.Open(t.Context(), repotest.StoreOf(t), "main")) // beside backups, no file is the default
 	m := must(backup.Import(t.Context(), backup.ImportOptions{
 		Repo: r.Repo, File: file, Recipients: r.create.Spool.Recipients, Scratch: t.TempDir(), Host: "h",
 	}))

@@ -40,13 +40,10 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	}
 	transport, err := newTransport(opts, limits)
 	if err != nil {
-		return nil, &Error{
-			Op: "open", Kind: Invalid, Err: err,
-			Hint: "pass the S3 server's CA certificate in PEM: --s3-ca-file FILE, or s3.ca_file in the config",
-		}
+		return nil, &Error{Op: "open", Kind: Invalid, Err: err, Hint: hints[hintCertificate]}
 	}
 	if err := awsfiles.Check(); err != nil {
-		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: "check ~/.aws and the AWS_ variables"}
+		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: hints[hintAWSSettings]}
 	}
 	load := []func(*config.LoadOptions) error{
 		config.WithLogger(logging.Nop{}), config.WithClientLogMode(0), config.WithAppID("etcd-steward"),

@@ -29,6 +29,15 @@ type historyOption struct {
 	point point.Point
 }
 
+// decidedPoint is chooseHistory for the point that pointFlags name.
+func decidedPoint(ctx context.Context, s *session, r *repo.Repo) (point.Point, error) {
+	at, err := s.point(s.String("id"), "to")
+	if err != nil {
+		return at, err
+	}
+	return chooseHistory(ctx, s, r, at)
+}
+
 // chooseHistory lets a person decide on which side of a break a point lies, unless that is clear. Commands
 // that change something call it. --yes is no answer, and a dry run takes the default of those that only read.
 func chooseHistory(ctx context.Context, s *session, r *repo.Repo, at point.Point) (point.Point, error) {

@@ -86,7 +86,7 @@ func findLoss(ctx context.Context, s *session, at *point.Located, o backup.ViewO
 }
 
 // compareInTime is compareObjects that returns when ctx ends, even if a decoder does not. The lost changes
-// may be an attacker's, and a quantity such as 1e-2000000000 takes hours to parse.
+// may be an attacker's.
 func (l *loss) compareInTime(ctx context.Context, s *session, at *point.Located, o backup.ViewOptions) (
 	err error,
 ) {

@@ -177,10 +177,7 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 	r.site.Identities = func(context.Context, *plan.Plan) ([]age.Identity, error) {
 		return []age.Identity{r.keys}, nil
 	}
-	at, err := s.point(s.String("id"), "to")
-	if err == nil {
-		at, err = chooseHistory(ctx, s, r.site.Repo, at)
-	}
+	at, err := decidedPoint(ctx, s, r.site.Repo)
 	if err != nil {
 		return nil, err
 	}

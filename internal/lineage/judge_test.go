@@ -87,11 +87,13 @@ func TestRule(t *testing.T) {
 		},
 		"a restore explains one timeline": {
 			func(m, _ writer) { m.restoreAsB(1000, 3*day); m.backUp(b1, 2000, 2*day); m.backUp(b2, 1500, day) },
-			[]object.Timeline{b2}, b1,
+			[]object.Timeline{b2},
+			b1,
 		},
 		"the first ID returns empty after a restore": {
 			func(m, _ writer) { m.restoreAsB(1000, 3*day); m.backUp(b1, 1000, 2*day); m.backUp(a2, 5, day) },
-			[]object.Timeline{a2}, b1,
+			[]object.Timeline{a2},
+			b1,
 		},
 		"a restore under the old ID": {func(m, _ writer) {
 			m.check(NoteRestore(m.Context(), m.repo, a1.Cluster, 440))
@@ -104,6 +106,10 @@ func TestRule(t *testing.T) {
 			m.check(m.history().NoteOrigin(m.Context(), a2, Cluster{ID: a2.Cluster, Revision: 3}, "", false))
 			m.backUp(a2, 3, 8*day)
 		}, []object.Timeline{a2}, a1},
+		"the earlier one's first backups are pruned": {func(m, _ writer) {
+			m.check(m.history().NoteOrigin(m.Context(), b1, Cluster{ID: b1.Cluster, Revision: 3}, "", false))
+			m.backUp(b1, 3, 30*day)
+		}, []object.Timeline{b1}, a1},
 		"a stranger creates none": {func(_, s writer) { s.backUp(a2, 3, day) }, nil, a1},
 		"a stranger accepts none": {
 			func(m, s writer) { m.backUp(a2, 3, day); s.accept(a2) }, []object.Timeline{a2}, a1,

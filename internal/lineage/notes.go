@@ -38,6 +38,8 @@ func noteKey(t object.Timeline, kind string) string {
 // originNote says why a timeline began.
 type originNote struct {
 	Cause string `json:"cause,omitempty"`
+	// After is the established timeline then. Pruning may remove the backups that show which one came first.
+	After object.Timeline `json:"after,omitzero"`
 	// Resumes reports that the established history has returned after a break.
 	Resumes bool `json:"resumes,omitempty"`
 }
@@ -113,7 +115,7 @@ func (h *History) readSigned(ctx context.Context, key string) ([]byte, error) {
 	}
 	v, _ := docs.Judge(ctx, trust.Host, key, doc, time.Time{})
 	// Only the first release wrote without signatures, and it wrote no notes.
-	if !h.counts(v) || v.State == trust.Unsigned && strings.HasPrefix(key, notesPrefix) {
+	if !h.Hears(v) || v.State == trust.Unsigned && strings.HasPrefix(key, notesPrefix) {
 		return nil, nil
 	}
 	return doc, nil
@@ -182,7 +184,8 @@ func (h *History) NoteOrigin(ctx context.Context, t object.Timeline, c Cluster, 
 	if cause == "" {
 		return nil
 	}
-	return putNote(ctx, h.repo, noteKey(t, originKind), originKind, originNote{Cause: cause})
+	return putNote(ctx, h.repo, noteKey(t, originKind), originKind,
+		originNote{Cause: cause, After: h.main.side.Timeline})
 }
 
 // Accept records a person's decision that a timeline is the history that counts.

@@ -99,6 +99,11 @@ func (h *History) order(byCut []*line) {
 		case l.last != nil && IsImport(l.last) && l.mark.Timeline.Cut == 0:
 			h.imports = append(h.imports, l)
 		default:
+			if l.origin != nil {
+				if before := find(byCut, l.origin.After); before != nil && before.began.After(l.began) {
+					l.began = before.began.Add(time.Nanosecond)
+				}
+			}
 			if before := h.newestOf(l.side.Timeline.Cluster); before != nil && before.began.After(l.began) {
 				l.began = before.began
 			}
@@ -165,16 +170,16 @@ func (h *History) firstCounting(ctx context.Context, backups []repo.Entry,
 		if err != nil || i < 0 {
 			return nil, time.Time{}, err
 		}
-		if h.counts(m.Signed) {
+		if h.Hears(m.Signed) {
 			return m, backups[i].Time(), nil
 		}
 		backups = backups[i+1:]
 	}
 }
 
-// counts reports whether a signer is heard. Who overrides signatures can restore every backup, and so must
+// counts reports whether a signer counts. Who overrides signatures can restore every backup, and so must
 // see every break.
-func (h *History) counts(v trust.Verdict) bool {
+func (h *History) Hears(v trust.Verdict) bool {
 	return h.repo.Trust().Obeys(v) || h.repo.Trust().Override() != ""
 }
 
