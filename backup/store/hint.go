@@ -19,6 +19,7 @@ const (
 	hintDataDenied   hintID = "keys that cannot read backups"
 	hintConnect      hintID = "connection failed"
 	hintCertificate  hintID = "certificate not trusted by the client"
+	hintCAFile       hintID = "unusable CA file"
 	hintPlainHTTP    hintID = "server without TLS"
 	hintWantsTLS     hintID = "server with TLS only"
 	hintProxy        hintID = "proxy refused to connect"
@@ -71,6 +72,7 @@ var hints = map[hintID]string{
 	hintConnect: "check s3.endpoint (https or http, name, port) and the network: " +
 		"curl -sSv -o /dev/null %s",
 	hintCertificate: "check s3.ca_file, and the certificate's names and dates: curl -sSvk -o /dev/null %s",
+	hintCAFile:      "pass the S3 server's CA certificate in PEM with --s3-ca-file or s3.ca_file; see which applies: steward config show",
 	hintPlainHTTP:   "if the server is meant to run without TLS, set s3.endpoint (--s3-endpoint) to %s",
 	hintWantsTLS: "set s3.endpoint (--s3-endpoint) to %s, " +
 		"and s3.ca_file to the server's CA unless the system trusts it",

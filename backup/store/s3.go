@@ -40,7 +40,7 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	}
 	transport, err := newTransport(opts, limits)
 	if err != nil {
-		return nil, &Error{Op: "open", Kind: Invalid, Err: err, Hint: hints[hintCertificate]}
+		return nil, &Error{Op: "open", Kind: Invalid, Err: err, Hint: hints[hintCAFile]}
 	}
 	if err := awsfiles.Check(); err != nil {
 		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: hints[hintAWSSettings]}

@@ -65,14 +65,17 @@ func TestForgedKit(t *testing.T) {
 		"no pin":   {nil, fail.Unsafe, `--trust "m1 ` + mallory.Pin().Key.String(), ""},
 		"pinned":   {[]string{"--trust", m1.Pin().String()}, fail.OK, "1 file written", "good"},
 		"insisted": {[]string{"--allow-unsigned", "a test"}, fail.OK, "1 file written", "forged"},
-		"machine":  {[]string{"--allow-unsigned", "a test", "--to", ""}, fail.Usage, "needs --to DIR", ""},
+		"machine":  {[]string{"--allow-unsigned", "a test"}, fail.Usage, "needs --to DIR", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			to := filepath.Join(t.TempDir(), "kit")
 			args := append([]string{
 				"steward", "restore", "kit", "--host", "m1", "--store", dir, "--cluster", "main", "--yes",
-				"--identity", identity, "--to", to, "--config", filepath.Join(work, "none.yaml"),
+				"--identity", identity, "--config", filepath.Join(work, "none.yaml"),
 			}, c.args...)
+			if name != "machine" {
+				args = append(args, "--to", to)
+			}
 			if err := os.WriteFile(filepath.Join(work, "none.yaml"), []byte("{}\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}

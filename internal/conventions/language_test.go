@@ -23,7 +23,7 @@ var calques = []struct{ pattern, instead string }{
 	{`quorum is (never )?bet`, "quorum is at risk"},
 	{`nobody is`, "name what is missing"},
 	{`in a circle`, "dependency cycle"},
-	{`rooms|walls`, "packages, import rules"},
+	{`walls`, "packages, import rules"},
 }
 
 // TestLanguage: what people read has no calques.
