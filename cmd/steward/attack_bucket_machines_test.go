@@ -133,7 +133,9 @@ func (b *besieged) restore(code int, dir string) string {
 func (b *besieged) masterRevoked() {
 	b.t.Helper()
 	b.types(b.desk, "credentials", 0, "backup", "trust", "revoke", "m3", "--since", "1 hour ago", "--yes")
-	b.types(b.master, "credentials", 0, "backup", "create")
+	// While it was trusted, m3 has claimed revisions that the cluster does not have.
+	b.says(b.types(b.master, "credentials", 3, "health"), "history-break")
+	b.types(b.master, "credentials", 0, "backup", "create", "--adopt")
 	// The recorder may still have to follow into the new timeline. Its snapshot then has this write, and no
 	// segment does.
 	if _, err := b.c.Client(b.t).Put(b.t.Context(), "/second", "written"); err != nil {

@@ -146,23 +146,32 @@ func warnOfBreaks(ctx context.Context, s *session, r *repo.Repo) {
 	s.note("if this cluster has the right data, repeat the command with --adopt")
 }
 
-// explainRestart records that steward has started the cluster under its old ID, perhaps at a lower revision.
+// explainPatience bounds the record of a restore that needs no store.
+const explainPatience = 5 * time.Second
+
+// explainRestore records a restore that has not read the store, so that its cluster is no break in history.
+func explainRestore(ctx context.Context, s *session, id object.ClusterID, rev object.Revision) bool {
+	if s.cfg.Store == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, explainPatience)
+	defer cancel()
+	r, err := reachRepository(ctx, s.silent())
+	if err != nil {
+		return false
+	}
+	_, used := r.Identity()
+	return used && lineage.NoteRestore(ctx, r, id, rev) == nil
+}
+
+// explainRestart is explainRestore for the cluster that runs now, under its old ID.
 func explainRestart(ctx context.Context, s *session, access probe.Access, rev int64) {
 	if s.cfg.Store == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeWithin)
-	defer cancel()
-	var r *repo.Repo
 	v, err := probe.Look(ctx, access, probe.Options{})
-	if err == nil {
-		r, err = s.silent().repository(ctx)
-	}
-	if err == nil {
-		err = lineage.NoteRestore(ctx, r, object.ClusterID(v.Agreed().ClusterID), object.Revision(rev))
-	}
-	if err != nil {
-		s.note("warning: the store does not know of this restore: %v; later, type: %s", err, lineage.AcceptCommand)
+	if err != nil || !explainRestore(ctx, s, object.ClusterID(v.Agreed().ClusterID), object.Revision(rev)) {
+		s.note("the store does not know of this restore; if health reports a break, type: %s", lineage.AcceptCommand)
 	}
 }
 

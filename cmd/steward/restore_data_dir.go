@@ -6,11 +6,13 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/lineage"
 	"etcd-steward/restore"
 	"etcd-steward/restore/survivor"
 )
@@ -122,6 +124,10 @@ func restoreDataDir(ctx context.Context, s *session) error {
 	res, err := plan.Execute(ctx)
 	if err != nil {
 		return err
+	}
+	if o.File != "" && explainRestore(ctx, s, res.ClusterID, res.NewRevision) {
+		advisesAdoption := func(note string) bool { return strings.Contains(note, lineage.AcceptCommand) }
+		res.Recorded, res.Notes = true, slices.DeleteFunc(res.Notes, advisesAdoption)
 	}
 	if s.cfg.Stores().CopyInUse() != "" {
 		defer s.note("restored from a copy: once etcd runs and the first store answers, type: %s",

@@ -153,6 +153,9 @@ func (h *History) Admit(ctx context.Context, c Cluster, now time.Time) error {
 	if _, intact := h.repo.Identity(); !intact {
 		return err
 	}
+	if h.expects(c) {
+		return nil
+	}
 	earlier := h.imports // their IDs are invented
 	if h.main != nil {
 		earlier = []*line{h.main}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,10 +20,10 @@ import (
 // Notes lie where the keys of every master can write. Their names follow from the timelines, so foreign
 // objects cannot crowd them out.
 const (
-	notesPrefix = object.CoordinationPrefix + "history/"
-	strayKey    = notesPrefix + "stray.json"
-	restoreKey  = notesPrefix + "restored.json"
-	noteFormat  = 1
+	notesPrefix   = object.CoordinationPrefix + "history/"
+	strayKey      = notesPrefix + "stray.json"
+	restoreSuffix = "." + restoreKind + ".json"
+	noteFormat    = 1
 
 	originKind  = "origin"
 	acceptKind  = "accepted"
@@ -145,11 +147,19 @@ func (h *History) readShared(ctx context.Context, c *repo.Catalog) (err error) {
 				restoreNote{Cluster: id, Revision: s.NewRevision, At: s.Restored, from: s.Timeline})
 		}
 	}
-	restored, err := getNote[restoreNote](ctx, h, restoreKey, restoreKind)
-	if restored != nil {
-		h.restores = append(h.restores, *restored)
+	for _, key := range slices.Sorted(maps.Keys(h.noted)) {
+		if !strings.HasSuffix(key, restoreSuffix) {
+			continue
+		}
+		restored, err := getNote[restoreNote](ctx, h, key, restoreKind)
+		if err != nil {
+			return err
+		}
+		if restored != nil {
+			h.restores = append(h.restores, *restored)
+		}
 	}
-	return err
+	return nil
 }
 
 func (h *History) readNotes(ctx context.Context, l *line) (err error) {
@@ -207,10 +217,11 @@ func NoteImport(ctx context.Context, r *repo.Repo, t object.Timeline, fileTime t
 	return putNote(ctx, r, noteKey(t, importKind), importKind, importNote{FileTime: fileTime.UTC()})
 }
 
-// NoteRestore explains the next timeline of a cluster that steward has started under its old ID, for which
-// there can be no new successor record.
+// NoteRestore explains the next timeline of a cluster that steward has restored without a new successor
+// record: from a file, or under its old ID.
 func NoteRestore(ctx context.Context, r *repo.Repo, id object.ClusterID, rev object.Revision) error {
-	return putNote(ctx, r, restoreKey, restoreKind, restoreNote{Cluster: id, Revision: rev, At: time.Now().UTC()})
+	return putNote(ctx, r, notesPrefix+id.String()+restoreSuffix, restoreKind,
+		restoreNote{Cluster: id, Revision: rev, At: time.Now().UTC()})
 }
 
 // CopyNotes copies the notes that count, with their signatures, so that both repositories have the same
