@@ -42,7 +42,7 @@ type kubeadmSite struct {
 // TestRunbook types the runbook twice on the only master: after it has lost etcd's data, and after it has
 // lost its disk. The operator has only the card, the identity and S3 keys.
 func TestRunbook(t *testing.T) {
-	lab.Soak(t)
+	lab.System(t)
 	t.Parallel()
 	s := newKubeadmSite(t, 1)
 	if again := wantShell(t, s.m1, 0, "", "steward setup --card"); again != s.card {
