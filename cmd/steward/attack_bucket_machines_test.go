@@ -70,7 +70,8 @@ func (b *besieged) masterTurns(real object.Segment) {
 	for i := range 4 {
 		b.forge(newID(time.Duration(i)*11*time.Hour), b.line, real.Last)
 	}
-	b.forge(newID(0), object.Timeline{Cluster: b.line.Cluster, Cut: 3}, real.Last+7)
+	invented := object.Timeline{Cluster: b.line.Cluster, Cut: 3}
+	b.forge(newID(0), invented, real.Last+7)
 	id := newID(time.Hour)
 	b.forge(id, b.line, real.Last)
 	segment := b.segmentLike(real)
@@ -94,7 +95,8 @@ func (b *besieged) masterTurns(real object.Segment) {
 	}
 	segment = strings.TrimSuffix(segment, ".chg.zst.age") // the name ends with a signature
 	b.says(b.types(b.desk, "credentials", 3, verifyAll...), string(id)+": ", segment)
-	b.says(b.restore(3, "/opt/forged"), "steward backup trust revoke m3")
+	b.says(b.restore(4, "/opt/forged"), "a break in history")
+	b.says(b.restore(3, "/opt/forged", "--timeline", invented.String()), "steward backup trust revoke m3")
 	b.says(b.types(b.master, "credentials", 3, "health"), "is damaged", "the change log has a gap")
 
 	before := b.verified()
@@ -120,13 +122,13 @@ func (b *besieged) verified() (ids []object.SnapshotID) {
 }
 
 // restore restores the newest revision into a new directory on the operator's machine.
-func (b *besieged) restore(code int, dir string) string {
+func (b *besieged) restore(code int, dir string, flags ...string) string {
 	b.t.Helper()
 	const peer = "https://127.0.0.1:2380"
-	return b.types(b.desk, "credentials", code, "restore", "data-dir", "--yes", "--identity",
-		"/root/identity",
-		"--data-dir", dir, "--name", "m1", "--initial-cluster", "m1="+peer, "--initial-advertise-peer-urls",
-		peer)
+	return b.types(b.desk, "credentials", code, append([]string{
+		"restore", "data-dir", "--yes", "--identity", "/root/identity", "--data-dir", dir, "--name", "m1",
+		"--initial-cluster", "m1=" + peer, "--initial-advertise-peer-urls", peer,
+	}, flags...)...)
 }
 
 // masterRevoked revokes m3's key. Everything must work again, whatever m3 stores after that.
