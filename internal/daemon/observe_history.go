@@ -20,6 +20,7 @@ func (c *cluster) compareLive(ctx context.Context, f *checkup.Facts) {
 	if err := f.History.Yield(ctx, live, cause, lineage.Grace); errors.Is(err, lineage.ErrStray) {
 		f.Backup.Stray = c.host
 	}
+	c.health.history.Settle(&f.Backup)
 }
 
 // historyInDoubt reports whether the store must be read early: to confirm a break that a survey suggests, or

@@ -98,6 +98,22 @@ func (h *History) Add(v *probe.View) {
 	h.seen = trim(h.seen, keepViews, func(s sighting) bool { return v.At.Sub(s.at) > keepFor })
 }
 
+// Settle forgets that the cluster was replaced, and what the former one did, once backups that were read
+// later show no break: a restore or a person has explained the new one.
+func (h *History) Settle(b *Backup) {
+	if b.Err != nil || b.Newest.IsZero() || len(b.Breaks) > 0 {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i, e := range slices.Backward(h.happened) {
+		if e.kind == ClusterChanged && b.Read.After(e.at) {
+			h.happened = slices.Delete(h.happened, 0, i+1)
+			return
+		}
+	}
+}
+
 // trim removes old entries, and keeps the newest of the others.
 func trim[T any](all []T, limit int, old func(T) bool) []T {
 	all = slices.DeleteFunc(all, old)
