@@ -63,6 +63,10 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 		}
 	}
 	out.Notes = slices.Concat(out.Notes, breakNotes(h, out.Timeline), importNotes(h, p, out))
+	if p.ID == Newest && p.Revision == 0 && out.Top > out.Revision && out.Current != (object.Timeline{}) {
+		out.Notes = append(out.Notes, fmt.Sprintf(
+			"\"newest\" is a snapshot alone; for the end of this history, add --to-revision %d", out.Top))
+	}
 	return out, nil
 }
 

@@ -69,14 +69,18 @@ func (l *locator) locate(ctx context.Context) (*Located, error) {
 
 // byID locates a snapshot, alone or as the base of one revision.
 func (l *locator) byID(ctx context.Context) (*Located, error) {
+	among := l.catalog
 	if l.point.ID == Newest {
+		all := candidates(l.catalog, l.lineage, l.point.Timeline)
 		var err error
-		l.catalog = candidates(l.catalog, l.lineage, l.point.Timeline)
-		if l.catalog, err = siftNewest(ctx, l.repo, l.catalog); err != nil {
+		if among, err = siftNewest(ctx, l.repo, all); err != nil {
 			return nil, err
 		}
+		if among != all { // untrusted backups must not name the current timeline either
+			l.catalog = among
+		}
 	}
-	e, err := findEntry(l.repo, l.catalog, l.point.ID)
+	e, err := findEntry(l.repo, among, l.point.ID)
 	if err != nil {
 		return nil, err
 	}

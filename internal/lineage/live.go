@@ -181,7 +181,9 @@ func (h *History) Yield(ctx context.Context, c Cluster, cause string, grace time
 		live = own
 	}
 	silent := h.now.Sub(live.mark.Time)
-	elsewhere := c.lacksMemberOf(h.main) || len(c.Members) == 1 && live.mark.Host != c.Host
+	// Two etcds with default settings even have the same member. Only their hosts tell them apart.
+	twin := len(c.Members) == 1 && live.mark.Host != c.Host && h.main.last.Source.Host != c.Host
+	elsewhere := twin || c.lacksMemberOf(h.main)
 	if !elsewhere || silent > grace || live.mark.Ended != "" || live.beyondGap {
 		return nil
 	}

@@ -177,7 +177,7 @@ func (h *History) firstCounting(ctx context.Context, backups []repo.Entry,
 	}
 }
 
-// counts reports whether a signer counts. Who overrides signatures can restore every backup, and so must
+// Hears reports whether a signer counts. Who overrides signatures can restore every backup, and so must
 // see every break.
 func (h *History) Hears(v trust.Verdict) bool {
 	return h.repo.Trust().Obeys(v) || h.repo.Trust().Override() != ""
