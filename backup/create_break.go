@@ -61,15 +61,15 @@ func (o *CreateOptions) yield(ctx context.Context, d descent, h *lineage.History
 	return h.Yield(ctx, d.cluster, cause, lineage.Grace)
 }
 
-// unlike returns why a snapshot does not continue a backup whose revisions it has compacted; "" if it may.
+// unlike returns why a snapshot does not continue a backup whose revisions it has compacted, or "".
 func (d descent) unlike(ctx context.Context, h *lineage.History, last *manifest.Manifest, s *snapshot.Spool,
 	rec marks.Recorded,
 ) (string, error) {
 	if s.CompactRevision <= last.Database.CompactRevision {
 		return "", nil // hashes decide
 	}
-	followed := rec.Check > s.CompactRevision &&
-		!slices.ContainsFunc(rec.Gaps, func(g marks.RecordedGap) bool { return g.To > last.Database.Revision })
+	isLater := func(g marks.RecordedGap) bool { return g.To > last.Database.Revision }
+	followed := rec.Check > s.CompactRevision && !slices.ContainsFunc(rec.Gaps, isLater)
 	switch k, err := h.Kinship(ctx, d.sample, last.Timeline); {
 	case err != nil:
 		return "", err

@@ -81,7 +81,8 @@ func (r *breakRig) swapData(with string, flags ...string) string {
 
 func (r *breakRig) record(host string) *recordtest.Recorder {
 	rec, err := recordtest.Start(record.Options{
-		Repo: r.o.Repo, Cluster: r.o.Cluster, Recipients: r.o.Spool.Recipients, SpoolDir: r.TempDir(), Host: host,
+		Repo: r.o.Repo, Cluster: r.o.Cluster, Recipients: r.o.Spool.Recipients,
+		SpoolDir: r.TempDir(), Host: host,
 	})
 	r.check(err)
 	r.Cleanup(func() { _ = rec.Stop() })

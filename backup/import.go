@@ -51,7 +51,7 @@ type ImportOptions struct {
 }
 
 // Import stores a snapshot file as a backup, on a timeline of its own: how it relates to the recorded history
-// is unknown. Beside that history it is never the default restore point. The file is checked completely first.
+// is unknown. Beside that history it is never the default restore point. All of it is checked first.
 func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err error) {
 	if o.Now == nil {
 		o.Now = time.Now

@@ -91,7 +91,8 @@ func readBreaks(ctx context.Context, r *repo.Repo) ([]lineage.Break, error) {
 }
 
 // historyOptions returns the earlier history and the later ones; nil if only the earlier one has the point.
-func historyOptions(ctx context.Context, r *repo.Repo, breaks []lineage.Break, at point.Point) []historyOption {
+func historyOptions(ctx context.Context, r *repo.Repo, breaks []lineage.Break, at point.Point,
+) []historyOption {
 	before := breaks[0].Before
 	if !at.Time.IsZero() && !at.Time.After(before.Time) && at.Time.Before(breaks[0].Began) {
 		return nil

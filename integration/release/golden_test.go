@@ -34,6 +34,7 @@ func unpackGolden(t *testing.T, archive string) *shell {
 	needPrograms(t, "jq")
 	s := newShell(t)
 	s.run(`tar -xzf "$TOP/integration/release/$1"; chmod 0600 steward.yaml code`, archive)
+	s.run(`echo "listen: $1" >>steward.yaml`, lab.NoListener)
 	s.env = append(s.env, "STEWARD_CONFIG="+s.dir+"/steward.yaml", "STEWARD_STORE="+s.dir+"/store",
 		"STEWARD_IDENTITY="+s.dir+"/identity.txt")
 	return s

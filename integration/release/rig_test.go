@@ -41,7 +41,7 @@ type shell struct {
 func newShell(t *testing.T, env ...string) *shell {
 	dir := t.TempDir()
 	return &shell{t, dir, append([]string{
-		"PATH=" + inTree("bin") + ":" + os.Getenv("PATH"), "TOP=" + lab.Root(), "STEWARD_CONFIG=/dev/null",
+		"PATH=" + inTree("bin") + ":" + os.Getenv("PATH"), "TOP=" + lab.Root(), "STEWARD_CONFIG=" + withoutDaemon(t),
 		"STATE_DIRECTORY=" + dir + "/state", "CACHE_DIRECTORY=" + dir + "/cache",
 		"STEWARD_STATE=" + dir + "/plans",
 	}, env...)}
@@ -115,4 +115,13 @@ func block(t *testing.T, tag string) string {
 	}
 	text, _, _ = strings.Cut(text, "```")
 	return text
+}
+
+// withoutDaemon returns a configuration file that keeps commands from asking this host's stewardd.
+func withoutDaemon(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "steward.yaml")
+	if err := os.WriteFile(path, []byte("listen: "+lab.NoListener+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

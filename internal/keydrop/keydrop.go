@@ -104,7 +104,8 @@ func (s search) follow(ctx context.Context, from Count, to object.Revision) (p p
 	}
 	t := s.at.Timeline
 	span, err := point.LocateSpan(ctx, s.view.Repo, point.Point{Revision: from.Revision + 1, Timeline: t},
-		point.Point{Revision: to, Timeline: t}, point.Options{Identities: s.view.Identities, Catalog: s.catalog})
+		point.Point{Revision: to, Timeline: t},
+		point.Options{Identities: s.view.Identities, Catalog: s.catalog})
 	if err == nil && span.Snapshot != nil {
 		err = errors.New("the changes are only in a snapshot")
 	}

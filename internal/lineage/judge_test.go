@@ -57,7 +57,8 @@ func (w writer) backUp(t object.Timeline, rev object.Revision, ago time.Duration
 
 func (w writer) restoreAsB(rev object.Revision, ago time.Duration) {
 	w.check(w.repo.AddSuccessor(w.Context(), repo.Successor{
-		ClusterID: repotest.ClusterB, Timeline: a1, Revision: 450, NewRevision: rev, Restored: time.Now().Add(-ago),
+		ClusterID: repotest.ClusterB, Timeline: a1, Revision: 450, NewRevision: rev,
+		Restored: time.Now().Add(-ago),
 	}))
 }
 
@@ -74,10 +75,13 @@ func TestRule(t *testing.T) {
 		"a lower revision": {func(m, _ writer) { m.backUp(a2, 348, day) }, []object.Timeline{a2}, a1},
 		"another ID":       {func(m, _ writer) { m.backUp(b1, 900, day) }, []object.Timeline{b1}, a1},
 		"twice": {
-			func(m, _ writer) { m.backUp(a2, 348, 2*day); m.backUp(a3, 900, day) }, []object.Timeline{a2, a3}, a1,
+			func(m, _ writer) { m.backUp(a2, 348, 2*day); m.backUp(a3, 900, day) },
+			[]object.Timeline{a2, a3},
+			a1,
 		},
 		"a restore ends a break": {
-			func(m, _ writer) { m.backUp(a2, 3, 3*day); m.restoreAsB(1000, 2*day); m.backUp(b1, 1000, day) }, nil, b1,
+			func(m, _ writer) { m.backUp(a2, 3, 3*day); m.restoreAsB(1000, 2*day); m.backUp(b1, 1000, day) },
+			nil, b1,
 		},
 		"a restore that never ran ends none": {
 			func(m, _ writer) { m.backUp(a2, 3, 3*day); m.restoreAsB(1000, day) }, []object.Timeline{a2}, a1,
@@ -86,7 +90,11 @@ func TestRule(t *testing.T) {
 			func(m, _ writer) { m.restoreAsB(1000, 2*day); m.backUp(b1, 5, day) }, []object.Timeline{b1}, a1,
 		},
 		"a restore explains one timeline": {
-			func(m, _ writer) { m.restoreAsB(1000, 3*day); m.backUp(b1, 2000, 2*day); m.backUp(b2, 1500, day) },
+			func(m, _ writer) {
+				m.restoreAsB(1000, 3*day)
+				m.backUp(b1, 2000, 2*day)
+				m.backUp(b2, 1500, day)
+			},
 			[]object.Timeline{b2},
 			b1,
 		},
@@ -146,7 +154,9 @@ func TestHeld(t *testing.T) {
 		w.backUp(a1, 450, 2*day)
 		w.backUp(a2, 3, day)
 	}
-	held := func(in time.Duration) bool { return slices.Contains(copied.history().Held(time.Now().Add(in)), a1) }
+	held := func(in time.Duration) bool {
+		return slices.Contains(copied.history().Held(time.Now().Add(in)), a1)
+	}
 	if !held(1000 * day) {
 		t.Error("not held while the break is open")
 	}

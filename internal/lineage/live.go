@@ -19,7 +19,7 @@ import (
 // Grace is how long a history counts as live after its last mark. A recorder writes one every minute.
 const Grace = 3 * time.Minute
 
-// OtherMembers is the cause of a break under the same cluster ID, which all etcds with default settings share.
+// OtherMembers is the cause of a break under the same cluster ID, which etcds with default settings share.
 const OtherMembers = "the cluster has none of the members that were backed up"
 
 // ErrStray is returned for an etcd that is not backed up because the cluster that it contradicts is live.

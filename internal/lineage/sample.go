@@ -8,7 +8,7 @@ import (
 	"etcd-steward/backup/repo/object"
 )
 
-// sampleSize is how many revisions a sample has. The oldest records of a database are those that live longest.
+// sampleSize is how many revisions a sample has. The oldest records of a database live longest.
 const sampleSize = 256
 
 // Sample recognises a history after etcd has compacted it, when hashes can no longer be compared: a record

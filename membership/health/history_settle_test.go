@@ -19,7 +19,9 @@ func TestSettle(t *testing.T) {
 		"no backups":   {Backup{Read: later}, 3},
 	} {
 		h := NewHistory()
-		h.happened = []event{{kind: WentBack, at: at}, {kind: ClusterChanged, at: at}, {kind: WentBack, at: at}}
+		h.happened = []event{
+			{kind: WentBack, at: at}, {kind: ClusterChanged, at: at}, {kind: WentBack, at: at},
+		}
 		if h.Settle(&c.backup); len(h.happened) != c.left {
 			t.Errorf("%s: %d events are left, want %d", name, len(h.happened), c.left)
 		}

@@ -95,7 +95,8 @@ func (r *Recorder) recordTurn(mine context.Context) (again bool, err error) {
 		defer cancel()
 	}
 	err = r.record(mine)
-	return errors.Is(err, errTurnLost) || errors.Is(err, errOtherTurn) || errors.Is(err, lineage.ErrStray), err
+	again = errors.Is(err, errTurnLost) || errors.Is(err, errOtherTurn) || errors.Is(err, lineage.ErrStray)
+	return again, err
 }
 
 // standAside lets a stray etcd wait, without a lease.

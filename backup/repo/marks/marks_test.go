@@ -297,7 +297,8 @@ func TestMisreadManifest(t *testing.T) {
 		"document is damaged: its checksum does not match":     true,
 	} {
 		v := marks.Verification{
-			ID: object.NewSnapshotID(repotest.Day), Level: marks.LevelBytes, At: repotest.Day, Problem: problem,
+			ID: object.NewSnapshotID(repotest.Day), Level: marks.LevelBytes, At: repotest.Day,
+			Problem: problem,
 		}
 		if err := openAs(t, st, "main", nil).Marks().PutVerification(t.Context(), v); err != nil {
 			t.Fatal(err)

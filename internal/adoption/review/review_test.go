@@ -150,7 +150,8 @@ func TestOnlyReviewedBytes(t *testing.T) {
 	g.check(v.Adopt(t.Context()))
 	g.expectStates(g.own, trust.Trusted, trust.Forged, trust.Trusted)
 	for _, when := range []string{"adopted", "after the adoption was deleted"} {
-		if _, err := verify.HashSegment(t.Context(), g.own, s, io.Discard); !errors.Is(err, sealed.ErrDamaged) {
+		_, err := verify.HashSegment(t.Context(), g.own, s, io.Discard)
+		if !errors.Is(err, sealed.ErrDamaged) {
 			t.Errorf("the replaced segment, %s: %v", when, err)
 		}
 		g.check(os.RemoveAll(g.dir + "/main/" + adoption.Prefix))
