@@ -58,8 +58,9 @@ func TestSetupRepairs(t *testing.T) {
 	interruptSetup(t, m, "KILL", "enable", command)
 	wantUndone(t, m)
 
+	// pinKeys needs a daemon that has verified nothing, and pruning verifies what it keeps.
 	m.WriteFile(t, "/etc/steward/steward.yaml",
-		"clusters: [{changes: {flush: 1s}, verify: {schedule: never}}]\n", 0o640, "")
+		"clusters: [{changes: {flush: 1s}, verify: {schedule: never}, prune: {schedule: never}}]\n", 0o640, "")
 	m.WriteFile(t, "/etc/steward/.steward.yaml.tmp-1", "left by a killed write", 0o600, "")
 	interruptSetup(t, m, "INT", "restart", command)
 	// No command has taken a backup yet, so the daemon has run the plugin in its sandbox.
