@@ -52,7 +52,7 @@ test-system: setup build bin/suite ## machines, Kubernetes, packages and the rac
 	@$(SUITE) system $(PKG)
 	@$(if $(RUN)$(filter-out ./...,$(PKG)),,$(MAKE) --no-print-directory test-race)
 test-race: PKG = ./backup/changes/record ./backup/changes/watch ./backup/repo/envelope ./backup/repo/lease \
-  ./backup/store ./internal/daemon ./internal/notify ./internal/plan ./internal/probe
+  ./backup/store ./cmd/internal/daemon ./cmd/internal/notify ./internal/plan ./internal/probe
 test-race: tools bin/suite ## the concurrent packages under the race detector; needs a C compiler
 	@$(SUITE) race $(PKG)
 

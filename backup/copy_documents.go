@@ -12,9 +12,9 @@ import (
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/adoption"
+	"etcd-steward/internal/backup/adoption"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 )
 
 // copyDocuments copies the identity, the successors, the lists of allowed signers and the roster before any

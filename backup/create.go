@@ -18,8 +18,8 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/version"
 )
 

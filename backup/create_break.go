@@ -13,7 +13,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // A descent is what a snapshot shows about the history that it belongs to.

@@ -16,7 +16,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // A breakRig is a real cluster that is backed up, and can lose its data.

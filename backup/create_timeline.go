@@ -19,7 +19,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // recorderAlive is the maximum age of the mark of a running recorder, which writes it every minute.

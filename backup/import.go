@@ -23,8 +23,8 @@ import (
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/version"
 )

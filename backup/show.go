@@ -16,7 +16,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // Description is everything known about one backup.

@@ -14,8 +14,8 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/restore/datadir"
 )
 

@@ -9,8 +9,8 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
 )

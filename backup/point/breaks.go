@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // readLineage returns how the timelines follow each other. A single one costs no request.

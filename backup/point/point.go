@@ -16,8 +16,8 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 )
 
 // Point names a restore point by at most one of ID, Revision and Time. The zero value is the newest revision

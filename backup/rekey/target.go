@@ -16,9 +16,9 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/adoption"
+	"etcd-steward/internal/backup/adoption"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 )
 
 const (

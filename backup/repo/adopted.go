@@ -9,7 +9,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/adoption"
+	"etcd-steward/internal/backup/adoption"
 )
 
 // Adoptions are read when the first unsigned object is met, so other repositories pay nothing for them.

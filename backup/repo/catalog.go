@@ -14,7 +14,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
-	"etcd-steward/internal/adoption"
+	"etcd-steward/internal/backup/adoption"
 )
 
 // Entry is one full snapshot as a listing shows it. Keys are relative to the repository.

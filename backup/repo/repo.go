@@ -13,7 +13,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/adoption"
+	"etcd-steward/internal/backup/adoption"
 	"etcd-steward/internal/fail"
 )
 

@@ -10,7 +10,7 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // addLineage marks imported files, and the backups before a break in history.

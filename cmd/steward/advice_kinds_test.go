@@ -27,7 +27,7 @@ var untypedAdvice = map[health.Kind]string{
 	"keys-unpinned":       "takes a master: TestSetupRepairs",
 	health.HistoryBreak:   "typed in cmd/stewardd: TestOneJudge",
 	"signature":           "typed in cmd/stewardd: TestOneJudge",
-	"retention":           "its advice comes from internal/pruning",
+	"retention":           "its advice comes from cmd/internal/pruning",
 	"daemon-none":         "takes a master",
 	"kit-ca-keys":         "takes a master",
 	"daemon-silent":       "advises no command of steward",

@@ -12,8 +12,8 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/internal/lineage"
-	"etcd-steward/internal/setup"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
 )
@@ -46,7 +46,7 @@ The backup exists once this command has printed its ID.
 func backupCreate(ctx context.Context, s *session) error {
 	boundMemory()
 	begun := time.Now()
-	if s.IsSet("store") && setup.CreateLocal(s.cfg.Store) {
+	if s.IsSet("store") && provision.CreateLocal(s.cfg.Store) {
 		s.note("created %s; it is lost with this machine, so keep a copy elsewhere", s.cfg.Store)
 	}
 	if err := checkBackupNeeds(s); err != nil {

@@ -14,7 +14,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )

@@ -10,7 +10,7 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )

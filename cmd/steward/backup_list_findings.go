@@ -6,10 +6,10 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/checkup"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/lineage"
-	"etcd-steward/internal/status"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )

@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/pruning"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/internal/term"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/adoption/review"
+	"etcd-steward/cmd/internal/review"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )

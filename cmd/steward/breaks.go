@@ -15,9 +15,9 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/keydrop"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/keydrop"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )

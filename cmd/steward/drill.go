@@ -15,7 +15,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/internal/drill"
+	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/rehearse"

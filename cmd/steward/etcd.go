@@ -7,8 +7,8 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/cmd/internal/discover"
 	"etcd-steward/internal/config"
-	"etcd-steward/internal/discover"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"

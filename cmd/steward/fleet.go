@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	overview "etcd-steward/cmd/internal/fleet"
 	"etcd-steward/internal/config"
-	overview "etcd-steward/internal/fleet"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/checkup"
+	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"

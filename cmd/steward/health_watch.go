@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"etcd-steward/internal/checkup"
+	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/term/live"
 )

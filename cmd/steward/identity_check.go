@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/internal/drill"
+	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )

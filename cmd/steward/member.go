@@ -8,11 +8,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/checkup"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/status"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/uptime"
 	"etcd-steward/membership"

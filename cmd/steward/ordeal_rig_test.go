@@ -19,8 +19,8 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/probe"
 	"etcd-steward/restore/cluster"
 )

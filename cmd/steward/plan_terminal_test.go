@@ -12,9 +12,9 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 )
 
 // onTerminal starts steward in a terminal.

@@ -6,9 +6,9 @@ import (
 	"os"
 
 	"etcd-steward/backup/repo/roster"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/config"
-	"etcd-steward/internal/setup"
-	"etcd-steward/internal/status"
 	"etcd-steward/internal/term"
 )
 
@@ -28,7 +28,7 @@ func findDaemonTask(ctx context.Context, s *session) daemonTask {
 	if status.Ask(ctx, s.cfg.Listen) != nil {
 		return daemonTask{}
 	}
-	if service, _ := setup.InspectService(ctx); service.Active {
+	if service, _ := provision.InspectService(ctx); service.Active {
 		return daemonTask{}
 	}
 	if path := s.cfg.Path(); len(s.cfg.Clusters) > 1 || path != "" && path != config.DefaultPath {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/restore"
 	"etcd-steward/restore/survivor"
 )

@@ -13,8 +13,8 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 )

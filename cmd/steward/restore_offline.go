@@ -12,9 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 )

@@ -17,11 +17,11 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
 
@@ -58,13 +58,13 @@ command and the code for the other masters, and the recovery card. Run it again 
 // setupRun is one run of `steward setup`.
 type setupRun struct {
 	*session
-	machine setup.Machine
-	service setup.Service
+	machine provision.Machine
+	service provision.Service
 	// before is the configuration without flags.
 	before  *config.Config
-	answers setup.Answers
+	answers provision.Answers
 	// identity is the file of a new identity, if one is created.
-	identity   []setup.File
+	identity   []provision.File
 	etcd       lineage.Cluster
 	lookAtEtcd func(context.Context) (*probe.View, error)
 	// unprotected ends the command after its result, whose join code must not be lost.
@@ -72,7 +72,7 @@ type setupRun struct {
 	// repo is nil until the directory of a new store is created.
 	repo *repo.Repo
 	// code is set if the roster changes: it is the typed one with --join, otherwise a new one.
-	code *setup.Code
+	code *provision.Code
 	// roster has the settings that apply, and the masters that are known so far.
 	roster roster.Roster
 	result setupResult
@@ -80,11 +80,11 @@ type setupRun struct {
 
 // setupResult is the answer of `steward setup`.
 type setupResult struct {
-	Changed bool           `json:"changed"`
-	DryRun  bool           `json:"dry_run,omitempty"`
-	Files   []setup.Change `json:"files,omitempty"`
-	Store   string         `json:"store,omitempty"`
-	Cluster string         `json:"cluster,omitempty"`
+	Changed bool               `json:"changed"`
+	DryRun  bool               `json:"dry_run,omitempty"`
+	Files   []provision.Change `json:"files,omitempty"`
+	Store   string             `json:"store,omitempty"`
+	Cluster string             `json:"cluster,omitempty"`
 	// Backup is the newest one, and Revision its revision.
 	Backup     object.SnapshotID `json:"backup,omitempty"`
 	Revision   object.Revision   `json:"revision,omitempty"`
@@ -109,9 +109,9 @@ func runSetup(ctx context.Context, c *call) (err error) {
 	if c.Bool("card") {
 		return showCard(ctx, c)
 	}
-	u := &setupRun{session: &session{call: c}, machine: setup.Machine{Root: "/", Now: time.Now()}}
+	u := &setupRun{session: &session{call: c}, machine: provision.Machine{Root: "/", Now: time.Now()}}
 	u.result.DryRun = c.Bool("dry-run")
-	if u.service, err = setup.InspectService(ctx); err != nil {
+	if u.service, err = provision.InspectService(ctx); err != nil {
 		return err
 	}
 	if c.Bool("undo") {
@@ -176,7 +176,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	files, err := setup.Files(u.answers, current)
+	files, err := provision.Files(u.answers, current)
 	if err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 		return err
 	}
 	u.result.Changed = len(u.result.Files) > 0 || u.code != nil ||
-		u.service != setup.Service{Enabled: true, Active: true}
+		u.service != provision.Service{Enabled: true, Active: true}
 	if u.result.Changed {
 		if err := u.previewChanges("enable and restart stewardd"); err != nil {
 			return err
@@ -217,7 +217,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 
 // applyChanges writes no file until the store has passed its test.
 func (u *setupRun) applyChanges(ctx context.Context) error {
-	var dirs, files []setup.Change
+	var dirs, files []provision.Change
 	for _, c := range u.result.Files {
 		if c.Mode.IsDir() {
 			dirs = append(dirs, c)
@@ -225,7 +225,7 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 			files = append(files, c)
 		}
 	}
-	if err := setup.Begin(ctx, u.before.Trust.RosterKey); err != nil {
+	if err := provision.Begin(ctx, u.before.Trust.RosterKey); err != nil {
 		return err
 	}
 	if err := u.machine.Apply(dirs); err != nil {
@@ -233,11 +233,11 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 	}
 	if err := u.testStore(ctx); err != nil {
 		if !u.service.Pending {
-			_ = setup.Finish() // no file has changed; a mark that stays only costs a restart
+			_ = provision.Finish() // no file has changed; a mark that stays only costs a restart
 		}
 		return err
 	}
-	if err := setup.StopWatcher(ctx); err != nil {
+	if err := provision.StopWatcher(ctx); err != nil {
 		return err
 	}
 	if err := u.machine.Apply(files); err != nil {
@@ -246,14 +246,14 @@ func (u *setupRun) applyChanges(ctx context.Context) error {
 	if u.identity != nil {
 		u.note("created the identity %s", u.identity[0].Path)
 	}
-	return setup.Start(ctx)
+	return provision.Start(ctx)
 }
 
 func (u *setupRun) previewChanges(last string) error {
 	return u.preview(func(p *term.Page) {
 		p.Line("")
 		for _, c := range u.result.Files {
-			if c.Action == setup.SetAside {
+			if c.Action == provision.SetAside {
 				p.Line("rename %s to %s", c.Path, c.Kept)
 				continue
 			}
@@ -262,7 +262,7 @@ func (u *setupRun) previewChanges(last string) error {
 				p.Line("  keeping the old one as %s", c.Kept)
 			}
 			switch {
-			case c.Secret || c.Action == setup.Repair:
+			case c.Secret || c.Action == provision.Repair:
 			case c.Mode.Type() == fs.ModeSymlink:
 				p.Line("    -> %s", c.Content)
 			case strings.HasSuffix(c.Path, ".pem"):
@@ -307,10 +307,10 @@ func (u *setupRun) undoSetup(ctx context.Context) error {
 	if err := u.confirm(ctx, "Stop taking backups on this master?"); err != nil {
 		return err
 	}
-	if err := setup.Stop(ctx); err != nil {
+	if err := provision.Stop(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(u.machine.Apply(u.result.Files), setup.Reload(ctx), setup.Finish()); err != nil {
+	if err := errors.Join(u.machine.Apply(u.result.Files), provision.Reload(ctx), provision.Finish()); err != nil {
 		return fmt.Errorf("stewardd is stopped: %w", err)
 	}
 	return u.answer(u.result, func(p *term.Page) {

@@ -12,13 +12,13 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/store/awskeys"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/input"
-	"etcd-steward/internal/lineage"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
 
@@ -228,16 +228,16 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 		if err != nil || len(words) != 2 {
 			return cmp.Or(err, u.usage("--s3-keys-file: want the key ID and the secret key on two lines"))
 		}
-		a.Keys = setup.Keys{ID: words[0], Secret: words[1]}
+		a.Keys = provision.Keys{ID: words[0], Secret: words[1]}
 	case !profile && strings.HasPrefix(u.originOf("s3.access_key_id_file"), config.DefaultPath):
-	case !profile && stored != setup.Keys{}:
+	case !profile && stored != provision.Keys{}:
 		a.Keys = stored
 	case found.SessionToken != "":
 		return fail.Refused(fmt.Errorf("the S3 keys in %s are temporary: backups would stop when they expire",
 			place), "pass permanent keys with --s3-keys-file FILE")
 	case found.AccessKeyID != "":
 		u.note("using the S3 keys in %s", place)
-		a.Keys = setup.Keys{ID: found.AccessKeyID, Secret: found.SecretAccessKey}
+		a.Keys = provision.Keys{ID: found.AccessKeyID, Secret: found.SecretAccessKey}
 	case profile:
 		return u.usage("no keys found in %s", place)
 	case u.interactive():
@@ -246,7 +246,7 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	return err
 }
 
-func (u *setupRun) askKeys(ctx context.Context) (k setup.Keys, err error) {
+func (u *setupRun) askKeys(ctx context.Context) (k provision.Keys, err error) {
 	err = u.askUntilValid(ctx, "S3 access key ID (empty: the role of this EC2 instance):",
 		func(text string) error { k.ID = text; return nil })
 	if err != nil || k.ID == "" {

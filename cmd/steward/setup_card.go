@@ -10,11 +10,11 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/checkup"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
 
@@ -41,7 +41,7 @@ func showCard(ctx context.Context, c *call) error {
 
 // recoveryCard returns this master's card. The store says whether a node kit exists.
 func recoveryCard(ctx context.Context, s *session, r *repo.Repo) (text string, err error) {
-	card := setup.Card{Config: s.cfg}
+	card := provision.Card{Config: s.cfg}
 	if card.Cluster, err = s.cluster(); err != nil {
 		return "", err
 	}

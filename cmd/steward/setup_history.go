@@ -8,7 +8,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // admitEtcd refuses another cluster's repository, and a stray etcd, such as the one that a package starts.

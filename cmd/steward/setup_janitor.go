@@ -8,10 +8,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/pruning"
-	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
 
@@ -68,7 +68,7 @@ func (u *setupRun) planJanitor(context.Context) error {
 	if err != nil {
 		return err
 	}
-	files, err := setup.Files(u.answers, current)
+	files, err := provision.Files(u.answers, current)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (u *setupRun) planJanitor(context.Context) error {
 		return err
 	}
 	u.result.Changed = len(u.result.Files) > 0 || u.code != nil ||
-		u.service != setup.Service{Enabled: true, Active: true}
+		u.service != provision.Service{Enabled: true, Active: true}
 	if !u.result.Changed {
 		return nil
 	}
@@ -107,10 +107,10 @@ func (u *setupRun) installJanitor(ctx context.Context) error {
 	if err := u.confirm(ctx, "Proceed?"); err != nil {
 		return err
 	}
-	if err := setup.Begin(ctx, u.before.Trust.RosterKey); err != nil {
+	if err := provision.Begin(ctx, u.before.Trust.RosterKey); err != nil {
 		return err
 	}
-	if err := setup.StopWatcher(ctx); err != nil {
+	if err := provision.StopWatcher(ctx); err != nil {
 		return err
 	}
 	return u.machine.Apply(u.result.Files)
@@ -145,8 +145,8 @@ func (u *setupRun) proveJanitor(ctx context.Context) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if err := setup.Start(ctx); err != nil {
+	if err := provision.Start(ctx); err != nil {
 		return err
 	}
-	return setup.Finish()
+	return provision.Finish()
 }

@@ -8,7 +8,7 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
-	"etcd-steward/internal/checkup"
+	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/host"
 )
 

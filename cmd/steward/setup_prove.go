@@ -11,11 +11,11 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/roster"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/setup"
-	"etcd-steward/internal/status"
 	"etcd-steward/internal/term"
 )
 
@@ -74,7 +74,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	if out.Card, err = recoveryCard(ctx, u.session, r); err != nil {
 		u.note("warning: no recovery card: %v", err)
 	}
-	return setup.Finish()
+	return provision.Finish()
 }
 
 func newestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, error) {

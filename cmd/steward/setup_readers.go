@@ -14,16 +14,16 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/setup"
 )
 
 // defaultIdentity is where an identity is created if a person names no recipient.
 const defaultIdentity = "/root/steward-identity.txt"
 
 // checkPlugins checks that both the daemon and this command can encrypt to recipients that need a plugin.
-func checkPlugins(m setup.Machine, recipients []string) error {
+func checkPlugins(m provision.Machine, recipients []string) error {
 	all, err := envelope.ParseRecipients(recipients)
 	for _, r := range all {
 		plugin, ok := r.(interface{ Name() string })
@@ -92,7 +92,7 @@ func (u *setupRun) newIdentity(name string) error {
 		var id *age.X25519Identity
 		if id, err = age.GenerateX25519Identity(); err == nil {
 			text := fmt.Appendf(nil, "# public key: %s\n%s\n", id.Recipient(), id)
-			ids, u.identity = []age.Identity{id}, []setup.File{setup.Secret(name, text)}
+			ids, u.identity = []age.Identity{id}, []provision.File{provision.Secret(name, text)}
 		}
 	}
 	for _, id := range ids {

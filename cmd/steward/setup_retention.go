@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/internal/config"
-	"etcd-steward/internal/pruning"
 	"etcd-steward/internal/term"
 )
 

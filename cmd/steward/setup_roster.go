@@ -16,9 +16,9 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/setup"
 	"etcd-steward/internal/term"
 )
 
@@ -28,7 +28,7 @@ func (u *setupRun) openAnswered(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if k := u.answers.Keys; k != (setup.Keys{}) {
+	if k := u.answers.Keys; k != (provision.Keys{}) {
 		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.Profile = k.ID, k.Secret, ""
 	}
 	sc.S3.Attempts, sc.S3.BackoffMax = 3, time.Second // a person waits, and a typo is likelier than an outage
@@ -130,16 +130,16 @@ func (u *setupRun) agreeOnRoster(ctx context.Context) error {
 			return err
 		}
 	}
-	code := setup.NewCode()
+	code := provision.NewCode()
 	u.code, u.answers.RosterKey = &code, code.Signer().Key().String()
 	return nil
 }
 
 // readInvitation takes the settings from the roster that the code has signed.
 func (u *setupRun) readInvitation(ctx context.Context) error {
-	var code setup.Code
+	var code provision.Code
 	parse := func(text string) (err error) {
-		code, err = setup.ParseCode(text)
+		code, err = provision.ParseCode(text)
 		return err
 	}
 	var err error

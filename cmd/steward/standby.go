@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/checkup"
+	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )

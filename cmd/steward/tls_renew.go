@@ -8,11 +8,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/planstore"
-	"etcd-steward/internal/status"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/cadir"
 	"etcd-steward/membership/pki/issue"

@@ -18,8 +18,8 @@ import (
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 	"etcd-steward/membership/pki/cadir"
 )
 

@@ -9,12 +9,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"

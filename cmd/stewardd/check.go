@@ -9,9 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/config/schedule"
-	"etcd-steward/internal/daemon"
 )
 
 // checkConfig succeeds if the daemon would start with this configuration. It shows how schedules and

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/daemon"
 	"etcd-steward/internal/fail"
 )
 

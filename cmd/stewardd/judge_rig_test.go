@@ -17,11 +17,11 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/fleet"
+	"etcd-steward/cmd/internal/status"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/monitoring"
 	"etcd-steward/internal/config"
-	"etcd-steward/internal/fleet"
-	"etcd-steward/internal/status"
 	"etcd-steward/membership/health"
 )
 

@@ -14,10 +14,10 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/cmd/internal/fleet"
+	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/fleet"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/pruning"
 )
 
 // A fault happens to a cluster with three verified backups. The other fields are what must show then.

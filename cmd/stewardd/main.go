@@ -15,7 +15,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/daemon"
+	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/version"

@@ -6,9 +6,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"etcd-steward/internal/daemon"
+	"etcd-steward/cmd/internal/daemon"
+	"etcd-steward/cmd/internal/notify"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/notify"
 )
 
 func testNotifyCommand(file cli.Flag) *cli.Command {

@@ -15,8 +15,8 @@ import (
 
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 	"etcd-steward/internal/term"
 )
 

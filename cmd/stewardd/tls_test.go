@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/cmd/internal/status"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/status"
 )
 
 const (

@@ -17,11 +17,11 @@ var (
 	// printers write JSON for other programs.
 	printers = anyOf(
 		`^cmd/steward\b.*\.(?i:answer|add|begin|end|objectWriter)$`, `^cmd/stewardd\.printVersion$`,
-		`^internal/daemon\.statusJSON$`, `^restore/kube/verify/report\.`,
+		`^cmd/internal/daemon\.statusJSON$`, `^restore/kube/verify/report\.`,
 	)
 	transients = anyOf(
 		// Messages between a process and its child, which is the same program.
-		`^cmd/stewardd\.bootCommand$`, `^internal/drill\.Serve$`, `^internal/notify\.(Send|Child)$`,
+		`^cmd/stewardd\.bootCommand$`, `^cmd/internal/drill\.Serve$`, `^cmd/internal/notify\.(Send|Child)$`,
 		`^membership/pki/certfile\.loadAsUser$`,
 		// Formats that etcd and Kubernetes define.
 		`^restore/datadir\.`, `^internal/host/yamledit\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,

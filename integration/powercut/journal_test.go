@@ -12,9 +12,9 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 	"etcd-steward/restore/datadir"
 )
 

@@ -28,8 +28,8 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/setup"
 	"etcd-steward/restore/handover"
 )
 
@@ -111,7 +111,7 @@ var goldenReaders = map[string]struct {
 		`.entries | all(.problem == null and .signed.state == "trusted" and .entry.user == "root") and
 		any(.entry | .command == "backup prune" and .exit == 0 and any(.flags[]; . == "keep-last"))`,
 	},
-	// Only a daemon reads it: internal/notify has TestGoldenLedger.
+	// Only a daemon reads it: cmd/internal/notify has TestGoldenLedger.
 	"notified/1": {
 		func(g *golden) any { return g.unseal("notified/1", new(any)) },
 		`any(.problems[]; .open and .seen.m1 != null)`,
@@ -325,7 +325,7 @@ func readPlanSecret(g *golden) any {
 }
 
 func readRoster(g *golden) any {
-	code, err := setup.ParseCode(g.text("join-code"))
+	code, err := provision.ParseCode(g.text("join-code"))
 	g.must(nil, err)
 	return g.must(roster.Read(g.t.Context(), g.repo.Documents(), code.Signer().Key()))
 }

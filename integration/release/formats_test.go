@@ -16,9 +16,9 @@ import (
 // computedKinds has the files that pass a variable as the kind of a document, each with the pattern of the
 // kinds in the product's sources.
 var computedKinds = map[string]string{
-	"backup/repo/marks/history.go": `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
-	"backup/repo/sealed/board.go":  `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
-	"internal/lineage/notes.go":    `\t(?:origin|accept|import|sample|stray|restore)Kind += "([a-z]+)"`,
+	"backup/repo/marks/history.go":     `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
+	"backup/repo/sealed/board.go":      `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
+	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore)Kind += "([a-z]+)"`,
 }
 
 // unreleased are the formats that the golden repository of the next release must add.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/planstore"
 )
 
 // TestRightsFit: a plan can share the keys of two days of changes, and links to them.

@@ -10,7 +10,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // checkMax is how many revisions are read again to compare the noted one; beyond that, none is compared.

@@ -21,7 +21,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/internal/lineage"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // Options say what to record, and where to. Repo, Cluster and SpoolDir are required.

@@ -7,8 +7,8 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/lineage"
 )
 
 const (

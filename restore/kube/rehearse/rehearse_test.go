@@ -18,9 +18,9 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
-	"etcd-steward/internal/drill"
 	"etcd-steward/internal/probe"
 	"etcd-steward/restore/kube/kubetest"
 )

@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"etcd-steward/internal/drill/child"
+	"etcd-steward/internal/child"
 	"etcd-steward/restore/kube/api"
 )
 

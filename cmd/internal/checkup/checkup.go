@@ -1,0 +1,150 @@
+// Package checkup collects the input of health: the state of the members, of the backups and of this machine.
+package checkup
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+	"etcd-steward/membership/health"
+	"etcd-steward/membership/pki/check/collect"
+)
+
+// Checkup examines one cluster, once or repeatedly.
+type Checkup struct {
+	Config  *config.Config
+	Cluster *config.Cluster
+	Access  probe.Access
+	Machine *host.Machine
+	Place   membership.Place
+	// Repo opens the cluster's repository for reading. It is called concurrently.
+	Repo func(context.Context) (*repo.Repo, error)
+	// Hint returns the command that helps with an error of the store.
+	Hint func(error) string
+
+	pending chan *health.Backup   // the store's answer to an earlier examination
+	facts   atomic.Pointer[Facts] // the last that were read
+}
+
+// Options choose what is examined in addition to the members' status.
+type Options struct {
+	Hash  bool // compare the members' data
+	Store bool // read the state of the backups
+	Peers bool // test the members' peer ports
+
+	Compaction int64 // as in [probe.Options]
+}
+
+// Examine asks the members, the store and this machine's stewardd, all at once.
+func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) {
+	in := health.Input{Place: k.Place, Forced: k.Machine.Forced()}
+	var own *status.Document
+	var wg sync.WaitGroup
+	wg.Go(func() { own = status.Ask(ctx, k.Config.Listen) })
+	if o.Store {
+		wg.Go(func() { in.Backup = k.backupWithin(ctx, k.backup) })
+		wg.Go(func() { in.Copies = k.copies(ctx) })
+	}
+	v, err := probe.Look(ctx, k.Access, probe.Options{
+		Hash: o.Hash, Compaction: o.Compaction, Metrics: true, Peers: o.Peers,
+	})
+	wg.Wait()
+	if err != nil {
+		return in, err
+	}
+	in.View, in.Now = v, time.Now()
+	var shared []marks.Daemon
+	if f := k.facts.Load(); f != nil {
+		if shared = f.Jobs; in.Backup == &f.Backup {
+			f.CompareLive(ctx, k.Access, v)
+		}
+	}
+	known, here := own.Cluster(k.Cluster.Name), marks.Daemon{}
+	if known != nil {
+		here = marks.Daemon{Host: own.Host, Failing: status.FailingJobs(known.Jobs)}
+	}
+	if in.Backup != nil {
+		k.AddDaemon(in.Backup, own)
+	}
+	in.Standby = k.standby()
+	in.LedSince = LeaderAge(known, v, in.Now)
+	in.Jobs = status.Failing(shared, here, in.Now)
+	in.Roles = collect.ForHealth(ctx, k.Machine, v, in.Now)
+	in.Certificates = slices.Concat(health.OfFiles(k.Cluster.TLS.CA, k.Cluster.TLS.Cert),
+		health.OfRoles(in.Roles))
+	return in, nil
+}
+
+// LeaderAge returns how long ago the leader of a view changed, as a stewardd has seen it; 0 if unknown.
+func LeaderAge(known *status.Cluster, v *probe.View, now time.Time) time.Duration {
+	return known.LeaderAge(v.Agreed().Term, now)
+}
+
+// How often a Watch repeats its expensive parts at most.
+const (
+	hashEvery  = 30 * time.Second
+	storeEvery = time.Minute
+)
+
+// Watch examines a cluster repeatedly. Hashes and the state of the backups are kept for a while.
+type Watch struct {
+	*Checkup
+	history           *health.History
+	hashed, last      *probe.View
+	backup            *health.Backup
+	spares            []health.Copy
+	hashedAt, storeAt time.Time
+	hashes            probe.HashSchedule
+}
+
+// NewWatch returns a Watch without any state.
+func NewWatch(k *Checkup) *Watch { return &Watch{Checkup: k, history: health.NewHistory()} }
+
+// Next examines the cluster once more.
+func (w *Watch) Next(ctx context.Context) (health.Input, error) {
+	o := Options{Hash: w.hashed == nil, Store: time.Since(w.storeAt) >= storeEvery}
+	if !o.Hash && time.Since(w.hashedAt) >= hashEvery {
+		next := w.hashes.Next(time.Now(), 1)
+		o.Hash, o.Compaction = next.Hash, next.Compaction
+	}
+	in, err := w.Examine(ctx, o)
+	if err != nil {
+		return in, err
+	}
+	if w.hashes.Observe(in.View, time.Now()); in.View.Hashed {
+		w.hashed, w.hashedAt = in.View, time.Now()
+	} else {
+		keepHashes(in.View, w.hashed)
+	}
+	if o.Store {
+		w.backup, w.spares, w.storeAt = in.Backup, in.Copies, time.Now()
+	} else if w.backup.Recorder != nil { // its progress is judged against the present
+		w.backup = new(*w.backup)
+		w.AddDaemon(w.backup, status.Ask(ctx, w.Config.Listen))
+	}
+	if w.last != nil {
+		w.history.Add(w.last)
+	}
+	in.Backup, in.Copies, in.History, w.last = w.backup, w.spares, w.history, in.View
+	return in, nil
+}
+
+// keepHashes copies the hashes of an earlier view: they remain what these members had at one revision.
+func keepHashes(v, earlier *probe.View) {
+	v.Hashed = true
+	for i := range v.Answers {
+		a := &v.Answers[i]
+		if b := earlier.ByID(a.MemberID); a.Err == nil && b != nil && b.ClusterID == a.ClusterID {
+			a.Hash, a.HashErr = b.Hash, b.HashErr
+		}
+	}
+}

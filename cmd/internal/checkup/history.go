@@ -1,0 +1,59 @@
+package checkup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership/health"
+)
+
+func (r reader) readBreaks(ctx context.Context) (err error) {
+	if r.History, err = lineage.Read(ctx, r.repo, r.catalog); err != nil {
+		return err
+	}
+	for _, open := range r.History.Open() {
+		addBreak(&r.Backup, open)
+	}
+	return nil
+}
+
+func addBreak(b *health.Backup, open lineage.Break) {
+	b.Breaks = append(b.Breaks, fmt.Sprintf("%s; before: %s; after: %s", open.Cause, open.Before, open.After))
+	b.Stray = cmp.Or(b.Stray, open.Stray)
+}
+
+// Contradicts reports whether a view seems not to continue the stored history. A member that lags looks the
+// same.
+func Contradicts(h *lineage.History, v *probe.View) bool {
+	return h != nil && v != nil && slices.ContainsFunc(v.Answering(), func(a *probe.Answer) bool {
+		_, found := h.Compare(lineage.ClusterOf(a, object.Revision(a.Revision), ""))
+		return found && a.Quorum
+	})
+}
+
+// CompareLive adds the break that a running cluster is, if the store does not show it yet, and returns its
+// cause. If the view suggests one, it asks the members again: the view may be older than the facts.
+func (f *Facts) CompareLive(ctx context.Context, a probe.Access, v *probe.View) (
+	c lineage.Cluster, cause string,
+) {
+	if !Contradicts(f.History, v) {
+		return c, ""
+	}
+	host, _ := os.Hostname()
+	c, ok := lineage.Ask(ctx,
+		func(ctx context.Context) (*probe.View, error) { return probe.Look(ctx, a, probe.Options{}) }, host)
+	if !ok {
+		return c, ""
+	}
+	open, found := f.History.Compare(c)
+	if found && len(f.Backup.Breaks) == 0 {
+		addBreak(&f.Backup, open)
+	}
+	return c, open.Cause
+}

@@ -1,0 +1,163 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/cmd/internal/notify"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+)
+
+var mNotifyOK = metric("notify_ok",
+	"0 if a URL is invalid or the last delivery of this daemon failed, else 1.", "channel")
+
+const notifyHint = "fix the file (see NOTIFICATIONS.md), then run: stewardd check-config"
+
+// channels are the URLs of one cluster with one config. An invalid URL does not stop the daemon: backups
+// matter more than messages about them.
+type channels struct {
+	targets    []notify.Target
+	targetsErr error
+	after      time.Duration
+	ping       *notify.Switch
+	pingErr    error
+
+	documents atomic.Pointer[sealed.Documents] // nil until the repository is open
+	backedUp  func()                           // starts a ping; nil without a URL
+}
+
+// channelState is the state of a cluster's notifications. It survives reloads.
+type channelState struct {
+	mu         sync.Mutex
+	notifier   *notify.Notifier
+	current    *channels
+	pingFailed atomic.Bool
+}
+
+func readChannels(cfg *config.Config, cl *config.Cluster) *channels {
+	ch := &channels{after: time.Duration(cfg.Notify.After)}
+	ch.targets, ch.targetsErr = readTargets(cfg)
+	url, err := cl.PingURL()
+	if ch.pingErr = err; url != "" {
+		if ch.ping, err = notify.ParseSwitch(strings.TrimSpace(url)); err != nil {
+			ch.pingErr = fail.New(fail.Usage, fmt.Errorf("%s: %w", cl.Ping.URLFile, err), notifyHint)
+		}
+	}
+	return ch
+}
+
+// readTargets returns the valid URLs, even with an error.
+func readTargets(cfg *config.Config) ([]notify.Target, error) {
+	text, err := cfg.NotifyURLs()
+	if err != nil || cfg.Notify.URLsFile == "" {
+		return nil, err
+	}
+	targets, err := notify.ParseTargets(text)
+	if err != nil {
+		err = fail.New(fail.Usage, fmt.Errorf("%s: %w", cfg.Notify.URLsFile, err), notifyHint)
+	}
+	return targets, err
+}
+
+// startChannels starts the loop of notifications, and prepares pings. Both run apart from the jobs and from
+// the watchdog. A delivery in progress outlasts a reload.
+func (c *cluster) startChannels(loop, work context.Context, wg *sync.WaitGroup) {
+	ch, state := c.channels, &c.state.channels
+	notifier := state.configure(ch, c.cfg.NotifyState())
+	for _, err := range []error{ch.targetsErr, ch.pingErr} {
+		if err != nil {
+			c.log.Error("URL not usable", "error", err, "hint", hint(err))
+		}
+	}
+	if ch.ping != nil {
+		ch.backedUp = func() { wg.Go(func() { c.pingSwitch(work) }) }
+	}
+	if len(ch.targets) == 0 {
+		return
+	}
+	o := notify.Options{
+		Cluster: c.name, Host: c.host, Targets: ch.targets, After: ch.after, Log: c.log.With("job", "notify"),
+	}
+	wg.Go(func() {
+		for ; loop.Err() == nil; sleep(loop, min(ch.after/4, 15*time.Second)) {
+			o.Documents = ch.documents.Load()
+			notifier.Round(work, o, c.state.observation(c.host, time.Now()))
+		}
+	})
+}
+
+func (c *cluster) pingSwitch(ctx context.Context) {
+	err := c.channels.ping.Ping(ctx)
+	c.state.channels.pingFailed.Store(err != nil)
+	if err != nil {
+		c.log.Error("ping not delivered", "job", "ping", "error", err)
+		return
+	}
+	c.log.Info("ping sent", "job", "ping")
+}
+
+// configure sets the current channels and returns the cluster's one notifier.
+func (s *channelState) configure(ch *channels, file string) *notify.Notifier {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current = ch; s.notifier == nil {
+		s.notifier = notify.New(file)
+	}
+	return s.notifier
+}
+
+func (s *channelState) collect(to sink) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ch := s.current
+	if ch == nil {
+		return
+	}
+	if len(ch.targets) > 0 || ch.targetsErr != nil {
+		gauge(to, mNotifyOK, truth(ch.targetsErr == nil && !s.notifier.Failing()), "notify")
+	}
+	if ch.ping != nil || ch.pingErr != nil {
+		gauge(to, mNotifyOK, truth(ch.pingErr == nil && !s.pingFailed.Load()), "ping")
+	}
+}
+
+// SendTestMessage sends a message to every URL of the config at path, and prints each result.
+func SendTestMessage(ctx context.Context, path string, out io.Writer) error {
+	cfg, err := config.Resolve(config.Options{Path: path, NoEtcd: true})
+	if err != nil {
+		return err
+	}
+	if cfg.Notify.URLsFile == "" {
+		return fail.New(fail.Usage, errors.New("no notification URLs configured"),
+			"as root, write them to /etc/steward/credentials/notify-urls, or set notify.urls_file")
+	}
+	targets, err := readTargets(cfg)
+	if err != nil {
+		return err
+	}
+	host, _ := os.Hostname()
+	failed := 0
+	for _, t := range targets {
+		result := "sent"
+		if err := notify.Send(ctx, t, "TEST from stewardd on "+host+": notifications work"); err != nil {
+			result, failed = err.Error(), failed+1
+		}
+		if _, err := fmt.Fprintf(out, "%s: %s\n", t, result); err != nil {
+			return err
+		}
+	}
+	if failed > 0 {
+		return fail.New(fail.Failed, fmt.Errorf("delivery failed for %d of %d URLs", failed, len(targets)),
+			"check these lines of "+cfg.Notify.URLsFile)
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership/health"
+	"etcd-steward/membership/pki/check/collect"
+)
+
+// watch surveys the cluster's members and judges their state until loop ends. It changes nothing.
+func (c *cluster) watch(loop context.Context) {
+	const name = "health"
+	defer c.pulse.forget(c.id(name))
+	h := c.cfg.Health
+	w := &watcher{
+		jobs: c.failingJobs, state: c.health, interval: time.Duration(h.Interval),
+		compare:      time.Duration(h.Compare),
+		certificates: c.ownCertificates,
+		machine:      &host.Machine{Root: "/"}, // each survey examines it
+		here:         address.IsHere,
+		survey: func(ctx context.Context, o probe.Options) (*probe.View, error) {
+			return probe.Look(ctx, c.members, o)
+		},
+	}
+	for loop.Err() == nil {
+		due := time.Now().Add(w.interval)
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(loop), 2*compareLimit)
+		stop := c.pulse.beatDuring(bounded, c.id(name))
+		w.surveyOnce(loop, c.log.With("job", name))
+		stop()
+		cancel()
+		c.pulse.sleep(loop, c.id(name), max(time.Until(due), time.Second))
+	}
+}
+
+// ownCertificates returns those of the daemon's pages, and of its connections to etcd.
+func (c *cluster) ownCertificates() []health.Certificate {
+	pages := health.OfFiles(c.pagesCert)
+	for i := range pages {
+		pages[i].Foreign = true
+	}
+	return append(health.OfFiles(c.cfg.TLS.CA, c.cfg.TLS.Cert), pages...)
+}
+
+// failingJobs returns the failing jobs of the daemons on all masters.
+func (c *cluster) failingJobs(now time.Time) []health.FailingJob {
+	own := marks.Daemon{Host: c.host, Failing: status.FailingJobs(c.state.outcomes())}
+	return status.Failing(c.state.otherDaemons(), own, now)
+}
+
+// Bounds of one survey. Comparing large databases takes longer.
+const (
+	watchLimit   = 10 * time.Second
+	compareLimit = 2 * time.Minute
+	// compareRarely is the factor between comparisons if the leader is on another host, whose daemon
+	// compares.
+	compareRarely = 6
+)
+
+// watcher surveys the members of a cluster regularly.
+type watcher struct {
+	state             *healthState
+	interval, compare time.Duration
+	certificates      func() []health.Certificate
+	survey            func(context.Context, probe.Options) (*probe.View, error)
+	here              func(url string) bool // reports whether it leads to this host
+	machine           *host.Machine
+	jobs              func(now time.Time) []health.FailingJob // nil if unknown
+
+	compared time.Time // last comparison by this daemon
+	hashes   probe.HashSchedule
+}
+
+// surveyOnce surveys the members, and logs new and resolved findings.
+func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
+	o := w.comparison(time.Now())
+	o.Metrics, o.HashTimeout = true, compareLimit
+	limit := watchLimit
+	if o.Hash || o.Compaction > 0 {
+		limit += compareLimit
+	}
+	ctx, cancel := context.WithTimeout(loop, limit)
+	defer cancel()
+	v, err := w.survey(ctx, o)
+	if err != nil {
+		if loop.Err() == nil {
+			log.Error("members not reachable", "error", err, "hint", hint(err))
+		}
+		return
+	}
+	if loop.Err() != nil {
+		return // an interrupted survey shows nothing
+	}
+	if w.hashes.Observe(v, time.Now()); v.Hashed {
+		w.compared = time.Now()
+	}
+	in := health.Input{Now: time.Now(), View: v, History: w.state.history, Certificates: w.certificates()}
+	if w.machine != nil {
+		w.machine = host.Detect(w.machine.Root) // its settings may have changed since the last survey
+		in.Roles, in.Forced = collect.ForHealth(ctx, w.machine, v, in.Now), w.machine.Forced()
+		in.Certificates = append(in.Certificates, health.OfRoles(in.Roles)...)
+	}
+	in.LedSince = w.state.ledSince(in.Now)
+	if w.jobs != nil {
+		in.Jobs = w.jobs(in.Now)
+	}
+	found := health.Judge(in)
+	w.state.history.Add(v)
+	w.state.recordSurvey(v, found, in.Certificates)
+	for _, n := range w.state.takeNews() {
+		n.logTo(log)
+	}
+}
+
+// comparison returns how this daemon compares the members' data now, if at all. It does so at every interval
+// if the leader is on this host or unknown, else rarely.
+func (w *watcher) comparison(now time.Time) probe.Options {
+	last := w.state.lastView()
+	if last == nil {
+		return probe.Options{} // the first survey finds the leader
+	}
+	factor := compareRarely
+	if w.leadsHere(last) {
+		factor = 1
+	}
+	if since := now.Sub(w.compared); since >= 0 && since < time.Duration(factor)*w.compare {
+		return probe.Options{}
+	}
+	return w.hashes.Next(now, factor)
+}
+
+// leadsHere reports whether the leader is or may be on this host: also if it is unknown, or if no member is
+// known to be here.
+func (w *watcher) leadsHere(v *probe.View) bool {
+	leader, any := v.Agreed().Leader, false
+	for _, a := range v.Answers {
+		if a.Err != nil || !w.here(a.Endpoint) {
+			continue
+		}
+		if any = true; a.MemberID == leader {
+			return true
+		}
+	}
+	return !any || leader == 0
+}

@@ -1,0 +1,153 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/page"
+)
+
+// server serves /, /healthz, /readyz, /status, /status.json and /metrics. A reload can change its address.
+type server struct {
+	handler http.Handler
+	names   atomic.Pointer[[]string] // accepted besides this machine's own
+	log     *slog.Logger
+
+	mu      sync.Mutex
+	addr    string // as configured
+	current *http.Server
+	port    *protectedListener // of current
+	failed  chan error         // of the current listener
+	serving sync.WaitGroup     // the goroutines that serve
+}
+
+func newServer(s *state, p *pulse, log *slog.Logger) *server {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		writeReasons(w, p.silent())
+	})
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		writeReasons(w, s.notReady(time.Now()))
+	})
+	mux.Handle("GET /{$}", page.Handler(s.pageModel))
+	mux.HandleFunc("GET /status", s.statusPage)
+	mux.HandleFunc("GET "+status.Path, s.statusJSON)
+	mux.Handle("GET /metrics", promhttp.HandlerFor(s.registry(),
+		promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
+	out := &server{log: log, failed: make(chan error, 1)}
+	out.handler = guard(func() []string { return *out.names.Load() }, mux)
+	out.names.Store(&[]string{})
+	return out
+}
+
+// writeReasons responds with 200 ok, or with 503 and one reason per line.
+func writeReasons(w http.ResponseWriter, reasons []string) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	if len(reasons) == 0 {
+		_, _ = fmt.Fprintln(w, "ok")
+		return
+	}
+	w.WriteHeader(http.StatusServiceUnavailable)
+	_, _ = fmt.Fprintln(w, strings.Join(reasons, "\n"))
+}
+
+// listen applies a config's address and its protection. After an error the old ones remain.
+func (s *server) listen(cfg *config.Config) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p, err := newProtection(cfg, s.log)
+	if err != nil {
+		return err
+	}
+	if cfg.Listen != s.addr || s.current == nil {
+		err = s.moveTo(cfg.Listen, p)
+	} else {
+		err = s.port.protect(p)
+	}
+	if err == nil {
+		names := answersTo(cfg.Listen, cfg.ListenNames)
+		s.names.Store(&names)
+	}
+	return err
+}
+
+// moveTo replaces the current server with one at addr.
+func (s *server) moveTo(addr string, p *protection) error {
+	tcp, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", addr)
+	if err != nil {
+		return fmt.Errorf("listen for health and metrics: %w", err)
+	}
+	l := &protectedListener{Listener: tcp}
+	if err := l.protect(p); err != nil {
+		_ = tcp.Close()
+		return err
+	}
+	old := s.current
+	s.addr, s.port = addr, l
+	s.current = &http.Server{
+		Handler: l.authenticate(s.handler), ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second,
+		IdleTimeout:    2 * time.Minute,
+		MaxHeaderBytes: 16 << 10,
+		ConnState:      new(connections).track,
+	}
+	s.log.Info("listening for health and metrics", "address", l.Addr().String())
+	h := s.current
+	if local, err := status.Listen(addr); err != nil { // any user can take its name: backups must not stop
+		s.log.Warn("socket for local commands not opened", "error", err)
+	} else {
+		s.serving.Go(func() { s.serve(h, local) })
+	}
+	s.serving.Go(func() { s.serve(h, l) })
+	if old != nil {
+		s.close(old)
+	}
+	return nil
+}
+
+// serve ends when its server is shut down.
+func (s *server) serve(h *http.Server, l net.Listener) {
+	if err := h.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		select {
+		case s.failed <- fmt.Errorf("serve health and metrics: %w", err):
+		default:
+		}
+	}
+}
+
+// close stops a server within a second.
+func (s *server) close(h *http.Server) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	if err := h.Shutdown(ctx); err != nil {
+		_ = h.Close()
+	}
+}
+
+// run returns when ctx ends or the listener fails.
+func (s *server) run(ctx context.Context) error {
+	var err error
+	select {
+	case <-ctx.Done():
+	case err = <-s.failed:
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current != nil {
+		s.close(s.current)
+	}
+	s.serving.Wait()
+	return err
+}

@@ -1,0 +1,112 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/internal/host"
+)
+
+// observe reads the repository regularly and after every attempt, until loop ends. So metrics survive a
+// restart and are the same on every master.
+func (c *cluster) observe(loop context.Context) {
+	every := min(max(c.maxAge/8, beatEvery), 5*time.Minute)
+	if c.maxAge == 0 {
+		every = 5 * time.Minute
+	}
+	findings := &publisher{cluster: c}
+	for due := time.Now(); loop.Err() == nil; {
+		c.pulse.beat(c.id("store"))
+		if !time.Now().Before(due) || c.historyInDoubt() {
+			began := time.Now()
+			_, err := c.observeOnce(loop)
+			if err != nil && loop.Err() == nil {
+				c.storeFailed(err)
+			}
+			c.shareJobs(loop)
+			c.readPause(loop, pauseLimit)
+			due = time.Now().Add(every)
+			// The recorder fixes the log soon, and a short outage must not last long enough to be announced.
+			if err != nil {
+				due = time.Now().Add(min(every, observeBroken))
+			} else if c.state.awaitsSnapshot() { // a long log has many signatures to check
+				due = time.Now().Add(min(every, max(observeBroken, 4*time.Since(began))))
+			}
+		}
+		findings.publishIfDue(loop, time.Now())
+		select {
+		case <-loop.Done():
+		case <-time.After(min(time.Until(due), beatEvery)):
+		case <-c.wake:
+			due = time.Now()
+		}
+	}
+}
+
+// observeBroken is the interval while the store cannot be read or the change log's end cannot be restored.
+const observeBroken = 15 * time.Second
+
+// observeLimit is shorter than staleAfter.
+const observeLimit = 30 * time.Second
+
+// observeOnce reads the facts about the backups, and returns the catalog from which they are.
+func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
+	ctx, cancel := repo.WithListTimeout(loop, observeLimit)
+	defer cancel()
+	defer c.pulse.beatDuring(ctx, c.id("store"))()
+	c.applySigners(ctx)
+	began := time.Now()
+	catalog, err := c.repo.FoldedCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if c.changes != nil {
+		c.removeMetDemands(ctx, catalog)
+		c.readMark(ctx, c.repo.Repo)
+		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
+	}
+	k := &checkup.Checkup{Config: c.shown.config, Cluster: c.cfg, Machine: host.Detect("/")}
+	f, err := k.Read(ctx, c.repo.Repo, catalog, nil)
+	if err != nil {
+		return nil, err
+	}
+	c.compareLive(ctx, f)
+	f.Backup.VerifiedMaxAge = cmp.Or(c.verifiedMaxAge, f.Backup.VerifiedMaxAge)
+	f.Listing.Backups = slices.DeleteFunc(f.Listing.Backups,
+		func(row verify.Backup) bool { return !c.repo.Trust().Decides(row.Signed) })
+	h := holding{
+		backups: len(catalog.Backups()), unfinished: len(catalog.Unfinished()), objects: catalog.Objects,
+		bytes: catalog.Bytes, newest: f.Newest, verified: f.Verified, drills: f.Listing.Drills,
+		backup: f.Backup, host: c.host, history: f.History,
+		page: newPageBackups(f.Listing, datedCatalog{catalog, began}, f.Backup.NewestID),
+	}
+	c.reportIgnored()
+	if c.state.storeAnswered(h) {
+		c.log.Info("store reachable", "backups", h.backups)
+	}
+	c.shown.noteListing()
+	c.demandSigned(catalog, h.newest)
+	if c.changes != nil && h.newest != nil {
+		c.changes.proveAfter(h.newest.ID) // the change log must lead to this snapshot
+		c.demandRepair(h)
+	}
+	return catalog, nil
+}
+
+// readMark reads how far the change log is, whichever daemon records it.
+func (c *cluster) readMark(ctx context.Context, in *repo.Repo) {
+	ctx, cancel := context.WithTimeout(ctx, observeLimit)
+	defer cancel()
+	mark, ok, err := in.Marks().LatestRecorded(ctx)
+	switch {
+	case err != nil:
+		c.log.Debug("recorder mark not readable", "error", err)
+	case ok:
+		c.changes.setMark(mark)
+	}
+}

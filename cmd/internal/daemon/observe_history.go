@@ -1,0 +1,41 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/internal/backup/lineage"
+)
+
+// compareLive compares the surveyed cluster with the stored history. A daemon that does not record would
+// otherwise notice a break only at its next snapshot.
+func (c *cluster) compareLive(ctx context.Context, f *checkup.Facts) {
+	if c.health == nil {
+		return
+	}
+	live, cause := f.CompareLive(ctx, c.members, c.health.lastView())
+	// Yield tells the other masters.
+	if err := f.History.Yield(ctx, live, cause, lineage.Grace); errors.Is(err, lineage.ErrStray) {
+		f.Backup.Stray = c.host
+	}
+	c.health.history.Settle(&f.Backup)
+}
+
+// historyInDoubt reports whether the store must be read early: to confirm a break that a survey suggests, or
+// to renew or end an open one.
+func (c *cluster) historyInDoubt() bool {
+	h := c.state.lastHeld()
+	age := time.Since(h.backup.Read)
+	switch {
+	case !c.state.storeWorks():
+		return false
+	case len(h.backup.Breaks) > 0:
+		return age > lineage.Grace/3
+	case c.health == nil || age < observeBroken:
+		return false
+	}
+	v := c.health.lastView()
+	return v != nil && v.At.After(h.backup.Read) && checkup.Contradicts(h.history, v)
+}

@@ -1,0 +1,285 @@
+package daemon
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/membership/health"
+)
+
+// state is the source of the health pages, the metrics and systemd's status line.
+type state struct {
+	mu       sync.Mutex
+	clusters map[string]*clusterState
+	reload   reloadState
+	fleet    atomic.Pointer[fleetReader] // nil unless the page shows the fleet
+}
+
+// reloadState is the result of the last reload.
+type reloadState struct {
+	ok bool
+	at time.Time
+}
+
+// clusterState is the state of one cluster. It survives reloads.
+type clusterState struct {
+	recorder  chan struct{} // full while a recorder uses the spool directory
+	mu        sync.Mutex
+	maxAge    time.Duration // limit for the newest backup; 0 if this daemon takes no snapshots
+	storeErr  error         // of the last attempt
+	seen      bool          // the store was read
+	held      holding
+	pause     pauseState
+	standby   standbyState
+	jobs      map[string]*jobState
+	storeErrs map[string]uint64 // by kind
+	changes   *changesState     // nil if this daemon records no changes
+	demands   *demands
+	channels  channelState
+	shown     *pageState
+	health    *healthState         // nil if this daemon does not survey the members
+	daemons   []marks.Daemon       // of all masters, from the store
+	renewal   func() status.Job    // nil unless certificates are renewed automatically
+	copies    map[string]copyState // by name
+}
+
+// holding summarises the content of a repository.
+type holding struct {
+	backups, unfinished int
+	objects             int
+	bytes               int64
+	newest              *manifest.Manifest // nil if there is none
+	verified            *marks.Verification
+	backup              health.Backup
+	host                string // that has read it
+	history             *lineage.History
+	page                *pageBackups
+	drills              []marks.Drill // newest first
+}
+
+// jobState is the state of one job.
+type jobState struct {
+	mu          sync.Mutex
+	running     time.Time // since; zero if it is not running
+	next        time.Time
+	lastSuccess time.Time
+	seconds     float64 // of the last success
+	failures    map[string]uint64
+	lastErr     error     // of the last attempt; nil after a success
+	failing     time.Time // since then, every attempt has failed
+	notAllowed  string
+	wasDenied   bool // since the start or the last reload
+}
+
+func newState() *state { return &state{clusters: map[string]*clusterState{}} }
+
+// cluster returns the state of a cluster, and creates it if it is new.
+func (s *state) cluster(name string) *clusterState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.clusters[name]
+	if c == nil {
+		c = &clusterState{
+			recorder: make(chan struct{}, 1), jobs: map[string]*jobState{},
+			storeErrs: map[string]uint64{}, demands: newDemands(), shown: newPageState(),
+		}
+		s.clusters[name] = c
+	}
+	return c
+}
+
+// keep removes the clusters that are not in names.
+func (s *state) keep(names map[string]bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name := range s.clusters {
+		if !names[name] {
+			delete(s.clusters, name)
+		}
+	}
+}
+
+func (s *state) all() map[string]*clusterState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.clusters)
+}
+
+func (s *state) setReload(ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reload = reloadState{ok: ok, at: time.Now()}
+}
+
+func (s *state) reloaded() reloadState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reload
+}
+
+func (c *clusterState) job(name string) *jobState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	j := c.jobs[name]
+	if j == nil {
+		j = &jobState{failures: map[string]uint64{}}
+		c.jobs[name] = j
+	}
+	return j
+}
+
+// keepJobs sets the jobs and the maximum age of the newest backup. A reload allows denied jobs again.
+func (c *clusterState) keepJobs(jobs []job, maxAge time.Duration) {
+	for _, j := range jobs {
+		c.job(j.name).allow()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.maxAge = maxAge
+	maps.DeleteFunc(c.jobs, func(name string, _ *jobState) bool {
+		return !slices.ContainsFunc(jobs, func(j job) bool { return j.name == name })
+	})
+}
+
+// storeFailed counts the error of the last attempt, and reports whether it is new.
+func (c *clusterState) storeFailed(err error) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if st := new(store.Error); errors.As(err, &st) {
+		c.storeErrs[kindLabel(st.Kind)]++
+	}
+	news := c.storeErr == nil || c.storeErr.Error() != err.Error()
+	c.storeErr = err
+	return news
+}
+
+// storeWorks reports whether the last attempt could read the store.
+func (c *clusterState) storeWorks() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.seen && c.storeErr == nil
+}
+
+// storeAnswered sets what the last attempt read, and reports whether the store was unreachable before.
+func (c *clusterState) storeAnswered(h holding) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	news := c.storeErr != nil || !c.seen
+	c.storeErr, c.seen, c.held = nil, true, h
+	return news
+}
+
+// lastHeld returns what the last successful attempt read.
+func (c *clusterState) lastHeld() holding {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.held
+}
+
+// hasBackups reports whether the last listing contained a backup.
+func (c *clusterState) hasBackups() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.held.backups > 0
+}
+
+// keepChanges returns the state of the change log; nil if none is recorded.
+func (c *clusterState) keepChanges(records bool) *changesState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !records {
+		c.changes = nil
+		c.demands.clear()
+		return nil
+	}
+	if c.changes == nil {
+		c.changes = newChangesState()
+	}
+	return c.changes
+}
+
+// keepHealth returns the state of the members' health; nil if they are not surveyed.
+func (c *clusterState) keepHealth(watched bool) *healthState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !watched {
+		c.health = nil
+	} else if c.health == nil {
+		c.health = newHealthState()
+	}
+	return c.health
+}
+
+func (c *clusterState) watched() *healthState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.health
+}
+
+func (j *jobState) setNext(t time.Time) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.next = t
+}
+
+func (j *jobState) start() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.running = time.Now()
+}
+
+func (j *jobState) idle() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.running = time.Time{}
+}
+
+// succeed records that this daemon completed the job.
+func (j *jobState) succeed(took time.Duration) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.running, j.lastErr, j.notAllowed = time.Time{}, nil, ""
+	j.lastSuccess, j.seconds = time.Now(), took.Seconds()
+}
+
+// settled records that a daemon completed the tick.
+func (j *jobState) settled() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.lastErr = nil
+}
+
+func (j *jobState) fail(reason string, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.lastErr == nil {
+		j.failing = time.Now()
+	}
+	j.running, j.lastErr = time.Time{}, err
+	j.failures[reason]++
+}
+
+// deny records that the credentials do not allow the job, and reports whether that is the first time since
+// the start or a reload. A success does not count: a prune with nothing to remove needs no permission.
+func (j *jobState) deny(why string) (news bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	news, j.wasDenied = !j.wasDenied, true
+	j.running, j.lastErr, j.notAllowed = time.Time{}, nil, why
+	return news
+}
+
+func (j *jobState) allow() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.notAllowed, j.wasDenied = "", false
+}
