@@ -4,12 +4,14 @@ package fail
 
 import (
 	"errors"
+
+	"etcd-steward/internal/hint"
 )
 
 // Error adds a code and a hint to a cause.
 type Error struct {
 	Code Code
-	Hint string // one line, lower case, without "hint:"; "" when there is none
+	Hint hint.Text // one line, lower case, without "hint:"
 	Err  error
 }
 
@@ -19,31 +21,36 @@ func (e *Error) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
+// Advice is a hint. One with a command is a [hint.Text].
+type Advice interface{ string | hint.Text }
+
 // New wraps err with a code and a hint. It returns nil for nil.
-func New(code Code, err error, hint string) error {
+func New[A Advice](code Code, err error, advice A) error {
 	if err == nil {
 		return nil
 	}
-	return &Error{Code: code, Hint: hint, Err: err}
+	return &Error{Code: code, Hint: hint.F("%s", advice), Err: err}
 }
 
 // Hint wraps err with a hint and keeps its exit code. It returns nil for nil.
-func Hint(err error, hint string) error { return New(ExitCode(err), err, hint) }
+func Hint[A Advice](err error, advice A) error { return New(ExitCode(err), err, advice) }
 
 // Refused wraps err with the code [Unsafe]: the request would endanger data or quorum.
-func Refused(err error, hint string) error { return New(Unsafe, err, hint) }
+func Refused[A Advice](err error, advice A) error { return New(Unsafe, err, advice) }
 
-// HintOf returns the outermost hint in err's chain, or "".
-func HintOf(err error) string {
-	for err != nil {
-		var e *Error
-		if !errors.As(err, &e) {
-			return ""
+// AdviceOf returns the outermost hint in err's chain.
+func AdviceOf(err error) hint.Text {
+	for {
+		e, ok := errors.AsType[*Error](err)
+		if !ok {
+			return hint.Text{}
 		}
-		if e.Hint != "" {
+		if !e.Hint.IsZero() {
 			return e.Hint
 		}
 		err = e.Err
 	}
-	return ""
 }
+
+// HintOf is AdviceOf as a string, to whose commands no flags can be added any more.
+func HintOf(err error) string { return AdviceOf(err).String() }

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9/._-]+$`)
+var plainWord = regexp.MustCompile(`^[A-Za-z0-9/._:,@+-][A-Za-z0-9/._:,@+=-]*$`)
 
 // ShellWord quotes a text as one word of a command that a person will type.
 func ShellWord(text string) string {

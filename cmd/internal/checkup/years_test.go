@@ -226,3 +226,10 @@ func (in *installation) wantCalendar(m *installed) {
 		in.check(fmt.Errorf("%d objects, more than %d", c.Objects, most))
 	}
 }
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}

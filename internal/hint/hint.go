@@ -1,0 +1,179 @@
+// Package hint holds advice with the commands to type next. A command stays a list of words until it is
+// printed, so each value is quoted once, and the program can add the flags that the command needs.
+package hint
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"etcd-steward/internal/term"
+)
+
+// Command is a program with its arguments.
+type Command struct {
+	Words []string
+	// Elsewhere marks a command for another machine, where this machine's flags do not apply.
+	Elsewhere bool
+}
+
+// String returns the command as a person types it into a shell.
+func (c Command) String() string {
+	quoted := make([]string, len(c.Words))
+	for i, word := range c.Words {
+		quoted[i] = term.ShellWord(word)
+	}
+	return strings.Join(quoted, " ")
+}
+
+// Text is advice: prose and commands. The zero value is no advice.
+type Text struct{ parts []part }
+
+// A part is a command if it has words, and prose otherwise.
+type part struct {
+	prose   string
+	command Command
+}
+
+// Plain returns advice without commands. Braces and percent signs have no meaning in it.
+func Plain(prose string) Text {
+	if prose == "" {
+		return Text{}
+	}
+	return Text{[]part{{prose: prose}}}
+}
+
+// token matches a verb of package fmt, a brace, a space, or the text between them.
+var token = regexp.MustCompile(`%([-+# 0-9.]*)(?:\[(\d+)\])?([a-zA-Z%])|[{} ]|[^%{} ]+`)
+
+// F formats advice like [fmt.Sprintf]. Braces in format enclose a command:
+//
+//	hint.F("move it aside: {mv %s %[1]s.old}; then {steward plan run %s}", dir, id)
+//
+// In a command, a value never becomes several words or shell syntax. Only a []string, or a Text with a
+// command, adds its words one by one. Pipes and redirections stand outside of the braces. A Text that is a
+// value in prose keeps its commands.
+func F(format string, a ...any) Text {
+	if false {
+		_ = fmt.Sprintf(format, a...) // lets go vet check the callers
+	}
+	var b builder
+	next := 0
+	for _, m := range token.FindAllStringSubmatch(format, -1) {
+		text, flags, index, verb := m[0], m[1], m[2], m[3]
+		if n, err := strconv.Atoi(index); err == nil {
+			next = n - 1
+		}
+		switch {
+		case text == "{", text == "}":
+			b.parts, b.inCommand, b.inWord = append(b.parts, part{}), text == "{", false
+		case text == " " && b.inCommand:
+			b.inWord = false
+		case verb == "%":
+			b.write("%")
+		case verb != "" && next < len(a):
+			b.writeValue("%"+flags+verb, a[next])
+			next++
+		default:
+			b.write(text)
+		}
+	}
+	return b.Text
+}
+
+type builder struct {
+	Text
+	inCommand, inWord bool
+}
+
+func (b *builder) write(text string) {
+	if !b.inCommand {
+		b.parts = append(b.parts, part{prose: text})
+		return
+	}
+	c := &b.parts[len(b.parts)-1].command
+	if !b.inWord {
+		c.Words, b.inWord = append(c.Words, ""), true
+	}
+	c.Words[len(c.Words)-1] += text
+}
+
+func (b *builder) writeValue(verb string, value any) {
+	text, isText := value.(Text)
+	words, isList := value.([]string)
+	switch {
+	case b.inCommand && (isText || isList):
+		c := &b.parts[len(b.parts)-1].command
+		for _, inner := range text.Commands() {
+			words, c.Elsewhere = append(words, inner.Words...), c.Elsewhere || inner.Elsewhere
+		}
+		c.Words, b.inWord = append(c.Words, words...), false
+	case isText:
+		b.parts = append(b.parts, text.parts...)
+	default:
+		b.write(fmt.Sprintf(verb, value))
+	}
+}
+
+// Join returns the texts that are not empty, with sep between them.
+func Join(sep string, texts ...Text) (all Text) {
+	for _, t := range texts {
+		if !t.IsZero() && !all.IsZero() {
+			all.parts = append(all.parts, part{prose: sep})
+		}
+		all.parts = append(all.parts, t.parts...)
+	}
+	return all
+}
+
+// IsZero reports whether there is no advice.
+func (t Text) IsZero() bool { return t.String() == "" }
+
+// Or returns t, or other if t is empty.
+func (t Text) Or(other Text) Text {
+	if t.IsZero() {
+		return other
+	}
+	return t
+}
+
+// String returns the advice as it is printed.
+func (t Text) String() string {
+	var out strings.Builder
+	for _, p := range t.parts {
+		out.WriteString(p.prose + p.command.String())
+	}
+	return out.String()
+}
+
+// MarshalText makes advice a string in JSON and in logs.
+func (t Text) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
+
+// Commands returns the commands in their order.
+func (t Text) Commands() (all []Command) {
+	for _, p := range t.parts {
+		if len(p.command.Words) > 0 {
+			all = append(all, p.command)
+		}
+	}
+	return all
+}
+
+// Map returns the advice with each command replaced by what f makes of a copy.
+func (t Text) Map(f func(Command) Command) Text {
+	parts := slices.Clone(t.parts)
+	for i, p := range parts {
+		if len(p.command.Words) > 0 {
+			p.command.Words = slices.Clone(p.command.Words)
+			parts[i].command = f(p.command)
+		}
+	}
+	return Text{parts}
+}
+
+// Elsewhere marks all commands as those of another machine.
+func (t Text) Elsewhere() Text {
+	return t.Map(func(c Command) Command { return Command{Words: c.Words, Elsewhere: true} })
+}
