@@ -40,7 +40,7 @@ setup: ## install the Debian packages and build the tools that test-system needs
 	@integration/setup
 	@$(MAKE) --silent tools $(SYSTEM_TOOLS)
 
-# docs/TESTING.md describes the tiers. PKG and RUN narrow them: make test PKG=./restore RUN=TestAnyMoment
+# docs/develop/testing.md describes the tiers. PKG and RUN narrow them: make test PKG=./restore RUN=TestAnyMoment
 PKG   = ./...
 RUN   =
 SUITE = bin/suite -run '$(value RUN)' $(if $(ISOLATE),-exec "$(CURDIR)/integration/isolate")
@@ -59,7 +59,7 @@ test-race: tools bin/suite ## the concurrent packages under the race detector; n
 SOAK_TREES = $(addprefix soak-,backup cmd integration internal membership restore)
 SOAK_PARTS = $(SOAK_TREES) soak-kubernetes soak-race soak-histories
 .PHONY: soak-setup $(SOAK_PARTS)
-soak: $(SOAK_PARTS) fuzz mutants ## every layout, version and kill point, for many hours; docs/TESTING.md names its parts
+soak: $(SOAK_PARTS) fuzz mutants ## every layout, version and kill point, for many hours; docs/develop/testing.md names its parts
 $(SOAK_PARTS): soak-setup build bin/suite
 soak-setup: setup
 	@integration/setup soak
@@ -77,9 +77,9 @@ soak-histories: RUN = TestExact|TestAnyCover|TestStorm|TestRandom
 soak-histories:
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m \
 	  $(SUITE) race ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
-fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/FUZZING.md)
+fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/develop/testing.md)
 	go run ./integration/fuzz
-mutants: ## whether the tests of the pure packages kill 200 random mutants (docs/FUZZING.md)
+mutants: ## whether the tests of the pure packages kill 200 random mutants (docs/develop/testing.md)
 	go run ./integration/mutation
 # The linter's cache has absolute paths: one that clones share misses the //nolint comments of a deleted clone.
 lint: bin/tools/golangci-lint ## the compiler, vet, and golangci-lint, which also checks the import rules
@@ -94,8 +94,8 @@ PRODUCT = $(shell git ls-files 'cmd/*.go' 'backup/*.go' 'restore/*.go' 'membersh
 count: ## the size of the product: packages, files, lines, and lines that are neither blank nor comments
 	@echo "$(words $(sort $(dir $(PRODUCT)))) packages, $(words $(PRODUCT)) files, $$(cat $(PRODUCT) | wc -l) lines," \
 	  "$$(cat $(PRODUCT) | grep -cvE '^\s*(//|$$)') of code"
-bench: setup build ## the figures, as ratios of two things run in turn, into docs/BENCHMARKS.md
-	go run ./integration/bench -o docs/BENCHMARKS.md -plot docs/scale.svg
+bench: setup build ## the figures, as ratios of two things run in turn, into docs/reference/performance.md
+	go run ./integration/bench -o docs/reference/performance.md -plot docs/scale.svg
 
 bin/steward bin/stewardd:
 	$(MAKE) build
@@ -125,11 +125,11 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
 PACK    = VERSION=$(VERSION) SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) systemd/package/pack
 ARCHS   = amd64 arm64
 RELEASE = bin/release
-tarball: build ## bin/etcd-steward.tar.gz, for machines without Go (docs/INSTALL.md)
+tarball: build ## bin/etcd-steward.tar.gz, for machines without Go (docs/start/install.md)
 	rm -rf bin/tarball
 	LEVEL=6 $(PACK) $$(go env GOARCH) bin bin/tarball tar
 	mv bin/tarball/*.tar.gz bin/etcd-steward.tar.gz && rmdir bin/tarball
-release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 in bin/release, reproducibly (docs/PACKAGES.md)
+release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 in bin/release, reproducibly (docs/start/install.md)
 	rm -f $(RELEASE)/etcd-steward[-_]* $(RELEASE)/SHA256SUMS
 	for arch in $(ARCHS); do \
 	  GOOS=linux GOARCH=$$arch GOAMD64=v1 GOARM64=v8.0 $(MAKE) --no-print-directory build PROGRAMS=bin/linux-$$arch && \
@@ -138,7 +138,7 @@ release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 
 ENGINE ?= podman
 IMAGE  ?= localhost/etcd-steward:latest
 CAS    ?= $(firstword $(wildcard /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt))
-image: build ## the container IMAGE, built by ENGINE: podman or buildah (docs/PACKAGES.md)
+image: build ## the container IMAGE, built by ENGINE: podman or buildah (docs/start/install.md)
 	install -Dm755 -t bin/image bin/steward bin/stewardd
 	install -m644 $(CAS) bin/image/ca-certificates.crt
 	$(ENGINE) build -f systemd/container/Containerfile -t $(IMAGE) bin/image

@@ -12,17 +12,17 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestByHand runs the commands with which docs/SEGMENTS.md opens a segment, verbatim, and checks that they
+// TestByHand runs the commands with which docs/reference/format.md opens a segment, verbatim, and checks that they
 // detect damage.
 func TestByHand(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs", "SEGMENTS.md"))
+	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/format.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, script, ok := strings.Cut(string(page), "```sh run=segment\n")
 	script, _, ok2 := strings.Cut(script, "```")
 	if !ok || !ok2 {
-		t.Fatal("docs/SEGMENTS.md has no commands for a segment")
+		t.Fatal("docs/reference/format.md has no commands for a segment")
 	}
 	lab.NeedPrograms(t, "bash", "zstd", "sha256sum")
 	id, err := age.GenerateX25519Identity()

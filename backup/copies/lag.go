@@ -42,7 +42,7 @@ func CheckRelated(first, second *repo.Repo) error {
 	}
 	return fail.Refused(fmt.Errorf("%s is not a copy of %s: it holds the repository of cluster %s (since %s)",
 		second.Store(), first.Store(), b.ClusterID, b.Created.Format(time.DateOnly)),
-		"give the copy an empty location; if the first store was lost, see docs/COPIES.md")
+		"give the copy an empty location; if the first store was lost, see docs/backup/copies.md")
 }
 
 // Measure lists both repositories. An object awaits copying if the copy has neither it nor a later one of its

@@ -76,7 +76,7 @@ func TestTwiceAndHybrid(t *testing.T) {
 	r.checkReadable(third)
 }
 
-// TestOldHeaderStillDecrypts shows the limit that docs/REKEY.md states.
+// TestOldHeaderStillDecrypts shows the limit that docs/backup/copies.md states.
 func TestOldHeaderStillDecrypts(t *testing.T) {
 	r := newRig(t)
 	to, key := repotest.StoreOf(t), "main/"+r.backup.Object.Key

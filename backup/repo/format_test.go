@@ -26,13 +26,13 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// commands reads the shell commands of docs/FORMAT.md and docs/SIGNATURES.md. "run=step" or "run=step,way"
+// commands reads the shell commands of docs/restore/by-hand.md and docs/reference/security.md. "run=step" or "run=step,way"
 // after ```sh names them.
 func commands(t *testing.T) map[string]string {
 	t.Helper()
 	var page []byte
-	for _, name := range []string{"FORMAT.md", "SIGNATURES.md"} {
-		text, err := os.ReadFile(filepath.Join(lab.Root(), "docs", name))
+	for _, name := range []string{"docs/restore/by-hand.md", "docs/reference/security.md"} {
+		text, err := os.ReadFile(filepath.Join(lab.Root(), name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +53,7 @@ func commands(t *testing.T) map[string]string {
 	return out
 }
 
-// TestRestoreByHand runs the commands of docs/FORMAT.md on a backup of a real etcd, from a directory and
+// TestRestoreByHand runs the commands of docs/restore/by-hand.md on a backup of a real etcd, from a directory and
 // from S3.
 func TestRestoreByHand(t *testing.T) {
 	lab.System(t)
@@ -128,7 +128,7 @@ func followPage(t *testing.T, way, work string, env []string) []byte {
 			step += way
 		}
 		if page[step] == "" {
-			t.Fatalf("docs/FORMAT.md has no commands for %q: it has %v", step, slices.Sorted(mapKeys(page)))
+			t.Fatalf("docs/restore/by-hand.md has no commands for %q: it has %v", step, slices.Sorted(mapKeys(page)))
 		}
 		fmt.Fprintf(&script, "echo '--- %s' >&2\n%s", step, page[step])
 	}
@@ -272,7 +272,7 @@ func putSnapshot(t *testing.T, st store.Store, snap []byte, to []age.Recipient, 
 }
 
 // TestVerificationByHand checks the signature of a verification with jq, openssl and the commands of
-// docs/SIGNATURES.md. It must be invalid with another outcome, cluster or key.
+// docs/reference/security.md. It must be invalid with another outcome, cluster or key.
 func TestVerificationByHand(t *testing.T) {
 	lab.NeedPrograms(t, "openssl")
 	public, private, err := ed25519.GenerateKey(nil)
@@ -323,7 +323,7 @@ func TestVerificationByHand(t *testing.T) {
 	}
 }
 
-// TestSignatureByHand checks a manifest's signature with openssl and the commands of docs/SIGNATURES.md. It
+// TestSignatureByHand checks a manifest's signature with openssl and the commands of docs/reference/security.md. It
 // must be invalid with another byte, name or key.
 func TestSignatureByHand(t *testing.T) {
 	lab.NeedPrograms(t, "openssl")

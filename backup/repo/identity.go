@@ -86,7 +86,7 @@ func (o *owner) readIdentity(ctx context.Context) (*Identity, error) {
 	err = &IdentityError{fmt.Errorf("repository %q in %s: %s: %w", cluster, st, identityKey, err)}
 	if errors.Is(err, sealed.ErrNewerFormat) {
 		return nil, fail.Refused(err,
-			"use the newer program that wrote it; docs/FORMAT.md describes a restore by hand")
+			"use the newer program that wrote it; docs/restore/by-hand.md describes a restore by hand")
 	}
 	return nil, fail.Refused(err, "restore "+identityKey+" from the bucket's versions or a copy, or begin "+
 		"another repository with --cluster NAME")

@@ -169,7 +169,7 @@ func TestS3Faulty(t *testing.T) {
 			},
 			Spare: func(req *http.Request, f faults.Fault) bool {
 				// If the response to CreateMultipartUpload is lost, the ID of the upload is unknown. Only the
-				// bucket's lifecycle rule can remove it (docs/SECURITY.md).
+				// bucket's lifecycle rule can remove it (docs/reference/security.md).
 				return begins(req) && (f == faults.LostAnswer || f == faults.LateError500 ||
 					f == faults.CutBody)
 			},

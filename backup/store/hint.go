@@ -44,7 +44,7 @@ var hints = map[hintID]string{
 	hintID(Exists): "another process stored this object first; " +
 		"list the backups that exist: steward backup list --all",
 	hintID(Changed): "another process changed this object at the same time; run the command again",
-	hintID(Denied): "allow this in the policy of the access key (docs/SECURITY.md); " +
+	hintID(Denied): "allow this in the policy of the access key (docs/reference/security.md); " +
 		"see which key applies: steward config show",
 	hintID(BadCredentials): "correct the access key, its secret or its session token; " +
 		"see where they come from: steward config show",
@@ -67,7 +67,7 @@ var hints = map[hintID]string{
 
 	hintSlow:       "the store did not answer in time; check its load, and the network to it",
 	hintDeleteFull: "raise the store's quota; it has no room even for a deletion",
-	hintDataDenied: "use the keys of the restore role, which alone reads backups (docs/SECURITY.md); " +
+	hintDataDenied: "use the keys of the restore role, which alone reads backups (docs/reference/security.md); " +
 		"see which key applies: steward config show",
 	hintConnect: "check s3.endpoint (https or http, name, port) and the network: " +
 		"curl -sSv -o /dev/null %s",

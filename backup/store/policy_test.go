@@ -17,13 +17,13 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// policyBlock matches the policies in docs/SECURITY.md.
+// policyBlock matches the policies in docs/reference/security.md.
 var policyBlock = regexp.MustCompile("(?ms)^ *```json policy=([a-z]+)\n(.*?)^ *```$")
 
 // policies returns the documented policies for the lab's bucket.
 func policies(t *testing.T, bucket string) map[string]map[string]any {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs", "SECURITY.md"))
+	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,14 +32,14 @@ func policies(t *testing.T, bucket string) map[string]map[string]any {
 		filled := strings.NewReplacer("BUCKET", bucket, "PREFIX", "lab", "CLUSTER", "main").Replace(m[2])
 		var doc map[string]any
 		if err := json.Unmarshal([]byte(filled), &doc); err != nil {
-			t.Fatalf("policy %s in docs/SECURITY.md: %v", m[1], err)
+			t.Fatalf("policy %s in docs/reference/security.md: %v", m[1], err)
 		}
 		found[m[1]] = doc
 	}
 	return found
 }
 
-// roles starts a server with accounts that have the rights in docs/SECURITY.md: those named, or the three
+// roles starts a server with accounts that have the rights in docs/reference/security.md: those named, or the three
 // main ones. The policy of all accounts would be too long for versitygw. An account's secret is its name,
 // twice.
 func roles(t *testing.T, names ...string) *lab.S3 {
@@ -55,7 +55,7 @@ func roles(t *testing.T, names ...string) *lab.S3 {
 		s3.CreateUser(role, role+role)
 		statements, ok := documented[role]["Statement"].([]any)
 		if !ok {
-			t.Fatalf("docs/SECURITY.md has no policy %s", role)
+			t.Fatalf("docs/reference/security.md has no policy %s", role)
 		}
 		for _, st := range statements {
 			statement := st.(map[string]any)
@@ -382,7 +382,7 @@ func TestPolicyImmutable(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{Accounts: true})
 	doc, ok := policies(t, s3.Bucket)["immutable"]
 	if !ok {
-		t.Fatal("docs/SECURITY.md has no policy immutable")
+		t.Fatal("docs/reference/security.md has no policy immutable")
 	}
 	text, err := json.Marshal(doc)
 	if err != nil {
@@ -391,7 +391,7 @@ func TestPolicyImmutable(t *testing.T) {
 	if code, body := s3.Do("PUT", s3.Bucket+"?policy=", nil, text); code != http.StatusBadRequest {
 		t.Errorf(
 			"got %d %s: versitygw accepts the policy now: test its effect, and document it in "+
-				"docs/SECURITY.md", code,
+				"docs/reference/security.md", code,
 			body)
 	}
 }

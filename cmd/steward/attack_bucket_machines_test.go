@@ -20,7 +20,7 @@ import (
 // TestAttackedBucket checks that a compromised master with a pinned key can forge objects in its own name
 // only, and that none of them counts after its key was revoked. An attacker with full access to the bucket
 // can destroy data, but can neither hide that changes are not recorded nor cause other data to be restored.
-// The commands of docs/SECURITY.md recover what was overwritten or deleted.
+// The commands of docs/reference/security.md recover what was overwritten or deleted.
 func TestAttackedBucket(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
@@ -204,19 +204,19 @@ func (b *besieged) object(row verify.Backup, suffix string) string {
 	return strings.TrimSuffix(object.ManifestKey(row.Timeline, row.Revision, row.ID), ".json") + suffix
 }
 
-// undo runs the commands of docs/SECURITY.md that recover overwritten and deleted objects.
+// undo runs the commands of docs/reference/security.md that recover overwritten and deleted objects.
 func (b *besieged) undo(t *testing.T) {
 	t.Helper()
 	if exec.Command("aws", "--version").Run() != nil {
 		t.Skip("the AWS command line is not installed")
 	}
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs", "SECURITY.md"))
+	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	commands := regexp.MustCompile("(?ms)^ *```sh run=undo\n(.*?)^ *```$").FindSubmatch(text)
 	if commands == nil {
-		t.Fatal("docs/SECURITY.md has no commands")
+		t.Fatal("docs/reference/security.md has no commands")
 	}
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", string(commands[1]))
 	cmd.Env = append(os.Environ(), "BUCKET="+b.s3.Bucket, "PREFIX=lab", "CLUSTER=main",

@@ -65,7 +65,7 @@ func showAudit(ctx context.Context, s *session) error {
 	}
 	bad := slices.DeleteFunc(slices.Clone(log.Records), func(r audit.Record) bool { return r.Problem == "" })
 	if len(bad) > 0 {
-		return wanting(`a bucket with versions keeps the originals: see "After an attack" in docs/SECURITY.md`,
+		return wanting(`a bucket with versions keeps the originals: see "After an attack" in docs/reference/security.md`,
 			"%s cannot be believed", term.Counted(len(bad), "entry", "entries"))
 	}
 	return nil

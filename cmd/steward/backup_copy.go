@@ -23,7 +23,7 @@ func backupCopyCommand() *cli.Command {
 		Description: `Copies all backups and the change log, or only the named backups. Nothing is decrypted, so no identity is needed. Every object is verified
 before and after it is copied. Objects that the second store already has are skipped, so an interrupted copy can be repeated.
 If the second store is on another S3 server, describe that with the --to-s3-... flags. Its keys come from its profile.
-For a copy on a schedule, see docs/COPIES.md.
+For a copy on a schedule, see docs/backup/copies.md.
 
    steward backup copy --to /mnt/usb/backups
    steward backup copy --to s3://elsewhere/backups --to-s3-endpoint https://s3.example.org --to-s3-profile elsewhere`,

@@ -25,7 +25,7 @@ func backupKitCommand() *cli.Command {
 		Name:  "kit",
 		Usage: "store what this master needs beside a snapshot: certificates, configurations, manifests",
 		Description: `Run it as root on a master; steward-kit.timer does so every six hours. The kit has every file that etcd, the control plane and the kubelet
-use, always encrypted. An unchanged kit is not stored again. docs/KITS.md has the details.
+use, always encrypted. An unchanged kit is not stored again. docs/restore/new-machines.md has the details.
 
    steward backup kit
    steward backup kit --list`,

@@ -39,7 +39,7 @@ func backupPruneCommand() *cli.Command {
 		Usage: "remove backups that the retention policy does not keep",
 		Description: `Keeps a backup if any rule does. Only verified backups (` + "`steward backup verify`" + ` with an identity) replace others, so that write access
 to the store is not enough to push backups out. With prune.without_identity, as setup writes it, it reads the backups of trusted hosts back,
-and that is enough (docs/RETENTION.md). The newest good backups always stay, and locked ones until their lock expires.
+and that is enough (docs/backup/backups.md). The newest good backups always stay, and locked ones until their lock expires.
 Of the change log it keeps what any moment of the window (any_moment, --keep-any-moment) needs, and what follows the newest backup.
 An interrupted prune is finished by the next one.
 

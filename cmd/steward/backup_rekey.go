@@ -21,7 +21,7 @@ func backupRekeyCommand() *cli.Command {
 again, and the old repository is only read. The new location must be empty. Repeat the command to resume, or to add newer backups.
 This machine signs the new objects: pin its key before you use them.
 
-The file keys stay the same. An old identity still decrypts every object whose old header its holder has seen. docs/REKEY.md has the whole procedure.
+The file keys stay the same. An old identity still decrypts every object whose old header its holder has seen. docs/backup/copies.md has the whole procedure.
 
    steward backup rekey --to s3://backups/etcd-2 --identity old.txt --identity new.txt --recipient age1...`,
 		Flags:  append(targetFlags(), spoolFlag()),
@@ -59,10 +59,10 @@ func backupRekey(ctx context.Context, s *session) (err error) {
 	}
 	s.note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: hostname(), Key: out.Signer})
 	s.note("pin all masters there too: with any pin, the backups of unpinned hosts are ignored")
-	s.note("then verify the new repository with only the new identity: see docs/REKEY.md")
+	s.note("then verify the new repository with only the new identity: see docs/backup/copies.md")
 	s.note("warning: an old identity still decrypts every object whose old header its holder has seen")
 	if n := out.Ignored; n > 0 { // a former master's backups look the same as forged ones
-		return wanting("pin every host that was ever a master (docs/SIGNATURES.md), and repeat the command",
+		return wanting("pin every host that was ever a master (docs/reference/security.md), and repeat the command",
 			"left out %s that no trusted host has signed: keep the old repository unless that is intended",
 			term.Counted(n, "object", "objects"))
 	}

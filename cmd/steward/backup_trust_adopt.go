@@ -94,7 +94,7 @@ func signAdoption(ctx context.Context, s *session, p *trust.Policy, v *review.Re
 
 func hintAdoptionRole(err error) error {
 	if errors.Is(err, store.Denied) {
-		return fail.Hint(err, "use the S3 keys of the restore role, with RecordSigners (docs/SECURITY.md)")
+		return fail.Hint(err, "use the S3 keys of the restore role, with RecordSigners (docs/reference/security.md)")
 	}
 	return err
 }

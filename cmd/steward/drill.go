@@ -75,7 +75,7 @@ func runDrill(ctx context.Context, s *session) error {
 		noteUnpinned(s, o.Repo)
 	} else if res.OK {
 		return fail.Hint(fmt.Errorf("the drill has succeeded, but is not recorded: %w", unrecorded),
-			"allow writing to coordination/drills/ (the role restore of docs/SECURITY.md)")
+			"allow writing to coordination/drills/ (the role restore of docs/reference/security.md)")
 	} else {
 		s.note("warning: %v", unrecorded)
 	}
@@ -158,7 +158,7 @@ func apiServerProgram(s *session) (string, error) {
 func noteUnpinned(s *session, r *repo.Repo) {
 	if key, ignored := r.Trust().IgnoredElsewhere(); ignored {
 		s.note("warning: other machines ignore this report: this machine's key is not pinned as a verifier")
-		s.note("to pin it (see docs/DRILLS.md): steward backup trust add %s %s --verifier", hostname(), key)
+		s.note("to pin it (see docs/backup/drills.md): steward backup trust add %s %s --verifier", hostname(), key)
 		s.note("once any verifier is pinned, the masters' own verifications no longer count")
 	}
 }

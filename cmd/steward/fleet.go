@@ -112,7 +112,7 @@ func fleetTable(p *term.Page, rows []overview.Row, allFindings bool, now time.Ti
 	if unpinned > 0 {
 		p.Line("No pinned key vouches for %s: anyone who can write to the store could",
 			term.Counted(unpinned, "cluster", "clusters"))
-		p.Line("have made those rows. Set trust.operators or trust.hosts (docs/FLEET.md).")
+		p.Line("have made those rows. Set trust.operators or trust.hosts (docs/monitoring/README.md).")
 	}
 }
 

@@ -24,7 +24,7 @@ func healthCommand() *cli.Command {
 		Name:  "health",
 		Usage: "show what is wrong with the cluster and its backups, and how to fix it",
 		Description: `Asks every known member and the store, for at most --timeout (5s by default). Each finding has its severity, the evidence, and the next
-command to type; docs/HEALTH.md explains them. The members' data is compared (HashKV at one revision), which takes longer for a large database.
+command to type; docs/operate/health.md explains them. The members' data is compared (HashKV at one revision), which takes longer for a large database.
 Exits with 0 if nothing is worse than info, with 3 if something is, with 1 if no member answers, and with 4 if the
 endpoints belong to different clusters.
 

@@ -19,7 +19,7 @@ func TestNextExists(t *testing.T) {
 		t.Fatal(err)
 	}
 	roles, _ := filepath.Glob("../../membership/pki/check/*.go")
-	files = append(append(files, roles...), "../../docs/HEALTH.md")
+	files = append(append(files, roles...), "../../docs/operate/health.md")
 	command := regexp.MustCompile(`\bsteward ([a-z-]+)(?: ([a-z-]+))?`)
 	app, n := testApp(), 0
 	for _, path := range files {

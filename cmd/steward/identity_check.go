@@ -51,7 +51,7 @@ func identityCheck(ctx context.Context, s *session) error {
 	check := marks.IdentityCheck{At: time.Now().UTC(), Host: hostname(), Snapshot: m.ID}
 	if err := r.Marks().PutIdentityCheck(ctx, check); err != nil {
 		return fail.Hint(fmt.Errorf("the identity opens backup %s, but that is not recorded: %w", m.ID, err),
-			"allow writing to coordination/identities/ (the role restore of docs/SECURITY.md)")
+			"allow writing to coordination/identities/ (the role restore of docs/reference/security.md)")
 	}
 	noteUnpinned(s, r)
 	return s.answer(check, func(p *term.Page) {

@@ -41,7 +41,7 @@ func planClose(ctx context.Context, s *session) error {
 	s.note("plan %s is abandoned", id)
 	if p, err := all.store.Load(ctx, id); err == nil && p.Kind == cluster.Kind {
 		s.note("masters that it has stopped stay stopped; to start etcd and the control plane there by " +
-			"hand: docs/HOSTS.md")
+			"hand: docs/reference/hosts.md")
 		if r, err := all.store.Runner(ctx, p, nil); err != nil {
 			return err
 		} else if err := forgetKeys(ctx, r, p, true); err != nil {

@@ -35,8 +35,8 @@ func restoreKitCommand() *cli.Command {
 		Description: `The kit must be signed by its host. It changes only the places of etcd, Kubernetes and the container runtime, keeps the files that it
 replaces, and starts what ran on that host, except for etcd, which waits for data. Expired certificates are issued again; without the key of
 their authority, signing requests are written. Then it prints what is missing, and the next command.
-With --to DIR, it only writes everything below an empty directory. docs/KITS.md has the details.
-With --map, the kit is rewritten for other names and addresses. The command is the same on all new machines: see docs/SITES.md.
+With --to DIR, it only writes everything below an empty directory. docs/restore/new-machines.md has the details.
+With --map, the kit is rewritten for other names and addresses. The command is the same on all new machines: see docs/restore/new-machines.md.
 
    steward restore kit --host m2 --dry-run --store s3://backups/prod --identity steward-identity.txt
    steward restore kit --map m1=n1@10.1.0.11,m2=n2@10.1.0.12,m3=n3@10.1.0.13`,
@@ -227,7 +227,7 @@ func readKit(ctx context.Context, all kits.Kits, host string, id object.Snapshot
 	archive, err := all.Open(ctx, found, ids)
 	if errors.Is(err, envelope.ErrDamaged) {
 		err = fail.New(fail.Wanting, err, "restore an older version with --id; if this one was overwritten, "+
-			"docs/SECURITY.md recovers it")
+			"docs/reference/security.md recovers it")
 	}
 	if err != nil {
 		return nil, nil, err

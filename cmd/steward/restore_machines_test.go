@@ -249,7 +249,7 @@ func (f *fleet) secretsAreGone() {
 	}
 }
 
-// startDaemon starts stewardd as docs/INSTALL.md does on kubespray's masters.
+// startDaemon starts stewardd as docs/start/install.md does on kubespray's masters.
 func (f *fleet) startDaemon(m *machines.Machine) {
 	f.t.Helper()
 	text, err := os.ReadFile(filepath.Join(lab.Root(), "systemd/10-kubespray.conf"))

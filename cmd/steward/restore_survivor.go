@@ -34,7 +34,7 @@ func restoreSurvivorCommand() *cli.Command {
 		Description: `If most members are permanently lost, run it on a master that is left. It reads the data directory, or those that you name with --from, and
 says what they prove. The best one becomes a snapshot file, with the last writes that a plain --force-new-cluster would lose, and is compared with
 the store. On a terminal, or with --plan or one of a plan's flags, a restore plan follows. Otherwise it prints the commands that restore the file,
-which has the cluster's secrets in plain text. docs/SURVIVORS.md explains it.
+which has the cluster's secrets in plain text. docs/restore/lost-quorum.md explains it.
 
    steward restore survivor
    steward restore survivor --single --gone m2,m3

@@ -158,7 +158,7 @@ func readbackVerdict(s *session, res readback.Result) error {
 		switch {
 		case m.Different > 0:
 			return wanting("stop that member; replace it if a majority is ok, else restore again without "+
-				"--standby (docs/RESTORE-VERIFY.md)",
+				"--standby (docs/backup/drills.md)",
 				"member %s: %s from the restore point", m.Name,
 				term.Counted(int(m.Different), "key differs", "keys differ"))
 		case m.Err != nil:

@@ -122,7 +122,7 @@ func (f *fleet) restoreUnreconciled() {
 	}
 }
 
-// trustEachOther pins the masters' keys on all of them, as docs/INSTALL.md recommends.
+// trustEachOther pins the masters' keys on all of them, as docs/start/install.md recommends.
 func (f *fleet) trustEachOther() {
 	f.t.Helper()
 	var pins []string

@@ -12,11 +12,11 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// policyBlock matches a role's policy, a JSON block in docs/SECURITY.md.
+// policyBlock matches a role's policy, a JSON block in docs/reference/security.md.
 var policyBlock = regexp.MustCompile("(?ms)^```json policy=(backup|janitor|restore|compact)\n(.*?)^```$")
 
 // startRoles starts an S3 server with Object Lock, and four accounts with exactly the permissions in
-// docs/SECURITY.md. An account's secret is its name, twice.
+// docs/reference/security.md. An account's secret is its name, twice.
 func startRoles(t *testing.T) *lab.S3 {
 	t.Helper()
 	s3 := lab.StartS3(t, lab.S3Options{Accounts: true, ObjectLock: true})
@@ -27,7 +27,7 @@ func startRoles(t *testing.T) *lab.S3 {
 // giveRoles creates the accounts. Their permissions apply to the cluster main below a prefix of the bucket.
 func giveRoles(t *testing.T, s3 *lab.S3, prefix string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs", "SECURITY.md"))
+	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func giveRoles(t *testing.T, s3 *lab.S3, prefix string) {
 		var doc struct{ Statement []map[string]any }
 		filled := strings.NewReplacer("BUCKET", s3.Bucket, "PREFIX", prefix, "CLUSTER", "main").Replace(m[2])
 		if err := json.Unmarshal([]byte(filled), &doc); err != nil {
-			t.Fatalf("policy %s in docs/SECURITY.md: %v", role, err)
+			t.Fatalf("policy %s in docs/reference/security.md: %v", role, err)
 		}
 		for _, st := range doc.Statement {
 			all = grant(t, all, st, role)
@@ -47,7 +47,7 @@ func giveRoles(t *testing.T, s3 *lab.S3, prefix string) {
 		}
 	}
 	if n < 14 {
-		t.Fatalf("docs/SECURITY.md has %d statements", n)
+		t.Fatalf("docs/reference/security.md has %d statements", n)
 	}
 	doc, err := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": all})
 	if err != nil {

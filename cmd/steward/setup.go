@@ -30,7 +30,7 @@ func setupCommand() *cli.Command {
 		Name:  "setup",
 		Usage: "configure stewardd on this master, start it, and wait for the first proven backup",
 		Description: `Run it as root. It finds etcd, asks for the store and for who can read backups, and shows every file before it writes it. Then it prints the
-command and the code for the other masters, and the recovery card. Run it again to change or repair; every answer is also a flag. docs/SETUP.md has the details.
+command and the code for the other masters, and the recovery card. Run it again to change or repair; every answer is also a flag. docs/start/install.md has the details.
 
    steward setup
    steward setup --store s3://backups/prod --recipient age1... --yes

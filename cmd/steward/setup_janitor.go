@@ -85,7 +85,7 @@ func (u *setupRun) planJanitor(context.Context) error {
 }
 
 func (u *setupRun) testJanitorKeys(ctx context.Context) error {
-	const hint = "pass keys with the janitor and restore roles (docs/SECURITY.md): --s3-keys-file FILE"
+	const hint = "pass keys with the janitor and restore roles (docs/reference/security.md): --s3-keys-file FILE"
 	if err := pruning.Allowed(ctx, u.repo); err != nil {
 		return fail.Hint(err, hint)
 	}

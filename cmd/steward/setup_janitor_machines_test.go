@@ -52,12 +52,12 @@ func TestSetupJanitor(t *testing.T) {
 	wantShell(t, master, 0, "applied by another machine", "steward setup")
 }
 
-// giveJanitorBothRoles creates two accounts with the policies of docs/SECURITY.md.
+// giveJanitorBothRoles creates two accounts with the policies of docs/reference/security.md.
 func giveJanitorBothRoles(t *testing.T, s3 *lab.S3) {
 	t.Helper()
 	s3.CreateUser("backup", "backupbackup")
 	s3.CreateUser("janitor", "janitorjanitor")
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs", "SECURITY.md"))
+	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,13 +18,13 @@ import (
 	"etcd-steward/integration/machines"
 )
 
-// setupBlock returns the commands of a block of docs/SETUP.md.
+// setupBlock returns the commands of a block of docs/start/install.md.
 func setupBlock(t *testing.T, name string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs", "SETUP.md"))
+	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/start/install.md"))
 	block := regexp.MustCompile("(?s)```sh run=" + name + "\n(.*?)\n```").FindSubmatch(page)
 	if block == nil {
-		t.Fatalf("docs/SETUP.md has no block %s: %v", name, err)
+		t.Fatalf("docs/start/install.md has no block %s: %v", name, err)
 	}
 	return string(block[1])
 }

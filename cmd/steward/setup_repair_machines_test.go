@@ -171,7 +171,7 @@ func pinKeys(t *testing.T, m *machines.Machine) {
 	if out := wantShell(t, m, 0, "steward setup --pin", health); strings.Contains(out, "verify-old") {
 		t.Fatal("before the pins, the stranger's verification does not count")
 	}
-	wantShell(t, m, 0, "/usr/local/share/doc/etcd-steward/SETUP.md(.|\n)*hosts:\n +- m1 .*\n +- m1 ",
+	wantShell(t, m, 0, "/usr/local/share/doc/etcd-steward/start/install.md(.|\n)*hosts:\n +- m1 .*\n +- m1 ",
 		setupBlock(t, "pin"))
 	wantShell(t, m, 0, "(?m)^unchanged", setupBlock(t, "pin"))
 	if out := wantShell(t, m, 0, "ever verified", health); strings.Contains(out, "keys-unpinned") {

@@ -58,7 +58,7 @@ func (r retentionResult) print(p *term.Page) {
 		p.Line("  %s", r.Command)
 	default:
 		p.Line("Old backups are not removed yet: %s.", r.Problem)
-		p.Line("Run this %s (docs/RETENTION.md):", r.where)
+		p.Line("Run this %s (docs/backup/backups.md):", r.where)
 		p.Line("  %s", r.Command)
 	}
 	if r.own {

@@ -197,7 +197,7 @@ func pinMasters(ctx context.Context, u *setupRun) error {
 	}
 	if len(u.answers.Hosts) > len(u.before.Trust.Hosts) {
 		u.note("warning: --pin ignores the backups of masters that have not joined, and the verifications")
-		u.note("warning: and drills of machines that are not in trust.verifiers (docs/SETUP.md)")
+		u.note("warning: and drills of machines that are not in trust.verifiers (docs/start/install.md)")
 	}
 	return err
 }

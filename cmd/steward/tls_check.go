@@ -27,7 +27,7 @@ func tlsCheckCommand() *cli.Command {
 		ArgsUsage: "[PATH|HOST:PORT...]",
 		Description: `Without arguments, checks this machine: etcd as a server, as its own gateway and as a peer, its clients, and the
 other certificates and kubeconfigs of the control plane. New handshakes show what the members serve and accept.
-It changes nothing, and also works while etcd is down. docs/TLS-CHECK.md explains the problems.
+It changes nothing, and also works while etcd is down. docs/operate/tls-trouble.md explains the problems.
 
 Exits with 3 if a role fails or has a warning, as it has from 14 days before its certificate expires.
 

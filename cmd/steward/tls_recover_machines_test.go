@@ -167,7 +167,7 @@ func (x *expiryRig) newerBundleAlone() {
 	x.overwrite(m, m.Files.Client.Key, key)
 }
 
-// lostKey follows docs/TLS-EXPIRED.md. The test's own clients cannot connect afterwards.
+// lostKey follows docs/operate/tls-trouble.md. The test's own clients cannot connect afterwards.
 func (x *expiryRig) lostKey() {
 	x.typeOn(x.Members[0], "steward tls init /new --no-encryption", 0)
 	x.restartAll(func() {

@@ -24,13 +24,13 @@ import (
 
 var policyBlock = regexp.MustCompile("(?ms)^ *```json policy=([a-z]+)\n(.*?)^ *```$")
 
-// giveRoles creates accounts that are named like the roles, with exactly the permissions in docs/SECURITY.md.
+// giveRoles creates accounts that are named like the roles, with exactly the permissions in docs/reference/security.md.
 // versitygw cannot keep all of them in one policy.
 func (r *rig) giveRoles(roles ...string) {
 	r.t.Helper()
 	documented := map[string]string{}
 	for _, m := range policyBlock.FindAllStringSubmatch(readFile(r.t,
-		filepath.Join(lab.Root(), "docs", "SECURITY.md")), -1) {
+		filepath.Join(lab.Root(), "docs/reference/security.md")), -1) {
 		documented[m[1]] = strings.NewReplacer("BUCKET", r.s3.Bucket, "PREFIX", "lab", "CLUSTER",
 			"main").Replace(m[2])
 	}

@@ -1,4 +1,4 @@
-// Command bench measures what docs/BENCHMARKS.md says: each figure is a ratio of two things that were run in
+// Command bench measures what docs/reference/performance.md says: each figure is a ratio of two things that were run in
 // turn on this machine, because absolute times vary from run to run. It writes the numbers as they are, also
 // when they fall short of their target.
 package main

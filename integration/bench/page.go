@@ -22,7 +22,7 @@ the seconds of each round stand beside it. Absolute times belong to the machine;
 
 `
 
-// page is docs/BENCHMARKS.md.
+// page is docs/reference/performance.md.
 func (b *bench) page() string {
 	var p strings.Builder
 	p.WriteString(head)

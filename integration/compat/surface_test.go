@@ -99,7 +99,7 @@ func TestSurface(t *testing.T) {
 		}
 	}
 	// No single scrape has every metric. TestMetricsDocumented in cmd/internal/daemon ties this page to the code.
-	for _, row := range metricRow.FindAllStringSubmatch(readFile(t, lab.Root()+"/docs/METRICS.md"), -1) {
+	for _, row := range metricRow.FindAllStringSubmatch(readFile(t, lab.Root()+"/docs/reference/metrics.md"), -1) {
 		current.add("metrics", row[1])
 		for label := range strings.FieldsSeq(strings.ReplaceAll(row[2], ",", " ")) {
 			current.add("metrics", row[1]+"{"+label+"}")

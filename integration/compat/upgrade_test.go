@@ -38,7 +38,7 @@ func (s site) expectExit(t *testing.T, code fail.Code, pattern, words string, ar
 	return string(out)
 }
 
-// TestAdopt follows docs/UPGRADING.md with pinned keys, and then restores without an override.
+// TestAdopt follows docs/start/install.md with pinned keys, and then restores without an override.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	s, r := newUpgraded(t)

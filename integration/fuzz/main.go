@@ -1,5 +1,5 @@
 // Command fuzz runs every fuzz target of the tree for a number of executions, one target after the other. It
-// fails if a target finds a failing input, or is too slow to find one. See docs/FUZZING.md.
+// fails if a target finds a failing input, or is too slow to find one. See docs/develop/testing.md.
 package main
 
 import (

@@ -116,7 +116,7 @@ func drillAwaitPods(r *rig, app string, replicas int, image string) {
 		func() error { return drillCheckPods(r, app, replicas, image) })
 }
 
-// TestDrills runs the fire drills (a) to (h), (j), (q) and (r) of docs/KUBERNETES-TESTS.md. They share one
+// TestDrills runs the fire drills (a) to (h), (j), (q) and (r) of docs/develop/testing.md. They share one
 // restore, and each step begins where the previous one has ended.
 func TestDrills(t *testing.T) {
 	lab.System(t)
@@ -142,7 +142,7 @@ func TestDrills(t *testing.T) {
 		r.run("j: definition deleted", drillDefinitionDeleted) &&
 		r.run("c, q, r: API server killed, kubelets and pods", drillWorkers) &&
 		r.run("f: heartbeat, drain and uncordon", drillHeartbeat) &&
-		r.run("KUBERNETES.md", typeOverview)
+		r.run("docs/restore/kubernetes-objects.md", typeOverview)
 }
 
 // drillInterruptRollouts returns a restore point with three rollouts under way.

@@ -1,4 +1,4 @@
-// Package kubedrill tests the built `steward kube` on real control planes. docs/KUBERNETES-TESTS.md lists the
+// Package kubedrill tests the built `steward kube` on real control planes. docs/develop/testing.md lists the
 // drills.
 package kubedrill
 

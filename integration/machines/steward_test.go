@@ -284,15 +284,15 @@ func (s *steward) uid() string {
 }
 
 // TestTarball installs the tarball on a machine without Go or the sources, with the commands of
-// docs/INSTALL.md.
+// docs/start/install.md.
 func TestTarball(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	m := Start(t, Options{}).Machine("m1")
-	page := readHost(t, filepath.Join(lab.Root(), "docs", "INSTALL.md"))
+	page := readHost(t, filepath.Join(lab.Root(), "docs/start/install.md"))
 	commands := regexp.MustCompile("(?s)```sh master\n(.*?)```").FindStringSubmatch(page)
 	if commands == nil {
-		t.Fatal("docs/INSTALL.md has no block `sh master`")
+		t.Fatal("docs/start/install.md has no block `sh master`")
 	}
 	mode := m.Must(t, "stat", "-c", "%a %U", "/", "/etc", "/usr")
 	runMake(t, "tarball")

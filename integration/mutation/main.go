@@ -1,6 +1,6 @@
 // Command mutation measures whether the tests of the pure packages notice a wrong program. It draws mutants
 // by a seed, runs the short tests of each mutant's package, and lists the mutants that survive. It never
-// changes the tree. See docs/FUZZING.md.
+// changes the tree. See docs/develop/testing.md.
 package main
 
 import (

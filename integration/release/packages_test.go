@@ -73,7 +73,7 @@ var installedFiles = []string{
 	"/usr/bin/steward", "/usr/bin/stewardd", "/usr/lib/systemd/system/stewardd.service",
 	"/usr/lib/systemd/system/steward-kit.timer", "/usr/share/man/man8/steward.8.gz",
 	"/usr/share/man/man8/stewardd.8.gz", "/usr/share/bash-completion/completions/steward",
-	"/usr/share/fish/vendor_completions.d/steward.fish", "/usr/share/doc/etcd-steward/INSTALL.md",
+	"/usr/share/fish/vendor_completions.d/steward.fish", "/usr/share/doc/etcd-steward/start/install.md",
 }
 
 func checkFiles(t *testing.T, m *machines.Machine, want bool, further ...string) {
@@ -152,7 +152,7 @@ func checkRestarted(t *testing.T, m *machines.Machine, pid string) string {
 	return now
 }
 
-// replaceTarball installs the deb over the tarball, and follows docs/PACKAGES.md.
+// replaceTarball installs the deb over the tarball, and follows docs/start/install.md.
 func replaceTarball(t *testing.T, m *machines.Machine, dir string) {
 	m.Install(t, only(t, dir, "*.tar.gz"), "/root/etcd-steward.tar.gz")
 	m.Script(t, "tar -xzf /root/etcd-steward.tar.gz -C /; systemctl enable -q stewardd")

@@ -114,7 +114,7 @@ func newPodMaster(t *testing.T, k machines.Kubelet) *podMaster {
 	return p
 }
 
-// config returns the configuration of docs/PACKAGES.md with the test's store.
+// config returns the configuration of docs/start/install.md with the test's store.
 func (p *podMaster) config(prefix, recipient string) string {
 	return strings.NewReplacer(
 		"s3://etcd-backups/prod", fmt.Sprintf("s3://%s/%s\ns3: {endpoint: %q, ca_file: /etc/steward/s3-ca.pem}",

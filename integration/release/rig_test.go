@@ -106,12 +106,12 @@ func contains(t *testing.T, what, text string, want ...string) {
 	}
 }
 
-// block returns the block of docs/PACKAGES.md that has this tag.
+// block returns the block of docs/start/install.md that has this tag.
 func block(t *testing.T, tag string) string {
 	t.Helper()
-	_, text, found := strings.Cut(read(t, inTree("docs/PACKAGES.md")), "```"+tag+"\n")
+	_, text, found := strings.Cut(read(t, inTree("docs/start/install.md")), "```"+tag+"\n")
 	if !found {
-		t.Fatalf("docs/PACKAGES.md has no block %q", tag)
+		t.Fatalf("docs/start/install.md has no block %q", tag)
 	}
 	text, _, _ = strings.Cut(text, "```")
 	return text

@@ -46,7 +46,7 @@ func markOf(s *plan.State, step string) plan.Mark {
 	return ""
 }
 
-// The changes that docs/PLANS.md allows, written down a second time.
+// The changes that docs/operate/plans.md allows, written down a second time.
 var (
 	nextPhases = map[plan.Phase][]plan.Phase{
 		plan.Open: {plan.Done, plan.RollingBack, plan.RolledBack}, plan.RollingBack: {plan.RolledBack},

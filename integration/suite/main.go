@@ -1,4 +1,4 @@
-// Command suite runs one tier of the tests for the Makefile. docs/TESTING.md describes the tiers.
+// Command suite runs one tier of the tests for the Makefile. docs/develop/testing.md describes the tiers.
 //
 // Unlike `go test ./...`, it compiles everything before the first server starts, keeps the test programs for
 // the next run, and starts further tests only while a processor is idle.

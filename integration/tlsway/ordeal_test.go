@@ -17,7 +17,7 @@ import (
 	"etcd-steward/membership/pki/rollout"
 )
 
-// An ordeal is a way whose plans are disturbed. docs/TLS-TESTS.md has the results.
+// An ordeal is a way whose plans are disturbed. docs/develop/testing.md has the results.
 type ordeal struct {
 	*way
 	random *rand.Rand
@@ -100,7 +100,7 @@ func (o *ordeal) writeAs(clients ...client) {
 	}
 }
 
-// followPlan gives the writers other files when docs/TLS.md asks for it.
+// followPlan gives the writers other files when docs/operate/tls.md asks for it.
 func (o *ordeal) followPlan(p point) {
 	switch p.moment + " " + p.step.Action {
 	case "before do " + rollout.SwitchClients:

@@ -88,10 +88,10 @@ func (w *way) hostAddress() string {
 	return regexp.QuoteMeta(w.net.HostIP) + `\b`
 }
 
-// documented returns a command, which must be in docs/TLS.md.
+// documented returns a command, which must be in docs/operate/tls.md.
 func (w *way) documented(command string) string {
 	w.t.Helper()
-	return lab.Documented(w.t, "docs/TLS.md", command)
+	return lab.Documented(w.t, "docs/operate/tls.md", command)
 }
 
 func (w *way) mustType(command string) {

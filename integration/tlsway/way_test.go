@@ -1,4 +1,4 @@
-// Package tlsway tests the commands of docs/TLS.md on machines, from plaintext through a CA rotation, while
+// Package tlsway tests the commands of docs/operate/tls.md on machines, from plaintext through a CA rotation, while
 // stock clients, a kube-apiserver and stewardd keep working. It has tests only.
 package tlsway
 

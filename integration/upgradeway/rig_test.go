@@ -61,10 +61,10 @@ func newMasters(t *testing.T, count int, o machines.EtcdOptions, programs ...str
 	return &rig{Cluster: machines.Etcd(t, net, o), t: t}
 }
 
-// documented returns a command, which must be in docs/UPGRADES.md.
+// documented returns a command, which must be in docs/operate/members.md.
 func (r *rig) documented(command string) string {
 	r.t.Helper()
-	return lab.Documented(r.t, "docs/UPGRADES.md", command)
+	return lab.Documented(r.t, "docs/operate/members.md", command)
 }
 
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }

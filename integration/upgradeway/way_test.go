@@ -1,4 +1,4 @@
-// Package upgradeway tests the commands of docs/UPGRADES.md on machines, while a client writes. It has tests
+// Package upgradeway tests the commands of docs/operate/members.md on machines, while a client writes. It has tests
 // only.
 package upgradeway
 

@@ -1,4 +1,4 @@
-// Package conventions tests that the tree keeps to CONTRIBUTING.md and docs/ARCHITECTURE.md: import rules,
+// Package conventions tests that the tree keeps to CONTRIBUTING.md and docs/develop/architecture.md: import rules,
 // sizes, names, language, links. It has tests only.
 package conventions
 

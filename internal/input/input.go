@@ -1,5 +1,5 @@
 // Package input reads the small files that users name, within a limit of size and time. A file beyond its
-// limit is an error, and is never truncated. docs/LIMITS.md lists the limits.
+// limit is an error, and is never truncated. docs/reference/support.md lists the limits.
 //
 // Pipes are accepted, so that a secret need not be on a disk. For regular files alone, and for the
 // directories of other users, see package rootdir.

@@ -1,7 +1,7 @@
 // Package slowlock has a mutex for locks that are held during requests to the store or to etcd.
 //
 // A goroutine that waits for a sync.Mutex stops the clock of testing/synctest, so that the holder's request
-// never ends (docs/SIMULATION.md). One that waits for this mutex does not.
+// never ends (docs/develop/testing.md). One that waits for this mutex does not.
 package slowlock
 
 import "sync"

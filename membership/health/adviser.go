@@ -100,7 +100,7 @@ func (w *adviser) readvertise(id uint64) string {
 // diverged returns what to do if members hold different data. No program can tell which history is right:
 // most members may have the wrong one. odd are those that differ from most.
 func (w *adviser) diverged(odd ...uint64) string {
-	all := []string{"steward backup create", "find out whose data is right (docs/HEALTH.md, divergence)"}
+	all := []string{"steward backup create", "find out whose data is right (docs/operate/health.md, divergence)"}
 	for _, id := range odd {
 		all = append(all, when("if "+w.name(id)+" is wrong", w.advice.Differing(id, "its data differs")))
 	}

@@ -101,7 +101,7 @@ func (b backupJudge) judgeMaster() {
 		b.add(Info, StoreShared, 0, Finding{
 			Text:     "the store is on etcd's disk: if that fails, data and backups are lost",
 			Evidence: "on one file system with " + b.SharedWith,
-			Next:     "use a store on another machine, or add one under copies (COPIES.md)",
+			Next:     "use a store on another machine, or add one under copies (docs/backup/copies.md)",
 		})
 	}
 }

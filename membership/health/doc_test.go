@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestDocs: docs/HEALTH.md has a row for every kind, and for no other.
+// TestDocs: docs/operate/health.md has a row for every kind, and for no other.
 func TestDocs(t *testing.T) {
-	text, err := os.ReadFile("../../docs/HEALTH.md")
+	text, err := os.ReadFile("../../docs/operate/health.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 type FailingJob struct {
 	Host, Job string
 	Since     time.Time
-	Reason    string // a word of docs/METRICS.md
+	Reason    string // a word of docs/reference/metrics.md
 	Error     string
 }
 

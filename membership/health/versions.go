@@ -105,7 +105,7 @@ func (j *judge) v2Keys() {
 	if len(having) > 0 {
 		j.add(Warning, "v2-keys", 0, Finding{
 			Text:     "the cluster has keys of the v2 API, which backups do not contain",
-			Evidence: "served by " + j.names(having), Next: "move them to the v3 API (UPGRADES.md)",
+			Evidence: "served by " + j.names(having), Next: "move them to the v3 API (docs/operate/members.md)",
 		})
 	}
 }

@@ -4,7 +4,7 @@
 // each member's machine delays new requests until the move is over.
 //
 // Each delay expires in the kernel, whatever happens to this process. Where requests cannot be delayed, a
-// session says so and continues. docs/RESTARTS.md has the details and the measurements.
+// session says so and continues. docs/reference/hosts.md has the details and the measurements.
 package quiet
 
 import (

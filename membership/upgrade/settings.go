@@ -110,7 +110,7 @@ func (t translation) checkV2() error {
 	if on || t.settings["experimental-enable-v2v3"] != "" {
 		return fail.Refused(
 			errors.New("etcd 3.6 has no v2 API, but enable-v2 or experimental-enable-v2v3 is set"),
-			"move its clients and keys to v3, and remove the setting: see docs/UPGRADES.md")
+			"move its clients and keys to v3, and remove the setting: see docs/operate/members.md")
 	}
 	return nil
 }

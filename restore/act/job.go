@@ -121,7 +121,7 @@ func (j *job) dirs() ([]string, error) {
 	if strings.HasPrefix(wal+"/", data+"/") || strings.HasPrefix(data+"/", wal+"/") {
 		return nil, fail.Refused(fmt.Errorf("the WAL directory %s and the data directory %s of %s are "+
 			"inside each other: they cannot be renamed apart", wal, data, j.etcd.Label()),
-			"restore this member by hand: docs/RESTORE.md")
+			"restore this member by hand: docs/restore/cluster.md")
 	}
 	return append(all, j.machine.Path(wal)), nil
 }

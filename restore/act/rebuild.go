@@ -85,7 +85,7 @@ func explainReplaced(ctx context.Context, j *job, err error) error {
 	for _, id := range ids {
 		if _, shared := id.(*envelope.FileKeys); shared {
 			return fail.New(fail.Wanting, fmt.Errorf("an object was replaced after planning: %w", err),
-				"recover it (docs/SECURITY.md), then: steward restore run; or: steward restore rollback")
+				"recover it (docs/reference/security.md), then: steward restore run; or: steward restore rollback")
 		}
 	}
 	return err

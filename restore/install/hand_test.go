@@ -12,17 +12,17 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestUnpackByHand runs the command of docs/KITS.md, which needs no steward.
+// TestUnpackByHand runs the command of docs/restore/new-machines.md, which needs no steward.
 func TestUnpackByHand(t *testing.T) {
 	lab.Tool(t, "age")
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/KITS.md"))
+	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/restore/new-machines.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, script, found := strings.Cut(string(page), "```sh run=unpack\n")
 	script, _, _ = strings.Cut(script, "```")
 	if !found {
-		t.Fatal("docs/KITS.md has no command")
+		t.Fatal("docs/restore/new-machines.md has no command")
 	}
 	st, dir := repotest.FileStore(t)
 	id, work := newIdentity(t), t.TempDir()

@@ -3,7 +3,7 @@
 // as they are: etcd runs on a copy, without a network.
 //
 // A stock `etcd --force-new-cluster` on the directory itself throws acknowledged writes away, and ends the
-// members that still run. docs/SURVIVORS.md has both. [InPlace] uses it where neither can happen.
+// members that still run. docs/restore/lost-quorum.md has both. [InPlace] uses it where neither can happen.
 package survivor
 
 import (

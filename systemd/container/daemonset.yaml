@@ -1,4 +1,4 @@
-# stewardd on every kubeadm master, configured by the Secret stewardd (docs/PACKAGES.md).
+# stewardd on every kubeadm master, configured by the Secret stewardd (docs/start/install.md).
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -65,6 +65,6 @@ spec:
         # The signing key, and recorded changes that are not in the store yet. They must outlive the pod.
         - name: state
           hostPath: {path: /var/lib/steward, type: DirectoryOrCreate}
-        # The spool directory needs room for the database: see docs/SPOOL.md.
+        # The spool directory needs room for the database: see docs/backup/backups.md.
         - name: cache
           hostPath: {path: /var/cache/steward, type: DirectoryOrCreate}

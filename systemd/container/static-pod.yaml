@@ -1,4 +1,4 @@
-# stewardd as a static pod of a kubeadm master: /etc/kubernetes/manifests/stewardd.yaml (docs/PACKAGES.md).
+# stewardd as a static pod of a kubeadm master: /etc/kubernetes/manifests/stewardd.yaml (docs/start/install.md).
 apiVersion: v1
 kind: Pod
 metadata:
@@ -56,6 +56,6 @@ spec:
     # The signing key, and recorded changes that are not in the store yet. They must outlive the pod.
     - name: state
       hostPath: {path: /var/lib/steward, type: DirectoryOrCreate}
-    # The spool directory needs room for the database: see docs/SPOOL.md.
+    # The spool directory needs room for the database: see docs/backup/backups.md.
     - name: cache
       hostPath: {path: /var/cache/steward, type: DirectoryOrCreate}

@@ -35,7 +35,7 @@ type Daemon struct {
 type FailingJob struct {
 	Job    string    `json:"job"`
 	Since  time.Time `json:"since"`
-	Reason string    `json:"reason"` // a word of docs/METRICS.md
+	Reason string    `json:"reason"` // a word of docs/reference/metrics.md
 	Error  string    `json:"error"`
 }
 

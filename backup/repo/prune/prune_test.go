@@ -217,7 +217,7 @@ func TestExecuteDies(t *testing.T) {
 	}
 }
 
-// The janitor role of docs/SECURITY.md may read documents, but not read or look at data.
+// The janitor role of docs/reference/security.md may read documents, but not read or look at data.
 func TestExecuteAsJanitor(t *testing.T) {
 	st, _ := repotest.FileStore(t)
 	p := newPruneRig(t, st)

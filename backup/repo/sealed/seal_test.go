@@ -35,7 +35,7 @@ func TestSealGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	const tail = "\"\n}\n"
-	// The digits are checked against sha256sum itself by the test of docs/FORMAT.md.
+	// The digits are checked against sha256sum itself by the test of docs/restore/by-hand.md.
 	at := len(want) - len(tail) - 64
 	if !bytes.Equal(got[:at], []byte(want)[:at]) || !bytes.HasSuffix(got, []byte(tail)) {
 		t.Fatalf("got\n%s\nwant\n%s", got, want)

@@ -20,7 +20,7 @@ import (
 var mNotifyOK = metric("notify_ok",
 	"0 if a URL is invalid or the last delivery of this daemon failed, else 1.", "channel")
 
-const notifyHint = "fix the file (see NOTIFICATIONS.md), then run: stewardd check-config"
+const notifyHint = "fix the file (see docs/monitoring/README.md), then run: stewardd check-config"
 
 // channels are the URLs of one cluster with one config. An invalid URL does not stop the daemon: backups
 // matter more than messages about them.

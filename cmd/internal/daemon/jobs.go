@@ -203,7 +203,7 @@ func pruneIn(ctx context.Context, c *cluster, r *repo.Repo, log *slog.Logger) er
 		"left", len(res.Left), "segments_removed", res.SegmentsRemoved, "segments_locked", res.SegmentsLocked)
 	if res.Unverified > 0 {
 		log.Warn("backups kept because newer ones are not verified", "count",
-			res.Unverified, "hint", "see docs/RETENTION.md for the backups that count")
+			res.Unverified, "hint", "see docs/backup/backups.md for the backups that count")
 	}
 	for _, l := range res.Left {
 		log.Info("backup not removed yet", "id", l.ID, "why", l.Kept, "locked_until", l.LockedUntil)

@@ -14,7 +14,7 @@ import (
 // descs are all metrics.
 var descs []*prometheus.Desc
 
-// processMetric describes a metric, which docs/METRICS.md must list.
+// processMetric describes a metric, which docs/reference/metrics.md must list.
 func processMetric(name, help string, labels ...string) *prometheus.Desc {
 	d := prometheus.NewDesc("steward_"+name, help, labels, nil)
 	descs = append(descs, d)

@@ -27,9 +27,9 @@ import (
 
 var descName = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)"`)
 
-// TestMetricsDocumented checks that docs/METRICS.md lists exactly the existing metrics, with their labels.
+// TestMetricsDocumented checks that docs/reference/metrics.md lists exactly the existing metrics, with their labels.
 func TestMetricsDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/METRICS.md")
+	text, err := os.ReadFile("../../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

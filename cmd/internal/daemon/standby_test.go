@@ -42,9 +42,9 @@ func TestStandbyAnnounced(t *testing.T) {
 	}
 }
 
-// TestStandbyDocumented checks that the daemon accepts the configuration of docs/STANDBY.md.
+// TestStandbyDocumented checks that the daemon accepts the configuration of docs/backup/drills.md.
 func TestStandbyDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/STANDBY.md")
+	text, err := os.ReadFile("../../../docs/backup/drills.md")
 	if err != nil {
 		t.Fatal(err)
 	}

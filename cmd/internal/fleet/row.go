@@ -9,7 +9,7 @@ import (
 	"etcd-steward/membership/health"
 )
 
-// Kinds of findings about objects that cannot be used (docs/FLEET.md).
+// Kinds of findings about objects that cannot be used (docs/monitoring/README.md).
 const (
 	kindUnreadable = "unreadable"
 	kindDamaged    = "damaged"

@@ -348,9 +348,9 @@ func TestMessage(t *testing.T) {
 		{Problem: noQuorum, Phase: gone, Since: at.Add(-time.Hour), Ended: at.Add(-4 * time.Minute)},
 		{Problem: full, Phase: firm, Since: at},
 	})
-	page, err := os.ReadFile("../../../docs/NOTIFICATIONS.md")
+	page, err := os.ReadFile("../../../docs/monitoring/README.md")
 	if err != nil || !strings.Contains(string(page), got) {
-		t.Errorf("NOTIFICATIONS.md lacks this message (%v):\n%s", err, got)
+		t.Errorf("docs/monitoring/README.md lacks this message (%v):\n%s", err, got)
 	}
 	hostile := strings.Repeat("ä\x1b[2J\n", 1000)
 	p := Problem{Kind: "lag", Subject: hostile, Text: hostile, Next: hostile}

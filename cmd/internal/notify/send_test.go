@@ -206,7 +206,7 @@ func TestParse(t *testing.T) {
 
 // TestDocumentedURLs checks that the examples are valid.
 func TestDocumentedURLs(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/NOTIFICATIONS.md")
+	page, err := os.ReadFile("../../../docs/monitoring/README.md")
 	examples := regexp.MustCompile("(?m)^\\|[^|]+\\| `([a-z+]+://[^`]+)`").FindAllSubmatch(page, -1)
 	if err != nil || len(examples) < 4 {
 		t.Fatalf("%d examples: %v", len(examples), err)

@@ -48,12 +48,12 @@ func InspectService(ctx context.Context) (Service, error) {
 	out, err := runProgram(ctx, "systemctl", "show", "-p", "LoadState,ActiveState,UnitFileState", unitName)
 	switch {
 	case err != nil:
-		return Service{}, fail.Hint(err, "setup needs systemd; docs/INSTALL.md shows the steps by hand")
+		return Service{}, fail.Hint(err, "setup needs systemd; docs/start/install.md shows the steps by hand")
 	case strings.Contains(out, "LoadState=masked"):
 		return Service{}, fail.New(fail.Usage, errors.New(unitName+" is masked"), "systemctl unmask stewardd")
 	case strings.Contains(out, "LoadState=not-found"):
 		return Service{}, fail.New(fail.Usage, errors.New(unitName+" is not installed"),
-			"install the package or the tarball first (docs/INSTALL.md)")
+			"install the package or the tarball first (docs/start/install.md)")
 	}
 	key, err := os.ReadFile(pendingFile)
 	return Service{

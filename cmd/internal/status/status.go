@@ -45,7 +45,7 @@ type Job struct {
 	Name string `json:"name"`
 	// Succeeded is when this daemon last completed it; zero if never since its start.
 	Succeeded time.Time `json:"succeeded,omitzero"`
-	// Failing is when attempts began to fail; zero if the last one succeeded. docs/METRICS.md lists the
+	// Failing is when attempts began to fail; zero if the last one succeeded. docs/reference/metrics.md lists the
 	// reasons.
 	Failing time.Time `json:"failing_since,omitzero"`
 	Reason  string    `json:"reason,omitempty"`
@@ -61,7 +61,7 @@ type View struct {
 	// LeaderChanged is when this daemon last saw a new leader or term; zero if never.
 	LeaderChanged time.Time `json:"leader_changed,omitzero"`
 	Members       []Member  `json:"members"`
-	// Findings are explained in docs/HEALTH.md.
+	// Findings are explained in docs/operate/health.md.
 	Findings []Finding `json:"findings"`
 }
 

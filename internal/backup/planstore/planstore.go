@@ -133,7 +133,7 @@ func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) 
 		if len(p.Parties()) > 1 {
 			return nil, fail.Refused(fmt.Errorf("%s does not honour conditions (exclusive create %s, "+
 				"compare-and-swap %s): it cannot coordinate the hosts of a plan", st, caps.Exclusive,
-				caps.CompareAndSwap), "use a store that does: docs/PLANS.md")
+				caps.CompareAndSwap), "use a store that does: docs/operate/plans.md")
 		}
 		s.say(
 			"warning: %s does not honour conditions: its lock does not exclude other hosts; make sure that "+

@@ -46,7 +46,7 @@ var tlsFiles = []Signature{
 		Cause: "the scheme was changed without setting the certificate and the key",
 		Next: []string{
 			"steward config show  # etcd's URLs and files",
-			"set both files, or restore the http URL and enable TLS with a plan (TLS.md)",
+			"set both files, or restore the http URL and enable TLS with a plan (docs/operate/tls.md)",
 		},
 	},
 	{ // client/pkg/tlsutil, server/embed/config.go, golang.org/x/net/http2

@@ -170,7 +170,7 @@ func confirmClients(ctx context.Context, j *job, s Statement, listed []string) e
 	if len(listed) == 0 {
 		return nil
 	}
-	j.Say("these clients have their own files (docs/TLS.md, \"Other clients\"):")
+	j.Say("these clients have their own files (docs/operate/tls.md, \"Other clients\"):")
 	for _, line := range listed {
 		j.Say("  %s", line)
 	}

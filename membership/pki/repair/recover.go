@@ -175,7 +175,7 @@ func (r *Recovery) Sign(ctx context.Context, ca *pki.Authority, validity time.Du
 	}
 	if due := r.Due(); len(due) > 0 && len(r.Changes()) == 0 {
 		return fail.Refused(fmt.Errorf("%s does not belong to CA %q", due[0], ca.Cert.Subject.CommonName),
-			"pass the cluster's CA with --ca DIR; if its key is lost, see docs/TLS-EXPIRED.md")
+			"pass the cluster's CA with --ca DIR; if its key is lost, see docs/operate/tls-trouble.md")
 	}
 	if time.Until(ca.Cert.NotAfter) < 30*24*time.Hour {
 		r.say("warning: the CA expires on %s; run `steward tls rotate ca` next", term.Time(ca.Cert.NotAfter))

@@ -225,7 +225,7 @@ func (d *draft) warnings() (all []string) {
 		all = append(all, "nftables rules delay requests while the leadership moves (--no-hold)")
 	}
 	if d.Kind == RotateCA {
-		all = append(all, "kubeadm and kubespray need the new CA's key afterwards (docs/TLS.md)")
+		all = append(all, "kubeadm and kubespray need the new CA's key afterwards (docs/operate/tls.md)")
 	}
 	if d.PeerPortShift != 0 {
 		all = append(all, "the members keep their new peer ports, as in "+

@@ -54,10 +54,10 @@ func TestVerdictsOfEtcd(t *testing.T) {
 			t.Errorf("%s: too few verdicts of one kind", role)
 		}
 	}
-	page := string(forge.Must(os.ReadFile(lab.Root() + "/docs/TLS-CHECK.md")))
+	page := string(forge.Must(os.ReadFile(lab.Root() + "/docs/operate/tls-trouble.md")))
 	for difference := range tr.differences {
 		if !strings.Contains(page, "| "+difference+" |") {
-			t.Errorf("docs/TLS-CHECK.md does not list that openssl %s", difference)
+			t.Errorf("docs/operate/tls-trouble.md does not list that openssl %s", difference)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (l *Log) Print(p *term.Page, r *verify.Result) {
 	}
 }
 
-// Events writes one JSON object per line. docs/KUBERNETES-VERIFY.md describes them.
+// Events writes one JSON object per line. docs/restore/kubernetes-verify.md describes them.
 type Events struct {
 	tracker
 	encoder *json.Encoder
