@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 )
 
@@ -36,7 +37,7 @@ func TestArrange(t *testing.T) {
 		"steward keys get HTTPS://H":                   "steward keys get -- HTTPS://H",
 		"steward --version":                            "steward --version",
 	} {
-		got, err := arrange(testApp(), strings.Fields(in))
+		got, err := command.Arrange(testApp(), strings.Fields(in))
 		if err != nil {
 			t.Errorf("%s: %v", in, err)
 			continue
@@ -45,7 +46,7 @@ func TestArrange(t *testing.T) {
 			t.Errorf("%s: %s", in, diff)
 		}
 	}
-	_, err := arrange(testApp(), []string{"steward", "bakup"})
+	_, err := command.Arrange(testApp(), []string{"steward", "bakup"})
 	if fail.ExitCode(err) != fail.Usage || fail.HintOf(err) != "did you mean `steward backup`?" {
 		t.Errorf("got %v, hint %q", err, fail.HintOf(err))
 	}
@@ -144,16 +145,16 @@ func TestUses(t *testing.T) {
 	walk("", testApp().Commands)
 	for name := range leaves {
 		switch name {
-		case "config show", "version", "completion", completeName, "man", serveName, checkerName,
+		case "config show", "version", "completion", command.CompleteName, "man", serveName, checkerName,
 			drillEtcdName:
 			// They describe all flags, or use none.
 		default:
-			if uses[name] == 0 {
+			if command.Uses[name] == 0 {
 				t.Errorf("%s: the help lists no global flags", name)
 			}
 		}
 	}
-	for name := range uses {
+	for name := range command.Uses {
 		if !leaves[name] {
 			t.Errorf("%s is not a command", name)
 		}

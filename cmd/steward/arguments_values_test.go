@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 )
 
@@ -54,7 +55,7 @@ func TestEveryFlagNeedsItsValue(t *testing.T) {
 		every, valued := spellings(c.Flags)
 		for _, flag := range valued {
 			refused := func(words ...string) bool {
-				_, err := arrange(app, append(strings.Fields("steward "+path), words...))
+				_, err := command.Arrange(app, append(strings.Fields("steward "+path), words...))
 				return fail.ExitCode(err) == fail.Usage && strings.HasPrefix(err.Error(), flag+" ")
 			}
 			lines := [][]string{{"m3", flag}, {flag, "--dry-run"}, {flag, " \t"}, {flag + "=,"}}
@@ -88,9 +89,9 @@ func TestEveryFlagNeedsItsValue(t *testing.T) {
 // TestEveryArgumentNeedsItsValue checks that no command takes a blank argument for an omitted one.
 func TestEveryArgumentNeedsItsValue(t *testing.T) {
 	for path, c := range everyCommand("", testApp().Commands) {
-		anyText := strings.HasPrefix(path, "keys") || path == completeName
+		anyText := strings.HasPrefix(path, "keys") || path == command.CompleteName
 		for _, args := range [][]string{{""}, {" "}, {"a", ""}, {"--", "\n"}} {
-			_, err := arrange(appOf(path, c), append(strings.Fields("steward "+path), args...))
+			_, err := command.Arrange(appOf(path, c), append(strings.Fields("steward "+path), args...))
 			if refused := fail.ExitCode(err) == fail.Usage; refused == anyText {
 				t.Errorf("%s %q: got %v", path, args, err)
 			}

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
 )
 
 // A busy machine must not lose the entries that a script expects.
 func init() {
 	if os.Getenv("AUDIT_PATIENTLY") != "" {
-		auditLimit = 2 * time.Minute
+		command.AuditLimit = 2 * time.Minute
 	}
 }
 
@@ -32,14 +34,14 @@ func TestAuditSubjects(t *testing.T) {
 		{"[PLAN]", "", true, ""},
 		{"[DIR]", "hunter2", true, ""},
 	} {
-		got := strings.Join(auditSubjects(c.usage, strings.Fields(c.args), c.succeeded), " ")
+		got := strings.Join(command.AuditSubjects(c.usage, strings.Fields(c.args), c.succeeded), " ")
 		if got != c.want {
 			t.Errorf("%s as %s: recorded %q, want %q", c.args, c.usage, got, c.want)
 		}
 	}
-	for _, command := range changeUnasked {
-		if uses[command] == 0 {
-			t.Errorf("the audited command %q does not exist", command)
+	for _, typed := range command.ChangeUnasked {
+		if command.Uses[typed] == 0 {
+			t.Errorf("the audited command %q does not exist", typed)
 		}
 	}
 }

@@ -9,20 +9,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/probe"
-)
-
-const (
-	completeName = "complete"
-	// completeTimeout is how long a person waits for names from the store or from etcd.
-	completeTimeout = 2 * time.Second
-	// maxCandidates bounds what a shell receives.
-	maxCandidates = 200
 )
 
 // plainName matches the names from the store and from etcd that are offered. Neither a shell nor a terminal
@@ -35,7 +27,7 @@ var outputFormat = regexp.MustCompile(`\b(table|wide|name|yaml|json)\b`)
 // completeCommand is what the completion scripts run. The last word is the one under the cursor.
 func completeCommand() *cli.Command {
 	return &cli.Command{
-		Name: completeName, Usage: "print the completions of a command line", ArgsUsage: "-- WORD...",
+		Name: command.CompleteName, Usage: "print the completions of a command line", ArgsUsage: "-- WORD...",
 		Hidden: true,
 		Action: func(c *cli.Context) error {
 			for _, word := range completions(c.Context, c.Args().Slice()) {
@@ -78,7 +70,7 @@ func completions(ctx context.Context, words []string) (found []string) {
 		candidates = l.argumentValues(ctx)
 	}
 	for _, c := range candidates {
-		if strings.HasPrefix(c, word) && !slices.Contains(l.args, c) && len(found) < maxCandidates {
+		if strings.HasPrefix(c, word) && !slices.Contains(l.args, c) && len(found) < command.MaxCandidates {
 			found = append(found, prefix+c)
 		}
 	}
@@ -127,18 +119,18 @@ func (l *typedLine) argumentValues(ctx context.Context) (values []string) {
 // lookUp runs names in place of `steward GROUP list`, with the line's global flags. It returns the plain
 // names, and nothing after an error or after completeTimeout.
 func (l *typedLine) lookUp(ctx context.Context, group string,
-	names func(context.Context, *session) ([]string, error),
+	names func(context.Context, *command.Session) ([]string, error),
 ) []string {
 	app := newApp(strings.NewReader(""), io.Discard, io.Discard)
 	var found []string
-	find(find(app.Commands, group).Subcommands, "list").Action = configured(
-		func(ctx context.Context, s *session) (err error) {
+	command.Find(command.Find(app.Commands, group).Subcommands, "list").Action = command.Configured(
+		func(ctx context.Context, s *command.Session) (err error) {
 			found, err = names(ctx, s)
 			return err
 		})
 	args := slices.Concat([]string{"steward", group, "list"}, l.global,
-		[]string{"--output=json", "--timeout=" + completeTimeout.String()})
-	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+		[]string{"--output=json", "--timeout=" + command.CompleteTimeout.String()})
+	ctx, cancel := context.WithTimeout(ctx, command.CompleteTimeout)
 	defer cancel()
 	done := make(chan error, 1)
 	// A read from a dead mount cannot be interrupted: this goroutine then ends with the process.
@@ -154,8 +146,8 @@ func (l *typedLine) lookUp(ctx context.Context, group string,
 }
 
 // backupNames returns the IDs of the backups, newest first.
-func backupNames(ctx context.Context, s *session) (ids []string, err error) {
-	r, err := s.repository(ctx)
+func backupNames(ctx context.Context, s *command.Session) (ids []string, err error) {
+	r, err := s.Repository(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -170,13 +162,13 @@ func backupNames(ctx context.Context, s *session) (ids []string, err error) {
 }
 
 // memberNames returns the names of the members, and the IDs of those without a plain name.
-func memberNames(ctx context.Context, s *session) (names []string, err error) {
-	access, err := s.readAccess()
+func memberNames(ctx context.Context, s *command.Session) (names []string, err error) {
+	access, err := s.ReadAccess()
 	if err != nil {
 		return nil, err
 	}
 	// The dead member is often the one to be named, so the survey ends in time to report the others' answers.
-	ctx, cancel := context.WithTimeout(ctx, completeTimeout*3/4)
+	ctx, cancel := context.WithTimeout(ctx, command.CompleteTimeout*3/4)
 	defer cancel()
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil {
@@ -189,8 +181,8 @@ func memberNames(ctx context.Context, s *session) (names []string, err error) {
 }
 
 // planNames returns the IDs of the plans, the open one first.
-func planNames(ctx context.Context, s *session) (ids []string, err error) {
-	all, err := s.openPlans(ctx)
+func planNames(ctx context.Context, s *command.Session) (ids []string, err error) {
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return nil, err
 	}

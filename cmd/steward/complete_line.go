@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"etcd-steward/cmd/steward/internal/command"
 )
 
 // typedLine is what the words before the cursor say.
@@ -27,8 +29,8 @@ type typedLine struct {
 // name a command that exists.
 func readLine(app *cli.App, words []string) (*typedLine, bool) {
 	takesValue, global := map[string]bool{}, map[string]bool{}
-	flagArity(takesValue, app.Flags, app.Commands)
-	flagArity(global, globalFlags(all), nil)
+	command.FlagArity(takesValue, app.Flags, app.Commands)
+	command.FlagArity(global, command.GlobalFlags(command.AllGroups), nil)
 	l := &typedLine{commands: app.Commands, flags: app.Flags}
 	for _, word := range words {
 		switch {
@@ -49,7 +51,7 @@ func readLine(app *cli.App, words []string) (*typedLine, bool) {
 		case len(l.commands) == 0:
 			l.args = append(l.args, word)
 		case word != "help":
-			c := find(l.commands, word)
+			c := command.Find(l.commands, word)
 			if c == nil {
 				return nil, false
 			}

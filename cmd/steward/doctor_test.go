@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/health/doctor"
 )
 
@@ -61,15 +62,15 @@ func TestDoctorNextIsTyped(t *testing.T) {
 			continue
 		}
 		seen[typed] = true
-		command, _, _ := strings.Cut(typed, "  #")
-		if placeholder.MatchString(command) || strings.Contains(command, ": ") {
+		typed, _, _ := strings.Cut(typed, "  #")
+		if placeholder.MatchString(typed) || strings.Contains(typed, ": ") {
 			t.Errorf("%s: %q cannot be typed", id, typed)
 		}
 		if out, err := exec.CommandContext(t.Context(), "/bin/sh", "-n", "-c",
 			typed).CombinedOutput(); err != nil {
 			t.Errorf("%s: a shell rejects %q: %v: %s", id, typed, err, out)
 		}
-		words := strings.Fields(command)
+		words := strings.Fields(typed)
 		if words[0] != "steward" {
 			if !slices.Contains([]string{"ip", "ss", "df", "dmesg", "journalctl", "timedatectl", "systemctl"},
 				words[0]) {
@@ -78,12 +79,12 @@ func TestDoctorNextIsTyped(t *testing.T) {
 			continue
 		}
 		app := testApp()
-		args, err := arrange(app, append(words, "--help"))
+		args, err := command.Arrange(app, append(words, "--help"))
 		if err == nil {
 			err = app.Run(args)
 		}
 		if err != nil {
-			t.Errorf("%s: %s: %v", id, command, err)
+			t.Errorf("%s: %s: %v", id, typed, err)
 		}
 	}
 }

@@ -13,9 +13,10 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/rehearse"
@@ -36,11 +37,11 @@ A drill that cannot run, as without the store or the identity, leaves no report.
 
    steward drill --identity steward-identity.txt
    steward drill --to-time -1h --kube-apiserver ./kube-apiserver`,
-		Flags: append(append(momentFlags(),
-			textFlag("kube-apiserver", "`FILE` of the API server to start (default: from $PATH)"),
-			boolFlag("no-api", "start no API server"),
-		), objectFlags()...),
-		Action: configured(runDrill),
+		Flags: append(append(command.MomentFlags(),
+			command.TextFlag("kube-apiserver", "`FILE` of the API server to start (default: from $PATH)"),
+			command.BoolFlag("no-api", "start no API server"),
+		), kubecmd.ObjectFlags()...),
+		Action: command.Configured(runDrill),
 	}
 }
 
@@ -51,7 +52,7 @@ func drillEtcdCommand() *cli.Command {
 	}
 }
 
-func runDrill(ctx context.Context, s *session) error {
+func runDrill(ctx context.Context, s *command.Session) error {
 	o, err := drillOptions(ctx, s)
 	if err != nil {
 		return err
@@ -65,72 +66,72 @@ func runDrill(ctx context.Context, s *session) error {
 		return answerStandbyDrill(s, res)
 	}
 	if o.Standby != "" && res.Standby == nil {
-		s.note("standby not used: the drill has read the store")
+		s.Note("standby not used: the drill has read the store")
 	}
 	unrecorded := o.Repo.Marks().PutDrill(ctx, res.Drill)
-	if err := s.answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
+	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
 		return err
 	}
 	if unrecorded == nil {
-		noteUnpinned(s, o.Repo)
+		command.NoteUnpinned(s, o.Repo)
 	} else if res.OK {
 		return fail.Hint(fmt.Errorf("the drill has succeeded, but is not recorded: %w", unrecorded),
 			"allow writing to coordination/drills/ (the role restore of docs/reference/security.md)")
 	} else {
-		s.note("warning: %v", unrecorded)
+		s.Note("warning: %v", unrecorded)
 	}
 	if res.OK {
 		return nil
 	}
-	return wanting(cmp.Or(res.Hint, "delete nothing; take a good backup now: steward backup create"),
+	return command.Wanting(cmp.Or(res.Hint, "delete nothing; take a good backup now: steward backup create"),
 		"the drill has failed: %s", res.Problem)
 }
 
 // answerStandbyDrill prints a drill that started from the standby. It is not recorded: it proves neither that
 // the stored snapshot can be read, nor how long other machines need.
-func answerStandbyDrill(s *session, res drill.Result) error {
-	if err := s.answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
+func answerStandbyDrill(s *command.Session, res drill.Result) error {
+	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
 		return err
 	}
-	s.note("started from the standby in %s", res.Standby)
+	s.Note("started from the standby in %s", res.Standby)
 	if !res.OK {
-		return wanting("repeat it without --standby", "the drill has failed: %s", res.Problem)
+		return command.Wanting("repeat it without --standby", "the drill has failed: %s", res.Problem)
 	}
-	s.note("not recorded, because the stored snapshot was not read; for that, use --no-standby")
+	s.Note("not recorded, because the stored snapshot was not read; for that, use --no-standby")
 	return nil
 }
 
-func drillOptions(ctx context.Context, s *session) (o drill.Options, err error) {
+func drillOptions(ctx context.Context, s *command.Session) (o drill.Options, err error) {
 	o = drill.Options{
-		Host: hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.bars.Update, Note: s.note,
-		Located: func(p point.Resolved) { s.notePoint("", p) }, StandbyCache: standbyCache(s),
+		Host: command.Hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.Bars.Update, Note: s.Note,
+		Located: func(p point.Resolved) { s.NotePoint("", p) }, StandbyCache: command.StandbyCache(s),
 	}
-	if o.Standby, err = standbyToUse(s); err != nil {
+	if o.Standby, err = command.StandbyToUse(s); err != nil {
 		return o, err
 	}
-	if o.Point, err = s.point(s.Args().First(), "to"); err != nil {
+	if o.Point, err = s.Point(s.Args().First(), "to"); err != nil {
 		return o, err
 	}
 	program, err := apiServerProgram(s)
 	if err != nil {
 		return o, err
 	}
-	if s.typedIdentities, err = s.identitiesOrAsk(ctx); err != nil {
+	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
 		return o, err
 	}
-	if o.Identities, o.Scratch, o.Repo, err = s.forReading(ctx); err != nil {
+	if o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx); err != nil {
 		return o, err
 	}
 	if s.Bool("no-api") {
 		o.NoAPI = "skipped with --no-api"
 		return o, nil
 	}
-	objects, err := kubeOptions(ctx, s, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
+	objects, err := kubecmd.KubeOptions(ctx, s, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
 	keys, _ := objects.Keys.(rehearse.Keys)
 	o.API = func(ctx context.Context, e drill.Etcd, report *marks.Drill) error {
 		res, err := rehearse.Run(ctx, rehearse.Options{
 			Program: program, Dir: e.Dir, EtcdURL: e.URL, KV: e.KV, Revision: e.Revision,
-			Prefix: objects.Prefix, Keys: keys, Note: s.note,
+			Prefix: objects.Prefix, Keys: keys, Note: s.Note,
 		})
 		report.Objects, report.Skipped, report.NoAPI = res.Objects, res.Skipped, res.NotRehearsed
 		return err
@@ -139,28 +140,19 @@ func drillOptions(ctx context.Context, s *session) (o drill.Options, err error) 
 }
 
 // apiServerProgram returns the absolute path of kube-apiserver; "" if none was named and none is found.
-func apiServerProgram(s *session) (string, error) {
+func apiServerProgram(s *command.Session) (string, error) {
 	named := s.String("kube-apiserver")
 	if named != "" && s.Bool("no-api") {
-		return "", s.usage("--kube-apiserver and --no-api are mutually exclusive")
+		return "", s.Usage("--kube-apiserver and --no-api are mutually exclusive")
 	}
 	path, err := exec.LookPath(cmp.Or(named, "kube-apiserver"))
 	switch {
 	case err == nil:
 		return filepath.Abs(path)
 	case named != "":
-		return "", s.usage("--kube-apiserver: %v", err)
+		return "", s.Usage("--kube-apiserver: %v", err)
 	}
 	return "", nil
-}
-
-// noteUnpinned warns if other machines ignore what this one has recorded.
-func noteUnpinned(s *session, r *repo.Repo) {
-	if key, ignored := r.Trust().IgnoredElsewhere(); ignored {
-		s.note("warning: other machines ignore this report: this machine's key is not pinned as a verifier")
-		s.note("to pin it (see docs/backup/drills.md): steward backup trust add %s %s --verifier", hostname(), key)
-		s.note("once any verifier is pinned, the masters' own verifications no longer count")
-	}
 }
 
 func drillPage(p *term.Page, d marks.Drill) {
@@ -202,14 +194,6 @@ func phaseResult(d marks.Drill, name string) string {
 	return "ok"
 }
 
-// drillsLine says when a restore was last proven.
-func drillsLine(p *term.Page, drills []marks.Drill, now time.Time) {
-	if text := drill.Describe(drills, now); text != "" {
-		p.Line("")
-		p.Line("%s", text)
-	}
-}
-
 // consultDrills says what the last drills have shown, and gives the plan their times. A restore does not
 // depend on them.
 func (r *restoration) consultDrills(ctx context.Context) {
@@ -217,11 +201,11 @@ func (r *restoration) consultDrills(ctx context.Context) {
 	defer cancel()
 	drills, _ := r.site.Repo.Marks().Drills(ctx)
 	if text := drill.Describe(drills, time.Now()); text != "" {
-		r.note("%s", text)
+		r.Note("%s", text)
 	}
 	if d, ok := marks.LastProven(drills); ok {
 		t := drill.Estimate(d, r.point.Source.Size)
-		r.note("By that drill, each master needs about %s until etcd answers.",
+		r.Note("By that drill, each master needs about %s until etcd answers.",
 			term.Seconds(t.RebuildSeconds+t.BootSeconds))
 		r.basis.Expected = &t
 	}

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/restore"
 	"etcd-steward/restore/act"
 )
@@ -27,7 +28,7 @@ func TestConsultDrills(t *testing.T) {
 	}
 	var said strings.Builder
 	r := &restoration{
-		plans: &plans{session: &session{call: &call{stderr: &said}}},
+		plans: &plans{Session: &command.Session{Call: &command.Call{Stderr: &said}}},
 		site:  &act.Site{Repo: in}, point: &restore.Plan{},
 	}
 	r.point.Source.Size = 2 << 30

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/term"
 )
 
@@ -50,7 +51,7 @@ func TestNextFitsPage(t *testing.T) {
 		"NAME=https://ADDRESS:2380 --initial-advertise-peer-urls https://ADDRESS:2380 --force \"no member is left\""
 	for _, before := range []string{"", "once etcd is stopped on all of the masters of the cluster: "} {
 		var p term.Page
-		printNext(&p, "on each master: steward doctor; "+before+command)
+		screen.PrintNext(&p, "on each master: steward doctor; "+before+command)
 		for line := range strings.Lines(p.String()) {
 			if len(line) > 81 {
 				t.Errorf("%d columns: %s", len(line)-1, line)

@@ -9,6 +9,7 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -104,11 +105,11 @@ func newKubeadmSite(t *testing.T, masters int) *kubeadmSite {
 	if s.card == "" || regexp.MustCompile("AGE-SECRET|backupbackup|NOT IN|NO NODE|"+s.code).MatchString(s.card) {
 		t.Fatal("want a card without secrets, for a complete kit")
 	}
-	_, secret, _ := strings.Cut(strings.TrimSpace(s.m1.ReadFile(t, defaultIdentity)), "\n")
+	_, secret, _ := strings.Cut(strings.TrimSpace(s.m1.ReadFile(t, setupcmd.DefaultIdentity)), "\n")
 	if s.identity, err = age.ParseX25519Identity(secret); err != nil {
 		t.Fatal(err)
 	}
-	s.m1.Must(t, "rm", defaultIdentity)
+	s.m1.Must(t, "rm", setupcmd.DefaultIdentity)
 	for _, m := range n.Machines[1:] {
 		converse(t, m, join[1], append(daemonKeys, "Join code", s.code, "[y/N]", "y")...)
 	}

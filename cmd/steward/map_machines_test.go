@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -133,7 +134,7 @@ func (f *fleet) moveTo(site []*machines.Member, entries string) {
 	t := f.t
 	f.refuses(site[0], "--gone", "restore", "plan", "--map", entries, siteIdentity, "--yes")
 	site[0].Script(t,
-		"rm /etc/kubernetes/manifests/kube-apiserver.yaml; touch "+defaultState+"/"+unfinishedKit)
+		"rm /etc/kubernetes/manifests/kube-apiserver.yaml; touch "+command.DefaultState+"/"+unfinishedKit)
 	f.refuses(site[0], "node kit was interrupted", "restore", "plan", siteIdentity, "--yes")
 	f.run(0, site[1].Machine, "restore", "kit", "--map", entries, siteIdentity, "--yes")
 	f.run(0, site[2].Machine, "restore", "kit", "--map", "m3=wrong@"+site[2].IP, siteIdentity, "--yes")

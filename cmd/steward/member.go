@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -22,8 +23,8 @@ import (
 
 // changeFlags are those of every command that plans a change of members.
 func changeFlags(own ...cli.Flag) []cli.Flag {
-	return append(own, textFlag("force", "override soft preconditions, recording `REASON` in the plan"),
-		boolFlag("dry-run", "print the plan and change nothing"), spoolFlag(), stateFlag())
+	return append(own, command.TextFlag("force", "override soft preconditions, recording `REASON` in the plan"),
+		command.BoolFlag("dry-run", "print the plan and change nothing"), command.SpoolFlag(), command.StateFlag())
 }
 
 // change is a command that changes the members of a cluster.
@@ -39,15 +40,15 @@ const (
 )
 
 // newChange surveys the cluster. It needs a store, which holds the plan and the backup before the change.
-func (s *session) newChange(ctx context.Context, op host.Operation) (*change, error) {
-	all, err := s.openPlans(ctx)
+func newChange(ctx context.Context, s *command.Session, op host.Operation) (*change, error) {
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.cfg.Recipients(); err != nil { // before a person is asked
+	if _, err := s.Config.Recipients(); err != nil { // before a person is asked
 		return nil, err
 	}
-	site, err := s.site()
+	site, err := s.Site()
 	if err != nil {
 		return nil, err
 	}
@@ -60,16 +61,16 @@ func (s *session) newChange(ctx context.Context, op host.Operation) (*change, er
 		return nil, err
 	}
 	origin := membership.Origin{
-		View: v, At: uptime.Now(), Host: hostname(), Force: s.String("force"),
-		Like: site.Host.Like(v), Place: restorePlace(s, site.Host.Machine),
+		View: v, At: uptime.Now(), Host: command.Hostname(), Force: s.String("force"),
+		Like: site.Host.Like(v), Place: command.RestorePlace(s, site.Host.Machine),
 		Lookup: func(name string) ([]string, error) {
 			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 			defer cancel()
 			return net.DefaultResolver.LookupHost(ctx, name)
 		},
 	}
-	if cl, err := s.cluster(); err == nil {
-		known := status.Ask(ctx, s.cfg.Listen).Cluster(cl.Name)
+	if cl, err := s.Cluster(); err == nil {
+		known := status.Ask(ctx, s.Config.Listen).Cluster(cl.Name)
 		origin.LedSince = checkup.LeaderAge(known, v, time.Now())
 	}
 	return &change{all, site, origin}, nil
@@ -79,8 +80,8 @@ func (s *session) newChange(ctx context.Context, op host.Operation) (*change, er
 func changeMembers(
 	op host.Operation, draft func(context.Context, *change) (plan.Plan, error),
 ) cli.ActionFunc {
-	return configured(func(ctx context.Context, s *session) error {
-		m, err := s.newChange(ctx, op)
+	return command.Configured(func(ctx context.Context, s *command.Session) error {
+		m, err := newChange(ctx, s, op)
 		if err != nil {
 			return err
 		}
@@ -101,12 +102,12 @@ func (m *change) carryOut(ctx context.Context, draft plan.Plan) error {
 	}
 	show := func(page *term.Page) { planPage(page, p) }
 	if m.Bool("dry-run") {
-		return m.answer(p, show)
+		return m.Answer(p, show)
 	}
-	if err := m.preview(show); err != nil {
+	if err := m.Preview(show); err != nil {
 		return err
 	}
-	if err := m.confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
+	if err := m.Confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
 		return err
 	}
 	r, err := m.store.Runner(ctx, p, m.site.Actions())
@@ -120,12 +121,12 @@ func (m *change) carryOut(ctx context.Context, draft plan.Plan) error {
 	if err != nil {
 		return err
 	}
-	c := &operate.Change{Plan: p, Basis: b, Runner: r, Site: m.site, Say: m.note}
+	c := &operate.Change{Plan: p, Basis: b, Runner: r, Site: m.site, Say: m.Note}
 	if err := m.invite(r, p, c.Invitations()); err != nil {
 		return err
 	}
 	if m.Bool("no-wait") {
-		m.note("the plan is open; to resume it here: steward plan run %s --party %s", p.ID,
+		m.Note("the plan is open; to resume it here: steward plan run %s --party %s", p.ID,
 			membership.Operator)
 	} else if err := c.Run(ctx); err != nil {
 		return err

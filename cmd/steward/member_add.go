@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -21,7 +22,7 @@ If you press Ctrl-C before the new member has started, the addition is rolled ba
 
    steward member add m4 https://10.0.0.4:2380`,
 		Flags: changeFlags(
-			boolFlag("voter", "add a voter at once: it counts for the quorum before it has any data"),
+			command.BoolFlag("voter", "add a voter at once: it counts for the quorum before it has any data"),
 			noWaitFlag()),
 		Action: changeMembers(host.Add, func(ctx context.Context, m *change) (plan.Plan, error) {
 			return m.origin.Add(membership.Newcomer{
@@ -32,5 +33,5 @@ If you press Ctrl-C before the new member has started, the addition is rolled ba
 }
 
 func noWaitFlag() cli.Flag {
-	return boolFlag("no-wait", "leave the plan open for the new machine, and resume it later")
+	return command.BoolFlag("no-wait", "leave the plan open for the new machine, and resume it later")
 }

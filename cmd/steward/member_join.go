@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
@@ -25,17 +26,17 @@ After an error, a reboot or Ctrl-C, the same command resumes.
 
    steward member join member-add-0123456789abcdef --store s3://backups/prod`,
 		Flags: append(partyFlags()[1:],
-			boolFlag("set-aside",
+			command.BoolFlag("set-aside",
 				"rename a data directory that is neither empty nor that of the removed member"),
-			textFlag("image",
+			command.TextFlag("image",
 				"`IMAGE` of etcd, on a kubelet's machine without etcd's manifest (default: as on the machine "+
 					"where the plan was made)")),
-		Action: configured(memberJoin),
+		Action: command.Configured(memberJoin),
 	}
 }
 
-func memberJoin(ctx context.Context, s *session) error {
-	j, err := s.joinPlan(ctx, s.Args().First())
+func memberJoin(ctx context.Context, s *command.Session) error {
+	j, err := joinPlan(ctx, s, s.Args().First())
 	if err != nil {
 		return err
 	}
@@ -58,7 +59,7 @@ func memberJoin(ctx context.Context, s *session) error {
 	if err := j.execute(ctx, b.Adds.Name); err != nil {
 		return j.offerRollback(ctx, b.Adds.Name, err)
 	}
-	s.note("the operator's machine promotes it once it has caught up: steward plan status %s", p.ID)
+	s.Note("the operator's machine promotes it once it has caught up: steward plan status %s", p.ID)
 	noteDaemonTask(ctx, s, false)
 	return nil
 }
@@ -69,17 +70,17 @@ func (j *joined) offerRollback(ctx context.Context, party string, cause error) e
 	if ctx.Err() != nil || !operate.RollsBack(ctx, j.runner, j.plan, party) {
 		return cause
 	}
-	command := fmt.Sprintf("steward plan rollback %s --party %s", j.plan.ID, party)
-	if !j.interactive() {
-		return fail.Hint(cause, command)
+	typed := fmt.Sprintf("steward plan rollback %s --party %s", j.plan.ID, party)
+	if !j.Interactive() {
+		return fail.Hint(cause, typed)
 	}
-	j.note("%v", cause)
-	ok, err := typed(ctx, j.call, func() (bool, error) {
-		return term.Confirm(j.stdin, j.stderr,
+	j.Note("%v", cause)
+	ok, err := command.Typed(ctx, j.Call, func() (bool, error) {
+		return term.Confirm(j.Stdin, j.Stderr,
 			"The plan is being rolled back. Undo the changes to this machine?")
 	})
 	if err != nil || !ok {
-		return fail.Hint(errors.Join(cause, err), command)
+		return fail.Hint(errors.Join(cause, err), typed)
 	}
 	if _, err := j.runner.Rollback(ctx, j.plan, party); err != nil {
 		return err

@@ -8,6 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -23,28 +25,28 @@ two histories, which steward health examines.
 
    steward member list
    steward member list --endpoints https://10.0.0.1:2379 -o wide`,
-		Action: configured(memberList),
+		Action: command.Configured(memberList),
 	}
 }
 
 // listedMembers is the answer of `member list`.
 type listedMembers struct {
-	ClusterID string       `json:"cluster_id,omitempty"`
-	Leader    string       `json:"leader,omitempty"` // ID in hex
-	State     clusterState `json:"state"`
-	Members   []memberRow  `json:"members"`
+	ClusterID string              `json:"cluster_id,omitempty"`
+	Leader    string              `json:"leader,omitempty"` // ID in hex
+	State     screen.ClusterState `json:"state"`
+	Members   []screen.MemberRow  `json:"members"`
 	// Disagreements are answers that differ from those of most members.
 	Disagreements []string `json:"disagreements,omitempty"`
 	// Silent are endpoints that do not answer and belong to no known member.
 	Silent []string `json:"silent_endpoints,omitempty"`
 }
 
-func memberList(ctx context.Context, s *session) error {
-	access, err := s.readAccess()
+func memberList(ctx context.Context, s *command.Session) error {
+	access, err := s.ReadAccess()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := s.surveyContext(ctx)
+	ctx, cancel := s.SurveyContext(ctx)
 	defer cancel()
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil {
@@ -56,7 +58,7 @@ func memberList(ctx context.Context, s *session) error {
 	}
 	agreed := v.Agreed()
 	l := listedMembers{
-		ClusterID: fmt.Sprintf("%016x", agreed.ClusterID), State: stateOf(v), Members: memberRows(v),
+		ClusterID: fmt.Sprintf("%016x", agreed.ClusterID), State: screen.StateOf(v), Members: screen.MemberRows(v),
 	}
 	if agreed.Leader != 0 {
 		l.Leader = fmt.Sprintf("%016x", agreed.Leader)
@@ -69,19 +71,19 @@ func memberList(ctx context.Context, s *session) error {
 			l.Silent = append(l.Silent, fmt.Sprintf("%s: %v", a.Endpoint, a.Err))
 		}
 	}
-	if err := s.answer(l, func(p *term.Page) { l.printTable(p, time.Now()) }); err != nil || trouble == nil {
+	if err := s.Answer(l, func(p *term.Page) { l.printTable(p, time.Now()) }); err != nil || trouble == nil {
 		return err
 	}
-	return answered(trouble)
+	return command.Answered(trouble)
 }
 
 func (l listedMembers) printTable(p *term.Page, now time.Time) {
 	t := term.NewTable("id", "name", "role", "reachable", "version", "+>db", ">lag", "certificate",
 		"+peer urls", "+client urls")
 	for _, m := range l.Members {
-		t.Row(m.ID, m.Name, m.Role, m.status(), m.Version, sizeOrNothing(m.DBSize), m.number(m.Lag),
-			m.certificate(now), strings.Join(m.PeerURLs, ","), strings.Join(m.ClientURLs, ","))
-		t.Note(m.label(), m.Problem)
+		t.Row(m.ID, m.Name, m.Role, m.Status(), m.Version, screen.SizeOrNothing(m.DBSize), m.Number(m.Lag),
+			m.Certificate(now), strings.Join(m.PeerURLs, ","), strings.Join(m.ClientURLs, ","))
+		t.Note(m.Label(), m.Problem)
 	}
 	for _, d := range l.Disagreements {
 		t.Note("DISAGREEMENT", d)

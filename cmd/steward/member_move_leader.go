@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
 )
 
@@ -17,16 +18,16 @@ func memberMoveLeaderCommand() *cli.Command {
 some seconds.
 
    steward member move-leader m2`,
-		Action: configured(func(ctx context.Context, s *session) error {
-			site, err := s.site()
+		Action: command.Configured(func(ctx context.Context, s *command.Session) error {
+			site, err := s.Site()
 			if err != nil {
 				return err
 			}
-			leader, err := site.MoveLeader(ctx, s.Args().First(), s.note)
+			leader, err := site.MoveLeader(ctx, s.Args().First(), s.Note)
 			if err != nil {
 				return err
 			}
-			return s.answer(leader, func(p *term.Page) { p.Line("%s leads", leader) })
+			return s.Answer(leader, func(p *term.Page) { p.Line("%s leads", leader) })
 		}),
 	}
 }

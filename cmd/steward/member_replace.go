@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -22,8 +23,8 @@ waits for it. A member that still answers is replaced only with --force REASON.
    steward member replace m3
    steward member replace m3 --peer-url https://10.0.0.9:2380`,
 		Flags: changeFlags(
-			textFlag("peer-url", "peer `URL` of the new member (default: that of the old one)"),
-			textFlag("name", "`NAME` of the new member (default: that of the old one)"), noWaitFlag()),
+			command.TextFlag("peer-url", "peer `URL` of the new member (default: that of the old one)"),
+			command.TextFlag("name", "`NAME` of the new member (default: that of the old one)"), noWaitFlag()),
 		Action: changeMembers(host.Replace, func(ctx context.Context, m *change) (plan.Plan, error) {
 			return m.origin.Replace(membership.Replacement{
 				Who: m.Args().First(), Name: m.String("name"), PeerURL: m.String("peer-url"),

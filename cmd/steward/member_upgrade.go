@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
@@ -20,7 +21,7 @@ import (
 )
 
 func memberUpgradeGroup() *cli.Command {
-	return group("member upgrade", "change etcd's version, one member at a time", &cli.Command{
+	return command.Group("member upgrade", "change etcd's version, one member at a time", &cli.Command{
 		Name:  "plan",
 		Usage: "plan an upgrade or a downgrade of etcd",
 		Description: `One plan changes the patch, or the minor version by one. For a longer way, the command
@@ -30,12 +31,12 @@ command only stores the plan, and prints the command for all masters.
    steward member upgrade plan --to 3.6
    steward member upgrade plan --to 3.6.16 --dry-run`,
 		Flags: []cli.Flag{
-			textFlag("to", "`VERSION` of etcd: a release, or a minor version for any of its releases"),
-			boolFlag("no-hold", "never delay the packets of clients; some writes may fail"),
-			textFlag("force", "override soft preconditions, recording `REASON` in the plan"),
-			boolFlag("dry-run", "print the plan and change nothing"), stateFlag(),
+			command.TextFlag("to", "`VERSION` of etcd: a release, or a minor version for any of its releases"),
+			command.BoolFlag("no-hold", "never delay the packets of clients; some writes may fail"),
+			command.TextFlag("force", "override soft preconditions, recording `REASON` in the plan"),
+			command.BoolFlag("dry-run", "print the plan and change nothing"), command.StateFlag(),
 		},
-		Action: configured(planUpgrade),
+		Action: command.Configured(planUpgrade),
 	}, &cli.Command{
 		Name:      "run",
 		Usage:     "execute or resume this machine's part of an upgrade",
@@ -48,47 +49,47 @@ After a crash, an error or Ctrl-C, the same command resumes; this machine rememb
    steward member upgrade run --image registry.k8s.io/etcd:3.6.16-0
    steward member upgrade run --install-command /root/install-etcd.sh`,
 		Flags: append([]cli.Flag{
-			textFlag("etcd-binary", "etcd program `FILE` that replaces the one of this machine's unit"),
-			textFlag("image", "`IMAGE` that replaces the one of this machine's static pod"),
-			textFlag("install-command", "shell `COMMAND` that installs etcd $"+upgradeact.VersionVariable),
-			boolFlag("by-hand", "ask for the new etcd, although an earlier run had another flag"),
-			spoolFlag(),
+			command.TextFlag("etcd-binary", "etcd program `FILE` that replaces the one of this machine's unit"),
+			command.TextFlag("image", "`IMAGE` that replaces the one of this machine's static pod"),
+			command.TextFlag("install-command", "shell `COMMAND` that installs etcd $"+upgradeact.VersionVariable),
+			command.BoolFlag("by-hand", "ask for the new etcd, although an earlier run had another flag"),
+			command.SpoolFlag(),
 		}, partyFlags()[2:]...),
-		Action: configured(joinUpgrade),
+		Action: command.Configured(joinUpgrade),
 	})
 }
 
-func planUpgrade(ctx context.Context, s *session) error {
+func planUpgrade(ctx context.Context, s *command.Session) error {
 	if !s.IsSet("to") {
-		return s.usage("missing flag: --to VERSION")
+		return s.Usage("missing flag: --to VERSION")
 	}
 	to, err := upgrade.ParseVersion(s.String("to"))
 	if err != nil {
-		return s.usage("--to: %v", err)
+		return s.Usage("--to: %v", err)
 	}
 	if err := upgrade.CheckTarget(to); err != nil {
 		return err
 	}
-	m, err := s.newChange(ctx, host.Other)
+	m, err := newChange(ctx, s, host.Other)
 	if err != nil {
 		return err
 	}
 	local := upgradeact.LocalMember(host.Detect("/"), m.origin.View)
 	p, err := upgrade.New(m.origin, upgrade.Options{To: to, Local: local, NoHold: s.Bool("no-hold")})
 	if errors.Is(err, upgrade.ErrReached) {
-		return s.answer(map[string]bool{"reached": true},
+		return s.Answer(map[string]bool{"reached": true},
 			func(page *term.Page) { page.Line("all members run etcd %s already", to) })
 	} else if err != nil {
 		return err
 	}
 	show := func(page *term.Page) { planPage(page, p) }
 	if s.Bool("dry-run") {
-		return s.answer(p, show)
+		return s.Answer(p, show)
 	}
-	if err := s.preview(show); err != nil {
+	if err := s.Preview(show); err != nil {
 		return err
 	}
-	if err := s.confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
+	if err := s.Confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
 		return err
 	}
 	r, err := m.store.Runner(ctx, p, nil)
@@ -98,21 +99,21 @@ func planUpgrade(ctx context.Context, s *session) error {
 	if err := r.Open(ctx, p); err != nil {
 		return err
 	}
-	s.note("add --etcd-binary, --image or --install-command to the next command, or be asked for etcd %s", to)
+	s.Note("add --etcd-binary, --image or --install-command to the next command, or be asked for etcd %s", to)
 	parties := strings.Join(slices.Sorted(slices.Values(p.Parties())), ", ")
 	if err := m.invite(r, p, []string{"on " + parties + ": " + upgradeact.RunCommand + p.ID}); err != nil {
 		return err
 	}
-	return s.answer(p, func(page *term.Page) { page.Line("plan %s is open", p.ID) })
+	return s.Answer(p, func(page *term.Page) { page.Line("plan %s is open", p.ID) })
 }
 
-func joinUpgrade(ctx context.Context, s *session) error {
-	if _, err := upgradeSource(s.call); err != nil { // before any request
+func joinUpgrade(ctx context.Context, s *command.Session) error {
+	if _, err := upgradeSource(s.Call); err != nil { // before any request
 		return err
 	}
 	id := s.Args().First()
 	if id == "" {
-		all, err := s.openPlans(ctx)
+		all, err := openPlans(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -126,14 +127,14 @@ func joinUpgrade(ctx context.Context, s *session) error {
 	case !strings.HasPrefix(id, upgrade.Kind+"-"):
 		return fail.New(fail.Usage, fmt.Errorf("%q is not a plan of this command", id), "steward plan list")
 	}
-	j, err := s.joinPlan(ctx, id)
+	j, err := joinPlan(ctx, s, id)
 	if err != nil {
 		return err
 	}
 	return j.runUpgrade(ctx, "")
 }
 
-func upgradeSource(c *call) (s upgradeact.Source, err error) {
+func upgradeSource(c *command.Call) (s upgradeact.Source, err error) {
 	given := slices.DeleteFunc([]string{"etcd-binary", "image", "install-command", "by-hand"},
 		func(flag string) bool { return !c.IsSet(flag) })
 	s = upgradeact.Source{
@@ -141,9 +142,9 @@ func upgradeSource(c *call) (s upgradeact.Source, err error) {
 	}
 	switch {
 	case len(given) > 1:
-		return s, c.usage("--%s cannot be combined with --%s", given[0], given[1])
+		return s, c.Usage("--%s cannot be combined with --%s", given[0], given[1])
 	case strings.ContainsFunc(s.Image, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return s, c.usage("--image %q: want the name of an image", s.Image)
+		return s, c.Usage("--image %q: want the name of an image", s.Image)
 	case c.String("etcd-binary") != "":
 		s.Binary, err = filepath.Abs(c.String("etcd-binary"))
 	case s.Command != "":
@@ -154,17 +155,17 @@ func upgradeSource(c *call) (s upgradeact.Source, err error) {
 
 // joinUpgradeParty gives the runner the actions of an upgrade. The caller closes the part.
 func (j *joined) joinUpgradeParty(party string) (*upgradeact.Part, error) {
-	if err := inferEtcdOf(j.session, j.plan); err != nil {
+	if err := inferEtcdOf(j.Session, j.plan); err != nil {
 		return nil, err
 	}
 	site := &upgradeact.Site{
-		Control: setup.NewControl(host.Detect("/")), Backup: j.backupNow, Say: j.note, Output: j.stderr,
+		Control: setup.NewControl(host.Detect("/")), Backup: j.BackupNow, Say: j.Note, Output: j.Stderr,
 	}
 	var err error
-	if site.Source, err = upgradeSource(j.call); err != nil {
+	if site.Source, err = upgradeSource(j.Call); err != nil {
 		return nil, err
 	}
-	if site.Access, err = j.access(); err != nil {
+	if site.Access, err = j.Access(); err != nil {
 		return nil, err
 	}
 	return site.Join(j.runner, j.plan, party)
@@ -182,7 +183,7 @@ func (j *joined) runUpgrade(ctx context.Context, party string) error {
 		if err != nil {
 			return err
 		}
-		if err := j.preview(func(page *term.Page) {
+		if err := j.Preview(func(page *term.Page) {
 			planPage(page, j.plan)
 			page.Line("")
 			for _, line := range lines {
@@ -197,7 +198,7 @@ func (j *joined) runUpgrade(ctx context.Context, party string) error {
 	}
 	if err := part.Run(ctx); err != nil {
 		if ctx.Err() != nil {
-			j.note("the plan stays open: repeat this command; before the last restart, you can also run: "+
+			j.Note("the plan stays open: repeat this command; before the last restart, you can also run: "+
 				"steward plan rollback %s", j.plan.ID)
 		}
 		return err

@@ -11,6 +11,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/plan"
@@ -61,7 +62,7 @@ func (o *ordeal) otherClusterInputs() []badInput {
 		},
 		{"another cluster's plan, with its code", func() func() {
 			o.restoreOn(o.t.Context(), stranger, []string{"prints fence-etcd3"}, planning...)
-			code := stranger.Script(o.t, "cat $(ls -t $(find "+defaultState+" -name code) | head -1)")
+			code := stranger.Script(o.t, "cat $(ls -t $(find "+command.DefaultState+" -name code) | head -1)")
 			return o.withCode(strings.TrimSpace(code))()
 		}, o.commandOn(m1, "run", "--cluster", "b"), 4, "no member of plan"},
 	}

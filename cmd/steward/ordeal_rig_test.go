@@ -17,6 +17,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/backup/planstore"
@@ -113,7 +114,7 @@ func (o *ordeal) wantNoLitter(after string) {
 	for i, h := range o.hosts {
 		if litter := h.Script(o.t, `find /etc /srv /var/lib/etcd* -ignore_readdir_race -name '.*.tmp-*' \
 			-o -name '*.partial' -o -name '*.part' -o -name '*steward-hold*'
-			find `+defaultState+` -name one-time-identity`); litter != "" {
+			find `+command.DefaultState+` -name one-time-identity`); litter != "" {
 			o.t.Fatalf("after %s, m%d still has %s", after, i+1, litter)
 		}
 	}
@@ -212,7 +213,7 @@ func (o *ordeal) restoreOn(ctx context.Context, h commander, points []string, ar
 		program = mortalName
 	}
 	r = h.Run(ctx, slices.Concat([]string{
-		"env", "CREDENTIALS_DIRECTORY=/etc/steward/credentials", codeVariable + "=" + o.code,
+		"env", "CREDENTIALS_DIRECTORY=/etc/steward/credentials", command.CodeVariable + "=" + o.code,
 		deathVariable + "=" + strings.Join(points, ","), program, "restore",
 	}, args, []string{"--yes"})...)
 	o.t.Logf("m%d# steward restore %s: exit code %d\n%s", slices.Index(o.hosts, h)+1, strings.Join(args, " "),

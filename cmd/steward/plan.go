@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/input"
@@ -21,17 +21,6 @@ import (
 	"etcd-steward/restore/cluster"
 )
 
-const (
-	codeVariable = "STEWARD_PLAN_CODE"
-	maxCodeText  = 1 << 10
-	codeTries    = 3
-	// defaultState belongs to root alone. The user of stewardd owns /var/lib/steward, and could replace a
-	// journal there.
-	defaultState = "/var/lib/steward-root"
-	// notAuthenticated is printed below everything that was read without the plan's code.
-	notAuthenticated = "not authenticated: anyone with write access to the store could have written this"
-)
-
 // planActions returns the actions of a plan's steps on this machine. Tests have plans of their own.
 var planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
 	if j.plan.Kind == cluster.Kind {
@@ -40,11 +29,11 @@ var planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
 	if rollout.Command(j.plan.Kind) != "" || j.plan.Kind == upgrade.Kind {
 		return nil, nil // they depend on the party
 	}
-	site, err := j.site()
+	site, err := j.Site()
 	if err != nil {
 		return nil, err
 	}
-	cl, err := j.cluster()
+	cl, err := j.Cluster()
 	if err != nil {
 		return nil, err
 	}
@@ -54,47 +43,29 @@ var planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
 // planHook is the [plan.Runner.Hook] of restores and TLS plans. Only tests set it.
 var planHook func(point string)
 
-func stateFlag() cli.Flag {
-	return textFlag("state-dir",
-		"`DIR` for journals and codes of plans, which only root can change (default: "+
-			defaultState+") [$STEWARD_STATE]")
-}
-
 // partyFlags are those of every command that executes a part of a plan.
 func partyFlags() []cli.Flag {
 	return []cli.Flag{
-		textFlag("party", "run as party `NAME` (default: inferred if unambiguous)"),
-		boolFlag("take-over", "take the party over from a machine that is permanently lost"),
-		textFlag("code-file", "`FILE` with the plan's code, - for standard input (default: asked once) [$"+
-			codeVariable+"]"),
-		stateFlag(),
+		command.TextFlag("party", "run as party `NAME` (default: inferred if unambiguous)"),
+		command.BoolFlag("take-over", "take the party over from a machine that is permanently lost"),
+		command.TextFlag("code-file", "`FILE` with the plan's code, - for standard input (default: asked once) [$"+
+			command.CodeVariable+"]"),
+		command.StateFlag(),
 	}
-}
-
-// stateDir returns the directory for journals and codes. It is absolute, since locks contain it.
-func (c *call) stateDir() string {
-	dir := c.value("state-dir", "STEWARD_STATE")
-	if dir == "" {
-		return defaultState
-	}
-	if abs, err := filepath.Abs(dir); err == nil {
-		return abs
-	}
-	return dir
 }
 
 // plans are the plans of the cluster, in its repository.
 type plans struct {
-	*session
+	*command.Session
 	store *planstore.Store
 }
 
-func (s *session) openPlans(ctx context.Context) (*plans, error) {
-	r, err := s.repository(ctx)
+func openPlans(ctx context.Context, s *command.Session) (*plans, error) {
+	r, err := s.Repository(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &plans{s, planstore.Open(r, s.stateDir(), s.note)}, nil
+	return &plans{s, planstore.Open(r, s.StateDir(), s.Note)}, nil
 }
 
 // joined is a plan that this machine takes part in. All of it is authenticated.
@@ -107,12 +78,12 @@ type joined struct {
 
 // joinPlan reads a plan, and authenticates it with the code that this machine has
 // received. Until then, no data from the store is trusted.
-func (s *session) joinPlan(ctx context.Context, id string) (*joined, error) {
-	given, err := s.givenCode(ctx) // a typo ends the command before it does anything
+func joinPlan(ctx context.Context, s *command.Session, id string) (*joined, error) {
+	given, err := givenCode(ctx, s.Call) // a typo ends the command before it does anything
 	if err != nil {
 		return nil, err
 	}
-	all, err := s.openPlans(ctx)
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -135,14 +106,14 @@ func (s *session) joinPlan(ctx context.Context, id string) (*joined, error) {
 }
 
 // joinParty is joinPlan for a command that runs as one party: the named one, or the only one that it can be.
-func (s *session) joinParty(ctx context.Context) (j *joined, party string, err error) {
-	if j, err = s.joinPlan(ctx, s.Args().First()); err != nil {
+func joinParty(ctx context.Context, s *command.Session) (j *joined, party string, err error) {
+	if j, err = joinPlan(ctx, s, s.Args().First()); err != nil {
 		return nil, "", err
 	}
 	isTLS := rollout.Command(j.plan.Kind) != ""
 	switch party = s.String("party"); {
 	case !isTLS && (s.IsSet("confirm") || s.IsSet("ignore-client")):
-		err = s.usage("--confirm and --ignore-client are only for TLS plans")
+		err = s.Usage("--confirm and --ignore-client are only for TLS plans")
 	case party == "" && isTLS:
 		party, err = rolloutParty(j.plan)
 	case party == "" && j.plan.Kind != upgrade.Kind: // an upgrade infers it from the member
@@ -152,10 +123,10 @@ func (s *session) joinParty(ctx context.Context) (j *joined, party string, err e
 }
 
 // givenCode returns the code that was passed to the command; nil if none was.
-func (c *call) givenCode(ctx context.Context) (*plan.Code, error) {
-	text := os.Getenv(codeVariable)
+func givenCode(ctx context.Context, c *command.Call) (*plan.Code, error) {
+	text := os.Getenv(command.CodeVariable)
 	if file := c.String("code-file"); file != "" {
-		b, err := input.ReadArgument(ctx, file, c.stdin, maxCodeText)
+		b, err := input.ReadArgument(ctx, file, c.Stdin, command.MaxCodeText)
 		if err != nil {
 			return nil, fail.New(fail.Usage, fmt.Errorf("read the plan code: %w", err),
 				"--code-file FILE, or - for standard input")
@@ -182,13 +153,13 @@ func (j *joined) acceptCode(ctx context.Context, given *plan.Code) error {
 		return nil
 	case given != nil:
 		return j.runner.Accept(ctx, j.plan, *given)
-	case !j.interactive():
+	case !j.Interactive():
 		return err
 	}
-	for range codeTries {
+	for range command.CodeTries {
 		var text string
-		text, err = typed(ctx, j.call, func() (string, error) {
-			return term.Ask(j.stdin, j.stderr,
+		text, err = command.Typed(ctx, j.Call, func() (string, error) {
+			return term.Ask(j.Stdin, j.Stderr,
 				fmt.Sprintf("Code of plan %s (printed where the plan was made):", j.plan.ID))
 		})
 		if err != nil {
@@ -198,14 +169,14 @@ func (j *joined) acceptCode(ctx context.Context, given *plan.Code) error {
 		if code, err = plan.ParseCode(text); err == nil {
 			return j.runner.Accept(ctx, j.plan, code)
 		}
-		j.note("%v", err)
+		j.Note("%v", err)
 	}
 	return err
 }
 
 // confirmPlan is confirm with a hint that shows the plan.
 func (j *joined) confirmPlan(ctx context.Context, question string) error {
-	err := j.confirm(ctx, question)
+	err := j.Confirm(ctx, question)
 	if fail.ExitCode(err) == fail.Usage {
 		return fail.New(fail.Usage, err, "add --yes to proceed; to see the plan: steward plan show "+
 			j.plan.ID)

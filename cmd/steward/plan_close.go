@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/cluster"
 )
@@ -20,27 +21,27 @@ func planCloseCommand() *cli.Command {
 another step, and a new plan can be made. To undo a plan, use rollback instead.
 
    steward plan close member-replace-0123456789abcdef --force "m4 burned down; m2 was cleaned up by hand"`,
-		Flags:  []cli.Flag{textFlag("force", "`REASON`, which is recorded in the plan")},
-		Action: configured(planClose),
+		Flags:  []cli.Flag{command.TextFlag("force", "`REASON`, which is recorded in the plan")},
+		Action: command.Configured(planClose),
 	}
 }
 
-func planClose(ctx context.Context, s *session) error {
+func planClose(ctx context.Context, s *command.Session) error {
 	id, reason := s.Args().First(), s.String("force")
 	if reason == "" {
 		return fail.New(fail.Usage, fmt.Errorf("abandoning plan %s needs a reason", id),
 			"--force REASON; or undo it: steward plan rollback "+id)
 	}
-	all, err := s.openPlans(ctx)
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return err
 	}
 	if err := all.store.Close(ctx, id, reason); err != nil {
 		return err
 	}
-	s.note("plan %s is abandoned", id)
+	s.Note("plan %s is abandoned", id)
 	if p, err := all.store.Load(ctx, id); err == nil && p.Kind == cluster.Kind {
-		s.note("masters that it has stopped stay stopped; to start etcd and the control plane there by " +
+		s.Note("masters that it has stopped stay stopped; to start etcd and the control plane there by " +
 			"hand: docs/reference/hosts.md")
 		if r, err := all.store.Runner(ctx, p, nil); err != nil {
 			return err
@@ -50,7 +51,7 @@ func planClose(ctx context.Context, s *session) error {
 	}
 	if st, err := all.store.Status(ctx, id); err == nil {
 		for _, step := range st.Underway() {
-			s.note(
+			s.Note(
 				"warning: step %s has begun on %s and has not ended: "+
 					"make sure that it is not running any more before you make another plan",
 				step.Name, step.Host)

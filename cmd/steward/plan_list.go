@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 )
@@ -20,7 +21,7 @@ func planListCommand() *cli.Command {
 DONE counts steps.
 
    steward plan list`,
-		Action: configured(planList),
+		Action: command.Configured(planList),
 	}
 }
 
@@ -36,8 +37,8 @@ type listedPlan struct {
 	Problem string     `json:"problem,omitempty"`
 }
 
-func planList(ctx context.Context, s *session) error {
-	all, err := s.openPlans(ctx)
+func planList(ctx context.Context, s *command.Session) error {
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -62,9 +63,9 @@ func planList(ctx context.Context, s *session) error {
 		rows = append(rows, row)
 	}
 	if len(rows) == 0 {
-		s.note("no plans in %s", all.store)
+		s.Note("no plans in %s", all.store)
 	}
-	return s.answer(rows, func(p *term.Page) {
+	return s.Answer(rows, func(p *term.Page) {
 		if len(rows) == 0 {
 			return
 		}
@@ -79,7 +80,7 @@ func planList(ctx context.Context, s *session) error {
 		}
 		p.Table(t)
 		p.Line("")
-		p.Line(notAuthenticated)
+		p.Line(command.NotAuthenticated)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -28,7 +29,7 @@ If a machine is permanently lost, name its party with --without: its steps are l
    steward plan rollback member-replace-0123456789abcdef --party m4
    steward plan rollback member-add-0123456789abcdef --party operator --without m4 --force "m4 burned down"`,
 		Flags:  slices.Concat(partyFlags(), withoutPartyFlags(), clientFlags()),
-		Action: configured(planRollback),
+		Action: command.Configured(planRollback),
 	}
 }
 
@@ -38,12 +39,12 @@ func withoutPartyFlags() []cli.Flag {
 			Name:  "without",
 			Usage: "do not undo the party `NAME`, whose machine is permanently lost",
 		},
-		textFlag("force", "`REASON` for --without, which is recorded in the plan"),
+		command.TextFlag("force", "`REASON` for --without, which is recorded in the plan"),
 	}
 }
 
-func planRollback(ctx context.Context, s *session) error {
-	j, party, err := s.joinParty(ctx)
+func planRollback(ctx context.Context, s *command.Session) error {
+	j, party, err := joinParty(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -94,13 +95,13 @@ func (j *joined) rollback(ctx context.Context, party string, lost []string) (err
 		for _, step := range other.Steps {
 			switch {
 			case step.Left:
-				j.note("not undone on %s: %s (%s)", step.Host, step.Name, step.Text)
+				j.Note("not undone on %s: %s (%s)", step.Host, step.Name, step.Text)
 			case step.Mark != "" && step.Mark != plan.Undone:
 				undo++
 			}
 		}
 		if undo > 0 {
-			j.note("%s on %s has %s to undo: steward plan rollback %s --party %s", other.Party,
+			j.Note("%s on %s has %s to undo: steward plan rollback %s --party %s", other.Party,
 				other.Machine.Host, term.Counted(undo, "step", "steps"), p.ID, other.Party)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/rollout"
@@ -22,8 +23,8 @@ func planRunCommand() *cli.Command {
 
    steward plan run member-replace-0123456789abcdef --party m4`,
 		Flags: append(partyFlags(), clientFlags()...),
-		Action: configured(func(ctx context.Context, s *session) error {
-			j, party, err := s.joinParty(ctx)
+		Action: command.Configured(func(ctx context.Context, s *command.Session) error {
+			j, party, err := joinParty(ctx, s)
 			if err != nil {
 				return err
 			}
@@ -57,7 +58,7 @@ func (j *joined) confirmPart(ctx context.Context, party, question string) error 
 	if len(p.Of(party)) == 0 || j.store.Executes(j.state, party) {
 		return nil
 	}
-	if err := j.preview(func(page *term.Page) { planPage(page, p) }); err != nil {
+	if err := j.Preview(func(page *term.Page) { planPage(page, p) }); err != nil {
 		return err
 	}
 	return j.confirmPlan(ctx, question)
@@ -83,19 +84,19 @@ func (a *plans) invite(r *plan.Runner, p *plan.Plan, commands []string) error {
 	}
 	flags := "" // with which a machine without a configuration finds the same repository
 	for _, f := range []struct{ flag, value string }{
-		{"store", a.cfg.Store},
-		{"s3-endpoint", a.cfg.S3.Endpoint},
-		{"s3-region", a.cfg.S3.Region},
-		{"s3-ca-file", a.cfg.S3.CAFile},
-		{"cluster", a.clusterName()},
+		{"store", a.Config.Store},
+		{"s3-endpoint", a.Config.S3.Endpoint},
+		{"s3-region", a.Config.S3.Region},
+		{"s3-ca-file", a.Config.S3.CAFile},
+		{"cluster", a.ClusterName()},
 	} {
 		if f.value != "" {
-			flags += " " + shellLine([]string{"--" + f.flag, f.value})
+			flags += " " + command.ShellLine([]string{"--" + f.flag, f.value})
 		}
 	}
 	for _, command := range commands {
-		a.note("%s%s", command, flags)
+		a.Note("%s%s", command, flags)
 	}
-	a.note("it asks for this code, which is shown only once: %s", code.Reveal())
+	a.Note("it asks for this code, which is shown only once: %s", code.Reveal())
 	return nil
 }

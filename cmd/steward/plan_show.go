@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
 )
 
@@ -17,12 +18,12 @@ func planShowCommand() *cli.Command {
 rolled back once they have begun, and optional ones. -o json prints the plan itself.
 
    steward plan show member-replace-0123456789abcdef`,
-		Action: configured(planShow),
+		Action: command.Configured(planShow),
 	}
 }
 
-func planShow(ctx context.Context, s *session) error {
-	all, err := s.openPlans(ctx)
+func planShow(ctx context.Context, s *command.Session) error {
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -30,9 +31,9 @@ func planShow(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	return s.answer(p, func(page *term.Page) {
+	return s.Answer(p, func(page *term.Page) {
 		planPage(page, p)
 		page.Line("")
-		page.Line(notAuthenticated)
+		page.Line(command.NotAuthenticated)
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -27,13 +28,13 @@ With --watch, the status is refreshed until the plan is finished or q is pressed
 
    steward plan status
    steward plan status member-replace-0123456789abcdef --watch`,
-		Flags:  []cli.Flag{boolFlag("watch", "refresh until the plan is finished", "w")},
-		Action: configured(planStatus),
+		Flags:  []cli.Flag{command.BoolFlag("watch", "refresh until the plan is finished", "w")},
+		Action: command.Configured(planStatus),
 	}
 }
 
-func planStatus(ctx context.Context, s *session) error {
-	all, err := s.openPlans(ctx)
+func planStatus(ctx context.Context, s *command.Session) error {
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -49,7 +50,7 @@ func planStatus(ctx context.Context, s *session) error {
 			return nil
 		}
 	} else if st, err = all.store.Status(ctx, id); err == nil {
-		err = s.answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
+		err = s.Answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
 	}
 	if err != nil {
 		return err
@@ -63,13 +64,13 @@ func (a *plans) showStatus(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return a.answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
+	return a.Answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
 }
 
 // statusVerdict returns an error if a step has failed, or if the plan was tampered with.
 func statusVerdict(s *plan.Status) error {
 	if s.Problem != "" {
-		return fail.Refused(answered(errors.New(s.Problem)), fmt.Sprintf(
+		return fail.Refused(command.Answered(errors.New(s.Problem)), fmt.Sprintf(
 			"find out who changed the store and check the hosts, then: steward plan close %s --force REASON",
 			s.ID))
 	}
@@ -78,7 +79,7 @@ func statusVerdict(s *plan.Status) error {
 		return nil
 	}
 	f := failed[0]
-	return wanting(resumeAdvice(s, f.Party), "step %s of plan %s failed on %s: %s", f.Name, s.ID, f.Host,
+	return command.Wanting(resumeAdvice(s, f.Party), "step %s of plan %s failed on %s: %s", f.Name, s.ID, f.Host,
 		f.Error)
 }
 
@@ -96,7 +97,7 @@ func resumeAdvice(s *plan.Status, party string) string {
 
 // statusPage shows all parties of a plan. Ages are relative to now; if that is zero, there are none.
 func statusPage(p *term.Page, s *plan.Status, now time.Time) {
-	trust := notAuthenticated
+	trust := command.NotAuthenticated
 	if s.Authenticated {
 		trust = "authenticated with the plan's code"
 	} else if s.Problem != "" {

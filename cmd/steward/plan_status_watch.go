@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/term/live"
@@ -17,10 +18,10 @@ const watchEvery = time.Second
 // watchPlan shows the status until the plan is finished, and returns the last one. On a terminal it has a
 // screen of its own, and the last status stays when that is closed.
 func (a *plans) watchPlan(ctx context.Context, id string) (st *plan.Status, err error) {
-	if a.json() || !term.IsTerminal(a.stdout) {
+	if a.JSON() || !term.IsTerminal(a.Stdout) {
 		return a.followPlan(ctx, id, a.printChanged())
 	}
-	err = live.Show(ctx, a.stdin, a.stdout, func(ctx context.Context, draw func(live.Frame)) (err error) {
+	err = live.Show(ctx, a.Stdin, a.Stdout, func(ctx context.Context, draw func(live.Frame)) (err error) {
 		draw(live.Frame{Title: "waiting for the store ..."})
 		st, err = a.followPlan(ctx, id, func(s *plan.Status, away error) error {
 			draw(a.statusFrame(s, away))
@@ -29,7 +30,7 @@ func (a *plans) watchPlan(ctx context.Context, id string) (st *plan.Status, err 
 		return err
 	})
 	if st != nil {
-		err = errors.Join(err, a.printTo(a.stdout, func(p *term.Page) { statusPage(p, st, time.Now()) }))
+		err = errors.Join(err, a.PrintTo(a.Stdout, func(p *term.Page) { statusPage(p, st, time.Now()) }))
 	}
 	return st, err
 }
@@ -61,20 +62,20 @@ func (a *plans) followPlan(ctx context.Context, id string, show func(s *plan.Sta
 
 // statusFrame has an item for each step that has failed.
 func (a *plans) statusFrame(s *plan.Status, away error) live.Frame {
-	p := a.page()
+	p := a.Page()
 	if away != nil {
 		p.Line("warning: the store does not answer; this is the last known status: %v", away)
 	}
 	statusPage(p, s, time.Now())
 	p.Line("")
-	frame := live.Frame{Title: watchTitle(time.Now(), watchEvery), Text: p.String()}
+	frame := live.Frame{Title: screen.WatchTitle(time.Now(), watchEvery), Text: p.String()}
 	if s.Finished {
 		return frame
 	}
 	for _, f := range s.Failed() {
-		details := a.page()
+		details := a.Page()
 		details.Line("          %s", f.Error)
-		printNext(details, resumeAdvice(s, f.Party))
+		screen.PrintNext(details, resumeAdvice(s, f.Party))
 		frame.Items = append(frame.Items, live.Item{
 			Key: f.Name, Summary: term.Clean(fmt.Sprintf("FAILED  step %s on %s", f.Name, f.Host)),
 			Details: details.String(),
@@ -89,16 +90,16 @@ func (a *plans) printChanged() func(s *plan.Status, away error) error {
 	told := false
 	return func(s *plan.Status, away error) error {
 		if away != nil && !told {
-			a.note("warning: the store does not answer; retrying: %v", away)
+			a.Note("warning: the store does not answer; retrying: %v", away)
 		}
 		told = away != nil
-		text := a.page()
+		text := a.Page()
 		statusPage(text, s, time.Time{})
 		if text.String() == last {
 			return nil
 		}
 		last = text.String()
-		return a.answer(s, func(p *term.Page) {
+		return a.Answer(s, func(p *term.Page) {
 			statusPage(p, s, time.Time{})
 			p.Line("")
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/coreos/go-semver/semver"
 
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
@@ -43,11 +44,11 @@ func refuseOpenPlan(ctx context.Context, all *plans) error {
 }
 
 // restoreInProgress returns the restore that the argument names, or the one that is in progress.
-func restoreInProgress(ctx context.Context, s *session) (id string, err error) {
+func restoreInProgress(ctx context.Context, s *command.Session) (id string, err error) {
 	if s.NArg() > 0 {
 		return s.Args().First(), nil
 	}
-	all, err := s.openPlans(ctx)
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return "", err
 	}
@@ -75,7 +76,7 @@ func restoreInProgress(ctx context.Context, s *session) (id string, err error) {
 
 // checkConfigured wants this machine to have a configured etcd, which a restore keeps. entries are those of
 // the restore's map.
-func checkConfigured(s *session, m *host.Machine, entries string) error {
+func checkConfigured(s *command.Session, m *host.Machine, entries string) error {
 	if err := m.Refuse(host.Restore); err != nil {
 		return err
 	}
@@ -137,7 +138,7 @@ func (r *restoration) checkOutsiders(ctx context.Context, names []string) error 
 		what = "the backup is of other machines (check --store and --cluster). " + what
 	}
 	r.warnings = append(r.warnings, what)
-	gone := r.words("gone")
+	gone := r.Words("gone")
 	left := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(gone, n) })
 	if len(left) == 0 || !r.basis.CouldReturn(left) {
 		return nil
@@ -147,11 +148,11 @@ func (r *restoration) checkOutsiders(ctx context.Context, names []string) error 
 	if r.basis.Moved && !r.basis.Clone {
 		refused = fail.Refused(errors.New(what), "for a copy beside them: --clone; "+fail.HintOf(refused))
 	}
-	if !r.interactive() || r.Bool("yes") {
+	if !r.Interactive() || r.Bool("yes") {
 		return refused
 	}
-	r.note("%s", what)
-	if err := r.confirm(ctx, "Are they lost, or is etcd disabled there for good?"); err != nil {
+	r.Note("%s", what)
+	if err := r.Confirm(ctx, "Are they lost, or is etcd disabled there for good?"); err != nil {
 		return refused
 	}
 	return nil
@@ -161,15 +162,15 @@ func (r *restoration) checkOutsiders(ctx context.Context, names []string) error 
 // terminal, err says which flag does the same.
 func (r *restoration) askTrust(ctx context.Context, err error) error {
 	v, ok := trust.VerdictOf(err)
-	if !ok || v.State != trust.Unknown || v.Host != "" || !r.interactive() {
+	if !ok || v.State != trust.Unknown || v.Host != "" || !r.Interactive() {
 		return err
 	}
-	r.note("%s", strings.TrimSpace(sentence(err)))
+	r.Note("%s", strings.TrimSpace(command.Sentence(err)))
 	// A node kit counts only if the key is pinned to its host.
 	name := trust.ClaimedHost(err)
 	question := fmt.Sprintf("Was it made by %s? Trust its key for this restore?",
 		cmp.Or(name, "one of your masters"))
-	if r.confirm(ctx, question) != nil {
+	if r.Confirm(ctx, question) != nil {
 		return err
 	}
 	r.site.Repo.Trust().Ring.AddMore(trust.Pin{Host: cmp.Or(name, "confirmed-master"), Key: v.Key})
@@ -177,10 +178,10 @@ func (r *restoration) askTrust(ctx context.Context, err error) error {
 }
 
 // restoreCommand returns a command of the restore, such as "run", for this master or another one.
-func (c *call) restoreCommand(verb string) string {
-	args := append([]string{"steward", "restore", verb}, c.storeArgs()...)
+func restoreCommand(c *command.Call, verb string) string {
+	args := append([]string{"steward", "restore", verb}, c.StoreArgs()...)
 	if c.IsSet("etcd") {
 		args = append(args, "--etcd", c.String("etcd"))
 	}
-	return shellLine(args)
+	return command.ShellLine(args)
 }

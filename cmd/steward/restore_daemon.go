@@ -8,6 +8,8 @@ import (
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"
 )
@@ -22,16 +24,16 @@ type daemonTask struct {
 }
 
 // findDaemonTask does not start the daemon itself: only a person has the S3 keys that it may keep.
-func findDaemonTask(ctx context.Context, s *session) daemonTask {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*surveyTimeout)
+func findDaemonTask(ctx context.Context, s *command.Session) daemonTask {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*command.SurveyTimeout)
 	defer cancel()
-	if status.Ask(ctx, s.cfg.Listen) != nil {
+	if status.Ask(ctx, s.Config.Listen) != nil {
 		return daemonTask{}
 	}
 	if service, _ := provision.InspectService(ctx); service.Active {
 		return daemonTask{}
 	}
-	if path := s.cfg.Path(); len(s.cfg.Clusters) > 1 || path != "" && path != config.DefaultPath {
+	if path := s.Config.Path(); len(s.Config.Clusters) > 1 || path != "" && path != config.DefaultPath {
 		return daemonTask{command: "systemctl enable --now stewardd"} // setup refuses these
 	}
 	command := func(flags ...string) string {
@@ -39,10 +41,10 @@ func findDaemonTask(ctx context.Context, s *session) daemonTask {
 		if os.Getenv("AWS_ACCESS_KEY_ID") != "" { // setup would give the operator's keys to the daemon
 			env = []string{"env", "-u", "AWS_ACCESS_KEY_ID", "-u", "AWS_SECRET_ACCESS_KEY"}
 		}
-		if s.clusterName() == "" && s.cfg.Path() == "" && s.restored != "" && s.restored != config.DefaultCluster {
-			flags = append(flags, "--cluster", s.restored)
+		if s.ClusterName() == "" && s.Config.Path() == "" && s.Restored != "" && s.Restored != config.DefaultCluster {
+			flags = append(flags, "--cluster", s.Restored)
 		}
-		return shellLine(env, []string{"steward", "setup"}, flags, s.storeArgs(), repeatArgs(s, "etcd"))
+		return command.ShellLine(env, []string{"steward", "setup"}, flags, s.StoreArgs(), command.RepeatArgs(s, "etcd"))
 	}
 	if mustJoin(ctx, s) {
 		return daemonTask{command: command("--join"), withoutCode: command("--new-code")}
@@ -51,16 +53,16 @@ func findDaemonTask(ctx context.Context, s *session) daemonTask {
 }
 
 // mustJoin reports whether the store has a roster without this machine's key.
-func mustJoin(ctx context.Context, s *session) bool {
-	if len(s.repos) == 0 { // the store is unreachable
-		return s.cfg.Trust.RosterKey != ""
+func mustJoin(ctx context.Context, s *command.Session) bool {
+	if len(s.Repos) == 0 { // the store is unreachable
+		return s.Config.Trust.RosterKey != ""
 	}
-	r := s.repos[0]
+	r := s.Repos[0]
 	stored, err := roster.Read(ctx, r.Documents(), r.Trust().RosterKey)
 	if err != nil {
 		return !errors.Is(err, roster.ErrMissing)
 	}
-	return !isListed(s.cfg, stored)
+	return !setupcmd.IsListed(s.Config, stored)
 }
 
 func (d daemonTask) printItem(page *term.Page) {
@@ -80,10 +82,10 @@ func (d daemonTask) printItem(page *term.Page) {
 }
 
 // noteDaemonTask ends a command that has no other checklist.
-func noteDaemonTask(ctx context.Context, s *session, afterPlanner bool) {
+func noteDaemonTask(ctx context.Context, s *command.Session, afterPlanner bool) {
 	if d := findDaemonTask(ctx, s); d.command != "" {
 		d.afterPlanner = afterPlanner
-		_ = s.printTo(s.stderr, func(page *term.Page) {
+		_ = s.PrintTo(s.Stderr, func(page *term.Page) {
 			page.Line("")
 			page.Line("Left for you:")
 			d.printItem(page)

@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo/kits"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/restore/act"
@@ -16,49 +17,44 @@ import (
 	"etcd-steward/restore/move"
 )
 
-// hasMember reports whether a machine has an etcd that is configured as a member.
-func hasMember(m *host.Machine) bool {
-	return slices.ContainsFunc(m.Etcds, func(e host.Workload) bool { return !e.Bare() })
-}
-
 // needsKit reports whether this machine is an empty master.
-func needsKit(s *session) bool {
+func needsKit(s *command.Session) bool {
 	m := host.Detect("/")
 	return m.Owner == nil && len(m.Missed) == 0 && install.CheckNoData(m) == nil &&
-		(!hasMember(m) || isKitUnfinished(s))
+		(!command.HasMember(m) || isKitUnfinished(s))
 }
 
 // restoreOwnKit restores the kit of an empty machine on which a restore is planned, after a question. If the
 // map was corrected, it does so again. What it leaves undone, checkConfigured refuses.
-func restoreOwnKit(ctx context.Context, s *session) error {
-	switch remapped := waitingKit(s).hasOtherMap(s.value("map", "")); {
+func restoreOwnKit(ctx context.Context, s *command.Session) error {
+	switch remapped := waitingKit(s).hasOtherMap(s.FlagOrEnv("map", "")); {
 	case s.Bool("dry-run"), s.IsSet("allow-unsigned"), remapped && !s.IsSet("map"):
 		return nil
 	case remapped:
-		s.note("this master's node kit was restored with another map: it is restored again")
+		s.Note("this master's node kit was restored with another map: it is restored again")
 	case !needsKit(s):
 		return nil
 	default:
-		r, err := s.repository(ctx)
+		r, err := s.Repository(ctx)
 		if err != nil {
 			return err
 		}
 		hosts, err := kits.Of(r.Documents()).Hosts(ctx)
-		if err != nil || !s.IsSet("map") && !slices.Contains(hosts, hostname()) {
+		if err != nil || !s.IsSet("map") && !slices.Contains(hosts, command.Hostname()) {
 			return err
 		}
-		s.note("this master is empty: it needs its node kit first")
+		s.Note("this master is empty: it needs its node kit first")
 	}
 	out, content, err := openOwnKit(ctx, s)
 	if err == nil {
-		s.typedIdentities = out.identities // a pipe cannot be read again
+		s.TypedIdentities = out.identities // a pipe cannot be read again
 		err = planWholeKit(s, out, content)
 	}
 	if err == nil {
-		err = s.preview(out.printPlan)
+		err = s.Preview(out.printPlan)
 	}
 	if err == nil {
-		err = s.confirm(ctx, "Restore it to this machine?")
+		err = s.Confirm(ctx, "Restore it to this machine?")
 	}
 	if err != nil {
 		return err
@@ -68,9 +64,9 @@ func restoreOwnKit(ctx context.Context, s *session) error {
 
 // openOwnKit reads this machine's kit: the version that was chosen before, or else the newest. A clone's map
 // is checked first, as the kit's API server starts at once and would use the original's etcd.
-func openOwnKit(ctx context.Context, s *session) (*restoredKit, *kit.Kit, error) {
-	if s.Bool("clone") && len(s.words("map")) == 0 {
-		return nil, nil, s.usage(cloneNeedsMap)
+func openOwnKit(ctx context.Context, s *command.Session) (*restoredKit, *kit.Kit, error) {
+	if s.Bool("clone") && len(s.Words("map")) == 0 {
+		return nil, nil, s.Usage(cloneNeedsMap)
 	}
 	out, from, err := locateKit(ctx, s)
 	if err == nil && s.Bool("clone") {
@@ -88,7 +84,7 @@ func openOwnKit(ctx context.Context, s *session) (*restoredKit, *kit.Kit, error)
 }
 
 // planWholeKit is planKit for a restore that continues at once, and so cannot wait for signing requests.
-func planWholeKit(s *session, out *restoredKit, content *kit.Kit) (err error) {
+func planWholeKit(s *command.Session, out *restoredKit, content *kit.Kit) (err error) {
 	if open := out.requests(); len(open) > 0 {
 		return fail.Refused(
 			fmt.Errorf("%s needs a new certificate, and the kit lacks its authority's key", open[0].Path),
@@ -99,14 +95,14 @@ func planWholeKit(s *session, out *restoredKit, content *kit.Kit) (err error) {
 }
 
 // becomeMaster writes a kit, and reads the configuration again, which depends on the machine's etcd.
-func becomeMaster(ctx context.Context, s *session, out *restoredKit, content *kit.Kit) (err error) {
+func becomeMaster(ctx context.Context, s *command.Session, out *restoredKit, content *kit.Kit) (err error) {
 	if err := executeKit(ctx, s, out, content); err != nil {
 		return err
 	}
-	if s.cfg, err = s.resolveConfig(); err != nil {
+	if s.Config, err = s.ResolveConfig(); err != nil {
 		return err
 	}
-	return errors.Join(inferEtcd(s), s.preview(out.printResult))
+	return errors.Join(command.InferEtcd(s), s.Preview(out.printResult))
 }
 
 // checkJoinable wants this machine to have a configured etcd, or the plan to have its kit.
@@ -115,31 +111,31 @@ func checkJoinable(j *joined, party string) error {
 	if err != nil {
 		return err
 	}
-	if k, offered := b.Kits[party]; offered && takesOffer(j.session, b.Map) {
-		return checkOffered(j.session, k, b.Map)
+	if k, offered := b.Kits[party]; offered && takesOffer(j.Session, b.Map) {
+		return checkOffered(j.Session, k, b.Map)
 	}
-	return checkConfigured(j.session, host.Detect("/"), b.Map.Entries())
+	return checkConfigured(j.Session, host.Detect("/"), b.Map.Entries())
 }
 
 // takesOffer reports whether this machine has no whole kit, or one with another map than the plan's.
-func takesOffer(s *session, m *move.Map) bool {
+func takesOffer(s *command.Session, m *move.Map) bool {
 	return needsKit(s) || waitingKit(s).hasOtherMap(m.Entries())
 }
 
 // checkOffered refuses the kit of another host: any master can claim this machine's address in its own.
-func checkOffered(s *session, k cluster.Kit, m *move.Map) error {
-	if m != nil || k.Host == hostname() {
+func checkOffered(s *command.Session, k cluster.Kit, m *move.Map) error {
+	if m != nil || k.Host == command.Hostname() {
 		return nil
 	}
 	return fail.Refused(
-		fmt.Errorf("the plan offers the node kit of %s, but this machine is %s", k.Host, hostname()),
+		fmt.Errorf("the plan offers the node kit of %s, but this machine is %s", k.Host, command.Hostname()),
 		fmt.Sprintf("%s may be compromised; only if this machine replaces it: %s", k.Host, kitHint(s, k, "")))
 }
 
 // installOffered restores the kit that a plan names if this machine is empty, and updates the site. It also
 // replaces another version that waits for data, if that has other encryption keys.
 func installOffered(ctx context.Context, j *joined, site *act.Site, k cluster.Kit, m *move.Map) error {
-	s := j.session
+	s := j.Session
 	needed := takesOffer(s, m)
 	if has := waitingKit(s); !needed && (has.Host != k.Host || has.ID == k.ID) {
 		return nil
@@ -166,6 +162,6 @@ func installOffered(ctx context.Context, j *joined, site *act.Site, k cluster.Ki
 		return err
 	}
 	site.Machine, site.Etcd = host.Detect("/"), s.String("etcd")
-	site.Access, err = s.access()
+	site.Access, err = s.Access()
 	return err
 }

@@ -8,10 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -23,60 +22,8 @@ import (
 	"etcd-steward/restore/cluster"
 )
 
-// inferEtcd lets a command on a machine with several etcds do without --etcd and --cluster. Each follows from
-// the other; if the cluster names none, the etcd is the one in --etcd-servers of the API server.
-func inferEtcd(s *session) (err error) {
-	m := host.Detect("/")
-	if len(m.Etcds) < 2 || s.inferred != nil {
-		return nil
-	}
-	// Only a plan checks that a named cluster is not that of another etcd.
-	planned := slices.Contains([]string{"plan", "run", "rollback"}, s.Command.Name)
-	var e *host.Workload
-	cl, _ := s.cluster() // nil if there are several
-	switch {
-	case s.IsSet("etcd"):
-		e, _ = m.Named(s.String("etcd"))
-	case cl != nil && len(cl.Endpoints) > 0:
-		e = m.EtcdAt(cl.Endpoints)
-	case s.clusterName() == "", cl != nil && planned:
-		e = m.MainEtcd()
-	}
-	if e == nil {
-		return nil // the command asks for the flag
-	}
-	s.inferred = map[string]string{"etcd": e.Name}
-	if cl == nil && s.clusterName() == "" {
-		s.inferred["cluster"] = clusterOf(s.cfg, e)
-	}
-	s.cfg, err = s.resolveConfig()
-	return err
-}
-
-// restoring is configured for the commands of a restore, and for those that read Kubernetes' etcd.
-func restoring(f func(context.Context, *session) error) cli.ActionFunc {
-	return configured(func(ctx context.Context, s *session) error {
-		if err := inferEtcd(s); err != nil {
-			return err
-		}
-		return f(ctx, s)
-	})
-}
-
-// clusterOf returns the name of the configured cluster that an etcd belongs to; "" if there is none.
-func clusterOf(cfg *config.Config, e *host.Workload) string {
-	i := slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return cl.Name == e.Name })
-	if i < 0 {
-		i = slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return e.Serves(cl.Endpoints) })
-	}
-	if i < 0 {
-		return ""
-	}
-	return cfg.Clusters[i].Name
-}
-
 // secondarySites returns the sites of further etcds beside main. Each is made once.
-func secondarySites(s *session, main *act.Site) func(context.Context, cluster.Secondary) (*act.Site, error) {
+func secondarySites(s *command.Session, main *act.Site) func(context.Context, cluster.Secondary) (*act.Site, error) {
 	made := map[[2]string]*act.Site{}
 	return func(ctx context.Context, of cluster.Secondary) (site *act.Site, err error) {
 		key := [2]string{of.Etcd, of.Cluster}
@@ -87,17 +34,17 @@ func secondarySites(s *session, main *act.Site) func(context.Context, cluster.Se
 	}
 }
 
-func secondarySite(ctx context.Context, s *session, main *act.Site, of cluster.Secondary) (*act.Site, error) {
+func secondarySite(ctx context.Context, s *command.Session, main *act.Site, of cluster.Secondary) (*act.Site, error) {
 	e, err := main.Machine.Etcd(of.Etcd)
 	if err != nil {
 		return nil, err
 	}
-	c, other, site := *s.call, *s, *main
-	c.inferred, other.call = map[string]string{"etcd": of.Etcd, "cluster": of.Cluster}, &c
-	other.restored = of.Cluster
-	site.Etcd, site.Backup, site.Repo = of.Etcd, other.backupNow, nil
-	name := clusterOf(s.cfg, e)
-	known, err := s.cfg.Cluster(cmp.Or(name, s.clusterName()))
+	c, other, site := *s.Call, *s, *main
+	c.Inferred, other.Call = map[string]string{"etcd": of.Etcd, "cluster": of.Cluster}, &c
+	other.Restored = of.Cluster
+	site.Etcd, site.Backup, site.Repo = of.Etcd, other.BackupNow, nil
+	name := command.ClusterOf(s.Config, e)
+	known, err := s.Config.Cluster(cmp.Or(name, s.ClusterName()))
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +61,7 @@ func secondarySite(ctx context.Context, s *session, main *act.Site, of cluster.S
 	if of.Cluster == "" || main.Repo == nil {
 		return &site, nil
 	}
-	if site.Repo, err = other.repository(ctx); err != nil {
+	if site.Repo, err = other.Repository(ctx); err != nil {
 		return nil, err
 	}
 	site.Repo.Trusting(main.Repo.Trust()) // the same machines have signed both
@@ -160,7 +107,7 @@ func (r *restoration) planSecondaries(ctx context.Context, o restore.Options) er
 func (r *restoration) planSecondary(ctx context.Context, e *host.Workload, resources []string,
 	o restore.Options,
 ) (err error) {
-	s := cluster.Secondary{Etcd: e.Name, Cluster: clusterOf(r.cfg, e)}
+	s := cluster.Secondary{Etcd: e.Name, Cluster: command.ClusterOf(r.Config, e)}
 	if s.Basis, err = r.basis.Beside(e.InitialCluster()); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/act"
@@ -21,7 +22,7 @@ func checkFence(m *host.Machine, name string) error {
 
 // refuseDistribution refuses to restore an etcd that a distribution manages. The hint exports the restore
 // point that was asked for, and passes it to the distribution's own command.
-func refuseDistribution(s *session) error {
+func refuseDistribution(s *command.Session) error {
 	m := host.Detect("/")
 	if m.Owner == nil {
 		return nil
@@ -35,11 +36,11 @@ func refuseDistribution(s *session) error {
 			args = append(args, "--"+flag, term.ShellWord(s.String(flag)))
 		}
 	}
-	for _, key := range s.words("without-segment") {
+	for _, key := range s.Words("without-segment") {
 		args = append(args, "--without-segment", term.ShellWord(key))
 	}
-	if store := s.storeArgs(); len(store) > 0 {
-		args = append(args, shellLine(store))
+	if store := s.StoreArgs(); len(store) > 0 {
+		args = append(args, command.ShellLine(store))
 	}
 	return m.RefuseRestore(strings.Join(args, " "))
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
@@ -19,15 +20,15 @@ import (
 
 // runRestore runs a party of a restore. The first one's machine then concludes it.
 func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, party string) error {
-	r.Invitation = func(*plan.Plan, string) string { return a.restoreCommand("run") }
-	r.Without = func(party string) string { return a.restoreCommand("run") + " --without " + party }
+	r.Invitation = func(*plan.Plan, string) string { return restoreCommand(a.Call, "run") }
+	r.Without = func(party string) string { return restoreCommand(a.Call, "run") + " --without " + party }
 	err := a.runPart(ctx, r, p, party)
-	run, back := a.restoreCommand("run"), a.restoreCommand("rollback")
+	run, back := restoreCommand(a.Call, "run"), restoreCommand(a.Call, "rollback")
 	if ctx.Err() != nil {
-		a.note("interrupted; resume: %s; bring the old state back: %s", run, back)
+		a.Note("interrupted; resume: %s; bring the old state back: %s", run, back)
 	}
 	if err != nil {
-		return adviseOffline(a.session, "run", hintCommands(err, p, run, back))
+		return adviseOffline(a.Session, "run", hintCommands(err, p, run, back))
 	}
 	state, err := r.State(ctx, p)
 	if err != nil {
@@ -36,19 +37,19 @@ func (a *plans) runRestore(ctx context.Context, r *plan.Runner, p *plan.Plan, pa
 	st, first := p.Status(state), party == p.Parties()[0]
 	last := (first || slices.Contains(state.Late, party)) && st.Finished && len(st.Behind()) == 0
 	if first {
-		keepFileKeys(ctx, a.session, r, p)
+		keepFileKeys(ctx, a.Session, r, p)
 	}
 	if err := forgetKeys(ctx, r, p, last); err != nil {
 		return err
 	}
 	if !first {
 		if b, err := cluster.BasisOf(p); err == nil && !b.Clone {
-			noteDaemonTask(ctx, a.session, true)
+			noteDaemonTask(ctx, a.Session, true)
 		}
 		return nil
 	}
-	a.note("the cluster is restored")
-	f := finishedRestore{session: a.session, behind: len(st.Behind())}
+	a.Note("the cluster is restored")
+	f := finishedRestore{Session: a.Session, behind: len(st.Behind())}
 	if f.basis, err = cluster.BasisOf(p); err != nil {
 		return err
 	}
@@ -66,11 +67,11 @@ func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 	}
 	if f.behind > 0 { // another plan would keep the late masters from joining
 		for _, m := range f.basis.Grow {
-			f.note("once all masters of this plan are back: %s", addCommand(m))
+			f.Note("once all masters of this plan are back: %s", addCommand(m))
 		}
 		return unverified
 	}
-	return cmp.Or(grow(ctx, f.session, f.basis.Grow), unverified)
+	return cmp.Or(grow(ctx, f.Session, f.basis.Grow), unverified)
 }
 
 // showChecklist begins with the daemon, which a program that reads JSON must not miss either.
@@ -78,12 +79,12 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 	var daemon daemonTask
 	switch {
 	case f.basis.Clone: // it must not write to the original's repository
-	case f.json():
-		noteDaemonTask(ctx, f.session, false)
+	case f.JSON():
+		noteDaemonTask(ctx, f.Session, false)
 	default:
-		daemon = findDaemonTask(ctx, f.session)
+		daemon = findDaemonTask(ctx, f.Session)
 	}
-	return f.preview(func(page *term.Page) {
+	return f.Preview(func(page *term.Page) {
 		page.Line("")
 		page.Line("Left for you:")
 		daemon.printItem(page)
@@ -101,9 +102,9 @@ func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconc
 	}
 	for _, party := range st.Behind() {
 		item("On "+party+", when it is back (until then, one failure less is tolerated):",
-			f.restoreCommand("run"))
+			restoreCommand(f.Call, "run"))
 	}
-	if f.cfg.Stores().CopyInUse() != "" {
+	if f.Config.Stores().CopyInUse() != "" {
 		item("Once the first store answers, on one master (until then, stewardd stores no backup):",
 			adoptAfterCopy)
 	}
@@ -131,11 +132,11 @@ func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconc
 }
 
 // grow adds members to the restored cluster, each by a plan of its own.
-func grow(ctx context.Context, s *session, members []cluster.Member) error {
+func grow(ctx context.Context, s *command.Session, members []cluster.Member) error {
 	for i, m := range members {
-		s.note("adding %s; if it still has old data, add --set-aside to the command that you type there",
+		s.Note("adding %s; if it still has old data, add --set-aside to the command that you type there",
 			m.Name)
-		c, err := s.newChange(ctx, host.Add)
+		c, err := newChange(ctx, s, host.Add)
 		var draft plan.Plan
 		if err == nil {
 			draft, err = c.origin.Add(membership.Newcomer{Name: m.Name, PeerURL: m.PeerURLs[0]})
@@ -148,7 +149,7 @@ func grow(ctx context.Context, s *session, members []cluster.Member) error {
 			for _, left := range members[i:] {
 				commands = append(commands, addCommand(left))
 			}
-			s.note("members that are left to add: %s", strings.Join(commands, "; "))
+			s.Note("members that are left to add: %s", strings.Join(commands, "; "))
 			return fail.Hint(fmt.Errorf("the cluster is restored, but %s was not added: %w", m.Name, err),
 				cmp.Or(fail.HintOf(err), commands[0]))
 		}

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -41,18 +42,18 @@ With --map, the kit is rewritten for other names and addresses. The command is t
    steward restore kit --host m2 --dry-run --store s3://backups/prod --identity steward-identity.txt
    steward restore kit --map m1=n1@10.1.0.11,m2=n2@10.1.0.12,m3=n3@10.1.0.13`,
 		Flags: []cli.Flag{
-			textFlag("host", "`NAME` of the host whose kit is restored (default: this machine's)"),
-			textFlag("id", "`ID` of an older version (default: the newest)"),
-			textFlag("to", "write to an empty `DIR` instead of the machine"),
-			boolFlag("check",
+			command.TextFlag("host", "`NAME` of the host whose kit is restored (default: this machine's)"),
+			command.TextFlag("id", "`ID` of an older version (default: the newest)"),
+			command.TextFlag("to", "write to an empty `DIR` instead of the machine"),
+			command.BoolFlag("check",
 				"only check whether this kit and the newest backup can restore an empty machine"),
 			mapFlag(""),
 			caKeyFlag(),
-			listFlag("signed", "`FILES` with the certificates for the signing requests of an earlier run"),
-			dryRunFlag(), spoolFlag(), stateFlag(),
+			command.ListFlag("signed", "`FILES` with the certificates for the signing requests of an earlier run"),
+			command.DryRunFlag(), command.SpoolFlag(), command.StateFlag(),
 		},
-		Action: configured(func(ctx context.Context, s *session) error {
-			if err := fallBack(ctx, s, point.Point{}); err != nil {
+		Action: command.Configured(func(ctx context.Context, s *command.Session) error {
+			if err := command.FallBack(ctx, s, point.Point{}); err != nil {
 				return err
 			}
 			return restoreKit(ctx, s)
@@ -61,7 +62,7 @@ With --map, the kit is rewritten for other names and addresses. The command is t
 }
 
 func caKeyFlag() cli.Flag {
-	return listFlag("ca-key", "`FILES` with private keys of authorities, to issue a node kit's certificates")
+	return command.ListFlag("ca-key", "`FILES` with private keys of authorities, to issue a node kit's certificates")
 }
 
 // restoredKit is the answer of restore kit.
@@ -83,9 +84,9 @@ type restoredKit struct {
 	args       []string // of the command that restores this kit
 }
 
-func restoreKit(ctx context.Context, s *session) error {
+func restoreKit(ctx context.Context, s *command.Session) error {
 	if s.String("allow-unsigned") != "" && writesKit(s) {
-		return s.usage("--allow-unsigned needs --to DIR: an untrusted kit is never written to the machine")
+		return s.Usage("--allow-unsigned needs --to DIR: an untrusted kit is never written to the machine")
 	}
 	out, content, err := openKit(ctx, s)
 	if err != nil {
@@ -97,28 +98,28 @@ func restoreKit(ctx context.Context, s *session) error {
 			return err
 		}
 		out.Problems = append(out.Problems, more...)
-		if err := s.answer(out, out.printCheck); err != nil || len(out.Problems) == 0 {
+		if err := s.Answer(out, out.printCheck); err != nil || len(out.Problems) == 0 {
 			return err
 		}
-		return wanting("", "%s found in the node kit of %s",
+		return command.Wanting("", "%s found in the node kit of %s",
 			term.Counted(len(out.Problems), "problem", "problems"), out.Host)
 	}
 	if out.Plan, err = planKit(s, content); err != nil {
 		return err
 	}
 	if s.Bool("dry-run") {
-		if err := s.answer(out, out.printPlan); err != nil {
+		if err := s.Answer(out, out.printPlan); err != nil {
 			return err
 		}
-		s.note("dry run: nothing was changed")
+		s.Note("dry run: nothing was changed")
 		return nil
 	}
 	if !s.Bool("yes") {
-		if err := s.preview(out.printPlan); err != nil {
+		if err := s.Preview(out.printPlan); err != nil {
 			return err
 		}
 	}
-	if err := s.confirm(ctx, "Restore it to "+cmp.Or(out.Dir, "this machine")+"?"); err != nil {
+	if err := s.Confirm(ctx, "Restore it to "+cmp.Or(out.Dir, "this machine")+"?"); err != nil {
 		return err
 	}
 	if err := executeKit(ctx, s, out, content); err != nil {
@@ -127,11 +128,11 @@ func restoreKit(ctx context.Context, s *session) error {
 	if out.Dir == "" {
 		out.Next = afterKit(s, host.Detect("/"), out.Map)
 	}
-	return s.answer(out, out.printResult)
+	return s.Answer(out, out.printResult)
 }
 
 // executeKit writes the files, and starts the programs of the machine.
-func executeKit(ctx context.Context, s *session, out *restoredKit, content *kit.Kit) (err error) {
+func executeKit(ctx context.Context, s *command.Session, out *restoredKit, content *kit.Kit) (err error) {
 	if out.Dir == "" {
 		if err := recordKit(s, out); err != nil {
 			return err
@@ -152,16 +153,16 @@ func executeKit(ctx context.Context, s *session, out *restoredKit, content *kit.
 			return fail.Hint(fmt.Errorf("the files are restored, but not everything was started: %w", err),
 				cmp.Or(fail.HintOf(err), "run the same command again"))
 		}
-		return os.Remove(filepath.Join(s.stateDir(), unfinishedKit))
+		return os.Remove(filepath.Join(s.StateDir(), unfinishedKit))
 	}
 	return nil
 }
 
 // writesKit reports whether the command restores a kit to this machine.
-func writesKit(s *session) bool { return s.String("to") == "" && !s.Bool("check") }
+func writesKit(s *command.Session) bool { return s.String("to") == "" && !s.Bool("check") }
 
 // openKit finds, decrypts and reads the requested kit. Another version of this machine's kit keeps its map.
-func openKit(ctx context.Context, s *session) (out *restoredKit, content *kit.Kit, err error) {
+func openKit(ctx context.Context, s *command.Session) (out *restoredKit, content *kit.Kit, err error) {
 	var id object.SnapshotID
 	if version := s.String("id"); version != "" {
 		if id, err = object.ParseSnapshotID(version); err != nil {
@@ -182,15 +183,15 @@ func openKit(ctx context.Context, s *session) (out *restoredKit, content *kit.Ki
 }
 
 // locateKit opens the repository, resolves the map, and returns the host whose kit is requested.
-func locateKit(ctx context.Context, s *session) (out *restoredKit, from string, err error) {
+func locateKit(ctx context.Context, s *command.Session) (out *restoredKit, from string, err error) {
 	out = &restoredKit{}
 	if out.Map, err = typedMap(s); err != nil {
 		return nil, "", err
 	}
-	if out.identities, err = s.identitiesOrAsk(ctx); err != nil {
+	if out.identities, err = s.IdentitiesOrAsk(ctx); err != nil {
 		return nil, "", err
 	}
-	if out.repo, err = s.repository(ctx); err != nil {
+	if out.repo, err = s.Repository(ctx); err != nil {
 		return nil, "", err
 	}
 	from, err = out.chooseHost(ctx, s)
@@ -198,7 +199,7 @@ func locateKit(ctx context.Context, s *session) (out *restoredKit, from string, 
 }
 
 // loadKit reads a kit, and returns its content as it will be written.
-func (k *restoredKit) loadKit(ctx context.Context, s *session, from string, id object.SnapshotID) (
+func (k *restoredKit) loadKit(ctx context.Context, s *command.Session, from string, id object.SnapshotID) (
 	content *kit.Kit, err error,
 ) {
 	if k.Kit, content, err = readKit(ctx, kits.Of(k.repo.Documents()), from, id, k.identities); err != nil {
@@ -212,7 +213,7 @@ func (k *restoredKit) loadKit(ctx context.Context, s *session, from string, id o
 	if k.Map != nil {
 		k.args = append(k.args, "--map", k.Map.Text)
 	}
-	k.args = slices.Concat(k.args, repeatArgs(s, "ca-key", "signed"), s.commonArgs())
+	k.args = slices.Concat(k.args, command.RepeatArgs(s, "ca-key", "signed"), s.CommonArgs())
 	return content, k.adaptKit(s, content)
 }
 
@@ -240,7 +241,7 @@ func readKit(ctx context.Context, all kits.Kits, host string, id object.Snapshot
 	return found, k, nil
 }
 
-func planKit(s *session, k *kit.Kit) (*install.Plan, error) {
+func planKit(s *command.Session, k *kit.Kit) (*install.Plan, error) {
 	if dir := s.String("to"); dir != "" {
 		return install.PrepareDir(k, dir)
 	}

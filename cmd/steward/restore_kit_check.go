@@ -8,25 +8,26 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/cmd/steward/internal/command"
 )
 
 // checkEncryption decrypts real objects of the newest restore point with the keys in a kit: one of each type
 // and key. A key on disk need not be the one that the API server uses.
-func checkEncryption(ctx context.Context, s *session, of *restoredKit, k *kit.Kit) (found []kit.Problem,
+func checkEncryption(ctx context.Context, s *command.Session, of *restoredKit, k *kit.Kit) (found []kit.Problem,
 	err error,
 ) {
-	boundMemory()
+	command.BoundMemory()
 	keyring, err := k.Encryption()
 	if err != nil {
 		return nil, err
 	}
-	o := backup.ViewOptions{Repo: of.repo, Identities: of.identities, Progress: s.bars.Update}
-	if o.Scratch, err = s.spoolDir(); err != nil {
+	o := backup.ViewOptions{Repo: of.repo, Identities: of.identities, Progress: s.Bars.Update}
+	if o.Scratch, err = s.SpoolDir(); err != nil {
 		return nil, err
 	}
 	l, err := point.Locate(ctx, of.repo, point.Point{}, point.Options{Identities: o.Identities})
 	if errors.Is(err, point.ErrNone) {
-		s.note("no backup to check the kit with: only the kit itself was checked")
+		s.Note("no backup to check the kit with: only the kit itself was checked")
 		return nil, nil
 	}
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/membership/pki/cadir"
@@ -54,9 +55,9 @@ func resolveMap(ctx context.Context, r *repo.Repo, m *move.Map) error {
 
 // chooseHost returns the host whose kit is restored. With a map it is that of the member which moves to this
 // machine.
-func (k *restoredKit) chooseHost(ctx context.Context, s *session) (string, error) {
+func (k *restoredKit) chooseHost(ctx context.Context, s *command.Session) (string, error) {
 	if k.Map == nil {
-		return cmp.Or(s.String("host"), hostname()), nil
+		return cmp.Or(s.String("host"), command.Hostname()), nil
 	}
 	if err := resolveMap(ctx, k.repo, k.Map); err != nil || s.String("host") != "" {
 		return s.String("host"), err
@@ -114,13 +115,13 @@ func hostOfMember(ctx context.Context, all kits.Kits, ids []age.Identity, member
 }
 
 // adaptKit gives a kit the names and addresses of the map, and valid certificates.
-func (k *restoredKit) adaptKit(s *session, content *kit.Kit) (err error) {
+func (k *restoredKit) adaptKit(s *command.Session, content *kit.Kit) (err error) {
 	o := kit.RenewOptions{Now: time.Now()}
 	if o.PEM, err = readIssuers(s, k.identities); err != nil {
 		return err
 	}
 	if k.Map != nil {
-		m := move.Machine{Map: k.Map, OldHost: content.Host, NewHost: hostname()}
+		m := move.Machine{Map: k.Map, OldHost: content.Host, NewHost: command.Hostname()}
 		if !writesKit(s) { // it is for another machine
 			member, _ := k.Map.MemberAt(content.Peers)
 			m.NewHost = cmp.Or(member.New, content.Host)
@@ -135,19 +136,19 @@ func (k *restoredKit) adaptKit(s *session, content *kit.Kit) (err error) {
 }
 
 // readIssuers returns the content of the files in --ca-key and --signed.
-func readIssuers(s *session, ids []age.Identity) (all []byte, err error) {
+func readIssuers(s *command.Session, ids []age.Identity) (all []byte, err error) {
 	for _, flag := range []string{"ca-key", "signed"} {
-		for _, file := range s.words(flag) {
+		for _, file := range s.Words(flag) {
 			text, err := cadir.ReadPEM(cadir.Options{
 				Key: file, Identities: func() ([]age.Identity, error) { return ids, nil },
 			})
 			switch {
 			case err != nil:
-				return nil, s.usage("--%s: %v", flag, err)
+				return nil, s.Usage("--%s: %v", flag, err)
 			case flag == "ca-key" && len(kit.PublicKeys(text)) == 0:
-				return nil, s.usage("--ca-key: %s has no unencrypted key in PEM", file)
+				return nil, s.Usage("--ca-key: %s has no unencrypted key in PEM", file)
 			case flag == "signed" && len(kit.Certificates(text)) == 0:
-				return nil, s.usage("--signed: %s has no certificate in PEM", file)
+				return nil, s.Usage("--signed: %s has no certificate in PEM", file)
 			}
 			all = append(append(all, text...), '\n')
 		}

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
@@ -92,13 +93,13 @@ func (r *restoration) matchingVersion(ctx context.Context, all kits.Kits, from s
 			continue
 		}
 		if _, content, err = readKit(ctx, all, from, k.ID, r.ids); err != nil {
-			r.note("warning: %v", err)
+			r.Note("warning: %v", err)
 		} else if content.EncryptsLike(r.site.Machine) {
 			return k.ID, nil
 		}
 	}
 	return "", fail.Hint(
-		fmt.Errorf("no node kit of %s has the encryption configuration of %s", from, hostname()),
+		fmt.Errorf("no node kit of %s has the encryption configuration of %s", from, command.Hostname()),
 		"afterwards, copy the file in the API server's --encryption-provider-config there")
 }
 

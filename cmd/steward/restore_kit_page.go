@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/kit"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
@@ -178,7 +179,7 @@ func changedRuntimes(files []install.File) (units []string) {
 }
 
 // afterKit returns what to type next. Which of the two ways is right depends on the other members.
-func afterKit(s *session, m *host.Machine, moved *move.Map) []string {
+func afterKit(s *command.Session, m *host.Machine, moved *move.Map) []string {
 	var lines []string
 	main := m.MainEtcd()
 	for i := range m.Etcds {
@@ -193,29 +194,29 @@ func afterKit(s *session, m *host.Machine, moved *move.Map) []string {
 			}
 			continue
 		}
-		common := append(s.commonArgs(), repeatArgs(s, "state-dir")...)
+		common := append(s.CommonArgs(), command.RepeatArgs(s, "state-dir")...)
 		if len(m.Etcds) > 1 && e != main {
 			common = append([]string{"--etcd", e.Name}, common...)
 		}
-		command := func(name string, more ...string) string {
+		typed := func(name string, more ...string) string {
 			args := slices.Concat([]string{"steward", "restore", name}, more, common)
 			return "  " + restore.Command{Args: args}.String()
 		}
 		if moved != nil {
 			var again []string
 			if moved.ReusesHost() { // a machine that the backup lists ignores its saved map
-				again = repeatArgs(s, "map")
+				again = command.RepeatArgs(s, "map")
 			}
 			lines = append(lines, "next, once all kits are restored, on one master:",
-				command("plan", again...),
-				"(add --clone if the old cluster continues), and on each of the others:", command("run"))
+				typed("plan", again...),
+				"(add --clone if the old cluster continues), and on each of the others:", typed("run"))
 			continue
 		}
 		lines = append(lines,
 			fmt.Sprintf("next, if the other members of %s are healthy, on one of them:", e.Name),
 			"  steward member replace "+e.Member(),
-			"next, if the cluster is lost, once the kits are restored, on one master:", command("plan"),
-			"and on each of the others:", command("run"))
+			"next, if the cluster is lost, once the kits are restored, on one master:", typed("plan"),
+			"and on each of the others:", typed("run"))
 	}
 	return lines
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
@@ -32,7 +33,7 @@ type writtenKit struct {
 }
 
 // recordKit must be called before a kit changes the machine.
-func recordKit(s *session, k *restoredKit) error {
+func recordKit(s *command.Session, k *restoredKit) error {
 	if err := writeState(s, unfinishedKit, true); err != nil {
 		return err
 	}
@@ -41,8 +42,8 @@ func recordKit(s *session, k *restoredKit) error {
 }
 
 // isKitUnfinished reports whether this machine has a part of a kit, and no data.
-func isKitUnfinished(s *session) bool {
-	return disk.Exists(filepath.Join(s.stateDir(), unfinishedKit)) &&
+func isKitUnfinished(s *command.Session) bool {
+	return disk.Exists(filepath.Join(s.StateDir(), unfinishedKit)) &&
 		install.CheckNoData(host.Detect("/")) == nil
 }
 
@@ -52,13 +53,13 @@ func awaitsData(m *host.Machine, e *host.Workload) bool {
 }
 
 // waitingKit returns the kit that was restored here if it still waits for data, and else the zero value.
-func waitingKit(s *session) (k writtenKit) {
+func waitingKit(s *command.Session) (k writtenKit) {
 	if readState(s, kitFile, &k) != nil {
 		return writtenKit{}
 	}
 	m := host.Detect("/")
 	used := func(e host.Workload) bool { return !awaitsData(m, &e) }
-	if isKitUnfinished(s) || hasMember(m) && !slices.ContainsFunc(m.Etcds, used) {
+	if isKitUnfinished(s) || command.HasMember(m) && !slices.ContainsFunc(m.Etcds, used) {
 		return k
 	}
 	return writtenKit{}
@@ -71,7 +72,7 @@ func (k writtenKit) hasOtherMap(entries string) bool {
 }
 
 // checkWrittenKit refuses half a kit, and one that contradicts the entries of a restore's map.
-func checkWrittenKit(s *session, entries string) error {
+func checkWrittenKit(s *command.Session, entries string) error {
 	switch k := waitingKit(s); {
 	case entries != "" && k.hasOtherMap(entries):
 		return fail.Refused(errors.New("this machine's node kit was restored with another map"),
@@ -84,9 +85,9 @@ func checkWrittenKit(s *session, entries string) error {
 }
 
 // kitHint returns the command that restores a kit to this machine; for the zero Kit, its own newest one.
-func kitHint(s *session, k cluster.Kit, entries string) string {
+func kitHint(s *command.Session, k cluster.Kit, entries string) string {
 	if entries == "" {
-		k.Host = cmp.Or(k.Host, hostname())
+		k.Host = cmp.Or(k.Host, command.Hostname())
 	}
 	var args []string
 	for _, flag := range [][]string{{"--host", k.Host}, {"--id", string(k.ID)}, {"--map", entries}} {
@@ -94,12 +95,12 @@ func kitHint(s *session, k cluster.Kit, entries string) string {
 			args = append(args, flag...)
 		}
 	}
-	args = slices.Concat(args, repeatArgs(s, "ca-key", "state-dir"), s.commonArgs())
+	args = slices.Concat(args, command.RepeatArgs(s, "ca-key", "state-dir"), s.CommonArgs())
 	if i := slices.Index(args, "--allow-unsigned"); i >= 0 {
 		args = slices.Delete(args, i, i+2)
 	}
-	for _, pin := range s.vouched {
-		if len(s.cfg.Trust.Hosts) == 0 && (k.Host == "" || k.Host == pin.Host) {
+	for _, pin := range s.Vouched {
+		if len(s.Config.Trust.Hosts) == 0 && (k.Host == "" || k.Host == pin.Host) {
 			args = append(args, "--trust", pin.String())
 		}
 	}

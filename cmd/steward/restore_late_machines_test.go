@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -33,7 +34,7 @@ func TestMachinesMishaps(t *testing.T) {
 		wantValue(t, f.c, "good")
 	}
 	for _, m := range f.n.Machines {
-		if left := m.Must(t, "find", defaultState, "-name", "one-time-identity"); left != "" {
+		if left := m.Must(t, "find", command.DefaultState, "-name", "one-time-identity"); left != "" {
 			t.Errorf("%s has kept %s", m.Name, left)
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
 	"etcd-steward/restore/kube"
@@ -36,7 +38,7 @@ type loss struct {
 
 // findLoss counts the keys that have changed since a restore point, and compares the objects if they are
 // Kubernetes'. It never fails: problems become notes.
-func findLoss(ctx context.Context, s *session, at *point.Located, o backup.ViewOptions,
+func findLoss(ctx context.Context, s *command.Session, at *point.Located, o backup.ViewOptions,
 	patience time.Duration,
 ) *loss {
 	l := &loss{}
@@ -73,28 +75,28 @@ func findLoss(ctx context.Context, s *session, at *point.Located, o backup.ViewO
 			}
 		}
 	}
-	for _, key := range s.words("without-segment") {
+	for _, key := range s.Words("without-segment") {
 		args = append(args, "--without-segment", key)
 	}
 	l.command = restore.Command{
-		Args: slices.Concat([]string{"steward"}, args, []string{"--timeline", timeline}, s.commonArgs()),
+		Args: slices.Concat([]string{"steward"}, args, []string{"--timeline", timeline}, s.CommonArgs()),
 	}.String()
 	if uncounted != nil && ctx.Err() == nil {
-		s.note("cannot list the changes that will be lost: %v; try: %s", uncounted, l.command)
+		s.Note("cannot list the changes that will be lost: %v; try: %s", uncounted, l.command)
 	}
 	return l
 }
 
 // compareInTime is compareObjects that returns when ctx ends, even if a decoder does not. The lost changes
 // may be an attacker's.
-func (l *loss) compareInTime(ctx context.Context, s *session, at *point.Located, o backup.ViewOptions) (
+func (l *loss) compareInTime(ctx context.Context, s *command.Session, at *point.Located, o backup.ViewOptions) (
 	err error,
 ) {
-	if o.Scratch, err = s.spoolDir(); err != nil {
+	if o.Scratch, err = s.SpoolDir(); err != nil {
 		return err
 	}
 	found, done := &loss{keys: slices.Clone(l.keys)}, make(chan error, 1)
-	go func() { done <- found.compareObjects(ctx, s.silent(), at, o) }()
+	go func() { done <- found.compareObjects(ctx, s.Silent(), at, o) }()
 	select {
 	case err = <-done:
 	case <-ctx.Done():
@@ -107,23 +109,23 @@ func (l *loss) compareInTime(ctx context.Context, s *session, at *point.Located,
 }
 
 // compareObjects is `steward kube diff` from the restore point to the end of its timeline.
-func (l *loss) compareObjects(ctx context.Context, s *session, at *point.Located, o backup.ViewOptions) (
+func (l *loss) compareObjects(ctx context.Context, s *command.Session, at *point.Located, o backup.ViewOptions) (
 	err error,
 ) {
-	d := &objectSides{repo: &objectRepo{view: o}}
+	d := &kubecmd.ObjectSides{Repo: &kubecmd.ObjectRepo{View: o}}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	if d.repo.options, err = kubeOptions(ctx, s, o); err != nil {
+	if d.Repo.Options, err = kubecmd.KubeOptions(ctx, s, o); err != nil {
 		return err
 	}
 	var ends [2]*point.Located
 	for i, r := range []revision.Revision{at.Revision, at.Top} {
-		if ends[i], err = d.repo.locatePoint(ctx, point.Point{
-			Revision: r, Timeline: at.Timeline, Without: strings.Join(s.words("without-segment"), ","),
+		if ends[i], err = d.Repo.LocatePoint(ctx, point.Point{
+			Revision: r, Timeline: at.Timeline, Without: strings.Join(s.Words("without-segment"), ","),
 		}); err != nil {
 			return err
 		}
 	}
-	if err := d.openReaders(ctx, ends[0], ends[1]); err != nil {
+	if err := d.OpenReaders(ctx, ends[0], ends[1]); err != nil {
 		return err
 	}
 	c := &diff.Comparison{Each: func(o *diff.Object) error {
@@ -136,12 +138,12 @@ func (l *loss) compareObjects(ctx context.Context, s *session, at *point.Located
 		}
 		return nil
 	}}
-	if err := d.compareSides(ctx, c); err != nil {
+	if err := d.CompareSides(ctx, c); err != nil {
 		return err
 	}
 	l.summary = c.Summary()
 	l.keys = slices.DeleteFunc(l.keys, func(u backup.Undone) bool {
-		_, isObject := d.first.Object(revision.KeyValue{Key: []byte(u.Example)})
+		_, isObject := d.First.Object(revision.KeyValue{Key: []byte(u.Example)})
 		return isObject || u.Example == "compact_rev_key" // the API servers' own
 	})
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
@@ -30,32 +31,32 @@ const (
 )
 
 func mapFlag(more string) cli.Flag {
-	return listFlag("map", "`LIST` of the members' new names and addresses: m1=n1@10.1.0.11,..."+more)
+	return command.ListFlag("map", "`LIST` of the members' new names and addresses: m1=n1@10.1.0.11,..."+more)
 }
 
 // typedMap returns the map of the command line; nil if there is none.
-func typedMap(s *session) (*move.Map, error) {
-	if len(s.words("map")) == 0 {
+func typedMap(s *command.Session) (*move.Map, error) {
+	if len(s.Words("map")) == 0 {
 		return nil, nil
 	}
-	return move.Parse(s.words("map"))
+	return move.Parse(s.Words("map"))
 }
 
 // writeState keeps a value in a file of the state directory.
-func writeState(s *session, file string, v any) error {
+func writeState(s *command.Session, file string, v any) error {
 	text, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	dir, err := rootdir.MakeState(s.stateDir())
+	dir, err := rootdir.MakeState(s.StateDir())
 	if err != nil {
 		return err
 	}
 	return atomicfile.Write(filepath.Join(dir, file), text, 0o600)
 }
 
-func readState(s *session, file string, v any) error {
-	dir, err := rootdir.OpenState(s.stateDir())
+func readState(s *command.Session, file string, v any) error {
+	dir, err := rootdir.OpenState(s.StateDir())
 	if err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func readState(s *session, file string, v any) error {
 }
 
 // savedMap returns the resolved map of this machine's kit; nil if there is none.
-func savedMap(s *session) (m *move.Map, err error) {
+func savedMap(s *command.Session) (m *move.Map, err error) {
 	if err := readState(s, mapFile, &m); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fail.Hint(fmt.Errorf("read the map of this machine's kit: %w", err), "pass it with --map")
 	}
@@ -79,13 +80,13 @@ func (r *restoration) useMap(o *restore.Options) {
 	o.Clone = r.Bool("clone")
 	here := func(m manifest.ClusterMember) bool { return address.SameSet(m.PeerURLs, o.Etcd.PeerURLs) }
 	o.Move = func(old []manifest.ClusterMember) ([]manifest.ClusterMember, error) {
-		m, err := typedMap(r.session)
+		m, err := typedMap(r.Session)
 		typed := m != nil
 		switch {
 		case typed:
 			err = m.Resolve(old)
 		case err == nil && !slices.ContainsFunc(old, here):
-			m, err = savedMap(r.session)
+			m, err = savedMap(r.Session)
 		}
 		if err != nil || m == nil {
 			return nil, err
@@ -97,20 +98,10 @@ func (r *restoration) useMap(o *restore.Options) {
 			return nil, fail.Refused(
 				fmt.Errorf("this machine's etcd is %s at %s, which is no new member in the map", o.Etcd.Name,
 					o.Etcd.PeerURLs),
-				"on each new machine: "+kitHint(r.session, cluster.Kit{}, m.Text))
+				"on each new machine: "+kitHint(r.Session, cluster.Kit{}, m.Text))
 		}
 		return r.moved, nil
 	}
-}
-
-// repeatArgs returns the flags that are set, for a command that is printed.
-func repeatArgs(s *session, flags ...string) (args []string) {
-	for _, flag := range flags {
-		if s.IsSet(flag) {
-			args = append(args, "--"+flag, s.value(flag, ""))
-		}
-	}
-	return args
 }
 
 // checkMove completes the basis of a restore onto other addresses, and says what becomes of the old cluster.
@@ -118,7 +109,7 @@ func (r *restoration) checkMove(ctx context.Context) error {
 	clone := r.Bool("clone")
 	switch {
 	case r.moved == nil && clone:
-		return r.usage(cloneNeedsMap)
+		return r.Usage(cloneNeedsMap)
 	case r.moved == nil:
 		return nil
 	case clone:

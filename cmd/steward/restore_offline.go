@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
@@ -20,7 +21,7 @@ import (
 )
 
 func offlineFlag() cli.Flag {
-	return boolFlag("offline", "do without the store, which has failed since the plan began")
+	return command.BoolFlag("offline", "do without the store, which has failed since the plan began")
 }
 
 // offlineAge is how old a plan can be that --offline finds by itself. It may have been closed elsewhere.
@@ -28,13 +29,13 @@ const offlineAge = 24 * time.Hour
 
 // keptRestore returns the plan that this machine has joined last, with the last state that it has seen, and
 // without a store. It must be a restore in which this machine has something left to do.
-func keptRestore(s *session) (j *joined, party string, err error) {
-	j = &joined{plans: &plans{session: s}}
-	if j.runner, err = planstore.Offline(s.stateDir(), s.note); err != nil {
+func keptRestore(s *command.Session) (j *joined, party string, err error) {
+	j = &joined{plans: &plans{Session: s}}
+	if j.runner, err = planstore.Offline(s.StateDir(), s.Note); err != nil {
 		return nil, "", err
 	}
 	none := fail.New(fail.Wanting, errors.New("no restore is in progress on this machine"),
-		"when the store is back: "+s.restoreCommand("status"))
+		"when the store is back: "+restoreCommand(s.Call, "status"))
 	if j.plan, err = j.runner.Local().Kept(); err != nil || j.plan == nil || j.plan.Kind != cluster.Kind {
 		return nil, "", cmp.Or(err, none)
 	}
@@ -50,7 +51,7 @@ func keptRestore(s *session) (j *joined, party string, err error) {
 		j.hasMark(steps[len(steps)-1].Name, plan.DoneOK):
 		err = none
 	case s.NArg() > 0 && s.Args().First() != j.plan.ID:
-		err = s.usage("--offline is only for the newest plan of this machine, %s", j.plan.ID)
+		err = s.Usage("--offline is only for the newest plan of this machine, %s", j.plan.ID)
 	case s.NArg() == 0 && time.Since(j.plan.Made) > offlineAge:
 		err = fail.Refused(fmt.Errorf("this machine's last restore is of %s", term.Time(j.plan.Made)),
 			"if it is still in progress, add its ID to the command: "+j.plan.ID)
@@ -63,17 +64,17 @@ func (j *joined) hasMark(step string, mark plan.Mark) bool {
 }
 
 // withLate returns a command of the restore with the masters that this one does without.
-func withLate(s *session, verb string) string {
-	command := s.restoreCommand(verb)
+func withLate(s *command.Session, verb string) string {
+	typed := restoreCommand(s.Call, verb)
 	if verb == "run" && s.Command.Name == verb {
-		command = strings.Join(append([]string{command}, repeatArgs(s, "without", "gone")...), " ")
+		typed = strings.Join(append([]string{typed}, command.RepeatArgs(s, "without", "gone")...), " ")
 	}
-	return command
+	return typed
 }
 
 // hintOffline makes the commands in the hint of a step work without the store.
 func hintOffline(j *joined, err error) error {
-	run, back := withLate(j.session, "run")+" --offline", j.restoreCommand("rollback")+" --offline"
+	run, back := withLate(j.Session, "run")+" --offline", restoreCommand(j.Call, "rollback")+" --offline"
 	return hintCommands(err, j.plan, run, back)
 }
 
@@ -90,7 +91,7 @@ func hintCommands(err error, p *plan.Plan, run, back string) error {
 }
 
 // adviseOffline adds to a failure of the store how a restore continues without it.
-func adviseOffline(s *session, verb string, err error) error {
+func adviseOffline(s *command.Session, verb string, err error) error {
 	for _, kind := range []error{
 		store.Unreachable, store.Unavailable, store.NoBucket, store.NoSpace,
 		plan.ErrLockLost,
@@ -99,7 +100,7 @@ func adviseOffline(s *session, verb string, err error) error {
 			continue
 		}
 		if _, _, none := keptRestore(s); none == nil {
-			command := s.restoreCommand(verb)
+			command := restoreCommand(s.Call, verb)
 			return fail.Hint(err, fmt.Sprintf("when the store is back: %s; without it, on every master: "+
 				"%[1]s --offline", command))
 		}
@@ -112,7 +113,7 @@ const storeTimeout = 5 * time.Second
 
 // joinOffline is joinRestore from this machine's own copy of the plan.
 // If the store answers after all, the plan must allow the command there.
-func joinOffline(ctx context.Context, s *session, verb, question string) (j *joined, party string,
+func joinOffline(ctx context.Context, s *command.Session, verb, question string) (j *joined, party string,
 	err error,
 ) {
 	if j, party, err = keptRestore(s); err != nil {
@@ -120,12 +121,12 @@ func joinOffline(ctx context.Context, s *session, verb, question string) (j *joi
 	}
 	ask, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if all, err := s.openPlans(ask); err == nil {
+	if all, err := openPlans(ask, s); err == nil {
 		st, err := all.store.Status(ask, j.plan.ID)
 		also := map[string]plan.Phase{"run": plan.Done, "rollback": plan.RollingBack}[verb]
 		if err == nil && st.Authenticated && st.Phase != plan.Open && st.Phase != also {
 			return nil, "", fail.Refused(fmt.Errorf("the store answers, and plan %s is %s there", st.ID,
-				phaseText(st.Phase)), s.restoreCommand(verb))
+				phaseText(st.Phase)), restoreCommand(s.Call, verb))
 		}
 	}
 	site, err := offlineSite(s)
@@ -136,21 +137,21 @@ func joinOffline(ctx context.Context, s *session, verb, question string) (j *joi
 	for _, step := range j.plan.Steps {
 		if verb == "run" && step.Action == cluster.Rebuild && step.Party != party &&
 			!j.hasMark(step.Name, plan.DoneOK) {
-			s.note("warning: %s may have no data yet: continue only if it has finished %s", step.Party,
+			s.Note("warning: %s may have no data yet: continue only if it has finished %s", step.Party,
 				step.Name)
 		}
 	}
-	s.note("plan %s, made at %s: %s", j.plan.ID, term.Time(j.plan.Made), j.plan.Title)
-	s.note("the masters cannot tell each other what you decide: type the same command on all of them")
-	return j, party, s.confirm(ctx, question)
+	s.Note("plan %s, made at %s: %s", j.plan.ID, term.Time(j.plan.Made), j.plan.Title)
+	s.Note("the masters cannot tell each other what you decide: type the same command on all of them")
+	return j, party, s.Confirm(ctx, question)
 }
 
-func runOffline(ctx context.Context, s *session) error {
+func runOffline(ctx context.Context, s *command.Session) error {
 	j, party, err := joinOffline(ctx, s, "run", "Finish the restore without the store?")
 	if err != nil {
 		return err
 	}
-	late := s.words("without")
+	late := s.Words("without")
 	if err := j.confirmLate(ctx, party, late); err != nil {
 		return err
 	}
@@ -161,7 +162,7 @@ func runOffline(ctx context.Context, s *session) error {
 	if left != nil && left.Action != cluster.Backup {
 		return fail.Refused(fmt.Errorf("this master has no data yet: step %s needs the store", left.Name),
 			fmt.Sprintf("when the store is back: %s; to give up, on every master: %s --offline",
-				s.restoreCommand("run"), s.restoreCommand("rollback")))
+				restoreCommand(s.Call, "run"), restoreCommand(s.Call, "rollback")))
 	}
 	if err := forgetKeys(ctx, j.runner, j.plan, false); err != nil {
 		return err
@@ -170,17 +171,17 @@ func runOffline(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	s.note("this master is restored, but the cluster has NO BACKUP yet")
-	f := finishedRestore{session: s, basis: b}
+	s.Note("this master is restored, but the cluster has NO BACKUP yet")
+	f := finishedRestore{Session: s, basis: b}
 	if err := f.showChecklist(ctx, &plan.Status{}, false); err != nil {
 		return err
 	}
 	return answerOffline(j, party, "run")
 }
 
-func rollbackOffline(ctx context.Context, s *session) error {
+func rollbackOffline(ctx context.Context, s *command.Session) error {
 	if s.IsSet("without") || s.IsSet("force") {
-		return s.usage("--offline waits for no lost machine: it takes neither --without nor --force")
+		return s.Usage("--offline waits for no lost machine: it takes neither --without nor --force")
 	}
 	j, party, err := joinOffline(ctx, s, "rollback", "Roll the restore back without the store?")
 	if err != nil {
@@ -192,14 +193,14 @@ func rollbackOffline(ctx context.Context, s *session) error {
 	if err := forgetKeys(ctx, j.runner, j.plan, false); err != nil {
 		return err
 	}
-	s.note("this master has its old state back")
+	s.Note("this master has its old state back")
 	return answerOffline(j, party, "rollback")
 }
 
 // answerOffline says how the plan is ended in the store.
 func answerOffline(j *joined, party, verb string) error {
-	next := withLate(j.session, verb)
-	return j.answer(map[string]string{"id": j.plan.ID, "party": party, "next": next}, func(p *term.Page) {
+	next := withLate(j.Session, verb)
+	return j.Answer(map[string]string{"id": j.plan.ID, "party": party, "next": next}, func(p *term.Page) {
 		p.Line("When the store is back, end the plan on every master: %s", next)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
@@ -40,8 +41,8 @@ On a Kubernetes master, it ends with the checks of ` + "`steward kube verify`" +
 
    steward restore plan
    steward restore plan --to-time "10 minutes ago"`,
-		Flags: slices.Concat(pointFlags(), restorePlanFlags(), reconcileFlags()),
-		Action: restoring(func(ctx context.Context, s *session) error {
+		Flags: slices.Concat(command.PointFlags(), restorePlanFlags(), reconcileFlags()),
+		Action: command.Restoring(func(ctx context.Context, s *command.Session) error {
 			return restoreCluster(ctx, s, s.Bool("single"))
 		}),
 	}
@@ -49,20 +50,20 @@ On a Kubernetes master, it ends with the checks of ` + "`steward kube verify`" +
 
 func restorePlanFlags() []cli.Flag {
 	return []cli.Flag{
-		textFlag("initial-cluster",
+		command.TextFlag("initial-cluster",
 			"`LIST` of all members: m1=https://10.0.0.1:2380,m2=... (default: those of the backup)",
 			"members"),
-		boolFlag("single", "make a cluster of this machine's member alone"),
+		command.BoolFlag("single", "make a cluster of this machine's member alone"),
 		mapFlag(" (default: as passed to restore kit)"),
 		caKeyFlag(),
-		boolFlag("clone", "make a copy on other addresses while the original cluster continues"),
-		listFlag("gone",
+		command.BoolFlag("clone", "make a copy on other addresses while the original cluster continues"),
+		command.ListFlag("gone",
 			"`MEMBERS` that are left out, and whose etcd is lost or disabled for good, so that it cannot return"),
-		boolFlag("then-grow", "afterwards, add the members that are left out again, as learners"),
-		listFlag("skip-check", "do without the `CHECK`: trial (rebuild and boot), clock, or secrets"),
-		textFlag("server-version",
+		command.BoolFlag("then-grow", "afterwards, add the members that are left out again, as learners"),
+		command.ListFlag("skip-check", "do without the `CHECK`: trial (rebuild and boot), clock, or secrets"),
+		command.TextFlag("server-version",
 			"`MINOR` version of the etcd that will run, if older than the backed-up one (3.5)"),
-		boolFlag("dry-run", "print the plan and change nothing"), spoolFlag(), stateFlag(),
+		command.BoolFlag("dry-run", "print the plan and change nothing"), command.SpoolFlag(), command.StateFlag(),
 	}
 }
 
@@ -88,16 +89,16 @@ func (r *restoration) warn(format string, a ...any) {
 }
 
 // restoreCluster plans a restore, asks, and executes this machine's part.
-func restoreCluster(ctx context.Context, s *session, single bool) error {
+func restoreCluster(ctx context.Context, s *command.Session, single bool) error {
 	if err := refuseDistribution(s); err != nil {
 		return err
 	}
-	boundMemory()
+	command.BoundMemory()
 	if err := checkPlanFlags(s); err != nil {
 		return err
 	}
-	if s.cfg.Store == "" && !hasMember(host.Detect("/")) {
-		s.note(useDataDir)
+	if s.Config.Store == "" && !command.HasMember(host.Detect("/")) {
+		s.Note(useDataDir)
 	}
 	if err := choosePlanStore(ctx, s); err != nil {
 		return err
@@ -108,14 +109,14 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 	}
 	// Not with r.keys: the other masters do not need the keys of these segments.
 	lost, view := &loss{}, backup.ViewOptions{Repo: r.site.Repo, Identities: r.ids}
-	if !s.json() {
+	if !s.JSON() {
 		lost = findLoss(ctx, s, r.point.Located(), view, lossPatience)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	draft, err := cluster.Draft(r.basis, cluster.Origin{
-		Host: hostname(), Made: time.Now(), Warnings: r.warnings,
+		Host: command.Hostname(), Made: time.Now(), Warnings: r.warnings,
 		Title: fmt.Sprintf("restore the cluster to revision %d", r.point.Revision),
 	})
 	if err != nil {
@@ -133,22 +134,22 @@ func restoreCluster(ctx context.Context, s *session, single bool) error {
 		planPage(page, p)
 	}
 	if s.Bool("dry-run") {
-		defer warnOfDrop(ctx, s.call, r.point.Located(), view)
-		return s.answer(p, show)
+		defer command.WarnOfDrop(ctx, s.Call, r.point.Located(), view)
+		return s.Answer(p, show)
 	}
-	if err := s.preview(show); err != nil {
+	if err := s.Preview(show); err != nil {
 		return err
 	}
-	warnOfDrop(ctx, s.call, r.point.Located(), view)
-	if err := s.confirm(ctx, "Restore the cluster?"); err != nil {
+	command.WarnOfDrop(ctx, s.Call, r.point.Located(), view)
+	if err := s.Confirm(ctx, "Restore the cluster?"); err != nil {
 		return err
 	}
 	return r.execute(ctx, p)
 }
 
 // planRestore resolves the restore point, checks this machine, and decides what all machines have in common.
-func planRestore(ctx context.Context, s *session, single bool) (*restoration, error) {
-	all, err := s.openPlans(ctx)
+func planRestore(ctx context.Context, s *command.Session, single bool) (*restoration, error) {
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -163,21 +164,21 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 		return nil, err
 	}
 	m := r.site.Machine
-	if err := checkConfigured(s, m, s.value("map", "")); err != nil {
+	if err := checkConfigured(s, m, s.FlagOrEnv("map", "")); err != nil {
 		return nil, hintDataDir(ctx, s, r.site.Repo, m, err)
 	}
 	if err := checkFence(m, r.site.Etcd); err != nil {
 		return nil, err
 	}
-	ids, err := s.identitiesOrAsk(ctx)
+	ids, err := s.IdentitiesOrAsk(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.typedIdentities, r.ids, r.keys = ids, ids, envelope.CollectFileKeys(ids)
+	s.TypedIdentities, r.ids, r.keys = ids, ids, envelope.CollectFileKeys(ids)
 	r.site.Identities = func(context.Context, *plan.Plan) ([]age.Identity, error) {
 		return []age.Identity{r.keys}, nil
 	}
-	at, err := decidedPoint(ctx, s, r.site.Repo)
+	at, err := command.DecidedPoint(ctx, s, r.site.Repo)
 	if err != nil {
 		return nil, err
 	}
@@ -211,9 +212,9 @@ func planRestore(ctx context.Context, s *session, single bool) (*restoration, er
 // completeBasis decides the rest once the restore point is known. Questions come before the trial, which is
 // slow.
 func (r *restoration) completeBasis(ctx context.Context, o restore.Options) error {
-	r.basis.Recipients = encryptAsBefore(r.session, r.point.Located().Snapshot.Object.Recipients)
-	if r.fellBack != "" {
-		r.warn("%s", r.fellBack)
+	r.basis.Recipients = encryptAsBefore(r.Session, r.point.Located().Snapshot.Object.Recipients)
+	if r.FellBack != "" {
+		r.warn("%s", r.FellBack)
 	}
 	if err := r.checkOld(ctx); err != nil {
 		return err
@@ -232,12 +233,12 @@ func (r *restoration) completeBasis(ctx context.Context, o restore.Options) erro
 
 // encryptAsBefore lets the new cluster's first backup have the recipients of the restored one, if none are
 // configured here: that must not stop a restore. It returns them if they are used.
-func encryptAsBefore(s *session, before []string) []string {
-	if _, err := s.cfg.Recipients(); err == nil || len(before) == 0 {
+func encryptAsBefore(s *command.Session, before []string) []string {
+	if _, err := s.Config.Recipients(); err == nil || len(before) == 0 {
 		return nil
 	}
-	s.note("no recipients are configured here: new backups are encrypted like the restored one")
-	s.cfg.Encryption.Recipients = before
+	s.Note("no recipients are configured here: new backups are encrypted like the restored one")
+	s.Config.Encryption.Recipients = before
 	return before
 }
 
@@ -286,42 +287,42 @@ func (r *restoration) execute(ctx context.Context, p *plan.Plan) error {
 	if err := runner.Open(ctx, p); err != nil {
 		return err
 	}
-	r.opened = true
+	r.Opened = true
 	if others := p.Parties()[1:]; len(others) > 0 {
 		code, err := runner.Code(p.ID)
 		if err != nil {
 			return err
 		}
-		r.note("leave this running, and type on each of the other masters (%s): %s",
-			strings.Join(others, ", "), r.restoreCommand("run"))
-		r.note("it asks for this code: %s", code.Reveal())
-		r.note("to see the code again, type here: cat %s", filepath.Join(runner.Dir, p.ID, "code"))
+		r.Note("leave this running, and type on each of the other masters (%s): %s",
+			strings.Join(others, ", "), restoreCommand(r.Call, "run"))
+		r.Note("it asks for this code: %s", code.Reveal())
+		r.Note("to see the code again, type here: cat %s", filepath.Join(runner.Dir, p.ID, "code"))
 	}
 	return r.runRestore(ctx, runner, p, p.Parties()[0])
 }
 
 // restoreSite returns this machine as a part of a cluster that is restored.
-func restoreSite(ctx context.Context, s *session) (*act.Site, error) {
+func restoreSite(ctx context.Context, s *command.Session) (*act.Site, error) {
 	site, err := offlineSite(s)
 	if err == nil {
-		site.Repo, err = s.repository(ctx)
+		site.Repo, err = s.Repository(ctx)
 	}
 	if err == nil {
-		s.restored = site.Repo.Cluster()
+		s.Restored = site.Repo.Cluster()
 	}
 	return site, err
 }
 
 // offlineSite is restoreSite without a repository.
-func offlineSite(s *session) (*act.Site, error) {
-	access, err := s.access()
+func offlineSite(s *command.Session) (*act.Site, error) {
+	access, err := s.Access()
 	if err != nil && !isKitUnfinished(s) { // the rest of the kit has what is missing
 		return nil, err
 	}
 	m := host.Detect("/")
 	site := &act.Site{
 		Machine: m, Control: setup.NewControl(m), Etcd: s.String("etcd"), Access: access,
-		Backup: s.backupNow, Progress: s.bars.Update,
+		Backup: s.BackupNow, Progress: s.Bars.Update,
 	}
 	site.Secondary = secondarySites(s, site)
 	return site, nil

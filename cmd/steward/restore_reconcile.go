@@ -13,6 +13,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/host"
@@ -26,13 +28,13 @@ import (
 // reconcileFlags are for the check of Kubernetes with which the first master ends a restore.
 func reconcileFlags() []cli.Flag {
 	return append([]cli.Flag{
-		boolFlag("no-kube-verify", "end without waiting for Kubernetes to reconcile"), waitFlag(),
-	}, apiFlags()...)
+		command.BoolFlag("no-kube-verify", "end without waiting for Kubernetes to reconcile"), kubecmd.WaitFlag(),
+	}, kubecmd.APIFlags()...)
 }
 
 // A finishedRestore is a restore plan that is done, on its first master.
 type finishedRestore struct {
-	*session
+	*command.Session
 	basis cluster.Basis
 	// behind is the number of masters that the plan has finished without.
 	behind int
@@ -41,18 +43,18 @@ type finishedRestore struct {
 }
 
 // keepFileKeys lets a resumed command without an identity read the restore point after the plan has ended.
-func keepFileKeys(ctx context.Context, s *session, r *plan.Runner, p *plan.Plan) {
+func keepFileKeys(ctx context.Context, s *command.Session, r *plan.Runner, p *plan.Plan) {
 	keys, err := handover.Machine{Runner: r, Plan: p}.FileKeys(ctx)
-	if ids, unreadable := s.identities(); err == nil && unreadable == nil {
-		s.typedIdentities = append(ids, keys)
+	if ids, unreadable := s.Identities(); err == nil && unreadable == nil {
+		s.TypedIdentities = append(ids, keys)
 	}
 }
 
 // verifyCommand returns the command that checks the restored cluster again.
 func (f finishedRestore) verifyCommand() string {
 	b := f.basis
-	args := slices.Concat([]string{"steward", "kube", "verify"}, f.storeArgs(),
-		repeatArgs(f.session, "identity", "trust", "allow-unsigned", "context"))
+	args := slices.Concat([]string{"steward", "kube", "verify"}, f.StoreArgs(),
+		command.RepeatArgs(f.Session, "identity", "trust", "allow-unsigned", "context"))
 	if file := f.String("kubeconfig"); file != "" {
 		args = append(args, "--kubeconfig", file)
 	}
@@ -102,17 +104,17 @@ func (f finishedRestore) verifyKubernetes(ctx context.Context, m *host.Machine) 
 	// Another exit code than 3, or the hint to allow more time, would suggest that the restore be repeated.
 	switch {
 	case why != "":
-		f.note("warning: Kubernetes is NOT VERIFIED: %s", why)
+		f.Note("warning: Kubernetes is NOT VERIFIED: %s", why)
 		return false, nil
 	case err == nil:
 		return true, nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return false, wanting(f.verifyCommand(), "etcd is restored; kube verify: %w", context.Cause(ctx))
+		return false, command.Wanting(f.verifyCommand(), "etcd is restored; kube verify: %w", context.Cause(ctx))
 	case ctx.Err() != nil:
 		return false, errors.New("etcd is restored, but Kubernetes is not verified")
 	}
 	return false, fail.New(fail.Wanting, fmt.Errorf("etcd is restored; kube verify: %w", err),
-		cmp.Or(hintFor(err), f.verifyCommand()))
+		cmp.Or(command.HintFor(err), f.verifyCommand()))
 }
 
 func (f finishedRestore) awaitReconciled(ctx context.Context) error {
@@ -124,20 +126,20 @@ func (f finishedRestore) awaitReconciled(ctx context.Context) error {
 	}
 	if os.Getenv("KUBECONFIG") == "" { // the commands that are printed would prefer ~/.kube/config
 		inferred := map[string]string{"kubeconfig": client.Kubeconfig()}
-		maps.Copy(inferred, f.inferred)
-		f.inferred = inferred
+		maps.Copy(inferred, f.Inferred)
+		f.Inferred = inferred
 	}
-	r := reconcileRequest{
-		at: f.basis.Point(), newRevision: int64(f.basis.NewRevision), restored: f.fenced,
-		wait: defaultWait, client: client,
+	r := kubecmd.ReconcileRequest{
+		At: f.basis.Point(), NewRevision: int64(f.basis.NewRevision), Restored: f.fenced,
+		Wait: kubecmd.DefaultWait, Client: client,
 	}
 	if f.IsSet("wait") { // `plan run` lacks the flag, and its default
-		r.wait = f.Duration("wait")
+		r.Wait = f.Duration("wait")
 	}
 	heaplimit.Set(math.MaxInt64) // the limit was for streams
 	// Standard output already has the result of the command, which is the plan's status.
-	result := f.stdout
-	defer func() { f.stdout = result }()
-	f.stdout = f.stderr
-	return reconcile(ctx, f.session, r)
+	result := f.Stdout
+	defer func() { f.Stdout = result }()
+	f.Stdout = f.Stderr
+	return kubecmd.Reconcile(ctx, f.Session, r)
 }

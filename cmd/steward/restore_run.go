@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -31,22 +32,22 @@ The master that has made the plan ends with the checks of ` + "`steward kube ver
    steward restore run
    steward restore run --without m3
    steward restore run --single --to-time "10 minutes ago"`,
-		Flags:  slices.Concat(pointFlags(), restorePlanFlags(), joiningFlags(), reconcileFlags()),
-		Action: restoring(restoreRun),
+		Flags:  slices.Concat(command.PointFlags(), restorePlanFlags(), joiningFlags(), reconcileFlags()),
+		Action: command.Restoring(restoreRun),
 	}
 }
 
 func joiningFlags() []cli.Flag {
 	return append(partyFlags()[1:3], offlineFlag(),
-		listFlag("without", "continue without the master `NAME`, which is down and can join later"))
+		command.ListFlag("without", "continue without the master `NAME`, which is down and can join later"))
 }
 
 // checkRunFlags refuses flags that would have no effect.
-func checkRunFlags(s *session) error {
-	unused, why := append(pointFlags(), restorePlanFlags()...), "needs --single here: an open plan is fixed"
+func checkRunFlags(s *command.Session) error {
+	unused, why := append(command.PointFlags(), restorePlanFlags()...), "needs --single here: an open plan is fixed"
 	if s.Bool("single") {
 		if s.NArg() > 0 {
-			return s.usage("--single makes a plan of its own: it cannot be combined with PLAN")
+			return s.Usage("--single makes a plan of its own: it cannot be combined with PLAN")
 		}
 		unused, why = joiningFlags(), "is for an open plan, and --single makes a new one"
 	}
@@ -55,13 +56,13 @@ func checkRunFlags(s *session) error {
 		used := name == "spool-dir" || name == "state-dir" || name == "ca-key" ||
 			name == "gone" && s.IsSet("without")
 		if s.IsSet(name) && !used {
-			return s.usage("--%s %s", name, why)
+			return s.Usage("--%s %s", name, why)
 		}
 	}
 	return nil
 }
 
-func restoreRun(ctx context.Context, s *session) error {
+func restoreRun(ctx context.Context, s *command.Session) error {
 	switch err := checkRunFlags(s); {
 	case err != nil:
 		return err
@@ -70,7 +71,7 @@ func restoreRun(ctx context.Context, s *session) error {
 	case s.Bool("offline"):
 		return runOffline(ctx, s)
 	}
-	boundMemory()
+	command.BoundMemory()
 	j, err := joinRestore(ctx, s)
 	if err != nil {
 		return adviseOffline(s, "run", err)
@@ -82,7 +83,7 @@ func restoreRun(ctx context.Context, s *session) error {
 	if err := checkJoinable(j, party); err != nil {
 		return err
 	}
-	if late := s.words("without"); len(late) > 0 {
+	if late := s.Words("without"); len(late) > 0 {
 		if err := j.confirmLate(ctx, party, late); err != nil {
 			return err
 		}
@@ -90,7 +91,7 @@ func restoreRun(ctx context.Context, s *session) error {
 			return err
 		}
 		if j.runner.Local().Running(j.plan, party) {
-			s.note("the command that is already running here continues")
+			s.Note("the command that is already running here continues")
 			return j.showStatus(ctx, j.plan.ID)
 		}
 	}
@@ -103,7 +104,7 @@ func restoreRun(ctx context.Context, s *session) error {
 }
 
 // joinRestore is joinPlan for the restore that is in progress, or the one that the argument names.
-func joinRestore(ctx context.Context, s *session) (*joined, error) {
+func joinRestore(ctx context.Context, s *command.Session) (*joined, error) {
 	if err := followPlan(ctx, s); err != nil {
 		return nil, err
 	}
@@ -111,7 +112,7 @@ func joinRestore(ctx context.Context, s *session) (*joined, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.joinPlan(ctx, id)
+	return joinPlan(ctx, s, id)
 }
 
 // confirmLate checks the masters that --without names, and asks whether they are down.
@@ -120,7 +121,7 @@ func (j *joined) confirmLate(ctx context.Context, own string, late []string) err
 		return nil
 	}
 	if slices.Contains(late, own) {
-		return j.usage("--without %s names this master: type it on another one", own)
+		return j.Usage("--without %s names this master: type it on another one", own)
 	}
 	if err := j.checkParties(late); err != nil {
 		return err
@@ -130,14 +131,14 @@ func (j *joined) confirmLate(ctx context.Context, own string, late []string) err
 		return err
 	}
 	old := b.Unfenced(slices.Concat(j.state.Late, late))
-	gone := func(name string) bool { return slices.Contains(j.words("gone"), name) }
+	gone := func(name string) bool { return slices.Contains(j.Words("gone"), name) }
 	if len(late) <= j.plan.MaxLate && len(b.Outsiders()) > 0 &&
 		b.CouldReturn(slices.DeleteFunc(slices.Clone(old), gone)) {
 		return fail.Refused(fmt.Errorf("%s could form the old cluster again", strings.Join(old, " and ")),
 			"if those outside the plan are lost, or etcd is permanently disabled there, add --gone "+
 				strings.Join(b.Outsiders(), ","))
 	}
-	return j.confirm(ctx, fmt.Sprintf("Are etcd and the API server of %s down? Continue without?",
+	return j.Confirm(ctx, fmt.Sprintf("Are etcd and the API server of %s down? Continue without?",
 		strings.Join(late, ", ")))
 }
 
@@ -168,23 +169,23 @@ func (j *joined) restoreActions(ctx context.Context) (plan.Actions, error) {
 	if err != nil {
 		return nil, err
 	}
-	j.vouched = b.Signers
+	j.Vouched = b.Signers
 	keys := handover.Machine{Runner: j.runner, Plan: j.plan}
-	if j.links, err = keys.Links(ctx); err != nil {
+	if j.Links, err = keys.Links(ctx); err != nil {
 		return nil, err
 	}
-	if err := inferEtcd(j.session); err != nil { // for `steward plan run`
+	if err := command.InferEtcd(j.Session); err != nil { // for `steward plan run`
 		return nil, err
 	}
-	encryptAsBefore(j.session, b.Recipients)
-	site, err := restoreSite(ctx, j.session)
+	encryptAsBefore(j.Session, b.Recipients)
+	site, err := restoreSite(ctx, j.Session)
 	if err != nil {
 		return nil, err
 	}
 	if p := site.Repo.Trust(); b.AllowUnsigned != "" {
 		p.AllowUnsigned = b.AllowUnsigned
 	}
-	site.Keys, site.Identities = keys, sharedIdentities(j.session, keys)
+	site.Keys, site.Identities = keys, sharedIdentities(j.Session, keys)
 	site.InstallKit = func(ctx context.Context, k cluster.Kit) error {
 		return installOffered(ctx, j, site, k, b.Map)
 	}
@@ -195,7 +196,7 @@ func restoreStatusCommand() *cli.Command {
 	c := planStatusCommand()
 	c.Usage = "show the progress of the restore on all masters"
 	c.Description = "The same as `steward plan status`.\n\n   steward restore status --watch"
-	c.Action = restoring(func(ctx context.Context, s *session) error {
+	c.Action = command.Restoring(func(ctx context.Context, s *command.Session) error {
 		if err := followPlan(ctx, s); err != nil {
 			return err
 		}
@@ -213,7 +214,7 @@ func restoreRollbackCommand() *cli.Command {
 
    steward restore rollback`,
 		Flags: append(partyFlags()[1:], append(withoutPartyFlags(), offlineFlag())...),
-		Action: restoring(func(ctx context.Context, s *session) error {
+		Action: command.Restoring(func(ctx context.Context, s *command.Session) error {
 			if s.Bool("offline") {
 				return rollbackOffline(ctx, s)
 			}
@@ -222,7 +223,7 @@ func restoreRollbackCommand() *cli.Command {
 	}
 }
 
-func restoreRollback(ctx context.Context, s *session) error {
+func restoreRollback(ctx context.Context, s *command.Session) error {
 	j, err := joinRestore(ctx, s)
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore"
@@ -31,7 +32,7 @@ func objectsOf(ctx context.Context, r *repo.Repo, p *restore.Plan) ([]string, er
 
 // offerKeys prepares the plan's secret: the file keys of the objects that it reads, and links to them.
 func (r *restoration) offerKeys(ctx context.Context, m handover.Machine) error {
-	sc, err := r.cfg.StoreConfig()
+	sc, err := r.Config.StoreConfig()
 	if err != nil {
 		return err
 	}
@@ -45,7 +46,7 @@ func (r *restoration) offerKeys(ctx context.Context, m handover.Machine) error {
 		return err
 	}
 	if err = m.Offer(r.keys, links); errors.Is(err, handover.ErrTooLarge) {
-		r.note("%d objects are too many for links: the other masters need S3 keys that can read backups",
+		r.Note("%d objects are too many for links: the other masters need S3 keys that can read backups",
 			len(objects))
 		err = m.Offer(r.keys, nil)
 	}
@@ -58,12 +59,12 @@ func (r *restoration) offerKeys(ctx context.Context, m handover.Machine) error {
 
 // sharedIdentities returns a source of the keys that the first master has shared. A master that joined too
 // late for that asks for the identity, once.
-func sharedIdentities(s *session, m handover.Machine) act.Identities {
+func sharedIdentities(s *command.Session, m handover.Machine) act.Identities {
 	var asked []age.Identity
 	return func(ctx context.Context, _ *plan.Plan) ([]age.Identity, error) {
 		keys, missing := m.FileKeys(ctx)
 		if missing == nil {
-			ids, err := s.identities()
+			ids, err := s.Identities()
 			return append(ids, keys), err
 		}
 		if !errors.Is(missing, handover.ErrNotRecipient) {
@@ -71,10 +72,10 @@ func sharedIdentities(s *session, m handover.Machine) act.Identities {
 		}
 		var err error
 		if asked == nil {
-			asked, err = s.identitiesOrAsk(ctx)
+			asked, err = s.IdentitiesOrAsk(ctx)
 		}
 		if err == nil && asked == nil {
-			err = fail.New(fail.Usage, missing, s.restoreCommand("run")+" --identity FILE")
+			err = fail.New(fail.Usage, missing, restoreCommand(s.Call, "run")+" --identity FILE")
 		}
 		return asked, err
 	}
@@ -95,7 +96,7 @@ func forgetKeys(ctx context.Context, r *plan.Runner, p *plan.Plan, last bool) er
 }
 
 // leftKeys reports whether this command has ended a plan here before, but was killed before forgetKeys.
-func leftKeys(s *session, id string, phase plan.Phase) bool {
+func leftKeys(s *command.Session, id string, phase plan.Phase) bool {
 	endedBy := map[plan.Phase]string{plan.Done: "run", plan.RolledBack: "rollback"}
-	return endedBy[phase] == s.Command.Name && handover.Remembered(filepath.Join(s.stateDir(), "plans", id))
+	return endedBy[phase] == s.Command.Name && handover.Remembered(filepath.Join(s.StateDir(), "plans", id))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -40,23 +41,23 @@ which has the cluster's secrets in plain text. docs/restore/lost-quorum.md expla
    steward restore survivor --single --gone m2,m3
    steward restore survivor --from /var/lib/etcd --from /mnt/m2/var/lib/etcd`,
 		Flags:  survivorFlags(),
-		Action: restoring(restoreSurvivor),
+		Action: command.Restoring(restoreSurvivor),
 	}
 }
 
 func survivorFlags() []cli.Flag {
 	return append([]cli.Flag{
-		listFlag("from",
+		command.ListFlag("from",
 			"`PATH` of a data directory, archive or snapshot; may be repeated (default: etcd's own)"),
-		textFlag("wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from"),
-		&cli.StringFlag{Name: "to", Usage: "snapshot `FILE` to write", DefaultText: "below " + defaultState},
-		textFlag("etcd-binary", "etcd program `FILE` to replay the log with (default: this machine's)"),
-		boolFlag("database-only", "do without the write-ahead logs, if etcd cannot replay them"),
-		textFlag("force", "continue although the quorum is not lost, for this `REASON`"),
-		textFlag("use", "`HISTORY` to restore: survivor or store (default: the one that includes the other)"),
-		boolFlag("in-place", "start the etcd of a single member once with force-new-cluster"),
-		boolFlag("plan", "stop this machine's etcd, and continue with a restore plan for all masters"),
-		dryRunFlag(),
+		command.TextFlag("wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from"),
+		&cli.StringFlag{Name: "to", Usage: "snapshot `FILE` to write", DefaultText: "below " + command.DefaultState},
+		command.TextFlag("etcd-binary", "etcd program `FILE` to replay the log with (default: this machine's)"),
+		command.BoolFlag("database-only", "do without the write-ahead logs, if etcd cannot replay them"),
+		command.TextFlag("force", "continue although the quorum is not lost, for this `REASON`"),
+		command.TextFlag("use", "`HISTORY` to restore: survivor or store (default: the one that includes the other)"),
+		command.BoolFlag("in-place", "start the etcd of a single member once with force-new-cluster"),
+		command.BoolFlag("plan", "stop this machine's etcd, and continue with a restore plan for all masters"),
+		command.DryRunFlag(),
 	}, slices.DeleteFunc(survivorPlanFlags(), func(f cli.Flag) bool {
 		// A clone must not add backups to the repository of a cluster that continues.
 		return f.Names()[0] == "dry-run" || f.Names()[0] == "clone"
@@ -65,18 +66,18 @@ func survivorFlags() []cli.Flag {
 
 // survivors is a run of `restore survivor` on a machine.
 type survivors struct {
-	*session
+	*command.Session
 	machine *host.Machine
 }
 
-func restoreSurvivor(ctx context.Context, session *session) error {
-	boundMemory()
+func restoreSurvivor(ctx context.Context, session *command.Session) error {
+	command.BoundMemory()
 	s := survivors{session, host.Detect("/")}
 	if s.Bool("in-place") {
 		return s.forceInPlace(ctx)
 	}
 	if side := s.winner(nil); side != survivor.Survivor && side != survivor.Store {
-		return s.usage("--use %q: want survivor or store", side)
+		return s.Usage("--use %q: want survivor or store", side)
 	}
 	o, err := s.options()
 	if err != nil {
@@ -95,10 +96,10 @@ func restoreSurvivor(ctx context.Context, session *session) error {
 	if !s.Bool("dry-run") {
 		return s.answerNext(r, h)
 	}
-	if err := s.answer(r.Verdict, r.Verdict.Print); err != nil {
+	if err := s.Answer(r.Verdict, r.Verdict.Print); err != nil {
 		return err
 	}
-	s.note("dry run: nothing was changed")
+	s.Note("dry run: nothing was changed")
 	return nil
 }
 
@@ -117,11 +118,11 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error 
 	if err != nil {
 		return errors.Join(err, resume())
 	}
-	if err = restoreCluster(ctx, s.session, single); err == nil || s.opened {
+	if err = restoreCluster(ctx, s.Session, single); err == nil || s.Opened {
 		return err
 	}
-	if s.chosenPoint != nil {
-		s.note("the survivor stays in the store: `steward restore plan --id %s` restores it", s.chosenPoint.ID)
+	if s.ChosenPoint != nil {
+		s.Note("the survivor stays in the store: `steward restore plan --id %s` restores it", s.ChosenPoint.ID)
 	}
 	return errors.Join(err, resume())
 }
@@ -133,7 +134,7 @@ func (s survivors) makeSnapshot(ctx context.Context, o survivor.Options) (r surv
 	c, err := survivor.Examine(ctx, o)
 	defer func() { _ = c.Close() }()
 	if err != nil && len(c.Ranked) > 0 {
-		err = cmp.Or(s.preview(c.Print), err)
+		err = cmp.Or(s.Preview(c.Print), err)
 	}
 	if err != nil || s.Bool("dry-run") {
 		return survivor.Result{Verdict: c.Verdict}, nil, err
@@ -152,7 +153,7 @@ func (s survivors) options() (o survivor.Options, err error) {
 		Force: s.String("force"), DatabaseOnly: s.Bool("database-only"), To: s.String("to"), Ask: s.running,
 	}
 	if o.To == "" {
-		dir, err := rootdir.MakeState(filepath.Join(s.stateDir(), "survivors"))
+		dir, err := rootdir.MakeState(filepath.Join(s.StateDir(), "survivors"))
 		if err != nil {
 			return o, fail.Hint(err, "choose a file with --to")
 		}
@@ -168,10 +169,10 @@ func (s survivors) options() (o survivor.Options, err error) {
 	if path := s.String("etcd-binary"); path != "" {
 		o.Programs, o.Own = []string{path}, nil
 	}
-	from := s.words("from")
+	from := s.Words("from")
 	switch {
 	case len(from) > 1 && s.IsSet("wal-dir"):
-		return o, s.usage("--wal-dir needs exactly one --from")
+		return o, s.Usage("--wal-dir needs exactly one --from")
 	case len(from) > 0:
 		for _, dir := range from {
 			d := survivor.Source{Path: dir, WALDir: s.String("wal-dir")}
@@ -247,17 +248,17 @@ func askable(urls []string) []string {
 
 // running asks the members at these URLs and those that this machine knows.
 func (s survivors) running(ctx context.Context, urls []string) (all []survivor.Running) {
-	access, err := s.readAccess()
+	access, err := s.ReadAccess()
 	if err != nil { // no etcd was ever here
 		access = probe.Access{}
 	}
 	access.Endpoints = append(access.Endpoints, askable(urls)...)
 	access.Username, access.Password = "", "" // for nobody whom only a data directory names
-	ctx, cancel := s.surveyContext(ctx)
+	ctx, cancel := s.SurveyContext(ctx)
 	defer cancel()
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil {
-		s.note("warning: the other members were not asked: %v", err)
+		s.Note("warning: the other members were not asked: %v", err)
 		return nil
 	}
 	for _, a := range v.Answering() {
@@ -271,7 +272,7 @@ func (s survivors) running(ctx context.Context, urls []string) (all []survivor.R
 // next returns the commands that restore the snapshot on this machine.
 func (s survivors) next(r survivor.Result) (all []string) {
 	add := func(args ...string) { all = append(all, restore.Command{Args: args}.String()) }
-	place := restorePlace(s.session, s.machine)
+	place := command.RestorePlace(s.Session, s.machine)
 	for _, m := range r.Best().Members {
 		if place.Name == "" && m.Name == r.Best().Name && len(m.PeerURLs) > 0 {
 			place.Name, place.PeerURL = m.Name, m.PeerURLs[0]
@@ -331,7 +332,7 @@ func asideCommands(dirs []string, suffix string) (all [][]string) {
 // answerNext prints the result, and the commands that restore the history that wins.
 func (s survivors) answerNext(r survivor.Result, h *survivor.History) error {
 	steward := func(words ...string) string {
-		return restore.Command{Args: slices.Concat([]string{"steward"}, words, s.commonArgs())}.String()
+		return restore.Command{Args: slices.Concat([]string{"steward"}, words, s.CommonArgs())}.String()
 	}
 	side, fromStore := s.winner(h), steward("restore", "plan")
 	next := []string{} // a script must not pick a side of a fork
@@ -340,7 +341,7 @@ func (s survivors) answerNext(r survivor.Result, h *survivor.History) error {
 	} else if side != "" || h.Relation != survivor.Forked {
 		next = s.next(r)
 	}
-	return s.answer(struct {
+	return s.Answer(struct {
 		survivor.Result
 		History *survivor.History `json:"history,omitempty"`
 		Next    []string          `json:"next"`
@@ -360,7 +361,7 @@ func (s survivors) answerNext(r survivor.Result, h *survivor.History) error {
 		}
 		if side != survivor.Store {
 			section("Once etcd is stopped on all members, restore a cluster of one here:", next...)
-			if s.cfg.Store != "" {
+			if s.Config.Store != "" {
 				section("Or restore it on several masters, as a backup with the ID that the first command prints:",
 					steward("backup", "create", "--from-file", r.File), steward("restore", "plan", "--id", "ID"))
 			}

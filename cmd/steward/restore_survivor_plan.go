@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
@@ -39,7 +40,7 @@ const storeWithin = 20 * time.Second
 // person if a plan is possible here.
 func (s survivors) leadsToPlan(ctx context.Context) (bool, error) {
 	requested := s.planRequested()
-	if s.Bool("dry-run") || !requested && (!s.interactive() || s.Bool("yes") || s.IsSet("to")) {
+	if s.Bool("dry-run") || !requested && (!s.Interactive() || s.Bool("yes") || s.IsSet("to")) {
 		return false, nil
 	}
 	err := s.checkPlannable(ctx)
@@ -50,18 +51,18 @@ func (s survivors) leadsToPlan(ctx context.Context) (bool, error) {
 }
 
 func (s survivors) checkPlannable(ctx context.Context) error {
-	if err := cmp.Or(checkPlanFlags(s.session), checkConfigured(s.session, s.machine, "")); err != nil {
+	if err := cmp.Or(checkPlanFlags(s.Session), checkConfigured(s.Session, s.machine, "")); err != nil {
 		return err
 	}
 	if err := checkFence(s.machine, s.String("etcd")); err != nil { // before stopOwn parks any manifest
 		return err
 	}
-	if _, err := s.cfg.Recipients(); err != nil { // the snapshot becomes a backup
+	if _, err := s.Config.Recipients(); err != nil { // the snapshot becomes a backup
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
-	all, err := s.silent().openPlans(ctx)
+	all, err := openPlans(ctx, s.Silent())
 	if err != nil {
 		return err
 	}
@@ -88,17 +89,17 @@ func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume 
 	if err := s.refuseServing(ctx, from[i]); err != nil {
 		return resume, err
 	}
-	if err := s.confirm(ctx, "No member has a leader. Stop etcd here to read its data?"); err != nil {
+	if err := s.Confirm(ctx, "No member has a leader. Stop etcd here to read its data?"); err != nil {
 		return resume, err
 	}
-	s.note("stopping %s", own.Label())
+	s.Note("stopping %s", own.Label())
 	return func() error {
-		s.note("starting %s again", own.Label())
+		s.Note("starting %s again", own.Label())
 		ctx := context.WithoutCancel(ctx)
 		if err := control.Release(ctx, own); err != nil {
 			return err
 		}
-		if err := control.WakeKubelet(ctx, s.note, own); err != nil {
+		if err := control.WakeKubelet(ctx, s.Note, own); err != nil {
 			return err
 		}
 		return control.Begin(ctx, own)
@@ -107,11 +108,11 @@ func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume 
 
 // refuseServing refuses if a member has a leader, or if etcd runs on the directory and cannot be asked.
 func (s survivors) refuseServing(ctx context.Context, d survivor.Source) error {
-	access, err := s.readAccess()
+	access, err := s.ReadAccess()
 	if err != nil {
 		return err
 	}
-	access.Timeout = surveyTimeout
+	access.Timeout = command.SurveyTimeout
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil {
 		return err
@@ -129,19 +130,19 @@ func (s survivors) refuseServing(ctx context.Context, d survivor.Source) error {
 
 // compareStore compares the snapshot with the store. It returns nil without a store, or without backups.
 func (s survivors) compareStore(ctx context.Context, r survivor.Result) (h *survivor.History, err error) {
-	if s.cfg.Store == "" {
+	if s.Config.Store == "" {
 		return nil, nil
 	}
 	opening, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
-	stored, err := s.repository(opening)
+	stored, err := s.Repository(opening)
 	if err != nil {
 		return r.Uncompared(err), ctx.Err()
 	}
-	if s.typedIdentities, err = s.identitiesOrAsk(ctx); err != nil {
+	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
 		return nil, err
 	}
-	return r.Compare(ctx, stored, s.typedIdentities, s.bars.Update), ctx.Err()
+	return r.Compare(ctx, stored, s.TypedIdentities, s.Bars.Update), ctx.Err()
 }
 
 // winner returns the history that is restored; "" if a person has yet to choose.
@@ -159,8 +160,8 @@ const useHint = "repeat the command with --use survivor or --use store"
 
 // askOne lets a person type one of two words. Anything else aborts.
 func (s survivors) askOne(ctx context.Context, question, a, b string) (string, error) {
-	word, err := typed(ctx, s.call, func() (string, error) {
-		return term.Ask(s.stdin, s.stderr, fmt.Sprintf("%s [%s/%s]", question, a, b))
+	word, err := command.Typed(ctx, s.Call, func() (string, error) {
+		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("%s [%s/%s]", question, a, b))
 	})
 	if err == nil && word != a && word != b {
 		err = fail.New(fail.Failed, errors.New("aborted; nothing was restored"), "")
@@ -173,12 +174,12 @@ func (s survivors) askOne(ctx context.Context, question, a, b string) (string, e
 func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *survivor.History) (single bool,
 	err error,
 ) {
-	if err := s.preview(func(p *term.Page) { r.Print(p); h.Print(p); p.Line("") }); err != nil {
+	if err := s.Preview(func(p *term.Page) { r.Print(p); h.Print(p); p.Line("") }); err != nil {
 		return false, err
 	}
 	side := s.winner(h)
 	if side == "" {
-		if !s.interactive() {
+		if !s.Interactive() {
 			return false, fail.Refused(
 				fmt.Errorf("store and survivor are not proven to be one history: %s", h.Reason), useHint)
 		}
@@ -195,24 +196,24 @@ func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *surviv
 		}
 	}
 	if side == survivor.Survivor {
-		if err := s.confirm(ctx, "Store the snapshot as a backup?"); err != nil {
+		if err := s.Confirm(ctx, "Store the snapshot as a backup?"); err != nil {
 			return false, err
 		}
-		m, err := importFile(ctx, s.session, backup.ImportOptions{File: r.File, Survivor: true})
+		m, err := command.ImportFile(ctx, s.Session, backup.ImportOptions{File: r.File, Survivor: true})
 		if err != nil {
 			again := restore.Command{
 				Args: append([]string{"steward", "backup", "create", "--from-file", r.File},
-					s.storeArgs()...),
+					s.StoreArgs()...),
 			}
-			s.note("the snapshot is kept; to store it: %s", again)
+			s.Note("the snapshot is kept; to store it: %s", again)
 			return false, err
 		}
-		s.chosenPoint = &point.Point{ID: m.ID}
-		s.note("stored as backup %s; `steward restore plan --id %[1]s` restores it", m.ID)
+		s.ChosenPoint = &point.Point{ID: m.ID}
+		s.Note("stored as backup %s; `steward restore plan --id %[1]s` restores it", m.ID)
 	}
 	if s.IsSet("to") {
 		return single, nil
 	}
-	s.note("removing the snapshot file, which has secrets in plain text")
+	s.Note("removing the snapshot file, which has secrets in plain text")
 	return single, os.Remove(r.File)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -23,21 +24,21 @@ const (
 )
 
 // checkPlanFlags checks the flags of a plan before anything is asked.
-func checkPlanFlags(s *session) error {
-	for _, name := range s.words("skip-check") {
+func checkPlanFlags(s *command.Session) error {
+	for _, name := range s.Words("skip-check") {
 		if name != trialCheck && name != clockCheck && name != secretsCheck {
-			return s.usage("--skip-check %s: want %s, %s or %s", name, trialCheck, clockCheck, secretsCheck)
+			return s.Usage("--skip-check %s: want %s, %s or %s", name, trialCheck, clockCheck, secretsCheck)
 		}
 	}
-	if s.Bool("then-grow") && s.json() && !s.Bool("dry-run") {
-		return s.usage("--then-grow runs several plans: it cannot be combined with -o %s", s.String("output"))
+	if s.Bool("then-grow") && s.JSON() && !s.Bool("dry-run") {
+		return s.Usage("--then-grow runs several plans: it cannot be combined with -o %s", s.String("output"))
 	}
 	return nil
 }
 
 // rehearse checks this machine as the plan will, and restores the point on trial.
 func (r *restoration) rehearse(ctx context.Context) error {
-	skipped := r.words("skip-check")
+	skipped := r.Words("skip-check")
 	if len(skipped) > 0 {
 		r.warn("checks that are skipped: %s", strings.Join(skipped, ", "))
 	}
@@ -47,11 +48,11 @@ func (r *restoration) rehearse(ctx context.Context) error {
 	checked := r.basis
 	if r.Bool("dry-run") && !checked.IgnoreClocks {
 		checked.IgnoreClocks = true
-		r.note("dry run: the clock is not checked, since that writes to the store")
+		r.Note("dry run: the clock is not checked, since that writes to the store")
 	}
 	warnings, err := r.site.Check(ctx, checked)
 	for _, w := range warnings {
-		if w = hostname() + ": " + w; !slices.Contains(r.warnings, w) {
+		if w = command.Hostname() + ": " + w; !slices.Contains(r.warnings, w) {
 			r.warn("%.500s", w)
 		}
 	}
@@ -65,15 +66,15 @@ func (r *restoration) rehearse(ctx context.Context) error {
 }
 
 func (r *restoration) runTrial(ctx context.Context) error {
-	r.note("rebuilding revision %d on trial, and starting etcd on it", r.point.Revision)
+	r.Note("rebuilding revision %d on trial, and starting etcd on it", r.point.Revision)
 	err := r.site.Try(ctx, &r.basis, []string{ownProgram(), serveName})
 	// An edited configuration would match none of the other masters' kits.
-	if from := waitingKit(r.session).Host; from != "" && errors.Is(err, act.ErrUnreadable) {
+	if from := waitingKit(r.Session).Host; from != "" && errors.Is(err, act.ErrUnreadable) {
 		list := restore.Command{Args: append([]string{"steward", "backup", "kit", "--list"},
-			r.commonArgs()...)}
+			r.CommonArgs()...)}
 		return fail.Hint(err, fmt.Sprintf("find the node kit of that time (%s), and plan again after: %s; "+
 			"to do without these objects, add --skip-check secrets", list,
-			kitHint(r.session, cluster.Kit{Host: from, ID: "ID"}, "")))
+			kitHint(r.Session, cluster.Kit{Host: from, ID: "ID"}, "")))
 	}
 	return err
 }
@@ -99,7 +100,7 @@ func (r *restoration) planGrowth() error {
 		return nil
 	}
 	if r.basis.Moved {
-		return r.usage("--then-grow adds members at their old addresses: it cannot be combined with a map")
+		return r.Usage("--then-grow adds members at their old addresses: it cannot be combined with a map")
 	}
 	for _, m := range r.basis.Old {
 		if slices.Contains(r.basis.Outsiders(), m.Name) && len(m.PeerURLs) > 0 {
@@ -108,7 +109,7 @@ func (r *restoration) planGrowth() error {
 	}
 	slices.SortFunc(r.basis.Grow, func(a, b cluster.Member) int { return strings.Compare(a.Name, b.Name) })
 	if len(r.basis.Grow) == 0 {
-		return r.usage("--then-grow needs members that the plan leaves out: pass --single or --members")
+		return r.Usage("--then-grow needs members that the plan leaves out: pass --single or --members")
 	}
 	for _, s := range r.basis.Secondaries {
 		r.warn("--then-grow adds no members to %s: use steward member add --etcd %[1]s", s.Etcd)

@@ -12,6 +12,8 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/keyscmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -34,21 +36,21 @@ The restore point is the one that the restore has recorded, unless --cluster-id,
 
 Exits with 3 if a key or the HashKV differs, and with 1 if some keys could not be compared.`,
 		Flags: []cli.Flag{
-			textFlag("cluster-id", "`HEX` ID of the restored cluster"),
-			textFlag("id", "the snapshot `BACKUP` that was restored"),
-			textFlag("to-revision", "the `REVISION` that was restored"),
-			textFlag("first-revision", "the `REVISION` that it was bumped to"),
-			withoutFlag(), spoolFlag(), noStandbyFlag(),
+			command.TextFlag("cluster-id", "`HEX` ID of the restored cluster"),
+			command.TextFlag("id", "the snapshot `BACKUP` that was restored"),
+			command.TextFlag("to-revision", "the `REVISION` that was restored"),
+			command.TextFlag("first-revision", "the `REVISION` that it was bumped to"),
+			command.WithoutFlag(), command.SpoolFlag(), command.NoStandbyFlag(),
 		},
-		Action: configured(restoreVerify),
+		Action: command.Configured(restoreVerify),
 	}
 }
 
-func restoreVerify(ctx context.Context, s *session) (err error) {
+func restoreVerify(ctx context.Context, s *command.Session) (err error) {
 	o := readback.Options{
-		Without: strings.Join(s.words("without-segment"), ","), StandbyCache: standbyCache(s),
-		Progress: s.bars.Update, Located: func(p point.Resolved) { s.notePoint("", p) },
-		Note: func(n string) { s.note("%s", n) },
+		Without: strings.Join(s.Words("without-segment"), ","), StandbyCache: command.StandbyCache(s),
+		Progress: s.Bars.Update, Located: func(p point.Resolved) { s.NotePoint("", p) },
+		Note: func(n string) { s.Note("%s", n) },
 	}
 	if o.Origin, err = namedOrigin(s); err != nil {
 		return err
@@ -56,10 +58,10 @@ func restoreVerify(ctx context.Context, s *session) (err error) {
 	if err := findRestoredMembers(ctx, s, &o); err != nil {
 		return err
 	}
-	if s.typedIdentities, err = s.identitiesOrAsk(ctx); err != nil {
+	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
 		return err
 	}
-	if o.Identities, o.Scratch, o.Repo, err = s.forReading(ctx); err != nil {
+	if o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx); err != nil {
 		return err
 	}
 	if id := object.ClusterID(o.View.Agreed().ClusterID); o.Origin == (readback.Origin{}) {
@@ -71,39 +73,39 @@ func restoreVerify(ctx context.Context, s *session) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := s.answer(res, func(p *term.Page) { readbackPage(p, res) }); err != nil {
+	if err := s.Answer(res, func(p *term.Page) { readbackPage(p, res) }); err != nil {
 		return err
 	}
 	return readbackVerdict(s, res)
 }
 
 // namedOrigin returns the origin that the flags name; the zero one without them.
-func namedOrigin(s *session) (o readback.Origin, err error) {
+func namedOrigin(s *command.Session) (o readback.Origin, err error) {
 	flags := []string{"cluster-id", "id", "to-revision", "first-revision"}
 	if !slices.ContainsFunc(flags, s.IsSet) {
 		return o, nil
 	}
 	if i := slices.IndexFunc(flags, func(f string) bool { return s.String(f) == "" }); i >= 0 {
-		return o, s.usage("missing flag: --%s", flags[i])
+		return o, s.Usage("missing flag: --%s", flags[i])
 	}
-	at, err := s.point(s.String("id"), "to")
+	at, err := s.Point(s.String("id"), "to")
 	if err != nil {
 		return o, err
 	}
 	first, err := strconv.ParseInt(s.String("first-revision"), 10, 64)
 	if o.Snapshot, o.Revision, o.First = at.ID, at.Revision, object.Revision(first); err != nil ||
 		o.First < o.Revision {
-		return o, s.usage("--first-revision %q: want %d or more", s.String("first-revision"), o.Revision)
+		return o, s.Usage("--first-revision %q: want %d or more", s.String("first-revision"), o.Revision)
 	}
 	if o.ClusterID, err = object.ParseClusterID(s.String("cluster-id")); err != nil {
-		return o, s.usage("--cluster-id: %v", err)
+		return o, s.Usage("--cluster-id: %v", err)
 	}
 	return o, nil
 }
 
 // findRestoredMembers surveys the cluster, and chooses the members to verify.
-func findRestoredMembers(ctx context.Context, s *session, o *readback.Options) (err error) {
-	if o.Access, err = s.readAccess(); err != nil {
+func findRestoredMembers(ctx context.Context, s *command.Session, o *readback.Options) (err error) {
+	if o.Access, err = s.ReadAccess(); err != nil {
 		return err
 	}
 	if o.View, err = probe.Look(ctx, o.Access, probe.Options{}); err != nil {
@@ -146,26 +148,26 @@ func readbackPage(p *term.Page, res readback.Result) {
 	p.Table(t)
 	for _, m := range res.Members {
 		for _, key := range m.Examples {
-			p.Line("Differs on %s: %s", visible([]byte(m.Name), false), keyFormat{}.shorten(key))
+			p.Line("Differs on %s: %s", keyscmd.Visible([]byte(m.Name), false), keyscmd.KeyFormat{}.Shorten(key))
 		}
 	}
 }
 
 // readbackVerdict returns the worst result of any member.
-func readbackVerdict(s *session, res readback.Result) error {
+func readbackVerdict(s *command.Session, res readback.Result) error {
 	var unread, unknown error
 	for _, m := range res.Members {
 		switch {
 		case m.Different > 0:
-			return wanting("stop that member; replace it if a majority is ok, else restore again without "+
+			return command.Wanting("stop that member; replace it if a majority is ok, else restore again without "+
 				"--standby (docs/backup/drills.md)",
 				"member %s: %s from the restore point", m.Name,
 				term.Counted(int(m.Different), "key differs", "keys differ"))
 		case m.Err != nil:
-			unread = fail.New(fail.Failed, answered(fmt.Errorf("verify member %s: %w", m.Name, m.Err)),
+			unread = fail.New(fail.Failed, command.Answered(fmt.Errorf("verify member %s: %w", m.Name, m.Err)),
 				cmp.Or(fail.HintOf(m.Err), "check the member, then try again: steward health"))
 		case m.Unknown > 0:
-			unknown = fail.New(fail.Failed, answered(fmt.Errorf(
+			unknown = fail.New(fail.Failed, command.Answered(fmt.Errorf(
 				"member %s: cannot compare %s: etcd has compacted revision %d", m.Name,
 				term.Counted(int(m.Unknown), "changed key", "changed keys"), res.First)),
 				"review the changes: "+diffCommand(s, res.Origin))
@@ -175,13 +177,13 @@ func readbackVerdict(s *session, res readback.Result) error {
 }
 
 // diffCommand returns the command that compares the origin with the present keys of the same cluster.
-func diffCommand(s *session, o readback.Origin) string {
+func diffCommand(s *command.Session, o readback.Origin) string {
 	args := append([]string{
 		"steward", "keys", "diff", "--live", "--from-id", string(o.Snapshot), "--from-revision",
 		fmt.Sprint(o.Revision),
-	}, s.commonArgs()...)
+	}, s.CommonArgs()...)
 	for _, flag := range []string{"endpoints", "cacert", "cert", "key", "etcd", "without-segment"} {
-		if v := s.value(flag, ""); v != "" {
+		if v := s.FlagOrEnv(flag, ""); v != "" {
 			args = append(args, "--"+flag, v)
 		}
 	}

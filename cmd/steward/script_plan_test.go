@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -56,20 +57,20 @@ func init() {
 // step is written as party/name[,final][,optional][<after...].
 func planner() {
 	app := newApp(os.Stdin, os.Stdout, os.Stderr)
-	app.Commands = []*cli.Command{{Name: "open", ArgsUsage: "STEP...", Action: configured(openTestPlan)}}
-	equip("", app.Commands)
+	app.Commands = []*cli.Command{{Name: "open", ArgsUsage: "STEP...", Action: command.Configured(openTestPlan)}}
+	command.Equip("", app.Commands)
 	err := app.Run(append([]string{"planner", "open"}, os.Args[1:]...))
 	if err != nil {
-		os.Exit(int(explain(os.Stderr, err, false)))
+		os.Exit(int(command.Explain(os.Stderr, err, false)))
 	}
 }
 
-func openTestPlan(ctx context.Context, s *session) error {
+func openTestPlan(ctx context.Context, s *command.Session) error {
 	p, err := testPlan(s.Args().Slice())
 	if err != nil {
 		return err
 	}
-	all, err := s.openPlans(ctx)
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -80,13 +81,13 @@ func openTestPlan(ctx context.Context, s *session) error {
 	if err := r.Open(ctx, p); err != nil {
 		return err
 	}
-	return s.answer(p, func(page *term.Page) { page.Line("%s", p.ID) })
+	return s.Answer(p, func(page *term.Page) { page.Line("%s", p.ID) })
 }
 
 func testPlan(args []string) (*plan.Plan, error) {
 	p := plan.Plan{
 		Kind: testKind, Title: "make some files", Cluster: "cdf818194e3a8c32", Made: time.Now(),
-		MadeBy: hostname(), Warnings: []string{"files may be made"},
+		MadeBy: command.Hostname(), Warnings: []string{"files may be made"},
 	}
 	for _, arg := range args {
 		arg, after, _ := strings.Cut(arg, "<")

@@ -14,6 +14,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/config"
 )
@@ -27,7 +28,7 @@ func TestMain(m *testing.M) {
 
 // confinedSteward is steward without this host's configuration and daemon.
 func confinedSteward() {
-	hostSources = config.Options{
+	command.HostSources = config.Options{
 		Flags: []config.Flag{{Name: "the test", Field: "listen", Value: lab.NoListener}},
 	}
 	main()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -31,7 +32,7 @@ func TestSetupJanitor(t *testing.T) {
 		m.WriteFile(t, "/root/backup", "backup\nbackupbackup\n", 0o600, "")
 		m.WriteFile(t, "/root/janitor", "janitor\njanitorjanitor\n", 0o600, "")
 	}
-	var first setupResult
+	var first setupcmd.SetupResult
 	out := wantShell(t, master, 0, "", fmt.Sprintf("steward setup --store s3://%s/prod --s3-endpoint %s "+
 		"--s3-ca-file /etc/steward/s3-ca.pem --s3-keys-file /root/backup --new-identity /root/id --yes -o json",
 		s3.Bucket, s3.Endpoint))

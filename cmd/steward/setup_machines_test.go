@@ -14,6 +14,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -107,7 +108,7 @@ func TestSetup(t *testing.T) {
 	printed := regexp.MustCompile(`(?m)^  (steward setup --join .*)\nJoin code: (.*)$`).
 		FindStringSubmatch(screen)
 	if printed == nil || strings.Contains(screen, "AGE-SECRET") ||
-		!strings.Contains(screen, "LoadCredential=") || !strings.Contains(screen, "Move "+defaultIdentity) {
+		!strings.Contains(screen, "LoadCredential=") || !strings.Contains(screen, "Move "+setupcmd.DefaultIdentity) {
 		t.Fatal("want the drop-in, the reminder, the command and the code, but not the identity")
 	}
 	join, code := printed[1], printed[2]
@@ -216,7 +217,7 @@ func changeRecipients(t *testing.T, m1, m2 *machines.Machine, join string) {
 	wantShell(t, m1, 1, "journalctl", fmt.Sprint("steward setup --yes --recipient ", id.Recipient()))
 	m1.Script(t, "rm "+dropIns+"50-setup.conf "+dropIns+"fail.conf\n"+
 		"systemctl disable -q --now stewardd")
-	var result setupResult
+	var result setupcmd.SetupResult
 	out := wantShell(t, m1, 0, "", fmt.Sprint("steward setup --yes -o json --recipient ", id.Recipient()))
 	if err := json.Unmarshal([]byte(out), &result); err != nil || len(result.Masters) != 2 {
 		t.Fatalf("want two masters: %v", err)

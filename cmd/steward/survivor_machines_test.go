@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 )
@@ -136,7 +137,7 @@ func TestMachinesSurvivorPlan(t *testing.T) {
 
 	f.surviveAlone(m1, others)
 	f.majorityReturns(m1, others)
-	m1.Script(t, "test -z \"$(ls "+defaultState+"/survivors)\"")
+	m1.Script(t, "test -z \"$(ls "+command.DefaultState+"/survivors)\"")
 }
 
 // surviveAlone types the command that `steward health` advises, and answers its questions.

@@ -1,9 +1,13 @@
 package main
 
-import "github.com/urfave/cli/v2"
+import (
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/cmd/steward/internal/command"
+)
 
 func tlsGroup() *cli.Command {
-	return group("tls", "issue, check, enable and rotate etcd's certificates",
+	return command.Group("tls", "issue, check, enable and rotate etcd's certificates",
 		tlsCheckCommand(),
 		tlsInitCommand(),
 		tlsIssueCommand(),

@@ -9,6 +9,7 @@ import (
 	"filippo.io/age"
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -18,21 +19,21 @@ import (
 
 func caFlags() []cli.Flag {
 	return []cli.Flag{
-		textFlag("ca", "`DIR` or file of the CA (default: ./"+cadir.Default+", else etcd's CA on this machine)"),
+		command.TextFlag("ca", "`DIR` or file of the CA (default: ./"+cadir.Default+", else etcd's CA on this machine)"),
 		authorityKeyFlag(),
 	}
 }
 
 func authorityKeyFlag() cli.Flag {
-	return textFlag("ca-key", "`FILE` with the CA's key, or - for stdin (default: beside its certificate)")
+	return command.TextFlag("ca-key", "`FILE` with the CA's key, or - for stdin (default: beside its certificate)")
 }
 
 func validityFlag() cli.Flag {
-	return textFlag("validity", "`DURATION` of new certificates, as in 90d or 2y (default: 1y)")
+	return command.TextFlag("validity", "`DURATION` of new certificates, as in 90d or 2y (default: 1y)")
 }
 
 // validity returns the value of --validity; 0 if it is not set.
-func (c *call) validity() (time.Duration, error) {
+func validity(c *command.Call) (time.Duration, error) {
 	if !c.IsSet("validity") {
 		return 0, nil
 	}
@@ -44,14 +45,14 @@ func (c *call) validity() (time.Duration, error) {
 	}
 	d, err := config.ParseDuration(text)
 	if err != nil || time.Duration(d) < time.Second {
-		return 0, c.usage("--validity %s: want a duration such as 12h, 90d or 2y", c.String("validity"))
+		return 0, c.Usage("--validity %s: want a duration such as 12h, 90d or 2y", c.String("validity"))
 	}
 	return time.Duration(d), nil
 }
 
 // authority returns the CA that caFlags name. It has a key if and only if withKey is set.
-func (s *session) authority(ctx context.Context, withKey bool) (a *pki.Authority, err error) {
-	if a = s.ca; a == nil {
+func authority(ctx context.Context, s *command.Session, withKey bool) (a *pki.Authority, err error) {
+	if a = s.CA; a == nil {
 		path, key := s.String("ca"), s.String("ca-key")
 		if path == "" {
 			if path, err = cadir.Find(host.Detect("/"), s.String("etcd"), withKey && key == ""); err != nil {
@@ -59,15 +60,15 @@ func (s *session) authority(ctx context.Context, withKey bool) (a *pki.Authority
 			}
 		}
 		a, err = cadir.Load(path, cadir.Options{
-			Key: key, Stdin: s.stdin, NoKey: !withKey && key != "-",
-			Identities: func() ([]age.Identity, error) { return s.identitiesOrAsk(ctx) },
+			Key: key, Stdin: s.Stdin, NoKey: !withKey && key != "-",
+			Identities: func() ([]age.Identity, error) { return s.IdentitiesOrAsk(ctx) },
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
 	if a.Key != nil {
-		s.ca = a
+		s.CA = a
 	}
 	if !withKey {
 		return &pki.Authority{Cert: a.Cert, Chain: a.Chain}, nil

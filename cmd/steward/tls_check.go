@@ -12,6 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -35,11 +37,11 @@ Exits with 3 if a role fails or has a warning, as it has from 14 days before its
    steward tls check -o wide
    steward tls check new/peer.crt --cacert new/ca.crt
    steward tls check 10.0.0.2:2379 10.0.0.2:2380`,
-		Action: configured(checkRoles),
+		Action: command.Configured(checkRoles),
 	}
 }
 
-func checkRoles(ctx context.Context, s *session) error {
+func checkRoles(ctx context.Context, s *command.Session) error {
 	roles, err := collectRoles(ctx, s)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err
@@ -58,16 +60,16 @@ func checkRoles(ctx context.Context, s *session) error {
 		return fail.Hint(errors.New("no readable certificate found"),
 			"run it as root on a master, or pass a file or HOST:PORT")
 	}
-	if err := s.answer(r, r.printRoles); err != nil || wrong == 0 {
+	if err := s.Answer(r, r.printRoles); err != nil || wrong == 0 {
 		return err
 	}
-	return wanting(r.groupProblems()[0].Next, "%s",
+	return command.Wanting(r.groupProblems()[0].Next, "%s",
 		term.Counted(wrong, "role has problems", "roles have problems"))
 }
 
 // collectRoles needs neither a cluster that answers nor a usable client certificate.
-func collectRoles(ctx context.Context, s *session) (roles []check.Role, err error) {
-	m, o := host.Detect("/"), collect.Options{Thorough: true, Handshakes: surveyTimeout}
+func collectRoles(ctx context.Context, s *command.Session) (roles []check.Role, err error) {
+	m, o := host.Detect("/"), collect.Options{Thorough: true, Handshakes: command.SurveyTimeout}
 	if d := s.Duration("timeout"); d > 0 {
 		o.Handshakes = d / 4
 	}
@@ -76,9 +78,9 @@ func collectRoles(ctx context.Context, s *session) (roles []check.Role, err erro
 			return nil, err
 		}
 	}
-	if cl, err := s.cluster(); err == nil {
+	if cl, err := s.Cluster(); err == nil {
 		o.Endpoints, o.TLS = cl.Endpoints, cl.TLS
-	} else if s.clusterName() != "" {
+	} else if s.ClusterName() != "" {
 		return nil, err
 	}
 	for _, path := range []*string{&o.TLS.CA, &o.TLS.Cert, &o.TLS.Key} {
@@ -86,7 +88,7 @@ func collectRoles(ctx context.Context, s *session) (roles []check.Role, err erro
 			*path = abs
 		}
 	}
-	if access, err := s.access(); err == nil && (s.NArg() == 0 || len(m.Etcds) > 0) {
+	if access, err := s.Access(); err == nil && (s.NArg() == 0 || len(m.Etcds) > 0) {
 		survey, cancel := context.WithTimeout(ctx, o.Handshakes)
 		defer cancel()
 		o.View, _ = probe.Look(survey, access, probe.Options{})
@@ -162,7 +164,7 @@ func (r rolesReport) printRoles(p *term.Page) {
 			label = ""
 		}
 		if problem.Next != "" {
-			printNext(p, problem.Next)
+			screen.PrintNext(p, problem.Next)
 		}
 	}
 	if len(problems) == 0 {

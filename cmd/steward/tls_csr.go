@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/repair"
@@ -26,23 +27,23 @@ Examples:
    steward tls csr
    steward tls csr --role server --host etcd.example.org`,
 		Flags: []cli.Flag{
-			certificateRoleFlag(), listFlag("host", "further DNS `NAME` or IP address; may be repeated"),
+			certificateRoleFlag(), command.ListFlag("host", "further DNS `NAME` or IP address; may be repeated"),
 			trustSubjectFlag(),
 		},
-		Action: action(tlsCSR),
+		Action: command.Action(tlsCSR),
 	}
 }
 
 func certificateRoleFlag() cli.Flag {
-	return listFlag("role", "only this `ROLE`, such as server, peer, admin or apiserver; may be repeated")
+	return command.ListFlag("role", "only this `ROLE`, such as server, peer, admin or apiserver; may be repeated")
 }
 
 func trustSubjectFlag() cli.Flag {
-	return boolFlag("trust-subject", "keep the subject of a certificate with a wrong key or an unknown CA")
+	return command.BoolFlag("trust-subject", "keep the subject of a certificate with a wrong key or an unknown CA")
 }
 
-func openCertificates(c *call) (*repair.Site, error) {
-	site, err := repair.Open(host.Detect("/"), c.String("etcd"), c.note)
+func openCertificates(c *command.Call) (*repair.Site, error) {
+	site, err := repair.Open(host.Detect("/"), c.String("etcd"), c.Note)
 	if err == nil {
 		site.AllowNewNames, site.TrustSubject = c.Bool("allow-new-names"), c.Bool("trust-subject")
 		site.DryRun = c.Bool("dry-run")
@@ -50,13 +51,13 @@ func openCertificates(c *call) (*repair.Site, error) {
 	return site, err
 }
 
-func tlsCSR(ctx context.Context, c *call) error {
+func tlsCSR(ctx context.Context, c *command.Call) error {
 	site, err := openCertificates(c)
 	if err != nil {
 		return err
 	}
 	dir := cmp.Or(c.Args().First(), requestsDir)
-	all, err := site.WriteRequests(ctx, dir, c.words("role"), c.words("host"))
+	all, err := site.WriteRequests(ctx, dir, c.Words("role"), c.Words("host"))
 	if err != nil {
 		return err
 	}
@@ -64,7 +65,7 @@ func tlsCSR(ctx context.Context, c *call) error {
 	if site.Expired() {
 		sign, install = "steward tls recover --sign ", "steward tls recover --answers "
 	}
-	return c.answer(map[string]any{"requests": all}, func(p *term.Page) {
+	return c.Answer(map[string]any{"requests": all}, func(p *term.Page) {
 		t := term.NewTable("request", "+for", "+subject", "~hosts")
 		for _, r := range all {
 			t.Row(r.File, r.Cert, r.Subject, strings.Join(r.Hosts, ", "))
@@ -72,26 +73,6 @@ func tlsCSR(ctx context.Context, c *call) error {
 		p.Table(t)
 		p.Line("Have the CA sign the requests with their names and usages.")
 		p.Line("with the CA's key: %s", sign+term.ShellWord(dir))
-		p.Line("then here: %s", install+term.ShellWord(dir)+repeatFlags(c, "etcd", "trust-subject"))
+		p.Line("then here: %s", install+term.ShellWord(dir)+command.RepeatFlags(c, "etcd", "trust-subject"))
 	})
-}
-
-// repeatFlags returns those of the flags that are set, for a command that a person will type.
-func repeatFlags(c *call, flags ...string) (text string) {
-	for _, flag := range flags {
-		if v, ok := c.Generic(flag).(interface{ IsBoolFlag() bool }); ok && v.IsBoolFlag() {
-			if c.Bool(flag) {
-				text += " --" + flag
-			}
-			continue
-		}
-		values := c.words(flag)
-		if len(values) == 0 && c.IsSet(flag) {
-			values = []string{c.String(flag)}
-		}
-		for _, value := range values {
-			text += " --" + flag + " " + term.ShellWord(value)
-		}
-	}
-	return text
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/pki/rollout"
 )
 
@@ -21,12 +22,12 @@ or Ctrl-C, the same command resumes. The exit code is 3 if a write of the canary
    steward tls enable --identity key.txt
    steward tls enable --identity key.txt --safe`,
 		Flags: rolloutFlags(append(restartFlags(),
-			boolFlag("safe", "move peers to a second port, so that no member is ever half switched"),
+			command.BoolFlag("safe", "move peers to a second port, so that no member is ever half switched"),
 			&cli.IntFlag{
 				Name: "peer-port", Usage: "second peer `PORT` of --safe",
 				DefaultText: "the next one",
 			},
-			boolFlag("insecure-skip-tls-verify", "accept the self-signed certificates of --auto-tls"))...),
+			command.BoolFlag("insecure-skip-tls-verify", "accept the self-signed certificates of --auto-tls"))...),
 		Action: rolloutAction(rollout.Enable),
 	}
 }

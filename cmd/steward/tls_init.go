@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
@@ -38,18 +39,18 @@ Examples:
    steward tls init --recipient age1...
    steward tls init --ca /etc/kubernetes/pki/etcd`,
 		Flags: []cli.Flag{
-			textFlag("name", "common `NAME` of the CA (default: etcd-ca and the time)"),
+			command.TextFlag("name", "common `NAME` of the CA (default: etcd-ca and the time)"),
 			keyTypeFlag(),
-			textFlag("validity", "`DURATION` of the CA, as in 5y (default: 10y)"),
-			textFlag("ca", "`DIR` or file of an existing CA to adopt"), authorityKeyFlag(),
-			boolFlag("copy-to-store", "also put the certificate and the encrypted key in the store"),
+			command.TextFlag("validity", "`DURATION` of the CA, as in 5y (default: 10y)"),
+			command.TextFlag("ca", "`DIR` or file of an existing CA to adopt"), authorityKeyFlag(),
+			command.BoolFlag("copy-to-store", "also put the certificate and the encrypted key in the store"),
 		},
-		Action: configured(tlsInit),
+		Action: command.Configured(tlsInit),
 	}
 }
 
 func keyTypeFlag() cli.Flag {
-	return textFlag("key-type", "`TYPE` of new keys: p256, p384, p521, rsa2048, rsa3072, rsa4096, ed25519")
+	return command.TextFlag("key-type", "`TYPE` of new keys: p256, p384, p521, rsa2048, rsa3072, rsa4096, ed25519")
 }
 
 type tlsInitAnswer struct {
@@ -62,7 +63,7 @@ type tlsInitAnswer struct {
 	Stored    string    `json:"stored,omitempty"`
 }
 
-func tlsInit(ctx context.Context, s *session) error {
+func tlsInit(ctx context.Context, s *command.Session) error {
 	dir := cmp.Or(s.Args().First(), cadir.Default)
 	if err := checkNewCADir(dir); err != nil {
 		return err
@@ -96,7 +97,7 @@ func tlsInit(ctx context.Context, s *session) error {
 	if a.Encrypted {
 		protection = "encrypted to " + term.Counted(len(recipients), "recipient", "recipients")
 	}
-	return s.answer(a, func(p *term.Page) {
+	return s.Answer(a, func(p *term.Page) {
 		p.Fields("CA", a.Subject, "expires", term.Time(a.NotAfter), "SHA-256", a.SHA256,
 			"certificate", a.Cert, "key", a.Key+" ("+protection+")", "copy", a.Stored)
 		p.Line("The key gives full access to etcd. Back it up, and keep it off the masters.")
@@ -120,15 +121,15 @@ func checkNewCADir(dir string) error {
 }
 
 // caRecipients returns none only for the flag --no-encryption: the configuration speaks for backups alone.
-func caRecipients(s *session) ([]age.Recipient, error) {
-	keys := strings.Fields(strings.ReplaceAll(s.value("recipient", "STEWARD_RECIPIENTS"), ",", " "))
-	switch e := s.cfg.Encryption; {
+func caRecipients(s *command.Session) ([]age.Recipient, error) {
+	keys := strings.Fields(strings.ReplaceAll(s.FlagOrEnv("recipient", "STEWARD_RECIPIENTS"), ",", " "))
+	switch e := s.Config.Encryption; {
 	case s.Bool("no-encryption"):
-		return nil, rejectFlags(s.call, "with --no-encryption", "copy-to-store", "recipient")
+		return nil, rejectFlags(s.Call, "with --no-encryption", "copy-to-store", "recipient")
 	case len(keys) > 0:
 		all, err := envelope.ParseRecipients(keys)
 		if err != nil {
-			return nil, s.usage("--recipient: %v", err)
+			return nil, s.Usage("--recipient: %v", err)
 		}
 		return all, nil
 	case len(e.Recipients) == 0 && e.RecipientsFile == "":
@@ -136,18 +137,18 @@ func caRecipients(s *session) ([]age.Recipient, error) {
 			"run `steward identity new ca-identity.txt` and pass its public key with --recipient, "+
 				"or pass --no-encryption")
 	}
-	return s.cfg.Recipients()
+	return s.Config.Recipients()
 }
 
-func newOrAdoptedCA(ctx context.Context, s *session) (*pki.Authority, error) {
+func newOrAdoptedCA(ctx context.Context, s *command.Session) (*pki.Authority, error) {
 	if s.IsSet("ca") {
-		if err := rejectFlags(s.call, "with --ca", "name", "key-type", "validity"); err != nil {
+		if err := rejectFlags(s.Call, "with --ca", "name", "key-type", "validity"); err != nil {
 			return nil, err
 		}
-		return s.authority(ctx, true)
+		return authority(ctx, s, true)
 	}
-	validity, err := s.validity()
-	if err = cmp.Or(err, rejectFlags(s.call, "without --ca", "ca-key")); err != nil {
+	validity, err := validity(s.Call)
+	if err = cmp.Or(err, rejectFlags(s.Call, "without --ca", "ca-key")); err != nil {
 		return nil, err
 	}
 	// The time tells the old CA from the new one during a rotation.
@@ -157,22 +158,22 @@ func newOrAdoptedCA(ctx context.Context, s *session) (*pki.Authority, error) {
 }
 
 // rejectFlags returns an error if one of the flags is set.
-func rejectFlags(c *call, when string, flags ...string) error {
+func rejectFlags(c *command.Call, when string, flags ...string) error {
 	for _, flag := range flags {
 		if c.IsSet(flag) {
-			return c.usage("--%s cannot be used %s", flag, when)
+			return c.Usage("--%s cannot be used %s", flag, when)
 		}
 	}
 	return nil
 }
 
 // storeCA copies a CA's files to a new directory of the repository, and returns its URL.
-func storeCA(ctx context.Context, s *session, files []cadir.File) (string, error) {
-	cl, err := s.cluster()
+func storeCA(ctx context.Context, s *command.Session, files []cadir.File) (string, error) {
+	cl, err := s.Cluster()
 	if err != nil {
 		return "", err
 	}
-	st, err := s.openStore(ctx)
+	st, err := s.OpenStore(ctx)
 	if err != nil {
 		return "", err
 	}

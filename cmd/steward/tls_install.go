@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki/cadir"
 	"etcd-steward/membership/pki/repair"
@@ -28,18 +29,18 @@ Examples:
    steward tls install server.cer intermediate.pem
    steward tls install certs/m1`,
 		Flags: []cli.Flag{
-			textFlag("ca", "`DIR` or file of the CA, for a machine that has no trust bundle yet"),
-			certificateRoleFlag(), newNamesFlag(), trustSubjectFlag(), dryRunFlag(),
+			command.TextFlag("ca", "`DIR` or file of the CA, for a machine that has no trust bundle yet"),
+			certificateRoleFlag(), newNamesFlag(), trustSubjectFlag(), command.DryRunFlag(),
 		},
-		Action: action(tlsInstall),
+		Action: command.Action(tlsInstall),
 	}
 }
 
 func newNamesFlag() cli.Flag {
-	return boolFlag("allow-new-names", "accept another common name, and fewer hosts than before")
+	return command.BoolFlag("allow-new-names", "accept another common name, and fewer hosts than before")
 }
 
-func prepareAnswers(ctx context.Context, c *call, site *repair.Site) error {
+func prepareAnswers(ctx context.Context, c *command.Call, site *repair.Site) error {
 	answers, err := repair.ReadAnswers(c.Args().Slice())
 	if err != nil {
 		return err
@@ -52,7 +53,7 @@ func prepareAnswers(ctx context.Context, c *call, site *repair.Site) error {
 		}
 		trusted, answers.CAs = append(trusted, ca.Anchor()), append(answers.CAs, ca.Certificates()...)
 	}
-	if err := site.Take(ctx, answers, c.words("role"), trusted); err != nil {
+	if err := site.Take(ctx, answers, c.Words("role"), trusted); err != nil {
 		return err
 	}
 	return site.CheckAccepted(ctx)
@@ -84,17 +85,17 @@ func (a replacedFiles) printChanges(p *term.Page) {
 	}
 }
 
-func (a replacedFiles) confirmChanges(ctx context.Context, c *call, question string) error {
+func (a replacedFiles) confirmChanges(ctx context.Context, c *command.Call, question string) error {
 	if c.Bool("yes") {
 		return nil
 	}
-	if err := c.preview(a.printChanges); err != nil {
+	if err := c.Preview(a.printChanges); err != nil {
 		return err
 	}
-	return c.confirm(ctx, question)
+	return c.Confirm(ctx, question)
 }
 
-func tlsInstall(ctx context.Context, c *call) error {
+func tlsInstall(ctx context.Context, c *command.Call) error {
 	site, err := openCertificates(c)
 	if err != nil {
 		return err
@@ -107,7 +108,7 @@ func tlsInstall(ctx context.Context, c *call) error {
 		Verified []string `json:"verified,omitempty"`
 	}{replacedFiles: replacedFiles{site.Changes(), c.Bool("dry-run")}}
 	if a.DryRun {
-		return c.answer(a, a.printChanges)
+		return c.Answer(a, a.printChanges)
 	}
 	if len(a.Changes) > 0 {
 		if err := a.confirmChanges(ctx, c, "Install these files?"); err != nil {
@@ -120,7 +121,7 @@ func tlsInstall(ctx context.Context, c *call) error {
 	if a.Verified, err = site.VerifyServed(ctx); err != nil {
 		return err
 	}
-	return c.answer(a, func(p *term.Page) {
+	return c.Answer(a, func(p *term.Page) {
 		a.printChanges(p)
 		for _, url := range a.Verified {
 			p.Line("verified by a new handshake: %s", url)

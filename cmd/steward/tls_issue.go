@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -35,18 +36,18 @@ Examples:
    steward tls issue --client prometheus --out certs
    steward tls issue --csr requests`,
 		Flags: append(caFlags(),
-			textFlag("member", "`NAME` of a present or future member"),
-			boolFlag("all", "issue for every member of the live list"),
-			listFlag("client", "`NAME` of a client; may be repeated"),
-			listFlag("csr", "`FILE` NAME.csr to answer with NAME.crt, or a directory of them"),
-			textFlag("out", "`DIR` for the files of members and clients"),
-			textFlag("layout", "`NAME` of the installer: kubeadm (default), kubespray, kops, kube-aws, plain"),
-			textFlag("node", "`NAME` of the member's machine in kubespray's file names"),
-			listFlag("host", "further DNS `NAME` or IP address; may be repeated"),
+			command.TextFlag("member", "`NAME` of a present or future member"),
+			command.BoolFlag("all", "issue for every member of the live list"),
+			command.ListFlag("client", "`NAME` of a client; may be repeated"),
+			command.ListFlag("csr", "`FILE` NAME.csr to answer with NAME.crt, or a directory of them"),
+			command.TextFlag("out", "`DIR` for the files of members and clients"),
+			command.TextFlag("layout", "`NAME` of the installer: kubeadm (default), kubespray, kops, kube-aws, plain"),
+			command.TextFlag("node", "`NAME` of the member's machine in kubespray's file names"),
+			command.ListFlag("host", "further DNS `NAME` or IP address; may be repeated"),
 			certificateRoleFlag(),
-			textFlag("common-name", "common `NAME` of a client or a future member (default: its name)"),
-			keyTypeFlag(), validityFlag(), trustSubjectFlag(), dryRunFlag()),
-		Action: configured(tlsIssue),
+			command.TextFlag("common-name", "common `NAME` of a client or a future member (default: its name)"),
+			keyTypeFlag(), validityFlag(), trustSubjectFlag(), command.DryRunFlag()),
+		Action: command.Configured(tlsIssue),
 	}
 }
 
@@ -59,16 +60,16 @@ var issueModes = []struct{ flag, excludes string }{
 }
 
 // checkIssueFlags reports whether the certificates are this machine's.
-func checkIssueFlags(c *call) (local bool, err error) {
+func checkIssueFlags(c *command.Call) (local bool, err error) {
 	if c.IsSet("node") && c.String("layout") != "kubespray" {
-		return false, c.usage("--node needs --layout kubespray")
+		return false, c.Usage("--node needs --layout kubespray")
 	}
 	for _, mode := range issueModes {
 		if !c.IsSet(mode.flag) {
 			continue
 		}
 		if mode.flag != "csr" && c.String("out") == "" {
-			return false, c.usage("--%s needs --out DIR", mode.flag)
+			return false, c.Usage("--%s needs --out DIR", mode.flag)
 		}
 		return false, rejectFlags(c, "with --"+mode.flag, strings.Fields(mode.excludes+" trust-subject")...)
 	}
@@ -76,8 +77,8 @@ func checkIssueFlags(c *call) (local bool, err error) {
 		"key-type")
 }
 
-func tlsIssue(ctx context.Context, s *session) error {
-	local, err := checkIssueFlags(s.call)
+func tlsIssue(ctx context.Context, s *command.Session) error {
+	local, err := checkIssueFlags(s.Call)
 	if err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func tlsIssue(ctx context.Context, s *session) error {
 		err = issueIntoFiles(ctx, s, b, view)
 	}
 	if err == nil && len(b.Issued) == 0 {
-		err = s.usage("no certificate has the role %s", strings.Join(s.words("role"), " or "))
+		err = s.Usage("no certificate has the role %s", strings.Join(s.Words("role"), " or "))
 	}
 	if err = cmp.Or(err, ctx.Err()); err == nil && !s.Bool("dry-run") {
 		err = write()
@@ -104,7 +105,7 @@ func tlsIssue(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	return s.answer(struct {
+	return s.Answer(struct {
 		Certificates []issue.Certificate `json:"certificates"`
 		DryRun       bool                `json:"dry_run"`
 	}{b.Issued, s.Bool("dry-run")}, func(p *term.Page) {
@@ -117,15 +118,15 @@ func tlsIssue(ctx context.Context, s *session) error {
 	})
 }
 
-func newIssueBatch(ctx context.Context, s *session) (b *issue.Batch, err error) {
+func newIssueBatch(ctx context.Context, s *command.Session) (b *issue.Batch, err error) {
 	warned := map[string]bool{}
 	b = &issue.Batch{
-		KeyType: pki.KeyType(s.String("key-type")), Hosts: s.words("host"),
+		KeyType: pki.KeyType(s.String("key-type")), Hosts: s.Words("host"),
 		TrustSubject: s.Bool("trust-subject"),
 		Warn: func(format string, a ...any) {
 			if text := fmt.Sprintf(format, a...); !warned[text] {
 				warned[text] = true
-				s.note("warning: %s", text)
+				s.Note("warning: %s", text)
 			}
 		},
 	}
@@ -136,25 +137,25 @@ func newIssueBatch(ctx context.Context, s *session) (b *issue.Batch, err error) 
 		certfile.Server, certfile.Gateway, certfile.Peer, certfile.PeerClient, certfile.APIServer,
 		certfile.Admin, certfile.Daemon,
 	}
-	for _, role := range s.words("role") {
+	for _, role := range s.Words("role") {
 		if b.Roles = append(b.Roles, certfile.Role(role)); !slices.Contains(roles, certfile.Role(role)) {
-			return nil, s.usage("--role %s: want one of %s", role, roles)
+			return nil, s.Usage("--role %s: want one of %s", role, roles)
 		}
 	}
-	if b.Validity, err = s.validity(); err == nil {
-		b.CA, err = s.authority(ctx, true)
+	if b.Validity, err = validity(s.Call); err == nil {
+		b.CA, err = authority(ctx, s, true)
 	}
 	b.Now = time.Now()
 	return b, err
 }
 
 // surveyForIssue compares the clocks. No member has to answer: the CA may be offline, or the cluster down.
-func surveyForIssue(ctx context.Context, s *session, b *issue.Batch) (*probe.View, error) {
-	cl, err := s.cluster()
+func surveyForIssue(ctx context.Context, s *command.Session, b *issue.Batch) (*probe.View, error) {
+	cl, err := s.Cluster()
 	if err != nil {
 		return nil, err
 	}
-	access, err := s.access()
+	access, err := s.Access()
 	if err != nil { // the files may be those to issue
 		b.Warn("%v", err)
 		access = probe.Access{Endpoints: cl.Endpoints}
@@ -166,18 +167,18 @@ func surveyForIssue(ctx context.Context, s *session, b *issue.Batch) (*probe.Vie
 		}
 	}
 	if !slices.ContainsFunc(view.Answers, func(a probe.Answer) bool { return a.ClockKnown }) {
-		s.note("no member reported its time; using this machine's: %s", term.Time(b.Now))
+		s.Note("no member reported its time; using this machine's: %s", term.Time(b.Now))
 	}
 	return view, checkClocks(view)
 }
 
-func issueIntoFiles(ctx context.Context, s *session, b *issue.Batch, view *probe.View) error {
-	for _, path := range s.words("csr") {
+func issueIntoFiles(ctx context.Context, s *command.Session, b *issue.Batch, view *probe.View) error {
+	for _, path := range s.Words("csr") {
 		if err := b.Requests(path); err != nil {
 			return err
 		}
 	}
-	for _, name := range s.words("client") {
+	for _, name := range s.Words("client") {
 		if err := b.Client(ctx, name, s.String("out")); err != nil {
 			return err
 		}
@@ -205,7 +206,7 @@ func issueIntoFiles(ctx context.Context, s *session, b *issue.Batch, view *probe
 }
 
 // issueForMachine returns a function that asks, and then installs this machine's certificates.
-func issueForMachine(ctx context.Context, s *session, b *issue.Batch) (install func() error, err error) {
+func issueForMachine(ctx context.Context, s *command.Session, b *issue.Batch) (install func() error, err error) {
 	var e *host.Workload
 	m := host.Detect("/")
 	if len(m.Etcds)+len(m.Missed) > 0 || s.IsSet("etcd") {
@@ -216,11 +217,11 @@ func issueForMachine(ctx context.Context, s *session, b *issue.Batch) (install f
 	renewal, err := b.Machine(ctx, m, e)
 	return func() error {
 		if !s.Bool("yes") {
-			if err := s.preview(func(p *term.Page) { printIssued(p, b.Issued) }); err != nil {
+			if err := s.Preview(func(p *term.Page) { printIssued(p, b.Issued) }); err != nil {
 				return err
 			}
 		}
-		if err := s.confirm(ctx, "Install these certificates?"); err != nil {
+		if err := s.Confirm(ctx, "Install these certificates?"); err != nil {
 			return err
 		}
 		return renewal.Install(ctx)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
@@ -29,11 +30,11 @@ import (
 func rolloutFlags(own ...cli.Flag) []cli.Flag {
 	return slices.Concat(caFlags(), own, []cli.Flag{
 		validityFlag(),
-		textFlag("csr-dir", "write requests for an external CA to `DIR`, and wait for the certificates"),
-		listFlag("host", "add the address or DNS `NAME` to every member's certificates"),
-		listFlag("api-server", "`HOST` that runs an API server but no member, and takes part"),
-		textFlag("force", "override soft preconditions, recording `REASON` in the plan"),
-		boolFlag("dry-run", "print the plan and change nothing"),
+		command.TextFlag("csr-dir", "write requests for an external CA to `DIR`, and wait for the certificates"),
+		command.ListFlag("host", "add the address or DNS `NAME` to every member's certificates"),
+		command.ListFlag("api-server", "`HOST` that runs an API server but no member, and takes part"),
+		command.TextFlag("force", "override soft preconditions, recording `REASON` in the plan"),
+		command.BoolFlag("dry-run", "print the plan and change nothing"),
 	}, partyFlags()[2:])
 }
 
@@ -44,16 +45,16 @@ func restartFlags() []cli.Flag {
 			Name: "observe", Value: 30 * time.Second,
 			Usage: "`DURATION` of the search for clients",
 		},
-		boolFlag("no-hold", "never delay the packets of clients; some writes may fail"))
+		command.BoolFlag("no-hold", "never delay the packets of clients; some writes may fail"))
 }
 
 // rolloutAction joins the open plan of a kind, or makes one.
 func rolloutAction(kind string) cli.ActionFunc {
-	return configured(func(ctx context.Context, s *session) error {
-		if err := inferEtcd(s); err != nil {
+	return command.Configured(func(ctx context.Context, s *command.Session) error {
+		if err := command.InferEtcd(s); err != nil {
 			return err
 		}
-		all, err := s.openPlans(ctx)
+		all, err := openPlans(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -96,9 +97,9 @@ func joinRollout(ctx context.Context, all *plans, id string) error {
 		if err != nil {
 			return err
 		}
-		return all.answer(p, func(page *term.Page) { planPage(page, p); page.Line(notAuthenticated) })
+		return all.Answer(p, func(page *term.Page) { planPage(page, p); page.Line(command.NotAuthenticated) })
 	}
-	j, err := all.joinPlan(ctx, id)
+	j, err := joinPlan(ctx, all.Session, id)
 	if err != nil {
 		return err
 	}
@@ -128,7 +129,7 @@ func rolloutParty(p *plan.Plan) (string, error) {
 		return "", err
 	}
 	party := tlsact.Party(host.Detect("/"), b.ClusterID, b.Members, b.APIServers)
-	if len(p.Of(party)) == 0 || party == membership.Operator && p.MadeBy != hostname() {
+	if len(p.Of(party)) == 0 || party == membership.Operator && p.MadeBy != command.Hostname() {
 		return "", fail.Refused(fmt.Errorf("this machine has no part in plan %s", p.ID),
 			"run this as root on the machines of "+strings.Join(p.Parties(), ", "))
 	}
@@ -136,35 +137,35 @@ func rolloutParty(p *plan.Plan) (string, error) {
 }
 
 // rolloutOptions returns the choices in the flags, for a cluster whose members have these peer URLs.
-func rolloutOptions(c *call, members []rollout.Member) (o rollout.Options, err error) {
+func rolloutOptions(c *command.Call, members []rollout.Member) (o rollout.Options, err error) {
 	o = rollout.Options{
-		Hosts: c.words("host"), Observe: c.Duration("observe"), Only: rollout.Side(c.String("only")),
+		Hosts: c.Words("host"), Observe: c.Duration("observe"), Only: rollout.Side(c.String("only")),
 		Unverified: c.Bool("insecure-skip-tls-verify"), NoHold: c.Bool("no-hold"),
 	}
-	for _, name := range c.words("api-server") {
+	for _, name := range c.Words("api-server") {
 		o.APIServers = append(o.APIServers, rollout.HostParty(name))
 	}
 	for i, name := range o.Hosts {
 		if o.Hosts[i], err = pki.ParseHost(name); err != nil {
-			return o, c.usage("--host: %v", err)
+			return o, c.Usage("--host: %v", err)
 		}
 	}
 	port := c.Int("peer-port")
 	switch {
 	case !o.Covers(rollout.PeerSide) && !o.Covers(rollout.ClientSide):
-		return o, c.usage("--only %s: want peer or client", o.Only)
+		return o, c.Usage("--only %s: want peer or client", o.Only)
 	case o.Only == rollout.PeerSide && len(o.APIServers) > 0:
-		return o, c.usage("--api-server cannot be combined with --only peer")
+		return o, c.Usage("--api-server cannot be combined with --only peer")
 	case o.Observe < 0:
-		return o, c.usage("--observe must not be negative")
+		return o, c.Usage("--observe must not be negative")
 	case c.IsSet("csr-dir") && (c.IsSet("validity") || c.IsSet("ca-key")):
-		return o, c.usage("--csr-dir cannot be combined with --validity or --ca-key")
+		return o, c.Usage("--csr-dir cannot be combined with --validity or --ca-key")
 	case c.IsSet("peer-port") && !c.Bool("safe"):
-		return o, c.usage("--peer-port needs --safe")
+		return o, c.Usage("--peer-port needs --safe")
 	case c.IsSet("peer-port"):
 		o.PeerPortShift = port - lowestPeerPort(members)
 		if o.PeerPortShift == 0 || port < 1 || port > 65535 {
-			return o, c.usage("--peer-port %d: want a free port", port)
+			return o, c.Usage("--peer-port %d: want a free port", port)
 		}
 	case c.Bool("safe"):
 		o.PeerPortShift = 1
@@ -176,7 +177,7 @@ func rolloutOptions(c *call, members []rollout.Member) (o rollout.Options, err e
 		}
 		o.Retire = string(pki.EncodeCertificates(old.Cert))
 	}
-	o.Validity, err = c.validity()
+	o.Validity, err = validity(c)
 	return o, err
 }
 
@@ -195,7 +196,7 @@ func lowestPeerPort(members []rollout.Member) int {
 
 // checkSameOptions refuses flags that differ from those with which an open plan was made.
 func checkSameOptions(j *joined, b *rollout.Basis) error {
-	o, err := rolloutOptions(j.call, b.Members)
+	o, err := rolloutOptions(j.Call, b.Members)
 	if err != nil {
 		return err
 	}
@@ -216,22 +217,22 @@ func checkSameOptions(j *joined, b *rollout.Basis) error {
 
 // beginRollout makes a plan, asks, opens it, and executes this machine's part.
 func beginRollout(ctx context.Context, all *plans, kind string) error {
-	p, party, err := draftRollout(ctx, all.session, kind)
+	p, party, err := draftRollout(ctx, all.Session, kind)
 	if err != nil {
 		return err
 	}
 	if p == nil {
-		return all.answer(map[string]bool{"enabled": true},
+		return all.Answer(map[string]bool{"enabled": true},
 			func(page *term.Page) { page.Line("mutual TLS is enabled already; see steward tls check") })
 	}
 	show := func(page *term.Page) { planPage(page, p) }
 	if all.Bool("dry-run") {
-		return all.answer(p, show)
+		return all.Answer(p, show)
 	}
-	if err := all.preview(show); err != nil {
+	if err := all.Preview(show); err != nil {
 		return err
 	}
-	if err := all.confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
+	if err := all.Confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
 		return err
 	}
 	r, err := all.store.Runner(ctx, p, nil)
@@ -249,12 +250,12 @@ func beginRollout(ctx context.Context, all *plans, kind string) error {
 }
 
 // draftRollout returns a plan that this machine can execute as party; nil if there is nothing to do.
-func draftRollout(ctx context.Context, s *session, kind string) (p *plan.Plan, party string, err error) {
+func draftRollout(ctx context.Context, s *command.Session, kind string) (p *plan.Plan, party string, err error) {
 	site, err := rolloutSite(s)
 	if err != nil {
 		return nil, "", err
 	}
-	if _, err := rolloutOptions(s.call, nil); err != nil { // before any request
+	if _, err := rolloutOptions(s.Call, nil); err != nil { // before any request
 		return nil, "", err
 	}
 	v, err := site.Survey(ctx, s.Bool("insecure-skip-tls-verify"),
@@ -270,22 +271,22 @@ func draftRollout(ctx context.Context, s *session, kind string) (p *plan.Plan, p
 	if kind != rollout.Enable && !slices.ContainsFunc(members, rollout.Member.HasTLS) {
 		return nil, "", fail.Refused(errors.New("the cluster does not use TLS"), "steward tls enable")
 	}
-	opts, err := rolloutOptions(s.call, members)
+	opts, err := rolloutOptions(s.Call, members)
 	if err != nil {
 		return nil, "", err
 	}
 	if err := checkClocks(v); err != nil {
 		return nil, "", err
 	}
-	ca, err := s.authority(ctx, !s.IsSet("csr-dir") && !s.Bool("dry-run"))
+	ca, err := authority(ctx, s, !s.IsSet("csr-dir") && !s.Bool("dry-run"))
 	if err != nil {
 		return nil, "", err
 	}
 	opts.Signer = tlsact.Party(site.Control.Machine, c.ID, members, opts.APIServers)
 	if opts.Signer == membership.Operator {
-		s.note("no member was detected here, so this machine only signs (steward config show)")
+		s.Note("no member was detected here, so this machine only signs (steward config show)")
 	}
-	origin := membership.Origin{View: v, Host: hostname(), Force: s.String("force")}
+	origin := membership.Origin{View: v, Host: command.Hostname(), Force: s.String("force")}
 	if p, err = rollout.New(origin, kind, ca, opts); err != nil {
 		return nil, "", err
 	}

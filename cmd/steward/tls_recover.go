@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -37,12 +38,12 @@ With an offline CA:
    steward tls recover --sign etcd-requests      # on the CA's machine
    steward tls recover --answers etcd-requests   # on each member`,
 		Flags: append(caFlags(), validityFlag(),
-			textFlag("sign", "`DIR` of requests to answer; an expired CA is renewed as ca.crt there"),
-			textFlag("answers", "`DIR` or file with the answers of an offline CA"),
-			boolFlag("no-restart", "renew an expired CA's files, and leave the restarts to a second run"),
-			boolFlag("allow-outage", "restart etcd even if another order would keep the quorum"),
-			newNamesFlag(), trustSubjectFlag(), dryRunFlag()),
-		Action: configured(tlsRecover),
+			command.TextFlag("sign", "`DIR` of requests to answer; an expired CA is renewed as ca.crt there"),
+			command.TextFlag("answers", "`DIR` or file with the answers of an offline CA"),
+			command.BoolFlag("no-restart", "renew an expired CA's files, and leave the restarts to a second run"),
+			command.BoolFlag("allow-outage", "restart etcd even if another order would keep the quorum"),
+			newNamesFlag(), trustSubjectFlag(), command.DryRunFlag()),
+		Action: command.Configured(tlsRecover),
 	}
 }
 
@@ -57,7 +58,7 @@ type tlsRecoverAnswer struct {
 	Quorum  bool          `json:"quorum"`
 }
 
-func tlsRecover(ctx context.Context, s *session) error {
+func tlsRecover(ctx context.Context, s *command.Session) error {
 	if s.IsSet("sign") {
 		return signForRecovery(ctx, s)
 	}
@@ -68,21 +69,21 @@ func tlsRecover(ctx context.Context, s *session) error {
 	a := tlsRecoverAnswer{replacedFiles: replacedFiles{r.Changes(), s.Bool("dry-run")}, Stale: staleNames(r)}
 	question := "Install these files?"
 	restart := len(r.Stale) > 0 && len(r.Due()) == 0 && !s.Bool("no-restart")
-	again := "steward tls recover" + repeatFlags(s.call, "config", "ca", "ca-key", "identity", "answers",
+	again := "steward tls recover" + command.RepeatFlags(s.Call, "config", "ca", "ca-key", "identity", "answers",
 		"allow-new-names", "validity", "etcd")
 	if restart {
 		if err := r.CheckOrder(ctx, s.Bool("allow-outage"), again); err != nil {
 			return err
 		}
 		question = "Continue, and restart " + strings.Join(a.Stale, " and ") + "?"
-		s.note("The CA has expired, so this command restarts %s.", strings.Join(a.Stale, " and "))
-		s.note("Restarted members reach only each other. Begin with any member that is down.")
+		s.Note("The CA has expired, so this command restarts %s.", strings.Join(a.Stale, " and "))
+		s.Note("Restarted members reach only each other. Begin with any member that is down.")
 	}
 	if a.DryRun {
-		return s.answer(a, a.printChanges)
+		return s.Answer(a, a.printChanges)
 	}
 	if len(a.Changes) > 0 || restart {
-		if err := a.confirmChanges(ctx, s.call, question); err != nil {
+		if err := a.confirmChanges(ctx, s.Call, question); err != nil {
 			return err
 		}
 	}
@@ -92,9 +93,9 @@ func tlsRecover(ctx context.Context, s *session) error {
 	a.Members, err = r.Finish(ctx, restart, recoverPatience)
 	a.Stale, a.Quorum = staleNames(r), a.Members.Quorum()
 	if !r.Listed() {
-		s.note("warning: the member list is from this machine's settings, and may be incomplete")
+		s.Note("warning: the member list is from this machine's settings, and may be incomplete")
 	}
-	if err = cmp.Or(err, s.answer(a, a.printRecovery)); err != nil {
+	if err = cmp.Or(err, s.Answer(a, a.printRecovery)); err != nil {
 		return err
 	}
 	return r.Verdict(a.Members, again)
@@ -107,17 +108,17 @@ func staleNames(r *repair.Recovery) (all []string) {
 	return all
 }
 
-func prepareRecovery(ctx context.Context, s *session) (*repair.Recovery, error) {
-	validity, err := s.validity()
-	misused := rejectFlags(s.call, "without --answers", "allow-new-names")
+func prepareRecovery(ctx context.Context, s *command.Session) (*repair.Recovery, error) {
+	validity, err := validity(s.Call)
+	misused := rejectFlags(s.Call, "without --answers", "allow-new-names")
 	if s.IsSet("answers") {
-		misused = rejectFlags(s.call, "with --answers", "ca", "ca-key", "validity")
+		misused = rejectFlags(s.Call, "with --answers", "ca", "ca-key", "validity")
 	}
 	if err = cmp.Or(err, misused); err != nil {
 		return nil, err
 	}
-	s.note("Restart nothing: open connections outlive their certificates, new ones fail.")
-	site, err := openCertificates(s.call)
+	s.Note("Restart nothing: open connections outlive their certificates, new ones fail.")
+	site, err := openCertificates(s.Call)
 	if err != nil {
 		return nil, err
 	}
@@ -131,11 +132,11 @@ func prepareRecovery(ctx context.Context, s *session) (*repair.Recovery, error) 
 		}
 	case len(r.Due()) > 0:
 		var ca *pki.Authority
-		if ca, err = s.authority(ctx, true); err == nil {
+		if ca, err = authority(ctx, s, true); err == nil {
 			err = r.Sign(ctx, ca, validity)
 		} else if strings.Contains(fail.HintOf(err), "tls init") { // a new CA would not help
 			err = fail.Hint(err, "pass --ca DIR, or for an offline CA: steward tls csr"+
-				repeatFlags(s.call, "etcd"))
+				command.RepeatFlags(s.Call, "etcd"))
 		}
 	}
 	if err != nil {
@@ -175,8 +176,8 @@ func (a tlsRecoverAnswer) printRecovery(p *term.Page) {
 }
 
 // signForRecovery is `tls issue --csr` for a CA that may have expired.
-func signForRecovery(ctx context.Context, s *session) error {
-	if err := rejectFlags(s.call, "with --sign", "answers", "no-restart", "allow-new-names", "allow-outage",
+func signForRecovery(ctx context.Context, s *command.Session) error {
+	if err := rejectFlags(s.Call, "with --sign", "answers", "no-restart", "allow-new-names", "allow-outage",
 		"trust-subject"); err != nil {
 		return err
 	}
@@ -198,7 +199,7 @@ func signForRecovery(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	return s.answer(map[string]any{
+	return s.Answer(map[string]any{
 		"certificates": b.Issued, "ca": file, "ca_renewed": b.CA != old, "dry_run": s.Bool("dry-run"),
 	}, func(p *term.Page) {
 		printIssued(p, b.Issued)

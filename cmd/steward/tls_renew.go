@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -26,14 +27,14 @@ a cluster in the configuration has renew: {enabled: true}. A certificate is due 
 
 Examples:
    steward tls renew`,
-		Action: configured(tlsRenew),
+		Action: command.Configured(tlsRenew),
 	}
 }
 
-func tlsRenew(ctx context.Context, s *session) (failed error) {
-	clusters := s.cfg.Clusters
-	if s.clusterName() != "" || s.IsSet("etcd") {
-		cl, err := s.cluster()
+func tlsRenew(ctx context.Context, s *command.Session) (failed error) {
+	clusters := s.Config.Clusters
+	if s.ClusterName() != "" || s.IsSet("etcd") {
+		cl, err := s.Cluster()
 		if err != nil {
 			return err
 		}
@@ -47,18 +48,18 @@ func tlsRenew(ctx context.Context, s *session) (failed error) {
 		if !cl.Renew.Enabled {
 			continue
 		}
-		s.inferred = map[string]string{"cluster": cl.Name}
+		s.Inferred = map[string]string{"cluster": cl.Name}
 		renewed, err := renewCluster(ctx, s, &cl)
 		out.Enabled, out.Certificates = true, append(out.Certificates, renewed...)
 		failed = errors.Join(failed, err, status.MachineRenewals.Record(cl.Name, err, time.Now()))
 	}
 	if failed != nil {
 		for _, c := range out.Certificates {
-			s.note("renewed %s", c.Cert)
+			s.Note("renewed %s", c.Cert)
 		}
 		return failed
 	}
-	return s.answer(out, func(p *term.Page) {
+	return s.Answer(out, func(p *term.Page) {
 		switch printIssued(p, out.Certificates); {
 		case !out.Enabled:
 			p.Line("automatic renewal is off; `steward tls issue` renews certificates by hand")
@@ -71,7 +72,7 @@ func tlsRenew(ctx context.Context, s *session) (failed error) {
 }
 
 // renewCluster loads the CA even if nothing is due, so that a missing key is reported months in advance.
-func renewCluster(ctx context.Context, s *session, cl *config.Cluster) ([]issue.Certificate, error) {
+func renewCluster(ctx context.Context, s *command.Session, cl *config.Cluster) ([]issue.Certificate, error) {
 	m, name := host.Detect("/"), s.String("etcd")
 	if e := m.EtcdAt(cl.Endpoints); name == "" && e != nil {
 		name = e.Name
@@ -90,8 +91,8 @@ func renewCluster(ctx context.Context, s *session, cl *config.Cluster) ([]issue.
 			return nil, fail.Refused(err, hint)
 		}
 	}
-	b := &issue.Batch{Now: time.Now(), Validity: time.Duration(cl.Renew.Validity), Warn: s.note}
-	b.CA, err = cadir.Load(path, cadir.Options{Key: cl.Renew.CAKey, Identities: s.identities})
+	b := &issue.Batch{Now: time.Now(), Validity: time.Duration(cl.Renew.Validity), Warn: s.Note}
+	b.CA, err = cadir.Load(path, cadir.Options{Key: cl.Renew.CAKey, Identities: s.Identities})
 	if err != nil {
 		return nil, fail.Refused(err, hint)
 	}
@@ -116,8 +117,8 @@ const (
 )
 
 // refuseDuringOwnPlan refuses while the plan that this machine has joined last is open.
-func refuseDuringOwnPlan(ctx context.Context, s *session) error {
-	runner, err := planstore.Offline(s.stateDir(), s.note)
+func refuseDuringOwnPlan(ctx context.Context, s *command.Session) error {
+	runner, err := planstore.Offline(s.StateDir(), s.Note)
 	if err != nil {
 		return err
 	}
@@ -128,7 +129,7 @@ func refuseDuringOwnPlan(ctx context.Context, s *session) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	open := time.Since(own.Made) < presumedOpen
-	if all, err := s.openPlans(ctx); err == nil {
+	if all, err := openPlans(ctx, s); err == nil {
 		if st, err := all.store.Status(ctx, own.ID); err == nil && st.Problem == "" {
 			open = !st.Phase.Finished()
 		}
@@ -140,8 +141,8 @@ func refuseDuringOwnPlan(ctx context.Context, s *session) error {
 }
 
 // refuseDuringPlan refuses while a plan is open. TLS plans and restores replace the same files.
-func refuseDuringPlan(ctx context.Context, s *session) error {
-	all, err := s.openPlans(ctx)
+func refuseDuringPlan(ctx context.Context, s *command.Session) error {
+	all, err := openPlans(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
@@ -192,8 +193,8 @@ func (r *renewingMaster) waitsForPlan() {
 	// Shortly before the expiry, only a plan that this machine has joined counts.
 	r.leaveDays(10)
 	r.keepsFiles(4, "clocks cannot be compared", "--endpoints", "https://127.0.0.1:1")
-	r.must(os.CopyFS(r.m.Root+defaultState, os.DirFS(state)))
-	r.m.Must(r.t, "chmod", "-R", "go=", defaultState)
+	r.must(os.CopyFS(r.m.Root+command.DefaultState, os.DirFS(state)))
+	r.m.Must(r.t, "chmod", "-R", "go=", command.DefaultState)
 	r.keepsFiles(4, "while plan "+p.ID+" is open")
 	r.must(all.Close(ctx, p.ID, "tested"))
 }

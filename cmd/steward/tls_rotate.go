@@ -3,16 +3,17 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/pki/rollout"
 )
 
 func tlsRotateGroup() *cli.Command {
-	return group("tls rotate", "replace the certificates or the CA of a live cluster",
+	return command.Group("tls rotate", "replace the certificates or the CA of a live cluster",
 		tlsRotateLeafCommand(), tlsRotateCACommand())
 }
 
 func sideFlag() cli.Flag {
-	return textFlag("only", "rotate one `SIDE`, peer or client, if each has its own CA")
+	return command.TextFlag("only", "rotate one `SIDE`, peer or client, if each has its own CA")
 }
 
 func tlsRotateLeafCommand() *cli.Command {
@@ -47,7 +48,7 @@ failed.
    steward tls init new-ca --recipient age1...
    steward tls rotate ca --ca new-ca --identity key.txt`,
 		Flags: rolloutFlags(append(restartFlags(), sideFlag(),
-			textFlag("retire", "also distrust the CA in `FILE`, which issued no present certificate"))...),
+			command.TextFlag("retire", "also distrust the CA in `FILE`, which issued no present certificate"))...),
 		Action: rolloutAction(rollout.RotateCA),
 	}
 }

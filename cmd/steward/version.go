@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/version"
 )
@@ -13,9 +14,9 @@ func versionCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "version",
 		Usage: "print the version",
-		Action: action(func(_ context.Context, c *call) error {
+		Action: command.Action(func(_ context.Context, c *command.Call) error {
 			v := version.Get()
-			return c.answer(v, func(p *term.Page) { p.Line("%s", v) })
+			return c.Answer(v, func(p *term.Page) { p.Line("%s", v) })
 		}),
 	}
 }

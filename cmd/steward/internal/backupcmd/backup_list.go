@@ -1,0 +1,182 @@
+package backupcmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/trust"
+	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+func BackupListCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "list",
+		Aliases: []string{"ls"},
+		Usage:   "list what can be restored",
+		Description: `Lists the newest backups first. VERIFIED shows the level of the last verification (bytes, database, deep) and its age.
+Every backup is proven: it was checked when it was taken. It is verified once it has been read back from the store.
+If changes are recorded, a second table shows the ranges in which any revision or time can be restored (--to-revision, --to-time), and the gaps between
+them. If copies are configured, their backups are listed too, and IN names the stores that have each. The findings of steward health about the backups follow.
+Exits with 3 if there is nothing to restore from.
+
+   steward backup list
+   steward backup list --all -o wide`,
+		Flags: []cli.Flag{
+			&cli.IntFlag{
+				Name: "last", Aliases: []string{"n"}, Value: screen.ShownByDefault,
+				Usage: "show this `NUMBER` of the newest backups",
+			},
+			command.BoolFlag("all", "show every backup"),
+		},
+		Action: command.Configured(backupList),
+	}
+}
+
+func backupList(ctx context.Context, s *command.Session) error {
+	last := s.Int("last")
+	switch {
+	case s.Bool("all") && s.IsSet("last"):
+		return s.Usage("--all and --last are mutually exclusive")
+	case s.Bool("all"):
+		last = 0
+	case last < 1:
+		return s.Usage("--last %d: want 1 or more", last)
+	}
+	if len(s.Config.Stores().Spares()) > 0 {
+		return listMerged(ctx, s, last)
+	}
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return err
+	}
+	l, j, err := listJudged(ctx, s, r, last)
+	if err != nil {
+		return err
+	}
+	here := command.StandbyStatus(s)
+	if err := s.Answer(struct {
+		*backup.Listing
+		Standby  *health.Standby  `json:"standby,omitempty"`
+		Findings []health.Finding `json:"findings,omitempty"`
+	}{l, here, j.findings}, func(p *term.Page) {
+		backupTable(p, l, j.imports, time.Now())
+		signersLine(p, slices.Values(l.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
+		momentsTable(p, l, time.Now())
+		screen.DrillsLine(p, l.Drills, time.Now())
+		screen.StandbyLine(p, here, time.Now())
+		printListFindings(p, j.findings)
+	}); err != nil {
+		return err
+	}
+	noteUnlisted(s.Call, l)
+	return nothingToRestore(l)
+}
+
+// nothingToRestore returns an error if no backup is good.
+func nothingToRestore(l *backup.Listing) error {
+	switch {
+	case l.Older > 0 || slices.ContainsFunc(l.Backups, verify.Backup.Good):
+		return nil
+	case len(l.Backups) > 0:
+		return command.Wanting("for details: steward backup verify --all", "none of the backups in %s is good",
+			l.Store)
+	case l.ClusterID == "" && l.Objects == 0:
+		return command.Wanting("check --store and --cluster (steward config show), "+
+			"or take the first backup: steward backup create", "nothing to restore from in %s", l.Store)
+	}
+	return command.Wanting("take a backup now: steward backup create", "nothing to restore from in %s", l.Store)
+}
+
+func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now time.Time) {
+	if len(l.Backups) == 0 {
+		return
+	}
+	when, age := "time", "+>age"
+	if slices.ContainsFunc(l.Backups, func(b verify.Backup) bool { return len(b.Stores) > 0 }) {
+		when, age = "+time", ">age" // to make room for the stores
+	}
+	t := term.NewTable("id", when, age, ">revision", "+>size", "+>stored", "+>keys", "+etcd",
+		"+timeline", "verified", "+signed by", "+locked until", "problem", "+made from", "~in")
+	for _, b := range l.Backups {
+		size, keys, timeline, locked, problem := "", "", "", "", ""
+		if b.Size > 0 {
+			size, keys = term.Bytes(b.Size), term.Count(b.Keys)
+		}
+		if l.Timelines > 1 {
+			timeline = b.Timeline.String()
+		}
+		if !b.LockedUntil.IsZero() {
+			locked = term.Time(b.LockedUntil)
+		}
+		imported := slices.IndexFunc(imports, func(i lineage.Import) bool { return i.ID == b.ID })
+		if b.Problem != "" {
+			problem = "BAD"
+			t.Note(string(b.ID), b.Problem)
+		} else if imported >= 0 {
+			problem = "imported"
+			t.Note(string(b.ID), imports[imported].String())
+		} else if b.NoQuorum {
+			problem = "no quorum"
+			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
+		}
+		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
+			keys,
+			b.EtcdVersion, timeline, screen.LastVerified(b.Verified, now), b.Signed, locked, problem, b.MadeFrom,
+			strings.Join(b.Stores, ", "))
+	}
+	p.Table(t)
+}
+
+// noteUnlisted reports what the tables do not show.
+func noteUnlisted(c *command.Call, l *backup.Listing) {
+	if l.Older > 0 {
+		c.Note("%s not shown: --all, or --last N", term.Counted(l.Older, "older backup", "older backups"))
+	}
+	noteLoose(c, l.Unfinished, l.Missing, l.Strange)
+	noteImplausible(c, l.Implausible, l.ImplausibleCount)
+	if n := l.ForgedCount; n > 0 {
+		c.Note("ignored %s that no trusted host signed, such as %s",
+			term.Counted(n, "segment of the change log", "segments of the change log"), l.Forged[0])
+	}
+}
+
+// noteImplausible reports objects that are ignored because their names are impossible.
+func noteImplausible(c *command.Call, some []repo.Implausible, all int) {
+	for _, o := range some[:min(len(some), screen.NotesMax)] {
+		c.Note("ignored: %s: %s", o.Key, o.Problem)
+	}
+	if more := all - screen.NotesMax; len(some) > screen.NotesMax {
+		c.Note("ignored %s", term.Counted(more, "more implausible object", "more implausible objects"))
+	}
+}
+
+// noteLoose reports objects that lack their counterpart.
+func noteLoose(c *command.Call, unfinished, missing []verify.Loose, strange []string) {
+	if n := len(unfinished); n > 0 {
+		newest := unfinished[n-1]
+		c.Note("%s, the newest %s old (%s): prune removes them after a day",
+			term.Counted(n, "unfinished upload", "unfinished uploads"), term.Age(time.Since(newest.Time)),
+			newest.ID)
+	}
+	for _, m := range missing[:min(len(missing), screen.NotesMax)] {
+		c.Note("backup %s of %s is LOST: its data object is missing", m.ID, term.Time(m.Time))
+	}
+	if more := len(missing) - screen.NotesMax; more > 0 {
+		c.Note("%s", term.Counted(more, "more backup is LOST", "more backups are LOST"))
+	}
+	if n := len(strange); n > 0 {
+		c.Note("%s not written by steward, such as %s", term.Counted(n, "object was", "objects were"),
+			strange[0])
+	}
+}

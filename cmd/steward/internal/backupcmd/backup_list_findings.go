@@ -1,0 +1,64 @@
+package backupcmd
+
+import (
+	"context"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+// A judgement is what `backup list` knows of a repository beside its listing.
+type judgement struct {
+	findings []health.Finding
+	imports  []lineage.Import
+}
+
+// listJudged lists the last backups of a repository, with the findings that `health` has about them.
+func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int) (
+	_ *backup.Listing, j judgement, _ error,
+) {
+	c, err := r.FoldedCatalog(ctx)
+	if err != nil {
+		return nil, j, err
+	}
+	l, err := backup.List(ctx, backup.ListOptions{Repo: r, Last: last, Catalog: c})
+	if err != nil || len(l.Backups) == 0 { // the command's error says that
+		return l, j, err
+	}
+	k := &checkup.Checkup{Config: s.Config, Machine: host.Detect("/")}
+	if cl, err := s.Cluster(); err == nil && cl.Name == r.Cluster() { // a store can hold other clusters too
+		k.Cluster = cl
+	}
+	f, err := k.Read(ctx, r, c, l)
+	if err != nil { // the list is still worth showing
+		f.Backup = health.Backup{Configured: true, Err: err, Hint: command.HintFor(err)}
+	} else if s.Config.Path() != "" {
+		k.AddDaemon(&f.Backup, status.Ask(ctx, s.Config.Listen))
+	}
+	if f.History != nil {
+		j.imports = f.History.Imports()
+	}
+	j.findings = health.Judge(health.Input{Now: time.Now(), Backup: &f.Backup})
+	return l, j, ctx.Err()
+}
+
+// printListFindings keeps the findings short: the tables and their notes already name what is damaged.
+func printListFindings(p *term.Page, found []health.Finding) {
+	for _, f := range found {
+		if f.Kind == health.BackupDamaged {
+			f.Evidence = ""
+		}
+		p.Line("")
+		p.Line("%s", screen.FindingTitle(f))
+		screen.PrintFindingDetails(p, f)
+	}
+}

@@ -1,0 +1,154 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/trust"
+	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/term"
+)
+
+func BackupShowCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "show",
+		Usage:     "show the details of one backup",
+		ArgsUsage: "ID|newest",
+		Description: `Reads the backup's manifest and the result of its last verification, not its data.
+
+   steward backup show newest
+   steward backup show 01K3ABCDEFGHJKMNPQRSTVWXYZ -o json`,
+		Action: command.Configured(backupShow),
+	}
+}
+
+func backupShow(ctx context.Context, s *command.Session) error {
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return err
+	}
+	d, err := backup.Show(ctx, r, command.BackupID(s.Args().First()))
+	if err != nil {
+		return err
+	}
+	return s.Answer(d, func(p *term.Page) { p.Fields(describe(d, time.Now())...) })
+}
+
+func describe(d *backup.Description, now time.Time) []string {
+	m := d.Manifest
+	db, src := m.Database, m.Source
+	when, at := "Moment", fmt.Sprintf("%s (%s ago)", term.Time(m.ID.Time()), term.Age(now.Sub(m.ID.Time())))
+	if d.Imported != "" {
+		when, at = "Stored", at+": "+d.Imported
+	} else if m.MadeFrom == nil {
+		when, at = "Taken", at+", in "+term.Seconds(src.Seconds)
+	}
+	auth := "off"
+	if db.AuthEnabled {
+		auth = fmt.Sprintf("on (auth revision %d)", db.AuthRevision)
+	}
+	fields := []string{
+		"ID", string(m.ID),
+		"Cluster", m.Cluster + " (" + m.Timeline.Cluster.String() + ")",
+		"Timeline", m.Timeline.String(),
+		when, at,
+		"Revision", fmt.Sprint(db.Revision),
+		"Compacted at", fmt.Sprint(db.CompactRevision),
+		"Keys", term.Count(db.Keys),
+		"Leases", fmt.Sprint(db.Leases),
+		"HashKV", fmt.Sprintf("%08x", db.HashKV),
+		"Database", fmt.Sprintf("%s (%d bytes)", term.Bytes(db.Size), db.Size),
+		"SHA-256", db.SHA256.String() + " (etcd's trailer)",
+		"Storage", db.StorageVersion,
+		"Authentication", auth,
+		"Alarms", strings.Join(db.Alarms, ", "),
+		"Member", sourceMember(src),
+		"etcd", src.EtcdVersion,
+		"Taken by", fmt.Sprintf("steward %s on %s", src.Steward, src.Host),
+		"Signed by", signer(d.Signed),
+	}
+	if f := m.MadeFrom; f != nil {
+		fields = append(fields, "Made from", fmt.Sprintf(
+			"%s (revision %d) and %d segments, at %s by steward %s on %s, in %s; "+
+				"with the users, roles, alarms and members of that backup", f.Snapshot, f.Revision,
+			f.Segments, term.Time(f.Made), f.Steward, f.Host, term.Seconds(f.Seconds)),
+			"Proof", provenBy(f.Proof, db.Revision))
+	}
+	fields = append(fields, storedObject(d)...)
+	fields = append(fields, verification(d.Verified, now)...)
+	if f := d.Log; f != nil {
+		verified := "never verified"
+		if words := verify.ReachWords(f.Reach, f.To); len(words) > 0 {
+			verified = "verified: " + strings.Join(words, ", ")
+		}
+		fields = append(fields, "Change log", fmt.Sprintf(
+			"continues to revision %d in %s (%s), %s", f.To, term.Counted(f.Segments, "segment", "segments"),
+			term.Bytes(f.Bytes), verified))
+	}
+	return fields
+}
+
+// storedObject describes the object that holds the snapshot.
+func storedObject(d *backup.Description) []string {
+	o, readers := d.Manifest.Object, d.Manifest.Object.Recipients
+	if len(readers) == 0 {
+		readers = []string{"nobody; anyone with access to the store can read it"}
+	}
+	fields := append([]string{
+		"Stored", fmt.Sprintf("%s (%d bytes) in %d blocks", term.Bytes(o.Size), o.Size, len(o.Blocks)),
+		"Object", d.Data.Store + "/" + o.Key,
+		"Object SHA-256", o.SHA256.String(),
+	}, screen.Repeated("Encrypted to", readers)...)
+	locked := d.Manifest.RetainUntil
+	if locked.IsZero() {
+		locked = d.Data.LockedUntil
+	}
+	if !locked.IsZero() {
+		fields = append(fields, "Locked until", term.Time(locked))
+	}
+	return fields
+}
+
+// signer returns who signed an object, with the key.
+func signer(v trust.Verdict) string {
+	if v.State == "" || v.State == trust.Unsigned {
+		return "nobody"
+	}
+	return v.String() + " " + v.Key.String()
+}
+
+func sourceMember(s manifest.Source) string {
+	role := "follower"
+	if s.Leader {
+		role = "leader"
+	}
+	text := fmt.Sprintf("%s (%s), %s at raft term %d, index %d", s.MemberName, s.MemberID, role, s.RaftTerm,
+		s.RaftIndex)
+	if !s.Quorum {
+		text += "; the cluster had NO QUORUM: the last writes may be missing"
+	}
+	return text
+}
+
+func verification(v *marks.Verification, now time.Time) []string {
+	if v == nil {
+		return []string{"Verified", "never"}
+	}
+	fields := []string{
+		"Verified", fmt.Sprintf("%s, at %s by %s", screen.LastVerified(v, now), term.Time(v.At), v.Host),
+		"Problem", v.Problem,
+	}
+	if v.RestoreSeconds > 0 {
+		fields = append(fields, "Restore took", term.Seconds(v.RestoreSeconds))
+	}
+	return fields
+}

@@ -1,0 +1,144 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/review"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+func trustAdoptCommand() *cli.Command {
+	return &cli.Command{
+		Name: "adopt", Usage: "sign the backups of a release that had no signatures",
+		Description: `Reads every unsigned backup and segment, lists when the store received them, asks, and signs their hashes with this
+machine's key. They then restore without --allow-unsigned wherever this machine is trusted. No backup is rewritten.
+Objects that arrived after the first signed one are left out. With an identity, encrypted segments are also decoded.
+Exits with 3 if an object was left out because it is damaged.
+
+   steward backup trust adopt --dry-run
+   steward backup trust adopt`,
+		Flags:  []cli.Flag{command.BoolFlag("dry-run", "read and list, but sign nothing")},
+		Action: command.Configured(trustAdopt),
+	}
+}
+
+func trustAdopt(ctx context.Context, s *command.Session) error {
+	ids, err := s.Identities()
+	if err != nil {
+		return err
+	}
+	r, err := s.IntactRepository(ctx)
+	if err != nil {
+		return err
+	}
+	if _, ok := r.Identity(); !ok {
+		return fail.New(fail.Wanting, fmt.Errorf("no backup found in %s", r.Store()),
+			"check --store and --cluster: steward config show")
+	}
+	v, err := review.Read(ctx, r, ids, s.Bars.Update)
+	if err != nil {
+		return hintAdoptionRole(err)
+	}
+	page := func(p *term.Page) { reviewPage(p, v) }
+	if review.Count(review.Intact, v.Backups, v.Segments) > 0 && !s.Bool("dry-run") {
+		if err := s.Preview(page); err != nil {
+			return err
+		}
+		pin, err := signAdoption(ctx, s, r.Trust(), v)
+		if err != nil {
+			return hintAdoptionRole(err)
+		}
+		page = func(p *term.Page) {
+			p.Line("Adopted %s. They count wherever this key is trusted:", countReviewed(v, review.Intact))
+			p.Line("  %s", pin)
+		}
+	}
+	if err := s.Answer(v, page); err != nil {
+		return err
+	}
+	if n := review.Count(review.Damaged, v.Backups, v.Segments); n > 0 {
+		return command.Wanting("delete nothing; take a good backup now: steward backup create",
+			"%s damaged and cannot be adopted", term.Counted(n, "object is", "objects are"))
+	}
+	return nil
+}
+
+// signAdoption asks, adopts, and returns the key that has signed.
+func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *review.Review) (trust.Pin, error) {
+	signer, err := p.Signer()
+	if err != nil {
+		return trust.Pin{}, err
+	}
+	pin := trust.Pin{Host: command.Hostname(), Key: signer.Key()}
+	if p.Ring.Revoked(pin.Key) {
+		return pin, fail.Refused(errors.New("this machine's key is revoked"), "run it on a trusted master")
+	}
+	if !p.Ring.IsHostElsewhere(pin.Key) {
+		s.Note("warning: this machine's key is not pinned for backups: other machines ignore what it adopts")
+	}
+	if err := s.Confirm(ctx, fmt.Sprintf("Anyone with write access to the store could have put these there.\n"+
+		"Sign %s as %s?", countReviewed(v, review.Intact), pin.Host)); err != nil {
+		return pin, err
+	}
+	return pin, v.Adopt(ctx)
+}
+
+func hintAdoptionRole(err error) error {
+	if errors.Is(err, store.Denied) {
+		return fail.Hint(err, "use the S3 keys of the restore role, with RecordSigners (docs/reference/security.md)")
+	}
+	return err
+}
+
+func countReviewed(v *review.Review, r review.Result) string {
+	return term.Counted(review.Count(r, v.Backups), "backup", "backups") + " and " +
+		term.Counted(review.Count(r, v.Segments), "segment", "segments")
+}
+
+func reviewPage(p *term.Page, v *review.Review) {
+	if len(v.Backups)+len(v.Segments) == 0 {
+		p.Line("Nothing to adopt: no backup or segment is unsigned.")
+		return
+	}
+	arrival := func(it review.Item) string { return it.Arrived.UTC().Format(time.DateTime) }
+	t := term.NewTable("unsigned", "+timeline", ">revisions", "arrived (utc)", "result")
+	for _, b := range v.Backups {
+		t.Row(b.ID, b.Timeline, b.Last, arrival(b), string(b.Result))
+		t.Note(string(b.ID), b.Problem)
+	}
+	for rest := v.Segments; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && sharesRow(rest[n-1], rest[n]) {
+			n++
+		}
+		first, last := rest[0], rest[n-1]
+		t.Row(term.Counted(n, "segment", "segments"), first.Timeline,
+			fmt.Sprintf("%d-%d", first.First, last.Last), arrival(first), string(first.Result))
+		if n > 1 {
+			t.Row("  the last of them", "", "", arrival(last), "")
+		}
+		t.Note(first.Key, first.Problem)
+		rest = rest[n:]
+	}
+	p.Table(t)
+	if review.Count(review.Late, v.Backups, v.Segments) > 0 {
+		p.Line("Signing began %s. Left out as late: %s.", term.Time(v.SigningBegan),
+			countReviewed(v, review.Late))
+	}
+}
+
+// sharesRow reports whether two segments of one day arrived in order. One that was replaced later stands out.
+func sharesRow(a, b review.Item) bool {
+	return path.Dir(a.Key) == path.Dir(b.Key) && b.First == a.Last+1 && !b.Arrived.Before(a.Arrived) &&
+		a.Result == b.Result && b.Problem == ""
+}

@@ -1,0 +1,2 @@
+// Package backupcmd has the commands backup, identity and pause.
+package backupcmd

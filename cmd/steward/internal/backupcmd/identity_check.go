@@ -1,0 +1,61 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+func IdentityGroup() *cli.Command {
+	return command.Group("identity", "create the key that decrypts backups, and prove that it still does",
+		identityNewCommand(), identityCheckCommand())
+}
+
+func identityCheckCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "check",
+		Usage: "prove that your identity opens the newest backup",
+		Description: `Decrypts the beginning of the newest backup and of its change log, and records that in the repository. Use the copy of the identity that you would
+use after a disaster: the configured one does not count. Without --identity, it asks for the key. ` + "`steward health`" + ` reminds you after 90 days.
+Exits with 3 if the identity does not match.
+
+   steward identity check --identity steward-identity.txt`,
+		Action: command.Configured(identityCheck),
+	}
+}
+
+func identityCheck(ctx context.Context, s *command.Session) error {
+	s.Config.Encryption.IdentityFile = "" // it would be lost with this machine
+	ids, err := s.IdentitiesOrAsk(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return err
+	}
+	m, err := drill.OpenNewest(ctx, r, ids)
+	if err != nil {
+		return err
+	}
+	if !m.Object.Encrypted() {
+		return s.Usage("the newest backup, %s, is not encrypted: it needs no identity", m.ID)
+	}
+	check := marks.IdentityCheck{At: time.Now().UTC(), Host: command.Hostname(), Snapshot: m.ID}
+	if err := r.Marks().PutIdentityCheck(ctx, check); err != nil {
+		return fail.Hint(fmt.Errorf("the identity opens backup %s, but that is not recorded: %w", m.ID, err),
+			"allow writing to coordination/identities/ (the role restore of docs/reference/security.md)")
+	}
+	command.NoteUnpinned(s, r)
+	return s.Answer(check, func(p *term.Page) {
+		p.Line("The identity opens the newest backup, %s (%s old).", m.ID, term.Age(time.Since(m.ID.Time())))
+	})
+}

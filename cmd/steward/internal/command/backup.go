@@ -1,0 +1,118 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/snapshot"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// ImportFile stores a snapshot file. It needs no etcd.
+func ImportFile(ctx context.Context, s *Session, o backup.ImportOptions) (*manifest.Manifest, error) {
+	o.Unencrypted, o.Host, o.Progress = s.Config.Encryption.None, Hostname(), s.Bars.Update
+	var err error
+	if o.Recipients, err = s.Config.Recipients(); err != nil {
+		return nil, err
+	}
+	if o.Scratch, err = s.SpoolDir(); err != nil {
+		return nil, err
+	}
+	if o.Repo, err = s.IntactRepository(ctx); err != nil {
+		return nil, err
+	}
+	if _, err := o.Repo.Trust().Signer(); err != nil { // it may create the key, which the last step needs
+		return nil, err
+	}
+	return backup.Import(ctx, o)
+}
+
+// BackupNow takes a verified backup before membership or maintenance changes anything.
+func (s *Session) BackupNow(ctx context.Context, say func(format string, a ...any)) (string, error) {
+	o, err := s.CreateOptions(ctx)
+	if err != nil {
+		return "", err
+	}
+	m, err := backup.Create(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	say("backup %s: revision %d, %s, proven", m.ID, m.Database.Revision, term.Bytes(m.Database.Size))
+	return fmt.Sprint(m.ID), nil
+}
+
+// CreateOptions checks the encryption before it uses the network.
+func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, err error) {
+	o = backup.CreateOptions{
+		Unencrypted: s.Config.Encryption.None, Adopt: s.Bool("adopt"), Host: Hostname(),
+	}
+	if o.Spool.Recipients, err = s.Config.Recipients(); err != nil {
+		return o, err
+	}
+	if o.Spool.Dir, err = s.SpoolDir(); err != nil {
+		return o, err
+	}
+	cl, err := s.Cluster()
+	if err != nil {
+		return o, err
+	}
+	if o.Cluster, err = cl.Etcd(); err != nil {
+		return o, err
+	}
+	o.Cluster.Local = o.Cluster.Local || s.Bool("local")
+	o.Cluster.Others = s.sources(cl).Lists(o.Cluster.TLS, o.Cluster.Username)
+	o.Spool.StallTimeout = time.Duration(cl.Snapshot.StallTimeout)
+	o.Spool.Repeated = func(why string) { s.Note("warning: snapshot repeated with a raw copy: %s", why) }
+	if err := snapshot.CleanSpool(o.Spool.Dir); err != nil {
+		s.Note("warning: spool directory not cleaned: %v", err)
+	}
+	st, err := s.OpenStore(ctx)
+	if err != nil {
+		return o, err
+	}
+	if o.Repo, err = s.OpenRepository(ctx, st, cmp.Or(s.Restored, cl.Name)); err != nil {
+		return o, err
+	}
+	if _, err := o.Repo.Trust().Signer(); err != nil { // it may create the key, which the last step needs
+		return o, err
+	}
+	o.Chosen = func(m snapshot.Member) {
+		s.Note("snapshot from %s (%s): %s", m.Name, m.Endpoint, m.Note)
+		if !m.Quorum {
+			s.Note(
+				"warning: the cluster has no quorum: this backup may lack its last writes, or contain some " +
+					"that were never acknowledged")
+		}
+		noteV2Keys(ctx, s.Call, o.Cluster.Access, m.Endpoint)
+	}
+	o.Began = func(t object.Timeline, why string) {
+		s.Note("warning: timeline %s begins with this backup: %s; see `steward backup list`", t, why)
+	}
+	return o, nil
+}
+
+// noteV2Keys warns if the member of a snapshot has keys that the snapshot lacks.
+func noteV2Keys(ctx context.Context, c *Call, access probe.Access, endpoint string) {
+	if probe.HasV2Keys(ctx, access, endpoint) {
+		c.Note("warning: this cluster has keys of the v2 API, which no backup contains")
+	}
+}
+
+func NewestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, error) {
+	catalog, err := repo.BackupCatalog(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	newest, ok := catalog.Newest()
+	if !ok {
+		return nil, Wanting("take a backup now: steward backup create", "no backup in %s", r.Store())
+	}
+	return r.Manifest(ctx, newest)
+}

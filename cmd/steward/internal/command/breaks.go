@@ -1,0 +1,193 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/keydrop"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// A historyOption is one side of a break, with the restore point that it offers.
+type historyOption struct {
+	label string
+	side  lineage.Side
+	point point.Point
+}
+
+// DecidedPoint is chooseHistory for the point that pointFlags name.
+func DecidedPoint(ctx context.Context, s *Session, r *repo.Repo) (point.Point, error) {
+	at, err := s.Point(s.String("id"), "to")
+	if err != nil {
+		return at, err
+	}
+	return ChooseHistory(ctx, s, r, at)
+}
+
+// ChooseHistory lets a person decide on which side of a break a point lies, unless that is clear. Commands
+// that change something call it. --yes is no answer, and a dry run takes the default of those that only read.
+func ChooseHistory(ctx context.Context, s *Session, r *repo.Repo, at point.Point) (point.Point, error) {
+	if s.Bool("dry-run") || at.Timeline != (object.Timeline{}) || at.ID != "" && at.ID != point.Newest {
+		return at, nil
+	}
+	breaks, err := readBreaks(ctx, r)
+	breaks = slices.DeleteFunc(breaks, func(b lineage.Break) bool { return !b.After.BackedUp() })
+	if err != nil || len(breaks) == 0 {
+		return at, err
+	}
+	options := historyOptions(ctx, r, breaks, at)
+	if options == nil {
+		return at, nil
+	}
+	s.Note("The backups have a break in history: %s.", breaks[0].Cause)
+	var commands []string
+	for i, o := range options {
+		s.Note("  %d) %s: %s", i+1, o.label, o.side)
+		commands = append(commands, o.label+":", "  "+repeatAt(s.Call, o.point))
+	}
+	if !s.Interactive() || s.Bool("yes") {
+		return at, &longHintError{
+			fail.Refused(errors.New("a break in history needs a decision; nothing was changed"),
+				"type one of these; if the new history is intended, accept it with `"+lineage.AcceptCommand+"`"),
+			commands,
+		}
+	}
+	word, err := Typed(ctx, s.Call, func() (string, error) {
+		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("Use which history? [1-%d]", len(options)))
+	})
+	if err != nil {
+		return at, err
+	}
+	if n, _ := strconv.Atoi(word); n >= 1 && n <= len(options) {
+		return options[n-1].point, nil
+	}
+	return at, fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")
+}
+
+func readBreaks(ctx context.Context, r *repo.Repo) ([]lineage.Break, error) {
+	c, err := repo.BackupCatalog(ctx, r)
+	if err != nil || len(lineage.Timelines(c)) < 2 {
+		return nil, err
+	}
+	h, err := lineage.Read(ctx, r, c)
+	if err != nil {
+		return nil, err
+	}
+	return h.Open(), nil
+}
+
+// historyOptions returns the earlier history and the later ones; nil if only the earlier one has the point.
+func historyOptions(ctx context.Context, r *repo.Repo, breaks []lineage.Break, at point.Point,
+) []historyOption {
+	before := breaks[0].Before
+	if !at.Time.IsZero() && !at.Time.After(before.Time) && at.Time.Before(breaks[0].Began) {
+		return nil
+	}
+	if at.Revision != 0 {
+		l, err := point.Locate(ctx, r, at, point.Options{})
+		isAfter := func(b lineage.Break) bool { return b.After.Timeline == l.Timeline }
+		if err == nil && !slices.ContainsFunc(breaks, isAfter) {
+			return nil
+		}
+	}
+	earlier := at
+	if at.Time.After(before.Time) || at.Revision > before.Revision { // its end is the nearest that it has
+		earlier.Time, earlier.Revision = time.Time{}, 0
+	}
+	earlier.Timeline = before.Timeline
+	options := []historyOption{{"before the break", before, earlier}}
+	for _, b := range breaks {
+		at.Timeline = b.After.Timeline
+		options = append(options, historyOption{"after the break", b.After, at})
+	}
+	return options
+}
+
+// repeatAt returns the command as it was typed, for a point on a timeline.
+func repeatAt(c *Call, at point.Point) string {
+	flags := slices.DeleteFunc(slices.Clone(c.Command.Flags), func(f cli.Flag) bool {
+		return slices.Contains([]string{"to-time", "to-revision", "timeline"}, f.Names()[0])
+	})
+	args := []string{"--timeline", at.Timeline.String()}
+	if at.Revision != 0 {
+		args = append(args, "--to-revision", fmt.Sprint(at.Revision))
+	}
+	if !at.Time.IsZero() {
+		args = append(args, "--to-time", at.Time.UTC().Format(time.RFC3339Nano))
+	}
+	return ShellLine(strings.Fields(c.Command.HelpName), c.Args().Slice(), PassedArgs(c, flags), args)
+}
+
+// WarnOfBreaks says that a backup that has just been taken is not what a restore would use.
+func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) {
+	breaks, _ := readBreaks(ctx, r) // the backup exists all the same
+	if len(breaks) == 0 {
+		return
+	}
+	s.Note("WARNING: the backups have a break in history: %s", breaks[0].Cause)
+	s.Note("  before the break: %s", breaks[0].Before)
+	for _, b := range breaks {
+		s.Note("  after the break: %s", b.After)
+	}
+	s.Note("if data were lost: %s", ShellLine([]string{"steward", "restore", "plan"}, s.StoreArgs()))
+	s.Note("if this cluster has the right data, repeat the command with --adopt")
+}
+
+// explainPatience bounds the record of a restore that needs no store.
+const explainPatience = 5 * time.Second
+
+// ExplainRestore records a restore that has not read the store, so that its cluster is no break in history.
+func ExplainRestore(ctx context.Context, s *Session, id object.ClusterID, rev object.Revision) bool {
+	if s.Config.Store == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, explainPatience)
+	defer cancel()
+	r, err := ReachRepository(ctx, s.Silent())
+	if err != nil {
+		return false
+	}
+	_, used := r.Identity()
+	return used && lineage.NoteRestore(ctx, r, id, rev) == nil
+}
+
+// ExplainRestart is explainRestore for the cluster that runs now, under its old ID.
+func ExplainRestart(ctx context.Context, s *Session, access probe.Access, rev int64) {
+	if s.Config.Store == "" {
+		return
+	}
+	v, err := probe.Look(ctx, access, probe.Options{})
+	if err != nil || !ExplainRestore(ctx, s, object.ClusterID(v.Agreed().ClusterID), object.Revision(rev)) {
+		s.Note("the store does not know of this restore; if health reports a break, type: %s", lineage.AcceptCommand)
+	}
+}
+
+// dropPatience bounds the search for lost keys: somebody is waiting to restore a cluster.
+const dropPatience = 10 * time.Second
+
+// WarnOfDrop says so if a restore point has lost most of its keys.
+func WarnOfDrop(ctx context.Context, c *Call, at *point.Located, o backup.ViewOptions) {
+	ctx, cancel := context.WithTimeout(ctx, dropPatience)
+	defer cancel()
+	switch d, err := keydrop.Find(ctx, at, o); {
+	case err != nil:
+		c.Note("not checked whether most keys were deleted before this point: %v", err)
+	case d != nil:
+		c.Note("WARNING: MOST KEYS ARE GONE at this point: %d of %d are left. Before the drop: --timeline %s --to-revision %d",
+			d.Left, d.Before.Keys, at.Timeline, d.Before.Revision)
+	}
+}

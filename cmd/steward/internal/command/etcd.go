@@ -1,0 +1,128 @@
+package command
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/cmd/internal/discover"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+	"etcd-steward/membership/act"
+)
+
+// Access returns how the members of the cluster are reached.
+func (s *Session) Access() (probe.Access, error) {
+	cl, err := s.Cluster()
+	if err != nil {
+		return probe.Access{}, err
+	}
+	etcd, err := cl.Etcd()
+	if err != nil {
+		return probe.Access{}, err
+	}
+	a := etcd.Access
+	a.Timeout = 0
+	if d := s.Duration("timeout"); d > 0 {
+		a.Timeout = min(2*time.Second, d*2/5)
+	}
+	return a, nil
+}
+
+// ReadAccess is access for questions only. If no endpoint answers, other known members are asked.
+func (s *Session) ReadAccess() (probe.Access, error) {
+	a, err := s.Access()
+	if err != nil {
+		return a, err
+	}
+	cl, err := s.Cluster()
+	if err == nil {
+		a.Others = s.sources(cl).Lists(a.TLS, a.Username)
+	}
+	return a, err
+}
+
+// sources returns where other members of a cluster are known.
+func (s *Session) sources(cl *config.Cluster) discover.Sources {
+	from := discover.Sources{
+		Etcd: s.String("etcd"), Listen: s.Config.Listen, Cluster: cl.Name, Backup: s.Silent().newestMembers,
+	}
+	if s.IsSet("endpoints") || os.Getenv("ETCDCTL_ENDPOINTS") != "" {
+		from.Endpoints = cl.Endpoints
+	}
+	return from
+}
+
+// newestMembers returns the members of the cluster at the time of its newest backup; nil if unknown.
+func (s *Session) newestMembers(ctx context.Context) []manifest.ClusterMember {
+	if s.Config.Store == "" {
+		return nil
+	}
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return nil
+	}
+	catalog, err := repo.BackupCatalog(ctx, r)
+	if err != nil || len(catalog.Backups()) == 0 {
+		return nil
+	}
+	backups := catalog.Backups()
+	m, err := r.Manifest(ctx, backups[len(backups)-1])
+	if err != nil {
+		return nil
+	}
+	return m.Source.Members
+}
+
+// SurveyTimeout bounds a survey of a cluster unless --timeout is set.
+const SurveyTimeout = 5 * time.Second
+
+// SurveyContext returns a context for a survey, which ends a little before --timeout so that the answer can
+// be printed.
+func (c *Call) SurveyContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	d := SurveyTimeout
+	if c.IsSet("timeout") {
+		if d = c.Duration("timeout"); d <= 0 {
+			return ctx, func() {}
+		}
+	}
+	return context.WithTimeout(ctx, d-min(d/10, 300*time.Millisecond))
+}
+
+// Site returns this machine, and how the cluster is reached from it.
+func (s *Session) Site() (*act.Site, error) {
+	access, err := s.Access()
+	if err != nil {
+		return nil, err
+	}
+	m := host.Detect("/")
+	return &act.Site{
+		Access: access, Backup: s.BackupNow,
+		Host: &act.Host{
+			Machine: m, Control: setup.NewControl(m), Etcd: s.String("etcd"),
+			SetAside: s.Bool("set-aside"), Image: s.String("image"),
+		},
+	}, nil
+}
+
+// RestorePlace returns the arguments of a restore on this machine that are known from its etcd's settings.
+func RestorePlace(s *Session, m *host.Machine) (p membership.Place) {
+	if !s.Config.Encryption.None && s.Config.Encryption.IdentityFile == "" {
+		p.Flags = "--identity steward-identity.txt"
+	}
+	e, err := m.Etcd(s.String("etcd"))
+	if err != nil {
+		return p
+	}
+	p.Name = e.Value("name")
+	if urls := e.URLs("initial-advertise-peer-urls"); len(urls) > 0 {
+		p.PeerURL = urls[0]
+	}
+	p.DataDir, _ = e.HostPath(e.Value("data-dir"))
+	return p
+}

@@ -1,0 +1,141 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+func (s *Session) OpenStore(ctx context.Context) (store.Store, error) {
+	sc, err := s.Config.StoreConfig()
+	if err != nil {
+		return nil, err
+	}
+	sc.S3.Links = s.Links
+	return store.Open(ctx, sc)
+}
+
+// Repository opens the repository for reading. If its identity is damaged or was overwritten, it warns and
+// continues.
+func (s *Session) Repository(ctx context.Context) (*repo.Repo, error) {
+	r, err := s.IntactRepository(ctx)
+	if bad := new(repo.IdentityError); r == nil || !errors.As(err, &bad) {
+		return r, err
+	}
+	s.Note("warning: %v", err)
+	s.Note(
+		"warning: reading continues; new backups are refused until that file is restored from the bucket's " +
+			"versions or from a copy")
+	return r, nil
+}
+
+// IntactRepository opens the repository for commands that add or remove backups: it must certainly be this
+// cluster's. On a machine without a configuration file, the only repository of a store is used.
+func (s *Session) IntactRepository(ctx context.Context) (*repo.Repo, error) {
+	st, err := s.OpenStore(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := s.ClusterName() // the configuration need not know it
+	if name == "" {
+		cl, err := s.Cluster()
+		if err != nil {
+			return nil, err
+		}
+		name = cl.Name
+	}
+	r, err := s.OpenRepository(ctx, st, name)
+	if err != nil {
+		return r, err
+	}
+	if _, ok := r.Identity(); ok || s.ClusterName() != "" {
+		return r, nil
+	}
+	names, err := repo.Clusters(ctx, st)
+	switch {
+	case err != nil || len(names) == 0: // the caller reports an empty store
+		return r, nil //nolint:nilerr // this role cannot list the whole store
+	case slices.Contains(names, name): // a daemon has just created it
+		return s.OpenRepository(ctx, st, name)
+	case len(names) == 1 && s.Config.Path() == "":
+		s.Note("the store holds backups of one cluster, %q", names[0])
+		return s.OpenRepository(ctx, st, names[0])
+	}
+	return nil, fail.New(fail.Usage, fmt.Errorf("%s holds no backups of cluster %q, but of %s", st, name,
+		strings.Join(names, ", ")), "name one with --cluster NAME")
+}
+
+// OpenRepository opens a repository with this machine's key and the keys that operators have allowed. It may
+// return one with an error, as repo.Open does.
+func (s *Session) OpenRepository(ctx context.Context, st store.Store, name string) (*repo.Repo, error) {
+	policy, err := s.TrustPolicy()
+	if err != nil {
+		return nil, err
+	}
+	r, err := repo.Open(ctx, st, name)
+	if r == nil {
+		return nil, err
+	}
+	warning, failed := r.Trusting(policy).Signers().Apply(ctx)
+	if failed != nil {
+		return nil, failed
+	}
+	if warning != "" {
+		s.Note("warning: %s", warning)
+	}
+	if policy.AllowUnsigned != "" {
+		s.Note("warning: signatures are not enforced: %s", policy.AllowUnsigned)
+	}
+	s.Repos = append(s.Repos, r)
+	return r, err
+}
+
+// caretakers keep backups without using their content. Until keys are pinned, they treat all backups alike,
+// as stewardd does: the masters of a cluster verify, copy and prune each other's.
+var caretakers = []string{"steward backup verify", "steward backup copy", "steward backup prune"}
+
+// TrustPolicy returns the policy on signatures from configuration and flags.
+func (s *Session) TrustPolicy() (*trust.Policy, error) {
+	var more []trust.Pin
+	for _, line := range s.Words("trust") {
+		pin, err := trust.ParsePin(line)
+		if err != nil {
+			return nil, s.Usage("--trust: %v", err)
+		}
+		more = append(more, pin)
+	}
+	policy, err := s.Config.TrustPolicy(more...)
+	if err != nil {
+		return nil, err
+	}
+	policy.AllowUnsigned = s.String("allow-unsigned")
+	for _, pin := range s.Vouched {
+		policy.Ring.AddMore(pin)
+	}
+	policy.Caretaker = slices.Contains(caretakers, s.Command.HelpName)
+	return policy, nil
+}
+
+// noteIgnored lists the objects that the command ignored because of their signatures.
+func (s *Session) noteIgnored() {
+	const shown = 3
+	var all []sealed.Ignored
+	for _, r := range s.Repos {
+		all = append(all, r.Documents().Ignored()...)
+	}
+	for _, m := range all[:min(shown, len(all))] {
+		s.Note("warning: ignored %s: no trusted host has signed it (%s)", m.Key, m.Signed)
+	}
+	if more := len(all) - shown; more > 0 {
+		s.Note("warning: ignored %s for the same reason", term.Counted(more, "more object", "more objects"))
+	}
+}

@@ -1,0 +1,126 @@
+package healthcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/repo/audit"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+// auditMax bounds how many entries are read.
+const auditMax = 100_000
+
+func AuditCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "audit",
+		Usage: "show who ran which changing command, and with which result",
+		Description: `Lists the newest entries of the cluster's audit log first. WHO is the user, or the one who ran sudo, and the host. SIGNED is
+"yes" only if a key that is pinned on this machine has signed the entry; anyone who can write to the store could have made the others. A command
+is missing if it was killed or could not reach the store. Exits with 3 if a listed entry is forged or damaged.
+
+   steward audit
+   steward audit --last 500 -o wide`,
+		Flags: []cli.Flag{&cli.IntFlag{
+			Name: "last", Aliases: []string{"n"}, Value: screen.ShownByDefault,
+			Usage: "show this `NUMBER` of the newest entries",
+		}},
+		Action: command.Configured(showAudit),
+	}
+}
+
+func showAudit(ctx context.Context, s *command.Session) error {
+	last := s.Int("last")
+	if last < 1 || last > auditMax {
+		return s.Usage("--last %d: want 1 to %d", last, auditMax)
+	}
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return err
+	}
+	log, err := audit.Read(ctx, r.Documents(), last)
+	if err != nil {
+		return err
+	}
+	if err := s.Answer(log, func(p *term.Page) { auditTable(p, log.Records) }); err != nil {
+		return err
+	}
+	if log.Older > 0 {
+		s.Note("%s not shown: --last N", term.Counted(log.Older, "older entry", "older entries"))
+	}
+	if log.Strange > 0 {
+		s.Note("ignored %s in audit/", term.Counted(log.Strange, "foreign object", "foreign objects"))
+	}
+	if _, exists := r.Identity(); !exists && len(log.Records) == 0 {
+		return command.Wanting("check --store and --cluster (steward config show)", "no repository in %s", r.Store())
+	}
+	if len(log.Records) == 0 {
+		s.Note("the audit log in %s is empty", r.Store())
+	}
+	bad := slices.DeleteFunc(slices.Clone(log.Records), func(r audit.Record) bool { return r.Problem == "" })
+	if len(bad) > 0 {
+		return command.Wanting(`a bucket with versions keeps the originals: see "After an attack" in docs/reference/security.md`,
+			"%s cannot be believed", term.Counted(len(bad), "entry", "entries"))
+	}
+	return nil
+}
+
+func auditTable(p *term.Page, records []audit.Record) {
+	if len(records) == 0 {
+		return
+	}
+	t := term.NewTable("time", "who", "+as", "~command", "result", "signed", "+signed by", "+>took", "+flags")
+	for _, r := range records {
+		t.Note(r.Key, r.Problem)
+		e := r.Entry
+		if e == nil {
+			t.Row(term.Time(r.Time), "?", "", "?", "?", "BAD")
+			continue
+		}
+		who, flags := e.User, ""
+		if e.SudoUser != "" {
+			who = e.SudoUser
+		}
+		if len(e.Flags) > 0 {
+			flags = "--" + strings.Join(e.Flags, " --")
+		}
+		t.Row(term.Time(r.Time), who+"@"+e.Host, e.User,
+			strings.Join(append([]string{e.Command}, e.Subjects...), " "), exitWord(e.Exit), signedWord(r),
+			r.Signed, term.Age(max(0, e.ID.Time().Sub(e.Started))), flags)
+	}
+	p.Table(t)
+}
+
+func exitWord(exit int) string {
+	word, known := map[fail.Code]string{
+		fail.OK: "ok", fail.Failed: "failed", fail.Wanting: "problems", fail.Unsafe: "refused",
+		fail.Interrupted: "stopped",
+	}[fail.Code(exit)]
+	if !known {
+		return fmt.Sprintf("exit %d", exit)
+	}
+	return word
+}
+
+// signedWord returns the state of an entry's signature. It names a signer whom the entry does not name.
+func signedWord(r audit.Record) string {
+	switch {
+	case r.Problem != "":
+		return "BAD"
+	case r.Signed.State == trust.Trusted && r.Signed.Host != r.Entry.Host:
+		return "by " + r.Signed.Host
+	case r.Signed.State == trust.Trusted:
+		return "yes"
+	case r.Signed.State == trust.Unknown:
+		return "unpinned"
+	}
+	return "no"
+}

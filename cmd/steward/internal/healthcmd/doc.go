@@ -1,0 +1,2 @@
+// Package healthcmd has the commands health, doctor, fleet and audit.
+package healthcmd

@@ -1,0 +1,200 @@
+package healthcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health/doctor"
+	"etcd-steward/membership/health/doctor/logs"
+)
+
+func DoctorCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "doctor",
+		Usage:     "find known problems in a log of etcd, and show how to fix them",
+		UsageText: "steward doctor [flags] [LOGFILE... | - | -u UNIT]",
+		ArgsUsage: "[LOGFILE...]",
+		Description: `Reads the log of this machine's etcd, or the named ones. For each problem it shows the meaning, the cause, when it occurred, and the next command
+to type. The worst and most recent problems come first. An unknown fatal error is shown with its line.
+It understands the logs of etcd, API servers and kubeadm, also as container runtimes, journald and gzip store them. It uses no network: ` + "`steward health`" + ` does.
+
+   steward doctor
+   steward doctor -u etcd
+   steward doctor /var/log/pods/kube-system_etcd-m1_*/etcd/*.log*
+   kubectl logs -n kube-system etcd-m1 | steward doctor -
+
+Exits with 0 if no problem was found, with 3 if one was, and with 1 if a log is empty or cannot be understood.`,
+		Flags: []cli.Flag{
+			command.TextFlag("unit", "read the journal of this systemd `UNIT`", "u"),
+			&cli.IntFlag{
+				Name: "lines", Aliases: []string{"n"}, Value: logs.DefaultLines,
+				Usage: "read this `NUMBER` of the journal's last lines",
+			},
+		},
+		Action: command.Action(runDoctor),
+	}
+}
+
+func runDoctor(ctx context.Context, c *command.Call) error {
+	unit, file, lines := c.String("unit"), c.Args().First(), 0
+	if c.IsSet("lines") {
+		if lines = c.Int("lines"); lines < 1 {
+			return c.Usage("--lines %d: want 1 or more", lines)
+		}
+	}
+	switch {
+	case unit != "" && c.NArg() > 0:
+		return c.Usage("-u %s and %q are mutually exclusive", unit, file)
+	case strings.HasPrefix(unit, "-"):
+		return c.Usage("-u %s: want the name of a unit, as in etcd.service", unit)
+	case lines > 0 && c.NArg() > 0:
+		return c.Usage("%v", logs.ErrWhole)
+	}
+	var log logs.Log
+	var err error
+	switch {
+	case unit != "":
+		log, err = logs.Journal(ctx, unit, lines)
+	case c.NArg() > 1:
+		return diagnoseFiles(ctx, c)
+	case c.NArg() > 0:
+		log, err = logs.File(ctx, file, c.Stdin)
+	default:
+		log, err = logs.Own(ctx, host.Detect("/"), c.String("etcd"), lines)
+	}
+	if err != nil && !hasFindings(log) {
+		return err
+	}
+	if err := c.Answer(log, func(p *term.Page) { printDiagnosis(p, log) }); err != nil {
+		return err
+	}
+	return doctorVerdict(ctx, c, log, err)
+}
+
+func hasFindings(log logs.Log) bool { return log.Report != nil && len(log.Found) > 0 }
+
+// severalLogs has the fields of one log for their sum, since a pattern such as *.log can match one or many.
+type severalLogs struct {
+	logs.Log
+	Logs []logs.Log `json:"logs"`
+}
+
+// diagnoseFiles reads each file on its own: the start of one member does not resolve another one's problem.
+func diagnoseFiles(ctx context.Context, c *command.Call) error {
+	sum := severalLogs{Log: logs.Log{
+		Name: fmt.Sprintf("the set of %d logs", c.NArg()), Report: &doctor.Report{Found: []doctor.Found{}},
+	}}
+	var unread []error
+	for _, file := range c.Args().Slice() {
+		log, err := logs.File(ctx, file, c.Stdin)
+		if fail.ExitCode(err) == fail.Usage || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+		if unread = append(unread, err); err == nil || hasFindings(log) {
+			sum.Logs, sum.Found = append(sum.Logs, log), append(sum.Found, log.Found...)
+			sum.Lines += log.Lines
+			sum.Cut += log.Cut
+			sum.Unexplained += log.Unexplained
+		}
+	}
+	if len(sum.Logs) == 0 {
+		return errors.Join(unread...)
+	}
+	over := map[bool]int{true: 1}
+	slices.SortStableFunc(sum.Found, func(a, b doctor.Found) int {
+		return cmp.Or(over[a.Over]-over[b.Over], cmp.Compare(b.Severity, a.Severity))
+	})
+	if err := c.Answer(sum, func(p *term.Page) {
+		for _, log := range sum.Logs {
+			p.Line("==> %s <==", log.Name)
+			printDiagnosis(p, log)
+			p.Line("")
+		}
+	}); err != nil {
+		return err
+	}
+	return doctorVerdict(ctx, c, sum.Log, unread...)
+}
+
+// doctorVerdict returns the command's result. A finding counts even if other input could not be read.
+func doctorVerdict(ctx context.Context, c *command.Call, log logs.Log, unread ...error) error {
+	if err := errors.Join(unread...); !hasFindings(log) || err != nil && ctx.Err() != nil {
+		return err
+	}
+	for _, err := range unread {
+		if err != nil {
+			c.Note("warning: %v", err)
+		}
+	}
+	return command.Wanting(log.Found[0].Next[0], "%s shows %s", log.Name,
+		term.Counted(len(log.Found), "problem", "problems"))
+}
+
+// logKinds describe logs that are not those of a current etcd.
+var logKinds = map[string]string{
+	doctor.KindOld:        "written by an etcd before 3.5, of which fewer problems are known",
+	doctor.KindKubernetes: "written by a Kubernetes component, not by etcd: it shows only how etcd answers",
+}
+
+func printDiagnosis(p *term.Page, log logs.Log) {
+	if log.Kind != "" {
+		p.Line("log: %s", logKinds[log.Kind])
+		p.Line("")
+	}
+	if len(log.Found) == 0 {
+		lines := term.Counted(int(log.Lines), "line", "lines")
+		if log.Unexplained == 0 {
+			p.Line("no problem found in %s", lines)
+		} else {
+			p.Line("no known problem in %s, but %s", lines,
+				term.Counted(int(log.Unexplained), "unknown error", "unknown errors"))
+			p.Fields("last", log.LastUnexplained)
+		}
+	}
+	for i, f := range log.Found {
+		severity := f.Severity.String()
+		if f.Over {
+			severity += ", resolved since: etcd continued"
+		}
+		if i > 0 {
+			p.Line("")
+		}
+		p.Line("%s: %s (%s)", f.ID, f.Means, severity)
+		p.Fields(append([]string{
+			"cause", f.Cause,
+			"seen", occurrences(f),
+			"line", f.Example,
+		}, screen.Repeated("next", f.Next)...)...)
+	}
+	if log.Cut > 0 {
+		p.Line("")
+		p.Line("read only the beginning of %s", term.Counted(int(log.Cut), "very long line",
+			"very long lines"))
+	}
+}
+
+func occurrences(f doctor.Found) string {
+	moment := func(m doctor.Moment) string {
+		text := fmt.Sprintf("in line %d", m.Line)
+		if m.Time != nil {
+			text = m.Time.UTC().Format(time.RFC3339) + " " + text
+		}
+		return text
+	}
+	if f.Lines == 1 {
+		return "once, " + moment(f.Last)
+	}
+	return fmt.Sprintf("%d times, first %s, last %s", f.Lines, moment(f.First), moment(f.Last))
+}

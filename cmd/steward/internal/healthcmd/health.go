@@ -1,0 +1,220 @@
+package healthcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+func HealthCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "health",
+		Usage: "show what is wrong with the cluster and its backups, and how to fix it",
+		Description: `Asks every known member and the store, for at most --timeout (5s by default). Each finding has its severity, the evidence, and the next
+command to type; docs/operate/health.md explains them. The members' data is compared (HashKV at one revision), which takes longer for a large database.
+Exits with 0 if nothing is worse than info, with 3 if something is, with 1 if no member answers, and with 4 if the
+endpoints belong to different clusters.
+
+   steward health
+   steward health --timeout 1m -o json
+   steward health --watch`,
+		Flags: []cli.Flag{
+			command.BoolFlag("watch", "show a live screen, with the findings that need a history", "w"),
+		},
+		Action: command.Configured(showHealth),
+	}
+}
+
+func showHealth(ctx context.Context, s *command.Session) error {
+	watch := s.Bool("watch")
+	switch {
+	case watch && s.JSON():
+		return s.Usage("--watch and -o %s are mutually exclusive", s.String("output"))
+	case watch && s.IsSet("timeout"):
+		return s.Usage("--watch and --timeout are mutually exclusive")
+	case watch && !term.IsTerminal(s.Stdout):
+		return fail.New(fail.Usage, errors.New("--watch needs a terminal"),
+			"without one, repeat: steward health -o json")
+	}
+	k, err := newCheckup(s)
+	if err != nil {
+		return err
+	}
+	if watch {
+		return watchHealth(ctx, s, k)
+	}
+	survey, cancel := s.SurveyContext(ctx)
+	defer cancel()
+	in, err := k.Examine(survey, checkup.Options{Hash: true, Store: true, Peers: true})
+	if err != nil {
+		return err
+	}
+	r := newHealthReport(k.Cluster.Name, in)
+	if err := s.Answer(r, func(p *term.Page) { r.printReport(p, in.Now) }); err != nil {
+		return err
+	}
+	if _, err := in.View.OneCluster(); err != nil {
+		return command.Answered(err)
+	}
+	if r.Verdict == health.Info {
+		return nil
+	}
+	return command.Wanting(r.Findings[0].Next, "%s", tally(r.Findings))
+}
+
+func newCheckup(s *command.Session) (*checkup.Checkup, error) {
+	k := &checkup.Checkup{
+		Config: s.Config, Machine: host.Detect("/"), Hint: command.HintFor,
+		Repo: func(ctx context.Context) (*repo.Repo, error) { return s.Silent().Repository(ctx) },
+	}
+	var err error
+	if k.Cluster, err = s.Cluster(); err != nil {
+		return nil, err
+	}
+	k.Place = command.RestorePlace(s, k.Machine)
+	k.Access, err = s.ReadAccess()
+	return k, err
+}
+
+// tally counts the findings by severity.
+func tally(findings []health.Finding) string {
+	n := map[health.Severity]int{}
+	for _, f := range findings {
+		n[f.Severity]++
+	}
+	var all []string
+	if c := n[health.Critical]; c > 0 {
+		all = append(all, term.Counted(c, "critical finding", "critical findings"))
+	}
+	if c := n[health.Warning]; c > 0 {
+		all = append(all, term.Counted(c, "warning", "warnings"))
+	}
+	return strings.Join(all, ", ")
+}
+
+// healthReport is the answer of `health`.
+type healthReport struct {
+	Time      time.Time           `json:"time"`
+	Cluster   string              `json:"cluster"`
+	ClusterID string              `json:"cluster_id,omitempty"`
+	Verdict   health.Severity     `json:"verdict"` // the worst severity
+	State     screen.ClusterState `json:"state"`
+	Members   []screen.MemberRow  `json:"members"`
+	Backup    *backupReport       `json:"backup"`
+	Standby   *health.Standby     `json:"standby,omitempty"`
+	Findings  []health.Finding    `json:"findings"`
+}
+
+// backupReport is the backups' part of the answer.
+type backupReport struct {
+	Store           string    `json:"store"`
+	Newest          time.Time `json:"newest,omitzero"`
+	NewestID        string    `json:"newest_id,omitempty"`
+	NewestRevision  int64     `json:"newest_revision,omitempty"`
+	Recorded        time.Time `json:"recorded_through,omitzero"`
+	RecordedTo      int64     `json:"recorded_revision,omitempty"`
+	LastVerified    time.Time `json:"verified,omitzero"`
+	VerifiedID      string    `json:"verified_id,omitempty"`
+	VerifiedTo      int64     `json:"verified_revision,omitempty"`
+	VerifiedSuccess bool      `json:"verified_ok"`
+	Drilled         time.Time `json:"drilled,omitzero"` // the last successful drill
+	RestoreSeconds  float64   `json:"drill_restore_seconds,omitempty"`
+}
+
+func newHealthReport(cluster string, in health.Input) healthReport {
+	findings := health.Judge(in)
+	r := healthReport{
+		Time: in.Now.UTC().Truncate(time.Millisecond), Cluster: cluster, Verdict: health.Worst(findings),
+		State: screen.StateOf(in.View), Members: screen.MemberRows(in.View),
+		Findings: append([]health.Finding{}, findings...), Standby: in.Standby,
+	}
+	if id := in.View.Agreed().ClusterID; id != 0 {
+		r.ClusterID = fmt.Sprintf("%016x", id)
+	}
+	if b := in.Backup; b != nil && b.Configured && b.Err == nil {
+		r.Backup = &backupReport{
+			b.Store, b.Newest, b.NewestID, b.NewestRevision, b.Through, b.ThroughRevision, b.Verified,
+			b.VerifiedID,
+			b.VerifiedRevision, b.VerifiedOK, b.Rehearsal.Proven, b.Rehearsal.RestoreSeconds,
+		}
+	}
+	return r
+}
+
+// printReport shows the members, the state of the backups and the findings, the worst first.
+func (r healthReport) printReport(p *term.Page, now time.Time) {
+	r.printState(p, now)
+	for _, f := range r.Findings {
+		p.Line("")
+		p.Line("%s", screen.FindingTitle(f))
+		screen.PrintFindingDetails(p, f)
+	}
+}
+
+// printState shows what comes before the findings.
+func (r healthReport) printState(p *term.Page, now time.Time) {
+	id := ""
+	if r.ClusterID != "" {
+		id = " (" + r.ClusterID + ")"
+	}
+	p.Line("Cluster %s%s: %s.", r.Cluster, id, r.State)
+	if len(r.Members) > 0 {
+		t := term.NewTable("name", "role", "answers", "version", ">db", "+>in use", ">quota", "+>revision",
+			">lag", "+hash", "certificate")
+		for _, m := range r.Members {
+			t.Row(m.Label(), m.Role, m.Status(), m.Version, screen.SizeOrNothing(m.DBSize), screen.SizeOrNothing(m.DBInUse),
+				screen.SizeOrNothing(m.Quota), m.Number(uint64(max(m.Revision, 0))), m.Number(m.Lag), m.Hash,
+				m.Certificate(now))
+		}
+		p.Line("")
+		p.Table(t)
+	}
+	if r.Backup != nil {
+		p.Line("")
+		p.Line("Backups in %s: %s.", r.Backup.Store, r.Backup.text(now))
+	}
+	screen.StandbyLine(p, r.Standby, now)
+	// Where the store lies is the operator's choice. It is remarked below, but is no problem.
+	if !slices.ContainsFunc(r.Findings, func(f health.Finding) bool { return f.Kind != health.StoreShared }) {
+		p.Line("")
+		p.Line("No problems found.")
+	}
+}
+
+func (b *backupReport) text(now time.Time) string {
+	if b.Newest.IsZero() {
+		return "none"
+	}
+	text := fmt.Sprintf("the newest is %s old (revision %d)", term.Age(now.Sub(b.Newest)), b.NewestRevision)
+	if !b.Recorded.IsZero() {
+		text += fmt.Sprintf(", recorded through %s ago (revision %d)", term.Age(now.Sub(b.Recorded)),
+			b.RecordedTo)
+	}
+	if !b.LastVerified.IsZero() {
+		result := "verified"
+		if !b.VerifiedSuccess {
+			result = "found damaged"
+		}
+		text += fmt.Sprintf(", %s %s ago (revision %d)", result, term.Age(now.Sub(b.LastVerified)),
+			b.VerifiedTo)
+	}
+	if !b.Drilled.IsZero() {
+		text += fmt.Sprintf(", restored by a drill %s ago in %s", term.Age(now.Sub(b.Drilled)),
+			term.Seconds(b.RestoreSeconds))
+	}
+	return text
+}

@@ -1,0 +1,2 @@
+// Package kubecmd has the commands for Kubernetes objects.
+package kubecmd

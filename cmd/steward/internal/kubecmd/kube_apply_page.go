@@ -1,0 +1,137 @@
+package kubecmd
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube/apply"
+)
+
+const (
+	// applyMargin is the width of the column of actions, and applyWidth that of the rest of a line.
+	applyMargin, applyWidth = 11, 67
+	// applyFields is how many differences of one object are shown without -o wide.
+	applyFields = 20
+)
+
+// printItems prints the plan or its outcome. After a question, it repeats only the items that have news.
+func (r *applyRun) printItems() error {
+	if r.call.JSON() {
+		return nil
+	}
+	return r.call.PrintTo(r.call.Stdout, func(p *term.Page) {
+		if len(r.shown) == 0 {
+			for _, w := range r.Warnings {
+				applyRow(p, "warning", w)
+			}
+		}
+		routine := map[string]int{}
+		for _, it := range slices.Concat(r.With(apply.Created, apply.Changed, apply.Unchanged, apply.Pending),
+			r.With(apply.LeftOut), r.With(apply.Conflict, apply.Blocked, apply.Failed)) {
+			state := fmt.Sprint(it.Action, len(it.Notes))
+			switch {
+			case r.shown[it] == state:
+			case it.Routine && !p.Wide:
+				routine[it.Object.Resource]++
+			default:
+				applyItemRows(p, it)
+			}
+			r.shown[it] = state
+		}
+		var counts []string
+		for _, name := range slices.Sorted(maps.Keys(routine)) {
+			counts = append(counts, fmt.Sprintf("%s (%d)", name, routine[name]))
+		}
+		if len(counts) > 0 {
+			applyRow(p, "left out", strings.Join(counts, ", "), "made by controllers; -o wide lists them")
+		}
+		p.Line("")
+		r.writeSummary(p)
+	})
+}
+
+// applyRow writes a label, a subject, and details below it.
+func applyRow(p *term.Page, label, subject string, details ...string) {
+	for _, line := range term.Wrap(subject, applyWidth) {
+		p.Line("%-*s%s", applyMargin, label, line)
+		label = ""
+	}
+	for _, detail := range details {
+		for _, line := range term.Wrap(detail, applyWidth) {
+			applyDetail(p, "", line)
+		}
+	}
+}
+
+// applyDetail writes a value or a command, which must stay on one line.
+func applyDetail(p *term.Page, prefix, text string) {
+	if text != "" {
+		p.Line("%*s  %s%s", applyMargin, "", prefix, text)
+	}
+}
+
+func applyLabel(a apply.Action) string { return strings.ReplaceAll(string(a), "-", " ") }
+
+func applyItemRows(p *term.Page, it *apply.Item) {
+	applyRow(p, applyLabel(it.Action), it.Object.String(), append([]string{it.Reason}, it.Notes...)...)
+	for i, f := range it.Fields {
+		switch {
+		case p.Wide:
+			applyDetail(p, "", f.Full())
+		case i < applyFields:
+			applyDetail(p, "", f.String())
+		case i == applyFields:
+			applyDetail(p, "", fmt.Sprintf("and %d more; -o wide shows all", len(it.Fields)-i))
+		}
+	}
+	applyDetail(p, "next: ", it.Next)
+}
+
+func (r *applyRun) writeSummary(p *term.Page) {
+	var counts []string
+	for _, a := range []apply.Action{
+		apply.Created, apply.Changed, apply.Unchanged, apply.LeftOut, apply.Conflict, apply.Blocked,
+		apply.Failed, apply.Pending,
+	} {
+		if n := len(r.With(a)); n > 0 && a == apply.Conflict {
+			counts = append(counts, term.Counted(n, "conflict", "conflicts"))
+		} else if n > 0 {
+			counts = append(counts, term.Count(int64(n))+" "+applyLabel(a))
+		}
+	}
+	if !r.DryRun {
+		p.Line("%s", strings.Join(counts, ", "))
+		return
+	}
+	p.Line("dry run: %s", strings.Join(counts, ", "))
+	later := slices.DeleteFunc(r.With(apply.Created), func(it *apply.Item) bool { return !it.Unvalidated })
+	if len(later) > 0 {
+		p.Line("%s not validated by the server: a namespace, CRD or other",
+			term.Counted(len(later), "object was", "objects were"))
+		p.Line("prerequisite does not exist yet")
+	}
+	if r.Query.Name == "" && len(r.With(apply.Unchanged, apply.Conflict)) > 0 {
+		p.Line("objects that were created after the restore point stay")
+	}
+	if r.Query.Name != "" && len(r.Items) == 1 && r.Items[0].Object.Is("", "namespaces") {
+		p.Line("this is only the Namespace object; -n %s selects its contents", term.ShellWord(r.Query.Name))
+	}
+}
+
+func (r *applyRun) printConvergence(total int) error {
+	if r.call.JSON() {
+		return nil
+	}
+	return r.call.PrintTo(r.call.Stdout, func(p *term.Page) {
+		for _, f := range r.Findings {
+			applyRow(p, string(f.State), f.Object.String(),
+				append([]string{string(f.Component) + ": " + f.Message}, f.Evidence...)...)
+			applyDetail(p, "next: ", f.Next)
+		}
+		p.Line("%s of %s converged", term.Count(int64(total-len(r.Findings))),
+			term.Counted(total, "object", "objects"))
+	})
+}

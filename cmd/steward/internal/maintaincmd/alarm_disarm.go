@@ -1,0 +1,86 @@
+package maintaincmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/maintain"
+)
+
+func AlarmDisarmCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "disarm",
+		Usage: "disarm alarms whose cause is fixed",
+		Description: `NOSPACE is disarmed if every database is below 90 % of its quota; ` + "`steward nospace`" + ` frees the space. CORRUPT is disarmed if the hashes of all
+members are equal. Alarms of removed members are disarmed like the others.
+
+   steward alarm disarm
+   steward alarm disarm --kind NOSPACE`,
+		Flags: []cli.Flag{
+			command.TextFlag("kind", "disarm only this `KIND`: NOSPACE or CORRUPT"), command.DryRunFlag(),
+			forceFlag(),
+		},
+		Action: command.Configured(alarmDisarm),
+	}
+}
+
+func alarmDisarm(ctx context.Context, s *command.Session) error {
+	kind := strings.ToUpper(s.String("kind"))
+	if kind != "" && kind != "NOSPACE" && kind != "CORRUPT" {
+		return s.Usage("--kind %s: want NOSPACE or CORRUPT", s.String("kind"))
+	}
+	u, err := newUpkeep(ctx, s)
+	if err != nil {
+		return err
+	}
+	if u.view, err = u.etcd.LookForDisarm(ctx); err != nil {
+		return err
+	}
+	alarms := append([]maintain.Alarm{}, maintain.Alarms(u.view)...)
+	alarms = slices.DeleteFunc(alarms, func(a maintain.Alarm) bool { return kind != "" && a.Kind != kind })
+	title := "disarmed:"
+	if s.Bool("dry-run") {
+		title = "would disarm:"
+	}
+	if len(alarms) > 0 {
+		if err := u.requirePassed(maintain.GatesOfDisarm(u.view, alarms)); err != nil {
+			return err
+		}
+		if !s.Bool("dry-run") {
+			if err := u.disarm(ctx, alarms); err != nil {
+				return err
+			}
+		}
+	}
+	return s.Answer(map[string]any{"disarmed": alarms, "dry_run": s.Bool("dry-run")}, func(p *term.Page) {
+		if len(alarms) > 0 {
+			p.Line("%s", title)
+		}
+		printAlarms(p, alarms)
+	})
+}
+
+// disarm disarms alarms, and checks that they are not raised again at once.
+func (u *upkeep) disarm(ctx context.Context, alarms []maintain.Alarm) error {
+	if err := u.etcd.Disarm(ctx, u.view, alarms); err != nil {
+		return err
+	}
+	v, err := u.etcd.Look(ctx)
+	if err != nil {
+		return err
+	}
+	for _, a := range maintain.Alarms(v) {
+		if slices.Contains(alarms, a) {
+			return fail.Hint(fmt.Errorf("alarm %s of %s was raised again", a.Kind, a.Name),
+				"fix its cause first: steward nospace, or steward health")
+		}
+	}
+	return nil
+}

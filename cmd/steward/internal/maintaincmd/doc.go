@@ -1,0 +1,2 @@
+// Package maintaincmd has the commands defrag, compact, alarm and nospace.
+package maintaincmd

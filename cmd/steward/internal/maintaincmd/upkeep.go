@@ -1,0 +1,179 @@
+package maintaincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/gate"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership"
+	"etcd-steward/membership/act"
+	"etcd-steward/membership/maintain"
+)
+
+// upkeep is a command that maintains a running cluster.
+type upkeep struct {
+	*command.Session
+	etcd *maintain.Cluster
+	view *probe.View
+}
+
+func forceFlag() cli.Flag {
+	return command.TextFlag("force", "override soft preconditions, for this `REASON`")
+}
+
+func pauseFlag(pause time.Duration, text string) cli.Flag {
+	value := command.Seconds(pause)
+	return &cli.GenericFlag{
+		Name: "pause", Value: &value, Usage: "`DURATION` between two members", DefaultText: text,
+	}
+}
+
+// newUpkeep surveys the cluster.
+func newUpkeep(ctx context.Context, s *command.Session) (*upkeep, error) {
+	access, err := s.Access()
+	if err != nil {
+		return nil, err
+	}
+	site := &act.Site{Access: access}
+	etcd := &maintain.Cluster{
+		Access: access, Say: func(line string) { s.Note("%s", line) }, Space: freeSpace,
+		MoveLeader: func(ctx context.Context, from uint64) error {
+			return site.MoveLeaderFrom(ctx, membership.ID(from), s.Note)
+		},
+	}
+	v, err := etcd.Look(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := v.OneCluster(); err != nil {
+		return nil, err
+	}
+	return &upkeep{s, etcd, v}, nil
+}
+
+// freeSpace returns the free disk space of the members whose data directories are on this machine and
+// readable. The data tells which member it belongs to: names can be reused.
+func freeSpace() maintain.FreeSpace {
+	free := maintain.FreeSpace{}
+	m := host.Detect("/")
+	for i := range m.Etcds {
+		e := &m.Etcds[i]
+		who, err := m.Whose(e)
+		if err != nil {
+			continue
+		}
+		dir, err := e.DataDir()
+		if err != nil {
+			continue
+		}
+		if n, err := disk.FreeBytes(m.Path(filepath.Join(dir, "member", "snap"))); err == nil {
+			free[who.Member] = int64(min(n, 1<<62)) //nolint:gosec // bounded
+		}
+	}
+	return free
+}
+
+// requirePassed refuses a change if a gate forbids it, and reports overridden ones. If the members are in
+// disorder, the hint is how to fix that.
+func (u *upkeep) requirePassed(gates []gate.Gate) error {
+	forced, err := gate.Pass(gates, u.String("force"), nil)
+	for _, line := range forced {
+		u.Note("warning: %s", line)
+	}
+	if err == nil {
+		return nil
+	}
+	if next := membership.Advise(u.view, command.RestorePlace(u.Session, host.Detect("/")), 0).Next(); next != "" {
+		return fail.Hint(err, next)
+	}
+	return err
+}
+
+// recordedThrough returns the revision up to which the change log is complete, so that a compaction makes no
+// gap in it; 0 if there is none. With --force, an unreachable store is ignored, but not its answer: the
+// reason may be for another gate.
+func (u *upkeep) recordedThrough(ctx context.Context) (int64, error) {
+	if u.Config.Store == "" {
+		return 0, nil
+	}
+	r, err := u.Repository(ctx)
+	if err == nil {
+		mark, ok, e := r.Marks().LatestRecorded(ctx)
+		if e == nil && ok && uint64(mark.Timeline.Cluster) == u.view.Agreed().ClusterID && mark.Ended == "" {
+			return int64(mark.Through), nil
+		}
+		err = e
+	}
+	switch {
+	case err == nil:
+		return 0, nil
+	case u.IsSet("force"):
+		u.Note("warning: cannot determine how far changes are recorded: %v", err)
+		return 0, nil
+	}
+	return 0, fail.Hint(fmt.Errorf("determine how far changes are recorded: %w", err),
+		`compacting further would make a gap in the change log; --force "REASON" accepts that`)
+}
+
+const (
+	exclusiveLock    = "maintenance"
+	exclusiveTTL     = 30 * time.Second // how long a killed command keeps others out
+	exclusiveTimeout = 15 * time.Second // of a store that does not answer
+)
+
+// exclusively runs f while no other operator defragments: two at once could stop two members at the same
+// moment. The lock is in the store. If the store is unusable, f runs without it, since a full etcd cannot
+// wait.
+func (u *upkeep) exclusively(ctx context.Context, f func() error) error {
+	if u.Config.Store == "" {
+		return f()
+	}
+	locked, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(exclusiveTimeout,
+		func() { cancel(fmt.Errorf("no answer within %v", exclusiveTimeout)) })
+	r, err := u.Repository(locked)
+	if err == nil {
+		lock := planstore.NewLock(r.Store(), command.Hostname(), exclusiveTTL)
+		var release func()
+		if _, release, err = lock.Hold(locked, exclusiveLock); err == nil {
+			timeout.Stop()
+			defer release()
+			return f()
+		}
+	}
+	if held := new(plan.HeldError); errors.As(err, &held) {
+		return fail.Refused(fmt.Errorf("another defragmentation of this cluster is running: %w", held),
+			"wait until it has ended, then repeat the command")
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	u.Note("warning: the store cannot be used to lock out a second operator: %v", err)
+	return f()
+}
+
+func printSizes(p *term.Page, sizes []maintain.Size) {
+	t := term.NewTable("member", ">size", ">in use", ">quota", ">of it")
+	for _, s := range sizes {
+		quota, share := "", ""
+		if s.Quota > 0 {
+			quota, share = term.Bytes(s.Quota), fmt.Sprintf("%.0f %%", 100*float64(s.Size)/float64(s.Quota))
+		}
+		t.Row(s.Name, term.Bytes(s.Size), term.Bytes(s.InUse), quota, share)
+	}
+	p.Table(t)
+}

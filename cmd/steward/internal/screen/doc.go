@@ -1,0 +1,2 @@
+// Package screen prints what several groups of commands show.
+package screen

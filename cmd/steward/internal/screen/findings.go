@@ -1,0 +1,67 @@
+package screen
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+func FindingTitle(f health.Finding) string {
+	who, sure := "", ""
+	if f.Member != "" {
+		who = f.Member + ": "
+	}
+	if f.Confidence != health.Certain {
+		sure = " (" + string(f.Confidence) + ")"
+	}
+	return fmt.Sprintf("%-8s  %s%s%s [%s]", strings.ToUpper(f.Severity.String()), who, f.Text, sure, f.Kind)
+}
+
+func PrintFindingDetails(p *term.Page, f health.Finding) {
+	if f.Evidence != "" {
+		lines := []string{f.Evidence}
+		if f.Kind == health.HistoryBreak { // both histories, one below the other
+			lines = strings.Split(f.Evidence, "; ")
+		}
+		for _, line := range lines {
+			p.Line("          %s", line)
+		}
+	}
+	PrintNext(p, f.Next)
+}
+
+const (
+	stepColumns = 62  // of a page, beside "next:", with a backslash
+	quotedSpace = "␣" // stands for a space within quotes, where no line may break
+)
+
+var quotedText = regexp.MustCompile(`"[^"]*"`)
+
+// PrintNext prints the steps after a finding. A command that needs several lines can be pasted.
+func PrintNext(p *term.Page, next string) {
+	label, columns := "next:", stepColumns
+	if p.Wide {
+		columns = len(next)
+	}
+	next = quotedText.ReplaceAllStringFunc(next,
+		func(text string) string { return strings.ReplaceAll(text, " ", quotedSpace) })
+	for step := range strings.SplitSeq(next, "; ") {
+		lines, command := term.Wrap(step, columns), false
+		for i, line := range lines {
+			command = command || strings.Contains(line+" ", "steward ") && strings.Contains(step, " --")
+			if command && i+1 < len(lines) {
+				line += " \\"
+			}
+			p.Line("          %-5s %s", label, strings.ReplaceAll(line, quotedSpace, " "))
+			label = ""
+		}
+	}
+}
+
+func WatchTitle(at time.Time, every time.Duration) string {
+	return fmt.Sprintf("%s  every %v", term.Time(at), every)
+}

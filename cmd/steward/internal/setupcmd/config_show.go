@@ -1,0 +1,98 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+)
+
+func ConfigShowCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "show",
+		Usage: "print the effective configuration with its sources, and this machine's etcd",
+		Description: `Values come from flags, the environment, the configuration file, what this machine runs (kubeadm, kubespray, systemd) and defaults, in this order.
+Secrets are never printed. Below, it shows the files, data directories, URLs and certificates of etcd and the control plane. Run it as root: most of
+these files are readable by root only.
+
+   steward config show
+   steward config show -o json`,
+		Action: command.Configured(configShow),
+	}
+}
+
+// shownConfig is the answer of `config show`.
+type shownConfig struct {
+	File     string           `json:"file,omitempty"`
+	Settings []config.Setting `json:"settings"`
+	// PublicKey is the line that pins this machine's signing key elsewhere; empty if it has none.
+	PublicKey string       `json:"public_key,omitempty"`
+	Machine   shownMachine `json:"machine"`
+}
+
+func configShow(_ context.Context, s *command.Session) error {
+	cfg := s.Config
+	out := shownConfig{File: cfg.Path(), Settings: cfg.Effective(), Machine: showMachine(host.Detect("/"))}
+	var err error
+	if out.PublicKey, err = cfg.PublicKey(); err != nil {
+		s.Note("warning: signing key of this machine: %v", err)
+	}
+	if !s.JSON() {
+		if out.File == "" {
+			s.Note("no configuration file (%s)", config.DefaultPath)
+		}
+		if cfg.Store == "" {
+			s.Note("no store is configured: --store URL, or store: in the file")
+		}
+		if name := cfg.KeysVariable(); name != "" && strings.HasPrefix(cfg.Store, "s3:") {
+			s.Note("the store's keys come from the environment: %s", name)
+		}
+		if out.PublicKey != "" {
+			s.Note("to trust this machine's backups elsewhere, add its key to trust.hosts, or run:")
+			s.Note("steward backup trust add %s", out.PublicKey)
+		}
+	}
+	return s.Answer(out, func(p *term.Page) {
+		printSettings(p, out.Settings)
+		p.Line("")
+		out.Machine.printFields(p, time.Now())
+	})
+}
+
+// printSettings writes one row for each setting. Names and paths cannot be wrapped, so on a narrow page a
+// long cell moves the rest of its row to the next line instead of widening all rows.
+func printSettings(p *term.Page, settings []config.Setting) {
+	rows := [][]string{{"FIELD", "VALUE", "FROM"}}
+	t := term.NewTable(rows[0]...)
+	for _, s := range settings {
+		value := cmp.Or(s.Value, "-")
+		rows = append(rows, []string{s.Field, value, s.From})
+		t.Row(s.Field, value, s.From)
+	}
+	if p.Wide {
+		p.Table(t)
+		return
+	}
+	const valueAt, fromAt, width = 36, 50, 80
+	for _, row := range rows {
+		line := row[0]
+		for i, at := range []int{valueAt, fromAt} {
+			for _, cell := range term.Wrap(row[i+1], width-at) {
+				if max(at, len(line)+2)+len(cell) > width {
+					p.Line("%s", line)
+					line, at = "", max(2, min(at, width-len(cell)))
+				}
+				line = fmt.Sprintf("%-*s  %s", at-2, line, cell)
+			}
+		}
+		p.Line("%s", line)
+	}
+}

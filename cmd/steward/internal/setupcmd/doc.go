@@ -1,0 +1,2 @@
+// Package setupcmd has the commands setup and config.
+package setupcmd

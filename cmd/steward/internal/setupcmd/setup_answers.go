@@ -1,0 +1,272 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/store/awskeys"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/input"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/term"
+)
+
+// daemonConfig returns the configuration without flags and variables, as the daemon sees it.
+func daemonConfig() (*config.Config, error) {
+	return config.Resolve(config.Options{
+		Path: config.DefaultPath, Optional: true, LookupEnv: func(string) (string, bool) { return "", false },
+	})
+}
+
+func (u *setupRun) readConfig(context.Context) (err error) {
+	if u.before, err = daemonConfig(); err != nil {
+		return fail.Hint(err, cmp.Or(fail.HintOf(err), "correct it, or set it aside: steward setup --undo"))
+	}
+	if len(u.before.Clusters) > 1 {
+		return fail.New(fail.Usage, fmt.Errorf("%s has several clusters, and setup manages one",
+			config.DefaultPath), "edit the file, then: systemctl reload stewardd")
+	}
+	if u.before.Encryption.None && u.IsSet("recipient") && !u.IsSet("no-encryption") {
+		return u.setFlag("no-encryption", "false")
+	}
+	u.Config, err = u.ResolveConfig()
+	return err
+}
+
+// setFlag treats an answer like a flag.
+func (u *setupRun) setFlag(name, value string) error {
+	if err := u.Set(name, value); err != nil {
+		return err
+	}
+	cfg, err := u.ResolveConfig()
+	if err == nil {
+		u.Config = cfg
+	}
+	return err
+}
+
+// originOf returns where a field's value came from, in the words of `config show`.
+func (u *setupRun) originOf(field string) string {
+	all := u.Config.Effective()
+	return all[slices.IndexFunc(all, func(s config.Setting) bool { return s.Field == field })].From
+}
+
+// isPassed reports whether a field's value came from a flag or a variable, which the daemon does not have.
+func (u *setupRun) isPassed(field string) bool {
+	from := u.originOf(field)
+	return strings.HasPrefix(from, "--") || strings.HasPrefix(from, config.Variable)
+}
+
+// askUntilValid asks a question again if accept rejects the answer.
+func (u *setupRun) askUntilValid(ctx context.Context, prompt string, accept func(string) error) error {
+	for try := 1; ; try++ {
+		text, err := command.Typed(ctx, u.Call,
+			func() (string, error) { return term.Ask(u.Stdin, u.Stderr, prompt) })
+		if err != nil {
+			return err
+		}
+		if err = accept(text); err == nil || try == command.CodeTries {
+			return err
+		}
+		u.Note("%v", err)
+	}
+}
+
+// findEtcd checks that etcd answers, and decides what the daemon needs to reach it.
+func (u *setupRun) findEtcd(ctx context.Context) error {
+	cl, err := u.Cluster()
+	if err != nil {
+		return err
+	}
+	etcd, err := cl.Etcd()
+	if err != nil {
+		return err
+	}
+	u.lookAtEtcd = func(ctx context.Context) (*probe.View, error) {
+		ctx, cancel := context.WithTimeout(ctx, 4*command.SurveyTimeout)
+		defer cancel()
+		return probe.Look(ctx, etcd.Access, probe.Options{})
+	}
+	var members []*probe.Answer
+	view, err := u.lookAtEtcd(ctx)
+	if err == nil {
+		members, err = view.OneCluster()
+	}
+	if err != nil {
+		return fail.Hint(err, "start etcd, or name it with --endpoints, --cacert, --cert and --key; "+
+			"on an empty master, restore first: paste the recovery card")
+	}
+	u.etcd = lineage.ClusterOf(members[0], 0, command.Hostname())
+	u.Note("etcd %s at %s: cluster %s, %s", members[0].Version, strings.Join(cl.Endpoints, ", "),
+		u.etcd.ID, term.Counted(len(members[0].Members), "member", "members"))
+
+	a := &u.answers
+	a.Cluster, a.Username = cl.Name, cl.Username
+	// The daemon may be unable to read etcd's settings. Then it assumes loopback.
+	assumed := []string{"http://127.0.0.1:2379"}
+	if cl.TLS != (config.TLS{}) {
+		assumed = []string{"https://127.0.0.1:2379"}
+	}
+	if !slices.Equal(cl.Endpoints, assumed) || u.IsSet("etcd") || u.IsSet("endpoints") {
+		a.Endpoints = cl.Endpoints
+	}
+	if cl.Username != "" && (cl.PasswordFile == "" || u.isPassed("clusters[0].password_file")) {
+		a.Password = []byte(etcd.Password + "\n")
+	}
+	return u.passClientFiles(cl.TLS)
+}
+
+// passClientFiles makes etcd's client files credentials, unless the configuration names them.
+func (u *setupRun) passClientFiles(files config.TLS) (err error) {
+	passed, named := false, files.ServerName != ""
+	for _, field := range []string{"clusters[0].tls.ca", "clusters[0].tls.cert", "clusters[0].tls.key"} {
+		passed = passed || u.isPassed(field)
+		named = named || strings.HasPrefix(u.originOf(field), config.DefaultPath)
+	}
+	if named {
+		return nil
+	}
+	for _, file := range []*string{&files.CA, &files.Cert, &files.Key} {
+		if *file == "" {
+			continue
+		}
+		if filepath.Dir(filepath.Dir(*file)) == filepath.Dir(config.DefaultPath) { // a link of an earlier run
+			target, _ := os.Readlink(*file)
+			if filepath.IsAbs(target) {
+				*file = target
+			}
+		}
+		if *file, err = filepath.Abs(*file); err != nil {
+			return err
+		}
+	}
+	u.answers.TLS, u.answers.LinkTLS = files, passed && files != u.before.Clusters[0].TLS
+	return nil
+}
+
+func (u *setupRun) askStore(ctx context.Context) (err error) {
+	if u.Config.Store == "" && !u.Interactive() {
+		return fail.New(fail.Usage, errors.New("no store configured"),
+			"add --store s3://bucket/prefix, or --store with a directory")
+	}
+	if u.Config.Store == "" {
+		const prompt = "Store for backups (s3://bucket/prefix, or a directory):"
+		if err := u.askFlag(ctx, "store", prompt); err != nil {
+			return err
+		}
+		if err := u.askServer(ctx); err != nil {
+			return err
+		}
+	}
+	a, s3 := &u.answers, u.Config.S3
+	a.Store, a.Endpoint, a.Region = u.Config.Store, s3.Endpoint, s3.Region
+	if u.isPassed("s3.path_style") {
+		a.PathStyle = &s3.PathStyle
+	}
+	if u.isPassed("s3.ca_file") {
+		a.StoreCA, err = rootdir.ReadNamed(s3.CAFile, rootdir.MaxPEM)
+	}
+	return fail.New(fail.Usage, err, "--s3-ca-file takes a file with certificates in PEM")
+}
+
+// askFlag asks for the value of a flag. Only the store cannot be empty.
+func (u *setupRun) askFlag(ctx context.Context, flag, prompt string) error {
+	return u.askUntilValid(ctx, prompt, func(text string) error {
+		switch {
+		case text != "":
+			return u.setFlag(flag, text)
+		case flag == "store":
+			return u.Usage("a store is required")
+		}
+		return nil
+	})
+}
+
+func (u *setupRun) askServer(ctx context.Context) error {
+	if store.Directory(u.Config.Store) != "" || u.Config.S3.Endpoint != "" || u.Config.S3.Region != "" {
+		return nil
+	}
+	if err := u.askFlag(ctx, "s3-endpoint", "URL of the S3 server (empty: AWS):"); err != nil {
+		return err
+	}
+	switch s3 := u.Config.S3; {
+	case s3.Endpoint == "":
+		return u.askFlag(ctx, "s3-region", "Region of the bucket:")
+	case strings.HasPrefix(s3.Endpoint, "https:") && s3.CAFile == "":
+		return u.askFlag(ctx, "s3-ca-file", "File with the server's CA (empty: a public CA):")
+	}
+	return nil
+}
+
+// findKeys chooses the daemon's S3 keys. Those that it has are replaced only by a flag: the environment may
+// have an operator's keys, with more rights. Without any, the role of an EC2 instance remains.
+func (u *setupRun) findKeys(ctx context.Context) (err error) {
+	a := &u.answers
+	if store.Directory(a.Store) != "" {
+		return nil
+	}
+	found, place := awskeys.Find(ctx, u.Config.S3.Profile)
+	if a.Endpoint == "" {
+		a.Region = cmp.Or(a.Region, found.Region)
+	}
+	profile, stored := u.IsSet("s3-profile"), u.machine.StoredKeys()
+	switch {
+	case u.IsSet("s3-keys-file"):
+		text, err := u.readSecretFile(ctx, "s3-keys-file")
+		words := strings.Fields(text)
+		if err != nil || len(words) != 2 {
+			return cmp.Or(err, u.Usage("--s3-keys-file: want the key ID and the secret key on two lines"))
+		}
+		a.Keys = provision.Keys{ID: words[0], Secret: words[1]}
+	case !profile && strings.HasPrefix(u.originOf("s3.access_key_id_file"), config.DefaultPath):
+	case !profile && stored != provision.Keys{}:
+		a.Keys = stored
+	case found.SessionToken != "":
+		return fail.Refused(fmt.Errorf("the S3 keys in %s are temporary: backups would stop when they expire",
+			place), "pass permanent keys with --s3-keys-file FILE")
+	case found.AccessKeyID != "":
+		u.Note("using the S3 keys in %s", place)
+		a.Keys = provision.Keys{ID: found.AccessKeyID, Secret: found.SecretAccessKey}
+	case profile:
+		return u.Usage("no keys found in %s", place)
+	case u.Interactive():
+		a.Keys, err = u.askKeys(ctx)
+	}
+	return err
+}
+
+func (u *setupRun) askKeys(ctx context.Context) (k provision.Keys, err error) {
+	err = u.askUntilValid(ctx, "S3 access key ID (empty: the role of this EC2 instance):",
+		func(text string) error { k.ID = text; return nil })
+	if err != nil || k.ID == "" {
+		return k, err
+	}
+	k.Secret, err = command.Typed(ctx, u.Call, func() (string, error) {
+		return term.AskSecret(u.Stdin, u.Stderr, "S3 secret key (input is hidden):")
+	})
+	if err == nil && k.Secret == "" {
+		err = u.Usage("the secret key is empty")
+	}
+	return k, err
+}
+
+// readSecretFile reads the short file that a flag names, or standard input.
+func (u *setupRun) readSecretFile(ctx context.Context, flag string) (string, error) {
+	text, err := input.ReadArgument(ctx, u.String(flag), u.Stdin, command.MaxCodeText)
+	if err != nil {
+		return "", u.Usage("--%s: %v", flag, err)
+	}
+	return string(text), nil
+}

@@ -1,0 +1,71 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+)
+
+// showCard is `steward setup --card`. It needs neither etcd nor the daemon.
+func showCard(ctx context.Context, c *command.Call) error {
+	cfg, err := daemonConfig()
+	if err != nil {
+		return err
+	}
+	if cfg.Store == "" {
+		return fail.New(fail.Usage, fmt.Errorf("no store configured in %s", config.DefaultPath), "steward setup")
+	}
+	s := &command.Session{Call: c, Config: cfg}
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return err
+	}
+	out := SetupResult{Store: cfg.Store, Cluster: r.Cluster()}
+	if out.Card, err = recoveryCard(ctx, s, r); err != nil {
+		return err
+	}
+	return s.Answer(out, out.printCard)
+}
+
+// recoveryCard returns this master's card. The store says whether a node kit exists.
+func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (text string, err error) {
+	card := provision.Card{Config: s.Config}
+	if card.Cluster, err = s.Cluster(); err != nil {
+		return "", err
+	}
+	if card.Masters, err = roster.Hosts(ctx, r.Documents()); err != nil {
+		return "", err
+	}
+	line, _ := s.Config.PublicKey()
+	if own, bad := trust.ParsePin(line); bad == nil && len(card.Masters) == 0 {
+		card.Masters = []trust.Pin{own}
+	}
+	_, err = kits.Of(r.Documents()).Find(ctx, command.Hostname(), "")
+	card.NoKit = errors.Is(err, kits.ErrNone) || errors.Is(err, trust.ErrUntrusted)
+	if err != nil && !card.NoKit {
+		return "", err
+	}
+	if !card.Cluster.Kit.CAKeys {
+		card.CAKeys = checkup.CAKeys(host.Detect("/"))
+	}
+	return card.Script()
+}
+
+func (r SetupResult) printCard(p *term.Page) {
+	for line := range strings.Lines(r.Card) {
+		p.Line("%s", line)
+	}
+}

@@ -1,0 +1,62 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/lineage"
+)
+
+// admitEtcd refuses another cluster's repository, and a stray etcd, such as the one that a package starts.
+func (u *setupRun) admitEtcd(ctx context.Context, catalog *repo.Catalog) error {
+	policy, err := u.before.TrustPolicy()
+	if err != nil {
+		return err
+	}
+	if u.Bool("join") {
+		policy.RosterKey, _ = trust.ParseKey(u.answers.RosterKey)
+	}
+	// A machine that is refused gets no key, and raises no alarm on the masters.
+	policy.Signer = func() (*trust.Signer, error) { return nil, errors.New("this machine is not set up") }
+	r := u.repo.Trusting(policy)
+	if _, err := r.Signers().Apply(ctx); err != nil {
+		return err
+	}
+	h, err := lineage.Read(ctx, r, catalog)
+	if err != nil {
+		return err
+	}
+	// The revision must be newer than the marks that it is compared with.
+	if c, ok := lineage.Ask(ctx, u.lookAtEtcd, command.Hostname()); ok {
+		if err := h.Yield(ctx, c, h.Cause(c), lineage.Grace); err != nil {
+			return err
+		}
+	}
+	return h.Admit(ctx, u.etcd, time.Now())
+}
+
+// checkHistory fails if a restore would not use the backups of this etcd.
+func (u *setupRun) checkHistory(ctx context.Context, r *repo.Repo) error {
+	catalog, err := repo.BackupCatalog(ctx, r)
+	if err != nil {
+		return err
+	}
+	h, err := lineage.Read(ctx, r, catalog)
+	if err != nil {
+		return err
+	}
+	c, ok := lineage.Ask(ctx, u.lookAtEtcd, command.Hostname())
+	if !ok || h.Cause(c) == "" {
+		return nil
+	}
+	hint := "steward health"
+	if u.Bool("join") && slices.Contains(catalog.Successors, c.ID) { // its signer may not be on the roster yet
+		hint = "after a restore, the master that has planned it must join too; then: " + hint
+	}
+	return command.Wanting(hint, "stewardd runs, but this etcd does not continue the backed-up history: %s", h.Cause(c))
+}

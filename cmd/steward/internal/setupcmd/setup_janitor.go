@@ -1,0 +1,153 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+func janitorFlag() cli.Flag {
+	return command.BoolFlag("janitor", "with --join: verify and prune on this machine, which needs no etcd")
+}
+
+// setUpJanitor makes this machine verify and prune for masters whose keys cannot. It joins the roster: so it
+// knows the masters' keys, and they believe its verifications.
+func (u *setupRun) setUpJanitor(ctx context.Context) error {
+	if !u.Bool("join") {
+		return u.Usage("--janitor requires --join")
+	}
+	for _, step := range []func(context.Context) error{
+		u.readConfig, u.chooseJanitor, u.askStore, u.findKeys, u.readRepository, u.readInvitation,
+		u.planJanitor,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if u.result.DryRun {
+		return u.Answer(u.result, u.result.printDryRun)
+	}
+	for _, step := range []func(context.Context) error{u.testJanitorKeys, u.installJanitor, u.proveJanitor} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return u.Answer(u.result, func(p *term.Page) {
+		state := "unchanged"
+		if u.result.Changed {
+			state = "changed"
+		}
+		p.Line("%s: this machine verifies and prunes cluster %s in %s", state, u.result.Cluster, u.Config.Store)
+		u.result.Retention.print(p)
+	})
+}
+
+func (u *setupRun) chooseJanitor(context.Context) error {
+	if u.before.Store != "" && !u.before.Clusters[0].Schedules().Snapshot.IsNever() {
+		return fail.Refused(errors.New(config.DefaultPath+" schedules backups, which a janitor would stop"),
+			"run this on a machine that is no master")
+	}
+	cl, err := u.Cluster()
+	if err == nil {
+		u.answers.Cluster, u.answers.Janitor = cl.Name, true
+	}
+	return err
+}
+
+func (u *setupRun) planJanitor(context.Context) error {
+	current, err := u.machine.Config()
+	if err != nil {
+		return err
+	}
+	files, err := provision.Files(u.answers, current)
+	if err != nil {
+		return err
+	}
+	if u.result.Files, err = u.machine.Compare(files); err != nil {
+		return err
+	}
+	u.result.Changed = len(u.result.Files) > 0 || u.code != nil ||
+		u.service != provision.Service{Enabled: true, Active: true}
+	if !u.result.Changed {
+		return nil
+	}
+	return u.previewChanges("enable stewardd, which removes all backups but: " +
+		u.Config.Clusters[0].Policy().String())
+}
+
+func (u *setupRun) testJanitorKeys(ctx context.Context) error {
+	const hint = "pass keys with the janitor and restore roles (docs/reference/security.md): --s3-keys-file FILE"
+	if err := pruning.Allowed(ctx, u.repo); err != nil {
+		return fail.Hint(err, hint)
+	}
+	m, err := command.NewestManifest(ctx, u.repo)
+	if err != nil {
+		return err
+	}
+	body, err := u.repo.Data(ctx, m, 0, 1)
+	if err != nil {
+		return fail.Hint(fmt.Errorf("test the right to read backups: %w", err), hint)
+	}
+	return body.Close()
+}
+
+func (u *setupRun) installJanitor(ctx context.Context) error {
+	if !u.result.Changed {
+		return nil
+	}
+	if err := u.Confirm(ctx, "Proceed?"); err != nil {
+		return err
+	}
+	if err := provision.Begin(ctx, u.before.Trust.RosterKey); err != nil {
+		return err
+	}
+	if err := provision.StopWatcher(ctx); err != nil {
+		return err
+	}
+	return u.machine.Apply(u.result.Files)
+}
+
+// proveJanitor prunes once, which reads the kept backups back and ends the masters' warning. The daemon
+// starts afterwards, so that the two do not compete for the lease.
+func (u *setupRun) proveJanitor(ctx context.Context) (err error) {
+	if u.Config, err = daemonConfig(); err != nil {
+		return err
+	}
+	r, err := u.IntactRepository(ctx)
+	if err != nil {
+		return err
+	}
+	cl := &u.Config.Clusters[0]
+	u.result.Store, u.result.Cluster, u.result.Retention.Policy = u.Config.Store, cl.Name, cl.Policy().String()
+	if !u.result.Changed {
+		return nil
+	}
+	if err := u.publishKey(ctx, r); err != nil {
+		return err
+	}
+	scratch, err := command.UserSpoolDir()
+	if err != nil {
+		return err
+	}
+	if _, err := pruning.Scheduled(ctx, cl, u.Config.Encryption.None, verify.Options{
+		Repo: r, Host: command.Hostname(), Scratch: scratch, Progress: u.Bars.Update,
+	}); fail.ExitCode(err) == fail.Unsafe { // a large first prune needs a person
+		u.result.Retention.Problem, u.result.Retention.Command = err.Error(), fail.HintOf(err)
+	} else if err != nil {
+		return err
+	}
+	if err := provision.Start(ctx); err != nil {
+		return err
+	}
+	return provision.Finish()
+}

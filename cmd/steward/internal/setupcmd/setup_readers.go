@@ -1,0 +1,120 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/rootdir"
+)
+
+// DefaultIdentity is where an identity is created if a person names no recipient.
+const DefaultIdentity = "/root/steward-identity.txt"
+
+// checkPlugins checks that both the daemon and this command can encrypt to recipients that need a plugin.
+func checkPlugins(m provision.Machine, recipients []string) error {
+	all, err := envelope.ParseRecipients(recipients)
+	for _, r := range all {
+		plugin, ok := r.(interface{ Name() string })
+		if !ok {
+			continue
+		}
+		if err := m.CheckPlugin(plugin.Name()); err != nil {
+			return err
+		}
+		if _, err := age.Encrypt(io.Discard, r); err != nil {
+			return fail.New(fail.Usage, err, "check the recipient, and that its plugin is in root's PATH")
+		}
+	}
+	return err
+}
+
+// chooseSettings takes the recipients from flags, the configuration, a new identity or a person.
+func (u *setupRun) chooseSettings(ctx context.Context) error {
+	s, e := &u.roster.Settings, u.Config.Encryption
+	s.LockMode, s.LockDays = u.Config.S3.ObjectLock.Mode, u.Config.S3.ObjectLock.Days
+	if e.RecipientsFile == "" || u.isPassed("encryption.recipients") {
+		u.answers.Shared = s
+	}
+	switch {
+	case u.isPassed("encryption.recipients"):
+		s.Recipients = e.Recipients
+		return nil
+	case len(e.Recipients) > 0 || e.RecipientsFile != "":
+		all, err := u.Config.Recipients()
+		for _, r := range all {
+			s.Recipients = append(s.Recipients, fmt.Sprint(r))
+		}
+		return err
+	case u.IsSet("new-identity"):
+		return u.newIdentity(u.String("new-identity"))
+	case e.None:
+		return nil
+	case !u.Interactive():
+		return fail.New(fail.Usage, errors.New("no encryption recipients configured"),
+			"add --recipient age1..., --new-identity FILE or --no-encryption")
+	}
+	return u.askUntilValid(ctx, "Public keys that can read backups (age1...; empty: create an identity):",
+		func(text string) error {
+			if s.Recipients = strings.Fields(strings.ReplaceAll(text, ",", " ")); len(s.Recipients) == 0 {
+				return u.newIdentity(DefaultIdentity)
+			}
+			_, err := envelope.ParseRecipients(s.Recipients)
+			return err
+		})
+}
+
+// newIdentity plans the file of a new identity. An existing one is used, never replaced.
+func (u *setupRun) newIdentity(name string) error {
+	name, err := filepath.Abs(name)
+	if err != nil {
+		return err
+	}
+	ids, err := envelope.LoadIdentities(name)
+	if err == nil { // whoever has put the file there could read every backup
+		if _, err := rootdir.TrustedFile(name); err != nil {
+			return fail.Refused(fmt.Errorf("identity %s exists, and may be another user's: %w", name, err),
+				"name a new file; or, if it is yours, pass its public key with --recipient")
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		var id *age.X25519Identity
+		if id, err = age.GenerateX25519Identity(); err == nil {
+			text := fmt.Appendf(nil, "# public key: %s\n%s\n", id.Recipient(), id)
+			ids, u.identity = []age.Identity{id}, []provision.File{provision.Secret(name, text)}
+		}
+	}
+	for _, id := range ids {
+		key := command.PublicKeyOf(id)
+		if key == "" { // no recipients would mean no encryption
+			return u.Usage("the public key of %s is unknown: pass it with --recipient", name)
+		}
+		u.roster.Settings.Recipients = append(u.roster.Settings.Recipients, key)
+	}
+	return err
+}
+
+// identityLeft returns the file of a new identity if it is still on this master, and opens new backups.
+func identityLeft(name string, recipients []string) string {
+	name, _ = filepath.Abs(cmp.Or(name, DefaultIdentity))
+	text, _ := rootdir.ReadNamed(name, rootdir.MaxPEM)
+	ids, _ := envelope.ParseIdentities(string(text))
+	for _, id := range ids {
+		if slices.Contains(recipients, command.PublicKeyOf(id)) {
+			return name
+		}
+	}
+	return ""
+}
