@@ -3,6 +3,8 @@ package kit
 import (
 	"crypto/x509"
 	"slices"
+
+	"etcd-steward/internal/pki"
 )
 
 // issuers are certificates that another program verifies, with the authorities that it accepts.
@@ -31,14 +33,7 @@ func (c *checker) checkIssuers() {
 			if len(certs) == 0 || c.now.After(certs[0].NotAfter) {
 				continue
 			}
-			between := x509.NewCertPool()
-			for _, cert := range certs[1:] {
-				between.AddCert(cert)
-			}
-			if _, err := certs[0].Verify(x509.VerifyOptions{
-				Roots: authorities, Intermediates: between, CurrentTime: c.now,
-				KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
-			}); err != nil {
+			if _, err := pki.Verify(certs, authorities, c.now, x509.ExtKeyUsageAny); err != nil {
 				c.report(file, "not accepted by %s --%s: %v", i.verifier, i.authority, err)
 			}
 		}

@@ -1,5 +1,5 @@
-// Package pki issues a certificate again: for the same key and the same uses, with new dates and possibly
-// other names. It reads no files and no clock.
+// Package pki decodes certificates, verifies their chains, and issues a certificate again: for the same key
+// and the same uses, with new dates and possibly other names. It reads no files and no clock.
 package pki
 
 import (

@@ -186,18 +186,9 @@ func checkDates(cert *x509.Certificate, now time.Time) error {
 }
 
 func verifyChain(chain, anchors []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
-	_, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: Pool(anchors...), Intermediates: Pool(chain[1:]...), CurrentTime: now,
-		KeyUsages: []x509.ExtKeyUsage{usage},
-	})
+	_, err := reissue.Verify(chain, Pool(anchors...), now, usage)
 	return err
 }
 
 // Pool returns a pool of certificates. It is never nil, which would mean the system's CAs.
-func Pool(certs ...*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
-	for _, cert := range certs {
-		pool.AddCert(cert)
-	}
-	return pool
-}
+func Pool(certs ...*x509.Certificate) *x509.CertPool { return reissue.Pool(certs...) }

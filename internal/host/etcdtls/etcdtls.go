@@ -12,18 +12,19 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/pki"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/term"
 )
 
 // issueHint returns how this machine gets certificates for a URL.
-func issueHint(raw string) string {
-	command := "steward tls issue"
+func issueHint(raw string) hint.Text {
+	var flags []string
 	if u, err := url.Parse(raw); err == nil {
-		command += " --host " + term.ShellWord(u.Hostname())
+		flags = []string{"--host", u.Hostname()}
 	}
-	return "run `" + command + "` here, with the members' CA"
+	return hint.F("run `{steward tls issue %s}` here, with the members' CA", flags)
 }
 
 // Peer returns what this machine's etcd shows to its peers and trusts; nil without TLS. It is their server
@@ -116,7 +117,7 @@ func readPair(m *host.Machine, e *host.Workload, prefix string) (pair tls.Certif
 func fileOf(m *host.Machine, e *host.Workload, flag string) (string, error) {
 	if e.Value(flag) == "" {
 		return "", fail.Refused(fmt.Errorf("the members use TLS, and this machine's etcd has no %s", flag),
-			"set "+flag+"; `steward tls issue` creates the files that the settings name")
+			hint.F("set %s; `{steward tls issue}` creates the files that the settings name", flag))
 	}
 	outside, err := e.HostPath(e.Value(flag))
 	return m.Path(outside), err
@@ -152,16 +153,14 @@ func checkCertificate(pair tls.Certificate, pool *x509.CertPool, raw string, now
 	if err := leaf.VerifyHostname(u.Hostname()); err != nil {
 		return fmt.Errorf("it is not for %s: %w", u.Hostname(), err)
 	}
-	between := x509.NewCertPool()
+	chain := []*x509.Certificate{leaf}
 	for _, der := range pair.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(c)
+			chain = append(chain, c)
 		}
 	}
 	for _, use := range uses {
-		_, err := leaf.Verify(x509.VerifyOptions{
-			Roots: pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use},
-		})
+		_, err := pki.Verify(chain, pool, now, use)
 		var invalid x509.CertificateInvalidError
 		if errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage {
 			return fmt.Errorf("it is not for %s use, which a member needs", useNames[use])

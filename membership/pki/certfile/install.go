@@ -14,6 +14,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	reissue "etcd-steward/internal/pki"
 	"etcd-steward/membership/pki"
 )
 
@@ -149,7 +150,7 @@ func worthlessPair() (cert, key []byte, err error) {
 }
 
 func withoutCertificates(text []byte) (others []byte) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for block := range reissue.Blocks(text) {
 		if block.Type != "CERTIFICATE" {
 			others = append(others, pem.EncodeToMemory(block)...)
 		}

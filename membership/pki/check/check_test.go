@@ -14,6 +14,7 @@ import (
 
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
+	"etcd-steward/internal/pki"
 )
 
 func fileWith(text string) File { return File{Path: "file", Data: []byte(text)} }
@@ -113,7 +114,7 @@ func FuzzFiles(f *testing.F) {
 		}
 		pool, err := tlsutil.NewCertPool([]string{path})
 		if certs, stray := Load(data); (stray == nil) != (err == nil) || err == nil &&
-			!pool.Equal(poolOf(certs)) {
+			!pool.Equal(pki.Pool(certs...)) {
 			t.Errorf("%d certificates, %v; etcd: %v", len(certs), stray, err)
 		}
 		file := fileWith(string(data))

@@ -11,6 +11,7 @@ import (
 	"math/big"
 	"strings"
 
+	"etcd-steward/internal/pki"
 	"etcd-steward/internal/term"
 )
 
@@ -19,7 +20,7 @@ const byteOrderMark = "\xef\xbb\xbf"
 // Load returns the certificates that load from a PEM text. The error describes the first block that is not a
 // certificate: etcd does not start with such a CA file, while most other programs skip the block.
 func Load(text []byte) (certs []*x509.Certificate, stray error) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for block := range pki.Blocks(text) {
 		c, err := x509.ParseCertificate(block.Bytes) // like etcd, whatever the block's type
 		if err == nil {
 			certs = append(certs, c)
@@ -81,20 +82,14 @@ func (j *judge) isReadable(f File) bool {
 }
 
 // loadChain returns the certificates that the role shows, leaf first.
-func (j *judge) loadChain() (chain []*x509.Certificate) {
+func (j *judge) loadChain() []*x509.Certificate {
 	if !j.isReadable(j.File) {
 		return nil
 	}
-	for block, rest := pem.Decode(j.File.Data); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			j.failf("encoding", j.reissue(), "%s has an invalid certificate: %v", j.File.Path, err)
-			return nil
-		}
-		chain = append(chain, c)
+	chain, err := pki.Certificates(j.File.Data)
+	if err != nil {
+		j.failf("encoding", j.reissue(), "%s has an invalid certificate: %v", j.File.Path, err)
+		return nil
 	}
 	if len(chain) > 0 && len(chain) >= countBegun(j.File.Data) {
 		return chain

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/pki"
 	"etcd-steward/internal/term"
 )
 
@@ -66,17 +67,9 @@ func (j *judge) judgeLoaded() {
 
 // sameSubjects reports whether a pool of the certificates has these subjects, each as often.
 func sameSubjects(certs []*x509.Certificate, subjects [][]byte) bool {
-	own := poolOf(certs).Subjects() //nolint:staticcheck // only deprecated for the system's pool
+	own := pki.Pool(certs...).Subjects() //nolint:staticcheck // only deprecated for the system's pool
 	slices.SortFunc(own, bytes.Compare)
 	return slices.EqualFunc(own, slices.SortedFunc(slices.Values(subjects), bytes.Compare), bytes.Equal)
-}
-
-func poolOf(certs []*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
-	for _, c := range certs {
-		pool.AddCert(c)
-	}
-	return pool
 }
 
 // loadCRL returns the serials that an etcd of a version reads from a CRL. etcd checks neither the list's
@@ -130,16 +123,13 @@ func (j *judge) judgeChain(chain []*x509.Certificate, v Verifier) {
 		if anchors = j.loadBundle(v.CA); len(anchors) == 0 {
 			return
 		}
-		roots, where = poolOf(anchors), v.CA.Path
+		roots, where = pki.Pool(anchors...), v.CA.Path
 	}
 	if roots == nil {
 		return
 	}
 	usage, _ := j.Kind.extendedUsage()
-	paths, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: roots, Intermediates: poolOf(chain[1:]), CurrentTime: j.now,
-		KeyUsages: []x509.ExtKeyUsage{usage},
-	})
+	paths, err := pki.Verify(chain, roots, j.now, usage)
 	if err == nil {
 		j.dependOn(slices.MaxFunc(paths,
 			func(a, b []*x509.Certificate) int { return endOf(a).Compare(endOf(b)) })...)
