@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,13 +17,14 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/integration/cli"
 	"etcd-steward/integration/lab"
 )
 
 // TestEveryDryRunIsTried fails for a command with --dry-run that neither a script's `dryrun` nor
 // TestMachinesDryRun runs.
 func TestEveryDryRunIsTried(t *testing.T) {
-	lines := slices.Concat(dryRunsOnMaster, dryRunsWithoutEtcd)
+	lines := slices.Concat(cli.DryRunsOnMaster, cli.DryRunsWithoutEtcd)
 	scripts, _ := filepath.Glob("testdata/*.txtar")
 	for _, script := range scripts {
 		text, err := os.ReadFile(script)
@@ -61,7 +60,7 @@ func TestEveryDryRunIsTried(t *testing.T) {
 // script's files, which include the store, nor its cluster.
 func cmdDryRun(ts *testscript.TestScript, neg bool, args []string) {
 	state := func() []string {
-		facts, err := fileFacts(ts.Getenv("WORK"))
+		facts, err := cli.FileFacts(ts.Getenv("WORK"))
 		ts.Check(err)
 		if c := *ts.Value(clusterKey{}).(**lab.Cluster); c != nil {
 			more, err := etcdFacts(c)
@@ -75,22 +74,6 @@ func cmdDryRun(ts *testscript.TestScript, neg bool, args []string) {
 	if diff := cmp.Diff(before, state()); diff != "" {
 		ts.Fatalf("the dry run has changed something:\n%s", diff)
 	}
-}
-
-// fileFacts returns the name, mode and hash of everything below a directory.
-func fileFacts(dir string) (facts []string, err error) {
-	err = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
-		if err != nil {
-			return err
-		}
-		var data []byte
-		if info.Mode().IsRegular() {
-			data, err = os.ReadFile(path)
-		}
-		facts = append(facts, fmt.Sprintf("%s %v %.8x", path, info.Mode(), sha256.Sum256(data)))
-		return err
-	})
-	return facts, err
 }
 
 // etcdFacts returns a cluster's revision, members and alarms, and whether it was compacted or defragmented.

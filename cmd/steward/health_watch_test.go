@@ -1,74 +1,19 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
-
-// terminal returns the two ends of a pseudo-terminal.
-func terminal(t *testing.T) (screen, tty *os.File) {
-	t.Helper()
-	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		t.Skipf("no pseudo-terminals here: %v", err)
-	}
-	t.Cleanup(func() { screen.Close() })
-	fd := int(screen.Fd())
-	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
-	n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 30, Col: 200}); err != nil {
-		t.Fatal(err)
-	}
-	if tty, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|syscall.O_NOCTTY, 0); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { tty.Close() })
-	return screen, tty
-}
-
-// attended is a terminal with a keyboard, and everything that was written to it.
-func attended(t *testing.T) (screen *os.File, seen func() string, tty *os.File) {
-	t.Helper()
-	screen, tty = terminal(t)
-	var mu sync.Mutex
-	var drawn bytes.Buffer
-	go func() {
-		buf := make([]byte, 4096)
-		for {
-			n, err := screen.Read(buf)
-			if err != nil {
-				return
-			}
-			mu.Lock()
-			drawn.Write(buf[:n])
-			mu.Unlock()
-		}
-	}()
-	return screen, func() string {
-		mu.Lock()
-		defer mu.Unlock()
-		return drawn.String()
-	}, tty
-}
 
 // emulator is a real terminal emulator of 80 by 24 characters.
 type emulator struct {

@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/cli"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
@@ -22,7 +23,7 @@ func onTerminal(t *testing.T, env []string, args ...string) (cmd *exec.Cmd, keyb
 	seen func() string,
 ) {
 	t.Helper()
-	keyboard, seen, tty := attended(t)
+	keyboard, seen, tty := cli.Attended(t)
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

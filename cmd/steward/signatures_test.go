@@ -16,10 +16,6 @@ import (
 	"etcd-steward/internal/fail"
 )
 
-func sourceOf(data []byte) store.Source {
-	return store.Source{Reader: bytes.NewReader(data), Size: int64(len(data)), SHA256: sha256.Sum256(data)}
-}
-
 // TestOverwrittenIdentity checks that overwriting repository.json does not disable the check of signatures.
 func TestOverwrittenIdentity(t *testing.T) {
 	dir := t.TempDir()
@@ -48,7 +44,8 @@ func TestOverwrittenIdentity(t *testing.T) {
 			BlockSize:  1 << 20, Blocks: []manifest.Block{{Size: 200, SHA256: sum}},
 		},
 	}
-	if err := r.PutData(t.Context(), m, sourceOf(data)); err != nil {
+	source := store.Source{Reader: bytes.NewReader(data), Size: int64(len(data)), SHA256: sum}
+	if err := r.PutData(t.Context(), m, source); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.PutManifest(t.Context(), m); err != nil {

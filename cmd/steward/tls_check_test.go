@@ -6,27 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/integration/cli"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
-
-// checkRolesPage checks the texts of an answer, wherever its lines break, and the width of a default page.
-func checkRolesPage(t *testing.T, command, stdout, stderr string, texts []string) {
-	t.Helper()
-	for _, text := range texts {
-		if !strings.Contains(strings.Join(strings.Fields(stdout+stderr), " "), text) {
-			t.Errorf("%s: %q is missing:\n%s%s", command, text, stdout, stderr)
-		}
-	}
-	for line := range strings.Lines(stdout) {
-		if len(line) > 81 && len(strings.Fields(line)) > 2 && strings.HasPrefix(command, "tls") &&
-			!strings.Contains(command, " -o ") {
-			t.Errorf("%s: line is too wide: %s", command, line)
-		}
-	}
-}
 
 // TestTLSCheckArguments checks files and listeners from a machine that is no master.
 func TestTLSCheckArguments(t *testing.T) {
@@ -70,6 +55,6 @@ func TestTLSCheckArguments(t *testing.T) {
 		if code := run(strings.Fields("steward "+command), nil, &stdout, &stderr); code != c.code {
 			t.Errorf("%s: exit %d, want %d\n%s%s", command, code, c.code, &stdout, &stderr)
 		}
-		checkRolesPage(t, command, stdout.String(), stderr.String(), []string{c.text})
+		cli.CheckRolesPage(t, command, stdout.String(), stderr.String(), []string{c.text})
 	}
 }

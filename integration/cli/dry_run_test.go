@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
+)
+
+// TestMachinesDryRun checks that --dry-run --yes changes no file and no unit of a master, and not the store.
+func TestMachinesDryRun(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	f := newFleet(t, 1, 1, machines.EtcdOptions{})
+	m := f.c.Members[0]
+	placeCAKey(f, m)
+	m.WriteFile(t, ordealIdentity, f.identity.String()+"\n", 0o600, "")
+	f.run(0, m.Machine, "backup", "create")
+	f.run(0, m.Machine, "tls", "csr", "/root/requests")
+	f.run(0, m.Machine, "tls", "issue", "--csr", "/root/requests")
+	f.run(0, m.Machine, "tls", "init", "/root/next", "--no-encryption")
+	try := func(lines []string, skipped string) {
+		state := func() []string {
+			stored, err := FileFacts(f.s3.Dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			local := m.Must(t, "sh", "-c", `systemctl show -p MainPID etcd stewardd
+				find /etc /root /var/lib/etcd* /var/lib/steward* /var/cache/steward ! -type d ! -path "$0" \
+					-printf '%p %i %C@\n' | sort`, skipped)
+			return append(stored, strings.Split(local, "\n")...)
+		}
+		before := state()
+		for _, line := range lines {
+			args := append(strings.Fields(line), "--dry-run", "--yes")
+			r := m.Run(t.Context(),
+				append([]string{"env", "STEWARD_IDENTITY=" + ordealIdentity}, stewardArgs(args...)...)...)
+			t.Logf("steward %s\n%s%s", line, r.Stdout, r.Stderr)
+			after := state()
+			if diff := cmp.Diff(before, after); diff != "" || r.Code != 0 {
+				t.Errorf("steward %s: exit code %d, changes:\n%s", line, r.Code, diff)
+			}
+			before = after
+		}
+	}
+	try(DryRunsOnMaster, m.DataDir+"/member/*")
+
+	m.Must(t, "systemctl", "stop", "etcd")
+	expired := f.c.CA.Issue(t, m.Name, time.Now().Add(-time.Minute))
+	m.Install(t, expired.Cert, m.Files.Client.Cert)
+	m.Install(t, expired.Key, m.Files.Client.Key)
+	m.Must(t, "chmod", "600", m.Files.Client.Key)
+	try(DryRunsWithoutEtcd, "")
+}
