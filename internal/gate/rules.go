@@ -169,8 +169,7 @@ func (c Cluster) SameData(certain bool) (all []Gate) {
 // differ compares the hashes of two members.
 func differ(a, b Member, certain bool) []Gate {
 	x, y := a.Answer.Hash, b.Answer.Hash
-	sameKeys := x.Revision == y.Revision && x.Compact == y.Compact
-	if *x == *y || !sameKeys && !certain {
+	if equal, differ := x.Compare(*y); equal || !differ && !certain {
 		return nil
 	}
 	return []Gate{{

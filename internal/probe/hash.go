@@ -191,6 +191,13 @@ func (s *asked) hashAt(ctx context.Context, at int64) error {
 	})
 }
 
+// Compare reports whether two hashes prove that their members' data are equal, or that they differ. They
+// prove neither unless they cover the same revisions.
+func (h Hash) Compare(other Hash) (equal, differ bool) {
+	sameKeys := h.Revision == other.Revision && h.Compact == other.Compact
+	return h == other, sameKeys && h.Sum != other.Sum
+}
+
 // sameHashes reports whether a cluster's hashes can be compared and are equal.
 func sameHashes(voters []*asked) bool {
 	var first *Hash

@@ -152,3 +152,20 @@ func TestKeptHashes(t *testing.T) {
 		})
 	}
 }
+
+func TestHashCompare(t *testing.T) {
+	h := Hash{Revision: 9, Compact: 3, Sum: 1}
+	for _, c := range []struct {
+		other         Hash
+		equal, differ bool
+	}{
+		{other: h, equal: true},
+		{other: Hash{Revision: 9, Compact: 3, Sum: 2}, differ: true},
+		{other: Hash{Revision: 9, Compact: 4, Sum: 2}},
+		{other: Hash{Revision: 8, Compact: 3, Sum: 1}},
+	} {
+		if equal, differ := h.Compare(c.other); equal != c.equal || differ != c.differ {
+			t.Errorf("%+v: equal %v, differ %v", c.other, equal, differ)
+		}
+	}
+}

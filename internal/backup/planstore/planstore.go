@@ -74,6 +74,24 @@ func (s *Store) Newest(ctx context.Context) (string, error) {
 	return id, err
 }
 
+// Current is the plan that was opened last. No other can be open.
+type Current struct {
+	ID     string       // "" if no plan was ever opened
+	Status *plan.Status // nil without a plan, or if it cannot be read
+	Open   bool         // it is being executed or rolled back, even if no step has begun
+}
+
+// Current returns the plan that was opened last, and whether it is still open. If that plan cannot be read,
+// its ID is returned with the error.
+func (s *Store) Current(ctx context.Context) (c Current, err error) {
+	if c.ID, err = plan.Newest(ctx, s.docs); err != nil || c.ID == "" {
+		return c, err
+	}
+	c.Status, err = s.Status(ctx, c.ID)
+	c.Open = err == nil && c.Status.Phase != "" && !c.Status.Finished
+	return c, err
+}
+
 // Status returns the status of a plan on all its hosts. It is authenticated if this machine has the plan's
 // code.
 func (s *Store) Status(ctx context.Context, id string) (*plan.Status, error) {

@@ -55,6 +55,38 @@ func TestPlansWithoutConditions(t *testing.T) {
 	}
 }
 
+func TestCurrent(t *testing.T) {
+	ctx := t.Context()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	st, err := store.Open(ctx, store.Config{URL: "file://" + t.TempDir()})
+	must(err)
+	r, err := repo.Open(ctx, st, "main")
+	must(err)
+	plans := Open(r, t.TempDir(), t.Logf)
+	plans.Machine, plans.unknown = plan.Machine{ID: "1", Host: "m1"}, nil
+	want := func(id string, open bool) {
+		t.Helper()
+		if c, err := plans.Current(ctx); err != nil || c.ID != id || c.Open != open {
+			t.Fatalf("got %+v, %v; want plan %q, open %v", c, err, id, open)
+		}
+	}
+	want("", false)
+	p := planFor(t, "m1")
+	runner, err := plans.Runner(ctx, p, plan.Actions{"count": {
+		Do: func(context.Context, *plan.Task) error { return nil },
+	}})
+	must(err)
+	must(runner.Open(ctx, p))
+	want(p.ID, true)
+	must(runner.Run(ctx, p, "m1"))
+	want(p.ID, false)
+}
+
 // planFor returns a plan with one step for each of the parties.
 func planFor(t *testing.T, parties ...string) *plan.Plan {
 	t.Helper()

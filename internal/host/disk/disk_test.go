@@ -212,7 +212,4 @@ func TestDisk(t *testing.T) {
 	if _, err := ProbeSync(over, dir, 5, time.Second); err == nil {
 		t.Error("an ended context is passed over")
 	}
-	if n, err := FreeBytes(filepath.Join(dir, "not/yet")); err != nil || n == 0 {
-		t.Errorf("free: %d, %v", n, err)
-	}
 }

@@ -77,8 +77,8 @@ func hasOpen(pid int, inode uint64) bool {
 	})
 }
 
-// existing returns dir or its nearest parent that exists.
-func existing(dir string) (string, error) {
+// NearestDir returns dir or its nearest parent that exists.
+func NearestDir(dir string) (string, error) {
 	dir, err := FollowLinks(dir)
 	if err != nil {
 		return "", err
@@ -103,7 +103,7 @@ var ErrReserve = errors.New("not enough space")
 
 // FreeBytes returns how much an unprivileged process can write below dir, which need not exist yet.
 func FreeBytes(dir string) (uint64, error) {
-	dir, err := existing(dir)
+	dir, err := NearestDir(dir)
 	if err != nil {
 		return 0, err
 	}
@@ -131,7 +131,7 @@ const probeBytes = 2300
 // before the next. It stops early at limit or when ctx ends; no write at all is an error. The file is
 // removed. dir need not exist yet.
 func ProbeSync(ctx context.Context, dir string, n int, limit time.Duration) (Latency, error) {
-	dir, err := existing(dir)
+	dir, err := NearestDir(dir)
 	if err != nil {
 		return Latency{}, err
 	}
