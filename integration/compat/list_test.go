@@ -101,13 +101,12 @@ func differences(released, current list) []string {
 }
 
 // undoRenames returns current under the released names, since Go names are no part of a JSON document. A
-// section that has disappeared is paired with the smallest new one that has all its lines.
+// section that has disappeared is paired with the smallest new one that has all its lines. The largest choose
+// first, since they have the fewest candidates.
 func undoRenames(released, current list) list {
 	out := maps.Clone(current)
-	bySize := current.sections()
-	slices.SortStableFunc(bySize, func(a, b string) int { return len(current[a]) - len(current[b]) })
-	for _, old := range released.sections() {
-		for _, name := range bySize {
+	for _, old := range slices.Backward(released.bySize()) {
+		for _, name := range current.bySize() {
 			if out[old] == nil && released[name] == nil && len(missingLines(released[old], out[name])) == 0 {
 				out[old] = out[name]
 				delete(out, name)
@@ -115,6 +114,12 @@ func undoRenames(released, current list) list {
 		}
 	}
 	return out
+}
+
+func (l list) bySize() []string {
+	names := l.sections()
+	slices.SortStableFunc(names, func(a, b string) int { return len(l[a]) - len(l[b]) })
+	return names
 }
 
 func report(t *testing.T, problems []string) {
