@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/space"
 )
 
 // ErrNoSpace is returned if a restore cannot fit on its disk.
@@ -25,8 +25,7 @@ const (
 // checkDisk refuses a restore that cannot fit. The space of leftovers counts as free.
 func (p *Plan) checkDisk() error {
 	free := func(pl *place) (int64, error) {
-		free, err := disk.FreeBytes(pl.parentOf())
-		n := int64(free)
+		n, err := space.Free(pl.parentOf())
 		for _, dir := range p.Leftovers {
 			n += diskUse(dir)
 		}

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/space"
 )
 
 // scratchPattern matches the working directories. Each is locked by its process; the database cannot be, as
@@ -132,13 +132,5 @@ func (s *Dir) Remove(err *error) {
 // CheckSpace returns an error unless the file system of f has need bytes free, beyond the reserve for an
 // etcd on the same disk. The error calls it name.
 func CheckSpace(f *os.File, name string, need int64) error {
-	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &st); err != nil {
-		return fmt.Errorf("get the free space of %s: %w", name, err)
-	}
-	if free := int64(st.Bavail) * st.Bsize; free-disk.Reserve < need {
-		return fmt.Errorf("%w: %s has %d MiB free; %d MiB are needed, including %d MiB that are reserved for etcd",
-			disk.ErrReserve, name, free>>20, need>>20+1+disk.Reserve>>20, disk.Reserve>>20)
-	}
-	return nil
+	return space.Check(f, name, need)
 }

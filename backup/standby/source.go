@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/wait"
 )
 
 // A source is a standby's database, opened by a reader. It is never parsed in place: the directory's owner
@@ -120,20 +121,13 @@ const (
 
 // awaitUpdate takes a shared lock on the database or its directory, as soon as no update has it locked.
 func awaitUpdate(ctx context.Context, f *os.File) error {
-	for limit := time.Now().Add(updateWait); ; {
+	return wait.Retry{
+		Every: lockPoll, Limit: updateWait,
+		GiveUp: func(error) error { return fmt.Errorf("an update has locked it for more than %v", updateWait) },
+	}.Do(ctx, func() (bool, error) {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
-		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return err
-		}
-		if time.Now().After(limit) {
-			return fmt.Errorf("an update has locked it for more than %v", updateWait)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(lockPoll):
-		}
-	}
+		return !errors.Is(err, unix.EWOULDBLOCK), err
+	})
 }
 
 // copyFile copies size bytes within the kernel, and starts to flush them.

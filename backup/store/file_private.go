@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/wait"
 )
 
 // All writes go through an os.Root: root's commands work in a directory that the daemon's user owns, and that
@@ -122,9 +123,7 @@ func (s *fileStore) lock(ctx context.Context, root *os.Root, op, key string) (un
 			_ = f.Close()
 			return nil, s.fail(op, key, err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, pause) != nil {
 			_ = f.Close()
 			return nil, interrupted(ctx, op, key)
 		}

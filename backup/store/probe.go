@@ -11,6 +11,8 @@ import (
 	mrand "math/rand/v2"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/wait"
 )
 
 // answer says whether a store supports something.
@@ -154,9 +156,8 @@ func probeSwap(ctx context.Context, s Store, key string) (answer, error) {
 		if now, err := s.Head(ctx, key); err == nil && now.ETag == before.ETag {
 			return No, nil
 		}
-		select { // let the other probe finish
-		case <-time.After(mrand.N(10 * time.Millisecond << try)): //nolint:gosec // jitter, not secrecy
-		case <-ctx.Done():
+		// Let the other probe finish.
+		if wait.Sleep(ctx, mrand.N(10*time.Millisecond<<try)) != nil { //nolint:gosec // jitter, not secrecy
 			return unknown, interrupted(ctx, "probe", key)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -63,14 +65,7 @@ func (s *s3Store) again(ctx context.Context, f failure, made *tries) bool {
 	}
 	pause := min(backoffMin<<min(made.n-1, 16), s.opts.BackoffMax)
 	// Half of it is random, so that several hosts do not retry in step.
-	timer := time.NewTimer(pause/2 + rand.N(pause/2+1)) //nolint:gosec // jitter, not secrecy
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Sleep(ctx, pause/2+rand.N(pause/2+1)) == nil //nolint:gosec // jitter, not secrecy
 }
 
 // failure is what is known about a failed attempt.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -215,11 +216,11 @@ func (l *ledger) updateOnce(ctx context.Context, change func(*State, author) err
 		if ok {
 			return st, nil
 		}
-		wait := mrand.N(swapPause) //nolint:gosec // chance, not secrecy
+		pause := mrand.N(swapPause) //nolint:gosec // chance, not secrecy
 		if l.Jitter != nil {
-			wait = l.Jitter(swapPause)
+			pause = l.Jitter(swapPause)
 		}
-		if err := pauseFor(ctx, wait*time.Duration(1+min(try, 10))); err != nil {
+		if err := wait.Sleep(ctx, pause*time.Duration(1+min(try, 10))); err != nil {
 			return nil, err
 		}
 	}
@@ -233,33 +234,22 @@ func (r *Runner) retryAway(ctx context.Context, f func() error) error {
 	if patience == 0 {
 		patience = defaultPatience
 	}
-	wait := max(r.Poll, pollLeast/5)
+	pause := max(r.Poll, pollLeast/5)
 	for until, said := time.Now().Add(patience), false; ; {
 		err := f()
 		switch {
 		case err == nil || !r.Board.Away(err) || ctx.Err() != nil:
 			return err
-		case time.Now().Add(wait).After(until):
+		case time.Now().Add(pause).After(until):
 			return fail.New(fail.Failed, fmt.Errorf("store unreachable for more than %v: %w", patience, err),
 				"nothing is lost: run the same command again when the store is reachable")
 		case !said:
 			r.say("store unreachable, retrying for %v: %v", patience, err)
 			said = true
 		}
-		if err := pauseFor(ctx, wait); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
 		}
-		wait = min(wait*2, pollMost)
-	}
-}
-
-func pauseFor(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.C:
-		return nil
+		pause = min(pause*2, pollMost)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 // Lock keeps a second run out, on this machine and elsewhere.
@@ -32,9 +33,9 @@ func (e *HeldError) Error() string {
 		e.Until.UTC().Format(time.RFC3339))
 }
 
-// acquire takes a lock. With wait it waits once for the lock of a machine that is said to be lost to expire;
-// if that lock is renewed, the machine is not lost.
-func (r *Runner) acquire(ctx context.Context, name string, wait bool) (
+// acquire takes a lock. If patient, it waits once for the lock of a machine that is said to be lost to
+// expire; if that lock is renewed, the machine is not lost.
+func (r *Runner) acquire(ctx context.Context, name string, patient bool) (
 	held context.Context, release func(), err error,
 ) {
 	for {
@@ -46,13 +47,13 @@ func (r *Runner) acquire(ctx context.Context, name string, wait bool) (
 		if err == nil || !errors.As(err, &other) {
 			return held, release, err
 		}
-		if !wait {
+		if !patient {
 			return nil, nil, fail.Refused(fmt.Errorf("another operator is at work: %w", err),
 				"wait for it to end, or watch it: steward plan list; steward plan status PLAN --watch")
 		}
-		wait = false
+		patient = false
 		r.say("waiting for the lock of %s to expire at %s", other.By, other.Until.UTC().Format(time.RFC3339))
-		if err := pauseFor(ctx, max(time.Until(other.Until), 0)+time.Second); err != nil {
+		if err := wait.Sleep(ctx, max(time.Until(other.Until), 0)+time.Second); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // TestTransitions tries every event on every kind of step with every mark, and compares the result with the
-// table in docs/operate/plans.md. With STEWARD_UPDATE=1 it writes that table: read the difference.
+// table in docs/reference/checks.md. With STEWARD_UPDATE=1 it writes that table: read the difference.
 func TestTransitions(t *testing.T) {
 	events := []stepEvent{stepBegins, stepDone, stepFails, undoBegins, undoDone, undoFails}
 	var table strings.Builder
@@ -25,7 +25,7 @@ func TestTransitions(t *testing.T) {
 		}
 		fmt.Fprintln(&table)
 	}
-	const path, begin, end = "../../docs/operate/plans.md", "<!-- transitions -->\n", "<!-- end -->"
+	const path, begin, end = "../../docs/reference/checks.md", "<!-- transitions -->\n", "<!-- end -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

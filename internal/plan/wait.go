@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 // sayAgain is how often a wait is mentioned although nothing has changed.
@@ -23,7 +24,7 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 	}
 	var said string
 	var at time.Time
-	wait, soon := least, time.Now().Add(pollSoon)
+	pause, soon := least, time.Now().Add(pollSoon)
 	for {
 		var st *State
 		err := w.retryAway(ctx, func() (err error) {
@@ -48,7 +49,7 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 		}
 		if text != said || time.Since(at) > sayAgain {
 			if text != said {
-				wait, soon = least, time.Now().Add(pollSoon)
+				pause, soon = least, time.Now().Add(pollSoon)
 			}
 			w.say("%s: waiting %s", step.Name, text)
 			if text == said {
@@ -56,11 +57,11 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 			}
 			said, at = text, time.Now()
 		}
-		if err := pauseFor(ctx, wait); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return nil, w.explainWait(ctx, step, said, err)
 		}
 		if time.Now().After(soon) {
-			wait = min(wait*3/2, least*10, pollMost)
+			pause = min(pause*3/2, least*10, pollMost)
 		}
 	}
 }

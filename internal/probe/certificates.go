@@ -3,9 +3,9 @@ package probe
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 
+	"etcd-steward/internal/pki"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -15,15 +15,8 @@ func ReadCertificates(path string) (all []*x509.Certificate, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read certificates: %w", err)
 	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return all, fmt.Errorf("read certificates of %s: %w", path, err)
-		}
-		all = append(all, c)
+	if all, err = pki.Certificates(text); err != nil {
+		return all, fmt.Errorf("read certificates of %s: %w", path, err)
 	}
 	if len(all) == 0 {
 		return nil, fmt.Errorf("read certificates of %s: no certificate in PEM", path)

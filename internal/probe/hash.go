@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -74,7 +76,7 @@ func readKeptHashes(ctx context.Context, clusters map[uint64][]*asked, at int64)
 func (l *looker) computeHashes(ctx context.Context, clusters map[uint64][]*asked) {
 	for round := range hashRounds {
 		if round > 0 {
-			_ = Pause(ctx, hashPause)
+			_ = wait.Sleep(ctx, hashPause)
 			if l.askAgain(ctx); ctx.Err() != nil {
 				return // the hashes of the last round stay
 			}

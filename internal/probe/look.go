@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/endpoint"
+	"etcd-steward/internal/wait"
 )
 
 // Options select what is requested besides each member's status and member list.
@@ -60,7 +61,7 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 		l.collect(ctx)
 	}
 	if l.hasRivals() {
-		_ = Pause(ctx, handover)
+		_ = wait.Sleep(ctx, handover)
 	}
 	l.askAgain(ctx)
 	if o.Hash || o.Compaction > 0 {

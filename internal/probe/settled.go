@@ -3,6 +3,8 @@ package probe
 import (
 	"context"
 	"time"
+
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 func Settled(ctx context.Context, a Access, o Options) (*View, error) {
 	v, err := Look(ctx, a, o)
 	for until := time.Now().Add(settleWithin); err == nil && v.moving() && time.Now().Before(until); {
-		if Pause(ctx, settlePause) != nil {
+		if wait.Sleep(ctx, settlePause) != nil {
 			break
 		}
 		// Hashes and metrics are asked for again only once the members agree.
@@ -39,12 +41,5 @@ func (v *View) moving() bool {
 	return false
 }
 
-// Pause waits, or returns why ctx ended.
-func Pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
-}
+// Pause is [wait.Sleep].
+func Pause(ctx context.Context, d time.Duration) error { return wait.Sleep(ctx, d) }

@@ -4,13 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/readyz"
 	"etcd-steward/internal/host/starters"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // CheckFence returns an error if the etcd or the control plane of a machine could not be kept stopped, or not
@@ -68,14 +67,13 @@ func awaitClosed(ctx context.Context, pace Pace, stopped []*host.Workload) error
 
 // awaitSilence waits until none of the URLs accepts connections. If that takes too long, it returns one that
 // does.
-func awaitSilence(ctx context.Context, pace Pace, urls []string) (string, error) {
-	for began := time.Now(); ; {
-		at, err := firstAnswering(ctx, urls)
-		if err != nil || at == "" || time.Since(began) > pace.Silent {
-			return at, err
-		}
-		if err := probe.Pause(ctx, pace.Poll); err != nil {
-			return "", err
-		}
+func awaitSilence(ctx context.Context, pace Pace, urls []string) (at string, err error) {
+	_, err = wait.Until(ctx, pace.Poll, pace.Silent, func() (_ bool, err error) {
+		at, err = firstAnswering(ctx, urls)
+		return at == "", err
+	})
+	if err != nil {
+		return "", err
 	}
+	return at, nil
 }

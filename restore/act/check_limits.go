@@ -8,7 +8,7 @@ import (
 
 	"etcd-steward/backup/repo/lease"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/space"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
 )
@@ -65,9 +65,9 @@ func checkCapacity(j *job) error {
 	if err != nil {
 		return err
 	}
-	free, err := disk.FreeBytes(dirs[0])
+	free, err := space.Free(dirs[0])
 	if err != nil {
 		return err
 	}
-	return restore.CheckSpace(dirs[0], j.basis.DiskNeed, int64(free))
+	return restore.CheckSpace(dirs[0], j.basis.DiskNeed, free)
 }

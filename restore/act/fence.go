@@ -12,7 +12,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // fence stops the control plane, then etcd, and keeps them from starting. Before that, all machines must
@@ -107,26 +107,19 @@ const dialLimit = 2 * time.Second
 // checkFenced waits until nothing answers at any address of the old cluster's members. Two of them that were
 // left running would be a quorum.
 func (j *job) checkFenced(ctx context.Context) error {
-	began := time.Now()
-	for {
-		at, err := firstAnswering(ctx, slices.Concat(j.basis.OldURLs(), j.basis.ClientURLs()))
-		if err != nil || at == "" {
-			return err
+	var at string
+	fenced, err := wait.Until(ctx, j.pace.Poll, j.pace.Silent, func() (_ bool, err error) {
+		if at, err = firstAnswering(ctx, slices.Concat(j.basis.OldURLs(), j.basis.ClientURLs())); err != nil {
+			return false, err
 		}
 		// Without a store, every machine checks for itself, and one that has passed starts its etcd.
-		if len(restored{j}.running(ctx)) > 0 {
-			return nil
-		}
-		if time.Since(began) > j.pace.Silent {
-			return fail.Refused(
-				fmt.Errorf("something still answers at %s, an address of the old cluster", at),
-				"stop etcd on that machine and keep it stopped (systemctl disable --now etcd, or move its "+
-					"manifest out of the kubelet's directory), then: steward restore run")
-		}
-		if err := probe.Pause(ctx, j.pace.Poll); err != nil {
-			return err
-		}
+		return at == "" || len(restored{j}.running(ctx)) > 0, nil
+	})
+	if fenced || err != nil {
+		return err
 	}
+	return fail.Refused(fmt.Errorf("something still answers at %s, an address of the old cluster", at),
+		"stop etcd on that machine and keep it stopped (systemctl disable --now etcd, or move its manifest out of the kubelet's directory), then: steward restore run")
 }
 
 // firstAnswering returns the first of the URLs at which something accepts connections; "" if nothing does.

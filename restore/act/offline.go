@@ -1,10 +1,10 @@
 package act
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // Without a store, machines learn of each other's progress from etcd. A member that names the new cluster ID
@@ -141,18 +142,10 @@ func (j restored) awaitStopped(ctx context.Context) error {
 
 // retry waits until check succeeds, and says from time to time what it waits for.
 func (j restored) retry(ctx context.Context, what string, check func() error) error {
-	began, told := time.Now(), time.Now()
-	for why := check(); why != nil; why = check() {
-		if time.Since(began) > j.pace.Agree {
-			return fmt.Errorf("gave up waiting for %s: %w", what, why)
-		}
-		if time.Since(told) > sayEvery {
-			j.Say("waiting for %s: %v", what, why)
-			told = time.Now()
-		}
-		if err := probe.Pause(ctx, j.pace.Poll); err != nil {
-			return err
-		}
-	}
-	return context.Cause(ctx)
+	err := wait.Retry{
+		Every: j.pace.Poll, Limit: j.pace.Agree,
+		Report: func(why error) { j.Say("waiting for %s: %v", what, why) },
+		GiveUp: func(why error) error { return fmt.Errorf("gave up waiting for %s: %w", what, why) },
+	}.Do(ctx, func() (bool, error) { return false, check() })
+	return cmp.Or(err, context.Cause(ctx))
 }

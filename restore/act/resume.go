@@ -4,12 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/readyz"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // resume starts the API server, waits until it is ready, and starts the rest of the control plane. A
@@ -52,23 +51,17 @@ func (j *job) inUse() (all []*host.Workload, err error) {
 // awaitReady waits until the API server of this machine is ready. A virtual address could lead to another
 // one.
 func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
-	began, told := time.Now(), time.Now()
 	var gate readyz.Gate
-	for {
-		why := gate.Ask(ctx, j.machine, w)
-		switch {
-		case why == nil:
-			j.Say("%s is ready", w.Label())
-			return nil
-		case time.Since(began) > j.pace.Ready:
+	err := wait.Retry{
+		Every: j.pace.Poll, Limit: j.pace.Ready,
+		Report: func(why error) { j.Say("waiting for %s: %v", w.Label(), why) },
+		GiveUp: func(why error) error {
 			return fail.Hint(fmt.Errorf("%s is not ready after %v: %w", w.Label(), j.pace.Ready, why),
 				"check its log (journalctl, or /var/log/pods), then: steward restore run")
-		case time.Since(told) > sayEvery:
-			j.Say("waiting for %s: %v", w.Label(), why)
-			told = time.Now()
-		}
-		if err := probe.Pause(ctx, j.pace.Poll); err != nil {
-			return err
-		}
+		},
+	}.Do(ctx, func() (bool, error) { return false, gate.Ask(ctx, j.machine, w) })
+	if err == nil {
+		j.Say("%s is ready", w.Label())
 	}
+	return err
 }

@@ -5,57 +5,50 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
 )
-
-// sayEvery is how often progress messages repeat why a step waits.
-const sayEvery = 10 * time.Second
 
 // verify waits until all members serve the restored cluster, with the same hash of all keys.
 func (j restored) verify(ctx context.Context) error {
 	access := j.access()
-	began, told := time.Now(), time.Now()
-	for {
-		// Hashing takes the members' time, so it waits until all have started.
-		v, err := probe.Look(ctx, access, probe.Options{})
-		if err != nil {
-			return err
-		}
-		hash, why := j.commonHash(v)
-		if why == nil {
-			o := probe.Options{Hash: true, HashTimeout: j.pace.Agree} // a large database takes minutes
-			if v, err = probe.Look(ctx, access, o); err != nil {
-				return err
-			}
-			hash, why = j.commonHash(v)
-		}
-		if why == nil {
-			j.Say("%s the hash %08x at revision %d",
-				term.Counted(len(j.expected()), "member has", "members have"), hash.Sum, hash.Revision)
-			j.Output = map[string]any{"revision": hash.Revision, "hash_kv": hash.Sum}
-			return nil
-		}
-		if fail.ExitCode(why) != fail.Failed || time.Since(began) > j.pace.Agree {
-			return fail.Hint(fmt.Errorf("the restored cluster is not complete: %w", why),
-				"check etcd's log on that machine (steward doctor), then: steward restore run, with "+
-					"--without NAME if it is down; the old state comes back with: steward restore rollback")
-		}
-		if time.Since(told) > sayEvery {
+	return wait.Retry{
+		Every: j.pace.Poll, Limit: j.pace.Agree, GiveUp: incompleteCluster,
+		Report: func(why error) {
 			j.Say("waiting for the restored cluster: %v", why)
 			if pid, err := j.control.Running(ctx, j.etcd); err == nil && pid <= 0 {
-				j.Say("%s has no process; for the reason: steward doctor", j.etcd.Name)
+				j.Say("%s has no process; for the reason: %s", j.etcd.Name, hint.F("{steward doctor}"))
 			}
 			j.UpdateLate(ctx)
-			told = time.Now()
+		},
+	}.Do(ctx, func() (final bool, _ error) {
+		var hash *probe.Hash
+		// Hashing a large database takes minutes, so it waits until all members have started.
+		for _, o := range []probe.Options{{}, {Hash: true, HashTimeout: j.pace.Agree}} {
+			v, err := probe.Look(ctx, access, o)
+			if err != nil {
+				return true, err
+			}
+			if hash, err = j.commonHash(v); fail.ExitCode(err) == fail.Failed {
+				return false, err
+			} else if err != nil {
+				return true, incompleteCluster(err)
+			}
 		}
-		if err := probe.Pause(ctx, j.pace.Poll); err != nil {
-			return err
-		}
-	}
+		j.Say("%s the hash %08x at revision %d",
+			term.Counted(len(j.expected()), "member has", "members have"), hash.Sum, hash.Revision)
+		j.Output = map[string]any{"revision": hash.Revision, "hash_kv": hash.Sum}
+		return true, nil
+	})
+}
+
+func incompleteCluster(why error) error {
+	return fail.Hint(fmt.Errorf("the restored cluster is not complete: %w", why),
+		"check etcd's log on that machine (steward doctor), then: steward restore run, with --without NAME if it is down; the old state comes back with: steward restore rollback")
 }
 
 // commonHash returns the hash that all members have, if they were asked for it, or why the cluster is not
@@ -89,11 +82,13 @@ func (j restored) commonHash(v *probe.View) (first *probe.Hash, err error) {
 			return nil, fmt.Errorf("%s returned no hash: %w", want.Name, got.HashErr)
 		case first == nil:
 			first = got.Hash
-		case got.Hash.Revision != first.Revision || got.Hash.Compact != first.Compact:
-			return nil, errors.New("the members are still compacting")
-		case got.Hash.Sum != first.Sum:
-			return nil, fail.New(fail.Wanting, fmt.Errorf("the data of %s differ at revision %d", want.Name,
-				got.Hash.Revision), "")
+		default:
+			if equal, differ := first.Compare(*got.Hash); differ {
+				return nil, fail.New(fail.Wanting, fmt.Errorf("the data of %s differ at revision %d", want.Name,
+					got.Hash.Revision), "")
+			} else if !equal {
+				return nil, errors.New("the members are still compacting")
+			}
 		}
 	}
 	return first, nil

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // InPlace starts this machine's etcd once with force-new-cluster, checks it, and starts it again without.
@@ -225,7 +226,7 @@ func (p *InPlace) awaitLeader(ctx context.Context, j *journal) (int64, error) {
 				return a.Revision, nil
 			}
 		}
-		if err := probe.Pause(ctx, pollEvery); err != nil {
+		if err := wait.Sleep(ctx, pollEvery); err != nil {
 			return 0, err
 		}
 		if pid, err := p.Control.Running(ctx, p.Etcd); err == nil && pid <= 0 {

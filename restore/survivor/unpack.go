@@ -19,8 +19,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/space"
 )
 
 // unpacker writes the files of etcd that an archive contains into a directory. Their names there follow from
@@ -51,11 +51,11 @@ func unpack(ctx context.Context, name, dir string) (files, error) {
 		return files{}, err
 	}
 	defer func() { _ = f.Close() }()
-	free, err := disk.FreeBytes(dir)
+	free, err := space.Free(dir)
 	if err != nil {
 		return files{}, err
 	}
-	u := &unpacker{ctx: ctx, dir: dir, room: int64(free) - keepFree}
+	u := &unpacker{ctx: ctx, dir: dir, room: free - keepFree}
 	head := make([]byte, 64)
 	n, _ := f.ReadAt(head, 0)
 	switch {

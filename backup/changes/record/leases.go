@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -77,7 +78,7 @@ func (s *session) recordLeases(ctx context.Context) {
 		case <-tick.C:
 			all = true
 		case <-s.leased:
-			sleep(ctx, leasesSoon)
+			_ = wait.Sleep(ctx, leasesSoon)
 			all = false
 		}
 	}

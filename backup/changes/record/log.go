@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/slowlock"
+	"etcd-steward/internal/wait"
 )
 
 // openLog is the end of the change log: the segment that is open, and what is known of the history that it
@@ -160,7 +161,7 @@ func (l *openLog) flushLate(ctx context.Context) {
 		}
 		l.mu.Unlock()
 		if pause < forever {
-			sleep(ctx, pause)
+			_ = wait.Sleep(ctx, pause)
 			continue
 		}
 		select {

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -51,7 +52,7 @@ func (s *session) recordProof(ctx context.Context) (err error) {
 	}
 	for try := range proofTries {
 		if try > 0 {
-			sleep(ctx, proofPause)
+			_ = wait.Sleep(ctx, proofPause)
 		}
 		if err = s.recordProofOf(ctx, endpoint); err == nil || ctx.Err() != nil {
 			return err

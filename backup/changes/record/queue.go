@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/wait"
 )
 
 // moment is a revision that was the cluster's newest at a time.
@@ -192,7 +193,7 @@ func (q *queue) finish(patience time.Duration) {
 		if over {
 			return
 		}
-		waitFor(ctx, patience, changed)
+		_ = wait.SleepOrWake(ctx, patience, changed)
 	}
 	q.noteFailure()
 }

@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/wait"
 )
 
 // Options say what to record, and where to. Repo, Cluster and SpoolDir are required.
@@ -238,7 +239,7 @@ func (r *Recorder) record(ctx context.Context) error {
 			r.update(func(s *Status) { s.State, s.Problem = Reconnecting, err.Error() })
 			again.log(r.o.Log, err)
 		}
-		sleep(ctx, again.nextPause())
+		_ = wait.Sleep(ctx, again.nextPause())
 	}
 	return context.Cause(ctx)
 }
@@ -305,22 +306,10 @@ type refusedError struct{ error }
 // ticks yields at intervals until ctx ends.
 func ticks(ctx context.Context, every time.Duration) iter.Seq[struct{}] {
 	return func(yield func(struct{}) bool) {
-		for sleep(ctx, every); ctx.Err() == nil && yield(struct{}{}); {
-			sleep(ctx, every)
+		for wait.Sleep(ctx, every) == nil {
+			if ctx.Err() != nil || !yield(struct{}{}) {
+				return
+			}
 		}
-	}
-}
-
-// sleep waits for a time or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) { waitFor(ctx, d, nil) }
-
-// waitFor is sleep that ends early when a channel is closed or receives.
-func waitFor(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-wake:
-	case <-ctx.Done():
-	case <-t.C:
 	}
 }

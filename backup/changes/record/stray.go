@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -103,5 +104,5 @@ func (r *Recorder) recordTurn(mine context.Context) (again bool, err error) {
 func (r *Recorder) standAside(ctx context.Context, why error) {
 	r.update(func(s *Status) { s.State, s.Problem = Standby, why.Error() })
 	r.o.Log.Error("changes not recorded", "error", why, "hint", fail.HintOf(why))
-	sleep(ctx, r.o.TurnTTL)
+	_ = wait.Sleep(ctx, r.o.TurnTTL)
 }

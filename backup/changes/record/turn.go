@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/lease"
+	"etcd-steward/internal/wait"
 )
 
 // turnKey is the lease that spares daemons the double work. Losing it does no harm: segments may overlap.
@@ -40,7 +41,7 @@ func (r *Recorder) waitTurn(ctx context.Context) (mine context.Context, release 
 			mine, release = r.keepTurn(ctx, nil)
 			return mine, release, nil
 		}
-		sleep(ctx, r.o.TurnTTL/3)
+		_ = wait.Sleep(ctx, r.o.TurnTTL/3)
 	}
 }
 

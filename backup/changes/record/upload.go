@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/wait"
 )
 
 // uploadMin and uploadRate bound one attempt at storing a segment: 30 s, and the time for 256 KiB a second.
@@ -40,7 +41,7 @@ func (u *uploader) run(ctx context.Context) {
 				u.o.Log.Warn("segment not stored", "segment", s.seg.Key, "error", err)
 				u.queue.noteFailure()
 				u.reportFull(u.queue)
-				sleep(ctx, backoff(failures))
+				_ = wait.Sleep(ctx, backoff(failures))
 				continue
 			}
 			failures = 0
@@ -52,7 +53,7 @@ func (u *uploader) run(ctx context.Context) {
 			u.mergeMark(ctx)
 		}
 		if u.queue.oldest() == nil {
-			waitFor(ctx, min(u.o.MarkEvery, time.Second), changed)
+			_ = wait.SleepOrWake(ctx, min(u.o.MarkEvery, time.Second), changed)
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)

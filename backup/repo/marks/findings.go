@@ -41,7 +41,7 @@ type DaemonFindings struct {
 // A Finding is a problem that a daemon has found. It has no next command: nothing in the store is advice.
 type Finding struct {
 	Severity string `json:"severity"` // info, warning or critical
-	Kind     string `json:"kind"`     // a word of docs/operate/health.md
+	Kind     string `json:"kind"`     // a word of docs/reference/checks.md
 	Member   string `json:"member,omitempty"`
 	Text     string `json:"text"`
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"etcd-steward/internal/wait"
 )
 
 // Fault is one way for a request to fail.
@@ -176,10 +178,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	case fault == Reset:
 		return nil, &net.OpError{Op: "write", Net: "tcp", Err: syscall.ECONNRESET}
 	case fault == Slow:
-		select {
-		case <-time.After(time.Duration(random * float64(slowMax))):
-		case <-req.Context().Done():
-		}
+		_ = wait.Sleep(req.Context(), time.Duration(random*float64(slowMax)))
 	}
 	resp, err := t.next.RoundTrip(req)
 	if err != nil {

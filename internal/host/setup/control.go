@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/wait"
 )
 
 // Control starts and stops workloads. All calls are idempotent, and can be interrupted and repeated. They
@@ -197,30 +198,27 @@ func (c *Control) Process(ctx context.Context, w *host.Workload) (string, error)
 // waitFor waits until a workload has a process, or has none.
 func (c *Control) waitFor(ctx context.Context, w *host.Workload, running bool) error {
 	patience := cmp.Or(c.Patience, normalPatience)
-	over, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	var unknown error
+	reached, err := wait.Until(ctx, processPoll, patience, func() (bool, error) {
 		pid, err := c.Running(ctx, w)
-		if err == nil && (pid != 0) == running {
-			return nil
-		}
-		select {
-		case <-over.Done():
-			if ctx.Err() != nil {
-				return fmt.Errorf("wait for %s: %w", w.Label(), context.Cause(ctx))
-			}
-			if what, perr := c.Process(ctx, w); errors.Join(err, perr) != nil {
-				return errors.Join(err, perr)
-			} else if !running {
-				return explainRunning(w, what, patience)
-			}
-			return fail.Hint(fmt.Errorf("%s did not start within %v", w.Label(), patience),
-				"systemctl status kubelet; crictl ps -a --name "+w.Program)
-		case <-tick.C:
-		}
+		unknown = err
+		return err == nil && (pid != 0) == running, context.Cause(ctx)
+	})
+	if reached {
+		return nil
 	}
+	if err != nil {
+		return fmt.Errorf("wait for %s: %w", w.Label(), err)
+	}
+	what, err := c.Process(ctx, w)
+	if err = errors.Join(unknown, err); err != nil {
+		return err
+	}
+	if !running {
+		return explainRunning(w, what, patience)
+	}
+	return fail.Hint(fmt.Errorf("%s did not start within %v", w.Label(), patience),
+		"systemctl status kubelet; crictl ps -a --name "+w.Program)
 }
 
 // explainRunning returns the error of a workload that does not stop, with a command that stops it.

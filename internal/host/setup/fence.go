@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/wait"
 )
 
 const (
@@ -200,18 +201,13 @@ func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *
 	return c.Services.Do(ctx, verbTryRestart, kubelet.Unit)
 }
 
+const processPoll = 100 * time.Millisecond
+
 // pollFor reports whether a condition on processes is met within a limit.
 func pollFor(ctx context.Context, limit time.Duration, met func() (bool, error)) (bool, error) {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for began := time.Now(); ; {
-		if ok, err := met(); ok || err != nil || time.Since(began) >= limit {
-			return ok, err
-		}
-		select {
-		case <-ctx.Done():
-			return false, fmt.Errorf("wait for a process: %w", context.Cause(ctx))
-		case <-tick.C:
-		}
+	ok, err := wait.Until(ctx, processPoll, limit, met)
+	if err != nil && errors.Is(err, context.Cause(ctx)) {
+		err = fmt.Errorf("wait for a process: %w", err)
 	}
+	return ok, err
 }

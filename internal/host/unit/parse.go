@@ -9,9 +9,6 @@ package unit
 
 import "strings"
 
-// MaxFile bounds the size of a file.
-const MaxFile = 1 << 20
-
 // Entry is one assignment of a unit file.
 type Entry struct {
 	Section, Name, Value string

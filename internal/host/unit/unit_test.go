@@ -205,7 +205,7 @@ func TestLoad(t *testing.T) {
 func FuzzUnit(f *testing.F) {
 	f.Add("[Service]\nExecStart=/bin/a \\\n 'b c' $D ${E} %n\nEnvironment=\"A=b c\" B=\\x41\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		if len(text) > MaxFile {
+		if len(text) > tree.MaxFile {
 			return
 		}
 		sp := NewSpecifiers("a.service", "h")
@@ -248,7 +248,7 @@ func FuzzEnvFile(f *testing.F) {
 	f.Add("A=1\n#b\nC=\"x\\\"y\" 'z'\nD=a\\\nb\n", "va lue\"$`")
 	f.Add("A=\"", "")
 	f.Fuzz(func(t *testing.T, text, value string) {
-		if len(text) > MaxFile {
+		if len(text) > tree.MaxFile {
 			return
 		}
 		for _, parse := range []func([]byte) []Assignment{EnvFile, PlainEnvFile} {
