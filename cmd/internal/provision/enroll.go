@@ -1,0 +1,186 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/trust"
+	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+)
+
+// An Enrollment puts one machine on the roster of a repository. Lead or Join decides what must change, and
+// only Publish writes to the store.
+type Enrollment struct {
+	Host string
+	// Before is the daemon's configuration when setup began. After an unfinished run, Lead sets its roster
+	// key back to the one that still applies.
+	Before *config.Config
+
+	// Roster has the settings that apply, and the masters that are known so far.
+	Roster roster.Roster
+	// RosterKey is the one to configure; "" if the configured one stays.
+	RosterKey string
+
+	code  *Code // set until a change of the roster is published
+	joins bool
+}
+
+// LeadOptions are the choices of a master that has no join code.
+type LeadOptions struct {
+	// NewCode replaces the roster even if it is unchanged, damaged or another code's.
+	NewCode bool
+	// PendingKey is [Service.RosterKey].
+	PendingKey string
+	// JoinCommand is advised if another master has come first.
+	JoinCommand hint.Text
+	// Settings can ask a person, so it is called only once this master may replace the roster.
+	Settings func(context.Context) (roster.Settings, error)
+}
+
+// Lead lets this master choose the shared settings. No master keeps the code, so any change needs a new one.
+// r is nil if the directory of the store does not exist yet.
+func (e *Enrollment) Lead(ctx context.Context, r *repo.Repo, o LeadOptions) error {
+	stored, resumed, err := e.readOwnRoster(ctx, r, o.PendingKey)
+	switch foreign, unusable := errors.Is(err, roster.ErrForeign), errors.Is(err, roster.ErrUnusable); {
+	case err == nil, errors.Is(err, roster.ErrMissing), (foreign || unusable) && o.NewCode:
+	case unusable:
+		return fail.Refused(err, "find out who wrote it; to replace it, repeat this command with --new-code")
+	case foreign:
+		return fail.Refused(
+			fmt.Errorf("%s is already set up, with a join code that this master has not used", r.Store()),
+			hint.F("to join: %s; if the code is lost, add --new-code instead", o.JoinCommand))
+	default:
+		return err
+	}
+	if e.Roster.Settings, err = o.Settings(ctx); err != nil {
+		return err
+	}
+	if stored != nil && stored.Settings.Equal(e.Roster.Settings) && isListed(e.Before, stored) &&
+		!o.NewCode && !resumed {
+		return nil
+	}
+	if r != nil { // the masters of the old code stay trusted
+		if e.Roster.Hosts, err = e.knownMasters(ctx, r); err != nil {
+			return err
+		}
+	}
+	code := NewCode()
+	e.code, e.RosterKey = &code, code.Signer().Key().String()
+	return nil
+}
+
+// readOwnRoster returns the roster that this master has used. An unfinished run may have configured a new
+// code without storing its roster: then the key before it applies again, and resumed is true.
+func (e *Enrollment) readOwnRoster(ctx context.Context, r *repo.Repo, pendingKey string) (
+	stored *roster.Roster, resumed bool, err error,
+) {
+	if r == nil {
+		return nil, false, roster.ErrMissing
+	}
+	key, _ := trust.ParseKey(e.Before.Trust.RosterKey)
+	stored, err = roster.Read(ctx, r.Documents(), key)
+	if err == nil || pendingKey == "" {
+		return stored, false, err
+	}
+	e.Before.Trust.RosterKey = pendingKey // the roster that this master remembers has that key too
+	key, _ = trust.ParseKey(pendingKey)
+	stored, err = roster.Read(ctx, r.Documents(), key)
+	return stored, err == nil, err
+}
+
+func (e *Enrollment) knownMasters(ctx context.Context, r *repo.Repo) ([]trust.Pin, error) {
+	policy, err := e.Before.TrustPolicy()
+	if err != nil {
+		return nil, err
+	}
+	return roster.Hosts(ctx, r.Trusting(policy).Documents())
+}
+
+// Join takes the settings from the roster that the code has signed.
+func (e *Enrollment) Join(ctx context.Context, r *repo.Repo, code Code) error {
+	key := code.Signer().Key()
+	stored, err := roster.Read(ctx, r.Documents(), key)
+	switch {
+	case errors.Is(err, roster.ErrMissing):
+		return fail.Hint(err, "compare --store and --cluster with the command that the first master printed")
+	case errors.Is(err, roster.ErrUnusable):
+		return fail.Refused(err,
+			hint.F("replace it, on a master that is set up: {steward setup --new-code}").Elsewhere())
+	case errors.Is(err, roster.ErrForeign):
+		return fail.Refused(err,
+			hint.F("use the newest code; for a new one, run on the first master: {steward setup --new-code}").Elsewhere())
+	case err != nil:
+		return err
+	}
+	e.Roster, e.RosterKey, e.joins = *stored, key.String(), true
+	if !isListed(e.Before, stored) {
+		e.code = &code
+	}
+	return nil
+}
+
+// ChangesRoster reports whether Publish has something to write.
+func (e *Enrollment) ChangesRoster() bool { return e.code != nil }
+
+// ReplacesCode reports whether the masters of an earlier code will have to join again.
+func (e *Enrollment) ReplacesCode() bool { return e.code != nil && !e.joins && len(e.Roster.Hosts) > 0 }
+
+// Pins returns trust.hosts with the masters of the roster added.
+func (e *Enrollment) Pins(ctx context.Context, r *repo.Repo) ([]string, error) {
+	if e.ChangesRoster() {
+		return nil, fail.New(fail.Usage, errors.New("--pin needs a roster with this master's key and settings"),
+			"run setup without --pin first, and let the other masters join")
+	}
+	masters, err := e.knownMasters(ctx, r)
+	pins := slices.Clone(e.Before.Trust.Hosts)
+	for _, pin := range masters {
+		if !slices.Contains(pins, pin.String()) {
+			pins = append(pins, pin.String())
+		}
+	}
+	return pins, err
+}
+
+// Publish lists the signing key of r in the roster, if that changes. It returns the join code if it is new.
+func (e *Enrollment) Publish(ctx context.Context, r *repo.Repo) (newCode string, err error) {
+	if e.code == nil {
+		return "", nil
+	}
+	signer, err := r.Trust().Signer()
+	if err != nil {
+		return "", err
+	}
+	own := trust.Pin{Host: e.Host, Key: signer.Key()}
+	if e.joins {
+		err = roster.Join(ctx, r.Documents(), e.code.Signer(), own)
+	} else {
+		e.Roster.Add(own)
+		newCode, err = e.code.Reveal(), roster.Replace(ctx, r.Documents(), e.code.Signer(), &e.Roster)
+	}
+	if err != nil {
+		return "", err
+	}
+	e.code = nil
+	return newCode, nil
+}
+
+// MustJoin reports whether a repository has a roster without this machine's signing key.
+func MustJoin(ctx context.Context, cfg *config.Config, r *repo.Repo) bool {
+	stored, err := roster.Read(ctx, r.Documents(), r.Trust().RosterKey)
+	if err != nil {
+		return !errors.Is(err, roster.ErrMissing)
+	}
+	return !isListed(cfg, stored)
+}
+
+func isListed(cfg *config.Config, r *roster.Roster) bool {
+	own, err := keyfile.Load(cfg.Trust.KeyFile)
+	return err == nil && r.Has(own.Key())
+}
