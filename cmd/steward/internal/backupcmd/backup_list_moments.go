@@ -27,8 +27,49 @@ func momentsTable(p *term.Page, l *backup.Listing, now time.Time) {
 	if a == nil || a.Segments == 0 && len(a.Recorded) == 0 {
 		return
 	}
+	if l.Timelines < 2 || p.Wide {
+		if t := windowsTable(a, l.Timelines > 1, now); t != nil {
+			p.Line("")
+			p.Table(t)
+		}
+	} else {
+		timelineTables(p, a, now)
+	}
+	p.Line("")
+	recordedLines(p, a, now)
+}
+
+// timelineTables gives each timeline a table under its name: a column for it would not fit 80 columns.
+func timelineTables(p *term.Page, a *backup.AnyMoment, now time.Time) {
+	var order []object.Timeline
+	parts := map[object.Timeline]*backup.AnyMoment{}
+	partOf := func(t object.Timeline) *backup.AnyMoment {
+		if parts[t] == nil {
+			order, parts[t] = append(order, t), new(backup.AnyMoment)
+		}
+		return parts[t]
+	}
+	for _, w := range a.Windows {
+		part := partOf(w.Timeline)
+		part.Windows = append(part.Windows, w)
+	}
+	for _, g := range a.Gaps {
+		part := partOf(g.Timeline)
+		part.Gaps = append(part.Gaps, g)
+	}
+	for _, timeline := range slices.Backward(order) {
+		if t := windowsTable(parts[timeline], false, now); t != nil {
+			p.Line("")
+			p.Line("Timeline %s:", timeline)
+			p.Table(t)
+		}
+	}
+}
+
+// windowsTable returns nil if it would have no rows.
+func windowsTable(a *backup.AnyMoment, withTimelines bool, now time.Time) *term.Table {
 	timeline := func(t object.Timeline) string {
-		if l.Timelines > 1 {
+		if withTimelines {
 			return t.String()
 		}
 		return ""
@@ -68,15 +109,13 @@ func momentsTable(p *term.Page, l *backup.Listing, now time.Time) {
 			addGap(g) // after the last window
 		}
 	}
-	if len(rows) > 0 {
-		for _, row := range slices.Backward(rows) {
-			t.Row(row...)
-		}
-		p.Line("")
-		p.Table(t)
+	if len(rows) == 0 {
+		return nil
 	}
-	p.Line("")
-	recordedLines(p, a, now)
+	for _, row := range slices.Backward(rows) {
+		t.Row(row...)
+	}
+	return t
 }
 
 // besideGap reports whether a gap begins or ends at a window.

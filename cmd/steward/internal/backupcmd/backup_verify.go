@@ -4,15 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -71,8 +76,32 @@ func backupVerify(ctx context.Context, s *command.Session) error {
 	if n == 0 {
 		return refusedBackups(rep)
 	}
-	return command.Wanting("delete nothing; take a good backup now: steward backup create",
+	return command.Wanting(adviseOnDamage(ctx, o.Repo, rep).String(),
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
+}
+
+// adviseOnDamage asks for a new backup only while none follows the damage. Otherwise the advice would be a
+// circle: the next verification finds the same objects.
+func adviseOnDamage(ctx context.Context, r *repo.Repo, rep *verify.Report) hint.Text {
+	// The last backup of the report can be an imported file, which a restore would not use.
+	if d, err := backup.Show(ctx, r, point.Newest); err == nil && followsDamage(d.Manifest, rep) {
+		return hint.F("delete nothing; the newest backup, %s, is intact: check the store's disks, and replace the damaged objects from a copy if you have one",
+			d.Manifest.ID)
+	}
+	return hint.F("delete nothing; take a good backup now: {steward backup create}")
+}
+
+// followsDamage reports whether a backup was found intact, and no later backup or change is damaged.
+func followsDamage(m *manifest.Manifest, rep *verify.Report) bool {
+	later := func(f verify.ChangesFinding) bool { return f.Last > m.Database.Revision }
+	for _, log := range rep.Changes {
+		if log.Timeline == m.Timeline && slices.ContainsFunc(log.Findings, later) {
+			return false
+		}
+	}
+	return slices.ContainsFunc(rep.Backups, func(v verify.Verdict) bool { return v.ID == m.ID && v.OK }) &&
+		!slices.ContainsFunc(rep.Backups, func(v verify.Verdict) bool { return v.ID > m.ID && !v.OK }) &&
+		!slices.ContainsFunc(rep.Missing, func(l verify.Loose) bool { return l.ID > m.ID })
 }
 
 // refusedBackups returns the error of a verification that has found no damage, but has skipped backups.
