@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/space"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 )
@@ -151,11 +152,11 @@ func (l *local) checkDisk(ctx context.Context, e *host.Workload) error {
 	if err != nil {
 		return err
 	}
-	have, err := disk.FreeBytes(dirs[0])
+	have, err := space.Free(dirs[0])
 	if err != nil {
 		return err
 	}
-	if want := uint64(max(l.basis.DBSize, 0)) * diskTimes; have < want {
+	if want := uint64(max(l.basis.DBSize, 0)) * diskTimes; uint64(have) < want {
 		return fail.Refused(fmt.Errorf("%s has %d MB free, and %d MB are needed, %d times the database",
 			dirs[0], have>>20, want>>20+1, diskTimes),
 			"free space, or move the data directory to a larger disk")

@@ -48,7 +48,6 @@ type recipients struct {
 
 	access  probe.Access
 	members []membership.Member
-	limit   time.Duration // for each
 }
 
 // Invoke implements [grpc.ClientConnInterface].
@@ -64,7 +63,7 @@ func (r recipients) Invoke(ctx context.Context, method string, request, reply an
 		}
 		var conn *probe.Conn
 		if conn, err = probe.DialURL(ctx, r.access, m.Answer.Endpoint, 0); err == nil {
-			conn.Limit = r.limit
+			conn.Limit = callLimit
 			err = conn.Invoke(ctx, method, request, reply, opts...)
 			_ = conn.Close()
 		}
@@ -77,14 +76,13 @@ func (r recipients) Invoke(ctx context.Context, method string, request, reply an
 
 // voters returns the service that changes members, at any voter that follows the leader.
 func (c *client) voters(in *membership.Cluster) pb.ClusterClient {
-	return pb.NewClusterClient(recipients{access: c.access, limit: callLimit, members: slices.DeleteFunc(
+	return pb.NewClusterClient(recipients{access: c.access, members: slices.DeleteFunc(
 		slices.Clone(in.Members), func(m membership.Member) bool { return m.Learner || !in.Up(m) })})
 }
 
 // maintenance returns the maintenance service of one member.
-func (c *client) maintenance(of membership.Member, limit time.Duration) pb.MaintenanceClient {
-	return pb.NewMaintenanceClient(
-		recipients{access: c.access, limit: limit, members: []membership.Member{of}})
+func (c *client) maintenance(of membership.Member) pb.MaintenanceClient {
+	return pb.NewMaintenanceClient(recipients{access: c.access, members: []membership.Member{of}})
 }
 
 func isAny(err error, of ...error) bool {

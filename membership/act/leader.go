@@ -92,7 +92,7 @@ func (c *client) moveLeader(ctx context.Context, in *membership.Cluster, from, t
 	}
 	leader, _ := in.Member(from)
 	c.say("moving the leadership from %s to %s", leader.Short(), target.Short())
-	_, err = c.maintenance(leader, callLimit).MoveLeader(ctx,
+	_, err = c.maintenance(leader).MoveLeader(ctx,
 		&pb.MoveLeaderRequest{TargetID: uint64(target.ID)})
 	if err != nil && !errors.Is(err, rpctypes.ErrNotLeader) {
 		return target, err
@@ -138,7 +138,7 @@ func (c *client) awaitLeader(ctx context.Context, gone membership.ID) (leader me
 			}
 			return now, err
 		})
-	for r.next(ctx) {
+	for range r.each(ctx) {
 		now, ok := r.cluster.Member(r.cluster.Leader)
 		if !ok || now.ID == gone {
 			r.err = errors.New("no other member leads yet")

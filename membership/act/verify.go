@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 )
 
@@ -16,7 +17,7 @@ import (
 // one revision.
 func (j *job) verify(ctx context.Context) error {
 	r := j.retry("comparing the members", j.pace.Start, j.survey)
-	for r.next(ctx) {
+	for range r.each(ctx) {
 		for _, m := range r.cluster.Members {
 			if !m.Learner && !r.cluster.Up(m) {
 				r.err = fmt.Errorf("%s does not follow the leader", m.Spec)
@@ -26,48 +27,46 @@ func (j *job) verify(ctx context.Context) error {
 		for _, g := range slices.Concat(gates.Agreement(), gates.Alarms()) {
 			r.err = errors.New(g.String())
 		}
-		if r.err == nil && j.compareHashes(ctx, r) {
+		if r.err == nil {
+			r.err = j.compareHashes(ctx, len(r.cluster.Members))
+		}
+		if r.err == nil || fail.ExitCode(r.err) == fail.Wanting {
 			break
 		}
 	}
 	return r.err
 }
 
-// compareHashes compares the hash of all voters at the oldest revision that any member is at. It reports
-// whether that settles the matter.
-func (j *job) compareHashes(ctx context.Context, r *attempts) bool {
-	var rev int64
-	for _, m := range r.cluster.Members {
-		if m.Answer != nil && (rev == 0 || m.Answer.Revision < rev) {
-			rev = m.Answer.Revision
-		}
+// compareHashes compares the hashes of all voters. If their data differ, the error has the code Wanting.
+func (j *job) compareHashes(ctx context.Context, members int) error {
+	c, err := j.lookFor(ctx, probe.Options{Hash: true, HashTimeout: time.Duration(members) * hashLimit})
+	if err != nil {
+		return err
 	}
-	var first *pb.HashKVResponse
-	var by membership.Member
-	for _, m := range r.cluster.Members {
-		if m.Learner {
-			continue
-		}
-		got, err := j.maintenance(m, hashLimit).HashKV(ctx, &pb.HashKVRequest{Revision: rev})
+	var first probe.Hash
+	var by membership.Spec
+	for _, m := range c.Members {
 		switch {
-		case err != nil: // compacted meanwhile, or slow: retry
-			r.err = err
-			return false
-		case first == nil:
-			first, by = got, m
-		case got.GetCompactRevision() != first.GetCompactRevision():
-			r.err = errors.New("a compaction is in progress")
-			return false
-		case got.GetHash() != first.GetHash():
-			r.err = fail.New(fail.Wanting,
-				fmt.Errorf("the members' data differ at revision %d: %s has the hash %08x, %s %08x", rev,
-					by.Spec, first.GetHash(), m.Spec, got.GetHash()),
-				"find out which one differs from the majority: steward health")
-			return true
+		case m.Learner:
+			continue
+		case m.Answer == nil:
+			return fmt.Errorf("%s does not answer from here", m.Short())
+		case m.Answer.Hash == nil:
+			return fmt.Errorf("%s returned no hash: %w", m.Short(), m.Answer.HashErr)
+		case by.ID == 0:
+			first, by = *m.Answer.Hash, m.Spec
+		}
+		if equal, differ := first.Compare(*m.Answer.Hash); differ {
+			return fail.New(fail.Wanting,
+				fmt.Errorf("the members' data differ at revision %d: %s has the hash %08x, %s %08x",
+					first.Revision, by, first.Sum, m.Spec, m.Answer.Hash.Sum),
+				hint.F("find out which one differs from the majority: {steward health}"))
+		} else if !equal {
+			return errors.New("a compaction is in progress")
 		}
 	}
-	hash := fmt.Sprintf("%08x", first.GetHash())
-	j.Output = map[string]any{"revision": rev, "hash": hash, "members": len(r.cluster.Members)}
-	j.say("all %d members have the hash %s at revision %d", len(r.cluster.Members), hash, rev)
-	return true
+	hash := fmt.Sprintf("%08x", first.Sum)
+	j.Output = map[string]any{"revision": first.Revision, "hash": hash, "members": members}
+	j.say("all %d members have the hash %s at revision %d", members, hash, first.Revision)
+	return nil
 }

@@ -16,7 +16,7 @@ import (
 // stable leader.
 func (j *job) waitGone(ctx context.Context) error {
 	r := j.retry("waiting until no member lists the removed one", j.pace.Start, j.survey)
-	for r.next(ctx) {
+	for range r.each(ctx) {
 		if m, ok := r.cluster.Member(j.basis.Removes); ok {
 			r.err = fmt.Errorf("%s is still a member", m.Spec)
 			continue
@@ -61,7 +61,7 @@ func (j *job) disarm(ctx context.Context, c *membership.Cluster, kinds []string)
 	leader, _ := c.Member(c.Leader)
 	for _, kind := range kinds {
 		j.say("disarming the alarm %s of the removed member", kind)
-		if _, err := j.maintenance(leader, callLimit).Alarm(ctx, &pb.AlarmRequest{
+		if _, err := j.maintenance(leader).Alarm(ctx, &pb.AlarmRequest{
 			Action: pb.AlarmRequest_DEACTIVATE, MemberID: uint64(j.basis.Removes),
 			Alarm: pb.AlarmType(pb.AlarmType_value[kind]),
 		}); err != nil {

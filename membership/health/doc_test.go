@@ -6,14 +6,16 @@ import (
 	"testing"
 )
 
-// TestDocs: docs/operate/health.md has a row for every kind, and for no other.
+// TestDocs: docs/reference/checks.md has a row for every kind, and for no other.
 func TestDocs(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operate/health.md")
+	text, err := os.ReadFile("../../docs/reference/checks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, section, _ := strings.Cut(string(text), "\n## Findings\n")
+	section, _, _ = strings.Cut(section, "\n## ")
 	rows := map[string]int{}
-	for line := range strings.SplitSeq(string(text), "\n") {
+	for line := range strings.SplitSeq(section, "\n") {
 		if name, ok := strings.CutPrefix(line, "| `"); ok {
 			name, _, _ = strings.Cut(name, "`")
 			rows[name]++

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/gate"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
 )
 
 // DefaultPause is the pause between two members.
@@ -39,7 +40,7 @@ func (c *Cluster) Defrag(ctx context.Context, d Defrag, o Options) ([]Done, erro
 	for i, s := range d.Steps {
 		if i > 0 && o.Pause > 0 {
 			c.say("pausing for %v", o.Pause)
-			if err := probe.Pause(ctx, o.Pause); err != nil {
+			if err := wait.Sleep(ctx, o.Pause); err != nil {
 				return done, err
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // Cluster is the cluster that is maintained.
@@ -69,19 +70,17 @@ func (c *Cluster) Look(ctx context.Context) (*probe.View, error) {
 // await surveys the cluster until problem returns nil. After a minute it returns the last problem.
 func (c *Cluster) await(ctx context.Context, every time.Duration,
 	problem func(*probe.View) error,
-) (*probe.View, error) {
-	for end := time.Now().Add(healthWait); ; {
-		v, err := c.Look(ctx)
-		if err != nil {
-			return nil, err
+) (v *probe.View, err error) {
+	err = wait.Retry{Every: every, Limit: healthWait}.Do(ctx, func() (final bool, err error) {
+		if v, err = c.Look(ctx); err != nil {
+			return true, err
 		}
-		if err := problem(v); err == nil || time.Now().After(end) {
-			return v, err
-		}
-		if err := probe.Pause(ctx, every); err != nil {
-			return nil, err
-		}
+		return false, problem(v)
+	})
+	if err != nil && ctx.Err() != nil {
+		return nil, err
 	}
+	return v, err
 }
 
 // dialVoter connects to the leader, or else to any voter that has a quorum.

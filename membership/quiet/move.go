@@ -11,7 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // The leader's session writes the phase of a move to phaseKey. Each session, its own too, answers under its
@@ -108,7 +108,7 @@ func (m *move) startDelays(ctx context.Context) error {
 			return err
 		}
 		m.endDelays(ctx)
-		if err := probe.Pause(ctx, delayExpiry); err != nil { // until the delayed requests have been served
+		if err := wait.Sleep(ctx, delayExpiry); err != nil { // until the delayed requests have been served
 			return err
 		}
 	}
@@ -126,12 +126,14 @@ func (m *move) runPhase(ctx context.Context, phase string, limit time.Duration) 
 	if err := m.link.putSignal(ctx, phaseKey, signal{phase, m.lease}); err != nil {
 		return nil, err
 	}
-	for {
+	var silent []*pb.Member
+	_, err := wait.Until(ctx, busyPoll, time.Until(deadline), func() (bool, error) {
 		answers, err := m.link.readSignals(ctx)
 		if err != nil {
-			return nil, err
+			return false, err
 		}
-		var unable, silent []*pb.Member
+		var unable []*pb.Member
+		silent = nil
 		for _, v := range m.voters {
 			if a := answers[memberKey(v.ID)]; a == (signal{answerUnable, m.lease}) {
 				unable = append(unable, v)
@@ -140,11 +142,12 @@ func (m *move) runPhase(ctx context.Context, phase string, limit time.Duration) 
 			}
 		}
 		m.leaveOut(unable, "cannot delay requests with nftables")
-		if len(silent) == 0 || time.Now().After(deadline) {
-			return silent, nil
-		}
-		time.Sleep(busyPoll)
+		return len(silent) == 0, nil
+	})
+	if err != nil {
+		return nil, err
 	}
+	return silent, nil
 }
 
 func (m *move) leaveOut(members []*pb.Member, reason string) {
@@ -158,17 +161,17 @@ func (m *move) leaveOut(members []*pb.Member, reason string) {
 func (s *Session) assistMoves(ctx context.Context) {
 	for ctx.Err() == nil {
 		if c, err := s.dialMember(ctx); err == nil {
-			pollUntil(ctx, idlePoll, linkLifetime, func() bool {
+			_, _ = wait.Until(ctx, idlePoll, linkLifetime, func() (bool, error) {
 				signals, err := c.readSignals(ctx)
 				if phase := signals[phaseKey]; phase.value == phasePrepare {
 					s.assistMove(ctx, c, phase.lease)
 				}
 				a, accessErr := s.o.Access()
-				return err != nil || accessErr != nil || !slices.Equal(a.Endpoints, c.endpoints)
+				return err != nil || accessErr != nil || !slices.Equal(a.Endpoints, c.endpoints), nil
 			})
 			_ = c.Close()
 		}
-		_ = probe.Pause(ctx, idlePoll)
+		_ = wait.Sleep(ctx, idlePoll)
 	}
 }
 
@@ -177,10 +180,10 @@ func (s *Session) assistMove(ctx context.Context, c *link, lease int64) {
 	// answer returns the signal that follows the phase.
 	answer := func(phase string, limit time.Duration) (next signal) {
 		if c.putSignal(ctx, memberKey(s.o.Member), signal{phase, lease}) == nil {
-			pollUntil(ctx, busyPoll, limit, func() bool {
+			_, _ = wait.Until(ctx, busyPoll, limit, func() (bool, error) {
 				signals, _ := c.readSignals(ctx)
 				next = signals[phaseKey]
-				return next != signal{phase, lease}
+				return next != signal{phase, lease}, nil
 			})
 		}
 		return next

@@ -4,7 +4,7 @@
 // each member's machine delays new requests until the move is over.
 //
 // Each delay expires in the kernel, whatever happens to this process. Where requests cannot be delayed, a
-// session says so and continues. docs/reference/hosts.md has the details and the measurements.
+// session says so and continues. docs/reference/hosts.md has the details.
 package quiet
 
 import (
@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // Options describe the member of this machine.
@@ -115,20 +116,11 @@ func (c *link) drainWrites(ctx context.Context) error {
 		// Deleting a key that does not exist passes through raft, and makes no revision.
 		_, err := pb.NewKVClient(c).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(c.prefix + "none")})
 		if err == nil {
-			err = probe.Pause(ctx, 10*time.Millisecond)
+			err = wait.Sleep(ctx, 10*time.Millisecond)
 		}
 		if err != nil {
 			return fmt.Errorf("wait for pending writes: %w", err)
 		}
 	}
 	return nil
-}
-
-// pollUntil returns when a condition is true, or after a limit.
-func pollUntil(ctx context.Context, interval, limit time.Duration, done func() bool) {
-	for start := time.Now(); !done(); {
-		if time.Since(start) > limit || probe.Pause(ctx, interval) != nil {
-			return
-		}
-	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // patient keeps a busy machine from causing an election, which would fail writes.
@@ -65,7 +66,7 @@ func (r *rig) keepWriting() (stop func()) {
 	var writers sync.WaitGroup
 	for range 3 {
 		writers.Go(func() {
-			for probe.Pause(ctx, time.Millisecond) == nil {
+			for wait.Sleep(ctx, time.Millisecond) == nil {
 				if _, err := cli.Put(ctx, "busy", ""); err != nil && ctx.Err() == nil {
 					r.t.Errorf("a write failed: %v", err)
 				}
@@ -139,10 +140,10 @@ func TestMoveStartsOver(t *testing.T) {
 	r.must(err)
 	defer func() { _ = c.Close() }()
 	await := func(phase string) (s signal) {
-		pollUntil(ctx, busyPoll, time.Minute, func() bool {
+		_, _ = wait.Until(ctx, busyPoll, time.Minute, func() (bool, error) {
 			signals, _ := c.readSignals(ctx)
 			s = signals[phaseKey]
-			return s.value == phase
+			return s.value == phase, nil
 		})
 		return s
 	}
@@ -175,13 +176,13 @@ func TestMoveAfterReconnect(t *testing.T) {
 	var assisting sync.WaitGroup
 	defer assisting.Wait()
 	assisting.Go(func() {
-		pollUntil(ctx, busyPoll, time.Minute, func() bool {
+		_, _ = wait.Until(ctx, busyPoll, time.Minute, func() (bool, error) {
 			signals, _ := c.readSignals(ctx)
 			phase := signals[phaseKey]
 			if phase.value == phasePrepare {
 				s.assistMove(ctx, c, phase.lease)
 			}
-			return phase.value == phasePrepare
+			return phase.value == phasePrepare, nil
 		})
 	})
 	if r.moveLeader(); len(r.said) > 0 {

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
 )
 
@@ -75,35 +76,37 @@ type Party struct {
 	Undoing bool
 }
 
+// briefWait is how long a step waits before it says why.
+const briefWait = 2 * time.Second
+
 // Await calls try until it returns nil, a refusal or ErrDied.
 func (p Party) Await(ctx context.Context, what string, limit time.Duration, try func() error) error {
+	var why error
 	begun := time.Now()
-	next := begun.Add(2 * time.Second)
-	for {
-		err := try()
-		switch {
-		case err == nil, fail.ExitCode(err) == fail.Unsafe, errors.Is(err, ErrDied):
-			return err
+	next := begun.Add(briefWait)
+	done, err := wait.Until(ctx, p.Poll, cmp.Or(limit, wait.Forever), func() (bool, error) {
+		switch why = try(); {
+		case why == nil, fail.ExitCode(why) == fail.Unsafe, errors.Is(why, ErrDied):
+			return true, why
 		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case limit != WhileOpen && time.Since(begun) > limit:
-			return fmt.Errorf("%s: gave up after %v: %w", what, limit, err)
+			return false, context.Cause(ctx)
 		case time.Now().After(next):
-			p.Say("%s: %v", what, err)
+			p.Say("%s: %v", what, why)
 			next = time.Now().Add(SayEvery)
 		}
-		pause := p.Poll
-		if limit == WhileOpen && time.Since(begun) > 2*time.Second {
-			pause *= 5
-			st, err := p.Runner.State(ctx, p.Plan)
-			if err == nil && (st.Phase.Finished() || st.Phase == plan.RollingBack && !p.Undoing) {
-				return ErrPhase
-			}
+		if limit != WhileOpen || time.Since(begun) <= briefWait {
+			return false, nil
 		}
-		if err := probe.Pause(ctx, pause); err != nil {
-			return err
+		st, err := p.Runner.State(ctx, p.Plan)
+		if err == nil && (st.Phase.Finished() || st.Phase == plan.RollingBack && !p.Undoing) {
+			return false, ErrPhase
 		}
+		return false, wait.Sleep(ctx, 4*p.Poll) // each attempt reads the store now
+	})
+	if done || err != nil {
+		return err
 	}
+	return fmt.Errorf("%s: gave up after %v: %w", what, limit, why)
 }
 
 // Run executes the party with a name, and returns when the plan is done on all machines. While a step of
@@ -131,10 +134,11 @@ func (p Party) Run(ctx context.Context, name string) error {
 
 // awaitOthers waits until the plan is no longer open.
 func (p Party) awaitOthers(ctx context.Context) error {
-	for said := ""; ; {
+	said := ""
+	_, err := wait.Until(ctx, 3*p.Poll, wait.Forever, func() (bool, error) {
 		st, err := p.Runner.State(ctx, p.Plan)
 		if err != nil || st.Phase != plan.Open {
-			return err
+			return true, err
 		}
 		text := "waiting for the other machines to finish"
 		if failed := p.Plan.Status(st).Failed(); len(failed) > 0 {
@@ -144,8 +148,7 @@ func (p Party) awaitOthers(ctx context.Context) error {
 			p.Say("%s", text)
 			said = text
 		}
-		if err := probe.Pause(ctx, 3*p.Poll); err != nil {
-			return err
-		}
-	}
+		return false, nil
+	})
+	return err
 }

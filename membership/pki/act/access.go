@@ -98,5 +98,5 @@ func (j *job) survey(ctx context.Context) (*membership.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, j.basis.Outdated(c, j.undoing)
+	return c, j.basis.Outdated(c, j.Undoing)
 }

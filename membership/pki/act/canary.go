@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/membership/rolling"
 )
@@ -78,7 +79,7 @@ func (c *canary) reconnect(a probe.Access) {
 		for ctx.Err() == nil {
 			if err := c.write(ctx, a); err != nil && ctx.Err() == nil {
 				c.note(0, err)
-				_ = probe.Pause(ctx, time.Second)
+				_ = wait.Sleep(ctx, time.Second)
 			}
 		}
 	})
@@ -108,7 +109,7 @@ func (c *canary) write(ctx context.Context, a probe.Access) error {
 		if ctx.Err() == nil {
 			c.note(time.Since(begun), err)
 		}
-		_ = probe.Pause(ctx, canaryInterval)
+		_ = wait.Sleep(ctx, canaryInterval)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()

@@ -185,7 +185,7 @@ func install(ctx context.Context, j *job) error {
 	}
 	if j.here.etcd != nil {
 		// Only this member has to answer: the others have the same CAs, and get their turn.
-		err := j.await(ctx, "checking the new certificates", j.pace.Start,
+		err := j.Await(ctx, "checking the new certificates", j.pace.Start,
 			func() error { return errors.Join(checkServed(ctx, j), probeMember(ctx, j, j.here.member)) })
 		if err != nil && ctx.Err() == nil {
 			j.Say("restoring the previous certificates")

@@ -117,7 +117,7 @@ func stopServing(ctx context.Context, j *job) error {
 func switchClients(ctx context.Context, j *job) error {
 	m := j.here
 	for _, member := range j.basis.Members {
-		if err := j.await(ctx, "writing to "+member.Name+" over TLS", j.pace.Start,
+		if err := j.Await(ctx, "writing to "+member.Name+" over TLS", j.pace.Start,
 			func() error { return probeClients(ctx, j, member) }); err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func switchPeers(ctx context.Context, j *job) error {
 			break
 		}
 		if m, _ := j.basis.MemberOf(s.Party); s.Action == rollout.SwitchPeers && s.Party != j.party {
-			if err := j.await(ctx, "connecting to the peer port of "+m.Name, j.pace.Start,
+			if err := j.Await(ctx, "connecting to the peer port of "+m.Name, j.pace.Start,
 				func() error { return probePeer(ctx, j, m) }); err != nil {
 				return fail.Hint(err,
 					"check the firewall and resume; behind NAT, roll back and add --host IP")
@@ -247,7 +247,7 @@ func awaitGone(ctx context.Context, j *job, protocol clients.Protocol, quiet tim
 		what, advice = "plaintext", "switch them to https (steward tls issue --client NAME --out DIR)"
 		protocols = append(protocols, clients.Unknown)
 	}
-	return j.await(ctx, "waiting for the "+what+" clients of "+j.here.member.Name, 0, func() error {
+	return j.Await(ctx, "waiting for the "+what+" clients of "+j.here.member.Name, 0, func() error {
 		left, err := connected(ctx, j, quiet, protocols...)
 		if err != nil || len(left) == 0 {
 			return err

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/membership/internal/steps"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
@@ -94,7 +94,7 @@ func (m *machine) planChanges() (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &record{Layout: inUse, Bundles: map[string]certificates{}, Ports: clientPorts(m.etcd)}
+	r := &record{Layout: inUse, Bundles: map[string]certificates{}, Ports: steps.ClientPorts(m.etcd)}
 	for _, file := range inUse.Bundles() {
 		if r.Bundles[file], err = certfile.ReadBundle(m.Machine, file); err != nil {
 			return nil, fail.Refused(err, "steward tls check")
@@ -150,20 +150,6 @@ func checkRestartable(e *host.Workload) error {
 			"remove it from "+forced.Source)
 	}
 	return e.CheckWritable()
-}
-
-func clientPorts(e *host.Workload) (ports []int) {
-	if e == nil {
-		return nil
-	}
-	for _, raw := range append(e.ClientURLs(), e.URLs("listen-client-http-urls")...) {
-		if u, err := url.Parse(raw); err == nil {
-			if port, err := strconv.Atoi(u.Port()); err == nil && !slices.Contains(ports, port) {
-				ports = append(ports, port)
-			}
-		}
-	}
-	return ports
 }
 
 // checkIssuers sets r.Issuers, and refuses certificates that the plan's CA cannot replace in this kind of

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
@@ -38,7 +38,7 @@ func (s Statement) Question() string {
 const maxListed = 16 << 10
 
 func awaitObserved(ctx context.Context, j *job) error {
-	return probe.Pause(ctx, max(0, j.basis.Observe-time.Since(j.observed)))
+	return wait.Sleep(ctx, max(0, j.basis.Observe-time.Since(j.observed)))
 }
 
 // connected returns the member's clients with one of the protocols, including those that left a while ago.
@@ -178,7 +178,7 @@ func confirmClients(ctx context.Context, j *job, s Statement, listed []string) e
 		return err
 	}
 	resume := rollout.Command(j.plan.Kind)
-	if j.undoing {
+	if j.Undoing {
 		resume = "steward plan rollback " + j.plan.ID
 	}
 	return fail.Refused(errors.New("not confirmed: "+s.Question()),

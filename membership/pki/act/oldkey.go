@@ -37,7 +37,7 @@ func (m *machine) oldKeys(r *record) (files []string) {
 func retireKeys(j *job) error {
 	for _, file := range j.record.OldKeys {
 		from, to := file, file+".retired-"+j.plan.ID
-		if j.undoing {
+		if j.Undoing {
 			from, to = to, from
 		}
 		err := unix.Renameat2(unix.AT_FDCWD, j.here.Path(from), unix.AT_FDCWD, j.here.Path(to),

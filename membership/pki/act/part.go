@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership/internal/steps"
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
 	"etcd-steward/membership/quiet"
-	"etcd-steward/membership/rolling"
 )
 
 // A Part is one party of a plan on this machine, with the background work that lasts as long as the command.
@@ -52,13 +53,19 @@ func (s *Site) Join(ctx context.Context, r *plan.Runner, pl *plan.Plan, party st
 	p := &Part{site: s, runner: r, plan: pl, basis: b, party: party, pace: cmp.Or(s.Pace, normalPace)}
 	switched := st.Steps[rollout.StepName(rollout.SwitchClients, party)]
 	p.secure.Store(switched != nil && switched.Mark == plan.DoneOK)
-	r.Actions, r.AwaitRepair = p.actions(), true
+	steps.Actions[*job]{
+		Steps: actions(), Poll: p.pace.Poll, Begin: p.beginStep, End: p.endStep,
+		Resume: hint.F("resume with: %s; or undo it with: {steward plan rollback %s}", commandOf(pl.Kind), pl.ID),
+	}.Install(r)
 	if p.record, err = loadRecord(p.recordPath()); err != nil || p.record == nil || st.Phase.Finished() {
 		return p, err
 	}
 	p.startBackground()
 	return p, nil
 }
+
+// commandOf returns the command that resumes a plan of a kind.
+func commandOf(kind string) hint.Text { return hint.Parse(rollout.Command(kind)) }
 
 func (p *Part) recordPath() string {
 	return filepath.Join(p.runner.Dir, p.plan.ID, "tls-"+p.party+".json")
@@ -115,9 +122,8 @@ func (p *Part) setSecure(on bool) {
 // A job is a step that is being done or undone, on the machine as it is at its beginning.
 type job struct {
 	*Part
-	*plan.Task
-	here    *machine
-	undoing bool
+	steps.Task
+	here *machine
 }
 
 // tag marks the files that the step replaces.
@@ -125,68 +131,50 @@ func (j *job) tag() string { return j.plan.ID + "-" + j.Step.Action }
 
 type step = func(context.Context, *job) error
 
-func (p *Part) actions() plan.Actions {
-	all := plan.Actions{}
-	for name, s := range map[string]struct{ do, undo step }{
-		rollout.Request: {request, nil},
-		rollout.Sign:    {sign, nil},
-		rollout.Install: {install, uninstall},
-		rollout.Verify:  {verify, nil},
+func actions() map[string]steps.Step[*job] {
+	return map[string]steps.Step[*job]{
+		rollout.Request: {Do: request},
+		rollout.Sign:    {Do: sign},
+		rollout.Install: {Do: install, Undo: uninstall},
+		rollout.Verify:  {Do: verify},
 
-		rollout.Prepare:       {prepare, unprepare},
-		rollout.Serve:         {reconfigure, stopServing},
-		rollout.SwitchClients: {switchClients, switchClientsBack},
-		rollout.SwitchPeers:   {switchPeers, reconfigure},
-		rollout.AwaitClients:  {awaitClients, nil},
-		rollout.Require:       {requireTLS, nil},
+		rollout.Prepare:       {Do: prepare, Undo: unprepare},
+		rollout.Serve:         {Do: reconfigure, Undo: stopServing},
+		rollout.SwitchClients: {Do: switchClients, Undo: switchClientsBack},
+		rollout.SwitchPeers:   {Do: switchPeers, Undo: reconfigure},
+		rollout.AwaitClients:  {Do: awaitClients},
+		rollout.Require:       {Do: requireTLS},
 
-		rollout.Trust:               {trust, restoreBundles},
-		rollout.Inventory:           {inventory, nil},
-		rollout.ConfirmTrust:        {confirm(Trusting), confirmRollback},
-		rollout.Probe:               {probeAll, nil},
-		rollout.Reconnect:           {reconnect, nil},
-		rollout.ConfirmCertificates: {confirm(Certified), nil},
-		rollout.Distrust:            {distrust, restoreBundles},
-	} {
-		all[name] = plan.Action{Do: p.action(s.do, false), Undo: p.action(s.undo, true)}
+		rollout.Trust:               {Do: trust, Undo: restoreBundles},
+		rollout.Inventory:           {Do: inventory},
+		rollout.ConfirmTrust:        {Do: confirm(Trusting), Undo: confirmRollback},
+		rollout.Probe:               {Do: probeAll},
+		rollout.Reconnect:           {Do: reconnect},
+		rollout.ConfirmCertificates: {Do: confirm(Certified)},
+		rollout.Distrust:            {Do: distrust, Undo: restoreBundles},
 	}
-	return all
 }
 
-func (p *Part) action(f step, undoing bool) func(context.Context, *plan.Task) error {
-	if f == nil {
+func (p *Part) beginStep(t steps.Task) (*job, error) {
+	here, err := p.site.detect(p.basis, p.party)
+	if err != nil {
+		return nil, err
+	}
+	if p.record == nil && here.changes && t.Step.Action != rollout.Request {
+		return nil, fail.Refused(fmt.Errorf("%s is missing: party %s did not begin on this machine",
+			p.recordPath(), p.party), hint.F("find its machine: {steward plan status %s}", p.plan.ID))
+	}
+	return &job{Part: p, Task: t, here: here}, nil
+}
+
+func (p *Part) endStep() error {
+	if p.canary == nil {
 		return nil
 	}
-	return func(ctx context.Context, t *plan.Task) error {
-		here, err := p.site.detect(p.basis, p.party)
-		if err != nil {
-			return err
-		}
-		if p.record == nil && here.changes && t.Step.Action != rollout.Request {
-			return fail.Refused(fmt.Errorf("%s is missing: party %s did not begin on this machine",
-				p.recordPath(), p.party), "find its machine: steward plan status "+p.plan.ID)
-		}
-		err = f(ctx, &job{Part: p, Task: t, here: here, undoing: undoing})
-		if !undoing && fail.HintOf(err) == "" {
-			err = fail.Hint(err, fmt.Sprintf("resume with: %s; or undo it with: steward plan rollback %s",
-				rollout.Command(p.plan.Kind), p.plan.ID))
-		}
-		if p.canary == nil {
-			return err
-		}
-		return cmp.Or(err, p.saveRecord())
-	}
+	return p.saveRecord()
 }
 
 func (p *Part) saveRecord() error {
 	p.record.Canary.add(p.canary.take())
 	return p.record.save(p.recordPath())
-}
-
-func (j *job) waiter() rolling.Party {
-	return rolling.Party{Runner: j.runner, Plan: j.plan, Poll: j.pace.Poll, Say: j.Say, Undoing: j.undoing}
-}
-
-func (j *job) await(ctx context.Context, what string, limit time.Duration, try func() error) error {
-	return j.waiter().Await(ctx, what, limit, try)
 }

@@ -38,7 +38,7 @@ type state struct {
 // before. A step that is being undone restarts it in the state before, unless it never left that.
 func (j *job) change(ctx context.Context, before, after state) error {
 	action := j.Step.Action
-	if j.undoing {
+	if j.Undoing {
 		if !slices.Contains(j.record.Restarted, action) {
 			return nil
 		}
@@ -102,7 +102,7 @@ func warnOfAbruptStops(ctx context.Context, j *job) {
 
 // awaitTurn waits until the cluster can do without this member, and moves the leadership away from it.
 func (j *job) awaitTurn(ctx context.Context) error {
-	return j.waiter().AwaitTurn(ctx, rolling.Turn{
+	return j.AwaitTurn(ctx, rolling.Turn{
 		Member: j.here.member.Spec, Etcd: j.here.etcd, Control: j.here.control, Quiet: j.quiet,
 		Touched: slices.Contains(j.record.Restarted, j.Step.Action), Survey: j.survey, Judge: j.judgeTurn,
 	})
@@ -114,7 +114,7 @@ func (j *job) judgeTurn(c *membership.Cluster, err error) (to membership.Member,
 		return to, nil
 	}
 	if err == nil {
-		err = rolling.CheckTurn(c, j.here.member.ID, j.undoing)
+		err = rolling.CheckTurn(c, j.here.member.ID, j.Undoing)
 	}
 	if err != nil || c.Leader != j.here.member.ID {
 		return to, err
@@ -130,7 +130,7 @@ func (j *job) successor(c *membership.Cluster) (m membership.Member) {
 			order = append(order, planned)
 		}
 	}
-	if j.undoing {
+	if j.Undoing {
 		slices.Reverse(order)
 	}
 	for _, planned := range append(order, j.basis.Members...) { // a sibling has no steps
@@ -193,13 +193,7 @@ func (j *job) awaitServing(ctx context.Context, to state, begun time.Time) error
 		return readFrom(ctx, a, own.ID)
 	}
 	what := "waiting for " + own.Name + " to serve"
-	if err := j.await(ctx, what, j.pace.Start, serves); err != nil {
-		return err
-	}
-	if err := probe.Pause(ctx, j.pace.Settle); err != nil {
-		return err
-	}
-	if err := j.await(ctx, what, j.pace.Start, serves); err != nil {
+	if err := j.AwaitSteady(ctx, what, j.pace.Start, j.pace.Settle, serves); err != nil {
 		return err
 	}
 	return j.checkStarted(ctx, j.here.etcd, begun)

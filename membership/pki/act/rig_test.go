@@ -27,6 +27,7 @@ import (
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/rollout"
@@ -215,7 +216,7 @@ func (m *masters) knock(conf *tls.Config) (stop func()) {
 	var done sync.WaitGroup
 	for _, url := range m.clients {
 		done.Go(func() {
-			for probe.Pause(ctx, 100*time.Millisecond) == nil {
+			for wait.Sleep(ctx, 100*time.Millisecond) == nil {
 				_, _ = a.Handshake(ctx, must(a.Parse(url)))
 			}
 		})

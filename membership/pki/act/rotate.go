@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
 )
@@ -50,11 +50,11 @@ func restoreBundles(ctx context.Context, j *job) error { return loadBundles(ctx,
 func loadBundles(ctx context.Context, j *job, after state) (err error) {
 	before := state{write: func() error { return revertBundles(j) }}
 	switch {
-	case j.here.etcd != nil && j.undoing && !slices.Contains(j.record.Restarted, j.Step.Action):
+	case j.here.etcd != nil && j.Undoing && !slices.Contains(j.record.Restarted, j.Step.Action):
 		return nil
 	case j.here.etcd != nil:
 		err = j.change(ctx, before, after)
-	case j.undoing:
+	case j.Undoing:
 		err = before.write()
 	default:
 		err = after.write()
@@ -65,7 +65,7 @@ func loadBundles(ctx context.Context, j *job, after state) (err error) {
 	if err != nil {
 		return err
 	}
-	if err = restartClients(ctx, j); err != nil && !j.undoing && ctx.Err() == nil {
+	if err = restartClients(ctx, j); err != nil && !j.Undoing && ctx.Err() == nil {
 		j.Say("%v; restoring its previous CA file", err)
 		return errors.Join(err, before.write(), restartClients(ctx, j))
 	}
@@ -118,7 +118,7 @@ func rejectedBefore(ctx context.Context, j *job) (all []string) {
 
 // checkRejected refuses to continue if a handshake has failed over a certificate since a restart.
 func checkRejected(ctx context.Context, j *job, since time.Time) error {
-	if err := probe.Pause(ctx, min(j.basis.Observe, reconnectTime)); err != nil {
+	if err := wait.Sleep(ctx, min(j.basis.Observe, reconnectTime)); err != nil {
 		return err
 	}
 	found, err := clients.Rejected(ctx, j.here.Machine, j.here.etcd, since)

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
+	"etcd-steward/membership/internal/steps"
 	"etcd-steward/membership/pki/rollout"
 )
 
@@ -36,7 +37,7 @@ func (m *machine) planSharing(r *record) error {
 				return err
 			}
 			siblings = append(siblings, &w)
-			r.Siblings = append(r.Siblings, sibling{Etcd: w.Name, Ports: clientPorts(&w)})
+			r.Siblings = append(r.Siblings, sibling{Etcd: w.Name, Ports: steps.ClientPorts(&w)})
 			continue
 		}
 		for flag := range w.Settings {
@@ -165,7 +166,7 @@ func restartSiblings(ctx context.Context, j *job) error {
 			return err
 		}
 		j.Say("restarting %s", here.etcd.Name)
-		other := &job{Part: part, Task: j.Task, here: here, undoing: j.undoing}
+		other := &job{Part: part, Task: j.Task, here: here}
 		if err := other.restart(ctx, state{write: unchanged}); err != nil {
 			return fmt.Errorf("%s: %w", here.etcd.Name, err)
 		}

@@ -12,9 +12,9 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/rollout"
 )
@@ -64,18 +64,18 @@ func SignElsewhere(dir string, say func(format string, a ...any)) Signer {
 		}
 		say("wrote %s to %s; save the answer to each NAME.csr as NAME.crt",
 			term.Counted(len(requests), "request", "requests"), dir)
-		for said := ""; len(chains) < len(requests); {
-			r := requests[len(chains)]
-			chain, err := readAnswer(filepath.Join(dir, r.Name+".crt"), r, b.Authority)
-			if err == nil {
-				chains = append(chains, chain)
-				continue
-			}
-			if err.Error() != said {
-				said = err.Error()
-				say("waiting for %s", said)
-			}
-			if err := probe.Pause(ctx, normalPace.Poll); err != nil {
+		said := ""
+		for _, r := range requests {
+			if _, err := wait.Until(ctx, normalPace.Poll, wait.Forever, func() (bool, error) {
+				chain, err := readAnswer(filepath.Join(dir, r.Name+".crt"), r, b.Authority)
+				if err == nil {
+					chains = append(chains, chain)
+				} else if err.Error() != said {
+					said = err.Error()
+					say("waiting for %s", said)
+				}
+				return err == nil, nil
+			}); err != nil {
 				return nil, err
 			}
 		}

@@ -24,6 +24,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
@@ -244,7 +245,7 @@ func TestCommand(t *testing.T) {
 }
 
 func (tr trial) awaitFile(ctx context.Context, name string) {
-	for !tr.exists(name) && probe.Pause(ctx, 100*time.Millisecond) == nil {
+	for !tr.exists(name) && wait.Sleep(ctx, 100*time.Millisecond) == nil {
 		continue
 	}
 }

@@ -25,13 +25,13 @@ const probeTimeout = 5 * time.Second
 func checkAccess(ctx context.Context, j *job, r *record) error {
 	a := (&Part{site: j.site, basis: j.basis, record: r}).access()
 	for i, s := range r.Siblings {
-		if err := j.await(ctx, "checking "+s.Etcd, j.pace.Start,
+		if err := j.Await(ctx, "checking "+s.Etcd, j.pace.Start,
 			func() error { return surveySibling(ctx, j, a, &r.Siblings[i]) }); err != nil {
 			return err
 		}
 	}
 	for _, m := range j.basis.Members {
-		if err := j.await(ctx, "writing to "+m.Name, j.pace.Start, func() error {
+		if err := j.Await(ctx, "writing to "+m.Name, j.pace.Start, func() error {
 			return rolling.RefusePermission(writeThrough(ctx, a, m, j.key("probe")))
 		}); err != nil {
 			return err
@@ -113,7 +113,7 @@ func probeMember(ctx context.Context, j *job, m rollout.Member) error {
 // probeAll connects to every member in every role of this machine, trusting the new CA alone.
 func probeAll(ctx context.Context, j *job) error {
 	for _, m := range j.basis.Members {
-		if err := j.await(ctx, "probing "+m.Name, j.pace.Start,
+		if err := j.Await(ctx, "probing "+m.Name, j.pace.Start,
 			func() error { return probeMember(ctx, j, m) }); err != nil {
 			return fail.Hint(err,
 				"find the cause with steward tls check, then resume: "+rollout.Command(j.plan.Kind))
@@ -151,7 +151,7 @@ func verify(ctx context.Context, j *job) error {
 		return err
 	}
 	if j.here.etcd != nil {
-		if err := j.await(ctx, "checking the served certificate", j.pace.Start,
+		if err := j.Await(ctx, "checking the served certificate", j.pace.Start,
 			func() error { return checkServed(ctx, j) }); err != nil {
 			return err
 		}

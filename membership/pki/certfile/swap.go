@@ -1,6 +1,7 @@
 package certfile
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,7 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/wait"
 )
 
 // Exchanging the directory of a pair would break bind mounts. Instead, a swap has a working directory beside
@@ -127,24 +129,30 @@ func (s *fileSet) workPath(version string, part int) string {
 
 // lockWork creates and locks the working directory. Other users cannot open it, so they cannot hold the lock.
 func (s *fileSet) lockWork() error {
-	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(20 * time.Millisecond) {
-		dir, err := s.workEntry().openPrivate(true)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		} else if err != nil {
-			return err
-		}
-		if unix.Flock(int(dir.File().Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			opened, _ := dir.File().Stat()
-			// The previous holder removes the directory.
-			if named, _ := os.Lstat(s.workEntry().access()); os.SameFile(opened, named) {
-				s.work = dir
-				return s.checkWork()
-			}
-		}
-		_ = dir.Close()
+	locked, err := wait.Until(context.Background(), 20*time.Millisecond, time.Minute, s.tryLockWork)
+	if locked || err != nil {
+		return err
 	}
 	return fmt.Errorf("%s is locked by another steward process", s.paths[0])
+}
+
+func (s *fileSet) tryLockWork() (bool, error) {
+	dir, err := s.workEntry().openPrivate(true)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	if unix.Flock(int(dir.File().Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+		opened, _ := dir.File().Stat()
+		// The previous holder removes the directory.
+		if named, _ := os.Lstat(s.workEntry().access()); os.SameFile(opened, named) {
+			s.work = dir
+			return true, s.checkWork()
+		}
+	}
+	_ = dir.Close()
+	return false, nil
 }
 
 // checkWork refuses another directory of root that the owner of the parent has renamed: it would be emptied.

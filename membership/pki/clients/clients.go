@@ -15,9 +15,10 @@ import (
 	"unicode"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/readyz"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 )
 
 // A Protocol tells whether a connection is encrypted.
@@ -91,22 +92,19 @@ func printable(text string) string {
 func AwaitAPIServer(ctx context.Context, m *host.Machine, w *host.Workload) error {
 	var why error
 	var gate readyz.Gate
-	for {
+	ready, err := wait.Until(ctx, 250*time.Millisecond, wait.Forever, func() (bool, error) {
 		err := gate.Ask(ctx, m, w)
-		if err == nil {
-			return nil
-		}
 		if why == nil || ctx.Err() == nil {
 			why = err
 		}
-		if err := probe.Pause(ctx, 250*time.Millisecond); errors.Is(ctx.Err(), context.Canceled) {
-			return context.Cause(ctx)
-		} else if err != nil {
-			hint := "steward doctor -u " + w.Unit
-			if w.Kind != host.Unit {
-				hint = "cat /var/log/pods/" + w.Namespace + "_" + w.Name + "-*/*/*.log | steward doctor -"
-			}
-			return fail.Hint(fmt.Errorf("%s is not ready: %w", w.Label(), why), hint)
-		}
+		return err == nil, nil
+	})
+	if ready || errors.Is(ctx.Err(), context.Canceled) {
+		return err
 	}
+	next := hint.F("{steward doctor -u %s}", w.Unit)
+	if w.Kind != host.Unit {
+		next = hint.F("{cat /var/log/pods/%s_%s}-*/*/*.log | {steward doctor -}", w.Namespace, w.Name)
+	}
+	return fail.Hint(fmt.Errorf("%s is not ready: %w", w.Label(), why), next)
 }

@@ -10,7 +10,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/clients"
 )
@@ -142,7 +142,7 @@ func (r *Recovery) Finish(ctx context.Context, restart bool, patience time.Durat
 	v, err := r.awaitQuorum(ctx, restarted, patience)
 	if err == nil && restarted && v.Quorum() {
 		// etcd loads the files of its client port only once it has a quorum, and can still exit then.
-		if err = probe.Pause(ctx, 3*time.Second); err == nil {
+		if err = wait.Sleep(ctx, 3*time.Second); err == nil {
 			v, err = r.awaitQuorum(ctx, restarted, patience)
 		}
 	}
@@ -179,27 +179,27 @@ func (r *Recovery) restartStale(ctx context.Context, w *host.Workload) error {
 }
 
 func (r *Recovery) awaitQuorum(ctx context.Context, restarted bool, patience time.Duration) (Survey, error) {
-	said, retries := "", 2
-	for began := time.Now(); ; {
-		v := r.surveyMembers(ctx)
+	var v Survey
+	said, retries, began := "", 2, time.Now()
+	_, err := wait.Until(ctx, 300*time.Millisecond, wait.Forever, func() (bool, error) {
+		v = r.surveyMembers(ctx)
 		awaited := v.awaited(restarted || r.etcdRuns(ctx))
 		switch {
 		case awaited == "" && retries > 0 &&
 			slices.ContainsFunc(v, func(m Member) bool { return m.State == Unreachable }):
 			retries-- // it may be starting, or busy
 		case awaited == "" || ctx.Err() != nil:
-			return v, ctx.Err()
+			return true, ctx.Err()
 		case time.Since(began) > patience:
-			return v, fail.Hint(fmt.Errorf("gave up waiting for %s after %v", awaited, patience),
+			return false, fail.Hint(fmt.Errorf("gave up waiting for %s after %v", awaited, patience),
 				"steward doctor")
 		case awaited != said:
 			said = awaited
 			r.say("waiting for %s", awaited)
 		}
-		if err := probe.Pause(ctx, 300*time.Millisecond); err != nil {
-			return v, err
-		}
-	}
+		return false, nil
+	})
+	return v, err
 }
 
 // awaited returns the next event that needs no further command, or "". runs is about this machine's etcd.

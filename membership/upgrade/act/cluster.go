@@ -46,7 +46,7 @@ func (j *job) survey(ctx context.Context, o probe.Options) (*membership.Cluster,
 	if err != nil {
 		return nil, err
 	}
-	return c, j.basis.Outdated(c, j.undoing)
+	return c, j.basis.Outdated(c, j.Undoing)
 }
 
 // requestLimit outlasts etcd's own timeout for a request.
@@ -123,7 +123,7 @@ func (j *job) check(ctx context.Context) error {
 	if _, err := j.Preview(ctx); err != nil {
 		return err
 	}
-	return j.await(ctx, "checking the cluster", patience, func() error {
+	return j.Await(ctx, "checking the cluster", patience, func() error {
 		c, err := j.survey(ctx, probe.Options{})
 		if err != nil {
 			return err
@@ -161,7 +161,7 @@ func (j *job) backup(ctx context.Context) error {
 // enableDowngrade returns when every member has converted its data for the older version.
 func (j *job) enableDowngrade(ctx context.Context) error {
 	to := j.basis.To.Series()
-	return j.await(ctx, "lowering the cluster version", patience, func() error {
+	return j.Await(ctx, "lowering the cluster version", patience, func() error {
 		c, err := j.survey(ctx, probe.Options{})
 		if err != nil {
 			return err
@@ -190,7 +190,7 @@ func (j *job) enableDowngrade(ctx context.Context) error {
 
 // cancelDowngrade lets etcd raise the cluster version again.
 func (j *job) cancelDowngrade(ctx context.Context) error {
-	return j.await(ctx, "canceling the downgrade", patience, func() error {
+	return j.Await(ctx, "canceling the downgrade", patience, func() error {
 		c, err := j.survey(ctx, probe.Options{})
 		if err != nil {
 			return err
@@ -209,7 +209,7 @@ func (j *job) cancelDowngrade(ctx context.Context) error {
 
 // compare wants the same hash of all keys from every member.
 func (j *job) compare(ctx context.Context) error {
-	return j.await(ctx, "comparing the members", patience, func() error {
+	return j.Await(ctx, "comparing the members", patience, func() error {
 		c, err := j.survey(ctx, probe.Options{Hash: true, HashTimeout: patience})
 		if err != nil {
 			return err
@@ -228,7 +228,7 @@ func (j *job) compare(ctx context.Context) error {
 }
 
 func (j *job) verify(ctx context.Context) error {
-	return j.await(ctx, "verifying the versions", patience, func() error {
+	return j.Await(ctx, "verifying the versions", patience, func() error {
 		if err := j.serves(ctx, j.basis.To); err != nil {
 			return err
 		}

@@ -13,20 +13,19 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/url"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"time"
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
+	"etcd-steward/membership/internal/steps"
 	"etcd-steward/membership/quiet"
 	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
@@ -102,24 +101,16 @@ func (s *Site) Join(r *plan.Runner, pl *plan.Plan, party string) (*Part, error) 
 	if err := p.loadRecord(); err != nil {
 		return nil, err
 	}
-	r.Actions, r.AwaitRepair = p.actions(), true
+	steps.Actions[*job]{
+		Steps: actions(), Poll: poll, Begin: p.beginStep,
+		Resume: hint.F("find the cause with {steward doctor}, then resume: {steward member upgrade run %s}", pl.ID),
+	}.Install(r)
 	r.Invitation = func(pl *plan.Plan, _ string) string { return RunCommand + pl.ID }
 	p.quiet = quiet.Start(quiet.Options{
-		Plan: pl.ID, Member: uint64(p.own.ID), Ports: clientPorts(etcd), Say: s.Say, Off: b.NoHold,
+		Plan: pl.ID, Member: uint64(p.own.ID), Ports: steps.ClientPorts(etcd), Say: s.Say, Off: b.NoHold,
 		Access: func() (probe.Access, error) { return p.access, nil },
 	})
 	return p, nil
-}
-
-func clientPorts(e *host.Workload) (ports []int) {
-	for _, raw := range append(e.ClientURLs(), e.URLs("listen-client-http-urls")...) {
-		if u, err := url.Parse(raw); err == nil {
-			if port, err := strconv.Atoi(u.Port()); err == nil && !slices.Contains(ports, port) {
-				ports = append(ports, port)
-			}
-		}
-	}
-	return ports
 }
 
 // Party returns the party that the part executes.
@@ -155,53 +146,38 @@ func (p *Part) saveRecord(changed bool) error {
 // A job is a step that is being done or undone, on the machine as it is at its beginning.
 type job struct {
 	*Part
-	*plan.Task
+	steps.Task
 	*machine
-	undoing bool
 	// served reports that the member has served after a restart of this step.
 	served bool
 }
 
-type step = func(*job, context.Context) error
-
-func (p *Part) actions() plan.Actions {
-	all := plan.Actions{}
-	for name, s := range map[string]struct{ do, undo step }{
-		upgrade.Check:     {(*job).check, nil},
-		upgrade.Advance:   {(*job).advanceLog, nil},
-		upgrade.Backup:    {(*job).backup, nil},
-		upgrade.Downgrade: {(*job).enableDowngrade, (*job).cancelDowngrade},
-		upgrade.Restart:   {(*job).restartNew, (*job).restartOld},
-		upgrade.Compare:   {(*job).compare, nil},
-		upgrade.Verify:    {(*job).verify, nil},
-	} {
-		all[name] = plan.Action{Do: p.action(s.do, false), Undo: p.action(s.undo, true)}
-	}
-	return all
+func method(f func(*job, context.Context) error) func(context.Context, *job) error {
+	return func(ctx context.Context, j *job) error { return f(j, ctx) }
 }
 
-func (p *Part) action(f step, undoing bool) func(context.Context, *plan.Task) error {
-	if f == nil {
-		return nil
+func actions() map[string]steps.Step[*job] {
+	return map[string]steps.Step[*job]{
+		upgrade.Check:     {Do: method((*job).check)},
+		upgrade.Advance:   {Do: method((*job).advanceLog)},
+		upgrade.Backup:    {Do: method((*job).backup)},
+		upgrade.Downgrade: {Do: method((*job).enableDowngrade), Undo: method((*job).cancelDowngrade)},
+		upgrade.Restart:   {Do: method((*job).restartNew), Undo: method((*job).restartOld)},
+		upgrade.Compare:   {Do: method((*job).compare)},
+		upgrade.Verify:    {Do: method((*job).verify)},
 	}
-	return func(ctx context.Context, t *plan.Task) error {
-		here, err := p.detect()
-		if err != nil {
-			return err
-		}
-		// Until this command got the party's lock, another one could change the record.
-		if err := p.loadRecord(); err != nil {
-			return err
-		}
-		if err := p.saveRecord(p.record.Changed); err != nil { // with the source of this run
-			return err
-		}
-		err = f(&job{Part: p, Task: t, machine: here, undoing: undoing}, ctx)
-		if !undoing && fail.HintOf(err) == "" {
-			err = fail.Hint(err, "find the cause with steward doctor, then resume: "+RunCommand+p.plan.ID)
-		}
-		return err
+}
+
+func (p *Part) beginStep(t steps.Task) (*job, error) {
+	here, err := p.detect()
+	if err != nil {
+		return nil, err
 	}
+	// Until this command got the party's lock, another one could change the record.
+	if err := p.loadRecord(); err != nil {
+		return nil, err
+	}
+	return &job{Part: p, Task: t, machine: here}, p.saveRecord(p.record.Changed) // with this run's source
 }
 
 // Run executes the party as [rolling.Party.Run] does.
@@ -214,11 +190,3 @@ const (
 	// patience bounds the waits for what etcd does by itself.
 	patience = 2 * time.Minute
 )
-
-func (j *job) waiter() rolling.Party {
-	return rolling.Party{Runner: j.runner, Plan: j.plan, Poll: poll, Say: j.Say, Undoing: j.undoing}
-}
-
-func (j *job) await(ctx context.Context, what string, limit time.Duration, try func() error) error {
-	return j.waiter().Await(ctx, what, limit, try)
-}

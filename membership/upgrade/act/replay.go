@@ -29,7 +29,7 @@ func (j *job) advanceLog(ctx context.Context) error {
 		return err
 	}
 	var mark uint64
-	return j.await(ctx, "waiting for a raft snapshot", rolling.WhileOpen, func() error {
+	return j.Await(ctx, "waiting for a raft snapshot", rolling.WhileOpen, func() error {
 		conn, err := probe.DialURL(ctx, j.access, j.own.Endpoint, uint64(j.own.ID))
 		if err != nil {
 			return err

@@ -221,7 +221,7 @@ func (j *job) putInPlace(ctx context.Context, v upgrade.Version) error {
 		return nil
 	}
 	j.Say("your turn: put etcd %s in place now (%s)", v, j.place())
-	return j.await(ctx, "waiting for you", rolling.WhileOpen,
+	return j.Await(ctx, "waiting for you", rolling.WhileOpen,
 		func() error { return j.checkInstalled(ctx, v) })
 }
 
@@ -240,17 +240,17 @@ func (j *job) runCommand(ctx context.Context, v upgrade.Version) error {
 
 // awaitTurn waits until the cluster can do without this member, and moves the leadership away from it.
 func (j *job) awaitTurn(ctx context.Context) error {
-	return j.waiter().AwaitTurn(ctx, rolling.Turn{
+	return j.AwaitTurn(ctx, rolling.Turn{
 		Member: j.own.Spec, Etcd: j.etcd, Control: j.control, Quiet: j.quiet, Touched: j.record.Changed,
 		Survey: func(ctx context.Context) (*membership.Cluster, error) {
 			return j.survey(ctx, probe.Options{})
 		},
 		Judge: func(c *membership.Cluster, err error) (to membership.Member, _ error) {
 			if err == nil {
-				err = upgrade.CheckTurn(c, j.own.ID, j.undoing)
+				err = rolling.CheckTurn(c, j.own.ID, j.Undoing)
 			}
 			if err == nil && c.Leader == j.own.ID {
-				to, _ = j.basis.Successor(c, j.undoing)
+				to, _ = j.basis.Successor(c, j.Undoing)
 			}
 			return to, err
 		},
@@ -282,13 +282,7 @@ func (j *job) awaitServing(ctx context.Context, v upgrade.Version) error {
 		return err
 	}
 	what := fmt.Sprintf("waiting for %s to serve with etcd %s", j.own.Short(), v)
-	if err := j.await(ctx, what, patience, serves); err != nil {
-		return err
-	}
-	if err := probe.Pause(ctx, settle); err != nil {
-		return err
-	}
-	return j.await(ctx, what, patience, serves)
+	return j.AwaitSteady(ctx, what, patience, settle, serves)
 }
 
 // serves makes a linearizable read at the member over a new connection, and checks its version.

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership/rolling"
 	"etcd-steward/membership/upgrade"
 )
@@ -171,7 +172,7 @@ func TestWayOfAnOnlyMemberThatDies(t *testing.T) {
 		for j := (&job{Part: p}); j.serves(ctx, p.basis.To) != nil && ctx.Err() == nil; {
 			time.Sleep(poll / 4)
 		}
-		if probe.Pause(ctx, settle/2) == nil && m.hosts["m1"].PID() != 0 {
+		if wait.Sleep(ctx, settle/2) == nil && m.hosts["m1"].PID() != 0 {
 			_ = syscall.Kill(m.hosts["m1"].PID(), syscall.SIGKILL)
 		}
 	}()
