@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/version"
 )
 
@@ -94,7 +95,7 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	switch asked := o.Point.ID != "" || o.Point.Revision != 0 || !o.Point.Time.IsZero(); {
 	case !l.Rebuilt() && asked:
 		return nil, fail.Refused(fmt.Errorf("backup %s already holds revision %d", base.ID, l.Revision),
-			"steward backup show "+string(base.ID))
+			hint.F("{steward backup show %s}", base.ID))
 	case !l.Rebuilt():
 		out.Nothing = fmt.Sprintf("no changes recorded after revision %d, which backup %s already holds",
 			l.Revision, base.ID)
@@ -133,8 +134,7 @@ func missingNotes(base *manifest.Manifest, rec marks.Recorded) []string {
 	}
 	if rec.AuthRevision > base.Database.AuthRevision {
 		notes = append(notes,
-			"users, roles or permissions have changed since, and the new snapshot has the old ones: also "+
-				"take one from etcd (steward backup create)")
+			hint.F("users, roles or permissions have changed since, and the new snapshot has the old ones: also take one from etcd ({steward backup create})").String())
 	}
 	return notes
 }

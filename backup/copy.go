@@ -21,6 +21,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // CopyOptions choose what is copied.
@@ -83,7 +84,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 	from, ok := o.From.Identity()
 	if !ok {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", point.ErrNone, o.From.Store()),
-			"steward backup list")
+			hint.F("{steward backup list}"))
 	}
 	if to, ok := o.To.Identity(); ok && (to.ClusterID != from.ClusterID || !to.Created.Equal(from.Created)) {
 		return nil, fail.Refused(fmt.Errorf("%s is the repository of cluster %s (since %s), not a copy of %s",

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/backup/adoption"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // copyDocuments copies the identity, the successors, the lists of allowed signers and the roster before any
@@ -81,7 +82,7 @@ func (o *CopyOptions) copyDocument(ctx context.Context, key string) (wrote bool,
 			return false, nil // not essential
 		}
 		return false, fail.New(fail.Wanting, fmt.Errorf("copy %s: %s", key, problem),
-			"steward backup verify --all")
+			hint.F("{steward backup verify --all}"))
 	}
 	_, err = o.To.Store().Put(ctx, key, store.Source{
 		Reader: bytes.NewReader(doc), Size: int64(len(doc)),

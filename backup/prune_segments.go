@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // SegmentsFate is the decision about consecutive segments of the change log.
@@ -62,7 +63,7 @@ func (o *PruneOptions) decideSegments(res *PruneResult, segs []object.Segment, d
 		fmt.Errorf(
 			"%d segments of the change log would have been removed a week ago by this policy (%s): the "+
 				"policy was changed, or prune has not run for a long time", over, o.Policy),
-		"check `steward backup prune --dry-run`; to confirm: steward backup prune --allow-large")
+		hint.F("check `{steward backup prune --dry-run}`; to confirm: {steward backup prune --allow-large}"))
 }
 
 // overdueSegments is how many segments a corrected clock, or verifications that failed for a day, can make

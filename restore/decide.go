@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
 )
 
@@ -135,9 +136,7 @@ func (o Options) chooseBump(s subject, h history, joins func(int64) (*datadir.Cl
 	}
 	if s.revision+revision.Revision(bump) > object.RevisionMax {
 		return 0, "",
-			fail.Refused(fmt.Errorf("the repository claims the impossible revision %d", top), fmt.Sprintf(
-				"find the object that claims it: steward backup list; "+
-					"then set the bump: --bump-revision %d",
+			fail.Refused(fmt.Errorf("the repository claims the impossible revision %d", top), hint.F("find the object that claims it: {steward backup list}; then set the bump: --bump-revision %d",
 				bumpUnit))
 	}
 	return bump, fmt.Sprintf("beyond the highest known revision, %d", top), nil

@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
 )
@@ -63,8 +64,7 @@ func (o Options) reportFetched(f *os.File, total int64) func(done int64) {
 }
 
 // damagedHint is for a damaged backup.
-const damagedHint = "restore it from a copy of the repository, or restore another backup (`steward backup " +
-	"list`): an older one lacks the later changes"
+var damagedHint = hint.F("restore it from a copy of the repository, or restore another backup (`{steward backup list}`): an older one lacks the later changes")
 
 // explainDamage adds to the damage of the point's snapshot its exit code and a hint: if possible, another
 // snapshot from which the same revision can be restored.
@@ -72,24 +72,24 @@ func (p *Plan) explainDamage(ctx context.Context, l *point.Located, err error) e
 	if !isDamage(ctx, err) {
 		return err
 	}
-	hint := damagedHint
+	advice := damagedHint
 	if id, ok := p.otherSnapshot(ctx, l); ok {
-		hint = fmt.Sprintf(
+		advice = hint.F(
 			"run the same command with --id %s --to-revision %d (and no other restore point): "+
 				"it restores the same revision from another snapshot, with its users and alarms; --id alone "+
 				"would lose later changes", id, l.Revision)
 	}
-	return fail.New(fail.Wanting, err, hint+suspectSigner(l.Snapshot))
+	return fail.New(fail.Wanting, err, hint.Join("; ", advice, suspectSigner(l.Snapshot)))
 }
 
 // suspectSigner returns a hint about the host that signed a damaged backup: a compromised one can store
 // garbage.
-func suspectSigner(m *manifest.Manifest) string {
+func suspectSigner(m *manifest.Manifest) hint.Text {
 	if m.Signed.State != trust.Trusted {
-		return ""
+		return hint.Text{}
 	}
 	host := m.Signed.Host
-	return fmt.Sprintf("; it was signed by %s: if that host is compromised, steward backup trust revoke %s",
+	return hint.F("it was signed by %s: if that host is compromised, {steward backup trust revoke %s}",
 		host, host)
 }
 
@@ -132,9 +132,9 @@ func isDamage(ctx context.Context, err error) bool {
 }
 
 // reportDamage adds an exit code and a hint to an error about a stored object.
-func reportDamage(ctx context.Context, err error, hint string) error {
+func reportDamage(ctx context.Context, err error, advice hint.Text) error {
 	if isDamage(ctx, err) && fail.ExitCode(err) == fail.Failed {
-		return fail.New(fail.Wanting, err, hint)
+		return fail.New(fail.Wanting, err, advice)
 	}
 	return err
 }
@@ -220,7 +220,7 @@ func (p *Plan) tryFile(f *os.File) error {
 func explainFile(err error) error {
 	var machine syscall.Errno // an unreadable disk says nothing about the file
 	switch {
-	case fail.HintOf(err) != "", errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
+	case !fail.AdviceOf(err).IsZero(), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
 		errors.Is(err, syscall.ENOSPC):
 		return err
 	case errors.As(err, &machine):

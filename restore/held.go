@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
@@ -29,7 +30,7 @@ func refuseOccupied(dir, flag string) error {
 	}
 	return fail.Refused(fmt.Errorf("%s directory %s is not empty (%s)", what, dir,
 		strings.Join(names[:min(3, len(names))], ", ")),
-		fmt.Sprintf("nothing is ever deleted here: move it away (mv %[1]s %[1]s.old), or pass another %s",
+		hint.F("nothing is ever deleted here: move it away ({mv %[1]s %[1]s.old}), or pass another %s",
 			dir, flag))
 }
 
@@ -73,8 +74,7 @@ func refuseHeld(dataDir, walDir string) error {
 		return nil
 	}
 	return fail.Refused(fmt.Errorf("a running etcd has locked %s", held),
-		"stop etcd on every member (systemctl stop etcd, or move its manifest out of the kubelet's "+
-			"directory); then move its data directory away")
+		hint.F("stop etcd on every member ({systemctl stop etcd}, or move its manifest out of the kubelet's directory); then move its data directory away"))
 }
 
 // lockedLog returns a locked file of a write-ahead log, or "".

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // withBackedUpMember takes from the backup what neither the options nor this machine say about the member.
@@ -26,11 +27,8 @@ func (o Options) withBackedUpMember(ctx context.Context) (Options, string, error
 			return o, "", o.checkComplete(m)
 		}
 		if err != nil && o.DataDir == "" { // the usage is wrong, whatever the store holds
-			hint := "steward restore data-dir --help"
-			if more := fail.HintOf(err); more != "" {
-				hint += "; " + more
-			}
-			return o, "", fail.New(fail.Usage, errors.Join(errors.New("--data-dir is required"), err), hint)
+			advice := hint.Join("; ", hint.F("{steward restore data-dir --help}"), fail.AdviceOf(err))
+			return o, "", fail.New(fail.Usage, errors.Join(errors.New("--data-dir is required"), err), advice)
 		}
 		if err != nil {
 			return o, "", err
@@ -91,11 +89,11 @@ func (o Options) checkComplete(m *manifest.Manifest) error {
 	if m.Object.Encrypted() && len(o.Identities) == 0 {
 		missing = append(missing, needIdentity(m))
 	}
-	hint := "add the missing flags"
+	advice := "add the missing flags"
 	if list != "" && len(m.Source.Members) > 1 {
-		hint += " for one member of " + list + ", and --single if it is to run alone"
+		advice += " for one member of " + list + ", and --single if it is to run alone"
 	}
-	return fail.New(fail.Usage, missing, hint)
+	return fail.New(fail.Usage, missing, advice)
 }
 
 // exampleMember returns the first member of the new cluster that agrees with the options, or else etcd's

@@ -105,7 +105,8 @@ func TestDamagedNewest(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := DataDir(t.Context(), w.options(t, point.Point{})); fail.HintOf(err) != damagedHint {
+	if _, err := DataDir(t.Context(),
+		w.options(t, point.Point{})); fail.HintOf(err) != damagedHint.String() {
 		t.Errorf("all are damaged: %v\nhint: %s", err, fail.HintOf(err))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -51,7 +52,7 @@ func newPlace(path, id, name string) (p place, err error) {
 	above, err := os.Stat(parent)
 	if err != nil {
 		return p, fail.Refused(fmt.Errorf("the parent of %s: %w", path, err),
-			"create it, on the disk that etcd is to use: mkdir -p "+parent)
+			hint.F("create it, on the disk that etcd is to use: {mkdir -p %s}", parent))
 	}
 	st, err := os.Lstat(p.final)
 	switch {
@@ -77,7 +78,7 @@ func refuseLink(path string, err error) error {
 		return fail.Refused(fmt.Errorf("inspect %s: %w", path, err), "choose a path that this user can read")
 	}
 	return fail.Refused(fmt.Errorf("refusing to follow a link that another user can change: %w", err),
-		"ls -l "+shell([]string{link.Path})+"; if the target is right, pass it instead of the link")
+		hint.F("{ls -l %s}; if the target is right, pass it instead of the link", link.Path))
 }
 
 func device(st os.FileInfo) uint64 {

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
 )
 
@@ -152,7 +153,7 @@ func (o Options) mode() os.FileMode {
 
 func (o Options) checkUsage() error {
 	usage := func(what string) error {
-		return fail.New(fail.Usage, errors.New(what), "steward restore data-dir --help")
+		return fail.New(fail.Usage, errors.New(what), hint.F("{steward restore data-dir --help}"))
 	}
 	_, versionErr := datadir.Newer(o.ServerVersion)
 	switch {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -139,11 +140,11 @@ func (r Result) Print(page *term.Page) {
 	} else {
 		page.Line("Then start etcd on all of them, with:")
 	}
-	page.Line("  %s", shell(r.EtcdFlags))
+	page.Line("  %s", hint.Command{Words: r.EtcdFlags})
 	if r.Verify != nil {
 		page.Line("")
 		page.Line("As soon as etcd runs, compare this member with the signed backups:")
-		page.Line("  %s", shell(r.Verify))
+		page.Line("  %s", hint.Command{Words: r.Verify})
 	}
 }
 

@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
 )
 
@@ -50,7 +50,7 @@ type Command struct {
 }
 
 // String returns the command, quoted for a shell.
-func (c Command) String() string { return shell(c.Args) }
+func (c Command) String() string { return hint.Command{Words: c.Args}.String() }
 
 func (p *Plan) newResult(r datadir.Report, hash uint32) Result {
 	res := Result{
@@ -73,7 +73,7 @@ func (p *Plan) newResult(r datadir.Report, hash uint32) Result {
 		res.addNote("authentication is enabled in this snapshot, with the users and passwords of that time")
 	}
 	if _, err := os.Stat("/sys/fs/selinux/enforce"); err == nil {
-		res.addNote("SELinux is enabled: run restorecon -R %s", p.DataDir)
+		res.addNote("SELinux is enabled: run %s", hint.F("{restorecon -R %s}", p.DataDir))
 	}
 	return res
 }
@@ -130,9 +130,9 @@ const recordWithin = 30 * time.Second
 // recordSuccessor records the new cluster in the repository, so that stewardd accepts it. If that fails, the
 // restore still succeeds, with a note.
 func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
-	const hint = "adopt it into this repository once: `steward backup create --adopt`"
+	advice := hint.F("adopt it into this repository once: `{steward backup create --adopt}`")
 	if p.manifest == nil {
-		res.addNote("the repository does not know the new cluster; %s", hint)
+		res.addNote("the repository does not know the new cluster; %s", advice)
 		return
 	}
 	err := addSuccessor(ctx, p.options.Repo, repo.Successor{
@@ -149,7 +149,7 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 	}
 	res.addNote(
 		"the data directory is restored, but the new cluster could not be recorded in the repository, so "+
-			"it counts as a break in history: %v; %s", err, cmp.Or(fail.HintOf(err), hint))
+			"it counts as a break in history: %v; %s", err, fail.AdviceOf(err).Or(advice))
 }
 
 // addSuccessor records a cluster as restored here and now.
@@ -162,18 +162,4 @@ func addSuccessor(ctx context.Context, r *repo.Repo, s repo.Successor) error {
 	}
 	s.Restored, s.Host, s.AllowUnsigned = time.Now().UTC(), host, r.Trust().Override()
 	return r.AddSuccessor(ctx, s)
-}
-
-// shell quotes arguments for a shell, where needed.
-func shell(args []string) string {
-	quoted := make([]string, len(args))
-	for i, a := range args {
-		if a == "" ||
-			strings.Trim(a,
-				"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=,@%+") != "" {
-			a = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
-		}
-		quoted[i] = a
-	}
-	return strings.Join(quoted, " ")
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -148,11 +149,10 @@ func (s *scratch) refuseForeign() error {
 }
 
 func (s *scratch) foreign(why error) error {
-	path := shell([]string{s.fullName()})
 	return fail.Refused(
 		fmt.Errorf("%s has the name of an interrupted restore's working directory, but cannot be trusted: %w",
 			s.fullName(), why),
-		fmt.Sprintf("inspect it (ls -la %[1]s), then rename it: mv -T %[1]s %[1]s%[2]s", path, refusedEnding))
+		hint.F("inspect it ({ls -la %[1]s}), then rename it: {mv -T %[1]s %[1]s%[2]s}", s.fullName(), refusedEnding))
 }
 
 // diskUse estimates how much space removing a directory frees.

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
 )
@@ -43,8 +44,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 	if p.history, err = readHistory(ctx, r, c); err != nil {
 		return subject{},
 			reportDamage(ctx, err,
-				"restore from a copy of the repository, or from a file that `steward backup export` wrote "+
-					"(--from-file)")
+				hint.Plain("restore from a copy of the repository, or from a file that `steward backup export` wrote (--from-file)"))
 	}
 	p.manifest, p.point = m, l
 	resolved := l.Resolved()

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const identityHint = "pass the age identity file with --identity"
@@ -53,8 +54,7 @@ func (p *Plan) tryIdentities(ctx context.Context, m *manifest.Manifest) error {
 		}
 		return fail.Hint(fmt.Errorf("backup %s is encrypted to %s: %w: none of the identities %s matches",
 			m.ID, strings.Join(m.Object.Recipients, ", "), envelope.ErrNoIdentity, from),
-			"pass the secret key of one of these public keys: --identity FILE (age-keygen -y FILE shows its "+
-				"public key)")
+			hint.F("pass the secret key of one of these public keys: --identity FILE ({age-keygen -y FILE} shows its public key)"))
 	case matched && unread.Len() == 0 && len(head) == headMax && bytes.HasPrefix(head, []byte("age-")):
 		// the header is longer than the head
 		return nil
@@ -98,8 +98,7 @@ func (p *Plan) trySegments(ctx context.Context, l *point.Located) error {
 }
 
 // logHint is for a damaged change log.
-const logHint = "restore a revision below the damage (--to-revision), or a snapshot alone (--id); see " +
-	"`steward backup list`"
+var logHint = hint.F("restore a revision below the damage (--to-revision), or a snapshot alone (--id); see `{steward backup list}`")
 
 func readHead(ctx context.Context, r *repo.Repo, m *manifest.Manifest) (head []byte, err error) {
 	length := min(m.Object.Size, headMax)

@@ -53,7 +53,7 @@ func Of(ctx context.Context, err error) (problem string, ok bool) {
 // Wanting gives an error about an object its exit code.
 func Wanting(ctx context.Context, err error) error {
 	if _, ok := Of(ctx, err); ok && fail.ExitCode(err) == fail.Failed {
-		return fail.New(fail.Wanting, err, fail.HintOf(err))
+		return fail.New(fail.Wanting, err, fail.AdviceOf(err))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/tree"
 	"etcd-steward/internal/rootdir"
@@ -68,7 +69,7 @@ func CheckMaster(m *host.Machine) error {
 	for _, w := range slices.Concat(m.Etcds, m.Parts) {
 		if w.Held {
 			return fail.Refused(fmt.Errorf("%s %w", w.Label(), ErrHeld),
-				"run it again when that is finished: steward plan list")
+				hint.F("run it again when that is finished: {steward plan list}"))
 		}
 		if w.Program == "kube-apiserver" || w.Program == "etcd" && !w.Bare() {
 			masters++

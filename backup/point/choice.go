@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -55,10 +56,8 @@ func (c *segmentChoice) settleOverlaps(ctx context.Context) error {
 			continue
 		}
 		if more > 0 {
-			c.notes = append(c.notes, fmt.Sprintf(
-				"%s not compared with others that hold the same revisions; "+
-					"`steward backup verify --all` compares everything",
-				term.Counted(more, "segment was", "segments were")))
+			c.notes = append(c.notes, hint.F("%s not compared with others that hold the same revisions; `{steward backup verify --all}` compares everything",
+				term.Counted(more, "segment was", "segments were")).String())
 		}
 		return nil
 	}

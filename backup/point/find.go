@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Newest as an ID means the newest complete backup.
@@ -46,7 +47,7 @@ func findEntry(r *repo.Repo, c *repo.Catalog, id object.SnapshotID) (repo.Entry,
 		e, ok := c.Newest()
 		if !ok {
 			return e, fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNone, r.Store()),
-				"steward backup create")
+				hint.F("{steward backup create}"))
 		}
 		return e, nil
 	}
@@ -58,10 +59,10 @@ func findEntry(r *repo.Repo, c *repo.Catalog, id object.SnapshotID) (repo.Entry,
 	switch {
 	case !ok:
 		return e, fail.New(fail.Wanting, fmt.Errorf("backup %s not found in %s", id, r.Store()),
-			"steward backup list --all")
+			hint.F("{steward backup list --all}"))
 	case e.Manifest.Key == "":
 		return e, fail.New(fail.Wanting, fmt.Errorf("backup %s has no manifest: its upload did not finish",
-			id), "choose another one: steward backup list")
+			id), hint.F("choose another one: {steward backup list}"))
 	}
 	return e, nil
 }
@@ -71,7 +72,7 @@ func completeID(c *repo.Catalog, prefix object.SnapshotID) (object.SnapshotID, e
 	if _, err := object.ParseSnapshotID(string(prefix)); err == nil {
 		return prefix, nil
 	} else if !idPrefix.MatchString(string(prefix)) {
-		return "", fail.New(fail.Usage, err, "steward backup list")
+		return "", fail.New(fail.Usage, err, hint.F("{steward backup list}"))
 	}
 	var found []string
 	for _, e := range c.Entries { // in order of their IDs
@@ -82,12 +83,12 @@ func completeID(c *repo.Catalog, prefix object.SnapshotID) (object.SnapshotID, e
 	switch len(found) {
 	case 0:
 		return "", fail.New(fail.Usage, fmt.Errorf("%w %q", ErrNoSuchID, prefix),
-			"steward backup list --all")
+			hint.F("{steward backup list --all}"))
 	case 1:
 		return object.SnapshotID(found[0]), nil
 	}
 	return "", fail.New(fail.Usage, fmt.Errorf("%d backup IDs begin with %s: %s", len(found), prefix,
-		strings.Join(found[:min(len(found), 3)], ", ")), "type more of the ID: steward backup list --all")
+		strings.Join(found[:min(len(found), 3)], ", ")), hint.F("type more of the ID: {steward backup list --all}"))
 }
 
 // UsableCatalog sifts a catalog. If the newest backup is among the IDs, untrusted backups are left out,

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // NeedIdentity returns an error if the point needs encrypted objects and there are no identities, before
@@ -36,9 +37,9 @@ func requireIdentity(segs []object.Segment, ids []age.Identity) error {
 
 // WantingSegment is damage.Wanting for an error about the change log, where a snapshot may still be good.
 func WantingSegment(ctx context.Context, err error) error {
-	if err = damage.Wanting(ctx, err); fail.ExitCode(err) == fail.Wanting && fail.HintOf(err) == "" {
+	if err = damage.Wanting(ctx, err); fail.ExitCode(err) == fail.Wanting && fail.AdviceOf(err).IsZero() {
 		return fail.Hint(fmt.Errorf("the change log: %w", err),
-			"choose a snapshot (--id), or a revision before the damage; `steward backup list` shows both")
+			hint.F("choose a snapshot (--id), or a revision before the damage; `{steward backup list}` shows both"))
 	}
 	return err
 }

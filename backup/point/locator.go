@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -86,8 +87,7 @@ func (l *locator) byID(ctx context.Context) (*Located, error) {
 	}
 	if e.Data.Key == "" {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("backup %s: %w", e.ID, repo.ErrNoData),
-			"check the store's versions and copies of the repository for the object, "+
-				"or choose another backup (`steward backup list`)")
+			hint.F("check the store's versions and copies of the repository for the object, or choose another backup (`{steward backup list}`)"))
 	}
 	m, err := l.repo.Manifest(ctx, e)
 	switch {
@@ -107,9 +107,8 @@ func (l *locator) byID(ctx context.Context) (*Located, error) {
 	return l.cover(ctx, e.Timeline, l.point.Revision)
 }
 
-func chooseAnother(id object.SnapshotID) string {
-	return fmt.Sprintf(
-		"verify the backup (`steward backup verify %s`), or choose another one (`steward backup list`)", id)
+func chooseAnother(id object.SnapshotID) hint.Text {
+	return hint.F("verify the backup (`{steward backup verify %s}`), or choose another one (`{steward backup list}`)", id)
 }
 
 // newest locates the highest revision of the timeline.
@@ -123,16 +122,16 @@ func (l *locator) newest(ctx context.Context) (*Located, error) {
 	// older: a person must decide that.
 	newest := l.newestSnapshot(t)
 	if why := l.bad[newest.ID]; why != nil {
-		hint := chooseAnother(newest.ID)
+		advice := chooseAnother(newest.ID)
 		if ok && w.To >= newest.Revision {
-			hint = fmt.Sprintf("--to-revision %d starts from an older snapshot, with its users and alarms",
+			advice = hint.F("--to-revision %d starts from an older snapshot, with its users and alarms",
 				w.To)
 		}
-		return nil, fail.New(fail.Wanting, why, hint)
+		return nil, fail.New(fail.Wanting, why, advice)
 	}
 	if !ok {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("%w of timeline %s in %s", ErrNone, t, l.repo.Store()),
-			"steward backup list --all")
+			hint.F("{steward backup list --all}"))
 	}
 	if err := l.refuseUndecided(t, w.To); err != nil {
 		return nil, err
@@ -186,7 +185,7 @@ func (l *locator) byRevision(ctx context.Context) (*Located, error) {
 			return nil, fail.Refused(
 				fmt.Errorf("revision %d is %w: it exists on the timelines %s, with different data",
 					rev, cover.ErrAmbiguous, strings.Join(names, ", ")),
-				"choose one: --timeline "+names[len(names)-1]+" (`steward backup list` describes them)")
+				hint.F("choose one: --timeline %s (`{steward backup list}` describes them)", names[len(names)-1]))
 		}
 	}
 	return l.cover(ctx, t, rev)
@@ -212,7 +211,7 @@ func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revis
 	if !errors.As(err, &u) {
 		return nil, err
 	}
-	hint := fail.HintOf(err)
+	advice := fail.AdviceOf(err)
 	if rec, _, failed := l.repo.Marks().Recorded(ctx, t); failed == nil {
 		in := func(g marks.RecordedGap) bool { return g.From <= rev && rev <= g.To }
 		if i := slices.IndexFunc(rec.Gaps, in); i >= 0 {
@@ -221,9 +220,9 @@ func (l *locator) cover(ctx context.Context, t object.Timeline, rev object.Revis
 	}
 	for id, why := range l.bad { // one of them might have led there
 		return nil, fail.New(fail.Wanting, fmt.Errorf("%w; %s cannot be read, such as that of %s: %w", err,
-			term.Counted(len(l.bad), "manifest", "manifests"), id, why), hint)
+			term.Counted(len(l.bad), "manifest", "manifests"), id, why), advice)
 	}
-	return nil, fail.Refused(err, hint)
+	return nil, fail.Refused(err, advice)
 }
 
 // behindMax is how many segments after the target rebuild reads for leases.

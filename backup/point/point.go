@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Point names a restore point by at most one of ID, Revision and Time. The zero value is the newest revision
@@ -160,7 +161,7 @@ func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, h *lineage.
 	}
 	l.catalog = throughSegment(c, p.Through)
 	if p.ID == "" && len(c.Backups()) == 0 {
-		return nil, traces{}, fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNone, r.Store()), "steward backup list")
+		return nil, traces{}, fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNone, r.Store()), hint.F("{steward backup list}"))
 	}
 	if l.recorded, err = ReadRecorded(ctx, r, l.catalog); err != nil {
 		return nil, traces{}, err

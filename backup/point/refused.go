@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -27,7 +28,7 @@ func noteImplausible(c *repo.Catalog) []string {
 	note := fmt.Sprintf("%s ignored: %s: %s",
 		term.Counted(c.ImplausibleCount, "impossible object", "impossible objects"), first.Key, first.Problem)
 	if c.ImplausibleCount > 1 {
-		note += "; `steward backup verify` names the others"
+		note += hint.F("; `{steward backup verify}` names the others").String()
 	}
 	return []string{note}
 }
@@ -79,8 +80,8 @@ func (r *refusals) sift(c *repo.Catalog) (usable *repo.Catalog, notes []string, 
 	newest, _ := considered.Newest()
 	if blocked = r.why[newest.Manifest.Key]; blocked != nil && some {
 		blocked = fail.Refused(blocked,
-			fmt.Sprintf("the newest trusted backup is %s: --timeline %s --to-revision %d; %s",
-				best.ID, best.Timeline, best.Revision, fail.HintOf(blocked)))
+			hint.F("the newest trusted backup is %s: --timeline %s --to-revision %d; %s",
+				best.ID, best.Timeline, best.Revision, fail.AdviceOf(blocked)))
 	}
 	return usable, notes, blocked
 }
@@ -147,10 +148,8 @@ func (l *locator) siftSegments() {
 	c := *l.catalog
 	c.Segments = kept
 	l.catalog = &c
-	l.notes = append(l.notes, fmt.Sprintf(
-		"%s of the change log ignored, not signed by a trusted host, such as %s; "+
-			"--trust \"HOST KEY\" adds a host; run `steward config show` there to see its key",
-		term.Counted(len(l.refused), "segment", "segments"), l.refused[0].Key))
+	l.notes = append(l.notes, hint.F("%s of the change log ignored, not signed by a trusted host, such as %s; --trust \"HOST KEY\" adds a host; run `{steward config show}` there to see its key",
+		term.Counted(len(l.refused), "segment", "segments"), l.refused[0].Key).String())
 }
 
 // judgeSegments checks the signatures of many segments, on every processor.

@@ -3,7 +3,6 @@ package point
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"etcd-steward/backup/changes/cover"
@@ -11,6 +10,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Settle compares overlapping segments that lead to the point. It replaces unreadable ones if it can. Of two
@@ -67,9 +67,9 @@ func (l *Located) hintDetour(err error) error {
 		return err
 	}
 	return fail.New(fail.Wanting, err,
-		fmt.Sprintf("--id %s --to-revision %d does without it: it starts from "+
+		hint.F("--id %s --to-revision %d does without it: it starts from "+
 			"snapshot %s, revision %d, with its users and roles; or %s",
-			p.Snapshot.ID, l.Revision, p.Snapshot.ID, p.Snapshot.Revision, fail.HintOf(err)))
+			p.Snapshot.ID, l.Revision, p.Snapshot.ID, p.Snapshot.Revision, fail.AdviceOf(err)))
 }
 
 // behindTried is how many segments after a point are read at most to find readable ones.

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Span is a part of a timeline's history, with the objects that contain it.
@@ -146,7 +147,7 @@ func locateStart(ctx context.Context, r *repo.Repo, since Point, end *Located, o
 		return 0, fail.New(fail.Usage,
 			fmt.Errorf("revision %d of timeline %s is not before revision %d of timeline %s",
 				begin.Revision, begin.Timeline, end.Revision, end.Timeline),
-			"choose an earlier start; `steward backup list` shows what is available")
+			hint.F("choose an earlier start; `{steward backup list}` shows what is available"))
 	}
 	if since.Revision == 0 {
 		return begin.Revision + 1, nil

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // traces are all objects of a repository's timelines, restorable or not.
@@ -96,7 +97,7 @@ func (l *locator) refuseGap(ctx context.Context, found object.Timeline, rev obje
 	if _, err = l.cover(ctx, rival, rev); err == nil {
 		return nil // it is no gap: Holding would have found it
 	}
-	hint := fmt.Sprintf("--timeline %s --to-revision %d selects the other history", found, rev)
+	advice := fmt.Sprintf("--timeline %s --to-revision %d selects the other history", found, rev)
 	var nearest []string
 	var u *cover.Unreachable
 	if errors.As(err, &u) {
@@ -107,9 +108,9 @@ func (l *locator) refuseGap(ctx context.Context, found object.Timeline, rev obje
 		}
 	}
 	if len(nearest) > 0 {
-		hint += fmt.Sprintf("; the nearest restore points of %s: %s", rival, strings.Join(nearest, ", or "))
+		advice += fmt.Sprintf("; the nearest restore points of %s: %s", rival, strings.Join(nearest, ", or "))
 	}
 	return fail.New(fail.ExitCode(err),
 		fmt.Errorf("%w; timeline %s also has a revision %d, of a different history", err, found, rev),
-		hint+" (`steward backup list` shows both)")
+		hint.F("%s (`{steward backup list}` shows both)", advice))
 }

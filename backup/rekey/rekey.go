@@ -21,6 +21,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Options describe a rekey. Both repositories have a policy on signatures.
@@ -143,7 +144,7 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	}
 	if _, ok := r.From.Identity(); !ok || len(catalog.Backups()) == 0 {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", point.ErrNone, r.From.Store()),
-			"steward backup list")
+			hint.F("{steward backup list}"))
 	}
 	if err := r.claimTarget(ctx); err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const (
@@ -147,8 +148,7 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 		fmt.Errorf("repository %q in %s holds backups of cluster %s, this cluster is %s", r.Cluster(),
 			r.Store(),
 			known.ClusterID, id),
-		"another cluster needs another name (--cluster NAME); if this cluster was restored from that one "+
-			"and replaces it, run `steward backup create --adopt` once")
+		hint.F("another cluster needs another name (--cluster NAME); if this cluster was restored from that one and replaces it, run `{steward backup create --adopt}` once"))
 }
 
 // hasBackupOf reports whether the repository has a manifest of a cluster.

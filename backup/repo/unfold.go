@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Unfold returns sorted segments with the members of the wanted folds in their places, at the cost of one
@@ -107,7 +108,7 @@ func listMembers(ctx context.Context, r *Repo, folds []object.Segment) ([]object
 		if !fold.Complete(f, members[i]) {
 			return nil, fail.New(fail.Wanting,
 				fmt.Errorf("segments of revisions %d to %d: %w", f.First, f.Last, ErrFoldChanged),
-				"repeat the command; `steward backup list` shows what can be restored now")
+				hint.F("repeat the command; `{steward backup list}` shows what can be restored now"))
 		}
 	}
 	return slices.Concat(members...), nil

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -186,17 +187,16 @@ func unsuitable(all []candidate, agreed probe.Agreement, local bool) error {
 	for _, c := range all {
 		notes = append(notes, fmt.Sprintf("%s (%s): %s", agreed.NameOf(c.MemberID), c.Endpoint, c.note))
 	}
-	hint := fail.HintOf(best.AuthErr)
+	advice := fail.AdviceOf(best.AuthErr)
 	switch best.grade {
 	case gradeCorrupt:
-		hint = "list the alarms with etcdctl alarm list; " +
-			"restore an older backup, or replace the corrupt member"
+		advice = hint.F("list the alarms with {etcdctl alarm list}; restore an older backup, or replace the corrupt member")
 	case gradeLearner:
-		hint = "pass the endpoint of a voter: etcdctl member list"
+		advice = hint.F("pass the endpoint of a voter: {etcdctl member list}")
 	}
 	what := "no member can be backed up: "
 	if local {
 		what = "the local member cannot be backed up: "
 	}
-	return fail.New(fail.Failed, errors.New(what+strings.Join(notes, "; ")), hint)
+	return fail.New(fail.Failed, errors.New(what+strings.Join(notes, "; ")), advice)
 }

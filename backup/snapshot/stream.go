@@ -24,6 +24,7 @@ import (
 	"etcd-steward/backup/wire"
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const (
@@ -141,7 +142,7 @@ func (t *transfer) verifyMember(ctx context.Context, m Member) (*pb.StatusRespon
 func (t *transfer) explainRPC(ctx context.Context, err error) error {
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return fail.Hint(errors.New("permission denied: this user cannot take snapshots"),
-			"use a user with the role root, as a snapshot holds all keys: etcdctl user grant-role USER root")
+			hint.F("use a user with the role root, as a snapshot holds all keys: {etcdctl user grant-role USER root}"))
 	}
 	return t.access.Reason(ctx, t.endpoint, err)
 }
@@ -232,7 +233,7 @@ func (t *transfer) plainWriter() (w io.Writer, finish func() error) {
 // because of the member afterwards.
 func (t *transfer) explainInterruption(ctx context.Context, err error) error {
 	switch {
-	case fail.HintOf(err) != "":
+	case !fail.AdviceOf(err).IsZero():
 		return err // ours: the received messages are wrong
 	case t.received == 0:
 		return t.explainRPC(ctx, err)

@@ -55,7 +55,7 @@ func (s *fileStore) checkRoot(op string) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		e.Err, e.Hint = fmt.Errorf("directory %s does not exist", s.root),
-			hintNoDirectory.text(shellWord(s.root))
+			hintNoDirectory.text(s.root)
 	case errors.Is(err, syscall.ENOTDIR), err == nil && !st.IsDir():
 		e.Err, e.Hint = fmt.Errorf("%s is not a directory", s.root), hintNotDirectory.text()
 	case err != nil:
@@ -196,15 +196,15 @@ func (s *fileStore) fail(op, key string, err error) error {
 	case errors.Is(err, fs.ErrExist):
 		kind, hint = Exists, ""
 	case errors.Is(err, atomicfile.ErrLostWrites):
-		hint = hintLostWrites.text(shellWord(s.root))
+		hint = hintLostWrites.text(s.root)
 	case errors.Is(err, syscall.EROFS):
-		kind, hint = Denied, hintReadOnly.text(shellWord(s.root))
+		kind, hint = Denied, hintReadOnly.text(s.root)
 	case errors.Is(err, fs.ErrPermission):
-		kind, hint = Denied, hintOwner.text(shellWord(s.path(key)))
+		kind, hint = Denied, hintOwner.text(s.path(key))
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		kind, hint = NoSpace, ""
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
-		kind, hint = Invalid, hintObstacle.text(shellWord(s.path(key)))
+		kind, hint = Invalid, hintObstacle.text(s.path(key))
 	case errors.Is(err, syscall.ENAMETOOLONG):
 		kind, hint = Invalid, ""
 	}

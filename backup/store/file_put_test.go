@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/store/pace"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/term"
 )
 
 // overwriter is an empty reader that changes the first byte of a store's temporary files.
@@ -47,7 +48,7 @@ func TestPutReadsBack(t *testing.T) {
 		src := io.MultiReader(bytes.NewReader(make([]byte, size)), overwriter(root))
 		_, err := s.Put(t.Context(), "a", Source{Reader: src, Size: Unknown}, PutOptions{})
 		if !errors.Is(err, atomicfile.ErrLostWrites) || KindOf(err) != Unavailable ||
-			!strings.HasSuffix(HintFor(err), "findmnt -T '"+root+"'") {
+			!strings.HasSuffix(HintFor(err), "findmnt -T "+term.ShellWord(root)) {
 			t.Errorf("%d bytes: got %v with the hint %q, want lost writes", size, err, HintFor(err))
 		}
 		if _, err := s.Head(t.Context(), "a"); !errors.Is(err, NotFound) {

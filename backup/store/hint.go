@@ -3,10 +3,11 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"path"
 	"strings"
+
+	"etcd-steward/internal/hint"
 )
 
 // hintID names a hint: the kind of an error, or a more specific cause.
@@ -37,66 +38,51 @@ const (
 	hintLostWrites   hintID = "disk that discards writes"
 )
 
-// hints has all hints of this package. The text after the last ": " is a command that works when typed.
-// TestHintsAreTyped requires a script that follows each hint.
+// hints has all hints of this package, as formats of [hint.F]. The text after the last ": " is a command that
+// works when typed. TestHintsAreTyped requires a script that follows each hint.
 var hints = map[hintID]string{
-	hintID(NotFound): "list the backups that exist: steward backup list --all",
-	hintID(Exists): "another process stored this object first; " +
-		"list the backups that exist: steward backup list --all",
-	hintID(Changed): "another process changed this object at the same time; run the command again",
-	hintID(Denied): "allow this in the policy of the access key (docs/reference/security.md); " +
-		"see which key applies: steward config show",
-	hintID(BadCredentials): "correct the access key, its secret or its session token; " +
-		"see where they come from: steward config show",
-	hintID(NoBucket): "create the bucket, or correct the store's URL; " +
-		"see which URL applies: steward config show",
-	hintID(ClockSkew): "synchronize this machine's clock, or the store's: timedatectl",
-	hintID(Locked):    "wait until the object's lock ends",
-	hintID(NoSpace): "raise the store's quota, " +
-		"or remove the backups that retention does not keep: steward backup prune",
-	hintID(Damaged): "run the command again; if it fails again, check this machine's memory and disks: dmesg",
-	hintID(Unreadable): "exclude the store's prefix from rules that archive objects, or allow kms:Decrypt " +
-		"if the bucket is encrypted with a KMS key; see which backups are there: steward backup list --all",
-	hintID(Unsupported): "use another store, or turn off the setting that needs this: steward config show",
-	hintID(Unavailable): "check the store's own log and status; run the command again when it has recovered",
-	hintID(TooLarge): "let the proxy in front of the store accept requests of 16 MiB (in nginx, " +
-		"client_max_body_size 16m)",
-	hintID(Invalid): "correct the store's URL, s3.region or s3.path_style; " +
-		"see which values apply: steward config show",
-	hintID(SourceFailed): "check the disk that holds the local file: dmesg",
+	hintID(NotFound):       "list the backups that exist: {steward backup list --all}",
+	hintID(Exists):         "another process stored this object first; list the backups that exist: {steward backup list --all}",
+	hintID(Changed):        "another process changed this object at the same time; run the command again",
+	hintID(Denied):         "allow this in the policy of the access key (docs/reference/security.md); see which key applies: {steward config show}",
+	hintID(BadCredentials): "correct the access key, its secret or its session token; see where they come from: {steward config show}",
+	hintID(NoBucket):       "create the bucket, or correct the store's URL; see which URL applies: {steward config show}",
+	hintID(ClockSkew):      "synchronize this machine's clock, or the store's: timedatectl",
+	hintID(Locked):         "wait until the object's lock ends",
+	hintID(NoSpace):        "raise the store's quota, or remove the backups that retention does not keep: {steward backup prune}",
+	hintID(Damaged):        "run the command again; if it fails again, check this machine's memory and disks: dmesg",
+	hintID(Unreadable):     "exclude the store's prefix from rules that archive objects, or allow kms:Decrypt if the bucket is encrypted with a KMS key; see which backups are there: {steward backup list --all}",
+	hintID(Unsupported):    "use another store, or turn off the setting that needs this: {steward config show}",
+	hintID(Unavailable):    "check the store's own log and status; run the command again when it has recovered",
+	hintID(TooLarge):       "let the proxy in front of the store accept requests of 16 MiB (in nginx, client_max_body_size 16m)",
+	hintID(Invalid):        "correct the store's URL, s3.region or s3.path_style; see which values apply: {steward config show}",
+	hintID(SourceFailed):   "check the disk that holds the local file: dmesg",
 
-	hintSlow:       "the store did not answer in time; check its load, and the network to it",
-	hintDeleteFull: "raise the store's quota; it has no room even for a deletion",
-	hintDataDenied: "use the keys of the restore role, which alone reads backups (docs/reference/security.md); " +
-		"see which key applies: steward config show",
-	hintConnect: "check s3.endpoint (https or http, name, port) and the network: " +
-		"curl -sSv -o /dev/null %s",
-	hintCertificate: "check s3.ca_file, and the certificate's names and dates: curl -sSvk -o /dev/null %s",
-	hintCAFile:      "pass the S3 server's CA certificate in PEM with --s3-ca-file or s3.ca_file; see which applies: steward config show",
-	hintPlainHTTP:   "if the server is meant to run without TLS, set s3.endpoint (--s3-endpoint) to %s",
-	hintWantsTLS: "set s3.endpoint (--s3-endpoint) to %s, " +
-		"and s3.ca_file to the server's CA unless the system trusts it",
-	hintProxy: "let the proxy connect to the store, or bypass it, " +
-		"in stewardd's unit as well: export NO_PROXY=%s",
-	hintImpostor: "check s3.endpoint, HTTPS_PROXY and NO_PROXY; see what answers: curl -sSi %s",
-	hintRegion:   "set s3.region (--s3-region) to %s",
-	hintRedirect: "if that is the store, set s3.endpoint (--s3-endpoint) to its URL",
-	hintAWSSettings: "unset the AWS_* variable that causes this, " +
-		"or correct AWS's configuration file: env | grep -o '^AWS_[A-Z0-9_]*'",
-	hintNoKeys: "set s3.access_key_id_file and s3.secret_access_key_file, " +
-		"or put the keys into /etc/steward/credentials/s3-access-key-id and s3-secret-access-key",
-	hintNoDirectory:  "mount its disk, or create it: mkdir -p -m 0700 %s",
-	hintNotDirectory: "correct the store's path; see which path applies: steward config show",
-	hintOwner:        "run this as root, or as the owner of the directory: namei -l %s",
-	hintReadOnly:     "remount the file system for writing; see how it is mounted: findmnt -T %s",
-	hintObstacle:     "move the file that is in the way: namei -l %s",
+	hintSlow:         "the store did not answer in time; check its load, and the network to it",
+	hintDeleteFull:   "raise the store's quota; it has no room even for a deletion",
+	hintDataDenied:   "use the keys of the restore role, which alone reads backups (docs/reference/security.md); see which key applies: {steward config show}",
+	hintConnect:      "check s3.endpoint (https or http, name, port) and the network: {curl -sSv -o /dev/null %s}",
+	hintCertificate:  "check s3.ca_file, and the certificate's names and dates: {curl -sSvk -o /dev/null %s}",
+	hintCAFile:       "pass the S3 server's CA certificate in PEM with --s3-ca-file or s3.ca_file; see which applies: {steward config show}",
+	hintPlainHTTP:    "if the server is meant to run without TLS, set s3.endpoint (--s3-endpoint) to %s",
+	hintWantsTLS:     "set s3.endpoint (--s3-endpoint) to %s, and s3.ca_file to the server's CA unless the system trusts it",
+	hintProxy:        "let the proxy connect to the store, or bypass it, in stewardd's unit as well: {export NO_PROXY=%s}",
+	hintImpostor:     "check s3.endpoint, HTTPS_PROXY and NO_PROXY; see what answers: {curl -sSi %s}",
+	hintRegion:       "set s3.region (--s3-region) to %s",
+	hintRedirect:     "if that is the store, set s3.endpoint (--s3-endpoint) to its URL",
+	hintAWSSettings:  "unset the AWS_* variable that causes this, or correct AWS's configuration file: env | grep -o '^AWS_[A-Z0-9_]*'",
+	hintNoKeys:       "set s3.access_key_id_file and s3.secret_access_key_file, or put the keys into /etc/steward/credentials/s3-access-key-id and s3-secret-access-key",
+	hintNoDirectory:  "mount its disk, or create it: {mkdir -p -m 0700 %s}",
+	hintNotDirectory: "correct the store's path; see which path applies: {steward config show}",
+	hintOwner:        "run this as root, or as the owner of the directory: {namei -l %s}",
+	hintReadOnly:     "remount the file system for writing; see how it is mounted: {findmnt -T %s}",
+	hintObstacle:     "move the file that is in the way: {namei -l %s}",
 	hintDisk:         "check the disk that holds the store: dmesg",
-	hintLostWrites: "use a store on another disk until this one is repaired; " +
-		"see which disk it is: findmnt -T %s",
+	hintLostWrites:   "use a store on another disk until this one is repaired; see which disk it is: {findmnt -T %s}",
 }
 
-// text returns the hint with arguments of its command: words of a shell.
-func (id hintID) text(words ...any) string { return fmt.Sprintf(hints[id], words...) }
+// text returns the hint with its values, which are quoted in a command.
+func (id hintID) text(values ...any) string { return hint.F(hints[id], values...).String() }
 
 // HintFor returns the next step for a user whose command failed with err; "" if err does not come from a
 // store, or needs none. It is never part of an error's text.
@@ -110,17 +96,14 @@ func HintFor(err error) string {
 	case e.Hint != "":
 		return e.Hint
 	case e.Kind == Interrupted && errors.Is(err, context.DeadlineExceeded):
-		return hints[hintSlow]
+		return hintSlow.text()
 	case e.Kind == Denied && (e.Op == "get" || e.Op == "head") && strings.Contains(path.Base(e.Key), ".zst"):
-		return hints[hintDataDenied] // allowing it would let a master read the past
+		return hintDataDenied.text() // allowing it would let a master read the past
 	case e.Kind == NoSpace && e.Op == "delete":
-		return hints[hintDeleteFull]
+		return hintDeleteFull.text()
 	}
-	return hints[hintID(e.Kind)]
+	return hintID(e.Kind).text()
 }
-
-// shellWord quotes text as one word of a shell.
-func shellWord(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // serverURL returns the URL of a server.
 func serverURL(scheme, host string) string { return (&url.URL{Scheme: scheme, Host: host}).String() }

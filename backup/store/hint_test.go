@@ -104,11 +104,19 @@ func TestLocalDiskFails(t *testing.T) {
 		// An object is copied from another store, which fails.
 		{
 			&Error{Kind: SourceFailed, Err: &Error{Op: "get", Kind: Denied}}, SourceFailed,
-			hints[hintID(Denied)],
+			hintID(Denied).text(),
 		},
 	} {
 		if KindOf(c.err) != c.kind || HintFor(c.err) != c.hint {
 			t.Errorf("%v: hint %q, want %q", c.err, HintFor(c.err), c.hint)
 		}
+	}
+}
+
+func TestHintQuotesPath(t *testing.T) {
+	dir := t.TempDir() + "/my $(touch ran)"
+	_, err := openFile(dir, pace.Limits{})
+	if got, want := HintFor(err), "mkdir -p -m 0700 '"+dir+"'"; !strings.HasSuffix(got, want) {
+		t.Errorf("%v: hint %q, want it to end with %q", err, got, want)
 	}
 }

@@ -40,10 +40,10 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	}
 	transport, err := newTransport(opts, limits)
 	if err != nil {
-		return nil, &Error{Op: "open", Kind: Invalid, Err: err, Hint: hints[hintCAFile]}
+		return nil, &Error{Op: "open", Kind: Invalid, Err: err, Hint: hintCAFile.text()}
 	}
 	if err := awsfiles.Check(); err != nil {
-		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: hints[hintAWSSettings]}
+		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: hintAWSSettings.text()}
 	}
 	load := []func(*config.LoadOptions) error{
 		config.WithLogger(logging.Nop{}), config.WithClientLogMode(0), config.WithAppID("etcd-steward"),

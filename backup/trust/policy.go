@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // ErrUntrusted is returned for an object that is not used because of who signed it.
@@ -104,19 +105,19 @@ func (p *Policy) IgnoredElsewhere() (Key, bool) {
 }
 
 // overrideHint returns the command that pins the key, if there is one, and the override.
-func overrideHint(v Verdict, host string) string {
+func overrideHint(v Verdict, host string) hint.Text {
 	override := `to use it anyway: --allow-unsigned "REASON"`
 	if v.State == Unsigned {
-		return "if a release without signatures wrote it: steward backup trust adopt; " + override
+		return hint.F("if a release without signatures wrote it: {steward backup trust adopt}; %s", override)
 	}
 	if v.State != Unknown || v.Host != "" {
-		return override
+		return hint.Plain(override)
 	}
 	if ValidateHost(host) != nil {
 		host = "HOST"
 	}
-	return fmt.Sprintf("compare the key with what `steward config show` prints on %s, then: --trust %q; %s",
-		host, Pin{Host: host, Key: v.Key}, override)
+	return hint.F("compare the key with what `{steward config show}` prints on %s, then: --trust %q; %s",
+		host, Pin{Host: host, Key: v.Key}, override).Elsewhere()
 }
 
 type untrusted struct {

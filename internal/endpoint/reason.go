@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Reason returns why a request to e failed, in one sentence with a hint. gRPC keeps only the text of a failed
@@ -46,7 +47,7 @@ func (a Access) Explain(ctx context.Context, e Endpoint, err, cause error) error
 			"pass --user with a user that has the role root, or a certificate whose common name is one")
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return fail.Hint(errors.New("permission denied: a user with the role root is required"),
-			"etcdctl user grant-role USER root")
+			hint.F("{etcdctl user grant-role USER root}"))
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case !isConnection(err):
@@ -131,34 +132,33 @@ func explainConnection(e Endpoint, err error) error {
 	var remote *net.OpError
 	var record tls.RecordHeaderError
 	var timeout net.Error
-	hint := "check the endpoint, and why etcd does not answer, on its host: steward doctor"
+	advice := hint.F("check the endpoint, and why etcd does not answer, on its host: {steward doctor}").Elsewhere()
 	switch {
 	case errors.As(err, &unknown):
-		err, hint = errors.New("the server certificate is not signed by the given CA"),
-			"pass the CA of etcd's certificates with --cacert; on kubeadm: /etc/kubernetes/pki/etcd/ca.crt"
+		err, advice = errors.New("the server certificate is not signed by the given CA"),
+			hint.Plain("pass the CA of etcd's certificates with --cacert; on kubeadm: /etc/kubernetes/pki/etcd/ca.crt")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		err, hint = explainExpired(invalid.Cert),
-			"renew etcd's certificate (steward tls recover, on its host), or set this host's clock"
+		err, advice = explainExpired(invalid.Cert),
+			hint.F("renew etcd's certificate ({steward tls recover}, on its host), or set this host's clock").Elsewhere()
 	case errors.As(err, &host):
-		err, hint = fmt.Errorf("the server certificate is not valid for this name: %w", host),
-			"use a name or an address that is in the certificate"
+		err, advice = fmt.Errorf("the server certificate is not valid for this name: %w", host),
+			hint.Plain("use a name or an address that is in the certificate")
 	case errors.As(err, &remote) && remote.Op == "remote error": // an alert from the other side (crypto/tls)
-		err, hint = fmt.Errorf("the server refuses the client certificate, or requires one (%w)", remote.Err),
-			"pass a certificate that etcd's client CA has signed, "+
-				"and that has not expired, with --cert and --key"
+		err, advice = fmt.Errorf("the server refuses the client certificate, or requires one (%w)", remote.Err),
+			hint.Plain("pass a certificate that etcd's client CA has signed, and that has not expired, with --cert and --key")
 	case errors.As(err, &record):
-		err, hint = errors.New("the server does not use TLS"), "write the endpoint with http://"
+		err, advice = errors.New("the server does not use TLS"), hint.Plain("write the endpoint with http://")
 	case errors.As(err, &timeout) && timeout.Timeout():
-		err, hint = errors.New("no answer in time"),
-			"check the network in between, and that the member is not stuck"
+		err, advice = errors.New("no answer in time"),
+			hint.Plain("check the network in between, and that the member is not stuck")
 	case e.Secure && isClosedEarly(err):
-		err, hint = errors.New("the server closed the connection during the TLS handshake"),
-			"if it does not use TLS, write the endpoint with http://"
+		err, advice = errors.New("the server closed the connection during the TLS handshake"),
+			hint.Plain("if it does not use TLS, write the endpoint with http://")
 	case isClosedEarly(err):
-		err, hint = errors.New("the server closed the connection at once"),
-			"if it uses TLS, write the endpoint with https://"
+		err, advice = errors.New("the server closed the connection at once"),
+			hint.Plain("if it uses TLS, write the endpoint with https://")
 	}
-	return fail.Hint(err, hint)
+	return fail.Hint(err, advice)
 }
 
 func explainExpired(cert *x509.Certificate) error {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Operation is a change to an etcd, or a snapshot of it.
@@ -66,16 +67,16 @@ func (m *Machine) refuseWith(op Operation, point string) error {
 	if m.Owner == nil {
 		return nil
 	}
-	hint := m.Owner.Native(op)
+	advice := m.Owner.Native(op)
 	if feed := m.Owner.feed; op == Restore && feed.file != "" {
-		hint = fmt.Sprintf("steward backup export %s --to %s --identity FILE; %sthen: %s", point, feed.file,
-			feed.prepare, strings.ReplaceAll(hint, "SNAPSHOT", feed.file))
+		advice = fmt.Sprintf("steward backup export %s --to %s --identity FILE; %sthen: %s", point, feed.file,
+			feed.prepare, strings.ReplaceAll(advice, "SNAPSHOT", feed.file))
 	}
 	return fail.Refused(
 		fmt.Errorf(
 			"cannot %s: %s manages the etcd of this machine (%s exists) and keeps its own record of it", op,
 			m.Owner.Name, m.Owner.Evidence),
-		hint)
+		hint.Parse(advice))
 }
 
 // A mark is how a distribution is recognised: by any of its files.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/etcdconf"
 )
 
@@ -23,7 +24,7 @@ func (w *Workload) Value(flag string) string {
 func (w *Workload) checkClear(flag string) error {
 	if why := w.Settings[flag].Unclear; why != "" {
 		return fail.Refused(fmt.Errorf("cannot determine %s of %s from files: it depends on %s", flag, w.Name,
-			why), "set it in an environment file of the unit; steward config show lists what is read")
+			why), hint.F("set it in an environment file of the unit; {steward config show} lists what is read"))
 	}
 	return nil
 }
@@ -66,8 +67,7 @@ func (w *Workload) RefuseCopies(copies []string) error {
 	return fail.Refused(fmt.Errorf(
 		"%s and %s define the same pod: the kubelet starts %s from one when the other is removed",
 		strings.Join(copies, ", "), w.Manifest, w.Program),
-		"keep "+keep+" if it is the right one: mv "+strings.Join(rest, " ")+
-			" /root/, and repeat the command (the pod may restart)")
+		hint.F("keep %s if it is the right one: {mv %s /root/}, and repeat the command (the pod may restart)", keep, rest))
 }
 
 // Bare reports whether an etcd has a unit or a manifest, but no settings yet that make it a member of a

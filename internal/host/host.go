@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/cmdline"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/tree"
@@ -142,14 +143,14 @@ func (m *Machine) Named(name string) (*Workload, error) {
 		return nil, fail.New(fail.Usage, fmt.Errorf("this machine has no etcd %q, only %s", name, all), "")
 	}
 	err := errors.New("no etcd found on this machine: no unit and no static pod runs one")
-	hint := "run steward where etcd runs, as root"
+	advice := hint.Plain("run steward where etcd runs, as root")
 	if len(m.Missed) > 0 {
-		err, hint = fmt.Errorf("%s seems to run etcd, but steward does not understand how", m.Missed[0]),
-			"steward config show gives the reason; "+WayOut
+		err, advice = fmt.Errorf("%s seems to run etcd, but steward does not understand how", m.Missed[0]),
+			hint.F("{steward config show} gives the reason; %s", WayOut)
 	} else if len(m.Problems) > 0 {
-		hint = "check " + m.Problems[0].String()
+		advice = hint.F("check %s", m.Problems[0].String())
 	}
-	return nil, fail.New(fail.Usage, err, hint)
+	return nil, fail.New(fail.Usage, err, advice)
 }
 
 // Part returns all parts that run a program, as in kube-apiserver.
@@ -213,9 +214,9 @@ func (w *Workload) HostPath(name string) (string, error) {
 func (w *Workload) ByHand() string {
 	switch w.Kind {
 	case Container:
-		return w.Runtime + " stop " + w.Name
+		return hint.F("{%s stop %s}", w.Runtime, w.Name).String()
 	case StaticPod:
 		return "move " + w.Manifest + " out of the kubelet's directory"
 	}
-	return "systemctl stop " + w.Unit
+	return hint.F("{systemctl stop %s}", w.Unit).String()
 }

@@ -14,6 +14,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const (
@@ -60,7 +61,7 @@ func openJournal(dir planDir, plan, party string) (_ *journal, err error) {
 	f, err := dir.openFile("journal-"+party+".log", os.O_RDWR|os.O_APPEND)
 	if err != nil {
 		return nil, fail.Refused(fmt.Errorf("open the journal of plan %s: %w", plan, err),
-			"see what it is: ls -l "+string(dir))
+			hint.F("see what it is: {ls -l %s}", dir))
 	}
 	defer func() {
 		if err != nil {
@@ -69,7 +70,7 @@ func openJournal(dir planDir, plan, party string) (_ *journal, err error) {
 	}()
 	if err := lockFile(f); errors.Is(err, errBusy) {
 		return nil, fail.Refused(fmt.Errorf("party %s of plan %s: %w", party, plan, errBusy),
-			"watch it: steward plan status "+plan+" --watch")
+			hint.F("watch it: {steward plan status %s --watch}", plan))
 	} else if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // ContinueWithout makes parties late: no other party waits for their steps any more, and the plan is done
@@ -34,7 +35,7 @@ func (s *State) addLate(p *Plan, parties []string, by author) error {
 		}
 		s.Late = append(s.Late, party)
 		if err := p.checkLateParties(s.Late); err != nil {
-			return fail.Refused(err, "wait for that machine, or roll back: steward plan rollback "+p.ID)
+			return fail.Refused(err, hint.F("wait for that machine, or roll back: {steward plan rollback %s}", p.ID))
 		}
 		s.addEvent(by, "the plan continues without %s", party)
 	}

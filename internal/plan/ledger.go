@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 )
 
@@ -146,7 +147,7 @@ func (l *ledger) readState(ctx context.Context) (*State, string, error) {
 	}
 	if err != nil {
 		return nil, "", &unreadableError{fail.Refused(fmt.Errorf("state of plan %s: %w", p.ID, err),
-			"nothing was done; find out who changed the store, then "+inspectAndClose(p.ID))}
+			hint.F("nothing was done; find out who changed the store, then %s", inspectAndClose(p.ID)))}
 	}
 	if version == "" {
 		return newState(p, l.Clock.now()), "", nil

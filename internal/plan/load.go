@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // An unreadableError means that a document of a plan is in the store, but is not what a machine of the plan
@@ -67,7 +68,7 @@ func (s *State) overtake(ctx context.Context, b Board, version string) error {
 
 func readPlan(ctx context.Context, b Board, id string) (*Plan, error) {
 	if !idForm.MatchString(id) {
-		return nil, fail.New(fail.Usage, fmt.Errorf("%.80q is not a plan ID", id), "steward plan list")
+		return nil, fail.New(fail.Usage, fmt.Errorf("%.80q is not a plan ID", id), hint.F("{steward plan list}"))
 	}
 	d, version, err := readTagged(ctx, b, planName(id))
 	if err != nil {
@@ -75,7 +76,7 @@ func readPlan(ctx context.Context, b Board, id string) (*Plan, error) {
 	}
 	if version == "" {
 		return nil, fail.New(fail.Usage, fmt.Errorf("plan %s not found in this cluster's repository", id),
-			"steward plan list")
+			hint.F("{steward plan list}"))
 	}
 	p, err := decodePlan(d.Content)
 	if err == nil && p.ID != id {
@@ -89,8 +90,8 @@ func readPlan(ctx context.Context, b Board, id string) (*Plan, error) {
 }
 
 // inspectAndClose is the way out when the state of a plan cannot be trusted.
-func inspectAndClose(id string) string {
-	return fmt.Sprintf("inspect the hosts, then: steward plan close %s --force REASON", id)
+func inspectAndClose(id string) hint.Text {
+	return hint.F("inspect the hosts, then: {steward plan close %s --force REASON}", id)
 }
 
 // Newest returns the ID of the plan that was opened last, finished or not; "" if there is none.

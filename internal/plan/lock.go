@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 )
 
@@ -49,7 +50,7 @@ func (r *Runner) acquire(ctx context.Context, name string, patient bool) (
 		}
 		if !patient {
 			return nil, nil, fail.Refused(fmt.Errorf("another operator is at work: %w", err),
-				"wait for it to end, or watch it: steward plan list; steward plan status PLAN --watch")
+				hint.F("wait for it to end, or watch it: {steward plan list}; {steward plan status PLAN --watch}"))
 		}
 		patient = false
 		r.say("waiting for the lock of %s to expire at %s", other.By, other.Until.UTC().Format(time.RFC3339))

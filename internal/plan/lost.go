@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // hintLostWrites adds a hint to the error of a write that did not reach the disk. Until a reboot, the page
@@ -34,10 +35,10 @@ func (w *partyRun) checkDoneKept(st *State) error {
 		switch {
 		case st.markOf(step.Name) != DoneOK || here == DoneOK:
 		case noted && st.Phase == Done:
-			return w.lostWrites(step, DoneOK, "inspect this machine, and make a new plan if it needs one")
+			return w.lostWrites(step, DoneOK, hint.Plain("inspect this machine, and make a new plan if it needs one"))
 		case noted:
 			return w.lostWrites(step, DoneOK,
-				fmt.Sprintf("steward plan rollback %s --party %s; if that is refused, %s", w.plan.ID, w.party,
+				hint.F("{steward plan rollback %s --party %s}; if that is refused, %s", w.plan.ID, w.party,
 					inspectAndClose(w.plan.ID)))
 		case !warned && st.Steps[step.Name].Host == w.Machine.Host:
 			warned = true
@@ -62,13 +63,13 @@ func (w *partyRun) checkUndoneKept(st *State) error {
 	if len(lost) == 0 {
 		return nil
 	}
-	return w.lostWrites(lost[0], Undone, fmt.Sprintf(
+	return w.lostWrites(lost[0], Undone, hint.F(
 		"undo %s by hand if needed, rename %s, and run the same command again", strings.Join(names, ", "),
 		w.journal.f.Name()))
 }
 
-func (w *partyRun) lostWrites(step Step, mark Mark, hint string) error {
+func (w *partyRun) lostWrites(step Step, mark Mark, advice hint.Text) error {
 	return fail.Refused(fmt.Errorf(
 		"step %q of plan %s is %s in the store, but not in this machine's journal: the disk has lost writes",
-		step.Name, w.plan.ID, mark), "check the disk and --state-dir, then: "+hint)
+		step.Name, w.plan.ID, mark), hint.F("check the disk and --state-dir, then: %s", advice))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // The changes of a state. Each is pure and can be repeated without changing more: after a lost answer it is
@@ -126,7 +127,7 @@ func (s *State) checkOwner(p *Plan, party string, m Machine) error {
 		err = fmt.Errorf("party %s of plan %s was taken over by %s: %w", party, p.ID,
 			have.Machine.tellFrom(m), errClaimed)
 	}
-	return fail.Refused(err, "steward plan status "+p.ID)
+	return fail.Refused(err, hint.F("{steward plan status %s}", p.ID))
 }
 
 // checkRunnable returns an error if no step of the plan can still begin.
@@ -136,7 +137,7 @@ func (s *State) checkRunnable(p *Plan, party string) error {
 		return nil
 	case RollingBack:
 		return fail.Refused(fmt.Errorf("plan %s is being rolled back%s", p.ID, s.newestEvent(rolledBackBy)),
-			fmt.Sprintf("steward plan rollback %s --party %s", p.ID, party))
+			hint.F("{steward plan rollback %s --party %s}", p.ID, party))
 	}
 	why := map[Phase]eventKind{RolledBack: rolledBackBy, Abandoned: abandonedBy}[s.Phase]
 	return fail.Refused(fmt.Errorf("plan %s is %s%s", p.ID, s.Phase, s.newestEvent(why)), "make a new one")
@@ -177,7 +178,7 @@ func (s *State) permit(p *Plan, step Step, event stepEvent, m Machine) error {
 	case undoBegins:
 		if s.Phase != RollingBack {
 			return fail.Refused(fmt.Errorf("plan %s is %s%s", p.ID, s.Phase, s.newestEvent(abandonedBy)),
-				"steward plan status "+p.ID)
+				hint.F("{steward plan status %s}", p.ID))
 		}
 		first = s.begunAfter(p, step.Name)
 	}
@@ -198,8 +199,8 @@ func (s *State) failedBefore(p *Plan, step string) error {
 		err := fmt.Errorf("step %q of plan %s, which comes before %q, failed on %s: %s", b.Name, p.ID, step,
 			st.Host, st.Error)
 		return fail.New(fail.Failed, &failedError{err, b.Party, st.Error},
-			fmt.Sprintf("fix the cause, resume there with: steward plan run %s --party %s, then here; "+
-				"or go back: steward plan rollback %s", p.ID, b.Party, p.ID))
+			hint.F("fix the cause, resume there with: %s, then here; or go back: {steward plan rollback %s}",
+				hint.F("{steward plan run %s --party %s}", p.ID, b.Party).Elsewhere(), p.ID))
 	}
 	return nil
 }
@@ -289,7 +290,7 @@ func (s *State) beginRollback(p *Plan, by author) error {
 			"make a plan that reverts it")
 	case Abandoned:
 		return fail.Refused(fmt.Errorf("plan %s was closed%s", p.ID, s.newestEvent(abandonedBy)),
-			"see what it had begun: steward plan status "+p.ID)
+			hint.F("see what it had begun: {steward plan status %s}", p.ID))
 	}
 	for _, step := range p.Steps {
 		if _, err := next(s.markOf(step.Name), undoBegins, step); err != nil {
@@ -305,7 +306,7 @@ func (s *State) beginRollback(p *Plan, by author) error {
 // onlyForward refuses a rollback because of a step that cannot be undone.
 func (p *Plan) onlyForward(party string, why error) error {
 	return fail.Refused(fmt.Errorf("plan %s can only go forward: %w", p.ID, why),
-		fmt.Sprintf("resume it: steward plan run %s --party %s", p.ID, party))
+		hint.F("resume it: {steward plan run %s --party %s}", p.ID, party))
 }
 
 // partyOn returns the preferred party, unless the machine executes only other ones.
@@ -331,7 +332,7 @@ func (s *State) leaveParty(p *Plan, party, reason string, by author) error {
 		return nil // there is nothing to leave
 	case have.Machine == by.Machine:
 		return fail.Refused(fmt.Errorf("party %s of plan %s is executed on this machine", party, p.ID),
-			fmt.Sprintf("undo it: steward plan rollback %s --party %s", p.ID, party))
+			hint.F("undo it: {steward plan rollback %s --party %s}", p.ID, party))
 	}
 	if err := s.claimParty(p, party, true, by); err != nil {
 		return err

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // A pointer names the newest plan of the cluster: one document, changed by compare-and-swap, so that only one
@@ -96,8 +96,8 @@ func (l *ledger) checkLate(ctx context.Context, party string, st *State, since s
 		}
 		if why != nil {
 			return fail.Refused(fmt.Errorf("plan %s is done, and plan %s was opened since: %w", l.plan.ID,
-				since, why), cmp.Or(fail.HintOf(why),
-				"see which steps are left, and inspect this host: steward plan status "+l.plan.ID))
+				since, why), fail.AdviceOf(why).Or(
+				hint.F("see which steps are left, and inspect this host: {steward plan status %s}", l.plan.ID)))
 		}
 	}
 	return nil

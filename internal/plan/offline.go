@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -245,7 +246,7 @@ func (w *partyRun) checkNotUndone() error {
 	for step := range w.journal.offline {
 		if mark := w.journal.markOf(step); mark == Undoing || mark == Undone {
 			return fail.Refused(fmt.Errorf("plan %s was rolled back on this machine", w.plan.ID),
-				fmt.Sprintf("complete that: steward plan rollback %s --party %s", w.plan.ID, w.party))
+				hint.F("complete that: {steward plan rollback %s --party %s}", w.plan.ID, w.party))
 		}
 	}
 	return nil

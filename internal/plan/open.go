@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // openLock is the name of the lock under which plans are opened, and of the file that keeps other processes
@@ -120,14 +121,14 @@ func (r *Runner) checkFinished(ctx context.Context, newest pointer) error {
 	if newest.Plan == "" || newest.Abandoned != "" {
 		return nil
 	}
-	closing := fmt.Sprintf("steward plan close %s --force REASON", newest.Plan)
+	closing := hint.F("{steward plan close %s --force REASON}", newest.Plan)
 	p, st, err := r.loadTrusted(ctx, newest.Plan)
 	if err != nil {
 		if r.Board.Away(err) || ctx.Err() != nil {
 			return err
 		}
 		return fail.Refused(fmt.Errorf("another plan is open and cannot be read: %w", err),
-			"find out what it has done, then: "+closing)
+			hint.F("find out what it has done, then: %s", closing))
 	}
 	if st.Phase.Finished() {
 		return nil
@@ -137,8 +138,7 @@ func (r *Runner) checkFinished(ctx context.Context, newest pointer) error {
 	}
 	return fail.Refused(fmt.Errorf("plan %s (%s) is %s, since %s: one plan at a time", p.ID, p.Title,
 		st.Phase, newest.At.Format(time.RFC3339)),
-		fmt.Sprintf("see it: steward plan status %s; resume: steward plan run %s --party NAME (%s); "+
-			"go back: steward plan rollback %s; close it: %s",
+		hint.F("see it: {steward plan status %s}; resume: {steward plan run %s --party NAME} (%s); go back: {steward plan rollback %s}; close it: %s",
 			p.ID, p.ID, strings.Join(p.Parties(), ", "), p.ID, closing))
 }
 

@@ -2,13 +2,13 @@ package plan
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // A direction is what happens to a step that is done, or undone.
@@ -116,15 +116,14 @@ func (w *partyRun) updateStep(ctx context.Context, step Step, event stepEvent, r
 // with a hint.
 func (w *partyRun) recordFailure(ctx context.Context, step Step, d direction, cause error) error {
 	id := w.plan.ID
-	err, hint := fmt.Errorf("step %q of plan %s: %w", step.Name, id, cause), fmt.Sprintf(
-		"resume with: steward plan run %s --party %s, or go back with: steward plan rollback %s --party %s",
+	err, advice := fmt.Errorf("step %q of plan %s: %w", step.Name, id, cause), hint.F("resume with: {steward plan run %s --party %s}, or go back with: {steward plan rollback %s --party %s}",
 		id, w.party,
 		id, w.party)
 	if d == undoing {
-		err, hint = fmt.Errorf("undo step %q of plan %s: %w", step.Name, id, cause),
-			fmt.Sprintf("fix the cause, then: steward plan rollback %s --party %s", id, w.party)
+		err, advice = fmt.Errorf("undo step %q of plan %s: %w", step.Name, id, cause),
+			hint.F("fix the cause, then: {steward plan rollback %s --party %s}", id, w.party)
 	}
-	err = fail.Hint(err, cmp.Or(fail.HintOf(cause), hint))
+	err = fail.Hint(err, fail.AdviceOf(cause).Or(advice))
 	if ctx.Err() != nil {
 		return err
 	}

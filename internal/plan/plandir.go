@@ -2,7 +2,6 @@ package plan
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +13,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -52,7 +52,7 @@ func makePlanDir(dir, id string) (planDir, error) {
 	real, err := rootdir.MakeState(filepath.Join(dir, id))
 	if err != nil {
 		err = refuseOwner(fmt.Errorf("create the directory for journals: %w", err))
-		return "", fail.Hint(err, cmp.Or(fail.HintOf(err), asRoot))
+		return "", fail.Hint(err, fail.AdviceOf(err).Or(hint.Plain(asRoot)))
 	}
 	above := filepath.Dir(real)
 	return planDir(real), errors.Join(atomicfile.SyncDir(above), atomicfile.SyncDir(filepath.Dir(above)))
@@ -65,8 +65,7 @@ func refuseOwner(err error) error {
 		return err
 	}
 	return fail.Refused(fmt.Errorf("journals are not trusted there: %w", err),
-		"choose a directory that only root can change, with --state-dir; see who owns this one: ls -ld "+
-			owner.Path)
+		hint.F("choose a directory that only root can change, with --state-dir; see who owns this one: {ls -ld %s}", owner.Path))
 }
 
 func (d planDir) filePath(leaf string) string { return filepath.Join(string(d), leaf) }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // The defaults of a [Runner].
@@ -164,7 +165,7 @@ func (w *partyRun) endRun(ctx, held context.Context, err error) error {
 	defer w.release()
 	if err != nil && held.Err() != nil && ctx.Err() == nil {
 		err = fail.New(fail.Failed, fmt.Errorf("party %s of plan %s stopped: %w: %w", w.party, w.plan.ID,
-			ErrLockLost, err), "see who executes it now: steward plan status "+w.plan.ID)
+			ErrLockLost, err), hint.F("see who executes it now: {steward plan status %s}", w.plan.ID))
 	}
 	if err == nil || fail.ExitCode(err) == fail.Unsafe {
 		return err
@@ -232,7 +233,7 @@ func (r *Runner) checkCluster(p *Plan) error {
 		return nil
 	}
 	return fail.Refused(fmt.Errorf("plan %s is for cluster %s, this is cluster %s", p.ID, p.Cluster,
-		r.Cluster), "see the plans of this cluster: steward plan list")
+		r.Cluster), hint.F("see the plans of this cluster: {steward plan list}"))
 }
 
 // checkPlan returns an error unless this runner can execute the party's part.

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // The limits of a plan. Board on the board are indented, so a plan is measured like that.
@@ -86,7 +87,7 @@ func decodePlan(doc []byte) (*Plan, error) {
 	var p Plan
 	if err := strictly(doc, &p); err != nil {
 		return nil, fail.Refused(fmt.Errorf("read plan: not a plan of this version of steward: %w", err),
-			"install the same version on all machines: steward version")
+			hint.F("install the same version on all machines: {steward version}"))
 	}
 	if err := p.Validate(); err != nil {
 		return nil, fmt.Errorf("read plan: %w", err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // The limits of a state. All results together stay far below the size of a document on the board, also when
@@ -108,7 +109,7 @@ func decodeState(p *Plan, doc []byte) (*State, error) {
 	}
 	if err != nil {
 		return nil, fail.Refused(fmt.Errorf("read the state of plan %s: %w", p.ID, err),
-			"nothing was done; "+inspectAndClose(p.ID))
+			hint.F("nothing was done; %s", inspectAndClose(p.ID)))
 	}
 	if s.Parties == nil {
 		s.Parties = map[string]*PartyState{}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // RefuseUntagged returns an error for a plan of format 1, which never had a code that a person could type.
@@ -15,5 +16,5 @@ func (r *Runner) RefuseUntagged(ctx context.Context, id string) error {
 	}
 	return fail.Refused(fmt.Errorf("plan %s has no code: an earlier release made it, or it was tampered with; "+
 		"it can be neither run nor rolled back", id),
-		fmt.Sprintf("see what it has done: steward plan status %s; %s", id, inspectAndClose(id)))
+		hint.F("see what it has done: {steward plan status %s}; %s", id, inspectAndClose(id)))
 }

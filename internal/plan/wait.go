@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 )
 
@@ -72,7 +73,7 @@ func (w *partyRun) explainWait(ctx context.Context, step Step, said string, err 
 		return err
 	}
 	return fail.Hint(fmt.Errorf("step %q was still waiting %s: %w", step.Name, said, err),
-		fmt.Sprintf("resume with: steward plan run %s --party %s", w.plan.ID, w.party))
+		hint.F("resume with: {steward plan run %s --party %s}", w.plan.ID, w.party))
 }
 
 // waitText says for which parties and steps a step waits: "for m4: start etcd as a learner".
@@ -80,7 +81,7 @@ func (w *partyRun) waitText(st *State, steps []string) string {
 	p, invite := w.plan, w.Invitation
 	if invite == nil {
 		invite = func(p *Plan, party string) string {
-			return fmt.Sprintf("steward plan run %s --party %s", p.ID, party)
+			return hint.F("{steward plan run %s --party %s}", p.ID, party).String()
 		}
 	}
 	var all []string

@@ -1,13 +1,13 @@
 package probe
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership/quorum"
 )
 
@@ -42,16 +42,16 @@ func (v *View) OneCluster() (ours []*Answer, err error) {
 	slices.Sort(clusters)
 	return nil, fail.Refused(
 		fmt.Errorf("the endpoints belong to different clusters: %s", strings.Join(clusters, " and ")),
-		"ask one cluster at a time: steward health --endpoints "+strings.Join(by[agreed.ClusterID], ","))
+		hint.F("ask one cluster at a time: {steward health --endpoints %s}", strings.Join(by[agreed.ClusterID], ",")))
 }
 
 // explainSilence returns the error for a cluster of which no member answers.
 func (v *View) explainSilence() error {
-	hint := "check --endpoints and the certificates: steward member list"
+	advice := hint.F("check --endpoints and the certificates: {steward member list}")
 	for _, a := range slices.Backward(v.Answers) {
-		hint = cmp.Or(fail.HintOf(a.Err), hint)
+		advice = fail.AdviceOf(a.Err).Or(advice)
 	}
-	return fail.New(fail.Failed, errors.New("no member answers: "+v.Silence()), hint)
+	return fail.New(fail.Failed, errors.New("no member answers: "+v.Silence()), advice)
 }
 
 // Silence returns why endpoints do not answer, for the first four.

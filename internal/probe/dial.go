@@ -115,10 +115,10 @@ func (c *Conn) explain(ctx context.Context, err error) error {
 	var etcd rpctypes.EtcdError
 	if errors.As(err, &etcd) && etcd.Code() != codes.Unavailable {
 		return fail.Hint(fmt.Errorf("%s: %w", c.Endpoint, err),
-			fail.HintOf(c.access.Explain(ctx, c.e, err, nil)))
+			fail.AdviceOf(c.access.Explain(ctx, c.e, err, nil)))
 	}
 	why := c.access.Reason(ctx, c.e, err)
-	return fail.Hint(fmt.Errorf("%s: %w", c.Endpoint, &unreachable{why, err}), fail.HintOf(why))
+	return fail.Hint(fmt.Errorf("%s: %w", c.Endpoint, &unreachable{why, err}), fail.AdviceOf(why))
 }
 
 // unreachable has the text of why, and can be compared with what gRPC said.

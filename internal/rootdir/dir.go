@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // A Dir is an open directory. Paths that [Dir.Join] returns lead into that same directory while it is open,
@@ -88,10 +89,24 @@ func (d *Dir) Explain(err error) error {
 	if text := d.showName(err.Error()); text != err.Error() {
 		err = &explained{error: err, text: text}
 	}
-	if hint := fail.HintOf(err); d.showName(hint) != hint {
-		err = fail.Hint(err, d.showName(hint))
+	if advice := fail.AdviceOf(err); strings.Contains(advice.String(), d.fdPath()) {
+		err = fail.Hint(err, d.showNameInAdvice(advice))
 	}
 	return err
+}
+
+// showNameInAdvice changes the commands word by word, because the name may need quotes.
+func (d *Dir) showNameInAdvice(advice hint.Text) hint.Text {
+	advice = advice.Map(func(c hint.Command) hint.Command {
+		for i, word := range c.Words {
+			c.Words[i] = d.showName(word)
+		}
+		return c
+	})
+	if text := d.showName(advice.String()); text != advice.String() { // in the prose
+		return hint.Parse(text)
+	}
+	return advice
 }
 
 type explained struct {

@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/readyz"
 	"etcd-steward/internal/host/starters"
@@ -62,7 +63,7 @@ func awaitClosed(ctx context.Context, pace Pace, stopped []*host.Workload) error
 		return err
 	}
 	return fail.Refused(fmt.Errorf("%s is still open after etcd and the control plane were stopped", u.Host),
-		"stop the process that ss -ltnp sport = :"+u.Port()+" shows, then: steward restore run")
+		hint.F("stop the process that {ss -ltnp} sport = :%s shows, then: {steward restore run}", u.Port()))
 }
 
 // awaitSilence waits until none of the URLs accepts connections. If that takes too long, it returns one that

@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/repo/lease"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/space"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
@@ -38,8 +39,7 @@ func checkClock(ctx context.Context, j *job) error {
 	}
 	err = fmt.Errorf("this machine's clock is %v %s the store's", skew.Abs().Round(time.Second), side)
 	if skew.Abs() > skewRefused {
-		return fail.Refused(err, "set the clock (timedatectl set-ntp true), and run the same command again; "+
-			"if the store's clock is wrong, make the plan with --skip-check clock")
+		return fail.Refused(err, hint.F("set the clock ({timedatectl set-ntp true}), and run the same command again; if the store's clock is wrong, make the plan with --skip-check clock"))
 	}
 	if skew.Abs() > skewWarned {
 		j.Say("warning: %v", err)

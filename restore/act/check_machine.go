@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/etcdtls"
@@ -63,7 +64,7 @@ func (j *job) checkMachine(ctx context.Context) error {
 	pod := func(w *host.Workload) bool { return w.Kind == host.StaticPod }
 	if slices.ContainsFunc(append(j.controlPlane(), j.etcd), pod) && !j.machine.KubeletRuns() {
 		return fail.Refused(errors.New("the kubelet is not running, and etcd or the control plane needs it"),
-			"systemctl enable --now kubelet, and run the same command again")
+			hint.F("{systemctl enable --now kubelet}, and run the same command again"))
 	}
 	f := found{Disabled: isDisabled(ctx, j), Version: version}
 	for _, w := range append(j.controlPlane(), j.etcd) {
@@ -180,8 +181,7 @@ func checkVersion(have *semver.Version, madeFor string) error {
 	}
 	return fail.Refused(fmt.Errorf("this machine has etcd %s, and the data are made for etcd %d.%d",
 		have, want.Major, want.Minor),
-		fmt.Sprintf("install etcd %d.%d here; or steward restore rollback, and then "+
-			"steward restore plan --server-version %d.%d", want.Major, want.Minor, have.Major, have.Minor))
+		hint.F("install etcd %d.%d here; or {steward restore rollback}, and then {steward restore plan --server-version %d.%d}", want.Major, want.Minor, have.Major, have.Minor))
 }
 
 // checkCertificate returns an error if etcd could not use a certificate now.
@@ -194,7 +194,7 @@ func checkCertificate(c host.Certificate, now time.Time) error {
 	case !authority && now.After(c.NotAfter):
 		return fail.Refused(fmt.Errorf("etcd's %s certificate %s expired on %s", c.Use, c.Path,
 			c.NotAfter.Format(time.DateOnly)),
-			"renew it with `steward tls issue`, and run the same command again")
+			hint.F("renew it with `{steward tls issue}`, and run the same command again"))
 	}
 	return nil
 }

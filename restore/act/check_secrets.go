@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
 )
@@ -52,14 +53,13 @@ func checkSecrets(ctx context.Context, j *job, dataDir string) error {
 		return err
 	}
 	first := slices.Min(slices.Collect(maps.Keys(unreadable)))
-	hint := "add the key to its EncryptionConfiguration, and run the same command again; the node kit of " +
-		"that time has it: steward backup kit --list, then steward restore kit --host HOST --id ID --to DIR"
+	advice := hint.F("add the key to its EncryptionConfiguration, and run the same command again; the node kit of that time has it: {steward backup kit --list}, then {steward restore kit --host HOST --id ID --to DIR}")
 	switch {
 	case j.Plan.ID == "":
-		hint += "; to do without, add --skip-check secrets"
+		advice = hint.F("%s; to do without, add --skip-check secrets", advice)
 	case !j.isLate(j.Step.Party):
-		hint += "; to do without: steward restore rollback, and plan again with --skip-check secrets"
+		advice = hint.F("%s; to do without: {steward restore rollback}, and plan again with --skip-check secrets", advice)
 	}
 	return fail.Refused(fmt.Errorf("%s %w: %.400s", term.Counted(len(unreadable), "object", "objects"),
-		ErrUnreadable, unreadable[first].Error()), hint)
+		ErrUnreadable, unreadable[first].Error()), advice)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/wait"
@@ -24,7 +25,7 @@ func (j *job) fence(ctx context.Context) error {
 	// A late member may have been restored by hand since. Replacing its log would lose its votes.
 	if id, err := j.machine.Whose(j.etcd); err == nil && id.Cluster == uint64(j.basis.ClusterID) {
 		return fail.Refused(fmt.Errorf("%s is already a member of the restored cluster", j.etcd.Label()),
-			"nothing is left to do here; check it: steward health")
+			hint.F("nothing is left to do here; check it: {steward health}"))
 	}
 	if _, err := CheckFence(j.machine, j.etcd); err != nil { // the first check may be hours old
 		return err
@@ -57,7 +58,7 @@ func (j *job) unfence(ctx context.Context) error {
 		if slices.Contains(before.Held, keyOf(w)) {
 			how := setup.ReleaseByHand(w)
 			if _, err := j.machine.Whose(j.etcd); w == j.etcd && err != nil {
-				how = "steward restore plan (without data, it would serve an empty cluster)"
+				how = hint.F("{steward restore plan} (without data, it would serve an empty cluster)")
 			}
 			j.Say("%s was kept from starting before this plan, and stays so; to start it: %s", w.Label(), how)
 			continue
@@ -119,7 +120,7 @@ func (j *job) checkFenced(ctx context.Context) error {
 		return err
 	}
 	return fail.Refused(fmt.Errorf("something still answers at %s, an address of the old cluster", at),
-		"stop etcd on that machine and keep it stopped (systemctl disable --now etcd, or move its manifest out of the kubelet's directory), then: steward restore run")
+		hint.F("stop etcd on that machine and keep it stopped ({systemctl disable --now etcd}, or move its manifest out of the kubelet's directory), then: {steward restore run}"))
 }
 
 // firstAnswering returns the first of the URLs at which something accepts connections; "" if nothing does.

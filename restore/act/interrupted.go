@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
@@ -75,7 +76,7 @@ func checkRebuilt(j *job) error {
 		placed, err := disk.Succeeded(dir, j.suffix())
 		if err == nil && !placed && !disk.Exists(next) {
 			err = fail.Refused(fmt.Errorf("the rebuilt directory %s has disappeared", next),
-				"type on every master: steward restore rollback; then make a new plan")
+				hint.F("type on every master: {steward restore rollback}; then make a new plan"))
 		}
 		if err != nil {
 			return err

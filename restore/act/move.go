@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/restore/cluster"
 )
@@ -16,7 +17,7 @@ import (
 func (s *Site) CheckMoved(ctx context.Context, b cluster.Basis) error {
 	if others := slices.DeleteFunc(b.Elsewhere(s.Access.Endpoints), address.IsHere); len(others) > 0 {
 		return fail.Refused(fmt.Errorf("endpoint %s is not an address of the new cluster", others[0]),
-			"remove it from steward.yaml, ETCDCTL_ENDPOINTS or --endpoints: steward config show")
+			hint.F("remove it from steward.yaml, ETCDCTL_ENDPOINTS or --endpoints: {steward config show}"))
 	}
 	at, err := firstAnswering(ctx, b.Elsewhere(b.OldURLs()))
 	if err != nil || at == "" {

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -83,7 +84,7 @@ func (j restored) awaitPrepared(ctx context.Context) error {
 			return err
 		})
 	})
-	return fail.Hint(err, "type on every master, also here: steward restore run")
+	return fail.Hint(err, hint.F("type on every master, also here: {steward restore run}"))
 }
 
 // checkRollback refuses a rollback if another machine may have started its control plane. A machine whose
@@ -96,7 +97,7 @@ func (s *Site) checkRollback(ctx context.Context, t *plan.Task) (err error) {
 	})(ctx, t)
 	if used {
 		err = fail.Refused(errors.New("the restored cluster is verified, and API servers may have used it"),
-			"finish the restore: steward restore run")
+			hint.F("finish the restore: {steward restore run}"))
 	}
 	return err
 }
@@ -137,7 +138,7 @@ func (j restored) awaitStopped(ctx context.Context) error {
 		}
 		return nil
 	})
-	return fail.Hint(err, "type on every master, also here: steward restore rollback")
+	return fail.Hint(err, hint.F("type on every master, also here: {steward restore rollback}"))
 }
 
 // retry waits until check succeeds, and says from time to time what it waits for.

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -58,7 +59,7 @@ func (j restored) disarm(ctx context.Context, conn *probe.Conn) error {
 		for _, member := range list.GetMembers() {
 			if member.GetID() == a.GetMemberID() {
 				return fail.Refused(fmt.Errorf("the restored member %s has raised alarm %s", member.GetName(),
-					a.GetAlarm()), "steward health; the old state comes back with: steward restore rollback")
+					a.GetAlarm()), hint.F("{steward health}; the old state comes back with: {steward restore rollback}"))
 			}
 		}
 		if _, err := m.Alarm(ctx, &pb.AlarmRequest{

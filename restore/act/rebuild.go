@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
@@ -85,7 +86,7 @@ func explainReplaced(ctx context.Context, j *job, err error) error {
 	for _, id := range ids {
 		if _, shared := id.(*envelope.FileKeys); shared {
 			return fail.New(fail.Wanting, fmt.Errorf("an object was replaced after planning: %w", err),
-				"recover it (docs/reference/security.md), then: steward restore run; or: steward restore rollback")
+				hint.F("recover it (docs/reference/security.md), then: {steward restore run}; or: {steward restore rollback}"))
 		}
 	}
 	return err
@@ -104,7 +105,7 @@ func makeEmpty(dirs []string, uid, gid int) error {
 // compareBuilt refuses to continue unless all machines have rebuilt the same data, for every etcd. Otherwise
 // they would form one cluster whose members differ, without any alarm.
 func compareBuilt(j *job) error {
-	const hint = "nothing was stopped here: steward restore rollback, and make a new plan"
+	advice := hint.F("nothing was stopped here: {steward restore rollback}, and make a new plan")
 	for index, b := range j.whole.Etcds() {
 		if b.Empty() {
 			continue
@@ -122,12 +123,12 @@ func compareBuilt(j *job) error {
 				return err
 			case other && (j.isLate(party) || !known && b.Trial != nil): // it compares before its own fence
 			case !known:
-				return fail.Refused(fmt.Errorf("the data that %s has built are unknown", party), hint)
+				return fail.Refused(fmt.Errorf("the data that %s has built are unknown", party), advice)
 			case want == nil:
 				want, from = &got, party
 			case got != *want:
 				return fail.Refused(fmt.Errorf("%s and %s have built different data (%s; %s)", party, from,
-					got, want), hint)
+					got, want), advice)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/readyz"
 	"etcd-steward/internal/wait"
@@ -57,7 +58,7 @@ func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
 		Report: func(why error) { j.Say("waiting for %s: %v", w.Label(), why) },
 		GiveUp: func(why error) error {
 			return fail.Hint(fmt.Errorf("%s is not ready after %v: %w", w.Label(), j.pace.Ready, why),
-				"check its log (journalctl, or /var/log/pods), then: steward restore run")
+				hint.F("check its log (journalctl, or /var/log/pods), then: {steward restore run}"))
 		},
 	}.Do(ctx, func() (bool, error) { return false, gate.Ask(ctx, j.machine, w) })
 	if err == nil {

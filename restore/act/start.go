@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 )
 
@@ -31,7 +32,7 @@ func checkPlaced(j *job) error {
 	}
 	if id.Cluster != uint64(j.basis.ClusterID) {
 		return fail.Refused(fmt.Errorf("the data of %s belong to cluster %x, not to the restored one, %s",
-			j.etcd.Label(), id.Cluster, j.basis.ClusterID), "steward restore rollback")
+			j.etcd.Label(), id.Cluster, j.basis.ClusterID), hint.F("{steward restore rollback}"))
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore"
@@ -90,8 +91,7 @@ func tryRestore(ctx context.Context, j *job, own []string) (t restore.Trial, err
 			return err
 		}
 		if t.Etcd, err = survivor.Boot(ctx, o, dataDir, j.member.Name); err != nil && ctx.Err() == nil {
-			return fail.New(fail.Wanting, err, "choose another restore point (steward backup list); "+
-				"to restore this one anyway, add --skip-check trial")
+			return fail.New(fail.Wanting, err, hint.F("choose another restore point ({steward backup list}); to restore this one anyway, add --skip-check trial"))
 		}
 		return err
 	})

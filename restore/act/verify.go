@@ -48,7 +48,8 @@ func (j restored) verify(ctx context.Context) error {
 
 func incompleteCluster(why error) error {
 	return fail.Hint(fmt.Errorf("the restored cluster is not complete: %w", why),
-		"check etcd's log on that machine (steward doctor), then: steward restore run, with --without NAME if it is down; the old state comes back with: steward restore rollback")
+		hint.F("check etcd's log on that machine (%s), then: {steward restore run}, with --without NAME if it is down; the old state comes back with: {steward restore rollback}",
+			hint.F("{steward doctor}").Elsewhere()))
 }
 
 // commonHash returns the hash that all members have, if they were asked for it, or why the cluster is not

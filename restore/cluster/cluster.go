@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore"
 	"etcd-steward/restore/move"
@@ -100,7 +101,7 @@ func BasisOf(p *plan.Plan) (Basis, error) {
 	}
 	if err != nil {
 		return b, fail.New(fail.Usage, fmt.Errorf("plan %s restores no cluster: %w", p.ID, err),
-			"steward plan list")
+			hint.F("{steward plan list}"))
 	}
 	return b, nil
 }

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // An Origin says from which restore point a cluster was created.
@@ -52,5 +53,5 @@ func FindOrigin(ctx context.Context, r *repo.Repo, id object.ClusterID) (Origin,
 		err = fmt.Errorf("%w, but an unreadable one: %w", err, bad[0])
 	}
 	return Origin{}, fail.Hint(err,
-		"pass the restored members with --endpoints, or name the restore: steward restore verify --help")
+		hint.F("pass the restored members with --endpoints, or name the restore: {steward restore verify --help}"))
 }

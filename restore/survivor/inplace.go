@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
@@ -39,9 +40,9 @@ type Started struct {
 	Kept []string `json:"kept"`
 }
 
-const (
-	newIdentityHint = "restore it with a new identity: steward restore survivor"
-	resumeHint      = "resume: steward restore survivor --in-place"
+var (
+	newIdentityHint = hint.F("restore it with a new identity: {steward restore survivor}")
+	resumeHint      = hint.F("resume: {steward restore survivor --in-place}")
 )
 
 // Check reads the directory, and refuses unless its member is the whole cluster. It changes nothing.
@@ -119,7 +120,7 @@ func (p *InPlace) Run(ctx context.Context) (s Started, err error) {
 		s.Revision, failed = p.awaitLeader(ctx, j)
 	}
 	s.Kept = j.Kept
-	return s, fail.Hint(failed, "force-new-cluster is removed; for the state of etcd: steward doctor")
+	return s, fail.Hint(failed, hint.F("force-new-cluster is removed; for the state of etcd: {steward doctor}"))
 }
 
 // prepareCopy holds etcd, and builds the directories that it will start on.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Verdict is what several data directories of one cluster prove.
@@ -98,7 +99,7 @@ func (v Verdict) refuse() error {
 	switch {
 	case len(v.Running) >= v.Quorum:
 		return fail.Refused(fmt.Errorf("the quorum is not lost: %d of %d voters run (%s)", len(v.Running),
-			v.Voters, running), "steward health")
+			v.Voters, running), hint.F("{steward health}"))
 	case len(v.Found)+len(v.Running) < v.Quorum:
 		return nil
 	}

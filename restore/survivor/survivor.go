@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
 )
 
@@ -217,8 +218,9 @@ func (v Verdict) kept() []Entry {
 	return slices.DeleteFunc(slices.Clone(v.Best().Tail), func(e Entry) bool { return e.Index <= known })
 }
 
-const replayHint = "add --database-only to do without the log and its last writes; for the reason: " +
-	"steward doctor "
+func replayHint(log string) hint.Text {
+	return hint.F("add --database-only to do without the log and its last writes; for the reason: {steward doctor %s}", log)
+}
 
 // replay lets etcd apply the whole log of the copy in dir. After an error, etcd's own log stays beside the
 // result, in a new file.
@@ -232,10 +234,10 @@ func replay(ctx context.Context, e engine, d *Directory, dir, to string) (err er
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	if err := e.force(ctx, dir, d.Name, log); err != nil {
-		return fail.Hint(err, replayHint+log.Name())
+		return fail.Hint(err, replayHint(log.Name()))
 	}
 	if err := d.checkReplayed(filesOf(filepath.Join(dir, copyName), "")); err != nil {
-		return fail.Hint(fmt.Errorf("etcd %s: %w", e.version, err), replayHint+log.Name())
+		return fail.Hint(fmt.Errorf("etcd %s: %w", e.version, err), replayHint(log.Name()))
 	}
 	return os.Remove(log.Name())
 }

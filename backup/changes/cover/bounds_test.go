@@ -24,7 +24,7 @@ func TestUnreachableTexts(t *testing.T) {
 		r     object.Revision
 		want  string
 	}{
-		{nil, 3, "revision 3: no snapshot of timeline T; " + noneHint},
+		{nil, 3, "revision 3: no snapshot of timeline T; " + noneHint.String()},
 		{windows, 0, "revision 0 is before the first restore point of timeline T, 1" + nearest + "1"},
 		{windows[:1], 2, "revision 2 is after the last restore point of timeline T, 1" + nearest + "1"},
 		{windows, 6, "revision 6 lies in a gap of timeline T: 6 to 7 were not recorded" + nearest +
@@ -183,7 +183,7 @@ func refusalBetween(before, after *Mark) string {
 	}
 	switch {
 	case before == nil && after == nil:
-		return "nothing was recorded; " + noneHint
+		return "nothing was recorded; " + noneHint.String()
 	case before == nil:
 		return "before the first restore point" + nearest + flags(after)
 	case after == nil:

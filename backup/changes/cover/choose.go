@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Plan is what a restore point is rebuilt from.
@@ -129,7 +130,7 @@ func unreachable(ws []Window, t object.Timeline, r object.Revision) error {
 	return fail.Refused(u, u.nearestHint())
 }
 
-func (u *Unreachable) nearestHint() string {
+func (u *Unreachable) nearestHint() hint.Text {
 	var take []string
 	for _, r := range []object.Revision{u.Below, u.Above} {
 		if r > 0 {
@@ -139,5 +140,5 @@ func (u *Unreachable) nearestHint() string {
 	if len(take) == 0 {
 		return noneHint
 	}
-	return "the nearest restore points: " + strings.Join(take, ", or ")
+	return hint.F("the nearest restore points: %s", strings.Join(take, ", or "))
 }

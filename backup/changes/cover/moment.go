@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Mark says that a revision had been seen by a time, by the clock of the host that saw it. Marks come from
@@ -98,7 +99,7 @@ func ambiguous(at time.Time, found []Moment) error {
 	slices.Sort(names)
 	return fail.Refused(
 		fmt.Errorf("%s is %w: it was %s", stamp(at), ErrAmbiguous, strings.Join(names, ", or ")),
-		"choose one: --timeline "+found[0].Timeline.String()+" (`steward backup list` describes them)")
+		hint.F("choose one: --timeline %s (`{steward backup list}` describes them)", found[0].Timeline.String()))
 }
 
 // outside refuses a time that is no restore point, with the nearest ones on either side.
@@ -137,7 +138,7 @@ func outside(ws []Window, marks []Mark, t object.Timeline, at time.Time) error {
 		"the nearest restore points: "+strings.Join(hints, ", or "))
 }
 
-const noneHint = "`steward backup list` shows what can be restored"
+var noneHint = hint.F("`{steward backup list}` shows what can be restored")
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999Z07:00") }
 

@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // memoryMax bounds the memory of one Decode: parts, frames and content.
@@ -104,8 +105,7 @@ func (d *decoding) open(opts DecodeOptions) (io.Reader, error) {
 func noIdentity(o manifest.Object, why error) error {
 	return fail.Hint(fmt.Errorf("object %s is encrypted to %s: %w: %w", o.Key,
 		strings.Join(o.Recipients, ", "), ErrNoIdentity, why),
-		"pass the secret key of one of these public keys: --identity FILE (age-keygen -y FILE shows its "+
-			"public key)")
+		hint.F("pass the secret key of one of these public keys: --identity FILE ({age-keygen -y FILE} shows its public key)"))
 }
 
 // HoldsRecipient reports whether one of the identities belongs to one of the recipients. If the object still

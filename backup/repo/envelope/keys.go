@@ -13,8 +13,8 @@ import (
 	"filippo.io/age/tag"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
-	"etcd-steward/internal/term"
 )
 
 // maxRecipients is the most that age decrypts for. It encrypts for any number.
@@ -50,7 +50,7 @@ func ParseRecipients(keys []string) ([]age.Recipient, error) {
 	if hybrids > 0 && hybrids < len(out) {
 		return nil, fail.New(fail.Usage,
 			errors.New("recipients of both kinds: a quantum computer could decrypt with the age1... keys"),
-			"use keys of one kind; `age-keygen -pq` makes hybrid ones")
+			hint.F("use keys of one kind; `{age-keygen -pq}` makes hybrid ones"))
 	}
 	return out, nil
 }
@@ -85,10 +85,10 @@ const identityFileMax = input.MaxFile
 // LoadIdentities reads an identity file of age-keygen. It refuses (fail.Unsafe) a file that others can read.
 // A credential of systemd appears readable by its group, as systemd grants access with an ACL.
 func LoadIdentities(path string) ([]age.Identity, error) {
-	const hint = "pass the file with the secret key: --identity FILE"
+	const advice = "pass the file with the secret key: --identity FILE"
 	f, err := input.Open(path)
 	if err != nil {
-		return nil, fail.Hint(fmt.Errorf("read identities: %w", err), hint)
+		return nil, fail.Hint(fmt.Errorf("read identities: %w", err), advice)
 	}
 	defer func() { _ = f.Close() }()
 	st, err := f.Stat()
@@ -101,11 +101,11 @@ func LoadIdentities(path string) ([]age.Identity, error) {
 	}
 	if st.Mode().Perm()&others != 0 {
 		return nil, fail.Refused(fmt.Errorf("identity file %s can be read or changed by others (mode %04o)",
-			path, st.Mode().Perm()), "chmod 600 "+term.ShellWord(path))
+			path, st.Mode().Perm()), hint.F("{chmod 600 %s}", path))
 	}
 	text, err := input.ReadAll(f, identityFileMax)
 	if err != nil {
-		return nil, fail.Hint(fmt.Errorf("read identities: %w", err), hint)
+		return nil, fail.Hint(fmt.Errorf("read identities: %w", err), advice)
 	}
 	ids, err := parseIdentities(text)
 	if err != nil {

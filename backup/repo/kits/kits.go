@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const (
@@ -151,7 +152,7 @@ func (ks Kits) none(ctx context.Context, host string, id object.SnapshotID) erro
 	}
 	hosts, listErr := ks.Hosts(ctx)
 	if listErr != nil || len(hosts) == 0 {
-		return fail.Hint(err, "masters store one with `steward backup kit`, run as root")
+		return fail.Hint(err, hint.F("masters store one with `{steward backup kit}`, run as root").Elsewhere())
 	}
 	return fail.Hint(err, fmt.Sprintf("hosts with kits: %s", hosts))
 }

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // ExecuteOptions are the options of Execute.
@@ -142,7 +143,7 @@ func (ps Plans) anchored(ctx context.Context, p *Plan) error {
 		reason = err
 	}
 	return fail.Refused(fmt.Errorf("execute prune plan %s: none of the backups that it keeps exists: %w",
-		p.ID, reason), "nothing was removed; check the backups: steward backup verify")
+		p.ID, reason), hint.F("nothing was removed; check the backups: {steward backup verify}"))
 }
 
 func (ps Plans) remove(ctx context.Context, rm Removal, o ExecuteOptions) (Removed, error) {

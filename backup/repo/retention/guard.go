@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // PruneGap is longer than the interval between two prunes may be.
@@ -122,15 +123,14 @@ func Guard(p Policy, decisions []Decision, now time.Time, loc *time.Location, al
 			fmt.Errorf(
 				"%d of %d backups would be removed because of "+
 					"others that were stored later but are dated earlier", len(displaced), removed),
-			"check where those come from (`steward backup prune --dry-run`); to let them replace the "+
-				"others: steward backup prune --allow-large")
+			hint.F("check where those come from (`{steward backup prune --dry-run}`); to let them replace the others: {steward backup prune --allow-large}"))
 	}
 	if over := Overdue(p, decisions, now, loc); len(over) > overdueMax && !allowLarge {
 		return fail.Refused(
 			fmt.Errorf(
 				"%d of %d backups to remove would have been removed a week ago by this policy (%s): the "+
 					"policy was changed, or prune has not run for a long time", len(over), removed, p),
-			"check `steward backup prune --dry-run`; to confirm: steward backup prune --allow-large")
+			hint.F("check `{steward backup prune --dry-run}`; to confirm: {steward backup prune --allow-large}"))
 	}
 	return nil
 }

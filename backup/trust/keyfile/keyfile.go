@@ -17,8 +17,8 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/term"
 )
 
 const (
@@ -40,7 +40,7 @@ func Load(path string) (*trust.Signer, error) {
 	}
 	if st.Mode().Perm()&0o077 != 0 {
 		return nil, fail.Refused(fmt.Errorf("signing key %s has mode %04o: others can read it", path,
-			st.Mode().Perm()), "chmod 0600 "+term.ShellWord(path))
+			st.Mode().Perm()), hint.F("{chmod 0600 %s}", path))
 	}
 	text, err := rootdir.ReadAll(f, maxSize)
 	if err != nil {
@@ -51,7 +51,7 @@ func Load(path string) (*trust.Signer, error) {
 
 func parse(path string, text []byte) (*trust.Signer, error) {
 	wrong := fail.New(fail.Usage, fmt.Errorf("%s holds no Ed25519 private key in PEM", path),
-		"openssl genpkey -algorithm ed25519 makes one")
+		hint.F("{openssl genpkey -algorithm ed25519} makes one"))
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != pemBlock {
 		return nil, wrong
@@ -66,16 +66,16 @@ func parse(path string, text []byte) (*trust.Signer, error) {
 
 // LoadOrCreate reads the key, or creates one for the owner of the directory.
 func LoadOrCreate(path string) (*trust.Signer, error) {
-	const hint = "set another path: trust.key_file in the configuration, or --signing-key-file FILE"
+	const advice = "set another path: trust.key_file in the configuration, or --signing-key-file FILE"
 	s, err := Load(path)
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fail.Hint(err, hint)
+		return nil, fail.Hint(err, advice)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return s, err
 	}
 	if err := create(path); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, fail.Hint(fmt.Errorf("create signing key %s: %w", path, err), hint)
+		return nil, fail.Hint(fmt.Errorf("create signing key %s: %w", path, err), advice)
 	}
 	return Load(path)
 }

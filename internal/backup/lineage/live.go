@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -193,8 +194,8 @@ func (h *History) Yield(ctx context.Context, c Cluster, cause string, grace time
 	return fail.Refused(
 		fmt.Errorf("%w: %s, and %s recorded timeline %s %s ago", ErrStray, cause, live.mark.Host,
 			live.side.Timeline, term.Age(max(silent, 0))),
-		"run `steward health` on another master, and replace or stop this etcd; if it replaces that cluster: "+
-			AcceptCommand)
+		hint.F("run `%s` on another master, and replace or stop this etcd; if it replaces that cluster: {steward backup create --adopt}",
+			hint.F("{steward health}").Elsewhere()))
 }
 
 // Rejects returns why a timeline is not, or would not be, the established history; "" if it is.

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 )
 
@@ -69,7 +70,7 @@ func (s *Store) Newest(ctx context.Context) (string, error) {
 	id, err := plan.Newest(ctx, s.docs)
 	if err == nil && id == "" {
 		err = fail.New(fail.Wanting, fmt.Errorf("%w in %s", ErrNoPlan, s),
-			"check --store and --cluster: steward config show")
+			hint.F("check --store and --cluster: {steward config show}"))
 	}
 	return id, err
 }

@@ -18,8 +18,8 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/term"
 )
 
 // Dir is the state of a data directory, or of a WAL's.
@@ -116,8 +116,8 @@ func Resolve(path string) (string, error) {
 	if errors.As(err, &link) {
 		return "", fail.Refused(fmt.Errorf("root does not follow a link that another user can change: %w",
 			err),
-			fmt.Sprintf("ls -l %s; if the target is right, make root its owner: chown -h root %[1]s",
-				term.ShellWord(link.Path)))
+			hint.F("{ls -l %s}; if the target is right, make root its owner: {chown -h root %[1]s}",
+				link.Path))
 	}
 	return real, err
 }

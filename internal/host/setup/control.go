@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/wait"
@@ -218,21 +219,21 @@ func (c *Control) waitFor(ctx context.Context, w *host.Workload, running bool) e
 		return explainRunning(w, what, patience)
 	}
 	return fail.Hint(fmt.Errorf("%s did not start within %v", w.Label(), patience),
-		"systemctl status kubelet; crictl ps -a --name "+w.Program)
+		hint.F("{systemctl status kubelet}; {crictl ps -a --name %s}", w.Program))
 }
 
 // explainRunning returns the error of a workload that does not stop, with a command that stops it.
 func explainRunning(w *host.Workload, what string, patience time.Duration) error {
 	const why = "a kubelet that has not reached an API server since it started does not stop static pods"
 	pid, known := strings.CutPrefix(what, "process ")
-	hint := "systemctl status " + w.Unit
+	advice := hint.F("{systemctl status %s}", w.Unit)
 	switch {
 	case known && w.Kind == host.StaticPod:
-		hint = "kill " + pid + ", and repeat the command: " + why
+		advice = hint.F("{kill %s}, and repeat the command: %s", pid, why)
 	case known:
-		hint = "ps -fp " + pid + " shows the process; " + hint
+		advice = hint.F("{ps -fp %s} shows the process; %s", pid, advice)
 	case w.Kind == host.StaticPod:
-		hint = "crictl ps --name " + w.Program + " shows the container, and crictl stop ID stops it: " + why
+		advice = hint.F("{crictl ps --name %s} shows the container, and {crictl stop ID} stops it: %s", w.Program, why)
 	}
-	return fail.Hint(fmt.Errorf("%s still runs after %v: %s", w.Label(), patience, what), hint)
+	return fail.Hint(fmt.Errorf("%s still runs after %v: %s", w.Label(), patience, what), advice)
 }

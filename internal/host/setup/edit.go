@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/tree"
@@ -116,7 +117,7 @@ func (ed editor) replaceFile(file string, text []byte, mode fs.FileMode) error {
 	if st, err := os.Stat(real); err == nil && !st.Mode().IsRegular() {
 		// A mask is a link to /dev/null, which must never become a file.
 		return fail.Refused(fmt.Errorf("change %s: %s is not a regular file", file, real),
-			"ls -l "+file+" shows what it is; unmask the unit, or remove the link")
+			hint.F("{ls -l %s} shows what it is; unmask the unit, or remove the link", file))
 	}
 	old, err := rootdir.ReadFile(real, tree.MaxFile)
 	isNew := errors.Is(err, fs.ErrNotExist)

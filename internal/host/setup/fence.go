@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/wait"
 )
@@ -182,7 +183,7 @@ func (f *podFence) watchPods(ctx context.Context) error {
 		}
 	}
 	return fail.Refused(fmt.Errorf("%s keeps restarting after its manifests were moved", back.Label()),
-		"check ls -la "+f.control.Machine.Manifests+", run systemctl restart kubelet, and repeat the command")
+		hint.F("check {ls -la %s}, run {systemctl restart kubelet}, and repeat the command", f.control.Machine.Manifests))
 }
 
 // WakeKubelet waits for the process of a released static pod, and restarts the kubelet once if none appears.

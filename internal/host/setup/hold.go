@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 )
@@ -26,11 +27,11 @@ AssertPathExists=` + host.HoldCondition + `
 )
 
 // ReleaseByHand returns the commands with which a person ends a Hold, and starts the workload.
-func ReleaseByHand(w *host.Workload) string {
+func ReleaseByHand(w *host.Workload) hint.Text {
 	if w.Kind == host.StaticPod {
-		return "mv " + w.Parked + " " + w.Manifest
+		return hint.F("{mv %s %s}", w.Parked, w.Manifest)
 	}
-	return "rm " + dropInPath(w.Unit, holdFile) + "; systemctl daemon-reload; systemctl start " + w.Unit
+	return hint.F("{rm %s}; {systemctl daemon-reload}; {systemctl start %s}", dropInPath(w.Unit, holdFile), w.Unit)
 }
 
 func holdUnit(m *host.Machine, unitName string) error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/host/etcdconf"
@@ -170,6 +171,5 @@ func explainNoPKI(m *host.Machine, searched []PKI, value func(flag string) strin
 	return fail.Refused(
 		fmt.Errorf("this machine has no certificates for the new member: missing %s; searched %s",
 			strings.Join(missing, ", "), strings.Join(dirs, ", ")),
-		fmt.Sprintf("run `steward tls issue --host %s` here; or copy the members' CA to %s, and provide %s "+
-			"for those hosts, for server and client use", strings.Join(names, ","), k.CA, pair))
+		hint.F("run `{steward tls issue --host %s}` here; or copy the members' CA to %s, and provide %s for those hosts, for server and client use", strings.Join(names, ","), k.CA, pair))
 }

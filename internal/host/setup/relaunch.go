@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 )
@@ -35,7 +36,7 @@ func (c *Control) Relaunch(ctx context.Context, w *host.Workload, say func(strin
 	}
 	if w.Held {
 		return fail.Refused(fmt.Errorf("%s is held, and cannot restart", w.Label()),
-			"steward plan list shows the plan that holds it; without one: "+ReleaseByHand(w))
+			hint.F("{steward plan list} shows the plan that holds it; without one: %s", ReleaseByHand(w)))
 	}
 	if change == nil {
 		change = func() error { return nil }
@@ -79,7 +80,7 @@ func (c *Control) relaunchUnit(ctx context.Context, w *host.Workload) error {
 	}
 	return fail.Hint(fmt.Errorf("%s did not restart: systemd reports %s", w.Label(),
 		cmp.Or(now.Sub, now.Active)),
-		"journalctl -u "+w.Unit+" -e shows its log; steward doctor -u "+w.Unit+" explains it")
+		hint.F("{journalctl -u %s -e} shows its log; {steward doctor -u %s} explains it", w.Unit, w.Unit))
 }
 
 // A podRestart makes the kubelet replace a static pod.
@@ -137,7 +138,7 @@ func (r *podRestart) checkKubelet(ctx context.Context) error {
 		return err
 	}
 	return fail.Refused(fmt.Errorf("%s cannot restart: the kubelet is not running", r.w.Label()),
-		"systemctl start "+r.kubeletUnit()+", then repeat the command")
+		hint.F("{systemctl start %s}, then repeat the command", r.kubeletUnit()))
 }
 
 // samePod reports whether two manifests differ at most in their layout, which the kubelet ignores.
@@ -293,5 +294,5 @@ func (r *podRestart) awaitPod(ctx context.Context) error {
 		return err
 	}
 	return fail.Hint(fmt.Errorf("%s did not restart within %v", r.w.Label(), patience),
-		"systemctl status kubelet; crictl ps -a --name "+r.w.Program)
+		hint.F("{systemctl status kubelet}; {crictl ps -a --name %s}", r.w.Program))
 }

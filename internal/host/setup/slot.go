@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/tree"
 	"etcd-steward/internal/host/unit"
@@ -93,9 +94,9 @@ func checkUnitFree(m *host.Machine) error {
 	switch {
 	case s.Path != "":
 		return fail.Refused(fmt.Errorf("%s already exists, but steward finds no etcd that it runs", s.Path),
-			"check it with: systemctl cat "+newUnit+"; then repair or remove it")
+			hint.F("check it with: {systemctl cat %s}; then repair or remove it", newUnit))
 	case s.Masked:
-		return fail.Refused(errors.New(newUnit+" is masked"), "systemctl unmask "+newUnit)
+		return fail.Refused(errors.New(newUnit+" is masked"), hint.F("{systemctl unmask %s}", newUnit))
 	case !tree.Missing(err):
 		return fmt.Errorf("read %s: %w", newUnit, err)
 	}
@@ -158,15 +159,15 @@ func matchSlots(all []Slot, image string, like *Template) []Slot {
 
 // explainNoSlot returns why no etcd can be created here.
 func explainNoSlot(m *host.Machine) error {
-	err, hint := errors.New("this machine has no etcd, and none can be created"),
-		"install etcd with its unit or kubeadm's manifest, and repeat the command"
+	err, advice := errors.New("this machine has no etcd, and none can be created"),
+		hint.Plain("install etcd with its unit or kubeadm's manifest, and repeat the command")
 	if taken := checkUnitFree(m); taken != nil {
-		err, hint = fmt.Errorf("%w: %w", err, taken), fail.HintOf(taken)
+		err, advice = fmt.Errorf("%w: %w", err, taken), fail.AdviceOf(taken)
 	} else if len(m.Missed) > 0 {
 		err = fmt.Errorf("%w: %s seems to run one, but steward does not understand how", err, m.Missed[0])
-		hint = "steward config show gives the reason; stop and disable it if it is not needed"
+		advice = hint.F("{steward config show} gives the reason; stop and disable it if it is not needed")
 	} else if len(m.Problems) > 0 {
 		err = fmt.Errorf("%w; problem in %s", err, m.Problems[0])
 	}
-	return fail.Refused(err, hint)
+	return fail.Refused(err, advice)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // systemd implements Services over the system's D-Bus, or without one over systemd's own socket, which root
@@ -98,12 +99,12 @@ func (s *systemd) explainJob(ctx context.Context, verb Verb, unit, result string
 	err := fmt.Errorf("%s %s: systemd reports %q", verb, unit, result)
 	if result == "assert" {
 		return fail.Hint(fmt.Errorf("%w: an assertion keeps it from starting", err),
-			"systemctl cat "+unit+" shows the assertion")
+			hint.F("{systemctl cat %s} shows the assertion", unit))
 	}
 	if st, serr := s.State(ctx, unit); serr == nil {
 		err = fmt.Errorf("%w (%s, %s, %s)", err, st.Active, st.Sub, st.Result)
 	}
-	return fail.Hint(err, "journalctl -u "+unit+" -e shows its log; steward doctor -u "+unit+" explains it")
+	return fail.Hint(err, hint.F("{journalctl -u %s -e} shows its log; {steward doctor -u %s} explains it", unit, unit))
 }
 
 func hasName(err error, name string) bool {
@@ -136,8 +137,7 @@ func (s *systemd) Enable(ctx context.Context, unit string, on bool) error {
 	installs, _, err := conn.EnableUnitFilesContext(ctx, []string{unit}, false, false)
 	if err == nil && !installs {
 		err = fail.Hint(errors.New("the unit has no [Install] section, so it cannot start with the machine"),
-			"systemctl edit --full "+unit+
-				", add [Install] and WantedBy=multi-user.target, and repeat the command")
+			hint.F("{systemctl edit --full %s}, add [Install] and WantedBy=multi-user.target, and repeat the command", unit))
 	}
 	if err != nil {
 		return fmt.Errorf("enable %s: %w", unit, err)

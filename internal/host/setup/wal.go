@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/term"
 )
 
 // CheckWAL refuses a separate directory of the WAL in which a new etcd cannot start: etcd creates the WAL as
@@ -56,9 +56,8 @@ func CheckWAL(m *host.Machine, e *host.Workload, uid, gid int) error {
 	}
 	owner := disk.OwnerName(uid, gid)
 	return fail.Refused(fmt.Errorf("etcd's user (%s) cannot write to %s, where it creates the WAL %s", owner,
-		path.Dir(wal), path.Base(wal)), fmt.Sprintf(
-		"chown %s %s, or set wal-dir to a subdirectory of one that etcd owns; then repeat the command",
-		owner, term.ShellWord(path.Dir(wal))))
+		path.Dir(wal), path.Base(wal)), hint.F("{chown %s %s}, or set wal-dir to a subdirectory of one that etcd owns; then repeat the command",
+		owner, path.Dir(wal)))
 }
 
 // PrepareWAL creates the parent of the WAL's directory for etcd's user if it is missing. Etcd creates the

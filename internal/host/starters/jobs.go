@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/cmdline"
-	"etcd-steward/internal/term"
 )
 
 // jobFiles returns the configurations of cron and monit. Crontabs of users who cannot write etcd's data are
@@ -54,10 +54,10 @@ func findJobs(m *host.Machine, e *host.Workload) (all []starter) {
 			}
 			s := starter{
 				what: fmt.Sprintf("line %d of %s can start etcd", i+1, file), defeats: how == direct,
-				disable: fmt.Sprintf("sed -i --follow-symlinks '%ss/^/#/' %s", span, term.ShellWord(file)),
+				disable: hint.F("{sed -i --follow-symlinks %ss/^/#/ %s}", span, file),
 			}
 			if isMonit(file) {
-				s.disable += " && monit reload"
+				s.disable = hint.F("%s && {monit reload}", s.disable)
 			}
 			all = append(all, s)
 		}

@@ -12,16 +12,16 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/cmdline"
-	"etcd-steward/internal/term"
 )
 
 // A starter can act on an etcd that should stay stopped.
 type starter struct {
 	what    string
-	disable string // a command
-	defeats bool   // holding the etcd does not stop it
+	disable hint.Text // a command
+	defeats bool      // holding the etcd does not stop it
 }
 
 // maxWarnings leaves space for the other warnings of a plan.
@@ -30,13 +30,14 @@ const maxWarnings = 8
 // Check returns an error (exit 4) if something could start an etcd even while it is held, and warnings about
 // the other starters.
 func Check(m *host.Machine, e *host.Workload) (warnings []string, err error) {
-	var reasons, commands []string
+	var reasons []string
+	var commands []hint.Text
 	for _, s := range slices.Concat(findContainers(m, e), findRenewal(m), findUpgrade(m), findJobs(m, e),
 		findMissed(m)) {
 		if s.defeats {
 			reasons, commands = append(reasons, s.what), append(commands, s.disable)
 		} else {
-			warnings = append(warnings, s.what+"; to disable it: "+s.disable)
+			warnings = append(warnings, s.what+"; to disable it: "+s.disable.String())
 		}
 	}
 	if more := len(warnings) - maxWarnings; more > 1 {
@@ -44,7 +45,7 @@ func Check(m *host.Machine, e *host.Workload) (warnings []string, err error) {
 	}
 	if len(reasons) > 0 {
 		err = fail.Refused(errors.New(e.Name+" cannot be kept stopped: "+strings.Join(reasons, "; ")),
-			"type this, then repeat the command: "+strings.Join(commands, "; "))
+			hint.F("type this, then repeat the command: %s", hint.Join("; ", commands...)))
 	}
 	return warnings, err
 }
@@ -69,7 +70,7 @@ func findContainers(m *host.Machine, e *host.Workload) (all []starter) {
 		if err == nil && slices.ContainsFunc(runs, usesData) {
 			all = append(all, starter{
 				what:    fmt.Sprintf("docker restarts the container %s (policy %s)", c.Name, c.Restart),
-				disable: "docker update --restart=no " + term.ShellWord(c.Name),
+				disable: hint.F("{docker update --restart=no %s}", c.Name),
 				defeats: c.Restart == "always",
 			})
 		}
@@ -84,7 +85,7 @@ func findRenewal(m *host.Machine) []starter {
 		if m.Tree().Exists(path.Join(dir, timer)) {
 			return []starter{{
 				what:    timer + " can restart the control plane during the restore",
-				disable: "systemctl disable --now " + timer,
+				disable: hint.F("{systemctl disable --now %s}", timer),
 			}}
 		}
 	}
@@ -104,14 +105,14 @@ func findUpgrade(m *host.Machine) (all []starter) {
 		}
 		all = append(all, starter{
 			what:    fmt.Sprintf("kubeadm upgrade is running (process %d), and can roll etcd back", pid),
-			disable: fmt.Sprint("kill ", pid), defeats: true,
+			disable: hint.F("{kill %d}", pid), defeats: true,
 		})
 	}
 	const copies = "/etc/kubernetes/tmp/kubeadm-backup-etcd-*"
 	if len(m.Tree().Glob(copies)) > 0 {
 		all = append(all, starter{
 			what:    "the rollback of a kubeadm upgrade would bring back a copy of the old data",
-			disable: "mv " + copies + " /root/",
+			disable: hint.F("{mv} %s /root/", copies), // the shell expands the pattern
 		})
 	}
 	return all
@@ -123,9 +124,9 @@ func findMissed(m *host.Machine) (all []starter) {
 		s := starter{what: name + " seems to start an etcd"}
 		switch {
 		case strings.HasSuffix(name, ".service"):
-			s.disable = "systemctl disable --now " + term.ShellWord(name)
+			s.disable = hint.F("{systemctl disable --now %s}", name)
 		case path.IsAbs(name) && !strings.Contains(name, "/cron") && !isMonit(name): // see findJobs
-			s.disable = "remove etcd from that file, and reload its supervisor"
+			s.disable = hint.Plain("remove etcd from that file, and reload its supervisor")
 		default:
 			continue
 		}
