@@ -62,7 +62,8 @@ type logCheck struct {
 	timeline  object.Timeline
 	snaps     []cover.Snapshot // readable, and without known problems
 	manifests map[object.SnapshotID]*manifest.Manifest
-	want      []span // revisions to verify
+	oldest    object.Revision // of the timeline's backups, damaged ones included
+	want      []span          // revisions to verify
 	chosen    []object.Segment
 	proofs    []changes.Proof
 	opened    bool // an identity has decrypted a backup, so it is not simply a wrong one
@@ -110,6 +111,9 @@ func (o *Options) newLogCheck(ctx context.Context, c *repo.Catalog, t object.Tim
 	}
 	var usable []repo.Entry
 	for _, e := range c.Backups() {
+		if e.Timeline == t {
+			l.oldest = min(cmp.Or(l.oldest, e.Revision), e.Revision)
+		}
 		i := slices.IndexFunc(verdicts, func(v Verdict) bool { return v.ID == e.ID })
 		l.opened = l.opened || i >= 0 && e.Encrypted && verdicts[i].OK &&
 			verdicts[i].Level != marks.LevelBytes

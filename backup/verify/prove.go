@@ -67,7 +67,7 @@ func (l *logCheck) proveHashes(ctx context.Context) error {
 	for len(todo) > 0 {
 		base, reach, ok := l.findBase(todo[0].Revision, floor)
 		if !ok || reach < todo[0].Revision {
-			if !todo[0].own {
+			if !todo[0].own && !l.needsNoRebuild(todo[0].Proof) {
 				left++
 			}
 			todo = todo[1:]
@@ -94,6 +94,16 @@ func (l *logCheck) proveHashes(ctx context.Context) error {
 		l.notef("no hash of these revisions has been reported yet")
 	}
 	return nil
+}
+
+// needsNoRebuild reports whether a member's hash is of a revision that no restore takes from the log. A log
+// can begin before the oldest backup, and an idle cluster stays at the revision of its backup.
+func (l *logCheck) needsNoRebuild(p changes.Proof) bool {
+	return p.Revision < l.oldest || slices.ContainsFunc(l.snaps, func(s cover.Snapshot) bool {
+		db := l.manifests[s.ID].Database
+		contradicts := db.CompactRevision == p.CompactRevision && db.HashKV != p.Hash
+		return s.Revision == p.Revision && !l.bad[string(s.ID)] && !contradicts
+	})
 }
 
 // findBase returns the newest usable snapshot below a revision, and the last revision to which the usable
