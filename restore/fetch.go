@@ -75,9 +75,7 @@ func (p *Plan) explainDamage(ctx context.Context, l *point.Located, err error) e
 	advice := damagedHint
 	if id, ok := p.otherSnapshot(ctx, l); ok {
 		advice = hint.F(
-			"run the same command with --id %s --to-revision %d (and no other restore point): "+
-				"it restores the same revision from another snapshot, with its users and alarms; --id alone "+
-				"would lose later changes", id, l.Revision)
+			"run the same command with --id %s --to-revision %d (and no other restore point): it restores the same revision from another snapshot, with its users and alarms; --id alone would lose later changes", id, l.Revision)
 	}
 	return fail.New(fail.Wanting, err, hint.Join("; ", advice, suspectSigner(l.Snapshot)))
 }
@@ -220,7 +218,8 @@ func (p *Plan) tryFile(f *os.File) error {
 func explainFile(err error) error {
 	var machine syscall.Errno // an unreadable disk says nothing about the file
 	switch {
-	case !fail.AdviceOf(err).IsZero(), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
+	case !fail.AdviceOf(err).IsZero(),
+		errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
 		errors.Is(err, syscall.ENOSPC):
 		return err
 	case errors.As(err, &machine):

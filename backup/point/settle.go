@@ -67,8 +67,7 @@ func (l *Located) hintDetour(err error) error {
 		return err
 	}
 	return fail.New(fail.Wanting, err,
-		hint.F("--id %s --to-revision %d does without it: it starts from "+
-			"snapshot %s, revision %d, with its users and roles; or %s",
+		hint.F("--id %s --to-revision %d does without it: it starts from snapshot %s, revision %d, with its users and roles; or %s",
 			p.Snapshot.ID, l.Revision, p.Snapshot.ID, p.Snapshot.Revision, fail.AdviceOf(err)))
 }
 
