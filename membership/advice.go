@@ -2,10 +2,10 @@ package membership
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 )
@@ -34,52 +34,40 @@ func (o Origin) advice(c *Cluster) *Advice {
 	}}
 }
 
-// candidate is a command about a member, and the plan that it would make.
-type candidate struct {
-	verb   string // of `steward member`
-	id     ID
-	args   string
-	reason string // for --force
-	plan   func(o Origin, who string) (plan.Plan, error)
-}
-
-// first returns the first command whose plan can be made, or "".
-func (a *Advice) first(all ...candidate) string {
-	for _, c := range all {
-		o := a.origin
-		o.Force = c.reason
-		if _, err := c.plan(o, c.id.String()); err != nil {
-			continue
-		}
-		command := "steward member " + c.verb
-		if c.id != 0 {
-			m, _ := a.cluster.Member(c.id)
-			command += " " + a.cluster.argument(m)
-		}
-		if c.reason != "" {
-			return fmt.Sprintf("%s%s --force %q", command, c.args, c.reason)
-		}
-		return command + c.args
+// ifAccepted returns a command if its plan can be made. reason, unless empty, is passed with --force.
+func (a *Advice) ifAccepted(command hint.Text, reason string, try func(Origin) (plan.Plan, error)) hint.Text {
+	o := a.origin
+	o.Force = reason
+	if _, err := try(o); err != nil {
+		return hint.Text{}
 	}
-	return ""
-}
-
-func replacing(id uint64, reason string) candidate {
-	return candidate{
-		verb: "replace", id: ID(id), reason: reason,
-		plan: func(o Origin, who string) (plan.Plan, error) { return o.Replace(Replacement{Who: who}) },
+	if reason != "" {
+		return hint.F("{%s --force %s}", command, reason)
 	}
+	return command
 }
 
-func removing(id uint64, reason string) candidate {
-	return candidate{verb: "remove", id: ID(id), reason: reason, plan: Origin.Remove}
+// who returns how a command names a member.
+func (a *Advice) who(id uint64) string {
+	if a.cluster == nil {
+		return ID(id).String()
+	}
+	return a.cluster.argument(a.member(id))
 }
 
-func (a *Advice) update(id uint64, to Address, args string) string {
-	return a.first(candidate{
-		verb: "update", id: ID(id), args: " " + args,
-		plan: func(o Origin, who string) (plan.Plan, error) { return o.Update(who, to, false) },
-	})
+func (a *Advice) replace(id uint64, reason string) hint.Text {
+	return a.ifAccepted(hint.F("{steward member replace %s}", a.who(id)), reason,
+		func(o Origin) (plan.Plan, error) { return o.Replace(Replacement{Who: ID(id).String()}) })
+}
+
+func (a *Advice) remove(id uint64, reason string) hint.Text {
+	return a.ifAccepted(hint.F("{steward member remove %s}", a.who(id)), reason,
+		func(o Origin) (plan.Plan, error) { return o.Remove(ID(id).String()) })
+}
+
+func (a *Advice) update(id uint64, to Address, command hint.Text) string {
+	return a.ifAccepted(command, "",
+		func(o Origin) (plan.Plan, error) { return o.Update(ID(id).String(), to, false) }).String()
 }
 
 // member returns a member, or the zero value.
@@ -93,28 +81,37 @@ func (a *Advice) member(id uint64) (m Member) {
 // Lost returns the command for a member that is permanently lost: its replacement, or its removal if the
 // remaining members need repair first. "" means that the quorum is lost or that something else comes first:
 // [Advice.Next].
-func (a *Advice) Lost(id uint64) string {
-	if m := a.member(id); m.Name == "" || m.Learner {
-		return a.Remove(id)
+func (a *Advice) Lost(id uint64) string { return a.lost(id).String() }
+
+func (a *Advice) lost(id uint64) hint.Text {
+	if m := a.member(id); m.Name != "" && !m.Learner {
+		if command := a.replace(id, ""); !command.IsZero() {
+			return command
+		}
 	}
-	return a.first(replacing(id, ""), removing(id, ""))
+	return a.remove(id, "")
 }
 
 // Differing returns the command for a member that answers and must start again without its data.
-func (a *Advice) Differing(id uint64, reason string) string {
+func (a *Advice) Differing(id uint64, reason string) string { return a.differing(id, reason).String() }
+
+func (a *Advice) differing(id uint64, reason string) hint.Text {
 	if a.member(id).Learner {
-		return a.first(removing(id, ""), removing(id, reason))
+		return a.remove(id, "").Or(a.remove(id, reason))
 	}
-	return a.first(replacing(id, ""), replacing(id, reason), removing(id, reason))
+	return a.replace(id, "").Or(a.replace(id, reason)).Or(a.remove(id, reason))
 }
 
 // Promote returns the command that makes a learner a voter, or "" if it would be refused now.
-func (a *Advice) Promote(id uint64) string {
-	return a.first(candidate{verb: "promote", id: ID(id), plan: Origin.Promote})
+func (a *Advice) Promote(id uint64) string { return a.promote(id).String() }
+
+func (a *Advice) promote(id uint64) hint.Text {
+	return a.ifAccepted(hint.F("{steward member promote %s}", a.who(id)), "",
+		func(o Origin) (plan.Plan, error) { return o.Promote(ID(id).String()) })
 }
 
 // Remove returns the command that removes a member, or "" if it would be refused now.
-func (a *Advice) Remove(id uint64) string { return a.first(removing(id, "")) }
+func (a *Advice) Remove(id uint64) string { return a.remove(id, "").String() }
 
 // Readvertise returns the command that gives a member a client URL by which every machine reaches it, or ""
 // if it would be refused now.
@@ -122,7 +119,7 @@ func (a *Advice) Readvertise(id uint64) string {
 	m := a.member(id)
 	client := probe.Member{PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs}.AtPeer()
 	return a.update(id, Address{PeerURLs: m.PeerURLs, ClientURLs: []string{client}},
-		word(strings.Join(m.PeerURLs, ","))+" --client-url "+word(client))
+		hint.F("{steward member update %s %s --client-url %s}", a.who(id), strings.Join(m.PeerURLs, ","), client))
 }
 
 // anyAddress stands for an address that the operator fills in. RFC 5737 reserves it for examples.
@@ -132,14 +129,17 @@ const anyAddress = "://192.0.2.1:2380"
 // "" if it would be refused now.
 func (a *Advice) Readdress(id uint64) string {
 	scheme, _, _ := strings.Cut(cmp.Or(a.member(id).PeerURLs...), "://")
-	return a.update(id, Address{PeerURLs: []string{scheme + anyAddress}}, scheme+"://ADDRESS:2380")
+	return a.update(id, Address{PeerURLs: []string{scheme + anyAddress}},
+		hint.F("{steward member update %s %s://ADDRESS:2380}", a.who(id), scheme))
 }
 
 // Grow returns the command that adds a voter on a new machine, whose address is a placeholder in capitals, or
 // "" if it would be refused now.
-func (a *Advice) Grow() string {
+func (a *Advice) Grow() string { return a.grow().String() }
+
+func (a *Advice) grow() hint.Text {
 	if a.cluster == nil {
-		return ""
+		return hint.Text{}
 	}
 	scheme, name := "https", a.cluster.freeName()
 	for _, m := range a.cluster.Members {
@@ -147,44 +147,44 @@ func (a *Advice) Grow() string {
 			scheme = "http"
 		}
 	}
-	return a.first(candidate{
-		verb: "add", args: fmt.Sprintf(" %s %s://ADDRESS:2380", name, scheme),
-		plan: func(o Origin, _ string) (plan.Plan, error) {
+	return a.ifAccepted(hint.F("{steward member add %s %s://ADDRESS:2380}", name, scheme), "",
+		func(o Origin) (plan.Plan, error) {
 			return o.Add(Newcomer{Name: name, PeerURL: scheme + anyAddress})
-		},
-	})
+		})
 }
 
 // Next returns what to do first about the cluster as a whole, or "" if its members are in order.
-func (a *Advice) Next() string {
+func (a *Advice) Next() string { return a.next().String() }
+
+func (a *Advice) next() hint.Text {
 	if a.cluster == nil {
-		return ""
+		return hint.Text{}
 	}
 	if !a.cluster.model.State().CanCommit() {
-		return a.Recover()
+		return a.recovery()
 	}
-	var learners, voters []string
+	var learners, voters hint.Text
 	for _, m := range a.cluster.Members {
-		next := ""
+		var next hint.Text
 		if m.Answer == nil {
-			next = a.Lost(uint64(m.ID))
+			next = a.lost(uint64(m.ID))
 		} else {
-			next = a.Promote(uint64(m.ID))
+			next = a.promote(uint64(m.ID))
 		}
 		if m.Learner {
-			learners = append(learners, next)
+			learners = learners.Or(next)
 		} else {
-			voters = append(voters, next)
+			voters = voters.Or(next)
 		}
 	}
-	return cmp.Or(append(learners, voters...)...)
+	return learners.Or(voters)
 }
 
 // instead returns the hint for a change that the simulation refuses: what to do first, or else what would
 // make the change safe.
-func (o Origin) instead(c *Cluster, safe string) string {
+func (o Origin) instead(c *Cluster, safe string) hint.Text {
 	if o.terse {
-		return safe
+		return hint.Plain(safe)
 	}
-	return cmp.Or(o.advice(c).Next(), safe)
+	return o.advice(c).next().Or(hint.Plain(safe))
 }

@@ -16,7 +16,7 @@ func typed(t *testing.T, v *probe.View, command string) (p plan.Plan, ok bool, e
 	t.Helper()
 	force := ""
 	if before, after, found := strings.Cut(command, " --force "); found {
-		if _, err := fmt.Sscanf(after, "%q", &force); err != nil {
+		if _, err := fmt.Sscanf(strings.ReplaceAll(after, "'", `"`), "%q", &force); err != nil {
 			t.Fatalf("%q: the reason: %v", command, err)
 		}
 		command = before

@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/uptime"
@@ -101,8 +102,7 @@ func (b Basis) Outdated(cluster ID, now []Spec) error {
 // Outdated returns the refusal of a plan whose cluster was changed.
 func Outdated(format string, a ...any) error {
 	return fail.Refused(fmt.Errorf("the cluster changed since the plan was made: "+format, a...),
-		"check the members (steward member list), roll this plan back if it has begun (steward plan "+
-			"rollback PLAN), and make a new one")
+		hint.F("check the members ({steward member list}), roll this plan back if it has begun ({steward plan rollback PLAN}), and make a new one"))
 }
 
 func role(learner bool) string {

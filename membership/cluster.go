@@ -9,6 +9,7 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/quorum"
 )
@@ -52,7 +53,7 @@ func Read(v *probe.View) (*Cluster, error) {
 			}
 		}
 		return nil, fail.New(fail.Failed, errors.New("no member returned a member list"),
-			"steward member list")
+			hint.F("{steward member list}"))
 	}
 	c := &Cluster{
 		ID: ID(agreed.ClusterID), Leader: ID(agreed.Leader), term: agreed.Term, model: v.Cluster(),
@@ -109,7 +110,8 @@ func (c *Cluster) CheckCaughtUp(leaves ID) error {
 		return nil
 	}
 	return fail.Refused(fmt.Errorf("not now: the quorum would depend on %s, which must catch up first",
-		strings.Join(behind, " and ")), "find out why (steward health), then run the same command again")
+		strings.Join(behind, " and ")),
+		hint.F("find out why ({steward health}), then run the same command again"))
 }
 
 // CheckLeader refuses a cluster without a leader.
@@ -158,7 +160,7 @@ func (c *Cluster) Find(who string) (Member, error) {
 		return Member{}, fail.New(fail.Usage,
 			fmt.Errorf("no member has the ID, the name or a URL %q; the members are %s", who,
 				list(c.Members)),
-			"steward member list")
+			hint.F("{steward member list}"))
 	}
 	return Member{}, fail.New(fail.Usage, fmt.Errorf("%q is ambiguous: %s", who, list(found)), "pass its ID")
 }

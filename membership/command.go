@@ -17,16 +17,6 @@ func Commands(advice string) (all []string) {
 	return all
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:=,@%+\[\]-]+$`)
-
-// word quotes a string for a shell, if it needs that.
-func word(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
-
 var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 // argument returns a member's name for a command, or its ID if the name is not unique or not one word for a

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 )
 
 // calm is how long a leader must have led before members are changed (etcd-procedures, A).
@@ -65,8 +65,9 @@ func (c *Cluster) gates(s scope, led time.Duration) []gate.Gate {
 }
 
 var noLeader = gate.Gate{
-	Rule: "the cluster has a leader", Evidence: "no member knows one", Safe: "steward health",
-	Fix: gate.RestoreQuorum,
+	Rule: "the cluster has a leader", Evidence: "no member knows one",
+	Safe: hint.F("{steward health}").String(),
+	Fix:  gate.RestoreQuorum,
 }
 
 // led wants a leader that has led for a while.
@@ -114,7 +115,8 @@ func near(c gate.Cluster) (all []gate.Gate) {
 			// those two have preconditions of their own
 			if !strings.Contains(e, "alarm") && !strings.Contains(e, "no leader") {
 				all = append(all, gate.Gate{
-					Rule: "no member reports an error", Evidence: m.Name + ": " + e, Safe: "steward health",
+					Rule: "no member reports an error", Evidence: m.Name + ": " + e,
+					Safe:  hint.F("{steward health}").String(),
 					Force: true,
 				})
 			}
@@ -161,25 +163,25 @@ func (c *Cluster) learners(s scope) (all []gate.Gate) {
 }
 
 // hint returns what makes a precondition hold, with the command if the change that it takes is accepted.
-func (o Origin) hint(c *Cluster, g gate.Gate) string {
+func (o Origin) hint(c *Cluster, g gate.Gate) hint.Text {
 	if o.terse || g.Fix == 0 {
-		return g.Safe
+		return hint.Parse(g.Safe)
 	}
-	text, way := "", ""
+	text, way := "", hint.Text{}
 	switch a := o.advice(c); g.Fix {
 	case gate.RestoreQuorum:
-		way = a.Recover()
+		way = a.recovery()
 	case gate.RemoveMember:
-		text, way = "bring it back; if it is permanently lost: ", cmp.Or(a.Remove(g.Member), a.Next())
+		text, way = "bring it back; if it is permanently lost: ", a.remove(g.Member, "").Or(a.next())
 	case gate.ReplaceMember:
-		text, way = "replace that member: ", a.Differing(g.Member, "its data is corrupt")
+		text, way = "replace that member: ", a.differing(g.Member, "its data is corrupt")
 	case gate.SettleLearner:
-		text, way = g.Safe+": ", cmp.Or(a.Promote(g.Member), a.Remove(g.Member))
+		text, way = g.Safe+": ", a.promote(g.Member).Or(a.remove(g.Member, ""))
 	case gate.AddMember:
-		text, way = g.Safe+": ", a.Grow()
+		text, way = g.Safe+": ", a.grow()
 	}
-	if way == "" {
-		return g.Safe
+	if way.IsZero() {
+		return hint.Parse(g.Safe)
 	}
-	return text + way
+	return hint.F("%s%s", text, way)
 }

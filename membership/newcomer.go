@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // checkNewcomer checks the name and the URL of a member that is new beside all but one.
@@ -125,7 +126,7 @@ func (o Origin) urlTaken(c *Cluster, u *url.URL, found []string, raw string, sel
 					continue
 				}
 			}
-			kind, safe := "client", peerPort
+			kind, safe := "client", hint.Plain(peerPort)
 			if i < len(m.PeerURLs) {
 				kind, safe = "peer", o.orLost(c, m, "give the new member an address of its own")
 			}
@@ -137,12 +138,12 @@ func (o Origin) urlTaken(c *Cluster, u *url.URL, found []string, raw string, sel
 
 // orLost returns the hint for a name or URL that a member has: one that does not answer may be the one to
 // replace.
-func (o Origin) orLost(c *Cluster, m Member, otherwise string) string {
+func (o Origin) orLost(c *Cluster, m Member, otherwise string) hint.Text {
 	if o.terse || m.Answer != nil {
-		return otherwise
+		return hint.Plain(otherwise)
 	}
-	if way := o.advice(c).Lost(uint64(m.ID)); way != "" {
-		return "if that member is permanently lost: " + way
+	if way := o.advice(c).lost(uint64(m.ID)); !way.IsZero() {
+		return hint.F("if that member is permanently lost: %s", way)
 	}
-	return otherwise
+	return hint.Plain(otherwise)
 }

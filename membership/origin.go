@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -72,7 +73,7 @@ func (o Origin) Healthy() (*Cluster, []string, error) {
 	for i := range gates {
 		gates[i].Force = gates[i].Force && gates[i].Fix != gate.SettleLearner
 	}
-	warnings, err := gate.Pass(gates, o.Force, func(g gate.Gate) string { return o.hint(c, g) })
+	warnings, err := gate.Pass(gates, o.Force, func(g gate.Gate) hint.Text { return o.hint(c, g) })
 	return c, warnings, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 )
 
@@ -14,7 +15,7 @@ func (o Origin) Promote(who string) (p plan.Plan, err error) {
 		return p, err
 	}
 	if !m.Learner {
-		return p, gate.Refuse("nothing to do: steward member list", gate.Gate{
+		return p, gate.Refuse(hint.F("nothing to do: {steward member list}"), gate.Gate{
 			Rule: "only a learner is promoted", Evidence: m.String() + " is a voter already",
 		})
 	}

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 )
 
 // Place is what a restore command on this machine needs. Empty fields have the usual values.
@@ -18,7 +21,9 @@ type Place struct {
 
 // Recover returns what brings back a cluster without a quorum: starting the members that it lacks, or else
 // restoring what is left as a cluster of one.
-func (a *Advice) Recover() string {
+func (a *Advice) Recover() string { return a.recovery().String() }
+
+func (a *Advice) recovery() hint.Text {
 	if a.cluster == nil {
 		return a.restore(nil)
 	}
@@ -36,14 +41,14 @@ func (a *Advice) Recover() string {
 		}
 	}
 	if len(silent) == 0 {
-		return ""
+		return hint.Text{}
 	}
 	if survivor == nil {
 		survivor = learner
 	}
 	s := a.cluster.model.State()
 	lacks := max(s.Quorum-(s.Voters-len(silent)), 1)
-	return fmt.Sprintf("start etcd %s; if that is impossible: %s", a.cluster.whereToStart(silent, lacks),
+	return hint.F("start etcd %s; if that is impossible: %s", a.cluster.whereToStart(silent, lacks),
 		a.restore(survivor))
 }
 
@@ -72,27 +77,23 @@ func (c *Cluster) firstStart() string {
 	}
 	slices.Sort(initial)
 	return fmt.Sprintf("--name=%s --initial-cluster-state=existing --initial-cluster=%s", c.freeName(),
-		word(strings.Join(initial, ",")))
+		term.ShellWord(strings.Join(initial, ",")))
 }
 
 // restore returns how the cluster comes back from the data of the survivor, or from a backup if there is
 // none. Where the machines do not say what their etcds are, it comes back as a cluster of one, which grows.
-func (a *Advice) restore(survivor *Member) string {
+func (a *Advice) restore(survivor *Member) hint.Text {
 	if survivor != nil {
-		return fmt.Sprintf("on the machine of %s, once etcd is stopped there: steward restore survivor",
-			a.cluster.argument(*survivor))
+		return hint.F("on the machine of %s, once etcd is stopped there: {steward restore survivor}",
+			a.cluster.argument(*survivor)).Elsewhere()
 	}
 	p := a.origin.Place
 	if p.Name != "" { // this machine's etcd is defined, and so it is on the others
-		return "on one of the masters: steward restore plan"
+		return hint.F("on one of the masters: {steward restore plan}")
 	}
-	text := fmt.Sprintf("on the machine of %s, once etcd is stopped everywhere and %s renamed: "+
-		"steward restore data-dir --data-dir %[2]s --name %[1]s --initial-cluster %[1]s=%[3]s "+
-		"--initial-advertise-peer-urls %[3]s", word(cmp.Or(p.Name, "NAME")),
-		word(cmp.Or(p.DataDir, "/var/lib/etcd")), word(cmp.Or(p.PeerURL, "https://ADDRESS:2380")))
-	if p.Flags != "" {
-		text += " " + p.Flags
-	}
-	return "on an empty master, after pasting its recovery card: steward restore plan; " +
-		"if you start etcd yourself, " + text
+	dir, peer := cmp.Or(p.DataDir, "/var/lib/etcd"), cmp.Or(p.PeerURL, "https://ADDRESS:2380")
+	byHand := hint.F("{steward restore data-dir --data-dir %s --name NAME --initial-cluster NAME=%s --initial-advertise-peer-urls %s}",
+		dir, peer, peer)
+	return hint.F("on an empty master, after pasting its recovery card: {steward restore plan}; if you start etcd yourself, on the machine of NAME, once etcd is stopped everywhere and %s renamed: %s",
+		term.ShellWord(dir), hint.Join(" ", byHand, hint.Plain(p.Flags))).Elsewhere()
 }

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership/quorum"
 	"etcd-steward/membership/step"
@@ -55,7 +56,7 @@ func (c *Cluster) updatable(m Member, to Address) []gate.Gate {
 		(to.ClientURLs == nil || address.SameSet(m.ClientURLs, to.ClientURLs)):
 		return []gate.Gate{{
 			Rule: "an update changes something", Evidence: m.String() + " has that URL already",
-			Safe: "nothing to do: steward member list",
+			Safe: hint.F("nothing to do: {steward member list}").String(),
 		}}
 	case m.Learner && c.model.Rules.UpdatePromotes: // whatever it changes
 		return []gate.Gate{{

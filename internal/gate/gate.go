@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Gate is a precondition that is not met.
 type Gate struct {
 	Rule     string // what must hold
 	Evidence string // what was seen instead
-	Safe     string // what makes it hold
+	Safe     string // what makes it hold; a string, since package maintain has released it
 	Force    bool   // an operator may override it with a reason
 	Member   uint64 // that it is about; 0: the cluster
 	Fix      Fix    // the change of members that makes it hold; 0: Safe says it all
@@ -37,8 +38,8 @@ const (
 func (g Gate) String() string { return g.Rule + ": " + g.Evidence }
 
 // Pass refuses with exit code 4, unless all gates can be overridden and force gives the reason. It returns
-// those that were overridden, as warnings. hint explains what makes a gate hold; nil: its Safe does.
-func Pass(gates []Gate, force string, hint func(Gate) string) (overridden []string, err error) {
+// those that were overridden, as warnings. advise explains what makes a gate hold; nil: its Safe does.
+func Pass(gates []Gate, force string, advise func(Gate) hint.Text) (overridden []string, err error) {
 	var hard, soft []Gate
 	for _, g := range gates {
 		switch {
@@ -54,23 +55,23 @@ func Pass(gates []Gate, force string, hint func(Gate) string) (overridden []stri
 	if len(closed) == 0 {
 		return overridden, nil
 	}
-	text := closed[0].Safe
-	if hint != nil {
-		text = hint(closed[0])
+	text := hint.Parse(closed[0].Safe)
+	if advise != nil {
+		text = advise(closed[0])
 	}
 	if len(hard) == 0 {
-		text += `; to override it, add --force "REASON"`
+		text = hint.F(`%s; to override it, add --force "REASON"`, text)
 	}
 	return overridden, Refuse(text, closed...)
 }
 
 // Refuse returns the refusal of a change, with exit code 4.
-func Refuse(hint string, gates ...Gate) error {
+func Refuse(advice hint.Text, gates ...Gate) error {
 	texts := make([]string, len(gates))
 	for i, g := range gates {
 		texts[i] = g.String()
 	}
-	return fail.Refused(errors.New("refused: "+strings.Join(texts, "; ")), hint)
+	return fail.Refused(errors.New("refused: "+strings.Join(texts, "; ")), advice)
 }
 
 // Known limits a reason to the gates that were closed when it was given: its author did not know of

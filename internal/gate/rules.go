@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -63,7 +64,7 @@ func (c Cluster) Agreement() (all []Gate) {
 		all = append(all, Gate{
 			Rule:     "all members agree on the members and the leader",
 			Evidence: who + ": " + d.Text,
-			Safe:     "wait until the election is over; if it persists: steward health",
+			Safe:     hint.F("wait until the election is over; if it persists: {steward health}").String(),
 		})
 	}
 	return all
@@ -75,7 +76,7 @@ func (c Cluster) Answering() (all []Gate) {
 		if m.Answer == nil {
 			all = append(all, Gate{
 				Rule: "every voter answers", Evidence: m.Name + " does not", Member: m.ID, Force: true,
-				Safe: "bring it back: steward health", Fix: RemoveMember,
+				Safe: hint.F("bring it back: {steward health}").String(), Fix: RemoveMember,
 			})
 		}
 	}
@@ -130,16 +131,16 @@ func (c Cluster) alarm(a probe.Alarm) Gate {
 	}
 	g := Gate{
 		Rule: "no alarm is raised", Evidence: a.Kind + " of " + of, Member: a.Member,
-		Force: true, Safe: "steward health",
+		Force: true, Safe: hint.F("{steward health}").String(),
 	}
 	switch {
 	case a.Kind == "CORRUPT":
 		g.Force, g.Fix = false, ReplaceMember
-		g.Safe = "find the member whose data differs, and replace it: steward health"
+		g.Safe = hint.F("find the member whose data differs, and replace it: {steward health}").String()
 	case i < 0 && a.Member != 0:
-		g.Safe = "steward alarm disarm"
+		g.Safe = hint.F("{steward alarm disarm}").String()
 	case a.Kind == "NOSPACE":
-		g.Safe = "steward nospace"
+		g.Safe = hint.F("{steward nospace}").String()
 	}
 	return g
 }
@@ -154,7 +155,7 @@ func (c Cluster) SameData(certain bool) (all []Gate) {
 			if certain {
 				all = append(all, Gate{
 					Rule: "all members' data are known to be equal", Evidence: m.Name + " gave no hash",
-					Member: m.ID, Safe: "bring it back: steward health", Fix: RemoveMember,
+					Member: m.ID, Safe: hint.F("bring it back: {steward health}").String(), Fix: RemoveMember,
 				})
 			}
 		case first == nil:
@@ -176,6 +177,6 @@ func differ(a, b Member, certain bool) []Gate {
 		Rule: "all members hold the same data",
 		Evidence: fmt.Sprintf("%s has hash %08x at revision %d, %s has %08x at %d", a.Name, x.Sum, x.Revision,
 			b.Name, y.Sum, y.Revision),
-		Safe: "find the member whose data differs, and replace it: steward health",
+		Safe: hint.F("find the member whose data differs, and replace it: {steward health}").String(),
 	}}
 }

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 	"etcd-steward/membership/quorum"
@@ -62,9 +63,8 @@ func (j *job) initialCluster(ctx context.Context) (string, error) {
 	if !ok {
 		return "", fail.Refused(
 			fmt.Errorf("cluster %s has no member at %s: %s was not added", c.ID, n.PeerURL, n.Name),
-			fmt.Sprintf(
-				"check the members: steward member list; "+
-					"then roll the plan back: steward plan rollback %s --party %s", j.Plan.ID, n.Name))
+			hint.F("check the members: {steward member list}; then roll the plan back: {steward plan rollback %s --party %s}",
+				j.Plan.ID, n.Name))
 	}
 	return initialCluster(c.Specs(), m.ID, n.Name), nil
 }
@@ -111,7 +111,7 @@ func (j *job) evict(ctx context.Context) error {
 		}
 		if !m.Learner && !j.basis.Adds.Voter {
 			return fail.Refused(fmt.Errorf("%s is a voter already", m),
-				"remove it with a plan of its own: steward member remove "+m.ID.String())
+				hint.F("remove it with a plan of its own: {steward member remove %s}", m.ID))
 		}
 		if r.told.IsZero() {
 			j.say("removing %s again", m)

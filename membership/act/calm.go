@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership"
 	"etcd-steward/membership/step"
 )
@@ -40,7 +41,7 @@ func (j *job) awaitCalm(ctx context.Context) error {
 		if term == 0 {
 			why = errors.New("leadership is not stable: no member leads")
 		}
-		r.err = fail.Refused(why, "find out why (steward health), then run the same command again")
+		r.err = fail.Refused(why, hint.F("find out why ({steward health}), then run the same command again"))
 	}
 	return r.err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership"
 )
 
@@ -19,7 +20,7 @@ func (j *job) learner(c *membership.Cluster) (membership.Member, error) {
 	}
 	if !ok {
 		return m, fail.New(fail.Failed, errors.New("the learner is no longer a member: it was removed"),
-			"roll this plan back (steward plan rollback "+j.Plan.ID+"), and add the member again")
+			hint.F("roll this plan back ({steward plan rollback %s}), and add the member again", j.Plan.ID))
 	}
 	return m, nil
 }
@@ -59,13 +60,13 @@ func (j *job) catchUp(ctx context.Context) error {
 func (j *job) giveUp(ctx context.Context, m membership.Member, text string) error {
 	err := fmt.Errorf("learner %s made no progress for %v: %s", m.Spec, j.pace.NoProgress, text)
 	if j.basis.Adds == nil {
-		return fail.New(fail.Failed, err, "check its log; remove it with: steward member remove "+
-			m.ID.String())
+		return fail.New(fail.Failed, err,
+			hint.F("check its log; remove it with: {steward member remove %s}", m.ID))
 	}
 	if e := j.evict(ctx); e != nil {
 		return errors.Join(err, fmt.Errorf("remove it again: %w", e))
 	}
 	return fail.New(fail.Failed, fmt.Errorf("%w; it was removed again", err),
-		"check its log and the network between the members; then roll this plan back (steward plan rollback "+
-			j.Plan.ID+"), and make a new one")
+		hint.F("check its log and the network between the members; then roll this plan back ({steward plan rollback %s}), and make a new one",
+			j.Plan.ID))
 }

@@ -11,12 +11,12 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/etcdtls"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/space"
-	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 )
 
@@ -84,7 +84,7 @@ func (h *Host) checkData(e *host.Workload, b membership.Basis) error {
 	if err != nil || h.SetAside {
 		return err
 	}
-	const hint = "check what it is; add --set-aside to rename it"
+	const advice = "check what it is; add --set-aside to rename it"
 	for _, dir := range dirs {
 		used, err := inUse(dir)
 		switch {
@@ -92,9 +92,9 @@ func (h *Host) checkData(e *host.Workload, b membership.Basis) error {
 			return err
 		case !used:
 		case !isMember(e, b.Removed()):
-			return fail.Refused(fmt.Errorf("the data directory %s is not empty", dir), hint)
+			return fail.Refused(fmt.Errorf("the data directory %s is not empty", dir), advice)
 		default:
-			if err := h.checkRemovedData(e, b, "it may be alive: "+hint); err != nil {
+			if err := h.checkRemovedData(e, b, "it may be alive: "+advice); err != nil {
 				return err
 			}
 		}
@@ -120,7 +120,7 @@ func (h *Host) checkOwner(e *host.Workload) error {
 		}
 		if what := setup.Unreadable(h.Machine, uid, gid, file); what != "" {
 			return fail.Refused(fmt.Errorf("etcd runs as %s here, which cannot read %s", e.User, what),
-				"chown "+e.User+" "+term.ShellWord(what)+", and run the same command again")
+				hint.F("{chown %s %s}, and run the same command again", e.User, what))
 		}
 	}
 	return nil
@@ -139,7 +139,7 @@ func checkPort(ctx context.Context, raw string) error {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", u.Host)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fail.Refused(fmt.Errorf("port in use: another process listens at %s", u.Host),
-			"find it (ss -ltnp), stop it, and run the same command again")
+			hint.F("find it ({ss -ltnp}), stop it, and run the same command again"))
 	} else if err != nil {
 		return fmt.Errorf("listen at %s: %w", u.Host, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 )
@@ -54,7 +55,7 @@ type recipients struct {
 func (r recipients) Invoke(ctx context.Context, method string, request, reply any,
 	opts ...grpc.CallOption,
 ) error {
-	err := fail.New(fail.Failed, errors.New("no voter follows the leader"), "steward health")
+	err := fail.New(fail.Failed, errors.New("no voter follows the leader"), hint.F("{steward health}"))
 	for _, m := range r.members {
 		if m.Answer == nil {
 			err = fail.New(fail.Failed, fmt.Errorf("%s does not answer from here", m.Short()),

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
@@ -149,7 +150,7 @@ func (l *local) checkNew() error {
 		err = fmt.Errorf("the etcd of this machine (%s) is the member %s, not the new one", l.etcd.Name,
 			other)
 	}
-	return fail.Refused(err, fmt.Sprintf("undo it on its own machine; if that is permanently lost: "+
-		"steward plan rollback %s --party %s --without %s --force REASON", l.Plan.ID, membership.Operator,
-		l.Step.Party))
+	return fail.Refused(err,
+		hint.F("undo it on its own machine; if that is permanently lost: {steward plan rollback %s --party %s --without %s --force REASON}",
+			l.Plan.ID, membership.Operator, l.Step.Party))
 }

@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership"
 )
 
@@ -118,11 +119,11 @@ func successor(c *membership.Cluster, from, to membership.ID) (best membership.M
 	if best.Answer != nil {
 		return best, nil
 	}
-	evidence, hint := "no other member is one", "bring another voter back, or add one"
+	evidence, advice := "no other member is one", hint.Plain("bring another voter back, or add one")
 	if m, ok := c.Member(to); ok {
-		evidence, hint = m.String()+" is not", "name another one: steward member list"
+		evidence, advice = m.String()+" is not", hint.F("name another one: {steward member list}")
 	}
-	return best, gate.Refuse(hint, gate.Gate{
+	return best, gate.Refuse(advice, gate.Gate{
 		Rule: "only a healthy voter that has caught up can lead", Evidence: evidence,
 	})
 }

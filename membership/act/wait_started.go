@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -80,7 +81,7 @@ func (j *job) notStarted(ctx context.Context) error {
 }
 
 // startHint is the way out if an etcd that the plan has started is not what it should be.
-func startHint(p *plan.Plan) string {
-	return "check etcd's log on this machine (journalctl -u etcd, or crictl logs); " +
-		"then run the same command again, or: steward plan rollback " + p.ID
+func startHint(p *plan.Plan) hint.Text {
+	return hint.F("check etcd's log on this machine ({journalctl -u etcd}, or {crictl logs}); then run the same command again, or: {steward plan rollback %s}",
+		p.ID)
 }

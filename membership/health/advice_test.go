@@ -17,7 +17,7 @@ import (
 func refusal(v *probe.View, command string) error {
 	force := ""
 	if before, reason, found := strings.Cut(command, " --force "); found {
-		command = before
+		command, reason = before, strings.ReplaceAll(reason, "'", `"`)
 		if _, err := fmt.Sscanf(reason, "%q", &force); err != nil || strings.ContainsAny(force, "$`\\") {
 			return fmt.Errorf("the reason %s: %w", reason, err)
 		}
@@ -108,6 +108,15 @@ func TestAdviceIsAccepted(t *testing.T) {
 	}
 	if commands < 1000 {
 		t.Errorf("only %d commands were met", commands)
+	}
+}
+
+// TestCommandsQuoteNames checks that a name is one argument, and never a command of its own.
+func TestCommandsQuoteNames(t *testing.T) {
+	f := Judge(Input{Now: now, Copies: []Copy{{Name: "b; steward defrag", Err: errors.New("denied")}}})[0]
+	const want = "steward backup list --store 'b; steward defrag'"
+	if f.Next != want || len(f.Commands) != 1 || f.Commands[0] != want {
+		t.Errorf("%q has the commands %q", f.Next, f.Commands)
 	}
 }
 

@@ -2,114 +2,111 @@ package health
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/maintain"
 )
 
-const (
-	inSeconds = "check again in 10 seconds: steward health"
-	inAMinute = "check again in a minute: steward health"
-	onItsHost = "on its host: steward doctor"
+var (
+	inSeconds = hint.F("check again in 10 seconds: {steward health}")
+	inAMinute = hint.F("check again in a minute: {steward health}")
+	onItsHost = hint.F("on its host: {steward doctor}")
 
-	restoreSurvivor = "steward restore survivor"
+	restoreSurvivor = hint.F("{steward restore survivor}")
 
 	// checkPeers is for members that answer here and do not reach each other.
-	checkPeers = "check the peer certificates, the firewall between the peer ports and the clocks, on each " +
-		"of their hosts: steward doctor"
+	checkPeers = hint.F("check the peer certificates, the firewall between the peer ports and the clocks, on each of their hosts: {steward doctor}")
 )
 
 // steps joins the steps that are not empty.
-func steps(all ...string) string {
-	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")
-}
+func steps(all ...hint.Text) hint.Text { return hint.Join("; ", all...) }
 
-// when returns a command under a condition, or "" without a command.
-func when(condition, command string) string {
+// when returns a command under a condition, or nothing without a command.
+func when(condition, command string) hint.Text {
 	if command == "" {
-		return ""
+		return hint.Text{}
 	}
-	return condition + ": " + command
+	return hint.F("%s: %s", condition, hint.Parse(command))
 }
 
 // firstStep returns what must be done before a change that is refused now.
-func (w *adviser) firstStep() string {
+func (w *adviser) firstStep() hint.Text {
 	next := w.advice.Next()
 	if strings.HasPrefix(next, "steward member replace ") ||
 		strings.HasPrefix(next, "steward member remove ") {
 		// Only its operator knows whether that member will come back.
-		return "start etcd on every member; if one is permanently lost: " + next
+		return when("start etcd on every member; if one is permanently lost", next)
 	}
-	return cmp.Or(next, inAMinute)
+	return hint.Parse(next).Or(inAMinute)
 }
 
 // refill returns what to do about the first voter that is missing.
-func (w *adviser) refill() string {
+func (w *adviser) refill() hint.Text {
 	for _, m := range w.agreed.Members {
 		if !m.Learner && !w.answers(m) {
-			return steps("start etcd on "+w.name(m.ID), w.ifLost(m.ID))
+			return steps(hint.F("start etcd on %s", w.name(m.ID)), w.ifLost(m.ID))
 		}
 	}
 	return inSeconds
 }
 
 // ifLost returns what to do about a member that does not come back. Right after an election, that is unknown.
-func (w *adviser) ifLost(id uint64) string {
-	return cmp.Or(when("if it is permanently lost", cmp.Or(w.advice.Lost(id), w.advice.Next())), inAMinute)
+func (w *adviser) ifLost(id uint64) hint.Text {
+	return when("if it is permanently lost", cmp.Or(w.advice.Lost(id), w.advice.Next())).Or(inAMinute)
 }
 
-// askOurs returns the command that asks only members of this cluster which answer, or "".
-func (w *adviser) askOurs() string {
+// askOurs returns the command that asks only members of this cluster which answer, if any.
+func (w *adviser) askOurs() hint.Text {
 	var ours []string
 	for _, a := range w.ours() {
 		ours = append(ours, a.Endpoint)
 	}
 	if len(ours) == 0 {
-		return ""
+		return hint.Text{}
 	}
 	slices.Sort(ours)
-	return "steward health --endpoints " + strings.Join(slices.Compact(ours), ",")
+	return hint.F("{steward health --endpoints %s}", strings.Join(slices.Compact(ours), ","))
 }
 
 // otherCluster returns what to do about an answer of another cluster. At the address of a member, that one's
 // machine still has old data.
-func (w *adviser) otherCluster(d probe.Dissent) string {
+func (w *adviser) otherCluster(d probe.Dissent) hint.Text {
 	for _, m := range w.agreed.Members {
 		if !m.Leads(d.Endpoint) {
 			continue
 		}
 		if way := w.advice.Lost(m.ID); way != "" {
-			return "the machine of " + w.name(m.ID) +
-				" runs etcd with the data of another cluster; if those are not needed: " + way
+			return hint.F("the machine of %s runs etcd with the data of another cluster; if those are not needed: %s",
+				w.name(m.ID), hint.Parse(way))
 		}
 	}
-	return "ask one cluster at a time: " + w.askOurs()
+	return hint.F("ask one cluster at a time: %s", w.askOurs())
 }
 
 // readvertise returns how a member gets a client URL that leads to it.
-func (w *adviser) readvertise(id uint64) string {
+func (w *adviser) readvertise(id uint64) hint.Text {
 	m, _ := w.agreed.Member(id)
-	return cmp.Or(w.advice.Readvertise(id), "on its host, set --advertise-client-urls to "+m.AtPeer()+
-		" and restart etcd")
+	return hint.Parse(w.advice.Readvertise(id)).Or(
+		hint.F("on its host, set --advertise-client-urls to %s and restart etcd", m.AtPeer()))
 }
 
 // diverged returns what to do if members hold different data. No program can tell which history is right:
 // most members may have the wrong one. odd are those that differ from most.
-func (w *adviser) diverged(odd ...uint64) string {
-	all := []string{"steward backup create", "find out whose data is right (docs/operate/health.md, divergence)"}
+func (w *adviser) diverged(odd ...uint64) hint.Text {
+	all := hint.F("{steward backup create}; find out whose data is right (docs/operate/health.md, divergence)")
 	for _, id := range odd {
-		all = append(all, when("if "+w.name(id)+" is wrong", w.advice.Differing(id, "its data differs")))
+		all = steps(all, when("if "+w.name(id)+" is wrong", w.advice.Differing(id, "its data differs")))
 	}
-	return steps(all...)
+	return all
 }
 
 // allowed returns a command of maintenance if its gates accept it, with a reason if they want one, and
 // otherwise what must be done first.
-func (w *adviser) allowed(command string, gates []gate.Gate) string {
+func (w *adviser) allowed(command hint.Text, gates []gate.Gate) hint.Text {
 	if len(gates) == 0 {
 		return command
 	}
@@ -117,9 +114,9 @@ func (w *adviser) allowed(command string, gates []gate.Gate) string {
 		return w.firstStep()
 	}
 	if i := slices.IndexFunc(gates, func(g gate.Gate) bool { return !g.Force }); i >= 0 {
-		return gates[i].Safe
+		return hint.Parse(gates[i].Safe)
 	}
-	return command + ` --force "the health check advises it"`
+	return hint.F("{%s --force %s}", command, "the health check advises it")
 }
 
 const (
@@ -147,52 +144,52 @@ func hasFreePages(a *probe.Answer) bool { return maintain.FreeShare(a) >= worthF
 
 // shrink returns how a member's database becomes smaller. Commands without anything to remove are left out:
 // an operator would repeat them again and again.
-func (w *adviser) shrink(a *probe.Answer) string {
-	compact, defrag := "", ""
+func (w *adviser) shrink(a *probe.Answer) hint.Text {
+	var compact, defrag hint.Text
 	switch n := history(a); {
 	case n > maintain.DefaultKeep:
-		compact = "steward compact"
+		compact = hint.F("{steward compact}")
 	case n > fewRevisions:
-		compact = fmt.Sprintf("steward compact --keep %d", fewRevisions)
+		compact = hint.F("{steward compact --keep %d}", fewRevisions)
 	}
-	if compact != "" {
+	if !compact.IsZero() {
 		compact = w.allowed(compact, compactGates(w.view))
 	}
 	full := float64(a.DBSize) >= quotaWarning*float64(a.Quota) // below that, etcd reuses free pages
-	if full && (compact != "" || hasFreePages(a)) {
-		defrag = w.allowed("steward defrag", defragGates(w.view))
+	if full && (!compact.IsZero() || hasFreePages(a)) {
+		defrag = w.allowed(hint.F("{steward defrag}"), defragGates(w.view))
 	}
-	if compact == defrag {
-		defrag = "" // both wait for the same
+	if compact.String() == defrag.String() {
+		defrag = hint.Text{} // both wait for the same
 	}
-	if compact == "" && defrag == "" {
-		return deleteKeys
+	if compact.IsZero() && defrag.IsZero() {
+		return hint.Plain(deleteKeys)
 	}
-	return steps(compact, defrag, "if that is not enough, "+deleteKeys)
+	return steps(compact, defrag, hint.F("if that is not enough, %s", deleteKeys))
 }
 
 // nospace returns the way out of a full database. If `steward nospace` has nothing left to remove, keys or
 // the quota come first.
-func (w *adviser) nospace(member uint64) string {
-	next := w.allowed("steward nospace", nospaceGates(w.view))
+func (w *adviser) nospace(member uint64) hint.Text {
+	next := w.allowed(hint.F("{steward nospace}"), nospaceGates(w.view))
 	a := w.view.ByID(member)
 	if a == nil || history(a) > 0 || hasFreePages(a) || len(disarmGates(w.view)) == 0 {
 		return next
 	}
-	return deleteKeys + "; then: " + next
+	return hint.F("%s; then: %s", deleteKeys, next)
 }
 
 // disarm returns how to disarm alarms. A voter that does not answer comes first: its data may differ.
-func (w *adviser) disarm() string {
+func (w *adviser) disarm() hint.Text {
 	gates := disarmGates(w.view)
 	for _, m := range w.agreed.Members {
 		if len(gates) > 0 && !m.Learner && w.view.ByID(m.ID) == nil {
 			way := cmp.Or(w.advice.Lost(m.ID),
 				w.advice.Differing(m.ID, "the alarm cannot be disarmed without it"))
-			return steps("start etcd on "+w.name(m.ID), when("if it is permanently lost", way))
+			return steps(hint.F("start etcd on %s", w.name(m.ID)), when("if it is permanently lost", way))
 		}
 	}
-	return w.allowed("steward alarm disarm", gates)
+	return w.allowed(hint.F("{steward alarm disarm}"), gates)
 }
 
 func disarmGates(v *probe.View) []gate.Gate { return maintain.GatesOfDisarm(v, maintain.Alarms(v)) }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // Backup is what is known of the cluster's backups.
@@ -111,18 +113,17 @@ type backupJudge struct {
 
 func (b backupJudge) judgeAll() {
 	if !b.Configured {
-		b.add(Info, "backup-not-configured", 0, Finding{
+		b.add(Info, "backup-not-configured", 0, draft{
 			Text: "no store is configured: the state of the backups is unknown",
-			Next: "on a running master: steward setup; on an empty one, paste the recovery card; " +
-				"or once: steward health --store s3://BUCKET/PREFIX",
+			Next: hint.F("on a running master: {steward setup}; on an empty one, paste the recovery card; or once: {steward health --store s3://BUCKET/PREFIX}"),
 		})
 		return
 	}
 	b.judgeRecorder()
 	if b.Err != nil {
-		b.add(Warning, "backup-store", 0, Finding{
+		b.add(Warning, "backup-store", 0, draft{
 			Text:     "the backups cannot be read",
-			Evidence: b.Err.Error(), Next: cmp.Or(b.Hint, "steward backup list"),
+			Evidence: b.Err.Error(), Next: hint.Parse(b.Hint).Or(hint.F("{steward backup list}")),
 			NotReady: "store: " + b.Err.Error(),
 		})
 		if b.Read.IsZero() {
@@ -144,14 +145,13 @@ func (b backupJudge) judgeBreaks() {
 	if len(b.Breaks) == 0 {
 		return
 	}
-	f := Finding{
+	f := draft{
 		Text: "etcd's history has a break: data may be lost", Evidence: strings.Join(b.Breaks, "; "),
-		Next: "to get the earlier data back: steward restore plan; " +
-			"to accept the new history: steward backup create --adopt",
+		Next: hint.F("to get the earlier data back: {steward restore plan}; to accept the new history: {steward backup create --adopt}"),
 	}
 	if b.Stray != "" { // a restore would take writes from a cluster that works
 		f.Text = "the etcd on " + b.Stray + " has another history than the cluster that is backed up"
-		f.Next = "stop that etcd; to replace its member, follow the advice on another master: steward health"
+		f.Next = hint.F("stop that etcd; to replace its member, follow the advice on another master: {steward health}")
 	}
 	b.add(Critical, HistoryBreak, 0, f)
 }
@@ -159,8 +159,9 @@ func (b backupJudge) judgeBreaks() {
 func (b backupJudge) judgeAge() {
 	switch age := b.Now.Sub(b.Newest); {
 	case b.Newest.IsZero():
-		b.add(Critical, BackupMissing, 0, Finding{
-			Text: "there is no backup to restore from", Evidence: b.Store, Next: "steward backup create",
+		b.add(Critical, BackupMissing, 0, draft{
+			Text: "there is no backup to restore from", Evidence: b.Store,
+			Next:     hint.F("{steward backup create}"),
 			NotReady: "no backup yet",
 		})
 	case age > b.MaxAge:
@@ -168,20 +169,19 @@ func (b backupJudge) judgeAge() {
 		if age > 4*b.MaxAge {
 			severity = Critical
 		}
-		b.add(severity, BackupStale, 0, Finding{
+		b.add(severity, BackupStale, 0, draft{
 			Text: "the newest backup is " + span(age) + " old",
 			Evidence: fmt.Sprintf("%s at revision %d; at most %s is expected", b.NewestID, b.NewestRevision,
 				span(b.MaxAge)),
-			Next: "steward backup create; find out on the masters why stewardd takes none: " +
-				"journalctl -u stewardd",
+			Next:     hint.F("{steward backup create}; find out on the masters why stewardd takes none: {journalctl -u stewardd}"),
 			NotReady: fmt.Sprintf("the newest backup is %s old (limit %s)", age.Round(time.Second), b.MaxAge),
 		})
 	}
 	if ahead := b.Ahead.Sub(b.Now); ahead > 0 {
-		f := Finding{
+		f := draft{
 			Text:     "the newest backup is dated in the future",
 			Evidence: fmt.Sprintf("%s ahead, by the clock of %s", span(ahead), b.AheadHost),
-			Next:     "check the clocks there and here: timedatectl",
+			Next:     hint.F("check the clocks there and here: {timedatectl}"),
 		}
 		if b.OnlyAhead {
 			f.NotReady = fmt.Sprintf("the newest backup is dated %s ahead: check the clocks of this host and of %s",
@@ -196,17 +196,17 @@ func (b backupJudge) judgeRefusal() {
 	if b.Refusal == nil {
 		return
 	}
-	severity, f := Warning, Finding{Evidence: b.Refusal.Evidence, Next: "steward backup trust adopt"}
+	severity, f := Warning, draft{Evidence: b.Refusal.Evidence, Next: hint.F("{steward backup trust adopt}")}
 	switch b.Refusal.Cause {
 	case Unsigned:
 		f.Text = "a restore would refuse the newest restore point: it is not signed"
-		f.Next = "steward backup create; for what an older release has stored: " + f.Next
+		f.Next = hint.F("{steward backup create}; for what an older release has stored: %s", f.Next)
 	case KeyExcluded:
 		f.Text = "no trusted host has signed the newest backup: a restore would not use it"
-		f.Next = "if the key is a master's, pin it; compare: steward backup trust list"
+		f.Next = hint.F("if the key is a master's, pin it; compare: {steward backup trust list}")
 	case KeyUnknown: // this says nothing about the machine that will restore
 		severity, f.Text = Info, "a restore on this machine needs --trust: it does not know the backup's key"
-		f.Next = "add the masters' keys to trust.hosts; each master prints its own: steward config show"
+		f.Next = hint.F("add the masters' keys to trust.hosts; each master prints its own: {steward config show}")
 	case OlderUnsigned:
 		severity, f.Text = Info, "a restore would refuse older backups: they are not signed"
 	}
@@ -215,15 +215,15 @@ func (b backupJudge) judgeRefusal() {
 
 func (b backupJudge) judgeUpkeep() {
 	if b.Unpruned != "" {
-		b.add(Warning, "retention", 0, Finding{
+		b.add(Warning, "retention", 0, draft{
 			Text: "retention is not applied: the store grows without limit", Evidence: b.Unpruned,
-			Next: b.UnprunedNext,
+			Next: hint.Parse(b.UnprunedNext),
 		})
 	}
 	if b.PausedUntil.After(b.Now) {
-		b.add(Info, "paused", 0, Finding{
+		b.add(Info, "paused", 0, draft{
 			Text:     "scheduled jobs are paused for another " + span(b.PausedUntil.Sub(b.Now)),
-			Evidence: b.PausedWhy, Next: "steward pause --end",
+			Evidence: b.PausedWhy, Next: hint.F("{steward pause --end}"),
 		})
 	}
 }

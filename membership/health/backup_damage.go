@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // A DamagedBackup failed a verification, or lacks its data or an intact manifest.
@@ -17,19 +19,19 @@ type DamagedRange struct {
 	Found       time.Time
 }
 
-const afterDamage = "steward backup create; steward backup verify --all"
+var afterDamage = hint.F("{steward backup create}; {steward backup verify --all}")
 
 // judgeSnapshots reports damaged backups. IDs sort by time.
 func (b backupJudge) judgeSnapshots() {
 	switch {
 	case len(b.Damaged) > 0 && b.Damaged[0].ID > b.NewestID:
 		d := b.Damaged[0]
-		b.add(Critical, BackupDamaged, 0, Finding{
+		b.add(Critical, BackupDamaged, 0, draft{
 			Text: "the newest backup is damaged", Evidence: d.ID + ": " + d.Problem, Next: afterDamage,
 			NotReady: fmt.Sprintf("backup %s is damaged: %s", d.ID, d.Problem),
 		})
 	case !b.Verified.IsZero() && !b.VerifiedOK:
-		f := Finding{
+		f := draft{
 			Text:     "the last backup that was verified is damaged",
 			Evidence: b.VerifiedID + ": " + b.VerifyProblem, Next: afterDamage,
 		}
@@ -38,9 +40,9 @@ func (b backupJudge) judgeSnapshots() {
 		}
 		b.add(Critical, BackupDamaged, 0, f)
 	case len(b.Damaged) > 0:
-		b.add(Info, BackupDamaged, 0, Finding{
+		b.add(Info, BackupDamaged, 0, draft{
 			Text: "an older backup is damaged", Evidence: b.Damaged[0].ID + ": " + b.Damaged[0].Problem,
-			Next: "steward backup list --all",
+			Next: hint.F("{steward backup list --all}"),
 		})
 	}
 }
@@ -52,10 +54,10 @@ func (b backupJudge) judgeLog() {
 		return
 	}
 	d := b.DamagedLog[0]
-	severity, f := Critical, Finding{
+	severity, f := Critical, draft{
 		Text:     "the change log is damaged before the newest backup",
 		Evidence: fmt.Sprintf("revisions %d to %d: %s", d.First, d.Last, d.Problem),
-		Next:     "check the store's disks; steward backup verify --all",
+		Next:     hint.F("check the store's disks; {steward backup verify --all}"),
 	}
 	switch {
 	case d.Last > b.NewestRevision:
@@ -71,9 +73,9 @@ func (b backupJudge) judgeLog() {
 }
 
 func (b backupJudge) judgeVerificationAge() {
-	severity, f := Warning, Finding{Next: "steward backup verify"}
+	severity, f := Warning, draft{Next: hint.F("{steward backup verify}")}
 	if strings.HasPrefix(b.Store, "s3:") { // a master's own keys may only write
-		f.Next = "with keys that can read backups, as those of the restore role: " + f.Next
+		f.Next = hint.F("with keys that can read backups, as those of the restore role: %s", f.Next)
 	}
 	switch age := b.Now.Sub(b.Verified); {
 	case b.Newest.IsZero():

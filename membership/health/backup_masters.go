@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // A Daemon is a stewardd, by its last report.
@@ -28,13 +30,13 @@ func (d Daemon) Silent(now time.Time) bool { return now.Sub(d.At) > silentAfter 
 // judgeDaemons warns of daemons that have stopped. A member that never had one gets advice only: one daemon
 // is enough for backups.
 func (b backupJudge) judgeDaemons() {
-	const join = "steward setup --join"
+	join := hint.F("{steward setup --join}")
 	var hosts []string
 	if b.WithoutDaemon != "" {
 		hosts = append(hosts, b.WithoutDaemon)
-		b.add(Warning, "daemon-none", 0, Finding{
+		b.add(Warning, "daemon-none", 0, draft{
 			Text: "stewardd does not run on this master", Evidence: "no answer on " + b.WithoutDaemon,
-			Next: "systemctl start stewardd; if the machine is new: " + join,
+			Next: hint.F("{systemctl start stewardd}; if the machine is new: %s", join),
 		})
 	}
 	for _, d := range b.Daemons {
@@ -45,19 +47,19 @@ func (b backupJudge) judgeDaemons() {
 			hosts = append(hosts, d.Host)
 		}
 		if d.Silent(b.Read) {
-			b.add(Warning, "daemon-silent", 0, Finding{
+			b.add(Warning, "daemon-silent", 0, draft{
 				Text:     fmt.Sprintf("stewardd on %s last reported %s ago", d.Host, span(b.Now.Sub(d.At))),
 				Evidence: "it reports every hour; a host that was removed is forgotten after a day",
-				Next:     "on that host: systemctl status stewardd",
+				Next:     hint.F("on that host: {systemctl status stewardd}"),
 			})
 		}
 	}
 	// Without a kit or a member's name among the daemons, backups are taken from outside on purpose.
 	if who := b.membersWithout(hosts); who != "" && len(hosts) > 0 &&
 		(len(b.Kits) > 0 || slices.ContainsFunc(hosts, b.isMember)) {
-		b.add(Info, "daemon-none", 0, Finding{
+		b.add(Info, "daemon-none", 0, draft{
 			Text: "no stewardd runs on " + who, Evidence: "backups depend on " + strings.Join(hosts, ", "),
-			Next: "there: " + join,
+			Next: hint.F("there: %s", join),
 		})
 	}
 }
@@ -67,23 +69,23 @@ func (b backupJudge) judgeKits() {
 	hosts := slices.Clone(b.Kits)
 	if b.WithoutKit != "" {
 		hosts = append(hosts, b.WithoutKit)
-		b.add(Info, "kit-none", 0, Finding{
+		b.add(Info, "kit-none", 0, draft{
 			Text:     "this master has no node kit: backups alone cannot restore an empty machine",
-			Evidence: "no kit of " + b.WithoutKit + " in " + b.Store, Next: "steward backup kit",
+			Evidence: "no kit of " + b.WithoutKit + " in " + b.Store, Next: hint.F("{steward backup kit}"),
 		})
 	}
 	if who := b.membersWithout(hosts); who != "" && len(b.Kits) > 0 {
-		b.add(Info, "kit-none", 0, Finding{
+		b.add(Info, "kit-none", 0, draft{
 			Text:     "no node kit of " + who + ": backups alone cannot restore an empty machine",
-			Evidence: "the store has kits of " + strings.Join(b.Kits, ", "), Next: "there: steward backup kit",
+			Evidence: "the store has kits of " + strings.Join(b.Kits, ", "),
+			Next:     hint.F("there: {steward backup kit}"),
 		})
 	}
 	if len(b.CAKeys) > 0 {
-		b.add(Info, "kit-ca-keys", 0, Finding{
+		b.add(Info, "kit-ca-keys", 0, draft{
 			Text:     "the node kit lacks the CA keys: without them, lost masters cannot be restored",
 			Evidence: strings.Join(b.CAKeys, ", "),
-			Next: "to include them, on each master: steward setup --ca-keys; " +
-				"if you keep them elsewhere: steward setup --ca-keys=false",
+			Next:     hint.F("to include them, on each master: {steward setup --ca-keys}; if you keep them elsewhere: {steward setup --ca-keys=false}"),
 		})
 	}
 }
@@ -91,17 +93,17 @@ func (b backupJudge) judgeKits() {
 // judgeMaster reports what remains after the setup of this master.
 func (b backupJudge) judgeMaster() {
 	if b.Unpinned { // no warning: other masters may still have to join
-		b.add(Info, "keys-unpinned", 0, Finding{
+		b.add(Info, "keys-unpinned", 0, draft{
 			Text:     "no keys are pinned: verifications can be forged",
 			Evidence: "trust.roster_key is set, but not trust.hosts",
-			Next:     "when all masters have joined, on each: steward setup --pin",
+			Next:     hint.F("when all masters have joined, on each: {steward setup --pin}"),
 		})
 	}
 	if b.SharedWith != "" { // no warning: another program may carry the directory away
-		b.add(Info, StoreShared, 0, Finding{
+		b.add(Info, StoreShared, 0, draft{
 			Text:     "the store is on etcd's disk: if that fails, data and backups are lost",
 			Evidence: "on one file system with " + b.SharedWith,
-			Next:     "use a store on another machine, or add one under copies (docs/backup/copies.md)",
+			Next:     hint.Plain("use a store on another machine, or add one under copies (docs/backup/copies.md)"),
 		})
 	}
 }

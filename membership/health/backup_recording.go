@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // Gap is a range of revisions that cannot be restored.
@@ -49,8 +51,8 @@ func (b backupJudge) judgeRecorder() {
 		reasons = append(reasons, r.Stopped)
 	}
 	if why := strings.Join(reasons, "; "); why != "" {
-		b.add(Warning, "record-lag", 0, Finding{
-			Text: notRecorded, Evidence: why, Next: "on the masters: journalctl -u stewardd",
+		b.add(Warning, "record-lag", 0, draft{
+			Text: notRecorded, Evidence: why, Next: hint.F("on the masters: {journalctl -u stewardd}"),
 			NotReady: "changes: " + why,
 		})
 	}
@@ -73,8 +75,8 @@ func (b backupJudge) judgeLag() {
 		slices.ContainsFunc(b.Daemons, func(d Daemon) bool { return d.Records }) {
 		return // its first flush is not due yet
 	}
-	b.add(Warning, "record-lag", 0, Finding{
-		Text: notRecorded, Evidence: evidence, Next: "on the masters: systemctl status stewardd",
+	b.add(Warning, "record-lag", 0, draft{
+		Text: notRecorded, Evidence: evidence, Next: hint.F("on the masters: {systemctl status stewardd}"),
 	})
 }
 
@@ -84,16 +86,16 @@ func (b backupJudge) judgeGaps() {
 	case b.Gaps[0].Open:
 		b.addOpenGap(b.Gaps[0].Text)
 	default: // nothing can be done about a gap that a later backup ends
-		b.add(Info, "record-gap", 0, Finding{
+		b.add(Info, "record-gap", 0, draft{
 			Text: "some moments between backups cannot be restored", Evidence: b.Gaps[0].Text,
-			Next: "steward backup list",
+			Next: hint.F("{steward backup list}"),
 		})
 	}
 }
 
 func (b backupJudge) addOpenGap(evidence string) {
-	b.add(Warning, "record-gap", 0, Finding{
+	b.add(Warning, "record-gap", 0, draft{
 		Text:     "what happens now cannot be restored: the change log has a gap, and no backup is newer",
-		Evidence: evidence, Next: "steward backup create", NotReady: "changes: " + evidence,
+		Evidence: evidence, Next: hint.F("{steward backup create}"), NotReady: "changes: " + evidence,
 	})
 }

@@ -80,7 +80,7 @@ var dataCases = []judgeCase{
 	{"the revision went back a while ago", func(in *Input) {
 		in.History = seen(at(time.Hour-time.Second, well(3),
 			func(v *probe.View) { v.Answers[1].Revision = 950 }), at(time.Minute, well(3), same))
-	}, []finding{{Critical, WentBack, "m2", "", ""}}},
+	}, []finding{{Critical, WentBack, "m2", "", "lost its data: steward restore plan"}}},
 	{"it went back yesterday", func(in *Input) {
 		in.History = seen(at(day, well(3), func(v *probe.View) { v.Answers[1].Revision = 950 }),
 			at(day-time.Minute, well(3), same))

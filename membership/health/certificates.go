@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/pki/check"
 )
@@ -77,9 +78,9 @@ func (j *judge) certificates() {
 	for _, c := range j.Certificates {
 		switch {
 		case c.Err != nil:
-			j.add(Warning, "certificate", 0, Finding{
+			j.add(Warning, "certificate", 0, draft{
 				Member: c.Where, Text: "a configured certificate cannot be read", Evidence: c.Err.Error(),
-				Next: "steward config show",
+				Next: hint.F("{steward config show}"),
 			})
 		default:
 			add(c.Where, 0, c.Leaf, c.Foreign)
@@ -106,11 +107,11 @@ func (j *judge) certificate(where string, member uint64, c *x509.Certificate, fo
 	} else if p.Fails {
 		text = " has expired"
 	}
-	f := Finding{Text: what + text, Next: p.Next, Evidence: fmt.Sprintf("%q, %s, %s %s",
+	f := draft{Text: what + text, Next: hint.Parse(p.Next), Evidence: fmt.Sprintf("%q, %s, %s %s",
 		cmp.Or(c.Subject.CommonName, c.Subject.String()), where, moment, at.UTC().Format(time.RFC3339))}
-	if strings.Contains(f.Next, "tls rotate") && !allVote(j.View) {
-		if f.Next = "on the machine that holds it: steward tls issue"; c.IsCA {
-			f.Next = "rotate the CA once all members are healthy; steward tls check"
+	if strings.Contains(p.Next, "tls rotate") && !allVote(j.View) {
+		if f.Next = hint.F("on the machine that holds it: {steward tls issue}"); c.IsCA {
+			f.Next = hint.F("rotate the CA once all members are healthy; {steward tls check}")
 		}
 	}
 	if member == 0 {
@@ -139,8 +140,8 @@ func judgeRoles(j *judge) {
 			if p.Level == check.Critical {
 				severity, text = Critical, "does not work as "
 			}
-			j.add(severity, "tls", 0, Finding{
-				Member: r.Where, Text: text + r.Role, Evidence: p.Text, Next: "steward tls check",
+			j.add(severity, "tls", 0, draft{
+				Member: r.Where, Text: text + r.Role, Evidence: p.Text, Next: hint.F("{steward tls check}"),
 			})
 		}
 	}

@@ -3,6 +3,8 @@ package health
 import (
 	"fmt"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // Copy is what is known of a further store, compared with the first one.
@@ -20,16 +22,16 @@ func judgeCopies(j *judge) {
 	for _, c := range j.Copies {
 		switch lag := j.Now.Sub(c.Since); {
 		case c.Err != nil:
-			j.add(Warning, "copy-store", 0, Finding{
+			j.add(Warning, "copy-store", 0, draft{
 				Text: "copy " + c.Name + " cannot be checked", Evidence: c.Err.Error(),
-				Next: "steward backup list --store " + c.Name,
+				Next: hint.F("{steward backup list --store %s}", c.Name),
 			})
 		case c.Waiting > 0 && lag > c.Limit:
-			j.add(Warning, "copy-lag", 0, Finding{
+			j.add(Warning, "copy-lag", 0, draft{
 				Text: fmt.Sprintf("copy %s is %s behind", c.Name, span(lag)),
 				Evidence: fmt.Sprintf("backups and segments missing from %s: %d; at most %s is expected",
 					c.Store, c.Waiting, span(c.Limit)),
-				Next: "steward backup copy --to " + c.Name,
+				Next: hint.F("{steward backup copy --to %s}", c.Name),
 			})
 		}
 	}

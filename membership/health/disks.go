@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -47,12 +48,13 @@ func (j *judge) disk(a *probe.Answer, l latency, all, before probe.Histogram) {
 	case p99 >= l.warning:
 		severity = Warning
 	}
-	j.add(severity, l.kind, a.MemberID, Finding{
+	j.add(severity, l.kind, a.MemberID, draft{
 		Text: fmt.Sprintf("slow disk: p99 %s latency is %.0f ms (etcd recommends < %.0f ms)", l.name,
 			p99*1000,
 			l.info*1000),
-		Evidence: fmt.Sprintf("99th percentile of %d, %s", h.Count, since),
-		Next:     "give etcd a disk of its own, an SSD; check what else writes to it", Confidence: confidence,
+		Evidence:   fmt.Sprintf("99th percentile of %d, %s", h.Count, since),
+		Next:       hint.Plain("give etcd a disk of its own, an SSD; check what else writes to it"),
+		Confidence: confidence,
 	})
 }
 
@@ -74,19 +76,19 @@ func (j *judge) clocks() {
 		}
 	}
 	if len(known) > 1 && (behind || ahead) {
-		j.add(Warning, "clock", 0, Finding{
+		j.add(Warning, "clock", 0, draft{
 			Text:     "this host's clock differs from all members'",
 			Evidence: "theirs is " + offset(known[0].Clock),
-			Next:     "check the time synchronisation here: timedatectl",
+			Next:     hint.F("check the time synchronisation here: {timedatectl}"),
 		})
 		return
 	}
 	for _, a := range known {
 		if a.Clock.Abs() > clockWarning+clockMargin+a.RTT/2 {
-			j.add(Warning, "clock", a.MemberID, Finding{
+			j.add(Warning, "clock", a.MemberID, draft{
 				Text:     "its clock differs from this host's",
 				Evidence: offset(a.Clock) + ", to half a second",
-				Next:     "check the time synchronisation, on its host: timedatectl",
+				Next:     hint.F("check the time synchronisation, on its host: {timedatectl}"),
 			})
 		}
 	}

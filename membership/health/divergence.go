@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -42,9 +43,10 @@ func (j *judge) hashes() {
 		unknown = append(unknown, "members are compacted at different revisions")
 	}
 	if len(unknown) > 0 {
-		j.add(Info, HashUnknown, 0, Finding{
+		j.add(Info, HashUnknown, 0, draft{
 			Text:     "the data of some members could not be compared",
-			Evidence: strings.Join(unknown, "; "), Next: "allow more time: steward health --timeout 1m",
+			Evidence: strings.Join(unknown, "; "),
+			Next:     hint.F("allow more time: {steward health --timeout 1m}"),
 		})
 	}
 }
@@ -65,7 +67,7 @@ func (j *judge) differentData(revision, compact int64, sums map[uint32][]*probe.
 			}
 		}
 	}
-	j.add(Critical, Divergence, 0, Finding{
+	j.add(Critical, Divergence, 0, draft{
 		Text: "members hold different data at one revision",
 		Evidence: fmt.Sprintf("at revision %d, compacted at %d: %s", revision, compact,
 			strings.Join(evidence, ", ")),
@@ -86,7 +88,7 @@ func (j *judge) revisions() {
 				continue
 			}
 			seen[pair] = true
-			j.add(Critical, Divergence, 0, Finding{
+			j.add(Critical, Divergence, 0, draft{
 				Text: "members that have applied the same entries are at different revisions",
 				Evidence: fmt.Sprintf("%s at revision %d after entry %d, %s at %d after %d",
 					j.name(a.MemberID), a.Revision, a.Applied, j.name(b.MemberID), b.After.Revision,
@@ -118,12 +120,12 @@ func (j *judge) foreignEntries() {
 			continue // another leader was elected meanwhile, and the old one does not know yet
 		}
 		if a.Applied > leader.After.Index {
-			j.add(Critical, Divergence, a.MemberID, Finding{
+			j.add(Critical, Divergence, a.MemberID, draft{
 				Text: "has applied entries that the leader does not have: its data has another history",
 				Evidence: fmt.Sprintf("applied entry %d; the leader, %s, has %d", a.Applied,
 					j.name(leader.MemberID), leader.After.Index),
-				Next: steps("steward backup create",
-					j.advice.Differing(a.MemberID, "its data has another history")),
+				Next: steps(hint.F("{steward backup create}"),
+					hint.Parse(j.advice.Differing(a.MemberID, "its data has another history"))),
 			})
 		}
 	}
@@ -135,16 +137,14 @@ const eventAge = time.Hour
 // past judges what shows only in comparison with earlier views.
 func (j *judge) past() {
 	for _, e := range j.History.events(j.View, j.agreed, j.Now) {
-		f := Finding{
+		f := draft{
 			Text: "its revision went backwards: acknowledged writes were lost", Evidence: e.text,
-			Next: "if it was restored on purpose with the same cluster ID, " +
-				"restart everything that watches etcd; otherwise: steward backup create; " + onItsHost,
+			Next: hint.F("if it was restored on purpose with the same cluster ID, restart everything that watches etcd; if the whole cluster lost its data: {steward restore plan}; otherwise: {steward backup create}; %s",
+				onItsHost),
 		}
 		if e.kind == ClusterChanged {
 			f.Text = "the cluster ID changed"
-			f.Next = "if another tool restored it on purpose: steward backup create --adopt; " +
-				"if its data were lost: steward restore plan; " +
-				"otherwise check the endpoints: steward member list"
+			f.Next = hint.F("if another tool restored it on purpose: {steward backup create --adopt}; if its data were lost: {steward restore plan}; otherwise check the endpoints: {steward member list}")
 		}
 		j.add(Critical, e.kind, e.member, f)
 	}

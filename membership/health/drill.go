@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // remindAfter is how long a drill, or the check of an identity, is taken as proof.
@@ -29,20 +31,20 @@ type Rehearsal struct {
 
 // judgeRehearsal judges drills and the checks of the identity.
 func (b backupJudge) judgeRehearsal() {
-	const drill = "steward drill --identity FILE --no-standby" // a success from a standby is not recorded
+	drill := hint.F("{steward drill --identity FILE --no-standby}") // a success from a standby is not recorded
 	r := b.Rehearsal
 	switch age, limit := b.Now.Sub(r.Proven), cmp.Or(r.MaxAge, remindAfter); {
 	case r.Failure != "":
-		b.add(Critical, "drill-failed", 0, Finding{
+		b.add(Critical, "drill-failed", 0, draft{
 			Text: "a drill has failed: a restore would fail too", Evidence: r.Failure,
-			Next: "steward backup create; " + drill,
+			Next: hint.F("{steward backup create}; %s", drill),
 		})
 	case !r.Proven.IsZero() && age > limit:
 		severity := Info
 		if r.MaxAge > 0 {
 			severity = Warning
 		}
-		b.add(severity, "drill-old", 0, Finding{
+		b.add(severity, "drill-old", 0, draft{
 			Text:     "the last successful drill is " + span(age) + " old",
 			Evidence: fmt.Sprintf("at most %s is expected", span(limit)), Next: drill,
 		})
@@ -52,16 +54,16 @@ func (b backupJudge) judgeRehearsal() {
 		if r.IdentityChecked {
 			evidence = "the last check is " + span(age) + " old"
 		}
-		b.add(Info, "identity-unchecked", 0, Finding{
+		b.add(Info, "identity-unchecked", 0, draft{
 			Text: "check that you still have the identity that decrypts the backups", Evidence: evidence,
-			Next: "steward identity check --identity FILE",
+			Next: hint.F("{steward identity check --identity FILE}"),
 		})
 	}
 	if r.IdentityOnMaster {
-		b.add(Info, "identity-on-master", 0, Finding{
+		b.add(Info, "identity-on-master", 0, draft{
 			Text:     "this master may hold the identity: an intruder here could read every backup",
 			Evidence: "allow_identity_on_master is true for drill or standby",
-			Next:     "move them to another machine, then remove the setting and the identity here",
+			Next:     hint.Plain("move them to another machine, then remove the setting and the identity here"),
 		})
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
@@ -151,15 +152,29 @@ type judge struct {
 	found []Finding
 }
 
+// A draft is the part of a finding that each rule writes.
+type draft struct {
+	Member, Text, Evidence, NotReady string
+
+	Next       hint.Text
+	Confidence Confidence
+}
+
 // add adds a finding about a member; ID 0 is the cluster.
-func (j *judge) add(s Severity, k Kind, member uint64, f Finding) {
-	f.Severity, f.Kind = s, k
+func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
+	f := Finding{
+		Severity: s, Kind: k, Member: d.Member, Text: d.Text, Evidence: d.Evidence, NotReady: d.NotReady,
+		Next: d.Next.String(), Confidence: cmp.Or(d.Confidence, Certain),
+	}
 	if member != 0 {
 		f.MemberID = fmt.Sprintf("%016x", member)
 		f.Member = cmp.Or(f.Member, j.name(member))
 	}
-	f.Confidence = cmp.Or(f.Confidence, Certain)
-	f.Commands = membership.Commands(f.Next)
+	for _, c := range d.Next.Commands() {
+		if c.Words[0] == "steward" {
+			f.Commands = append(f.Commands, c.String())
+		}
+	}
 	// Two endpoints of one member, for example, lead to the same finding.
 	if !slices.ContainsFunc(j.found, func(g Finding) bool {
 		return g.Kind == f.Kind && g.Member == f.Member && g.MemberID == f.MemberID && g.Text == f.Text
@@ -182,8 +197,11 @@ func (j *judge) needStore() {
 }
 
 func usesStore(command string) bool {
+	if command == restoreSurvivor.String() {
+		return false
+	}
 	words := strings.Fields(command)
-	return command != restoreSurvivor && slices.Contains([]string{"backup", "restore", "plan"}, words[1]) ||
+	return slices.Contains([]string{"backup", "restore", "plan"}, words[1]) ||
 		words[1] == "member" && words[2] != "list" || words[1] == "tls" && words[2] == "rotate"
 }
 

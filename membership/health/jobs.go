@@ -1,9 +1,10 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // FailingJob is a job of a master's stewardd whose every attempt has failed since a moment. What it says is
@@ -16,21 +17,20 @@ type FailingJob struct {
 }
 
 // jobNext is what to do about each reason.
-var jobNext = map[string]string{
-	"permission": "on its host, check who owns the directory in the error: " +
-		"its user must be able to write there",
-	"disk-full":     "on its host, free space on the disk that holds the spool directory: df -h",
-	"certificates":  "on its host: steward tls renew; systemctl status steward-renew.timer",
-	"found-wanting": "steward backup verify --all",
+var jobNext = map[string]hint.Text{
+	"permission":    hint.Plain("on its host, check who owns the directory in the error: its user must be able to write there"),
+	"disk-full":     hint.F("on its host, free space on the disk that holds the spool directory: {df -h}"),
+	"certificates":  hint.F("on its host: {steward tls renew}; {systemctl status steward-renew.timer}"),
+	"found-wanting": hint.F("{steward backup verify --all}"),
 }
 
 // jobs judges the masters' daemons by their own reports: the success of others hides a failure on one.
 func (j *judge) jobs() {
 	for _, f := range j.Jobs {
-		j.add(Warning, "job-failing", 0, Finding{
+		j.add(Warning, "job-failing", 0, draft{
 			Member: f.Host, Text: fmt.Sprintf("stewardd's job %s fails there (%s)", f.Job, f.Reason),
 			Evidence: fmt.Sprintf("since %s: %s", f.Since.UTC().Format(time.RFC3339), f.Error),
-			Next:     cmp.Or(jobNext[f.Reason], "on its host, check the log: journalctl -u stewardd"),
+			Next:     jobNext[f.Reason].Or(hint.F("on its host, check the log: {journalctl -u stewardd}")),
 		})
 	}
 }

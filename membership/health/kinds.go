@@ -2,7 +2,8 @@ package health
 
 import "slices"
 
-// Kind is a stable word for what a finding is about. Scripts may compare it; docs/reference/checks.md explains each.
+// Kind is a stable word for what a finding is about. Scripts may compare it;
+// docs/reference/checks.md explains each.
 type Kind string
 
 // The kinds that other packages compare.

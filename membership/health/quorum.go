@@ -1,11 +1,11 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -16,9 +16,10 @@ func (j *judge) quorum() {
 	case len(j.agreed.Members) == 0:
 		return
 	case !j.agreed.Quorum && !s.CanCommit():
-		f := Finding{
+		f := draft{
 			Text: "no quorum: nothing can be written", Evidence: evidence,
-			Next: cmp.Or(j.advice.Recover(), checkPeers), Confidence: Likely, // members may reach each other
+			Next:       hint.Parse(j.advice.Recover()).Or(checkPeers),
+			Confidence: Likely, // members may reach each other
 		}
 		if j.isApart() {
 			f.Text = "no quorum, although enough members answer: " +
@@ -29,16 +30,16 @@ func (j *judge) quorum() {
 		return
 	case !j.agreed.Quorum && slices.ContainsFunc(j.up,
 		func(a *probe.Answer) bool { return !a.Learner && a.Leader != 0 }):
-		f := Finding{
+		f := draft{
 			Text:       "a majority follows one leader, but no linearizable read came back",
 			Evidence:   evidence,
-			Next:       "check the load and the disks, on the leader's host: steward doctor",
+			Next:       hint.F("check the load and the disks, on the leader's host: {steward doctor}"),
 			Confidence: Likely,
 		}
 		if j.agreed.Leader != 0 && j.leading() == nil {
 			f.Text = "the leader, " + j.name(j.agreed.Leader) +
 				", does not answer, and no linearizable read came back"
-			f.Next = inSeconds + "; if the others did not elect another leader, " + onItsHost
+			f.Next = hint.F("%s; if the others did not elect another leader, %s", inSeconds, onItsHost)
 		}
 		j.add(Critical, "read-fails", 0, f)
 	}
@@ -47,9 +48,9 @@ func (j *judge) quorum() {
 
 // tolerance judges how many further voters may fail.
 func (j *judge) tolerance(evidence string) {
-	s, f, severity, kind := j.state, Finding{Evidence: evidence}, Warning, Kind("fault-tolerance")
-	grow := func(condition string) string {
-		return cmp.Or(when(condition, j.advice.Grow()), j.firstStep())
+	s, f, severity, kind := j.state, draft{Evidence: evidence}, Warning, Kind("fault-tolerance")
+	grow := func(condition string) hint.Text {
+		return when(condition, j.advice.Grow()).Or(j.firstStep())
 	}
 	switch missing := s.Voters - s.Up; {
 	case s.Voters == 1:
@@ -76,7 +77,7 @@ func (j *judge) tolerance(evidence string) {
 // membership judges whether all members agree on the cluster and its members.
 func (j *judge) membership() {
 	for _, d := range j.agreed.Dissent {
-		f := Finding{Text: d.Text, Evidence: "answer of " + d.Endpoint}
+		f := draft{Text: d.Text, Evidence: "answer of " + d.Endpoint}
 		switch d.About {
 		case "cluster":
 			f.Next = j.otherCluster(d)
@@ -101,9 +102,9 @@ func (j *judge) learners() {
 		if !m.Learner || m.Name == "" && a == nil {
 			continue // never started, which is another finding
 		}
-		severity, f := Info, Finding{
+		severity, f := Info, draft{
 			Text: "is a learner: it does not vote",
-			Next: cmp.Or(when("this waits until it has caught up", j.advice.Promote(m.ID)), j.firstStep()),
+			Next: when("this waits until it has caught up", j.advice.Promote(m.ID)).Or(j.firstStep()),
 		}
 		behind := uint64(0)
 		if a != nil && leader != nil {

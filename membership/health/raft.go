@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -32,22 +33,21 @@ func (j *judge) leader() {
 		}
 	}
 	if j.agreed.Leader == 0 {
-		next := j.advice.Recover()
-		if j.isApart() || next == "" {
-			next = inSeconds + "; if there is still no leader, " + checkPeers
+		next := hint.Parse(j.advice.Recover())
+		if j.isApart() || next.IsZero() {
+			next = hint.F("%s; if there is still no leader, %s", inSeconds, checkPeers)
 		}
-		j.add(Critical, NoLeader, 0, Finding{
+		j.add(Critical, NoLeader, 0, draft{
 			Text:     "no member that answers knows a leader",
 			Evidence: j.names(without), Next: next, Confidence: Likely,
 		})
 		return
 	}
 	if len(without) > 0 {
-		j.add(Warning, NoLeader, 0, Finding{
+		j.add(Warning, NoLeader, 0, draft{
 			Text: "some members know no leader", Evidence: j.names(without), Confidence: Likely,
-			Next: inSeconds +
-				"; if it persists, their peer ports do not reach the leader, " +
-				"so on their hosts: steward doctor",
+			Next: hint.F("%s; if it persists, their peer ports do not reach the leader, so on their hosts: {steward doctor}",
+				inSeconds),
 		})
 	}
 	for _, a := range j.ours() {
@@ -63,22 +63,21 @@ func (j *judge) follower(a, leader *probe.Answer) {
 		j.name(j.agreed.Leader))
 	switch {
 	case a.Leader != j.agreed.Leader && leader != nil && insist(a, leader):
-		j.add(Critical, "leader-differs", a.MemberID, Finding{
+		j.add(Critical, "leader-differs", a.MemberID, draft{
 			Text:     "follows another leader in the same term: these are two clusters",
 			Evidence: evidence, Confidence: Likely,
-			Next: "check again: steward health; if it persists: steward backup create; to see where each " +
-				"member was restored from, on each host: steward doctor",
+			Next: hint.F("check again: {steward health}; if it persists: {steward backup create}; to see where each member was restored from, on each host: {steward doctor}"),
 		})
 	case a.Leader != j.agreed.Leader:
-		j.add(Warning, "leader-differs", a.MemberID, Finding{
+		j.add(Warning, "leader-differs", a.MemberID, draft{
 			Text: "follows another leader than most", Evidence: evidence, Confidence: Likely,
-			Next: "an election looks the same for a moment, so " + inSeconds,
+			Next: hint.F("an election looks the same for a moment, so %s", inSeconds),
 		})
 	case leader != nil && a.Term != leader.Term && (a.After.Term == 0 || a.After.Term != leader.After.Term):
-		j.add(Warning, "term-differs", a.MemberID, Finding{
+		j.add(Warning, "term-differs", a.MemberID, draft{
 			Text:     "is in another term than the leader",
 			Evidence: fmt.Sprintf("term %d, the leader's is %d", a.Term, leader.Term), Confidence: Likely,
-			Next: inSeconds + "; if it persists, its peer port can be reached in one direction only",
+			Next: hint.F("%s; if it persists, its peer port can be reached in one direction only", inSeconds),
 		})
 	}
 }
@@ -99,10 +98,10 @@ func insist(a, leader *probe.Answer) bool {
 // flapping judges how often the leader changed recently.
 func (j *judge) flapping() {
 	if changes, from := j.History.changes(j.View, j.agreed, j.Now.Add(-window)); changes >= flappingMin {
-		j.add(Warning, "leader-flapping", 0, Finding{
+		j.add(Warning, "leader-flapping", 0, draft{
 			Text:     fmt.Sprintf("the leader changed %d times in %s", changes, span(j.Now.Sub(from))),
 			Evidence: "the leader is " + j.name(j.agreed.Leader),
-			Next:     "check the leader's disk and the network between members, " + onItsHost,
+			Next:     hint.F("check the leader's disk and the network between members, %s", onItsHost),
 		})
 	}
 }
@@ -116,9 +115,9 @@ func (j *judge) lag() {
 			if n >= lagCritical {
 				severity, text = Critical, "lags so far in applying committed entries that it refuses writes"
 			}
-			j.add(severity, "lag", a.MemberID, Finding{
+			j.add(severity, "lag", a.MemberID, draft{
 				Text: text, Evidence: fmt.Sprintf("%d raft entries", n),
-				Next: "check its disk and CPU, " + onItsHost, Confidence: Likely,
+				Next: hint.F("check its disk and CPU, %s", onItsHost), Confidence: Likely,
 			})
 		}
 		if leader == nil || a.Learner {
@@ -129,9 +128,9 @@ func (j *judge) lag() {
 			if n >= lagCritical {
 				text = "lags so far behind the leader that it will need the whole database"
 			}
-			j.add(Warning, "lag", a.MemberID, Finding{
+			j.add(Warning, "lag", a.MemberID, draft{
 				Text: text, Evidence: fmt.Sprintf("%d raft entries", n),
-				Next: "check the network to it and its disk, " + onItsHost, Confidence: Likely,
+				Next: hint.F("check the network to it and its disk, %s", onItsHost), Confidence: Likely,
 			})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -15,16 +16,16 @@ import (
 func (j *judge) reach() {
 	refused := slices.ContainsFunc(j.View.Answers, func(a probe.Answer) bool { return a.AuthRefused })
 	if len(j.up) == 0 && !refused {
-		next := steps("on each master: steward doctor",
-			"if no member can be started and a data directory is left, on its machine: "+restoreSurvivor,
+		next := steps(hint.F("on each master: {steward doctor}"),
+			hint.F("if no member can be started and a data directory is left, on its machine: %s", restoreSurvivor),
 			when("if none is left", j.advice.Recover()))
 		if slices.ContainsFunc(j.View.Answers, func(a probe.Answer) bool {
 			return len(a.Certificates) > 0 && j.Now.After(a.Certificates[0].NotAfter)
 		}) { // the members run, and need no restore
-			next = "restart nothing: steward tls recover"
+			next = hint.F("restart nothing: {steward tls recover}")
 		}
 		j.add(Critical, NoAnswer, 0,
-			Finding{Text: "no member answers", Evidence: j.View.Silence(), Next: next})
+			draft{Text: "no member answers", Evidence: j.View.Silence(), Next: next})
 	}
 	for i := range j.View.Answers {
 		j.endpoint(&j.View.Answers[i])
@@ -32,7 +33,7 @@ func (j *judge) reach() {
 	j.peers()
 	for _, m := range j.agreed.Members {
 		if probe.Misled(m, j.agreed.Members) {
-			j.add(Warning, "misrouted", m.ID, Finding{
+			j.add(Warning, "misrouted", m.ID, draft{
 				Text:     "its advertised client URL does not lead other machines to it",
 				Evidence: strings.Join(m.ClientURLs, ", ") + "; it should be " + m.AtPeer(),
 				Next:     j.readvertise(m.ID),
@@ -45,11 +46,11 @@ func (j *judge) reach() {
 			if m.Learner {
 				role = "learner"
 			}
-			j.add(Warning, "never-started", m.ID, Finding{
+			j.add(Warning, "never-started", m.ID, draft{
 				Text:     "was added as a " + role + ", and has never started",
 				Evidence: strings.Join(m.PeerURLs, ", "),
-				Next: steps("if a plan is adding it, resume that: steward plan list",
-					cmp.Or(when("otherwise", j.advice.Remove(m.ID)), j.firstStep())),
+				Next: steps(hint.F("if a plan is adding it, resume that: {steward plan list}"),
+					when("otherwise", j.advice.Remove(m.ID)).Or(j.firstStep())),
 			})
 		default:
 			j.silent(m)
@@ -62,29 +63,29 @@ func (j *judge) endpoint(a *probe.Answer) {
 	who := cmp.Or(a.MemberID, a.Named)
 	switch {
 	case a.AuthRefused:
-		severity, f := Warning, Finding{
+		severity, f := Warning, draft{
 			Text: "denies this user some requests",
-			Next: "use a user with the role root, or a certificate whose common name is one",
+			Next: hint.Plain("use a user with the role root, or a certificate whose common name is one"),
 		}
 		if who == 0 {
 			f.Member = a.Endpoint
 		}
 		if a.AuthErr != nil {
-			f.Evidence, f.Next = a.AuthErr.Error(), cmp.Or(fail.HintOf(a.AuthErr), f.Next)
+			f.Evidence, f.Next = a.AuthErr.Error(), fail.AdviceOf(a.AuthErr).Or(f.Next)
 		}
 		if len(j.up) == 0 {
 			severity, f.Text = Critical, "denies this user all requests"
 		}
 		j.add(severity, "auth-refused", who, f)
 	case a.Err != nil && a.Given && a.Named == 0:
-		j.add(Warning, "endpoint", 0, Finding{
+		j.add(Warning, "endpoint", 0, draft{
 			Member: a.Endpoint, Text: "this endpoint does not answer, and no member advertises it",
-			Evidence: a.Err.Error(), Next: steps(cmp.Or(fail.HintOf(a.Err), "check --endpoints"),
-				when("if it is no member, leave it out", j.askOurs())),
+			Evidence: a.Err.Error(), Next: steps(fail.AdviceOf(a.Err).Or(hint.Plain("check --endpoints")),
+				when("if it is no member, leave it out", j.askOurs().String())),
 		})
 	case a.Err == nil && a.ClusterID == j.agreed.ClusterID && a.Named != 0 && a.Named != a.MemberID &&
 		!j.isMisled(a.Named):
-		j.add(Warning, "misrouted", a.Named, Finding{
+		j.add(Warning, "misrouted", a.Named, draft{
 			Text:     "its client URL leads to another member",
 			Evidence: fmt.Sprintf("%s is answered by %s", a.Endpoint, j.name(a.MemberID)),
 			Next:     j.readvertise(a.Named),
@@ -93,7 +94,7 @@ func (j *judge) endpoint(a *probe.Answer) {
 	for _, text := range a.Errors {
 		if !strings.Contains(text, "no leader") { // a finding of its own
 			j.add(Warning, "server-error", a.MemberID,
-				Finding{Text: "reports an error", Evidence: text, Next: onItsHost})
+				draft{Text: "reports an error", Evidence: text, Next: onItsHost})
 		}
 	}
 }
@@ -108,10 +109,10 @@ func (j *judge) peers() {
 		if !inside || a.PeerErr == nil {
 			continue
 		}
-		j.add(Warning, "peer-unreachable", a.MemberID, Finding{
+		j.add(Warning, "peer-unreachable", a.MemberID, draft{
 			Text:     "answers clients, but its peer URL cannot be reached from here",
 			Evidence: a.PeerErr.Error(), Confidence: Likely,
-			Next: steps("check its peer port and the firewall, "+onItsHost,
+			Next: steps(hint.F("check its peer port and the firewall, %s", onItsHost),
 				when("if its address changed", j.advice.Readdress(a.MemberID))),
 		})
 	}
@@ -120,7 +121,7 @@ func (j *judge) peers() {
 // silent judges a member that has started before and does not answer now.
 func (j *judge) silent(m probe.Member) {
 	var why []string
-	hint := ""
+	var access hint.Text
 	for _, a := range j.View.Answers {
 		if a.Named != m.ID {
 			continue
@@ -129,12 +130,12 @@ func (j *judge) silent(m probe.Member) {
 			return // its URL leads to another member, or it does answer: findings of their own
 		}
 		why = append(why, fmt.Sprintf("%s: %v", a.Endpoint, a.Err))
-		hint = cmp.Or(fail.HintOf(a.Err), "steward config show")
+		access = fail.AdviceOf(a.Err).Or(hint.F("{steward config show}"))
 	}
 	if probe.Misled(m, j.agreed.Members) {
 		return // unknown until its URL is right
 	}
-	f := Finding{Text: "does not answer from here", Evidence: strings.Join(why, "; "), Next: onItsHost}
+	f := draft{Text: "does not answer from here", Evidence: strings.Join(why, "; "), Next: onItsHost}
 	if j.state.CanCommit() { // otherwise quorum-lost says what to do
 		f.Next = steps(f.Next, j.ifLost(m.ID))
 	}
@@ -145,7 +146,7 @@ func (j *judge) silent(m probe.Member) {
 	case len(why) == 0:
 		f.Evidence, f.Confidence = "it was not asked: "+strings.Join(m.ClientURLs, ", "), Possible
 	case strings.Contains(f.Evidence, "certificate") || strings.Contains(f.Evidence, "TLS"):
-		f.Next = hint // it runs, and the way to it is wrong
+		f.Next = access // it runs, and the way to it is wrong
 	}
 	j.add(Warning, "unreachable", m.ID, f)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
 )
@@ -19,7 +20,7 @@ const (
 // alarms judges the alarms that etcd has raised. An alarm outlives its member (etcd issue 14379).
 func (j *judge) alarms() {
 	for _, al := range maintain.Alarms(j.View) {
-		severity, kind, f := Critical, Kind("alarm-other"), Finding{Evidence: "alarm " + al.Kind}
+		severity, kind, f := Critical, Kind("alarm-other"), draft{Evidence: "alarm " + al.Kind}
 		switch {
 		case al.Gone:
 			severity, kind = Warning, "alarm-of-gone-member"
@@ -31,10 +32,10 @@ func (j *judge) alarms() {
 			kind = AlarmCorrupt
 			f.Text, f.Next = "etcd found its data corrupt", j.diverged(al.Member)
 			if len(disarmGates(j.View)) == 0 {
-				f.Next = "the data of all members is equal now, so: steward alarm disarm"
+				f.Next = hint.F("the data of all members is equal now, so: {steward alarm disarm}")
 			}
 		default:
-			f.Text, f.Next = "an alarm is raised", "steward alarm list"
+			f.Text, f.Next = "an alarm is raised", hint.F("{steward alarm list}")
 		}
 		j.add(severity, kind, al.Member, f)
 	}
@@ -47,7 +48,7 @@ func (j *judge) size() {
 			continue
 		}
 		share := float64(a.DBSize) / float64(a.Quota)
-		f := Finding{Evidence: fmt.Sprintf("%s of %s (%.0f %%), %s of it in use", term.Bytes(a.DBSize),
+		f := draft{Evidence: fmt.Sprintf("%s of %s (%.0f %%), %s of it in use", term.Bytes(a.DBSize),
 			term.Bytes(a.Quota), share*100, term.Bytes(a.DBInUse))}
 		switch {
 		case share >= quotaCritical:
@@ -71,7 +72,7 @@ func (j *judge) size() {
 		if left <= growthCritical {
 			severity = Critical
 		}
-		j.add(severity, "growth", a.MemberID, Finding{
+		j.add(severity, "growth", a.MemberID, draft{
 			Text: "at the current growth rate, its database reaches its quota in " + span(left),
 			Evidence: fmt.Sprintf("%s, %s per hour over the last %s", f.Evidence,
 				term.Bytes(int64(perSecond*3600)),
@@ -85,10 +86,10 @@ func (j *judge) fragments() {
 	for _, a := range j.ours() {
 		free := maintain.FreeShare(a)
 		if a.DBInUse > 0 && a.DBSize >= maintain.DefaultMinSize && free >= maintain.DefaultMinFree {
-			j.add(Warning, "fragmentation", a.MemberID, Finding{
+			j.add(Warning, "fragmentation", a.MemberID, draft{
 				Text:     "much of its database file is free space",
 				Evidence: fmt.Sprintf("%.0f %% of %s", free*100, term.Bytes(a.DBSize)),
-				Next:     j.allowed("steward defrag", defragGates(j.View)),
+				Next:     j.allowed(hint.F("{steward defrag}"), defragGates(j.View)),
 			})
 		}
 	}

@@ -3,6 +3,8 @@ package health
 import (
 	"cmp"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 // standbyStale is how long a standby may go without an update.
@@ -25,18 +27,18 @@ func judgeStandby(j *judge) {
 	switch s := j.Standby; {
 	case s == nil:
 	case s.Divergence != "":
-		j.add(Critical, "standby-diverged", 0, Finding{
+		j.add(Critical, "standby-diverged", 0, draft{
 			Text:     "the backups and a member hold different data: the newest restore point is in doubt",
-			Evidence: s.Divergence, Next: "steward backup create; steward backup verify --all",
+			Evidence: s.Divergence, Next: hint.F("{steward backup create}; {steward backup verify --all}"),
 		})
 	case j.Now.Sub(s.Updated) > standbyStale:
 		text := "the standby's state is unknown"
 		if !s.Updated.IsZero() {
 			text = "the standby has not been updated for " + span(j.Now.Sub(s.Updated))
 		}
-		j.add(Warning, "standby-stale", 0, Finding{
+		j.add(Warning, "standby-stale", 0, draft{
 			Text: text, Evidence: cmp.Or(s.Problem, "stewardd is stopped or paused, or still fetching"),
-			Next: "journalctl -u stewardd",
+			Next: hint.F("{journalctl -u stewardd}"),
 		})
 	}
 }

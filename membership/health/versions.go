@@ -8,6 +8,7 @@ import (
 
 	"github.com/coreos/go-semver/semver"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -25,9 +26,10 @@ func (j *judge) versions() {
 		plain := semver.Version{Major: v.Major, Minor: v.Minor, Patch: v.Patch}
 		byVersion[plain] = append(byVersion[plain], a)
 		if a.Downgrade != "" {
-			j.add(Info, "downgrade", a.MemberID, Finding{
+			j.add(Info, "downgrade", a.MemberID, draft{
 				Text:     "the cluster is being downgraded",
-				Evidence: "to " + a.Downgrade, Next: "if that is not intended: etcdctl downgrade cancel",
+				Evidence: "to " + a.Downgrade,
+				Next:     hint.F("if that is not intended: {etcdctl downgrade cancel}"),
 			})
 		}
 	}
@@ -56,15 +58,15 @@ func (j fleet) judgeSkew() {
 		for _, v := range all {
 			who = append(who, fmt.Sprintf("%s: %s", v, j.names(j.by[v])))
 		}
-		f := Finding{
+		f := draft{
 			Text: "members run different patch versions", Evidence: strings.Join(who, "; "),
-			Next: "finish the upgrade: one member at a time, the leader last",
+			Next: hint.Plain("finish the upgrade: one member at a time, the leader last"),
 		}
 		severity := Info
 		switch {
 		case newest.Major != oldest.Major || newest.Minor-oldest.Minor > 1:
 			severity, f.Text = Critical, "members run versions that do not work together"
-			f.Next = "bring all members to one minor version, or to two consecutive ones"
+			f.Next = hint.Plain("bring all members to one minor version, or to two consecutive ones")
 		case newest.Minor != oldest.Minor:
 			severity, f.Text = Warning,
 				"members run different minor versions: "+
@@ -73,10 +75,10 @@ func (j fleet) judgeSkew() {
 		j.add(severity, "version-skew", 0, f)
 	}
 	if oldest.LessThan(oldestMaintained) {
-		j.add(Warning, "version-old", 0, Finding{
+		j.add(Warning, "version-old", 0, draft{
 			Text:     "this version is no longer maintained",
 			Evidence: fmt.Sprintf("%s: %s", oldest, j.names(j.by[oldest])),
-			Next:     "upgrade, one minor version at a time",
+			Next:     hint.Plain("upgrade, one minor version at a time"),
 		})
 	}
 }
@@ -92,9 +94,10 @@ func (j fleet) judgeBugs() {
 			}
 		}
 		if len(who) > 0 {
-			j.add(b.severity, "version-bug", 0, Finding{
+			j.add(b.severity, "version-bug", 0, draft{
 				Text: "this version has a known bug: " + b.text, Evidence: strings.Join(who, ", ") + "; " +
-					b.source, Next: "upgrade to " + strings.Join(slices.Compact(fixes), " or ") + " or newer",
+					b.source,
+				Next: hint.F("upgrade to %s or newer", strings.Join(slices.Compact(fixes), " or ")),
 			})
 		}
 	}
@@ -103,9 +106,10 @@ func (j fleet) judgeBugs() {
 func (j *judge) v2Keys() {
 	having := slices.DeleteFunc(j.ours(), func(a *probe.Answer) bool { return !a.V2Keys })
 	if len(having) > 0 {
-		j.add(Warning, "v2-keys", 0, Finding{
+		j.add(Warning, "v2-keys", 0, draft{
 			Text:     "the cluster has keys of the v2 API, which backups do not contain",
-			Evidence: "served by " + j.names(having), Next: "move them to the v3 API (docs/operate/members.md)",
+			Evidence: "served by " + j.names(having),
+			Next:     hint.Plain("move them to the v3 API (docs/operate/members.md)"),
 		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -82,7 +83,7 @@ func belowQuota(v *probe.View) (all []gate.Gate) {
 				Force: true,
 				Evidence: fmt.Sprintf("%s: %s of %s (%.0f %%), %s in use", s.Name, term.Bytes(s.Size),
 					term.Bytes(s.Quota), share*100, term.Bytes(s.InUse)),
-				Safe: "steward nospace: without space the next write raises the alarm again",
+				Safe: hint.F("{steward nospace}: without space the next write raises the alarm again").String(),
 			})
 		}
 	}
@@ -100,7 +101,7 @@ func sameRevision(v *probe.View) (all []gate.Gate) {
 					Rule: "all members hold the same data",
 					Evidence: fmt.Sprintf("%s is at revision %d and %s at %d, after the same entries",
 						agreed.NameOf(a.MemberID), a.Revision, agreed.NameOf(b.MemberID), b.After.Revision),
-					Safe: "find out which of them is right, and replace the other: steward health",
+					Safe: hint.F("find out which of them is right, and replace the other: {steward health}").String(),
 				})
 			}
 		}

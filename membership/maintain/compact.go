@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -62,7 +63,7 @@ func PlanCompact(v *probe.View, r CompactRule) (Compact, []gate.Gate) {
 			Rule: "the removed history is in the change log",
 			Evidence: fmt.Sprintf("it holds everything up to revision %d, and %d was requested: "+
 				"the revisions between could never be restored", r.Recorded, r.Revision),
-			Safe:  "wait until stewardd has recorded it (steward backup list), or pass an older revision",
+			Safe:  hint.F("wait until stewardd has recorded it ({steward backup list}), or pass an older revision").String(),
 			Force: true,
 		})
 	}

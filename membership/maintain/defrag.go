@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
@@ -70,7 +71,7 @@ func (c *Cluster) Defrag(ctx context.Context, d Defrag, o Options) ([]Done, erro
 		if _, err := c.await(ctx, healthEvery, func(v *probe.View) error {
 			return unhealthy(v, s.Member)
 		}); err != nil {
-			return done, fail.Hint(fmt.Errorf("after %s: %w", s.Name, err), "steward health")
+			return done, fail.Hint(fmt.Errorf("after %s: %w", s.Name, err), hint.F("{steward health}"))
 		}
 	}
 	return done, nil
@@ -95,8 +96,8 @@ func (c *Cluster) defragOne(ctx context.Context, v *probe.View, s Step) (Done, e
 	if _, err := pb.NewMaintenanceClient(conn).Defragment(ctx, &pb.DefragmentRequest{}); err != nil {
 		err = fmt.Errorf("defragment %s: %w", s.Name, err)
 		if errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
-			return Done{}, fail.Hint(err, s.Name+
-				" continues by itself: wait until steward health shows it healthy, then run the same command")
+			return Done{}, fail.Hint(err, hint.F(
+				"%s continues by itself: wait until {steward health} shows it healthy, then run the same command", s.Name))
 		}
 		return Done{}, err
 	}

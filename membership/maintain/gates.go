@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/quorum"
 )
@@ -14,7 +15,7 @@ func common(v *probe.View, c gate.Cluster) (all []gate.Gate) {
 	if len(c.Members) == 0 {
 		return []gate.Gate{{
 			Rule: "the members are known", Evidence: "no member returned a member list",
-			Safe: "steward health; with authentication: --user root --password-file FILE",
+			Safe: hint.F("{steward health}; with authentication: --user root --password-file FILE").String(),
 		}}
 	}
 	if !v.Agreed().Quorum {
@@ -25,7 +26,7 @@ func common(v *probe.View, c gate.Cluster) (all []gate.Gate) {
 
 var noQuorum = gate.Gate{
 	Rule: "the cluster has a quorum", Evidence: "no linearizable read succeeded",
-	Safe: "bring members back first: steward health",
+	Safe: hint.F("bring members back first: {steward health}").String(),
 }
 
 // GatesOfDefrag returns the preconditions of a rolling defragmentation that are not met.
@@ -36,7 +37,7 @@ func GatesOfDefrag(v *probe.View, d Defrag, r FreeSpace) []gate.Gate {
 		all = append(all, gate.Gate{
 			Rule:     "the cluster keeps its quorum without the member that is defragmented",
 			Evidence: s.String(), Force: true, Fix: gate.AddMember,
-			Safe: "have three healthy voters: steward member add NAME PEER_URL",
+			Safe: hint.F("have three healthy voters: {steward member add NAME PEER_URL}").String(),
 		})
 	}
 	return slices.Concat(all, r.Narrow(v, d), transferring(v, c))

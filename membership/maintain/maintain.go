@@ -77,9 +77,6 @@ func (c *Cluster) await(ctx context.Context, every time.Duration,
 		}
 		return false, problem(v)
 	})
-	if err != nil && ctx.Err() != nil {
-		return nil, err
-	}
 	return v, err
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -101,13 +102,12 @@ func (c *Cluster) Free(ctx context.Context, n Nospace, o Options) (out Freed, er
 }
 
 // moreSpace returns what frees space if [Cluster.Free] did not.
-func (n Nospace) moreSpace() string {
+func (n Nospace) moreSpace() hint.Text {
 	if n.Compact.Capped {
-		return fmt.Sprintf("history after revision %d was kept for the change log: wait until stewardd has "+
-			`recorded it, or: steward compact --revision %d --force "REASON"; then: steward nospace`,
+		return hint.F("history after revision %d was kept for the change log: wait until stewardd has recorded it, or: {steward compact --revision %d --force REASON}; then: {steward nospace}",
 			n.Compact.Revision, n.Compact.Current)
 	}
-	return "delete keys that are not needed, or " + raiseQuota + "; then: steward nospace"
+	return hint.F("delete keys that are not needed, or %s; then: {steward nospace}", raiseQuota)
 }
 
 // shrink compacts and defragments.
@@ -157,7 +157,7 @@ func (c *Cluster) proveWritable(ctx context.Context, out *Freed) error {
 	if !out.Writable || len(nospaceAlarms(v)) > 0 {
 		out.Writable = false
 		return fail.Hint(errors.New("the cluster still refuses writes for lack of space"),
-			raiseQuota+", then: steward nospace")
+			hint.F("%s, then: {steward nospace}", raiseQuota))
 	}
 	return nil
 }

@@ -5,12 +5,12 @@ package operate
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 	"etcd-steward/membership/act"
@@ -48,14 +48,14 @@ func (c *Change) Here() string {
 func (c *Change) Invitations() []string {
 	var all []string
 	for _, party := range c.Plan.Parties() {
-		run := fmt.Sprintf("steward plan run %s --party %s", c.Plan.ID, party)
+		run := hint.F("{steward plan run %s --party %s}", c.Plan.ID, party).String()
 		switch adds := c.Basis.Adds; {
 		case party == membership.Operator, party == c.Here():
 		case adds == nil:
 			all = append(all, "on the machine of "+party+": "+run)
 		case party == adds.Name:
 			all = slices.Insert(all, 0,
-				fmt.Sprintf("on the new machine (%s): steward member join %s", party, c.Plan.ID))
+				hint.F("on the new machine (%s): {steward member join %s}", party, c.Plan.ID).String())
 		default:
 			all = append(all, "on the old machine, if it ever starts again: "+run)
 		}
@@ -82,9 +82,9 @@ func (c *Change) Run(ctx context.Context) error {
 func (c *Change) withdraw(ctx context.Context, cause error) error {
 	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
 	defer cancel()
-	args := fmt.Sprintf("%s --party %s", c.Plan.ID, membership.Operator)
-	next := fmt.Sprintf("resume with: steward plan run %s; or undo it with: steward plan rollback %s", args,
-		args)
+	back := hint.F("{steward plan rollback %s --party %s}", c.Plan.ID, membership.Operator)
+	next := hint.F("resume with: {steward plan run %s --party %s}; or undo it with: %s", c.Plan.ID,
+		membership.Operator, back)
 	st, err := c.Runner.State(ctx, c.Plan)
 	if err != nil {
 		c.Say("cannot read the plan (%v); %s", err, next)
@@ -104,13 +104,13 @@ func (c *Change) withdraw(ctx context.Context, cause error) error {
 	}
 	// The new machine must undo its own part, and may be gone. The learner must not stay for that.
 	if e := c.Site.Evict(ctx, c.Plan, c.Say); e != nil {
-		c.Say("the learner may still be a member (%v); try again: steward plan rollback %s", e, args)
+		c.Say("the learner may still be a member (%v); try again: %s", e, back)
 		return errors.Join(cause, e)
 	}
-	c.Say("removed the learner; to undo the rest, on the new machine and here: steward plan rollback %s",
-		c.Plan.ID)
-	c.Say("if the new machine is permanently lost: steward plan rollback %s --without %s --force REASON",
-		args, c.Basis.Adds.Name)
+	c.Say("removed the learner; to undo the rest, on the new machine and here: %s",
+		hint.F("{steward plan rollback %s}", c.Plan.ID))
+	c.Say("if the new machine is permanently lost: %s",
+		hint.F("{%s --without %s --force REASON}", back, c.Basis.Adds.Name))
 	return cause
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	reissue "etcd-steward/internal/pki"
 )
 
@@ -127,7 +128,7 @@ func (a *Authority) Sign(csr *x509.CertificateRequest, now time.Time, validity t
 	for _, ca := range above {
 		if err := checkDates(ca, now); err != nil {
 			return nil, fail.Refused(fmt.Errorf("CA %w", err),
-				"check this machine's clock; if the CA has expired, run `steward tls recover` on each member")
+				hint.F("check this machine's clock; if the CA has expired, run `{steward tls recover}` on each member"))
 		}
 		leaf.Validity = min(leaf.Validity, ca.NotAfter.Sub(now))
 	}
@@ -144,15 +145,15 @@ func (a *Authority) Sign(csr *x509.CertificateRequest, now time.Time, validity t
 }
 
 func checkRequest(csr *x509.CertificateRequest) error {
-	const hint = "create a new request with `steward tls csr`"
+	advice := hint.F("create a new request with `{steward tls csr}`")
 	if err := cmp.Or(checkStrength(csr.PublicKey), csr.CheckSignature()); err != nil {
-		return fail.Refused(fmt.Errorf("request for %q: %w", csr.Subject.CommonName, err), hint)
+		return fail.Refused(fmt.Errorf("request for %q: %w", csr.Subject.CommonName, err), advice)
 	}
 	var constraints struct {
 		IsCA bool `asn1:"optional"`
 	}
 	if hasExtension(csr, oidBasicConstraints, &constraints) && constraints.IsCA {
-		return fail.Refused(fmt.Errorf("request for %q asks for a CA", csr.Subject.CommonName), hint)
+		return fail.Refused(fmt.Errorf("request for %q asks for a CA", csr.Subject.CommonName), advice)
 	}
 	return nil
 }

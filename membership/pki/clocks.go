@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const maxSkew = time.Minute
@@ -35,5 +36,5 @@ func CheckClocks(offsets map[string]time.Duration) error {
 	}
 	return fail.Refused(fmt.Errorf("clocks differ by more than a minute: %s is %v ahead of %s",
 		fastest.of, skew.Round(time.Second), slowest.of),
-		"synchronize the clocks first; check each with `timedatectl`")
+		hint.F("synchronize the clocks first; check each with `{timedatectl}`"))
 }

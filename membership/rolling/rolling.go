@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -125,11 +126,11 @@ func (p Party) Run(ctx context.Context, name string) error {
 			return err
 		}
 		return fail.New(fail.Failed, fmt.Errorf("plan %s was rolled back", p.Plan.ID),
-			"steward plan status "+p.Plan.ID)
+			hint.F("{steward plan status %s}", p.Plan.ID))
 	case runErr != nil || err != nil || st.Phase == plan.Done:
 		return cmp.Or(runErr, err)
 	}
-	return fail.Refused(fmt.Errorf("plan %s is %s", p.Plan.ID, st.Phase), "steward plan list")
+	return fail.Refused(fmt.Errorf("plan %s is %s", p.Plan.ID, st.Phase), hint.F("{steward plan list}"))
 }
 
 // awaitOthers waits until the plan is no longer open.

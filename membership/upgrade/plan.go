@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
@@ -65,7 +66,8 @@ func New(o membership.Origin, opts Options) (*plan.Plan, error) {
 		now, _ := c.Member(m.ID) // every member of a healthy cluster answers
 		v, err := ParseVersion(now.Answer.Version)
 		if err != nil {
-			return nil, fail.Refused(fmt.Errorf("member %s: %w", m.Short(), err), "steward member list")
+			return nil, fail.Refused(fmt.Errorf("member %s: %w", m.Short(), err),
+				hint.F("{steward member list}"))
 		}
 		b.Members, running = append(b.Members, Member{m, v}), append(running, v)
 		downgrade = max(downgrade, now.Answer.Downgrade)
@@ -74,11 +76,11 @@ func New(o membership.Origin, opts Options) (*plan.Plan, error) {
 	// With a downgrade in progress, the cluster has not reached the version that its members run.
 	reached := errors.Is(err, ErrReached) && !opts.To.Series().Matches(downgrade)
 	if downgrade != "" && (reached || err == nil && !b.Down()) {
-		hint := "run: etcdctl downgrade cancel"
+		advice := hint.F("run: {etcdctl downgrade cancel}")
 		if v, err := ParseVersion(downgrade); err == nil {
-			hint = "finish it: " + Command + v.Series().String() + "; or " + hint
+			advice = hint.F("finish it: {steward member upgrade plan --to %s}; or %s", v.Series(), advice)
 		}
-		return nil, fail.Refused(fmt.Errorf("a downgrade to %.20q is in progress", downgrade), hint)
+		return nil, fail.Refused(fmt.Errorf("a downgrade to %.20q is in progress", downgrade), advice)
 	} else if err != nil {
 		return nil, err
 	}
@@ -173,7 +175,7 @@ func BasisOf(p *plan.Plan) (*Basis, error) {
 	}
 	if err != nil {
 		return nil, fail.New(fail.Usage, fmt.Errorf("plan %s has no valid basis: %w", p.ID, err),
-			"steward plan close "+p.ID+" --force REASON")
+			hint.F("{steward plan close %s --force REASON}", p.ID))
 	}
 	return b, nil
 }

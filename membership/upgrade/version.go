@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // A Version is a release of etcd 3, or any release of a minor version.
@@ -147,7 +148,7 @@ func Route(running []Version, to Version) (Hop, error) {
 		return Hop{}, errUnknown(newest)
 	case newest.Minor-oldest.Minor > 1:
 		return Hop{}, fail.Refused(fmt.Errorf("members run etcd %s and %s, which do not work together",
-			oldest, newest), "steward health")
+			oldest, newest), hint.F("{steward health}"))
 	case newest.Minor > to.Minor:
 		hop.From = newest
 	}
@@ -161,13 +162,13 @@ func Route(running []Version, to Version) (Hop, error) {
 			path[len(path)-1] += " or newer"
 		}
 	}
-	hint := Command + stops[0].Series().String()
+	advice := hint.F("{steward member upgrade plan --to %s}", stops[0].Series())
 	if stops[0].Minor == hop.From.Minor {
-		hint = fmt.Sprintf("choose the newest release of %s, at least: %s%s", stops[0].Series(), Command,
-			stops[0])
+		advice = hint.F("choose the newest release of %s, at least: {steward member upgrade plan --to %s}",
+			stops[0].Series(), stops[0])
 	}
 	return Hop{}, fail.Refused(fmt.Errorf("etcd cannot go from %s to %s directly: %s; the path is %s -> %s",
-		hop.From, to, why, strings.Join(path, " -> "), to), hint)
+		hop.From, to, why, strings.Join(path, " -> "), to), advice)
 }
 
 // stops returns the versions that must run in between, and the reason for the first one. Each that has a

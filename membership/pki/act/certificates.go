@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
@@ -83,7 +84,7 @@ func (j *job) requestedByAll() (all requested, err error) {
 			member) {
 			return all, fail.Refused(fmt.Errorf("%s wants a certificate trusted that is not from auto-TLS",
 				party),
-				"inspect that machine, and undo the plan: steward plan rollback "+j.plan.ID)
+				hint.F("inspect that machine, and undo the plan: {steward plan rollback %s}", j.plan.ID))
 		}
 		all.Issuers, all.SelfSigned = all.Issuers.with(r.Issuers...), all.SelfSigned.with(r.SelfSigned...)
 		all.Addresses = append(all.Addresses, r.Addresses...)

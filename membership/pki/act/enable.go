@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/membership/pki/certfile"
@@ -242,9 +243,9 @@ func requireTLS(ctx context.Context, j *job) error {
 
 // awaitGone names the clients that use a protocol, and waits until none has for a while.
 func awaitGone(ctx context.Context, j *job, protocol clients.Protocol, quiet time.Duration) error {
-	protocols, what, advice := []clients.Protocol{protocol}, "TLS", "switch them back to http"
+	protocols, what, advice := []clients.Protocol{protocol}, "TLS", hint.Plain("switch them back to http")
 	if protocol == clients.Plaintext {
-		what, advice = "plaintext", "switch them to https (steward tls issue --client NAME --out DIR)"
+		what, advice = "plaintext", hint.F("switch them to https ({steward tls issue --client NAME --out DIR})")
 		protocols = append(protocols, clients.Unknown)
 	}
 	return j.Await(ctx, "waiting for the "+what+" clients of "+j.here.member.Name, 0, func() error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/setup"
@@ -43,7 +44,7 @@ func (s *Site) detect(b *rollout.Basis, party string) (*machine, error) {
 	if member, ok := b.MemberOf(party); ok {
 		if m.member, m.etcd = member, rolling.EtcdOf(m.Machine, b.ClusterID, member.ID); m.etcd == nil {
 			return nil, fail.Refused(fmt.Errorf("no etcd on this machine has the data of %s", member.Spec),
-				"run this as root on that member's machine; steward config show lists what runs here")
+				hint.F("run this as root on that member's machine; {steward config show} lists what runs here").Elsewhere())
 		}
 	}
 	if b.Covers(rollout.ClientSide) {
@@ -76,8 +77,9 @@ func (m *machine) inspect() (*record, error) {
 	}
 	for i, pair := range r.Renewed.Pairs {
 		if r.Renewed.Pairs[i], err = certfile.Prove(m.Machine, pair, cas, false); err != nil {
-			return nil, fail.Hint(err, "rename the file if it is unused; if its subject is right: "+
-				"steward tls issue --trust-subject --role "+string(pair.Roles[0]))
+			return nil, fail.Hint(err,
+				hint.F("rename the file if it is unused; if its subject is right: {steward tls issue --trust-subject --role %s}",
+					pair.Roles[0]))
 		}
 	}
 	return r, nil
@@ -97,7 +99,7 @@ func (m *machine) planChanges() (*record, error) {
 	r := &record{Layout: inUse, Bundles: map[string]certificates{}, Ports: steps.ClientPorts(m.etcd)}
 	for _, file := range inUse.Bundles() {
 		if r.Bundles[file], err = certfile.ReadBundle(m.Machine, file); err != nil {
-			return nil, fail.Refused(err, "steward tls check")
+			return nil, fail.Refused(err, hint.F("{steward tls check}"))
 		}
 	}
 	for _, pair := range inUse.Pairs {
@@ -122,7 +124,7 @@ func (m *machine) planChanges() (*record, error) {
 		return r, m.planSettings(r)
 	case len(r.Renewed.Pairs) == 0:
 		return nil, fail.Refused(errors.New("this machine has no certificates to rotate"),
-			"steward tls enable")
+			hint.F("{steward tls enable}"))
 	case m.basis.Kind == rollout.RotateCA:
 		r.OldKeys = m.oldKeys(r)
 		return r, m.planSharing(r)
@@ -137,7 +139,7 @@ func (m *machine) checkWorkloads() error {
 	switch {
 	case m.etcd == nil && len(m.apiServers) == 0:
 		return fail.Refused(errors.New("this machine runs neither a member nor an API server"),
-			"steward config show")
+			hint.F("{steward config show}"))
 	case m.etcd == nil, m.basis.Kind == rollout.RotateLeaf:
 		return nil
 	}
@@ -164,17 +166,17 @@ func (m *machine) checkIssuers(r *record) error {
 	for _, pair := range r.Renewed.Pairs {
 		chain, err := certfile.ReadBundle(m.Machine, pair.Cert)
 		if err != nil {
-			return fail.Refused(err, "steward tls check")
+			return fail.Refused(err, hint.F("{steward tls check}"))
 		}
 		issuers := trusted.issuersOf(chain)
 		sameCA := chain[0].CheckSignatureFrom(ca.Cert) == nil || ca.TrustedBy(issuers)
 		switch {
 		case kind != rollout.RotateLeaf && time.Now().After(chain[0].NotAfter):
 			return fail.Refused(fmt.Errorf("%s has expired, so a restart is unsafe", pair.Cert),
-				"restart nothing; run: steward tls recover")
+				hint.F("restart nothing; run: {steward tls recover}"))
 		case kind != rollout.RotateCA && !sameCA:
 			return fail.Refused(fmt.Errorf("%s was issued by another CA (%s)", pair.Cert, chain[0].Issuer),
-				"pass that CA with --ca, or replace it with: steward tls rotate ca")
+				hint.F("pass that CA with --ca, or replace it with: {steward tls rotate ca}"))
 		}
 		r.Issuers = r.Issuers.with(issuers...)
 		for _, role := range pair.Roles {
@@ -189,7 +191,7 @@ func (m *machine) checkIssuers(r *record) error {
 	r.Issuers = r.Issuers.with(m.basis.Retired...)
 	if kind == rollout.RotateCA && len(r.Issuers) == 1 && r.Issuers[0].Equal(ca.Anchor()) {
 		return fail.Refused(fmt.Errorf("the certificates are from the CA %s already", ca.Cert.Subject),
-			"pass a new CA (steward tls init DIR) with --ca, or name an old one with --retire FILE")
+			hint.F("pass a new CA ({steward tls init DIR}) with --ca, or name an old one with --retire FILE"))
 	}
 	return nil
 }

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/clients"
-	"etcd-steward/membership/pki/rollout"
 )
 
 // A Statement is a fact about clients that only a person knows: TLS hides their files from an observer.
@@ -177,10 +177,10 @@ func confirmClients(ctx context.Context, j *job, s Statement, listed []string) e
 	if yes, err := j.site.Confirm(ctx, s); yes || err != nil {
 		return err
 	}
-	resume := rollout.Command(j.plan.Kind)
+	resume := commandOf(j.plan.Kind)
 	if j.Undoing {
-		resume = "steward plan rollback " + j.plan.ID
+		resume = hint.F("{steward plan rollback %s}", j.plan.ID)
 	}
 	return fail.Refused(errors.New("not confirmed: "+s.Question()),
-		fmt.Sprintf("once they do: %s --confirm %s", resume, s))
+		hint.F("once they do: {%s --confirm %s}", resume, s))
 }

@@ -1,7 +1,6 @@
 package act
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
@@ -58,11 +58,12 @@ func (j *job) change(ctx context.Context, before, after state) error {
 	j.Say("%v", err)
 	j.Say("restarting %s with its previous files", j.here.member.Name)
 	if second := j.restart(ctx, before); second != nil {
-		return fail.Hint(fmt.Errorf("%w; with its previous files: %w", err, second), "steward doctor")
+		return fail.Hint(fmt.Errorf("%w; with its previous files: %w", err, second),
+			hint.F("{steward doctor}"))
 	}
 	return fail.Hint(fmt.Errorf("%w; %s runs with its previous files again", err, j.here.member.Name),
-		cmp.Or(fail.HintOf(err),
-			"find the cause with steward doctor, then resume: "+rollout.Command(j.plan.Kind)))
+		fail.AdviceOf(err).Or(
+			hint.F("find the cause with {steward doctor}, then resume: %s", commandOf(j.plan.Kind))))
 }
 
 func (j *job) restart(ctx context.Context, to state) error {

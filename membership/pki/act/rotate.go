@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/clients"
 	"etcd-steward/membership/pki/rollout"
@@ -137,5 +138,5 @@ func checkRejected(ctx context.Context, j *job, since time.Time) error {
 	}
 	return fail.Refused(fmt.Errorf("clients cannot connect to %s: %s", j.here.member.Name,
 		strings.Join(lines, "; ")),
-		"give them the new files (or pass --ignore-client IP), then: "+rollout.Command(j.plan.Kind))
+		hint.F("give them the new files (or pass --ignore-client IP), then: %s", commandOf(j.plan.Kind)))
 }

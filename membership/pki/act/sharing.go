@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/probe"
@@ -121,7 +122,7 @@ func surveySibling(ctx context.Context, j *job, a probe.Access, s *sibling) erro
 	}
 	c, _, err := membership.Origin{View: v}.Healthy()
 	if err != nil {
-		return fail.New(fail.Failed, err, "steward health --etcd "+s.Etcd)
+		return fail.New(fail.Failed, err, hint.F("{steward health --etcd %s}", s.Etcd))
 	}
 	s.ClusterID, s.Members = c.ID, rollout.MembersOf(c, v)
 	s.Party = Party(j.here.Machine, c.ID, s.Members, nil)

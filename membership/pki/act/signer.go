@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
@@ -35,7 +36,7 @@ func SignWith(ca *pki.Authority) Signer {
 	) {
 		if !ca.Cert.Equal(b.Authority.Cert) {
 			return nil, fail.New(fail.Usage, fmt.Errorf("the plan was made with another CA (%s)",
-				b.Authority.Cert.Subject), rollout.Command(b.Kind)+" --ca DIR")
+				b.Authority.Cert.Subject), hint.F("{%s --ca DIR}", commandOf(b.Kind)))
 		}
 		for _, r := range requests {
 			chain, err := ca.Sign(r.CertificateRequest, time.Now(), b.Validity)

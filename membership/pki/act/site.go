@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
@@ -82,10 +83,10 @@ func (s *Site) Survey(ctx context.Context, unverified bool, o probe.Options) (*p
 		case answer.Err == nil || len(shown) == 0:
 		case !unverified && bytes.Equal(shown[0].RawIssuer, shown[0].RawSubject):
 			return nil, fail.Refused(fmt.Errorf("%s has a self-signed certificate, as from --auto-tls",
-				answer.Endpoint), "steward tls enable --insecure-skip-tls-verify")
+				answer.Endpoint), hint.F("{steward tls enable --insecure-skip-tls-verify}"))
 		case v.At.After(shown[0].NotAfter):
 			return nil, fail.Refused(fmt.Errorf("the certificate of %s has expired", answer.Endpoint),
-				"restart nothing; run: steward tls recover")
+				hint.F("restart nothing; run: {steward tls recover}"))
 		}
 	}
 	return v, nil

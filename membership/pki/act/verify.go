@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/pki/certfile"
 	"etcd-steward/membership/pki/rollout"
@@ -116,7 +117,7 @@ func probeAll(ctx context.Context, j *job) error {
 		if err := j.Await(ctx, "probing "+m.Name, j.pace.Start,
 			func() error { return probeMember(ctx, j, m) }); err != nil {
 			return fail.Hint(err,
-				"find the cause with steward tls check, then resume: "+rollout.Command(j.plan.Kind))
+				hint.F("find the cause with {steward tls check}, then resume: %s", commandOf(j.plan.Kind)))
 		}
 	}
 	return nil

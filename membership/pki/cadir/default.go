@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 )
 
@@ -53,7 +54,7 @@ func OnMachine(m *host.Machine, etcd string, withKey bool) (string, error) {
 	}
 	return "", fail.New(fail.Usage,
 		errors.New("no CA found: ./"+Default+" does not exist, and this machine has no key of etcd's CA"),
-		"pass the CA with --ca DIR|FILE, or create one with `steward tls init`")
+		hint.F("pass the CA with --ca DIR|FILE, or create one with `{steward tls init}`"))
 }
 
 // sudoUser returns the user who has called sudo, or else root.

@@ -19,9 +19,9 @@ import (
 	"filippo.io/age/armor"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
 )
 
@@ -39,17 +39,17 @@ type Location struct {
 // Locate finds the files of the CA in a directory, or the key that belongs to a certificate file. If there is
 // no certificate, the error wraps [fs.ErrNotExist].
 func Locate(path string) (Location, error) {
-	const hint = "pass an existing CA with --ca DIR|FILE, or create one with `steward tls init`"
+	advice := hint.F("pass an existing CA with --ca DIR|FILE, or create one with `{steward tls init}`")
 	st, err := os.Stat(path)
 	if err != nil {
-		return Location{}, fail.New(fail.Usage, fmt.Errorf("read the CA: %w", err), hint)
+		return Location{}, fail.New(fail.Usage, fmt.Errorf("read the CA: %w", err), advice)
 	}
 	l := Location{Cert: path}
 	if st.IsDir() {
 		if l.Cert = firstExisting(path, certNames...); l.Cert == "" {
 			_, err := rootdir.Names(path)
 			return l, fail.New(fail.Usage,
-				fmt.Errorf("find ca.crt or ca.pem in %s: %w", path, cmp.Or(err, fs.ErrNotExist)), hint)
+				fmt.Errorf("find ca.crt or ca.pem in %s: %w", path, cmp.Or(err, fs.ErrNotExist)), advice)
 		}
 	}
 	stem := strings.TrimSuffix(filepath.Base(l.Cert), filepath.Ext(l.Cert))
@@ -66,7 +66,7 @@ func Locate(path string) (Location, error) {
 func readFile(path string) ([]byte, error) {
 	text, err := rootdir.ReadResolved(path, rootdir.MaxPEM, sudoUser())
 	if link, ok := errors.AsType[*rootdir.LinkError](err); ok {
-		err = fail.Refused(err, "if the link is intended: chown -h root "+term.ShellWord(link.Path))
+		err = fail.Refused(err, hint.F("if the link is intended: {chown -h root %s}", link.Path))
 	}
 	return text, err
 }
@@ -104,12 +104,12 @@ func Load(path string, o Options) (*pki.Authority, error) {
 	certs, err := pki.ParseCertificates(text)
 	if err != nil {
 		return nil, fail.New(fail.Usage, fmt.Errorf("%s: %w", l.Cert, err),
-			"convert DER with: openssl x509 -inform der -in "+term.ShellWord(l.Cert)+" -out converted.crt")
+			hint.F("convert DER with: {openssl x509 -inform der -in %s -out converted.crt}", l.Cert))
 	}
 	o.Key = cmp.Or(o.Key, l.Key)
 	if o.Key == "" && !o.NoKey {
 		return nil, fail.New(fail.Usage, fmt.Errorf("no private key found for CA %s", l.Cert),
-			"pass it with --ca-key FILE; for a CA that signs elsewhere, see `steward tls csr --help`")
+			hint.F("pass it with --ca-key FILE; for a CA that signs elsewhere, see `{steward tls csr --help}`"))
 	}
 	a, err := pki.Adopt(certs, nil)
 	if !o.NoKey || err != nil && o.Key != "" {
@@ -151,13 +151,13 @@ func (o Options) readKey() (key crypto.Signer, err error) {
 	}
 	if key, err = pki.ParseKey(text); errors.Is(err, pki.ErrPassphrase) {
 		return nil, fail.New(fail.Usage, err,
-			"pipe the output of `openssl pkey -in "+term.ShellWord(o.Key)+"` to this command, with --ca-key -")
+			hint.F("pipe the output of `{openssl pkey -in %s}` to this command, with --ca-key -", o.Key))
 	}
 	return key, fail.New(fail.Usage, err, "pass the CA's key in PEM with --ca-key FILE")
 }
 
 func (o Options) decryptKey(sealed io.Reader) (text []byte, err error) {
-	const hint = "pass the age identity of one of its recipients with --identity FILE"
+	const advice = "pass the age identity of one of its recipients with --identity FILE"
 	var ids []age.Identity
 	if o.Identities != nil {
 		if ids, err = o.Identities(); err != nil {
@@ -165,11 +165,11 @@ func (o Options) decryptKey(sealed io.Reader) (text []byte, err error) {
 		}
 	}
 	if len(ids) == 0 {
-		return nil, fail.New(fail.Usage, errors.New("encrypted with age, and no identity is available"), hint)
+		return nil, fail.New(fail.Usage, errors.New("encrypted with age, and no identity is available"), advice)
 	}
 	r, err := age.Decrypt(sealed, ids...)
 	if other := new(age.NoIdentityMatchError); errors.As(err, &other) {
-		return nil, fail.New(fail.Usage, errors.New("encrypted to other age recipients"), hint)
+		return nil, fail.New(fail.Usage, errors.New("encrypted to other age recipients"), advice)
 	}
 	if err != nil {
 		return nil, err

@@ -14,9 +14,9 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/term"
 )
 
 // reached is called after every change on disk. Tests kill the process there.
@@ -34,7 +34,7 @@ func resolvePath(m *host.Machine, name string) (string, error) {
 		}
 		if uid := int(st.Sys().(*syscall.Stat_t).Uid); uid != 0 && uid != os.Geteuid() {
 			return "", fail.Refused(&rootdir.LinkError{Path: at, Target: target, UID: uid},
-				"if the link is intended: chown -h root "+term.ShellWord(at))
+				hint.F("if the link is intended: {chown -h root %s}", at))
 		}
 		if links++; links > 40 {
 			return "", &fs.PathError{Op: "open", Path: name, Err: syscall.ELOOP}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	reissue "etcd-steward/internal/pki"
 	"etcd-steward/membership/pki"
@@ -102,13 +103,13 @@ func withLoaded(ctx context.Context, m *host.Machine, p Pair, chain []*x509.Cert
 		if err = errors.Join(errKey, err); err != nil {
 			return err
 		}
-		const hint = "request another certificate: steward tls csr"
+		advice := hint.F("request another certificate: {steward tls csr}")
 		if key == nil {
-			return fail.Refused(fmt.Errorf("no key is staged for %s", p.Cert), hint)
+			return fail.Refused(fmt.Errorf("no key is staged for %s", p.Cert), advice)
 		}
 		cert := pki.EncodeCertificates(chain...)
 		if _, err := tls.X509KeyPair(cert, key.data); err != nil {
-			return fail.Refused(fmt.Errorf("new certificate for %s: %w", p.Cert, err), hint)
+			return fail.Refused(fmt.Errorf("new certificate for %s: %w", p.Cert, err), advice)
 		}
 		secret, err := p.keyAccess(old[len(old)-1], chain[0])
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/pki"
@@ -39,7 +40,7 @@ func Prove(m *host.Machine, p Pair, cas []*x509.Certificate, vouched bool) (Pair
 		return p, nil
 	}
 	file, errLink := resolvePath(m, p.Key)
-	if err = cmp.Or(errLink, fail.Refused(err, "steward tls check")); err != nil {
+	if err = cmp.Or(errLink, fail.Refused(err, hint.F("{steward tls check}"))); err != nil {
 		return p, err
 	}
 	p.Proof.Cert = chain[0].Raw

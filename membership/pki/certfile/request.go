@@ -17,6 +17,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/membership/pki"
@@ -105,7 +106,7 @@ func Stage(m *host.Machine, p Pair, key crypto.Signer, tag string) error {
 		text, err := pki.EncodeKey(key)
 		if old, _ := presentKey(m, p); old != nil && !slices.Equal(old, text) && sharesKey(m, p) {
 			return nil, fail.Refused(fmt.Errorf("%s has other uses than %s", p.Key, p.Cert),
-				"request a certificate for the present key: steward tls csr")
+				hint.F("request a certificate for the present key: {steward tls csr}"))
 		}
 		return text, err
 	})
@@ -174,7 +175,7 @@ func ProfileOf(m *host.Machine, e *host.Workload, p Pair, hosts []string) (pki.P
 		return profile, nil
 	case !errors.Is(err, fs.ErrNotExist):
 		return profile, fail.Refused(err,
-			fmt.Sprintf("to continue without its subject and names: mv %s %[1]s.invalid", p.Cert))
+			hint.F("to continue without its subject and names: {mv %s %[1]s.invalid}", p.Cert))
 	}
 	for _, r := range p.Roles {
 		side := "client"

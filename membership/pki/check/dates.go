@@ -9,36 +9,37 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
 const day = 24 * time.Hour
 
 // The steps that fix a certificate.
-const (
-	nextIssue   = "on the machine that holds it: steward tls issue"
-	nextForeign = "issue it again with the same names; if kubeadm issued it: kubeadm certs renew all; then restart the programs that use it, on one machine at a time"
-	nextNode    = "issue it again with the same names; if the kubelet should have renewed it: journalctl -u kubelet"
+var (
+	nextIssue   = hint.F("on the machine that holds it: {steward tls issue}").String()
+	nextForeign = hint.F("issue it again with the same names; if kubeadm issued it: {kubeadm certs renew all}; then restart the programs that use it, on one machine at a time").String()
+	nextNode    = hint.F("issue it again with the same names; if the kubelet should have renewed it: {journalctl -u kubelet}").String()
 )
 
 // Dates judges the validity period of a certificate: info from 30 days before its end, a warning from 14,
 // critical from 7. It returns false if more time is left. foreign is as in Role.
 func Dates(c *x509.Certificate, foreign bool, now time.Time) (Problem, bool) {
-	p := Problem{Code: "expires", Next: "steward tls rotate leaf"}
+	p := Problem{Code: "expires", Next: hint.F("{steward tls rotate leaf}").String()}
 	what, verb, at := "certificate", "expires at", c.NotAfter
 	if c.IsCA {
-		what, p.Next = "CA", "steward tls init new-ca; steward tls rotate ca --ca new-ca"
+		what, p.Next = "CA", hint.F("{steward tls init new-ca}; {steward tls rotate ca --ca new-ca}").String()
 	}
 	switch left := c.NotAfter.Sub(now); {
 	case now.Before(c.NotBefore):
 		p = Problem{
-			Level: Critical, Code: "not-yet-valid", Next: "check the clocks: timedatectl",
+			Level: Critical, Code: "not-yet-valid", Next: hint.F("check the clocks: {timedatectl}").String(),
 			Fails: true,
 		}
 		verb, at, foreign = "is not valid before", c.NotBefore, false
 	case left < 0:
 		p = Problem{
-			Level: Critical, Code: "expired", Next: "restart nothing: steward tls recover",
+			Level: Critical, Code: "expired", Next: hint.F("restart nothing: {steward tls recover}").String(),
 			Fails: true,
 		}
 		verb = "expired at"
@@ -82,7 +83,8 @@ func (j *judge) dependOn(certs ...*x509.Certificate) bool {
 			if j.isKubeletsOwn(c) {
 				p.Level, p.Fails = Info, false
 				p.Text += "; it is self-signed, and the API server does not verify it by default"
-				p.Next = "rename " + term.ShellWord(j.File.Path) + " and kubelet.key beside it; systemctl restart kubelet"
+				p.Next = hint.F("rename %s and kubelet.key beside it; {systemctl restart kubelet}",
+					term.ShellWord(j.File.Path)).String()
 			}
 			j.addProblem(p)
 			valid = valid && !p.Fails

@@ -11,8 +11,8 @@ import (
 	"math/big"
 	"strings"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/pki"
-	"etcd-steward/internal/term"
 )
 
 const byteOrderMark = "\xef\xbb\xbf"
@@ -37,7 +37,7 @@ func countBegun(text []byte) int { return bytes.Count(text, []byte("BEGIN CERTIF
 // explainEncoding returns why PEM blocks of a file do not load, and the fix. what is "certificate" or
 // "private key".
 func explainEncoding(f File, what string) (cause, next string) {
-	path, tool := term.ShellWord(f.Path), "pkey"
+	tool := "pkey"
 	if what == "certificate" {
 		tool = "x509"
 	}
@@ -45,14 +45,16 @@ func explainEncoding(f File, what string) (cause, next string) {
 	case len(bytes.TrimSpace(f.Data)) == 0:
 		cause = "is empty"
 	case bytes.Contains(f.Data, []byte(byteOrderMark+"-----")):
-		return "has a byte order mark (BOM)", `sed -i.bak 's/\xef\xbb\xbf//' ` + path
+		return "has a byte order mark (BOM)",
+			hint.F("{sed -i.bak %s %s}", `s/\xef\xbb\xbf//`, f.Path).String()
 	case bytes.Contains(f.Data, []byte("----------BEGIN")):
-		return "lacks a newline between two PEM blocks", `sed -i.bak 's/-----\(-----B\)/-----\n\1/' ` + path
+		return "lacks a newline between two PEM blocks",
+			hint.F("{sed -i.bak %s %s}", `s/-----\(-----B\)/-----\n\1/`, f.Path).String()
 	case bytes.Contains(f.Data, []byte(strings.ToUpper(what)+"-----")):
 		cause = "has a truncated or damaged PEM block"
 	case f.Data[0] == 0x30: // a SEQUENCE
 		return "is DER, not PEM",
-			"replace it with the output of: openssl " + tool + " -inform DER -in " + path
+			hint.F("replace it with the output of: {openssl %s -inform DER -in %s}", tool, f.Path).String()
 	default:
 		cause = "contains no " + what
 	}
@@ -71,11 +73,12 @@ func (j *judge) isReadable(f File) bool {
 	case f.Hidden:
 		j.notef(Info, "unchecked", "", "%s was not checked: %v", f.Path, cause)
 	case cause != nil:
-		j.failf("unreadable", "restore the file, or find the setting that names it: steward config show",
+		j.failf("unreadable",
+			hint.F("restore the file, or find the setting that names it: {steward config show}").String(),
 			"%s cannot be read: %v", f.Path, cause)
 	}
 	if f.DeniedTo != "" {
-		j.failf("unreadable", "chown "+term.ShellWord(f.DeniedTo)+" "+term.ShellWord(f.Path),
+		j.failf("unreadable", hint.F("{chown %s %s}", f.DeniedTo, f.Path).String(),
 			"%s cannot be read by user %s", f.Path, f.DeniedTo)
 	}
 	return cause == nil
@@ -111,7 +114,7 @@ func (j *judge) judgeKey(chain []*x509.Certificate) {
 	switch {
 	case err == nil:
 	case bytes.Contains(j.Key.Data, []byte("ENCRYPTED")):
-		j.failf("key", "replace it with the output of: openssl pkey -in "+term.ShellWord(j.Key.Path),
+		j.failf("key", hint.F("replace it with the output of: {openssl pkey -in %s}", j.Key.Path).String(),
 			"key %s is encrypted, and no passphrase can be configured", j.Key.Path)
 	case hasPairIn(chain[1:], j.Key.Data):
 		j.failf("key", "move the leaf certificate to the top of the file",

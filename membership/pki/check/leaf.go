@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"etcd-steward/internal/hint"
 )
 
-const nextEnable = "steward tls enable"
+var nextEnable = hint.F("{steward tls enable}").String()
 
 // reissue returns the step that replaces the role's certificate.
 func (r Role) reissue() string {
@@ -25,7 +27,7 @@ func (r Role) vouch() string {
 	if r.Foreign {
 		return nextForeign
 	}
-	return "if its subject is right: steward tls issue --trust-subject"
+	return hint.F("if its subject is right: {steward tls issue --trust-subject}").String()
 }
 
 func (j *judge) judgePair() {
@@ -34,7 +36,8 @@ func (j *judge) judgePair() {
 			"%s uses auto-TLS, which authenticates no connection and is never renewed", j.Holder)
 	}
 	if j.File.Path == "" || j.Key.Path == "" && j.Kind == Server {
-		j.failf("unset", "set both files; steward config show", "%s needs a certificate and a key for %s",
+		j.failf("unset", hint.F("set both files; {steward config show}").String(),
+			"%s needs a certificate and a key for %s",
 			j.Holder, j.URL)
 		return
 	}

@@ -10,9 +10,10 @@ import (
 	"strings"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/hint"
 )
 
-const nextDoctor = "on the machine of that etcd: steward doctor"
+var nextDoctor = hint.F("on the machine of that etcd: {steward doctor}").String()
 
 func (j *judge) sawf(format string, a ...any) {
 	j.result.Seen = append(j.result.Seen, fmt.Sprintf(format, a...))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/pki"
 	"etcd-steward/internal/term"
 )
@@ -82,7 +83,7 @@ func (j *judge) loadCRL(f File, version string) []*big.Int {
 	form, next := "of version 1", "issue the CRL again, as DER and with a CRL number"
 	if bytes.HasPrefix(f.Data, []byte("-----")) {
 		form = "PEM"
-		next = "replace it with the output of: openssl crl -outform DER -in " + term.ShellWord(f.Path)
+		next = hint.F("replace it with the output of: {openssl crl -outform DER -in %s}", f.Path).String()
 	}
 	switch {
 	case err != nil:

@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	reissue "etcd-steward/internal/pki"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/pki/certfile"
 )
 
-const checkHint = "steward tls check"
+var checkHint = hint.F("{steward tls check}")
 
 // isDue reports whether at most a third of a certificate's lifetime is left, and a new one would outlive it.
 // It returns an error for a due certificate that must not be renewed without a person.
@@ -29,12 +30,13 @@ func (b *Batch) isDue(leaf *x509.Certificate) (bool, error) {
 	}
 	if !b.CA.Issued(leaf) {
 		return false, fail.Refused(fmt.Errorf("CA %q has not issued it", b.CA.Cert.Subject.CommonName),
-			"set renew.ca to its CA, or renew it by hand: steward tls issue --ca DIR --role ROLE")
+			hint.F("set renew.ca to its CA, or renew it by hand: {steward tls issue --ca DIR --role ROLE}"))
 	}
 	for _, ca := range b.CA.Certificates() {
 		if ca.NotAfter.Sub(leaf.NotAfter) < time.Minute {
 			return false, fail.Refused(fmt.Errorf("CA %q expires on %s, so a new one would last no longer",
-				ca.Subject.CommonName, ca.NotAfter.Format(time.DateOnly)), "steward tls rotate ca --help")
+				ca.Subject.CommonName, ca.NotAfter.Format(time.DateOnly)),
+				hint.F("{steward tls rotate ca --help}"))
 		}
 	}
 	return true, nil
@@ -115,7 +117,7 @@ func (b *Batch) requireClocks() error {
 		return nil
 	}
 	return fail.Refused(errors.New("clocks cannot be compared: no majority of the members has answered"),
-		"steward health; if certificates have expired: steward tls recover")
+		hint.F("{steward health}; if certificates have expired: {steward tls recover}"))
 }
 
 func (r *Renewal) installVerified(ctx context.Context, tag string) error {

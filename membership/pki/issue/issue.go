@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
@@ -167,7 +168,7 @@ func (b *Batch) Requests(path string) error {
 	return nil
 }
 
-const requestHint = "`steward tls csr` writes the requests of a machine"
+var requestHint = hint.F("`{steward tls csr}` writes the requests of a machine")
 
 // answerRequest keeps a valid answer, so that an interrupted command can be repeated.
 func (b *Batch) answerRequest(file string) error {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/rootdir"
@@ -74,7 +75,7 @@ func (r *Renewal) findPairs() (err error) {
 	case e != nil:
 		if _, err := m.Whose(e); err == nil {
 			return fail.Refused(fmt.Errorf("%s has no certificate files", e.Label()),
-				"`steward tls enable` issues the first ones, and switches the cluster to them")
+				hint.F("`{steward tls enable}` issues the first ones, and switches the cluster to them"))
 		}
 		r.layout, err = certfile.Propose(m, e)
 		// Without /etc/etcd.env, only this directory tells kubespray's machine, and member join prefers it.
@@ -199,7 +200,7 @@ func (r *Renewal) checkMembers(ctx context.Context, p certfile.Pair, old *x509.C
 		switch {
 		case h.rejected && strings.Contains(h.err.Error(), "expired certificate"):
 			return fail.Refused(fmt.Errorf("%s rejects the dates of a new certificate", h.url),
-				"synchronize the clocks; if that member's CA has expired, run `steward tls recover` there")
+				hint.F("synchronize the clocks; if that member's CA has expired, run `{steward tls recover}` there").Elsewhere())
 		case h.rejected:
 			return fail.Refused(fmt.Errorf("running etcd at %s rejects a new %s from CA %q: %w", h.url,
 				p.Cert, r.batch.CA.Cert.Subject.CommonName, h.err), rotateHint)
@@ -264,7 +265,7 @@ func (r *Renewal) checkServed(ctx context.Context, p certfile.Pair, leaf *x509.C
 	pair, _ := rootdir.KeyPair(r.machine.Path(p.Cert), r.machine.Path(p.Key)) // avoids a rejection in the log
 	for _, h := range handshakes(ctx, r.etcd.ClientURLs(), pair) {
 		if len(h.shown) > 0 && !h.shown[0].Equal(leaf) {
-			r.batch.Warn("%s still serves another certificate; run `steward tls check`", h.url)
+			r.batch.Warn("%s still serves another certificate; run `%s`", h.url, checkHint)
 		}
 	}
 }

@@ -11,13 +11,14 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 )
 
-const rotateHint = "pass the cluster's CA with --ca; to change to another CA, use `steward tls rotate ca`"
+var rotateHint = hint.F("pass the cluster's CA with --ca; to change to another CA, use `{steward tls rotate ca}`")
 
 // A Target says where the files of a member go: below Dir/MEMBER, at the paths of its machine.
 type Target struct {
@@ -83,7 +84,7 @@ func (t Target) convention(member string, old *x509.Certificate) (c certnames.Co
 	for _, name := range []string{member, node} {
 		if !fileName.MatchString(name) {
 			return c, fail.Refused(fmt.Errorf("%q cannot be part of a file name", name),
-				"run `steward tls issue` on the member's machine")
+				hint.F("run `{steward tls issue}` on the member's machine").Elsewhere())
 		}
 	}
 	var known []string

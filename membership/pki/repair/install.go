@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
 )
@@ -64,30 +65,30 @@ func (s *Site) checkAnswer(p *pair, next *answer, trusted []*x509.Certificate) e
 		Server: p.Has(certfile.Server) || p.Has(certfile.Peer),
 	}
 	for _, anchors := range s.verifiersOf(p, trusted) {
-		hint := "have the CA sign the request again, with its names and usages"
+		advice := hint.Plain("have the CA sign the request again, with its names and usages")
 		switch {
 		case len(anchors) == 0:
-			hint = "pass the CA's certificate with --ca FILE"
+			advice = hint.Plain("pass the CA's certificate with --ca FILE")
 		case pki.AnchorsOf(next.chain, anchors) == nil:
-			hint = "also pass the intermediates; to change to another CA, use `steward tls rotate ca`"
+			advice = hint.F("also pass the intermediates; to change to another CA, use `{steward tls rotate ca}`")
 		case !slices.ContainsFunc(anchors, isCurrent):
-			hint = "an expired CA must be renewed first: steward tls recover --help"
+			advice = hint.F("an expired CA must be renewed first: {steward tls recover --help}")
 		case time.Now().Before(leaf.NotBefore):
-			hint = "compare the clocks of this machine and the CA's"
+			advice = hint.Plain("compare the clocks of this machine and the CA's")
 		}
 		err := next.checkProfile(least, anchors)
 		if err == nil && p.present != nil && !s.AllowNewNames {
-			hint = "if no etcd user and no client depends on the present names, add --allow-new-names"
+			advice = hint.Plain("if no etcd user and no client depends on the present names, add --allow-new-names")
 			err = next.checkProfile(pki.Profile{Old: p.present[0]}, anchors)
 		}
 		if err != nil {
-			return fail.Refused(err, hint)
+			return fail.Refused(err, advice)
 		}
 	}
 	if least.Server && p.present != nil && s.etcd != nil && s.etcd.Value("cipher-suites") != "" &&
 		leaf.PublicKeyAlgorithm != p.present[0].PublicKeyAlgorithm {
 		return fail.Refused(fmt.Errorf("key is not %v, on which etcd's cipher suites may depend",
-			p.present[0].PublicKeyAlgorithm), "steward tls csr")
+			p.present[0].PublicKeyAlgorithm), hint.F("{steward tls csr}"))
 	}
 	return nil
 }
@@ -149,7 +150,7 @@ func (s *Site) CheckAccepted(ctx context.Context) error {
 		for _, g := range s.greetAll(ctx, urls, "/version", p) {
 			if g.rejected {
 				return fail.Refused(fmt.Errorf("etcd at %s rejects %s: %w", g.url, p.next.file, g.err),
-					"on that member's machine: steward doctor")
+					hint.F("on that member's machine: {steward doctor}").Elsewhere())
 			}
 		}
 	}
@@ -206,7 +207,7 @@ func (s *Site) VerifyServed(ctx context.Context) (verified []string, err error) 
 			verified = append(verified, port.url)
 		default:
 			return nil, fail.Hint(fmt.Errorf("%s is installed, but etcd at %s serves another certificate",
-				port.served.Cert, port.url), "steward tls check")
+				port.served.Cert, port.url), hint.F("{steward tls check}"))
 		}
 	}
 	return verified, ctx.Err()

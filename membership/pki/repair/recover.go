@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
@@ -29,8 +30,7 @@ type Recovery struct {
 func Recover(ctx context.Context, s *Site) (*Recovery, error) {
 	if s.proposed {
 		return nil, fail.Refused(errors.New("this machine uses no certificate files of etcd"),
-			"run the command on a member; `steward tls enable` replaces auto-TLS; "+
-				"on the CA's machine, pass --sign DIR")
+			hint.F("run the command on a member; `{steward tls enable}` replaces auto-TLS; on the CA's machine, pass --sign DIR"))
 	}
 	for _, p := range s.pairs {
 		if p.present == nil {
@@ -38,11 +38,11 @@ func Recover(ctx context.Context, s *Site) (*Recovery, error) {
 				continue
 			}
 			return nil, fail.Refused(fmt.Errorf("%s does not exist", p.Cert),
-				"steward tls issue --role "+string(p.Roles[0]))
+				hint.F("{steward tls issue --role %s}", p.Roles[0]))
 		}
 		if from := p.present[0].NotBefore; time.Now().Before(from) {
 			return nil, fail.Refused(fmt.Errorf("%s is not valid before %s", p.Cert, term.Time(from)),
-				"check this machine's clock; if it is right, run `steward tls issue`")
+				hint.F("check this machine's clock; if it is right, run `{steward tls issue}`"))
 		}
 	}
 	// If this clock is ahead, the members accept only the present certificates.
@@ -178,7 +178,8 @@ func (r *Recovery) Sign(ctx context.Context, ca *pki.Authority, validity time.Du
 			"pass the cluster's CA with --ca DIR; if its key is lost, see docs/operate/tls-trouble.md")
 	}
 	if time.Until(ca.Cert.NotAfter) < 30*24*time.Hour {
-		r.say("warning: the CA expires on %s; run `steward tls rotate ca` next", term.Time(ca.Cert.NotAfter))
+		r.say("warning: the CA expires on %s; run `%s` next", term.Time(ca.Cert.NotAfter),
+			hint.F("{steward tls rotate ca}"))
 	}
 	return nil
 }

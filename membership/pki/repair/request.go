@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/cadir"
@@ -103,7 +104,7 @@ func (s *Site) WriteRequests(ctx context.Context, dir string, roles, hosts []str
 			files = append(files, cadir.File{Path: file, Data: pki.EncodeRequest(csr)})
 		} else if !bytes.Equal(earlier.RawTBSCertificateRequest, csr.RawTBSCertificateRequest) {
 			return nil, fail.Refused(fmt.Errorf("%s has another request", file),
-				"name a new directory: steward tls csr DIR")
+				hint.F("name a new directory: {steward tls csr DIR}"))
 		}
 	}
 	return all, cadir.Write(files...)

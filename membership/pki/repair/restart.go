@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership/pki/certfile"
@@ -192,7 +193,7 @@ func (r *Recovery) awaitQuorum(ctx context.Context, restarted bool, patience tim
 			return true, ctx.Err()
 		case time.Since(began) > patience:
 			return false, fail.Hint(fmt.Errorf("gave up waiting for %s after %v", awaited, patience),
-				"steward doctor")
+				hint.F("{steward doctor}"))
 		case awaited != said:
 			said = awaited
 			r.say("waiting for %s", awaited)
@@ -222,30 +223,31 @@ func (v Survey) awaited(runs bool) string {
 // the command that continues the recovery.
 func (r *Recovery) Verdict(v Survey, again string) error {
 	left := v.Remaining()
-	var text, hint string
+	var text string
+	var advice hint.Text
 	switch {
 	case len(r.Due()) > 0:
 		text = r.Due()[0] + " still needs a replacement"
-		hint = "repeat the command with that file's CA or answer"
+		advice = hint.Plain("repeat the command with that file's CA or answer")
 	case slices.Contains(r.Stale, r.etcd) || len(r.Stale) > 0 && (v.Quorum() || len(left) == 0):
-		text, hint = r.Stale[0].Name+" still runs with the expired CA", again
+		text, advice = r.Stale[0].Name+" still runs with the expired CA", hint.Plain(again)
 		if next := v.nextToPrepare(); next != "" && slices.Contains(r.Stale, r.etcd) {
-			hint = "on " + next + ": " + again + " --no-restart"
+			advice = hint.F("on %s: %s --no-restart", next, again)
 		}
 	case slices.ContainsFunc(left, func(m Member) bool { return m.Own }):
-		text, hint = "the files are valid, but "+r.etcd.Name+" is not running", "steward doctor"
+		text, advice = "the files are valid, but "+r.etcd.Name+" is not running", hint.F("{steward doctor}")
 		if r.etcd.Unit != "" && !r.etcd.Held {
-			hint = "systemctl start --no-block " + r.etcd.Unit + " && " + again
+			advice = hint.F("{systemctl start --no-block %s} && %s", r.etcd.Unit, again)
 		}
 	case len(left) > 0:
-		text, hint = "left to recover: "+left[0].Name, "on "+left[0].Host+": "+again
+		text, advice = "left to recover: "+left[0].Name, hint.F("on %s: %s", left[0].Host, again)
 		for _, m := range left[1:] {
 			text += ", " + m.Name
 		}
 	default:
 		return nil
 	}
-	return fail.New(fail.Wanting, errors.New(text), hint)
+	return fail.New(fail.Wanting, errors.New(text), advice)
 }
 
 // Listed reports whether the member list is a running member's, and not that of this machine's settings.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/certnames"
 	"etcd-steward/internal/host/setup"
@@ -86,7 +87,7 @@ func Open(m *host.Machine, etcd string, say func(string, ...any)) (s *Site, err 
 		if errors.Is(bad, fs.ErrPermission) {
 			err = fail.Hint(bad, "run the command as root")
 		} else if bad != nil && !errors.Is(bad, fs.ErrNotExist) {
-			err = fail.Refused(bad, "steward tls check")
+			err = fail.Refused(bad, hint.F("{steward tls check}"))
 		}
 		return all
 	}

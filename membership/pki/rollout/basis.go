@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 	"etcd-steward/membership/pki"
@@ -131,7 +132,7 @@ func BasisOf(p *plan.Plan) (*Basis, error) {
 	}
 	if err != nil {
 		return nil, fail.New(fail.Usage, fmt.Errorf("plan %s has no valid basis: %w", p.ID, err),
-			"steward plan close "+p.ID+" --force REASON")
+			hint.F("{steward plan close %s --force REASON}", p.ID))
 	}
 	b.Authority = &pki.Authority{Cert: chain[0], Chain: chain[1:]}
 	return b, nil

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/rolling"
@@ -104,8 +105,9 @@ func (j *job) checkNotRaised(ctx context.Context) error {
 			return err
 		} else if err == nil {
 			return fail.Refused(fmt.Errorf("%w to %s, so etcd %s would not start", errRaised,
-				j.basis.To.Series(), j.own.Version), fmt.Sprintf("steward plan close %s --force REASON; %s%s",
-				j.plan.ID, upgrade.Command, j.own.Version))
+				j.basis.To.Series(), j.own.Version),
+				hint.F("{steward plan close %s --force REASON}; {steward member upgrade plan --to %s}",
+					j.plan.ID, j.own.Version))
 		}
 	}
 	return nil
@@ -134,7 +136,8 @@ func (j *job) check(ctx context.Context) error {
 		}
 		if !j.own.Version.Matches(own.Answer.Version) {
 			return fail.Refused(fmt.Errorf("%s ran etcd %s when the plan was made, and runs %.40q now",
-				j.own.Short(), j.own.Version, own.Answer.Version), "steward plan rollback "+j.plan.ID)
+				j.own.Short(), j.own.Version, own.Answer.Version),
+				hint.F("{steward plan rollback %s}", j.plan.ID))
 		}
 		if j.basis.To.Includes(j.own.Version) { // no restart will put it in place
 			if err := j.checkLasting(ctx); err != nil {
@@ -216,7 +219,7 @@ func (j *job) compare(ctx context.Context) error {
 		}
 		all := c.Gates(0)
 		if differ := slices.Concat(all.SameData(false), all.Alarms("CORRUPT")); len(differ) > 0 {
-			return fail.Refused(errors.New(differ[0].String()), differ[0].Safe)
+			return fail.Refused(errors.New(differ[0].String()), hint.Parse(differ[0].Safe))
 		}
 		if unknown := all.SameData(true); len(unknown) > 0 {
 			return errors.New(unknown[0].String())
@@ -246,5 +249,5 @@ func (j *job) checkLasting(ctx context.Context) error {
 		return nil
 	}
 	return fail.Refused(fmt.Errorf("the next start of %s: %w", j.own.Short(), err),
-		fmt.Sprintf("put etcd %s in place, then resume: %s%s", j.basis.To, RunCommand, j.plan.ID))
+		hint.F("put etcd %s in place, then resume: {steward member upgrade run %s}", j.basis.To, j.plan.ID))
 }

@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/setup"
@@ -58,7 +59,7 @@ func (p *Part) detect() (*machine, error) {
 	e := rolling.EtcdOf(m, p.basis.ClusterID, p.own.ID)
 	if e == nil {
 		return nil, fail.Refused(fmt.Errorf("this machine does not have the data of %s", p.own.Short()),
-			"steward config show")
+			hint.F("{steward config show}"))
 	}
 	control.Machine = m
 	return &machine{m, e, &control}, nil
@@ -162,7 +163,7 @@ func (m *machine) changesFor(hop upgrade.Hop, s Source) (map[string]string, erro
 	e, settings := m.etcd, map[string]string{}
 	if e.Unclear != nil {
 		return nil, fail.Refused(fmt.Errorf("cannot determine the settings of %s: %w", e.Label(), e.Unclear),
-			"steward config show")
+			hint.F("{steward config show}"))
 	}
 	for flag, setting := range e.Settings {
 		// etcd ignores an empty variable, but not an empty flag.
@@ -186,12 +187,12 @@ func (m *machine) changesFor(hop upgrade.Hop, s Source) (map[string]string, erro
 	if editable {
 		return changes, nil
 	}
-	hint := "edit " + file + ", then repeat the command; the running version accepts the changes"
+	advice := "edit " + file + ", then repeat the command; the running version accepts the changes"
 	if e.Kind == host.StaticPod && e.Config == "" && s.Image == "" {
-		hint = "pass --image, and steward changes both at once"
+		advice = "pass --image, and steward changes both at once"
 	}
 	return nil, fail.Refused(fmt.Errorf("etcd %s needs other settings for %s: %s", hop.To, e.Label(),
-		upgrade.Describe(changes)), hint)
+		upgrade.Describe(changes)), advice)
 }
 
 const maxRevocationList = 64 << 20
@@ -212,7 +213,7 @@ func (m *machine) checkRevocationLists(hop upgrade.Hop) error {
 		}
 		if bytes.Contains(text, []byte("-----BEGIN X509 CRL")) {
 			return fail.Refused(fmt.Errorf("%s is in PEM, and etcd %s would reject every certificate", file,
-				hop.To), fmt.Sprintf("openssl crl -in %[1]s -outform DER -out %[1]s", file))
+				hop.To), hint.F("{openssl crl -in %[1]s -outform DER -out %[1]s}", file))
 		}
 	}
 	return nil

@@ -96,7 +96,7 @@ func (s *Site) Join(r *plan.Runner, pl *plan.Plan, party string) (*Part, error) 
 	}
 	if etcd == nil {
 		return nil, fail.Refused(fmt.Errorf("this machine has no such part in plan %s", pl.ID),
-			"run this as root on the machine of each member: steward plan show "+pl.ID)
+			hint.F("run this as root on the machine of each member: {steward plan show %s}", pl.ID))
 	}
 	if err := p.loadRecord(); err != nil {
 		return nil, err

@@ -9,9 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health/doctor"
 )
@@ -34,7 +36,7 @@ func examine(ctx context.Context, name string, write func(io.Writer) error) (Log
 		return log, err
 	}
 	if err := r.Inconclusive(); err != nil {
-		return log, fail.Hint(fmt.Errorf("%s %w", spoken(name), err), hint)
+		return log, fail.Hint(fmt.Errorf("%s %w", spoken(name), err), nameLog)
 	}
 	return log, nil
 }
@@ -86,9 +88,9 @@ func copyText(to io.Writer, name string, from io.Reader, limit int64) error {
 	}
 	for _, f := range notText {
 		if bytes.HasPrefix(head[min(f.offset, len(head)):], []byte(f.magic)) {
-			next := hint
+			next := nameLog
 			if f.program != "" && name != "-" {
-				next = f.program + " " + term.ShellWord(name) + " | steward doctor -"
+				next = hint.F("{%s %s} | {steward doctor -}", strings.Fields(f.program), name)
 			}
 			return fail.Hint(fmt.Errorf("%s is %s", spoken(name), f.what), next)
 		}

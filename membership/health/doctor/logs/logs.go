@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/health/doctor"
@@ -22,8 +23,8 @@ import (
 // DefaultLines is how many of a journal's last lines are read by default.
 const DefaultLines = 100_000
 
-// hint helps when a log is not where it is expected.
-const hint = "name the log to read: steward doctor LOGFILE, or steward doctor -u UNIT"
+// nameLog helps when a log is not where it is expected.
+var nameLog = hint.F("name the log to read: {steward doctor LOGFILE}, or {steward doctor -u UNIT}")
 
 // Log is a log, and what doctor found in it.
 type Log struct {
@@ -40,7 +41,7 @@ func File(ctx context.Context, path string, stdin io.Reader) (Log, error) {
 		f, err := os.Open(path)
 		if err != nil {
 			return fail.New(fail.Usage, fmt.Errorf("open the log: %w", err),
-				"to read the log of this machine's etcd: steward doctor")
+				hint.F("to read the log of this machine's etcd: {steward doctor}"))
 		}
 		defer func() { _ = f.Close() }()
 		if st, err := f.Stat(); err == nil && st.IsDir() {
@@ -60,7 +61,7 @@ func Own(ctx context.Context, m *host.Machine, etcd string, lines int) (Log, err
 	case err != nil && len(m.Etcds) > 0: // its hint names --etcd
 		return Log{}, err
 	case err != nil:
-		return Log{}, fail.Hint(err, hint)
+		return Log{}, fail.Hint(err, nameLog)
 	}
 	paths := m.Logs(e)
 	switch {
@@ -102,9 +103,9 @@ func readFiles(e *host.Workload, paths []string, read func(io.Reader) error) err
 	case len(paths) > 0:
 	case e.Kind == host.Container:
 		return fail.Hint(fmt.Errorf("%s keeps the log of %s", e.Runtime, e.Name),
-			e.Runtime+" logs "+e.Name+" 2>&1 | steward doctor -")
+			hint.F("{%s logs %s} 2>&1 | {steward doctor -}", e.Runtime, e.Name))
 	default:
-		return fail.Hint(fmt.Errorf("the kubelet has no log of pod %s", e.Name), hint)
+		return fail.Hint(fmt.Errorf("the kubelet has no log of pod %s", e.Name), nameLog)
 	}
 	var all []io.Reader
 	for i, path := range paths {
@@ -112,7 +113,7 @@ func readFiles(e *host.Workload, paths []string, read func(io.Reader) error) err
 		if errors.Is(err, os.ErrNotExist) && i < len(paths)-1 {
 			continue // the kubelet has just removed the log of an earlier container
 		} else if err != nil {
-			return fail.Hint(fmt.Errorf("open the log of %s: %w", e.Name, err), hint)
+			return fail.Hint(fmt.Errorf("open the log of %s: %w", e.Name, err), nameLog)
 		}
 		defer func() { _ = f.Close() }()
 		all = append(all, f)
@@ -136,7 +137,7 @@ func Journal(ctx context.Context, unit string, lines int) (log Log, err error) {
 	case err != nil:
 		return Log{}, err
 	case log.Lines <= 1: // journalctl reports an empty journal in one line, and succeeds
-		return Log{}, fail.Hint(fmt.Errorf("the journal has no entries of unit %s", unit), hint)
+		return Log{}, fail.Hint(fmt.Errorf("the journal has no entries of unit %s", unit), nameLog)
 	}
 	return log, nil
 }
@@ -152,7 +153,7 @@ func readJournal(ctx context.Context, unit string, read func(io.Reader) error, a
 		err = cmd.Start()
 	}
 	if err != nil {
-		return fail.Hint(fmt.Errorf("read the journal: %w", err), hint)
+		return fail.Hint(fmt.Errorf("read the journal: %w", err), nameLog)
 	}
 	readErr := read(out)
 	if readErr != nil {
@@ -160,7 +161,7 @@ func readJournal(ctx context.Context, unit string, read func(io.Reader) error, a
 	}
 	if err := cmd.Wait(); readErr == nil && err != nil {
 		return fail.Hint(fmt.Errorf("read the journal of %s: journalctl: %w: %s", unit, err,
-			strings.TrimSpace(complaint.String())), hint)
+			strings.TrimSpace(complaint.String())), nameLog)
 	}
 	return readErr
 }
