@@ -28,7 +28,6 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/handover"
 )
@@ -324,10 +323,15 @@ func readPlanSecret(g *golden) any {
 		g.decrypt(g.dir+"/store/main/"+data, g.identities()...))
 }
 
+// readRoster uses the key that the roster names. TestGoldenJoinCode in cmd/internal/provision checks that it
+// is the join code's.
 func readRoster(g *golden) any {
-	code, err := provision.ParseCode(g.text("join-code"))
+	var doc struct{ Signature string }
+	g.must(nil, json.Unmarshal([]byte(read(g.t, g.formats["roster/1"])), &doc))
+	signer, _, _ := strings.Cut(doc.Signature, " ")
+	key, err := trust.ParseKey(signer)
 	g.must(nil, err)
-	return g.must(roster.Read(g.t.Context(), g.repo.Documents(), code.Signer().Key()))
+	return g.must(roster.Read(g.t.Context(), g.repo.Documents(), key))
 }
 
 // readAuthority returns the name of the stored CA, if its key decrypts and matches.

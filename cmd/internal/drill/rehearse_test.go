@@ -1,4 +1,4 @@
-package rehearse
+package drill
 
 import (
 	"context"
@@ -18,28 +18,12 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/integration/controlplane"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/probe"
 	"etcd-steward/restore/kube/kubetest"
+	"etcd-steward/restore/kube/rehearse"
 )
-
-// TestMain is also the scratch etcd.
-func TestMain(m *testing.M) {
-	if len(os.Args) == 3 && os.Args[1] == "serve" {
-		fmt.Fprintln(os.Stderr, drill.Serve(context.Background(), os.Args[2], os.Stdout))
-		os.Exit(1)
-	}
-	os.Exit(m.Run())
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 const (
 	secretKey = "aescbc:one"
@@ -110,7 +94,7 @@ func newProduction(t *testing.T) *production {
 }
 
 // drill takes a backup and rehearses it. It returns the notes too.
-func (p *production) drill(t *testing.T, program string, keys Keys) (res drill.Result, notes string) {
+func (p *production) drill(t *testing.T, program string, keys rehearse.Keys) (res Result, notes string) {
 	t.Helper()
 	ctx := t.Context()
 	r := must(repo.Open(ctx, repotest.StoreOf(t), "main"))
@@ -118,11 +102,11 @@ func (p *production) drill(t *testing.T, program string, keys Keys) (res drill.R
 		Repo: r, Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: p.Etcd.Endpoints()}}, Host: "m1",
 		Unencrypted: true, Spool: snapshot.SpoolOptions{Dir: t.TempDir()},
 	}))
-	res, err := drill.Run(ctx, drill.Options{
+	res, err := Run(ctx, Options{
 		Repo: r, Scratch: t.TempDir(), Host: "h", Etcd: []string{must(os.Executable()), "serve"},
 		Note: t.Logf,
-		API: func(ctx context.Context, e drill.Etcd, report *marks.Drill) error {
-			got, err := Run(ctx, Options{
+		API: func(ctx context.Context, e Etcd, report *marks.Drill) error {
+			got, err := rehearse.Run(ctx, rehearse.Options{
 				Program: program, Dir: e.Dir, EtcdURL: e.URL, KV: e.KV, Revision: e.Revision, Keys: keys,
 				Note: func(format string, a ...any) {
 					if notes += fmt.Sprintf(format, a...) + "\n"; strings.HasPrefix(format, "skipped") {
@@ -177,7 +161,7 @@ func TestRehearse(t *testing.T) {
 	}
 	for _, c := range []struct {
 		program, want string
-		keys          Keys
+		keys          rehearse.Keys
 	}{
 		{"/bin/false", "does not start, even without data", keys},
 		{program, `secrets are encrypted with aescbc key "one"`, kubetest.Keys("aescbc:other")},
