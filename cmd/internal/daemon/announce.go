@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/internal/notify"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 var mNotifyOK = metric("notify_ok",
@@ -88,7 +89,7 @@ func (c *cluster) startChannels(loop, work context.Context, wg *sync.WaitGroup) 
 		Cluster: c.name, Host: c.host, Targets: ch.targets, After: ch.after, Log: c.log.With("job", "notify"),
 	}
 	wg.Go(func() {
-		for ; loop.Err() == nil; sleep(loop, min(ch.after/4, 15*time.Second)) {
+		for ; loop.Err() == nil; _ = wait.Sleep(loop, min(ch.after/4, 15*time.Second)) {
 			o.Documents = ch.documents.Load()
 			notifier.Round(work, o, c.state.observation(c.host, time.Now()))
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/lease"
+	"etcd-steward/internal/wait"
 )
 
 // TestHolderDies checks that another daemon does the tick of a killed one once the lease has expired, and not
@@ -125,7 +126,7 @@ func TestStop(t *testing.T) {
 				r := newRunner(t, st, "a", job{
 					schedule: parse(t, "@hourly", "UTC"),
 					run: func(ctx context.Context) error {
-						sleep(ctx, c.takes)
+						_ = wait.Sleep(ctx, c.takes)
 						return ctx.Err()
 					},
 				})

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 var (
@@ -251,7 +252,7 @@ func (g *demandRig) runner(t *testing.T, st *clockedStore, who string, d *demand
 		done: func(context.Context, time.Time) (bool, error) { return true, nil },
 		run: func(ctx context.Context) error {
 			g.h.add(who)
-			sleep(ctx, takes)
+			_ = wait.Sleep(ctx, takes)
 			if e := err(); e != nil {
 				return e
 			}

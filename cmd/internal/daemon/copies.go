@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 // The metrics of copies.
@@ -163,11 +164,8 @@ func (cp *copying) observe(loop context.Context) {
 		if cp.cluster.state.copyCompared(cp.cfg.Name, lag, err) {
 			cp.cluster.log.Warn("copy not compared", "copy", cp.cfg.Name, "error", err, "hint", hint(err))
 		}
-		select {
-		case <-loop.Done():
+		if wait.SleepOrWake(loop, every, cp.wake) != nil {
 			return
-		case <-time.After(every):
-		case <-cp.wake:
 		}
 	}
 }

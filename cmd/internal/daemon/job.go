@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/config/schedule"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 )
 
 // job is scheduled work of one cluster.
@@ -127,11 +128,7 @@ func (r *runner) waitFor(ctx context.Context, begun <-chan struct{}) {
 		return
 	}
 	defer r.pulse.beatDuring(ctx, r.id)()
-	select {
-	case <-begun:
-	case <-time.After(firstLimit):
-	case <-ctx.Done():
-	}
+	_ = wait.SleepOrWake(ctx, firstLimit, begun)
 }
 
 // awaitDemand sleeps for d, and reports whether a new demand ended the sleep.
@@ -176,7 +173,7 @@ func (r *runner) runTick(ctx context.Context, at span) {
 		}
 		o, until, err := r.attempt(ctx, claim{tick: tick, ttl: leaseFor(interval), done: r.job.done})
 		// Another daemon's lease is checked when it expires, and regularly before, since it can be released.
-		wait := min(max(interval/4, time.Second), heldRetry, max(until.Sub(r.now()), time.Second))
+		delay := min(max(interval/4, time.Second), heldRetry, max(until.Sub(r.now()), time.Second))
 		switch {
 		case err == nil && o != lease.Held:
 			return
@@ -186,16 +183,16 @@ func (r *runner) runTick(ctx context.Context, at span) {
 			return
 		default:
 			failures++
-			wait = backoff(failures, interval)
+			delay = backoff(failures, interval)
 			line := r.log.With("reason", reason(err), "error", err, "hint", hint(err), "tick", tick,
 				"attempt", failures)
-			if isFinal(err) || failures > r.job.retries || !at.covers(r.now().Add(wait)) {
+			if isFinal(err) || failures > r.job.retries || !at.covers(r.now().Add(delay)) {
 				line.Error("attempt failed, giving up until the next tick", "next", at.next)
 				return
 			}
-			line.Error("attempt failed, retrying", "in", wait.Round(time.Millisecond))
+			line.Error("attempt failed, retrying", "in", delay.Round(time.Millisecond))
 		}
-		if !r.waitWithin(ctx, at, wait) {
+		if !r.waitWithin(ctx, at, delay) {
 			return
 		}
 	}
@@ -251,11 +248,3 @@ func leaseFor(interval time.Duration) time.Duration {
 
 // wallNow returns the time without its monotonic reading, which stops while a host is suspended.
 func wallNow() time.Time { return time.Now().Round(0) }
-
-// sleep waits for d or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}

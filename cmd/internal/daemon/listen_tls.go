@@ -12,8 +12,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/pki"
 )
 
 // lastGood reads files again whenever their content is needed. While they are invalid, as between the
@@ -106,14 +108,7 @@ func isClientOf(chain []*x509.Certificate, authorities *x509.CertPool) bool {
 	if len(chain) == 0 {
 		return false
 	}
-	o := x509.VerifyOptions{
-		Roots: authorities, Intermediates: x509.NewCertPool(),
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	}
-	for _, c := range chain[1:] {
-		o.Intermediates.AddCert(c)
-	}
-	_, err := chain[0].Verify(o)
+	_, err := pki.Verify(chain, authorities, time.Now(), x509.ExtKeyUsageClientAuth)
 	return err == nil
 }
 

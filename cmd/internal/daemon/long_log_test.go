@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/wait"
 )
 
 // slowLog puts the names of segments before the listing of a repository, in pages of 1,000.
@@ -29,7 +30,7 @@ func (s slowLog) List(ctx context.Context, prefix, after string) iter.Seq2[store
 		defer cancel()
 		for i := 0; prefix == "main/" && i < s.pages*1000; i++ {
 			if i%1000 == 0 {
-				sleep(ctx, s.pause)
+				_ = wait.Sleep(ctx, s.pause)
 			}
 			rev, id := object.Revision(i+2), object.NewSnapshotID(time.Unix(9e8+int64(i), 0))
 			key := prefix + object.SegmentKey(line, rev, rev, id, true)

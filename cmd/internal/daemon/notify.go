@@ -9,6 +9,8 @@ import (
 	"time"
 
 	sd "github.com/coreos/go-systemd/v22/daemon"
+
+	"etcd-steward/internal/wait"
 )
 
 // notifier sends the daemon's status to systemd, if it runs (sd_notify(3)).
@@ -46,7 +48,7 @@ func (n *notifier) run(ctx context.Context) error {
 		every = min(every, n.limit/4)
 	}
 	warned := false
-	for sleep(ctx, every); ctx.Err() == nil; sleep(ctx, every) {
+	for wait.Sleep(ctx, every) == nil {
 		n.send("STATUS=" + n.status(time.Now()))
 		if silent := n.pulse.silent(); len(silent) > 0 {
 			if !warned {

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/internal/fleet"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/page"
+	"etcd-steward/internal/wait"
 )
 
 // Reading a fleet lists the whole store, so it is done rarely.
@@ -56,7 +57,7 @@ func (r *fleetReader) run(loop context.Context) {
 			old := *r.last.Load()
 			old.Problem = err.Error()
 			r.last.Store(&old)
-			sleep(loop, pageRest)
+			_ = wait.Sleep(loop, pageRest)
 			continue
 		}
 		next := &page.Fleet{Read: time.Now()}
@@ -64,7 +65,7 @@ func (r *fleetReader) run(loop context.Context) {
 			next.Rows = append(next.Rows, pageFleetRow(row))
 		}
 		r.last.Store(next)
-		sleep(loop, fleetRest)
+		_ = wait.Sleep(loop, fleetRest)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/wait"
 )
 
 // The pace at which the store is read for the page. No number of viewers makes it faster.
@@ -62,7 +63,7 @@ func (r *pageReader) noteListing() {
 // run reads the open plan after a listing, and follows it while the page is viewed.
 func (r *pageReader) run(loop context.Context) {
 	var read time.Time
-	for listed := time.Now(); ; sleep(loop, pagePause) {
+	for listed := time.Now(); ; _ = wait.Sleep(loop, pagePause) {
 		select {
 		case <-loop.Done():
 			return

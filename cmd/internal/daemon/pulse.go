@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"etcd-steward/internal/wait"
 )
 
 // pulse tracks which loops of the daemon are alive, for the health page and systemd's watchdog.
@@ -35,7 +37,7 @@ func (p *pulse) beatDuring(ctx context.Context, id string) (stop func()) {
 		defer close(ended)
 		for ctx.Err() == nil {
 			p.beat(id)
-			sleep(ctx, beatEvery)
+			_ = wait.Sleep(ctx, beatEvery)
 		}
 	}()
 	return func() { cancel(); <-ended }
@@ -44,7 +46,7 @@ func (p *pulse) beatDuring(ctx context.Context, id string) (stop func()) {
 // sleep waits for d or until ctx ends, and beats meanwhile.
 func (p *pulse) sleep(ctx context.Context, id string, d time.Duration) {
 	defer p.beatDuring(ctx, id)()
-	sleep(ctx, d)
+	_ = wait.Sleep(ctx, d)
 }
 
 // forget removes a loop that has ended.

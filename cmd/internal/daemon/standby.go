@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/page"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership/health"
 )
 
@@ -66,9 +67,9 @@ func keepStandby(loop context.Context, c *cluster) {
 	}
 	log := c.log.With("job", "standby")
 	interval := min(time.Duration(c.cfg.Changes.Flush), standbyRestMax) // or health would call it stale
-	for wait := interval; loop.Err() == nil; {
+	for rest := interval; loop.Err() == nil; {
 		if c.readPause(loop, pauseLimit) {
-			sleep(loop, min(interval, pausePoll))
+			_ = wait.Sleep(loop, min(interval, pausePoll))
 			continue
 		}
 		began, used := time.Now(), cpuTime()
@@ -79,10 +80,10 @@ func keepStandby(loop context.Context, c *cluster) {
 			return
 		}
 		c.state.standby.record(status, err, log)
-		if wait = min(2*wait, standbyRestMax); err == nil {
-			wait = interval
+		if rest = min(2*rest, standbyRestMax); err == nil {
+			rest = interval
 		}
-		sleep(loop, max(wait, restAfter(cpuTime()-used, time.Since(began))))
+		_ = wait.Sleep(loop, max(rest, restAfter(cpuTime()-used, time.Since(began))))
 	}
 }
 

@@ -104,10 +104,7 @@ func (h *healthState) document() *status.View {
 		})
 	}
 	for _, f := range h.found {
-		v.Findings = append(v.Findings, status.Finding{
-			Since: f.at.UTC(), Severity: f.Severity.String(), Kind: string(f.Kind), Member: f.Member,
-			Text: f.Text, Evidence: f.Evidence, Next: f.Next,
-		})
+		v.Findings = append(v.Findings, status.Finding{Since: f.at.UTC(), Finding: f.Finding})
 	}
 	return v
 }

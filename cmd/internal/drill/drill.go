@@ -27,7 +27,7 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/space"
 	"etcd-steward/restore"
 )
 
@@ -145,7 +145,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
 	})
 	if err == nil { // unlike a restore, a drill runs beside etcd
-		err = restore.CheckSpace(r.Scratch, plan.DiskNeed+disk.Reserve, plan.DiskFree)
+		err = restore.CheckSpace(r.Scratch, plan.DiskNeed+space.Reserve, plan.DiskFree)
 	}
 	if err != nil {
 		return explainSpace(err)
@@ -170,7 +170,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 
 // explainSpace replaces the advice of a restore that lacks space.
 func explainSpace(err error) error {
-	if errors.Is(err, restore.ErrNoSpace) || errors.Is(err, disk.ErrReserve) {
+	if errors.Is(err, restore.ErrNoSpace) || errors.Is(err, space.ErrReserve) {
 		return fail.Refused(err, "choose another directory with --spool-dir")
 	}
 	return err

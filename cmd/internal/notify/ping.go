@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"etcd-steward/internal/wait"
 )
 
 // Limits of a ping.
@@ -44,13 +46,8 @@ func (s Switch) Ping(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if attempt == pingAttempts {
+		if attempt == pingAttempts || wait.Sleep(ctx, s.pause) != nil {
 			return explainFailure(err)
-		}
-		select {
-		case <-ctx.Done():
-			return explainFailure(err)
-		case <-time.After(s.pause):
 		}
 	}
 }

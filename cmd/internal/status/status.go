@@ -77,13 +77,8 @@ type Member struct {
 
 // Finding is a current finding.
 type Finding struct {
-	Since    time.Time `json:"since"`
-	Severity string    `json:"severity"`
-	Kind     string    `json:"kind"`
-	Member   string    `json:"member,omitempty"`
-	Text     string    `json:"text"`
-	Evidence string    `json:"evidence,omitempty"`
-	Next     string    `json:"next,omitempty"`
+	Since time.Time `json:"since"`
+	health.Finding
 }
 
 // maxDocument limits the response: any program may be listening there.

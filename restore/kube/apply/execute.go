@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube/apply/prepare"
 )
 
@@ -62,7 +63,7 @@ func (p *Plan) executeItem(ctx context.Context, it *Item, deadline time.Time) er
 	}
 	written, err := p.sendItem(ctx, it, nil)
 	for it.of.Custom && apierrors.IsNotFound(err) && time.Now().Before(deadline) {
-		if err = pauseFor(ctx, pollInterval); err == nil {
+		if err = wait.Sleep(ctx, pollInterval); err == nil {
 			written, err = p.sendItem(ctx, it, nil)
 		}
 	}
@@ -78,15 +79,6 @@ func (p *Plan) executeItem(ctx context.Context, it *Item, deadline time.Time) er
 		err = errors.New(it.Reason)
 	}
 	return fmt.Errorf("apply %s: %w", it.Object, err)
-}
-
-func pauseFor(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }
 
 // handBack returns an object to the field managers and owners that it had. An unchanged object that steward

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply/prepare"
@@ -33,7 +34,7 @@ func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]findin
 	all, deadline := p.With(Created, Changed, Unchanged), time.Now().Add(d)
 	items := all
 	for pause := pollInterval; ; pause = min(2*pause, maxPollInterval) {
-		if err := pauseFor(ctx, min(pause, time.Until(deadline))); err != nil {
+		if err := wait.Sleep(ctx, min(pause, time.Until(deadline))); err != nil {
 			return w.open, err
 		}
 		w.open, w.pending = nil, nil

@@ -17,6 +17,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
@@ -144,10 +145,8 @@ func (c *checker) runRounds(ctx context.Context) (last *Result, err error) {
 			return r, err
 		}
 		last = r
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, min(pauseAfter(time.Since(start), time.Since(began)), time.Until(end))) != nil {
 			return last, ctx.Err()
-		case <-time.After(min(pauseAfter(time.Since(start), time.Since(began)), time.Until(end))):
 		}
 	}
 }

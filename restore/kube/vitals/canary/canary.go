@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/converge"
@@ -124,11 +125,11 @@ func (s *Set) checkBird(ctx context.Context, b *bird) finding.Finding {
 		return b.proof
 	}
 	began := time.Now()
-	f, err := s.advance(ctx, b)
-	for err == nil && f.State == finding.Waiting && b.sent.After(began) && time.Since(began) < pollFor {
-		time.Sleep(pollInterval)
+	var f finding.Finding
+	_, err := wait.Until(ctx, pollInterval, pollFor, func() (_ bool, err error) {
 		f, err = s.advance(ctx, b)
-	}
+		return f.State != finding.Waiting || !b.sent.After(began), err
+	})
 	if err != nil {
 		f = s.explain(b, err)
 	} else if f.State == finding.Waiting && time.Since(b.sent) > b.grace {
