@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // checkArguments refuses a flag whose value is missing, blank or another flag. args lack the program.
@@ -22,7 +23,7 @@ func checkArguments(app *cli.App, args []string) error {
 			words, err := argv.Cut(args[i:])
 			// --config= runs without a file.
 			if err := cmp.Or(err, argv.CheckValue(words, name == "config")); err != nil {
-				return fail.New(fail.Usage, err, "stewardd --help")
+				return fail.New(fail.Usage, err, hint.F("{stewardd --help}"))
 			}
 			i += len(words) - 1
 		case isFlag:

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/version"
 )
 
@@ -47,8 +48,8 @@ func execute(args []string, stdout, stderr io.Writer) fail.Code {
 	for line := range strings.SplitSeq(err.Error(), "\n") {
 		_, _ = fmt.Fprintln(stderr, "stewardd: "+line)
 	}
-	if hint := fail.HintOf(err); hint != "" {
-		_, _ = fmt.Fprintln(stderr, "hint: "+hint)
+	if next := fail.HintOf(err); next != "" {
+		_, _ = fmt.Fprintln(stderr, "hint: "+next)
 	}
 	return fail.ExitCode(err)
 }
@@ -71,11 +72,11 @@ func app(stdout, stderr io.Writer) *cli.App {
 		Writer: stdout, ErrWriter: stderr, HideHelpCommand: true, HideVersion: true,
 		Flags:          daemonFlags(),
 		ExitErrHandler: func(*cli.Context, error) {}, // execute prints errors and returns the exit code
-		OnUsageError:   usageError("stewardd --help"),
+		OnUsageError:   usageError(hint.F("{stewardd --help}")),
 		Action: func(c *cli.Context) error {
 			if c.NArg() > 0 {
 				return fail.New(fail.Usage, fmt.Errorf("unknown command %q", c.Args().First()),
-					"stewardd --help")
+					hint.F("{stewardd --help}"))
 			}
 			// Signals after the daemon has stopped must not kill the process: that would look like a crash.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
@@ -90,7 +91,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 				Name:  "check-config",
 				Usage: "check the configuration and the files that it names",
 				Flags: daemonFlags(), Action: checkConfig,
-				OnUsageError: usageError("stewardd check-config --help"),
+				OnUsageError: usageError(hint.F("{stewardd check-config --help}")),
 			},
 			{
 				Name: "version", Usage: "print the version",
@@ -102,8 +103,8 @@ func app(stdout, stderr io.Writer) *cli.App {
 	}
 }
 
-func usageError(hint string) cli.OnUsageErrorFunc {
-	return func(_ *cli.Context, err error, _ bool) error { return fail.New(fail.Usage, err, hint) }
+func usageError(next hint.Text) cli.OnUsageErrorFunc {
+	return func(_ *cli.Context, err error, _ bool) error { return fail.New(fail.Usage, err, next) }
 }
 
 func printVersion(c *cli.Context) error {

@@ -9,12 +9,13 @@ import (
 	"etcd-steward/cmd/internal/daemon"
 	"etcd-steward/cmd/internal/notify"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 func testNotifyCommand(file cli.Flag) *cli.Command {
 	return &cli.Command{
 		Name: "test-notify", Usage: "send a test message to every notification URL",
-		Flags: []cli.Flag{file}, OnUsageError: usageError("stewardd test-notify --help"),
+		Flags: []cli.Flag{file}, OnUsageError: usageError(hint.F("{stewardd test-notify --help}")),
 		Action: func(c *cli.Context) error {
 			if c.NArg() > 0 { // not quoted: it may be a URL
 				return fail.New(fail.Usage, errors.New("test-notify takes no arguments"),

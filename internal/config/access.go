@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
-	"etcd-steward/internal/term"
 )
 
 // Permission bits that a file must not have.
@@ -38,10 +38,10 @@ func checkConfigAccess(f *os.File) error {
 	if !st.Mode().IsRegular() {
 		return fail.New(fail.Usage, fmt.Errorf("config %s is not a regular file", f.Name()), "")
 	}
-	fix := "chmod 0640 " + term.ShellWord(f.Name())
+	fix := hint.F("{chmod 0640 %s}", f.Name())
 	if f.Name() == DefaultPath { // an editor's new file has root's group, and the daemon could not read it
 		if _, err := user.LookupGroup("steward"); err == nil {
-			fix = "chgrp steward " + DefaultPath + " && " + fix
+			fix = hint.F("{chgrp steward %s} && %s", DefaultPath, fix)
 		}
 	}
 	return checkAccess(f.Name(), st, othersRead|othersWrite, fix)
@@ -49,7 +49,7 @@ func checkConfigAccess(f *os.File) error {
 
 // checkAccess refuses a file that has one of the permission bits in bad, or an owner other than root and the
 // current user.
-func checkAccess(path string, st fs.FileInfo, bad fs.FileMode, fix string) error {
+func checkAccess(path string, st fs.FileInfo, bad fs.FileMode, fix hint.Text) error {
 	mode := st.Mode().Perm()
 	if found := mode & bad; found != 0 {
 		access := "read"
@@ -64,7 +64,7 @@ func checkAccess(path string, st fs.FileInfo, bad fs.FileMode, fix string) error
 	}
 	if uid := int(sys.Uid); uid != 0 && uid != os.Geteuid() {
 		return fail.Refused(fmt.Errorf("%s belongs to user %d, not to root or the current user", path, uid),
-			"chown root "+term.ShellWord(path))
+			hint.F("{chown root %s}", path))
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (c *Config) checkSecret(s secretFile) error {
 	if st.Mode().Perm()&s.bad == 0 && s.anyOwner {
 		return nil
 	}
-	return checkAccess(s.path, st, s.bad, "chmod 0600 "+term.ShellWord(s.path))
+	return checkAccess(s.path, st, s.bad, hint.F("{chmod 0600 %s}", s.path))
 }
 
 // readSecret reads a secret of one line. Errors never contain it.

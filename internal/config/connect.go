@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 )
 
@@ -18,8 +19,8 @@ import (
 func (c *Config) StoreConfig() (store.Config, error) {
 	if c.Store == "" {
 		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
-			"set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in "+DefaultPath+
-				"; on a running master: steward setup; on an empty one, paste the recovery card that setup printed")
+			hint.F("set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in %s; on a running master: {steward setup}; on an empty one, paste the recovery card that setup printed",
+				DefaultPath))
 	}
 	return c.storeConfig(c.Store, c.S3, "s3")
 }
@@ -71,8 +72,7 @@ func (c *Config) Recipients() ([]age.Recipient, error) {
 	}
 	if len(all) == 0 {
 		return nil, fail.Refused(errors.New("no encryption recipients configured"),
-			"set --recipient age1... (from `steward identity new` or age-keygen), "+
-				"encryption.recipients in the config, or --no-encryption")
+			hint.F("set --recipient age1... (from `{steward identity new}` or age-keygen), encryption.recipients in the config, or --no-encryption"))
 	}
 	return all, nil
 }

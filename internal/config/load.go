@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 )
 
@@ -71,12 +72,12 @@ func Load(path string, flags ...Flag) (*Config, error) {
 		return nil, err
 	}
 	if err := c.checkDaemon().err(); err != nil {
-		hint := "see steward.yaml.example for every field"
+		next := hint.Plain("see steward.yaml.example for every field")
 		if path == "" {
-			hint = "set --store and --recipient (`steward identity new` prints one); " +
-				"or name the file with --config, or write " + DefaultPath
+			next = hint.F("set --store and --recipient (`{steward identity new}` prints one); or name the file with --config, or write %s",
+				DefaultPath)
 		}
-		return nil, fail.New(fail.Usage, err, hint)
+		return nil, fail.New(fail.Usage, err, next)
 	}
 	return c, c.checkSecrets()
 }

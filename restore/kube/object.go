@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -102,6 +103,5 @@ func (o *Object) Plain() ([]byte, error) {
 // malformed returns ErrMalformed with a reason. The errors of decoders are no reasons: they quote data.
 func (o *Object) malformed(reason string) error {
 	return fail.Hint(fmt.Errorf("%w: %s", ErrMalformed, reason),
-		"an earlier version may be intact: steward keys history --keys-only "+
-			term.ShellWord(term.Clean(o.Key)))
+		hint.F("an earlier version may be intact: {steward keys history --keys-only %s}", term.Clean(o.Key)))
 }

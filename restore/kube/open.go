@@ -14,6 +14,7 @@ import (
 
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -96,7 +97,7 @@ func (r *Reader) choosePrefix(ctx context.Context, fixed bool) error {
 	switch {
 	case len(names) == 0:
 		return fail.New(fail.Failed, fmt.Errorf("%w: no API server has written to this etcd",
-			ErrNotKubernetes), "list its keys with `steward keys get --prefix --keys-only`")
+			ErrNotKubernetes), hint.F("list its keys with `{steward keys get --prefix --keys-only}`"))
 	case fixed:
 		return fail.New(fail.Usage, fmt.Errorf("%w below %s, only below %s", ErrNotKubernetes,
 			printable(r.Prefix()), strings.Join(names, ", ")), "pass --etcd-prefix "+names[0])

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/config/schedule"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership/health"
 )
 
@@ -118,7 +119,7 @@ func SetRunning(b *health.Backup, host string, jobs []string, recorder *health.R
 func (k *Checkup) noAnswer() *health.Backup {
 	return &health.Backup{
 		Configured: true, Store: k.Config.Store, Err: fmt.Errorf("%s did not answer in time", k.Config.Store),
-		Hint: "steward health --timeout 1m; steward backup list",
+		Hint: hint.F("{steward health --timeout 1m}; {steward backup list}").String(),
 	}
 }
 

@@ -15,13 +15,14 @@ import (
 	"etcd-steward/cmd/internal/notify"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 )
 
 var mNotifyOK = metric("notify_ok",
 	"0 if a URL is invalid or the last delivery of this daemon failed, else 1.", "channel")
 
-const notifyHint = "fix the file (see docs/monitoring/README.md), then run: stewardd check-config"
+var notifyHint = hint.F("fix the file (see docs/monitoring/README.md), then run: {stewardd check-config}")
 
 // channels are the URLs of one cluster with one config. An invalid URL does not stop the daemon: backups
 // matter more than messages about them.
@@ -76,7 +77,7 @@ func (c *cluster) startChannels(loop, work context.Context, wg *sync.WaitGroup) 
 	notifier := state.configure(ch, c.cfg.NotifyState())
 	for _, err := range []error{ch.targetsErr, ch.pingErr} {
 		if err != nil {
-			c.log.Error("URL not usable", "error", err, "hint", hint(err))
+			c.log.Error("URL not usable", "error", err, "hint", hintOf(err))
 		}
 	}
 	if ch.ping != nil {

@@ -98,7 +98,7 @@ func recordHint(err error) string {
 		return "another stewardd on this host uses the same state directory: " +
 			"give each its own (STATE_DIRECTORY)"
 	}
-	return hint(err)
+	return hintOf(err)
 }
 
 // runOnce runs one recorder. It returns nil only after loop has ended.

@@ -116,7 +116,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 	}
 	if path := cfg.Encryption.IdentityFile; path != "" {
 		if c.identities, err = envelope.LoadIdentities(path); fail.ExitCode(err) == fail.Failed {
-			return nil, fail.New(fail.Usage, err, fail.HintOf(err))
+			return nil, fail.New(fail.Usage, err, fail.AdviceOf(err))
 		} else if err != nil {
 			return nil, err
 		}
@@ -254,7 +254,7 @@ func (c *cluster) open(loop context.Context) error {
 	}
 	if err != nil {
 		// Roles without write access, such as one that only verifies, continue.
-		c.log.Warn("store capabilities unknown", "store", st.String(), "error", err, "hint", hint(err))
+		c.log.Warn("store capabilities unknown", "store", st.String(), "error", err, "hint", hintOf(err))
 	} else {
 		c.log.Info("store", "capabilities", caps.String())
 		if caps.Exclusive == store.No || caps.CompareAndSwap == store.No {
@@ -307,7 +307,7 @@ const probeKey = "coordination/probe"
 // storeFailed counts an error of the store, and logs it if it is new.
 func (c *cluster) storeFailed(err error) {
 	if c.state.storeFailed(err) {
-		c.log.Error("store not usable", "error", err, "hint", hint(err))
+		c.log.Error("store not usable", "error", err, "hint", hintOf(err))
 	}
 }
 

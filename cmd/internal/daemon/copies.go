@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
 )
 
@@ -107,7 +108,7 @@ func (cp *copying) fill(ctx context.Context) error {
 	}
 	return fail.New(fail.Wanting, fmt.Errorf("objects not copied to %s: %d", out.To,
 		out.Failed+out.Changes.Failed+len(out.KitProblems)),
-		"for details: steward backup copy --to "+cp.cfg.Name)
+		hint.F("for details: {steward backup copy --to %s}", cp.cfg.Name))
 }
 
 // openFirst reads the first store's identity again: another daemon may have written it since the start.
@@ -162,7 +163,7 @@ func (cp *copying) observe(loop context.Context) {
 			return
 		}
 		if cp.cluster.state.copyCompared(cp.cfg.Name, lag, err) {
-			cp.cluster.log.Warn("copy not compared", "copy", cp.cfg.Name, "error", err, "hint", hint(err))
+			cp.cluster.log.Warn("copy not compared", "copy", cp.cfg.Name, "error", err, "hint", hintOf(err))
 		}
 		if wait.SleepOrWake(loop, every, cp.wake) != nil {
 			return

@@ -142,7 +142,7 @@ func (r *runner) runDemand(ctx context.Context, failures *int) (again time.Time)
 		*failures++
 		wait = backoff(*failures, demandPeriod)
 		r.log.Error("demanded snapshot failed, retrying", "reason", reason(err), "error", err, "hint",
-			hint(err), "attempt", *failures, "in", wait.Round(time.Millisecond))
+			hintOf(err), "attempt", *failures, "in", wait.Round(time.Millisecond))
 	default:
 		*failures = 0
 		if !r.job.demands.pending() {

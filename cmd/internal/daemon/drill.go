@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/restore"
 )
@@ -95,8 +96,8 @@ func runDrill(ctx context.Context, c *cluster) error {
 		return err
 	}
 	if err != nil {
-		log.Error("failed drill not recorded", "error", err, "hint", hint(err))
+		log.Error("failed drill not recorded", "error", err, "hint", hintOf(err))
 	}
 	return fail.New(fail.Wanting, errors.New("the drill has failed: "+res.Problem),
-		"run `steward drill --no-standby` for details, and `steward backup create` for a new backup")
+		hint.F("run `{steward drill --no-standby}` for details, and `{steward backup create}` for a new backup"))
 }

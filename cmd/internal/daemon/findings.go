@@ -20,7 +20,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	if c.seen || c.storeErr != nil {
 		b := c.held.backup
 		if b.Configured, b.Err = true, c.storeErr; b.Err != nil {
-			b.Hint = hint(b.Err)
+			b.Hint = hintOf(b.Err)
 		}
 		b.MaxAge = cmp.Or(c.maxAge, b.MaxAge)
 		checkup.SetRunning(&b, c.held.host, slices.Collect(maps.Keys(c.jobs)), recorder)

@@ -91,7 +91,7 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	v, err := w.survey(ctx, o)
 	if err != nil {
 		if loop.Err() == nil {
-			log.Error("members not reachable", "error", err, "hint", hint(err))
+			log.Error("members not reachable", "error", err, "hint", hintOf(err))
 		}
 		return
 	}

@@ -184,7 +184,7 @@ func (r *runner) runTick(ctx context.Context, at span) {
 		default:
 			failures++
 			delay = backoff(failures, interval)
-			line := r.log.With("reason", reason(err), "error", err, "hint", hint(err), "tick", tick,
+			line := r.log.With("reason", reason(err), "error", err, "hint", hintOf(err), "tick", tick,
 				"attempt", failures)
 			if isFinal(err) || failures > r.job.retries || !at.covers(r.now().Add(delay)) {
 				line.Error("attempt failed, giving up until the next tick", "next", at.next)

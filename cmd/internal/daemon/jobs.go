@@ -19,6 +19,7 @@ import (
 	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Limits of one attempt. The stall timeout ends a snapshot without progress much earlier.
@@ -244,7 +245,7 @@ func (c *cluster) verify(ctx context.Context, boot verify.Boot) error {
 			what += fmt.Sprintf(", and %d more", len(all)-1)
 		}
 		return fail.New(fail.Wanting, fmt.Errorf("the repository is damaged: %s", what),
-			"run `steward backup verify --all` for details, and `steward backup create` for a new backup")
+			hint.F("run `{steward backup verify --all}` for details, and `{steward backup create}` for a new backup"))
 	}
 	return nil
 }

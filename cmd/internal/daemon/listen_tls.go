@@ -92,7 +92,7 @@ func (p *protection) admits(r *http.Request) bool {
 	}
 	token, authorities, err := p.readAccepted()
 	if known := p.failing.Swap(err != nil); err != nil && !known {
-		p.log.Error("refusing all requests for health and metrics", "error", err, "hint", hint(err))
+		p.log.Error("refusing all requests for health and metrics", "error", err, "hint", hintOf(err))
 	}
 	return err == nil && (bearsToken(r, token) || isClientOf(r.TLS.PeerCertificates, authorities))
 }

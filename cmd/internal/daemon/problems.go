@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/notify"
+	"etcd-steward/internal/hint"
 	"etcd-steward/membership/health"
 )
 
@@ -43,7 +44,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 	if failure != nil && read {
 		all = append(all, notify.Problem{
 			Kind: "job-failing", Subject: "snapshot", Text: "backup failed: " + failure.Error(),
-			Next: "journalctl -u stewardd",
+			Next: hint.F("{journalctl -u stewardd}").String(),
 		})
 	}
 	for _, f := range c.backupFindings(now) {

@@ -47,8 +47,8 @@ func (e *etcdError) Unwrap() error { return e.error }
 // kindLabel returns a kind of store error as a label: "access-denied".
 func kindLabel(k store.Kind) string { return strings.ReplaceAll(string(k), " ", "-") }
 
-// hint returns the next step after err, or "".
-func hint(err error) string {
+// hintOf returns the next step after err, or "".
+func hintOf(err error) string {
 	if h := fail.HintOf(err); h != "" {
 		return h
 	}

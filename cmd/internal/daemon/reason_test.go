@@ -33,7 +33,7 @@ func TestReason(t *testing.T) {
 		if got := reason(c.err); got != c.reason {
 			t.Errorf("reason of %v: got %s, want %s", c.err, got, c.reason)
 		}
-		if got := hint(c.err); got != c.hint {
+		if got := hintOf(c.err); got != c.hint {
 			t.Errorf("hint of %v: got %q, want %q", c.err, got, c.hint)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/wait"
@@ -149,10 +150,9 @@ func (s *standbyState) record(status standby.Status, err error, log *slog.Logger
 
 func standbyHint(err error) string {
 	if errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EACCES) {
-		return "standby.dir must belong to the daemon's user; outside /var/lib/steward it also needs " +
-			"ReadWritePaths= in a drop-in (systemctl edit stewardd)"
+		return hint.F("standby.dir must belong to the daemon's user; outside /var/lib/steward it also needs ReadWritePaths= in a drop-in ({systemctl edit stewardd})").String()
 	}
-	return hint(err)
+	return hintOf(err)
 }
 
 func (s *standbyState) pageModel() *page.Standby {

@@ -14,7 +14,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/term"
+	"etcd-steward/internal/hint"
 )
 
 // checkStore returns an error for a store that this daemon can never use. An unreachable server is no error.
@@ -38,17 +38,17 @@ func checkDirectory(dir string, err error) error {
 	if err == nil {
 		return nil
 	}
-	hint := fmt.Sprintf(allowDirectory, daemonUser(), term.ShellWord(dir))
+	next := hint.F(allowDirectory, daemonUser(), dir, `[Service]\nReadWritePaths="%s"\n`)
 	if !isService() && os.Geteuid() != 0 { // an ordinary user has no unit to change
-		hint = cmp.Or(store.HintFor(err), "set --store to a directory that you can write to")
+		next = hint.Plain(cmp.Or(store.HintFor(err), "set --store to a directory that you can write to"))
 	}
-	return fail.New(fail.Usage, fmt.Errorf("store: this service cannot write to %s: %w", dir, err), hint)
+	return fail.New(fail.Usage, fmt.Errorf("store: this service cannot write to %s: %w", dir, err), next)
 }
 
 // allowDirectory holds the commands that let the daemon write to a directory.
 const allowDirectory = `mount its disk if it has one, then run as root:
-install -d -o %[1]s -m 0700 %[2]s
-printf '[Service]\nReadWritePaths="%%s"\n' %[2]s | install -D -m 0644 /dev/stdin /etc/systemd/system/stewardd.service.d/store.conf && systemctl daemon-reload && systemctl restart stewardd`
+{install -d -o %[1]s -m 0700 %[2]s}
+{printf %[3]s %[2]s} | {install -D -m 0644 /dev/stdin /etc/systemd/system/stewardd.service.d/store.conf} && {systemctl daemon-reload} && {systemctl restart stewardd}`
 
 // daemonUser returns the current user, or that of the unit if root only checks a config.
 func daemonUser() string {

@@ -89,7 +89,7 @@ func (s *supervisor) reloadConfig() {
 	}
 	s.state.setReload(err == nil)
 	if err != nil {
-		s.log.Error("config not reloaded, keeping the old one", "error", err, "hint", hint(err))
+		s.log.Error("config not reloaded, keeping the old one", "error", err, "hint", hintOf(err))
 		return
 	}
 	s.log.Info("config reloaded")

@@ -27,6 +27,7 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/space"
 	"etcd-steward/restore"
 )
@@ -61,7 +62,8 @@ type Result struct {
 	// Standby is set if the snapshot came from there, and not from the store.
 	Standby *standby.Use `json:"standby,omitempty"`
 	// Hint is the next step after a failure, if one is known.
-	Hint string `json:"-"`
+	Hint   string    `json:"-"`
+	Advice hint.Text `json:"-"`
 }
 
 // Run rehearses a restore. It returns an error only if the drill has no verdict. The caller records the
@@ -78,7 +80,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	out := Result{Drill: r.report, Standby: r.standby}
 	out.At, out.OK, out.Seconds = time.Now().UTC(), err == nil, time.Since(r.began).Seconds()
 	if err != nil {
-		out.Problem, out.Hint = err.Error(), fail.HintOf(err)
+		out.Problem, out.Hint, out.Advice = err.Error(), fail.HintOf(err), fail.AdviceOf(err)
 	}
 	return out, nil
 }

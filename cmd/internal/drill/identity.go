@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // OpenNewest proves that identities decrypt the newest backup, and the first and the last segment that follow
@@ -77,15 +78,15 @@ func decryptHead(object io.ReadCloser, ids []age.Identity) error {
 		_, err = io.ReadFull(plain, make([]byte, 1))
 	}
 	if err != nil {
-		return fail.Hint(fmt.Errorf("decrypt: %w", err), "check the backup: steward backup verify")
+		return fail.Hint(fmt.Errorf("decrypt: %w", err), hint.F("check the backup: {steward backup verify}"))
 	}
 	return nil
 }
 
 func explainIdentity(ctx context.Context, err error) error {
 	if errors.Is(err, envelope.ErrNoIdentity) {
-		return fail.New(fail.Wanting, err, "try your other identities; if the right one is lost, configure "+
-			"a new recipient on the masters and take a backup now: steward backup create")
+		return fail.New(fail.Wanting, err,
+			hint.F("try your other identities; if the right one is lost, configure a new recipient on the masters and take a backup now: {steward backup create}"))
 	}
 	return damage.Wanting(ctx, err)
 }

@@ -18,6 +18,7 @@ import (
 
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 )
 
@@ -134,7 +135,7 @@ func (n *Notifier) broadcast(ctx context.Context, o Options, message string, now
 			for ; len(left[i]) > 0; left[i] = left[i][1:] {
 				if err := n.deliver(ctx, t, left[i][0]); err != nil {
 					o.Log.Error("notification not delivered", "target", t.String(), "error", err,
-						"hint", "test the URLs with: stewardd test-notify")
+						"hint", hint.F("test the URLs with: {stewardd test-notify}"))
 					return
 				}
 				o.Log.Info("notification sent", "target", t.String(), "subject", subject(left[i][0]))

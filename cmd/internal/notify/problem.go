@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -113,7 +114,7 @@ func compose(cluster, host string, news []*tracked) string {
 			kinds = append(kinds, t.Kind)
 		}
 		if body.Len() > maxMessage {
-			fmt.Fprintf(&body, "\nand %d more: steward health\n", len(news)-i)
+			fmt.Fprint(&body, hint.F("\nand %d more: {steward health}\n", len(news)-i))
 			break
 		}
 		body.WriteString("\n" + t.paragraph())
@@ -147,7 +148,7 @@ func (t *tracked) paragraph() string {
 		return text
 	}
 	if len(t.Next) > maxText {
-		return text + "next: steward health\n" // part of a command is worse than none
+		return text + hint.F("next: {steward health}\n").String() // part of a command is worse than none
 	}
 	return text + "next: " + term.Clean(t.Next) + "\n"
 }

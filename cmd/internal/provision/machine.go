@@ -17,8 +17,8 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/internal/term"
 )
 
 // An Action is what happens to a file.
@@ -167,8 +167,7 @@ func (m Machine) compareDirectory(f File, st fs.FileInfo) (Action, error) {
 	names, err := rootdir.Names(m.realPath(f.Path))
 	if err == nil && len(names) > 0 {
 		err = fail.Refused(fmt.Errorf("%s is not empty and does not belong to the user %s", f.Path, User),
-			"name a new directory; or, if it holds only steward's backups: chown -R steward:steward "+
-				term.ShellWord(f.Path))
+			hint.F("name a new directory; or, if it holds only steward's backups: {chown -R steward:steward %s}", f.Path))
 	}
 	return Repair, err
 }

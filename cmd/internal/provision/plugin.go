@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // servicePath is the PATH that systemd gives to the daemon.
@@ -26,5 +27,5 @@ func (m Machine) CheckPlugin(name string) error {
 		}
 	}
 	return fail.New(fail.Usage, fmt.Errorf("a recipient needs %s, which stewardd cannot run", program),
-		"install a copy for all users, not a link: install -m 0755 FILE /usr/local/bin/"+program)
+		hint.F("install a copy for all users, not a link: {install -m 0755 FILE /usr/local/bin/%s}", program))
 }

@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const (
@@ -50,7 +51,7 @@ func InspectService(ctx context.Context) (Service, error) {
 	case err != nil:
 		return Service{}, fail.Hint(err, "setup needs systemd; docs/start/install.md shows the steps by hand")
 	case strings.Contains(out, "LoadState=masked"):
-		return Service{}, fail.New(fail.Usage, errors.New(unitName+" is masked"), "systemctl unmask stewardd")
+		return Service{}, fail.New(fail.Usage, errors.New(unitName+" is masked"), hint.F("{systemctl unmask stewardd}"))
 	case strings.Contains(out, "LoadState=not-found"):
 		return Service{}, fail.New(fail.Usage, errors.New(unitName+" is not installed"),
 			"install the package or the tarball first (docs/start/install.md)")
@@ -91,7 +92,7 @@ func StopWatcher(ctx context.Context) error {
 func Start(ctx context.Context) error {
 	for _, args := range [][]string{{"daemon-reload"}, {"enable", unitName}, {"restart", unitName}} {
 		if _, err := runProgram(ctx, "systemctl", args...); err != nil {
-			return fail.Hint(err, "the reason is at the end of: journalctl -u stewardd")
+			return fail.Hint(err, hint.F("the reason is at the end of: {journalctl -u stewardd}"))
 		}
 	}
 	return nil

@@ -51,7 +51,8 @@ func Check(ctx context.Context, r *repo.Repo, c *repo.Catalog, cfg *config.Confi
 	if !overdue && !denied.After(since) {
 		return nil, nil
 	}
-	l.Why, l.Next = advise(r, cfg, cl, denied.After(since), applied)
+	why, next := advise(r, cfg, cl, denied.After(since), applied)
+	l.Why, l.Next = why, next.String()
 	if overdue {
 		l.Why += fmt.Sprintf("; %s and %s are overdue", term.Counted(l.Backups, "backup", "backups"),
 			term.Counted(l.Segments, "segment", "segments"))

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 )
@@ -66,9 +67,9 @@ func (c *Client) Kubeconfig() string { return c.origin.path }
 func (c *Client) Kubectl(args ...string) string {
 	words := slices.Concat([]string{"kubectl"}, c.origin.kubectlFlags(), args)
 	for i, w := range words {
-		words[i] = term.ShellWord(term.Clean(w))
+		words[i] = term.Clean(w)
 	}
-	return strings.Join(words, " ")
+	return hint.Command{Words: words}.String()
 }
 
 // At returns a client of the one API server at hostPort. The address need not be trustworthy: the certificate

@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // Explain adds a hint to the error of a request. Errors that have one, and nil, stay unchanged.
@@ -33,7 +34,7 @@ func (c *Client) Explain(err error) error {
 				c.Kubectl("config", "view", "--minify"))
 	case unreachable:
 		return fail.Hint(fmt.Errorf("API server %s is unreachable: %w", c.Server(), err),
-			"check that kube-apiserver runs, and its etcd: steward health")
+			hint.F("check that kube-apiserver runs, and its etcd: {steward health}"))
 	case apierrors.IsTooManyRequests(err), apierrors.IsInternalError(err), apierrors.IsTimeout(err),
 		apierrors.IsServiceUnavailable(err):
 		return fail.Hint(err, c.Kubectl("get", "--raw", "/readyz?verbose"))

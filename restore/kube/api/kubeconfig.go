@@ -18,6 +18,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/term"
@@ -33,7 +34,7 @@ var adminKubeconfigs = []string{
 	"/etc/rancher/rke2/rke2.yaml", "/etc/rancher/k3s/k3s.yaml", "/var/lib/k0s/pki/admin.conf",
 }
 
-const renewHint = "pass another one with --kubeconfig FILE, or renew it: kubeadm certs renew admin.conf"
+var renewHint = hint.F("pass another one with --kubeconfig FILE, or renew it: {kubeadm certs renew admin.conf}")
 
 // Options choose the credentials. The zero value searches for them.
 type Options struct {

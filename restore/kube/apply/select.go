@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply/prepare"
 )
@@ -21,7 +22,7 @@ func (p *planner) readSelection(ctx context.Context) error {
 		case o.Internal():
 		case p.Into != "" && o.Namespace == "":
 			return fail.New(fail.Usage, fmt.Errorf("--into cannot move %s, which is in no namespace", o.Ref),
-				"to copy a whole namespace: steward kube apply -n NAMESPACE --into NEW")
+				hint.F("to copy a whole namespace: {steward kube apply -n NAMESPACE --into NEW}"))
 		default:
 			p.addItem(p.newItem(o))
 		}

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
 
-	"etcd-steward/internal/term"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/finding"
 	"etcd-steward/restore/kube/tree"
@@ -59,10 +59,7 @@ func (e Env) Command(verb string, ref kube.Ref, flags ...string) string {
 	if e.Kubectl != nil {
 		return e.Kubectl(args...)
 	}
-	for i := range args {
-		args[i] = term.ShellWord(args[i])
-	}
-	return "kubectl " + strings.Join(args, " ")
+	return hint.F("{kubectl %s}", args).String()
 }
 
 // AdviseDeletion makes the deletion of an object the next command of a finding. If the backup has the object,

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/finding"
 )
@@ -54,7 +55,8 @@ func (r Restore) IsPointOf(s repo.Successor) bool {
 // judgeRestore judges the records. unrestored reports that the API servers are below the bump.
 func (r Restore) judgeRestore(unrestored bool) finding.Finding {
 	f := finding.Finding{
-		Check: CheckRestore, State: finding.Failed, Component: finding.Etcd, Next: "steward restore status",
+		Check: CheckRestore, State: finding.Failed, Component: finding.Etcd,
+		Next: hint.F("{steward restore status}").String(),
 		Evidence: []string{"after etcdutl or `restore survivor --in-place`, describe the restore with " +
 			"--restored-at, --bump-revision and the flags of its restore point"},
 	}
@@ -69,7 +71,7 @@ func (r Restore) judgeRestore(unrestored bool) finding.Finding {
 		f.Message = fmt.Sprintf("the restored etcd is not in use: no API server has reached revision %d",
 			r.NewRevision)
 	case r.Time.IsZero():
-		f.State, f.Next = finding.NotChecked, "steward backup list"
+		f.State, f.Next = finding.NotChecked, hint.F("{steward backup list}").String()
 		f.Message = fmt.Sprintf("no restore of this cluster is recorded; it is compared with revision %d",
 			r.Revision)
 	default:

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/util/keyutil"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
@@ -28,7 +29,6 @@ const (
 	maxTokens       = 5
 	maxTokenSize    = 16 << 10
 	keyRemedy       = "add the old public key to --service-account-key-file, and restart kube-apiserver"
-	keyCommand      = "steward backup kit --list"
 )
 
 // A token is a service account token out of the backup. Its value is never printed.
@@ -68,8 +68,8 @@ func (m *Monitor) checkAccounts(ctx context.Context, servers []*api.Client) (fin
 			f := check(server)
 			if f.State == finding.Failed {
 				f.Evidence = append(f.Evidence, "API server "+server.Server(), keyRemedy,
-					"a node kit has the old key: steward restore kit --host HOST --to DIR")
-				f.Next = keyCommand
+					hint.F("a node kit has the old key: {steward restore kit --host HOST --to DIR}").String())
+				f.Next = hint.F("{steward backup kit --list}").String()
 			}
 			answers = append(answers, f)
 		}

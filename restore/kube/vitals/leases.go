@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
@@ -163,7 +164,7 @@ func (c *cluster) judgeLeader(component finding.Component, canaryState finding.S
 		f.State, f.Message, f.Next = finding.OK, name+" answers its canary, without holding this lease", ""
 	case neverElected && canaryState == "":
 		f.State, f.Message = finding.NotChecked, name+" has no lease, so only a pod can prove that it runs"
-		f.Next = "steward kube verify --pod-canary " + canary.PauseImage
+		f.Next = hint.F("{steward kube verify --pod-canary %s}", canary.PauseImage).String()
 	case state == finding.Waiting:
 		f.Message = "waiting for " + name + " to renew its lease"
 	default:
@@ -179,5 +180,5 @@ func (c *cluster) logsCommand(component string) string {
 			return c.env.Kubectl("logs", "-n", "kube-system", "-l", "component="+component, "--prefix")
 		}
 	}
-	return "journalctl -n 50 -u " + component
+	return hint.F("{journalctl -n 50 -u %s}", component).String()
 }

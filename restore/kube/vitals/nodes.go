@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/version"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -78,7 +80,7 @@ func (c *cluster) sortedNodes() []*item {
 
 // onNode returns the command line that runs a command on a node.
 func onNode(node *item, command string) string {
-	return "ssh -- " + term.ShellWord(node.ref.Name) + " sudo " + command
+	return hint.F("{ssh -- %s sudo %s}", node.ref.Name, strings.Fields(command)).String()
 }
 
 func (c *cluster) judgeNodes() (table []Node, findings []finding.Finding) {

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -243,7 +244,7 @@ func (s *sweep) summarize() {
 			Check: CheckHistory, State: finding.Failed, Component: finding.Etcd, Evidence: s.foreign,
 			Message: fmt.Sprintf("the cluster was not restored to revision %d: %s from another point",
 				s.Revision, term.Counted(len(s.foreign), "object is", "objects are")),
-			Next: "steward restore status",
+			Next: hint.F("{steward restore status}").String(),
 		})
 	}
 	slices.Sort(s.denied)

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
@@ -37,7 +38,7 @@ func (s *server) checkFresh(ctx context.Context) finding.Finding {
 	}
 	if s.Status.Revision < s.NewRevision {
 		f.State, f.Message = finding.Failed, "does not serve the restored etcd"
-		f.Next = "steward restore status"
+		f.Next = hint.F("{steward restore status}").String()
 		f.Evidence = []string{fmt.Sprintf("it is at revision %d; the restored etcd began at %d",
 			s.Status.Revision, s.NewRevision)}
 		return f

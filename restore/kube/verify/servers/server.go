@@ -11,6 +11,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
@@ -95,7 +96,7 @@ func (s *server) checkReady(ctx context.Context) finding.Finding {
 	}
 	for _, name := range failing {
 		if strings.HasPrefix(name, "etcd") {
-			f.Component, f.Message, f.Next = finding.Etcd, "this API server cannot use etcd", "steward health"
+			f.Component, f.Message, f.Next = finding.Etcd, "this API server cannot use etcd", hint.F("{steward health}").String()
 		} else if name == "kms-providers" {
 			f.Component, f.Message = finding.Key, "this API server cannot use its KMS plugin"
 		}
@@ -181,7 +182,7 @@ func (s *server) checkKeys(ctx context.Context) []finding.Finding {
 		switch {
 		case isUndecryptable(err):
 			if cause == nil {
-				cause, f.State, f.Evidence, f.Next = err, finding.Failed, nil, "steward backup kit --list"
+				cause, f.State, f.Evidence, f.Next = err, finding.Failed, nil, hint.F("{steward backup kit --list}").String()
 				f.Message = fmt.Sprintf("this API server cannot decrypt %s: key %q of %s is missing from "+
 					"its --encryption-provider-config, or differs", t, use.Key, use.Provider)
 			}
@@ -192,8 +193,8 @@ func (s *server) checkKeys(ctx context.Context) []finding.Finding {
 		}
 	}
 	if cause != nil {
-		f.Evidence = append(f.Evidence, cause.Error(), "the node kit of that time has the key: "+
-			"steward restore kit --host HOST --id ID --to DIR")
+		f.Evidence = append(f.Evidence, cause.Error(),
+			hint.F("the node kit of that time has the key: {steward restore kit --host HOST --id ID --to DIR}").String())
 	} else if !s.Ready {
 		return nil // nothing points to a key
 	}
