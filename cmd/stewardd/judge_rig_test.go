@@ -151,7 +151,7 @@ func (s *site) compare(where string, found []health.Finding) error {
 
 var findingSeries = regexp.MustCompile(`(?m)^steward_health_findings\{.*kind="(.*)",severity="(.*)"\} [1-9]`)
 
-// checkDaemon checks /readyz, /status.json, the page and the metrics.
+// checkDaemon checks /readyz, /status.json, the page, the log and the metrics.
 func (s *site) checkDaemon() {
 	d, code := s.daemon, http.StatusOK
 	if s.notReady != "" {
@@ -169,6 +169,9 @@ func (s *site) checkDaemon() {
 	shown := []string{"main " + s.verdict}
 	for _, f := range doc.Clusters[0].Findings {
 		shown = append(shown, fmt.Sprint(f.Severity, " ", f.Text))
+		if f.Severity > health.Info && s.state != "" {
+			d.awaitLog(time.Minute, fmt.Sprintf(`"finding reported".* finding=%s severity=%s`, f.Kind, f.Severity))
+		}
 	}
 	d.awaitPage(s.name, shown...)
 

@@ -1,8 +1,6 @@
 package daemon
 
 import (
-	"context"
-	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -18,8 +16,6 @@ type healthState struct {
 	mu      sync.Mutex
 	view    *probe.View      // the last; nil before the first
 	members []probe.Member   // as last returned by a member
-	found   []since          // current findings
-	changes []news           // not logged yet
 	hashed  *hashing         // the last conclusive comparison; nil before the first
 	unknown []health.Finding // data that the last comparison could not compare
 	leader  uint64
@@ -29,12 +25,7 @@ type healthState struct {
 
 	learners     map[uint64]time.Time // when each was first seen as a learner
 	certificates []health.Certificate
-}
-
-// since is a finding and when it appeared.
-type since struct {
-	health.Finding
-	at time.Time
+	tracker
 }
 
 // hashing is the result of comparing the members' data.
@@ -42,13 +33,6 @@ type hashing struct {
 	at    time.Time
 	equal bool
 	found []health.Finding // differences: they hold until all data are equal
-}
-
-// news is a new or resolved finding.
-type news struct {
-	since
-	gone bool
-	now  time.Time
 }
 
 func newHealthState() *healthState {
@@ -156,57 +140,6 @@ func ofKind(found []health.Finding, k health.Kind) []health.Finding {
 	return slices.DeleteFunc(slices.Clone(found), func(f health.Finding) bool { return f.Kind != k })
 }
 
-// sameSubject reports whether two findings have the same kind and member.
-func sameSubject(a, b health.Finding) bool {
-	return a.Kind == b.Kind && a.Member == b.Member && a.MemberID == b.MemberID
-}
-
-// updateFindings replaces the findings, and records new, changed and resolved ones as news. A member can have
-// several findings of one kind, for example about certificates.
-func (h *healthState) updateFindings(found []health.Finding, at time.Time) {
-	var now []since
-	for _, f := range found {
-		if !slices.ContainsFunc(now, func(s since) bool {
-			return sameSubject(s.Finding, f) && s.Severity == f.Severity && s.Text == f.Text
-		}) {
-			now = append(now, since{Finding: f})
-		}
-	}
-	// Each finding continues at most one old finding: one with the same text, else with another text (numbers
-	// change), else with another severity.
-	left := slices.Clone(h.found)
-	for _, alike := range []func(a, b health.Finding) bool{
-		func(a, b health.Finding) bool { return a.Severity == b.Severity && a.Text == b.Text },
-		func(a, b health.Finding) bool { return a.Severity == b.Severity },
-		func(a, b health.Finding) bool { return true },
-	} {
-		for i := range now {
-			s := &now[i]
-			k := slices.IndexFunc(left, func(old since) bool {
-				return sameSubject(old.Finding, s.Finding) && alike(old.Finding, s.Finding)
-			})
-			if !s.at.IsZero() || k < 0 {
-				continue
-			}
-			if s.at = left[k].at; left[k].Severity != s.Severity {
-				s.at = at
-				h.changes = append(h.changes, news{since: *s, now: at})
-			}
-			left = slices.Delete(left, k, k+1)
-		}
-	}
-	for i := range now {
-		if now[i].at.IsZero() {
-			now[i].at = at
-			h.changes = append(h.changes, news{since: now[i], now: at})
-		}
-	}
-	for _, old := range left {
-		h.changes = append(h.changes, news{since: old, gone: true, now: at})
-	}
-	h.found = now
-}
-
 // takeNews returns the news since the last call.
 func (h *healthState) takeNews() []news {
 	h.mu.Lock()
@@ -214,21 +147,4 @@ func (h *healthState) takeNews() []news {
 	out := h.changes
 	h.changes = nil
 	return out
-}
-
-func (n news) logTo(l *slog.Logger) {
-	args := []any{"finding", string(n.Kind), "severity", n.Severity.String(), "text", n.Text}
-	if n.Member != "" {
-		args = append(args, "member", n.Member)
-	}
-	if n.gone {
-		l.Info("finding resolved", append(args, "lasted", n.now.Sub(n.at).Round(time.Second).String())...)
-		return
-	}
-	level := map[health.Severity]slog.Level{health.Critical: slog.LevelError, health.Warning: slog.LevelWarn}
-	if n.Kind == "certificate" {
-		level[health.Info] = slog.LevelWarn // 30 days before it expires
-	}
-	l.Log(context.Background(), level[n.Severity], "finding reported",
-		append(args, "evidence", n.Evidence, "next", n.Next)...)
 }

@@ -38,6 +38,9 @@ func (c *cluster) observe(loop context.Context) {
 				due = time.Now().Add(min(every, max(observeBroken, 4*time.Since(began))))
 			}
 		}
+		for _, n := range c.state.takeBackupNews(time.Now()) {
+			n.logTo(c.log)
+		}
 		findings.publishIfDue(loop, time.Now())
 		select {
 		case <-loop.Done():

@@ -34,6 +34,8 @@ func (c *clusterState) observation(host string, now time.Time) notify.Observatio
 	}}
 }
 
+func endsWithSnapshot(k health.Kind) bool { return k == health.BackupMissing || k == "record-gap" }
+
 func isOfStandby(k health.Kind) bool { return strings.HasPrefix(string(k), "standby-") }
 
 func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.Problem) {
@@ -59,7 +61,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 			p.Subject = host
 		case !read && f.Kind != "backup-store": // one cause, one message
 			continue
-		case (f.Kind == health.BackupMissing || f.Kind == "record-gap") && (running || failure != nil):
+		case endsWithSnapshot(f.Kind) && (running || failure != nil):
 			continue // the snapshot that ends it is under way, or its failure is announced
 		case f.Kind == health.BackupDamaged && p.Warning: // it must not hide new damage
 			p.Subject = "older changes"

@@ -38,6 +38,7 @@ type clusterState struct {
 	storeErr  error         // of the last attempt
 	seen      bool          // the store was read
 	held      holding
+	logged    tracker // the findings about backups
 	pause     pauseState
 	standby   standbyState
 	jobs      map[string]*jobState
