@@ -16,7 +16,7 @@ func TestRefuse(t *testing.T) {
 	dir, untouched := t.TempDir(), t.TempDir()
 	t.Setenv("STATE_DIRECTORY", untouched)
 	t.Setenv("CACHE_DIRECTORY", untouched)
-	store, create := "file://"+untouched, "mkdir -p -m 0700 '"+dir+"/none'\n"
+	store, create := "file://"+untouched, "mkdir -p -m 0700 "+dir+"/none\n"
 	if os.Geteuid() == 0 {
 		create = "\ninstall -d -o steward -m 0700 " + dir + "/none\nprintf "
 	}

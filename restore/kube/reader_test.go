@@ -58,7 +58,7 @@ func TestKeys(t *testing.T) {
 		"services/specs/specs/endpoints":   "services/endpoints -n specs",
 		"services/endpoints/shop/web":      "endpoints/web -n shop",
 		"ingress/shop/web":                 "ingresses.networking.k8s.io/web -n shop",
-		"clusterroles/system:node":         "'clusterroles.rbac.authorization.k8s.io/system:node'",
+		"clusterroles/system:node":         "clusterroles.rbac.authorization.k8s.io/system:node",
 		"masterleases/10.0.0.1":            "masterleases/10.0.0.1",
 		"example.com/pods/shop/web":        "pods.example.com/web -n shop",
 		"example.com/regions/north":        "regions.example.com/north",

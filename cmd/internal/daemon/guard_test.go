@@ -73,7 +73,7 @@ func TestStatusWithoutQuorum(t *testing.T) {
 	s.statusJSON(w, nil)
 	var d status.Document
 	if err := json.Unmarshal(w.Body.Bytes(), &d); err != nil || len(d.Cluster("main").View.Members) != 3 ||
-		d.Cluster("main").View.Findings[0].Kind != string(health.QuorumLost) {
+		d.Cluster("main").View.Findings[0].Kind != health.QuorumLost {
 		t.Errorf("%v: %s", err, w.Body)
 	}
 }
