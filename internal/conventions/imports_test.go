@@ -4,12 +4,14 @@ package conventions
 
 import (
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
 
 // importRule forbids packages below `of` ("": all) to import packages below `forbidden`, except those below
-// `except`. Paths within the module are relative to it. Tests may import anything.
+// `except`. If `of` is set, that includes imports through other packages of this module. Paths within the
+// module are relative to it. Tests may import anything.
 type importRule struct {
 	of, forbidden string
 	except        []string
@@ -24,19 +26,20 @@ var importRules = []importRule{
 	{"membership", "backup", nil, "the backup before a change is a function that cmd passes"},
 	{"membership", "restore", nil, "cmd connects the two"},
 	{"", "membership/act", []string{"cmd", "membership/operate"}, "planning and judging execute nothing"},
-	{"internal/plan", "backup", nil, "the engine does not know what its steps do"},
-	{"internal/plan", "restore", nil, "the engine does not know what its steps do"},
-	{"internal/plan", "membership", nil, "the engine does not know what its steps do"},
+	// internal/backup is the unexported part of backup: Go would hide backup/internal from restore and cmd.
+	// The other two exceptions are explained at ties.
+	{"internal", "backup", []string{"internal/backup", "internal/config"}, "internal imports no domain"},
+	{"internal", "restore", nil, "internal imports no domain"},
+	{"internal", "membership", []string{"internal/probe"}, "internal imports no domain"},
 	{"internal/plan", "internal/host", nil, "the engine does not know what its steps do"},
-	{"internal/host", "backup", nil, "how etcd runs on a machine does not depend on its backups"},
-	{"internal/host", "restore", nil, "how etcd runs on a machine does not depend on who changes it"},
-	{"internal/host", "membership", nil, "how etcd runs on a machine does not depend on who changes it"},
 	{"internal/host", "go.etcd.io/etcd/client", nil, "detection does not connect to etcd"},
 	{"backup/point", "backup/verify", nil, "a verification locates restore points"},
 	{"backup/store", "backup", nil, "a store holds objects, not backups"},
 	{"backup/repo", "backup/snapshot", nil, "a repository does not depend on how a snapshot is taken"},
 	{"backup/dbfile", "backup/store", nil, "a database file is read the same wherever it came from"},
-	{"", "cmd", nil, "programs are not libraries"},
+	{"", "cmd", []string{"cmd"}, "programs are not libraries"},
+	// Each group of commands imports package command, so this rule covers them all.
+	{"cmd/steward/internal/recovery", "cmd/steward/internal/command", nil, "a restore is planned without flags"},
 	{"", "integration", []string{"integration"}, "the lab is for tests"},
 	{
 		"", "github.com/coreos/go-systemd/v22/dbus",
@@ -66,16 +69,67 @@ var importRules = []importRule{
 		[]string{"restore/kube", "cmd/steward", "integration"},
 		"backups and restores work for any etcd",
 	},
-	{"", "github.com/urfave/cli", []string{"cmd"}, "flags stay in the programs"},
+	{
+		"", "github.com/urfave/cli",
+		[]string{"cmd/stewardd", "cmd/steward/internal/command", "cmd/steward/internal/app"},
+		"commands declare their flags through package command",
+	},
 	{"", "charm.land", []string{"internal/term/live"}, "one package draws live screens"},
 	{"", "github.com/jedib0t", []string{"internal/term"}, "one package writes tables"},
 }
 
+// A tie is one package's import of another.
+type tie struct{ from, to string }
+
+// ties are the imports that the rules do not follow.
+var ties = []tie{
+	// A survey counts votes as plans do.
+	{"internal/probe", "membership/quorum"},
+	// The released API of membership has config.Cluster and config.TLS, and the methods of config.Cluster
+	// return types of backup. TestGoAPI refuses to move any of them, even behind an alias.
+	{"membership/operate", "internal/config"},
+	{"membership/pki/check/collect", "internal/config"},
+	// These find the daemon's certificates and etcd's endpoints as the daemon does.
+	{"membership/pki/certfile", "internal/config"},
+	{"membership/pki/act", "internal/config"},
+}
+
+// An importGraph has the imports of each package of this module.
+type importGraph map[string][]string
+
 // TestImports: no package imports what a rule forbids, and every rule applies to packages that exist.
 func TestImports(t *testing.T) {
-	all := packages(t)
+	all, graph := packages(t), importGraph{}
+	for _, p := range all {
+		for _, imported := range p.Imports {
+			graph[p.name()] = append(graph[p.name()], strings.TrimPrefix(imported, module))
+		}
+	}
 	for _, r := range importRules {
-		checkRule(t, r, all)
+		checkRule(t, r, all, graph)
+	}
+	for _, x := range ties {
+		if !slices.Contains(graph[x.from], x.to) {
+			t.Errorf("%s no longer imports %s: remove the tie", x.from, x.to)
+		}
+	}
+}
+
+// TestIndirectImports: a rule sees through other packages, and a tie excuses no further import.
+func TestIndirectImports(t *testing.T) {
+	rule, graph := importRule{of: "membership", forbidden: "backup"}, importGraph{
+		"membership/act":     {"fmt", "internal/config"},
+		"membership/operate": {"internal/config"},
+		"internal/config":    {"backup/store"},
+	}
+	for name, want := range map[string][]string{
+		"membership/act":     {"membership/act", "internal/config", "backup/store"},
+		"membership/operate": nil,
+		"internal/config":    nil,
+	} {
+		if got := rule.violation(graph, name); !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
 	}
 }
 
@@ -103,7 +157,7 @@ func TestLinked(t *testing.T) {
 	}
 }
 
-func checkRule(t *testing.T, r importRule, all []pkg) {
+func checkRule(t *testing.T, r importRule, all []pkg, graph importGraph) {
 	t.Helper()
 	of, forbidden := false, false
 	excepted := map[string]bool{}
@@ -115,13 +169,11 @@ func checkRule(t *testing.T, r importRule, all []pkg) {
 		for _, imported := range append(p.Imports, p.TestImports...) {
 			forbidden = forbidden || within(strings.TrimPrefix(imported, module), r.forbidden)
 		}
-		for _, imported := range p.Imports {
-			if r.forbids(p.name(), strings.TrimPrefix(imported, module)) {
-				t.Errorf("%s imports %s: %s", p.name(), imported, r.why)
-			}
+		if chain := r.violation(graph, p.name()); chain != nil {
+			t.Errorf("%s: %s", strings.Join(chain, " imports "), r.why)
 		}
 	}
-	if !of || !forbidden && r.forbidden != "cmd" {
+	if !of || !forbidden {
 		t.Errorf("the rule %q -> %q matches no package (any more)", r.of, r.forbidden)
 	}
 	for _, x := range r.except {
@@ -129,6 +181,28 @@ func checkRule(t *testing.T, r importRule, all []pkg) {
 			t.Errorf("the rule on %q excepts %q, which does not exist", r.forbidden, x)
 		}
 	}
+}
+
+// violation returns the shortest chain of imports by which a package breaks the rule; nil if there is none.
+func (r importRule) violation(graph importGraph, name string) []string {
+	seen := map[string]bool{}
+	for queue := [][]string{{name}}; len(queue) > 0; queue = queue[1:] {
+		last := queue[0][len(queue[0])-1]
+		for _, imported := range graph[last] {
+			if seen[imported] || slices.Contains(ties, tie{last, imported}) {
+				continue
+			}
+			seen[imported] = true
+			chain := append(slices.Clone(queue[0]), imported)
+			if r.forbids(name, imported) {
+				return chain
+			}
+			if r.of != "" && within(name, r.of) {
+				queue = append(queue, chain)
+			}
+		}
+	}
+	return nil
 }
 
 // forbids reports whether the rule forbids an import. Packages below r.of may import each other.
