@@ -3,10 +3,12 @@ package health
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/maintain"
@@ -117,6 +119,14 @@ func TestCommandsQuoteNames(t *testing.T) {
 	const want = "steward backup list --store 'b; steward defrag'"
 	if f.Next != want || len(f.Commands) != 1 || f.Commands[0] != want {
 		t.Errorf("%q has the commands %q", f.Next, f.Commands)
+	}
+}
+
+func TestCommandsKeepChains(t *testing.T) {
+	const chain = "steward setup && steward backup prune"
+	got := commandLines(hint.Parse("here: " + chain + "; steward health"))
+	if !slices.Equal(got, []string{chain, "steward health"}) {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -164,16 +164,11 @@ type draft struct {
 func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
 	f := Finding{
 		Severity: s, Kind: k, Member: d.Member, Text: d.Text, Evidence: d.Evidence, NotReady: d.NotReady,
-		Next: d.Next.String(), Confidence: cmp.Or(d.Confidence, Certain),
+		Next: d.Next.String(), Commands: commandLines(d.Next), Confidence: cmp.Or(d.Confidence, Certain),
 	}
 	if member != 0 {
 		f.MemberID = fmt.Sprintf("%016x", member)
 		f.Member = cmp.Or(f.Member, j.name(member))
-	}
-	for _, c := range d.Next.Commands() {
-		if c.Words[0] == "steward" {
-			f.Commands = append(f.Commands, c.String())
-		}
 	}
 	// Two endpoints of one member, for example, lead to the same finding.
 	if !slices.ContainsFunc(j.found, func(g Finding) bool {
@@ -181,6 +176,21 @@ func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
 	}) {
 		j.found = append(j.found, f)
 	}
+}
+
+// commandLines returns the steward commands of advice. Those that && joins stay one line, since the second
+// one must not be copied alone.
+func commandLines(next hint.Text) (all []string) {
+	for _, c := range next.Commands() {
+		switch last, joined := len(all)-1, " && "+c.String(); {
+		case c.Words[0] != "steward":
+		case last >= 0 && strings.Contains(next.String(), all[last]+joined):
+			all[last] += joined
+		default:
+			all = append(all, c.String())
+		}
+	}
+	return all
 }
 
 // needStore completes the advice on a machine without a store, which changes of members, backups and restores
