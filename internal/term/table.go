@@ -17,6 +17,9 @@ const (
 // Page is an answer for people: tables, fields and lines. Wherever its content came from, it is safe to show
 // on a terminal.
 type Page struct {
+	// Rewrite, if set, returns what Line prints for its arguments.
+	Rewrite func(a []any) []any
+
 	// Wide shows every column, in lines of any length. By default tables fit 80 columns.
 	Wide bool
 	text strings.Builder
@@ -27,7 +30,14 @@ func (p *Page) String() string { return p.text.String() }
 
 // Line writes one line.
 func (p *Page) Line(format string, a ...any) {
-	p.text.WriteString(strings.TrimRight(Clean(fmt.Sprintf(format, a...)), " ") + "\n")
+	if false {
+		_ = fmt.Sprintf(format, a...) // lets go vet check the callers
+	}
+	values := a
+	if p.Rewrite != nil {
+		values = p.Rewrite(a)
+	}
+	p.text.WriteString(strings.TrimRight(Clean(fmt.Sprintf(format, values...)), " ") + "\n")
 }
 
 // Fields writes pairs of a name and a value in two columns. A value without a name continues the one above; a
