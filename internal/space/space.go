@@ -17,7 +17,7 @@ import (
 const Reserve = 64 << 20
 
 // ErrReserve is returned for work that would not leave the [Reserve] free.
-var ErrReserve = disk.ErrReserve
+var ErrReserve = errors.New("not enough space")
 
 // Free returns how many bytes an unprivileged process can write below dir, which need not exist yet.
 func Free(dir string) (int64, error) {

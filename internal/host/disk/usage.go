@@ -94,13 +94,6 @@ func NearestDir(dir string) (string, error) {
 	}
 }
 
-// Reserve is the space that working files leave free. etcd may use the same disk, and stops if it cannot
-// write: this is a little more than the next file of its log (64 MB).
-const Reserve = 64 << 20
-
-// ErrReserve is returned for work that would not leave the [Reserve] free.
-var ErrReserve = errors.New("not enough space")
-
 // FreeBytes returns how much an unprivileged process can write below dir, which need not exist yet.
 func FreeBytes(dir string) (uint64, error) {
 	dir, err := NearestDir(dir)
