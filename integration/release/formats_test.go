@@ -47,7 +47,7 @@ func TestGoldenHasAllFormats(t *testing.T) {
 		}
 		if kept[format] == "" {
 			t.Errorf("no golden repository has %s: let testdata/record-golden write it, "+
-				"and record another one (docs/start/install.md)", format)
+				"and record another one (docs/reference/support.md)", format)
 		}
 		if goldenReaders[format].read == nil {
 			t.Errorf("goldenReaders lacks %s", format)
@@ -56,12 +56,12 @@ func TestGoldenHasAllFormats(t *testing.T) {
 	// This also notices if writtenFormats misses one.
 	var documented []string
 	for _, m := range regexp.MustCompile("`(?:etcd-steward/)?([a-z-]+/[0-9]+)`").FindAllStringSubmatch(
-		read(t, inTree("docs/reference/format.md"))+read(t, inTree("docs/reference/format.md")), -1) {
+		read(t, inTree("docs/reference/format.md")), -1) {
 		documented = append(documented, m[1])
 	}
 	slices.Sort(documented)
 	if documented = slices.Compact(documented); !slices.Equal(written, documented) {
-		t.Errorf("the code writes\n%q\nbut docs/reference/format.md and docs/reference/format.md describe\n%q", written, documented)
+		t.Errorf("the code writes\n%q\nbut docs/reference/format.md describes\n%q", written, documented)
 	}
 }
 

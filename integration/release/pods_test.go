@@ -120,7 +120,7 @@ func (p *podMaster) config(prefix, recipient string) string {
 		"s3://etcd-backups/prod", fmt.Sprintf("s3://%s/%s\ns3: {endpoint: %q, ca_file: /etc/steward/s3-ca.pem}",
 			p.s3.Bucket, prefix, p.s3.Endpoint),
 		"[age1…]", "["+recipient+"]",
-	).Replace(block(p.t, "yaml"))
+	).Replace(block(p.t, "yaml pod"))
 }
 
 // runBoth runs the static pod, then the pod of the DaemonSet, each until it has stored a backup.
