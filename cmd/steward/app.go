@@ -1,9 +1,10 @@
 package main
 
 import (
-	"io"
-
-	"github.com/urfave/cli/v2"
+	"context"
+	"os"
+	"os/signal"
+	"syscall"
 
 	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
@@ -12,76 +13,95 @@ import (
 	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/cmd/steward/internal/maintaincmd"
 	"etcd-steward/cmd/steward/internal/setupcmd"
-	"etcd-steward/internal/version"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
 )
 
-const description = `stewardd takes backups on schedule. steward lists, verifies and restores them, takes one now, and changes members.
+// Options are what a test can replace.
+type Options struct {
+	command.Env
+}
 
-At 3 a.m. with a dead control plane, in this order:
-   steward backup list
-   steward restore plan       (if you start etcd yourself: restore data-dir)
+// Defaults returns the options of the real program.
+func Defaults() Options {
+	return Options{Env: command.Env{
+		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
+		Sources: config.Options{Path: config.DefaultPath},
+	}}
+}
 
-A first backup of any etcd, without root; each command prints the next one:
-   steward identity new
+// Run executes a command line, without the program's name, and returns the exit code.
+func Run(o Options, args []string) fail.Code {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	// The first signal requests an orderly end. The second one kills.
+	defer context.AfterFunc(ctx, stop)()
+	return Tree(o).Run(ctx, args...)
+}
 
-Flags may stand anywhere. Their defaults come from /etc/steward/steward.yaml, then from what runs on this machine;
-` + "`steward config show`" + ` prints all values and their sources.
+// Tree returns all commands, for one run.
+func Tree(o Options) *command.Tree {
+	return command.NewTree(rootCommand(
+		command.Old(setupcmd.SetupCommand()),
 
-Exit codes:
-   0    done and verified
-   1    failed
-   2    wrong usage
-   3    a check found problems
-   4    refused as unsafe
-   130  interrupted
+		command.Old(command.Group("backup", "take, list, verify, prune, compact, export and copy backups",
+			backupcmd.BackupCreateCommand(), backupcmd.BackupKitCommand(), backupcmd.BackupListCommand(), backupcmd.BackupShowCommand(),
+			backupcmd.BackupVerifyCommand(), backupcmd.BackupPruneCommand(), backupcmd.BackupCompactCommand(), backupcmd.BackupExportCommand(),
+			backupcmd.BackupCopyCommand(), backupcmd.BackupRekeyCommand(), backupcmd.BackupTrustGroup())),
 
-Results go to standard output, everything else to standard error.`
+		command.Old(restoreGroup()),
 
-// newApp returns the command line. None of it is global, so that every test can have its own.
-func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
-	app := &cli.App{
-		Name:            "steward",
-		Usage:           "keep etcd recoverable",
-		UsageText:       "steward COMMAND [flags] [arguments]",
-		Description:     command.Wrapped(description),
-		Version:         version.Get().Version,
-		Reader:          stdin,
-		Writer:          stdout,
-		ErrWriter:       stderr,
-		Flags:           command.GlobalFlags(command.AllGroups),
-		HideHelpCommand: true,
-		ExitErrHandler:  func(*cli.Context, error) {}, // run prints errors and returns the exit code
-		Commands: []*cli.Command{
-			setupcmd.SetupCommand(),
-			command.Group("backup", "take, list, verify, prune, compact, export and copy backups",
-				backupcmd.BackupCreateCommand(), backupcmd.BackupKitCommand(), backupcmd.BackupListCommand(), backupcmd.BackupShowCommand(),
-				backupcmd.BackupVerifyCommand(), backupcmd.BackupPruneCommand(), backupcmd.BackupCompactCommand(), backupcmd.BackupExportCommand(),
-				backupcmd.BackupCopyCommand(), backupcmd.BackupRekeyCommand(), backupcmd.BackupTrustGroup()),
-			restoreGroup(),
-			drillCommand(), backupcmd.IdentityGroup(),
-			command.Group("member", "list, add, join, replace and remove members of a cluster",
-				memberListCommand(), memberAddCommand(), memberJoinCommand(), memberReplaceCommand(),
-				memberRemoveCommand(), memberPromoteCommand(), memberUpdateCommand(),
-				memberMoveLeaderCommand(), memberUpgradeGroup()),
-			healthcmd.HealthCommand(),
-			healthcmd.FleetCommand(), healthcmd.AuditCommand(),
-			tlsGroup(),
-			kubecmd.KubeGroup(),
-			command.Group("keys", "read keys at any restore point, without restoring anything", keyscmd.KeysGetCommand(),
-				keyscmd.KeysHistoryCommand(), keyscmd.KeysDiffCommand()),
-			command.Group("plan", "list, resume and roll back multi-host plans", planListCommand(), planShowCommand(),
-				planStatusCommand(), planRunCommand(), planRollbackCommand(), planCloseCommand()),
-			healthcmd.DoctorCommand(),
-			maintaincmd.DefragCommand(),
-			maintaincmd.CompactCommand(),
-			command.Group("alarm", "list and disarm etcd's alarms", maintaincmd.AlarmListCommand(), maintaincmd.AlarmDisarmCommand()),
-			maintaincmd.NospaceCommand(),
-			backupcmd.PauseCommand(),
-			command.Group("config", "show the configuration of steward and stewardd", setupcmd.ConfigShowCommand()),
-			versionCommand(), completionCommand(), completeCommand(), manCommand(),
-			survivorEtcdCommand(), survivorCheckCommand(), drillEtcdCommand(),
-		},
-	}
-	command.Equip("", app.Commands)
-	return app
+		command.Old(drillCommand()),
+
+		command.Old(backupcmd.IdentityGroup()),
+
+		command.Old(command.Group("member", "list, add, join, replace and remove members of a cluster",
+			memberListCommand(), memberAddCommand(), memberJoinCommand(), memberReplaceCommand(),
+			memberRemoveCommand(), memberPromoteCommand(), memberUpdateCommand(),
+			memberMoveLeaderCommand(), memberUpgradeGroup())),
+
+		command.Old(healthcmd.HealthCommand()),
+
+		command.Old(healthcmd.FleetCommand()),
+
+		command.Old(healthcmd.AuditCommand()),
+
+		command.Old(tlsGroup()),
+
+		command.Old(kubecmd.KubeGroup()),
+
+		command.Old(command.Group("keys", "read keys at any restore point, without restoring anything", keyscmd.KeysGetCommand(),
+			keyscmd.KeysHistoryCommand(), keyscmd.KeysDiffCommand())),
+
+		command.Old(command.Group("plan", "list, resume and roll back multi-host plans", planListCommand(), planShowCommand(),
+			planStatusCommand(), planRunCommand(), planRollbackCommand(), planCloseCommand())),
+
+		command.Old(healthcmd.DoctorCommand()),
+
+		command.Old(maintaincmd.DefragCommand()),
+
+		command.Old(maintaincmd.CompactCommand()),
+
+		command.Old(command.Group("alarm", "list and disarm etcd's alarms", maintaincmd.AlarmListCommand(), maintaincmd.AlarmDisarmCommand())),
+
+		command.Old(maintaincmd.NospaceCommand()),
+
+		command.Old(backupcmd.PauseCommand()),
+
+		command.Old(command.Group("config", "show the configuration of steward and stewardd", setupcmd.ConfigShowCommand())),
+
+		versionCommand(),
+
+		completionCommand(),
+
+		completeCommand(o),
+
+		manCommand(o),
+
+		command.Old(survivorEtcdCommand()),
+
+		command.Old(survivorCheckCommand()),
+
+		command.Old(drillEtcdCommand()),
+	), o.Env)
 }

@@ -1,172 +1,74 @@
 package main
 
 import (
-	"bytes"
-	"io"
+	"slices"
 	"strings"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 )
 
-func testApp() *cli.App { return newApp(strings.NewReader(""), io.Discard, io.Discard) }
-
-// TestArrange checks that flags may stand anywhere, and that an argument after -- is no flag.
-func TestArrange(t *testing.T) {
+// TestFlagsStandAnywhere also checks that an argument after -- is no flag.
+func TestFlagsStandAnywhere(t *testing.T) {
 	for in, want := range map[string]string{
-		"steward":                                      "steward",
-		"steward --store s3://b/p backup list":         "steward backup list --store s3://b/p",
-		"steward backup --cluster x show ID -o json":   "steward backup show --cluster x -o json -- ID",
-		"steward backup show ID --store=file:///x -y":  "steward backup show --store=file:///x -y -- ID",
-		"steward backup verify A --deep B --last 3":    "steward backup verify --deep --last 3 -- A B",
-		"steward backup show -- -ID --store x":         "steward backup show -- -ID --store x",
-		"steward backup export X --to -":               "steward backup export --to - -- X",
-		"steward help":                                 "steward --help",
-		"steward help backup show":                     "steward backup show --help",
-		"steward backup help":                          "steward backup --help",
-		"steward backup list --unknown value":          "steward backup list --unknown -- value",
-		"steward restore --to-time -15m":               "steward restore --to-time -15m",
-		"steward backup export X --to -old.db":         "steward backup export --to -old.db -- X",
-		"steward compact --force=--why":                "steward compact --force=--why",
-		"steward member add M HTTPS://H:1":             "steward member add -- M https://H:1",
-		"steward health --endpoints=Http://A,HTTP://B": "steward health --endpoints=http://A,http://B",
-		"steward keys get HTTPS://H":                   "steward keys get -- HTTPS://H",
-		"steward --version":                            "steward --version",
+		"":                                         "",
+		"--store s3://b/p backup list":             "backup list --store s3://b/p",
+		"backup --cluster x show ID -o json":       "backup show ID --cluster x --output json",
+		"backup show ID --store=file:///x -y":      "backup show ID --yes --store file:///x",
+		"backup verify A --deep B --cluster x":     "backup verify A B --deep --cluster x",
+		"backup show -- -ID --store x --cluster y": "backup show -ID --store x --cluster y",
+		"backup export X --to -":                   "backup export X --to -",
+		"restore --to-time -15m":                   "restore --to-time -15m",
+		"backup export X --to -old.db":             "backup export X --to -old.db",
+		"compact --force=--why":                    "compact --force=--why",
+		"member add M HTTPS://H:1":                 "member add M https://H:1",
+		"health --endpoints=Http://A,HTTP://B":     "health --endpoints http://A,http://B",
+		"keys get HTTPS://H":                       "keys get HTTPS://H",
+		"-v":                                       "--version",
 	} {
-		got, err := command.Arrange(testApp(), strings.Fields(in))
+		c, err := Tree(Options{}).Parse(strings.Fields(in)...)
 		if err != nil {
 			t.Errorf("%s: %v", in, err)
-			continue
-		}
-		if diff := cmp.Diff(want, strings.Join(got, " ")); diff != "" {
-			t.Errorf("%s: %s", in, diff)
+		} else if got := strings.Join(c.Again().Commands()[0].Words[1:], " "); got != want {
+			t.Errorf("%s is read as %s, want %s", in, got, want)
 		}
 	}
-	_, err := command.Arrange(testApp(), []string{"steward", "bakup"})
-	if fail.ExitCode(err) != fail.Usage || fail.HintOf(err) != "did you mean `steward backup`?" {
-		t.Errorf("got %v, hint %q", err, fail.HintOf(err))
+	for in, want := range map[string]string{
+		"bakup": "did you mean `steward backup`?", "backup list --unknown value": "steward backup list --help",
+	} {
+		_, err := Tree(Options{}).Parse(strings.Fields(in)...)
+		if fail.ExitCode(err) != fail.Usage || fail.HintOf(err) != want {
+			t.Errorf("%s: got %v, hint %q", in, err, fail.HintOf(err))
+		}
 	}
 }
 
-// TestFlagsMeanOneThing checks that a flag's name has one meaning: arrange decides by the name alone whether
-// a value follows.
+// TestFlagsMeanOneThing checks that a flag's name decides whether a value follows, and that each flag of a
+// command has its own name and variable.
 func TestFlagsMeanOneThing(t *testing.T) {
-	takes := map[string]bool{}
-	var walk func(path string, commands []*cli.Command)
-	walk = func(path string, commands []*cli.Command) {
-		for _, c := range commands {
-			seen := map[string]bool{}
-			for _, f := range c.Flags {
-				value := f.(cli.DocGenerationFlag).TakesValue()
-				for _, name := range f.Names() {
-					if was, ok := takes[name]; ok && was != value {
-						t.Errorf("%s %s: --%s takes a value here and none elsewhere, or the other way round",
-							path, c.Name, name)
-					}
-					if seen[name] {
-						t.Errorf("%s %s: two flags are called --%s", path, c.Name, name)
-					}
-					takes[name], seen[name] = value, true
-				}
-				secret := strings.Join(f.Names(), " ")
-				if value && (strings.Contains(secret, "secret") || strings.Contains(secret, "password ")) {
-					t.Errorf("%s %s: --%s would show a secret to every user of the machine", path, c.Name,
-						secret)
-				}
+	tree, names := Tree(Options{}), map[string]bool{}
+	for _, c := range tree.Root.All() {
+		variables := command.Variables(c.Accepted())
+		for i, f := range c.Accepted() {
+			value := f.Placeholder() != ""
+			if slices.Index(variables, variables[i]) != i {
+				t.Errorf("%s: --%s fills the variable of another flag", c.Path(), f.Name())
 			}
-			walk(path+" "+c.Name, c.Subcommands)
-		}
-	}
-	walk("steward", testApp().Commands)
-	if len(takes) < 40 {
-		t.Errorf("only %d flags were checked", len(takes))
-	}
-}
-
-// TestHelpOfEveryCommand checks that every command has an example whose flags exist.
-func TestHelpOfEveryCommand(t *testing.T) {
-	n := 0
-	var walk func(path []string, commands []*cli.Command)
-	walk = func(path []string, commands []*cli.Command) {
-		for _, c := range commands {
-			here := append(append([]string{}, path...), c.Name)
-			if len(c.Subcommands) > 0 {
-				walk(here, c.Subcommands)
-				continue
-			}
-			if c.Hidden || c.Name == "version" {
-				continue
-			}
-			n++
-			help := helpOf(t, here)
-			for line := range strings.Lines(strings.ReplaceAll(c.Description, "\\\n", "")) {
-				example, ok := strings.CutPrefix(strings.TrimSpace(line), strings.Join(here, " "))
-				if !ok {
-					continue
+			for _, name := range f.Names() {
+				if names[name] = true; tree.TakesValue(name) != value {
+					t.Errorf("%s: --%s takes a value here and none elsewhere, or the other way round", c.Path(), name)
 				}
-				example, _, _ = strings.Cut(example, " (")
-				for _, word := range strings.Fields(example) {
-					if name, ok := strings.CutPrefix(word, "--"); ok && !strings.Contains(help, "--"+name) {
-						t.Errorf("%v: the example uses --%s, which its help does not list", here, name)
-					}
+				if c.Flag(name) != f {
+					t.Errorf("%s: two flags are called --%s", c.Path(), name)
 				}
-			}
-			if !strings.Contains(c.Description, "\n   "+strings.Join(here, " ")) {
-				t.Errorf("%v has no example", here)
+				if value && (strings.Contains(name, "secret") || strings.HasSuffix(name, "password")) {
+					t.Errorf("%s: --%s would show a secret to every user of the machine", c.Path(), name)
+				}
 			}
 		}
 	}
-	walk([]string{"steward"}, testApp().Commands)
-	if n < 9 {
-		t.Errorf("only %d commands were looked at", n)
+	if len(names) < 40 {
+		t.Errorf("only %d flags were checked", len(names))
 	}
-}
-
-// TestUses checks that uses lists the global flags of every command, and only of existing ones.
-func TestUses(t *testing.T) {
-	leaves := map[string]bool{}
-	var walk func(path string, commands []*cli.Command)
-	walk = func(path string, commands []*cli.Command) {
-		for _, c := range commands {
-			if len(c.Subcommands) > 0 {
-				walk(path+c.Name+" ", c.Subcommands)
-				if len(c.Flags) > 0 { // it does something itself
-					leaves[path+c.Name] = true
-				}
-				continue
-			}
-			leaves[path+c.Name] = true
-		}
-	}
-	walk("", testApp().Commands)
-	for name := range leaves {
-		switch name {
-		case "config show", "version", "completion", command.CompleteName, "man", serveName, checkerName,
-			drillEtcdName:
-			// They describe all flags, or use none.
-		default:
-			if command.Uses[name] == 0 {
-				t.Errorf("%s: the help lists no global flags", name)
-			}
-		}
-	}
-	for name := range command.Uses {
-		if !leaves[name] {
-			t.Errorf("%s is not a command", name)
-		}
-	}
-}
-
-func helpOf(t *testing.T, path []string) string {
-	t.Helper()
-	var out bytes.Buffer
-	app := newApp(strings.NewReader(""), &out, io.Discard)
-	if err := app.Run(append(path, "--help")); err != nil {
-		t.Fatal(err)
-	}
-	return out.String()
 }

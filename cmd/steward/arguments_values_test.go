@@ -6,38 +6,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 )
 
-// everyCommand returns the commands and groups by their words, such as "backup list".
-func everyCommand(prefix string, commands []*cli.Command) map[string]*cli.Command {
-	found := map[string]*cli.Command{}
-	for _, c := range commands {
-		found[prefix+c.Name] = c
-		maps.Copy(found, everyCommand(prefix+c.Name+" ", c.Subcommands))
-	}
-	return found
-}
-
-// appOf returns an app with only the command at path, so that sorting a line need not visit all others.
-func appOf(path string, c *cli.Command) *cli.App {
-	words := strings.Fields(path)
-	c = &cli.Command{Name: c.Name, Flags: c.Flags}
-	for _, name := range slices.Backward(words[:len(words)-1]) {
-		c = &cli.Command{Name: name, Subcommands: []*cli.Command{c}}
-	}
-	return &cli.App{Commands: []*cli.Command{c}}
-}
-
 // spellings returns the flags as they are typed, and those of them that take a value.
-func spellings(flags []cli.Flag) (every, valued []string) {
+func spellings(flags []*command.Flag) (every, valued []string) {
 	for _, f := range flags {
 		for _, name := range f.Names() {
 			flag := "--"[:min(2, len(name))] + name
-			if every = append(every, flag); f.(cli.DocGenerationFlag).TakesValue() {
+			if every = append(every, flag); f.Placeholder() != "" {
 				valued = append(valued, flag)
 			}
 		}
@@ -50,12 +28,13 @@ func spellings(flags []cli.Flag) (every, valued []string) {
 func TestEveryFlagNeedsItsValue(t *testing.T) {
 	t.Parallel()
 	pairs, mayBeEmpty := map[[2]string]bool{}, map[string]bool{}
-	for path, c := range everyCommand("", testApp().Commands) {
-		app := appOf(path, c)
-		every, valued := spellings(c.Flags)
+	tree := Tree(Options{})
+	for _, c := range tree.Root.All()[1:] {
+		path := c.Path()
+		every, valued := spellings(c.Accepted())
 		for _, flag := range valued {
 			refused := func(words ...string) bool {
-				_, err := command.Arrange(app, append(strings.Fields("steward "+path), words...))
+				_, err := tree.Parse(append(strings.Fields(path), words...)...)
 				return fail.ExitCode(err) == fail.Usage && strings.HasPrefix(err.Error(), flag+" ")
 			}
 			lines := [][]string{{"m3", flag}, {flag, "--dry-run"}, {flag, " \t"}, {flag + "=,"}}
@@ -88,10 +67,12 @@ func TestEveryFlagNeedsItsValue(t *testing.T) {
 
 // TestEveryArgumentNeedsItsValue checks that no command takes a blank argument for an omitted one.
 func TestEveryArgumentNeedsItsValue(t *testing.T) {
-	for path, c := range everyCommand("", testApp().Commands) {
-		anyText := strings.HasPrefix(path, "keys") || path == command.CompleteName
+	tree := Tree(Options{})
+	for _, c := range tree.Root.All()[1:] {
+		path := c.Path()
+		anyText := strings.HasPrefix(path, "keys ") || path == "complete"
 		for _, args := range [][]string{{""}, {" "}, {"a", ""}, {"--", "\n"}} {
-			_, err := command.Arrange(appOf(path, c), append(strings.Fields("steward "+path), args...))
+			_, err := tree.Parse(append(strings.Fields(path), args...)...)
 			if refused := fail.ExitCode(err) == fail.Usage; refused == anyText {
 				t.Errorf("%s %q: got %v", path, args, err)
 			}

@@ -4,16 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/urfave/cli/v2"
+	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
 
@@ -21,17 +20,21 @@ import (
 // interprets any of their characters, and they cannot be taken for a flag.
 var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
-// outputFormat finds the formats in the help of --output.
-var outputFormat = regexp.MustCompile(`\b(table|wide|name|yaml|json)\b`)
+const (
+	// completeTimeout is how long a person waits for names from the store or from etcd.
+	completeTimeout = 2 * time.Second
+	// maxCandidates bounds what a shell receives.
+	maxCandidates = 200
+)
 
 // completeCommand is what the completion scripts run. The last word is the one under the cursor.
-func completeCommand() *cli.Command {
-	return &cli.Command{
-		Name: command.CompleteName, Usage: "print the completions of a command line", ArgsUsage: "-- WORD...",
-		Hidden: true,
-		Action: func(c *cli.Context) error {
-			for _, word := range completions(c.Context, c.Args().Slice()) {
-				if _, err := fmt.Fprintln(c.App.Writer, word); err != nil {
+func completeCommand(o Options) *command.Spec {
+	return &command.Spec{
+		Name: "complete", Summary: "print the completions of a command line", Args: "[WORD...]",
+		Hidden: true, AnyArgs: true,
+		RunBare: func(ctx context.Context, c *command.Call) error {
+			for _, word := range completions(ctx, o, c.Arguments) {
+				if _, err := fmt.Fprintln(c.Stdout, word); err != nil {
 					return err
 				}
 			}
@@ -41,7 +44,7 @@ func completeCommand() *cli.Command {
 }
 
 // completions returns the words that can replace the last one. It never runs the command that was typed.
-func completions(ctx context.Context, words []string) (found []string) {
+func completions(ctx context.Context, o Options, words []string) (found []string) {
 	if len(words) == 0 {
 		return nil
 	}
@@ -49,7 +52,7 @@ func completions(ctx context.Context, words []string) (found []string) {
 	for _, word := range words[:len(words)-1] {
 		before = append(before, unquoted(word))
 	}
-	l, ok := readLine(newApp(strings.NewReader(""), io.Discard, io.Discard), before)
+	l, ok := readLine(o, before)
 	if !ok {
 		return nil
 	}
@@ -64,13 +67,13 @@ func completions(ctx context.Context, words []string) (found []string) {
 		candidates = l.flagValues(ctx)
 	case isFlag:
 		candidates = l.flagNames()
-	case len(l.commands) > 0:
-		candidates = l.commandNames()
+	case len(l.command.Commands) > 0:
+		candidates = l.command.CommandNames()
 	default:
 		candidates = l.argumentValues(ctx)
 	}
 	for _, c := range candidates {
-		if strings.HasPrefix(c, word) && !slices.Contains(l.args, c) && len(found) < command.MaxCandidates {
+		if strings.HasPrefix(c, word) && !slices.Contains(l.args, c) && len(found) < maxCandidates {
 			found = append(found, prefix+c)
 		}
 	}
@@ -87,14 +90,17 @@ func unquoted(word string) string {
 
 // flagValues returns the values of the flag that waits for one.
 func (l *typedLine) flagValues(ctx context.Context) []string {
-	usage := l.flagUsage(l.open)
-	switch name := placeholderOf(usage); {
-	case l.open == "output", l.open == "o":
-		return outputFormat.FindAllString(usage, -1)
+	f := l.command.Flag(l.open)
+	if f == nil {
+		return nil
+	}
+	switch name := f.Placeholder(); {
+	case f.Name() == "output":
+		return l.command.Formats()
 	case name == "BACKUP":
-		return append(l.lookUp(ctx, "backup", backupNames), "newest")
+		return append(l.lookUp(ctx, command.Store, backupNames), "newest")
 	case name == "MEMBER", name == "MEMBERS", l.open == "member":
-		return l.lookUp(ctx, "member", memberNames)
+		return l.lookUp(ctx, command.Etcd, memberNames)
 	}
 	return nil
 }
@@ -104,11 +110,11 @@ func (l *typedLine) argumentValues(ctx context.Context) (values []string) {
 	usage := l.nextArgument()
 	switch placeholderOf(usage) {
 	case "ID":
-		values = l.lookUp(ctx, "backup", backupNames)
+		values = l.lookUp(ctx, command.Store, backupNames)
 	case "MEMBER":
-		values = l.lookUp(ctx, "member", memberNames)
+		values = l.lookUp(ctx, command.Etcd, memberNames)
 	case "PLAN":
-		values = l.lookUp(ctx, "plan", planNames)
+		values = l.lookUp(ctx, command.Store|command.State, planNames)
 	}
 	if strings.Contains(usage, "|newest") {
 		values = append(values, "newest")
@@ -116,28 +122,28 @@ func (l *typedLine) argumentValues(ctx context.Context) (values []string) {
 	return values
 }
 
-// lookUp runs names in place of `steward GROUP list`, with the line's global flags. It returns the plain
+// lookUp runs names as a command of its own, with the line's shared flags. It returns the plain
 // names, and nothing after an error or after completeTimeout.
-func (l *typedLine) lookUp(ctx context.Context, group string,
+func (l *typedLine) lookUp(ctx context.Context, uses command.Groups,
 	names func(context.Context, *command.Session) ([]string, error),
 ) []string {
-	app := newApp(strings.NewReader(""), io.Discard, io.Discard)
 	var found []string
-	command.Find(command.Find(app.Commands, group).Subcommands, "list").Action = command.Configured(
-		func(ctx context.Context, s *command.Session) (err error) {
+	tree := command.NewTree(&command.Spec{
+		Uses: uses,
+		Run: func(ctx context.Context, s *command.Session) (err error) {
 			found, err = names(ctx, s)
 			return err
-		})
-	args := slices.Concat([]string{"steward", group, "list"}, l.global,
-		[]string{"--output=json", "--timeout=" + command.CompleteTimeout.String()})
-	ctx, cancel := context.WithTimeout(ctx, command.CompleteTimeout)
+		},
+	}, command.Env{Sources: l.sources})
+	args := slices.Concat(l.global, []string{"--timeout=" + completeTimeout.String()})
+	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
-	done := make(chan error, 1)
+	done := make(chan fail.Code, 1)
 	// A read from a dead mount cannot be interrupted: this goroutine then ends with the process.
-	go func() { done <- app.RunContext(ctx, args) }()
+	go func() { done <- tree.Run(ctx, args...) }()
 	select {
-	case err := <-done:
-		if err == nil {
+	case code := <-done:
+		if code == fail.OK {
 			return slices.DeleteFunc(found, func(name string) bool { return !plainName.MatchString(name) })
 		}
 	case <-ctx.Done():
@@ -168,7 +174,7 @@ func memberNames(ctx context.Context, s *command.Session) (names []string, err e
 		return nil, err
 	}
 	// The dead member is often the one to be named, so the survey ends in time to report the others' answers.
-	ctx, cancel := context.WithTimeout(ctx, command.CompleteTimeout*3/4)
+	ctx, cancel := context.WithTimeout(ctx, completeTimeout*3/4)
 	defer cancel()
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil {

@@ -5,18 +5,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
 )
 
 // typedLine is what the words before the cursor say.
 type typedLine struct {
-	// commands can follow; flags belong to the last command; argsUsage names its arguments.
-	commands  []*cli.Command
-	flags     []cli.Flag
-	argsUsage []string
-	args      []string
+	command *command.Spec
+	sources config.Options
+	args    []string
 	// global are the global flags with their values, each as one word.
 	global []string
 	// open is the name of the flag that waits for its value.
@@ -27,15 +24,17 @@ type typedLine struct {
 
 // readLine reads the complete words of a command line, without the program's name. It reports whether they
 // name a command that exists.
-func readLine(app *cli.App, words []string) (*typedLine, bool) {
-	takesValue, global := map[string]bool{}, map[string]bool{}
-	command.FlagArity(takesValue, app.Flags, app.Commands)
-	command.FlagArity(global, command.GlobalFlags(command.AllGroups), nil)
-	l := &typedLine{commands: app.Commands, flags: app.Flags}
+func readLine(o Options, words []string) (*typedLine, bool) {
+	tree := Tree(o)
+	isGlobal := func(name string) bool {
+		f := tree.Root.Flag(name)
+		return f != nil && f.IsShared() && f.Name() != "output"
+	}
+	l := &typedLine{command: tree.Root, sources: o.Sources}
 	for _, word := range words {
 		switch {
 		case l.open != "":
-			if global[l.open] {
+			if isGlobal(l.open) {
 				l.global = append(l.global, "--"+l.open+"="+word)
 			}
 			l.open = ""
@@ -43,58 +42,34 @@ func readLine(app *cli.App, words []string) (*typedLine, bool) {
 			l.ended = true
 		case len(word) > 1 && word[0] == '-' && !l.ended:
 			name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
-			if _, isGlobal := global[name]; takesValue[name] && !hasValue {
+			if tree.TakesValue(name) && !hasValue {
 				l.open = name
-			} else if isGlobal {
+			} else if isGlobal(name) {
 				l.global = append(l.global, word)
 			}
-		case len(l.commands) == 0:
+		case len(l.command.Commands) == 0:
 			l.args = append(l.args, word)
 		case word != "help":
-			c := command.Find(l.commands, word)
-			if c == nil {
+			if l.command = l.command.Find(word); l.command == nil {
 				return nil, false
 			}
-			l.commands, l.flags, l.argsUsage = c.Subcommands, c.Flags, strings.Fields(c.ArgsUsage)
 		}
 	}
 	return l, true
 }
 
-// commandNames returns the visible commands that can follow.
-func (l *typedLine) commandNames() (names []string) {
-	for _, c := range l.commands {
-		if !c.Hidden {
-			names = append(names, c.Name)
-		}
-	}
-	return names
-}
-
 // flagNames returns the flags that the command's help shows.
 func (l *typedLine) flagNames() []string {
-	names := []string{"--help"}
-	for _, f := range l.flags {
-		if v, ok := f.(cli.VisibleFlag); !ok || v.IsVisible() {
-			names = append(names, "--"+f.Names()[0])
-		}
+	names := []string{"--help", "--help-all"}
+	for _, f := range l.command.Shown() {
+		names = append(names, "--"+f.Name())
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// flagUsage returns the help of the command's flag; "" if it has no such flag.
-func (l *typedLine) flagUsage(name string) string {
-	for _, f := range l.flags {
-		if d, ok := f.(cli.DocGenerationFlag); ok && slices.Contains(f.Names(), name) {
-			return d.GetUsage()
-		}
-	}
-	return ""
-}
-
-// placeholder finds the name of a value in the help of a flag or an argument.
-var placeholder = regexp.MustCompile("(?:^\\[?|`)([A-Z_]+)(?:$|[`|.\\]])")
+// placeholder finds the name of a value in the help of an argument.
+var placeholder = regexp.MustCompile(`^\[?([A-Z_]+)(?:$|[|.\]])`)
 
 // placeholderOf returns the name of the value that a help text describes, such as MEMBER; "" without one.
 func placeholderOf(usage string) string {
@@ -106,11 +81,12 @@ func placeholderOf(usage string) string {
 
 // nextArgument returns the usage of the next argument, as in "[ID|newest...]"; "" if none can follow.
 func (l *typedLine) nextArgument() string {
-	switch n := len(l.argsUsage); {
+	usage := strings.Fields(l.command.Args)
+	switch n := len(usage); {
 	case len(l.args) < n:
-		return l.argsUsage[len(l.args)]
-	case n > 0 && strings.Contains(l.argsUsage[n-1], "..."):
-		return l.argsUsage[n-1]
+		return usage[len(l.args)]
+	case n > 0 && strings.Contains(usage[n-1], "..."):
+		return usage[n-1]
 	}
 	return ""
 }

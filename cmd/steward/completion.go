@@ -1,14 +1,13 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
 
-	"github.com/urfave/cli/v2"
-
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // The scripts pass the words up to the cursor to `steward complete`, and expand nothing of its answer.
@@ -49,15 +48,15 @@ end
 complete -c steward -f -k -a '(__steward_complete)'
 `
 
-func completionCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "completion",
-		Usage:     "print the completion script of a shell",
-		ArgsUsage: "bash|zsh|fish",
-		Hidden:    true,
-		Action: func(c *cli.Context) error {
+func completionCommand() *command.Spec {
+	return &command.Spec{
+		Name:    "completion",
+		Summary: "print the completion script of a shell",
+		Args:    "[bash|zsh|fish]",
+		Hidden:  true,
+		RunBare: func(_ context.Context, c *command.Call) error {
 			var script string
-			switch shell := c.Args().First(); shell {
+			switch c.Arg(0) {
 			case "bash":
 				script = bashCompletion
 			case "zsh":
@@ -66,52 +65,24 @@ func completionCommand() *cli.Command {
 				script = fishCompletion
 			default:
 				return fail.New(fail.Usage, errors.New("want a shell: bash, zsh or fish"),
-					"steward completion bash")
+					hint.F("{steward completion bash}"))
 			}
-			_, err := io.WriteString(c.App.Writer, script)
-			return err
+			return c.Print(script)
 		},
 	}
 }
 
-func manCommand() *cli.Command {
-	return &cli.Command{
-		Name:   "man",
-		Usage:  "print the man page",
-		Hidden: true,
-		Action: func(c *cli.Context) error {
-			page, err := documented().ToManWithSection(8)
+func manCommand(o Options) *command.Spec {
+	return &command.Spec{
+		Name:    "man",
+		Summary: "print the man page",
+		Hidden:  true,
+		RunBare: func(_ context.Context, c *command.Call) error {
+			page, err := Tree(o).ManPage()
 			if err != nil {
 				return fmt.Errorf("make the man page: %w", err)
 			}
-			_, err = io.WriteString(c.App.Writer, page)
-			return err
+			return c.Print(page)
 		},
 	}
-}
-
-// documented returns the command line for a document: the global flags are listed once, and each command has
-// its description.
-func documented() *cli.App {
-	app := newApp(strings.NewReader(""), io.Discard, io.Discard)
-	var describe func(commands []*cli.Command)
-	describe = func(commands []*cli.Command) {
-		for _, c := range commands {
-			var own []cli.Flag
-			for _, f := range c.Flags {
-				if cat, ok := f.(cli.CategorizableFlag); !ok || cat.GetCategory() == "" {
-					own = append(own, f)
-				}
-			}
-			c.Flags = own
-			if c.UsageText == "" {
-				c.UsageText = "steward " + c.Name
-			}
-			c.UsageText += "\n\n" + c.Description
-			describe(c.Subcommands)
-		}
-	}
-	describe(app.Commands)
-	app.Setup()
-	return app
 }

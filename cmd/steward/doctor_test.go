@@ -1,7 +1,6 @@
 package main
 
 import (
-	"io"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -9,31 +8,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
-	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/membership/health/doctor"
 )
 
 // TestDoctorNamesCommands checks that every steward command in the doctor's advice exists.
 func TestDoctorNamesCommands(t *testing.T) {
-	app := newApp(strings.NewReader(""), io.Discard, io.Discard)
-	find := func(commands []*cli.Command, name string) *cli.Command {
-		for _, c := range commands {
-			if c.HasName(name) {
-				return c
-			}
-		}
-		return nil
-	}
+	root := Tree(Options{}).Root
 	named := regexp.MustCompile(`steward ([a-z-]+)(?: ([a-z-]+))?`)
 	n := 0
 	for _, s := range doctor.Signatures {
 		for _, next := range s.Next {
 			for _, m := range named.FindAllStringSubmatch(next, -1) {
 				n++
-				c := find(app.Commands, m[1])
-				if c == nil || len(c.Subcommands) > 0 && find(c.Subcommands, m[2]) == nil {
+				c := root.Find(m[1])
+				if c == nil || len(c.Commands) > 0 && c.Find(m[2]) == nil {
 					t.Errorf("%s: no command in %q", s.ID, next)
 				}
 			}
@@ -78,12 +66,7 @@ func TestDoctorNextIsTyped(t *testing.T) {
 			}
 			continue
 		}
-		app := testApp()
-		args, err := command.Arrange(app, append(words, "--help"))
-		if err == nil {
-			err = app.Run(args)
-		}
-		if err != nil {
+		if _, err := Tree(Options{}).Parse(words[1:]...); err != nil {
 			t.Errorf("%s: %s: %v", id, typed, err)
 		}
 	}

@@ -28,7 +28,7 @@ func TestConsultDrills(t *testing.T) {
 	}
 	var said strings.Builder
 	r := &restoration{
-		plans: &plans{Session: &command.Session{Call: &command.Call{Stderr: &said}}},
+		plans: &plans{Session: &command.Session{Call: &command.Call{Env: command.Env{Stderr: &said}}}},
 		site:  &act.Site{Repo: in}, point: &restore.Plan{},
 	}
 	r.point.Source.Size = 2 << 30

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/cli"
 	"etcd-steward/integration/lab"
 )
@@ -37,7 +38,10 @@ func TestEveryDryRunIsTried(t *testing.T) {
 			}
 		}
 	}
-	commands := everyCommand("", testApp().Commands)
+	commands := map[string]*command.Spec{}
+	for _, c := range Tree(confined()).Root.All() {
+		commands[c.Path()] = c
+	}
 	tried := map[string]bool{
 		"kube apply":         true, // against an API server, in integration/kubedrill
 		"backup trust adopt": true, // on a released repository, in integration/compat
@@ -50,7 +54,7 @@ func TestEveryDryRunIsTried(t *testing.T) {
 		tried[strings.Join(words, " ")] = true
 	}
 	for path, c := range commands {
-		if flags, _ := spellings(c.Flags); slices.Contains(flags, "--dry-run") && !tried[path] {
+		if c.Flag("dry-run") != nil && !tried[path] {
 			t.Errorf("no script has `dryrun steward %s`", path)
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/term"
 )
@@ -20,9 +18,9 @@ func TestNextExists(t *testing.T) {
 		t.Fatal(err)
 	}
 	roles, _ := filepath.Glob("../../membership/pki/check/*.go")
-	files = append(append(files, roles...), "../../docs/operate/health.md")
+	files = append(append(files, roles...), "../../docs/operate/health.md", "../../docs/reference/checks.md")
 	command := regexp.MustCompile(`\bsteward ([a-z-]+)(?: ([a-z-]+))?`)
-	app, n := testApp(), 0
+	root, n := Tree(confined()).Root, 0
 	for _, path := range files {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
@@ -33,8 +31,8 @@ func TestNextExists(t *testing.T) {
 		}
 		for _, m := range command.FindAllStringSubmatch(string(text), -1) {
 			n++
-			c := named(app.Commands, m[1])
-			if c == nil || len(c.Subcommands) > 0 && named(c.Subcommands, m[2]) == nil {
+			c := root.Find(m[1])
+			if c == nil || len(c.Commands) > 0 && c.Find(m[2]) == nil {
 				t.Errorf("%s: %q is not a command", filepath.Base(path), m[0])
 			}
 		}
@@ -65,13 +63,4 @@ func TestNextFitsPage(t *testing.T) {
 			t.Errorf("a shell would read %q", pasted)
 		}
 	}
-}
-
-func named(commands []*cli.Command, name string) *cli.Command {
-	for _, c := range commands {
-		if c.HasName(name) {
-			return c
-		}
-	}
-	return nil
 }

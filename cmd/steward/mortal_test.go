@@ -23,11 +23,13 @@ const (
 // mortalSteward is steward, except that it sends itself SIGKILL at points of [plan.Runner.Hook]. It exists in
 // the test program only, which integration/cli and integration/tlsway install on their machines.
 func mortalSteward() {
-	planHook = reachPoint
+	o := Defaults()
+	o.Stderr, o.PlanHook = announcements{}, reachPoint
 	if os.Getenv(reportVariable) != "" {
-		planHook = reportPoint
+		o.PlanHook = reportPoint
 	}
-	os.Exit(int(run(os.Args, os.Stdin, os.Stdout, announcements{})))
+	planHook = o.PlanHook
+	os.Exit(int(Run(o, os.Args[1:])))
 }
 
 func reachPoint(point string) {

@@ -2,10 +2,7 @@ package main
 
 import (
 	"context"
-	"os"
 	"time"
-
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
@@ -14,15 +11,7 @@ import (
 // losses is a program for the scripts: `losses --to-revision N` prints the loss report of `restore plan`,
 // which otherwise needs a machine.
 func losses() {
-	app := newApp(os.Stdin, os.Stdout, os.Stderr)
-	app.Commands = []*cli.Command{{
-		Name: "print", Action: command.Configured(printTestLoss),
-		Flags: append(command.PointFlags(), &cli.DurationFlag{Name: "patience", Value: time.Hour}),
-	}}
-	command.Equip("", app.Commands)
-	if err := app.Run(append([]string{"losses", "print"}, os.Args[1:]...)); err != nil {
-		os.Exit(int(command.Explain(os.Stderr, err, false)))
-	}
+	runAlone(&command.Spec{Run: printTestLoss, Flags: append(new(command.PointOptions).Flags(), command.GoDuration(new(time.Hour), "patience", ""))})
 }
 
 func printTestLoss(ctx context.Context, s *command.Session) error {

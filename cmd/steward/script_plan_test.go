@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/cmd/steward/internal/command"
@@ -56,17 +55,11 @@ func init() {
 // planner is a program for the scripts: `planner [--state-dir DIR] STEP...` opens a plan and prints its ID. A
 // step is written as party/name[,final][,optional][<after...].
 func planner() {
-	app := newApp(os.Stdin, os.Stdout, os.Stderr)
-	app.Commands = []*cli.Command{{Name: "open", ArgsUsage: "STEP...", Action: command.Configured(openTestPlan)}}
-	command.Equip("", app.Commands)
-	err := app.Run(append([]string{"planner", "open"}, os.Args[1:]...))
-	if err != nil {
-		os.Exit(int(command.Explain(os.Stderr, err, false)))
-	}
+	runAlone(&command.Spec{Args: "STEP...", Run: openTestPlan})
 }
 
 func openTestPlan(ctx context.Context, s *command.Session) error {
-	p, err := testPlan(s.Args().Slice())
+	p, err := testPlan(s.Arguments)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
 )
 
 func TestMain(m *testing.M) {
@@ -26,12 +28,30 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// confinedSteward is steward without this host's configuration and daemon.
-func confinedSteward() {
-	command.HostSources = config.Options{
+// confined returns options without this host's configuration and daemon.
+func confined() Options {
+	o := Defaults()
+	o.Sources = config.Options{
 		Flags: []config.Flag{{Name: "the test", Field: "listen", Value: lab.NoListener}},
 	}
-	main()
+	if os.Getenv("AUDIT_PATIENTLY") != "" { // a busy machine must not lose the entries that a script expects
+		o.AuditLimit = 2 * time.Minute
+	}
+	return o
+}
+
+func confinedSteward() { os.Exit(int(Run(confined(), os.Args[1:]))) }
+
+// runAlone makes a program of one command.
+func runAlone(spec *command.Spec) {
+	os.Exit(int(command.NewTree(spec, confined().Env).Run(context.Background(), os.Args[1:]...)))
+}
+
+// run is steward within the test's process.
+func run(args []string, stdin io.Reader, stdout, stderr io.Writer) fail.Code {
+	o := confined()
+	o.Stdin, o.Stdout, o.Stderr = stdin, stdout, stderr
+	return Run(o, args[1:])
 }
 
 // secretValue is a value in every etcd of the scripts. It must never appear in a store.

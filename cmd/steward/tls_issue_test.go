@@ -18,14 +18,15 @@ func TestIssueComparesClocks(t *testing.T) {
 	}))
 	defer s.Close()
 	dir := t.TempDir()
-	if err := testApp().Run([]string{"steward", "tls", "init", "--no-encryption", dir}); err != nil {
-		t.Fatal(err)
+	var said strings.Builder
+	if run([]string{"steward", "tls", "init", "--no-encryption", dir}, nil, &said, &said) != fail.OK {
+		t.Fatal(&said)
 	}
-	err := testApp().Run([]string{
+	code := run([]string{
 		"steward", "tls", "issue", "--ca", dir, "--endpoints", s.URL, "--client", "a", "--out",
 		filepath.Join(dir, "out"),
-	})
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), "clocks differ") {
-		t.Errorf("got %v", err)
+	}, nil, &said, &said)
+	if code != fail.Unsafe || !strings.Contains(said.String(), "clocks differ") {
+		t.Errorf("exit %d: %s", code, &said)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/argv"
 	"etcd-steward/internal/fail"
@@ -15,9 +13,10 @@ import (
 
 // sortedLine is a command line in its parts.
 type sortedLine struct {
-	command           *cli.Command
-	path, flags, rest []string
-	valued            []valuedFlag
+	command     *Spec
+	help        helpLevel
+	flags, rest []string
+	valued      []valuedFlag
 }
 
 // valuedFlag is the result of argv.Cut. It is judged once the command is known, which can follow the flag.
@@ -26,51 +25,41 @@ type valuedFlag struct {
 	err   error
 }
 
-// clearable are the flags whose empty value means "none". They select no restore point and no target.
-var clearable = []string{
-	"cacert", "cert", "key", "user", "password-file", "s3-ca-file", "s3-profile", "s3-region",
-	"to-s3-ca-file", "to-s3-profile", "to-s3-region", "common-name", "encryption-config",
+// valueOf returns the value of a flag, and whether the line has the flag.
+func (l sortedLine) valueOf(f *Flag) (string, bool) {
+	isFlag := func(word string) bool {
+		return strings.HasPrefix(word, "-") && slices.Contains(f.names, argv.Name(word))
+	}
+	for _, v := range l.valued {
+		if name, value, _ := strings.Cut(strings.Join(v.words, "="), "="); isFlag(name) {
+			return value, true
+		}
+	}
+	return "", slices.ContainsFunc(l.flags, isFlag)
 }
 
+// checkFlagValues refuses values that are missing or blank.
 func (l sortedLine) checkFlagValues() error {
-	onlyReads := Uses[strings.Join(l.path, " ")]&asking == 0
-	for _, f := range l.valued {
-		name := argv.Name(f.words[0])
-		// As in kubectl, an empty selector lists all objects. It must not write all of them.
-		emptyIsNone := slices.Contains(clearable, name) || onlyReads && (name == "selector" || name == "l")
-		if err := cmp.Or(f.err, argv.CheckValue(f.words, emptyIsNone)); err != nil {
-			return fail.New(fail.Usage, err, l.flagHelp(name))
+	for _, v := range l.valued {
+		f := l.command.Flag(argv.Name(v.words[0]))
+		switch err := cmp.Or(v.err, argv.CheckValue(v.words, f != nil && f.mayBeEmpty)); {
+		case err == nil:
+		case f == nil:
+			return fail.New(fail.Usage, err, l.command.helpCommand())
+		default:
+			return fail.New(fail.Usage, err, f.label()+": "+l.command.describe(f))
 		}
 	}
 	return nil
 }
 
-// flagHelp returns a flag's line of the help, or the command that lists the flags if there is none.
-func (l sortedLine) flagHelp(name string) string {
-	for _, f := range l.command.Flags {
-		if slices.Contains(f.Names(), name) {
-			return strings.Replace(f.String(), "\t", ": ", 1)
-		}
-	}
-	return l.helpCommand()
-}
-
-func (l sortedLine) helpCommand() string {
-	return strings.Join(slices.Concat([]string{"steward"}, l.path, []string{"--help"}), " ")
-}
-
-// takesAnyText reports whether the arguments are keys of etcd or words to complete, which can be anything.
-func (l sortedLine) takesAnyText() bool {
-	return len(l.path) > 0 && (l.path[0] == "keys" || l.path[0] == CompleteName)
-}
-
 // checkArguments refuses a blank argument, which a command would take for an omitted one.
 func (l sortedLine) checkArguments() error {
 	i := slices.IndexFunc(l.rest, argv.IsBlank)
-	if i < 0 || l.takesAnyText() {
+	if i < 0 || l.command.AnyArgs {
 		return nil
 	}
-	return fail.New(fail.Usage, fmt.Errorf("argument %d is empty", i+1), l.helpCommand())
+	return fail.New(fail.Usage, fmt.Errorf("argument %d is empty", i+1), l.command.helpCommand())
 }
 
 // lowerSchemes turns HTTPS:// into https://, except in keys and in sentences.
@@ -83,7 +72,7 @@ func (l sortedLine) lowerSchemes() {
 		}
 	}
 	lower(l.flags)
-	if !l.takesAnyText() {
+	if !l.command.AnyArgs {
 		lower(l.rest)
 	}
 }

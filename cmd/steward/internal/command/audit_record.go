@@ -21,47 +21,36 @@ import (
 	"etcd-steward/internal/version"
 )
 
-// ChangeUnasked are the commands that change something without asking. All that may ask are audited too.
-var ChangeUnasked = []string{
-	"backup create", "backup kit", "backup compact", "member move-leader", "tls init", "tls renew", "compact",
-	"alarm disarm", "plan close", "pause",
-}
-
-// AuditLimit bounds the wait for a store that has answered the command. Any other store gets half of it.
-var AuditLimit = 2 * time.Second
-
-// isAudited reports whether a run of a command belongs in the audit log. A command that refuses to touch a
-// repository does not write its refusal there.
-func isAudited(command string, exit fail.Code) bool {
-	changes := Uses[command]&asking != 0 || slices.Contains(ChangeUnasked, command)
-	return changes && exit != fail.Usage &&
-		(exit != fail.Unsafe || !strings.HasPrefix(command, "backup "))
+// isAudited reports whether a run belongs in the audit log.
+func (c *Call) isAudited(exit fail.Code) bool {
+	s := c.spec
+	if s.Changes == ChangesNothing || c.Flags.DryRun || s.OnlyShows != nil && s.OnlyShows(c) {
+		return false
+	}
+	return exit != fail.Usage && (exit != fail.Unsafe || s.Changes != ChangesBackups)
 }
 
 // recordRun adds a command that has ended with err to the audit log. It changes neither the command's result
 // nor the output that a program reads.
-func recordRun(c *Call, started time.Time, err error) {
-	exit, limit := fail.ExitCode(err), AuditLimit
-	if c.Err() != nil && err != nil && !errors.Is(err, errAnswered) {
-		exit, limit = fail.Interrupted, AuditLimit/2
+func recordRun(ctx context.Context, c *Call, started time.Time, err error) {
+	exit, limit := fail.ExitCode(err), c.AuditLimit
+	if ctx.Err() != nil && err != nil && !errors.Is(err, errAnswered) {
+		exit, limit = fail.Interrupted, c.AuditLimit/2
 	}
-	command := strings.TrimPrefix(c.Command.HelpName, "steward ")
-	onlyShows := c.Bool("dry-run") || command == "setup" && c.Bool("card") ||
-		command == "pause" && !c.IsSet("for") && !c.Bool("end")
-	if c.StoreFull || onlyShows || !isAudited(command, exit) {
+	if c.StoreFull || !c.isAudited(exit) {
 		return
 	}
 	if c.Configured == nil || len(c.Configured.Repos) == 0 {
 		if store.KindOf(err) != "" { // the command has failed to open it
 			return
 		}
-		limit = AuditLimit / 2
+		limit = c.AuditLimit / 2
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context.Context), limit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	defer cancel()
 	done := make(chan error, 1)
 	// A directory on a network file system can hang in the kernel: this goroutine then ends with the process.
-	go func() { done <- appendAuditEntry(ctx, c, auditEntry(c, command, started, exit)) }()
+	go func() { done <- appendAuditEntry(ctx, c, auditEntry(c, started, exit)) }()
 	select {
 	case err = <-done:
 	case <-ctx.Done():
@@ -124,19 +113,18 @@ func auditRepository(ctx context.Context, s *Session) (*repo.Repo, error) {
 }
 
 // auditEntry describes the run. It has the names of flags, but never their values or an error's text.
-func auditEntry(c *Call, command string, started time.Time, exit fail.Code) audit.Entry {
+func auditEntry(c *Call, started time.Time, exit fail.Code) audit.Entry {
 	e := audit.Entry{
 		Started: started, Host: cmp.Or(Hostname(), "?"), User: strconv.Itoa(os.Getuid()),
-		SudoUser: os.Getenv("SUDO_USER"), Command: command, Exit: int(exit), Steward: version.Get().Version,
-		Subjects: AuditSubjects(c.Command.ArgsUsage, c.Args().Slice(), exit == fail.OK),
+		SudoUser: os.Getenv("SUDO_USER"), Command: c.spec.Path(), Exit: int(exit),
+		Steward:  version.Get().Version,
+		Subjects: auditSubjects(c.spec.Args, c.Arguments, exit == fail.OK),
 	}
 	if u, err := user.LookupId(e.User); err == nil {
 		e.User = cmp.Or(u.Username, e.User)
 	}
-	for _, f := range c.Command.Flags {
-		if name := f.Names()[0]; c.IsSet(name) {
-			e.Flags = append(e.Flags, name)
-		}
+	for f := range c.given {
+		e.Flags = append(e.Flags, f.Name())
 	}
 	slices.Sort(e.Flags)
 	return e
@@ -148,9 +136,9 @@ var (
 	codeForm    = regexp.MustCompile(`^([0-9a-zA-Z]{4}-?){6}$`)
 )
 
-// AuditSubjects returns the arguments that are certainly no secrets: IDs of plans, and the names of members
+// auditSubjects returns the arguments that are certainly no secrets: IDs of plans, and the names of members
 // and hosts that a command has accepted. A password that was pasted in their place makes the command fail.
-func AuditSubjects(usage string, args []string, succeeded bool) (subjects []string) {
+func auditSubjects(usage string, args []string, succeeded bool) (subjects []string) {
 	for i, placeholder := range strings.Fields(usage) {
 		if i >= len(args) || codeForm.MatchString(args[i]) {
 			continue

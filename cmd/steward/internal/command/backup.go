@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -93,7 +94,8 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 		noteV2Keys(ctx, s.Call, o.Cluster.Access, m.Endpoint)
 	}
 	o.Began = func(t object.Timeline, why string) {
-		s.Note("warning: timeline %s begins with this backup: %s; see `steward backup list`", t, why)
+		s.Note("warning: timeline %s begins with this backup: %s; see `%s`", t, why,
+			hint.F("{steward backup list}"))
 	}
 	return o, nil
 }
@@ -105,6 +107,7 @@ func noteV2Keys(ctx context.Context, c *Call, access probe.Access, endpoint stri
 	}
 }
 
+// NewestManifest returns the manifest of the newest backup.
 func NewestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, error) {
 	catalog, err := repo.BackupCatalog(ctx, r)
 	if err != nil {
@@ -112,7 +115,7 @@ func NewestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, erro
 	}
 	newest, ok := catalog.Newest()
 	if !ok {
-		return nil, Wanting("take a backup now: steward backup create", "no backup in %s", r.Store())
+		return nil, Wanting(hint.F("take a backup now: {steward backup create}"), "no backup in %s", r.Store())
 	}
 	return r.Manifest(ctx, newest)
 }

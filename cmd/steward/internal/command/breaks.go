@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
-
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
@@ -18,6 +15,7 @@ import (
 	"etcd-steward/cmd/internal/keydrop"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
@@ -29,19 +27,20 @@ type historyOption struct {
 	point point.Point
 }
 
-// DecidedPoint is chooseHistory for the point that pointFlags name.
-func DecidedPoint(ctx context.Context, s *Session, r *repo.Repo) (point.Point, error) {
-	at, err := s.Point(s.String("id"), "to")
+// Decided is Point, followed by ChooseHistory.
+func (o *PointOptions) Decided(ctx context.Context, s *Session, r *repo.Repo) (point.Point, error) {
+	at, err := o.Point(s.Call)
 	if err != nil {
 		return at, err
 	}
-	return ChooseHistory(ctx, s, r, at)
+	return o.ChooseHistory(ctx, s, r, at)
 }
 
 // ChooseHistory lets a person decide on which side of a break a point lies, unless that is clear. Commands
 // that change something call it. --yes is no answer, and a dry run takes the default of those that only read.
-func ChooseHistory(ctx context.Context, s *Session, r *repo.Repo, at point.Point) (point.Point, error) {
-	if s.Bool("dry-run") || at.Timeline != (object.Timeline{}) || at.ID != "" && at.ID != point.Newest {
+func (o *PointOptions) ChooseHistory(ctx context.Context, s *Session, r *repo.Repo, at point.Point,
+) (point.Point, error) {
+	if s.Flags.DryRun || at.Timeline != (object.Timeline{}) || at.ID != "" && at.ID != point.Newest {
 		return at, nil
 	}
 	breaks, err := readBreaks(ctx, r)
@@ -54,15 +53,16 @@ func ChooseHistory(ctx context.Context, s *Session, r *repo.Repo, at point.Point
 		return at, nil
 	}
 	s.Note("The backups have a break in history: %s.", breaks[0].Cause)
-	var commands []string
-	for i, o := range options {
-		s.Note("  %d) %s: %s", i+1, o.label, o.side)
-		commands = append(commands, o.label+":", "  "+repeatAt(s.Call, o.point))
+	var commands []hint.Text
+	for i, option := range options {
+		s.Note("  %d) %s: %s", i+1, option.label, option.side)
+		commands = append(commands, hint.F("%s:", option.label), hint.F("  %s", o.repeatAt(s.Call, option.point)))
 	}
-	if !s.Interactive() || s.Bool("yes") {
+	if !s.Interactive() || s.Flags.Yes {
 		return at, &longHintError{
 			fail.Refused(errors.New("a break in history needs a decision; nothing was changed"),
-				"type one of these; if the new history is intended, accept it with `"+lineage.AcceptCommand+"`"),
+				hint.F("type one of these; if the new history is intended, accept it with `%s`",
+					hint.Parse(lineage.AcceptCommand))),
 			commands,
 		}
 	}
@@ -118,10 +118,7 @@ func historyOptions(ctx context.Context, r *repo.Repo, breaks []lineage.Break, a
 }
 
 // repeatAt returns the command as it was typed, for a point on a timeline.
-func repeatAt(c *Call, at point.Point) string {
-	flags := slices.DeleteFunc(slices.Clone(c.Command.Flags), func(f cli.Flag) bool {
-		return slices.Contains([]string{"to-time", "to-revision", "timeline"}, f.Names()[0])
-	})
+func (o *PointOptions) repeatAt(c *Call, at point.Point) hint.Text {
 	args := []string{"--timeline", at.Timeline.String()}
 	if at.Revision != 0 {
 		args = append(args, "--to-revision", fmt.Sprint(at.Revision))
@@ -129,7 +126,7 @@ func repeatAt(c *Call, at point.Point) string {
 	if !at.Time.IsZero() {
 		args = append(args, "--to-time", at.Time.UTC().Format(time.RFC3339Nano))
 	}
-	return ShellLine(strings.Fields(c.Command.HelpName), c.Args().Slice(), PassedArgs(c, flags), args)
+	return hint.F("{%s %s}", c.Again(&o.Time, &o.Revision, &o.Timeline), args)
 }
 
 // WarnOfBreaks says that a backup that has just been taken is not what a restore would use.
@@ -143,7 +140,7 @@ func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) {
 	for _, b := range breaks {
 		s.Note("  after the break: %s", b.After)
 	}
-	s.Note("if data were lost: %s", ShellLine([]string{"steward", "restore", "plan"}, s.StoreArgs()))
+	s.Note("if data were lost: %s", hint.F("{steward restore plan %s}", s.StoreArgs()))
 	s.Note("if this cluster has the right data, repeat the command with --adopt")
 }
 
@@ -165,14 +162,15 @@ func ExplainRestore(ctx context.Context, s *Session, id object.ClusterID, rev ob
 	return used && lineage.NoteRestore(ctx, r, id, rev) == nil
 }
 
-// ExplainRestart is explainRestore for the cluster that runs now, under its old ID.
+// ExplainRestart is ExplainRestore for the cluster that runs now, under its old ID.
 func ExplainRestart(ctx context.Context, s *Session, access probe.Access, rev int64) {
 	if s.Config.Store == "" {
 		return
 	}
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil || !ExplainRestore(ctx, s, object.ClusterID(v.Agreed().ClusterID), object.Revision(rev)) {
-		s.Note("the store does not know of this restore; if health reports a break, type: %s", lineage.AcceptCommand)
+		s.Note("the store does not know of this restore; if health reports a break, type: %s",
+			hint.Parse(lineage.AcceptCommand))
 	}
 }
 

@@ -1,30 +1,28 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
-	"etcd-steward/internal/term/yamlout"
 )
 
 // Call is one run of a command: its flags and arguments, and its streams.
 type Call struct {
 	*cli.Context
-	Stdin          io.Reader
-	Stdout, Stderr io.Writer
+	Env
+	Flags     *Shared
+	Arguments []string
+	// Target overrides --etcd and --cluster with what follows from this machine or from a plan.
+	Target Target
 	// Bars draw the progress of work until the next output. Without a terminal, and with -o json, they draw
 	// nothing.
 	Bars *term.Bars
@@ -38,70 +36,31 @@ type Call struct {
 	Configured *Session
 	// StoreFull reports that the store has no space to spare for an entry in the audit log.
 	StoreFull bool
+
+	tree  *Tree
+	spec  *Spec
+	help  helpLevel
+	given map[*Flag]bool
 }
 
-// String returns the value of a flag, or the one that was inferred for it.
-func (c *Call) String(flag string) string { return cmp.Or(c.Inferred[flag], c.Context.String(flag)) }
+// Target names an etcd of this machine, and its cluster. Either may be empty.
+type Target struct{ Etcd, Cluster string }
 
-var errTimeout = errors.New("--timeout has expired")
-
-// Action wraps a command: arguments and -o are checked before it runs, and --timeout bounds it.
-func Action(f func(ctx context.Context, c *Call) error) cli.ActionFunc {
-	return func(cc *cli.Context) (err error) {
-		c := &Call{Context: cc, Stdin: cc.App.Reader, Stdout: cc.App.Writer, Stderr: cc.App.ErrWriter}
-		used := Uses[strings.TrimPrefix(c.Command.HelpName, "steward ")]
-		switch out := c.String("output"); {
-		case out == "table", out == "wide", used&objectFormats != 0 && (out == "name" || out == "yaml"):
-			c.Bars = term.NewBars(c.Stderr)
-		case out == "yaml":
-			converted := yamlout.NewWriter(c.Stdout)
-			c.Stdout, c.convertsJSON = converted, true
-			defer func() { err = cmp.Or(err, converted.Close()) }()
-		case out != "json":
-			return c.Usage("-o %s: want table, wide%s, yaml or json", out, used.furtherFormats())
-		}
-		if err := checkArgs(c); err != nil {
-			return err
-		}
-		ctx := cc.Context
-		if d := c.Duration("timeout"); d > 0 {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeoutCause(ctx, d, errTimeout)
-			defer cancel()
-		}
-		err = errors.New("crashed") // what the audit log gets after a panic
-		defer func(started time.Time) { recordRun(c, started, err) }(time.Now())
-		err = f(ctx, c)
-		if err != nil && errors.Is(context.Cause(ctx), errTimeout) && !errors.Is(err, errAnswered) {
-			return fail.New(fail.Failed, fmt.Errorf("not finished within --timeout %v: %w",
-				c.Duration("timeout"), err), "allow more time with --timeout")
-		}
-		return err
+// Arg returns an argument; "" if it is missing.
+func (c *Call) Arg(i int) string {
+	if i >= len(c.Arguments) {
+		return ""
 	}
+	return c.Arguments[i]
 }
 
 // Usage returns an error about wrong flags or arguments.
 func (c *Call) Usage(format string, a ...any) error {
-	return fail.New(fail.Usage, fmt.Errorf(format, a...), c.Command.HelpName+" --help")
-}
-
-// checkArgs compares the number of arguments with the command's ArgsUsage: those in brackets may be missing,
-// and the last one may be repeated if it ends with dots.
-func checkArgs(c *Call) error {
-	want, have := strings.Fields(c.Command.ArgsUsage), c.Args().Slice()
-	for _, name := range want[min(len(have), len(want)):] {
-		if name[0] != '[' {
-			return c.Usage("missing argument: %s", name)
-		}
-	}
-	if len(have) > len(want) && !strings.Contains(c.Command.ArgsUsage, "...") {
-		return c.Usage("unexpected argument %q", have[len(want)])
-	}
-	return nil
+	return fail.New(fail.Usage, fmt.Errorf(format, a...), c.spec.helpCommand())
 }
 
 // JSON reports whether the answer is written as JSON. With -o yaml, stdout converts it.
-func (c *Call) JSON() bool { return c.String("output") == "json" || c.convertsJSON }
+func (c *Call) JSON() bool { return c.Flags.Output == "json" || c.convertsJSON }
 
 // Answer writes the result to standard output: v as one JSON document, or a page for people.
 func (c *Call) Answer(v any, page func(*term.Page)) error {
@@ -114,6 +73,12 @@ func (c *Call) Answer(v any, page func(*term.Page)) error {
 	return enc.Encode(v)
 }
 
+// Print writes a text of the program's own to standard output, whatever -o says.
+func (c *Call) Print(text string) error {
+	_, err := io.WriteString(c.tree.env.Stdout, text)
+	return err
+}
+
 // PrintTo writes a page for people.
 func (c *Call) PrintTo(w io.Writer, page func(*term.Page)) error {
 	p := c.Page()
@@ -123,7 +88,10 @@ func (c *Call) PrintTo(w io.Writer, page func(*term.Page)) error {
 	return err
 }
 
-func (c *Call) Page() *term.Page { return &term.Page{Wide: c.String("output") == "wide"} }
+// Page returns an empty page.
+func (c *Call) Page() *term.Page {
+	return &term.Page{Wide: c.Flags.Output == "wide", Rewrite: c.completeValues}
+}
 
 // Preview shows the planned changes before a person is asked.
 func (c *Call) Preview(page func(*term.Page)) error {
@@ -135,19 +103,22 @@ func (c *Call) Preview(page func(*term.Page)) error {
 
 // Note writes one line for people.
 func (c *Call) Note(format string, a ...any) {
+	if false {
+		_ = fmt.Sprintf(format, a...) // lets go vet check the callers
+	}
+	values := c.completeValues(a)
 	c.Bars.Close(true)
-	_, _ = fmt.Fprintf(c.Stderr, "%s\n", term.Clean(locatePages(fmt.Sprintf(format, a...))))
+	_, _ = fmt.Fprintf(c.Stderr, "%s\n", term.Clean(locatePages(fmt.Sprintf(format, values...))))
 }
 
 // Confirm asks before something is changed. Without a terminal it requires --yes.
 func (c *Call) Confirm(ctx context.Context, question string) error {
-	if c.Bool("yes") {
+	if c.Flags.Yes {
 		return nil
 	}
 	if !c.Interactive() {
 		hint := "add --yes to proceed"
-		if slices.ContainsFunc(c.Command.Flags,
-			func(f cli.Flag) bool { return slices.Contains(f.Names(), "dry-run") }) {
+		if c.spec.Uses&DryRun != 0 {
 			hint += ", or --dry-run to see what would be done"
 		}
 		return fail.New(fail.Usage, errors.New(

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -25,12 +26,12 @@ func Explain(w io.Writer, err error, interrupted bool) fail.Code {
 		return fail.Interrupted
 	}
 	_, _ = fmt.Fprintf(w, "steward: %s\n", Sentence(err))
-	if hint := HintFor(err); hint != "" {
-		_, _ = fmt.Fprintf(w, "hint: %s\n", term.Clean(locatePages(hint)))
+	if advice := HintFor(err); advice != "" {
+		_, _ = fmt.Fprintf(w, "hint: %s\n", term.Clean(locatePages(advice)))
 	}
 	if long, ok := errors.AsType[*longHintError](err); ok {
 		for _, line := range long.lines {
-			_, _ = fmt.Fprintf(w, "  %s\n", term.Clean(line))
+			_, _ = fmt.Fprintf(w, "  %s\n", term.Clean(line.String()))
 		}
 	}
 	return fail.ExitCode(err)
@@ -56,23 +57,26 @@ func (a *answer) Unwrap() []error { return []error{a.error, errAnswered} }
 func Answered(err error) error { return &answer{err} }
 
 // Wanting is the result of a check that has found something: exit code 3.
-func Wanting(hint, format string, a ...any) error {
-	return fail.New(fail.Wanting, Answered(fmt.Errorf(format, a...)), hint)
+func Wanting[A fail.Advice](advice A, format string, a ...any) error {
+	return fail.New(fail.Wanting, Answered(fmt.Errorf(format, a...)), advice)
 }
 
-// HintFor returns the hint that an error carries, or one for its kind.
-func HintFor(err error) string {
-	if hint := fail.HintOf(err); hint != "" {
-		return hint
+// AdviceFor returns the hint that an error carries, or one for its kind.
+func AdviceFor(err error) hint.Text {
+	if advice := fail.AdviceOf(err); !advice.IsZero() {
+		return advice
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return "allow more time with --timeout; --timeout 0 never gives up"
+		return hint.Plain("allow more time with --timeout; --timeout 0 never gives up")
 	}
-	if ps := config.Problems(nil); errors.As(err, &ps) {
-		return "correct it; `steward config show` shows the effective values and their sources"
+	if ps := config.Problems(nil); errors.As(err, &ps) { // with the flags at fault, it would fail as well
+		return hint.Plain("correct it; `steward config show` shows the effective values and their sources")
 	}
 	if errors.Is(err, sealed.ErrNewerFormat) {
-		return "install the newest version that any master has: steward version"
+		return hint.F("install the newest version that any master has: {steward version}")
 	}
-	return store.HintFor(err)
+	return hint.Parse(store.HintFor(err))
 }
+
+// HintFor is AdviceFor as a string, to whose commands no flags can be added any more.
+func HintFor(err error) string { return AdviceFor(err).String() }

@@ -28,13 +28,13 @@ func (s *Session) Access() (probe.Access, error) {
 	}
 	a := etcd.Access
 	a.Timeout = 0
-	if d := s.Duration("timeout"); d > 0 {
+	if d := s.Flags.Timeout; d > 0 {
 		a.Timeout = min(2*time.Second, d*2/5)
 	}
 	return a, nil
 }
 
-// ReadAccess is access for questions only. If no endpoint answers, other known members are asked.
+// ReadAccess is Access for questions only. If no endpoint answers, other known members are asked.
 func (s *Session) ReadAccess() (probe.Access, error) {
 	a, err := s.Access()
 	if err != nil {
@@ -50,9 +50,9 @@ func (s *Session) ReadAccess() (probe.Access, error) {
 // sources returns where other members of a cluster are known.
 func (s *Session) sources(cl *config.Cluster) discover.Sources {
 	from := discover.Sources{
-		Etcd: s.String("etcd"), Listen: s.Config.Listen, Cluster: cl.Name, Backup: s.Silent().newestMembers,
+		Etcd: s.EtcdName(), Listen: s.Config.Listen, Cluster: cl.Name, Backup: s.Silent().newestMembers,
 	}
-	if s.IsSet("endpoints") || os.Getenv("ETCDCTL_ENDPOINTS") != "" {
+	if s.Given(&s.Flags.Endpoints) || os.Getenv("ETCDCTL_ENDPOINTS") != "" {
 		from.Endpoints = cl.Endpoints
 	}
 	return from
@@ -86,8 +86,8 @@ const SurveyTimeout = 5 * time.Second
 // be printed.
 func (c *Call) SurveyContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	d := SurveyTimeout
-	if c.IsSet("timeout") {
-		if d = c.Duration("timeout"); d <= 0 {
+	if c.Given(&c.Flags.Timeout) {
+		if d = c.Flags.Timeout; d <= 0 {
 			return ctx, func() {}
 		}
 	}
@@ -100,11 +100,11 @@ func (s *Session) Site() (*act.Site, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := host.Detect("/")
+	m := s.Machine()
 	return &act.Site{
 		Access: access, Backup: s.BackupNow,
 		Host: &act.Host{
-			Machine: m, Control: setup.NewControl(m), Etcd: s.String("etcd"),
+			Machine: m, Control: setup.NewControl(m), Etcd: s.EtcdName(),
 			SetAside: s.Bool("set-aside"), Image: s.String("image"),
 		},
 	}, nil
@@ -115,7 +115,7 @@ func RestorePlace(s *Session, m *host.Machine) (p membership.Place) {
 	if !s.Config.Encryption.None && s.Config.Encryption.IdentityFile == "" {
 		p.Flags = "--identity steward-identity.txt"
 	}
-	e, err := m.Etcd(s.String("etcd"))
+	e, err := m.Etcd(s.EtcdName())
 	if err != nil {
 		return p
 	}

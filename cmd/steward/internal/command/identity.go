@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -34,8 +35,9 @@ func (s *Session) Identities() ([]age.Identity, error) {
 	return all, nil
 }
 
+// IdentityFiles returns the files that --identity or its variable names.
 func (c *Call) IdentityFiles() []string {
-	if files := c.Words("identity"); len(files) > 0 {
+	if files := c.Flags.Identities; len(files) > 0 {
 		return files
 	}
 	if file := os.Getenv("STEWARD_IDENTITY"); file != "" {
@@ -95,7 +97,8 @@ func identityFrom(text string) ([]age.Identity, error) {
 func NoteUnpinned(s *Session, r *repo.Repo) {
 	if key, ignored := r.Trust().IgnoredElsewhere(); ignored {
 		s.Note("warning: other machines ignore this report: this machine's key is not pinned as a verifier")
-		s.Note("to pin it (see docs/backup/drills.md): steward backup trust add %s %s --verifier", Hostname(), key)
+		s.Note("to pin it (see docs/backup/drills.md): %s",
+			hint.F("{steward backup trust add %s %s --verifier}", Hostname(), key).Elsewhere())
 		s.Note("once any verifier is pinned, the masters' own verifications no longer count")
 	}
 }

@@ -1,10 +1,7 @@
 package command
 
 import (
-	"context"
 	"slices"
-
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
@@ -17,42 +14,29 @@ func HasMember(m *host.Machine) bool {
 
 // InferEtcd lets a command on a machine with several etcds do without --etcd and --cluster. Each follows from
 // the other; if the cluster names none, the etcd is the one in --etcd-servers of the API server.
-func InferEtcd(s *Session) (err error) {
-	m := host.Detect("/")
-	if len(m.Etcds) < 2 || s.Inferred != nil {
+func InferEtcd(s *Session) error {
+	m := s.Machine()
+	if len(m.Etcds) < 2 || s.Inferred != nil || s.Target != (Target{}) {
 		return nil
 	}
-	// Only a plan checks that a named cluster is not that of another etcd.
-	planned := slices.Contains([]string{"plan", "run", "rollback"}, s.Command.Name)
 	var e *host.Workload
 	cl, _ := s.Cluster() // nil if there are several
 	switch {
-	case s.IsSet("etcd"):
-		e, _ = m.Named(s.String("etcd"))
+	case s.Given(&s.Flags.Etcd):
+		e, _ = m.Named(s.Flags.Etcd)
 	case cl != nil && len(cl.Endpoints) > 0:
 		e = m.EtcdAt(cl.Endpoints)
-	case s.ClusterName() == "", cl != nil && planned:
+	case s.ClusterName() == "", cl != nil && s.spec.ChecksCluster:
 		e = m.MainEtcd()
 	}
 	if e == nil {
 		return nil // the command asks for the flag
 	}
-	s.Inferred = map[string]string{"etcd": e.Name}
+	s.Target.Etcd = e.Name
 	if cl == nil && s.ClusterName() == "" {
-		s.Inferred["cluster"] = ClusterOf(s.Config, e)
+		s.Target.Cluster = ClusterOf(s.Config, e)
 	}
-	s.Config, err = s.ResolveConfig()
-	return err
-}
-
-// Restoring is configured for the commands of a restore, and for those that read Kubernetes' etcd.
-func Restoring(f func(context.Context, *Session) error) cli.ActionFunc {
-	return Configured(func(ctx context.Context, s *Session) error {
-		if err := InferEtcd(s); err != nil {
-			return err
-		}
-		return f(ctx, s)
-	})
+	return s.Reconfigure()
 }
 
 // ClusterOf returns the name of the configured cluster that an etcd belongs to; "" if there is none.

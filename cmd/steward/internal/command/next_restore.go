@@ -4,23 +4,26 @@ import (
 	"slices"
 
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/internal/hint"
 )
 
+// HasIdentity reports whether an identity was passed or is configured.
 func HasIdentity(s *Session) bool {
 	return len(s.IdentityFiles()) > 0 || s.Config.Encryption.IdentityFile != ""
 }
 
-// DataDirLine returns a command of `restore data-dir`, with --yes if it could not ask.
-func DataDirLine(s *Session, args []string) string {
+// DataDirHint returns a command of `restore data-dir`, with --yes if it could not ask.
+func DataDirHint(s *Session, args []string) hint.Text {
 	if !s.Interactive() && !slices.Contains(args, "--yes") && !slices.Contains(args, "--dry-run") {
 		args = append(args, "--yes")
 	}
-	return ShellLine([]string{"steward", "restore", "data-dir"}, args)
+	return hint.F("{steward restore data-dir %s}", args)
 }
 
-// NewDataDirLine returns the command that restores from this run's store into a new directory.
-func NewDataDirLine(s *Session, more []string) string {
-	return DataDirLine(s, slices.Concat(s.CommonArgs(), RepeatArgs(s, "signing-key-file"), more,
+// NewDataDirHint returns the command that restores from this run's store into a new directory. People keep
+// it for another day, so it repeats the environment too.
+func NewDataDirHint(s *Session, more []string) hint.Text {
+	return DataDirHint(s, slices.Concat(s.CommonArgs(), s.Repeat(&s.Flags.SigningKeyFile), more,
 		[]string{"--data-dir", UnusedName(ExampleDataDir)}))
 }
 
@@ -37,5 +40,5 @@ func NoteHowToRestore(s *Session, m *manifest.Manifest) {
 	default:
 		args = []string{"--identity", "FILE"}
 	}
-	NoteCommands(s.Call, "to restore into a new directory", NewDataDirLine(s, args))
+	NoteCommands(s.Call, "to restore into a new directory", NewDataDirHint(s, args))
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // pageInSources matches a page of the documentation, as the source tree names it.
-var pageInSources = regexp.MustCompile(`(^|[ (])docs/([A-Z0-9-]+\.md)`)
+var pageInSources = regexp.MustCompile(`(^|[ (])docs/([A-Za-z0-9/-]+\.md)`)
 
 // locatePages replaces the names of pages in a text with their installed paths: a master has no source tree.
 func locatePages(text string) string {

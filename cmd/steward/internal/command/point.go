@@ -5,46 +5,55 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
-// PointFlags name a restore point. The default is the newest one.
-func PointFlags() []cli.Flag {
-	return append([]cli.Flag{
-		TextFlag("id", "restore point: the snapshot `BACKUP` alone, or \"newest\" (or \"latest\")"),
-	}, MomentFlags()...)
+// PointOptions name a restore point, as it was typed. The default is the newest one.
+type PointOptions struct {
+	ID, Revision, Time, Timeline string
+	Without                      []string
+	// From marks the first of two points, whose flags begin with --from.
+	From bool
+	// Chosen replaces all of these.
+	Chosen *point.Point
 }
 
-// MomentFlags are pointFlags for a command whose argument is the backup.
-func MomentFlags() []cli.Flag {
-	return []cli.Flag{
-		TextFlag("to-revision", "restore point: this `REVISION`"),
-		TextFlag("to-time",
+// Flags returns the flags of a restore point.
+func (o *PointOptions) Flags() []*Flag {
+	id := String(&o.ID, "id", "restore point: the snapshot `BACKUP` alone, or \"newest\" (or \"latest\")")
+	return append([]*Flag{id}, o.MomentFlags()...)
+}
+
+// MomentFlags is Flags for a command whose argument is the backup.
+func (o *PointOptions) MomentFlags() []*Flag {
+	return []*Flag{
+		String(&o.Revision, "to-revision", "restore point: this `REVISION`"),
+		String(&o.Time, "to-time",
 			"restore point: the last revision at or before `TIME`, as in \"2006-01-02 15:04\" or -15m"),
-		TextFlag("timeline", "`TIMELINE` of the restore point, if several have it, or after a break in history"),
-		WithoutFlag(),
+		String(&o.Timeline, "timeline", "`TIMELINE` of the point, if there are several"),
+		o.WithoutFlag(),
 	}
 }
 
-func WithoutFlag() cli.Flag {
-	return ListFlag("without-segment", "ignore the segment `KEY` of the change log; may be repeated")
+// WithoutFlag returns --without-segment.
+func (o *PointOptions) WithoutFlag() *Flag {
+	return List(&o.Without, "without-segment", "ignore the log's segment `KEY`; may be repeated")
 }
 
-// Point reads one of two restore points from the flags: "to", or "from". id is the backup that was named.
-func (c *Call) Point(id, which string) (p point.Point, err error) {
-	if c.ChosenPoint != nil {
-		return *c.ChosenPoint, nil
+// Point checks the options, and notes what a relative time means.
+func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
+	if o.Chosen != nil {
+		return *o.Chosen, nil
 	}
-	revision, moment, timeline := which+"-revision", which+"-time", "timeline"
-	if which != "to" {
-		timeline = which + "-timeline"
+	revision, moment, timeline := "to-revision", "to-time", "timeline"
+	if o.From {
+		revision, moment, timeline = "from-revision", "from-time", "from-timeline"
 	}
-	p.Without = strings.Join(c.Words("without-segment"), ",")
-	rev, at, line := c.String(revision), c.String(moment), c.String(timeline)
+	p.Without = strings.Join(o.Without, ",")
+	id, rev, at, line := o.ID, o.Revision, o.Time, o.Timeline
 	switch {
 	case rev != "" && at != "":
 		return p, c.Usage("--%s and --%s are mutually exclusive", revision, moment)
@@ -58,7 +67,7 @@ func (c *Call) Point(id, which string) (p point.Point, err error) {
 	}
 	if line != "" {
 		if p.Timeline, err = object.ParseTimeline(strings.ToLower(line)); err != nil {
-			return p, fail.New(fail.Usage, err, "steward backup list -o wide")
+			return p, fail.New(fail.Usage, err, hint.F("{steward backup list -o wide}"))
 		}
 	}
 	if rev != "" {
@@ -85,6 +94,7 @@ func BackupID(arg string) object.SnapshotID {
 	return object.SnapshotID(strings.ToUpper(arg))
 }
 
+// BackupIDs is BackupID for several arguments.
 func BackupIDs(args []string) []object.SnapshotID {
 	var all []object.SnapshotID
 	for _, a := range args {

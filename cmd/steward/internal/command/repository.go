@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/term"
 )
 
+// OpenStore opens the configured store.
 func (s *Session) OpenStore(ctx context.Context) (store.Store, error) {
 	sc, err := s.Config.StoreConfig()
 	if err != nil {
@@ -99,14 +100,10 @@ func (s *Session) OpenRepository(ctx context.Context, st store.Store, name strin
 	return r, err
 }
 
-// caretakers keep backups without using their content. Until keys are pinned, they treat all backups alike,
-// as stewardd does: the masters of a cluster verify, copy and prune each other's.
-var caretakers = []string{"steward backup verify", "steward backup copy", "steward backup prune"}
-
 // TrustPolicy returns the policy on signatures from configuration and flags.
 func (s *Session) TrustPolicy() (*trust.Policy, error) {
 	var more []trust.Pin
-	for _, line := range s.Words("trust") {
+	for _, line := range s.Flags.Trust {
 		pin, err := trust.ParsePin(line)
 		if err != nil {
 			return nil, s.Usage("--trust: %v", err)
@@ -117,11 +114,11 @@ func (s *Session) TrustPolicy() (*trust.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	policy.AllowUnsigned = s.String("allow-unsigned")
+	policy.AllowUnsigned = s.Flags.AllowUnsigned
 	for _, pin := range s.Vouched {
 		policy.Ring.AddMore(pin)
 	}
-	policy.Caretaker = slices.Contains(caretakers, s.Command.HelpName)
+	policy.Caretaker = s.spec.Trust == Caretaker
 	return policy, nil
 }
 

@@ -46,12 +46,11 @@ func ReachRepository(ctx context.Context, s *Session) (*repo.Repo, error) {
 
 // SwitchStore continues the command as if --store had named a copy. The commands that it prints for other
 // masters then have that flag.
-func SwitchStore(s *Session, name string) (err error) {
-	if err := s.Set("store", name); err != nil {
+func SwitchStore(s *Session, name string) error {
+	if err := s.Give(&s.Flags.Store, name); err != nil {
 		return err
 	}
-	s.Config, err = s.ResolveConfig()
-	return err
+	return s.Reconfigure()
 }
 
 // FallBack switches to the newest copy that has a restore point, if the first store is down or lacks it. The

@@ -9,17 +9,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 
 	"filippo.io/age"
-	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/pki"
 )
@@ -40,7 +38,7 @@ type Session struct {
 	Vouched []trust.Pin
 	// TypedIdentities spare a person a second question.
 	TypedIdentities []age.Identity
-	// FellBack is the warning that a copy is used instead of the first store, and firstDown whether that is
+	// FellBack is the warning that a copy is used instead of the first store, and FirstDown whether that is
 	// unreachable.
 	FellBack  string
 	FirstDown bool
@@ -48,70 +46,45 @@ type Session struct {
 	CA *pki.Authority
 }
 
-// Configured is action for a command that needs the configuration.
-func Configured(f func(ctx context.Context, s *Session) error) cli.ActionFunc {
-	return Action(func(ctx context.Context, c *Call) error {
-		cfg, err := c.ResolveConfig()
-		if err != nil {
-			return err
-		}
-		s := &Session{Call: c, Config: cfg}
-		c.Configured = s
-		err = f(ctx, s)
-		s.Bars.Close(err == nil)
-		s.noteIgnored()
-		return hintSameStore(c, err)
-	})
-}
-
-// HostSources apply unless the user names others. Tests replace them, so that they leave their host alone.
-var HostSources = config.Options{Path: config.DefaultPath}
-
 // ResolveConfig returns the effective configuration: flags, environment, file, what this machine runs,
 // defaults.
 func (c *Call) ResolveConfig() (*config.Config, error) {
-	opts := HostSources
-	opts.Optional, opts.Etcdctl, opts.Cluster, opts.Etcd = true, true, c.ClusterName(), c.String("etcd")
-	for _, s := range Settings {
-		if s.Groups == sealing && c.Command.HelpName == "steward tls init" {
-			continue // they apply to the CA's key, whatever is configured for backups
+	opts := c.Sources
+	opts.Optional, opts.Etcdctl, opts.Cluster, opts.Etcd = true, true, c.ClusterName(), c.EtcdName()
+	opts.NoEtcd, opts.Flags = c.spec.Uses&Etcd == 0, slices.Clone(opts.Flags)
+	for _, f := range c.spec.accepted {
+		name := "--" + f.Name()
+		if !c.given[f] {
+			name = config.Variable + f.env
 		}
-		name := "--" + s.Flag
-		if !c.IsSet(s.Flag) {
-			name = config.Variable + s.env
-		}
-		if value := c.FlagOrEnv(s.Flag, s.env); value != "" || c.IsSet(s.Flag) {
-			opts.Flags = append(opts.Flags, config.Flag{Name: name, Field: s.field, Value: value})
+		if value := c.GivenOrEnv(f.variable); f.field != "" && (value != "" || c.given[f]) {
+			opts.Flags = append(opts.Flags, config.Flag{Name: name, Field: f.field, Value: value})
 		}
 	}
-	for _, k := range KeepFlags {
-		if c.IsSet(k.Flag) {
-			opts.Flags = append(opts.Flags, config.Flag{
-				Name: "--" + k.Flag, Field: "cluster.retention." + k.field,
-				Value: c.String(k.Flag),
-			})
-		}
+	if c.spec.Configure != nil {
+		c.spec.Configure(c, &opts)
 	}
-	if used := Uses[strings.TrimPrefix(c.Command.HelpName, "steward ")]; used != 0 {
-		opts.NoEtcd = used&anyEtcd == 0
-	}
-	if name := c.Command.HelpName; opts.Etcd != "" &&
-		(name == "steward restore plan" || name == "steward restore run") && !HasMember(host.Detect("/")) {
-		opts.Etcd = "" // it comes with the node kit
-	}
-	if c.Command.HelpName == "steward tls check" &&
-		errors.Is(unix.Access(opts.Path, unix.R_OK), fs.ErrPermission) {
-		opts.Path = "" // any user can check the certificates that are public
-	}
-	if path := c.FlagOrEnv("config", "STEWARD_CONFIG"); path != "" {
+	if path := c.GivenOrEnv(&c.Flags.Config); path != "" {
 		opts.Path, opts.Optional = path, false
 	}
 	return config.Resolve(opts)
 }
 
+// Reconfigure resolves the configuration again, after Give or a new Target. An error leaves it as it was.
+func (s *Session) Reconfigure() error {
+	cfg, err := s.ResolveConfig()
+	if err == nil {
+		s.Config = cfg
+	}
+	return err
+}
+
+// EtcdName returns the etcd of this machine that was named or inferred; "" if none.
+func (c *Call) EtcdName() string { return cmp.Or(c.Inferred["etcd"], c.Target.Etcd, c.Flags.Etcd) }
+
 // ClusterName returns the cluster that the user has named; "" if none.
 func (c *Call) ClusterName() string {
-	return cmp.Or(c.Inferred["cluster"], c.FlagOrEnv("cluster", "STEWARD_CLUSTER"))
+	return cmp.Or(c.Inferred["cluster"], c.Target.Cluster, c.GivenOrEnv(&c.Flags.Cluster))
 }
 
 // Cluster returns the configuration of the requested cluster.
@@ -125,8 +98,9 @@ func (s *Session) Cluster() (*config.Cluster, error) {
 
 // Silent returns a copy without notes, for optional requests.
 func (s *Session) Silent() *Session {
-	c := &Call{Context: s.Context, Stderr: io.Discard, Inferred: s.Inferred, Configured: s.Configured}
-	return &Session{Call: c, Config: s.Config}
+	c := *s.Call
+	c.Stdout, c.Stderr, c.Bars = io.Discard, io.Discard, nil
+	return &Session{Call: &c, Config: s.Config}
 }
 
 // ForReading returns what reading backups takes: identities, a directory for temporary files and the
@@ -143,15 +117,10 @@ func (s *Session) ForReading(ctx context.Context) (ids []age.Identity, scratch s
 	return ids, scratch, r, err
 }
 
-func SpoolFlag() cli.Flag {
-	return TextFlag("spool-dir",
-		"`DIR` for temporary files, with room for the database (default: from the configuration)")
-}
-
 // SpoolDir returns the directory for snapshots and decrypted databases: from the flag, from the
 // configuration, or in the user's cache if the configured one is not writable.
 func (s *Session) SpoolDir() (string, error) {
-	if dir := s.String("spool-dir"); dir != "" {
+	if dir := s.Flags.SpoolDir; dir != "" {
 		return dir, nil
 	}
 	if cl, err := s.Cluster(); err == nil {

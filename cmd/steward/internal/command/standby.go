@@ -3,23 +3,29 @@ package command
 import (
 	"cmp"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/membership/health"
 )
 
-func StandbyFlag() cli.Flag {
-	return BoolFlag("standby", "start from the standby's database, and trust stewardd not to have forged it")
+// StandbyOptions say how a command uses this machine's standby.
+type StandbyOptions struct{ Use, Skip bool }
+
+// Flags returns --standby and --no-standby.
+func (o *StandbyOptions) Flags() []*Flag {
+	return []*Flag{
+		Bool(&o.Use, "standby", "start from the standby's database, and trust stewardd not to have forged it"),
+		o.SkipFlag(),
+	}
 }
 
-func NoStandbyFlag() cli.Flag {
-	return BoolFlag("no-standby", "download the snapshot even if this machine's standby has cached it")
+// SkipFlag returns --no-standby.
+func (o *StandbyOptions) SkipFlag() *Flag {
+	return Bool(&o.Skip, "no-standby", "ignore the snapshot in the standby's cache")
 }
 
-// StandbyCache returns the directory of the standby whose cached snapshot is read; "" for none.
-func StandbyCache(s *Session) string {
-	if s.Bool("no-standby") {
+// Cache returns the directory of the standby whose cached snapshot is read; "" for none.
+func (o *StandbyOptions) Cache(s *Session) string {
+	if o.Skip {
 		return ""
 	}
 	return standbyDir(s)
@@ -34,13 +40,13 @@ func standbyDir(s *Session) string {
 	return cl.StandbyDir()
 }
 
-// StandbyToUse returns the directory for --standby; "" without the flag. No signature covers a standby's
+// Dir returns the directory for --standby; "" without the flag. No signature covers a standby's
 // database, and the daemon's user can write it, so it is never used unasked.
-func StandbyToUse(s *Session) (string, error) {
-	if !s.Bool("standby") {
+func (o *StandbyOptions) Dir(s *Session) (string, error) {
+	if !o.Use {
 		return "", nil
 	}
-	if s.Bool("no-standby") {
+	if o.Skip {
 		return "", s.Usage("--standby and --no-standby are mutually exclusive")
 	}
 	if dir := standbyDir(s); dir != "" {

@@ -1,15 +1,17 @@
 package command
 
 import (
+	"cmp"
+	"os"
 	"path/filepath"
-
-	"github.com/urfave/cli/v2"
 )
 
+// Codes of plans, and where they are kept.
 const (
-	CodeVariable = "STEWARD_PLAN_CODE"
-	MaxCodeText  = 1 << 10
-	CodeTries    = 3
+	CodeVariable  = "STEWARD_PLAN_CODE"
+	stateVariable = "STEWARD_STATE"
+	MaxCodeText   = 1 << 10
+	CodeTries     = 3
 	// DefaultState belongs to root alone. The user of stewardd owns /var/lib/steward, and could replace a
 	// journal there.
 	DefaultState = "/var/lib/steward-root"
@@ -17,15 +19,9 @@ const (
 	NotAuthenticated = "not authenticated: anyone with write access to the store could have written this"
 )
 
-func StateFlag() cli.Flag {
-	return TextFlag("state-dir",
-		"`DIR` for journals and codes of plans, which only root can change (default: "+
-			DefaultState+") [$STEWARD_STATE]")
-}
-
 // StateDir returns the directory for journals and codes. It is absolute, since locks contain it.
 func (c *Call) StateDir() string {
-	dir := c.FlagOrEnv("state-dir", "STEWARD_STATE")
+	dir := cmp.Or(c.Flags.StateDir, os.Getenv(stateVariable)) // also for commands without the flag
 	if dir == "" {
 		return DefaultState
 	}

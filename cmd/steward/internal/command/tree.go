@@ -1,150 +1,108 @@
 package command
 
 import (
-	"fmt"
+	"cmp"
+	"context"
+	"io"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/term"
+	"etcd-steward/internal/host"
 )
 
-// Group returns a command that only holds others. Its name begins with the names of the groups above it.
-func Group(name, usage string, commands ...*cli.Command) *cli.Command {
-	return &cli.Command{
-		Name: name[strings.LastIndexByte(name, ' ')+1:], Usage: usage, UsageText: "steward " + name +
-			" COMMAND [flags] [arguments]", Subcommands: commands,
-		Action: func(c *cli.Context) error {
-			return fail.New(fail.Usage, fmt.Errorf("`steward %s` needs a command", name),
-				"steward "+name+" --help")
-		},
-	}
+const program = "steward"
+
+// Env is what commands get from their surroundings. The zero value reads no file and prints nothing.
+type Env struct {
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+	// Sources of the configuration apply unless the user names others.
+	Sources config.Options
+	// Machine detects what this machine runs now. The default looks below Sources.Root.
+	Machine func() *host.Machine
+	// AuditLimit bounds the wait for a store that has answered the command. Any other store gets half of it.
+	AuditLimit time.Duration
+	// PlanHook is the Hook of the runners of plans.
+	PlanHook func(point string)
 }
 
-// Equip adds to every command its usage line, the global flags, and errors instead of help texts for wrong
-// usage.
-func Equip(path string, commands []*cli.Command) {
-	for _, c := range commands {
-		c.HideHelpCommand, c.Description = true, Wrapped(c.Description)
-		c.OnUsageError = func(ctx *cli.Context, err error, _ bool) error { return wrongFlag(ctx, err) }
-		if len(c.Subcommands) > 0 {
-			Equip(path+c.Name+" ", c.Subcommands)
-			if len(c.Flags) > 0 {
-				c.Flags = append(c.Flags, GlobalFlags(Uses[path+c.Name])...)
+const defaultAuditLimit = 2 * time.Second
+
+// Tree is the program's commands with the flags that they share. Like a Spec, it serves one run.
+type Tree struct {
+	Root   *Spec
+	env    Env
+	shared *Shared
+	// takesValue has the names of all flags, since a flag can stand before its command. A test ensures that a
+	// name means the same everywhere.
+	takesValue map[string]bool
+}
+
+// NewTree returns the tree below root.
+func NewTree(root *Spec, env Env) *Tree {
+	env.Stdin = cmp.Or[io.Reader](env.Stdin, strings.NewReader(""))
+	env.Stdout, env.Stderr = cmp.Or(env.Stdout, io.Discard), cmp.Or(env.Stderr, io.Discard)
+	env.AuditLimit = cmp.Or(env.AuditLimit, defaultAuditLimit)
+	if env.Machine == nil {
+		env.Machine = func() *host.Machine { return host.Detect(cmp.Or(env.Sources.Root, "/")) }
+	}
+	t := &Tree{Root: root, env: env, shared: &Shared{Output: "table"}, takesValue: map[string]bool{}}
+	t.attach(root, nil, t.shared.flags())
+	return t
+}
+
+func (t *Tree) attach(s *Spec, path []string, shared []*Flag) {
+	s.path = path
+	s.adapt()
+	s.accepted = slices.Clone(s.Flags)
+	if len(s.Commands) == 0 || s.Run != nil || s.RunBare != nil {
+		for _, f := range shared {
+			if f.IsShared() || f.groups&s.Uses != 0 {
+				s.accepted = append(s.accepted, f)
 			}
-			continue
 		}
-		if c.UsageText == "" {
-			c.UsageText = strings.Join(strings.Fields("steward "+path+c.Name+" "+c.ArgsUsage), " ") +
-				" [flags]"
+	}
+	for _, f := range s.accepted {
+		for _, name := range f.names {
+			t.takesValue[name] = f.Placeholder() != ""
 		}
-		c.Flags = append(c.Flags, GlobalFlags(Uses[path+c.Name])...)
+	}
+	for _, c := range s.Commands {
+		t.attach(c, append(slices.Clone(path), c.Name), shared)
 	}
 }
 
-// helpWidth leaves room for the margin of help texts on 80 columns.
-const helpWidth = 76
+// TakesValue reports whether the flags of a name take a value.
+func (t *Tree) TakesValue(name string) bool { return t.takesValue[name] }
 
-// Wrapped breaks the paragraphs of a help text into lines. Indented lines, such as examples, stay unchanged.
-func Wrapped(text string) string {
-	var out, paragraph []string
-	for line := range strings.SplitSeq(text+"\n", "\n") {
-		if line != "" && line[0] != ' ' {
-			paragraph = append(paragraph, line)
-			continue
-		}
-		if paragraph != nil {
-			out = append(out, term.Wrap(strings.Join(paragraph, " "), helpWidth)...)
-			paragraph = nil
-		}
-		out = append(out, line)
+// Parse reads a command line, without the program's name. It runs nothing.
+func (t *Tree) Parse(args ...string) (*Call, error) {
+	l, err := t.sort(args)
+	if err == nil {
+		err = cmp.Or(l.checkFlagValues(), l.checkArguments())
 	}
-	return strings.TrimRight(strings.Join(out, "\n"), "\n")
+	if err != nil {
+		return nil, err
+	}
+	l.lowerSchemes()
+	c := &Call{
+		Env: t.env, Flags: t.shared, Arguments: l.rest,
+		tree: t, spec: l.command, help: l.help, given: map[*Flag]bool{},
+	}
+	return c, c.parseFlags(l.flags)
 }
 
-// Uses lists the global flags that a command's help shows. Commands without etcd's flags do not search this
-// machine for an etcd.
-var Uses = map[string]part{
-	"backup create":       AnyStore | anyEtcd | sealing,
-	"setup":               changing,
-	"backup kit":          AnyStore | sealing,
-	"backup list":         AnyStore,
-	"backup show":         AnyStore,
-	"backup verify":       reading,
-	"backup prune":        AnyStore | asking | signatures,
-	"backup compact":      reading | sealing,
-	"backup export":       reading,
-	"backup copy":         AnyStore | signatures,
-	"backup rekey":        reading | sealing,
-	"backup trust list":   AnyStore,
-	"backup trust add":    AnyStore | asking,
-	"backup trust revoke": AnyStore | asking,
-	"backup trust adopt":  AnyStore | asking | opening,
-	"restore":             reading | asking | whichEtcd,
-	"restore data-dir":    reading | asking | whichEtcd,
-	"restore plan":        reading | changing,
-	"restore run":         reading | changing,
-	"restore status":      AnyStore,
-	"restore rollback":    AnyStore | anyEtcd | asking,
-	"restore survivor":    reading | changing,
-	"restore verify":      reading | anyEtcd,
-	"restore kit":         reading | asking,
-	"drill":               reading,
-	"identity new":        Everywhere,
-	"identity check":      reading,
-	"member list":         anyEtcd,
-	"member add":          changing,
-	"member join":         AnyStore | anyEtcd | asking,
-	"member replace":      changing,
-	"member remove":       changing,
-	"member promote":      changing,
-	"member update":       changing,
-	"member upgrade plan": changing,
-	"member upgrade run":  changing,
-	"member move-leader":  anyEtcd,
-	"tls enable":          rolling,
-	"tls rotate leaf":     rolling,
-	"tls rotate ca":       rolling,
-	"tls check":           anyEtcd,
-	"health":              AnyStore | anyEtcd,
-	"fleet":               AnyStore,
-	"audit":               AnyStore,
-	"tls init":            AnyStore | sealing | opening,
-	"tls issue":           anyEtcd | opening | asking,
-	"tls csr":             whichEtcd,
-	"tls install":         whichEtcd | asking,
-	"tls recover":         whichEtcd | asking | opening,
-	"tls renew":           AnyStore | anyEtcd | opening,
-	"kube get":            reading | objectFormats,
-	"kube census":         reading,
-	"keys get":            reading,
-	"keys history":        reading,
-	"keys diff":           reading | anyEtcd,
-	"kube apply":          reading | asking,
-	"kube verify":         reading | anyEtcd,
-	"kube diff":           reading | anyEtcd,
-	"kube history":        reading,
-	"doctor":              whichEtcd,
-	"defrag":              AnyStore | anyEtcd | asking,
-	"compact":             AnyStore | anyEtcd,
-	"alarm list":          anyEtcd,
-	"alarm disarm":        anyEtcd,
-	"pause":               AnyStore,
-	"nospace":             changing,
-	"plan list":           AnyStore,
-	"plan show":           AnyStore,
-	"plan status":         AnyStore,
-	"plan run":            AnyStore | anyEtcd | asking,
-	"plan rollback":       AnyStore | anyEtcd | asking,
-	"plan close":          AnyStore,
+// Run executes a command line, without the program's name. It prints any error, and returns the exit code.
+func (t *Tree) Run(ctx context.Context, args ...string) fail.Code {
+	c, err := t.Parse(args...)
+	if err == nil {
+		err = c.Execute(ctx)
+	}
+	if err == nil {
+		return fail.OK
+	}
+	return Explain(t.env.Stderr, err, ctx.Err() != nil)
 }
-
-const (
-	CompleteName = "complete"
-	// CompleteTimeout is how long a person waits for names from the store or from etcd.
-	CompleteTimeout = 2 * time.Second
-	// MaxCandidates bounds what a shell receives.
-	MaxCandidates = 200
-)

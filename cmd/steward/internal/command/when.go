@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/fail"
 )
 
+// WhenHint lists the forms of a time.
 const WhenHint = `"2006-01-02 15:04:05Z" as in tables, "2006-01-02 15:04" or 15:04 in local time, -15m, "10 minutes ago"`
 
 // ParseWhen reads a time: as tables print it, RFC 3339, as journalctl prints it, without a zone (that of
@@ -196,5 +197,5 @@ func (d *Seconds) Set(text string) error {
 	return err
 }
 
-// String implements flag.Value, in the form that cli.Context.Duration reads.
+// String implements flag.Value.
 func (d *Seconds) String() string { return time.Duration(*d).String() }

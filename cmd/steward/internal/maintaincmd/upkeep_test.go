@@ -3,11 +3,8 @@ package maintaincmd
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"strings"
 	"testing"
-
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
@@ -30,10 +27,10 @@ func TestAlarmHint(t *testing.T) {
 // defragmentations at once could stop two members at the same moment. An unusable store does not prevent one.
 func TestTwoDefragmentations(t *testing.T) {
 	var said bytes.Buffer
-	c := &command.Call{
-		Context: cli.NewContext(cli.NewApp(), flag.NewFlagSet("x", flag.ContinueOnError), nil), Stderr: &said,
+	c, err := command.NewTree(&command.Spec{}, command.Env{Stderr: &said}).Parse()
+	if err != nil {
+		t.Fatal(err)
 	}
-	c.Command = &cli.Command{}
 	t.Setenv("STEWARD_CLUSTER", "main")
 	s := &upkeep{Session: &command.Session{Call: c, Config: &config.Config{Store: "file://" + t.TempDir()}}}
 	for range 2 { // the first one has released the lock

@@ -1,19 +1,17 @@
-package main
+package command
 
 import (
-	"flag"
 	"testing"
-
-	"github.com/urfave/cli/v2"
-
-	"etcd-steward/cmd/steward/internal/command"
 )
 
 // TestStateDirIsAbsolute checks that a relative directory is resolved: directories with the same relative
 // name have different locks.
 func TestStateDirIsAbsolute(t *testing.T) {
 	t.Setenv("STEWARD_STATE", "state")
-	c := &command.Call{Context: cli.NewContext(cli.NewApp(), flag.NewFlagSet("x", flag.ContinueOnError), nil)}
+	c, err := NewTree(&Spec{Uses: State}, Env{}).Parse()
+	if err != nil {
+		t.Fatal(err)
+	}
 	seen := map[string]bool{}
 	for range 2 {
 		t.Chdir(t.TempDir())

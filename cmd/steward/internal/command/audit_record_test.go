@@ -1,20 +1,9 @@
-package main
+package command
 
 import (
-	"os"
 	"strings"
 	"testing"
-	"time"
-
-	"etcd-steward/cmd/steward/internal/command"
 )
-
-// A busy machine must not lose the entries that a script expects.
-func init() {
-	if os.Getenv("AUDIT_PATIENTLY") != "" {
-		command.AuditLimit = 2 * time.Minute
-	}
-}
 
 // TestAuditSubjects checks that only arguments that cannot be secrets are recorded.
 func TestAuditSubjects(t *testing.T) {
@@ -34,14 +23,9 @@ func TestAuditSubjects(t *testing.T) {
 		{"[PLAN]", "", true, ""},
 		{"[DIR]", "hunter2", true, ""},
 	} {
-		got := strings.Join(command.AuditSubjects(c.usage, strings.Fields(c.args), c.succeeded), " ")
+		got := strings.Join(auditSubjects(c.usage, strings.Fields(c.args), c.succeeded), " ")
 		if got != c.want {
 			t.Errorf("%s as %s: recorded %q, want %q", c.args, c.usage, got, c.want)
-		}
-	}
-	for _, typed := range command.ChangeUnasked {
-		if command.Uses[typed] == 0 {
-			t.Errorf("the audited command %q does not exist", typed)
 		}
 	}
 }

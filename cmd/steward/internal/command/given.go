@@ -1,0 +1,133 @@
+package command
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+
+	"etcd-steward/internal/argv"
+	"etcd-steward/internal/hint"
+)
+
+// flagOf returns the flag that fills a variable; nil if this command has none.
+func (c *Call) flagOf(v Variable) *Flag {
+	for _, f := range c.spec.accepted {
+		if f.variable == v {
+			return f
+		}
+	}
+	return nil
+}
+
+// Given reports whether one of the flags was typed, with whatever value.
+func (c *Call) Given(flags ...Variable) bool {
+	return slices.ContainsFunc(flags, func(v Variable) bool { return c.given[c.flagOf(v)] })
+}
+
+// FlagName returns a flag as it is typed, as in "--store"; "" if this command lacks it.
+func (c *Call) FlagName(v Variable) string {
+	if f := c.flagOf(v); f != nil {
+		return "--" + f.Name()
+	}
+	return ""
+}
+
+// Give continues as if a flag had been typed. The configuration has to be resolved again.
+func (c *Call) Give(v Variable, value string) error {
+	f := c.flagOf(v)
+	if f == nil {
+		return errors.New("the command has no such flag")
+	}
+	if err := f.value.Set(value); err != nil {
+		return err
+	}
+	c.given[f] = true
+	return nil
+}
+
+// GivenOrEnv returns a flag's value as text, or that of its environment variable; "" if neither is set.
+func (c *Call) GivenOrEnv(v Variable) string {
+	switch f := c.flagOf(v); {
+	case f == nil:
+		return ""
+	case c.given[f]:
+		return f.value.String()
+	default:
+		return os.Getenv(f.env)
+	}
+}
+
+// Repeat returns the words that repeat those of the flags that were given. A list is one word.
+func (c *Call) Repeat(flags ...Variable) (words []string) {
+	for _, v := range flags {
+		if f := c.flagOf(v); c.given[f] {
+			words = append(words, c.spell(f, f.value.String())...)
+		}
+	}
+	return words
+}
+
+// RepeatEach is Repeat with a flag for each item of a list.
+func (c *Call) RepeatEach(flags ...Variable) (words []string) {
+	for _, v := range flags {
+		items, isList := v.(*[]string)
+		if !isList || !c.Given(v) {
+			words = append(words, c.Repeat(v)...)
+			continue
+		}
+		for _, item := range *items {
+			words = append(words, c.spell(c.flagOf(v), item)...)
+		}
+	}
+	return words
+}
+
+// RepeatAll is Repeat for all flags but some.
+func (c *Call) RepeatAll(except ...Variable) []string {
+	return c.Repeat(slices.DeleteFunc(Variables(c.spec.accepted),
+		func(v Variable) bool { return slices.Contains(except, v) })...)
+}
+
+// Again returns the command as it was typed, without some flags.
+func (c *Call) Again(except ...Variable) hint.Text {
+	return hint.F("{%s %s %s %s}", program, c.spec.path, c.Arguments, c.RepeatAll(except...))
+}
+
+// spell returns the words that give a flag a value.
+func (c *Call) spell(f *Flag, value string) []string {
+	name := "--" + f.Name()
+	if f.Placeholder() == "" {
+		return []string{strings.TrimSuffix(name+"="+value, "=true")}
+	}
+	if f.variable == &c.Flags.Store && c.Configured != nil && c.Configured.Config != nil {
+		// The command may be typed in another directory.
+		if abs, err := c.Configured.Config.Stores().Absolute(value); err == nil {
+			value = abs
+		}
+	}
+	if _, err := argv.Cut([]string{name, value}); err != nil { // the value looks like a flag
+		return []string{name + "=" + value}
+	}
+	return []string{name, value}
+}
+
+// StoreArgs returns the flags with which another machine finds this repository. They include what the
+// environment says here.
+func (c *Call) StoreArgs() (words []string) {
+	for _, f := range c.spec.accepted {
+		if value := c.GivenOrEnv(f.variable); f.carried&Store != 0 && value != "" {
+			words = append(words, c.spell(f, value)...)
+		}
+	}
+	return words
+}
+
+// CommonArgs adds to StoreArgs what reading takes: identities and trusted hosts. None of them is a secret.
+func (c *Call) CommonArgs() []string {
+	words := c.StoreArgs()
+	for _, file := range c.IdentityFiles() {
+		words = append(words, "--identity", file)
+	}
+	return append(words, c.RepeatEach(&c.Flags.Trust, &c.Flags.AllowUnsigned)...)
+}

@@ -1,0 +1,188 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"etcd-steward/internal/term"
+)
+
+type helpLevel int
+
+const (
+	noHelp    helpLevel = iota
+	shortHelp           // fits a screen
+	fullHelp            // has everything, and each flag on one line, for grep
+)
+
+const (
+	helpWidth  = 80
+	helpMargin = "   "
+	// labelWidth bounds the left column of the short help. A longer label gets a line of its own.
+	labelWidth = 26
+	// headingWidth is that of the headings that share their line with a text.
+	headingWidth = len("USAGE: ")
+)
+
+// sharedLines sort the shared flags in the short help. Each stands in the first line that fits it.
+var sharedLines = []struct {
+	title  string
+	groups Groups
+}{
+	{"general", general | Asking},
+	{"S3", Store},
+	{"etcd", Etcd},
+	{"trust", Signatures},
+	{"encryption", Sealing | Opening},
+	{"files", Spool | State},
+}
+
+func (s *Spec) help(level helpLevel) string {
+	blocks := []string{
+		strings.Join(term.Wrap(s.fullName()+" - "+s.Summary, helpWidth), "\n"),
+		hanging("USAGE:", headingWidth, s.usageLines()), wrapped(s.Help, helpWidth),
+	}
+	if level == fullHelp {
+		blocks = append(blocks, wrapped(s.Details, helpWidth))
+	}
+	if len(s.Examples) > 0 {
+		blocks = append(blocks, "EXAMPLES:\n"+s.exampleLines())
+	}
+	var commands, options, shared []helpRow
+	for _, c := range s.Commands {
+		if !c.Hidden {
+			names := append([]string{c.Name}, c.Aliases...)
+			commands = append(commands, helpRow{strings.Join(names, ", "), c.Summary})
+		}
+	}
+	for _, f := range s.Shown() {
+		if level == fullHelp || len(s.Commands) == 0 && f.groups&^DryRun == 0 {
+			options = append(options, helpRow{f.label(), s.describe(f)})
+		}
+	}
+	if level == fullHelp {
+		options = append(options, helpRow{"--help, -h", "show help"},
+			helpRow{"--help-all", "show help with all details and flags"})
+	} else if len(s.Commands) == 0 {
+		shared = s.sharedRows()
+	}
+	blocks = append(blocks, level.section("COMMANDS:", commands), level.section("OPTIONS:", options),
+		level.section("SHARED OPTIONS (--help-all explains them, and more):", shared))
+	return paragraphs(blocks...) + "\n"
+}
+
+func paragraphs(blocks ...string) string {
+	return strings.Join(slices.DeleteFunc(blocks, func(b string) bool { return b == "" }), "\n\n")
+}
+
+func (s *Spec) usageLines() string {
+	if len(s.Commands) > 0 {
+		return cmp.Or(s.Usage, s.fullName()+" COMMAND [flags] [arguments]")
+	}
+	return cmp.Or(s.Usage, strings.TrimSpace(s.fullName()+" "+s.Args)+" [flags]")
+}
+
+func (s *Spec) exampleLines() string {
+	if len(s.Examples) == 0 {
+		return ""
+	}
+	return helpMargin + strings.ReplaceAll(strings.Join(s.Examples, "\n"), "\n", "\n"+helpMargin)
+}
+
+func (s *Spec) sharedRows() (rows []helpRow) {
+	shown, listed := s.Shown(), Groups(0)
+	for _, line := range sharedLines {
+		var names []string
+		for _, f := range shown {
+			if f.groups&line.groups != 0 && f.groups&listed == 0 {
+				names = append(names, "--"+f.Name())
+			}
+		}
+		if listed |= line.groups; names != nil {
+			rows = append(rows, helpRow{line.title, strings.Join(names, " ")})
+		}
+	}
+	return rows
+}
+
+// label returns the spellings of a flag, as in "--output FORMAT, -o FORMAT".
+func (f *Flag) label() string {
+	var all []string
+	for _, name := range f.names {
+		dashes := strings.Repeat("-", min(len(name), 2))
+		all = append(all, strings.TrimSpace(dashes+name+" "+f.Placeholder()))
+	}
+	return strings.Join(all, ", ")
+}
+
+// describe returns what the command's help says about a flag.
+func (s *Spec) describe(f *Flag) string {
+	text := strings.Replace(f.usage, "`", "", 2)
+	if f.usage == outputUsage && s.Uses&ObjectFormats != 0 {
+		text += "; name prints only names"
+	}
+	if f.defaultText != "" {
+		text += " (default: " + f.defaultText + ")"
+	}
+	if f.env != "" {
+		text += " [$" + f.env + "]"
+	}
+	return text
+}
+
+type helpRow struct{ label, text string }
+
+// section returns rows in two columns below a heading; "" without rows.
+func (level helpLevel) section(heading string, rows []helpRow) string {
+	if len(rows) == 0 {
+		return ""
+	}
+	width := 0
+	for _, r := range rows {
+		if len(r.label) <= labelWidth {
+			width = max(width, len(r.label))
+		}
+	}
+	lines := []string{heading}
+	for _, r := range rows {
+		if level == fullHelp {
+			lines = append(lines, fmt.Sprintf("%s%-*s  %s", helpMargin, width, r.label, r.text))
+		} else {
+			lines = append(lines, hanging(helpMargin+r.label+" ", len(helpMargin)+width+2, r.text))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// hanging returns a label, and a text that is wrapped to the right of a column.
+func hanging(label string, column int, text string) string {
+	var lines []string
+	if len(label) >= column {
+		lines, label = []string{strings.TrimRight(label, " ")}, ""
+	}
+	for paragraph := range strings.SplitSeq(text, "\n") {
+		for _, line := range term.Wrap(paragraph, helpWidth-column) {
+			lines, label = append(lines, fmt.Sprintf("%-*s%s", column, label, line)), ""
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// wrapped breaks the paragraphs of a help text into lines. Indented lines, such as examples, stay unchanged.
+func wrapped(text string, width int) string {
+	var out, paragraph []string
+	for line := range strings.SplitSeq(text+"\n", "\n") {
+		if line != "" && line[0] != ' ' {
+			paragraph = append(paragraph, line)
+			continue
+		}
+		if paragraph != nil {
+			out = append(out, term.Wrap(strings.Join(paragraph, " "), width)...)
+			paragraph = nil
+		}
+		out = append(out, line)
+	}
+	return strings.TrimRight(strings.Join(out, "\n"), "\n")
+}

@@ -1,0 +1,115 @@
+package command
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/membership/health"
+)
+
+// Complete adds to steward's commands in a hint those flags of this run that lead to the same store and
+// cluster. Errors, Note and the lines of pages do so themselves. A second time adds nothing.
+func (c *Call) Complete(t hint.Text) hint.Text {
+	return t.Map(func(next hint.Command) hint.Command {
+		end := slices.Index(next.Words, "--")
+		if end < 0 {
+			end = len(next.Words)
+		}
+		if !next.Elsewhere {
+			next.Words = slices.Insert(next.Words, end, c.lacking(next.Words)...)
+		}
+		return next
+	})
+}
+
+// lacking returns the given flags that a command uses and does not have.
+func (c *Call) lacking(words []string) (more []string) {
+	for len(words) > 0 && (words[0] == "sudo" || strings.Contains(words[0], "=")) {
+		words = words[1:]
+	}
+	if len(words) == 0 || words[0] != program {
+		return nil
+	}
+	l, err := c.tree.sort(words[1:])
+	if err != nil || l.help != noHelp || l.command.Verbatim || l.command == c.tree.Root {
+		return nil
+	}
+	for _, f := range l.command.accepted {
+		if _, has := l.valueOf(f); has || !c.given[f] || f.carried&l.command.Uses == 0 ||
+			c.leadsAway(l, f) || c.holdsSecret(f) {
+			continue
+		}
+		if f.variable == &c.Flags.Endpoints {
+			more = append(more, c.Repeat(f.variable)...)
+		} else {
+			more = append(more, c.RepeatEach(f.variable)...)
+		}
+	}
+	return more
+}
+
+// leadsAway reports whether a line names another store, cluster or user than the one that a flag is for.
+func (c *Call) leadsAway(l *sortedLine, f *Flag) bool {
+	other := func(v *string, ours string) bool {
+		value, has := l.valueOf(c.flagOf(v))
+		return has && value != ours && !slices.Contains(c.Repeat(v), value)
+	}
+	switch s := c.Flags; {
+	case f.groups == Store:
+		return s.Store != "" && other(&s.Store, s.Store)
+	case f.variable == &s.PasswordFile && other(&s.User, s.User):
+		return true
+	case f.groups&Etcd != 0, f.variable == &s.Cluster:
+		return c.ClusterName() != "" && other(&s.Cluster, c.ClusterName()) ||
+			c.EtcdName() != "" && other(&s.Etcd, c.EtcdName())
+	}
+	return false
+}
+
+// misplacedSecret matches a password in a URL, and a key in the place of its file.
+var misplacedSecret = regexp.MustCompile(`://[^/@]*:.*@|(?i:SECRET-KEY-)|AGE-PLUGIN-|PRIVATE KEY`)
+
+func (c *Call) holdsSecret(f *Flag) bool {
+	value := f.value.String()
+	return misplacedSecret.MatchString(value) || f.variable == &c.Flags.User && strings.Contains(value, ":")
+}
+
+// completeValues completes the hints among the arguments of a format.
+func (c *Call) completeValues(values []any) []any {
+	values = slices.Clone(values)
+	for i, v := range values {
+		if t, ok := v.(hint.Text); ok {
+			values[i] = c.Complete(t)
+		}
+	}
+	return values
+}
+
+func (c *Call) completeError(err error) error {
+	if err == nil {
+		return nil
+	}
+	if long, ok := errors.AsType[*longHintError](err); ok {
+		for i, line := range long.lines {
+			long.lines[i] = c.Complete(line)
+		}
+	}
+	return fail.Hint(err, c.Complete(AdviceFor(err)))
+}
+
+// CompleteFindings returns findings with completed commands.
+func (c *Call) CompleteFindings(findings []health.Finding) []health.Finding {
+	findings = slices.Clone(findings)
+	for i := range findings {
+		f := &findings[i]
+		f.Next, f.Commands = c.Complete(hint.Parse(f.Next)).String(), slices.Clone(f.Commands)
+		for j, line := range f.Commands {
+			f.Commands[j] = c.Complete(hint.Parse(line)).String()
+		}
+	}
+	return findings
+}

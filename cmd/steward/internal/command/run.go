@@ -1,0 +1,99 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+	"etcd-steward/internal/term/yamlout"
+)
+
+var errTimeout = errors.New("--timeout has expired")
+
+// Check returns an error for a group without a command, a wrong -o, or a wrong number of arguments.
+func (c *Call) Check() error {
+	if c.help != noHelp {
+		return nil
+	}
+	if len(c.spec.Commands) > 0 && c.spec != c.tree.Root && (len(c.given) == 0 || len(c.Arguments) > 0) {
+		return c.Usage("`%s` needs a command", c.spec.fullName())
+	}
+	if all := c.spec.Formats(); !slices.Contains(all, c.Flags.Output) {
+		last := len(all) - 1
+		return c.Usage("-o %s: want %s or %s", c.Flags.Output, strings.Join(all[:last], ", "), all[last])
+	}
+	want, have := strings.Fields(c.spec.Args), c.Arguments
+	for _, name := range want[min(len(have), len(want)):] {
+		if name[0] != '[' {
+			return c.Usage("missing argument: %s", name)
+		}
+	}
+	if len(have) > len(want) && !strings.Contains(c.spec.Args, "...") {
+		return c.Usage("unexpected argument %q", have[len(want)])
+	}
+	return nil
+}
+
+// Execute runs the command within --timeout and records it, or prints the help that was asked for.
+func (c *Call) Execute(ctx context.Context) (err error) {
+	if c.help != noHelp {
+		return c.Print(c.spec.help(c.help))
+	}
+	if err := c.Check(); err != nil {
+		return err
+	}
+	if c.Flags.Output == "yaml" && c.spec.Uses&ObjectFormats == 0 {
+		converted := yamlout.NewWriter(c.Stdout)
+		c.Stdout, c.convertsJSON = converted, true
+		defer func() { err = cmp.Or(err, converted.Close()) }()
+	}
+	if !c.JSON() {
+		c.Bars = term.NewBars(c.Stderr)
+	}
+	err = errors.New("crashed") // what the audit log gets after a panic
+	defer func(started time.Time) { recordRun(ctx, c, started, err) }(time.Now())
+	return c.completeError(c.runInTime(ctx))
+}
+
+func (c *Call) runInTime(ctx context.Context) (err error) {
+	if c.Flags.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, c.Flags.Timeout, errTimeout)
+		defer cancel()
+	}
+	if c.spec.RunBare != nil {
+		err = c.spec.RunBare(ctx, c)
+	} else {
+		err = c.InSession(ctx, c.spec.Run)
+	}
+	if err != nil && errors.Is(context.Cause(ctx), errTimeout) && !errors.Is(err, errAnswered) {
+		return fail.New(fail.Failed, fmt.Errorf("not finished within --timeout %v: %w", c.Flags.Timeout, err),
+			"allow more time with --timeout")
+	}
+	return err
+}
+
+// InSession reads the configuration, and calls run with it.
+func (c *Call) InSession(ctx context.Context, run func(context.Context, *Session) error) error {
+	cfg, err := c.ResolveConfig()
+	if err != nil {
+		return err
+	}
+	s := &Session{Call: c, Config: cfg}
+	c.Configured = s
+	if c.spec.Infer {
+		err = InferEtcd(s)
+	}
+	if err == nil {
+		err = run(ctx, s)
+	}
+	s.Bars.Close(err == nil)
+	s.noteIgnored()
+	return err
+}

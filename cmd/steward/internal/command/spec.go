@@ -1,0 +1,144 @@
+package command
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"etcd-steward/internal/config"
+)
+
+// Spec declares a command, or a group of them. Its flags are bound to variables, so it serves one run.
+type Spec struct {
+	Name    string
+	Aliases []string
+	Hidden  bool
+	// Summary is the line in the list of commands.
+	Summary string
+	// Args names the arguments. Those in brackets may be missing, and dots let the last one be repeated.
+	Args string
+	// AnyArgs passes arguments on as they are, even blank ones: a key of etcd can be anything.
+	AnyArgs bool
+	// Usage replaces the line that follows from Name and Args.
+	Usage string
+	// Help states the purpose. Only --help-all and the man page show Details. In both, paragraphs are
+	// wrapped, and indented lines stay.
+	Help, Details string
+	// Examples are shell commands, in lines of at most 76 columns.
+	Examples []string
+
+	// Flags are the command's own, and Uses names the shared ones.
+	Flags []*Flag
+	Uses  Groups
+	// Verbatim keeps the flags of other runs out of the hints that name this command.
+	Verbatim bool
+
+	// Changes decides what the audit log gets. It never gets a dry run, or one that OnlyShows reports.
+	Changes   Effect
+	OnlyShows func(*Call) bool
+	Trust     TrustMode
+	// Infer calls [InferEtcd] before Run.
+	Infer bool
+	// ChecksCluster is for plans that refuse the etcd of another cluster. Only they may infer an etcd for a
+	// cluster that the user has named.
+	ChecksCluster bool
+	// Configure adjusts the sources of the configuration. A file that the user names still wins.
+	Configure func(*Call, *config.Options)
+
+	// Run does the work. A command that must work without a valid configuration has RunBare instead.
+	Run     func(context.Context, *Session) error
+	RunBare func(context.Context, *Call) error
+	// Commands make it a group. If that has Run too, it runs when flags are given without a command.
+	Commands []*Spec
+
+	path     []string // the names below the program's
+	accepted []*Flag  // own and shared
+	old      *cli.Command
+}
+
+// Effect is what a command may change.
+type Effect int
+
+const (
+	// ChangesNothing keeps a command out of the audit log.
+	ChangesNothing Effect = iota
+	// ChangesSystem is for a command that changes a cluster, a machine or a plan.
+	ChangesSystem
+	// ChangesBackups is audited too, but a refusal to touch a repository is not written into it.
+	ChangesBackups
+)
+
+// TrustMode says whose backups a command accepts.
+type TrustMode int
+
+const (
+	// Consumer uses the content of backups, and accepts only trusted signers.
+	Consumer TrustMode = iota
+	// Caretaker keeps backups without using their content. Until keys are pinned, it treats all alike, as
+	// stewardd does: the masters of a cluster verify, copy and prune each other's.
+	Caretaker
+)
+
+// Path returns the name of a command in a tree, as in "backup list".
+func (s *Spec) Path() string { return strings.Join(s.path, " ") }
+
+func (s *Spec) fullName() string { return strings.TrimSpace(program + " " + s.Path()) }
+
+// Find returns the command of a group that has a name or an alias; nil if there is none.
+func (s *Spec) Find(name string) *Spec {
+	for _, c := range s.Commands {
+		if c.Name == name || slices.Contains(c.Aliases, name) {
+			return c
+		}
+	}
+	return nil
+}
+
+// All returns the command and all below it.
+func (s *Spec) All() []*Spec {
+	all := []*Spec{s}
+	for _, c := range s.Commands {
+		all = append(all, c.All()...)
+	}
+	return all
+}
+
+// CommandNames returns the commands of a group that its help lists.
+func (s *Spec) CommandNames() (names []string) {
+	for _, c := range s.Commands {
+		if !c.Hidden {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// Accepted returns all flags that a command in a tree accepts.
+func (s *Spec) Accepted() []*Flag { return s.accepted }
+
+// Shown returns the flags that a command in a tree uses.
+func (s *Spec) Shown() []*Flag {
+	return slices.DeleteFunc(slices.Clone(s.accepted), func(f *Flag) bool {
+		return f.groups != 0 && f.groups&(s.Uses|general) == 0
+	})
+}
+
+// Flag returns the flag that a person has typed the name of; nil if the command has none.
+func (s *Spec) Flag(name string) *Flag {
+	for _, f := range s.accepted {
+		if slices.Contains(f.names, name) {
+			return f
+		}
+	}
+	return nil
+}
+
+// Formats returns the values of --output.
+func (s *Spec) Formats() []string {
+	if s.Uses&ObjectFormats != 0 {
+		return []string{"table", "wide", "name", "yaml", "json"}
+	}
+	return []string{"table", "wide", "yaml", "json"}
+}
