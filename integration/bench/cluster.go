@@ -39,16 +39,18 @@ func (b *bench) clusters() {
 	fmt.Fprintf(os.Stderr, "bench: loading %d MB into three members\n", fill)
 	lab.Fill(b, c.Client(b), lab.FillOptions{Keys: fill * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
 	l.backUp()
-	var ours, script, planning []float64
+	var ours, script, planning, whole []float64
 	for range max(1, b.rounds/2) {
 		plan, run := l.steward()
-		ours, planning = append(ours, run), append(planning, plan)
+		ours, planning, whole = append(ours, run), append(planning, plan), append(whole, plan+run)
 		script = append(script, l.script())
 	}
 	b.ratio(fmt.Sprintf("restoring three masters, %d MB, from the operator's yes to equal hashes: `steward "+
 		"restore plan` and `run`, against download, `age -d`, `zstd -d` and `etcdutl` on all at once", fill), 1,
 		"steward", ours, "script", script)
 	b.limit("planning that restore before the yes, with a trial rebuild and a boot", 30, "s", planning)
+	b.ratio(fmt.Sprintf("restoring three masters, %d MB, planning included, against a script of stock tools", fill),
+		1, "steward", whole, "script", script)
 	l.typing()
 }
 

@@ -59,7 +59,10 @@ func (b *bench) kubeInspect() {
 	seconds, _ = measure(fail.OK, " changed ", inspectedRevisions/inspectedObjects,
 		"kube history pod/web-00000000 -n team-00000")
 	b.limit("`kube history` of one object over 1,000,000 revisions of 1.5 kB", 10, "s", seconds)
+}
 
+// programSize reports the size of steward as `make build` builds it.
+func (b *bench) programSize() {
 	program, err := os.Stat(filepath.Join(lab.Root(), "bin", "steward"))
 	if err != nil {
 		b.Fatalf("%v", err)

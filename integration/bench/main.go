@@ -1,6 +1,6 @@
-// Command bench measures what docs/reference/performance.md says: each figure is a ratio of two things that were run in
-// turn on this machine, because absolute times vary from run to run. It writes the numbers as they are, also
-// when they fall short of their target.
+// Command bench measures the figures of docs/reference/performance.md. Most are ratios of two things that run
+// in turn, because absolute times vary from run to run. It keeps the latest result of each part in
+// performance.json, also one that misses its target, and generates the page's tables and plot from that file.
 package main
 
 import (
@@ -17,17 +17,12 @@ import (
 )
 
 func main() {
-	out := flag.String("o", "", "write the page here (default: standard output)")
 	size := flag.Int("mb", 2000, "size of the database in MB")
 	rounds := flag.Int("rounds", 5, "how often each pair is run")
 	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
-	only := flag.String("only", "",
-		"comma-separated parts: snapshot, snapshot-dense, catchup, live, "+
-			"restore, drill, rebuild, record, oversize, list, garbage, health, "+
-			"fleet, replace, cluster, tls, kube-inspect, kube-verify, setup, page, standby, "+
-			"scale-size, scale-segments (default: all)")
+	only := flag.String("only", "", "comma-separated parts (default: all): "+partNames(new(bench).parts(0, 0)))
 	segments := flag.Int("segments", 1_000_000, "how many segments the part scale-segments ends with")
-	plot := flag.String("plot", "", "write the SVG plot of the parts scale-size and scale-segments here")
+	renderOnly := flag.Bool("render", false, "measure nothing; generate the page and the plot from "+dataFile)
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	watched := flag.String("bare-watch", "", "watch this etcd from a revision (for this program itself)")
 	flag.Parse()
@@ -38,27 +33,50 @@ func main() {
 	if *child {
 		os.Exit(runChild())
 	}
+	// Before a run too: a broken file must not cost hours of measuring.
+	if err := publish(referenceDir()); err != nil {
+		log.Fatal(err)
+	}
+	if *renderOnly {
+		return
+	}
 	os.Exit(lab.Run(func(t lab.T) {
 		b := &bench{T: t, mb: *size, rounds: *rounds}
-		for _, part := range b.parts(*clusters, *segments) {
-			if *only == "" || slices.Contains(strings.Split(*only, ","), part.name) {
-				part.run()
+		parts, err := selectParts(b.parts(*clusters, *segments), *only)
+		if err != nil {
+			b.Fatalf("%v", err)
+		}
+		for _, p := range parts {
+			if err := keepResult(referenceDir(), p.name, b.measure(p)); err != nil {
+				b.Fatalf("keep the result of %s: %v", p.name, err)
+			}
+			if err := publish(referenceDir()); err != nil {
+				b.Fatalf("%v", err)
 			}
 		}
-		if *plot != "" {
-			b.write(*plot, drawPanels(b.panels))
-		}
-		b.write(*out, b.page())
 	}))
 }
 
-// write writes a file; the path "" is standard output.
-func (b *bench) write(path, text string) {
-	if path == "" {
-		fmt.Print(text)
-	} else if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		b.Fatalf("write %s: %v", path, err)
+// selectParts returns the parts that -only names, in their usual order.
+func selectParts(all []part, only string) ([]part, error) {
+	if only == "" {
+		return all, nil
 	}
+	names := strings.Split(only, ",")
+	for _, name := range names {
+		if !slices.ContainsFunc(all, func(p part) bool { return p.name == name }) {
+			return nil, fmt.Errorf("unknown part %q; the parts are %s", name, partNames(all))
+		}
+	}
+	return slices.DeleteFunc(all, func(p part) bool { return !slices.Contains(names, p.name) }), nil
+}
+
+func partNames(parts []part) string {
+	var names []string
+	for _, p := range parts {
+		names = append(names, p.name)
+	}
+	return strings.Join(names, ", ")
 }
 
 // part is a group of figures that -only can name.
@@ -88,6 +106,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"tls", b.tlsPlans},
 		{"kube-inspect", b.kubeInspect},
 		{"kube-verify", b.kubeVerify},
+		{"size", b.programSize},
 		{"page", b.statusPage},
 		{"setup", b.firstBackup},
 		{"scale-segments", func() { b.scaleSegments(segments) }},
@@ -95,7 +114,7 @@ func (b *bench) parts(clusters, segments int) []part {
 	}
 }
 
-// bench is one run: what it has started, and what it has found.
+// bench is one run: what it has started, and what the current part has found.
 type bench struct {
 	lab.T
 	mb, rounds int

@@ -12,17 +12,18 @@ import (
 
 // A panel is one chart. Both axes are logarithmic, so all values must be positive.
 type panel struct {
-	title, axis string
-	x           []float64 // ascending
-	lines       []line
-	// slope is the exponent of the dashed line that continues each first value: 0 is flat, 1 linear.
-	slope float64
+	Title string    `json:"title"`
+	Axis  string    `json:"axis"`
+	X     []float64 `json:"x"` // ascending
+	Lines []line    `json:"lines"`
+	// Slope is the exponent of the dashed line that continues each first value: 0 is flat, 1 linear.
+	Slope float64 `json:"slope"`
 }
 
 // A line has one value for each x of its panel.
 type line struct {
-	name string
-	y    []float64
+	Name string    `json:"name"`
+	Y    []float64 `json:"y"`
 }
 
 // The size of a panel, and the edges of the area in which it has values, in pixels.
@@ -57,40 +58,40 @@ func (p panel) draw(svg *strings.Builder) {
 			html.EscapeString(s))
 	}
 	const middle = (plotLeft + plotRight) / 2
-	first, last := p.x[0], p.x[len(p.x)-1]
+	first, last := p.X[0], p.X[len(p.X)-1]
 	var values []float64
-	for _, l := range p.lines {
-		values = append(append(values, l.y...), p.expected(l))
+	for _, l := range p.Lines {
+		values = append(append(values, l.Y...), p.expected(l))
 	}
 	// The margin keeps small differences small.
 	toX := logScale(first, last, plotLeft, plotRight)
 	toY := logScale(slices.Min(values)/1.5, slices.Max(values)*1.5, plotBottom, plotTop)
-	text(middle, 24, "black", p.title+" (dashed: "+[]string{"flat", "linear"}[int(p.slope)]+")")
-	text(middle, plotBottom+45, "black", p.axis)
-	for _, x := range p.x {
+	text(middle, 24, "black", p.Title+" (dashed: "+[]string{"flat", "linear"}[int(p.Slope)]+")")
+	text(middle, plotBottom+45, "black", p.Axis)
+	for _, x := range p.X {
 		fmt.Fprintf(svg, "<path d=\"M%.0f %dV%d\" stroke=\"#ddd\"/>\n", toX(x), plotTop, plotBottom)
 		text(toX(x), plotBottom+25, "black", number(x))
 	}
-	for i, l := range p.lines {
+	for i, l := range p.Lines {
 		color, points := lineColors[i%len(lineColors)], ""
-		text(middle-70+140*float64(i), 44, color, l.name)
-		for k, y := range l.y {
-			points += fmt.Sprintf(" %.0f,%.0f", toX(p.x[k]), toY(y))
+		text(middle-70+140*float64(i), 44, color, l.Name)
+		for k, y := range l.Y {
+			points += fmt.Sprintf(" %.0f,%.0f", toX(p.X[k]), toY(y))
 			offset := -8.0
-			if slices.ContainsFunc(p.lines, func(o line) bool { return o.y[k] > y }) {
+			if slices.ContainsFunc(p.Lines, func(o line) bool { return o.Y[k] > y }) {
 				offset = 17
 			}
-			text(toX(p.x[k]), toY(y)+offset, color, number(y))
+			text(toX(p.X[k]), toY(y)+offset, color, number(y))
 		}
 		fmt.Fprintf(svg, "<polyline points=%q fill=\"none\" stroke=%q stroke-width=\"2\"/>\n", points[1:],
 			color)
 		fmt.Fprintf(svg, "<path d=\"M%d %.0fL%d %.0f\" stroke=%q stroke-dasharray=\"2 4\"/>\n", plotLeft,
-			toY(l.y[0]), plotRight, toY(p.expected(l)), color)
+			toY(l.Y[0]), plotRight, toY(p.expected(l)), color)
 	}
 }
 
 // expected returns where the dashed line of l ends.
-func (p panel) expected(l line) float64 { return l.y[0] * math.Pow(p.x[len(p.x)-1]/p.x[0], p.slope) }
+func (p panel) expected(l line) float64 { return l.Y[0] * math.Pow(p.X[len(p.X)-1]/p.X[0], p.Slope) }
 
 // logScale maps the values from low to high onto a range of pixels.
 func logScale(low, high, from, to float64) func(float64) float64 {

@@ -146,8 +146,8 @@ func (r *rig) copyAgain(b *bench) (seconds, anonMB float64) {
 
 // reportScaling compares the largest size with the smallest, and adds a panel each for time and memory.
 func (b *bench) reportScaling(unit, axis string, sizes []float64, all ...*scaling) {
-	times := panel{title: "Seconds", axis: axis, x: sizes, slope: 1}
-	memory := panel{title: "Anonymous memory in MB", axis: axis, x: sizes}
+	times := panel{Title: "Seconds", Axis: axis, X: sizes, Slope: 1}
+	memory := panel{Title: "Anonymous memory in MB", Axis: axis, X: sizes}
 	end := len(sizes) - 1
 	between := fmt.Sprintf("at %s %s against %s", number(sizes[end]), unit, number(sizes[0]))
 	for _, s := range all {
@@ -163,8 +163,8 @@ func (b *bench) reportScaling(unit, axis string, sizes []float64, all ...*scalin
 			target: fmt.Sprintf("≤ %.2f", flatMax), value: grown, format: "%.2f", ok: grown <= flatMax,
 			detail: list(s.anon) + " MB",
 		})
-		times.lines = append(times.lines, line{s.command, s.seconds})
-		memory.lines = append(memory.lines, line{s.command, s.anon})
+		times.Lines = append(times.Lines, line{s.command, s.seconds})
+		memory.Lines = append(memory.Lines, line{s.command, s.anon})
 	}
 	b.panels = append(b.panels, times, memory)
 }
