@@ -21,8 +21,11 @@ var (
 // heading is a Markdown heading; its anchor is the text in lower case, without punctuation, spaces as dashes.
 var heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
 
+// codeBlock is a fenced block, whose comments look like headings.
+var codeBlock = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+
 // TestLinks: every link from one page of the project to another leads to a file, and to a heading of it, that
-// exist.
+// exist. No link leaves the manual, which is installed without the sources.
 func TestLinks(t *testing.T) {
 	n := 0
 	for page, text := range pages(t) {
@@ -35,6 +38,9 @@ func TestLinks(t *testing.T) {
 			target := page
 			if file != "" {
 				target = filepath.Join(filepath.Dir(page), file)
+			}
+			if strings.HasPrefix(page, manual) && !strings.HasPrefix(target, manual) {
+				t.Errorf("%s links to %s, which is not installed", page, m[1])
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s links to %s: %v", page, m[1], err)
@@ -93,7 +99,7 @@ func TestNamedTests(t *testing.T) {
 
 func anchors(text string) map[string]bool {
 	out := map[string]bool{}
-	for _, m := range heading.FindAllStringSubmatch(text, -1) {
+	for _, m := range heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(text, ""), -1) {
 		slug := strings.Map(func(r rune) rune {
 			switch {
 			case r >= 'a' && r <= 'z', r >= '0' && r <= '9', r == '-', r == '_':

@@ -2,7 +2,9 @@ package conventions
 
 import (
 	"go/ast"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -88,16 +90,14 @@ func TestColumns(t *testing.T) {
 
 // TestPages: the pages for emergencies stay short.
 func TestPages(t *testing.T) {
-	for path, text := range pages(t) {
-		if n, most := strings.Count(text, "\n"), maxPageLines[filepath.Base(path)]; most > 0 && n > most {
+	for path, most := range map[string]int{"README.md": 120, "docs/RUNBOOK-3AM.md": 60} {
+		if n := strings.Count(read(t, "../../"+path), "\n"); n > most {
 			t.Errorf("%s has %d lines, more than %d", path, n, most)
 		}
 	}
 }
 
-var maxPageLines = map[string]int{"README.md": 120, "RUNBOOK-3AM.md": 60}
-
-// TestNames: package names say what is inside, and nothing is at the top that the project did not choose.
+// TestNames: package names say what is inside.
 func TestNames(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, bad := range []string{"util", "utils", "common", "helpers", "misc", "pkg"} {
@@ -106,18 +106,25 @@ func TestNames(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestTopLevel: nothing is tracked at the top that the project did not choose.
+func TestTopLevel(t *testing.T) {
+	if _, err := os.Stat("../../.git"); err != nil {
+		t.Skip("not a git checkout")
+	}
 	chosen := []string{
 		"cmd", "backup", "restore", "membership", "go.mod", "go.sum", "Makefile", "systemd", "integration",
-		"docs", "internal", ".ci", ".git", ".gitignore", ".golangci.yml", "LICENSE", "README.md",
-		"CONTRIBUTING.md", "CHANGELOG.md", "bin", ".cache",
+		"docs", "internal", ".ci", ".gitignore", ".golangci.yml", "LICENSE", "README.md",
+		"CONTRIBUTING.md", "CHANGELOG.md",
 	}
-	top, err := os.ReadDir("../..")
+	tracked, err := exec.CommandContext(t.Context(), "git", "-C", "../..", "ls-files", "-z").CombinedOutput()
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("git ls-files: %v: %s", err, tracked)
 	}
-	for _, e := range top {
-		if !slices.Contains(chosen, e.Name()) {
-			t.Errorf("%s is at the top of the repository; only %v may be", e.Name(), chosen)
+	for path := range strings.SplitSeq(strings.TrimSuffix(string(tracked), "\x00"), "\x00") {
+		if top, _, _ := strings.Cut(path, "/"); !slices.Contains(chosen, top) {
+			t.Errorf("%s is tracked; only %v may be at the top of the repository", path, chosen)
 		}
 	}
 }
@@ -139,14 +146,24 @@ func TestNoPlaces(t *testing.T) {
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
-	for _, pattern := range []string{"../../*.md", "../../docs/*.md", "../../docs/monitoring/*.md"} {
-		paths, err := filepath.Glob(pattern)
-		if err != nil || len(paths) == 0 {
-			t.Fatalf("%s: %v, %v", pattern, paths, err)
-		}
-		for _, path := range paths {
+	top := []string{"../../README.md", "../../CONTRIBUTING.md", "../../CHANGELOG.md"}
+	for _, path := range append(top, filesBelow(t, manual)...) {
+		if filepath.Ext(path) == ".md" {
 			out[path] = read(t, path)
 		}
 	}
 	return out
+}
+
+func filesBelow(t *testing.T, dir string) (paths []string) {
+	t.Helper()
+	if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type().IsRegular() {
+			paths = append(paths, path)
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return paths
 }
