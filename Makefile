@@ -64,12 +64,11 @@ $(SOAK_PARTS): soak-setup build bin/suite
 soak-setup: setup
 	@integration/setup soak
 soak-backup: bin/tools/seaweedfs
-soak-cmd: bin/tools/previous
-soak-integration: bin/tools/promtool
+soak-integration: bin/tools/previous bin/tools/promtool
 $(SOAK_TREES): soak-%:
 	@$(SUITE) soak ./$*/...
 soak-kubernetes: $(call kubernetes,1.36)
-	@STEWARD_KUBERNETES=1.36 $(SUITE) soak ./integration/kubedrill ./integration/kubelet ./restore/kube/...
+	@STEWARD_KUBERNETES=1.36 $(SUITE) soak ./cmd/internal/drill ./integration/kubedrill ./integration/kubelet ./restore/kube/...
 soak-race:
 	@STEWARD_SYSTEM=1 $(SUITE) race $(PKG)
 SOAK ?= 8
@@ -94,8 +93,8 @@ PRODUCT = $(shell git ls-files 'cmd/*.go' 'backup/*.go' 'restore/*.go' 'membersh
 count: ## the size of the product: packages, files, lines, and lines that are neither blank nor comments
 	@echo "$(words $(sort $(dir $(PRODUCT)))) packages, $(words $(PRODUCT)) files, $$(cat $(PRODUCT) | wc -l) lines," \
 	  "$$(cat $(PRODUCT) | grep -cvE '^\s*(//|$$)') of code"
-bench: setup build ## the figures, as ratios of two things run in turn, into docs/reference/performance.md
-	go run ./integration/bench -o docs/reference/performance.md -plot docs/scale.svg
+bench: setup build ## measure, and update docs/reference/performance.md; BENCH='-only fleet' runs one benchmark
+	go run ./integration/bench $(BENCH)
 
 bin/steward bin/stewardd:
 	$(MAKE) build
@@ -105,14 +104,13 @@ install: bin/steward bin/stewardd ## install what `make build` built below PREFI
 	install -Dm644 -t $(DESTDIR)$(UNITDIR) $(UNITS)
 	install -Dm644 systemd/steward.sysusers $(DESTDIR)/usr/lib/sysusers.d/steward.conf
 	install -Dm644 systemd/steward.tmpfiles $(DESTDIR)/usr/lib/tmpfiles.d/steward.conf
-	install -Dm644 -t $(DOCDIR) systemd/steward.yaml.example systemd/10-kubespray.conf docs/*.md docs/*.svg LICENSE
-	install -Dm644 -t $(DOCDIR)/rbac docs/rbac/*.yaml
-	install -Dm644 -t $(DOCDIR)/monitoring docs/monitoring/*
+	install -Dm644 -t $(DOCDIR) systemd/steward.yaml.example systemd/10-kubespray.conf LICENSE
+	cd docs && find . -type f | while read -r file; do install -Dm644 "$$file" "$(abspath $(DOCDIR))/$$file" || exit; done
 	install -Dm644 -t $(DESTDIR)$(PREFIX)/share/man/man8 systemd/package/stewardd.8
-	sed -i 's|/usr/local/bin|$(PREFIX)/bin|' $(addprefix $(DESTDIR)$(UNITDIR)/,$(notdir $(UNITS)))
-	sed -i 's|/usr/local/share/doc/|$(PREFIX)/share/doc/|' $(DOCDIR)/*.md $(DOCDIR)/monitoring/alerts.yaml \
-	  $(DESTDIR)$(PREFIX)/share/man/man8/stewardd.8
-	bin/steward man | $(PUT) $(DESTDIR)$(PREFIX)/share/man/man8/steward.8
+	$(LOCATE) -i -e 's|/usr/local/bin|$(PREFIX)/bin|' $(addprefix $(DESTDIR)$(UNITDIR)/,$(notdir $(UNITS)))
+	$(LOCATE) -i $(DOCDIR)/steward.yaml.example $(DOCDIR)/monitoring/alerts.yaml $(DESTDIR)$(PREFIX)/share/man/man8/stewardd.8
+	find $(DOCDIR) -name '*.md' -exec $(REPREFIX) -i {} +
+	bin/steward man | $(LOCATE) | $(PUT) $(DESTDIR)$(PREFIX)/share/man/man8/steward.8
 	bin/steward completion bash | $(PUT) $(DESTDIR)$(PREFIX)/share/bash-completion/completions/steward
 	bin/steward completion zsh | $(PUT) $(DESTDIR)$(ZSHDIR)/_steward
 	bin/steward completion fish | $(PUT) $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/steward.fish
@@ -120,6 +118,9 @@ install: bin/steward bin/stewardd ## install what `make build` built below PREFI
 UNITS  = $(wildcard systemd/*.service systemd/*.path systemd/*.timer)
 DOCDIR = $(DESTDIR)$(PREFIX)/share/doc/etcd-steward
 PUT    = install -Dm644 /dev/stdin
+# A master has no source tree, so installed files name the manual by its path.
+REPREFIX = sed -E -e 's|/usr/local/share/doc/|$(PREFIX)/share/doc/|g'
+LOCATE   = $(REPREFIX) -e 's,(^|[ (])docs/,\1$(PREFIX)/share/doc/etcd-steward/,g'
 
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
 PACK    = VERSION=$(VERSION) SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) systemd/package/pack
@@ -129,7 +130,7 @@ tarball: build ## bin/etcd-steward.tar.gz, for machines without Go (docs/start/i
 	rm -rf bin/tarball
 	LEVEL=6 $(PACK) $$(go env GOARCH) bin bin/tarball tar
 	mv bin/tarball/*.tar.gz bin/etcd-steward.tar.gz && rmdir bin/tarball
-release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 in bin/release, reproducibly (docs/start/install.md)
+release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 in bin/release, reproducibly (docs/reference/support.md)
 	rm -f $(RELEASE)/etcd-steward[-_]* $(RELEASE)/SHA256SUMS
 	for arch in $(ARCHS); do \
 	  GOOS=linux GOARCH=$$arch GOAMD64=v1 GOARM64=v8.0 $(MAKE) --no-print-directory build PROGRAMS=bin/linux-$$arch && \

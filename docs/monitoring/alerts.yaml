@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, on the metrics of stewardd. See README.md.
+# Alert rules for Prometheus, on the metrics of stewardd. See docs/monitoring/README.md.
 # EtcdBackupDaemonDown expects that the scrape job is called "stewardd".
 groups:
   - name: etcd-steward

@@ -74,6 +74,7 @@ var installedFiles = []string{
 	"/usr/lib/systemd/system/steward-kit.timer", "/usr/share/man/man8/steward.8.gz",
 	"/usr/share/man/man8/stewardd.8.gz", "/usr/share/bash-completion/completions/steward",
 	"/usr/share/fish/vendor_completions.d/steward.fish", "/usr/share/doc/etcd-steward/start/install.md",
+	"/usr/share/doc/etcd-steward/README.md", "/usr/share/doc/etcd-steward/reference/scale.svg",
 }
 
 func checkFiles(t *testing.T, m *machines.Machine, want bool, further ...string) {
@@ -211,4 +212,18 @@ func TestInstallWithoutGo(t *testing.T) {
 		t.Fatalf("found only %q in:\n%s", want, help)
 	}
 	contains(t, "stewardd.8", strings.ReplaceAll(page, `\-`, "-"), want...)
+}
+
+// TestInstalledManual: all of docs/ is installed, and the other files name its pages by their installed paths.
+func TestInstalledManual(t *testing.T) {
+	t.Parallel()
+	needPrograms(t)
+	if wrong := newShell(t).run(`MAKEFLAGS= make -s -C "$TOP" install DESTDIR="$PWD" PREFIX=/opt >&2
+		docs=opt/share/doc/etcd-steward
+		others="etc opt/share/man $docs/steward.yaml.example $docs/monitoring/alerts.yaml"
+		find "$TOP/docs" -type f -printf "/$docs/%P\n" >named
+		grep -rhoE '[A-Za-z0-9/\\-]+\.md\b' $others | tr -d '\\' >>named
+		while read -r path; do [ -f "./$path" ] || echo "$path"; done <named`); wrong != "" {
+		t.Errorf("not found after the installation:\n%s", wrong)
+	}
 }
