@@ -1,5 +1,16 @@
 // Command fuzz runs every fuzz target of the tree for a number of executions, one target after the other. It
 // fails if a target finds a failing input, or is too slow to find one. See docs/develop/testing.md.
+//
+// Each core has one worker with one thread. A slow target is stopped after a minute. The executions per
+// second of CPU time depend less on the load. Short runs understate both rates, since new inputs are costly
+// and most are found early. Inputs are not minimized: Go would spend up to a minute on each.
+//
+// Go reads all coverage counters twice for each execution. So only the target's package has counters, with
+// those of our packages that it uses and a few large parsers (build.go). A new branch in other code does not
+// make the fuzzer keep an input. That includes protobuf, JSON, X.509 and age.
+//
+// The corpus stays in Go's cache, and the next run continues from it. With -keep, up to 16 inputs of each
+// target are copied to testdata/fuzz.
 package main
 
 import (

@@ -116,7 +116,7 @@ func drillAwaitPods(r *rig, app string, replicas int, image string) {
 		func() error { return drillCheckPods(r, app, replicas, image) })
 }
 
-// TestDrills runs the fire drills (a) to (h), (j), (q) and (r) of docs/develop/testing.md. They share one
+// TestDrills runs the fire drills (a) to (h), (j), (q) and (r) of the package comment. They share one
 // restore, and each step begins where the previous one has ended.
 func TestDrills(t *testing.T) {
 	lab.System(t)

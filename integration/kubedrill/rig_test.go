@@ -1,5 +1,3 @@
-// Package kubedrill tests the built `steward kube` on real control planes. docs/develop/testing.md lists the
-// drills.
 package kubedrill
 
 import (

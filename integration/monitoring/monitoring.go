@@ -1,4 +1,8 @@
 // Package monitoring reads the rules and the dashboard in docs/monitoring for tests, and finds Prometheus.
+//
+// TestRules has promtool check a case in which each alert fires, and one in which it stays silent. It uses
+// Debian's promtool, and in the soak also that of Prometheus 3. The daemon's TestMonitoringMetrics checks
+// that the metrics and labels exist. TestPrometheus evaluates every rule and panel against a real daemon.
 package monitoring
 
 import (

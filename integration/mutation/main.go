@@ -1,6 +1,14 @@
 // Command mutation measures whether the tests of the pure packages notice a wrong program. It draws mutants
 // by a seed, runs the short tests of each mutant's package, and lists the mutants that survive. It never
 // changes the tree. See docs/develop/testing.md.
+//
+// It mutates the packages quorum, cover and retention, the choice of the next timeline, and the transitions
+// of plans. A mutant negates or moves a comparison, swaps an operator or a word, adds 1 to a number, or
+// disables an if. Or it removes a negation, an assignment, a call, a field or an entry of a table.
+//
+// Every place is equally likely. A mutant that does not compile is replaced by the next. One that makes no
+// difference to any caller still counts as a survivor. One that loops is killed after 30 s of CPU time, and
+// is listed: there is no timeout that a busy machine could reach.
 package main
 
 import (

@@ -1,6 +1,3 @@
-// Package powercut cuts the power after every write that the product makes to a disk, and lets that disk lie
-// or fail (docs/develop/testing.md). The product works in a guest, whose disk records the writes. The host builds
-// the disk of each cut from the record, mounts it, and runs the product's recovery on it. It has tests only.
 package powercut
 
 import (

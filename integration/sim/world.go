@@ -1,6 +1,3 @@
-// Package sim runs the recorder, snapshots, compaction, prune and the plan engine against a simulated etcd,
-// store and clock, and compares what they do with a model. A seed decides everything that happens, so a
-// failure can be repeated. docs/develop/testing.md says what is simulated.
 package sim
 
 import (

@@ -17,7 +17,7 @@ import (
 	"etcd-steward/membership/pki/rollout"
 )
 
-// An ordeal is a way whose plans are disturbed. docs/develop/testing.md has the results.
+// An ordeal is a way whose plans are disturbed. The package comment has the method.
 type ordeal struct {
 	*way
 	random *rand.Rand

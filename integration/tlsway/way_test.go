@@ -1,5 +1,3 @@
-// Package tlsway tests the commands of docs/operate/tls.md on machines, from plaintext through a CA rotation, while
-// stock clients, a kube-apiserver and stewardd keep working. It has tests only.
 package tlsway
 
 import (
