@@ -214,7 +214,7 @@ func TestInstallWithoutGo(t *testing.T) {
 	contains(t, "stewardd.8", strings.ReplaceAll(page, `\-`, "-"), want...)
 }
 
-// TestInstalledManual: all of docs/ is installed, and the other files name its pages by their installed paths.
+// TestInstalledManual: all of docs/ is installed, and other files name its pages by their installed paths.
 func TestInstalledManual(t *testing.T) {
 	t.Parallel()
 	needPrograms(t)
