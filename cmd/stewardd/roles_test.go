@@ -24,8 +24,8 @@ import (
 
 var policyBlock = regexp.MustCompile("(?ms)^ *```json policy=([a-z]+)\n(.*?)^ *```$")
 
-// giveRoles creates accounts that are named like the roles, with exactly the permissions in docs/reference/security.md.
-// versitygw cannot keep all of them in one policy.
+// giveRoles creates accounts that are named like the roles, with exactly the permissions in
+// docs/reference/security.md. versitygw cannot keep all of them in one policy.
 func (r *rig) giveRoles(roles ...string) {
 	r.t.Helper()
 	documented := map[string]string{}

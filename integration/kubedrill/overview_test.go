@@ -14,7 +14,8 @@ import (
 
 var overviewBlock = regexp.MustCompile("(?ms)^```sh run=([a-z]+)\n(.*?)^```$")
 
-// typeOverview loses an object and then its namespace, and types the commands of docs/restore/kubernetes-objects.md.
+// typeOverview loses an object and then its namespace, and types the commands of
+// docs/restore/kubernetes-objects.md.
 func typeOverview(t *testing.T, r *rig) {
 	const shop = "/api/v1/namespaces/shop"
 	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/restore/kubernetes-objects.md"))

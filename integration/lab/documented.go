@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Documented returns a text that a test types or expects, which must be on a page such as docs/operate/tls.md.
+// Documented returns a text that a test types or expects, which must be on a page such as
+// docs/operate/tls.md.
 func Documented(t testing.TB, page, text string) string {
 	t.Helper()
 	all, err := os.ReadFile(filepath.Join(Root(), page))

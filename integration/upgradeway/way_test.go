@@ -1,5 +1,5 @@
-// Package upgradeway tests the commands of docs/operate/members.md on machines, while a client writes. It has tests
-// only.
+// Package upgradeway tests the commands of docs/operate/members.md on machines, while a client writes. It has
+// tests only.
 package upgradeway
 
 import (

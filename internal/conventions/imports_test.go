@@ -1,5 +1,5 @@
-// Package conventions tests that the tree keeps to CONTRIBUTING.md and docs/develop/architecture.md: import rules,
-// sizes, names, language, links. It has tests only.
+// Package conventions tests that the tree keeps to CONTRIBUTING.md and docs/develop/architecture.md: import
+// rules, sizes, names, language, links. It has tests only.
 package conventions
 
 import (

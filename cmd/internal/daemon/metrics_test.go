@@ -27,7 +27,8 @@ import (
 
 var descName = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)"`)
 
-// TestMetricsDocumented checks that docs/reference/metrics.md lists exactly the existing metrics, with their labels.
+// TestMetricsDocumented checks that docs/reference/metrics.md lists exactly the existing metrics, with their
+// labels.
 func TestMetricsDocumented(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/reference/metrics.md")
 	if err != nil {

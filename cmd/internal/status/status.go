@@ -45,8 +45,8 @@ type Job struct {
 	Name string `json:"name"`
 	// Succeeded is when this daemon last completed it; zero if never since its start.
 	Succeeded time.Time `json:"succeeded,omitzero"`
-	// Failing is when attempts began to fail; zero if the last one succeeded. docs/reference/metrics.md lists the
-	// reasons.
+	// Failing is when attempts began to fail; zero if the last one succeeded. docs/reference/metrics.md lists
+	// the reasons.
 	Failing time.Time `json:"failing_since,omitzero"`
 	Reason  string    `json:"reason,omitempty"`
 	Error   string    `json:"error,omitempty"`
