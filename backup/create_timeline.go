@@ -207,7 +207,8 @@ func (o *CreateOptions) fellBehind(ctx context.Context, s *snapshot.Spool, rec m
 	return fmt.Sprintf("the cluster is at revision %d, its change log at %d", now.Revision, rec.Through)
 }
 
-// revisionSum returns the hash of a revision's event records, as in a recorder's mark (docs/reference/format.md).
+// revisionSum returns the hash of a revision's event records, as in a recorder's mark
+// (docs/reference/format.md).
 func revisionSum(ctx context.Context, f dbfile.History, rev object.Revision) (sum object.SHA256, err error) {
 	var records [][]byte // the last change first, as the revision is probably near the end of the file
 	err = f.Records(ctx, rev, rev, true, func(r revision.Record) (bool, error) {

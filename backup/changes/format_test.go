@@ -12,8 +12,8 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestByHand runs the commands with which docs/reference/format.md opens a segment, verbatim, and checks that they
-// detect damage.
+// TestByHand runs the commands with which docs/reference/format.md opens a segment, verbatim, and checks that
+// they detect damage.
 func TestByHand(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/format.md"))
 	if err != nil {

@@ -53,8 +53,8 @@ func commands(t *testing.T) map[string]string {
 	return out
 }
 
-// TestRestoreByHand runs the commands of docs/restore/by-hand.md on a backup of a real etcd, from a directory and
-// from S3.
+// TestRestoreByHand runs the commands of docs/restore/by-hand.md on a backup of a real etcd, from a directory
+// and from S3.
 func TestRestoreByHand(t *testing.T) {
 	lab.System(t)
 	for _, name := range []string{"bash", "jq", "zstd", "sha256sum", "curl"} {
@@ -323,8 +323,8 @@ func TestVerificationByHand(t *testing.T) {
 	}
 }
 
-// TestSignatureByHand checks a manifest's signature with openssl and the commands of docs/reference/security.md. It
-// must be invalid with another byte, name or key.
+// TestSignatureByHand checks a manifest's signature with openssl and the commands of
+// docs/reference/security.md. It must be invalid with another byte, name or key.
 func TestSignatureByHand(t *testing.T) {
 	lab.NeedPrograms(t, "openssl")
 	public, private, err := ed25519.GenerateKey(nil)

@@ -74,8 +74,8 @@ func (r *Repo) Marks() marks.Marks { return marks.Of(r.docs) }
 // Signers returns the repository's lists of allowed signers.
 func (r *Repo) Signers() signersLists { return signersLists{r.docs} }
 
-// Plans returns the documents of multi-host plans (docs/operate/plans.md). kindOf returns the kind of the document
-// with a name, "" for an invalid name.
+// Plans returns the documents of multi-host plans (docs/operate/plans.md). kindOf returns the kind of the
+// document with a name, "" for an invalid name.
 func (r *Repo) Plans(kindOf func(name string) string) *sealed.Board {
 	return r.docs.Board(object.CoordinationPrefix+"plans/", kindOf)
 }

@@ -39,9 +39,9 @@ func policies(t *testing.T, bucket string) map[string]map[string]any {
 	return found
 }
 
-// roles starts a server with accounts that have the rights in docs/reference/security.md: those named, or the three
-// main ones. The policy of all accounts would be too long for versitygw. An account's secret is its name,
-// twice.
+// roles starts a server with accounts that have the rights in docs/reference/security.md: those named, or the
+// three main ones. The policy of all accounts would be too long for versitygw. An account's secret is its
+// name, twice.
 func roles(t *testing.T, names ...string) *lab.S3 {
 	t.Helper()
 	s3 := lab.StartS3(t, lab.S3Options{Accounts: true, ObjectLock: true})

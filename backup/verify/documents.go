@@ -19,8 +19,8 @@ import (
 	"etcd-steward/backup/store"
 )
 
-// documentKinds are the kinds of sealed documents by key prefix (docs/reference/format.md). Manifests are read with
-// their backups.
+// documentKinds are the kinds of sealed documents by key prefix (docs/reference/format.md). Manifests are
+// read with their backups.
 var documentKinds = []struct{ prefix, kind string }{
 	{"repository.json", "repository"},
 	{"successors/", "successor"},
