@@ -46,7 +46,7 @@ func TestNextExists(t *testing.T) {
 // pasted.
 func TestNextFitsPage(t *testing.T) {
 	const command = "steward restore data-dir --data-dir /var/lib/etcd --name NAME --initial-cluster " +
-		"NAME=https://ADDRESS:2380 --initial-advertise-peer-urls https://ADDRESS:2380 --force \"no member is left\""
+		"NAME=https://ADDRESS:2380 --initial-advertise-peer-urls https://ADDRESS:2380 --force \"no member is left\" --allow-unsigned 'the signing key was lost with its master'"
 	for _, before := range []string{"", "once etcd is stopped on all of the masters of the cluster: "} {
 		var p term.Page
 		screen.PrintNext(&p, "on each master: steward doctor; "+before+command)
@@ -55,7 +55,8 @@ func TestNextFitsPage(t *testing.T) {
 				t.Errorf("%d columns: %s", len(line)-1, line)
 			}
 		}
-		if !strings.Contains(p.String(), `"no member is left"`) {
+		if !strings.Contains(p.String(), `"no member is left"`) ||
+			!strings.Contains(p.String(), "'the signing key was lost with its master'") {
 			t.Errorf("a quoted text is broken:\n%s", &p)
 		}
 		pasted := strings.Join(strings.Fields(strings.ReplaceAll(p.String(), "\\\n", " ")), " ")

@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -42,6 +43,7 @@ func (c *Call) Give(v Variable, value string) error {
 	if err := f.value.Set(value); err != nil {
 		return err
 	}
+	c.given = maps.Clone(c.given) // an abandoned request to a silent store may still read it
 	c.given[f] = true
 	return nil
 }

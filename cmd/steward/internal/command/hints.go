@@ -98,7 +98,11 @@ func (c *Call) completeError(err error) error {
 			long.lines[i] = c.Complete(line)
 		}
 	}
-	return fail.Hint(err, c.Complete(AdviceFor(err)))
+	advice := AdviceFor(err)
+	if len(advice.Commands()) == 0 {
+		return err
+	}
+	return fail.Hint(err, c.Complete(advice))
 }
 
 // CompleteFindings returns findings with completed commands.

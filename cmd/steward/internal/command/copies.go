@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/steward/internal/fallback"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -33,7 +34,7 @@ func InStore(s *Session, name string) *Session {
 	return other
 }
 
-// ReachRepository is repository within storePatience. The session must not be used again after an error.
+// ReachRepository is Repository within storePatience. The session must not be used again after an error.
 func ReachRepository(ctx context.Context, s *Session) (*repo.Repo, error) {
 	ctx, cancel := context.WithTimeout(ctx, storePatience)
 	defer cancel()
@@ -67,72 +68,27 @@ func FallBack(ctx context.Context, s *Session, at point.Point) error {
 		}
 		s.TypedIdentities, o.Identities = ids, ids // a pipe cannot be read again
 	}
-	first, why := ReachRepository(ctx, InStore(s, copies.First))
-	if why == nil {
-		why = locateIn(ctx, first, at, o)
+	choice, err := fallback.Choose(ctx, fallback.Request{
+		Copies: StoreNames(s)[1:], Point: at, Options: o,
+		Open: func(ctx context.Context, name string) (*repo.Repo, error) {
+			return ReachRepository(ctx, InStore(s, name))
+		},
+		Skipped: func(name string, why error) { s.Note("warning: copy %s cannot be used: %v", name, why) },
+	})
+	if choice.Copy == "" {
+		return err
 	}
-	down := copies.Down(why)
-	if ctx.Err() != nil || !down && (first == nil || !copies.Lacks(at, why)) {
-		return ctx.Err()
-	}
-	name, newest := newestCopy(ctx, s, at, o, down)
-	if name == "" {
-		if down && ctx.Err() == nil {
-			return why
-		}
-		return ctx.Err()
-	}
-	if err := SwitchStore(s, name); err != nil {
+	if err := SwitchStore(s, choice.Copy); err != nil {
 		return err
 	}
 	problem := "lacks this restore point"
-	if s.FirstDown = down; down {
+	if s.FirstDown = choice.FirstDown; s.FirstDown {
 		problem = "is unreachable"
 	}
 	s.FellBack = fmt.Sprintf("USING COPY %s (%s), WHICH MAY BE OLDER: its newest data are of %s, %s ago",
-		name, s.Config.Store, term.Time(newest), term.Age(time.Since(newest)))
-	s.Note("WARNING: the first store %s: %v", problem, why)
+		choice.Copy, s.Config.Store, term.Time(choice.Newest), term.Age(time.Since(choice.Newest)))
+	s.Note("WARNING: the first store %s: %v", problem, choice.Why)
 	s.Note("WARNING: %s", s.FellBack)
 	s.Note("to use only the first store, add --store %s", copies.First)
 	return nil
-}
-
-// locateIn returns why a repository cannot provide a point. For the newest one, any backup will do.
-func locateIn(ctx context.Context, r *repo.Repo, at point.Point, o point.Options) error {
-	if at.ID != "" || at.Revision != 0 || !at.Time.IsZero() {
-		_, err := point.Locate(ctx, r, at, o)
-		return err
-	}
-	c, err := repo.BackupCatalog(ctx, r)
-	if err == nil && len(c.Backups()) == 0 {
-		err = fmt.Errorf("%w in %s", point.ErrNone, r.Store())
-	}
-	return err
-}
-
-// newestCopy returns the copy with the newest data among those that have a point; "" if none does. If the
-// first store is down, a copy without the point is better than none: it names its nearest restore points.
-func newestCopy(ctx context.Context, s *Session, at point.Point, o point.Options, down bool) (name string,
-	newest time.Time,
-) {
-	found := false
-	for _, cp := range s.Config.Stores().Spares() {
-		r, err := ReachRepository(ctx, InStore(s, cp.Name))
-		var its time.Time
-		if err == nil {
-			its, err = copies.Newest(ctx, r)
-		}
-		if err == nil && its.IsZero() {
-			err = fmt.Errorf("%w in %s", point.ErrNone, r.Store())
-		}
-		if err != nil {
-			s.Note("warning: copy %s cannot be used: %v", cp.Name, err)
-			continue
-		}
-		has := locateIn(ctx, r, at, o) == nil
-		if has && !found || has == found && (has || down) && its.After(newest) {
-			name, newest, found = cp.Name, its, has
-		}
-	}
-	return name, newest
 }
