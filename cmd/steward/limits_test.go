@@ -18,8 +18,8 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestInputLimits passes inputs beyond the limits of docs/reference/support.md to a steward that has 512 MiB of memory
-// and 10 seconds of CPU time.
+// TestInputLimits passes inputs beyond the limits of docs/reference/support.md to a steward that has
+// 512 MiB of memory and 10 seconds of CPU time.
 func TestInputLimits(t *testing.T) {
 	if info, ok := debug.ReadBuildInfo(); ok &&
 		slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
