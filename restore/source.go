@@ -118,5 +118,5 @@ func refuseNewer(version string) error {
 		return err
 	}
 	return fail.Refused(fmt.Errorf("the backup was taken from etcd %s: %w (%s)", version, datadir.ErrNewer,
-		datadir.Known()), "use a newer etcd-steward, or that etcd's own etcdutl (`steward backup export`)")
+		datadir.Known()), hint.F("use a newer etcd-steward, or that etcd's own etcdutl (`{steward backup export}`)"))
 }
