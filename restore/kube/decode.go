@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/wire"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/internal/bounds"
 )
 
@@ -190,7 +191,7 @@ func (o *Object) Typed() (runtime.Object, error) {
 		value, err = u, kjson.Unmarshal(c.json, &u.Object)
 	default:
 		return nil, fail.Hint(fmt.Errorf("%w: this version of steward cannot decode %s of %s", ErrUnknownType,
-			printable(c.kind.Kind), printable(c.kind.APIVersion)), "`steward kube get -o yaml` shows it raw")
+			printable(c.kind.Kind), printable(c.kind.APIVersion)), hint.F("`{steward kube get -o yaml}` shows it raw"))
 	}
 	if known && err == nil {
 		value, err = asServed(m, kind)

@@ -83,8 +83,7 @@ func (o *Object) Plain() ([]byte, error) {
 		return o.stored, nil
 	case "kms":
 		return nil, fail.Hint(fmt.Errorf("%w by the key management service (KMS) %q", ErrEncrypted, name),
-			"only an API server with that KMS plugin can decrypt it: run one on the result of "+
-				"`steward restore data-dir`")
+			hint.F("only an API server with that KMS plugin can decrypt it: run one on the result of `{steward restore data-dir}`"))
 	}
 	err := kit.ErrNoKey
 	if o.keys != nil {
