@@ -1,0 +1,49 @@
+package plancmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+)
+
+// Plans are the plans of the cluster, in its repository.
+type Plans struct {
+	*command.Session
+	Store *planstore.Store
+}
+
+// Open returns the plans of the session's cluster.
+func Open(ctx context.Context, s *command.Session) (*Plans, error) {
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &Plans{s, planstore.Open(r, s.StateDir(), s.Note)}, nil
+}
+
+// OpenOf returns the ID of the open plan if its kind has this name; otherwise "".
+func (a *Plans) OpenOf(ctx context.Context, kind string) (string, error) {
+	current, err := a.Store.Current(ctx)
+	if current.ID != "" && !isOfKind(current.ID, kind) {
+		return "", nil // also if that plan is unreadable
+	}
+	if err != nil || !current.Open {
+		return "", err
+	}
+	return current.ID, nil
+}
+
+// CheckID returns an error unless id is that of a plan whose kind has this name.
+func CheckID(id, kind string) error {
+	if isOfKind(id, kind) {
+		return nil
+	}
+	return fail.New(fail.Usage, fmt.Errorf("%q is not a plan of this command", id), hint.F("{steward plan list}"))
+}
+
+func isOfKind(id, kind string) bool { return strings.HasPrefix(id, kind+"-") }

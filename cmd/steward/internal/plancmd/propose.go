@@ -1,0 +1,74 @@
+package plancmd
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+)
+
+// HashTimeout bounds the comparison of the members' data before a plan is made.
+const HashTimeout = 30 * time.Second
+
+// ForceFlag declares --force for a command that makes a plan.
+func ForceFlag(reason *string) *command.Flag {
+	return command.String(reason, "force", "override soft preconditions, recording `REASON`")
+}
+
+// Propose shows a new plan, asks, opens it, and calls proceed with its runner. With --dry-run, the plan is
+// the answer instead.
+func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.Actions,
+	proceed func(*plan.Runner) error,
+) error {
+	show := func(page *term.Page) { PrintPlan(page, p, k) }
+	if a.Flags.DryRun {
+		return a.Answer(p, show)
+	}
+	if err := a.Preview(show); err != nil {
+		return err
+	}
+	if err := a.Confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
+		return err
+	}
+	r, err := a.Store.Runner(ctx, p, actions)
+	if err != nil {
+		return err
+	}
+	r.Hook = a.PlanHook
+	if err := r.Open(ctx, p); err != nil {
+		return err
+	}
+	return proceed(r)
+}
+
+// Invite prints lines that end with a command for other machines, and the code that these ask for.
+func (a *Plans) Invite(r *plan.Runner, p *plan.Plan, lines ...hint.Text) error {
+	if len(lines) == 0 {
+		return nil
+	}
+	code, err := r.Code(p.ID)
+	if err != nil {
+		return err
+	}
+	var flags []string // with which a machine without a configuration finds the same repository
+	for _, f := range []struct{ flag, value string }{
+		{"store", a.Config.Store},
+		{"s3-endpoint", a.Config.S3.Endpoint},
+		{"s3-region", a.Config.S3.Region},
+		{"s3-ca-file", a.Config.S3.CAFile},
+		{"cluster", a.ClusterName()},
+	} {
+		if f.value != "" {
+			flags = append(flags, "--"+f.flag, f.value)
+		}
+	}
+	for _, line := range lines {
+		a.Note("%s %s", line.Elsewhere(), hint.Command{Words: flags})
+	}
+	a.Note("it asks for this code, which is shown only once: %s", code.Reveal())
+	return nil
+}

@@ -1,0 +1,111 @@
+package plancmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+)
+
+func showCommand(kinds []Kind) *command.Spec {
+	return &command.Spec{
+		Name: "show", Args: "PLAN", Summary: "show the steps of a plan and the state after each of them",
+		Help: `Lists the steps in the order in which they are executed. AFTER names the steps of other parties
+that come first. NOTE marks steps that cannot be rolled back once they have begun, and optional ones. -o json
+prints the plan itself.`,
+		Examples: []string{"steward plan show member-replace-0123456789abcdef"},
+		Uses:     command.Store,
+		Run:      func(ctx context.Context, s *command.Session) error { return runShow(ctx, s, kinds) },
+	}
+}
+
+func runShow(ctx context.Context, s *command.Session, kinds []Kind) error {
+	all, err := Open(ctx, s)
+	if err != nil {
+		return err
+	}
+	p, err := all.Store.Load(ctx, s.Arg(0))
+	if err != nil {
+		return err
+	}
+	return s.Answer(p, func(page *term.Page) {
+		PrintPlan(page, p, kindOf(p, kinds))
+		page.Line("")
+		page.Line(command.NotAuthenticated)
+	})
+}
+
+// PrintPlan shows a plan for the decision whether to execute it.
+func PrintPlan(page *term.Page, p *plan.Plan, k Kind) {
+	rollback, final := "until the plan is done", false
+	t := term.NewTable(">#", "party", "step", "~what", "after", "note", "~then")
+	rows := rowsOf(p)
+	for i, row := range rows {
+		var after, notes []string
+		s := row[0]
+		for _, name := range s.After {
+			if b, _ := p.Step(name); b.Party != s.Party && len(rows) == len(p.Steps) {
+				after = append(after, name)
+			}
+		}
+		if s.Final {
+			if !final {
+				name := shortStep(s.Name, s.Party)
+				if i > 0 && rows[i-1][0].Action == s.Action { // not the first step of that name
+					name = s.Name
+				}
+				rollback, final = "until step "+name+" begins", true
+			}
+			notes = append(notes, "no way back")
+		}
+		if s.Optional {
+			notes = append(notes, "optional")
+		}
+		t.Row(i+1, partiesOf(p, row), shortStep(s.Name, s.Party), s.Text, strings.Join(after, ", "),
+			strings.Join(notes, ", "), s.State)
+	}
+	page.Fields(
+		"plan", p.ID,
+		"what", p.Title,
+		"cluster", p.Cluster,
+		"made", fmt.Sprintf("%s on %s", term.Time(p.Made), p.MadeBy),
+		"rollback", rollback)
+	k.Describe(page, p)
+	for _, warning := range p.Warnings {
+		page.Line("warning: %s", warning)
+	}
+	page.Line("")
+	page.Table(t)
+}
+
+// rowsOf returns the steps in their order. Those that several parties do alike share a row, and each row
+// waits for the one before it.
+func rowsOf(p *plan.Plan) (rows [][]plan.Step) {
+	for _, s := range p.Order() {
+		if last := len(rows) - 1; last >= 0 {
+			if same := rows[last][0]; same.Action == s.Action && same.Text == s.Text {
+				rows[last] = append(rows[last], s)
+				continue
+			}
+		}
+		rows = append(rows, []plan.Step{s})
+	}
+	return rows
+}
+
+func partiesOf(p *plan.Plan, row []plan.Step) string {
+	if len(row) > 1 && len(row) == len(p.Parties()) {
+		return "all"
+	}
+	var names []string
+	for _, s := range row {
+		names = append(names, s.Party)
+	}
+	return strings.Join(names, ", ")
+}
+
+// shortStep returns the name of a step without its party, which is in the name if others do the same.
+func shortStep(name, party string) string { return strings.TrimSuffix(name, "-"+party) }

@@ -1,0 +1,96 @@
+package plancmd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+	"etcd-steward/internal/term/live"
+)
+
+type statusOptions struct{ watch bool }
+
+// StatusCommand returns `steward plan status`.
+func StatusCommand() *command.Spec {
+	o := new(statusOptions)
+	return &command.Spec{
+		Name: "status", Args: "[PLAN]", Summary: "show the progress of a plan on all its hosts",
+		Help: `Without PLAN, the plan that was opened last. Exits with 3 if a step has failed, and with 4 if
+the plan was tampered with. A step that is "begun" is running, or its command was killed. If in doubt, repeat
+the command on that host: it resumes.`,
+		Details: `Without the plan's code, the status is shown, but not authenticated. With --watch, it is
+refreshed until the plan is finished or q is pressed. Without a terminal, each change is printed.`,
+		Examples: []string{"steward plan status", "steward plan status member-replace-0123456789abcdef --watch"},
+		Flags:    []*command.Flag{command.Bool(&o.watch, "watch", "refresh until the plan is finished").Alias("w")},
+		Uses:     command.Store,
+		Run:      o.run,
+	}
+}
+
+func (o *statusOptions) run(ctx context.Context, s *command.Session) error {
+	all, err := Open(ctx, s)
+	if err != nil {
+		return err
+	}
+	id := s.Arg(0)
+	if len(s.Arguments) == 0 {
+		if id, err = all.Store.Newest(ctx); err != nil {
+			return err
+		}
+	}
+	var st *plan.Status
+	if o.watch {
+		if st, err = all.watchPlan(ctx, id); errors.Is(err, live.ErrQuit) {
+			return nil
+		}
+	} else if st, err = all.Store.Status(ctx, id); err == nil {
+		err = s.Answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
+	}
+	if err != nil {
+		return err
+	}
+	return statusVerdict(st)
+}
+
+// ShowStatus is the answer of commands that change a plan.
+func (a *Plans) ShowStatus(ctx context.Context, id string) error {
+	st, err := a.Store.Status(ctx, id)
+	if err != nil {
+		return err
+	}
+	return a.Answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
+}
+
+// statusVerdict returns an error if a step has failed, or if the plan was tampered with.
+func statusVerdict(s *plan.Status) error {
+	if s.Problem != "" {
+		return fail.Refused(command.Answered(errors.New(s.Problem)), hint.F(
+			"find out who changed the store and check the hosts, then: {steward plan close %s --force REASON}",
+			s.ID))
+	}
+	failed := s.Failed()
+	if len(failed) == 0 || s.Finished {
+		return nil
+	}
+	f := failed[0]
+	return command.Wanting(resumeAdvice(s, f.Party),
+		"step %s of plan %s failed on %s: %s", f.Name, s.ID, f.Host, f.Error)
+}
+
+// resumeAdvice returns the commands that continue after a party has stopped.
+func resumeAdvice(s *plan.Status, party string) hint.Text {
+	run := hint.F("{steward plan run %s --party %s}", s.ID, party)
+	undo := hint.F("{steward plan rollback %s --party %s}", s.ID, party)
+	switch {
+	case s.Phase == plan.RollingBack:
+		return undo
+	case s.RollbackOver:
+		return run
+	}
+	return hint.F("%s; or undo it: %s", run, undo)
+}
