@@ -42,18 +42,15 @@ func Run(o Options, args []string) fail.Code {
 // Tree returns all commands, for one run.
 func Tree(o Options) *command.Tree {
 	return command.NewTree(rootCommand(
-		command.Old(setupcmd.SetupCommand()),
+		setupcmd.Setup(),
 
-		command.Old(command.Group("backup", "take, list, verify, prune, compact, export and copy backups",
-			backupcmd.BackupCreateCommand(), backupcmd.BackupKitCommand(), backupcmd.BackupListCommand(), backupcmd.BackupShowCommand(),
-			backupcmd.BackupVerifyCommand(), backupcmd.BackupPruneCommand(), backupcmd.BackupCompactCommand(), backupcmd.BackupExportCommand(),
-			backupcmd.BackupCopyCommand(), backupcmd.BackupRekeyCommand(), backupcmd.BackupTrustGroup())),
+		backupcmd.Backup(),
 
 		command.Old(restoreGroup()),
 
 		command.Old(drillCommand()),
 
-		command.Old(backupcmd.IdentityGroup()),
+		backupcmd.Identity(),
 
 		command.Old(command.Group("member", "list, add, join, replace and remove members of a cluster",
 			memberListCommand(), memberAddCommand(), memberJoinCommand(), memberReplaceCommand(),
@@ -86,9 +83,9 @@ func Tree(o Options) *command.Tree {
 
 		command.Old(maintaincmd.NospaceCommand()),
 
-		command.Old(backupcmd.PauseCommand()),
+		backupcmd.Pause(),
 
-		command.Old(command.Group("config", "show the configuration of steward and stewardd", setupcmd.ConfigShowCommand())),
+		setupcmd.Config(),
 
 		versionCommand(),
 

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/cmd/steward/internal/command"
@@ -14,21 +12,18 @@ import (
 	"etcd-steward/internal/term"
 )
 
-func IdentityGroup() *cli.Command {
-	return command.Group("identity", "create the key that decrypts backups, and prove that it still does",
-		identityNewCommand(), identityCheckCommand())
-}
-
-func identityCheckCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "check",
-		Usage: "prove that your identity opens the newest backup",
-		Description: `Decrypts the beginning of the newest backup and of its change log, and records that in the repository. Use the copy of the identity that you would
-use after a disaster: the configured one does not count. Without --identity, it asks for the key. ` + "`steward health`" + ` reminds you after 90 days.
-Exits with 3 if the identity does not match.
-
-   steward identity check --identity steward-identity.txt`,
-		Action: command.Configured(identityCheck),
+func identityCheckCommand() *command.Spec {
+	return &command.Spec{
+		Name:    "check",
+		Summary: "prove that your identity opens the newest backup",
+		Help: `Use the copy of the identity that you would use after a disaster: the configured
+one does not count. Without --identity, it asks for the key. Exits with 3 if the identity does not
+match.`,
+		Details: `It decrypts the beginning of the newest backup and of its change log, and records
+that in the repository. "steward health" reminds you after 90 days.`,
+		Examples: []string{"steward identity check --identity steward-identity.txt"},
+		Uses:     command.Reading,
+		Run:      identityCheck,
 	}
 }
 

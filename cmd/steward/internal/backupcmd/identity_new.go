@@ -12,26 +12,27 @@ import (
 	"time"
 
 	"filippo.io/age"
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
-func identityNewCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "new",
-		Usage:     "create the key that decrypts backups",
-		ArgsUsage: "[FILE]",
-		Description: `Writes a secret key, the identity, to FILE (default: ` + command.ExampleIdentity + `) in the
-format of age-keygen. Only you can read the file, and an existing one is never replaced.
-Prints the public key, the recipient, which is all that taking backups needs.
-
-   steward identity new
-   export STEWARD_RECIPIENTS=$(steward identity new ~/identity.txt)`,
-		Action: command.Action(identityNew),
+func identityNewCommand() *command.Spec {
+	return &command.Spec{
+		Name:    "new",
+		Summary: "create the key that decrypts backups",
+		Args:    "[FILE]",
+		Help: `Writes a secret key, the identity, to FILE (default: ` + command.ExampleIdentity + `) in
+the format of age-keygen. Only you can read the file, and an existing one is never replaced. Prints
+the public key, the recipient, which is all that taking backups needs.`,
+		Examples: []string{
+			"steward identity new",
+			"export STEWARD_RECIPIENTS=$(steward identity new ~/identity.txt)",
+		},
+		RunBare: identityNew,
 	}
 }
 
@@ -42,11 +43,11 @@ type createdIdentity struct {
 }
 
 func identityNew(_ context.Context, c *command.Call) error {
-	name := cmp.Or(c.Args().First(), command.ExampleIdentity)
+	name := cmp.Or(c.Arg(0), command.ExampleIdentity)
 	switch {
 	case name == "-":
 		return c.Usage("an identity is written only to a file, not to standard output")
-	case c.IsSet("identity") && c.NArg() == 0:
+	case c.Given(&c.Flags.Identities) && len(c.Arguments) == 0:
 		return c.Usage("--identity names an existing file: pass the new one as the argument")
 	}
 	file, err := filepath.Abs(name)
@@ -77,11 +78,11 @@ func writeIdentity(file string, id *age.X25519Identity) error {
 			time.Now().Format(time.RFC3339), id.Recipient(), id), 0o600)
 	}
 	if errors.Is(err, fs.ErrExist) {
-		hint := "name a new file: steward identity new " + term.ShellWord(command.UnusedName(file))
+		advice := hint.F("name a new file: {steward identity new %s}", command.UnusedName(file))
 		if key := command.OwnRecipient(file); key != "" {
-			hint = "use it with --recipient " + key + ", or " + hint
+			advice = hint.F("use it with --recipient %s, or %s", key, advice)
 		}
-		return fail.Refused(fmt.Errorf("%s already exists", file), hint)
+		return fail.Refused(fmt.Errorf("%s already exists", file), advice)
 	}
 	if cause, ok := errors.AsType[syscall.Errno](err); ok { // without the name of the temporary file
 		err = fmt.Errorf("write %s: %w", file, cause)
@@ -90,17 +91,17 @@ func writeIdentity(file string, id *age.X25519Identity) error {
 }
 
 // firstBackupCommands returns the commands that take a backup for a new recipient.
-func firstBackupCommands(c *command.Call, recipient string) (commands []string) {
+func firstBackupCommands(c *command.Call, recipient string) (commands []hint.Text) {
 	var args []string
 	// An identity needs no configuration: the next command reports an invalid one.
 	if cfg, err := c.ResolveConfig(); err == nil {
 		c.Configured = &command.Session{Call: c, Config: cfg}
 		if cfg.Store == "" {
-			commands, args = []string{command.MkdirLine(command.ExampleStore)}, []string{"--store", command.ExampleStore}
+			commands = append(commands, command.MkdirHint(command.ExampleStore))
+			args = []string{"--store", command.ExampleStore}
 		} else if dir := missingStoreDir(cfg.Store); dir != "" {
-			commands = []string{command.MkdirLine(dir)}
+			commands = append(commands, command.MkdirHint(dir))
 		}
 	}
-	return append(commands, command.ShellLine([]string{"steward", "backup", "create"},
-		command.PassedArgs(c, c.Command.Flags), args, []string{"--recipient", recipient}))
+	return append(commands, hint.F("{steward backup create %s %s --recipient %s}", c.RepeatAll(), args, recipient))
 }

@@ -7,45 +7,53 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
-func PauseCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "pause",
-		Usage:     "postpone scheduled jobs on all masters during maintenance",
-		ArgsUsage: "[REASON...]",
-		Description: `Run it on a master. Until the pause ends, no stewardd of the cluster starts a scheduled job. Running jobs finish, changes are
-still recorded, and commands still work. A job that was due runs after the pause. Without flags, the current pause is shown.
+type pauseOptions struct {
+	length time.Duration
+	end    bool
+}
 
-   steward pause --for 1h replacing the disks
-   steward pause
-   steward pause --end`,
-		Flags: []cli.Flag{
-			&cli.GenericFlag{
-				Name: "for", Value: new(command.Seconds), DefaultText: "none", Usage: "`DURATION` of the pause, at most 24h",
-			},
-			command.BoolFlag("end", "end the pause now"),
+// Pause returns `steward pause`.
+func Pause() *command.Spec {
+	o := new(pauseOptions)
+	return &command.Spec{
+		Name:    "pause",
+		Summary: "postpone scheduled jobs on all masters during maintenance",
+		Args:    "[REASON...]",
+		Help: `Run it on a master. Until the pause ends, no stewardd of the cluster starts a
+scheduled job. Without flags, the current pause is shown.`,
+		Details: `Running jobs finish, changes are still recorded, and commands still work. A job
+that was due runs after the pause.`,
+		Examples: []string{"steward pause --for 1h replacing the disks", "steward pause --end"},
+		Flags: []*command.Flag{
+			command.Duration(&o.length, "for", "`DURATION` of the pause, at most 24h").DefaultText("none"),
+			command.Bool(&o.end, "end", "end the pause now"),
 		},
-		Action: command.Configured(pauseJobs),
+		Uses:      command.Store,
+		Changes:   command.ChangesSystem,
+		OnlyShows: o.onlyShows,
+		Run:       o.run,
 	}
 }
 
-func pauseJobs(ctx context.Context, s *command.Session) error {
-	length, reason := s.Duration("for"), strings.TrimSpace(strings.Join(s.Args().Slice(), " "))
+func (o *pauseOptions) onlyShows(c *command.Call) bool { return !c.Given(&o.length) && !o.end }
+
+func (o *pauseOptions) run(ctx context.Context, s *command.Session) error {
+	begins, reason := s.Given(&o.length), strings.TrimSpace(strings.Join(s.Arguments, " "))
 	switch {
-	case s.IsSet("for") && s.Bool("end"):
+	case begins && o.end:
 		return s.Usage("--for and --end are mutually exclusive")
-	case s.IsSet("for") && (length < time.Second || length > marks.PauseMax):
-		return s.Usage("--for %v: want between 1s and 24h", length)
-	case s.IsSet("for") != (reason != ""):
+	case begins && (o.length < time.Second || o.length > marks.PauseMax):
+		return s.Usage("--for %v: want between 1s and 24h", o.length)
+	case begins != (reason != ""):
 		return fail.New(fail.Usage, errors.New("a pause needs both --for and a reason"),
-			"steward pause --for 1h replacing the disks")
+			hint.F("{steward pause --for 1h replacing the disks}"))
 	}
 	r, err := s.IntactRepository(ctx)
 	if err != nil {
@@ -53,14 +61,14 @@ func pauseJobs(ctx context.Context, s *command.Session) error {
 	}
 	if _, ok := r.Identity(); !ok { // probably a typo: no daemon would see the pause
 		return fail.New(fail.Failed, fmt.Errorf("%s holds no backups of this cluster", r.Store()),
-			"check the store and the cluster's name: steward config show")
+			hint.F("check the store and the cluster's name: {steward config show}"))
 	}
-	if s.IsSet("for") || s.Bool("end") {
+	if !o.onlyShows(s.Call) {
 		now := time.Now()
-		p := marks.Pause{Host: command.Hostname(), At: now, Until: now.Add(length), Reason: reason}
+		p := marks.Pause{Host: command.Hostname(), At: now, Until: now.Add(o.length), Reason: reason}
 		err := r.Marks().PutPause(ctx, p)
 		if errors.Is(err, marks.ErrNotAHost) {
-			return fail.Refused(err, "run it as root on a master that is in: steward backup trust list")
+			return fail.Refused(err, hint.F("run it as root on a master that is in: {steward backup trust list}"))
 		}
 		if err != nil {
 			return err
@@ -88,6 +96,6 @@ func printPause(c *command.Call, p marks.Pause) error {
 		}
 		page.Line("Scheduled jobs are paused. Changes are still recorded.")
 		page.Fields("until", fmt.Sprintf("%s (%s left)", term.Time(p.Until), term.Age(time.Until(p.Until))),
-			"reason", p.Reason, "from", p.Host, "to end it", "steward pause --end")
+			"reason", p.Reason, "from", p.Host, "to end it", c.Complete(hint.F("{steward pause --end}")).String())
 	})
 }

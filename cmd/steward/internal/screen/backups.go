@@ -10,10 +10,8 @@ import (
 	"etcd-steward/membership/health"
 )
 
-const (
-	ShownByDefault = 50 // backups, as many as a person reads
-	NotesMax       = 5  // notes of one kind; -o json has all
-)
+// ShownByDefault is how many rows a list has without --last or --all: as many as a person reads.
+const ShownByDefault = 50
 
 // LastVerified returns the level and the age of the last verification.
 func LastVerified(v *marks.Verification, now time.Time) string {

@@ -7,25 +7,33 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
-	"etcd-steward/internal/host"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
-func ConfigShowCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "show",
-		Usage: "print the effective configuration with its sources, and this machine's etcd",
-		Description: `Values come from flags, the environment, the configuration file, what this machine runs (kubeadm, kubespray, systemd) and defaults, in this order.
-Secrets are never printed. Below, it shows the files, data directories, URLs and certificates of etcd and the control plane. Run it as root: most of
-these files are readable by root only.
+// Config returns the commands of `steward config`.
+func Config() *command.Spec {
+	return &command.Spec{
+		Name:     "config",
+		Summary:  "show the configuration of steward and stewardd",
+		Commands: []*command.Spec{configShowCommand()},
+	}
+}
 
-   steward config show
-   steward config show -o json`,
-		Action: command.Configured(configShow),
+func configShowCommand() *command.Spec {
+	return &command.Spec{
+		Name:    "show",
+		Summary: "print the effective configuration with its sources, and this machine's etcd",
+		Help: `Values come from flags, the environment, the configuration file, what this machine
+runs (kubeadm, kubespray, systemd) and defaults, in this order. Secrets are never printed. Run it as
+root, who can read the files of etcd.`,
+		Details: `Below the settings, it shows the files, data directories, URLs and certificates of
+etcd and the control plane.`,
+		Examples: []string{"steward config show", "steward config show -o json"},
+		Uses:     command.Store | command.Etcd,
+		Run:      configShow,
 	}
 }
 
@@ -40,7 +48,7 @@ type shownConfig struct {
 
 func configShow(_ context.Context, s *command.Session) error {
 	cfg := s.Config
-	out := shownConfig{File: cfg.Path(), Settings: cfg.Effective(), Machine: showMachine(host.Detect("/"))}
+	out := shownConfig{File: cfg.Path(), Settings: cfg.Effective(), Machine: showMachine(s.Machine())}
 	var err error
 	if out.PublicKey, err = cfg.PublicKey(); err != nil {
 		s.Note("warning: signing key of this machine: %v", err)
@@ -57,7 +65,7 @@ func configShow(_ context.Context, s *command.Session) error {
 		}
 		if out.PublicKey != "" {
 			s.Note("to trust this machine's backups elsewhere, add its key to trust.hosts, or run:")
-			s.Note("steward backup trust add %s", out.PublicKey)
+			s.Note("%s", hint.F("{steward backup trust add %s}", strings.Fields(out.PublicKey)).Elsewhere())
 		}
 	}
 	return s.Answer(out, func(p *term.Page) {

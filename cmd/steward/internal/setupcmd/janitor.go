@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/pruning"
@@ -16,18 +14,14 @@ import (
 	"etcd-steward/internal/term"
 )
 
-func janitorFlag() cli.Flag {
-	return command.BoolFlag("janitor", "with --join: verify and prune on this machine, which needs no etcd")
-}
-
 // setUpJanitor makes this machine verify and prune for masters whose keys cannot. It joins the roster: so it
 // knows the masters' keys, and they believe its verifications.
 func (u *setupRun) setUpJanitor(ctx context.Context) error {
-	if !u.Bool("join") {
+	if !u.options.join {
 		return u.Usage("--janitor requires --join")
 	}
 	for _, step := range []func(context.Context) error{
-		u.readConfig, u.chooseJanitor, u.askStore, u.findKeys, u.readRepository, u.readInvitation,
+		u.readConfig, u.chooseJanitor, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster,
 		u.planJanitor,
 	} {
 		if err := step(ctx); err != nil {
@@ -76,7 +70,7 @@ func (u *setupRun) planJanitor(context.Context) error {
 	if u.result.Files, err = u.machine.Compare(files); err != nil {
 		return err
 	}
-	u.result.Changed = len(u.result.Files) > 0 || u.code != nil ||
+	u.result.Changed = len(u.result.Files) > 0 || u.enrollment.ChangesRoster() ||
 		u.service != provision.Service{Enabled: true, Active: true}
 	if !u.result.Changed {
 		return nil
@@ -128,11 +122,12 @@ func (u *setupRun) proveJanitor(ctx context.Context) (err error) {
 		return err
 	}
 	cl := &u.Config.Clusters[0]
-	u.result.Store, u.result.Cluster, u.result.Retention.Policy = u.Config.Store, cl.Name, cl.Policy().String()
+	u.result.Store, u.result.Cluster = u.Config.Store, cl.Name
+	u.result.Retention.Policy = cl.Policy().String()
 	if !u.result.Changed {
 		return nil
 	}
-	if err := u.publishKey(ctx, r); err != nil {
+	if _, err := u.enrollment.Publish(ctx, r); err != nil {
 		return err
 	}
 	scratch, err := command.UserSpoolDir()

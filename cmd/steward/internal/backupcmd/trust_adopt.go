@@ -7,28 +7,29 @@ import (
 	"path"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/review"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
-func trustAdoptCommand() *cli.Command {
-	return &cli.Command{
-		Name: "adopt", Usage: "sign the backups of a release that had no signatures",
-		Description: `Reads every unsigned backup and segment, lists when the store received them, asks, and signs their hashes with this
-machine's key. They then restore without --allow-unsigned wherever this machine is trusted. No backup is rewritten.
-Objects that arrived after the first signed one are left out. With an identity, encrypted segments are also decoded.
-Exits with 3 if an object was left out because it is damaged.
-
-   steward backup trust adopt --dry-run
-   steward backup trust adopt`,
-		Flags:  []cli.Flag{command.BoolFlag("dry-run", "read and list, but sign nothing")},
-		Action: command.Configured(trustAdopt),
+func trustAdoptCommand() *command.Spec {
+	return &command.Spec{
+		Name:    "adopt",
+		Summary: "sign the backups of a release that had no signatures",
+		Help: `Reads every unsigned backup and segment, lists when the store received them, asks,
+and signs their hashes with this machine's key. They then restore without --allow-unsigned wherever
+this machine is trusted.`,
+		Details: `No backup is rewritten. Objects that arrived after the first signed one are left
+out. With an identity, encrypted segments are also decoded. Exits with 3 if an object was left out
+because it is damaged.`,
+		Examples: []string{"steward backup trust adopt --dry-run", "steward backup trust adopt"},
+		Uses:     command.Store | command.Asking | command.Opening | command.DryRun,
+		Changes:  command.ChangesBackups,
+		Run:      trustAdopt,
 	}
 }
 
@@ -43,14 +44,14 @@ func trustAdopt(ctx context.Context, s *command.Session) error {
 	}
 	if _, ok := r.Identity(); !ok {
 		return fail.New(fail.Wanting, fmt.Errorf("no backup found in %s", r.Store()),
-			"check --store and --cluster: steward config show")
+			hint.F("check --store and --cluster: {steward config show}"))
 	}
 	v, err := review.Read(ctx, r, ids, s.Bars.Update)
 	if err != nil {
 		return hintAdoptionRole(err)
 	}
 	page := func(p *term.Page) { reviewPage(p, v) }
-	if review.Count(review.Intact, v.Backups, v.Segments) > 0 && !s.Bool("dry-run") {
+	if review.Count(review.Intact, v.Backups, v.Segments) > 0 && !s.Flags.DryRun {
 		if err := s.Preview(page); err != nil {
 			return err
 		}
@@ -67,14 +68,16 @@ func trustAdopt(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	if n := review.Count(review.Damaged, v.Backups, v.Segments); n > 0 {
-		return command.Wanting("delete nothing; take a good backup now: steward backup create",
+		return command.Wanting(hint.F("delete nothing; take a good backup now: {steward backup create}"),
 			"%s damaged and cannot be adopted", term.Counted(n, "object is", "objects are"))
 	}
 	return nil
 }
 
 // signAdoption asks, adopts, and returns the key that has signed.
-func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *review.Review) (trust.Pin, error) {
+func signAdoption(ctx context.Context, s *command.Session, p *trust.Policy, v *review.Review) (
+	trust.Pin, error,
+) {
 	signer, err := p.Signer()
 	if err != nil {
 		return trust.Pin{}, err

@@ -1,54 +1,58 @@
 package backupcmd
 
 import (
-	"cmp"
 	"context"
 	"strings"
-
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/backup/rekey"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
-func BackupRekeyCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "rekey",
-		Usage:     "write the repository to another location, for other age recipients",
-		UsageText: "steward backup rekey --to URL --identity FILE [flags]",
-		Description: `Gives every backup, segment and node kit a new age header for the configured recipients, or those of --recipient. The data are not encrypted
-again, and the old repository is only read. The new location must be empty. Repeat the command to resume, or to add newer backups.
-This machine signs the new objects: pin its key before you use them.
+type rekeyOptions struct{ to targetStore }
 
-The file keys stay the same. An old identity still decrypts every object whose old header its holder has seen. docs/backup/copies.md has the whole procedure.
-
-   steward backup rekey --to s3://backups/etcd-2 --identity old.txt --identity new.txt --recipient age1...`,
-		Flags:  append(targetFlags(), command.SpoolFlag()),
-		Action: command.Configured(backupRekey),
+func rekeyCommand() *command.Spec {
+	o := new(rekeyOptions)
+	return &command.Spec{
+		Name:    "rekey",
+		Summary: "write the repository to another location, for other age recipients",
+		Usage:   "steward backup rekey --to URL --identity FILE [flags]",
+		Help: `Gives every backup, segment and node kit a new age header for the configured
+recipients, or those of --recipient. An old identity still decrypts every object whose old header
+its holder has seen. docs/backup/copies.md has the procedure.`,
+		Details: `The file keys stay the same: the data are not encrypted again. The old repository
+is only read, and the new location must be empty. Repeat the command to resume, or to add newer
+backups. This machine signs the new objects: pin its key before you use them.`,
+		Examples: []string{
+			`steward backup rekey --to s3://backups/etcd-2 --recipient age1... \
+   --identity old.txt --identity new.txt`,
+		},
+		Flags: o.to.flags(),
+		Uses:  command.Reading | command.Sealing | command.Spool,
+		Run:   o.run,
 	}
 }
 
-func backupRekey(ctx context.Context, s *command.Session) (err error) {
-	if s.String("to") == "" {
+func (o *rekeyOptions) run(ctx context.Context, s *command.Session) (err error) {
+	if o.to.url == "" {
 		return s.Usage("missing flag: --to URL (stored objects are never changed, so rekey writes new ones)")
 	}
-	o := rekey.Options{Progress: s.Bars.Update}
-	if o.Recipients, err = s.Config.Recipients(); err != nil {
+	job := rekey.Options{Progress: s.Bars.Update}
+	if job.Recipients, err = s.Config.Recipients(); err != nil {
 		return err
 	}
 	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
 		return err
 	}
-	if o.Identities, o.Scratch, o.From, err = s.ForReading(ctx); err != nil {
+	if job.Identities, job.Scratch, job.From, err = s.ForReading(ctx); err != nil {
 		return err
 	}
-	if o.To, err = targetRepository(ctx, s, o.From); err != nil {
+	if job.To, err = o.to.openRepository(ctx, s, job.From); err != nil {
 		return err
 	}
-	out, err := rekey.Run(ctx, o)
+	out, err := rekey.Run(ctx, job)
 	if err != nil {
 		return err
 	}
@@ -56,7 +60,7 @@ func backupRekey(ctx context.Context, s *command.Session) (err error) {
 		return err
 	}
 	if n := len(out.Problems); n > 0 {
-		return command.Wanting(cmp.Or(out.Hint, "for details: steward backup verify --all"),
+		return command.Wanting(hint.Parse(out.Hint).Or(hint.F("for details: {steward backup verify --all}")),
 			"%s not rekeyed: keep the old repository", term.Counted(n, "object was", "objects were"))
 	}
 	s.Note("next: pin this machine under trust.hosts: %s", trust.Pin{Host: command.Hostname(), Key: out.Signer})
@@ -64,7 +68,8 @@ func backupRekey(ctx context.Context, s *command.Session) (err error) {
 	s.Note("then verify the new repository with only the new identity: see docs/backup/copies.md")
 	s.Note("warning: an old identity still decrypts every object whose old header its holder has seen")
 	if n := out.Ignored; n > 0 { // a former master's backups look the same as forged ones
-		return command.Wanting("pin every host that was ever a master (docs/reference/security.md), and repeat the command",
+		return command.Wanting(
+			"pin every host that was ever a master (docs/reference/security.md), and repeat the command",
 			"left out %s that no trusted host has signed: keep the old repository unless that is intended",
 			term.Counted(n, "object", "objects"))
 	}
@@ -72,10 +77,10 @@ func backupRekey(ctx context.Context, s *command.Session) (err error) {
 }
 
 func rekeyPage(p *term.Page, out *rekey.Result) {
-	for _, f := range out.Problems[:min(len(out.Problems), screen.NotesMax)] {
+	for _, f := range out.Problems[:min(len(out.Problems), notesMax)] {
 		p.Line("%s failed: %s", f.Key, f.Problem)
 	}
-	if more := len(out.Problems) - screen.NotesMax; more > 0 {
+	if more := len(out.Problems) - notesMax; more > 0 {
 		p.Line("%d more failed; -o json lists them", more)
 	}
 	t := term.NewTable("objects", ">rekeyed", ">skipped")

@@ -13,7 +13,6 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/term"
 )
 
@@ -104,10 +103,10 @@ func noteVerified(c *command.Call, rep *verify.Report) {
 		}
 	}
 	for _, v := range rep.Changes {
-		for _, n := range v.Notes[:min(len(v.Notes), screen.NotesMax)] {
+		for _, n := range v.Notes[:min(len(v.Notes), notesMax)] {
 			c.Note("changes %s: %s", v.Timeline, n)
 		}
-		if more := len(v.Notes) - screen.NotesMax; more > 0 {
+		if more := len(v.Notes) - notesMax; more > 0 {
 			c.Note("changes %s: and %s", v.Timeline, term.Counted(more, "more note", "more notes"))
 		}
 	}

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
@@ -18,46 +16,21 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
-func BackupTrustGroup() *cli.Command {
-	replaceList := command.BoolFlag("replace-list", "ignore newer lists that unknown operators have signed")
-	return command.Group("backup trust", "decide whose signatures on backups count", &cli.Command{
-		Name: "list", Usage: "list the hosts whose signatures count, and unknown signers",
-		Description: `Hosts are trusted by the configuration (trust.hosts, trust.verifiers) or by the list of allowed signers in the store,
-which an operator signs. Keys that signed one of the newest backups without being trusted are "unknown".
-
-   steward backup trust list`,
-		Action: command.Configured(trustList),
-	},
-		&cli.Command{
-			Name: "add", Usage: "trust a host's key", ArgsUsage: "HOST [KEY]",
-			Description: `KEY is what "steward config show" prints on HOST. Without KEY, it is taken from the newest backups of HOST and shown for
-comparison. The list of allowed signers is signed with your operator key, which is created at the first use; machines
-accept the list once their configuration names that key under trust.operators.
-
-   steward backup trust add m1
-   steward backup trust add check1 ed25519:/FHNjmIYoaONpH7QAjDwWAgW7RO6MwOsXeuRFUiQgCU= --verifier`,
-			Flags: []cli.Flag{
-				command.BoolFlag("verifier", "trust the host's verifications, not its backups"),
-				replaceList,
-			},
-			Action: command.Configured(trustAdd),
-		},
-		&cli.Command{
-			Name: "revoke", Usage: "stop trusting a host's key", ArgsUsage: "HOST [KEY]",
-			Description: `Objects that the store received earlier still count. If the host was compromised before today, set --since.
-A revoked key cannot be trusted again. If several keys of HOST are trusted, name the one to revoke.
-
-   steward backup trust revoke m1
-   steward backup trust revoke m1 --since "3 days ago"`,
-			Flags: []cli.Flag{
-				command.TextFlag("since", "`TIME` from which the key does not count (default: now)"), replaceList,
-			},
-			Action: command.Configured(trustRevoke),
-		},
-		trustAdoptCommand())
+func trustListCommand() *command.Spec {
+	return &command.Spec{
+		Name:    "list",
+		Summary: "list the hosts whose signatures count, and unknown signers",
+		Help: `Hosts are trusted by the configuration (trust.hosts, trust.verifiers) or by the
+list of allowed signers in the store, which an operator signs. Keys that signed one of the newest
+backups without being trusted are "unknown".`,
+		Examples: []string{"steward backup trust list"},
+		Uses:     command.Store,
+		Run:      trustList,
+	}
 }
 
 // signers are the hosts and operators that have signed an object in a repository, or are allowed to.
@@ -94,10 +67,8 @@ func trustList(ctx context.Context, s *command.Session) error {
 	if i := slices.IndexFunc(all, func(signer backup.Signer) bool {
 		return signer.Claimed && trust.ValidateHost(signer.Host) == nil
 	}); i >= 0 {
-		s.Note(
-			"to trust an unknown key, compare it with the output of `steward config show` on that host, " +
-				"then run:")
-		s.Note("steward backup trust add %s", all[i].Host)
+		s.Note("to trust an unknown key, compare it with the output of `steward config show` on that host, then run:")
+		s.Note("%s", hint.F("{steward backup trust add %s}", all[i].Host))
 	}
 	return nil
 }
@@ -123,8 +94,40 @@ func signerState(s backup.Signer) string {
 	return "trusted"
 }
 
-func trustAdd(ctx context.Context, s *command.Session) error {
-	a := s.Args().Slice()
+type trustAddOptions struct{ verifier, replaceList bool }
+
+func trustAddCommand() *command.Spec {
+	o := new(trustAddOptions)
+	return &command.Spec{
+		Name:    "add",
+		Summary: "trust a host's key",
+		Args:    "HOST [KEY]",
+		Help: `KEY is what "steward config show" prints on HOST. Without KEY, it is taken from
+the newest backups of HOST and shown for comparison.`,
+		Details: `The list of allowed signers is signed with your operator key, which is created at
+the first use. Machines accept the list once their configuration names that key under
+trust.operators.`,
+		Examples: []string{
+			"steward backup trust add m1",
+			`steward backup trust add --verifier check1 \
+   ed25519:/FHNjmIYoaONpH7QAjDwWAgW7RO6MwOsXeuRFUiQgCU=`,
+		},
+		Flags: []*command.Flag{
+			command.Bool(&o.verifier, "verifier", "trust the host's verifications, not its backups"),
+			replaceListFlag(&o.replaceList),
+		},
+		Uses:    command.Store | command.Asking,
+		Changes: command.ChangesBackups,
+		Run:     o.run,
+	}
+}
+
+func replaceListFlag(v *bool) *command.Flag {
+	return command.Bool(v, "replace-list", "ignore newer lists that unknown operators have signed")
+}
+
+func (o *trustAddOptions) run(ctx context.Context, s *command.Session) error {
+	a := s.Arguments
 	if err := trust.ValidateHost(a[0]); err != nil {
 		return s.Usage("%v", err)
 	}
@@ -141,10 +144,10 @@ func trustAdd(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	roles := trust.Host
-	if s.Bool("verifier") {
+	if o.verifier {
 		roles = trust.Verifier
 	}
-	return known.change(ctx, func(list *trust.AllowedSigners) (string, error) {
+	return known.change(ctx, o.replaceList, func(list *trust.AllowedSigners) (string, error) {
 		changed, err := list.Allow(pin, roles, time.Now())
 		if errors.Is(err, trust.ErrRevoked) {
 			err = fail.Refused(err, "on "+pin.Host+
@@ -170,29 +173,56 @@ func (s *signers) hostKey(ctx context.Context, host string) (trust.Key, error) {
 			known = append(known, signer)
 		}
 	}
-	hint := fmt.Sprintf(
-		"run `steward config show` on %s and pass the key that it prints: steward backup trust add %s KEY",
-		host, host)
+	advice := hint.F("run `%s` on %s and pass the key that it prints: {steward backup trust add %s KEY}",
+		hint.F("{steward config show}").Elsewhere(), host, host)
 	switch {
 	case len(claimed) == 0 && len(known) == 1:
 		return known[0].Key, nil
 	case len(claimed) == 0:
 		return trust.Key{}, fail.New(fail.Wanting,
-			fmt.Errorf("no recent backup of host %s is signed with an unknown key", host), hint)
+			fmt.Errorf("no recent backup of host %s is signed with an unknown key", host), advice)
 	case len(claimed) > 1:
 		return trust.Key{}, fail.Refused(
 			fmt.Errorf("%d unknown keys have signed backups in the name of host %s", len(claimed), host),
-			hint)
+			advice)
 	}
 	return claimed[0].Key, s.Confirm(ctx, fmt.Sprintf("The newest backups of %s are signed with %s.\n"+
 		"Does `steward config show` on %s print the same key?", host, claimed[0].Key, host))
 }
 
-func trustRevoke(ctx context.Context, s *command.Session) error {
-	a, since := s.Args().Slice(), time.Now()
+type trustRevokeOptions struct {
+	since       string
+	replaceList bool
+}
+
+func trustRevokeCommand() *command.Spec {
+	o := new(trustRevokeOptions)
+	return &command.Spec{
+		Name:    "revoke",
+		Summary: "stop trusting a host's key",
+		Args:    "HOST [KEY]",
+		Help: `Objects that the store received earlier still count. If the host was compromised
+before today, set --since. A revoked key cannot be trusted again. If several keys of HOST are
+trusted, name the one to revoke.`,
+		Examples: []string{
+			"steward backup trust revoke m1",
+			`steward backup trust revoke m1 --since "3 days ago"`,
+		},
+		Flags: []*command.Flag{
+			command.String(&o.since, "since", "`TIME` from which the key does not count").DefaultText("now"),
+			replaceListFlag(&o.replaceList),
+		},
+		Uses:    command.Store | command.Asking,
+		Changes: command.ChangesBackups,
+		Run:     o.run,
+	}
+}
+
+func (o *trustRevokeOptions) run(ctx context.Context, s *command.Session) error {
+	a, since := s.Arguments, time.Now()
 	var err error
-	if s.IsSet("since") {
-		if since, err = command.ParseWhen(s.String("since"), since); err != nil {
+	if s.Given(&o.since) {
+		if since, err = command.ParseWhen(o.since, since); err != nil {
 			return err
 		}
 	}
@@ -206,16 +236,16 @@ func trustRevoke(ctx context.Context, s *command.Session) error {
 	switch {
 	case len(all) == 0:
 		return fail.New(fail.Wanting, fmt.Errorf("host %q is not trusted", strings.Join(a, " ")),
-			"steward backup trust list")
+			hint.F("{steward backup trust list}"))
 	case len(all) > 1:
 		return fail.Refused(fmt.Errorf("%d keys of host %s are trusted", len(all), a[0]),
-			fmt.Sprintf("name the one to revoke: steward backup trust revoke %s %s", a[0], all[0].Key))
+			hint.F("name the one to revoke: {steward backup trust revoke %s %s}", a[0], all[0].Key))
 	}
 	question := fmt.Sprintf("Ignore everything that %s signed since %s?", a[0], term.Time(since))
 	if err := s.Confirm(ctx, question); err != nil {
 		return err
 	}
-	return known.change(ctx, func(list *trust.AllowedSigners) (string, error) {
+	return known.change(ctx, o.replaceList, func(list *trust.AllowedSigners) (string, error) {
 		list.Revoke(all[0].Pin, since)
 		return fmt.Sprintf("%s is revoked: objects that the store received after %s are ignored", a[0],
 			term.Time(since)), nil
@@ -224,7 +254,7 @@ func trustRevoke(ctx context.Context, s *command.Session) error {
 
 // change stores a new list of allowed signers, signed with the user's operator key. change returns what
 // was done, or "" if the list is unchanged.
-func (s *signers) change(ctx context.Context,
+func (s *signers) change(ctx context.Context, replaceList bool,
 	change func(*trust.AllowedSigners) (string, error),
 ) error {
 	path := s.Config.Trust.OperatorKeyFile
@@ -237,7 +267,7 @@ func (s *signers) change(ctx context.Context,
 		return err
 	}
 	done := "nothing to change"
-	err = s.repo.Signers().Change(ctx, key, s.Bool("replace-list"),
+	err = s.repo.Signers().Change(ctx, key, replaceList,
 		func(list *trust.AllowedSigners) (bool, error) {
 			what, err := change(list)
 			if what != "" {

@@ -14,14 +14,15 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/roster"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )
 
-// DefaultIdentity is where an identity is created if a person names no recipient.
-const DefaultIdentity = "/root/steward-identity.txt"
+// defaultIdentity is where an identity is created if a person names no recipient.
+const defaultIdentity = "/root/steward-identity.txt"
 
 // checkPlugins checks that both the daemon and this command can encrypt to recipients that need a plugin.
 func checkPlugins(m provision.Machine, recipients []string) error {
@@ -41,51 +42,57 @@ func checkPlugins(m provision.Machine, recipients []string) error {
 	return err
 }
 
-// chooseSettings takes the recipients from flags, the configuration, a new identity or a person.
-func (u *setupRun) chooseSettings(ctx context.Context) error {
-	s, e := &u.roster.Settings, u.Config.Encryption
+// chooseSettings returns the settings that the other masters will share.
+func (u *setupRun) chooseSettings(ctx context.Context) (s roster.Settings, err error) {
 	s.LockMode, s.LockDays = u.Config.S3.ObjectLock.Mode, u.Config.S3.ObjectLock.Days
-	if e.RecipientsFile == "" || u.isPassed("encryption.recipients") {
-		u.answers.Shared = s
+	s.Recipients, err = u.chooseRecipients(ctx)
+	if u.Config.Encryption.RecipientsFile == "" || u.isPassed("encryption.recipients") {
+		u.answers.Shared = &s
 	}
-	switch {
+	return s, err
+}
+
+// chooseRecipients takes them from flags, the configuration, a new identity or a person.
+func (u *setupRun) chooseRecipients(ctx context.Context) (keys []string, err error) {
+	switch e := u.Config.Encryption; {
 	case u.isPassed("encryption.recipients"):
-		s.Recipients = e.Recipients
-		return nil
+		return e.Recipients, nil
 	case len(e.Recipients) > 0 || e.RecipientsFile != "":
 		all, err := u.Config.Recipients()
 		for _, r := range all {
-			s.Recipients = append(s.Recipients, fmt.Sprint(r))
+			keys = append(keys, fmt.Sprint(r))
 		}
-		return err
-	case u.IsSet("new-identity"):
-		return u.newIdentity(u.String("new-identity"))
+		return keys, err
+	case u.Given(&u.options.newIdentity):
+		return u.newIdentity(u.options.newIdentity)
 	case e.None:
-		return nil
+		return nil, nil
 	case !u.Interactive():
-		return fail.New(fail.Usage, errors.New("no encryption recipients configured"),
+		return nil, fail.New(fail.Usage, errors.New("no encryption recipients configured"),
 			"add --recipient age1..., --new-identity FILE or --no-encryption")
 	}
-	return u.askUntilValid(ctx, "Public keys that can read backups (age1...; empty: create an identity):",
-		func(text string) error {
-			if s.Recipients = strings.Fields(strings.ReplaceAll(text, ",", " ")); len(s.Recipients) == 0 {
-				return u.newIdentity(DefaultIdentity)
+	err = u.askUntilValid(ctx, "Public keys that can read backups (age1...; empty: create an identity):",
+		func(text string) (err error) {
+			if keys = strings.Fields(strings.ReplaceAll(text, ",", " ")); len(keys) == 0 {
+				keys, err = u.newIdentity(defaultIdentity)
+			} else {
+				_, err = envelope.ParseRecipients(keys)
 			}
-			_, err := envelope.ParseRecipients(s.Recipients)
 			return err
 		})
+	return keys, err
 }
 
-// newIdentity plans the file of a new identity. An existing one is used, never replaced.
-func (u *setupRun) newIdentity(name string) error {
-	name, err := filepath.Abs(name)
-	if err != nil {
-		return err
+// newIdentity plans the file of a new identity, and returns its public keys. An existing one is used, never
+// replaced.
+func (u *setupRun) newIdentity(name string) (keys []string, err error) {
+	if name, err = filepath.Abs(name); err != nil {
+		return nil, err
 	}
 	ids, err := envelope.LoadIdentities(name)
 	if err == nil { // whoever has put the file there could read every backup
 		if _, err := rootdir.TrustedFile(name); err != nil {
-			return fail.Refused(fmt.Errorf("identity %s exists, and may be another user's: %w", name, err),
+			return nil, fail.Refused(fmt.Errorf("identity %s exists, and may be another user's: %w", name, err),
 				"name a new file; or, if it is yours, pass its public key with --recipient")
 		}
 	}
@@ -99,16 +106,16 @@ func (u *setupRun) newIdentity(name string) error {
 	for _, id := range ids {
 		key := command.PublicKeyOf(id)
 		if key == "" { // no recipients would mean no encryption
-			return u.Usage("the public key of %s is unknown: pass it with --recipient", name)
+			return nil, u.Usage("the public key of %s is unknown: pass it with --recipient", name)
 		}
-		u.roster.Settings.Recipients = append(u.roster.Settings.Recipients, key)
+		keys = append(keys, key)
 	}
-	return err
+	return keys, err
 }
 
 // identityLeft returns the file of a new identity if it is still on this master, and opens new backups.
 func identityLeft(name string, recipients []string) string {
-	name, _ = filepath.Abs(cmp.Or(name, DefaultIdentity))
+	name, _ = filepath.Abs(cmp.Or(name, defaultIdentity))
 	text, _ := rootdir.ReadNamed(name, rootdir.MaxPEM)
 	ids, _ := envelope.ParseIdentities(string(text))
 	for _, id := range ids {

@@ -7,25 +7,25 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"strings"
 
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 )
 
 // backupNeeds collects what `backup create` lacks, and the commands that supply it.
 type backupNeeds struct {
 	problems []error
-	before   []string // commands to run first
-	flags    []string // to add, quoted for a shell
+	before   []hint.Text // commands to run first
+	flags    []hint.Text // to add; no words of the command, since one can be a substitution
 }
 
-// checkBackupNeeds names everything that is missing at once, without using the network or changing anything.
+// checkNeeds names everything that is missing at once, without using the network or changing anything.
 // The exit code is that of the first problem.
-func checkBackupNeeds(s *command.Session) error {
+func (o *createOptions) checkNeeds(s *command.Session) error {
 	var n backupNeeds
 	n.checkRecipients(s)
 	n.checkStore(s)
@@ -33,52 +33,54 @@ func checkBackupNeeds(s *command.Session) error {
 	if len(n.flags) == 0 {
 		return nil // the store reports a missing directory itself
 	}
-	var hints []string
+	var hints []hint.Text
 	for _, err := range n.problems {
-		hints = append(hints, fail.HintOf(err))
+		hints = append(hints, fail.AdviceOf(err))
 	}
-	if at := assumedEndpoints(s); at != "" && !s.IsSet("from-file") {
-		hints = append(hints, "set --endpoints unless etcd is at "+at)
+	if at := assumedEndpoints(s); at != "" && o.fromFile == "" {
+		hints = append(hints, hint.F("set --endpoints unless etcd is at %s", at))
 	}
-	again := command.ShellLine([]string{"steward", "backup", "create"}, command.PassedArgs(s.Call, s.Command.Flags))
-	return command.HintWithExample(fail.New(fail.ExitCode(n.problems[0]), errors.Join(n.problems...), ""), hints,
-		append(n.before, again+" "+strings.Join(n.flags, " "))...)
+	err := fail.New(fail.ExitCode(n.problems[0]), errors.Join(n.problems...), "")
+	again := hint.F("%s %s", s.Again(), hint.Join(" ", n.flags...))
+	return command.HintWithExample(err, hints, append(n.before, again)...)
 }
 
 func (n *backupNeeds) checkRecipients(s *command.Session) {
 	if e := s.Config.Encryption; e.None || len(e.Recipients) > 0 || e.RecipientsFile != "" {
 		return
 	}
-	key := command.OwnRecipient(cmp.Or(append(s.IdentityFiles(), command.ExampleIdentity)...))
-	if key == "" {
+	key := hint.Plain(command.OwnRecipient(cmp.Or(append(s.IdentityFiles(), command.ExampleIdentity)...)))
+	if key.IsZero() {
 		file := command.UnusedName(command.ExampleIdentity)
-		n.before, key = append(n.before, "steward identity new "+file), `"$(grep -o 'age1.*' `+file+`)"`
+		n.before = append(n.before, hint.F("{steward identity new %s}", file))
+		key = hint.F(`"$({grep -o %s %s})"`, "age1.*", file)
 	}
 	_, err := s.Config.Recipients()
-	n.problems, n.flags = append(n.problems, err), append(n.flags, "--recipient", key)
+	n.problems, n.flags = append(n.problems, err), append(n.flags, hint.F("--recipient %s", key))
 }
 
 func (n *backupNeeds) checkStore(s *command.Session) {
 	if s.Config.Store == "" {
 		_, err := s.Config.StoreConfig()
-		n.problems, n.flags = append(n.problems, err), append(n.flags, "--store", command.ExampleStore)
-		n.before = append(n.before, command.MkdirLine(command.ExampleStore))
+		n.problems, n.flags = append(n.problems, err), append(n.flags, hint.Plain("--store "+command.ExampleStore))
+		n.before = append(n.before, command.MkdirHint(command.ExampleStore))
 	} else if dir := missingStoreDir(s.Config.Store); dir != "" {
 		n.problems = append(n.problems, fail.Hint(fmt.Errorf("directory %s does not exist", dir),
 			"mount the store's disk, or create the directory"))
-		n.before = append(n.before, command.MkdirLine(dir))
+		n.before = append(n.before, command.MkdirHint(dir))
 	}
 }
 
 // checkDirectories finds what a user without a writable home lacks.
 func (n *backupNeeds) checkDirectories(s *command.Session) {
-	if err := rootdir.CheckCreatable(s.Config.Trust.KeyFile); err != nil && !s.IsSet("signing-key-file") {
+	err := rootdir.CheckCreatable(s.Config.Trust.KeyFile)
+	if err != nil && !s.Given(&s.Flags.SigningKeyFile) {
 		n.problems = append(n.problems, fail.Hint(fmt.Errorf("no directory for the signing key: %w", err),
 			"set --signing-key-file (trust.key_file) to a file that later commands can use again"))
-		n.flags = append(n.flags, "--signing-key-file", "signing-key")
+		n.flags = append(n.flags, hint.Plain("--signing-key-file signing-key"))
 	}
 	cl, err := s.Cluster()
-	if err != nil || s.IsSet("spool-dir") || rootdir.CheckWritable(cl.Snapshot.Spool) == nil {
+	if err != nil || s.Given(&s.Flags.SpoolDir) || rootdir.CheckWritable(cl.Snapshot.Spool) == nil {
 		return
 	}
 	dir, err := command.UserSpoolDir()
@@ -86,7 +88,7 @@ func (n *backupNeeds) checkDirectories(s *command.Session) {
 		err = fail.Hint(rootdir.CheckWritable(dir), "set --spool-dir to a directory for temporary files")
 	}
 	if err != nil {
-		n.problems, n.flags = append(n.problems, err), append(n.flags, "--spool-dir", "spool")
+		n.problems, n.flags = append(n.problems, err), append(n.flags, hint.Plain("--spool-dir spool"))
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -26,14 +26,15 @@ func showCard(ctx context.Context, c *command.Call) error {
 		return err
 	}
 	if cfg.Store == "" {
-		return fail.New(fail.Usage, fmt.Errorf("no store configured in %s", config.DefaultPath), "steward setup")
+		return fail.New(fail.Usage, fmt.Errorf("no store configured in %s", config.DefaultPath),
+			hint.F("{steward setup}"))
 	}
 	s := &command.Session{Call: c, Config: cfg}
 	r, err := s.Repository(ctx)
 	if err != nil {
 		return err
 	}
-	out := SetupResult{Store: cfg.Store, Cluster: r.Cluster()}
+	out := setupResult{Store: cfg.Store, Cluster: r.Cluster()}
 	if out.Card, err = recoveryCard(ctx, s, r); err != nil {
 		return err
 	}
@@ -59,12 +60,12 @@ func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (text s
 		return "", err
 	}
 	if !card.Cluster.Kit.CAKeys {
-		card.CAKeys = checkup.CAKeys(host.Detect("/"))
+		card.CAKeys = checkup.CAKeys(s.Machine())
 	}
 	return card.Script()
 }
 
-func (r SetupResult) printCard(p *term.Page) {
+func (r setupResult) printCard(p *term.Page) {
 	for line := range strings.Lines(r.Card) {
 		p.Line("%s", line)
 	}

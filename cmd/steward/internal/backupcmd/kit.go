@@ -7,8 +7,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/kits"
@@ -21,21 +19,26 @@ import (
 	"etcd-steward/internal/term"
 )
 
-func BackupKitCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "kit",
-		Usage: "store what this master needs beside a snapshot: certificates, configurations, manifests",
-		Description: `Run it as root on a master; steward-kit.timer does so every six hours. The kit has every file that etcd, the control plane and the kubelet
-use, always encrypted. An unchanged kit is not stored again. docs/restore/new-machines.md has the details.
+type kitOptions struct{ list, optional bool }
 
-   steward backup kit
-   steward backup kit --list`,
-		Flags: []cli.Flag{
-			command.BoolFlag("list", "list the stored kits of all hosts instead"),
-			command.BoolFlag("optional",
+func kitCommand() *command.Spec {
+	o := new(kitOptions)
+	return &command.Spec{
+		Name:    "kit",
+		Summary: "store what this master needs beside a snapshot: certificates, configurations, manifests",
+		Help: `Run it as root on a master; steward-kit.timer does so every six hours. The kit has
+every file that etcd, the control plane and the kubelet use, always encrypted.`,
+		Details: `An unchanged kit is not stored again. docs/restore/new-machines.md has the
+details.`,
+		Examples: []string{"steward backup kit", "steward backup kit --list"},
+		Flags: []*command.Flag{
+			command.Bool(&o.list, "list", "list the stored kits of all hosts instead"),
+			command.Bool(&o.optional, "optional",
 				"succeed without a kit on a machine that is no master, or without encryption"),
 		},
-		Action: command.Configured(backupKit),
+		Uses:    command.Store | command.Sealing,
+		Changes: command.ChangesBackups,
+		Run:     o.run,
 	}
 }
 
@@ -76,13 +79,13 @@ type storedKit struct {
 	Missing []kit.Missing `json:"missing,omitempty"`
 }
 
-func backupKit(ctx context.Context, s *command.Session) error {
+func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
-	if s.Bool("list") {
+	if o.list {
 		return listKits(ctx, s)
 	}
 	err := storeKits(ctx, s)
-	if s.Bool("optional") && (errors.Is(err, kit.ErrNothing) || errors.Is(err, kit.ErrHeld) ||
+	if o.optional && (errors.Is(err, kit.ErrNothing) || errors.Is(err, kit.ErrHeld) ||
 		errors.Is(err, kits.ErrUnencrypted)) {
 		s.Note("no node kit stored: %v", err)
 		return nil
@@ -110,7 +113,7 @@ func storeKits(ctx context.Context, s *command.Session) error {
 		if err != nil {
 			return err
 		}
-		one, err := StoreKit(ctx, s, r, &clusters[i])
+		one, err := putKit(ctx, s, r, &clusters[i])
 		if err != nil {
 			return err
 		}
@@ -134,13 +137,15 @@ func (k storedKit) printStored(p *term.Page) {
 	}
 }
 
-// StoreKit collects this machine's kit and stores it, unless it is there already.
-func StoreKit(ctx context.Context, s *command.Session, r *repo.Repo, cl *config.Cluster) (out storedKit, err error) {
+// putKit collects this machine's kit and stores it, unless it is there already.
+func putKit(ctx context.Context, s *command.Session, r *repo.Repo, cl *config.Cluster) (
+	out storedKit, err error,
+) {
 	to, err := s.Config.Recipients()
 	if err != nil {
 		return out, err
 	}
-	m := host.Detect("/")
+	m := s.Machine()
 	k, err := kit.Collect(m, kit.Options{Paths: cl.Kit.Paths, CAKeys: cl.Kit.CAKeys})
 	if err != nil {
 		return out, fmt.Errorf("collect the node kit: %w", err)
@@ -176,17 +181,23 @@ func checkOwnRepository(ctx context.Context, r *repo.Repo, m *host.Machine) erro
 	return refused
 }
 
+// StoreKit makes sure that a repository has this machine's current kit.
+func StoreKit(ctx context.Context, s *command.Session, r *repo.Repo, cl *config.Cluster) error {
+	_, err := putKit(ctx, s, r, cl)
+	return err
+}
+
 // AddKit stores the kit after a backup. Without it, the backup is still good.
 func AddKit(ctx context.Context, s *command.Session, r *repo.Repo) {
 	cl, err := s.Cluster()
 	if err != nil || s.Config.Encryption.None || os.Geteuid() != 0 {
 		return
 	}
-	k, err := StoreKit(ctx, s, r, cl)
+	k, err := putKit(ctx, s, r, cl)
 	switch {
 	case err == nil && k.Stored:
 		s.Note("node kit of %s stored: %s", k.Host, term.Counted(k.Files, "file", "files"))
 	case err != nil && !errors.Is(err, kit.ErrNothing):
-		s.Note("warning: no node kit stored: %v; hint: %s", err, fail.HintOf(err))
+		s.Note("warning: no node kit stored: %v; hint: %s", err, fail.AdviceOf(err))
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
@@ -34,7 +33,7 @@ func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int)
 	if err != nil || len(l.Backups) == 0 { // the command's error says that
 		return l, j, err
 	}
-	k := &checkup.Checkup{Config: s.Config, Machine: host.Detect("/")}
+	k := &checkup.Checkup{Config: s.Config, Machine: s.Machine()}
 	if cl, err := s.Cluster(); err == nil && cl.Name == r.Cluster() { // a store can hold other clusters too
 		k.Cluster = cl
 	}
@@ -47,7 +46,7 @@ func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int)
 	if f.History != nil {
 		j.imports = f.History.Imports()
 	}
-	j.findings = health.Judge(health.Input{Now: time.Now(), Backup: &f.Backup})
+	j.findings = s.CompleteFindings(health.Judge(health.Input{Now: time.Now(), Backup: &f.Backup}))
 	return l, j, ctx.Err()
 }
 

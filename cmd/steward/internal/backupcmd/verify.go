@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
@@ -21,45 +19,58 @@ import (
 	"etcd-steward/internal/term"
 )
 
-func BackupVerifyCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "verify",
-		Usage:     "read backups again and check every byte",
-		ArgsUsage: "[ID|newest...]",
-		Description: `Verifies the newest backup, or the named ones. With an identity, it also decrypts them, opens the databases, runs bbolt's check and compares them
-with their manifests. Without one, RESULT is "bytes only".
-The change log is verified after each of these backups, and wherever it never was before: no revision may be missing or have two versions.
-With --deep, each backup is restored with stock etcdutl into a scratch etcd on loopback and read back. The change log is proven by rebuilding databases
-and comparing them with the hashes of the cluster's members.
-The newest node kit of each master is verified as well: with an identity, also whether it and the backup can restore an empty machine.
-` + "`steward backup list`" + ` shows the results. Exits with 3 if anything is damaged or missing, and otherwise with 4 if a backup was skipped because no trusted host has signed it.
+type verifyOptions struct {
+	all, deep bool
+	last      int
+	point     command.PointOptions // only Without
+}
 
-   steward backup verify --identity steward-identity.txt
-   steward backup verify --deep --last 3 --identity steward-identity.txt
-   steward backup verify --all                       (bytes only: needs no identity)`,
-		Flags: []cli.Flag{
-			command.BoolFlag("all", "verify every backup"),
-			&cli.IntFlag{
-				Name: "last", Aliases: []string{"n"}, Usage: "verify this `NUMBER` of the newest backups",
-				DefaultText: "1",
-			},
-			command.BoolFlag("deep",
-				"also restore into a scratch etcd, and prove the change log by rebuilding databases"),
-			command.WithoutFlag(),
-			command.SpoolFlag(),
+func verifyCommand() *command.Spec {
+	o := new(verifyOptions)
+	return &command.Spec{
+		Name:    "verify",
+		Summary: "read backups again and check every byte",
+		Args:    "[ID|newest...]",
+		Help: `Verifies the newest backup, or the named ones, and the change log. Without an
+identity nothing is decrypted, and RESULT is "bytes only". Exits with 3 if anything is damaged or
+missing.`,
+		Details: `With an identity, it opens the databases, runs bbolt's check and compares them
+with their manifests. The change log is verified after each of these backups, and wherever it never
+was before: no revision may be missing or have two versions. The newest node kit of each master is
+verified as well: with an identity, also whether it and the backup can restore an empty machine.
+
+With --deep, each backup is restored with stock etcdutl into a scratch etcd on loopback and read
+back. The change log is proven by rebuilding databases and comparing them with the hashes of the
+cluster's members.
+
+"steward backup list" shows the results. Without damage, it exits with 4 if a backup was skipped
+because no trusted host has signed it.`,
+		Examples: []string{
+			"steward backup verify --identity steward-identity.txt",
+			"steward backup verify --deep --last 3 --identity steward-identity.txt",
+			"steward backup verify --all",
 		},
-		Action: command.Configured(backupVerify),
+		Flags: []*command.Flag{
+			command.Bool(&o.all, "all", "verify every backup"),
+			command.Int(&o.last, "last", "verify this `NUMBER` of the newest backups").Alias("n").DefaultText("1"),
+			command.Bool(&o.deep, "deep",
+				"also restore into a scratch etcd, and prove the change log by rebuilding databases"),
+			o.point.WithoutFlag(),
+		},
+		Uses:  command.Reading | command.Spool,
+		Trust: command.Caretaker,
+		Run:   o.run,
 	}
 }
 
-func backupVerify(ctx context.Context, s *command.Session) error {
+func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
-	o, err := verifyOptions(ctx, s)
+	job, err := o.prepare(ctx, s)
 	if err != nil {
 		return err
 	}
-	o.Progress = s.Bars.Update
-	rep, err := verify.Run(ctx, o)
+	job.Progress = s.Bars.Update
+	rep, err := verify.Run(ctx, job)
 	if err != nil {
 		return err
 	}
@@ -76,7 +87,7 @@ func backupVerify(ctx context.Context, s *command.Session) error {
 	if n == 0 {
 		return refusedBackups(rep)
 	}
-	return command.Wanting(adviseOnDamage(ctx, o.Repo, rep).String(),
+	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep),
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
 }
 
@@ -106,39 +117,39 @@ func followsDamage(m *manifest.Manifest, rep *verify.Report) bool {
 
 // refusedBackups returns the error of a verification that has found no damage, but has skipped backups.
 func refusedBackups(rep *verify.Report) error {
-	n, hint := 0, "see who signed them: steward backup trust list"
+	n, advice := 0, hint.F("see who signed them: {steward backup trust list}")
 	for _, v := range rep.Backups {
 		if v.Refused() {
 			n++
 		}
 		if v.Result == verify.ResultUnsigned {
-			hint = "if a release without signatures wrote them: steward backup trust adopt"
+			advice = hint.F("if a release without signatures wrote them: {steward backup trust adopt}")
 		}
 	}
 	return fail.Refused(command.Answered(fmt.Errorf("%s not verified: not signed by a trusted host",
-		term.Counted(n, "backup was", "backups were"))), hint)
+		term.Counted(n, "backup was", "backups were"))), advice)
 }
 
-func verifyOptions(ctx context.Context, s *command.Session) (o verify.Options, err error) {
-	o = verify.Options{
-		IDs: command.BackupIDs(s.Args().Slice()), All: s.Bool("all"), Last: s.Int("last"), Host: command.Hostname(),
-		Without: strings.Join(s.Words("without-segment"), ","), OpenKits: true,
+func (o *verifyOptions) prepare(ctx context.Context, s *command.Session) (job verify.Options, err error) {
+	job = verify.Options{
+		IDs: command.BackupIDs(s.Arguments), All: o.all, Last: o.last, Host: command.Hostname(),
+		Without: strings.Join(o.point.Without, ","), OpenKits: true,
 	}
 	switch {
-	case len(o.IDs) > 0 && (o.All || s.IsSet("last")), o.All && s.IsSet("last"):
-		return o, s.Usage("IDs, --last and --all are mutually exclusive")
-	case s.IsSet("last") && o.Last < 1:
-		return o, s.Usage("--last %d: want 1 or more", o.Last)
+	case len(job.IDs) > 0 && (o.all || s.Given(&o.last)), o.all && s.Given(&o.last):
+		return job, s.Usage("IDs, --last and --all are mutually exclusive")
+	case s.Given(&o.last) && o.last < 1:
+		return job, s.Usage("--last %d: want 1 or more", o.last)
 	}
-	if o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx); err != nil || !s.Bool("deep") {
-		return o, err
+	if job.Identities, job.Scratch, job.Repo, err = s.ForReading(ctx); err != nil || !o.deep {
+		return job, err
 	}
-	if len(o.Identities) == 0 && !isUnencrypted(ctx, s, o.Repo) {
-		return o, fail.New(fail.Usage, errors.New("--deep needs an identity to decrypt the backups"),
+	if len(job.Identities) == 0 && !isUnencrypted(ctx, s, job.Repo) {
+		return job, fail.New(fail.Usage, errors.New("--deep needs an identity to decrypt the backups"),
 			"--identity FILE, or --no-encryption if they are not encrypted")
 	}
-	o.Boot = command.DeepBoot()
-	return o, nil
+	job.Boot = command.DeepBoot()
+	return job, nil
 }
 
 // isUnencrypted reports whether backups need no identity. If no setting says so, the newest backup decides.

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/hint"
 )
 
 // admitEtcd refuses another cluster's repository, and a stray etcd, such as the one that a package starts.
@@ -18,7 +19,7 @@ func (u *setupRun) admitEtcd(ctx context.Context, catalog *repo.Catalog) error {
 	if err != nil {
 		return err
 	}
-	if u.Bool("join") {
+	if u.options.join {
 		policy.RosterKey, _ = trust.ParseKey(u.answers.RosterKey)
 	}
 	// A machine that is refused gets no key, and raises no alarm on the masters.
@@ -54,9 +55,11 @@ func (u *setupRun) checkHistory(ctx context.Context, r *repo.Repo) error {
 	if !ok || h.Cause(c) == "" {
 		return nil
 	}
-	hint := "steward health"
-	if u.Bool("join") && slices.Contains(catalog.Successors, c.ID) { // its signer may not be on the roster yet
-		hint = "after a restore, the master that has planned it must join too; then: " + hint
+	advice := hint.F("{steward health}")
+	// The restore's signer may not be on the roster yet.
+	if u.options.join && slices.Contains(catalog.Successors, c.ID) {
+		advice = hint.F("after a restore, the master that has planned it must join too; then: %s", advice)
 	}
-	return command.Wanting(hint, "stewardd runs, but this etcd does not continue the backed-up history: %s", h.Cause(c))
+	return command.Wanting(advice,
+		"stewardd runs, but this etcd does not continue the backed-up history: %s", h.Cause(c))
 }

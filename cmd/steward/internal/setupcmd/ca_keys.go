@@ -2,35 +2,29 @@ package setupcmd
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strings"
 
-	"etcd-steward/backup/kit"
-	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/checkup"
-	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/host"
 )
 
 // chooseCAKeys decides whether the node kit has the keys of authorities. Without a person or a flag, the
 // choice stays open.
 func (u *setupRun) chooseCAKeys(ctx context.Context) error {
-	cl, include := &u.before.Clusters[0], u.Bool("ca-keys")
-	switch encrypted := len(u.roster.Settings.Recipients) > 0; {
+	cl, include := &u.before.Clusters[0], u.options.caKeys
+	switch encrypted := len(u.enrollment.Roster.Settings.Recipients) > 0; {
 	case include && !encrypted:
 		return u.Usage("--ca-keys needs encryption: without recipients, no node kit is stored")
-	case u.IsSet("ca-keys"):
+	case u.Given(&u.options.caKeys):
 		u.answers.CAKeys = &include
 		return nil
 	case encrypted && cl.CAKeysChosen():
 		u.answers.CAKeys = &cl.Kit.CAKeys
 		return nil
-	case !encrypted, !u.Interactive(), u.Bool("yes"):
+	case !encrypted, !u.Interactive(), u.Flags.Yes:
 		return nil
 	}
-	files := checkup.CAKeys(host.Detect("/"))
+	files := checkup.CAKeys(u.Machine())
 	if len(files) == 0 {
 		return nil
 	}
@@ -48,16 +42,4 @@ func (u *setupRun) chooseCAKeys(ctx context.Context) error {
 			u.answers.CAKeys = &include
 			return nil
 		})
-}
-
-// proveCAKeys fails unless the kit that should have the CA keys is stored: the card will not list them.
-func (u *setupRun) proveCAKeys(ctx context.Context, r *repo.Repo) error {
-	cl := &u.Config.Clusters[0]
-	if !cl.Kit.CAKeys || u.Config.Encryption.None {
-		return nil
-	}
-	if _, err := backupcmd.StoreKit(ctx, u.Session, r, cl); err != nil && !errors.Is(err, kit.ErrNothing) {
-		return fmt.Errorf("the CA keys are not backed up: %w", err)
-	}
-	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
@@ -32,29 +33,25 @@ func daemonConfig() (*config.Config, error) {
 
 func (u *setupRun) readConfig(context.Context) (err error) {
 	if u.before, err = daemonConfig(); err != nil {
-		return fail.Hint(err, cmp.Or(fail.HintOf(err), "correct it, or set it aside: steward setup --undo"))
+		return fail.Hint(err, fail.AdviceOf(err).Or(hint.F("correct it, or set it aside: {steward setup --undo}")))
 	}
+	u.enrollment = provision.Enrollment{Host: command.Hostname(), Before: u.before}
 	if len(u.before.Clusters) > 1 {
 		return fail.New(fail.Usage, fmt.Errorf("%s has several clusters, and setup manages one",
-			config.DefaultPath), "edit the file, then: systemctl reload stewardd")
+			config.DefaultPath), hint.F("edit the file, then: {systemctl reload stewardd}"))
 	}
-	if u.before.Encryption.None && u.IsSet("recipient") && !u.IsSet("no-encryption") {
-		return u.setFlag("no-encryption", "false")
+	if u.before.Encryption.None && u.Given(&u.Flags.Recipients) && !u.Given(&u.Flags.NoEncryption) {
+		return u.setFlag(&u.Flags.NoEncryption, "false")
 	}
-	u.Config, err = u.ResolveConfig()
-	return err
+	return u.Reconfigure()
 }
 
 // setFlag treats an answer like a flag.
-func (u *setupRun) setFlag(name, value string) error {
-	if err := u.Set(name, value); err != nil {
+func (u *setupRun) setFlag(flag command.Variable, value string) error {
+	if err := u.Give(flag, value); err != nil {
 		return err
 	}
-	cfg, err := u.ResolveConfig()
-	if err == nil {
-		u.Config = cfg
-	}
-	return err
+	return u.Reconfigure()
 }
 
 // originOf returns where a field's value came from, in the words of `config show`.
@@ -119,7 +116,7 @@ func (u *setupRun) findEtcd(ctx context.Context) error {
 	if cl.TLS != (config.TLS{}) {
 		assumed = []string{"https://127.0.0.1:2379"}
 	}
-	if !slices.Equal(cl.Endpoints, assumed) || u.IsSet("etcd") || u.IsSet("endpoints") {
+	if !slices.Equal(cl.Endpoints, assumed) || u.Given(&u.Flags.Etcd, &u.Flags.Endpoints) {
 		a.Endpoints = cl.Endpoints
 	}
 	if cl.Username != "" && (cl.PasswordFile == "" || u.isPassed("clusters[0].password_file")) {
@@ -163,7 +160,7 @@ func (u *setupRun) askStore(ctx context.Context) (err error) {
 	}
 	if u.Config.Store == "" {
 		const prompt = "Store for backups (s3://bucket/prefix, or a directory):"
-		if err := u.askFlag(ctx, "store", prompt); err != nil {
+		if err := u.askFlag(ctx, &u.Flags.Store, prompt); err != nil {
 			return err
 		}
 		if err := u.askServer(ctx); err != nil {
@@ -182,12 +179,12 @@ func (u *setupRun) askStore(ctx context.Context) (err error) {
 }
 
 // askFlag asks for the value of a flag. Only the store cannot be empty.
-func (u *setupRun) askFlag(ctx context.Context, flag, prompt string) error {
+func (u *setupRun) askFlag(ctx context.Context, flag *string, prompt string) error {
 	return u.askUntilValid(ctx, prompt, func(text string) error {
 		switch {
 		case text != "":
 			return u.setFlag(flag, text)
-		case flag == "store":
+		case flag == &u.Flags.Store:
 			return u.Usage("a store is required")
 		}
 		return nil
@@ -198,14 +195,14 @@ func (u *setupRun) askServer(ctx context.Context) error {
 	if store.Directory(u.Config.Store) != "" || u.Config.S3.Endpoint != "" || u.Config.S3.Region != "" {
 		return nil
 	}
-	if err := u.askFlag(ctx, "s3-endpoint", "URL of the S3 server (empty: AWS):"); err != nil {
+	if err := u.askFlag(ctx, &u.Flags.S3Endpoint, "URL of the S3 server (empty: AWS):"); err != nil {
 		return err
 	}
 	switch s3 := u.Config.S3; {
 	case s3.Endpoint == "":
-		return u.askFlag(ctx, "s3-region", "Region of the bucket:")
+		return u.askFlag(ctx, &u.Flags.S3Region, "Region of the bucket:")
 	case strings.HasPrefix(s3.Endpoint, "https:") && s3.CAFile == "":
-		return u.askFlag(ctx, "s3-ca-file", "File with the server's CA (empty: a public CA):")
+		return u.askFlag(ctx, &u.Flags.S3CAFile, "File with the server's CA (empty: a public CA):")
 	}
 	return nil
 }
@@ -221,10 +218,10 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	if a.Endpoint == "" {
 		a.Region = cmp.Or(a.Region, found.Region)
 	}
-	profile, stored := u.IsSet("s3-profile"), u.machine.StoredKeys()
+	profile, stored := u.Given(&u.Flags.S3Profile), u.machine.StoredKeys()
 	switch {
-	case u.IsSet("s3-keys-file"):
-		text, err := u.readSecretFile(ctx, "s3-keys-file")
+	case u.Given(&u.options.keysFile):
+		text, err := u.readSecretFile(ctx, &u.options.keysFile)
 		words := strings.Fields(text)
 		if err != nil || len(words) != 2 {
 			return cmp.Or(err, u.Usage("--s3-keys-file: want the key ID and the secret key on two lines"))
@@ -263,10 +260,10 @@ func (u *setupRun) askKeys(ctx context.Context) (k provision.Keys, err error) {
 }
 
 // readSecretFile reads the short file that a flag names, or standard input.
-func (u *setupRun) readSecretFile(ctx context.Context, flag string) (string, error) {
-	text, err := input.ReadArgument(ctx, u.String(flag), u.Stdin, command.MaxCodeText)
+func (u *setupRun) readSecretFile(ctx context.Context, flag *string) (string, error) {
+	text, err := input.ReadArgument(ctx, *flag, u.Stdin, command.MaxCodeText)
 	if err != nil {
-		return "", u.Usage("--%s: %v", flag, err)
+		return "", u.Usage("%s: %v", u.FlagName(flag), err)
 	}
 	return string(text), nil
 }

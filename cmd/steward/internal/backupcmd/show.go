@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
@@ -18,16 +16,18 @@ import (
 	"etcd-steward/internal/term"
 )
 
-func BackupShowCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "show",
-		Usage:     "show the details of one backup",
-		ArgsUsage: "ID|newest",
-		Description: `Reads the backup's manifest and the result of its last verification, not its data.
-
-   steward backup show newest
-   steward backup show 01K3ABCDEFGHJKMNPQRSTVWXYZ -o json`,
-		Action: command.Configured(backupShow),
+func showCommand() *command.Spec {
+	return &command.Spec{
+		Name:    "show",
+		Summary: "show the details of one backup",
+		Args:    "ID|newest",
+		Help:    `Reads the backup's manifest and the result of its last verification, not its data.`,
+		Examples: []string{
+			"steward backup show newest",
+			"steward backup show 01K3ABCDEFGHJKMNPQRSTVWXYZ -o json",
+		},
+		Uses: command.Store,
+		Run:  backupShow,
 	}
 }
 
@@ -36,7 +36,7 @@ func backupShow(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	d, err := backup.Show(ctx, r, command.BackupID(s.Args().First()))
+	d, err := backup.Show(ctx, r, command.BackupID(s.Arg(0)))
 	if err != nil {
 		return err
 	}

@@ -165,8 +165,7 @@ func recordedLines(p *term.Page, a *backup.AnyMoment, now time.Time) {
 		case r.Ended != "":
 			line += "; ended: " + r.Ended
 		case age > silentAfter:
-			line += ". NOT RECORDED since then: later changes are missing from the change log " +
-				"(journalctl -u stewardd on the masters)"
+			line += ". NOT RECORDED since then: later changes are missing from the change log (journalctl -u stewardd on the masters)"
 		case r.Highest > restorable:
 			line += fmt.Sprintf("; revision %d was seen and is not stored yet", r.Highest)
 		}

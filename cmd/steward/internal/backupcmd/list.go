@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
@@ -15,40 +13,50 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
 
-func BackupListCommand() *cli.Command {
-	return &cli.Command{
-		Name:    "list",
-		Aliases: []string{"ls"},
-		Usage:   "list what can be restored",
-		Description: `Lists the newest backups first. VERIFIED shows the level of the last verification (bytes, database, deep) and its age.
-Every backup is proven: it was checked when it was taken. It is verified once it has been read back from the store.
-If changes are recorded, a second table shows the ranges in which any revision or time can be restored (--to-revision, --to-time), and the gaps between
-them. If copies are configured, their backups are listed too, and IN names the stores that have each. The findings of steward health about the backups follow.
-Exits with 3 if there is nothing to restore from.
+// notesMax is how many notes of one kind are printed; -o json has all.
+const notesMax = 5
 
-   steward backup list
-   steward backup list --all -o wide`,
-		Flags: []cli.Flag{
-			&cli.IntFlag{
-				Name: "last", Aliases: []string{"n"}, Value: screen.ShownByDefault,
-				Usage: "show this `NUMBER` of the newest backups",
-			},
-			command.BoolFlag("all", "show every backup"),
+type listOptions struct {
+	last int
+	all  bool
+}
+
+func listCommand() *command.Spec {
+	o := &listOptions{last: screen.ShownByDefault}
+	return &command.Spec{
+		Name:    "list",
+		Summary: "list what can be restored",
+		Aliases: []string{"ls"},
+		Help: `Lists the newest backups first, then the ranges in which any revision or time can
+be restored (--to-revision, --to-time), and the gaps between them. Exits with 3 if there is nothing
+to restore from.`,
+		Details: `Every backup is proven: it was checked when it was taken. It is verified once it
+has been read back from the store. VERIFIED shows the level of the last verification (bytes,
+database, deep) and its age.
+
+If copies are configured, their backups are listed too, and IN names the stores that have each. The
+findings of "steward health" about the backups follow.`,
+		Examples: []string{"steward backup list", "steward backup list --all -o wide"},
+		Flags: []*command.Flag{
+			command.Int(&o.last, "last", "show this `NUMBER` of the newest backups").Alias("n"),
+			command.Bool(&o.all, "all", "show every backup"),
 		},
-		Action: command.Configured(backupList),
+		Uses: command.Store,
+		Run:  o.run,
 	}
 }
 
-func backupList(ctx context.Context, s *command.Session) error {
-	last := s.Int("last")
+func (o *listOptions) run(ctx context.Context, s *command.Session) error {
+	last := o.last
 	switch {
-	case s.Bool("all") && s.IsSet("last"):
+	case o.all && s.Given(&o.last):
 		return s.Usage("--all and --last are mutually exclusive")
-	case s.Bool("all"):
+	case o.all:
 		last = 0
 	case last < 1:
 		return s.Usage("--last %d: want 1 or more", last)
@@ -56,6 +64,11 @@ func backupList(ctx context.Context, s *command.Session) error {
 	if len(s.Config.Stores().Spares()) > 0 {
 		return listMerged(ctx, s, last)
 	}
+	return backupList(ctx, s, last)
+}
+
+// backupList lists a store without copies.
+func backupList(ctx context.Context, s *command.Session, last int) error {
 	r, err := s.Repository(ctx)
 	if err != nil {
 		return err
@@ -89,13 +102,15 @@ func nothingToRestore(l *backup.Listing) error {
 	case l.Older > 0 || slices.ContainsFunc(l.Backups, verify.Backup.Good):
 		return nil
 	case len(l.Backups) > 0:
-		return command.Wanting("for details: steward backup verify --all", "none of the backups in %s is good",
-			l.Store)
+		return command.Wanting(hint.F("for details: {steward backup verify --all}"),
+			"none of the backups in %s is good", l.Store)
 	case l.ClusterID == "" && l.Objects == 0:
-		return command.Wanting("check --store and --cluster (steward config show), "+
-			"or take the first backup: steward backup create", "nothing to restore from in %s", l.Store)
+		return command.Wanting(
+			hint.F("check --store and --cluster ({steward config show}), or take the first backup: {steward backup create}"),
+			"nothing to restore from in %s", l.Store)
 	}
-	return command.Wanting("take a backup now: steward backup create", "nothing to restore from in %s", l.Store)
+	return command.Wanting(hint.F("take a backup now: {steward backup create}"),
+		"nothing to restore from in %s", l.Store)
 }
 
 func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now time.Time) {
@@ -131,9 +146,8 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 			t.Note(string(b.ID), "taken without quorum: the last writes may be missing")
 		}
 		t.Row(b.ID, term.Time(b.Time), term.Age(now.Sub(b.Time)), b.Revision, size, term.Bytes(b.Stored),
-			keys,
-			b.EtcdVersion, timeline, screen.LastVerified(b.Verified, now), b.Signed, locked, problem, b.MadeFrom,
-			strings.Join(b.Stores, ", "))
+			keys, b.EtcdVersion, timeline, screen.LastVerified(b.Verified, now), b.Signed, locked, problem,
+			b.MadeFrom, strings.Join(b.Stores, ", "))
 	}
 	p.Table(t)
 }
@@ -153,10 +167,10 @@ func noteUnlisted(c *command.Call, l *backup.Listing) {
 
 // noteImplausible reports objects that are ignored because their names are impossible.
 func noteImplausible(c *command.Call, some []repo.Implausible, all int) {
-	for _, o := range some[:min(len(some), screen.NotesMax)] {
+	for _, o := range some[:min(len(some), notesMax)] {
 		c.Note("ignored: %s: %s", o.Key, o.Problem)
 	}
-	if more := all - screen.NotesMax; len(some) > screen.NotesMax {
+	if more := all - notesMax; len(some) > notesMax {
 		c.Note("ignored %s", term.Counted(more, "more implausible object", "more implausible objects"))
 	}
 }
@@ -169,10 +183,10 @@ func noteLoose(c *command.Call, unfinished, missing []verify.Loose, strange []st
 			term.Counted(n, "unfinished upload", "unfinished uploads"), term.Age(time.Since(newest.Time)),
 			newest.ID)
 	}
-	for _, m := range missing[:min(len(missing), screen.NotesMax)] {
+	for _, m := range missing[:min(len(missing), notesMax)] {
 		c.Note("backup %s of %s is LOST: its data object is missing", m.ID, term.Time(m.Time))
 	}
-	if more := len(missing) - screen.NotesMax; more > 0 {
+	if more := len(missing) - notesMax; more > 0 {
 		c.Note("%s", term.Counted(more, "more backup is LOST", "more backups are LOST"))
 	}
 	if n := len(strange); n > 0 {

@@ -7,6 +7,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -36,7 +37,7 @@ func checkRetention(ctx context.Context, cfg *config.Config, r *repo.Repo) reten
 	}
 	switch {
 	case err != nil:
-		out.Problem, out.Command = err.Error(), "steward health"
+		out.Problem, out.Command = err.Error(), hint.F("{steward health}").String()
 	case lapse != nil && out.elsewhere:
 		out.Problem = lapse.Why
 		out.where, out.Command = pruning.Elsewhere(r, cfg)

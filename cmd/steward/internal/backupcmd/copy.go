@@ -1,0 +1,91 @@
+package backupcmd
+
+import (
+	"context"
+	"slices"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+type copyOptions struct {
+	to  targetStore
+	all bool
+}
+
+func copyCommand() *command.Spec {
+	o := new(copyOptions)
+	return &command.Spec{
+		Name:    "copy",
+		Summary: "copy backups to a second store",
+		Args:    "[ID...]",
+		Usage:   "steward backup copy [ID...] --to URL [flags]",
+		Help: `Copies all backups and the change log, or only the named backups. Nothing is
+decrypted, so no identity is needed. An interrupted copy can be repeated.`,
+		Details: `Every object is verified before and after it is copied. Objects that the second
+store already has are skipped. If the second store is on another S3 server, describe that with the
+--to-s3-... flags. Its keys come from its profile. For a copy on a schedule, see
+docs/backup/copies.md.`,
+		Examples: []string{
+			"steward backup copy --to /mnt/usb/backups",
+			`steward backup copy --to s3://elsewhere/backups \
+   --to-s3-endpoint https://s3.example.org --to-s3-profile elsewhere`,
+		},
+		Flags: append(o.to.flags(), command.Bool(&o.all, "all", "copy every backup (the default without IDs)")),
+		Uses:  command.Store | command.Signatures,
+		Trust: command.Caretaker,
+		Run:   o.run,
+	}
+}
+
+func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
+	command.BoundMemory()
+	job := backup.CopyOptions{IDs: command.BackupIDs(s.Arguments)}
+	switch {
+	case o.to.url == "":
+		return s.Usage("missing flag: --to URL")
+	case o.all && len(job.IDs) > 0:
+		return s.Usage("IDs and --all are mutually exclusive")
+	}
+	var err error
+	if job.From, err = s.Repository(ctx); err != nil {
+		return err
+	}
+	if job.To, err = o.to.openRepository(ctx, s, job.From); err != nil {
+		return err
+	}
+	job.Progress = s.Bars.Update
+	out, err := backup.Copy(ctx, job)
+	if err != nil {
+		return err
+	}
+	if err := s.Answer(out, func(p *term.Page) { copyPage(p, out) }); err != nil || out.OK {
+		return err
+	}
+	return command.Wanting(hint.F("for details: {steward backup verify --all}"), "%s and %s were not copied",
+		term.Counted(out.Failed, "backup", "backups"), logSegments(out.Changes.Failed))
+}
+
+func copyPage(p *term.Page, out *backup.Copied) {
+	for _, b := range out.Backups {
+		if b.Problem != "" {
+			p.Line("%s %s: %s", b.ID, b.Action, b.Problem)
+		}
+	}
+	for _, f := range slices.Concat(out.Changes.Problems, out.KitProblems) {
+		p.Line("%s failed: %s", f.Key, f.Problem)
+	}
+	if c := out.Changes; c.Copied+c.Skipped+c.Failed > 0 {
+		p.Line("change log: %s copied (%s), %d skipped, %d failed",
+			term.Counted(c.Copied, "segment", "segments"), term.Bytes(c.Bytes), c.Skipped, c.Failed)
+	}
+	if out.Kits > 0 {
+		p.Line("copied %s", term.Counted(out.Kits, "node kit", "node kits"))
+	}
+	p.Line("%d copied (%s), %d skipped, %d failed; now in %s", out.Copied, term.Bytes(out.Bytes), out.Skipped,
+		out.Failed, out.To)
+	signersLine(p, slices.Values(out.Backups), func(b backup.CopyResult) trust.Verdict { return b.Signed })
+}

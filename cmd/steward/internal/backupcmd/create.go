@@ -1,0 +1,104 @@
+package backupcmd
+
+import (
+	"context"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/survivor"
+)
+
+type createOptions struct {
+	local, adopt bool
+	fromFile     string
+}
+
+func createCommand() *command.Spec {
+	o := new(createOptions)
+	return &command.Spec{
+		Name:    "create",
+		Summary: "take one backup now",
+		Help: `Streams a snapshot from the healthiest member, compresses and encrypts it,
+verifies it and stores it. The backup exists once its ID is printed.`,
+		Details: `Followers are preferred to the leader. Without quorum any surviving member is
+used, and the backup says so.`,
+		Examples: []string{
+			"steward backup create",
+			"steward backup create --store /var/backups/etcd --no-encryption",
+			`steward backup create --store s3://backups/prod --recipient age1... \
+   --endpoints https://m1:2379 --cacert ca.crt --cert m1.crt --key m1.key`,
+		},
+		Flags: []*command.Flag{
+			command.Bool(&o.local, "local", "use the member of the first endpoint, not the healthiest"),
+			command.Bool(&o.adopt, "adopt",
+				"accept this cluster's data after a break in history, or a --from-file of other members"),
+			command.String(&o.fromFile, "from-file",
+				"store this snapshot `FILE`, from etcdctl or `steward restore survivor`, instead of a new one"),
+		},
+		Uses:    command.Store | command.Etcd | command.Sealing | command.Spool,
+		Changes: command.ChangesBackups,
+		Run:     o.run,
+	}
+}
+
+func (o *createOptions) run(ctx context.Context, s *command.Session) error {
+	command.BoundMemory()
+	begun := time.Now()
+	if s.Given(&s.Flags.Store) && provision.CreateLocal(s.Config.Store) {
+		s.Note("created %s; it is lost with this machine, so keep a copy elsewhere", s.Config.Store)
+	}
+	if err := o.checkNeeds(s); err != nil {
+		return err
+	}
+	create := o.takeSnapshot
+	if o.fromFile != "" {
+		create = o.importFile
+	}
+	m, err := create(ctx, s)
+	if err != nil {
+		return err
+	}
+	if lineage.IsImport(m) {
+		defer s.Note("beside a cluster's own backups, an imported file is used only with --id %s", m.ID)
+	} else {
+		defer command.NoteHowToRestore(s, m)
+	}
+	return s.Answer(m, func(p *term.Page) {
+		p.Line("%s  revision %d, %s, %s stored as %s, proven, in %s", m.ID, m.Database.Revision,
+			term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),
+			term.Bytes(m.Object.Size), term.Seconds(time.Since(begun).Seconds()))
+	})
+}
+
+// Create takes a backup as `steward backup create` does without flags of its own, and prints no result.
+func Create(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {
+	command.BoundMemory()
+	return new(createOptions).takeSnapshot(ctx, s)
+}
+
+func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {
+	job, err := s.CreateOptions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	job.Adopt, job.Progress = o.adopt, s.Bars.Update
+	job.Cluster.Local = job.Cluster.Local || o.local
+	m, err := backup.Create(ctx, job)
+	if err == nil {
+		AddKit(ctx, s, job.Repo)
+		command.WarnOfBreaks(ctx, s, job.Repo)
+	}
+	return m, err
+}
+
+func (o *createOptions) importFile(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {
+	if err := survivor.RefuseV2Snapshot(o.fromFile); err != nil {
+		return nil, err
+	}
+	return command.ImportFile(ctx, s, backup.ImportOptions{File: o.fromFile, Adopt: o.adopt})
+}

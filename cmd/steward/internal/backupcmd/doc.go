@@ -1,2 +1,0 @@
-// Package backupcmd has the commands backup, identity and pause.
-package backupcmd

@@ -1,0 +1,66 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/steward/internal/command"
+)
+
+// targetStore is the store that a command writes to, beside the one that it reads.
+type targetStore struct{ url, endpoint, region, caFile, profile string }
+
+func (t *targetStore) flags() []*command.Flag {
+	return []*command.Flag{
+		command.String(&t.url, "to", "`URL` of the second store, or its configured name"),
+		command.String(&t.endpoint, "to-s3-endpoint", "`URL` of the second S3 server"),
+		command.String(&t.region, "to-s3-region", "`REGION` of the second bucket").MayBeEmpty(),
+		command.String(&t.caFile, "to-s3-ca-file", "`FILE` with the only authorities to trust for it").MayBeEmpty(),
+		command.String(&t.profile, "to-s3-profile", "`PROFILE` with its keys in the shared AWS files").MayBeEmpty(),
+	}
+}
+
+// openRepository opens the cluster's repository in the target. A URL gets the settings of the store in use
+// unless another server is named.
+func (t *targetStore) openRepository(ctx context.Context, s *command.Session, from *repo.Repo) (
+	*repo.Repo, error,
+) {
+	source, err := s.Config.StoreConfig()
+	if err != nil {
+		return nil, err
+	}
+	sc, named, err := s.Config.Stores().NamedStore(t.url)
+	if err != nil {
+		return nil, err
+	}
+	if !named {
+		if sc.URL, err = s.Config.Stores().Absolute(t.url); err != nil {
+			return nil, s.Usage("--to: %v", err)
+		}
+		if !s.Given(&t.endpoint, &t.profile) && store.Directory(sc.URL) == "" {
+			sc.S3 = source.S3
+		}
+	}
+	if s.Given(&t.profile) {
+		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.SessionToken = "", "", ""
+	}
+	for flag, field := range map[*string]*string{
+		&t.endpoint: &sc.S3.Endpoint, &t.region: &sc.S3.Region, &t.caFile: &sc.S3.CAFile,
+		&t.profile: &sc.S3.Profile,
+	} {
+		if s.Given(flag) {
+			*field = *flag
+		}
+	}
+	st, err := store.Open(ctx, sc)
+	if err != nil {
+		return nil, fmt.Errorf("--to: %w", err)
+	}
+	if st.String()+"/"+from.Cluster() == from.Store().String() &&
+		(store.Directory(sc.URL) != "" || sc.S3.Endpoint == source.S3.Endpoint) {
+		return nil, s.Usage("--to %s is the store to copy from", st)
+	}
+	return s.OpenRepository(ctx, st, from.Cluster())
+}

@@ -1,0 +1,231 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// setupRun is one run of `steward setup`.
+type setupRun struct {
+	*command.Session
+	options *setupOptions
+	machine provision.Machine
+	service provision.Service
+	// before is the configuration without flags. The enrollment shares it.
+	before  *config.Config
+	answers provision.Answers
+	// identity is the file of a new identity, if one is created.
+	identity   []provision.File
+	etcd       lineage.Cluster
+	lookAtEtcd func(context.Context) (*probe.View, error)
+	// unprotected ends the command after its result, whose join code must not be lost.
+	unprotected error
+	// repo is nil until the directory of a new store is created.
+	repo       *repo.Repo
+	enrollment provision.Enrollment
+	result     setupResult
+}
+
+// setupResult is the answer of `steward setup`.
+type setupResult struct {
+	Changed bool               `json:"changed"`
+	DryRun  bool               `json:"dry_run,omitempty"`
+	Files   []provision.Change `json:"files,omitempty"`
+	Store   string             `json:"store,omitempty"`
+	Cluster string             `json:"cluster,omitempty"`
+	// Backup is the newest one, and Revision its revision.
+	Backup     object.SnapshotID `json:"backup,omitempty"`
+	Revision   object.Revision   `json:"revision,omitempty"`
+	Recipients []string          `json:"recipients,omitempty"`
+	Identity   string            `json:"identity_file,omitempty"`
+	Masters    []trust.Pin       `json:"masters,omitempty"`
+	Pinned     bool              `json:"pinned,omitempty"`
+	Join       string            `json:"join_command,omitempty"`
+	Code       string            `json:"join_code,omitempty"` // only when it is new
+	Card       string            `json:"recovery_card,omitempty"`
+	Retention  retentionResult   `json:"retention,omitzero"`
+}
+
+func (u *setupRun) setUpMaster(ctx context.Context) error {
+	for _, step := range []func(context.Context) error{
+		u.readConfig, u.findEtcd, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster, u.chooseCAKeys,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if err := checkPlugins(u.machine, u.enrollment.Roster.Settings.Recipients); err != nil {
+		return err
+	}
+	if u.options.pin {
+		if err := u.pinMasters(ctx); err != nil {
+			return err
+		}
+	}
+	return u.changeMachine(ctx)
+}
+
+// changeMachine shows what differs from the answers, asks, changes it, and proves that backups work.
+func (u *setupRun) changeMachine(ctx context.Context) error {
+	current, err := u.machine.Config()
+	if err != nil {
+		return err
+	}
+	files, err := provision.Files(u.answers, current)
+	if err != nil {
+		return err
+	}
+	if u.originOf("trust.key_file") == "default" {
+		files = append(files, u.machine.EarlierKey(u.Config.UserKeyFile())...)
+	}
+	// The identity comes first: no configuration names a recipient whose identity is not on disk.
+	if u.result.Files, err = u.machine.Compare(append(u.identity, files...)); err != nil {
+		return err
+	}
+	u.result.Changed = len(u.result.Files) > 0 || u.enrollment.ChangesRoster() ||
+		u.service != provision.Service{Enabled: true, Active: true}
+	if u.result.Changed {
+		if err := u.previewChanges("enable and restart stewardd"); err != nil {
+			return err
+		}
+	}
+	if u.result.DryRun {
+		return u.Answer(u.result, u.result.printDryRun)
+	}
+	if u.result.Changed {
+		if err := u.Confirm(ctx, "Proceed?"); err != nil {
+			return err
+		}
+		err = u.applyChanges(ctx)
+	}
+	if err == nil {
+		err = u.proveBackups(ctx)
+	}
+	if err != nil && ctx.Err() != nil && u.result.Changed {
+		u.Note("setup is unfinished: run the same command again")
+	}
+	if err != nil {
+		return err
+	}
+	return cmp.Or(u.Answer(u.result, u.printProtection), u.unprotected)
+}
+
+// applyChanges writes no file until the store has passed its test.
+func (u *setupRun) applyChanges(ctx context.Context) error {
+	var dirs, files []provision.Change
+	for _, c := range u.result.Files {
+		if c.Mode.IsDir() {
+			dirs = append(dirs, c)
+		} else {
+			files = append(files, c)
+		}
+	}
+	if err := provision.Begin(ctx, u.before.Trust.RosterKey); err != nil {
+		return err
+	}
+	if err := u.machine.Apply(dirs); err != nil {
+		return err
+	}
+	if err := u.testStore(ctx); err != nil {
+		if !u.service.Pending {
+			_ = provision.Finish() // no file has changed; a mark that stays only costs a restart
+		}
+		return err
+	}
+	if err := provision.StopWatcher(ctx); err != nil {
+		return err
+	}
+	if err := u.machine.Apply(files); err != nil {
+		return err
+	}
+	if u.identity != nil {
+		u.Note("created the identity %s", u.identity[0].Path)
+	}
+	return provision.Start(ctx)
+}
+
+func (u *setupRun) previewChanges(last string) error {
+	return u.Preview(func(p *term.Page) {
+		p.Line("")
+		for _, c := range u.result.Files {
+			if c.Action == provision.SetAside {
+				p.Line("rename %s to %s", c.Path, c.Kept)
+				continue
+			}
+			p.Line("%s %s (%s:%s %04o)", c.Action, c.Path, c.Owner, c.Group, c.Mode.Perm())
+			if c.Kept != "" {
+				p.Line("  keeping the old one as %s", c.Kept)
+			}
+			switch {
+			case c.Secret || c.Action == provision.Repair:
+			case c.Mode.Type() == fs.ModeSymlink:
+				p.Line("    -> %s", c.Content)
+			case strings.HasSuffix(c.Path, ".pem"):
+				p.Line("    a copy of %s", u.Config.S3.CAFile)
+			default:
+				for line := range strings.Lines(string(c.Content)) {
+					p.Line("    %s", strings.TrimRight(line, "\n"))
+				}
+			}
+		}
+		if u.enrollment.ReplacesCode() {
+			p.Line("replace the join code: the other masters must join again")
+			p.Line("  earlier recovery cards become outdated: keep the new one")
+		}
+		if u.enrollment.ChangesRoster() {
+			p.Line("list this master's signing key in the store's roster")
+		}
+		p.Line("%s", last)
+	})
+}
+
+func (r setupResult) printDryRun(p *term.Page) {
+	if r.Changed {
+		p.Line("dry run: nothing was changed")
+	} else {
+		p.Line("unchanged")
+	}
+}
+
+// undoSetup reads no configuration, so it also works with an invalid one.
+func (u *setupRun) undoSetup(ctx context.Context) error {
+	u.result.Files = u.machine.Undo()
+	u.result.Changed = len(u.result.Files) > 0 || u.service.Enabled || u.service.Active
+	if u.result.Changed {
+		if err := u.previewChanges("stop and disable stewardd"); err != nil {
+			return err
+		}
+	}
+	if u.result.DryRun || !u.result.Changed {
+		return u.Answer(u.result, u.result.printDryRun)
+	}
+	if err := u.Confirm(ctx, "Stop taking backups on this master?"); err != nil {
+		return err
+	}
+	if err := provision.Stop(ctx); err != nil {
+		return err
+	}
+	err := errors.Join(u.machine.Apply(u.result.Files), provision.Reload(ctx), provision.Finish())
+	if err != nil {
+		return fmt.Errorf("stewardd is stopped: %w", err)
+	}
+	return u.Answer(u.result, func(p *term.Page) {
+		p.Line("stewardd is stopped and disabled; %s renamed",
+			term.Counted(len(u.result.Files), "file", "files"))
+		p.Line("Backups, identities and this master's signing key are unchanged.")
+	})
+}

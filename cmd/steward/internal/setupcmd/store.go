@@ -1,0 +1,67 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/fail"
+)
+
+// openAnswered opens the repository as the daemon will, before any file is written.
+func (u *setupRun) openAnswered(ctx context.Context) error {
+	sc, err := u.Config.StoreConfig()
+	if err != nil {
+		return err
+	}
+	if k := u.answers.Keys; k != (provision.Keys{}) {
+		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.Profile = k.ID, k.Secret, ""
+	}
+	sc.S3.Attempts, sc.S3.BackoffMax = 3, time.Second // a person waits, and a typo is likelier than an outage
+	st, err := store.Open(ctx, sc)
+	if err == nil {
+		u.repo, err = repo.Open(ctx, st, u.answers.Cluster)
+	}
+	return err
+}
+
+// readRepository opens the store, unless it is a directory that setup will create. One that was in use, or
+// that another master uses, is not created: its disk is not mounted.
+func (u *setupRun) readRepository(ctx context.Context) error {
+	_, err := os.Stat(store.Directory(u.Config.Store))
+	if store.Directory(u.Config.Store) != "" && errors.Is(err, fs.ErrNotExist) && !u.options.join &&
+		u.Config.Store != u.before.Store {
+		return nil
+	}
+	err = u.openAnswered(ctx)
+	if errors.Is(err, store.BadCredentials) {
+		return fail.Hint(err, "check the S3 keys; to pass others: --s3-keys-file FILE")
+	}
+	return err
+}
+
+// testStore uses the store as the daemon does: conditional writes, reads and lists.
+func (u *setupRun) testStore(ctx context.Context) error {
+	if err := u.openAnswered(ctx); err != nil {
+		return err
+	}
+	var catalog *repo.Catalog
+	can, err := store.Probe(ctx, u.repo.Store(), "coordination/probe")
+	if err == nil {
+		catalog, err = repo.BackupCatalog(ctx, u.repo)
+	}
+	if err != nil {
+		return fmt.Errorf("test the store: %w", err)
+	}
+	u.Note("store tested: %s", u.repo.Store())
+	if can.Exclusive == store.No || can.CompareAndSwap == store.No {
+		u.Note("warning: the store ignores conditional writes; set up one master at a time")
+	}
+	return u.admitEtcd(ctx, catalog)
+}
