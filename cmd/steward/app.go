@@ -65,10 +65,9 @@ func Tree(o Options) *command.Tree {
 
 		command.Old(tlsGroup()),
 
-		command.Old(kubecmd.KubeGroup()),
+		kubecmd.Command(),
 
-		command.Old(command.Group("keys", "read keys at any restore point, without restoring anything", keyscmd.KeysGetCommand(),
-			keyscmd.KeysHistoryCommand(), keyscmd.KeysDiffCommand())),
+		keyscmd.Command(),
 
 		command.Old(command.Group("plan", "list, resume and roll back multi-host plans", planListCommand(), planShowCommand(),
 			planStatusCommand(), planRunCommand(), planRollbackCommand(), planCloseCommand())),

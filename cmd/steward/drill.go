@@ -40,7 +40,8 @@ A drill that cannot run, as without the store or the identity, leaves no report.
 		Flags: append(append(command.MomentFlags(),
 			command.TextFlag("kube-apiserver", "`FILE` of the API server to start (default: from $PATH)"),
 			command.BoolFlag("no-api", "start no API server"),
-		), kubecmd.ObjectFlags()...),
+		), command.TextFlag("etcd-prefix", "the API server's --etcd-`PREFIX`"), command.TextFlag("encryption-config", "`FILE` with an EncryptionConfiguration"),
+			command.SpoolFlag(), command.StandbyFlag(), command.NoStandbyFlag()),
 		Action: command.Configured(runDrill),
 	}
 }
@@ -126,7 +127,8 @@ func drillOptions(ctx context.Context, s *command.Session) (o drill.Options, err
 		o.NoAPI = "skipped with --no-api"
 		return o, nil
 	}
-	objects, err := kubecmd.KubeOptions(ctx, s, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
+	given := kubecmd.ObjectOptions{Prefix: s.String("etcd-prefix"), EncryptionConfig: s.String("encryption-config")}
+	objects, err := given.Kube(ctx, s.Call, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
 	keys, _ := objects.Keys.(rehearse.Keys)
 	o.API = func(ctx context.Context, e drill.Etcd, report *marks.Drill) error {
 		res, err := rehearse.Run(ctx, rehearse.Options{

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/kubecmd"
 )
 
 // losses is a program for the scripts: `losses --to-revision N` prints the loss report of `restore plan`,
@@ -19,13 +19,13 @@ func printTestLoss(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	r, err := kubecmd.OpenObjectRepo(ctx, s)
+	view, err := s.ForViewing(ctx, command.StandbyOptions{})
 	if err != nil {
 		return err
 	}
-	located, err := r.LocatePoint(ctx, at)
+	located, err := point.Locate(ctx, view.Repo, at, point.Options{Identities: view.Identities})
 	if err != nil {
 		return err
 	}
-	return s.PrintTo(s.Stdout, findLoss(ctx, s, located, r.View, s.Duration("patience")).printLoss)
+	return s.PrintTo(s.Stdout, findLoss(ctx, s, located, view, s.Duration("patience")).printLoss)
 }

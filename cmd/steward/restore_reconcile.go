@@ -27,9 +27,11 @@ import (
 
 // reconcileFlags are for the check of Kubernetes with which the first master ends a restore.
 func reconcileFlags() []cli.Flag {
-	return append([]cli.Flag{
-		command.BoolFlag("no-kube-verify", "end without waiting for Kubernetes to reconcile"), kubecmd.WaitFlag(),
-	}, kubecmd.APIFlags()...)
+	return []cli.Flag{
+		command.BoolFlag("no-kube-verify", "end without waiting for Kubernetes to reconcile"),
+		&cli.GenericFlag{Name: "wait", Value: new(command.Seconds), Usage: "wait this `DURATION` for Kubernetes"},
+		command.TextFlag("kubeconfig", "kubeconfig `FILE`"), command.TextFlag("context", "`NAME` of the context in the kubeconfig"),
+	}
 }
 
 // A finishedRestore is a restore plan that is done, on its first master.
@@ -131,8 +133,10 @@ func (f finishedRestore) awaitReconciled(ctx context.Context) error {
 	}
 	r := kubecmd.ReconcileRequest{
 		At: f.basis.Point(), NewRevision: int64(f.basis.NewRevision), Restored: f.fenced,
-		Wait: kubecmd.DefaultWait, Client: client,
+		ReconcileOptions: kubecmd.NewReconcileOptions(), Client: client,
 	}
+	r.API = api.Options{Kubeconfig: f.String("kubeconfig"), Context: f.String("context")}
+	r.Objects.Standby = command.StandbyOptions{Use: f.Bool("standby"), Skip: f.Bool("no-standby")}
 	if f.IsSet("wait") { // `plan run` lacks the flag, and its default
 		r.Wait = f.Duration("wait")
 	}

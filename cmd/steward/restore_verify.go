@@ -13,7 +13,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/keyscmd"
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -148,7 +148,7 @@ func readbackPage(p *term.Page, res readback.Result) {
 	p.Table(t)
 	for _, m := range res.Members {
 		for _, key := range m.Examples {
-			p.Line("Differs on %s: %s", keyscmd.Visible([]byte(m.Name), false), keyscmd.KeyFormat{}.Shorten(key))
+			p.Line("Differs on %s: %s", screen.Visible([]byte(m.Name), false), screen.KeyFormat{}.Shorten(key))
 		}
 	}
 }

@@ -11,39 +11,40 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/keyscmd"
+	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/verify"
 )
 
-func (r *ReconcileRequest) namesPoint() bool { return r.At != point.Point{Without: r.At.Without} }
+func (v *verifyOptions) namesPoint() bool { return v.At != point.Point{Without: v.At.Without} }
 
 // parseUnrecorded reads the flags that describe a restore which steward has not made.
-func (r *ReconcileRequest) parseUnrecorded(c *command.Call) (err error) {
+func (v *verifyOptions) parseUnrecorded(c *command.Call) (err error) {
 	switch {
-	case !c.IsSet("restored-at") && c.IsSet("bump-revision"):
+	case v.restoredAt == "" && v.bumpRevision != "":
 		return c.Usage("--bump-revision requires --restored-at")
-	case !c.IsSet("restored-at"):
+	case v.restoredAt == "":
 		return nil
-	case !r.namesPoint():
+	case !v.namesPoint():
 		return c.Usage("--restored-at requires the restore point: --id, --to-revision or --to-time")
 	}
-	bump := cmp.Or(c.String("bump-revision"), "0")
-	if r.bump, err = strconv.ParseInt(bump, 10, 62); err != nil || r.bump < 0 {
+	bump := cmp.Or(v.bumpRevision, "0")
+	if v.bump, err = strconv.ParseInt(bump, 10, 62); err != nil || v.bump < 0 {
 		return c.Usage("--bump-revision %q: want 0 or more", bump)
 	}
-	r.Restored, err = command.ParseWhen(c.String("restored-at"), time.Now())
+	v.Restored, err = command.ParseWhen(v.restoredAt, time.Now())
 	return err
 }
 
 // openRestore fetches the restore point, and sets o.Restore and o.Etcd. The caller must close the result.
-func (r *ReconcileRequest) openRestore(ctx context.Context, s *command.Session, stored *ObjectRepo, o *verify.Options,
-) (*backupObjects, error) {
+func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, stored *past.Repo,
+	o *verify.Options,
+) (*past.Objects, error) {
 	var running object.ClusterID
 	var etcd *verify.Etcd
 	access, unreachable := s.Access()
 	if unreachable == nil {
-		access.Timeout = keyscmd.LiveTimeout
+		access.Timeout = past.LiveTimeout
 		if etcd, unreachable = verify.FindEtcd(ctx, access.Credentials(), access.Endpoints); etcd != nil {
 			running = etcd.ID
 		}
@@ -54,7 +55,7 @@ func (r *ReconcileRequest) openRestore(ctx context.Context, s *command.Session, 
 		return nil, err
 	}
 	records = append(records, claimed...)
-	l, err := r.locateRestored(ctx, stored,
+	l, err := v.locateRestored(ctx, stored,
 		verify.ChooseRecord(records, running, func(repo.Successor) bool { return true }))
 	if err != nil {
 		return nil, err
@@ -62,7 +63,7 @@ func (r *ReconcileRequest) openRestore(ctx context.Context, s *command.Session, 
 	shown := l.Resolved()
 	shown.Current = object.Timeline{} // after a restore, another timeline always continues
 	s.NotePoint("", shown)
-	objects, err := stored.objectsAt(ctx, l)
+	objects, err := stored.OpenObjects(ctx, l)
 	if err != nil {
 		return nil, err
 	}
@@ -77,20 +78,20 @@ func (r *ReconcileRequest) openRestore(ctx context.Context, s *command.Session, 
 	if unreachable != nil {
 		s.Note("API servers are not compared with etcd itself: %v", unreachable)
 	}
-	o.Restore = r.describeRestore(l, records, running)
+	o.Restore = v.describeRestore(l, records, running)
 	return objects, nil
 }
 
 // locateRestored locates the point that was named, else that of a record, else the newest.
-func (r *ReconcileRequest) locateRestored(ctx context.Context, stored *ObjectRepo, record *repo.Successor,
+func (v *verifyOptions) locateRestored(ctx context.Context, stored *past.Repo, record *repo.Successor,
 ) (*point.Located, error) {
 	locate := func(p point.Point) (*point.Located, error) {
-		p.Without = r.At.Without
-		return point.Locate(ctx, stored.View.Repo, p, point.Options{Identities: stored.View.Identities})
+		p.Without = v.At.Without
+		return stored.Locate(ctx, p)
 	}
 	if record == nil ||
-		r.namesPoint() && r.At != (point.Point{Revision: record.Revision, Without: r.At.Without}) {
-		return locate(r.At)
+		v.namesPoint() && v.At != (point.Point{Revision: record.Revision, Without: v.At.Without}) {
+		return locate(v.At)
 	}
 	l, err := locate(point.Point{ID: record.From, Revision: record.Revision})
 	if err != nil { // that snapshot may have been pruned
@@ -103,14 +104,14 @@ func (r *ReconcileRequest) locateRestored(ctx context.Context, stored *ObjectRep
 }
 
 // describeRestore combines what the caller knows with the records.
-func (r *ReconcileRequest) describeRestore(l *point.Located, records []repo.Successor,
+func (v *verifyOptions) describeRestore(l *point.Located, records []repo.Successor,
 	running object.ClusterID,
 ) verify.Restore {
 	at := verify.Restore{
-		Timeline: l.Timeline, Revision: int64(l.Revision), Time: r.Restored, Running: running,
+		Timeline: l.Timeline, Revision: int64(l.Revision), Time: v.Restored, Running: running,
 	}
-	at.NewRevision = max(r.NewRevision, at.Revision+r.bump)
-	if !r.Restored.IsZero() {
+	at.NewRevision = max(v.NewRevision, at.Revision+v.bump)
+	if !v.Restored.IsZero() {
 		return at
 	}
 	if at.Record = verify.ChooseRecord(records, running, at.IsPointOf); at.Record != nil {

@@ -1,0 +1,57 @@
+package command
+
+import (
+	"context"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
+)
+
+// ForViewing opens the repository to read keys without a restore.
+func (s *Session) ForViewing(ctx context.Context, standby StandbyOptions) (o backup.ViewOptions, err error) {
+	o.Note, o.Progress, o.StandbyCache = func(n string) { s.Note("%s", n) }, s.Bars.Update, standby.Cache(s)
+	if o.Standby, err = standby.Dir(s); err != nil {
+		return o, err
+	}
+	o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx)
+	return o, err
+}
+
+// SpanOptions name the restore points at which a history or a comparison begins and ends.
+type SpanOptions struct{ First, Last PointOptions }
+
+// Flags returns --from-revision, --from-time, and the flags of the last point.
+func (o *SpanOptions) Flags() []*Flag {
+	return append([]*Flag{
+		String(&o.First.Revision, "from-revision", "begin with this `REVISION`"),
+		String(&o.First.Time, "from-time", "begin at this `TIME`, as in -15m"),
+	}, o.Last.Flags()...)
+}
+
+// Points checks the options, and notes what relative times mean.
+func (o *SpanOptions) Points(c *Call) (first, last point.Point, err error) {
+	o.First.From, o.First.Without = true, o.Last.Without
+	if first, err = o.First.Point(c); err == nil {
+		last, err = o.Last.Point(c)
+	}
+	return first, last, err
+}
+
+// NoteSpan reports what is unexpected about a span before its changes are printed.
+func (c *Call) NoteSpan(span *point.Span) {
+	if span.Current != (object.Timeline{}) {
+		c.Note("history of timeline %s, not of the current %s", span.Timeline, span.Current)
+	}
+	for _, n := range span.Notes {
+		c.Note("%s", n)
+	}
+}
+
+// NoteIncomplete says so if a span begins before its changes are all known.
+func (c *Call) NoteIncomplete(span *point.Span) {
+	if span.First < span.Complete && span.Complete > 1 {
+		c.Note("complete from revision %d on; before that, only the last change of each key is known",
+			span.Complete)
+	}
+}

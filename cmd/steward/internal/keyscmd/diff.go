@@ -1,0 +1,161 @@
+package keyscmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+type diffOptions struct {
+	rangeOptions
+	live, exact bool
+	span        command.SpanOptions
+	standby     command.StandbyOptions
+}
+
+func diffCommand() *command.Spec {
+	o := new(diffOptions)
+	return &command.Spec{
+		Name: "diff", Summary: "compare two restore points, or one with the live cluster",
+		Args: rangeArgs, AnyArgs: true,
+		Usage: "steward keys diff [KEY [RANGE_END]] --from-... | --live [flags]",
+		Help:  "Compares keys, values and leases. Exits with 3 if something differs.",
+		Details: `The first side is a restore point (--from-...). The second is another one (--id, --to-revision,
+--to-time, or the newest), or the running cluster (--live). By default --live compares with the newest restore
+point. Each key that differs has one line: "-" removed, "+" added, "~" changed. Below it are the values before
+and after. Nothing is restored.
+
+   steward keys diff /registry/secrets/ --prefix --live --keys-only`,
+		Examples: []string{"steward keys diff --from-time -1h --identity steward-identity.txt"},
+		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{
+			command.Bool(&o.live, "live", "compare with the running cluster"),
+			command.Bool(&o.exact, "exact", "also show keys rewritten with the same value"),
+			command.String(&o.span.First.ID, "from-id", "begin at this snapshot `BACKUP`"),
+			command.String(&o.span.First.Timeline, "from-timeline", "`TIMELINE` to begin on, if there are several"),
+		}, o.span.Flags(), o.standby.Flags()),
+		Uses: command.Reading | command.Etcd | command.Spool,
+		Run:  o.run,
+	}
+}
+
+func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
+	command.BoundMemory()
+	if len(s.Arguments) == 0 && !o.fromKey {
+		o.prefix = true // all keys
+	}
+	selected, err := o.keyRange(s.Call)
+	if err != nil {
+		return err
+	}
+	d := &past.Sides{}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	if err := o.openSides(ctx, s, d); err != nil {
+		return err
+	}
+	same := keys.SameValue
+	if o.exact {
+		same = keys.Identical
+	}
+	out := command.NewStream(s.Call, d, "differences", o.differenceText, o.differenceJSON)
+	for diff, err := range keys.Diff(d.Before(ctx, selected), d.After(ctx, selected), same) {
+		if err == nil {
+			err = out.Add(&diff)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := out.End(command.Counted{Count: out.N}); err != nil || out.N == 0 {
+		return err
+	}
+	return command.Wanting(hint.F("{steward keys history KEY} shows when a key was changed"), "%s",
+		term.Counted(out.N, "key differs", "keys differ"))
+}
+
+// openSides finds both restore points before anything is downloaded.
+func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past.Sides) error {
+	from, to, err := o.span.Points(s.Call)
+	switch none := (point.Point{Without: to.Without}); {
+	case err != nil:
+		return err
+	case o.live && to != none:
+		return s.Usage("--live cannot be combined with --id or --to-...")
+	case !o.live && from == none:
+		return s.Usage("missing flag: --from-revision, --from-time, --from-id or --live")
+	}
+	view, err := s.ForViewing(ctx, o.standby)
+	if err != nil {
+		return err
+	}
+	locate := point.Options{Identities: view.Identities}
+	a, err := point.Locate(ctx, view.Repo, from, locate)
+	if err != nil {
+		return err
+	}
+	d.From = a.Resolved()
+	s.NotePoint("from ", d.From)
+	if o.live {
+		etcd, err := s.Access()
+		if err != nil {
+			return err
+		}
+		if err := d.OpenLive(ctx, etcd, "to", s.Note); err != nil {
+			return err
+		}
+		return d.OpenViews(ctx, view, a, nil)
+	}
+	b, err := point.Locate(ctx, view.Repo, to, locate)
+	if err != nil {
+		return err
+	}
+	d.To = b.Resolved()
+	s.NotePoint("to ", b.Resolved())
+	return d.OpenViews(ctx, view, a, b)
+}
+
+func (o *diffOptions) differenceText(d *keys.Difference) string {
+	sign, what := "~", ""
+	switch {
+	case d.Before == nil:
+		sign, what = "+", fmt.Sprintf("revision %d", d.After.ModRevision)
+	case d.After == nil:
+		sign, what = "-", fmt.Sprintf("revision %d", d.Before.ModRevision)
+	default:
+		what = fmt.Sprintf("revision %d -> %d", d.Before.ModRevision, d.After.ModRevision)
+		if d.Before.Lease != d.After.Lease {
+			what += fmt.Sprintf(", lease %x -> %x", d.Before.Lease, d.After.Lease)
+		}
+	}
+	text := fmt.Sprintf("%s %s  (%s)\n", sign, o.Escape(d.Key, false), what)
+	if d.Before != nil && !o.keysOnly {
+		text += fmt.Sprintf("    - %s\n", o.Shorten(d.Before.Value))
+	}
+	if d.After != nil && !o.keysOnly {
+		text += fmt.Sprintf("    + %s\n", o.Shorten(d.After.Value))
+	}
+	return text
+}
+
+func (o *diffOptions) differenceJSON(d *keys.Difference) any {
+	change := "changed"
+	switch {
+	case d.Before == nil:
+		change = "added"
+	case d.After == nil:
+		change = "removed"
+	}
+	return struct {
+		Key    []byte   `json:"key"`
+		Change string   `json:"change"`
+		Before *keyJSON `json:"before,omitempty"`
+		After  *keyJSON `json:"after,omitempty"`
+	}{d.Key, change, o.keyJSON(d.Before), o.keyJSON(d.After)}
+}

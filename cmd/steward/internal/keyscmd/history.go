@@ -1,0 +1,145 @@
+package keyscmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+)
+
+type historyOptions struct {
+	rangeOptions
+	span    command.SpanOptions
+	standby command.StandbyOptions
+}
+
+func historyCommand() *command.Spec {
+	o := new(historyOptions)
+	return &command.Spec{
+		Name: "history", Summary: "list the changes of keys", Args: rangeArgs, AnyArgs: true,
+		Usage: "steward keys history KEY [RANGE_END] [--prefix] [flags]",
+		Help:  "Lists every recorded change, the oldest first. Exits with 3 if there is none.",
+		Details: `Each line has the revision, the time, put or delete, the key, and the beginning of the value.
+"<=" marks the latest possible time of a change that was not recorded at once. The history begins with one
+snapshot, which has the last change of each key. With --from-time or --from-revision, less is downloaded.
+Nothing is restored.`,
+		Examples: []string{
+			"steward keys history /app/config --identity steward-identity.txt",
+			"steward keys history /registry/secrets/ --prefix --from-time -2h --keys-only",
+		},
+		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{o.limitFlag("only the newest `NUMBER` of changes")},
+			o.span.Flags(), o.standby.Flags()),
+		Uses: command.Reading | command.Spool,
+		Run:  o.run,
+	}
+}
+
+func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
+	command.BoundMemory()
+	selected, err := o.keyRange(s.Call)
+	if err != nil {
+		return err
+	}
+	first, last, err := o.span.Points(s.Call)
+	if err != nil {
+		return err
+	}
+	view, err := s.ForViewing(ctx, o.standby)
+	if err != nil {
+		return err
+	}
+	span, err := point.LocateSpan(ctx, view.Repo, first, last, point.Options{Identities: view.Identities})
+	if err != nil {
+		return err
+	}
+	s.NoteSpan(span)
+	n, err := o.printChanges(s.Call, span, backup.History(ctx, span, selected, view))
+	if err != nil {
+		return err
+	}
+	s.NoteIncomplete(span)
+	if n == 0 {
+		return o.notFound(s.Call, "not changed in revisions %d to %d", max(span.First, 1), span.Last)
+	}
+	return nil
+}
+
+// printChanges prints all changes, or the last ones, and counts all.
+func (o *historyOptions) printChanges(c *command.Call, s *point.Span, changes iter.Seq2[keys.Change, error],
+) (n int, err error) {
+	out, limit := o.changeStream(c, s), o.limit
+	var kept []keys.Change // a ring, if there is a limit
+	for ch, err := range changes {
+		if err != nil {
+			return n, err
+		}
+		n++
+		if limit == 0 {
+			if err := out.Add(ch); err != nil {
+				return n, err
+			}
+			continue
+		}
+		ch.KeyValue.Key, ch.KeyValue.Value = bytes.Clone(ch.KeyValue.Key), bytes.Clone(ch.KeyValue.Value)
+		if len(kept) < limit {
+			kept = append(kept, ch)
+		} else {
+			kept[(n-1)%limit] = ch
+		}
+	}
+	for i := range kept {
+		if err := out.Add(kept[(max(0, n-limit)+i)%limit]); err != nil {
+			return n, err
+		}
+	}
+	if more := n - out.N; more > 0 {
+		c.Note("%d older changes are not shown: --limit %d", more, limit)
+	}
+	return n, out.End(command.Counted{Count: out.N})
+}
+
+// changeJSON is one change.
+type changeJSON struct {
+	Revision  object.Revision `json:"revision"`
+	Sub       int64           `json:"sub"`
+	Type      string          `json:"type"`
+	SeenAfter time.Time       `json:"seen_after,omitzero"`
+	SeenBy    time.Time       `json:"seen_by,omitzero"`
+	KV        *keyJSON        `json:"kv"`
+}
+
+func (o *historyOptions) changeStream(c *command.Call, s *point.Span) *command.Stream[keys.Change] {
+	width := max(len("revision"), len(fmt.Sprint(s.Last)))
+	title := fmt.Sprintf("%*s  %-24s  %-6s  %s\n", width, "REVISION", "SEEN", "CHANGE", "KEY, VALUE")
+	text := func(ch keys.Change) string {
+		before := title
+		title = ""
+		what, value := "put", ""
+		if ch.Deleted {
+			what = "delete"
+		} else if !o.keysOnly {
+			value = "  " + o.Shorten(ch.KeyValue.Value)
+		}
+		return before + fmt.Sprintf("%*d  %-24s  %-6s  %s%s\n", width, ch.Revision, screen.ChangeTime(ch.Time),
+			what, o.Escape(ch.KeyValue.Key, false), value)
+	}
+	return command.NewStream(c, s, "changes", text, func(ch keys.Change) any {
+		out := changeJSON{
+			Revision: ch.Revision, Sub: ch.Sub, Type: "PUT", SeenAfter: ch.Time.After,
+			SeenBy: ch.Time.By, KV: o.keyJSON(&ch.KeyValue),
+		}
+		if ch.Deleted {
+			out.Type = "DELETE"
+		}
+		return out
+	})
+}

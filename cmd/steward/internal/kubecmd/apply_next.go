@@ -1,0 +1,74 @@
+package kubecmd
+
+import (
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+)
+
+// commandLine returns the complete command that executes this run's plan, however much later it is typed.
+func (r *applyRun) commandLine() hint.Text {
+	o := r.given
+	words := append(r.selectedObjects(), r.call.Repeat(&o.plan.Into, &o.api.Kubeconfig, &o.api.Context,
+		&o.plan.Partial, &o.plan.NewVolumes, &o.plan.ResumeCronJobs, &o.wait)...)
+	// After the execution, force would overwrite changes that were never shown, such as the user's own fix.
+	if r.DryRun {
+		words = append(words, r.call.Repeat(&o.plan.Force)...)
+	}
+	return hint.F("{%s --yes}", r.call.Complete(hint.F("{steward kube apply %s}", words)))
+}
+
+// selectedObjects returns the words for this run's objects and restore point.
+func (r *applyRun) selectedObjects() []string {
+	o := &r.given.selection
+	return slices.Concat(r.call.Arguments, r.call.Repeat(&o.namespace, &o.everywhere, &o.labels),
+		r.pinnedPoint(), r.sourceFlags())
+}
+
+// commandFor is apply.Options.Command.
+func (r *applyRun) commandFor(verb string, ref kube.Ref) string {
+	if verb == "history" {
+		return r.call.Complete(r.historyOf(ref)).String()
+	}
+	o, words := r.given, objectWords(ref)
+	if ref.Namespace != "" {
+		words = append(words, r.call.Repeat(&o.plan.Into)...)
+	}
+	server := r.call.Repeat(&o.api.Kubeconfig, &o.api.Context)
+	words = slices.Concat(words, r.pinnedPoint(), server, r.sourceFlags())
+	return r.call.Complete(hint.F("{steward kube apply %s}", words)).String()
+}
+
+func (r *applyRun) historyOf(ref kube.Ref) hint.Text {
+	words := append(objectWords(ref), r.sourceFlags()...)
+	return hint.F("{steward kube history %s %s}", words[0], words[1:])
+}
+
+// objectWords returns the words of ref.String, unquoted.
+func objectWords(ref kube.Ref) []string {
+	words := []string{ref.Type()}
+	if ref.Name != "" {
+		words[0] += "/" + term.Clean(ref.Name)
+	}
+	if ref.Namespace != "" {
+		words = append(words, "-n", term.Clean(ref.Namespace))
+	}
+	return words
+}
+
+func (r *applyRun) pinnedPoint() []string {
+	if at := &r.given.point; at.ID != "" {
+		return append([]string{"--id", string(r.Point.Snapshot)}, r.call.Repeat(&at.Revision)...)
+	}
+	return []string{"--to-revision", fmt.Sprint(r.Point.Revision), "--timeline", r.Point.Timeline.String()}
+}
+
+// sourceFlags repeats those flags that lead to the backup which Call.Complete does not add.
+func (r *applyRun) sourceFlags() []string {
+	c, o := r.call, &r.given.objects
+	return c.RepeatEach(&c.Flags.AllowUnsigned, &r.given.point.Without, &o.Prefix, &o.EncryptionConfig,
+		&c.Flags.SpoolDir, &o.Standby.Use, &o.Standby.Skip)
+}

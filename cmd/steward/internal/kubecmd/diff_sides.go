@@ -1,0 +1,146 @@
+package kubecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/restore/kube/api"
+)
+
+// parseSide returns the restore point that an argument names; nil for the live cluster.
+func (o *diffOptions) parseSide(c *command.Call, arg, timeline string) (_ *point.Point, err error) {
+	p := &point.Point{Without: strings.Join(o.point.Without, ",")}
+	number, notNumber := strconv.ParseInt(arg, 10, 64)
+	id, notID := object.ParseSnapshotID(strings.ToUpper(arg))
+	switch {
+	case strings.EqualFold(arg, "live"):
+		return nil, nil
+	case notID == nil:
+		p.ID = id
+		return p, nil
+	case notNumber == nil && number < 1:
+		return nil, c.Usage("revision %s: want 1 or more", arg)
+	case notNumber == nil:
+		p.Revision = object.Revision(number)
+	case command.BackupID(arg) != point.Newest:
+		if p.Time, err = command.ParseWhen(arg, time.Now()); err != nil {
+			return nil, fail.Hint(err, "pass live, newest, a revision, a backup ID, or a time: "+command.WhenHint)
+		}
+	}
+	if timeline != "" {
+		p.Timeline, err = object.ParseTimeline(strings.ToLower(timeline))
+	}
+	return p, fail.New(fail.Usage, err, hint.F("{steward backup list -o wide}"))
+}
+
+// parseSides reads A and B, and rejects the flags that apply to neither.
+func (o *diffOptions) parseSides(c *command.Call) (a, b *point.Point, err error) {
+	a, err = o.parseSide(c, c.Arg(0), cmp.Or(o.fromTimeline, o.point.Timeline))
+	if err == nil {
+		b, err = o.parseSide(c, c.Arg(1), o.point.Timeline)
+	}
+	fixed := func(p *point.Point) bool { return p == nil || p.ID != "" }
+	switch throughAPI := c.Given(&o.api.Kubeconfig, &o.api.Context); {
+	case err != nil:
+	case a == nil && b == nil:
+		err = c.Usage("A and B cannot both be live")
+	case a != nil && b != nil && (throughAPI || o.direct):
+		err = c.Usage("--direct, --kubeconfig and --context require that A or B is live")
+	case throughAPI && o.direct:
+		err = c.Usage("--direct cannot be combined with --kubeconfig or --context")
+	case fixed(a) && (c.Given(&o.fromTimeline) || fixed(b) && c.Given(&o.point.Timeline)):
+		err = c.Usage("a timeline cannot be combined with a backup ID or live")
+	}
+	return a, b, err
+}
+
+// openSides opens the sides that the command line names. It finds both before anything is downloaded.
+func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past.ObjectSides) error {
+	from, to, err := o.parseSides(s.Call)
+	if err != nil {
+		return err
+	}
+	labels := [2]string{"from", "to"}
+	if d.LiveFirst = from == nil; d.LiveFirst {
+		from, to, labels = to, nil, [2]string{"to", "from"}
+	}
+	if d.Repo, err = o.objects.openRepo(ctx, s); err != nil {
+		return err
+	}
+	a, err := d.Repo.Locate(ctx, *from)
+	if err != nil {
+		return hintArguments(err)
+	}
+	d.From = a.Resolved()
+	s.NotePoint(labels[0]+" ", d.From)
+	if to == nil {
+		return o.openCluster(ctx, s, d, a, labels[1])
+	}
+	b, err := d.Repo.Locate(ctx, *to)
+	if err != nil {
+		return hintArguments(err)
+	}
+	d.To = b.Resolved()
+	s.NotePoint(labels[1]+" ", b.Resolved())
+	return d.OpenReaders(ctx, a, b)
+}
+
+// hintArguments rewords a hint that names the flags of a restore point, for which this command has arguments.
+func hintArguments(err error) error {
+	reworded := strings.NewReplacer("--to-revision ", "revision ", "--to-time ", "").Replace(fail.HintOf(err))
+	if reworded == fail.HintOf(err) {
+		return err
+	}
+	return fail.Hint(err, hint.Parse(reworded))
+}
+
+// openCluster opens a restore point and the live cluster.
+func (o *diffOptions) openCluster(ctx context.Context, s *command.Session, d *past.ObjectSides,
+	a *point.Located, label string,
+) error {
+	if !o.direct && (!s.Given(&s.Flags.Endpoints) || s.Given(&o.api.Kubeconfig, &o.api.Context)) {
+		client, err := api.Connect(o.api)
+		if err == nil {
+			s.Note("%s the API server at %s", label, client.Server())
+			return openServer(ctx, d, a, client)
+		}
+		if !errors.Is(err, api.ErrNoKubeconfig) || s.Given(&o.api.Context) {
+			return err
+		}
+		s.Note("%v: reading the live objects from etcd", err)
+	}
+	etcd, err := s.Access()
+	if err != nil {
+		return err
+	}
+	if err := d.OpenLive(ctx, etcd, label, s.Note); err != nil {
+		return err
+	}
+	return d.OpenReaders(ctx, a, nil)
+}
+
+func openServer(ctx context.Context, d *past.ObjectSides, a *point.Located, client *api.Client) error {
+	if err := d.OpenReaders(ctx, a, nil); err != nil {
+		return err
+	}
+	err := d.OpenServer(ctx, client)
+	if fail.AdviceOf(err).IsZero() || errors.Is(err, api.ErrOtherCluster) {
+		return err
+	}
+	return fail.Hint(err, directHint(err))
+}
+
+// directHint returns the ways around an error of the API server.
+func directHint(err error) hint.Text {
+	return hint.Join(", or: ", hint.Plain("add --direct to read from etcd"), fail.AdviceOf(err))
+}

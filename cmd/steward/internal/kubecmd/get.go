@@ -1,0 +1,136 @@
+package kubecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/inspect"
+)
+
+type getOptions struct {
+	selection     selection
+	point         command.PointOptions
+	objects       ObjectOptions
+	managedFields bool
+}
+
+func getCommand() *command.Spec {
+	o := new(getOptions)
+	return &command.Spec{
+		Name: "get", Summary: "print the objects of a restore point, as kubectl does", Args: "[TYPE] [NAME]",
+		Usage: "steward kube get [TYPE[,TYPE][/NAME] | TYPE NAME] [flags]",
+		Help: `Reads the repository alone. YAML and JSON show the values of Secrets.
+Exits with 3 if nothing matches, or if requested content cannot be read.`,
+		Details: `Neither etcd nor an API server is used. By default it reads the newest restore point and the
+namespace "default". Without a TYPE it prints all types.` + objectDetails,
+		Examples: []string{
+			"steward kube get deploy,svc -n shop --to-time -15m",
+			"steward kube get secret/db -n shop -o yaml",
+			"steward kube get -A -l app=web -o name",
+		},
+		Flags: slices.Concat(o.selection.flags(command.ChangesNothing), []*command.Flag{
+			command.Bool(&o.managedFields, "show-managed-fields", "keep metadata.managedFields in YAML and JSON"),
+		}, o.point.Flags(), o.objects.Flags()),
+		Uses: command.Reading | command.ObjectFormats | command.Spool, Infer: true,
+		Run: o.run,
+	}
+}
+
+func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
+	command.BoundMemory()
+	output := inspect.Options{Format: s.Flags.Output, ManagedFields: o.managedFields, Now: time.Now()}
+	if o.managedFields && output.Format != "yaml" && output.Format != "json" {
+		return s.Usage("--show-managed-fields needs -o yaml or -o json")
+	}
+	q, types, err := o.selection.parse(s.Call, strings.Join(s.Arguments, "/"))
+	if err != nil {
+		return err
+	}
+	at, err := o.point.Point(s.Call)
+	if err != nil {
+		return err
+	}
+	b, err := o.objects.openAt(ctx, s, at)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.Close()) }()
+	if q.Types, err = resolveTypes(ctx, b.Reader, b.Discover, types); err != nil {
+		return err
+	}
+	if q.Namespace == "" && !o.selection.everywhere {
+		q.Namespace = "default"
+	}
+	s.Bars.Close(true)
+	l, err := inspect.Print(ctx, s.Stdout, b.Reader, q, output)
+	if err != nil {
+		return err
+	}
+	noteObjectProblems(s.Call, l.Problems, fail.HintOf(l.FirstUnread))
+	switch {
+	case l.Unread > 0:
+		return command.Wanting(fail.AdviceOf(l.FirstUnread), "%s cannot be read",
+			term.Counted(l.Unread, "object", "objects"))
+	case l.Printed == 0:
+		return explainNoMatch(ctx, b, q)
+	}
+	return nil
+}
+
+// noteObjectProblems prints warnings, and each hint once. The caller prints the final hint.
+func noteObjectProblems(c *command.Call, problems inspect.Problems, final string) {
+	shown := map[string]bool{"": true, final: true}
+	for _, p := range problems {
+		if c.Note("warning: %s", p); !shown[p.Hint] {
+			c.Note("hint: %s", hint.Parse(p.Hint))
+		}
+		shown[p.Hint] = true
+	}
+}
+
+// explainNoMatch returns the result of a query without objects. Its hint points to other namespaces, similar
+// names or earlier times.
+func explainNoMatch(ctx context.Context, b *past.Objects, q kube.Query) error {
+	subject, advice := "objects", "if it was deleted, read an earlier restore point, as in --to-time -1h"
+	if len(q.Types) == 1 {
+		subject = q.Types[0].String()
+	}
+	message := fmt.Sprintf("%s %q not found", subject, q.Name)
+	if q.Name == "" {
+		message, advice = "no "+subject+" found", strings.Replace(advice, "it was", "they were", 1)
+	}
+	if !q.Selector.Empty() {
+		message += " with labels " + q.Selector.String()
+	}
+	if q.Namespace != "" && (len(q.Types) != 1 || q.Types[0].Namespaced) {
+		message += fmt.Sprintf(" in namespace %q", q.Namespace)
+	}
+	similar, elsewhere := "", false
+	for o, err := range b.Objects(ctx, kube.Query{Types: q.Types, Selector: q.Selector}) {
+		switch {
+		case err != nil:
+			return err
+		case q.Name == "" || o.Name == q.Name:
+			elsewhere = true
+		case q.Namespace == "" || o.Namespace == "" || o.Namespace == q.Namespace:
+			similar = command.Resembling(q.Name, []string{similar, o.Name})
+		}
+	}
+	switch {
+	case similar != "":
+		advice = fmt.Sprintf("did you mean %.253q? %s", similar, advice)
+	case elsewhere && q.Namespace != "":
+		advice = "-A finds matches in other namespaces; " + advice
+	}
+	return command.Wanting(advice, "%s at revision %d", message, b.Point.Revision)
+}

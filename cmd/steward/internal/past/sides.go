@@ -1,0 +1,114 @@
+package past
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
+	"etcd-steward/restore/kube"
+)
+
+// Sides are two states of the keys. The caller sets From, and To for a restore point.
+type Sides struct {
+	From point.Resolved `json:"from"`
+	To   any            `json:"to"` // a point.Resolved, a liveSide or a serverSide
+
+	Before, After kube.Source `json:"-"`
+	close         []func() error
+}
+
+// Close frees the snapshots and the connection.
+func (d *Sides) Close() (err error) {
+	for _, f := range d.close {
+		err = errors.Join(err, f())
+	}
+	return err
+}
+
+// OpenViews downloads the snapshots, or the one that both points begin with. b is nil for the live cluster.
+func (d *Sides) OpenViews(ctx context.Context, o backup.ViewOptions, a, b *point.Located) error {
+	v, err := backup.OpenView(ctx, a.Snapshot, o)
+	if err != nil {
+		return err
+	}
+	d.close = append(d.close, v.Close)
+	d.Before = sourceAt(v, a)
+	if b == nil {
+		return nil
+	}
+	if b.Snapshot.ID != a.Snapshot.ID {
+		if v, err = backup.OpenView(ctx, b.Snapshot, o); err != nil {
+			return err
+		}
+		d.close = append(d.close, v.Close)
+	}
+	d.After = sourceAt(v, b)
+	return nil
+}
+
+// sourceAt returns the keys of a restore point that begins with the snapshot of a view.
+func sourceAt(v *backup.View, l *point.Located) kube.Source {
+	return func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
+		return v.Get(ctx, l, r)
+	}
+}
+
+// liveSide is the running cluster.
+type liveSide struct {
+	Live      bool             `json:"live"`
+	ClusterID object.ClusterID `json:"cluster_id"`
+	Revision  int64            `json:"revision"`
+	Endpoints []string         `json:"endpoints"`
+}
+
+// LiveTimeout bounds the first request to a running cluster. Only the context bounds those for keys.
+const LiveTimeout = 5 * time.Second
+
+// OpenLive makes the running cluster the second side, at its present revision. Its note begins with label.
+func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access, label string, note func(string, ...any),
+) error {
+	cli, err := clientv3.New(clientv3.Config{
+		Endpoints: etcd.Endpoints, TLS: etcd.TLS, Username: etcd.Username, Password: etcd.Password,
+		DialTimeout: LiveTimeout, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithNoProxy()}, Context: ctx,
+	})
+	if err != nil {
+		return fmt.Errorf("connect to %v: %w", etcd.Endpoints, err)
+	}
+	d.close = append(d.close, cli.Close)
+	first, cancel := context.WithTimeout(ctx, LiveTimeout)
+	defer cancel()
+	resp, err := cli.Get(first, "\x00")
+	if err != nil {
+		return fail.New(fail.Failed, fmt.Errorf("read the newest revision from %v: %w", etcd.Endpoints, err),
+			hint.F("check --endpoints, --cacert, --cert and --key: {steward config show}"))
+	}
+	at := liveSide{
+		Live: true, ClusterID: object.ClusterID(resp.Header.ClusterId), Revision: resp.Header.Revision,
+		Endpoints: etcd.Endpoints,
+	}
+	d.To = at
+	note("%s the cluster at %v, revision %d", label, etcd.Endpoints, at.Revision)
+	if at.ClusterID != d.From.Timeline.Cluster {
+		note("warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
+			d.From.Timeline.Cluster, at.ClusterID)
+	}
+	d.After = func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
+		return keys.Live(ctx, cli, r, at.Revision)
+	}
+	return nil
+}
