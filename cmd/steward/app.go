@@ -12,7 +12,10 @@ import (
 	"etcd-steward/cmd/steward/internal/keyscmd"
 	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/cmd/steward/internal/maintaincmd"
+	"etcd-steward/cmd/steward/internal/membercmd"
+	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/setupcmd"
+	"etcd-steward/cmd/steward/internal/tlscmd"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 )
@@ -20,6 +23,8 @@ import (
 // Options are what a test can replace.
 type Options struct {
 	command.Env
+	// Kinds are further kinds of plan.
+	Kinds []plancmd.Kind
 }
 
 // Defaults returns the options of the real program.
@@ -41,6 +46,12 @@ func Run(o Options, args []string) fail.Code {
 
 // Tree returns all commands, for one run.
 func Tree(o Options) *command.Tree {
+	kinds := append([]plancmd.Kind{
+		membercmd.ChangeKind(),
+		membercmd.UpgradeKind(),
+		tlscmd.Kind(),
+		restoreKind{},
+	}, o.Kinds...)
 	return command.NewTree(rootCommand(
 		setupcmd.Setup(),
 
@@ -52,10 +63,7 @@ func Tree(o Options) *command.Tree {
 
 		backupcmd.Identity(),
 
-		command.Old(command.Group("member", "list, add, join, replace and remove members of a cluster",
-			memberListCommand(), memberAddCommand(), memberJoinCommand(), memberReplaceCommand(),
-			memberRemoveCommand(), memberPromoteCommand(), memberUpdateCommand(),
-			memberMoveLeaderCommand(), memberUpgradeGroup())),
+		membercmd.Command(),
 
 		command.Old(healthcmd.HealthCommand()),
 
@@ -63,14 +71,13 @@ func Tree(o Options) *command.Tree {
 
 		command.Old(healthcmd.AuditCommand()),
 
-		command.Old(tlsGroup()),
+		tlscmd.Command(),
 
 		kubecmd.Command(),
 
 		keyscmd.Command(),
 
-		command.Old(command.Group("plan", "list, resume and roll back multi-host plans", planListCommand(), planShowCommand(),
-			planStatusCommand(), planRunCommand(), planRollbackCommand(), planCloseCommand())),
+		plancmd.Command(kinds...),
 
 		command.Old(healthcmd.DoctorCommand()),
 

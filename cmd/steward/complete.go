@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
@@ -188,11 +189,11 @@ func memberNames(ctx context.Context, s *command.Session) (names []string, err e
 
 // planNames returns the IDs of the plans, the open one first.
 func planNames(ctx context.Context, s *command.Session) (ids []string, err error) {
-	all, err := openPlans(ctx, s)
+	all, err := plancmd.Open(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	listed, err := all.store.List(ctx)
+	listed, err := all.Store.List(ctx)
 	for _, p := range listed {
 		ids = append(ids, p.ID)
 	}

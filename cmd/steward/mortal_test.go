@@ -28,7 +28,6 @@ func mortalSteward() {
 	if os.Getenv(reportVariable) != "" {
 		o.PlanHook = reportPoint
 	}
-	planHook = o.PlanHook
 	os.Exit(int(Run(o, os.Args[1:])))
 }
 

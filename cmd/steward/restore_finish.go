@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
-	"etcd-steward/membership"
 	"etcd-steward/restore"
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
@@ -136,15 +136,7 @@ func grow(ctx context.Context, s *command.Session, members []cluster.Member) err
 	for i, m := range members {
 		s.Note("adding %s; if it still has old data, add --set-aside to the command that you type there",
 			m.Name)
-		c, err := newChange(ctx, s, host.Add)
-		var draft plan.Plan
-		if err == nil {
-			draft, err = c.origin.Add(membership.Newcomer{Name: m.Name, PeerURL: m.PeerURLs[0]})
-		}
-		if err == nil {
-			err = c.carryOut(ctx, draft)
-		}
-		if err != nil {
+		if err := membercmd.Add(ctx, s, m.Name, m.PeerURLs[0]); err != nil {
 			var commands []string
 			for _, left := range members[i:] {
 				commands = append(commands, addCommand(left))

@@ -15,41 +15,41 @@ import (
 
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 )
 
-// testKind is a kind of plan for the scripts. Its steps create files in the directory $WORLD, fail while a
-// file <step>.sick exists, and hang while a file <step>.stuck exists.
 const testKind = "test-files"
 
-func init() {
-	others := planActions
-	planActions = func(ctx context.Context, j *joined) (plan.Actions, error) {
-		if j.plan.Kind != testKind {
-			return others(ctx, j)
-		}
-		dir := os.Getenv("WORLD")
-		return plan.Actions{"file": {
-			Do: func(ctx context.Context, t *plan.Task) error {
-				if _, err := os.Stat(filepath.Join(dir, t.Step.Name+".stuck")); err == nil {
-					<-ctx.Done()
-					return ctx.Err()
-				}
-				if _, err := os.Stat(filepath.Join(dir, t.Step.Name+".sick")); err == nil {
-					return fmt.Errorf("%s is sick", t.Step.Name)
-				}
-				return os.WriteFile(filepath.Join(dir, t.Step.Name), nil, 0o600)
-			},
-			Undo: func(_ context.Context, t *plan.Task) error {
-				if err := os.Remove(filepath.Join(dir, t.Step.Name)); !errors.Is(err, os.ErrNotExist) {
-					return err
-				}
-				return nil
-			},
-		}}, nil
-	}
+// fileKind is a kind of plan for the scripts. Its steps create files in the directory $WORLD, fail while a
+// file <step>.sick exists, and hang while a file <step>.stuck exists.
+type fileKind struct{ plancmd.Base }
+
+func (fileKind) Owns(name string) bool { return name == testKind }
+
+func (fileKind) Prepare(_ context.Context, j *plancmd.Joined) error {
+	dir := os.Getenv("WORLD")
+	j.Runner.Actions = plan.Actions{"file": {
+		Do: func(ctx context.Context, t *plan.Task) error {
+			if _, err := os.Stat(filepath.Join(dir, t.Step.Name+".stuck")); err == nil {
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			if _, err := os.Stat(filepath.Join(dir, t.Step.Name+".sick")); err == nil {
+				return fmt.Errorf("%s is sick", t.Step.Name)
+			}
+			return os.WriteFile(filepath.Join(dir, t.Step.Name), nil, 0o600)
+		},
+		Undo: func(_ context.Context, t *plan.Task) error {
+			if err := os.Remove(filepath.Join(dir, t.Step.Name)); !errors.Is(err, os.ErrNotExist) {
+				return err
+			}
+			return nil
+		},
+	}}
+	return nil
 }
 
 // planner is a program for the scripts: `planner [--state-dir DIR] STEP...` opens a plan and prints its ID. A
@@ -63,11 +63,11 @@ func openTestPlan(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	all, err := openPlans(ctx, s)
+	all, err := plancmd.Open(ctx, s)
 	if err != nil {
 		return err
 	}
-	r, err := all.store.Runner(ctx, p, nil)
+	r, err := all.Store.Runner(ctx, p, nil)
 	if err != nil {
 		return err
 	}

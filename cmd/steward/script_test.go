@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -31,6 +32,7 @@ func TestMain(m *testing.M) {
 // confined returns options without this host's configuration and daemon.
 func confined() Options {
 	o := Defaults()
+	o.Kinds = []plancmd.Kind{fileKind{}}
 	o.Sources = config.Options{
 		Flags: []config.Flag{{Name: "the test", Field: "listen", Value: lab.NoListener}},
 	}

@@ -1,0 +1,91 @@
+package membercmd
+
+import (
+	"context"
+	"os"
+	"slices"
+
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+// A DaemonTask starts stewardd on a master that was restored or has joined. It is zero if stewardd runs.
+type DaemonTask struct {
+	command hint.Text
+	// withoutCode replaces a command that needs the join code.
+	withoutCode hint.Text
+	// afterPlanner is set on the other masters of a restore. They trust it only once its planner has joined.
+	afterPlanner bool
+}
+
+// FindDaemonTask returns what is left to do here. It does not start the daemon itself: only a person has the
+// S3 keys that it may keep.
+func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*command.SurveyTimeout)
+	defer cancel()
+	if status.Ask(ctx, s.Config.Listen) != nil {
+		return DaemonTask{}
+	}
+	if service, _ := provision.InspectService(ctx); service.Active {
+		return DaemonTask{}
+	}
+	if path := s.Config.Path(); len(s.Config.Clusters) > 1 || path != "" && path != config.DefaultPath {
+		return DaemonTask{command: hint.F("{systemctl enable --now stewardd}")} // setup refuses these
+	}
+	if mustJoin(ctx, s) {
+		return DaemonTask{command: setupHint(s, "--join"), withoutCode: setupHint(s, "--new-code")}
+	}
+	return DaemonTask{command: setupHint(s)}
+}
+
+func setupHint(s *command.Session, flags ...string) hint.Text {
+	if s.ClusterName() == "" && s.Config.Path() == "" && s.Restored != "" && s.Restored != config.DefaultCluster {
+		flags = append(flags, "--cluster", s.Restored)
+	}
+	line := hint.F("{steward setup %s}", slices.Concat(flags, s.StoreArgs(), s.Repeat(&s.Flags.Etcd)))
+	if os.Getenv("AWS_ACCESS_KEY_ID") != "" { // setup would give the operator's keys to the daemon
+		return hint.F("{env -u AWS_ACCESS_KEY_ID -u AWS_SECRET_ACCESS_KEY %s}", line)
+	}
+	return line
+}
+
+// mustJoin reports whether the store has a roster without this machine's key.
+func mustJoin(ctx context.Context, s *command.Session) bool {
+	if len(s.Repos) == 0 { // the store is unreachable
+		return s.Config.Trust.RosterKey != ""
+	}
+	return provision.MustJoin(ctx, s.Config, s.Repos[0])
+}
+
+// PrintItem adds the task to a checklist.
+func (d DaemonTask) PrintItem(page *term.Page) {
+	if d.command.IsZero() {
+		return
+	}
+	page.Line("[ ] Start stewardd. Until then, this master takes NO BACKUPS:")
+	page.Line("      %s", d.command)
+	switch {
+	case d.withoutCode.IsZero():
+	case d.afterPlanner:
+		page.Line("    Do so first on the master that has planned the restore.")
+	default:
+		page.Line("    If the join code is lost, instead:")
+		page.Line("      %s", d.withoutCode)
+	}
+}
+
+// NoteDaemonTask ends a command that has no other checklist.
+func NoteDaemonTask(ctx context.Context, s *command.Session, afterPlanner bool) {
+	if d := FindDaemonTask(ctx, s); !d.command.IsZero() {
+		d.afterPlanner = afterPlanner
+		_ = s.PrintTo(s.Stderr, func(page *term.Page) {
+			page.Line("")
+			page.Line("Left for you:")
+			d.PrintItem(page)
+		})
+	}
+}

@@ -1,0 +1,18 @@
+// Package membercmd has the commands of `steward member`, and their two kinds of plan: changes of members,
+// and upgrades.
+package membercmd
+
+import (
+	"etcd-steward/cmd/steward/internal/command"
+)
+
+// Command returns `steward member`.
+func Command() *command.Spec {
+	return &command.Spec{
+		Name: "member", Summary: "list, add, join, replace and remove members of a cluster",
+		Commands: []*command.Spec{
+			listCommand(), addCommand(), joinCommand(), replaceCommand(), removeCommand(), promoteCommand(),
+			updateCommand(), moveLeaderCommand(), upgradeCommand(),
+		},
+	}
+}

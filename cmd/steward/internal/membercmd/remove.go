@@ -1,0 +1,32 @@
+package membercmd
+
+import (
+	"context"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/plan"
+	"etcd-steward/membership"
+)
+
+func removeCommand() *command.Spec {
+	o := new(changeOptions)
+	return &command.Spec{
+		Name: "remove", Aliases: []string{"rm"}, Args: "MEMBER", Summary: "remove a member",
+		Help: `MEMBER is a hexadecimal ID, a name or a URL. If it is the leader, the leadership is moved
+first. On the member's machine, etcd is stopped and kept from starting, and its data is renamed. That happens
+at once on this machine; for another one, the command is printed.`,
+		Examples: []string{
+			"steward member remove m3",
+			`steward member remove 8e9e05c52164694d --force "m3 is sold"`,
+		},
+		Flags:   o.flags(),
+		Uses:    changeGroups,
+		Changes: command.ChangesSystem,
+		Run: func(ctx context.Context, s *command.Session) error {
+			return o.changeMembers(ctx, s, host.Remove, func(from membership.Origin) (plan.Plan, error) {
+				return from.Remove(s.Arg(0))
+			})
+		},
+	}
+}

@@ -1,0 +1,63 @@
+package membercmd
+
+import (
+	"context"
+	"net"
+	"net/url"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/plan"
+	"etcd-steward/membership"
+)
+
+type updateOptions struct {
+	changeOptions
+	clientURLs []string
+}
+
+func updateCommand() *command.Spec {
+	o := new(updateOptions)
+	return &command.Spec{
+		Name: "update", Args: "MEMBER PEER_URL", Summary: "change the peer URL of a member",
+		Usage: "steward member update MEMBER PEER_URL [--client-url URL] [flags]",
+		Help: `For a member whose address has changed and whose data is intact. Separate several URLs with
+commas. On the member's machine, etcd's configuration is changed and etcd is restarted. That happens at once
+on this machine; for another one, the command is printed.`,
+		Examples: []string{
+			"steward member update m1 https://10.0.0.1:2380",
+			`steward member update m1 https://10.0.0.1:2380 \
+  --client-url https://10.0.0.1:2379`,
+		},
+		Flags: o.flags(command.LooseList(&o.clientURLs, "client-url",
+			"`URL` that the member advertises to clients (default: unchanged)")),
+		Uses:    changeGroups,
+		Changes: command.ChangesSystem,
+		Run:     o.run,
+	}
+}
+
+func (o *updateOptions) run(ctx context.Context, s *command.Session) error {
+	to := membership.Address{PeerURLs: strings.Split(s.Arg(1), ","), ClientURLs: o.clientURLs}
+	return o.changeMembers(ctx, s, host.Other, func(from membership.Origin) (plan.Plan, error) {
+		return from.Update(s.Arg(0), to, allListen(ctx, to.PeerURLs))
+	})
+}
+
+// allListen reports whether every URL accepts connections already.
+func allListen(ctx context.Context, urls []string) bool {
+	for _, raw := range urls {
+		u, err := url.Parse(raw)
+		if err != nil {
+			return false
+		}
+		conn, err := (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, "tcp", u.Host)
+		if err != nil {
+			return false
+		}
+		_ = conn.Close()
+	}
+	return true
+}

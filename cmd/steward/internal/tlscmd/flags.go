@@ -1,0 +1,62 @@
+package tlscmd
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
+)
+
+func roleFlag(roles *[]string) *command.Flag {
+	return command.List(roles, "role", "only this `ROLE`, such as server, peer, admin or apiserver; may be repeated")
+}
+
+func hostFlag(hosts *[]string) *command.Flag {
+	return command.List(hosts, "host", "further DNS `NAME` or IP address; may be repeated")
+}
+
+func keyTypeFlag(name *string) *command.Flag {
+	return command.String(name, "key-type", "`TYPE`: p256, p384, p521, rsa2048, rsa3072, rsa4096, ed25519")
+}
+
+func trustSubjectFlag(trust *bool) *command.Flag {
+	return command.Bool(trust, "trust-subject", "keep a subject despite a wrong key or an unknown CA")
+}
+
+func newNamesFlag(allow *bool) *command.Flag {
+	return command.Bool(allow, "allow-new-names", "accept another common name, and fewer hosts than before")
+}
+
+func validityFlag(text *string) *command.Flag {
+	return command.String(text, "validity", "`DURATION` of certificates, as in 90d (default: 1y)")
+}
+
+// parseValidity returns the value of --validity; 0 if it is not set.
+func parseValidity(c *command.Call, typed string) (time.Duration, error) {
+	if typed == "" {
+		return 0, nil
+	}
+	text := typed
+	if number, ok := strings.CutSuffix(text, "y"); ok {
+		if years, err := strconv.ParseUint(number, 10, 16); err == nil {
+			text = strconv.FormatUint(years*365, 10) + "d"
+		}
+	}
+	d, err := config.ParseDuration(text)
+	if err != nil || time.Duration(d) < time.Second {
+		return 0, c.Usage("--validity %s: want a duration such as 12h, 90d or 2y", typed)
+	}
+	return time.Duration(d), nil
+}
+
+// rejectFlags returns an error if one of the flags is set.
+func rejectFlags(c *command.Call, when string, flags ...command.Variable) error {
+	for _, flag := range flags {
+		if c.Given(flag) {
+			return c.Usage("%s cannot be used %s", c.FlagName(flag), when)
+		}
+	}
+	return nil
+}

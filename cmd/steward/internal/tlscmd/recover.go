@@ -1,0 +1,219 @@
+package tlscmd
+
+import (
+	"cmp"
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki"
+	"etcd-steward/membership/pki/cadir"
+	"etcd-steward/membership/pki/repair"
+)
+
+type recoverOptions struct {
+	siteOptions
+	ca                      caOptions
+	validity, sign, answers string
+	noRestart, allowOutage  bool
+}
+
+func recoverCommand() *command.Spec {
+	o := new(recoverOptions)
+	return &command.Spec{
+		Name: "recover", Summary: "replace expired certificates, with or without a quorum",
+		Help: `Restart nothing: open connections outlive their certificates, and new ones fail.
+Run this command on one member after the other. It replaces the machine's expired certificates, waits for the
+quorum once a majority has valid ones, and names the next machine. The exit code is 3 while any is left.`,
+		Details: `An expired CA is renewed with the same key. Only then are etcd and the API server restarted.
+The command needs no store, no API server and no running etcd.
+
+With an offline CA:
+   steward tls csr                               # on each member
+   steward tls recover --sign etcd-requests      # on the CA's machine
+   steward tls recover --answers etcd-requests   # on each member`,
+		Examples: []string{"steward tls recover", "steward tls recover --ca etcd-ca --identity ca-identity.txt"},
+		Flags: append(o.ca.flags(), validityFlag(&o.validity),
+			command.String(&o.sign, "sign", "`DIR` of requests to answer; an expired CA is renewed as ca.crt there"),
+			command.String(&o.answers, "answers", "`DIR` or file with the answers of an offline CA"),
+			command.Bool(&o.noRestart, "no-restart", "renew an expired CA's files, and leave the restarts to a second run"),
+			command.Bool(&o.allowOutage, "allow-outage", "restart etcd even if another order would keep the quorum"),
+			newNamesFlag(&o.allowNewNames), trustSubjectFlag(&o.trustSubject)),
+		Uses:    command.WhichEtcd | command.Asking | command.Opening | command.DryRun,
+		Changes: command.ChangesSystem,
+		Run:     o.run,
+	}
+}
+
+// recoverPatience bounds the wait for this machine's etcd and for the quorum.
+const recoverPatience = 3 * time.Minute
+
+type recoverAnswer struct {
+	replacedFiles
+	// Stale are the workloads that still need a restart.
+	Stale   []string      `json:"needs_restart,omitempty"`
+	Members repair.Survey `json:"members,omitempty"`
+	Quorum  bool          `json:"quorum"`
+}
+
+func (o *recoverOptions) run(ctx context.Context, s *command.Session) error {
+	if s.Given(&o.sign) {
+		return o.signForRecovery(ctx, s)
+	}
+	r, err := o.prepareRecovery(ctx, s)
+	if err != nil {
+		return err
+	}
+	a := recoverAnswer{replacedFiles: replacedFiles{r.Changes(), s.Flags.DryRun}, Stale: staleNames(r)}
+	question := "Install these files?"
+	restart := len(r.Stale) > 0 && len(r.Due()) == 0 && !o.noRestart
+	again := hint.F("{steward tls recover %s}", s.RepeatEach(&s.Flags.Config, &o.ca.path, &o.ca.key,
+		&s.Flags.Identities, &o.answers, &o.allowNewNames, &o.validity, &s.Flags.Etcd)).String()
+	if restart {
+		if err := r.CheckOrder(ctx, o.allowOutage, again); err != nil {
+			return err
+		}
+		question = "Continue, and restart " + strings.Join(a.Stale, " and ") + "?"
+		s.Note("The CA has expired, so this command restarts %s.", strings.Join(a.Stale, " and "))
+		s.Note("Restarted members reach only each other. Begin with any member that is down.")
+	}
+	if a.DryRun {
+		return s.Answer(a, a.printChanges)
+	}
+	if len(a.Changes) > 0 || restart {
+		if err := a.confirmChanges(ctx, s.Call, question); err != nil {
+			return err
+		}
+	}
+	if err := r.Install(ctx); err != nil {
+		return err
+	}
+	a.Members, err = r.Finish(ctx, restart, recoverPatience)
+	a.Stale, a.Quorum = staleNames(r), a.Members.Quorum()
+	if !r.Listed() {
+		s.Note("warning: the member list is from this machine's settings, and may be incomplete")
+	}
+	if err = cmp.Or(err, s.Answer(a, a.printRecovery)); err != nil {
+		return err
+	}
+	return r.Verdict(a.Members, again)
+}
+
+func staleNames(r *repair.Recovery) (all []string) {
+	for _, w := range r.Stale {
+		all = append(all, w.Name)
+	}
+	return all
+}
+
+func (o *recoverOptions) prepareRecovery(ctx context.Context, s *command.Session) (*repair.Recovery, error) {
+	validity, err := parseValidity(s.Call, o.validity)
+	misused := rejectFlags(s.Call, "without --answers", &o.allowNewNames)
+	if s.Given(&o.answers) {
+		misused = rejectFlags(s.Call, "with --answers", &o.ca.path, &o.ca.key, &o.validity)
+	}
+	if err = cmp.Or(err, misused); err != nil {
+		return nil, err
+	}
+	s.Note("Restart nothing: open connections outlive their certificates, new ones fail.")
+	site, err := o.openSite(s.Call)
+	if err != nil {
+		return nil, err
+	}
+	r, err := repair.Recover(ctx, site)
+	switch {
+	case err != nil:
+	case s.Given(&o.answers):
+		var answers *repair.Answers
+		if answers, err = repair.ReadAnswers([]string{o.answers}); err == nil {
+			err = r.TakeAnswers(ctx, answers)
+		}
+	case len(r.Due()) > 0:
+		var ca *pki.Authority
+		if ca, err = o.ca.load(ctx, s, true); err == nil {
+			err = r.Sign(ctx, ca, validity)
+		} else if strings.Contains(fail.HintOf(err), "tls init") { // a new CA would not help
+			err = fail.Hint(err, hint.F("pass --ca DIR, or for an offline CA: {steward tls csr}"))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r, r.Check(ctx)
+}
+
+func (a recoverAnswer) printRecovery(p *term.Page) {
+	a.printChanges(p)
+	if slices.ContainsFunc(a.Changes, func(c repair.Change) bool { return c.Roles == nil }) {
+		p.Line("The CA was renewed. Update its other copies from the first file above.")
+	}
+	if len(a.Members) == 0 {
+		return
+	}
+	t := term.NewTable("member", "host", "certificates", "reads")
+	for _, m := range a.Members {
+		t.Row(m.Name, m.Host, string(m.State), map[bool]string{true: "yes", false: "no"}[m.Serves])
+	}
+	p.Line("")
+	p.Table(t)
+	more := term.Counted(a.Members.Lacking(), "more voter", "more voters")
+	switch {
+	case a.Members.Lacking() > 0 && a.Quorum:
+		p.Line("The quorum depends on old connections. A majority needs %s.", more)
+	case a.Members.Lacking() > 0:
+		p.Line("No quorum is reachable yet. A majority needs %s.", more)
+	case a.Quorum:
+		p.Line("A majority has valid certificates, and the cluster has a quorum.")
+	}
+	if len(a.Stale) > 0 {
+		p.Line("Run this command here again later, to restart %s.", strings.Join(a.Stale, " and "))
+	} else if len(a.Members.Remaining()) == 0 {
+		p.Line("All members are recovered. On every master, finish with: %s", hint.F("{steward tls check}").Elsewhere())
+	}
+}
+
+// signForRecovery is `tls issue --csr` for a CA that may have expired.
+func (o *recoverOptions) signForRecovery(ctx context.Context, s *command.Session) error {
+	if err := rejectFlags(s.Call, "with --sign", &o.answers, &o.noRestart, &o.allowNewNames, &o.allowOutage,
+		&o.trustSubject); err != nil {
+		return err
+	}
+	b, err := (&batchOptions{ca: o.ca, validity: o.validity}).newBatch(ctx, s)
+	if err != nil {
+		return err
+	}
+	file, old := filepath.Join(o.sign, "ca.crt"), b.CA
+	earlier, _ := probe.ReadCertificates(file)
+	if b.CA, err = repair.Renewed(old, earlier); err != nil {
+		return err
+	}
+	if err = b.Requests(o.sign); err == nil && !s.Flags.DryRun {
+		err = cadir.Write(cadir.File{Path: file, Data: pki.EncodeCertificates(b.CA.Certificates()...)})
+		if err == nil {
+			err = b.Write()
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return s.Answer(map[string]any{
+		"certificates": b.Issued, "ca": file, "ca_renewed": b.CA != old, "dry_run": s.Flags.DryRun,
+	}, func(p *term.Page) {
+		printIssued(p, b.Issued)
+		if s.Flags.DryRun {
+			p.Line("dry run: nothing was written")
+			return
+		}
+		if b.CA != old {
+			p.Line("The CA was renewed. Replace its certificate with %s.", file)
+		}
+		p.Line("on each member: %s", hint.F("{steward tls recover --answers %s}", o.sign).Elsewhere())
+	})
+}

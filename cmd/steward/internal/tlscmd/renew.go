@@ -1,0 +1,88 @@
+package tlscmd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/renewal"
+	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki/issue"
+)
+
+func renewCommand() *command.Spec {
+	return &command.Spec{
+		Name: "renew", Summary: "renew this machine's certificates that are due, as configured",
+		Help: `steward-renew.timer runs this every hour, and stewardd reports the result. It does nothing
+unless a cluster in the configuration has renew: {enabled: true}. A certificate is due when a third of its
+lifetime is left.`,
+		Examples: []string{"steward tls renew"},
+		Uses:     command.Store | command.Etcd | command.Opening,
+		Changes:  command.ChangesSystem,
+		Run:      runRenew,
+	}
+}
+
+func runRenew(ctx context.Context, s *command.Session) (failed error) {
+	clusters := s.Config.Clusters
+	if s.ClusterName() != "" || s.Given(&s.Flags.Etcd) {
+		cl, err := s.Cluster()
+		if err != nil {
+			return err
+		}
+		clusters = []config.Cluster{*cl}
+	}
+	out := struct {
+		Enabled      bool                `json:"enabled"`
+		Certificates []issue.Certificate `json:"certificates"`
+	}{Certificates: []issue.Certificate{}}
+	for _, cl := range clusters {
+		if !cl.Renew.Enabled {
+			continue
+		}
+		s.Target = command.Target{Cluster: cl.Name}
+		renewed, err := renewCluster(ctx, s, &cl)
+		out.Enabled, out.Certificates = true, append(out.Certificates, renewed...)
+		failed = errors.Join(failed, err, status.MachineRenewals.Record(cl.Name, err, time.Now()))
+	}
+	if failed != nil {
+		for _, c := range out.Certificates {
+			s.Note("renewed %s", c.Cert)
+		}
+		return failed
+	}
+	return s.Answer(out, func(p *term.Page) {
+		switch printIssued(p, out.Certificates); {
+		case !out.Enabled:
+			p.Line("automatic renewal is off; `steward tls issue` renews certificates by hand")
+		case len(out.Certificates) == 0:
+			p.Line("no certificate is due")
+		default:
+			p.Line("renewed, and verified by new handshakes")
+		}
+	})
+}
+
+func renewCluster(ctx context.Context, s *command.Session, cl *config.Cluster) ([]issue.Certificate, error) {
+	site := renewal.Site{
+		Machine: s.Machine(), Etcd: s.EtcdName(), StateDir: s.StateDir(),
+		Now: time.Now(), Identities: s.Identities, Say: s.Note,
+		Plans: func(ctx context.Context) (*planstore.Store, error) {
+			all, err := plancmd.Open(ctx, s)
+			if err != nil {
+				return nil, err
+			}
+			return all.Store, nil
+		},
+		Survey: func(ctx context.Context, b *issue.Batch) error {
+			_, err := surveyForIssue(ctx, s, b)
+			return err
+		},
+	}
+	return site.Renew(ctx, cl)
+}

@@ -1,0 +1,143 @@
+package tlscmd
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/membership/pki"
+	"etcd-steward/membership/pki/cadir"
+	"etcd-steward/membership/pki/rollout"
+)
+
+// rolloutGroups are the shared flags of every command that makes or joins a TLS plan.
+const rolloutGroups = command.Rolling | command.State | command.DryRun
+
+const defaultObserve = 30 * time.Second
+
+// rolloutOptions are those of such a command. The ones for which it declares no flag stay zero.
+type rolloutOptions struct {
+	name  string // of the plan's kind
+	kind  rolloutKind
+	join  plancmd.JoinOptions
+	force string
+
+	// These are fixed in the plan.
+	hosts, apiServers        []string
+	validity, only, retire   string
+	observe                  time.Duration
+	peerPort                 int
+	safe, noHold, unverified bool
+}
+
+func (o *rolloutOptions) flags(own ...*command.Flag) []*command.Flag {
+	return slices.Concat(o.kind.ca.flags(), own, []*command.Flag{
+		validityFlag(&o.validity),
+		command.String(&o.kind.csrDir, "csr-dir", "`DIR` for an external CA's requests and answers"),
+		command.List(&o.hosts, "host", "add this address or DNS `NAME` for every member"),
+		command.List(&o.apiServers, "api-server", "include `HOST`, an API server without a member"),
+		plancmd.ForceFlag(&o.force), o.join.CodeFlag(),
+	})
+}
+
+// restartFlags is flags for the plans that restart members.
+func (o *rolloutOptions) restartFlags(own ...*command.Flag) []*command.Flag {
+	clients, _ := o.kind.Flags()
+	return o.flags(slices.Concat(own, clients, []*command.Flag{
+		command.GoDuration(&o.observe, "observe", "`DURATION` of the search for clients"),
+		command.Bool(&o.noHold, "no-hold", "never delay client packets; some writes may fail"),
+	})...)
+}
+
+// planOptions returns the choices in the flags, for a cluster whose members have these peer URLs.
+func (o *rolloutOptions) planOptions(c *command.Call, members []rollout.Member,
+) (opts rollout.Options, err error) {
+	opts = rollout.Options{
+		Hosts: slices.Clone(o.hosts), Observe: o.observe, Only: rollout.Side(o.only),
+		Unverified: o.unverified, NoHold: o.noHold,
+	}
+	for _, name := range o.apiServers {
+		opts.APIServers = append(opts.APIServers, rollout.HostParty(name))
+	}
+	for i, name := range opts.Hosts {
+		if opts.Hosts[i], err = pki.ParseHost(name); err != nil {
+			return opts, c.Usage("--host: %v", err)
+		}
+	}
+	switch {
+	case !opts.Covers(rollout.PeerSide) && !opts.Covers(rollout.ClientSide):
+		return opts, c.Usage("--only %s: want peer or client", opts.Only)
+	case opts.Only == rollout.PeerSide && len(opts.APIServers) > 0:
+		return opts, c.Usage("--api-server cannot be combined with --only peer")
+	case opts.Observe < 0:
+		return opts, c.Usage("--observe must not be negative")
+	case c.Given(&o.kind.csrDir) && (c.Given(&o.validity) || c.Given(&o.kind.ca.key)):
+		return opts, c.Usage("--csr-dir cannot be combined with --validity or --ca-key")
+	case c.Given(&o.peerPort) && !o.safe:
+		return opts, c.Usage("--peer-port needs --safe")
+	case c.Given(&o.peerPort):
+		opts.PeerPortShift = o.peerPort - lowestPeerPort(members)
+		if opts.PeerPortShift == 0 || o.peerPort < 1 || o.peerPort > 65535 {
+			return opts, c.Usage("--peer-port %d: want a free port", o.peerPort)
+		}
+	case o.safe:
+		opts.PeerPortShift = 1
+	}
+	if o.retire != "" {
+		old, err := cadir.Load(o.retire, cadir.Options{NoKey: true})
+		if err != nil {
+			return opts, err
+		}
+		opts.Retire = string(pki.EncodeCertificates(old.Cert))
+	}
+	opts.Validity, err = parseValidity(c, o.validity)
+	return opts, err
+}
+
+func lowestPeerPort(members []rollout.Member) int {
+	lowest := 1 << 16
+	for _, m := range members {
+		for _, raw := range m.PeerURLs {
+			if u, err := url.Parse(raw); err == nil {
+				port, _ := strconv.Atoi(u.Port())
+				lowest = min(lowest, port)
+			}
+		}
+	}
+	return lowest
+}
+
+// checkSame refuses flags that differ from those with which an open plan was made.
+func (o *rolloutOptions) checkSame(j *plancmd.Joined, b *rollout.Basis) error {
+	opts, err := o.planOptions(j.Call, b.Members)
+	if err != nil {
+		return err
+	}
+	for _, f := range []struct {
+		flag command.Variable
+		same bool
+	}{
+		{&o.hosts, slices.Equal(opts.Hosts, b.Hosts)},
+		{&o.apiServers, slices.Equal(opts.APIServers, b.APIServers)},
+		{&o.observe, opts.Observe == b.Observe},
+		{&o.only, opts.Only == b.Only},
+		{&o.validity, opts.Validity == b.Validity},
+		{&o.safe, opts.PeerPortShift == b.PeerPortShift},
+		{&o.noHold, opts.NoHold == b.NoHold},
+		{&o.unverified, opts.Unverified == b.Unverified},
+		{&o.retire, opts.Retire == b.Retire},
+	} {
+		if j.Given(f.flag) && !f.same {
+			return fail.New(fail.Usage,
+				fmt.Errorf("%s differs from plan %s, which is fixed", j.FlagName(f.flag), j.Plan.ID),
+				hint.F("omit the flag, or start over after: {steward plan rollback %s}", j.Plan.ID))
+		}
+	}
+	return nil
+}
