@@ -149,6 +149,7 @@ func TestHintsGetTheirFlags(t *testing.T) {
 		{"--cluster a --endpoints a:1", hint.F("{steward health --cluster b}"), "steward health --cluster b"},
 		{"--user= --config=-c", hint.F("{steward health}"), "steward health --config=-c --user ''"},
 		{"--user root:secret --store s3://a:secret@b", hint.F("{steward health}"), "steward health"},
+		{"--identity /dev/fd/63", hint.F("{steward drill}"), "steward drill"},
 		{"--identity AGE-SECRET-KEY-1X", hint.F("{steward drill}"), "steward drill"},
 	} {
 		call, err := Tree(Options{}).Parse(strings.Fields("health " + c.given)...)

@@ -16,7 +16,7 @@ type Flag struct {
 	usage, defaultText string
 	variable           Variable
 	value              flag.Value
-	mayBeEmpty         bool
+	mayBeEmpty, rare   bool
 	field, env         string // of the configuration, and of the environment
 	groups             Groups // none for a command's own flag
 	carried            Groups // it is added to hints whose command uses one of these
@@ -111,6 +111,14 @@ func (f *Flag) MayBeEmpty() *Flag {
 func (f *Flag) Sets(field string) *Flag {
 	f.field = field
 	return f
+}
+
+// Rare marks flags that few people need. The short help only names them.
+func Rare(flags ...*Flag) []*Flag {
+	for _, f := range flags {
+		f.rare = true
+	}
+	return flags
 }
 
 // Name returns the flag's name, without dashes.

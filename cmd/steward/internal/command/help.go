@@ -58,7 +58,7 @@ func (s *Spec) help(level helpLevel) string {
 		}
 	}
 	for _, f := range s.Shown() {
-		if level == fullHelp || len(s.Commands) == 0 && f.groups&^DryRun == 0 {
+		if level == fullHelp || len(s.Commands) == 0 && f.groups&^DryRun == 0 && !f.rare {
 			options = append(options, helpRow{f.label(), s.describe(f)})
 		}
 	}
@@ -66,10 +66,10 @@ func (s *Spec) help(level helpLevel) string {
 		options = append(options, helpRow{"--help, -h", "show help"},
 			helpRow{"--help-all", "show help with all details and flags"})
 	} else if len(s.Commands) == 0 {
-		shared = s.sharedRows()
+		shared = s.namedRows()
 	}
 	blocks = append(blocks, level.section("COMMANDS:", commands), level.section("OPTIONS:", options),
-		level.section("SHARED OPTIONS (--help-all explains them, and more):", shared))
+		level.section("MORE OPTIONS (explained by --help-all):", shared))
 	return paragraphs(blocks...) + "\n"
 }
 
@@ -91,8 +91,18 @@ func (s *Spec) exampleLines() string {
 	return helpMargin + strings.ReplaceAll(strings.Join(s.Examples, "\n"), "\n", "\n"+helpMargin)
 }
 
-func (s *Spec) sharedRows() (rows []helpRow) {
+// namedRows returns the flags that the short help only names.
+func (s *Spec) namedRows() (rows []helpRow) {
 	shown, listed := s.Shown(), Groups(0)
+	var rare []string
+	for _, f := range s.Flags {
+		if f.rare {
+			rare = append(rare, "--"+f.Name())
+		}
+	}
+	if rare != nil {
+		rows = append(rows, helpRow{"advanced", strings.Join(rare, " ")})
+	}
 	for _, line := range sharedLines {
 		var names []string
 		for _, f := range shown {

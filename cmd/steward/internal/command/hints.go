@@ -40,7 +40,7 @@ func (c *Call) lacking(words []string) (more []string) {
 	}
 	for _, f := range l.command.accepted {
 		if _, has := l.valueOf(f); has || !c.given[f] || f.carried&l.command.Uses == 0 ||
-			c.leadsAway(l, f) || c.holdsSecret(f) {
+			c.leadsAway(l, f) || c.holdsSecret(f) || pipePath.MatchString(f.value.String()) {
 			continue
 		}
 		if f.variable == &c.Flags.Endpoints {
@@ -69,6 +69,9 @@ func (c *Call) leadsAway(l *sortedLine, f *Flag) bool {
 	}
 	return false
 }
+
+// pipePath matches a file that only this process can read, and only once.
+var pipePath = regexp.MustCompile(`(^|,)/(dev/stdin|dev/fd/|proc/self/)`)
 
 // misplacedSecret matches a password in a URL, and a key in the place of its file.
 var misplacedSecret = regexp.MustCompile(`://[^/@]*:.*@|(?i:SECRET-KEY-)|AGE-PLUGIN-|PRIVATE KEY`)
