@@ -30,7 +30,8 @@ func (o *caOptions) keyFlag() *command.Flag {
 }
 
 // load returns the CA. It has a key if and only if withKey is set.
-func (o *caOptions) load(ctx context.Context, s *command.Session, withKey bool) (a *pki.Authority, err error) {
+func (o *caOptions) load(ctx context.Context, s *command.Session, withKey bool,
+) (a *pki.Authority, err error) {
 	if a = o.loaded; a == nil {
 		path, key := o.path, o.key
 		if path == "" {

@@ -55,6 +55,9 @@ func checkRoles(ctx context.Context, s *command.Session) error {
 	}
 	r := rolesReport{Time: time.Now().UTC().Truncate(time.Millisecond)}
 	r.Roles = check.Judge(roles, r.Time)
+	if len(s.Arguments) == 0 { // otherwise --cacert and --cert are under test, and lead to no cluster
+		r.completeAdvice(s.Call)
+	}
 	wrong, checked := 0, false
 	for _, role := range r.Roles {
 		r.Verdict = max(r.Verdict, role.Level())
@@ -70,7 +73,7 @@ func checkRoles(ctx context.Context, s *command.Session) error {
 	if err := s.Answer(r, r.printRoles); err != nil || wrong == 0 {
 		return err
 	}
-	return command.Wanting(hint.Parse(r.groupProblems()[0].Next), "%s",
+	return command.Wanting(r.groupProblems()[0].Next, "%s",
 		term.Counted(wrong, "role has problems", "roles have problems"))
 }
 
@@ -111,6 +114,14 @@ type rolesReport struct {
 	Time    time.Time      `json:"time"`
 	Verdict check.Level    `json:"verdict"`
 	Roles   []check.Result `json:"roles"`
+}
+
+func (r rolesReport) completeAdvice(c *command.Call) {
+	for _, role := range r.Roles {
+		for i, p := range role.Problems {
+			role.Problems[i].Next = c.Complete(hint.Parse(p.Next)).String()
+		}
+	}
 }
 
 // A sharedProblem is a problem with all roles that have it.

@@ -64,7 +64,8 @@ func (k *rolloutKind) Run(ctx context.Context, j *plancmd.Joined, party string) 
 	return k.runPart(ctx, j.Plans, j.Runner, j.Plan, party)
 }
 
-func (k *rolloutKind) Rollback(ctx context.Context, j *plancmd.Joined, party string, lost plancmd.Lost) error {
+func (k *rolloutKind) Rollback(ctx context.Context, j *plancmd.Joined, party string, lost plancmd.Lost,
+) error {
 	part, err := k.joinPart(ctx, j.Session, j.Runner, j.Plan, party)
 	if err != nil {
 		return err

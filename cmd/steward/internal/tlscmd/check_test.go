@@ -1,4 +1,4 @@
-package main
+package tlscmd
 
 import (
 	"net/http/httptest"
@@ -52,7 +52,7 @@ func TestTLSCheckArguments(t *testing.T) {
 	} {
 		var stdout, stderr strings.Builder
 		command := "tls check --timeout=2m " + strings.ReplaceAll(c.args, "@", dir+string(filepath.Separator))
-		if code := run(strings.Fields("steward "+command), nil, &stdout, &stderr); code != c.code {
+		if code := run(t, &stdout, &stderr, strings.Fields(command)...); code != c.code {
 			t.Errorf("%s: exit %d, want %d\n%s%s", command, code, c.code, &stdout, &stderr)
 		}
 		cli.CheckRolesPage(t, command, stdout.String(), stderr.String(), []string{c.text})

@@ -1,4 +1,4 @@
-package main
+package tlscmd
 
 import (
 	"net/http"
@@ -19,13 +19,11 @@ func TestIssueComparesClocks(t *testing.T) {
 	defer s.Close()
 	dir := t.TempDir()
 	var said strings.Builder
-	if run([]string{"steward", "tls", "init", "--no-encryption", dir}, nil, &said, &said) != fail.OK {
+	if run(t, &said, &said, "tls", "init", "--no-encryption", dir) != fail.OK {
 		t.Fatal(&said)
 	}
-	code := run([]string{
-		"steward", "tls", "issue", "--ca", dir, "--endpoints", s.URL, "--client", "a", "--out",
-		filepath.Join(dir, "out"),
-	}, nil, &said, &said)
+	code := run(t, &said, &said, "tls", "issue", "--ca", dir, "--endpoints", s.URL, "--client", "a",
+		"--out", filepath.Join(dir, "out"))
 	if code != fail.Unsafe || !strings.Contains(said.String(), "clocks differ") {
 		t.Errorf("exit %d: %s", code, &said)
 	}
