@@ -39,6 +39,11 @@ installed. A new handshake then verifies that etcd serves them. etcd and API ser
 	}
 }
 
+type installAnswer struct {
+	replacedFiles
+	Verified []string `json:"verified,omitempty"`
+}
+
 func (o *installOptions) run(ctx context.Context, c *command.Call) error {
 	site, err := o.openSite(c)
 	if err != nil {
@@ -47,10 +52,7 @@ func (o *installOptions) run(ctx context.Context, c *command.Call) error {
 	if err := o.prepareAnswers(ctx, c, site); err != nil {
 		return err
 	}
-	a := struct {
-		replacedFiles
-		Verified []string `json:"verified,omitempty"`
-	}{replacedFiles: replacedFiles{site.Changes(), c.Flags.DryRun}}
+	a := installAnswer{replacedFiles: replacedFiles{site.Changes(), c.Flags.DryRun}}
 	if a.DryRun {
 		return c.Answer(a, a.printChanges)
 	}

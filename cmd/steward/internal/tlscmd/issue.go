@@ -83,6 +83,11 @@ func (o *issueOptions) checkFlags(c *command.Call) (local bool, err error) {
 		&o.out, &o.layout, &o.commonName, &o.keyType)
 }
 
+type issueAnswer struct {
+	Certificates []issue.Certificate `json:"certificates"`
+	DryRun       bool                `json:"dry_run"`
+}
+
 func (o *issueOptions) run(ctx context.Context, s *command.Session) error {
 	local, err := o.checkFlags(s.Call)
 	if err != nil {
@@ -111,10 +116,7 @@ func (o *issueOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	return s.Answer(struct {
-		Certificates []issue.Certificate `json:"certificates"`
-		DryRun       bool                `json:"dry_run"`
-	}{b.Issued, s.Flags.DryRun}, func(p *term.Page) {
+	return s.Answer(issueAnswer{b.Issued, s.Flags.DryRun}, func(p *term.Page) {
 		printIssued(p, b.Issued)
 		if s.Flags.DryRun {
 			p.Line("dry run: nothing was written")
