@@ -65,11 +65,11 @@ func Tree(o Options) *command.Tree {
 
 		membercmd.Command(),
 
-		command.Old(healthcmd.HealthCommand()),
+		healthcmd.Health(),
 
-		command.Old(healthcmd.FleetCommand()),
+		healthcmd.Fleet(),
 
-		command.Old(healthcmd.AuditCommand()),
+		healthcmd.Audit(),
 
 		tlscmd.Command(),
 
@@ -79,15 +79,15 @@ func Tree(o Options) *command.Tree {
 
 		plancmd.Command(kinds...),
 
-		command.Old(healthcmd.DoctorCommand()),
+		healthcmd.Doctor(),
 
-		command.Old(maintaincmd.DefragCommand()),
+		maintaincmd.Defrag(),
 
-		command.Old(maintaincmd.CompactCommand()),
+		maintaincmd.Compact(),
 
-		command.Old(command.Group("alarm", "list and disarm etcd's alarms", maintaincmd.AlarmListCommand(), maintaincmd.AlarmDisarmCommand())),
+		maintaincmd.Alarm(),
 
-		command.Old(maintaincmd.NospaceCommand()),
+		maintaincmd.Nospace(),
 
 		backupcmd.Pause(),
 

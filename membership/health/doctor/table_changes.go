@@ -33,7 +33,7 @@ var changes = []Signature{
 		Cause: "it was added a moment ago, or it makes no progress",
 		Next: []string{
 			"steward member list  # its lag should shrink",
-			"steward member promote NAME waits until it has caught up",
+			"steward member promote NAME  # waits until it has caught up",
 		},
 	},
 	{ // api/v3rpc/rpctypes/error.go

@@ -6,47 +6,46 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/repo/audit"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
 // auditMax bounds how many entries are read.
 const auditMax = 100_000
 
-func AuditCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "audit",
-		Usage: "show who ran which changing command, and with which result",
-		Description: `Lists the newest entries of the cluster's audit log first. WHO is the user, or the one who ran sudo, and the host. SIGNED is
-"yes" only if a key that is pinned on this machine has signed the entry; anyone who can write to the store could have made the others. A command
-is missing if it was killed or could not reach the store. Exits with 3 if a listed entry is forged or damaged.
+type auditOptions struct{ last int }
 
-   steward audit
-   steward audit --last 500 -o wide`,
-		Flags: []cli.Flag{&cli.IntFlag{
-			Name: "last", Aliases: []string{"n"}, Value: screen.ShownByDefault,
-			Usage: "show this `NUMBER` of the newest entries",
-		}},
-		Action: command.Configured(showAudit),
+// Audit returns `steward audit`.
+func Audit() *command.Spec {
+	o := &auditOptions{last: screen.ShownByDefault}
+	return &command.Spec{
+		Name: "audit", Summary: "show who ran which changing command, and with which result",
+		Help: `Lists the cluster's audit log, the newest entries first.
+Exits with 3 if a listed entry is forged or damaged.`,
+		Details: `WHO is the user, or the one who ran sudo, and the host. SIGNED is "yes" only if a key that is pinned
+on this machine has signed the entry; anyone who can write to the store could have made the others. A command
+is missing if it was killed or could not reach the store.`,
+		Examples: []string{"steward audit", "steward audit --last 500 -o wide"},
+		Flags:    []*command.Flag{command.Int(&o.last, "last", "show this `NUMBER` of entries").Alias("n")},
+		Uses:     command.Store,
+		Run:      o.run,
 	}
 }
 
-func showAudit(ctx context.Context, s *command.Session) error {
-	last := s.Int("last")
-	if last < 1 || last > auditMax {
-		return s.Usage("--last %d: want 1 to %d", last, auditMax)
+func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
+	if o.last < 1 || o.last > auditMax {
+		return s.Usage("--last %d: want 1 to %d", o.last, auditMax)
 	}
 	r, err := s.Repository(ctx)
 	if err != nil {
 		return err
 	}
-	log, err := audit.Read(ctx, r.Documents(), last)
+	log, err := audit.Read(ctx, r.Documents(), o.last)
 	if err != nil {
 		return err
 	}
@@ -60,7 +59,8 @@ func showAudit(ctx context.Context, s *command.Session) error {
 		s.Note("ignored %s in audit/", term.Counted(log.Strange, "foreign object", "foreign objects"))
 	}
 	if _, exists := r.Identity(); !exists && len(log.Records) == 0 {
-		return command.Wanting("check --store and --cluster (steward config show)", "no repository in %s", r.Store())
+		return command.Wanting(hint.F("check --store and --cluster ({steward config show})"),
+			"no repository in %s", r.Store())
 	}
 	if len(log.Records) == 0 {
 		s.Note("the audit log in %s is empty", r.Store())

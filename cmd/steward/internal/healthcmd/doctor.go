@@ -6,60 +6,60 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-
-	"github.com/urfave/cli/v2"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health/doctor"
 	"etcd-steward/membership/health/doctor/logs"
 )
 
-func DoctorCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "doctor",
-		Usage:     "find known problems in a log of etcd, and show how to fix them",
-		UsageText: "steward doctor [flags] [LOGFILE... | - | -u UNIT]",
-		ArgsUsage: "[LOGFILE...]",
-		Description: `Reads the log of this machine's etcd, or the named ones. For each problem it shows the meaning, the cause, when it occurred, and the next command
-to type. The worst and most recent problems come first. An unknown fatal error is shown with its line.
-It understands the logs of etcd, API servers and kubeadm, also as container runtimes, journald and gzip store them. It uses no network: ` + "`steward health`" + ` does.
+type doctorOptions struct {
+	unit  string
+	lines int // 0: the default of package logs
+}
 
-   steward doctor
-   steward doctor -u etcd
-   steward doctor /var/log/pods/kube-system_etcd-m1_*/etcd/*.log*
-   kubectl logs -n kube-system etcd-m1 | steward doctor -
-
-Exits with 0 if no problem was found, with 3 if one was, and with 1 if a log is empty or cannot be understood.`,
-		Flags: []cli.Flag{
-			command.TextFlag("unit", "read the journal of this systemd `UNIT`", "u"),
-			&cli.IntFlag{
-				Name: "lines", Aliases: []string{"n"}, Value: logs.DefaultLines,
-				Usage: "read this `NUMBER` of the journal's last lines",
-			},
+// Doctor returns `steward doctor`.
+func Doctor() *command.Spec {
+	o := new(doctorOptions)
+	return &command.Spec{
+		Name: "doctor", Summary: "find known problems in a log of etcd, and show how to fix them",
+		Args: "[LOGFILE...]", Usage: "steward doctor [flags] [LOGFILE... | - | -u UNIT]",
+		Help: `Reads the log of this machine's etcd, or the named ones. For each problem it shows the meaning, the
+cause, when it occurred, and the next command to type. Exits with 3 if it finds a problem.`,
+		Details: `The worst and most recent problems come first. An unknown fatal error is shown with its line.
+It understands the logs of etcd, API servers and kubeadm, also as container runtimes, journald and gzip store
+them. Unlike steward health, it uses no network. Exits with 1 if a log is empty or cannot be understood.`,
+		Examples: []string{
+			"steward doctor",
+			"steward doctor /var/log/pods/kube-system_etcd-m1_*/etcd/*.log*",
+			"kubectl logs -n kube-system etcd-m1 | steward doctor -",
 		},
-		Action: command.Action(runDoctor),
+		Flags: []*command.Flag{
+			command.String(&o.unit, "unit", "read the journal of this systemd `UNIT`").Alias("u"),
+			command.Int(&o.lines, "lines", "read this `NUMBER` of the journal's last lines").Alias("n").
+				DefaultText(strconv.Itoa(logs.DefaultLines)),
+		},
+		Uses:    command.WhichEtcd,
+		RunBare: o.run,
 	}
 }
 
-func runDoctor(ctx context.Context, c *command.Call) error {
-	unit, file, lines := c.String("unit"), c.Args().First(), 0
-	if c.IsSet("lines") {
-		if lines = c.Int("lines"); lines < 1 {
-			return c.Usage("--lines %d: want 1 or more", lines)
-		}
-	}
+func (o *doctorOptions) run(ctx context.Context, c *command.Call) error {
+	unit, file, lines := o.unit, c.Arg(0), o.lines
 	switch {
-	case unit != "" && c.NArg() > 0:
+	case c.Given(&o.lines) && lines < 1:
+		return c.Usage("--lines %d: want 1 or more", lines)
+	case unit != "" && len(c.Arguments) > 0:
 		return c.Usage("-u %s and %q are mutually exclusive", unit, file)
 	case strings.HasPrefix(unit, "-"):
 		return c.Usage("-u %s: want the name of a unit, as in etcd.service", unit)
-	case lines > 0 && c.NArg() > 0:
+	case lines > 0 && len(c.Arguments) > 0:
 		return c.Usage("%v", logs.ErrWhole)
 	}
 	var log logs.Log
@@ -67,20 +67,31 @@ func runDoctor(ctx context.Context, c *command.Call) error {
 	switch {
 	case unit != "":
 		log, err = logs.Journal(ctx, unit, lines)
-	case c.NArg() > 1:
+	case len(c.Arguments) > 1:
 		return diagnoseFiles(ctx, c)
-	case c.NArg() > 0:
+	case len(c.Arguments) > 0:
 		log, err = logs.File(ctx, file, c.Stdin)
 	default:
-		log, err = logs.Own(ctx, host.Detect("/"), c.String("etcd"), lines)
+		log, err = logs.Own(ctx, c.Machine(), c.EtcdName(), lines)
 	}
 	if err != nil && !hasFindings(log) {
 		return err
 	}
+	completeSteps(c, log.Found)
 	if err := c.Answer(log, func(p *term.Page) { printDiagnosis(p, log) }); err != nil {
 		return err
 	}
 	return doctorVerdict(ctx, c, log, err)
+}
+
+// completeSteps adds the flags of this call to the commands of findings.
+func completeSteps(c *command.Call, found []doctor.Found) {
+	for i, f := range found {
+		found[i].Next = slices.Clone(f.Next) // the table of signatures has the original
+		for j, step := range f.Next {
+			found[i].Next[j] = c.Complete(hint.Parse(step)).String()
+		}
+	}
 }
 
 func hasFindings(log logs.Log) bool { return log.Report != nil && len(log.Found) > 0 }
@@ -94,15 +105,16 @@ type severalLogs struct {
 // diagnoseFiles reads each file on its own: the start of one member does not resolve another one's problem.
 func diagnoseFiles(ctx context.Context, c *command.Call) error {
 	sum := severalLogs{Log: logs.Log{
-		Name: fmt.Sprintf("the set of %d logs", c.NArg()), Report: &doctor.Report{Found: []doctor.Found{}},
+		Name: fmt.Sprintf("the set of %d logs", len(c.Arguments)), Report: &doctor.Report{Found: []doctor.Found{}},
 	}}
 	var unread []error
-	for _, file := range c.Args().Slice() {
+	for _, file := range c.Arguments {
 		log, err := logs.File(ctx, file, c.Stdin)
 		if fail.ExitCode(err) == fail.Usage || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}
 		if unread = append(unread, err); err == nil || hasFindings(log) {
+			completeSteps(c, log.Found)
 			sum.Logs, sum.Found = append(sum.Logs, log), append(sum.Found, log.Found...)
 			sum.Lines += log.Lines
 			sum.Cut += log.Cut

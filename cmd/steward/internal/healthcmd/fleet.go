@@ -8,29 +8,31 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	overview "etcd-steward/cmd/internal/fleet"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
 
-func FleetCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "fleet",
-		Usage: "show every cluster in a store, the worst first",
-		Description: `Reads only the store, up to three directories deep. BACKUP is the age of the last proven backup, RECORDED that of the last
-moment in the change log, WINDOW the length of the newest range in which any moment can be restored, and DRILL the age of the last drill. FOUND counts
-warnings and critical findings, including those that the daemons have published. A cluster is "unpinned" if no problem is known, but this machine
-has no pins with which to check who wrote its backups. --cluster shows all findings of one cluster. Exits with 3 if a cluster is critical, has a
-warning or cannot be read, and if there is none.
-
-   steward fleet --store s3://backups
-   steward fleet --store s3://backups --cluster prod-eu`,
-		Action: command.Configured(showFleet),
+// Fleet returns `steward fleet`.
+func Fleet() *command.Spec {
+	return &command.Spec{
+		Name: "fleet", Summary: "show every cluster in a store, the worst first",
+		Help: `Reads only the store, up to three directories deep. --cluster shows all findings of one cluster.
+Exits with 3 if a cluster is critical, has a warning or cannot be read, and if there is none.`,
+		Details: `BACKUP is the age of the last proven backup, RECORDED that of the last moment in the change log,
+WINDOW the length of the newest range in which any moment can be restored, and DRILL the age of the last drill.
+FOUND counts warnings and critical findings, including those that the daemons have published. A cluster is
+"unpinned" if no problem is known, but this machine has no pins with which to check who wrote its backups.`,
+		Examples: []string{
+			"steward fleet --store s3://backups",
+			"steward fleet --store s3://backups --cluster prod-eu",
+		},
+		Uses: command.Store,
+		Run:  showFleet,
 	}
 }
 
@@ -40,10 +42,10 @@ func showFleet(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	o := overview.Options{
-		Store: st, Trust: s.TrustPolicy, Only: s.String("cluster"),
+		Store: st, Trust: s.TrustPolicy, Only: s.Flags.Cluster,
 		Progress: func(done, total int) { s.Bars.UpdateCount("clusters", done, total) },
 	}
-	if s.Config.Path() != "" && s.FlagOrEnv("store", "STEWARD_STORE") == "" {
+	if s.Config.Path() != "" && s.GivenOrEnv(&s.Flags.Store) == "" {
 		o.Expected = namedClusters(s.Config)
 	}
 	rows, err := overview.Read(ctx, o)
@@ -59,16 +61,16 @@ func showFleet(ctx context.Context, s *command.Session) error {
 	case len(rows) == 0 && o.Only != "":
 		return command.Wanting("omit --cluster to see all clusters", "cluster %q not found in %s", o.Only, st)
 	case len(rows) == 0:
-		return command.Wanting("check --store (steward config show)", "no clusters found in %s", st)
+		return command.Wanting(hint.F("check --store ({steward config show})"), "no clusters found in %s", st)
 	case !rows[0].State.Wanting():
 		return nil
 	}
-	hint := "for all of its findings, add --cluster " + term.ShellWord(path.Base(rows[0].Cluster))
+	advice := hint.F("for all of its findings, add --cluster %s", term.ShellWord(path.Base(rows[0].Cluster)))
 	if o.Only != "" {
-		hint = "for the next commands, on one of its masters: steward health"
+		advice = hint.F("for the next commands, on one of its masters: {steward health}").Elsewhere()
 	}
 	n := len(slices.DeleteFunc(slices.Clone(rows), func(r overview.Row) bool { return !r.State.Wanting() }))
-	return command.Wanting(hint, "%s attention; the worst is %s", term.Counted(n, "cluster needs", "clusters need"),
+	return command.Wanting(advice, "%s attention; the worst is %s", term.Counted(n, "cluster needs", "clusters need"),
 		rows[0].Cluster)
 }
 

@@ -8,53 +8,52 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/host"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
 
-func HealthCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "health",
-		Usage: "show what is wrong with the cluster and its backups, and how to fix it",
-		Description: `Asks every known member and the store, for at most --timeout (5s by default). Each finding has its severity, the evidence, and the next
-command to type; docs/operate/health.md explains them. The members' data is compared (HashKV at one revision), which takes longer for a large database.
-Exits with 0 if nothing is worse than info, with 3 if something is, with 1 if no member answers, and with 4 if the
-endpoints belong to different clusters.
+type healthOptions struct{ watch bool }
 
-   steward health
-   steward health --timeout 1m -o json
-   steward health --watch`,
-		Flags: []cli.Flag{
-			command.BoolFlag("watch", "show a live screen, with the findings that need a history", "w"),
+// Health returns `steward health`.
+func Health() *command.Spec {
+	o := new(healthOptions)
+	return &command.Spec{
+		Name: "health", Summary: "show what is wrong with the cluster and its backups, and how to fix it",
+		Help: `Asks every known member and the store, for at most --timeout (5s by default). Each finding has its
+severity, the evidence, and the next command to type. Exits with 3 if a finding is worse than info.`,
+		Details: `docs/reference/checks.md explains the findings. The members' data is compared (HashKV at one
+revision), which takes longer for a large database. Exits with 1 if no member answers, and with 4 if the
+endpoints belong to different clusters.`,
+		Examples: []string{"steward health", "steward health --timeout 1m -o json", "steward health --watch"},
+		Flags: []*command.Flag{
+			command.Bool(&o.watch, "watch", "show a live screen, with the findings that need a history").Alias("w"),
 		},
-		Action: command.Configured(showHealth),
+		Uses: command.Store | command.Etcd,
+		Run:  o.run,
 	}
 }
 
-func showHealth(ctx context.Context, s *command.Session) error {
-	watch := s.Bool("watch")
+func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
 	switch {
-	case watch && s.JSON():
-		return s.Usage("--watch and -o %s are mutually exclusive", s.String("output"))
-	case watch && s.IsSet("timeout"):
+	case o.watch && s.JSON():
+		return s.Usage("--watch and -o %s are mutually exclusive", s.Flags.Output)
+	case o.watch && s.Given(&s.Flags.Timeout):
 		return s.Usage("--watch and --timeout are mutually exclusive")
-	case watch && !term.IsTerminal(s.Stdout):
+	case o.watch && !term.IsTerminal(s.Stdout):
 		return fail.New(fail.Usage, errors.New("--watch needs a terminal"),
-			"without one, repeat: steward health -o json")
+			hint.F("without one, repeat: {steward health -o json}"))
 	}
 	k, err := newCheckup(s)
 	if err != nil {
 		return err
 	}
-	if watch {
+	if o.watch {
 		return watchHealth(ctx, s, k)
 	}
 	survey, cancel := s.SurveyContext(ctx)
@@ -63,7 +62,7 @@ func showHealth(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	r := newHealthReport(k.Cluster.Name, in)
+	r := newHealthReport(s.Call, k.Cluster.Name, in)
 	if err := s.Answer(r, func(p *term.Page) { r.printReport(p, in.Now) }); err != nil {
 		return err
 	}
@@ -78,7 +77,7 @@ func showHealth(ctx context.Context, s *command.Session) error {
 
 func newCheckup(s *command.Session) (*checkup.Checkup, error) {
 	k := &checkup.Checkup{
-		Config: s.Config, Machine: host.Detect("/"), Hint: command.HintFor,
+		Config: s.Config, Machine: s.Machine(), Hint: command.HintFor,
 		Repo: func(ctx context.Context) (*repo.Repo, error) { return s.Silent().Repository(ctx) },
 	}
 	var err error
@@ -135,8 +134,8 @@ type backupReport struct {
 	RestoreSeconds  float64   `json:"drill_restore_seconds,omitempty"`
 }
 
-func newHealthReport(cluster string, in health.Input) healthReport {
-	findings := health.Judge(in)
+func newHealthReport(c *command.Call, cluster string, in health.Input) healthReport {
+	findings := c.CompleteFindings(health.Judge(in))
 	r := healthReport{
 		Time: in.Now.UTC().Truncate(time.Millisecond), Cluster: cluster, Verdict: health.Worst(findings),
 		State: screen.StateOf(in.View), Members: screen.MemberRows(in.View),
@@ -176,7 +175,8 @@ func (r healthReport) printState(p *term.Page, now time.Time) {
 		t := term.NewTable("name", "role", "answers", "version", ">db", "+>in use", ">quota", "+>revision",
 			">lag", "+hash", "certificate")
 		for _, m := range r.Members {
-			t.Row(m.Label(), m.Role, m.Status(), m.Version, screen.SizeOrNothing(m.DBSize), screen.SizeOrNothing(m.DBInUse),
+			t.Row(m.Label(), m.Role, m.Status(), m.Version,
+				screen.SizeOrNothing(m.DBSize), screen.SizeOrNothing(m.DBInUse),
 				screen.SizeOrNothing(m.Quota), m.Number(uint64(max(m.Revision, 0))), m.Number(m.Lag), m.Hash,
 				m.Certificate(now))
 		}

@@ -29,7 +29,7 @@ func watchHealth(ctx context.Context, s *command.Session, k *checkup.Checkup) er
 			if err != nil {
 				return err
 			}
-			draw(healthFrame(s.Call, newHealthReport(k.Cluster.Name, in)))
+			draw(healthFrame(s.Call, newHealthReport(s.Call, k.Cluster.Name, in)))
 			select {
 			case <-ctx.Done():
 				return ctx.Err()

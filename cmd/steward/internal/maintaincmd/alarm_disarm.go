@@ -6,37 +6,37 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
 )
 
-func AlarmDisarmCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "disarm",
-		Usage: "disarm alarms whose cause is fixed",
-		Description: `NOSPACE is disarmed if every database is below 90 % of its quota; ` + "`steward nospace`" + ` frees the space. CORRUPT is disarmed if the hashes of all
-members are equal. Alarms of removed members are disarmed like the others.
+type disarmOptions struct{ kind, force string }
 
-   steward alarm disarm
-   steward alarm disarm --kind NOSPACE`,
-		Flags: []cli.Flag{
-			command.TextFlag("kind", "disarm only this `KIND`: NOSPACE or CORRUPT"), command.DryRunFlag(),
-			forceFlag(),
+func disarmCommand() *command.Spec {
+	o := new(disarmOptions)
+	return &command.Spec{
+		Name: "disarm", Summary: "disarm alarms whose cause is fixed",
+		Help: `NOSPACE is disarmed if every database is below 90 % of its quota; steward nospace frees the space.
+CORRUPT is disarmed if the hashes of all members are equal. Alarms of removed members are disarmed like the
+others.`,
+		Examples: []string{"steward alarm disarm", "steward alarm disarm --kind NOSPACE"},
+		Flags: []*command.Flag{
+			command.String(&o.kind, "kind", "disarm only this `KIND`: NOSPACE or CORRUPT"), forceFlag(&o.force),
 		},
-		Action: command.Configured(alarmDisarm),
+		Uses: command.Etcd | command.DryRun, Changes: command.ChangesSystem,
+		Run: o.run,
 	}
 }
 
-func alarmDisarm(ctx context.Context, s *command.Session) error {
-	kind := strings.ToUpper(s.String("kind"))
+func (o *disarmOptions) run(ctx context.Context, s *command.Session) error {
+	kind := strings.ToUpper(o.kind)
 	if kind != "" && kind != "NOSPACE" && kind != "CORRUPT" {
-		return s.Usage("--kind %s: want NOSPACE or CORRUPT", s.String("kind"))
+		return s.Usage("--kind %s: want NOSPACE or CORRUPT", o.kind)
 	}
-	u, err := newUpkeep(ctx, s)
+	u, err := newUpkeep(ctx, s, o.force)
 	if err != nil {
 		return err
 	}
@@ -46,20 +46,20 @@ func alarmDisarm(ctx context.Context, s *command.Session) error {
 	alarms := append([]maintain.Alarm{}, maintain.Alarms(u.view)...)
 	alarms = slices.DeleteFunc(alarms, func(a maintain.Alarm) bool { return kind != "" && a.Kind != kind })
 	title := "disarmed:"
-	if s.Bool("dry-run") {
+	if s.Flags.DryRun {
 		title = "would disarm:"
 	}
 	if len(alarms) > 0 {
 		if err := u.requirePassed(maintain.GatesOfDisarm(u.view, alarms)); err != nil {
 			return err
 		}
-		if !s.Bool("dry-run") {
+		if !s.Flags.DryRun {
 			if err := u.disarm(ctx, alarms); err != nil {
 				return err
 			}
 		}
 	}
-	return s.Answer(map[string]any{"disarmed": alarms, "dry_run": s.Bool("dry-run")}, func(p *term.Page) {
+	return s.Answer(map[string]any{"disarmed": alarms, "dry_run": s.Flags.DryRun}, func(p *term.Page) {
 		if len(alarms) > 0 {
 			p.Line("%s", title)
 		}
@@ -79,7 +79,7 @@ func (u *upkeep) disarm(ctx context.Context, alarms []maintain.Alarm) error {
 	for _, a := range maintain.Alarms(v) {
 		if slices.Contains(alarms, a) {
 			return fail.Hint(fmt.Errorf("alarm %s of %s was raised again", a.Kind, a.Name),
-				"fix its cause first: steward nospace, or steward health")
+				hint.F("fix its cause first: {steward nospace}, or {steward health}"))
 		}
 	}
 	return nil

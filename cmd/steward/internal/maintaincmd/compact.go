@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
@@ -16,33 +14,35 @@ import (
 	"etcd-steward/membership/maintain"
 )
 
-func CompactCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "compact",
-		Usage: "remove old revisions from etcd",
-		Description: `Removes earlier revisions of keys from every member; the current ones stay. By default the last 10,000 revisions are kept. The database files do not
-become smaller: ` + "`steward defrag`" + ` returns their free pages to the disk. (Kubernetes' API servers compact every five minutes. To compact backups, use
-` + "`steward backup compact`" + `.)
+type compactOptions struct {
+	revision    int64
+	keep, force string
+}
 
-Revisions that are not in the change log yet are kept. --revision is refused if it would remove them.
-Clients that watch from a removed revision must list again.
-
-   steward compact
-   steward compact --keep 1000
-   steward compact --keep 30m         (by the times in the change log)
-   steward compact --revision 123456`,
-		Flags: []cli.Flag{
-			&cli.Int64Flag{
-				Name: "revision", Usage: "remove the history before `REVISION`",
-				DefaultText: "by --keep",
-			},
-			&cli.StringFlag{
-				Name: "keep", Usage: "keep this number of `REVISIONS`, or a duration, as in 30m",
-				DefaultText: "10000",
-			},
-			command.DryRunFlag(), forceFlag(),
+// Compact returns `steward compact`.
+func Compact() *command.Spec {
+	o := new(compactOptions)
+	return &command.Spec{
+		Name: "compact", Summary: "remove old revisions from etcd",
+		Help: `Removes earlier revisions of keys from every member; the current ones stay. The database files do
+not become smaller: steward defrag returns their free pages to the disk. To compact backups, use
+steward backup compact.`,
+		Details: `Revisions that are not in the change log yet are kept. --revision is refused if it would remove
+them. Clients that watch from a removed revision must list again. Kubernetes' API servers compact every five
+minutes.`,
+		Examples: []string{
+			"steward compact",
+			"steward compact --keep 30m    # by the times in the change log",
+			"steward compact --revision 123456",
 		},
-		Action: command.Configured(compact),
+		Flags: []*command.Flag{
+			command.Int64(&o.revision, "revision", "remove the history before `REVISION`").DefaultText("by --keep"),
+			command.String(&o.keep, "keep", "keep this number of `REVISIONS`, or a duration, as in 30m").
+				DefaultText(fmt.Sprint(maintain.DefaultKeep)),
+			forceFlag(&o.force),
+		},
+		Uses: command.Store | command.Etcd | command.DryRun, Changes: command.ChangesSystem,
+		Run: o.run,
 	}
 }
 
@@ -55,12 +55,12 @@ type compactAnswer struct {
 	Done bool `json:"done"`
 }
 
-func compact(ctx context.Context, s *command.Session) error {
-	rule, age, err := compactRule(s.Call)
+func (o *compactOptions) run(ctx context.Context, s *command.Session) error {
+	rule, age, err := o.parseRule(s.Call)
 	if err != nil {
 		return err
 	}
-	u, err := newUpkeep(ctx, s)
+	u, err := newUpkeep(ctx, s, o.force)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func compact(ctx context.Context, s *command.Session) error {
 	if err := u.requirePassed(gates); err != nil {
 		return err
 	}
-	out := compactAnswer{DryRun: s.Bool("dry-run"), Compact: p, Recorded: rule.Recorded}
+	out := compactAnswer{DryRun: s.Flags.DryRun, Compact: p, Recorded: rule.Recorded}
 	if p.Revision > 0 && !out.DryRun {
 		if out.Done, err = u.etcd.Compact(ctx, u.view, p.Revision); err != nil {
 			return err
@@ -85,14 +85,14 @@ func compact(ctx context.Context, s *command.Session) error {
 	return s.Answer(out, out.printResult)
 }
 
-// compactRule reads --revision and --keep. age is set if that is a duration.
-func compactRule(c *command.Call) (rule maintain.CompactRule, age time.Duration, err error) {
-	rule = maintain.CompactRule{Revision: c.Int64("revision"), Keep: maintain.DefaultKeep}
-	keep := c.String("keep")
+// parseRule reads --revision and --keep. age is set if that is a duration.
+func (o *compactOptions) parseRule(c *command.Call) (rule maintain.CompactRule, age time.Duration, err error) {
+	rule = maintain.CompactRule{Revision: o.revision, Keep: maintain.DefaultKeep}
+	keep := o.keep
 	switch {
-	case c.IsSet("revision") && keep != "":
+	case c.Given(&o.revision) && keep != "":
 		return rule, 0, c.Usage("--revision and --keep are mutually exclusive")
-	case c.IsSet("revision") && rule.Revision < 1:
+	case c.Given(&o.revision) && rule.Revision < 1:
 		return rule, 0, c.Usage("--revision %d: want 1 or more", rule.Revision)
 	case keep == "":
 		return rule, 0, nil

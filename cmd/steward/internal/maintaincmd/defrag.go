@@ -6,39 +6,42 @@ import (
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
 )
 
-func DefragCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "defrag",
-		Usage: "return free pages of the databases to the disk, one member at a time",
-		Description: `Defragments members whose file has at least --min-size with --min-fragmentation of it free, and those at more than 80 % of their quota. Followers come
-first, and the leader last, after its leadership was moved. All members must be healthy before each step, and again after it for --pause.
-The first failure ends the command.
+type defragOptions struct {
+	all                       bool
+	minSize, minFragmentation string
+	pause                     time.Duration
+	force                     string
+}
 
-A member does not answer while it is defragmented, about 1 s for 50 MB of data. For a cluster of one member, this needs confirmation.
-The disk must have room for the data in use and 10 % more. That is checked on this machine only.
+// Defrag returns `steward defrag`.
+func Defrag() *command.Spec {
+	o := &defragOptions{minSize: "100MiB", minFragmentation: "45%", pause: maintain.DefaultPause}
+	return &command.Spec{
+		Name: "defrag", Summary: "return free pages of the databases to the disk, one member at a time",
+		Help: `Defragments members whose file has at least --min-size with --min-fragmentation of it free, and those
+at more than 80 % of their quota. A member does not answer meanwhile, about 1 s for 50 MB of data.`,
+		Details: `Followers come first, and the leader last, after its leadership was moved. All members must be
+healthy before each step, and again after it for --pause. The first failure ends the command. A cluster of one
+member needs confirmation.
 
-   steward defrag --dry-run
-   steward defrag
-   steward defrag --all --pause 1m`,
-		Flags: []cli.Flag{
-			command.BoolFlag("all", "defragment every voter, whatever its size"),
-			&cli.StringFlag{Name: "min-size", Value: "100MiB", Usage: "skip files smaller than `SIZE`"},
-			&cli.StringFlag{
-				Name: "min-fragmentation", Value: "45%",
-				Usage: "skip files with a smaller `SHARE` of free pages",
-			},
-			pauseFlag(maintain.DefaultPause, ""), command.DryRunFlag(), forceFlag(),
+The disk must have room for the data in use and 10 % more. That is checked on this machine only.`,
+		Examples: []string{"steward defrag --dry-run", "steward defrag", "steward defrag --all --pause 1m"},
+		Flags: []*command.Flag{
+			command.Bool(&o.all, "all", "defragment every voter, whatever its size"),
+			command.String(&o.minSize, "min-size", "skip files smaller than `SIZE`"),
+			command.String(&o.minFragmentation, "min-fragmentation", "skip files with a smaller `SHARE` of free pages"),
+			pauseFlag(&o.pause), forceFlag(&o.force),
 		},
-		Action: command.Configured(defrag),
+		Uses: command.Store | command.Etcd | command.Asking | command.DryRun, Changes: command.ChangesSystem,
+		Run: o.run,
 	}
 }
 
@@ -51,14 +54,14 @@ type defragAnswer struct {
 	Done   []maintain.Done `json:"done"`
 }
 
-func defragRule(c *command.Call) (maintain.Rule, error) {
-	r := maintain.Rule{All: c.Bool("all")}
-	size, err := config.ParseSize(c.String("min-size"))
+func (o *defragOptions) parseRule(c *command.Call) (maintain.Rule, error) {
+	r := maintain.Rule{All: o.all}
+	size, err := config.ParseSize(o.minSize)
 	if err != nil || size < 1 {
-		return r, c.Usage("--min-size %s: want a size, as in 100MiB", c.String("min-size"))
+		return r, c.Usage("--min-size %s: want a size, as in 100MiB", o.minSize)
 	}
 	r.MinSize = int64(size)
-	share := c.String("min-fragmentation") // 45, 45% or 0.45
+	share := o.minFragmentation // 45, 45% or 0.45
 	r.MinFree, err = strconv.ParseFloat(strings.TrimSuffix(strings.TrimSpace(share), "%"), 64)
 	if r.MinFree > 1 || strings.HasSuffix(share, "%") {
 		r.MinFree /= 100
@@ -66,23 +69,23 @@ func defragRule(c *command.Call) (maintain.Rule, error) {
 	if err != nil || !(r.MinFree > 0 && r.MinFree <= 1) {
 		return r, c.Usage("--min-fragmentation %s: want a share of the file, as in 45%%", share)
 	}
-	if r.All && (c.IsSet("min-size") || c.IsSet("min-fragmentation")) {
+	if r.All && c.Given(&o.minSize, &o.minFragmentation) {
 		return r, c.Usage("--all cannot be combined with --min-size or --min-fragmentation")
 	}
 	return r, nil
 }
 
-func defrag(ctx context.Context, s *command.Session) error {
-	rule, err := defragRule(s.Call)
+func (o *defragOptions) run(ctx context.Context, s *command.Session) error {
+	rule, err := o.parseRule(s.Call)
 	if err != nil {
 		return err
 	}
-	u, err := newUpkeep(ctx, s)
+	u, err := newUpkeep(ctx, s, o.force)
 	if err != nil {
 		return err
 	}
 	out := defragAnswer{
-		DryRun: s.Bool("dry-run"), Defrag: maintain.PlanDefrag(u.view, rule), Done: []maintain.Done{},
+		DryRun: s.Flags.DryRun, Defrag: maintain.PlanDefrag(u.view, rule), Done: []maintain.Done{},
 	}
 	free := u.etcd.Space()
 	gates := maintain.GatesOfDefrag(u.view, out.Defrag, free)
@@ -97,7 +100,7 @@ func defrag(ctx context.Context, s *command.Session) error {
 	if out.DryRun || len(out.Steps) == 0 {
 		return s.Answer(out, out.printResult)
 	}
-	if out.Single && !s.Bool("yes") {
+	if out.Single && !s.Flags.Yes {
 		s.Note("the cluster has one member, which does not answer while it is defragmented, for up to %v",
 			out.Steps[0].Limit.Round(time.Second))
 		if err := s.Confirm(ctx, "Defragment it?"); err != nil {
@@ -106,7 +109,7 @@ func defrag(ctx context.Context, s *command.Session) error {
 	}
 	err = u.exclusively(ctx, func() error {
 		done, err := u.etcd.Defrag(ctx, out.Defrag, maintain.Options{
-			Pause: s.Duration("pause"), Force: s.String("force"), Known: gates,
+			Pause: o.pause, Force: o.force, Known: gates,
 		})
 		out.Done = append(out.Done, done...)
 		return err
@@ -117,15 +120,12 @@ func defrag(ctx context.Context, s *command.Session) error {
 	for _, d := range out.Done {
 		s.Note("already done: %s, %s before, %s after", d.Name, term.Bytes(d.Before), term.Bytes(d.After))
 	}
-	return withHint(err, "steward health; then repeat the command: it skips members that are done")
+	return withHint(err, hint.F("{steward health}; then repeat the command: it skips members that are done"))
 }
 
 // withHint adds a hint to an error that has none.
-func withHint(err error, hint string) error {
-	if command.HintFor(err) != "" {
-		return err
-	}
-	return fail.Hint(err, hint)
+func withHint(err error, advice hint.Text) error {
+	return fail.Hint(err, command.AdviceFor(err).Or(advice))
 }
 
 func (a defragAnswer) printResult(p *term.Page) {

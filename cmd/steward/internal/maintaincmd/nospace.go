@@ -3,33 +3,40 @@ package maintaincmd
 import (
 	"context"
 	"fmt"
-
-	"github.com/urfave/cli/v2"
+	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
 )
 
-func NospaceCommand() *cli.Command {
-	return &cli.Command{
-		Name:  "nospace",
-		Usage: "free space in a full etcd, so that it accepts writes again",
-		Description: `Prints the plan and asks for confirmation. Then it takes a backup, removes old revisions (except those that the change log lacks) and defragments one
-member after the other. Once every database is below 90 % of its quota, it disarms the NOSPACE alarm, and proves with a lease that writes are
-accepted. No key is removed. An interrupted run can be repeated.
+type nospaceOptions struct {
+	noBackup bool
+	pause    time.Duration
+	force    string
+}
 
-If the keys themselves fill the quota, it shows which prefixes are the largest (exit code 3): delete keys, or raise --quota-backend-bytes.
+// Nospace returns `steward nospace`.
+func Nospace() *command.Spec {
+	o := new(nospaceOptions)
+	return &command.Spec{
+		Name: "nospace", Summary: "free space in a full etcd, so that it accepts writes again",
+		Help: `Prints the plan and asks. Then it takes a backup, removes old revisions, defragments one member after
+the other, and disarms the NOSPACE alarm. No key is removed. An interrupted run can be repeated.`,
+		Details: `Revisions that the change log lacks are kept. The alarm is disarmed once every database is below
+90 % of its quota. A lease then proves that writes are accepted.
 
-   steward nospace --dry-run
-   steward nospace --yes`,
-		Flags: []cli.Flag{
-			command.BoolFlag("no-backup", "take no backup first"), pauseFlag(0, "none: no writes are served anyway"),
-			command.SpoolFlag(), command.DryRunFlag(), forceFlag(),
+If the keys themselves fill the quota, it shows which prefixes are the largest (exit code 3): delete keys, or
+raise --quota-backend-bytes.`,
+		Examples: []string{"steward nospace --dry-run", "steward nospace --yes"},
+		Flags: []*command.Flag{
+			command.Bool(&o.noBackup, "no-backup", "take no backup first"),
+			pauseFlag(&o.pause).DefaultText("none: no writes are served anyway"), forceFlag(&o.force),
 		},
-		Action: command.Configured(nospace),
+		Uses: command.Changing | command.Spool | command.DryRun, Changes: command.ChangesSystem,
+		Run: o.run,
 	}
 }
 
@@ -41,8 +48,8 @@ type nospaceAnswer struct {
 	Result *maintain.Freed  `json:"result,omitempty"`
 }
 
-func nospace(ctx context.Context, s *command.Session) error {
-	u, err := newUpkeep(ctx, s)
+func (o *nospaceOptions) run(ctx context.Context, s *command.Session) error {
+	u, err := newUpkeep(ctx, s, o.force)
 	if err != nil {
 		return err
 	}
@@ -51,14 +58,15 @@ func nospace(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	plan, gates := maintain.PlanNospace(u.view, recorded)
-	out := nospaceAnswer{DryRun: s.Bool("dry-run"), Plan: plan}
+	out := nospaceAnswer{DryRun: s.Flags.DryRun, Plan: plan}
 	if err := u.requirePassed(gates); err != nil {
 		return err
 	}
 	for _, g := range u.etcd.Space().Narrow(u.view, plan.Defrag) { // compaction may reduce the data in use
-		s.Note("warning: %s: without room it cannot be defragmented, and the alarm stays; %s", g, g.Safe)
+		s.Note("warning: %s: without room it cannot be defragmented, and the alarm stays; %s", g,
+			hint.Parse(g.Safe))
 	}
-	withBackup := s.Config.Store != "" && !s.Bool("no-backup")
+	withBackup := s.Config.Store != "" && !o.noBackup
 	show := func(p *term.Page) { printNospacePlan(p, plan, withBackup) }
 	if out.DryRun {
 		return s.Answer(out, show)
@@ -74,19 +82,17 @@ func nospace(ctx context.Context, s *command.Session) error {
 			s.Note("taking a backup before anything is removed")
 			if out.Backup, err = s.BackupNow(ctx, s.Note); err != nil {
 				return withHint(fmt.Errorf("back up before removing anything: %w", err),
-					"--no-backup proceeds without")
+					hint.Plain("--no-backup proceeds without"))
 			}
 		}
 	}
-	return u.free(ctx, out, gates)
+	return u.free(ctx, out, maintain.Options{Pause: o.pause, Force: o.force, Known: gates})
 }
 
 // free executes the plan.
-func (u *upkeep) free(ctx context.Context, out nospaceAnswer, gates []gate.Gate) error {
+func (u *upkeep) free(ctx context.Context, out nospaceAnswer, o maintain.Options) error {
 	err := u.exclusively(ctx, func() error {
-		result, err := u.etcd.Free(ctx, out.Plan, maintain.Options{
-			Pause: u.Duration("pause"), Force: u.String("force"), Known: gates,
-		})
+		result, err := u.etcd.Free(ctx, out.Plan, o)
 		out.Result = &result
 		return err
 	})
@@ -98,7 +104,7 @@ func (u *upkeep) free(ctx context.Context, out nospaceAnswer, gates []gate.Gate)
 		_ = u.PrintTo(u.Stderr, func(p *term.Page) { printPrefixes(p, r.Full) })
 	}
 	if ctx.Err() != nil {
-		return fail.Hint(err, "to resume: steward nospace")
+		return fail.Hint(err, hint.F("to resume: {steward nospace}"))
 	}
 	return err
 }

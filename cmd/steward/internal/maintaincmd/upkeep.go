@@ -7,16 +7,15 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/gate"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/space"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership"
 	"etcd-steward/membership/act"
@@ -26,30 +25,29 @@ import (
 // upkeep is a command that maintains a running cluster.
 type upkeep struct {
 	*command.Session
-	etcd *maintain.Cluster
-	view *probe.View
+	etcd  *maintain.Cluster
+	view  *probe.View
+	force string // the reason for overriding soft preconditions
 }
 
-func forceFlag() cli.Flag {
-	return command.TextFlag("force", "override soft preconditions, for this `REASON`")
+func forceFlag(reason *string) *command.Flag {
+	return command.String(reason, "force", "override soft preconditions, for this `REASON`")
 }
 
-func pauseFlag(pause time.Duration, text string) cli.Flag {
-	value := command.Seconds(pause)
-	return &cli.GenericFlag{
-		Name: "pause", Value: &value, Usage: "`DURATION` between two members", DefaultText: text,
-	}
+func pauseFlag(pause *time.Duration) *command.Flag {
+	return command.Duration(pause, "pause", "`DURATION` between two members")
 }
 
 // newUpkeep surveys the cluster.
-func newUpkeep(ctx context.Context, s *command.Session) (*upkeep, error) {
+func newUpkeep(ctx context.Context, s *command.Session, force string) (*upkeep, error) {
 	access, err := s.Access()
 	if err != nil {
 		return nil, err
 	}
 	site := &act.Site{Access: access}
 	etcd := &maintain.Cluster{
-		Access: access, Say: func(line string) { s.Note("%s", line) }, Space: freeSpace,
+		Access: access, Say: func(line string) { s.Note("%s", line) },
+		Space: func() maintain.FreeSpace { return freeSpace(s.Machine()) },
 		MoveLeader: func(ctx context.Context, from uint64) error {
 			return site.MoveLeaderFrom(ctx, membership.ID(from), s.Note)
 		},
@@ -61,14 +59,13 @@ func newUpkeep(ctx context.Context, s *command.Session) (*upkeep, error) {
 	if _, err := v.OneCluster(); err != nil {
 		return nil, err
 	}
-	return &upkeep{s, etcd, v}, nil
+	return &upkeep{s, etcd, v, force}, nil
 }
 
 // freeSpace returns the free disk space of the members whose data directories are on this machine and
 // readable. The data tells which member it belongs to: names can be reused.
-func freeSpace() maintain.FreeSpace {
+func freeSpace(m *host.Machine) maintain.FreeSpace {
 	free := maintain.FreeSpace{}
-	m := host.Detect("/")
 	for i := range m.Etcds {
 		e := &m.Etcds[i]
 		who, err := m.Whose(e)
@@ -79,8 +76,8 @@ func freeSpace() maintain.FreeSpace {
 		if err != nil {
 			continue
 		}
-		if n, err := disk.FreeBytes(m.Path(filepath.Join(dir, "member", "snap"))); err == nil {
-			free[who.Member] = int64(min(n, 1<<62)) //nolint:gosec // bounded
+		if n, err := space.Free(m.Path(filepath.Join(dir, "member", "snap"))); err == nil {
+			free[who.Member] = n
 		}
 	}
 	return free
@@ -89,15 +86,16 @@ func freeSpace() maintain.FreeSpace {
 // requirePassed refuses a change if a gate forbids it, and reports overridden ones. If the members are in
 // disorder, the hint is how to fix that.
 func (u *upkeep) requirePassed(gates []gate.Gate) error {
-	forced, err := gate.Pass(gates, u.String("force"), nil)
+	forced, err := gate.Pass(gates, u.force, nil)
 	for _, line := range forced {
 		u.Note("warning: %s", line)
 	}
 	if err == nil {
 		return nil
 	}
-	if next := membership.Advise(u.view, command.RestorePlace(u.Session, host.Detect("/")), 0).Next(); next != "" {
-		return fail.Hint(err, next)
+	place := command.RestorePlace(u.Session, u.Machine())
+	if next := membership.Advise(u.view, place, 0).Next(); next != "" {
+		return fail.Hint(err, hint.Parse(next))
 	}
 	return err
 }
@@ -120,7 +118,7 @@ func (u *upkeep) recordedThrough(ctx context.Context) (int64, error) {
 	switch {
 	case err == nil:
 		return 0, nil
-	case u.IsSet("force"):
+	case u.force != "":
 		u.Note("warning: cannot determine how far changes are recorded: %v", err)
 		return 0, nil
 	}

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/membership/health"
 )
 
+// FindingTitle returns the first line of a finding.
 func FindingTitle(f health.Finding) string {
 	who, sure := "", ""
 	if f.Member != "" {
@@ -21,6 +22,7 @@ func FindingTitle(f health.Finding) string {
 	return fmt.Sprintf("%-8s  %s%s%s [%s]", strings.ToUpper(f.Severity.String()), who, f.Text, sure, f.Kind)
 }
 
+// PrintFindingDetails prints the evidence and the next steps.
 func PrintFindingDetails(p *term.Page, f health.Finding) {
 	if f.Evidence != "" {
 		lines := []string{f.Evidence}
@@ -39,7 +41,8 @@ const (
 	quotedSpace = "␣" // stands for a space within quotes, where no line may break
 )
 
-var quotedText = regexp.MustCompile(`"[^"]*"`)
+// quotedText matches quotes as a shell reads them, but no apostrophe of prose.
+var quotedText = regexp.MustCompile(`"[^"]*"|\B'[^']*'(?:\\''[^']*')*\B`)
 
 // PrintNext prints the steps after a finding. A command that needs several lines can be pasted.
 func PrintNext(p *term.Page, next string) {
@@ -62,6 +65,7 @@ func PrintNext(p *term.Page, next string) {
 	}
 }
 
+// WatchTitle returns the title of a live screen.
 func WatchTitle(at time.Time, every time.Duration) string {
 	return fmt.Sprintf("%s  every %v", term.Time(at), every)
 }

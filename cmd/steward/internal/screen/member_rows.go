@@ -163,6 +163,7 @@ type ClusterState struct {
 	Commits   bool `json:"has_quorum"` // a member answered a linearizable read
 }
 
+// StateOf counts the members of a view.
 func StateOf(v *probe.View) ClusterState {
 	s := v.Cluster().State()
 	return ClusterState{
