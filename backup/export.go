@@ -12,7 +12,6 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -96,10 +95,10 @@ func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *s
 	m := l.Snapshot
 	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage("export", m.Object.Size),
 		false); err != nil {
-		return nil, damage.Wanting(ctx, err)
+		return nil, wantingSnapshot(ctx, err, "by its ID")
 	}
 	if err := scratch.CheckTrailer(ctx, m, s.File.Name()); err != nil {
-		return nil, damage.Wanting(ctx, fmt.Errorf("backup %s: %w", m.ID, err))
+		return nil, wantingSnapshot(ctx, fmt.Errorf("backup %s: %w", m.ID, err), "by its ID")
 	}
 	if !l.Rebuilt() {
 		return nil, nil

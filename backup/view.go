@@ -21,6 +21,9 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/standby"
+	"etcd-steward/backup/store"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // ViewOptions are the options for reading keys without restoring. Encrypted backups need Identities.
@@ -66,13 +69,23 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 	}
 	defer s.Remove(&err) // the open file remains usable
 	if err := o.fetchSnapshot(ctx, m, s.File); err != nil {
-		return nil, damage.Wanting(ctx, err)
+		return nil, wantingSnapshot(ctx, err, "(--id)")
 	}
 	f, err := dbfile.Open(s.File.Name())
 	if err != nil {
-		return nil, damage.Wanting(ctx, fmt.Errorf("backup %s: %w", m.ID, err))
+		return nil, wantingSnapshot(ctx, fmt.Errorf("backup %s: %w", m.ID, err), "(--id)")
 	}
 	return &View{options: o, file: f, id: m.ID}, nil
+}
+
+// wantingSnapshot is damage.Wanting for an error about a snapshot, where an earlier one may still be good.
+// how says where a person names that one.
+func wantingSnapshot(ctx context.Context, err error, how string) error {
+	if err = damage.Wanting(ctx, err); fail.ExitCode(err) != fail.Wanting || !fail.AdviceOf(err).IsZero() {
+		return err
+	}
+	return fail.Hint(err, hint.Join("; or ", hint.Parse(store.HintFor(err)),
+		hint.F("choose an earlier snapshot %s, with --to-revision for the changes after it; `{steward backup list}` shows both", how)))
 }
 
 // fetchSnapshot writes a snapshot to f: from the standby if possible, else from the store.
