@@ -94,23 +94,6 @@ func NearestDir(dir string) (string, error) {
 	}
 }
 
-// FreeBytes returns how much an unprivileged process can write below dir, which need not exist yet.
-func FreeBytes(dir string) (uint64, error) {
-	dir, err := NearestDir(dir)
-	if err != nil {
-		return 0, err
-	}
-	var st unix.Statfs_t
-	err = unix.EINTR
-	for errors.Is(err, unix.EINTR) {
-		err = unix.Statfs(dir, &st)
-	}
-	if err != nil {
-		return 0, fmt.Errorf("free space of %s: %w", dir, err)
-	}
-	return st.Bavail * uint64(st.Bsize), nil
-}
-
 // Latency is the fsync latency of small writes.
 type Latency struct {
 	Writes        int
