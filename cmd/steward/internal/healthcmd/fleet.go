@@ -24,9 +24,9 @@ func Fleet() *command.Spec {
 		Help: `Reads only the store, up to three directories deep. --cluster shows all findings of one cluster.
 Exits with 3 if a cluster is critical, has a warning or cannot be read, and if there is none.`,
 		Details: `BACKUP is the age of the last proven backup, RECORDED that of the last moment in the change log,
-WINDOW the length of the newest range in which any moment can be restored, and DRILL the age of the last drill.
-FOUND counts warnings and critical findings, including those that the daemons have published. A cluster is
-"unpinned" if no problem is known, but this machine has no pins with which to check who wrote its backups.`,
+WINDOW the length of the newest range in which any moment can be restored, and DRILL the age of the last
+drill. FOUND counts warnings and critical findings, including those that the daemons have published. A cluster
+is "unpinned" if no problem is known, but this machine has no pins with which to check who wrote its backups.`,
 		Examples: []string{
 			"steward fleet --store s3://backups",
 			"steward fleet --store s3://backups --cluster prod-eu",

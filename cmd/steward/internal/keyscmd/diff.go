@@ -40,7 +40,7 @@ and after. Nothing is restored.
 			command.Bool(&o.exact, "exact", "also show keys rewritten with the same value"),
 			command.String(&o.span.First.ID, "from-id", "begin at this snapshot `BACKUP`"),
 			command.String(&o.span.First.Timeline, "from-timeline", "`TIMELINE` to begin on, if there are several"),
-		}, o.span.Flags(), o.standby.Flags()),
+		}, o.span.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Etcd | command.Spool,
 		Run:  o.run,
 	}

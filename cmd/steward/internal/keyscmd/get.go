@@ -38,7 +38,7 @@ unless the output is a terminal, so that it can be put back.`,
 		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{
 			command.Bool(&o.valuesOnly, "print-value-only", "print only values"),
 			o.limitFlag("print at most this `NUMBER` of keys"),
-		}, o.point.Flags(), o.standby.Flags()),
+		}, o.point.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Spool,
 		Run:  o.run,
 	}

@@ -37,7 +37,7 @@ Nothing is restored.`,
 			"steward keys history /registry/secrets/ --prefix --from-time -2h --keys-only",
 		},
 		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{o.limitFlag("only the newest `NUMBER` of changes")},
-			o.span.Flags(), o.standby.Flags()),
+			o.span.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Spool,
 		Run:  o.run,
 	}

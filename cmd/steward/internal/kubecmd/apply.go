@@ -35,7 +35,8 @@ func applyCommand() *command.Spec {
 		Help:  "Shows a dry run, asks, and writes through the API server. It deletes no object.",
 		Details: `The dry run shows which objects of the restore point would be created, changed or left out. Without
 a terminal, it prints the command that proceeds. After writing, it waits until the objects have converged;
---wait 0 does not check. --force-conflicts overwrites and removes fields that were set after the restore point.
+--wait 0 does not check. --force-conflicts overwrites and removes fields that were set after the
+restore point.
 
    steward kube apply -n shop --to-time -1h
    steward kube apply -n shop -l app=web --into shop-copy
@@ -47,11 +48,12 @@ not converged, and with 4 if it refuses to begin.` + apiDetails + objectDetails,
 			command.String(&o.plan.Into, "into", "write the objects into this other `NAMESPACE`"),
 			command.Bool(&o.plan.Force, "force-conflicts", "overwrite and remove fields that were set later"),
 			command.Bool(&o.plan.Partial, "partial", "apply the others if some objects cannot be applied"),
+			command.Duration(&o.wait, "wait", "wait this `DURATION` for convergence").DefaultText("5m"),
+		}, command.Rare(
 			command.Bool(&o.plan.NewVolumes, "new-volumes", "give claims an empty volume if theirs is unusable"),
 			command.Bool(&o.plan.ResumeCronJobs, "resume-cronjobs", "do not suspend CronJobs that are due"),
 			command.Bool(&o.plan.ShowSecrets, "show-secrets", "show the values of Secrets"),
-			command.Duration(&o.wait, "wait", "wait this `DURATION` for convergence").DefaultText("5m"),
-		}, o.point.Flags(), o.objects.Flags(), apiFlags(&o.api)),
+		), o.point.Flags(), o.objects.Flags(), apiFlags(&o.api)),
 		Uses:    command.Reading | command.Asking | command.Spool | command.DryRun,
 		Changes: command.ChangesSystem, Infer: true,
 		Run: o.run,

@@ -43,8 +43,7 @@ func (r *applyRun) commandFor(verb string, ref kube.Ref) string {
 }
 
 func (r *applyRun) historyOf(ref kube.Ref) hint.Text {
-	words := append(objectWords(ref), r.sourceFlags()...)
-	return hint.F("{steward kube history %s %s}", words[0], words[1:])
+	return hint.F("{steward kube history %s %s}", objectWords(ref), r.sourceFlags())
 }
 
 // objectWords returns the words of ref.String, unquoted.

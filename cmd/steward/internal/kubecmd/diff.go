@@ -51,7 +51,7 @@ server, or from etcd with --direct or if no kubeconfig exists. Nothing is restor
 Exits with 0 if nothing differs, with 3 if something does, and with 1 if a type could not be
 listed.` + apiDetails + objectDetails,
 		Examples: []string{"steward kube diff -15m live"},
-		Flags: slices.Concat(o.selection.flags(command.ChangesNothing), fieldFlags(&o.fields), []*command.Flag{
+		Flags: slices.Concat(o.selection.flags(command.ChangesNothing), []*command.Flag{
 			command.Bool(&o.events, "events", "also compare events"),
 			command.Bool(&o.leases, "leases", "also compare leases"),
 			command.Bool(&o.summary, "summary", "print only the summary"),
@@ -59,7 +59,7 @@ listed.` + apiDetails + objectDetails,
 			command.String(&o.point.Timeline, "timeline", "`TIMELINE` of A and B, if there are several"),
 			command.String(&o.fromTimeline, "from-timeline", "`TIMELINE` of A, if it is not that of B"),
 			o.point.WithoutFlag(),
-		}, apiFlags(&o.api), o.objects.Flags()),
+		}, fieldFlags(&o.fields), apiFlags(&o.api), o.objects.Flags()),
 		Uses: command.Reading | command.Etcd | command.Spool, Infer: true,
 		Run: o.run,
 	}

@@ -47,11 +47,12 @@ type ObjectOptions struct {
 
 // Flags returns --etcd-prefix, --encryption-config and the flags of the standby.
 func (o *ObjectOptions) Flags() []*command.Flag {
-	return append([]*command.Flag{
+	own := []*command.Flag{
 		command.String(&o.Prefix, "etcd-prefix", "the API server's --etcd-`PREFIX`").DefaultText("detected"),
 		command.String(&o.EncryptionConfig, "encryption-config", "`FILE` with an EncryptionConfiguration to try first").
 			MayBeEmpty(),
-	}, o.Standby.Flags()...)
+	}
+	return command.Rare(append(own, o.Standby.Flags()...)...)
 }
 
 // Kube returns the prefix and the keys of encryption at rest. It searches the node kits of view's repository.

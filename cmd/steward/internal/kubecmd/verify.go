@@ -69,8 +69,8 @@ func verifyCommand() *command.Spec {
 		Name: "verify", Summary: "check that Kubernetes has reconciled after a restore",
 		Help: "Checks API servers, objects, workloads and nodes until all pass or --wait ends.",
 		Details: `Checks that every API server serves the restored data, that the objects are those of the restore
-point, that workloads have converged, and that controllers and nodes are alive. Each problem is attributed to a
-component. The checks are repeated, so you can fix things meanwhile.
+point, that workloads have converged, and that controllers and nodes are alive. Each problem is attributed
+to a component. The checks are repeated, so you can fix things meanwhile.
 
 The restore point is the one that the running cluster was restored to. The API servers are taken from the
 endpoints and the backup. The only writes are canaries, which are removed again. --accept takes
@@ -79,8 +79,8 @@ TYPE[/NAMESPACE]/NAME, TYPE, manager=NAME or all.
    steward kube verify --accept manager=argocd-controller
    steward kube verify --id BACKUP --restored-at -20m    # after etcdutl
 
-Exits with 0 if the cluster has reconciled, with 3 if a check has failed, is waiting or could not run, and with
-4 if the kubeconfig is for another cluster.` + apiDetails + objectDetails,
+Exits with 0 if the cluster has reconciled, with 3 if a check has failed, is waiting or could not run, and
+with 4 if the kubeconfig is for another cluster.` + apiDetails + objectDetails,
 		Examples: []string{"steward kube verify --identity steward-identity.txt"},
 		Flags: slices.Concat(v.Flags(), []*command.Flag{
 			command.List(&v.apiServers, "api-server", "`HOST:PORT` of each API server").DefaultText("detected"),

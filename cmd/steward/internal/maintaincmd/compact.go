@@ -86,7 +86,8 @@ func (o *compactOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // parseRule reads --revision and --keep. age is set if that is a duration.
-func (o *compactOptions) parseRule(c *command.Call) (rule maintain.CompactRule, age time.Duration, err error) {
+func (o *compactOptions) parseRule(c *command.Call,
+) (rule maintain.CompactRule, age time.Duration, err error) {
 	rule = maintain.CompactRule{Revision: o.revision, Keep: maintain.DefaultKeep}
 	keep := o.keep
 	switch {
