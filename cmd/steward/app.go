@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/steward/internal/maintaincmd"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/cmd/steward/internal/tlscmd"
 	"etcd-steward/internal/config"
@@ -50,16 +51,16 @@ func Tree(o Options) *command.Tree {
 		membercmd.ChangeKind(),
 		membercmd.UpgradeKind(),
 		tlscmd.Kind(),
-		restoreKind{},
+		restorecmd.Kind(),
 	}, o.Kinds...)
-	return command.NewTree(rootCommand(
+	root := rootCommand(
 		setupcmd.Setup(),
 
 		backupcmd.Backup(),
 
-		command.Old(restoreGroup()),
+		restorecmd.Command(),
 
-		command.Old(drillCommand()),
+		restorecmd.Drill(),
 
 		backupcmd.Identity(),
 
@@ -100,11 +101,7 @@ func Tree(o Options) *command.Tree {
 		completeCommand(o),
 
 		manCommand(o),
-
-		command.Old(survivorEtcdCommand()),
-
-		command.Old(survivorCheckCommand()),
-
-		command.Old(drillEtcdCommand()),
-	), o.Env)
+	)
+	root.Commands = append(root.Commands, restorecmd.Children()...)
+	return command.NewTree(root, o.Env)
 }

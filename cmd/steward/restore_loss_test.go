@@ -6,16 +6,23 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/restorecmd"
 )
 
 // losses is a program for the scripts: `losses --to-revision N` prints the loss report of `restore plan`,
 // which otherwise needs a machine.
 func losses() {
-	runAlone(&command.Spec{Run: printTestLoss, Flags: append(new(command.PointOptions).Flags(), command.GoDuration(new(time.Hour), "patience", ""))})
+	o := &lossOptions{patience: time.Hour}
+	runAlone(&command.Spec{Run: o.run, Flags: append(o.point.Flags(), command.GoDuration(&o.patience, "patience", ""))})
 }
 
-func printTestLoss(ctx context.Context, s *command.Session) error {
-	at, err := s.Point("", "to")
+type lossOptions struct {
+	point    command.PointOptions
+	patience time.Duration
+}
+
+func (o *lossOptions) run(ctx context.Context, s *command.Session) error {
+	at, err := o.point.Point(s.Call)
 	if err != nil {
 		return err
 	}
@@ -27,5 +34,5 @@ func printTestLoss(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	return s.PrintTo(s.Stdout, findLoss(ctx, s, located, view, s.Duration("patience")).printLoss)
+	return s.PrintTo(s.Stdout, restorecmd.FindLoss(ctx, s, located, view, o.point.Without, o.patience).Print)
 }

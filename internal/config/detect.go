@@ -277,3 +277,15 @@ func (r *resolver) adopt(cl *Cluster, found Found) {
 func allHTTPS(endpoints []string) bool {
 	return !slices.ContainsFunc(endpoints, func(e string) bool { return !strings.HasPrefix(e, "https://") })
 }
+
+// ClusterOf returns the name of the configured cluster that an etcd belongs to; "" if there is none.
+func (c *Config) ClusterOf(e *host.Workload) string {
+	i := slices.IndexFunc(c.Clusters, func(cl Cluster) bool { return cl.Name == e.Name })
+	if i < 0 {
+		i = slices.IndexFunc(c.Clusters, func(cl Cluster) bool { return e.Serves(cl.Endpoints) })
+	}
+	if i < 0 {
+		return ""
+	}
+	return c.Clusters[i].Name
+}

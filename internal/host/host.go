@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -116,6 +117,11 @@ func (m *Machine) Etcd(name string) (*Workload, error) {
 			"run steward as root, or fix the file")
 	}
 	return e, err
+}
+
+// HasMember reports whether the machine has an etcd that is configured as a member.
+func (m *Machine) HasMember() bool {
+	return slices.ContainsFunc(m.Etcds, func(e Workload) bool { return !e.Bare() })
 }
 
 // Named is like Etcd, but also returns an etcd with unclear settings.

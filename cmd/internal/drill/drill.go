@@ -61,8 +61,7 @@ type Result struct {
 	marks.Drill
 	// Standby is set if the snapshot came from there, and not from the store.
 	Standby *standby.Use `json:"standby,omitempty"`
-	// Hint is the next step after a failure, if one is known.
-	Hint   string    `json:"-"`
+	// Advice is the next step after a failure, if one is known.
 	Advice hint.Text `json:"-"`
 }
 
@@ -80,7 +79,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	out := Result{Drill: r.report, Standby: r.standby}
 	out.At, out.OK, out.Seconds = time.Now().UTC(), err == nil, time.Since(r.began).Seconds()
 	if err != nil {
-		out.Problem, out.Hint, out.Advice = err.Error(), fail.HintOf(err), fail.AdviceOf(err)
+		out.Problem, out.Advice = err.Error(), fail.AdviceOf(err)
 	}
 	return out, nil
 }

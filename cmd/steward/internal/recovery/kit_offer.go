@@ -1,0 +1,101 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/install"
+	"etcd-steward/restore/move"
+)
+
+// offerKits adds the kits of the other members to the plan, if this machine is new: then they may be, too.
+func (r *Restoration) offerKits(ctx context.Context) error {
+	r.basis.Map = r.siteMap
+	if len(r.ids) == 0 || r.AllowUnsigned || install.CheckNoData(r.site.Machine) != nil {
+		return nil //nolint:nilerr // a machine with data is not new
+	}
+	all := kits.Of(r.site.Repo.Documents())
+	if hosts, err := all.Hosts(ctx); err != nil || len(hosts) == 0 {
+		return err
+	}
+	r.basis.Kits = map[string]cluster.Kit{}
+	for _, m := range r.basis.Members[1:] {
+		if err := r.offerKit(ctx, all, m); err != nil {
+			r.warn("if %s is empty, it needs steward restore kit first: %.300v", m.Name, err)
+			if hint := fail.HintOf(hintKitTrust(err)); hint != "" {
+				r.warn("hint for %s: %.300s", m.Name, hint)
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+func (r *Restoration) offerKit(ctx context.Context, all kits.Kits, m cluster.Member) error {
+	name := m.Name
+	owns := func(k *kit.Kit) bool { return address.In(k.Peers, m.PeerURLs[0]) }
+	if r.siteMap != nil {
+		name = r.siteMap.OldName(name)
+		owns = ownedBy(r.siteMap, name)
+	}
+	from, err := hostOfMember(ctx, all, r.ids, name, owns)
+	if err != nil {
+		return err
+	}
+	id, err := r.matchingVersion(ctx, all, from)
+	if err != nil {
+		return err
+	}
+	found, content, err := readKit(ctx, all, from, id, []age.Identity{r.keys})
+	if err == nil && !owns(content) {
+		err = fmt.Errorf("node kit %s of %s is for another address", id, from)
+	}
+	if err == nil && r.siteMap != nil {
+		_, err = move.Machine{Map: r.siteMap}.Rewrite(content)
+	}
+	if err != nil {
+		return err
+	}
+	r.basis.Kits[r.basis.Party(m)] = cluster.Kit{Host: found.Host, ID: found.ID}
+	r.secondaryObjects = append(r.secondaryObjects, r.site.Repo.Cluster()+"/"+found.Object.Key)
+	return nil
+}
+
+// matchingVersion returns a host's newest kit that has this machine's encryption configuration: API servers
+// must read each other's Secrets. The keys of the kits that it opens are not shared.
+func (r *Restoration) matchingVersion(ctx context.Context, all kits.Kits, from string) (object.SnapshotID,
+	error,
+) {
+	newest, content, err := readKit(ctx, all, from, "", r.ids)
+	if err != nil {
+		return "", err
+	}
+	if content.EncryptsLike(r.site.Machine) {
+		return newest.ID, nil
+	}
+	versions, err := all.History(ctx, from)
+	if err != nil {
+		return "", err
+	}
+	for _, k := range versions {
+		if k.ID >= newest.ID || k.Signed.State != trust.Trusted {
+			continue
+		}
+		if _, content, err = readKit(ctx, all, from, k.ID, r.ids); err != nil {
+			r.Note("warning: %v", err)
+		} else if content.EncryptsLike(r.site.Machine) {
+			return k.ID, nil
+		}
+	}
+	return "", fail.Hint(
+		fmt.Errorf("no node kit of %s has the encryption configuration of %s", from, r.Hostname),
+		"afterwards, copy the file in the API server's --encryption-provider-config there")
+}

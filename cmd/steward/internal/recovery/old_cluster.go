@@ -1,0 +1,129 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/datadir"
+)
+
+// checkOld compares the cluster that will be replaced with the plan: whether it still works, and which of its
+// members are left out.
+func (r *Restoration) checkOld(ctx context.Context) error {
+	if err := r.checkMove(ctx); err != nil {
+		return err
+	}
+	r.warnings = append(r.warnings, r.present.losses(r.point.Located(), r.basis.Clone)...)
+	for _, m := range r.present.Members {
+		r.basis.AddOld(m.Name, m.PeerURLs, m.ClientURLs)
+	}
+	return r.checkOutsiders(ctx, r.basis.Outsiders())
+}
+
+// checkOutsiders wants a person to say so if members that are left out could form the old cluster again.
+func (r *Restoration) checkOutsiders(ctx context.Context, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	what := strings.Join(names, ", ") + ": not in this plan. An etcd that starts there with its old data continues the old cluster"
+	if len(names) == len(r.basis.Old) && !r.basis.Moved {
+		what = "the backup is of other machines (check --store and --cluster). " + what
+	}
+	r.warnings = append(r.warnings, what)
+	gone := r.options.Gone
+	left := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(gone, n) })
+	if len(left) == 0 || !r.basis.CouldReturn(left) {
+		return nil
+	}
+	refused := fail.Refused(errors.New(what), "if they are lost, or etcd is disabled there for good: --gone "+
+		strings.Join(names, ","))
+	if r.basis.Moved && !r.basis.Clone {
+		refused = fail.Refused(errors.New(what), "for a copy beside them: --clone; "+fail.HintOf(refused))
+	}
+	if !r.Interactive() || r.Yes {
+		return refused
+	}
+	r.Note("%s", what)
+	if err := r.Confirm(ctx, "Are they lost, or is etcd disabled there for good?"); err != nil {
+		return refused
+	}
+	return nil
+}
+
+// ConfirmLate asks whether the masters that a plan is to continue without are down. It refuses if they could
+// form the old cluster with members outside the plan that are not gone.
+func (n *Node) ConfirmLate(ctx context.Context, p Part, late, gone []string) error {
+	b, err := cluster.BasisOf(p.Plan)
+	if err != nil {
+		return err
+	}
+	old := b.Unfenced(slices.Concat(p.State.Late, late))
+	isGone := func(name string) bool { return slices.Contains(gone, name) }
+	if len(late) <= p.Plan.MaxLate && len(b.Outsiders()) > 0 &&
+		b.CouldReturn(slices.DeleteFunc(slices.Clone(old), isGone)) {
+		return fail.Refused(fmt.Errorf("%s could form the old cluster again", strings.Join(old, " and ")),
+			"if those outside the plan are lost, or etcd is permanently disabled there, add --gone "+
+				strings.Join(b.Outsiders(), ","))
+	}
+	return n.Confirm(ctx, fmt.Sprintf("Are etcd and the API server of %s down? Continue without?",
+		strings.Join(late, ", ")))
+}
+
+// presentCluster is what is left of the cluster that a restore replaces.
+type presentCluster struct {
+	probe.Agreement
+	answering int
+	revision  revision.Revision // the highest of a member that answers, or of this machine's database
+}
+
+// aliveTimeout bounds the question whether the cluster still works.
+const aliveTimeout = 3 * time.Second
+
+// surveyPresent ignores all errors: a restore expects members to be down, and their data to be damaged.
+func surveyPresent(ctx context.Context, access probe.Access, own *restore.Etcd) (p presentCluster) {
+	if own != nil {
+		_ = dbfile.Read(datadir.DBPath(own.DataDir), func(f *dbfile.File) (err error) {
+			p.revision, _, err = f.Revisions()
+			return err
+		})
+	}
+	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
+	defer cancel()
+	v, err := probe.Look(ctx, access, probe.Options{})
+	if err != nil {
+		return p
+	}
+	p.Agreement, p.answering = v.Agreed(), len(v.Answering())
+	for _, a := range v.Answering() {
+		p.revision = max(p.revision, revision.Revision(a.Revision))
+	}
+	return p
+}
+
+// losses returns the warnings of a restore to a point. A clone's revisions are not those of the store.
+func (p presentCluster) losses(to *point.Located, clone bool) (all []string) {
+	if p.Quorum {
+		all = append(all, fmt.Sprintf("THIS CLUSTER WORKS: %d of %s answer. Everything written after the restore point, also from now on, will be lost. If only one member is broken: steward member replace NAME; for Kubernetes objects: steward kube apply --help", p.answering,
+			term.Counted(len(p.Members), "member", "members")))
+	}
+	if clone || p.revision <= to.Top {
+		return all
+	}
+	text := fmt.Sprintf("etcd has reached revision %d, which is %d after the restore point; its data are renamed, not backed up", p.revision, p.revision-to.Revision)
+	if !p.Quorum && to.Revision == to.Top {
+		text += "; to lose less: steward restore survivor"
+	}
+	return append(all, text)
+}

@@ -1,0 +1,258 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/plan"
+	"etcd-steward/restore"
+	"etcd-steward/restore/act"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/handover"
+	"etcd-steward/restore/move"
+)
+
+// Options say what cluster a restore makes. New addresses are in [KitOptions.Map].
+type Options struct {
+	// Point chooses the restore point. It may ask, so it is called once this machine has passed its checks.
+	Point func(context.Context, *repo.Repo) (point.Point, error)
+	// InitialCluster, or Single, replaces the members of the backup.
+	InitialCluster string
+	Single         bool
+	// Gone are members that are left out and cannot return. ThenGrow adds all that are left out afterwards.
+	Gone     []string
+	ThenGrow bool
+	// Clone makes a copy while the original continues.
+	Clone bool
+	// OneEtcd leaves the further etcds of this machine unchanged.
+	OneEtcd       bool
+	ServerVersion string
+	SkipChecks    []string
+	// TrialEtcd is the command of the trial's etcd, for a machine that has no such program.
+	TrialEtcd []string
+	// StoreWarning says that a copy stands in for the first store.
+	StoreWarning string
+}
+
+// A Restoration is a restore of a whole cluster that is being planned on this machine.
+type Restoration struct {
+	*Node
+	// Plans is where the plan will be kept.
+	Plans *planstore.Store
+
+	options Options
+	site    *act.Site
+	keys    *envelope.FileKeys // of the objects that the plan needs
+	point   *restore.Plan
+	ids     []age.Identity
+	basis   cluster.Basis
+	moved   []manifest.ClusterMember // the members at the addresses of siteMap
+	siteMap *move.Map
+	present presentCluster
+
+	secondaryObjects []string // that the restores of further etcds and of node kits read
+	warnings         []string
+}
+
+// Plan checks this machine, resolves the restore point, and decides what all masters have in common. It stops
+// nothing. Cheap refusals come before questions, and questions before the trial, which is slow.
+func (n *Node) Plan(ctx context.Context, options Options) (*Restoration, error) {
+	r := &Restoration{Node: n, options: options}
+	if err := r.checkMachine(ctx); err != nil {
+		return nil, err
+	}
+	o, err := r.choosePoint(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.planOwnMember(ctx, &o); err != nil {
+		return nil, err
+	}
+	r.basis.Recipients = r.encryptAsBefore(r.Located().Snapshot.Object.Recipients)
+	if options.StoreWarning != "" {
+		r.warn("%s", options.StoreWarning)
+	}
+	if err := r.checkOld(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.planSecondaries(ctx, o); err != nil {
+		return nil, err
+	}
+	if err := r.offerKits(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.planGrowth(); err != nil {
+		return nil, err
+	}
+	return r, r.rehearse(ctx)
+}
+
+// checkMachine wants no open plan, and an etcd that a plan can stop and start. An empty master gets one.
+func (r *Restoration) checkMachine(ctx context.Context) (err error) {
+	if r.Plans, err = r.openPlans(ctx); err != nil {
+		return err
+	}
+	if err := r.RefuseOpenPlan(ctx, r.Plans); err != nil {
+		return err
+	}
+	if err := r.restoreOwnKit(ctx, r.options.Clone); err != nil {
+		return err
+	}
+	if r.site, err = r.restoreSite(ctx); err != nil {
+		return err
+	}
+	if err := r.CheckConfigured(r.site.Machine, r.Kit.mapEntries()); err != nil {
+		return r.explainUnconfigured(ctx, err)
+	}
+	return CheckFence(r.site.Machine, r.site.Etcd)
+}
+
+// choosePoint asks for the identity and the restore point, and returns how this machine's member is restored.
+func (r *Restoration) choosePoint(ctx context.Context) (o restore.Options, err error) {
+	if r.ids, err = r.IdentitiesOrAsk(ctx); err != nil {
+		return o, err
+	}
+	r.KeepIdentities(r.ids)
+	r.keys = envelope.CollectFileKeys(r.ids)
+	r.site.Identities = func(context.Context, *plan.Plan) ([]age.Identity, error) {
+		return []age.Identity{r.keys}, nil
+	}
+	at, err := r.options.Point(ctx, r.site.Repo)
+	if err != nil {
+		return o, err
+	}
+	o = restore.Options{
+		Repo: r.site.Repo, Point: at, Single: r.options.Single, InitialCluster: r.options.InitialCluster,
+		ServerVersion: r.options.ServerVersion, Etcd: restore.EtcdHere(r.site.Machine, r.site.Etcd, ""),
+		InitialClusterToken: restore.NewToken(),
+	}
+	if len(r.ids) > 0 {
+		o.Identities = []age.Identity{r.keys}
+	}
+	r.present = surveyPresent(ctx, r.site.Access, o.Etcd)
+	o.Served = r.present.revision
+	r.useMap(&o)
+	return o, nil
+}
+
+// planOwnMember prepares again for each signer that a person accepts, and if this machine's etcd is older.
+func (r *Restoration) planOwnMember(ctx context.Context, o *restore.Options) error {
+	for err := r.prepare(ctx, *o); err != nil; err = r.prepare(ctx, *o) {
+		if err := r.askTrust(ctx, err); err != nil {
+			return err
+		}
+	}
+	older, err := r.olderEtcd(ctx)
+	if err != nil || older == "" || o.ServerVersion != "" {
+		return err
+	}
+	o.ServerVersion = older
+	return r.prepare(ctx, *o)
+}
+
+// prepare plans the restore of this machine's member into a directory beside the present one. What the other
+// machines do follows from that.
+func (r *Restoration) prepare(ctx context.Context, o restore.Options) (err error) {
+	if r.point, err = prepareBeside(ctx, o); err != nil {
+		return err
+	}
+	r.basis = cluster.NewBasis(r.point, o)
+	return ctx.Err()
+}
+
+// prepareBeside plans a restore into directories beside those of o.Etcd, and opens the objects that it reads.
+func prepareBeside(ctx context.Context, o restore.Options) (p *restore.Plan, err error) {
+	if o.Etcd == nil {
+		return nil, fail.New(fail.Usage, fmt.Errorf("this machine's etcd cannot be restored in place"),
+			hint.F("{steward config show}"))
+	}
+	suffix := disk.AsideSuffix(time.Now())
+	if o.DataDir, err = disk.SuccessorPath(o.Etcd.DataDir, suffix); err != nil {
+		return nil, err
+	}
+	if o.Etcd.WALDir != "" {
+		if o.WALDir, err = disk.SuccessorPath(o.Etcd.WALDir, suffix); err != nil {
+			return nil, err
+		}
+	}
+	if p, err = restore.Prepare(ctx, o); err != nil {
+		return nil, err
+	}
+	return p, p.Located().OpenAll(ctx)
+}
+
+// planGrowth notes the members that --then-grow adds after the restore.
+func (r *Restoration) planGrowth() error {
+	if !r.options.ThenGrow {
+		return nil
+	}
+	if r.basis.Moved {
+		return r.Usage("--then-grow adds members at their old addresses: it cannot be combined with a map")
+	}
+	for _, m := range r.basis.Old {
+		if slices.Contains(r.basis.Outsiders(), m.Name) && len(m.PeerURLs) > 0 {
+			r.basis.Grow = append(r.basis.Grow, m)
+		}
+	}
+	slices.SortFunc(r.basis.Grow, func(a, b cluster.Member) int { return strings.Compare(a.Name, b.Name) })
+	if len(r.basis.Grow) == 0 {
+		return r.Usage("--then-grow needs members that the plan leaves out: pass --single or --members")
+	}
+	for _, s := range r.basis.Secondaries {
+		r.warn("--then-grow adds no members to %s: use steward member add --etcd %[1]s", s.Etcd)
+	}
+	return nil
+}
+
+// warn adds a warning to the plan.
+func (r *Restoration) warn(format string, a ...any) {
+	r.warnings = append(r.warnings, fmt.Sprintf(format, a...))
+}
+
+// Located returns the restore point.
+func (r *Restoration) Located() *point.Located { return r.point.Located() }
+
+// View returns how to read further objects. Their keys are not shared with the other masters.
+func (r *Restoration) View() backup.ViewOptions {
+	return backup.ViewOptions{Repo: r.site.Repo, Identities: r.ids}
+}
+
+// Draft returns the steps of all masters.
+func (r *Restoration) Draft() (*plan.Plan, error) {
+	draft, err := cluster.Draft(r.basis, cluster.Origin{
+		Host: r.Hostname, Made: time.Now(), Warnings: r.warnings,
+		Title: fmt.Sprintf("restore the cluster to revision %d", r.point.Revision),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return plan.New(draft)
+}
+
+// Open stores the draft, and returns the runner of this machine's part.
+func (r *Restoration) Open(ctx context.Context, p *plan.Plan) (*plan.Runner, error) {
+	runner, err := r.Plans.Runner(ctx, p, r.site.Actions())
+	if err != nil {
+		return nil, err
+	}
+	keys := handover.Machine{Runner: runner, Plan: p}
+	r.site.Keys = keys
+	if err := r.offerKeys(ctx, keys); err != nil { // also to resume on this machine
+		return nil, err
+	}
+	return runner, runner.Open(ctx, p)
+}

@@ -1,0 +1,36 @@
+package recovery
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/restore"
+	"etcd-steward/restore/act"
+)
+
+// TestConsultDrills checks that a restore plan scales the last drill to the size of its database.
+func TestConsultDrills(t *testing.T) {
+	in, err := repo.Open(t.Context(), repotest.StoreOf(t), "main")
+	if err == nil {
+		err = in.Marks().PutDrill(t.Context(), marks.Drill{
+			At: time.Now(), Host: "check1", OK: true, Snapshot: object.NewSnapshotID(time.Now()),
+			Bytes: 1 << 30, RestoreSeconds: 20,
+		})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	said := new(person)
+	r := &Restoration{Node: &Node{Person: said}, site: &act.Site{Repo: in}, point: &restore.Plan{}}
+	r.point.Source.Size = 2 << 30
+	r.consultDrills(t.Context())
+	e := r.basis.Expected
+	if e == nil || e.RebuildSeconds != 40 || !strings.Contains(said.String(), "about 40") {
+		t.Errorf("expected %+v, after %q", e, said.String())
+	}
+}

@@ -1,0 +1,204 @@
+package restorecmd
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore"
+	"etcd-steward/restore/survivor"
+)
+
+type dataDirOptions struct {
+	// member has the values that need no parsing.
+	member           restore.Options
+	point            command.PointOptions
+	standby          command.StandbyOptions
+	bump, mode       string
+	allowStaleCaches bool
+	keepStandby      bool
+}
+
+func dataDirCommand() *command.Spec {
+	d := new(dataDirOptions)
+	return &command.Spec{
+		Name: "data-dir", Summary: "restore one member's data directory, offline",
+		Help: `Run it on each master, after you have stopped etcd and kube-apiserver on all of them. There it
+needs no flags. Elsewhere it needs --data-dir, and also --name if the backup has several members.`,
+		Details: `On a master, name, directories and URLs are those of this machine's etcd, and the members
+are those of the backed-up cluster. By default it restores the newest reachable revision. It verifies every
+byte, then prints the flags for etcd's first start and the commands for the other members.
+
+A directory that is not empty is refused: move it aside first. "steward restore plan" does all of this on all
+masters. The new cluster gets its own token and ID, and a revision above all earlier ones, so that Kubernetes'
+caches notice.`,
+		Examples: []string{
+			"steward restore data-dir --data-dir restored",
+			`steward restore data-dir --to-time "10 minutes ago" --dry-run`,
+		},
+		Flags:   d.flags(),
+		Uses:    command.Reading | command.Asking | command.WhichEtcd | command.DryRun,
+		Changes: command.ChangesSystem, Infer: true,
+		Run: d.run,
+	}
+}
+
+func (d *dataDirOptions) flags() []*command.Flag {
+	o := &d.member
+	return slices.Concat(pointFlags(&d.point), []*command.Flag{
+		command.String(&o.File, "from-file", "restore this snapshot `FILE`: from etcdctl, or a downloaded object (.zst, .age)"),
+		command.String(&o.DataDir, "data-dir", "empty or missing `DIR` to fill").DefaultText("etcd's own"),
+		command.String(&o.Name, "name", "this member's `NAME`").DefaultText("as configured"),
+		command.Bool(&o.Single, "single", "make a cluster of this member alone"),
+	}, command.Rare(
+		command.Bool(&o.SkipHashCheck, "skip-hash-check", "accept a --from-file without etcd's hash, such as a copied db file"),
+		command.String(&o.WALDir, "wal-dir", "`DIR` for the write-ahead log").DefaultText("inside the data directory"),
+		command.String(&o.InitialCluster, "initial-cluster",
+			"`LIST` of all members, the same on every host: m1=https://10.0.0.1:2380,m2=...").
+			DefaultText("those of the backup"),
+		command.String(&o.InitialClusterToken, "initial-cluster-token",
+			"`TOKEN` of the new cluster, the same on every host").DefaultText("a new one"),
+		command.List(&o.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", "this member's peer `URLS`").
+			DefaultText("as configured"),
+		command.String(&d.bump, "bump-revision", "add this `NUMBER` to the revision; 0 keeps the exact history").
+			DefaultText("above every revision in the repository"),
+		command.Bool(&d.allowStaleCaches, "allow-stale-caches", "accept --bump-revision 0 for a Kubernetes database"),
+		command.Bool(&o.MarkCompacted, "mark-compacted", "mark the history as compacted, as etcdutl does; a bump implies it"),
+		command.String(&o.ServerVersion, "server-version", serverVersionUsage),
+		command.Bool(&o.AllowSameClusterID, "allow-same-cluster-id",
+			"accept a cluster ID that was used before: old members could join"),
+		command.String(&o.Owner, "owner", "`USER:GROUP` of the result").
+			DefaultText("the user of this machine's etcd, or the previous owner"),
+		command.String(&d.mode, "mode", "octal `MODE` of the data directory").DefaultText("0700"),
+	), command.Rare(append(d.standby.Flags(),
+		command.Bool(&d.keepStandby, "keep-standby", "copy the standby's database instead of moving it"))...))
+}
+
+func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
+	command.BoundMemory()
+	if err := survivor.RefuseV2Snapshot(d.member.File); err != nil {
+		return err
+	}
+	o, err := d.restoreOptions(ctx, s)
+	if err != nil {
+		return hintMissingFlags(s, err)
+	}
+	plan, err := restore.Prepare(ctx, o)
+	if err != nil {
+		return hintMissingFlags(s, err)
+	}
+	if d.allowStaleCaches && plan.Bump > 0 {
+		return s.Usage("--allow-stale-caches requires --bump-revision 0")
+	}
+	if o.File == "" && o.Standby == "" && o.StandbyCache != "" {
+		s.Note("this machine has a standby: if you trust its stewardd, --standby is faster")
+	}
+	if s.Flags.DryRun {
+		if err := s.Answer(plan, plan.Print); err != nil {
+			return err
+		}
+		s.Note("dry run: nothing was changed")
+		return nil
+	}
+	if !s.Flags.Yes {
+		if err := s.Preview(plan.Print); err != nil {
+			return err
+		}
+	}
+	if err := s.Confirm(ctx, "Restore into "+plan.DataDir+"?"); err != nil {
+		return err
+	}
+	res, err := plan.Execute(ctx)
+	if err != nil {
+		return err
+	}
+	if o.File != "" && command.ExplainRestore(ctx, s, res.ClusterID, res.NewRevision) {
+		advisesAdoption := func(note string) bool { return strings.Contains(note, lineage.AcceptCommand) }
+		res.Recorded, res.Notes = true, slices.DeleteFunc(res.Notes, advisesAdoption)
+	}
+	if s.Config.Stores().CopyInUse() != "" {
+		defer s.Note("restored from a copy: once etcd runs and the first store answers, type: %s",
+			adoptAfterCopy)
+	}
+	return s.Answer(res, res.Print)
+}
+
+// confirmStaleCaches asks before a Kubernetes database is restored without a bump. --yes is no answer.
+func (d *dataDirOptions) confirmStaleCaches(ctx context.Context, c *command.Call, warning string) error {
+	c.Note("warning: %s", warning)
+	switch {
+	case d.allowStaleCaches:
+		return nil
+	case c.Interactive() && !c.Flags.Yes:
+		return command.AskYes(ctx, c, "Restore this Kubernetes database without a bump?")
+	}
+	return fail.Refused(errors.New("refusing to restore a Kubernetes database without a revision bump"),
+		"omit --bump-revision 0; or add --allow-stale-caches, and restart every Kubernetes component")
+}
+
+func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session) (restore.Options, error) {
+	o := d.member
+	o.Etcd = restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir)
+	o.CommonArgs, o.Progress = s.CommonArgs(), s.Bars.Update
+	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
+		return d.confirmStaleCaches(ctx, s.Call, warning)
+	}
+	if s.Given(&d.bump) {
+		n, err := strconv.ParseInt(d.bump, 10, 64)
+		if err != nil || n < 0 {
+			return o, s.Usage("--bump-revision %q: want 0 or more", d.bump)
+		}
+		o.BumpRevision = &n
+	}
+	if s.Given(&d.mode) {
+		n, err := strconv.ParseUint(d.mode, 8, 32)
+		if err != nil || n == 0 || n > 0o777 {
+			return o, s.Usage("--mode %q: want an octal mode, as in 0700", d.mode)
+		}
+		o.Mode = os.FileMode(n)
+	}
+	err := d.chooseStandby(s, &o)
+	if err != nil {
+		return o, err
+	}
+	if o.Point, err = d.point.Point(s.Call); err != nil {
+		return o, err
+	}
+	if err := checkRestoreStore(s, o); err != nil {
+		return o, err
+	}
+	if o.Identities, err = s.IdentitiesOrAsk(ctx); err != nil || o.File != "" {
+		return o, err
+	}
+	s.TypedIdentities = o.Identities
+	if err := command.FallBack(ctx, s, o.Point); err != nil {
+		return o, err
+	}
+	o.CommonArgs = s.CommonArgs()
+	if o.Repo, err = s.Repository(ctx); err == nil {
+		o.Point, err = d.point.ChooseHistory(ctx, s, o.Repo, o.Point)
+	}
+	return o, err
+}
+
+// chooseStandby sets how a restore uses this machine's standby.
+func (d *dataDirOptions) chooseStandby(s *command.Session, o *restore.Options) (err error) {
+	switch o.Standby, err = d.standby.Dir(s); {
+	case err != nil:
+		return err
+	case d.keepStandby && o.Standby == "":
+		return s.Usage("--keep-standby requires --standby")
+	case o.Standby != "" && o.File != "":
+		return s.Usage("--standby cannot be combined with --from-file")
+	}
+	// A refusal must change nothing, and confirmStaleCaches is called for the finished directory.
+	mayRefuse := o.BumpRevision != nil && *o.BumpRevision == 0 && !d.allowStaleCaches
+	o.StandbyCache, o.MoveStandby = d.standby.Cache(s), !d.keepStandby && !mayRefuse
+	return nil
+}

@@ -1,0 +1,197 @@
+package restorecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/kubecmd"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube/rehearse"
+)
+
+type drillOptions struct {
+	point     command.PointOptions
+	objects   kubecmd.ObjectOptions
+	apiServer string
+	noAPI     bool
+}
+
+// Drill returns `steward drill`.
+func Drill() *command.Spec {
+	d := new(drillOptions)
+	return &command.Spec{
+		Name: "drill", Args: "[ID|newest]", Summary: "rehearse a restore on a copy, and record how long it took",
+		Help: `Restores the newest revision, or the named restore point, into a private directory. Starts a
+scratch etcd on it, and reads every key back. It never connects to the cluster. Exits with 3 if it fails.`,
+		Details: `If kube-apiserver is in $PATH, it also reads every Kubernetes object through a scratch API
+server. The report is kept in the repository, where "steward backup list" and "steward health" find it.
+A drill that cannot run, as without the store or the identity, leaves no report. Neither does one that
+succeeds from this machine's standby: pass --no-standby there.`,
+		Examples: []string{
+			"steward drill --identity steward-identity.txt",
+			"steward drill --to-time -1h --kube-apiserver ./kube-apiserver",
+		},
+		Flags: slices.Concat(d.point.MomentFlags(), []*command.Flag{
+			command.String(&d.apiServer, "kube-apiserver", "`FILE` of the API server to start").DefaultText("from $PATH"),
+			command.Bool(&d.noAPI, "no-api", "start no API server"),
+		}, command.Rare(d.objects.Flags()...)),
+		Uses: command.Reading | command.Spool,
+		Run:  d.run,
+	}
+}
+
+func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
+	o, err := d.resolve(ctx, s)
+	if err != nil {
+		return err
+	}
+	res, err := drill.Run(ctx, o)
+	if err != nil {
+		return err
+	}
+	// A cached snapshot has the signed content, so a failure with it is one of the backup.
+	if res.Standby != nil && (res.OK || !res.Standby.Cached) {
+		return answerStandbyDrill(s, res)
+	}
+	if o.Standby != "" && res.Standby == nil {
+		s.Note("standby not used: the drill has read the store")
+	}
+	unrecorded := o.Repo.Marks().PutDrill(ctx, res.Drill)
+	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
+		return err
+	}
+	if unrecorded == nil {
+		command.NoteUnpinned(s, o.Repo)
+	} else if res.OK {
+		return fail.Hint(fmt.Errorf("the drill has succeeded, but is not recorded: %w", unrecorded),
+			"allow writing to coordination/drills/ (the role restore of docs/reference/security.md)")
+	} else {
+		s.Note("warning: %v", unrecorded)
+	}
+	if res.OK {
+		return nil
+	}
+	return command.Wanting(res.Advice.Or(hint.F("delete nothing; take a good backup now: {steward backup create}")),
+		"the drill has failed: %s", res.Problem)
+}
+
+// answerStandbyDrill prints a drill that started from the standby. It is not recorded: it proves neither that
+// the stored snapshot can be read, nor how long other machines need.
+func answerStandbyDrill(s *command.Session, res drill.Result) error {
+	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
+		return err
+	}
+	s.Note("started from the standby in %s", res.Standby)
+	if !res.OK {
+		return command.Wanting("repeat it without --standby", "the drill has failed: %s", res.Problem)
+	}
+	s.Note("not recorded, because the stored snapshot was not read; for that, use --no-standby")
+	return nil
+}
+
+func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill.Options, err error) {
+	o = drill.Options{
+		Host: command.Hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.Bars.Update,
+		Note: s.Note, Located: func(p point.Resolved) { s.NotePoint("", p) },
+		StandbyCache: d.objects.Standby.Cache(s),
+	}
+	if o.Standby, err = d.objects.Standby.Dir(s); err != nil {
+		return o, err
+	}
+	d.point.ID = s.Arg(0)
+	if o.Point, err = d.point.Point(s.Call); err != nil {
+		return o, err
+	}
+	program, err := d.apiServerProgram(s)
+	if err != nil {
+		return o, err
+	}
+	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
+		return o, err
+	}
+	if o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx); err != nil {
+		return o, err
+	}
+	if d.noAPI {
+		o.NoAPI = "skipped with --no-api"
+		return o, nil
+	}
+	objects, err := d.objects.Kube(ctx, s.Call, backup.ViewOptions{Repo: o.Repo, Identities: o.Identities})
+	keys, _ := objects.Keys.(rehearse.Keys)
+	o.API = func(ctx context.Context, e drill.Etcd, report *marks.Drill) error {
+		res, err := rehearse.Run(ctx, rehearse.Options{
+			Program: program, Dir: e.Dir, EtcdURL: e.URL, KV: e.KV, Revision: e.Revision,
+			Prefix: objects.Prefix, Keys: keys, Note: s.Note,
+		})
+		report.Objects, report.Skipped, report.NoAPI = res.Objects, res.Skipped, res.NotRehearsed
+		return err
+	}
+	return o, err
+}
+
+// apiServerProgram returns the absolute path of kube-apiserver; "" if none was named and none is found.
+func (d *drillOptions) apiServerProgram(s *command.Session) (string, error) {
+	named := d.apiServer
+	if named != "" && d.noAPI {
+		return "", s.Usage("--kube-apiserver and --no-api are mutually exclusive")
+	}
+	path, err := exec.LookPath(cmp.Or(named, "kube-apiserver"))
+	switch {
+	case err == nil:
+		return filepath.Abs(path)
+	case named != "":
+		return "", s.Usage("--kube-apiserver: %v", err)
+	}
+	return "", nil
+}
+
+func drillPage(p *term.Page, d marks.Drill) {
+	t := term.NewTable("phase", ">time", "result")
+	for i, phase := range d.Phases {
+		result := phaseResult(d, phase.Name)
+		if !d.OK && i == len(d.Phases)-1 {
+			result = "FAILED"
+		}
+		t.Row(phase.Name, term.Seconds(phase.Seconds), result)
+	}
+	p.Table(t)
+	if !d.OK {
+		return
+	}
+	p.Line("")
+	if d.NoAPI != "" {
+		p.Line("API not rehearsed: %s.", d.NoAPI)
+	}
+	p.Line("Revision %d can be restored: etcd answered after %s. The drill took %s.", d.Revision,
+		term.Seconds(d.RestoreSeconds), term.Seconds(d.Seconds))
+}
+
+// phaseResult describes a phase that has succeeded.
+func phaseResult(d marks.Drill, name string) string {
+	switch name {
+	case "locate":
+		return fmt.Sprintf("revision %d", d.Revision)
+	case "fetch":
+		return "snapshot " + string(d.Snapshot)
+	case "rebuild":
+		return term.Counted(d.Segments, "segment", "segments") + " applied, " + term.Bytes(d.Bytes)
+	case "read":
+		return term.Counted(int(d.Keys), "key", "keys") + " equal"
+	case "api":
+		return strings.TrimSuffix(fmt.Sprintf("%s served, %d skipped",
+			term.Counted(int(d.Objects), "object", "objects"), d.Skipped), ", 0 skipped")
+	}
+	return "ok"
+}

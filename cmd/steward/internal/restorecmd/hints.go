@@ -1,0 +1,58 @@
+package restorecmd
+
+import (
+	"slices"
+	"strings"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+)
+
+// A direction is one of the two ways out of a restore that is in progress.
+type direction struct {
+	command hint.Text
+	goal    plan.Phase
+	// settled is the phase in which other masters may have left the plan while this one has work to do.
+	settled plan.Phase
+}
+
+var (
+	forward  = direction{hint.F("{steward restore run}"), plan.Done, plan.Done}
+	backward = direction{hint.F("{steward restore rollback}"), plan.RolledBack, plan.RollingBack}
+)
+
+// onAnyMaster completes a command of the restore with what is the same on all masters.
+func onAnyMaster(s *command.Session, next hint.Text) hint.Text {
+	return hint.F("{%s %s %s}", next, s.StoreArgs(), s.Repeat(&s.Flags.Etcd)).Elsewhere()
+}
+
+// onThisMaster also adds how this machine reaches etcd. It adds neither identities nor pins: the plan has
+// them, and the identity's file may be gone.
+func onThisMaster(s *command.Session, next hint.Text) hint.Text {
+	f := s.Flags
+	access := s.Repeat(&f.Endpoints, &f.CACert, &f.Cert, &f.Key)
+	if !strings.Contains(f.User, ":") { // a password
+		access = append(access, s.Repeat(&f.User, &f.PasswordFile)...)
+	}
+	return hint.F("{%s %s}", onAnyMaster(s, next), access)
+}
+
+// redirect replaces the commands in advice that resume a plan or roll it back, since steps do not know the
+// flags that these need. Commands that have such flags stay unchanged.
+func redirect(advice hint.Text, id string, to func(d direction, elsewhere bool) hint.Text) hint.Text {
+	return advice.Map(func(c hint.Command) hint.Command {
+		words := c.Words
+		if i := slices.Index(words, "--party"); i >= 0 {
+			words = words[:i]
+		}
+		is := func(t hint.Text) bool { return slices.Equal(words, t.Commands()[0].Words) }
+		switch {
+		case is(forward.command), is(hint.F("{steward plan run %s}", id)):
+			return to(forward, c.Elsewhere).Commands()[0]
+		case is(backward.command), is(hint.F("{steward plan rollback %s}", id)):
+			return to(backward, c.Elsewhere).Commands()[0]
+		}
+		return c
+	})
+}

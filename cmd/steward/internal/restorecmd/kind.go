@@ -1,0 +1,144 @@
+package restorecmd
+
+import (
+	"context"
+	"slices"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/kubecmd"
+	"etcd-steward/cmd/steward/internal/membercmd"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/handover"
+)
+
+// Kind returns what `steward plan` needs to know about restores.
+func Kind() plancmd.Kind { return newKind() }
+
+// kind executes restore plans. Only the commands of this package have flags for its options.
+type kind struct {
+	plancmd.Base
+	kit       recovery.KitOptions
+	reconcile reconcileOptions
+}
+
+func newKind() *kind {
+	return &kind{reconcile: reconcileOptions{ReconcileOptions: kubecmd.NewReconcileOptions()}}
+}
+
+func (*kind) Owns(name string) bool { return name == cluster.Kind }
+
+func (*kind) Describe(page *term.Page, p *plan.Plan) { recovery.PrintOfferedKits(page, p) }
+
+func (k *kind) Prepare(ctx context.Context, j *plancmd.Joined) error {
+	b, err := cluster.BasisOf(j.Plan)
+	if err != nil {
+		return err
+	}
+	j.Vouched = b.Signers
+	keys := handover.Machine{Runner: j.Runner, Plan: j.Plan}
+	if j.Links, err = keys.Links(ctx); err != nil {
+		return err
+	}
+	if err := command.InferEtcd(j.Session); err != nil { // for `steward plan run`
+		return err
+	}
+	j.Runner.Actions, err = nodeWithKit(j.Session, k.kit).Actions(ctx, b, keys)
+	return err
+}
+
+func (k *kind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
+	if err := j.ConfirmSteps(ctx, party); err != nil {
+		return err
+	}
+	return k.runPart(ctx, j.Plans, j.Runner, j.Plan, party)
+}
+
+func (*kind) AfterRollback(ctx context.Context, j *plancmd.Joined, finished bool) error {
+	return recovery.ForgetKeys(ctx, j.Runner, j.Plan, finished)
+}
+
+func (*kind) AfterClose(ctx context.Context, all *plancmd.Plans, p *plan.Plan) error {
+	all.Note("masters that it has stopped stay stopped; to start etcd and the control plane there by hand: docs/reference/hosts.md")
+	r, err := all.Store.Runner(ctx, p, nil)
+	if err != nil {
+		return err
+	}
+	return recovery.ForgetKeys(ctx, r, p, true)
+}
+
+// joinRestore joins the restore that the argument names, or the one that is in progress. It also returns this
+// master's party.
+func (k *kind) joinRestore(ctx context.Context, s *command.Session, o plancmd.JoinOptions, d direction) (
+	j *plancmd.Joined, party string, err error,
+) {
+	if err := followPlan(ctx, s); err != nil {
+		return nil, "", err
+	}
+	n, id := nodeOf(s), s.Arg(0)
+	if id == "" {
+		if id, err = n.InProgress(ctx, d.goal); err != nil {
+			return nil, "", err
+		}
+	}
+	if j, err = plancmd.Join(ctx, s, id, o, k); err != nil {
+		return nil, "", err
+	}
+	party, err = n.MemberHere(j.Plan)
+	return j, party, err
+}
+
+// runPart runs a party of a restore. The first one's machine then concludes it.
+func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, p *plan.Plan, party string,
+) error {
+	s := all.Session
+	typed := func(d direction, elsewhere bool) hint.Text {
+		if elsewhere {
+			return onAnyMaster(s, d.command)
+		}
+		return onThisMaster(s, d.command)
+	}
+	run := onAnyMaster(s, forward.command)
+	r.Invitation = func(*plan.Plan, string) string { return run.String() }
+	r.Without = func(party string) string { return hint.F("{%s --without %s}", run, party).String() }
+	err := all.RunPart(ctx, r, p, party)
+	if ctx.Err() != nil {
+		s.Note("interrupted; resume: %s; bring the old state back: %s",
+			onThisMaster(s, forward.command), onThisMaster(s, backward.command))
+	}
+	if err != nil {
+		return adviseOffline(s, forward, fail.Hint(err, redirect(fail.AdviceOf(err), p.ID, typed)))
+	}
+	state, err := r.State(ctx, p)
+	if err != nil {
+		return err
+	}
+	st, first := p.Status(state), party == p.Parties()[0]
+	last := (first || slices.Contains(state.Late, party)) && st.Finished && len(st.Behind()) == 0
+	if first {
+		nodeOf(s).KeepFileKeys(ctx, r, p)
+	}
+	if err := recovery.ForgetKeys(ctx, r, p, last); err != nil {
+		return err
+	}
+	if !first {
+		if b, err := cluster.BasisOf(p); err == nil && !b.Clone {
+			membercmd.NoteDaemonTask(ctx, s, true)
+		}
+		return nil
+	}
+	s.Note("the cluster is restored")
+	f := finishedRestore{Session: s, options: &k.reconcile, behind: len(st.Behind())}
+	if f.basis, err = cluster.BasisOf(p); err != nil {
+		return err
+	}
+	if step := state.Steps[cluster.StepName(cluster.Replace, 0, party)]; step != nil {
+		f.fenced = step.Began
+	}
+	return f.conclude(ctx, st)
+}

@@ -1,0 +1,115 @@
+package restorecmd
+
+import (
+	"cmp"
+	"context"
+
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/point"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/term"
+)
+
+type kitOptions struct{ recovery.KitOptions }
+
+func kitCommand() *command.Spec {
+	o := new(kitOptions)
+	return &command.Spec{
+		Name: "kit", Summary: "put a master's certificates and files on an empty machine",
+		Help: `Restores certificates, configurations and manifests, and starts what ran on that host, except
+for etcd, which waits for data. Then it prints what is missing, and the next command.`,
+		Details: `The kit must be signed by its host. It changes only the places of etcd, Kubernetes and the
+container runtime, and keeps the files that it replaces. Expired certificates are issued again; without the
+key of their authority, signing requests are written.
+
+With --to DIR, it only writes everything below an empty directory. With --map, the kit is rewritten for other
+names and addresses; the command is the same on all new machines. See docs/restore/new-machines.md.`,
+		Examples: []string{
+			`steward restore kit --host m2 --dry-run --store s3://backups/prod \
+  --identity steward-identity.txt`,
+			"steward restore kit --map m1=n1@10.1.0.11,m2=n2@10.1.0.12,m3=n3@10.1.0.13",
+		},
+		Flags: []*command.Flag{
+			command.String(&o.Host, "host", "`NAME` of the host whose kit is restored").DefaultText("this machine's"),
+			command.String(&o.ID, "id", "`ID` of an older version").DefaultText("the newest"),
+			command.String(&o.To, "to", "write to an empty `DIR` instead of the machine"),
+			command.Bool(&o.Check, "check",
+				"only check whether this kit and the newest backup can restore an empty machine"),
+			mapFlag(&o.KitOptions),
+			caKeyFlag(&o.KitOptions),
+			command.List(&o.Signed, "signed", "`FILES` with the certificates for the signing requests of an earlier run"),
+		},
+		Uses:    command.Reading | command.Asking | command.DryRun | command.Spool | command.State,
+		Changes: command.ChangesSystem,
+		Run:     o.run,
+	}
+}
+
+func mapFlag(o *recovery.KitOptions) *command.Flag {
+	return command.List(&o.Map, "map", "`LIST` of the members' new names and addresses: m1=n1@10.1.0.11,...")
+}
+
+func caKeyFlag(o *recovery.KitOptions) *command.Flag {
+	return command.List(&o.CAKeys, "ca-key", "`FILES` with private keys of authorities, to issue a node kit's certificates")
+}
+
+func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
+	if err := command.FallBack(ctx, s, point.Point{}); err != nil {
+		return err
+	}
+	if s.Flags.AllowUnsigned != "" && o.ToMachine() {
+		return s.Usage("--allow-unsigned needs --to DIR: an untrusted kit is never written to the machine")
+	}
+	n := nodeWithKit(s, o.KitOptions)
+	out, content, err := n.OpenKit(ctx)
+	if err != nil {
+		return err
+	}
+	if o.Check {
+		return checkKit(ctx, s, out, content)
+	}
+	if out.Plan, err = n.PlanKit(content); err != nil {
+		return err
+	}
+	if s.Flags.DryRun {
+		if err := s.Answer(out, out.PrintPlan); err != nil {
+			return err
+		}
+		s.Note("dry run: nothing was changed")
+		return nil
+	}
+	if !s.Flags.Yes {
+		if err := s.Preview(out.PrintPlan); err != nil {
+			return err
+		}
+	}
+	if err := s.Confirm(ctx, "Restore it to "+cmp.Or(out.Dir, "this machine")+"?"); err != nil {
+		return err
+	}
+	if err := n.ExecuteKit(ctx, out, content); err != nil {
+		return err
+	}
+	if out.Dir == "" {
+		out.Next = n.AfterKit(out.Map)
+	}
+	return s.Answer(out, out.PrintResult)
+}
+
+func checkKit(ctx context.Context, s *command.Session, out *recovery.RestoredKit, content *kit.Kit) error {
+	command.BoundMemory()
+	scratch, err := s.SpoolDir()
+	if err != nil {
+		return err
+	}
+	more, err := nodeOf(s).CheckEncryption(ctx, out, content, scratch)
+	if err != nil {
+		return err
+	}
+	out.Problems = append(out.Problems, more...)
+	if err := s.Answer(out, out.PrintCheck); err != nil || len(out.Problems) == 0 {
+		return err
+	}
+	return command.Wanting("", "%s found in the node kit of %s",
+		term.Counted(len(out.Problems), "problem", "problems"), out.Host)
+}

@@ -1,0 +1,82 @@
+package restorecmd
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube/diff"
+)
+
+const (
+	// lossRows is how many rows of counts are listed, and how many objects.
+	lossRows = 12
+	// lossPatience bounds the comparison of objects: somebody is waiting to restore a cluster.
+	lossPatience = 20 * time.Second
+)
+
+// A Loss is what a restore undoes.
+type Loss struct{ past.Loss }
+
+// FindLoss never fails: problems become notes.
+func FindLoss(ctx context.Context, s *command.Session, at *point.Located, o backup.ViewOptions,
+	without []string, patience time.Duration,
+) *Loss {
+	l, err := past.FindLoss(ctx, at, past.LossOptions{
+		View: o, Scratch: s.SpoolDir, Without: without, Patience: patience, Examples: lossRows,
+	})
+	l.Command = hint.F("{%s %s}", l.Command, s.CommonArgs())
+	if err != nil && ctx.Err() == nil {
+		s.Note("cannot list the changes that will be lost: %v; try: %s", err, l.Command)
+	}
+	return &Loss{*l}
+}
+
+// Print shows nothing if nothing is lost.
+func (l *Loss) Print(page *term.Page) {
+	objects := l.Summary != nil && l.Summary.Total.Sum() > 0
+	if !objects && len(l.Keys) == 0 {
+		return
+	}
+	page.Line("")
+	page.Line("Changes since the restore point that will be lost:")
+	if objects {
+		l.printObjects(page)
+	}
+	if len(l.Keys) > 0 {
+		if l.Summary != nil {
+			page.Line("Keys outside of Kubernetes, which `steward keys diff` lists:")
+		}
+		t := term.NewTable("type", ">created", ">deleted", ">changed")
+		for _, u := range l.Keys[:min(lossRows, len(l.Keys))] {
+			t.Row(u.Type, u.Vanish, u.Return, u.Change)
+		}
+		page.Table(t)
+		printRest(page, len(l.Keys), "type")
+	}
+	page.Line("In full: %s", l.Command)
+}
+
+func (l *Loss) printObjects(page *term.Page) {
+	groups := slices.SortedStableFunc(slices.Values(l.Summary.Groups),
+		func(a, b *diff.Group) int { return b.Sum() - a.Sum() })
+	page.Table(diff.Table(groups[:min(lossRows, len(groups))]))
+	printRest(page, len(groups), "row")
+	page.Line("")
+	for _, o := range l.Examples {
+		page.Line("%s", o.Title())
+	}
+	printRest(page, l.Summary.Total.Sum(), "object")
+}
+
+func printRest(page *term.Page, all int, noun string) {
+	if all > lossRows {
+		page.Line("and %s", term.Counted(all-lossRows, "more "+noun, "more "+noun+"s"))
+	}
+}

@@ -1,0 +1,55 @@
+package restorecmd
+
+import (
+	"filippo.io/age"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/hint"
+	"etcd-steward/restore/cluster"
+)
+
+// nodeOf returns this machine. Its hints name the store that the session uses now, so a fallback comes first.
+func nodeOf(s *command.Session) *recovery.Node {
+	return &recovery.Node{
+		Person: s, Sources: sources{s}, Machine: s.Machine, Hostname: command.Hostname(),
+		StateDir: s.StateDir(), Progress: s.Bars.Update,
+		DryRun: s.Flags.DryRun, Yes: s.Flags.Yes, AllowUnsigned: s.Given(&s.Flags.AllowUnsigned),
+		Hints: recovery.Hints{
+			Resume: onThisMaster(s, forward.command), Rollback: onThisMaster(s, backward.command),
+			Status:  onAnyMaster(s, hint.F("{steward restore status}")),
+			Reading: s.CommonArgs(), State: s.Repeat(&s.Flags.StateDir), Vouched: s.Vouched,
+		},
+	}
+}
+
+// nodeWithKit is nodeOf for a command that may restore a node kit.
+func nodeWithKit(s *command.Session, o recovery.KitOptions) *recovery.Node {
+	n := nodeOf(s)
+	n.Kit = o
+	return n
+}
+
+// sources makes a session the [recovery.Sources].
+type sources struct{ *command.Session }
+
+func (s sources) Settings() *config.Config { return s.Config }
+
+func (s sources) Reload() error {
+	if err := s.Reconfigure(); err != nil {
+		return err
+	}
+	return command.InferEtcd(s.Session)
+}
+
+func (s sources) KeepIdentities(ids []age.Identity) { s.TypedIdentities = ids }
+
+func (s sources) BackupInto(name string) { s.Restored = name }
+
+func (s sources) Beside(of cluster.Secondary) recovery.Sources {
+	c, other := *s.Call, *s.Session
+	c.Target = command.Target{Etcd: of.Etcd, Cluster: of.Cluster}
+	other.Call, other.Restored = &c, of.Cluster
+	return sources{&other}
+}

@@ -1,0 +1,185 @@
+package restorecmd
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+)
+
+// planning are the shared flags of the commands that can make a plan.
+const planning = command.Reading | command.Changing | command.Spool | command.State | command.DryRun
+
+type planOptions struct {
+	point   command.PointOptions
+	cluster recovery.Options
+	kind    *kind
+}
+
+func planCommand() *command.Spec {
+	o := &planOptions{kind: newKind()}
+	return &command.Spec{
+		Name: "plan", Summary: "restore the whole cluster, beginning on this master",
+		Help: `Type it on one master, and "steward restore run" on each of the others, with the code that it
+prints. Nothing is stopped before all have rebuilt the same data.`,
+		Details: `Then each master stops its control plane and etcd, renames the old data and puts the new
+ones in place. etcd, API servers, controller managers and schedulers start in this order, and the new cluster
+gets its first backup. Until the API servers start, "steward restore rollback" brings the old state back.
+
+By default it restores the newest reachable revision; after a break in history, it asks which one. The age
+identity is needed here only. An empty master first gets its node kit. On a Kubernetes master, it ends with
+the checks of "steward kube verify", and exits with 3 if they do not pass within --wait.`,
+		Examples: []string{"steward restore plan", `steward restore plan --to-time "10 minutes ago"`},
+		Flags: slices.Concat(pointFlags(&o.point), o.clusterFlags(), command.Rare(o.cloneFlag()),
+			o.kind.reconcile.flags()),
+		Uses: planning, Changes: command.ChangesSystem,
+		Infer: true, ChecksCluster: true, Configure: allowMissingEtcd,
+		Run: o.run,
+	}
+}
+
+// pointFlags leaves the flags for a broken history to the full help.
+func pointFlags(o *command.PointOptions) []*command.Flag {
+	all := o.Flags()
+	command.Rare(all[slices.Index(command.Variables(all), command.Variable(&o.Timeline)):]...)
+	return all
+}
+
+const serverVersionUsage = "`MINOR` version of the etcd that will run, if older than the backed-up one (3.5)"
+
+func (o *planOptions) clusterFlags() []*command.Flag {
+	c := &o.cluster
+	return append([]*command.Flag{
+		command.Bool(&c.Single, "single", "make a cluster of this machine's member alone"),
+		command.List(&c.Gone, "gone",
+			"`MEMBERS` that are left out, and whose etcd is lost or permanently disabled"),
+	}, command.Rare(
+		command.String(&c.InitialCluster, "initial-cluster", "`LIST` of all members: m1=https://10.0.0.1:2380,m2=...").
+			Alias("members").DefaultText("those of the backup"),
+		mapFlag(&o.kind.kit).DefaultText("as passed to restore kit"),
+		caKeyFlag(&o.kind.kit),
+		command.Bool(&c.ThenGrow, "then-grow", "afterwards, add the members that are left out again, as learners"),
+		command.List(&c.SkipChecks, "skip-check", "do without the `CHECK`: trial (rebuild and boot), clock, or secrets"),
+		command.String(&c.ServerVersion, "server-version", serverVersionUsage),
+	)...)
+}
+
+func (o *planOptions) cloneFlag() *command.Flag {
+	return command.Bool(&o.cluster.Clone, "clone", "make a copy on other addresses while the original cluster continues")
+}
+
+// allowMissingEtcd accepts --etcd on an empty master, where that etcd comes with the node kit.
+func allowMissingEtcd(c *command.Call, o *config.Options) {
+	if o.Etcd != "" && !c.Machine().HasMember() {
+		o.Etcd = ""
+	}
+}
+
+// checkFlags comes before any question.
+func (o *planOptions) checkFlags(s *command.Session) error {
+	if err := o.cluster.Check(); err != nil {
+		return s.Usage("%w", err)
+	}
+	if o.cluster.ThenGrow && s.JSON() && !s.Flags.DryRun {
+		return s.Usage("--then-grow runs several plans: it cannot be combined with -o %s", s.Flags.Output)
+	}
+	return nil
+}
+
+func (o *planOptions) run(ctx context.Context, s *command.Session) error {
+	_, err := o.restoreCluster(ctx, s)
+	return err
+}
+
+// restoreCluster plans a restore, asks, and executes this machine's part. It reports whether the plan was
+// opened, also with an error.
+func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (opened bool, err error) {
+	r, err := o.planRestore(ctx, s)
+	if err != nil {
+		return false, err
+	}
+	p, err := o.propose(ctx, s, r)
+	if err != nil || s.Flags.DryRun {
+		return false, err
+	}
+	runner, err := r.Open(ctx, p)
+	if err != nil {
+		return false, err
+	}
+	if others := p.Parties()[1:]; len(others) > 0 {
+		code, err := runner.Code(p.ID)
+		if err != nil {
+			return true, err
+		}
+		s.Note("leave this running, and type on each of the other masters (%s): %s",
+			strings.Join(others, ", "), onAnyMaster(s, forward.command))
+		s.Note("it asks for this code: %s", code.Reveal())
+		s.Note("to see the code again, type here: %s", hint.F("{cat %s}", filepath.Join(runner.Dir, p.ID, "code")))
+	}
+	return true, o.kind.runPart(ctx, &plancmd.Plans{Session: s, Store: r.Plans}, runner, p, p.Parties()[0])
+}
+
+func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*recovery.Restoration, error) {
+	if err := refuseDistribution(s, &o.point); err != nil {
+		return nil, err
+	}
+	command.BoundMemory()
+	if err := o.checkFlags(s); err != nil {
+		return nil, err
+	}
+	if s.Config.Store == "" && !s.Machine().HasMember() {
+		s.Note(useDataDir)
+	}
+	if err := choosePlanStore(ctx, s, &o.point); err != nil {
+		return nil, err
+	}
+	c := o.cluster
+	c.OneEtcd, c.StoreWarning = s.Given(&s.Flags.Etcd), s.FellBack
+	c.TrialEtcd = []string{ownProgram(), serveName}
+	c.Point = func(ctx context.Context, r *repo.Repo) (point.Point, error) {
+		return o.point.Decided(ctx, s, r)
+	}
+	r, err := nodeWithKit(s, o.kind.kit).Plan(ctx, c)
+	return r, o.hintDataDir(s, err)
+}
+
+// propose shows the plan with what it will lose, and asks. A dry run answers with it instead.
+func (o *planOptions) propose(ctx context.Context, s *command.Session, r *recovery.Restoration,
+) (*plan.Plan, error) {
+	lost := &Loss{}
+	if !s.JSON() {
+		lost = FindLoss(ctx, s, r.Located(), r.View(), o.point.Without, lossPatience)
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	p, err := r.Draft()
+	if err != nil {
+		return nil, err
+	}
+	show := func(page *term.Page) {
+		r.Print(page)
+		lost.Print(page)
+		page.Line("")
+		plancmd.PrintPlan(page, p, o.kind)
+	}
+	if s.Flags.DryRun {
+		defer command.WarnOfDrop(ctx, s.Call, r.Located(), r.View())
+		return p, s.Answer(p, show)
+	}
+	if err := s.Preview(show); err != nil {
+		return nil, err
+	}
+	command.WarnOfDrop(ctx, s.Call, r.Located(), r.View())
+	return p, s.Confirm(ctx, "Restore the cluster?")
+}

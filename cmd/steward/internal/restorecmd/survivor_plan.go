@@ -1,0 +1,237 @@
+package restorecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/survivor"
+)
+
+// planRequested reports whether --plan is set, or a flag that only a plan has.
+func (s survivors) planRequested() bool {
+	return s.byPlan || s.Given(command.Variables(s.planFlags())...)
+}
+
+// storeWithin bounds the first requests to the store, which is of use but not needed.
+const storeWithin = 20 * time.Second
+
+// leadsToPlan reports whether the command continues with a restore plan. Without flags, it offers that to a
+// person if a plan is possible here.
+func (s survivors) leadsToPlan(ctx context.Context) (bool, error) {
+	requested := s.planRequested()
+	if s.Flags.DryRun || !requested && (!s.Interactive() || s.Flags.Yes || s.Given(&s.to)) {
+		return false, nil
+	}
+	err := s.checkPlannable(ctx)
+	if requested {
+		return true, err
+	}
+	return err == nil, nil
+}
+
+func (s survivors) checkPlannable(ctx context.Context) error {
+	n := nodeWithKit(s.Session, s.fresh.kind.kit)
+	if err := cmp.Or(s.fresh.checkFlags(s.Session), n.CheckConfigured(s.machine, "")); err != nil {
+		return err
+	}
+	if err := recovery.CheckFence(s.machine, s.EtcdName()); err != nil { // before stopOwn parks any manifest
+		return err
+	}
+	if _, err := s.Config.Recipients(); err != nil { // the snapshot becomes a backup
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	all, err := plancmd.Open(ctx, s.Silent())
+	if err != nil {
+		return err
+	}
+	return n.RefuseOpenPlan(ctx, all.Store)
+}
+
+// restoreByPlan leads from an etcd without a quorum to a restored cluster.
+func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error {
+	resume, err := s.stopOwn(ctx, o.From)
+	if err != nil {
+		return err
+	}
+	s.machine = s.Machine()
+	r, h, err := s.makeSnapshot(ctx, o)
+	if err == nil {
+		s.fresh.cluster.Single, err = s.choosePoint(ctx, r, h)
+	}
+	if err != nil {
+		return errors.Join(err, resume())
+	}
+	opened, err := s.fresh.restoreCluster(ctx, s.Session)
+	if err == nil || opened {
+		return err
+	}
+	if s.fresh.point.Chosen != nil {
+		s.Note("the survivor stays in the store: `%s` restores it",
+			hint.F("{steward restore plan --id %s}", s.fresh.point.Chosen.ID))
+	}
+	return errors.Join(err, resume())
+}
+
+// stopOwn stops this machine's etcd if its directory is a source, unless it may be serving clients. resume
+// lets it run again.
+func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume func() error, err error) {
+	resume = func() error { return nil }
+	own, err := s.machine.Etcd(s.EtcdName())
+	if err != nil {
+		return resume, err
+	}
+	i := slices.IndexFunc(from, func(d survivor.Source) bool { return isDataDir(own, d.Path) })
+	if i < 0 || own.Held {
+		return resume, nil
+	}
+	control := setup.NewControl(s.machine)
+	pid, err := control.Running(ctx, own)
+	if err != nil || pid == 0 && refuseRestart(s.machine.Etcds, from) == nil {
+		return resume, err
+	}
+	if err := s.refuseServing(ctx, from[i]); err != nil {
+		return resume, err
+	}
+	if err := s.Confirm(ctx, "No member has a leader. Stop etcd here to read its data?"); err != nil {
+		return resume, err
+	}
+	s.Note("stopping %s", own.Label())
+	return func() error {
+		s.Note("starting %s again", own.Label())
+		ctx := context.WithoutCancel(ctx)
+		if err := control.Release(ctx, own); err != nil {
+			return err
+		}
+		if err := control.WakeKubelet(ctx, s.Note, own); err != nil {
+			return err
+		}
+		return control.Begin(ctx, own)
+	}, control.Stop(ctx, own)
+}
+
+// refuseServing refuses if a member has a leader, or if etcd runs on the directory and cannot be asked.
+func (s survivors) refuseServing(ctx context.Context, d survivor.Source) error {
+	access, err := s.ReadAccess()
+	if err != nil {
+		return err
+	}
+	access.Timeout = command.SurveyTimeout
+	v, err := probe.Look(ctx, access, probe.Options{})
+	if err != nil {
+		return err
+	}
+	answers := v.Answering()
+	if slices.ContainsFunc(answers, func(a *probe.Answer) bool { return a.Leader != 0 }) {
+		return fail.Refused(errors.New("the quorum is not lost: the cluster has a leader"), hint.F("{steward health}"))
+	}
+	pid, err := disk.Holder(d.Path)
+	if err == nil && pid != 0 && len(answers) == 0 {
+		err = fail.Refused(fmt.Errorf("an etcd runs on %s, and does not answer", d.Path), d.Stop)
+	}
+	return err
+}
+
+// compareStore compares the snapshot with the store. It returns nil without a store, or without backups.
+func (s survivors) compareStore(ctx context.Context, r survivor.Result) (h *survivor.History, err error) {
+	if s.Config.Store == "" {
+		return nil, nil
+	}
+	opening, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	stored, err := s.Repository(opening)
+	if err != nil {
+		return r.Uncompared(err), ctx.Err()
+	}
+	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
+		return nil, err
+	}
+	return r.Compare(ctx, stored, s.TypedIdentities, s.Bars.Update), ctx.Err()
+}
+
+// winner returns the history that is restored; "" if a person has yet to choose.
+func (s survivors) winner(h *survivor.History) survivor.Side {
+	switch {
+	case s.Given(&s.use):
+		return survivor.Side(s.use)
+	case h == nil:
+		return survivor.Survivor
+	}
+	return h.Winner
+}
+
+const useHint = "repeat the command with --use survivor or --use store"
+
+// askOne lets a person type one of two words. Anything else aborts.
+func (s survivors) askOne(ctx context.Context, question, a, b string) (string, error) {
+	word, err := command.Typed(ctx, s.Call, func() (string, error) {
+		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("%s [%s/%s]", question, a, b))
+	})
+	if err == nil && word != a && word != b {
+		err = fail.New(fail.Failed, errors.New("aborted; nothing was restored"), "")
+	}
+	return word, err
+}
+
+// choosePoint decides which history the plan restores, and whether on this master alone. The survivor's
+// becomes a backup, from which all masters rebuild.
+func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *survivor.History) (single bool,
+	err error,
+) {
+	if err := s.Preview(func(p *term.Page) { r.Print(p); h.Print(p); p.Line("") }); err != nil {
+		return false, err
+	}
+	side := s.winner(h)
+	if side == "" {
+		if !s.Interactive() {
+			return false, fail.Refused(
+				fmt.Errorf("store and survivor are not proven to be one history: %s", h.Reason), useHint)
+		}
+		word, err := s.askOne(ctx, "Restore which history?",
+			string(survivor.Survivor), string(survivor.Store))
+		if side = survivor.Side(word); err != nil {
+			return false, err
+		}
+	}
+	if single = s.fresh.cluster.Single; !s.planRequested() && len(r.Best().Members) > 1 {
+		word, err := s.askOne(ctx, "Restore all masters, or this single one?", "all", "single")
+		if single = word == "single"; err != nil {
+			return false, err
+		}
+	}
+	if side == survivor.Survivor {
+		if err := s.Confirm(ctx, "Store the snapshot as a backup?"); err != nil {
+			return false, err
+		}
+		m, err := command.ImportFile(ctx, s.Session, backup.ImportOptions{File: r.File, Survivor: true})
+		if err != nil {
+			s.Note("the snapshot is kept; to store it: %s",
+				hint.F("{steward backup create --from-file %s %s}", r.File, s.StoreArgs()))
+			return false, err
+		}
+		s.fresh.point.Chosen = &point.Point{ID: m.ID}
+		s.Note("stored as backup %s; `%s` restores it", m.ID, hint.F("{steward restore plan --id %s}", m.ID))
+	}
+	if s.Given(&s.to) {
+		return single, nil
+	}
+	s.Note("removing the snapshot file, which has secrets in plain text")
+	return single, os.Remove(r.File)
+}
