@@ -40,7 +40,7 @@ func (n *Node) InProgress(ctx context.Context, goal plan.Phase) (string, error) 
 	case current.ID == "", st.Kind != cluster.Kind:
 		return "", none("")
 	case st.Phase == goal && handover.Remembered(filepath.Join(n.StateDir, "plans", current.ID)):
-	// The command that ended it was killed before ForgetKeys.
+		// The command that ended it was killed before ForgetKeys.
 	case st.Finished && (st.Phase != plan.Done || len(st.Behind()) == 0):
 		return "", none(fmt.Sprintf(": the last one is %s since %s", st.Phase, term.Time(st.Changed)))
 	}

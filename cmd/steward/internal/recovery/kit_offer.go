@@ -31,8 +31,8 @@ func (r *Restoration) offerKits(ctx context.Context) error {
 	for _, m := range r.basis.Members[1:] {
 		if err := r.offerKit(ctx, all, m); err != nil {
 			r.warn("if %s is empty, it needs steward restore kit first: %.300v", m.Name, err)
-			if hint := fail.HintOf(hintKitTrust(err)); hint != "" {
-				r.warn("hint for %s: %.300s", m.Name, hint)
+			if advice := fail.HintOf(hintKitTrust(err)); advice != "" {
+				r.warn("hint for %s: %.300s", m.Name, advice)
 			}
 		}
 	}

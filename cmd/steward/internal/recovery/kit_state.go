@@ -122,6 +122,7 @@ func (n *Node) kitHint(k cluster.Kit, entries string) hint.Text {
 	if i := slices.Index(args, "--allow-unsigned"); i >= 0 {
 		args = slices.Delete(args, i, i+2)
 	}
+	args = slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--allow-unsigned=") })
 	for _, pin := range n.Hints.Vouched {
 		if len(n.Settings().Trust.Hosts) == 0 && (k.Host == "" || k.Host == pin.Host) {
 			args = append(args, "--trust", pin.String())
@@ -137,7 +138,8 @@ func hintKitTrust(err error) error {
 		return err
 	case v.State == trust.Unknown && v.Host == "":
 		pin := trust.Pin{Host: trust.ClaimedHost(err), Key: v.Key}
-		return fail.Hint(err, fmt.Sprintf("if %s had this key (see the recovery card, or trust.hosts in any master's steward.yaml), add --trust %q", pin.Host, pin))
+		return fail.Hint(err, fmt.Sprintf("if %s had this key (see the recovery card, or trust.hosts in any master's steward.yaml), add --trust %q",
+			pin.Host, pin))
 	}
 	return fail.Hint(err, hint.F(
 		"find a version that its host has signed with {steward backup kit --list}, and pass its --id to steward restore kit"))
