@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/cmd/steward/internal/app"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/integration/cli"
 	"etcd-steward/integration/lab"
@@ -39,7 +40,7 @@ func TestEveryDryRunIsTried(t *testing.T) {
 		}
 	}
 	commands := map[string]*command.Spec{}
-	for _, c := range Tree(confined()).Root.All() {
+	for _, c := range app.Tree(confined()).Root.All() {
 		commands[c.Path()] = c
 	}
 	tried := map[string]bool{

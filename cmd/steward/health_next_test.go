@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"etcd-steward/cmd/steward/internal/app"
 )
 
 // TestNextExists checks that every steward command in the advice of health exists.
@@ -17,7 +19,7 @@ func TestNextExists(t *testing.T) {
 	roles, _ := filepath.Glob("../../membership/pki/check/*.go")
 	files = append(append(files, roles...), "../../docs/operate/health.md", "../../docs/reference/checks.md")
 	command := regexp.MustCompile(`\bsteward ([a-z-]+)(?: ([a-z-]+))?`)
-	root, n := Tree(confined()).Root, 0
+	root, n := app.Tree(confined()).Root, 0
 	for _, path := range files {
 		if strings.HasSuffix(path, "_test.go") {
 			continue

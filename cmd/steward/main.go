@@ -4,6 +4,8 @@ package main
 
 import (
 	"os"
+
+	"etcd-steward/cmd/steward/internal/app"
 )
 
-func main() { os.Exit(int(Run(Defaults(), os.Args[1:]))) }
+func main() { os.Exit(int(app.Run(app.Defaults(), os.Args[1:]))) }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"etcd-steward/cmd/steward/internal/app"
 )
 
 const (
@@ -23,12 +25,12 @@ const (
 // mortalSteward is steward, except that it sends itself SIGKILL at points of [plan.Runner.Hook]. It exists in
 // the test program only, which integration/cli and integration/tlsway install on their machines.
 func mortalSteward() {
-	o := Defaults()
+	o := app.Defaults()
 	o.Stderr, o.PlanHook = announcements{}, reachPoint
 	if os.Getenv(reportVariable) != "" {
 		o.PlanHook = reportPoint
 	}
-	os.Exit(int(Run(o, os.Args[1:])))
+	os.Exit(int(app.Run(o, os.Args[1:])))
 }
 
 func reachPoint(point string) {

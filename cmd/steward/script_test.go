@@ -15,6 +15,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/cmd/steward/internal/app"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/integration/lab"
@@ -30,8 +31,8 @@ func TestMain(m *testing.M) {
 }
 
 // confined returns options without this host's configuration and daemon.
-func confined() Options {
-	o := Defaults()
+func confined() app.Options {
+	o := app.Defaults()
 	o.Kinds = []plancmd.Kind{fileKind{}}
 	o.Sources = config.Options{
 		Flags: []config.Flag{{Name: "the test", Field: "listen", Value: lab.NoListener}},
@@ -42,7 +43,7 @@ func confined() Options {
 	return o
 }
 
-func confinedSteward() { os.Exit(int(Run(confined(), os.Args[1:]))) }
+func confinedSteward() { os.Exit(int(app.Run(confined(), os.Args[1:]))) }
 
 // runAlone makes a program of one command.
 func runAlone(spec *command.Spec) {
@@ -53,7 +54,7 @@ func runAlone(spec *command.Spec) {
 func run(args []string, stdin io.Reader, stdout, stderr io.Writer) fail.Code {
 	o := confined()
 	o.Stdin, o.Stdout, o.Stderr = stdin, stdout, stderr
-	return Run(o, args[1:])
+	return app.Run(o, args[1:])
 }
 
 // secretValue is a value in every etcd of the scripts. It must never appear in a store.

@@ -52,7 +52,7 @@ func (s *Session) BackupNow(ctx context.Context, say func(format string, a ...an
 // CreateOptions checks the encryption before it uses the network.
 func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, err error) {
 	o = backup.CreateOptions{
-		Unencrypted: s.Config.Encryption.None, Adopt: s.Bool("adopt"), Host: Hostname(),
+		Unencrypted: s.Config.Encryption.None, Host: Hostname(),
 	}
 	if o.Spool.Recipients, err = s.Config.Recipients(); err != nil {
 		return o, err
@@ -67,7 +67,6 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 	if o.Cluster, err = cl.Etcd(); err != nil {
 		return o, err
 	}
-	o.Cluster.Local = o.Cluster.Local || s.Bool("local")
 	o.Cluster.Others = s.sources(cl).Lists(o.Cluster.TLS, o.Cluster.Username)
 	o.Spool.StallTimeout = time.Duration(cl.Snapshot.StallTimeout)
 	o.Spool.Repeated = func(why string) { s.Note("warning: snapshot repeated with a raw copy: %s", why) }

@@ -8,16 +8,12 @@ import (
 	"io"
 	"os"
 
-	"github.com/urfave/cli/v2"
-
-	"etcd-steward/backup/point"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
 
 // Call is one run of a command: its flags and arguments, and its streams.
 type Call struct {
-	*cli.Context
 	Env
 	Flags     *Shared
 	Arguments []string
@@ -28,10 +24,6 @@ type Call struct {
 	Bars *term.Bars
 	// convertsJSON is set if stdout rewrites JSON as YAML.
 	convertsJSON bool
-	// Inferred has values for flags, by name, that follow from this machine.
-	Inferred map[string]string
-	// ChosenPoint is the restore point of a command that has no flags for one.
-	ChosenPoint *point.Point
 	// Configured is the session of a command that has read the configuration.
 	Configured *Session
 	// StoreFull reports that the store has no space to spare for an entry in the audit log.

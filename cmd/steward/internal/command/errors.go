@@ -15,17 +15,17 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// Explain prints an error and the next command to type, and returns the exit code.
-func Explain(w io.Writer, err error, interrupted bool) fail.Code {
+// explain prints an error and the next command to type, and returns the exit code.
+func explain(w io.Writer, err error, interrupted bool) fail.Code {
 	if interrupted && !errors.Is(err, errAnswered) {
-		what := ": " + Sentence(err)
+		what := ": " + sentence(err)
 		if err == context.Canceled { //nolint:errorlint // alone it adds nothing
 			what = ""
 		}
 		_, _ = fmt.Fprintf(w, "steward: interrupted%s\n", what)
 		return fail.Interrupted
 	}
-	_, _ = fmt.Fprintf(w, "steward: %s\n", Sentence(err))
+	_, _ = fmt.Fprintf(w, "steward: %s\n", sentence(err))
 	if advice := HintFor(err); advice != "" {
 		_, _ = fmt.Fprintf(w, "hint: %s\n", term.Clean(locatePages(advice)))
 	}
@@ -37,8 +37,8 @@ func Explain(w io.Writer, err error, interrupted bool) fail.Code {
 	return fail.ExitCode(err)
 }
 
-// Sentence returns an error's text, safe for a terminal. Problems of a configuration have a line each.
-func Sentence(err error) string {
+// sentence returns an error's text, safe for a terminal. Problems of a configuration have a line each.
+func sentence(err error) string {
 	lines := strings.Split(err.Error(), "\n")
 	for i, line := range lines {
 		lines[i] = term.Clean(line)

@@ -105,7 +105,6 @@ func (s *Session) Site() (*act.Site, error) {
 		Access: access, Backup: s.BackupNow,
 		Host: &act.Host{
 			Machine: m, Control: setup.NewControl(m), Etcd: s.EtcdName(),
-			SetAside: s.Bool("set-aside"), Image: s.String("image"),
 		},
 	}, nil
 }

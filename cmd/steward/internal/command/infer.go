@@ -1,22 +1,14 @@
 package command
 
 import (
-	"slices"
-
-	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 )
-
-// HasMember reports whether a machine has an etcd that is configured as a member.
-func HasMember(m *host.Machine) bool {
-	return slices.ContainsFunc(m.Etcds, func(e host.Workload) bool { return !e.Bare() })
-}
 
 // InferEtcd lets a command on a machine with several etcds do without --etcd and --cluster. Each follows from
 // the other; if the cluster names none, the etcd is the one in --etcd-servers of the API server.
 func InferEtcd(s *Session) error {
 	m := s.Machine()
-	if len(m.Etcds) < 2 || s.Inferred != nil || s.Target != (Target{}) {
+	if len(m.Etcds) < 2 || s.Target != (Target{}) {
 		return nil
 	}
 	var e *host.Workload
@@ -34,19 +26,7 @@ func InferEtcd(s *Session) error {
 	}
 	s.Target.Etcd = e.Name
 	if cl == nil && s.ClusterName() == "" {
-		s.Target.Cluster = ClusterOf(s.Config, e)
+		s.Target.Cluster = s.Config.ClusterOf(e)
 	}
 	return s.Reconfigure()
-}
-
-// ClusterOf returns the name of the configured cluster that an etcd belongs to; "" if there is none.
-func ClusterOf(cfg *config.Config, e *host.Workload) string {
-	i := slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return cl.Name == e.Name })
-	if i < 0 {
-		i = slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return e.Serves(cl.Endpoints) })
-	}
-	if i < 0 {
-		return ""
-	}
-	return cfg.Clusters[i].Name
 }

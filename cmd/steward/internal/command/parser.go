@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -31,11 +30,10 @@ func (f parserFlag) Apply(set *flag.FlagSet) error {
 // parseFlags fills the variables of the command's flags, and records which were given.
 func (c *Call) parseFlags(words []string) error {
 	app := &cli.App{
-		Name: c.spec.Name, HelpName: c.spec.fullName(), HideHelp: true, Writer: io.Discard,
+		Name: program, HideHelp: true, Writer: io.Discard,
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError:   func(_ *cli.Context, err error, _ bool) error { return c.spec.wrongFlag(err) },
 		Action: func(parsed *cli.Context) error {
-			c.Context = parsed
 			for _, f := range c.spec.accepted {
 				if parsed.IsSet(f.Name()) {
 					c.given[f] = true
@@ -47,7 +45,7 @@ func (c *Call) parseFlags(words []string) error {
 	for _, f := range c.spec.accepted {
 		app.Flags = append(app.Flags, parserFlag{f})
 	}
-	return app.Run(slices.Concat([]string{program}, words, []string{"--"}, c.Arguments))
+	return app.Run(append([]string{program}, words...))
 }
 
 // wrongFlag replaces the parser's error for an unknown flag by one with a suggestion.

@@ -70,7 +70,7 @@ func (c *Call) runInTime(ctx context.Context) (err error) {
 	if c.spec.RunBare != nil {
 		err = c.spec.RunBare(ctx, c)
 	} else {
-		err = c.InSession(ctx, c.spec.Run)
+		err = c.inSession(ctx, c.spec.Run)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), errTimeout) && !errors.Is(err, errAnswered) {
 		return fail.New(fail.Failed, fmt.Errorf("not finished within --timeout %v: %w", c.Flags.Timeout, err),
@@ -79,8 +79,8 @@ func (c *Call) runInTime(ctx context.Context) (err error) {
 	return err
 }
 
-// InSession reads the configuration, and calls run with it.
-func (c *Call) InSession(ctx context.Context, run func(context.Context, *Session) error) error {
+// inSession reads the configuration, and calls run with it.
+func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session) error) error {
 	cfg, err := c.ResolveConfig()
 	if err != nil {
 		return err

@@ -19,7 +19,6 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
-	"etcd-steward/membership/pki"
 )
 
 // Session is a call with its configuration. It opens the store, the repository and etcd.
@@ -28,8 +27,6 @@ type Session struct {
 	Config *config.Config
 	// Repos were opened by the command.
 	Repos []*repo.Repo
-	// Opened reports that the command has opened a restore plan.
-	Opened bool
 	// Restored is the cluster whose repository a restore reads, and continues. It need not be configured.
 	Restored string
 	// Links lead to objects of the store that this machine may not be allowed to read.
@@ -42,8 +39,6 @@ type Session struct {
 	// unreachable.
 	FellBack  string
 	FirstDown bool
-	// CA is kept once its key was read, which may have come from standard input.
-	CA *pki.Authority
 }
 
 // ResolveConfig returns the effective configuration: flags, environment, file, what this machine runs,
@@ -80,11 +75,11 @@ func (s *Session) Reconfigure() error {
 }
 
 // EtcdName returns the etcd of this machine that was named or inferred; "" if none.
-func (c *Call) EtcdName() string { return cmp.Or(c.Inferred["etcd"], c.Target.Etcd, c.Flags.Etcd) }
+func (c *Call) EtcdName() string { return cmp.Or(c.Target.Etcd, c.Flags.Etcd) }
 
 // ClusterName returns the cluster that the user has named; "" if none.
 func (c *Call) ClusterName() string {
-	return cmp.Or(c.Inferred["cluster"], c.Target.Cluster, c.GivenOrEnv(&c.Flags.Cluster))
+	return cmp.Or(c.Target.Cluster, c.GivenOrEnv(&c.Flags.Cluster))
 }
 
 // Cluster returns the configuration of the requested cluster.

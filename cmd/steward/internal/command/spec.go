@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"etcd-steward/internal/config"
 )
 
@@ -55,7 +53,6 @@ type Spec struct {
 
 	path     []string // the names below the program's
 	accepted []*Flag  // own and shared
-	old      *cli.Command
 }
 
 // Effect is what a command may change.

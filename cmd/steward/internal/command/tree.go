@@ -56,7 +56,6 @@ func NewTree(root *Spec, env Env) *Tree {
 
 func (t *Tree) attach(s *Spec, path []string, shared []*Flag) {
 	s.path = path
-	s.adapt()
 	s.accepted = slices.Clone(s.Flags)
 	if len(s.Commands) == 0 || s.Run != nil || s.RunBare != nil {
 		for _, f := range shared {
@@ -104,5 +103,5 @@ func (t *Tree) Run(ctx context.Context, args ...string) fail.Code {
 	if err == nil {
 		return fail.OK
 	}
-	return Explain(t.env.Stderr, err, ctx.Err() != nil)
+	return explain(t.env.Stderr, err, ctx.Err() != nil)
 }

@@ -22,8 +22,9 @@ func repoWith(t *testing.T, ages ...time.Duration) *repo.Repo {
 	if err != nil {
 		t.Fatal(err)
 	}
+	line := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
 	for _, age := range ages {
-		repotest.TakeBackup(t, r, object.Timeline{Cluster: repotest.ClusterA, Cut: 1}, 10, time.Now().Add(-age))
+		repotest.TakeBackup(t, r, line, 10, time.Now().Add(-age))
 	}
 	return r
 }

@@ -1,4 +1,5 @@
-package main
+// Package app assembles the commands of steward, and adds completion and the man page.
+package app
 
 import (
 	"context"
@@ -55,51 +56,28 @@ func Tree(o Options) *command.Tree {
 	}, o.Kinds...)
 	root := rootCommand(
 		setupcmd.Setup(),
-
 		backupcmd.Backup(),
-
 		restorecmd.Command(),
-
 		restorecmd.Drill(),
-
 		backupcmd.Identity(),
-
 		membercmd.Command(),
-
 		healthcmd.Health(),
-
 		healthcmd.Fleet(),
-
 		healthcmd.Audit(),
-
 		tlscmd.Command(),
-
 		kubecmd.Command(),
-
 		keyscmd.Command(),
-
 		plancmd.Command(kinds...),
-
 		healthcmd.Doctor(),
-
 		maintaincmd.Defrag(),
-
 		maintaincmd.Compact(),
-
 		maintaincmd.Alarm(),
-
 		maintaincmd.Nospace(),
-
 		backupcmd.Pause(),
-
 		setupcmd.Config(),
-
 		versionCommand(),
-
 		completionCommand(),
-
 		completeCommand(o),
-
 		manCommand(o),
 	)
 	root.Commands = append(root.Commands, restorecmd.Children()...)

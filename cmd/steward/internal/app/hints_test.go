@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"cmp"
@@ -106,7 +106,7 @@ func eachCall(t *testing.T, visit func(at token.Position, callee string, args []
 		return nil
 	}
 	for _, dir := range []string{"backup", "cmd", "internal", "membership", "restore"} {
-		if err := filepath.WalkDir(filepath.Join("../..", dir), read); err != nil {
+		if err := filepath.WalkDir(filepath.Join("../../../..", dir), read); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package app
 
 import (
 	"context"
@@ -37,7 +37,8 @@ and changes members.
 A first backup of any etcd, without root; each command prints the next one:
    steward identity new
 
-Flags may stand anywhere. Their defaults come from /etc/steward/steward.yaml, then from what runs on this machine;
+Flags may stand anywhere. Their defaults come from /etc/steward/steward.yaml,
+then from what runs on this machine;
 ` + "`steward config show`" + ` prints all values and their sources.
 
 Exit codes:
