@@ -21,7 +21,7 @@ import (
 	"etcd-steward/integration/machines"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/restore/cluster"
 )
 
@@ -249,7 +249,7 @@ var (
 
 // awaitsResume reports, after a pause, whether a command ended because another host has not resumed yet.
 func awaitsResume(ctx context.Context, r machines.Result) bool {
-	return failedBefore.MatchString(r.Stderr) && probe.Pause(ctx, time.Second) == nil
+	return failedBefore.MatchString(r.Stderr) && wait.Sleep(ctx, time.Second) == nil
 }
 
 // complete types `restore run` or `restore rollback` on all hosts, and again after a kill at each of the

@@ -35,7 +35,7 @@ var (
 // addCommand lists the flags of a command and of all commands below it.
 func addCommand(t *testing.T, l list, program, command string) {
 	args := append(strings.Fields(command)[1:], "--help-all")
-	if command == "stewardd" {
+	if strings.HasPrefix(command, "stewardd") {
 		args = []string{"--help"}
 	}
 	help, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()

@@ -40,6 +40,3 @@ func (v *View) moving() bool {
 	}
 	return false
 }
-
-// Pause is [wait.Sleep].
-func Pause(ctx context.Context, d time.Duration) error { return wait.Sleep(ctx, d) }
