@@ -22,7 +22,7 @@ import (
 
 // EtcdOptions say what kind of cluster a test needs. The zero value is one member of etcd 3.6 without TLS.
 type EtcdOptions struct {
-	Version       string   // "3.5", "3.6" or "3.7"; "" means "3.6"
+	Version       string   // Early, "3.5", "3.6" or "3.7"; "" means "3.6"
 	Members       int      // 0 means 1
 	TLS           bool     // clients speak TLS and must show a certificate, as on a kubeadm master
 	ServerPair    Pair     // with TLS, another certificate than one of the cluster's own CA (an expired one)

@@ -33,6 +33,9 @@ func Versions() []string {
 	return SoakVersions()
 }
 
+// Early is an etcd 3.5 without the later fixes. Only tests that call System have it.
+const Early = "3.5.7"
+
 // SoakVersions returns etcd 3.6, and in the soak all supported versions.
 func SoakVersions() []string {
 	if Soaking() {

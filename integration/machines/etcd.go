@@ -17,10 +17,11 @@ import (
 // EtcdOptions say what kind of cluster is set up. The zero value is etcd 3.6 with TLS, set up as kubespray
 // does, on all machines.
 type EtcdOptions struct {
-	Version   string  // "3.5", "3.6" or "3.7"; "" means "3.6"
+	Version   string  // lab.Early, "3.5", "3.6" or "3.7"; "" means "3.6", or the 3.4 of the flavour Debian
 	Flavour   Flavour // "" means Kubespray
 	Kubelet   Kubelet // for the flavour StaticPod
 	PlainHTTP bool    // no TLS, neither for clients nor between members
+	Password  bool    // authentication is on; root's password is in PasswordFile, and clients log in
 	IPv6      bool    // members are reached by their IPv6 addresses
 	Machines  []*Machine
 	Token     string // --initial-cluster-token; "" means what the flavour's tool chooses
@@ -28,6 +29,9 @@ type EtcdOptions struct {
 	// Settings are added to, or replace, those that every member has, by etcd's flag names without dashes.
 	Settings map[string]string
 }
+
+// PasswordFile has the password of etcd's user root, with EtcdOptions.Password.
+const PasswordFile = "/root/etcd-password"
 
 // Cluster is etcd on machines.
 type Cluster struct {
@@ -51,6 +55,9 @@ type Member struct {
 // Etcd sets a new cluster up and waits until each member answers linearizable reads.
 func Etcd(t lab.T, n *Net, opts EtcdOptions) *Cluster {
 	t.Helper()
+	if opts.Version == "" && opts.Flavour == Debian {
+		opts.Version = "3.4"
+	}
 	if opts.Version == "" {
 		opts.Version = "3.6"
 	}
@@ -79,6 +86,9 @@ func Etcd(t lab.T, n *Net, opts EtcdOptions) *Cluster {
 		c.Start(t, m)
 	}
 	c.WaitHealthy(t)
+	if opts.Password {
+		lab.EnableAuth(t, c.Client(t))
+	}
 	return c
 }
 
@@ -101,7 +111,12 @@ func PrepareEtcd(t lab.T, c *Cluster, m *Machine) *Member {
 		Endpoint: scheme + net.JoinHostPort(host, "2379"), PeerURL: scheme + net.JoinHostPort(host, "2380"),
 		DataDir: "/var/lib/etcd", WALDir: c.Opts.WALDir, Files: f.files(m.Name),
 	}
-	m.Install(t, lab.Tool(t, "etcd-"+c.Opts.Version), "/usr/local/bin/etcd")
+	if c.Opts.Flavour != Debian {
+		m.Install(t, lab.Tool(t, "etcd-"+c.Opts.Version), "/usr/local/bin/etcd")
+	}
+	if c.Opts.Password {
+		m.WriteFile(t, PasswordFile, lab.RootPassword+"\n", 0o600, "")
+	}
 	f.install(t, c, mem)
 	if !c.Opts.PlainHTTP {
 		c.Certify(t, mem)
@@ -206,6 +221,9 @@ func (c *Cluster) ClientConfig(t lab.T, endpoints ...string) clientv3.Config {
 	}
 	if c.CA != nil {
 		cfg.TLS = lab.ClientTLS(t, c.CA, c.Pair)
+	}
+	if c.Opts.Password {
+		cfg.Username, cfg.Password, cfg.DialTimeout = "root", lab.RootPassword, lab.Busy(time.Minute)
 	}
 	return cfg
 }

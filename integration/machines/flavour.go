@@ -21,6 +21,8 @@ const (
 	StaticPod Flavour = "static pod"
 	// the same pod with --config-file, which is beside its certificates
 	PodYAML Flavour = "pod with yaml"
+	// the package etcd-server: its program, its unit, and settings in /etc/default/etcd
+	Debian Flavour = "debian"
 )
 
 // Files are where a flavour has what on a machine.
@@ -76,6 +78,10 @@ func init() {
 			prefix: "m", token: "etcd-cluster",
 			files: kubeadmFiles, install: installKubelet, configure: manifest, extra: kubeadmExtra,
 		},
+		Debian: {
+			prefix: "m", token: "etcd-cluster", owner: "etcd",
+			files: debianFiles, install: installDebian, configure: debianEnv, extra: none,
+		},
 		PodYAML: {
 			prefix: "m", token: "etcd-cluster",
 			files: podYAMLFiles, install: installKubelet, configure: podYAML, extra: none,
@@ -106,14 +112,14 @@ func hostFiles(config string) func(string) Files {
 	}
 }
 
+const addEtcdUser = "id -u etcd >/dev/null 2>&1 || useradd --system --user-group --home-dir /var/lib/etcd --shell /sbin/nologin etcd"
+
 // installUnit makes user, data directory and unit. Without its configuration the unit fails or forms a
 // cluster of its own: it is not enabled.
 func installUnit(service string) func(t lab.T, c *Cluster, m *Member) {
 	return func(t lab.T, _ *Cluster, m *Member) {
 		t.Helper()
-		m.Script(t,
-			"id -u etcd >/dev/null 2>&1 || useradd --system --user-group "+
-				"--home-dir /var/lib/etcd --shell /sbin/nologin etcd")
+		m.Script(t, addEtcdUser)
 		m.Mkdir(t, m.DataDir, 0o700, "etcd")
 		if m.WALDir != "" {
 			// in which etcd makes WALDir.tmp, and renames it

@@ -79,7 +79,7 @@ func installUnpacked(t lab.T, m *Machine, pkg string, programs ...string) {
 	t.Helper()
 	from := filepath.Join(filepath.Dir(require(t)), pkg, "usr")
 	if _, err := os.Stat(from); err != nil {
-		t.Fatalf("a container runtime is missing: run `make setup`")
+		t.Fatalf("the package %s is not unpacked: run `make setup`", pkg)
 	}
 	for _, name := range programs {
 		m.Install(t, filepath.Join(from, name), "/usr/"+name)

@@ -1,7 +1,7 @@
 # The programs of other projects that the tests run, in bin/tools. Each directory here pins the source of some.
 T = integration/tools
 TOOLS        = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw age age-keygen age-plugin-tagtest)
-SYSTEM_TOOLS = $(addprefix bin/tools/,minio nfpm kwok) $(call kubernetes,$(STEWARD_KUBERNETES))
+SYSTEM_TOOLS = $(addprefix bin/tools/,etcd-3.5.7 minio nfpm kwok) $(call kubernetes,$(STEWARD_KUBERNETES))
 
 source     = $(T)/$(1)/go.mod $(T)/$(1)/go.sum
 kubernetes = $(addprefix bin/tools/kubernetes-$(1)/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet kubeadm)
