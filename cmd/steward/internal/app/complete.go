@@ -189,7 +189,7 @@ func memberNames(ctx context.Context, s *command.Session) (names []string, err e
 
 // planNames returns the IDs of the plans, the open one first.
 func planNames(ctx context.Context, s *command.Session) (ids []string, err error) {
-	all, err := plancmd.Open(ctx, s)
+	all, err := plancmd.Find(ctx, s)
 	if err != nil {
 		return nil, err
 	}

@@ -2,8 +2,10 @@ package membercmd
 
 import (
 	"context"
+	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -45,4 +47,11 @@ func (o *addOptions) addMember(ctx context.Context, s *command.Session, name, pe
 	return o.changeMembers(ctx, s, host.Add, func(from membership.Origin) (plan.Plan, error) {
 		return from.Add(membership.Newcomer{Name: name, PeerURL: peerURL, Voter: o.voter})
 	})
+}
+
+// JoinHint returns the one command with which a machine adds itself to a restored cluster. It renames the
+// data of the old cluster, if the machine has any.
+func JoinHint(name, peerURL string, endpoints []string) hint.Text {
+	return hint.F("{steward member add %s %s --set-aside --endpoints %s}", name, peerURL,
+		strings.Join(endpoints, ",")).Elsewhere()
 }

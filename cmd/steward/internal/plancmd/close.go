@@ -37,7 +37,7 @@ func (o *closeOptions) run(ctx context.Context, s *command.Session) error {
 		return fail.New(fail.Usage, fmt.Errorf("abandoning plan %s needs a reason", id),
 			hint.F("--force REASON; or undo it: {steward plan rollback %s}", id))
 	}
-	all, err := Open(ctx, s)
+	all, err := Find(ctx, s)
 	if err != nil {
 		return err
 	}

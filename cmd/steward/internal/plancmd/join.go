@@ -51,7 +51,7 @@ func Join(ctx context.Context, s *command.Session, id string, o JoinOptions, kin
 	if err != nil {
 		return nil, err
 	}
-	all, err := Open(ctx, s)
+	all, err := Find(ctx, s)
 	if err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ type listedPlan struct {
 }
 
 func runList(ctx context.Context, s *command.Session) error {
-	all, err := Open(ctx, s)
+	all, err := Find(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -17,9 +17,20 @@ type Plans struct {
 	Store *planstore.Store
 }
 
+// Find is Open for plans that exist. Without a configured store, it returns those of this machine alone.
+func Find(ctx context.Context, s *command.Session) (*Plans, error) {
+	if err := s.FindLocalStore(); err != nil {
+		return nil, err
+	}
+	return Open(ctx, s)
+}
+
 // Open returns the plans of the session's cluster.
 func Open(ctx context.Context, s *command.Session) (*Plans, error) {
 	r, err := s.Repository(ctx)
+	if s.Config.Store == "" {
+		err = fail.Hint(err, hint.F("all machines of a plan must share its store; %s", fail.AdviceOf(err)))
+	}
 	if err != nil {
 		return nil, err
 	}

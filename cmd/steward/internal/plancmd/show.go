@@ -23,7 +23,7 @@ prints the plan itself.`,
 }
 
 func runShow(ctx context.Context, s *command.Session, kinds []Kind) error {
-	all, err := Open(ctx, s)
+	all, err := Find(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ refreshed until the plan is finished or q is pressed. Without a terminal, each c
 }
 
 func (o *statusOptions) run(ctx context.Context, s *command.Session) error {
-	all, err := Open(ctx, s)
+	all, err := Find(ctx, s)
 	if err != nil {
 		return err
 	}
