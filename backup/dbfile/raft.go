@@ -139,3 +139,23 @@ func (f *File) copyStorageVersion(meta *bolt.Bucket) error {
 		return meta.Put(k, v)
 	})
 }
+
+// UpdateMembers replaces members of the db file at path by those with the same IDs.
+func UpdateMembers(path string, members []Member) error {
+	return Update(path, func(tx *bolt.Tx) error {
+		b, err := tx.CreateBucketIfNotExists([]byte("members"))
+		if err != nil {
+			return err
+		}
+		for _, m := range members {
+			value, err := json.Marshal(m)
+			if err == nil {
+				err = b.Put(strconv.AppendUint(nil, m.ID, 16), value)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

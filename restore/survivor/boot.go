@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 )
 
 // Boot starts etcd in quarantine on a disposable data directory, as a cluster of one, and stops it once it
@@ -32,11 +33,16 @@ func Boot(ctx context.Context, o Options, dataDir, member string) (version strin
 	return e.version.String(), nil
 }
 
+// fatalLine matches the lines that a stack trace or the usage follows.
+var fatalLine = regexp.MustCompile(`^panic: |"level":"fatal"|^invalid value |^flag provided but not defined`)
+
 // lastWords returns the line of etcd's log that says why it ended.
 func lastWords(log []byte) (last []byte) {
 	for line := range bytes.Lines(log) {
-		last = bytes.TrimSpace(line)
-		if bytes.HasPrefix(last, []byte("panic: ")) || bytes.Contains(last, []byte(`"level":"fatal"`)) {
+		if line = bytes.TrimSpace(line); len(line) > 0 {
+			last = line
+		}
+		if fatalLine.Match(line) {
 			break
 		}
 	}

@@ -22,6 +22,9 @@ func (d *Directory) copyTo(ctx context.Context, to files) error {
 	if err := copyFile(ctx, d.db, to.db); err != nil || d.Flaw != "" {
 		return err
 	}
+	if d.Obstacle != "" {
+		return d.rewriteLog(ctx, to)
+	}
 	for _, c := range []struct{ from, to, ending string }{
 		{d.snap(), to.snap(), ".snap"}, {d.snap(), to.snap(), ".snap.db"}, {d.wal, to.wal, ".wal"},
 	} {

@@ -30,6 +30,8 @@ type Directory struct {
 	Members []dbfile.Member  `json:"members"`
 	// Tail has the entries after Commit.
 	Tail []Entry `json:"-"`
+	// Obstacle is why etcd cannot start on the directory, although its log can be replayed on a copy.
+	Obstacle string `json:"obstacle,omitempty"`
 	// Flaw is why etcd cannot replay the log, so that only the database is of use. Empty if it can.
 	Flaw string `json:"flaw,omitempty"`
 	// Damage is why not even the database is of use.
@@ -39,6 +41,8 @@ type Directory struct {
 
 	files
 	reconfigured uint64 // the index of the last change of members
+	span         span
+	updated      bool // Members can differ from those in the database
 }
 
 // files are the paths of a data directory's parts. Only db is certain to exist.
@@ -78,11 +82,15 @@ func read(ctx context.Context, c Checker, path string, f files) (*Directory, err
 	log, err := readLog(d.wal, raft.Index, Position{})
 	d.Cluster, d.Member, d.Last = object.ClusterID(log.cluster), datadir.MemberID(log.member), log.last
 	d.Commit, d.Tail, d.reconfigured = max(log.commit, raft.Index), log.tail, log.reconfigured
+	start := d.newestSnapshot(&log)
+	if err == nil {
+		d.updateMembers(&log, start)
+	}
 	i := slices.IndexFunc(d.Members, func(m dbfile.Member) bool { return m.ID == log.member })
 	if i >= 0 {
 		d.Name = d.Members[i].Name
 	}
-	switch {
+	switch obstacle := d.findObstacle(&log, start); {
 	case errors.Is(err, fs.ErrNotExist):
 		d.Flaw = "it has no write-ahead log"
 	case err != nil:
@@ -94,6 +102,10 @@ func read(ctx context.Context, c Checker, path string, f files) (*Directory, err
 		d.Flaw = "the cluster has removed this member"
 	case d.Members[i].Learner:
 		d.Flaw = "this member is a learner"
+	case obstacle != "" && !log.continues(raft.Index):
+		d.Flaw = obstacle + ", and the log lacks entries that follow the database"
+	default:
+		d.Obstacle, d.span = obstacle, log.span
 	}
 	return d, nil
 }

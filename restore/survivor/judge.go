@@ -18,11 +18,13 @@ type Verdict struct {
 	// Voters is the number of voters by the newest directory, and Quorum how many of them elect a leader.
 	Voters int `json:"voters"`
 	Quorum int `json:"quorum"`
-	// Found are the voters whose directories can be started, Running those that run elsewhere.
+	// Found are the voters whose directories have their whole log, Running those that run elsewhere.
 	Found   []string `json:"found"`
 	Running []string `json:"running,omitempty"`
 	// Complete means that the first directory has every write that was ever acknowledged.
 	Complete bool `json:"complete"`
+
+	startable []string // those of Found on which etcd starts as they are
 }
 
 // Best returns the directory to continue with.
@@ -36,7 +38,7 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 	v := Verdict{Ranked: slices.Clone(dirs)}
 	slices.SortStableFunc(v.Ranked, func(a, b *Directory) int {
 		return cmp.Or(strings.Compare(a.Damage, b.Damage), b.newest().Compare(a.newest()),
-			strings.Compare(a.Flaw, b.Flaw))
+			strings.Compare(a.Flaw, b.Flaw), strings.Compare(a.Obstacle, b.Obstacle))
 	})
 	best := v.Best()
 	runs := func(id uint64) bool {
@@ -67,17 +69,24 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 			return d.isLast() && uint64(d.Member) == m.ID
 		}):
 			v.Found = append(v.Found, name)
+			if slices.ContainsFunc(dirs, func(d *Directory) bool {
+				return d.isLast() && uint64(d.Member) == m.ID && d.Obstacle == ""
+			}) {
+				v.startable = append(v.startable, name)
+			}
 		case runs(m.ID):
 			v.Running = append(v.Running, name)
 		}
 	}
 	v.Quorum = v.Voters/2 + 1
 	// Every quorum that acknowledged a write shares a voter with these.
-	v.Complete = best.intact() && v.lacking() <= 0
+	// An old database may not know all voters.
+	outdated := best.Obstacle != "" && best.reconfigured > best.Applied.Index
+	v.Complete = best.intact() && v.lacking() <= 0 && !outdated
 	return v, nil
 }
 
-// intact reports whether etcd can start on the directory.
+// intact reports whether the database and the whole log are of use.
 func (d *Directory) intact() bool { return d.Flaw == "" && d.Damage == "" }
 
 // isLast reports whether it counts as the last state of its member. So does a directory that was copied too
@@ -95,22 +104,22 @@ func (d *Directory) newest() Position {
 
 // refuse returns an error if etcd can simply be started, which loses nothing.
 func (v Verdict) refuse() error {
-	here, running := strings.Join(v.Found, ", "), strings.Join(v.Running, ", ")
+	here, running := strings.Join(v.startable, ", "), strings.Join(v.Running, ", ")
 	switch {
 	case len(v.Running) >= v.Quorum:
 		return fail.Refused(fmt.Errorf("the quorum is not lost: %d of %d voters run (%s)", len(v.Running),
 			v.Voters, running), hint.F("{steward health}"))
-	case len(v.Found)+len(v.Running) < v.Quorum:
+	case len(v.startable)+len(v.Running) < v.Quorum:
 		return nil
 	}
-	err := fmt.Errorf("the quorum is not lost: the data of %d of %d voters is intact (%s)", len(v.Found),
+	err := fmt.Errorf("the quorum is not lost: the data of %d of %d voters is intact (%s)", len(v.startable),
 		v.Voters, here)
 	if v.Voters == 1 {
 		err = fmt.Errorf("the quorum is not lost: %s is the only voter, and its data is intact", here)
 	} else if running != "" {
 		err = fmt.Errorf("%w, and %s runs", err, running)
 	}
-	return fail.Refused(err, "if "+lastStates+", start etcd on "+strings.Join(v.Found, " and on ")+
+	return fail.Refused(err, "if "+lastStates+", start etcd on "+strings.Join(v.startable, " and on ")+
 		`, which loses nothing; if not, or if etcd cannot start, repeat the command with --force "REASON"`)
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -45,18 +46,30 @@ type raftLog struct {
 	kept            bool   // the log has the wanted entry, and no new leader has overridden it
 	reconfigured    uint64 // the index of the last change of members
 	v2              v2Content
+
+	span      span
+	named     uint64     // the first index, as the name of the first segment has it
+	snapshots []Position // the raft snapshots that are committed, the newest last
+	updates   []memberUpdate
+	visit     func(*raftpb.Entry) error // unless nil, it gets the entries instead
 }
 
 // mostTail bounds the memory for entries that were never committed, as an isolated leader has them.
 const mostTail = 1 << 18
 
-// readLog reads the log of a member without changing it, in constant memory. Entries up to floor are known to
-// be committed. It also looks for one entry.
+// readLog reads the log of a member without changing it, and without keeping its entries. Those up to floor
+// are known to be committed. It also looks for one entry.
 func readLog(dir string, floor uint64, wanted Position) (raftLog, error) {
 	l := raftLog{floor: floor, wanted: wanted}
-	files, closeAll, err := openLog(dir)
+	err := l.read(dir)
+	l.snapshots = slices.DeleteFunc(l.snapshots, func(s Position) bool { return s.Index > l.commit })
+	return l, err
+}
+
+func (l *raftLog) read(dir string) error {
+	files, closeAll, err := l.open(dir)
 	if err != nil {
-		return l, err
+		return err
 	}
 	defer closeAll()
 	d := wal.NewDecoder(files...)
@@ -71,20 +84,20 @@ func readLog(dir string, floor uint64, wanted Position) (raftLog, error) {
 			err = l.add(d, &rec)
 		}
 		if err != nil {
-			return l, fmt.Errorf("read the write-ahead log %s: %w", dir, err)
+			return fmt.Errorf("read the write-ahead log %s: %w", dir, err)
 		}
 	}
 	if l.cluster == 0 {
-		return l, fmt.Errorf("read the write-ahead log %s: it does not name its cluster", dir)
+		return fmt.Errorf("read the write-ahead log %s: it does not name its cluster", dir)
 	}
-	return l, nil
+	return nil
 }
 
 // maxSegment bounds the memory for one record. etcd begins another segment after 64 MB.
 const maxSegment = 1 << 30
 
-// openLog opens the segments, the oldest first. After a gap it begins again.
-func openLog(dir string) (files []fileutil.FileReader, closeAll func(), err error) {
+// open opens the segments, the oldest first. After a gap it begins again.
+func (l *raftLog) open(dir string) (files []fileutil.FileReader, closeAll func(), err error) {
 	names, err := rootdir.Names(dir)
 	if err != nil {
 		return nil, nil, err
@@ -114,8 +127,8 @@ func openLog(dir string) (files []fileutil.FileReader, closeAll func(), err erro
 			closeAll()
 			return nil, nil, fmt.Errorf("%s is no segment of etcd's log: too large", f.Name())
 		}
-		if seq != previous+1 {
-			files = nil
+		if files == nil || seq != previous+1 {
+			files, l.named = nil, index
 		}
 		files, previous = append(files, fileutil.NewFileReader(f)), seq
 	}
@@ -134,22 +147,7 @@ func (l *raftLog) add(d wal.Decoder, rec *walpb.Record) error {
 		if err := proto.Unmarshal(rec.GetData(), &e); err != nil {
 			return fmt.Errorf("undecodable entry: %w", err)
 		}
-		l.last = Position{e.GetTerm(), e.GetIndex()}
-		if e.GetType() == raftpb.EntryNormal {
-			l.v2.addRequest(e.GetData())
-		} else {
-			l.reconfigured = e.GetIndex()
-		}
-		l.cutTail(e.GetIndex()) // a new leader has overridden the rest
-		if l.last.Index <= l.wanted.Index {
-			l.kept = l.last == l.wanted
-		}
-		if e.GetIndex() > max(l.commit, l.floor) {
-			if len(l.tail) == mostTail {
-				return fmt.Errorf("more than %d entries are not committed", mostTail)
-			}
-			l.tail = append(l.tail, describeEntry(&e))
-		}
+		return l.addEntry(&e)
 	case wal.StateType:
 		var s raftpb.HardState
 		if err := proto.Unmarshal(rec.GetData(), &s); err != nil {
@@ -162,6 +160,7 @@ func (l *raftLog) add(d wal.Decoder, rec *walpb.Record) error {
 		if err := proto.Unmarshal(rec.GetData(), &s); err != nil {
 			return fmt.Errorf("undecodable snapshot record: %w", err)
 		}
+		l.snapshots = append(l.snapshots, Position{s.GetTerm(), s.GetIndex()})
 		if s.GetIndex() > l.last.Index { // received from the leader
 			l.last = Position{s.GetTerm(), s.GetIndex()}
 		}
@@ -178,6 +177,33 @@ func (l *raftLog) add(d wal.Decoder, rec *walpb.Record) error {
 		d.UpdateCRC(rec.GetCrc())
 	default:
 		return fmt.Errorf("unknown record type %d", rec.GetType())
+	}
+	return nil
+}
+
+func (l *raftLog) addEntry(e *raftpb.Entry) error {
+	if l.visit != nil {
+		return l.visit(e)
+	}
+	l.last = Position{e.GetTerm(), e.GetIndex()}
+	l.span.extend(l.last)
+	if e.GetType() == raftpb.EntryNormal {
+		l.v2.addRequest(e.GetData())
+	} else {
+		l.reconfigured = e.GetIndex()
+	}
+	if u := updateOf(e); u.id != 0 {
+		l.updates = append(l.updates, u)
+	}
+	l.cutTail(e.GetIndex()) // a new leader has overridden the rest
+	if l.last.Index <= l.wanted.Index {
+		l.kept = l.last == l.wanted
+	}
+	if e.GetIndex() > max(l.commit, l.floor) {
+		if len(l.tail) == mostTail {
+			return fmt.Errorf("more than %d entries are not committed", mostTail)
+		}
+		l.tail = append(l.tail, describeEntry(e))
 	}
 	return nil
 }

@@ -16,7 +16,12 @@ func (v Verdict) Print(page *term.Page) {
 		case d.Flaw != "":
 			t.Row(d.label(), d.Applied, d.Info.Revision, "database only", d.Path)
 		default:
-			t.Row(d.label(), d.Last, d.Info.Revision, "intact", d.Path)
+			if d.Obstacle == "" {
+				t.Row(d.label(), d.Last, d.Info.Revision, "intact", d.Path)
+			} else {
+				t.Row(d.label(), d.Last, d.Info.Revision, "recoverable", d.Path)
+				t.Note(d.Path, d.Obstacle+"; the log has all later writes")
+			}
 			if d.Archived {
 				t.Note(d.Path, "an archive may be older than the member's last state, and proves nothing")
 			}

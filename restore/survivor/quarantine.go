@@ -93,13 +93,19 @@ func (e engine) arguments(name string) []string {
 	if e.own != nil {
 		return append(slices.Clone(e.own), name)
 	}
-	return []string{
+	args := []string{
 		"--name=" + name, "--data-dir=" + copyName, "--force-new-cluster",
-		"--listen-peer-urls=unix://peer", "--listen-client-urls=unix://client",
+		// Before 3.5.13, etcd wants a port in the name of a socket.
+		"--listen-peer-urls=unix://peer:0", "--listen-client-urls=unix://client:0",
 		"--advertise-client-urls=http://127.0.0.1:1", "--enable-grpc-gateway=false", "--unsafe-no-fsync",
 		fmt.Sprintf("--heartbeat-interval=%d", heartbeatMs),
 		fmt.Sprintf("--election-timeout=%d", electionMs), "--log-outputs=stderr",
 	}
+	if e.version != nil && e.version.Minor < 5 {
+		// It notes how far it has applied the log only when it writes a key or a raft snapshot.
+		args = append(args, "--snapshot-count=1")
+	}
+	return args
 }
 
 // process is an etcd that ends with this process.

@@ -40,6 +40,11 @@ func (d *Directory) missing() string {
 
 // publish makes a db file a snapshot file as etcdctl writes it, and gives it its name.
 func (r *Result) publish(ctx context.Context, c Checker, db string) error {
+	if best := r.Best(); best.updated {
+		if err := dbfile.UpdateMembers(db, best.Members); err != nil {
+			return err
+		}
+	}
 	if err := dbfile.Read(db, func(f *dbfile.File) (err error) {
 		if err = c.checkFile(ctx, db); err == nil {
 			r.Info, err = f.Info(ctx)

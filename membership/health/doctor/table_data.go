@@ -35,6 +35,7 @@ var data = []Signature{
 		Next: []string{
 			"steward member list  # the name of this member",
 			"steward member replace NAME",
+			"without a quorum of others, here: steward restore survivor",
 			"to copy a data directory, stop etcd first; of a running etcd: steward backup create",
 		},
 	},
@@ -66,6 +67,7 @@ var data = []Signature{
 		Cause: "a failing disk, a power failure on storage that does not honor fsync, or removed files",
 		Next: []string{
 			"steward member list", "with a quorum of others: steward member replace NAME",
+			"without one, here: steward restore survivor",
 			"check the disk: dmesg, smartctl",
 		},
 	},
@@ -91,10 +93,11 @@ var data = []Signature{
 			"failed to get all reachable pages",
 		),
 		Means: "this member's database file is damaged",
-		Cause: "a failing disk, or a file that was truncated, or copied while etcd ran",
+		Cause: "a power failure, a failing disk, or a file that was truncated, or copied while etcd ran",
 		Next: []string{
 			"steward member list", "with a quorum of others: steward member replace NAME",
-			"without one, on one of the masters: steward restore plan",
+			"without one, here: steward restore survivor",
+			"if that finds nothing usable, on one of the masters: steward restore plan",
 		},
 	},
 	{ // server/etcdserver/apply
