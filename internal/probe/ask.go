@@ -72,6 +72,8 @@ func (s *asked) interview(ctx context.Context) {
 	s.addWeb(web)
 	switch {
 	case err == nil:
+	case errors.Is(err, errLearnerLogin):
+		s.Err = err
 	case endpoint.IsRefused(err):
 		s.noteRefusal(ctx, err)
 		s.Err = s.AuthErr
@@ -115,6 +117,10 @@ func (s *asked) readCluster(ctx context.Context) {
 			// Not linearizable: it must work without a quorum too.
 			list, err := pb.NewClusterClient(s.conn).MemberList(ctx,
 				&pb.MemberListRequest{Linearizable: false})
+			if all := list.GetMembers(); len(all) > 0 && all[0].GetID() == 0 && len(all[0].GetPeerURLs()) == 0 {
+				s.Proxy = true
+				return err
+			}
 			for _, m := range list.GetMembers()[:min(len(list.GetMembers()), maxMembers)] {
 				s.Members = append(s.Members, Member{
 					ID: m.GetID(), Name: truncate(m.GetName(), maxName), Learner: m.GetIsLearner(),
@@ -179,6 +185,9 @@ func (s *asked) authenticate(ctx context.Context) (string, error) {
 		return "", rpctypes.ErrUserEmpty
 	}
 	token, err := s.looker.access.Token(ctx, s.conn)
+	if isLearnerRefusal(err) {
+		return "", errLearnerLogin
+	}
 	// Without a quorum, a member is silent for seven seconds, then says that the request timed out, or that
 	// there is no leader.
 	var etcd rpctypes.EtcdError

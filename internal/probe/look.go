@@ -60,6 +60,7 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 		}
 		l.collect(ctx)
 	}
+	l.askLearners(ctx)
 	if l.hasRivals() {
 		_ = wait.Sleep(ctx, handover)
 	}

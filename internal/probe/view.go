@@ -63,6 +63,8 @@ type Answer struct {
 	Metrics   *Metrics // nil if they were not asked for, or cannot be read
 	// V2Keys is what HasV2Keys reports. It is read with the metrics.
 	V2Keys bool
+	// Proxy reports that the endpoint is etcd's gRPC proxy, which lists proxies instead of members.
+	Proxy bool
 }
 
 // Again is a second answer.

@@ -81,6 +81,14 @@ func (c *client) voters(in *membership.Cluster) pb.ClusterClient {
 		slices.Clone(in.Members), func(m membership.Member) bool { return m.Learner || !in.Up(m) })})
 }
 
+// leaderFirst is voters for a request that followers forward. Before 3.5.28 and 3.6.6, they drop its user.
+func (c *client) leaderFirst(in *membership.Cluster) pb.ClusterClient {
+	if leader, _ := in.Member(in.Leader); leader.Answer != nil {
+		return pb.NewClusterClient(recipients{access: c.access, members: []membership.Member{leader}})
+	}
+	return c.voters(in)
+}
+
 // maintenance returns the maintenance service of one member.
 func (c *client) maintenance(of membership.Member) pb.MaintenanceClient {
 	return pb.NewMaintenanceClient(recipients{access: c.access, members: []membership.Member{of}})

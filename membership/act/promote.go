@@ -23,7 +23,7 @@ func (j *job) promote(ctx context.Context) error {
 		if r.err = r.cluster.Allow(quorum.Step{Kind: quorum.Promote, ID: uint64(m.ID)}); r.err != nil {
 			continue
 		}
-		_, r.err = j.voters(r.cluster).MemberPromote(ctx, &pb.MemberPromoteRequest{ID: uint64(m.ID)})
+		_, r.err = j.leaderFirst(r.cluster).MemberPromote(ctx, &pb.MemberPromoteRequest{ID: uint64(m.ID)})
 		if final(r.err, rpctypes.ErrMemberNotLearner) {
 			break
 		}

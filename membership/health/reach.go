@@ -62,6 +62,12 @@ func (j *judge) reach() {
 func (j *judge) endpoint(a *probe.Answer) {
 	who := cmp.Or(a.MemberID, a.Named)
 	switch {
+	case a.Proxy:
+		j.add(Warning, "endpoint", 0, draft{
+			Member: a.Endpoint, Text: "this endpoint is a gRPC proxy, which hides the members",
+			Evidence: "its member list names only proxies",
+			Next:     hint.Plain("set --endpoints to the members' own client URLs, as in the proxy's --endpoints"),
+		})
 	case a.AuthRefused:
 		severity, f := Warning, draft{
 			Text: "denies this user some requests",
