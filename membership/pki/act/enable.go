@@ -97,7 +97,34 @@ func reconfigure(ctx context.Context, j *job) error {
 	if action == rollout.Require && j.record.Anonymous {
 		after.check = func(since time.Time) error { return checkRejected(ctx, j, since) }
 	}
+	if action == rollout.Serve && strings.HasPrefix(m.member.Endpoint, "http:") {
+		after.check = func(time.Time) error { return checkPlaintext(ctx, j) }
+	}
 	return j.change(ctx, before, after)
+}
+
+// checkPlaintext checks that the member still serves the clients that have not switched.
+func checkPlaintext(ctx context.Context, j *job) error {
+	own, a := j.here.member, j.access()
+	a.Endpoints = []string{own.Endpoint}
+	return j.Await(ctx, "waiting for "+own.Name+" to serve plaintext too", j.pace.Start,
+		func() error { return readFrom(ctx, a, own.ID) })
+}
+
+// EtcdctlVariables returns what etcdctl needs on a member's machine after `tls enable`, as NAME=VALUE.
+func (p *Part) EtcdctlVariables() []string {
+	own, isMember := p.basis.MemberOf(p.party)
+	if p.basis.Kind != rollout.Enable || !isMember || p.record == nil {
+		return nil
+	}
+	admin, ok := p.record.Layout.Of(certfile.Admin)
+	if !ok {
+		return nil
+	}
+	return []string{
+		"ETCDCTL_ENDPOINTS=" + rollout.HTTPS(own.Endpoint), "ETCDCTL_CACERT=" + admin.CA,
+		"ETCDCTL_CERT=" + admin.Cert, "ETCDCTL_KEY=" + admin.Key,
+	}
 }
 
 func undoSettings(j *job, w *host.Workload) error {

@@ -67,6 +67,9 @@ func StepName(action, party string) string { return action + "-" + party }
 // New plans a change of a kind, with certificates from ca. It refuses a cluster that is not healthy.
 func New(o membership.Origin, kind string, ca *pki.Authority, opts Options) (*plan.Plan, error) {
 	c, warnings, err := o.Healthy()
+	if err == nil && kind == Enable {
+		err = checkServesBoth(c)
+	}
 	if err != nil {
 		return nil, err
 	}

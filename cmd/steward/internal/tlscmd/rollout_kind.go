@@ -160,6 +160,13 @@ func (k *rolloutKind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.R
 			"canary", fmt.Sprintf("%s, %d failed, slowest %v", term.Counted(count.Writes, "write", "writes"),
 				count.Failed, time.Duration(count.SlowestMillis)*time.Millisecond),
 			"next", hint.F("on each master, store the new files: {steward backup kit}").String())
+		for i, variable := range part.EtcdctlVariables() {
+			if i == 0 {
+				page.Line("")
+				page.Line("On this machine, etcdctl now needs:")
+			}
+			page.Line("  export %s", term.ShellWord(variable))
+		}
 	}); err != nil || count.Failed == 0 {
 		return err
 	}
