@@ -78,7 +78,7 @@ func (j fleet) judgeSkew() {
 		j.add(Warning, "version-old", 0, draft{
 			Text:     "this version is no longer maintained",
 			Evidence: fmt.Sprintf("%s: %s", oldest, j.names(j.by[oldest])),
-			Next:     hint.Plain("upgrade, one minor version at a time"),
+			Next:     hint.Plain("upgrade to 3.5 by hand, one member at a time (docs/operate/members.md, older versions)"),
 		})
 	}
 }

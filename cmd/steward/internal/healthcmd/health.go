@@ -157,11 +157,7 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 // printReport shows the members, the state of the backups and the findings, the worst first.
 func (r healthReport) printReport(p *term.Page, now time.Time) {
 	r.printState(p, now)
-	for _, f := range r.Findings {
-		p.Line("")
-		p.Line("%s", screen.FindingTitle(f))
-		screen.PrintFindingDetails(p, f)
-	}
+	screen.PrintFindings(p, r.Findings)
 }
 
 // printState shows what comes before the findings.

@@ -3,6 +3,7 @@ package screen
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,30 @@ func FindingTitle(f health.Finding) string {
 		sure = " (" + string(f.Confidence) + ")"
 	}
 	return fmt.Sprintf("%-8s  %s%s%s [%s]", strings.ToUpper(f.Severity.String()), who, f.Text, sure, f.Kind)
+}
+
+// PrintFindings prints findings, each after an empty line. Slow disks have one remedy, so they share a block.
+func PrintFindings(p *term.Page, all []health.Finding) {
+	isDisk := func(f health.Finding) bool { return f.Kind == "slow-fsync" || f.Kind == "slow-commit" }
+	worst := slices.IndexFunc(all, isDisk)
+	for i, f := range all {
+		if isDisk(f) && i != worst {
+			continue
+		}
+		p.Line("")
+		p.Line("%s", FindingTitle(f))
+		if i != worst {
+			PrintFindingDetails(p, f)
+			continue
+		}
+		p.Line("          %s", f.Evidence)
+		for _, other := range all[i+1:] {
+			if isDisk(other) {
+				p.Line("          also %s: %s", other.Member, strings.TrimPrefix(other.Text, "slow disk: "))
+			}
+		}
+		PrintNext(p, f.Next)
+	}
 }
 
 // PrintFindingDetails prints the evidence and the next steps.

@@ -167,7 +167,7 @@ type ClusterState struct {
 func StateOf(v *probe.View) ClusterState {
 	s := v.Cluster().State()
 	return ClusterState{
-		Voters: s.Voters, Learners: s.Learners, Up: s.Up, Quorum: s.Quorum,
+		Voters: s.Voters, Learners: s.Learners, Up: v.State().Up, Quorum: s.Quorum,
 		Tolerates: s.Tolerates(), Commits: v.Agreed().Quorum,
 	}
 }
