@@ -284,6 +284,10 @@ func (f *follower) obey(finding health.Finding, command string) bool {
 		return false
 	}
 	f.done[key], f.met[finding.Kind] = true, true
+	if command == "steward setup" { // it would configure the host of this test
+		f.store = "file://" + f.path("store")
+		return false
+	}
 	f.prepare(finding)
 	f.t.Logf("%s (%s): %s", finding.Kind, finding.Text, command)
 	if !f.changes(command) {
@@ -318,9 +322,10 @@ func (f *follower) obey(finding health.Finding, command string) bool {
 	return true
 }
 
-// prepare configures a store if the advice begins with that.
+// prepare configures a store if the advice is for a new machine, which the lab only simulates. The journeys
+// of integration/cli type it there.
 func (f *follower) prepare(finding health.Finding) {
-	if strings.HasPrefix(finding.Next, "first set store and encryption in /etc/steward/steward.yaml; ") {
+	if strings.Contains(finding.Next, "typed there: ") || strings.Contains(finding.Next, "on its machine or a new one") {
 		f.store = "file://" + f.path("store")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fail"
 )
 
 func members(ids ...uint64) (all []Member) {
@@ -181,5 +182,18 @@ func TestAgreedAny(t *testing.T) {
 			t.Fatalf("got %+v, and in another order %+v", a, b)
 		}
 		v.Cluster()
+	}
+}
+
+// TestStrayAtMember is a regression test: the hint was a command that found the other cluster again.
+func TestStrayAtMember(t *testing.T) {
+	const one, two = "http://10.0.0.1:2379", "http://10.0.0.2:2379"
+	members := []Member{{ID: 1, Name: "m1", ClientURLs: []string{one}}, {ID: 2, Name: "m2", ClientURLs: []string{two}}}
+	v := &View{Answers: []Answer{
+		{Endpoint: two, Given: true, ClusterID: 7, MemberID: 2, Applied: 90, Quorum: true, Members: members},
+		{Endpoint: one, ClusterID: 8, MemberID: 9, Applied: 4, Quorum: true},
+	}}
+	if _, err := v.OneCluster(); !strings.HasPrefix(fail.HintOf(err), "the machine of m1 runs etcd with") {
+		t.Errorf("got %v, hint %q", err, fail.HintOf(err))
 	}
 }

@@ -42,7 +42,22 @@ func (v *View) OneCluster() (ours []*Answer, err error) {
 	slices.Sort(clusters)
 	return nil, fail.Refused(
 		fmt.Errorf("the endpoints belong to different clusters: %s", strings.Join(clusters, " and ")),
-		hint.F("ask one cluster at a time: {steward health --endpoints %s}", strings.Join(by[agreed.ClusterID], ",")))
+		v.Separate(hint.F("{steward health --endpoints %s}", strings.Join(by[agreed.ClusterID], ","))))
+}
+
+// Separate returns the advice for a view of several clusters. A command that asks only the agreed one is no
+// help if its members lead to the other.
+func (v *View) Separate(askAgreed hint.Text) hint.Text {
+	agreed := v.Agreed()
+	for _, m := range agreed.Members {
+		if slices.ContainsFunc(v.Answers, func(a Answer) bool {
+			return a.Err == nil && a.ClusterID != agreed.ClusterID && m.Leads(a.Endpoint)
+		}) {
+			return hint.F("the machine of %s runs etcd with the data of another cluster; if those are not needed, stop etcd there; then: %s",
+				agreed.NameOf(m.ID), askAgreed)
+		}
+	}
+	return hint.F("ask one cluster at a time: %s", askAgreed)
 }
 
 // explainSilence returns the error for a cluster of which no member answers.

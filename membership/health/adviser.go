@@ -84,7 +84,7 @@ func (w *adviser) otherCluster(d probe.Dissent) hint.Text {
 				w.name(m.ID), hint.Parse(way))
 		}
 	}
-	return hint.F("ask one cluster at a time: %s", w.askOurs())
+	return w.view.Separate(w.askOurs())
 }
 
 // readvertise returns how a member gets a client URL that leads to it.

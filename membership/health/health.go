@@ -128,7 +128,6 @@ func Judge(in Input) []Finding {
 	judgeCopies(j)
 	judgeStandby(j)
 	j.jobs()
-	j.needStore()
 	slices.SortStableFunc(j.found, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(order(a.Kind), order(b.Kind)),
 			strings.Compare(a.Member, b.Member))
@@ -162,6 +161,9 @@ type draft struct {
 
 // add adds a finding about a member; ID 0 is the cluster.
 func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
+	if j.Backup != nil && !j.Backup.Configured {
+		d.Next = j.withoutStore(d.Next)
+	}
 	f := Finding{
 		Severity: s, Kind: k, Member: d.Member, Text: d.Text, Evidence: d.Evidence, NotReady: d.NotReady,
 		Next: d.Next.String(), Commands: commandLines(d.Next), Confidence: cmp.Or(d.Confidence, Certain),
@@ -191,28 +193,6 @@ func commandLines(next hint.Text) (all []string) {
 		}
 	}
 	return all
-}
-
-// needStore completes the advice on a machine without a store, which changes of members, backups and restores
-// need.
-func (j *judge) needStore() {
-	if j.Backup == nil || j.Backup.Configured {
-		return
-	}
-	for i, f := range j.found {
-		if slices.ContainsFunc(f.Commands, usesStore) {
-			j.found[i].Next = "first set store and encryption in /etc/steward/steward.yaml; " + f.Next
-		}
-	}
-}
-
-func usesStore(command string) bool {
-	if command == restoreSurvivor.String() {
-		return false
-	}
-	words := strings.Fields(command)
-	return slices.Contains([]string{"backup", "restore", "plan"}, words[1]) ||
-		words[1] == "member" && words[2] != "list" || words[1] == "tls" && words[2] == "rotate"
 }
 
 // span returns a duration for a sentence.

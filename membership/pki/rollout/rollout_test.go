@@ -184,3 +184,22 @@ func TestAPIServerKeepsOtherClusters(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+// Only `tls enable` serves two schemes on one port, which old versions cannot.
+func TestOldEtcdRefused(t *testing.T) {
+	for version, refused := range map[string]bool{
+		"3.4.23": true, "3.4.25": false, "3.5.7": true, "3.5.8": false, "3.6.0": false,
+	} {
+		o := healthy(3)
+		for i := range o.View.Answers {
+			o.View.Answers[i].Version = version
+		}
+		_, err := planFor(t, o, Enable)
+		if (err != nil) != refused || refused && fail.ExitCode(err) != fail.Unsafe {
+			t.Errorf("enable on %s: %v", version, err)
+		}
+		if _, err := planFor(t, o, RotateLeaf); err != nil {
+			t.Errorf("rotate on %s: %v", version, err)
+		}
+	}
+}

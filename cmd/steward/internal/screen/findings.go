@@ -78,6 +78,10 @@ func PrintNext(p *term.Page, next string) {
 	next = quotedText.ReplaceAllStringFunc(next,
 		func(text string) string { return strings.ReplaceAll(text, " ", quotedSpace) })
 	for step := range strings.SplitSeq(next, "; ") {
+		if before, short, ok := strings.Cut(step, ": steward "); ok && !strings.Contains(step, " --") &&
+			len("steward "+short) <= columns { // it gets no backslash, so it stays on one line
+			step = before + ": " + strings.ReplaceAll("steward "+short, " ", quotedSpace)
+		}
 		lines, command := term.Wrap(step, columns), false
 		for i, line := range lines {
 			command = command || strings.Contains(line+" ", "steward ") && strings.Contains(step, " --")

@@ -5,7 +5,9 @@ import (
 	"testing"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
 )
 
 // TestNextFitsPage checks that the steps after a finding fit 80 columns, and that a command in them can be
@@ -41,5 +43,40 @@ func TestNextKeepsQuotedWords(t *testing.T) {
 		if !strings.Contains(p.String(), want) {
 			t.Errorf("%q is missing:\n%s", want, &p)
 		}
+	}
+}
+
+func TestNextKeepsShortCommand(t *testing.T) {
+	for n := range 20 {
+		var p term.Page
+		PrintNext(&p, strings.Repeat("if so ", n)+"here: steward restore survivor")
+		if !strings.Contains(p.String(), "steward restore survivor\n") {
+			t.Errorf("it cannot be pasted:\n%s", &p)
+		}
+	}
+}
+
+func TestSlowDisksShareBlock(t *testing.T) {
+	all := []health.Finding{{Kind: "quota", Next: "steward compact"}}
+	for _, kind := range []health.Kind{"slow-fsync", "slow-commit"} {
+		for _, member := range []string{"m1", "m2", "m3"} {
+			all = append(all, health.Finding{Kind: kind, Member: member, Text: "slow disk: 30 ms", Next: "use an SSD"})
+		}
+	}
+	var p term.Page
+	PrintFindings(&p, all)
+	for text, want := range map[string]int{"SSD": 1, "30 ms": 6, "also m3": 2, "steward compact": 1} {
+		if strings.Count(p.String(), text) != want {
+			t.Errorf("want %q %d times:\n%s", text, want, &p)
+		}
+	}
+}
+
+// TestStateWithoutLeader is a regression test: the title counted no voter as up, and the finding one.
+func TestStateWithoutLeader(t *testing.T) {
+	members := []probe.Member{{ID: 1, Name: "m1"}, {ID: 2, Name: "m2"}, {ID: 3, Name: "m3"}}
+	s := StateOf(&probe.View{Answers: []probe.Answer{{ClusterID: 7, MemberID: 1, Members: members}}})
+	if got := s.String(); !strings.HasPrefix(got, "3 voters, 1 up, quorum 2: NO QUORUM") || s.Tolerates >= 0 {
+		t.Errorf("got %s, tolerates %d", got, s.Tolerates)
 	}
 }
