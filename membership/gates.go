@@ -75,7 +75,7 @@ func (c *Cluster) led(since time.Duration) []gate.Gate {
 	switch {
 	case c.Leader == 0:
 		return []gate.Gate{noLeader}
-	case since > 0 && since < calm:
+	case since > 0 && since < calm && c.model.State().Voters > 1: // one voter has no rival
 		return []gate.Gate{{
 			Rule:     fmt.Sprintf("no change of leader within %v", calm),
 			Evidence: fmt.Sprintf("it changed %v ago", since.Round(time.Second)),

@@ -115,6 +115,15 @@ func (r *Runner) makeNewest(ctx context.Context, p *Plan) error {
 	return fmt.Errorf("open plan %s: too much contention: gave up after %d attempts", p.ID, swapTries)
 }
 
+// CheckNoneOpen returns the refusal that [Runner.Open] would, before a person is asked about a new plan.
+func (r *Runner) CheckNoneOpen(ctx context.Context) error {
+	ptr, _, err := readPointer(ctx, r.Board)
+	if err != nil {
+		return err
+	}
+	return r.checkFinished(ctx, ptr)
+}
+
 // checkFinished refuses while the newest plan is unfinished. Without that plan's code it believes what the
 // store says.
 func (r *Runner) checkFinished(ctx context.Context, newest pointer) error {

@@ -116,9 +116,8 @@ func (w *partyRun) updateStep(ctx context.Context, step Step, event stepEvent, r
 // with a hint.
 func (w *partyRun) recordFailure(ctx context.Context, step Step, d direction, cause error) error {
 	id := w.plan.ID
-	err, advice := fmt.Errorf("step %q of plan %s: %w", step.Name, id, cause), hint.F("resume with: {steward plan run %s --party %s}, or go back with: {steward plan rollback %s --party %s}",
-		id, w.party,
-		id, w.party)
+	err, advice := fmt.Errorf("step %q of plan %s: %w", step.Name, id, cause),
+		hint.F("resume with: %s, or go back with: {steward plan rollback %s --party %s}", w.resumeHint(), id, w.party)
 	if d == undoing {
 		err, advice = fmt.Errorf("undo step %q of plan %s: %w", step.Name, id, cause),
 			hint.F("fix the cause, then: {steward plan rollback %s --party %s}", id, w.party)

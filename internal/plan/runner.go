@@ -44,6 +44,8 @@ type Runner struct {
 	// Invitation, unless nil, returns the command with which the machine of a party joins a plan. The default
 	// is `steward plan run`.
 	Invitation func(p *Plan, party string) string
+	// Resume, unless zero, replaces `steward plan run` in the hint of a run that has ended early.
+	Resume hint.Text
 	// Without, unless nil, returns the command with which the plan continues without a party. It is printed
 	// during a long wait for one that may be late.
 	Without func(party string) string
@@ -97,6 +99,8 @@ type runOptions struct {
 	takeOver bool
 	// leave is why the party's steps are left as they are instead of being undone; "" otherwise.
 	leave string
+	// together has the parties that the same call executes.
+	together map[string]bool
 }
 
 // A partyRun is one run of a party: the lock is held and the journal is open.
@@ -141,6 +145,9 @@ func (w *partyRun) doSteps(ctx context.Context) error {
 	return err
 }
 
+// LockName returns the name of the lock under which a party of a plan runs.
+func LockName(id, party string) string { return id + "/" + party }
+
 // startRun checks what can be checked without the store, opens the journal and takes the lock. The context
 // that it returns ends when the lock is lost.
 func (r *Runner) startRun(ctx context.Context, p *Plan, party string, o runOptions) (
@@ -150,7 +157,7 @@ func (r *Runner) startRun(ctx context.Context, p *Plan, party string, o runOptio
 	if err != nil {
 		return nil, nil, err
 	}
-	held, release, err := r.acquire(ctx, p.ID+"/"+party, o.takeOver)
+	held, release, err := r.acquire(ctx, LockName(p.ID, party), o.takeOver)
 	if err != nil {
 		w.journal.close()
 		return nil, nil, err

@@ -40,11 +40,15 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 		var failed *failedError
 		var text string
 		switch {
+		case w.waitsForItself(err):
+			said, at, pause = "", time.Now(), least
 		case errors.As(err, &first):
 			text = w.waitText(st, first.steps)
 		case w.AwaitRepair && errors.As(err, &failed):
 			first, text = &waitingError{}, fmt.Sprintf("for %s to resume after: %s", failed.party,
 				failed.cause)
+		case w.Invitation != nil && errors.As(err, &failed):
+			return st, fail.Hint(err, resumeThere(w.plan, hint.Plain(w.Invitation(w.plan, failed.party))))
 		default:
 			return st, err
 		}
@@ -69,11 +73,24 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 
 // explainWait adds to the error of an interrupted wait what it was for.
 func (w *partyRun) explainWait(ctx context.Context, step Step, said string, err error) error {
-	if ctx.Err() == nil || said == "" {
+	if ctx.Err() == nil {
 		return err
 	}
+	if said == "" {
+		return fail.Hint(err, hint.F("resume with: %s", w.resumeHint()))
+	}
 	return fail.Hint(fmt.Errorf("step %q was still waiting %s: %w", step.Name, said, err),
-		hint.F("resume with: {steward plan run %s --party %s}", w.plan.ID, w.party))
+		hint.F("resume with: %s", w.resumeHint()))
+}
+
+func (w *partyRun) resumeHint() hint.Text {
+	return w.Resume.Or(hint.F("{steward plan run %s --party %s}", w.plan.ID, w.party))
+}
+
+// resumeThere is the advice after a step has failed on another machine.
+func resumeThere(p *Plan, command hint.Text) hint.Text {
+	return hint.F("fix the cause, resume there with: %s, then here; or go back: {steward plan rollback %s}",
+		command.Elsewhere(), p.ID)
 }
 
 // waitText says for which parties and steps a step waits: "for m4: start etcd as a learner".
@@ -97,7 +114,11 @@ func (w *partyRun) waitText(st *State, steps []string) string {
 			all = append(all, fmt.Sprintf("for %s to undo %s", who, name))
 			continue
 		}
-		all = append(all, fmt.Sprintf("for %s: %s", who, cmp.Or(step.Text, name)))
+		text := fmt.Sprintf("for %s: %s", who, cmp.Or(step.Text, name))
+		if claimed := st.Parties[step.Party]; claimed != nil && !claimed.Stopped.IsZero() {
+			text += fmt.Sprintf(" (its command has ended; resume there: %s)", invite(p, step.Party))
+		}
+		all = append(all, text)
 	}
 	slices.Sort(all)
 	return strings.Join(all, "; ")

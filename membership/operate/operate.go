@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -27,11 +25,16 @@ type Change struct {
 	Runner *plan.Runner
 	Site   *act.Site
 	Say    func(format string, a ...any)
+	// Joins means that this machine is the new member's.
+	Joins bool
 }
 
-// Here returns the party that this machine executes beside the operator's: that of a member which is removed
-// or updated here. "" if there is none.
+// Here returns the party that this machine executes beside the operator's: that of a member which is added,
+// removed or updated here. "" if there is none.
 func (c *Change) Here() string {
+	if c.Joins {
+		return c.Basis.Adds.Name
+	}
 	id := c.Basis.Removes
 	if c.Basis.Updates != nil {
 		id = c.Basis.Updates.ID
@@ -64,21 +67,20 @@ func (c *Change) Invitations() []string {
 }
 
 // Run executes the operator's party, and this machine's other one beside it. An addition that is interrupted
-// before the new member has started is rolled back.
+// before the new member has started is rolled back, unless this machine is the new one: then it can resume.
 func (c *Change) Run(ctx context.Context) error {
-	runs, runCtx := errgroup.WithContext(ctx) // each waits for steps of the other
-	runs.Go(func() error { return c.Runner.Run(runCtx, c.Plan, membership.Operator) })
+	parties := []string{membership.Operator}
 	if party := c.Here(); party != "" {
-		runs.Go(func() error { return c.Runner.Run(runCtx, c.Plan, party) })
+		parties = append(parties, party)
 	}
-	err := runs.Wait()
-	if err != nil && ctx.Err() != nil && c.Basis.Adds != nil {
+	err := c.Runner.RunTogether(ctx, c.Plan, parties...)
+	if err != nil && ctx.Err() != nil && c.Basis.Adds != nil && !c.Joins {
 		return c.withdraw(context.WithoutCancel(ctx), err)
 	}
 	return err
 }
 
-// withdraw rolls an interrupted addition back, unless the new member has started.
+// withdraw rolls an interrupted addition back, unless the new member has started or an old one is removed.
 func (c *Change) withdraw(ctx context.Context, cause error) error {
 	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
 	defer cancel()
@@ -92,6 +94,10 @@ func (c *Change) withdraw(ctx context.Context, cause error) error {
 	}
 	if s := st.Steps[step.WaitStarted]; s != nil && s.Mark == plan.DoneOK {
 		c.Say("the new member has started and stays; %s", next)
+		return cause
+	}
+	if st.Steps[step.RemoveMember] != nil {
+		c.Say("a rollback would not bring the old member back; %s", next)
 		return cause
 	}
 	c.Say("interrupted before the new member started: rolling back")

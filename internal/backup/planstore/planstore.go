@@ -116,6 +116,9 @@ func (s *Store) Status(ctx context.Context, id string) (*plan.Status, error) {
 	return status, nil
 }
 
+// CheckNoneOpen refuses while a plan is unfinished.
+func (s *Store) CheckNoneOpen(ctx context.Context) error { return s.bareRunner().CheckNoneOpen(ctx) }
+
 // Away reports whether an error means that the store is unreachable at the moment.
 func (s *Store) Away(err error) bool { return s.docs.Away(err) }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
@@ -21,15 +22,15 @@ func addCommand() *command.Spec {
 	return &command.Spec{
 		Name: "add", Args: "NAME PEER_URL",
 		Summary: "add a member as a learner, and promote it once it has caught up",
-		Help: `Prints the plan with the state of the cluster after each step, and asks for confirmation. Then
-it prints the command for the new machine and waits for it.`,
-		Details: `Nothing is changed before that machine has been checked and a verified backup was taken. A
-learner that makes no progress is removed again. If you press Ctrl-C before the new member has started, the
-addition is rolled back.`,
-		Examples: []string{"steward member add m4 https://10.0.0.4:2380"},
-		Flags: o.flags(
+		Help: `On the new machine, this command does everything, and needs no store. Elsewhere, it prints a
+command for the new machine and waits for it. After an interruption, the same command resumes.`,
+		Details: `Nothing is changed before the machine has been checked and a verified backup was taken. A
+learner that makes no progress is removed again. Ctrl-C on another machine than the new one rolls the
+addition back, unless the new member has started.`,
+		Examples: []string{"steward member add m4 https://10.0.0.4:2380 --endpoints https://m1:2379"},
+		Flags: o.flags(append(o.kind.flags(),
 			command.Bool(&o.voter, "voter", "add a voter at once: it counts for the quorum before it has any data"),
-			o.noWaitFlag()),
+			o.noWaitFlag())...),
 		Uses:    changeGroups,
 		Changes: command.ChangesSystem,
 		Run: func(ctx context.Context, s *command.Session) error {
@@ -44,8 +45,15 @@ func Add(ctx context.Context, s *command.Session, name, peerURL string) error {
 }
 
 func (o *addOptions) addMember(ctx context.Context, s *command.Session, name, peerURL string) error {
-	return o.changeMembers(ctx, s, host.Add, func(from membership.Origin) (plan.Plan, error) {
-		return from.Add(membership.Newcomer{Name: name, PeerURL: peerURL, Voter: o.voter})
+	return o.changeMembers(ctx, s, request{
+		kind: membership.KindAdd, op: host.Add,
+		draft: func(from membership.Origin) (plan.Plan, error) {
+			return from.Add(membership.Newcomer{Name: name, PeerURL: peerURL, Voter: o.voter})
+		},
+		matches: func(b membership.Basis) bool {
+			return b.Adds != nil && b.Adds.Name == name && address.Same(b.Adds.PeerURL, peerURL) &&
+				b.Adds.Voter == o.voter
+		},
 	})
 }
 

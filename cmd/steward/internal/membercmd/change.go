@@ -2,18 +2,22 @@ package membercmd
 
 import (
 	"context"
+	"errors"
 	"net"
 	"time"
 
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/uptime"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
 	"etcd-steward/membership/act"
 	"etcd-steward/membership/operate"
@@ -22,12 +26,19 @@ import (
 // changeGroups are the shared flags of every command that plans a change of members.
 const changeGroups = command.Changing | command.Spool | command.State | command.DryRun
 
-const lookupTimeout = 5 * time.Second
+const (
+	lookupTimeout = 5 * time.Second
+	// calmAfter is how long package membership wants a leader to have led, and calmWaits how often that is
+	// waited for.
+	calmAfter = time.Minute
+	calmWaits = 3
+)
 
 // changeOptions are those of every such command.
 type changeOptions struct {
 	force  string
 	noWait bool
+	kind   changeKind
 }
 
 func (o *changeOptions) flags(own ...*command.Flag) []*command.Flag {
@@ -38,15 +49,33 @@ func (o *changeOptions) noWaitFlag() *command.Flag {
 	return command.Bool(&o.noWait, "no-wait", "leave the plan open for the new machine, and resume it later")
 }
 
-// changeMembers plans a change, asks, and executes this machine's part of it.
-func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, op host.Operation,
-	draft func(membership.Origin) (plan.Plan, error),
-) error {
-	m, err := newChange(ctx, s, op, o.force)
+// A request is the change that a command line asks for.
+type request struct {
+	kind  string
+	op    host.Operation
+	draft func(membership.Origin) (plan.Plan, error)
+	// matches reports whether an earlier plan of this kind makes the same change.
+	matches func(membership.Basis) bool
+}
+
+// changeMembers plans a change or resumes it, asks, and executes this machine's part of it.
+func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, want request) error {
+	all, err := o.openPlans(ctx, s)
 	if err != nil {
 		return err
 	}
-	d, err := draft(m.origin)
+	m, err := newChange(all, want.op)
+	if err != nil {
+		return err
+	}
+	m.site.Host.SetAside, m.site.Host.Image = o.kind.setAside, o.kind.image
+	if earlier, err := m.settleEarlier(ctx, want); err != nil {
+		return err
+	} else if earlier != nil {
+		return o.resume(ctx, m, earlier)
+	}
+	survey := func() (membership.Origin, error) { return m.survey(ctx, want.op, o.force) }
+	d, err := draftWhenCalm(ctx, s.Call, survey, want.draft)
 	if err != nil {
 		return err
 	}
@@ -54,38 +83,95 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, o
 	if err != nil {
 		return err
 	}
-	return m.Propose(ctx, p, changeKind{}, m.site.Actions(), func(r *plan.Runner) error {
-		return m.carryOut(ctx, r, p, o.noWait)
+	c, err := o.cast(m, p)
+	if err != nil {
+		return err
+	}
+	if err := changelock.New(m.site.Access, p, c.Basis, s.Note).CheckFree(ctx); err != nil {
+		return err
+	}
+	return m.Propose(ctx, p, proposal{change: c, session: s}, nil, func(r *plan.Runner) error {
+		c.Runner = r
+		if err := m.inviteOthers(c); err != nil {
+			return err
+		}
+		return m.carryOut(ctx, c, o.noWait)
 	})
+}
+
+// openPlans uses the local store if none is configured. A dry run does not create it: then Store is nil.
+func (o *changeOptions) openPlans(ctx context.Context, s *command.Session) (*plancmd.Plans, error) {
+	if o.noWait && s.NoStore() {
+		return nil, fail.New(fail.Usage, errors.New("no store configured, so --no-wait can invite no machine"),
+			plancmd.NeedsSharedStore)
+	}
+	use := s.UseLocalStore
+	if s.Flags.DryRun {
+		use = s.FindLocalStore
+	}
+	if err := use(); err != nil || s.Config.Store == "" {
+		return &plancmd.Plans{Session: s}, err
+	}
+	return plancmd.Open(ctx, s)
+}
+
+// draftWhenCalm waits if only a recent election stands in the way of a plan, as after a restore.
+func draftWhenCalm(ctx context.Context, c *command.Call, survey func() (membership.Origin, error),
+	draft func(membership.Origin) (plan.Plan, error),
+) (plan.Plan, error) {
+	for waits := 0; ; waits++ {
+		from, err := survey()
+		if err != nil {
+			return plan.Plan{}, err
+		}
+		d, err := draft(from)
+		if err == nil || waits == calmWaits {
+			return d, err
+		}
+		left := calmAfter - from.LedSince
+		from.LedSince = 0
+		if d, err = draft(from); err != nil {
+			return d, err
+		}
+		c.Note("the leader has just changed: the change waits %v for it to be stable", left.Round(time.Second))
+		if c.Flags.DryRun {
+			return d, nil
+		}
+		if err := wait.Sleep(ctx, left); err != nil {
+			return d, err
+		}
+	}
 }
 
 // change is a command that changes the members of a cluster.
 type change struct {
 	*plancmd.Plans
-	site   *act.Site
-	origin membership.Origin
+	site *act.Site
 }
 
-// newChange surveys the cluster. It needs a store, which holds the plan and the backup before the change.
-func newChange(ctx context.Context, s *command.Session, op host.Operation, force string) (*change, error) {
-	all, err := plancmd.Open(ctx, s)
+// newChange checks what it can without the cluster, and before a person is asked.
+func newChange(all *plancmd.Plans, op host.Operation) (*change, error) {
+	if _, err := all.Config.Recipients(); err != nil && all.Store != nil {
+		return nil, err
+	}
+	site, err := all.Site()
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.Config.Recipients(); err != nil { // before a person is asked
-		return nil, err
+	return &change{all, site}, site.Host.Machine.Refuse(op)
+}
+
+// survey returns what a plan is made from.
+func (m *change) survey(ctx context.Context, op host.Operation, force string) (membership.Origin, error) {
+	s, site, access := m.Session, m.site, m.site.Access
+	if wider, err := s.ReadAccess(); err == nil && (op == host.Add || op == host.Replace) {
+		// A new machine's etcd is down. Only the first source, its own settings, may lead to a change.
+		access.Others = wider.Others[:1]
 	}
-	site, err := s.Site()
-	if err != nil {
-		return nil, err
-	}
-	if err := site.Host.Machine.Refuse(op); err != nil {
-		return nil, err
-	}
-	v, err := probe.Settled(ctx, site.Access,
+	v, err := probe.Settled(ctx, access,
 		probe.Options{Hash: true, HashTimeout: plancmd.HashTimeout, Metrics: op == host.Replace})
 	if err != nil {
-		return nil, err
+		return membership.Origin{}, err
 	}
 	origin := membership.Origin{
 		View: v, At: uptime.Now(), Host: command.Hostname(), Force: force,
@@ -100,28 +186,47 @@ func newChange(ctx context.Context, s *command.Session, op host.Operation, force
 		known := status.Ask(ctx, s.Config.Listen).Cluster(cl.Name)
 		origin.LedSince = checkup.LeaderAge(known, v, time.Now())
 	}
-	return &change{all, site, origin}, nil
+	return origin, nil
 }
 
-// carryOut prints the commands for the other machines of an open plan, and executes the operator's part.
-func (m *change) carryOut(ctx context.Context, r *plan.Runner, p *plan.Plan, noWait bool) error {
-	b, err := membership.BasisOf(*p)
-	if err != nil {
-		return err
+// inviteOthers prints the commands for the other machines of a new plan.
+func (m *change) inviteOthers(c *operate.Change) error {
+	if m.NoStore() {
+		return nil
 	}
-	c := &operate.Change{Plan: p, Basis: b, Runner: r, Site: m.site, Say: m.Note}
 	var lines []hint.Text
+	login := hint.Plain(hint.Command{Words: loginFlags(m.Session)}.String())
 	for _, line := range c.Invitations() {
-		lines = append(lines, hint.Parse(line))
+		lines = append(lines, hint.Join(" ", hint.Parse(line), login))
 	}
-	if err := m.Invite(r, p, lines...); err != nil {
-		return err
-	}
+	return m.Invite(c.Runner, c.Plan, lines...)
+}
+
+// carryOut executes this machine's parties of an open plan.
+func (m *change) carryOut(ctx context.Context, c *operate.Change, noWait bool) error {
+	p := c.Plan
 	if noWait {
 		m.Note("the plan is open; to resume it here: %s",
 			hint.F("{steward plan run %s --party %s}", p.ID, membership.Operator))
-	} else if err := c.Run(ctx); err != nil {
+		return m.ShowStatus(ctx, p.ID)
+	}
+	if err := equipRunner(m.Plans, c.Runner, p, m.site); err != nil {
 		return err
 	}
-	return m.ShowStatus(ctx, p.ID)
+	if c.Joins { // `steward plan run` lacks --set-aside and --image
+		c.Runner.Resume = hint.Plain("the same command")
+	}
+	if err := c.Run(ctx); err != nil {
+		return err
+	}
+	if err := m.ShowStatus(ctx, p.ID); err != nil {
+		return err
+	}
+	if m.NoStore() {
+		m.noteLeftWithoutStore(ctx, c)
+	}
+	if c.Joins {
+		NoteDaemonTask(ctx, m.Session, false)
+	}
+	return nil
 }

@@ -1,12 +1,20 @@
 package membercmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 
+	"etcd-steward/cmd/steward/internal/changelock"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
+	"etcd-steward/membership/act"
 	"etcd-steward/membership/operate"
+	"etcd-steward/membership/step"
 )
 
 // ChangeKind returns the kind of the plans that add, replace, remove, promote or update a member.
@@ -17,6 +25,13 @@ type changeKind struct {
 	plancmd.Base
 	setAside bool
 	image    string
+}
+
+func (k *changeKind) flags() []*command.Flag {
+	return []*command.Flag{
+		command.Bool(&k.setAside, "set-aside", "stop an etcd of another cluster, and rename data that is in the way"),
+		command.String(&k.image, "image", "`IMAGE` of etcd, on a kubelet's machine without etcd's manifest"),
+	}
 }
 
 func (changeKind) Owns(name string) bool {
@@ -36,6 +51,92 @@ func (k changeKind) Prepare(_ context.Context, j *plancmd.Joined) error {
 	if err != nil {
 		return err
 	}
-	j.Runner.Actions = site.Actions()
-	return operate.ReachAsMember(site, *cl, j.Plan)
+	if err := operate.ReachAsMember(site, *cl, j.Plan); err != nil {
+		return err
+	}
+	return equipRunner(j.Plans, j.Runner, j.Plan, site)
+}
+
+// equipRunner prepares a runner for a change of members, whichever command executes it.
+func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Site) error {
+	b, err := membership.BasisOf(*p)
+	if err != nil {
+		return err
+	}
+	if all.NoStore() {
+		access := site.Access
+		access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
+		site.Backup = localBackup{all.Session, access, p.ID}.take
+	}
+	r.Actions, r.AwaitRepair = site.Actions(), true
+	r.Invitation = func(p *plan.Plan, party string) string {
+		run := hint.F("{steward plan run %s --party %s}", p.ID, party)
+		if b.Adds != nil && party == b.Adds.Name {
+			run = hint.F("{steward member join %s}", p.ID)
+		}
+		return hint.F("{%s %s %s}", run, loginFlags(all.Session), all.StoreFlags()).String()
+	}
+	changelock.New(site.Access, p, b, all.Note).Guard(r)
+	return nil
+}
+
+// loginFlags returns the flags with which another machine logs in as this one does. They have no password.
+func loginFlags(s *command.Session) []string {
+	cl, err := s.Cluster()
+	if err != nil || cl.Username == "" {
+		return nil
+	}
+	user, _, _ := strings.Cut(cl.Username, ":")
+	return []string{"--user", user, "--password-file", cmp.Or(cl.PasswordFile, "FILE")}
+}
+
+// partiesHere returns the parties that this machine has claimed, or that no other one can.
+func partiesHere(j *plancmd.Joined) []string {
+	return slices.DeleteFunc(j.Plan.Parties(), func(party string) bool {
+		if j.Store.Executes(j.State, party) {
+			return j.State.Parties[party].Left != ""
+		}
+		return !j.NoStore() || !slices.Contains(requiredParties(j.Plan), party)
+	})
+}
+
+// partiesBeside returns the other parties here. They wait for each other, so one command runs them all.
+func partiesBeside(j *plancmd.Joined, party string) []string {
+	here := partiesHere(j)
+	if i := slices.Index(here, party); i >= 0 {
+		return slices.Delete(here, i, i+1)
+	}
+	return nil
+}
+
+func (k changeKind) Party(j *plancmd.Joined) (string, error) {
+	if slices.Contains(partiesHere(j), membership.Operator) {
+		return membership.Operator, nil
+	}
+	return k.Base.Party(j)
+}
+
+func (changeKind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
+	if err := j.ConfirmSteps(ctx, party); err != nil {
+		return err
+	}
+	parties := append([]string{party}, partiesBeside(j, party)...)
+	if err := j.Runner.RunTogether(ctx, j.Plan, parties...); err != nil {
+		return err
+	}
+	return j.ShowStatus(ctx, j.Plan.ID)
+}
+
+func (changeKind) Rollback(ctx context.Context, j *plancmd.Joined, party string, lost plancmd.Lost) error {
+	return j.Rollback(ctx, party, lost, partiesBeside(j, party)...)
+}
+
+// AfterRollback names the one thing that a rollback cannot undo.
+func (changeKind) AfterRollback(_ context.Context, j *plancmd.Joined, finished bool) error {
+	b, err := membership.BasisOf(*j.Plan)
+	if st := j.State.Steps[step.WaitGone]; err == nil && finished && st != nil && b.Adds != nil {
+		j.Note("%s stays removed; to fill its place: %s", b.Removed().Short(),
+			hint.F("{steward member add %s %s}", b.Adds.Name, b.Adds.PeerURL))
+	}
+	return err
 }

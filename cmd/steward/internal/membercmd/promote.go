@@ -20,8 +20,12 @@ own rule. Then it promotes the learner and compares the data of all members.`,
 		Uses:     changeGroups,
 		Changes:  command.ChangesSystem,
 		Run: func(ctx context.Context, s *command.Session) error {
-			return o.changeMembers(ctx, s, host.Other, func(from membership.Origin) (plan.Plan, error) {
-				return from.Promote(s.Arg(0))
+			return o.changeMembers(ctx, s, request{
+				kind: membership.KindPromote, op: host.Other,
+				draft: func(from membership.Origin) (plan.Plan, error) {
+					return from.Promote(s.Arg(0))
+				},
+				matches: func(b membership.Basis) bool { return means(b, s.Arg(0), b.Promotes) },
 			})
 		},
 	}

@@ -15,7 +15,7 @@ func removeCommand() *command.Spec {
 		Name: "remove", Aliases: []string{"rm"}, Args: "MEMBER", Summary: "remove a member",
 		Help: `MEMBER is a hexadecimal ID, a name or a URL. If it is the leader, the leadership is moved
 first. On the member's machine, etcd is stopped and kept from starting, and its data is renamed. That happens
-at once on this machine; for another one, the command is printed.`,
+at once on this machine; for another one, it says what is left to do.`,
 		Examples: []string{
 			"steward member remove m3",
 			`steward member remove 8e9e05c52164694d --force "m3 is sold"`,
@@ -24,8 +24,12 @@ at once on this machine; for another one, the command is printed.`,
 		Uses:    changeGroups,
 		Changes: command.ChangesSystem,
 		Run: func(ctx context.Context, s *command.Session) error {
-			return o.changeMembers(ctx, s, host.Remove, func(from membership.Origin) (plan.Plan, error) {
-				return from.Remove(s.Arg(0))
+			return o.changeMembers(ctx, s, request{
+				kind: membership.KindRemove, op: host.Remove,
+				draft: func(from membership.Origin) (plan.Plan, error) {
+					return from.Remove(s.Arg(0))
+				},
+				matches: func(b membership.Basis) bool { return means(b, s.Arg(0), b.Removes) },
 			})
 		},
 	}

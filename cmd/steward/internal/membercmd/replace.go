@@ -1,9 +1,11 @@
 package membercmd
 
 import (
+	"cmp"
 	"context"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -18,19 +20,18 @@ func replaceCommand() *command.Spec {
 	o := new(replaceOptions)
 	return &command.Spec{
 		Name: "replace", Args: "MEMBER", Summary: "replace a dead member, at the same or at a new address",
-		Help: `MEMBER is an ID, a name or a URL. The old member is removed; then the new one is added as a
-learner, and promoted once it has caught up. A member that still answers is replaced only with --force
-REASON.`,
-		Details: `It prints the plan with the state of the cluster after each step, and asks for confirmation.
-Then it prints the command for the new machine and waits for it.`,
+		Help: `MEMBER is an ID, a name or a URL. The old member is removed, and the new one added as a
+learner and promoted. On the new machine, this command does everything, and needs no store.`,
+		Details: `Elsewhere, it prints a command for the new machine and waits for it. After an interruption,
+the same command resumes. A member that still answers is replaced only with --force REASON.`,
 		Examples: []string{
 			"steward member replace m3",
 			"steward member replace m3 --peer-url https://10.0.0.9:2380",
 		},
-		Flags: o.flags(
+		Flags: o.flags(append(o.kind.flags(),
 			command.String(&o.peerURL, "peer-url", "peer `URL` of the new member (default: that of the old one)"),
 			command.String(&o.name, "name", "`NAME` of the new member (default: that of the old one)"),
-			o.noWaitFlag()),
+			o.noWaitFlag())...),
 		Uses:    changeGroups,
 		Changes: command.ChangesSystem,
 		Run:     o.run,
@@ -38,7 +39,15 @@ Then it prints the command for the new machine and waits for it.`,
 }
 
 func (o *replaceOptions) run(ctx context.Context, s *command.Session) error {
-	return o.changeMembers(ctx, s, host.Replace, func(from membership.Origin) (plan.Plan, error) {
-		return from.Replace(membership.Replacement{Who: s.Arg(0), Name: o.name, PeerURL: o.peerURL})
+	return o.changeMembers(ctx, s, request{
+		kind: membership.KindReplace, op: host.Replace,
+		draft: func(from membership.Origin) (plan.Plan, error) {
+			return from.Replace(membership.Replacement{Who: s.Arg(0), Name: o.name, PeerURL: o.peerURL})
+		},
+		matches: func(b membership.Basis) bool {
+			old := b.Removed()
+			return b.Adds != nil && means(b, s.Arg(0), old.ID) && b.Adds.Name == cmp.Or(o.name, old.Name) &&
+				address.Same(b.Adds.PeerURL, cmp.Or(o.peerURL, cmp.Or(old.PeerURLs...)))
+		},
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -25,7 +26,7 @@ func updateCommand() *command.Spec {
 		Usage: "steward member update MEMBER PEER_URL [--client-url URL] [flags]",
 		Help: `For a member whose address has changed and whose data is intact. Separate several URLs with
 commas. On the member's machine, etcd's configuration is changed and etcd is restarted. That happens at once
-on this machine; for another one, the command is printed.`,
+on this machine; another one needs a shared store, and its command is printed.`,
 		Examples: []string{
 			"steward member update m1 https://10.0.0.1:2380",
 			`steward member update m1 https://10.0.0.1:2380 \
@@ -41,8 +42,16 @@ on this machine; for another one, the command is printed.`,
 
 func (o *updateOptions) run(ctx context.Context, s *command.Session) error {
 	to := membership.Address{PeerURLs: strings.Split(s.Arg(1), ","), ClientURLs: o.clientURLs}
-	return o.changeMembers(ctx, s, host.Other, func(from membership.Origin) (plan.Plan, error) {
-		return from.Update(s.Arg(0), to, allListen(ctx, to.PeerURLs))
+	return o.changeMembers(ctx, s, request{
+		kind: membership.KindUpdate, op: host.Other,
+		draft: func(from membership.Origin) (plan.Plan, error) {
+			return from.Update(s.Arg(0), to, allListen(ctx, to.PeerURLs))
+		},
+		matches: func(b membership.Basis) bool {
+			was := b.Updates
+			return was != nil && means(b, s.Arg(0), was.ID) && address.SameSet(was.PeerURLs, to.PeerURLs) &&
+				address.SameSet(was.ClientURLs, to.ClientURLs)
+		},
 	})
 }
 

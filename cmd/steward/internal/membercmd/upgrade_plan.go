@@ -61,12 +61,20 @@ func (o *upgradePlanOptions) run(ctx context.Context, s *command.Session) error 
 	if err := upgrade.CheckTarget(to); err != nil {
 		return err
 	}
-	m, err := newChange(ctx, s, host.Other, o.force)
+	all, err := plancmd.Open(ctx, s)
 	if err != nil {
 		return err
 	}
-	local := upgradeact.LocalMember(s.Machine(), m.origin.View)
-	p, err := upgrade.New(m.origin, upgrade.Options{To: to, Local: local, NoHold: o.noHold})
+	m, err := newChange(all, host.Other)
+	if err != nil {
+		return err
+	}
+	from, err := m.survey(ctx, host.Other, o.force)
+	if err != nil {
+		return err
+	}
+	local := upgradeact.LocalMember(s.Machine(), from.View)
+	p, err := upgrade.New(from, upgrade.Options{To: to, Local: local, NoHold: o.noHold})
 	if errors.Is(err, upgrade.ErrReached) {
 		return s.Answer(map[string]bool{"reached": true},
 			func(page *term.Page) { page.Line("all members run etcd %s already", to) })

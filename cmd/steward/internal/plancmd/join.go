@@ -57,7 +57,7 @@ func Join(ctx context.Context, s *command.Session, id string, o JoinOptions, kin
 	}
 	j := &Joined{Plans: all}
 	if j.Plan, err = all.Store.Load(ctx, id); err != nil {
-		return nil, err
+		return nil, explainMissing(s, err)
 	}
 	if j.Runner, err = all.Store.Runner(ctx, j.Plan, nil); err != nil {
 		return nil, err

@@ -15,6 +15,10 @@ import (
 type Plans struct {
 	*command.Session
 	Store *planstore.Store
+	// OneMachine tells Propose that this machine executes all parties that the plan needs.
+	OneMachine bool
+	// Supersedes is an open plan that has changed nothing, and that Propose closes for the new one.
+	Supersedes string
 }
 
 // Find is Open for plans that exist. Without a configured store, it returns those of this machine alone.
@@ -34,7 +38,7 @@ func Open(ctx context.Context, s *command.Session) (*Plans, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Plans{s, planstore.Open(r, s.StateDir(), s.Note)}, nil
+	return &Plans{Session: s, Store: planstore.Open(r, s.StateDir(), s.Note)}, nil
 }
 
 // OpenOf returns the ID of the open plan if its kind has this name; otherwise "".

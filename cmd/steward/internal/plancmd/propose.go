@@ -26,10 +26,15 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 ) error {
 	show := func(page *term.Page) { PrintPlan(page, p, k) }
 	if a.Flags.DryRun {
+		a.noteSharing(p)
 		return a.Answer(p, show)
 	}
 	if err := a.Preview(show); err != nil {
 		return err
+	}
+	a.noteSharing(p)
+	if a.Supersedes != "" {
+		a.Note("this closes the unfinished plan %s, which has changed nothing", a.Supersedes)
 	}
 	if err := a.Confirm(ctx, strings.ToUpper(p.Title[:1])+p.Title[1:]+"?"); err != nil {
 		return err
@@ -39,6 +44,11 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 		return err
 	}
 	r.Hook = a.PlanHook
+	if a.Supersedes != "" {
+		if err := r.Close(ctx, a.Supersedes, "superseded by plan "+p.ID); err != nil {
+			return err
+		}
+	}
 	if err := r.Open(ctx, p); err != nil {
 		return err
 	}
@@ -54,7 +64,15 @@ func (a *Plans) Invite(r *plan.Runner, p *plan.Plan, lines ...hint.Text) error {
 	if err != nil {
 		return err
 	}
-	var flags []string // with which a machine without a configuration finds the same repository
+	for _, line := range lines {
+		a.Note("%s %s", line.Elsewhere(), hint.Command{Words: a.StoreFlags()})
+	}
+	a.Note("it asks for this code, which is shown only once: %s", code.Reveal())
+	return nil
+}
+
+// StoreFlags returns the flags with which a machine without a configuration finds the same repository.
+func (a *Plans) StoreFlags() (flags []string) {
 	for _, f := range []struct{ flag, value string }{
 		{"store", a.Config.Store},
 		{"s3-endpoint", a.Config.S3.Endpoint},
@@ -66,9 +84,5 @@ func (a *Plans) Invite(r *plan.Runner, p *plan.Plan, lines ...hint.Text) error {
 			flags = append(flags, "--"+f.flag, f.value)
 		}
 	}
-	for _, line := range lines {
-		a.Note("%s %s", line.Elsewhere(), hint.Command{Words: flags})
-	}
-	a.Note("it asks for this code, which is shown only once: %s", code.Reveal())
-	return nil
+	return flags
 }

@@ -64,7 +64,8 @@ func (l *Lost) Flags() []*command.Flag {
 }
 
 // Rollback undoes a party's part, and says what the others have to undo. The parts of lost machines are left.
-func (j *Joined) Rollback(ctx context.Context, party string, lost Lost) (err error) {
+// If none is lost, the further parties of this machine are undone with it.
+func (j *Joined) Rollback(ctx context.Context, party string, lost Lost, further ...string) (err error) {
 	p, r := j.Plan, j.Runner
 	if j.State.Phase == plan.Open || len(lost.Parties) > 0 {
 		if err := j.ConfirmPlan(ctx, fmt.Sprintf("Roll back plan %s (%s)?", p.ID, p.Title)); err != nil {
@@ -75,7 +76,7 @@ func (j *Joined) Rollback(ctx context.Context, party string, lost Lost) (err err
 	if len(lost.Parties) > 0 {
 		after, err = r.RollbackWithout(ctx, p, party, lost.Parties, lost.Reason)
 	} else {
-		after, err = r.Rollback(ctx, p, party)
+		after, err = r.RollbackTogether(ctx, p, append([]string{party}, further...)...)
 	}
 	if err == nil {
 		err = j.kind.AfterRollback(ctx, j, after.Phase.Finished())

@@ -5,6 +5,9 @@ import (
 	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
 )
 
 // NeedsSharedStore is the advice for a plan of several machines that has no store.
@@ -17,4 +20,20 @@ func SharingWarning(s *command.Session) string {
 		return ""
 	}
 	return fmt.Sprintf("all machines of this plan must share the directory %s, as with NFS", s.Config.Store)
+}
+
+func (a *Plans) noteSharing(p *plan.Plan) {
+	if warning := SharingWarning(a.Session); warning != "" && len(p.Parties()) > 1 && !a.OneMachine {
+		a.Note("warning: %s", warning)
+	}
+}
+
+// explainMissing adds to the error for a plan that is not found that it may be in another machine's
+// directory.
+func explainMissing(s *command.Session, err error) error {
+	if fail.ExitCode(err) != fail.Usage || SharingWarning(s) == "" {
+		return err
+	}
+	return fail.Hint(err,
+		hint.F("if another machine has made the plan, both must share its store; the plans here: {steward plan list}"))
 }
