@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"etcd-steward/internal/probe"
 )
 
 // finding is what a case wants: a severity and kind, on whom, words of the text or evidence, and words of
@@ -97,5 +99,16 @@ func TestAheadWithoutLeader(t *testing.T) {
 		if got, odd := ahead(a, b); !odd || got != want {
 			t.Errorf("leader %d: got %q, %t, want %q", leader, got, odd, want)
 		}
+	}
+}
+
+// TestLoginWithoutQuorum checks that a lost quorum does not pass for a lack of rights.
+func TestLoginWithoutQuorum(t *testing.T) {
+	const at = "https://10.0.0.1:2379"
+	got := Judge(Input{Now: now, View: &probe.View{Answers: []probe.Answer{
+		{Endpoint: at, Given: true, Err: probe.ErrLoginQuorum, AuthRefused: true, AuthErr: probe.ErrLoginQuorum},
+	}}})
+	if !has(got, finding{Critical, "auth-refused", at, "no quorum", "steward restore survivor"}) {
+		t.Errorf("got %s", list(got))
 	}
 }

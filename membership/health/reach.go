@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -81,6 +82,12 @@ func (j *judge) endpoint(a *probe.Answer) {
 		}
 		if len(j.up) == 0 {
 			severity, f.Text = Critical, "denies this user all requests"
+		}
+		if len(j.up) == 0 && errors.Is(a.AuthErr, probe.ErrLoginQuorum) {
+			f.Text, f.Confidence = "runs, but has no quorum to check the password", Likely
+			f.Next = steps(hint.Plain("start etcd on the other members"),
+				hint.F("if that is impossible and a data directory is left, on its machine: %s", restoreSurvivor),
+				hint.F("to see more, %s", f.Next))
 		}
 		j.add(severity, "auth-refused", who, f)
 	case a.Err != nil && a.Given && a.Named == 0:

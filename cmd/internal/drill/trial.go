@@ -19,10 +19,12 @@ import (
 )
 
 // ProgramOf returns the program that a restore would start for a machine's etcd; "" if the machine has none,
-// or only in an image. The name may be empty if there is one etcd.
+// or only in an image. Without a name, it is that of the first etcd.
 func ProgramOf(m *host.Machine, etcd string) string {
-	if e, err := m.Named(etcd); err == nil && !e.Container && path.IsAbs(e.Path) {
-		return m.Path(e.Path)
+	for _, e := range m.Etcds {
+		if (etcd == "" || e.Name == etcd) && !e.Container && path.IsAbs(e.Path) {
+			return m.Path(e.Path)
+		}
 	}
 	return ""
 }
