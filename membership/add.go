@@ -35,6 +35,7 @@ func (o Origin) Add(n Newcomer) (p plan.Plan, err error) {
 	if err != nil {
 		return p, err
 	}
+	d.certify(n)
 	d.check(n)
 	d.join(n, id)
 	return d.finish()
@@ -48,6 +49,22 @@ func (c *Cluster) orphan(n Newcomer) (Member, bool) {
 		}
 	}
 	return Member{}, false
+}
+
+// certify precedes every step for which the new machine must reach the cluster.
+func (d *draft) certify(n Newcomer) {
+	if !d.origin.Signs {
+		return
+	}
+	d.step(plan.Step{Action: step.RequestCertificates, Party: n.Name, Text: "request missing certificates"})
+	d.step(plan.Step{
+		Action: step.SignCertificates, Party: Operator, Text: "sign the requests, if any",
+		After: []string{step.RequestCertificates},
+	})
+	d.step(plan.Step{
+		Action: step.InstallCertificates, Party: n.Name, Text: "install the signed certificates, if any",
+		After: []string{step.SignCertificates},
+	})
 }
 
 // check precedes all changes of the cluster.

@@ -134,7 +134,7 @@ func (a *Advice) Readdress(id uint64) string {
 }
 
 // Grow returns the command that adds a voter on a new machine, whose address is a placeholder in capitals, or
-// "" if it would be refused now.
+// "" if it would be refused now. An only member on loopback is updated first.
 func (a *Advice) Grow() string { return a.grow().String() }
 
 func (a *Advice) grow() hint.Text {
@@ -147,10 +147,14 @@ func (a *Advice) grow() hint.Text {
 			scheme = "http"
 		}
 	}
-	return a.ifAccepted(hint.F("{steward member add %s %s://ADDRESS:2380}", name, scheme), "",
+	add := a.ifAccepted(hint.F("{steward member add %s %s://ADDRESS:2380}", name, scheme), "",
 		func(o Origin) (plan.Plan, error) {
 			return o.Add(Newcomer{Name: name, PeerURL: scheme + anyAddress})
 		})
+	if update := a.cluster.leaveLoopback(); !update.IsZero() && !add.IsZero() {
+		return hint.F("first give this member its machine's address: %s; then: %s", update, add)
+	}
+	return add
 }
 
 // Next returns what to do first about the cluster as a whole, or "" if its members are in order.

@@ -18,7 +18,38 @@ func (o Origin) checkNewcomer(c *Cluster, n Newcomer, leaves ID) error {
 	if err := o.checkName(c, n.Name, leaves); err != nil {
 		return err
 	}
-	return o.checkPeerURL(c, n.PeerURL, leaves)
+	if err := o.checkPeerURL(c, n.PeerURL, leaves); err != nil {
+		return err
+	}
+	// Advice tries the addition that follows the update.
+	if update := c.leaveLoopback(); !update.IsZero() && !o.terse && !address.IsLoopback(n.PeerURL) {
+		m := c.Members[0]
+		return fail.Refused(fmt.Errorf("%s advertises only %s, which no other machine can reach", m.Short(),
+			strings.Join(m.PeerURLs, ",")), hint.F("first, on its machine and with its address: %s", update))
+	}
+	return nil
+}
+
+// leaveLoopback returns the command that lets other machines reach an only member with etcd's default
+// addresses. It is zero for any other cluster.
+func (c *Cluster) leaveLoopback() hint.Text {
+	if len(c.Members) != 1 {
+		return hint.Text{}
+	}
+	m := c.Members[0]
+	isRemote := func(u string) bool { return !address.IsLoopback(u) }
+	if len(m.PeerURLs) == 0 || slices.ContainsFunc(m.PeerURLs, isRemote) {
+		return hint.Text{}
+	}
+	atAddress := func(loopback string) string {
+		u, _ := url.Parse(loopback) // IsLoopback has parsed it
+		return u.Scheme + "://ADDRESS:" + u.Port()
+	}
+	args := []string{c.argument(m), atAddress(m.PeerURLs[0])}
+	if len(m.ClientURLs) > 0 && !slices.ContainsFunc(m.ClientURLs, isRemote) {
+		args = append(args, "--client-url", atAddress(m.ClientURLs[0]))
+	}
+	return hint.F("{steward member update %s}", args)
 }
 
 // checkName wants a valid name that no other member has.

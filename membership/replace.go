@@ -44,6 +44,7 @@ func (o Origin) Replace(r Replacement) (p plan.Plan, err error) {
 		d.basis.Silent = &o.At
 	}
 	same := address.In(m.PeerURLs, n.PeerURL)
+	d.certify(n)
 	d.leave(m, n, same)
 	d.join(n, NewID)
 	d.step(plan.Step{

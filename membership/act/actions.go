@@ -10,6 +10,8 @@ package act
 import (
 	"context"
 
+	"filippo.io/age"
+
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -24,6 +26,15 @@ type Site struct {
 	Backup func(ctx context.Context, say func(format string, a ...any)) (string, error)
 	Host   *Host // nil: only the cluster is changed
 	Pace   Pace  // zero: the normal one
+
+	// Ask, unless nil, reports whether a person agrees to something that the plan did not show.
+	Ask func(ctx context.Context, question string) bool
+	// Identities, unless nil, returns those that decrypt the CA's key.
+	Identities func(context.Context) ([]age.Identity, error)
+	// Certified, unless nil, updates Access once this machine has received its certificates.
+	Certified func() error
+
+	strayAsked, strayMayGo bool // the question of [local.mayStopStray], and its answer
 }
 
 // Actions returns the actions of all plans that package membership makes.
@@ -42,6 +53,12 @@ func (s *Site) Actions() plan.Actions {
 		step.Verify:       {Do: s.do((*job).verify)},
 		step.Repoint:      {Do: s.do((*job).repoint), Undo: s.do((*job).repointBack)},
 
+		step.RequestCertificates: {Do: s.doHere(host.Add, (*local).requestCertificates)},
+		step.SignCertificates:    {Do: s.doHere("", (*local).signCertificates)},
+		step.InstallCertificates: {
+			Do:   s.doHere(host.Add, (*local).installCertificates),
+			Undo: s.doHere("", (*local).uninstallCertificates),
+		},
 		step.StopReplaced: {
 			Do:   s.doHere(host.Replace, (*local).stopReplaced),
 			Undo: s.doHere("", (*local).resumeReplaced),

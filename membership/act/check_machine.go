@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -28,7 +30,8 @@ const (
 	fsyncs    = 60
 )
 
-// checkMachine checks that this machine can be the new member, before anything is changed anywhere.
+// checkMachine checks that this machine can be the new member, before the cluster is changed. It reports all
+// problems, except those that another one hides.
 func (l *local) checkMachine(ctx context.Context) error {
 	peerURL := l.basis.Adds.PeerURL
 	if err := address.CheckHere(peerURL); err != nil {
@@ -39,29 +42,42 @@ func (l *local) checkMachine(ctx context.Context) error {
 			return err
 		}
 	}
-	w, err := l.wanted(l.basis, "", l.etcd) // before the survey, which may need the same certificates
-	if err != nil {
-		return err
-	}
-	if _, err = l.survey(ctx); err != nil {
-		return err
-	}
+	var found problems
+	w, err := l.wanted(l.basis, "", l.etcd)
+	complete := found.passes(err)
 	e, clientURL := w.etcd, w.settings["advertise-client-urls"] // as it will be
-	for _, check := range []func() error{
-		func() error { return l.checkIdle(ctx, l.etcd) },
-		func() error { return l.checkData(e, l.basis) },
-		func() error { return l.checkOwner(e) },
-		func() error { return checkPort(ctx, peerURL) },
-		func() error { return checkPort(ctx, clientURL) },
-		func() error { return etcdtls.CheckServer(l.Machine, e, clientURL, l.access.TLS) },
-		func() error { return l.checkPeers(ctx, e) },
-		func() error { return l.checkDisk(ctx, e) },
-	} {
-		if err := check(); err != nil {
-			return err
+	l.checkVacant(ctx, &found, e, peerURL, clientURL)
+	if e == nil {
+		return found.err()
+	}
+	found.add(l.checkProgram(ctx, w), l.checkKubelet(ctx, e), l.checkDisk(ctx, e))
+	if uid, gid, err := setup.RunsAs(l.Machine, e); found.passes(err) {
+		found.add(setup.CheckWAL(l.Machine, e, uid, gid), l.checkReadable(e, uid, gid))
+	}
+	if complete {
+		found.add(etcdtls.CheckServer(l.Machine, e, clientURL, l.access.TLS))
+		l.checkPeers(ctx, &found, e)
+	}
+	return found.err()
+}
+
+// checkVacant wants no process and no data in the way of an etcd, which is nil if it cannot be set up.
+func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Workload, urls ...string) {
+	stray := l.isStray(l.etcd, l.basis)
+	runs := l.checkIdle(ctx, l.etcd)
+	if stray {
+		found.add(l.mayStopStray(ctx))
+	} else {
+		found.add(runs)
+	}
+	if e != nil && (!stray || e.Value("data-dir") != l.etcd.Value("data-dir")) {
+		found.add(l.checkData(e, l.basis))
+	}
+	for _, u := range urls {
+		if u != "" && (runs == nil || !hasPortOf(l.etcd, u)) {
+			found.add(checkPort(ctx, u))
 		}
 	}
-	return nil
 }
 
 // checkIdle wants no etcd to run here.
@@ -102,15 +118,12 @@ func (h *Host) checkData(e *host.Workload, b membership.Basis) error {
 	return nil
 }
 
-// checkOwner wants the user that etcd runs as to be able to read its keys and to create its WAL.
-func (h *Host) checkOwner(e *host.Workload) error {
-	uid, gid, err := setup.RunsAs(h.Machine, e)
-	if err != nil {
-		return err
+// checkReadable wants the user that etcd runs as to be able to read its certificates and keys.
+func (h *Host) checkReadable(e *host.Workload, uid, gid int) error {
+	if e.Kind == host.StaticPod || e.User == "" {
+		return nil
 	}
-	if err := setup.CheckWAL(h.Machine, e, uid, gid); err != nil || e.Kind == host.StaticPod || e.User == "" {
-		return err
-	}
+	var closed []string
 	for _, flag := range []string{
 		"cert-file", "key-file", "trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-trusted-ca-file",
 	} {
@@ -118,10 +131,13 @@ func (h *Host) checkOwner(e *host.Workload) error {
 		if err != nil || e.Value(flag) == "" {
 			continue // the checks of the certificates report it
 		}
-		if what := setup.Unreadable(h.Machine, uid, gid, file); what != "" {
-			return fail.Refused(fmt.Errorf("etcd runs as %s here, which cannot read %s", e.User, what),
-				hint.F("{chown %s %s}, and run the same command again", e.User, what))
-		}
+		closed = append(closed, setup.Obstacles(h.Machine, uid, gid, file)...)
+	}
+	slices.Sort(closed)
+	if closed = slices.Compact(closed); len(closed) > 0 {
+		return fail.Refused(
+			fmt.Errorf("etcd runs as %s here, which cannot read %s", e.User, strings.Join(closed, ", ")),
+			hint.F("{chown %s %s}, and run the same command again", e.User, closed))
 	}
 	return nil
 }

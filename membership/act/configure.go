@@ -18,11 +18,15 @@ import (
 // configure sets this machine's etcd up as the member that was added: it renames old data, then writes the
 // configuration.
 func (l *local) configure(ctx context.Context) error {
-	if err := l.checkIdle(ctx, l.etcd); err != nil {
-		return err
-	}
 	initial, err := l.initialCluster(ctx)
 	if err != nil {
+		return err
+	}
+	stray, err := l.clearStray(ctx)
+	if err != nil {
+		return err
+	}
+	if err := l.checkIdle(ctx, l.etcd); err != nil {
 		return err
 	}
 	w, err := l.wanted(l.basis, initial, l.etcd)
@@ -36,6 +40,7 @@ func (l *local) configure(ctx context.Context) error {
 	if out.Aside, err = l.renameData(l.Task, w.etcd, suffix(l.Plan)); err != nil {
 		return err
 	}
+	out.Aside = append(stray, out.Aside...)
 	if out.Etcd, out.Edits, err = l.write(w); err != nil {
 		return err
 	}
@@ -134,7 +139,7 @@ func (l *local) unconfigure(ctx context.Context) error {
 // checkNew refuses a machine whose etcd has the data of another member that stays: the new machine's part was
 // taken over there, and undoing it would stop that member.
 func (l *local) checkNew() error {
-	if l.etcd == nil {
+	if l.etcd == nil || l.isStray(l.etcd, l.basis) {
 		return nil
 	}
 	id, err := l.Machine.Whose(l.etcd)

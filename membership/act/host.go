@@ -1,6 +1,7 @@
 package act
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
+	"etcd-steward/membership/step"
 )
 
 // Host is the machine on which a member is, or is to be.
@@ -21,7 +23,8 @@ type Host struct {
 	Control *setup.Control
 	// Etcd is the name of the etcd that is meant; "": the only one.
 	Etcd string
-	// SetAside allows renaming existing data that are not known to be the removed member's.
+	// SetAside allows stopping an etcd of another cluster, and renaming existing data that are not known to be
+	// the removed member's.
 	SetAside bool
 	// Image is what a new static pod runs; "" if a manifest exists, or if etcd is a unit.
 	Image string
@@ -77,6 +80,21 @@ func (h *Host) Like(v *probe.View) *setup.Template {
 		return nil
 	}
 	return setup.NewTemplate(h.Machine, e)
+}
+
+// NeedsKit reports whether this machine replaces a master at its address, and lacks files that the plan does
+// not bring: those of a Kubernetes node, or certificates that no step signs.
+func (h *Host) NeedsKit(ctx context.Context, p *plan.Plan, b membership.Basis) bool {
+	h, e, err := h.detect()
+	if err != nil || h.Machine.HasMember() || b.Adds == nil || !address.In(b.Removed().PeerURLs, b.Adds.PeerURL) {
+		return false
+	}
+	isPod := b.Like != nil && b.Like.Kind == host.StaticPod
+	if _, err := h.wanted(b, "", e); errors.Is(err, setup.ErrNoPKI) {
+		_, signs := p.Step(step.SignCertificates)
+		return !signs || isPod || h.Machine.Kubelet != nil
+	}
+	return isPod && !kubeletStaysUp(ctx, h.Machine)
 }
 
 // checkRemovedData returns an error if the data of an etcd are not the removed member's. A name and a URL can

@@ -34,7 +34,7 @@ func (s *Site) begin(t *plan.Task) (*job, error) {
 		return nil, err
 	}
 	c := s.client(t.Say)
-	c.access.Endpoints = slices.Concat(b.Endpoints(), s.Access.Endpoints)
+	c.access.Endpoints = slices.Concat(b.Endpoints(), s.Host.withoutStray(b, s.Access.Endpoints))
 	return &job{client: c, Task: t, site: s, basis: b}, nil
 }
 

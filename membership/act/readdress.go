@@ -59,7 +59,11 @@ func (l *local) listenAt(flag string, urls []string) (at []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		at = append(at, own)
+		all, err := withOutside([]string{own}, u, l.basis)
+		if err != nil {
+			return nil, err
+		}
+		at = append(at, all...)
 	}
 	return at, nil
 }

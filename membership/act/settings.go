@@ -24,7 +24,8 @@ type wanted struct {
 
 // wanted returns what this machine's etcd is to be, and changes nothing. initial is its initial cluster, ""
 // before it was added; e is nil if none is set up. Without a configuration it resembles the etcd of the
-// machine on which the plan was made, with the certificates that this machine has.
+// machine on which the plan was made, with the certificates that this machine has. The result is also valid
+// with [setup.ErrNoPKI].
 func (h *Host) wanted(b membership.Basis, initial string, e *host.Workload) (w wanted, err error) {
 	if w.settings, err = settingsFor(*b.Adds, initial, b, e); err != nil {
 		return w, err
@@ -38,13 +39,15 @@ func (h *Host) wanted(b membership.Basis, initial string, e *host.Workload) (w w
 		}
 		kind = w.place.Kind
 	}
+	var missing error
 	if e == nil || e.Bare() {
-		if err := setup.Complete(h.Machine, e, kind, b.Like, w.settings); err != nil {
-			return w, err
+		missing = setup.Complete(h.Machine, e, kind, b.Like, w.settings)
+		if missing != nil && !errors.Is(missing, setup.ErrNoPKI) {
+			return w, missing
 		}
 	}
 	w.etcd, err = setup.Preview(h.Machine, e, w.place, w.settings)
-	return w, err
+	return w, cmp.Or(err, missing)
 }
 
 // Prospect returns the etcd that a plan will make of this machine, with its URLs and certificates.
@@ -71,8 +74,10 @@ func settingsFor(n membership.Newcomer, initial string, b membership.Basis,
 		"name": n.Name, "initial-cluster": initial, "initial-cluster-state": "existing",
 		"initial-advertise-peer-urls": n.PeerURL,
 	}
-	if e == nil || e.Value("force-new-cluster") != "" {
-		out["force-new-cluster"] = ""
+	for _, flag := range setup.FoundingFlags {
+		if e == nil || e.Value(flag) != "" {
+			out[flag] = ""
+		}
 	}
 	client := clientURL(b, e, peer)
 	out["advertise-client-urls"] = client
@@ -91,7 +96,11 @@ func settingsFor(n membership.Newcomer, initial string, b membership.Basis,
 		if flag == "listen-client-urls" {
 			own = withLoopback(own)
 		}
-		out[flag] = cmp.Or(like, own)
+		at, err := withOutside(strings.Split(cmp.Or(like, own), ","), u, b)
+		if err != nil {
+			return nil, err
+		}
+		out[flag] = strings.Join(at, ",")
 	}
 	if b.Like != nil && (e == nil || e.Bare() && e.Settings["listen-metrics-urls"].Value == "") {
 		found, err := address.Resolve(peer.Hostname(), address.Lookup)
@@ -175,5 +184,5 @@ func listenURL(raw string) (string, error) {
 	if err != nil || len(found) == 0 {
 		return "", errors.Join(fmt.Errorf("no address for %s", raw), err)
 	}
-	return u.Scheme + "://" + net.JoinHostPort(found[0], u.Port()), nil
+	return u.Scheme + "://" + net.JoinHostPort(bestAddress(found), u.Port()), nil
 }

@@ -13,12 +13,22 @@ func (l *local) stopReplaced(ctx context.Context) error {
 	if !isMember(l.etcd, l.basis.Removed()) {
 		return nil // the check of the machine reports what is in the way
 	}
+	if l.isStray(l.etcd, l.basis) {
+		// At the member's address, it misleads clients. One on localhost can wait for the checks.
+		if !l.etcd.Bare() && l.mayStopStray(ctx) == nil {
+			return l.Control.Hold(ctx, l.etcd)
+		}
+		return nil
+	}
 	id, err := l.Machine.Whose(l.etcd)
 	if err != nil && !errors.Is(err, host.ErrNoIdentity) {
 		return err
 	}
 	if err == nil && id != identity(l.basis, l.basis.Removes) {
 		return nil
+	}
+	if errors.Is(err, host.ErrNoIdentity) && l.etcd.Bare() {
+		return nil // only its name is the member's, and it may lack the certificates for a survey
 	}
 	if _, err := l.survey(ctx); err != nil {
 		return err
@@ -33,11 +43,16 @@ func (l *local) resumeReplaced(ctx context.Context) error {
 		return err
 	}
 	old := l.basis.Removed()
-	if !isMember(l.etcd, old) {
+	if !isMember(l.etcd, old) || l.isStray(l.etcd, l.basis) {
 		return nil
 	}
 	if _, member := c.Member(old.ID); !member {
 		l.Say("%s was removed: its etcd stays stopped", old.Short())
+		return nil
+	}
+	_, err = l.Machine.Whose(l.etcd)
+	if errors.Is(err, host.ErrNoIdentity) && l.etcd.Value("initial-cluster-state") != "existing" {
+		l.Say("%s has no data, and would start an empty cluster: its etcd stays stopped", old.Short())
 		return nil
 	}
 	return l.startEtcd(ctx)

@@ -1,9 +1,11 @@
 package act
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"etcd-steward/internal/fail"
@@ -11,28 +13,40 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
+	"etcd-steward/membership/health/doctor/logs"
 )
 
 // waitStarted waits until the new member is known by its name, and answers.
 func (j *job) waitStarted(ctx context.Context) error {
 	r := j.retry("waiting until etcd has started", j.pace.Start, j.survey)
-	for range r.each(ctx) {
+	failures := 0
+	for round := range r.each(ctx) {
 		m, err := j.learner(r.cluster)
 		if err == nil {
 			err = j.checkStarted(ctx, m.Spec)
+		}
+		if err == nil && round == 1 && j.Again {
+			err = j.startAgain(ctx)
 		}
 		if err != nil {
 			return fail.Hint(err, startHint(j.Plan))
 		}
 		switch {
 		case m.Name == "":
-			r.err = j.notStarted(ctx)
+			r.err = errors.New("the cluster does not know its name yet")
 		case m.Answer == nil:
 			r.err = fmt.Errorf("%s has started, and does not answer at %s", m,
 				strings.Join(m.ClientURLs, ","))
 		default:
 			j.Output = m.Spec
 			return nil
+		}
+		failed, why := j.exited(ctx)
+		r.err = cmp.Or(why, r.err)
+		if failures++; !failed {
+			failures = 0
+		} else if failures == failedSurveys {
+			break
 		}
 	}
 	return fail.Hint(r.err, startHint(j.Plan))
@@ -68,20 +82,61 @@ func identity(b membership.Basis, of membership.ID) host.Identity {
 	return host.Identity{Cluster: uint64(b.ClusterID), Member: uint64(of)}
 }
 
-// notStarted returns what is known of an etcd that should run.
-func (j *job) notStarted(ctx context.Context) error {
-	if h := j.site.Host; h != nil {
-		if h, e, err := h.detect(); err == nil && e != nil {
-			if pid, err := h.Control.Running(ctx, e); err == nil && pid == 0 {
-				return fmt.Errorf("%s has no process", e.Name)
-			}
-		}
+// failedSurveys is how often in a row a unit must be seen as failed. It also is while a start is queued.
+const failedSurveys = 3
+
+// startAgain starts a unit that has ended since an earlier run. The kubelet restarts its pods itself.
+func (j *job) startAgain(ctx context.Context) error {
+	if j.site.Host == nil {
+		return nil
 	}
-	return errors.New("the cluster does not know its name yet")
+	l, err := j.here("")
+	if err != nil || l.etcd == nil || l.etcd.Kind != host.Unit {
+		return err
+	}
+	if pid, err := l.Control.Running(ctx, l.etcd); err != nil || pid != 0 {
+		return err
+	}
+	j.Say("starting %s again", l.etcd.Name)
+	return l.startEtcd(ctx)
+}
+
+// exited returns why this machine's etcd has no process, or nil. failed reports that systemd has given up.
+func (j *job) exited(ctx context.Context) (failed bool, why error) {
+	l, _ := j.here("")
+	if l == nil || l.etcd == nil {
+		return false, nil
+	}
+	e := l.etcd
+	if pid, err := l.Control.Running(ctx, e); err != nil || pid > 0 {
+		return false, err
+	}
+	if e.Kind == host.Unit {
+		st, err := l.Control.Services.State(ctx, e.Unit)
+		failed = err == nil && st.Active == "failed"
+	}
+	if line := l.lastLogLine(ctx); line != "" {
+		return failed, fmt.Errorf("%s has no process; it last logged: %.400s", e.Name, line)
+	}
+	return failed, fmt.Errorf("%s has no process", e.Name)
+}
+
+// logNoise matches what follows etcd's last message: the lines of systemd, and of a stack trace.
+var logNoise = regexp.MustCompile(
+	`systemd\[1\]|\.service\b|^(Start|Stopp)(ed|ing) |^Failed to start |^(goroutine|created by) |\.go:\d+( \+0x\w+)?$|^\S+\(.*\)$|^\s*$`)
+
+// lastLogLine returns etcd's last message since the plan was made; "" if its log cannot be read.
+func (l *local) lastLogLine(ctx context.Context) (last string) {
+	_ = logs.Since(ctx, l.Machine, l.etcd, l.Plan.Made.Add(-skewMax), func(line []byte) {
+		if !logNoise.Match(line) {
+			last = string(line)
+		}
+	})
+	return last
 }
 
 // startHint is the way out if an etcd that the plan has started is not what it should be.
 func startHint(p *plan.Plan) hint.Text {
-	return hint.F("check etcd's log on this machine ({journalctl -u etcd}, or {crictl logs}); then run the same command again, or: {steward plan rollback %s}",
+	return hint.F("{steward doctor} explains etcd's log on this machine; then run the same command again, or: {steward plan rollback %s}",
 		p.ID)
 }

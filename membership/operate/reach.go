@@ -13,8 +13,13 @@ import (
 )
 
 // ReachAsMember lets a site reach the cluster with the certificates of the member that this machine is to
-// become, if neither etcd nor steward is configured here yet.
+// become, if neither etcd nor steward is configured here yet. The plan may still have to bring them.
 func ReachAsMember(site *act.Site, cl config.Cluster, p *plan.Plan) error {
+	site.Certified = func() error { return reachAsMember(site, cl, p) }
+	return site.Certified()
+}
+
+func reachAsMember(site *act.Site, cl config.Cluster, p *plan.Plan) error {
 	b, err := membership.BasisOf(*p)
 	if err != nil || b.Adds == nil || site.Access.TLS != nil || address.CheckHere(b.Adds.PeerURL) != nil {
 		return err

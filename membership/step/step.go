@@ -25,3 +25,10 @@ const (
 	UpdateMember = "update-member"
 	Readdress    = "readdress"
 )
+
+// The actions that come first if the operator's machine can sign a new member's certificates.
+const (
+	RequestCertificates = "request-certificates"
+	SignCertificates    = "sign-certificates"
+	InstallCertificates = "install-certificates"
+)

@@ -13,6 +13,11 @@ import (
 	"etcd-steward/internal/host/unit"
 )
 
+// FoundingFlags contradict joining a cluster. etcd refuses those of discovery beside initial-cluster.
+var FoundingFlags = []string{
+	"force-new-cluster", "discovery", "discovery-srv", "discovery-endpoints", "discovery-token",
+}
+
 // A completion adds settings of a new member that are not set yet.
 type completion struct {
 	m        *host.Machine
@@ -87,7 +92,8 @@ func (c completion) addPrepared() error {
 	text, err := readFile(c.m, newEnvFile)
 	for _, a := range unit.EnvFile(text) {
 		flag := etcdconf.FromVariable(a.Name)
-		if _, set := c.settings[flag]; flag != "" && !set && a.Value != "" && flag != "force-new-cluster" {
+		if _, set := c.settings[flag]; flag != "" && !set && a.Value != "" &&
+			!slices.Contains(FoundingFlags, flag) {
 			c.settings[flag] = a.Value
 		}
 	}
@@ -117,11 +123,12 @@ func (c completion) addPKI(kind host.Kind) error {
 		return nil
 	}
 	k, searched, err := findPKI(c.m, kind, c.like, c.current("name"))
+	var missing error
 	switch {
 	case err != nil:
 		return err
 	case k == PKI{}:
-		return explainNoPKI(c.m, searched, c.current)
+		k, missing = searched[0], explainNoPKI(c.m, searched, c.current)
 	}
 	var files [][2]string
 	if client {
@@ -143,7 +150,7 @@ func (c completion) addPKI(kind host.Kind) error {
 			return err
 		}
 	}
-	return nil
+	return missing
 }
 
 // addAuth adds the template's value, or true without a template.

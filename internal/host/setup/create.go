@@ -81,7 +81,9 @@ func (ed editor) createUnit(s Slot, settings map[string]string) error {
 	for _, flag := range slices.Sorted(maps.Keys(settings)) {
 		text = setVariable(text, etcdconf.Variable(flag), settings[flag], false)
 	}
-	text = setVariable(text, etcdconf.Variable("force-new-cluster"), "", false) // it contradicts joining
+	for _, flag := range FoundingFlags {
+		text = setVariable(text, etcdconf.Variable(flag), "", false)
+	}
 	user := ""
 	if name := newUser(ed.Machine, settings); name != "" {
 		user = "User=" + name + "\n"

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"text/template"
 
+	"github.com/coreos/go-semver/semver"
+
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/yamledit"
 )
@@ -50,10 +52,21 @@ spec:
       failureThreshold: 8
       httpGet:
         host: 127.0.0.1
-        path: /health?exclude=NOSPACE&serializable=true
+        path: {{$.Live}}
 {{- template "probe" .}}
 {{- end}}
     name: {{.Name}}
+{{- with .MetricsPort}}
+    readinessProbe:
+      failureThreshold: 3
+      httpGet:
+        host: 127.0.0.1
+        path: {{$.Ready}}
+        port: {{.}}
+        scheme: HTTP
+      periodSeconds: 1
+      timeoutSeconds: 15
+{{- end}}
     resources:
       requests:
         cpu: 100m
@@ -63,7 +76,7 @@ spec:
       failureThreshold: 24
       httpGet:
         host: 127.0.0.1
-        path: /health?serializable=false
+        path: {{$.Ready}}
 {{- template "probe" .}}
 {{- end}}
     volumeMounts:
@@ -92,11 +105,23 @@ func escapeDollars(value string) string { return strings.ReplaceAll(value, "$", 
 
 func newManifest(name, image string, settings map[string]string) ([]byte, error) {
 	var b bytes.Buffer
+	live, ready := probePaths(image)
 	err := manifest.Execute(&b, map[string]any{
 		"Name": name, "Image": image, "Settings": settings, "Dirs": podDirs(settings),
-		"MetricsPort": metricsPort(settings),
+		"MetricsPort": metricsPort(settings), "Live": live, "Ready": ready,
 	})
 	return b.Bytes(), err
+}
+
+// probePaths returns kubeadm's paths if the image's etcd is known to serve them, and else those that every
+// version has.
+func probePaths(image string) (live, ready string) {
+	if found := imageVersion.FindStringSubmatch(image); found != nil {
+		if v, err := semver.NewVersion(found[1]); err == nil && !v.LessThan(*semver.New("3.5.11")) {
+			return "/livez", "/readyz"
+		}
+	}
+	return "/health?exclude=NOSPACE&serializable=true", "/health?serializable=false"
 }
 
 // podDirs returns the directories of the machine that a pod with these settings needs, by the names of their

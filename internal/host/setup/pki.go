@@ -2,6 +2,7 @@ package setup
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"path"
@@ -139,6 +140,10 @@ func (t *Template) pki(hostname, member string) []PKI {
 	return slices.Compact([]PKI{own, k})
 }
 
+// ErrNoPKI is returned by [Complete] if certificates are missing. The settings then name their likeliest
+// paths.
+var ErrNoPKI = errors.New("this machine has no certificates for the new member")
+
 // explainNoPKI returns which certificates are missing, for which names they must be valid, and where they go.
 func explainNoPKI(m *host.Machine, searched []PKI, value func(flag string) string) error {
 	k := searched[0]
@@ -169,7 +174,7 @@ func explainNoPKI(m *host.Machine, searched []PKI, value func(flag string) strin
 		pair += fmt.Sprintf(" and %s (key %s)", k.PeerCert, k.PeerKey)
 	}
 	return fail.Refused(
-		fmt.Errorf("this machine has no certificates for the new member: missing %s; searched %s",
+		fmt.Errorf("%w: missing %s; searched %s", ErrNoPKI,
 			strings.Join(missing, ", "), strings.Join(dirs, ", ")),
-		hint.F("run `{steward tls issue --host %s}` here; or copy the members' CA to %s, and provide %s for those hosts, for server and client use", strings.Join(names, ","), k.CA, pair))
+		hint.F("make the plan on a master that has the CA's key; or bring the CA here as ./etcd-ca, and run `{steward tls issue --host %s}`; or copy the members' CA to %s, and provide %s for those hosts, for server and client use", strings.Join(names, ","), k.CA, pair))
 }

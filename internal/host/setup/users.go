@@ -86,13 +86,21 @@ func findGroup(m *host.Machine, name string) (gid int, ok bool) {
 // that does not exist yet counts as readable.
 func Unreadable(m *host.Machine, uid, gid int, files ...string) string {
 	for _, file := range files {
-		for name, want := range map[string]fs.FileMode{file: 0o4, path.Dir(file): 0o1} {
-			if st, err := m.Tree().Stat(name); file != "" && err == nil && !permits(st, uid, gid, want) {
-				return file
-			}
+		if len(Obstacles(m, uid, gid, file)) > 0 {
+			return file
 		}
 	}
 	return ""
+}
+
+// Obstacles returns which of a file and its directory keep a user from reading it.
+func Obstacles(m *host.Machine, uid, gid int, file string) (all []string) {
+	for name, want := range map[string]fs.FileMode{file: 0o4, path.Dir(file): 0o1} {
+		if st, err := m.Tree().Stat(name); file != "" && err == nil && !permits(st, uid, gid, want) {
+			all = append(all, name)
+		}
+	}
+	return all
 }
 
 // permits reports whether a file's mode grants a user all permissions in want (4 read, 2 write, 1 enter).

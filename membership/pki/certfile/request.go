@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/netip"
 	"net/url"
 	"path"
@@ -41,14 +40,11 @@ func Hosts(m *host.Machine, e *host.Workload, peerURLs []string) []string {
 	for _, name := range HostsOf(peerURLs) {
 		addresses, _ := address.Resolve(name, address.Lookup)
 		for _, to := range addresses {
-			// Connecting a UDP socket selects the route and sends nothing.
-			conn, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: net.ParseIP(to), Port: 2380})
-			if err != nil {
+			from := address.Source(to)
+			if from == nil {
 				continue
 			}
-			from := conn.LocalAddr().(*net.UDPAddr).IP.String()
-			_ = conn.Close()
-			if all = append(all, from); from == to {
+			if all = append(all, from.String()); from.String() == to {
 				all = append(all, name) // the member list may have another name than the settings
 			}
 		}

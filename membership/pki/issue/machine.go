@@ -73,7 +73,8 @@ func (r *Renewal) findPairs() (err error) {
 	switch {
 	case slices.ContainsFunc(r.layout.Pairs, isServed):
 	case e != nil:
-		if _, err := m.Whose(e); err == nil {
+		// On a future member's machine, a package may have started an etcd without settings.
+		if _, err := m.Whose(e); err == nil && (!e.Bare() || len(r.batch.Hosts) == 0) {
 			return fail.Refused(fmt.Errorf("%s has no certificate files", e.Label()),
 				hint.F("`{steward tls enable}` issues the first ones, and switches the cluster to them"))
 		}

@@ -60,7 +60,7 @@ func Tree(o Options) *command.Tree {
 		restorecmd.Command(),
 		restorecmd.Drill(),
 		backupcmd.Identity(),
-		membercmd.Command(),
+		membercmd.Command(restorecmd.RestoreKitOfMember),
 		healthcmd.Health(),
 		healthcmd.Fleet(),
 		healthcmd.Audit(),

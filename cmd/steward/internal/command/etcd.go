@@ -102,7 +102,10 @@ func (s *Session) Site() (*act.Site, error) {
 	}
 	m := s.Machine()
 	return &act.Site{
-		Access: access, Backup: s.BackupNow,
+		Access: access, Backup: s.BackupNow, Identities: s.IdentitiesOrAsk,
+		Ask: func(ctx context.Context, question string) bool { // --yes was meant for the plan
+			return !s.Flags.Yes && s.Interactive() && AskYes(ctx, s.Call, question) == nil
+		},
 		Host: &act.Host{
 			Machine: m, Control: setup.NewControl(m), Etcd: s.EtcdName(),
 		},

@@ -18,24 +18,25 @@ import (
 type joinOptions struct {
 	join plancmd.JoinOptions
 	kind changeKind
+	kit  KitRestorer
 }
 
-func joinCommand() *command.Spec {
-	o := new(joinOptions)
+func joinCommand(kit KitRestorer) *command.Spec {
+	o := &joinOptions{kit: kit}
 	return &command.Spec{
 		Name: "join", Args: "PLAN", Summary: "on the new machine: become the member that a plan adds",
 		Help: `Checks this machine and waits until it has been added. Then it configures etcd, starts it and
 waits until it serves. After an error, a reboot or Ctrl-C, the same command resumes.`,
-		Details: `The checks cover data directory, ports, certificates, clock and disk. etcd is configured
-where it reads its settings (unit, environment file, YAML or static pod), and a copy of the old file is
-kept.`,
+		Details: `The checks cover etcd's version, data directory, ports, certificates, clock and disk. etcd is
+configured where it reads its settings, and a copy of the old file is kept. An empty machine gets certificates
+from the plan or from its node kit. See docs/restore/new-machines.md.`,
 		Examples: []string{"steward member join member-add-0123456789abcdef --store s3://backups/prod"},
 		Flags: append(o.join.Flags(),
 			command.Bool(&o.kind.setAside, "set-aside",
 				"rename a data directory that is neither empty nor that of the removed member"),
 			command.String(&o.kind.image, "image", "`IMAGE` of etcd, on a kubelet's machine without etcd's manifest").
 				DefaultText("as on the machine where the plan was made")),
-		Uses:    command.Store | command.Etcd | command.Asking | command.State,
+		Uses:    command.Reading | command.Etcd | command.Asking | command.State,
 		Changes: command.ChangesSystem,
 		Run:     o.run,
 	}
@@ -62,11 +63,15 @@ func (o *joinOptions) run(ctx context.Context, s *command.Session) error {
 	if err := address.CheckHere(b.Adds.PeerURL); err != nil {
 		return err
 	}
+	if err := o.kit.restoreIfEmpty(ctx, j, o.kind, b); err != nil {
+		return err
+	}
 	if err := o.kind.Run(ctx, j, b.Adds.Name); err != nil {
 		return offerRollback(ctx, j, b.Adds.Name, err)
 	}
 	s.Note("the operator's machine promotes it once it has caught up: %s",
 		hint.F("{steward plan status %s}", p.ID))
+	noteControlPlane(s, b)
 	NoteDaemonTask(ctx, s, false)
 	return nil
 }

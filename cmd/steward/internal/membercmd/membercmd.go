@@ -7,12 +7,12 @@ import (
 )
 
 // Command returns `steward member`.
-func Command() *command.Spec {
+func Command(kit KitRestorer) *command.Spec {
 	return &command.Spec{
 		Name: "member", Summary: "list, add, join, replace and remove members of a cluster",
 		Commands: []*command.Spec{
-			listCommand(), addCommand(), joinCommand(), replaceCommand(), removeCommand(), promoteCommand(),
-			updateCommand(), moveLeaderCommand(), upgradeCommand(),
+			listCommand(), addCommand(), joinCommand(kit), replaceCommand(), removeCommand(),
+			promoteCommand(), updateCommand(), moveLeaderCommand(), upgradeCommand(),
 		},
 	}
 }

@@ -1,0 +1,119 @@
+package act
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+)
+
+// isStray reports whether the etcd of a new member's machine has the data of another cluster. A package starts
+// such an etcd, and so does kubeadm's first manifest on an empty disk. e can be nil.
+func (h *Host) isStray(e *host.Workload, b membership.Basis) bool {
+	if e == nil || b.Adds == nil {
+		return false
+	}
+	id, err := h.Machine.Whose(e)
+	if err != nil || !leadsHere(b.Adds.PeerURL) {
+		return false
+	}
+	if membership.ID(id.Cluster) != b.ClusterID {
+		return true
+	}
+	// All etcds with default settings have the same IDs, and so has a cluster that grew from one.
+	twin := b.Member(membership.ID(id.Member))
+	return e.Bare() && !address.IsLoopback(b.Adds.PeerURL) &&
+		(twin.ID == b.Removes || !slices.ContainsFunc(twin.PeerURLs, leadsHere))
+}
+
+func leadsHere(raw string) bool { return address.CheckHere(raw) == nil }
+
+// withoutStray drops the endpoints of a stray etcd, which steward detects as this machine's. h can be nil.
+func (h *Host) withoutStray(b membership.Basis, endpoints []string) []string {
+	if h == nil || b.Adds == nil {
+		return endpoints
+	}
+	h, e, err := h.detect()
+	if err != nil || !h.isStray(e, b) {
+		return endpoints
+	}
+	return slices.DeleteFunc(slices.Clone(endpoints), func(u string) bool {
+		return e.Serves([]string{u}) || address.IsHere(u) && hasPortOf(e, u)
+	})
+}
+
+// hasPortOf reports whether an etcd listens at the port of a URL.
+func hasPortOf(e *host.Workload, raw string) bool {
+	port := func(raw string) string {
+		if u, err := url.Parse(raw); err == nil {
+			return u.Port()
+		}
+		return raw
+	}
+	return slices.ContainsFunc(slices.Concat(e.URLs("listen-peer-urls"), e.URLs("listen-client-urls")),
+		func(own string) bool { return port(own) == port(raw) })
+}
+
+// mayStopStray returns a refusal unless the stray etcd is unused, or a person gives it up.
+func (l *local) mayStopStray(ctx context.Context) error {
+	if l.SetAside || l.isUnused(ctx) {
+		return nil
+	}
+	dir, err := l.etcd.DataDir()
+	if err != nil {
+		return err
+	}
+	what := fmt.Sprintf("%s on this machine has the data of another cluster in %s", l.etcd.Name, dir)
+	if s := l.site; s.Ask != nil && !s.strayAsked {
+		s.strayAsked, s.strayMayGo = true, s.Ask(ctx, what+". Stop it, and rename its data?")
+	}
+	if l.site.strayMayGo {
+		return nil
+	}
+	return fail.Refused(errors.New(what), "if it is not needed, add --set-aside to stop it and rename its data")
+}
+
+// isUnused reports whether this machine's etcd runs without a cluster's settings, and never had a key.
+func (l *local) isUnused(ctx context.Context) bool {
+	if pid, err := l.Control.Running(ctx, l.etcd); err != nil || pid <= 0 || !l.etcd.Bare() {
+		return false
+	}
+	v, err := probe.Look(ctx, probe.Access{Endpoints: l.etcd.URLs("listen-client-urls"), Timeout: callLimit},
+		probe.Options{GivenOnly: true, Metrics: true})
+	return err == nil && slices.ContainsFunc(v.Answering(),
+		func(a *probe.Answer) bool { return a.Revision == 1 && len(a.Members) == 1 && !a.V2Keys })
+}
+
+// clearStray stops a stray etcd, if there is one, and returns the new names of its data.
+func (l *local) clearStray(ctx context.Context) ([]string, error) {
+	if !l.isStray(l.etcd, l.basis) {
+		return nil, nil
+	}
+	if err := l.mayStopStray(ctx); err != nil {
+		return nil, err
+	}
+	l.Say("stopping %s, which is not a member of this cluster", l.etcd.Name)
+	if err := l.Control.Hold(ctx, l.etcd); err != nil {
+		return nil, err
+	}
+	return l.renameData(l.Task, l.etcd, suffix(l.Plan))
+}
+
+// ClearStray stops an etcd of another cluster on the new machine of a plan, and renames its data. The plan
+// does so itself, but too late for a node kit.
+func (s *Site) ClearStray(ctx context.Context, p *plan.Plan, say func(format string, a ...any)) error {
+	t := &plan.Task{Plan: p}
+	t.SayTo(func(line string) { say("%s", line) })
+	return s.doHere(host.Add, func(l *local, ctx context.Context) error {
+		_, err := l.clearStray(ctx)
+		return err
+	})(ctx, t)
+}
