@@ -151,7 +151,9 @@ func (a *Advice) grow() hint.Text {
 		func(o Origin) (plan.Plan, error) {
 			return o.Add(Newcomer{Name: name, PeerURL: scheme + anyAddress})
 		})
-	if update := a.cluster.leaveLoopback(); !update.IsZero() && !add.IsZero() {
+	// A member at another port than the default is on loopback on purpose, and the new one may be, too.
+	if update := a.cluster.leaveLoopback(); !update.IsZero() && !add.IsZero() &&
+		strings.HasSuffix(a.cluster.Members[0].PeerURLs[0], ":2380") {
 		return hint.F("first give this member its machine's address: %s; then: %s", update, add)
 	}
 	return add

@@ -229,7 +229,8 @@ func TestMachinesGrowAndShrink(t *testing.T) {
 func (f *fleet) brokenOff(by *machines.Machine, mem *machines.Member) *machines.Member {
 	f.t.Helper()
 	before := mem.ReadFile(f.t, mem.Files.Config)
-	mem.Script(f.t, "mv /usr/local/bin/etcd /usr/local/bin/etcd.good; cp -L /bin/false /usr/local/bin/etcd")
+	const broken = "/etc/systemd/system/etcd.service.d/broken.conf" // no check can know
+	mem.WriteFile(f.t, broken, "[Service]\nExecStartPre=/bin/false\n", 0o644, "")
 	op, id := f.begin(by, "member", "add", mem.MemberName, mem.PeerURL)
 	join := mem.Exec(f.t, stewardArgs("member", "join", id, "--yes")...)
 	lab.Eventually(f.t, time.Minute, "the new machine waits for its etcd", func() error {
@@ -269,7 +270,7 @@ func (f *fleet) brokenOff(by *machines.Machine, mem *machines.Member) *machines.
 	if after := mem.ReadFile(f.t, mem.Files.Config); after != before {
 		f.t.Errorf("the configuration is\n%s\nwant\n%s", after, before)
 	}
-	mem.Script(f.t, "mv /usr/local/bin/etcd.good /usr/local/bin/etcd")
+	mem.Script(f.t, "rm "+broken+"; systemctl daemon-reload")
 	return mem
 }
 

@@ -14,5 +14,9 @@ func machine(t *testing.T, name string) (root, env string) {
 	env = "ETCD_NAME=default\nETCD_DATA_DIR=/var/lib/etcd\nETCD_LISTEN_CLIENT_URLS=http://ADDRESS\n" +
 		"ETCD_ADVERTISE_CLIENT_URLS=http://ADDRESS\n# kept\n"
 	env = strings.ReplaceAll(env, "ADDRESS", lab.FreeAddr(t))
-	return dirhost.New(t, name, "", env).Root, env
+	program := ""
+	if !testing.Short() {
+		program = lab.Tool(t, "etcd-3.6")
+	}
+	return dirhost.New(t, name, program, env).Root, env
 }
