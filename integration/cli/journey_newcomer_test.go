@@ -76,7 +76,7 @@ func TestJourneyEmptyTLSMember(t *testing.T) {
 			wantShell(t, m3, 0, "^$", card)
 
 			j := f.journey(4)
-			screen := j.replaces(m1, m3, keys, append(answers, joinQuestion, "y")...)
+			screen := j.replaces(m1, m3, keys, append(answers, "[y/N]", "y")...)
 			j.converses(m3, j.reads(screen, "env -u"), append(daemonKeys, "Join code", code, "[y/N]", "y")...)
 			f.want(f.c.Client(t), "m1", "m2", "m3")
 			wantShell(t, m3, 0, "^active\netcd\n$", "systemctl is-active stewardd; stat -c %U "+f.c.Members[2].Files.Peer.Key)
@@ -85,28 +85,27 @@ func TestJourneyEmptyTLSMember(t *testing.T) {
 	}
 }
 
-// TestJourneyKubeadmMaster brings back one of three masters: after it has started empty, and after the loss
-// of its disk.
-func TestJourneyKubeadmMaster(t *testing.T) {
+// TestJourneyKubeadmMasterLost brings back one of three masters from its kit, with its control plane.
+func TestJourneyKubeadmMasterLost(t *testing.T) {
 	lab.Soak(t)
 	s := newKubeadmSite(t, 3)
-	m1, m2, m3 := s.n.Machines[0], s.n.Machines[1], s.n.Machines[2]
-	serves := func(m *machines.Machine) {
-		lab.Eventually(t, 7*time.Minute, "the API server of "+m.Name+" has the cluster", func() error {
-			at := adminKubectl + "-s https://" + m.IP + ":6443 "
-			return m.Run(t.Context(), "sh", "-ec", at+"get --raw /readyz; "+at+"get deployment web").Err()
-		})
-	}
+	m2, m3 := s.n.Machines[1], s.n.Machines[2]
 	m3.Wipe(t)
 	m3.InstallKubeadm(t)
 	m3.InstallSteward(t)
 	j := s.journey(4)
 	j.types(m3, s.card)
 	j.replaces(m2, m3, restoreKeys,
-		"Age secret key", s.identity.String(), "Restore it to this machine", "y", joinQuestion, "y")
-	serves(m3)
+		"Age secret key", s.identity.String(), "Restore it to this machine", "y", "[y/N]", "y")
+	s.awaitShop(m3)
+}
 
-	m1.PowerCut(t) // only the first master's manifest founds a cluster
+// TestJourneyKubeadmMasterStartsEmpty loses the data of the first master, whose manifest founds a cluster.
+func TestJourneyKubeadmMasterStartsEmpty(t *testing.T) {
+	lab.Soak(t)
+	s := newKubeadmSite(t, 3)
+	m1, m2 := s.m1, s.n.Machines[1]
+	m1.PowerCut(t)
 	if err := os.RemoveAll(m1.Root + "/var/lib/etcd"); err != nil {
 		t.Fatal(err)
 	}
@@ -114,11 +113,17 @@ func TestJourneyKubeadmMaster(t *testing.T) {
 	lab.Eventually(t, 3*time.Minute, "etcd has started empty", func() error {
 		return m1.Run(t.Context(), "test", "-d", "/var/lib/etcd/member/wal").Err()
 	})
-	s.journey(4).replaces(m2, m1, "", joinQuestion, "y")
-	serves(m1)
+	s.journey(4).replaces(m2, m1, "", "[y/N]", "y")
+	s.awaitShop(m1)
 }
 
-const joinQuestion = "[y/N]"
+// awaitShop outlasts the kubelet's longest pause between two starts of an API server.
+func (s *kubeadmSite) awaitShop(m *machines.Machine) {
+	lab.Eventually(s.t, 7*time.Minute, "the API server of "+m.Name+" has the cluster", func() error {
+		at := adminKubectl + "-s https://" + m.IP + ":6443 "
+		return m.Run(s.t.Context(), "sh", "-ec", at+"get --raw /readyz; "+at+"get deployment web").Err()
+	})
+}
 
 // converses is converse as a command of the journey.
 func (j *journey) converses(m *machines.Machine, command string, promptsAndAnswers ...string) string {

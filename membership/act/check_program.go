@@ -20,7 +20,8 @@ import (
 func (l *local) checkProgram(ctx context.Context, w wanted) (err error) {
 	e := l.etcd
 	if e == nil {
-		e = &host.Workload{Path: w.place.Binary, Image: w.place.Image, Container: w.place.Image != ""}
+		e = new(host.Workload)
+		e.Path, e.Image, e.Container = w.place.Binary, w.place.Image, w.place.Image != ""
 	}
 	var have *semver.Version
 	if e.Container || !slices.Contains(e.Files, e.Path) { // a start script may ignore --version, and start etcd

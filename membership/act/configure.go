@@ -41,6 +41,9 @@ func (l *local) configure(ctx context.Context) error {
 		return err
 	}
 	out.Aside = append(stray, out.Aside...)
+	if len(out.Aside) > 0 && len(l.Machine.Part(apiServer)) > 0 {
+		l.Say("warning: if etcd had started empty, restart this machine's API server afterwards: it caches that data")
+	}
 	if out.Etcd, out.Edits, err = l.write(w); err != nil {
 		return err
 	}

@@ -12,13 +12,15 @@ import (
 	"etcd-steward/membership/pki/certfile"
 )
 
+// debianHostAddress is where the host name leads in Debian's /etc/hosts.
+const debianHostAddress = "127.0.1.1"
+
 // bestAddress returns the first address of a name that other machines can reach, or else the first.
 func bestAddress(found []string) string {
 	return found[max(0, slices.IndexFunc(found, func(ip string) bool { return net.ParseIP(ip).IsGlobalUnicast() }))]
 }
 
 // withOutside adds a listener that other machines reach, if those for an advertised name are all on loopback.
-// Debian's /etc/hosts maps the host name to 127.0.1.1.
 func withOutside(listeners []string, advertised string, b membership.Basis) ([]string, error) {
 	u, err := url.Parse(advertised)
 	if err != nil || address.IsLoopback(advertised) ||

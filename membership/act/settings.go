@@ -137,7 +137,7 @@ func clientURL(b membership.Basis, e *host.Workload, peer *url.URL) string {
 // withLoopback adds the loopback address, which this machine's own clients use.
 func withLoopback(listen string) string {
 	u, err := url.Parse(listen)
-	if err != nil || strings.HasPrefix(u.Hostname(), "127.0.0.") {
+	if err != nil || strings.HasPrefix(u.Hostname(), "127.") && u.Hostname() != debianHostAddress {
 		return listen
 	}
 	return listen + "," + u.Scheme + "://127.0.0.1:" + u.Port()
