@@ -99,6 +99,10 @@ func TestGates(t *testing.T) {
 		PeerURL: "https://10.0.0.9:2380",
 	})
 	wantRefused(t, "a new leader", err, fail.Unsafe, "changed 20s ago", "wait a minute")
+	alone := Origin{View: shape{members: 1, up: 0b1, version: "3.6.16"}.view(), LedSince: time.Second}
+	if _, err := alone.Add(Newcomer{Name: "m3", PeerURL: "https://10.0.0.9:2380"}); err != nil {
+		t.Errorf("the only voter has just started: %v", err)
+	}
 }
 
 func each(v *probe.View, f func(*probe.Answer)) {

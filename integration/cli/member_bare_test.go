@@ -38,7 +38,6 @@ func TestMachinesWithoutConfiguration(t *testing.T) {
 			m1, first := f.n.Machines[0], f.c.Members[0]
 			mem := machines.PrepareEtcd(t, f.c, f.n.Machine("m2"))
 			mem.Must(t, "rmdir", mem.DataDir)
-			// otherwise a refusal would end the wait
 			r := f.run(0, m1, "member", "add", mem.MemberName, mem.PeerURL, "--no-wait", "--yes")
 			id := memberPlan.FindString(r.Stderr)
 
@@ -132,6 +131,21 @@ func (f *fleet) refusedWithoutCertificates(mem *machines.Member, id string) {
 func (f *fleet) electionIsRemembered(by *machines.Machine, other *machines.Member) {
 	f.t.Helper()
 	add := stewardArgs("member", "add", "m9", "https://10.255.255.9:2380", "--dry-run")
+	f.watchElections(by)
+	f.run(0, by, add[3:]...)
+	to := other.MemberName
+	if f.c.Leader(f.t) == other {
+		to = f.c.Members[0].MemberName
+	}
+	f.run(0, by, "member", "move-leader", to)
+	if r := f.run(0, by, add[3:]...); !strings.Contains(r.Stderr, "the leader has just changed") {
+		f.t.Errorf("it would not wait: %s", r.Stderr)
+	}
+}
+
+// watchElections starts a stewardd that surveys the members every second.
+func (f *fleet) watchElections(by *machines.Machine) {
+	f.t.Helper()
 	by.Script(f.t, "printf 'clusters: [{name: main, health: {interval: 1s}}]\n' >> /etc/steward/steward.yaml")
 	daemon := by.Exec(f.t, "env", "CREDENTIALS_DIRECTORY=/etc/steward/credentials", "stewardd")
 	lab.Eventually(f.t, time.Minute, "stewardd has surveyed the members", func() error {
@@ -142,15 +156,6 @@ func (f *fleet) electionIsRemembered(by *machines.Machine, other *machines.Membe
 		}
 		return nil
 	})
-	f.run(0, by, add[3:]...)
-	to := other.MemberName
-	if f.c.Leader(f.t) == other {
-		to = f.c.Members[0].MemberName
-	}
-	f.run(0, by, "member", "move-leader", to)
-	if r := f.run(4, by, add[3:]...); !strings.Contains(r.Stderr, "no change of leader within 1m0s") {
-		f.t.Errorf("it is refused for another reason: %s", r.Stderr)
-	}
 }
 
 // certifyFor issues certificates for another address to a member.

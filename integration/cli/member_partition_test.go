@@ -94,11 +94,12 @@ func (f *fleet) blackHoled(by, voter, leader *machines.Member) {
 		!strings.Contains(r.Stderr, "cannot be reached as a peer") {
 		f.t.Errorf("it does not name the unreachable member: %s", r.Stderr)
 	}
-	<-op.Done()
-	if text := op.Tail(64 << 10); op.Err() == nil || strings.Contains(text, "add-member: add") ||
+	f.said(op, "to resume after: ")
+	if text := op.Tail(64 << 10); strings.Contains(text, "add-member: add") ||
 		!strings.Contains(text, "cannot be reached as a peer") {
 		f.t.Errorf("the first machine printed\n%s", text)
 	}
+	op.Kill() // Ctrl-C would roll the plan back
 	mem.Heal(f.t)
 	join := mem.Exec(f.t, stewardArgs("member", "join", id, "--yes")...) // the first failure
 	f.said(join, "configure: waiting for operator")

@@ -199,7 +199,8 @@ func (s *State) failedBefore(p *Plan, step string) error {
 		err := fmt.Errorf("step %q of plan %s, which comes before %q, failed on %s: %s", b.Name, p.ID, step,
 			st.Host, st.Error)
 		return fail.New(fail.Failed, &failedError{err, b.Party, st.Error},
-			resumeThere(p, hint.F("{steward plan run %s --party %s}", p.ID, b.Party)))
+			hint.F("fix the cause, resume there with: %s, then here; or go back: {steward plan rollback %s}",
+				hint.F("{steward plan run %s --party %s}", p.ID, b.Party).Elsewhere(), p.ID))
 	}
 	return nil
 }

@@ -47,8 +47,6 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 		case w.AwaitRepair && errors.As(err, &failed):
 			first, text = &waitingError{}, fmt.Sprintf("for %s to resume after: %s", failed.party,
 				failed.cause)
-		case w.Invitation != nil && errors.As(err, &failed):
-			return st, fail.Hint(err, resumeThere(w.plan, hint.Plain(w.Invitation(w.plan, failed.party))))
 		default:
 			return st, err
 		}
@@ -85,12 +83,6 @@ func (w *partyRun) explainWait(ctx context.Context, step Step, said string, err 
 
 func (w *partyRun) resumeHint() hint.Text {
 	return w.Resume.Or(hint.F("{steward plan run %s --party %s}", w.plan.ID, w.party))
-}
-
-// resumeThere is the advice after a step has failed on another machine.
-func resumeThere(p *Plan, command hint.Text) hint.Text {
-	return hint.F("fix the cause, resume there with: %s, then here; or go back: {steward plan rollback %s}",
-		command.Elsewhere(), p.ID)
 }
 
 // waitText says for which parties and steps a step waits: "for m4: start etcd as a learner".

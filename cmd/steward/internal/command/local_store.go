@@ -24,22 +24,11 @@ func (c *Call) localStoreDir() string { return filepath.Join(c.StateDir(), "stor
 
 // UseLocalStore gives a session without a store a directory beside the journals, for plans that need only
 // this machine. A configured store stays in use even if it is unreachable: it may have an open plan.
-func (s *Session) UseLocalStore() error { return s.UseLocalStoreAt(s.localStoreDir()) }
-
-// FindLocalStore is UseLocalStore if an earlier command has created that store.
-func (s *Session) FindLocalStore() error {
-	if _, err := os.Lstat(s.localStoreDir()); err == nil {
-		return s.UseLocalStore()
-	}
-	return nil
-}
-
-// UseLocalStoreAt is UseLocalStore with another directory, and with further settings.
-func (s *Session) UseLocalStoreAt(dir string, settings ...config.Flag) error {
+func (s *Session) UseLocalStore() error {
 	if s.Config.Store != "" {
 		return nil
 	}
-	dir, err := rootdir.MakeState(dir)
+	dir, err := rootdir.MakeState(s.localStoreDir())
 	if err != nil {
 		return fail.Hint(fmt.Errorf("create the directory for plans: %w", err),
 			"run it as root, or choose a --state-dir that no other user can change")
@@ -49,6 +38,14 @@ func (s *Session) UseLocalStoreAt(dir string, settings ...config.Flag) error {
 	if e := s.Config.Encryption; len(e.Recipients) == 0 && e.RecipientsFile == "" {
 		own = append(own, config.Flag{Name: localOrigin, Field: "encryption.none", Value: "true"})
 	}
-	s.Sources.Flags = slices.Concat(s.Sources.Flags, own, settings)
+	s.Sources.Flags = slices.Concat(s.Sources.Flags, own)
 	return s.Reconfigure()
+}
+
+// FindLocalStore is UseLocalStore if an earlier command has created that store.
+func (s *Session) FindLocalStore() error {
+	if _, err := os.Lstat(s.localStoreDir()); err == nil {
+		return s.UseLocalStore()
+	}
+	return nil
 }

@@ -1,0 +1,101 @@
+package changelock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership"
+)
+
+// ownStore is the lock of a machine that shares no store.
+type ownStore struct{}
+
+func (ownStore) Hold(ctx context.Context, _ string) (context.Context, func(), error) {
+	return ctx, func() {}, nil
+}
+
+func TestLock(t *testing.T) {
+	etcd := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	ctx, cli, said := t.Context(), etcd.Client(t), ""
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	st, err := cli.Status(ctx, etcd.Endpoint(0))
+	check(err)
+	lockOf := func(id string) *Lock {
+		return New(probe.Access{Timeout: time.Minute}, &plan.Plan{ID: id, MadeBy: "m4"}, membership.Basis{
+			ClusterID: membership.ID(st.Header.ClusterId),
+			Members:   []membership.Spec{{ID: membership.ID(st.Header.MemberId), ClientURLs: etcd.Endpoints()}},
+		}, func(format string, a ...any) { said += fmt.Sprintf(format, a...) })
+	}
+	hold := func(l *Lock) (context.Context, func(), error) {
+		r := &plan.Runner{Lock: ownStore{}}
+		l.Guard(r)
+		return r.Lock.Hold(ctx, plan.LockName(l.planID, membership.Operator))
+	}
+
+	// The lock of a killed command keeps other plans out, but not its own.
+	killed := lockOf("a")
+	check(killed.writeKey(ctx))
+	killed.disconnect()
+	_, _, err = hold(lockOf("b"))
+	for _, err := range []error{err, lockOf("b").CheckFree(ctx)} {
+		if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(err.Error(), "plan a, made on m4") {
+			t.Fatalf("got %v, want a refusal that names the holder", err)
+		}
+	}
+	_, release, err := hold(lockOf("a"))
+	check(err)
+	release()
+	check(lockOf("b").CheckFree(ctx))
+
+	// A key without a lease is no lock. A run ends when it loses the lock, and leaves it to the winner.
+	key, loser := string(killed.key), lockOf("b")
+	_, err = cli.Put(ctx, key, "copied")
+	check(err)
+	loser.renewal = 10 * time.Millisecond
+	held, release, err := hold(loser)
+	check(err)
+	lease, err := cli.Grant(ctx, 600)
+	check(err)
+	_, err = cli.Put(ctx, key, "plan c", clientv3.WithLease(lease.ID))
+	check(err)
+	lab.Eventually(t, time.Minute, "the run ends", func() error {
+		if !errors.Is(context.Cause(held), errHeld) {
+			return errors.New("it continues")
+		}
+		return nil
+	})
+	release()
+	if err := lockOf("b").CheckFree(ctx); !errors.Is(err, errHeld) || said != "" {
+		t.Fatalf("got %v and the warning %q, want the lock of plan c", err, said)
+	}
+	_, err = cli.Revoke(ctx, lease.ID)
+	check(err)
+
+	// A corrupt member must be replaceable, although its alarm rejects all requests.
+	_, err = pb.NewMaintenanceClient(cli.ActiveConnection()).Alarm(ctx, &pb.AlarmRequest{
+		Action: pb.AlarmRequest_ACTIVATE, MemberID: st.Header.MemberId, Alarm: pb.AlarmType_CORRUPT,
+	})
+	check(err)
+	_, release, err = hold(lockOf("d"))
+	check(err)
+	release()
+	if !strings.Contains(said, "warning: no lock in etcd") {
+		t.Errorf("got the warning %q", said)
+	}
+}
