@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/changes/cover"
@@ -93,7 +94,23 @@ func anyMoment(ctx context.Context, r *repo.Repo, c *repo.Catalog, snaps []cover
 			a.Gaps = append(a.Gaps, gap)
 		}
 	}
+	a.sortByTime()
 	return a, a.addVerified(ctx, r, c)
+}
+
+// sortByTime puts the timeline that ended first at the beginning: their names say nothing about their order.
+// Within a timeline, the order of revisions stays.
+func (a *AnyMoment) sortByTime() {
+	ends := map[object.Timeline]time.Time{}
+	for _, w := range a.Windows {
+		if w.Until.After(ends[w.Timeline]) {
+			ends[w.Timeline] = w.Until
+		}
+	}
+	compare := func(x, y object.Timeline) int { return ends[x].Compare(ends[y]) }
+	slices.SortStableFunc(a.Windows, func(x, y MomentWindow) int { return compare(x.Timeline, y.Timeline) })
+	slices.SortStableFunc(a.Gaps, func(x, y MomentGap) int { return compare(x.Timeline, y.Timeline) })
+	slices.SortStableFunc(a.Recorded, func(x, y RecordedThrough) int { return x.Time.Compare(y.Time) })
 }
 
 // moment is a revision of a timeline.

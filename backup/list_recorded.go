@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -78,26 +79,36 @@ func lastTraces(recorded []marks.Recorded, c *repo.Catalog) map[object.Timeline]
 	return seen
 }
 
-// endedBy returns which timeline has replaced another one without later objects; "" if none has. A repository
-// belongs to one cluster at a time.
+// endedBy returns which timeline was the first to replace one without later objects; "" if none has. A
+// repository belongs to one cluster at a time.
 func endedBy(r RecordedThrough, seen map[object.Timeline]time.Time, restored []repo.Successor) string {
-	var next object.Timeline
+	type heir struct {
+		timeline object.Timeline
+		begun    time.Time // at the latest
+		how      string
+	}
+	var heirs []heir
 	for t, at := range seen {
-		later := t.Cluster == r.Timeline.Cluster && t.Cut > r.Timeline.Cut ||
-			t.Cluster != r.Timeline.Cluster && slices.ContainsFunc(restored, func(s repo.Successor) bool {
-				return s.ClusterID == t.Cluster && !isOlder(s, r.Timeline, restored)
-			})
-		if later && at.After(r.Time) && at.After(seen[next]) {
-			next = t
+		i := slices.IndexFunc(restored, func(s repo.Successor) bool { return s.ClusterID == t.Cluster })
+		switch same := t.Cluster == r.Timeline.Cluster; {
+		case !at.After(r.Time):
+		case same && t.Cut > r.Timeline.Cut:
+			heirs = append(heirs, heir{t, at, "continued as"})
+		case same, i < 0, isOlder(restored[i], r.Timeline, restored):
+		case cmp.Or(restored[i].Timeline, r.Timeline) == r.Timeline:
+			heirs = append(heirs, heir{t, restored[i].Restored, "restored as"})
+		default: // from a point of another timeline
+			heirs = append(heirs, heir{t, restored[i].Restored, "replaced by"})
 		}
 	}
-	switch {
-	case next == (object.Timeline{}):
+	if len(heirs) == 0 {
 		return ""
-	case next.Cluster == r.Timeline.Cluster:
-		return "continued as timeline " + next.String()
 	}
-	return "restored as timeline " + next.String()
+	first := slices.MinFunc(heirs, func(a, b heir) int {
+		return cmp.Or(a.begun.Compare(b.begun), cmp.Compare(a.timeline.Cut, b.timeline.Cut),
+			cmp.Compare(a.timeline.Cluster, b.timeline.Cluster))
+	})
+	return first.how + " timeline " + first.timeline.String()
 }
 
 // isOlder reports whether the timeline's own cluster was restored after s.
