@@ -3,7 +3,10 @@ package membership
 import (
 	"errors"
 	"fmt"
+	"net"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"etcd-steward/internal/address"
@@ -142,7 +145,8 @@ func (c *Cluster) Member(id ID) (Member, bool) {
 	return c.Members[i], true
 }
 
-// Find returns the member with this hexadecimal ID, name, peer URL or client URL.
+// Find returns the member with this hexadecimal ID, name, peer URL or client URL. If there is none, it tries
+// a decimal ID, host:port and an IP address.
 func (c *Cluster) Find(who string) (Member, error) {
 	var id ID
 	hex := id.UnmarshalText([]byte(strings.TrimPrefix(strings.ToLower(who), "0x"))) == nil
@@ -152,6 +156,9 @@ func (c *Cluster) Find(who string) (Member, error) {
 			address.In(m.ClientURLs, who) {
 			found = append(found, m)
 		}
+	}
+	if found == nil {
+		found = slices.DeleteFunc(slices.Clone(c.Members), func(m Member) bool { return !m.alsoKnownAs(who) })
 	}
 	switch len(found) {
 	case 1:
@@ -163,6 +170,19 @@ func (c *Cluster) Find(who string) (Member, error) {
 			hint.F("{steward member list}"))
 	}
 	return Member{}, fail.New(fail.Usage, fmt.Errorf("%q is ambiguous: %s", who, list(found)), "pass its ID")
+}
+
+// alsoKnownAs reports whether other programs name the member so, as etcdctl's alarm list and JSON do.
+func (m Member) alsoKnownAs(who string) bool {
+	if strings.TrimPrefix(who, "memberID:") == strconv.FormatUint(uint64(m.ID), 10) {
+		return true
+	}
+	ip := net.ParseIP(who)
+	return slices.ContainsFunc(slices.Concat(m.PeerURLs, m.ClientURLs), func(own string) bool {
+		u, err := url.Parse(own)
+		return err == nil && (address.IsHostPort(who) && address.Same(own, u.Scheme+"://"+who) ||
+			ip != nil && ip.Equal(net.ParseIP(u.Hostname())))
+	})
 }
 
 func list(members []Member) string {
