@@ -47,7 +47,7 @@ func newTransport(opts S3Options, limits pace.Limits) (http.RoundTripper, error)
 			return nil, fmt.Errorf("read the CA file: %w", err)
 		}
 		pool := x509.NewCertPool()
-		if !pool.AppendCertsFromPEM(pem) {
+		if !pool.AppendCertsFromPEM(input.Text(pem)) {
 			return nil, errors.New("CA file " + opts.CAFile + " has no PEM certificate")
 		}
 		t.TLSClientConfig.RootCAs = pool

@@ -13,7 +13,7 @@ import (
 // which otherwise needs a machine.
 func losses() {
 	o := &lossOptions{patience: time.Hour}
-	runAlone(&command.Spec{Run: o.run, Flags: append(o.point.Flags(), command.GoDuration(&o.patience, "patience", ""))})
+	runAlone(&command.Spec{Run: o.run, Flags: append(o.point.Flags(), command.Duration(&o.patience, "patience", ""))})
 }
 
 type lossOptions struct {

@@ -143,7 +143,7 @@ func (c *Config) readSecret(field, path string) (secret, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s: read %s: %w", c.origin(field), field, err)
 	}
-	line := strings.TrimRight(string(text), "\r\n")
+	line := strings.TrimRight(string(input.Text(text)), "\n")
 	if line == "" || strings.ContainsAny(line, "\r\n\x00") {
 		return "", fail.New(fail.Usage, fmt.Errorf("%s: %s: %s must hold one line", c.origin(field), field,
 			path), "")

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/config/schedule"
+	"etcd-steward/internal/input"
 )
 
 // shortest is the lower bound of every duration: less is a number with the wrong unit.
@@ -33,7 +34,7 @@ func (c *checker) reject(path, format string, args ...any) {
 }
 
 // check returns every problem that concerns both programs.
-func (c *Config) check() Problems {
+func (c *Config) check(etcdLater bool) Problems {
 	k := &checker{Config: c}
 	k.checkStore("", c.Store)
 	k.checkS3("s3", c.S3)
@@ -52,7 +53,11 @@ func (c *Config) check() Problems {
 	for i := range c.Clusters {
 		cl := &c.Clusters[i]
 		k.checkName(cl, seen)
-		k.checkConnection(cl)
+		connection := &checker{Config: c, problems: cl.unusable}
+		connection.checkConnection(cl)
+		if cl.unusable = connection.problems; !etcdLater {
+			k.problems = append(k.problems, cl.unusable...)
+		}
 		k.checkSnapshot(cl)
 		k.checkChanges(cl)
 		k.checkHealth(cl)
@@ -77,12 +82,19 @@ func (c *Config) check() Problems {
 	}
 	k.checkWord("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.checkWord("log.format", c.Log.Format, "text", "json")
+	k.checkPaths()
+	return k.problems
+}
+
+func (c *checker) checkPaths() {
 	for _, f := range c.fileFields() {
-		if f.path != "" && !filepath.IsAbs(f.path) && c.origin(f.field).Kind == originFile {
-			k.reject(f.field, "%q is not an absolute path", f.path)
+		switch {
+		case input.HoldsKey(f.path):
+			c.reject(f.field, "%v", input.ErrKeyAsPath)
+		case f.path != "" && !filepath.IsAbs(f.path) && c.origin(f.field).Kind == originFile:
+			c.reject(f.field, "%q is not an absolute path", f.path)
 		}
 	}
-	return k.problems
 }
 
 func (c *checker) checkWord(field, got string, want ...string) {
@@ -219,8 +231,10 @@ func (c *checker) checkConnection(cl *Cluster) {
 			"not applicable to plain http endpoints")
 	}
 	c.checkPair(at+".tls", "cert", "key", cl.TLS.Cert != "", cl.TLS.Key != "")
-	switch {
-	case cl.Username != "" && cl.PasswordFile == "" && cl.password == "":
+	switch lacking := cl.Username != "" && cl.PasswordFile == "" && cl.password == ""; {
+	case lacking && c.overridden(at+".username"):
+		c.reject(at+".username", "requires a password: set ETCDCTL_PASSWORD, or pass --password-file")
+	case lacking:
 		c.reject(at+".username", "requires password_file")
 	case cl.Username == "" && cl.PasswordFile != "" && c.given(at+".password_file"):
 		c.reject(at+".password_file", "requires username")

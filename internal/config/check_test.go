@@ -59,8 +59,8 @@ func TestErrors(t *testing.T) {
 			`2: clusters[0].changes.segment: invalid size "8": want for example 64KiB, 8MiB or 1GiB`,
 		},
 		{
-			"size of another unit", "clusters:\n- changes: {segment: 8MB}\n",
-			`2: clusters[0].changes.segment: invalid size "8MB": want for example 64KiB, 8MiB or 1GiB`,
+			"size of another unit", "clusters:\n- changes: {segment: 8MX}\n",
+			`2: clusters[0].changes.segment: invalid size "8MX": want for example 64KiB, 8MiB or 1GiB`,
 		},
 		{
 			"segment", "clusters:\n- changes: {segment: 1GiB}\n",
@@ -107,12 +107,20 @@ func TestErrors(t *testing.T) {
 			`3: found character that cannot start any token (quote a value that begins with @ or with *: "@daily")`,
 		},
 		{
+			"unquoted star", "clusters:\n- verify:\n    schedule: */30 * * * *\n",
+			`3: did not find expected alphabetic or numeric character (quote a value that begins with @ or with *: "@daily")`,
+		},
+		{
+			"a key for its file", "encryption: {identity_file: AGE-SECRET-KEY-1" + strings.Repeat("Q", 58) + "}",
+			`1: encryption.identity_file: a secret key was passed instead of the name of its file`,
+		},
+		{
 			"tab", "log:\n\tlevel: info\n",
 			`2: found character that cannot start any token (quote a value that begins with @ or with *: "@daily")`,
 		},
 		{
-			"not true", "s3: {path_style: yes}\nstore: s3://b\n",
-			`1: s3.path_style: "yes" is not true or false`,
+			"not true", "s3: {path_style: maybe}\nstore: s3://b\n",
+			`1: s3.path_style: "maybe" is not true or false`,
 		},
 		{
 			"no number", "clusters:\n- retention: {daily: many}\n",
@@ -164,7 +172,7 @@ func TestErrors(t *testing.T) {
 			`2: s3.object_lock.days: 99999 is not between 1 and 36500`,
 		},
 		{
-			"endpoint", "s3: {endpoint: s3.example.org}\n",
+			"endpoint", "s3: {endpoint: s3.example.org/bucket}\n",
 			`1: s3.endpoint: want a URL such as https://s3.example.org, without credentials`,
 		},
 		{
@@ -214,8 +222,8 @@ func TestErrors(t *testing.T) {
 			`6: clusters[2].endpoints: required when there are several clusters`,
 		},
 		{
-			"endpoint of etcd", "clusters:\n- name: a\n  endpoints:\n  - 127.0.0.1:2379\n",
-			`3: clusters[0].endpoints: "127.0.0.1:2379": want a URL such as https://127.0.0.1:2379`,
+			"endpoint of etcd", "clusters:\n- name: a\n  endpoints:\n  - 127.0.0.1\n",
+			`3: clusters[0].endpoints: "127.0.0.1": want a URL such as https://127.0.0.1:2379`,
 		},
 		{
 			"mixed", "clusters:\n- endpoints: ['https://a:1', 'http://b:1']\n",
@@ -243,8 +251,8 @@ func TestErrors(t *testing.T) {
 			`3: clusters[0].snapshot.schedule: schedule "0 0 30 2 *" never fires: no such date exists`,
 		},
 		{
-			"bad cron", "clusters:\n- prune: {schedule: daily}\n",
-			`2: clusters[0].prune.schedule: schedule "daily": expected 5 to 6 fields, found 1: [daily]`,
+			"bad cron", "clusters:\n- prune: {schedule: often}\n",
+			`2: clusters[0].prune.schedule: schedule "often": expected 5 to 6 fields, found 1: [often]`,
 		},
 		{
 			"zone", "clusters:\n- snapshot:\n    timezone: Mars/Base\n",

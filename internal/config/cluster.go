@@ -1,12 +1,13 @@
 package config
 
 import (
+	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,13 +16,17 @@ import (
 	"etcd-steward/internal/config/schedule"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/rootdir"
 )
+
+// CheckEtcd returns the errors that [Options.CheckEtcdLater] has left.
+func (cl *Cluster) CheckEtcd() error {
+	return fail.New(fail.Usage, slices.Clone(cl.unusable).err(), "")
+}
 
 // Etcd returns how to connect to the cluster. It reads the TLS files and the password file.
 func (cl *Cluster) Etcd() (snapshot.Cluster, error) {
-	if cl.ambiguous != nil {
-		return snapshot.Cluster{}, cl.ambiguous
+	if err := cmp.Or(cl.CheckEtcd(), cl.ambiguous); err != nil {
+		return snapshot.Cluster{}, err
 	}
 	c, at := cl.config, cl.at
 	out := snapshot.Cluster{Local: cl.Snapshot.Member == "local", Access: probe.Access{
@@ -61,30 +66,18 @@ func (c *Config) clientTLS(t TLS, at string) (*tls.Config, error) {
 	if err := c.checkSecret(t.secret(strings.TrimSuffix(at, ".tls"))); err != nil {
 		return nil, err
 	}
-	if _, err := rootdir.KeyPair(t.Cert, t.Key); err != nil {
-		return nil, c.fileError(at+".cert", err)
+	if _, err := c.readPair(at, t.Cert, t.Key); err != nil {
+		return nil, err
 	}
 	out.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		pair, err := rootdir.KeyPair(t.Cert, t.Key)
+		pair, err := c.readPair(at, t.Cert, t.Key)
 		if err != nil {
-			return nil, fmt.Errorf("client certificate: %w", err)
+			// By now it is a failure of the connection, and no longer one of usage.
+			return nil, fmt.Errorf("client certificate: %w", errors.Unwrap(err))
 		}
-		return &pair, nil
+		return pair, nil
 	}
 	return out, nil
-}
-
-// readPool reads the bundle of CAs that a field names.
-func (c *Config) readPool(field, path string) (*x509.CertPool, error) {
-	pem, err := rootdir.ReadNamed(path, rootdir.MaxPEM)
-	if err != nil {
-		return nil, c.fileError(field, err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, c.fileError(field, fmt.Errorf("%s contains no PEM certificate", path))
-	}
-	return pool, nil
 }
 
 func (c *Config) fileError(field string, err error) error {

@@ -43,7 +43,7 @@ func TestEtcd(t *testing.T) {
 		},
 		{
 			"junk for a key", block(ca.File, one.Cert, junk),
-			"5: clusters[0].tls.cert: tls: failed to find any PEM data in key input",
+			"6: clusters[0].tls.key: " + junk + " contains no PEM private key",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

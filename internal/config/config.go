@@ -96,6 +96,9 @@ type Cluster struct {
 	password  secret  // from ETCDCTL_USER or ETCDCTL_PASSWORD
 	config    *Config // that contains it
 	at        string  // its field path: clusters[0]
+
+	unusable      Problems // of the connection's settings
+	schemeAssumed bool     // the endpoints were written as host:port
 }
 
 // TLS names the files of an etcd client. They are read at every handshake, so renewed certificates need no

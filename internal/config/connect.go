@@ -85,9 +85,9 @@ func (c *Config) recipientsFile(path string) ([]string, error) {
 		return nil, c.fileError(field, err)
 	}
 	var keys []string
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(input.Text(text))) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			keys = append(keys, line)
+			keys = append(keys, strings.TrimPrefix(line, "Public key: ")) // as age-keygen prints it
 		}
 	}
 	if _, err := envelope.ParseRecipients(keys); err != nil {

@@ -27,12 +27,15 @@ type Rate Size
 const rateMin = 256 << 10
 
 func parseRate(text string) (Rate, error) {
-	if text == Rate(0).String() {
+	if strings.EqualFold(text, Rate(0).String()) {
 		return 0, nil
 	}
 	size, perSecond := strings.CutSuffix(text, "/s")
 	n, err := ParseSize(size)
-	if !perSecond || err != nil || n < rateMin {
+	if perSecond && err != nil {
+		return 0, fmt.Errorf("invalid rate %q: %w", text, err)
+	}
+	if !perSecond || n < rateMin {
 		return 0, fmt.Errorf("invalid rate %q: want at least %v, as in 20MiB/s, or unlimited", text,
 			Rate(rateMin))
 	}

@@ -8,7 +8,7 @@ func TestParseRate(t *testing.T) {
 			t.Errorf("%s: %v, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "0", "20MiB", "20MB/s", "255KiB/s", "-1MiB/s"} {
+	for _, text := range []string{"", "0", "20MiB", "20Mb/s", "255KiB/s", "-1MiB/s"} {
 		if got, err := parseRate(text); err == nil {
 			t.Errorf("%q is accepted as %v", text, got)
 		}

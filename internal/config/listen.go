@@ -7,7 +7,6 @@ import (
 	"net"
 
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/rootdir"
 )
 
 // ListenTLS protects the daemon's pages. A client needs the token in TokenFile or a certificate of ClientCA;
@@ -29,11 +28,7 @@ func (l ListenTLS) Authenticates() bool { return l.TokenFile != "" || l.ClientCA
 
 // Pair returns the daemon's certificate and key.
 func (l ListenTLS) Pair() (*tls.Certificate, error) {
-	pair, err := rootdir.KeyPair(l.Cert, l.Key)
-	if err != nil {
-		return nil, l.config.fileError("listen_tls.cert", err)
-	}
-	return &pair, nil
+	return l.config.readPair("listen_tls", l.Cert, l.Key)
 }
 
 // Token returns the bearer token; "" if none is configured.

@@ -49,6 +49,8 @@ type Options struct {
 	Etcd string
 	// NoEtcd is set by callers that never connect to etcd: detection is skipped.
 	NoEtcd bool
+	// CheckEtcdLater leaves errors in the settings of a connection to [Cluster.Etcd].
+	CheckEtcdLater bool
 	// Root is the root directory for detection instead of /.
 	Root string
 	// LookupEnv replaces os.LookupEnv.
@@ -97,7 +99,7 @@ func Resolve(opts Options) (*Config, error) {
 	if err := r.fillDefaults(); err != nil {
 		return nil, fail.New(fail.Usage, err, "")
 	}
-	if err := c.check().err(); err != nil {
+	if err := c.check(opts.CheckEtcdLater).err(); err != nil {
 		return nil, fail.New(fail.Usage, err, "")
 	}
 	return c.Stores().using(r.named), nil
@@ -170,11 +172,14 @@ func (r *resolver) fillDefaults() error {
 			return err
 		}
 	}
-	r.lowerSchemes()
+	r.respell()
 	r.dropS3()
 	r.applyCredentials()
 	if err := r.detect(); err != nil {
 		return err
+	}
+	for i := range r.Clusters {
+		r.settleConnection(&r.Clusters[i])
 	}
 	r.applyDefaults()
 	return nil
@@ -241,40 +246,6 @@ func (c *Config) userFile(variable, inHome, name string) string {
 		dir = filepath.Join(home, inHome)
 	}
 	return filepath.Join(dir, "steward", name)
-}
-
-// etcdctlVariables maps the variables of etcdctl(1) to fields.
-var etcdctlVariables = []struct{ name, field string }{
-	{"ETCDCTL_ENDPOINTS", "cluster.endpoints"},
-	{"ETCDCTL_CACERT", "cluster.tls.ca"},
-	{"ETCDCTL_CERT", "cluster.tls.cert"},
-	{"ETCDCTL_KEY", "cluster.tls.key"},
-	{"ETCDCTL_DIAL_TIMEOUT", "cluster.dial_timeout"},
-}
-
-// applyEtcdctl applies etcdctl's variables, unless they could belong to several clusters.
-func (r *resolver) applyEtcdctl() error {
-	cluster, err := r.Cluster(r.opts.Cluster)
-	if err != nil {
-		return nil //nolint:nilerr // callers that need the cluster get this error
-	}
-	for _, v := range etcdctlVariables {
-		if text, _ := r.lookup(v.name); text != "" {
-			if err := r.override(v.field, text, Origin{Kind: originEnvironment, Name: v.name}); err != nil {
-				return err
-			}
-		}
-	}
-	user, _ := r.lookup("ETCDCTL_USER")
-	if user == "" {
-		return nil
-	}
-	name, password, found := strings.Cut(user, ":")
-	if !found {
-		password, _ = r.lookup("ETCDCTL_PASSWORD")
-	}
-	cluster.password = secret(password)
-	return r.override("cluster.username", name, Origin{Kind: originEnvironment, Name: "ETCDCTL_USER"})
 }
 
 // override sets one field from outside the file.

@@ -47,7 +47,7 @@ func resolve(t *testing.T, text string, opts Options) (*Config, error) {
 
 // TestAllProblems: one run shows everything that is wrong, in the order of the file.
 func TestAllProblems(t *testing.T) {
-	_, err := resolve(t, "listne: x\nlog: {levl: x}\nlog: {}\nencryption:\n  none: 1\n", Options{})
+	_, err := resolve(t, "listne: x\nlog: {levl: x}\nlog: {}\nencryption:\n  none: 2\n", Options{})
 	var lines []string
 	for line := range strings.SplitSeq(err.Error(), "\n") {
 		_, after, _ := strings.Cut(line, "steward.yaml:")
@@ -57,7 +57,7 @@ func TestAllProblems(t *testing.T) {
 		`1: unknown field "listne" (did you mean "listen"?)`,
 		`2: unknown field "levl" in log (did you mean "level"?)`,
 		`3: duplicate field "log", first on line 2`,
-		`5: encryption.none: "1" is not true or false`,
+		`5: encryption.none: "2" is not true or false`,
 	}
 	if diff := cmp.Diff(want, lines); diff != "" {
 		t.Errorf("problems (-want +got):\n%s", diff)

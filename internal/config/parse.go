@@ -69,7 +69,7 @@ func (p *parser) syntax(err error) error {
 		}
 		text = m[2]
 	}
-	if strings.Contains(text, "cannot start any token") {
+	if strings.Contains(text, "cannot start any token") || strings.Contains(text, "expected alphabetic or numeric") {
 		text += ` (quote a value that begins with @ or with *: "@daily")`
 	}
 	p.problems.add(at, "%s", text)
@@ -90,7 +90,7 @@ func (p *parser) value(n *yaml.Node, v reflect.Value, path string) {
 		p.block(n, v, path)
 	case isList(v):
 		p.list(n, v, path)
-	case v.Kind() == reflect.Slice:
+	case v.Kind() == reflect.Slice && n.Kind != yaml.ScalarNode: // a scalar is read like a flag
 		p.words(n, v, path)
 	default:
 		p.leaf(n, v, path)

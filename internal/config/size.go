@@ -2,11 +2,11 @@ package config
 
 import (
 	"fmt"
-	"strconv"
-	"strings"
+
+	"etcd-steward/internal/human"
 )
 
-// Size is a number of bytes, written as a whole number of KiB, MiB or GiB.
+// Size is a number of bytes.
 type Size int64
 
 var sizeUnits = []struct {
@@ -14,23 +14,11 @@ var sizeUnits = []struct {
 	bytes Size
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 
-// ParseSize parses a size in KiB, MiB or GiB. MB is ambiguous and rejected.
+// ParseSize parses a size such as 8MiB.
 func ParseSize(text string) (Size, error) {
-	for _, u := range sizeUnits {
-		digits, ok := strings.CutSuffix(text, u.name)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseUint(digits, 10, 32)
-		if err == nil && n > 0 && Size(n) <= sizeMax/u.bytes {
-			return Size(n) * u.bytes, nil
-		}
-	}
-	return 0, fmt.Errorf("invalid size %q: want for example 64KiB, 8MiB or 1GiB", text)
+	n, err := human.ParseSize(text)
+	return Size(n), err
 }
-
-// sizeMax is more than any disk.
-const sizeMax Size = 1 << 60
 
 // String returns the short form that ParseSize accepts.
 func (s Size) String() string {

@@ -8,40 +8,17 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/human"
 )
 
 // Duration is a time.Duration that also reads days and weeks: 90s, 6h, 7d, 1d12h, 2w.
 type Duration time.Duration
 
-// longUnits are units that time.ParseDuration lacks.
-var longUnits = map[byte]time.Duration{'d': 24 * time.Hour, 'w': 7 * 24 * time.Hour}
-
 // ParseDuration parses a duration that is not negative. A number other than 0 needs a unit.
 func ParseDuration(text string) (Duration, error) {
-	rest, total := text, time.Duration(0)
-	for {
-		i := 0
-		for i < len(rest) && rest[i] >= '0' && rest[i] <= '9' {
-			i++
-		}
-		if i == 0 || i == len(rest) || longUnits[rest[i]] == 0 {
-			break
-		}
-		n, err := strconv.ParseInt(rest[:i], 10, 32)
-		if err != nil || time.Duration(n) > 1<<62/longUnits[rest[i]]-total/longUnits[rest[i]] {
-			return 0, fmt.Errorf("duration %q is too long", text)
-		}
-		total += time.Duration(n) * longUnits[rest[i]]
-		rest = rest[i+1:]
-	}
-	if rest == "" && total > 0 {
-		return Duration(total), nil
-	}
-	d, err := time.ParseDuration(rest)
-	if err != nil || d < 0 || total+d < 0 {
-		return 0, fmt.Errorf("invalid duration %q: want for example 90s, 6h, 7d or 2w", text)
-	}
-	return Duration(total + d), nil
+	d, err := human.ParseDuration(text)
+	return Duration(d), err
 }
 
 // String returns the short form that ParseDuration accepts.
@@ -100,12 +77,11 @@ func setLeaf(v reflect.Value, text string) error {
 		}
 		*p = int(n)
 	case *bool:
-		switch text {
-		case "true", "false":
-			*p = text == "true"
-		default:
-			return fmt.Errorf("%q is not true or false", text)
+		on, err := human.ParseBool(text)
+		if err != nil {
+			return err
 		}
+		*p = on
 	case *[]string:
 		*p = nil
 		for s := range strings.SplitSeq(text, ",") {

@@ -6,7 +6,7 @@ func TestDurations(t *testing.T) {
 	for text, want := range map[string]string{
 		"90s": "1m30s", "6h": "6h", "7d": "7d", "2w": "14d", "1d12h": "36h", "10s": "10s", "0": "0s",
 		"1h30m": "1h30m", "100ms": "100ms", "20m": "20m", "1w1d": "8d",
-		"-5s": "", "5": "", "": "", "d": "", "1y": "", "999999999999d": "", "99999999w": "", "1d-2h": "",
+		"-5s": "", "5": "", "": "", "d": "", "1y": "365d", "999999999999d": "", "99999999w": "", "1d-2h": "",
 		"9999d9999999h": "",
 	} {
 		d, err := ParseDuration(text)
@@ -25,11 +25,11 @@ func TestDurations(t *testing.T) {
 	}
 }
 
-// TestSizes: a size needs a unit that is unmistakable, and prints as it is read.
+// TestSizes: a size prints as it is read.
 func TestSizes(t *testing.T) {
 	for text, want := range map[string]Size{
 		"1KiB": 1 << 10, "8MiB": 8 << 20, "1GiB": 1 << 30, "1024MiB": 1 << 30, "100KiB": 100 << 10,
-		"": 0, "8": 0, "0MiB": 0, "-1MiB": 0, "8MB": 0, "8 MiB": 0, "1.5GiB": 0, "MiB": 0, "4294967295GiB": 0,
+		"": 0, "8": 0, "0MiB": 0, "-1MiB": 0, "8MB": 8e6, "8 MiB": 8 << 20, "1.5GiB": 3 << 29, "MiB": 0, "4294967295GiB": 0,
 		"99999999999MiB": 0,
 	} {
 		s, err := ParseSize(text)

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"etcd-steward/internal/host/cmdline"
 	"etcd-steward/internal/host/tree"
 	"etcd-steward/internal/host/yamledit"
@@ -89,7 +87,7 @@ func (f *finder) podFiles(dir string) map[string][]podFile {
 		text, err := f.Read(file)
 		key := file
 		var pod cmdline.Pod
-		if err == nil && yaml.Unmarshal(text, &pod) == nil && pod.Metadata.Name != "" {
+		if err == nil && yamledit.Decode(text, &pod) == nil && pod.Metadata.Name != "" {
 			key = podKey(&pod)
 		}
 		all[key] = append(all[key], podFile{file, text, err})
@@ -174,7 +172,7 @@ func (f *finder) noteCopies(e *Workload, files []podFile) {
 // held.
 func (f *finder) addManifest(text []byte, file, home string) error {
 	var pod cmdline.Pod
-	if err := yaml.Unmarshal(text, &pod); err != nil {
+	if err := yamledit.Decode(text, &pod); err != nil {
 		return fmt.Errorf("parse the manifest: %w", err)
 	}
 	for i, c := range pod.Spec.Containers {

@@ -86,6 +86,9 @@ const identityFileMax = input.MaxFile
 // A credential of systemd appears readable by its group, as systemd grants access with an ACL.
 func LoadIdentities(path string) ([]age.Identity, error) {
 	const advice = "pass the file with the secret key: --identity FILE"
+	if input.HoldsKey(path) {
+		return nil, fail.New(fail.Usage, fmt.Errorf("read identities: %w", input.ErrKeyAsPath), advice)
+	}
 	f, err := input.Open(path)
 	if err != nil {
 		return nil, fail.Hint(fmt.Errorf("read identities: %w", err), advice)
@@ -135,20 +138,28 @@ func parseIdentities(text []byte) ([]age.Identity, error) {
 			errors.New("it is encrypted; decrypt it first, for example: --identity <(age -d FILE)")
 	}
 	var ids []age.Identity
-	for i, line := range strings.Split(string(text), "\n") {
+	for i, line := range strings.Split(string(input.Text(text)), "\n") {
 		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
+		// age-keygen prints the public key on standard error, which a copy from the terminal includes.
+		if line == "" || line[0] == '#' || strings.HasPrefix(line, "Public key: age1") {
 			continue
 		}
 		var id age.Identity
 		var err error
 		switch {
+		case strings.HasPrefix(line, "age1"):
+			return nil, fmt.Errorf("line %d is not an age secret key, but a public one", i+1)
+		case strings.HasPrefix(line, "-----BEGIN"), strings.HasPrefix(line, "ssh-"):
+			return nil, fmt.Errorf("line %d is not an age secret key: SSH and TLS keys are not supported", i+1)
 		case strings.HasPrefix(line, "AGE-SECRET-KEY-PQ-1"):
 			id, err = age.ParseHybridIdentity(line)
 		case strings.HasPrefix(line, "AGE-PLUGIN-"):
 			id, err = parsePluginIdentity(line)
 		default:
 			id, err = age.ParseX25519Identity(line)
+		}
+		if err != nil && strings.Contains(strings.ToUpper(line), "AGE-SECRET-KEY-") {
+			return nil, fmt.Errorf("line %d is not an age secret key: it is truncated or mistyped, or has other text", i+1)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("line %d is not an age secret key", i+1)

@@ -33,17 +33,23 @@ type Schedule struct {
 	loc   *time.Location
 }
 
-// Parse parses five cron fields (six with seconds first), a descriptor such as @daily or @every 5m, or
-// "never". The fields are local time in loc. A schedule without a tick in five years is an error.
+// Parse parses five cron fields (six with seconds first), a descriptor such as @daily or @every 5m, an
+// interval, or "never". The fields are local time in loc. A schedule without a tick in five years is an
+// error.
 func Parse(text string, loc *time.Location) (Schedule, error) {
 	s := Schedule{text: strings.TrimSpace(text), loc: loc}
 	switch {
-	case s.text == Never:
-		return s, nil
 	case s.text == "":
 		return Schedule{}, errors.New("schedule is empty: want cron fields, @daily, @every 6h, or never")
 	case strings.Contains(s.text, "TZ="):
 		return Schedule{}, errors.New("time zone in schedule: set the field timezone instead")
+	}
+	respelled, err := respell(s.text)
+	if err != nil {
+		return Schedule{}, fmt.Errorf("schedule %q: %w", s.text, err)
+	}
+	if s.text = respelled; s.text == Never {
+		return s, nil
 	}
 	parsed, err := parser.Parse(s.text)
 	if err != nil {
@@ -77,7 +83,7 @@ func (s Schedule) parseEvery() (Schedule, error) {
 	return s, nil
 }
 
-// String returns the text that was parsed.
+// String returns the schedule in a spelling that all releases read.
 func (s Schedule) String() string { return s.text }
 
 // IsNever reports whether the schedule has no ticks.

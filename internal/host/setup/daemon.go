@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/unit"
@@ -98,7 +99,7 @@ func (c *Control) KeepDaemon(ctx context.Context, ca, tag string) error {
 
 // isClusterOf reports whether an entry of the configuration is the cluster of an etcd, or of the API servers.
 func isClusterOf(m *host.Machine, e *host.Workload, y *yamlText, at string) bool {
-	endpoints := etcdconf.Split(y.valueAt("clusters", at, "endpoints"))
+	endpoints := endpointURLs(y.valueAt("clusters", at, "endpoints"))
 	switch {
 	case e == nil || e.Program != "etcd":
 		return slices.ContainsFunc(endpoints, func(url string) bool {
@@ -111,13 +112,34 @@ func isClusterOf(m *host.Machine, e *host.Workload, y *yamlText, at string) bool
 	return e.Serves(endpoints)
 }
 
+// endpointURLs returns the endpoints of a configuration that has no TLS yet, where host:port means http.
+func endpointURLs(list string) []string {
+	urls := etcdconf.Split(address.LowerSchemes(list))
+	for i, url := range urls {
+		if address.IsHostPort(url) {
+			urls[i] = "http://" + url
+		}
+	}
+	return urls
+}
+
 // switchCluster changes an entry of the configuration. Files that it names would override credentials.
 func switchCluster(y *yamlText, at string, files [][2]string, credentials bool) {
-	for i := range y.countAt("clusters", at, "endpoints") {
-		item := []string{"clusters", at, "endpoints", strconv.Itoa(i)}
-		if url := y.valueAt(item...); withHTTPS(url) != url {
-			y.setValue(yamledit.FlowScalar(withHTTPS(url)), item...)
+	secure := func(path ...string) {
+		urls := endpointURLs(y.valueAt(path...))
+		for i := range urls {
+			urls[i] = withHTTPS(urls[i])
 		}
+		if list := strings.Join(urls, ","); list != y.valueAt(path...) {
+			y.setValue(yamledit.FlowScalar(list), path...)
+		}
+	}
+	items := y.countAt("clusters", at, "endpoints")
+	for i := range items {
+		secure("clusters", at, "endpoints", strconv.Itoa(i))
+	}
+	if items == 0 { // written without brackets
+		secure("clusters", at, "endpoints")
 	}
 	if credentials {
 		y.removeKey("clusters", at, "tls")

@@ -14,13 +14,13 @@ import (
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/host/yamledit"
 )
 
 // Relaunch calls change, which may edit the workload's files or be nil, and restarts the workload once. It
@@ -144,7 +144,7 @@ func (r *podRestart) checkKubelet(ctx context.Context) error {
 // samePod reports whether two manifests differ at most in their layout, which the kubelet ignores.
 func samePod(a, b []byte) bool {
 	var x, y any
-	return yaml.Unmarshal(a, &x) == nil && yaml.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
+	return yamledit.Decode(a, &x) == nil && yamledit.Decode(b, &y) == nil && reflect.DeepEqual(x, y)
 }
 
 // restartMark is the path of the annotation that makes a pod a new one for the kubelet. Ending the process

@@ -92,5 +92,6 @@ func (y *yamlText) removeKey(at ...string) {
 	d, parent := y.locateNode(at[:len(at)-1]...)
 	if n := yamledit.Field(parent, at[len(at)-1]); n != nil {
 		y.text, y.err = d.Remove(parent.Content[slices.Index(parent.Content, n)-1], n)
+		y.removeKey(at...) // an earlier key of the same name would count now
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/address"
 )
 
 // targetStore is the store that a command writes to, beside the one that it reads.
@@ -54,6 +55,7 @@ func (t *targetStore) openRepository(ctx context.Context, s *command.Session, fr
 			*field = *flag
 		}
 	}
+	sc.S3.Endpoint = address.ServerURL(sc.S3.Endpoint)
 	st, err := store.Open(ctx, sc)
 	if err != nil {
 		return nil, fmt.Errorf("--to: %w", err)

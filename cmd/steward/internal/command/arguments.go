@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/xrash/smetrics"
 
@@ -14,9 +15,18 @@ import (
 // parser itself stops at the first argument. `help X` is `X --help`, whatever else the line has.
 func (t *Tree) sort(args []string) (*sortedLine, error) {
 	l, onlyHelp := &sortedLine{command: t.Root}, false
+	args = slices.Clone(args)
 	for i := 0; i < len(args); i++ {
-		arg, name := args[i], argv.Name(args[i])
+		arg := args[i]
 		isFlag := len(arg) > 1 && arg[0] == '-' && (arg[1] < '0' || arg[1] > '9') // -15m is a time
+		if isFlag {
+			respelled, err := t.respellFlag(args[i:])
+			if err != nil {
+				return nil, err
+			}
+			arg, args[i] = respelled, respelled
+		}
+		name := argv.Name(arg)
 		switch {
 		case arg == "--":
 			l.rest = append(l.rest, args[i+1:]...)
@@ -34,7 +44,7 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 		case arg == "help":
 			onlyHelp = true
 		case l.command.Find(arg) == nil:
-			return nil, l.command.unknownCommand(arg)
+			return nil, l.command.unknownCommand(args[i:])
 		default:
 			l.command = l.command.Find(arg)
 		}
@@ -47,10 +57,14 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 
 var helpFlags = map[string]helpLevel{"h": shortHelp, "help": shortHelp, "help-all": fullHelp}
 
-func (s *Spec) unknownCommand(name string) error {
-	advice := s.helpCommand()
+// unknownCommand returns the error for the first of words.
+func (s *Spec) unknownCommand(words []string) error {
+	name, advice := words[0], s.helpCommand()
 	if best := Resembling(name, s.CommandNames()); best != "" {
 		advice = hint.F("did you mean `{%s %s %s}`?", program, s.path, best)
+	}
+	if len(s.path) == 0 {
+		advice = equivalentOf(words).Or(advice)
 	}
 	return fail.New(fail.Usage, fmt.Errorf("unknown command `%s %s`", s.fullName(), name), advice)
 }

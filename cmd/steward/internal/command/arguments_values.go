@@ -46,6 +46,8 @@ func (l sortedLine) checkFlagValues() error {
 		case err == nil:
 		case f == nil:
 			return fail.New(fail.Usage, err, l.command.helpCommand())
+		case f.Name() == "cluster" && v.err != nil && l.command.Uses&Etcd != 0:
+			return fail.New(fail.Usage, err, "pass the cluster's NAME; unlike etcdctl, steward finds all members without this flag")
 		default:
 			return fail.New(fail.Usage, err, f.label()+": "+l.command.describe(f))
 		}

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
 )
 
@@ -39,7 +40,7 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 
 // sentence returns an error's text, safe for a terminal. Problems of a configuration have a line each.
 func sentence(err error) string {
-	lines := strings.Split(err.Error(), "\n")
+	lines := strings.Split(input.HideKeys(err.Error()), "\n")
 	for i, line := range lines {
 		lines[i] = term.Clean(line)
 	}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/human"
 )
 
 // A Flag fills a variable, whose value at the declaration is the default. In its usage, a word in
@@ -52,7 +54,11 @@ func String(v *string, name, usage string) *Flag {
 
 // Bool declares a flag without a value.
 func Bool(v *bool, name, usage string) *Flag {
-	return standardFlag((*flag.FlagSet).BoolVar, v, name, usage)
+	f := newFlag(v, (*truth)(v), name, usage)
+	if *v {
+		f.defaultText = "true"
+	}
+	return f
 }
 
 // Int declares a flag with a number.
@@ -72,11 +78,6 @@ func Duration(v *time.Duration, name, usage string) *Flag {
 		f.defaultText = v.String()
 	}
 	return f
-}
-
-// GoDuration declares a flag in the syntax of [time.ParseDuration]. New flags use [Duration].
-func GoDuration(v *time.Duration, name, usage string) *Flag {
-	return standardFlag((*flag.FlagSet).DurationVar, v, name, usage)
 }
 
 // List declares a flag that may be repeated, and whose values may be lists with commas. It cannot have an
@@ -147,6 +148,19 @@ func Variables(flags []*Flag) (all []Variable) {
 	}
 	return all
 }
+
+// truth is the value of a switch, which --flag=no turns off.
+type truth bool
+
+func (t *truth) Set(text string) error {
+	on, err := human.ParseBool(text)
+	*t = truth(on)
+	return err
+}
+
+func (t *truth) String() string { return strconv.FormatBool(bool(*t)) }
+
+func (*truth) IsBoolFlag() bool { return true }
 
 type list struct {
 	items *[]string

@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/internal/argv"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
 )
 
 // flagOf returns the flag that fills a variable; nil if this command has none.
@@ -102,6 +103,9 @@ func (c *Call) spell(f *Flag, value string) []string {
 	if f.Placeholder() == "" {
 		return []string{strings.TrimSuffix(name+"="+value, "=true")}
 	}
+	if f.variable == &c.Flags.User && c.Flags.PasswordFile == "" {
+		value, _, _ = strings.Cut(value, ":") // without the password
+	}
 	if f.variable == &c.Flags.Store && c.Configured != nil && c.Configured.Config != nil {
 		// The command may be typed in another directory.
 		if abs, err := c.Configured.Config.Stores().Absolute(value); err == nil {
@@ -129,7 +133,9 @@ func (c *Call) StoreArgs() (words []string) {
 func (c *Call) CommonArgs() []string {
 	words := c.StoreArgs()
 	for _, file := range c.IdentityFiles() {
-		words = append(words, "--identity", file)
+		if !input.HoldsKey(file) {
+			words = append(words, "--identity", file)
+		}
 	}
 	return append(words, c.RepeatEach(&c.Flags.Trust, &c.Flags.AllowUnsigned)...)
 }

@@ -60,6 +60,7 @@ func (s *Spec) wrongFlag(err error) error {
 		if best := Resembling(name, names); best != "" {
 			advice = hint.F("did you mean --%s? `%s` lists all flags", best, advice)
 		}
+		advice = hint.Plain(foreignFlags[name]).Or(advice)
 		err = fmt.Errorf("`%s` has no flag --%s", s.fullName(), name)
 	}
 	return fail.New(fail.Usage, err, advice)

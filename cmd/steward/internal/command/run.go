@@ -91,6 +91,7 @@ func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session
 		err = InferEtcd(s)
 	}
 	if err == nil {
+		s.noteEtcdctlHabits()
 		err = run(ctx, s)
 	}
 	s.Bars.Close(err == nil)

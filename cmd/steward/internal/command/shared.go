@@ -24,6 +24,7 @@ const (
 	Spool                            // --spool-dir
 	State                            // --state-dir
 	DryRun                           // --dry-run
+	unlisted                         // only the man page shows them
 	general                          // used by every command
 
 	Reading  = Store | Opening | Signatures
@@ -49,6 +50,7 @@ type Shared struct {
 
 	Endpoints                             []string
 	CACert, Cert, Key, User, PasswordFile string
+	DialTimeout                           time.Duration
 }
 
 func (f *Flag) in(g Groups) *Flag {
@@ -95,6 +97,8 @@ func (s *Shared) flags() []*Flag {
 		Bool(&s.Yes, "yes", "do not ask for confirmation").Alias("y").in(Asking),
 		String(&s.Store, "store", "`URL` of the store: s3://bucket/prefix, a directory, or the name of a copy").
 			Sets("store").orEnv("STEWARD_STORE").in(general).carriedTo(Store),
+		Duration(&s.DialTimeout, "dial-timeout", "`DURATION` allowed to connect to etcd [$ETCDCTL_DIAL_TIMEOUT]").
+			Sets("cluster.dial_timeout").in(unlisted).carriedTo(Etcd),
 	}, s.s3Flags(), s.keyFlags(), s.etcdFlags())
 }
 

@@ -46,6 +46,7 @@ func NewTree(root *Spec, env Env) *Tree {
 	env.Stdin = cmp.Or[io.Reader](env.Stdin, strings.NewReader(""))
 	env.Stdout, env.Stderr = cmp.Or(env.Stdout, io.Discard), cmp.Or(env.Stderr, io.Discard)
 	env.AuditLimit = cmp.Or(env.AuditLimit, defaultAuditLimit)
+	env.Sources.CheckEtcdLater = true // etcdctl's variables must not stop a command that needs no etcd
 	if env.Machine == nil {
 		env.Machine = func() *host.Machine { return host.Detect(cmp.Or(env.Sources.Root, "/")) }
 	}
@@ -83,6 +84,9 @@ func (t *Tree) Parse(args ...string) (*Call, error) {
 	if err == nil {
 		err = cmp.Or(l.checkFlagValues(), l.checkArguments())
 	}
+	if err == nil {
+		err = l.adoptHabits()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +95,11 @@ func (t *Tree) Parse(args ...string) (*Call, error) {
 		Env: t.env, Flags: t.shared, Arguments: l.rest,
 		tree: t, spec: l.command, help: l.help, given: map[*Flag]bool{},
 	}
-	return c, c.parseFlags(l.flags)
+	err = c.parseFlags(l.flags)
+	if c.Flags.Output == "simple" { // etcdctl's default
+		c.Flags.Output = "table"
+	}
+	return c, err
 }
 
 // Run executes a command line, without the program's name. It prints any error, and returns the exit code.

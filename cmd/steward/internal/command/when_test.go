@@ -38,6 +38,7 @@ func TestParseWhen(t *testing.T) {
 		"-1d12h":                           ago(36 * time.Hour),
 		"-0s":                              now,
 		"0s":                               now,
+		"500 ms ago":                       ago(500 * time.Millisecond),
 		"now":                              now,
 		"15m ago":                          ago(15 * time.Minute),
 		"10 minutes ago":                   ago(10 * time.Minute),
@@ -54,9 +55,9 @@ func TestParseWhen(t *testing.T) {
 		}
 	}
 	for _, in := range []string{
-		"", "15m", "yesterday", "2026-03-04", "+1h", "ago", "10 ago", "10 months ago",
+		"", "15m", "+1h", "ago", "10 ago", "10 months ago",
 		"in 5 minutes", "1 30 minutes ago", "2026-13-04 10:00", "25:00", "--5m",
-		"today 23:00", "tomorrow 11:00", "Feb 29 10:00:00", "500 ms ago", "30501 weeks ago", "-", " ago",
+		"today 23:00", "tomorrow 11:00", "Feb 29 10:00:00", "30501 weeks ago", "-", " ago",
 	} {
 		if got, err := ParseWhen(in, now); fail.ExitCode(err) != fail.Usage || fail.HintOf(err) == "" {
 			t.Errorf("%q: got %v (%v), want wrong usage", in, got, err)

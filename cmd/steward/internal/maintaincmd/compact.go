@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/human"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/maintain"
 )
@@ -99,9 +100,12 @@ func (o *compactOptions) parseRule(c *command.Call,
 		return rule, 0, nil
 	}
 	if rule.Keep, err = strconv.ParseInt(keep, 10, 64); err != nil {
-		age, err = time.ParseDuration(keep)
+		if age, err = human.ParseDuration(keep); err != nil {
+			return rule, 0, c.Usage("--keep takes a number of revisions or a duration: %v", err)
+		}
+		rule.Keep = 0
 	}
-	if err != nil || age < 0 || rule.Keep < 0 || rule.Keep == 0 && age == 0 && keep != "0" {
+	if rule.Keep < 0 || rule.Keep == 0 && age == 0 && keep != "0" {
 		return rule, 0, c.Usage("--keep %s: want a number of revisions or a duration, as in 10000 or 30m",
 			keep)
 	}

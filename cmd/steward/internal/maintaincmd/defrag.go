@@ -57,8 +57,8 @@ type defragAnswer struct {
 func (o *defragOptions) parseRule(c *command.Call) (maintain.Rule, error) {
 	r := maintain.Rule{All: o.all}
 	size, err := config.ParseSize(o.minSize)
-	if err != nil || size < 1 {
-		return r, c.Usage("--min-size %s: want a size, as in 100MiB", o.minSize)
+	if err != nil {
+		return r, c.Usage("--min-size: %v", err)
 	}
 	r.MinSize = int64(size)
 	share := o.minFragmentation // 45, 45% or 0.45

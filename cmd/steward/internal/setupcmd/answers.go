@@ -265,5 +265,5 @@ func (u *setupRun) readSecretFile(ctx context.Context, flag *string) (string, er
 	if err != nil {
 		return "", u.Usage("%s: %v", u.FlagName(flag), err)
 	}
-	return string(text), nil
+	return string(input.Text(text)), nil
 }

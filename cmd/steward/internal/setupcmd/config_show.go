@@ -53,6 +53,11 @@ func configShow(_ context.Context, s *command.Session) error {
 	if out.PublicKey, err = cfg.PublicKey(); err != nil {
 		s.Note("warning: signing key of this machine: %v", err)
 	}
+	for i := range cfg.Clusters {
+		if err := cfg.Clusters[i].CheckEtcd(); err != nil {
+			s.Note("warning: %s", strings.ReplaceAll(err.Error(), "\n", "; "))
+		}
+	}
 	if !s.JSON() {
 		if out.File == "" {
 			s.Note("no configuration file (%s)", config.DefaultPath)

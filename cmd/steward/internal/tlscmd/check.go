@@ -89,6 +89,9 @@ func collectRoles(ctx context.Context, s *command.Session) (roles []check.Role, 
 		}
 	}
 	if cl, err := s.Cluster(); err == nil {
+		if err := cl.CheckEtcd(); err != nil {
+			return nil, err
+		}
 		o.Endpoints, o.TLS = cl.Endpoints, cl.TLS
 	} else if s.ClusterName() != "" {
 		return nil, err

@@ -1,12 +1,10 @@
 package tlscmd
 
 import (
-	"strconv"
-	"strings"
 	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/config"
+	"etcd-steward/internal/human"
 )
 
 func roleFlag(roles *[]string) *command.Flag {
@@ -38,17 +36,14 @@ func parseValidity(c *command.Call, typed string) (time.Duration, error) {
 	if typed == "" {
 		return 0, nil
 	}
-	text := typed
-	if number, ok := strings.CutSuffix(text, "y"); ok {
-		if years, err := strconv.ParseUint(number, 10, 16); err == nil {
-			text = strconv.FormatUint(years*365, 10) + "d"
-		}
+	d, err := human.ParseDuration(typed)
+	if err != nil {
+		return 0, c.Usage("--validity: %v", err)
 	}
-	d, err := config.ParseDuration(text)
-	if err != nil || time.Duration(d) < time.Second {
+	if d < time.Second {
 		return 0, c.Usage("--validity %s: want a duration such as 12h, 90d or 2y", typed)
 	}
-	return time.Duration(d), nil
+	return d, nil
 }
 
 // rejectFlags returns an error if one of the flags is set.

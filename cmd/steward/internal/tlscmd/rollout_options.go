@@ -50,7 +50,7 @@ func (o *rolloutOptions) flags(own ...*command.Flag) []*command.Flag {
 func (o *rolloutOptions) restartFlags(own ...*command.Flag) []*command.Flag {
 	clients, _ := o.kind.Flags()
 	return o.flags(slices.Concat(own, clients, []*command.Flag{
-		command.GoDuration(&o.observe, "observe", "`DURATION` of the search for clients"),
+		command.Duration(&o.observe, "observe", "`DURATION` of the search for clients"),
 		command.Bool(&o.noHold, "no-hold", "never delay client packets; some writes may fail"),
 	})...)
 }

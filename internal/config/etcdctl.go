@@ -1,0 +1,96 @@
+package config
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"etcd-steward/internal/address"
+)
+
+// etcdctlVariables maps the variables of etcdctl(1) to fields.
+var etcdctlVariables = []struct{ name, field string }{
+	{"ETCDCTL_ENDPOINTS", "cluster.endpoints"},
+	{"ETCDCTL_CACERT", "cluster.tls.ca"},
+	{"ETCDCTL_CERT", "cluster.tls.cert"},
+	{"ETCDCTL_KEY", "cluster.tls.key"},
+	{"ETCDCTL_DIAL_TIMEOUT", "cluster.dial_timeout"},
+}
+
+// applyEtcdctl applies etcdctl's variables, unless they could belong to several clusters.
+func (r *resolver) applyEtcdctl() error {
+	cluster, err := r.Cluster(r.opts.Cluster)
+	if err != nil {
+		return nil //nolint:nilerr // callers that need the cluster get this error
+	}
+	for _, v := range etcdctlVariables {
+		text, _ := r.lookup(v.name)
+		if text == "" || slices.ContainsFunc(r.opts.Flags, func(f Flag) bool { return f.Field == v.field }) {
+			continue
+		}
+		if err := r.override(v.field, text, Origin{Kind: originEnvironment, Name: v.name}); err != nil {
+			cluster.unusable.add(Origin{}, "%v", err)
+		}
+	}
+	user, _ := r.lookup("ETCDCTL_USER")
+	name, password, found := strings.Cut(user, ":")
+	if !found {
+		password, _ = r.lookup("ETCDCTL_PASSWORD")
+	}
+	if cluster.password = secret(password); user == "" {
+		return nil
+	}
+	return r.override("cluster.username", name, Origin{Kind: originEnvironment, Name: "ETCDCTL_USER"})
+}
+
+// respellEndpoints gives host:port the scheme of the other endpoints. Without any it assumes https, so that
+// this machine's client files are found, and leaves the decision to settleConnection.
+func (cl *Cluster) respellEndpoints() {
+	scheme := ""
+	for i, e := range cl.Endpoints {
+		cl.Endpoints[i] = address.LowerSchemes(e)
+		if own, _, has := strings.Cut(cl.Endpoints[i], "://"); has {
+			scheme = own
+		}
+	}
+	for i, e := range cl.Endpoints {
+		if address.IsHostPort(e) {
+			cl.Endpoints[i], cl.schemeAssumed = cmp.Or(scheme, "https")+"://"+e, scheme == ""
+		}
+	}
+}
+
+// settleConnection applies etcdctl's rules, once all sources were read: host:port uses TLS if there are files
+// for it, http:// uses no such files, and --user can have the password.
+func (c *Config) settleConnection(cl *Cluster) {
+	if cl.schemeAssumed && cl.TLS == (TLS{}) {
+		for i, e := range cl.Endpoints {
+			cl.Endpoints[i] = strings.Replace(e, "https://", "http://", 1)
+		}
+	}
+	if len(cl.Endpoints) > 0 && strings.HasPrefix(cl.Endpoints[0], "http://") {
+		for field, value := range map[string]*string{
+			"ca": &cl.TLS.CA, "cert": &cl.TLS.Cert, "key": &cl.TLS.Key, "server_name": &cl.TLS.ServerName,
+		} {
+			// A file that contradicts itself stays an error.
+			if at := cl.at + ".tls." + field; c.overridden(at) || c.overridden(cl.at+".endpoints") {
+				*value = ""
+				delete(c.origins, at)
+			}
+		}
+	}
+	name, password, has := strings.Cut(cl.Username, ":")
+	if file := cl.at + ".password_file"; has && c.overridden(cl.at+".username") && !c.overridden(file) {
+		cl.Username, cl.password, cl.PasswordFile = name, secret(password), ""
+		delete(c.origins, file)
+	}
+	if cl.Username == "" {
+		cl.password = ""
+	}
+}
+
+// overridden reports whether a flag or a variable has set a field.
+func (s *sources) overridden(path string) bool {
+	kind := s.origins[path].Kind
+	return kind == originFlag || kind == originEnvironment
+}

@@ -1,0 +1,49 @@
+package config
+
+import (
+	"strings"
+	"time"
+
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/config/schedule"
+	"etcd-steward/internal/human"
+)
+
+// respell gives the values of all sources the one spelling that comparisons and earlier releases expect.
+// Invalid values stay as they were typed, for check to report.
+func (c *Config) respell() {
+	respellStore(&c.Store, &c.S3)
+	for i := range c.Copies {
+		cp := &c.Copies[i]
+		respellStore(&cp.Store, &cp.S3)
+		respellSchedules(&cp.Schedule, &cp.Prune)
+	}
+	for i := range c.Clusters {
+		cl := &c.Clusters[i]
+		s := &cl.Snapshot
+		respellSchedules(&s.Schedule, &s.Compact, &cl.Prune.Schedule, &cl.Verify.Schedule, &cl.Verify.Deep,
+			&cl.Drill.Schedule)
+		if zone, err := human.LoadZone(s.Timezone); err == nil {
+			s.Timezone = zone.String()
+		}
+		s.Member = strings.ToLower(s.Member)
+		cl.respellEndpoints()
+	}
+	c.Log.Level, c.Log.Format = strings.ToLower(c.Log.Level), strings.ToLower(c.Log.Format)
+	if c.Log.Level == "warning" {
+		c.Log.Level = "warn"
+	}
+}
+
+func respellStore(url *string, s3 *S3) {
+	*url, s3.Endpoint = address.LowerSchemes(*url), address.ServerURL(s3.Endpoint)
+	s3.ObjectLock.Mode = strings.ToLower(s3.ObjectLock.Mode)
+}
+
+func respellSchedules(texts ...*string) {
+	for _, text := range texts {
+		if s, err := schedule.Parse(*text, time.UTC); err == nil {
+			*text = s.String()
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package input
+
+import (
+	"bytes"
+	"errors"
+	"regexp"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+var lineEnd = regexp.MustCompile(`\r+\n?`)
+
+// Text returns a file as Unix programs write it, also if it was saved on Windows: in UTF-8, without byte
+// order marks, and with line feeds.
+func Text(raw []byte) []byte {
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
+	if err != nil {
+		return raw
+	}
+	text = lineEnd.ReplaceAll(text, []byte("\n"))
+	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")) // of concatenated files
+}
+
+// ErrKeyAsPath is the error for a path for which [HoldsKey] is true. It does not repeat the key.
+var ErrKeyAsPath = errors.New("a secret key was passed instead of the name of its file")
+
+var secretKey = regexp.MustCompile(
+	`(?i:AGE-(SECRET-KEY|PLUGIN)-[\w-]*1[A-Z0-9]{20,})|-----BEGIN [A-Z ]*PRIVATE KEY-----(?s:.*)`)
+
+// HoldsKey reports whether a text contains an age identity or a private key in PEM.
+func HoldsKey(text string) bool { return secretKey.MatchString(text) }
+
+// HideKeys returns a message without the secret keys that it quotes.
+func HideKeys(message string) string { return secretKey.ReplaceAllString(message, "(secret key)") }
