@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -72,5 +73,37 @@ func TestRecordedThrough(t *testing.T) {
 	if got := recordedThrough([]marks.Recorded{{Timeline: line(1, 1)}}, &repo.Catalog{}, nil,
 		now); len(got) > 0 {
 		t.Errorf("a log without stored changes: %+v", got)
+	}
+}
+
+// TestSeveralRestores: cluster 7 was restored as 3, that as 9, and then 7 again, as 1.
+func TestSeveralRestores(t *testing.T) {
+	at := func(hour int) time.Time { return time.Date(2026, 12, 1, hour, 0, 0, 0, time.UTC) }
+	line := func(cluster object.ClusterID) object.Timeline { return object.Timeline{Cluster: cluster, Cut: 1} }
+	marked := []marks.Recorded{
+		{Timeline: line(1), Time: at(7)},
+		{Timeline: line(3), Time: at(3)},
+		{Timeline: line(7), Time: at(1)},
+		{Timeline: line(9), Time: at(5)},
+	}
+	a := AnyMoment{Recorded: recordedThrough(marked, &repo.Catalog{}, []repo.Successor{
+		{ClusterID: 1, Timeline: line(7), Restored: at(6)},
+		{ClusterID: 3, Timeline: line(7), Restored: at(2)},
+		{ClusterID: 9, Timeline: line(3), Restored: at(4)},
+	}, at(8))}
+	for _, m := range marked {
+		a.Windows = append(a.Windows, MomentWindow{Window: cover.Window{Timeline: m.Timeline}, Until: m.Time})
+	}
+	a.sortByTime()
+	for i, want := range []RecordedThrough{
+		{Timeline: line(7), Ended: "restored as timeline " + line(3).String()},
+		{Timeline: line(3), Ended: "restored as timeline " + line(9).String()},
+		{Timeline: line(9), Ended: "replaced by timeline " + line(1).String()},
+		{Timeline: line(1)},
+	} {
+		w, r := a.Windows[i], a.Recorded[i]
+		if w.Timeline != want.Timeline || r.Timeline != want.Timeline || r.Ended != want.Ended {
+			t.Errorf("row %d: %s, %s %q; want %s %q", i, w.Timeline, r.Timeline, r.Ended, want.Timeline, want.Ended)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"filippo.io/age"
+	"golang.org/x/text/encoding/unicode"
 
 	"etcd-steward/internal/fail"
 )
@@ -145,4 +146,22 @@ func TestNoIdentity(t *testing.T) {
 		}
 		noSecret(t, err, x.String(), y.String(), pq.String())
 	}
+}
+
+func TestIdentitiesAsSaved(t *testing.T) {
+	x := classic(t)
+	key := x.String()
+	wide, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(key + "\r\n")
+	for i, text := range []string{
+		"\ufeff" + key, wide, "# created\r" + key, "Public key: " + x.Recipient().String() + "\n" + key,
+	} {
+		if ids, err := ParseIdentities(text); err != nil || ids[0].(*age.X25519Identity).String() != key {
+			t.Errorf("form %d: %v", i, err)
+		}
+	}
+	_, err := LoadIdentities(key)
+	if fail.ExitCode(err) != fail.Usage {
+		t.Fatalf("a key for its file: %v", err)
+	}
+	noSecret(t, err, key)
 }

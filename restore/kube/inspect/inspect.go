@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,6 +36,8 @@ type Listing struct {
 	// FirstUnread is the error of the first.
 	Unread      int
 	FirstUnread error
+	// Unmatched are the queries without an object.
+	Unmatched []kube.Query
 }
 
 func (l *Listing) addUnread(o *kube.Object, err error) {
@@ -53,6 +56,13 @@ type printer interface {
 
 // Print writes the objects of a query. It leaves out internal ones, unless the query names their type.
 func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Options) (*Listing, error) {
+	return PrintEach(ctx, w, r, []kube.Query{q}, o)
+}
+
+// PrintEach writes the objects of several queries as one list. The queries have the same namespace.
+func PrintEach(ctx context.Context, w io.Writer, r *kube.Reader, queries []kube.Query, o Options,
+) (*Listing, error) {
+	q := commonQuery(queries)
 	l, out := &Listing{}, bufio.NewWriterSize(w, 64<<10)
 	var p printer
 	switch o.Format {
@@ -64,9 +74,38 @@ func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Opt
 	default:
 		p = &tablePrinter{Options: o, out: out, problems: &l.Problems, reader: r, query: q}
 	}
+	for _, q := range queries {
+		before := l.Printed
+		if err := l.printMatches(ctx, p, r, q); err != nil {
+			return nil, err
+		}
+		if l.Printed == before {
+			l.Unmatched = append(l.Unmatched, q)
+		}
+	}
+	if err := p.finish(); err != nil {
+		return nil, err
+	}
+	return l, out.Flush()
+}
+
+// commonQuery returns what queries agree on, which decides the form of their list.
+func commonQuery(queries []kube.Query) (common kube.Query) {
+	same := func(a, b kube.Type) bool { return a.String() == b.String() }
+	for i, q := range queries {
+		if i == 0 {
+			common = q
+		} else if common.Name = ""; !slices.EqualFunc(common.Types, q.Types, same) {
+			common.Types = nil
+		}
+	}
+	return common
+}
+
+func (l *Listing) printMatches(ctx context.Context, p printer, r *kube.Reader, q kube.Query) error {
 	for object, err := range r.Objects(ctx, q) {
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if object.Internal() && len(q.Types) == 0 {
 			continue
@@ -79,14 +118,11 @@ func Print(ctx context.Context, w io.Writer, r *kube.Reader, q kube.Query, o Opt
 		}
 		l.Problems.addProblem(object, object.Unserved(), "")
 		if err := p.printObject(object); err != nil {
-			return nil, err
+			return err
 		}
 		l.Printed++
 	}
-	if err := p.finish(); err != nil {
-		return nil, err
-	}
-	return l, out.Flush()
+	return nil
 }
 
 type namePrinter struct {

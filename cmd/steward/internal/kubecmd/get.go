@@ -27,8 +27,8 @@ type getOptions struct {
 func getCommand() *command.Spec {
 	o := new(getOptions)
 	return &command.Spec{
-		Name: "get", Summary: "print the objects of a restore point, as kubectl does", Args: "[TYPE] [NAME]",
-		Usage: "steward kube get [TYPE[,TYPE][/NAME] | TYPE NAME] [flags]",
+		Name: "get", Summary: "print the objects of a restore point, as kubectl does", Args: "[TYPE] [NAME...]",
+		Usage: "steward kube get [TYPE[,TYPE] [NAME...] | TYPE/NAME...] [flags]",
 		Help: `Reads the repository alone. YAML and JSON show the values of Secrets.
 Exits with 3 if nothing matches, or if requested content cannot be read.`,
 		Details: `Neither etcd nor an API server is used. By default it reads the newest restore point and the
@@ -52,7 +52,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if o.managedFields && output.Format != "yaml" && output.Format != "json" {
 		return s.Usage("--show-managed-fields needs -o yaml or -o json")
 	}
-	q, types, err := o.selection.parse(s.Call, strings.Join(s.Arguments, "/"))
+	queries, types, err := o.selection.parseSeveral(s.Call)
 	if err != nil {
 		return err
 	}
@@ -65,14 +65,17 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
-	if q.Types, err = resolveTypes(ctx, b.Reader, b.Discover, types); err != nil {
-		return err
-	}
-	if q.Namespace == "" && !o.selection.everywhere {
-		q.Namespace = "default"
+	for i := range queries {
+		q := &queries[i]
+		if q.Types, err = resolveTypes(ctx, b.Reader, b.Discover, types[i]); err != nil {
+			return err
+		}
+		if q.Namespace == "" && !o.selection.everywhere {
+			q.Namespace = "default"
+		}
 	}
 	s.Bars.Close(true)
-	l, err := inspect.Print(ctx, s.Stdout, b.Reader, q, output)
+	l, err := inspect.PrintEach(ctx, s.Stdout, b.Reader, queries, output)
 	if err != nil {
 		return err
 	}
@@ -81,8 +84,11 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 	case l.Unread > 0:
 		return command.Wanting(fail.AdviceOf(l.FirstUnread), "%s cannot be read",
 			term.Counted(l.Unread, "object", "objects"))
-	case l.Printed == 0:
-		return explainNoMatch(ctx, b, q)
+	case len(l.Unmatched) > 0:
+		for _, q := range l.Unmatched[1:] {
+			s.Note("warning: %q not found", q.Name)
+		}
+		return explainNoMatch(ctx, b, l.Unmatched[0])
 	}
 	return nil
 }

@@ -55,6 +55,28 @@ func (o *selection) parse(c *command.Call, arg string) (q kube.Query, types stri
 	return q, types, nil
 }
 
+// parseSeveral is parse for the arguments TYPE NAME..., or TYPE/NAME...
+func (o *selection) parseSeveral(c *command.Call) (queries []kube.Query, types []string, _ error) {
+	args, prefix := c.Arguments, ""
+	switch {
+	case len(args) == 0:
+		args = []string{""}
+	case len(args) > 1 && !strings.Contains(args[0], "/"):
+		args, prefix = args[1:], args[0]+"/"
+	}
+	for _, arg := range args {
+		q, list, err := o.parse(c, prefix+arg)
+		if err != nil {
+			return nil, nil, err
+		}
+		if q.Name == "" && len(args) > 1 {
+			return nil, nil, c.Usage("invalid argument %q: want TYPE/NAME, like the first", arg)
+		}
+		queries, types = append(queries, q), append(types, list)
+	}
+	return queries, types, nil
+}
+
 // resolveTypes returns the types of a list, which may be empty. Only if r lacks one does it call discover,
 // which reads all keys.
 func resolveTypes(ctx context.Context, r *kube.Reader, discover func(context.Context) error, list string,
