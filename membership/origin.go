@@ -40,7 +40,7 @@ type Origin struct {
 	Place Place
 	// Like is what a new member has in common with the etcd of this machine; may be nil.
 	Like *setup.Template
-	// Signs reports that this machine has the CA's key. A new member then gets the certificates that it lacks.
+	// Signs reports that this machine has the CA's key. A new member then gets its missing certificates.
 	Signs bool
 
 	cluster *Cluster // of the view, if it was read before

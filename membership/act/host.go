@@ -23,8 +23,8 @@ type Host struct {
 	Control *setup.Control
 	// Etcd is the name of the etcd that is meant; "": the only one.
 	Etcd string
-	// SetAside allows stopping an etcd of another cluster, and renaming existing data that are not known to be
-	// the removed member's.
+	// SetAside allows stopping an etcd of another cluster, and renaming existing data that are not known to
+	// be the removed member's.
 	SetAside bool
 	// Image is what a new static pod runs; "" if a manifest exists, or if etcd is a unit.
 	Image string
@@ -78,6 +78,9 @@ func (h *Host) Like(v *probe.View) *setup.Template {
 	c, err := membership.Read(v)
 	if err != nil || !slices.ContainsFunc(c.Specs(), func(m membership.Spec) bool { return isMember(e, m) }) {
 		return nil
+	}
+	if e.Bare() && len(c.Members) > 1 {
+		return nil // a package's etcd with a member's name: a copy of it would demand no client certificates
 	}
 	return setup.NewTemplate(h.Machine, e)
 }

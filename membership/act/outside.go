@@ -17,7 +17,8 @@ const debianHostAddress = "127.0.1.1"
 
 // bestAddress returns the first address of a name that other machines can reach, or else the first.
 func bestAddress(found []string) string {
-	return found[max(0, slices.IndexFunc(found, func(ip string) bool { return net.ParseIP(ip).IsGlobalUnicast() }))]
+	i := slices.IndexFunc(found, func(ip string) bool { return net.ParseIP(ip).IsGlobalUnicast() })
+	return found[max(0, i)]
 }
 
 // withOutside adds a listener that other machines reach, if those for an advertised name are all on loopback.

@@ -15,8 +15,8 @@ import (
 	"etcd-steward/membership"
 )
 
-// isStray reports whether the etcd of a new member's machine has the data of another cluster. A package starts
-// such an etcd, and so does kubeadm's first manifest on an empty disk. e can be nil.
+// isStray reports whether the etcd of a new member's machine has the data of another cluster. A package
+// starts such an etcd, and so does kubeadm's first manifest on an empty disk. e can be nil.
 func (h *Host) isStray(e *host.Workload, b membership.Basis) bool {
 	if e == nil || b.Adds == nil {
 		return false

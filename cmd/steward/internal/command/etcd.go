@@ -27,6 +27,9 @@ func (s *Session) Access() (probe.Access, error) {
 		return probe.Access{}, err
 	}
 	a := etcd.Access
+	if s.Given(&s.Flags.DialTimeout) {
+		return a, nil
+	}
 	a.Timeout = 0
 	if d := s.Flags.Timeout; d > 0 {
 		a.Timeout = min(2*time.Second, d*2/5)

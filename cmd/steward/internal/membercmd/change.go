@@ -92,7 +92,7 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 	}
 	return m.Propose(ctx, p, proposal{change: c, session: s}, nil, func(r *plan.Runner) error {
 		c.Runner = r
-		if err := m.inviteOthers(c); err != nil {
+		if err := m.inviteOthers(ctx, c); err != nil {
 			return err
 		}
 		return m.carryOut(ctx, c, o.noWait)
@@ -175,7 +175,7 @@ func (m *change) survey(ctx context.Context, op host.Operation, force string) (m
 	}
 	origin := membership.Origin{
 		View: v, At: uptime.Now(), Host: command.Hostname(), Force: force,
-		Like: site.Host.Like(v), Place: command.RestorePlace(s, site.Host.Machine),
+		Like: site.Host.Like(v), Signs: site.CanSign(v), Place: command.RestorePlace(s, site.Host.Machine),
 		Lookup: func(name string) ([]string, error) {
 			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 			defer cancel()
@@ -190,9 +190,12 @@ func (m *change) survey(ctx context.Context, op host.Operation, force string) (m
 }
 
 // inviteOthers prints the commands for the other machines of a new plan.
-func (m *change) inviteOthers(c *operate.Change) error {
+func (m *change) inviteOthers(ctx context.Context, c *operate.Change) error {
 	if m.NoStore() {
 		return nil
+	}
+	if !c.Joins {
+		noteEmptyMachine(ctx, m.Plans, c.Basis)
 	}
 	var lines []hint.Text
 	login := hint.Plain(hint.Command{Words: loginFlags(m.Session)}.String())
@@ -226,6 +229,7 @@ func (m *change) carryOut(ctx context.Context, c *operate.Change, noWait bool) e
 		m.noteLeftWithoutStore(ctx, c)
 	}
 	if c.Joins {
+		noteControlPlane(m.Session, c.Basis)
 		NoteDaemonTask(ctx, m.Session, false)
 	}
 	return nil

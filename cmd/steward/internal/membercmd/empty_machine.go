@@ -24,7 +24,7 @@ type KitRestorer func(context.Context, *command.Session, recovery.Replacement) (
 func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined, k changeKind,
 	b membership.Basis,
 ) error {
-	if b.Removes == 0 || j.Config.Store == "" || j.State.Phase != plan.Open || j.State.Steps[step.Configure] != nil {
+	if b.Removes == 0 || j.NoStore() || j.State.Phase != plan.Open || j.State.Steps[step.Configure] != nil {
 		return nil
 	}
 	site, err := j.Site()
@@ -44,7 +44,7 @@ func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined
 
 // noteEmptyMachine says what a person must bring to a new machine before the printed command works there.
 func noteEmptyMachine(ctx context.Context, all *plancmd.Plans, b membership.Basis) {
-	if b.Adds == nil || all.Config.Store == "" {
+	if b.Adds == nil {
 		return
 	}
 	if all.Config.Trust.RosterKey != "" {

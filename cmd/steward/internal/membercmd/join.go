@@ -31,14 +31,10 @@ waits until it serves. After an error, a reboot or Ctrl-C, the same command resu
 configured where it reads its settings, and a copy of the old file is kept. An empty machine gets certificates
 from the plan or from its node kit. See docs/restore/new-machines.md.`,
 		Examples: []string{"steward member join member-add-0123456789abcdef --store s3://backups/prod"},
-		Flags: append(o.join.Flags(),
-			command.Bool(&o.kind.setAside, "set-aside",
-				"rename a data directory that is neither empty nor that of the removed member"),
-			command.String(&o.kind.image, "image", "`IMAGE` of etcd, on a kubelet's machine without etcd's manifest").
-				DefaultText("as on the machine where the plan was made")),
-		Uses:    command.Reading | command.Etcd | command.Asking | command.State,
-		Changes: command.ChangesSystem,
-		Run:     o.run,
+		Flags:    append(o.join.Flags(), o.kind.flags()...),
+		Uses:     command.Reading | command.Etcd | command.Asking | command.State,
+		Changes:  command.ChangesSystem,
+		Run:      o.run,
 	}
 }
 

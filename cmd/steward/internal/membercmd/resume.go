@@ -53,9 +53,12 @@ func hasCleanupOn(st *plan.Status, m plan.Machine) bool {
 
 // isUntouched reports whether the plan has changed nothing anywhere, and its operator does not run.
 func (e *earlierChange) isUntouched() bool {
-	onlyRead := []string{step.CheckMachine, step.Backup, step.ConfirmDead}
+	harmless := []string{
+		step.CheckMachine, step.Backup, step.ConfirmDead,
+		step.RequestCertificates, step.SignCertificates, step.InstallCertificates, // the next plan uses them
+	}
 	for name, st := range e.State.Steps {
-		if st.Mark != plan.Undone && !slices.Contains(onlyRead, name) {
+		if st.Mark != plan.Undone && !slices.Contains(harmless, name) {
 			return false
 		}
 	}
