@@ -79,7 +79,7 @@ func TestRecordedThrough(t *testing.T) {
 // TestSeveralRestores: cluster 7 was restored as 3, that as 9, and then 7 again, as 1.
 func TestSeveralRestores(t *testing.T) {
 	at := func(hour int) time.Time { return time.Date(2026, 12, 1, hour, 0, 0, 0, time.UTC) }
-	line := func(cluster object.ClusterID) object.Timeline { return object.Timeline{Cluster: cluster, Cut: 1} }
+	line := func(id object.ClusterID) object.Timeline { return object.Timeline{Cluster: id, Cut: 1} }
 	marked := []marks.Recorded{
 		{Timeline: line(1), Time: at(7)},
 		{Timeline: line(3), Time: at(3)},

@@ -49,6 +49,10 @@ func Read(v *probe.View) (*Cluster, error) {
 	agreed := v.Agreed()
 	if agreed.Members == nil {
 		for _, a := range answering {
+			if a.Proxy {
+				return nil, fail.New(fail.Usage, fmt.Errorf("%s is a gRPC proxy, which hides the members", a.Endpoint),
+					"set --endpoints to the members' own client URLs")
+			}
 			if a.AuthRefused {
 				return nil, fail.New(fail.Usage,
 					fmt.Errorf("%s: permission denied: cannot list members (role root required)", a.Endpoint),

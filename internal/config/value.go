@@ -83,6 +83,9 @@ func setLeaf(v reflect.Value, text string) error {
 		}
 		*p = on
 	case *[]string:
+		if strings.Count(text, ",") >= maxEntries {
+			return fmt.Errorf("more than %d entries", maxEntries)
+		}
 		*p = nil
 		for s := range strings.SplitSeq(text, ",") {
 			if s = strings.TrimSpace(s); s == "" {

@@ -172,7 +172,7 @@ func (st *stamp) readNumber(m []string) error {
 
 func (st *stamp) readWord(m []string) error {
 	word := strings.ToLower(m[0])
-	names := func(full string) bool { return len(word) >= 3 && strings.HasPrefix(strings.ToLower(full), word) }
+	names := func(full string) bool { return len(word) > 2 && strings.HasPrefix(strings.ToLower(full), word) }
 	for month := time.January; month <= time.December; month++ {
 		if names(month.String()) {
 			st.month = month
