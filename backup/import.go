@@ -5,10 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -23,16 +20,16 @@ import (
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/version"
 )
 
 // ImportOptions choose the snapshot file, the repository, and the encryption.
 type ImportOptions struct {
 	Repo *repo.Repo
-	// File is a snapshot as `etcdctl snapshot save` writes it.
+	// File is a snapshot as `etcdctl snapshot save` writes it. It may be compressed or archived.
 	File string
 	// Unencrypted must be set if there are no recipients, and only then.
 	Recipients  []age.Recipient
@@ -59,10 +56,16 @@ func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err err
 	if err := requireDecision(o.Recipients, o.Unencrypted); err != nil {
 		return nil, err
 	}
-	full, raft, err := readImport(ctx, o.File)
+	f, err := anyfile.Open(ctx, o.File, anyfile.Options{Scratch: o.Scratch, Progress: o.Progress})
 	if err != nil {
-		return nil, fmt.Errorf("import %s: %w", o.File, err)
+		return nil, anyfile.Wanting(err)
 	}
+	defer f.Close()
+	full, err := checkImport(ctx, f)
+	if err != nil {
+		return nil, anyfile.Wanting(err)
+	}
+	raft := f.Raft
 	line, err := o.timeline(ctx, raft)
 	if err != nil {
 		return nil, err
@@ -72,7 +75,7 @@ func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err err
 		return nil, err
 	}
 	defer s.Remove(&err)
-	sealed, err := sealFile(ctx, o.File, s.File, full, o.Recipients, o.Progress)
+	sealed, err := sealFile(ctx, f.DB, s.File, full, o.Recipients, o.Progress)
 	if err != nil {
 		return nil, err
 	}
@@ -93,45 +96,19 @@ func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err err
 	if err := uploadFile(ctx, o.Repo, m, s.File, o.Progress); err != nil {
 		return nil, err
 	}
-	if info, err := os.Stat(o.File); err == nil {
-		_ = lineage.NoteImport(ctx, o.Repo, line, info.ModTime()) // without it, the age is shown as unknown
+	if !f.Time.IsZero() {
+		_ = lineage.NoteImport(ctx, o.Repo, line, f.Time) // without it, the age is shown as unknown
 	}
 	return m, o.Repo.PutManifest(ctx, m)
 }
 
-// readImport reads and checks the whole file.
-func readImport(ctx context.Context, path string) (full rebuild.Full, raft dbfile.Raft, err error) {
-	if err := dbfile.Read(path, func(f *dbfile.File) (err error) {
-		if err = f.Check(ctx); err == nil {
-			full.Info, err = f.Info(ctx)
-		}
-		if err == nil {
-			raft, err = f.Raft()
-		}
-		return err
-	}); err != nil {
-		return full, raft, fail.New(fail.Wanting, err, "import another copy of it")
+// checkImport reads and checks the whole file.
+func checkImport(ctx context.Context, f *anyfile.File) (full rebuild.Full, err error) {
+	if err = f.Seal(ctx, anyfile.AcceptHashed); err == nil {
+		full.Info, err = f.Check(ctx)
 	}
-	f, err := rootdir.OpenNamed(path)
-	if err != nil {
-		return full, raft, err
-	}
-	defer func() { _ = f.Close() }()
-	full.Size = full.Info.Size + sha256.Size
-	h := sha256.New()
-	if _, err := io.Copy(h, newFileReader(ctx, f, full.Info.Size, nil)); err != nil {
-		return full, raft, err
-	}
-	h.Sum(full.SHA256[:0])
-	var trailer object.SHA256
-	if _, err := f.ReadAt(trailer[:], full.Info.Size); err != nil && !errors.Is(err, io.EOF) {
-		return full, raft, err
-	}
-	if trailer != full.SHA256 {
-		return full, raft, fail.New(fail.Wanting, errors.New("the file does not end with its SHA-256"),
-			"import a file that `etcdctl snapshot save` or `steward restore survivor` wrote")
-	}
-	return full, raft, nil
+	full.Size, full.SHA256 = f.Size+sha256.Size, f.SHA256
+	return full, err
 }
 
 // timeline returns an unused timeline. It is not one of the live cluster, whose recorder would move there.

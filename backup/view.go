@@ -78,6 +78,15 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 	return &View{options: o, file: f, id: m.ID}, nil
 }
 
+// OpenFileView opens a db file, for points and spans whose snapshot has no ID. The file may then be removed.
+func OpenFileView(path string) (*View, error) {
+	f, err := dbfile.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	return &View{file: f}, nil
+}
+
 // wantingSnapshot is damage.Wanting for an error about a snapshot, where an earlier one may still be good.
 // how says where a person names that one.
 func wantingSnapshot(ctx context.Context, err error, how string) error {

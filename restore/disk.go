@@ -31,11 +31,10 @@ func (p *Plan) checkDisk() error {
 		}
 		return n, err
 	}
-	content := p.Source.Size + trailerSize
-	if p.Source.Size == 0 {
-		content = p.Source.Stored
+	p.DiskNeed = p.Source.Size + trailerSize + editNeed
+	if p.file != nil && p.file.MovesTo(p.placement.data.parentOf()) {
+		p.DiskNeed = editNeed
 	}
-	p.DiskNeed = content + editNeed
 	var likely int64
 	if p.point != nil {
 		var least int64

@@ -8,11 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/damage"
-	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
@@ -23,7 +21,6 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
 )
 
@@ -32,6 +29,9 @@ func (p *Plan) fetchDatabase(ctx context.Context) (sum object.SHA256, err error)
 	path := datadir.DBPath(p.placement.data.built())
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return sum, err
+	}
+	if p.manifest == nil {
+		return p.fileSum, p.fetchFile(ctx, path)
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -43,16 +43,10 @@ func (p *Plan) fetchDatabase(ctx context.Context) (sum object.SHA256, err error)
 			return sum, fmt.Errorf("allocate %d bytes for %s: %w", need, path, err)
 		}
 	}
-	size := p.Source.Size
-	if p.manifest != nil {
-		sum, err = p.fetchBackup(ctx, f)
-	} else {
-		size, sum, err = p.fetchFile(ctx, f)
-	}
-	if err != nil {
+	if sum, err = p.fetchBackup(ctx, f); err != nil {
 		return sum, err
 	}
-	return sum, f.Truncate(size)
+	return sum, f.Truncate(p.Source.Size)
 }
 
 // reportFetched returns a function that reports progress. It also starts to flush what was written.
@@ -179,54 +173,4 @@ func (p *Plan) applyChanges(ctx context.Context) error {
 	}
 	p.rebuilt = res
 	return nil
-}
-
-func (p *Plan) fetchFile(ctx context.Context, f *os.File) (size int64, sum object.SHA256, err error) {
-	o := p.options
-	in, err := rootdir.OpenNamed(o.File)
-	if err != nil {
-		return 0, sum, err
-	}
-	defer func() { err = errors.Join(err, in.Close()) }()
-	content, release, err := unpack(in, o.Identities)
-	defer release()
-	if err != nil {
-		return 0, sum, explainFile(fmt.Errorf("open %s: %w", o.File, err))
-	}
-	size, sum, err = copySnapshot(ctx, content, f, o.SkipHashCheck, o.reportFetched(f, p.Source.Size))
-	if err != nil {
-		return size, sum, explainFile(fmt.Errorf("restore %s: %w", o.File, err))
-	}
-	return size, sum, nil
-}
-
-// tryFile unpacks the beginning of a file, so that a wrong identity or a file that is no snapshot is found
-// before anything is planned.
-func (p *Plan) tryFile(f *os.File) error {
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	_, release, err := unpack(f, p.options.Identities)
-	release()
-	if err != nil {
-		return explainFile(fmt.Errorf("open %s: %w", f.Name(), err))
-	}
-	return nil
-}
-
-// explainFile adds an exit code and a hint to an error about a file, unless it has a hint.
-func explainFile(err error) error {
-	var machine syscall.Errno // an unreadable disk says nothing about the file
-	switch {
-	case !fail.AdviceOf(err).IsZero(),
-		errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
-		errors.Is(err, syscall.ENOSPC):
-		return err
-	case errors.As(err, &machine):
-		return fail.Hint(err, "look for disk errors (dmesg), then try again")
-	case errors.Is(err, dbfile.ErrInUse):
-		return fail.Hint(err,
-			"take a snapshot of it (`etcdctl snapshot save`), or stop the process that has it open")
-	}
-	return fail.New(fail.Wanting, err, "the file is damaged: use another copy of it, or another backup")
 }

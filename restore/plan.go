@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -64,6 +65,8 @@ type Plan struct {
 	manifest  *manifest.Manifest // nil for a file
 	point     *point.Located     // nil for a file
 	rebuilt   *rebuild.Result    // nil for a snapshot alone
+	file      *anyfile.File      // of Options.OpenFile
+	fileSum   object.SHA256
 	history   history
 	placement *placement
 
@@ -81,9 +84,12 @@ type Source struct {
 	Where       string            `json:"where"` // the store's URL, or the file
 	EtcdVersion string            `json:"etcd_version,omitempty"`
 	Keys        int64             `json:"keys,omitempty"`
-	Size        int64             `json:"size,omitempty"`   // of the database; 0 if the file does not tell
+	Size        int64             `json:"size,omitempty"`   // of the database
 	Stored      int64             `json:"stored,omitempty"` // bytes to read
 	Encrypted   bool              `json:"encrypted"`
+	// Format lists the layers of a file, and Origin says who vouches for it.
+	Format string `json:"format,omitempty"`
+	Origin string `json:"origin,omitempty"`
 	// Point is the resolved restore point; nil for a file.
 	Point *point.Resolved `json:"point,omitempty"`
 

@@ -77,12 +77,14 @@ func (s Source) fields(now time.Time) (l fieldList) {
 		when = "Taken"
 		l.add("Restore", "backup %s in %s", s.ID, s.Where)
 	} else {
-		l.add("Restore", "%s", s.Where)
+		l.add("Restore", "%s (%s; %s)", s.Where, s.Format, s.Origin)
 	}
 	if s.imported {
 		when = "Imported"
 	}
-	l.add(when, "%s, %s ago", term.Time(s.Taken), term.Age(now.Sub(s.Taken)))
+	if !s.Taken.IsZero() { // a pipe has no time
+		l.add(when, "%s, %s ago", term.Time(s.Taken), term.Age(now.Sub(s.Taken)))
+	}
 	l.add("etcd", "%s", s.EtcdVersion)
 	size := ""
 	if s.Size > 0 {

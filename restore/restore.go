@@ -20,16 +20,21 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/anyfile"
 )
 
 // Options say what to restore, and into which member of which cluster. They are named as in etcdutl.
 type Options struct {
 	// Repo and Point choose a restore point; the zero Point is the newest that can be reached. Alternatively,
-	// File is a snapshot on this machine, plain, compressed with zstd or encrypted with age.
+	// File is a snapshot on this machine, in any format of docs/restore/files.md.
 	Repo  *repo.Repo
 	Point point.Point
 	File  string
-	// SkipHashCheck accepts a File without etcd's SHA-256 trailer (a db file copied from a data directory).
+	// OpenFile, if set, returns File sealed. It is called once, after the other options were checked. The
+	// caller closes the result after the restore.
+	OpenFile func(context.Context) (*anyfile.File, error)
+	// SkipHashCheck accepts a File without etcd's SHA-256 trailer (a db file copied from a data directory),
+	// or one that a program has opened for writing.
 	SkipHashCheck bool
 	// Standby is the directory of a standby to start from, if it holds the point's snapshot. Its owner is
 	// trusted not to forge it.

@@ -90,6 +90,9 @@ func (p *Plan) etcdFlags() []string {
 // otherCommands returns the commands for the other members, with the same snapshot, token and bump.
 func (p *Plan) otherCommands() (all []Command) {
 	what := []string{"--from-file", p.options.File}
+	if p.options.SkipHashCheck {
+		what = append(what, "--skip-hash-check")
+	}
 	if p.manifest != nil {
 		what = []string{"--id", string(p.manifest.ID)}
 		if p.point.Rebuilt() {

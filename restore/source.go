@@ -2,24 +2,19 @@ package restore
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 
-	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/rootdir"
 	"etcd-steward/restore/datadir"
 )
 
 // inspectSource finds the snapshot to restore, and what is known of it before its bytes are read.
 func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 	if p.options.File != "" {
-		return p.inspectFile()
+		return p.inspectFile(ctx)
 	}
 	r := p.options.Repo
 	c, err := r.FoldedCatalog(ctx)
@@ -65,50 +60,6 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 	p.notePoint(l)
 	p.noteVerification(ctx, m.ID)
 	return subject{id: m.ID, sum: pointSum(l), revision: l.Revision}, nil
-}
-
-// inspectFile reads both ends of a file. Only a plain database tells its revision and its hash.
-func (p *Plan) inspectFile() (s subject, err error) {
-	path := p.options.File
-	f, err := rootdir.OpenNamed(path)
-	if err != nil {
-		return s, err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	st, err := f.Stat()
-	if err != nil {
-		return s, err
-	}
-	head := make([]byte, 64)
-	n, err := io.ReadFull(f, head)
-	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return s, explainFile(fmt.Errorf("read %s: %w", path, err))
-	}
-	k := detectKind(head[:n])
-	p.Source = Source{Where: path, Taken: st.ModTime().UTC(), Stored: st.Size(), Encrypted: k == kindAge ||
-		k == kindArmored}
-	p.addNote(
-		"the file does not tell its cluster's ID and later revisions: make sure that no old member can " +
-			"start, and set a larger --bump-revision if its cluster ran for long afterwards")
-	if k != kindDatabase {
-		return s, p.tryFile(f)
-	}
-	p.Source.Size = st.Size()
-	if st.Size()%sectorSize == trailerSize {
-		p.Source.Size -= trailerSize
-		sum := object.SHA256{}
-		if _, err := f.ReadAt(sum[:], p.Source.Size); err != nil {
-			return s, fmt.Errorf("read %s: %w", path, err)
-		}
-		s.sum = &sum
-	}
-	if err := dbfile.Read(path, func(f *dbfile.File) (err error) {
-		s.revision, _, err = f.Revisions()
-		return err
-	}); err != nil {
-		return s, explainFile(fmt.Errorf("read %s: %w", path, err))
-	}
-	return s, nil
 }
 
 // refuseNewer refuses a snapshot of an etcd that is newer than this program supports.

@@ -77,6 +77,8 @@ type Located struct {
 	Current object.Timeline
 	// Notes explain the choice of objects. Reading the segments may add more.
 	Notes []string
+	// File is set for a point in a file. It has no timeline, and its snapshot has no ID.
+	File File
 
 	reader
 	segments []object.Segment // all usable ones of the timeline
@@ -85,15 +87,24 @@ type Located struct {
 	disputes []dispute // decided by Settle
 }
 
+// A File is a restore point that was named by its path.
+type File struct {
+	Name string `json:"name"`
+	// Format lists its layers, and Origin says who vouches for it.
+	Format string `json:"format"`
+	Origin string `json:"origin"`
+}
+
 // Resolved describes a located point to people and scripts.
 type Resolved struct {
-	Timeline object.Timeline `json:"timeline"`
+	File     File            `json:"file,omitzero"`
+	Timeline object.Timeline `json:"timeline,omitzero"`
 	Revision object.Revision `json:"revision"`
 	// At is when the revision had been seen, if known.
 	At time.Time `json:"at,omitzero"`
 	// Moment describes how a time was resolved; nil if none was given.
 	Moment           *cover.Moment     `json:"moment,omitempty"`
-	Snapshot         object.SnapshotID `json:"snapshot"`
+	Snapshot         object.SnapshotID `json:"snapshot,omitempty"`
 	SnapshotRevision object.Revision   `json:"snapshot_revision"`
 	// Current is the timeline that continues now, if the point belongs to another one.
 	Current object.Timeline `json:"current_timeline,omitzero"`
@@ -110,6 +121,7 @@ func (l *Located) Resolved() Resolved {
 		Timeline: l.Timeline, Revision: l.Revision, At: l.At, Moment: l.Moment, Snapshot: l.Snapshot.ID,
 		SnapshotRevision: l.Snapshot.Database.Revision, Current: l.Current, StoredBytes: l.Stored(),
 		Segments: fold.Count(l.Segments...), Notes: slices.Clone(l.Notes), Signed: l.Snapshot.Signed,
+		File: l.File,
 	}
 }
 

@@ -11,6 +11,9 @@ import (
 
 // String describes the point in one line.
 func (r Resolved) String() string {
+	if f := r.File; f.Name != "" {
+		return fmt.Sprintf("revision %d of %s (%s; %s)", r.Revision, f.Name, f.Format, f.Origin)
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "revision %d of timeline %s", r.Revision, r.Timeline)
 	if r.Current != (object.Timeline{}) {

@@ -35,7 +35,7 @@ func archived(d *Directory) *Directory {
 func TestJudge(t *testing.T) {
 	runs := func(ids ...datadir.MemberID) (all []Running) {
 		for _, id := range ids {
-			all = append(all, Running{7, id})
+			all = append(all, Running{Cluster: 7, Member: id})
 		}
 		return all
 	}
@@ -60,7 +60,7 @@ func TestJudge(t *testing.T) {
 			refused: "2 of 3 voters run (m2, m3)",
 		},
 		"a member of another cluster runs": {
-			dirs: []*Directory{dirOf(3, 1, 2, 9)}, running: []Running{{8, 3}}, best: 1,
+			dirs: []*Directory{dirOf(3, 1, 2, 9)}, running: []Running{{Cluster: 8, Member: 3}}, best: 1,
 		},
 		"a snapshot, and a quorum runs": {
 			dirs: []*Directory{snapshotOf(3)}, running: runs(2, 3), refused: "2 of 3 voters run (m2, m3)",

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -32,13 +33,18 @@ type Source struct {
 
 // Running is a member that answers.
 type Running struct {
-	Cluster object.ClusterID
-	Member  datadir.MemberID
+	Cluster  object.ClusterID
+	Member   datadir.MemberID
+	Revision object.Revision // 0 if unknown
 }
 
 // Options choose the directories and the result.
 type Options struct {
 	From []Source
+	// Unpack opens a source that is no data directory. By default, only unencrypted local files are read.
+	Unpack func(ctx context.Context, name string) (*anyfile.File, error)
+	// SkipHashCheck accepts a snapshot that a program has opened for writing.
+	SkipHashCheck bool
 	// Checker is required by [Examine].
 	Checker Checker
 	// Ask returns the members that run elsewhere, some of them perhaps at these client URLs. It may be nil.
@@ -61,7 +67,7 @@ type Case struct {
 	Verdict
 	options  Options
 	running  []Running
-	unpacked []*scratch.Dir
+	unpacked []*anyfile.File
 }
 
 // Examine reads the directories and says what they prove. If the quorum is not lost, it returns an error with
@@ -88,7 +94,7 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 	}
 	if o.Ask != nil {
 		slices.Sort(urls)
-		c.running = o.Ask(ctx, slices.Compact(urls))
+		c.running = withoutNamesakes(o.Ask(ctx, slices.Compact(urls)), all)
 	}
 	var err error
 	c.Verdict, err = o.judgeQuorum(all, c.running)
@@ -111,40 +117,6 @@ func (o Options) judgeQuorum(dirs []*Directory, running []Running) (Verdict, err
 	return judge(dirs, running)
 }
 
-// open reads a source. An archive is unpacked first.
-func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
-	st, err := os.Stat(s.Path)
-	if errors.Is(err, os.ErrPermission) {
-		return nil, fail.New(fail.Usage, err, "run it as root")
-	} else if err != nil {
-		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
-	}
-	if st.IsDir() {
-		return read(ctx, c.options.Checker, s.Path, findFiles(s.Path, s.WALDir))
-	}
-	if s.WALDir != "" {
-		return nil, fail.New(fail.Usage, fmt.Errorf("%s is a file, and has no WAL directory", s.Path),
-			"pass --wal-dir only with a data directory")
-	}
-	if err := RefuseV2Snapshot(s.Path); err != nil {
-		return nil, err
-	}
-	dir, err := newScratch(c.options.To, keepFree)
-	if err != nil {
-		return nil, err
-	}
-	c.unpacked = append(c.unpacked, dir)
-	f, err := unpack(ctx, s.Path, dir.Beside(copyName))
-	if err != nil {
-		return nil, err
-	}
-	d, err := read(ctx, c.options.Checker, s.Path, f)
-	if d != nil {
-		d.Archived = true
-	}
-	return d, err
-}
-
 // newScratch creates a working directory beside the result.
 func newScratch(to string, space int64) (*scratch.Dir, error) {
 	dir, err := scratch.New(filepath.Dir(to), space)
@@ -152,12 +124,12 @@ func newScratch(to string, space int64) (*scratch.Dir, error) {
 }
 
 // Close removes what was unpacked.
-func (c *Case) Close() (err error) {
-	for _, dir := range c.unpacked {
-		dir.Remove(&err)
+func (c *Case) Close() error {
+	for _, f := range c.unpacked {
+		f.Close()
 	}
 	c.unpacked = nil
-	return err
+	return nil
 }
 
 // copyGrowth is what etcd adds to a copy: two segments of its log, and some pages.

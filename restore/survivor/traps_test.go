@@ -105,7 +105,9 @@ func TestMajorityLives(t *testing.T) {
 	o.Ask = func(context.Context, []string) (all []Running) {
 		for _, i := range []int{1, 2} {
 			h := c.HashKV(t, i, 0).Header
-			all = append(all, Running{object.ClusterID(h.ClusterId), datadir.MemberID(h.MemberId)})
+			all = append(all, Running{
+				Cluster: object.ClusterID(h.ClusterId), Member: datadir.MemberID(h.MemberId),
+			})
 		}
 		return all
 	}

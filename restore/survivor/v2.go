@@ -102,6 +102,9 @@ func (d *Directory) refuseV2() error {
 		}
 	}
 	if d.Damage != "" && strings.HasPrefix(log.v2.version, "3.") { // its database may have had keys
+		if log.v2.keys { // as in the result of `etcdctl backup`
+			d.Damage += "; beside it are v2 keys, which steward does not restore"
+		}
 		return nil
 	}
 	return log.v2.refuseOnly(d.Path)

@@ -26,6 +26,7 @@ import (
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/space"
@@ -37,6 +38,9 @@ type Options struct {
 	Repo       *repo.Repo
 	Point      point.Point // the zero value is the newest
 	Identities []age.Identity
+	// File and OpenFile are those of restore.Options, and replace Repo and Point.
+	File     string
+	OpenFile func(context.Context) (*anyfile.File, error)
 	// Scratch is the directory in which the drill creates its private one.
 	Scratch string
 	// Standby and StandbyCache are those of restore.Options.
@@ -44,6 +48,8 @@ type Options struct {
 	Host                  string
 	// Etcd is the command line of a process that calls Serve with the one argument that is appended.
 	Etcd []string
+	// Program is the etcd that a restore would start here; "" if there is none. It is tried first.
+	Program string
 	// API rehearses the Kubernetes API, and sets its fields of the report. An error of package damage fails
 	// the drill. If API is nil, NoAPI is the reason.
 	API   func(ctx context.Context, e Etcd, report *marks.Drill) error
@@ -61,6 +67,8 @@ type Result struct {
 	marks.Drill
 	// Standby is set if the snapshot came from there, and not from the store.
 	Standby *standby.Use `json:"standby,omitempty"`
+	// Etcd is the version of Options.Program, if it was tried.
+	Etcd string `json:"etcd,omitempty"`
 	// Advice is the next step after a failure, if one is known.
 	Advice hint.Text `json:"-"`
 }
@@ -75,8 +83,11 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	if err != nil && !r.isVerdict(ctx, err) {
 		return Result{}, err
 	}
+	if err == nil && r.trial.failure != nil {
+		return Result{}, r.trial.failure
+	}
 	r.beginPhase("")
-	out := Result{Drill: r.report, Standby: r.standby}
+	out := Result{Drill: r.report, Standby: r.standby, Etcd: r.trial.version}
 	out.At, out.OK, out.Seconds = time.Now().UTC(), err == nil, time.Since(r.began).Seconds()
 	if err != nil {
 		out.Problem, out.Advice = err.Error(), fail.AdviceOf(err)
@@ -90,6 +101,7 @@ type run struct {
 	report  marks.Drill
 	began   time.Time
 	standby *standby.Use
+	trial   trial
 
 	mu    sync.Mutex // progress is reported from several goroutines
 	phase string
@@ -141,6 +153,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	var exact int64 // a bump would compact the revision that is compared
 	plan, err := restore.Prepare(ctx, restore.Options{
 		Repo: r.Repo, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
+		File: r.File, OpenFile: r.OpenFile,
 		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
 		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
@@ -151,11 +164,13 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	if err != nil {
 		return explainSpace(err)
 	}
-	at := plan.Located().Resolved()
-	r.report.Timeline, r.report.Revision = at.Timeline, at.Revision
-	r.report.Snapshot, r.report.Segments = at.Snapshot, at.Segments
-	if r.Located != nil {
-		r.Located(at)
+	r.report.Revision = plan.Revision
+	if l := plan.Located(); l != nil {
+		at := l.Resolved()
+		r.report.Timeline, r.report.Snapshot, r.report.Segments = at.Timeline, at.Snapshot, at.Segments
+		if r.Located != nil {
+			r.Located(at)
+		}
 	}
 	r.beginPhase("fetch")
 	_, err = restore.Try(ctx, plan, func(dataDir string, t *restore.Trial) error {
@@ -183,6 +198,9 @@ func (r *run) serveAndRead(ctx context.Context, dir string) error {
 	r.beginPhase("digest")
 	want, err := digestFile(ctx, filepath.Join(dir, dataName), r.report.Revision)
 	if err != nil {
+		return err
+	}
+	if r.trial, err = r.tryProgram(ctx, r.Program, dir); err != nil {
 		return err
 	}
 	r.beginPhase("boot")

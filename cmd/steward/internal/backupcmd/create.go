@@ -8,14 +8,15 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/survivor"
 )
 
 type createOptions struct {
 	local, adopt bool
-	fromFile     string
+	file         fromfile.Options
 }
 
 func createCommand() *command.Spec {
@@ -26,20 +27,19 @@ func createCommand() *command.Spec {
 		Help: `Streams a snapshot from the healthiest member, compresses and encrypts it,
 verifies it and stores it. The backup exists once its ID is printed.`,
 		Details: `Followers are preferred to the leader. Without quorum any surviving member is
-used, and the backup says so.`,
+used, and the backup says so. With --from-file, that file is stored instead of a new snapshot;
+an encrypted one needs --identity.`,
 		Examples: []string{
 			"steward backup create",
 			"steward backup create --store /var/backups/etcd --no-encryption",
 			`steward backup create --store s3://backups/prod --recipient age1... \
    --endpoints https://m1:2379 --cacert ca.crt --cert m1.crt --key m1.key`,
 		},
-		Flags: []*command.Flag{
+		Flags: append([]*command.Flag{
 			command.Bool(&o.local, "local", "use the member of the first endpoint, not the healthiest"),
 			command.Bool(&o.adopt, "adopt",
 				"accept this cluster's data after a break in history, or a --from-file of other members"),
-			command.String(&o.fromFile, "from-file",
-				"store this snapshot `FILE`, from etcdctl or `steward restore survivor`, instead of a new one"),
-		},
+		}, o.file.Flags()...),
 		Uses:    command.Store | command.Etcd | command.Sealing | command.Spool,
 		Changes: command.ChangesBackups,
 		Run:     o.run,
@@ -48,6 +48,9 @@ used, and the backup says so.`,
 
 func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
+	if err := o.file.Check(s.Call); err != nil {
+		return err
+	}
 	begun := time.Now()
 	if s.Given(&s.Flags.Store) && provision.CreateLocal(s.Config.Store) {
 		s.Note("created %s; it is lost with this machine, so keep a copy elsewhere", s.Config.Store)
@@ -56,7 +59,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	create := o.takeSnapshot
-	if o.fromFile != "" {
+	if o.file.Name != "" {
 		create = o.importFile
 	}
 	m, err := create(ctx, s)
@@ -97,8 +100,11 @@ func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*
 }
 
 func (o *createOptions) importFile(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {
-	if err := survivor.RefuseV2Snapshot(o.fromFile); err != nil {
-		return nil, err
+	f, err := o.file.Open(ctx, s)
+	if err != nil {
+		return nil, anyfile.Wanting(err)
 	}
-	return command.ImportFile(ctx, s, backup.ImportOptions{File: o.fromFile, Adopt: o.adopt})
+	defer f.Close()
+	s.Note("importing %s", f)
+	return command.ImportFile(ctx, s, backup.ImportOptions{File: f.DB, Adopt: o.adopt})
 }

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -22,6 +23,7 @@ import (
 type verifyOptions struct {
 	all, deep bool
 	last      int
+	file      fromfile.Options
 	point     command.PointOptions // only Without
 }
 
@@ -50,13 +52,13 @@ because no trusted host has signed it.`,
 			"steward backup verify --deep --last 3 --identity steward-identity.txt",
 			"steward backup verify --all",
 		},
-		Flags: []*command.Flag{
+		Flags: append([]*command.Flag{
 			command.Bool(&o.all, "all", "verify every backup"),
 			command.Int(&o.last, "last", "verify this `NUMBER` of the newest backups").Alias("n").DefaultText("1"),
 			command.Bool(&o.deep, "deep",
 				"also restore into a scratch etcd, and prove the change log by rebuilding databases"),
 			o.point.WithoutFlag(),
-		},
+		}, o.file.Flags()...),
 		Uses:  command.Reading | command.Spool,
 		Trust: command.Caretaker,
 		Run:   o.run,
@@ -65,6 +67,12 @@ because no trusted host has signed it.`,
 
 func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
+	if err := o.file.Check(s.Call, &o.all, &o.last, &o.point.Without); err != nil {
+		return err
+	}
+	if o.file.Name != "" {
+		return o.verifyFile(ctx, s)
+	}
 	job, err := o.prepare(ctx, s)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -17,7 +18,9 @@ import (
 type diffOptions struct {
 	rangeOptions
 	live, exact bool
+	toFile      string
 	span        command.SpanOptions
+	file        fromfile.Options
 	standby     command.StandbyOptions
 }
 
@@ -29,7 +32,8 @@ func diffCommand() *command.Spec {
 		Usage: "steward keys diff [KEY [RANGE_END]] --from-... | --live [flags]",
 		Help:  "Compares keys, values and leases. Exits with 3 if something differs.",
 		Details: `The first side is a restore point (--from-...). The second is another one (--id, --to-revision,
---to-time, or the newest), or the running cluster (--live). By default --live compares with the newest restore
+--to-time, --to-file, or the newest), or the running cluster (--live).
+By default --live compares with the newest restore
 point. Each key that differs has one line: "-" removed, "+" added, "~" changed. Below it are the values before
 and after. Nothing is restored.
 
@@ -38,9 +42,10 @@ and after. Nothing is restored.
 		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{
 			command.Bool(&o.live, "live", "compare with the running cluster"),
 			command.Bool(&o.exact, "exact", "also show keys rewritten with the same value"),
+			command.String(&o.toFile, "to-file", "end at the file at this `PATH`"),
 			command.String(&o.span.First.ID, "from-id", "begin at this snapshot `BACKUP`"),
 			command.String(&o.span.First.Timeline, "from-timeline", "`TIMELINE` to begin on, if there are several"),
-		}, o.span.Flags(), command.Rare(o.standby.Flags()...)),
+		}, o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Etcd | command.Spool,
 		Run:  o.run,
 	}
@@ -76,7 +81,8 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err := out.End(command.Counted{Count: out.N}); err != nil || out.N == 0 {
 		return err
 	}
-	return command.Wanting(hint.F("{steward keys history KEY} shows when a key was changed"), "%s",
+	later := fromfile.Options{Name: o.toFile, SkipHashCheck: o.file.SkipHashCheck}
+	return command.Wanting(hint.F("{steward keys history KEY %s} shows when a key was changed", later.Args()), "%s",
 		term.Counted(out.N, "key differs", "keys differ"))
 }
 
@@ -86,17 +92,19 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 	switch none := (point.Point{Without: to.Without}); {
 	case err != nil:
 		return err
-	case o.live && to != none:
+	case o.live && (to != none || o.toFile != ""):
 		return s.Usage("--live cannot be combined with --id or --to-...")
-	case !o.live && from == none:
-		return s.Usage("missing flag: --from-revision, --from-time, --from-id or --live")
+	case !o.live && from == none && o.file.Name == "":
+		return s.Usage("missing flag: --from-revision, --from-time, --from-id, --from-file or --live")
 	}
-	view, err := s.ForViewing(ctx, o.standby)
-	if err != nil {
+	second := o.toFile
+	if o.live {
+		second = o.file.Name // nothing more is opened
+	}
+	if d.Repo, d.Other, err = o.file.OpenSides(ctx, s, &o.standby, o.file.Name, second); err != nil {
 		return err
 	}
-	locate := point.Options{Identities: view.Identities}
-	a, err := point.Locate(ctx, view.Repo, from, locate)
+	a, err := d.Repo.Locate(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -110,15 +118,15 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 		if err := d.OpenLive(ctx, etcd, "to", s.Note); err != nil {
 			return err
 		}
-		return d.OpenViews(ctx, view, a, nil)
+		return d.OpenViews(ctx, a, nil)
 	}
-	b, err := point.Locate(ctx, view.Repo, to, locate)
+	b, err := d.Other.Locate(ctx, to)
 	if err != nil {
 		return err
 	}
 	d.To = b.Resolved()
 	s.NotePoint("to ", b.Resolved())
-	return d.OpenViews(ctx, view, a, b)
+	return d.OpenViews(ctx, a, b)
 }
 
 func (o *diffOptions) differenceText(d *keys.Difference) string {

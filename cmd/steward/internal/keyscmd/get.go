@@ -6,10 +6,10 @@ import (
 	"iter"
 	"slices"
 
-	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/term"
 )
 
@@ -17,6 +17,7 @@ type getOptions struct {
 	rangeOptions
 	valuesOnly bool
 	point      command.PointOptions
+	file       fromfile.Options
 	standby    command.StandbyOptions
 }
 
@@ -38,7 +39,7 @@ unless the output is a terminal, so that it can be put back.`,
 		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{
 			command.Bool(&o.valuesOnly, "print-value-only", "print only values"),
 			o.limitFlag("print at most this `NUMBER` of keys"),
-		}, o.point.Flags(), command.Rare(o.standby.Flags()...)),
+		}, o.point.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Spool,
 		Run:  o.run,
 	}
@@ -57,22 +58,22 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	view, err := s.ForViewing(ctx, o.standby)
+	r, err := o.file.OpenRepo(ctx, s, &o.standby)
 	if err != nil {
 		return err
 	}
-	l, err := point.Locate(ctx, view.Repo, at, point.Options{Identities: view.Identities})
+	l, err := r.Locate(ctx, at)
 	if err != nil {
 		return err
 	}
 	s.NotePoint("", l.Resolved())
-	v, err := backup.OpenView(ctx, l.Snapshot, view)
+	v, err := r.OpenView(ctx, l.Snapshot)
 	if err != nil {
 		return err
 	}
 	n, err := o.printKeys(s.Call, l.Resolved(), v.Get(ctx, l, selected))
 	if err = errors.Join(err, v.Close()); err == nil && n == 0 {
-		err = o.notFound(s.Call, "not found at revision %d", l.Revision)
+		err = o.notFound(s.Call, &o.file, "not found at revision %d", l.Revision)
 	}
 	return err
 }

@@ -8,17 +8,18 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/screen"
 )
 
 type historyOptions struct {
 	rangeOptions
 	span    command.SpanOptions
+	file    fromfile.Options
 	standby command.StandbyOptions
 }
 
@@ -37,7 +38,7 @@ Nothing is restored.`,
 			"steward keys history /registry/secrets/ --prefix --from-time -2h --keys-only",
 		},
 		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{o.limitFlag("only the newest `NUMBER` of changes")},
-			o.span.Flags(), command.Rare(o.standby.Flags()...)),
+			o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Spool,
 		Run:  o.run,
 	}
@@ -53,22 +54,22 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	view, err := s.ForViewing(ctx, o.standby)
+	r, err := o.file.OpenRepo(ctx, s, &o.standby)
 	if err != nil {
 		return err
 	}
-	span, err := point.LocateSpan(ctx, view.Repo, first, last, point.Options{Identities: view.Identities})
+	span, err := r.LocateSpan(ctx, first, last)
 	if err != nil {
 		return err
 	}
 	s.NoteSpan(span)
-	n, err := o.printChanges(s.Call, span, backup.History(ctx, span, selected, view))
+	n, err := o.printChanges(s.Call, span, r.Changes(ctx, span, selected))
 	if err != nil {
 		return err
 	}
 	s.NoteIncomplete(span)
 	if n == 0 {
-		return o.notFound(s.Call, "not changed in revisions %d to %d", max(span.First, 1), span.Last)
+		return o.notFound(s.Call, &o.file, "not changed in revisions %d to %d", max(span.First, 1), span.Last)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/hint"
 )
@@ -65,7 +66,7 @@ func (o *rangeOptions) keyRange(c *command.Call) (r keys.Range, err error) {
 }
 
 // notFound returns the result that no key matches.
-func (o *rangeOptions) notFound(c *command.Call, format string, a ...any) error {
+func (o *rangeOptions) notFound(c *command.Call, file *fromfile.Options, format string, a ...any) error {
 	key, end := screen.Visible([]byte(c.Arg(0)), false), screen.Visible([]byte(c.Arg(1)), false)
 	what := "key " + key
 	switch {
@@ -78,9 +79,11 @@ func (o *rangeOptions) notFound(c *command.Call, format string, a ...any) error 
 	case end != "":
 		what = "keys from " + key + " to " + end
 	}
-	return command.Wanting(
-		hint.F("steward keys history shows the changes of a key; `{steward backup list}`, the restore points"),
-		"%s %s", what, fmt.Sprintf(format, a...))
+	advice := hint.F("steward keys history shows the changes of a key; `{steward backup list}`, the restore points")
+	if file.Name != "" {
+		advice = hint.F("to list the keys: {steward keys get --prefix --keys-only %s}", file.Args())
+	}
+	return command.Wanting(advice, "%s %s", what, fmt.Sprintf(format, a...))
 }
 
 // keyJSON has the fields of etcdctl's JSON: bytes are in base64, and zeros left out.

@@ -108,12 +108,14 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, q kube.Quer
 	if o.Client, err = api.Connect(r.given.api); err != nil {
 		return err
 	}
-	stored, err := s.Silent().Repository(ctx)
-	if err == nil {
-		at, err = r.given.point.ChooseHistory(ctx, s, stored, at)
-	}
-	if err != nil {
-		return err
+	if r.given.objects.File.Name == "" {
+		stored, err := s.Silent().Repository(ctx)
+		if err == nil {
+			at, err = r.given.point.ChooseHistory(ctx, s, stored, at)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	objects, err := r.given.objects.openAt(ctx, s, at)
 	if err != nil {

@@ -59,6 +59,9 @@ func objectWords(ref kube.Ref) []string {
 }
 
 func (r *applyRun) pinnedPoint() []string {
+	if r.Point.File.Name != "" {
+		return r.call.Repeat(&r.given.point.Revision)
+	}
 	if at := &r.given.point; at.ID != "" {
 		return append([]string{"--id", string(r.Point.Snapshot)}, r.call.Repeat(&at.Revision)...)
 	}
@@ -69,5 +72,5 @@ func (r *applyRun) pinnedPoint() []string {
 func (r *applyRun) sourceFlags() []string {
 	c, o := r.call, &r.given.objects
 	return c.RepeatEach(&c.Flags.AllowUnsigned, &r.given.point.Without, &o.Prefix, &o.EncryptionConfig,
-		&c.Flags.SpoolDir, &o.Standby.Use, &o.Standby.Skip)
+		&c.Flags.SpoolDir, &o.Standby.Use, &o.Standby.Skip, &o.File.Name, &o.File.SkipHashCheck)
 }

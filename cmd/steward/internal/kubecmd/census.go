@@ -67,7 +67,7 @@ func (o *censusOptions) run(ctx context.Context, s *command.Session) (err error)
 		return err
 	}
 	if census.Total.Objects == 0 {
-		return command.Wanting(hint.F("`{steward kube get namespaces}` lists the namespaces"),
+		return command.Wanting(hint.F("`{steward kube get namespaces %s}` lists the namespaces", o.objects.File.Args()),
 			"no objects found in namespace %q at revision %d", q.Namespace, b.Point.Revision)
 	}
 	err = s.Answer(censusAnswer{b.Point.Resolved(), census}, census.Print)

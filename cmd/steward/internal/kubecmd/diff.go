@@ -38,12 +38,13 @@ func diffCommand() *command.Spec {
 	o := new(diffOptions)
 	return &command.Spec{
 		Name: "diff", Summary: "compare objects of two restore points, or with live ones",
-		Args: "A B [TYPE[/NAME]]",
-		Help: `A and B are each a revision, a time, the ID of a backup, "newest" or "live".`,
+		Args: "A [B] [TYPE[/NAME]]", Usage: "steward kube diff A B [TYPE[/NAME]] [flags]",
+		Help: `A and B are each a revision, a time, a backup ID, a file, "newest" or "live".`,
 		Details: `Prints a summary by namespace and kind, then each object that was added, removed, changed or moved
 (same name, new UID) from A to B. Without TYPE, all namespaces are compared. With TYPE, the namespace is
 "default" unless you pass -n or -A. "newest" is the newest recorded revision. "live" is read through the API
-server, or from etcd with --direct or if no kubeconfig exists. Nothing is restored.
+server, or from etcd with --direct or if no kubeconfig exists. --from-file stands for A.
+Nothing is restored.
 
    steward kube diff "yesterday 18:00" newest -n shop
    steward kube diff 41200 41950 deploy/web -n shop --status
@@ -76,6 +77,9 @@ func fieldFlags(o *diff.Options) []*command.Flag {
 
 func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	heaplimit.Set(2 * command.StreamMemory)
+	if err := o.completeArguments(s.Call); err != nil {
+		return err
+	}
 	q, types, err := o.selection.parse(s.Call, s.Arg(2))
 	if err != nil {
 		return err

@@ -11,18 +11,41 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/api"
 )
 
+// completeArguments puts --from-file in the place of A.
+func (o *diffOptions) completeArguments(c *command.Call) error {
+	if file := o.objects.File.Name; file != "" {
+		c.Arguments = append([]string{file}, c.Arguments...)
+	}
+	switch n := len(c.Arguments); {
+	case n < 2:
+		return c.Usage("missing argument: B")
+	case n > 3:
+		return c.Usage("unexpected argument %q: --from-file stands for A", c.Arg(3))
+	}
+	return nil
+}
+
+// A side is a restore point of the store, or a file.
+type side struct {
+	point.Point
+	file string
+}
+
 // parseSide returns the restore point that an argument names; nil for the live cluster.
-func (o *diffOptions) parseSide(c *command.Call, arg, timeline string) (_ *point.Point, err error) {
-	p := &point.Point{Without: strings.Join(o.point.Without, ",")}
+func (o *diffOptions) parseSide(c *command.Call, arg, timeline string) (_ *side, err error) {
+	p := &side{Point: point.Point{Without: strings.Join(o.point.Without, ",")}}
 	number, notNumber := strconv.ParseInt(arg, 10, 64)
 	id, notID := object.ParseSnapshotID(strings.ToUpper(arg))
 	switch {
+	case arg != "" && arg == o.objects.File.Name:
+		return &side{file: arg}, nil
 	case strings.EqualFold(arg, "live"):
 		return nil, nil
 	case notID == nil:
@@ -33,8 +56,10 @@ func (o *diffOptions) parseSide(c *command.Call, arg, timeline string) (_ *point
 	case notNumber == nil:
 		p.Revision = object.Revision(number)
 	case command.BackupID(arg) != point.Newest:
-		if p.Time, err = command.ParseWhen(arg, time.Now()); err != nil {
-			return nil, fail.Hint(err, "pass live, newest, a revision, a backup ID, or a time: "+command.WhenHint)
+		if p.Time, err = command.ParseWhen(arg, time.Now()); err != nil && fromfile.Names(arg) {
+			return &side{file: arg}, nil
+		} else if err != nil {
+			return nil, fail.Hint(err, "pass live, newest, a revision, a backup ID, a file, or a time: "+command.WhenHint)
 		}
 	}
 	if timeline != "" {
@@ -44,12 +69,12 @@ func (o *diffOptions) parseSide(c *command.Call, arg, timeline string) (_ *point
 }
 
 // parseSides reads A and B, and rejects the flags that apply to neither.
-func (o *diffOptions) parseSides(c *command.Call) (a, b *point.Point, err error) {
+func (o *diffOptions) parseSides(c *command.Call) (a, b *side, err error) {
 	a, err = o.parseSide(c, c.Arg(0), cmp.Or(o.fromTimeline, o.point.Timeline))
 	if err == nil {
 		b, err = o.parseSide(c, c.Arg(1), o.point.Timeline)
 	}
-	fixed := func(p *point.Point) bool { return p == nil || p.ID != "" }
+	fixed := func(p *side) bool { return p == nil || p.file != "" || p.ID != "" }
 	switch throughAPI := c.Given(&o.api.Kubeconfig, &o.api.Context); {
 	case err != nil:
 	case a == nil && b == nil:
@@ -59,7 +84,7 @@ func (o *diffOptions) parseSides(c *command.Call) (a, b *point.Point, err error)
 	case throughAPI && o.direct:
 		err = c.Usage("--direct cannot be combined with --kubeconfig or --context")
 	case fixed(a) && (c.Given(&o.fromTimeline) || fixed(b) && c.Given(&o.point.Timeline)):
-		err = c.Usage("a timeline cannot be combined with a backup ID or live")
+		err = c.Usage("a timeline cannot be combined with a backup ID, a file or live")
 	}
 	return a, b, err
 }
@@ -74,10 +99,10 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 	if d.LiveFirst = from == nil; d.LiveFirst {
 		from, to, labels = to, nil, [2]string{"to", "from"}
 	}
-	if d.Repo, err = o.objects.openRepo(ctx, s); err != nil {
+	if d.Repo, d.Other, err = o.objects.openRepos(ctx, s, from.file, cmp.Or(to, from).file); err != nil {
 		return err
 	}
-	a, err := d.Repo.Locate(ctx, *from)
+	a, err := d.Repo.Locate(ctx, from.Point)
 	if err != nil {
 		return hintArguments(err)
 	}
@@ -86,7 +111,7 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 	if to == nil {
 		return o.openCluster(ctx, s, d, a, labels[1])
 	}
-	b, err := d.Repo.Locate(ctx, *to)
+	b, err := d.Other.Locate(ctx, to.Point)
 	if err != nil {
 		return hintArguments(err)
 	}

@@ -83,7 +83,7 @@ func (o *historyOptions) openHistory(ctx context.Context, s *command.Session) (*
 	if err != nil {
 		return nil, err
 	}
-	span, err := point.LocateSpan(ctx, r.View.Repo, first, last, point.Options{Identities: r.View.Identities})
+	span, err := r.LocateSpan(ctx, first, last)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (o *historyOptions) printVersions(ctx context.Context, c *command.Call, h *
 			"%s not changed after revision %d, up to %d", ref, predecessor.Revision, h.Span.Last)
 	}
 	return command.Wanting(
-		hint.F("check the name and the namespace: {steward kube get %s -A %s}", ref.Type(), c.CommonArgs()),
+		hint.F("check the name and the namespace: {steward kube get %s -A %s %s}", ref.Type(), o.objects.File.Args(), c.CommonArgs()),
 		"%s not found in revisions %d to %d", ref, min(max(h.Span.First, 1), h.Span.Last), h.Span.Last)
 }
 

@@ -7,6 +7,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
@@ -40,19 +41,20 @@ func apiFlags(o *api.Options) []*command.Flag {
 
 // ObjectOptions say how the objects of a backup are read. A command with them also uses command.Spool.
 type ObjectOptions struct {
+	File    fromfile.Options
 	Standby command.StandbyOptions
 
 	Prefix, EncryptionConfig string
 }
 
-// Flags returns --etcd-prefix, --encryption-config and the flags of the standby.
+// Flags returns --etcd-prefix, --encryption-config and the flags of a file and of the standby.
 func (o *ObjectOptions) Flags() []*command.Flag {
 	own := []*command.Flag{
 		command.String(&o.Prefix, "etcd-prefix", "the API server's --etcd-`PREFIX`").DefaultText("detected"),
 		command.String(&o.EncryptionConfig, "encryption-config", "`FILE` with an EncryptionConfiguration to try first").
 			MayBeEmpty(),
 	}
-	return command.Rare(append(own, o.Standby.Flags()...)...)
+	return append(o.File.Flags(), command.Rare(append(own, o.Standby.Flags()...)...)...)
 }
 
 // Kube returns the prefix and the keys of encryption at rest. It searches the node kits of view's repository.
@@ -68,16 +70,28 @@ func (o *ObjectOptions) Kube(ctx context.Context, c *command.Call, view backup.V
 	return kube.Options{Prefix: o.Prefix, Keys: keyring.New(ctx, search)}, nil
 }
 
-func (o *ObjectOptions) openRepo(ctx context.Context, s *command.Session) (_ *past.Repo, err error) {
-	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
-		return nil, err
-	}
-	r := new(past.Repo)
-	if r.View, err = s.ForViewing(ctx, o.Standby); err != nil {
-		return nil, err
-	}
-	r.Kube, err = o.Kube(ctx, s.Call, r.View)
+func (o *ObjectOptions) openRepo(ctx context.Context, s *command.Session) (*past.Repo, error) {
+	r, _, err := o.openRepos(ctx, s, o.File.Name, o.File.Name)
 	return r, err
+}
+
+// openRepos opens two files, or the store for "". The first result has the keys for both.
+func (o *ObjectOptions) openRepos(ctx context.Context, s *command.Session, a, b string,
+) (first, second *past.Repo, err error) {
+	if a == "" || b == "" {
+		if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	if first, second, err = o.File.OpenSides(ctx, s, &o.Standby, a, b); err != nil {
+		return nil, nil, err
+	}
+	kits := first.View
+	if kits.Repo == nil {
+		kits = second.View
+	}
+	first.Kube, err = o.Kube(ctx, s.Call, kits)
+	return first, second, err
 }
 
 // openAt fetches a restore point, and reports which one it is. The caller must close the result.

@@ -136,8 +136,10 @@ func (v *verifyOptions) reconcile(ctx context.Context, s *command.Session) (err 
 		return s.Usage("--accept %w", err)
 	}
 	// The keys that count are those that signed the tokens of the pods that kept running.
-	o.AccountKeys, err = verify.AccountKeys(ctx, kits.Of(stored.View.Repo.Documents()),
-		stored.View.Identities, o.Restore.Time)
+	if r := stored.View.Repo; r != nil {
+		o.AccountKeys, err = verify.AccountKeys(ctx, kits.Of(r.Documents()), stored.View.Identities,
+			o.Restore.Time)
+	}
 	if err != nil {
 		s.Note("warning: cannot read the service account keys from the node kits: %v", err)
 	}
@@ -154,7 +156,11 @@ func (v *verifyOptions) commandsAt(c *command.Call, at verify.Restore) func(stri
 		}
 		return []string{name, value}
 	}
-	source := slices.Concat([]string{"--timeline", at.Timeline.String(), "--to-revision", fmt.Sprint(at.Revision)},
+	history := v.Objects.File.Args()
+	if history == nil {
+		history = []string{"--timeline", at.Timeline.String()}
+	}
+	source := slices.Concat(history, []string{"--to-revision", fmt.Sprint(at.Revision)},
 		c.StoreArgs(),
 		c.Repeat(&c.Flags.Identities, &c.Flags.Trust, &c.Flags.AllowUnsigned, &v.Objects.Prefix),
 		flag("--without-segment", v.At.Without))

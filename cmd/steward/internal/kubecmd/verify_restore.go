@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -25,7 +26,7 @@ func (v *verifyOptions) parseUnrecorded(c *command.Call) (err error) {
 		return c.Usage("--bump-revision requires --restored-at")
 	case v.restoredAt == "":
 		return nil
-	case !v.namesPoint():
+	case !v.namesPoint() && v.Objects.File.Name == "":
 		return c.Usage("--restored-at requires the restore point: --id, --to-revision or --to-time")
 	}
 	bump := cmp.Or(v.bumpRevision, "0")
@@ -49,12 +50,15 @@ func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, sto
 			running = etcd.ID
 		}
 	}
-	// The records of new masters have no trusted signature yet. The cluster itself must bear a record out.
-	records, claimed, _, err := stored.View.Repo.Successors(ctx)
-	if err != nil {
-		return nil, err
+	var records []repo.Successor
+	if r := stored.View.Repo; r != nil {
+		// The records of new masters have no trusted signature yet. The cluster must bear a record out.
+		signed, claimed, _, err := r.Successors(ctx)
+		if err != nil {
+			return nil, err
+		}
+		records = slices.Concat(signed, claimed)
 	}
-	records = append(records, claimed...)
 	l, err := v.locateRestored(ctx, stored,
 		verify.ChooseRecord(records, running, func(repo.Successor) bool { return true }))
 	if err != nil {

@@ -58,7 +58,7 @@ func (h *History) fetchSnapshot(ctx context.Context) (err error) {
 		snapshot = h.start.Snapshot
 	}
 	if h.snapshot, err = h.repo.Locate(ctx, point.Point{ID: snapshot.ID}); err == nil {
-		h.view, err = backup.OpenView(ctx, snapshot, h.repo.View)
+		h.view, err = h.repo.OpenView(ctx, snapshot)
 	}
 	return err
 }

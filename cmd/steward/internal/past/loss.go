@@ -109,7 +109,8 @@ func (l *Loss) compareObjects(ctx context.Context, at *point.Located, o LossOpti
 	search := keyring.Options{
 		Root: "/", Repo: o.View.Repo, Identities: o.View.Identities, Note: func(string, ...any) {},
 	}
-	d := &ObjectSides{Repo: &Repo{View: o.View, Kube: kube.Options{Keys: keyring.New(ctx, search)}}}
+	d := new(ObjectSides)
+	d.Repo = &Repo{View: o.View, Kube: kube.Options{Keys: keyring.New(ctx, search)}}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	var ends [2]*point.Located
 	for i, r := range []revision.Revision{at.Revision, at.Top} {

@@ -15,7 +15,6 @@ import (
 // ObjectSides are two states of a Kubernetes cluster. The first one is always a restore point.
 type ObjectSides struct {
 	Sides
-	Repo *Repo
 	// LiveFirst compares them the other way round: from the running cluster to the restore point.
 	LiveFirst bool
 	First     *kube.Reader
@@ -41,7 +40,7 @@ func (d *ObjectSides) OpenServer(ctx context.Context, client *api.Client) (err e
 
 // OpenReaders fetches the restore points. b is nil for the live cluster.
 func (d *ObjectSides) OpenReaders(ctx context.Context, a, b *point.Located) (err error) {
-	if err := d.OpenViews(ctx, d.Repo.View, a, b); err != nil {
+	if err := d.OpenViews(ctx, a, b); err != nil {
 		return err
 	}
 	o := d.Repo.Kube

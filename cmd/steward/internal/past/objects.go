@@ -9,17 +9,6 @@ import (
 	"etcd-steward/restore/kube"
 )
 
-// Repo is a repository that was opened to read the objects of any number of restore points.
-type Repo struct {
-	View backup.ViewOptions
-	Kube kube.Options
-}
-
-// Locate finds a restore point.
-func (r *Repo) Locate(ctx context.Context, at point.Point) (*point.Located, error) {
-	return point.Locate(ctx, r.View.Repo, at, point.Options{Identities: r.View.Identities})
-}
-
 // Objects are the objects of a restore point.
 type Objects struct {
 	*kube.Reader
@@ -29,7 +18,7 @@ type Objects struct {
 
 // OpenObjects fetches a restore point. The caller must close the result.
 func (r *Repo) OpenObjects(ctx context.Context, l *point.Located) (*Objects, error) {
-	v, err := backup.OpenView(ctx, l.Snapshot, r.View)
+	v, err := r.OpenView(ctx, l.Snapshot)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,9 @@ type Sides struct {
 	From point.Resolved `json:"from"`
 	To   any            `json:"to"` // a point.Resolved, a liveSide or a serverSide
 
+	// Repo has the first side. Other has the second, if that is in another file or store.
+	Repo, Other *Repo `json:"-"`
+
 	Before, After kube.Source `json:"-"`
 	close         []func() error
 }
@@ -40,8 +44,8 @@ func (d *Sides) Close() (err error) {
 }
 
 // OpenViews downloads the snapshots, or the one that both points begin with. b is nil for the live cluster.
-func (d *Sides) OpenViews(ctx context.Context, o backup.ViewOptions, a, b *point.Located) error {
-	v, err := backup.OpenView(ctx, a.Snapshot, o)
+func (d *Sides) OpenViews(ctx context.Context, a, b *point.Located) error {
+	v, err := d.Repo.OpenView(ctx, a.Snapshot)
 	if err != nil {
 		return err
 	}
@@ -50,8 +54,8 @@ func (d *Sides) OpenViews(ctx context.Context, o backup.ViewOptions, a, b *point
 	if b == nil {
 		return nil
 	}
-	if b.Snapshot.ID != a.Snapshot.ID {
-		if v, err = backup.OpenView(ctx, b.Snapshot, o); err != nil {
+	if other := cmp.Or(d.Other, d.Repo); other != d.Repo || b.Snapshot.ID != a.Snapshot.ID {
+		if v, err = other.OpenView(ctx, b.Snapshot); err != nil {
 			return err
 		}
 		d.close = append(d.close, v.Close)
@@ -103,7 +107,7 @@ func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access, label string, n
 	}
 	d.To = at
 	note("%s the cluster at %v, revision %d", label, etcd.Endpoints, at.Revision)
-	if at.ClusterID != d.From.Timeline.Cluster {
+	if d.From.File.Name == "" && at.ClusterID != d.From.Timeline.Cluster {
 		note("warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
 			d.From.Timeline.Cluster, at.ClusterID)
 	}

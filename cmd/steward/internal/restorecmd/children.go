@@ -2,28 +2,21 @@ package restorecmd
 
 import (
 	"context"
-	"os"
 
 	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/internal/host/disk"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/restore/survivor"
 )
 
 // These commands are hidden. etcd and bbolt can end their process, and so each has one of its own.
 const (
-	serveName     = "survivor-etcd"
-	checkerName   = "survivor-check"
+	serveName     = fromfile.ServeName
+	checkerName   = fromfile.CheckerName
 	drillEtcdName = "drill-etcd"
 )
 
-// ownProgram returns a path that runs this program, also if its file was removed since it started.
-func ownProgram() string {
-	if path, err := os.Executable(); err == nil && disk.Exists(path) {
-		return path
-	}
-	return "/proc/self/exe"
-}
+func ownProgram() string { return fromfile.OwnProgram() }
 
 // Children returns the hidden commands that restores and drills start.
 func Children() []*command.Spec {

@@ -1,6 +1,7 @@
 package restorecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore"
@@ -19,6 +22,7 @@ type dataDirOptions struct {
 	// member has the values that need no parsing.
 	member           restore.Options
 	point            command.PointOptions
+	file             fromfile.Options
 	standby          command.StandbyOptions
 	bump, mode       string
 	allowStaleCaches bool
@@ -43,7 +47,7 @@ caches notice.`,
 			`steward restore data-dir --to-time "10 minutes ago" --dry-run`,
 		},
 		Flags:   d.flags(),
-		Uses:    command.Reading | command.Asking | command.WhichEtcd | command.DryRun,
+		Uses:    command.Reading | command.Asking | command.WhichEtcd | command.Spool | command.DryRun,
 		Changes: command.ChangesSystem, Infer: true,
 		Run: d.run,
 	}
@@ -51,13 +55,11 @@ caches notice.`,
 
 func (d *dataDirOptions) flags() []*command.Flag {
 	o := &d.member
-	return slices.Concat(pointFlags(&d.point), []*command.Flag{
-		command.String(&o.File, "from-file", "restore this snapshot `FILE`: from etcdctl, or a downloaded object (.zst, .age)"),
+	return slices.Concat(pointFlags(&d.point), d.file.Flags(), []*command.Flag{
 		command.String(&o.DataDir, "data-dir", "empty or missing `DIR` to fill").DefaultText("etcd's own"),
 		command.String(&o.Name, "name", "this member's `NAME`").DefaultText("as configured"),
 		command.Bool(&o.Single, "single", "make a cluster of this member alone"),
 	}, command.Rare(
-		command.Bool(&o.SkipHashCheck, "skip-hash-check", "accept a --from-file without etcd's hash, such as a copied db file"),
 		command.String(&o.WALDir, "wal-dir", "`DIR` for the write-ahead log").DefaultText("inside the data directory"),
 		command.String(&o.InitialCluster, "initial-cluster",
 			"`LIST` of all members, the same on every host: m1=https://10.0.0.1:2380,m2=...").
@@ -82,12 +84,15 @@ func (d *dataDirOptions) flags() []*command.Flag {
 
 func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
-	if err := survivor.RefuseV2Snapshot(d.member.File); err != nil {
-		return err
-	}
 	o, err := d.restoreOptions(ctx, s)
 	if err != nil {
 		return hintMissingFlags(s, err)
+	}
+	var file *anyfile.File
+	defer func() { file.Close() }()
+	o.OpenFile = func(ctx context.Context) (_ *anyfile.File, err error) {
+		file, err = d.file.Open(ctx, s)
+		return file, err
 	}
 	plan, err := restore.Prepare(ctx, o)
 	if err != nil {
@@ -144,6 +149,7 @@ func (d *dataDirOptions) confirmStaleCaches(ctx context.Context, c *command.Call
 
 func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session) (restore.Options, error) {
 	o := d.member
+	o.File, o.SkipHashCheck = d.file.Name, d.file.SkipHashCheck
 	o.Etcd = restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir)
 	o.CommonArgs, o.Progress = s.CommonArgs(), s.Bars.Update
 	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
@@ -167,13 +173,20 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 	if err != nil {
 		return o, err
 	}
+	if o.File == "" && s.Given(&s.Flags.SpoolDir) {
+		return o, s.Usage("--spool-dir requires --from-file")
+	}
 	if o.Point, err = d.point.Point(s.Call); err != nil {
 		return o, err
 	}
 	if err := checkRestoreStore(s, o); err != nil {
 		return o, err
 	}
-	if o.Identities, err = s.IdentitiesOrAsk(ctx); err != nil || o.File != "" {
+	if o.File != "" { // only an encrypted file leads to a question
+		s.TypedIdentities, err = s.Identities()
+		return o, cmp.Or(err, survivor.RefuseV2Snapshot(o.File))
+	}
+	if o.Identities, err = s.IdentitiesOrAsk(ctx); err != nil {
 		return o, err
 	}
 	s.TypedIdentities = o.Identities

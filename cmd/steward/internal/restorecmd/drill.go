@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -37,8 +38,8 @@ func Drill() *command.Spec {
 scratch etcd on it, and reads every key back. It never connects to the cluster. Exits with 3 if it fails.`,
 		Details: `If kube-apiserver is in $PATH, it also reads every Kubernetes object through a scratch API
 server. The report is kept in the repository, where "steward backup list" and "steward health" find it.
-A drill that cannot run, as without the store or the identity, leaves no report. Neither does one that
-succeeds from this machine's standby: pass --no-standby there.`,
+A drill that cannot run, as without the store or the identity, leaves no report. Neither does one of a
+file, or one that succeeds from this machine's standby: pass --no-standby there.`,
 		Examples: []string{
 			"steward drill --identity steward-identity.txt",
 			"steward drill --to-time -1h --kube-apiserver ./kube-apiserver",
@@ -46,7 +47,7 @@ succeeds from this machine's standby: pass --no-standby there.`,
 		Flags: slices.Concat(d.point.MomentFlags(), []*command.Flag{
 			command.String(&d.apiServer, "kube-apiserver", "`FILE` of the API server to start").DefaultText("from $PATH"),
 			command.Bool(&d.noAPI, "no-api", "start no API server"),
-		}, command.Rare(d.objects.Flags()...)),
+		}, d.objects.Flags()),
 		Uses: command.Reading | command.Spool,
 		Run:  d.run,
 	}
@@ -56,6 +57,9 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 	o, err := d.resolve(ctx, s)
 	if err != nil {
 		return err
+	}
+	if o.File != "" {
+		return d.drillFile(ctx, s, o)
 	}
 	res, err := drill.Run(ctx, o)
 	if err != nil {
@@ -69,7 +73,7 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("standby not used: the drill has read the store")
 	}
 	unrecorded := o.Repo.Marks().PutDrill(ctx, res.Drill)
-	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
+	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res) }); err != nil {
 		return err
 	}
 	if unrecorded == nil {
@@ -87,10 +91,30 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 		"the drill has failed: %s", res.Problem)
 }
 
+// drillFile records nothing: a file says nothing about the backups of a store.
+func (d *drillOptions) drillFile(ctx context.Context, s *command.Session, o drill.Options) error {
+	var file *anyfile.File
+	defer func() { file.Close() }()
+	o.OpenFile = func(ctx context.Context) (_ *anyfile.File, err error) {
+		if file, err = d.objects.File.Inspect(ctx, s); err == nil {
+			s.Note("revision %d of %s", file.Revision, file)
+		}
+		return file, anyfile.Wanting(err)
+	}
+	res, err := drill.Run(ctx, o)
+	if err != nil {
+		return err
+	}
+	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res) }); err != nil || res.OK {
+		return err
+	}
+	return command.Wanting(res.Advice.Or(hint.Plain("try another backup")), "the drill has failed: %s", res.Problem)
+}
+
 // answerStandbyDrill prints a drill that started from the standby. It is not recorded: it proves neither that
 // the stored snapshot can be read, nor how long other machines need.
 func answerStandbyDrill(s *command.Session, res drill.Result) error {
-	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res.Drill) }); err != nil {
+	if err := s.Answer(res, func(p *term.Page) { drillPage(p, res) }); err != nil {
 		return err
 	}
 	s.Note("started from the standby in %s", res.Standby)
@@ -105,7 +129,7 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 	o = drill.Options{
 		Host: command.Hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.Bars.Update,
 		Note: s.Note, Located: func(p point.Resolved) { s.NotePoint("", p) },
-		StandbyCache: d.objects.Standby.Cache(s),
+		StandbyCache: d.objects.Standby.Cache(s), Program: drill.ProgramOf(s.Machine(), s.EtcdName()),
 	}
 	if o.Standby, err = d.objects.Standby.Dir(s); err != nil {
 		return o, err
@@ -118,10 +142,7 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 	if err != nil {
 		return o, err
 	}
-	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
-		return o, err
-	}
-	if o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx); err != nil {
+	if err := d.openSource(ctx, s, &o); err != nil {
 		return o, err
 	}
 	if d.noAPI {
@@ -141,6 +162,24 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 	return o, err
 }
 
+// openSource opens the repository, unless a file is rehearsed.
+func (d *drillOptions) openSource(ctx context.Context, s *command.Session, o *drill.Options) (err error) {
+	if err := d.objects.File.Check(s.Call, &d.objects.Standby.Use); err != nil {
+		return err
+	}
+	if o.File = d.objects.File.Name; o.File != "" {
+		if o.Point != (point.Point{}) {
+			return s.Usage("--from-file cannot be combined with another restore point")
+		}
+		o.Scratch = cmp.Or(s.Flags.SpoolDir, anyfile.TempDir())
+		return nil
+	}
+	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err == nil {
+		o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx)
+	}
+	return err
+}
+
 // apiServerProgram returns the absolute path of kube-apiserver; "" if none was named and none is found.
 func (d *drillOptions) apiServerProgram(s *command.Session) (string, error) {
 	named := d.apiServer
@@ -157,7 +196,7 @@ func (d *drillOptions) apiServerProgram(s *command.Session) (string, error) {
 	return "", nil
 }
 
-func drillPage(p *term.Page, d marks.Drill) {
+func drillPage(p *term.Page, d drill.Result) {
 	t := term.NewTable("phase", ">time", "result")
 	for i, phase := range d.Phases {
 		result := phaseResult(d, phase.Name)
@@ -179,12 +218,14 @@ func drillPage(p *term.Page, d marks.Drill) {
 }
 
 // phaseResult describes a phase that has succeeded.
-func phaseResult(d marks.Drill, name string) string {
+func phaseResult(d drill.Result, name string) string {
 	switch name {
 	case "locate":
 		return fmt.Sprintf("revision %d", d.Revision)
 	case "fetch":
-		return "snapshot " + string(d.Snapshot)
+		return "snapshot " + cmp.Or(string(d.Snapshot), "file")
+	case "trial":
+		return "this machine's etcd " + d.Etcd + " started"
 	case "rebuild":
 		return term.Counted(d.Segments, "segment", "segments") + " applied, " + term.Bytes(d.Bytes)
 	case "read":

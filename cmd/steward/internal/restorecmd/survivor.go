@@ -11,6 +11,8 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -27,6 +29,7 @@ type survivorOptions struct {
 	walDir, to, etcdBinary        string
 	force, use                    string
 	databaseOnly, inPlace, byPlan bool
+	file                          fromfile.Options // only SkipHashCheck
 	fresh                         planOptions
 }
 
@@ -47,7 +50,7 @@ docs/restore/lost-quorum.md explains it.`,
 			"steward restore survivor --from /var/lib/etcd --from /mnt/m2/var/lib/etcd",
 		},
 		Flags: o.flags(),
-		Uses:  planning, Changes: command.ChangesSystem, Infer: true,
+		Uses:  planning | command.Spool, Changes: command.ChangesSystem, Infer: true,
 		Run: func(ctx context.Context, s *command.Session) error {
 			return survivors{s, o, s.Machine()}.run(ctx)
 		},
@@ -57,10 +60,11 @@ docs/restore/lost-quorum.md explains it.`,
 func (o *survivorOptions) flags() []*command.Flag {
 	return slices.Concat([]*command.Flag{
 		command.List(&o.from, "from", "`PATH` of a data directory, archive or snapshot; may be repeated").
-			DefaultText("etcd's own"),
+			Alias("from-file").DefaultText("etcd's own"),
 		command.String(&o.to, "to", "snapshot `FILE` to write").DefaultText("below " + command.DefaultState),
 		command.Bool(&o.byPlan, "plan", "stop this machine's etcd, and continue with a restore plan for all masters"),
 	}, command.Rare(
+		o.file.SkipFlag(),
 		command.String(&o.walDir, "wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from"),
 		command.String(&o.etcdBinary, "etcd-binary", "etcd program `FILE` to replay the log with").
 			DefaultText("this machine's"),
@@ -153,8 +157,8 @@ func (s survivors) options() (o survivor.Options, err error) {
 	}
 	own, missing := s.machine.Etcd(s.EtcdName())
 	o.Programs = setup.Binaries(s.machine, own)
-	self := ownProgram()
-	o.Own, o.Checker = []string{self, serveName}, survivor.Checker{self, checkerName, "--"}
+	o.Own, o.Checker = fromfile.Children()
+	o.Unpack, o.SkipHashCheck = s.unpackBeside(o.To), s.file.SkipHashCheck
 	if path := s.etcdBinary; path != "" {
 		o.Programs, o.Own = []string{path}, nil
 	}
@@ -184,6 +188,18 @@ func (s survivors) options() (o survivor.Options, err error) {
 		o.From = []survivor.Source{d}
 	}
 	return o, nil
+}
+
+// unpackBeside opens files on the disk of the result.
+func (s survivors) unpackBeside(to string) func(context.Context, string) (*anyfile.File, error) {
+	return func(ctx context.Context, name string) (*anyfile.File, error) {
+		f, err := fromfile.Unpack(ctx, s.Session, name, cmp.Or(s.Flags.SpoolDir, filepath.Dir(to)))
+		if err == nil {
+			s.Note("reading %s", f)
+			fromfile.Warn(s.Call, f)
+		}
+		return f, err
+	}
 }
 
 // isDataDir reports whether dir is the data directory of an etcd of this machine.
@@ -252,6 +268,7 @@ func (s survivors) running(ctx context.Context, urls []string) (all []survivor.R
 	for _, a := range v.Answering() {
 		all = append(all, survivor.Running{
 			Cluster: object.ClusterID(a.ClusterID), Member: datadir.MemberID(a.MemberID),
+			Revision: object.Revision(a.Revision),
 		})
 	}
 	return all

@@ -1,0 +1,142 @@
+// Package fromfile is the flag --from-file. It makes a checked snapshot of a file, a directory, standard
+// input or an S3 object, and needs neither a store nor a configuration.
+package fromfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/restore/survivor"
+)
+
+// Options name a file as the restore point. A command with them also uses command.Spool.
+type Options struct {
+	Name          string
+	SkipHashCheck bool
+}
+
+// Flags returns --from-file and --skip-hash-check.
+func (o *Options) Flags() []*command.Flag {
+	return []*command.Flag{
+		command.String(&o.Name, "from-file", "snapshot, archive or data directory at this `PATH`"), o.SkipFlag(),
+	}
+}
+
+// SkipFlag returns --skip-hash-check.
+func (o *Options) SkipFlag() *command.Flag {
+	return command.Rare(command.Bool(&o.SkipHashCheck, "skip-hash-check",
+		"accept a copied db file, or a snapshot that etcdutl has changed"))[0]
+}
+
+// Args returns the words that name the same file in another command; none without a file.
+func (o *Options) Args() []string {
+	switch {
+	case o.Name == "":
+		return nil
+	case o.SkipHashCheck:
+		return []string{"--from-file", o.Name, "--skip-hash-check"}
+	}
+	return []string{"--from-file", o.Name}
+}
+
+// Check rejects flags that have no effect. others are those that a file excludes.
+func (o *Options) Check(c *command.Call, others ...command.Variable) error {
+	if o.Name == "" && o.SkipHashCheck {
+		return c.Usage("--skip-hash-check requires --from-file")
+	}
+	for _, flag := range others {
+		if o.Name != "" && c.Given(flag) {
+			return c.Usage("%s cannot be combined with --from-file", c.FlagName(flag))
+		}
+	}
+	return nil
+}
+
+// Open returns the sealed file, for a command that restores or stores it. The caller must close it.
+func (o *Options) Open(ctx context.Context, s *command.Session) (*anyfile.File, error) {
+	return o.open(ctx, s, anyfile.AcceptHashed)
+}
+
+// Inspect is Open for a command that only reads. It accepts a copied database, with a warning.
+func (o *Options) Inspect(ctx context.Context, s *command.Session) (*anyfile.File, error) {
+	return o.open(ctx, s, anyfile.AcceptCopied)
+}
+
+func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept) (*anyfile.File, error) {
+	if err := survivor.RefuseV2Snapshot(o.Name); err != nil {
+		return nil, err
+	}
+	f, err := Unpack(ctx, s, o.Name, s.Flags.SpoolDir)
+	if err != nil {
+		return nil, err
+	}
+	if o.SkipHashCheck {
+		accept = anyfile.AcceptReopened
+	}
+	if f.WAL != "" {
+		err = applyLog(ctx, s, f, accept > anyfile.AcceptHashed)
+		accept = max(accept, anyfile.AcceptCopied)
+	}
+	if err == nil {
+		err = f.Seal(ctx, accept)
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	Warn(s.Call, f)
+	return f, nil
+}
+
+// Warn prints the warnings about a file.
+func Warn(c *command.Call, f *anyfile.File) {
+	for _, w := range f.Warnings {
+		c.Note("warning: %s: %s", f.Name, w)
+	}
+}
+
+// applyLog adds the writes that only the log of a data directory has. If it is optional, a failure is a
+// warning.
+func applyLog(ctx context.Context, s *command.Session, f *anyfile.File, optional bool) error {
+	machine := s.Machine()
+	own, _ := machine.Etcd(s.EtcdName())
+	o := survivor.Options{Programs: setup.Binaries(machine, own)}
+	o.Own, o.Checker = Children()
+	err := survivor.ApplyLog(ctx, o, f)
+	switch {
+	case !errors.Is(err, survivor.ErrLogUnused) || ctx.Err() != nil:
+		return err
+	case optional:
+		f.Warnings = append(f.Warnings, fmt.Sprintf("the last writes may be missing: %v", err))
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("%s: %w", f.Name, err),
+		hint.F("to do without the last writes, add --skip-hash-check; to choose the etcd program: {steward restore survivor --from %s --etcd-binary FILE}", f.Name))
+}
+
+// These hidden commands run etcd and bbolt, which can end their process.
+const (
+	ServeName   = "survivor-etcd"
+	CheckerName = "survivor-check"
+)
+
+// OwnProgram returns a path that runs this program, also if its file was removed since it started.
+func OwnProgram() string {
+	if path, err := os.Executable(); err == nil && disk.Exists(path) {
+		return path
+	}
+	return "/proc/self/exe"
+}
+
+// Children returns the commands that replay a log and check a database.
+func Children() (serve []string, check survivor.Checker) {
+	return []string{OwnProgram(), ServeName}, survivor.Checker{OwnProgram(), CheckerName, "--"}
+}

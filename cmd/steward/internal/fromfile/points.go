@@ -1,0 +1,42 @@
+package fromfile
+
+import (
+	"cmp"
+	"context"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/internal/backup/anyfile"
+)
+
+// OpenRepo returns the restore points of the file, or else those of the store.
+func (o *Options) OpenRepo(ctx context.Context, s *command.Session, standby *command.StandbyOptions,
+) (*past.Repo, error) {
+	if err := o.Check(s.Call, &standby.Use); err != nil {
+		return nil, err
+	}
+	if o.Name == "" {
+		view, err := s.ForViewing(ctx, *standby)
+		return &past.Repo{View: view}, err
+	}
+	f, err := o.Inspect(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close() // at once, so that no decrypted file survives `| head`
+	return past.OpenFile(f, cmp.Or(s.Flags.SpoolDir, anyfile.TempDir()))
+}
+
+// OpenSides is OpenRepo for the sides of a comparison. a and b are files, or "" for the store.
+func (o *Options) OpenSides(ctx context.Context, s *command.Session, standby *command.StandbyOptions,
+	a, b string,
+) (first, second *past.Repo, err error) {
+	if a == b {
+		first, err = (&Options{a, o.SkipHashCheck}).OpenRepo(ctx, s, standby)
+		return first, first, err
+	}
+	if first, err = (&Options{a, o.SkipHashCheck && a != ""}).OpenRepo(ctx, s, standby); err == nil {
+		second, err = (&Options{b, o.SkipHashCheck && b != ""}).OpenRepo(ctx, s, standby)
+	}
+	return first, second, err
+}

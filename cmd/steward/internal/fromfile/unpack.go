@@ -1,0 +1,121 @@
+package fromfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+const s3Scheme = "s3://"
+
+// Names reports whether an argument that is no other restore point is meant as a file.
+func Names(arg string) bool {
+	input, _ := anyfile.Split(arg)
+	_, err := os.Lstat(input)
+	return err == nil || input == "-" || strings.Contains(input, "/") && strings.Trim(input, "0123456789/: ") != ""
+}
+
+// Unpack finds the database in an input, and neither checks it nor applies its log. scratch may be empty.
+func Unpack(ctx context.Context, s *command.Session, name, scratch string) (*anyfile.File, error) {
+	o := anyfile.Options{Scratch: scratch, Progress: s.Bars.Update}
+	o.Identities = func() (_ []age.Identity, err error) {
+		s.TypedIdentities, err = s.IdentitiesOrAsk(ctx)
+		return s.TypedIdentities, err
+	}
+	name = strings.TrimPrefix(name, "file://")
+	input, _ := anyfile.Split(name)
+	if stored, ok := anyfile.ParseObject(input); ok {
+		if f, err := fetchBackup(ctx, s, input, stored, o); !errors.Is(err, errNoRepository) {
+			return f, err
+		}
+	}
+	switch {
+	case input == "-" || input == "/dev/stdin":
+		if f, ok := s.Stdin.(*os.File); s.Stdin == nil || ok && term.IsTerminal(f) {
+			return nil, s.Usage("standard input is a terminal: pipe the file into the command")
+		}
+		stdin := func() (io.ReadCloser, error) { return io.NopCloser(s.Stdin), nil }
+		return anyfile.Read(ctx, name, anyfile.Stream{Open: stdin}, o)
+	case strings.HasPrefix(input, s3Scheme):
+		in, err := findObject(ctx, s, input)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", input, err)
+		}
+		return anyfile.Read(ctx, name, in, o)
+	case strings.Contains(input, "://"):
+		return nil, fail.New(fail.Usage, errors.New("only s3:// URLs can be read"),
+			"download the file first, or pipe it into --from-file -")
+	}
+	return anyfile.Open(ctx, name, o)
+}
+
+// openStore opens another store with the S3 settings of this run.
+func openStore(ctx context.Context, s *command.Session, url string) (store.Store, error) {
+	cfg := *s.Config
+	cfg.Store = url
+	return (&command.Session{Call: s.Call, Config: &cfg}).OpenStore(ctx)
+}
+
+func findObject(ctx context.Context, s *command.Session, url string) (in anyfile.Stream, err error) {
+	const advice = "name one object, as in s3://bucket/etcd/snapshot.db.gz; for a repository of steward, use --store"
+	bucket, key, _ := strings.Cut(strings.TrimPrefix(url, s3Scheme), "/")
+	if key == "" || strings.HasSuffix(key, "/") {
+		return in, fail.New(fail.Usage, errors.New("the URL names no object"), advice)
+	}
+	st, err := openStore(ctx, s, s3Scheme+bucket)
+	if err != nil {
+		return in, err
+	}
+	info, err := st.Head(ctx, key)
+	switch store.KindOf(err) {
+	case store.NotFound:
+		err = fail.Hint(err, advice)
+	case store.Invalid:
+		err = fail.Hint(err, "download the object first, or pipe it into --from-file -")
+	}
+	get := func() (io.ReadCloser, error) { return st.Get(ctx, key, 0, -1) }
+	return anyfile.Stream{Open: get, Size: info.Size, Time: info.Modified}, err
+}
+
+// errNoRepository is returned for an object that was downloaded with its directories, and nothing else.
+var errNoRepository = errors.New("no repository")
+
+// fetchBackup reads an object of a repository as --id would: its path must be no way around its signature.
+func fetchBackup(ctx context.Context, s *command.Session, name string, at anyfile.Object, o anyfile.Options,
+) (*anyfile.File, error) {
+	st, err := openStore(ctx, s, at.Store)
+	if err != nil {
+		return nil, err
+	}
+	// The session's own repositories would get the audit log.
+	r, err := (&command.Session{Call: s.Call, Config: s.Config}).OpenRepository(ctx, st, at.Cluster)
+	if r == nil {
+		return nil, err
+	}
+	if _, known := r.Identity(); !known && err == nil && !strings.HasPrefix(name, s3Scheme) {
+		_, err := r.Store().Head(ctx, object.ManifestKey(at.Timeline, at.Revision, at.ID))
+		if errors.Is(err, store.NotFound) {
+			return nil, errNoRepository
+		}
+	}
+	l, err := point.Locate(ctx, r, point.Point{ID: at.ID}, point.Options{})
+	if err != nil {
+		return nil, fail.Hint(err, hint.Join("; ", command.AdviceFor(err),
+			hint.Plain("a copy of the object outside the repository is read unauthenticated")))
+	}
+	return anyfile.Fetch(ctx, name, r, l.Snapshot, o)
+}

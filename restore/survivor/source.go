@@ -1,0 +1,133 @@
+package survivor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/rootdir"
+	"etcd-steward/internal/space"
+)
+
+// open reads a source. Anything but a data directory is searched for one, or for a snapshot.
+func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
+	st, err := os.Stat(s.Path)
+	isDir, parts := err == nil && st.IsDir(), findFiles(s.Path, s.WALDir)
+	switch {
+	case errors.Is(err, os.ErrPermission):
+		return nil, fail.New(fail.Usage, err, "run it as root")
+	case isDir && (s.Stop != "" || s.WALDir != "" || disk.Exists(parts.db) || disk.Exists(parts.wal)):
+		return read(ctx, c.options.Checker, s.Path, parts)
+	case err != nil && s.WALDir != "":
+		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
+	case s.WALDir != "":
+		return nil, fail.New(fail.Usage, fmt.Errorf("%s is a file, and has no WAL directory", s.Path),
+			"pass --wal-dir only with a data directory")
+	case err == nil && st.Mode().IsRegular():
+		if _, err := rootdir.Resolve(s.Path); err != nil { // another user's link
+			return nil, err
+		}
+	}
+	f, err := c.unpack(ctx, s.Path)
+	switch {
+	case isDir && errors.Is(err, anyfile.ErrNoDatabase): // an empty one is listed beside the others
+		return read(ctx, c.options.Checker, s.Path, parts)
+	case errors.Is(err, dbfile.ErrDamaged):
+		return &Directory{Path: s.Path, Damage: err.Error(), Archived: true}, nil
+	case errors.Is(err, os.ErrNotExist):
+		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
+	case errors.Is(err, anyfile.ErrNoDatabase):
+		return nil, fail.New(fail.Usage, err, fail.AdviceOf(err))
+	case err != nil:
+		return nil, err
+	}
+	return readArchived(ctx, c.options.Checker, f)
+}
+
+func (c *Case) unpack(ctx context.Context, name string) (f *anyfile.File, err error) {
+	o := c.options
+	if err := RefuseV2Snapshot(name); err != nil {
+		return nil, err
+	}
+	if o.Unpack != nil {
+		f, err = o.Unpack(ctx, name)
+	} else {
+		f, err = anyfile.Open(ctx, name, anyfile.Options{Scratch: filepath.Dir(o.To)})
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch c.unpacked = append(c.unpacked, f); {
+	case f.WAL != "":
+		return f, nil
+	case o.SkipHashCheck:
+		return f, f.Seal(ctx, anyfile.AcceptReopened)
+	}
+	return f, f.Seal(ctx, anyfile.AcceptCopied)
+}
+
+func readArchived(ctx context.Context, c Checker, f *anyfile.File) (*Directory, error) {
+	d, err := read(ctx, c, f.Name, files{f.DB, f.WAL})
+	if err != nil {
+		return nil, f.Explain(err)
+	}
+	d.Archived, d.Damage = true, strings.ReplaceAll(d.Damage, f.DB, "snap/db")
+	return d, nil
+}
+
+// withoutNamesakes ignores the members that run if none has reached the revision of an archive. They are
+// another cluster: etcd derives its IDs from its settings, so a fresh installation can have the same ones.
+func withoutNamesakes(running []Running, dirs []*Directory) []Running {
+	for _, d := range dirs {
+		if !d.Archived || slices.ContainsFunc(running, func(r Running) bool {
+			return r.Revision == 0 || r.Revision >= d.Info.Revision
+		}) {
+			return running
+		}
+	}
+	return nil
+}
+
+// ErrLogUnused is returned by [ApplyLog] if the database is usable, but may lack the last writes.
+var ErrLogUnused = errors.New("the write-ahead log cannot be applied")
+
+// ApplyLog replaces the database of a data directory by a copy that has all writes of its log. Of the
+// options, it uses Checker, Programs and Own. No etcd is needed if the database has them already.
+func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
+	d, err := readArchived(ctx, o.Checker, f)
+	if err == nil {
+		err = d.refuseV2()
+	}
+	switch {
+	case err != nil:
+		return err
+	case d.Damage != "":
+		return fail.New(fail.Wanting, fmt.Errorf("the data of %s cannot be used: %s", f.Name, d.Damage),
+			"use another backup; if these are the files of a running etcd, stop it and copy them again")
+	case d.Flaw != "":
+		return fmt.Errorf("%w: %s", ErrLogUnused, d.Flaw)
+	case d.Last.Index <= d.Applied.Index:
+		return nil
+	}
+	dir, err := f.NewDir()
+	if err != nil {
+		return err
+	}
+	o.To = filepath.Join(dir, "db")
+	c := &Case{Verdict: Verdict{Ranked: []*Directory{d}}, options: o}
+	if _, err := c.Recover(ctx); errors.Is(err, space.ErrReserve) {
+		return f.Explain(err)
+	} else if err != nil {
+		return fmt.Errorf("%w: %w", ErrLogUnused, err)
+	}
+	f.Replace(o.To)
+	return nil
+}
