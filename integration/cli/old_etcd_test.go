@@ -12,8 +12,8 @@ import (
 	"etcd-steward/integration/machines"
 )
 
-// TestMachinesOldEtcd takes the etcds that people run through a backup, a drill, a restore, a new member, and
-// the loss of the quorum in a power failure.
+// TestMachinesOldEtcd takes the etcds that people run through a backup, a drill, a restore, a new member, the
+// loss of the quorum in a power failure, and `tls enable`.
 func TestMachinesOldEtcd(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
@@ -35,6 +35,7 @@ func TestMachinesOldEtcd(t *testing.T) {
 			}
 			e.backUpAndRestore()
 			e.survivePowerFailure(e.grow())
+			e.enableTLS()
 		})
 	}
 }
@@ -106,4 +107,18 @@ func (e oldEtcd) survivePowerFailure(m *machines.Member) {
 		" --identity "+survivorIdentity)...)
 	e.c.Members = e.c.Members[1:]
 	e.wantKeys(40, 2_000_000_000)
+}
+
+// enableTLS is refused by the old versions. Otherwise etcdctl works with the variables that it prints.
+func (e oldEtcd) enableTLS() {
+	m := e.c.Members[0].Machine
+	e.run(0, m, "tls", "init", "--recipient", e.identity.Recipient().String())
+	enable := e.words("tls enable --yes --observe 1s --force restored --identity " + survivorIdentity)
+	if !e.c.Opts.Password {
+		findAdvice(e.t, e.run(4, m, enable...), "cannot serve plaintext and TLS on one port")
+		return
+	}
+	_, exports, _ := strings.Cut(e.run(0, m, append(enable, "--ignore-client", e.n.HostIP)...).Stdout, "etcdctl now needs:")
+	m.Install(e.t, lab.Tool(e.t, "etcdctl"), "/usr/local/bin/etcdctl")
+	m.Script(e.t, exports+"etcdctl --dial-timeout 1m --user root:"+lab.RootPassword+" get kept/0 | grep good")
 }

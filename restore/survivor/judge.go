@@ -128,6 +128,9 @@ const lastStates = "these are the last states of the members, not older copies"
 
 // Proof says what the directories prove.
 func (v Verdict) Proof() string {
+	if v.Voters == 1 && v.Best().Archived {
+		return "The cluster had one member. Writes after this file was made are lost."
+	}
 	of := fmt.Sprintf("%d of %d voters: ", len(v.Found), v.Voters)
 	if v.Complete {
 		return of + "every acknowledged write is here, if " + lastStates + "."

@@ -22,7 +22,7 @@ func (v Verdict) Print(page *term.Page) {
 				t.Row(d.label(), d.Last, d.Info.Revision, "recoverable", d.Path)
 				t.Note(d.Path, d.Obstacle+"; the log has all later writes")
 			}
-			if d.Archived {
+			if d.Archived && v.Voters > 1 {
 				t.Note(d.Path, "an archive may be older than the member's last state, and proves nothing")
 			}
 		}
@@ -31,7 +31,7 @@ func (v Verdict) Print(page *term.Page) {
 	page.Table(t)
 	page.Line("")
 	printWrapped(page, "%s", v.Proof())
-	if n := v.lacking(); n > 0 {
+	if n := v.lacking(); n > 0 && v.Voters > 1 {
 		page.Line("To rule that out, add %s that can still be read: --from DIR",
 			term.Counted(n, "data directory", "data directories"))
 	}
