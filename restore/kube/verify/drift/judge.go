@@ -204,6 +204,7 @@ func (s *sweep) judgeGone(r kube.Ref) {
 	} else if e.Deleting || s.wasDeleting(namespaceOf(r)) || s.wasDeleting(definitionOf(r)) {
 		why = "its deletion had begun before the restore point"
 	} else if before, err := s.Backup.Load(r); err == nil {
+		s.noteMirrorPod(r, before)
 		why = whyDeleted(r, before, func(uid string) bool { return s.uids[uid] })
 	} else {
 		f.Evidence = []string{err.Error()}
@@ -216,6 +217,17 @@ func (s *sweep) judgeGone(r kube.Ref) {
 		f.Next = s.Command("apply --namespace " + term.ShellWord(cmp.Or(r.Namespace, r.Name)))
 	}
 	s.recordUnlessAccepted(f, nil, &s.counts.Missing)
+}
+
+// noteMirrorPod reports a static pod that the API lacks. Its container may well run, so nothing blocks.
+func (s *sweep) noteMirrorPod(r kube.Ref, before *unstructured.Unstructured) {
+	if !r.Is("", "pods") || before.GetAnnotations()["kubernetes.io/config.mirror"] == "" {
+		return
+	}
+	s.findings = append(s.findings, finding.Finding{
+		Check: CheckMissing, State: finding.Note, Component: finding.Kubelet, Object: r,
+		Message: "this static pod has no mirror pod: restart the kubelet on " + textAt(before, "spec", "nodeName"),
+	})
 }
 
 // judgeUnserved judges a type that has objects in the backup and that the cluster does not serve.

@@ -208,3 +208,13 @@ func TestAutoscalerExplainsOnlyItsTargetAndRange(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingMirrorPodIsNoted(t *testing.T) {
+	s := newSweep(t, "apiVersion: v1\nkind: Pod\nspec: {nodeName: m2}\nmetadata: {name: a, namespace: shop, "+
+		"annotations: {kubernetes.io/config.mirror: x}, "+controlled+"}")
+	s.judgeGone(refOf("pods"))
+	if len(s.findings) != 1 || s.findings[0].State != finding.Note ||
+		!strings.HasSuffix(s.findings[0].Message, "restart the kubelet on m2") {
+		t.Errorf("%+v", s.findings)
+	}
+}
