@@ -2,13 +2,11 @@ package act
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"net/url"
 	"slices"
 	"time"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -125,36 +123,9 @@ func (j *job) checkFenced(ctx context.Context) error {
 
 // firstAnswering returns the first of the URLs at which something accepts connections; "" if nothing does.
 func firstAnswering(ctx context.Context, urls []string) (string, error) {
-	answers := make([]bool, len(urls))
-	done := make(chan struct{}, len(urls))
-	for i, raw := range urls {
-		go func() {
-			answers[i] = accepts(ctx, raw)
-			done <- struct{}{}
-		}()
-	}
-	for range urls {
-		<-done
-	}
-	if err := context.Cause(ctx); err != nil {
+	open, err := address.Listening(ctx, urls)
+	if err != nil || len(open) == 0 {
 		return "", err
 	}
-	if i := slices.Index(answers, true); i >= 0 {
-		return urls[i], nil
-	}
-	return "", nil
-}
-
-func accepts(ctx context.Context, raw string) bool {
-	u, err := url.Parse(raw)
-	if err != nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, dialLimit)
-	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", u.Host)
-	if err != nil {
-		return false
-	}
-	return errors.Join(conn.Close()) == nil
+	return open[0], nil
 }
