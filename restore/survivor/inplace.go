@@ -76,6 +76,8 @@ func refuseInPlace(d *Directory, running []Running) error {
 		why = fmt.Sprintf("its cluster has %d members, and the others would shut down", len(d.Members))
 	case d.Flaw != "":
 		why = d.Flaw
+	case d.Obstacle != "":
+		why = d.Obstacle
 	case d.reconfigured > d.Applied.Index:
 		why = "its write-ahead log ends with a change of members"
 	case slices.ContainsFunc(running, func(r Running) bool { return r.Cluster == d.Cluster }):
@@ -214,6 +216,9 @@ const (
 func (p *InPlace) awaitLeader(ctx context.Context, j *journal) (int64, error) {
 	access := p.Access
 	access.Endpoints, access.Others = p.Etcd.ClientURLs(), nil
+	if len(access.Endpoints) == 0 { // etcd's default
+		access.Endpoints = p.Etcd.URLs("listen-client-urls")
+	}
 	var absent time.Duration
 	for began := time.Now(); ; {
 		asked := time.Now()
