@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/lineage"
 )
 
 func (t *Target) addNote(format string, a ...any) {
@@ -17,7 +18,7 @@ func (t *Target) addNote(format string, a ...any) {
 
 // noteManifest adds notes about the manifest.
 func (p *Plan) noteManifest(m *manifest.Manifest) {
-	if !m.Source.Quorum {
+	if !m.Source.Quorum && !lineage.IsImport(m) {
 		p.addNote(
 			"the backup was taken without a quorum: it may lack the last writes, or have some that were " +
 				"never acknowledged")
@@ -37,7 +38,7 @@ func (p *Plan) noteManifest(m *manifest.Manifest) {
 
 // notePoint adds notes about what the restore point leaves out, and what is uncertain about it.
 func (p *Plan) notePoint(l *point.Located) {
-	if l.Current != (object.Timeline{}) {
+	if l.Current != (object.Timeline{}) && !lineage.IsImport(l.Snapshot) {
 		p.addNote("the restore point is on timeline %s, not on the current %s: its history ended", l.Timeline,
 			l.Current)
 	}

@@ -152,7 +152,7 @@ func (f *emptyMasters) firstKit() {
 }
 
 func (f *emptyMasters) dryRuns() {
-	const dryRun = "restore plan --dry-run --skip-check trial "
+	const dryRun = "restore plan --dry-run -o wide --skip-check trial "
 	for _, flag := range []string{"--cluster prod", "--etcd etcd"} {
 		f.says(f.run(0, f.m1, f.trusting(dryRun+flag)...), "etcd-events starts EMPTY")
 	}

@@ -39,8 +39,8 @@ type kubeadmSite struct {
 	shopUID    string
 }
 
-// TestRunbook types the runbook twice on the only master: after it has lost etcd's data, and after it has
-// lost its disk. The operator has only the card, the identity and S3 keys.
+// TestRunbook types the runbook three times on the only master: with just a snapshot file, after it has lost
+// etcd's data, and after it has lost its disk. Then the operator has only the card, the identity and S3 keys.
 func TestRunbook(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
@@ -95,6 +95,9 @@ func newKubeadmSite(t *testing.T, masters int) *kubeadmSite {
 	s.shopUID = s.m1.Script(t, adminKubectl+"create namespace shop -o jsonpath={.metadata.uid}")
 	s.m1.Script(t, adminKubectl+"create -f /root/web.yaml")
 	s.m1.Script(t, adminKubectl+"rollout status --timeout 5m deployment/web")
+	if masters == 1 {
+		s.restoreFromFile()
+	}
 
 	screen := converse(t, s.m1,
 		"steward setup --s3-ca-file /root/ca.pem --store "+s3.URL()+" --s3-endpoint "+s3.Endpoint,
@@ -122,6 +125,9 @@ func (s *kubeadmSite) loseData() {
 	if err := os.RemoveAll(m.Root + "/var/lib/etcd"); err != nil {
 		t.Fatal(err)
 	}
+	// As after kubeadm init. The restore from the file has made the manifest refuse an empty start.
+	const manifest = "/etc/kubernetes/manifests/etcd.yaml"
+	m.WriteFile(t, manifest, strings.Replace(m.ReadFile(t, manifest), "state=existing", "state=new", 1), 0o600, "")
 	m.Boot(t)
 	lab.Eventually(t, 3*time.Minute, "the empty cluster is backed up", func() error {
 		return m.Run(t.Context(), "sh", "-c", `steward backup list -o json | grep '"timeline": ".*-2"' &&
@@ -133,6 +139,8 @@ steward backup list | grep 'signed by: m1 ([2-9])'`).Err()
 		a.answers("Use which history", "1")
 		a.lines-- // a choice, like "y"
 	}})[0]
+	_, planned, _ := strings.Cut(restore.seen(), "Use which history")
+	wantOneScreen(t, planned, "Restore the cluster?")
 	if strings.Contains(restore.seen(), "Start stewardd") {
 		t.Error("stewardd runs, and the restore asks to start it")
 	}

@@ -105,7 +105,7 @@ func (f *fleet) restoreEmptyAlone(events *machines.Cluster) {
 	}
 	f.c.Members, events.Members = f.c.Members[:1], events.Members[:1]
 	r := f.run(0, m1, "restore", "run", "--single", "--gone", "etcd2,etcd3", "--identity",
-		"/root/identity.txt", "--yes")
+		"/root/identity.txt", "--yes", "-o", "wide")
 	for _, want := range []string{"needs its node kit", "etcd-events starts EMPTY", "will be deleted: "} {
 		if !strings.Contains(r.Stderr, want) {
 			t.Errorf("the output lacks %q", want)

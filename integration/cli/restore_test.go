@@ -73,7 +73,10 @@ func TestMachinesRestore(t *testing.T) {
 	f.startDaemon(f.n.Machines[0])
 	good := f.makeMistake()
 	f.checkDryRuns(fmt.Sprint(good.Header.Revision))
-	f.restoreUnderLoad(good)
+	printed := f.restoreUnderLoad(good)
+	wantOneScreen(t, printed, "leave this running")
+	findAdvice(t, machines.Result{Stdout: printed}, `Lost: .* 11 deleted, .* Machines: etcd1 \(this one\), etcd., etcd. `+
+		`.* THIS CLUSTER WORKS.* replace NAME leave this running`)
 	f.restoreSingle()
 }
 
@@ -152,11 +155,13 @@ func (f *fleet) checkDryRuns(revision string) {
 	t, m := f.t, f.c.Members[0]
 	m.WriteFile(t, ordealIdentity, f.identity.String()+"\n", 0o600, "")
 	flags := []string{"--to-revision", revision, "--dry-run", "--identity", ordealIdentity}
-	r := f.run(0, m.Machine, append([]string{"restore", "plan"}, flags...)...)
+	findAdvice(t, f.run(4, m.Machine, append([]string{"restore", "plan", "--single", "--gone", "etcd2,etcd3"}, flags...)...),
+		"still answer: etcd2, etcd3")
+	r := f.run(0, m.Machine, append([]string{"restore", "plan", "-o", "wide"}, flags...)...)
 	for _, want := range []string{
 		`Cluster ID: \w+ \(was \w+\) Token: \S+`, `bumped by 1000000000 \(beyond the highest known revision`,
 		`CREATED DELETED CHANGED kept 1 11 2 `, "THIS CLUSTER WORKS: 3 of 3", "Trial: rebuilt",
-		"other clients of this etcd are not part of this plan",
+		"the clients of this etcd are not part of this plan",
 	} {
 		findAdvice(t, r, want)
 	}

@@ -2,10 +2,12 @@ package term
 
 import (
 	"io"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/progress"
+	"github.com/jedib0t/go-pretty/v6/text"
 )
 
 // maxBars bounds how many stages are drawn; further ones are not shown.
@@ -126,5 +128,17 @@ func (b *Bars) Close(ok bool) {
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
-	b.w = nil
+	b.w, b.stages = nil, nil
+}
+
+// Erase is Close for work that has succeeded, and removes its bars from the screen.
+func (b *Bars) Erase() {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	drawn := len(b.stages)
+	b.mu.Unlock()
+	b.Close(true)
+	_, _ = io.WriteString(b.out, strings.Repeat(text.CursorUp.Sprint()+text.EraseLine.Sprint(), drawn))
 }

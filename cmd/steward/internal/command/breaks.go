@@ -185,7 +185,7 @@ func WarnOfDrop(ctx context.Context, c *Call, at *point.Located, o backup.ViewOp
 	case err != nil:
 		c.Note("not checked whether most keys were deleted before this point: %v", err)
 	case d != nil:
-		c.Note("WARNING: MOST KEYS ARE GONE at this point: %d of %d are left. Before the drop: --timeline %s --to-revision %d",
-			d.Left, d.Before.Keys, at.Timeline, d.Before.Revision)
+		c.Note("WARNING: MOST KEYS ARE GONE at this point: %d of %d are left.", d.Left, d.Before.Keys)
+		c.Note("  Before the drop: --timeline %s --to-revision %d", at.Timeline, d.Before.Revision)
 	}
 }

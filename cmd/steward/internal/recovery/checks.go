@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/install"
 )
 
 // RefuseOpenPlan refuses a new restore while another plan is open.
@@ -56,10 +57,35 @@ func (n *Node) CheckConfigured(m *host.Machine, entries string) error {
 		return fail.New(fail.Usage, err, advice)
 	}
 	e, err := m.Etcd(name)
-	if err == nil && e.Bare() {
-		err = fail.New(fail.Usage, fmt.Errorf("%s has no configuration as a member", e.Label()), advice)
+	if err == nil && e.Bare() && e.Value("data-dir") == "" && install.CheckEmpty(m, e) == nil {
+		return n.refuseBare(m, entries) // not even a package's defaults
 	}
 	return err
+}
+
+// refuseBare refuses an etcd that has only its default URLs.
+func (n *Node) refuseBare(m *host.Machine, entries string) error {
+	e, err := m.Etcd(n.EtcdName())
+	if err != nil || !e.Bare() {
+		return err
+	}
+	return fail.New(fail.Usage, fmt.Errorf("%s has no configuration as a member", e.Label()),
+		hint.F("if this master is new and empty: %s", n.kitHint(cluster.Kit{}, entries)))
+}
+
+// preferKit refuses an etcd with default URLs if the cluster has node kits. Then its members had settings,
+// and this etcd has merely come with its package.
+func (r *Restoration) preferKit(ctx context.Context) error {
+	bare := r.refuseBare(r.site.Machine, r.Kit.mapEntries())
+	if bare == nil || r.options.Single || !r.mayHaveKit(ctx) {
+		return nil
+	}
+	return &NoMemberError{bare, true}
+}
+
+func (r *Restoration) mayHaveKit(ctx context.Context) bool {
+	hosts, err := kits.Of(r.site.Repo.Documents()).Hosts(ctx)
+	return err != nil || len(hosts) > 0
 }
 
 // A NoMemberError reports a machine without an etcd that a plan can stop and start.
@@ -76,8 +102,7 @@ func (r *Restoration) explainUnconfigured(ctx context.Context, err error) error 
 	if m := r.site.Machine; m.HasMember() || m.Owner != nil || fail.ExitCode(err) != fail.Usage {
 		return err
 	}
-	hosts, failed := kits.Of(r.site.Repo.Documents()).Hosts(ctx)
-	return &NoMemberError{err, failed != nil || len(hosts) > 0}
+	return &NoMemberError{err, r.mayHaveKit(ctx)}
 }
 
 // CheckFence checks that this machine can be fenced, before anything is asked.

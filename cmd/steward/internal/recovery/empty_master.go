@@ -111,7 +111,11 @@ func (n *Node) CheckJoinable(p *plan.Plan, party string) error {
 	if k, offered := b.Kits[party]; offered && n.takesOffer(b.Map) {
 		return n.checkOffered(k, b.Map)
 	}
-	return n.CheckConfigured(n.Machine(), b.Map.Entries())
+	m := n.Machine()
+	if err := n.CheckConfigured(m, b.Map.Entries()); err != nil || len(b.Members) == 1 {
+		return err
+	}
+	return n.refuseBare(m, b.Map.Entries())
 }
 
 // takesOffer reports whether this machine has no whole kit, or one with another map than the plan's.

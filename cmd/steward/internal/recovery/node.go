@@ -140,7 +140,7 @@ func (n *Node) encryptAsBefore(before []string) []string {
 	if _, err := n.Settings().Recipients(); err == nil || len(before) == 0 {
 		return nil
 	}
-	n.Note("no recipients are configured here: new backups are encrypted like the restored one")
+	n.Note("no recipients are configured: new backups are encrypted like the restored one")
 	n.Settings().Encryption.Recipients = before
 	return before
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/dbfile"
-	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
@@ -19,43 +18,53 @@ import (
 	"etcd-steward/restore/datadir"
 )
 
-// checkOld compares the cluster that will be replaced with the plan: whether it still works, and which of its
-// members are left out.
+// checkOld completes the members of the cluster that will be replaced.
 func (r *Restoration) checkOld(ctx context.Context) error {
 	if err := r.checkMove(ctx); err != nil {
 		return err
 	}
-	r.warnings = append(r.warnings, r.present.losses(r.point.Located(), r.basis.Clone)...)
+	if r.options.File != nil {
+		r.relateFile()
+	}
 	for _, m := range r.present.Members {
 		r.basis.AddOld(m.Name, m.PeerURLs, m.ClientURLs)
 	}
-	return r.checkOutsiders(ctx, r.basis.Outsiders())
+	return nil
 }
 
 // checkOutsiders wants a person to say so if members that are left out could form the old cluster again.
-func (r *Restoration) checkOutsiders(ctx context.Context, names []string) error {
+// With a file, that holds for each of them: the cluster may have shrunk since.
+func (r *Restoration) checkOutsiders(ctx context.Context) error {
+	if err := r.refuseRunning(ctx); err != nil {
+		return err
+	}
+	names, fromFile := r.basis.Outsiders(), r.options.File != nil
 	if len(names) == 0 {
 		return nil
 	}
 	what := strings.Join(names, ", ") + ": not in this plan. An etcd that starts there with its old data continues the old cluster"
-	if len(names) == len(r.basis.Old) && !r.basis.Moved {
+	if len(names) == len(r.basis.Old) && !r.basis.Moved && !fromFile {
 		what = "the backup is of other machines (check --store and --cluster). " + what
 	}
 	r.warnings = append(r.warnings, what)
 	gone := r.options.Gone
 	left := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(gone, n) })
-	if len(left) == 0 || !r.basis.CouldReturn(left) {
+	if len(left) == 0 || !fromFile && !r.basis.CouldReturn(left) {
 		return nil
 	}
 	refused := fail.Refused(errors.New(what), "if they are lost, or etcd is disabled there for good: --gone "+
 		strings.Join(names, ","))
 	if r.basis.Moved && !r.basis.Clone {
 		refused = fail.Refused(errors.New(what), "for a copy beside them: --clone; "+fail.HintOf(refused))
+	} else if !r.options.Single {
+		refused = fail.Refused(errors.New(what), "to restore them too: --members NAME=URL,...; "+fail.HintOf(refused))
 	}
 	if !r.Interactive() || r.Yes {
 		return refused
 	}
-	r.Note("%s", what)
+	if err := r.Preview(func(page *term.Page) { summary{page}.paragraph("", "", what) }); err != nil {
+		return err
+	}
 	if err := r.Confirm(ctx, "Are they lost, or is etcd disabled there for good?"); err != nil {
 		return refused
 	}
@@ -84,7 +93,8 @@ func (n *Node) ConfirmLate(ctx context.Context, p Part, late, gone []string) err
 // presentCluster is what is left of the cluster that a restore replaces.
 type presentCluster struct {
 	probe.Agreement
-	answering int
+	answering []uint64
+	stored    []dbfile.Member   // in this machine's database, unless etcd runs
 	revision  revision.Revision // the highest of a member that answers, or of this machine's database
 }
 
@@ -95,6 +105,9 @@ const aliveTimeout = 3 * time.Second
 func surveyPresent(ctx context.Context, access probe.Access, own *restore.Etcd) (p presentCluster) {
 	if own != nil {
 		_ = dbfile.Read(datadir.DBPath(own.DataDir), func(f *dbfile.File) (err error) {
+			if raft, err := f.Raft(); err == nil {
+				p.stored = raft.Members
+			}
 			p.revision, _, err = f.Revisions()
 			return err
 		})
@@ -105,25 +118,34 @@ func surveyPresent(ctx context.Context, access probe.Access, own *restore.Etcd) 
 	if err != nil {
 		return p
 	}
-	p.Agreement, p.answering = v.Agreed(), len(v.Answering())
+	p.Agreement = v.Agreed()
 	for _, a := range v.Answering() {
+		p.answering = append(p.answering, a.MemberID)
 		p.revision = max(p.revision, revision.Revision(a.Revision))
 	}
 	return p
 }
 
-// losses returns the warnings of a restore to a point. A clone's revisions are not those of the store.
-func (p presentCluster) losses(to *point.Located, clone bool) (all []string) {
-	if p.Quorum {
-		all = append(all, fmt.Sprintf("THIS CLUSTER WORKS: %d of %s answer. Everything written after the restore point, also from now on, will be lost. If only one member is broken: steward member replace NAME; for Kubernetes objects: steward kube apply --help", p.answering,
-			term.Counted(len(p.Members), "member", "members")))
+// warnOfLosses names what is in no backup. A clone's revisions are not those of the store.
+func (r *Restoration) warnOfLosses() {
+	p, to := r.present, r.Located()
+	if !r.basis.Clone && p.revision > to.Top {
+		text := fmt.Sprintf("etcd has reached revision %d, which is %d after the restore point; its data are renamed, not backed up", p.revision, p.revision-to.Revision)
+		if !p.Quorum && to.Revision == to.Top {
+			text += "; to lose less: steward restore survivor"
+		}
+		r.warn("%s", text)
 	}
-	if clone || p.revision <= to.Top {
-		return all
+	if !p.Quorum {
+		return
 	}
-	text := fmt.Sprintf("etcd has reached revision %d, which is %d after the restore point; its data are renamed, not backed up", p.revision, p.revision-to.Revision)
-	if !p.Quorum && to.Revision == to.Top {
-		text += "; to lose less: steward restore survivor"
+	text := fmt.Sprintf("THIS CLUSTER WORKS: %d of %s. Its writes after the restore point are lost, also from now on",
+		len(p.answering), term.Counted(len(p.Members), "member answers", "members answer"))
+	if len(p.Members) > 1 {
+		text += "; if only one member is broken: steward member replace NAME"
 	}
-	return append(all, text)
+	if HasAPIServers(r.site.Machine, r.basis) {
+		text += "; for single objects: steward kube apply --help"
+	}
+	r.warn("%s", text)
 }

@@ -12,10 +12,16 @@ import (
 
 // Print shows the restore point, the result of the trial, and what follows the plan.
 func (r *Restoration) Print(page *term.Page) {
+	if f := r.options.File; f != nil {
+		page.Line("Imported from %s.", f)
+	}
 	restore.PrintCluster(r.point, page)
+	for _, line := range r.drills {
+		page.Line("%s", line)
+	}
 	if t := r.basis.Trial; t != nil {
 		page.Line("")
-		page.Line("Trial: rebuilt in %s with HashKV %08x; etcd %s started in %s.",
+		page.Line("Trial: rebuilt in %s with HashKV %08x; a temporary etcd (%s, for the trial only) started in %s.",
 			term.Seconds(t.RebuildSeconds), t.Built.HashKV, t.Etcd, term.Seconds(t.BootSeconds))
 		if len(t.MasterLeases) > 0 {
 			page.Line("Leases of API servers that will be deleted: %s", strings.Join(t.MasterLeases, ", "))

@@ -3,8 +3,6 @@ package recovery
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"filippo.io/age"
@@ -30,6 +28,8 @@ import (
 type Options struct {
 	// Point chooses the restore point. It may ask, so it is called once this machine has passed its checks.
 	Point func(context.Context, *repo.Repo) (point.Point, error)
+	// File is set if the restore point was imported for this restore.
+	File *File
 	// InitialCluster, or Single, replaces the members of the backup.
 	InitialCluster string
 	Single         bool
@@ -46,6 +46,8 @@ type Options struct {
 	TrialEtcd []string
 	// StoreWarning says that a copy stands in for the first store.
 	StoreWarning string
+	// SharingWarning is for a plan of several machines, whose store may be a local directory.
+	SharingWarning string
 }
 
 // A Restoration is a restore of a whole cluster that is being planned on this machine.
@@ -66,6 +68,7 @@ type Restoration struct {
 
 	secondaryObjects []string // that the restores of further etcds and of node kits read
 	warnings         []string
+	drills           []string // what the last drills have shown
 }
 
 // Plan checks this machine, resolves the restore point, and decides what all masters have in common. It stops
@@ -86,10 +89,16 @@ func (n *Node) Plan(ctx context.Context, options Options) (*Restoration, error) 
 	if options.StoreWarning != "" {
 		r.warn("%s", options.StoreWarning)
 	}
+	if options.SharingWarning != "" && len(r.basis.Members) > 1 {
+		r.warn("%s", options.SharingWarning)
+	}
 	if err := r.checkOld(ctx); err != nil {
 		return nil, err
 	}
 	if err := r.planSecondaries(ctx, o); err != nil {
+		return nil, err
+	}
+	if err := r.checkOutsiders(ctx); err != nil {
 		return nil, err
 	}
 	if err := r.offerKits(ctx); err != nil {
@@ -98,7 +107,9 @@ func (n *Node) Plan(ctx context.Context, options Options) (*Restoration, error) 
 	if err := r.planGrowth(); err != nil {
 		return nil, err
 	}
-	return r, r.rehearse(ctx)
+	err = r.rehearse(ctx)
+	r.warnOfLosses() // the gravest warning is next to the question
+	return r, err
 }
 
 // checkMachine wants no open plan, and an etcd that a plan can stop and start. An empty master gets one.
@@ -109,6 +120,9 @@ func (r *Restoration) checkMachine(ctx context.Context) (err error) {
 	if err := r.RefuseOpenPlan(ctx, r.Plans); err != nil {
 		return err
 	}
+	if err := r.refuseOpenLocal(ctx); err != nil {
+		return err
+	}
 	if err := r.restoreOwnKit(ctx, r.options.Clone); err != nil {
 		return err
 	}
@@ -117,6 +131,9 @@ func (r *Restoration) checkMachine(ctx context.Context) (err error) {
 	}
 	if err := r.CheckConfigured(r.site.Machine, r.Kit.mapEntries()); err != nil {
 		return r.explainUnconfigured(ctx, err)
+	}
+	if err := r.preferKit(ctx); err != nil {
+		return err
 	}
 	return CheckFence(r.site.Machine, r.site.Etcd)
 }
@@ -145,14 +162,24 @@ func (r *Restoration) choosePoint(ctx context.Context) (o restore.Options, err e
 	}
 	r.present = surveyPresent(ctx, r.site.Access, o.Etcd)
 	o.Served = r.present.revision
+	if f := r.options.File; f != nil {
+		o.Served = max(o.Served, f.Served)
+	}
 	r.useMap(&o)
 	return o, nil
 }
 
-// planOwnMember prepares again for each signer that a person accepts, and if this machine's etcd is older.
+// planOwnMember prepares again for each signer that a person accepts, if the cluster has grown since the
+// backup, and if this machine's etcd is older.
 func (r *Restoration) planOwnMember(ctx context.Context, o *restore.Options) error {
 	for err := r.prepare(ctx, *o); err != nil; err = r.prepare(ctx, *o) {
 		if err := r.askTrust(ctx, err); err != nil {
+			return err
+		}
+	}
+	if members := r.grownCluster(); members != "" {
+		o.InitialCluster = members
+		if err := r.prepare(ctx, *o); err != nil {
 			return err
 		}
 	}
@@ -203,13 +230,7 @@ func (r *Restoration) planGrowth() error {
 	if r.basis.Moved {
 		return r.Usage("--then-grow adds members at their old addresses: it cannot be combined with a map")
 	}
-	for _, m := range r.basis.Old {
-		if slices.Contains(r.basis.Outsiders(), m.Name) && len(m.PeerURLs) > 0 {
-			r.basis.Grow = append(r.basis.Grow, m)
-		}
-	}
-	slices.SortFunc(r.basis.Grow, func(a, b cluster.Member) int { return strings.Compare(a.Name, b.Name) })
-	if len(r.basis.Grow) == 0 {
+	if r.basis.Grow = LeftOut(r.basis); len(r.basis.Grow) == 0 {
 		return r.Usage("--then-grow needs members that the plan leaves out: pass --single or --members")
 	}
 	for _, s := range r.basis.Secondaries {

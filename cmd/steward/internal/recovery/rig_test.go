@@ -138,6 +138,7 @@ spec:
     - --data-dir=%[2]s
     - --listen-client-urls=http://127.0.0.2:%[3]d
     - --advertise-client-urls=http://127.0.0.2:%[3]d
+    - --listen-peer-urls=http://127.0.0.2:%[4]d
     - --initial-advertise-peer-urls=http://127.0.0.2:%[4]d
     - --initial-cluster=m1=http://127.0.0.1:%[4]d,m2=http://127.0.0.2:%[4]d,m3=http://127.0.0.3:%[4]d
     volumeMounts: [{name: data, mountPath: %[2]s}]

@@ -45,7 +45,7 @@ func (r *Restoration) rehearse(ctx context.Context) error {
 	r.basis.IgnoreClocks = slices.Contains(skipped, clockCheck)
 	r.basis.IgnoreSecrets = slices.Contains(skipped, secretsCheck)
 	checked := r.basis
-	if r.DryRun && !checked.IgnoreClocks {
+	if r.DryRun && !checked.IgnoreClocks && r.options.File == nil {
 		checked.IgnoreClocks = true
 		r.Note("dry run: the clock is not checked, since that writes to the store")
 	}
@@ -76,6 +76,11 @@ func (r *Restoration) runTrial(ctx context.Context) error {
 	return err
 }
 
+// HasAPIServers reports whether the first machine has an API server, or the backup has the lease of one.
+func HasAPIServers(first *host.Machine, b cluster.Basis) bool {
+	return len(first.Part("kube-apiserver")) > 0 || b.Trial != nil && len(b.Trial.MasterLeases) > 0
+}
+
 // OtherClients describes the API servers that no step of a plan stops; "" if none are known.
 func OtherClients(first *host.Machine, b cluster.Basis) string {
 	at, external := b.OtherAPIServers(), len(first.Part("kube-apiserver")) == 0
@@ -86,24 +91,24 @@ func OtherClients(first *host.Machine, b cluster.Basis) string {
 	case len(at) > 0 && !b.Clone: // those of a clone's original continue
 		return fmt.Sprintf("the API servers at %.300s", strings.Join(at, ", "))
 	case external:
-		return "the API servers and other clients of this etcd"
+		return "the clients of this etcd"
 	}
 	return ""
 }
 
-// consultDrills says what the last drills have shown, and gives the plan their times. A restore does not
+// consultDrills notes what the last drills have shown, and gives the plan their times. A restore does not
 // depend on them.
 func (r *Restoration) consultDrills(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	drills, _ := r.site.Repo.Marks().Drills(ctx)
 	if text := drill.Describe(drills, time.Now()); text != "" {
-		r.Note("%s", text)
+		r.drills = append(r.drills, text)
 	}
 	if d, ok := marks.LastProven(drills); ok {
 		t := drill.Estimate(d, r.point.Source.Size)
-		r.Note("By that drill, each master needs about %s until etcd answers.",
-			term.Seconds(t.RebuildSeconds+t.BootSeconds))
+		r.drills = append(r.drills, fmt.Sprintf("By that drill, each master needs about %s until etcd answers.",
+			term.Seconds(t.RebuildSeconds+t.BootSeconds)))
 		r.basis.Expected = &t
 	}
 }

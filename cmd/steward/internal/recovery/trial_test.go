@@ -25,12 +25,11 @@ func TestConsultDrills(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	said := new(person)
-	r := &Restoration{Node: &Node{Person: said}, site: &act.Site{Repo: in}, point: &restore.Plan{}}
+	r := &Restoration{site: &act.Site{Repo: in}, point: &restore.Plan{}}
 	r.point.Source.Size = 2 << 30
 	r.consultDrills(t.Context())
-	e := r.basis.Expected
-	if e == nil || e.RebuildSeconds != 40 || !strings.Contains(said.String(), "about 40") {
-		t.Errorf("expected %+v, after %q", e, said.String())
+	e, said := r.basis.Expected, strings.Join(r.drills, "\n")
+	if e == nil || e.RebuildSeconds != 40 || !strings.Contains(said, "about 40") {
+		t.Errorf("expected %+v, after %q", e, said)
 	}
 }

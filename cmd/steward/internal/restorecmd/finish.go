@@ -12,8 +12,6 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
-	"etcd-steward/internal/term"
-	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
 )
 
@@ -41,63 +39,6 @@ func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 		return unverified
 	}
 	return cmp.Or(grow(ctx, f.Session, f.basis.Grow), unverified)
-}
-
-// showChecklist begins with the daemon, which a program that reads JSON must not miss either.
-func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, reconciled bool) error {
-	var daemon membercmd.DaemonTask
-	switch {
-	case f.basis.Clone: // it must not write to the original's repository
-	case f.JSON():
-		membercmd.NoteDaemonTask(ctx, f.Session, false)
-	default:
-		daemon = membercmd.FindDaemonTask(ctx, f.Session)
-	}
-	return f.Preview(func(page *term.Page) {
-		page.Line("")
-		page.Line("Left for you:")
-		daemon.PrintItem(page)
-		f.printChecklist(page, st, reconciled)
-	})
-}
-
-// printChecklist prints what is left for people after a restore.
-func (f finishedRestore) printChecklist(page *term.Page, st *plan.Status, reconciled bool) {
-	item := func(text string, commands ...hint.Text) {
-		page.Line("[ ] %s", text)
-		for _, command := range commands {
-			page.Line("      %s", command)
-		}
-	}
-	for _, party := range st.Behind() {
-		item("On "+party+", when it is back (until then, one failure less is tolerated):",
-			onAnyMaster(f.Session, forward.command))
-	}
-	if f.Config.Stores().CopyInUse() != "" {
-		item("Once the first store answers, on one master (until then, stewardd stores no backup):",
-			adoptAfterCopy)
-	}
-	if others := recovery.OtherClients(f.Machine(), f.basis); others != "" {
-		item("Start or restart " + others + ".")
-		item("Then restart their controller managers and schedulers.")
-	}
-	item("On every node, restart the kubelet:", hint.F("{systemctl restart kubelet}"))
-	item("Restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
-		hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))
-	item("Restart every operator and ingress controller:",
-		hint.F("{kubectl -n NAMESPACE rollout restart deployment}"))
-	if !reconciled && !f.isSecondary(f.Machine()) {
-		item("Check that Kubernetes has reconciled:", f.verifyCommand())
-	}
-	for _, party := range st.Parties {
-		var commands []hint.Text
-		for _, dir := range act.SetAside(party) {
-			commands = append(commands, hint.F("{rm -r %s}", dir))
-		}
-		if commands != nil {
-			item("In a week, remove the old data on "+party.Machine.Host+":", commands...)
-		}
-	}
 }
 
 // grow adds members to the restored cluster, each by a plan of its own.

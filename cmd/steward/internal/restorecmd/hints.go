@@ -24,14 +24,24 @@ var (
 
 // onAnyMaster completes a command of the restore with what is the same on all masters.
 func onAnyMaster(s *command.Session, next hint.Text) hint.Text {
-	return hint.F("{%s %s %s}", next, s.StoreArgs(), s.Repeat(&s.Flags.Etcd)).Elsewhere()
+	args := s.StoreArgs()
+	if findsLocal(s) {
+		args = s.Repeat(&s.Flags.Cluster)
+	}
+	return hint.F("{%s %s %s}", next, args, s.Repeat(&s.Flags.Etcd)).Elsewhere()
 }
+
+// findsLocal reports whether the commands of a restore find its store without a flag.
+func findsLocal(s *command.Session) bool { return isLocal(s) && s.Config.Path() == "" }
 
 // onThisMaster also adds how this machine reaches etcd. It adds neither identities nor pins: the plan has
 // them, and the identity's file may be gone.
 func onThisMaster(s *command.Session, next hint.Text) hint.Text {
 	f := s.Flags
 	access := s.Repeat(&f.Endpoints, &f.CACert, &f.Cert, &f.Key)
+	if isLocal(s) {
+		access = append(access, s.Repeat(&f.StateDir)...)
+	}
 	if !strings.Contains(f.User, ":") { // a password
 		access = append(access, s.Repeat(&f.User, &f.PasswordFile)...)
 	}

@@ -2,6 +2,7 @@ package restorecmd
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"etcd-steward/cmd/steward/internal/command"
@@ -48,15 +49,33 @@ func (k *kind) Prepare(ctx context.Context, j *plancmd.Joined) error {
 	if err := command.InferEtcd(j.Session); err != nil { // for `steward plan run`
 		return err
 	}
+	configureLocal(j.Session)
 	j.Runner.Actions, err = nodeWithKit(j.Session, k.kit).Actions(ctx, b, keys)
 	return err
 }
 
 func (k *kind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
-	if err := j.ConfirmSteps(ctx, party); err != nil {
+	if err := confirmPart(ctx, j, party); err != nil {
 		return err
 	}
 	return k.runPart(ctx, j.Plans, j.Runner, j.Plan, party)
+}
+
+// confirmPart asks before this machine claims a party.
+func confirmPart(ctx context.Context, j *plancmd.Joined, party string) error {
+	question := fmt.Sprintf("Restore this master (%s)?", party)
+	if j.Page().Wide || len(j.Plan.Of(party)) == 0 || j.Store.Executes(j.State, party) {
+		return j.ConfirmPart(ctx, party, question)
+	}
+	b, err := cluster.BasisOf(j.Plan)
+	if err != nil {
+		return err
+	}
+	show := func(page *term.Page) { recovery.SummarizePart(page, j.Plan, b, party) }
+	if err := j.Preview(show); err != nil {
+		return err
+	}
+	return j.ConfirmPlan(ctx, question)
 }
 
 func (*kind) AfterRollback(ctx context.Context, j *plancmd.Joined, finished bool) error {

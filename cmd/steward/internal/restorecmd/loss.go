@@ -2,7 +2,9 @@ package restorecmd
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"etcd-steward/backup"
@@ -58,9 +60,34 @@ func (l *Loss) Print(page *term.Page) {
 			t.Row(u.Type, u.Vanish, u.Return, u.Change)
 		}
 		page.Table(t)
-		printRest(page, len(l.Keys), "type")
+		printRest(page, len(l.Keys), "group")
 	}
 	page.Line("In full: %s", l.Command)
+}
+
+// summary counts the loss in one sentence; "" if none is known.
+func (l *Loss) summary() string {
+	var parts []string
+	count := func(noun string, created, deleted, changed int) {
+		if created+deleted+changed > 0 {
+			parts = append(parts, fmt.Sprintf("%s created, %d deleted, %d changed",
+				term.Counted(created, noun, noun+"s"), deleted, changed))
+		}
+	}
+	if l.Summary != nil {
+		n := l.Summary.Total
+		count("object", n.Added, n.Removed, n.Sum()-n.Added-n.Removed)
+	}
+	var keys backup.Undone
+	for _, u := range l.Keys {
+		keys.Vanish += u.Vanish
+		keys.Return += u.Return
+		keys.Change += u.Change
+	}
+	if count("key", keys.Vanish, keys.Return, keys.Change); parts == nil {
+		return ""
+	}
+	return "all changes since: " + strings.Join(parts, "; ")
 }
 
 func (l *Loss) printObjects(page *term.Page) {

@@ -9,9 +9,11 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
@@ -22,6 +24,7 @@ const planning = command.Reading | command.Changing | command.Spool | command.St
 
 type planOptions struct {
 	point   command.PointOptions
+	file    fromfile.Options
 	cluster recovery.Options
 	kind    *kind
 }
@@ -38,10 +41,16 @@ gets its first backup. Until the API servers start, "steward restore rollback" b
 
 By default it restores the newest reachable revision; after a break in history, it asks which one. The age
 identity is needed here only. An empty master first gets its node kit. On a Kubernetes master, it ends with
-the checks of "steward kube verify", and exits with 3 if they do not pass within --wait.`,
-		Examples: []string{"steward restore plan", `steward restore plan --to-time "10 minutes ago"`},
-		Flags: slices.Concat(pointFlags(&o.point), o.clusterFlags(), command.Rare(o.cloneFlag()),
-			o.kind.reconcile.flags()),
+the checks of "steward kube verify", and exits with 3 if they do not pass within --wait.
+
+--from-file needs no store and no configuration. Without a store, it restores this machine alone, and prints
+the command with which each other one joins.`,
+		Examples: []string{
+			"steward restore plan", `steward restore plan --to-time "10 minutes ago"`,
+			"steward restore plan --from-file snapshot.db.gz",
+		},
+		Flags: slices.Concat(pointFlags(&o.point), o.file.Flags(), o.clusterFlags(),
+			command.Rare(o.cloneFlag()), o.kind.reconcile.flags()),
 		Uses: planning, Changes: command.ChangesSystem,
 		Infer: true, ChecksCluster: true, Configure: allowMissingEtcd,
 		Run: o.run,
@@ -97,6 +106,14 @@ func (o *planOptions) checkFlags(s *command.Session) error {
 }
 
 func (o *planOptions) run(ctx context.Context, s *command.Session) error {
+	if err := o.file.Check(s.Call, command.Variables(o.point.Flags())...); err != nil {
+		return err
+	}
+	if o.file.Name != "" {
+		command.BoundMemory()
+		return o.restoreFile(ctx, s)
+	}
+	configureLocal(s)
 	_, err := o.restoreCluster(ctx, s)
 	return err
 }
@@ -115,6 +132,9 @@ func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (o
 	runner, err := r.Open(ctx, p)
 	if err != nil {
 		return false, err
+	}
+	if err := nameLocal(s); err != nil {
+		return true, err
 	}
 	if others := p.Parties()[1:]; len(others) > 0 {
 		code, err := runner.Code(p.ID)
@@ -137,14 +157,22 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*rec
 	if err := o.checkFlags(s); err != nil {
 		return nil, err
 	}
-	if s.Config.Store == "" && !s.Machine().HasMember() {
-		s.Note(useDataDir)
+	if s.Config.Store == "" {
+		if !s.Machine().HasMember() {
+			s.Note(useDataDir)
+		}
+		_, err := s.Config.StoreConfig()
+		return nil, fail.Hint(err, hint.F("%s; with only a snapshot file: {steward restore plan --from-file FILE}",
+			fail.AdviceOf(err)))
 	}
 	if err := choosePlanStore(ctx, s, &o.point); err != nil {
 		return nil, err
 	}
 	c := o.cluster
 	c.OneEtcd, c.StoreWarning = s.Given(&s.Flags.Etcd), s.FellBack
+	if c.File == nil || !isLocal(s) {
+		c.SharingWarning = plancmd.SharingWarning(s)
+	}
 	c.TrialEtcd = []string{ownProgram(), serveName}
 	c.Point = func(ctx context.Context, r *repo.Repo) (point.Point, error) {
 		return o.point.Decided(ctx, s, r)
@@ -156,6 +184,7 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*rec
 // propose shows the plan with what it will lose, and asks. A dry run answers with it instead.
 func (o *planOptions) propose(ctx context.Context, s *command.Session, r *recovery.Restoration,
 ) (*plan.Plan, error) {
+	s.Bars.Erase()
 	lost := &Loss{}
 	if !s.JSON() {
 		lost = FindLoss(ctx, s, r.Located(), r.View(), o.point.Without, lossPatience)
@@ -168,6 +197,10 @@ func (o *planOptions) propose(ctx context.Context, s *command.Session, r *recove
 		return nil, err
 	}
 	show := func(page *term.Page) {
+		if !page.Wide {
+			r.Summarize(page, lost.summary())
+			return
+		}
 		r.Print(page)
 		lost.Print(page)
 		page.Line("")

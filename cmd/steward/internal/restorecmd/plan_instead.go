@@ -38,7 +38,8 @@ func (o *planOptions) hintDataDir(s *command.Session, err error) error {
 		s.Note(useDataDir)
 		return err
 	}
-	args := s.Repeat(append(command.Variables(o.point.Flags()), &s.Flags.DryRun, &o.cluster.Single)...)
+	args := s.Repeat(append(command.Variables(append(o.point.Flags(), o.file.Flags()...)),
+		&s.Flags.DryRun, &o.cluster.Single)...)
 	if !command.HasIdentity(s) && command.OwnRecipient(command.ExampleIdentity) != "" {
 		args = append(args, "--identity", command.ExampleIdentity)
 	}

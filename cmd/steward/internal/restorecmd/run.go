@@ -2,7 +2,6 @@ package restorecmd
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"etcd-steward/cmd/steward/internal/command"
@@ -48,7 +47,8 @@ func (o *runOptions) joiningFlags() []*command.Flag {
 }
 
 func (o *runOptions) planFlags() []*command.Flag {
-	return append(slices.Concat(o.fresh.point.Flags(), o.fresh.clusterFlags()), o.fresh.cloneFlag())
+	f := &o.fresh
+	return append(slices.Concat(f.point.Flags(), f.file.Flags(), f.clusterFlags()), f.cloneFlag())
 }
 
 // checkFlags refuses flags that would have no effect.
@@ -101,8 +101,7 @@ func (o *runOptions) run(ctx context.Context, s *command.Session) error {
 			return j.ShowStatus(ctx, j.Plan.ID)
 		}
 	}
-	question := fmt.Sprintf("Restore this master (%s)? Once all masters are ready, this stops its control plane and etcd.", party)
-	if err := j.ConfirmPart(ctx, party, question); err != nil {
+	if err := confirmPart(ctx, j, party); err != nil {
 		return err
 	}
 	return k.runPart(ctx, j.Plans, j.Runner, j.Plan, party)

@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/backup/copies"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -53,8 +54,12 @@ func choosePlanStore(ctx context.Context, s *command.Session, o *command.PointOp
 }
 
 // followPlan switches to the copy that has the restore in progress. A plan is in one store only, and joining
-// it never falls back, so its masters cannot end up in different stores.
+// it never falls back, so its masters cannot end up in different stores. Without a store, it is local.
 func followPlan(ctx context.Context, s *command.Session) error {
+	if dir := recovery.LastLocalStore(s.StateDir()); dir != "" && s.Config.Store == "" {
+		s.Config.Store = recovery.StoreURL(dir)
+		return nameLocal(s)
+	}
 	if len(s.Config.Stores().Spares()) == 0 {
 		return nil
 	}

@@ -109,6 +109,9 @@ func (s survivors) answerNext(r survivor.Result, h *survivor.History) error {
 				section("Or restore it on several masters, as a backup with the ID that the first command prints:",
 					steward(hint.F("{steward backup create --from-file %s}", r.File)),
 					steward(hint.F("{steward restore plan --id ID}")))
+			} else if len(s.machine.Etcds) > 0 {
+				section("Or do all that with one command, which also says how the others join:",
+					steward(hint.F("{steward restore plan --from-file %s}", r.File)))
 			}
 		}
 		if side != survivor.Survivor {

@@ -53,6 +53,12 @@ func (s survivors) checkPlannable(ctx context.Context) error {
 	if err := recovery.CheckFence(s.machine, s.EtcdName()); err != nil { // before stopOwn parks any manifest
 		return err
 	}
+	if s.Config.Store == "" {
+		if s.winner(nil) == survivor.Store {
+			return s.Usage("--use store: no store configured")
+		}
+		return s.fresh.checkOneMachine(s.Session)
+	}
 	if _, err := s.Config.Recipients(); err != nil { // the snapshot becomes a backup
 		return err
 	}
@@ -72,6 +78,13 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error 
 		return err
 	}
 	s.machine = s.Machine()
+	if s.Config.Store == "" {
+		opened, err := s.restoreAlone(ctx, o)
+		if !opened {
+			err = errors.Join(err, resume())
+		}
+		return err
+	}
 	r, h, err := s.makeSnapshot(ctx, o)
 	if err == nil {
 		s.fresh.cluster.Single, err = s.choosePoint(ctx, r, h)
@@ -88,6 +101,23 @@ func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error 
 			hint.F("{steward restore plan --id %s}", s.fresh.point.Chosen.ID))
 	}
 	return errors.Join(err, resume())
+}
+
+// restoreAlone makes the survivor a cluster of one member, without a store.
+func (s survivors) restoreAlone(ctx context.Context, o survivor.Options) (opened bool, err error) {
+	return s.fresh.restoreLocally(ctx, s.Session, func() (snapshotFile, error) {
+		r, _, err := s.makeSnapshot(ctx, o)
+		if err != nil {
+			return snapshotFile{}, err
+		}
+		release := func() {
+			if !s.Given(&s.to) && os.Remove(r.File) != nil {
+				s.Note("warning: cannot remove %s, which has secrets in plain text", r.File)
+			}
+		}
+		return snapshotFile{recovery.File{Name: r.Best().Path, Origin: "the survivor"}, r.File, release},
+			s.Preview(func(p *term.Page) { r.Print(p); p.Line("") })
+	})
 }
 
 // stopOwn stops this machine's etcd if its directory is a source, unless it may be serving clients. resume

@@ -1,0 +1,148 @@
+package restorecmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/membercmd"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/act"
+	"etcd-steward/restore/kube/verify"
+)
+
+// A checklist is what is left for people after a restore.
+type checklist struct {
+	finishedRestore
+	page *term.Page
+}
+
+func (c checklist) item(text string, commands ...hint.Text) {
+	c.page.Line("[ ] %s", text)
+	for _, command := range commands {
+		c.page.Line("      %s", command)
+	}
+}
+
+// showChecklist begins with the daemon, which a program that reads JSON must not miss either.
+func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, reconciled bool) error {
+	var daemon membercmd.DaemonTask
+	switch {
+	case f.basis.Clone: // it must not write to the original's repository
+	case isLocal(f.Session): // it has no store yet
+	case f.JSON():
+		membercmd.NoteDaemonTask(ctx, f.Session, false)
+	default:
+		daemon = membercmd.FindDaemonTask(ctx, f.Session)
+	}
+	return f.Preview(func(page *term.Page) {
+		c := checklist{f, page}
+		page.Line("")
+		page.Line("Left for you:")
+		daemon.PrintItem(page)
+		c.addMembers(st)
+		c.addStore()
+		if f.servesKubernetes(ctx) {
+			c.addKubernetes(reconciled)
+		} else {
+			c.item("Start or restart the clients of this etcd.")
+		}
+		c.addOldData(st)
+	})
+}
+
+func (c checklist) addMembers(st *plan.Status) {
+	for _, party := range st.Behind() {
+		c.item("On "+party+", when it is back (until then, one failure less is tolerated):",
+			onAnyMaster(c.Session, forward.command))
+	}
+	own, err := c.Machine().Etcd(c.EtcdName())
+	if err != nil || len(c.basis.Grow) > 0 || address.IsLoopback(c.basis.Members[0].PeerURLs[0]) {
+		return
+	}
+	endpoints := slices.DeleteFunc(own.URLs("advertise-client-urls"), address.IsLoopback)
+	user, _, _ := strings.Cut(c.Flags.User, ":")
+	for _, m := range recovery.LeftOut(c.basis) {
+		switch {
+		case m.Name == own.Member(), address.IsHere(m.PeerURLs[0]): // this member has taken its place
+		case isLocal(c.Session) && len(endpoints) == 0:
+			c.item("Before "+m.Name+" can join, this member needs a client URL that it reaches:",
+				hint.F("{steward member update --help}"))
+		case isLocal(c.Session):
+			join := membercmd.JoinHint(m.Name, m.PeerURLs[0], endpoints)
+			if user != "" {
+				join = hint.F("{%s --user %s %s}", join, user, c.Repeat(&c.Flags.PasswordFile))
+			}
+			c.item("To make "+m.Name+" a member again, type there (one machine at a time):", join)
+		default:
+			c.item("Add "+m.Name+" again:", recovery.AddCommand(m))
+		}
+	}
+}
+
+func (c checklist) addStore() {
+	if isLocal(c.Session) {
+		c.item("Set up a store. Until then, steward takes NO BACKUPS:", hint.F("{steward setup}").Elsewhere())
+	} else if c.Config.Stores().CopyInUse() != "" {
+		c.item("Once the first store answers, on one master (until then, stewardd stores no backup):",
+			adoptAfterCopy)
+	}
+}
+
+func (c checklist) addKubernetes(reconciled bool) {
+	if others := recovery.OtherClients(c.Machine(), c.basis); others != "" {
+		c.item("Start or restart " + others + ".")
+		c.item("After the API servers, restart their controller managers and schedulers.")
+	}
+	c.item("On every node, restart the kubelet:", hint.F("{systemctl restart kubelet}"))
+	c.item("Restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
+		hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))
+	c.item("Restart every operator and ingress controller:",
+		hint.F("{kubectl -n NAMESPACE rollout restart deployment}"))
+	if !reconciled && !c.isSecondary(c.Machine()) {
+		c.item("Check that Kubernetes has reconciled:", c.verifyCommand())
+	}
+}
+
+func (c checklist) addOldData(st *plan.Status) {
+	for _, party := range st.Parties {
+		dirs := act.SetAside(party)
+		if isLocal(c.Session) {
+			dirs = append(dirs, recovery.LocalDir(c.StateDir(), c.Config.Store))
+		}
+		var commands []hint.Text
+		for _, dir := range dirs {
+			commands = append(commands, hint.F("{rm -r %s}", dir))
+		}
+		if commands != nil {
+			c.item("In a week, remove the old data on "+party.Machine.Host+":", commands...)
+		}
+	}
+}
+
+// servesKubernetes also asks the restored etcd: API servers on other machines may have had no lease in the
+// backup. In doubt it does.
+func (f finishedRestore) servesKubernetes(ctx context.Context) bool {
+	access, err := f.Access()
+	if err != nil || recovery.HasAPIServers(f.Machine(), f.basis) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, command.SurveyTimeout)
+	defer cancel()
+	etcd, err := verify.FindEtcd(ctx, access.Credentials(), access.Endpoints)
+	if err != nil {
+		return true
+	}
+	// API servers write the second key under any --etcd-prefix.
+	for _, key := range []string{"/registry/namespaces/kube-system", "compact_rev_key"} {
+		if modified, _, err := etcd.Read(ctx, key); err != nil || modified > 0 {
+			return true
+		}
+	}
+	return false
+}

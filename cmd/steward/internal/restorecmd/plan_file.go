@@ -1,0 +1,184 @@
+package restorecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+)
+
+// A snapshotFile is a checked snapshot that a plan is to restore.
+type snapshotFile struct {
+	recovery.File
+	path string
+	// release frees its space once it is imported.
+	release func()
+}
+
+// restoreFile is `restore plan --from-file`. The file becomes a backup, and an ordinary plan restores that.
+func (o *planOptions) restoreFile(ctx context.Context, s *command.Session) error {
+	if err := o.checkFilePlan(ctx, s); err != nil {
+		return err
+	}
+	open := func() (snapshotFile, error) {
+		f, err := o.file.Open(ctx, s)
+		if err != nil {
+			return snapshotFile{}, err
+		}
+		about := recovery.File{Name: f.Name, Time: f.Time, Origin: f.Origin()}
+		return snapshotFile{about, f.DB, f.Close}, nil
+	}
+	if s.Config.Store == "" || s.Flags.DryRun {
+		_, err := o.restoreLocally(ctx, s, open)
+		return err
+	}
+	if err := s.Confirm(ctx, "A store is configured. Add the file to it as a backup?"); err != nil {
+		return err
+	}
+	f, err := open()
+	if err != nil {
+		return err
+	}
+	if err := o.importFile(ctx, s, f); strings.HasSuffix(fail.HintOf(err), "--adopt") {
+		return fail.Hint(err, hint.F(
+			"if file and store belong together: {steward backup create %s --adopt}, then {steward restore plan --id ID}",
+			o.file.Args()))
+	} else if err != nil {
+		return err
+	}
+	opened, err := o.restoreCluster(ctx, s)
+	if !opened {
+		s.Note("the file stays in the store as backup %s", o.point.Chosen.ID)
+	}
+	return err
+}
+
+// checkFilePlan has the refusals that need not wait until the file is read.
+func (o *planOptions) checkFilePlan(ctx context.Context, s *command.Session) error {
+	if err := cmp.Or(o.checkFlags(s), s.Machine().Refuse(host.Restore)); err != nil {
+		return err
+	}
+	if s.Config.Store == "" {
+		err := o.checkAlone(s)
+		if len(s.Machine().Etcds) == 0 && o.checkOneMachine(s) == nil {
+			return fail.Hint(err, hint.F("install etcd, and repeat the command; if you start etcd yourself: %s",
+				command.NewDataDirHint(s, o.file.Args())))
+		}
+		return err
+	}
+	if o.cluster.Clone {
+		return s.Usage("--clone cannot add a file to the store of a cluster that continues")
+	}
+	if _, err := s.Config.Recipients(); err != nil {
+		return err
+	}
+	all, err := plancmd.Open(ctx, s.Silent())
+	if err != nil {
+		return fail.Hint(err, hint.Join("; ", fail.AdviceOf(err),
+			hint.Plain("to restore without the configured store, see \"By hand\" in docs/restore/cluster.md")))
+	}
+	return nodeOf(s).RefuseOpenPlan(ctx, all.Store)
+}
+
+// checkOneMachine refuses the flags that take several machines.
+func (o *planOptions) checkOneMachine(s *command.Session) error {
+	for _, v := range []command.Variable{&o.cluster.InitialCluster, &o.cluster.ThenGrow} {
+		if s.Given(v) {
+			return fail.New(fail.Usage, fmt.Errorf("%s needs a store that all machines share", s.FlagName(v)),
+				"omit it: this machine is restored alone, and prints the command with which each other one joins")
+		}
+	}
+	return nil
+}
+
+// checkAlone checks that this machine can be restored without a store.
+func (o *planOptions) checkAlone(s *command.Session) error {
+	m := s.Machine()
+	if err := cmp.Or(o.checkOneMachine(s), nodeOf(s).CheckConfigured(m, "")); err != nil {
+		return err
+	}
+	return recovery.CheckFence(m, s.EtcdName())
+}
+
+// restoreLocally is restoreCluster on a directory of this machine. Beside a configured store, only a dry run
+// uses it.
+func (o *planOptions) restoreLocally(ctx context.Context, s *command.Session,
+	open func() (snapshotFile, error),
+) (opened bool, err error) {
+	local, err := nodeOf(s).NewLocalStore(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer func() {
+		if !opened { // the audit log would create the directory again
+			s.Repos, s.Config.Store = nil, ""
+		}
+		if failed := local.Close(opened); failed != nil {
+			s.Note("warning: %v", failed)
+		}
+	}()
+	// A new spool directory changes the default place of the signing key, which later commands must find.
+	if _, err := s.SpoolDir(); err != nil {
+		return false, err
+	}
+	if err := s.Reconfigure(); err != nil {
+		return false, err
+	}
+	f, err := open()
+	if err != nil {
+		return false, err
+	}
+	o.cluster.Single = o.cluster.Single || s.Config.Store == ""
+	f.Served, s.Config.Store = local.Served, recovery.StoreURL(local.Dir)
+	if configureLocal(s); s.Flags.DryRun {
+		s.Config.Trust.KeyFile = filepath.Join(local.Dir, "signing-key")
+	}
+	if err := o.importFile(ctx, s, f); err != nil {
+		return false, err
+	}
+	return o.restoreCluster(ctx, s)
+}
+
+// importFile makes a file the restore point.
+func (o *planOptions) importFile(ctx context.Context, s *command.Session, f snapshotFile) error {
+	defer f.release()
+	m, err := command.ImportFile(ctx, s, backup.ImportOptions{File: f.path})
+	if err != nil {
+		return err
+	}
+	s.Bars.Erase()
+	o.point.Chosen, o.cluster.File = &point.Point{ID: m.ID}, &f.File
+	return nil
+}
+
+// isLocal reports whether the session works on a [recovery.LocalStore].
+func isLocal(s *command.Session) bool { return recovery.LocalDir(s.StateDir(), s.Config.Store) != "" }
+
+// configureLocal drops the settings of other stores. Like etcd's own data, a local one is not encrypted: the
+// person may have no identity.
+func configureLocal(s *command.Session) {
+	if isLocal(s) {
+		c := s.Config
+		c.Encryption, c.Trust = config.Encryption{None: true}, config.Trust{KeyFile: c.Trust.KeyFile}
+		c.Copies, c.S3 = nil, config.S3{}
+	}
+}
+
+// nameLocal adds --store to the hints from now on. Only the commands of a restore find a local store alone.
+func nameLocal(s *command.Session) error {
+	if !isLocal(s) {
+		return nil
+	}
+	return s.Give(&s.Flags.Store, s.Config.Store)
+}

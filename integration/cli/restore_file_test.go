@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
+)
+
+const cronSnapshot = "/root/snapshot.db.gz"
+
+// restoresFile types the runbook's row for a snapshot file.
+func (j *journey) restoresFile(m *machines.Machine) string {
+	t := j.f.t
+	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/RUNBOOK-3AM.md"))
+	row := regexp.MustCompile("I only have a snapshot file \\| `(.*?)`").FindSubmatch(text)
+	if row == nil {
+		t.Fatalf("the runbook has no row for a file: %v", err)
+	}
+	screen := j.types(m, strings.Replace(string(row[1]), "FILE", cronSnapshot, 1))
+	wantOneScreen(t, screen, "Restore the cluster?")
+	return screen
+}
+
+// wantOneScreen checks what a terminal shows before a question.
+func wantOneScreen(t *testing.T, output, question string) {
+	t.Helper()
+	const eraseAbove = "\x1b[A\x1b[K"
+	before, _, asked := strings.Cut(output, question)
+	var shown []string
+	for line := range strings.Lines(before) {
+		shown = append(shown[:len(shown)-strings.Count(line, eraseAbove)],
+			strings.TrimRight(strings.ReplaceAll(line, eraseAbove, ""), "\r\n"))
+	}
+	for _, line := range shown {
+		if utf8.RuneCountInString(line) > 80 {
+			t.Errorf("wider than 80 columns: %q", line)
+		}
+	}
+	if !asked || len(shown) > 25 {
+		t.Errorf("want %q after at most 25 lines:\n%s", question, strings.Join(shown, "\n"))
+	}
+}
+
+// restoreFromFile brings a deleted object back before steward was ever set up.
+func (s *kubeadmSite) restoreFromFile() {
+	t, m := s.t, s.m1
+	uid := m.Script(t, adminKubectl+"create configmap prices -o jsonpath={.metadata.uid}")
+	m.Install(t, lab.Tool(t, "etcdctl"), "/root/etcdctl")
+	m.Script(t, `cd /etc/kubernetes/pki/etcd
+		/root/etcdctl --cacert ca.crt --cert server.crt --key server.key snapshot save /root/snapshot.db
+		gzip /root/snapshot.db`)
+	m.Script(t, adminKubectl+"delete configmap prices")
+	j := s.journey(2)
+	j.types(m, "steward health")
+	if !strings.Contains(j.restoresFile(m), "Reconciled: ") {
+		t.Error("the restore has not checked Kubernetes")
+	}
+	wantShell(t, m, 0, "^"+uid+"$", adminKubectl+"get configmap prices -o jsonpath={.metadata.uid}")
+}
+
+// TestRestoreFile restores Debian's etcd, which has no settings, without a store or a configuration.
+func TestRestoreFile(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	f := &fleet{t: t, n: machines.Start(t, machines.Options{Count: 1})}
+	m := f.n.Machines[0]
+	m.InstallDebianEtcd(t)
+	m.InstallSteward(t)
+	m.Install(t, machines.TestsOf(t, "cmd/steward"), "/usr/local/bin/"+mortalName)
+	m.Script(t, "cd /root; etcdctl put key good; etcdctl snapshot save snapshot.db; gzip snapshot.db; etcdctl put key bad")
+	const (
+		plan   = "steward restore plan --yes --from-file " + cronSnapshot
+		killed = deathVariable + "='prints verify-m1' mortal-" + plan + " --skip-check trial || :"
+		get    = "etcdctl get key -w fields"
+	)
+	wantShell(t, m, 2, "--from-file FILE", "steward restore plan")
+	wantShell(t, m, 2, "--to-time cannot be combined", plan+" --to-time -5m")
+	wantShell(t, m, 2, "a store that all machines share", plan+" --then-grow")
+	wantShell(t, m, 0, "/mnt/away", "! "+plan+" --no-encryption --store /mnt/away/store")
+	wantShell(t, m, 0, "revision 2, with 1 key", plan+" --dry-run")
+	wantShell(t, m, 0, "^$", "find /var/lib/steward* /root/.local -type f 2>/dev/null || :")
+
+	wantShell(t, m, 0, "killed at", killed)
+	wantShell(t, m, 4, "resume it: steward restore run;", plan)
+	wantShell(t, m, 4, "in progress", "mkdir /root/store; steward restore plan --store /root/store")
+	wantShell(t, m, 0, "rolled.back", "steward restore rollback --yes")
+	oldID := regexp.MustCompile(`"ClusterID" : \d+`).FindString(wantShell(t, m, 0, `"bad"`, get))
+	wantShell(t, m, 0, "runs at revision 3", "systemctl stop etcd; steward restore survivor --in-place --yes")
+
+	wantShell(t, m, 0, "killed at", killed)
+	wantShell(t, m, 0, "the cluster is restored", "steward restore run")
+	if strings.Contains(wantShell(t, m, 0, `(?s)"Revision" : 2\d{9}\n.*"good"`, get), oldID) {
+		t.Error("the cluster has kept its ID")
+	}
+
+	m.Script(t, "systemctl stop etcd; rm -r "+machines.DebianDataDir)
+	screen := f.journey(1).restoresFile(m)
+	if advice := regexp.MustCompile(`(?i).*(kube|API server).*`).FindString(screen); advice != "" {
+		t.Errorf("plain etcd gets advice about Kubernetes: %s", advice)
+	}
+	wantShell(t, m, 0, `(?s)"Revision" : 3\d{9}\n.*"good"`, get) // above the lost data of the last restore
+
+	wantOneScreen(t, f.journey(1).types(m, "steward restore data-dir --data-dir /var/lib/etcd/copy --from-file "+cronSnapshot),
+		"Restore into")
+
+	const stored = " --store /root/store"
+	wantShell(t, m, 0, "", "etcdctl put key bad; steward backup create --no-encryption"+stored)
+	wantShell(t, m, 0, "the cluster is restored", plan+" --no-encryption"+stored)
+	wantShell(t, m, 0, "done", "steward restore status"+stored)
+	wantShell(t, m, 0, `"good"`, get)
+}
+
+// TestJourneyLostQuorum returns to three members without a store. One lost member still has its old data.
+func TestJourneyLostQuorum(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	f := newFleetWithoutStore(t, 3, 3, machines.EtcdOptions{})
+	m1, lost := f.c.Members[0], f.c.Members[1:]
+	if _, err := f.c.Client(t, m1.Endpoint).Put(t.Context(), "key", "survived"); err != nil {
+		t.Fatal(err)
+	}
+	f.killUnit(lost...)
+	lost[1].Must(t, "rm", "-r", lost[1].DataDir+"/member")
+	f.awaitNoLeader(m1)
+	j := f.journey(4)
+	screen := j.types(m1.Machine, j.reads(j.types(m1.Machine, "steward health"), "steward restore survivor"))
+	for _, m := range lost {
+		j.types(m.Machine, j.reads(screen, "steward member add "+m.MemberName))
+	}
+	f.want(f.c.Client(t), "etcd1", "etcd2", "etcd3")
+	wantValue(t, f.c, "survived")
+	// The newest backup is from before the others joined.
+	findAdvice(t, f.run(0, m1.Machine, "restore", "plan", "--dry-run", "--store", defaultState+"/restores/1"),
+		`Machines: etcd1 \(this one\), etcd., etcd. .* must share the directory`)
+}
