@@ -15,7 +15,8 @@ import (
 // trailerSize is the length of the SHA-256 that etcd appends to the database in a snapshot.
 const trailerSize = sha256.Size
 
-// useFile calls use with the sealed file. A plan has no Close, so without Options.OpenFile each use unpacks it.
+// useFile calls use with the sealed file. A plan has no Close, so without Options.OpenFile each use
+// unpacks it again.
 func (p *Plan) useFile(ctx context.Context, use func(*anyfile.File) error) (err error) {
 	o := p.options
 	if o.OpenFile != nil {

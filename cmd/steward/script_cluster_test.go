@@ -19,7 +19,7 @@ type clusterKey struct{}
 // clusterCommands start clusters of several members for one script, and stop members:
 //
 //	cluster MEMBERS [VERSION [FLAGS...]]: sets ETCDCTL_ENDPOINTS to the first member's endpoint, and
-//	MEMBER0, MEMBER1, ... to each one's.
+//	MEMBER0, MEMBER1, ... to each one's. DATA0, DATA1, ... are their data directories.
 //	crash MEMBER, pause MEMBER: by number.
 //	lead MEMBER: it becomes the leader.
 //	learner: adds and starts one.
@@ -60,6 +60,7 @@ func clusterCommands(t *testing.T) map[string]func(ts *testscript.TestScript, ne
 			ts.Setenv("ALL_ENDPOINTS", strings.Join(c.Endpoints(), ","))
 			for i := range n {
 				ts.Setenv(fmt.Sprint("MEMBER", i), c.Endpoint(i))
+				ts.Setenv(fmt.Sprint("DATA", i), c.DataDir(i))
 			}
 		},
 		"learner": func(ts *testscript.TestScript, _ bool, _ []string) { of(ts).AddLearner(t) },

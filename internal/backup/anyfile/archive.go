@@ -129,6 +129,11 @@ func (s *search) searchEntry(ctx context.Context, at place, name string, modifie
 	if raftFile.MatchString(path.Base(at.entry)) && at.entry != s.chosen {
 		return search(s.addRaftFile)
 	}
+	if isMemberDB(at.entry) { // even with a destroyed first page
+		return search(func(ctx context.Context, r io.Reader, at place) error {
+			return s.addDatabase(ctx, s.limited(ctx, r), at)
+		})
+	}
 	return s.tryEntry(at, func() error { return search(s.searchContent) })
 }
 

@@ -26,11 +26,13 @@ type candidate struct {
 
 // whole returns the data directory of an archived database that is in one, and else the candidate's place.
 func (c candidate) whole() place {
-	if strings.HasSuffix("/"+c.entry, "/snap/db") {
+	if isMemberDB(c.entry) {
 		return c.parent().parent()
 	}
 	return c.place
 }
+
+func isMemberDB(entry string) bool { return strings.HasSuffix("/"+entry, "/snap/db") }
 
 func within(entry, dir string) bool { return strings.HasPrefix(entry+"/", dir+"/") }
 

@@ -142,5 +142,6 @@ func wasReopened(ctx context.Context, f io.ReaderAt, e ending) (bool, error) {
 		sums, all = append(sums, h), append(all, h)
 	}
 	err := hashRange(ctx, io.MultiWriter(all...), f, int64(len(head)), e.size)
-	return slices.ContainsFunc(sums, func(h hash.Hash) bool { return bytes.Equal(h.Sum(nil), e.trailer) }), err
+	matches := func(h hash.Hash) bool { return bytes.Equal(h.Sum(nil), e.trailer) }
+	return slices.ContainsFunc(sums, matches), err
 }

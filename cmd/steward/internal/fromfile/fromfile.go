@@ -70,7 +70,8 @@ func (o *Options) Inspect(ctx context.Context, s *command.Session) (*anyfile.Fil
 	return o.open(ctx, s, anyfile.AcceptCopied)
 }
 
-func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept) (*anyfile.File, error) {
+func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept,
+) (*anyfile.File, error) {
 	if err := survivor.RefuseV2Snapshot(o.Name); err != nil {
 		return nil, err
 	}

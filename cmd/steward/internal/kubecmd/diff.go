@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/backup/scratch"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
@@ -30,6 +31,7 @@ type diffOptions struct {
 	objects      ObjectOptions
 	api          api.Options
 	fromTimeline string
+	historyFile  fromfile.Options // the last side that is not live, if that is a file
 
 	events, leases, summary, direct bool
 }
@@ -114,7 +116,7 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err := printDifferences(ctx, s.Call, d, found, objects); err != nil {
 		return err
 	}
-	return diffVerdict(s.Call, c.Query, found)
+	return diffVerdict(s.Call, c.Query, found, o.historyFile)
 }
 
 // objectWriter returns a function that writes the lines of an object in the format that the flags choose.
@@ -169,7 +171,7 @@ func printDifferences(ctx context.Context, c *command.Call, d *past.ObjectSides,
 }
 
 // diffVerdict returns nil only if everything was compared and nothing differs.
-func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary) error {
+func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary, history fromfile.Options) error {
 	where := ""
 	if q.Namespace != "" && (len(q.Types) == 0 || slices.ContainsFunc(q.Types,
 		func(t kube.Type) bool { return t.Namespaced })) {
@@ -192,7 +194,7 @@ func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary) error {
 			"%s, and %d cannot be compared", differ, unreadable)
 	case found.Total.Sum() > 0:
 		return command.Wanting(
-			hint.F("`{steward kube history TYPE/NAME -n NAMESPACE}` shows who changed an object and when"),
+			hint.F("`{steward kube history TYPE/NAME -n NAMESPACE %s}` shows who changed an object and when", history.Args()),
 			"%s", differ)
 	case found.Compared == 0 && q.Name != "":
 		return fail.New(fail.Failed, fmt.Errorf("%s not found%s on either side", c.Arg(2), where),

@@ -99,7 +99,8 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 	if d.LiveFirst = from == nil; d.LiveFirst {
 		from, to, labels = to, nil, [2]string{"to", "from"}
 	}
-	if d.Repo, d.Other, err = o.objects.openRepos(ctx, s, from.file, cmp.Or(to, from).file); err != nil {
+	o.historyFile = fromfile.Options{Name: cmp.Or(to, from).file, SkipHashCheck: o.objects.File.SkipHashCheck}
+	if d.Repo, d.Other, err = o.objects.openRepos(ctx, s, from.file, o.historyFile.Name); err != nil {
 		return err
 	}
 	a, err := d.Repo.Locate(ctx, from.Point)

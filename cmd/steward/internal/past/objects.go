@@ -6,6 +6,8 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 )
 
@@ -23,6 +25,9 @@ func (r *Repo) OpenObjects(ctx context.Context, l *point.Located) (*Objects, err
 		return nil, err
 	}
 	reader, err := kube.Open(ctx, sourceAt(v, l), r.Kube)
+	if errors.Is(err, kube.ErrNotKubernetes) && r.file != nil {
+		err = fail.Hint(err, hint.F("list its keys with `{steward keys get --prefix --keys-only --from-file %s}`", l.File.Name))
+	}
 	if err != nil {
 		return nil, errors.Join(err, v.Close())
 	}
