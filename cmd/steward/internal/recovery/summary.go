@@ -21,12 +21,21 @@ const screenWidth = 80
 // A summary is what a person must read before a restore. It ends with the warnings, which are never cut.
 type summary struct{ page *term.Page }
 
-// unbroken matches a word, or the command that ends a clause: people copy it.
-var unbroken = regexp.MustCompile(`\bsteward [a-z][^;:]*[;:]?|\S+`)
+// closingCommand matches a command that ends a clause.
+var closingCommand = regexp.MustCompile(`: (steward [a-z][^;:]*(?:;|$))`)
+
+// unbroken returns the words of a text. A command counts as one: people copy it.
+func unbroken(text string) []string {
+	at := closingCommand.FindStringSubmatchIndex(text)
+	if at == nil {
+		return strings.Fields(text)
+	}
+	return slices.Concat(strings.Fields(text[:at[2]]), []string{text[at[2]:at[3]]}, unbroken(text[at[3]:]))
+}
 
 func (s summary) paragraph(label, indent, text string) {
 	line, empty := label, true
-	for _, word := range unbroken.FindAllString(text, -1) {
+	for _, word := range unbroken(text) {
 		if !empty && utf8.RuneCountInString(line+word) > screenWidth {
 			s.page.Line("%s", line)
 			line = indent
