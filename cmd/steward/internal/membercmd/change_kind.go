@@ -9,6 +9,7 @@ import (
 	"etcd-steward/cmd/steward/internal/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
@@ -65,6 +66,9 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Sit
 	}
 	if all.NoStore() {
 		access := site.Access
+		if b.Adds != nil { // a package's empty etcd on the new machine can have the cluster's IDs
+			access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
+		}
 		access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
 		site.Backup = localBackup{all.Session, access, p.ID}.take
 	}
