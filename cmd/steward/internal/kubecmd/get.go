@@ -29,7 +29,7 @@ func getCommand() *command.Spec {
 	return &command.Spec{
 		Name: "get", Summary: "print the objects of a restore point, as kubectl does", Args: "[TYPE] [NAME...]",
 		Usage: "steward kube get [TYPE[,TYPE] [NAME...] | TYPE/NAME...] [flags]",
-		Help: `Reads the repository alone. YAML and JSON show the values of Secrets.
+		Help: `Reads a backup or a file. YAML and JSON show the values of Secrets.
 Exits with 3 if nothing matches, or if requested content cannot be read.`,
 		Details: `Neither etcd nor an API server is used. By default it reads the newest restore point and the
 namespace "default". Without a TYPE it prints all types.` + objectDetails,
@@ -108,6 +108,9 @@ func noteObjectProblems(c *command.Call, problems inspect.Problems, final string
 // names or earlier times.
 func explainNoMatch(ctx context.Context, b *past.Objects, q kube.Query) error {
 	subject, advice := "objects", "if it was deleted, read an earlier restore point, as in --to-time -1h"
+	if b.Point.File.Name != "" {
+		advice = "if it was deleted, read an older file"
+	}
 	if len(q.Types) == 1 {
 		subject = q.Types[0].String()
 	}
