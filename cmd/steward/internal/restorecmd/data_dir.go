@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
@@ -112,7 +113,7 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 		return nil
 	}
 	if !s.Flags.Yes {
-		if err := s.Preview(plan.Print); err != nil {
+		if err := s.Preview(recovery.SummarizeMember(plan)); err != nil {
 			return err
 		}
 	}
