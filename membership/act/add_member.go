@@ -26,7 +26,7 @@ func (j *job) addMember(ctx context.Context) error {
 		kind = quorum.AddVoter
 	}
 	r := j.retry("adding the member", j.pace.Add, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		if m, ok := j.basis.Added(r.cluster); ok {
 			if !m.Learner && !n.Voter && m.Name == "" {
 				return membership.Outdated("%s was added as a voter", m)
@@ -101,7 +101,7 @@ func (s *Site) Evict(ctx context.Context, p *plan.Plan, say func(format string, 
 func (j *job) evict(ctx context.Context) error {
 	// The learner is the plan's, also if another plan changed the cluster.
 	r := j.retry("removing the new member again", j.pace.Retry, j.look)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		if j.basis.Adds == nil || r.cluster.ID != j.basis.ClusterID {
 			return j.basis.Outdated(r.cluster.ID, j.basis.Members)
 		}

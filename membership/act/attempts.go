@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,14 +17,16 @@ import (
 
 // attempts is a loop in which each attempt begins with a survey:
 //
-//	for range a.each(ctx) { … }
+//	for a.next(ctx) { … }
 //	return a.err
+//
+// Unlike with [wait.Retry], the attempt is no callback, so the stack of a request stays short.
 type attempts struct {
 	*client
-	what   string // is attempted
-	limit  time.Duration
-	survey func(context.Context) (*membership.Cluster, error)
-	told   time.Time
+	what        string // is attempted
+	limit       time.Duration
+	survey      func(context.Context) (*membership.Cluster, error)
+	begun, told time.Time
 
 	cluster *membership.Cluster // as it is now
 	err     error               // why the last attempt did not suffice; nil if the next survey will tell
@@ -37,31 +38,34 @@ func (c *client) retry(what string, limit time.Duration,
 	return &attempts{client: c, what: what, limit: limit, survey: survey}
 }
 
-// each yields the number of each attempt, from 1, whose survey returns a cluster. It ends if the limit has
-// passed, if ctx has ended, or if the survey refuses the cluster.
-func (a *attempts) each(ctx context.Context) iter.Seq[int] {
-	return func(yield func(int) bool) {
-		begun, round := time.Now(), 0
-		// The limit ends only failed attempts: after a successful request, the next survey must confirm it.
-		_, a.err = wait.Until(ctx, a.pace.Poll, wait.Forever, func() (bool, error) {
-			if a.cluster, a.err = a.survey(ctx); a.cluster != nil {
-				if round++; a.err != nil || !yield(round) {
-					return true, a.err
-				}
-			}
-			switch {
-			case a.err == nil || ctx.Err() != nil:
-			case a.limit <= 0:
-				return true, a.err
-			case time.Since(begun) > a.limit:
-				return true, fail.Hint(fmt.Errorf("%s: gave up after %v: %w", a.what, a.limit, a.err),
+// next pauses and surveys the cluster, again if the survey returns no cluster. It returns false if the limit
+// has passed, if ctx has ended, or if the survey refuses the cluster.
+func (a *attempts) next(ctx context.Context) bool {
+	for {
+		switch {
+		case a.begun.IsZero():
+			a.begun = time.Now()
+		case ctx.Err() != nil:
+			a.err = context.Cause(ctx)
+			return false
+		case a.err != nil && time.Since(a.begun) > a.limit:
+			if a.limit > 0 {
+				a.err = fail.Hint(fmt.Errorf("%s: gave up after %v: %w", a.what, a.limit, a.err),
 					fail.AdviceOf(a.err))
-			case time.Since(a.told) > wait.ReportEvery:
+			}
+			return false
+		default:
+			if a.err != nil && time.Since(a.told) > wait.ReportEvery {
 				a.say("%s: %v", a.what, a.err)
 				a.told = time.Now()
 			}
-			return false, context.Cause(ctx)
-		})
+			if a.err = wait.Sleep(ctx, a.pace.Poll); a.err != nil {
+				return false
+			}
+		}
+		if a.cluster, a.err = a.survey(ctx); a.cluster != nil {
+			return a.err == nil
+		}
 	}
 }
 

@@ -24,7 +24,7 @@ func (j *job) awaitCalm(ctx context.Context) error {
 	var term uint64
 	var since time.Time
 	r := j.retry("waiting for a stable leader", j.pace.Retry, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		c := r.cluster
 		if c.Term() == planned || begun(j.basis, c) {
 			return nil

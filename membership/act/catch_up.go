@@ -30,7 +30,7 @@ func (j *job) learner(c *membership.Cluster) (membership.Member, error) {
 func (j *job) catchUp(ctx context.Context) error {
 	p := pursuit{hold: j.pace.Hold, noProgress: j.pace.NoProgress}
 	r := j.retry("waiting for the learner", math.MaxInt64, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		m, err := j.learner(r.cluster)
 		if err != nil || !m.Learner { // it was promoted before a crash
 			return err

@@ -30,7 +30,7 @@ func (j *job) confirmDead(ctx context.Context) error {
 	end := time.Now().Add(watchFor(j.basis, uptime.Now(), j.pace))
 	// A survey that nobody answers ends it: it says nothing of the member, and its time must not count.
 	r := j.retry("watching the member", 0, j.survey)
-	for round := range r.each(ctx) {
+	for round := 1; r.next(ctx); round++ {
 		m, ok := r.cluster.Member(j.basis.Removes)
 		if !ok {
 			return nil // it was removed before a crash

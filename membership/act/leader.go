@@ -139,7 +139,7 @@ func (c *client) awaitLeader(ctx context.Context, gone membership.ID) (leader me
 			}
 			return now, err
 		})
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		now, ok := r.cluster.Member(r.cluster.Leader)
 		if !ok || now.ID == gone {
 			r.err = errors.New("no other member leads yet")

@@ -15,7 +15,7 @@ func (j *job) promote(ctx context.Context) error {
 		return err
 	}
 	r := j.retry("promoting the learner", j.pace.Promote, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		m, err := j.learner(r.cluster)
 		if err != nil || !m.Learner {
 			return err

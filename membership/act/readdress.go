@@ -112,7 +112,7 @@ func (l *local) restart(ctx context.Context, change func() error) error {
 			}
 			return l.look(ctx)
 		})
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		pid, err := disk.Holder(l.Machine.Path(dir))
 		if err == nil && pid == 0 {
 			err = errors.New("no process has its database open")

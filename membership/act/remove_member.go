@@ -13,7 +13,7 @@ func (j *job) removeMember(ctx context.Context) error {
 	}
 	j.Output = map[string]membership.ID{"removed": j.basis.Removes}
 	r := j.retry("removing the member", j.pace.Retry, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		if _, ok := r.cluster.Member(j.basis.Removes); !ok || r.remove(ctx, j.basis.Removes) {
 			break
 		}

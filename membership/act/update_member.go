@@ -28,7 +28,7 @@ func (j *job) restoreURLs(ctx context.Context) error {
 
 func (j *job) setPeerURLs(ctx context.Context, urls []string) error {
 	r := j.retry("updating the peer URL", j.pace.Add, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		m, ok := r.cluster.Member(j.basis.Updates.ID)
 		if !ok || address.SameSet(m.PeerURLs, urls) {
 			return nil

@@ -17,7 +17,7 @@ import (
 // one revision.
 func (j *job) verify(ctx context.Context) error {
 	r := j.retry("comparing the members", j.pace.Start, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		for _, m := range r.cluster.Members {
 			if !m.Learner && !r.cluster.Up(m) {
 				r.err = fmt.Errorf("%s does not follow the leader", m.Spec)

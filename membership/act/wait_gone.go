@@ -16,7 +16,7 @@ import (
 // stable leader.
 func (j *job) waitGone(ctx context.Context) error {
 	r := j.retry("waiting until no member lists the removed one", j.pace.Start, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		if m, ok := r.cluster.Member(j.basis.Removes); ok {
 			r.err = fmt.Errorf("%s is still a member", m.Spec)
 			continue

@@ -16,7 +16,7 @@ import (
 // waitStarted waits until the new member is known by its name, and answers.
 func (j *job) waitStarted(ctx context.Context) error {
 	r := j.retry("waiting until etcd has started", j.pace.Start, j.survey)
-	for range r.each(ctx) {
+	for r.next(ctx) {
 		m, err := j.learner(r.cluster)
 		if err == nil {
 			err = j.checkStarted(ctx, m.Spec)

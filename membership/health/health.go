@@ -178,7 +178,7 @@ func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
 	}
 }
 
-// commandLines returns the steward commands of advice. Those that && joins stay one line, since the second
+// commandLines returns steward's commands in advice. Those that && joins stay one line, since the second
 // one must not be copied alone.
 func commandLines(next hint.Text) (all []string) {
 	for _, c := range next.Commands() {
