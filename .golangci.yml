@@ -32,16 +32,16 @@ linters:
           deny: [{pkg: etcd-steward/membership/act, desc: "planning and judging execute nothing"}]
         rule-07:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/plan/**"]
-          deny: [{pkg: etcd-steward/backup, desc: "the engine does not know what its steps do"}]
+          files: ["!$test", "${config-path}/internal/**", "!${config-path}/internal/backup/**", "!${config-path}/internal/config/**"]
+          deny: [{pkg: etcd-steward/backup, desc: "internal imports no domain"}]
         rule-08:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/plan/**"]
-          deny: [{pkg: etcd-steward/restore, desc: "the engine does not know what its steps do"}]
+          files: ["!$test", "${config-path}/internal/**"]
+          deny: [{pkg: etcd-steward/restore, desc: "internal imports no domain"}]
         rule-09:
           list-mode: lax
-          files: ["!$test", "${config-path}/internal/plan/**"]
-          deny: [{pkg: etcd-steward/membership, desc: "the engine does not know what its steps do"}]
+          files: ["!$test", "${config-path}/internal/**", "!${config-path}/internal/probe/**"]
+          deny: [{pkg: etcd-steward/membership, desc: "internal imports no domain"}]
         rule-10:
           list-mode: lax
           files: ["!$test", "${config-path}/internal/plan/**"]
@@ -49,85 +49,77 @@ linters:
         rule-11:
           list-mode: lax
           files: ["!$test", "${config-path}/internal/host/**"]
-          deny: [{pkg: etcd-steward/backup, desc: "how etcd runs on a machine does not depend on its backups"}]
-        rule-12:
-          list-mode: lax
-          files: ["!$test", "${config-path}/internal/host/**"]
-          deny: [{pkg: etcd-steward/restore, desc: "how etcd runs on a machine does not depend on who changes it"}]
-        rule-13:
-          list-mode: lax
-          files: ["!$test", "${config-path}/internal/host/**"]
-          deny: [{pkg: etcd-steward/membership, desc: "how etcd runs on a machine does not depend on who changes it"}]
-        rule-14:
-          list-mode: lax
-          files: ["!$test", "${config-path}/internal/host/**"]
           deny: [{pkg: go.etcd.io/etcd/client, desc: "detection does not connect to etcd"}]
-        rule-15:
+        rule-12:
           list-mode: lax
           files: ["!$test", "${config-path}/backup/point/**"]
           deny: [{pkg: etcd-steward/backup/verify, desc: "a verification locates restore points"}]
-        rule-16:
+        rule-13:
           list-mode: lax
           files: ["!$test", "${config-path}/backup/store/**"]
           allow: [etcd-steward/backup/store]
           deny: [{pkg: etcd-steward/backup, desc: "a store holds objects, not backups"}]
-        rule-17:
+        rule-14:
           list-mode: lax
           files: ["!$test", "${config-path}/backup/repo/**"]
           deny: [{pkg: etcd-steward/backup/snapshot, desc: "a repository does not depend on how a snapshot is taken"}]
-        rule-18:
+        rule-15:
           list-mode: lax
           files: ["!$test", "${config-path}/backup/dbfile/**"]
           deny: [{pkg: etcd-steward/backup/store, desc: "a database file is read the same wherever it came from"}]
-        rule-19:
+        rule-16:
           list-mode: lax
-          files: ["!$test"]
+          files: ["!$test", "!${config-path}/cmd/**"]
           deny: [{pkg: etcd-steward/cmd, desc: "programs are not libraries"}]
-        rule-20:
+        rule-17:
+          list-mode: lax
+          files: ["!$test", "${config-path}/cmd/steward/internal/recovery/**"]
+          deny: [{pkg: etcd-steward/cmd/steward/internal/command, desc: "a restore is planned without flags"}]
+        rule-18:
           list-mode: lax
           files: ["!$test", "!${config-path}/integration/**"]
           deny: [{pkg: etcd-steward/integration, desc: "the lab is for tests"}]
-        rule-21:
+        rule-19:
           list-mode: lax
           files: ["!$test", "!${config-path}/internal/host/setup/**", "!${config-path}/integration/**"]
           deny: [{pkg: github.com/coreos/go-systemd/v22/dbus, desc: "one package starts and stops units"}]
-        rule-22:
+        rule-20:
           list-mode: lax
           files: ["!$test", "!${config-path}/backup/store/**", "!${config-path}/integration/**"]
           deny: [{pkg: github.com/aws, desc: "one package uses S3"}]
-        rule-23:
+        rule-21:
           list-mode: lax
           files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/integration/**"]
           deny: [{pkg: go.etcd.io/bbolt, desc: "one package reads etcd's file, one finishes it"}]
-        rule-24:
+        rule-22:
           list-mode: lax
           files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/restore/survivor/**", "!${config-path}/integration/**"]
           deny: [{pkg: go.etcd.io/etcd/server, desc: "etcd's server packages have no stable API"}]
-        rule-25:
+        rule-23:
           list-mode: lax
           files: ["!$test", "!${config-path}/restore/datadir/**", "!${config-path}/integration/**"]
           deny: [{pkg: go.etcd.io/etcd/etcdutl, desc: "one package builds data directories"}]
-        rule-26:
+        rule-24:
           list-mode: lax
           files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/integration/**"]
           deny: [{pkg: k8s.io, desc: "only restore/kube knows Kubernetes"}]
-        rule-27:
+        rule-25:
           list-mode: lax
           files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/integration/**"]
           deny: [{pkg: sigs.k8s.io, desc: "only restore/kube knows Kubernetes"}]
-        rule-28:
+        rule-26:
           list-mode: lax
           files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/cmd/steward/**", "!${config-path}/integration/**"]
           deny: [{pkg: etcd-steward/restore/kube, desc: "backups and restores work for any etcd"}]
-        rule-29:
+        rule-27:
           list-mode: lax
-          files: ["!$test", "!${config-path}/cmd/**"]
-          deny: [{pkg: github.com/urfave/cli, desc: "flags stay in the programs"}]
-        rule-30:
+          files: ["!$test", "!${config-path}/cmd/stewardd/**", "!${config-path}/cmd/steward/internal/command/**", "!${config-path}/cmd/steward/internal/app/**"]
+          deny: [{pkg: github.com/urfave/cli, desc: "commands declare their flags through package command"}]
+        rule-28:
           list-mode: lax
           files: ["!$test", "!${config-path}/internal/term/live/**"]
           deny: [{pkg: charm.land, desc: "one package draws live screens"}]
-        rule-31:
+        rule-29:
           list-mode: lax
           files: ["!$test", "!${config-path}/internal/term/**"]
           deny: [{pkg: github.com/jedib0t, desc: "one package writes tables"}]

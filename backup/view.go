@@ -81,11 +81,11 @@ func OpenView(ctx context.Context, m *manifest.Manifest, o ViewOptions) (_ *View
 // wantingSnapshot is damage.Wanting for an error about a snapshot, where an earlier one may still be good.
 // how says where a person names that one.
 func wantingSnapshot(ctx context.Context, err error, how string) error {
-	if err = damage.Wanting(ctx, err); fail.ExitCode(err) != fail.Wanting || !fail.AdviceOf(err).IsZero() {
+	if err = damage.Wanting(ctx, err); fail.ExitCode(err) != fail.Wanting || !fail.AdviceOf(err).IsZero() ||
+		store.HintFor(err) != "" {
 		return err
 	}
-	return fail.Hint(err, hint.Join("; or ", hint.Parse(store.HintFor(err)),
-		hint.F("choose an earlier snapshot %s, with --to-revision for the changes after it; `{steward backup list}` shows both", how)))
+	return fail.Hint(err, hint.F("choose an earlier snapshot %s, with --to-revision for the changes after it; `{steward backup list}` shows both", how))
 }
 
 // fetchSnapshot writes a snapshot to f: from the standby if possible, else from the store.

@@ -234,7 +234,8 @@ func (s *site) checkCommands() {
 }
 
 func (s *site) followRemedy() {
-	if out := s.steward(s.exit, "health --timeout 1m -o wide"); !strings.Contains(out, "steward "+s.remedy+"\n") {
+	want := "steward " + s.remedy + " --config " + s.configFile() + "\n"
+	if out := s.steward(s.exit, "health --timeout 1m -o wide"); !strings.Contains(out, want) {
 		s.t.Errorf("health does not advise %s:\n%s", s.remedy, out)
 	}
 	s.steward(0, s.remedy)

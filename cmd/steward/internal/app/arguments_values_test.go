@@ -37,7 +37,10 @@ func TestEveryFlagNeedsItsValue(t *testing.T) {
 				_, err := tree.Parse(append(strings.Fields(path), words...)...)
 				return fail.ExitCode(err) == fail.Usage && strings.HasPrefix(err.Error(), flag+" ")
 			}
-			lines := [][]string{{"m3", flag}, {flag, "--dry-run"}, {flag, " \t"}, {flag + "=,"}}
+			lines := [][]string{{flag}, {flag, "--dry-run"}, {flag, " \t"}, {flag + "=,"}}
+			if c.Commands == nil { // a group would take the argument for a command
+				lines = append(lines, []string{"m3", flag})
+			}
 			for _, next := range append(every, "--", "--dryrun", "-dry-run", "—dry-run", "--yes=1", "-y -h") {
 				if pair := [2]string{flag, next}; !pairs[pair] {
 					pairs[pair], lines = true, append(lines, pair[:])

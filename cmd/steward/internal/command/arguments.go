@@ -34,6 +34,9 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 		case arg == "help":
 			onlyHelp = true
 		case l.command.Find(arg) == nil:
+			if n := len(l.valued); n > 0 && l.valued[n-1].err != nil { // arg was refused as a flag's value
+				return l, nil
+			}
 			return nil, l.command.unknownCommand(arg)
 		default:
 			l.command = l.command.Find(arg)
