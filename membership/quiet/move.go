@@ -167,7 +167,7 @@ func (s *Session) assistMoves(ctx context.Context) {
 					s.assistMove(ctx, c, phase.lease)
 				}
 				a, accessErr := s.o.Access()
-				return err != nil || accessErr != nil || !slices.Equal(a.Endpoints, c.endpoints), nil
+				return err != nil || accessErr != nil || !slices.Equal(a.Endpoints, c.endpoints), nil //nolint:nilerr // asked again
 			})
 			_ = c.Close()
 		}

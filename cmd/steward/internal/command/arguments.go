@@ -35,7 +35,7 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 			onlyHelp = true
 		case l.command.Find(arg) == nil:
 			if n := len(l.valued); n > 0 && l.valued[n-1].err != nil { // arg was refused as a flag's value
-				return l, nil
+				return l, nil //nolint:nilerr // checkFlagValues reports it
 			}
 			return nil, l.command.unknownCommand(arg)
 		default:
