@@ -20,7 +20,7 @@ import (
 func (j *job) waitStarted(ctx context.Context) error {
 	r := j.retry("waiting until etcd has started", j.pace.Start, j.survey)
 	failures := 0
-	for round := range r.each(ctx) {
+	for round := 1; r.next(ctx); round++ {
 		m, err := j.learner(r.cluster)
 		if err == nil {
 			err = j.checkStarted(ctx, m.Spec)
