@@ -34,7 +34,7 @@ func wantOneScreen(t *testing.T, output, question string) {
 	before, _, asked := strings.Cut(output, question)
 	var shown []string
 	for line := range strings.Lines(before) {
-		shown = append(shown[:len(shown)-strings.Count(line, eraseAbove)],
+		shown = append(shown[:max(0, len(shown)-strings.Count(line, eraseAbove))],
 			strings.TrimRight(strings.ReplaceAll(line, eraseAbove, ""), "\r\n"))
 	}
 	for _, line := range shown {

@@ -124,8 +124,10 @@ func laterWrites(p *restore.Plan) string {
 
 // Summarize shows the restore point, the loss, the machines and the warnings. lost may be "".
 func (r *Restoration) Summarize(page *term.Page, lost string) {
-	s := summary{page}
+	s, notes := summary{page}, cautions(r.point)
 	if f := r.options.File; f != nil {
+		// The repository's notes say only that it is an imported file.
+		notes = slices.DeleteFunc(notes, func(n string) bool { return slices.Contains(r.Located().Notes, n) })
 		s.field("Restore", fmt.Sprintf("revision %d, with %s", r.point.Revision,
 			term.Counted(int(r.point.Source.Keys), "key", "keys")))
 		s.field("From", f.String())
@@ -139,7 +141,7 @@ func (r *Restoration) Summarize(page *term.Page, lost string) {
 		stopped = "the control plane"
 	}
 	s.field("Steps", "stop "+stopped+", rename the old data, start a new cluster")
-	s.end(append(cautions(r.point), r.warnings...))
+	s.end(append(notes, r.warnings...))
 }
 
 // SummarizePart is Summarize on the other masters, which know only the plan.

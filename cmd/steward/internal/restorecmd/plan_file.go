@@ -85,7 +85,7 @@ func (o *planOptions) checkFilePlan(ctx context.Context, s *command.Session) err
 	}
 	all, err := plancmd.Open(ctx, s.Silent())
 	if err != nil {
-		return fail.Hint(err, hint.Join("; ", fail.AdviceOf(err),
+		return fail.Hint(err, hint.Join("; ", command.AdviceFor(err),
 			hint.Plain("to restore without the configured store, see \"By hand\" in docs/restore/cluster.md")))
 	}
 	return nodeOf(s).RefuseOpenPlan(ctx, all.Store)
