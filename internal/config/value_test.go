@@ -30,7 +30,7 @@ func TestSizes(t *testing.T) {
 	for text, want := range map[string]Size{
 		"1KiB": 1 << 10, "8MiB": 8 << 20, "1GiB": 1 << 30, "1024MiB": 1 << 30, "100KiB": 100 << 10,
 		"": 0, "8": 0, "0MiB": 0, "-1MiB": 0, "8MB": 8e6, "8 MiB": 8 << 20, "1.5GiB": 3 << 29, "MiB": 0, "4294967295GiB": 0,
-		"99999999999MiB": 0,
+		"99999999999999MiB": 0,
 	} {
 		s, err := ParseSize(text)
 		if s != want || (err == nil) != (want > 0) {

@@ -42,7 +42,7 @@ func equivalents() map[string]hint.Text {
 		"snapshot restore": hint.F("{steward restore plan --from-file FILE}; for a directory alone, {steward restore data-dir --from-file FILE}"),
 		"endpoint health":  health,
 		"endpoint status":  hint.F("{steward member list}"),
-		"endpoint hashkv":  hint.F("{steward health --deep}"),
+		"endpoint hashkv":  health,
 		"cluster-health":   health,
 		"check":            health,
 		"status":           health,
