@@ -180,7 +180,7 @@ func (r *rig) testRefusals(t *testing.T) {
 		says          string
 	}{
 		{":", "", fail.Failed, "no such file"},
-		{"ln -s /dev/zero f", "", fail.Failed, "not a regular file"},
+		{"ln -s /dev/null f", "", fail.Failed, "not a regular file"},
 		{": | gzip >f", "", fail.Wanting, "empty"},
 		{"seq 99 >f", "", fail.Failed, "not an etcd database"},
 		{"ln -s $S link; tar cf f link", "", fail.Failed, "not an etcd database"},
