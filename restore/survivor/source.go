@@ -24,7 +24,7 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 	switch {
 	case errors.Is(err, os.ErrPermission):
 		return nil, fail.New(fail.Usage, err, "run it as root")
-	case isDir && (s.Stop != "" || s.WALDir != "" || disk.Exists(parts.db) || disk.Exists(parts.wal)):
+	case isDir && (s.Stop != "" || s.WALDir != "" || disk.Exists(parts.snap()) || disk.Exists(parts.wal)):
 		return read(ctx, c.options.Checker, s.Path, parts)
 	case err != nil && s.WALDir != "":
 		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
