@@ -49,8 +49,12 @@ func TestJourneyGrowFromLocalhost(t *testing.T) {
 const (
 	strayQuestion = "Stop it, and rename its data"
 	backupKeys    = "AWS_ACCESS_KEY_ID=backup AWS_SECRET_ACCESS_KEY=backupbackup "
-	restoreKeys   = "AWS_ACCESS_KEY_ID=restore AWS_SECRET_ACCESS_KEY=restorerestore "
 )
+
+// operatorKeys can read a kit and write a plan's state. No single role does both.
+func (f *fleet) operatorKeys() string {
+	return "AWS_ACCESS_KEY_ID=" + f.s3.Access + " AWS_SECRET_ACCESS_KEY=" + f.s3.Secret + " "
+}
 
 // TestJourneyEmptyTLSMember replaces a dead member by a machine with only Debian's package, steward and the
 // recovery card. Its certificates come through the plan, or else from its kit.
@@ -63,7 +67,7 @@ func TestJourneyEmptyTLSMember(t *testing.T) {
 			f := newFleetWithoutStore(t, 3, 3, machines.EtcdOptions{Flavour: machines.Debian})
 			m1, m3 := f.n.Machines[0], f.n.Machines[2]
 			card, code := f.setUpAll()
-			keys, answers := restoreKeys, []string{
+			keys, answers := f.operatorKeys(), []string{
 				"Age secret key", f.identity.String(), "Restore it to this machine", "y",
 			}
 			if way == "plan" {
@@ -95,7 +99,7 @@ func TestJourneyKubeadmMasterLost(t *testing.T) {
 	m3.InstallSteward(t)
 	j := s.journey(4)
 	j.types(m3, s.card)
-	j.replaces(m2, m3, restoreKeys,
+	j.replaces(m2, m3, s.operatorKeys(),
 		"Age secret key", s.identity.String(), "Restore it to this machine", "y", "[y/N]", "y")
 	s.awaitShop(m3)
 }
@@ -104,7 +108,29 @@ func TestJourneyKubeadmMasterLost(t *testing.T) {
 func TestJourneyKubeadmMasterStartsEmpty(t *testing.T) {
 	lab.Soak(t)
 	s := newKubeadmSite(t, 3)
-	m1, m2 := s.m1, s.n.Machines[1]
+	s.replaceFounder()
+	s.awaitShop(s.m1)
+}
+
+// TestJourneyFounderStartsEmpty is the same without Kubernetes. The empty etcd has the IDs of the lost one.
+func TestJourneyFounderStartsEmpty(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	f := newFleet(t, 3, 1, machines.EtcdOptions{Flavour: machines.StaticPod})
+	placeCAKey(f, f.c.Members[0])
+	for _, m := range f.n.Machines[1:] {
+		mem := machines.PrepareEtcd(t, f.c, m)
+		m.Must(t, "rm", "-r", "/etc/kubernetes/pki")
+		f.bring(f.n.Machines[0], mem, "member", "add", mem.MemberName, mem.PeerURL)
+	}
+	f.putEverywhere("kept")
+	f.replaceFounder()
+	wantValue(t, f.c, "kept")
+}
+
+// replaceFounder boots the first master without its data, and follows the advice of the second.
+func (f *fleet) replaceFounder() {
+	t, m1, m2 := f.t, f.n.Machines[0], f.n.Machines[1]
 	m1.PowerCut(t)
 	if err := os.RemoveAll(m1.Root + "/var/lib/etcd"); err != nil {
 		t.Fatal(err)
@@ -113,8 +139,7 @@ func TestJourneyKubeadmMasterStartsEmpty(t *testing.T) {
 	lab.Eventually(t, 3*time.Minute, "etcd has started empty", func() error {
 		return m1.Run(t.Context(), "test", "-d", "/var/lib/etcd/member/wal").Err()
 	})
-	s.journey(4).replaces(m2, m1, "", "[y/N]", "y")
-	s.awaitShop(m1)
+	f.journey(4).replaces(m2, m1, "", "[y/N]", "y")
 }
 
 // awaitShop outlasts the kubelet's longest pause between two starts of an API server.
@@ -136,7 +161,7 @@ func (j *journey) converses(m *machines.Machine, command string, promptsAndAnswe
 func (j *journey) replaces(master, empty *machines.Machine, keys string, promptsAndAnswers ...string) string {
 	t := j.f.t
 	t.Helper()
-	lab.Eventually(t, 3*time.Minute, "the cluster has settled after the loss", func() error {
+	lab.Eventually(t, 90*time.Second, "the cluster has settled after the loss", func() error {
 		if r := master.Run(t.Context(), "steward", "health"); !strings.Contains(r.Stdout, "member replace") {
 			return errors.New(r.Stdout + r.Stderr)
 		}

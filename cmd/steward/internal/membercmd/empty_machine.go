@@ -62,7 +62,7 @@ func noteEmptyMachine(ctx context.Context, all *plancmd.Plans, b membership.Basi
 		return
 	}
 	if hosts, _ := kits.Of(r.Documents()).Hosts(ctx); slices.Contains(hosts, old.Name) {
-		all.Note("it can restore the node kit of %s, with the age identity and the restore role's keys", old.Name)
+		all.Note("it can restore the node kit of %s, with the age identity and keys that have both the backup and the restore role", old.Name)
 	}
 }
 
