@@ -103,10 +103,11 @@ func TestMachinesThenGrow(t *testing.T) {
 	f := newFleet(t, 3, 3, machines.EtcdOptions{})
 	m1 := f.c.Members[0]
 	m1.WriteFile(t, survivorIdentity, f.identity.String()+"\n", 0o600, "")
+	f.run(0, m1.Machine, "backup", "create") // with it, the key that stewardd signs with
 	f.watchElections(m1.Machine)
 	f.loseQuorum()
 	a := f.types(m1.Machine, "steward restore survivor --single --then-grow --gone etcd2,etcd3 --yes "+
-		siteIdentity, true)
+		"--use survivor "+siteIdentity, true)
 	for _, m := range f.c.Members[1:] {
 		id, _ := learnCode(a.awaits(`(?s)adding ` + m.MemberName + `;.*?only once: [0-9A-Z-]{29}`)[0] + "\n")
 		f.run(0, m.Machine, "member", "join", id, "--yes")
