@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/restore/survivor"
@@ -110,6 +110,9 @@ func applyLog(ctx context.Context, s *command.Session, f *anyfile.File, optional
 	machine := s.Machine()
 	own, _ := machine.Etcd(s.EtcdName())
 	o := survivor.Options{Programs: setup.Binaries(machine, own)}
+	if program, err := exec.LookPath("etcd"); err == nil {
+		o.Programs = append(o.Programs, program)
+	}
 	o.Own, o.Checker = Children()
 	err := survivor.ApplyLog(ctx, o, f)
 	switch {
@@ -120,7 +123,7 @@ func applyLog(ctx context.Context, s *command.Session, f *anyfile.File, optional
 		return nil
 	}
 	return fail.Refused(fmt.Errorf("%s: %w", f.Name, err),
-		hint.F("to do without the last writes, add --skip-hash-check; to choose the etcd program: {steward restore survivor --from %s --etcd-binary FILE}", f.Name))
+		"to do without the last writes, add --skip-hash-check; a missing etcd program can be put into $PATH")
 }
 
 // These hidden commands run etcd and bbolt, which can end their process.

@@ -25,7 +25,7 @@ import (
 )
 
 type survivorOptions struct {
-	from                          []string
+	from, fromFile                []string
 	walDir, to, etcdBinary        string
 	force, use                    string
 	databaseOnly, inPlace, byPlan bool
@@ -60,11 +60,11 @@ docs/restore/lost-quorum.md explains it.`,
 func (o *survivorOptions) flags() []*command.Flag {
 	return slices.Concat([]*command.Flag{
 		command.List(&o.from, "from", "`PATH` of a data directory, archive or snapshot; may be repeated").
-			Alias("from-file").DefaultText("etcd's own"),
+			DefaultText("etcd's own"),
 		command.String(&o.to, "to", "snapshot `FILE` to write").DefaultText("below " + command.DefaultState),
 		command.Bool(&o.byPlan, "plan", "stop this machine's etcd, and continue with a restore plan for all masters"),
 	}, command.Rare(
-		o.file.SkipFlag(),
+		command.List(&o.fromFile, "from-file", "the same as --from `PATH`"), o.file.SkipFlag(),
 		command.String(&o.walDir, "wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from"),
 		command.String(&o.etcdBinary, "etcd-binary", "etcd program `FILE` to replay the log with").
 			DefaultText("this machine's"),
@@ -162,7 +162,7 @@ func (s survivors) options() (o survivor.Options, err error) {
 	if path := s.etcdBinary; path != "" {
 		o.Programs, o.Own = []string{path}, nil
 	}
-	from := s.from
+	from := slices.Concat(s.from, s.fromFile)
 	switch {
 	case len(from) > 1 && s.Given(&s.walDir):
 		return o, s.Usage("--wal-dir needs exactly one --from")
