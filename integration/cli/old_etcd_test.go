@@ -15,7 +15,7 @@ import (
 // TestMachinesOldEtcd takes the etcds that people run through a backup, a drill, a restore, a new member, the
 // loss of the quorum in a power failure, and `tls enable`.
 func TestMachinesOldEtcd(t *testing.T) {
-	lab.Soak(t)
+	lab.System(t)
 	t.Parallel()
 	settings := map[string]string{"bcrypt-cost": "4", "snapshot-count": "10"}
 	for name, o := range map[string]machines.EtcdOptions{
@@ -24,6 +24,9 @@ func TestMachinesOldEtcd(t *testing.T) {
 		"password": {Version: "3.5", Password: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if o.Flavour != machines.Debian {
+				lab.Soak(t)
+			}
 			t.Parallel()
 			o.PlainHTTP, o.Settings = true, settings
 			e := oldEtcd{fleet: newFleet(t, 2, 1, o)}

@@ -41,6 +41,7 @@ func TestInstalledDrill(t *testing.T) {
 	await("this daemon backs up an etcd of this machine")
 	restart(`drill: {schedule: "@yearly", allow_identity_on_master: true}`)
 	await("drilled")
+	await("etcd=3.6.") // the machine's own program
 	if r := s.run("backup", "list"); !strings.Contains(r.Stdout, "Last rehearsed by a drill") {
 		t.Errorf("%+v\n%s", r, s.Journal(t, unit))
 	}

@@ -117,11 +117,12 @@ func (s *asked) readCluster(ctx context.Context) {
 			// Not linearizable: it must work without a quorum too.
 			list, err := pb.NewClusterClient(s.conn).MemberList(ctx,
 				&pb.MemberListRequest{Linearizable: false})
-			if all := list.GetMembers(); len(all) > 0 && all[0].GetID() == 0 && len(all[0].GetPeerURLs()) == 0 {
+			all := list.GetMembers()
+			if len(all) > 0 && all[0].GetID() == 0 && len(all[0].GetPeerURLs()) == 0 {
 				s.Proxy = true
 				return err
 			}
-			for _, m := range list.GetMembers()[:min(len(list.GetMembers()), maxMembers)] {
+			for _, m := range all[:min(len(all), maxMembers)] {
 				s.Members = append(s.Members, Member{
 					ID: m.GetID(), Name: truncate(m.GetName(), maxName), Learner: m.GetIsLearner(),
 					PeerURLs:   truncateAll(m.GetPeerURLs(), maxURLs),

@@ -17,7 +17,8 @@ var errLearnerLogin = fail.Hint(errors.New("it is a learner, and only a voter ca
 
 // isLearnerRefusal compares the text, since the error's code differs between versions.
 func isLearnerRefusal(err error) bool {
-	return err != nil && strings.Contains(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner))
+	return err != nil &&
+		strings.Contains(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner))
 }
 
 // askLearners repeats the request at learners that want a user. They accept no login, but a voter's token.

@@ -106,7 +106,7 @@ func TestAheadWithoutLeader(t *testing.T) {
 func TestLoginWithoutQuorum(t *testing.T) {
 	const at = "https://10.0.0.1:2379"
 	got := Judge(Input{Now: now, View: &probe.View{Answers: []probe.Answer{
-		{Endpoint: at, Given: true, Err: probe.ErrLoginQuorum, AuthRefused: true, AuthErr: probe.ErrLoginQuorum},
+		{Endpoint: at, Err: probe.ErrLoginQuorum, AuthRefused: true, AuthErr: probe.ErrLoginQuorum},
 	}}})
 	if !has(got, finding{Critical, "auth-refused", at, "no quorum", "steward restore survivor"}) {
 		t.Errorf("got %s", list(got))

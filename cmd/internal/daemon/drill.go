@@ -88,7 +88,7 @@ func runDrill(ctx context.Context, c *cluster) error {
 		return err
 	}
 	log.Info("drilled", "ok", res.OK, "id", res.Snapshot, "revision", res.Revision, "keys", res.Keys,
-		"seconds", res.Seconds, "restore_seconds", res.RestoreSeconds)
+		"seconds", res.Seconds, "restore_seconds", res.RestoreSeconds, "etcd", res.Etcd)
 	err = c.repo.Marks().PutDrill(ctx, res.Drill)
 	if key, ignored := c.trust.IgnoredElsewhere(); ignored {
 		log.Warn("other machines ignore this drill: key not pinned as a verifier", "key", key.String())
