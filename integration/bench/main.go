@@ -90,6 +90,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"snapshot", b.snapshots},
 		{"snapshot-dense", b.denseSnapshots},
 		{"restore", b.restores},
+		{"restore-file", b.fileRestores},
 		{"drill", b.drills},
 		{"standby", b.standbys},
 		{"rebuild", b.rebuilds},
