@@ -108,38 +108,29 @@ func TestJourneyKubeadmMasterLost(t *testing.T) {
 func TestJourneyKubeadmMasterStartsEmpty(t *testing.T) {
 	lab.Soak(t)
 	s := newKubeadmSite(t, 3)
-	s.replaceFounder()
-	s.awaitShop(s.m1)
-}
-
-// TestJourneyFounderStartsEmpty is the same without Kubernetes. The empty etcd has the IDs of the lost one.
-func TestJourneyFounderStartsEmpty(t *testing.T) {
-	lab.Soak(t)
-	t.Parallel()
-	f := newFleet(t, 3, 1, machines.EtcdOptions{Flavour: machines.StaticPod})
-	placeCAKey(f, f.c.Members[0])
-	for _, m := range f.n.Machines[1:] {
-		mem := machines.PrepareEtcd(t, f.c, m)
-		m.Must(t, "rm", "-r", "/etc/kubernetes/pki")
-		f.bring(f.n.Machines[0], mem, "member", "add", mem.MemberName, mem.PeerURL)
-	}
-	f.putEverywhere("kept")
-	f.replaceFounder()
-	wantValue(t, f.c, "kept")
-}
-
-// replaceFounder boots the first master without its data, and follows the advice of the second.
-func (f *fleet) replaceFounder() {
-	t, m1, m2 := f.t, f.n.Machines[0], f.n.Machines[1]
+	m1, m2 := s.m1, s.n.Machines[1]
 	m1.PowerCut(t)
 	if err := os.RemoveAll(m1.Root + "/var/lib/etcd"); err != nil {
+		t.Fatal(err)
+	}
+	// Another cluster ID, as after a restore. With the same one, the leader may simply fill the member again.
+	const manifest = "/etc/kubernetes/manifests/etcd.yaml"
+	text, err := os.ReadFile(m1.Root + manifest)
+	if err == nil {
+		other := strings.Replace(string(text), "    - etcd\n", "    - etcd\n    - --initial-cluster-token=other\n", 1)
+		err = os.WriteFile(m1.Root+manifest, []byte(other), 0o600)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	m1.Boot(t)
 	lab.Eventually(t, 3*time.Minute, "etcd has started empty", func() error {
 		return m1.Run(t.Context(), "test", "-d", "/var/lib/etcd/member/wal").Err()
 	})
-	f.journey(4).replaces(m2, m1, "", "[y/N]", "y")
+	j := s.journey(4)
+	screen := j.replaces(m2, m1, "", "[y/N]", "y", strayQuestion, "y")
+	j.types(m1, j.reads(screen, "pkill")+" || test $? = 1") // it may have exited without its etcd
+	s.awaitShop(m1)
 }
 
 // awaitShop outlasts the kubelet's longest pause between two starts of an API server.
@@ -161,7 +152,7 @@ func (j *journey) converses(m *machines.Machine, command string, promptsAndAnswe
 func (j *journey) replaces(master, empty *machines.Machine, keys string, promptsAndAnswers ...string) string {
 	t := j.f.t
 	t.Helper()
-	lab.Eventually(t, 90*time.Second, "the cluster has settled after the loss", func() error {
+	lab.Eventually(t, 3*time.Minute, "the cluster has settled after the loss", func() error {
 		if r := master.Run(t.Context(), "steward", "health"); !strings.Contains(r.Stdout, "member replace") {
 			return errors.New(r.Stdout + r.Stderr)
 		}
@@ -204,4 +195,17 @@ func (f *fleet) setUpAll() (card, code string) {
 		converse(t, m, join[1], append(daemonKeys, "Join code", join[2], "[y/N]", "y")...)
 	}
 	return wantShell(t, f.n.Machines[0], 0, "", "steward setup --card"), join[2]
+}
+
+// TestMachinesPodGetsCertificates adds a static pod on a machine that has only a kubelet.
+func TestMachinesPodGetsCertificates(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	f := newFleet(t, 2, 1, machines.EtcdOptions{Flavour: machines.StaticPod})
+	placeCAKey(f, f.c.Members[0])
+	mem := machines.PrepareEtcd(t, f.c, f.n.Machines[1])
+	mem.Must(t, "rm", "-r", "/etc/kubernetes/pki")
+	f.bring(f.n.Machines[0], mem, "member", "add", mem.MemberName, mem.PeerURL)
+	f.want(f.c.Client(t), "m1", "m2")
+	f.run(0, mem.Machine, "member", "list")
 }

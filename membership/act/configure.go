@@ -41,8 +41,11 @@ func (l *local) configure(ctx context.Context) error {
 		return err
 	}
 	out.Aside = append(stray, out.Aside...)
-	if len(out.Aside) > 0 && len(l.Machine.Part(apiServer)) > 0 {
-		l.Say("warning: if etcd had started empty, restart this machine's API server afterwards: it caches that data")
+	for _, server := range l.Machine.Part(apiServer) {
+		if len(out.Aside) > 0 {
+			l.Say("warning: if etcd had started empty, the API server has cached that; afterwards: %s",
+				restartHint(server))
+		}
 	}
 	if out.Etcd, out.Edits, err = l.write(w); err != nil {
 		return err
@@ -57,6 +60,13 @@ func (l *local) configure(ctx context.Context) error {
 	}
 	l.Output = out
 	return l.Control.Reload(ctx)
+}
+
+func restartHint(w *host.Workload) hint.Text {
+	if w.Kind == host.Unit {
+		return hint.F("{systemctl restart %s}", w.Unit)
+	}
+	return hint.F("{pkill -x %s}", w.Program) // its container is started again
 }
 
 // write changes the configuration, or creates it.

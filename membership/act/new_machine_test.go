@@ -116,6 +116,42 @@ func TestStrayEtcd(t *testing.T) {
 	a.want(a.ClientOf(t, 0), "m0", "m1")
 }
 
+// TestReplaceStartedEmpty: a member has lost its data, and has founded a cluster at its own addresses.
+func TestReplaceStartedEmpty(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	r := newRig(t, lab.EtcdOptions{Members: 3})
+	r.Kill(2)
+	peer, client, local := r.PeerURL(2), r.Endpoint(2), "http://"+lab.FreeAddr(t)
+	stray := dirhost.New(t, "m2", lab.Tool(t, "etcd-3.6"), strings.Join([]string{
+		"ETCD_NAME=m2", "ETCD_DATA_DIR=/var/lib/etcd", "ETCD_INITIAL_CLUSTER=m2=" + peer,
+		"ETCD_LISTEN_PEER_URLS=" + peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS=" + peer,
+		"ETCD_LISTEN_CLIENT_URLS=" + local + "," + client, "ETCD_ADVERTISE_CLIENT_URLS=" + client, "",
+	}, "\n"))
+	if err := stray.Do(t.Context(), setup.VerbStart, ""); err != nil {
+		t.Fatal(err)
+	}
+	var draft plan.Plan
+	lab.Eventually(t, time.Minute, "both clusters answer", func() (err error) {
+		o := r.origin("")
+		if len(o.View.Answering()) < 3 {
+			return errors.New(o.View.Silence())
+		}
+		draft, err = o.Replace(membership.Replacement{Who: "m2"})
+		return err
+	})
+	p, op := r.open(draft, nil)
+	a := &addition{rig: r, name: "m2", root: stray.Root}
+	site := a.siteOn(nil)
+	site.Access.Endpoints, site.Host.SetAside = []string{local}, true
+	done := make(chan error, 1)
+	go func() { done <- op.Run(within(t, 2*time.Minute), p, membership.Operator) }()
+	if err := errors.Join(a.joinBy(site, p), <-done); err != nil {
+		t.Fatal(err)
+	}
+	r.want(r.ClientOf(t, 2), "m0", "m1", "m2")
+}
+
 // givingUp is a systemd that does not restart a unit.
 type givingUp struct{ setup.Services }
 
