@@ -24,7 +24,7 @@ func (l *local) checkProgram(ctx context.Context, w wanted) (err error) {
 		e.Path, e.Image, e.Container = w.place.Binary, w.place.Image, w.place.Image != ""
 	}
 	var have *semver.Version
-	if e.Container || !slices.Contains(e.Files, e.Path) { // a start script may ignore --version, and start etcd
+	if e.Container || !slices.Contains(e.Files, e.Path) { // a script may ignore --version, and start etcd
 		have, err = setup.EtcdVersion(ctx, l.Machine, e)
 	}
 	switch {

@@ -89,7 +89,8 @@ func (h *Host) Like(v *probe.View) *setup.Template {
 // not bring: those of a Kubernetes node, or certificates that no step signs.
 func (h *Host) NeedsKit(ctx context.Context, p *plan.Plan, b membership.Basis) bool {
 	h, e, err := h.detect()
-	if err != nil || h.Machine.HasMember() || b.Adds == nil || !address.In(b.Removed().PeerURLs, b.Adds.PeerURL) {
+	if err != nil || h.Machine.HasMember() || b.Adds == nil ||
+		!address.In(b.Removed().PeerURLs, b.Adds.PeerURL) {
 		return false
 	}
 	isPod := b.Like != nil && b.Like.Kind == host.StaticPod
