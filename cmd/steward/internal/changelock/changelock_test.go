@@ -36,10 +36,11 @@ func TestLock(t *testing.T) {
 	}
 	st, err := cli.Status(ctx, etcd.Endpoint(0))
 	check(err)
+	only := membership.Spec{ID: membership.ID(st.Header.MemberId), ClientURLs: etcd.Endpoints()}
 	lockOf := func(id string) *Lock {
 		return New(probe.Access{Timeout: time.Minute}, &plan.Plan{ID: id, MadeBy: "m4"}, membership.Basis{
 			ClusterID: membership.ID(st.Header.ClusterId),
-			Members:   []membership.Spec{{ID: membership.ID(st.Header.MemberId), ClientURLs: etcd.Endpoints()}},
+			Members:   []membership.Spec{only},
 		}, func(format string, a ...any) { said += fmt.Sprintf(format, a...) })
 	}
 	hold := func(l *Lock) (context.Context, func(), error) {
