@@ -98,13 +98,13 @@ type File struct {
 // Resolved describes a located point to people and scripts.
 type Resolved struct {
 	File     File            `json:"file,omitzero"`
-	Timeline object.Timeline `json:"timeline,omitzero"`
+	Timeline object.Timeline `json:"timeline"`
 	Revision object.Revision `json:"revision"`
 	// At is when the revision had been seen, if known.
 	At time.Time `json:"at,omitzero"`
 	// Moment describes how a time was resolved; nil if none was given.
 	Moment           *cover.Moment     `json:"moment,omitempty"`
-	Snapshot         object.SnapshotID `json:"snapshot,omitempty"`
+	Snapshot         object.SnapshotID `json:"snapshot"`
 	SnapshotRevision object.Revision   `json:"snapshot_revision"`
 	// Current is the timeline that continues now, if the point belongs to another one.
 	Current object.Timeline `json:"current_timeline,omitzero"`

@@ -18,7 +18,7 @@ import (
 
 // Span is a part of a timeline's history, with the objects that contain it.
 type Span struct {
-	Timeline object.Timeline `json:"timeline,omitzero"`
+	Timeline object.Timeline `json:"timeline"`
 	// Current is the timeline that continues now, if the span belongs to another one.
 	Current object.Timeline `json:"current_timeline,omitzero"`
 	// First and Last bound it, both included. First 0 includes what the snapshot holds from before Complete:
