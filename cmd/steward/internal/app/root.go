@@ -27,6 +27,7 @@ func rootCommand(commands ...*command.Spec) *command.Spec {
 	return &command.Spec{
 		Name: "steward", Summary: "keep etcd recoverable",
 		Help: `At 3 a.m. with a dead control plane, in this order:
+   steward health
    steward backup list
    steward restore plan       (if you start etcd yourself: restore data-dir)
 

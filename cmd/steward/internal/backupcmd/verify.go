@@ -152,11 +152,15 @@ func (o *verifyOptions) prepare(ctx context.Context, s *command.Session) (job ve
 	return job, nil
 }
 
-// isUnencrypted reports whether backups need no identity. If no setting says so, the newest backup decides.
+// isUnencrypted reports whether backups need no identity. No setting outweighs an encrypted newest backup.
 func isUnencrypted(ctx context.Context, s *command.Session, r *repo.Repo) bool {
-	if e := s.Config.Encryption; e.None || len(e.Recipients) > 0 || e.RecipientsFile != "" {
-		return e.None
+	e := s.Config.Encryption
+	if !e.None && (len(e.Recipients) > 0 || e.RecipientsFile != "") {
+		return false
 	}
 	m, err := command.NewestManifest(ctx, r)
-	return err == nil && len(m.Object.Recipients) == 0
+	if err != nil {
+		return e.None
+	}
+	return len(m.Object.Recipients) == 0
 }

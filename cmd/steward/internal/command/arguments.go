@@ -55,7 +55,21 @@ func (s *Spec) unknownCommand(name string) error {
 	if best := Resembling(name, s.CommandNames()); best != "" {
 		advice = hint.F("did you mean `{%s %s %s}`?", program, s.path, best)
 	}
+	if found := s.below(name); !found.IsZero() {
+		advice = hint.F("did you mean %s?", found)
+	}
 	return fail.New(fail.Usage, fmt.Errorf("unknown command `%s %s`", s.fullName(), name), advice)
+}
+
+// below returns the commands of a name in the groups of s, as for `steward verify`.
+func (s *Spec) below(name string) hint.Text {
+	var found []hint.Text
+	for _, c := range s.All()[1:] {
+		if c.Name == name && !c.Hidden {
+			found = append(found, hint.F("`{%s %s}`", program, c.path))
+		}
+	}
+	return hint.Join(" or ", found...)
 }
 
 // Resembling returns the candidate that name was probably meant to be, or "". The parameters are the usual

@@ -86,6 +86,12 @@ func (s *Session) OpenRepository(ctx context.Context, st store.Store, name strin
 	if r == nil {
 		return nil, err
 	}
+	if _, used := r.Identity(); !used && err == nil {
+		// Screens show the URL of a repository, and people pass that as the store.
+		if _, err := st.Head(ctx, "repository.json"); err == nil {
+			s.Note("warning: %s is the repository of one cluster; pass its parent as the store", st)
+		}
+	}
 	warning, failed := r.Trusting(policy).Signers().Apply(ctx)
 	if failed != nil {
 		return nil, failed

@@ -78,9 +78,11 @@ func (o *rangeOptions) notFound(c *command.Call, format string, a ...any) error 
 	case end != "":
 		what = "keys from " + key + " to " + end
 	}
-	return command.Wanting(
-		hint.F("steward keys history shows the changes of a key; `{steward backup list}`, the restore points"),
-		"%s %s", what, fmt.Sprintf(format, a...))
+	advice := hint.F("for the restore points: {steward backup list}")
+	if what == "key "+c.Arg(0) {
+		advice = hint.F("%s; for all its changes: {steward keys history %s}", advice, key)
+	}
+	return command.Wanting(advice, "%s %s", what, fmt.Sprintf(format, a...))
 }
 
 // keyJSON has the fields of etcdctl's JSON: bytes are in base64, and zeros left out.
