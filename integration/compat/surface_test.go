@@ -36,7 +36,7 @@ var (
 func addCommand(t *testing.T, l list, program, command string) {
 	args := append(strings.Fields(command)[1:], "--help-all")
 	if strings.HasPrefix(command, "stewardd") {
-		args = []string{"--help"}
+		args[len(args)-1] = "--help"
 	}
 	help, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 	if err != nil {

@@ -190,7 +190,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: "--all; id"}
 ---
-test: {name: "stuck", want: waiting controller, about: "get 'pods,widgets.a.io' -n shop"}
+test: {name: "stuck", want: waiting controller, about: "get pods,widgets.a.io -n shop"}
 apiVersion: v1
 kind: Namespace
 metadata: {name: shop, deletionTimestamp: "2026-01-01T00:00:00Z"}
