@@ -24,6 +24,7 @@ var (
 		`^cmd/stewardd\.bootCommand$`, `^cmd/internal/drill\.Serve$`, `^cmd/internal/notify\.(Send|Child)$`,
 		`^membership/pki/certfile\.loadAsUser$`,
 		// Formats that etcd and Kubernetes define.
+		`^backup/dbfile\.UpdateMembers$`,
 		`^restore/datadir\.`, `^internal/host/yamledit\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,
 	)
 )

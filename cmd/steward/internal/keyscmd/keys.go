@@ -79,7 +79,10 @@ func (o *rangeOptions) notFound(c *command.Call, file *fromfile.Options, format 
 	case end != "":
 		what = "keys from " + key + " to " + end
 	}
-	advice := hint.F("steward keys history shows the changes of a key; `{steward backup list}`, the restore points")
+	advice := hint.F("for the restore points: {steward backup list}")
+	if what == "key "+c.Arg(0) {
+		advice = hint.F("%s; for all its changes: {steward keys history %s}", advice, key)
+	}
 	if file.Name != "" {
 		advice = hint.F("to list the keys: {steward keys get --prefix --keys-only %s}", file.Args())
 	}
