@@ -40,7 +40,8 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 	switch {
 	case isDir && errors.Is(err, anyfile.ErrNoDatabase): // an empty one is listed beside the others
 		return read(ctx, c.options.Checker, s.Path, parts)
-	case errors.Is(err, dbfile.ErrDamaged):
+	case errors.Is(err, dbfile.ErrDamaged),
+		f != nil && fail.ExitCode(err) == fail.Wanting && len(c.options.From) > 1: // another one may be whole
 		return &Directory{Path: s.Path, Damage: err.Error(), Archived: true}, nil
 	case errors.Is(err, os.ErrNotExist):
 		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
