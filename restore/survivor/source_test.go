@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -260,6 +261,16 @@ func TestLearner(t *testing.T) {
 	lab.Fill(t, c.Client(t), lab.FillOptions{Keys: 50})
 	learner := c.AddLearner(t)
 	want := c.HashKV(t, 0, 0)
+	cli := c.ClientOf(t, 0)
+	leader, err := cli.Status(t.Context(), c.Endpoint(0))
+	must(t, err)
+	lab.Eventually(t, time.Minute, "the learner has caught up", func() error { // it answers before that
+		st, err := cli.Status(t.Context(), c.Endpoint(learner))
+		if err == nil && st.RaftAppliedIndex < leader.RaftIndex {
+			err = errors.New("not yet")
+		}
+		return err
+	})
 	c.Stop(learner)
 	c.Kill(0)
 	r, err := recoverFrom(t, c.DataDir(learner))
