@@ -102,7 +102,7 @@ func (b Basis) Outdated(cluster ID, now []Spec) error {
 // Outdated returns the refusal of a plan whose cluster was changed.
 func Outdated(format string, a ...any) error {
 	return fail.Refused(fmt.Errorf("the cluster changed since the plan was made: "+format, a...),
-		hint.F("check the members ({steward member list}), roll this plan back if it has begun ({steward plan rollback PLAN}), and make a new one"))
+		hint.F("check the members ({steward member list}), roll this plan back if it has begun ({steward plan rollback PLAN}), and make a new one; if it cannot be rolled back: {steward plan close PLAN --force REASON}"))
 }
 
 func role(learner bool) string {

@@ -84,7 +84,7 @@ func (s *Shared) flags() []*Flag {
 		String(&s.SpoolDir, "spool-dir", "`DIR` for temporary files, with room for the database").
 			DefaultText("from the configuration").in(Spool),
 		String(&s.StateDir, "state-dir", "`DIR` for journals and codes of plans, which only root can change").
-			DefaultText(DefaultState).orEnv(stateVariable).in(State),
+			DefaultText(DefaultState).orEnv(stateVariable).in(State).carriedTo(State),
 		String(&s.Config, "config", "configuration `FILE`").DefaultText(config.DefaultPath + ", if it exists").
 			orEnv("STEWARD_CONFIG").in(general).carriedTo(Store | Etcd | Opening),
 		String(&s.Cluster, "cluster", "`NAME` of the cluster in the configuration and in the store").

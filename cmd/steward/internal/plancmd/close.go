@@ -25,7 +25,7 @@ instead.`,
 		Examples: []string{`steward plan close member-replace-0123456789abcdef \
   --force "m4 burned down; m2 was cleaned up by hand"`},
 		Flags:   []*command.Flag{command.String(&o.reason, "force", "`REASON`, which is recorded in the plan")},
-		Uses:    command.Store,
+		Uses:    command.Store | command.State,
 		Changes: command.ChangesSystem,
 		Run:     o.run,
 	}

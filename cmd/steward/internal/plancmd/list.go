@@ -16,7 +16,7 @@ func listCommand() *command.Spec {
 		Help: `STATE is open, done, rolling back, rolled back or abandoned. "never opened" marks a plan that
 was stored while another one was open. DONE counts steps.`,
 		Examples: []string{"steward plan list"},
-		Uses:     command.Store,
+		Uses:     command.Store | command.State,
 		Run:      runList,
 	}
 }

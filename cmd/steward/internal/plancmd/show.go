@@ -17,7 +17,7 @@ func showCommand(kinds []Kind) *command.Spec {
 that come first. NOTE marks steps that cannot be rolled back once they have begun, and optional ones. -o json
 prints the plan itself.`,
 		Examples: []string{"steward plan show member-replace-0123456789abcdef"},
-		Uses:     command.Store,
+		Uses:     command.Store | command.State,
 		Run:      func(ctx context.Context, s *command.Session) error { return runShow(ctx, s, kinds) },
 	}
 }

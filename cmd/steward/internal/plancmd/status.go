@@ -27,7 +27,7 @@ the command on that host: it resumes.`,
 refreshed until the plan is finished or q is pressed. Without a terminal, each change is printed.`,
 		Examples: []string{"steward plan status", "steward plan status member-replace-0123456789abcdef --watch"},
 		Flags:    []*command.Flag{command.Bool(&o.watch, "watch", "refresh until the plan is finished").Alias("w")},
-		Uses:     command.Store,
+		Uses:     command.Store | command.State,
 		Run:      o.run,
 	}
 }
