@@ -41,6 +41,7 @@ type Directory struct {
 
 	files
 	reconfigured uint64 // the index of the last change of members
+	torn         bool   // the log ends inside a record
 	span         span
 	updated      bool // Members can differ from those in the database
 }
@@ -82,6 +83,7 @@ func read(ctx context.Context, c Checker, path string, f files) (*Directory, err
 	log, err := readLog(d.wal, raft.Index, Position{})
 	d.Cluster, d.Member, d.Last = object.ClusterID(log.cluster), datadir.MemberID(log.member), log.last
 	d.Commit, d.Tail, d.reconfigured = max(log.commit, raft.Index), log.tail, log.reconfigured
+	d.torn = log.torn
 	start := d.newestSnapshot(&log)
 	if err == nil {
 		d.updateMembers(&log, start)

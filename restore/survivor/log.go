@@ -45,6 +45,7 @@ type raftLog struct {
 	wanted          Position
 	kept            bool   // the log has the wanted entry, and no new leader has overridden it
 	reconfigured    uint64 // the index of the last change of members
+	torn            bool   // the last record is incomplete
 	v2              v2Content
 
 	span      span
@@ -78,6 +79,7 @@ func (l *raftLog) read(dir string) error {
 		err := d.Decode(&rec)
 		// The last record of a killed etcd can be incomplete. It was acknowledged to nobody.
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			l.torn = !errors.Is(err, io.EOF)
 			break
 		}
 		if err == nil {

@@ -115,7 +115,11 @@ func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
 			"use another backup; if these are the files of a running etcd, stop it and copy them again")
 	case d.Flaw != "":
 		return fmt.Errorf("%w: %s", ErrLogUnused, d.Flaw)
-	case d.Last.Index <= d.Applied.Index:
+	case d.torn:
+		f.Warnings = append(f.Warnings,
+			"the write-ahead log ends inside a record: harmless after a crash, but if the copy was cut short, writes are missing")
+	}
+	if d.Last.Index <= d.Applied.Index {
 		return nil
 	}
 	dir, err := f.NewDir()

@@ -35,7 +35,7 @@ func (o *verifyOptions) verifyFile(ctx context.Context, s *command.Session) erro
 	if len(s.Arguments) > 0 {
 		return s.Usage("IDs cannot be combined with --from-file")
 	}
-	f, err := o.file.Inspect(ctx, s)
+	f, err := o.file.Examine(ctx, s)
 	if err != nil {
 		return anyfile.Wanting(err)
 	}

@@ -62,15 +62,20 @@ func (o *Options) Check(c *command.Call, others ...command.Variable) error {
 
 // Open returns the sealed file, for a command that restores or stores it. The caller must close it.
 func (o *Options) Open(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptHashed)
+	return o.open(ctx, s, anyfile.AcceptHashed, o.SkipHashCheck)
 }
 
 // Inspect is Open for a command that only reads. It accepts a copied database, with a warning.
 func (o *Options) Inspect(ctx context.Context, s *command.Session) (*anyfile.File, error) {
-	return o.open(ctx, s, anyfile.AcceptCopied)
+	return o.open(ctx, s, anyfile.AcceptCopied, true)
 }
 
-func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept,
+// Examine is Inspect for a command that gives a verdict. Like a restore, it refuses a log that is of no use.
+func (o *Options) Examine(ctx context.Context, s *command.Session) (*anyfile.File, error) {
+	return o.open(ctx, s, anyfile.AcceptCopied, o.SkipHashCheck)
+}
+
+func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.Accept, logOptional bool,
 ) (*anyfile.File, error) {
 	if err := survivor.RefuseV2Snapshot(o.Name); err != nil {
 		return nil, err
@@ -83,7 +88,8 @@ func (o *Options) open(ctx context.Context, s *command.Session, accept anyfile.A
 		accept = anyfile.AcceptReopened
 	}
 	if f.WAL != "" {
-		err = applyLog(ctx, s, f, accept > anyfile.AcceptHashed)
+		f.Warnings = append(f.Warnings, "a data directory has no SHA-256: a changed value would not be noticed")
+		err = applyLog(ctx, s, f, logOptional)
 		accept = max(accept, anyfile.AcceptCopied)
 	}
 	if err == nil {

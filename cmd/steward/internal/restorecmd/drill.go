@@ -96,7 +96,7 @@ func (d *drillOptions) drillFile(ctx context.Context, s *command.Session, o dril
 	var file *anyfile.File
 	defer func() { file.Close() }()
 	o.OpenFile = func(ctx context.Context) (_ *anyfile.File, err error) {
-		if file, err = d.objects.File.Inspect(ctx, s); err == nil {
+		if file, err = d.objects.File.Examine(ctx, s); err == nil {
 			s.Note("revision %d of %s", file.Revision, file)
 		}
 		return file, anyfile.Wanting(err)
