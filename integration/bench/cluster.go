@@ -37,7 +37,13 @@ func (b *bench) clusters() {
 	l := &lostCluster{b: b, c: c, r: b.equip(n, n.Machines...)}
 	fill := min(b.mb, replaceMB)
 	fmt.Fprintf(os.Stderr, "bench: loading %d MB into three members\n", fill)
-	lab.Fill(b, c.Client(b), lab.FillOptions{Keys: fill * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
+	for _, m := range c.Members {
+		c.Stop(b, m)
+		lab.FillOffline(b, filepath.Join(m.Root, m.DataDir),
+			lab.FillOptions{Keys: fill * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
+		c.Start(b, m)
+	}
+	c.WaitHealthy(b)
 	l.backUp()
 	var ours, script, planning, whole []float64
 	for range max(1, b.rounds/2) {

@@ -55,18 +55,22 @@ func (b *bench) startEmpty() *rig {
 		Version: "3.6", UnsafeNoFsync: true,
 		ExtraArgs: []string{"--quota-backend-bytes=34359738368"},
 	})
+	r.etcd.AwaitClusterVersion(b)
 	r.s3 = lab.StartS3(b, lab.S3Options{})
 	r.newIdentity(b)
 	return r
 }
 
-// fill lets the database grow from one size to another, in MB.
+// fill lets the database grow from one size to another, in MB. It restarts etcd.
 func (r *rig) fill(b *bench, from, to int, dense bool) {
 	fmt.Fprintf(os.Stderr, "bench: loading %d MB into etcd\n", to-from)
 	first := from * 1e6 / perKey
-	lab.Fill(b, r.etcd.Client(b), lab.FillOptions{
+	r.etcd.Stop(0)
+	lab.FillOffline(b, r.etcd.DataDir(0), lab.FillOptions{
 		First: first, Keys: to*1e6/perKey - first, ValueSize: valueBytes, Seed: 1, Dense: dense,
 	})
+	r.etcd.Restart(b, 0)
+	r.etcd.WaitHealthy(b)
 }
 
 func (r *rig) newIdentity(b *bench) {
