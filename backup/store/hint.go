@@ -28,6 +28,7 @@ const (
 	hintRegion       hintID = "bucket in another region"
 	hintRedirect     hintID = "redirected"
 	hintAWSSettings  hintID = "settings that the SDK refuses"
+	hintKMS          hintID = "refusal of the key service"
 	hintNoKeys       hintID = "no access keys"
 	hintNoDirectory  hintID = "no directory"
 	hintNotDirectory hintID = "a file in place of the directory"
@@ -44,14 +45,14 @@ var hints = map[hintID]string{
 	hintID(NotFound):       "list the backups that exist: {steward backup list --all}",
 	hintID(Exists):         "another process stored this object first; list the backups that exist: {steward backup list --all}",
 	hintID(Changed):        "another process changed this object at the same time; run the command again",
-	hintID(Denied):         "allow this in the policy of the access key (docs/reference/security.md); see which key applies: {steward config show}",
+	hintID(Denied):         "allow this in the policy of the access key (docs/reference/security.md), or set s3.sse if the bucket demands encrypted writes; see which key applies: {steward config show}",
 	hintID(BadCredentials): "correct the access key, its secret or its session token; see where they come from: {steward config show}",
 	hintID(NoBucket):       "create the bucket, or correct the store's URL; see which URL applies: {steward config show}",
 	hintID(ClockSkew):      "synchronize this machine's clock, or the store's: timedatectl",
 	hintID(Locked):         "wait until the object's lock ends",
 	hintID(NoSpace):        "raise the store's quota, or remove the backups that retention does not keep: {steward backup prune}",
 	hintID(Damaged):        "run the command again; if it fails again, check this machine's memory and disks: dmesg",
-	hintID(Unreadable):     "exclude the store's prefix from rules that archive objects, or allow kms:Decrypt if the bucket is encrypted with a KMS key; see which backups are there: {steward backup list --all}",
+	hintID(Unreadable):     "retrieve archived objects and exclude the store's prefix from rules that archive, or allow kms:Decrypt if the bucket is encrypted with a KMS key; see which backups are there: {steward backup list --all}",
 	hintID(Unsupported):    "use another store, or turn off the setting that needs this: {steward config show}",
 	hintID(Unavailable):    "check the store's own log and status; run the command again when it has recovered",
 	hintID(TooLarge):       "let the proxy in front of the store accept requests of 16 MiB (in nginx, client_max_body_size 16m)",
@@ -71,6 +72,7 @@ var hints = map[hintID]string{
 	hintRegion:       "set s3.region (--s3-region) to %s",
 	hintRedirect:     "if that is the store, set s3.endpoint (--s3-endpoint) to its URL",
 	hintAWSSettings:  "unset the AWS_* variable that causes this, or correct AWS's configuration file: env | grep -o '^AWS_[A-Z0-9_]*'",
+	hintKMS:          "enable the KMS key, and allow kms:Decrypt and kms:GenerateDataKey on it (docs/reference/security.md); see s3.sse and s3.kms_key: {steward config show}",
 	hintNoKeys:       "set s3.access_key_id_file and s3.secret_access_key_file, or put the keys into /etc/steward/credentials/s3-access-key-id and s3-secret-access-key",
 	hintNoDirectory:  "mount its disk, or create it: {mkdir -p -m 0700 %s}",
 	hintNotDirectory: "correct the store's path; see which path applies: {steward config show}",

@@ -31,6 +31,7 @@ func TestHintsAreTyped(t *testing.T) {
 		hintID(Unavailable): "TestGivesUp", hintSlow: "TestStalledServer",
 		hintID(Damaged): "TestFlippedOnTheWay",
 		hintID(Changed): "TestSwapLostThenReplaced", hintDeleteFull: "TestLocalDiskFails",
+		hintKMS:            "TestKMSRefusals",
 		hintID(Unreadable): "TestUnreadable", hintLostWrites: "TestPutReadsBack",
 	}
 	for id, hint := range hints {

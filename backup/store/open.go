@@ -36,6 +36,11 @@ type S3Options struct {
 	Links map[string]string
 
 	ObjectLock ObjectLock
+	Encryption Encryption
+
+	// Oldest selects the keys that are listed and read in their oldest version, even if they were deleted.
+	// If it rejects a prefix, it must reject all keys with that prefix. Each such read costs a listing too.
+	Oldest func(key string) bool
 
 	PartSize     int64         // of multipart uploads; 0 means 8 MiB; the minimum is 5 MiB
 	SinglePutMax int64         // the longest object that is sent in one request; 0 means 5 GiB
@@ -101,7 +106,7 @@ func (o S3Options) withDefaults() (S3Options, error) {
 			return o, fmt.Errorf("endpoint: %w", err)
 		}
 	}
-	return o, o.ObjectLock.validate()
+	return o, cmp.Or(o.ObjectLock.validate(), o.Encryption.Check())
 }
 
 func (l ObjectLock) validate() error {

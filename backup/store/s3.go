@@ -68,8 +68,10 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 		cfg.Region = "us-east-1"
 	}
 	cfg.Credentials = lastResort(cfg, opts)
-	client := s3.NewFromConfig(cfg, func(o *s3.Options) { s3ClientOptions(o, opts, transport) })
-	return &s3Store{client: client, bucket: bucket, prefix: prefix, opts: opts}, nil
+	s := &s3Store{bucket: bucket, prefix: prefix, opts: opts}
+	s.client = s3.NewFromConfig(cfg, func(o *s3.Options) { s3ClientOptions(o, opts, transport) },
+		s3.WithAPIOptions(opts.Encryption.addTo, s.pinVersions))
+	return s, nil
 }
 
 // s3ClientOptions sets every option that affects bytes or safety.

@@ -94,10 +94,6 @@ var (
 	// and InsufficientStorage.
 	full = regexp.MustCompile(
 		`Quota.*Exceeded|Exceeded.*Quota|StorageFull|DiskFull|InsufficientStorage|NoSpace`)
-	// encrypted matches the refusals of an object whose key is missing: the caller's own (SSE-C), or one of a
-	// KMS that the caller cannot use or that no longer exists.
-	encrypted = regexp.MustCompile(`stored using a form of Server Side Encryption|kms:Decrypt|` +
-		`ciphertext refers to a customer master key`)
 	// otherRegion matches the region that a server expects in the signature.
 	otherRegion = regexp.MustCompile(`is wrong; expecting ['"]([a-z0-9-]+)`)
 )
@@ -151,7 +147,9 @@ func examineAPI(api smithy.APIError, status int, err error) failure {
 	switch {
 	case full.MatchString(code):
 		f = failure{kind: NoSpace}
-	case encrypted.MatchString(message):
+	case aboutKMS.MatchString(code + " " + message):
+		f = kmsFailure(code, status, err)
+	case strings.Contains(message, "stored using a form of Server Side Encryption"): // with its writer's key
 		f = failure{kind: Unreadable}
 	case strings.Contains(message, "object protected by object lock"): // with the code AccessDenied
 		f = failure{kind: Locked}

@@ -110,10 +110,10 @@ type listPage struct {
 }
 
 func (s *s3Store) page(ctx context.Context, q pageQuery) (listPage, error) {
-	base := ""
-	if s.prefix != "" {
-		base = s.prefix + "/"
+	if s.readsOldest(q.prefix) {
+		return s.oldestPage(ctx, q)
 	}
+	base := s.base()
 	in := &s3.ListObjectsV2Input{
 		Bucket: &s.bucket, Prefix: aws.String(base + q.prefix), MaxKeys: aws.Int32(pageSize),
 		// Foreign keys may have characters that XML cannot represent.
@@ -165,6 +165,7 @@ func readPage(out *s3.ListObjectsV2Output, base, after string) (page listPage, e
 			page.infos = append(page.infos, Info{
 				Key: key, Size: aws.ToInt64(o.Size), ETag: aws.ToString(o.ETag),
 				Modified: aws.ToTime(o.LastModified),
+				Archived: o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE",
 			})
 		}
 	}

@@ -83,4 +83,6 @@ type Info struct {
 	SHA256 [32]byte
 	// RetainUntil is when the object's lock ends; zero without a lock, and in a List.
 	RetainUntil time.Time
+	// Archived is set by List for a storage class that can be read only after a retrieval.
+	Archived bool `json:"-"`
 }

@@ -175,6 +175,11 @@ func (c *checker) checkS3(at string, s S3) {
 	if s.Profile != "" && c.given(at+".access_key_id_file") {
 		c.reject(at+".profile", "cannot be combined with access_key_id_file")
 	}
+	if err := (store.Encryption{Mode: s.SSE}).Check(); err != nil {
+		c.reject(at+".sse", "%v", err)
+	} else if err := s.encryption().Check(); err != nil {
+		c.reject(at+".kms_key", "%v", err)
+	}
 	lock := s.ObjectLock
 	if c.given(at + ".object_lock.mode") {
 		c.checkWord(at+".object_lock.mode", lock.Mode, "governance", "compliance")

@@ -36,6 +36,7 @@ type Config struct {
 	sources
 	lookup    func(string) (string, bool)
 	copyInUse string
+	oldest    bool // see ReadOldestVersions
 }
 
 // pageSettings configure the status page.
@@ -56,6 +57,8 @@ type S3 struct {
 	SecretAccessKeyFile string     `yaml:"secret_access_key_file"`
 	SessionTokenFile    string     `yaml:"session_token_file"`
 	ObjectLock          ObjectLock `yaml:"object_lock"`
+	SSE                 string     `yaml:"sse"`
+	KMSKey              string     `yaml:"kms_key"`
 }
 
 // ObjectLock protects every snapshot and manifest. Mode is "", governance or compliance.

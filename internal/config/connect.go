@@ -22,7 +22,11 @@ func (c *Config) StoreConfig() (store.Config, error) {
 			hint.F("set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in %s; on a running master: {steward setup}; on an empty one, paste the recovery card that setup printed",
 				DefaultPath))
 	}
-	return c.storeConfig(c.Store, c.S3, "s3")
+	sc, err := c.storeConfig(c.Store, c.S3, "s3")
+	if c.oldest {
+		sc.S3.Oldest = isWrittenOnce
+	}
+	return sc, err
 }
 
 // storeConfig is StoreConfig for the S3 block at a path.
@@ -30,6 +34,7 @@ func (c *Config) storeConfig(url string, s3 S3, at string) (store.Config, error)
 	s := store.S3Options{
 		Endpoint: s3.Endpoint, Region: s3.Region, CAFile: s3.CAFile, Profile: s3.Profile,
 		ObjectLock: store.ObjectLock{Mode: s3.ObjectLock.Mode, Days: s3.ObjectLock.Days},
+		Encryption: s3.encryption(),
 	}
 	if c.given(at + ".path_style") {
 		s.PathStyle = &s3.PathStyle

@@ -64,6 +64,9 @@ func (c *Config) Stores() stores { return stores{c} }
 // Spares returns the copies that a command consults besides the store: none if a flag or a variable has
 // chosen the store, or says how to reach it.
 func (c stores) Spares() []Copy {
+	if c.oldest {
+		return nil
+	}
 	for path, o := range c.origins {
 		if (path == "store" || strings.HasPrefix(path, "s3.")) &&
 			(o.Kind == originFlag || o.Kind == originEnvironment) {

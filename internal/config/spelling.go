@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -38,6 +39,7 @@ func (c *Config) respell() {
 func respellStore(url *string, s3 *S3) {
 	*url, s3.Endpoint = address.LowerSchemes(*url), address.ServerURL(s3.Endpoint)
 	s3.ObjectLock.Mode = strings.ToLower(s3.ObjectLock.Mode)
+	s3.SSE = cmp.Or(sseSpellings[strings.ToLower(s3.SSE)], s3.SSE)
 }
 
 func respellSchedules(texts ...*string) {

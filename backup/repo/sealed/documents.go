@@ -27,11 +27,18 @@ type Documents struct {
 	ignored []Ignored
 }
 
+// withheld is the error for a document that the store has and does not return. It matches ErrDamaged, because
+// any writer can store such an object, and readers must pass over it in the same way. It may be intact, so
+// code that reports or removes damage checks for store.Unreadable first.
+type withheld struct{ error }
+
+func (w withheld) Unwrap() []error { return []error{w.error, ErrDamaged} }
+
 // Read returns a document's bytes, up to one more than MaxDocument.
 func (d *Documents) Read(ctx context.Context, key string) ([]byte, error) {
 	rc, err := d.Store.Get(ctx, key, 0, -1)
 	if errors.Is(err, store.Unreadable) {
-		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return nil, withheld{err}
 	}
 	if err != nil {
 		return nil, err
