@@ -1,10 +1,10 @@
 package keys
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/changes"
@@ -73,6 +73,7 @@ type historian struct {
 	yield func(Change, error) bool
 
 	waiting []Change // for the time mark behind them
+	values  []byte   // their keys and values
 	size    int
 	seen    revision.Revision // of the last event
 	after   time.Time         // of the last time mark
@@ -148,9 +149,12 @@ func (h *historian) add(r *changes.Record) error {
 	if err != nil || !h.keys.Has(kv.Key) {
 		return err
 	}
-	if kv, err = revision.ParseKeyValue(bytes.Clone(r.Event.Value)); err != nil {
+	start := len(h.values)
+	h.values = append(h.values, r.Event.Value...)
+	if kv, err = revision.ParseKeyValue(h.values[start:]); err != nil {
 		return err
 	}
+	kv.Key, kv.Value = slices.Clip(kv.Key), slices.Clip(kv.Value)
 	h.waiting = append(h.waiting, Change{
 		Revision: h.seen, Sub: r.Event.Sub, Deleted: r.Event.Tombstone, KeyValue: kv,
 		Time: rebuild.Time{After: h.after},
@@ -179,6 +183,6 @@ func (h *historian) flush(by time.Time) error {
 		}
 	}
 	clear(h.waiting)
-	h.waiting, h.size = h.waiting[:0], 0
+	h.waiting, h.values, h.size = h.waiting[:0], h.values[:0], 0
 	return nil
 }
