@@ -1,6 +1,6 @@
 // Package inspect prints and counts the Kubernetes objects of a restore point, in one pass and in bounded
-// memory. An object that cannot be decoded is reported, and ends nothing. Only YAML and JSON show the values
-// of Secrets.
+// memory. An object that cannot be decoded is reported, and ends nothing. Tables and names never show the
+// values of Secrets.
 package inspect
 
 import (
@@ -24,6 +24,10 @@ type Options struct {
 	Format string
 	// ManagedFields keeps metadata.managedFields in YAML and JSON.
 	ManagedFields bool
+	// Template replaces Format.
+	Template *Template
+	// NoHeaders leaves out the titles of tables, and Labels adds a column to them.
+	NoHeaders, Labels bool
 	// Now is the time at which ages are given.
 	Now time.Time
 }
@@ -48,7 +52,7 @@ func (l *Listing) addUnread(o *kube.Object, err error) {
 	}
 }
 
-// A printer returns only the errors of its writer.
+// A printer returns no error for an unreadable object.
 type printer interface {
 	printObject(o *kube.Object) error
 	finish() error
@@ -65,11 +69,15 @@ func PrintEach(ctx context.Context, w io.Writer, r *kube.Reader, queries []kube.
 	q := commonQuery(queries)
 	l, out := &Listing{}, bufio.NewWriterSize(w, 64<<10)
 	var p printer
-	switch o.Format {
-	case "name":
+	single := q.Name != "" && len(q.Types) == 1 && (q.Namespace != "" || !q.Types[0].Namespaced)
+	switch {
+	case o.Template != nil:
+		p = &templatePrinter{
+			template: o.Template, out: out, listing: l, list: !single, terminal: term.IsTerminal(w),
+		}
+	case o.Format == "name":
 		p = namePrinter{out, r}
-	case "yaml", "json":
-		single := q.Name != "" && len(q.Types) == 1 && (q.Namespace != "" || !q.Types[0].Namespaced)
+	case o.Format == "yaml", o.Format == "json":
 		p = &documentPrinter{Options: o, out: out, listing: l, list: !single}
 	default:
 		p = &tablePrinter{Options: o, out: out, problems: &l.Problems, reader: r, query: q}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
@@ -39,9 +40,9 @@ func (p *tablePrinter) printObject(o *kube.Object) error {
 	}
 	if p.chunk == nil {
 		p.chunk = term.NewTable(slices.Concat([]string{"namespace", "name"}, p.columns.titles,
-			[]string{"age", "+>revision", "+>size", "problem"})...)
+			[]string{"age", "+>revision", "+>size", "problem", "labels"})...)
 	}
-	p.chunk.Row(p.rowOf(o)...)
+	p.chunk.Row(append(p.rowOf(o), p.labelsOf(o))...)
 	if p.rows++; p.rows%chunkRows == 0 {
 		return p.finish()
 	}
@@ -50,7 +51,7 @@ func (p *tablePrinter) printObject(o *kube.Object) error {
 
 func (p *tablePrinter) beginType(o *kube.Object) error {
 	err := p.finish()
-	if err == nil && p.rows > 0 {
+	if err == nil && p.rows > 0 && !p.NoHeaders {
 		_, err = io.WriteString(p.out, "\n")
 	}
 	p.current, p.columns, p.rows = p.reader.TypeOf(o.Ref), columnsByType()[o.Type()], 0
@@ -64,8 +65,8 @@ func (p *tablePrinter) finish() error {
 	page := term.Page{Wide: p.Format == "wide"}
 	page.Table(p.chunk)
 	text := page.String()
-	if p.chunk = nil; p.rows > chunkRows {
-		_, text, _ = strings.Cut(text, "\n") // the first chunk had the titles
+	if p.chunk = nil; p.rows > chunkRows || p.NoHeaders {
+		_, text, _ = strings.Cut(text, "\n") // only the first chunk can have titles
 	}
 	_, err := io.WriteString(p.out, text)
 	return err
@@ -102,6 +103,17 @@ func (p *tablePrinter) rowOf(o *kube.Object) []any {
 		return append(row, age, "", "", problem)
 	}
 	return append(row, age, o.Revision, term.Bytes(int64(o.Size)), problem)
+}
+
+func (p *tablePrinter) labelsOf(o *kube.Object) string {
+	if !p.Labels {
+		return ""
+	}
+	meta, err := o.Meta()
+	if err != nil {
+		return "-"
+	}
+	return fmt.Sprintf("%.4000s", labels.FormatLabels(meta.Labels))
 }
 
 // readCells decodes only the metadata of a type that has no columns of its own.

@@ -12,6 +12,7 @@ func TestHabits(t *testing.T) {
 	for typed, want := range map[string]string{
 		"kube get po -nshop -la=b -oyaml":               "kube get po --namespace shop --selector a=b --output yaml",
 		"kube history cm web":                           "kube history cm/web",
+		"kube apply cm/a --dry-run=server":              "kube apply cm/a --dry-run",
 		"kube diff 1 2 cm web":                          "kube diff 1 2 cm/web",
 		"-w json member list":                           "member list --output json",
 		"health -wjson":                                 "health --output json",
@@ -38,7 +39,10 @@ func TestHabits(t *testing.T) {
 		"defrag --cluster":                          "finds all members",
 		"--password secret member list":             "ETCDCTL_PASSWORD",
 		"health --insecure-skip-tls-verify":         "--cacert",
-		"kube apply cm a b":                         "for each",
+		"kube describe deploy web":                  "steward kube get TYPE/NAME -o yaml",
+		"kube get po --context prod":                "--cluster",
+		"kube get po --field-selector a=b":          "-l",
+		"kube history cm a b":                       "for each",
 		"member add m http://h:1 --learner --voter": "--help",
 	} {
 		_, err := Tree(Options{}).Parse(strings.Fields(typed)...)

@@ -69,7 +69,7 @@ func (s *Spec) unknownCommand(words []string) error {
 	if found := s.below(name); !found.IsZero() {
 		advice = hint.F("did you mean %s?", found)
 	}
-	if len(s.path) == 0 {
+	if len(s.path) == 0 || s.Name == "kube" && name == "describe" {
 		advice = equivalentOf(words).Or(advice)
 	}
 	return fail.New(fail.Usage, fmt.Errorf("unknown command `%s %s`", s.fullName(), name), advice)

@@ -31,6 +31,8 @@ var foreignFlags = map[string]string{ //nolint:gosec // advice, not credentials
 	"key-file":                 "pass --key",
 	"field-selector":           "select objects by name, or by their labels with -l",
 	"no-headers":               "scripts can read -o json",
+	"context":                  "this command uses no kubeconfig; --cluster NAME chooses the cluster",
+	"sort-by":                  "pipe the output into sort",
 }
 
 // equivalents returns what does the work of the commands of etcdctl, etcdutl and kubectl.
@@ -51,6 +53,7 @@ func equivalents() map[string]hint.Text {
 		"move-leader":      hint.F("{steward member move-leader MEMBER}"),
 		"downgrade":        hint.F("{steward member upgrade plan --to VERSION}"),
 		"get":              hint.F("to read a backup: {steward keys get KEY}, or {steward kube get TYPE}"),
+		"describe":         hint.F("{steward kube get TYPE/NAME -o yaml}; for its changes, {steward kube history TYPE/NAME}"),
 		"watch":            hint.F("for past changes: {steward keys history KEY}"),
 	}
 	for name := range strings.FieldsSeq("put del txn lease lock elect auth user role make-mirror") {

@@ -62,6 +62,9 @@ func Wanting[A fail.Advice](advice A, format string, a ...any) error {
 	return fail.New(fail.Wanting, Answered(fmt.Errorf(format, a...)), advice)
 }
 
+// WithLines returns an error whose hint is followed by further lines.
+func WithLines(err error, lines []hint.Text) error { return &longHintError{err, lines} }
+
 // AdviceFor returns the hint that an error carries, or one for its kind.
 func AdviceFor(err error) hint.Text {
 	if advice := fail.AdviceOf(err); !advice.IsZero() {

@@ -28,6 +28,10 @@ func (t *Tree) respellFlag(args []string) (string, error) {
 		return "--output", nil
 	case letter == "w" && slices.Contains(writeOutFormats, attached):
 		return "--output=" + attached, nil
+	case arg == "--dry-run=server", arg == "--dry-run=client":
+		return "--dry-run", nil
+	case arg == "--dry-run=none":
+		return "--dry-run=false", nil
 	case known:
 	case etcdctlNames[name] != "":
 		return strings.Replace(arg, name, etcdctlNames[name], 1), nil

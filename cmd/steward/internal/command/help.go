@@ -131,7 +131,7 @@ func (f *Flag) label() string {
 func (s *Spec) describe(f *Flag) string {
 	text := strings.Replace(f.usage, "`", "", 2)
 	if f.usage == outputUsage && s.Uses&ObjectFormats != 0 {
-		text += "; name prints only names"
+		text += "; name prints only names, and jsonpath=TEMPLATE only some fields"
 	}
 	if f.defaultText != "" {
 		text += " (default: " + f.defaultText + ")"

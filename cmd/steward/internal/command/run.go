@@ -24,9 +24,8 @@ func (c *Call) Check() error {
 	if len(c.spec.Commands) > 0 && c.spec != c.tree.Root && (len(c.given) == 0 || len(c.Arguments) > 0) {
 		return c.Usage("`%s` needs a command", c.spec.fullName())
 	}
-	if all := c.spec.Formats(); !slices.Contains(all, c.Flags.Output) {
-		last := len(all) - 1
-		return c.Usage("-o %s: want %s or %s", c.Flags.Output, strings.Join(all[:last], ", "), all[last])
+	if err := c.checkFormat(); err != nil {
+		return err
 	}
 	want, have := strings.Fields(c.spec.Args), c.Arguments
 	for _, name := range want[min(len(have), len(want)):] {
@@ -38,6 +37,25 @@ func (c *Call) Check() error {
 		return c.Usage("unexpected argument %q", have[len(want)])
 	}
 	return nil
+}
+
+func (c *Call) checkFormat() error {
+	all := c.spec.Formats()
+	if slices.Contains(all, c.Flags.Output) {
+		return nil
+	}
+	if c.spec.Uses&ObjectFormats != 0 {
+		switch name, _, _ := strings.Cut(c.Flags.Output, "="); name {
+		case "jsonpath":
+			return nil
+		case "custom-columns", "go-template", "template":
+			return fail.New(fail.Usage, fmt.Errorf("-o %s is not supported", name),
+				`print fields with -o jsonpath='{range .items[*]}{.metadata.name} {.kind}{"\n"}{end}'`)
+		}
+		all = append(all, "jsonpath=TEMPLATE")
+	}
+	last := len(all) - 1
+	return c.Usage("-o %s: want %s or %s", c.Flags.Output, strings.Join(all[:last], ", "), all[last])
 }
 
 // Execute runs the command within --timeout and records it, or prints the help that was asked for.

@@ -14,14 +14,15 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/inspect"
 )
 
 type getOptions struct {
-	selection     selection
-	point         command.PointOptions
-	objects       ObjectOptions
-	managedFields bool
+	selection selection
+	point     command.PointOptions
+	objects   ObjectOptions
+	output    inspect.Options
 }
 
 func getCommand() *command.Spec {
@@ -29,17 +30,19 @@ func getCommand() *command.Spec {
 	return &command.Spec{
 		Name: "get", Summary: "print the objects of a restore point, as kubectl does", Args: "[TYPE] [NAME...]",
 		Usage: "steward kube get [TYPE[,TYPE] [NAME...] | TYPE/NAME...] [flags]",
-		Help: `Reads a backup or a file. YAML and JSON show the values of Secrets.
+		Help: `Reads a backup or a file. YAML, JSON and jsonpath show the values of Secrets.
 Exits with 3 if nothing matches, or if requested content cannot be read.`,
 		Details: `Neither etcd nor an API server is used. By default it reads the newest restore point and the
 namespace "default". Without a TYPE it prints all types.` + objectDetails,
 		Examples: []string{
 			"steward kube get deploy,svc -n shop --to-time -15m",
-			"steward kube get secret/db -n shop -o yaml",
+			"steward kube get secret/db -n shop -o jsonpath='{.data.password}'",
 			"steward kube get -A -l app=web -o name",
 		},
 		Flags: slices.Concat(o.selection.flags(command.ChangesNothing), []*command.Flag{
-			command.Bool(&o.managedFields, "show-managed-fields", "keep metadata.managedFields in YAML and JSON"),
+			command.Bool(&o.output.NoHeaders, "no-headers", "print tables without their titles"),
+			command.Bool(&o.output.Labels, "show-labels", "add the labels to tables"),
+			command.Bool(&o.output.ManagedFields, "show-managed-fields", "keep metadata.managedFields in YAML and JSON"),
 		}, o.point.Flags(), o.objects.Flags()),
 		Uses: command.Reading | command.ObjectFormats | command.Spool, Infer: true,
 		Run: o.run,
@@ -48,9 +51,8 @@ namespace "default". Without a TYPE it prints all types.` + objectDetails,
 
 func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 	command.BoundMemory()
-	output := inspect.Options{Format: s.Flags.Output, ManagedFields: o.managedFields, Now: time.Now()}
-	if o.managedFields && output.Format != "yaml" && output.Format != "json" {
-		return s.Usage("--show-managed-fields needs -o yaml or -o json")
+	if err := o.chooseOutput(s.Call); err != nil {
+		return err
 	}
 	queries, types, err := o.selection.parseSeveral(s.Call)
 	if err != nil {
@@ -74,8 +76,9 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 			q.Namespace = "default"
 		}
 	}
+	o.selection.noteDefaultNamespace(s.Call, api.Options{}, queries...)
 	s.Bars.Close(true)
-	l, err := inspect.PrintEach(ctx, s.Stdout, b.Reader, queries, output)
+	l, err := inspect.PrintEach(ctx, s.Stdout, b.Reader, queries, o.output)
 	if err != nil {
 		return err
 	}
@@ -91,6 +94,20 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 		return explainNoMatch(ctx, b, l.Unmatched[0])
 	}
 	return nil
+}
+
+func (o *getOptions) chooseOutput(c *command.Call) (err error) {
+	format, template, _ := strings.Cut(c.Flags.Output, "=")
+	o.output.Format, o.output.Now = format, time.Now()
+	switch table := format == "table" || format == "wide"; {
+	case o.output.ManagedFields && (table || format == "name"):
+		return c.Usage("--show-managed-fields needs -o yaml or -o json")
+	case o.output.Labels && !table:
+		return c.Usage("--show-labels cannot be combined with -o %s", format)
+	case format == "jsonpath":
+		o.output.Template, err = inspect.ParseTemplate(template)
+	}
+	return err
 }
 
 // noteObjectProblems prints warnings, and each hint once. The caller prints the final hint.

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
 )
 
 // selection has kubectl's options for which objects are meant.
@@ -75,6 +76,23 @@ func (o *selection) parseSeveral(c *command.Call) (queries []kube.Query, types [
 		queries, types = append(queries, q), append(types, list)
 	}
 	return queries, types, nil
+}
+
+// inNamespace reports whether a query with resolved types depends on its namespace.
+func inNamespace(q kube.Query) bool {
+	return q.Namespace != "" &&
+		(len(q.Types) == 0 || slices.ContainsFunc(q.Types, func(t kube.Type) bool { return t.Namespaced }))
+}
+
+// noteDefaultNamespace says so if kubectl would have chosen another namespace. The context does not decide:
+// it may belong to another cluster than the backup.
+func (o *selection) noteDefaultNamespace(c *command.Call, server api.Options, queries ...kube.Query) {
+	if o.namespace != "" || !slices.ContainsFunc(queries, inNamespace) {
+		return
+	}
+	if other := api.ContextNamespace(server); other != "" && other != "default" {
+		c.Note(`using namespace "default"; for that of the kubeconfig's context, pass -n %s`, term.ShellWord(other))
+	}
 }
 
 // resolveTypes returns the types of a list, which may be empty. Only if r lacks one does it call discover,
