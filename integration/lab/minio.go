@@ -51,17 +51,21 @@ func (s *S3) SetQuota(bytes int64) {
 }
 
 // Session are credentials that a MinIO server gives for an hour, with their token.
-func (s *S3) Session() (access, secret, token string) {
+func (s *S3) Session() (access, secret, token string) { return s.SessionUnder("") }
+
+// SessionUnder is a Session with only the rights of an identity policy of at most 2 KiB.
+func (s *S3) SessionUnder(policy string) (access, secret, token string) {
 	s.t.Helper()
 	Eventually(s.t, 2*time.Minute, "MinIO gives a session", func() (err error) {
-		access, secret, token, err = s.assumeRole()
+		access, secret, token, err = s.assumeRole(policy)
 		return err // right after its start it knows no accounts yet
 	})
+	s.secrets.Store(access, secret)
 	return access, secret, token
 }
 
-func (s *S3) assumeRole() (access, secret, token string, err error) {
-	form := url.Values{"Action": {"AssumeRole"}, "Version": {"2011-06-15"}}.Encode()
+func (s *S3) assumeRole(policy string) (access, secret, token string, err error) {
+	form := url.Values{"Action": {"AssumeRole"}, "Version": {"2011-06-15"}, "Policy": {policy}}.Encode()
 	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, s.Endpoint+"/",
 		strings.NewReader(form))
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"etcd-steward/backup/store"
@@ -33,9 +34,10 @@ type S3Options struct {
 	ObjectLock bool   // the bucket can lock objects; implies Versioning
 	MinIO      bool   // MinIO instead of versitygw; without Expired and Accounts
 	SeaweedFS  bool   // SeaweedFS instead of versitygw; without Expired, Accounts and Host
+	Ceph       bool   // Ceph's gateway instead of versitygw; without TLS
 }
 
-// S3 is a running versitygw, MinIO or SeaweedFS.
+// S3 is a running versitygw, MinIO, SeaweedFS or Ceph.
 type S3 struct {
 	CA       *CA    // who signed its certificate
 	Endpoint string // https://127.0.0.1:port
@@ -50,6 +52,9 @@ type S3 struct {
 	shell  []string // SeaweedFS's, for its administrator
 	health string   // the path that answers when the server is ready
 	client *http.Client
+	ceph   *cephCluster
+
+	secrets sync.Map // of further accounts, by access key
 }
 
 // StartS3 starts versitygw on loopback, waits until it answers and makes the bucket.
@@ -108,6 +113,8 @@ func (s *S3) command(opts S3Options) {
 		s.minio(opts, addr)
 	case opts.SeaweedFS:
 		s.seaweedfs(opts, addr)
+	case opts.Ceph:
+		s.startCeph(addr)
 	default:
 		s.versitygw(opts, addr)
 	}
@@ -253,8 +260,29 @@ func (s *S3) must(method, path, body string) []byte {
 // CreateUser makes an account without any right; S3Options.Accounts must be set.
 func (s *S3) CreateUser(access, secret string) {
 	s.t.Helper()
+	s.secrets.Store(access, secret)
+	if s.ceph != nil {
+		s.ceph.createUser(access, secret)
+		return
+	}
 	s.must(http.MethodPatch, "create-user", fmt.Sprintf(
 		"<Account><Access>%s</Access><Secret>%s</Secret><Role>user</Role></Account>", access, secret))
+}
+
+// SecretOf returns the secret of an account or a session.
+func (s *S3) SecretOf(access string) string {
+	if secret, ok := s.secrets.Load(access); ok {
+		return fmt.Sprint(secret)
+	}
+	return s.Secret
+}
+
+// Principal returns the name of an account in a bucket policy.
+func (s *S3) Principal(access string) string {
+	if s.ceph != nil {
+		return "arn:aws:iam:::user/" + access
+	}
+	return access
 }
 
 // PutBucketPolicy replaces the bucket's policy.
