@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // finding is an error about a stored object itself.
@@ -53,7 +54,16 @@ func Of(ctx context.Context, err error) (problem string, ok bool) {
 // Wanting gives an error about an object its exit code.
 func Wanting(ctx context.Context, err error) error {
 	if _, ok := Of(ctx, err); ok && fail.ExitCode(err) == fail.Failed {
-		return fail.New(fail.Wanting, err, fail.AdviceOf(err))
+		advice := fail.AdviceOf(err)
+		if errors.Is(err, store.Unreadable) { // callers would add their advice on damage
+			advice = advice.Or(hint.Parse(store.HintFor(err)))
+		}
+		return fail.New(fail.Wanting, err, advice)
 	}
 	return err
+}
+
+// UnreadableHint returns the next step for objects that the store has and does not return.
+func UnreadableHint() hint.Text {
+	return hint.Parse(store.HintFor(&store.Error{Kind: store.Unreadable}))
 }

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
@@ -93,6 +94,8 @@ func (l *locator) byID(ctx context.Context) (*Located, error) {
 	switch {
 	case errors.Is(err, trust.ErrUntrusted):
 		return nil, err
+	case errors.Is(err, store.Unreadable):
+		return nil, damage.Wanting(ctx, err)
 	case err != nil:
 		return nil, fail.Hint(damage.Wanting(ctx, err), chooseAnother(e.ID))
 	}

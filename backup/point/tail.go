@@ -12,8 +12,10 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // tailTried is how many segments at the end of a log are opened at first to confirm the newest revision.
@@ -106,6 +108,12 @@ func (t *tail) judgeLoss(out *Located) error {
 		return nil
 	}
 	for _, s := range t.damaged {
+		if s.Last > out.Revision && errors.Is(t.bad[s.Key], store.Unreadable) {
+			return fail.New(fail.Wanting,
+				fmt.Errorf("revisions after %d are unreadable: %w", out.Revision, t.bad[s.Key]),
+				hint.F("to continue without them, add --to-revision %d; or %s", out.Revision,
+					hint.Parse(store.HintFor(t.bad[s.Key]))))
+		}
 		if s.Last > out.Revision {
 			return fail.New(fail.Wanting,
 				fmt.Errorf("revisions after %d are lost: %w", out.Revision, t.bad[s.Key]), fmt.Sprintf(

@@ -85,6 +85,9 @@ func (o *owner) readIdentity(ctx context.Context) (*Identity, error) {
 		return &id, nil
 	}
 	err = &IdentityError{fmt.Errorf("repository %q in %s: %s: %w", cluster, st, identityKey, err)}
+	if errors.Is(err, store.Unreadable) {
+		return nil, err
+	}
 	if errors.Is(err, sealed.ErrNewerFormat) {
 		return nil, fail.Refused(err,
 			"use the newer program that wrote it; docs/restore/by-hand.md describes a restore by hand")
@@ -124,6 +127,17 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 	if id == 0 {
 		return fmt.Errorf("admit to repository %q: no cluster ID", r.Cluster())
 	}
+	err := r.admitByDocuments(ctx, id, now)
+	// A rule that archives old objects takes the identity first. That must not end the backups.
+	if errors.Is(err, store.Unreadable) {
+		if known, failed := r.hasBackupOf(ctx, id); known || failed != nil {
+			return failed
+		}
+	}
+	return err
+}
+
+func (r *Repo) admitByDocuments(ctx context.Context, id object.ClusterID, now time.Time) error {
 	if err := r.owner.readOnce(ctx); err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // ErrNoData means that a manifest has no data object: the backup is lost.
@@ -91,10 +93,18 @@ func explainUnsigned(ctx context.Context, docs *sealed.Documents, e Entry, doc [
 		return wrong
 	}
 	v, _ := docs.Judge(ctx, trust.Host, e.key(), doc, e.Manifest.Modified)
-	if err := docs.Trust.Accept("it", v, ""); err != nil {
-		return fmt.Errorf("%w; %w", wrong, err)
+	if errors.Is(wrong, store.Unreadable) {
+		v.State = trust.Unread
 	}
-	return wrong
+	refusal := docs.Trust.Accept("it", v, "")
+	if refusal == nil {
+		return wrong
+	}
+	err := fmt.Errorf("%w; %w", wrong, refusal)
+	if v.State == trust.Unread { // no override helps
+		return fail.New(fail.Wanting, err, hint.Parse(store.HintFor(wrong)))
+	}
+	return err
 }
 
 // encodeManifest signs a manifest, unless it is a copy, which keeps the signature of the original.

@@ -52,7 +52,7 @@ var hints = map[hintID]string{
 	hintID(Locked):         "wait until the object's lock ends",
 	hintID(NoSpace):        "raise the store's quota, or remove the backups that retention does not keep: {steward backup prune}",
 	hintID(Damaged):        "run the command again; if it fails again, check this machine's memory and disks: dmesg",
-	hintID(Unreadable):     "retrieve archived objects and exclude the store's prefix from rules that archive, or allow kms:Decrypt if the bucket is encrypted with a KMS key; see which backups are there: {steward backup list --all}",
+	hintID(Unreadable):     "retrieve archived objects and exclude the store's prefix from rules that archive, or enable the bucket's KMS key and allow kms:Decrypt; then: {steward backup verify}",
 	hintID(Unsupported):    "use another store, or turn off the setting that needs this: {steward config show}",
 	hintID(Unavailable):    "check the store's own log and status; run the command again when it has recovered",
 	hintID(TooLarge):       "let the proxy in front of the store accept requests of 16 MiB (in nginx, client_max_body_size 16m)",

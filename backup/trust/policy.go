@@ -130,6 +130,8 @@ func (u *untrusted) Error() string {
 	switch v := u.verdict; {
 	case v.State == Unsigned:
 		return u.what + " is not signed"
+	case v.State == Unread:
+		return u.what + " cannot be checked for a signature"
 	case v.State == Unknown && v.Host != "":
 		return fmt.Sprintf("%s is signed by %s, which is not trusted with it", u.what, v.Host)
 	case v.State == Unknown:

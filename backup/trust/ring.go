@@ -19,6 +19,7 @@ const (
 	Unknown  State = "unknown key" // valid signature of a key that is not pinned
 	Revoked  State = "revoked"     // signed by a pinned key after it was revoked
 	Forged   State = "forged"      // signature of other bytes or another name
+	Unread   State = "unreadable"  // the store does not return the object, so its signer is unknown
 )
 
 // Verdict is the result of checking an object's signature.

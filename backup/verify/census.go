@@ -71,7 +71,7 @@ func (s Census) Items(ctx context.Context, c *repo.Catalog, entries []repo.Entry
 ) {
 	all := make([]Backup, len(entries))
 	if err := point.Each(ctx, entries, func(ctx context.Context, i int, e repo.Entry) (err error) {
-		all[i], err = Inspect(ctx, s.Repo, c, e)
+		all[i], err = describe(ctx, s.Repo, c, e)
 		return err
 	}); err != nil {
 		return nil, nil, err

@@ -51,6 +51,8 @@ type ChangesFinding struct {
 	First   object.Revision `json:"first"`
 	Last    object.Revision `json:"last"`
 	Problem string          `json:"problem"`
+	// Unreadable is set if the store did not return the segment, which may be intact.
+	Unreadable bool `json:"unreadable,omitempty"`
 
 	level string // the refuted level; empty if no result is recorded
 }
@@ -242,7 +244,7 @@ func (l *logCheck) run(ctx context.Context) error {
 		}
 	}
 	v.OK = len(v.Findings) == 0
-	v.Result = resultOf(v.OK, v.Level)
+	v.Result = v.result()
 	return nil
 }
 
@@ -271,7 +273,7 @@ func (l *logCheck) addRange(first, last object.Revision, level string) {
 func (l *logCheck) recordRanges(ctx context.Context) {
 	checks := slices.Clone(l.verdict.Ranges)
 	for _, f := range l.verdict.Findings {
-		if f.level != "" {
+		if f.level != "" && !f.Unreadable {
 			checks = append(checks, marks.VerifiedRange{
 				First: f.First, Last: f.Last, Level: f.level, Problem: f.Problem, At: l.o.Now(),
 				Host: l.o.Host,

@@ -10,7 +10,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync"
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
@@ -43,26 +42,29 @@ const probePrefix = "coordination/probe"
 // maxDocument bounds what is read of one document; repo refuses longer ones.
 const maxDocument = 4<<20 + 1
 
-// documents reads the small documents of the repository and checks their seals. Only with All does that
+// readDocuments reads the small documents of the repository and checks their seals. Only with All does that
 // include the results of verifications and prunes, of which there may be as many as backups.
-func (o *Options) documents(ctx context.Context) (int, []Damage, error) {
+func (o *Options) readDocuments(ctx context.Context, rep *Report) error {
 	keys, err := documentKeys(ctx, o.Repo, o.All)
 	if err != nil {
-		return 0, nil, err
+		return err
 	}
-	var mu sync.Mutex
-	var damaged []Damage
-	err = point.Each(ctx, keys, func(ctx context.Context, _ int, key string) error {
-		problem, err := checkDocument(ctx, o.Repo, key)
-		if problem != "" {
-			mu.Lock()
-			damaged = append(damaged, Damage{Key: key, Problem: problem})
-			mu.Unlock()
+	slices.Sort(keys)
+	problems := make([]error, len(keys))
+	err = point.Each(ctx, keys, func(ctx context.Context, i int, key string) error {
+		err := checkDocument(ctx, o.Repo, key)
+		if _, about := damage.Of(ctx, err); about {
+			problems[i], err = err, nil
 		}
 		return err
 	})
-	slices.SortFunc(damaged, func(a, b Damage) int { return strings.Compare(a.Key, b.Key) })
-	return len(keys), damaged, err
+	for i, problem := range problems {
+		if problem != nil {
+			rep.addDocument(keys[i], problem)
+		}
+	}
+	rep.Documents = len(keys)
+	return err
 }
 
 // documentKeys lists the documents, with or without those that every backup and every prune leaves.
@@ -88,19 +90,19 @@ func documentKeys(ctx context.Context, r *repo.Repo, marks bool) ([]string, erro
 	return keys, nil
 }
 
-func checkDocument(ctx context.Context, r *repo.Repo, key string) (problem string, err error) {
+func checkDocument(ctx context.Context, r *repo.Repo, key string) error {
 	doc, err := ReadDocument(ctx, r.Store(), key)
 	dir, _, _ := strings.Cut(key, "/")
 	if errors.Is(err, store.NotFound) && (dir == "coordination" || dir == "plans" || dir == "kits") {
-		return "", nil // released or removed since it was listed
+		return nil // released or removed since it was listed
 	}
 	if err != nil {
-		if problem, about := damage.Of(ctx, err); about {
-			return problem, nil
-		}
-		return "", err
+		return err
 	}
-	return CheckSealed(key, doc), nil
+	if problem := CheckSealed(key, doc); problem != "" {
+		return damage.Errorf("%s", problem)
+	}
+	return nil
 }
 
 // CheckSealed returns the problem of a document, or "".

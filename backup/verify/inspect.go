@@ -39,8 +39,8 @@ type Backup struct {
 	Compact object.Revision `json:"-"`
 	// Recipients are the public keys that it is encrypted to.
 	Recipients []string `json:"-"`
-	// Unreadable is set if the store does not return the manifest's bytes.
-	Unreadable bool `json:"-"`
+	// Unreadable is set if the store does not return the manifest or the data, which may be intact.
+	Unreadable bool `json:"unreadable,omitempty"`
 	// Problem is the reason why this is no good backup; empty if no problem is known.
 	Problem string `json:"problem,omitempty"`
 }
@@ -50,6 +50,15 @@ func (b Backup) Good() bool { return b.Problem == "" }
 
 // Inspect reads a backup's manifest and the result of its last verification.
 func Inspect(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (Backup, error) {
+	b, err := describe(ctx, r, c, e)
+	if err == nil {
+		err = b.checkArchived(ctx, r, e.Data)
+	}
+	return b, err
+}
+
+// describe is Inspect for retention, which also applies to archived data.
+func describe(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) (Backup, error) {
 	out := Backup{
 		ID: e.ID, Time: e.Time(), Timeline: e.Timeline, Revision: e.Revision, Stored: e.Data.Size,
 		Encrypted: e.Encrypted, Compact: cover.Unknown,

@@ -48,11 +48,11 @@ func (o *Options) readKits(ctx context.Context, rep *Report) error {
 		default:
 			err = all.CheckData(ctx, k)
 		}
-		problem, about := damage.Of(ctx, err)
+		_, about := damage.Of(ctx, err)
 		switch {
 		case err == nil, k == nil, errors.Is(err, store.Denied):
 		case about:
-			rep.DamagedDocuments = append(rep.DamagedDocuments, Damage{Key: k.Object.Key, Problem: problem})
+			rep.addDocument(k.Object.Key, err)
 		case !open: // else it can be encrypted to another identity than the backups
 			return err
 		}

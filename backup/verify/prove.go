@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
 	"etcd-steward/internal/term"
 )
 
@@ -158,7 +159,7 @@ func (l *logCheck) reportRebuild(ctx context.Context, base cover.Snapshot, err e
 		if s, err := object.ParseSegmentKey(at.Segment); err == nil && !l.isBad(s) {
 			l.report(ChangesFinding{
 				Key: s.Key, First: max(s.First, at.Revision), Last: s.Last,
-				Problem: problem, level: marks.LevelRebuilt,
+				Problem: problem, level: marks.LevelRebuilt, Unreadable: errors.Is(at, store.Unreadable),
 			})
 			return l.listAgain(ctx, l.o.Repo, l.all, func(f object.Segment) bool { return f.Holds(s.First) })
 		}

@@ -39,6 +39,8 @@ type segmentRead struct {
 	blind   bool  // encrypted, and there is no identity
 	locked  error // no identity decrypts it
 	proofs  []changes.Proof
+
+	unreadable bool // the problem is no damage
 }
 
 // readSegments reads every chosen segment to its end.
@@ -84,6 +86,7 @@ func (l *logCheck) addRead(s object.Segment, r segmentRead) {
 	case r.problem != "":
 		l.report(ChangesFinding{
 			Key: s.Key, First: s.First, Last: s.Last, Problem: r.problem, level: l.verdict.Level,
+			Unreadable: r.unreadable,
 		})
 	}
 	if r.blind {
@@ -127,7 +130,7 @@ func (o *Options) readSegment(ctx context.Context, s object.Segment) (segmentRea
 	case errors.Is(err, store.NotFound):
 		out.removed = true // by a prune: a lost one is a hole in the next listing
 	case about:
-		out.problem = problem
+		out.problem, out.unreadable = problem, errors.Is(err, store.Unreadable)
 	case err != nil:
 		return out, err
 	}
@@ -217,6 +220,9 @@ func (l *logCheck) compareOverlaps(ctx context.Context) error {
 		}
 		g.Go(func() (err error) {
 			found[i], err = l.o.compareSegments(gctx, p[0], p[1])
+			if errors.Is(err, store.Unreadable) {
+				return nil // that one was not chosen, or it would have been reported
+			}
 			return err
 		})
 	}
@@ -248,7 +254,7 @@ func (o *Options) compareSegments(ctx context.Context, a, b object.Segment) (str
 	}
 	err = changes.Agree(x.Decoder, y.Decoder)
 	problem := ""
-	if text, about := damage.Of(ctx, err); about {
+	if text, about := damage.Of(ctx, err); about && !errors.Is(err, store.Unreadable) {
 		problem, err = text, nil
 	}
 	return problem, errors.Join(err, x.Close(), y.Close())

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 )
 
@@ -16,6 +17,8 @@ const (
 // resultOfUnread returns the result of a backup whose data was not read because of err.
 func resultOfUnread(err error) string {
 	switch v, refused := trust.VerdictOf(err); {
+	case errors.Is(err, store.Unreadable):
+		return ResultUnreadable
 	case !refused || v.State == trust.Forged || errors.Is(err, sealed.ErrDamaged):
 		return ResultBad
 	case v.State == trust.Unsigned:

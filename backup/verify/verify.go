@@ -74,7 +74,7 @@ type Boot func(ctx context.Context, file string, m *manifest.Manifest) (seconds 
 type Report struct {
 	Store   string `json:"store"`
 	Cluster string `json:"cluster"`
-	// OK is set if no damage was found and no backup was refused.
+	// OK is set if everything was read, and no damage was found.
 	OK      bool      `json:"ok"`
 	Backups []Verdict `json:"backups"`
 	// Changes are the verified change logs, one for each timeline.
@@ -82,6 +82,8 @@ type Report struct {
 	// Documents counts the small documents that were read in addition to the manifests of Backups.
 	Documents        int      `json:"documents"`
 	DamagedDocuments []Damage `json:"damaged_documents,omitempty"` // and node kits
+	// UnreadableDocuments are those with [ResultUnreadable].
+	UnreadableDocuments []Damage `json:"unreadable_documents,omitempty"`
 	// Kits has a verdict for each host if the kits were opened. Their problems are no damage.
 	Kits []KitVerdict `json:"kits,omitempty"`
 	Leftovers
@@ -151,7 +153,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		Store: o.Repo.Store().String(), Cluster: o.Repo.Cluster(), Backups: []Verdict{},
 		Leftovers: LeftoversOf(catalog),
 	}
-	if rep.Documents, rep.DamagedDocuments, err = o.documents(ctx); err != nil {
+	if err := o.readDocuments(ctx, rep); err != nil {
 		return nil, err
 	}
 	if err := o.readKits(ctx, rep); err != nil {
@@ -179,20 +181,23 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if rep.Changes, err = o.changeLogs(ctx, catalog, entries, rep.Backups); err != nil {
 		return nil, err
 	}
-	rep.OK = len(rep.Problems()) == 0 && !slices.ContainsFunc(rep.Backups, Verdict.Refused)
+	rep.OK = len(rep.Problems())+len(rep.Unreadable()) == 0 &&
+		!slices.ContainsFunc(rep.Backups, Verdict.Refused)
 	return rep, nil
 }
 
 // Problems describes everything that is damaged or missing.
 func (r *Report) Problems() (all []string) {
 	for _, v := range r.Backups {
-		if !v.OK && !v.Refused() {
+		if !v.OK && !v.Refused() && v.Result != ResultUnreadable {
 			all = append(all, fmt.Sprintf("backup %s: %s", v.ID, v.Problem))
 		}
 	}
 	for _, v := range r.Changes {
 		for _, f := range v.Findings {
-			all = append(all, strings.TrimPrefix(f.Key+": "+f.Problem, ": "))
+			if !f.Unreadable {
+				all = append(all, strings.TrimPrefix(f.Key+": "+f.Problem, ": "))
+			}
 		}
 	}
 	for _, m := range r.Missing {

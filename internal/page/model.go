@@ -111,6 +111,8 @@ type Snapshot struct {
 	At       time.Time
 	Size     int64 // of the database; 0 if unknown
 	Damaged  bool
+	// Unreadable is set if the store does not return it.
+	Unreadable bool
 }
 
 // A Range is a range of revisions, and the time that it covers.

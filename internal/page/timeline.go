@@ -100,6 +100,8 @@ func (a axis) marks(snapshots []Snapshot) (all []mark) {
 			formatAgo(a.now, s.At))
 		if s.Damaged {
 			title += " · damaged"
+		} else if s.Unreadable {
+			title += " · unreadable"
 		}
 		if n > 1 {
 			title += fmt.Sprintf(" · and %s more", term.Count(int64(n-1)))

@@ -24,6 +24,8 @@ type Backup struct {
 	NewestRevision int64
 	MaxAge         time.Duration // 0: 12 h
 	First          time.Time     // when the oldest backup began
+	// Unreadable is why the store does not return a backup that is newer than Newest; "": there is none.
+	Unreadable string
 	// Ahead is the date of a backup that lies in the future, and AheadHost its maker; zero: there is none.
 	// OnlyAhead reports that no other backup tells how fresh the store is.
 	Ahead     time.Time
@@ -158,6 +160,7 @@ func (b backupJudge) judgeBreaks() {
 
 func (b backupJudge) judgeAge() {
 	switch age := b.Now.Sub(b.Newest); {
+	case b.Newest.IsZero() && b.Unreadable != "": // judgeSnapshots names the cause
 	case b.Newest.IsZero():
 		b.add(Critical, BackupMissing, 0, draft{
 			Text: "there is no backup to restore from", Evidence: b.Store,

@@ -23,6 +23,12 @@ var afterDamage = hint.F("{steward backup create}; {steward backup verify --all}
 
 // judgeSnapshots reports damaged backups. IDs sort by time.
 func (b backupJudge) judgeSnapshots() {
+	if b.Unreadable != "" && b.Err == nil {
+		b.add(Critical, "backup-store", 0, draft{
+			Text: "the newest backup is unreadable", Evidence: b.Unreadable, NotReady: "store: " + b.Unreadable,
+			Next: hint.F("retrieve it from the archive, or enable its KMS key and allow kms:Decrypt; {steward backup list}"),
+		})
+	}
 	switch {
 	case len(b.Damaged) > 0 && b.Damaged[0].ID > b.NewestID:
 		d := b.Damaged[0]

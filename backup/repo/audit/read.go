@@ -32,6 +32,8 @@ type Record struct {
 	Signed trust.Verdict `json:"signed,omitzero"`
 	// Problem is why the entry must not be believed; "" if nothing but Signed is known.
 	Problem string `json:"problem,omitempty"`
+	// Unreadable is set if the store did not return the entry, which may be intact.
+	Unreadable bool `json:"unreadable,omitempty"`
 }
 
 // A Log is the newest part of an audit log.
@@ -100,7 +102,7 @@ func readRecord(ctx context.Context, docs *sealed.Documents, n listedEntry) (Rec
 		err = sealed.ErrDamaged
 	}
 	if err != nil {
-		r.Problem = fmt.Sprintf("%.200s", err)
+		r.Problem, r.Unreadable = fmt.Sprintf("%.200s", err), errors.Is(err, store.Unreadable)
 		return r, nil
 	}
 	r.Entry = &e

@@ -187,6 +187,9 @@ func (ps Plans) mayRemove(ctx context.Context, rm Removal, o ExecuteOptions, res
 	case errors.Is(err, sealed.ErrNewerFormat):
 		res.Kept = "written by a newer program"
 		return false, nil
+	case errors.Is(err, store.Unreadable):
+		res.Kept = "its manifest is unreadable"
+		return false, nil
 	case errors.Is(err, sealed.ErrDamaged):
 		res.Kept = "its manifest is damaged"
 		return false, nil

@@ -52,6 +52,9 @@ func (r reader) readSnapshots(ctx context.Context) (err error) {
 		}
 	}
 	for _, row := range r.Listing.Backups {
+		if b.Unreadable == "" && row.Unreadable && string(row.ID) > b.NewestID && r.mayBeOurs(row) {
+			b.Unreadable = row.Problem
+		}
 		if r.isDamaged(row) {
 			b.Damaged = append(b.Damaged, health.DamagedBackup{ID: string(row.ID), Problem: row.Problem})
 		}
@@ -93,13 +96,14 @@ func (r reader) chooseNewest(ctx context.Context) (bool, error) {
 
 func (r reader) isAhead(t time.Time) bool { return t.After(r.Backup.Read.Add(object.SkewMax)) }
 
-// isDamaged reports whether a backup that may be a master's is bad. A damaged manifest has no signer. Garbage
-// with a future date is left out, since no later backup could supersede it. So are older archived backups.
 func (r reader) isDamaged(row verify.Backup) bool {
-	switch {
-	case row.Good(), row.Unreadable && string(row.ID) < r.Backup.NewestID:
-		return false
-	case row.Compact == cover.Unknown:
+	return !row.Good() && !row.Unreadable && r.mayBeOurs(row)
+}
+
+// mayBeOurs reports whether a backup may be a master's. A damaged manifest has no signer. Garbage with a
+// future date is left out, since no later backup could supersede it.
+func (r reader) mayBeOurs(row verify.Backup) bool {
+	if row.Compact == cover.Unknown {
 		return !r.isAhead(row.ID.Time())
 	}
 	return r.repo.Trust().Decides(row.Signed)

@@ -245,7 +245,9 @@ func (c *cluster) open(loop context.Context) error {
 		return err
 	}
 	r, err := repo.Open(ctx, st, c.name)
-	if err != nil {
+	if r != nil && errors.Is(err, store.Unreadable) { // Admit decides without the identity
+		c.log.Warn("repository identity unreadable", "error", err, "hint", hintOf(err))
+	} else if err != nil {
 		return err
 	}
 	caps, err := store.Probe(ctx, r.Store(), probeKey)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -20,6 +21,7 @@ import (
 	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 )
 
 // Limits of one attempt. The stall timeout ends a snapshot without progress much earlier.
@@ -246,6 +248,10 @@ func (c *cluster) verify(ctx context.Context, boot verify.Boot) error {
 		}
 		return fail.New(fail.Wanting, fmt.Errorf("the repository is damaged: %s", what),
 			hint.F("run `{steward backup verify --all}` for details, and `{steward backup create}` for a new backup"))
+	}
+	if all := rep.Unreadable(); len(all) > 0 {
+		return fail.New(fail.Wanting, fmt.Errorf("%s not verified: %s",
+			term.Counted(len(all), "object was", "objects were"), all[0]), damage.UnreadableHint())
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func newPageBackups(l *backup.Listing, c datedCatalog, newestID string) *pageBac
 	for _, row := range l.Backups {
 		s := page.Snapshot{
 			ID: string(row.ID), Revision: int64(row.Revision), At: row.Time, Size: row.Size,
-			Damaged: !row.Good(),
+			Damaged: !row.Good() && !row.Unreadable, Unreadable: row.Unreadable,
 		}
 		if b.Snapshots = append(b.Snapshots, s); s.ID == newestID {
 			newest, b.Newest = row, &page.Point{Revision: s.Revision, At: s.At, Snapshot: s}

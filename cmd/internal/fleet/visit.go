@@ -105,7 +105,9 @@ func examine(ctx context.Context, view *listing, dir string, policy *trust.Polic
 		return unreadable(dir, err)
 	}
 	_, identified := r.Identity()
-	if err != nil {
+	if errors.Is(err, store.Unreadable) {
+		row.add(health.Warning, kindUnreadable, "%v", err)
+	} else if err != nil {
 		row.add(health.Critical, kindDamaged, "new backups are refused: %v", err)
 	}
 	e := &examination{Row: row, repo: r.Trusting(policy), view: view}

@@ -1,7 +1,6 @@
 package pruning
 
 import (
-	"fmt"
 	"time"
 
 	"etcd-steward/backup/repo"
@@ -65,21 +64,10 @@ func onAnotherMachine(r *repo.Repo, cfg *config.Config) (where string, command h
 }
 
 // storeFlags returns the flags with which a machine without a configuration reaches the repository.
-func storeFlags(r *repo.Repo, cfg *config.Config) (flags []string) {
-	s3 := cfg.S3
-	for _, f := range []struct{ name, value, standard string }{
-		{"store", cfg.Store, ""},
-		{"s3-endpoint", s3.Endpoint, ""},
-		{"s3-region", s3.Region, ""},
-		{"s3-ca-file", s3.CAFile, ""},
-		{"cluster", r.Cluster(), config.DefaultCluster},
-	} {
-		if f.value != f.standard {
-			flags = append(flags, "--"+f.name, f.value)
-		}
-	}
-	if s3.PathStyle != (s3.Endpoint != "") {
-		flags = append(flags, fmt.Sprint("--s3-path-style=", s3.PathStyle))
+func storeFlags(r *repo.Repo, cfg *config.Config) []string {
+	flags := cfg.Stores().Flags()
+	if r.Cluster() != config.DefaultCluster {
+		flags = append(flags, "--cluster", r.Cluster())
 	}
 	return flags
 }

@@ -4,6 +4,7 @@ package review
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/adoption"
@@ -29,10 +31,18 @@ type Result string
 
 // The results.
 const (
-	Intact  Result = "intact"
-	Late    Result = "late" // it arrived after signing began
-	Damaged Result = "damaged"
+	Intact     Result = "intact"
+	Late       Result = "late" // it arrived after signing began
+	Damaged    Result = "damaged"
+	Unreadable Result = "unreadable" // the store does not return it
 )
+
+func resultOfProblem(err error) Result {
+	if errors.Is(err, store.Unreadable) {
+		return Unreadable
+	}
+	return Damaged
+}
 
 // An Item is an unsigned backup or segment.
 type Item struct {
@@ -114,7 +124,7 @@ func (v *Review) addBackup(ctx context.Context, e repo.Entry) error {
 	m, err := repo.ReadManifest(ctx, v.repo, e)
 	switch problem, damaged := damage.Of(ctx, err); {
 	case damaged:
-		it.Result, it.Problem = Damaged, problem
+		it.Result, it.Problem = resultOfProblem(err), problem
 	case err != nil:
 		return err
 	case m.Signature != trust.Signature{}:
@@ -172,7 +182,7 @@ func (v *Review) readItems(ctx context.Context, items []Item, stage string, prog
 			it := &items[i]
 			err := v.readItem(gctx, it)
 			if problem, damaged := damage.Of(gctx, err); damaged {
-				it.Result, it.Problem, err = Damaged, problem, nil
+				it.Result, it.Problem, err = resultOfProblem(err), problem, nil
 			}
 			progress.Report(stage, done.Add(it.Bytes), total)
 			return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
@@ -101,6 +102,8 @@ func nothingToRestore(l *backup.Listing) error {
 	switch {
 	case l.Older > 0 || slices.ContainsFunc(l.Backups, verify.Backup.Good):
 		return nil
+	case slices.ContainsFunc(l.Backups, func(b verify.Backup) bool { return b.Unreadable }):
+		return command.Wanting(damage.UnreadableHint(), "none of the backups in %s can be read now", l.Store)
 	case len(l.Backups) > 0:
 		return command.Wanting(hint.F("for details: {steward backup verify --all}"),
 			"none of the backups in %s is good", l.Store)
@@ -136,7 +139,9 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 		}
 		imported := slices.IndexFunc(imports, func(i lineage.Import) bool { return i.ID == b.ID })
 		if b.Problem != "" {
-			problem = "BAD"
+			if problem = "BAD"; b.Unreadable {
+				problem = verify.ResultUnreadable
+			}
 			t.Note(string(b.ID), b.Problem)
 		} else if imported >= 0 {
 			problem = "imported"

@@ -44,6 +44,7 @@ func (t *targetStore) openRepository(ctx context.Context, s *command.Session, fr
 			sc.S3 = source.S3
 		}
 	}
+	sc.S3.Oldest = nil
 	if s.Given(&t.profile) {
 		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.SessionToken = "", "", ""
 	}

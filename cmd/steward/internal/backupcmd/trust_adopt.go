@@ -71,6 +71,9 @@ func trustAdopt(ctx context.Context, s *command.Session) error {
 		return command.Wanting(hint.F("delete nothing; take a good backup now: {steward backup create}"),
 			"%s damaged and cannot be adopted", term.Counted(n, "object is", "objects are"))
 	}
+	if n := review.Count(review.Unreadable, v.Backups, v.Segments); n > 0 {
+		return unreadableObjects(n, r.Store().String())
+	}
 	return nil
 }
 

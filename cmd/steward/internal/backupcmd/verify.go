@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
@@ -34,8 +35,8 @@ func verifyCommand() *command.Spec {
 		Summary: "read backups again and check every byte",
 		Args:    "[ID|newest...]",
 		Help: `Verifies the newest backup, or the named ones, and the change log. Without an
-identity nothing is decrypted, and RESULT is "bytes only". Exits with 3 if anything is damaged or
-missing.`,
+identity nothing is decrypted, and RESULT is "bytes only". Exits with 3 if anything is damaged,
+missing or unreadable.`,
 		Details: `With an identity, it opens the databases, runs bbolt's check and compares them
 with their manifests. The change log is verified after each of these backups, and wherever it never
 was before: no revision may be missing or have two versions. The newest node kit of each master is
@@ -92,11 +93,19 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 		return nil
 	}
 	n := len(rep.Problems()) + rep.ImplausibleCount - len(rep.Implausible)
+	if unread := len(rep.Unreadable()); n == 0 && unread > 0 {
+		return unreadableObjects(unread, rep.Store)
+	}
 	if n == 0 {
 		return refusedBackups(rep)
 	}
 	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep),
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
+}
+
+func unreadableObjects(n int, store string) error {
+	return command.Wanting(damage.UnreadableHint(), "%s unreadable in %s, and may be intact",
+		term.Counted(n, "object is", "objects are"), store)
 }
 
 // adviseOnDamage asks for a new backup only while none follows the damage. Otherwise the advice would be a

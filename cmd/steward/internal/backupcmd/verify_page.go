@@ -25,7 +25,7 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 		if v.RestoreSeconds > 0 {
 			restore = term.Seconds(v.RestoreSeconds)
 		}
-		if v.Refused() {
+		if v.Refused() || v.Result == verify.ResultUnreadable {
 			v.Level = "nothing"
 		}
 		t.Row(v.ID, term.Age(now.Sub(v.Time)), v.Revision, v.Level, resultWord(v.Result), term.Bytes(v.Bytes),
@@ -49,6 +49,10 @@ func verifyPage(p *term.Page, rep *verify.Report, now time.Time) {
 	}
 	for _, d := range rep.DamagedDocuments {
 		t.Row(d.Key, "", "", marks.LevelBytes, "BAD")
+		t.Note(d.Key, d.Problem)
+	}
+	for _, d := range rep.UnreadableDocuments {
+		t.Row(d.Key, "", "", "nothing", verify.ResultUnreadable)
 		t.Note(d.Key, d.Problem)
 	}
 	p.Table(t)

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/backup/store"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -77,7 +79,10 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 	if err != nil {
 		return o, err
 	}
-	if o.Repo, err = s.OpenRepository(ctx, st, cmp.Or(s.Restored, cl.Name)); err != nil {
+	o.Repo, err = s.OpenRepository(ctx, st, cmp.Or(s.Restored, cl.Name))
+	if o.Repo != nil && errors.Is(err, store.Unreadable) { // Admit decides without the identity
+		s.Note("warning: %v", err)
+	} else if err != nil {
 		return o, err
 	}
 	if _, err := o.Repo.Trust().Signer(); err != nil { // it may create the key, which the last step needs

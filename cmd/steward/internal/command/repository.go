@@ -33,6 +33,9 @@ func (s *Session) Repository(ctx context.Context) (*repo.Repo, error) {
 		return r, err
 	}
 	s.Note("warning: %v", err)
+	if errors.Is(err, store.Unreadable) {
+		return r, nil
+	}
 	s.Note(
 		"warning: reading continues; new backups are refused until that file is restored from the bucket's " +
 			"versions or from a copy")
@@ -96,6 +99,9 @@ func (s *Session) OpenRepository(ctx context.Context, st store.Store, name strin
 	if failed != nil {
 		return nil, failed
 	}
+	if failed := s.applyCurrentSigners(ctx, r); failed != nil {
+		return nil, failed
+	}
 	if warning != "" {
 		s.Note("warning: %s", warning)
 	}
@@ -136,6 +142,10 @@ func (s *Session) noteIgnored() {
 		all = append(all, r.Documents().Ignored()...)
 	}
 	for _, m := range all[:min(shown, len(all))] {
+		if m.Signed.State == trust.Unread {
+			s.Note("warning: ignored %s: it is unreadable", m.Key)
+			continue
+		}
 		s.Note("warning: ignored %s: no trusted host has signed it (%s)", m.Key, m.Signed)
 	}
 	if more := len(all) - shown; more > 0 {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo/audit"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
@@ -66,6 +67,9 @@ func (o *auditOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("the audit log in %s is empty", r.Store())
 	}
 	bad := slices.DeleteFunc(slices.Clone(log.Records), func(r audit.Record) bool { return r.Problem == "" })
+	if len(bad) > 0 && !slices.ContainsFunc(bad, func(r audit.Record) bool { return !r.Unreadable }) {
+		return command.Wanting(damage.UnreadableHint(), "%s unreadable", term.Counted(len(bad), "entry is", "entries are"))
+	}
 	if len(bad) > 0 {
 		return command.Wanting(`a bucket with versions keeps the originals: see "After an attack" in docs/reference/security.md`,
 			"%s cannot be believed", term.Counted(len(bad), "entry", "entries"))
@@ -82,7 +86,7 @@ func auditTable(p *term.Page, records []audit.Record) {
 		t.Note(r.Key, r.Problem)
 		e := r.Entry
 		if e == nil {
-			t.Row(term.Time(r.Time), "?", "", "?", "?", "BAD")
+			t.Row(term.Time(r.Time), "?", "", "?", "?", signedWord(r))
 			continue
 		}
 		who, flags := e.User, ""
@@ -113,6 +117,8 @@ func exitWord(exit int) string {
 // signedWord returns the state of an entry's signature. It names a signer whom the entry does not name.
 func signedWord(r audit.Record) string {
 	switch {
+	case r.Unreadable:
+		return "unreadable"
 	case r.Problem != "":
 		return "BAD"
 	case r.Signed.State == trust.Trusted && r.Signed.Host != r.Entry.Host:

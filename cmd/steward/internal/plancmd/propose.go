@@ -72,17 +72,10 @@ func (a *Plans) Invite(r *plan.Runner, p *plan.Plan, lines ...hint.Text) error {
 }
 
 // StoreFlags returns the flags with which a machine without a configuration finds the same repository.
-func (a *Plans) StoreFlags() (flags []string) {
-	for _, f := range []struct{ flag, value string }{
-		{"store", a.Config.Store},
-		{"s3-endpoint", a.Config.S3.Endpoint},
-		{"s3-region", a.Config.S3.Region},
-		{"s3-ca-file", a.Config.S3.CAFile},
-		{"cluster", a.ClusterName()},
-	} {
-		if f.value != "" {
-			flags = append(flags, "--"+f.flag, f.value)
-		}
+func (a *Plans) StoreFlags() []string {
+	flags := a.Config.Stores().Flags()
+	if name := a.ClusterName(); name != "" {
+		flags = append(flags, "--cluster", name)
 	}
 	return flags
 }
