@@ -3,6 +3,7 @@ package kube
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/internal/bounds"
+	"etcd-steward/restore/kube/internal/versions"
 )
 
 // The first bytes of the binary formats.
@@ -165,7 +167,7 @@ func (o *Object) bindToKey(value runtime.Object) error {
 	return nil
 }
 
-// Typed returns a built-in object as a value of k8s.io/api, and any other as *unstructured.Unstructured. It
+// Typed returns a value of k8s.io/api, or *unstructured.Unstructured for custom and some alpha types. It
 // is several times faster than Decode. The caller owns the result.
 func (o *Object) Typed() (runtime.Object, error) {
 	c, err := o.content()
@@ -176,6 +178,12 @@ func (o *Object) Typed() (runtime.Object, error) {
 		return nil, o.malformed(badFields)
 	}
 	kind := c.kind.GroupVersionKind()
+	if c.json == nil && versions.IsAlpha(kind) {
+		c.json, err = versions.AlphaJSON(kind, c.message)
+		if err != nil && !errors.Is(err, versions.ErrUnknownField) {
+			return nil, o.malformed(badFields)
+		}
+	}
 	m, known := NewMessage(kind)
 	if err := c.checkBounds(m); err != nil {
 		return nil, o.malformed(err.Error())

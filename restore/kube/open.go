@@ -79,7 +79,7 @@ func (r *Reader) choosePrefix(ctx context.Context, fixed bool) error {
 			continue
 		}
 		switch prefix := r.prefixOf(string(kv.Key)); {
-		case prefix == r.prefix:
+		case prefix == r.prefix, r.prefix == openShiftOwn && bytes.HasPrefix(kv.Key, []byte(openShiftOwn)):
 			return nil
 		case prefix != "" && len(found) < maxPrefixes && !slices.Contains(found, prefix):
 			found = append(found, prefix)

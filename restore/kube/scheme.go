@@ -3,36 +3,31 @@ package kube
 import (
 	"cmp"
 	"maps"
-	"strings"
 	"sync"
 
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
-	admissionregistrationv1beta1 "k8s.io/api/admissionregistration/v1beta1"
 	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	batchv1 "k8s.io/api/batch/v1"
-	batchv1beta1 "k8s.io/api/batch/v1beta1"
 	certificatesv1 "k8s.io/api/certificates/v1"
 	certificatesv1beta1 "k8s.io/api/certificates/v1beta1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	coordinationv1beta1 "k8s.io/api/coordination/v1beta1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	discoveryv1beta1 "k8s.io/api/discovery/v1beta1"
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
-	flowcontrolv1beta3 "k8s.io/api/flowcontrol/v1beta3"
 	networkingv1 "k8s.io/api/networking/v1"
 	networkingv1beta1 "k8s.io/api/networking/v1beta1"
 	nodev1 "k8s.io/api/node/v1"
 	policyv1 "k8s.io/api/policy/v1"
-	policyv1beta1 "k8s.io/api/policy/v1beta1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	resourcev1 "k8s.io/api/resource/v1"
 	resourcev1beta1 "k8s.io/api/resource/v1beta1"
 	resourcev1beta2 "k8s.io/api/resource/v1beta2"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	storagev1beta1 "k8s.io/api/storage/v1beta1"
 	storagemigrationv1beta1 "k8s.io/api/storagemigration/v1beta1"
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
@@ -40,40 +35,38 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+
+	"etcd-steward/restore/kube/internal/versions"
 )
 
-// scheme has the versions that API servers store. It has no alpha versions: their messages change between
-// releases, and would be misread. It is built on first use, so that other commands do not pay for it.
+// scheme has the Go types that decode what API servers store: see versions.Newest. It is built on first use,
+// so that other commands do not pay for it.
 var scheme = sync.OnceValue(func() *runtime.Scheme {
 	s := runtime.NewScheme()
 	all := runtime.NewSchemeBuilder(
 		admissionregistrationv1.AddToScheme,
-		admissionregistrationv1beta1.AddToScheme,
 		appsv1.AddToScheme,
 		autoscalingv1.AddToScheme,
 		autoscalingv2.AddToScheme,
 		batchv1.AddToScheme,
-		batchv1beta1.AddToScheme,
 		certificatesv1.AddToScheme,
 		certificatesv1beta1.AddToScheme,
 		coordinationv1.AddToScheme,
 		coordinationv1beta1.AddToScheme,
 		corev1.AddToScheme,
 		discoveryv1.AddToScheme,
+		discoveryv1beta1.AddToScheme,
 		flowcontrolv1.AddToScheme,
-		flowcontrolv1beta3.AddToScheme,
 		networkingv1.AddToScheme,
 		networkingv1beta1.AddToScheme,
 		nodev1.AddToScheme,
 		policyv1.AddToScheme,
-		policyv1beta1.AddToScheme,
 		rbacv1.AddToScheme,
 		resourcev1.AddToScheme,
 		resourcev1beta1.AddToScheme,
 		resourcev1beta2.AddToScheme,
 		schedulingv1.AddToScheme,
 		storagev1.AddToScheme,
-		storagev1beta1.AddToScheme,
 		storagemigrationv1beta1.AddToScheme,
 		apiextensions.AddToScheme,
 		apiextensionsv1.AddToScheme,
@@ -90,35 +83,16 @@ type Message interface {
 	Unmarshal(data []byte) error
 }
 
-// NewMessage returns an empty value of a built-in kind, if this build knows it in that version.
+// NewMessage returns an empty value of a built-in kind, if this build knows it in that version. Versions
+// with the same fields share the Go type of the newest.
 func NewMessage(kind schema.GroupVersionKind) (Message, bool) {
-	object, err := scheme().New(kind)
+	object, err := scheme().New(versions.Newest(kind))
 	m, ok := object.(Message)
 	return m, ok && err == nil
 }
 
-// promoted reports whether a beta version of a kind became v1 with the same fields. API servers store the
-// beta version for one more release, and never rewrite an object by themselves, but serve only v1.
-func promoted(kind schema.GroupVersionKind) bool {
-	switch kind.GroupVersion() {
-	case batchv1beta1.SchemeGroupVersion, storagev1beta1.SchemeGroupVersion:
-		return true
-	case admissionregistrationv1beta1.SchemeGroupVersion:
-		return strings.Contains(kind.Kind, "AdmissionPolicy")
-	case coordinationv1beta1.SchemeGroupVersion:
-		return kind.Kind == "Lease"
-	case flowcontrolv1beta3.SchemeGroupVersion:
-		return kind.Kind == "FlowSchema"
-	case networkingv1beta1.SchemeGroupVersion:
-		return kind.Kind != "Ingress"
-	case resourcev1beta2.SchemeGroupVersion:
-		return kind.Kind != "DeviceTaintRule"
-	}
-	return false
-}
-
 // asServed converts a stored value to the version that API servers serve.
-func asServed(m Message, kind schema.GroupVersionKind) (Message, error) {
+func asServed(m Message, kind schema.GroupVersionKind) (runtime.Object, error) {
 	if old, ok := m.(*apiextensionsv1beta1.CustomResourceDefinition); ok {
 		hub, crd := &apiextensions.CustomResourceDefinition{}, &apiextensionsv1.CustomResourceDefinition{}
 		scheme().Default(old)
@@ -130,12 +104,8 @@ func asServed(m Message, kind schema.GroupVersionKind) (Message, error) {
 		}
 		m, kind.Version = crd, "v1"
 	}
-	if promoted(kind) {
-		kind.Version = "v1"
-	}
-	m.GetObjectKind().SetGroupVersionKind(kind)
 	fillOnRead(m)
-	return m, nil
+	return versions.Promote(m, kind)
 }
 
 // fillOnRead sets the fields that an API server serves without having stored them.

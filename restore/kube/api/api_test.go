@@ -106,7 +106,7 @@ func TestAtRejects(t *testing.T) {
 	}
 }
 
-func TestOneRequestPerRead(t *testing.T) {
+func TestReadWithoutRetries(t *testing.T) {
 	for _, code := range []int{http.StatusTooManyRequests, http.StatusFound} {
 		var n atomic.Int32
 		c := serveAs(t, authority, serviceName, func(w http.ResponseWriter, _ *http.Request) {
@@ -115,7 +115,7 @@ func TestOneRequestPerRead(t *testing.T) {
 			w.Header().Set("Location", "/elsewhere")
 			http.Error(w, "\x1b[2Jbusy", code)
 		})
-		_, err := c.List(t.Context(), pods, ListOptions{}, nil)
+		_, err := c.WithoutRetries().List(t.Context(), pods, ListOptions{}, nil)
 		if n.Load() != 1 || err == nil || strings.Contains(err.Error(), "\x1b") ||
 			apierrors.IsTooManyRequests(err) != (code == http.StatusTooManyRequests) {
 			t.Errorf("status %d: %d requests, %q", code, n.Load(), err)

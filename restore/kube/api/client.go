@@ -1,5 +1,5 @@
 // Package api is the one client of Kubernetes API servers. It finds a kubeconfig, reads types and objects,
-// and asks for permissions. Reads never accept cached data (resourceVersion=0) and are never retried: an API
+// and asks for permissions. Reads never accept cached data (resourceVersion=0). Retries are bounded: an API
 // server that cannot decrypt a type answers 429 indefinitely. Errors work with apimachinery's api/errors.
 package api
 
@@ -72,6 +72,16 @@ func (c *Client) Kubectl(args ...string) string {
 	return hint.Command{Words: words}.String()
 }
 
+// WithoutRetries returns a client whose reads fail at the first 429, for checks of the server itself.
+func (c *Client) WithoutRetries() *Client {
+	once, direct := *c, *c.http
+	if patient, ok := direct.Transport.(*patientTransport); ok {
+		direct.Transport = patient.next
+	}
+	once.http = &direct
+	return &once
+}
+
 // At returns a client of the one API server at hostPort. The address need not be trustworthy: the certificate
 // must be valid for kubernetes.default.svc, or for the kubeconfig's server. One for the address alone does
 // not count, because kubelets get those from the same authority.
@@ -95,6 +105,9 @@ func (c *Client) At(hostPort string) (*Client, error) {
 			return nil, fmt.Errorf("connect to %s: %w", hostPort, err)
 		}
 	}
+	if _, patient := c.http.Transport.(*patientTransport); patient {
+		return newClient(config, c.origin, &patientTransport{next: either})
+	}
 	return newClient(config, c.origin, either)
 }
 
@@ -114,11 +127,8 @@ func (e eitherName) RoundTrip(req *http.Request) (*http.Response, error) {
 	if _, rejected := errors.AsType[*tls.CertificateVerificationError](err); !rejected {
 		return res, err
 	}
-	if req.GetBody != nil {
-		req = req.Clone(req.Context())
-		if req.Body, err = req.GetBody(); err != nil {
-			return nil, err
-		}
+	if req, err = rewound(req); err != nil {
+		return nil, err
 	}
 	return e[1].RoundTrip(req)
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	_ "k8s.io/client-go/plugin/pkg/client/auth/oidc" // the one auth-provider that kubectl still has
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
@@ -142,7 +143,7 @@ func (o origin) connect() (*Client, error) {
 			"pass --kubeconfig FILE")
 	}
 	config, err := clientcmd.NewNonInteractiveClientConfig(*file, o.context, &clientcmd.ConfigOverrides{},
-		nil).ClientConfig()
+		o.loadingRules()).ClientConfig()
 	if clientcmd.IsEmptyConfig(err) {
 		err = errors.New("no context is selected")
 	}
@@ -150,6 +151,9 @@ func (o origin) connect() (*Client, error) {
 		o.context = ""
 		return nil, fail.New(fail.Usage, fmt.Errorf("kubeconfig %s: %w", o.path, err),
 			(&Client{origin: o}).Kubectl("config", "get-contexts"))
+	}
+	if input.IsPipe(o.path) {
+		config.AuthConfigPersister = unsavedTokens{}
 	}
 	if end := certificateEnd(config); !end.IsZero() && time.Now().After(end) {
 		return nil, fail.Hint(fmt.Errorf("the client certificate of kubeconfig %s expired at %s", o.path,
@@ -166,7 +170,7 @@ func (o origin) client(config *rest.Config) (*Client, error) {
 	if err != nil {
 		return nil, fail.Hint(fmt.Errorf("kubeconfig %s: %w", o.path, err), "pass --kubeconfig FILE")
 	}
-	return newClient(config, o, transport)
+	return newClient(config, o, &patientTransport{next: transport})
 }
 
 // certificateEnd returns when the client certificate expires, or zero. The server would say only 401.

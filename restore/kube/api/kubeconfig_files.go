@@ -21,15 +21,26 @@ func (o origin) loadFiles() (*clientcmdapi.Config, error) {
 		}
 		return clientcmd.Load(text)
 	}
-	rules := &clientcmd.ClientConfigLoadingRules{ExplicitPath: o.path}
-	if list := filepath.SplitList(o.path); o.usual && len(list) > 1 {
-		rules = &clientcmd.ClientConfigLoadingRules{Precedence: list}
-	}
+	rules := o.loadingRules()
 	if err := input.Check(maxKubeconfig, rules.GetLoadingPrecedence()...); err != nil {
 		return nil, err
 	}
 	return rules.Load()
 }
+
+// loadingRules also say where refreshed OIDC tokens are saved. An issuer may accept each refresh token only
+// once, so kubectl needs the new one.
+func (o origin) loadingRules() *clientcmd.ClientConfigLoadingRules {
+	if list := filepath.SplitList(o.path); o.usual && len(list) > 1 {
+		return &clientcmd.ClientConfigLoadingRules{Precedence: list}
+	}
+	return &clientcmd.ClientConfigLoadingRules{ExplicitPath: o.path}
+}
+
+// unsavedTokens is for a kubeconfig that came through a pipe.
+type unsavedTokens struct{}
+
+func (unsavedTokens) Persist(map[string]string) error { return nil }
 
 // filesOfContext returns the certificates, keys and tokens that a context names.
 func filesOfContext(file *clientcmdapi.Config, name string) (paths []string) {
@@ -42,6 +53,9 @@ func filesOfContext(file *clientcmdapi.Config, name string) (paths []string) {
 	}
 	if user := file.AuthInfos[chosen.AuthInfo]; user != nil {
 		paths = append(paths, user.ClientCertificate, user.ClientKey, user.TokenFile)
+		if user.AuthProvider != nil {
+			paths = append(paths, user.AuthProvider.Config["idp-certificate-authority"])
+		}
 	}
 	return paths
 }

@@ -46,11 +46,12 @@ type ListOptions struct {
 }
 
 // List calls each for the objects of a type, and returns the revision of the list, or 0 if the server's is
-// not a number. Errors of each are returned unchanged.
+// not a number. Errors of each are returned unchanged. A list that outlasts its revision continues at a
+// later one.
 func (c *Client) List(ctx context.Context, t kube.Type, o ListOptions,
 	each func(*unstructured.Unstructured) error,
 ) (int64, error) {
-	return c.readPages(ctx, t, o, asJSON, func(body []byte) (metav1.ListMeta, error) {
+	return c.readPages(ctx, t, o, asJSON, func(body []byte, at *cursor) (metav1.ListMeta, error) {
 		var page struct {
 			Metadata metav1.ListMeta   `json:"metadata"`
 			Items    []json.RawMessage `json:"items"`
@@ -60,7 +61,7 @@ func (c *Client) List(ctx context.Context, t kube.Type, o ListOptions,
 		}
 		for _, item := range page.Items {
 			u, err := decodeObject(t, item)
-			if err == nil {
+			if err == nil && at.advance(u.GetNamespace(), u.GetName()) {
 				err = each(u)
 			}
 			if err != nil {
@@ -75,12 +76,15 @@ func (c *Client) List(ctx context.Context, t kube.Type, o ListOptions,
 func (c *Client) ListMeta(ctx context.Context, t kube.Type, o ListOptions,
 	each func(*metav1.PartialObjectMetadata) error,
 ) (int64, error) {
-	return c.readPages(ctx, t, o, asMetadata, func(body []byte) (metav1.ListMeta, error) {
+	return c.readPages(ctx, t, o, asMetadata, func(body []byte, at *cursor) (metav1.ListMeta, error) {
 		var page metav1.PartialObjectMetadataList
 		if err := decodeMessage(body, &page); err != nil {
 			return page.ListMeta, fmt.Errorf("list %s: %w", t, err)
 		}
 		for _, item := range page.Items {
+			if !at.advance(item.Namespace, item.Name) {
+				continue
+			}
 			item.SetGroupVersionKind(kindOf(t))
 			if err := each(&item); err != nil {
 				return page.ListMeta, err
@@ -91,18 +95,23 @@ func (c *Client) ListMeta(ctx context.Context, t kube.Type, o ListOptions,
 }
 
 func (c *Client) readPages(ctx context.Context, t kube.Type, o ListOptions, accept string,
-	page func([]byte) (metav1.ListMeta, error),
+	page func([]byte, *cursor) (metav1.ListMeta, error),
 ) (int64, error) {
 	query := url.Values{"labelSelector": {o.Labels}, "fieldSelector": {o.Fields}}
 	if !o.Unpaged {
 		query.Set("limit", strconv.Itoa(cmp.Or(o.Limit, pageSize)))
 	}
+	var at cursor
 	for {
 		body, err := c.fetch(ctx, pathOf(t, o.Namespace)+"?"+query.Encode(), accept, maxResponse)
+		if token, ok := at.resume(err); ok {
+			query.Set("continue", token)
+			continue
+		}
 		if err != nil {
 			return 0, fmt.Errorf("list %s: %w", t, err)
 		}
-		meta, err := page(body)
+		meta, err := page(body, &at)
 		switch {
 		case err != nil:
 			return 0, err
@@ -168,6 +177,7 @@ func statusError(code int, body []byte) error {
 			false).ErrStatus
 		status.Message = fmt.Sprintf("%d %s: %.200s", code, http.StatusText(code), bytes.TrimSpace(body))
 	}
+	status.Code = cmp.Or(status.Code, int32(code))
 	status.Message = term.Clean(fmt.Sprintf("%.1000s", status.Message))
 	return &apierrors.StatusError{ErrStatus: status}
 }

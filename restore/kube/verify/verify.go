@@ -94,8 +94,8 @@ func Run(ctx context.Context, o Options) (last *Result, err error) {
 	c := &checker{
 		Options: o,
 		servers: servers.New(servers.Options{
-			Client: o.Client, Backup: backup, Etcd: o.Etcd, Revision: r.Revision, NewRevision: r.NewRevision,
-			Restored: r.Time, Addresses: o.APIServers,
+			Client: o.Client.WithoutRetries(), Backup: backup, Etcd: o.Etcd, Revision: r.Revision,
+			NewRevision: r.NewRevision, Restored: r.Time, Addresses: o.APIServers,
 		}),
 		comparer: drift.New(drift.Options{
 			Client: o.Client, Backup: backup, Revision: r.Revision, NewRevision: r.NewRevision,

@@ -10,7 +10,6 @@ import (
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
-	"k8s.io/apimachinery/pkg/runtime"
 )
 
 const (
@@ -22,11 +21,14 @@ const (
 
 var errInvalid = errors.New("truncated or invalid fields")
 
+// A Message is a value of a built-in type, or a part of one.
+type Message interface{ Unmarshal(data []byte) error }
+
 // Protobuf checks a message that is about to be decoded into a built-in type.
-func Protobuf(message []byte, into runtime.Object) error { return shapeOf(into).checkMessage(message) }
+func Protobuf(message []byte, into Message) error { return shapeOf(into).checkMessage(message) }
 
 // JSON checks a document that is about to be decoded. into is nil for a custom resource.
-func JSON(text []byte, into runtime.Object) error {
+func JSON(text []byte, into Message) error {
 	if err := checkNesting(text); err != nil || into == nil {
 		return err
 	}

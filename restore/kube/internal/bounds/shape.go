@@ -37,7 +37,7 @@ var (
 	}
 )
 
-func shapeOf(o runtime.Object) *shape {
+func shapeOf(o Message) *shape {
 	shapesMu.Lock()
 	defer shapesMu.Unlock()
 	return shapeOfType(reflect.TypeOf(o))
