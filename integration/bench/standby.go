@@ -36,6 +36,10 @@ func (b *bench) measureStandby(filled *rig, mb int) {
 	b.took(r.backUp())
 	master := r.startMaster(b, "20s")
 	d, began, first := r.updateOnce(b)
+	at := newWriter(b, r.etcd).put()
+	r.writeFor(b, 5*time.Second)
+	d.Stop()
+	r.compactEtcd(b, at) // a large database has no other proofs
 	status := first
 	for limit := time.Now().Add(standbyWait); status.ProvenRevision == first.ProvenRevision; {
 		if d.Stop(); time.Now().After(limit) { // it would rest for minutes after the download

@@ -26,8 +26,8 @@ const (
 var errHashTimeout = errors.New("timed out while computing the hash")
 
 // compareHashes asks the voters of each cluster for their hash, and reports whether the answers hold a
-// comparison.
-func (l *looker) compareHashes(ctx context.Context) bool {
+// comparison, and whether it is that of a compaction.
+func (l *looker) compareHashes(ctx context.Context) (hashed, kept bool) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(max(l.options.HashTimeout, 0), defaultHashTimeout))
 	defer cancel()
 	clusters := map[uint64][]*asked{}
@@ -42,26 +42,31 @@ func (l *looker) compareHashes(ctx context.Context) bool {
 			clusters[s.ClusterID] = append(clusters[s.ClusterID], s)
 		}
 	}
+	if l.options.Harmless && l.hasLargeVoter() {
+		for _, voters := range clusters {
+			l.compareKept(ctx, voters)
+		}
+		return true, true
+	}
 	if at := l.options.Compaction; at > 0 {
 		complete, equal := readKeptHashes(ctx, clusters, at)
 		if complete && equal {
-			return true
+			return true, true
 		}
 		if equal { // but some are missing
 			for _, s := range l.all {
 				s.Hash = nil
 			}
 			if !l.options.Hash {
-				return false
+				return false, false
 			}
 		}
 	}
 	l.computeHashes(ctx, clusters)
-	return true
+	return true, false
 }
 
-// readKeptHashes asks for the hashes of a past compaction. Since 3.5.5, a member keeps those of its last ten
-// until it restarts, and refuses other compacted revisions (server/v3 storage/mvcc/hash.go, HashByRev).
+// readKeptHashes asks for the hashes of a past compaction.
 func readKeptHashes(ctx context.Context, clusters map[uint64][]*asked, at int64) (complete, equal bool) {
 	complete, equal = len(clusters) > 0, true
 	for _, voters := range clusters {

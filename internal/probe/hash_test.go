@@ -3,10 +3,7 @@ package probe
 import (
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"reflect"
-	"regexp"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -67,31 +64,6 @@ func TestConfirmationTimesOut(t *testing.T) {
 	}
 }
 
-var computedMetric = regexp.MustCompile(`\netcd_mvcc_hash_rev_duration_seconds_count (\d+)`)
-
-// computedHashes returns how many hashes each member has computed on request.
-func computedHashes(t *testing.T, c *lab.Cluster) (counts string) {
-	t.Helper()
-	for _, endpoint := range c.Endpoints() {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, endpoint+"/metrics", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		page, err := io.ReadAll(resp.Body)
-		_ = resp.Body.Close()
-		count := computedMetric.FindSubmatch(page)
-		if err != nil || count == nil {
-			t.Fatalf("%s does not count its hashes: %v", endpoint, err)
-		}
-		counts += string(count[1]) + " "
-	}
-	return counts
-}
-
 // compactTwice returns the revision of the first compaction, once its hashes were compared.
 func compactTwice(t *testing.T, c *lab.Cluster, a Access) (first int64) {
 	t.Helper()
@@ -106,14 +78,14 @@ func compactTwice(t *testing.T, c *lab.Cluster, a Access) (first int64) {
 			t.Fatal(err)
 		}
 		lab.Eventually(t, 20*time.Second, "the schedule sees the compaction", func() error {
-			schedule.Observe(look(t, 20*time.Second, a, Options{Metrics: true}), time.Now())
+			schedule.Observe(look(t, 20*time.Second, a, Options{Metrics: true}))
 			if schedule.newest != put.Header.Revision || schedule.voters != len(c.Members) {
 				return fmt.Errorf("%+v", schedule)
 			}
 			return nil
 		})
 	}
-	first = schedule.Next(time.Now(), 1).Compaction
+	first = schedule.Next().Compaction
 	lab.Eventually(t, 20*time.Second, "the kept hashes are compared", func() error {
 		v := look(t, 20*time.Second, a, Options{Compaction: first})
 		for _, a := range v.Answers {
@@ -135,15 +107,15 @@ func TestKeptHashes(t *testing.T) {
 			c := start(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})
 			a := Access{Endpoints: c.Endpoints(), Timeout: lab.Busy(5 * time.Second)}
 			first := compactTwice(t, c, a)
-			if counts := computedHashes(t, c); counts != "0 0 0 " {
-				t.Errorf("hashes computed for a past compaction: %s", counts)
+			if counts := c.ComputedHashes(t); counts != 0 {
+				t.Errorf("hashes computed for a past compaction: %d", counts)
 			}
 			c.Stop(2)
 			c.Restart(t, 2)
 			c.WaitHealthy(t)
 			v := look(t, 20*time.Second, a, Options{Compaction: first})
-			if counts := computedHashes(t, c); v.Hashed || v.Answers[0].Hash != nil || counts != "0 0 0 " {
-				t.Errorf("after a restart: computed %s, got %s", counts, text(v))
+			if counts := c.ComputedHashes(t); v.Hashed || v.Answers[0].Hash != nil || counts != 0 {
+				t.Errorf("after a restart: computed %d, got %s", counts, text(v))
 			}
 			v = look(t, 20*time.Second, a, Options{Compaction: first, Hash: true})
 			if h := v.Answers[2].Hash; !v.Hashed || h == nil || h.Revision <= first {

@@ -17,6 +17,11 @@ type Options struct {
 	// Hash asks the voters in turn for their HashKV at one revision. Each reads its whole database for that,
 	// about a second per GB, and applies no write meanwhile. Repeated surveys use a [HashSchedule].
 	Hash bool
+	// Harmless rules out new hashes unless every voter [Answer.HashesQuickly]. The hashes that the voters
+	// have kept of a compaction are read instead, even without Hash. It needs Metrics.
+	Harmless bool
+	// Unkept is a compaction that Harmless must not ask for while it is the newest, or 0.
+	Unkept int64
 	// Compaction is the revision of a past compaction, or 0. The hashes that the voters have kept of it are
 	// compared first, which costs nothing. If all are equal, none is computed. If they differ, new ones are
 	// computed even without Hash.
@@ -65,8 +70,9 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 		_ = wait.Sleep(ctx, handover)
 	}
 	l.askAgain(ctx)
-	if o.Hash || o.Compaction > 0 {
-		v.Hashed = l.compareHashes(ctx)
+	if o.Hash || o.Compaction > 0 || o.Harmless && l.hasLargeVoter() {
+		v.Hashed, v.Kept = l.compareHashes(ctx)
+		v.Unkept = l.unkept
 	}
 	if err := context.Cause(ctx); err != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return nil, err
@@ -75,6 +81,7 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 		v.Answers = append(v.Answers, s.Answer)
 	}
 	v.correctNamed()
+	v.dateHashes()
 	if o.Peers {
 		v.dialPeers(ctx, a)
 	}
@@ -106,6 +113,7 @@ type looker struct {
 	tried   map[string]*asked
 	all     []*asked
 	pending int
+	unkept  int64
 }
 
 func (l *looker) startAsking(ctx context.Context, e endpoint.Endpoint, named uint64) *asked {

@@ -24,6 +24,8 @@ type Metrics struct {
 	LeaderChanges float64
 	Quota         int64 // bytes
 	Compacted     int64 // the revision before which history is removed; 0: unknown
+	Compactions   Compactions
+	Keys          int64
 	Started       time.Time
 	// Peers are the members that it has connections with.
 	Peers map[uint64]bool
@@ -78,12 +80,12 @@ func (h Histogram) Since(before Histogram) Histogram {
 
 // knownMetrics are prefixes of the metric families that are parsed. There are hundreds of others, and a
 // parsed page takes many times its size.
-var knownMetrics = []string{
+var knownMetrics = append([]string{
 	"etcd_server_has_leader", "etcd_server_leader_changes_seen_total", "etcd_server_quota_backend_bytes",
 	"etcd_mvcc_db_total_size_in_bytes", "etcd_disk_wal_fsync_duration_seconds",
 	"etcd_debugging_mvcc_compact_revision", "etcd_disk_backend_commit_duration_seconds",
-	"etcd_network_active_peers", "process_start_time_seconds",
-}
+	"etcd_network_active_peers", "process_start_time_seconds", "etcd_debugging_mvcc_keys_total",
+}, compactionMetrics...)
 
 // Bounds of what is parsed.
 const (
@@ -121,6 +123,8 @@ func parseMetrics(r io.Reader) *Metrics {
 		LeaderChanges: valueOf(families["etcd_server_leader_changes_seen_total"]),
 		Quota:         gauge("etcd_server_quota_backend_bytes"),
 		Compacted:     gauge("etcd_debugging_mvcc_compact_revision"),
+		Compactions:   compactionsOf(families),
+		Keys:          gauge("etcd_debugging_mvcc_keys_total"),
 		Peers:         map[uint64]bool{},
 	}
 	for _, peer := range families["etcd_network_active_peers"].GetMetric() {

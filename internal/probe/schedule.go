@@ -1,64 +1,44 @@
 package probe
 
-import (
-	"cmp"
-	"time"
-)
+import "cmp"
 
-const (
-	// restRate is how many bytes of a database earn a second between two computed hashes. A member hashes
-	// about 1 GB a second, so its writes wait for about a thousandth of the time.
-	restRate = 1e6
-	// The alert EtcdDataNotCompared reports an hour without a comparison, or ten minutes without a first one.
-	// Kubernetes compacts every five minutes, so its first comparison needs no computed hash either.
-	restMax      = 45 * time.Minute
-	firstRestMax = 7 * time.Minute
-)
-
-// HashSchedule chooses how repeated surveys compare the members' data, so that writes are rarely delayed. It
+// HashSchedule chooses how repeated surveys compare the members' data, without delaying writes. It
 // prefers the hashes that members keep of their compactions. The zero value is ready for use.
 type HashSchedule struct {
 	// The newest compaction may still be running, and asking for it would then compute a hash.
 	newest, previous int64
 	// covered is the revision up to which a kept hash says nothing new.
-	covered  int64
-	since    time.Time // of the last comparison, or of the first survey
-	compared bool
-	size     int64 // of the largest database
-	voters   int   // that answered
+	covered int64
+	voters  int // that answered
+	// settled counts each voter's requests for compactions that had ended at the last survey. Two more may
+	// have overlapped, which leaves the later one, unkept, without a hash.
+	settled map[uint64]uint64
+	unkept  int64
 }
 
-// Next returns the Hash and Compaction of the next survey; neither is set if nothing can be compared yet.
-// factor multiplies the rest between computed hashes, for a caller that leaves most of them to another.
-func (s *HashSchedule) Next(now time.Time, factor int) (o Options) {
+// Next returns the options of the next survey that compares. None is set if nothing can be compared yet.
+func (s *HashSchedule) Next() Options {
 	if s.voters < 2 {
-		return o
+		return Options{}
 	}
-	if s.previous > s.covered {
+	o := Options{Hash: true, Harmless: true, Unkept: s.unkept}
+	if s.previous > s.covered || s.unkept == s.newest && s.previous == s.covered {
 		o.Compaction = s.previous
 	}
-	limit := firstRestMax
-	if s.compared {
-		limit = restMax
-	}
-	rested := now.Sub(s.since).Seconds()
-	o.Hash = rested < 0 || rested >= min(float64(factor)*float64(s.size)/restRate, limit.Seconds())
 	return o
 }
 
 // Observe takes note of a survey. It finds compactions only in one with metrics.
-func (s *HashSchedule) Observe(v *View, now time.Time) {
-	if v.Hashed || s.since.IsZero() {
-		s.since, s.compared = now, v.Hashed
-	}
-	var size, compacted, highest int64
+func (s *HashSchedule) Observe(v *View) {
+	s.noteOverlaps(v)
+	var compacted, highest int64
 	var first *Hash
 	voters, cluster := map[uint64]bool{}, v.Agreed().ClusterID
 	for _, a := range v.Answers {
 		if a.Err != nil || a.Learner || a.ClusterID != cluster {
 			continue
 		}
-		voters[a.MemberID], size = true, max(size, a.DBInUse)
+		voters[a.MemberID] = true
 		if m := a.Metrics; m != nil && m.Compacted > 0 {
 			compacted, highest = min(cmp.Or(compacted, m.Compacted), m.Compacted), max(highest, m.Compacted)
 		}
@@ -70,11 +50,29 @@ func (s *HashSchedule) Observe(v *View, now time.Time) {
 			s.covered = max(s.covered, h.Revision)
 		}
 	}
-	s.voters, s.size = len(voters), size
+	s.voters = len(voters)
 	switch {
 	case compacted > s.newest:
 		s.previous, s.newest = s.newest, compacted
 	case highest > 0 && highest < s.previous: // the cluster was restored
 		s.previous, s.newest, s.covered = 0, compacted, 0
 	}
+}
+
+func (s *HashSchedule) noteOverlaps(v *View) {
+	s.unkept = cmp.Or(v.Unkept, s.unkept)
+	settled := map[uint64]uint64{}
+	for _, a := range v.Answers {
+		if a.Err != nil || a.Metrics == nil {
+			continue
+		}
+		c := a.Metrics.Compactions
+		if before, ok := s.settled[a.MemberID]; ok && c.Requested > before+1 {
+			s.unkept = a.Metrics.Compacted
+		}
+		if settled[a.MemberID] = c.Requested; c.Begun > c.Finished && c.Requested > 0 {
+			settled[a.MemberID]--
+		}
+	}
+	s.settled = settled
 }

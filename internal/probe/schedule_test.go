@@ -2,7 +2,6 @@ package probe
 
 import (
 	"testing"
-	"time"
 )
 
 // surveyed returns a view of voters of this size, compacted at a revision.
@@ -25,43 +24,34 @@ func (v *View) withSums(revision int64, sums ...uint32) *View {
 	return v
 }
 
-// TestScheduleDay counts the comparisons of a day, with a survey every 30 s and a comparison due after five
-// minutes.
-func TestScheduleDay(t *testing.T) {
-	for name, tc := range map[string]struct {
-		voters, factor int
-		size           int64
-		compactEvery   time.Duration
-		kept, computed int
+// TestScheduleOverlaps checks that a compaction is avoided if it may have been requested during another.
+func TestScheduleOverlaps(t *testing.T) {
+	var s HashSchedule
+	for _, step := range []struct {
+		name                string
+		compacted           int64
+		requested, finished uint64
+		found, want         int64
 	}{
-		"Kubernetes":           {3, 1, 8e9, 5 * time.Minute, 287, 0},
-		"small, not compacted": {3, 1, 1e6, 0, 0, 288},
-		"2 GB, not compacted":  {3, 1, 2e9, 0, 0, 43},
-		"8 GB, not compacted":  {3, 1, 8e9, 0, 0, 32},
-		"beside a follower":    {3, 6, 4e8, 0, 0, 36},
-		"one voter":            {1, 1, 1e6, 5 * time.Minute, 0, 0},
+		{"the first survey", 100, 5, 5, 0, 0},
+		{"one more", 200, 6, 6, 0, 0},
+		{"two more", 400, 8, 8, 0, 400},
+		{"one is running", 500, 9, 8, 0, 400},
+		{"one after a running one", 600, 10, 10, 0, 600},
+		{"a member had no hash", 700, 11, 11, 700, 700},
 	} {
-		var s HashSchedule
-		start, due, kept, computed := time.Unix(1e9, 0), time.Duration(0), 0, 0
-		for at := time.Duration(0); at < 24*time.Hour; at += 30 * time.Second {
-			v := surveyed(tc.voters, tc.size, 0)
-			if tc.compactEvery > 0 {
-				v = surveyed(tc.voters, tc.size, int64(1+at/tc.compactEvery))
-			}
-			switch o := s.Next(start.Add(at), tc.factor); {
-			case at < due:
-			case o.Compaction > 0:
-				kept, due = kept+1, at+5*time.Minute
-				v.withSums(o.Compaction, 1, 1, 1)
-			case o.Hash:
-				computed, due = computed+1, at+5*time.Minute
-				v.withSums(1e6, 1, 1, 1)
-			}
-			s.Observe(v, start.Add(at))
+		v := surveyed(3, 8e9, step.compacted)
+		v.Unkept = step.found
+		v.Answers[1].Metrics.Compactions = Compactions{
+			Requested: step.requested, Begun: step.requested, Finished: step.finished,
 		}
-		if kept != tc.kept || computed != tc.computed {
-			t.Errorf("%s: %d kept, %d computed; want %d, %d", name, kept, computed, tc.kept, tc.computed)
+		s.Observe(v)
+		if o := s.Next(); !o.Harmless || o.Unkept != step.want {
+			t.Errorf("%s: got %+v, want to avoid %d", step.name, o, step.want)
 		}
+	}
+	if s.Observe(surveyed(1, 1e6, 800)); s.Next() != (Options{}) {
+		t.Errorf("one voter: got %+v", s.Next())
 	}
 }
 
@@ -91,8 +81,8 @@ func TestScheduleCompactions(t *testing.T) {
 		{"restored", surveyed(3, 0, 50), 0},
 		{"compacted after the restore", surveyed(3, 0, 60), 50},
 	} {
-		s.Observe(step.view, time.Now())
-		if got := s.Next(time.Now(), 1).Compaction; got != step.want {
+		s.Observe(step.view)
+		if got := s.Next().Compaction; got != step.want {
 			t.Errorf("%s: compaction %d, want %d", step.name, got, step.want)
 		}
 	}

@@ -17,6 +17,11 @@ type View struct {
 	Shown []*x509.Certificate
 	// Hashed reports whether hashes were asked for. The answer of a member without one has the reason.
 	Hashed bool
+	// Kept reports that the hashes are those of a compaction. They were computed at HashedAt or before.
+	Kept     bool
+	HashedAt time.Time
+	// Unkept is a compaction of which a member unexpectedly had no hash, for [Options.Unkept]; or 0.
+	Unkept int64
 }
 
 // Answer is what one endpoint said, or why it said nothing. Unknown fields have their zero value.

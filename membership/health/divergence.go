@@ -42,13 +42,18 @@ func (j *judge) hashes() {
 	if len(groups) > 1 {
 		unknown = append(unknown, "members are compacted at different revisions")
 	}
-	if len(unknown) > 0 {
-		j.add(Info, HashUnknown, 0, draft{
-			Text:     "the data of some members could not be compared",
-			Evidence: strings.Join(unknown, "; "),
-			Next:     hint.F("allow more time: {steward health --timeout 1m}"),
-		})
+	if len(unknown) == 0 {
+		return
 	}
+	f := draft{
+		Text: "the data of some members could not be compared", Evidence: strings.Join(unknown, "; "),
+		Next: hint.F("allow more time: {steward health --fresh-hash --timeout 10m}"),
+	}
+	if j.View.Kept {
+		f.Text = "data not compared on all members: a new hash of this database would delay writes"
+		f.Next = hint.F("wait for a compaction, or stall each member in turn for about a second per GB: {steward health --fresh-hash}")
+	}
+	j.add(Info, HashUnknown, 0, f)
 }
 
 // differentData names who has which hash, the most common one first. If none is the most common, all members
@@ -67,11 +72,15 @@ func (j *judge) differentData(revision, compact int64, sums map[uint32][]*probe.
 			}
 		}
 	}
+	next := j.diverged(odd...)
+	if j.View.Kept {
+		next = steps(hint.F("compare the present data: {steward health --fresh-hash}"), next)
+	}
 	j.add(Critical, Divergence, 0, draft{
 		Text: "members hold different data at one revision",
 		Evidence: fmt.Sprintf("at revision %d, compacted at %d: %s", revision, compact,
 			strings.Join(evidence, ", ")),
-		Next: j.diverged(odd...),
+		Next: next,
 	})
 }
 

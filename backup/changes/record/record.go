@@ -120,6 +120,7 @@ type Recorder struct {
 	prove  chan struct{}
 	reach  func(context.Context) (*member, error)
 	choose func(backlog) method
+	unkept int64 // as in probe.Options; only the goroutine of the proofs uses it
 
 	interrupted atomic.Bool // a problem was logged, and no event has come since
 }
@@ -157,7 +158,8 @@ func (r *Recorder) Status() (s Status) {
 	return s
 }
 
-// Prove asks for a proof soon: a member's HashKV of a recorded revision.
+// Prove asks for a proof soon: a member's HashKV of a recorded revision. If computing one would delay the
+// member's writes by more than about 50 ms, it is that of a compaction, or there is none.
 func (r *Recorder) Prove() {
 	select {
 	case r.prove <- struct{}{}:

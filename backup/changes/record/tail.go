@@ -70,6 +70,7 @@ type tail struct {
 	length, last    int64
 	since           time.Time // when the first event in buf came
 	leases          []int64   // of events since leases were last read; bounded by leasesMax
+	keys            keySpan
 
 	check   fingerprint // what the revision must be when the watch passes it; zero: nothing to check
 	sum     hash.Hash
@@ -99,7 +100,7 @@ func (t *tail) rollback() {
 
 // restart moves the end of the log, behind a gap or at the start. What was recorded must have been sealed.
 func (t *tail) restart(have object.Revision) error {
-	t.have, t.unmarked = have, time.Time{}
+	t.have, t.unmarked, t.keys = have, time.Time{}, keySpan{}
 	t.main, t.open = have, false
 	return t.reset()
 }
@@ -166,6 +167,7 @@ func (t *tail) addEvent(ev revision.Record, lease int64, now time.Time) error {
 		t.first, t.since = t.main, now
 	}
 	t.partial++
+	t.keys.addEvent(ev)
 	if lease != 0 && len(t.leases) < leasesMax {
 		t.leases = append(t.leases, lease)
 	}

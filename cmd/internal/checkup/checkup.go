@@ -37,11 +37,10 @@ type Checkup struct {
 
 // Options choose what is examined in addition to the members' status.
 type Options struct {
-	Hash  bool // compare the members' data
 	Store bool // read the state of the backups
 	Peers bool // test the members' peer ports
 
-	Compaction int64 // as in [probe.Options]
+	Compare probe.Options // how the members' data are compared, if at all
 }
 
 // Examine asks the members, the store and this machine's stewardd, all at once.
@@ -54,9 +53,9 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 		wg.Go(func() { in.Backup = k.backupWithin(ctx, k.backup) })
 		wg.Go(func() { in.Copies = k.copies(ctx) })
 	}
-	v, err := probe.Look(ctx, k.Access, probe.Options{
-		Hash: o.Hash, Compaction: o.Compaction, Metrics: true, Peers: o.Peers,
-	})
+	look := o.Compare
+	look.Metrics, look.Peers = true, o.Peers
+	v, err := probe.Look(ctx, k.Access, look)
 	wg.Wait()
 	if err != nil {
 		return in, err
@@ -111,16 +110,17 @@ func NewWatch(k *Checkup) *Watch { return &Watch{Checkup: k, history: health.New
 
 // Next examines the cluster once more.
 func (w *Watch) Next(ctx context.Context) (health.Input, error) {
-	o := Options{Hash: w.hashed == nil, Store: time.Since(w.storeAt) >= storeEvery}
-	if !o.Hash && time.Since(w.hashedAt) >= hashEvery {
-		next := w.hashes.Next(time.Now(), 1)
-		o.Hash, o.Compaction = next.Hash, next.Compaction
+	o := Options{Store: time.Since(w.storeAt) >= storeEvery}
+	if w.hashed == nil {
+		o.Compare = probe.Options{Hash: true, Harmless: true}
+	} else if time.Since(w.hashedAt) >= hashEvery {
+		o.Compare = w.hashes.Next()
 	}
 	in, err := w.Examine(ctx, o)
 	if err != nil {
 		return in, err
 	}
-	if w.hashes.Observe(in.View, time.Now()); in.View.Hashed {
+	if w.hashes.Observe(in.View); in.View.Hashed {
 		w.hashed, w.hashedAt = in.View, time.Now()
 	} else {
 		keepHashes(in.View, w.hashed)
@@ -140,7 +140,7 @@ func (w *Watch) Next(ctx context.Context) (health.Input, error) {
 
 // keepHashes copies the hashes of an earlier view: they remain what these members had at one revision.
 func keepHashes(v, earlier *probe.View) {
-	v.Hashed = true
+	v.Hashed, v.Kept, v.HashedAt = true, earlier.Kept, earlier.HashedAt
 	for i := range v.Answers {
 		a := &v.Answers[i]
 		if b := earlier.ByID(a.MemberID); a.Err == nil && b != nil && b.ClusterID == a.ClusterID {

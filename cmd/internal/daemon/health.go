@@ -2,7 +2,9 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/repo/marks"
@@ -98,7 +100,7 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	if loop.Err() != nil {
 		return // an interrupted survey shows nothing
 	}
-	if w.hashes.Observe(v, time.Now()); v.Hashed {
+	if w.hashes.Observe(v); v.Hashed && !awaitsCompaction(v) {
 		w.compared = time.Now()
 	}
 	in := health.Input{Now: time.Now(), View: v, History: w.state.history, Certificates: w.certificates()}
@@ -119,6 +121,13 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	}
 }
 
+// awaitsCompaction reports whether the next survey should compare again. Compactions and comparisons can have
+// the same interval.
+func awaitsCompaction(v *probe.View) bool {
+	return slices.ContainsFunc(v.Answers,
+		func(a probe.Answer) bool { return errors.Is(a.HashErr, probe.ErrCompacting) })
+}
+
 // comparison returns how this daemon compares the members' data now, if at all. It does so at every interval
 // if the leader is on this host or unknown, else rarely.
 func (w *watcher) comparison(now time.Time) probe.Options {
@@ -133,7 +142,7 @@ func (w *watcher) comparison(now time.Time) probe.Options {
 	if since := now.Sub(w.compared); since >= 0 && since < time.Duration(factor)*w.compare {
 		return probe.Options{}
 	}
-	return w.hashes.Next(now, factor)
+	return w.hashes.Next()
 }
 
 // leadsHere reports whether the leader is or may be on this host: also if it is unknown, or if no member is

@@ -98,6 +98,9 @@ func (h *healthState) withHashes(v *probe.View, found []health.Finding) []health
 	if v.Hashed {
 		c := &hashing{at: v.At, equal: true, found: ofKind(found, health.Divergence)}
 		c.equal = len(c.found) == 0
+		if v.Kept {
+			c.at = v.HashedAt
+		}
 		h.unknown = ofKind(found, health.HashUnknown)
 		some, all := compared(v)
 		switch {
@@ -119,18 +122,11 @@ func (h *healthState) withHashes(v *probe.View, found []health.Finding) []health
 // compared reports whether the data of at least two members were compared, and whether those of all voters
 // were.
 func compared(v *probe.View) (some, all bool) {
-	type state struct{ revision, compact int64 }
-	n, most := map[state]int{}, 0
-	agreed, voters := v.Agreed(), 0
-	for _, m := range agreed.Members {
-		if m.Learner || m.Name == "" {
-			continue
-		}
-		voters++
-		if a := v.ByID(m.ID); a != nil && a.ClusterID == agreed.ClusterID && a.Hash != nil {
-			p := state{a.Hash.Revision, a.Hash.Compact}
-			n[p]++
-			most = max(most, n[p])
+	most, _ := v.Compared()
+	voters := 0
+	for _, m := range v.Agreed().Members {
+		if !m.Learner && m.Name != "" {
+			voters++
 		}
 	}
 	return most > 1, most > 1 && most == voters

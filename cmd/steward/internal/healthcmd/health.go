@@ -14,11 +14,15 @@ import (
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
 
-type healthOptions struct{ watch bool }
+type healthOptions struct{ watch, freshHash bool }
+
+// freshHashTimeout replaces the default of --timeout, in which members cannot hash several GB.
+const freshHashTimeout = 2 * time.Minute
 
 // Health returns `steward health`.
 func Health() *command.Spec {
@@ -27,12 +31,14 @@ func Health() *command.Spec {
 		Name: "health", Summary: "show what is wrong with the cluster and its backups, and how to fix it",
 		Help: `Asks every known member and the store, for at most --timeout (5s by default). Each finding has its
 severity, the evidence, and the next command to type. Exits with 3 if a finding is worse than info.`,
-		Details: `docs/reference/checks.md explains the findings. The members' data is compared (HashKV at one
-revision), which takes longer for a large database. Exits with 1 if no member answers, and with 4 if the
-endpoints belong to different clusters.`,
-		Examples: []string{"steward health", "steward health --timeout 1m -o json", "steward health --watch"},
+		Details: `docs/reference/checks.md explains the findings. Members with more than about 35 MB are compared
+by the hashes of a recent compaction, which delays no write. --fresh-hash compares the present data, and waits
+for 2m by default. Exits with 1 if no member answers, and with 4 if the endpoints belong to different
+clusters.`,
+		Examples: []string{"steward health", "steward health --fresh-hash -o json", "steward health --watch"},
 		Flags: []*command.Flag{
 			command.Bool(&o.watch, "watch", "show a live screen, with the findings that need a history").Alias("w"),
+			command.Bool(&o.freshHash, "fresh-hash", "hash all data now, stalling each member's writes for about 1s per GB"),
 		},
 		Uses: command.Store | command.Etcd,
 		Run:  o.run,
@@ -45,6 +51,8 @@ func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
 		return s.Usage("--watch and -o %s are mutually exclusive", s.Flags.Output)
 	case o.watch && s.Given(&s.Flags.Timeout):
 		return s.Usage("--watch and --timeout are mutually exclusive")
+	case o.watch && o.freshHash:
+		return s.Usage("--watch and --fresh-hash are mutually exclusive")
 	case o.watch && !term.IsTerminal(s.Stdout):
 		return fail.New(fail.Usage, errors.New("--watch needs a terminal"),
 			hint.F("without one, repeat: {steward health -o json}"))
@@ -56,9 +64,7 @@ func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
 	if o.watch {
 		return watchHealth(ctx, s, k)
 	}
-	survey, cancel := s.SurveyContext(ctx)
-	defer cancel()
-	in, err := k.Examine(survey, checkup.Options{Hash: true, Store: true, Peers: true})
+	in, err := o.examineOnce(ctx, s, k)
 	if err != nil {
 		return err
 	}
@@ -73,6 +79,20 @@ func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
 		return nil
 	}
 	return command.Wanting(r.Findings[0].Next, "%s", tally(r.Findings))
+}
+
+func (o *healthOptions) examineOnce(ctx context.Context, s *command.Session, k *checkup.Checkup,
+) (health.Input, error) {
+	var cancel context.CancelFunc
+	if o.freshHash && !s.Given(&s.Flags.Timeout) {
+		ctx, cancel = context.WithTimeout(ctx, freshHashTimeout)
+	} else {
+		ctx, cancel = s.SurveyContext(ctx)
+	}
+	defer cancel()
+	return k.Examine(ctx, checkup.Options{Store: true, Peers: true, Compare: probe.Options{
+		Hash: true, Harmless: !o.freshHash, HashTimeout: max(freshHashTimeout, s.Flags.Timeout),
+	}})
 }
 
 func newCheckup(s *command.Session) (*checkup.Checkup, error) {
@@ -113,6 +133,7 @@ type healthReport struct {
 	Verdict   health.Severity     `json:"verdict"` // the worst severity
 	State     screen.ClusterState `json:"state"`
 	Members   []screen.MemberRow  `json:"members"`
+	Compared  *comparison         `json:"compared,omitempty"`
 	Backup    *backupReport       `json:"backup"`
 	Standby   *health.Standby     `json:"standby,omitempty"`
 	Findings  []health.Finding    `json:"findings"`
@@ -138,7 +159,7 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 	findings := c.CompleteFindings(health.Judge(in))
 	r := healthReport{
 		Time: in.Now.UTC().Truncate(time.Millisecond), Cluster: cluster, Verdict: health.Worst(findings),
-		State: screen.StateOf(in.View), Members: screen.MemberRows(in.View),
+		State: screen.StateOf(in.View), Members: screen.MemberRows(in.View), Compared: comparisonOf(in.View),
 		Findings: append([]health.Finding{}, findings...), Standby: in.Standby,
 	}
 	if id := in.View.Agreed().ClusterID; id != 0 {
@@ -178,6 +199,10 @@ func (r healthReport) printState(p *term.Page, now time.Time) {
 		}
 		p.Line("")
 		p.Table(t)
+	}
+	if r.Compared != nil {
+		p.Line("")
+		r.Compared.printAge(p, now)
 	}
 	if r.Backup != nil {
 		p.Line("")

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fail"
+)
+
+// TestHealthOfLargeCluster checks that only --fresh-hash makes large members compute a hash, and that a
+// diverged one is found after a compaction.
+func TestHealthOfLargeCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts etcd")
+	}
+	c := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
+	c.FillLarge(t)
+	put, err := c.Client(t).Put(t.Context(), "key", "the original")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Diverge(t, (c.Leader(t)+1)%3, "the original")
+	says := func(command string, texts ...string) (code fail.Code) {
+		lab.Eventually(t, time.Minute, command, func() error {
+			var out strings.Builder
+			code = run(append(strings.Fields(command), "--endpoints", c.Endpoint(0)), strings.NewReader(""), &out, &out)
+			for _, text := range texts {
+				if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), text) {
+					return errors.New(text + " not in: " + out.String())
+				}
+			}
+			t.Log(out.String())
+			return nil
+		})
+		return code
+	}
+	says("health", "data not compared", "never compacted", "steward health --fresh-hash")
+	_, err = c.Client(t).Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical())
+	if err != nil {
+		t.Fatal(err)
+	}
+	code := says("health", "[divergence]", "Data of 3 members compared as of a compaction")
+	if n := c.ComputedHashes(t); n != 0 || code != fail.Wanting {
+		t.Errorf("%d hashes computed, exit code %d", n, code)
+	}
+	if _, err := c.Client(t).Put(t.Context(), "newer", "1"); err != nil {
+		t.Fatal(err)
+	}
+	c.WaitHealthy(t)
+	says("health --fresh-hash -o json", `"divergence"`, `"fresh": true`)
+	if n := c.ComputedHashes(t); n < 3 {
+		t.Errorf("%d hashes computed with --fresh-hash", n)
+	}
+}
