@@ -21,7 +21,7 @@ var untypedAdvice = map[health.Kind]string{
 	"leader-differs":      passes,
 	"term-differs":        passes,
 	"lag":                 passes,
-	health.HashUnknown:    "takes a database that is not hashed in 5 seconds",
+	health.HashUnknown:    "takes a large database: TestHealthOfLargeCluster",
 	"force-new-cluster":   "takes an etcd that this machine starts",
 	"kit-none":            "takes a master: TestMachinesKit",
 	"keys-unpinned":       "takes a master: TestSetupRepairs",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -10,15 +11,25 @@ import (
 	"syscall"
 	"time"
 
-	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/backup/changes/record"
+	"etcd-steward/backup/changes/record/recordtest"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/snapshot"
+	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/probe"
 )
 
 // stalls measures the slowest write while a member is asked for hashes, at -mb and four times as much.
 func (b *bench) stalls() {
-	r := b.startEmpty()
+	r := &rig{dir: b.TempDir(), etcd: lab.StartEtcd(b, lab.EtcdOptions{
+		UnsafeNoFsync: true,
+		ExtraArgs:     []string{"--quota-backend-bytes=34359738368", "--compaction-sleep-interval=1ms"},
+	})}
+	r.newIdentity(b)
 	defer r.etcd.Stop(0)
 	r.fill(b, 0, b.mb, false)
 	b.measureStalls(r, b.mb)
@@ -73,6 +84,27 @@ func (b *bench) measureStalls(r *rig, mb int) {
 		what: fmt.Sprintf("`steward health --fresh-hash` at %d MB: longest time without a write", mb), target: "none",
 		value: r.longestPause(b, health(true, "--fresh-hash")), format: "%.1f s", ok: true,
 	})
+}
+
+// startProver starts a recorder with a store of its own, which takes a proof only on request.
+func (r *rig) startProver(b *bench) *recordtest.Recorder {
+	st, err := store.Open(b.Context(), store.Config{URL: "file://" + b.TempDir()})
+	if err != nil {
+		b.Fatalf("%v", err)
+	}
+	rp, err := repo.Open(b.Context(), st, "bench")
+	to, keyErr := envelope.ParseRecipients([]string{r.recipient})
+	if err = errors.Join(err, keyErr); err != nil {
+		b.Fatalf("%v", err)
+	}
+	rec, err := recordtest.Start(record.Options{
+		Repo: rp, Recipients: to, SpoolDir: b.TempDir(),
+		Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: r.etcd.Endpoints()}},
+	})
+	if err != nil {
+		b.Fatalf("%v", err)
+	}
+	return rec
 }
 
 // longestPause returns the most seconds between two successful writes. Unlike a writer's, they may time out.

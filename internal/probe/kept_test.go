@@ -115,12 +115,12 @@ func TestHarmlessWhileCompacting(t *testing.T) {
 
 func TestDoubtNewest(t *testing.T) {
 	for want, change := range map[string]func(*Answer){
-		"<nil>": func(*Answer) {},
+		"<nil>":           func(*Answer) {},
 		"3.4.37 keeps no": func(a *Answer) { a.Version = "3.4.37" },
-		"3.5.4 keeps no": func(a *Answer) { a.Version = "3.5.4" },
-		"metrics": func(a *Answer) { a.Metrics = nil },
+		"3.5.4 keeps no":  func(a *Answer) { a.Version = "3.5.4" },
+		"metrics":         func(a *Answer) { a.Metrics = nil },
 		"from the leader": func(a *Answer) { a.Metrics.Compactions.Replaced = true },
-		"may overlap": func(a *Answer) { a.Metrics.Compactions.Took = 50 * time.Minute },
+		"may overlap":     func(a *Answer) { a.Metrics.Compactions.Took = 50 * time.Minute },
 	} {
 		a := &Answer{Version: "3.5.7", Metrics: &Metrics{
 			Compacted: 9, Started: time.Unix(0, 0),

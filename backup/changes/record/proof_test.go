@@ -81,7 +81,7 @@ func TestNoProofWithoutKeys(t *testing.T) {
 	var keys keySpan
 	for i, step := range []struct {
 		created int64 // 0: a deletion
-		usable bool // a compaction at the deletion
+		usable  bool  // a compaction at the deletion
 	}{{10, false}, {0, false}, {12, false}, {13, false}, {5, true}, {15, true}} {
 		value, _ := proto.Marshal(&mvccpb.KeyValue{Key: []byte("k"), CreateRevision: step.created})
 		ev := revision.Record{Revision: object.Revision(10 + i), Tombstone: step.created == 0, Value: value}
