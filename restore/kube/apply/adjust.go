@@ -20,7 +20,7 @@ import (
 func (p *planner) adjustAll(ctx context.Context) error {
 	items := p.With(undecided)
 	slices.SortFunc(items, func(a, b *Item) int { return prepare.Compare(a.Object, b.Object) })
-	p.scaled = p.findScaled(items)
+	p.scaled = p.findScaled(p.Items)
 	for _, it := range items {
 		if err := p.adjustItem(ctx, it); err != nil {
 			return err
@@ -31,11 +31,17 @@ func (p *planner) adjustAll(ctx context.Context) error {
 		case it.live == nil:
 			it.Action = Created
 			it.addNotes(prepare.Remarks(it.stored)...)
+			p.requireBeforeOwners(it)
 		case p.sameContent(it.live, it.want):
 			it.Action, it.Unvalidated = Unchanged, false
+		case it.ifMissing:
+			p.keepExisting(it)
 		default:
 			it.Action, it.Unvalidated = Changed, false
 		}
+	}
+	for _, it := range p.With(Blocked) {
+		p.requireBeforeOwners(it)
 	}
 	return nil
 }
@@ -53,12 +59,15 @@ func (p *Plan) findScaled(items []*Item) map[kube.Ref]bool {
 	return scaled
 }
 
-func replicasOf(u *object) int64 {
+// fieldsOf returns the fields of an object, which may be nil.
+func fieldsOf(u *object) tree.Map {
 	if u == nil {
-		return 0
+		return nil
 	}
-	return tree.Map(u.Object).Int("spec.replicas")
+	return u.Object
 }
+
+func replicasOf(u *object) int64 { return fieldsOf(u).Int("spec.replicas") }
 
 func (p *planner) adjustItem(ctx context.Context, it *Item) error {
 	// An autoscaler does not act on a workload without replicas.
@@ -66,7 +75,12 @@ func (p *planner) adjustItem(ctx context.Context, it *Item) error {
 		prepare.Carry(it.want, it.live, "spec", "replicas")
 		it.addNotes("spec.replicas is left to its autoscaler")
 	}
+	p.adjustStatus(it)
 	switch it.Object.Type() {
+	case snapshots.String():
+		return p.adjustSnapshot(ctx, it)
+	case snapshotContents.String():
+		p.adjustContent(it)
 	case "secrets":
 		return p.adjustToken(ctx, it)
 	case "services":
@@ -201,6 +215,9 @@ func (p *planner) checkTwin(volume *object) error {
 
 // adjustClaim reserves the volume that a claim had, or explains why it cannot have it.
 func (p *planner) adjustClaim(ctx context.Context, it *Item) error {
+	if it.ifMissing && it.live != nil && prepare.Text(it.live, "status.phase") != "Lost" {
+		return nil
+	}
 	ref := volumeOf(it)
 	if ref.Name == "" || prepare.Text(it.live, "status.phase") == "Bound" &&
 		prepare.Text(it.live, "spec.volumeName") == ref.Name {
@@ -246,8 +263,8 @@ func (p *planner) reserveVolume(it *Item, claim prepare.Claim) {
 	}
 	if volume.live == nil {
 		volume.stored = claim.StoredVolume
-	} else if p.sameContent(volume.live, volume.want) {
-		volume.stored = nil
+	} else if volume.ifMissing || p.sameContent(volume.live, volume.want) {
+		volume.stored, volume.want, volume.ifMissing = nil, want, false
 	}
 	if p.Into != "" {
 		p.warnAbout(it, "takes volume "+ref.Name+", which the original claim then cannot have back")

@@ -10,10 +10,12 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
@@ -28,11 +30,25 @@ type object = unstructured.Unstructured
 // ErrNoObjects is returned if the query selects nothing in the backup.
 var ErrNoObjects = errors.New("no objects selected")
 
+// A NotFoundError is ErrNoObjects for one of the queries.
+type NotFoundError struct{ Query kube.Query }
+
+func (e *NotFoundError) Error() string { return ErrNoObjects.Error() }
+func (e *NotFoundError) Unwrap() error { return ErrNoObjects }
+
 // Options say which objects come back, and how.
 type Options struct {
 	Backup *kube.Reader
 	Client *api.Client
 	Query  kube.Query
+	// More selects further objects by name, with the namespace and selector of Query.
+	More []kube.Query
+	// OnlyMissing leaves all existing objects as they are. A selected namespace then stands for its contents.
+	OnlyMissing bool
+	// KeepStatus gives created custom resources the status that they had.
+	KeepStatus bool
+	// Patience is how long Execute retries writes whose webhook comes back with the plan.
+	Patience time.Duration
 	// Into replaces the namespace of the query.
 	Into string
 	// Force overwrites and removes fields that were set after the restore point.
@@ -46,7 +62,16 @@ type Options struct {
 	ShowSecrets bool
 	// Command returns the command line of `steward kube apply` or `history` for one object of the backup.
 	Command func(verb string, ref kube.Ref) string
+	// PutCommand, if set, returns the command line that copies a key from the backup into etcd.
+	PutCommand func(key string) string
+	// Before, if set, returns advice that leads to the revision before a namespace's or CRD's deletion.
+	Before func(ref kube.Ref) string
+	// Progress, if set, is told what Execute waits for.
+	Progress func(text string)
 }
+
+// Queries returns Query and More.
+func (o Options) Queries() []kube.Query { return append([]kube.Query{o.Query}, o.More...) }
 
 // WholeNamespace reports whether all objects of one namespace are selected.
 func (o Options) WholeNamespace() bool {
@@ -68,11 +93,23 @@ const (
 	Pending   Action = "pending" // the execution ended before the write was confirmed
 )
 
+// An Outcome is what has become of an object that is left out. It is empty for one that needs no check.
+type Outcome string
+
+// The outcomes. Wait turns Awaited into Recreated or Missing.
+const (
+	Exists    Outcome = "exists"
+	Awaited   Outcome = "awaited"
+	Recreated Outcome = "recreated"
+	Missing   Outcome = "missing"
+)
+
 // An Item is one object of a plan. Its texts are bounded and safe to print.
 type Item struct {
-	Object kube.Ref `json:"object"`
-	Action Action   `json:"action"`
-	Reason string   `json:"reason,omitempty"`
+	Object  kube.Ref `json:"object"`
+	Action  Action   `json:"action"`
+	Reason  string   `json:"reason,omitempty"`
+	Outcome Outcome  `json:"outcome,omitempty"`
 	// Fields lead from the live object to that of the backup.
 	Fields []diff.Field `json:"fields,omitempty"`
 	Notes  []string     `json:"notes,omitempty"`
@@ -82,28 +119,50 @@ type Item struct {
 	// Routine reports that the object is left out as most of its type are.
 	Routine bool `json:"-"`
 
+	origin
 	of kube.Type
-	// stored is nil for a live volume that is only reserved for a claim.
+	// stored is nil for an object that cannot be read, and for a live volume that is only reserved.
 	stored, want, live, written *object
 	// needs are the items without which this one must not be written.
 	needs []*Item
 	// classic items are written by create or update, because server-side apply cannot do it.
 	classic bool
+	// ifMissing items never replace a live object. withStatus items get their stored status.
+	ifMissing, withStatus bool
+	// postponed is why the write has to be tried again.
+	postponed string
+	// unowned items lack a reference to an owner that may still appear.
+	unowned bool
 }
 
 // A Plan lists objects in the order in which they are written.
 type Plan struct {
 	Items []*Item `json:"objects"`
-	// Warnings concern the data of volumes, and are to be shown first.
+	// Warnings concern data that does not come back, and are to be shown first.
 	Warnings []string `json:"warnings,omitempty"`
 
 	Options `json:"-"`
 	served  *api.Discovery
+	index   map[kube.Ref]*Item
+	// byUID has the items by their UID in the backup, and owned all objects of the backup that have owners.
+	byUID map[types.UID]*Item
+	owned map[kube.Ref]bool
+	// waited is the part of Patience that Execute has used.
+	waited time.Duration
 }
 
 // With returns the items that have one of the actions.
 func (p *Plan) With(actions ...Action) []*Item {
-	return slices.DeleteFunc(slices.Clone(p.Items), func(it *Item) bool { return !it.hasAction(actions...) })
+	return p.where(func(it *Item) bool { return it.hasAction(actions...) })
+}
+
+// WithOutcome returns the left-out items that have one of the outcomes.
+func (p *Plan) WithOutcome(outcomes ...Outcome) []*Item {
+	return p.where(func(it *Item) bool { return slices.Contains(outcomes, it.Outcome) })
+}
+
+func (p *Plan) where(keep func(*Item) bool) []*Item {
+	return slices.DeleteFunc(slices.Clone(p.Items), func(it *Item) bool { return !keep(it) })
 }
 
 func (it *Item) hasAction(actions ...Action) bool { return slices.Contains(actions, it.Action) }
@@ -114,7 +173,9 @@ func (it *Item) decide(a Action, reason, next string) {
 
 func (it *Item) addNotes(notes ...string) {
 	for _, n := range notes {
-		it.Notes = append(it.Notes, printable(n))
+		if n = printable(n); !slices.Contains(it.Notes, n) {
+			it.Notes = append(it.Notes, n)
+		}
 	}
 }
 

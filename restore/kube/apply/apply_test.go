@@ -18,9 +18,9 @@ import (
 // readItems returns what a backup alone decides.
 func readItems(t *testing.T, s *kubetest.Store, q kube.Query) []*Item {
 	t.Helper()
-	p := &planner{index: map[kube.Ref]*Item{}, Plan: &Plan{Options: Options{
+	p := newPlanner(Options{
 		Backup: s.Reader(t.Context()), Query: q, Command: func(string, kube.Ref) string { return "" },
-	}}}
+	})
 	if err := p.readSelection(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestForgedObjectsAreBlocked(t *testing.T) {
 }
 
 func TestOperatorsObjectsComeBackOnlyByName(t *testing.T) {
-	s := kubetest.New(kubetest.System, `{apiVersion: v1, kind: Secret, metadata: {name: a, namespace: shop,
+	s := kubetest.New(kubetest.System, `{apiVersion: v1, kind: Pod, metadata: {name: a, namespace: shop,
   ownerReferences: [{apiVersion: example.com/v1, kind: Widget, name: w, controller: true}]}}`)
 	if it := readItems(t, s, kube.Query{Namespace: "shop"})[0]; it.Action != LeftOut || it.Routine {
 		t.Errorf("with its namespace: %+v", it)

@@ -32,6 +32,9 @@ func (p *Plan) dryRun(ctx context.Context) error {
 			return other != it && strings.Contains(err.Error(), strconv.Quote(other.Object.Name)+" not found")
 		}):
 			it.Unvalidated = true // such as a pod without its service account
+		case it.live == nil && p.awaitsWebhook(err):
+			it.Unvalidated = true
+			it.addNotes("is written once its webhook answers")
 		case it.live != nil && isImmutable(err) && prepare.IsReplaceable(it.Object):
 			it.decide(Blocked, p.rejectionText(it, err), p.kubectl("delete", it.Object))
 			it.addNotes("cannot be changed in place: delete it, then apply again")

@@ -3,77 +3,147 @@ package apply
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
+	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/internal/owners"
 )
 
-// establishTime is how long API servers may take to serve a new CRD.
-const establishTime = 2 * time.Minute
+// How long API servers may take to serve a new CRD, and their admission to see another new object.
+const establishTime, admissionTime = 2 * time.Minute, 10 * time.Second
 
-// Execute writes the objects that are to be created or changed, and records the outcome in their items.
-// Unless the plan is partial, it stops at the first object that fails.
+// Execute writes the objects that are to be created or changed, and records the outcome in their items. A
+// rejected object holds back only those that need it. Unless the plan is partial, it is also an error.
 func (p *Plan) Execute(ctx context.Context) (err error) {
-	stages := map[int][]*Item{}
-	for _, it := range p.With(Created, Changed) {
-		stage := 2 * prepare.Stage(it.Object)
-		if it.hasType(services) && len(prepare.Addresses(it.want)) < len(prepare.Addresses(it.stored)) {
-			stage++ // its new address could be one that another Service wants back
-		}
-		stages[stage] = append(stages[stage], it)
-	}
-	for _, stage := range slices.Sorted(maps.Keys(stages)) {
-		if err == nil {
-			deadline := time.Now().Add(establishTime)
-			err = forEach(ctx, stages[stage], func(ctx context.Context, it *Item) error {
-				return p.executeItem(ctx, it, deadline)
-			})
-		}
+	isQuota := func(it *Item) bool { return it.Object.Is("", "resourcequotas") }
+	writes := p.With(Created, Changed)
+	if err = p.writePatiently(ctx, slices.DeleteFunc(slices.Clone(writes), isQuota)); err == nil {
+		err = p.writePatiently(ctx, slices.DeleteFunc(writes, func(it *Item) bool { return !isQuota(it) }))
 	}
 	for _, it := range p.With(Created, Changed) {
 		if it.written == nil {
-			it.decide(Pending, "", "")
+			it.decide(Pending, it.postponed, "")
 		}
 	}
-	done := p.With(Created, Changed, Unchanged)
+	done := append(p.With(Created, Changed, Unchanged), p.WithOutcome(Exists)...)
 	if err != nil {
 		// The next plan lacks the namespaces, CRDs and volumes that exist. Owners may still be missing.
 		done = slices.DeleteFunc(done, func(it *Item) bool {
 			return it.stored != nil && len(it.stored.GetOwnerReferences()) > 0
 		})
 	}
-	return cmp.Or(err, forEach(ctx, done, p.handBack))
+	err = cmp.Or(err, p.retryPostponed(ctx, done, func(items []*Item) error {
+		return forEach(ctx, items, p.handBack)
+	}))
+	for _, it := range done {
+		if it.postponed != "" {
+			it.addNotes(notHandedBack + it.postponed)
+		}
+	}
+	if failed := p.With(Failed); err == nil && len(failed) > 0 && !p.Partial {
+		return fmt.Errorf("apply %s: %s", failed[0].Object, failed[0].Reason)
+	}
+	return err
 }
 
-func (p *Plan) executeItem(ctx context.Context, it *Item, deadline time.Time) error {
+// stage returns an item's place in the order of writes.
+func (it *Item) stage() int {
+	switch {
+	case it.hasType(services) && it.want != nil &&
+		len(prepare.Addresses(it.want)) < len(prepare.Addresses(it.stored)):
+		return 2*prepare.Stage(it.Object) + 1 // its new address could be one that another Service wants back
+	case it.of.Custom && !it.of.Namespaced &&
+		slices.ContainsFunc(it.needs, func(o *Item) bool { return owners.HoldsData(o.Object) }):
+		return 2*prepare.Stage(kube.Ref{Resource: claims.Resource}) + 1
+	}
+	return 2 * prepare.Stage(it.Object)
+}
+
+func (p *Plan) writePatiently(ctx context.Context, items []*Item) error {
+	err := p.retryPostponed(ctx, items, func(items []*Item) error { return p.writeStages(ctx, items) })
+	for _, it := range items {
+		if it.postponed != "" && err == nil {
+			it.decide(Failed, it.postponed, converge.Env{Kubectl: p.Client.Kubectl}.ListWebhooks())
+		}
+	}
+	return err
+}
+
+// retryPostponed calls try again with the items that it has postponed: at least once, and until the plan's
+// patience has run out.
+func (p *Plan) retryPostponed(ctx context.Context, items []*Item, try func([]*Item) error) error {
+	err := try(items)
+	began, before := time.Now(), p.waited
+	for pause := pollInterval; err == nil; pause = min(2*pause, maxPollInterval) {
+		items = slices.DeleteFunc(slices.Clone(items), func(it *Item) bool { return it.postponed == "" })
+		p.waited = before + time.Since(began)
+		if len(items) == 0 || pause > pollInterval && p.waited >= p.Patience {
+			break
+		}
+		if pause == pollInterval && p.Progress != nil {
+			p.Progress(fmt.Sprintf("waiting to write %s: %s: %s", term.Counted(len(items), "object", "objects"),
+				items[0].Object, printable(items[0].postponed)))
+		}
+		if err = wait.Sleep(ctx, min(pause, p.Patience-p.waited)); err == nil {
+			err = try(items)
+		}
+	}
+	return err
+}
+
+func (p *Plan) writeStages(ctx context.Context, items []*Item) error {
+	stages := map[int][]*Item{}
+	for _, it := range items {
+		stages[it.stage()] = append(stages[it.stage()], it)
+	}
+	for _, stage := range slices.Sorted(maps.Keys(stages)) {
+		began := time.Now()
+		if err := forEach(ctx, stages[stage], func(ctx context.Context, it *Item) error {
+			return p.executeItem(ctx, it, began)
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Plan) executeItem(ctx context.Context, it *Item, began time.Time) (err error) {
+	it.postponed = ""
 	if reason := it.unmetNeed(); reason != "" {
 		it.decide(Failed, reason, "")
 		return nil
 	}
-	written, err := p.sendItem(ctx, it, nil)
-	for it.of.Custom && apierrors.IsNotFound(err) && time.Now().Before(deadline) {
+	if i := slices.IndexFunc(it.needs, func(o *Item) bool { return o.postponed != "" }); i >= 0 {
+		it.postponed = "needs " + it.needs[i].Object.String()
+		return nil
+	}
+	for err = p.writeItem(ctx, it); it.isTooEarly(err, time.Since(began)); {
 		if err = wait.Sleep(ctx, pollInterval); err == nil {
-			written, err = p.sendItem(ctx, it, nil)
+			err = p.writeItem(ctx, it)
 		}
 	}
 	switch {
 	case err == nil:
-		it.written, it.Unvalidated = written, false
-		p.noteOverridden(it, written)
+		return nil
+	case p.awaitsWebhook(err):
+		it.postponed = p.rejectionText(it, err)
 		return nil
 	case isRejection(err):
-		if it.decide(Failed, p.rejectionText(it, err), ""); p.Partial {
+		it.decide(Failed, p.rejectionText(it, err), "")
+		// Workloads would start unprotected.
+		if p.Partial || !it.Object.Is("networking.k8s.io", "networkpolicies") {
 			return nil
 		}
 		err = errors.New(it.Reason)
@@ -81,86 +151,49 @@ func (p *Plan) executeItem(ctx context.Context, it *Item, deadline time.Time) er
 	return fmt.Errorf("apply %s: %w", it.Object, err)
 }
 
-// handBack returns an object to the field managers and owners that it had. An unchanged object that steward
-// still manages is from an interrupted execution.
-func (p *Plan) handBack(ctx context.Context, it *Item) (err error) {
-	now := it.written
-	if now == nil && prepare.ManagedBy(it.live, manager) {
-		now = it.live
-	}
-	if now == nil || it.stored == nil {
-		return nil
-	}
-	uid := now.GetUID()
-	var owners []metav1.OwnerReference
-	if it.Action != Changed && uid != it.stored.GetUID() {
-		if owners, err = p.findOwners(ctx, it); err != nil {
+// writeItem sends what remains to be sent of an object and its status.
+func (p *Plan) writeItem(ctx context.Context, it *Item) error {
+	if it.written == nil {
+		written, err := p.sendItem(ctx, it, nil)
+		if err != nil {
 			return err
 		}
+		it.written, it.Unvalidated = written, false
+		p.noteOverridden(it, written)
 	}
-	for range maxAttempts {
-		if err = p.patchOwnership(ctx, it, now, owners); !apierrors.IsConflict(err) {
-			break
+	if it.withStatus {
+		written, err := p.writeStatus(ctx, it, it.written)
+		if err != nil {
+			return fmt.Errorf("created without its status: %w", err)
 		}
-		latest, err := p.getLive(ctx, it.of, it.Object)
-		if now = latest; now == nil || now.GetUID() != uid {
-			return err
-		}
+		it.written, it.withStatus = written, false
 	}
-	if isRejection(err) {
-		it.addNotes("its field managers and owners were not restored: " + p.rejectionText(it, err))
-		return nil
-	}
-	return err
+	return nil
 }
 
-func (p *Plan) patchOwnership(ctx context.Context, it *Item, now *object,
-	owners []metav1.OwnerReference,
-) error {
-	send := func(field string, value any) error {
-		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
-			"resourceVersion": now.GetResourceVersion(), field: value,
-		}})
-		if err == nil {
-			now, err = p.Client.Resource(it.of, it.Object.Namespace).Patch(ctx, it.Object.Name,
-				types.MergePatchType, patch, metav1.PatchOptions{FieldManager: manager})
-		}
-		return err
+// isTooEarly reports whether the server may not have noticed an item's CRD or class yet.
+func (it *Item) isTooEarly(err error, elapsed time.Duration) bool {
+	if apierrors.IsNotFound(err) {
+		return it.of.Custom && it.written == nil && elapsed < establishTime
 	}
-	if len(owners) > 0 && len(now.GetOwnerReferences()) == 0 {
-		if err := send("ownerReferences", owners); err != nil {
-			return err
-		}
-	}
-	return send("managedFields", prepare.Managers(it.stored, now, manager))
+	return apierrors.IsForbidden(err) && elapsed < admissionTime &&
+		slices.ContainsFunc(it.needs, func(o *Item) bool {
+			return o.of.Group != "" && strings.Contains(err.Error(), o.of.Kind)
+		})
 }
 
-// findOwners returns those of an object's former owners that exist, with their present UIDs.
-func (p *Plan) findOwners(ctx context.Context, it *Item) (found []metav1.OwnerReference, err error) {
-	for _, ref := range it.stored.GetOwnerReferences() {
-		kind := schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind).GroupKind()
-		t, known := p.served.FindKind(kind.Group, kind.Kind)
-		if !known { // its CRD may have come with this plan
-			if i := slices.IndexFunc(p.Items, func(o *Item) bool {
-				return o.of.Group == kind.Group && o.of.Kind == kind.Kind
-			}); i >= 0 {
-				t.Type, known = p.Items[i].of, true
-			}
-		}
-		var owner *object
-		// A copy does not belong to the cluster-scoped owner of the original.
-		if known && (t.Namespaced && it.of.Namespaced || !t.Namespaced && p.Into == "") {
-			owner, err = p.getLive(ctx, t.Type, t.Ref(it.Object.Namespace, ref.Name))
-			if err != nil && !isRejection(err) {
-				return nil, err
-			}
-		}
-		if owner == nil || owner.GetDeletionTimestamp() != nil {
-			it.addNotes("is no longer owned by " + ref.Kind + " " + ref.Name)
-			continue
-		}
-		ref.UID, ref.APIVersion = owner.GetUID(), owner.GetAPIVersion()
-		found = append(found, ref)
+var webhookService = regexp.MustCompile(`"https://([^./"]+)\.([^./"]+)\.svc[:/?"]`)
+
+// awaitsWebhook reports whether an error is from an unreachable webhook that the plan may bring back. One
+// that is called by a URL could be served by any workload.
+func (p *Plan) awaitsWebhook(err error) bool {
+	if !isRejection(err) ||
+		converge.FailedWebhook(err.Error()) == "" && !strings.Contains(err.Error(), "conversion webhook for ") {
+		return false
 	}
-	return found, nil
+	service := webhookService.FindStringSubmatch(err.Error())
+	return slices.ContainsFunc(p.Items, func(it *Item) bool {
+		serves := it.hasType(services) || it.Object.Group == "apps" || it.Object.Is("", "pods")
+		return serves && (service == nil && it.replaced || service != nil && it.Object.Namespace == service[2])
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"etcd-steward/internal/fail"
@@ -16,6 +17,7 @@ import (
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply/prepare"
 	"etcd-steward/restore/kube/converge"
+	"etcd-steward/restore/kube/internal/versions"
 )
 
 // undecided is the action of an item that has not been compared with the cluster yet.
@@ -24,8 +26,13 @@ const undecided Action = ""
 // A planner holds what is needed only while a plan is made.
 type planner struct {
 	*Plan
-	index map[kube.Ref]*Item
-	// spare are namespaces, CRDs and volumes of the backup. They join the plan if the cluster lacks them.
+	// notFound is reported late, because a deletion in progress may explain it.
+	notFound error
+	// relatives are the objects of the backup that have owners, selected or not.
+	relatives map[types.UID]relative
+	// deleting are the namespaces and CRDs that were being deleted at the restore point.
+	deleting []kube.Ref
+	// spare are cluster-scoped objects of the backup. They join the plan if the cluster lacks them.
 	spare    map[kube.Ref]*Item
 	pointing []kube.Ref
 	// scaled are the targets of autoscalers, and holders the Services by their addresses.
@@ -37,7 +44,12 @@ type planner struct {
 	extra []api.Access
 
 	mu   sync.Mutex
-	seen map[kube.Ref]sighting
+	seen map[request]sighting
+}
+
+type request struct {
+	kube.Ref
+	version string
 }
 
 // A sighting is the answer to a request for one object.
@@ -56,34 +68,54 @@ func NewPlan(ctx context.Context, o Options) (_ *Plan, err error) {
 	if err := o.Client.CheckCluster(ctx, o.Backup.ClusterUID()); err != nil {
 		return nil, err
 	}
-	p := &planner{
-		Plan: &Plan{Options: o}, index: map[kube.Ref]*Item{}, spare: map[kube.Ref]*Item{},
-		seen: map[kube.Ref]sighting{}, reserved: map[kube.Ref]bool{},
-	}
+	p := newPlanner(o)
 	if p.served, err = o.Client.Types(ctx); err != nil {
 		return nil, o.Client.Explain(err)
 	}
 	for _, step := range []func(context.Context) error{
-		p.readSelection, p.readSurroundings, p.planNamespaces, p.planTypes, p.readLive, p.adjustAll,
-		p.checkRights, p.dryRun, p.listPointing,
+		p.readSelection, p.readDependents, p.readSurroundings, p.checkDeletions, p.omitFinished,
+		p.planNamespaces, p.settleExisting, p.planClasses, p.planTypes, p.readLive, p.adjustAll,
+		p.checkRights, p.dryRun, p.blockDependents, p.accountForOmitted, p.offerResources, p.listPointing,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, o.Client.Explain(err)
 		}
 	}
-	slices.SortFunc(p.Items, func(a, b *Item) int { return prepare.Compare(a.Object, b.Object) })
+	p.sortItems()
+	return p.Plan, nil
+}
+
+func newPlanner(o Options) *planner {
+	return &planner{
+		Plan: &Plan{
+			Options: o, index: map[kube.Ref]*Item{}, byUID: map[types.UID]*Item{}, owned: map[kube.Ref]bool{},
+		},
+		spare: map[kube.Ref]*Item{}, seen: map[request]sighting{}, reserved: map[kube.Ref]bool{},
+		relatives: map[types.UID]relative{},
+	}
+}
+
+func (p *Plan) sortItems() {
+	slices.SortFunc(p.Items, func(a, b *Item) int {
+		return cmp.Or(cmp.Compare(a.stage(), b.stage()), prepare.Compare(a.Object, b.Object))
+	})
+}
+
+// blockDependents blocks the items that need a blocked one.
+func (p *Plan) blockDependents(context.Context) error {
+	p.sortItems()
 	for _, it := range p.With(Created, Changed) {
 		if reason := it.unmetNeed(); reason != "" {
 			it.decide(Blocked, reason, "")
 		}
 	}
-	return p.Plan, nil
+	return nil
 }
 
 // lookUp reads an object once. A denial is no error yet, so that all missing permissions are named together.
 func (p *planner) lookUp(ctx context.Context, t kube.Type, ref kube.Ref) (s sighting, err error) {
 	p.mu.Lock()
-	s, known := p.seen[ref]
+	s, known := p.seen[request{ref, t.Version}]
 	p.mu.Unlock()
 	if known {
 		return s, nil
@@ -94,7 +126,7 @@ func (p *planner) lookUp(ctx context.Context, t kube.Type, ref kube.Ref) (s sigh
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.seen[ref] = s
+	p.seen[request{ref, t.Version}] = s
 	return s, nil
 }
 
@@ -117,10 +149,6 @@ func (p *planner) planNamespaces(ctx context.Context) error {
 		switch own := p.spare[namespaces.Ref("", cmp.Or(p.Into, p.Query.Namespace))]; {
 		case own == nil:
 			return ErrNoObjects
-		case own.stored != nil && own.stored.GetDeletionTimestamp() != nil && !p.Partial:
-			return fail.Refused(fmt.Errorf("namespace %s was already being deleted at the restore point, "+
-				"so objects are missing", p.Query.Namespace), "choose a revision before the deletion: "+
-				p.Command("history", namespaces.Ref("", p.Query.Namespace)))
 		case p.Into == "":
 			p.addItem(own)
 		}
@@ -193,10 +221,6 @@ func (p *planner) planTypes(ctx context.Context) error {
 			continue
 		}
 		if !it.of.Custom {
-			if !served {
-				it.decide(Blocked, "the cluster does not serve this type in "+it.of.APIVersion(),
-					p.Client.Kubectl("api-resources"))
-			}
 			continue
 		}
 		switch s, err := p.lookUp(ctx, definitions, ref); {
@@ -214,7 +238,34 @@ func (p *planner) planTypes(ctx context.Context) error {
 			}
 		}
 	}
+	for _, it := range p.With(undecided) {
+		if it.of.Custom {
+			continue
+		}
+		s, err := p.lookUpServed(ctx, it.of, it.Object)
+		if err != nil {
+			return err
+		}
+		p.convertBuiltIn(it, s.live != nil)
+	}
 	return nil
+}
+
+func (p *Plan) convertBuiltIn(it *Item, exists bool) {
+	t, _ := p.served.Find(it.of.Group, it.of.Resource)
+	var notes []string
+	var err error
+	if exists && it.hasType(definitions) { // only a new one must have a schema
+		err = versions.ToServed(it.want, t.Versions)
+	} else {
+		notes, err = versions.Convert(it.want, t.Versions)
+	}
+	if err != nil {
+		it.decide(Blocked, err.Error(), p.Client.Kubectl("api-resources"))
+		return
+	}
+	it.of.Version = it.want.GroupVersionKind().Version
+	it.addNotes(notes...)
 }
 
 func (p *Plan) fitVersion(it *Item, crd *object) {

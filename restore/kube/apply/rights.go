@@ -37,6 +37,11 @@ func (p *planner) checkRights(ctx context.Context) error {
 		} else if it.live != nil {
 			verbs = []string{"update", "patch"}
 		}
+		if it.withStatus {
+			status := accessTo(it.Object, "patch")[0]
+			status.Subresource = "status"
+			wanted = append(wanted, status)
+		}
 		granted, err := p.grantedBy(ctx, it)
 		if err != nil {
 			return err

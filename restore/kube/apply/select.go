@@ -6,78 +6,142 @@ import (
 	"fmt"
 
 	"k8s.io/apimachinery/pkg/api/validate/content"
+	"k8s.io/apimachinery/pkg/runtime"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/tree"
 )
+
+// An origin is what the backup says about an item. Only source and revision are known if it is unreadable.
+type origin struct {
+	source               kube.Ref
+	revision, generation int64
+	relative
+	descent                            owners.Dependent
+	named, unreadable, finished, spent bool
+	// replaced reports that this incarnation is gone from the cluster.
+	replaced bool
+}
 
 // readSelection makes an item of every selected object.
 func (p *planner) readSelection(ctx context.Context) error {
-	for o, err := range p.Backup.Objects(ctx, p.Query) {
-		switch {
-		case err != nil:
-			return err
-		case o.Internal():
-		case p.Into != "" && o.Namespace == "":
-			return fail.New(fail.Usage, fmt.Errorf("--into cannot move %s, which is in no namespace", o.Ref),
-				hint.F("to copy a whole namespace: {steward kube apply -n NAMESPACE --into NEW}"))
-		default:
-			p.addItem(p.newItem(o))
+	for _, q := range p.Queries() {
+		found := p.WholeNamespace()
+		for o, err := range p.Backup.Objects(ctx, q) {
+			switch {
+			case err != nil:
+				return err
+			case o.Internal():
+				continue
+			case p.Into != "" && o.Namespace == "":
+				return fail.New(fail.Usage, fmt.Errorf("--into cannot move %s, which is in no namespace", o.Ref),
+					hint.F("to copy a whole namespace: {steward kube apply -n NAMESPACE --into NEW}"))
+			case p.index[p.targetOf(o.Ref)] == nil:
+				p.addItem(p.newItem(o, q.Name != ""))
+			}
+			found = true
 		}
-	}
-	if len(p.Items) == 0 && !p.WholeNamespace() {
-		return ErrNoObjects
+		if !found && p.notFound == nil {
+			p.notFound = &NotFoundError{q}
+		}
 	}
 	return nil
 }
 
 func (p *planner) addItem(it *Item) *Item {
 	p.Items, p.index[it.Object] = append(p.Items, it), it
+	if it.uid != "" {
+		p.byUID[it.uid] = it
+	}
 	return it
 }
 
-// newItem decides what the backup alone can tell. The action of an item that may come back stays empty.
-func (p *planner) newItem(o *kube.Object) *Item {
-	it := &Item{Object: o.Ref, of: p.Backup.TypeOf(o.Ref)}
+// targetOf returns where an object of the backup is written.
+func (p *Plan) targetOf(ref kube.Ref) kube.Ref {
 	switch {
 	case p.Into == "":
-	case o.Namespace != "":
-		it.Object.Namespace = p.Into
-	case it.hasType(namespaces):
-		it.Object.Name = p.Into
+	case ref.Namespace != "":
+		ref.Namespace = p.Into
+	case ref.Is("", "namespaces"):
+		ref.Name = p.Into
 	}
-	named := p.Query.Name != ""
+	return ref
+}
+
+// newItem decides what the backup alone can tell. The action of an item that may come back stays empty.
+func (p *planner) newItem(o *kube.Object, named bool) *Item {
+	it := &Item{Object: p.targetOf(o.Ref), of: p.Backup.TypeOf(o.Ref), ifMissing: p.OnlyMissing}
+	it.source, it.revision, it.named = o.Ref, o.Revision, named
 	if reason := prepare.OmitRef(o.Ref); reason != "" {
 		it.decide(LeftOut, reason, "")
 		it.Routine = !named
 		return it
 	}
+	meta, err := o.Meta()
+	if it.unreadable = err != nil; it.unreadable {
+		it.decide(Blocked, err.Error(), fail.HintOf(err))
+		// The ciphertext is valid only under its own key.
+		if provider, _ := o.Encryption(); provider == "kms" && p.PutCommand != nil && p.Into == "" {
+			it.decide(Blocked, err.Error()+"; write it into etcd unread", p.PutCommand(o.Key))
+		}
+		return it
+	}
+	it.relative, it.generation = newRelative(o.Ref, meta), meta.Generation
+	it.descent = owners.NewDependent(it.Object, meta.Kind, meta)
 	stored, err := o.Decode()
+	if err != nil {
+		// The metadata may show that the object is not needed.
+		fields, _ := runtime.DefaultUnstructuredConverter.ToUnstructured(meta)
+		stored = &object{Object: fields}
+	}
+	if p.omitItem(it, stored) {
+		return it
+	}
+	if err == nil {
+		err = checkIntact(o, it.of)
+	}
 	if err != nil {
 		it.decide(Blocked, err.Error(), fail.HintOf(err))
 		return it
 	}
-	switch reason, ifNamed := prepare.Omit(stored); {
-	case reason == "", ifNamed && (named || !p.Query.Matches(o)):
-		if err := checkIntact(o, it.of); err != nil {
-			it.decide(Blocked, err.Error(), fail.HintOf(err))
-			break
-		}
-		it.stored, it.want = stored, prepare.Clean(stored)
-		it.of.Version = stored.GroupVersionKind().Version
-		if it.Object != o.Ref {
-			it.addNotes(prepare.Rename(it.want, p.Query.Namespace, p.Into)...)
-		}
-	case ifNamed && (o.Is("", "secrets") || o.Is("", "configmaps")):
-		it.decide(LeftOut, reason+", which may generate other data; to keep the old data, apply it first",
-			p.Command("apply", o.Ref))
-	default:
-		it.decide(LeftOut, reason, "")
-		it.Routine = !named && (reason == prepare.Maintained || len(stored.GetOwnerReferences()) > 0)
+	it.stored, it.want = stored, prepare.Clean(stored)
+	it.of.Version = stored.GroupVersionKind().Version
+	if it.Object != o.Ref {
+		it.addNotes(prepare.Rename(it.want, p.Query.Namespace, p.Into)...)
 	}
 	return it
+}
+
+// omitItem applies the rule of owners, and reports whether the item is left out.
+func (p *planner) omitItem(it *Item, stored *object) bool {
+	it.finished, it.spent = owners.Finished(stored), owners.Spent(stored)
+	switch reason, ifNamed := prepare.Omit(stored); {
+	case reason == "":
+		// An operator may have renewed its certificate since.
+		renewable := it.fate == owners.Data && (it.Object.Is("", "secrets") || it.Object.Is("", "configmaps"))
+		it.ifMissing = it.ifMissing || renewable && !it.named
+	case !ifNamed:
+		it.decide(LeftOut, reason, "")
+		it.Routine = !it.named
+	case it.named:
+		it.ifMissing = it.ifMissing || it.finished && !it.of.Custom
+	case it.finished && it.of.Custom && it.fate != owners.Operated: // see omitFinished
+	case it.fate == owners.Recreated && !it.spent && isPaused(p.byUID[it.controller.UID]):
+		it.ifMissing = true
+	default:
+		it.decide(LeftOut, reason, p.Command("apply", it.source))
+		it.Routine = it.fate == owners.Recreated
+	}
+	return it.Action == LeftOut
+}
+
+// isPaused reports whether an item, which may be nil, is a Deployment that creates no ReplicaSet.
+func isPaused(it *Item) bool {
+	return it != nil && it.want != nil && tree.Map(it.want.Object).Bool("spec.paused")
 }
 
 // checkIntact fails unless an object is complete, and would be written where its key says. API servers ignore
@@ -86,13 +150,17 @@ func checkIntact(o *kube.Object, t kube.Type) error {
 	switch {
 	case t.Namespaced != (o.Namespace != ""):
 		return fmt.Errorf("%w: its key does not fit the scope of its type", kube.ErrMalformed)
-	case len(content.IsPathSegmentName(o.Name))+len(content.IsPathSegmentName(o.Namespace)) > 0:
+	case !hasValidName(o.Ref):
 		return fmt.Errorf("%w: its name or namespace is invalid", kube.ErrMalformed)
 	case o.Lossy():
-		return fail.Hint(errors.New("has fields of a newer Kubernetes, which would be lost"),
+		return fail.Hint(errors.New("has fields that this steward does not know, which would be lost"),
 			"install a newer steward")
 	}
 	return nil
+}
+
+func hasValidName(r kube.Ref) bool {
+	return r.Name != "" && len(content.IsPathSegmentName(r.Name))+len(content.IsPathSegmentName(r.Namespace)) == 0
 }
 
 func definitionOf(it *Item) kube.Ref { return definitions.Ref("", it.of.Resource+"."+it.of.Group) }
@@ -106,9 +174,15 @@ func (p *planner) readSurroundings(ctx context.Context) error {
 	needed := map[kube.Ref]bool{namespaces.Ref("", p.Query.Namespace): true}
 	for _, it := range p.With(undecided) {
 		needed[namespaces.Ref("", it.stored.GetNamespace())] = true
-		needed[definitionOf(it)], needed[volumeOf(it)] = true, true
+		needed[definitionOf(it)], needed[volumeOf(it)], needed[contentOf(it)] = true, true, true
+		for _, class := range podClasses {
+			needed[class.of(it)] = true
+		}
 	}
-	q := kube.Query{Types: []kube.Type{namespaces, definitions, volumes}}
+	q := kube.Query{Types: []kube.Type{namespaces, definitions, volumes, snapshotContents}}
+	for _, class := range podClasses {
+		q.Types = append(q.Types, class.Type)
+	}
 	if p.WholeNamespace() {
 		const admission = "admissionregistration.k8s.io"
 		q.Types = append(q.Types, builtIn(rbacGroup, "ClusterRoleBinding", false),
@@ -120,8 +194,9 @@ func (p *planner) readSurroundings(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		p.recordDeletion(o)
 		if needed[o.Ref] {
-			it := p.newItem(o)
+			it := p.newItem(o, true)
 			p.spare[it.Object] = it
 		}
 		if p.WholeNamespace() {

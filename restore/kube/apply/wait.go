@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/diff"
 	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/internal/owners"
 	"etcd-steward/restore/kube/tree"
 )
 
@@ -20,7 +22,8 @@ const pollInterval, maxPollInterval = 250 * time.Millisecond, 4 * time.Second
 
 // Wait waits until all objects of an executed plan have converged in the same round, for at most d. It
 // returns what has not, and reports that to progress after every round. Unchanged objects count too: an
-// interrupted execution may have written them.
+// interrupted execution may have written them. So do the left-out objects that should reappear. The time
+// that Execute has waited is part of d.
 func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]finding.Finding)) (
 	[]finding.Finding, error,
 ) {
@@ -31,7 +34,7 @@ func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]findin
 		w.env.LateBinding[u.GetName()] = prepare.Text(u, "volumeBindingMode") == "WaitForFirstConsumer"
 		return nil
 	})
-	all, deadline := p.With(Created, Changed, Unchanged), time.Now().Add(d)
+	all, deadline := p.With(Created, Changed, Unchanged), time.Now().Add(d-p.waited)
 	items := all
 	for pause := pollInterval; ; pause = min(2*pause, maxPollInterval) {
 		if err := wait.Sleep(ctx, min(pause, time.Until(deadline))); err != nil {
@@ -41,10 +44,17 @@ func (p *Plan) Wait(ctx context.Context, d time.Duration, progress func([]findin
 		if err := forEach(ctx, items, w.checkItem); err != nil {
 			return w.open, err
 		}
+		awaited, err := w.checkOmitted(ctx)
+		if err != nil {
+			return w.open, err
+		}
 		finding.Sort(w.open)
-		switch over := len(w.pending) == 0 || !time.Now().Before(deadline); {
+		switch over := len(w.pending) == 0 && !awaited || !time.Now().Before(deadline); {
 		case over && len(items) == len(all):
-			return w.open, nil
+			for _, it := range p.WithOutcome(Awaited) {
+				it.Outcome = Missing
+			}
+			return w.open, forEach(ctx, p.where(func(it *Item) bool { return it.unowned }), p.attachLate)
 		case over:
 			items, pause = all, pollInterval/2
 		default:
@@ -72,7 +82,8 @@ func (w *waiter) checkItem(ctx context.Context, it *Item) error {
 	switch now, err := w.getLive(ctx, it.of, it.Object); {
 	case err != nil:
 		f.State, f.Component, f.Message, final = finding.Waiting, finding.APIServer, err.Error(), false
-	case now == nil && tree.Map(it.want.Object).Get("spec.ttlSecondsAfterFinished") != nil:
+	case now == nil && fieldsOf(it.want).Get("spec.ttlSecondsAfterFinished") != nil,
+		now != nil && it.finished && owners.Finished(now):
 		return nil
 	case now == nil:
 		f.Reason, f.Message, f.Next = "Deleted", "was deleted again", w.Command("history", it.Object)
@@ -108,7 +119,11 @@ func (w *waiter) judgeItem(ctx context.Context, it *Item, now *object) finding.F
 		return f
 	case prepare.TokenAccount(now) != "" && prepare.Text(now, "data.token") == "":
 		f.Component, f.Message = finding.ControllerManager, "has no token yet"
-	case it.of.Custom && f.Message != "suspended" && tree.Map(it.stored.Object).Condition("Ready").True() &&
+	case it.hasType(snapshots) && it.Action == Created && fieldsOf(now).Get("status") != nil &&
+		!fieldsOf(now).Bool("status.readyToUse"):
+		f.Component = finding.Storage
+		f.Message = cmp.Or(prepare.Text(now, "status.error.message"), "is not ready to use")
+	case it.of.Custom && f.Message != "suspended" && fieldsOf(it.stored).Condition("Ready").True() &&
 		tree.Map(now.Object).Condition("Ready").Status == "":
 		f.Component, f.Message = finding.Controller, "was Ready in the backup; no controller has reported yet"
 	default:

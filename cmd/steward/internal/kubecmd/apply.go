@@ -1,6 +1,7 @@
 package kubecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,6 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
-	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply"
 	"etcd-steward/restore/kube/finding"
@@ -30,19 +30,20 @@ type applyOptions struct {
 func applyCommand() *command.Spec {
 	o := &applyOptions{wait: 5 * time.Minute}
 	return &command.Spec{
-		Name: "apply", Summary: "bring an object or a namespace back, without a restore", Args: "[TYPE/NAME]",
-		Usage: "steward kube apply TYPE/NAME | -n NAMESPACE | -l LABELS [flags]",
+		Name: "apply", Summary: "bring an object or a namespace back, without a restore", Args: "[TYPE] [NAME...]",
+		Usage: "steward kube apply TYPE/NAME... | -n NAMESPACE | -l LABELS [flags]",
 		Help:  "Shows a dry run, asks, and writes through the API server. It deletes no object.",
 		Details: `The dry run shows which objects of the restore point would be created, changed or left out. Without
 a terminal, it prints the command that proceeds. After writing, it waits until the objects have converged;
 --wait 0 does not check. --force-conflicts overwrites and removes fields that were set after the
-restore point.
+restore point. A deleted owner or CRD brings back the objects that went with it. Objects that are left out
+come back if you name them.
 
    steward kube apply -n shop --to-time -1h
    steward kube apply -n shop -l app=web --into shop-copy
 
-After an interruption, the same command finishes the work. Exits with 3 if an object cannot be applied or has
-not converged, and with 4 if it refuses to begin.` + apiDetails + objectDetails,
+After an interruption, the same command finishes the work. Exits with 3 if an object cannot be applied, has
+not reappeared or has not converged, and with 4 if it refuses to begin.` + apiDetails + objectDetails,
 		Examples: []string{"steward kube apply configmap/settings -n shop --to-time -15m"},
 		Flags: slices.Concat(o.selection.flags(command.ChangesSystem), []*command.Flag{
 			command.String(&o.plan.Into, "into", "write the objects into this other `NAMESPACE`"),
@@ -50,6 +51,8 @@ not converged, and with 4 if it refuses to begin.` + apiDetails + objectDetails,
 			command.Bool(&o.plan.Partial, "partial", "apply the others if some objects cannot be applied"),
 			command.Duration(&o.wait, "wait", "wait this `DURATION` for convergence").DefaultText("5m"),
 		}, command.Rare(
+			command.Bool(&o.plan.OnlyMissing, "only-missing", "create missing objects, and change no others"),
+			command.Bool(&o.plan.KeepStatus, "keep-status", "create custom resources with their status"),
 			command.Bool(&o.plan.NewVolumes, "new-volumes", "give claims an empty volume if theirs is unusable"),
 			command.Bool(&o.plan.ResumeCronJobs, "resume-cronjobs", "do not suspend CronJobs that are due"),
 			command.Bool(&o.plan.ShowSecrets, "show-secrets", "show the values of Secrets"),
@@ -78,17 +81,20 @@ type applyRun struct {
 }
 
 func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
-	q, types, err := o.selection.parse(s.Call, s.Arg(0))
-	switch {
-	case err != nil:
+	queries, types, err := o.selection.parseSeveral(s.Call)
+	if err != nil {
 		return err
-	case types == "" && q.Namespace == "" && q.Selector.Empty():
+	}
+	switch q := queries[0]; {
+	case o.plan.OnlyMissing && o.plan.Force:
+		return s.Usage("--only-missing and --force-conflicts are mutually exclusive")
+	case types[0] == "" && q.Namespace == "" && q.Selector.Empty():
 		return s.Usage("nothing selected: pass TYPE/NAME, --namespace or --selector")
 	case o.plan.Into != "" && (q.Namespace == "" || o.plan.Into == q.Namespace):
 		return s.Usage("--into and --namespace must name two different namespaces")
 	}
 	r := &applyRun{call: s.Call, given: o, DryRun: true, shown: map[*apply.Item]string{}}
-	if err := r.makePlan(ctx, s, q, types); err != nil {
+	if err := r.makePlan(ctx, s, queries, types); err != nil {
 		return err
 	}
 	err = r.proceed(ctx)
@@ -98,72 +104,23 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
 	return err
 }
 
-func (r *applyRun) makePlan(ctx context.Context, s *command.Session, q kube.Query, types string) (err error) {
-	o := r.given.plan
-	o.Query, o.Command = q, r.commandFor
-	at, err := r.given.point.Point(s.Call)
-	if err != nil {
-		return err
-	}
-	if o.Client, err = api.Connect(r.given.api); err != nil {
-		return err
-	}
-	if r.given.objects.File.Name == "" {
-		stored, err := s.Silent().Repository(ctx)
-		if err == nil {
-			at, err = r.given.point.ChooseHistory(ctx, s, stored, at)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	objects, err := r.given.objects.openAt(ctx, s, at)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, objects.Close()) }()
-	o.Backup, r.Point = objects.Reader, objects.Point.Resolved()
-	if o.Query.Types, err = resolveTypes(ctx, objects.Reader, objects.Discover, types); err != nil {
-		return err
-	}
-	s.Note("comparing with %s", o.Client.Server())
-	if r.Plan, err = apply.NewPlan(ctx, o); errors.Is(err, apply.ErrNoObjects) {
-		return r.explainAbsence(o)
-	}
-	return err
-}
-
-func (r *applyRun) explainAbsence(o apply.Options) error {
-	q := o.Query
-	ref := kube.Ref{Resource: "namespaces", Name: q.Namespace}
-	switch {
-	case o.WholeNamespace():
-	case q.Name != "" && !q.Types[0].Namespaced:
-		ref = q.Types[0].Ref("", q.Name)
-	case q.Name != "" && q.Namespace != "":
-		ref = q.Types[0].Ref(q.Namespace, q.Name)
-	default:
-		flags := slices.Concat(r.call.Repeat(&r.given.selection.namespace), r.pinnedPoint(), r.sourceFlags())
-		return command.Wanting(hint.F("to list the objects: {steward kube get %s}", flags),
-			"no object matches at revision %d", r.Point.Revision)
-	}
-	return command.Wanting(hint.F("find a --to-revision at which it exists: %s", r.historyOf(ref)),
-		"%s not found at revision %d", ref, r.Point.Revision)
-}
-
 // proceed executes the plan if the user agrees and nothing is in the way.
 func (r *applyRun) proceed(ctx context.Context) error {
 	c := r.call
 	agreed := c.Flags.Yes && !c.Flags.DryRun
-	if len(r.With(apply.LeftOut)) == len(r.Items) {
+	if len(r.With(apply.LeftOut)) == len(r.Items) && (!r.OnlyMissing || len(r.WithOutcome(apply.Exists)) == 0) {
 		return errors.Join(r.printItems(), command.Wanting(
-			hint.F("apply their owners, if any; to print the objects: {steward kube get %s -o yaml}", r.selectedObjects()),
+			hint.F("apply their owners, or select them by name; to print the objects: {steward kube get %s -o yaml}", r.selectedObjects()),
 			"all selected objects are left out"))
 	}
 	next, obstacles := r.findObstacles()
 	if stopped := obstacles != nil && !r.Partial; stopped || !agreed {
 		r.Next = next.String()
-		switch err := r.printItems(); {
+		err := r.printItems()
+		if stopped && len(r.With(apply.Conflict)) > 0 && len(r.With(apply.Created)) > 0 {
+			c.Note("to create only the missing objects: %s", hint.F("{%s --only-missing}", r.commandLine()))
+		}
+		switch {
 		case err != nil:
 			return err
 		case stopped && agreed:
@@ -172,11 +129,11 @@ func (r *applyRun) proceed(ctx context.Context) error {
 			return obstacles
 		case len(r.With(apply.Created, apply.Changed)) == 0:
 			r.Next = ""
-			return obstacles
+			return cmp.Or(obstacles, r.reportMissing(apply.Awaited, apply.Missing))
 		case c.Flags.DryRun || !c.Interactive():
 			r.Next = r.commandLine().String()
 			c.Note("nothing was changed; to proceed: %s", r.Next)
-			return obstacles
+			return cmp.Or(obstacles, r.reportMissing(apply.Missing))
 		}
 		if err := c.Confirm(ctx, "Apply these objects?"); err != nil {
 			return err
@@ -223,9 +180,12 @@ func (r *applyRun) executePlan(ctx context.Context) error {
 
 func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 	wait, n := r.given.wait, len(r.With(apply.Created, apply.Changed, apply.Unchanged))
-	if wait == 0 || n == 0 {
+	if n += len(r.WithOutcome(apply.Awaited, apply.Missing)); wait == 0 || n == 0 {
 		r.call.Note("convergence was not checked")
-		return nil
+		if awaited := len(r.WithOutcome(apply.Awaited)); awaited > 0 {
+			r.call.Note("%s still to reappear", term.Counted(awaited, "left-out object has", "left-out objects have"))
+		}
+		return r.reportMissing(apply.Missing)
 	}
 	var last string
 	r.Findings, err = r.Wait(ctx, wait, func(open []finding.Finding) {
@@ -243,6 +203,19 @@ func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 	if err := r.printConvergence(n); err != nil || *r.Converged {
 		return err
 	}
+	if len(r.WithOutcome(apply.Missing)) == len(r.Findings) {
+		return r.reportMissing(apply.Missing)
+	}
 	return command.Wanting(hint.F("resolve the causes above, then check again: %s", r.commandLine()),
 		"%s not converged", term.Counted(len(r.Findings), "object has", "objects have"))
+}
+
+// reportMissing returns an error if left-out objects have one of the outcomes.
+func (r *applyRun) reportMissing(outcomes ...apply.Outcome) error {
+	n := len(r.WithOutcome(outcomes...))
+	if n == 0 {
+		return nil
+	}
+	return command.Wanting(hint.F("start their controllers or type the commands above, then check again: %s", r.commandLine()),
+		"%s missing", term.Counted(n, "object is", "objects are"))
 }

@@ -13,7 +13,10 @@ import (
 func (r *applyRun) commandLine() hint.Text {
 	o := r.given
 	words := append(r.selectedObjects(), r.call.Repeat(&o.plan.Into, &o.api.Kubeconfig, &o.api.Context,
-		&o.plan.Partial, &o.plan.NewVolumes, &o.plan.ResumeCronJobs, &o.wait)...)
+		&o.plan.Partial, &o.plan.NewVolumes, &o.plan.ResumeCronJobs, &o.plan.KeepStatus, &o.wait)...)
+	if o.plan.OnlyMissing {
+		words = append(words, "--only-missing")
+	}
 	// After the execution, force would overwrite changes that were never shown, such as the user's own fix.
 	if r.DryRun {
 		words = append(words, r.call.Repeat(&o.plan.Force)...)
@@ -40,6 +43,12 @@ func (r *applyRun) commandFor(verb string, ref kube.Ref) string {
 	server := r.call.Repeat(&o.api.Kubeconfig, &o.api.Context)
 	words = slices.Concat(words, r.pinnedPoint(), server, r.sourceFlags())
 	return r.call.Complete(hint.F("{steward kube apply %s}", words)).String()
+}
+
+// putCommand is apply.Options.PutCommand.
+func (r *applyRun) putCommand(key string) string {
+	return r.call.Complete(hint.F("{steward keys get %s --print-value-only %s %s} | {etcdctl put %[1]s}",
+		term.Clean(key), r.pinnedPoint(), r.keyFlags())).String()
 }
 
 func (r *applyRun) historyOf(ref kube.Ref) hint.Text {
@@ -70,7 +79,13 @@ func (r *applyRun) pinnedPoint() []string {
 
 // sourceFlags repeats those flags that lead to the backup which Call.Complete does not add.
 func (r *applyRun) sourceFlags() []string {
+	o := &r.given.objects
+	return append(r.keyFlags(), r.call.Repeat(&o.Prefix, &o.EncryptionConfig)...)
+}
+
+// keyFlags are those of sourceFlags that `steward keys` has too.
+func (r *applyRun) keyFlags() []string {
 	c, o := r.call, &r.given.objects
-	return c.RepeatEach(&c.Flags.AllowUnsigned, &r.given.point.Without, &o.Prefix, &o.EncryptionConfig,
+	return c.RepeatEach(&c.Flags.AllowUnsigned, &r.given.point.Without,
 		&c.Flags.SpoolDir, &o.Standby.Use, &o.Standby.Skip, &o.File.Name, &o.File.SkipHashCheck)
 }

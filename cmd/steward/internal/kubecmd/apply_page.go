@@ -25,13 +25,15 @@ func (r *applyRun) printItems() error {
 	return r.call.PrintTo(r.call.Stdout, func(p *term.Page) {
 		if len(r.shown) == 0 {
 			for _, w := range r.Warnings {
-				applyRow(p, "warning", w)
+				text, advice, _ := strings.Cut(w, "\n")
+				applyRow(p, "warning", text)
+				applyDetail(p, "", advice)
 			}
 		}
 		routine := map[string]int{}
 		for _, it := range slices.Concat(r.With(apply.Created, apply.Changed, apply.Unchanged, apply.Pending),
 			r.With(apply.LeftOut), r.With(apply.Conflict, apply.Blocked, apply.Failed)) {
-			state := fmt.Sprint(it.Action, len(it.Notes))
+			state := stateOf(it)
 			switch {
 			case r.shown[it] == state:
 			case it.Routine && !p.Wide:
@@ -52,6 +54,8 @@ func (r *applyRun) printItems() error {
 		r.writeSummary(p)
 	})
 }
+
+func stateOf(it *apply.Item) string { return fmt.Sprint(it.Action, len(it.Notes)) }
 
 // applyRow writes a label, a subject, and details below it.
 func applyRow(p *term.Page, label, subject string, details ...string) {
@@ -77,6 +81,9 @@ func applyLabel(a apply.Action) string { return strings.ReplaceAll(string(a), "-
 
 func applyItemRows(p *term.Page, it *apply.Item) {
 	applyRow(p, applyLabel(it.Action), it.Object.String(), append([]string{it.Reason}, it.Notes...)...)
+	if it.Outcome == apply.Awaited {
+		applyDetail(p, "", "its controller should create it again")
+	}
 	for i, f := range it.Fields {
 		switch {
 		case p.Wide:
@@ -87,7 +94,11 @@ func applyItemRows(p *term.Page, it *apply.Item) {
 			applyDetail(p, "", fmt.Sprintf("and %d more; -o wide shows all", len(it.Fields)-i))
 		}
 	}
-	applyDetail(p, "next: ", it.Next)
+	if it.Action == apply.LeftOut {
+		applyDetail(p, "if needed: ", it.Next)
+	} else {
+		applyDetail(p, "next: ", it.Next)
+	}
 }
 
 func (r *applyRun) writeSummary(p *term.Page) {
@@ -126,6 +137,13 @@ func (r *applyRun) printConvergence(total int) error {
 		return nil
 	}
 	return r.call.PrintTo(r.call.Stdout, func(p *term.Page) {
+		for _, it := range r.Items {
+			if it.Outcome == apply.Recreated {
+				applyRow(p, "recreated", it.Object.String(), it.Notes...)
+			} else if r.shown[it] != stateOf(it) {
+				applyRow(p, "note", it.Object.String(), it.Notes...)
+			}
+		}
 		for _, f := range r.Findings {
 			applyRow(p, string(f.State), f.Object.String(),
 				append([]string{string(f.Component) + ": " + f.Message}, f.Evidence...)...)

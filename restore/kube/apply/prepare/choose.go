@@ -6,10 +6,12 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"etcd-steward/internal/config/schedule"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/internal/owners"
 )
 
 const (
@@ -23,6 +25,7 @@ var order = []string{
 	"clusterroles.rbac.authorization.k8s.io", otherClusterTypes,
 	"limitranges", "serviceaccounts", "roles.rbac.authorization.k8s.io",
 	"rolebindings.rbac.authorization.k8s.io", "secrets", "configmaps",
+	"volumesnapshotcontents.snapshot.storage.k8s.io", "volumesnapshots.snapshot.storage.k8s.io",
 	"persistentvolumes", "persistentvolumeclaims", "services", "networkpolicies.networking.k8s.io",
 	otherTypes, "poddisruptionbudgets.policy",
 	"pods", "replicationcontrollers", "replicasets.apps", "statefulsets.apps", "daemonsets.apps",
@@ -72,28 +75,17 @@ func OmitRef(r kube.Ref) string {
 }
 
 // Omit returns why an object is left out, or "". If ifNamed is set, it comes back when the user names it.
-// That is for objects of operators, which cannot generate a lost password again.
 func Omit(u *object) (reason string, ifNamed bool) {
-	kind := kindOf(u)
-	if owner := metav1.GetControllerOf(u); owner != nil {
-		// A StatefulSet or an operator would replace its claim by an empty one.
-		if kind == "PersistentVolumeClaim" && owner.Kind != "Pod" || kind == "Namespace" {
-			return "", false
-		}
-		return "controlled by " + owner.Kind + " " + owner.Name, strings.Contains(owner.APIVersion, ".")
+	// The rule tells only built-in types and snapshots apart, whose plurals are regular.
+	t, _ := meta.UnsafeGuessKindToResource(u.GroupVersionKind())
+	fate := owners.Of(kube.Ref{Group: t.Group, Resource: t.Resource, Name: u.GetName()}, u)
+	switch owner := metav1.GetControllerOf(u); {
+	case owners.Finished(u):
+		return "finished; it would run again", true
+	case fate == owners.Recreated, fate == owners.Operated:
+		return "controlled by " + owner.Kind + " " + owner.Name, true
 	}
-	switch kind {
-	case "Job.batch":
-		for _, c := range itemsAt(u, "status.conditions") {
-			if Text(c, "status") == "True" && slices.Contains(
-				[]string{"Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"}, Text(c, "type")) {
-				return "finished; it would run again", false
-			}
-		}
-	case "Pod":
-		if phase := Text(u, "status.phase"); phase == "Succeeded" || phase == "Failed" {
-			return "finished; it would run again", false
-		}
+	switch kindOf(u) {
 	case "Endpoints":
 		if u.GetLabels()["endpoints.kubernetes.io/managed-by"] != "" ||
 			ManagedBy(u, "kube-controller-manager") || ManagedBy(u, "kube-apiserver") {

@@ -68,7 +68,7 @@ func TestOmitRef(t *testing.T) {
 func TestOmit(t *testing.T) {
 	owner := func(version, kind string, controller bool) string {
 		return fmt.Sprintf(
-			"metadata: {ownerReferences: [{apiVersion: %s, kind: %s, name: o, controller: %t}]}",
+			"metadata: {name: o-a, ownerReferences: [{apiVersion: %s, kind: %s, name: o, controller: %t}]}",
 			version, kind, controller)
 	}
 	const finished = "finished; it would run again"
@@ -77,20 +77,22 @@ func TestOmit(t *testing.T) {
 		kind, fields, reason string
 		ifNamed              bool
 	}{
-		{"v1 Pod", owner("apps/v1", "ReplicaSet", true), "controlled by ReplicaSet o", false},
-		{"v1 Pod", owner("v1", "Node", true), "controlled by Node o", false},
-		{"v1 Secret", owner("example.com/v1", "Widget", true), "controlled by Widget o", true},
+		{"v1 Pod", owner("apps/v1", "ReplicaSet", true), "controlled by ReplicaSet o", true},
+		{"v1 Pod", owner("v1", "Node", true), "controlled by Node o", true},
+		{"v1 Secret", owner("example.com/v1", "Widget", true), "", false},
+		{"v1 Service", owner("apps/v1", "Deployment", true), "", false},
+		{"v1 Service", owner("example.com/v1", "Widget", true), "controlled by Widget o", true},
 		{"v1 Secret", owner("example.com/v1", "Widget", false), "", false},
 		{"v1 PersistentVolumeClaim", owner("apps/v1", "StatefulSet", true), "", false},
-		{"v1 PersistentVolumeClaim", owner("v1", "Pod", true), "controlled by Pod o", false},
+		{"v1 PersistentVolumeClaim", owner("v1", "Pod", true), "controlled by Pod o", true},
 		{"v1 Namespace", owner("example.com/v1", "Tenant", true), "", false},
-		{"batch/v1 Job", fmt.Sprintf(condition, "Complete", "True"), finished, false},
-		{"batch/v1 Job", fmt.Sprintf(condition, "Failed", "True"), finished, false},
-		{"batch/v1 Job", fmt.Sprintf(condition, "SuccessCriteriaMet", "True"), finished, false},
+		{"batch/v1 Job", fmt.Sprintf(condition, "Complete", "True"), finished, true},
+		{"batch/v1 Job", fmt.Sprintf(condition, "Failed", "True"), finished, true},
+		{"batch/v1 Job", fmt.Sprintf(condition, "SuccessCriteriaMet", "True"), finished, true},
 		{"batch/v1 Job", fmt.Sprintf(condition, "Complete", "False"), "", false},
 		{"batch/v1 Job", fmt.Sprintf(condition, "Suspended", "True"), "", false},
-		{"example.com/v1 Job", fmt.Sprintf(condition, "Complete", "True"), "", false},
-		{"v1 Pod", "status: {phase: Succeeded}", finished, false},
+		{"example.com/v1 Job", fmt.Sprintf(condition, "Complete", "True"), finished, true},
+		{"v1 Pod", "status: {phase: Succeeded}", finished, true},
 		{"v1 Pod", "status: {phase: Running}", "", false},
 		{
 			"v1 Endpoints", "metadata: {managedFields: [{manager: kube-controller-manager}]}",

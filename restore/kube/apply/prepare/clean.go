@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
+	"etcd-steward/restore/kube/internal/owners"
 	"etcd-steward/restore/kube/tree"
 )
 
@@ -90,7 +91,8 @@ func assignedFields(u *object) [][]string {
 			"pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node",
 			"volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
 	case "Pod":
-		return append(fieldsIn("spec", "nodeName", "ephemeralContainers"),
+		return append(
+			fieldsIn("spec", "nodeName", "ephemeralContainers", "priority", "preemptionPolicy", "overhead"),
 			fieldsIn(labels, "topology.kubernetes.io/zone", "topology.kubernetes.io/region")...)
 	case "Deployment.apps":
 		return fieldsIn(annotations, "deployment.kubernetes.io/revision")
@@ -185,8 +187,21 @@ func Remarks(stored *object) (notes []string) {
 	switch {
 	case TokenAccount(stored) != "":
 		notes = append(notes, "gets a new token; the old one may no longer be valid")
-	case kindOf(stored) == "Job.batch":
+	case kindOf(stored) == "Job.batch" && !owners.Finished(stored):
 		notes = append(notes, "was unfinished at the restore point, and runs from the start")
+	case hadRollouts(stored):
+		notes = append(notes, "starts without earlier revisions for `kubectl rollout undo`")
 	}
 	return notes
+}
+
+func hadRollouts(u *object) bool {
+	switch kindOf(u) {
+	case "Deployment.apps":
+		revision := u.GetAnnotations()["deployment.kubernetes.io/revision"]
+		return revision != "" && revision != "1"
+	case "StatefulSet.apps", "DaemonSet.apps":
+		return u.GetGeneration() > 1
+	}
+	return false
 }

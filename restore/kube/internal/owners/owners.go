@@ -38,13 +38,20 @@ func Of(r kube.Ref, o metav1.Object) Fate {
 		return Recreated
 	case !converge.Custom(KindOf(*owner).Group):
 		return Declared
-	}
-	switch r.Type() {
-	case "secrets", "configmaps", "namespaces", "persistentvolumeclaims", "persistentvolumes",
-		"volumesnapshots.snapshot.storage.k8s.io", "volumesnapshotcontents.snapshot.storage.k8s.io":
+	case HoldsData(r):
 		return Data
 	}
 	return Operated
+}
+
+// HoldsData reports whether objects of a type have content that no controller can produce again.
+func HoldsData(r kube.Ref) bool {
+	switch r.Type() {
+	case "secrets", "configmaps", "namespaces", "persistentvolumeclaims", "persistentvolumes",
+		"volumesnapshots.snapshot.storage.k8s.io", "volumesnapshotcontents.snapshot.storage.k8s.io":
+		return true
+	}
+	return false
 }
 
 // KindOf returns the kind of an owner.

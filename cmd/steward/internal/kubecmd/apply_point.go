@@ -1,0 +1,75 @@
+package kubecmd
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/apply"
+)
+
+func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []kube.Query, types []string,
+) (err error) {
+	o := r.given.plan
+	o.Command, o.PutCommand, o.Patience = r.commandFor, r.putCommand, r.given.wait
+	o.Progress = func(text string) { s.Note("%s", text) }
+	at, err := r.given.point.Point(s.Call)
+	if err != nil {
+		return err
+	}
+	if o.Client, err = api.Connect(r.given.api); err != nil {
+		return err
+	}
+	if r.given.objects.File.Name == "" {
+		stored, err := s.Silent().Repository(ctx)
+		if err == nil {
+			at, err = r.given.point.ChooseHistory(ctx, s, stored, at)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	objects, err := r.given.objects.openAt(ctx, s, at)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, objects.Close()) }()
+	o.Backup, r.Point = objects.Reader, objects.Point.Resolved()
+	for i, list := range types {
+		if queries[i].Types, err = resolveTypes(ctx, objects.Reader, objects.Discover, list); err != nil {
+			return err
+		}
+	}
+	o.Query, o.More = queries[0], queries[1:]
+	s.Note("comparing with %s", o.Client.Server())
+	if r.Plan, err = apply.NewPlan(ctx, o); errors.Is(err, apply.ErrNoObjects) && fail.HintOf(err) == "" {
+		if absent, ok := errors.AsType[*apply.NotFoundError](err); ok {
+			o.Query = absent.Query
+		}
+		return r.explainAbsence(o)
+	}
+	return err
+}
+
+func (r *applyRun) explainAbsence(o apply.Options) error {
+	q := o.Query
+	ref := kube.Ref{Resource: "namespaces", Name: q.Namespace}
+	switch {
+	case o.WholeNamespace():
+	case q.Name != "" && !q.Types[0].Namespaced:
+		ref = q.Types[0].Ref("", q.Name)
+	case q.Name != "" && q.Namespace != "":
+		ref = q.Types[0].Ref(q.Namespace, q.Name)
+	default:
+		flags := slices.Concat(r.call.Repeat(&r.given.selection.namespace), r.pinnedPoint(), r.sourceFlags())
+		return command.Wanting(hint.F("to list the objects: {steward kube get %s}", flags),
+			"no object matches at revision %d", r.Point.Revision)
+	}
+	return command.Wanting(hint.F("find a --to-revision at which it exists: %s", r.historyOf(ref)),
+		"%s not found at revision %d", ref, r.Point.Revision)
+}

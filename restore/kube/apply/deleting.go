@@ -1,0 +1,62 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore/kube"
+)
+
+// recordDeletion remembers a namespace or CRD that was being deleted.
+func (p *planner) recordDeletion(o *kube.Object) {
+	if o.Is("", namespaces.Resource) || o.Is(definitions.Group, definitions.Resource) {
+		if meta, err := o.Meta(); err == nil && meta.DeletionTimestamp != nil {
+			p.deleting = append(p.deleting, o.Ref)
+		}
+	}
+}
+
+// checkDeletions refuses a selection of a namespace or CRD that had already lost objects at the restore
+// point. It warns if the selection only touches one.
+func (p *planner) checkDeletions(context.Context) error {
+	for _, ref := range p.deleting {
+		what, whole, touched := p.overlapWith(ref)
+		if !whole && !touched {
+			continue
+		}
+		err := fmt.Errorf("%s %s was already being deleted at the restore point, so objects are missing",
+			what, printable(ref.Name))
+		advice := "choose a revision before the deletion: " + p.Command("history", ref)
+		if p.Before != nil {
+			advice = p.Before(ref)
+		}
+		switch {
+		case whole && !p.Partial:
+			return fail.Refused(err, advice)
+		case p.notFound != nil:
+			return fail.New(fail.Wanting, fmt.Errorf("%w: %w", p.notFound, err), advice)
+		}
+		p.Warnings = append(p.Warnings, err.Error()+"\n"+advice)
+	}
+	return p.notFound
+}
+
+// overlapWith reports whether the selection stands for the contents of a namespace or CRD, or may have some.
+func (p *planner) overlapWith(ref kube.Ref) (what string, whole, touched bool) {
+	q, selected := p.Query, p.index[ref] != nil
+	anyType := func(match func(kube.Type) bool) bool {
+		return slices.ContainsFunc(p.Queries(), func(q kube.Query) bool {
+			return slices.ContainsFunc(q.Types, match)
+		})
+	}
+	if ref.Is("", namespaces.Resource) {
+		searched := (q.Namespace == "" || q.Namespace == ref.Name) &&
+			(len(q.Types) == 0 || anyType(func(t kube.Type) bool { return t.Namespaced }))
+		return "namespace", searched && p.WholeNamespace() || selected && p.OnlyMissing && q.Name != "",
+			searched || selected || len(p.where(func(it *Item) bool { return it.source.Namespace == ref.Name })) > 0
+	}
+	searched := anyType(func(t kube.Type) bool { return t.String() == ref.Name })
+	return "CRD", selected || searched && q.Name == "", searched || len(q.Types) == 0
+}

@@ -1,0 +1,83 @@
+package apply
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/internal/owners"
+)
+
+// lookUpServed is lookUp in any version that the cluster serves. Every rejection counts as a denial.
+func (p *planner) lookUpServed(ctx context.Context, t kube.Type, ref kube.Ref) (sighting, error) {
+	served, found := p.served.Find(t.Group, t.Resource)
+	if !found || served.Namespaced != (ref.Namespace != "") || !hasValidName(ref) {
+		return sighting{}, nil
+	}
+	if slices.Contains(served.Versions, t.Version) {
+		served.Version = t.Version
+	}
+	s, err := p.lookUp(ctx, served.Type, ref)
+	if isRejection(err) {
+		return sighting{denied: true}, nil
+	}
+	return s, err
+}
+
+// settleExisting decides on the objects that need no write, whether or not the backup's version can be read.
+func (p *planner) settleExisting(ctx context.Context) error {
+	err := forEach(ctx, p.With(undecided, Blocked), func(ctx context.Context, it *Item) error {
+		s, err := p.lookUpServed(ctx, it.of, it.Object)
+		if s.live != nil {
+			p.settleItem(it, s.live)
+		}
+		return err
+	})
+	// An unreadable object has matched every selector.
+	p.Items = p.where(func(it *Item) bool {
+		return !it.unreadable || it.Action != Unchanged || p.Query.Selector.Matches(it.live.GetLabels())
+	})
+	if err == nil && len(p.Items) == 0 && !p.WholeNamespace() {
+		return ErrNoObjects
+	}
+	return err
+}
+
+func (p *planner) settleItem(it *Item, live *object) {
+	untouched := it.Object == it.source && live.GetResourceVersion() == strconv.FormatInt(it.revision, 10) &&
+		(it.unreadable || live.GetUID() == it.uid && live.GetGeneration() == it.generation)
+	sameVersion := it.Action == undecided && live.GetAPIVersion() == it.want.GetAPIVersion()
+	omitted, _ := prepare.Omit(live)
+	switch deleting := live.GetDeletionTimestamp() != nil; {
+	case deleting && untouched:
+		it.decide(LeftOut, "was being deleted at the restore point, and still is", p.kubectl("describe", it.Object))
+	case deleting, sameVersion && (!untouched || it.hasType(claims) || it.hasType(volumes)):
+		return // an untouched claim can still lack its volume
+	case untouched:
+		it.decide(Unchanged, "", "")
+	case it.ifMissing, it.unreadable && !it.named && (omitted != "" ||
+		owners.Of(it.Object, live) == owners.Data || !p.Query.Selector.Matches(live.GetLabels())):
+		it.decide(LeftOut, "exists, and was written after the restore point", p.Command("history", it.source))
+		it.Outcome = Exists
+	case it.Action == Blocked:
+		it.addNotes("exists, and was written after the restore point; --only-missing leaves it as it is")
+		return
+	default:
+		return
+	}
+	it.live, it.of.Version = live, live.GroupVersionKind().Version
+}
+
+// keepExisting leaves out an object that exists with other content. It does not offer to undo an operator's
+// update of its own object.
+func (p *Plan) keepExisting(it *Item) {
+	it.Notes, it.Outcome, it.Unvalidated = nil, Exists, false
+	if it.fate == owners.Data && it.live.GetUID() == it.uid {
+		it.decide(LeftOut, "exists, and is kept up to date by "+it.controller.Kind+" "+it.controller.Name,
+			p.Command("history", it.source))
+		return
+	}
+	it.decide(LeftOut, "exists, and differs from the backup", p.Command("apply", it.source))
+}
