@@ -23,7 +23,8 @@ import (
 type eventLog struct {
 	keys, valueSize int
 	recipient       string
-	// next returns the key and value of the next revision; nil means those of lab.Fill.
+	// next returns the key and value of the next revision; nil means those of lab.Fill. A nil value is a
+	// deletion.
 	next func() (key string, value []byte, ok bool)
 	// began, if set, makes each revision a segment, closed as many seconds after it as its number says.
 	began time.Time
@@ -96,6 +97,9 @@ func (l eventLog) encode(w *changes.SealWriter, line object.Timeline, first, las
 			Key: []byte(key), CreateRevision: 2, ModRevision: rev, Version: 2 + rev/int64(l.keys),
 			Value: value,
 		})}
+		if value == nil {
+			ev.Tombstone, ev.Value = true, revision.AppendTombstone(nil, []byte(key))
+		}
 		err = enc.Add(&changes.Record{Kind: changes.KindEvent, Event: ev})
 	}
 	if err == nil {

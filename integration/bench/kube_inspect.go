@@ -57,8 +57,12 @@ func (b *bench) kubeInspect() {
 		b.limit("the same, anonymous memory", 300, "MB", mb)
 	}
 	seconds, _ = measure(fail.OK, " changed ", inspectedRevisions/inspectedObjects,
-		"kube history pod/web-00000000 -n team-00000")
+		"kube history deploy/web-00099997 -n team-00099")
 	b.limit("`kube history` of one object over 1,000,000 revisions of 1.5 kB", 10, "s", seconds)
+	listing, mb := measure(fail.OK, "undo: ", listedDeletions, "kube history --deleted --since 2h")
+	b.ratio("`kube history --deleted` over the same, with 50,000 routine deletions and 300 others, against that",
+		2, "deletions", listing, "one object", seconds)
+	b.limit("the same, anonymous memory", 300, "MB", mb)
 }
 
 // programSize reports the size of steward as `make build` builds it.
@@ -88,10 +92,17 @@ func (b *bench) putObjects(cli *clientv3.Client) {
 	commit()
 }
 
-// laterEditions changes one object after the other, without an end.
+// listedDeletions are the objects of one namespace that are neither pods nor events.
+const listedDeletions = 300
+
+// laterEditions changes one object after the other, without an end. The fifth round deletes all pods, and
+// all objects of one namespace.
 func laterEditions(yield func(string, []byte) bool) {
 	for edition := 1; ; edition++ {
 		for key, value := range kubetest.Many(inspectedObjects, edition) {
+			if edition == 5 && (strings.Contains(key, "/pods/") || strings.Contains(key, "/team-00001/")) {
+				value = nil
+			}
 			if !strings.HasSuffix(key, "/kube-system") && !yield(key, value) {
 				return
 			}

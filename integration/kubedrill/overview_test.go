@@ -23,6 +23,7 @@ func typeOverview(t *testing.T, r *rig) {
 	r.Create(t, "/api/v1/namespaces", "metadata: {name: shop}")
 	r.ApplyIn(t, "shop", drillDeployment("web", 2))
 	r.Create(t, shop+"/configmaps", "{metadata: {name: settings}, data: {color: blue}}")
+	r.Await(t, shop+"/serviceaccounts/default", nil)
 	text := strings.ReplaceAll(string(page), "41199", fmt.Sprint(r.mark()))
 	for _, loss := range []struct{ name, path, printed string }{
 		{"object", shop + "/configmaps/settings", "color: blue"},
@@ -51,12 +52,8 @@ func typeOverview(t *testing.T, r *rig) {
 // typeCommands runs one command of steward per line, and returns their standard output.
 func typeCommands(r *rig, lines string) (printed string) {
 	for line := range strings.Lines(lines) {
-		args, want := append(strings.Fields(line)[1:], "--yes"), 0
-		if args[1] == "diff" {
-			want = 3
-		}
-		stdout, stderr, exit := r.steward(args...)
-		if printed += stdout; exit != want {
+		stdout, stderr, exit := r.steward(append(strings.Fields(line)[1:], "--yes")...)
+		if printed += stdout; exit != 0 {
 			r.t.Fatalf("%sexit code %d\n%s%s", line, exit, stdout, stderr)
 		}
 	}

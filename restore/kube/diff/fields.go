@@ -21,6 +21,8 @@ type Options struct {
 	Metadata bool
 	// Secrets shows the values of Secrets, in base64 as the API serves them.
 	Secrets bool
+	// Content compares only what `kube apply` brings back, and no UIDs. It applies to a Comparison.
+	Content bool
 }
 
 // A Field is one difference between two versions of an object. Before is nil if the field was added, and

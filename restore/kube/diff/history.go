@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/restore/kube"
 )
 
@@ -23,6 +24,8 @@ const (
 type Version struct {
 	*Object
 	Revision int64 `json:"revision"`
+	// Timeline is left to the caller.
+	Timeline object.Timeline `json:"timeline,omitzero"`
 	// SeenAfter and SeenBy bound the time of the write, as far as it is known.
 	SeenAfter time.Time `json:"seen_after,omitzero"`
 	SeenBy    time.Time `json:"seen_by,omitzero"`

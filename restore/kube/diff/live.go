@@ -205,7 +205,7 @@ func (m *merger) reportPair(stored, served *kube.Object) error {
 		a, b = b, a
 	}
 	d := (&comparer{m.Options, m.sets}).compareObjects(a, b)
-	if served == nil && !m.listed[stored.Type()] {
+	if d != nil && served == nil && !m.listed[stored.Type()] {
 		d.Note = "the API server does not serve this type"
 		// Deleting a CRD deletes its objects. Any others may still be in etcd.
 		if !m.backup.TypeOf(stored.Ref).Custom || stored.Unserved() != "" {

@@ -13,6 +13,7 @@ import (
 
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/internal/versions"
 )
 
 // A Change is what has happened to an object.
@@ -71,6 +72,8 @@ func describe(a, b *kube.Object, change Change) *Object {
 // compareObjects returns how two versions differ; nil if they do not. One of the two may be nil.
 func (c *comparer) compareObjects(a, b *kube.Object) *Object {
 	switch {
+	case c.Content && isGenerated(a) && isGenerated(b):
+		return nil
 	case a == nil:
 		return describe(a, b, Added)
 	case b == nil:
@@ -78,24 +81,28 @@ func (c *comparer) compareObjects(a, b *kube.Object) *Object {
 	case isUntouched(a, b), !c.Metadata && hasSameContent(a, b):
 		return nil
 	}
-	d := describe(a, b, Changed)
+	d, converted := describe(a, b, Changed), false
 	before, errA := c.decodeObject(a)
 	after, errB := c.decodeObject(b)
 	if err := cmp.Or(errA, errB); err != nil {
 		d.Change, d.Note = Unreadable, err.Error()
 	} else {
+		converted = versions.ToServed(before, []string{after.GroupVersionKind().Version}) == nil
+		if c.Content {
+			before, after = declaredContent(before), declaredContent(after)
+		}
 		d.Fields = Fields(before, after, c.Options)
 	}
 	metaA, metaB := metaOf(a), metaOf(b)
 	switch {
-	case isReplaced(a, b):
+	case !c.Content && isReplaced(a, b):
 		d.Change = Moved
 	case !c.Metadata && metaA.Generation == metaB.Generation && metaA.Generation > 0:
 		d.Fields = slices.DeleteFunc(d.Fields, func(f Field) bool {
 			return f.Before == nil && c.isDefault(b, after, f) || f.After == nil && c.isDefault(a, before, f)
 		})
 	}
-	if d.Note = cmp.Or(d.Note, caveatOf(a, b, len(d.Fields) > 0)); len(d.Fields) > 0 {
+	if d.Note = cmp.Or(d.Note, caveatOf(a, b, len(d.Fields) > 0, converted)); len(d.Fields) > 0 {
 		d.Managers = c.sets.findOwners(after, metaB.ManagedFields, d.Fields)
 	} else if d.Change == Changed && d.Note == "" {
 		return nil
@@ -161,9 +168,9 @@ func (c *comparer) isDefault(o *kube.Object, u *unstructured.Unstructured, f Fie
 }
 
 // caveatOf returns why the fields of two readable objects may mislead; "" if they do not.
-func caveatOf(a, b *kube.Object, differ bool) string {
+func caveatOf(a, b *kube.Object, differ, converted bool) string {
 	x, y := metaOf(a), metaOf(b)
-	if differ && x.APIVersion != y.APIVersion {
+	if differ && !converted {
 		return term.Clean(fmt.Sprintf("%.100s is compared with %.100s without conversion", x.APIVersion,
 			y.APIVersion))
 	}

@@ -34,7 +34,11 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 			return err
 		}
 	}
-	objects, err := r.given.objects.openAt(ctx, s, at)
+	stored, err := r.given.objects.openRepo(ctx, s)
+	if err != nil {
+		return err
+	}
+	objects, err := r.openPoint(ctx, stored, at, queries, types)
 	if err != nil {
 		return err
 	}
@@ -46,6 +50,8 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 		}
 	}
 	o.Query, o.More = queries[0], queries[1:]
+	o.OnlyMissing, o.Force = r.given.plan.OnlyMissing, r.given.plan.Force // as openPoint has left them
+	r.given.selection.noteDefaultNamespace(s.Call, r.given.api, queries...)
 	s.Note("comparing with %s", o.Client.Server())
 	if r.Plan, err = apply.NewPlan(ctx, o); errors.Is(err, apply.ErrNoObjects) && fail.HintOf(err) == "" {
 		if absent, ok := errors.AsType[*apply.NotFoundError](err); ok {
@@ -53,7 +59,31 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 		}
 		return r.explainAbsence(o)
 	}
+	if err != nil {
+		return err
+	}
+	return r.noteUnselected(ctx)
+}
+
+// noteUnselected points to objects that the user may expect, and that the plan cannot have.
+func (r *applyRun) noteUnselected(ctx context.Context) error {
+	if !r.hasPoint() && len(r.With(apply.Created)) == 0 {
+		r.call.Note("this is the newest restore point; to find deleted objects: %s",
+			hint.F("{steward kube history --deleted %s %s}", r.call.Repeat(&r.given.selection.namespace), r.sourceFlags()))
+	}
+	if len(r.Query.Types) > 0 {
+		return nil
+	}
+	warning, err := r.Backup.Unread(ctx, r.Query.Namespace)
+	if warning != "" {
+		r.Warnings = append(r.Warnings, warning)
+	}
 	return err
+}
+
+func (r *applyRun) hasPoint() bool {
+	at := &r.given.point
+	return r.call.Given(&at.ID, &at.Revision, &at.Time)
 }
 
 func (r *applyRun) explainAbsence(o apply.Options) error {

@@ -62,6 +62,7 @@ func (o *censusOptions) run(ctx context.Context, s *command.Session) (err error)
 		return err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
+	noteUnread(ctx, s.Call, b.Reader, q.Namespace)
 	census, err := inspect.TakeCensus(ctx, b.Reader, q.Namespace, o.top)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package kubecmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,15 +47,16 @@ func diffCommand() *command.Spec {
 (same name, new UID) from A to B. Without TYPE, all namespaces are compared. With TYPE, the namespace is
 "default" unless you pass -n or -A. "newest" is the newest recorded revision. "live" is read through the API
 server, or from etcd with --direct or if no kubeconfig exists. --from-file stands for A.
-Nothing is restored.
+--content confirms the result of "kube apply". Nothing is restored.
 
    steward kube diff "yesterday 18:00" newest -n shop
    steward kube diff 41200 41950 deploy/web -n shop --status
 
-Exits with 0 if nothing differs, with 3 if something does, and with 1 if a type could not be
-listed.` + apiDetails + objectDetails,
+Exits with 0 if nothing differs, with 3 if something does or neither side has the namespace, and with 1 if
+a type could not be listed.` + apiDetails + objectDetails,
 		Examples: []string{"steward kube diff -15m live"},
 		Flags: slices.Concat(o.selection.flags(command.ChangesNothing), []*command.Flag{
+			command.Bool(&o.fields.Content, "content", "ignore UIDs, and what Kubernetes generates"),
 			command.Bool(&o.events, "events", "also compare events"),
 			command.Bool(&o.leases, "leases", "also compare leases"),
 			command.Bool(&o.summary, "summary", "print only the summary"),
@@ -82,6 +84,9 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err := o.completeArguments(s.Call); err != nil {
 		return err
 	}
+	if o.fields.Content && (o.fields.Status || o.fields.Metadata) {
+		return s.Usage("--content cannot be combined with --status or --metadata")
+	}
 	q, types, err := o.selection.parse(s.Call, s.Arg(2))
 	if err != nil {
 		return err
@@ -91,9 +96,11 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err := o.openSides(ctx, s, d); err != nil {
 		return err
 	}
+	noteUnread(ctx, s.Call, d.First, q.Namespace)
 	if q.Types, err = resolveTypes(ctx, d.First, d.Discover, types); err != nil {
 		return err
 	}
+	o.selection.noteDefaultNamespace(s.Call, o.api, q)
 	c := &diff.Comparison{Options: o.fields, Query: q, Events: o.events, Leases: o.leases}
 	// The summary comes first, so the objects wait in a file.
 	spool, err := scratch.New(d.Repo.View.Scratch, 0)
@@ -116,7 +123,30 @@ func (o *diffOptions) run(ctx context.Context, s *command.Session) (err error) {
 	if err := printDifferences(ctx, s.Call, d, found, objects); err != nil {
 		return err
 	}
+	if found.Compared == 0 && len(found.Gaps) == 0 && q.Name == "" && inNamespace(q) {
+		if err := checkNamespace(ctx, d, q.Namespace); err != nil {
+			return err
+		}
+	}
+	if found.Total.Moved > 0 {
+		s.Note("to compare without new UIDs and generated objects: %s",
+			hint.F("{%s --content}", s.Again(&o.fields.Status, &o.fields.Metadata, &o.objects.File.Name)))
+	}
 	return diffVerdict(s.Call, c.Query, found, o.historyFile)
+}
+
+// checkNamespace fails if neither side has a namespace: a mistyped one would have no differences.
+func checkNamespace(ctx context.Context, d *past.ObjectSides, name string) error {
+	q := kube.Query{Types: []kube.Type{kube.Builtin("namespaces")}, Name: name}
+	advice, exists, err := findNamespace(ctx, d.First, name)
+	if err != nil || exists {
+		return err
+	}
+	c := &diff.Comparison{Query: q, Each: func(*diff.Object) error { return nil }}
+	if err := d.Compare(ctx, c); err != nil || c.Summary().Compared > 0 {
+		return err
+	}
+	return command.Wanting(cmp.Or(advice, "check its name"), "namespace %q not found on either side", name)
 }
 
 // objectWriter returns a function that writes the lines of an object in the format that the flags choose.
@@ -173,8 +203,7 @@ func printDifferences(ctx context.Context, c *command.Call, d *past.ObjectSides,
 // diffVerdict returns nil only if everything was compared and nothing differs.
 func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary, history fromfile.Options) error {
 	where := ""
-	if q.Namespace != "" && (len(q.Types) == 0 || slices.ContainsFunc(q.Types,
-		func(t kube.Type) bool { return t.Namespaced })) {
+	if inNamespace(q) {
 		where = " in namespace " + q.Namespace
 	}
 	unreadable := found.Total.Unreadable
@@ -193,6 +222,9 @@ func diffVerdict(c *command.Call, q kube.Query, found *diff.Summary, history fro
 		return command.Wanting("pass --encryption-config FILE for a missing key, or --direct for an unserved type",
 			"%s, and %d cannot be compared", differ, unreadable)
 	case found.Total.Sum() > 0:
+		if found.Total.Removed > 0 && history.Name == "" {
+			c.Note("to list deletions with the commands that undo them: %s", hint.F("{steward kube history --deleted}"))
+		}
 		return command.Wanting(
 			hint.F("`{steward kube history TYPE/NAME -n NAMESPACE %s}` shows who changed an object and when", history.Args()),
 			"%s", differ)

@@ -69,7 +69,10 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 	defer func() { err = errors.Join(err, b.Close()) }()
 	for i := range queries {
 		q := &queries[i]
-		if q.Types, err = resolveTypes(ctx, b.Reader, b.Discover, types[i]); err != nil {
+		if q.Types, err = resolveTypes(ctx, b.Reader, b.Discover, types[i]); len(q.Types) == 0 {
+			noteUnread(ctx, s.Call, b.Reader, q.Namespace)
+		}
+		if err != nil {
 			return err
 		}
 		if q.Namespace == "" && !o.selection.everywhere {
@@ -140,6 +143,13 @@ func explainNoMatch(ctx context.Context, b *past.Objects, q kube.Query) error {
 	}
 	if q.Namespace != "" && (len(q.Types) != 1 || q.Types[0].Namespaced) {
 		message += fmt.Sprintf(" in namespace %q", q.Namespace)
+	}
+	if inNamespace(q) {
+		other, _, err := findNamespace(ctx, b.Reader, q.Namespace)
+		if err != nil {
+			return err
+		}
+		advice = strings.TrimSpace(other + " " + advice)
 	}
 	similar, elsewhere := "", false
 	for o, err := range b.Objects(ctx, kube.Query{Types: q.Types, Selector: q.Selector}) {

@@ -7,15 +7,19 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
-	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/human"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/deleted"
 	"etcd-steward/restore/kube/diff"
 )
 
@@ -24,71 +28,118 @@ type historyOptions struct {
 	fields    diff.Options
 	span      command.SpanOptions
 	objects   ObjectOptions
+	deleted   bool
+	since     string
 }
 
 func historyCommand() *command.Spec {
 	o := new(historyOptions)
+	selecting := o.selection.flags(command.ChangesNothing)
 	return &command.Spec{
-		Name: "history", Summary: "show who changed an object, when and how", Args: "TYPE/NAME",
-		Help: "Lists an object's versions, oldest first. Exits with 3 if there is no change.",
+		Name: "history", Summary: "show who changed an object and how, or what was deleted", Args: "[TYPE/NAME]",
+		Usage: "steward kube history TYPE/NAME | --deleted [TYPE[/NAME]] [flags]",
+		Help:  "Lists an object's versions, or deletions. Exits with 3 if there are none.",
 		Details: `Each version has its revision, time, field manager, and the fields that differ from the one before.
 The object and its CRD need not exist any more. "<=" marks the latest possible time of a change that was not
 recorded at once. A field manager is the name of a client, not of a user. Kubernetes records none for a
-deletion, and often none for the removal of a field. With --from-time or --from-revision, less is downloaded.
-Nothing is restored.` + objectDetails,
+deletion, and often none for the removal of a field. With --since, less is downloaded. The history
+continues across restores, unless you pass --timeline. Nothing is restored.
+
+--deleted lists the deletions of the last 24 hours, newest first. A namespace, a CRD or an owner stands for the
+objects that went WITH it. Without a TYPE, all namespaces are searched, and routine deletions by controllers are
+only counted. With a TYPE, the namespace is "default" unless you pass -n or -A.` + objectDetails,
 		Examples: []string{
+			"steward kube history --deleted --since 2h",
 			"steward kube history deploy/web -n shop",
-			"steward kube history node/worker-3 --from-time -2h --status",
+			"steward kube history node/worker-3 --since 2h --status",
 		},
-		Flags: slices.Concat([]*command.Flag{o.selection.namespaceFlag().DefaultText("default")},
-			fieldFlags(&o.fields), o.span.Flags(), o.objects.Flags()),
+		Flags: slices.Concat([]*command.Flag{
+			command.Bool(&o.deleted, "deleted", "list deletions, with the commands that undo them"),
+			command.String(&o.since, "since", "begin this `DURATION` ago, as in 2h, or at a time"),
+		}, selecting[:1], command.Rare(selecting[1:]...), fieldFlags(&o.fields), o.span.Flags(), o.objects.Flags()),
 		Uses: command.Reading | command.Spool, Infer: true,
 		Run: o.run,
 	}
 }
 
-func (o *historyOptions) run(ctx context.Context, s *command.Session) (err error) {
+func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
-	arg := s.Arg(0)
-	q, types, err := o.selection.parse(s.Call, arg)
+	q, types, err := o.selection.parse(s.Call, s.Arg(0))
+	switch {
+	case err != nil:
+		return err
+	case o.deleted:
+		return o.listDeletions(ctx, s, deleted.Selection{Query: q, Types: types})
+	case types == "":
+		return s.Usage("missing argument: TYPE/NAME, or --deleted")
+	case q.Name == "":
+		return s.Usage("invalid argument %q: want TYPE/NAME", s.Arg(0))
+	case s.Given(&o.selection.everywhere, &o.selection.labels):
+		return s.Usage("--all-namespaces and --selector require --deleted")
+	}
+	r, w, err := o.openWindow(ctx, s)
 	if err != nil {
 		return err
 	}
-	if q.Name == "" {
-		return s.Usage("invalid argument %q: want TYPE/NAME", arg)
-	}
-	h, err := o.openHistory(ctx, s)
+	period, err := r.LocatePeriod(ctx, w)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, h.Close()) }()
-	if q.Types, err = resolveTypes(ctx, h.Reader, h.Discover, types); err != nil {
+	notePeriod(s.Call, period)
+	l := &versionList{historyOptions: o, call: s.Call, query: q, types: types}
+	l.out = command.NewStream(s.Call, period.Newest(), "versions", versionText(period, s.Page().Wide),
+		func(v *diff.Version) any { return v })
+	err = r.EachHistory(ctx, period, w.Until.Without, func(h *past.History) error { return l.addSpan(ctx, h) })
+	if err != nil {
 		return err
 	}
-	if len(q.Types) > 1 {
-		return s.Usage("invalid argument %q: want one type", arg)
-	}
-	if !q.Types[0].Namespaced {
-		q.Namespace = ""
-	}
-	return o.printVersions(ctx, s.Call, h, q.Types[0].Ref(q.Namespace, q.Name))
+	return l.finish(period)
 }
 
-func (o *historyOptions) openHistory(ctx context.Context, s *command.Session) (*past.History, error) {
-	first, last, err := o.span.Points(s.Call)
-	if err != nil {
-		return nil, err
+// openWindow opens the backups, and returns the part of their history that the flags ask for.
+func (o *historyOptions) openWindow(ctx context.Context, s *command.Session,
+) (r *past.Repo, w past.Window, err error) {
+	if w.Since, w.Until, err = o.span.Points(s.Call); err != nil {
+		return nil, w, err
 	}
-	r, err := o.objects.openRepo(ctx, s)
-	if err != nil {
-		return nil, err
+	first, last, now := &o.span.First, &o.span.Last, time.Now()
+	back, notDuration := human.ParseDuration(o.since)
+	switch hasStart := s.Given(&first.Time, &first.Revision); {
+	case o.since != "" && hasStart:
+		err = s.Usage("--since cannot be combined with --from-time or --from-revision")
+	case o.since != "" && notDuration == nil:
+		w.Since.Time = now.Add(-back.Abs())
+	case o.since != "":
+		w.Since.Time, err = command.ParseWhen(o.since, now)
+	case o.deleted && !hasStart && !s.Given(&last.ID, &last.Revision, &last.Timeline, &o.objects.File.Name):
+		w.Since.Time = cmp.Or(w.Until.Time, now).Add(-deletedWithin)
+		s.Note("listing the deletions since %s", term.Time(w.Since.Time))
 	}
-	span, err := r.LocateSpan(ctx, first, last)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		r, err = o.objects.openRepo(ctx, s)
 	}
-	s.NoteSpan(span)
-	return r.OpenHistory(ctx, span, last.Without)
+	return r, w, err
+}
+
+func notePeriod(c *command.Call, p *past.Period) {
+	if c.NoteSpan(p.Newest()); p.Short != "" {
+		c.Note("%s", p.Short)
+	}
+}
+
+// A versionList prints the versions of one object.
+type versionList struct {
+	*historyOptions
+	call  *command.Call
+	query kube.Query
+	types string
+	out   *command.Stream[*diff.Version]
+
+	ref         kube.Ref // zero until a span has the type
+	unknownType error
+	predecessor *kube.Object
+	hidden      int
+	last        *diff.Version
 }
 
 type versionCounts struct {
@@ -96,50 +147,97 @@ type versionCounts struct {
 	Hidden int `json:"hidden"`
 }
 
-func (o *historyOptions) printVersions(ctx context.Context, c *command.Call, h *past.History, ref kube.Ref,
-) error {
-	predecessor, err := h.Predecessor(ctx, ref)
+func (l *versionList) addSpan(ctx context.Context, h *past.History) error {
+	types, err := resolveTypes(ctx, h.Reader, h.Discover, l.types)
+	switch {
+	case errors.Is(err, kube.ErrUnknownType):
+		l.unknownType = err
+		return nil
+	case err != nil:
+		return err
+	case len(types) > 1:
+		return l.call.Usage("invalid argument %q: want one type", l.call.Arg(0))
+	case !types[0].Namespaced:
+		l.query.Namespace = ""
+	}
+	l.ref = types[0].Ref(l.query.Namespace, l.query.Name)
+	predecessor, err := h.Predecessor(ctx, l.ref)
 	if err != nil {
 		return err
 	}
-	versions, hidden := diff.NewHistory(h.Reader, predecessor, o.fields), 0
-	out := command.NewStream(c, h.Span, "versions", versionText(h.Span, c.Page().Wide),
-		func(v *diff.Version) any { return v })
-	for change, err := range h.Changes(ctx, ref) {
+	l.predecessor = cmp.Or(l.predecessor, predecessor)
+	versions := diff.NewHistory(h.Reader, predecessor, l.fields)
+	for change, err := range h.Changes(ctx, l.ref) {
 		if err != nil {
 			return err
 		}
-		if v := versions.Add(change); v == nil {
-			hidden++
-		} else if err := out.Add(v); err != nil {
+		v := versions.Add(change)
+		if v == nil {
+			l.hidden++
+			continue
+		}
+		v.Timeline, l.last = h.Span.Timeline, v
+		if err := l.out.Add(v); err != nil {
 			return err
 		}
 	}
-	if err := out.End(versionCounts{command.Counted{Count: out.N}, hidden}); err != nil {
-		return err
-	}
-	c.NoteIncomplete(h.Span)
-	if hidden > 0 {
-		c.Note("%s only in status or metadata: add --status and --metadata to see all",
-			term.Counted(hidden, "more version differs", "more versions differ"))
-	}
-	switch {
-	case out.N > 0:
-		return nil
-	case predecessor != nil:
-		return command.Wanting("leave out --from-time and --from-revision to see its earlier versions",
-			"%s not changed after revision %d, up to %d", ref, predecessor.Revision, h.Span.Last)
-	}
-	return command.Wanting(
-		hint.F("check the name and the namespace: {steward kube get %s -A %s %s}", ref.Type(), o.objects.File.Args(), c.CommonArgs()),
-		"%s not found in revisions %d to %d", ref, min(max(h.Span.First, 1), h.Span.Last), h.Span.Last)
+	return nil
 }
 
-func versionText(span *point.Span, wide bool) func(*diff.Version) string {
+func (l *versionList) finish(p *past.Period) error {
+	if l.ref == (kube.Ref{}) {
+		return l.unknownType
+	}
+	c, last := l.call, p.Newest().Last
+	if err := l.out.End(versionCounts{command.Counted{Count: l.out.N}, l.hidden}); err != nil {
+		return err
+	}
+	l.selection.noteDefaultNamespace(c, api.Options{}, l.query)
+	c.NoteIncomplete(p.Spans[0])
+	if l.hidden > 0 {
+		c.Note("%s only in status or metadata: add --status and --metadata to see all",
+			term.Counted(l.hidden, "more version differs", "more versions differ"))
+	}
+	l.noteUndo(p)
+	switch {
+	case l.out.N > 0:
+		return nil
+	case l.predecessor != nil:
+		return command.Wanting("leave out --since, --from-time and --from-revision to see its earlier versions",
+			"%s not changed after revision %d, up to %d", l.ref, l.predecessor.Revision, last)
+	}
+	return command.Wanting(
+		hint.F("check the name and the namespace: {steward kube get %s -A %s %s}", l.ref.Type(), l.objects.File.Args(), c.CommonArgs()),
+		"%s not found in revisions %d to %d", l.ref, min(max(p.Spans[0].First, 1), last), last)
+}
+
+// noteUndo prints the command that brings the object back, if the newest revision lacks it.
+func (l *versionList) noteUndo(p *past.Period) {
+	c, until := l.call, &l.span.Last
+	apply := hint.F("{steward kube apply %s %s}", objectWords(l.ref), l.objects.sourceFlags(c, until))
+	switch {
+	case l.last == nil || c.Given(&until.ID, &until.Revision, &until.Time):
+	case l.last.Change == diff.Deleted:
+		c.Note("to bring it back: %s", hint.F("{%s %s}", apply, c.Repeat(&until.Timeline)))
+	case l.last.Timeline != p.Newest().Timeline:
+		c.Note("a restore has removed it; to bring it back: %s",
+			hint.F("{%s --only-missing --timeline %s}", apply, l.last.Timeline))
+	}
+}
+
+func versionText(p *past.Period, wide bool) func(*diff.Version) string {
 	const row = "%-*v  %-24s  %-10s  %s\n"
-	width := max(len("revision"), len(fmt.Sprint(span.Last)))
+	width := max(len("revision"), len(fmt.Sprint(p.Newest().Last)))
 	title := fmt.Sprintf(row, width, "REVISION", "SEEN", "CHANGE", "MANAGER")
+	var timeline object.Timeline
 	return func(v *diff.Version) string {
+		if len(p.Spans) > 1 && v.Timeline != timeline {
+			side := "before"
+			if timeline = v.Timeline; timeline == p.Newest().Timeline {
+				side = "after"
+			}
+			title += fmt.Sprintf("timeline %s, %s a restore:\n", timeline, side)
+		}
 		seen := screen.ChangeTime(rebuild.Time{After: v.SeenAfter, By: v.SeenBy})
 		text := title + fmt.Sprintf(row, width, v.Revision, seen, v.Change,
 			cmp.Or(strings.Join(v.Managers, ", "), "-"))

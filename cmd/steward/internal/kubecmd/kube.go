@@ -70,6 +70,12 @@ func (o *ObjectOptions) Kube(ctx context.Context, c *command.Call, view backup.V
 	return kube.Options{Prefix: o.Prefix, Keys: keyring.New(ctx, search)}, nil
 }
 
+// sourceFlags repeats those flags that lead to the backup which Call.Complete does not add.
+func (o *ObjectOptions) sourceFlags(c *command.Call, at *command.PointOptions) []string {
+	return c.RepeatEach(&c.Flags.AllowUnsigned, &at.Without, &o.Prefix, &o.EncryptionConfig,
+		&c.Flags.SpoolDir, &o.Standby.Use, &o.Standby.Skip, &o.File.Name, &o.File.SkipHashCheck)
+}
+
 func (o *ObjectOptions) openRepo(ctx context.Context, s *command.Session) (*past.Repo, error) {
 	r, _, err := o.openRepos(ctx, s, o.File.Name, o.File.Name)
 	return r, err
@@ -92,6 +98,13 @@ func (o *ObjectOptions) openRepos(ctx context.Context, s *command.Session, a, b 
 	}
 	first.Kube, err = o.Kube(ctx, s.Call, kits)
 	return first, second, err
+}
+
+// noteUnread warns of objects that another API server keeps beside those of Kubernetes.
+func noteUnread(ctx context.Context, c *command.Call, r *kube.Reader, namespace string) {
+	if warning, err := r.Unread(ctx, namespace); err == nil && warning != "" {
+		c.Note("warning: %s", warning)
+	}
 }
 
 // openAt fetches a restore point, and reports which one it is. The caller must close the result.

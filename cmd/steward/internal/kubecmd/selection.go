@@ -95,6 +95,21 @@ func (o *selection) noteDefaultNamespace(c *command.Call, server api.Options, qu
 	}
 }
 
+// findNamespace reports whether a namespace exists, and otherwise suggests a similar one if there is any.
+func findNamespace(ctx context.Context, r *kube.Reader, name string) (advice string, exists bool, _ error) {
+	var names []string
+	for o, err := range r.Objects(ctx, kube.Query{Types: []kube.Type{kube.Builtin("namespaces")}}) {
+		if err != nil || o.Name == name {
+			return "", err == nil, err
+		}
+		names = append(names, o.Name)
+	}
+	if similar := command.Resembling(name, names); similar != "" {
+		advice = "did you mean -n " + term.ShellWord(similar) + "?"
+	}
+	return advice, false, nil
+}
+
 // resolveTypes returns the types of a list, which may be empty. Only if r lacks one does it call discover,
 // which reads all keys.
 func resolveTypes(ctx context.Context, r *kube.Reader, discover func(context.Context) error, list string,

@@ -3,9 +3,9 @@ package past
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 
-	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/object"
@@ -21,25 +21,39 @@ type History struct {
 	repo     *Repo
 	without  string
 	snapshot *point.Located
-	view     *backup.View
+	view     *sharedView
 	start    *point.Located // nil if the span begins with the snapshot's own history
 }
 
-// OpenHistory fetches the snapshot that a span begins with. without lists the segments to ignore, as in a
-// point.Point. The caller must close the result.
-func (r *Repo) OpenHistory(ctx context.Context, span *point.Span, without string) (*History, error) {
+// EachHistory visits the spans of a period in their order. without lists the segments to ignore, as in a
+// point.Point. An earlier span that cannot be opened, as for a retired identity, only causes a warning.
+func (r *Repo) EachHistory(ctx context.Context, p *Period, without string, visit func(*History) error) error {
+	for _, span := range p.Spans {
+		h, err := r.openHistory(ctx, span, without)
+		if err != nil && span != p.Newest() && ctx.Err() == nil {
+			r.View.Note(fmt.Sprintf("warning: timeline %s up to revision %d is left out: %v", span.Timeline, span.Last, err))
+			continue
+		}
+		if err == nil {
+			err = errors.Join(visit(h), h.view.Close())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Repo) openHistory(ctx context.Context, span *point.Span, without string) (*History, error) {
 	h := &History{Span: span, repo: r, without: without}
 	if err := h.fetchSnapshot(ctx); err != nil {
 		return nil, err
 	}
 	if err := h.readTypes(ctx); err != nil {
-		return nil, errors.Join(err, h.Close())
+		return nil, errors.Join(err, h.view.Close())
 	}
 	return h, nil
 }
-
-// Close frees the disk space of the snapshot.
-func (h *History) Close() error { return h.view.Close() }
 
 func (h *History) locateRevision(ctx context.Context, r object.Revision) (*point.Located, error) {
 	return h.repo.Locate(ctx, point.Point{Revision: r, Timeline: h.Span.Timeline, Without: h.without})
@@ -58,14 +72,14 @@ func (h *History) fetchSnapshot(ctx context.Context) (err error) {
 		snapshot = h.start.Snapshot
 	}
 	if h.snapshot, err = h.repo.Locate(ctx, point.Point{ID: snapshot.ID}); err == nil {
-		h.view, err = h.repo.OpenView(ctx, snapshot)
+		h.view, err = h.repo.shareView(ctx, snapshot)
 	}
 	return err
 }
 
 // readTypes reads the prefix and the CRDs from the snapshot alone, which spares two passes over the log.
 func (h *History) readTypes(ctx context.Context) (err error) {
-	h.Reader, err = kube.Open(ctx, sourceAt(h.view, h.snapshot), h.repo.Kube)
+	h.Reader, err = kube.Open(ctx, sourceAt(h.view.View, h.snapshot), h.repo.Kube)
 	if !errors.Is(err, kube.ErrNotKubernetes) {
 		return err
 	}
@@ -74,7 +88,7 @@ func (h *History) readTypes(ctx context.Context) (err error) {
 		ID: h.snapshot.Snapshot.ID, Revision: h.Span.Last, Without: h.without,
 	})
 	if err == nil {
-		h.Reader, err = kube.Open(ctx, sourceAt(h.view, end), h.repo.Kube)
+		h.Reader, err = kube.Open(ctx, sourceAt(h.view.View, end), h.repo.Kube)
 	}
 	return err
 }

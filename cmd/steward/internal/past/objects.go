@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -15,16 +14,16 @@ import (
 type Objects struct {
 	*kube.Reader
 	Point *point.Located
-	view  *backup.View
+	view  *sharedView
 }
 
 // OpenObjects fetches a restore point. The caller must close the result.
 func (r *Repo) OpenObjects(ctx context.Context, l *point.Located) (*Objects, error) {
-	v, err := r.OpenView(ctx, l.Snapshot)
+	v, err := r.shareView(ctx, l.Snapshot)
 	if err != nil {
 		return nil, err
 	}
-	reader, err := kube.Open(ctx, sourceAt(v, l), r.Kube)
+	reader, err := kube.Open(ctx, sourceAt(v.View, l), r.Kube)
 	if errors.Is(err, kube.ErrNotKubernetes) && r.file != nil {
 		err = fail.Hint(err, hint.F("list its keys with `{steward keys get --prefix --keys-only --from-file %s}`", l.File.Name))
 	}

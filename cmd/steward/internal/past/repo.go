@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
@@ -23,6 +24,8 @@ type Repo struct {
 
 	file *backup.View
 	last point.Located // of the file
+	// shared has the snapshots that Objects and Histories have open.
+	shared map[object.SnapshotID]*sharedView
 }
 
 // OpenFile returns the revisions in a sealed file, which may then be closed. They share one view.
@@ -84,6 +87,37 @@ func (r *Repo) OpenView(ctx context.Context, m *manifest.Manifest) (*backup.View
 		return r.file, nil
 	}
 	return backup.OpenView(ctx, m, r.View)
+}
+
+// A sharedView is closed by its last user.
+type sharedView struct {
+	*backup.View
+	users int
+}
+
+// Close frees the disk space, unless the view has other users.
+func (v *sharedView) Close() error {
+	if v.users--; v.users > 0 {
+		return nil
+	}
+	return v.View.Close()
+}
+
+// shareView is OpenView, but does not fetch a snapshot that is still open.
+func (r *Repo) shareView(ctx context.Context, m *manifest.Manifest) (*sharedView, error) {
+	if v := r.shared[m.ID]; v != nil && v.users > 0 {
+		v.users++
+		return v, nil
+	}
+	v, err := r.OpenView(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	if r.shared == nil {
+		r.shared = map[object.SnapshotID]*sharedView{}
+	}
+	r.shared[m.ID] = &sharedView{v, 1}
+	return r.shared[m.ID], nil
 }
 
 // Changes is backup.History.

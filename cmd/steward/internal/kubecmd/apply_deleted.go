@@ -1,0 +1,199 @@
+package kubecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/internal/hint"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/deleted"
+)
+
+// A deletion is searched for in the last hours, and only then in the last days.
+const (
+	recentHours = 2
+	searchDays  = 7
+	maxOffered  = 20 // commands in a hint
+)
+
+// openPoint opens the restore point. If none was named and the newest lacks the selection, that is the last
+// one before its deletion. The caller must close the result.
+func (r *applyRun) openPoint(ctx context.Context, stored *past.Repo, at point.Point, queries []kube.Query,
+	types []string,
+) (_ *past.Objects, err error) {
+	c := r.call
+	l, err := stored.Locate(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	if r.hasPoint() {
+		c.NotePoint("", l.Resolved())
+		return stored.OpenObjects(ctx, l)
+	}
+	search := &deletionSearch{applyRun: r, stored: stored, until: at}
+	if search.newest, err = stored.OpenObjects(ctx, l); err != nil {
+		return nil, err
+	}
+	d, err := search.findCause(ctx, queries, types)
+	if err == nil && d == nil {
+		c.NotePoint("", l.Resolved())
+		return search.newest, nil
+	}
+	defer func() { err = errors.Join(err, search.newest.Close()) }() // until then, its snapshot is shared
+	if err == nil {
+		l, err = stored.Locate(ctx, point.Point{Timeline: d.Timeline, Revision: d.Before, Without: at.Without})
+	}
+	if err == nil {
+		err = c.Give(&r.given.point.Revision, fmt.Sprint(d.Before))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.given.plan.Force {
+		c.Note("--force-conflicts does not apply; to overwrite objects, add --to-revision %d", d.Before)
+	}
+	r.given.plan.OnlyMissing, r.given.plan.Force = true, false
+	c.Note("using the last state before the deletion of %s, and creating only what is missing", nameDeletion(d))
+	c.NotePoint("", l.Resolved())
+	return stored.OpenObjects(ctx, l)
+}
+
+func nameDeletion(d *deleted.Deletion) string {
+	if d.SeenBy.IsZero() {
+		return d.Object.String()
+	}
+	return fmt.Sprintf("%s (%s)", d.Object, deletionTime(d))
+}
+
+// A deletionSearch finds the deletion that a run without a restore point undoes.
+type deletionSearch struct {
+	*applyRun
+	stored *past.Repo
+	until  point.Point
+	newest *past.Objects
+
+	missing []deleted.Selection
+	// created is the revision since which all other selections exist.
+	created int64
+}
+
+// findCause returns nil if the newest restore point applies.
+func (s *deletionSearch) findCause(ctx context.Context, queries []kube.Query, types []string,
+) (*deleted.Deletion, error) {
+	for i, q := range queries {
+		of := deleted.Selection{Query: q, Types: types[i]}
+		if of.Types == "" && q.Selector.Empty() {
+			of = deleted.Selection{Query: kube.Query{Name: q.Namespace}, Types: "namespaces"}
+		}
+		if err := s.checkPresence(ctx, of); err != nil {
+			return nil, err
+		}
+	}
+	if len(s.missing) == 0 {
+		return nil, nil
+	}
+	found, err := s.searchBack(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.missing[0].Query.Name == "" {
+		return s.soleCause(found.Deletions)
+	}
+	switch i := slices.IndexFunc(found.Matches, isUnmatched); {
+	case i < 0:
+		return s.commonCause(found.Matches)
+	case len(queries) > 1:
+		return nil, command.Wanting(hint.F("check its name: {steward kube history --deleted %s}", s.sourceFlags()),
+			"%s/%s not found, and neither is its deletion", s.missing[i].Types, s.missing[i].Query.Name)
+	}
+	return nil, nil
+}
+
+func isUnmatched(m deleted.Match) bool { return m.Cause == nil || m.Cause.Before == 0 }
+
+// checkPresence notes whether a selection is missing. A namespace or CRD that is being
+// deleted has already lost objects.
+func (s *deletionSearch) checkPresence(ctx context.Context, of deleted.Selection) (err error) {
+	q := of.Query
+	if q.Types, err = resolveTypes(ctx, s.newest.Reader, s.newest.Discover, of.Types); err != nil {
+		if s.missing = append(s.missing, of); errors.Is(err, kube.ErrUnknownType) {
+			return nil // its CRD may be deleted
+		}
+		return err
+	}
+	for o, err := range s.newest.Objects(ctx, q) {
+		if err != nil {
+			return err
+		}
+		meta, err := o.Meta()
+		emptied := err == nil && meta.DeletionTimestamp != nil &&
+			(o.Is("", "namespaces") || o.Is("apiextensions.k8s.io", "customresourcedefinitions"))
+		if !emptied || s.given.plan.Partial {
+			s.created = max(s.created, o.Created)
+			return nil
+		}
+	}
+	s.missing = append(s.missing, of)
+	return nil
+}
+
+func (s *deletionSearch) searchBack(ctx context.Context) (*past.Deletions, error) {
+	w, isFile := past.Window{Until: s.until}, s.given.objects.File.Name != ""
+	if !isFile {
+		w.Since.Time = time.Now().Add(-recentHours * time.Hour)
+	}
+	found, err := s.stored.FindDeletions(ctx, w, s.missing...)
+	if err != nil || isFile || found.Short != "" ||
+		len(found.Deletions) > 0 && !slices.ContainsFunc(found.Matches, isUnmatched) {
+		return found, err
+	}
+	s.call.Note("searching the last %d days for a deletion", searchDays)
+	w.Since.Time = time.Now().AddDate(0, 0, -searchDays)
+	return s.stored.FindDeletions(ctx, w, s.missing...)
+}
+
+// soleCause is for a selection without names. Of several deletions, some may have been intended.
+func (s *deletionSearch) soleCause(all []*deleted.Deletion) (*deleted.Deletion, error) {
+	all = slices.DeleteFunc(all, func(d *deleted.Deletion) bool { return d.Routine || d.Before == 0 })
+	if len(all) < 2 {
+		return cmp.Or(all...), nil
+	}
+	var lines []hint.Text
+	for _, d := range all[:min(len(all), maxOffered)] {
+		lines = append(lines, s.withTarget(undoCommand(d)))
+	}
+	return nil, command.WithLines(command.Wanting("choose among the latest:",
+		"the selected objects were removed by %d deletions; nothing was changed", len(all)), lines)
+}
+
+// commonCause returns the first deletion, if the point before it has the last state of every named object.
+func (s *deletionSearch) commonCause(all []deleted.Match) (*deleted.Deletion, error) {
+	first := slices.MinFunc(all,
+		func(a, b deleted.Match) int { return cmp.Compare(a.Cause.Before, b.Cause.Before) }).Cause
+	if s.created <= int64(first.Before) && !slices.ContainsFunc(all, func(m deleted.Match) bool {
+		return m.Cause != first && (m.Cause.Timeline != first.Timeline || m.Written > int64(first.Before))
+	}) {
+		return first, nil
+	}
+	var lines []hint.Text
+	for i, of := range s.missing {
+		lines = append(lines, s.withTarget(hint.F("{steward kube apply %s/%s %s --only-missing %s}", of.Types,
+			of.Query.Name, s.call.Repeat(&s.given.selection.namespace, &s.given.selection.everywhere),
+			pointBefore(all[i].Cause))))
+	}
+	return nil, command.WithLines(command.Wanting("bring them back one by one:",
+		"no single restore point has the last state of all these objects; nothing was changed"), lines)
+}
+
+// withTarget adds this run's backup and cluster to another `kube apply`.
+func (r *applyRun) withTarget(apply hint.Text) hint.Text {
+	o := r.given
+	return hint.F("{%s %s %s}", apply, r.call.Repeat(&o.plan.Into, &o.api.Kubeconfig, &o.api.Context), r.sourceFlags())
+}

@@ -1,0 +1,168 @@
+package kubecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/heaplimit"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/api"
+	"etcd-steward/restore/kube/deleted"
+)
+
+// deletedWithin is how far back deletions are listed by default.
+const deletedWithin = 24 * time.Hour
+
+type deletionsAnswer struct {
+	Spans     []*point.Span  `json:"spans"`
+	Deletions []deletionRow  `json:"deletions"`
+	Routine   map[string]int `json:"routine"`
+	Dropped   int            `json:"dropped,omitempty"`
+}
+
+type deletionRow struct {
+	*deleted.Deletion
+	// Undo is empty if no restore point precedes the deletion.
+	Undo string `json:"undo,omitempty"`
+}
+
+func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, of deleted.Selection) error {
+	heaplimit.Set(2 * command.StreamMemory)
+	if s.Given(&o.fields.Status, &o.fields.Metadata, &o.fields.Secrets) {
+		return s.Usage("--deleted shows no fields: leave out --status, --metadata and --show-secrets")
+	}
+	r, w, err := o.openWindow(ctx, s)
+	if err != nil {
+		return err
+	}
+	found, err := r.FindDeletions(ctx, w, of)
+	if err != nil {
+		return err
+	}
+	if of.Types != "" {
+		if of.Query.Types, err = found.Types.ResolveList(of.Types); err != nil {
+			return fail.New(fail.Usage, err, suggestType(found.Types, of.Types))
+		}
+	}
+	o.selection.noteDefaultNamespace(s.Call, api.Options{}, of.Query)
+	notePeriod(s.Call, found.Period)
+	answer := deletionsAnswer{found.Spans, []deletionRow{}, found.Routine, found.Dropped}
+	source := o.objects.sourceFlags(s.Call, &o.span.Last)
+	for _, d := range found.Deletions {
+		row := deletionRow{Deletion: d}
+		if d.Before > 0 {
+			row.Undo = s.Complete(hint.F("{%s %s}", undoCommand(d), source)).String()
+		}
+		answer.Deletions = append(answer.Deletions, row)
+	}
+	if err := s.Answer(answer, answer.printRows); err != nil {
+		return err
+	}
+	noteUnlisted(ctx, s.Call, found)
+	return o.deletionsVerdict(found, of.Query)
+}
+
+func (o *historyOptions) deletionsVerdict(found *past.Deletions, q kube.Query) error {
+	advice := "--since DURATION reads further back"
+	if o.objects.File.Name != "" {
+		advice = "a file has only the changes since etcd's last compaction"
+	}
+	switch {
+	case len(found.Deletions) > 0:
+		return nil
+	case !inNamespace(q):
+		return command.Wanting(advice, "no deletions found")
+	case !found.Exists(kube.Builtin("namespaces").Ref("", q.Namespace)):
+		return command.Wanting("check its name; "+advice, "namespace %q not found", q.Namespace)
+	}
+	return command.Wanting("-A searches all namespaces; "+advice, "no deletions found in namespace %q", q.Namespace)
+}
+
+// undoCommand names its restore point, so that it also finishes an interrupted run.
+func undoCommand(d *deleted.Deletion) hint.Text {
+	words := objectWords(d.Object)
+	isNamespace := d.Object.Is("", "namespaces")
+	if isNamespace {
+		words = []string{"-n", term.Clean(d.Object.Name)}
+	}
+	// A single object that was replaced is not missing. Only its old content can come back.
+	if isNamespace || d.State != deleted.Back || d.With > 0 {
+		words = append(words, "--only-missing")
+	}
+	return hint.F("{steward kube apply %s %s}", words, pointBefore(d))
+}
+
+func pointBefore(d *deleted.Deletion) []string {
+	words := []string{"--to-revision", fmt.Sprint(d.Before)}
+	if d.Timeline != (object.Timeline{}) {
+		words = append(words, "--timeline", d.Timeline.String())
+	}
+	return words
+}
+
+func deletionTime(d *deleted.Deletion) string {
+	return screen.ChangeTime(rebuild.Time{After: d.SeenAfter, By: d.SeenBy})
+}
+
+func (a deletionsAnswer) printRows(p *term.Page) {
+	if len(a.Deletions) == 0 {
+		return
+	}
+	table, aligned := term.NewTable("deleted", "object", ">with", "now", "+uid"), term.Page{Wide: p.Wide}
+	for _, d := range a.Deletions {
+		table.Row(deletionTime(d.Deletion), d.Object, d.With, d.State, fmt.Sprintf("%.40s", d.UID))
+	}
+	aligned.Table(table)
+	lines := strings.Split(aligned.String(), "\n")
+	p.Line("%s", lines[0])
+	for i, d := range a.Deletions {
+		p.Line("%s", lines[i+1])
+		p.Line("  undo: %s", cmp.Or(d.Undo, "needs a backup from before this history"))
+	}
+}
+
+// noteUnlisted names what a list cannot have, and what it leaves out.
+func noteUnlisted(ctx context.Context, c *command.Call, found *past.Deletions) {
+	if found.Unread != "" {
+		c.Note("warning: %s", found.Unread)
+	}
+	gaps := 0
+	for i, span := range found.Spans[1:] {
+		if span.Timeline == found.Spans[i].Timeline {
+			gaps++
+		}
+	}
+	if gaps > 0 {
+		c.Note("warning: the change log has %s; objects that were both created and deleted in a gap are not listed",
+			term.Counted(gaps, "gap", "gaps"))
+	}
+	if found.Dropped > 0 {
+		c.Note("warning: only the last %d of %d deletions are listed; narrow the list with -n or --to-time",
+			deleted.MaxListed, deleted.MaxListed+found.Dropped)
+	}
+	var counts []string
+	for _, name := range slices.Sorted(maps.Keys(found.Routine)) {
+		counts = append(counts, fmt.Sprintf("%s (%d)", name, found.Routine[name]))
+	}
+	if len(counts) > 0 {
+		c.Note("routine deletions, listed if you pass their TYPE: %.1000s", strings.Join(counts, ", "))
+	}
+	span := found.Newest()
+	if by := span.Seen()(ctx, span.Last).By; !by.IsZero() {
+		c.Note("read up to revision %d of %s", span.Last, term.Time(by))
+	}
+}

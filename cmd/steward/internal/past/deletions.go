@@ -1,0 +1,107 @@
+package past
+
+import (
+	"context"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/deleted"
+)
+
+// clockSlack is how far the clocks of an API server and a recorder may differ.
+const clockSlack = 5 * time.Minute
+
+// Deletions are those of a period.
+type Deletions struct {
+	*Period
+	deleted.List
+	// Types knows all types of the period, and no object.
+	Types *kube.Reader
+	// Exists reports whether the period ends with an object.
+	Exists func(kube.Ref) bool
+	// Unread is the warning of kube.Reader.Unread.
+	Unread string
+}
+
+// FindDeletions lists the selected deletions of a window. If one was under way at its start, it also reads
+// the history back to the beginning of that one.
+func (r *Repo) FindDeletions(ctx context.Context, w Window, of ...deleted.Selection) (*Deletions, error) {
+	w.Gaps = true
+	found, err := r.trackDeletions(ctx, w, of)
+	if err != nil || r.file != nil || found.Short != "" {
+		return found, err
+	}
+	early, now := map[string]*deleted.Deletion{}, time.Now()
+	w.Since = point.Point{Time: now}
+	for _, d := range found.Deletions {
+		if began := d.SeenBy.Add(-clockSlack); d.Before == 0 && d.UID != "" {
+			if early[d.UID] = d; began.Before(w.Since.Time) {
+				w.Since.Time = began
+			}
+		}
+	}
+	if w.Since.Time.Equal(now) {
+		return found, nil
+	}
+	more, err := r.trackDeletions(ctx, w, of)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range more.Deletions {
+		if known := early[d.UID]; known != nil && known.Before == 0 {
+			*known = *d
+		}
+	}
+	found.Matches = more.Matches
+	return found, nil
+}
+
+func (r *Repo) trackDeletions(ctx context.Context, w Window, of []deleted.Selection) (*Deletions, error) {
+	period, err := r.LocatePeriod(ctx, w)
+	if err != nil {
+		return nil, err
+	}
+	tracker := deleted.NewTracker(of...)
+	found := &Deletions{Period: period, Types: kube.NewReader(r.Kube), Exists: tracker.Has}
+	err = r.EachHistory(ctx, period, w.Until.Without, func(h *History) error {
+		part, err := h.allChanges(ctx)
+		if err == nil {
+			err = tracker.Read(part)
+		}
+		if err == nil {
+			found.Unread, err = h.Unread(ctx, "")
+		}
+		found.Types.Learn(h.Types()...)
+		return err
+	})
+	found.List = tracker.List()
+	return found, err
+}
+
+// allChanges returns the span with the changes that lead to it. Beginning at the snapshot takes one pass
+// over the log, whereas the keys at the span's start can take many.
+func (h *History) allChanges(ctx context.Context) (p deleted.Part, err error) {
+	base, span, all := *h.snapshot, new(*h.Span), h.Range(kube.Query{})
+	if h.start == nil {
+		base.Revision = max(1, span.Complete-1)
+		span.First = base.Revision + 1
+	} else {
+		base.Revision = min(base.Revision, h.start.Revision)
+	}
+	p = deleted.Part{
+		Reader: h.Reader, Timeline: span.Timeline, First: h.Span.First, Last: span.Last,
+		Keys: h.view.Get(ctx, &base, all), Seen: span.Seen()(ctx, base.Revision),
+		Changes: func(func(keys.Change, error) bool) {},
+	}
+	if base.Revision >= span.Last {
+		return p, nil
+	}
+	if span.First != base.Revision+1 {
+		span, err = h.repo.LocateSpan(ctx, point.Point{Revision: base.Revision + 1},
+			point.Point{Revision: span.Last, Timeline: span.Timeline, Without: h.without})
+	}
+	p.Changes = h.view.History(ctx, span, all)
+	return p, err
+}

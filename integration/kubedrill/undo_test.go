@@ -1,0 +1,132 @@
+package kubedrill
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/lab"
+)
+
+const (
+	undoBlog    = "/api/v1/namespaces/blog"
+	undoCRD     = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com"
+	undoWidget  = "/apis/example.com/v1/namespaces/default/widgets/first"
+	undoConfigs = drillHome + "configmaps"
+)
+
+func TestUndo(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	r := newRig(t, controlplane.Options{Nodes: 1})
+	r.run("four deletions", undoFour)
+	r.run("without a restore point", undoWithoutPoint)
+	r.run("restore and file", undoAfterRestore)
+}
+
+// undoFour deletes four things amid rollouts, and types the commands of the list.
+func undoFour(t *testing.T, r *rig) {
+	r.Create(t, "/api/v1/namespaces", "metadata: {name: blog}")
+	r.ApplyIn(t, "blog", drillDeployment("blog", 1))
+	r.Create(t, undoBlog+"/services", "{metadata: {name: blog}, spec: {selector: {app: blog}, ports: [{port: 80}]}}")
+	r.Apply(t, drillDeployment("web", 1)+"---\n"+drillDeployment("job", 1)+"---\n"+drillCustom("Widget"))
+	r.Patch(t, drillDeployments+"web", "spec: {revisionHistoryLimit: 0}")
+	r.Create(t, undoConfigs, fmt.Sprintf(`{data: {a: b}, metadata: {name: owned, ownerReferences:
+  [{apiVersion: apps/v1, kind: Deployment, name: job, uid: %s, controller: true}]}}`,
+		r.Get(t, drillDeployments+"job").GetUID()))
+	r.Create(t, undoConfigs, "{metadata: {name: kept}, data: {old: x}}")
+	r.Await(t, undoBlog+"/endpoints/blog", nil)
+	drillAwaitPods(r, "web", 1, "v1")
+	before, since := r.mark(), time.Now().Format(time.RFC3339Nano)
+
+	r.Delete(t, undoBlog)
+	drillSetImage(r, "web", "v2")
+	drillSetImage(r, "job", "v2")
+	r.Create(t, undoConfigs, "{metadata: {name: brief}, data: {a: first}}")
+	r.Patch(t, undoConfigs+"/brief", "data: {a: last}")
+	r.Delete(t, undoConfigs+"/brief")
+	drillAwaitPods(r, "web", 1, "v2")
+	r.Delete(t, drillDeployments+"job")
+	r.Delete(t, undoCRD)
+	drillSetImage(r, "web", "v3")
+	r.Patch(t, undoConfigs+"/kept", "data: {old: null}")
+	drillAwaitPods(r, "web", 1, "v3")
+	for _, path := range []string{undoBlog, undoCRD, undoConfigs + "/owned"} {
+		r.AwaitGone(t, path)
+	}
+	r.mark()
+
+	list := applyType(r, 0, "steward kube history --deleted --since "+since).has(`routine .* pods \(\d+\)`)
+	if again := applyType(r, 0, "steward kube history --deleted --since 2h"); again.stdout != list.stdout {
+		t.Error("a window that begins before the history has other rows")
+	}
+	var got []string
+	for _, row := range regexp.MustCompile(`Z +\S+/(\S+) .*\n  undo: (.*)`).FindAllStringSubmatch(list.stdout, -1) {
+		got = append(got, row[1])
+		applyType(r, 0, row[2]+" --yes")
+	}
+	if want := []string{"widgets.example.com", "job", "brief", "blog"}; !slices.Equal(got, want) {
+		t.Fatalf("rows %q, want %q", got, want)
+	}
+	const image = "spec.template.spec.containers.0.image"
+	applyWants(r, undoWidget, "kind", "Widget")
+	applyWants(r, drillDeployments+"job", image, "v2", "status.readyReplicas", "1")
+	applyWants(r, undoConfigs+"/owned", "data.a", "b")
+	applyWants(r, undoConfigs+"/brief", "data.a", "last")
+	applyWants(r, drillDeployments+"web", image, "v3")
+	applyWants(r, undoConfigs+"/kept", "data.old", "")
+	applyType(r, 3, fmt.Sprintf("steward kube diff %d live -n blog", before)).follow("new UIDs", 0)
+	applyType(r, 3, fmt.Sprintf("steward kube diff %d live cm --content", before)).
+		has("added configmaps/brief", "changed configmaps/kept", "2 objects differ")
+}
+
+func undoWithoutPoint(t *testing.T, r *rig) {
+	for _, name := range []string{"a", "b", "c"} {
+		r.Create(t, undoConfigs, "{metadata: {labels: {set: abc}, name: "+name+"}, data: {v: first}}")
+	}
+	r.Delete(t, undoConfigs+"/a")
+	r.Delete(t, undoConfigs+"/b")
+	r.Patch(t, undoConfigs+"/c", "data: {v: last}")
+	r.Delete(t, undoConfigs+"/c")
+	r.Patch(t, undoConfigs+"/brief", "data: {a: later}")
+	r.Delete(t, undoCRD)
+	r.AwaitGone(t, undoCRD)
+	r.mark()
+	applyType(r, 3, "steward kube apply -l set=abc").has("3 deletions").follow("hint:", 0).has("created configmaps/c")
+	applyType(r, 3, "steward kube apply cm a typo").has("cm/typo not found")
+	applyType(r, 3, "steward kube apply cm c a").follow("one by one", 0).follow("to proceed:", 0)
+	applyType(r, 0, "steward kube apply cm a b brief --dry-run=server").
+		has(`last state before the deletion of configmaps/a -n default \(20`).follow("to proceed:", 0).has("2 created")
+	applyWants(r, undoConfigs+"/c", "data.v", "last")
+	applyWants(r, undoConfigs+"/brief", "data.a", "later")
+	applyType(r, 0, "steward kube apply widget/first --yes").has("deletion of customresourcedefinitions")
+	applyWants(r, undoWidget, "kind", "Widget")
+	applyType(r, 0, "steward kube apply -n blog").lacks("last state").follow("to find deleted", 0).
+		has(`namespaces/blog \d+ back`)
+}
+
+func undoAfterRestore(t *testing.T, r *rig) {
+	r.Delete(t, undoConfigs+"/a")
+	r.Delete(t, undoConfigs+"/b")
+	file, point := filepath.Join(r.dir, "snapshot.db"), r.mark()
+	applyType(r, 0, fmt.Sprintf("%s --endpoints %s snapshot save %s", lab.Tool(t, "etcdctl"), r.Etcd.Endpoint(0), file))
+	r.Create(t, undoConfigs, "metadata: {name: late}")
+	r.mark()
+	restored := time.Now().Format(time.RFC3339)
+	bump := r.restore(point, restoreOptions{}) - point
+	applyType(r, 0, fmt.Sprintf("steward kube verify --from-file %s %s --restored-at %s --bump-revision %d --wait 3m",
+		file, toRevision(point), restored, bump)).has("Reconciled")
+	applyType(r, 0, "steward kube census -n blog --from-file "+file).has("deployments")
+	applyType(r, 0, "steward kube apply cm/a --from-file "+file).has("last state").follow("to proceed:", 0)
+	r.mark()
+	for _, name := range []string{"b", "late"} {
+		applyType(r, 0, "steward kube history cm/"+name).follow("to bring it back:", 0).follow("to proceed:", 0)
+	}
+	for _, name := range []string{"a", "b", "late"} {
+		applyWants(r, undoConfigs+"/"+name, "metadata.name", name)
+	}
+}

@@ -1,0 +1,150 @@
+package deleted
+
+import (
+	"cmp"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/internal/owners"
+)
+
+// maxOwners is how many later deletions an owner is remembered for, at least.
+const maxOwners = 50_000
+
+const definitionGroup, definitions = "apiextensions.k8s.io", "customresourcedefinitions"
+
+func isDefinition(r kube.Ref) bool { return r.Is(definitionGroup, definitions) }
+
+// A beginning is a deletion whose cause is not known yet.
+type beginning struct {
+	*version
+	owners     []string // UIDs
+	selectedBy []int
+}
+
+// beginDeletions finds the causes of the deletions that begin in one step.
+func (t *Tracker) beginDeletions(keys []string) {
+	if len(t.owners) > maxOwners {
+		t.owners, t.olderOwners = map[string]*Deletion{}, t.owners
+	}
+	var all []beginning
+	for _, key := range keys {
+		if b := t.describeDeletion(key); b.deletion != nil {
+			all = append(all, b)
+		}
+	}
+	for _, b := range all {
+		if parent := t.parentOf(b); parent != nil && parent.cause() != b.deletion {
+			b.deletion.parent = parent.cause()
+		}
+	}
+	for _, b := range all {
+		cause := b.deletion.cause()
+		if cause != b.deletion && !cause.inherited {
+			cause.With++
+		}
+		for _, i := range b.selectedBy {
+			t.list.Matches[i] = Match{cause, b.written}
+			cause.selected = cause.selected || !cause.Routine || t.selections[i].Types != ""
+		}
+		if t.listCause(cause); !cause.selected && len(b.selectedBy) > 0 && t.inWindow() {
+			t.list.Routine[b.deletion.Object.Type()]++
+		}
+	}
+}
+
+func (t *Tracker) describeDeletion(key string) beginning {
+	b := beginning{version: t.objects[key]}
+	o, meta := b.read(t.part.Reader, key)
+	if o == nil {
+		return b
+	}
+	d := &Deletion{
+		Object: o.Ref, UID: string(meta.UID), Timeline: t.part.Timeline, Before: t.step.before,
+		SeenAfter: t.step.seen.After, SeenBy: t.step.seen.By, Routine: isRoutine(o.Ref, meta), key: key,
+	}
+	if due := meta.DeletionTimestamp; d.Before == 0 && due != nil {
+		grace := *cmp.Or(meta.DeletionGracePeriodSeconds, new(int64))
+		d.SeenBy = due.Add(time.Duration(1-grace) * time.Second) // the timestamp is rounded down
+	}
+	for _, owner := range meta.OwnerReferences {
+		b.owners = append(b.owners, string(owner.UID))
+	}
+	if b.deletion = d; b.whole && !d.Routine {
+		b.readContent(o)
+	}
+	if known := t.beforeRestore[d.UID]; known != nil && (d.Before == 0 || d.Before == known.Before) {
+		b.deletion, known.inherited = known, true
+	}
+	if d.UID != "" {
+		t.owners[d.UID] = b.deletion
+	}
+	for i := range t.selections {
+		if t.selects(i, o.Ref, meta.Labels) {
+			b.selectedBy = append(b.selectedBy, i)
+		}
+	}
+	return b
+}
+
+// readContent adds that an object is finished work, generated, or a volume that goes with its claim.
+func (b *beginning) readContent(o *kube.Object) {
+	u, err := o.Decode()
+	if err != nil {
+		return
+	}
+	reason, _ := prepare.Omit(u)
+	b.deletion.Routine = reason != ""
+	if o.Is("", "persistentvolumes") && prepare.Text(u, "spec.persistentVolumeReclaimPolicy") == "Delete" {
+		b.owners = append(b.owners, prepare.Text(u, "spec.claimRef.uid"))
+	}
+}
+
+// parentOf returns the deletion that has caused another; nil if none has.
+func (t *Tracker) parentOf(b beginning) (parent *Deletion) {
+	for _, uid := range b.owners {
+		owner := cmp.Or(t.owners[uid], t.olderOwners[uid])
+		if owner == nil {
+			continue
+		}
+		// An owner's restore point must have the object. Of several owners, the last one takes it along.
+		before := owner.cause().Before
+		if (before == 0 || int64(before) >= b.created) && (parent == nil || owner.Before > parent.Before) {
+			parent = owner
+		}
+	}
+	if parent != nil && !parent.cause().Routine {
+		return parent
+	}
+	ref := b.deletion.Object
+	for _, container := range []kube.Ref{
+		{Resource: "namespaces", Name: ref.Namespace},
+		{Group: definitionGroup, Resource: definitions, Name: ref.Resource + "." + ref.Group},
+	} {
+		if v := t.objects[t.part.Reader.Key(container)]; v != nil && v.deletion != nil {
+			return v.deletion
+		}
+	}
+	return parent
+}
+
+// isRoutine reports whether metadata show an object that comes and goes in normal operation.
+func isRoutine(r kube.Ref, meta *metav1.ObjectMeta) bool {
+	fate := owners.Of(r, meta)
+	switch r.Type() {
+	case "leases.coordination.k8s.io", "csistoragecapacities.storage.k8s.io", "ciliumidentities.cilium.io",
+		"ipamhandles.crd.projectcalico.org":
+		return true
+	case definitions + "." + definitionGroup: // whoever owns it, its objects go with it
+		return false
+	case "secrets", "configmaps":
+		oldRelease := meta.Labels["owner"] == "helm" && meta.Labels["status"] == "superseded"
+		if temporary := fate == owners.Data && meta.GenerateName != ""; oldRelease || temporary {
+			return true
+		}
+	}
+	return fate == owners.Recreated || fate == owners.Operated || prepare.OmitRef(r) != ""
+}

@@ -1,0 +1,116 @@
+// Package deleted finds the deletions in a cluster's history, and the last restore point before each began.
+// A namespace, a CRD or an owner stands for the objects that went with it.
+//
+// It reads the history once. Memory grows with the number of objects that exist at one time, but not with
+// their size or with the length of the history.
+package deleted
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/restore/kube"
+)
+
+// MaxListed bounds a list. The newest deletions are kept.
+const MaxListed = 10_000
+
+// A State is what has become of a deleted object at the end of the history.
+type State string
+
+// The states.
+const (
+	Gone        State = "gone"
+	Terminating State = "terminating"
+	Back        State = "back" // an object has its name again
+)
+
+// A Deletion is that of one object, with all that followed from it.
+type Deletion struct {
+	Object kube.Ref `json:"object"`
+	UID    string   `json:"uid,omitempty"`
+	// Timeline and Before name the last restore point before it began. Before is 0 if the history that was
+	// read begins later.
+	Timeline object.Timeline `json:"timeline,omitzero"`
+	Before   object.Revision `json:"revision_before,omitempty"`
+	// SeenAfter and SeenBy bound the time at which it began, as far as that is known.
+	SeenAfter time.Time `json:"seen_after,omitzero"`
+	SeenBy    time.Time `json:"seen_by,omitzero"`
+	// With counts the objects that went with it, except events.
+	With  int   `json:"with"`
+	State State `json:"state"`
+	// Routine reports that controllers delete such objects in normal operation.
+	Routine bool `json:"routine,omitempty"`
+
+	key              string
+	parent           *Deletion
+	selected, listed bool
+	// inherited is set once a restored cluster continues the deletion, whose objects are already counted.
+	inherited bool
+}
+
+// cause returns the deletion that led to this one, or else this one.
+func (d *Deletion) cause() *Deletion {
+	for d.parent != nil {
+		d = d.parent
+	}
+	return d
+}
+
+// A Selection chooses the deletions that have removed one of its objects.
+type Selection struct {
+	// Query has no types, since a CRD may exist during only a part of the history.
+	Query kube.Query
+	// Types is a list for kube.Reader.ResolveList, or empty. It also selects routine deletions.
+	Types string
+}
+
+// A Match is the last deletion of a selected object.
+type Match struct {
+	// Cause is nil if there is none.
+	Cause *Deletion
+	// Written is the revision of the object's last change before that.
+	Written int64
+}
+
+// A List is the result of a Tracker.
+type List struct {
+	// Deletions begin with the newest: in that order they can be undone.
+	Deletions []*Deletion
+	// Matches has an item for each selection.
+	Matches []Match
+	// Routine counts by type the routine deletions that are left out, and Dropped those beyond MaxListed.
+	Routine map[string]int
+	Dropped int
+}
+
+// selects reports whether a selection has an object. It resolves the types once for each type of object.
+func (t *Tracker) selects(i int, ref kube.Ref, labels map[string]string) bool {
+	s, namespace := t.selections[i], ref.Namespace
+	switch {
+	case s.Types != "" && namespace == "":
+		namespace = s.Query.Namespace
+	case ref.Is("", "namespaces"):
+		namespace = ref.Name
+	}
+	if q := s.Query; q.Name != "" && q.Name != ref.Name || q.Namespace != "" && q.Namespace != namespace ||
+		!q.Selector.Matches(labels) {
+		return false
+	}
+	if s.Types == "" {
+		return true
+	}
+	question := typeInList{ref.Type(), s.Types}
+	if _, known := t.inList[question]; !known {
+		for name := range strings.SplitSeq(s.Types, ",") {
+			types, _ := t.part.Reader.ResolveList(name) // its CRD may follow
+			t.inList[question] = t.inList[question] ||
+				slices.ContainsFunc(types, func(of kube.Type) bool { return ref.Is(of.Group, of.Resource) })
+		}
+	}
+	return t.inList[question]
+}
+
+type typeInList struct{ name, list string }

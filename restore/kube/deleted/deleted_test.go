@@ -1,0 +1,167 @@
+package deleted
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/kubetest"
+)
+
+func ownedBy(apiVersion, kind, uid string) string {
+	return fmt.Sprintf("ownerReferences: [{apiVersion: %s, kind: %s, name: x, uid: %s, controller: true}]",
+		apiVersion, kind, uid)
+}
+
+// cast has the objects of all histories by their names, which are also their UIDs.
+var cast = map[string]struct{ apiVersion, kind, meta, rest string }{
+	"shop":   {"v1", "Namespace", "", ""},
+	"cm":     {"v1", "ConfigMap", "labels: {app: a}", ""},
+	"web":    {"apps/v1", "Deployment", "", ""},
+	"rs":     {"apps/v1", "ReplicaSet", ownedBy("apps/v1", "Deployment", "web"), ""},
+	"pod":    {"v1", "Pod", ownedBy("apps/v1", "ReplicaSet", "rs"), ""},
+	"conf":   {"v1", "ConfigMap", ownedBy("apps/v1", "Deployment", "web"), ""},
+	"cat":    {"a.io/v1", "Cat", "", ""},
+	"key":    {"v1", "Secret", ownedBy("a.io/v1", "Cat", "cat"), ""},
+	"kitten": {"a.io/v1", "Cat", ownedBy("a.io/v1", "Cat", "cat"), ""},
+	"hen":    {"v1", "ConfigMap", ownedBy("v1", "ConfigMap", "egg"), ""},
+	"egg":    {"v1", "ConfigMap", ownedBy("v1", "ConfigMap", "hen"), ""},
+	"helm":   {"v1", "Secret", "labels: {owner: helm, status: superseded}", ""},
+	"event":  {"v1", "Event", "", ""},
+	"done":   {"batch/v1", "Job", "", `status: {conditions: [{type: Complete, status: "True"}]}`},
+	"job":    {"batch/v1", "Job", "", ""},
+	"pvc":    {"v1", "PersistentVolumeClaim", "", ""},
+	"pv":     {"v1", "PersistentVolume", "", "spec: {persistentVolumeReclaimPolicy: Delete, claimRef: {uid: pvc}}"},
+	"cats.a.io": {
+		"apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+		"spec: {group: a.io, names: {plural: cats, kind: Cat, shortNames: [ct]}}",
+	},
+}
+
+// stored returns the key of "NAME" or "-NAME", and of "~NAME" with a deletionTimestamp.
+func stored(word string) revision.KeyValue {
+	name := strings.TrimLeft(word, "-~")
+	c := cast[name]
+	if word[0] == '~' {
+		c.meta = `deletionTimestamp: "2020-01-01T00:00:00Z", ` + c.meta
+	}
+	if !slices.Contains([]string{"shop", "pv", "cats.a.io"}, name) {
+		c.meta = "namespace: shop, " + c.meta
+	}
+	u := kubetest.Parse(fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: %s, uid: %[3]s, %s}\n%s",
+		c.apiVersion, c.kind, name, c.meta, c.rest))[0]
+	return revision.KeyValue{Key: []byte(kubetest.Key(u)), Value: kubetest.Value(u)}
+}
+
+// play reads parts "OBJECTS : CHANGES" that are separated by "|". The first has its objects at revision 10,
+// the second at 20. "restore" begins a timeline, ">" the window, and commas join the changes of a revision.
+func play(t *testing.T, history string, of Selection) List {
+	tracker, timeline := NewTracker(of), object.Timeline{}
+	for i, text := range strings.Split(history, "|") {
+		text, restored := strings.CutPrefix(text, " restore")
+		if restored {
+			timeline.Cut++
+		}
+		objects, words, _ := strings.Cut(text, ":")
+		p := Part{Reader: kube.NewReader(kube.Options{}), Timeline: timeline, Last: object.Revision(10 + 10*i)}
+		var changes []keys.Change
+		for step := range strings.FieldsSeq(words) {
+			if step == ">" {
+				p.First = p.Last + 1
+				continue
+			}
+			p.Last++
+			for word := range strings.SplitSeq(step, ",") {
+				changes = append(changes, keys.Change{Revision: p.Last, Deleted: word[0] == '-', KeyValue: stored(word)})
+			}
+		}
+		p.Keys = func(yield func(revision.KeyValue, error) bool) {
+			for word := range strings.FieldsSeq(objects) {
+				yield(stored(word), nil)
+			}
+		}
+		p.Changes = func(yield func(keys.Change, error) bool) {
+			for _, c := range changes {
+				yield(c, nil)
+				clear(c.KeyValue.Value)
+			}
+		}
+		if err := tracker.Read(p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return tracker.List()
+}
+
+func rows(l List) string {
+	var all []string
+	for _, d := range l.Deletions {
+		all = append(all, fmt.Sprintf("%s@%d+%d %s", d.Object.Name, d.Before, d.With, d.State))
+	}
+	return strings.Join(all, ", ")
+}
+
+func TestCauses(t *testing.T) {
+	for history, want := range map[string]string{
+		": cm cm -cm":        "cm@12+0 gone",
+		"cm : -cm cm -cm cm": "cm@12+0 back, cm@10+0 back",
+		"web rs pod conf : -web -rs ~pod -pod -conf":               "web@10+3 gone",
+		"web rs pod : ~web ~rs ~pod -pod -rs -web":                 "web@10+2 gone",
+		"web rs pod conf : -conf,-pod,-rs,-web":                    "web@10+3 gone",
+		"web rs pod helm event done : -pod -rs -helm -event -done": "",
+		"web conf job : -conf -job":                                "job@11+0 gone, conf@10+0 gone",
+		"cat key kitten : -kitten -key":                            "key@11+0 gone",
+		"cat key kitten : ~cat ~cat -cat -key -kitten":             "cat@10+2 gone",
+		"cats.a.io cat key : ~cats.a.io -cat -cats.a.io -key":      "cats.a.io@10+2 gone",
+		"shop cm pvc pv : -cm ~shop -pvc -shop -pv":                "shop@11+2 gone, cm@10+0 gone",
+		"shop cm : ~shop -cm":                                      "shop@10+1 terminating",
+		"shop : ~shop -shop shop cm -cm":                           "cm@14+0 gone, shop@10+0 back",
+		"hen egg : -hen,-egg":                                      "egg@10+1 gone",
+		"shop cm job : -job ~shop > -cm -shop":                     "shop@11+1 gone",
+		"~shop cm : -cm -shop":                                     "shop@0+1 gone",
+		"~shop cm : cm":                                            "",
+		"shop cm web rs : cm | shop cm :":                          "web@11+1 gone",
+		"cm web : -cm | restore :":                                 "cm@10+0 gone",
+		"cm : -cm | restore cm :":                                  "cm@10+0 back",
+		"web conf : -web -conf | restore web conf : -conf":         "conf@20+0 gone, web@10+1 back",
+		"shop cm : ~shop -cm -shop | restore ~shop cm : -cm -shop": "shop@10+1 gone",
+	} {
+		if got := rows(play(t, history, Selection{})); got != want {
+			t.Errorf("%s\n got %s\nwant %s", history, got, want)
+		}
+	}
+}
+
+func TestSelections(t *testing.T) {
+	const history = "cm pod pv : cats.a.io cat -cm -pod -pv ~cats.a.io -cat -cats.a.io"
+	labeled, _ := kube.ParseSelector("app=a")
+	for want, of := range map[string]Selection{
+		"cats.a.io@15+1 gone, cm@12+0 gone": {Query: kube.Query{Namespace: "shop"}},
+		"":                                  {Query: kube.Query{Namespace: "other"}},
+		"cm@12+0 gone":                      {Query: kube.Query{Selector: labeled}},
+		"pv@14+0 gone, pod@13+0 gone":       {Query: kube.Query{Namespace: "shop"}, Types: "po,pv"},
+		"cats.a.io@15+1 gone":               {Query: kube.Query{Name: "cat"}, Types: "ct"},
+	} {
+		if got := rows(play(t, history, of)); got != want {
+			t.Errorf("%+v\n got %s\nwant %s", of, got, want)
+		}
+	}
+	if got := fmt.Sprint(play(t, history, Selection{}).Routine); got != "map[pods:1]" {
+		t.Errorf("routine deletions: %s", got)
+	}
+}
+
+// TestBeyondBudget wants the same facts of a custom resource that is not kept whole.
+func TestBeyondBudget(t *testing.T) {
+	r, tracker, v := kube.NewReader(kube.Options{}), &Tracker{wholeBytes: maxWhole}, &version{}
+	o, _ := r.Object(stored("~kitten"))
+	terminating := tracker.keepValue(v, o)
+	if _, meta := v.read(r, o.Key); !terminating || v.whole || meta.UID != "kitten" || !isRoutine(o.Ref, meta) {
+		t.Errorf("terminating %v, whole %v, metadata %v", terminating, v.whole, meta)
+	}
+}

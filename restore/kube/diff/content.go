@@ -1,0 +1,33 @@
+package diff
+
+import (
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/apply/prepare"
+	"etcd-steward/restore/kube/internal/owners"
+)
+
+// isGenerated reports whether Kubernetes itself writes an object, or the object is nil. The objects of
+// operators do not count: nothing promises that they return.
+func isGenerated(o *kube.Object) bool {
+	if o == nil || prepare.OmitRef(o.Ref) == prepare.Maintained {
+		return true
+	}
+	if !o.Is("", "endpoints") {
+		return owners.Of(o.Ref, metaOf(o)) == owners.Recreated
+	}
+	u, err := o.Decode()
+	if err != nil {
+		return false
+	}
+	reason, _ := prepare.Omit(u)
+	return reason == prepare.Maintained
+}
+
+// declaredContent returns the fields that users declare, and whether the object is being deleted.
+func declaredContent(u *unstructured.Unstructured) *unstructured.Unstructured {
+	content := prepare.Content(u)
+	content.SetDeletionTimestamp(u.GetDeletionTimestamp())
+	return content
+}
