@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"filippo.io/age"
@@ -28,7 +30,7 @@ type CreateOptions struct {
 	Repo    *repo.Repo
 	Cluster snapshot.Cluster
 	// Spool holds the snapshot until it is uploaded and verified, and names the recipients. Create sets its
-	// Progress, Outline and Keep.
+	// Progress, Outline, Keep and Follow. From FollowFrom on (0: 128 MiB), it uploads during the stream.
 	Spool snapshot.SpoolOptions
 	// Unencrypted must be set if Spool has no recipients, and only then, so that they are not left out by
 	// mistake.
@@ -81,10 +83,20 @@ func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error)
 	if err != nil {
 		return nil, err
 	}
-	begun := o.Now()
+	id := object.NewSnapshotID(o.Now())
 	spool := o.Spool
 	spool.Progress = func(done, total int64) { o.Progress.Report("snapshot", done, total) }
 	spool.Keep = past.checkedRevisions()
+	var early *earlyUpload
+	defer func() { early.abort() }()
+	spool.FollowFrom = cmp.Or(spool.FollowFrom, earlyFrom)
+	spool.Follow = func(sealed io.ReaderAt, rev object.Revision) {
+		if early != nil {
+			return // the snapshot is repeated
+		}
+		t := repo.NextTimeline(past.Catalog, past.Last, member.ClusterID, rev, member.RaftTerm, member.Quorum)
+		early = startUpload(ctx, o.Repo.Store(), object.DataKey(t, rev, id, !o.Unencrypted), sealed)
+	}
 	s, err := snapshot.Stream(ctx, o.Cluster, member, spool)
 	if err != nil {
 		return nil, err
@@ -92,8 +104,8 @@ func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error)
 	var m *manifest.Manifest
 	line, d, err := o.placeSnapshot(ctx, s, member, past)
 	if err == nil {
-		m = o.draft(s, member, line, begun)
-		err = o.publish(ctx, s, m)
+		m = o.draft(s, member, line, id)
+		err = o.publish(ctx, s, m, early)
 	}
 	if closed := s.Close(); err != nil {
 		return nil, errors.Join(err, wrapNonNil("remove the spool", closed))
@@ -193,10 +205,17 @@ func (o *CreateOptions) chooseMember(ctx context.Context) (member snapshot.Membe
 }
 
 // publish uploads the snapshot while it is checked, and writes the manifest.
-func (o *CreateOptions) publish(ctx context.Context, s *snapshot.Spool, m *manifest.Manifest) error {
+func (o *CreateOptions) publish(ctx context.Context, s *snapshot.Spool, m *manifest.Manifest,
+	early *earlyUpload,
+) error {
 	var info dbfile.Info
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return uploadFile(gctx, o.Repo, m, s.Object(), o.Progress) })
+	g.Go(func() error {
+		if done, err := early.complete(gctx, m, s.Object(), o.Progress); done || err != nil {
+			return err
+		}
+		return uploadFile(gctx, o.Repo, m, s.Object(), o.Progress)
+	})
 	g.Go(func() (err error) {
 		info, err = s.Prove(gctx)
 		return err
@@ -216,10 +235,10 @@ func (o *CreateOptions) publish(ctx context.Context, s *snapshot.Spool, m *manif
 
 // draft returns the manifest with everything known before the check.
 func (o *CreateOptions) draft(s *snapshot.Spool, member snapshot.Member, line object.Timeline,
-	begun time.Time,
+	id object.SnapshotID,
 ) *manifest.Manifest {
 	m := &manifest.Manifest{
-		ID: object.NewSnapshotID(begun), Cluster: o.Repo.Cluster(), Timeline: line,
+		ID: id, Cluster: o.Repo.Cluster(), Timeline: line,
 		Database: manifest.Database{
 			Revision: s.Revision, CompactRevision: s.CompactRevision, Size: s.Size, SHA256: s.SHA256,
 		},

@@ -8,6 +8,7 @@
 package snapshot
 
 import (
+	"io"
 	"time"
 
 	"filippo.io/age"
@@ -38,4 +39,9 @@ type SpoolOptions struct {
 	Outline  bool
 	Keep     []revision.Revision
 	Repeated func(why string)
+	// Follow, if set, is called before a database of at least FollowFrom bytes is streamed, and must not
+	// block. It gets the sealed object, which then grows, and the member's revision. The snapshot has a later
+	// one if the member applies a write during the next round trip.
+	Follow     func(object io.ReaderAt, likely revision.Revision)
+	FollowFrom int64
 }

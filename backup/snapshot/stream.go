@@ -165,6 +165,7 @@ func (t *transfer) run(ctx context.Context) error {
 	defer object.Abort()
 	hash := sha256.New()
 	plain, finish := t.plainWriter()
+	t.offerObject(ctx)
 	// Each message passes all three while it is in the processor's cache.
 	if err = t.receive(ctx, io.MultiWriter(hash, plain, object)); err == nil {
 		err = finish()
@@ -189,6 +190,16 @@ func (t *transfer) run(ctx context.Context) error {
 	t.spool.Seconds = time.Since(begun).Seconds()
 	t.reportProgress()
 	return nil
+}
+
+// offerObject calls Follow. It asks for the revision again, at the last moment.
+func (t *transfer) offerObject(ctx context.Context) {
+	if o := t.options; o.Follow == nil || o.Unsealed || t.before.GetDbSize() < o.FollowFrom {
+		return
+	}
+	if now, err := pb.NewMaintenanceClient(t.conn).Status(ctx, &pb.StatusRequest{}); err == nil {
+		t.options.Follow(t.spool.object, object.Revision(now.GetHeader().GetRevision()))
+	}
 }
 
 // sealer writes the sealed object.
