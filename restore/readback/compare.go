@@ -2,20 +2,20 @@ package readback
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
-	"math"
+	"slices"
+	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/keyspan"
 	"etcd-steward/internal/probe"
 )
 
@@ -38,41 +38,40 @@ type Member struct {
 const (
 	maxExamples  = 10
 	requestLimit = time.Minute
-	// sortBudget holds a million keys. Each further million costs two passes over the file.
-	sortBudget = 192 << 20
-
-	spanKeys  = 2000
-	spanBytes = 8 << 20
 )
 
-// A span is a range with the restore point's keys in it. etcd counts all keys of a range for each page of it,
-// so paging through a single range would take quadratic time.
+// A span is one of all, with the restore point's keys in it.
 type span struct {
-	keys.Range
-	want []revision.KeyValue
+	all   keyspan.Spans
+	index int
+	want  []revision.KeyValue
 }
 
-// splitSpans divides sorted keys into spans that cover all possible keys.
-func splitSpans(sorted iter.Seq2[revision.KeyValue, error]) iter.Seq2[span, error] {
-	return func(yield func(span, error) bool) {
-		s, size := span{}, 0
-		for kv, err := range sorted {
-			if err != nil {
-				yield(span{}, err)
-				return
-			}
-			kv.Key, kv.Value = bytes.Clone(kv.Key), bytes.Clone(kv.Value)
-			if len(s.want) == spanKeys || size >= spanBytes {
-				if s.End = kv.Key; !yield(s, nil) {
-					return
-				}
-				s, size = span{Range: keys.Range{Key: kv.Key}}, 0
-			}
-			s.want, size = append(s.want, kv), size+len(kv.Key)+len(kv.Value)
-		}
-		s.End = []byte{0}
-		yield(s, nil)
+// splitRecords returns the spans of a file, and the records of the keys in each. They point into the file.
+func splitRecords(ctx context.Context, f *dbfile.File, at revision.Revision) (
+	keyspan.Spans, [][][]byte, error,
+) {
+	spans, err := keyspan.Split(ctx, f, at)
+	if err != nil {
+		return nil, nil, err
 	}
+	records := make([][][]byte, len(spans))
+	return spans, records, f.Current(ctx, at, func(key []byte, r revision.Record) error {
+		i := spans.Of(key)
+		records[i] = append(records[i], r.Value)
+		return nil
+	})
+}
+
+func sortKeys(records [][]byte) (sorted []revision.KeyValue, err error) {
+	sorted = make([]revision.KeyValue, len(records))
+	for i, r := range records {
+		if sorted[i], err = revision.ParseKeyValue(r); err != nil {
+			return nil, err
+		}
+	}
+	slices.SortFunc(sorted, func(a, b revision.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
+	return sorted, nil
 }
 
 // wantedKeys is the span's side of a keys.Diff.
@@ -84,63 +83,73 @@ func (s span) wantedKeys(yield func(revision.KeyValue, error) bool) {
 	}
 }
 
+// A reading is the comparison of one member.
+type reading struct {
+	conn   *probe.Conn
+	failed atomic.Bool
+	counts []Member // of each span
+}
+
 // compareMembers compares the keys of a file with those that each member has at its first revision.
 func compareMembers(ctx context.Context, o Options, f *dbfile.File, info dbfile.Info) ([]Member, error) {
-	members, clients := make([]Member, len(o.Members)), make([]clientv3.KV, len(o.Members))
+	spans, records, err := splitRecords(ctx, f, info.Revision)
+	if err != nil {
+		return nil, err
+	}
+	members, readings := make([]Member, len(o.Members)), make([]reading, len(o.Members))
 	for i, m := range o.Members {
 		conn, err := probe.Dial(ctx, o.Access, o.View, m.ID)
 		if members[i] = (Member{Name: o.View.Agreed().NameOf(m.ID), Err: err}); err == nil {
 			defer func() { _ = conn.Close() }()
 			conn.Limit = requestLimit
-			clients[i] = clientv3.NewKVFromKVClient(localReads{pb.NewKVClient(conn)}, nil)
+			readings[i].conn, readings[i].counts = conn, make([]Member, len(spans))
 		}
 	}
-	var done int64
-	from := keys.Point{File: f, Revision: info.Revision, Budget: sortBudget}
-	for s, err := range splitSpans(keys.Get(ctx, from, keys.Prefix(""))) {
+	report := o.Progress.Stage("read", info.Size)
+	if err := spans.Each(ctx, info.Size, report, func(ctx context.Context, index int) error {
+		want, err := sortKeys(records[index])
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for i := range members {
-			members[i].compareSpan(ctx, clients[i], s, int64(o.Origin.First))
+		for i := range readings {
+			readings[i].compareSpan(ctx, span{spans, index, want}, o.Origin.First)
 		}
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		done += int64(len(s.want))
-		o.Progress.Report("read", int64(float64(done+1)/float64(info.Keys+1)*float64(info.Size)), info.Size)
+		return nil
+	}); err != nil {
+		return nil, err
 	}
-	for i, m := range members {
-		if m.Err != nil {
-			members[i].Problem = m.Err.Error()
-		}
+	for i := range members {
+		members[i].addCounts(readings[i].counts)
 	}
 	return members, nil
 }
 
-// localReads reads a member's own data without a quorum, and accepts answers of any size.
-type localReads struct{ pb.KVClient }
-
-// Range implements pb.KVClient.
-func (c localReads) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (
-	*pb.RangeResponse, error,
-) {
-	r.Serializable = true
-	return c.KVClient.Range(ctx, r, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+func (m *Member) addCounts(spans []Member) {
+	for _, s := range spans {
+		m.Equal, m.Different, m.Unknown = m.Equal+s.Equal, m.Different+s.Different, m.Unknown+s.Unknown
+		m.Examples = append(m.Examples, s.Examples[:min(len(s.Examples), maxExamples-len(m.Examples))]...)
+		m.Err = cmp.Or(m.Err, s.Err)
+	}
+	if m.Err != nil {
+		m.Problem = m.Err.Error()
+	}
 }
 
 // compareSpan counts a span's keys at the revision first or, if that is compacted, at the newest one.
-func (m *Member) compareSpan(ctx context.Context, kv clientv3.KV, s span, first int64) {
-	before := *m
-	if m.Err != nil {
+func (r *reading) compareSpan(ctx context.Context, s span, first revision.Revision) {
+	if r.conn == nil || r.failed.Load() {
 		return
 	}
-	m.Err = m.countKeys(s, keys.Live(ctx, kv, s.Range, first), func(keys.Difference) bool { return false })
+	m := &r.counts[s.index]
+	m.Err = m.countKeys(s, s.all.Served(ctx, r.conn, s.index, first, len(s.want)),
+		func(keys.Difference) bool { return false })
 	if errors.Is(m.Err, rpctypes.ErrCompacted) {
-		*m = before
-		m.Err = m.countKeys(s, keys.Live(ctx, kv, s.Range, 0), func(d keys.Difference) bool {
-			return changedSince(d, first)
-		})
+		*m = Member{}
+		m.Err = m.countKeys(s, s.all.Served(ctx, r.conn, s.index, 0, len(s.want)),
+			func(d keys.Difference) bool { return changedSince(d, int64(first)) })
+	}
+	if m.Err != nil {
+		r.failed.Store(true)
 	}
 }
 

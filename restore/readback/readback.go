@@ -11,6 +11,7 @@ import (
 	"os"
 
 	"filippo.io/age"
+	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/damage"
 	"etcd-steward/backup/dbfile"
@@ -82,13 +83,20 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 	}
 	res.ProvenAt = point.RebuiltFrom(rebuilt).ProvenAt
 	err = dbfile.Read(dir.File.Name(), func(f *dbfile.File) error {
-		info, err := f.Info(ctx)
+		info, err := f.Summary()
 		if err != nil {
 			return err
 		}
-		res.HashKV = info.HashKV
-		res.Members, err = compareMembers(ctx, o, f, info)
-		return err
+		g, ctx := errgroup.WithContext(ctx)
+		g.Go(func() (err error) {
+			res.HashKV, err = f.HashKV(ctx, info.Revision, info.CompactRevision)
+			return err
+		})
+		g.Go(func() (err error) {
+			res.Members, err = compareMembers(ctx, o, f, info)
+			return err
+		})
+		return g.Wait()
 	})
 	return res, err
 }

@@ -37,7 +37,7 @@ func accessTo(c *lab.Cluster) probe.Access {
 	return probe.Access{Endpoints: c.Endpoints(), Timeout: time.Minute}
 }
 
-// backUp stores 4,505 keys: several spans, and one answer above gRPC's default limit.
+// backUp stores 4,505 keys: several spans, of small and of large values.
 func backUp(t *testing.T, etcd *lab.Cluster) *repo.Repo {
 	ctx, cli := t.Context(), etcd.Client(t)
 	var puts []clientv3.Op
@@ -58,8 +58,8 @@ func backUp(t *testing.T, etcd *lab.Cluster) *repo.Repo {
 	return r
 }
 
-// restoreTwo starts the members "forged" and "good". The first has another value at the beginning of a span,
-// and two keys that are renamed to before and after all others.
+// restoreTwo starts the members "forged" and "good". The first has another value, and two keys that
+// are renamed to before and after all others.
 func restoreTwo(t *testing.T, r *repo.Repo, version string) *lab.Cluster {
 	members, initial := []*lab.EtcdMember{{Name: "forged"}, {Name: "good"}}, []string{}
 	for _, m := range members {

@@ -178,7 +178,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		if filepath.Base(dataDir) != dataName {
 			return fmt.Errorf("the restored directory %s is not called %q", dataDir, dataName)
 		}
-		return r.serveAndRead(ctx, filepath.Dir(dataDir))
+		return r.serveAndRead(ctx, filepath.Dir(dataDir), t.Built.HashKV)
 	})
 	r.standby = plan.StandbyUse
 	return explainSpace(err)
@@ -193,10 +193,10 @@ func explainSpace(err error) error {
 }
 
 // serveAndRead runs the phases after the data directory in dir was built.
-func (r *run) serveAndRead(ctx context.Context, dir string) error {
+func (r *run) serveAndRead(ctx context.Context, dir string, hashKV uint32) error {
 	built := time.Since(r.began)
 	r.beginPhase("digest")
-	want, err := digestFile(ctx, filepath.Join(dir, dataName), r.report.Revision)
+	want, err := digestFile(ctx, filepath.Join(dir, dataName), hashKV)
 	if err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ func newRecorded(t *testing.T, version string) recorded {
 	r, cli, id := must(repo.Open(ctx, st, "main")), etcd.Client(t), must(age.GenerateX25519Identity())
 	cluster := snapshot.Cluster{Access: probe.Access{Endpoints: etcd.Endpoints()}}
 	to := []age.Recipient{id.Recipient()}
-	lab.Fill(t, cli, lab.FillOptions{Keys: spanKeys + 10, ValueSize: 20})
+	lab.Fill(t, cli, lab.FillOptions{Keys: 5010, ValueSize: 20})
 	must(cli.Put(ctx, "leased", "v", clientv3.WithLease(must(cli.Grant(ctx, 3600)).ID)))
 	m := must(backup.Create(ctx, backup.CreateOptions{
 		Repo: r, Cluster: cluster, Host: "m1", Spool: snapshot.SpoolOptions{Dir: t.TempDir(), Recipients: to},
@@ -140,7 +140,7 @@ func TestDrill(t *testing.T) {
 			}
 		})
 		if err != nil || !res.OK || res.Revision != r.newest || res.Segments == 0 ||
-			res.Keys != spanKeys+13 || res.Named ||
+			res.Keys != 5013 || res.Named ||
 			phases(res) != "locate fetch rebuild digest boot read api" || res.RestoreSeconds <= 0 {
 			t.Errorf("etcd %s: %+v, %v", version, res, err)
 		}
@@ -152,15 +152,26 @@ func TestDrill(t *testing.T) {
 
 func wantDifference(t *testing.T, e Etcd) {
 	kv := must(e.KV.Get(t.Context(), "leased")).Kvs[0]
-	for value, differs := range map[string]bool{"v": false, "w": true} {
-		d := &digest{spans: []span{newSpan("leased")}}
-		d.spans[0].add(revision.KeyValue{
-			Key: kv.Key, Value: []byte(value), CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision,
+	for name, change := range map[string]func(*revision.KeyValue){
+		"nothing": func(*revision.KeyValue) {},
+		"key":     func(kv *revision.KeyValue) { kv.Key = []byte("leaser") },
+		"value":   func(kv *revision.KeyValue) { kv.Value = []byte("w") },
+		"created": func(kv *revision.KeyValue) { kv.CreateRevision++ },
+		"changed": func(kv *revision.KeyValue) { kv.ModRevision++ },
+		"version": func(kv *revision.KeyValue) { kv.Version++ },
+		"lease":   func(kv *revision.KeyValue) { kv.Lease++ },
+	} {
+		want := revision.KeyValue{
+			Key: kv.Key, Value: []byte("v"), CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision,
 			Version: kv.Version, Lease: kv.Lease,
-		})
+		}
+		change(&want)
+		d := &digest{spans: [][]byte{kv.Key}, sums: make([]keySum, 1)}
+		d.sums[0].add(want)
 		d.database.Revision = revision.Revision(kv.ModRevision)
-		if err := d.compare(t.Context(), e.KV, nil); (err != nil) != differs {
-			t.Errorf("value %q: %v", value, err)
+		err := d.compare(t.Context(), e.KV.(*clientv3.Client).ActiveConnection(), nil)
+		if (err == nil) != (name == "nothing") {
+			t.Errorf("%s differs: %v", name, err)
 		}
 	}
 }

@@ -121,7 +121,7 @@ func (s *server) readBack(ctx context.Context, want *digest, progress point.Prog
 		return err
 	}
 	s.closers, s.KV = append(s.closers, client), client
-	return want.compare(ctx, s.KV, progress)
+	return want.compare(ctx, client.ActiveConnection(), progress)
 }
 
 func (s *server) close() {
