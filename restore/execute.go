@@ -36,7 +36,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 			err = errors.Join(err, e)
 		}
 	}()
-	report, err := buildInWorkDirs(ctx, p, true)
+	report, err := buildInWorkDirs(ctx, p, false)
 	if err != nil {
 		return res, err
 	}
@@ -65,12 +65,15 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 }
 
 // buildInWorkDirs creates the working directories, and the data directory in them.
-func buildInWorkDirs(ctx context.Context, p *Plan, tailOnly bool) (r datadir.Report, err error) {
+func buildInWorkDirs(ctx context.Context, p *Plan, trial bool) (r datadir.Report, err error) {
 	if err := p.makeWorkDirs(); err != nil {
 		return r, err
 	}
 	p.options.beforeStep("fetch")
-	if used, err := startFromStandby(ctx, p, tailOnly); err != nil {
+	if !trial && p.options.Spare.moveTo(p) {
+		return p.buildDataDir(ctx, p.manifest.Database.SHA256)
+	}
+	if used, err := startFromStandby(ctx, p, !trial); err != nil {
 		return r, err
 	} else if used {
 		return p.buildDataDir(ctx, p.manifest.Database.SHA256)
@@ -81,6 +84,9 @@ func buildInWorkDirs(ctx context.Context, p *Plan, tailOnly bool) (r datadir.Rep
 	}
 	if err := p.applyChanges(ctx); err != nil {
 		return r, err
+	}
+	if trial {
+		p.options.Spare.fillFrom(ctx, p)
 	}
 	return p.buildDataDir(ctx, sum)
 }

@@ -52,7 +52,9 @@ func (p *Plan) fetchDatabase(ctx context.Context) (sum object.SHA256, err error)
 // reportFetched returns a function that reports progress. It also starts to flush what was written.
 func (o Options) reportFetched(f *os.File, total int64) func(done int64) {
 	return func(done int64) {
-		writeBack(f)
+		if o.Spare == nil { // or only a copy will last
+			writeBack(f)
+		}
 		o.Progress.Report("fetch", done, total)
 	}
 }

@@ -43,6 +43,8 @@ type Options struct {
 	StandbyCache string
 	// MoveStandby lets the restore take the standby's database instead of copying it: see standby.Move.
 	MoveStandby bool
+	// Spare, if set, is filled by Try. Execute uses it up, if it holds the same restore point.
+	Spare *Spare
 	// Identities decrypt; IdentitiesFrom names their file, for messages.
 	Identities     []age.Identity
 	IdentitiesFrom string

@@ -26,8 +26,12 @@ type Trial struct {
 // crash, the next restore to the same path cleans up.
 func Try(ctx context.Context, p *Plan, boot func(dataDir string, t *Trial) error) (t Trial, err error) {
 	began, pl := time.Now(), p.placement
-	defer func() { err = errors.Join(pl.explainPaths(err), pl.removeWorkDirs()) }()
-	report, err := buildInWorkDirs(ctx, p, false)
+	defer func() {
+		if err = errors.Join(pl.explainPaths(err), pl.removeWorkDirs()); err != nil {
+			p.options.Spare.Discard()
+		}
+	}()
+	report, err := buildInWorkDirs(ctx, p, true)
 	if err != nil {
 		return t, err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"time"
@@ -130,21 +129,13 @@ func awaitUpdate(ctx context.Context, f *os.File) error {
 	})
 }
 
-// copyFile copies size bytes within the kernel, and starts to flush them.
+// copyFile copies size bytes, if the disk has space for them.
 func copyFile(ctx context.Context, dst, src *os.File, size int64, p point.Progress) error {
 	if err := scratch.CheckSpace(dst, "the disk of the copy", size); err != nil {
 		return err
 	}
-	const step = 32 << 20
-	for done := int64(0); done < size; done += step {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		p.Report("fetch", done, size)
-		if _, err := io.CopyN(dst, src, min(step, size-done)); err != nil {
-			return fmt.Errorf("copy %s: %w", dbName, err)
-		}
-		_ = unix.SyncFileRange(int(dst.Fd()), done, step, unix.SYNC_FILE_RANGE_WRITE)
+	if err := scratch.Copy(ctx, dst, src, size, p.Stage("fetch", size)); err != nil {
+		return fmt.Errorf("copy %s: %w", dbName, err)
 	}
 	return nil
 }

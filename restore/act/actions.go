@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/restore"
 	"etcd-steward/restore/cluster"
 )
 
@@ -26,6 +27,8 @@ type Site struct {
 	// Keys passes the keys of the backup from the first machine to the others; nil if all have an identity.
 	Keys     Handover
 	Progress point.Progress
+	// Spare, if set, keeps the trial's database for this machine's rebuild.
+	Spare *restore.Spare
 
 	Machine *host.Machine
 	Control *setup.Control

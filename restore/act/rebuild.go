@@ -66,7 +66,7 @@ func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string) 
 		return nil, err
 	}
 	return restore.Prepare(ctx, restore.Options{
-		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids,
+		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids, Spare: j.site.Spare,
 		DataDir: dataDir, WALDir: walDir, Name: j.member.Name,
 		InitialCluster: j.basis.InitialCluster, InitialAdvertisePeerURLs: j.member.PeerURLs,
 		InitialClusterToken: j.basis.Token, BumpRevision: &j.basis.Bump,

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore"
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
 )
@@ -66,6 +67,9 @@ func (r *Restoration) rehearse(ctx context.Context) error {
 
 func (r *Restoration) runTrial(ctx context.Context) error {
 	r.Note("rebuilding revision %d on trial, and starting etcd on it", r.point.Revision)
+	if !r.DryRun && len(r.basis.Secondaries) == 0 { // their trials may need the space
+		r.site.Spare = &restore.Spare{}
+	}
 	err := r.site.Try(ctx, &r.basis, r.options.TrialEtcd)
 	// An edited configuration would match none of the other masters' kits.
 	if from := r.waitingKit().Host; from != "" && errors.Is(err, act.ErrUnreadable) {

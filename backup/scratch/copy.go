@@ -1,0 +1,25 @@
+package scratch
+
+import (
+	"context"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// Copy copies size bytes within the kernel, and starts to flush them.
+func Copy(ctx context.Context, dst, src *os.File, size int64, progress func(int64)) error {
+	const step = 32 << 20
+	for done := int64(0); done < size; done += step {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		progress(done)
+		if _, err := io.CopyN(dst, src, min(step, size-done)); err != nil {
+			return err
+		}
+		_ = unix.SyncFileRange(int(dst.Fd()), done, step, unix.SYNC_FILE_RANGE_WRITE)
+	}
+	return nil
+}
