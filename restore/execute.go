@@ -147,6 +147,7 @@ func (p *Plan) buildDataDir(ctx context.Context, sum object.SHA256) (datadir.Rep
 // proveAndSync compares the HashKV of the finished file with the backup's. Meanwhile it sets owner and mode,
 // and makes everything durable.
 func (p *Plan) proveAndSync(ctx context.Context, r datadir.Report) (hash uint32, err error) {
+	defer p.inspectBuilt(ctx)()
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		if leavesUnread(p.StandbyUse) {

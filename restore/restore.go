@@ -77,6 +77,8 @@ type Options struct {
 	// ConfirmStaleCaches, if set, is called before a Kubernetes database is restored without a bump. An error
 	// aborts the restore.
 	ConfirmStaleCaches func(ctx context.Context, warning string) error
+	// Inspect may be nil.
+	Inspect Inspector
 	// Served is a revision that the present cluster has reached. The repository may not know it, as that of a
 	// clone. The default bump leads past it, unless it is implausible.
 	Served revision.Revision

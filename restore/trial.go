@@ -36,7 +36,9 @@ func Try(ctx context.Context, p *Plan, boot func(dataDir string, t *Trial) error
 		return t, err
 	}
 	dir := pl.data.built()
-	if t.Built, err = ReadBuilt(ctx, dir, p.Bump, report.CompactRevision); err != nil {
+	inspected := p.inspectBuilt(ctx)
+	t.Built, err = ReadBuilt(ctx, dir, p.Bump, report.CompactRevision)
+	if inspected(); err != nil {
 		return t, reportDamage(ctx, err, damagedHint)
 	}
 	if err := p.compareHash(t.Built.HashKV, report); err != nil {

@@ -27,6 +27,7 @@ type Site struct {
 	// Keys passes the keys of the backup from the first machine to the others; nil if all have an identity.
 	Keys     Handover
 	Progress point.Progress
+	Inspect  restore.Inspector
 	// Spare, if set, keeps the trial's database for this machine's rebuild.
 	Spare *restore.Spare
 

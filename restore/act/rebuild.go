@@ -66,8 +66,8 @@ func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string) 
 		return nil, err
 	}
 	return restore.Prepare(ctx, restore.Options{
-		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids, Spare: j.site.Spare,
-		DataDir: dataDir, WALDir: walDir, Name: j.member.Name,
+		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids, Inspect: j.site.Inspect,
+		DataDir: dataDir, WALDir: walDir, Name: j.member.Name, Spare: j.site.Spare,
 		InitialCluster: j.basis.InitialCluster, InitialAdvertisePeerURLs: j.member.PeerURLs,
 		InitialClusterToken: j.basis.Token, BumpRevision: &j.basis.Bump,
 		ServerVersion: j.basis.ServerVersion, Owner: owner, Progress: j.site.Progress, Clone: j.whole.Clone,

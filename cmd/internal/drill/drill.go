@@ -56,6 +56,7 @@ type Options struct {
 	NoAPI string
 
 	Progress point.Progress
+	Inspect  restore.Inspector
 	// Located is called with the restore point before it is fetched.
 	Located func(point.Resolved)
 	// Note receives details that can name keys, and so are not for the report.
@@ -153,7 +154,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	var exact int64 // a bump would compact the revision that is compared
 	plan, err := restore.Prepare(ctx, restore.Options{
 		Repo: r.Repo, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
-		File: r.File, OpenFile: r.OpenFile,
+		File: r.File, OpenFile: r.OpenFile, Inspect: r.Inspect,
 		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
 		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
