@@ -45,6 +45,9 @@ type Capabilities struct {
 	ConfiguredLock string // what Puts with Retain request
 }
 
+// Unconditional reports whether the store was seen to reject or to ignore conditional writes.
+func (c Capabilities) Unconditional() bool { return c.Exclusive == No || c.CompareAndSwap == No }
+
 // String returns one line for the log.
 func (c Capabilities) String() string {
 	var b strings.Builder
@@ -80,18 +83,17 @@ func (l ObjectLock) String() string {
 // to put key. It returns an error if not even that works. Several probes of one key may run at once.
 func Probe(ctx context.Context, s Store, key string) (Capabilities, error) {
 	caps := Capabilities{
-		Store: s.String(), Exclusive: No, ExclusiveParts: unknown, CompareAndSwap: unknown, Checksum: unknown,
-		Versioning: unknown, ObjectLock: unknown,
+		Store: s.String(), Exclusive: unknown, ExclusiveParts: unknown, CompareAndSwap: unknown,
+		Checksum: unknown, Versioning: unknown, ObjectLock: unknown,
 	}
 	if _, err := probePut(ctx, s, key, PutOptions{}); err != nil {
 		return caps, err
 	}
 	_, err := probePut(ctx, s, key, PutOptions{IfAbsent: true})
-	if errors.Is(err, Exists) {
-		caps.Exclusive = Yes
-	} else if err != nil && !errors.Is(err, Unsupported) {
+	if err != nil && !errors.Is(err, Exists) && !errors.Is(err, Unsupported) {
 		return caps, err
 	}
+	caps.Exclusive = yesIf(errors.Is(err, Exists))
 	if caps.CompareAndSwap, err = probeSwap(ctx, s, key); err != nil {
 		return caps, err
 	}
@@ -124,9 +126,12 @@ func innermost(s Store, key string) (Store, string) {
 	}
 }
 
+// probingKey marks the context of a probe's Put, which must pass through wrappers.
+type probingKey struct{}
+
 func probePut(ctx context.Context, s Store, key string, opts PutOptions) (Info, error) {
 	text := []byte("etcd-steward tests what this store supports: " + rand.Text() + "\n")
-	return s.Put(ctx, key, Source{
+	return s.Put(context.WithValue(ctx, probingKey{}, true), key, Source{
 		Reader: bytes.NewReader(text), Size: int64(len(text)), SHA256: sha256.Sum256(text),
 	}, opts)
 }
@@ -149,6 +154,9 @@ func probeSwap(ctx context.Context, s Store, key string) (answer, error) {
 		_, err = probePut(ctx, s, key, PutOptions{IfMatch: before.ETag})
 		if err == nil {
 			return Yes, nil
+		}
+		if errors.Is(err, Unsupported) {
+			return No, nil
 		}
 		if !errors.Is(err, Changed) {
 			return unknown, err

@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/logging"
+	"github.com/aws/smithy-go/middleware"
 
 	"etcd-steward/backup/store/internal/awsfiles"
 	"etcd-steward/backup/store/pace"
@@ -26,6 +27,8 @@ type s3Store struct {
 	bucket string
 	prefix string // without slashes at its ends, may be empty
 	opts   S3Options
+
+	dialect dialect
 }
 
 var _ Store = (*s3Store)(nil)
@@ -48,6 +51,7 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	load := []func(*config.LoadOptions) error{
 		config.WithLogger(logging.Nop{}), config.WithClientLogMode(0), config.WithAppID("etcd-steward"),
 		config.WithRegion(opts.Region), config.WithSharedConfigProfile(opts.Profile),
+		config.WithCredentialsCacheOptions(renewEarly),
 	}
 	if opts.AccessKeyID != "" {
 		load = append(load, config.WithCredentialsProvider(
@@ -99,6 +103,14 @@ func s3ClientOptions(o *s3.Options, opts S3Options, transport http.RoundTripper)
 	o.DisableLogOutputChecksumValidationSkipped = true
 	// Longer bodies wait until the server accepts them (100-continue), so that a refusal costs no upload.
 	o.ContinueHeaderThresholdBytes = 1 << 20
+	o.APIOptions = append(o.APIOptions, withoutAcceptEncoding)
+}
+
+// withoutAcceptEncoding keeps the SDK from sending and signing that header, which Google's front ends change
+// before the signature is checked. The transport asks for no compression anyway.
+func withoutAcceptEncoding(stack *middleware.Stack) error {
+	_, _ = stack.Finalize.Remove("DisableAcceptEncodingGzip") // not every operation has it
+	return nil
 }
 
 // String implements Store.
@@ -118,10 +130,14 @@ func (s *s3Store) head(ctx context.Context, key string) (Info, string, error) {
 	if err := checkKey("head", s.prefix, key); err != nil {
 		return Info{}, "", err
 	}
-	out, err := request(ctx, s, "head", key, s.client.HeadObject, &s3.HeadObjectInput{
-		Bucket: &s.bucket, Key: s.object(key), ChecksumMode: types.ChecksumModeEnabled,
-	})
-	if err = s.explainHead(ctx, key, err); errors.Is(err, Unreadable) {
+	in := &s3.HeadObjectInput{Bucket: &s.bucket, Key: s.object(key), ChecksumMode: types.ChecksumModeEnabled}
+	out, err := request(ctx, s, "head", key, s.client.HeadObject, in)
+	if k := KindOf(err); k == Denied || k == Invalid {
+		if err = s.explainHead(ctx, key, err); err == nil {
+			out, err = request(ctx, s, "head", key, s.client.HeadObject, in)
+		}
+	}
+	if errors.Is(err, Unreadable) {
 		info, err := s.listed(ctx, key, err)
 		return info, "", err
 	}
@@ -138,21 +154,19 @@ func (s *s3Store) head(ctx context.Context, key string) (Info, string, error) {
 }
 
 // explainHead asks for one byte after a refused HEAD, as only the answer to a GET has an error code. In
-// particular, a 404 may come from a server that is not S3, or lacks the bucket.
+// particular, a 404 may come from a server that is not S3, or lacks the bucket. It returns nil if the
+// HEAD is worth repeating.
 func (s *s3Store) explainHead(ctx context.Context, key string, refused error) error {
-	if k := KindOf(refused); k != Denied && k != Invalid {
-		return refused
-	}
 	r := &objectReader{s: s, ctx: ctx, key: key, end: 1}
 	if e, failed := errors.AsType[*Error](r.open()); failed {
 		e.Op = "head"
 		return e
 	}
-	_ = r.body.Close() // created in the meantime, or only HEAD is refused
+	_ = r.body.Close() // created in the meantime, the keys were renewed, or only HEAD is refused
 	if httpStatus(refused) == http.StatusNotFound {
 		return &Error{Op: "head", Key: key, Kind: NotFound, Err: refused}
 	}
-	return refused
+	return nil
 }
 
 // listed describes an object by a listing, for roles that cannot read it. If there is none, it returns

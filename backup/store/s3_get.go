@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
@@ -70,6 +72,9 @@ type objectReader struct {
 	off  int64  // next byte, from the object's start
 	end  int64  // of the range; -1 until the first response if no length was requested
 
+	modified, date time.Time // of the object and of the response
+	listed         bool      // it exists, although it was denied
+
 	body   io.ReadCloser
 	breaks tries // interrupted responses since the last forgiveAfter bytes
 	since  int64 // bytes since the last interruption
@@ -94,6 +99,16 @@ func (r *objectReader) open() error {
 		out, err = r.s.getObject(r.ctx, r.key, in)
 		return err
 	})
+	if errors.Is(err, Denied) && r.etag == "" {
+		// Ceph denies a missing object to a role whose listings are limited to a prefix.
+		switch there, unlisted := r.s.listed(r.ctx, r.key, nil); {
+		case unlisted == nil && there.Key == "":
+			return &Error{Op: "get", Key: r.key, Kind: NotFound}
+		case unlisted == nil && !r.listed: // it may have been created in between
+			r.listed = true
+			return r.open()
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -102,6 +117,8 @@ func (r *objectReader) open() error {
 		return &Error{Op: "get", Key: r.key, Kind: Unsupported, Err: err}
 	}
 	r.body, r.etag = out.Body, aws.ToString(out.ETag)
+	r.modified = aws.ToTime(out.LastModified)
+	r.date, _ = awsmiddleware.GetServerTime(out.ResultMetadata)
 	return nil
 }
 

@@ -20,6 +20,27 @@ import (
 // milliseconds if there is one.
 const metadataTimeout = 1200 * time.Millisecond
 
+// renewEarly renews temporary keys before they can expire on a request's way.
+func renewEarly(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) }
+
+// forgetKeys drops temporary keys that the store has refused, and reports whether it did. By the store's
+// clock they may have expired already.
+func (s *s3Store) forgetKeys(ctx context.Context, f failure) bool {
+	source := s.client.Options().Credentials
+	if role, ok := source.(*instanceRole); ok {
+		source = role.next
+	}
+	cache, ok := source.(*aws.CredentialsCache)
+	if _, fromStore := errors.AsType[*apiError](f.err); !ok || !fromStore {
+		return false
+	}
+	keys, _ := cache.Retrieve(ctx)
+	if keys.CanExpire {
+		cache.Invalidate()
+	}
+	return keys.CanExpire
+}
+
 // lastResort replaces the last of the SDK's credential providers, EC2's metadata service: on other machines
 // it fails after most of a minute, with an error that does not say what is missing.
 func lastResort(cfg aws.Config, opts S3Options) aws.CredentialsProvider {
@@ -32,12 +53,12 @@ func lastResort(cfg aws.Config, opts S3Options) aws.CredentialsProvider {
 		o.Retryer = aws.NopRetryer{}
 	})
 	role := ec2rolecreds.New(func(o *ec2rolecreds.Options) { o.Client = client })
-	return &instanceRole{next: aws.NewCredentialsCache(role), profile: opts.Profile}
+	return &instanceRole{next: aws.NewCredentialsCache(role, renewEarly), profile: opts.Profile}
 }
 
 // instanceRole gets keys from the role of an EC2 instance.
 type instanceRole struct {
-	next    aws.CredentialsProvider
+	next    *aws.CredentialsCache
 	profile string
 	found   atomic.Bool // it has had keys before, so this is an EC2 instance
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -31,6 +32,25 @@ const (
 // multipart sends a source of unknown length, one that is too long for a single request, or one that can be
 // read only once and has no known hash. It holds at most partConcurrency+1 parts in memory.
 func (p *put) multipart(ctx context.Context) (Info, error) {
+	source := p.body
+	_, p.restartable = source.src.Reader.(io.Seeker)
+	var made tries
+	for {
+		p.body = source
+		info, err := p.sendFromStart(ctx)
+		if !p.needsNewUpload(err) || !p.s.again(ctx, failure{transient: true}, &made) {
+			return info, err
+		}
+	}
+}
+
+// needsNewUpload reports whether the upload should begin again: after a conflict, AWS never completes it. For
+// a source that can be read only once, repeating the completion is all that can be tried.
+func (p *put) needsNewUpload(err error) bool {
+	return p.inParts && p.restartable && httpStatus(err) == http.StatusConflict
+}
+
+func (p *put) sendFromStart(ctx context.Context) (Info, error) {
 	if err := p.body.rewind(); err != nil {
 		return Info{}, err
 	}
@@ -81,10 +101,11 @@ func (p *put) upload(ctx context.Context, first []byte) (Info, error) {
 	for _, part := range parts {
 		in.MultipartUpload.Parts = append(in.MultipartUpload.Parts, *part)
 	}
-	in.IfNoneMatch, in.IfMatch = p.conditions()
+	p.inParts = true
 	// From here on, the source is known and not sent again.
 	p.body = &verifiedReader{src: Source{Size: p.body.n, SHA256: p.body.sha256()}}
 	info, err := p.commit(ctx, func() (*string, error) {
+		in.IfNoneMatch, in.IfMatch = p.conditions()
 		out, err := p.s.client.CompleteMultipartUpload(ctx, in)
 		if err != nil {
 			return nil, err

@@ -31,9 +31,13 @@ type put struct {
 	id   string
 	body *verifiedReader
 	// uncertain is set after a failed attempt that the server may have executed.
-	uncertain bool
-	lock      types.ObjectLockMode
-	until     *time.Time // when the lock ends; nil without one
+	uncertain   bool
+	lock        types.ObjectLockMode
+	until       *time.Time // when the lock ends; nil without one
+	form        conditionForm
+	inParts     bool
+	restartable bool // an upload in parts can begin again
+	probing     bool // only the store may judge the condition
 }
 
 // Put implements Store.
@@ -50,6 +54,7 @@ func (s *s3Store) Put(ctx context.Context, key string, src Source, opts PutOptio
 	}
 	p := &put{s: s, key: key, opts: opts, id: rand.Text(), body: newVerifiedReader(ctx, key, src)}
 	p.lock, p.until = s.retainUntil(opts)
+	p.probing = ctx.Value(probingKey{}) != nil
 	if single {
 		info, err := p.single(ctx)
 		switch {
@@ -95,7 +100,6 @@ func (p *put) single(ctx context.Context) (Info, error) {
 		Metadata:       map[string]string{putIDName: p.id},
 		ObjectLockMode: p.lock, ObjectLockRetainUntilDate: p.until,
 	}
-	in.IfNoneMatch, in.IfMatch = p.conditions()
 	return p.commit(ctx, func() (*string, error) {
 		if err := p.body.rewind(); err != nil {
 			return nil, err
@@ -106,6 +110,7 @@ func (p *put) single(ctx context.Context) (Info, error) {
 		if err := p.body.failure(); err != nil {
 			return nil, err
 		}
+		in.IfNoneMatch, in.IfMatch = p.conditions()
 		out, err := p.s.client.PutObject(ctx, in, withPayloadHash(src.SHA256))
 		if err != nil {
 			return nil, err
@@ -117,20 +122,29 @@ func (p *put) single(ctx context.Context) (Info, error) {
 // commit repeats the request that creates the object until it succeeds, or no other attempt can. send returns
 // the object's ETag.
 func (p *put) commit(ctx context.Context, send func() (*string, error)) (Info, error) {
+	if err := p.chooseForm(ctx); err != nil {
+		return Info{}, err
+	}
 	var made tries
 	for {
 		etag, err := send()
 		if err == nil {
+			p.rememberForm()
 			return p.info(aws.ToString(etag)), nil
 		}
 		if err := p.body.failure(); err != nil {
 			return Info{}, err
 		}
 		f := examine(ctx, err)
+		if changed, err := p.changeForm(ctx, f); err != nil {
+			return Info{}, err
+		} else if changed {
+			continue
+		}
 		if info, done, err := p.resolve(ctx, f); done {
 			return info, err
 		}
-		if p.body.canRewind() && p.s.again(ctx, f, &made) {
+		if p.body.canRewind() && !p.needsNewUpload(f.err) && p.s.again(ctx, f, &made) {
 			continue
 		}
 		// A multipart upload whose completion was not answered is unknown to the next attempt.
@@ -164,16 +178,6 @@ func (p *put) info(etag string) Info {
 		Key: p.key, Size: p.body.src.Size, ETag: etag, Modified: time.Now(), SHA256: p.body.src.SHA256,
 		RetainUntil: aws.ToTime(p.until),
 	}
-}
-
-func (p *put) conditions() (ifNoneMatch, ifMatch *string) {
-	if p.opts.IfAbsent {
-		ifNoneMatch = aws.String("*")
-	}
-	if p.opts.IfMatch != "" {
-		ifMatch = &p.opts.IfMatch
-	}
-	return ifNoneMatch, ifMatch
 }
 
 // resolve checks which object is there after a condition was refused, or after an attempt that may have been

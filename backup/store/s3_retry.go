@@ -47,6 +47,7 @@ type tries struct {
 	n       int
 	reached bool // the server was there in one of them
 	skewed  int  // how often the server rejected the clock
+	renewed bool // the keys
 }
 
 // again counts a failed attempt, waits, and reports whether another one should be made.
@@ -55,6 +56,10 @@ func (s *s3Store) again(ctx context.Context, f failure, made *tries) bool {
 	made.reached = made.reached || !f.notSent
 	if f.kind == ClockSkew {
 		made.skewed++ // the SDK corrects its clock once it has seen the server's
+	}
+	if f.kind == BadCredentials && !made.renewed && s.forgetKeys(ctx, f) {
+		made.renewed = true
+		return true
 	}
 	limit := s.opts.Attempts
 	if !made.reached {

@@ -35,7 +35,7 @@ func newTransport(opts S3Options, limits pace.Limits) (http.RoundTripper, error)
 		TLSHandshakeTimeout:   dialTimeout,
 		ExpectContinueTimeout: time.Second,
 		IdleConnTimeout:       90 * time.Second,
-		MaxIdleConnsPerHost:   16,
+		MaxIdleConnsPerHost:   128,
 		// Objects must arrive as they were stored.
 		DisableCompression: true,
 		WriteBufferSize:    64 << 10,

@@ -28,6 +28,9 @@ type Store interface {
 	// wrote it and lost the response. With IfMatch, it replaces the object only if its ETag is still that
 	// one, and otherwise returns Changed. After a lost response, Changed is possible although this Put
 	// succeeded, if the next writer has replaced its object: swapped content must identify its writer.
+	//
+	// If a server rejects conditions, they are checked before the write, so two writers at the same moment
+	// may both succeed. Other servers ignore them. [Probe] reports both kinds.
 	Put(ctx context.Context, key string, src Source, opts PutOptions) (Info, error)
 
 	// Get reads length bytes from offset, up to the object's end; a negative length means all. An offset

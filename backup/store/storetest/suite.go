@@ -26,6 +26,8 @@ type Options struct {
 	Quick bool
 	// Only has the names of the tests to run, for a variant of a store that has passed all of them.
 	Only []string
+	// Skip has the names of tests for which the store lacks a capability.
+	Skip []string
 }
 
 // Run runs the suite. open returns an empty store for each test.
@@ -55,7 +57,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Store, opts Options) {
 		{"Delete", testDelete},
 	}
 	for _, tt := range tests {
-		if len(opts.Only) > 0 && !slices.Contains(opts.Only, tt.name) {
+		if len(opts.Only) > 0 && !slices.Contains(opts.Only, tt.name) || slices.Contains(opts.Skip, tt.name) {
 			continue
 		}
 		t.Run(tt.name, func(t *testing.T) {
