@@ -9,11 +9,15 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/store"
 	"etcd-steward/internal/wait"
 )
 
 // turnKey is the lease that spares daemons the double work. Losing it does no harm: segments may overlap.
 const turnKey = "coordination/recorder.json"
+
+// renewAhead is how long before its end the turn is renewed. Each renewal leaves a version in the bucket.
+const renewAhead = 10 * time.Second
 
 // errTurnLost ends a recorder's work when another one records.
 var errTurnLost = errors.New("another daemon records now")
@@ -22,7 +26,10 @@ var errTurnLost = errors.New("another daemon records now")
 // ends with errTurnLost when another recorder takes over; release ends the turn.
 func (r *Recorder) waitTurn(ctx context.Context) (mine context.Context, release func(), err error) {
 	var unknown time.Time
+	w := &waiter{r: r}
+	defer func() { r.releaseLease(ctx, w.next) }()
 	for {
+		pause := r.o.TurnTTL / 3
 		l, outcome, err := r.claimTurn(ctx)
 		switch {
 		case ctx.Err() != nil:
@@ -34,14 +41,15 @@ func (r *Recorder) waitTurn(ctx context.Context) (mine context.Context, release 
 		case outcome == lease.Held:
 			unknown = time.Time{}
 			r.update(func(s *Status) { s.State, s.Problem = Standby, "recorded by "+l.Status().Holder })
-		case unknown.IsZero():
-			unknown = time.Now()
-		case time.Since(unknown) >= r.o.TurnTTL:
+			pause = w.pause(ctx, l.Status())
+		case errors.Is(err, store.Denied), !unknown.IsZero() && time.Since(unknown) >= r.o.TurnTTL:
 			r.log.Warn("recorder lease not available, recording without it", "error", err)
 			mine, release = r.keepTurn(ctx, nil)
 			return mine, release, nil
+		case unknown.IsZero():
+			unknown = time.Now()
 		}
-		_ = wait.Sleep(ctx, r.o.TurnTTL/3)
+		_ = wait.Sleep(ctx, pause)
 	}
 }
 
@@ -49,13 +57,21 @@ func (r *Recorder) waitTurn(ctx context.Context) (mine context.Context, release 
 func (r *Recorder) claimTurn(ctx context.Context) (*lease.Lease, lease.Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.o.TurnTTL/2)
 	defer cancel()
-	key := turnKey
+	return r.claim(ctx, r.leaseKey(), max(r.o.TurnTTL, time.Second))
+}
+
+func (r *Recorder) leaseKey() string {
 	if r.rival.Load() {
-		key = rivalTurnKey
+		return rivalTurnKey
 	}
+	return turnKey
+}
+
+func (r *Recorder) claim(ctx context.Context, key string, ttl time.Duration) (*lease.Lease, lease.Outcome,
+	error,
+) {
 	return lease.Take(ctx, r.o.Repo.Store(), key, lease.Claim{
-		Holder: fmt.Sprintf("%s (%d)", r.o.Host, os.Getpid()), Tick: time.Now(),
-		TTL: max(r.o.TurnTTL, time.Second),
+		Holder: fmt.Sprintf("%s (%d)", r.o.Host, os.Getpid()), Tick: time.Now(), TTL: ttl,
 	})
 }
 
@@ -65,21 +81,25 @@ func (r *Recorder) keepTurn(ctx context.Context, l *lease.Lease) (mine context.C
 	mine, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for range ticks(mine, r.o.TurnTTL/3) {
+		for range ticks(mine, max(r.o.TurnTTL/3, r.o.TurnTTL-renewAhead)) {
 			l = r.renewTurn(mine, l, cancel)
 		}
 	})
 	return mine, func() {
 		cancel(context.Canceled)
 		wg.Wait()
-		if l == nil {
-			return
-		}
-		last, stop := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)
-		defer stop()
-		if err := l.Release(last); err != nil {
-			r.log.Debug("recorder lease not released, it will expire", "error", err)
-		}
+		r.releaseLease(ctx, l)
+	}
+}
+
+func (r *Recorder) releaseLease(ctx context.Context, l *lease.Lease) {
+	if l == nil {
+		return
+	}
+	last, stop := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)
+	defer stop()
+	if err := l.Release(last); err != nil {
+		r.log.Debug("recorder lease not released, it will expire", "error", err)
 	}
 }
 

@@ -10,7 +10,21 @@ import (
 // Renew extends the lease by another TTL from now. After ErrLost, another holder has it; after any other
 // error, it runs until it expires.
 func (l *Lease) Renew(ctx context.Context) error {
+	l.confirm(ctx)
 	return l.update(ctx, "renew", func(*record) {})
+}
+
+// confirm looks for another holder when there can be one: after claims at the same moment, and after an
+// expiry. On a store that ignores conditions, both would otherwise renew forever.
+func (l *Lease) confirm(ctx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.mine || l.confirmed && time.Now().Round(0).Before(l.until) { // the wall clock counts a suspension
+		return
+	}
+	if there, _, err := l.read(ctx); err == nil {
+		l.confirmed, l.mine = true, there.Holder == "" || there.Lease == l.rec.Lease
+	}
 }
 
 // Finish records the tick as done and releases the lease. After ErrLost another holder has the tick, and the

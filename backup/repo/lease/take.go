@@ -58,10 +58,11 @@ type Lease struct {
 	mine bool
 	ttl  time.Duration
 
-	mu    slowlock.Mutex
-	rec   record
-	etag  string
-	until time.Time // by this clock: when the lease ends unless renewed
+	mu        slowlock.Mutex
+	rec       record
+	etag      string
+	until     time.Time // by this clock: when the lease ends unless renewed
+	confirmed bool      // it was still this holder's at a renewal
 }
 
 func newLease(st store.Store, key string) *Lease {
@@ -104,15 +105,18 @@ func Take(ctx context.Context, st store.Store, key string, c Claim) (*Lease, Out
 var errRaced = errors.New("raced")
 
 func (l *Lease) tryTake(ctx context.Context, c Claim) (Outcome, error) {
+	if outcome, err := l.glance(ctx, c); outcome != 0 || err != nil {
+		return outcome, err
+	}
 	rec, info, err := l.read(ctx)
 	if err != nil {
 		return 0, err
 	}
 	l.rec, l.etag = rec, info.ETag
-	if !rec.Done.Before(c.Tick) && !rec.Done.After(c.Tick.Add(futureMax)) {
+	if rec.hasDone(c) {
 		return Done, nil
 	}
-	if rec.Holder != "" && (c.Gone == nil || !c.Gone(rec.Holder)) {
+	if rec.hasRival(c) {
 		left, err := l.timeLeft(ctx, rec, info)
 		if err != nil {
 			return 0, err
@@ -136,6 +140,35 @@ func (l *Lease) tryTake(ctx context.Context, c Claim) (Outcome, error) {
 	return Mine, nil
 }
 
+// glance turns a claim down with one request and no write, by the Date of S3's answer; 0 if it cannot. That
+// header never ends a lease, as a proxy with another clock may have set it.
+func (l *Lease) glance(ctx context.Context, c Claim) (Outcome, error) {
+	if !store.IsS3(l.docs.Store) {
+		return 0, nil
+	}
+	doc, info, now, err := l.docs.ReadDated(ctx, l.key)
+	if err == nil {
+		l.rec, err = decode(doc)
+	}
+	age := now.Sub(info.Modified)
+	switch left := l.rec.ttl() + expiryMargin - age; {
+	case err != nil:
+		return 0, err
+	case l.rec.hasDone(c):
+		return Done, nil
+	case l.rec.hasRival(c) && age >= -expiryMargin && left > 0:
+		l.until = time.Now().Add(left)
+		return Held, nil
+	}
+	return 0, nil
+}
+
+func (r record) hasDone(c Claim) bool {
+	return !r.Done.Before(c.Tick) && !r.Done.After(c.Tick.Add(futureMax))
+}
+
+func (r record) hasRival(c Claim) bool { return r.Holder != "" && (c.Gone == nil || !c.Gone(r.Holder)) }
+
 // maxSize is far more than a record has. A larger one might not be writable again with a new holder.
 const maxSize = 64 << 10
 
@@ -143,17 +176,21 @@ const maxSize = 64 << 10
 // unreadable object is an empty record: a tick may then be done twice, but none is lost.
 func (l *Lease) read(ctx context.Context) (record, store.Info, error) {
 	doc, info, err := l.docs.ReadVersion(ctx, l.key)
-	if err != nil || doc == nil {
+	if err != nil {
 		return record{}, info, err
 	}
-	var rec record
-	err = sealed.Unseal(kind, format, doc, &rec)
-	if errors.Is(err, sealed.ErrDamaged) || len(doc) > maxSize {
-		return record{}, info, nil
-	} else if err != nil {
-		return record{}, info, err
+	rec, err := decode(doc)
+	return rec, info, err
+}
+
+func decode(doc []byte) (rec record, err error) {
+	if doc == nil || len(doc) > maxSize {
+		return record{}, nil
 	}
-	return rec, info, nil
+	if err = sealed.Unseal(kind, format, doc, &rec); errors.Is(err, sealed.ErrDamaged) {
+		return record{}, nil
+	}
+	return rec, err
 }
 
 // timeLeft returns how long the lease in rec still runs by the store's clock, which is the time of an object

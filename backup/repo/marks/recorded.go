@@ -141,7 +141,7 @@ func (m Marks) recorded(ctx context.Context, t object.Timeline) (rec Recorded, e
 	err error,
 ) {
 	key := RecordedKey(t)
-	doc, info, err := m.docs.ReadVersion(ctx, key)
+	doc, info, _, err := m.docs.ReadDated(ctx, key)
 	if err != nil || doc == nil {
 		return Recorded{}, "", false, err
 	}
