@@ -24,16 +24,22 @@ import (
 
 var policyBlock = regexp.MustCompile("(?ms)^ *```json policy=([a-z]+)\n(.*?)^ *```$")
 
-// giveRoles creates accounts that are named like the roles, with exactly the permissions in
-// docs/reference/security.md. versitygw cannot keep all of them in one policy.
-func (r *rig) giveRoles(roles ...string) {
-	r.t.Helper()
+// policies returns the documented policies by role.
+func (r *rig) policies() map[string]string {
 	documented := map[string]string{}
 	for _, m := range policyBlock.FindAllStringSubmatch(readFile(r.t,
 		filepath.Join(lab.Root(), "docs/reference/security.md")), -1) {
 		documented[m[1]] = strings.NewReplacer("BUCKET", r.s3.Bucket, "PREFIX", "lab", "CLUSTER",
 			"main").Replace(m[2])
 	}
+	return documented
+}
+
+// giveRoles creates accounts that are named like the roles, with exactly the permissions in
+// docs/reference/security.md. versitygw cannot keep all of them in one policy.
+func (r *rig) giveRoles(roles ...string) {
+	r.t.Helper()
+	documented := r.policies()
 	var all []any
 	principals := map[string]map[string][]string{} // by statement; roles share equal ones
 	for _, role := range roles {
@@ -50,7 +56,7 @@ func (r *rig) giveRoles(roles ...string) {
 				s["Principal"] = principals[text]
 				all = append(all, s)
 			}
-			principals[text]["AWS"] = append(principals[text]["AWS"], role)
+			principals[text]["AWS"] = append(principals[text]["AWS"], r.s3.Principal(role))
 		}
 	}
 	text, err := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": all})

@@ -155,6 +155,8 @@ type Prune struct {
 	// WithoutIdentity lets a trusted host's backup replace others once it was read back. It is off unless it
 	// is set, so that an upgrade removes nothing new.
 	WithoutIdentity bool `yaml:"without_identity"`
+	// Host is the name of the only machine that prunes. A store without conditional writes needs one.
+	Host string `yaml:"host"`
 }
 
 // Verify schedules checks of backups: Schedule reads every byte of the newest one, Deep also restores it

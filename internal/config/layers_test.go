@@ -94,6 +94,7 @@ func TestDefaults(t *testing.T) {
 		"clusters[0].renew.ca_key":           " (default)",
 		"clusters[0].renew.validity":         "365d (default)",
 		"clusters[0].prune.without_identity": "false (default)",
+		"clusters[0].prune.host":             " (default)",
 		"clusters[0].prune.schedule":         "@daily (default)",
 		"clusters[0].verify.schedule":        "@daily (default)",
 		"clusters[0].verify.deep":            "never (default)",

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/pruning"
 )
 
 // claim is the tick of an attempt: one of the schedule, or the moment of a demand.
@@ -42,20 +43,9 @@ func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Tim
 	defer r.after()
 	defer r.pulse.beatDuring(ctx, r.id)()
 
-	l, o, err := lease.Take(ctx, r.store, leaseKey(r.job.name),
-		lease.Claim{Holder: r.holder, Tick: w.tick, TTL: w.ttl})
-	switch {
-	case errors.Is(err, store.Denied):
-		// A role that only reads, such as one that verifies, still has to do its work.
-		if !r.alone {
-			r.log.Warn("store credentials do not allow leases, working without them", "error", err)
-		}
-		r.alone = true
-		o, err = lease.Mine, r.myTurn(ctx, loop, nil, w)
-	case errors.Is(err, store.NoSpace) && r.job.frees:
-		r.log.Warn("store full, pruning without a lease", "error", err)
-		o, err = lease.Mine, r.myTurn(ctx, loop, nil, w)
-	case err == nil && o == lease.Mine:
+	l, o := r.takeLease(ctx, w)
+	err := ctx.Err()
+	if o == lease.Mine {
 		err = r.myTurn(ctx, loop, l, w)
 	}
 	switch {
@@ -72,6 +62,11 @@ func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Tim
 				"run it on a janitor with its own credentials, and set schedule: never here")
 		}
 		return lease.Done, time.Time{}, nil
+	case errors.Is(err, pruning.ErrOtherHost):
+		if r.state.deny(err.Error()) {
+			r.log.Warn("this host does not prune", "reason", err, "hint", hintOf(err))
+		}
+		return lease.Done, time.Time{}, nil
 	case errors.Is(err, errStopping):
 		return o, time.Time{}, err
 	case r.work.Err() != nil:
@@ -81,6 +76,25 @@ func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Tim
 	}
 	r.state.fail(reason(err), err)
 	return o, time.Time{}, err
+}
+
+// takeLease claims a tick. The lease only spares double work, so without an answer the tick is this daemon's,
+// with a nil lease. A prune has a lock of its own.
+func (r *runner) takeLease(ctx context.Context, w claim) (*lease.Lease, lease.Outcome) {
+	ask, cancel := context.WithTimeout(ctx, w.ttl)
+	defer cancel()
+	l, o, err := lease.Take(ask, r.store, leaseKey(r.job.name),
+		lease.Claim{Holder: r.holder, Tick: w.tick, TTL: w.ttl})
+	switch {
+	case err == nil, ctx.Err() != nil:
+		return l, o
+	case !errors.Is(err, store.Denied):
+		r.log.Warn("lease not available, working without it", "error", err)
+	case !r.alone: // expected of a role that only reads
+		r.alone = true
+		r.log.Warn("store credentials do not allow leases, working without them", "error", err)
+	}
+	return nil, lease.Mine
 }
 
 // errStopping is returned when the loop ends between the claim and the work.
@@ -128,22 +142,17 @@ func (w claim) isDone(ctx context.Context) (bool, error) {
 	return w.done(ctx, w.tick)
 }
 
-// runHeld runs the job and renews the lease. Losing the lease cancels the job.
+// runHeld runs the job and renews the lease. The job outlasts a lost lease: whoever has it may fail too.
 func (r *runner) runHeld(ctx context.Context, l *lease.Lease) error {
-	held, stop := ctx, func() {}
 	if l != nil {
-		held, stop = l.Hold(ctx)
+		_, stop := l.Hold(ctx)
+		defer stop()
 	}
 	r.state.start()
 	began := time.Now()
-	err := r.job.run(held)
-	lost := errors.Is(context.Cause(held), lease.ErrLost)
-	stop()
-	switch {
-	case err == nil:
+	err := r.job.run(ctx)
+	if err == nil {
 		r.state.succeed(time.Since(began))
-	case lost:
-		return context.Cause(held)
 	}
 	return err
 }

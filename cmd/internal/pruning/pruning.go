@@ -31,6 +31,9 @@ func Scheduled(ctx context.Context, cl *config.Cluster, decrypts bool, v verify.
 		NoteDenied(ctx, v.Repo, time.Now())
 		return nil, err
 	}
+	if err := CheckHost(ctx, v.Repo, cl, v.Host); err != nil {
+		return nil, err
+	}
 	o := backup.PruneOptions{
 		Repo: v.Repo, Policy: cl.Policy(), Location: cl.Location(), Host: v.Host,
 		WithoutIdentity: ReadsBack(v.Repo, cl),

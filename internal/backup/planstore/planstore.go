@@ -136,6 +136,10 @@ func (s *Store) bareRunner() *plan.Runner {
 	}
 }
 
+// WithoutLock is the way around a store that cannot coordinate hosts.
+const WithoutLock = "restore each master with `restore data-dir`, and change a member on its own machine with " +
+	"--config /dev/null"
+
 // Runner opens, executes and rolls back a plan on this machine. Without compare-and-swap a store cannot
 // coordinate hosts: it is refused for a plan of several parties. A plan of one party gets a warning.
 func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) (*plan.Runner, error) {
@@ -155,7 +159,7 @@ func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) 
 		if len(p.Parties()) > 1 {
 			return nil, fail.Refused(fmt.Errorf("%s does not honour conditions (exclusive create %s, "+
 				"compare-and-swap %s): it cannot coordinate the hosts of a plan", st, caps.Exclusive,
-				caps.CompareAndSwap), "use a store that does: docs/operate/plans.md")
+				caps.CompareAndSwap), WithoutLock+" (docs/backup/stores.md)")
 		}
 		s.say(
 			"warning: %s does not honour conditions: its lock does not exclude other hosts; make sure that "+

@@ -2,11 +2,14 @@ package setupcmd
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -19,7 +22,7 @@ type retentionResult struct {
 	Command string `json:"command,omitempty"`
 
 	where     string // to run Command, if not here
-	elsewhere bool   // this machine's keys cannot delete
+	elsewhere bool   // this machine cannot or must not prune
 	own       bool   // the policy is not the default one
 }
 
@@ -29,6 +32,11 @@ func checkRetention(ctx context.Context, cfg *config.Config, r *repo.Repo) reten
 	out := retentionResult{Policy: cl.Policy().String(), own: cl.HasOwnRetention()}
 	if out.elsewhere = pruning.Allowed(ctx, r) != nil; out.elsewhere {
 		pruning.NoteDenied(ctx, r, now)
+	} else if err := pruning.CheckHost(ctx, r, cl, command.Hostname()); errors.Is(err, pruning.ErrOtherHost) {
+		if out.elsewhere = cl.Prune.Host != ""; !out.elsewhere {
+			out.Problem, out.Command = err.Error(), fail.HintOf(err)
+		}
+		return out
 	}
 	var lapse *pruning.Lapse
 	catalog, err := repo.BackupCatalog(ctx, r)

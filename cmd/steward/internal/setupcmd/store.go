@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 )
 
@@ -60,8 +61,11 @@ func (u *setupRun) testStore(ctx context.Context) error {
 		return fmt.Errorf("test the store: %w", err)
 	}
 	u.Note("store tested: %s", u.repo.Store())
-	if can.Exclusive == store.No || can.CompareAndSwap == store.No {
-		u.Note("warning: the store ignores conditional writes; set up one master at a time")
+	if can.Unconditional() {
+		u.Note("warning: the store has no conditional writes, so it cannot hold a lock (docs/backup/stores.md):")
+		u.Note("  backups, verification and the restore of one master work; set up one master at a time")
+		u.Note("  only the host in prune.host removes old backups")
+		u.Note("  plans of several hosts are refused; %s", planstore.WithoutLock)
 	}
 	return u.admitEtcd(ctx, catalog)
 }
