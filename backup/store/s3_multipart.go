@@ -115,6 +115,10 @@ func (p *put) upload(ctx context.Context, first []byte) (Info, error) {
 	if err != nil {
 		return Info{}, p.abort(ctx, created.UploadId, err)
 	}
+	if info.ETag == "" { // Ceph's answer has none
+		there, _ := p.s.listed(ctx, p.key, nil)
+		info.ETag = there.ETag
+	}
 	return info, nil
 }
 

@@ -41,6 +41,7 @@ var overrides = []struct {
 	{"cluster.endpoints", "", "endpoints", listValue},
 	{"trust.key_file", "", "signing-key-file", (*cli.Context).String},
 	{"cluster.name", "STEWARD_CLUSTER", "", nil},
+	{"cluster.prune.host", "STEWARD_PRUNE_HOST", "", nil},
 	{"s3.endpoint", "STEWARD_S3_ENDPOINT", "", nil},
 	{"s3.region", "STEWARD_S3_REGION", "", nil},
 	{"s3.ca_file", "STEWARD_S3_CA_FILE", "", nil},
