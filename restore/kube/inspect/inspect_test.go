@@ -144,7 +144,7 @@ func TestColumns(t *testing.T) {
 		},
 		{"batch/v1", "Job", `status: {succeeded: 1, conditions: [{type: SuccessCriteriaMet, status: "True"},
   {type: Complete, status: "True"}]}`, "Complete 1/1 -"},
-		{"batch/v1beta1", "CronJob", "spec: {schedule: '@daily'}", "- - - -"}, // another Go type
+		{"batch/v1beta1", "CronJob", "spec: {schedule: '@daily'}", "@daily false 0 -"},
 	} {
 		r := kubetest.New(kubetest.System, object(c.apiVersion, c.kind, "a", c.rest)).Reader(t.Context())
 		got, _ := printed(t, r, kube.Query{Namespace: "shop"}, Options{Format: "wide"})

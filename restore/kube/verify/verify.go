@@ -68,6 +68,7 @@ type checker struct {
 	servers  *servers.Checker
 	comparer *drift.Comparer
 	monitor  *vitals.Monitor // nil until an API server is reliable
+	unread   string          // see kube.Reader.Unread
 
 	// The last comparison of objects, and when the next one is due.
 	counts   drift.Counts
@@ -86,13 +87,17 @@ const (
 // change. It returns the last complete round, if there is one, also with an error. It removes its canaries,
 // also if ctx ends.
 func Run(ctx context.Context, o Options) (last *Result, err error) {
+	unread, err := o.Backup.Unread(ctx, "")
+	if err != nil {
+		return nil, err
+	}
 	backup, err := inventory.Take(ctx, o.Backup, o.Scratch)
 	if err != nil {
 		return nil, err
 	}
 	r := o.Restore
 	c := &checker{
-		Options: o,
+		Options: o, unread: unread,
 		servers: servers.New(servers.Options{
 			Client: o.Client.WithoutRetries(), Backup: backup, Etcd: o.Etcd, Revision: r.Revision,
 			NewRevision: r.NewRevision, Restored: r.Time, Addresses: o.APIServers,
@@ -214,6 +219,11 @@ func (c *checker) checkOnce(ctx context.Context, end time.Time) (*Result, error)
 		c.due = time.Now().Add(max(15*time.Second, 10*time.Since(began)))
 	}
 	r.Objects, r.Findings = c.counts, append(r.Findings, c.compared...)
+	if c.unread != "" {
+		r.Findings = append(r.Findings, finding.Finding{
+			Check: drift.CheckNotServed, State: finding.Note, Component: finding.APIServer, Message: c.unread,
+		})
+	}
 	return r, nil
 }
 
@@ -226,6 +236,7 @@ func (c *checker) checkVitals(ctx context.Context, types *api.Discovery, r *Resu
 			Client: c.Client, Backup: c.Backup,
 			Revision: c.Restore.Revision, NewRevision: c.Restore.NewRevision,
 			PodCanary: c.PodCanary, AccountKeys: c.AccountKeys, Servers: c.servers.Ready,
+			Accepted: c.Accepted.HasObject,
 		})
 		if err != nil {
 			return err

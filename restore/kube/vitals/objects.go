@@ -137,7 +137,8 @@ func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Find
 				a.held[owner] = f
 			}
 		} else if f.State != finding.OK {
-			findings = append(findings, f)
+			faults[it] = c.recallFault(it, f)
+			findings = append(findings, faults[it])
 		}
 	}
 	if len(finding.Blocking(findings)) == 0 && len(c.unread) == 0 {
@@ -145,6 +146,20 @@ func (c *cluster) judgeObjects(causes []finding.Finding) ([]Kind, []finding.Find
 			term.Counted(len(a.lineage)-len(faults), "object has", "objects have")+" converged"))
 	}
 	return countKinds(a.lineage, faults), findings
+}
+
+// recallFault says so if an object had not converged in the backup either. It may have been on its way then,
+// so only a person can excuse it.
+func (c *cluster) recallFault(it *item, f finding.Finding) finding.Finding {
+	switch before := c.backup.sameItem(it); {
+	case !f.State.Blocks(), before == nil, before.fault == nil:
+	case c.accepted != nil && c.accepted(it.ref):
+		return excuse(f)
+	default:
+		f.Evidence = append(slices.Clip(f.Evidence), "already in the backup: "+before.fault.Message,
+			"if that is known, "+finding.HowToAccept(it.ref))
+	}
+	return f
 }
 
 func severity(s finding.State) int {

@@ -35,6 +35,8 @@ type Options struct {
 	// Servers returns a client of each API server that answers. Their keys and versions can differ. If it is
 	// nil or returns none, Client stands for all.
 	Servers func() []*api.Client
+	// Accepted reports whether an object need not converge if it had not in the backup. It may be nil.
+	Accepted func(kube.Ref) bool
 }
 
 // A Round is the result of running every check once.
@@ -87,6 +89,7 @@ type Monitor struct {
 type cluster struct {
 	env          converge.Env
 	backup, live inventory
+	accepted     func(kube.Ref) bool
 	// backupTime is the last renewal of a control plane lease in the backup.
 	backupTime time.Time
 	// unread has the types whose list has failed in this round.
@@ -110,6 +113,7 @@ func New(ctx context.Context, o Options) (*Monitor, error) {
 		options: o, cluster: newCluster(env, max(o.Revision, o.NewRevision), time.Now()),
 		canaries: canary.NewSet(o.Client, o.PodCanary),
 	}
+	m.cluster.accepted = o.Accepted
 	first, cancel := context.WithTimeout(ctx, 5*time.Second)
 	m.readLeases(first) // Round reports what cannot be read
 	cancel()

@@ -53,8 +53,8 @@ func parseObject(parts []string, resolve func(string) (kube.Type, error)) (kube.
 	return kube.Ref{}, errors.New("want TYPE/NAME")
 }
 
-// hasObject reports whether every change of an object is accepted. A namespace includes its contents.
-func (a Accepted) hasObject(r kube.Ref) bool {
+// HasObject reports whether every change of an object is accepted. A namespace includes its contents.
+func (a Accepted) HasObject(r kube.Ref) bool {
 	return a.all || slices.ContainsFunc(a.objects, func(o kube.Ref) bool {
 		if o.Name == "" {
 			return r.Is(o.Group, o.Resource)

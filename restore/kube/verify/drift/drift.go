@@ -1,8 +1,9 @@
 // Package drift compares the objects of a restored cluster with its restore point.
 //
 // One list of metadata per type tells untouched objects from rewritten ones by their resourceVersion. Only
-// rewritten objects are read in full, once per version. What Kubernetes does by itself counts as moved on.
-// Every other change or deletion fails until it is undone or accepted. The only verb used is list.
+// rewritten objects are read in full, once per version. What Kubernetes does by itself counts as moved on,
+// and the routine of other controllers is noted. Every other change or deletion blocks until it is undone or
+// accepted. The only verb used is list.
 package drift
 
 import (
@@ -22,6 +23,7 @@ import (
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/internal/owners"
 	"etcd-steward/restore/kube/verify/inventory"
 )
 
@@ -89,11 +91,15 @@ type sweep struct {
 	compared map[kube.Ref]comparison
 	counts   Counts
 	findings []finding.Finding
-	uids     map[string]bool       // of the objects that stay
+	uids     map[string]bool       // of the objects that stay, or were brought back
 	gone     []kube.Ref            // deleted, or being deleted
 	movedOn  map[kube.Ref][]string // by type
 	foreign  []string              // versions from before the restore that the restore point does not have
 	denied   []string              // permissions
+
+	terminating []kube.Ref         // namespaces and CRDs
+	added       []owners.Dependent // by operators
+	successors  map[kube.Ref]kube.Ref
 }
 
 // Compare lists every type once.
@@ -115,10 +121,7 @@ func (c *Comparer) Compare(ctx context.Context, d *api.Discovery) (Counts, []fin
 			}
 		}
 	}
-	slices.SortFunc(s.gone, inventory.Compare)
-	for _, r := range s.gone {
-		s.judgeGone(r)
-	}
+	s.judgeAllGone()
 	for _, t := range s.Backup.Types() {
 		if _, served := d.Find(t.Group, t.Resource); !served {
 			s.judgeUnserved(t, d)
@@ -171,12 +174,12 @@ func (s *sweep) compareType(ctx context.Context, t api.Resource) error {
 			return err
 		}
 	}
-	unseen, rewritten := maps.Clone(backup), map[kube.Ref]int64{}
+	unseen, rewritten := maps.Clone(backup), map[kube.Ref]comparison{}
 	_, err := s.Client.ListMeta(ctx, t.Type, api.ListOptions{}, func(m *metav1.PartialObjectMetadata) error {
 		r := t.Ref(m.Namespace, m.Name)
 		delete(unseen, r)
 		if s.judgeMetadata(r, m) {
-			rewritten[r] = inventory.RevisionOf(m)
+			rewritten[r] = s.compareMetadata(m)
 		}
 		return nil
 	})
@@ -195,6 +198,12 @@ func (s *sweep) judgeMetadata(r kube.Ref, m metav1.Object) (inFull bool) {
 	e, known := s.Backup.Find(r)
 	revision, deleting := inventory.RevisionOf(m), m.GetDeletionTimestamp() != nil
 	s.uids[string(m.GetUID())] = !deleting
+	if known && !deleting && owners.Of(r, m) != owners.Recreated {
+		s.uids[e.UID] = true
+	}
+	if deleting && isContainer(r) {
+		s.terminating = append(s.terminating, r)
+	}
 	created, maintained := m.GetCreationTimestamp().Time, whyMaintained(r, m)
 	switch {
 	case s.Ignore(r):
@@ -215,7 +224,7 @@ func (s *sweep) judgeMetadata(r kube.Ref, m metav1.Object) (inFull bool) {
 		s.judgeExtra(r, m)
 	case deleting:
 		s.gone = append(s.gone, r)
-	case holdsData(r, m):
+	case holdsData(r, m), hasContent(r):
 		return true
 	case isBookkeeping(r), maintained != "" && !slices.ContainsFunc(managersOf(m), isKubectl):
 		s.recordMovedOn(r, "rewritten: "+maintained)

@@ -1,10 +1,8 @@
 package drift
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -18,6 +16,8 @@ import (
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/diff"
 	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/internal/versions"
 	"etcd-steward/restore/kube/verify/inventory"
 )
 
@@ -25,32 +25,43 @@ import (
 type comparison struct {
 	revision          int64
 	recreated         bool
+	routine           bool // controllers have made all changes
 	changes, managers []string
 	err               error // why the versions cannot be compared
+}
+
+// compareMetadata is the outcome for an object whose version in the backup turns out to be unreadable.
+func (s *sweep) compareMetadata(m metav1.Object) comparison {
+	managers := managersOf(m)
+	controlled := metav1.GetControllerOfNoCopy(m) != nil && !slices.ContainsFunc(managers, isPerson)
+	return comparison{
+		revision: inventory.RevisionOf(m),
+		routine:  m.GetCreationTimestamp().Time.Before(s.Restored) && (controlled || allAre(managers, isController)),
+	}
 }
 
 // maxSingleReads is how many objects of a type are read one by one, rather than by one list of all.
 const maxSingleReads = 25
 
 // compareRewritten judges objects in full. It reads those whose version it has not compared before.
-func (s *sweep) compareRewritten(ctx context.Context, t api.Resource, revisions map[kube.Ref]int64) error {
-	all := slices.SortedFunc(maps.Keys(revisions), inventory.Compare)
-	byVersion := map[string][]kube.Ref{} // each is read in the API version that the backup has
+func (s *sweep) compareRewritten(ctx context.Context, t api.Resource, listed map[kube.Ref]comparison) error {
+	all := slices.SortedFunc(maps.Keys(listed), inventory.Compare)
+	byVersion := map[string][]kube.Ref{} // each is read in the API version closest to the backup's
 	for _, r := range all {
-		if s.compared[r].revision == revisions[r] {
+		if s.compared[r].revision == listed[r].revision {
 			continue
 		}
 		delete(s.compared, r)
 		before, err := s.Backup.Load(r)
 		if err == nil {
-			version := before.GroupVersionKind().Version
-			if slices.Contains(t.Versions, version) {
-				byVersion[version] = append(byVersion[version], r)
-				continue
-			}
-			err = fmt.Errorf("the backup has it in version %s, which is not served", version)
+			err = versions.ToServed(before, t.Versions)
 		}
-		s.compared[r] = comparison{revision: revisions[r], err: err}
+		if err != nil {
+			s.compared[r] = comparison{revision: listed[r].revision, routine: listed[r].routine, err: err}
+			continue
+		}
+		version := before.GroupVersionKind().Version
+		byVersion[version] = append(byVersion[version], r)
 	}
 	for version, refs := range byVersion {
 		t.Version = version
@@ -75,12 +86,15 @@ func (s *sweep) readAndCompare(ctx context.Context, t kube.Type, sorted []kube.R
 			return nil
 		}
 		before, err := s.Backup.Load(r)
+		if err == nil {
+			err = versions.ToServed(before, []string{t.Version})
+		}
 		if err != nil {
 			return err
 		}
 		changes, err := s.withoutAutoscaling(ctx, after, declaredChanges(r, before, after))
 		if err == nil {
-			s.compared[r] = newComparison(before, after, changes)
+			s.compared[r] = newComparison(r, before, after, changes)
 		}
 		return err
 	}
@@ -99,10 +113,10 @@ func (s *sweep) readAndCompare(ctx context.Context, t kube.Type, sorted []kube.R
 
 const maxChangesShown = 5
 
-func newComparison(before, after *unstructured.Unstructured, changes []diff.Field) comparison {
+func newComparison(r kube.Ref, before, after *unstructured.Unstructured, changes []diff.Field) comparison {
 	c := comparison{
 		revision: inventory.RevisionOf(after), recreated: before.GetUID() != after.GetUID(),
-		managers: diff.Managers(after, changes),
+		managers: diff.Managers(after, changes), routine: areRoutine(r, before, after, changes),
 	}
 	for i, f := range changes {
 		if i == maxChangesShown {
@@ -129,9 +143,14 @@ func (s *sweep) judgeComparison(r kube.Ref, c comparison) {
 	f := finding.Finding{
 		Check: CheckChanged, State: finding.Failed, Component: finding.Workload, Object: r,
 		Message: how + " since the restore" + byManagers(c.managers), Evidence: slices.Clone(c.changes),
-		Next: s.Command("apply " + r.String()),
+		Next: s.undoCommand(r),
 	}
 	switch {
+	case c.routine && c.err != nil:
+		f.Message, f.Evidence = f.Message+" by its controller, and not compared", []string{c.err.Error()}
+		s.recordRoutine(f)
+	case c.routine && len(c.changes) > 0:
+		s.recordRoutine(f)
 	case c.err != nil:
 		f.State, f.Evidence = finding.NotChecked, []string{c.err.Error()}
 		f.Next = s.Command("get " + r.String())
@@ -141,15 +160,40 @@ func (s *sweep) judgeComparison(r kube.Ref, c comparison) {
 		}
 		s.recordUnlessAccepted(f, nil, &s.counts.NotChecked)
 	case len(c.changes) > 0:
+		accept := "--accept " + term.ShellWord("manager="+strings.Join(c.managers, ",manager="))
+		switch {
+		case allAre(c.managers, isDeployer):
+			f.Evidence = append(f.Evidence, "if it is wrong, correct it at its source: it would be applied again")
+			f.Next = s.Command("verify " + accept)
+		case !c.recreated && slices.ContainsFunc(c.managers, isController): // applying would undo its part too
+			f.Next = s.Command("get " + r.String() + " -o yaml")
+		case len(c.managers) > 0 && !slices.ContainsFunc(c.managers, isPerson):
+			f.Evidence = append(f.Evidence, "if that is a controller at its usual work, pass "+accept)
+		}
 		s.recordUnlessAccepted(f, c.managers, &s.counts.Changed)
 	default:
 		s.recordMovedOn(r, how+": it declares the same")
 	}
 }
 
+// undoCommand returns the command that brings back an object. Only its kubelet can do that for a node.
+func (s *sweep) undoCommand(r kube.Ref) string {
+	if r.Is("", "nodes") {
+		return s.Command("verify --accept " + r.String())
+	}
+	return s.Command("apply " + r.String())
+}
+
+// recordRoutine names the work of a controller, without alarm or advice.
+func (s *sweep) recordRoutine(f finding.Finding) {
+	f.State, f.Component, f.Next = finding.Note, finding.Controller, ""
+	s.counts.MovedOn++
+	s.findings = append(s.findings, f)
+}
+
 // recordUnlessAccepted adds and counts a finding. If the operator has accepted it, it becomes a note.
 func (s *sweep) recordUnlessAccepted(f finding.Finding, managers []string, count *int) {
-	if s.Accepted.hasObject(f.Object) || s.Accepted.hasManagers(managers) {
+	if s.Accepted.HasObject(f.Object) || s.Accepted.hasManagers(managers) {
 		f.State, f.Message, f.Next, count = finding.Note, f.Message+" (accepted)", "", &s.counts.Accepted
 	} else {
 		f.Evidence = append(f.Evidence, "if intended, "+finding.HowToAccept(f.Object))
@@ -163,6 +207,9 @@ func (s *sweep) recordUnlessAccepted(f finding.Finding, managers []string, count
 }
 
 func (s *sweep) judgeExtra(r kube.Ref, m metav1.Object) {
+	if isOperators(r, m) && m.GetDeletionTimestamp() == nil {
+		s.added = append(s.added, owners.NewDependent(r, s.Backup.Reader().TypeOf(r).Kind, m))
+	}
 	if why := whyCreated(r, m); why != "" {
 		s.recordMovedOn(r, "created: "+why)
 		return
@@ -188,35 +235,6 @@ func (s *sweep) isGone(r kube.Ref) bool {
 func (s *sweep) wasDeleting(r kube.Ref) bool {
 	e, _ := s.Backup.Find(r)
 	return e.Deleting
-}
-
-func (s *sweep) judgeGone(r kube.Ref) {
-	if s.Ignore(r) {
-		return
-	}
-	f := finding.Finding{
-		Check: CheckMissing, State: finding.Failed, Component: finding.Workload, Object: r,
-		Message: "in the backup, but deleted from the cluster", Next: s.Command("apply " + r.String()),
-	}
-	why := ""
-	if e, _ := s.Backup.Find(r); e.Expires || isBookkeeping(r) {
-		why = "maintained by Kubernetes"
-	} else if e.Deleting || s.wasDeleting(namespaceOf(r)) || s.wasDeleting(definitionOf(r)) {
-		why = "its deletion had begun before the restore point"
-	} else if before, err := s.Backup.Load(r); err == nil {
-		s.noteMirrorPod(r, before)
-		why = whyDeleted(r, before, func(uid string) bool { return s.uids[uid] })
-	} else {
-		f.Evidence = []string{err.Error()}
-	}
-	if why != "" {
-		s.recordMovedOn(r, "deleted: "+why)
-		return
-	}
-	if r.Is("", "namespaces") || s.isGone(namespaceOf(r)) {
-		f.Next = s.Command("apply --namespace " + term.ShellWord(cmp.Or(r.Namespace, r.Name)))
-	}
-	s.recordUnlessAccepted(f, nil, &s.counts.Missing)
 }
 
 // noteMirrorPod reports a static pod that the API lacks. Its container may well run, so nothing blocks.

@@ -9,6 +9,8 @@ import (
 
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/diff"
+	"etcd-steward/restore/kube/internal/owners"
+	"etcd-steward/restore/kube/tree"
 )
 
 // isBookkeeping reports whether objects of a type record the present, and declare nothing.
@@ -39,10 +41,7 @@ func isKubernetes(manager string) bool {
 		strings.HasSuffix(manager, "cloud-controller-manager")
 }
 
-func areKubernetes(managers []string) bool {
-	return len(managers) > 0 &&
-		!slices.ContainsFunc(managers, func(m string) bool { return !isKubernetes(m) })
-}
+func areKubernetes(managers []string) bool { return allAre(managers, isKubernetes) }
 
 func isKubectl(manager string) bool { return strings.HasPrefix(manager, "kubectl") }
 
@@ -57,7 +56,7 @@ func managersOf(o metav1.Object) (names []string) {
 	return slices.Compact(names)
 }
 
-// whyMaintained returns why an object may appear, change and disappear; "" if somebody has declared it.
+// whyMaintained returns why an object may appear and change; "" if somebody has declared it.
 func whyMaintained(r kube.Ref, o metav1.Object) string {
 	if owner := metav1.GetControllerOfNoCopy(o); owner != nil {
 		return "controlled by " + owner.Kind + " " + owner.Name
@@ -74,17 +73,16 @@ func whyMaintained(r kube.Ref, o metav1.Object) string {
 // holdsData reports whether an object is a claim that outlives its pods. A controller can create such a claim
 // again, but not its data.
 func holdsData(r kube.Ref, o metav1.Object) bool {
-	owner := metav1.GetControllerOfNoCopy(o)
-	return r.Is("", "persistentvolumeclaims") && (owner == nil || owner.Kind != "Pod")
+	return r.Is("", "persistentvolumeclaims") && owners.Of(r, o) != owners.Recreated
 }
 
 // whyCreated explains an object that the backup does not have; "" if nothing does.
 func whyCreated(r kube.Ref, o metav1.Object) string {
-	switch why, owners := whyMaintained(r, o), o.GetOwnerReferences(); {
+	switch why, above := whyMaintained(r, o), o.GetOwnerReferences(); {
 	case why != "":
 		return why
-	case len(owners) > 0:
-		return "owned by " + owners[0].Kind + " " + owners[0].Name
+	case len(above) > 0:
+		return "owned by " + above[0].Kind + " " + above[0].Name
 	case r.Is("", "serviceaccounts") && r.Name == "default",
 		areKubernetes(managersOf(o)) && !r.Is("", "nodes"):
 		return "maintained by Kubernetes"
@@ -106,12 +104,17 @@ func hasField(u *unstructured.Unstructured, path ...string) bool {
 // cluster has an object with a UID. An owner or claim that is gone is judged on its own.
 func whyDeleted(r kube.Ref, u *unstructured.Unstructured, exists func(uid string) bool) string {
 	isGone := func(uid string) bool { return uid != "" && !exists(uid) }
-	phase, owners := textAt(u, "status", "phase"), u.GetOwnerReferences()
-	switch why := whyMaintained(r, u); {
-	case why != "" && !holdsData(r, u):
+	phase, above := textAt(u, "status", "phase"), u.GetOwnerReferences()
+	controlled := metav1.GetControllerOfNoCopy(u) != nil
+	switch why, fate := whyMaintained(r, u), owners.Of(r, u); {
+	case fate == owners.Recreated, why != "" && !controlled:
 		return why
-	case len(owners) > 0 &&
-		!slices.ContainsFunc(owners, func(o metav1.OwnerReference) bool { return exists(string(o.UID)) }):
+	case fate == owners.Operated && owners.Spent(u):
+		return "its operator had no more use for it"
+	case r.Is("", "nodes") && slices.ContainsFunc(tree.Map(u.Object).Items("spec.taints"), isScaleDown):
+		return "an autoscaler was removing it"
+	case len(above) > 0 &&
+		!slices.ContainsFunc(above, func(o metav1.OwnerReference) bool { return exists(string(o.UID)) }):
 		return "its owner is gone"
 	case r.Is("batch", "jobs") && hasField(u, "spec", "ttlSecondsAfterFinished"):
 		return "it had ttlSecondsAfterFinished"
@@ -135,7 +138,8 @@ func declaredChanges(r kube.Ref, before, after *unstructured.Unstructured) []dif
 	for _, u := range []*unstructured.Unstructured{before, after} {
 		dropMarks(r, u)
 	}
-	maintained := whyMaintained(r, before) != ""
+	followOwners(before, after)
+	maintained := whyMaintained(r, before) != "" && !hasContent(r)
 	sameSpec := before.GetUID() == after.GetUID() && before.GetGeneration() > 0 &&
 		before.GetGeneration() == after.GetGeneration()
 	judged := 0
@@ -159,6 +163,23 @@ func declaredChanges(r kube.Ref, before, after *unstructured.Unstructured) []dif
 	})
 }
 
+// followOwners gives the references of an object the UIDs that its owners have got when they came back.
+func followOwners(before, after *unstructured.Unstructured) {
+	now := after.GetOwnerReferences()
+	for _, was := range tree.Map(before.Object).Items("metadata.ownerReferences") {
+		for _, is := range now[:min(len(now), maxAttributed)] {
+			if is.Kind == was.Text("kind") && is.Name == was.Text("name") {
+				was["uid"], was["apiVersion"] = string(is.UID), is.APIVersion
+			}
+		}
+	}
+}
+
+func isScaleDown(taint tree.Map) bool {
+	return hasAnyPrefix(taint.Text("key"), "ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupt",
+		"DeletionCandidateOfClusterAutoscaler")
+}
+
 // maxAttributed bounds the work for one object: finding the manager of a field parses all managed fields.
 const maxAttributed = 200
 
@@ -173,7 +194,7 @@ func dropMarks(r kube.Ref, u *unstructured.Unstructured) {
 			taint, _ := item.(map[string]any)
 			key, _ := taint["key"].(string)
 			return hasAnyPrefix(key, "node.kubernetes.io/", "node.cloudprovider.kubernetes.io/",
-				"node.cilium.io/")
+				"node.cilium.io/") || isScaleDown(taint)
 		})
 	}
 }

@@ -21,11 +21,14 @@ func object(text string) *unstructured.Unstructured {
 
 func refOf(name string) kube.Ref {
 	resource, group, _ := strings.Cut(name, ".")
+	if name == claims { // that of an ephemeral volume is named after its pod
+		return kube.Ref{Resource: claims, Namespace: "shop", Name: "p-a"}
+	}
 	return kube.Ref{Group: group, Resource: resource, Namespace: "shop", Name: "a"}
 }
 
 const (
-	controlled = "ownerReferences: [{kind: CronJob, name: tick, uid: alive, controller: true}]"
+	controlled = "ownerReferences: [{apiVersion: batch/v1, kind: CronJob, name: tick, uid: alive, controller: true}]"
 	ephemeral  = "ownerReferences: [{kind: Pod, name: p, uid: alive, controller: true}]"
 	claims     = "persistentvolumeclaims"
 )
@@ -115,7 +118,7 @@ func newSweep(t *testing.T, documents ...string) *sweep {
 	}
 	t.Cleanup(func() { _ = backup.Close() })
 	return &sweep{uids: map[string]bool{}, movedOn: map[kube.Ref][]string{}, Options: Options{
-		Backup: backup, Revision: 100, Restored: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+		Client: &api.Client{}, Backup: backup, Revision: 100, Restored: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
 		Ignore: func(kube.Ref) bool { return false }, Command: func(s string) string { return s },
 	}}
 }
@@ -147,7 +150,7 @@ func TestRevisionsTellHistories(t *testing.T) {
 }
 
 func TestOperatorsClaimIsComparedInFull(t *testing.T) {
-	s := newSweep(t, "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: a, namespace: shop}")
+	s := newSweep(t, "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: p-a, namespace: shop}")
 	if !s.judgeMetadata(refOf(claims), object("metadata: {resourceVersion: '1101', "+controlled+"}")) {
 		t.Errorf("it counts as %v", s.counts)
 	}
@@ -181,7 +184,7 @@ func TestAccepted(t *testing.T) {
 		advised: true, "all": true, "cm": true, "ns/shop": true,
 		"ns": false, "cm/other/a": false, "secrets": false, "manager=helm": false,
 	} {
-		if a, err := ParseAccepted([]string{word}, resolve); err != nil || a.hasObject(r) != want {
+		if a, err := ParseAccepted([]string{word}, resolve); err != nil || a.HasObject(r) != want {
 			t.Errorf("%s: %+v, %v; want %v", word, a, err, want)
 		}
 	}
@@ -211,7 +214,7 @@ func TestAutoscalerExplainsOnlyItsTargetAndRange(t *testing.T) {
 
 func TestMissingMirrorPodIsNoted(t *testing.T) {
 	s := newSweep(t, "apiVersion: v1\nkind: Pod\nspec: {nodeName: m2}\nmetadata: {name: a, namespace: shop, "+
-		"annotations: {kubernetes.io/config.mirror: x}, "+controlled+"}")
+		"annotations: {kubernetes.io/config.mirror: x}, ownerReferences: [{kind: Node, name: m2, controller: true}]}")
 	s.judgeGone(refOf("pods"))
 	if len(s.findings) != 1 || s.findings[0].State != finding.Note ||
 		!strings.HasSuffix(s.findings[0].Message, "restart the kubelet on m2") {

@@ -25,6 +25,7 @@ type Entry struct {
 	Revision int64 // its resourceVersion
 	Expires  bool  // it has an etcd lease
 	Deleting bool
+	UID      string // "" if it is unreadable
 
 	offset             int64
 	keySize, valueSize int
@@ -98,7 +99,7 @@ func (v *Inventory) readObjects(ctx context.Context) error {
 			offset: offset, keySize: len(o.Key), valueSize: len(o.Stored()),
 		}
 		if m, err := o.Meta(); err == nil {
-			e.Deleting = m.DeletionTimestamp != nil
+			e.Deleting, e.UID = m.DeletionTimestamp != nil, string(m.UID)
 		}
 		_, _ = w.WriteString(o.Key) // the next write repeats an error
 		if _, err := w.Write(o.Stored()); err != nil {
