@@ -255,7 +255,6 @@ func drillDefinitionDeleted(t *testing.T, r *rig) {
 	r.Delete(t, drillDefinitions+"widgets.example.com")
 	r.AwaitGone(t, drillDefinitions+"widgets.example.com")
 	drillTypeNext(r, watchVerify(r), sight{"type-not-served", finding.Failed, "", "widgets.example.com"})
-	drillTypeNext(r, watchVerify(r), sight{"object-missing", finding.Failed, "", "widgets.example.com/first"})
 	r.AwaitField(t, drillWidget, "spec.size", 1)
 }
 

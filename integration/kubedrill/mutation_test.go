@@ -237,7 +237,9 @@ func mutationTrial(r *rig, timeline string, revision int64, faults []fault) {
 			f.inject(r)
 		}
 	}
-	w := watchVerify(r, "--encryption-config", keys, "--wait=10m")
+	// The revision may be in the middle of deleting one of these namespaces.
+	w := watchVerify(r, "--encryption-config", keys, "--wait=10m",
+		"--accept=ns/passing-1,ns/passing-4,ns/passing-7,ns/passing-10")
 	if len(faults) == 0 {
 		w.green()
 		return

@@ -113,6 +113,7 @@ func TestVerify(t *testing.T) {
 		r.run("m: key lost and rotated", verifyEncryption) &&
 		r.run("roles", verifyRoles) &&
 		r.run("changes since the restore", verifyChanges) &&
+		r.run("in the middle of deletions", verifyMidDeletion) &&
 		r.run("interrupted", verifyInterrupted) &&
 		r.run("bad input", verifyBadInput)
 }

@@ -145,6 +145,21 @@ func play(t *testing.T, scenes []scene) {
 	}
 }
 
+func TestOnlyKnownFaultsCanBeAccepted(t *testing.T) {
+	for _, known := range []bool{true, false} {
+		c := restored(map[bool]list{true: web("n1", unready)}[known], web("n1", unready))
+		elapse(c, "")
+		got := finding.Blocking(c.judge(nil, nil).Findings)
+		if len(got) != 1 || strings.Contains(fmt.Sprint(got), "--accept deployments.apps/web") != known {
+			t.Errorf("known %v: %+v", known, got)
+		}
+		c.accepted = func(r kube.Ref) bool { return r.Name == "web" }
+		if got := finding.Blocking(c.judge(nil, nil).Findings); len(got) == 0 != known {
+			t.Errorf("known %v, and accepted: %+v", known, got)
+		}
+	}
+}
+
 func TestAttribution(t *testing.T) {
 	daemons := func(n int) list {
 		return list{object("apps/v1 DaemonSet", "ds", "", fmt.Sprintf(

@@ -44,6 +44,8 @@ type Options struct {
 	SkipChecks    []string
 	// TrialEtcd is the command of the trial's etcd, for a machine that has no such program.
 	TrialEtcd []string
+	// Inspect reads the database of the trial, and of this machine's part.
+	Inspect restore.Inspector
 	// StoreWarning says that a copy stands in for the first store.
 	StoreWarning string
 	// SharingWarning is for a plan of several machines, whose store may be a local directory.
@@ -78,6 +80,7 @@ func (n *Node) Plan(ctx context.Context, options Options) (*Restoration, error) 
 	if err := r.checkMachine(ctx); err != nil {
 		return nil, err
 	}
+	r.site.Inspect = options.Inspect
 	o, err := r.choosePoint(ctx)
 	if err != nil {
 		return nil, err

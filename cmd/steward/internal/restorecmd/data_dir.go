@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/recovery"
@@ -28,6 +30,7 @@ type dataDirOptions struct {
 	bump, mode       string
 	allowStaleCaches bool
 	keepStandby      bool
+	deletions        deletionCheck
 }
 
 func dataDirCommand() *command.Spec {
@@ -105,10 +108,12 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	if o.File == "" && o.Standby == "" && o.StandbyCache != "" {
 		s.Note("this machine has a standby: if you trust its stewardd, --standby is faster")
 	}
+	d.previewDeletions(ctx, s, o, plan.Located(), file)
 	if s.Flags.DryRun {
 		if err := s.Answer(plan, plan.Print); err != nil {
 			return err
 		}
+		d.deletions.warn(ctx, s)
 		s.Note("dry run: nothing was changed")
 		return nil
 	}
@@ -117,6 +122,7 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 			return err
 		}
 	}
+	d.deletions.warn(ctx, s)
 	if err := s.Confirm(ctx, "Restore into "+plan.DataDir+"?"); err != nil {
 		return err
 	}
@@ -132,7 +138,25 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 		defer s.Note("restored from a copy: once etcd runs and the first store answers, type: %s",
 			adoptAfterCopy)
 	}
+	defer d.deletions.warn(ctx, s)
 	return s.Answer(res, res.Print)
+}
+
+// previewDeletions reads what is at hand, if a person can still choose another restore point.
+func (d *dataDirOptions) previewDeletions(ctx context.Context, s *command.Session, o restore.Options,
+	at *point.Located, file *anyfile.File,
+) {
+	if at != nil {
+		d.deletions.view = backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}
+		d.deletions.at.Timeline = at.Timeline
+	}
+	switch {
+	case s.Flags.Yes && !s.Flags.DryRun:
+	case at != nil:
+		d.deletions.preview(ctx, at)
+	case file != nil:
+		d.deletions.inspect(ctx, file.DB, 0)
+	}
 }
 
 // confirmStaleCaches asks before a Kubernetes database is restored without a bump. --yes is no answer.
@@ -152,7 +176,7 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 	o := d.member
 	o.File, o.SkipHashCheck = d.file.Name, d.file.SkipHashCheck
 	o.Etcd = restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir)
-	o.CommonArgs, o.Progress = s.CommonArgs(), s.Bars.Update
+	o.CommonArgs, o.Progress, o.Inspect = s.CommonArgs(), s.Bars.Update, d.deletions.inspect
 	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
 		return d.confirmStaleCaches(ctx, s.Call, warning)
 	}

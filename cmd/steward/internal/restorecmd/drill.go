@@ -27,6 +27,7 @@ type drillOptions struct {
 	objects   kubecmd.ObjectOptions
 	apiServer string
 	noAPI     bool
+	deletions deletionCheck
 }
 
 // Drill returns `steward drill`.
@@ -58,6 +59,8 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
+	d.deletions.view = backup.ViewOptions{Repo: o.Repo, Identities: o.Identities}
+	defer d.deletions.warn(ctx, s)
 	if o.File != "" {
 		return d.drillFile(ctx, s, o)
 	}
@@ -128,7 +131,11 @@ func answerStandbyDrill(s *command.Session, res drill.Result) error {
 func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill.Options, err error) {
 	o = drill.Options{
 		Host: command.Hostname(), Etcd: []string{ownProgram(), drillEtcdName}, Progress: s.Bars.Update,
-		Note: s.Note, Located: func(p point.Resolved) { s.NotePoint("", p) },
+		Note: s.Note, Inspect: d.deletions.inspect,
+		Located: func(p point.Resolved) {
+			d.deletions.at.Timeline = p.Timeline
+			s.NotePoint("", p)
+		},
 		StandbyCache: d.objects.Standby.Cache(s), Program: drill.ProgramOf(s.Machine(), s.EtcdName()),
 	}
 	if o.Standby, err = d.objects.Standby.Dir(s); err != nil {

@@ -27,6 +27,8 @@ type planOptions struct {
 	file    fromfile.Options
 	cluster recovery.Options
 	kind    *kind
+
+	deletions deletionCheck
 }
 
 func planCommand() *command.Spec {
@@ -146,6 +148,7 @@ func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (o
 		s.Note("it asks for this code: %s", code.Reveal())
 		s.Note("to see the code again, type here: %s", hint.F("{cat %s}", filepath.Join(runner.Dir, p.ID, "code")))
 	}
+	defer o.deletions.warn(ctx, s) // without a trial, only this part reads the whole database
 	return true, o.kind.runPart(ctx, &plancmd.Plans{Session: s, Store: r.Plans}, runner, p, p.Parties()[0])
 }
 
@@ -173,12 +176,23 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*rec
 	if c.File == nil || !isLocal(s) {
 		c.SharingWarning = plancmd.SharingWarning(s)
 	}
+	c.Inspect = o.deletions.inspect
 	c.TrialEtcd = []string{ownProgram(), serveName}
 	c.Point = func(ctx context.Context, r *repo.Repo) (point.Point, error) {
 		return o.point.Decided(ctx, s, r)
 	}
 	r, err := nodeWithKit(s, o.kind.kit).Plan(ctx, c)
 	return r, o.hintDataDir(s, err)
+}
+
+// warnOfPoint names the signs that the restore point is already after the accident.
+func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *recovery.Restoration) {
+	if o.cluster.File == nil {
+		o.deletions.view, o.deletions.at.Timeline = r.View(), r.Located().Timeline
+		o.deletions.preview(ctx, r.Located())
+	}
+	o.deletions.warn(ctx, s)
+	command.WarnOfDrop(ctx, s.Call, r.Located(), r.View())
 }
 
 // propose shows the plan with what it will lose, and asks. A dry run answers with it instead.
@@ -207,12 +221,12 @@ func (o *planOptions) propose(ctx context.Context, s *command.Session, r *recove
 		plancmd.PrintPlan(page, p, o.kind)
 	}
 	if s.Flags.DryRun {
-		defer command.WarnOfDrop(ctx, s.Call, r.Located(), r.View())
+		defer o.warnOfPoint(ctx, s, r)
 		return p, s.Answer(p, show)
 	}
 	if err := s.Preview(show); err != nil {
 		return nil, err
 	}
-	command.WarnOfDrop(ctx, s.Call, r.Located(), r.View())
+	o.warnOfPoint(ctx, s, r)
 	return p, s.Confirm(ctx, "Restore the cluster?")
 }

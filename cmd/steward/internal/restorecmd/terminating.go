@@ -1,0 +1,106 @@
+package restorecmd
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/revision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/terminating"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube/keyring"
+)
+
+const (
+	// deletionPatience bounds each search in the change log: somebody is waiting to restore a cluster.
+	deletionPatience = 10 * time.Second
+	// deletionRows is how many deletions get a warning of their own.
+	deletionRows = 3
+)
+
+// A deletionCheck warns, once each, of the namespaces and CRDs that are being deleted at a restore point.
+type deletionCheck struct {
+	view   backup.ViewOptions // without a Repo for a file
+	at     point.Point
+	finder *terminating.Finder // nil until something was read
+	err    error
+	warned map[string]bool
+}
+
+func (c *deletionCheck) newFinder(ctx context.Context) *terminating.Finder {
+	return &terminating.Finder{Keys: keyring.New(ctx, keyring.Options{
+		Root: "/", Repo: c.view.Repo, Identities: c.view.Identities, Note: func(string, ...any) {},
+	})}
+}
+
+// inspect is a restore.Inspector.
+func (c *deletionCheck) inspect(ctx context.Context, db string, first revision.Revision) {
+	c.finder = c.newFinder(ctx)
+	c.err = c.finder.ReadFile(ctx, db, first)
+}
+
+// preview is for the time before there is a database. Problems with the log are left to the restore.
+func (c *deletionCheck) preview(ctx context.Context, at *point.Located) {
+	f := c.newFinder(ctx)
+	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
+	defer cancel()
+	if c.finder == nil && f.ReadLog(ctx, at, c.view) == nil {
+		c.finder = f
+	}
+}
+
+// isNews reports whether a subject comes up for the first time.
+func (c *deletionCheck) isNews(subject string) bool {
+	if c.warned == nil {
+		c.warned = map[string]bool{}
+	}
+	known := c.warned[subject]
+	c.warned[subject] = true
+	return !known
+}
+
+func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
+	if c.finder == nil || ctx.Err() != nil {
+		return
+	}
+	if err := cmp.Or(c.err, c.finder.Encrypted); err != nil && c.isNews("") {
+		s.Note("not checked whether a namespace or CRD is being deleted at this point: %v", err)
+	}
+	if c.err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
+	defer cancel()
+	all := slices.DeleteFunc(c.finder.Found(), func(d terminating.Deletion) bool { return !c.isNews(d.Key) })
+	var others []string
+	for i, d := range all {
+		if i >= deletionRows-1 && i < len(all)-1 { // the point before the oldest is before all
+			others = append(others, term.Clean(d.Name))
+			continue
+		}
+		s.Note("WARNING: %s is being deleted at this point, since %s.", d.Ref, term.Time(d.Began))
+		s.Note("  Kubernetes will finish that, and delete all its objects.")
+		c.offerEarlier(ctx, s, d)
+	}
+	if others != nil {
+		s.Note("WARNING: %d more in between: %.300s", len(others), strings.Join(others, ", "))
+	}
+}
+
+func (c *deletionCheck) offerEarlier(ctx context.Context, s *command.Session, d terminating.Deletion) {
+	if c.view.Repo == nil {
+		s.Note("  To keep them, restore a file from before that time.")
+		if d.Before > 0 {
+			s.Note("  This file still has them for `steward kube apply`: --to-revision %d", d.Before)
+		}
+	} else if l := c.finder.LocateBefore(ctx, d, c.at, c.view); l != nil {
+		s.Note("  Before the deletion: --timeline %s --to-revision %d", l.Timeline, l.Revision)
+	} else {
+		s.Note("  No restore point before the deletion was found.")
+	}
+}

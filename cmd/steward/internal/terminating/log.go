@@ -1,0 +1,76 @@
+package terminating
+
+import (
+	"context"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/changes"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/revision"
+)
+
+// ReadLog follows the changes between a restore point's snapshot and the point. It downloads no snapshot.
+func (f *Finder) ReadLog(ctx context.Context, at *point.Located, o backup.ViewOptions) error {
+	if at.Revision <= at.Snapshot.Database.Revision {
+		return nil
+	}
+	return rebuild.Stream(ctx, rebuild.StreamOptions{
+		Segments: rebuild.FromRepo(o.Repo, at.Segments, o.Identities),
+		After:    at.Snapshot.Database.Revision, Last: at.Revision,
+	}, func(r *changes.Record) error {
+		if r.Kind != changes.KindEvent {
+			return nil
+		}
+		return f.follow(r.Event)
+	})
+}
+
+// LocateBefore returns the last restore point before a deletion that is under way at another; nil if the
+// repository has none. Where the change log lacks its beginning, that is an earlier snapshot.
+func (f *Finder) LocateBefore(ctx context.Context, d Deletion, at point.Point, o backup.ViewOptions) *point.Located {
+	if d.Before == 0 {
+		f.findBeginning(ctx, &d, at, o)
+	}
+	how := point.Options{Identities: o.Identities}
+	if at.Revision = d.Before; d.Before > 0 {
+		if l, err := point.Locate(ctx, o.Repo, at, how); err == nil {
+			return l
+		}
+	}
+	// Without a timeline: the deletion may have begun before an earlier restore.
+	l, err := point.Locate(ctx, o.Repo, point.Point{Time: d.Began.Add(-time.Millisecond)}, how)
+	if err != nil || int64(l.Revision) >= d.seen {
+		return nil
+	}
+	return l
+}
+
+// clockSlack is how far the clocks of an API server and of the recorder may differ.
+const clockSlack = time.Minute
+
+// findBeginning sets d.Before if the change log has the time in which the deletion began.
+func (f *Finder) findBeginning(ctx context.Context, d *Deletion, at point.Point, o backup.ViewOptions) {
+	if at.Revision = revision.Revision(d.seen); d.version == 2 { // nothing is created in deletion
+		d.Before = at.Revision - 1
+		return
+	}
+	span, err := point.LocateSpan(ctx, o.Repo, point.Point{Time: d.Began.Add(-clockSlack)}, at,
+		point.Options{Identities: o.Identities})
+	if err != nil { // the repository may be younger than that
+		span, err = point.LocateSpan(ctx, o.Repo, point.Point{Time: d.Began}, at,
+			point.Options{Identities: o.Identities})
+	}
+	if err != nil || span.Snapshot != nil {
+		return
+	}
+	prefix, _ := prefixOf([]byte(d.Key))
+	for c, err := range backup.History(ctx, span, keys.Range{Key: []byte(d.Key)}, o) {
+		if err == nil && f.decode(string(prefix), c.KeyValue).Began.Equal(d.Began) {
+			d.Before = c.Revision - 1
+			return
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package kube_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/internal/versions"
+	"etcd-steward/restore/kube/kubetest"
+	"etcd-steward/restore/kube/tree"
+)
+
+// TestStoredVersions has values that real API servers wrote, and what they served for them, without status.
+// The values of 1.20 were served by 1.29.
+func TestStoredVersions(t *testing.T) {
+	text, err := os.ReadFile("testdata/stored.jsonl")
+	must(t, err)
+	for line := range bytes.Lines(text) {
+		var c struct {
+			Release, Key string
+			Stored       []byte
+			Served       *unstructured.Unstructured
+		}
+		must(t, json.Unmarshal(line, &c))
+		t.Run(c.Release+c.Key, func(t *testing.T) {
+			o := objectAt(c.Key, c.Stored, nil)
+			u, err := o.Decode()
+			must(t, err)
+			if u.GetKind() == "ResourceClaimTemplate" { // there and back, except for the abandoned design
+				err := versions.ToServed(u, []string{"v1"})
+				requests := tree.Map(u.Object).Items("spec.spec.devices.requests")
+				if (err != nil) != (c.Release == "1.29") || err == nil && requests[0].Int("exactly.count") != 2 {
+					t.Errorf("as v1: %v, %v", u, err)
+				}
+			}
+			must(t, versions.ToServed(u, []string{c.Served.GroupVersionKind().Version}))
+			u.SetManagedFields(nil)
+			u.SetResourceVersion("")
+			delete(u.Object, "status")
+			ignored := cmp.FilterPath(func(p cmp.Path) bool { // older servers print null, and add a default
+				step := p.Last().String()
+				return step == `["creationTimestamp"]` && len(p) > 4 || step == `["lendablePercent"]`
+			}, cmp.Ignore())
+			if d := cmp.Diff(c.Served.Object, u.Object, ignored); d != "" || o.Lossy() {
+				t.Errorf("lossy: %v; -served +decoded:\n%s", o.Lossy(), d)
+			}
+			for n := range c.Stored {
+				if _, err := objectAt(c.Key, c.Stored[:n], nil).Decode(); err != nil && !errors.Is(err, kube.ErrMalformed) {
+					t.Errorf("%d bytes: %v", n, err)
+				}
+			}
+		})
+	}
+}
+
+func TestAlphaOfLaterReleaseIsNotMisread(t *testing.T) {
+	value := kubetest.Envelope("scheduling.k8s.io/v1alpha2", "Workload", slices.Concat(metadata, field(9, []byte("x"))))
+	if _, err := objectAt("/registry/workloads/n1/a", value, nil).Decode(); !errors.Is(err, kube.ErrUnknownType) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestOldCRDKeepsUnknownFields(t *testing.T) {
+	const crd, keep = "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, spec: ", "x-kubernetes-preserve-unknown-fields: true"
+	u := kubetest.Parse(crd + "{preserveUnknownFields: true, versions: [{}, {schema: {openAPIV3Schema: {properties: {a: {type: array}}}}}]}}")[0]
+	want := kubetest.Parse(crd + "{versions: [{schema: {openAPIV3Schema: {type: object, " + keep + "}}}, " +
+		"{schema: {openAPIV3Schema: {type: object, " + keep + ", properties: {a: {type: array, items: {" + keep + "}}}}}}]}}")[0]
+	notes, err := versions.Convert(u, []string{"v1"})
+	if d := cmp.Diff(want, u); d != "" || err != nil || len(notes) != 1 {
+		t.Errorf("%q, %v\n%s", notes, err, d)
+	}
+}
+
+func TestOpenShiftIsNamed(t *testing.T) {
+	s := kubetest.New()
+	s.Put("/kubernetes.io/namespaces/kube-system", stored(kubetest.System))
+	s.Put("/openshift.io/routes/n1/a", kubetest.Envelope("route.openshift.io/v1", "Route", metadata))
+	for namespace, want := range map[string]bool{"": true, "n1": true, "n2": false} {
+		got, err := s.Reader(t.Context()).Unread(t.Context(), namespace)
+		if err != nil || strings.Contains(got, "1 object of OpenShift below /openshift.io, such as routes") != want {
+			t.Errorf("namespace %q: %q, %v", namespace, got, err)
+		}
+	}
+	r, err := kube.Open(t.Context(), s.Source, kube.Options{Prefix: "/openshift.io"})
+	must(t, err)
+	must(t, r.Discover(t.Context()))
+	_, err = r.Resolve("route")
+	must(t, err)
+}
