@@ -15,7 +15,7 @@
 //   - (h) Secrets and ConfigMaps are created, changed and deleted: only the old values exist.
 //   - (i) etcd is restored under a running API server: api-server-restarted, and without a bump
 //     api-server-fresh (TestVerify).
-//   - (j) Custom resources lack their definition: type-not-served, then object-missing.
+//   - (j) Custom resources lack their definition: type-not-served, whose command brings back both.
 //   - (k) A namespace is deleted and brought back: object-missing (TestApply).
 //   - (l) One of two API servers has a stale watch cache: api-server-fresh (TestVerify).
 //   - (m) The key of encryption at rest is lost or rotated: encryption-key (TestVerify).
