@@ -40,8 +40,8 @@ func applyObject(r *rig, before int64) {
 	frozen.follow("hint:", 0)
 	applyWants(r, applyShop+"/configmaps/frozen", "data.a", "one")
 
-	applyAt(r, 3, before, "job/migrate -n shop --yes").has("finished", "all selected objects are left out").
-		follow("hint:", 0).has("kind: Job")
+	applyAt(r, 3, before, "rs -n shop --yes").has("replicasets", "all selected objects are left out").
+		follow("hint:", 0).has("kind: ReplicaSet")
 	applyAt(r, 0, before, "ns/shop").has("this is only the Namespace object")
 	r.Delete(t, applyBatch+"/cronjobs/due")
 	applyAt(r, 0, before, "cj/due -n shop --resume-cronjobs --yes --wait 0").
@@ -104,11 +104,11 @@ func applyFailure(r *rig, before int64) {
 	const half = "/api/v1/namespaces/half"
 	allow := applyDeny(r)
 	failed := applyAt(r, 1, before, "sa,secrets,cm -n shop --into half --yes").fits().
-		has("created serviceaccounts/app", "failed secrets/db .*gossip", "pending configmaps/settings")
-	applyWantsNone(r, half+"/secrets/db", half+"/configmaps/settings")
+		has("created serviceaccounts/app", "failed secrets/db .*gossip", "created configmaps/settings")
+	applyWantsNone(r, half+"/secrets/db")
 	allow()
 	failed.follow("hint:", 0).has("unchanged serviceaccounts/app", "created secrets/db",
-		"7 of 7 objects converged")
+		"8 of 8 objects converged")
 	applyWants(r, half, "metadata.managedFields.0.manager", "lab", "metadata.managedFields.1", "")
 }
 

@@ -113,6 +113,7 @@ type applyAnswer struct {
 		kube.Ref
 		Object         kube.Ref
 		Action, Change string
+		Outcome, Next  string
 		Controlled     bool
 		Fields         []struct{ Path string }
 	}

@@ -25,7 +25,9 @@ const (
 func TestApply(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
-	r := newRig(t, controlplane.Options{Nodes: 1})
+	r := newRig(t, controlplane.Options{
+		Nodes: 1, Encryption: strings.Replace(verifyKeys("withheld"), "secrets", "podtemplates", 1),
+	})
 	before := applyOpenShop(r)
 	for _, step := range []struct {
 		name string
@@ -52,6 +54,8 @@ func TestApply(t *testing.T) {
 	r.run("volumes", applyLostVolumes)
 	r.run("custom", applyCustom)
 	r.run("convergence", applyConvergence)
+	r.run("cases", applyCases)
+	r.run("graphs", applyGraphs)
 	r.run("bad input", func(_ *testing.T, r *rig) { applyBadInput(r, before) })
 }
 
@@ -87,7 +91,7 @@ func applyOpenShop(r *rig) int64 {
 }
 
 func applyNothingLost(r *rig, before int64) {
-	applyAt(r, 0, before, "-n shop").fits().has(`dry run: 29 unchanged, \d+ left out`).
+	applyAt(r, 0, before, "-n shop").fits().has(`dry run: 30 unchanged, \d+ left out`).
 		lacks("suspended", "--yes", "autoscaler ")
 }
 
@@ -105,8 +109,7 @@ func applyTerminating(r *rig, before int64) {
 		follow("hint:", 0)
 	r.AwaitGone(t, applyShop)
 	applyAt(r, 4, during, "-n shop --yes").has("was already being deleted at the restore point")
-	r.mark()
-	applyType(r, 3, "steward kube apply -n shop").has("namespaces/shop not found at revision").
+	applyAt(r, 3, r.mark(), "-n shop").has("namespaces/shop not found at revision").
 		follow("hint:", 0).has("deletionTimestamp", "deleted")
 }
 
@@ -128,9 +131,9 @@ func applyNamespace(r *rig, before int64) {
 		"node port 30051 is taken by services/squatter", "services/web -n shop created",
 		"jobs.batch/import -n shop was unfinished", "left out jobs.batch/migrate -n shop finished",
 		"cronjobs.batch/due -n shop suspended", "cronjobs.batch/later -n shop created",
-		"left out secrets/generated -n shop controlled by Gadget g",
+		"created secrets/generated -n shop",
 		"clusterrolebindings.rbac.authorization.k8s.io/shop-app cluster-scoped; .* still exists",
-		`pods \(\d+\), replicasets \(1\)`, "dry run: 30 created, 1 changed", "nothing was changed")
+		`pods \(\d+\), replicasets \(1\)`, "dry run: 31 created, 1 changed", "nothing was changed")
 	written, err := r.KV.Get(t.Context(), r.Key(""), clientv3.WithPrefix(), clientv3.WithMinModRev(from+1))
 	must(t, err)
 	for _, kv := range written.Kvs {
@@ -139,20 +142,11 @@ func applyNamespace(r *rig, before int64) {
 		}
 	}
 
-	done := plan.follow("to proceed:", 0).fits().has("30 created, 1 changed", "31 of 31 objects converged").
+	done := plan.follow("to proceed:", 0).fits().has("31 created, 1 changed", "32 of 32 objects converged").
 		lacks("dry run", "overrides", "not restored", "no longer owned")
 	applyCheckShop(r)
 	done.follow("suspended", 0)
 	applyWants(r, applyBatch+"/cronjobs/due", "spec.suspend", "false")
-	applyWantsNone(r, applyShop+"/secrets/generated")
-	r.Patch(t, applyShop+"/resourcequotas/quota", `spec: {hard: {secrets: "9"}}`)
-	r.AwaitField(t, applyShop+"/resourcequotas/quota", "status.hard.secrets", 9)
-	controlplane.Eventually(t, "admission knows the new quota", func() error {
-		_, err := r.Do(t.Context(), "POST", applyShop+"/secrets?dryRun=All", "metadata: {name: probe}")
-		return err
-	})
-	done.follow("secrets/generated", 0).follow("to proceed:", 0)
-	r.Patch(t, applyShop+"/resourcequotas/quota", `spec: {hard: {secrets: "1"}}`)
 	applyWants(r, applyShop+"/secrets/generated", "data.password", "aHVudGVyLWdlbg==",
 		"metadata.ownerReferences.g.controller", "true")
 }
@@ -242,7 +236,7 @@ func applyInto(r *rig, before int64) {
 		"data.db still refers to namespace shop", "node port 30050 is taken by services/web -n shop",
 		"has the same hosts as the original", "3 objects cannot be applied; nothing was changed")
 	applyWantsNone(r, twin)
-	refused.follow("hint:", 3).has("3 blocked", "26 of 26 objects converged")
+	refused.follow("hint:", 3).has("3 blocked", "27 of 27 objects converged")
 	applyWants(r, twin, "metadata.labels.team", "sales")
 	applyWants(r, "/apis/rbac.authorization.k8s.io/v1/namespaces/twin/rolebindings/app",
 		"subjects.app.namespace", "twin")
@@ -271,7 +265,7 @@ func applyRights(r *rig, before int64) {
 		}
 	}
 	applyGrant(r, kubeconfig, named...)
-	applyAt(r, 0, before, args).has("11 of 11 objects converged",
+	applyAt(r, 0, before, args).has("12 of 12 objects converged",
 		// This user cannot list Services, so only the write finds the addresses taken.
 		"cluster IP 10.96.0.50 is taken or out of range", "node port 30050 is taken or out of range")
 	r.Patch(t, "/api/v1/namespaces/intern/secrets/db", "data: null")

@@ -16,7 +16,7 @@ import (
 const notHandedBack = "its field managers and owners were not restored: "
 
 // handBack returns an object to the field managers and owners that it had. An unchanged object that steward
-// still manages is from an interrupted execution. Any other only gets the owners that this plan has created.
+// still manages is from an interrupted execution. Any other only gets the owners that came back later.
 func (p *Plan) handBack(ctx context.Context, it *Item) (err error) {
 	it.postponed = ""
 	now := cmp.Or(it.written, it.live)
@@ -29,7 +29,11 @@ func (p *Plan) handBack(ctx context.Context, it *Item) (err error) {
 	case it.Action == Changed, now.GetUID() == it.uid, !ours && it.Action == LeftOut:
 		former = now.GetOwnerReferences() // the garbage collector may not have come yet
 		former = slices.DeleteFunc(former, func(o metav1.OwnerReference) bool { return !p.recreatesOwner(o) })
-	case ours, slices.ContainsFunc(it.stored.GetOwnerReferences(), p.recreatesOwner):
+	case ours, slices.ContainsFunc(it.stored.GetOwnerReferences(), func(o metav1.OwnerReference) bool {
+		owner := p.byUID[o.UID]
+		return p.recreatesOwner(o) || owner != nil && isLeftToOwner(owner) &&
+			len(now.GetOwnerReferences()) < len(it.stored.GetOwnerReferences())
+	}):
 		former = it.stored.GetOwnerReferences()
 	}
 	if !ours && len(former) == 0 {
