@@ -157,3 +157,30 @@ func TestPrintable(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestUndecodableObjectsAreLeftOutByTheirMetadata(t *testing.T) {
+	s := kubetest.New(kubetest.System)
+	s.Put("/registry/pods/shop/a", []byte(`{"apiVersion":"v1","kind":"Pod","spec":7,"metadata":{"name":"a",
+"namespace":"shop","ownerReferences":[{"apiVersion":"apps/v1","kind":"ReplicaSet","name":"r","controller":true}]}}`))
+	for name, want := range map[string]Action{"": LeftOut, "a": Blocked} {
+		if it := readItems(t, s, kube.Query{Namespace: "shop", Name: name})[0]; it.Action != want {
+			t.Errorf("name %q: %s (%s), want %s", name, it.Action, it.Reason, want)
+		}
+	}
+}
+
+func TestLocksOfReplacedPodsAreLeftOut(t *testing.T) {
+	const owned = "namespace: shop, ownerReferences: [{apiVersion: v1, kind: Pod, name: p, uid: p}]}"
+	s := kubetest.New(kubetest.System, `{apiVersion: v1, kind: Pod, metadata: {name: p, namespace: shop, uid: p,
+  ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: r, controller: true}]}}`,
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: lock, "+owned+"}",
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: settings, "+owned+", data: {a: b}}")
+	p := newPlanner(Options{Command: func(string, kube.Ref) string { return "" }})
+	for _, it := range readItems(t, s, kube.Query{Namespace: "shop"}) {
+		p.addItem(it).replaced = true
+	}
+	err := p.omitPodRecords(t.Context())
+	if left := p.With(undecided); err != nil || len(left) != 1 || left[0].Object.Name != "settings" {
+		t.Errorf("%d objects come back, %v", len(left), err)
+	}
+}

@@ -30,7 +30,7 @@ func (p *planner) planClasses(ctx context.Context) error {
 	for _, it := range p.With(undecided) {
 		for _, class := range podClasses {
 			ref := class.of(it)
-			if p.spare[ref] == nil {
+			if p.spare[ref] == nil || !it.of.Namespaced || it.ifMissing && !it.replaced {
 				continue
 			}
 			switch s, err := p.lookUp(ctx, class.Type, ref); {

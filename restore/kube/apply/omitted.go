@@ -18,6 +18,21 @@ func isLeftToOwner(it *Item) bool {
 	return it.Action == LeftOut && it.live == nil && (it.fate == owners.Recreated || it.fate == owners.Operated)
 }
 
+// omitPodRecords leaves out the locks and network endpoints of pods that are replaced. Without their pod,
+// nothing would ever release them.
+func (p *planner) omitPodRecords(context.Context) error {
+	for _, it := range p.With(undecided) {
+		refs, m := it.stored.GetOwnerReferences(), fieldsOf(it.stored)
+		record := it.of.Custom && !owners.HoldsData(it.Object) || it.Object.Is("coordination.k8s.io", "leases") ||
+			it.Object.Is("", "configmaps") && m.Get("data") == nil && m.Get("binaryData") == nil
+		if record && it.replaced && !it.named && len(refs) == 1 && owners.KindOf(refs[0]).String() == "Pod" &&
+			p.relativeOf(refs[0].UID).fate != owners.Declared {
+			it.decide(LeftOut, "belonged to pod "+refs[0].Name+", which is not restored", p.Command("apply", it.source))
+		}
+	}
+	return nil
+}
+
 // accountForOmitted finds out which of the objects that are left to their owners exist, which should
 // reappear, and which cannot.
 func (p *planner) accountForOmitted(ctx context.Context) error {

@@ -37,20 +37,21 @@ func applyCommand() *command.Spec {
 a terminal, it prints the command that proceeds. After writing, it waits until the objects have converged;
 --wait 0 does not check. --force-conflicts overwrites and removes fields that were set after the
 restore point. A deleted owner or CRD brings back the objects that went with it. Objects that are left out
-come back if you name them.
+come back if you name them. Without a restore point, something deleted comes back in its last state, as with
+--only-missing.
 
    steward kube apply -n shop --to-time -1h
    steward kube apply -n shop -l app=web --into shop-copy
 
-After an interruption, the same command finishes the work. Exits with 3 if an object cannot be applied, has
+After an interruption, the printed command finishes the work. Exits with 3 if an object cannot be applied, has
 not reappeared or has not converged, and with 4 if it refuses to begin.` + apiDetails + objectDetails,
-		Examples: []string{"steward kube apply configmap/settings -n shop --to-time -15m"},
+		Examples: []string{"steward kube apply configmap/settings -n shop"},
 		Flags: slices.Concat(o.selection.flags(command.ChangesSystem), []*command.Flag{
 			command.String(&o.plan.Into, "into", "write the objects into this other `NAMESPACE`"),
 			command.Bool(&o.plan.Force, "force-conflicts", "overwrite and remove fields that were set later"),
-			command.Bool(&o.plan.Partial, "partial", "apply the others if some objects cannot be applied"),
 			command.Duration(&o.wait, "wait", "wait this `DURATION` for convergence").DefaultText("5m"),
 		}, command.Rare(
+			command.Bool(&o.plan.Partial, "partial", "apply the others if some objects cannot be applied"),
 			command.Bool(&o.plan.OnlyMissing, "only-missing", "create missing objects, and change no others"),
 			command.Bool(&o.plan.KeepStatus, "keep-status", "create custom resources with their status"),
 			command.Bool(&o.plan.NewVolumes, "new-volumes", "give claims an empty volume if theirs is unusable"),
