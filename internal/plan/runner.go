@@ -53,7 +53,7 @@ type Runner struct {
 	// Patience is how long an unreachable store is retried; 0 means 45 seconds.
 	Patience time.Duration
 	// Poll is the interval at which a barrier reads the state. A minute after the last change, it begins to
-	// grow, to ten times that. 0 means half a second.
+	// grow, to ten times that. 0 means half a second, and less right after a change.
 	Poll time.Duration
 	// Hook, unless nil, is called before and after everything that is journaled, and every action: "before
 	// board begin X". It is for tests.

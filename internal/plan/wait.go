@@ -17,15 +17,16 @@ import (
 // sayAgain is how often a wait is mentioned although nothing has changed.
 const sayAgain = time.Minute
 
+// pollPrompt is the default pause right after a change. Most steps are short, and during those of a restore
+// the cluster stands still.
+const pollPrompt = 50 * time.Millisecond
+
 // awaitStep reads the state until an event of a step may happen, or never can.
 func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*State, error) {
-	least := w.Poll
-	if least == 0 {
-		least = pollLeast
-	}
+	prompt, least := cmp.Or(w.Poll, pollPrompt), cmp.Or(w.Poll, pollLeast)
 	var said string
 	var at time.Time
-	pause, soon := least, time.Now().Add(pollSoon)
+	pause, soon := prompt, time.Now().Add(pollSoon)
 	for {
 		var st *State
 		err := w.retryAway(ctx, func() (err error) {
@@ -52,7 +53,7 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 		}
 		if text != said || time.Since(at) > sayAgain {
 			if text != said {
-				pause, soon = least, time.Now().Add(pollSoon)
+				pause, soon = prompt, time.Now().Add(pollSoon)
 			}
 			w.say("%s: waiting %s", step.Name, text)
 			if text == said {
@@ -65,6 +66,8 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 		}
 		if time.Now().After(soon) {
 			pause = min(pause*3/2, least*10, pollMost)
+		} else {
+			pause = min(pause*3/2, least)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 func (j restored) verify(ctx context.Context) error {
 	access := j.access()
 	return wait.Retry{
-		Every: j.pace.Poll, Limit: j.pace.Agree, GiveUp: incompleteCluster,
+		Every: j.pace.Poll / 4, Limit: j.pace.Agree, GiveUp: incompleteCluster,
 		Report: func(why error) {
 			j.Say("waiting for the restored cluster: %v", why)
 			if pid, err := j.control.Running(ctx, j.etcd); err == nil && pid <= 0 {
