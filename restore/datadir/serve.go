@@ -25,6 +25,7 @@ func StartScratch(ctx context.Context, dataDir, socket string) (*Scratch, error)
 	}
 	c := bootConfig(dataDir, st.Size())
 	c.ListenClientUrls, c.EnableGRPCGateway = []url.URL{{Scheme: "unix", Host: socket}}, false
+	c.TickMs, c.ElectionMs = 10, 100 // or it would wait up to a second to elect itself
 	e, err := embed.StartEtcd(c)
 	if err != nil {
 		return nil, fmt.Errorf("start etcd on the restored directory: %w", err)
