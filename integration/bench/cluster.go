@@ -56,7 +56,7 @@ func (b *bench) clusters() {
 		"steward", ours, "script", script)
 	b.limit("planning that restore before the yes, with a trial rebuild and a boot", 30, "s", planning)
 	b.ratio(fmt.Sprintf("restoring three masters, %d MB, planning included, against a script of stock tools", fill),
-		1, "steward", whole, "script", script)
+		0.8, "steward", whole, "script", script)
 	l.typing()
 }
 

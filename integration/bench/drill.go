@@ -1,28 +1,37 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
+	"slices"
+
+	"etcd-steward/integration/lab"
 )
 
-// drills compares `steward drill` with `steward restore data-dir` alone. A drill also hashes every key, starts
-// etcd and reads everything back.
+// drills compares `steward drill` and `steward restore verify` with `steward restore data-dir` alone. Both
+// restore too, and then read every key back from etcd.
 func (b *bench) drills() {
 	r := b.start()
-	b.took(r.steward("backup", "create", "--endpoints", r.etcd.Endpoint(0), "--recipient", r.recipient))
-	target := filepath.Join(r.dir, "restored")
-	var drill, restore []float64
+	b.took(r.backUp())
+	target, spool := filepath.Join(r.dir, "restored"), filepath.Join(r.dir, "drill")
+	var drill, verify, restore, anon []float64
 	for range b.rounds {
-		s, _ := b.took(r.steward("restore", "data-dir", "--identity", r.identity, "--data-dir", target,
-			"--name", "default", "--single", "--initial-advertise-peer-urls", "http://localhost:2380", "--yes"))
+		s, _ := b.took(r.restore(target))
 		restore = append(restore, s)
-		if err := os.RemoveAll(target); err != nil {
-			b.Fatalf("clean up: %v", err)
-		}
-		s, _ = b.took(r.steward("drill", "--identity", r.identity, "--no-api", "--spool-dir",
-			filepath.Join(r.dir, "drill")))
+		etcd := lab.StartEtcdOn(b, r.etcd.Version, target)
+		s, mb := b.took(r.steward("restore", "verify", "--identity", r.identity, "--endpoints",
+			etcd.Endpoint(0), "--spool-dir", spool))
+		verify, anon = append(verify, s), append(anon, mb)
+		etcd.Kill(0)
+		b.remove(target)
+		s, _ = b.took(r.steward("drill", "--identity", r.identity, "--no-api", "--spool-dir", spool))
 		drill = append(drill, s)
 	}
-	b.ratio("`drill` without an API server against `restore data-dir` alone", 5, "drill", drill, "restore",
+	b.ratio("`drill` without an API server against `restore data-dir` alone", 4, "drill", drill, "restore",
 		restore)
+	b.ratio("`restore verify`, once etcd has started, against `restore data-dir`", 4, "verify", verify,
+		"restore", restore)
+	b.add(figure{
+		what: "`restore verify`, anonymous memory", target: "none", value: slices.Max(anon), format: "%.1f MB",
+		detail: "highest of " + list(anon),
+	})
 }
