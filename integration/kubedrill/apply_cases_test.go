@@ -26,7 +26,7 @@ const applyCRDs = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"
 func applyCases(_ *testing.T, r *rig) {
 	for name, test := range map[string]func(*testing.T, *rig){
 		"operator": applyOperator, "finished": applyFinished, "workloads": applyWorkloads,
-		"webhook": applyWebhook, "definition": applyDefinition, "snapshots": applySnapshots,
+		"webhook": applyWebhook, "old version": applyOldVersion, "snapshots": applySnapshots,
 		"unreadable": applyUnreadable, "only missing": applyOnlyMissing,
 	} {
 		r.run(name, func(t *testing.T, r *rig) {
@@ -325,6 +325,19 @@ func applyUnreadable(t *testing.T, r *rig) {
 	if must(t, err); len(got.PrevKvs) != 1 || string(got.PrevKvs[0].Value) != value {
 		t.Errorf("etcd had %v", got.PrevKvs)
 	}
+}
+
+func applyOldVersion(t *testing.T, r *rig) {
+	const ingress = "/apis/networking.k8s.io/v1/namespaces/aged/ingresses/web"
+	applyFill(r, "aged", "")
+	_, err := r.KV.Put(t.Context(), r.Key("ingress/aged/web"), `{"apiVersion":"networking.k8s.io/v1beta1","kind":"Ingress",
+"metadata":{"name":"web","namespace":"aged","uid":"aged"},"spec":{"backend":{"serviceName":"web","servicePort":80}}}`)
+	must(t, err)
+	before := r.mark()
+	applyAt(r, 0, before, "-n aged").has("unchanged ingresses")
+	applyRemove(r, ingress)
+	applyAt(r, 0, before, "-n aged --yes").has("created ingresses")
+	applyWants(r, ingress, "spec.defaultBackend.service.port.number", "80")
 }
 
 func applyOnlyMissing(t *testing.T, r *rig) {

@@ -54,6 +54,7 @@ func TestApply(t *testing.T) {
 	r.run("volumes", applyLostVolumes)
 	r.run("custom", applyCustom)
 	r.run("convergence", applyConvergence)
+	r.run("definition", applyDefinition) // its deletion would show in the warnings of other cases
 	r.run("cases", applyCases)
 	r.run("graphs", applyGraphs)
 	r.run("bad input", func(_ *testing.T, r *rig) { applyBadInput(r, before) })

@@ -26,7 +26,7 @@ func (p *planner) checkDeletions(context.Context) error {
 		if !whole && !touched {
 			continue
 		}
-		err := fmt.Errorf("%s %s was already being deleted at the restore point, so objects are missing",
+		err := fmt.Errorf("%s %s was already being deleted at the restore point, so objects may be missing",
 			what, printable(ref.Name))
 		advice := "choose a revision before the deletion: " + p.Command("history", ref)
 		if p.Before != nil {

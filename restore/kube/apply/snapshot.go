@@ -109,7 +109,7 @@ func canRebind(content *object, snapshot *Item) bool {
 // importedContent names a second content for a snapshot's data. Every run finds the same name.
 func importedContent(snapshot *Item) kube.Ref {
 	sum := sha256.Sum256([]byte(snapshot.Object.Namespace + "/" + string(snapshot.uid)))
-	return snapshotContents.Ref("", fmt.Sprintf("restored-%x", sum[:10]))
+	return snapshotContents.Ref("", fmt.Sprintf("restored-%x", sum[:6]))
 }
 
 // bindContent reserves the content ref for a snapshot. If it does not exist, it is made from model.
