@@ -210,21 +210,9 @@ func (c *copier) transfer(ctx context.Context, e repo.Entry, signed *trust.Verdi
 		return copyFailed, damage.Errorf("backup %s: %s holds a different backup with this ID", e.ID,
 			c.o.To.Store())
 	}
-	src := &ranged{
-		ctx: ctx, size: m.Object.Size, advance: c.advance,
-		open: func(offset int64) (io.ReadCloser, error) {
-			return c.o.From.Data(ctx, m, offset, -1)
-		},
-	}
-	defer src.close()
 	put := *m
-	err = c.o.To.PutData(ctx, &put, store.Source{Reader: src, Size: m.Object.Size, SHA256: m.Object.SHA256})
-	if errors.Is(err, store.Exists) {
-		err = nil // from an interrupted copy; checkArrived compares it
-		c.advance(m.Object.Size)
-	}
-	if src.failed != nil {
-		return copyFailed, src.failed
+	if err = c.streamData(ctx, m, &put); errors.Is(err, store.Unsupported) {
+		err = c.streamData(ctx, m, &put) // the first write has shown that the store rejects conditions
 	}
 	if err != nil {
 		return copyFailed, err
@@ -233,6 +221,25 @@ func (c *copier) transfer(ctx context.Context, e repo.Entry, signed *trust.Verdi
 		return copyFailed, err
 	}
 	return copyCopied, c.o.To.PutManifest(ctx, &put)
+}
+
+func (c *copier) streamData(ctx context.Context, m, put *manifest.Manifest) error {
+	src := &ranged{
+		ctx: ctx, size: m.Object.Size, advance: c.advance,
+		open: func(offset int64) (io.ReadCloser, error) {
+			return c.o.From.Data(ctx, m, offset, -1)
+		},
+	}
+	defer src.close()
+	err := c.o.To.PutData(ctx, put, store.Source{Reader: src, Size: m.Object.Size, SHA256: m.Object.SHA256})
+	if errors.Is(err, store.Exists) {
+		err = nil // from an interrupted copy; checkArrived compares it
+		c.advance(m.Object.Size)
+	}
+	if src.failed != nil {
+		return src.failed
+	}
+	return err
 }
 
 func (c *copier) advance(n int64) { c.o.Progress.Report("copy", c.done.Add(n), c.total) }

@@ -25,6 +25,11 @@ func (s scoped) strip(i store.Info) store.Info {
 func (s scoped) Put(ctx context.Context, key string, src store.Source, opts store.PutOptions) (store.Info,
 	error,
 ) {
+	if opts.IfAbsent && !opts.Retain { // objects that are retained have unique names
+		if err := store.CheckAbsent(ctx, s.st, s.prefix+key); err != nil {
+			return store.Info{}, err
+		}
+	}
 	i, err := s.st.Put(ctx, s.prefix+key, src, opts)
 	return s.strip(i), err
 }

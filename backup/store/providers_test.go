@@ -2,7 +2,6 @@ package store_test
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"net/http"
@@ -29,6 +28,9 @@ func TestProviders(t *testing.T) {
 			t.Parallel()
 			s3 := lab.StartS3(t, lab.S3Options{PlainHTTP: true})
 			opts := storetest.Options{Leftovers: uploadsOf(s3), Quick: true}
+			if !lab.Soaking() { // the others move many megabytes
+				opts.Only = []string{"Missing", "Overwrite", "ExclusiveRace", "Swap", "SwapRace", "ListSmall", "Errors", "Delete"}
+			}
 			cfg := provider.Start(t, s3, p).StoreConfig()
 			switch p.Name {
 			case "aws":
@@ -36,11 +38,18 @@ func TestProviders(t *testing.T) {
 			case "b2":
 				opts.Skip = []string{"ExclusiveRace", "SwapRace"}
 			case "gcs": // these expect a condition to fail
-				opts.Skip = []string{"Exclusive", "ExclusiveRace", "Swap", "SwapRace", "Missing", "Errors"}
+				opts.Skip = []string{"Exclusive", "ExclusiveRace", "Swap", "SwapRace", "Missing", "Errors", "OddKeys"}
 			case "r2": // these write one key dozens of times
 				opts.Skip = []string{"ExclusiveRace", "SwapRace"}
 			}
-			storetest.Run(t, func(t *testing.T) store.Store { return open(t, below(t, s3, cfg)) }, opts)
+			storetest.Run(t, func(t *testing.T) store.Store {
+				s := open(t, below(t, s3, cfg))
+				if p.Name == "b2" && lab.Soaking() { // a large stream would not survive the first refusal
+					probe(t, s)
+					s.Delete(t.Context(), probeKey)
+				}
+				return s
+			}, opts)
 			want := "exclusive create yes (also multipart), compare-and-swap yes,"
 			if p.Unconditional {
 				want = "exclusive create NO, compare-and-swap NO,"
@@ -75,11 +84,8 @@ func TestFirstWrite(t *testing.T) {
 		profile provider.Profile
 		src     store.Source
 	}{
-		"conflict of parts": {provider.AWS(), store.Source{Reader: bytes.NewReader(data), Size: store.Unknown}},
+		"conflict of parts": {provider.ConflictOfParts(), store.Source{Reader: bytes.NewReader(data), Size: store.Unknown}},
 		"refused parts":     {provider.B2(), store.Source{Reader: once(), Size: store.Unknown}},
-		"refused stream": {
-			provider.B2(), store.Source{Reader: once(), Size: int64(len(data)), SHA256: sha256.Sum256(data)},
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := below(t, s3, provider.Start(t, s3, c.profile).StoreConfig())

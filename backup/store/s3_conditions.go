@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"regexp"
 	"strings"
@@ -12,13 +13,15 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
-// dialect is what successful writes have shown about a store's conditions. A refusal alone teaches nothing:
+// dialect is what successful writes have shown about a store's conditions. A refusal alone proves nothing:
 // it may have had another cause.
 type dialect struct {
 	swaps     atomic.Bool // it has accepted an If-Match
 	bareETags atomic.Bool // only without quotes, like Ceph
 	// It rejects If-None-Match, If-Match, or conditions for uploads in parts.
 	noCreate, noSwap, noParts atomic.Bool
+	// doubted is set by a refusal alone. It decides only for a source that cannot be sent twice.
+	doubted atomic.Bool
 }
 
 // conditionForm is how a Put states its condition.
@@ -33,6 +36,12 @@ const (
 var aboutConditions = regexp.MustCompile(`(?i)NotImplemented|If-(None-)?Match|conditional`)
 
 func (p *put) isConditional() bool { return p.opts.IfAbsent || p.opts.IfMatch != "" }
+
+// isStream reports whether a refused attempt uses up the source.
+func (p *put) isStream() bool {
+	_, seeks := p.body.src.Reader.(io.Seeker)
+	return !seeks && !p.inParts
+}
 
 // rejection returns where it is noted that the store rejects conditions like this Put's.
 func (p *put) rejection() *atomic.Bool {
@@ -51,7 +60,7 @@ func (p *put) chooseForm(ctx context.Context) error {
 	switch {
 	case !p.isConditional():
 		return nil
-	case p.rejection().Load():
+	case p.rejection().Load(), p.isStream() && p.s.dialect.doubted.Load():
 		p.form = omittedForm
 		return p.checkCondition(ctx)
 	case p.s.dialect.bareETags.Load():
@@ -80,17 +89,22 @@ func (p *put) conditions() (ifNoneMatch, ifMatch *string) {
 
 // changeForm reports whether the store has refused the form of the condition, and another one can be tried.
 func (p *put) changeForm(ctx context.Context, f failure) (bool, error) {
-	if !p.isConditional() || p.form == omittedForm || !p.body.canRewind() {
+	if !p.isConditional() || p.form == omittedForm {
 		return false, nil
 	}
 	if status := httpStatus(f.err); status == http.StatusNotImplemented && f.kind == Unsupported ||
 		status == http.StatusBadRequest && aboutConditions.MatchString(f.err.Error()) {
+		p.s.dialect.doubted.Store(true)
+		if !p.body.canRewind() {
+			return false, f.error(ctx, "put", p.key, 1)
+		}
 		p.form = omittedForm
 		return true, p.checkCondition(ctx)
 	}
 	// Another Put may have learnt the bare form while this one was on its way.
 	d := &p.s.dialect
-	if f.kind != Changed || p.opts.IfAbsent || d.swaps.Load() && d.bareETags.Load() == (p.form == bareForm) {
+	if f.kind != Changed || p.opts.IfAbsent || !p.body.canRewind() ||
+		d.swaps.Load() && d.bareETags.Load() == (p.form == bareForm) {
 		return false, nil
 	}
 	if there, _, _ := p.s.head(ctx, p.key); there.ETag != p.opts.IfMatch {
@@ -107,6 +121,7 @@ func (p *put) changeForm(ctx context.Context, f failure) (bool, error) {
 // rememberForm notes the form with which a write has succeeded.
 func (p *put) rememberForm() {
 	switch {
+	case p.isStream(): // its form was a guess
 	case p.form == omittedForm:
 		p.rejection().Store(true)
 	case p.opts.IfMatch != "" && !p.inParts:
@@ -132,6 +147,18 @@ func (p *put) checkCondition(ctx context.Context) error {
 		return err
 	case p.opts.IfAbsent && there.Key != "", !p.opts.IfAbsent && there.ETag != p.opts.IfMatch:
 		return p.lost(errors.New("seen before the write"))
+	}
+	return nil
+}
+
+// CheckAbsent returns Exists if a bucket has an object, for an exclusive create that often meets one: some
+// servers ignore IfAbsent. Other failures are left to the Put.
+func CheckAbsent(ctx context.Context, st Store, key string) error {
+	if !IsS3(st) || ctx.Value(probingKey{}) != nil {
+		return nil
+	}
+	if _, err := st.Head(ctx, key); err == nil {
+		return &Error{Op: "put", Key: key, Kind: Exists}
 	}
 	return nil
 }

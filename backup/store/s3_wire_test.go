@@ -79,7 +79,7 @@ func TestWire(t *testing.T) {
 		{"small-stream", store.Source{Reader: stream(bytes.NewReader(data[:10])), Size: 10}, 1},
 		{"small-unknown", store.Source{Reader: stream(bytes.NewReader(data[:10])), Size: store.Unknown}, 1},
 		{"empty", src(nil), 1},
-		{"parts", store.Source{Reader: stream(bytes.NewReader(data)), Size: store.Unknown}, 5},
+		{"parts", store.Source{Reader: stream(bytes.NewReader(data)), Size: store.Unknown}, 6}, // one listing
 	} {
 		w.seen = nil
 		if _, err := s.Put(t.Context(), c.key, c.source, store.PutOptions{IfAbsent: true}); err != nil {

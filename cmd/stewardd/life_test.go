@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/provider"
@@ -93,6 +96,7 @@ func (l *life) startAs(role string, s settings) *stewardd {
 	access, secret, token := l.keysOf(role)
 	d := l.prepare(s)
 	l.edit(d, l.s3.Endpoint, l.endpoint)
+	l.edit(d, "ca_file: "+l.s3.CA.File+", ", "")
 	l.edit(d, l.dir+"/access", l.write(s.name+".access", access, 0o600))
 	l.edit(d, l.dir+"/secret", l.write(s.name+".secret", secret, 0o600))
 	if token != "" {
@@ -140,7 +144,7 @@ func (l *life) live() {
 		t.Fatalf("the server does not apply the policy: a master's deletion returns %v", err)
 	}
 
-	const keep = "  retention: {last: 1, hourly: 0, daily: 0, weekly: 0, monthly: 0, any_moment: 0s}"
+	const keep = "  retention: {last: 1, hourly: 0, daily: 0, weekly: 0, monthly: 0, any_moment: 1s}"
 	before := len(l.catalog("").Backups())
 	verifier := l.startAs("restore", settings{name: "verifier", schedule: "never", verify: yearly, identity: true})
 	verifier.awaitMetric(patience, "steward_verified_timestamp_seconds", positive, "level=database")
@@ -160,4 +164,37 @@ func (l *life) live() {
 		d.Kill()
 	}
 	l.mustEqual(0, "", last)
+}
+
+// TestCopyWithoutConditions copies twice, as separate processes would. The second copy begins with a snapshot
+// that is too large to be kept for another attempt.
+func TestCopyWithoutConditions(t *testing.T) {
+	lab.System(t)
+	r := newRig(t, lab.S3Options{PlainHTTP: true})
+	for round := range 2 {
+		for i := range 6 * round {
+			value := make([]byte, 1<<20)
+			rand.Read(value)
+			if _, err := r.cli.Put(t.Context(), fmt.Sprint("large", i), string(value)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r.takeOld(0)
+		for _, p := range []provider.Profile{provider.B2(), provider.GCS()} {
+			cfg := provider.Start(t, r.s3, p).StoreConfig()
+			cfg.URL, cfg.S3.PartSize = cfg.URL+"-"+p.Name, 5<<20
+			st, err := store.Open(t.Context(), cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			to, err := repo.Open(t.Context(), st, "main")
+			if err != nil {
+				t.Fatal(err)
+			}
+			out, err := backup.Copy(t.Context(), backup.CopyOptions{From: r.repo(""), To: to})
+			if err != nil || !out.OK || out.Copied != 1 || round > 0 && out.Documents > 0 {
+				t.Errorf("%s, copy %d: %+v, %v; want one backup, and no document replaced", p.Name, round+1, out, err)
+			}
+		}
+	}
 }

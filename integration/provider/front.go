@@ -122,6 +122,9 @@ func (f *Front) RoundTrip(req *http.Request) (*http.Response, error) {
 	replies := f.repliesTo(req)
 	for _, r := range replies {
 		if r.Status != 0 && r.Instead == 0 {
+			if req.Body != nil { // the worst case for a client: its source is used up
+				_, _ = io.Copy(io.Discard, req.Body)
+			}
 			return r.refusal(req), nil
 		}
 		if len(r.Ignore) > 0 {

@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -9,22 +10,31 @@ import (
 // All returns a new profile of each provider.
 func All() []Profile { return []Profile{AWS(), Ceph(), Spaces(), B2(), GCS(), R2()} }
 
-// AWS is Amazon S3, where the first conditional write of each key meets a concurrent request. An upload in
-// parts can then never be completed.
+// AWS is Amazon S3, where the first conditional write of each small object meets a concurrent request.
 func AWS() Profile {
-	first := map[string]string{} // the upload's ID by key
+	seen := map[string]bool{}
 	return Profile{Name: "aws", Replies: []Reply{{
-		Source: "S3 API reference: If-None-Match of PutObject and of CompleteMultipartUpload",
+		Source: "S3 API reference: If-None-Match of PutObject",
 		When: func(r *http.Request) bool {
-			if !IsConditional(r) {
+			if !IsConditional(r) || r.Method != http.MethodPut || r.ContentLength > 1<<20 || seen[r.URL.Path] {
 				return false
 			}
+			seen[r.URL.Path] = true
+			return true
+		},
+		Status: http.StatusConflict, Code: "ConditionalRequestConflict",
+	}}}
+}
+
+// ConflictOfParts is Amazon S3 after the first upload in parts has met a concurrent request.
+func ConflictOfParts() Profile {
+	failed := ""
+	return Profile{Name: "aws-parts", Replies: []Reply{{
+		Source: "S3 API reference: If-None-Match of CompleteMultipartUpload",
+		When: func(r *http.Request) bool {
 			upload := r.URL.Query().Get("uploadId")
-			failed, seen := first[r.URL.Path]
-			if !seen {
-				first[r.URL.Path] = upload
-			}
-			return !seen || upload != "" && upload == failed
+			failed = cmp.Or(failed, upload)
+			return IsConditional(r) && upload != "" && upload == failed
 		},
 		Status: http.StatusConflict, Code: "ConditionalRequestConflict",
 	}}}

@@ -85,7 +85,7 @@ func queueUp(t *testing.T, s *leaseServer, daemons int) <-chan turn {
 			t.Fatal(err)
 		}
 		r := &Recorder{}
-		r.log, r.o.Host, r.o.TurnTTL = slog.New(slog.DiscardHandler), fmt.Sprint("m", i), 30*time.Second
+		r.log, r.o = slog.New(slog.DiscardHandler), &Options{Host: fmt.Sprint("m", i), TurnTTL: 30 * time.Second}
 		r.o.Repo, _ = repo.OpenLater(st, "main")
 		ctx, die := context.WithCancel(t.Context())
 		t.Cleanup(die)
