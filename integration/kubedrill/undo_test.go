@@ -23,9 +23,8 @@ func TestUndo(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	r := newRig(t, controlplane.Options{Nodes: 1})
-	r.run("four deletions", undoFour)
-	r.run("without a restore point", undoWithoutPoint)
-	r.run("restore and file", undoAfterRestore)
+	_ = r.run("four deletions", undoFour) && r.run("without a restore point", undoWithoutPoint) &&
+		r.run("restore and file", undoAfterRestore)
 }
 
 // undoFour deletes four things amid rollouts, and types the commands of the list.
@@ -44,6 +43,7 @@ func undoFour(t *testing.T, r *rig) {
 	before, since := r.mark(), time.Now().Format(time.RFC3339Nano)
 
 	r.Delete(t, undoBlog)
+	during := r.Revision(t)
 	drillSetImage(r, "web", "v2")
 	drillSetImage(r, "job", "v2")
 	r.Create(t, undoConfigs, "{metadata: {name: brief}, data: {a: first}}")
@@ -60,10 +60,12 @@ func undoFour(t *testing.T, r *rig) {
 	}
 	r.mark()
 
-	list := applyType(r, 0, "steward kube history --deleted --since "+since).has(`routine .* pods \(\d+\)`)
+	list := applyType(r, 0, "steward kube history --deleted --since "+since).fits().has(`routine .* pods \(\d+\)`)
 	if again := applyType(r, 0, "steward kube history --deleted --since 2h"); again.stdout != list.stdout {
 		t.Error("a window that begins before the history has other rows")
 	}
+	applyAt(r, 4, during, "-n blog").follow("before the deletion:", 0).has("created services/blog")
+	applyType(r, 0, "steward kube apply -n blog").has("deletion of namespaces/blog", "created services/blog")
 	var got []string
 	for _, row := range regexp.MustCompile(`Z +\S+/(\S+) .*\n  undo: (.*)`).FindAllStringSubmatch(list.stdout, -1) {
 		got = append(got, row[1])
@@ -103,7 +105,7 @@ func undoWithoutPoint(t *testing.T, r *rig) {
 		has(`last state before the deletion of configmaps/a -n default \(20`).follow("to proceed:", 0).has("2 created")
 	applyWants(r, undoConfigs+"/c", "data.v", "last")
 	applyWants(r, undoConfigs+"/brief", "data.a", "later")
-	applyType(r, 0, "steward kube apply widget/first --yes").has("deletion of customresourcedefinitions")
+	applyType(r, 0, "steward kube apply widget/first --yes").has("deletion of crd/widgets")
 	applyWants(r, undoWidget, "kind", "Widget")
 	applyType(r, 0, "steward kube apply -n blog").lacks("last state").follow("to find deleted", 0).
 		has(`namespaces/blog \d+ back`)

@@ -140,6 +140,8 @@ func isRoutine(r kube.Ref, meta *metav1.ObjectMeta) bool {
 		return true
 	case definitions + "." + definitionGroup: // whoever owns it, its objects go with it
 		return false
+	case "apiservices.apiregistration.k8s.io": // the API server keeps one for each version of a CRD
+		return meta.Labels["kube-aggregator.kubernetes.io/automanaged"] != ""
 	case "secrets", "configmaps":
 		oldRelease := meta.Labels["owner"] == "helm" && meta.Labels["status"] == "superseded"
 		if temporary := fate == owners.Data && meta.GenerateName != ""; oldRelease || temporary {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"etcd-steward/backup/point"
@@ -67,9 +68,9 @@ func (r *applyRun) openPoint(ctx context.Context, stored *past.Repo, at point.Po
 
 func nameDeletion(d *deleted.Deletion) string {
 	if d.SeenBy.IsZero() {
-		return d.Object.String()
+		return shortRef(d.Object).String()
 	}
-	return fmt.Sprintf("%s (%s)", d.Object, deletionTime(d))
+	return fmt.Sprintf("%s (%s)", shortRef(d.Object), deletionTime(d))
 }
 
 // A deletionSearch finds the deletion that a run without a restore point undoes.
@@ -190,6 +191,23 @@ func (s *deletionSearch) commonCause(all []deleted.Match) (*deleted.Deletion, er
 	}
 	return nil, command.WithLines(command.Wanting("bring them back one by one:",
 		"no single restore point has the last state of all these objects; nothing was changed"), lines)
+}
+
+// adviseBefore returns this run's command for the point before a deletion that is under way at its own.
+func (r *applyRun) adviseBefore(ctx context.Context, stored *past.Repo, ref kube.Ref) hint.Text {
+	c, at := r.call, &r.given.point
+	w := past.Window{Until: point.Point{
+		Timeline: r.Point.Timeline, Revision: r.Point.Revision, Without: strings.Join(at.Without, ","),
+	}}
+	if r.Point.File.Name == "" {
+		w.Since.Revision = r.Point.Revision
+	}
+	found, err := stored.FindDeletions(ctx, w, deleted.Selection{Query: kube.Query{Name: ref.Name}, Types: ref.Type()})
+	if err != nil || isUnmatched(found.Matches[0]) {
+		return c.Complete(hint.F("choose a revision before the deletion: %s", r.historyOf(ref)))
+	}
+	return hint.F("use the revision before the deletion: {%s %s}",
+		c.Again(&at.ID, &at.Revision, &at.Time, &at.Timeline, &c.Flags.Yes), pointBefore(found.Matches[0].Cause))
 }
 
 // withTarget adds this run's backup and cluster to another `kube apply`.

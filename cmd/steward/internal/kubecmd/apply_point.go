@@ -44,6 +44,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	}
 	defer func() { err = errors.Join(err, objects.Close()) }()
 	o.Backup, r.Point = objects.Reader, objects.Point.Resolved()
+	o.Before = func(ref kube.Ref) string { return r.adviseBefore(ctx, stored, ref).String() }
 	for i, list := range types {
 		if queries[i].Types, err = resolveTypes(ctx, objects.Reader, objects.Discover, list); err != nil {
 			return err

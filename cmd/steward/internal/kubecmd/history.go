@@ -140,6 +140,7 @@ type versionList struct {
 	predecessor *kube.Object
 	hidden      int
 	last        *diff.Version
+	began       *diff.Version // with it, the deletion of the last one began
 }
 
 type versionCounts struct {
@@ -177,11 +178,26 @@ func (l *versionList) addSpan(ctx context.Context, h *past.History) error {
 			continue
 		}
 		v.Timeline, l.last = h.Span.Timeline, v
+		l.followDeletion(v)
 		if err := l.out.Add(v); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// followDeletion marks the version with which a deletion began. The one before "deleted" can be too late.
+func (l *versionList) followDeletion(v *diff.Version) {
+	marked := slices.ContainsFunc(v.Fields,
+		func(f diff.Field) bool { return f.Path == "metadata.deletionTimestamp" && f.Before == nil })
+	switch {
+	case v.Change == diff.Changed && marked:
+		l.began, v.Note = v, cmp.Or(v.Note, "the deletion begins here")
+	case v.Change == diff.Deleted:
+		l.began = cmp.Or(l.began, v)
+	case v.Change != diff.Changed && !marked:
+		l.began = nil
+	}
 }
 
 func (l *versionList) finish(p *past.Period) error {
@@ -211,15 +227,18 @@ func (l *versionList) finish(p *past.Period) error {
 		"%s not found in revisions %d to %d", l.ref, min(max(p.Spans[0].First, 1), last), last)
 }
 
-// noteUndo prints the command that brings the object back, if the newest revision lacks it.
+// noteUndo prints the command that brings the object back, if the period ends without it.
 func (l *versionList) noteUndo(p *past.Period) {
 	c, until := l.call, &l.span.Last
 	apply := hint.F("{steward kube apply %s %s}", objectWords(l.ref), l.objects.sourceFlags(c, until))
-	switch {
-	case l.last == nil || c.Given(&until.ID, &until.Revision, &until.Time):
-	case l.last.Change == diff.Deleted:
-		c.Note("to bring it back: %s", hint.F("{%s %s}", apply, c.Repeat(&until.Timeline)))
-	case l.last.Timeline != p.Newest().Timeline:
+	switch d := l.began; {
+	case d != nil && l.last.Change == diff.Deleted && !c.Given(&until.ID, &until.Revision, &until.Time, &until.Timeline) &&
+		time.Since(d.SeenBy) < searchDays*24*time.Hour:
+		c.Note("to bring it back: %s", apply) // it also finds the deletion of an owner
+	case d != nil:
+		c.Note("to bring it back: %s", hint.F("{%s --only-missing %s}", apply,
+			pointBefore(&deleted.Deletion{Timeline: d.Timeline, Before: object.Revision(d.Revision - 1)})))
+	case l.last != nil && l.last.Timeline != p.Newest().Timeline:
 		c.Note("a restore has removed it; to bring it back: %s",
 			hint.F("{%s --only-missing --timeline %s}", apply, l.last.Timeline))
 	}

@@ -94,7 +94,7 @@ func (o *historyOptions) deletionsVerdict(found *past.Deletions, q kube.Query) e
 
 // undoCommand names its restore point, so that it also finishes an interrupted run.
 func undoCommand(d *deleted.Deletion) hint.Text {
-	words := objectWords(d.Object)
+	words := objectWords(shortRef(d.Object))
 	isNamespace := d.Object.Is("", "namespaces")
 	if isNamespace {
 		words = []string{"-n", term.Clean(d.Object.Name)}
@@ -104,6 +104,17 @@ func undoCommand(d *deleted.Deletion) hint.Text {
 		words = append(words, "--only-missing")
 	}
 	return hint.F("{steward kube apply %s %s}", words, pointBefore(d))
+}
+
+// shortRef abbreviates the longest common names of types, so that a row fits the screen.
+func shortRef(r kube.Ref) kube.Ref {
+	switch r.Group {
+	case "apiextensions.k8s.io":
+		r.Group, r.Resource = "", "crd"
+	case "rbac.authorization.k8s.io", "admissionregistration.k8s.io":
+		r.Group = "" // built-in types take precedence
+	}
+	return r
 }
 
 func pointBefore(d *deleted.Deletion) []string {
@@ -124,7 +135,7 @@ func (a deletionsAnswer) printRows(p *term.Page) {
 	}
 	table, aligned := term.NewTable("deleted", "object", ">with", "now", "+uid"), term.Page{Wide: p.Wide}
 	for _, d := range a.Deletions {
-		table.Row(deletionTime(d.Deletion), d.Object, d.With, d.State, fmt.Sprintf("%.40s", d.UID))
+		table.Row(deletionTime(d.Deletion), shortRef(d.Object), d.With, d.State, fmt.Sprintf("%.40s", d.UID))
 	}
 	aligned.Table(table)
 	lines := strings.Split(aligned.String(), "\n")

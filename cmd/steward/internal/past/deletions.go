@@ -2,6 +2,7 @@ package past
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/point"
@@ -35,7 +36,13 @@ func (r *Repo) FindDeletions(ctx context.Context, w Window, of ...deleted.Select
 	}
 	early, now := map[string]*deleted.Deletion{}, time.Now()
 	w.Since = point.Point{Time: now}
-	for _, d := range found.Deletions {
+	wanted := slices.Clone(found.Deletions)
+	for i, m := range found.Matches {
+		if m.Cause != nil && of[i].Query.Name != "" { // it may be stuck, with no change in the window
+			wanted = append(wanted, m.Cause)
+		}
+	}
+	for _, d := range wanted {
 		if began := d.SeenBy.Add(-clockSlack); d.Before == 0 && d.UID != "" {
 			if early[d.UID] = d; began.Before(w.Since.Time) {
 				w.Since.Time = began
