@@ -104,6 +104,9 @@ func (s *deletionSearch) findCause(ctx context.Context, queries []kube.Query, ty
 	if err != nil {
 		return nil, err
 	}
+	if found.Short != "" && slices.ContainsFunc(found.Matches, isUnmatched) {
+		s.call.Note("%s", found.Short)
+	}
 	if s.missing[0].Query.Name == "" {
 		return s.soleCause(found.Deletions)
 	}

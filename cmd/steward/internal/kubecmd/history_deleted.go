@@ -172,8 +172,9 @@ func noteUnlisted(ctx context.Context, c *command.Call, found *past.Deletions) {
 	if len(counts) > 0 {
 		c.Note("routine deletions, listed if you pass their TYPE: %.1000s", strings.Join(counts, ", "))
 	}
-	span := found.Newest()
+	span, end := found.Newest(), ""
 	if by := span.Seen()(ctx, span.Last).By; !by.IsZero() {
-		c.Note("read up to revision %d of %s", span.Last, term.Time(by))
+		end = "; the last is of " + term.Time(by)
 	}
+	c.Note("searched revisions %d to %d%s", min(max(1, found.Spans[0].Complete), found.Spans[0].Last), span.Last, end)
 }
