@@ -28,7 +28,7 @@ func TestHealthOfLargeCluster(t *testing.T) {
 	says := func(command string, texts ...string) (code fail.Code) {
 		lab.Eventually(t, time.Minute, command, func() error {
 			var out strings.Builder
-			code = run(append(strings.Fields(command), "--endpoints", c.Endpoint(0)), strings.NewReader(""), &out, &out)
+			code = run(append(strings.Fields("steward "+command), "--endpoints", c.Endpoint(0)), strings.NewReader(""), &out, &out)
 			for _, text := range texts {
 				if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), text) {
 					return errors.New(text + " not in: " + out.String())
@@ -48,10 +48,7 @@ func TestHealthOfLargeCluster(t *testing.T) {
 	if n := c.ComputedHashes(t); n != 0 || code != fail.Wanting {
 		t.Errorf("%d hashes computed, exit code %d", n, code)
 	}
-	if _, err := c.Client(t).Put(t.Context(), "newer", "1"); err != nil {
-		t.Fatal(err)
-	}
-	c.WaitHealthy(t)
+	// The newest revision is that of the compaction, whose kept hash must not pass for a fresh one.
 	says("health --fresh-hash -o json", `"divergence"`, `"fresh": true`)
 	if n := c.ComputedHashes(t); n < 3 {
 		t.Errorf("%d hashes computed with --fresh-hash", n)

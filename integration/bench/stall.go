@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -47,16 +48,7 @@ func (b *bench) measureStalls(r *rig, mb int) {
 		time.AfterFunc(200*time.Millisecond, func() { during(); done.Store(true) })
 		return 1000 * slices.Max(w.run(time.Minute, done.Load).latencies)
 	}
-	health := func(hashed bool, more ...string) func() {
-		return func() {
-			out, err := exec.Command(filepath.Join(lab.Root(), "bin", "steward"), append([]string{
-				"health", "-o", "json", "--endpoints", r.etcd.Endpoint(0),
-			}, more...)...).Output()
-			if len(out) == 0 || strings.Contains(string(out), `"hash":`) != hashed {
-				b.Fatalf("steward health: %v, want a hash: %t: %s", err, hashed, out)
-			}
-		}
-	}
+	health := func(hashed bool, more ...string) func() { return func() { r.runHealth(b, hashed, more...) } }
 	syscall.Sync()
 	w.run(time.Second, nil)
 	without := slowest(func() { time.Sleep(4 * time.Second) })
@@ -84,6 +76,20 @@ func (b *bench) measureStalls(r *rig, mb int) {
 		what: fmt.Sprintf("`steward health --fresh-hash` at %d MB: longest time without a write", mb), target: "none",
 		value: r.longestPause(b, health(true, "--fresh-hash")), format: "%.1f s", ok: true,
 	})
+}
+
+// runHealth runs `steward health` without this host's daemon, and checks whether it got a hash.
+func (r *rig) runHealth(b *bench, hashed bool, more ...string) {
+	config := filepath.Join(r.dir, "health.yaml")
+	if err := os.WriteFile(config, []byte("listen: "+lab.NoListener+"\n"), 0o600); err != nil {
+		b.Fatalf("%v", err)
+	}
+	out, err := exec.Command(filepath.Join(lab.Root(), "bin", "steward"), append([]string{
+		"health", "-o", "json", "--config", config, "--endpoints", r.etcd.Endpoint(0),
+	}, more...)...).CombinedOutput()
+	if !strings.Contains(string(out), `"db_`) || strings.Contains(string(out), `"hash":`) != hashed {
+		b.Fatalf("steward health: %v, want a hash: %t: %s", err, hashed, out)
+	}
 }
 
 // startProver starts a recorder with a store of its own, which takes a proof only on request.

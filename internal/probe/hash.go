@@ -144,6 +144,8 @@ func hashOnce(ctx context.Context, voters []*asked, again bool) {
 		unnamed := same && again && slices.ContainsFunc(voters, func(s *asked) bool {
 			return errors.Is(s.HashErr, rpctypes.ErrCompacted) || s.Hash != nil && s.Hash.Compact >= at
 		})
+		// Named, the revision of a compaction gets the kept hash, which misses later damage.
+		unnamed = unnamed || same && voters[0].Metrics != nil && voters[0].Metrics.Compacted == at
 		inTurn(ctx, voters, func(s *asked) { s.readHash(ctx, at, same, unnamed) })
 		if same || !slices.ContainsFunc(voters,
 			func(s *asked) bool { return errors.Is(s.HashErr, rpctypes.ErrCompacted) }) {
