@@ -70,7 +70,9 @@ func (r *rig) fill(b *bench, from, to int, dense bool) {
 		First: first, Keys: to*1e6/perKey - first, ValueSize: valueBytes, Seed: 1, Dense: dense,
 	})
 	r.etcd.Restart(b, 0)
-	r.etcd.WaitHealthy(b)
+	lab.Eventually(b, 5*time.Minute, "etcd has read its database", func() error { // over a minute at 8 GB
+		return exec.Command(lab.Tool(b, "etcdctl"), "--endpoints", r.etcd.Endpoint(0), "endpoint", "health").Run()
+	})
 }
 
 func (r *rig) newIdentity(b *bench) {
