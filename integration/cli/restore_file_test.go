@@ -114,6 +114,12 @@ func TestRestoreFile(t *testing.T) {
 	wantShell(t, m, 0, "the cluster is restored", plan+" --no-encryption"+stored)
 	wantShell(t, m, 0, "done", "steward restore status"+stored)
 	wantShell(t, m, 0, `"good"`, get)
+
+	const shop = `etcdctl put /registry/namespaces/shop -w fields '{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"shop"`
+	before := regexp.MustCompile(`"Revision" : (\d+)`).FindStringSubmatch(m.Script(t, shop+"}}'"))[1]
+	m.Script(t, shop+`,"deletionTimestamp":"2026-01-01T00:00:00Z"}}'; steward backup create --no-encryption`+stored)
+	wantShell(t, m, 0, `(?s)namespaces/shop is being deleted.*Before the deletion: .* --to-revision `+before,
+		"steward restore plan --dry-run"+stored)
 }
 
 // TestJourneyLostQuorum returns to three members without a store. One lost member still has its old data.

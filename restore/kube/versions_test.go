@@ -49,14 +49,15 @@ func TestStoredVersions(t *testing.T) {
 			text, err := u.MarshalJSON() // 1.0 is 1
 			must(t, err)
 			must(t, u.UnmarshalJSON(text))
-			ignored := cmpopts.IgnoreMapEntries(func(name string, v any) bool { // servers differ in the zeros that they print
+			ignored := cmpopts.IgnoreMapEntries(func(name string, v any) bool { // servers print other zeros
 				return v == nil || name == "lendablePercent" && v == int64(0) || name == "adminAccess" && v == false
 			})
 			if d := cmp.Diff(c.Served.Object, u.Object, ignored); d != "" || o.Lossy() {
 				t.Errorf("lossy: %v; -served +decoded:\n%s", o.Lossy(), d)
 			}
 			for n := 0; n < len(c.Stored); n += 13 {
-				if _, err := objectAt(c.Key, c.Stored[:n], nil).Decode(); err != nil && !errors.Is(err, kube.ErrMalformed) {
+				_, err := objectAt(c.Key, c.Stored[:n], nil).Decode()
+				if err != nil && !errors.Is(err, kube.ErrMalformed) {
 					t.Errorf("%d bytes: %v", n, err)
 				}
 			}

@@ -35,7 +35,8 @@ func TestRetriesAfter429(t *testing.T) {
 		})
 		_, written := client.Missing(t.Context(), []Access{{Verb: "get", Resource: "pods"}})
 		_, read := client.Raw(t.Context(), "/version")
-		if ok := c.busy < maxRetries; (written == nil) != ok || apierrors.IsTooManyRequests(read) == ok || n.Load() != c.requests {
+		ok := c.busy < maxRetries
+		if (written == nil) != ok || apierrors.IsTooManyRequests(read) == ok || n.Load() != c.requests {
 			t.Errorf("%+v: %d requests; %v; %v", c, n.Load(), written, read)
 		}
 	}
@@ -83,7 +84,8 @@ func TestOIDCTokenIsRefreshedAndSaved(t *testing.T) {
 	if err := os.WriteFile(file, fmt.Appendf(nil, `current-context: c
 contexts: [{name: c, context: {cluster: c, user: u}}]
 clusters: [{name: c, cluster: {server: %q, insecure-skip-tls-verify: true}}]
-users: [{name: u, user: {auth-provider: {name: oidc, config: {idp-issuer-url: %q, client-id: c, refresh-token: first}}}}]
+users: [{name: u, user: {
+  auth-provider: {name: oidc, config: {idp-issuer-url: %q, client-id: c, refresh-token: first}}}}]
 `, server.URL, issuer.URL), 0o600); err != nil {
 		t.Fatal(err)
 	}

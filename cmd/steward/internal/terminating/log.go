@@ -30,7 +30,8 @@ func (f *Finder) ReadLog(ctx context.Context, at *point.Located, o backup.ViewOp
 
 // LocateBefore returns the last restore point before a deletion that is under way at another; nil if the
 // repository has none. Where the change log lacks its beginning, that is an earlier snapshot.
-func (f *Finder) LocateBefore(ctx context.Context, d Deletion, at point.Point, o backup.ViewOptions) *point.Located {
+func (f *Finder) LocateBefore(ctx context.Context, d Deletion, at point.Point, o backup.ViewOptions,
+) *point.Located {
 	if d.Before == 0 {
 		f.findBeginning(ctx, &d, at, o)
 	}

@@ -36,7 +36,8 @@ func (s *sweep) compareMetadata(m metav1.Object) comparison {
 	controlled := metav1.GetControllerOfNoCopy(m) != nil && !slices.ContainsFunc(managers, isPerson)
 	return comparison{
 		revision: inventory.RevisionOf(m),
-		routine:  m.GetCreationTimestamp().Time.Before(s.Restored) && (controlled || allAre(managers, isController)),
+		routine: m.GetCreationTimestamp().Time.Before(s.Restored) &&
+			(controlled || allAre(managers, isController)),
 	}
 }
 
@@ -165,7 +166,7 @@ func (s *sweep) judgeComparison(r kube.Ref, c comparison) {
 		case allAre(c.managers, isDeployer):
 			f.Evidence = append(f.Evidence, "if it is wrong, correct it at its source: it would be applied again")
 			f.Next = s.Command("verify " + accept)
-		case !c.recreated && slices.ContainsFunc(c.managers, isController): // applying would undo its part too
+		case !c.recreated && slices.ContainsFunc(c.managers, isController): // apply would undo its part
 			f.Next = s.Command("get " + r.String() + " -o yaml")
 		case len(c.managers) > 0 && !slices.ContainsFunc(c.managers, isPerson):
 			f.Evidence = append(f.Evidence, "if that is a controller at its usual work, pass "+accept)

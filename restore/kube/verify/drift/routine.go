@@ -56,7 +56,7 @@ func isRoutine(r kube.Ref, before, after *unstructured.Unstructured, f diff.Fiel
 	}
 	controlled := metav1.GetControllerOfNoCopy(before) != nil
 	managers := diff.Managers(after, []diff.Field{f})
-	if f.After == nil && (mark || controlled) { // a removal has no manager: presumably the one that had set it
+	if f.After == nil && (mark || controlled) { // presumably removed by the manager that had set it
 		managers = diff.Managers(before, []diff.Field{f})
 	}
 	return allAre(managers, func(m string) bool {

@@ -85,7 +85,8 @@ func TestEveryLossIsNamed(t *testing.T) {
 	} {
 		s, live := newSweep(t, c.backup), map[kube.Ref]bool{}
 		each := func(documents string, f func(*kube.Object)) {
-			for o := range kubetest.New(kubetest.System, documents).Reader(t.Context()).Objects(t.Context(), kube.Query{}) {
+			r := kubetest.New(kubetest.System, documents).Reader(t.Context())
+			for o := range r.Objects(t.Context(), kube.Query{}) {
 				f(o)
 			}
 		}

@@ -118,8 +118,9 @@ func newSweep(t *testing.T, documents ...string) *sweep {
 	}
 	t.Cleanup(func() { _ = backup.Close() })
 	return &sweep{uids: map[string]bool{}, movedOn: map[kube.Ref][]string{}, Options: Options{
-		Client: &api.Client{}, Backup: backup, Revision: 100, Restored: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
-		Ignore: func(kube.Ref) bool { return false }, Command: func(s string) string { return s },
+		Client: &api.Client{}, Backup: backup, Revision: 100,
+		Restored: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+		Ignore:   func(kube.Ref) bool { return false }, Command: func(s string) string { return s },
 	}}
 }
 
