@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/finding"
 	"etcd-steward/restore/kube/verify"
@@ -83,7 +84,8 @@ func printWrapped(p *term.Page, label, text string) {
 
 func printSummary(p *term.Page, r *verify.Result) {
 	at := r.Restore
-	p.Line("Restore point:  revision %d of timeline %s", at.Revision, at.Timeline)
+	p.Line("Restore point:  revision %d of %s", at.Revision,
+		either(at.Timeline == object.Timeline{}, "the file", "timeline "+at.Timeline.String()))
 	if !at.Time.IsZero() && (at.Record == nil || at.IsPointOf(*at.Record)) {
 		p.Line("Restored:       %s, with a bump of %s", term.Time(at.Time),
 			term.Count(at.NewRevision-at.Revision))
