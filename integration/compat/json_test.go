@@ -23,7 +23,8 @@ var (
 		// Messages between a process and its child, which is the same program.
 		`^cmd/stewardd\.bootCommand$`, `^cmd/internal/drill\.Serve$`, `^cmd/internal/notify\.(Send|Child)$`,
 		`^membership/pki/certfile\.loadAsUser$`,
-		// Formats that etcd and Kubernetes define.
+		// Formats that etcd, Kubernetes and Teams define.
+		`^cmd/internal/notify\.sendTeams$`,
 		`^backup/dbfile\.UpdateMembers$`,
 		`^restore/datadir\.`, `^internal/host/yamledit\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,
 	)

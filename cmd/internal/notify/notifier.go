@@ -133,7 +133,10 @@ func (n *Notifier) broadcast(ctx context.Context, o Options, message string, now
 		}
 		wg.Go(func() {
 			for ; len(left[i]) > 0; left[i] = left[i][1:] {
-				if err := n.deliver(ctx, t, left[i][0]); err != nil {
+				err := n.deliver(ctx, t, left[i][0])
+				if partial, ok := errors.AsType[partialError](err); ok {
+					o.Log.Error("recipient refused", "target", t.String(), "error", partial)
+				} else if err != nil {
 					o.Log.Error("notification not delivered", "target", t.String(), "error", err,
 						"hint", hint.F("test the URLs with: {stewardd test-notify}"))
 					return

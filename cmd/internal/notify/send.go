@@ -3,6 +3,7 @@ package notify
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,8 @@ import (
 	"time"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/router"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/email/smtp"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 )
 
@@ -30,7 +33,10 @@ const sendLimit = 30 * time.Second
 type request struct{ URL, Message string }
 
 // response is its standard output.
-type response struct{ Failure string }
+type response struct {
+	Failure string
+	Partial bool
+}
 
 // Send delivers a message through a child process, within 30 seconds.
 func Send(ctx context.Context, t Target, message string) error {
@@ -56,6 +62,9 @@ func Send(ctx context.Context, t Target, message string) error {
 		return fmt.Errorf("run the sender: %w", err)
 	default:
 		return errors.New("the sender returned no result")
+	}
+	if r.Partial {
+		return partialError(r.Failure)
 	}
 	if r.Failure != "" {
 		return errors.New(r.Failure)
@@ -83,27 +92,40 @@ func Child(stdin io.Reader, stdout io.Writer) error {
 	guard := &guardedTransport{next: http.DefaultTransport}
 	http.DefaultTransport = guard
 	var r response
-	if err := sendHere(req); err != nil {
+	err := sendHere(context.Background(), req, guard)
+	if partial, ok := errors.AsType[partialError](err); ok {
+		r = response{Failure: partial.Error(), Partial: true}
+	} else if err != nil {
 		r.Failure = explainFailure(errors.Join(guard.refusal, err)).Error()
 	}
 	return json.NewEncoder(stdout).Encode(r)
 }
 
-func sendHere(req request) error {
+func sendHere(ctx context.Context, req request, guard *guardedTransport) error {
+	if address := teamsWorkflow(req.URL); address != "" {
+		return sendTeams(ctx, address, req.Message)
+	}
 	service, err := new(router.ServiceRouter).Locate(req.URL)
 	if err != nil {
 		return err
 	}
-	// ntfy's own client follows redirects and ignores proxies.
-	if s, ok := service.(interface{ SetHTTPClient(*http.Client) }); ok &&
-		!strings.Contains(strings.ToLower(req.URL), "disabletlsverification") {
+	// The clients of some services follow redirects and ignore proxies.
+	switch s := service.(type) {
+	case *smtp.Service:
+		return sendMail(ctx, s.Config, req.Message)
+	case *ntfy.Service:
+		skip := s.Config.DisableTLSVerification
+		guard.useTLS(&tls.Config{InsecureSkipVerify: skip}) //nolint:gosec // only if the URL asks for it
+		s.SetHTTPClient(http.DefaultClient)
+	case interface{ GetHTTPClient() *http.Client }: // Gotify, Mattermost
+		if own, ok := s.GetHTTPClient().Transport.(*http.Transport); ok {
+			guard.useTLS(own.TLSClientConfig)
+		}
+		s.GetHTTPClient().Transport = guard
+	case interface{ SetHTTPClient(*http.Client) }:
 		s.SetHTTPClient(http.DefaultClient)
 	}
-	params := types.Params{}
-	if service.GetID() == "smtp" { // some other services fail if they get a title
-		params.SetTitle(subject(req.Message))
-	}
-	return service.Send(req.Message, &params)
+	return service.Send(req.Message, &types.Params{})
 }
 
 // maxResponse limits the body of a response.
@@ -114,6 +136,10 @@ const maxResponse = 1 << 20
 type guardedTransport struct {
 	next    http.RoundTripper
 	refusal error // of the last request
+}
+
+func (g *guardedTransport) useTLS(c *tls.Config) {
+	g.next = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: c}
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -156,6 +182,7 @@ var failures = []struct{ part, explanation string }{
 	{"context canceled", "interrupted"},
 	{"connection reset", "connection closed by the server"},
 	{"EOF", "connection closed by the server"},
+	{"unencrypted connection", "the server offers no TLS, so the password was not sent"},
 	{"authenticat", "authentication failed"},
 }
 
