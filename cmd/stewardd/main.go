@@ -99,6 +99,7 @@ func app(stdout, stderr io.Writer) *cli.App {
 				Action: printVersion,
 			},
 			bootCommand(), testNotifyCommand(configFlag()), deliverCommand(), drillEtcdCommand(),
+			copyCredentialsCommand(),
 		},
 	}
 }

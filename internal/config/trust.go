@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/trust/keyfile"
@@ -33,12 +34,22 @@ func (c *Config) defaultKeyFile() string {
 	if dir := c.serviceDir("STATE_DIRECTORY"); dir != "" {
 		return filepath.Join(dir, keyName)
 	}
-	if st, err := os.Stat(stateDir); err != nil || !st.IsDir() || os.Geteuid() != 0 {
-		if file := c.UserKeyFile(); file != "" {
-			return file
-		}
+	if file := c.UserKeyFile(); file != "" && !usesStateDir(file) {
+		return file
 	}
 	return filepath.Join(stateDir, keyName)
+}
+
+// usesStateDir reports whether this is root or the daemon's user, on a machine with the daemon. systemd
+// before 240 does not name the directory. A user who already has a key of their own keeps it.
+func usesStateDir(ownKey string) bool {
+	st, err := os.Stat(stateDir)
+	if err != nil || !st.IsDir() {
+		return false
+	}
+	owner, ok := st.Sys().(*syscall.Stat_t)
+	_, err = os.Lstat(ownKey)
+	return os.Geteuid() == 0 || ok && int(owner.Uid) == os.Geteuid() && err != nil
 }
 
 // UserKeyFile returns the path of the signing key that this user has on a machine without the daemon.

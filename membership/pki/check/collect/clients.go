@@ -118,18 +118,16 @@ func (c *collector) addRemote(url string, k client, probes []*check.Probe) {
 	}
 }
 
-// daemonCredentials has the copies that systemd made when it started stewardd.
-const daemonCredentials = "/run/credentials/stewardd.service/etcd-" //nolint:gosec // a path
-
 // findDaemon returns a running stewardd whose certificate is not steward's: its own, or a stale copy.
 func (c *collector) findDaemon(steward client) []client {
-	k := c.newClient("stewardd", "stewardd", c.Endpoints, config.TLS{
-		CA: daemonCredentials + "ca", Cert: daemonCredentials + "cert", Key: daemonCredentials + "key",
-		ServerName: steward.serverName,
-	})
-	if k.certificate() == nil ||
-		slices.Equal(k.cert.Data, steward.cert.Data) && slices.Equal(k.ca.Data, steward.ca.Data) {
-		return nil
+	for _, dir := range []string{"/run/credentials/stewardd.service", config.CopiedCredentials} {
+		k := c.newClient("stewardd", "stewardd", c.Endpoints, config.TLS{
+			CA: dir + "/etcd-ca", Cert: dir + "/etcd-cert", Key: dir + "/etcd-key", ServerName: steward.serverName,
+		})
+		if k.certificate() != nil &&
+			(!slices.Equal(k.cert.Data, steward.cert.Data) || !slices.Equal(k.ca.Data, steward.ca.Data)) {
+			return []client{k}
+		}
 	}
-	return []client{k}
+	return nil
 }

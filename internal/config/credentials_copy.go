@@ -1,0 +1,72 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"etcd-steward/internal/host/tree"
+	"etcd-steward/internal/host/unit"
+)
+
+// CopiedCredentials is the directory of the daemon's credentials where systemd passes none.
+const CopiedCredentials = "/run/stewardd-secrets" //nolint:gosec // a directory, no credential
+
+// CopyCredentials does the work of LoadCredential= for a systemd that lacks it, on the machine below root.
+// It fills CopiedCredentials, and names that in a file from which the unit takes variables. A credential that
+// cannot be read is passed to skipped: backups may not need it.
+func CopyCredentials(root string, skipped func(error)) error {
+	sources, err := credentialSources(root)
+	if err != nil {
+		return err
+	}
+	dir := filepath.Join(root, CopiedCredentials)
+	for name, file := range sources {
+		text, err := tree.Tree(root).Read(file)
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, name), text, 0o440)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			skipped(fmt.Errorf("credential %s: %w", name, err))
+		}
+	}
+	variables := "CREDENTIALS_DIRECTORY=" + CopiedCredentials + "\n"
+	return os.WriteFile(filepath.Join(dir, ".environment"), []byte(variables), 0o400)
+}
+
+// credentialSources returns the file of each credential: the one that the unit or a drop-in names, or else
+// the one that root's commands use.
+func credentialSources(root string) (map[string]string, error) {
+	const daemon = "stewardd.service"
+	service, err := unit.Load(tree.Tree(root), daemon)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", daemon, err)
+	}
+	hostname, err := os.Hostname()
+	if err != nil {
+		return nil, err
+	}
+	sources := map[string]string{}
+	for _, e := range unit.List(service.Entries, "Service", "LoadCredential") {
+		value, _ := unit.NewSpecifiers(daemon, hostname).Expand(e.Value)
+		if name, file, _ := strings.Cut(value, ":"); filepath.IsAbs(file) && name == filepath.Base(name) {
+			sources[name] = file
+		}
+	}
+	if sources["etcd-key"] == "" {
+		// The daemon reports an invalid configuration.
+		if c, err := Resolve(Options{Path: filepath.Join(root, DefaultPath), Root: root}); err == nil {
+			t := c.Clusters[0].TLS
+			sources["etcd-ca"], sources["etcd-cert"], sources["etcd-key"] = t.CA, t.Cert, t.Key
+		}
+	}
+	for _, name := range credentialNames {
+		if sources[name] == "" {
+			sources[name] = filepath.Join(credentialsDir, name)
+		}
+	}
+	return sources, nil
+}
