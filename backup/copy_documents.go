@@ -81,6 +81,10 @@ func (o *CopyOptions) copyDocument(ctx context.Context, key string) (wrote bool,
 		if strings.HasPrefix(key, "coordination/") {
 			return false, nil // not essential
 		}
+		// Garbage among the oldest versions cannot be removed, so it must not block the recovery.
+		if key != "repository.json" && store.ReadsOldest(o.From.Store()) {
+			return false, nil
+		}
 		return false, fail.New(fail.Wanting, fmt.Errorf("copy %s: %s", key, problem),
 			hint.F("{steward backup verify --all}"))
 	}

@@ -29,6 +29,8 @@ type Description struct {
 	Signed trust.Verdict `json:"signed"`
 	// Imported says what is known of the age of an imported file; "" for any other backup.
 	Imported string `json:"imported,omitempty"`
+	// Unreadable is why the store does not return the data; "" if no reason is known.
+	Unreadable string `json:"unreadable,omitempty"`
 	// Log is the part of the change log after it; nil if there is none.
 	Log *Follows `json:"change_log,omitempty"`
 }
@@ -82,10 +84,12 @@ func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description
 			d.Imported = file.String()
 		}
 	}
-	if v, ok, err := r.Marks().Verification(ctx, m.ID); err != nil {
+	row, err := verify.Inspect(ctx, r, c, entries[0])
+	if err != nil {
 		return nil, err
-	} else if ok {
-		d.Verified = &v
+	}
+	if d.Verified = row.Verified; row.Unreadable {
+		d.Unreadable = row.Problem
 	}
 	if d.Log, err = logAfter(ctx, r, c, entries[0]); err != nil {
 		return nil, err

@@ -76,7 +76,7 @@ var hints = map[hintID]string{
 	hintNoKeys:       "set s3.access_key_id_file and s3.secret_access_key_file, or put the keys into /etc/steward/credentials/s3-access-key-id and s3-secret-access-key",
 	hintNoDirectory:  "mount its disk, or create it: {mkdir -p -m 0700 %s}",
 	hintNotDirectory: "correct the store's path; see which path applies: {steward config show}",
-	hintOwner:        "run this as root, or as the owner of the directory: {namei -l %s}",
+	hintOwner:        "run this as root, or as the owner of the directory (on NFS, root needs no_root_squash): {namei -l %s}",
 	hintReadOnly:     "remount the file system for writing; see how it is mounted: {findmnt -T %s}",
 	hintObstacle:     "move the file that is in the way: {namei -l %s}",
 	hintDisk:         "check the disk that holds the store: dmesg",

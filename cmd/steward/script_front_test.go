@@ -13,6 +13,7 @@ import (
 
 // fronts are proxies and faults between a machine and its S3 server.
 var fronts = map[string]func(arg string, next http.Handler) http.Handler{
+	"archive": archiving, "retrieved": retrieved, "nokey": disablingKey, "encrypted": demandingKey,
 	// A login page with this status.
 	"portal": func(status string, _ http.Handler) http.Handler {
 		header := http.Header{"Content-Type": {"text/html"}, "Server": {"portal/1"}}

@@ -64,6 +64,9 @@ func retentionFlag(name, field, usage string) *command.Flag {
 }
 
 func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
+	if s.Flags.S3OldestVersions { // a hidden backup would count as one that is kept
+		return s.Usage("--s3-oldest-versions is for reading, not for pruning")
+	}
 	job, err := o.prepare(ctx, s)
 	if err != nil {
 		return err

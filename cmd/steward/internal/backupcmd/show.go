@@ -84,6 +84,7 @@ func describe(d *backup.Description, now time.Time) []string {
 			"Proof", provenBy(f.Proof, db.Revision))
 	}
 	fields = append(fields, storedObject(d)...)
+	fields = append(fields, "Unreadable", d.Unreadable)
 	fields = append(fields, verification(d.Verified, now)...)
 	if f := d.Log; f != nil {
 		verified := "never verified"

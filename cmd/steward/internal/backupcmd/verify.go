@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
@@ -99,13 +100,16 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if n == 0 {
 		return refusedBackups(rep)
 	}
+	if store.Directory(s.Config.Store) == "" && !s.Flags.S3OldestVersions {
+		s.Note("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
+	}
 	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep),
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
 }
 
-func unreadableObjects(n int, store string) error {
+func unreadableObjects(n int, where string) error {
 	return command.Wanting(damage.UnreadableHint(), "%s unreadable in %s, and may be intact",
-		term.Counted(n, "object is", "objects are"), store)
+		term.Counted(n, "object is", "objects are"), where)
 }
 
 // adviseOnDamage asks for a new backup only while none follows the damage. Otherwise the advice would be a

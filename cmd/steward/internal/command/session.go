@@ -62,7 +62,11 @@ func (c *Call) ResolveConfig() (*config.Config, error) {
 	if path := c.GivenOrEnv(&c.Flags.Config); path != "" {
 		opts.Path, opts.Optional = path, false
 	}
-	return config.Resolve(opts)
+	cfg, err := config.Resolve(opts)
+	if err != nil {
+		return cfg, err
+	}
+	return cfg, c.chooseVersions(cfg)
 }
 
 // Reconfigure resolves the configuration again, after Give or a new Target. An error leaves it as it was.

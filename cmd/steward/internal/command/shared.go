@@ -42,7 +42,8 @@ type Shared struct {
 	SpoolDir, StateDir            string
 
 	Store, S3Endpoint, S3Region, S3CAFile, S3Profile string
-	S3PathStyle                                      bool
+	S3SSE, S3KMSKey                                  string
+	S3PathStyle, S3OldestVersions                    bool
 
 	Recipients, Identities, Trust []string
 	NoEncryption                  bool
@@ -112,7 +113,12 @@ func (s *Shared) s3Flags() []*Flag {
 			Sets("s3.ca_file").orEnv("STEWARD_S3_CA_FILE").MayBeEmpty(),
 		String(&s.S3Profile, "s3-profile", "`PROFILE` with the keys in the shared AWS files").
 			Sets("s3.profile").orEnv("STEWARD_S3_PROFILE").MayBeEmpty(),
-		Bool(&s.S3PathStyle, "s3-path-style", "address buckets as endpoint/bucket").Sets("s3.path_style"))
+		Bool(&s.S3PathStyle, "s3-path-style", "address buckets as endpoint/bucket").Sets("s3.path_style"),
+		String(&s.S3SSE, "s3-sse", "server-side encryption `MODE`: AES256, aws:kms or aws:kms:dsse").
+			Sets("s3.sse").orEnv("STEWARD_S3_SSE"),
+		String(&s.S3KMSKey, "s3-kms-key", "ID, ARN or alias of the `KEY` for aws:kms").
+			Sets("s3.kms_key").orEnv("STEWARD_S3_KMS_KEY"),
+		Bool(&s.S3OldestVersions, "s3-oldest-versions", "read backups as they were before any overwrite or deletion"))
 }
 
 func (s *Shared) keyFlags() []*Flag {
