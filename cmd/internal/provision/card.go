@@ -119,7 +119,8 @@ func (c Card) storeCA() (string, error) {
 var (
 	// copiedFields hold one value each. Retention is among them, or a new master would prune by the defaults.
 	copiedFields = []string{
-		"s3.endpoint", "s3.region", "s3.path_style", "s3.object_lock.", "encryption.none", "trust.roster_key",
+		"s3.endpoint", "s3.region", "s3.path_style", "s3.object_lock.", "s3.sse", "s3.kms_key",
+		"encryption.none", "trust.roster_key",
 		"clusters.name", "clusters.kit.ca_keys", "clusters.retention.", "clusters.prune.",
 		"clusters.snapshot.schedule", "clusters.snapshot.timezone",
 	}

@@ -58,6 +58,8 @@ func (e *editor) setStore(a Answers) {
 	e.setValue(a.Endpoint, "s3", "endpoint")
 	e.setValue(a.Region, "s3", "region")
 	e.setValue(a.PathStyle, "s3", "path_style")
+	e.setValue(a.SSE, "s3", "sse")
+	e.setValue(a.KMSKey, "s3", "kms_key")
 	if a.StoreCA != nil {
 		e.setValue(storeCAFile, "s3", "ca_file")
 	}

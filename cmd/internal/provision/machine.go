@@ -17,7 +17,6 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -166,8 +165,7 @@ func (m Machine) compareDirectory(f File, st fs.FileInfo) (Action, error) {
 	}
 	names, err := rootdir.Names(m.realPath(f.Path))
 	if err == nil && len(names) > 0 {
-		err = fail.Refused(fmt.Errorf("%s is not empty and does not belong to the user %s", f.Path, User),
-			hint.F("name a new directory; or, if it holds only steward's backups: {chown -R steward:steward %s}", f.Path))
+		err = m.refuseOwner(f.Path, st, names)
 	}
 	return Repair, err
 }
@@ -196,7 +194,7 @@ func hasOwner(st fs.FileInfo, f File) bool {
 
 // Undo returns the changes that set the configuration, the credentials and the drop-ins aside.
 func (m Machine) Undo() (changes []Change) {
-	names := []string{config.DefaultPath, storeCAFile, serviceDropIn, watcherDropIn}
+	names := []string{config.DefaultPath, storeCAFile, proxyFile, serviceDropIn, watcherDropIn}
 	for _, name := range []string{
 		accessKeyName, secretKeyName, passwordName, "etcd-ca", "etcd-cert", "etcd-key",
 	} {

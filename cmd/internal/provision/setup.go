@@ -50,9 +50,12 @@ func (Keys) String() string { return "(S3 keys)" }
 type Answers struct {
 	Store            string
 	Endpoint, Region string
+	SSE, KMSKey      string
 	PathStyle        *bool
 	StoreCA          []byte // as PEM
 	Keys             Keys
+	// Proxy is the result of [Machine.ShareProxy]. Without it, the units use none.
+	Proxy []byte
 
 	// Shared replaces the recipients and the Object Lock.
 	Shared    *roster.Settings
@@ -113,6 +116,7 @@ func Files(a Answers, current []byte) ([]File, error) {
 		files = append(files,
 			File{Path: storeCAFile, Mode: 0o640, Owner: "root", Group: User, Content: a.StoreCA})
 	}
+	files = append(files, Secret(proxyFile, a.Proxy))
 	return slices.Concat(files, credentials(a), dropIns(a),
 		[]File{{Path: config.DefaultPath, Mode: 0o640, Owner: "root", Group: User, Content: text}}), nil
 }

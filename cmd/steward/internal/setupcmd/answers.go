@@ -169,6 +169,7 @@ func (u *setupRun) askStore(ctx context.Context) (err error) {
 	}
 	a, s3 := &u.answers, u.Config.S3
 	a.Store, a.Endpoint, a.Region = u.Config.Store, s3.Endpoint, s3.Region
+	a.SSE, a.KMSKey = s3.SSE, s3.KMSKey
 	if u.isPassed("s3.path_style") {
 		a.PathStyle = &s3.PathStyle
 	}

@@ -29,6 +29,9 @@ func showCard(ctx context.Context, c *command.Call) error {
 		return fail.New(fail.Usage, fmt.Errorf("no store configured in %s", config.DefaultPath),
 			hint.F("{steward setup}"))
 	}
+	if _, err := (provision.Machine{Root: "/"}).ShareProxy(); err != nil {
+		return err
+	}
 	s := &command.Session{Call: c, Config: cfg}
 	r, err := s.Repository(ctx)
 	if err != nil {

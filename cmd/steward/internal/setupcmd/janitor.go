@@ -21,8 +21,8 @@ func (u *setupRun) setUpJanitor(ctx context.Context) error {
 		return u.Usage("--janitor requires --join")
 	}
 	for _, step := range []func(context.Context) error{
-		u.readConfig, u.chooseJanitor, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster,
-		u.planJanitor,
+		u.shareProxy, u.readConfig, u.chooseJanitor, u.askStore, u.checkShare, u.findKeys, u.readRepository,
+		u.agreeOnRoster, u.planJanitor,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -72,6 +72,8 @@ func (u *setupRun) joinCommand() hint.Text {
 		{"--s3-endpoint", a.Endpoint},
 		{"--s3-region", a.Region},
 		{"--s3-ca-file", ca},
+		{"--s3-sse", a.SSE},
+		{"--s3-kms-key", a.KMSKey},
 		{"--etcd", u.EtcdName()},
 	} {
 		if f[1] != "" {

@@ -62,7 +62,8 @@ type setupResult struct {
 
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		u.readConfig, u.findEtcd, u.askStore, u.findKeys, u.readRepository, u.agreeOnRoster, u.chooseCAKeys,
+		u.shareProxy, u.readConfig, u.findEtcd, u.askStore, u.checkShare, u.findKeys, u.readRepository,
+		u.agreeOnRoster, u.chooseCAKeys,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -112,6 +112,8 @@ func (o *setupOptions) checkFlags(c *command.Call) error {
 	switch path := c.GivenOrEnv(&f.Config); {
 	case c.Given(&f.SigningKeyFile):
 		return c.Usage("stewardd would not use --signing-key-file: set trust.key_file in %s", config.DefaultPath)
+	case f.S3OldestVersions:
+		return c.Usage("stewardd would not use --s3-oldest-versions")
 	case c.Given(&o.codeFile) && !o.join:
 		return c.Usage("--code-file requires --join")
 	case o.codeFile == "-" && o.keysFile == "-":

@@ -1,0 +1,26 @@
+package setupcmd
+
+import (
+	"context"
+
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/provision"
+)
+
+func (u *setupRun) shareProxy(context.Context) (err error) {
+	if u.answers.Proxy, err = u.machine.ShareProxy(); u.answers.Proxy != nil {
+		u.Note("using a proxy, here and in the units; to use none, set HTTPS_PROXY and HTTP_PROXY to empty values")
+	}
+	return err
+}
+
+func (u *setupRun) checkShare(context.Context) error {
+	dir := store.Directory(u.Config.Store)
+	if dir == "" {
+		return nil
+	}
+	if u.machine.LocksLocally(dir) {
+		u.Note("warning: other masters do not see the locks in %s: mount it without nolock, local_lock and nobrl", dir)
+	}
+	return provision.CheckShare(dir, u.result.DryRun)
+}
