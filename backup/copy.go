@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,8 +84,9 @@ const copyWorkers = 3
 func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 	from, ok := o.From.Identity()
 	if !ok {
-		return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", point.ErrNone, o.From.Store()),
-			hint.F("{steward backup list}"))
+		none := fmt.Errorf("%w in %s", point.ErrNone, o.From.Store())
+		return nil, cmp.Or(damage.Wanting(ctx, repo.UnreadableIdentity(ctx, o.From)),
+			fail.New(fail.Wanting, none, hint.F("{steward backup list}")))
 	}
 	if to, ok := o.To.Identity(); ok && (to.ClusterID != from.ClusterID || !to.Created.Equal(from.Created)) {
 		return nil, fail.Refused(fmt.Errorf("%s is the repository of cluster %s (since %s), not a copy of %s",

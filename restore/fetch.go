@@ -65,6 +65,12 @@ var damagedHint = hint.F("restore it from a copy of the repository, or restore a
 // explainDamage adds to the damage of the point's snapshot its exit code and a hint: if possible, another
 // snapshot from which the same revision can be restored.
 func (p *Plan) explainDamage(ctx context.Context, l *point.Located, err error) error {
+	if errors.Is(err, store.Unreadable) { // a retrieval takes hours
+		if id, ok := p.otherSnapshot(ctx, l); ok {
+			return fail.Hint(err, hint.F("try another snapshot with --id %s --to-revision %d; or %s", id, l.Revision,
+				hint.Parse(store.HintFor(err))))
+		}
+	}
 	if !isDamage(ctx, err) {
 		return err
 	}

@@ -142,6 +142,9 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := repo.UnreadableIdentity(ctx, r.From); err != nil {
+		return nil, damage.Wanting(ctx, err)
+	}
 	if _, ok := r.From.Identity(); !ok || len(catalog.Backups()) == 0 {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", point.ErrNone, r.From.Store()),
 			hint.F("{steward backup list}"))

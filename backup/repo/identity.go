@@ -51,6 +51,14 @@ func (r *Repo) Identity() (Identity, bool) {
 	return Identity{}, false
 }
 
+// UnreadableIdentity returns the store's refusal if a repository has an identity that is unreadable.
+func UnreadableIdentity(ctx context.Context, r *Repo) error {
+	if err := r.owner.readOnce(ctx); errors.Is(err, store.Unreadable) {
+		return err
+	}
+	return nil
+}
+
 // readOnce reads the identity unless it was read before.
 func (o *owner) readOnce(ctx context.Context) error {
 	if o.read.Load() {

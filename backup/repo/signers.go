@@ -171,6 +171,10 @@ func (l signersLists) findNewest(ctx context.Context) (s stored, err error) {
 		if err != nil && !sealed.Unusable(err) {
 			return s, fmt.Errorf("read %s: %w", key, err)
 		}
+		if errors.Is(err, store.Unreadable) {
+			s.ignored = append(s.ignored, err.Error())
+			continue
+		}
 		list, verdict, err := l.checkList(ctx, doc)
 		if err == nil && list.Serial != serial {
 			err = fmt.Errorf("%w: it is list %d", sealed.ErrDamaged, list.Serial)

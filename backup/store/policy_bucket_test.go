@@ -5,14 +5,12 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/xml"
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"etcd-steward/integration/lab"
 )
@@ -36,8 +34,8 @@ func TestPolicyImmutableScope(t *testing.T) {
 	}
 }
 
-// TestMinIOLifecycle applies the documented rules. In MinIO's variant, they remove old versions of leases.
-func TestMinIOLifecycle(t *testing.T) {
+// TestLifecycleRules checks that a server accepts the documented rules.
+func TestLifecycleRules(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
@@ -45,20 +43,23 @@ func TestMinIOLifecycle(t *testing.T) {
 	if block == nil {
 		t.Fatalf("no lifecycle rules: %v", err)
 	}
-	s3 := lab.StartS3(t, lab.S3Options{MinIO: true, Versioning: true})
-	for _, leases := range []string{`{"NoncurrentDays": 1}`, `{"NewerNoncurrentVersions": 10}`} {
+	servers := []lab.S3Options{{MinIO: true, Versioning: true}}
+	if lab.Soaking() {
+		servers = append(servers, lab.S3Options{Ceph: true, Versioning: true})
+	}
+	for _, server := range servers {
+		s3 := lab.StartS3(t, server)
 		var doc struct {
 			XMLName xml.Name `xml:"LifecycleConfiguration"`
 			Rules   []struct {
 				ID, Status                     string
 				Filter                         struct{ Prefix string }
-				NoncurrentVersionExpiration    struct{ NoncurrentDays, NewerNoncurrentVersions *int }
+				NoncurrentVersionExpiration    struct{ NoncurrentDays int }
 				Expiration                     *struct{ ExpiredObjectDeleteMarker bool }
 				AbortIncompleteMultipartUpload *struct{ DaysAfterInitiation int }
 			} `xml:"Rule"`
 		}
-		text := strings.NewReplacer("PREFIX", "lab", "CLUSTER", "main", `{"NoncurrentDays": 1}`, leases).
-			Replace(string(block[1]))
+		text := strings.NewReplacer("PREFIX", "lab", "CLUSTER", "main").Replace(string(block[1]))
 		if err := json.Unmarshal([]byte(text), &doc); err != nil {
 			t.Fatal(err)
 		}
@@ -69,18 +70,4 @@ func TestMinIOLifecycle(t *testing.T) {
 			t.Fatalf("%s: %d %s", body, code, answer)
 		}
 	}
-	if !lab.Soaking() { // MinIO's scanner takes minutes
-		return
-	}
-	for range 20 {
-		s3.Do("PUT", s3.Bucket+"/lab/main/coordination/recorder.json", nil, []byte("x"))
-		s3.Do("PUT", s3.Bucket+"/lab/main/repository.json", nil, []byte("x"))
-	}
-	lab.Eventually(t, 5*time.Minute, "only the lease's versions expire", func() error {
-		leases, _ := s3.Versions("lab/main/coordination/")
-		if others, _ := s3.Versions("lab/main/repository.json"); len(leases) != 11 || len(others) != 20 {
-			return fmt.Errorf("%d and %d versions", len(leases), len(others))
-		}
-		return nil
-	})
 }

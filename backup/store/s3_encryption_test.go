@@ -31,7 +31,8 @@ func TestKMSRefusals(t *testing.T) {
 		{400, "KMS.ThrottlingException", "rate exceeded", store.Unavailable, store.Unavailable},
 	} {
 		front.Use(provider.Profile{Replies: []provider.Reply{{
-			When: func(*http.Request) bool { return true }, Status: c.status, Code: c.code, Message: c.message,
+			When:   func(*http.Request) bool { return true },
+			Status: c.status, Code: c.code, Message: c.message,
 		}}})
 		_, err := s.Get(t.Context(), "a", 0, -1)
 		wantKind(t, err, c.get, c.code)

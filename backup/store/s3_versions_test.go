@@ -18,7 +18,7 @@ func TestOldest(t *testing.T) {
 	s3 := lab.StartS3(t, lab.S3Options{Versioning: true, MinIO: lab.Thorough()})
 	cfg := s3.StoreConfig()
 	now := open(t, cfg)
-	keys, versions := []string{"a", "b c+d", "e/f", "e/ff", "live/gone", "live/lease", "z"}, 3
+	keys, versions := []string{"a", "b%20+d", "e/f", "e/ff", "live/gone", "live/lease", "z"}, 3
 	if lab.Thorough() {
 		versions = 37
 		for i := range 25 {

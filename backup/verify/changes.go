@@ -280,6 +280,9 @@ func (l *logCheck) recordRanges(ctx context.Context) {
 			})
 		}
 	}
+	if len(checks) == 0 && l.verdict.Result == ResultUnreadable {
+		return // earlier results may be unreadable too, and would be replaced
+	}
 	from := l.all[0].First
 	for _, s := range l.snaps {
 		from = min(from, s.Revision)

@@ -21,6 +21,10 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if l.o.Repo.Documents().Withheld(marks.RecordedKey(l.timeline)) != nil { // it may explain every hole
+		l.notef("not checked for missing revisions: the recorder's mark is unreadable")
+		return nil
+	}
 	runs := RunsOf(l.all)
 	last := runs[len(runs)-1].last
 	var holes []span

@@ -38,6 +38,8 @@ func TestDefaults(t *testing.T) {
 		"s3.region":                   " (default)",
 		"s3.path_style":               "false (default)",
 		"s3.ca_file":                  " (default)",
+		"s3.sse":                      " (default)",
+		"s3.kms_key":                  " (default)",
 		"s3.profile":                  " (default)",
 		"s3.access_key_id_file":       " (default)",
 		"s3.secret_access_key_file":   " (default)",

@@ -5,6 +5,7 @@ package roster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -106,7 +107,7 @@ func verify(ctx context.Context, d *sealed.Documents, key trust.Key, doc []byte)
 // Read returns the repository's roster, if key has signed it.
 func Read(ctx context.Context, d *sealed.Documents, key trust.Key) (*Roster, error) {
 	doc, _, err := d.ReadVersion(ctx, objectKey)
-	if sealed.Unusable(err) {
+	if err = cmp.Or(err, d.Withheld(objectKey)); sealed.Unusable(err) {
 		err = fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
 	if err != nil {

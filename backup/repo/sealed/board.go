@@ -1,6 +1,7 @@
 package sealed
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -67,6 +68,7 @@ func (b *Board) Read(ctx context.Context, name string) (doc []byte, version stri
 	}
 	var raw json.RawMessage
 	if err := Unseal(kind, boardFormat, sealed, &raw); err != nil {
+		err = cmp.Or(b.docs.Withheld(b.prefix+name), err)
 		return nil, "", fmt.Errorf("read %s%s: %w", b.prefix, name, err)
 	}
 	return raw, info.ETag, nil

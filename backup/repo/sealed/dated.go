@@ -16,6 +16,7 @@ func (d *Documents) ReadDated(ctx context.Context, key string) (doc []byte, info
 	err error,
 ) {
 	got, err := store.GetDated(ctx, d.Store, key)
+	d.noteWithheld(key, err)
 	switch {
 	case errors.Is(err, store.NotFound):
 		return nil, info, now, nil

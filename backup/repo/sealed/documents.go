@@ -23,8 +23,9 @@ type Documents struct {
 	Cluster string      // the repository's name, which signatures cover
 	Trust   *trust.Policy
 
-	mu      sync.Mutex
-	ignored []Ignored
+	mu       sync.Mutex
+	ignored  []Ignored
+	withheld map[string]error // by key; see Withheld
 }
 
 // withheld is the error for a document that the store has and does not return. It matches ErrDamaged, because
@@ -55,6 +56,7 @@ func (d *Documents) ReadVersion(ctx context.Context, key string) (doc []byte, in
 	if err == nil {
 		doc, err = d.Read(ctx, key)
 	}
+	d.noteWithheld(key, err)
 	switch {
 	case errors.Is(err, store.NotFound):
 		return nil, store.Info{}, nil

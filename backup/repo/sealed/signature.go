@@ -97,6 +97,9 @@ func (d *Documents) Judge(ctx context.Context, role trust.Role, key string, doc 
 func (d *Documents) JudgeText(ctx context.Context, role trust.Role, key string, text []byte, signature string,
 	at time.Time,
 ) (trust.Verdict, trust.Signature) {
+	if signature == "" && d.Withheld(key) != nil {
+		return trust.Verdict{State: trust.Unread}, trust.Signature{}
+	}
 	if signature == "" {
 		return trust.Verdict{State: trust.Unsigned}, trust.Signature{}
 	}

@@ -100,7 +100,7 @@ func TestStrictMailServer(t *testing.T) {
 		}()
 		err = Send(t.Context(), targetOf(t, fmt.Sprintf("smtp://u:%s@%s/?from=e@x&%s", c.password, l.Addr(), c.query)), "text")
 		l.Close()
-		if got := fmt.Sprint(<-delivered, err); got != c.want {
+		if got := fmt.Sprintf("%v %v", <-delivered, err); got != c.want {
 			t.Errorf("%s %s: got %s, want %s", c.mechanism, c.query, got, c.want)
 		}
 	}
@@ -129,7 +129,7 @@ func TestChatServices(t *testing.T) {
 	got := make(chan string, 1)
 	s := trustedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		got <- r.RequestURI + " " + string(body)
+		got <- r.RequestURI + " " + strings.Join(strings.Fields(string(body)), "")
 		io.WriteString(w, "{}")
 	})
 	const workflow = "/workflows/1/triggers/manual/paths/invoke?sp=%2Ftriggers&sig=a-b"

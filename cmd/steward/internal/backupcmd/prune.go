@@ -50,6 +50,7 @@ prune is finished by the next one.`,
 			retentionFlag("keep-monthly", "monthly", "keep one backup each of the last `N` months"),
 			retentionFlag("keep-within", "within", "keep all younger than this `DURATION`, as in 14d"),
 			retentionFlag("keep-any-moment", "any_moment", "keep any moment of the last `DURATION`, as in 72h"),
+			command.String(new(string), "prune-host", "let only the host with this `NAME` prune").Sets("cluster.prune.host"),
 		},
 		Uses:    command.Store | command.Asking | command.Signatures | command.DryRun,
 		Changes: command.ChangesBackups,
@@ -114,6 +115,11 @@ func (o *pruneOptions) prepare(ctx context.Context, s *command.Session) (backup.
 	if _, ok := job.Repo.Identity(); !ok {
 		return job, command.Wanting(hint.F("check --store and --cluster: {steward config show}"),
 			"no repository in %s", job.Repo.Store())
+	}
+	if !job.DryRun {
+		if err := pruning.CheckHost(ctx, job.Repo, cl, job.Host); err != nil {
+			return job, err
+		}
 	}
 	for _, warning := range cl.RetentionWarnings(time.Now()) {
 		s.Note("warning: %s", warning)
