@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -115,15 +116,33 @@ func (s *s3Store) listVersions(ctx context.Context, q pageQuery) (page versionPa
 				page.add(v, oldest(*v.Key))
 			}
 		}
+		last, more := lastKey(out), aws.ToBool(out.IsTruncated)
 		if page.next == "" {
-			page.directories, page.next = out.CommonPrefixes, *out.NextKeyMarker
+			page.directories = slices.DeleteFunc(out.CommonPrefixes,
+				func(p types.CommonPrefix) bool { return *p.Prefix <= after })
+			if more && last > after {
+				page.next = last
+			}
 		}
-		if page.next == "" || *out.NextKeyMarker != page.next || !oldest(page.next) ||
-			aws.ToString(out.NextVersionIdMarker) == "" {
+		if !more || page.next != "" && (last > page.next || !oldest(page.next)) {
 			return page, nil
 		}
 		in.KeyMarker, in.VersionIdMarker = out.NextKeyMarker, out.NextVersionIdMarker
 	}
+}
+
+// lastKey returns the highest key of a response. NextKeyMarker need not be one: MinIO appends its own state.
+func lastKey(out *s3.ListObjectVersionsOutput) (last string) {
+	for _, v := range out.Versions {
+		last = max(last, *v.Key)
+	}
+	for _, m := range out.DeleteMarkers {
+		last = max(last, *m.Key)
+	}
+	for _, p := range out.CommonPrefixes {
+		last = max(last, *p.Prefix)
+	}
+	return last
 }
 
 func (p *versionPage) add(v types.ObjectVersion, oldest bool) {
@@ -136,7 +155,7 @@ func (p *versionPage) add(v types.ObjectVersion, oldest bool) {
 	}
 }
 
-// requestVersions returns one response with decoded keys. NextKeyMarker is "" in the last one.
+// requestVersions returns one response with decoded keys.
 func (s *s3Store) requestVersions(ctx context.Context, prefix string, in *s3.ListObjectVersionsInput) (
 	*s3.ListObjectVersionsOutput, error,
 ) {
@@ -159,13 +178,15 @@ func (s *s3Store) requestVersions(ctx context.Context, prefix string, in *s3.Lis
 	for i, v := range out.Versions {
 		out.Versions[i].Key = decode(v.Key)
 	}
+	for i, m := range out.DeleteMarkers {
+		out.DeleteMarkers[i].Key = decode(m.Key)
+	}
 	for i, p := range out.CommonPrefixes {
 		out.CommonPrefixes[i].Prefix = decode(p.Prefix)
 	}
 	out.NextKeyMarker = decode(out.NextKeyMarker)
 	switch next := *out.NextKeyMarker; {
 	case !aws.ToBool(out.IsTruncated):
-		*out.NextKeyMarker = ""
 	case next == "", next == aws.ToString(in.KeyMarker) &&
 		aws.ToString(out.NextVersionIdMarker) == aws.ToString(in.VersionIdMarker):
 		err = errors.New("the store's listing does not end")

@@ -12,14 +12,24 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestOldest lists and reads first versions. On MinIO, responses also end among the versions of a key.
+// TestOldest lists and reads first versions. In the soak, responses also end among the versions of a key.
 func TestOldest(t *testing.T) {
 	t.Parallel()
-	s3 := lab.StartS3(t, lab.S3Options{Versioning: true, MinIO: lab.Thorough()})
+	servers := map[string]lab.S3Options{"versitygw": {Versioning: true}}
+	if lab.Soaking() {
+		servers["MinIO"] = lab.S3Options{Versioning: true, MinIO: true}
+		servers["Ceph"] = lab.S3Options{Versioning: true, Ceph: true}
+	}
+	for name, o := range servers {
+		t.Run(name, func(t *testing.T) { readOldest(t, lab.StartS3(t, o)) })
+	}
+}
+
+func readOldest(t *testing.T, s3 *lab.S3) {
 	cfg := s3.StoreConfig()
 	now := open(t, cfg)
 	keys, versions := []string{"a", "b%20+d", "e/f", "e/ff", "live/gone", "live/lease", "z"}, 3
-	if lab.Thorough() {
+	if lab.Soaking() {
 		versions = 37
 		for i := range 25 {
 			keys = append(keys, fmt.Sprintf("m/%d/%d", i%3, i))
