@@ -88,7 +88,8 @@ func randomGraph(random *rand.Rand, namespace string) (nodes []*graphNode) {
 	// An object gets a new name only where its successor is unambiguous.
 	for _, n := range nodes {
 		if n.revived != "" && !slices.ContainsFunc(nodes, func(o *graphNode) bool {
-			return o.controller == n || o.owner == n || o.controller == n.controller && o.kind == n.kind && o != n
+			return o.controller == n || o.owner == n ||
+				o.controller == n.controller && o.kind == n.kind && o != n
 		}) {
 			n.revived += "-new"
 		}

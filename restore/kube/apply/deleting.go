@@ -54,8 +54,9 @@ func (p *planner) overlapWith(ref kube.Ref) (what string, whole, touched bool) {
 	if ref.Is("", namespaces.Resource) {
 		searched := (q.Namespace == "" || q.Namespace == ref.Name) &&
 			(len(q.Types) == 0 || anyType(func(t kube.Type) bool { return t.Namespaced }))
+		inside := slices.ContainsFunc(p.Items, func(it *Item) bool { return it.source.Namespace == ref.Name })
 		return "namespace", searched && p.WholeNamespace() || selected && p.OnlyMissing && q.Name != "",
-			searched || selected || len(p.where(func(it *Item) bool { return it.source.Namespace == ref.Name })) > 0
+			searched || selected || inside
 	}
 	searched := anyType(func(t kube.Type) bool { return t.String() == ref.Name })
 	return "CRD", selected || searched && q.Name == "", searched || len(q.Types) == 0

@@ -194,6 +194,9 @@ func (p *Plan) awaitsWebhook(err error) bool {
 	service := webhookService.FindStringSubmatch(err.Error())
 	return slices.ContainsFunc(p.Items, func(it *Item) bool {
 		serves := it.hasType(services) || it.Object.Group == "apps" || it.Object.Is("", "pods")
-		return serves && (service == nil && it.replaced || service != nil && it.Object.Namespace == service[2])
+		if service == nil {
+			return serves && it.replaced
+		}
+		return serves && it.Object.Namespace == service[2]
 	})
 }

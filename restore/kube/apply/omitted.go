@@ -15,7 +15,8 @@ import (
 )
 
 func isLeftToOwner(it *Item) bool {
-	return it.Action == LeftOut && it.live == nil && (it.fate == owners.Recreated || it.fate == owners.Operated)
+	return it.Action == LeftOut && it.live == nil &&
+		(it.fate == owners.Recreated || it.fate == owners.Operated)
 }
 
 // omitPodRecords leaves out the locks and network endpoints of pods that are replaced. Without their pod,
@@ -66,7 +67,8 @@ func (p *planner) judgeProspects(ctx context.Context, it *Item) error {
 			it.Routine = false
 			it.addNotes(name + " cannot be applied")
 			return nil
-		case owner != nil && (!isLeftToOwner(owner) || it.fate == owners.Recreated && owner.fate == owners.Operated):
+		case owner != nil && !isLeftToOwner(owner),
+			owner != nil && it.fate == owners.Recreated && owner.fate == owners.Operated:
 			it.expectFromOwner()
 			return nil
 		}

@@ -109,7 +109,8 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
 func (r *applyRun) proceed(ctx context.Context) error {
 	c := r.call
 	agreed := c.Flags.Yes && !c.Flags.DryRun
-	if len(r.With(apply.LeftOut)) == len(r.Items) && (!r.OnlyMissing || len(r.WithOutcome(apply.Exists)) == 0) {
+	alreadyBack := r.OnlyMissing && len(r.WithOutcome(apply.Exists)) > 0
+	if len(r.With(apply.LeftOut)) == len(r.Items) && !alreadyBack {
 		return errors.Join(r.printItems(), command.Wanting(
 			hint.F("apply their owners, or select them by name; to print the objects: {steward kube get %s -o yaml}", r.selectedObjects()),
 			"all selected objects are left out"))
