@@ -40,11 +40,9 @@ type earlyUpload struct {
 }
 
 func startUpload(ctx context.Context, to store.Store, key string, spool io.ReaderAt) *earlyUpload {
-	ctx, stop := context.WithCancel(ctx)
-	u := &earlyUpload{
-		key: key, spool: spool, stopped: ctx.Done(), stop: stop,
-		confirmed: make(chan struct{}), ended: make(chan struct{}),
-	}
+	u := &earlyUpload{key: key, spool: spool, confirmed: make(chan struct{}), ended: make(chan struct{})}
+	ctx, u.stop = context.WithCancel(ctx)
+	u.stopped = ctx.Done()
 	go func() {
 		defer close(u.ended)
 		u.stored, u.err = to.Put(ctx, key, store.Source{Reader: u, Size: store.Unknown},

@@ -52,7 +52,7 @@ func (p *Plan) fetchDatabase(ctx context.Context) (sum object.SHA256, err error)
 // reportFetched returns a function that reports progress. It also starts to flush what was written.
 func (o Options) reportFetched(f *os.File, total int64) func(done int64) {
 	return func(done int64) {
-		if o.Spare == nil { // or only a copy will last
+		if o.Spare == nil { // with one, only the copy must reach the disk
 			writeBack(f)
 		}
 		o.Progress.Report("fetch", done, total)
