@@ -20,6 +20,9 @@ type ListOptions struct {
 	Last int
 	// Catalog is a recent listing of Repo; nil means that List makes one.
 	Catalog *repo.Catalog
+	// Approximate saves a request for each window that begins in a summary. Up to 1,000 orphans can then count
+	// as segments of that window.
+	Approximate bool
 }
 
 // Listing is the content of a repository, the newest backup first.
@@ -89,7 +92,7 @@ func List(ctx context.Context, o ListOptions) (l *Listing, err error) {
 	}
 	c = l.leaveOutForged(o.Repo, c)
 	snaps := usable(o.Repo, older, backups, l.Backups)
-	if l.AnyMoment, err = anyMoment(ctx, o.Repo, c, snaps, time.Now()); err != nil {
+	if l.AnyMoment, err = o.anyMoment(ctx, c, snaps, time.Now()); err != nil {
 		return nil, err
 	}
 	if l.Drills, err = o.Repo.Marks().Drills(ctx); err != nil {

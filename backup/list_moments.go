@@ -50,9 +50,10 @@ type MomentGap struct {
 }
 
 // anyMoment returns what can be restored from the snapshots and the segments.
-func anyMoment(ctx context.Context, r *repo.Repo, c *repo.Catalog, snaps []cover.Snapshot,
+func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cover.Snapshot,
 	now time.Time,
 ) (*AnyMoment, error) {
+	r := o.Repo
 	recorded, err := point.ReadRecorded(ctx, r, c)
 	if err != nil {
 		return nil, err
@@ -63,8 +64,9 @@ func anyMoment(ctx context.Context, r *repo.Repo, c *repo.Catalog, snaps []cover
 	}
 	ws := cover.Windows(snaps, c.Segments)
 	// A fold can begin with orphans, and end in a window.
-	segs, err := repo.TryUnfold(ctx, r, c.Segments,
-		func(s object.Segment) bool { return cover.BeginsWindow(ws, s) })
+	segs, err := repo.TryUnfold(ctx, r, c.Segments, func(s object.Segment) bool {
+		return cover.BeginsWindow(ws, s) && (s.Fold.Summarized == 0 || !o.Approximate)
+	})
 	if err != nil {
 		return nil, err
 	}

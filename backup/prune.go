@@ -206,6 +206,8 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 	}
 	plans := prune.PlansOf(o.Repo)
 	segs, kits := res.segmentsToGo(), res.Kits
+	locked := segs.leaveLocked(ctx, o.Repo, o.Now())
+	res.SegmentsLocked, res.SegmentsLockedUntil = locked.Locked, locked.LockedUntil
 	total, done := int64(len(remove)+segs.objects()), int64(0)
 	for len(remove)+segs.objects()+len(kits) > 0 {
 		p := plans.New(o.Now(), o.Host, res.Policy, remove, keep)

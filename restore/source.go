@@ -17,12 +17,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		return p.inspectFile(ctx)
 	}
 	r := p.options.Repo
-	c, err := r.FoldedCatalog(ctx)
-	if err != nil {
-		return subject{}, err
-	}
-	l, err := point.Locate(ctx, r, p.options.Point,
-		point.Options{Catalog: c, Identities: p.options.Identities})
+	l, c, err := point.LocateListed(ctx, r, p.options.Point, point.Options{Identities: p.options.Identities})
 	if err != nil {
 		return subject{}, err
 	}

@@ -152,6 +152,10 @@ func Locate(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, er
 	if err := p.validate(o.Now); err != nil {
 		return nil, err
 	}
+	if o.Catalog == nil {
+		l, _, err := LocateListed(ctx, r, p, o)
+		return l, err
+	}
 	return searchCatalog(ctx, r, o.Catalog, func(c *repo.Catalog) (*Located, error) {
 		return locateIn(ctx, r, c, p, o)
 	})

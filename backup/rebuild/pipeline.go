@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/sync/semaphore"
+
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/revision"
 )
@@ -14,10 +16,13 @@ import (
 const (
 	// decodeAhead is how many segments are decoded at once, at some 20 MiB each.
 	decodeAhead = 2
-	// fetchAhead is how many segments of at most fetchMax bytes are fetched before they are decoded. A change
-	// log has thousands of small objects, and each costs a store's latency.
-	fetchAhead = 16
+	// Segments of at most fetchMax bytes are fetched before they are decoded, fetchers at once. A change log has
+	// thousands of small objects, and each costs a store's latency. Up to fetchAhead of them wait, with
+	// fetchBytes in all.
+	fetchers   = 128
+	fetchAhead = 2048
 	fetchMax   = 1 << 20
+	fetchBytes = 16 << 20
 	// chunkBytes is how many bytes of events travel together; a larger event travels alone.
 	chunkBytes = 512 << 10
 	// chunksAhead is how many chunks of a segment wait: decoding goes on while a batch is written.
@@ -115,18 +120,21 @@ func sendBefore[T any](ctx context.Context, to chan<- T, v T) bool {
 // fetchSmall queues the segments, and starts to fetch the small ones. Each can then be opened once.
 func (p *pipeline) fetchSmall(ctx context.Context, segs []Segment, queue chan<- Segment) {
 	defer close(queue)
-	places := make(chan struct{}, fetchAhead)
+	memory, requests := semaphore.NewWeighted(fetchBytes), make(chan struct{}, fetchers)
 	for s := range unfolded(ctx, segs) {
 		if s.origin != nil && s.Size <= fetchMax {
-			if !sendBefore(ctx, places, struct{}{}) {
+			if memory.Acquire(ctx, s.Size) != nil || !sendBefore(ctx, requests, struct{}{}) {
 				return
 			}
 			fetched, from, name := make(chan openFunc, 1), s.origin, s.Segment
-			p.wg.Go(func() { fetched <- from.prefetch(ctx, name) })
+			p.wg.Go(func() {
+				fetched <- from.prefetch(ctx, name)
+				<-requests
+			})
 			s.Open = func(ctx context.Context) (*changes.Segment, error) {
 				select {
 				case open := <-fetched:
-					<-places
+					memory.Release(name.Size)
 					return open(ctx)
 				case <-ctx.Done():
 					return nil, ctx.Err()

@@ -17,18 +17,29 @@ import (
 // listWithAdoptions lists the repository. JudgeSegment knows who has adopted a segment once it is listed.
 func (r *Repo) listWithAdoptions(ctx context.Context) iter.Seq2[store.Info, error] {
 	return func(yield func(store.Info, error) bool) {
-		r.adoptedSnapshots.Expire()
-		r.adoptedSegments.Expire()
+		r.expireAdoptions()
 		for info, err := range r.docs.Store.List(ctx, "", "") {
-			tooShortForProof := len(path.Base(info.Key)) < object.ProofSize
-			if err == nil && tooShortForProof && object.IsSegmentKey(info.Key) {
-				err = r.adoptedSegments.Load(ctx)
+			if err == nil {
+				err = r.loadAdoptions(ctx, info.Key)
 			}
 			if !yield(info, err) {
 				return
 			}
 		}
 	}
+}
+
+func (r *Repo) expireAdoptions() {
+	r.adoptedSnapshots.Expire()
+	r.adoptedSegments.Expire()
+}
+
+// loadAdoptions loads those of segments if the key is that of an unsigned one.
+func (r *Repo) loadAdoptions(ctx context.Context, key string) error {
+	if len(path.Base(key)) < object.ProofSize && object.IsSegmentKey(key) {
+		return r.adoptedSegments.Load(ctx)
+	}
+	return nil
 }
 
 // applyAdoption makes the host that has adopted an unsigned manifest its signer.

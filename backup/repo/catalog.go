@@ -78,7 +78,13 @@ type Catalog struct {
 	ceilings map[object.Timeline]ceiling
 	// foldsInDoubt is set if what is plausible may depend on single members of a fold.
 	foldsInDoubt bool
+	summarized   map[object.Timeline]object.Revision
+	// others are the objects that are no segments, by key; nil if there are over othersMax.
+	others []store.Info
 }
+
+// othersMax bounds the memory for a View.
+const othersMax = 20_000
 
 // strangeMax bounds the memory for foreign objects.
 const strangeMax = 100
@@ -109,10 +115,15 @@ type catalogBuilder struct {
 	repo     *Repo
 	catalog  *Catalog
 	segments *batches
+	skipped  []object.Segment // taken from a summary
+	others   int
 }
 
 func newCatalogBuilder(r *Repo, process func([]object.Segment) []object.Segment) *catalogBuilder {
-	return &catalogBuilder{r, &Catalog{Verified: map[object.SnapshotID]store.Info{}}, newBatches(process)}
+	return &catalogBuilder{
+		repo: r, catalog: &Catalog{Verified: map[object.SnapshotID]store.Info{}},
+		segments: newBatches(process),
+	}
 }
 
 // objects lists the repository.
@@ -142,6 +153,10 @@ func (l *catalogBuilder) addObject(info store.Info, copied bool) {
 	}
 	if c.add(info); len(c.Segments) > had {
 		c.Segments[had].Copied = copied
+	} else if l.others++; l.others <= othersMax {
+		c.others = append(c.others, info)
+	} else {
+		c.others = nil
 	}
 	if len(c.Segments) == fold.BatchSize {
 		l.segments.add(c.Segments)
@@ -152,7 +167,7 @@ func (l *catalogBuilder) addObject(info store.Info, copied bool) {
 func (l *catalogBuilder) finishCatalog(ctx context.Context) (*Catalog, error) {
 	c := l.catalog
 	l.segments.add(c.Segments)
-	c.Segments = l.segments.wait()
+	c.Segments = append(l.segments.wait(), l.skipped...)
 	slices.SortStableFunc(c.Entries, func(a, b Entry) int { return cmp.Compare(a.ID, b.ID) })
 	object.SortSegments(c.Segments)
 	c.VerifiedChanges = slices.Compact(c.VerifiedChanges) // one document per host

@@ -15,14 +15,21 @@ var ErrFoldChanged = errors.New("the store has changed since it was listed")
 // them instead of 1 MB. The segments of a fold are trusted, and nothing overlaps them. A fold cannot be read,
 // copied or removed: see Unfold.
 func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
-	c, err := r.catalog(ctx, func(segs []object.Segment) []object.Segment {
-		return fold.Sequences(r.judgeBatch(segs), func(s object.Segment) bool {
-			v := r.JudgeSegment(s)
-			return r.Trust().Uses(v) && r.Trust().Decides(v) && plausibleAlone(s)
-		})
+	c, err := r.catalog(ctx, r.foldJudged)
+	return settleFolds(ctx, r, c, err)
+}
+
+func (r *Repo) foldJudged(segs []object.Segment) []object.Segment {
+	return fold.Sequences(r.judgeBatch(segs), func(s object.Segment) bool {
+		v := r.JudgeSegment(s)
+		return r.Trust().Uses(v) && r.Trust().Decides(v) && plausibleAlone(s)
 	})
+}
+
+// settleFolds takes the result of a listing, and replaces the folds that would change a decision.
+func settleFolds(ctx context.Context, r *Repo, c *Catalog, err error) (*Catalog, error) {
 	if err == nil {
-		c.Segments, err = Unfold(ctx, r, c.Segments, overlapped(c.Segments))
+		c.Segments, err = Unfold(ctx, r, c.Segments, fold.Overlapped(c.Segments))
 	}
 	if errors.Is(err, ErrFoldChanged) || err == nil && c.foldsInDoubt {
 		return r.JudgedCatalog(ctx)
@@ -34,9 +41,10 @@ func (r *Repo) FoldedCatalog(ctx context.Context) (*Catalog, error) {
 }
 
 // BackupCatalog is Catalog for callers that need backups and timelines, but no single segments. It checks no
-// signatures, so its folds count as unsigned, and others may overlap them.
+// signatures, so its folds count as unsigned, and others may overlap them. It uses the summary as
+// RecentCatalog does.
 func BackupCatalog(ctx context.Context, r *Repo) (*Catalog, error) {
-	c, err := r.catalog(ctx, foldUnjudged)
+	c, err := recentCatalog(ctx, r, object.RevisionMax, foldUnjudged, nil)
 	if err == nil && c.foldsInDoubt {
 		return r.Catalog(ctx)
 	}
@@ -48,19 +56,3 @@ func foldUnjudged(segs []object.Segment) []object.Segment {
 }
 
 func plausibleAlone(s object.Segment) bool { return segmentClaim(s).sizeProblem() == "" }
-
-// overlapped returns whether a fold among sorted segments shares a revision with another of them.
-func overlapped(sorted []object.Segment) func(object.Segment) bool {
-	found := map[*object.Fold]bool{}
-	var furthest object.Segment
-	for _, s := range sorted {
-		same := s.Timeline == furthest.Timeline
-		if same && s.First <= furthest.Last {
-			found[s.Fold], found[furthest.Fold] = true, true
-		}
-		if !same || s.Last > furthest.Last {
-			furthest = s
-		}
-	}
-	return func(s object.Segment) bool { return found[s.Fold] }
-}

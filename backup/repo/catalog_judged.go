@@ -34,6 +34,8 @@ func (r *Repo) judgeBatch(segs []object.Segment) []object.Segment {
 // batches passes segments through a function on every processor while the listing continues.
 type batches struct {
 	process func([]object.Segment) []object.Segment
+	// first, if set, replaces process for the first singleBatches.
+	first   func([]object.Segment) []object.Segment
 	group   errgroup.Group
 	results []*[]object.Segment
 }
@@ -46,10 +48,13 @@ func newBatches(process func([]object.Segment) []object.Segment) *batches {
 
 // add takes over a batch. It waits while all processors are busy.
 func (b *batches) add(segs []object.Segment) {
-	result := new([]object.Segment)
+	result, process := new([]object.Segment), b.process
+	if b.first != nil && len(b.results) < singleBatches {
+		process = b.first
+	}
 	b.results = append(b.results, result)
 	b.group.Go(func() error {
-		*result = b.process(segs)
+		*result = process(segs)
 		return nil
 	})
 }

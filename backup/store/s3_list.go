@@ -12,10 +12,15 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"etcd-steward/internal/backup/paging"
 )
 
 // pageSize is the most that S3 returns at once.
 const pageSize = 1000
+
+// pageGrowth is the factor by which short pages grow.
+const pageGrowth = 16
 
 // List implements Store. A listing of one page costs one request. Longer ones are read directory by
 // directory, several at once (s3_spans.go).
@@ -32,6 +37,9 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[Info
 }
 
 func (s *s3Store) list(ctx context.Context, prefix string, o *ordered) error {
+	if n := paging.Expected(ctx); n > 0 {
+		return s.pages(ctx, pageQuery{prefix: prefix, after: o.last, size: min(n, pageSize)}, o.give)
+	}
 	first, err := s.page(ctx, pageQuery{prefix: prefix, after: o.last})
 	if err != nil {
 		return err
@@ -59,7 +67,7 @@ func (s *s3Store) pages(ctx context.Context, q pageQuery, give func([]Info) erro
 		if err := give(page.infos); err != nil || page.next == "" {
 			return err
 		}
-		q.token = page.next
+		q.token, q.size = page.next, min(pageGrowth*q.size, pageSize)
 	}
 }
 
@@ -100,6 +108,7 @@ func checkList(prefix, after string) error {
 type pageQuery struct {
 	prefix, after string
 	token         string // of the previous page
+	size          int    // 0 means pageSize
 	directories   bool   // return the names of directories, not what they contain
 }
 
@@ -115,7 +124,8 @@ func (s *s3Store) page(ctx context.Context, q pageQuery) (listPage, error) {
 	}
 	base := s.base()
 	in := &s3.ListObjectsV2Input{
-		Bucket: &s.bucket, Prefix: aws.String(base + q.prefix), MaxKeys: aws.Int32(pageSize),
+		Bucket: &s.bucket, Prefix: aws.String(base + q.prefix),
+		MaxKeys: aws.Int32(int32(cmp.Or(q.size, pageSize))),
 		// Foreign keys may have characters that XML cannot represent.
 		EncodingType: types.EncodingTypeUrl,
 	}

@@ -14,8 +14,10 @@ const (
 	// spansWanted is how many spans are enough, and spanRequests bounds the cost of finding them.
 	spansWanted  = 4 * spanWorkers
 	spanRequests = 12
-	// spanPages is how many pages of each span are read ahead.
-	spanPages = 2
+	// spanPages is how many pages of each span are read ahead: a day of segments at the default flush interval.
+	spanPages = 9
+	// glance is how many entries tell whether a directory has only objects.
+	glance = 50
 )
 
 // span is a part of the key space: a directory, or a single object that is known already.
@@ -53,7 +55,10 @@ func (s *s3Store) spans(ctx context.Context, prefix, after string) ([]span, erro
 
 // divide returns what is in one directory; nil if it has no directories, or too much for one page.
 func (s *s3Store) divide(ctx context.Context, prefix, after string) ([]span, error) {
-	page, err := s.page(ctx, pageQuery{prefix: prefix, directories: true})
+	page, err := s.page(ctx, pageQuery{prefix: prefix, directories: true, size: glance})
+	if err == nil && page.next != "" && len(page.directories) > 0 {
+		page, err = s.page(ctx, pageQuery{prefix: prefix, directories: true})
+	}
 	if err != nil || page.next != "" || len(page.directories) == 0 {
 		return nil, err
 	}

@@ -28,6 +28,10 @@ import (
 const (
 	// segmentWorkers is how many segments are decoded at once; each takes some 20 MiB.
 	segmentWorkers = 4
+	// requestsAhead is how many segments of at most aheadMax bytes are requested before they are decoded. Their
+	// bytes wait in the connections.
+	requestsAhead = 128
+	aheadMax      = 64 << 10
 	// segmentProofsMax bounds the proofs that are kept of one segment.
 	segmentProofsMax = 256
 )
@@ -101,10 +105,14 @@ func (o *Options) readBatch(ctx context.Context, segs []object.Segment, done *at
 ) {
 	reads := make([]segmentRead, len(segs))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(segmentWorkers)
+	g.SetLimit(requestsAhead)
+	decoders, large := make(slots, segmentWorkers), make(slots, segmentWorkers)
 	for i, s := range segs {
 		g.Go(func() (err error) {
-			reads[i], err = o.readSegment(gctx, s)
+			if s.Size > aheadMax {
+				defer large.occupy()()
+			}
+			reads[i], err = o.readSegment(gctx, s, decoders)
 			o.Progress.Report("changes", done.Add(s.Size), total)
 			return err
 		})
@@ -112,14 +120,22 @@ func (o *Options) readBatch(ctx context.Context, segs []object.Segment, done *at
 	return reads, g.Wait()
 }
 
+// slots bound how many goroutines do something at once.
+type slots chan struct{}
+
+func (s slots) occupy() (release func()) {
+	s <- struct{}{}
+	return func() { <-s }
+}
+
 // readSegment reads one segment as thoroughly as possible. Its error is about the connection to it.
-func (o *Options) readSegment(ctx context.Context, s object.Segment) (segmentRead, error) {
+func (o *Options) readSegment(ctx context.Context, s object.Segment, decoders slots) (segmentRead, error) {
 	out := segmentRead{blind: s.Encrypted && len(o.Identities) == 0}
 	var err error
 	if out.blind {
 		err = o.checkStored(ctx, s)
 	} else {
-		out.proofs, err = CheckSegment(ctx, o.Repo, s, o.Identities)
+		out.proofs, err = decodeSegment(ctx, o.Repo, s, o.Identities, decoders)
 	}
 	var none *age.NoIdentityMatchError
 	switch problem, about := damage.Of(ctx, err); {
@@ -164,7 +180,9 @@ func HashSegment(ctx context.Context, r *repo.Repo, s object.Segment, w io.Write
 	if err = errors.Join(err, body.Close()); err != nil {
 		return sum, fmt.Errorf("read segment %s: %w", s.Key, err)
 	}
-	h.Sum(sum[:0])
+	if h.Sum(sum[:0]); s.Proof != "" && n == s.Size {
+		return sum, nil // SegmentData has compared the hash in the name
+	}
 	switch info, err := r.Store().Head(ctx, s.Key); {
 	case n != s.Size:
 		return sum, damage.Errorf("segment %s has %d bytes, but %d in the listing", s.Key, n, s.Size)
@@ -189,9 +207,20 @@ func (h *head) Write(p []byte) (int, error) {
 func CheckSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age.Identity) (
 	proofs []changes.Proof, err error,
 ) {
-	seg, err := changes.OpenSegment(ctx, r, s, ids)
+	return decodeSegment(ctx, r, s, ids, make(slots, 1))
+}
+
+func decodeSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age.Identity, decoders slots) (
+	proofs []changes.Proof, err error,
+) {
+	body, err := r.SegmentData(ctx, s)
 	if err != nil {
 		return nil, err
+	}
+	defer decoders.occupy()()
+	seg, err := changes.NewSegment(body, s, ids)
+	if err != nil {
+		return nil, fmt.Errorf("open segment %s: %w", s.Key, errors.Join(err, body.Close()))
 	}
 	defer func() { err = errors.Join(err, seg.Close()) }()
 	for {

@@ -226,6 +226,8 @@ func (o *Options) choose(ctx context.Context) (*repo.Catalog, []repo.Entry, erro
 	if err != nil {
 		return nil, nil, err
 	}
+	// Other commands then see a deleted segment too. Not every role can write the summary.
+	_ = repo.RenewSummary(ctx, o.Repo, all)
 	catalog, damaged, err := point.UsableCatalog(ctx, o.Repo, all, ids)
 	if err != nil {
 		return nil, nil, err

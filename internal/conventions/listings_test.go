@@ -10,8 +10,8 @@ import (
 // So no other test notices a command that stops folding. See docs/reference/change-log.md.
 func TestPlainListings(t *testing.T) {
 	fallbacks := []string{
-		"backup/point.searchCatalog", "backup/repo.BackupCatalog", "backup/repo.FoldedCatalog",
-		"backup/repo.below",
+		"backup/point.searchCatalog", "backup/repo.BackupCatalog", "backup/repo.below",
+		"backup/repo.settleFolds",
 	}
 	var callers []string
 	for p, files := range parseAll(t, false) {

@@ -100,7 +100,7 @@ func (f *follower) askStore(ctx context.Context, c *repo.Catalog) (t object.Time
 // timelines would end the existing log. It refuses a cluster that does not belong here.
 func (f *follower) trustedCatalog(ctx context.Context, id object.ClusterID,
 ) (*repo.Catalog, *lineage.History, error) {
-	c, err := f.o.Repo.FoldedCatalog(ctx)
+	c, err := repo.RecentCatalog(ctx, f.o.Repo, object.RevisionMax)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -30,7 +30,7 @@ func Count(segs ...object.Segment) (n int) {
 		if s.Fold == nil {
 			n++
 		} else {
-			n += len(s.Fold.Prints)
+			n += len(s.Fold.Prints) + s.Fold.Summarized
 		}
 	}
 	return n
@@ -86,12 +86,33 @@ func follows(a, b object.Segment) bool {
 		a.Encrypted == b.Encrypted && sameSigner && a.Copied == b.Copied && b.Time().Equal(b.ID.Time())
 }
 
+// Key returns the key of a fold in the directory of a segment's key. It sorts like its members.
+func Key(beside string, first, last object.Revision) string {
+	return fmt.Sprintf("%s/%s..%s", path.Dir(beside), first.Hex(), last.Hex())
+}
+
+// Overlapped returns whether one of the sorted segments shares a revision with another of them.
+func Overlapped(sorted []object.Segment) func(object.Segment) bool {
+	found := map[string]bool{}
+	var furthest object.Segment
+	for _, s := range sorted {
+		same := s.Timeline == furthest.Timeline
+		if same && s.First <= furthest.Last {
+			found[s.Key], found[furthest.Key] = true, true
+		}
+		if !same || s.Last > furthest.Last {
+			furthest = s
+		}
+	}
+	return func(s object.Segment) bool { return found[s.Key] }
+}
+
 // foldInner returns the fold of all segments but the first and the last.
 func foldInner(segs []object.Segment) object.Segment {
 	members := segs[1 : len(segs)-1]
 	s := members[len(members)-1]
 	s.First, s.Size, s.Proof = members[0].First, 0, ""
-	s.Key = fmt.Sprintf("%s/%s..%s", path.Dir(s.Key), s.First.Hex(), s.Last.Hex())
+	s.Key = Key(s.Key, s.First, s.Last)
 	s.Fold = &object.Fold{
 		FirstID: members[0].ID, After: segs[0].Key, Before: segs[len(segs)-1].Key,
 		Prints: make([]uint32, len(members)), Sum: sumNames(members),
@@ -108,7 +129,10 @@ func foldInner(segs []object.Segment) object.Segment {
 
 // AppendMember appends a segment of a later listing to the members of the fold s, if it is the next one.
 func AppendMember(s object.Segment, members []object.Segment, listed object.Segment) []object.Segment {
-	if n := len(members); n == len(s.Fold.Prints) || fingerprint(listed) != s.Fold.Prints[n] {
+	if len(members) < s.Fold.Summarized && listed.Key > s.Fold.After {
+		return append(members, listed) // a summary vouches for no signature
+	}
+	if n := len(members); n >= len(s.Fold.Prints) || fingerprint(listed) != s.Fold.Prints[n] {
 		return members
 	}
 	listed.Judged = s.Judged

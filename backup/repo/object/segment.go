@@ -42,6 +42,8 @@ type Fold struct {
 	// Prints tell each member from whatever is put beside it later, and Sum proves the choice.
 	Prints []uint32
 	Sum    [sha256.Size]byte
+	// Summarized is the number of members if the fold is from a summary. It has no Prints then.
+	Summarized int
 }
 
 // Holds reports whether the segment has a revision.

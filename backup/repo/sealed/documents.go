@@ -4,6 +4,7 @@ package sealed
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -26,6 +27,12 @@ type Documents struct {
 	mu       sync.Mutex
 	ignored  []Ignored
 	withheld map[string]error // by key; see Withheld
+	origin   *Documents       // keeps the ignored objects; see Through
+}
+
+// Through returns the same documents, read and written through a wrapper of their store.
+func (d *Documents) Through(st store.Store) *Documents {
+	return &Documents{Store: st, Cluster: d.Cluster, Trust: d.Trust, origin: cmp.Or(d.origin, d)}
 }
 
 // withheld is the error for a document that the store has and does not return. It matches ErrDamaged, because

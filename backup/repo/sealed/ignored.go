@@ -1,6 +1,7 @@
 package sealed
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -19,6 +20,7 @@ const ignoredMax = 100
 
 // Ignored returns the ignored objects, each once.
 func (d *Documents) Ignored() []Ignored {
+	d = cmp.Or(d.origin, d)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.ignored)
@@ -26,6 +28,7 @@ func (d *Documents) Ignored() []Ignored {
 
 // Ignore records an object that a reader ignores because of its signature.
 func (d *Documents) Ignore(key string, v trust.Verdict) {
+	d = cmp.Or(d.origin, d)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	known := slices.ContainsFunc(d.ignored, func(i Ignored) bool { return i.Key == key })

@@ -36,7 +36,11 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 	}
 	r, err := k.Repo(ctx)
 	if err == nil && c == nil {
-		c, err = r.FoldedCatalog(ctx)
+		var v *repo.View
+		if v, err = repo.OpenView(ctx, r, searched); err == nil {
+			defer v.Close()
+			r, c = v.Repo, v.Catalog
+		}
 	}
 	var f *Facts
 	if err == nil {

@@ -31,7 +31,7 @@ func (r reader) readSnapshots(ctx context.Context) (err error) {
 			if l == nil {
 				last = searched
 			}
-			o := backup.ListOptions{Repo: r.repo, Last: last, Catalog: r.catalog}
+			o := backup.ListOptions{Repo: r.repo, Last: last, Catalog: r.catalog, Approximate: true}
 			if r.Listing, err = backup.List(ctx, o); err != nil {
 				return err
 			}

@@ -136,9 +136,11 @@ func (c recording) runOnce(loop context.Context) error {
 		c.pulse.beat(c.id("changes"))
 		s := c.changes.status()
 		c.markBegun(s.State)
-		if s.State != record.Recording && time.Since(marked) >= paceOf(c.cfg.Changes).mark {
+		last, read := c.changes.lastMark() // observe reads it too
+		due := min(time.Since(marked), time.Since(read)) >= paceOf(c.cfg.Changes).mark
+		if s.State != record.Recording && due {
 			marked = time.Now()
-			c.readMark(loop, to)
+			c.readMark(loop, to, last)
 		}
 	}
 }

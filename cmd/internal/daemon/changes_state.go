@@ -32,7 +32,8 @@ type changesState struct {
 	demanded map[record.SignalKind]uint64
 	lag      lagCount
 	mark     *marks.Recorded // as it was last read
-	broken   string          // why the end of the log cannot be restored
+	markRead time.Time
+	broken   string // why the end of the log cannot be restored
 }
 
 func newChangesState() *changesState {
@@ -134,7 +135,17 @@ func (c *changesState) proveAfter(id object.SnapshotID) {
 func (c *changesState) setMark(m marks.Recorded) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mark = &m
+	c.mark, c.markRead = &m, time.Now()
+}
+
+// lastMark returns the mark, and when it was read; both are zero if there is none.
+func (c *changesState) lastMark() (m marks.Recorded, read time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mark != nil {
+		m = *c.mark
+	}
+	return m, c.markRead
 }
 
 // setCatalog checks the recorded timeline against a listing of the repository.

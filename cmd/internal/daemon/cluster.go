@@ -55,8 +55,9 @@ type cluster struct {
 	state *clusterState
 	pulse *pulse
 
-	repo repository    // set by connect
-	wake chan struct{} // makes observe read the repository now
+	repo     repository // set by connect
+	observer repo.Observer
+	wake     chan struct{} // makes observe read the repository now
 
 	changes *changesState // nil if this daemon records no changes
 	begun   chan struct{} // closed when the recorder knows whether it needs a snapshot
@@ -264,13 +265,13 @@ func (c *cluster) open(loop context.Context) error {
 		}
 	}
 	c.repo = repository{r.Trusting(c.trust), c.log}
-	c.applySigners(ctx)
+	c.applySigners(ctx, r)
 	return nil
 }
 
 // applySigners pins the keys that operators have allowed since.
-func (c *cluster) applySigners(ctx context.Context) {
-	warning, err := c.repo.Signers().Apply(ctx)
+func (c *cluster) applySigners(ctx context.Context, in *repo.Repo) {
+	warning, err := in.Signers().Apply(ctx)
 	if err != nil {
 		warning = err.Error()
 	}

@@ -98,8 +98,8 @@ func TestFailingJobIsShared(t *testing.T) {
 	}
 	bad, good := daemon("m1"), daemon("m2")
 	seen := func(c *cluster) []health.Finding {
-		bad.shareJobs(t.Context())
-		c.shareJobs(t.Context())
+		bad.shareJobs(t.Context(), bad.repo.Repo)
+		c.shareJobs(t.Context(), c.repo.Repo)
 		return health.Judge(health.Input{Now: time.Now(), Jobs: c.failingJobs(time.Now())})
 	}
 	good.state.job("snapshot").succeed(time.Second)

@@ -227,6 +227,7 @@ func (c *cluster) verify(ctx context.Context, boot verify.Boot) error {
 		policy := c.cfg.Policy()
 		o.Kept = &policy
 	}
+	defer c.observer.Recheck() // the findings must show what the verification has seen
 	rep, err := verify.Run(ctx, o)
 	if err != nil {
 		return err

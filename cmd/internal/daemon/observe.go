@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/host"
@@ -15,10 +16,7 @@ import (
 // observe reads the repository regularly and after every attempt, until loop ends. So metrics survive a
 // restart and are the same on every master.
 func (c *cluster) observe(loop context.Context) {
-	every := min(max(c.maxAge/8, beatEvery), 5*time.Minute)
-	if c.maxAge == 0 {
-		every = 5 * time.Minute
-	}
+	every := c.observeEvery()
 	findings := &publisher{cluster: c}
 	for due := time.Now(); loop.Err() == nil; {
 		c.pulse.beat(c.id("store"))
@@ -27,14 +25,15 @@ func (c *cluster) observe(loop context.Context) {
 			_, err := c.observeOnce(loop)
 			if err != nil && loop.Err() == nil {
 				c.storeFailed(err)
+				c.shareJobs(loop, c.repo.Repo)
+				c.readPause(loop, pauseLimit)
 			}
-			c.shareJobs(loop)
-			c.readPause(loop, pauseLimit)
 			due = time.Now().Add(every)
 			// The recorder fixes the log soon, and a short outage must not last long enough to be announced.
 			if err != nil {
 				due = time.Now().Add(min(every, observeBroken))
 			} else if c.state.awaitsSnapshot() { // a long log has many signatures to check
+				c.observer.Recheck()
 				due = time.Now().Add(min(every, max(observeBroken, 4*time.Since(began))))
 			}
 		}
@@ -51,6 +50,31 @@ func (c *cluster) observe(loop context.Context) {
 	}
 }
 
+func (c *cluster) observeEvery() time.Duration {
+	if c.maxAge == 0 {
+		return 5 * time.Minute
+	}
+	return min(max(c.maxAge/8, beatEvery), 5*time.Minute)
+}
+
+// recheckRounds is after how many rounds the segments since the newest snapshot are listed again.
+const recheckRounds = 12
+
+// viewStore lists what is new in the store, under the newest list of allowed signers.
+func (c *cluster) viewStore(ctx context.Context) (*repo.View, error) {
+	maxAge, pins := recheckRounds*c.observeEvery(), c.repo.Trust().Pins()
+	v, err := c.observer.View(ctx, c.repo.Repo, maxAge)
+	if err != nil {
+		c.applySigners(ctx, c.repo.Repo) // a flood of objects must not hold back a revocation
+		return nil, err
+	}
+	if c.applySigners(ctx, v.Repo); slices.Equal(pins, c.repo.Trust().Pins()) {
+		return v, nil
+	}
+	c.observer.Recheck()
+	return c.observer.View(ctx, c.repo.Repo, maxAge)
+}
+
 // observeBroken is the interval while the store cannot be read or the change log's end cannot be restored.
 const observeBroken = 15 * time.Second
 
@@ -62,22 +86,27 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	ctx, cancel := repo.WithListTimeout(loop, observeLimit)
 	defer cancel()
 	defer c.pulse.beatDuring(ctx, c.id("store"))()
-	c.applySigners(ctx)
 	began := time.Now()
-	catalog, err := c.repo.FoldedCatalog(ctx)
+	v, err := c.viewStore(ctx)
 	if err != nil {
 		return nil, err
 	}
+	defer v.Close()
+	catalog := v.Catalog
 	if c.changes != nil {
 		c.removeMetDemands(ctx, catalog)
-		c.readMark(ctx, c.repo.Repo)
+		c.readMark(ctx, v.Repo, marks.Recorded{})
 		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
 	}
 	k := &checkup.Checkup{Config: c.shown.config, Cluster: c.cfg, Machine: host.Detect("/")}
-	f, err := k.Read(ctx, c.repo.Repo, catalog, nil)
+	f, err := k.Read(ctx, v.Repo, catalog, nil)
 	if err != nil {
 		return nil, err
 	}
+	c.readPauseIn(ctx, v.Repo)
+	c.shown.noteListing(ctx, v.Repo)
+	c.shareJobs(ctx, v.Repo)
+	v.Close() // a break in history is decided by the store's present state
 	c.compareLive(ctx, f)
 	f.Backup.VerifiedMaxAge = cmp.Or(c.verifiedMaxAge, f.Backup.VerifiedMaxAge)
 	f.Listing.Backups = slices.DeleteFunc(f.Listing.Backups,
@@ -92,7 +121,6 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	if c.state.storeAnswered(h) {
 		c.log.Info("store reachable", "backups", h.backups)
 	}
-	c.shown.noteListing()
 	c.demandSigned(catalog, h.newest)
 	if c.changes != nil && h.newest != nil {
 		c.changes.proveAfter(h.newest.ID) // the change log must lead to this snapshot
@@ -101,10 +129,18 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	return catalog, nil
 }
 
-// readMark reads how far the change log is, whichever daemon records it.
-func (c *cluster) readMark(ctx context.Context, in *repo.Repo) {
+// readMark reads how far the change log is, whichever daemon records it. While the last mark advances, it
+// looks for no other timeline.
+func (c *cluster) readMark(ctx context.Context, in *repo.Repo, last marks.Recorded) {
 	ctx, cancel := context.WithTimeout(ctx, observeLimit)
 	defer cancel()
+	if !last.Time.IsZero() {
+		mark, ok, _ := in.Marks().Recorded(ctx, last.Timeline)
+		if ok && mark.Ended == "" && mark.Time.After(last.Time) {
+			c.changes.setMark(mark)
+			return
+		}
+	}
 	mark, ok, err := in.Marks().LatestRecorded(ctx)
 	switch {
 	case err != nil:

@@ -40,8 +40,8 @@ func (s *pageState) noteView() {
 type pageReader struct {
 	c      *cluster
 	config *config.Config
-	listed chan struct{} // full if the store was listed since the last round
-	ended  string        // ID of the newest plan, if that is finished
+	listed chan string // has the newest plan's ID if the store was listed since the last round
+	ended  string      // ID of the newest plan, if that is finished
 }
 
 type datedCatalog struct {
@@ -50,12 +50,13 @@ type datedCatalog struct {
 }
 
 func newPageReader(c *cluster, cfg *config.Config) *pageReader {
-	return &pageReader{c: c, config: cfg, listed: make(chan struct{}, 1)}
+	return &pageReader{c: c, config: cfg, listed: make(chan string, 1)}
 }
 
-func (r *pageReader) noteListing() {
+func (r *pageReader) noteListing(ctx context.Context, in *repo.Repo) {
+	id, _ := plan.Newest(ctx, in.Plans(plan.DocumentKind)) // a viewer's request reads it again
 	select {
-	case r.listed <- struct{}{}:
+	case r.listed <- id:
 	default:
 	}
 }
@@ -67,8 +68,8 @@ func (r *pageReader) run(loop context.Context) {
 		select {
 		case <-loop.Done():
 			return
-		case <-r.listed:
-			if listed = time.Now(); listed.Sub(read) < pageRest {
+		case id := <-r.listed:
+			if listed = time.Now(); listed.Sub(read) < pageRest || id == r.ended {
 				continue
 			}
 		case <-r.c.state.shown.viewed:

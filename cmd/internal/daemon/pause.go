@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 )
 
@@ -58,7 +59,11 @@ func (s *pauseState) collect(to sink) {
 func (c *cluster) readPause(ctx context.Context, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	switch p, err := c.repo.Marks().Pause(ctx); {
+	return c.readPauseIn(ctx, c.repo.Repo)
+}
+
+func (c *cluster) readPauseIn(ctx context.Context, in *repo.Repo) bool {
+	switch p, err := in.Marks().Pause(ctx); {
 	case err != nil:
 		c.log.Debug("pause not readable", "error", err)
 	case !c.state.pause.update(p, time.Now()):

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/status"
 )
@@ -13,10 +14,10 @@ import (
 const shareAgain = 6 * time.Hour
 
 // shareJobs exchanges with the other masters which jobs fail, for display only.
-func (c *cluster) shareJobs(loop context.Context) {
+func (c *cluster) shareJobs(loop context.Context, in *repo.Repo) {
 	ctx, cancel := context.WithTimeout(loop, observeLimit)
 	defer cancel()
-	all, err := c.repo.Marks().Daemons(ctx)
+	all, err := in.Marks().Daemons(ctx)
 	if err != nil {
 		c.log.Debug("jobs of other daemons unknown", "error", err)
 		return

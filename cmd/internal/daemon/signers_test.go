@@ -51,7 +51,7 @@ func TestListOfSigners(t *testing.T) {
 
 	var log bytes.Buffer
 	c := &cluster{repo: repository{Repo: as(own)}, log: slog.New(slog.NewTextHandler(&log, nil))}
-	c.applySigners(t.Context())
+	c.applySigners(t.Context(), c.repo.Repo)
 	if _, ok, err := c.repo.Marks().Recorded(t.Context(), line); !ok || err != nil {
 		t.Fatalf("before any decision, every mark counts: %t, %v", ok, err)
 	}
@@ -61,7 +61,7 @@ func TestListOfSigners(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.applySigners(t.Context())
+	c.applySigners(t.Context(), c.repo.Repo)
 	for range 2 {
 		if _, ok, err := c.repo.Marks().Recorded(t.Context(), line); ok || err != nil {
 			t.Errorf("an unknown host's mark after the decision: %t, %v", ok, err)

@@ -25,10 +25,12 @@ type judgement struct {
 func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int) (
 	_ *backup.Listing, j judgement, _ error,
 ) {
-	c, err := r.FoldedCatalog(ctx)
+	v, err := repo.OpenView(ctx, r, last)
 	if err != nil {
 		return nil, j, err
 	}
+	defer v.Close()
+	r, c := v.Repo, v.Catalog
 	l, err := backup.List(ctx, backup.ListOptions{Repo: r, Last: last, Catalog: c})
 	if err != nil || len(l.Backups) == 0 { // the command's error says that
 		return l, j, err
