@@ -22,7 +22,6 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
-	"etcd-steward/integration/forge"
 	"etcd-steward/internal/backup/summary"
 )
 
@@ -56,13 +55,13 @@ func (l *longLog) linkedCopy(t *testing.T) *longLog {
 }
 
 func (l *longLog) recent(t *testing.T) *repo.Catalog {
-	return forge.Must(repo.RecentCatalog(t.Context(), l.repo, object.RevisionMax))
+	return must(repo.RecentCatalog(t.Context(), l.repo, object.RevisionMax))
 }
 
 // listed returns what `backup list` shows of a catalog.
 func (l *longLog) listed(t *testing.T, c *repo.Catalog) string {
-	got := forge.Must(List(t.Context(), ListOptions{Repo: l.repo, Catalog: c}))
-	return string(forge.Must(json.MarshalIndent(got, "", " ")))
+	got := must(List(t.Context(), ListOptions{Repo: l.repo, Catalog: c}))
+	return string(must(json.MarshalIndent(got, "", " ")))
 }
 
 func (l *longLog) forgeSummary(t *testing.T, change func(*summary.Summary)) {
@@ -125,7 +124,7 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			l := l.linkedCopy(t)
 			c.change(t, l)
-			plain, recent, got := forge.Must(l.repo.Catalog(t.Context())), l.recent(t), exact
+			plain, recent, got := must(l.repo.Catalog(t.Context())), l.recent(t), exact
 			if l.listed(t, plain) != l.listed(t, recent) {
 				got = misleadsList
 			} else if recent.Summarized(l.segments[0].Timeline) == 0 {
@@ -150,9 +149,9 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 // testVerifyPastSummary: a prune and a verification see a deletion that the summary hides, and then all do.
 func (l *longLog) testVerifyPastSummary(t *testing.T) {
 	o := verify.Options{Repo: l.repo, IDs: []object.SnapshotID{point.Newest}, Scratch: t.TempDir(), Host: "h"}
-	forge.Must(verify.Run(t.Context(), o))
+	must(verify.Run(t.Context(), o))
 	l.removeSegments(t, l.segments[220])
-	res, decided := forge.Must(Prune(t.Context(), PruneOptions{
+	res, decided := must(Prune(t.Context(), PruneOptions{
 		Repo: l.repo, DryRun: true, AllowUnverified: "a test", AllowLarge: true, Policy: retention.Policy{Last: 2},
 	})), 0
 	for _, f := range res.Segments {
@@ -161,7 +160,7 @@ func (l *longLog) testVerifyPastSummary(t *testing.T) {
 	if believed := fold.Count(l.recent(t).Segments...); believed != 600 || decided != 599 {
 		t.Errorf("%d segments by the summary and %d for a prune, want 600 and 599", believed, decided)
 	}
-	if got := fmt.Sprint(forge.Must(verify.Run(t.Context(), o)).Problems()); !strings.Contains(got, "442 to 443 are in no segment") {
+	if got := fmt.Sprint(must(verify.Run(t.Context(), o)).Problems()); !strings.Contains(got, "442 to 443 are in no segment") {
 		t.Errorf("problems: %s", got)
 	}
 	if d := cmp.Diff(l.listed(t, l.folded(t)), l.listed(t, l.recent(t))); d != "" {
@@ -174,7 +173,7 @@ func (l *longLog) testObserver(t *testing.T) {
 	var o repo.Observer
 	expect := func(what string, maxAge time.Duration, want int) {
 		t.Helper()
-		if got := fold.Count(forge.Must(o.View(t.Context(), l.repo, maxAge)).Catalog.Segments...); got != want {
+		if got := fold.Count(must(o.View(t.Context(), l.repo, maxAge)).Catalog.Segments...); got != want {
 			t.Errorf("%s: %d segments, want %d", what, got, want)
 		}
 	}
@@ -223,8 +222,8 @@ func TestPruneLeavesLockedFolds(t *testing.T) {
 	t.Parallel()
 	l := newLongLog(t, 479, 500)
 	st := &lockedLog{Store: l.st, from: "main/" + l.segments[70].Key}
-	res := forge.Must(Prune(t.Context(), PruneOptions{
-		Repo: forge.Must(repo.Open(t.Context(), st, "main")), Host: "h", AllowUnverified: "a test",
+	res := must(Prune(t.Context(), PruneOptions{
+		Repo: must(repo.Open(t.Context(), st, "main")), Host: "h", AllowUnverified: "a test",
 		Now:    func() time.Time { return l.timeOf(longLogLast + 10) },
 		Policy: retention.Policy{Last: 1, AnyMoment: 80 * longLogStep},
 	}))
@@ -232,4 +231,11 @@ func TestPruneLeavesLockedFolds(t *testing.T) {
 	if res.SegmentsLocked != 239-70 || res.SegmentsLockedUntil.IsZero() || st.probes.Load() > 30 {
 		t.Errorf("%d segments locked until %v, %d probes", res.SegmentsLocked, res.SegmentsLockedUntil, st.probes.Load())
 	}
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
 }

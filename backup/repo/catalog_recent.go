@@ -126,7 +126,7 @@ func judgeRuns(ctx context.Context, r *Repo, runs summary.Runs) (out summary.Run
 			}
 			named.Judged, named.Modified = nil, s.Modified
 			v := r.JudgeSegment(named)
-			if !checked && v.State == trust.Trusted {
+			if !checked && r.Trust().Decided() {
 				v = trust.Verdict{State: trust.Unknown}
 			}
 			run[i].Judged = &v

@@ -24,6 +24,7 @@ var computedKinds = map[string]string{
 // unreleased are the formats that the golden repository of the next release must add.
 var unreleased = []string{
 	"accepted/1", "imported/1", "origin/1", "restored/1", "sample/1", "signers/2", "stray/1", "retention/1",
+	"summary/1",
 }
 
 // notInRepository has the files whose calls of Seal add no format to a repository.

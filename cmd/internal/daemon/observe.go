@@ -25,6 +25,8 @@ func (c *cluster) observe(loop context.Context) {
 			_, err := c.observeOnce(loop)
 			if err != nil && loop.Err() == nil {
 				c.storeFailed(err)
+				c.applyFirst(loop, c.repo.Repo) // a flood of objects must not hold back a revocation
+				c.pulse.beat(c.id("store"))
 				c.shareJobs(loop, c.repo.Repo)
 				c.readPause(loop, pauseLimit)
 			}
@@ -65,7 +67,6 @@ func (c *cluster) viewStore(ctx context.Context) (*repo.View, error) {
 	maxAge, pins := recheckRounds*c.observeEvery(), c.repo.Trust().Pins()
 	v, err := c.observer.View(ctx, c.repo.Repo, maxAge)
 	if err != nil {
-		c.applySigners(ctx, c.repo.Repo) // a flood of objects must not hold back a revocation
 		return nil, err
 	}
 	if c.applySigners(ctx, v.Repo); slices.Equal(pins, c.repo.Trust().Pins()) {
