@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/lab"
 	"etcd-steward/internal/backup/summary"
 )
 
@@ -73,6 +74,7 @@ func (l *longLog) forgeSummary(t *testing.T, change func(*summary.Summary)) {
 }
 
 func TestSummary(t *testing.T) {
+	lab.System(t)
 	t.Parallel()
 	l := newSummarizedLog(t)
 	t.Run("wrong", l.testWrongSummaries)

@@ -11,6 +11,9 @@ import (
 	"etcd-steward/backup/repo/object"
 )
 
+// manifestReaders lets the backups of the default retention be read at once.
+const manifestReaders = 64
+
 // readManifests reads the manifests of the timelines in question: only they tell how far back each snapshot
 // reaches. An unreadable one is set aside; an unreachable store is an error.
 func (l *locator) readManifests(ctx context.Context) error {
@@ -18,7 +21,8 @@ func (l *locator) readManifests(ctx context.Context) error {
 	l.manifests, l.bad = map[object.SnapshotID]*manifest.Manifest{}, map[object.SnapshotID]error{}
 	untrusted := refusals{repo: l.repo}
 	var mu sync.Mutex
-	err := Each(ctx, l.catalog.Backups(), func(ctx context.Context, _ int, e repo.Entry) error {
+	backups := l.catalog.Backups()
+	err := eachAtOnce(ctx, manifestReaders, backups, func(ctx context.Context, _ int, e repo.Entry) error {
 		if only != (object.Timeline{}) && e.Timeline != only {
 			return nil
 		}

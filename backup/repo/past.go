@@ -48,8 +48,11 @@ func ReadPast(ctx context.Context, r *Repo, c *Catalog, id object.ClusterID) (*P
 	return out, err
 }
 
-// readers is how many manifests are read at once.
-const readers = 16
+// readers is how many manifests are read at once, and searchGrowth the factor by which a search widens.
+const (
+	readers      = 64
+	searchGrowth = 16
+)
 
 // FirstThatCounts returns the index and the manifest of the first entry that counts according to the pinned
 // keys; -1 if there is none. The manifest is nil if it cannot be read. If readable is set, such an entry does
@@ -57,7 +60,7 @@ const readers = 16
 func FirstThatCounts(ctx context.Context, r *Repo, entries []Entry, readable bool) (int, *manifest.Manifest,
 	error,
 ) {
-	for from, n := 0, 1; from < len(entries); from, n = from+n, n*readers {
+	for from, n := 0, 1; from < len(entries); from, n = from+n, n*searchGrowth {
 		ms, counts, err := weigh(ctx, r, entries[from:min(from+n, len(entries))])
 		if err != nil {
 			return -1, nil, err

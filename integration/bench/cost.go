@@ -43,8 +43,6 @@ type meteredSite struct {
 func (b *bench) storeCost() {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	young, old := b.startMetered(keptSegments), b.startMetered(10*keptSegments)
-	young.measureCommands(b)
-	old.measureCommands(b)
 	young.measureCommand(b, "backup verify", "--identity", young.identity)
 	// Whole rounds of the daemons' observation, and less than the hour after which they list more.
 	window := time.Duration(min(b.rounds, 11)) * 5 * time.Minute
@@ -77,7 +75,7 @@ func (b *bench) storeCost() {
 	}
 }
 
-// startMetered starts etcd, and fills a store with its newest snapshot and a generated past.
+// startMetered fills a store with a snapshot of etcd and a generated past, and measures the commands.
 func (b *bench) startMetered(segments int) *meteredSite {
 	s := &meteredSite{rig: rig{dir: b.TempDir()}, commands: map[string]meter.Cost{}}
 	s.etcd = lab.StartEtcd(b, lab.EtcdOptions{Version: "3.6", UnsafeNoFsync: true})
@@ -109,12 +107,17 @@ clusters: [{name: main, endpoints: [%q], verify: {schedule: never}, prune: {sche
 	h.Names(2, unread)
 	h.Segments(unread+1, last)
 	for i := range object.Revision(keptSnapshots - 1) {
-		h.Snapshot(1 + i*snapshot.Revision/keptSnapshots)
+		h.Snapshot(2 + i*snapshot.Revision/keptSnapshots)
 	}
-	h.Mark(last)
 	// As a daemon or a verification leaves it.
 	if err := repo.RenewSummary(b.Context(), r, forge.Must(r.FoldedCatalog(b.Context()))); err != nil {
 		b.Fatalf("store the summary: %v", err)
+	}
+	h.Began = h.Began.Add(time.Since(h.TimeOf(last))) // or the recorder would seem to lag
+	h.Mark(last)
+	s.measureCommands(b)
+	for info := range r.Store().List(b.Context(), "successors/", "") { // the restored cluster never runs
+		_ = r.Store().Delete(b.Context(), info.Key)
 	}
 	return s
 }
@@ -143,11 +146,14 @@ func (s *meteredSite) measureCommands(b *bench) {
 }
 
 func (s *meteredSite) measureCommand(b *bench, name string, args ...string) {
-	var took float64
-	s.commands[name] = s.meter.Measure(func() {
-		took, _ = b.took(s.program("steward", s.dir, append(strings.Fields(name), args...)...))
-	})
-	fmt.Fprintf(os.Stderr, "bench: %s: %v, %.1f s\n", name, s.commands[name], took)
+	var out []byte
+	var err error
+	cmd, began := s.program("steward", s.dir, append(strings.Fields(name), args...)...), time.Now()
+	s.commands[name] = s.meter.Measure(func() { out, err = cmd.CombinedOutput() })
+	if err != nil {
+		b.Fatalf("%s: %v: %s", name, err, out)
+	}
+	fmt.Fprintf(os.Stderr, "bench: %s: %v, %v\n", name, s.commands[name], time.Since(began))
 }
 
 func (s *meteredSite) startDaemons(b *bench) (stop func()) {

@@ -99,6 +99,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"live", b.live},
 		{"oversize", b.oversize},
 		{"list", b.lists},
+		{"cost", b.storeCost},
 		{"garbage", b.garbage},
 		{"fleet", func() { b.fleets(clusters) }},
 		{"health", b.health},

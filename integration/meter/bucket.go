@@ -49,6 +49,8 @@ func (b *Bucket) serve(w http.ResponseWriter, r *http.Request) (replaced bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_, key, _ := strings.Cut(r.URL.Path[1:], "/")
+	w.Header().Set("Content-Type", "application/xml")
+	w.Header().Set("X-Amz-Request-Id", "meter")
 	o, exists := b.objects[key]
 	switch match := r.Header.Get("If-Match"); {
 	case r.URL.Query().Has("list-type"):

@@ -128,3 +128,8 @@ func (d backdoor) Put(_ context.Context, key string, src store.Source, _ store.P
 func (backdoor) Head(_ context.Context, key string) (store.Info, error) {
 	return store.Info{}, &store.Error{Op: "head", Key: key, Kind: store.NotFound, Err: io.EOF}
 }
+
+func (d backdoor) Get(ctx context.Context, key string, _, _ int64) (io.ReadCloser, error) {
+	_, err := d.Head(ctx, key)
+	return nil, err
+}

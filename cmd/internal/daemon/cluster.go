@@ -260,8 +260,9 @@ func (c *cluster) open(loop context.Context) error {
 		c.log.Warn("store capabilities unknown", "store", st.String(), "error", err, "hint", hintOf(err))
 	} else {
 		c.log.Info("store", "capabilities", caps.String())
-		if caps.Exclusive == store.No || caps.CompareAndSwap == store.No {
-			c.log.Warn("store ignores conditional writes: several daemons may take the same backup")
+		if caps.Unconditional() {
+			c.log.Warn("store has no conditional writes: work may be done twice, and only prune.host prunes",
+				"hint", "see docs/backup/stores.md")
 		}
 	}
 	c.repo = repository{r.Trusting(c.trust), c.log}

@@ -31,8 +31,6 @@ type job struct {
 	// demands request work outside the schedule; met reports whether they are met. Both can be nil.
 	demands *demands
 	met     func(ctx context.Context, tick time.Time) (bool, error)
-	// frees is set for work that frees space: it runs even if the store is too full for a lease.
-	frees bool
 	// run returns errNotAllowed if the credentials do not allow the work.
 	run func(ctx context.Context) error
 }

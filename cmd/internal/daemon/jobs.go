@@ -60,7 +60,7 @@ func (c *cluster) jobs() []job {
 		},
 		{
 			name: "prune", schedule: at.Prune, retries: otherRetries, limit: pruneLimit,
-			run: c.withBackups(c.prune), frees: true,
+			run: c.withBackups(c.prune),
 		},
 		{
 			name: check, schedule: at.Verify, retries: otherRetries, limit: verifyLimit,
