@@ -174,8 +174,10 @@ func settledRuns(ctx context.Context, r *Repo, c *Catalog) (summary.Runs, error)
 		}
 	}
 	settled := func(s object.Segment) bool { return s.Last < newest[s.Timeline] }
-	segs, err := TryUnfold(ctx, r, c.Segments,
-		func(s object.Segment) bool { return s.Holds(newest[s.Timeline]) })
+	segs, err := TryUnfold(ctx, r, c.Segments, func(s object.Segment) bool {
+		next, _ := object.ParseSegmentKey(s.Fold.Before) // a run cannot end with a fold
+		return s.First < newest[s.Timeline] && !settled(next)
+	})
 	return summary.RunsOf(r.judgeBatch(slices.Clone(segs)), c.oddKeys(), settled).Only(settled), err
 }
 

@@ -88,7 +88,12 @@ s3: {endpoint: %q}
 encryption: {recipients: [%s]}
 trust: {hosts: [%q]}
 listen: 127.0.0.1:0
-clusters: [{name: main, endpoints: [%q], verify: {schedule: never}, prune: {schedule: never}}]
+clusters:
+  - name: main
+    endpoints: [%q]
+    verify: {schedule: never}
+    prune: {schedule: never}
+    retention: {last: 50, any_moment: 960h}
 `, meter.URL, server.URL, s.recipient, policy.Pins()[0].Pin, s.etcd.Endpoint(0)), 0o600); err != nil {
 		b.Fatalf("%v", err)
 	}

@@ -20,7 +20,7 @@ func TestSummaryAndTrust(t *testing.T) {
 		recorder, other, reader := repotest.NewHost(t, "m1"), repotest.NewHost(t, "m2"), repotest.NewHost(t, "pc")
 		h := m.NewHistory(t, recorder.Policy(), line, 700)
 		h.Names(1, 600)
-		h.Snapshot(590)
+		h.Snapshot(600) // in the segment right after a fold
 		open := func(p *trust.Policy) *repo.Repo { return forge.Must(repo.Open(ctx, m.Open(t), "main")).Trusting(p) }
 		pinned, revoked := other.Policy(recorder, other), reader.Policy(recorder, other)
 		revoked.Ring.Revoke(recorder.Signer.Key(), h.TimeOf(300).Add(time.Second))

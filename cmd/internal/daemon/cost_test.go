@@ -64,8 +64,8 @@ func TestStoreCost(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		// Leases, segments and the recorder's mark leave each of three daemons 70 requests.
-		expect("an hour of a daemon", meter.Cost{Requests: 45, Sequence: 45, Bytes: 2.5e6}, func() {
+		// Leases, segments and the recorder's mark leave each of three daemons 70 requests and 3 MB.
+		expect("an hour of a daemon", meter.Cost{Requests: 45, Sequence: 45, Bytes: 3e6}, func() {
 			for range recheckRounds {
 				time.Sleep(c.observeEvery())
 				h.Segments(last+1, last+30)
