@@ -20,8 +20,8 @@ type ListOptions struct {
 	Last int
 	// Catalog is a recent listing of Repo; nil means that List makes one.
 	Catalog *repo.Catalog
-	// Approximate saves a request for each window that begins in a summary. Up to 1,000 orphans can then count
-	// as segments of that window.
+	// Approximate saves a request for each window that begins in a summary. Up to 1,000 orphans can then
+	// count as segments of that window.
 	Approximate bool
 }
 

@@ -13,9 +13,9 @@ import (
 	"etcd-steward/backup/repo/retention"
 )
 
-// leaveLocked takes the folds between two locked segments out of the queue, and counts them as locked. Under a
-// long Object Lock, most expired segments wait for weeks, and each prune would plan and probe all of them. A
-// member without a lock is removed when that of a neighbour ends.
+// leaveLocked takes the folds between two locked segments out of the queue, and counts them as locked. Under
+// a long Object Lock, most expired segments wait for weeks, and each prune would plan and probe all of them.
+// A member without a lock is removed when that of a neighbour ends.
 func (q *removalQueue) leaveLocked(ctx context.Context, r *repo.Repo, now time.Time) prune.SegmentsRemoved {
 	until := make([]time.Time, len(q.later))
 	lockOf := func(key string) (time.Time, bool) {

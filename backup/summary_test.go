@@ -82,8 +82,8 @@ func TestSummary(t *testing.T) {
 	t.Run("observer", func(t *testing.T) { l.linkedCopy(t).testObserver(t) })
 }
 
-// testWrongSummaries: whatever the summary says, restore points and their errors are those of a plain listing.
-// So is the end of the log, which sets the revision bump.
+// testWrongSummaries: whatever the summary says, restore points and their errors are those of a plain
+// listing. So is the end of the log, which sets the revision bump.
 func (l *longLog) testWrongSummaries(t *testing.T) {
 	type change = func(*testing.T, *longLog)
 	remove := func(from, to int) change {
@@ -112,13 +112,14 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 			(&longLog{rig: l.rig, began: l.began.AddDate(0, 0, -5)}).record(t, 1202, 1203, "plain")
 		}},
 		{"covers a new deleted segment", ignored, func(t *testing.T, l *longLog) {
-			l.forgeSummary(t, func(s *summary.Summary) { s.Runs = summary.RunsOf(l.folded(t).Segments, nil, fold.Every) })
+			all := summary.RunsOf(l.folded(t).Segments, nil, fold.Every)
+			l.forgeSummary(t, func(s *summary.Summary) { s.Runs = all })
 			remove(570, 571)(t, l)
 		}},
 		{"invents a revision", exact, forged(func(s *summary.Summary) {
 			r := s.Runs[0]
-			invented := object.Segment{Key: object.SegmentKey(r[3].Timeline, r[3].First+1, 5e9, r[3].ID, false), Size: 6e9}
-			s.Runs = summary.Runs{r[:3], {r[3], invented, r[5]}}
+			key := object.SegmentKey(r[3].Timeline, r[3].First+1, 5e9, r[3].ID, false)
+			s.Runs = summary.Runs{r[:3], {r[3], {Key: key, Size: 6e9}, r[5]}}
 		})},
 		{"out of order", ignored, forged(func(s *summary.Summary) { s.Runs = append(s.Runs, s.Runs...) })},
 		{"huge count", ignored, forged(func(s *summary.Summary) { s.Runs[0][1].Fold.Summarized = 1 << 50 })},
@@ -136,7 +137,8 @@ func (l *longLog) testWrongSummaries(t *testing.T) {
 				t.Errorf("summary: %s, want: %s", got, c.want)
 			}
 			byEnd := func(a, b object.Segment) int { return int(a.Last - b.Last) }
-			if a, b := slices.MaxFunc(plain.Segments, byEnd), slices.MaxFunc(recent.Segments, byEnd); a.Key != b.Key {
+			a, b := slices.MaxFunc(plain.Segments, byEnd), slices.MaxFunc(recent.Segments, byEnd)
+			if a.Key != b.Key {
 				t.Errorf("the log ends with %s, want %s", b.Key, a.Key)
 			}
 			for i, p := range []point.Point{{}, {Revision: 900}, {Revision: 1190}, {Time: l.timeOf(700)}} {

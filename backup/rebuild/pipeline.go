@@ -16,8 +16,8 @@ import (
 const (
 	// decodeAhead is how many segments are decoded at once, at some 20 MiB each.
 	decodeAhead = 2
-	// Segments of at most fetchMax bytes are fetched before they are decoded, fetchers at once. A change log has
-	// thousands of small objects, and each costs a store's latency. Up to fetchAhead of them wait, with
+	// Segments of at most fetchMax bytes are fetched before they are decoded, fetchers at once. A change log
+	// has thousands of small objects, and each costs a store's latency. Up to fetchAhead of them wait, with
 	// fetchBytes in all.
 	fetchers   = 128
 	fetchAhead = 2048

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// longLog is the number of segments from which a summary is stored and looked for. It is less than a page.
+	// longLog is the number of segments from which a summary is stored and looked for. It is less than a
+	// page.
 	longLog = 500
 	// singleBatches is how many batches stay unfolded after a summary: a restore would list them again.
 	singleBatches = 4

@@ -14,7 +14,8 @@ const (
 	// spansWanted is how many spans are enough, and spanRequests bounds the cost of finding them.
 	spansWanted  = 4 * spanWorkers
 	spanRequests = 12
-	// spanPages is how many pages of each span are read ahead: a day of segments at the default flush interval.
+	// spanPages is how many pages of each span are read ahead: a day of segments at the default flush
+	// interval.
 	spanPages = 9
 	// glance is how many entries tell whether a directory has only objects.
 	glance = 50

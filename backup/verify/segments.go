@@ -28,8 +28,8 @@ import (
 const (
 	// segmentWorkers is how many segments are decoded at once; each takes some 20 MiB.
 	segmentWorkers = 4
-	// requestsAhead is how many segments of at most aheadMax bytes are requested before they are decoded. Their
-	// bytes wait in the connections.
+	// requestsAhead is how many segments of at most aheadMax bytes are requested before they are decoded.
+	// Their bytes wait in the connections.
 	requestsAhead = 128
 	aheadMax      = 64 << 10
 	// segmentProofsMax bounds the proofs that are kept of one segment.

@@ -39,7 +39,8 @@ type meteredSite struct {
 	hour     meter.Cost
 }
 
-// storeCost measures what commands and three daemons ask of the store, at the defaults and at ten times the age.
+// storeCost measures what commands and three daemons ask of the store, at the defaults and at ten times the
+// age.
 func (b *bench) storeCost() {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	young, old := b.startMetered(keptSegments), b.startMetered(10*keptSegments)
@@ -185,12 +186,13 @@ func (s *meteredSite) startDaemons(b *bench) (stop func()) {
 	}
 }
 
-// measureHour scales a window with two writes a second to an hour. It adds what each daemon lists once an hour,
-// which is no more than `health` lists.
+// measureHour scales a window with two writes a second to an hour. It adds what each daemon lists once an
+// hour, which is no more than `health` lists.
 func (s *meteredSite) measureHour(b *bench, window time.Duration) {
 	cli := s.etcd.Client(b)
 	write := func(d time.Duration) {
-		for end := time.Now().Add(d); time.Now().Before(end) && wait.Sleep(b.Context(), time.Second/2) == nil; {
+		end := time.Now().Add(d)
+		for time.Now().Before(end) && wait.Sleep(b.Context(), time.Second/2) == nil {
 			_, _ = cli.Put(b.Context(), "/counter", time.Now().String())
 		}
 	}

@@ -114,7 +114,9 @@ type backdoor struct {
 	bucket *Bucket
 }
 
-func (d backdoor) Put(_ context.Context, key string, src store.Source, _ store.PutOptions) (store.Info, error) {
+func (d backdoor) Put(_ context.Context, key string, src store.Source,
+	_ store.PutOptions,
+) (store.Info, error) {
 	content, err := io.ReadAll(src.Reader)
 	at := time.Now()
 	if s, err := object.ParseSegmentKey(strings.TrimPrefix(key, "main/")); err == nil {

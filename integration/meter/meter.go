@@ -1,6 +1,6 @@
-// Package meter measures what programs cost a store: it has a bucket in memory, a front that delays and counts
-// requests, and the repository of a cluster that has run for a while. The lab's S3 servers take minutes to list
-// such a repository.
+// Package meter measures what programs cost a store: it has a bucket in memory, a front that delays and
+// counts requests, and the repository of a cluster that has run for a while. The lab's S3 servers take
+// minutes to list such a repository.
 package meter
 
 import (

@@ -41,7 +41,8 @@ func TestSummaryAndTrust(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := repo.WithoutForgedSegments(r, forge.Must(repo.RecentCatalog(ctx, r, object.RevisionMax)))
-			if used, n := got.Summarized(line) > 0, fold.Count(got.Segments...); used != c.used || n != c.counting {
+			used, n := got.Summarized(line) > 0, fold.Count(got.Segments...)
+			if used != c.used || n != c.counting {
 				t.Errorf("%s: summary used: %v, %d segments count", c.name, used, n)
 			}
 		}

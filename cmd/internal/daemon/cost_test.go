@@ -21,7 +21,8 @@ import (
 )
 
 // TestStoreCost counts the requests of the real S3 client, with 2,160 segments after the newest of 40
-// snapshots. Only the latency takes time, so the sequences are exact. The benchmark "cost" has whole programs.
+// snapshots. Only the latency takes time, so the sequences are exact. The benchmark "cost" has whole
+// programs.
 func TestStoreCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const snapshot = 4000
@@ -59,7 +60,8 @@ func TestStoreCost(t *testing.T) {
 		expect("restore", meter.Cost{Requests: 2250, Sequence: 36, Bytes: 4e6}, func() {
 			r := open()
 			l := forge.Must(point.Locate(ctx, r, point.Point{}, point.Options{}))
-			o := rebuild.StreamOptions{Segments: rebuild.FromRepo(r, l.Segments, nil), After: snapshot, Last: last}
+			segs := rebuild.FromRepo(r, l.Segments, nil)
+			o := rebuild.StreamOptions{Segments: segs, After: snapshot, Last: last}
 			if err := rebuild.Stream(ctx, o, func(*changes.Record) error { return nil }); err != nil {
 				t.Error(err)
 			}

@@ -1,5 +1,5 @@
-// Package mirror answers questions about a repository's documents from a listing that was just made, and reads
-// each document once. It serves reports. Nothing that restores or removes data uses it.
+// Package mirror answers questions about a repository's documents from a listing that was just made, and
+// reads each document once. It serves reports. Nothing that restores or removes data uses it.
 package mirror
 
 import (
@@ -47,7 +47,8 @@ type document struct {
 	content []byte
 }
 
-// New returns a mirror of st. listed has all of its objects but the segments, by key; nil if they are unknown.
+// New returns a mirror of st. listed has all of its objects but the segments, by key; nil if they are
+// unknown.
 func New(st store.Store, listed []store.Info) *Store {
 	m := &Store{Store: st, listed: listed, documents: map[string]document{}}
 	m.closed.Store(listed == nil)
