@@ -89,6 +89,7 @@ func (b *bench) parts(clusters, segments int) []part {
 	return []part{
 		{"snapshot", b.snapshots},
 		{"snapshot-dense", b.denseSnapshots},
+		{"snapshot-growth", b.snapshotGrowth},
 		{"restore", b.restores},
 		{"restore-file", b.fileRestores},
 		{"drill", b.drills},
