@@ -98,7 +98,8 @@ func TestEarlyUpload(t *testing.T) {
 			}
 			streamed, partSent := make(chan struct{}), make(tripwire)
 			puts := &dataPuts{Store: st, early: func(_ context.Context, src *store.Source) error {
-				src.Reader = io.MultiReader(io.LimitReader(src.Reader, cfg.S3.PartSize+1), partSent, src.Reader)
+				firstPart := io.LimitReader(src.Reader, cfg.S3.PartSize+1)
+				src.Reader = io.MultiReader(firstPart, partSent, src.Reader)
 				switch c.name {
 				case "slow-store":
 					await(streamed)
