@@ -110,10 +110,37 @@ func (l *life) edit(d *stewardd, old, with string) {
 	l.write(d.settings.name+".yaml", strings.Replace(readFile(l.t, d.config), old, with, 1), 0o600)
 }
 
+// begin makes the repository with a master's keys, and backups that are old enough to be pruned.
+func (l *life) begin() {
+	t, cfg := l.t, l.s3.StoreConfig()
+	cfg.S3.Endpoint = l.endpoint
+	cfg.S3.AccessKeyID, cfg.S3.SecretAccessKey, cfg.S3.SessionToken = l.keysOf("backup")
+	r := openRepoAt(t, cfg)
+	l.takeOldInto(r, 6*24*time.Hour)
+	l.takeOldInto(r, 5*24*time.Hour)
+	if err := r.Store().Delete(t.Context(), "repository.json"); !errors.Is(err, store.Denied) {
+		t.Fatalf("the server does not apply the policy: a master's deletion returns %v", err)
+	}
+}
+
+func openRepoAt(t *testing.T, cfg store.Config) *repo.Repo {
+	t.Helper()
+	st, err := store.Open(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := repo.Open(t.Context(), st, "main")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
 // live goes from an empty bucket through ticks, a takeover, verification and pruning to a restore.
 func (l *life) live() {
 	const patience = 2 * time.Minute
 	t := l.t
+	l.begin()
 	m1 := l.startAs("backup", settings{name: "m1", schedule: "@every 3s", changes: quick})
 	recording(t, patience, m1)
 	m1.awaitLog(patience, "backup done")
@@ -134,17 +161,7 @@ func (l *life) live() {
 		t.Error("the leases do not work")
 	}
 
-	cfg := l.s3.StoreConfig()
-	cfg.S3.AccessKeyID, cfg.S3.SecretAccessKey, cfg.S3.SessionToken = l.keysOf("backup")
-	st, err := store.Open(t.Context(), cfg)
-	if err == nil {
-		err = st.Delete(t.Context(), "main/repository.json")
-	}
-	if !errors.Is(err, store.Denied) {
-		t.Fatalf("the server does not apply the policy: a master's deletion returns %v", err)
-	}
-
-	const keep = "  retention: {last: 1, hourly: 0, daily: 0, weekly: 0, monthly: 0, any_moment: 1s}"
+	const keep = "  retention: {last: 1, hourly: 0, daily: 0, weekly: 0, monthly: 0}"
 	before := len(l.catalog("").Backups())
 	verifier := l.startAs("restore", settings{name: "verifier", schedule: "never", verify: yearly, identity: true})
 	verifier.awaitMetric(patience, "steward_verified_timestamp_seconds", positive, "level=database")
@@ -183,15 +200,7 @@ func TestCopyWithoutConditions(t *testing.T) {
 		for _, p := range []provider.Profile{provider.B2(), provider.GCS()} {
 			cfg := provider.Start(t, r.s3, p).StoreConfig()
 			cfg.URL, cfg.S3.PartSize = cfg.URL+"-"+p.Name, 5<<20
-			st, err := store.Open(t.Context(), cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			to, err := repo.Open(t.Context(), st, "main")
-			if err != nil {
-				t.Fatal(err)
-			}
-			out, err := backup.Copy(t.Context(), backup.CopyOptions{From: r.repo(""), To: to})
+			out, err := backup.Copy(t.Context(), backup.CopyOptions{From: r.repo(""), To: openRepoAt(t, cfg)})
 			if err != nil || !out.OK || out.Copied != 1 || round > 0 && out.Documents > 0 {
 				t.Errorf("%s, copy %d: %+v, %v; want one backup, and no document replaced", p.Name, round+1, out, err)
 			}

@@ -85,7 +85,8 @@ func queueUp(t *testing.T, s *leaseServer, daemons int) <-chan turn {
 			t.Fatal(err)
 		}
 		r := &Recorder{}
-		r.log, r.o = slog.New(slog.DiscardHandler), &Options{Host: fmt.Sprint("m", i), TurnTTL: 30 * time.Second}
+		r.reporter = &reporter{log: slog.New(slog.DiscardHandler)}
+		r.o = &Options{Host: fmt.Sprint("m", i), TurnTTL: 30 * time.Second}
 		r.o.Repo, _ = repo.OpenLater(st, "main")
 		ctx, die := context.WithCancel(t.Context())
 		t.Cleanup(die)
