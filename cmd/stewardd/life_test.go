@@ -44,14 +44,21 @@ func TestLifeOnCeph(t *testing.T) {
 func TestLeasesFail(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
-	for code, status := range map[string]int{"PreconditionFailed": 412, "InvalidRequest": 400} {
-		t.Run(code, func(t *testing.T) {
-			l := newLife(t, lab.S3Options{Accounts: true}, provider.Profile{Replies: []provider.Reply{{
-				When: func(r *http.Request) bool {
-					return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/coordination/")
-				},
-				Status: status, Code: code,
-			}}})
+	for name, reply := range map[string]provider.Reply{
+		"no ETag matches": {
+			When:   func(r *http.Request) bool { return r.Header.Get("If-Match") != "" },
+			Status: http.StatusPreconditionFailed, Code: "PreconditionFailed",
+		},
+		"only the mark is written": {
+			When: func(r *http.Request) bool {
+				return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/coordination/") &&
+					!strings.Contains(r.URL.Path, "/recorded/")
+			},
+			Status: http.StatusBadRequest, Code: "InvalidRequest",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, lab.S3Options{Accounts: true}, provider.Profile{Replies: []provider.Reply{reply}})
 			d := l.startAs("backup", settings{name: "m1", schedule: "@every 3s", changes: quick})
 			d.awaitLog(time.Minute, "msg=recording ")
 			for range 2 {

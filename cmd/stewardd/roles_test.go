@@ -41,6 +41,11 @@ func (r *rig) giveRoles(roles ...string) {
 	r.t.Helper()
 	documented := r.policies()
 	var all []any
+	if owner := r.s3.Principal(r.s3.Access); owner != r.s3.Access { // on Ceph, an object is its writer's
+		all = append(all, json.RawMessage(fmt.Sprintf(
+			`{"Effect":"Allow","Principal":{"AWS":[%q]},"Action":"s3:GetObject","Resource":"arn:aws:s3:::%s/*"}`,
+			owner, r.s3.Bucket)))
+	}
 	principals := map[string]map[string][]string{} // by statement; roles share equal ones
 	for _, role := range roles {
 		var doc struct{ Statement []map[string]any }

@@ -16,7 +16,8 @@ func AWS() Profile {
 	return Profile{Name: "aws", Replies: []Reply{{
 		Source: "S3 API reference: If-None-Match of PutObject",
 		When: func(r *http.Request) bool {
-			if !IsConditional(r) || r.Method != http.MethodPut || r.ContentLength > 1<<20 || seen[r.URL.Path] {
+			if !IsConditional(r) || r.Method != http.MethodPut || r.ContentLength > 1<<20 ||
+				seen[r.URL.Path] {
 				return false
 			}
 			seen[r.URL.Path] = true

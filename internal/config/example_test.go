@@ -14,7 +14,7 @@ const example = "../../systemd/steward.yaml.example"
 // optional are the fields that the example shows commented out, since they contradict others.
 var optional = []string{
 	"  # profile: backups", "      # server_name: etcd.example.org", "  # none: false",
-	"      # dir: /var/lib/steward/standby",
+	"      # dir: /var/lib/steward/standby", "      # host: m1",
 }
 
 // TestExample: the example that is installed is accepted, names every field, and tells the truth about the
@@ -49,7 +49,8 @@ func TestExample(t *testing.T) {
 		}
 	}
 	want := []string{
-		"s3.profile", "encryption.none", "clusters[0].tls.server_name", "clusters[0].standby.dir",
+		"s3.profile", "encryption.none", "clusters[0].tls.server_name", "clusters[0].prune.host",
+		"clusters[0].standby.dir",
 	}
 	if diff := cmp.Diff(want, absent); diff != "" {
 		t.Errorf("fields that the example leaves out (-want +got):\n%s", diff)

@@ -19,7 +19,7 @@ func TestFailingLease(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				sleepUntil(t, "2026-11-20T12:00:00Z")
 				var broken atomic.Bool
-				st := faults.Wrap(newStore(t), faults.Hooks{Before: func(ctx context.Context, op, _ string) error {
+				refuse := func(ctx context.Context, op, _ string) error {
 					if op != "put" || !broken.Load() {
 						return nil
 					}
@@ -27,7 +27,8 @@ func TestFailingLease(t *testing.T) {
 						<-ctx.Done()
 					}
 					return &store.Error{Op: op, Kind: kind}
-				}})
+				}
+				st := faults.Wrap(newStore(t), faults.Hooks{Before: refuse})
 				h := &history{}
 				runFor(3*time.Hour-time.Second, newRunner(t, st, "a", job{
 					schedule: parse(t, "@hourly", "UTC"),
