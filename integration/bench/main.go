@@ -104,6 +104,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"garbage", b.garbage},
 		{"fleet", func() { b.fleets(clusters) }},
 		{"health", b.health},
+		{"stall", b.stalls},
 		{"replace", b.replaces},
 		{"cluster", b.clusters},
 		{"tls", b.tlsPlans},
