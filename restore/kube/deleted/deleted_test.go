@@ -68,7 +68,8 @@ func play(t *testing.T, history string, of Selection) List {
 			timeline.Cut++
 		}
 		objects, words, _ := strings.Cut(text, ":")
-		p := Part{Reader: kube.NewReader(kube.Options{}), Timeline: timeline, Last: object.Revision(10 + 10*i)}
+		p := Part{Reader: kube.NewReader(kube.Options{}), Timeline: timeline}
+		p.Last = object.Revision(10 + 10*i)
 		var changes []keys.Change
 		for step := range strings.FieldsSeq(words) {
 			if step == ">" {
@@ -77,7 +78,8 @@ func play(t *testing.T, history string, of Selection) List {
 			}
 			p.Last++
 			for word := range strings.SplitSeq(step, ",") {
-				changes = append(changes, keys.Change{Revision: p.Last, Deleted: word[0] == '-', KeyValue: stored(word)})
+				changes = append(changes,
+					keys.Change{Revision: p.Last, Deleted: word[0] == '-', KeyValue: stored(word)})
 			}
 		}
 		p.Keys = func(yield func(revision.KeyValue, error) bool) {

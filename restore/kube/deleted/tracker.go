@@ -51,7 +51,8 @@ type step struct {
 // NewTracker returns a Tracker that has read nothing.
 func NewTracker(selections ...Selection) *Tracker {
 	return &Tracker{
-		selections: selections, list: List{Matches: make([]Match, len(selections)), Routine: map[string]int{}},
+		selections: selections,
+		list:       List{Matches: make([]Match, len(selections)), Routine: map[string]int{}},
 	}
 }
 

@@ -49,7 +49,8 @@ func (r *applyRun) openPoint(ctx context.Context, stored *past.Repo, at point.Po
 	}
 	defer func() { err = errors.Join(err, search.newest.Close()) }() // until then, its snapshot is shared
 	if err == nil {
-		l, err = stored.Locate(ctx, point.Point{Timeline: d.Timeline, Revision: d.Before, Without: at.Without})
+		at.Timeline, at.Revision = d.Timeline, d.Before
+		l, err = stored.Locate(ctx, at)
 	}
 	if err == nil {
 		err = c.Give(&r.given.point.Revision, fmt.Sprint(d.Before))
@@ -205,12 +206,14 @@ func (r *applyRun) adviseBefore(ctx context.Context, stored *past.Repo, ref kube
 	if r.Point.File.Name == "" {
 		w.Since.Revision = r.Point.Revision
 	}
-	found, err := stored.FindDeletions(ctx, w, deleted.Selection{Query: kube.Query{Name: ref.Name}, Types: ref.Type()})
+	of := deleted.Selection{Query: kube.Query{Name: ref.Name}, Types: ref.Type()}
+	found, err := stored.FindDeletions(ctx, w, of)
 	if err != nil || isUnmatched(found.Matches[0]) {
 		return c.Complete(hint.F("choose a revision before the deletion: %s", r.historyOf(ref)))
 	}
 	return hint.F("use the revision before the deletion: {%s %s}",
-		c.Again(&at.ID, &at.Revision, &at.Time, &at.Timeline, &c.Flags.Yes), pointBefore(found.Matches[0].Cause))
+		c.Again(&at.ID, &at.Revision, &at.Time, &at.Timeline, &c.Flags.Yes),
+		pointBefore(found.Matches[0].Cause))
 }
 
 // withTarget adds this run's backup and cluster to another `kube apply`.

@@ -56,7 +56,8 @@ only counted. With a TYPE, the namespace is "default" unless you pass -n or -A.`
 		Flags: slices.Concat([]*command.Flag{
 			command.Bool(&o.deleted, "deleted", "list deletions, with the commands that undo them"),
 			command.String(&o.since, "since", "begin this `DURATION` ago, as in 2h, or at a time"),
-		}, selecting[:1], command.Rare(selecting[1:]...), fieldFlags(&o.fields), o.span.Flags(), o.objects.Flags()),
+		}, selecting[:1], command.Rare(selecting[1:]...),
+			fieldFlags(&o.fields), o.span.Flags(), o.objects.Flags()),
 		Uses: command.Reading | command.Spool, Infer: true,
 		Run: o.run,
 	}
@@ -89,7 +90,8 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	l := &versionList{historyOptions: o, call: s.Call, query: q, types: types}
 	l.out = command.NewStream(s.Call, period.Newest(), "versions", versionText(period, s.Page().Wide),
 		func(v *diff.Version) any { return v })
-	err = r.EachHistory(ctx, period, w.Until.Without, func(h *past.History) error { return l.addSpan(ctx, h) })
+	err = r.EachHistory(ctx, period, w.Until.Without,
+		func(h *past.History) error { return l.addSpan(ctx, h) })
 	if err != nil {
 		return err
 	}
@@ -231,8 +233,9 @@ func (l *versionList) finish(p *past.Period) error {
 func (l *versionList) noteUndo(p *past.Period) {
 	c, until := l.call, &l.span.Last
 	apply := hint.F("{steward kube apply %s %s}", objectWords(l.ref), l.objects.sourceFlags(c, until))
+	toNewest := !c.Given(&until.ID, &until.Revision, &until.Time, &until.Timeline)
 	switch d := l.began; {
-	case d != nil && l.last.Change == diff.Deleted && !c.Given(&until.ID, &until.Revision, &until.Time, &until.Timeline) &&
+	case d != nil && l.last.Change == diff.Deleted && toNewest &&
 		time.Since(d.SeenBy) < searchDays*24*time.Hour:
 		c.Note("to bring it back: %s", apply) // it also finds the deletion of an owner
 	case d != nil:

@@ -86,7 +86,8 @@ func (r *Repo) locateBack(ctx context.Context, w Window) (_ *point.Span, reached
 	if span, err = r.LocateSpan(ctx, point.Point{}, w.Until); err != nil {
 		return nil, false, err
 	}
-	if reached = span.Last < w.Since.Revision || span.Seen()(ctx, span.Last).By.Before(w.Since.Time); reached {
+	reached = span.Last < w.Since.Revision || span.Seen()(ctx, span.Last).By.Before(w.Since.Time)
+	if reached {
 		span.First, span.Complete = span.Last+1, span.Last+1
 	}
 	return span, reached, nil
