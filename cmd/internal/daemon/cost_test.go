@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/integration/forge"
+	"etcd-steward/integration/lab"
 	"etcd-steward/integration/meter"
 	"etcd-steward/internal/config"
 )
@@ -24,6 +25,9 @@ import (
 // snapshots. Only the latency takes time, so the sequences are exact. The benchmark "cost" has whole
 // programs.
 func TestStoreCost(t *testing.T) {
+	if lab.SkipShort(t); lab.Racing {
+		t.Skip("too slow under the race detector; run by `make test`")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		const snapshot = 4000
 		ctx, m, policy := t.Context(), new(meter.Meter), repotest.NewHost(t, "m1").Policy()
