@@ -124,14 +124,14 @@ func applyFinished(t *testing.T, r *rig) {
 
 // applyWorkloads has Velero's reports 879, 2308, 3419, 4201, 6376 and 7862.
 func applyWorkloads(t *testing.T, r *rig) {
-	const classes, apps = "/apis/scheduling.k8s.io/v1/priorityclasses", "/apis/apps/v1/namespaces/work/"
+	const classes, apps = "/apis/scheduling.k8s.io/v1/priorityclasses", "/apis/apps/v1/namespaces/load/"
 	const pod = "{metadata: {name: %s}, spec: {priorityClassName: %[1]s, containers: [{name: a, image: a}]}}"
-	home := applyFill(r, "work", `
+	home := applyFill(r, "load", `
 {apiVersion: v1, kind: Service, metadata: {name: edge}, spec: {type: LoadBalancer, externalTrafficPolicy: Local,
   healthCheckNodePort: 30061, ports: [{port: 80, nodePort: 30060}]}}
 ---
-{apiVersion: v1, kind: PersistentVolume, metadata: {name: work}, spec: {accessModes: [ReadWriteOnce],
-  capacity: {storage: 1Gi}, csi: {driver: lab, volumeHandle: work}, claimRef: {namespace: work, name: data-db-0}}}
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: load}, spec: {accessModes: [ReadWriteOnce],
+  capacity: {storage: 1Gi}, csi: {driver: lab, volumeHandle: load}, claimRef: {namespace: load, name: data-db-0}}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -164,18 +164,18 @@ spec:
 	applyRemove(r, classes+"/changed", classes+"/deleted")
 	r.Create(t, classes, "{metadata: {name: changed}, value: 20}")
 	applyRemove(r, home)
-	r.AwaitField(t, applyVolumes+"work", "status.phase", "Released")
+	r.AwaitField(t, applyVolumes+"load", "status.phase", "Released")
 
-	applyAt(r, 1, before, "-n work --yes").fits().has("created priorityclasses.scheduling.k8s.io/deleted",
-		"failed pods/unknown -n work .*no PriorityClass", " 1 failed",
-		"deployments.apps/rolled -n work starts without earlier revisions").lacks("pending")
+	applyAt(r, 1, before, "-n load --yes").fits().has("created priorityclasses.scheduling.k8s.io/deleted",
+		"failed pods/unknown -n load .*no PriorityClass", " 1 failed",
+		"deployments.apps/rolled -n load starts without earlier revisions").lacks("pending")
 	applyWants(r, home+"/pods/changed", "spec.priority", "20")
 	applyWants(r, home+"/pods/deleted", "spec.priority", "10")
-	applyWants(r, home+"/persistentvolumeclaims/data-db-0", "spec.volumeName", "work",
+	applyWants(r, home+"/persistentvolumeclaims/data-db-0", "spec.volumeName", "load",
 		"metadata.ownerReferences.db.uid", string(r.Get(t, apps+"statefulsets/db").GetUID()))
 	r.AwaitField(t, apps+"deployments/paused", "status.readyReplicas", 1)
 	r.Patch(t, home+"/services/edge", "metadata: {labels: {a: b}}")
-	applyAt(r, 0, before, "svc/edge -n work --force-conflicts --yes").has("1 changed")
+	applyAt(r, 0, before, "svc/edge -n load --force-conflicts --yes").has("1 changed")
 	applyWants(r, home+"/services/edge", "spec.healthCheckNodePort", "30061", "spec.ports.0.nodePort", "30060")
 }
 
