@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"regexp"
@@ -110,12 +109,15 @@ func (p *put) changeForm(ctx context.Context, f failure) (bool, error) {
 	if there, _, _ := p.s.head(ctx, p.key); there.ETag != p.opts.IfMatch {
 		return false, nil
 	}
-	if p.form == bareForm {
-		err := fmt.Errorf("the object's own ETag is refused in If-Match: %w", f.err)
-		return false, &Error{Op: "put", Key: p.key, Kind: Unsupported, Err: err}
+	switch {
+	case p.form == standardForm:
+		p.form = bareForm
+		return true, nil
+	case d.swaps.Load():
+		return false, nil
 	}
-	p.form = bareForm
-	return true, nil
+	p.form = omittedForm // in a bucket with versions, Ceph refuses the object's own ETag in either form
+	return true, p.checkCondition(ctx)
 }
 
 // rememberForm notes the form with which a write has succeeded.

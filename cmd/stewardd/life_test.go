@@ -35,7 +35,7 @@ func TestLifeOnCeph(t *testing.T) {
 	t.Parallel()
 	for name, versions := range map[string]bool{"plain": false, "versions": true} {
 		t.Run(name, func(t *testing.T) {
-			newLife(t, lab.S3Options{Ceph: true, Versioning: versions}, provider.Profile{}).live()
+			newLife(t, lab.S3Options{Ceph: true, Versioning: versions}, provider.Profile{Unconditional: versions}).live()
 		})
 	}
 }
@@ -46,6 +46,7 @@ func TestLeasesFail(t *testing.T) {
 	t.Parallel()
 	for name, reply := range map[string]provider.Reply{
 		"no ETag matches": {
+			Source: "seen on Ceph 16.2.15, in a bucket with versions",
 			When:   func(r *http.Request) bool { return r.Header.Get("If-Match") != "" },
 			Status: http.StatusPreconditionFailed, Code: "PreconditionFailed",
 		},
@@ -127,6 +128,15 @@ func (l *life) begin() {
 	l.takeOldInto(r, 5*24*time.Hour)
 	if err := r.Store().Delete(t.Context(), "repository.json"); !errors.Is(err, store.Denied) {
 		t.Fatalf("the server does not apply the policy: a master's deletion returns %v", err)
+	}
+	// The plan of a single host replaces its state like this.
+	const key = "coordination/probe-swap"
+	info, err := r.Documents().Write(t.Context(), key, []byte("1"), store.PutOptions{IfAbsent: true})
+	if err == nil {
+		_, err = r.Documents().Write(t.Context(), key, []byte("2"), store.PutOptions{IfMatch: info.ETag})
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
