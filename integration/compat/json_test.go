@@ -27,6 +27,7 @@ var (
 		`^cmd/internal/notify\.sendTeams$`,
 		`^backup/dbfile\.UpdateMembers$`,
 		`^restore/datadir\.`, `^internal/host/yamledit\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,
+		`^restore/kube/internal/versions\.`,
 	)
 )
 
