@@ -64,6 +64,7 @@ func describeSchedules(cfg *config.Config, cl *config.Cluster, now time.Time) (t
 	describe("verify", at.Verify)
 	describe("verify-deep", at.Deep)
 	describe("drill", at.Drill)
+	describe("defrag", at.Defrag)
 	for _, cp := range cfg.Copies {
 		copying, pruning := cp.Schedules(cl)
 		describe("copy-"+cp.Name, copying)

@@ -61,6 +61,7 @@ func (c *Config) check(etcdLater bool) Problems {
 		k.checkSnapshot(cl)
 		k.checkChanges(cl)
 		k.checkHealth(cl)
+		k.checkDefrag(cl)
 		k.checkRetention(cl)
 		const day = Duration(24 * time.Hour) // a third of it leaves the hourly timer several attempts
 		checkRange(k, cl.at+".renew.validity", cl.Renew.Validity, day, 3650*day)

@@ -138,14 +138,14 @@ func (cl *Cluster) StandbyDir() string {
 }
 
 // Schedules are the schedules of a cluster's jobs.
-type Schedules struct{ Snapshot, Compact, Prune, Verify, Deep, Drill schedule.Schedule }
+type Schedules struct{ Snapshot, Compact, Prune, Verify, Deep, Drill, Defrag schedule.Schedule }
 
 // Schedules returns the cluster's parsed schedules.
 func (cl *Cluster) Schedules() Schedules {
 	parse := cl.parseSchedule
 	return Schedules{
 		Snapshot: parse(cl.Snapshot.Schedule), Compact: parse(cl.Snapshot.Compact),
-		Prune:  parse(cl.Prune.Schedule),
+		Prune: parse(cl.Prune.Schedule), Defrag: parse(cl.Defrag.Schedule),
 		Verify: parse(cl.Verify.Schedule), Deep: parse(cl.Verify.Deep), Drill: parse(cl.Drill.Schedule),
 	}
 }

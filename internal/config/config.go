@@ -89,6 +89,7 @@ type Cluster struct {
 	Prune        Prune     `yaml:"prune"`
 	Verify       Verify    `yaml:"verify"`
 	Drill        drill     `yaml:"drill"`
+	Defrag       defrag    `yaml:"defrag"`
 	Standby      standby   `yaml:"standby"`
 	Health       Health    `yaml:"health"`
 	Ping         Ping      `yaml:"ping"`
@@ -240,6 +241,9 @@ var defaults = map[string]string{
 	"clusters[].prune.schedule":         "@daily",
 	"clusters[].verify.schedule":        "@daily",
 	"clusters[].verify.deep":            schedule.Never,
+	"clusters[].defrag.schedule":        schedule.Never,
+	"clusters[].defrag.min_reclaimable": "100MiB",
+	"clusters[].defrag.pause":           "30s",
 	"clusters[].drill.schedule":         schedule.Never,
 	"clusters[].health.enabled":         "true",
 	"clusters[].health.interval":        "30s",

@@ -101,6 +101,10 @@ func TestDefaults(t *testing.T) {
 		"clusters[0].verify.schedule":        "@daily (default)",
 		"clusters[0].verify.deep":            "never (default)",
 
+		"clusters[0].defrag.schedule":                "never (default)",
+		"clusters[0].defrag.min_reclaimable":         "100MiB (default)",
+		"clusters[0].defrag.pause":                   "30s (default)",
+		"clusters[0].defrag.allow_single_member":     "false (default)",
 		"clusters[0].drill.schedule":                 "never (default)",
 		"clusters[0].drill.allow_identity_on_master": "false (default)",
 

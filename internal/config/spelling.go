@@ -23,7 +23,7 @@ func (c *Config) respell() {
 		cl := &c.Clusters[i]
 		s := &cl.Snapshot
 		respellSchedules(&s.Schedule, &s.Compact, &cl.Prune.Schedule, &cl.Verify.Schedule, &cl.Verify.Deep,
-			&cl.Drill.Schedule)
+			&cl.Drill.Schedule, &cl.Defrag.Schedule)
 		if zone, err := human.LoadZone(s.Timezone); err == nil {
 			s.Timezone = zone.String()
 		}

@@ -196,10 +196,13 @@ func (r *runner) runTick(ctx context.Context, at span) {
 	}
 }
 
+// errNoRetry marks a failure that a retry could make worse.
+var errNoRetry = errors.New("stopped")
+
 // isFinal reports whether a retry is pointless: the work was refused as unsafe, or it found damage.
 func isFinal(err error) bool {
 	code := fail.ExitCode(err)
-	return code == fail.Unsafe || code == fail.Wanting
+	return code == fail.Unsafe || code == fail.Wanting || errors.Is(err, errNoRetry)
 }
 
 // waitWithin waits for d of wall time or until a new demand, and reports whether the tick is still the last

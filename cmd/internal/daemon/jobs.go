@@ -74,6 +74,7 @@ func (c *cluster) jobs() []job {
 			name: "drill", schedule: at.Drill, retries: otherRetries, limit: verifyLimit,
 			run: c.withBackups(func(ctx context.Context) error { return runDrill(ctx, c) }),
 		},
+		defragJob(c),
 	}, copyJobs(c)...) {
 		work := j.run
 		j.run = func(ctx context.Context) error { return work(disklimit.With(ctx, c.disk)) }
@@ -98,7 +99,10 @@ func (c *cluster) unprotected(ctx context.Context) bool {
 func (c *cluster) canDecrypt() bool { return len(c.identities) > 0 || c.unencrypted }
 
 func (c *cluster) snapshot(ctx context.Context) error {
-	log := c.log.With("job", "snapshot")
+	return takeBackup(ctx, c, c.log.With("job", "snapshot"))
+}
+
+func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) error {
 	log.Info("taking a backup")
 	m, err := backup.Create(ctx, backup.CreateOptions{
 		Repo: c.repo.Repo, Cluster: c.etcd, Unencrypted: c.unencrypted, Host: c.host,

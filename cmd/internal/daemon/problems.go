@@ -41,8 +41,15 @@ func isOfStandby(k health.Kind) bool { return strings.HasPrefix(string(k), "stan
 func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.Problem) {
 	c.mu.Lock()
 	running, failure := c.jobs["snapshot"].progress(now)
+	_, defragFailure := c.jobs["defrag"].progress(now)
 	c.mu.Unlock()
 	read := c.storeWorks()
+	if defragFailure != nil && read {
+		all = append(all, notify.Problem{
+			Kind: "job-failing", Subject: "defrag", Text: "defragmentation failed: " + defragFailure.Error(),
+			Next: hint.F("{steward health}").String(), Warning: true,
+		})
+	}
 	if failure != nil && read {
 		all = append(all, notify.Problem{
 			Kind: "job-failing", Subject: "snapshot", Text: "backup failed: " + failure.Error(),

@@ -126,11 +126,7 @@ func (u *upkeep) recordedThrough(ctx context.Context) (int64, error) {
 		`compacting further would make a gap in the change log; --force "REASON" accepts that`)
 }
 
-const (
-	exclusiveLock    = "maintenance"
-	exclusiveTTL     = 30 * time.Second // how long a killed command keeps others out
-	exclusiveTimeout = 15 * time.Second // of a store that does not answer
-)
+const exclusiveTimeout = 15 * time.Second // of a store that does not answer
 
 // exclusively runs f while no other operator defragments: two at once could stop two members at the same
 // moment. The lock is in the store. If the store is unusable, f runs without it, since a full etcd cannot
@@ -145,9 +141,8 @@ func (u *upkeep) exclusively(ctx context.Context, f func() error) error {
 		func() { cancel(fmt.Errorf("no answer within %v", exclusiveTimeout)) })
 	r, err := u.Repository(locked)
 	if err == nil {
-		lock := planstore.NewLock(r.Store(), command.Hostname(), exclusiveTTL)
 		var release func()
-		if _, release, err = lock.Hold(locked, exclusiveLock); err == nil {
+		if _, release, err = planstore.HoldMaintenance(locked, r.Store(), command.Hostname()); err == nil {
 			timeout.Stop()
 			defer release()
 			return f()
