@@ -34,8 +34,25 @@ func (m *Machine) ImportEtcd(t lab.T, version, tag string) string {
 // importImage makes an image of one program of the host, and loads it into the machine's containerd.
 func (m *Machine) importImage(t lab.T, image, program, command string) {
 	t.Helper()
+	m.importPrograms(t, image, imageProgram{program, command})
+}
+
+// ImportSteward loads an image with the programs that InstallSteward has installed, and returns its name.
+func (m *Machine) ImportSteward(t lab.T) string {
+	t.Helper()
+	const image = "lab.invalid/etcd-steward:1"
+	bin := m.Root + "/usr/local/bin/"
+	m.importPrograms(t, image, imageProgram{bin + "stewardd", "stewardd"}, imageProgram{bin + "steward", "steward"})
+	return image
+}
+
+// An imageProgram is a file of the host that becomes /bin/COMMAND.
+type imageProgram struct{ file, command string }
+
+func (m *Machine) importPrograms(t lab.T, image string, programs ...imageProgram) {
+	t.Helper()
 	var archive bytes.Buffer
-	if err := writeImage(&archive, image, program, command); err != nil {
+	if err := writeImage(&archive, image, programs); err != nil {
 		t.Fatalf("write image %s: %v", image, err)
 	}
 	cmd := m.Command(t, "ctr", "-n", "k8s.io", "images", "import", "-")
@@ -45,15 +62,18 @@ func (m *Machine) importImage(t lab.T, image, program, command string) {
 	}
 }
 
-// writeImage writes an OCI archive with one layer, in which the program is /bin/COMMAND.
-func writeImage(w io.Writer, image, program, command string) error {
-	text, err := os.ReadFile(program)
-	if err != nil {
-		return err
-	}
-	root := fstest.MapFS{"bin/" + command: {Data: text, Mode: 0o755}}
-	if err := addLoader(root, text); err != nil {
-		return err
+// writeImage writes an OCI archive with one layer. The first program is its entry point.
+func writeImage(w io.Writer, image string, programs []imageProgram) error {
+	root, command := fstest.MapFS{}, programs[0].command
+	for _, p := range programs {
+		text, err := os.ReadFile(p.file)
+		if err != nil {
+			return err
+		}
+		root["bin/"+p.command] = &fstest.MapFile{Data: text, Mode: 0o755}
+		if err := addLoader(root, text); err != nil {
+			return err
+		}
 	}
 	var files bytes.Buffer
 	if err := writeTar(&files, root); err != nil {

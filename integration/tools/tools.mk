@@ -1,7 +1,7 @@
 # The programs of other projects that the tests run, in bin/tools. Each directory here pins the source of some.
 T = integration/tools
 TOOLS        = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw age age-keygen age-plugin-tagtest)
-SYSTEM_TOOLS = $(addprefix bin/tools/,etcd-3.5.7 minio nfpm kwok) $(call kubernetes,$(STEWARD_KUBERNETES))
+SYSTEM_TOOLS = $(addprefix bin/tools/,etcd-3.5.7 minio nfpm kwok helm) $(call kubernetes,$(STEWARD_KUBERNETES))
 
 source     = $(T)/$(1)/go.mod $(T)/$(1)/go.sum
 kubernetes = $(addprefix bin/tools/kubernetes-$(1)/,kube-apiserver kube-controller-manager kube-scheduler kubectl kubelet kubeadm)
@@ -43,7 +43,11 @@ bin/tools/kubernetes-1.34/kubelet bin/tools/kubernetes-1.34/kubeadm:
 	@$(T)/conda kubernetes-node=1.34.3 $@
 bin/tools/golangci-lint:
 	@$(T)/conda golangci-lint=2.12.2 $@
+bin/tools/helm:
+	@$(T)/conda kubernetes-helm=4.2.0 $@
 else
+bin/tools/helm:
+	GOBIN="$(CURDIR)/$(@D)" go install helm.sh/helm/v4/cmd/helm@v4.2.0
 export STEWARD_KUBERNETES ?= 1.36
 bin/tools/golangci-lint: $(call source,golangci-lint)
 	$(COMPILE) github.com/golangci/golangci-lint/v2/cmd/golangci-lint

@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/atomicfile"
@@ -38,7 +39,7 @@ func Load(path string) (*trust.Signer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read signing key: %w", err)
 	}
-	if st.Mode().Perm()&0o077 != 0 {
+	if st.Mode().Perm()&0o077 != 0 && !isMountedSecret(st) {
 		return nil, fail.Refused(fmt.Errorf("signing key %s has mode %04o: others can read it", path,
 			st.Mode().Perm()), hint.F("{chmod 0600 %s}", path))
 	}
@@ -47,6 +48,14 @@ func Load(path string) (*trust.Signer, error) {
 		return nil, fmt.Errorf("read signing key: %w", err)
 	}
 	return parse(path, text)
+}
+
+// isMountedSecret reports whether root has let this program's own group read the file. The kubelet has no
+// other way to give a Secret to a pod that is not root.
+func isMountedSecret(st fs.FileInfo) bool {
+	owner, ok := st.Sys().(*syscall.Stat_t)
+	return ok && st.Mode().Perm() == 0o440 && owner.Uid == 0 && os.Geteuid() != 0 &&
+		int(owner.Gid) == os.Getegid()
 }
 
 func parse(path string, text []byte) (*trust.Signer, error) {

@@ -37,6 +37,7 @@ type cluster struct {
 	recipients     []age.Recipient
 	identities     []age.Identity
 	trust          *trust.Policy
+	newKeyFile     string // of a signing key for backups that did not exist at the start
 	signersWarning string // the last one logged
 	ignored        int    // number of ignored objects already logged
 	signedChecked  bool   // by demandSigned
@@ -99,7 +100,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 			return nil, err
 		}
 		c.maxAge = 2 * due.Snapshot.MaxInterval(time.Now())
-		c.changesDir = cl.ChangesDir()
+		c.changesDir, c.newKeyFile = cl.ChangesDir(), missingKeyFile(cfg)
 	}
 	if !due.Verify.IsNever() {
 		c.verifiedMaxAge = 2 * due.Verify.MaxInterval(time.Now())
@@ -267,6 +268,7 @@ func (c *cluster) open(loop context.Context) error {
 	}
 	c.repo = repository{r.Trusting(c.trust), c.log}
 	c.applySigners(ctx, r)
+	warnOfNewKey(ctx, c)
 	return nil
 }
 

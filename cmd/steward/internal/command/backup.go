@@ -31,7 +31,7 @@ func ImportFile(ctx context.Context, s *Session, o backup.ImportOptions) (*manif
 	if o.Repo, err = s.IntactRepository(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := o.Repo.Trust().Signer(); err != nil { // it may create the key, which the last step needs
+	if err := needSigningKey(ctx, s, o.Repo); err != nil {
 		return nil, err
 	}
 	return backup.Import(ctx, o)
@@ -85,7 +85,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 	} else if err != nil {
 		return o, err
 	}
-	if _, err := o.Repo.Trust().Signer(); err != nil { // it may create the key, which the last step needs
+	if err := needSigningKey(ctx, s, o.Repo); err != nil {
 		return o, err
 	}
 	o.Chosen = func(m snapshot.Member) {

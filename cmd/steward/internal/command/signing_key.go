@@ -1,0 +1,22 @@
+package command
+
+import (
+	"context"
+
+	"etcd-steward/backup/repo"
+)
+
+// needSigningKey creates a missing key now, since the last step of a backup needs it. A job with a new home
+// would make one at each run, and no restore could trust its backups.
+func needSigningKey(ctx context.Context, s *Session, r *repo.Repo) error {
+	before, _ := s.Config.PublicKey() // Signer has the better error
+	if _, err := r.Trust().Signer(); err != nil || before != "" {
+		return err
+	}
+	catalog, err := repo.BackupCatalog(ctx, r)
+	if err == nil && len(catalog.Backups()) > 0 {
+		s.Note("warning: new signing key for a repository that has backups: %s", s.Config.Trust.KeyFile)
+		s.Note("keep it between runs, or name a lasting one with trust.key_file or --signing-key-file")
+	}
+	return err
+}

@@ -1,0 +1,5 @@
+apiVersion: v2
+name: etcd-steward
+description: Encrypted and verified backups of etcd in S3
+version: 0.1.0
+kubeVersion: ">=1.27.0-0"

@@ -1,0 +1,27 @@
+{{- $config := deepCopy .Values.config }}
+{{- $cluster := deepCopy .Values.cluster }}
+{{- if include "steward.readsHostFiles" . }}
+  {{- $files := dict "ca" "/etc/etcd-client/ca" "cert" "/etc/etcd-client/cert" "key" "/etc/etcd-client/key" }}
+  {{- $cluster = merge $cluster (dict "tls" $files) }}
+{{- end }}
+{{- if and (not .Values.etcd.onMasters) (contains "//127.0.0.1:" (first $cluster.endpoints)) }}
+  {{- fail "etcd.onMasters is off: set cluster.endpoints to etcd's Service" }}
+{{- end }}
+{{- if eq .Values.mode "CronJob" }}
+  {{- range $block := list "snapshot" "prune" "verify" "drill" "defrag" }}
+    {{- if dig $block "schedule" "" $cluster }}
+      {{- fail (printf "cluster.%s.schedule needs mode DaemonSet: a CronJob has only cronJob.schedule" $block) }}
+    {{- end }}
+  {{- end }}
+  {{- range keys (pick $config "copies" "notify" "limits") (pick $cluster "changes" "health" "ping" "standby") }}
+    {{- fail (printf "%s needs mode DaemonSet" .) }}
+  {{- end }}
+{{- else }}
+  {{- $address := ternary "" "127.0.0.1" .Values.monitoring.podMonitor }}
+  {{- $config = set $config "listen" (printf "%s:%d" $address (int .Values.port)) }}
+{{- end -}}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "steward.metadata" . | nindent 2 }}
+data:
+  steward.yaml: | {{- set $config "clusters" (list $cluster) | toYaml | nindent 4 }}
