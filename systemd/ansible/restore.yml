@@ -1,0 +1,48 @@
+- name: Restore the cluster
+  hosts: "{{ groups.etcd | difference((steward_down | default('')).split(',')) | sort }}"
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  vars:
+    steward_first: "{{ ansible_play_hosts_all[0] }}"
+    down: >-
+      {% for host in (steward_down | default('')).split(',') if host -%}
+      {{ hostvars[host].etcd_member_name | default(host) }}{{ '' if loop.last else ',' }}
+      {%- endfor %}
+    without: "{{ '--without %s --gone %s' % (down | quote, down | quote) if down else '' }}"
+    point: >-
+      {% if steward_to_time is defined %}--to-time {{ steward_to_time | quote }}{% endif %}
+      {% if steward_to_revision is defined %}--to-revision {{ steward_to_revision | quote }}{% endif %}
+  tasks:
+    # A relative time would mean a later moment after the question. And -e cuts a value at its first space.
+    - name: Check the time
+      when: steward_to_time is defined and steward_to_time | string is not match('\d{4}-\d\d-\d\d[T ]\d\d:')
+      ansible.builtin.fail: {msg: "Write steward_to_time like 2026-12-27T13:30:00Z"}
+      run_once: true
+    - name: Check for API servers that the plan does not control
+      when: apart != [] and not steward_api_servers_stopped | default(false) | bool
+      ansible.builtin.fail:
+        msg: "Stop the control plane on {{ apart | join(', ') }}, then add -e steward_api_servers_stopped=true"
+      vars:
+        apart: "{{ groups.kube_control_plane | default([]) | difference(groups.etcd) }}"
+      run_once: true
+    - name: Prepare
+      ansible.builtin.import_role: {name: etcd_steward, tasks_from: prepare}
+      vars:
+        way_on: >-
+          {% if (ansible_play_hosts_all | difference(silent) | length) * 2 > groups.etcd | length -%}
+          If etcd and the API server are down there, add
+          -e steward_down={{ groups.etcd | difference(ansible_play_hosts_all) | union(silent) | join(',') }}
+          {%- else -%}
+          The others are no quorum. Bring hosts back, or on one master: steward restore plan --single
+          {%- endif %}
+    - name: Restore
+      ansible.builtin.import_role: {name: etcd_steward, tasks_from: plan}
+      vars:
+        kind: restore
+        make: restore plan {{ point }} {{ steward_flags }}
+        resume: restore run
+        join: restore run {{ without }}
+        joining: "{{ ansible_play_hosts_all[1:] }}"
+        reader: "{{ steward_first }}"
+        signs: false

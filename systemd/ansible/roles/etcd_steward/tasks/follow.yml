@@ -1,0 +1,15 @@
+# The hosts wait for each other, so a task that waited to the end would hide one host's failure. The rounds
+# get longer, since Ansible limits the depth of includes.
+- name: Wait for the hosts
+  when: steward_is_first or steward_started is changed
+  ansible.builtin.command: "{{ run }} wait {{ steward_part.cmd[-1] | default(10) | int + 10 }}"
+  register: steward_part
+  failed_when: false
+  changed_when: false
+- name: Report a failure
+  when: steward_part.rc | default(0) not in [0, 75]
+  ansible.builtin.fail:
+    msg: "{{ steward_part.stdout_lines + ['While `steward plan status` shows it open, this playbook resumes the plan.'] }}"
+- name: Wait longer
+  when: 75 in ansible_play_hosts | map('extract', hostvars, 'steward_part') | map(attribute='rc', default=0)
+  ansible.builtin.include_tasks: follow.yml

@@ -1,0 +1,9 @@
+# Otherwise Ansible writes the arguments of each task, secrets included, to the host's disk.
+ansible_pipelining: true
+# In memory.
+steward_dir: /run/steward-ansible
+steward_run: [bash, "{{ steward_dir }}/run"]
+steward_code_path: "{{ steward_keep_dir }}/join-code"
+steward_card_path: "{{ steward_keep_dir }}/recovery-card.txt"
+steward_is_first: "{{ inventory_hostname == steward_first }}"
+steward_code_form: "([0-9A-Z]{4}-){5}[0-9A-Z]{4}"
