@@ -99,7 +99,7 @@ func (f mishaps) lateMaster() {
 	f.says(f.run(2, f.m3, "restore", "run", "--code-file", "/root/code", "--yes"), "--identity FILE")
 	f.m3.WriteFile(f.t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
 	f.run(0, f.m3, "restore", "run", "--identity", "/root/identity.txt", "--yes")
-	f.says(f.run(3, f.m3, "restore", "run", "--yes"), "no restore is in progress")
+	f.says(f.run(0, f.m3, "restore", "run", "--yes"), "for another restore")
 }
 
 // lostStore loses the store and all three commands while the masters are being fenced.

@@ -119,6 +119,9 @@ func (s *Store) Status(ctx context.Context, id string) (*plan.Status, error) {
 // CheckNoneOpen refuses while a plan is unfinished.
 func (s *Store) CheckNoneOpen(ctx context.Context) error { return s.bareRunner().CheckNoneOpen(ctx) }
 
+// Code returns the code of a plan that this machine has made or joined.
+func (s *Store) Code(id string) (plan.Code, error) { return s.bareRunner().Code(id) }
+
 // Away reports whether an error means that the store is unreachable at the moment.
 func (s *Store) Away(err error) bool { return s.docs.Away(err) }
 

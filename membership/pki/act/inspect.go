@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/host/setup"
+	reissue "etcd-steward/internal/pki"
 	"etcd-steward/membership/internal/steps"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/certfile"
@@ -190,7 +191,7 @@ func (m *machine) checkIssuers(r *record) error {
 	}
 	r.Issuers = r.Issuers.with(m.basis.Retired...)
 	if kind == rollout.RotateCA && len(r.Issuers) == 1 && r.Issuers[0].Equal(ca.Anchor()) {
-		return fail.Refused(fmt.Errorf("the certificates are from the CA %s already", ca.Cert.Subject),
+		return fail.Refused(fmt.Errorf("%w: the certificates are from the CA %s already", reissue.ErrRotated, ca.Cert.Subject),
 			hint.F("pass a new CA ({steward tls init DIR}) with --ca, or name an old one with --retire FILE"))
 	}
 	return nil

@@ -50,6 +50,9 @@ func (o *addOptions) addMember(ctx context.Context, s *command.Session, name, pe
 		draft: func(from membership.Origin) (plan.Plan, error) {
 			return from.Add(membership.Newcomer{Name: name, PeerURL: peerURL, Voter: o.voter})
 		},
+		goal: goal{member: name, text: "is a voter at that URL already", holds: func(m membership.Member) bool {
+			return m.Name == name && !m.Learner && address.In(m.PeerURLs, peerURL)
+		}},
 		matches: func(b membership.Basis) bool {
 			return b.Adds != nil && b.Adds.Name == name && address.Same(b.Adds.PeerURL, peerURL) &&
 				b.Adds.Voter == o.voter

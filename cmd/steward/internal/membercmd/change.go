@@ -56,6 +56,7 @@ type request struct {
 	draft func(membership.Origin) (plan.Plan, error)
 	// matches reports whether an earlier plan of this kind makes the same change.
 	matches func(membership.Basis) bool
+	goal    goal
 }
 
 // changeMembers plans a change or resumes it, asks, and executes this machine's part of it.
@@ -74,8 +75,14 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 	} else if earlier != nil {
 		return o.resume(ctx, m, earlier)
 	}
-	survey := func() (membership.Origin, error) { return m.survey(ctx, want.op, o.force) }
-	d, err := draftWhenCalm(ctx, s.Call, survey, want.draft)
+	var seen membership.Origin
+	d, err := draftWhenCalm(ctx, s.Call, func() (_ membership.Origin, err error) {
+		seen, err = m.survey(ctx, want.op, o.force)
+		return seen, err
+	}, want.draft)
+	if err != nil && want.goal.isReached(seen.View) {
+		return plancmd.AnswerReached(s, want.goal.member+" "+want.goal.text)
+	}
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,9 @@ own rule. Then it promotes the learner and compares the data of all members.`,
 				draft: func(from membership.Origin) (plan.Plan, error) {
 					return from.Promote(s.Arg(0))
 				},
+				goal: goal{member: s.Arg(0), text: "is a voter already", holds: func(m membership.Member) bool {
+					return !m.Learner
+				}},
 				matches: func(b membership.Basis) bool { return means(b, s.Arg(0), b.Promotes) },
 			})
 		},

@@ -47,6 +47,10 @@ func (o *updateOptions) run(ctx context.Context, s *command.Session) error {
 		draft: func(from membership.Origin) (plan.Plan, error) {
 			return from.Update(s.Arg(0), to, allListen(ctx, to.PeerURLs))
 		},
+		goal: goal{member: s.Arg(0), text: "has that URL already", holds: func(m membership.Member) bool {
+			return address.SameSet(m.PeerURLs, to.PeerURLs) &&
+				(to.ClientURLs == nil || address.SameSet(m.ClientURLs, to.ClientURLs))
+		}},
 		matches: func(b membership.Basis) bool {
 			was := b.Updates
 			return was != nil && means(b, s.Arg(0), was.ID) && address.SameSet(was.PeerURLs, to.PeerURLs) &&

@@ -62,6 +62,10 @@ func (o *upgradeRunOptions) run(ctx context.Context, s *command.Session) error {
 		if id, err = all.OpenOf(ctx, upgrade.Kind); err != nil {
 			return err
 		}
+		if p := all.LastDone(ctx, upgrade.Kind); id == "" && p != nil {
+			s.Note("for another upgrade, first: %s", hint.F("{steward member upgrade plan --to VERSION}"))
+			return plancmd.AnswerReached(s, "the last plan is done: "+p.Title)
+		}
 	}
 	if id == "" {
 		return fail.New(fail.Usage, errors.New("no upgrade is planned"),

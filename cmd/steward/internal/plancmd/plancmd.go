@@ -11,7 +11,7 @@ func Command(kinds ...Kind) *command.Spec {
 	return &command.Spec{
 		Name: "plan", Summary: "list, resume and roll back multi-host plans",
 		Commands: []*command.Spec{
-			listCommand(), showCommand(kinds), StatusCommand(),
+			listCommand(), showCommand(kinds), StatusCommand(), codeCommand(),
 			runCommand(kinds), rollbackCommand(kinds), closeCommand(kinds),
 		},
 	}

@@ -83,7 +83,7 @@ func (o *runOptions) run(ctx context.Context, s *command.Session) error {
 	k := o.fresh.kind
 	j, party, err := k.joinRestore(ctx, s, o.join, forward)
 	if err != nil {
-		return adviseOffline(s, forward, err)
+		return answerIfRestored(ctx, s, adviseOffline(s, forward, err))
 	}
 	if err := nodeWithKit(s, k.kit).CheckJoinable(j.Plan, party); err != nil {
 		return err

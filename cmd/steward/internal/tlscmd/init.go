@@ -78,7 +78,7 @@ type initAnswer struct {
 func (o *initOptions) run(ctx context.Context, s *command.Session) error {
 	dir := cmp.Or(s.Arg(0), cadir.Default)
 	if err := checkNewCADir(dir); err != nil {
-		return err
+		return o.answerIfCreated(s, dir, err)
 	}
 	recipients, err := o.caRecipients(s)
 	if err != nil {

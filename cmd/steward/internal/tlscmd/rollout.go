@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/pki"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -76,11 +77,15 @@ func (o *rolloutOptions) joinRollout(ctx context.Context, all *plancmd.Plans, id
 // beginRollout makes a plan, asks, opens it, and executes this machine's part.
 func (o *rolloutOptions) beginRollout(ctx context.Context, all *plancmd.Plans) error {
 	p, party, err := o.draftRollout(ctx, all.Session)
+	// This machine's files alone would also pass a rotation that was abandoned halfway.
+	if errors.Is(err, pki.ErrRotated) && all.LastDone(ctx, o.name) != nil {
+		return plancmd.AnswerReached(all.Session, "the certificates are from that CA already")
+	}
 	if err != nil {
 		return err
 	}
 	if p == nil {
-		return all.Answer(map[string]bool{"enabled": true},
+		return all.Answer(map[string]bool{"enabled": true, "reached": true},
 			func(page *term.Page) {
 				page.Line("mutual TLS is enabled already; see %s", hint.F("{steward tls check}"))
 			})

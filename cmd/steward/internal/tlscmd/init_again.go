@@ -1,0 +1,40 @@
+package tlscmd
+
+import (
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki"
+	"etcd-steward/membership/pki/cadir"
+)
+
+// answerIfCreated turns the refusal of a directory into success if it has the CA that the flags describe.
+func (o *initOptions) answerIfCreated(s *command.Session, dir string, refusal error) error {
+	at, err := cadir.Locate(dir)
+	if err != nil || at.Key == "" || strings.HasSuffix(at.Key, ".age") == s.Flags.NoEncryption || o.copyToStore {
+		return refusal
+	}
+	ca, err := cadir.Load(dir, cadir.Options{NoKey: true})
+	if err != nil || time.Now().After(ca.Cert.NotAfter) || !o.describes(s.Call, ca) {
+		return refusal
+	}
+	s.Note("its key stays as it is, with its earlier recipients; %s", fail.AdviceOf(refusal))
+	return plancmd.AnswerReached(s, dir+" has a CA since "+term.Time(ca.Cert.NotBefore))
+}
+
+func (o *initOptions) describes(c *command.Call, ca *pki.Authority) bool {
+	cert := ca.Cert
+	if c.Given(&o.ca.path) {
+		adopted, err := cadir.Load(o.ca.path, cadir.Options{NoKey: true})
+		return err == nil && adopted.Cert.Equal(cert)
+	}
+	const backdated = 24 * time.Hour // at most
+	validity, err := parseValidity(c, o.validity)
+	return err == nil && (validity == 0 || (cert.NotAfter.Sub(cert.NotBefore)-validity).Abs() <= backdated) &&
+		(o.name == "" || o.name == cert.Subject.CommonName) &&
+		(o.keyType == "" || pki.KeyType(o.keyType) == pki.KeyTypeOf(cert.PublicKey))
+}
