@@ -17,7 +17,7 @@ GOBUILD = GOGC=400 go build
 # Without keys, the AWS SDK would ask the metadata service of EC2.
 export AWS_EC2_METADATA_DISABLED = true
 
-.PHONY: help build demo demo-s3 check tools setup test test-system test-race soak fuzz mutants bench lint lint-rules fmt count \
+.PHONY: help build demo demo-s3 check tools setup test test-system test-race test-portable soak fuzz mutants bench lint lint-rules fmt count \
   install tarball release image clean bin/demo bin/suite
 help: ## list the targets
 	@grep -h -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
@@ -50,11 +50,15 @@ test: tools build bin/suite ## the main job on real etcd and S3; needs no root
 	@$(SUITE) main $(PKG)
 test-system: setup build bin/suite ## machines, Kubernetes, packages and the race detector; as root
 	@$(SUITE) system $(PKG)
-	@$(if $(RUN)$(filter-out ./...,$(PKG)),,$(MAKE) --no-print-directory test-race)
+	@$(if $(RUN)$(filter-out ./...,$(PKG)),,$(MAKE) --no-print-directory test-race test-portable)
 test-race: PKG = ./backup/changes/record ./backup/changes/watch ./backup/repo/envelope ./backup/repo/lease \
   ./backup/store ./cmd/internal/daemon ./cmd/internal/notify ./internal/plan ./internal/probe
 test-race: tools bin/suite ## the concurrent packages under the race detector; needs a C compiler
 	@$(SUITE) race $(PKG)
+LAPTOP_SCRIPTS = create|list|verify|export|prune|copy|compact|keys|kube|fleet|moments|identity
+test-portable: tools ## the commands for a laptop, without the system calls that only Linux has
+	go test -tags portable -vet=off -ldflags '-s -w' -count 1 $(if $(ISOLATE),-exec "$(CURDIR)/integration/isolate") \
+	  -run '^Test(NeedsLinux|Scripts)$$/^($(LAPTOP_SCRIPTS))$$' ./cmd/steward
 
 SOAK_TREES = $(addprefix soak-,backup cmd integration internal membership restore)
 SOAK_PARTS = $(SOAK_TREES) soak-kubernetes soak-race soak-histories
@@ -84,6 +88,7 @@ mutants: ## whether the tests of the pure packages kill 200 random mutants (docs
 lint: bin/tools/golangci-lint ## the compiler, vet, and golangci-lint, which also checks the import rules
 	$(GOBUILD) ./...
 	GOGC=400 go vet ./...
+	GOGC=400 GOOS=darwin GOARCH=arm64 go vet ./cmd/steward/internal/app ./internal/platform
 	GOGC=200 GOLANGCI_LINT_CACHE="$(CURDIR)/bin/lint-cache" bin/tools/golangci-lint run ./...
 lint-rules: ## write the import rules of internal/conventions into .golangci.yml
 	STEWARD_UPDATE=1 go test -count=1 -run '^TestLintRules$$' ./internal/conventions
@@ -134,7 +139,9 @@ release: build bin/tools/nfpm ## deb, rpm, tarball and SBOM for amd64 and arm64 
 	rm -f $(RELEASE)/etcd-steward[-_]* $(RELEASE)/SHA256SUMS
 	for arch in $(ARCHS); do \
 	  GOOS=linux GOARCH=$$arch GOAMD64=v1 GOARM64=v8.0 $(MAKE) --no-print-directory build PROGRAMS=bin/linux-$$arch && \
-	  $(PACK) $$arch bin/linux-$$arch $(RELEASE) tar deb rpm sbom || exit; done
+	  $(PACK) $$arch bin/linux-$$arch $(RELEASE) tar deb rpm sbom && \
+	  GOOS=darwin GOARCH=$$arch GOAMD64=v1 GOARM64=v8.0 $(GOBUILD) -ldflags '$(LDFLAGS)' -o bin/darwin-$$arch/ ./cmd/steward && \
+	  $(PACK) $$arch bin/darwin-$$arch $(RELEASE) darwin || exit; done
 	cd $(RELEASE) && sha256sum etcd-steward[-_]* | LC_ALL=C sort -k2 >SHA256SUMS
 ENGINE ?= podman
 IMAGE  ?= localhost/etcd-steward:latest

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
 	scratchfile "etcd-steward/backup/scratch"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/space"
 	"etcd-steward/restore/datadir"
 )
@@ -68,7 +69,7 @@ func (s *Spare) fillFrom(ctx context.Context, p *Plan) {
 	}
 	synced := make(chan error, 1)
 	*s = Spare{file: f, synced: synced, of: contentOf(p), rebuilt: p.rebuilt}
-	if unix.IoctlFileClone(int(f.Fd()), int(db.Fd())) != nil &&
+	if platform.Reflink(f, db) != nil &&
 		(allocate(f, st.Size()) != nil || scratchfile.Copy(ctx, f, db, st.Size(), func(int64) {}) != nil) {
 		s.Discard()
 		return

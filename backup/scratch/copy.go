@@ -5,7 +5,7 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/sys/unix"
+	"etcd-steward/internal/platform"
 )
 
 // Copy copies size bytes within the kernel, and starts to flush them.
@@ -19,7 +19,7 @@ func Copy(ctx context.Context, dst, src *os.File, size int64, progress func(int6
 		if _, err := io.CopyN(dst, src, min(step, size-done)); err != nil {
 			return err
 		}
-		_ = unix.SyncFileRange(int(dst.Fd()), done, step, unix.SYNC_FILE_RANGE_WRITE)
+		platform.WriteBack(dst, done, step)
 	}
 	return nil
 }

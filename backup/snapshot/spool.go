@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -135,11 +136,7 @@ func (w *spoolFile) Write(p []byte) (int, error) {
 // the spool for them. With blocks allocated before, writing took a third of the CPU time, and a tenth of the
 // time beside others that sync.
 func (w *spoolFile) allocate(n int64) error {
-	var err error = unix.EINTR
-	for errors.Is(err, unix.EINTR) {
-		err = unix.Fallocate(int(w.f.Fd()), unix.FALLOC_FL_KEEP_SIZE, w.allocated, n)
-	}
-	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOSYS) { // not all can
+	if err := platform.Reserve(w.f, w.allocated, n); err != nil {
 		return spoolError(w.dir, err)
 	}
 	w.allocated += n
@@ -155,7 +152,7 @@ func (s *Spool) Path() string {
 	return pathOf(s.raw)
 }
 
-func pathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
+func pathOf(f *os.File) string { return platform.PathOf(f) }
 
 // Open opens the spooled database or its outline. The caller must close it.
 func (s *Spool) Open() (dbfile.History, error) {

@@ -12,6 +12,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"etcd-steward/internal/platform"
 )
 
 // checkPrivate returns an error if there is access to f that a new owner and mode would not end. It evicts f
@@ -46,10 +48,10 @@ func checkInode(f, fresh *os.File) error {
 // checkNotOpen takes a write lease, which the kernel grants only for a file that is not open elsewhere: see
 // fcntl(2). That includes mappings, and descriptors in a socket's queue, which /proc would not show.
 func checkNotOpen(f *os.File) error {
-	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
+	if err := platform.SetLease(f, unix.F_WRLCK); err != nil {
 		return fmt.Errorf("another process may have it open: %w", err)
 	}
-	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+	err := platform.SetLease(f, unix.F_UNLCK)
 	return err
 }
 
@@ -102,7 +104,7 @@ const maxAttribute = 4 << 10
 
 // readAttributes returns the extended attributes by name, and those of chattr(1) under "".
 func readAttributes(f *os.File) (map[string]string, error) {
-	flags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+	flags, err := platform.InodeFlags(f)
 	if err != nil {
 		return nil, fmt.Errorf("read inode flags: %w", err)
 	}

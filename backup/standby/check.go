@@ -11,12 +11,11 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/uptime"
 )
 
@@ -68,7 +67,7 @@ type stamp struct {
 
 func stampOf(st fs.FileInfo) stamp {
 	sys := st.Sys().(*syscall.Stat_t)
-	return stamp{sys.Ino, st.Size(), sys.Ctim.Nano()}
+	return stamp{sys.Ino, st.Size(), platform.ChangeTime(st)}
 }
 
 // stampAt returns the stamp of the file at path. After an error it is one that no file has.
@@ -97,7 +96,7 @@ func (u *update) beginCheck(h *held) (*check, error) {
 
 // dropCache asks the kernel to remove f from the page cache. Pages that are in use stay.
 func dropCache(f *os.File) error {
-	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+	return errors.Join(f.Sync(), platform.DropCache(f, 0, 0))
 }
 
 // checkIfDue reads the whole file if there is a new proof, or if the last check is old or no longer counts.

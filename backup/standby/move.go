@@ -12,18 +12,17 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/platform"
 )
 
 // movableTo reports whether both files are on one file system whose leases show every user of a file. Those
 // of overlayfs miss a mapping, and those of network file systems can miss other machines. It also checks the
 // inode, so that a file that will be copied anyway waits for no update.
 func (s *source) movableTo(dst *os.File) bool {
-	var fs unix.Statfs_t
+	fs := platform.FileSystem(dst)
 	st, err := dst.Stat()
 	return err == nil && st.Sys().(*syscall.Stat_t).Dev == s.info.Sys().(*syscall.Stat_t).Dev &&
-		unix.Fstatfs(int(dst.Fd()), &fs) == nil &&
-		(fs.Type == unix.EXT4_SUPER_MAGIC || fs.Type == unix.XFS_SUPER_MAGIC) &&
-		checkInode(s.file, dst) == nil
+		(fs == "ext4" || fs == "xfs") && checkInode(s.file, dst) == nil
 }
 
 // endsBy reports whether the database has no revision after last. It is false for 0.

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/wait"
 )
@@ -42,7 +43,7 @@ func transfer(ctx context.Context, dir string, m *manifest.Manifest, dst *os.Fil
 		return nil, use, err
 	}
 	p.Report("fetch", 0, s.info.Size())
-	use.Reflink = unix.IoctlFileClone(int(dst.Fd()), int(s.file.Fd())) == nil
+	use.Reflink = platform.Reflink(dst, s.file) == nil
 	if !use.Reflink && s.endsBy(moveUpTo) && s.movableTo(dst) {
 		use.Renamed, err = s.moveBetweenUpdates(ctx, m, dst, moveUpTo)
 	}

@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/sys/unix"
+	"etcd-steward/internal/platform"
 )
 
 // ErrLostWrites is returned when a file does not have the data that was just synced.
@@ -25,7 +25,7 @@ func ReadBack(f *os.File, offset int64, want []byte) error {
 	}
 	from := offset - offset%largestFolio
 	to := (offset + int64(len(want)) + largestFolio - 1) / largestFolio * largestFolio
-	_ = unix.Fadvise(int(f.Fd()), from, to-from, unix.FADV_DONTNEED)
+	_ = platform.DropCache(f, from, to-from)
 	got := make([]byte, len(want))
 	n, err := f.ReadAt(got, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -39,13 +39,8 @@ func ReadBack(f *os.File, offset int64, want []byte) error {
 
 // isLocal reports whether a file is on a file system that always returns the data last written to it.
 func isLocal(f *os.File) bool {
-	var st unix.Statfs_t
-	if unix.Fstatfs(int(f.Fd()), &st) != nil {
-		return false
-	}
-	switch uint32(st.Type) { //nolint:gosec // magic numbers have 32 bits
-	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC,
-		unix.OVERLAYFS_SUPER_MAGIC, unix.TMPFS_MAGIC:
+	switch platform.FileSystem(f) {
+	case "ext4", "xfs", "btrfs", "f2fs", "overlay", "tmpfs":
 		return true
 	}
 	return false

@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"syscall"
 
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/term"
 )
 
@@ -43,7 +44,7 @@ func Start(ctx context.Context, dir, name string, argv []string, stdout *os.File
 		cmd.Stdout = stdout
 	}
 	// In its own process group, Ctrl-C does not look like a crash.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = platform.Child(0)
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // Pdeathsig is sent when the thread ends, not the process

@@ -9,8 +9,9 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
+
+	"etcd-steward/internal/platform"
 )
 
 // Step is how many bytes a writer waits for at once, so that concurrent writers take turns.
@@ -50,7 +51,7 @@ func Wrote(ctx context.Context, f *os.File, n int64) {
 	}
 	// Otherwise the kernel collects dirty pages for 30 s, and writes them at the disk's full speed. This only
 	// starts the writeback: the file's own sync reports errors.
-	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+	platform.WriteBack(f, 0, 0)
 	for ; n > 0; n -= Step {
 		if l.limiter.WaitN(ctx, int(min(n, Step))) != nil {
 			return

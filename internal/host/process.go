@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/platform"
 )
 
 // A process is one of /proc.
@@ -241,7 +242,7 @@ func bootTime() (booted time.Time, err error) {
 	for range 3 {
 		var up unix.Timespec
 		now := time.Now().Round(0)
-		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &up); err != nil {
+		if err := unix.ClockGettime(platform.BootClock, &up); err != nil {
 			return time.Time{}, fmt.Errorf("read the uptime: %w", err)
 		}
 		if at := now.Add(-time.Duration(up.Nano())); at.After(booted) {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"etcd-steward/internal/platform"
 )
 
 // A Moment is a reading of CLOCK_BOOTTIME. Moments of two machines or two boots cannot be compared.
@@ -19,7 +21,7 @@ type Moment struct {
 func Now() Moment {
 	var up unix.Timespec
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &up) != nil {
+	if err != nil || unix.ClockGettime(platform.BootClock, &up) != nil {
 		return Moment{}
 	}
 	return Moment{Boot: strings.TrimSpace(string(boot)), Up: time.Duration(up.Nano())}

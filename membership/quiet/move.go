@@ -14,6 +14,9 @@ import (
 	"etcd-steward/internal/wait"
 )
 
+// delayExpiry is the time after which the kernel ends a delay.
+const delayExpiry = 6 * time.Second
+
 // The leader's session writes the phase of a move to phaseKey. Each session, its own too, answers under its
 // member's ID. All keys of a move share one lease, whose end is the end of the move.
 const (

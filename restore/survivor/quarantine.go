@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/platform"
 )
 
 const (
@@ -59,7 +60,7 @@ func listenReady(dir string) (ready chan struct{}, closeAll func(), err error) {
 	defer func() { _ = d.Close() }()
 	// The path of a socket must be short.
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{
-		Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), readySocket), Net: "unixgram",
+		Name: platform.SocketPath(d, readySocket), Net: "unixgram",
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("listen in %s: %w", dir, err)
@@ -117,7 +118,7 @@ type process struct {
 
 // isolations are the ways to take the network away, the best first. Root can create a network namespace,
 // other users can within a user namespace, unless that is forbidden.
-var isolations = []uintptr{syscall.CLONE_NEWNET, syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET, 0}
+var isolations = []uintptr{platform.OwnNetwork, platform.OwnUsers | platform.OwnNetwork, 0}
 
 func (e engine) start(ctx context.Context, dir, name string, log *os.File) (*process, error) {
 	started := make(chan error)
@@ -147,13 +148,7 @@ func (e engine) command(ctx context.Context, dir, name string, log *os.File, fla
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
 	const nowhere = "http://127.0.0.1:1" // a proxy for former peers, in case the network is there
 	cmd.Env = []string{"NOTIFY_SOCKET=" + readySocket, "HTTP_PROXY=" + nowhere, "HTTPS_PROXY=" + nowhere}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true, Cloneflags: flags}
-	if flags&syscall.CLONE_NEWUSER != 0 {
-		id := func(n int) []syscall.SysProcIDMap {
-			return []syscall.SysProcIDMap{{ContainerID: n, HostID: n, Size: 1}}
-		}
-		cmd.SysProcAttr.UidMappings, cmd.SysProcAttr.GidMappings = id(os.Getuid()), id(os.Getgid())
-	}
+	cmd.SysProcAttr = platform.Child(flags)
 	return cmd
 }
 

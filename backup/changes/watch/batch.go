@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"etcd-steward/internal/platform"
 )
 
 const (
@@ -34,7 +36,7 @@ func DialBatching(ctx context.Context, address string) (net.Conn, error) {
 	}
 	socket, err := conn.(*net.TCPConn).SyscallConn()
 	if err == nil {
-		err = setOption(socket, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
+		err = platform.SetAckTimeout(socket, ackTimeout)
 	}
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())

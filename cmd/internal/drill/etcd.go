@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/child"
+	"etcd-steward/internal/platform"
 	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
 )
@@ -89,7 +90,7 @@ func startEtcd(ctx context.Context, dir string, argv []string, at revision.Revis
 	}
 	s.closers, s.answers = append(s.closers, from), json.NewDecoder(from)
 	s.process, err = child.Start(ctx, dir, "etcd", append(slices.Clone(argv), fmt.Sprint(int64(at))), to)
-	s.socket = fmt.Sprintf("unix:///proc/self/fd/%d/%s", open.Fd(), socketName)
+	s.socket = "unix://" + platform.SocketPath(open, socketName)
 	return s, errors.Join(err, to.Close())
 }
 

@@ -9,7 +9,7 @@ import (
 	"os/user"
 	"strconv"
 
-	"golang.org/x/sys/unix"
+	"etcd-steward/internal/platform"
 )
 
 // socketName returns the abstract Unix socket of the daemon that listens at an address. Like a port, it
@@ -54,18 +54,16 @@ func isTrusted(conn *net.UnixConn) bool {
 	if err != nil {
 		return false
 	}
-	var peer *unix.Ucred
-	closed := raw.Control(func(fd uintptr) {
-		peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	})
+	var peer int
+	closed := raw.Control(func(fd uintptr) { peer, err = platform.PeerUser(fd) })
 	if closed != nil || err != nil {
 		return false
 	}
-	if peer.Uid == 0 || int(peer.Uid) == os.Geteuid() {
+	if peer == 0 || peer == os.Geteuid() {
 		return true
 	}
 	daemon, err := user.Lookup(daemonUser)
-	return err == nil && daemon.Uid == strconv.Itoa(int(peer.Uid))
+	return err == nil && daemon.Uid == strconv.Itoa(peer)
 }
 
 // dialDaemon refuses the socket of another user, since anybody can bind an abstract name.

@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/space"
 )
@@ -93,7 +94,7 @@ func writeChunk(f *os.File, also io.Writer, b []byte) error {
 	}
 	_, err := io.MultiWriter(f, also).Write(b)
 	// Gigabytes of dirty pages would stall an etcd on this disk, and the last fsync of a restore.
-	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+	platform.WriteBack(f, 0, 0)
 	return err
 }
 

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -42,8 +43,8 @@ func Inspect(dir string) (Dir, error) {
 	if err != nil {
 		return d, err
 	}
-	var st unix.Statx_t
-	err = unix.Statx(unix.AT_FDCWD, dir, 0, unix.STATX_BASIC_STATS, &st)
+	var st, above unix.Stat_t
+	err = unix.Stat(dir, &st)
 	switch {
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR):
 		return d, nil
@@ -54,11 +55,9 @@ func Inspect(dir string) (Dir, error) {
 		return d, fmt.Errorf("inspect %s: %w", dir, err)
 	}
 	d.Exists, d.UID, d.GID, d.Mode = true, int(st.Uid), int(st.Gid), fs.FileMode(st.Mode&0o777)
-	d.Mount = st.Attributes_mask&st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
-	if st.Attributes_mask&unix.STATX_ATTR_MOUNT_ROOT == 0 { // kernels before 5.8 do not tell
-		var above unix.Statx_t
-		err := unix.Statx(unix.AT_FDCWD, filepath.Dir(dir), 0, unix.STATX_BASIC_STATS, &above)
-		d.Mount = err == nil && (above.Dev_major != st.Dev_major || above.Dev_minor != st.Dev_minor)
+	var known bool
+	if d.Mount, known = platform.MountRoot(dir); !known {
+		d.Mount = unix.Stat(filepath.Dir(dir), &above) == nil && above.Dev != st.Dev
 	}
 	d.Owner = OwnerName(d.UID, d.GID)
 	names, err := content(dir)

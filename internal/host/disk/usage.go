@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -133,7 +134,7 @@ func syncTimes(ctx context.Context, dir string, n int, limit time.Duration) ([]t
 		return nil, err
 	}
 	// Etcd preallocates its WAL, too. Without that, each write also changes the file's size.
-	_ = unix.Fallocate(int(f.Fd()), 0, 0, int64(n)*probeBytes)
+	_ = platform.Allocate(f, 0, int64(n)*probeBytes)
 	block := make([]byte, probeBytes)
 	times := make([]time.Duration, 0, n)
 	for end := time.Now().Add(limit); len(times) < n && ctx.Err() == nil; {
@@ -144,7 +145,7 @@ func syncTimes(ctx context.Context, dir string, n int, limit time.Duration) ([]t
 		if _, err := f.WriteAt(block, int64(len(times))*probeBytes); err != nil {
 			return nil, err
 		}
-		if err := unix.Fdatasync(int(f.Fd())); err != nil {
+		if err := platform.SyncData(f); err != nil {
 			return nil, err
 		}
 		times = append(times, time.Since(begin))

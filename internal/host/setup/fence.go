@@ -14,6 +14,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/wait"
 )
 
@@ -146,7 +147,7 @@ func (f *podFence) signalPod(w *host.Workload, pid int, grace time.Duration) err
 	if asked && time.Since(since) < grace || m.ProcDir() != "/proc" { // there, numbers have another meaning
 		return nil
 	}
-	fd, err := unix.PidfdOpen(pid, 0)
+	fd, err := platform.OpenProcess(pid)
 	if err != nil {
 		return err
 	}
@@ -155,13 +156,13 @@ func (f *podFence) signalPod(w *host.Workload, pid int, grace time.Duration) err
 		return nil
 	}
 	if asked {
-		return unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
+		return platform.SignalProcess(fd, unix.SIGKILL)
 	}
 	if f.signalled == nil {
 		f.signalled = map[int]time.Time{}
 	}
 	f.signalled[pid] = time.Now()
-	return unix.PidfdSendSignal(fd, unix.SIGTERM, nil, 0)
+	return platform.SignalProcess(fd, unix.SIGTERM)
 }
 
 // maxReturns is how often held pods are ended again.

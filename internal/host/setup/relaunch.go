@@ -21,6 +21,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/yamledit"
+	"etcd-steward/internal/platform"
 )
 
 // Relaunch calls change, which may edit the workload's files or be nil, and restarts the workload once. It
@@ -259,7 +260,7 @@ func announceAgain(m *host.Machine, manifest string) error {
 	if err != nil {
 		return err
 	}
-	err = unix.Renameat2(unix.AT_FDCWD, file, unix.AT_FDCWD, twin, unix.RENAME_EXCHANGE)
+	err = platform.Exchange(file, twin)
 	return errors.Join(err, os.Remove(twin))
 }
 

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/platform"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/cadir"
 )
@@ -40,8 +41,7 @@ func retireKeys(j *job) error {
 		if j.Undoing {
 			from, to = to, from
 		}
-		err := unix.Renameat2(unix.AT_FDCWD, j.here.Path(from), unix.AT_FDCWD, j.here.Path(to),
-			unix.RENAME_NOREPLACE)
+		err := platform.RenameNew(unix.AT_FDCWD, j.here.Path(from), j.here.Path(to))
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
 			continue
 		} else if err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/platform"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/wait"
 )
@@ -236,7 +237,7 @@ func delayReaders(cert string) *os.File {
 		return nil
 	}
 	for range 200 {
-		if _, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK); !errors.Is(err, unix.EAGAIN) {
+		if err = platform.SetLease(f, unix.F_WRLCK); !errors.Is(err, unix.EAGAIN) {
 			break
 		}
 		time.Sleep(time.Millisecond) // a reader has the file open

@@ -80,6 +80,9 @@ func (c *Call) Execute(ctx context.Context) (err error) {
 }
 
 func (c *Call) runInTime(ctx context.Context) (err error) {
+	if err := c.spec.checkPlatform(); err != nil {
+		return err
+	}
 	if c.Flags.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, c.Flags.Timeout, errTimeout)

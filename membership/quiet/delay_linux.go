@@ -8,15 +8,11 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
-
-// delayExpiry is the time after which the kernel ends a delay.
-const delayExpiry = 6 * time.Second
 
 // A delay drops the TCP segments that carry data to some ports. The clients' kernels send them again, so
 // requests arrive late but intact. Answers and acknowledgments pass.

@@ -2,19 +2,30 @@ package rootdir
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/platform"
 )
 
-func (d *Dir) fdPath() string { return fmt.Sprintf("/proc/self/fd/%d", d.f.Fd()) }
+// fdPath is the directory's name where no path leads through a descriptor. Root then has no protection from
+// another user who renames it.
+func (d *Dir) fdPath() string {
+	if !platform.Linux {
+		return d.name
+	}
+	return platform.PathOf(d.f)
+}
 
 // location is where the open directory is in the tree of directories.
 func location(d *Dir) (string, error) {
+	if !platform.Linux {
+		return filepath.EvalSymlinks(d.name)
+	}
 	at, err := os.Readlink(d.fdPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", fail.Hint(errors.New("/proc is not mounted"), "mount -t proc proc /proc")
@@ -25,8 +36,8 @@ func location(d *Dir) (string, error) {
 // renameNew renames a directory within parent. It fails with fs.ErrExist if the new name is taken.
 func renameNew(parent *os.File, from, to string) error {
 	fd := int(parent.Fd())
-	err := unix.Renameat2(fd, from, fd, to, unix.RENAME_NOREPLACE)
-	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) { // NFS, for one, has no such call
+	err := platform.RenameNew(fd, from, to)
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // NFS, for one, has no such call
 		return unix.Renameat(fd, from, fd, to)
 	}
 	return err
