@@ -18,7 +18,8 @@ func TestRebuilt(t *testing.T) {
 		for clone in a b; do install -Dt $clone/bin/tools "$TOP/bin/tools/nfpm"; done
 		make -C a release`)
 	contains(t, "SHA256SUMS", s.run("cd a/bin/release; sha256sum --check SHA256SUMS"), "amd64.deb",
-		"arm64.deb", "x86_64.rpm", "aarch64.rpm", "amd64.tar.gz", "arm64.tar.gz", "amd64.cdx.json",
+		"arm64.deb", "x86_64.rpm", "aarch64.rpm", "linux_amd64.tar.gz", "linux_arm64.tar.gz",
+		"darwin_amd64.tar.gz", "darwin_arm64.tar.gz", "amd64.cdx.json",
 		"arm64.cdx.json")
 	t.Run("arm64", func(t *testing.T) { runARM64(t, s.dir+"/a/bin/release") })
 	s.run(`umask 077; TZ=Asia/Tokyo GOCACHE="$PWD/go" make -C b release >/dev/null
@@ -32,7 +33,7 @@ func runARM64(t *testing.T, release string) {
 		for name in steward stewardd; do
 			printf '#!/bin/sh\nexec qemu-aarch64 "%s" "$@"\n' "$PWD/usr/local/bin/$name" |
 				install -D /dev/stdin emulated/$name
-		done`, only(t, release, "*arm64.tar.gz"), only(t, release, "*arm64.deb"))
+		done`, only(t, release, "*linux_arm64.tar.gz"), only(t, release, "*arm64.deb"))
 	for _, archive := range goldenArchives(t) {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
 			g := unpackGolden(t, archive)

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -150,6 +151,10 @@ func (b backupJudge) judgeBreaks() {
 	f := draft{
 		Text: "etcd's history has a break: data may be lost", Evidence: strings.Join(b.Breaks, "; "),
 		Next: hint.F("to get the earlier data back: {steward restore plan}; to accept the new history: {steward backup create --adopt}"),
+	}
+	if b.View != nil && b.agreed.Quorum && len(b.agreed.Members) > 1 &&
+		slices.ContainsFunc(b.found, func(f Finding) bool { return f.Kind == "cluster-differs" }) {
+		f.Next = hint.F("the etcd of another cluster may have caused it; fix that before any restore, then: {steward health}")
 	}
 	if b.Stray != "" { // a restore would take writes from a cluster that works
 		f.Text = "the etcd on " + b.Stray + " has another history than the cluster that is backed up"

@@ -198,6 +198,15 @@ var backupCases = []judgeCase{
 		[]finding{{Critical, HistoryBreak, "", "from 450 to 348", "steward restore plan"}},
 	},
 	{
+		"a break by a member that started empty",
+		func(in *Input) { in.Backup.Breaks, in.View.Answers[2].ClusterID = []string{"another ID"}, 0xd },
+		[]finding{
+			{Critical, "cluster-differs", "m3", "", "steward member replace m3"},
+			{Critical, HistoryBreak, "", "another ID", "before any restore"},
+			{Warning, "fault-tolerance", "", "", ""},
+		},
+	},
+	{
 		"a stray etcd", func(in *Input) { in.Backup.Breaks, in.Backup.Stray = []string{"another ID"}, "m1" },
 		[]finding{{Critical, HistoryBreak, "", "the etcd on m1", "stop that etcd"}},
 	},
