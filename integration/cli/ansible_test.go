@@ -91,13 +91,14 @@ func TestAnsible(t *testing.T) {
 		t.Errorf("after the restore: %v, %v", got, err)
 	}
 
+	m3.Boot(t)
 	m3.Wipe(t)
 	m3.InstallDebianEtcd(t)
 	c.installPython(m3.Machine)
 	c.play(true, "", "replace-member.yml", "steward_yes=true", "steward_replace=m3")
 	wantShell(t, m3.Machine, 0, "3 voters, 3 up", "systemctl is-active stewardd && steward health || test $? = 3")
 	for _, m := range c.n.Machines {
-		wantShell(t, m, 0, "^$", fmt.Sprintf("ls /run | grep ansible; grep -rlsF -D skip -e %s -e %s -e %s "+
+		wantShell(t, m, 0, "^$", fmt.Sprintf("grep -rlsF -D skip -e %s -e %s -e %s "+
 			"/etc /root /run /tmp /var; true", c.identity, c.s3.Secret, strings.Split(c.c.CA.KeyPEM(t), "\n")[2]))
 	}
 }
@@ -168,6 +169,11 @@ func (c *controller) play(succeeds bool, want, playbook string, variables ...str
 	secret := `AGE-SECRET|PRIVATE KEY|backupbackup|([0-9A-Z]{4}-){5}|` + regexp.QuoteMeta(c.s3.Secret)
 	if line := regexp.MustCompile(".*(" + secret + ").*").Find(out); line != nil {
 		t.Errorf("%s has printed a secret: %s", playbook, line)
+	}
+	for _, m := range c.n.Machines {
+		if m.Leader() != 0 {
+			m.Must(t, "test", "!", "-e", "/run/steward-ansible")
+		}
 	}
 	t.Logf("%s %v has ended", playbook, variables)
 	return string(found)

@@ -6,9 +6,8 @@
   changed_when: false
   check_mode: false
 - name: Make the plan, without opening it
-  ansible.builtin.command: "{{ run }} now {{ 'plan show ' + id if resuming else make + ' --dry-run' }}"
-  vars:
-    id: "{{ (steward_open.stdout | from_json).plan }}"
+  ansible.builtin.command: >-
+    {{ run }} now {{ 'plan show ' + (steward_open.stdout | from_json).plan if resuming else make + ' --dry-run' }}
   register: steward_shown
   changed_when: false
   check_mode: false

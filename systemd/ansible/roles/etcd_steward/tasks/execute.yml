@@ -1,3 +1,6 @@
+- name: Stop without a plan
+  when: first.steward_shown.rc | default(1) != 0
+  ansible.builtin.fail: {msg: "{{ steward_first }} has made no plan."}
 - name: Ask
   when: not steward_yes | bool
   ansible.builtin.pause: {prompt: Type yes to execute this plan}
@@ -6,7 +9,6 @@
 - name: Stop without a yes
   when: not steward_yes | bool and steward_answer.user_input | default('') | trim | lower not in ['y', 'yes']
   ansible.builtin.fail: {msg: "The plan was not executed. Without a terminal: -e steward_yes=true"}
-  run_once: true
 - name: Open the plan
   when: steward_is_first
   ansible.builtin.command: "{{ run }} start {{ resume if resuming else make }} {{ unattended }}"
@@ -20,7 +22,7 @@
   changed_when: false
 # Without the code, the first master's command has ended, and its output says why.
 - name: Join the plan
-  when: joins and first.steward_opened.stdout != "" and opened.kind == kind
+  when: [joins, first.steward_opened.stdout != '', opened.kind == kind]
   block:
     - name: Hand the code over
       ansible.builtin.import_tasks: hand_over.yml

@@ -10,6 +10,9 @@
   when: steward_part.rc | default(0) not in [0, 75]
   ansible.builtin.fail:
     msg: "{{ steward_part.stdout_lines + ['While `steward plan status` shows it open, this playbook resumes the plan.'] }}"
+- name: Stop after another host's failure
+  when: steward_part.rc | default(0) == 75 and exits | difference([0, 75]) != []
+  ansible.builtin.fail: {msg: Another host has failed.}
 - name: Wait longer
-  when: 75 in ansible_play_hosts | map('extract', hostvars, 'steward_part') | map(attribute='rc', default=0)
+  when: 75 in exits
   ansible.builtin.include_tasks: follow.yml

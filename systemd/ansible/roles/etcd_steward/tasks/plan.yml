@@ -7,7 +7,11 @@
     resuming: "{{ first.steward_open.rc == 0 and (first.steward_open.stdout | from_json).kind == kind }}"
     opened: "{{ first.steward_opened.stdout | from_json }}"
     joins: "{{ inventory_hostname in joining }}"
+    exits: >-
+      {{ ansible_play_hosts_all | map('extract', hostvars) | map(attribute='steward_part.rc', default=0) | list }}
     unattended: --yes --timeout {{ steward_timeout | quote }}
+  # Ansible skips `always` after a fatal error. So each host here stops itself when another has failed.
+  any_errors_fatal: false
   block:
     - name: Hand the secrets over
       ansible.builtin.import_tasks: hand_over.yml

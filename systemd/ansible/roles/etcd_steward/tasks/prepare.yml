@@ -6,6 +6,7 @@
   ansible.builtin.stat: {path: /etc/steward/steward.yaml}
   register: steward_config
   ignore_unreachable: true
+  any_errors_fatal: false
 - name: Stop unless all have answered
   when: silent != []
   ansible.builtin.fail:

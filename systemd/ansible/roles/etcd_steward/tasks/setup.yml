@@ -31,6 +31,8 @@
     setup: "{{ steward_run | join(' ') }} now setup --yes -o json"
     code: "{{ lookup('file', steward_code_path) if steward_code_path is file else '' }}"
   when: not ansible_check_mode
+  # Ansible skips `always` after a fatal error. So each host here stops itself when another has failed.
+  any_errors_fatal: false
   block:
     - name: Hand the daemon's keys over
       ansible.builtin.import_tasks: hand_over.yml
@@ -41,6 +43,9 @@
     - name: Set the first master up
       when: steward_is_first
       ansible.builtin.import_tasks: setup_first.yml
+    - name: Stop without a first master
+      when: hostvars[steward_first].steward_led.rc | default(1) != 0
+      ansible.builtin.fail: {msg: "{{ steward_first }} is not set up."}
     - name: Check that there is a join code
       when: not steward_is_first and steward_unit.rc != 0 and steward_code_path is not file
       ansible.builtin.fail:
@@ -55,6 +60,11 @@
       throttle: 1
       register: steward_joined
       changed_when: steward_joined.rc == 0 and (steward_joined.stdout | from_json).changed
+    - name: Pin nothing unless all have joined
+      when: >-
+        ansible_play_hosts_all | reject('eq', steward_first) | map('extract', hostvars)
+        | map(attribute='steward_joined.rc', default=1) | select | list != []
+      ansible.builtin.fail: {msg: Another master has not joined.}
     - name: Pin the masters' keys
       ansible.builtin.command: "{{ setup }} --pin"
       register: steward_pinned
