@@ -79,6 +79,7 @@ func TestAnsible(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	m3.Wipe(t)
 	m3.PowerCut(t)
 	running := m1.Property(t, "etcd", "MainPID")
 	wayOn := c.play(false, "steward_down=m3", "restore.yml", "steward_yes=true")
@@ -92,7 +93,6 @@ func TestAnsible(t *testing.T) {
 	}
 
 	m3.Boot(t)
-	m3.Wipe(t)
 	m3.InstallDebianEtcd(t)
 	c.installPython(m3.Machine)
 	c.play(true, "", "replace-member.yml", "steward_yes=true", "steward_replace=m3")
