@@ -2,7 +2,6 @@ package restore
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -63,7 +62,7 @@ func (s *Spare) fillFrom(ctx context.Context, p *Plan) {
 	if err != nil || space.Check(db, path, max(p.DiskNeed, st.Size()+editNeed+logNeed)) != nil {
 		return
 	}
-	f, err := os.OpenFile(filepath.Dir(path), os.O_RDWR|unix.O_TMPFILE, 0o600)
+	f, err := platform.CreateNameless(filepath.Dir(path))
 	if err != nil {
 		return
 	}
@@ -83,7 +82,7 @@ func (s *Spare) moveTo(p *Plan) bool {
 	if s == nil || s.file == nil || p.manifest == nil || s.of != contentOf(p) || <-s.synced != nil {
 		return false
 	}
-	path, open := datadir.DBPath(p.placement.data.built()), fmt.Sprintf("/proc/self/fd/%d", s.file.Fd())
+	path, open := datadir.DBPath(p.placement.data.built()), platform.PathOf(s.file)
 	if os.MkdirAll(filepath.Dir(path), 0o700) != nil ||
 		unix.Linkat(unix.AT_FDCWD, open, unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW) != nil {
 		return false

@@ -14,6 +14,11 @@ import (
 // PathOf returns a path that opens f again in this process, even if it has no name.
 func PathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
+// CreateNameless creates a private file that linkat(2) can give a name later.
+func CreateNameless(dir string) (*os.File, error) {
+	return os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
+}
+
 // Allocate reserves disk for a range, and extends the file to it. Where that is not supported, it does nothing.
 func Allocate(f *os.File, offset, n int64) error { return fallocate(f, 0, offset, n) }
 

@@ -43,11 +43,12 @@ func SetAckTimeout(syscall.RawConn, time.Duration) error { return nil }
 func FileSystem(*os.File) string                         { return "" }
 func MountRoot(string) (is, known bool)                  { return false, false }
 
-func Reflink(_, _ *os.File) error          { return errors.ErrUnsupported }
-func SetLease(*os.File, int) error         { return errors.ErrUnsupported }
-func InodeFlags(*os.File) (uint32, error)  { return 0, errors.ErrUnsupported }
-func Exchange(_, _ string) error           { return errors.ErrUnsupported }
-func RenameNew(_ int, _, _ string) error   { return errors.ErrUnsupported }
-func OpenProcess(int) (int, error)         { return -1, errors.ErrUnsupported }
-func SignalProcess(int, unix.Signal) error { return errors.ErrUnsupported }
-func PeerUser(uintptr) (int, error)        { return -1, errors.ErrUnsupported }
+func CreateNameless(string) (*os.File, error) { return nil, errors.ErrUnsupported }
+func Reflink(_, _ *os.File) error             { return errors.ErrUnsupported }
+func SetLease(*os.File, int) error            { return errors.ErrUnsupported }
+func InodeFlags(*os.File) (uint32, error)     { return 0, errors.ErrUnsupported }
+func Exchange(_, _ string) error              { return errors.ErrUnsupported }
+func RenameNew(_ int, _, _ string) error      { return errors.ErrUnsupported }
+func OpenProcess(int) (int, error)            { return -1, errors.ErrUnsupported }
+func SignalProcess(int, unix.Signal) error    { return errors.ErrUnsupported }
+func PeerUser(uintptr) (int, error)           { return -1, errors.ErrUnsupported }
