@@ -145,7 +145,7 @@ func (cl *Cluster) Schedules() Schedules {
 	parse := cl.parseSchedule
 	return Schedules{
 		Snapshot: parse(cl.Snapshot.Schedule), Compact: parse(cl.Snapshot.Compact),
-		Prune: parse(cl.Prune.Schedule), Defrag: parse(cl.Defrag.Schedule),
+		Prune: parse(cl.Prune.Schedule), Defrag: parse(cmp.Or(cl.Defrag.Schedule, schedule.Never)),
 		Verify: parse(cl.Verify.Schedule), Deep: parse(cl.Verify.Deep), Drill: parse(cl.Drill.Schedule),
 	}
 }

@@ -63,8 +63,12 @@ var listenFlag = regexp.MustCompile(`-listen-client-urls[=\x00]([^\x00]*)`)
 // open.
 func openDataDir(port string) string {
 	processes, _ := filepath.Glob("/proc/[0-9]*")
+	network, _ := os.Readlink("/proc/self/ns/net")
 	for _, p := range processes {
 		if name, _ := os.ReadFile(p + "/comm"); !strings.HasPrefix(string(name), "etcd") {
+			continue
+		}
+		if its, _ := os.Readlink(p + "/ns/net"); its != network { // there, the port is another one
 			continue
 		}
 		args, _ := os.ReadFile(p + "/cmdline")

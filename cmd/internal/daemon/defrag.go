@@ -51,7 +51,7 @@ type defragRun struct {
 
 func newDefragRun(c *cluster) *defragRun {
 	log := c.log.With("job", "defrag")
-	say := func(line string) { log.Info("defragmentation", "step", line) }
+	say := func(line string) { log.Debug("defragmentation", "step", line) }
 	site := &act.Site{Access: c.etcd.Access}
 	return &defragRun{c: c, log: log, etcd: &maintain.Cluster{
 		Access: site.Access, Say: say,
@@ -64,14 +64,14 @@ func newDefragRun(c *cluster) *defragRun {
 
 // run keeps no state: a member that a killed daemon has finished has nothing left to reclaim.
 func (r *defragRun) run(ctx context.Context) error {
-	if d, err := r.planNext(ctx); err != nil || len(d.Steps) == 0 {
-		return err
-	}
 	ctx, release, err := planstore.HoldMaintenance(ctx, r.c.repo.Store(), r.c.host)
 	if err != nil {
 		return fmt.Errorf("lock out other defragmentations: %w", err)
 	}
 	defer release()
+	if d, err := r.planNext(ctx); err != nil || len(d.Steps) == 0 {
+		return err
+	}
 	if err := takeBackup(ctx, r.c, r.log); err != nil {
 		return fmt.Errorf("take a backup first: %w", err)
 	}
@@ -82,6 +82,7 @@ func (r *defragRun) run(ctx context.Context) error {
 		}
 		last := len(d.Steps) == 1
 		d.Steps = d.Steps[:1]
+		r.log.Info("next member", "member", d.Steps[0].Name, "size", d.Steps[0].Size, "in_use", d.Steps[0].InUse)
 		if _, err := r.etcd.Defrag(ctx, d, maintain.Options{}); err != nil {
 			return fmt.Errorf("%w: %w", errNoRetry, &etcdError{err})
 		}
