@@ -50,6 +50,9 @@ func (p *Plan) notePoint(l *point.Located) {
 		p.addNote("revision %d was seen, but no backup has the revisions after %d: they are lost",
 			rec.Highest, l.Top)
 	}
+	if p.gap != "" {
+		p.Notes = append(p.Notes, p.gap)
+	}
 	if doubt := l.Resolved().Doubt(); doubt != "" {
 		p.Notes = append(p.Notes, doubt)
 	}

@@ -74,6 +74,7 @@ type Plan struct {
 	standbyMoved bool
 
 	staleCaches bool // the data belong to Kubernetes, and get no bump
+	gap         string
 }
 
 // Source describes the restored snapshot.

@@ -58,6 +58,9 @@ func (p *Plan) newResult(r datadir.Report, hash uint32) Result {
 		EtcdFlags: p.etcdFlags(), Others: p.otherCommands(), Verify: verifyCommand(p),
 	}
 	res.Notes, res.Standby = nil, p.StandbyUse
+	if p.gap != "" { // with --yes, nobody has seen the plan
+		res.Notes = append(res.Notes, p.gap)
+	}
 	if p.standbyMoved {
 		res.addNote(standbyMoved)
 	}

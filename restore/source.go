@@ -36,7 +36,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 			reportDamage(ctx, err,
 				hint.Plain("restore from a copy of the repository, or from a file that `steward backup export` wrote (--from-file)"))
 	}
-	p.manifest, p.point = m, l
+	p.manifest, p.point, p.gap = m, l, describeGap(r, c, l)
 	resolved := l.Resolved()
 	p.OldClusterID = m.Timeline.Cluster
 	p.Source = Source{

@@ -87,6 +87,7 @@ func TestOldestVersions(t *testing.T) {
 	cmds := maps.Clone(commands)
 	cmds["etcd"] = etcdFor(t)
 	// bucket PUT|DELETE PATTERN|KEY: stores locked garbage, or a delete marker.
+	// bucket NONE PATTERN: checks that no key matches.
 	cmds["bucket"] = func(ts *testscript.TestScript, _ bool, args []string) {
 		keys := map[string]bool{}
 		all, _ := s3.Versions("lab/")
@@ -94,6 +95,12 @@ func TestOldestVersions(t *testing.T) {
 			if regexp.MustCompile(args[1]).MatchString(v.Key) {
 				keys[v.Key] = true
 			}
+		}
+		if args[0] == "NONE" {
+			if len(keys) > 0 {
+				ts.Fatalf("unexpected objects: %v", keys)
+			}
+			return
 		}
 		if len(keys) == 0 {
 			keys[args[1]] = true

@@ -185,7 +185,8 @@ func (l *life) live() {
 	janitor := l.startAs("janitor", settings{name: "janitor", schedule: "never", prune: "@every 2s", more: keep})
 	if l.profile.Unconditional {
 		host, _ := os.Hostname()
-		janitor.awaitLog(patience, `this host does not prune.*prune: \{host: `+host)
+		janitor.awaitLog(patience, `this host does not prune.*prune: \{host: NAME.*same name on all hosts`)
+		janitor.awaitLog(patience, "nothing prunes: the store has no conditional writes")
 		if n := len(l.catalog("").Backups()); n < before {
 			t.Fatalf("%d of %d backups are left, although no host is named", n, before)
 		}

@@ -66,6 +66,9 @@ func (h history[T]) add(ctx context.Context, r T) error {
 	if !r.isPlausible() {
 		return fmt.Errorf("invalid report %+v", r)
 	}
+	if readsPast(h.docs) {
+		return nil
+	}
 	writer := unsignedWriter
 	if h.docs.Trust != nil {
 		signer, err := h.docs.Trust.Signer()

@@ -86,6 +86,10 @@ func rank(level string) int {
 	return slices.Index([]string{LevelBytes, LevelDatabase, LevelDeep}, level)
 }
 
+// readsPast reports whether a store is read in its oldest versions. Checks of those are not recorded, whether
+// they pass or fail: they say nothing about the current objects.
+func readsPast(docs *sealed.Documents) bool { return store.ReadsOldest(docs.Store) }
+
 // PutVerification records a check. Marks are overwritten without a condition. If two are written at the same
 // time, one is lost, and the next run verifies the backup again.
 func (m Marks) PutVerification(ctx context.Context, v Verification) error {
@@ -95,6 +99,9 @@ func (m Marks) PutVerification(ctx context.Context, v Verification) error {
 	if rank(v.Level) < 0 || v.At.IsZero() || v.OK == (v.Problem != "") {
 		return fmt.Errorf("record the verification of %s: level %q, ok %t, problem %q, at %v", v.ID, v.Level,
 			v.OK, v.Problem, v.At)
+	}
+	if readsPast(m.docs) {
+		return nil
 	}
 	v.At = v.At.UTC()
 	v.Problem, v.Signed = strings.ToValidUTF8(v.Problem, "?"), nil

@@ -124,6 +124,9 @@ func (m Marks) PutVerifiedRanges(ctx context.Context, t object.Timeline, from ob
 			return err
 		}
 	}
+	if readsPast(m.docs) {
+		return nil
+	}
 	key := verifiedRangesKey(t, "")
 	if m.docs.Trust != nil {
 		signer, err := m.docs.Trust.Signer()

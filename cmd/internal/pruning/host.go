@@ -33,8 +33,13 @@ func CheckHost(ctx context.Context, r *repo.Repo, cl *config.Cluster, host strin
 		return fmt.Errorf("test the store: %w", err)
 	case can.Unconditional():
 		return fail.Refused(fmt.Errorf("%s has no conditional writes, so %w", r.Store(), ErrOtherHost),
-			hint.F("unless another host prunes, set `%s` for the cluster and reload stewardd (docs/backup/stores.md)",
-				"prune: {host: "+host+"}"))
+			nameOneHost())
 	}
 	return nil // a store that is too full for the test must still be pruned
+}
+
+// nameOneHost suggests no name: if each machine suggested its own, several would prune.
+func nameOneHost() hint.Text {
+	return hint.F("choose one host, set `%s` for the cluster with that same name on all hosts, and reload stewardd (docs/backup/stores.md)",
+		"prune: {host: NAME}")
 }

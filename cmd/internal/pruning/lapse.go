@@ -47,6 +47,17 @@ func Check(ctx context.Context, r *repo.Repo, c *repo.Catalog, cfg *config.Confi
 		return nil, err
 	}
 	l := countOverdue(c, cl, now.Add(-grace).AddDate(0, 0, -cfg.S3.ObjectLock.Days))
+	if cl.Prune.Host == "" {
+		refused, err := readNote(ctx, r, unnamedKey, now)
+		if err != nil {
+			return nil, err
+		}
+		if refused.After(since) {
+			l.Why = "nothing prunes: the store has no conditional writes, and prune.host is not set"
+			l.Next = nameOneHost().String()
+			return &l, nil
+		}
+	}
 	overdue := l.Backups+l.Segments > overdueMax
 	if !overdue && !denied.After(since) {
 		return nil, nil

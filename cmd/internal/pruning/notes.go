@@ -14,6 +14,7 @@ import (
 const (
 	appliedKey = object.CoordinationPrefix + "retention/applied.json"
 	deniedKey  = object.CoordinationPrefix + "retention/denied.json"
+	unnamedKey = object.CoordinationPrefix + "retention/unnamed.json" // prune.host is needed
 	noteKind   = "retention"
 	noteFormat = 1
 )

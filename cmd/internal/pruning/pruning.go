@@ -32,6 +32,9 @@ func Scheduled(ctx context.Context, cl *config.Cluster, decrypts bool, v verify.
 		return nil, err
 	}
 	if err := CheckHost(ctx, v.Repo, cl, v.Host); err != nil {
+		if errors.Is(err, ErrOtherHost) && cl.Prune.Host == "" {
+			putNote(ctx, v.Repo, unnamedKey, time.Now())
+		}
 		return nil, err
 	}
 	o := backup.PruneOptions{

@@ -2,10 +2,20 @@ package command
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"strings"
 
+	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // chooseVersions applies --s3-oldest-versions.
@@ -18,6 +28,28 @@ func (c *Call) chooseVersions(cfg *config.Config) error {
 	}
 	cfg.Stores().ReadOldestVersions()
 	return nil
+}
+
+// hiddenByVersions are the errors that an overwritten or deleted object causes.
+var hiddenByVersions = []error{
+	store.NotFound, store.Damaged, sealed.ErrDamaged, envelope.ErrDamaged, changes.ErrDamaged, repo.ErrNoData,
+	point.ErrNone,
+}
+
+// adviseVersions adds --s3-oldest-versions to the hint of a restore that lacks an object of a bucket.
+func (s *Session) adviseVersions(err error) error {
+	gap, unreachable := errors.AsType[*cover.Unreachable](err)
+	hidden := unreachable && gap.Below > 0 ||
+		slices.ContainsFunc(hiddenByVersions, func(kind error) bool { return errors.Is(err, kind) })
+	if !hidden || errors.Is(err, store.Unreadable) || s.Flags.S3OldestVersions ||
+		!strings.HasPrefix(s.Config.Store, "s3://") || !strings.Contains(s.spec.fullName(), "restore ") {
+		return err
+	}
+	advice := hint.Plain("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
+	if other := AdviceFor(err); !other.IsZero() {
+		advice = hint.F("%s; otherwise: %s", advice, other)
+	}
+	return fail.Hint(err, advice)
 }
 
 // applyCurrentSigners adds today's revocations to a repository that is read in its oldest versions. Those

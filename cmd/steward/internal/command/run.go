@@ -113,7 +113,7 @@ func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session
 	}
 	if err == nil {
 		s.noteEtcdctlHabits()
-		err = run(ctx, s)
+		err = s.adviseVersions(run(ctx, s))
 	}
 	s.Bars.Close(err == nil)
 	s.noteIgnored()

@@ -257,8 +257,12 @@ func (r *Restoration) View() backup.ViewOptions {
 
 // Draft returns the steps of all masters.
 func (r *Restoration) Draft() (*plan.Plan, error) {
+	warnings := r.warnings
+	if gap := r.point.Gap(); gap != "" { // the other masters see only the plan
+		warnings = append([]string{gap}, warnings...)
+	}
 	draft, err := cluster.Draft(r.basis, cluster.Origin{
-		Host: r.Hostname, Made: time.Now(), Warnings: r.warnings,
+		Host: r.Hostname, Made: time.Now(), Warnings: warnings,
 		Title: fmt.Sprintf("restore the cluster to revision %d", r.point.Revision),
 	})
 	if err != nil {
