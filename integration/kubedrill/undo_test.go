@@ -24,7 +24,8 @@ func TestUndo(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, controlplane.Options{Nodes: 1})
 	_ = r.run("four deletions", undoFour) && r.run("without a restore point", undoWithoutPoint) &&
-		r.run("restore and file", undoAfterRestore)
+		r.run("restore and file", undoAfterRestore) && r.run("part of a selection", undoPart) &&
+		r.run("survivors", undoSurvivors) && r.run("overlapping deletions", undoOverlap)
 }
 
 // undoFour deletes four things amid rollouts, and types the commands of the list.
@@ -131,4 +132,54 @@ func undoAfterRestore(t *testing.T, r *rig) {
 	for _, name := range []string{"a", "b", "late"} {
 		applyWants(r, undoConfigs+"/"+name, "metadata.name", name)
 	}
+}
+
+func undoPart(t *testing.T, r *rig) {
+	applyType(r, 2, "steward kube undo").has("history --deleted")
+	r.Create(t, undoBlog+"/configmaps", "metadata: {name: lost, labels: {set: abc}}")
+	r.Delete(t, undoBlog+"/configmaps/lost")
+	r.mark()
+	const remains = `1 matching deletion was not undone.* apply configmaps/lost -n blog --only-missing`
+	applyType(r, 3, "steward kube apply -n blog --yes --wait 0").has(remains)
+	applyType(r, 3, "steward kube apply cm -A -l set=abc").has(remains)
+	applyType(r, 0, "steward kube apply deploy -n blog").lacks("not undone")
+	applyType(r, 3, "steward kube apply cm -n blog").has(remains).lacks("all selected").
+		follow("objects back:", 0).follow("to proceed:", 0)
+	applyType(r, 0, "steward kube apply -n blog").lacks("not undone")
+}
+
+func undoSurvivors(t *testing.T, r *rig) {
+	uid := func(name string) string { return string(r.Get(t, undoConfigs+"/"+name).GetUID()) }
+	r.Create(t, undoConfigs, fmt.Sprintf(`metadata: {name: shared, ownerReferences: [
+  {apiVersion: v1, kind: ConfigMap, name: a, uid: %s}, {apiVersion: v1, kind: ConfigMap, name: b, uid: %s}]}`,
+		uid("a"), uid("b")))
+	const volume = "/api/v1/persistentvolumes"
+	r.Create(t, volume, `{metadata: {name: v}, spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce],
+  hostPath: {path: /v}, claimRef: {namespace: default, name: v, uid: old}}}`)
+	before := r.mark()
+	r.Patch(t, volume+"/v", "spec: {claimRef: {uid: new}}")
+	applyType(r, 0, fmt.Sprintf("steward kube diff %d live pv --content", before))
+	applyType(r, 0, "kubectl delete cm b --cascade=orphan")
+	applyAt(r, 0, before, "cm/b --yes").has("gets back its owner ConfigMap b")
+	applyWants(r, undoConfigs+"/shared", "metadata.ownerReferences.0.uid", uid("a"),
+		"metadata.ownerReferences.1.uid", uid("b"))
+}
+
+func undoOverlap(t *testing.T, r *rig) {
+	r.Create(t, "/apis/example.com/v1/namespaces/blog/widgets",
+		"{apiVersion: example.com/v1, kind: Widget, metadata: {name: second}}")
+	r.Delete(t, undoBlog)
+	during := r.Revision(t)
+	r.Delete(t, undoCRD)
+	r.AwaitGone(t, undoCRD)
+	r.mark()
+	applyAt(r, 0, during, "crd/widgets.example.com --only-missing --yes").
+		has(`left out \S+/second -n blog its namespace was being deleted`).lacks("created namespaces")
+	applyWants(r, undoWidget, "kind", "Widget")
+	r.AwaitGone(t, undoBlog)
+	r.Create(t, "/api/v1/namespaces", "metadata: {name: blog}")
+	r.mark()
+	applyType(r, 0, "steward kube history --deleted -n blog").has(`namespaces/blog \d+ partial`)
+	applyType(r, 3, "steward kube apply ns/blog").has("not undone")
+	applyType(r, 3, "steward kube apply -n blog").has("not undone.* apply -n blog --only-missing")
 }

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/internal/owners"
 )
 
 // recordDeletion remembers a namespace or CRD that was being deleted.
@@ -60,4 +61,25 @@ func (p *planner) overlapWith(ref kube.Ref) (what string, whole, touched bool) {
 	}
 	searched := anyType(func(t kube.Type) bool { return t.String() == ref.Name })
 	return "CRD", selected || searched && q.Name == "", searched || len(q.Types) == 0
+}
+
+// omitDoomed leaves out the objects of a namespace that was being deleted separately. They would bring it
+// back nearly empty.
+func (p *planner) omitDoomed(ctx context.Context) error {
+	for _, it := range p.Items {
+		ref := namespaces.Ref("", it.source.Namespace)
+		asked := it.named || !it.ifMissing || ref.Name == p.Query.Namespace || p.index[ref] != nil
+		if asked || !slices.Contains(p.deleting, ref) {
+			continue
+		}
+		s, err := p.lookUp(ctx, namespaces, ref)
+		if err != nil {
+			return err
+		}
+		if !s.denied && (s.live == nil || s.live.GetDeletionTimestamp() != nil) {
+			it.decide(LeftOut, "its namespace was being deleted at the restore point", p.Command("history", ref))
+			it.fate = owners.Declared // no controller is to be waited for
+		}
+	}
+	return nil
 }

@@ -81,3 +81,16 @@ func (p *Plan) keepExisting(it *Item) {
 	}
 	it.decide(LeftOut, "exists, and differs from the backup", p.Command("apply", it.source))
 }
+
+// Lacks reports whether an object is neither created by the plan nor known to be in the cluster.
+func (p *Plan) Lacks(ctx context.Context, ref kube.Ref) bool {
+	if it := p.index[ref]; it != nil && it.Action == Created {
+		return false
+	}
+	t, served := p.served.Find(ref.Group, ref.Resource)
+	if !served || !hasValidName(ref) {
+		return true
+	}
+	live, err := p.getLive(ctx, t.Type, ref)
+	return err != nil || live == nil || live.GetDeletionTimestamp() != nil
+}

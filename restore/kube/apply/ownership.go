@@ -29,6 +29,7 @@ func (p *Plan) handBack(ctx context.Context, it *Item) (err error) {
 	case it.Action == Changed, now.GetUID() == it.uid, !ours && it.Action == LeftOut:
 		former = now.GetOwnerReferences() // the garbage collector may not have come yet
 		former = slices.DeleteFunc(former, func(o metav1.OwnerReference) bool { return !p.recreatesOwner(o) })
+		former = append(former, p.lostOwners(it)...)
 	case ours, slices.ContainsFunc(it.stored.GetOwnerReferences(), func(o metav1.OwnerReference) bool {
 		owner := p.byUID[o.UID]
 		return p.recreatesOwner(o) || owner != nil && isLeftToOwner(owner) &&
@@ -50,6 +51,27 @@ func (p *Plan) handBack(ctx context.Context, it *Item) (err error) {
 		return nil
 	}
 	return p.noteRejection(it, err)
+}
+
+// lostOwners returns the owners that the plan creates, and whose deletion an object has survived: as an
+// orphan, or through another owner.
+func (p *Plan) lostOwners(it *Item) []metav1.OwnerReference {
+	if it.stored == nil || it.live == nil || it.live.GetUID() != it.uid {
+		return nil
+	}
+	return slices.DeleteFunc(it.stored.GetOwnerReferences(), func(o metav1.OwnerReference) bool {
+		present := it.live.GetOwnerReferences()
+		return !p.recreatesOwner(o) || len(mergeOwners(present, []metav1.OwnerReference{o})) == len(present)
+	})
+}
+
+func (p *Plan) noteLostOwners(context.Context) error {
+	for _, it := range append(p.With(Changed, Unchanged), p.WithOutcome(Exists)...) {
+		for _, o := range p.lostOwners(it) {
+			it.addNotes("gets back its owner " + o.Kind + " " + o.Name)
+		}
+	}
+	return nil
 }
 
 // attachLate attaches an object to the owners that controllers have created since its write.

@@ -74,9 +74,9 @@ func NewPlan(ctx context.Context, o Options) (_ *Plan, err error) {
 	}
 	for _, step := range []func(context.Context) error{
 		p.readSelection, p.readDependents, p.omitPodRecords, p.readSurroundings, p.checkDeletions,
-		p.omitFinished, p.planNamespaces, p.settleExisting, p.planClasses, p.planTypes, p.readLive,
-		p.adjustAll, p.checkRights, p.dryRun, p.blockDependents, p.accountForOmitted, p.offerResources,
-		p.listPointing,
+		p.omitDoomed, p.omitFinished, p.planNamespaces, p.settleExisting, p.planClasses, p.planTypes,
+		p.readLive, p.adjustAll, p.checkRights, p.dryRun, p.blockDependents, p.noteLostOwners,
+		p.accountForOmitted, p.offerResources, p.listPointing,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, o.Client.Explain(err)

@@ -29,7 +29,7 @@ func (p *planner) omitFinished(ctx context.Context) error {
 			s.live = spare.want
 		}
 		if !prepare.HasPlainStatus(s.live, prepare.ServedVersion(s.live, it.of.Version)) {
-			it.decide(LeftOut, "finished; it would run again", p.Command("apply", it.source))
+			it.decide(LeftOut, "finished; comes back only if you name it", p.Command("apply", it.source))
 		}
 	}
 	return nil

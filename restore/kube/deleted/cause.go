@@ -42,6 +42,7 @@ func (t *Tracker) beginDeletions(keys []string) {
 		}
 	}
 	for _, b := range all {
+		t.recordLoss(b)
 		cause := b.deletion.cause()
 		if cause != b.deletion && !cause.inherited {
 			cause.With++
@@ -62,9 +63,11 @@ func (t *Tracker) describeDeletion(key string) beginning {
 	if o == nil {
 		return b
 	}
+	t.begun++
 	d := &Deletion{
 		Object: o.Ref, UID: string(meta.UID), Timeline: t.part.Timeline, Before: t.step.before,
 		SeenAfter: t.step.seen.After, SeenBy: t.step.seen.By, Routine: isRoutine(o.Ref, meta), key: key,
+		number: t.begun,
 	}
 	if due := meta.DeletionTimestamp; d.Before == 0 && due != nil {
 		grace := *cmp.Or(meta.DeletionGracePeriodSeconds, new(int64))

@@ -24,7 +24,8 @@ type State string
 const (
 	Gone        State = "gone"
 	Terminating State = "terminating"
-	Back        State = "back" // an object has its name again
+	Back        State = "back"    // an object has its name again
+	Partial     State = "partial" // a namespace or CRD is back without some of its objects
 )
 
 // A Deletion is that of one object, with all that followed from it.
@@ -43,8 +44,13 @@ type Deletion struct {
 	State State `json:"state"`
 	// Routine reports that controllers delete such objects in normal operation.
 	Routine bool `json:"routine,omitempty"`
+	// Lost are the selected objects that it has removed and that are not back, except routine ones.
+	Lost []kube.Ref `json:"-"`
 
-	key              string
+	key    string
+	number int // in the order in which deletions began
+	// whole is set for a namespace or CRD that is itself selected, and so stands for its contents.
+	whole            bool
 	parent           *Deletion
 	selected, listed bool
 	// inherited is set once a restored cluster continues the deletion, whose objects are already counted.

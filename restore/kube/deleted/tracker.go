@@ -38,6 +38,9 @@ type Tracker struct {
 	// beforeRestore has the deletions that were listed on earlier timelines, by UID.
 	beforeRestore map[string]*Deletion
 	step          step
+	begun         int // deletions so far
+	// losses has the latest losses by key, and olderLosses those before them.
+	losses, olderLosses map[string]loss
 }
 
 // A step is one revision, or a gap. Its objects go at once: an owner can follow its dependents.
@@ -52,6 +55,7 @@ type step struct {
 func NewTracker(selections ...Selection) *Tracker {
 	return &Tracker{
 		selections: selections,
+		losses:     map[string]loss{},
 		list:       List{Matches: make([]Match, len(selections)), Routine: map[string]int{}},
 	}
 }
@@ -167,8 +171,9 @@ func (t *Tracker) Has(ref kube.Ref) bool { return t.objects[t.part.Reader.Key(re
 func (t *Tracker) List() List {
 	l := t.list
 	l.Deletions = slices.Clone(l.Deletions)
-	slices.Reverse(l.Deletions)
+	slices.SortFunc(l.Deletions, func(a, b *Deletion) int { return b.number - a.number })
 	for _, d := range l.Deletions {
+		d.Lost = nil
 		switch v := t.objects[d.key]; {
 		case v == nil:
 			d.State = Gone
@@ -178,5 +183,7 @@ func (t *Tracker) List() List {
 			d.State = Back
 		}
 	}
+	t.assignLosses(t.olderLosses)
+	t.assignLosses(t.losses)
 	return l
 }

@@ -29,5 +29,9 @@ func isGenerated(o *kube.Object) bool {
 func declaredContent(u *unstructured.Unstructured) *unstructured.Unstructured {
 	content := prepare.Content(u)
 	content.SetDeletionTimestamp(u.GetDeletionTimestamp())
+	if u.GetAPIVersion() == "v1" && u.GetKind() == "PersistentVolume" { // these change with every binding
+		prepare.Carry(content, nil, "spec", "claimRef", "uid")
+		prepare.Carry(content, nil, "spec", "claimRef", "resourceVersion")
+	}
 	return content
 }

@@ -72,6 +72,9 @@ func (s *Spec) unknownCommand(words []string) error {
 	if len(s.path) == 0 || s.Name == "kube" && name == "describe" {
 		advice = equivalentOf(words).Or(advice)
 	}
+	if s.Name == "kube" && (name == "undo" || name == "undelete") {
+		advice = hint.F("to list deletions with the commands that undo them: {steward kube history --deleted}")
+	}
 	return fail.New(fail.Usage, fmt.Errorf("unknown command `%s %s`", s.fullName(), name), advice)
 }
 

@@ -74,11 +74,15 @@ type applyRun struct {
 	// Converged is absent unless it was checked.
 	Converged *bool             `json:"converged,omitempty"`
 	Findings  []finding.Finding `json:"findings,omitempty"`
+	// NotUndone has a command for each deletion of selected objects that the run leaves as it is.
+	NotUndone []string `json:"not_undone,omitempty"`
 
 	call  *command.Call
 	given *applyOptions
 	// shown has each item as it was last printed.
 	shown map[*apply.Item]string
+	// remaining is NotUndone for hints.
+	remaining []hint.Text
 }
 
 func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
@@ -98,7 +102,7 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
 	if err := r.makePlan(ctx, s, queries, types); err != nil {
 		return err
 	}
-	err = r.proceed(ctx)
+	err = r.reportRemaining(r.proceed(ctx))
 	if s.JSON() {
 		err = errors.Join(err, s.Answer(r, nil))
 	}
@@ -111,6 +115,9 @@ func (r *applyRun) proceed(ctx context.Context) error {
 	agreed := c.Flags.Yes && !c.Flags.DryRun
 	alreadyBack := r.OnlyMissing && len(r.WithOutcome(apply.Exists)) > 0
 	if len(r.With(apply.LeftOut)) == len(r.Items) && !alreadyBack {
+		if len(r.remaining) > 0 {
+			return r.printItems() // reportRemaining has the better explanation
+		}
 		return errors.Join(r.printItems(), command.Wanting(
 			hint.F("apply their owners, or select them by name; to print the objects: {steward kube get %s -o yaml}", r.selectedObjects()),
 			"all selected objects are left out"))

@@ -63,12 +63,13 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	if err != nil {
 		return err
 	}
+	r.findRemaining(ctx, stored, at, types)
 	return r.noteUnselected(ctx)
 }
 
 // noteUnselected points to objects that the user may expect, and that the plan cannot have.
 func (r *applyRun) noteUnselected(ctx context.Context) error {
-	if !r.hasPoint() && len(r.With(apply.Created)) == 0 {
+	if !r.hasPoint() && len(r.remaining) == 0 && len(r.With(apply.Created)) == 0 {
 		r.call.Note("this is the newest restore point; to find deleted objects: %s",
 			hint.F("{steward kube history --deleted %s %s}", r.call.Repeat(&r.given.selection.namespace), r.sourceFlags()))
 	}

@@ -95,15 +95,10 @@ func (o *historyOptions) deletionsVerdict(found *past.Deletions, q kube.Query) e
 // undoCommand names its restore point, so that it also finishes an interrupted run.
 func undoCommand(d *deleted.Deletion) hint.Text {
 	words := objectWords(shortRef(d.Object))
-	isNamespace := d.Object.Is("", "namespaces")
-	if isNamespace {
+	if d.Object.Is("", "namespaces") {
 		words = []string{"-n", term.Clean(d.Object.Name)}
 	}
-	// A single object that was replaced is not missing. Only its old content can come back.
-	if isNamespace || d.State != deleted.Back || d.With > 0 {
-		words = append(words, "--only-missing")
-	}
-	return hint.F("{steward kube apply %s %s}", words, pointBefore(d))
+	return hint.F("{steward kube apply %s --only-missing %s}", words, pointBefore(d))
 }
 
 // shortRef abbreviates the longest common names of types, so that a row fits the screen.

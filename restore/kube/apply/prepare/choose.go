@@ -81,7 +81,7 @@ func Omit(u *object) (reason string, ifNamed bool) {
 	fate := owners.Of(kube.Ref{Group: t.Group, Resource: t.Resource, Name: u.GetName()}, u)
 	switch owner := metav1.GetControllerOf(u); {
 	case owners.Finished(u):
-		return "finished; it would run again", true
+		return "finished; comes back only if you name it", true
 	case fate == owners.Recreated, fate == owners.Operated:
 		return "controlled by " + owner.Kind + " " + owner.Name, true
 	}

@@ -71,7 +71,7 @@ func TestOmit(t *testing.T) {
 			"metadata: {name: o-a, ownerReferences: [{apiVersion: %s, kind: %s, name: o, controller: %t}]}",
 			version, kind, controller)
 	}
-	const finished = "finished; it would run again"
+	const finished = "finished; comes back only if you name it"
 	const condition = "status: {conditions: [{type: %s, status: %q}]}"
 	for _, c := range []struct {
 		kind, fields, reason string
