@@ -85,7 +85,8 @@ func TestChartRefuses(t *testing.T) {
 		"mode=CronJob,cluster.defrag.schedule=@daily": "needs mode DaemonSet",
 		"mode=CronJob,config.notify.after=1m":         "needs mode DaemonSet",
 	} {
-		if out, err := helmTemplate(t, values).CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+		out, err := helmTemplate(t, values).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v, want %q:\n%s", values, err, want, out)
 		}
 	}

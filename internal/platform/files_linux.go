@@ -19,7 +19,7 @@ func CreateNameless(dir string) (*os.File, error) {
 	return os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
 }
 
-// Allocate reserves disk for a range, and extends the file to it. Where that is not supported, it does nothing.
+// Allocate reserves disk for a range, and extends the file to it, if the file system can.
 func Allocate(f *os.File, offset, n int64) error { return fallocate(f, 0, offset, n) }
 
 // Reserve is Allocate without making the file longer.

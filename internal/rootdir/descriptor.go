@@ -37,7 +37,7 @@ func location(d *Dir) (string, error) {
 func renameNew(parent *os.File, from, to string) error {
 	fd := int(parent.Fd())
 	err := platform.RenameNew(fd, from, to)
-	if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // NFS, for one, has no such call
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // as on NFS
 		return unix.Renameat(fd, from, fd, to)
 	}
 	return err

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// defragWindow is how late a defragmentation can begin. Its schedule names the quiet hours, so unlike other
-	// jobs it is not caught up by a daemon that starts at noon.
+	// defragWindow is how late a defragmentation can begin. Its schedule names the quiet hours, so unlike
+	// other jobs it is not caught up by a daemon that starts at noon.
 	defragWindow  = time.Hour
 	defragLimit   = 3 * time.Hour
 	defragRetries = 8 // their pauses add up to less than the window
