@@ -104,7 +104,7 @@ func (p *put) changeForm(ctx context.Context, f failure) (bool, error) {
 	d := &p.s.dialect
 	if f.kind != Changed || p.opts.IfAbsent || !p.body.canRewind() ||
 		d.swaps.Load() && d.bareETags.Load() == (p.form == bareForm) {
-		return false, nil
+		return false, nil //nolint:nilerr // the caller reports the failure
 	}
 	if there, _, _ := p.s.head(ctx, p.key); there.ETag != p.opts.IfMatch {
 		return false, nil

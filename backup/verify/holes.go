@@ -23,7 +23,7 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 	}
 	if l.o.Repo.Documents().Withheld(marks.RecordedKey(l.timeline)) != nil { // it may explain every hole
 		l.notef("not checked for missing revisions: the recorder's mark is unreadable")
-		return nil
+		return nil //nolint:nilerr // the report lists it as unreadable
 	}
 	runs := RunsOf(l.all)
 	last := runs[len(runs)-1].last

@@ -35,7 +35,8 @@ func TestLifeOnCeph(t *testing.T) {
 	t.Parallel()
 	for name, versions := range map[string]bool{"plain": false, "versions": true} {
 		t.Run(name, func(t *testing.T) {
-			newLife(t, lab.S3Options{Ceph: true, Versioning: versions}, provider.Profile{Unconditional: versions}).live()
+			ceph := lab.S3Options{Ceph: true, Versioning: versions}
+			newLife(t, ceph, provider.Profile{Unconditional: versions}).live()
 		})
 	}
 }

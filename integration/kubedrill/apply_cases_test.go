@@ -271,8 +271,10 @@ func applySnapshots(t *testing.T, r *rig) {
 	applyFill(r, "snap", applyOpenCRD(group, "VolumeSnapshot", "Namespaced", true)+
 		applyOpenCRD(group, "VolumeSnapshotContent", "Cluster", true))
 	for _, c := range [][]any{
-		{"kept", "Retain", "volumeHandle"}, {"removed", "Retain", "volumeHandle"},
-		{"imported", "Retain", "snapshotHandle"}, {"lost", "Delete", "volumeHandle"},
+		{"kept", "Retain", "volumeHandle"},
+		{"removed", "Retain", "volumeHandle"},
+		{"imported", "Retain", "snapshotHandle"},
+		{"lost", "Delete", "volumeHandle"},
 	} {
 		r.ApplyIn(t, "snap", fmt.Sprintf(`
 {apiVersion: snapshot.storage.k8s.io/v1, kind: VolumeSnapshot, metadata: {name: %s}, spec: {source: {persistentVolumeClaimName: data}}}
