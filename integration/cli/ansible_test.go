@@ -98,8 +98,8 @@ func TestAnsible(t *testing.T) {
 	c.play(true, "", "replace-member.yml", "steward_yes=true", "steward_replace=m3")
 	wantShell(t, m3.Machine, 0, "3 voters, 3 up", "systemctl is-active stewardd && steward health || test $? = 3")
 	for _, m := range c.n.Machines {
-		wantShell(t, m, 0, "^$", fmt.Sprintf("grep -rlsF -D skip -e %s -e %s -e %s "+
-			"/etc /root /run /tmp /var; true", c.identity, c.s3.Secret, strings.Split(c.c.CA.KeyPEM(t), "\n")[2]))
+		wantShell(t, m, 1, "^$", fmt.Sprintf("grep -rlsF -D skip -e %s -e %s -e %s "+
+			"/etc /root /run /tmp /var", c.identity, c.s3.Secret, strings.Split(c.c.CA.KeyPEM(t), "\n")[1]))
 	}
 }
 

@@ -15,12 +15,24 @@
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: prepare}
       vars:
         way_on: The new host must run, with etcd's program installed. Leave other hosts out with --limit.
+    - name: List the members
+      ansible.builtin.command: steward member list -o json
+      delegate_to: "{{ steward_first }}"
+      run_once: true
+      register: steward_listed
+      failed_when: steward_listed.rc not in [0, 3]
+      changed_when: false
+      check_mode: false
     - name: Replace
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: plan}
       vars:
         kind: member-replace
-        make: member replace {{ member | quote }} {{ steward_flags }}
-        resume: "{{ make }}"
+        # A member that was down during a restore has no name.
+        members: "{{ (steward_listed.stdout | from_json).members }}"
+        names: "{{ members | map(attribute='name', default='') | list }}"
+        old: "{{ members[names.index('')].peer_urls[0] if member not in names and names.count('') == 1 else member }}"
+        make: member replace {{ old | quote }} --name {{ member | quote }} {{ steward_flags }}
+        resume: plan run {{ (steward_open.stdout | default('{}', true) | from_json).plan | default('') }} --party operator
         join: member join {{ '--set-aside' if steward_set_aside | default(false) | bool else '' }}
         joining: ["{{ steward_replace }}"]
         reader: "{{ steward_replace }}"
