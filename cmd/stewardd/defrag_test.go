@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"regexp"
 	"slices"
@@ -10,8 +11,11 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/load"
+	"etcd-steward/internal/backup/planstore"
+	"etcd-steward/internal/plan"
 )
 
 const wasted = 8 << 20
@@ -102,11 +106,52 @@ func TestScheduledDefragNeedsAllMembers(t *testing.T) {
 	r := newRigOf(t, lab.S3Options{}, lab.EtcdOptions{Members: 3})
 	r.fragment()
 	r.etcd.Members[2].Proc.Kill()
-	d := r.start(defragging("m1", "pause: 1s"))
-	d.awaitLog(3*time.Minute, "attempt failed.*job=defrag.*"+r.etcd.Members[2].Name)
-	if strings.Contains(d.log(), "defragmenting ") {
-		t.Errorf("defragmented beside a dead member:\n%s", d.log())
+	for _, least := range []string{"4MiB", "1GiB"} { // with the second, the others have nothing to reclaim
+		s := defragging(least, "pause: 1s")
+		s.more, s.prefix = strings.Replace(s.more, "4MiB", least, 1), least
+		d := r.start(s)
+		d.awaitLog(time.Minute, "attempt failed.*job=defrag.*"+r.etcd.Members[2].Name)
+		if strings.Contains(d.log(), "defragmenting ") {
+			t.Errorf("defragmented beside a dead member:\n%s", d.log())
+		}
+		d.Kill()
 	}
+}
+
+func TestScheduledDefragYields(t *testing.T) {
+	r, ctx := newRig(t, lab.S3Options{}), t.Context()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.fragment()
+	p, err := plan.New(plan.Plan{
+		Kind: "test", Title: "wait", Cluster: "cdf818194e3a8c32", Made: time.Now(), MadeBy: "m9",
+		Steps: []plan.Step{{Name: "wait", Party: "m9", Action: "wait", Text: "wait", State: "waited"}},
+	})
+	must(err)
+	plans := planstore.Open(r.repo("lab"), t.TempDir(), t.Logf)
+	runner, err := plans.Runner(ctx, p, plan.Actions{"wait": {
+		Do: func(context.Context, *plan.Task) error { return nil },
+	}})
+	must(err)
+	must(runner.Open(ctx, p))
+	d := r.start(defragging("m1", "allow_single_member: true"))
+	d.awaitLog(time.Minute, "attempt failed.*job=defrag.*"+p.ID+" is open")
+
+	pause := marks.Pause{Host: "m9", At: time.Now(), Until: time.Now().Add(time.Hour), Reason: "disks"}
+	must(r.repo("lab").Marks().PutPause(ctx, pause))
+	d.awaitMetric(time.Minute, "steward_paused_until_timestamp_seconds", func(v float64) bool { return v > 0 })
+	must(runner.Run(ctx, p, "m9"))
+	time.Sleep(6 * time.Second) // a tick
+	if len(r.fragmented()) == 0 {
+		t.Fatalf("defragmented during a plan or a pause:\n%s", d.log())
+	}
+	pause.Until = pause.At
+	must(r.repo("lab").Marks().PutPause(ctx, pause))
+	d.awaitLog(time.Minute, "msg=defragmented")
 }
 
 func TestScheduledDefragOfSingleMember(t *testing.T) {

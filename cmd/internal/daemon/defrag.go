@@ -30,14 +30,7 @@ const (
 func defragJob(c *cluster) job {
 	return job{
 		name: "defrag", schedule: c.cfg.Schedules().Defrag, retries: defragRetries, limit: defragLimit,
-		done: func(_ context.Context, tick time.Time) (bool, error) {
-			late := time.Since(tick) > defragWindow
-			if late {
-				c.log.Info("missed defragmentation not caught up", "tick", tick)
-			}
-			return late, nil
-		},
-		run: func(ctx context.Context) error { return newDefragRun(c).run(ctx) },
+		window: defragWindow, run: func(ctx context.Context) error { return newDefragRun(c).run(ctx) },
 	}
 }
 
@@ -114,13 +107,14 @@ func (r *defragRun) planNext(ctx context.Context) (maintain.Defrag, error) {
 	d.Steps = slices.DeleteFunc(d.Steps, func(s maintain.Step) bool {
 		return s.Size-s.InUse < int64(cfg.MinReclaimable) || slices.Contains(r.done, s.Member)
 	})
-	if len(d.Steps) == 0 {
-		r.log.Info("nothing to defragment", "min_reclaimable", cfg.MinReclaimable.String())
-		return d, nil
-	}
+	// Also without steps: a member that does not answer may be the one with the large file.
 	if err := checkAllHealthy(v, d); err != nil {
 		// As text, since a refusal is final and this one may end in a moment.
 		return d, fail.Hint(&etcdError{errors.New(err.Error())}, hint.F("{steward health}"))
+	}
+	if len(d.Steps) == 0 {
+		r.log.Info("nothing to defragment", "min_reclaimable", cfg.MinReclaimable.String())
+		return d, nil
 	}
 	return d, r.checkNobodyAtWork(ctx)
 }

@@ -21,6 +21,7 @@ type job struct {
 	jitter   time.Duration // maximum random delay after a tick, limited to a tenth of the interval
 	retries  int           // of a failed tick
 	limit    time.Duration // of one attempt
+	window   time.Duration // after a tick, in which an attempt can begin; 0 means until the next tick
 	// first delays the first tick until it is closed, for at most firstLimit. A recorder that starts at the
 	// same time then shares the first snapshot.
 	first <-chan struct{}
@@ -163,6 +164,10 @@ func (r *runner) runTick(ctx context.Context, at span) {
 		return
 	}
 	for failures := 0; ctx.Err() == nil; {
+		if r.job.window > 0 && r.now().Sub(tick) > r.job.window {
+			r.log.Info("missed tick not caught up", "tick", tick)
+			return
+		}
 		if r.isPaused(ctx) {
 			if !r.waitWithin(ctx, at, pausePoll) {
 				return
@@ -226,6 +231,9 @@ func (r *runner) waitWithin(ctx context.Context, at span, d time.Duration) bool 
 // delay returns the random delay after a tick.
 func (r *runner) delay(interval time.Duration) time.Duration {
 	longest := min(r.job.jitter, interval/10)
+	if r.job.window > 0 {
+		longest = min(longest, r.job.window/10)
+	}
 	if longest <= 0 {
 		return 0
 	}

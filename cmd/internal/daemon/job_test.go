@@ -210,6 +210,23 @@ func TestRetries(t *testing.T) {
 	}
 }
 
+// A tick that was missed is not done: the last failure stands. No jitter may cause a miss.
+func TestWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sleepUntil(t, "2026-11-20T03:00:00Z")
+		h := &history{}
+		r := newRunner(t, newStore(t), "a", job{
+			schedule: parse(t, "0 3 20 * *", "UTC"), window: time.Hour, jitter: 48 * time.Hour,
+			run: func(context.Context) error { h.add("a"); return errors.New("no") },
+		})
+		runFor(2*time.Hour, r)
+		runFor(time.Hour, r) // as after a reload
+		if _, failure := r.state.progress(time.Now()); len(h.all()) != 1 || failure == nil {
+			t.Errorf("%d attempts and failure %v, want one that has failed", len(h.all()), failure)
+		}
+	})
+}
+
 // TestBackoff checks the bounds for every schedule and any number of failures.
 func TestBackoff(t *testing.T) {
 	for _, interval := range []time.Duration{
