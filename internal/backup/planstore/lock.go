@@ -2,6 +2,7 @@ package planstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -63,4 +64,16 @@ func (l *lock) Hold(ctx context.Context, name string) (context.Context, func(), 
 		defer done()
 		_ = taken.Release(end) // otherwise it expires
 	}, nil
+}
+
+var errNoConditions = errors.New("does not honour conditions")
+
+// checkLocks returns errNoConditions if a lock in the store would exclude nobody.
+func checkLocks(ctx context.Context, st store.Store) error {
+	caps, err := store.Probe(ctx, st, probeKey)
+	if err != nil || caps.Exclusive == store.Yes && caps.CompareAndSwap == store.Yes {
+		return err
+	}
+	return fmt.Errorf("%s %w (exclusive create %s, compare-and-swap %s)", st, errNoConditions, caps.Exclusive,
+		caps.CompareAndSwap)
 }

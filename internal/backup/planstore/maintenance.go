@@ -2,7 +2,7 @@ package planstore
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"time"
 
 	"etcd-steward/backup/store"
@@ -16,13 +16,12 @@ const maintenanceTTL = 30 * time.Second
 // HoldMaintenance takes the lock that operators and daemons share for defragmentations: two at once could
 // stop two members at the same moment. The context ends if the lock is lost.
 func HoldMaintenance(ctx context.Context, st store.Store, host string) (context.Context, func(), error) {
-	caps, err := store.Probe(ctx, st, probeKey)
+	err := checkLocks(ctx, st)
+	if errors.Is(err, errNoConditions) {
+		err = fail.Refused(err, hint.F("run this from a timer on one machine instead: {steward defrag}"))
+	}
 	if err != nil {
 		return nil, nil, err
-	}
-	if caps.Exclusive != store.Yes || caps.CompareAndSwap != store.Yes {
-		return nil, nil, fail.Refused(fmt.Errorf("%s has no conditional writes, and so no lock", st),
-			hint.F("run this from a timer on one machine instead: {steward defrag}"))
 	}
 	return NewLock(st, host, maintenanceTTL).Hold(ctx, "maintenance")
 }

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -154,16 +153,14 @@ func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) 
 		s.say("warning: ignoring the journals in %s: the user of stewardd can change them", old)
 	}
 	st := s.repo.Store()
-	caps, err := store.Probe(ctx, st, probeKey)
-	if err != nil {
+	switch err := checkLocks(ctx, st); {
+	case err == nil:
+	case !errors.Is(err, errNoConditions):
 		return nil, err
-	}
-	if caps.Exclusive != store.Yes || caps.CompareAndSwap != store.Yes {
-		if len(p.Parties()) > 1 {
-			return nil, fail.Refused(fmt.Errorf("%s does not honour conditions (exclusive create %s, "+
-				"compare-and-swap %s): it cannot coordinate the hosts of a plan", st, caps.Exclusive,
-				caps.CompareAndSwap), WithoutLock+" (docs/backup/stores.md)")
-		}
+	case len(p.Parties()) > 1:
+		return nil, fail.Refused(fmt.Errorf("%w: it cannot coordinate the hosts of a plan", err),
+			WithoutLock+" (docs/backup/stores.md)")
+	default:
 		s.say(
 			"warning: %s does not honour conditions: its lock does not exclude other hosts; make sure that "+
 				"no one else works on this cluster", st)

@@ -40,6 +40,9 @@ func TestPlansWithoutConditions(t *testing.T) {
 		!strings.Contains(err.Error(), "does not honour conditions") {
 		t.Errorf("a plan of several hosts: %v, want it refused", err)
 	}
+	if _, _, err := HoldMaintenance(t.Context(), st, "m1"); fail.ExitCode(err) != fail.Unsafe {
+		t.Errorf("the lock for defragmentations: %v, want it refused", err)
+	}
 	single, done := planFor(t, "m1", "m1"), 0
 	runner, err := plans.Runner(t.Context(), single, plan.Actions{"count": {
 		Do: func(context.Context, *plan.Task) error { done++; return nil },
