@@ -91,7 +91,10 @@ func TestRestoreFile(t *testing.T) {
 	wantShell(t, m, 4, "in progress", "mkdir /root/store; steward restore plan --store /root/store")
 	wantShell(t, m, 0, "rolled.back", "steward restore rollback --yes")
 	oldID := regexp.MustCompile(`"ClusterID" : \d+`).FindString(wantShell(t, m, 0, `"bad"`, get))
-	wantShell(t, m, 0, "runs at revision 3", "systemctl stop etcd; steward restore survivor --in-place --yes")
+	m.Must(t, "etcdctl", "put", "/registry/namespaces/blog", `{"apiVersion":"v1","kind":"Namespace",
+		"metadata":{"name":"blog","deletionTimestamp":"2020-01-01T00:00:00Z"}}`)
+	wantShell(t, m, 0, "(?s)blog is being deleted.*runs at revision 4",
+		"exec 2>&1; systemctl stop etcd; steward restore survivor --in-place --yes")
 
 	wantShell(t, m, 0, "killed at", killed)
 	wantShell(t, m, 0, "the cluster is restored", "steward restore run")

@@ -2,7 +2,6 @@ package restorecmd
 
 import (
 	"context"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -146,7 +145,7 @@ func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (o
 		s.Note("leave this running, and type on each of the other masters (%s): %s",
 			strings.Join(others, ", "), onAnyMaster(s, forward.command))
 		s.Note("it asks for this code: %s", code.Reveal())
-		s.Note("to see the code again, type here: %s", hint.F("{cat %s}", filepath.Join(runner.Dir, p.ID, "code")))
+		s.Note("to see the code again, type here: %s", hint.F("{steward plan code %s}", p.ID))
 	}
 	defer o.deletions.warn(ctx, s) // without a trial, only this part reads the whole database
 	return true, o.kind.runPart(ctx, &plancmd.Plans{Session: s, Store: r.Plans}, runner, p, p.Parties()[0])

@@ -35,6 +35,8 @@ func (s survivors) forceInPlace(ctx context.Context) error {
 			return err
 		}
 		planned.Verdict, show = &v, v.PrintInPlace
+		s.fresh.deletions.inspect(ctx, filepath.Join(p.Source.Path, "member", "snap", "db"), 0)
+		s.fresh.deletions.warn(ctx, s.Session)
 	}
 	if s.Flags.DryRun {
 		return s.Answer(planned, show)
