@@ -96,7 +96,8 @@ func (w *way) rotateLeaf() {
 }
 
 func (w *way) rotateCA() {
-	r := w.begin("steward tls rotate ca --ca new-ca --identity key.txt", " --observe 3s")
+	const command = "steward tls rotate ca --ca new-ca --identity key.txt"
+	r := w.begin(command, " --observe 3s")
 	hint := r.awaitRefusal(w.hostAddress())
 	w.checkPhase("both CAs trusted", oldOnly, newToOld)
 	w.switchWriter(client{"both", "old"})
@@ -115,6 +116,10 @@ func (w *way) rotateCA() {
 	}
 	r.resume(hint)
 	r.finish(2)
+	again := w.net.Machines[0].Script(w.t, "cd /root; "+command+" --yes -o json")
+	if !strings.Contains(again, `"reached": true`) {
+		w.t.Errorf("the same command again: %s", again)
+	}
 	w.checkPhase("the new CA alone", newOnly)
 	w.checkMasters()
 }

@@ -31,6 +31,10 @@ func TestOneHop(t *testing.T) {
 		`is etcd 3\.6\.\d+, but the plan leads to 3\.7`)
 	h.start("--etcd-binary /root/etcd-3.7", 0, 1, 2)
 	h.finish("3.7")
+	again := h.order[0].Script(t, h.runCommand("--etcd-binary /root/etcd-3.7 -o json"))
+	if !strings.Contains(again, `"reached": true`) {
+		t.Errorf("the same command again: %s", again)
+	}
 	r.checkConfig("ETCD_FEATURE_GATES=InitialCorruptCheck=true", "CORRUPT_CHECK=true")
 	if kept := h.order[0].Must(t, "/usr/local/bin/etcd.steward-"+h.id, "--version"); !strings.Contains(kept,
 		"Version: 3.6.") {
