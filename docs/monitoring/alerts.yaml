@@ -30,7 +30,7 @@ groups:
           summary: "{{ $labels.cluster }} does not continue the history in its backups: steward health"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdhistorybreak
       - alert: EtcdBackupWarning
-        expr: max by (cluster, kind) (steward_health_findings{severity="warning", kind=~"retention|signature|daemon-silent|verify-failed|record-gap|standby-stale"}) > 0
+        expr: max by (cluster, kind) (steward_health_findings{severity="warning", kind=~"retention|signature|daemon-silent|verify-failed|record-gap|standby-stale|job-failing"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -108,7 +108,7 @@ groups:
           summary: "{{ $labels.instance }} cannot renew its certificates: run steward tls renew there"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdcertificaterenewalfails
       - alert: EtcdBackupShrank
-        expr: steward_backup_keys < 0.5 * max_over_time(steward_backup_keys[1d])
+        expr: min by (cluster) (steward_backup_keys < 0.5 * max_over_time(steward_backup_keys[1d]))
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} lost half of its keys within a day"

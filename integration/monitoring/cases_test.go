@@ -21,6 +21,10 @@ var alertCases = []alertCase{
 		"EtcdBackupWarning", "15m", `health_findings{kind="retention",severity="warning"} 1`,
 		`health_findings{kind="signature",severity="info"} 1`,
 	},
+	{
+		"EtcdBackupWarning", "15m", `health_findings{kind="job-failing",severity="warning"} 1`,
+		`health_findings{kind="job-failing",severity="warning"} 0`,
+	},
 	{"EtcdBackupDamaged", "0m", `verified_ok 0; verified_ok{instance="b"} 1`, "verified_ok 1"},
 	{"EtcdBackupDamaged", "0m", "verified_ok 0", "verified_ok 1"},
 	{
@@ -58,7 +62,7 @@ var alertCases = []alertCase{
 		`job_failures_total{task="snapshot",reason="etcd"} 9; job_failures_total{reason="found-wanting"} 1+1x5`,
 	},
 	{"EtcdCertificateRenewalFails", "3h", "renewal_ok 0", "renewal_ok 1 0 0 0"},
-	{"EtcdBackupShrank", "1m", "backup_keys 100 49", "backup_keys 100 51"},
+	{"EtcdBackupShrank", "1m", `backup_keys 100 49; backup_keys{instance="b"} 100 49`, "backup_keys 100 51"},
 	{"EtcdQuorumLost", "1m", "health_quorum 0", `health_quorum 0; health_quorum{instance="b"} 1`},
 	{
 		"EtcdNoFurtherFailure", "10m", "health_failures_tolerated 0; health_voters 3",

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/status"
 	"etcd-steward/membership/health"
 )
 
@@ -14,9 +16,12 @@ import (
 // messages and pages only show it. It reads nothing, and ages keep growing while the store hangs.
 func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	in := health.Input{Now: now, Standby: c.standby.current()}
-	recorder := c.recorderFacts()
+	recorder, failing := c.recorderFacts(), status.FailingJobs(c.outcomes())
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.health == nil { // otherwise, the survey judges the jobs
+		in.Jobs = status.Failing(nil, marks.Daemon{Host: c.held.host, Failing: failing}, now)
+	}
 	if c.seen || c.storeErr != nil {
 		b := c.held.backup
 		if b.Configured, b.Err = true, c.storeErr; b.Err != nil {

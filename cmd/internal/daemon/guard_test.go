@@ -115,6 +115,9 @@ func TestFailingJobIsShared(t *testing.T) {
 			t.Errorf("%s sees %+v", c.host, got)
 		}
 	}
+	if got := bad.state.backupFindings(time.Now()); len(got) != 1 || got[0].Kind != "job-failing" {
+		t.Errorf("a daemon without surveys shows %+v", got)
+	}
 	bad.state.job("snapshot").succeed(time.Second)
 	if got := seen(good); len(got) != 0 {
 		t.Errorf("after: %+v", got)

@@ -18,7 +18,7 @@ import (
 var (
 	mHeLooked   = metric("health_look_timestamp_seconds", "When this daemon last surveyed the members.")
 	mHeFindings = metric("health_findings",
-		"Current findings, by kind and severity; docs/operate/health.md explains the kinds.", "kind", "severity")
+		"Current findings, by kind and severity; docs/reference/checks.md explains the kinds.", "kind", "severity")
 	mHeWorst    = metric("health_worst", "The worst finding: 0 nothing or info, 1 warning, 2 critical.")
 	mHeQuorum   = metric("health_quorum", "1 if a linearizable read succeeded.")
 	mHeVoters   = metric("health_voters", "Voting members.")

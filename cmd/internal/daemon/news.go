@@ -106,8 +106,8 @@ func (c *clusterState) takeBackupNews(now time.Time) (all []news) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.logged.updateFindings(slices.DeleteFunc(found, func(f health.Finding) bool {
-		// A first start is no error, and the job that takes the snapshot logs its own failures.
-		return f.Severity == health.Info || c.maxAge > 0 && endsWithSnapshot(f.Kind)
+		// A first start is no error, and jobs log their own failures.
+		return f.Severity == health.Info || f.Kind == jobFailing || c.maxAge > 0 && endsWithSnapshot(f.Kind)
 	}), now)
 	all, c.logged.changes = c.logged.changes, nil
 	return all

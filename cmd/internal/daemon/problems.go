@@ -34,6 +34,8 @@ func (c *clusterState) observation(host string, now time.Time) notify.Observatio
 	}}
 }
 
+const jobFailing = "job-failing"
+
 func endsWithSnapshot(k health.Kind) bool { return k == health.BackupMissing || k == "record-gap" }
 
 func isOfStandby(k health.Kind) bool { return strings.HasPrefix(string(k), "standby-") }
@@ -46,13 +48,13 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 	read := c.storeWorks()
 	if defragFailure != nil && read {
 		all = append(all, notify.Problem{
-			Kind: "job-failing", Subject: "defrag", Text: "defragmentation failed: " + defragFailure.Error(),
+			Kind: jobFailing, Subject: "defrag", Text: "defragmentation failed: " + defragFailure.Error(),
 			Next: hint.F("{steward health}").String(), Warning: true,
 		})
 	}
 	if failure != nil && read {
 		all = append(all, notify.Problem{
-			Kind: "job-failing", Subject: "snapshot", Text: "backup failed: " + failure.Error(),
+			Kind: jobFailing, Subject: "snapshot", Text: "backup failed: " + failure.Error(),
 			Next: hint.F("{journalctl -u stewardd}").String(),
 		})
 	}
@@ -62,7 +64,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 			Warning: f.Severity < health.Critical && f.NotReady == "",
 		}
 		switch {
-		case f.Severity == health.Info:
+		case f.Severity == health.Info, f.Kind == jobFailing: // jobs have messages of their own
 			continue
 		case isOfStandby(f.Kind):
 			p.Subject = host

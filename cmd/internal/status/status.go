@@ -61,7 +61,7 @@ type View struct {
 	// LeaderChanged is when this daemon last saw a new leader or term; zero if never.
 	LeaderChanged time.Time `json:"leader_changed,omitzero"`
 	Members       []Member  `json:"members"`
-	// Findings are explained in docs/operate/health.md.
+	// Findings are explained in docs/reference/checks.md.
 	Findings []Finding `json:"findings"`
 }
 
