@@ -45,7 +45,7 @@ func TestMachinesCopy(t *testing.T) {
 	}
 	wantValue(t, f.c, "good")
 	f.s3.Restart()
-	f.run(4, f.m1, "backup", "create")
+	f.says(f.run(0, f.m1, "backup", "create"), "break in history")
 	f.run(0, f.m1, strings.Fields(adoptAfterCopy)[1:]...)
 	f.run(0, f.m1, "backup", "copy", "--to", "second")
 }
