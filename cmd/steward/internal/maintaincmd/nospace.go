@@ -66,6 +66,9 @@ func (o *nospaceOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("warning: %s: without room it cannot be defragmented, and the alarm stays; %s", g,
 			hint.Parse(g.Safe))
 	}
+	if plan.Needed && s.Config.Store == "" && !o.noBackup {
+		s.Note("warning: no backup is taken first; name a store for one with --store")
+	}
 	withBackup := s.Config.Store != "" && !o.noBackup
 	show := func(p *term.Page) { printNospacePlan(p, plan, withBackup) }
 	if out.DryRun {
