@@ -35,7 +35,8 @@ func TestAuditAndTrust(t *testing.T) {
 		nospace, pause, plan close, plan rollback, plan run, restore, restore data-dir, restore kit,
 		restore plan, restore rollback, restore run, restore survivor, setup, tls enable, tls init,
 		tls install, tls issue, tls recover, tls renew, tls rotate ca, tls rotate leaf`)
-	check("not always audited", func(c *command.Spec) bool { return c.OnlyShows != nil }, "pause, setup")
+	check("not always audited", func(c *command.Spec) bool { return c.OnlyShows != nil },
+		"backup kit, pause, restore kit, setup")
 }
 
 // TestSpecsAreComplete finds what a new command may have forgotten.

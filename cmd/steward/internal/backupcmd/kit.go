@@ -36,9 +36,10 @@ details.`,
 			command.Bool(&o.optional, "optional",
 				"succeed without a kit on a machine that is no master, or without encryption"),
 		},
-		Uses:    command.Store | command.Sealing,
-		Changes: command.ChangesBackups,
-		Run:     o.run,
+		Uses:      command.Store | command.Sealing,
+		Changes:   command.ChangesBackups,
+		OnlyShows: func(*command.Call) bool { return o.list },
+		Run:       o.run,
 	}
 }
 

@@ -40,9 +40,10 @@ names and addresses; the command is the same on all new machines. See docs/resto
 			caKeyFlag(&o.KitOptions),
 			command.List(&o.Signed, "signed", "`FILES` with the certificates for the signing requests of an earlier run"),
 		},
-		Uses:    command.Reading | command.Asking | command.DryRun | command.Spool | command.State,
-		Changes: command.ChangesSystem,
-		Run:     o.run,
+		Uses:      command.Reading | command.Asking | command.DryRun | command.Spool | command.State,
+		Changes:   command.ChangesSystem,
+		OnlyShows: func(*command.Call) bool { return o.Check },
+		Run:       o.run,
 	}
 }
 
