@@ -71,7 +71,7 @@ func Refuse(advice hint.Text, gates ...Gate) error {
 	for i, g := range gates {
 		texts[i] = g.String()
 	}
-	return fail.Refused(errors.New("refused: "+strings.Join(texts, "; ")), advice)
+	return fail.Refused(errors.New("refused: precondition not met: "+strings.Join(texts, "; ")), advice)
 }
 
 // Known limits a reason to the gates that were closed when it was given: its author did not know of

@@ -17,6 +17,8 @@ import (
 type createOptions struct {
 	local, adopt bool
 	file         fromfile.Options
+
+	afterBreak bool // a plain restore would refuse the new backup
 }
 
 func createCommand() *command.Spec {
@@ -68,7 +70,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	if lineage.IsImport(m) {
 		defer s.Note("beside a cluster's own backups, an imported file is used only with --id %s", m.ID)
-	} else {
+	} else if !o.afterBreak {
 		defer command.NoteHowToRestore(s, m)
 	}
 	return s.Answer(m, func(p *term.Page) {
@@ -94,7 +96,7 @@ func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*
 	m, err := backup.Create(ctx, job)
 	if err == nil {
 		AddKit(ctx, s, job.Repo)
-		command.WarnOfBreaks(ctx, s, job.Repo)
+		o.afterBreak = command.WarnOfBreaks(ctx, s, job.Repo)
 	}
 	return m, err
 }

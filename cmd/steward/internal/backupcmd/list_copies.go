@@ -53,6 +53,7 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 			Findings []health.Finding `json:"findings,omitempty"`
 		}{m, j.findings}, func(p *term.Page) {
 			mergedPage(p, m, j.imports, time.Now())
+			screen.DrillsLine(p, m.Drills, time.Now())
 			screen.StandbyLine(p, command.StandbyStatus(s), time.Now())
 			printListFindings(p, j.findings)
 		}); err != nil {

@@ -167,7 +167,7 @@ func (o *verifyOptions) prepare(ctx context.Context, s *command.Session) (job ve
 	}
 	if len(job.Identities) == 0 && !isUnencrypted(ctx, s, job.Repo) {
 		return job, fail.New(fail.Usage, errors.New("--deep needs an identity to decrypt the backups"),
-			"--identity FILE, or --no-encryption if they are not encrypted")
+			"--identity FILE")
 	}
 	job.Boot = command.DeepBoot()
 	return job, nil

@@ -130,10 +130,10 @@ func (o *PointOptions) repeatAt(c *Call, at point.Point) hint.Text {
 }
 
 // WarnOfBreaks says that a backup that has just been taken is not what a restore would use.
-func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) {
+func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) (warned bool) {
 	breaks, _ := readBreaks(ctx, r) // the backup exists all the same
 	if len(breaks) == 0 {
-		return
+		return false
 	}
 	s.Note("WARNING: the backups have a break in history: %s", breaks[0].Cause)
 	s.Note("  before the break: %s", breaks[0].Before)
@@ -142,6 +142,7 @@ func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) {
 	}
 	s.Note("if data were lost: %s", hint.F("{steward restore plan %s}", s.StoreArgs()))
 	s.Note("if this cluster has the right data, repeat the command with --adopt")
+	return true
 }
 
 // explainPatience bounds the record of a restore that needs no store.

@@ -7,7 +7,6 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
 	"etcd-steward/membership/pki/cadir"
 )
@@ -23,7 +22,7 @@ func (o *initOptions) answerIfCreated(s *command.Session, dir string, refusal er
 		return refusal
 	}
 	s.Note("its key stays as it is, with its earlier recipients; %s", fail.AdviceOf(refusal))
-	return plancmd.AnswerReached(s, dir+" has a CA since "+term.Time(ca.Cert.NotBefore))
+	return plancmd.AnswerReached(s, dir+" has a CA already")
 }
 
 func (o *initOptions) describes(c *command.Call, ca *pki.Authority) bool {
