@@ -31,6 +31,7 @@ etcd:
     cert: /etc/kubernetes/pki/etcd/healthcheck-client.crt
     key: /etc/kubernetes/pki/etcd/healthcheck-client.key
 
+# Only for mode CronJob. The DaemonSet follows cluster.snapshot.schedule.
 cronJob:
   schedule: "0 */6 * * *"
   timeZone: Etc/UTC
