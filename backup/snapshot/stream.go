@@ -50,7 +50,7 @@ const (
 //
 // Errors have a hint and say what failed: the member, the disk, or the received bytes. None is retried.
 func Stream(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, error) {
-	s, err := streamOnce(ctx, c, m, o)
+	s, err := streamFromMember(ctx, c, m, o)
 	var undecided *outline.UndecidedError
 	if !errors.As(err, &undecided) {
 		return s, err
@@ -59,7 +59,23 @@ func Stream(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, e
 		o.Repeated(undecided.Error())
 	}
 	o.Outline = false
-	return streamOnce(ctx, c, m, o)
+	return streamFromMember(ctx, c, m, o)
+}
+
+// maxDials is enough to meet one of seven members by chance, in all but one of 10,000 tries.
+const maxDials = 60
+
+var errOtherMember = errors.New("the endpoint leads to member")
+
+// streamFromMember connects until it reaches m. A load balancer, such as a Service of Kubernetes, chooses a
+// member for each connection, and the others may be unfit for a backup.
+func streamFromMember(ctx context.Context, c Cluster, m Member, o SpoolOptions) (s *Spool, err error) {
+	for range maxDials {
+		if s, err = streamOnce(ctx, c, m, o); !errors.Is(err, errOtherMember) {
+			break
+		}
+	}
+	return s, err
 }
 
 func streamOnce(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, error) {
@@ -129,11 +145,13 @@ func (t *transfer) verifyMember(ctx context.Context, m Member) (*pb.StatusRespon
 		return nil, nil, t.explainRPC(ctx, endpoint.Error(err))
 	}
 	h := now.GetHeader()
-	if id := object.ClusterID(h.GetClusterId()); h.GetMemberId() != m.ID || id != m.ClusterID {
+	const advice = "pass the members' own addresses instead of a load balancer's"
+	if id := object.ClusterID(h.GetClusterId()); id != m.ClusterID {
 		return nil, nil, fail.Hint(
-			fmt.Errorf("the endpoint leads to member %016x of cluster %s now, and led to %016x of %s before",
-				h.GetMemberId(), id, m.ID, m.ClusterID),
-			"pass the members' own addresses instead of a load balancer's")
+			fmt.Errorf("the endpoint leads to cluster %s now, and led to %s before", id, m.ClusterID), advice)
+	}
+	if id := h.GetMemberId(); id != m.ID {
+		return nil, nil, fail.Hint(fmt.Errorf("%w %016x now, and led to %016x before", errOtherMember, id, m.ID), advice)
 	}
 	return now, endpoint.WithToken(ctx, token), nil
 }
