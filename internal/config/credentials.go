@@ -53,7 +53,7 @@ func (r *resolver) applyCredentials() {
 	otherKeys := own && (r.given("s3.profile") || r.KeysVariable() != "") // the user's, not the daemon's
 	ownTLS := map[string]bool{}
 	for _, cl := range r.Clusters {
-		ownTLS[cl.at] = cl.TLS != (TLS{}) || !allHTTPS(cl.Endpoints)
+		ownTLS[cl.at] = cl.TLS != (TLS{ServerName: cl.TLS.ServerName}) || !allHTTPS(cl.Endpoints)
 	}
 	eachLeaf(reflect.ValueOf(r.Config).Elem(), "", func(path string, v reflect.Value) {
 		name, ok := credentialNames[anyCluster(path)]

@@ -20,6 +20,7 @@ func TestCredentialsOfClusters(t *testing.T) {
 - {name: events, endpoints: ["https://e:2379"]}
 - {name: plain, endpoints: ["http://p:2379"]}
 - {name: other, endpoints: ["https://o:2379"], tls: {ca: /other/ca}}
+- {name: named, endpoints: ["https://n:2379"], tls: {server_name: etcd}}
 `, Options{LookupEnv: env(map[string]string{"CREDENTIALS_DIRECTORY": creds})})
 	if err != nil {
 		t.Fatal(err)
@@ -29,6 +30,7 @@ func TestCredentialsOfClusters(t *testing.T) {
 		{CA: creds + "/etcd-ca.events", Cert: creds + "/etcd-cert", Key: creds + "/etcd-key"},
 		{},
 		{CA: "/other/ca"},
+		{CA: creds + "/etcd-ca", Cert: creds + "/etcd-cert", Key: creds + "/etcd-key", ServerName: "etcd"},
 	}
 	for i := range want {
 		if c.Clusters[i].TLS != want[i] {

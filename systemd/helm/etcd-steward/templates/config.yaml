@@ -6,9 +6,6 @@
 {{- if include "steward.readsHostFiles" . }}
   {{- $files := dict "ca" "/etc/etcd-client/ca" "cert" "/etc/etcd-client/cert" "key" "/etc/etcd-client/key" }}
   {{- $cluster = merge $cluster (dict "tls" $files) }}
-{{- else if and .Values.etcd.tlsSecret $cluster.tls }}
-  {{- /* Credentials do not complete a tls block, such as one with only server_name. */}}
-  {{- range list "ca" "cert" "key" }}{{ $_ := merge $cluster.tls (dict . (print "/etc/steward/etcd-" .)) }}{{ end }}
 {{- end }}
 {{- if and (not .Values.etcd.onMasters) (contains "//127.0.0.1:" (first $cluster.endpoints)) }}
   {{- fail "etcd.onMasters is off: set cluster.endpoints to etcd's Service" }}
