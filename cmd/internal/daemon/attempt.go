@@ -67,6 +67,10 @@ func (r *runner) attempt(loop context.Context, w claim) (lease.Outcome, time.Tim
 			r.log.Warn("this host does not prune", "reason", err, "hint", hintOf(err))
 		}
 		return lease.Done, time.Time{}, nil
+	case errors.Is(err, errPaused):
+		r.state.idle()
+		r.log.Info("attempt stopped by a pause", "tick", w.tick)
+		return lease.Held, time.Time{}, nil
 	case errors.Is(err, errStopping):
 		return o, time.Time{}, err
 	case r.work.Err() != nil:
@@ -96,6 +100,9 @@ func (r *runner) takeLease(ctx context.Context, w claim) (*lease.Lease, lease.Ou
 	}
 	return nil, lease.Mine
 }
+
+// errPaused is returned by a job that stops for a pause. Its tick stays due.
+var errPaused = errors.New("paused")
 
 // errStopping is returned when the loop ends between the claim and the work.
 var errStopping = errors.New("stopping")

@@ -136,7 +136,7 @@ func checkAllHealthy(v *probe.View, d maintain.Defrag) error {
 
 func (r *defragRun) checkNobodyAtWork(ctx context.Context) error {
 	if r.c.readPause(ctx, firstPauseLimit) {
-		return errors.New("scheduled jobs were paused meanwhile")
+		return errPaused
 	}
 	current, err := planstore.Open(r.c.repo.Repo, r.c.spool, func(string, ...any) {}).Current(ctx)
 	if err == nil && current.Open {

@@ -227,6 +227,25 @@ func TestWindow(t *testing.T) {
 	})
 }
 
+func TestPauseIsNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		attempts := 0
+		r := newRunner(t, newStore(t), "a", job{
+			schedule: parse(t, "@daily", "UTC"),
+			run: func(context.Context) error {
+				if attempts++; attempts == 1 {
+					return errPaused
+				}
+				return nil
+			},
+		})
+		runFor(time.Hour, r)
+		if attempts != 2 || len(r.state.failures) != 0 {
+			t.Errorf("%d attempts with failures %v, want two without", attempts, r.state.failures)
+		}
+	})
+}
+
 // TestBackoff checks the bounds for every schedule and any number of failures.
 func TestBackoff(t *testing.T) {
 	for _, interval := range []time.Duration{

@@ -49,3 +49,15 @@ func TestObservation(t *testing.T) {
 	}, now)
 	expect("lag/m3 tls/m1", false)
 }
+
+func TestStoreNeverRead(t *testing.T) {
+	s := newState()
+	s.cluster("main").storeFailed(errors.New("wrong key"))
+	if jobs := s.document(time.Now()).Clusters[0].Jobs; len(jobs) != 1 || jobs[0].Failing.IsZero() {
+		t.Errorf("got %+v, want a failing job", jobs)
+	}
+	s.cluster("main").storeAnswered(holding{})
+	if jobs := s.document(time.Now()).Clusters[0].Jobs; len(jobs) != 0 {
+		t.Errorf("after an answer: %+v", jobs)
+	}
+}

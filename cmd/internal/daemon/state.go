@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -37,6 +38,7 @@ type clusterState struct {
 	maxAge    time.Duration // limit for the newest backup; 0 if this daemon takes no snapshots
 	storeErr  error         // of the last attempt
 	seen      bool          // the store was read
+	firstErr  time.Time     // when an attempt to read the store first failed
 	held      holding
 	logged    tracker // the findings about backups
 	pause     pauseState
@@ -159,7 +161,7 @@ func (c *clusterState) storeFailed(err error) bool {
 		c.storeErrs[kindLabel(st.Kind)]++
 	}
 	news := c.storeErr == nil || c.storeErr.Error() != err.Error()
-	c.storeErr = err
+	c.storeErr, c.firstErr = err, cmp.Or(c.firstErr, time.Now())
 	return news
 }
 

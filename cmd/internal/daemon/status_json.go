@@ -31,8 +31,8 @@ func (s *state) document(now time.Time) status.Document {
 	for _, name := range slices.Sorted(maps.Keys(clusters)) {
 		c := clusters[name]
 		one := status.Cluster{
-			Name: name, NotReady: c.notReady(now), Jobs: c.outcomes(), Store: c.lastHeld().backup.Store,
-			Findings: c.backupFindings(now), Recorder: c.recorderFacts(),
+			Name: name, NotReady: c.notReady(now), Jobs: append(c.outcomes(), c.failedConnect()...),
+			Store: c.lastHeld().backup.Store, Findings: c.backupFindings(now), Recorder: c.recorderFacts(),
 		}
 		if h := c.watched(); h != nil {
 			one.View = h.document()
@@ -117,4 +117,15 @@ func (h *healthState) clientURLs() (all []string) {
 		all = append(all, m.Reached()...)
 	}
 	return all
+}
+
+// failedConnect reports a store that was never read as a failing job. No other job starts until then, and
+// `steward health` may well reach the store, with newer keys.
+func (c *clusterState) failedConnect() []status.Job {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.seen || c.storeErr == nil {
+		return nil
+	}
+	return []status.Job{(&jobState{failing: c.firstErr, lastErr: c.storeErr}).outcome("connect")}
 }
