@@ -50,6 +50,9 @@ func TestHelm(t *testing.T) {
 			t.Errorf("job %s:\n%s", job, log)
 		}
 	}
+	m.Script(t, kubectl+"create job --from cronjob/backup adopt --dry-run=client -o yaml | "+
+		lab.Documented(t, "docs/start/helm.md", "sed s/--fail-on-break/--adopt/ | kubectl create -f -"))
+	wantShell(t, m, 0, "--adopt", kubectl+"wait --for condition=Complete --timeout 2m -o yaml job/adopt")
 
 	m.PowerCut(t)
 	if err := os.RemoveAll(m.Root + "/var/lib/etcd"); err != nil {

@@ -11,12 +11,14 @@ import (
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
 type createOptions struct {
 	local, adopt bool
 	file         fromfile.Options
+	failOnBreak  bool
 
 	afterBreak bool // a plain restore would refuse the new backup
 }
@@ -41,6 +43,7 @@ an encrypted one needs --identity.`,
 			command.Bool(&o.local, "local", "use the member of the first endpoint, not the healthiest"),
 			command.Bool(&o.adopt, "adopt",
 				"accept this cluster's data after a break in history, or a --from-file of other members"),
+			command.Bool(&o.failOnBreak, "fail-on-break", "store the backup, but exit with 3 after a break in history"),
 		}, o.file.Flags()...),
 		Uses:    command.Store | command.Etcd | command.Sealing | command.Spool,
 		Changes: command.ChangesBackups,
@@ -52,6 +55,9 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
 	if err := o.file.Check(s.Call); err != nil {
 		return err
+	}
+	if o.failOnBreak && o.file.Name != "" {
+		return s.Usage("--fail-on-break cannot be combined with --from-file")
 	}
 	begun := time.Now()
 	if s.Given(&s.Flags.Store) && provision.CreateLocal(s.Config.Store) {
@@ -73,11 +79,15 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	} else if !o.afterBreak {
 		defer command.NoteHowToRestore(s, m)
 	}
-	return s.Answer(m, func(p *term.Page) {
+	err = s.Answer(m, func(p *term.Page) {
 		p.Line("%s  revision %d, %s, %s stored as %s, proven, in %s", m.ID, m.Database.Revision,
 			term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),
 			term.Bytes(m.Object.Size), term.Seconds(time.Since(begun).Seconds()))
 	})
+	if err == nil && o.failOnBreak && o.afterBreak {
+		return command.Wanting(hint.F("{steward backup list}"), "the backup is stored, but data may be lost")
+	}
+	return err
 }
 
 // Create takes a backup as `steward backup create` does without flags of its own, and prints no result.

@@ -20,7 +20,7 @@ spec:
           {{- /* The image has no shell, and init containers run in order. */}}
           {{ ternary "initContainers" "containers" .Values.cronJob.prune }}:
             - name: create
-              command: [steward, backup, create]
+              command: [steward, backup, create, --fail-on-break]
               {{- include "steward.container" . | nindent 14 }}
           {{- if .Values.cronJob.prune }}
             - name: verify
