@@ -11,6 +11,9 @@
       when: steward_replace | default('') not in ansible_play_hosts_all
       ansible.builtin.fail: {msg: "Add -e steward_replace=HOST, with one of {{ ansible_play_hosts_all | join(', ') }}"}
       run_once: true
+    - name: Check for another host
+      when: ansible_play_hosts_all | length < 2
+      ansible.builtin.fail: {msg: A healthy member makes the plan. Add one to --limit.}
     - name: Prepare
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: prepare}
       vars:

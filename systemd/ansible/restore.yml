@@ -14,6 +14,23 @@
       {% if steward_to_time is defined %}--to-time {{ steward_to_time | quote }}{% endif %}
       {% if steward_to_revision is defined %}--to-revision {{ steward_to_revision | quote }}{% endif %}
   tasks:
+    - name: Check the hosts
+      when: ansible_play_hosts_all | union(absent) | symmetric_difference(groups.etcd) | length > 0
+      ansible.builtin.fail:
+        msg: "Leave hosts out with steward_down, not --limit. It takes these names: {{ groups.etcd | join(',') }}"
+      vars:
+        absent: "{{ (steward_down | default('')).split(',') | select | list }}"
+      run_once: true
+    # A mistyped name would restore the newest point.
+    - name: Check the names of variables
+      when: unknown != []
+      ansible.builtin.fail:
+        msg: "Unknown: {{ unknown | join(', ') }}. Choose the point with steward_to_time or steward_to_revision."
+      vars:
+        unknown: >-
+          {{ query('varnames', '^steward.(to.|.*(time|rev))', '^(stew.*)?to.(time|revision)$')
+             | difference(['steward_to_time', 'steward_to_revision', 'steward_timeout']) }}
+      run_once: true
     # A relative time would mean a later moment after the question. And -e cuts a value at its first space.
     - name: Check the time
       when: steward_to_time is defined and steward_to_time | string is not match('\d{4}-\d\d-\d\d[T ]\d\d:')
@@ -36,6 +53,25 @@
           {%- else -%}
           The others are no quorum. Bring hosts back, or on one master: steward restore plan --single
           {%- endif %}
+    # The plan would notice only after it has stopped the others.
+    - name: Check the hosts that are down
+      when: down != ''
+      run_once: true
+      block:
+        - name: List the members
+          ansible.builtin.shell: PATH=$PATH:/usr/local/bin steward member list -o json
+          register: steward_listed
+          failed_when: false
+          changed_when: false
+          check_mode: false
+        - name: Stop if one answers
+          when: alive != []
+          ansible.builtin.fail:
+            msg: "{{ alive | join(', ') }} still answers. Stop its etcd, or take its host out of steward_down."
+          vars:
+            alive: >-
+              {{ (steward_listed.stdout | default('{}', true) | from_json).members | default([], true)
+                 | selectattr('reachable') | map(attribute='name', default='') | intersect(down.split(',')) }}
     - name: Restore
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: plan}
       vars:

@@ -6,6 +6,14 @@
   vars:
     steward_first: "{{ ansible_play_hosts_all[0] }}"
   tasks:
+    - name: Check the hosts
+      when: groups.etcd | difference(ansible_play_hosts_all) != []
+      ansible.builtin.fail: {msg: A rotation needs every member. Leave --limit out.}
+      run_once: true
+    - name: Check the CA
+      when: steward_ca_key_file | default('') != '' and steward_ca_cert_file | default('') == ''
+      ansible.builtin.fail: {msg: steward_ca_key_file needs steward_ca_cert_file.}
+      run_once: true
     - name: Prepare
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: prepare}
       vars:

@@ -1,6 +1,3 @@
-- name: Stop without a plan
-  when: first.steward_shown.rc | default(1) != 0
-  ansible.builtin.fail: {msg: "{{ steward_first }} has made no plan."}
 - name: Ask
   when: not steward_yes | bool
   ansible.builtin.pause: {prompt: Type yes to execute this plan}
@@ -20,13 +17,29 @@
   no_log: true
   failed_when: false
   changed_when: false
+- name: Note its restore point
+  when: [steward_is_first, kind == 'restore', not resuming, steward_opened.stdout | default('') != '']
+  ansible.builtin.copy: {content: "{{ opened.plan }} {{ point | trim }}", dest: "{{ steward_note }}", mode: "0600"}
 # Without the code, the first master's command has ended, and its output says why.
 - name: Join the plan
   when: [joins, first.steward_opened.stdout != '', opened.kind == kind]
   block:
+    # A host that an earlier run left out has missed the sharing of the backup's keys.
+    - name: Find the late hosts
+      when: resuming
+      ansible.builtin.command: "{{ run }} now plan status {{ opened.plan }} -o json"
+      delegate_to: "{{ steward_first }}"
+      register: steward_status
+      failed_when: false
+      changed_when: false
     - name: Hand the code over
       ansible.builtin.import_tasks: hand_over.yml
-      vars: {files: {plan-code: "{{ opened.code }}"}}
+      vars:
+        files: "{{ (of_reader if late else {}) | combine({'plan-code': opened.code}) }}"
+        late: >-
+          {{ (steward_status.stdout | default('{}', true) | from_json).parties | default([])
+             | selectattr('party', 'eq', etcd_member_name | default(inventory_hostname))
+             | selectattr('late', 'defined') | list }}
     - name: Start this host's part
       ansible.builtin.command: "{{ run }} start {{ join }} {{ opened.plan }} --code-file plan-code {{ unattended }}"
       register: steward_started

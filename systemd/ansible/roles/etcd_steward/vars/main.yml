@@ -3,6 +3,8 @@ ansible_pipelining: true
 # In memory.
 steward_dir: /run/steward-ansible
 steward_run: [bash, "{{ steward_dir }}/run"]
+# The last restore plan, and the point that was asked for.
+steward_note: /var/cache/etcd-steward.restore
 steward_code_path: "{{ steward_keep_dir }}/join-code"
 steward_card_path: "{{ steward_keep_dir }}/recovery-card.txt"
 steward_is_first: "{{ inventory_hostname == steward_first }}"
