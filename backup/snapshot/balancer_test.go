@@ -18,10 +18,11 @@ func TestBehindLoadBalancer(t *testing.T) {
 	c := cluster(t, lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true}))
 	var turn atomic.Uint32
 	c.Local = true
-	c.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+	balance := func(ctx context.Context, _ string) (net.Conn, error) {
 		_, address, _ := strings.Cut(c.Endpoints[turn.Add(1)%3], "://")
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
-	})}
+	}
+	c.DialOptions = []grpc.DialOption{grpc.WithContextDialer(balance)}
 	s, err := Stream(t.Context(), c, choose(t, c), SpoolOptions{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 
@@ -20,7 +21,8 @@ import (
 const enterMachine = `#!/bin/bash
 leader=$(cat "$(dirname "$0")/${@: -2:1}.pid")
 [ "$leader" != 0 ] || { echo "No route to host" >&2; exit 255; }
-exec nsenter -t "$leader" -a env -i -C / PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root sh -c "${@: -1}"
+nsenter -t "$leader" -a env -i -C / PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root sh -c "${@: -1}"
+exit $(($? == 137 ? 255 : $?)) # a power cut breaks the connection
 `
 
 const ansibleInventory = `etcd:
@@ -79,6 +81,8 @@ func TestAnsible(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.play(false, "still answers", "restore.yml", "steward_yes=true", "steward_down=m3")
+	c.play(false, "Unknown: steward_to_tme", "restore.yml", "steward_yes=true", "steward_to_tme=1")
 	m3.Wipe(t)
 	m3.PowerCut(t)
 	running := m1.Property(t, "etcd", "MainPID")
@@ -92,6 +96,39 @@ func TestAnsible(t *testing.T) {
 		t.Errorf("after the restore: %v, %v", got, err)
 	}
 
+	c.replaceLost(m3)
+	c.replaceWithOldData(m1)
+	c.loseHostMidway(m3)
+}
+
+// loseHostMidway cuts a host's power during a restore. The playbook ends, and resumes once the host is back.
+func (c *controller) loseHostMidway(m *machines.Member) {
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		c.play(false, "No answer from m3", "restore.yml", "steward_yes=true")
+	}()
+	lab.Eventually(c.t, 5*time.Minute, "the playbook waits for "+m.Name, func() error {
+		return m.Run(c.t.Context(), "pgrep", "-f", "^flock -w").Err()
+	})
+	c.write(m.Name+".pid", "0")
+	m.PowerCut(c.t)
+	<-ended
+	m.Boot(c.t)
+	c.play(true, "(?s)THIS RESUMES.*the cluster is restored", "restore.yml", "steward_yes=true")
+}
+
+// replaceWithOldData fails on the new host, and resumes as advised.
+func (c *controller) replaceWithOldData(m *machines.Member) {
+	m.Systemctl(c.t, "stop", "etcd")
+	host := "steward_replace=" + m.Name
+	wayOn := c.play(false, "steward_set_aside=true", "replace-member.yml", "steward_yes=true", host)
+	c.play(true, "THIS RESUMES", "replace-member.yml", "steward_yes=true", host, wayOn)
+	wantShell(c.t, m.Machine, 0, "3 voters, 3 up", "steward health || test $? = 3")
+}
+
+func (c *controller) replaceLost(m3 *machines.Member) {
+	t := c.t
 	m3.Boot(t)
 	m3.InstallDebianEtcd(t)
 	c.installPython(m3.Machine)

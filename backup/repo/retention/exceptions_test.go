@@ -35,6 +35,7 @@ func TestExceptions(t *testing.T) {
 		readable, held   = "+newest for its recipients", "; before a break in history"
 		damaged, future  = "+damaged, but newer than the oldest backup kept", "+dated in the future: a clock is wrong"
 		imported, within = first + " (imported)", "+within 10h0m0s"
+		inHeld           = within + held
 	)
 	one, recent := Policy{Last: 1}, Policy{Within: 10 * time.Hour}
 	for _, c := range []struct {
@@ -50,7 +51,7 @@ func TestExceptions(t *testing.T) {
 		{one, "7h/released 3h 2h", []string{none, two, first}},
 		{
 			recent, "61h/held 60h/held 50h/held 30h?/held 20h!/held 9h -9h/held",
-			[]string{none, within + held, within + held, within + held, damaged + held, within, future + held},
+			[]string{none, inHeld, inHeld, inHeld, damaged + held, within, future + held},
 		},
 	} {
 		if got := verdicts(Apply(c.p, marked(c.backups), now, nil)); !slices.Equal(got, c.want) {
