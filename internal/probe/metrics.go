@@ -27,8 +27,10 @@ type Metrics struct {
 	Compactions   Compactions
 	Keys          int64
 	Started       time.Time
-	// Peers are the members that it has connections with.
+	// Peers are the members that it has connections with. After it has joined, they can include a dead one.
 	Peers map[uint64]bool
+	// Received is how many bytes of raft messages each member has sent to it.
+	Received map[uint64]float64
 }
 
 // Histogram counts durations by their upper bounds.
@@ -85,6 +87,7 @@ var knownMetrics = append([]string{
 	"etcd_mvcc_db_total_size_in_bytes", "etcd_disk_wal_fsync_duration_seconds",
 	"etcd_debugging_mvcc_compact_revision", "etcd_disk_backend_commit_duration_seconds",
 	"etcd_network_active_peers", "process_start_time_seconds", "etcd_debugging_mvcc_keys_total",
+	"etcd_network_peer_received_bytes_total",
 }, compactionMetrics...)
 
 // Bounds of what is parsed.
@@ -126,19 +129,29 @@ func parseMetrics(r io.Reader) *Metrics {
 		Compactions:   compactionsOf(families),
 		Keys:          gauge("etcd_debugging_mvcc_keys_total"),
 		Peers:         map[uint64]bool{},
+		Received:      byMember(families["etcd_network_peer_received_bytes_total"], "From"),
 	}
-	for _, peer := range families["etcd_network_active_peers"].GetMetric() {
-		for _, l := range peer.GetLabel() {
-			if id, err := strconv.ParseUint(l.GetValue(), 16, 64); err == nil && l.GetName() == "Remote" &&
-				peer.GetGauge().GetValue() > 0 {
-				m.Peers[id] = true
-			}
-		}
+	for id := range byMember(families["etcd_network_active_peers"], "Remote") {
+		m.Peers[id] = true
 	}
 	if at := valueOf(families["process_start_time_seconds"]); at > 0 {
 		m.Started = time.UnixMilli(int64(at * 1000))
 	}
 	return m
+}
+
+// byMember returns a family's positive values, by the member ID in a label.
+func byMember(f *dto.MetricFamily, label string) map[uint64]float64 {
+	values := map[uint64]float64{}
+	for _, m := range f.GetMetric() {
+		v := m.GetGauge().GetValue() + m.GetCounter().GetValue()
+		for _, l := range m.GetLabel() {
+			if id, err := strconv.ParseUint(l.GetValue(), 16, 64); err == nil && l.GetName() == label && v > 0 {
+				values[id] = v
+			}
+		}
+	}
+	return values
 }
 
 // valueOf returns the value of a family's first metric.

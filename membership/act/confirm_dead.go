@@ -3,6 +3,7 @@ package act
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"etcd-steward/internal/fail"
@@ -30,6 +31,7 @@ func (j *job) confirmDead(ctx context.Context) error {
 	end := time.Now().Add(watchFor(j.basis, uptime.Now(), j.pace))
 	// A survey that nobody answers ends it: it says nothing of the member, and its time must not count.
 	r := j.retry("watching the member", 0, j.survey)
+	heard := map[membership.ID]float64{}
 	for round := 1; r.next(ctx); round++ {
 		m, ok := r.cluster.Member(j.basis.Removes)
 		if !ok {
@@ -40,7 +42,7 @@ func (j *job) confirmDead(ctx context.Context) error {
 				"roll this plan back, as the member is back; or replace it with a plan made with --force "+
 					"REASON")
 		}
-		if err := j.checkUnconnected(ctx, m, round == 1); err != nil {
+		if err := j.checkUnconnected(ctx, m, heard, round == 1); err != nil {
 			return err
 		}
 		left := time.Until(end)
@@ -56,19 +58,29 @@ func (j *job) confirmDead(ctx context.Context) error {
 }
 
 // checkUnconnected wants no other member connected with this one, by their metrics: silence here is not
-// death.
-func (j *job) checkUnconnected(ctx context.Context, m membership.Member, tell bool) error {
+// death. heard has the bytes that each had received from it at the previous call.
+//
+// A reported connection is not enough: a member that has joined also counts its first one, which etcd never
+// closes (server, rafthttp/remote.go). A living member answers the leader's heartbeats, or asks for votes.
+func (j *job) checkUnconnected(ctx context.Context, m membership.Member, heard map[membership.ID]float64,
+	tell bool,
+) error {
 	c, err := j.lookFor(ctx, probe.Options{Metrics: true})
 	if err != nil {
 		return err
 	}
+	leaderKnown := slices.ContainsFunc(c.Members, func(x membership.Member) bool {
+		return x.Answer != nil && x.Answer.Metrics != nil && x.Answer.Leader == uint64(x.ID)
+	})
 	known := false
 	for _, x := range c.Members {
 		if x.Learner || x.Answer == nil || x.Answer.Metrics == nil {
 			continue
 		}
 		known = true
-		if x.Answer.Metrics.Peers[uint64(m.ID)] {
+		before, asked := heard[x.ID]
+		heard[x.ID] = x.Answer.Metrics.Received[uint64(m.ID)]
+		if x.Answer.Metrics.Peers[uint64(m.ID)] && (!leaderKnown || asked && heard[x.ID] > before) {
 			return fail.New(fail.Failed,
 				fmt.Errorf("%s does not answer here, but %s is connected with it: it is not dead", m.Spec,
 					x.Spec),
