@@ -27,7 +27,7 @@ type Metrics struct {
 	Compactions   Compactions
 	Keys          int64
 	Started       time.Time
-	// Peers are the members that it has connections with. After it has joined, they can include a dead one.
+	// Peers are the members that it has connections with. They can include a dead one.
 	Peers map[uint64]bool
 	// Received is how many bytes of raft messages each member has sent to it.
 	Received map[uint64]float64

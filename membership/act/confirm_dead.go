@@ -31,7 +31,7 @@ func (j *job) confirmDead(ctx context.Context) error {
 	end := time.Now().Add(watchFor(j.basis, uptime.Now(), j.pace))
 	// A survey that nobody answers ends it: it says nothing of the member, and its time must not count.
 	r := j.retry("watching the member", 0, j.survey)
-	heard := map[membership.ID]float64{}
+	heard := traffic{}
 	for round := 1; r.next(ctx); round++ {
 		m, ok := r.cluster.Member(j.basis.Removes)
 		if !ok {
@@ -58,38 +58,42 @@ func (j *job) confirmDead(ctx context.Context) error {
 }
 
 // checkUnconnected wants no other member connected with this one, by their metrics: silence here is not
-// death. heard has the bytes that each had received from it at the previous call.
-//
-// A reported connection is not enough: a member that has joined also counts its first one, which etcd never
-// closes (server, rafthttp/remote.go). A living member answers the leader's heartbeats, or asks for votes.
-func (j *job) checkUnconnected(ctx context.Context, m membership.Member, heard map[membership.ID]float64,
-	tell bool,
-) error {
+// death.
+func (j *job) checkUnconnected(ctx context.Context, m membership.Member, heard traffic, tell bool) error {
 	c, err := j.lookFor(ctx, probe.Options{Metrics: true})
 	if err != nil {
 		return err
 	}
-	leaderKnown := slices.ContainsFunc(c.Members, func(x membership.Member) bool {
-		return x.Answer != nil && x.Answer.Metrics != nil && x.Answer.Leader == uint64(x.ID)
+	witnesses := slices.DeleteFunc(slices.Clone(c.Members), func(x membership.Member) bool {
+		return x.Learner || x.Answer == nil || x.Answer.Metrics == nil
 	})
-	known := false
-	for _, x := range c.Members {
-		if x.Learner || x.Answer == nil || x.Answer.Metrics == nil {
-			continue
-		}
-		known = true
-		before, asked := heard[x.ID]
-		heard[x.ID] = x.Answer.Metrics.Received[uint64(m.ID)]
-		if x.Answer.Metrics.Peers[uint64(m.ID)] && (!leaderKnown || asked && heard[x.ID] > before) {
-			return fail.New(fail.Failed,
-				fmt.Errorf("%s does not answer here, but %s is connected with it: it is not dead", m.Spec,
-					x.Spec),
-				"find out why it cannot be reached from here (client port, firewall, certificates); "+
-					"or replace it with a plan made with --force REASON")
-		}
+	if x, ok := heard.connected(witnesses, m.ID); ok {
+		return fail.New(fail.Failed,
+			fmt.Errorf("%s does not answer here, but %s is connected with it: it is not dead", m.Spec, x),
+			"find out why it cannot be reached from here (client port, firewall, certificates); "+
+				"or replace it with a plan made with --force REASON")
 	}
-	if !known && tell {
+	if len(witnesses) == 0 && tell {
 		j.say("no member's metrics can be read: its death is confirmed from this machine only")
 	}
 	return nil
+}
+
+// traffic is how many bytes each witness had received from the watched member, at the last survey.
+type traffic map[membership.ID]float64
+
+// connected returns a witness that is connected with a member. etcd's gauge alone can count a connection
+// that is long gone, as seen on a member of 3.4 that had joined with a snapshot. A living member also sends
+// messages: it asks all for votes, or answers only the leader. Without the leader, the gauge has to do.
+func (t traffic) connected(witnesses []membership.Member, with membership.ID) (membership.Spec, bool) {
+	withLeader := slices.ContainsFunc(witnesses,
+		func(x membership.Member) bool { return x.Answer.Leader == uint64(x.ID) })
+	for _, x := range witnesses {
+		before, asked := t[x.ID]
+		t[x.ID] = x.Answer.Metrics.Received[uint64(with)]
+		if x.Answer.Metrics.Peers[uint64(with)] && (!withLeader || asked && t[x.ID] > before) {
+			return x.Spec, true
+		}
+	}
+	return membership.Spec{}, false
 }

@@ -12,27 +12,41 @@ import (
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/step"
 )
 
-// A member that has joined reports a connection with the leader of that time until it is restarted.
-func TestDeadDespiteReportedConnection(t *testing.T) {
+func TestReportedConnection(t *testing.T) {
+	const witness, watched, other = 1, 2, 3
+	heard := traffic{}
+	for i, c := range []struct {
+		leader   uint64
+		received float64
+		want     bool
+	}{{witness, 100, false}, {witness, 100, false}, {witness, 101, true}, {other, 101, true}} {
+		m := &probe.Metrics{
+			Peers: map[uint64]bool{watched: true}, Received: map[uint64]float64{watched: c.received},
+		}
+		x := membership.Member{
+			Spec: membership.Spec{ID: witness}, Answer: &probe.Answer{Leader: c.leader, Metrics: m},
+		}
+		if _, got := heard.connected([]membership.Member{x}, watched); got != c.want {
+			t.Errorf("survey %d: connected is %t", i, got)
+		}
+	}
+}
+
+func TestNotDeadBehindFirewall(t *testing.T) {
 	slow(t)
 	t.Parallel()
-	r := newRig(t, lab.EtcdOptions{Members: 2})
-	old := r.Leader(t)
-	r.add("m2", false)
+	r := newRig(t, lab.EtcdOptions{Members: 3})
+	old := (r.Leader(t) + 1) % 3
 	r.Kill(old)
-	var draft plan.Plan
-	lab.Eventually(t, time.Minute, "another member leads", func() (err error) {
-		draft, err = r.origin("").Replace(membership.Replacement{Who: r.Members[old].Name})
-		return err
-	})
-	if _, err := r.confirm(draft, hurry); err != nil {
-		t.Errorf("a killed member: %v", err)
+	draft, err := r.origin("").Replace(membership.Replacement{Who: r.Members[old].Name})
+	if err != nil {
+		t.Fatal(err)
 	}
-
 	r.Restart(t, old)
 	r.WaitHealthy(t, old)
 	firewall := func(ctx context.Context, address string) (net.Conn, error) {
