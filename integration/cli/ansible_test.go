@@ -97,7 +97,6 @@ func TestAnsible(t *testing.T) {
 	}
 
 	c.replaceLost(m3)
-	c.replaceWithOldData(m1)
 	c.loseHostMidway(m3)
 }
 
@@ -118,21 +117,15 @@ func (c *controller) loseHostMidway(m *machines.Member) {
 	c.play(true, "(?s)THIS RESUMES.*the cluster is restored", "restore.yml", "steward_yes=true")
 }
 
-// replaceWithOldData fails on the new host, and resumes as advised.
-func (c *controller) replaceWithOldData(m *machines.Member) {
-	m.Systemctl(c.t, "stop", "etcd")
-	host := "steward_replace=" + m.Name
-	wayOn := c.play(false, "steward_set_aside=true", "replace-member.yml", "steward_yes=true", host)
-	c.play(true, "THIS RESUMES", "replace-member.yml", "steward_yes=true", host, wayOn)
-	wantShell(c.t, m.Machine, 0, "3 voters, 3 up", "steward health || test $? = 3")
-}
-
+// replaceLost fails on data of another cluster on the new host, and resumes as advised.
 func (c *controller) replaceLost(m3 *machines.Member) {
 	t := c.t
 	m3.Boot(t)
 	m3.InstallDebianEtcd(t)
 	c.installPython(m3.Machine)
-	c.play(true, "", "replace-member.yml", "steward_yes=true", "steward_replace=m3")
+	m3.Must(t, "etcdctl", "put", "foreign", "data")
+	wayOn := c.play(false, "steward_set_aside=true", "replace-member.yml", "steward_yes=true", "steward_replace=m3")
+	c.play(true, "THIS RESUMES", "replace-member.yml", "steward_yes=true", "steward_replace=m3", wayOn)
 	wantShell(t, m3.Machine, 0, "3 voters, 3 up", "systemctl is-active stewardd && steward health || test $? = 3")
 	for _, m := range c.n.Machines {
 		wantShell(t, m, 1, "^$", fmt.Sprintf("grep -rlsF -D skip -e %s -e %s -e %s "+
