@@ -146,7 +146,8 @@ func byMember(f *dto.MetricFamily, label string) map[uint64]float64 {
 	for _, m := range f.GetMetric() {
 		v := m.GetGauge().GetValue() + m.GetCounter().GetValue()
 		for _, l := range m.GetLabel() {
-			if id, err := strconv.ParseUint(l.GetValue(), 16, 64); err == nil && l.GetName() == label && v > 0 {
+			id, err := strconv.ParseUint(l.GetValue(), 16, 64)
+			if err == nil && l.GetName() == label && v > 0 {
 				values[id] = v
 			}
 		}
