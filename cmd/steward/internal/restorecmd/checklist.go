@@ -89,7 +89,7 @@ func (c checklist) addStore() {
 	if isLocal(c.Session) {
 		c.item("Set up a store. Until then, steward takes NO BACKUPS:", hint.F("{steward setup}").Elsewhere())
 	} else if c.Config.Stores().CopyInUse() != "" {
-		c.item("Once the first store answers, tell it of this restore, on one master:",
+		c.item("stewardd stores NO BACKUPS until the first store answers. Then, on one master:",
 			adoptAfterCopy)
 	}
 }
