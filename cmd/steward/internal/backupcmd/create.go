@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"etcd-steward/backup"
@@ -104,11 +105,14 @@ func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*
 	job.Adopt, job.Progress = o.adopt, s.Bars.Update
 	job.Cluster.Local = job.Cluster.Local || o.local
 	m, err := backup.Create(ctx, job)
-	if err == nil {
-		AddKit(ctx, s, job.Repo)
-		o.afterBreak = command.WarnOfBreaks(ctx, s, job.Repo)
+	if err != nil {
+		return nil, err
 	}
-	return m, err
+	AddKit(ctx, s, job.Repo)
+	if o.afterBreak, err = command.WarnOfBreaks(ctx, s, job.Repo); err != nil && o.failOnBreak {
+		return nil, fmt.Errorf("backup %s is stored, but not checked for a break in history: %w", m.ID, err)
+	}
+	return m, nil
 }
 
 func (o *createOptions) importFile(ctx context.Context, s *command.Session) (*manifest.Manifest, error) {

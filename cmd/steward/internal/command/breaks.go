@@ -130,10 +130,10 @@ func (o *PointOptions) repeatAt(c *Call, at point.Point) hint.Text {
 }
 
 // WarnOfBreaks says that a backup that has just been taken is not what a restore would use.
-func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) (warned bool) {
-	breaks, _ := readBreaks(ctx, r) // the backup exists all the same
+func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) (warned bool, err error) {
+	breaks, err := readBreaks(ctx, r)
 	if len(breaks) == 0 {
-		return false
+		return false, err
 	}
 	s.Note("WARNING: the backups have a break in history: %s", breaks[0].Cause)
 	s.Note("  before the break: %s", breaks[0].Before)
@@ -142,7 +142,7 @@ func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) (warned bool) {
 	}
 	s.Note("if data were lost: %s", hint.F("{steward restore plan %s}", s.StoreArgs()))
 	s.Note("if this cluster has the right data, repeat the command with --adopt")
-	return true
+	return true, nil
 }
 
 // explainPatience bounds the record of a restore that needs no store.
