@@ -104,7 +104,7 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.readPauseIn(ctx, v.Repo)
+	c.readPauseIn(ctx, v.Repo, began)
 	c.shown.noteListing(ctx, v.Repo)
 	c.shareJobs(ctx, v.Repo)
 	v.Close() // a break in history is decided by the store's present state

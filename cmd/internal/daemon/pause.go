@@ -21,21 +21,23 @@ const (
 
 // pauseState is the newest pause that this daemon has read.
 type pauseState struct {
-	mu     sync.Mutex
-	newest marks.Pause
+	mu      sync.Mutex
+	newest  marks.Pause
+	learned time.Time // when newest was first read
 }
 
 // update reports whether p is news. An older document that was put back is not, and a missing or invalid one
 // ends the pause.
-func (s *pauseState) update(p marks.Pause, now time.Time) bool {
+func (s *pauseState) update(p marks.Pause, asked, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	held := s.newest.Holds(now)
 	switch {
+	case p.At.IsZero() && asked.Before(s.learned): // a faster reader has overtaken this one
 	case p.At.IsZero():
 		s.newest.Until = s.newest.At
 	case p.At.After(s.newest.At) && !p.At.After(now.Add(maxSkew)):
-		s.newest = p
+		s.newest, s.learned = p, now
 		return held || p.Holds(now)
 	}
 	return held != s.newest.Holds(now)
@@ -59,14 +61,15 @@ func (s *pauseState) collect(to sink) {
 func (c *cluster) readPause(ctx context.Context, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return c.readPauseIn(ctx, c.repo.Repo)
+	return c.readPauseIn(ctx, c.repo.Repo, time.Now())
 }
 
-func (c *cluster) readPauseIn(ctx context.Context, in *repo.Repo) bool {
+// readPauseIn reads the pause from a repository that shows the store as it was at asked, or later.
+func (c *cluster) readPauseIn(ctx context.Context, in *repo.Repo, asked time.Time) bool {
 	switch p, err := in.Marks().Pause(ctx); {
 	case err != nil:
 		c.log.Debug("pause not readable", "error", err)
-	case !c.state.pause.update(p, time.Now()):
+	case !c.state.pause.update(p, asked, time.Now()):
 	case p.Holds(time.Now()):
 		c.log.Info("scheduled jobs paused", "until", p.Until, "by", p.Host, "reason", p.Reason)
 	default:

@@ -26,10 +26,20 @@ func TestPauseReplayed(t *testing.T) {
 	} {
 		var s pauseState
 		for _, p := range c.read {
-			s.update(p, now)
+			s.update(p, now, now)
 		}
 		if got := s.current(now).Holds(now); got != c.holds || s.current(begun.Until).Holds(now) {
 			t.Errorf("%s: holds %t, want %t and never after its end", name, got, c.holds)
 		}
+	}
+}
+
+// TestPauseOutlastsSlowReader lets a listing from before a pause end after a job has read that pause.
+func TestPauseOutlastsSlowReader(t *testing.T) {
+	now := time.Now()
+	var s pauseState
+	s.update(marks.Pause{At: now, Until: now.Add(time.Hour)}, now, now)
+	if news := s.update(marks.Pause{}, now.Add(-time.Second), now); news || !s.current(now).Holds(now) {
+		t.Error("an answer from before the pause has ended it")
 	}
 }
