@@ -92,7 +92,7 @@ func New(o membership.Origin, kind string, ca *pki.Authority, opts Options) (*pl
 		Kind: kind, Cluster: c.ID.String(), Made: o.View.At, MadeBy: o.Host, Basis: basis, Steps: d.steps,
 		Title: fmt.Sprintf(title, term.Counted(len(d.Members), "member", "members"),
 			cmp.Or(ca.Cert.Subject.CommonName, "without a name")),
-		Warnings: append(warnings, d.warnings()...),
+		Warnings: slices.Concat(warnings, d.warnings(), d.earlierExpiry(o.View)),
 	})
 }
 
@@ -235,4 +235,19 @@ func (d *draft) warnings() (all []string) {
 			strings.Join(d.PeerURLs(d.Members[0], Require), ","))
 	}
 	return all
+}
+
+// earlierExpiry warns those who have never had to renew: kubespray's certificates last 100 years.
+func (d *draft) earlierExpiry(v *probe.View) []string {
+	if d.Validity != 0 {
+		return nil
+	}
+	for _, a := range v.Answers {
+		if len(a.Certificates) > 0 && a.Certificates[0].NotAfter.After(v.At.AddDate(1, 1, 0)) {
+			return []string{fmt.Sprintf(
+				"the certificates last until %d; by default, the new ones last a year (--validity)",
+				a.Certificates[0].NotAfter.Year())}
+		}
+	}
+	return nil
 }

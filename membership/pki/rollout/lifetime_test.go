@@ -1,0 +1,41 @@
+package rollout
+
+import (
+	"crypto/x509"
+	"slices"
+	"testing"
+	"time"
+
+	"etcd-steward/membership"
+	"etcd-steward/membership/pki"
+)
+
+func TestWarnsOfEarlierExpiry(t *testing.T) {
+	now := time.Date(2027, time.January, 1, 12, 0, 0, 0, time.UTC)
+	ca, err := pki.NewAuthority("ca", "", now, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		yearsLeft int
+		opts      Options
+		want      []string
+	}{
+		"kubespray's": {100, Options{}, []string{
+			"the certificates last until 2127; by default, the new ones last a year (--validity)",
+		}},
+		"kubeadm's":         {1, Options{}, nil},
+		"a chosen validity": {100, Options{Validity: time.Hour}, nil},
+	} {
+		o := healthy(3)
+		o.View.At, c.opts.Signer = now, membership.Operator
+		o.View.Answers[1].Certificates = []*x509.Certificate{{NotAfter: now.AddDate(c.yearsLeft, 0, 1)}}
+		p, err := New(o, RotateLeaf, ca, c.opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !slices.Equal(p.Warnings, c.want) {
+			t.Errorf("%s: warnings %q, want %q", name, p.Warnings, c.want)
+		}
+	}
+}
