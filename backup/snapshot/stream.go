@@ -48,7 +48,8 @@ const (
 // Stream takes a snapshot of m into the spool directory. After an error, a cancelled context included,
 // nothing is left in the directory. The caller must close the Spool.
 //
-// Errors have a hint and say what failed: the member, the disk, or the received bytes. None is retried.
+// Errors have a hint and say what failed: the member, the disk, or the received bytes. Retrying after
+// one is left to the caller.
 func Stream(ctx context.Context, c Cluster, m Member, o SpoolOptions) (*Spool, error) {
 	s, err := streamFromMember(ctx, c, m, o)
 	var undecided *outline.UndecidedError
