@@ -162,7 +162,7 @@ func (d *demo) restoreMembers(revision int64) {
 		out := d.runSteward(args)
 		if i == 0 {
 			showCommand("steward", args)
-			showFields(out, "Point", "Restored to", "Revision")
+			showFields(out, "Point", "Revision")
 		}
 	}
 }
