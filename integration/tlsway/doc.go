@@ -23,9 +23,4 @@
 //
 // With --safe, a member also comes back with its settings from before the plan, and must serve linearizable
 // reads. The plan does not repair it: the test restores its file and restarts it.
-//
-// # Never run to their end
-//
-//   - Both rotations on pods, killed at all five points of every step.
-//   - Enabling TLS without --safe, rolled back from probe and from await-clients.
 package tlsway
