@@ -49,10 +49,22 @@ func TestStorm(t *testing.T) {
 		Client: r.cli, Seed: rng.Uint64(), Leases: true, TTL: 2, Wide: 200,
 		Compact: 60, CompactKeep: 5000,
 	}
+	catchUp := func() {
+		if away {
+			move()
+		}
+		rev = r.put(1)
+		t.Log("catching up:", r.reached(rev))
+		lab.Eventually(t, 60*time.Second, "everything is stored", func() error { return r.reached(rev) })
+	}
 	until := time.Now().Add(changestest.Soak(t, time.Millisecond))
 	for step := 0; step < stormSteps || time.Now().Before(until); step++ {
 		if _, err := w.Run(t.Context(), 20+rng.IntN(60)); err != nil {
 			t.Fatal(err)
+		}
+		// Slow recorders are killed before they store anything, until compaction causes a gap.
+		if r.put(1)-rev > w.CompactKeep/2 {
+			catchUp()
 		}
 		switch rng.IntN(4) {
 		case 0:
@@ -65,11 +77,7 @@ func TestStorm(t *testing.T) {
 			child = r.child(t, spool, "quick")
 		}
 	}
-	if away {
-		move()
-	}
-	last := r.put(1)
-	lab.Eventually(t, 60*time.Second, "everything is stored", func() error { return r.reached(last) })
+	catchUp()
 	child.Kill()
 	c, err := r.repo.Catalog(t.Context())
 	if err != nil {
@@ -77,7 +85,7 @@ func TestStorm(t *testing.T) {
 	}
 	l := r.read(c.Segments[0].Timeline)
 	t.Logf("%d segments, revisions %d to %d", len(l.segments), l.from, l.to)
-	r.replay(l, last)
+	r.replay(l, rev)
 }
 
 // reached reports whether a revision is in the store.
