@@ -68,6 +68,8 @@ type Options struct {
 	Unverified bool `json:"unverified,omitempty"`
 	// NoHold restarts members and moves the leadership without delaying the packets of clients.
 	NoHold bool `json:"no_hold,omitempty"`
+	// ExternalCA means that others sign the requests, and choose the validity. The plan does not store it.
+	ExternalCA bool `json:"-"`
 }
 
 // Covers reports whether the plan changes a side.

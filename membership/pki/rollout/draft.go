@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	reissue "etcd-steward/internal/pki"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -237,16 +239,17 @@ func (d *draft) warnings() (all []string) {
 	return all
 }
 
-// earlierExpiry warns those who have never had to renew: kubespray's certificates last 100 years.
+// earlierExpiry warns those who have never had to renew: kubespray's certificates last 100 years. A survey
+// sees only the certificates of the client side.
 func (d *draft) earlierExpiry(v *probe.View) []string {
-	if d.Validity != 0 {
+	if d.Validity != 0 || d.ExternalCA || !d.Covers(ClientSide) {
 		return nil
 	}
+	expiry := v.At.Add(reissue.Validity)
 	for _, a := range v.Answers {
-		if len(a.Certificates) > 0 && a.Certificates[0].NotAfter.After(v.At.AddDate(1, 1, 0)) {
-			return []string{fmt.Sprintf(
-				"the certificates last until %d; by default, the new ones last a year (--validity)",
-				a.Certificates[0].NotAfter.Year())}
+		if len(a.Certificates) > 0 && a.Certificates[0].NotAfter.After(expiry.AddDate(0, 1, 0)) {
+			return []string{fmt.Sprintf("certificates will expire by %s, not %s (--validity)",
+				expiry.Format(time.DateOnly), a.Certificates[0].NotAfter.Format(time.DateOnly))}
 		}
 	}
 	return nil

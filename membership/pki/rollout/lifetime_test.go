@@ -22,10 +22,12 @@ func TestWarnsOfEarlierExpiry(t *testing.T) {
 		want      []string
 	}{
 		"kubespray's": {100, Options{}, []string{
-			"the certificates last until 2127; by default, the new ones last a year (--validity)",
+			"certificates will expire by 2028-01-01, not 2127-01-02 (--validity)",
 		}},
 		"kubeadm's":         {1, Options{}, nil},
 		"a chosen validity": {100, Options{Validity: time.Hour}, nil},
+		"an external CA":    {100, Options{ExternalCA: true}, nil},
+		"only the peers'":   {100, Options{Only: PeerSide}, nil},
 	} {
 		o := healthy(3)
 		o.View.At, c.opts.Signer = now, membership.Operator

@@ -60,7 +60,7 @@ func (o *rolloutOptions) planOptions(c *command.Call, members []rollout.Member,
 ) (opts rollout.Options, err error) {
 	opts = rollout.Options{
 		Hosts: slices.Clone(o.hosts), Observe: o.observe, Only: rollout.Side(o.only),
-		Unverified: o.unverified, NoHold: o.noHold,
+		Unverified: o.unverified, NoHold: o.noHold, ExternalCA: c.Given(&o.kind.csrDir),
 	}
 	for _, name := range o.apiServers {
 		opts.APIServers = append(opts.APIServers, rollout.HostParty(name))
