@@ -29,9 +29,9 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }} does not continue the history in its backups: steward health"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdhistorybreak
-      # Damage also fails the job that finds it, and has its own alert.
+      # Damage has its own alert, and explains one failing job: the one that found it.
       - alert: EtcdBackupWarning
-        expr: max by (cluster, kind) (steward_health_findings{severity="warning", kind=~"retention|signature|daemon-silent|verify-failed|record-gap|standby-stale|job-failing"}) > 0 unless on (cluster, kind) (steward_health_findings{kind="job-failing"} and on (cluster) steward_verified_ok == 0)
+        expr: max by (cluster, kind) (steward_health_findings{severity="warning", kind=~"retention|signature|daemon-silent|verify-failed|record-gap|standby-stale|job-failing"}) > 0 unless on (cluster, kind) (steward_health_findings{kind="job-failing"} == 1 and on (cluster) steward_verified_ok == 0)
         for: 15m
         labels: {severity: warning}
         annotations:

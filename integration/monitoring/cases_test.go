@@ -25,6 +25,10 @@ var alertCases = []alertCase{
 		"EtcdBackupWarning", "15m", `health_findings{kind="job-failing",severity="warning"} 1`,
 		`health_findings{kind="job-failing",severity="warning"} 0`,
 	},
+	{
+		"EtcdBackupWarning", "15m", `verified_ok 0; health_findings{kind="job-failing",severity="warning"} 2`,
+		`verified_ok 0; health_findings{kind="job-failing",severity="warning"} 1`,
+	},
 	{"EtcdBackupDamaged", "0m", `verified_ok 0; verified_ok{instance="b"} 1`, "verified_ok 1"},
 	{"EtcdBackupDamaged", "0m", "verified_ok 0", "verified_ok 1"},
 	{
