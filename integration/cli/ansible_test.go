@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
+	"etcd-steward/membership/pki"
 )
 
 // enterMachine stands in for ssh. Its last arguments are the host and the command.
@@ -65,11 +66,14 @@ func TestAnsible(t *testing.T) {
 		wantShell(t, m, 0, "(?s)m1 ed25519.*m2 ed25519.*m3 ed25519", "cat /etc/steward/steward.yaml")
 	}
 
-	before := m3.ReadFile(t, m3.Files.Server.Cert)
 	c.play(false, "steward_yes=true", "rotate-certificates.yml")
-	c.play(true, "", "rotate-certificates.yml", "steward_yes=true")
-	if m3.ReadFile(t, m3.Files.Server.Cert) == before {
-		t.Error("the certificate was not replaced")
+	c.play(true, "", "rotate-certificates.yml", "steward_yes=true", "steward_flags='--validity 3h'")
+	renewed, err := pki.ParseCertificates([]byte(m3.ReadFile(t, m3.Files.Server.Cert)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left := time.Until(renewed[0].NotAfter).Round(time.Hour); left != 3*time.Hour {
+		t.Errorf("the certificate lasts %v, want 3 hours", left)
 	}
 
 	cli := c.c.Client(t)
