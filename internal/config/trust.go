@@ -34,22 +34,28 @@ func (c *Config) defaultKeyFile() string {
 	if dir := c.serviceDir("STATE_DIRECTORY"); dir != "" {
 		return filepath.Join(dir, keyName)
 	}
-	if file := c.UserKeyFile(); file != "" && !usesStateDir(file) {
+	if file := c.UserKeyFile(); file != "" && !usesStateDir(stateDir, file) {
 		return file
 	}
 	return filepath.Join(stateDir, keyName)
 }
 
 // usesStateDir reports whether this is root or the daemon's user, on a machine with the daemon. systemd
-// before 240 does not name the directory. A user who already has a key of their own keeps it.
-func usesStateDir(ownKey string) bool {
-	st, err := os.Stat(stateDir)
+// before 240 does not name the directory. A user who already has a key of their own keeps it. So does root
+// while the directory is its own and has no key: its daemon creates that directory for the spool.
+func usesStateDir(dir, ownKey string) bool {
+	st, err := os.Stat(dir)
 	if err != nil || !st.IsDir() {
 		return false
 	}
-	owner, ok := st.Sys().(*syscall.Stat_t)
-	_, err = os.Lstat(ownKey)
-	return os.Geteuid() == 0 || ok && int(owner.Uid) == os.Geteuid() && err != nil
+	if owner, ok := st.Sys().(*syscall.Stat_t); !ok || int(owner.Uid) != os.Geteuid() {
+		return os.Geteuid() == 0
+	}
+	if _, err := os.Lstat(ownKey); err != nil {
+		return true
+	}
+	_, err = os.Lstat(filepath.Join(dir, keyName))
+	return os.Geteuid() == 0 && err == nil
 }
 
 // UserKeyFile returns the path of the signing key that this user has on a machine without the daemon.
