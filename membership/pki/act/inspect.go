@@ -163,6 +163,7 @@ func (m *machine) checkIssuers(r *record) error {
 	for _, file := range r.Layout.Bundles() {
 		trusted = trusted.with(r.Bundles[file]...)
 	}
+	var foreign error // told after separate CAs, with which its advice leads in a circle
 	bySide := map[rollout.Side]certificates{}
 	for _, pair := range r.Renewed.Pairs {
 		chain, err := certfile.ReadBundle(m.Machine, pair.Cert)
@@ -175,8 +176,8 @@ func (m *machine) checkIssuers(r *record) error {
 		case kind != rollout.RotateLeaf && time.Now().After(chain[0].NotAfter):
 			return fail.Refused(fmt.Errorf("%s has expired, so a restart is unsafe", pair.Cert),
 				hint.F("restart nothing; run: {steward tls recover}"))
-		case kind != rollout.RotateCA && !sameCA:
-			return fail.Refused(fmt.Errorf("%s was issued by another CA (%s)", pair.Cert, chain[0].Issuer),
+		case kind != rollout.RotateCA && !sameCA && foreign == nil:
+			foreign = fail.Refused(fmt.Errorf("%s was issued by another CA (%s)", pair.Cert, chain[0].Issuer),
 				hint.F("pass that CA with --ca, or replace it with: {steward tls rotate ca}"))
 		}
 		r.Issuers = r.Issuers.with(issuers...)
@@ -188,6 +189,9 @@ func (m *machine) checkIssuers(r *record) error {
 	if len(peers) > 0 && len(others) > 0 && !slices.ContainsFunc(peers, others.hasKeyOf) {
 		return fail.Refused(errors.New("peers and clients have separate CAs, which must not be merged"),
 			"rotate each to its own CA, with --only peer and --only client")
+	}
+	if foreign != nil {
+		return foreign
 	}
 	r.Issuers = r.Issuers.with(m.basis.Retired...)
 	if kind == rollout.RotateCA && len(r.Issuers) == 1 && r.Issuers[0].Equal(ca.Anchor()) {

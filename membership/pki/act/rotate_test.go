@@ -70,6 +70,7 @@ func TestRotateOneSideByExternalCA(t *testing.T) {
 	m := newMasters(t, shape{client: client, peer: peer})
 	peers := rollout.Options{Only: rollout.PeerSide}
 	m.refuses(rollout.RotateCA, next, rollout.Options{}, "separate CAs")
+	m.refuses(rollout.RotateLeaf, client, rollout.Options{}, "separate CAs")
 	m.refuses(rollout.RotateCA, peer, peers, "from the CA CN=peers already")
 	m.refuses(rollout.RotateLeaf, next, peers, "issued by another CA (CN=peers)")
 	before := m.files()

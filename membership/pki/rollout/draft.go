@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"cmp"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -94,7 +95,7 @@ func New(o membership.Origin, kind string, ca *pki.Authority, opts Options) (*pl
 		Kind: kind, Cluster: c.ID.String(), Made: o.View.At, MadeBy: o.Host, Basis: basis, Steps: d.steps,
 		Title: fmt.Sprintf(title, term.Counted(len(d.Members), "member", "members"),
 			cmp.Or(ca.Cert.Subject.CommonName, "without a name")),
-		Warnings: slices.Concat(warnings, d.warnings(), d.earlierExpiry(o.View)),
+		Warnings: slices.Concat(warnings, d.warnings(), d.earlierExpiry(o.View, ca)),
 	})
 }
 
@@ -239,13 +240,24 @@ func (d *draft) warnings() (all []string) {
 	return all
 }
 
-// earlierExpiry warns those who have never had to renew: kubespray's certificates last 100 years. A survey
-// sees only the certificates of the client side.
-func (d *draft) earlierExpiry(v *probe.View) []string {
-	if d.Validity != 0 || d.ExternalCA || !d.Covers(ClientSide) {
+// earlierExpiry warns of an expiry that the operator may not expect: kubespray's certificates last 100 years.
+func (d *draft) earlierExpiry(v *probe.View, ca *pki.Authority) []string {
+	validity := cmp.Or(d.Validity, reissue.Validity)
+	expiry := v.At.Add(validity)
+	caExpiry := slices.MinFunc(ca.Certificates(),
+		func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+	switch {
+	case d.ExternalCA:
 		return nil
+	case validity < 24*time.Hour: // 6m is easily typed for six months
+		return []string{fmt.Sprintf("certificates will expire WITHIN A DAY: %s after signing (--validity)", validity)}
+	case caExpiry.Before(expiry):
+		return []string{"certificates will expire with their CA, on " + caExpiry.Format(time.DateOnly)}
+	case d.Validity != 0:
+		return nil
+	case !d.Covers(ClientSide): // a survey does not see the peers' certificates
+		return []string{fmt.Sprintf("certificates will expire by %s (--validity)", expiry.Format(time.DateOnly))}
 	}
-	expiry := v.At.Add(reissue.Validity)
 	for _, a := range v.Answers {
 		if len(a.Certificates) > 0 && a.Certificates[0].NotAfter.After(expiry.AddDate(0, 1, 0)) {
 			return []string{fmt.Sprintf("certificates will expire by %s, not %s (--validity)",

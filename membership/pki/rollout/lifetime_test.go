@@ -25,9 +25,17 @@ func TestWarnsOfEarlierExpiry(t *testing.T) {
 			"certificates will expire by 2028-01-01, not 2127-01-02 (--validity)",
 		}},
 		"kubeadm's":         {1, Options{}, nil},
-		"a chosen validity": {100, Options{Validity: time.Hour}, nil},
+		"a chosen validity": {100, Options{Validity: 90 * 24 * time.Hour}, nil},
 		"an external CA":    {100, Options{ExternalCA: true}, nil},
-		"only the peers'":   {100, Options{Only: PeerSide}, nil},
+		"only the peers'": {100, Options{Only: PeerSide}, []string{
+			"certificates will expire by 2028-01-01 (--validity)",
+		}},
+		"minutes for months": {1, Options{Validity: 6 * time.Minute}, []string{
+			"certificates will expire WITHIN A DAY: 6m0s after signing (--validity)",
+		}},
+		"beyond the CA": {1, Options{Validity: 20 * 365 * 24 * time.Hour}, []string{
+			"certificates will expire with their CA, on 2036-12-29",
+		}},
 	} {
 		o := healthy(3)
 		o.View.At, c.opts.Signer = now, membership.Operator
