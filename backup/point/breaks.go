@@ -72,6 +72,9 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 
 // breakNotes say on which side of each open break a timeline is.
 func breakNotes(h *lineage.History, t object.Timeline) (notes []string) {
+	if why := h.Unchecked(); why != "" {
+		notes = append(notes, "data may be lost: "+why)
+	}
 	for _, b := range h.Open() {
 		switch {
 		case b.After.Timeline == t:

@@ -26,6 +26,7 @@ var untypedAdvice = map[health.Kind]string{
 	"kit-none":            "takes a master: TestMachinesKit",
 	"keys-unpinned":       "takes a master: TestSetupRepairs",
 	health.HistoryBreak:   "typed in cmd/stewardd: TestOneJudge",
+	"history-unchecked":   "typed in break-unchecked.txtar",
 	"signature":           "typed in cmd/stewardd: TestOneJudge",
 	"retention":           "its advice comes from cmd/internal/pruning",
 	"daemon-none":         "takes a master",

@@ -36,6 +36,8 @@ type Backup struct {
 	// Stray is the host of an etcd that is a break while the earlier history goes on.
 	Breaks []string
 	Stray  string
+	// Unchecked is why the history could not be compared with an earlier one; "": it was, or there is none.
+	Unchecked string
 	// Refusal is why a restore without further flags would not use some backups; nil: it would.
 	Refusal *Refusal
 	// Unpruned is why retention is not applied, and UnprunedNext the remedy; empty: it is applied.
@@ -145,6 +147,12 @@ func (b backupJudge) judgeAll() {
 
 // judgeBreaks leaves stewardd ready: both histories can be restored.
 func (b backupJudge) judgeBreaks() {
+	if b.Unchecked != "" {
+		b.add(Warning, "history-unchecked", 0, draft{
+			Text: "etcd's history may have a break: data may be lost", Evidence: b.Unchecked,
+			Next: hint.F("get the manifests back from a copy; if etcd has the right data: {steward backup create --adopt}"),
+		})
+	}
 	if len(b.Breaks) == 0 {
 		return
 	}

@@ -194,6 +194,10 @@ var backupCases = []judgeCase{
 		{Info, "identity-on-master", "", "allow_identity_on_master", "another machine"},
 	}},
 	{
+		"a break that cannot be seen", func(in *Input) { in.Backup.Unchecked = "no readable manifest" },
+		[]finding{{Warning, "history-unchecked", "", "no readable manifest", "create --adopt"}},
+	},
+	{
 		"a break", func(in *Input) { in.Backup.Breaks = []string{"from 450 to 348"} },
 		[]finding{{Critical, HistoryBreak, "", "from 450 to 348", "steward restore plan"}},
 	},

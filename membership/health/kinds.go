@@ -38,7 +38,7 @@ var Kinds = []Kind{
 	"slow-fsync", "slow-commit", "clock", "certificate", "tls",
 	BackupMissing, BackupStale, "backup-store", "backup-not-configured", "daemon-none", "record-lag", "record-gap",
 	"copy-store", "copy-lag", BackupDamaged, "signature", "retention", "verify-old", "drill-failed", "drill-old",
-	"standby-diverged", "standby-stale", "daemon-silent", StoreShared,
+	"history-unchecked", "standby-diverged", "standby-stale", "daemon-silent", StoreShared,
 	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none", "kit-ca-keys",
 	"job-failing", HashUnknown,
 }

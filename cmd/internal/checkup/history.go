@@ -17,6 +17,7 @@ func (r reader) readBreaks(ctx context.Context) (err error) {
 	if r.History, err = lineage.Read(ctx, r.repo, r.catalog); err != nil {
 		return err
 	}
+	r.Backup.Unchecked = r.History.Unchecked()
 	for _, open := range r.History.Open() {
 		addBreak(&r.Backup, open)
 	}

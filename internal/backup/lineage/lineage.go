@@ -73,6 +73,8 @@ type History struct {
 	restores []restoreNote
 	stray    *strayNote
 	noted    map[string]bool // keys of the notes that exist
+	// unreadable are the lines with unreadAt.
+	unreadable []*line
 	// main is the established history; nil if no live cluster was ever backed up.
 	main *line
 }

@@ -206,7 +206,8 @@ func (h *History) Accept(ctx context.Context, t object.Timeline, host string) er
 			note.Over = append(note.Over, l.side.Timeline)
 		}
 	}
-	if h.main == nil || h.main.side.Timeline == t && len(h.Open()) == 0 {
+	inDoubt := h.Unchecked() != "" || h.main == nil && len(h.unreadable) > 0
+	if !inDoubt && (h.main == nil || h.main.side.Timeline == t && len(h.Open()) == 0) {
 		return nil // deciding nothing must not hold old backups
 	}
 	return putNote(ctx, h.repo, noteKey(t, acceptKind), acceptKind, note)

@@ -29,6 +29,8 @@ type line struct {
 	// beyondGap reports that the recorder has skipped revisions since the last snapshot, so nothing shows
 	// whose history it records now.
 	beyondGap bool
+	// unreadAt is the time of a backup with an unreadable manifest, if no other backup counts.
+	unreadAt time.Time
 
 	origin   *originNote
 	accepted *acceptNote
@@ -94,6 +96,9 @@ func (h *History) read(ctx context.Context, c *repo.Catalog) error {
 // clocks said.
 func (h *History) order(byCut []*line) {
 	for _, l := range byCut {
+		if !l.unreadAt.IsZero() {
+			h.unreadable = append(h.unreadable, l)
+		}
 		switch {
 		case l.last == nil && (l.mark.Timeline.Cut == 0 || l.mark.Ended != ""):
 		case l.last != nil && IsImport(l.last) && l.mark.Timeline.Cut == 0:
@@ -131,6 +136,11 @@ func (h *History) readLine(ctx context.Context, t object.Timeline, backups []rep
 			return cmp.Or(cmp.Compare(b.Revision, a.Revision), cmp.Compare(b.ID, a.ID))
 		})
 		if l.last, l.side.Time, err = h.firstCounting(ctx, backups); err != nil {
+			return nil, err
+		}
+	}
+	if l.first == nil && len(backups) > 0 && !h.noted[noteKey(t, importKind)] {
+		if l.unreadAt, err = h.unreadAt(ctx, backups[len(backups)-1]); err != nil {
 			return nil, err
 		}
 	}

@@ -43,10 +43,13 @@ func (o *PointOptions) ChooseHistory(ctx context.Context, s *Session, r *repo.Re
 	if s.Flags.DryRun || at.Timeline != (object.Timeline{}) || at.ID != "" && at.ID != point.Newest {
 		return at, nil
 	}
-	breaks, err := readBreaks(ctx, r)
-	breaks = slices.DeleteFunc(breaks, func(b lineage.Break) bool { return !b.After.BackedUp() })
-	if err != nil || len(breaks) == 0 {
+	h, err := readTimelines(ctx, r)
+	if h == nil {
 		return at, err
+	}
+	breaks := slices.DeleteFunc(h.Open(), func(b lineage.Break) bool { return !b.After.BackedUp() })
+	if len(breaks) == 0 {
+		return at, nil
 	}
 	options := historyOptions(ctx, r, breaks, at)
 	if options == nil {
@@ -78,16 +81,13 @@ func (o *PointOptions) ChooseHistory(ctx context.Context, s *Session, r *repo.Re
 	return at, fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")
 }
 
-func readBreaks(ctx context.Context, r *repo.Repo) ([]lineage.Break, error) {
+// readTimelines returns nil if there are no two to compare.
+func readTimelines(ctx context.Context, r *repo.Repo) (*lineage.History, error) {
 	c, err := repo.BackupCatalog(ctx, r)
 	if err != nil || len(lineage.Timelines(c)) < 2 {
 		return nil, err
 	}
-	h, err := lineage.Read(ctx, r, c)
-	if err != nil {
-		return nil, err
-	}
-	return h.Open(), nil
+	return lineage.Read(ctx, r, c)
 }
 
 // historyOptions returns the earlier history and the later ones; nil if only the earlier one has the point.
@@ -129,11 +129,23 @@ func (o *PointOptions) repeatAt(c *Call, at point.Point) hint.Text {
 	return hint.F("{%s %s}", c.Again(&o.Time, &o.Revision, &o.Timeline), args)
 }
 
-// WarnOfBreaks says that a backup that has just been taken is not what a restore would use.
+// WarnOfBreaks says that a backup that has just been taken is not what a restore would use. An error means
+// that this is unknown.
 func WarnOfBreaks(ctx context.Context, s *Session, r *repo.Repo) (warned bool, err error) {
-	breaks, err := readBreaks(ctx, r)
-	if len(breaks) == 0 {
+	h, err := readTimelines(ctx, r)
+	if h == nil {
 		return false, err
+	}
+	breaks := h.Open()
+	switch why := h.Unchecked(); {
+	case !h.Established():
+		return false, errors.New("no manifest is readable and trusted")
+	case len(breaks) == 0 && why != "":
+		s.Note("WARNING: data may be lost: %s", why)
+		s.Note("if this cluster has the right data, repeat the command with --adopt")
+		return true, errors.New(why)
+	case len(breaks) == 0:
+		return false, nil
 	}
 	s.Note("WARNING: the backups have a break in history: %s", breaks[0].Cause)
 	s.Note("  before the break: %s", breaks[0].Before)

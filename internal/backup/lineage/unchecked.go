@@ -1,0 +1,46 @@
+package lineage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/backup/store"
+)
+
+// Unchecked returns why the established history may follow a break that cannot be seen; "" if nothing says
+// so. Such a doubt is no break: nobody has signed its evidence, and it has no earlier side to restore.
+func (h *History) Unchecked() string {
+	if h.main == nil || slices.ContainsFunc(h.lines, func(l *line) bool { return l.accepted != nil }) {
+		return ""
+	}
+	// Later lines were compared with this one.
+	first := h.lines[slices.IndexFunc(h.lines, func(l *line) bool { return l.last != nil })]
+	for _, l := range h.unreadable {
+		explains := func(r restoreNote) bool { return r.At.After(l.unreadAt) }
+		if !slices.ContainsFunc(h.restores, explains) && !l.unreadAt.After(first.began) {
+			return fmt.Sprintf("the earlier timeline %s has no readable manifest", l.side.Timeline)
+		}
+	}
+	return ""
+}
+
+// Established reports whether any backup of a live cluster counts.
+func (h *History) Established() bool { return h.main != nil }
+
+// unreadAt tells damage from a stranger's backups, on a timeline of which none counts. It returns the time
+// of a backup if its manifest exists and cannot be read, and else zero.
+func (h *History) unreadAt(ctx context.Context, e repo.Entry) (time.Time, error) {
+	switch _, err := repo.ReadManifest(ctx, h.repo, e); {
+	case errors.Is(err, store.NotFound): // pruned meanwhile
+		return time.Time{}, nil
+	case sealed.Unusable(err):
+		return e.Time(), nil
+	default:
+		return time.Time{}, err
+	}
+}
