@@ -37,8 +37,9 @@ var Kinds = []Kind{
 	"version-skew", "version-old", "downgrade", "v2-keys",
 	"slow-fsync", "slow-commit", "clock", "certificate", "tls",
 	BackupMissing, BackupStale, "backup-store", "backup-not-configured", "daemon-none", "record-lag", "record-gap",
+	"history-unchecked",
 	"copy-store", "copy-lag", BackupDamaged, "signature", "retention", "verify-old", "drill-failed", "drill-old",
-	"history-unchecked", "standby-diverged", "standby-stale", "daemon-silent", StoreShared,
+	"standby-diverged", "standby-stale", "daemon-silent", StoreShared,
 	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none", "kit-ca-keys",
 	"job-failing", HashUnknown,
 }

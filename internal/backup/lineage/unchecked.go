@@ -21,7 +21,10 @@ func (h *History) Unchecked() string {
 	// Later lines were compared with this one.
 	first := h.lines[slices.IndexFunc(h.lines, func(l *line) bool { return l.last != nil })]
 	for _, l := range h.unreadable {
-		explains := func(r restoreNote) bool { return r.At.After(l.unreadAt) }
+		explains := func(r restoreNote) bool {
+			started := h.newestOf(r.Cluster)
+			return started != nil && started.side.Revision >= r.Revision && r.At.After(l.unreadAt)
+		}
 		if !slices.ContainsFunc(h.restores, explains) && !l.unreadAt.After(first.began) {
 			return fmt.Sprintf("the earlier timeline %s has no readable manifest", l.side.Timeline)
 		}
