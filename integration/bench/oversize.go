@@ -49,7 +49,7 @@ func (b *bench) oversize() {
 }
 
 func (b *bench) oversizeOnce(away bool, count, size int) (cpu, grown float64, detail string) {
-	r := &recordRig{rig: &rig{dir: b.TempDir(), s3: lab.StartS3(b, lab.S3Options{})}}
+	r := &recordRig{rig: &rig{dir: b.TempDir(), s3: lab.StartS3(b, lab.S3Options{})}, flush: recordFlush}
 	r.etcd = lab.StartEtcd(b, lab.EtcdOptions{Version: "3.6", ExtraArgs: []string{largeRequests}})
 	r.newIdentity(b)
 	r.configure(b, fmt.Sprintf("oversize%d", count))
