@@ -167,3 +167,24 @@ func (h *History) newestOf(id object.ClusterID) *line {
 	}
 	return nil
 }
+
+// Default returns the timeline that a command means if none is named; false if no backup counts.
+func (h *History) Default() (object.Timeline, bool) {
+	switch {
+	case h.main != nil:
+		return h.main.side.Timeline, true
+	case len(h.imports) > 0:
+		return h.imports[len(h.imports)-1].side.Timeline, true
+	}
+	return object.Timeline{}, false
+}
+
+// AcceptedAt returns when a person last typed AcceptCommand; zero if the store does not show it.
+func (h *History) AcceptedAt() (at time.Time) {
+	for _, l := range h.lines {
+		if l.accepted != nil && l.accepted.At.After(at) {
+			at = l.accepted.At
+		}
+	}
+	return at
+}
