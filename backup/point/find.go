@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -19,7 +20,7 @@ import (
 const Newest object.SnapshotID = "newest"
 
 // ErrNone is returned for a repository without backups.
-var ErrNone = errors.New("no backup found")
+var ErrNone = inventory.ErrNone
 
 // ErrNoSuchID is returned for an abbreviated ID that no backup has.
 var ErrNoSuchID = errors.New("no backup ID begins with")

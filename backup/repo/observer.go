@@ -25,9 +25,15 @@ type View struct {
 }
 
 func newView(r *Repo, c *Catalog) *View {
-	m, seen := mirror.New(r.docs.Store, c.others), *r
-	seen.docs = r.docs.Through(m)
-	return &View{&seen, c, m}
+	m := mirror.New(r.docs.Store, c.others)
+	return &View{Through(r, m), c, m}
+}
+
+// Through returns the same repository, reached through a wrapper of r.Store().
+func Through(r *Repo, st store.Store) *Repo {
+	seen := *r
+	seen.docs = r.docs.Through(st)
+	return &seen
 }
 
 // Close ends the use of the listing.

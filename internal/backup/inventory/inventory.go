@@ -1,0 +1,128 @@
+// Package inventory knows what a repository held at one listing, and which backup is meant if none is named.
+//
+// An inventory travels with its Repo. Whoever is given that repository, and asks for an inventory, gets the
+// same one. So all steps of a command rest on one listing, and read each manifest once. Marks, leases and
+// all other objects are still read from the store. What removes or records data must not use an inventory.
+package inventory
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/lineage"
+)
+
+// Inventory is one listing of a repository, with the order of its histories.
+type Inventory struct {
+	Repo    *repo.Repo
+	Catalog *repo.Catalog
+	// History is empty unless there are several timelines, so that a single one costs no request.
+	History *lineage.History
+	// Unattended takes the default where a person would have to choose a history, as a rehearsal does.
+	Unattended bool
+
+	taken time.Time
+	pins  []trust.Pinned
+
+	mu     sync.Mutex
+	widest *repo.Catalog // the listing that has taken least from a summary
+}
+
+// Take returns the inventory that r belongs to, or else lists the repository.
+func Take(ctx context.Context, r *repo.Repo) (*Inventory, error) {
+	if inv := carriedBy(r); inv != nil {
+		return inv, nil
+	}
+	c, err := repo.RecentCatalog(ctx, r, object.RevisionMax)
+	if err != nil {
+		return nil, err
+	}
+	return Of(ctx, r, c)
+}
+
+// OfBackups lists a repository without checking the signatures of segments. It cannot locate a point.
+func OfBackups(ctx context.Context, r *repo.Repo) (*Inventory, error) {
+	c, err := repo.BackupCatalog(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return Of(ctx, r, c)
+}
+
+// Of returns the inventory of a listing that the caller has made. If r belongs to an inventory, the result
+// shares its manifests and its history.
+func Of(ctx context.Context, r *repo.Repo, c *repo.Catalog) (_ *Inventory, err error) {
+	inv := &Inventory{
+		Catalog: c, History: &lineage.History{}, taken: time.Now(), pins: r.Trust().Pins(),
+		widest: c,
+	}
+	if first := carriedBy(r); first != nil {
+		inv.Repo, inv.History, inv.Unattended = r, first.History, first.Unattended
+		return inv, nil
+	}
+	inv.Repo = repo.Through(r, &manifestStore{Store: r.Store(), inventory: inv, read: map[string][]byte{}})
+	if inv.Branched() {
+		inv.History, err = lineage.Read(ctx, inv.Repo, c)
+	}
+	return inv, err
+}
+
+func carriedBy(r *repo.Repo) *Inventory {
+	if st, ok := r.Store().(*manifestStore); ok {
+		return st.inventory
+	}
+	return nil
+}
+
+// Branched reports whether there are several timelines.
+func (inv *Inventory) Branched() bool { return len(lineage.Timelines(inv.Catalog)) > 1 }
+
+// WholeHistory is History, which it also reads for a single timeline.
+func (inv *Inventory) WholeHistory(ctx context.Context) (*lineage.History, error) {
+	if inv.Branched() {
+		return inv.History, nil
+	}
+	return lineage.Read(ctx, inv.Repo, inv.Catalog)
+}
+
+// Listed returns a catalog in which no segment with this revision, or a later one, comes from a summary. If r
+// belongs to an inventory, it lists again only if that one has skipped such a segment.
+func Listed(ctx context.Context, r *repo.Repo, from object.Revision) (*repo.Catalog, error) {
+	inv := carriedBy(r)
+	if inv == nil {
+		return list(ctx, r, from)
+	}
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	skipped := func(t object.Timeline) bool { return inv.widest.Summarized(t) >= max(from, 1) }
+	if slices.ContainsFunc(lineage.Timelines(inv.widest), skipped) {
+		c, err := list(ctx, r, from)
+		if err != nil {
+			return nil, err
+		}
+		inv.widest = c
+	}
+	return inv.widest, nil
+}
+
+func list(ctx context.Context, r *repo.Repo, from object.Revision) (*repo.Catalog, error) {
+	if from == 0 {
+		return r.FoldedCatalog(ctx)
+	}
+	return repo.RecentCatalog(ctx, r, from)
+}
+
+// goodFor is how long a listing is used again. A recorder may add changes while a person reads a question.
+const goodFor = 10 * time.Second
+
+// Describes reports whether the inventory can stand in for a new one of r: it is recent, of the same
+// repository, and was judged by the same keys.
+func (inv *Inventory) Describes(r *repo.Repo, now time.Time) bool {
+	return now.Sub(inv.taken) < goodFor && r.Store().String() == inv.Repo.Store().String() &&
+		slices.Equal(inv.pins, r.Trust().Pins())
+}
