@@ -145,9 +145,9 @@ func (s site) checkPlan(t *testing.T, r recording) {
 	}
 }
 
-func (s site) checkRestore(t *testing.T, r recording, want state) {
+func (s site) checkRestore(t *testing.T, r recording, want state, flags ...string) {
 	dir := t.TempDir() + "/data"
-	s.runSteward(t, "restore data-dir --single --name m1 --bump-revision 0 --yes", r.Trust,
+	s.runSteward(t, "restore data-dir --single --name m1 --bump-revision 0 --yes "+strings.Join(flags, " "), r.Trust,
 		"--to-revision", fmt.Sprint(want.Revision), "--data-dir", dir,
 		"--initial-advertise-peer-urls", "http://"+lab.FreeAddr(t),
 		"--owner", fmt.Sprintf("%d:%d", os.Getuid(), os.Getgid()))

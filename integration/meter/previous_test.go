@@ -20,8 +20,8 @@ import (
 	"etcd-steward/internal/backup/summary"
 )
 
-// TestSummaryBesidePrevious: the previous release knows no summary. It records, verifies and prunes while
-// this version keeps one, and both show the same.
+// TestSummaryBesidePrevious: the previous release records, verifies and prunes while this version keeps a
+// summary, and both show the same.
 func TestSummaryBesidePrevious(t *testing.T) {
 	lab.Soak(t)
 	ctx, m, dir := t.Context(), new(Meter), t.TempDir()
