@@ -125,6 +125,23 @@ func (e *etcd) recordsAt(rev, compact revision.Revision) (all []revision.Record)
 	return all
 }
 
+// keysAt returns the keys that exist at a revision.
+func (e *etcd) keysAt(rev revision.Revision) map[string]*mvccpb.KeyValue {
+	if rev == e.newest() {
+		return e.keys
+	}
+	keys := map[string]*mvccpb.KeyValue{}
+	for _, txn := range e.history[:rev+1] {
+		for _, ev := range txn.events {
+			keys[string(ev.Kv.Key)] = ev.Kv
+			if ev.Type == mvccpb.DELETE {
+				delete(keys, string(ev.Kv.Key))
+			}
+		}
+	}
+	return keys
+}
+
 // hashAt returns etcd's HashKV. Of the records up to the compaction, it has those that are current at rev.
 func (e *etcd) hashAt(rev, compact revision.Revision) uint32 {
 	b, records, last := []byte("key"), e.recordsAt(rev, compact), map[string]revision.Revision{}

@@ -1,8 +1,11 @@
 package sim
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"path"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -82,19 +85,9 @@ func (e *etcd) answer(req any) (proto.Message, error) {
 			{ID: memberID, Name: "m1", ClientURLs: []string{clientURL}, PeerURLs: []string{clientURL}},
 		}}, nil
 	case *pb.RangeRequest:
-		return &pb.RangeResponse{Header: h}, e.checkHeld(revision.Revision(req.Revision))
+		return e.answerRange(req)
 	case *pb.HashKVRequest:
-		rev := revision.Revision(req.Revision)
-		if rev <= e.compact {
-			return nil, rpctypes.ErrGRPCCompacted
-		}
-		if err := e.checkHeld(rev); err != nil {
-			return nil, err
-		}
-		return &pb.HashKVResponse{
-			Header: h, Hash: e.hashAt(rev, e.compact), CompactRevision: int64(e.compact),
-			HashRevision: req.Revision,
-		}, nil
+		return e.answerHash(req)
 	case *pb.LeaseLeasesRequest:
 		return &pb.LeaseLeasesResponse{Header: h}, nil
 	case *pb.AuthStatusRequest:
@@ -102,6 +95,46 @@ func (e *etcd) answer(req any) (proto.Message, error) {
 	}
 	e.w.violated(recovers, "the simulated etcd cannot answer a %T", req)
 	return nil, status.Error(codes.Unimplemented, "not simulated")
+}
+
+func (e *etcd) answerRange(req *pb.RangeRequest) (*pb.RangeResponse, error) {
+	rev := cmp.Or(revision.Revision(req.Revision), e.newest())
+	if err := e.checkHeld(rev); err != nil {
+		return nil, err
+	}
+	resp, keys := &pb.RangeResponse{Header: e.header()}, e.keysAt(rev)
+	first, end := string(req.Key), cmp.Or(string(req.RangeEnd), string(req.Key)+"\x00")
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		if key < first || key >= end && end != "\x00" {
+			continue
+		}
+		resp.Count++
+		resp.More = !req.CountOnly && req.Limit > 0 && resp.Count > req.Limit
+		if req.CountOnly || resp.More {
+			continue
+		}
+		kv := proto.CloneOf(keys[key])
+		if req.KeysOnly {
+			kv.Value = nil
+		}
+		resp.Kvs = append(resp.Kvs, kv)
+	}
+	return resp, nil
+}
+
+// answerHash refuses the revision of the compaction itself, as a restarted etcd 3.5 does.
+func (e *etcd) answerHash(req *pb.HashKVRequest) (*pb.HashKVResponse, error) {
+	rev := cmp.Or(revision.Revision(req.Revision), e.newest())
+	if req.Revision > 0 && rev <= e.compact {
+		return nil, rpctypes.ErrGRPCCompacted
+	}
+	if err := e.checkHeld(rev); err != nil {
+		return nil, err
+	}
+	return &pb.HashKVResponse{
+		Header: e.header(), Hash: e.hashAt(rev, e.compact), CompactRevision: cmp.Or(int64(e.compact), -1),
+		HashRevision: int64(rev),
+	}, nil
 }
 
 // checkHeld returns an error unless a revision can be read; 0 stands for the newest.
