@@ -60,7 +60,7 @@ func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
 	hosts, failed := roster.Hosts(ctx, l.docs)
 	for _, pin := range hosts {
 		// A master that is missing from the roster may have the best backup, so it is refused, not ignored.
-		l.docs.Trust.Ring.AddMore(pin)
+		l.docs.Trust.Ring.AddRoster(pin)
 	}
 	warning, err = l.applyNewest(ctx)
 	return warning, cmp.Or(failed, err)

@@ -104,6 +104,12 @@ func (p *Policy) IgnoredElsewhere() (Key, bool) {
 	return s.Key(), !p.Ring.verifiesElsewhere(s.Key())
 }
 
+// IsOutsider reports whether other machines with the same pins or roster ignore the records of this one,
+// which trusts its own key (Ring.AddOwn) in any case. It creates no key: a new one would be unknown to them.
+func (p *Policy) IsOutsider() bool {
+	return p != nil && (p.Decided() || p.RosterKey != Key{}) && !p.Ring.sharesOwn()
+}
+
 // overrideHint returns the command that pins the key, if there is one, and the override.
 func overrideHint(v Verdict, host string) hint.Text {
 	override := `to use it anyway: --allow-unsigned "REASON"`

@@ -59,6 +59,8 @@ type Ring struct {
 	decided   bool
 	shared    map[Key]Role // the roles that Add has pinned: other machines know them too
 	verifiers bool         // only verifiers may sign verifications
+	roster    []Key
+	own       Key // zero until this machine has one
 }
 
 // Add pins a key for a role.
@@ -91,8 +93,30 @@ func (r *Ring) IsHostElsewhere(k Key) bool {
 // AddMore pins a key for backups. Other keys remain undecided: their newer objects are refused, not ignored.
 func (r *Ring) AddMore(p Pin) { r.addSilently(p, Host) }
 
+// AddRoster is AddMore for a key of the roster, which other machines know too.
+func (r *Ring) AddRoster(p Pin) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Contains(r.roster, p.Key) {
+		r.roster = append(r.roster, p.Key)
+	}
+	r.add(p, Host)
+}
+
 // AddOwn pins this machine's own key. Other keys remain undecided.
-func (r *Ring) AddOwn(p Pin) { r.addSilently(p, Host|Verifier) }
+func (r *Ring) AddOwn(p Pin) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.own = p.Key
+	r.add(p, Host|Verifier)
+}
+
+// sharesOwn reports whether pins, a list or the roster name the key of AddOwn as a host's.
+func (r *Ring) sharesOwn() bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return (r.shared[r.own]&Host != 0 || slices.Contains(r.roster, r.own)) && r.keys[r.own].Revoked.IsZero()
+}
 
 // AddOwnOperator pins the operator's key on this machine. The lists that it has signed decide about hosts.
 func (r *Ring) AddOwnOperator(p Pin) { r.addSilently(p, Operator) }
