@@ -14,15 +14,18 @@ type coverage struct {
 	garbled    Found // lines that are not text, or many entries without line ends
 	toolError  Found // lines of a program that has failed to fetch a log
 	errors     Found // lines of level error that no signature describes
+	remarks    int64 // lines that journalctl adds of its own
+	noEntries  bool  // one of them says that the journal is empty
 }
 
 // garbledMax is how many garbled lines end the reading of an input that has shown no line of a log.
 const garbledMax = 1000
 
 var (
-	zapLine     = regexp.MustCompile(`"level\\?": ?\\?".*"(ts|msg)\\?":|\s(?i:debug|info|warn|error)\s.*\.go:\d+\s`)
-	journalLine = regexp.MustCompile(`\betcd[\w.@-]*(\[\d+\]|\.service): |etcd Version: `)
-	errorLine   = regexp.MustCompile(`"level":"error"|\t(error|ERROR)\t|\.\d+ E \| |(^|\s)E\d{4} \d\d:\d\d:`)
+	zapLine       = regexp.MustCompile(`"level\\?": ?\\?".*"(ts|msg)\\?":|\s(?i:debug|info|warn|error)\s.*\.go:\d+\s`)
+	journalLine   = regexp.MustCompile(`\betcd[\w.@-]*(\[\d+\]|\.service): |etcd Version: `)
+	errorLine     = regexp.MustCompile(`"level":"error"|\t(error|ERROR)\t|\.\d+ E \| |(^|\s)E\d{4} \d\d:\d\d:`)
+	journalRemark = regexp.MustCompile(`^-- (No entries|Logs begin at .*|Journal begins at .*) --\s*$`)
 	// toolError matches what kubectl, crictl and docker print instead of a log, or where they lose it.
 	toolError = regexp.MustCompile(`^(The connection to the server |Unable to connect to the server|` +
 		`Error from server|Error response from daemon|error: |unable to retrieve container logs|FATA\[|` +
@@ -35,6 +38,9 @@ func (c *coverage) read(l line, expected bool) {
 	switch {
 	case isGarbled(l.text):
 		c.garbled.show(l)
+	case journalRemark.Match(head):
+		c.remarks++
+		c.noEntries = c.noEntries || bytes.Contains(head, []byte("No entries"))
 	case toolError.Match(head):
 		c.toolError.show(l)
 	default:
@@ -57,6 +63,8 @@ func (c *coverage) addTo(r *Report) *Report {
 	r.Unexplained, r.LastUnexplained = c.errors.Lines, c.errors.Example
 	switch {
 	case len(r.Found) > 0:
+	case c.noEntries && c.remarks == r.Lines: // unlike no input, this shows that the log was fetched
+		r.Lines = 0
 	case r.Lines == 0:
 		r.inconclusive = errors.New("is empty")
 	case c.garbled.Lines > 0:

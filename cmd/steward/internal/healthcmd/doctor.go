@@ -34,7 +34,7 @@ func Doctor() *command.Spec {
 cause, when it occurred, and the next command to type. Exits with 3 if it finds a problem.`,
 		Details: `The worst and most recent problems come first. An unknown fatal error is shown with its line.
 It understands the logs of etcd, API servers and kubeadm, also as container runtimes, journald and gzip store
-them. Unlike steward health, it uses no network. Exits with 1 if a log is empty or cannot be understood.`,
+them. Unlike steward health, it uses no network. Exits with 1 if the input is empty or cannot be understood.`,
 		Examples: []string{
 			"steward doctor",
 			"steward doctor /var/log/pods/kube-system_etcd-m1_*/etcd/*.log*",
@@ -165,7 +165,9 @@ func printDiagnosis(p *term.Page, log logs.Log) {
 		p.Line("log: %s", logKinds[log.Kind])
 		p.Line("")
 	}
-	if len(log.Found) == 0 {
+	if log.Lines == 0 {
+		p.Line("the journal has no entries")
+	} else if len(log.Found) == 0 {
 		lines := term.Counted(int(log.Lines), "line", "lines")
 		if log.Unexplained == 0 {
 			p.Line("no problem found in %s", lines)
