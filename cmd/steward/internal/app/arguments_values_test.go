@@ -1,7 +1,6 @@
 package app
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -27,7 +26,7 @@ func spellings(flags []*command.Flag) (every, valued []string) {
 // before other flags. Each pair of flags is tried in one of the commands that have both.
 func TestEveryFlagNeedsItsValue(t *testing.T) {
 	t.Parallel()
-	pairs, mayBeEmpty := map[[2]string]bool{}, map[string]bool{}
+	pairs := map[[2]string]bool{}
 	tree := Tree(Options{})
 	for _, c := range tree.Root.All()[1:] {
 		path := c.Path()
@@ -54,17 +53,48 @@ func TestEveryFlagNeedsItsValue(t *testing.T) {
 			if refused(flag, "-15m") {
 				t.Errorf("%s %s accepts no value", path, flag)
 			}
-			if !refused(flag, "") || !refused(flag+"=") {
-				mayBeEmpty[flag] = true
-			}
 		}
 	}
-	// No flag that names a restore point or a target belongs here.
-	want := strings.Fields(`--cacert --cert --common-name --encryption-config --key --password-file
-		--s3-ca-file --s3-profile --s3-region --selector --to-s3-ca-file --to-s3-profile --to-s3-region
-		--user -l`)
-	if got := slices.Sorted(maps.Keys(mayBeEmpty)); !slices.Equal(got, want) {
-		t.Errorf("an empty value is accepted by %v, want %v", got, want)
+}
+
+// TestEmptyValues passes an empty value to every flag of every command. No flag that selects a point, member,
+// store, endpoint, target, namespace, prefix, pin or retention belongs in these lists, and no reason.
+func TestEmptyValues(t *testing.T) {
+	t.Parallel()
+	none := strings.Fields(`--cacert --cert --common-name --encryption-config --key --password-file
+		--s3-ca-file --s3-profile --s3-region --to-s3-ca-file --to-s3-profile --to-s3-region --user`)
+	unset := strings.Fields(`--dial-timeout --initial-cluster-token --s3-endpoint --s3-kms-key --s3-sse
+		--spool-dir --to-s3-endpoint --wal-dir`)
+	preserving := []string{
+		"alarm disarm", "backup compact", "backup create", "backup kit", "backup trust add", "pause", "restore",
+		"backup trust adopt", "defrag", "member add", "member move-leader", "member promote", "restore data-dir",
+	}
+	tree := Tree(Options{})
+	for _, c := range tree.Root.All()[1:] {
+		harmless := c.Changes == command.ChangesNothing || slices.Contains(preserving, c.Path())
+		_, valued := spellings(c.Accepted())
+		for _, flag := range valued {
+			want := "refused"
+			switch {
+			case slices.Contains(none, flag), harmless && (flag == "--selector" || flag == "-l"):
+				want = "none"
+			case slices.Contains(unset, flag), harmless && (flag == "--cluster" || flag == "--config"):
+				want = "unset"
+			}
+			for _, words := range [][]string{{flag, "", "--yes"}, {"--s3-sse", "", "--yes", flag + "="}} {
+				call, err := tree.Parse(append(words, strings.Fields(c.Path())...)...)
+				got := "none"
+				switch {
+				case fail.ExitCode(err) == fail.Usage:
+					got = "refused"
+				case slices.Equal(call.RepeatAll(), []string{"--yes"}):
+					got = "unset"
+				}
+				if got != want {
+					t.Errorf("%s %q: %s (%v), want %s", c.Path(), words, got, err, want)
+				}
+			}
+		}
 	}
 }
 

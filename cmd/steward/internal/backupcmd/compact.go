@@ -32,8 +32,8 @@ alarms and members are those of the older snapshot: the change log has none of t
 		},
 		Flags:   o.point.MomentFlags(),
 		Uses:    command.Reading | command.Sealing | command.Spool | command.DryRun,
-		Changes: command.ChangesBackups,
-		Run:     o.run,
+		Changes: command.ChangesBackups, Preserves: true,
+		Run: o.run,
 	}
 }
 

@@ -47,8 +47,8 @@ an encrypted one needs --identity.`,
 			command.Bool(&o.failOnBreak, "fail-on-break", "store the backup, but exit with 3 after a break in history"),
 		}, o.file.Flags()...),
 		Uses:    command.Store | command.Etcd | command.Sealing | command.Spool,
-		Changes: command.ChangesBackups,
-		Run:     o.run,
+		Changes: command.ChangesBackups, Preserves: true,
+		Run: o.run,
 	}
 }
 

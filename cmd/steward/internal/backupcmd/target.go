@@ -16,7 +16,7 @@ type targetStore struct{ url, endpoint, region, caFile, profile string }
 func (t *targetStore) flags() []*command.Flag {
 	return []*command.Flag{
 		command.String(&t.url, "to", "`URL` of the second store, or its configured name"),
-		command.String(&t.endpoint, "to-s3-endpoint", "`URL` of the second S3 server"),
+		command.String(&t.endpoint, "to-s3-endpoint", "`URL` of the second S3 server").EmptyIsUnset(),
 		command.String(&t.region, "to-s3-region", "`REGION` of the second bucket").MayBeEmpty(),
 		command.String(&t.caFile, "to-s3-ca-file", "`FILE` with the only authorities to trust for it").MayBeEmpty(),
 		command.String(&t.profile, "to-s3-profile", "`PROFILE` with its keys in the shared AWS files").MayBeEmpty(),

@@ -117,8 +117,8 @@ trust.operators.`,
 			replaceListFlag(&o.replaceList),
 		},
 		Uses:    command.Store | command.Asking,
-		Changes: command.ChangesBackups,
-		Run:     o.run,
+		Changes: command.ChangesBackups, Preserves: true,
+		Run: o.run,
 	}
 }
 

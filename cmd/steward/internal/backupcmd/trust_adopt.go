@@ -28,8 +28,8 @@ out. With an identity, encrypted segments are also decoded. Exits with 3 if an o
 because it is damaged.`,
 		Examples: []string{"steward backup trust adopt --dry-run", "steward backup trust adopt"},
 		Uses:     command.Store | command.Asking | command.Opening | command.DryRun,
-		Changes:  command.ChangesBackups,
-		Run:      trustAdopt,
+		Changes:  command.ChangesBackups, Preserves: true,
+		Run: trustAdopt,
 	}
 }
 

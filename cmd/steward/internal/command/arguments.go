@@ -35,7 +35,8 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 			l.help = max(l.help, helpFlags[name])
 		case isFlag && t.takesValue[name]:
 			words, err := argv.Cut(args[i:])
-			l.flags, l.valued = append(l.flags, words...), append(l.valued, valuedFlag{words, err})
+			l.valued = append(l.valued, valuedFlag{words, len(l.flags), err})
+			l.flags = append(l.flags, words...)
 			i += len(words) - 1
 		case isFlag:
 			l.flags = append(l.flags, arg)

@@ -22,6 +22,7 @@ type sortedLine struct {
 // valuedFlag is the result of argv.Cut. It is judged once the command is known, which can follow the flag.
 type valuedFlag struct {
 	words []string
+	at    int // of words in sortedLine.flags
 	err   error
 }
 
@@ -38,11 +39,27 @@ func (l sortedLine) valueOf(f *Flag) (string, bool) {
 	return "", slices.ContainsFunc(l.flags, isFlag)
 }
 
+// dropUnset removes the flags whose empty value means that they are not set.
+func (l *sortedLine) dropUnset() {
+	harmless := l.command.Changes == ChangesNothing || l.command.Preserves
+	for i, v := range slices.Backward(l.valued) {
+		name, value, _ := strings.Cut(strings.Join(v.words, "="), "=")
+		f := l.command.Flag(argv.Name(name))
+		if f == nil || v.err != nil || value != "" {
+			continue
+		}
+		if f.empty == emptyUnset || f.empty == emptyUnsetIfHarmless && harmless {
+			l.flags = slices.Delete(l.flags, v.at, v.at+len(v.words))
+			l.valued = slices.Delete(l.valued, i, i+1)
+		}
+	}
+}
+
 // checkFlagValues refuses values that are missing or blank.
 func (l sortedLine) checkFlagValues() error {
 	for _, v := range l.valued {
 		f := l.command.Flag(argv.Name(v.words[0]))
-		switch err := cmp.Or(v.err, argv.CheckValue(v.words, f != nil && f.mayBeEmpty)); {
+		switch err := cmp.Or(v.err, argv.CheckValue(v.words, f != nil && f.empty == emptyNone)); {
 		case err == nil:
 		case f == nil:
 			return fail.New(fail.Usage, err, l.command.helpCommand())

@@ -18,11 +18,22 @@ type Flag struct {
 	usage, defaultText string
 	variable           Variable
 	value              flag.Value
-	mayBeEmpty, rare   bool
+	empty              emptyValue
+	rare               bool
 	field, env         string // of the configuration, and of the environment
 	groups             Groups // none for a command's own flag
 	carried            Groups // it is added to hints whose command uses one of these
 }
+
+// emptyValue is what a flag makes of an empty value, which usually comes from an unset shell variable.
+type emptyValue int
+
+const (
+	emptyRefused         emptyValue = iota // the default would select other data than was meant
+	emptyNone                              // it overrides the configuration with "none"
+	emptyUnset                             // the flag counts as omitted
+	emptyUnsetIfHarmless                   // emptyRefused in a command that deletes or overwrites, else emptyUnset
+)
 
 // Variable is the address of what a flag fills. It identifies the flag.
 type Variable any
@@ -103,8 +114,13 @@ func (f *Flag) DefaultText(text string) *Flag {
 
 // MayBeEmpty accepts an empty value for "none". It is not for flags that select a restore point or a target:
 // an unset shell variable would select the default.
-func (f *Flag) MayBeEmpty() *Flag {
-	f.mayBeEmpty = true
+func (f *Flag) MayBeEmpty() *Flag { return f.ifEmpty(emptyNone) }
+
+// EmptyIsUnset takes an empty value for an omitted flag. It is for flags that say how, never what.
+func (f *Flag) EmptyIsUnset() *Flag { return f.ifEmpty(emptyUnset) }
+
+func (f *Flag) ifEmpty(e emptyValue) *Flag {
+	f.empty = e
 	return f
 }
 

@@ -83,13 +83,13 @@ func (s *Shared) flags() []*Flag {
 	return slices.Concat([]*Flag{
 		Bool(&s.DryRun, "dry-run", "show what would be done, and change nothing").in(DryRun),
 		String(&s.SpoolDir, "spool-dir", "`DIR` for temporary files, with room for the database").
-			DefaultText("from the configuration").in(Spool),
+			DefaultText("from the configuration").in(Spool).EmptyIsUnset(),
 		String(&s.StateDir, "state-dir", "`DIR` for journals and codes of plans, which only root can change").
 			DefaultText(DefaultState).orEnv(stateVariable).in(State).carriedTo(State),
 		String(&s.Config, "config", "configuration `FILE`").DefaultText(config.DefaultPath + ", if it exists").
-			orEnv("STEWARD_CONFIG").in(general).carriedTo(Store | Etcd | Opening),
+			orEnv("STEWARD_CONFIG").ifEmpty(emptyUnsetIfHarmless).in(general).carriedTo(Store | Etcd | Opening),
 		String(&s.Cluster, "cluster", "`NAME` of the cluster in the configuration and in the store").
-			orEnv("STEWARD_CLUSTER").in(general).carriedTo(Store | Etcd | Opening),
+			orEnv("STEWARD_CLUSTER").ifEmpty(emptyUnsetIfHarmless).in(general).carriedTo(Store | Etcd | Opening),
 		String(&s.Output, "output", outputUsage).Alias("o").in(general),
 		Duration(&s.Timeout, "timeout", "give up after this `DURATION`, as in 30m; a number is in seconds").
 			DefaultText("never").in(general),
@@ -99,14 +99,14 @@ func (s *Shared) flags() []*Flag {
 		String(&s.Store, "store", "`URL` of the store: s3://bucket/prefix, a directory, or the name of a copy").
 			Sets("store").orEnv("STEWARD_STORE").in(general).carriedTo(Store),
 		Duration(&s.DialTimeout, "dial-timeout", "`DURATION` allowed to connect to etcd [$ETCDCTL_DIAL_TIMEOUT]").
-			Sets("cluster.dial_timeout").in(unlisted).carriedTo(Etcd),
+			Sets("cluster.dial_timeout").EmptyIsUnset().in(unlisted).carriedTo(Etcd),
 	}, s.s3Flags(), s.keyFlags(), s.etcdFlags())
 }
 
 func (s *Shared) s3Flags() []*Flag {
 	return carriedIn(Store,
 		String(&s.S3Endpoint, "s3-endpoint", "`URL` of an S3 server other than AWS").
-			Sets("s3.endpoint").orEnv("STEWARD_S3_ENDPOINT"),
+			Sets("s3.endpoint").orEnv("STEWARD_S3_ENDPOINT").EmptyIsUnset(),
 		String(&s.S3Region, "s3-region", "`REGION` of the bucket").
 			Sets("s3.region").orEnv("STEWARD_S3_REGION").MayBeEmpty(),
 		String(&s.S3CAFile, "s3-ca-file", "`FILE` with the only authorities to trust for the S3 server").
@@ -115,9 +115,9 @@ func (s *Shared) s3Flags() []*Flag {
 			Sets("s3.profile").orEnv("STEWARD_S3_PROFILE").MayBeEmpty(),
 		Bool(&s.S3PathStyle, "s3-path-style", "address buckets as endpoint/bucket").Sets("s3.path_style"),
 		String(&s.S3SSE, "s3-sse", "server-side encryption `MODE`: AES256, aws:kms or aws:kms:dsse").
-			Sets("s3.sse").orEnv("STEWARD_S3_SSE"),
+			Sets("s3.sse").orEnv("STEWARD_S3_SSE").EmptyIsUnset(),
 		String(&s.S3KMSKey, "s3-kms-key", "ID, ARN or alias of the `KEY` for aws:kms").
-			Sets("s3.kms_key").orEnv("STEWARD_S3_KMS_KEY"),
+			Sets("s3.kms_key").orEnv("STEWARD_S3_KMS_KEY").EmptyIsUnset(),
 		Bool(&s.S3OldestVersions, "s3-oldest-versions", "read backups as they were before any overwrite or deletion"))
 }
 

@@ -36,6 +36,8 @@ type Spec struct {
 	// Changes decides what the audit log gets. It never gets a dry run, or one that OnlyShows reports.
 	Changes   Effect
 	OnlyShows func(*Call) bool
+	// Preserves says that the command, whatever it Changes, deletes and overwrites no data.
+	Preserves bool
 	Trust     TrustMode
 	// Infer calls [InferEtcd] before Run.
 	Infer bool

@@ -82,6 +82,7 @@ func (t *Tree) TakesValue(name string) bool { return t.takesValue[name] }
 func (t *Tree) Parse(args ...string) (*Call, error) {
 	l, err := t.sort(args)
 	if err == nil {
+		l.dropUnset()
 		err = cmp.Or(l.checkFlagValues(), l.checkArguments())
 	}
 	if err == nil {

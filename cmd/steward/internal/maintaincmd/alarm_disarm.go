@@ -26,7 +26,7 @@ others.`,
 		Flags: []*command.Flag{
 			command.String(&o.kind, "kind", "disarm only this `KIND`: NOSPACE or CORRUPT"), forceFlag(&o.force),
 		},
-		Uses: command.Etcd | command.DryRun, Changes: command.ChangesSystem,
+		Uses: command.Etcd | command.DryRun, Changes: command.ChangesSystem, Preserves: true,
 		Run: o.run,
 	}
 }

@@ -41,7 +41,8 @@ The disk must have room for the data in use and 10 % more. That is checked on th
 			pauseFlag(&o.pause), forceFlag(&o.force),
 		},
 		Uses: command.Store | command.Etcd | command.Asking | command.DryRun, Changes: command.ChangesSystem,
-		Run: o.run,
+		Preserves: true,
+		Run:       o.run,
 	}
 }
 

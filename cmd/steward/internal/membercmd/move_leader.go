@@ -14,8 +14,8 @@ func moveLeaderCommand() *command.Spec {
 waits until all members have followed the new leader for some seconds.`,
 		Examples: []string{"steward member move-leader m2"},
 		Uses:     command.Etcd,
-		Changes:  command.ChangesSystem,
-		Run:      moveLeader,
+		Changes:  command.ChangesSystem, Preserves: true,
+		Run: moveLeader,
 	}
 }
 

@@ -18,7 +18,7 @@ own rule. Then it promotes the learner and compares the data of all members.`,
 		Examples: []string{"steward member promote m4"},
 		Flags:    o.flags(),
 		Uses:     changeGroups,
-		Changes:  command.ChangesSystem,
+		Changes:  command.ChangesSystem, Preserves: true,
 		Run: func(ctx context.Context, s *command.Session) error {
 			return o.changeMembers(ctx, s, request{
 				kind: membership.KindPromote, op: host.Other,

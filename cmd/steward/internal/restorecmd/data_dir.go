@@ -52,7 +52,7 @@ caches notice.`,
 		},
 		Flags:   d.flags(),
 		Uses:    command.Reading | command.Asking | command.WhichEtcd | command.Spool | command.DryRun,
-		Changes: command.ChangesSystem, Infer: true,
+		Changes: command.ChangesSystem, Preserves: true, Infer: true,
 		Run: d.run,
 	}
 }
@@ -64,12 +64,13 @@ func (d *dataDirOptions) flags() []*command.Flag {
 		command.String(&o.Name, "name", "this member's `NAME`").DefaultText("as configured"),
 		command.Bool(&o.Single, "single", "make a cluster of this member alone"),
 	}, command.Rare(
-		command.String(&o.WALDir, "wal-dir", "`DIR` for the write-ahead log").DefaultText("inside the data directory"),
+		command.String(&o.WALDir, "wal-dir", "`DIR` for the write-ahead log").DefaultText("inside the data directory").
+			EmptyIsUnset(),
 		command.String(&o.InitialCluster, "initial-cluster",
 			"`LIST` of all members, the same on every host: m1=https://10.0.0.1:2380,m2=...").
 			DefaultText("those of the backup"),
 		command.String(&o.InitialClusterToken, "initial-cluster-token",
-			"`TOKEN` of the new cluster, the same on every host").DefaultText("a new one"),
+			"`TOKEN` of the new cluster, the same on every host").DefaultText("a new one").EmptyIsUnset(),
 		command.List(&o.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", "this member's peer `URLS`").
 			DefaultText("as configured"),
 		command.String(&d.bump, "bump-revision", "add this `NUMBER` to the revision; 0 keeps the exact history").

@@ -65,7 +65,8 @@ func (o *survivorOptions) flags() []*command.Flag {
 		command.Bool(&o.byPlan, "plan", "stop this machine's etcd, and continue with a restore plan for all masters"),
 	}, command.Rare(
 		command.List(&o.fromFile, "from-file", "the same as --from `PATH`"), o.file.SkipFlag(),
-		command.String(&o.walDir, "wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from"),
+		command.String(&o.walDir, "wal-dir", "`DIR` of the write-ahead log, if it is not inside the only --from").
+			EmptyIsUnset(),
 		command.String(&o.etcdBinary, "etcd-binary", "etcd program `FILE` to replay the log with").
 			DefaultText("this machine's"),
 		command.Bool(&o.databaseOnly, "database-only", "do without the write-ahead logs, if etcd cannot replay them"),
