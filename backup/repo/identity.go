@@ -130,27 +130,18 @@ func (o *owner) create(ctx context.Context, id object.ClusterID, now time.Time) 
 
 // Admit returns an error unless a cluster may write its backups here. The first cluster owns the repository.
 // Any other needs backups here or a successor record. Otherwise it is refused (fail.Unsafe), as its revisions
-// would be mistaken for the first cluster's.
+// would be mistaken for the first cluster's. Each of the three is enough, so that one damaged or archived
+// document does not end the backups.
 func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) error {
 	if id == 0 {
 		return fmt.Errorf("admit to repository %q: no cluster ID", r.Cluster())
 	}
-	err := r.admitByDocuments(ctx, id, now)
-	// A rule that archives old objects takes the identity first. That must not end the backups.
-	if errors.Is(err, store.Unreadable) {
-		if known, failed := r.hasBackupOf(ctx, id); known || failed != nil {
-			return failed
-		}
-	}
-	return err
-}
-
-func (r *Repo) admitByDocuments(ctx context.Context, id object.ClusterID, now time.Time) error {
-	if err := r.owner.readOnce(ctx); err != nil {
-		return err
+	unusable := r.owner.readOnce(ctx)
+	if unusable != nil && !errors.Is(unusable, sealed.ErrDamaged) {
+		return unusable
 	}
 	known, ok := r.Identity()
-	if !ok {
+	if !ok && unusable == nil {
 		first, err := r.owner.create(ctx, id, now)
 		if err != nil {
 			return err
@@ -160,11 +151,19 @@ func (r *Repo) admitByDocuments(ctx context.Context, id object.ClusterID, now ti
 	if known.ClusterID == id {
 		return nil
 	}
-	if _, doc, err := readSuccessor(ctx, r.docs, id); err != nil || doc != nil {
-		return err
+	_, doc, damaged := readSuccessor(ctx, r.docs, id)
+	if doc != nil || damaged != nil && !sealed.Unusable(damaged) {
+		return damaged
 	}
-	if ok, err := r.hasBackupOf(ctx, id); err != nil || ok {
+	switch backedUp, err := r.hasBackupOf(ctx, id); {
+	case backedUp || err != nil:
 		return err
+	case unusable != nil:
+		return unusable
+	case damaged != nil:
+		return fail.Refused(damaged, hint.F(
+			"put %s back from a copy or the bucket's versions, or run `{steward backup create --adopt}` once",
+			successorKey(id)))
 	}
 	return fail.Refused(
 		fmt.Errorf("repository %q in %s holds backups of cluster %s, this cluster is %s", r.Cluster(),
@@ -187,14 +186,18 @@ func (r *Repo) hasBackupOf(ctx context.Context, id object.ClusterID) (bool, erro
 }
 
 // Adopt records a cluster that was restored from this repository without steward, at a user's request. For a
-// repository without backups it is Admit.
+// repository without backups it is Admit. Damaged documents are left alone: the cluster's next backup admits
+// it.
 func (r *Repo) Adopt(ctx context.Context, id object.ClusterID, host string, now time.Time) error {
-	if err := r.owner.readOnce(ctx); err != nil {
-		return err
+	err := r.owner.readOnce(ctx)
+	if err == nil {
+		if known, ok := r.Identity(); !ok || known.ClusterID == id {
+			return r.Admit(ctx, id, now)
+		}
+		err = r.AddSuccessor(ctx, Successor{ClusterID: id, Restored: now.UTC(), Host: host})
 	}
-	known, ok := r.Identity()
-	if !ok || known.ClusterID == id {
-		return r.Admit(ctx, id, now)
+	if errors.Is(err, sealed.ErrDamaged) {
+		return nil
 	}
-	return r.AddSuccessor(ctx, Successor{ClusterID: id, Restored: now.UTC(), Host: host})
+	return err
 }

@@ -90,7 +90,7 @@ func TestAttackedStore(t *testing.T) {
 		"verify":  b.types(b.desk, "credentials", 3, verifyAll...),
 		"restore": b.restored("/second"),
 		"prune":   b.types(b.desk, "janitor", 4, "backup", "prune", "--yes"),
-		"create":  b.types(b.master, "credentials", 4, "backup", "create"),
+		"create":  b.types(b.master, "credentials", 0, "backup", "create"),
 	}
 	for i, a := range storeAttacks {
 		for command, want := range a.says {
@@ -101,7 +101,6 @@ func TestAttackedStore(t *testing.T) {
 	}
 
 	b.put("repository.json", identity) // as in the hints
-	b.types(b.master, "credentials", 0, "backup", "create")
 	before := b.trusted()
 	if newest := before[0]; newest.Timeline != b.line || newest.Revision < real.Last {
 		t.Errorf("the newest backup is %+v, want one after revision %d on %s", newest, real.Last, b.line)

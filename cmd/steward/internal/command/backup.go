@@ -11,8 +11,8 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/backup/store"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -80,7 +80,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 		return o, err
 	}
 	o.Repo, err = s.OpenRepository(ctx, st, cmp.Or(s.Restored, cl.Name))
-	if o.Repo != nil && errors.Is(err, store.Unreadable) { // Admit decides without the identity
+	if o.Repo != nil && errors.Is(err, sealed.ErrDamaged) { // Admit decides without the identity
 		s.Note("warning: %v", err)
 	} else if err != nil {
 		return o, err

@@ -36,9 +36,7 @@ func (s *Session) Repository(ctx context.Context) (*repo.Repo, error) {
 	if errors.Is(err, store.Unreadable) {
 		return r, nil
 	}
-	s.Note(
-		"warning: reading continues; new backups are refused until that file is restored from the bucket's " +
-			"versions or from a copy")
+	s.Note("warning: reading continues; put that file back from the bucket's versions or from a copy")
 	return r, nil
 }
 
@@ -144,6 +142,10 @@ func (s *Session) noteIgnored() {
 	for _, m := range all[:min(shown, len(all))] {
 		if m.Signed.State == trust.Unread {
 			s.Note("warning: ignored %s: it is unreadable", m.Key)
+			continue
+		}
+		if m.Signed.State == trust.Forged && m.Signed.Host != "" {
+			s.Note("warning: ignored %s: it is signed by %s in another host's name", m.Key, m.Signed.Host)
 			continue
 		}
 		s.Note("warning: ignored %s: no trusted host has signed it (%s)", m.Key, m.Signed)
