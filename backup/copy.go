@@ -2,11 +2,12 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -17,10 +18,13 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -34,6 +38,9 @@ type CopyOptions struct {
 	// log.
 	IDs      []object.SnapshotID
 	Progress point.Progress
+	// Recent is for frequent runs, whose cost should follow what is new. They compare only a part of the
+	// segments that were copied before, and look for no damage that a listing or a document does not show.
+	Recent bool
 }
 
 // Copied is the outcome of a copy.
@@ -54,6 +61,12 @@ type Copied struct {
 	Kits      int `json:"kits"`
 	// KitProblems are the node kits that could not be copied, with the reasons.
 	KitProblems []verify.Damage `json:"kit_problems,omitempty"`
+	// DocumentProblems are the other documents that could not be copied.
+	DocumentProblems []verify.Damage `json:"document_problems,omitempty"`
+	// OnlyInCopy are documents that are lost or damaged in the first store, and intact in the second.
+	OnlyInCopy []verify.Damage `json:"only_in_copy,omitempty"`
+	// Repaired are the keys of the objects that were damaged in the second store, and have been replaced.
+	Repaired []string `json:"repaired,omitempty"`
 }
 
 // CopyResult is the outcome for one backup.
@@ -81,29 +94,17 @@ const copyWorkers = 3
 // Copy fills a second store with the same objects, byte for byte, without decrypting any. It can be
 // interrupted and repeated: equal objects are skipped. A data object's SHA-256 is checked before and after it
 // is stored, and its manifest is written after that. A damaged backup is reported and not copied.
+// Objects that are known to be damaged in the second store are repaired.
 func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
-	from, ok := o.From.Identity()
-	if !ok {
-		none := fmt.Errorf("%w in %s", point.ErrNone, o.From.Store())
-		return nil, cmp.Or(damage.Wanting(ctx, repo.UnreadableIdentity(ctx, o.From)),
-			fail.New(fail.Wanting, none, hint.F("{steward backup list}")))
-	}
-	if to, ok := o.To.Identity(); ok && (to.ClusterID != from.ClusterID || !to.Created.Equal(from.Created)) {
-		return nil, fail.Refused(fmt.Errorf("%s is the repository of cluster %s (since %s), not a copy of %s",
-			o.To.Store(), to.ClusterID, to.Created.Format("2006-01-02"), o.From.Store()),
-			"copy to an empty location: another prefix, or another --cluster name there")
-	}
-	catalog, there, err := repo.ComparedCatalogs(ctx, o.From, o.To)
-	if err == nil {
-		catalog, _, err = point.UsableCatalog(ctx, o.From, catalog, o.IDs)
-	}
+	listed, err := o.compareStores(ctx)
 	if err != nil {
 		return nil, err
 	}
+	catalog := listed.Have
 	entries, segments := catalog.Backups(), catalog.Segments
 	if len(o.IDs) > 0 {
 		segments = nil
-		if entries, err = point.Find(o.From, catalog, o.IDs); err != nil {
+		if entries, err = o.namedBackups(ctx, catalog); err != nil {
 			return nil, err
 		}
 	}
@@ -111,10 +112,10 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		From: o.From.Store().String(), To: o.To.Store().String(),
 		Backups: make([]CopyResult, len(entries)),
 	}
-	if out.Documents, err = o.copyDocuments(ctx); err != nil {
+	c := copier{o: o, there: listed.There}
+	if err := c.copyDocuments(ctx, out); err != nil {
 		return nil, err
 	}
-	c := copier{o: o, there: there}
 	for _, e := range entries {
 		c.total += e.Data.Size
 	}
@@ -133,17 +134,68 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		return nil, err
 	}
 	if len(o.IDs) == 0 {
-		if err := c.copyRest(ctx, catalog, out); err != nil {
+		if err := c.copyRest(ctx, listed, out); err != nil {
 			return nil, err
 		}
 	}
 	out.countBackups()
-	return out, o.copyResults(ctx, catalog, out)
+	out.Repaired, out.OnlyInCopy = slices.Sorted(slices.Values(c.repaired)), c.onlyThere
+	return out, c.copyResults(ctx, catalog, out)
+}
+
+// compareStores lists both repositories, if one may be copied to the other.
+func (o *CopyOptions) compareStores(ctx context.Context) (*replica.Comparison, error) {
+	listed, err := replica.Compare(ctx, o.From, o.To, o.Recent)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := o.From.Identity(); !ok {
+		// An intact identity that is not in use has another name or a newer format.
+		_, lost := readSealed(ctx, o.From, identityKey)
+		if lost == nil || len(listed.Have.Backups()) == 0 {
+			return nil, fail.New(fail.Wanting, fmt.Errorf("%w in %s", point.ErrNone, o.From.Store()),
+				hint.F("{steward backup list}"))
+		}
+	}
+	return listed, replica.CheckRelated(ctx, o.From, o.To)
+}
+
+// namedBackups returns the backups of IDs. The newest is the one that every command means by default.
+func (o *CopyOptions) namedBackups(ctx context.Context, c *repo.Catalog) ([]repo.Entry, error) {
+	ids := slices.Clone(o.IDs)
+	for i, id := range ids {
+		if id != point.Newest && id != "" {
+			continue
+		}
+		inv, err := inventory.Of(ctx, o.From, c)
+		if err != nil {
+			return nil, err
+		}
+		b, err := inv.Default(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if b.Untrusted() {
+			return nil, b.Problem
+		}
+		ids[i] = b.Entry.ID
+	}
+	return point.Find(o.From, c, ids)
 }
 
 // copyRest copies what belongs to no single backup: the change log and the node kits.
-func (c *copier) copyRest(ctx context.Context, catalog *repo.Catalog, out *Copied) (err error) {
-	if err := c.copyChanges(ctx, catalog, out); err != nil {
+func (c *copier) copyRest(ctx context.Context, listed *replica.Comparison, out *Copied) error {
+	err := c.copyChanges(ctx, listed.Have, out)
+	if err == nil && out.Changes.Failed == 0 {
+		err = listed.NoteCopied(ctx)
+	}
+	if err == nil && !c.o.Recent {
+		err = c.repairSegments(ctx, listed.Have, &out.Changes)
+	}
+	if err == nil && !c.o.Recent {
+		err = c.repairKits(ctx, listed.Have, out)
+	}
+	if err != nil {
 		return err
 	}
 	out.Kits, err = kits.Of(c.o.From.Documents()).CopyTo(ctx, kits.Of(c.o.To.Documents()),
@@ -165,7 +217,7 @@ func (c *Copied) countBackups() {
 			c.Failed++
 		}
 	}
-	c.OK = c.Failed == 0 && c.Changes.Failed == 0 && len(c.KitProblems) == 0
+	c.OK = c.Failed == 0 && c.Changes.Failed == 0 && len(c.KitProblems)+len(c.DocumentProblems) == 0
 }
 
 // copier copies backups and segments.
@@ -174,6 +226,10 @@ type copier struct {
 	there *repo.Catalog
 	total int64
 	done  atomic.Int64
+
+	mu        sync.Mutex
+	repaired  []string
+	onlyThere []verify.Damage
 }
 
 func (c *copier) copyBackup(ctx context.Context, e repo.Entry) (CopyResult, error) {
@@ -202,27 +258,53 @@ func (c *copier) transfer(ctx context.Context, e repo.Entry, signed *trust.Verdi
 		return copyFailed, err
 	}
 	*signed = m.Signed
-	if twin, ok := c.there.Find(e.ID); ok && twin.Complete() {
-		// An equal manifest is enough: it was written after the data had been read back.
-		same, err := c.isTwin(ctx, m, twin)
-		if err != nil || same {
-			c.advance(m.Object.Size)
-			return copySkipped, err
+	twin, _ := c.there.Find(e.ID)
+	if twin.Manifest.Key != "" {
+		if err := c.checkTwin(ctx, m, twin); err != nil {
+			return copyFailed, err
 		}
-		return copyFailed, damage.Errorf("backup %s: %s holds a different backup with this ID", e.ID,
-			c.o.To.Store())
+	}
+	if twin.Complete() {
+		c.advance(m.Object.Size)
+		return c.recheckData(ctx, m, twin)
 	}
 	put := *m
 	if err = c.streamData(ctx, m, &put); errors.Is(err, store.Unsupported) {
 		err = c.streamData(ctx, m, &put) // the first write has shown that the store rejects conditions
 	}
-	if err != nil {
+	if err == nil && twin.Data.Key != "" { // left by an interrupted copy
+		err = c.repair(ctx, c.checkArrived(ctx, m), m.Object.Key, m.Object.Size, m.Object.SHA256)
+	}
+	if err == nil {
+		err = c.checkArrived(ctx, &put)
+	}
+	if err == nil && twin.Manifest.Key == "" {
+		err = c.o.To.PutManifest(ctx, &put)
+	}
+	return copyCopied, err
+}
+
+// recheckData reads a backup in the second store if its size or a verification there speaks against it.
+// Otherwise an equal manifest is enough: it was written after the data had been read back.
+func (c *copier) recheckData(ctx context.Context, m *manifest.Manifest, twin repo.Entry) (string, error) {
+	var found error
+	_, verified := c.there.Verified[m.ID]
+	if twin.Data.Key != m.Object.Key || twin.Data.Size != m.Object.Size {
+		_, found = c.o.To.Inspect(ctx, twin)
+	} else if verified && !c.o.Recent {
+		v, ok, err := allResults(c.o.To).Verification(ctx, m.ID)
+		if err != nil || !ok || v.OK {
+			return copySkipped, err
+		}
+		found = scratch.CheckObject(ctx, c.o.To, m, nil)
+	}
+	if found == nil {
+		return copySkipped, nil
+	}
+	if err := c.repair(ctx, found, m.Object.Key, m.Object.Size, m.Object.SHA256); err != nil {
 		return copyFailed, err
 	}
-	if err := c.checkArrived(ctx, &put); err != nil {
-		return copyFailed, err
-	}
-	return copyCopied, c.o.To.PutManifest(ctx, &put)
+	return copyCopied, c.checkArrived(ctx, m)
 }
 
 func (c *copier) streamData(ctx context.Context, m, put *manifest.Manifest) error {
@@ -246,20 +328,30 @@ func (c *copier) streamData(ctx context.Context, m, put *manifest.Manifest) erro
 
 func (c *copier) advance(n int64) { c.o.Progress.Report("copy", c.done.Add(n), c.total) }
 
-// isTwin reports whether the other store's manifest is the same, apart from the lock of each store.
-func (c *copier) isTwin(ctx context.Context, m *manifest.Manifest, twin repo.Entry) (bool, error) {
-	other, err := c.o.To.Manifest(ctx, twin)
-	if err != nil {
-		return false, err
+// checkTwin checks that the other store's manifest is the same, apart from the lock of each store. It repairs
+// a damaged one.
+func (c *copier) checkTwin(ctx context.Context, m *manifest.Manifest, twin repo.Entry) error {
+	other, err := repo.ReadManifest(ctx, c.o.To, twin)
+	if errors.Is(err, sealed.ErrDamaged) || errors.Is(err, store.Damaged) {
+		if _, err := c.copyDocument(ctx, twin.Manifest.Key); err != nil {
+			return err
+		}
+		other, err = repo.ReadManifest(ctx, c.o.To, twin)
 	}
-	a, b := *m, *other
-	a.RetainUntil, b.RetainUntil = other.RetainUntil, other.RetainUntil
-	x, err := manifest.Encode(&a)
 	if err != nil {
-		return false, err
+		return err
 	}
-	y, err := manifest.Encode(&b)
-	return bytes.Equal(x, y), err
+	ours := *m
+	ours.RetainUntil = other.RetainUntil
+	x, errOurs := manifest.Encode(&ours)
+	y, errTheirs := manifest.Encode(other)
+	if err := errors.Join(errOurs, errTheirs); err != nil {
+		return err
+	}
+	if !bytes.Equal(x, y) {
+		return damage.Errorf("backup %s: %s holds a different backup with this ID", m.ID, c.o.To.Store())
+	}
+	return c.o.To.Trust().Accept("backup "+string(m.ID), other.Signed, other.Source.Host)
 }
 
 // checkArrived checks the stored copy of a data object: by the store's own SHA-256 if it has one, or else by

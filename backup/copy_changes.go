@@ -132,6 +132,9 @@ func (c *copier) copySegment(ctx context.Context, s object.Segment) error {
 	if headErr == nil && info.Size == s.Size && info.SHA256 == sum {
 		return nil
 	}
+	if exists {
+		return c.compareSegment(ctx, s, sum)
+	}
 	there, err := verify.HashSegment(ctx, c.o.To, s, io.Discard)
 	if err != nil {
 		return fmt.Errorf("check the copy of segment %s: %w", s.Key, err)

@@ -8,54 +8,73 @@ import (
 	"fmt"
 	"strings"
 
+	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/adoption"
 	"etcd-steward/internal/backup/lineage"
-	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 )
+
+const identityKey = "repository.json"
 
 // copyDocuments copies the identity, the successors, the lists of allowed signers and the roster before any
 // backup, so that the second store is a repository of this cluster from its first object on. Plans, leases
-// and probes belong to a store and are not copied.
-func (o *CopyOptions) copyDocuments(ctx context.Context) (int, error) {
-	n := 0
-	for _, prefix := range []string{"repository.json", "successors/", "signers/"} {
-		for info, err := range o.From.Store().List(ctx, prefix, "") {
+// and probes belong to a store and are not copied. A lost or damaged document is reported, and stops nothing.
+func (c *copier) copyDocuments(ctx context.Context, out *Copied) error {
+	keys := []string{identityKey}
+	for _, prefix := range []string{"successors/", "signers/"} {
+		for info, err := range c.o.From.Store().List(ctx, prefix, "") {
 			if err != nil {
-				return n, fmt.Errorf("list %s: %w", prefix, err)
+				return fmt.Errorf("list %s: %w", prefix, err)
 			}
-			wrote, err := o.copyDocument(ctx, info.Key)
-			if err != nil {
-				return n, err
+			if c.o.Recent && strings.HasPrefix(info.Key, adoption.Prefix) { // too large for every run
+				if _, err := c.o.To.Store().Head(ctx, info.Key); err == nil {
+					continue
+				}
 			}
-			if wrote {
-				n++
-			}
+			keys = append(keys, info.Key)
 		}
 	}
-	if err := lineage.CopyNotes(ctx, o.From, o.To); err != nil {
-		return n, err
+	for _, key := range keys {
+		wrote, err := c.copyDocument(ctx, key)
+		problem, err := copyProblem(ctx, err)
+		switch {
+		case err != nil:
+			return err
+		case wrote:
+			out.Documents++
+		// Garbage among the oldest versions cannot be removed, so it must not fail the recovery.
+		case problem != "" && (key == identityKey || !store.ReadsOldest(c.o.From.Store())):
+			out.DocumentProblems = append(out.DocumentProblems, verify.Damage{Key: key, Problem: problem})
+		}
 	}
-	if err := roster.CopyTo(ctx, o.From.Documents(), o.To.Documents()); !errors.Is(err, store.Denied) {
-		return n, err
+	if err := lineage.CopyNotes(ctx, c.o.From, c.o.To); err != nil {
+		return err
 	}
-	return n, nil // the backups matter more
+	if err := roster.CopyTo(ctx, c.o.From.Documents(), c.o.To.Documents()); !sealed.Unusable(err) {
+		return err
+	}
+	return nil // the backups matter more
 }
 
-// copyResults copies the verification results of the backups that are now in both stores, as they apply to
-// the same bytes. An existing result stays: it has the time when that store was last read.
-func (o *CopyOptions) copyResults(ctx context.Context, catalog *repo.Catalog, out *Copied) error {
+// copyResults copies the passed verifications of the backups that are now in both stores, as they apply to
+// the same bytes. A failed one says nothing about the second store. An existing result stays: it has the time
+// when that store was last read.
+func (c *copier) copyResults(ctx context.Context, catalog *repo.Catalog, out *Copied) error {
 	for _, b := range out.Backups {
 		mark, ok := catalog.Verified[b.ID]
-		if !ok || b.Action == copyFailed {
+		if _, has := c.there.Verified[b.ID]; !ok || has || b.Action == copyFailed {
 			continue
 		}
-		wrote, err := o.copyDocument(ctx, mark.Key)
-		if err != nil {
+		wrote := false
+		v, _, err := allResults(c.o.From).Verification(ctx, b.ID)
+		if err == nil && v.OK {
+			wrote, err = c.copyDocument(ctx, mark.Key)
+		}
+		if _, err := copyProblem(ctx, err); err != nil { // a lost result only costs a verification
 			return err
 		}
 		if wrote {
@@ -65,40 +84,44 @@ func (o *CopyOptions) copyResults(ctx context.Context, catalog *repo.Catalog, ou
 	return nil
 }
 
-// copyDocument copies one sealed document, byte for byte, and reads it back. It copies no damaged document
-// and replaces none.
-func (o *CopyOptions) copyDocument(ctx context.Context, key string) (wrote bool, err error) {
-	if strings.HasPrefix(key, adoption.Prefix) { // too large to transfer in every run
-		if _, err := o.To.Store().Head(ctx, key); err == nil {
-			return false, nil
-		}
-	}
-	doc, err := verify.ReadDocument(ctx, o.From.Store(), key)
+// readSealed returns a document whose checksum matches.
+func readSealed(ctx context.Context, r *repo.Repo, key string) ([]byte, error) {
+	doc, err := verify.ReadDocument(ctx, r.Store(), key)
 	if err != nil {
-		return false, fmt.Errorf("copy %s: %w", key, err)
+		return nil, fmt.Errorf("read from %s: %w", r.Store(), err)
 	}
 	if problem := verify.CheckSealed(key, doc); problem != "" {
-		if strings.HasPrefix(key, "coordination/") {
-			return false, nil // not essential
-		}
-		// Garbage among the oldest versions cannot be removed, so it must not block the recovery.
-		if key != "repository.json" && store.ReadsOldest(o.From.Store()) {
-			return false, nil
-		}
-		return false, fail.New(fail.Wanting, fmt.Errorf("copy %s: %s", key, problem),
-			hint.F("{steward backup verify --all}"))
+		return nil, damage.Errorf("%s/%s: %s", r.Store(), key, problem)
 	}
-	_, err = o.To.Store().Put(ctx, key, store.Source{
-		Reader: bytes.NewReader(doc), Size: int64(len(doc)),
-		SHA256: sha256.Sum256(doc),
-	}, store.PutOptions{IfAbsent: true})
+	return doc, nil
+}
+
+// copyDocument gives the second store an intact sealed document, byte for byte, and reads it back. It copies
+// no damaged document, and replaces no other.
+func (c *copier) copyDocument(ctx context.Context, key string) (wrote bool, err error) {
+	doc, ours := readSealed(ctx, c.o.From, key)
+	_, theirs := readSealed(ctx, c.o.To, key)
+	problem, _ := damage.Of(ctx, ours)
+	switch {
+	case problem != "" && theirs == nil:
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.onlyThere = append(c.onlyThere, verify.Damage{Key: key, Problem: problem})
+		return false, nil
+	case ours != nil, theirs == nil, errors.Is(theirs, store.Unreadable):
+		return false, ours
+	case errors.Is(theirs, store.NotFound):
+		_, err = c.o.To.Documents().Write(ctx, key, doc, store.PutOptions{IfAbsent: true})
+	default:
+		err = c.repair(ctx, theirs, key, int64(len(doc)), sha256.Sum256(doc))
+	}
 	if errors.Is(err, store.Exists) {
 		return false, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("copy %s: %w", key, err)
 	}
-	back, err := verify.ReadDocument(ctx, o.To.Store(), key)
+	back, err := verify.ReadDocument(ctx, c.o.To.Store(), key)
 	if err == nil && !bytes.Equal(back, doc) {
 		err = errors.New("the copy differs from the original")
 	}

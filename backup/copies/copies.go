@@ -12,22 +12,25 @@ import (
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 )
 
 // First is the name of the store that backups are written to, as opposed to its copies.
 const First = "first"
 
-// Open opens a cluster's repository in the store of a copy, and applies its list of allowed signers.
+// Open opens a cluster's repository in the store of a copy, and applies its list of allowed signers. A
+// damaged identity is no error: the repository then has none.
 func Open(ctx context.Context, sc store.Config, cluster string, policy *trust.Policy) (*repo.Repo, error) {
 	st, err := store.Open(ctx, sc)
 	if err != nil {
 		return nil, err
 	}
 	r, err := repo.Open(ctx, st, cluster)
-	if err != nil {
+	if err != nil && !errors.Is(err, sealed.ErrDamaged) {
 		return nil, err
 	}
 	_, err = r.Trusting(policy).Signers().Apply(ctx)
@@ -88,22 +91,19 @@ func Lacks(p point.Point, err error) bool {
 		fail.ExitCode(err) == fail.Unsafe
 }
 
-// Newest returns the time of the newest backup or segment of a repository that counts; zero if it has no
-// backup.
+// Newest returns the time of a repository's default restore point; zero if it has no backup.
 func Newest(ctx context.Context, r *repo.Repo) (at time.Time, err error) {
-	c, err := r.FoldedCatalog(ctx)
-	if err == nil {
-		c, err = repo.WithoutForged(ctx, r, c)
-	}
-	if err != nil || len(c.Backups()) == 0 {
+	inv, err := inventory.Take(ctx, r)
+	if err != nil {
 		return at, err
 	}
-	var times []time.Time
-	for _, e := range c.Backups() {
-		times = append(times, e.Time())
+	b, err := inv.Default(ctx)
+	if errors.Is(err, point.ErrNone) {
+		return at, nil
 	}
-	for _, s := range c.Segments {
-		times = append(times, s.Time())
+	if err != nil {
+		return at, err
 	}
-	return slices.MaxFunc(times, time.Time.Compare), nil
+	end, err := inv.End(ctx, b)
+	return end.Time, err
 }

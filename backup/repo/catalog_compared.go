@@ -18,6 +18,19 @@ func ComparedCatalogs(ctx context.Context, first, second *Repo) (have, there *Ca
 	return have, there, err
 }
 
+// CatalogOf returns the catalog of those objects of a repository that the caller has listed, in the order of
+// their keys.
+func CatalogOf(ctx context.Context, r *Repo, listed []store.Info) (*Catalog, error) {
+	l := newCatalogBuilder(r, keepSingle)
+	for _, info := range listed {
+		if err := r.loadAdoptions(ctx, info.Key); err != nil {
+			return nil, err
+		}
+		l.addObject(info, false)
+	}
+	return l.finishCatalog(ctx)
+}
+
 // listTogether merges two listings, which are both in the order of their keys.
 func listTogether(ctx context.Context, first, second *Repo,
 	process func([]object.Segment) []object.Segment,

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -38,6 +39,11 @@ func (b *Bucket) putLocked(key string, content []byte, at time.Time) string {
 	}
 	b.objects[key] = stored{content, fmt.Sprintf(`"%.16x"`, sha256.Sum256(content)), at.Truncate(time.Second)}
 	return b.objects[key].etag
+}
+
+// CopyFrom replaces the content with that of another bucket. Neither may be in use.
+func (b *Bucket) CopyFrom(other *Bucket) {
+	b.keys, b.objects = slices.Clone(other.keys), maps.Clone(other.objects)
 }
 
 // serve answers a request, and reports whether it has replaced an object.

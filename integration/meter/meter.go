@@ -86,12 +86,17 @@ func (m *Meter) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// Open returns the product's S3 client for the bucket.
-func (m *Meter) Open(t lab.T) store.Store {
-	st, err := store.Open(t.Context(), store.Config{URL: URL, S3: store.S3Options{
+// Config describes the bucket to this process.
+func (m *Meter) Config() store.Config {
+	return store.Config{URL: URL, S3: store.S3Options{
 		Endpoint: "http://127.0.0.1:1", AccessKeyID: "meter", SecretAccessKey: "meter",
 		Transport: func(http.RoundTripper) http.RoundTripper { return m },
-	}})
+	}}
+}
+
+// Open returns the product's S3 client for the bucket.
+func (m *Meter) Open(t lab.T) store.Store {
+	st, err := store.Open(t.Context(), m.Config())
 	if err != nil {
 		t.Fatalf("open the bucket: %v", err)
 	}

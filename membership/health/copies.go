@@ -11,7 +11,7 @@ import (
 type Copy struct {
 	Name, Store string
 	Err         error // why it cannot be compared; the fields below are empty then
-	// Waiting backups and segments await copying, the oldest one since Since.
+	// At least Waiting backups and segments await copying, the oldest one since Since.
 	Waiting int
 	Since   time.Time
 	Limit   time.Duration // how long it can wait
@@ -29,7 +29,7 @@ func judgeCopies(j *judge) {
 		case c.Waiting > 0 && lag > c.Limit:
 			j.add(Warning, "copy-lag", 0, draft{
 				Text: fmt.Sprintf("copy %s is %s behind", c.Name, span(lag)),
-				Evidence: fmt.Sprintf("backups and segments missing from %s: %d; at most %s is expected",
+				Evidence: fmt.Sprintf("backups and segments missing from %s: %d or more; at most %s is expected",
 					c.Store, c.Waiting, span(c.Limit)),
 				Next: hint.F("{steward backup copy --to %s}", c.Name),
 			})

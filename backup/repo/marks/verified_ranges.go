@@ -151,9 +151,9 @@ func (m Marks) PutVerifiedRanges(ctx context.Context, t object.Timeline, from ob
 	})
 }
 
-// TakeVerifiedRanges copies the checks of a timeline's change log from a repository with the same objects,
-// except where this one has a check of at least the same level: that shows when this store was last read.
-// This host signs them.
+// TakeVerifiedRanges copies the passed checks of a timeline's change log from a repository with the same
+// objects, except where this one has a check of at least the same level: that shows when this store was last
+// read. This host signs them.
 func (m Marks) TakeVerifiedRanges(ctx context.Context, from Marks, t object.Timeline) (wrote bool,
 	err error,
 ) {
@@ -166,7 +166,7 @@ func (m Marks) TakeVerifiedRanges(ctx context.Context, from Marks, t object.Time
 		return false, err
 	}
 	var add []VerifiedRange
-	for _, v := range theirs {
+	for _, v := range slices.DeleteFunc(theirs, func(v VerifiedRange) bool { return !v.OK }) {
 		parts := []VerifiedRange{v}
 		for _, o := range ours {
 			if o.OK && rangeRank(o.Level) < rangeRank(v.Level) {

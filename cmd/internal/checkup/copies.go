@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
+	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/config"
 	"etcd-steward/membership/health"
 )
@@ -46,5 +47,6 @@ func measure(ctx context.Context, first *repo.Repo, cp config.Copy) (copies.Lag,
 	if err != nil {
 		return copies.Lag{}, err
 	}
-	return copies.Measure(ctx, first, second)
+	backlog, err := new(replica.Gauge).Measure(ctx, first, second)
+	return copies.Lag(backlog), err
 }

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -33,6 +34,7 @@ type copying struct {
 	cfg     config.Copy
 	store   store.Config
 	wake    chan struct{} // makes observe compare the stores now
+	gauge   replica.Gauge
 }
 
 // copyState is the result of the last comparison.
@@ -87,7 +89,7 @@ func (cp *copying) open(ctx context.Context) (*repo.Repo, error) {
 func (cp *copying) fill(ctx context.Context) error {
 	defer cp.requestObserve()
 	log := cp.cluster.log.With("job", "copy-"+cp.cfg.Name)
-	o := backup.CopyOptions{Progress: stages(log)}
+	o := backup.CopyOptions{Progress: stages(log), Recent: true}
 	var err error
 	if o.From, err = cp.openFirst(ctx); err != nil {
 		return err
@@ -102,12 +104,18 @@ func (cp *copying) fill(ctx context.Context) error {
 		}
 		log.Info("copied", "to", out.To, "backups", out.Copied, "segments", out.Changes.Copied, "kits",
 			out.Kits, "bytes", out.Bytes+out.Changes.Bytes, "complete", out.OK)
+		for _, key := range out.Repaired {
+			log.Warn("damaged object replaced in the copy", "key", key)
+		}
+		for _, d := range out.OnlyInCopy {
+			log.Warn("document intact only in the copy", "key", d.Key, "error", d.Problem)
+		}
 		if out.OK {
 			return nil
 		}
 	}
 	return fail.New(fail.Wanting, fmt.Errorf("objects not copied to %s: %d", out.To,
-		out.Failed+out.Changes.Failed+len(out.KitProblems)),
+		out.Failed+out.Changes.Failed+len(out.KitProblems)+len(out.DocumentProblems)),
 		hint.F("for details: {steward backup copy --to %s}", cp.cfg.Name))
 }
 
@@ -133,7 +141,7 @@ func (cp *copying) prune(ctx context.Context) error {
 	}
 	first, err := cp.openFirst(ctx)
 	if err == nil {
-		err = copies.CheckRelated(first, r)
+		err = replica.CheckRelated(ctx, first, r)
 	}
 	if err != nil {
 		return err
@@ -177,7 +185,8 @@ func (cp *copying) measure(ctx context.Context) (copies.Lag, error) {
 	if err := errors.Join(errFirst, errSecond); err != nil {
 		return copies.Lag{}, err
 	}
-	return copies.Measure(ctx, first, second)
+	backlog, err := cp.gauge.Measure(ctx, first, second)
+	return copies.Lag(backlog), err
 }
 
 // keepCopies sets the copies of a configuration.

@@ -2,9 +2,11 @@ package backupcmd
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/hint"
@@ -26,7 +28,8 @@ func copyCommand() *command.Spec {
 		Help: `Copies all backups and the change log, or only the named backups. Nothing is
 decrypted, so no identity is needed. An interrupted copy can be repeated.`,
 		Details: `Every object is verified before and after it is copied. Objects that the second
-store already has are skipped. If the second store is on another S3 server, describe that with the
+store already has are skipped, unless a verification there has found them damaged: those are repaired.
+If the second store is on another S3 server, describe that with the
 --to-s3-... flags. Its keys come from its profile. For a copy on a schedule, see
 docs/backup/copies.md.`,
 		Examples: []string{
@@ -54,7 +57,8 @@ func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
 	if job.From, err = s.Repository(ctx); err != nil {
 		return err
 	}
-	if job.To, err = o.to.openRepository(ctx, s, job.From); err != nil {
+	job.To, err = o.to.openRepository(ctx, s, job.From)
+	if err != nil && (job.To == nil || !errors.Is(err, sealed.ErrDamaged)) { // the copy repairs its identity
 		return err
 	}
 	job.Progress = s.Bars.Update
@@ -62,20 +66,38 @@ func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Answer(out, func(p *term.Page) { copyPage(p, out) }); err != nil || out.OK {
+	if err := s.Answer(out, func(p *term.Page) { copyPage(p, out, len(job.IDs) > 0) }); err != nil {
 		return err
+	}
+	for _, d := range out.OnlyInCopy {
+		s.Note("warning: %s; put back %s/%s, which is intact", d.Problem, out.To, d.Key)
+	}
+	switch {
+	case out.OK:
+		return nil
+	case out.Failed+out.Changes.Failed == 0 && len(out.DocumentProblems) > 0:
+		return command.Wanting(hint.F("put it back from the bucket's versions or another copy; otherwise move "+
+			"it out of the store, and run `{steward backup create}`"), "%s was not copied", out.DocumentProblems[0].Key)
 	}
 	return command.Wanting(hint.F("for details: {steward backup verify --all}"), "%s and %s were not copied",
 		term.Counted(out.Failed, "backup", "backups"), logSegments(out.Changes.Failed))
 }
 
-func copyPage(p *term.Page, out *backup.Copied) {
+func copyPage(p *term.Page, out *backup.Copied, named bool) {
 	for _, b := range out.Backups {
 		if b.Problem != "" {
 			p.Line("%s %s: %s", b.ID, b.Action, b.Problem)
+		} else if named {
+			p.Line("%s %s", b.ID, b.Action)
 		}
 	}
-	for _, f := range slices.Concat(out.Changes.Problems, out.KitProblems) {
+	for _, key := range out.Repaired {
+		p.Line("%s repaired", key)
+	}
+	if len(out.Repaired) > 0 {
+		p.Line("the damaged bytes are kept in %s/damaged; verify that store again to clear its findings", out.To)
+	}
+	for _, f := range slices.Concat(out.Changes.Problems, out.KitProblems, out.DocumentProblems) {
 		p.Line("%s failed: %s", f.Key, f.Problem)
 	}
 	if c := out.Changes; c.Copied+c.Skipped+c.Failed > 0 {

@@ -32,7 +32,7 @@ const (
 	emptyRefused         emptyValue = iota // the default would select other data than was meant
 	emptyNone                              // it overrides the configuration with "none"
 	emptyUnset                             // the flag counts as omitted
-	emptyUnsetIfHarmless                   // emptyRefused in a command that deletes or overwrites, else emptyUnset
+	emptyUnsetIfHarmless                   // the same, unless the command deletes or overwrites
 )
 
 // Variable is the address of what a flag fills. It identifies the flag.
