@@ -1,0 +1,88 @@
+package lives
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"iter"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	bolt "go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// revisionSize is the length of a record's name. That of a deletion has one more byte.
+const revisionSize = 17
+
+// DatabaseIn returns the path of the database in a data directory.
+func DatabaseIn(dataDir string) string { return filepath.Join(dataDir, "member", "snap", "db") }
+
+// ReadDatabase returns the keys, leases and users in a database file of etcd.
+func ReadDatabase(path string) (s State, err error) {
+	db, err := bolt.Open(path, 0o600, &bolt.Options{ReadOnly: true})
+	if err != nil {
+		return s, err
+	}
+	keys := map[string]*mvccpb.KeyValue{}
+	err = db.View(func(tx *bolt.Tx) error {
+		for name, value := range Entries(tx, "key") {
+			kv := new(mvccpb.KeyValue)
+			if err := proto.Unmarshal(value, kv); err != nil {
+				return err
+			}
+			keys[string(kv.Key)] = kv
+			if len(name) > revisionSize || len(kv.Key) == 0 { // a bump leaves a record without a key
+				delete(keys, string(kv.Key))
+			}
+		}
+		for id := range Entries(tx, "lease") {
+			s.Leases = append(s.Leases, int64(binary.BigEndian.Uint64(id)))
+		}
+		for name := range Entries(tx, "authUsers") {
+			s.Users = append(s.Users, string(name))
+		}
+		return nil
+	})
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		s.Keys = append(s.Keys, keys[key])
+	}
+	return s, errors.Join(err, db.Close())
+}
+
+// Entries returns copies of the names and values in a bucket, which may be missing.
+func Entries(tx *bolt.Tx, bucket string) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		b := tx.Bucket([]byte(bucket))
+		if b == nil {
+			return
+		}
+		c := b.Cursor()
+		name, value := c.First()
+		for name != nil && yield(bytes.Clone(name), bytes.Clone(value)) {
+			name, value = c.Next()
+		}
+	}
+}
+
+// keepNewestRecord leaves what etcd finds if the write of the records' root page was lost, and that page was
+// the newest leaf before: a sound tree, the same revision, and hardly any key.
+func keepNewestRecord(path string) error {
+	db, err := bolt.Open(path, 0o600, &bolt.Options{NoSync: true})
+	if err != nil {
+		return err
+	}
+	err = db.Update(func(tx *bolt.Tx) (err error) {
+		var names [][]byte
+		for name := range Entries(tx, "key") {
+			names = append(names, name)
+		}
+		for _, name := range names[:len(names)-1] {
+			err = errors.Join(err, tx.Bucket([]byte("key")).Delete(name))
+		}
+		return err
+	})
+	return errors.Join(err, db.Close())
+}

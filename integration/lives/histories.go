@@ -1,0 +1,109 @@
+package lives
+
+// Names of copies of the disks.
+const (
+	diskImage     = "image"
+	beforeRestore = "before-restore"
+)
+
+// stockBump is what etcd's manual proposes.
+const stockBump = 1_000_000_000
+
+func (p *player) halt() {
+	if !p.halted {
+		p.site.Halt()
+		p.halted = true
+	}
+}
+
+func (p *player) boot() {
+	if p.halted {
+		p.site.Boot()
+		p.halted = false
+		p.observe()
+	}
+}
+
+func (p *player) copyDisks(name string) {
+	p.halt()
+	p.site.CopyDisks(name)
+	p.disks[name] = true
+}
+
+func (p *player) takeImage(Event) {
+	p.copyDisks(diskImage)
+	p.boot()
+}
+
+func (p *player) returnTo(name string) {
+	if p.disks[name] {
+		p.replaceData(func() { p.site.UseDisks(name) })
+		delete(p.disks, name)
+	}
+}
+
+// replaceData starts etcd on other data, without telling the product.
+func (p *player) replaceData(change func()) {
+	before := p.live
+	p.halt()
+	change()
+	p.boot()
+	if p.live.digest() != before.digest() {
+		p.promiseLastPoint(before)
+	}
+	p.noteDoubt()
+	p.suspect = true
+	clear(p.tried)
+}
+
+func (p *player) restoreWithEtcdutl(e Event) {
+	bump := int64(0)
+	if e.Word == "bump" {
+		bump = stockBump
+	}
+	if p.saved != "" {
+		p.replaceData(func() { p.site.Etcdutl(p.saved, bump, e.Word == "token") })
+	}
+}
+
+// losePage happens to a single member only: several do not lose the same write.
+func (p *player) losePage(Event) {
+	if len(p.running) > 1 {
+		return
+	}
+	p.putKeys(Event{})
+	p.settle()
+	p.site.Save()
+	p.replaceData(func() { p.site.EditDatabase(keepNewestRecord) })
+	p.observePast() // etcd now gives other answers about its past, too
+	p.harmed = true
+}
+
+func (p *player) restore(e Event) {
+	r := Request{Way: Restore, On: Master}
+	if e.Word == "elsewhere" {
+		r.On = Laptop
+	}
+	if e.N > 0 {
+		r.Point = p.fetch(Request{Way: Get, On: r.On}).Point
+		r.Revision = max(0, r.Revision-int64(e.N))
+	}
+	if e.Word == "unused" {
+		p.last = p.fetch(r)
+		return
+	}
+	p.halt()
+	p.last = p.fetch(r)
+	if p.last.Exit != 0 {
+		p.boot()
+		return
+	}
+	p.copyDisks(beforeRestore)
+	p.site.UseDisks(Restored)
+	p.boot()
+	if p.live.digest() != p.last.Data.digest() {
+		p.violated(Exact, "etcd serves %v from a database with %v", p.live, p.last.Data)
+	}
+	p.suspect = p.suspect || r.On == Laptop
+	p.noteDoubt()
+}
