@@ -34,7 +34,12 @@
 //   - The listing offers exactly the restorable revisions, and names every hole as a gap. A recorder has
 //     signaled every skipped revision.
 //
-// # Not simulated
+// # Lives
+//
+// [WithSite] plays the events of package lives in a world without storms. It adds restores, leases, users and
+// signatures. Commands are calls of the Go API, and "three" means three daemons beside one member.
+//
+// # Not simulated in a run
 //
 //   - stewardd itself: a small loop calls what its jobs call.
 //   - etcd's insides: several members, restores, leases, users, faulty watches, and the transport.

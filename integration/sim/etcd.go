@@ -1,15 +1,12 @@
 package sim
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"hash/crc32"
-	"os"
-	"path/filepath"
+	"sort"
 	"sync"
 	"time"
 
-	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
@@ -18,18 +15,32 @@ import (
 
 // etcd is a cluster of one member. It remembers its whole history, which is the truth for the model.
 type etcd struct {
-	w       *world
-	history []transaction // by revision; etcd begins at 1, without events
-	keys    map[string]*mvccpb.KeyValue
-	compact revision.Revision
-	term    uint64
-	down    bool
+	w *world
+	content
+	raft
+	down   bool
+	starts int // streams end when it changes
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced when a watch may have news
 }
 
+// content is what a database file holds.
+type content struct {
+	// history begins with 0 and 1, which have no events. Unless it is from a file, it lacks no revision.
+	history      []transaction
+	keys         map[string]*mvccpb.KeyValue
+	compact      revision.Revision
+	leases       map[int64]bool
+	users        map[string]bool
+	authRevision uint64
+}
+
+// raft is the rest of a data directory.
+type raft struct{ clusterID, memberID, term uint64 }
+
 type transaction struct {
+	rev     revision.Revision
 	at      time.Time // when it was acknowledged
 	events  []*mvccpb.Event
 	records []revision.Record
@@ -37,14 +48,55 @@ type transaction struct {
 
 const keyCount = 12
 
-func newEtcd(w *world) *etcd {
-	return &etcd{
-		w: w, history: make([]transaction, 2), keys: map[string]*mvccpb.KeyValue{}, term: 2,
-		changed: make(chan struct{}),
+func newContent() content {
+	return content{
+		history: []transaction{{rev: 0}, {rev: 1}}, keys: map[string]*mvccpb.KeyValue{},
+		leases: map[int64]bool{}, users: map[string]bool{}, authRevision: 1,
 	}
 }
 
-func (e *etcd) newest() revision.Revision { return revision.Revision(len(e.history) - 1) }
+func newEtcd(w *world) *etcd {
+	return &etcd{w: w, content: newContent(), raft: raft{clusterID, memberID, 2}, changed: make(chan struct{})}
+}
+
+func (c *content) newest() revision.Revision { return c.history[len(c.history)-1].rev }
+
+// upTo returns the history up to and including a revision.
+func (c *content) upTo(rev revision.Revision) []transaction {
+	return c.history[:sort.Search(len(c.history), func(i int) bool { return c.history[i].rev > rev })]
+}
+
+// apply adds an event to the transaction of a revision, which is the newest or a later one.
+func (c *content) apply(rev revision.Revision, ev *mvccpb.Event) {
+	if rev > c.newest() {
+		c.history = append(c.history, transaction{rev: rev, at: time.Now()})
+	}
+	txn, stored := &c.history[len(c.history)-1], ev.Kv
+	r := revision.Record{Revision: rev, Sub: int64(len(txn.records)), Tombstone: ev.Type == mvccpb.DELETE}
+	c.keys[string(ev.Kv.Key)] = ev.Kv
+	if r.Tombstone {
+		delete(c.keys, string(ev.Kv.Key))
+		stored = &mvccpb.KeyValue{Key: ev.Kv.Key}
+	}
+	r.Value = must(proto.Marshal(stored))
+	txn.events, txn.records = append(txn.events, ev), append(txn.records, r)
+}
+
+func (c *content) putKey(rev revision.Revision, key, value string, lease int64) {
+	kv := &mvccpb.KeyValue{
+		Key: []byte(key), Value: []byte(value), CreateRevision: int64(rev), ModRevision: int64(rev),
+		Version: 1, Lease: lease,
+	}
+	if old := c.keys[key]; old != nil {
+		kv.CreateRevision, kv.Version = old.CreateRevision, old.Version+1
+	}
+	c.apply(rev, &mvccpb.Event{Kv: kv})
+}
+
+func (c *content) deleteKey(rev revision.Revision, key string) {
+	kv := &mvccpb.KeyValue{Key: []byte(key), ModRevision: int64(rev)}
+	c.apply(rev, &mvccpb.Event{Type: mvccpb.DELETE, Kv: kv})
+}
 
 func (e *etcd) change() <-chan struct{} {
 	e.mu.Lock()
@@ -62,34 +114,18 @@ func (e *etcd) wakeWatches() {
 // write commits n transactions, each of which puts or deletes up to three keys.
 func (e *etcd) write(n int) {
 	for range n {
-		rev, txn := e.newest()+1, transaction{at: time.Now()}
-		first := e.w.random.IntN(keyCount)
+		rev, first := e.newest()+1, e.w.random.IntN(keyCount)
 		for sub := range oneOf(e.w.scheduler, 1, 1, 1, 2, 3) {
-			ev := e.changeKey(fmt.Sprintf("/key/%d", (first+sub)%keyCount), int64(rev))
-			r := revision.Record{Revision: rev, Sub: int64(sub), Tombstone: ev.Type == mvccpb.DELETE}
-			if r.Value = must(proto.Marshal(ev.Kv)); r.Tombstone {
-				r.Value = must(proto.Marshal(&mvccpb.KeyValue{Key: ev.Kv.Key}))
+			key := fmt.Sprintf("/key/%d", (first+sub)%keyCount)
+			if e.keys[key] != nil && e.w.chance(0.2) {
+				e.deleteKey(rev, key)
+			} else {
+				e.putKey(rev, key, fmt.Sprintf("%x", e.w.random.Uint64()), 0)
 			}
-			txn.events, txn.records = append(txn.events, ev), append(txn.records, r)
 		}
-		e.history = append(e.history, txn)
 	}
 	e.w.notef("etcd", "revision %d", e.newest())
 	e.wakeWatches()
-}
-
-func (e *etcd) changeKey(key string, rev int64) *mvccpb.Event {
-	kv, old := &mvccpb.KeyValue{Key: []byte(key), ModRevision: rev}, e.keys[key]
-	if old != nil && e.w.chance(0.2) {
-		delete(e.keys, key)
-		return &mvccpb.Event{Type: mvccpb.DELETE, Kv: kv}
-	}
-	kv.Value, kv.CreateRevision, kv.Version = fmt.Appendf(nil, "%x", e.w.random.Uint64()), rev, 1
-	if old != nil {
-		kv.CreateRevision, kv.Version = old.CreateRevision, old.Version+1
-	}
-	e.keys[key] = kv
-	return &mvccpb.Event{Kv: kv}
 }
 
 // compactRecent compacts at one of the last revisions.
@@ -102,6 +138,7 @@ func (e *etcd) compactRecent() {
 func (e *etcd) toggle() {
 	e.down = !e.down
 	e.term++
+	e.starts++
 	e.w.event("etcd", "stopped or started", e.down)
 	e.wakeWatches()
 }
@@ -110,12 +147,12 @@ func (e *etcd) toggle() {
 // each key, unless that is a tombstone of an earlier revision.
 func (e *etcd) recordsAt(rev, compact revision.Revision) (all []revision.Record) {
 	last := map[string]revision.Revision{}
-	for r, txn := range e.history[:compact+1] {
+	for _, txn := range e.upTo(compact) {
 		for _, ev := range txn.events {
-			last[string(ev.Kv.Key)] = revision.Revision(r)
+			last[string(ev.Kv.Key)] = txn.rev
 		}
 	}
-	for _, txn := range e.history[:rev+1] {
+	for _, txn := range e.upTo(rev) {
 		for i, r := range txn.records {
 			if r.Revision >= compact || !r.Tombstone && last[string(txn.events[i].Kv.Key)] == r.Revision {
 				all = append(all, r)
@@ -131,7 +168,7 @@ func (e *etcd) keysAt(rev revision.Revision) map[string]*mvccpb.KeyValue {
 		return e.keys
 	}
 	keys := map[string]*mvccpb.KeyValue{}
-	for _, txn := range e.history[:rev+1] {
+	for _, txn := range e.upTo(rev) {
 		for _, ev := range txn.events {
 			keys[string(ev.Kv.Key)] = ev.Kv
 			if ev.Type == mvccpb.DELETE {
@@ -144,37 +181,18 @@ func (e *etcd) keysAt(rev revision.Revision) map[string]*mvccpb.KeyValue {
 
 // hashAt returns etcd's HashKV. Of the records up to the compaction, it has those that are current at rev.
 func (e *etcd) hashAt(rev, compact revision.Revision) uint32 {
-	b, records, last := []byte("key"), e.recordsAt(rev, compact), map[string]revision.Revision{}
-	for _, r := range records {
-		last[string(must(r.Key()))] = r.Revision
+	b, last := []byte("key"), map[string]revision.Revision{}
+	for _, txn := range e.upTo(rev) {
+		for _, ev := range txn.events {
+			last[string(ev.Kv.Key)] = txn.rev
+		}
 	}
-	for _, r := range records {
-		if r.Revision > compact || !r.Tombstone && last[string(must(r.Key()))] == r.Revision {
+	empty := len(e.keysAt(rev)) == 0 // etcd then omits nothing
+	for _, r := range e.recordsAt(rev, compact) {
+		key, _ := r.Key() // the record of a bump has none
+		if r.Revision > compact || !r.Tombstone && (empty || last[string(key)] == r.Revision) {
 			b = append(r.AppendKey(b), r.Value...)
 		}
 	}
 	return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
-}
-
-// snapshot returns the database file, and its SHA-256.
-func (e *etcd) snapshot() ([]byte, [sha256.Size]byte) {
-	path := filepath.Join(e.w.Dir, "etcd.db")
-	db := must(bolt.Open(path, 0o600, &bolt.Options{NoSync: true, NoGrowSync: true}))
-	check(db.Update(func(tx *bolt.Tx) error {
-		keys, meta := must(tx.CreateBucket([]byte("key"))), must(tx.CreateBucket([]byte("meta")))
-		must(tx.CreateBucket([]byte("lease")))
-		for _, r := range e.recordsAt(e.newest(), e.compact) {
-			check(keys.Put(r.AppendKey(nil), r.Value))
-		}
-		if e.compact > 0 {
-			at := revision.Record{Revision: e.compact}.AppendKey(nil)
-			check(meta.Put([]byte("scheduledCompactRev"), at))
-			check(meta.Put([]byte("finishedCompactRev"), at))
-		}
-		return nil
-	}))
-	check(db.Close())
-	data := must(os.ReadFile(path))
-	check(os.Remove(path))
-	return data, sha256.Sum256(data)
 }

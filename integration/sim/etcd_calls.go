@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/integration/lives"
 	"etcd-steward/internal/probe"
 )
 
@@ -67,7 +68,7 @@ func (p *process) callEtcd(ctx context.Context, method string, req, reply any, _
 
 func (e *etcd) header() *pb.ResponseHeader {
 	return &pb.ResponseHeader{
-		ClusterId: clusterID, MemberId: memberID, Revision: int64(e.newest()), RaftTerm: e.term,
+		ClusterId: e.clusterID, MemberId: e.memberID, Revision: int64(e.newest()), RaftTerm: e.term,
 	}
 }
 
@@ -77,21 +78,31 @@ func (e *etcd) answer(req any) (proto.Message, error) {
 	case *pb.StatusRequest:
 		index, size := uint64(h.Revision)+e.term, 32<<10+100*int64(e.newest()-e.compact)
 		return &pb.StatusResponse{
-			Header: h, Version: "3.6.16", Leader: memberID, RaftTerm: e.term, RaftIndex: index,
+			Header: h, Version: "3.6.16", Leader: e.memberID, RaftTerm: e.term, RaftIndex: index,
 			RaftAppliedIndex: index, DbSize: size, DbSizeInUse: size,
 		}, nil
 	case *pb.MemberListRequest:
 		return &pb.MemberListResponse{Header: h, Members: []*pb.Member{
-			{ID: memberID, Name: "m1", ClientURLs: []string{clientURL}, PeerURLs: []string{clientURL}},
+			{ID: e.memberID, Name: "m1", ClientURLs: []string{clientURL}, PeerURLs: []string{clientURL}},
 		}}, nil
 	case *pb.RangeRequest:
 		return e.answerRange(req)
 	case *pb.HashKVRequest:
 		return e.answerHash(req)
 	case *pb.LeaseLeasesRequest:
-		return &pb.LeaseLeasesResponse{Header: h}, nil
+		resp := &pb.LeaseLeasesResponse{Header: h}
+		for _, id := range slices.Sorted(maps.Keys(e.leases)) {
+			resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: id})
+		}
+		return resp, nil
+	case *pb.LeaseTimeToLiveRequest:
+		resp := &pb.LeaseTimeToLiveResponse{Header: h, ID: req.ID, TTL: -1}
+		if e.leases[req.ID] {
+			resp.TTL, resp.GrantedTTL = lives.LeaseSeconds, lives.LeaseSeconds
+		}
+		return resp, nil
 	case *pb.AuthStatusRequest:
-		return &pb.AuthStatusResponse{Header: h}, nil
+		return &pb.AuthStatusResponse{Header: h, AuthRevision: e.authRevision}, nil
 	}
 	e.w.violated(recovers, "the simulated etcd cannot answer a %T", req)
 	return nil, status.Error(codes.Unimplemented, "not simulated")

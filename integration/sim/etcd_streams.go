@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -19,9 +20,9 @@ import (
 
 // stream is what the streams of watches and snapshots share.
 type stream struct {
-	ctx  context.Context
-	p    *process
-	term uint64 // of the member when the stream was opened
+	ctx    context.Context
+	p      *process
+	starts int // of the member when the stream was opened
 }
 
 func (p *process) openStream(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, method string,
@@ -31,7 +32,7 @@ func (p *process) openStream(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.Cl
 	if err := p.reachEtcd(ctx, name); err != nil {
 		return nil, err
 	}
-	s := stream{ctx, p, p.w.etcd.term}
+	s := stream{ctx, p, p.w.etcd.starts}
 	if name == "Watch" {
 		return &watchStream{stream: s, asked: make(chan struct{}, 1), idle: true}, nil
 	}
@@ -51,7 +52,7 @@ func (s stream) Context() context.Context   { return s.ctx }
 // awaitMessage takes the time of one message.
 func (s stream) awaitMessage(what string) error {
 	err := s.p.reachEtcd(s.ctx, what)
-	if err == nil && s.p.w.etcd.term != s.term {
+	if err == nil && s.p.w.etcd.starts != s.starts {
 		return errNoMember
 	}
 	return err
@@ -192,8 +193,10 @@ func (s *watchStream) continueWatch(w *watcher) *pb.WatchResponse {
 		return m
 	}
 	end := min(e.newest()+1, max(w.next, 2)+batchMax) // revision 1 has no events
-	for ; w.next < end; w.next++ {
-		m.Events = append(m.Events, e.history[w.next].events...)
+	for _, txn := range e.upTo(end - 1)[len(e.upTo(w.next-1)):] {
+		m.Events = append(m.Events, txn.events...)
 	}
+	isBump := func(ev *mvccpb.Event) bool { return len(ev.Kv.Key) == 0 }
+	m.Events, w.next = slices.DeleteFunc(m.Events, isBump), end
 	return m
 }

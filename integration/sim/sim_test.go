@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"etcd-steward/backup/store/faults"
 	"etcd-steward/integration/lab"
 )
@@ -23,20 +21,6 @@ func TestMain(m *testing.M) {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())
-}
-
-// memoryDir returns a temporary directory in which a sync costs nothing, if the machine has one.
-func memoryDir(t *testing.T) string {
-	var fs unix.Statfs_t
-	if unix.Statfs("/dev/shm", &fs) != nil || int64(fs.Bavail)*fs.Bsize < 1<<30 {
-		return t.TempDir()
-	}
-	dir, err := os.MkdirTemp("/dev/shm", "steward-sim-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir
 }
 
 // simulate runs a seed as a subtest, which fails if an invariant is violated.

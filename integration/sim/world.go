@@ -84,7 +84,18 @@ type host struct {
 func (h *host) now() time.Time { return time.Now().Add(h.skew) }
 
 // Run simulates one seed. It replaces crypto/rand meanwhile, so t must not be parallel.
-func Run(t *testing.T, o Options) (res Result) {
+func Run(t *testing.T, o Options) Result {
+	return runWorld(t, o, newWorld, func(ctx context.Context, w *world) {
+		w.runBackups(ctx)
+		if w.conditions { // otherwise plans of several hosts are refused
+			w.runPlans(ctx)
+		}
+	})
+}
+
+func runWorld(t *testing.T, o Options, create func(Options) *world, main func(context.Context, *world)) (
+	res Result,
+) {
 	system := rand.Reader
 	defer func() { rand.Reader = system }()
 	rand.Reader = &entropy{seed: o.Seed}
@@ -92,13 +103,10 @@ func Run(t *testing.T, o Options) (res Result) {
 		o.Log = slog.DiscardHandler
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w, done := newWorld(o), make(chan struct{})
+		w, done := create(o), make(chan struct{})
 		go func() {
 			defer close(done)
-			w.runBackups(t.Context())
-			if w.conditions { // otherwise plans of several hosts are refused
-				w.runPlans(t.Context())
-			}
+			main(t.Context(), w)
 		}()
 		w.run(done)
 		for f, n := range w.bucket.Counts() {

@@ -6,6 +6,7 @@
 package memstore
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -21,6 +22,8 @@ import (
 
 // Options are the properties of a bucket that never change.
 type Options struct {
+	// Name distinguishes the URLs of several buckets.
+	Name string
 	Seed uint64
 	// Attempts is how often a client tries a request; at least once.
 	Attempts int
@@ -80,6 +83,32 @@ func (b *Bucket) Counts() map[faults.Fault]int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return maps.Clone(b.counts)
+}
+
+// Keys returns the keys of all objects, the oldest first.
+func (b *Bucket) Keys() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(b.objects), func(x, y string) int {
+		return cmp.Or(b.objects[x].created.Compare(b.objects[y].created), strings.Compare(x, y))
+	})
+}
+
+// Damage changes a byte of an object, but not its time.
+func (b *Bucket) Damage(key string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if o := b.objects[key]; o != nil && len(o.data) > 0 {
+		o.data = slices.Clone(o.data)
+		o.data[len(o.data)*3/4]++
+	}
+}
+
+// Swap exchanges all objects with a bucket that has no clients.
+func (b *Bucket) Swap(other *Bucket) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.objects, other.objects = other.objects, b.objects
 }
 
 // drawFault returns the fault of an attempt, if any, and a number below 1 for the fault's own use.

@@ -24,7 +24,7 @@ func (b *Bucket) Client(link Link) store.Store { return &client{bucket: b, link:
 // Direct returns a store whose requests take no time and have no faults, for an observer.
 func (b *Bucket) Direct() store.Store { return &client{bucket: b, direct: true} }
 
-func (c *client) String() string { return "memory://simulation" }
+func (c *client) String() string { return "memory://simulation" + c.bucket.o.Name }
 
 func (c *client) Put(ctx context.Context, key string, src store.Source, opts store.PutOptions) (store.Info,
 	error,

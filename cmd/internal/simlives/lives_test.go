@@ -1,0 +1,56 @@
+// Package simlives plays the lives of integration/lives in the simulation. It is below cmd because their
+// alarms come from package checkup.
+package simlives
+
+import (
+	"context"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"testing"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/lives"
+	"etcd-steward/integration/sim"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership/health"
+)
+
+// TestMain saves CPU time: a life has one busy goroutine at a time, and little live memory.
+func TestMain(m *testing.M) {
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400)
+	os.Exit(m.Run())
+}
+
+func judge(ctx context.Context, r *repo.Repo, a probe.Access) ([]health.Finding, error) {
+	c, err := r.Catalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f, err := checkup.Read(ctx, r, c, nil)
+	if err != nil {
+		return nil, err
+	}
+	v, err := probe.Look(ctx, a, probe.Options{})
+	f.CompareLive(ctx, a, v)
+	return health.Judge(health.Input{Now: time.Now(), Backup: &f.Backup}), err
+}
+
+func runner() *lives.Runner {
+	withSite := func(t *testing.T, l lives.Life, play func(lives.Site)) { sim.WithSite(t, l, judge, play) }
+	return &lives.Runner{WithSite: withSite}
+}
+
+func TestWrittenLives(t *testing.T) {
+	lab.SkipShort(t)
+	runner().PlayWritten(t)
+}
+
+func TestRandomLives(t *testing.T) {
+	lab.System(t)
+	runner().PlayRandom(t, 40, 2000)
+}

@@ -1,0 +1,154 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/rekey"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/verify"
+	"etcd-steward/integration/lives"
+	"etcd-steward/integration/sim/memstore"
+	"etcd-steward/internal/fail"
+	"etcd-steward/membership/health"
+)
+
+// openRepo opens a repository as a new process does. Its requests take no time, so no daemon runs meanwhile.
+// With a damaged identity, it returns an error too, and commands that only read continue.
+func (s *site) openRepo(b *memstore.Bucket, on lives.Machine, caretaker bool) (*repo.Repo, error) {
+	signer := s.stranger
+	if on == lives.Master {
+		signer = s.masters[0].signer
+	}
+	r, err := repo.Open(s.ctx, b.Direct(), clusterName)
+	if r == nil {
+		check(err)
+	}
+	return r.Trusting(s.policyOf(string(on), signer, caretaker)), err
+}
+
+func (s *site) scratchDir() string { return filepath.Join(s.w.Dir, "scratch") }
+
+func outcomeOf(err error) lives.Outcome {
+	if err == nil {
+		return lives.Outcome{}
+	}
+	return lives.Outcome{Exit: int(fail.ExitCode(err)), Said: fmt.Sprint(err, "; ", fail.HintOf(err))}
+}
+
+// Type knows the subcommands of `steward backup` that events and hints use.
+func (s *site) Type(args ...string) lives.Outcome {
+	defer s.yield()
+	from, last, host := s.w.bucket, args[len(args)-1], s.console.host.name
+	if slices.Contains(args, "--store") {
+		from = s.second
+	}
+	r, err := s.openRepo(from, lives.Master, args[1] != "compact")
+	switch name := args[1]; {
+	case err != nil:
+	case slices.Contains(args, "--from-file"):
+		_, err = backup.Import(s.ctx, backup.ImportOptions{
+			Repo: r, File: last, Recipients: s.recipients, Scratch: s.scratchDir(), Host: host,
+		})
+	case name == "create":
+		o := s.createOptions(s.console, r)
+		o.Adopt = slices.Contains(args, "--adopt")
+		_, err = backup.Create(s.ctx, o)
+	case name == "compact":
+		_, err = backup.Compact(s.ctx, backup.CompactOptions{
+			Repo: r, Identities: s.identities, Recipients: s.recipients, Scratch: s.scratchDir(), Host: host,
+		})
+	case name == "prune":
+		policy := retention.Policy{Last: must(strconv.Atoi(last)), AnyMoment: lives.AnyMoment}
+		_, err = backup.Prune(s.ctx, backup.PruneOptions{Repo: r, Policy: policy, AllowLarge: true, Host: host})
+	case name == "verify":
+		err = s.verifyBackups(r, slices.Contains(args, "--all"))
+	case name == "copy":
+		to, _ := s.openRepo(s.second, lives.Master, true)
+		_, err = backup.Copy(s.ctx, backup.CopyOptions{From: r, To: to})
+	case name == "list":
+		_, err = backup.List(s.ctx, backup.ListOptions{Repo: r})
+	default:
+		panic(fmt.Sprint("not simulated: ", args))
+	}
+	return outcomeOf(err)
+}
+
+func (s *site) verifyBackups(r *repo.Repo, all bool) error {
+	report, err := verify.Run(s.ctx, verify.Options{
+		Repo: r, All: all, Identities: s.identities, Scratch: s.scratchDir(), Host: s.console.host.name,
+	})
+	if err == nil && !report.OK {
+		return fmt.Errorf("damaged: %v, unreadable: %v", report.Problems(), report.Unreadable())
+	}
+	return err
+}
+
+func (s *site) Rekey() lives.Outcome {
+	s.addIdentity()
+	s.Reload()
+	s.next = s.newBucket()
+	return outcomeOf(s.rekeyFrom(s.w.bucket))
+}
+
+func (s *site) Move() lives.Outcome {
+	old := s.w.bucket
+	s.w.bucket, s.second = s.next, s.newBucket()
+	s.Reload()
+	return outcomeOf(s.rekeyFrom(old))
+}
+
+func (s *site) rekeyFrom(b *memstore.Bucket) error {
+	defer s.yield()
+	from, errFrom := s.openRepo(b, lives.Master, false)
+	to, errTo := s.openRepo(s.next, lives.Master, false)
+	if err := errors.Join(errFrom, errTo); err != nil {
+		return err
+	}
+	res, err := rekey.Run(s.ctx, rekey.Options{
+		From: from, To: to, Identities: s.identities, Recipients: s.recipients, Scratch: s.scratchDir(),
+	})
+	if err == nil && len(res.Problems) > 0 {
+		return fmt.Errorf("left out: %v", res.Problems)
+	}
+	return err
+}
+
+func (s *site) Windows() (all []lives.Window) {
+	r, _ := s.openRepo(s.w.bucket, lives.Master, false)
+	l, err := backup.List(s.ctx, backup.ListOptions{Repo: r})
+	if err != nil {
+		return nil
+	}
+	for _, w := range l.AnyMoment.Windows {
+		all = append(all, lives.Window{Timeline: w.Timeline.String(), From: int64(w.From), To: int64(w.To)})
+	}
+	return all
+}
+
+func (s *site) Alarms() []lives.Alarm {
+	defer s.yield()
+	all, verified := s.daemonAlarms(), s.Type("backup", "verify")
+	if verified.Exit != 0 {
+		all = append(all, lives.Alarm{Kind: "verification", Text: verified.Said})
+	}
+	r, _ := s.openRepo(s.w.bucket, lives.Master, false)
+	found, err := s.judge(s.ctx, r, s.console.cluster().Access)
+	if err != nil {
+		all = append(all, lives.Alarm{Kind: "health", Text: err.Error()})
+	}
+	for _, f := range found {
+		if f.Severity != health.Info {
+			all = append(all, lives.Alarm{
+				Kind: string(f.Kind), Severity: fmt.Sprint(f.Severity), Text: f.Text + ": " + f.Evidence,
+				Commands: f.Commands,
+			})
+		}
+	}
+	return all
+}
