@@ -62,7 +62,7 @@ test-portable: tools ## the commands for a laptop, without the system calls that
 
 SOAK_TREES = $(addprefix soak-,backup cmd integration internal membership restore)
 SOAK_PARTS = $(SOAK_TREES) soak-kubernetes soak-race soak-histories
-.PHONY: soak-setup $(SOAK_PARTS)
+.PHONY: soak-setup soak-lives $(SOAK_PARTS)
 soak: $(SOAK_PARTS) fuzz mutants ## every layout, version and kill point, for many hours; docs/develop/testing.md names its parts
 $(SOAK_PARTS): soak-setup build bin/suite
 soak-setup: setup
@@ -80,6 +80,13 @@ soak-histories: RUN = TestExact|TestAnyCover|TestStorm|TestRandom
 soak-histories:
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m \
 	  $(SUITE) race ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
+# soak-cmd and soak-integration include these lives.
+SIMULATED = 2000
+REAL      = 100
+soak-lives: RUN = TestRandomLives
+soak-lives: tools build bin/suite bin/tools/previous
+	@STEWARD_LIVES=$(SIMULATED) $(SUITE) soak ./cmd/internal/simlives
+	@STEWARD_LIVES=$(REAL) $(SUITE) soak ./integration/lives
 fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/develop/testing.md)
 	go run ./integration/fuzz
 mutants: ## whether the tests of the pure packages kill 200 random mutants (docs/develop/testing.md)

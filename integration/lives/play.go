@@ -128,12 +128,16 @@ func (p *player) settle() {
 
 // eventually reports a problem that lasts for all of the patience. Without a daemon, nothing could end it.
 func (p *player) eventually(i Invariant, problem func() string) {
+	limit := patience
+	if i == Quiet {
+		limit *= 2 // the alarm about a stray etcd ends three minutes after it
+	}
 	for pause := time.Second; p.violation == nil; pause *= 2 {
 		text := problem()
 		switch {
 		case text == "":
 			return
-		case pause > patience || !p.hasDaemon():
+		case pause > limit || !p.hasDaemon():
 			p.violated(i, "%s", text)
 		default:
 			p.logf("not yet: %s", text)
