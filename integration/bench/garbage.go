@@ -2,9 +2,12 @@ package main
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/backup/repo/object"
@@ -58,6 +61,27 @@ func (b *bench) garbage() {
 			"with %s s; without %s s; LIST %s s; processor time of steward, its own LIST included, with %s "+
 				"s; without %s s",
 			list(after), list(before), list(listing), list(cpuAfter), list(cpuBefore)),
+	})
+	b.countListings(r, target)
+}
+
+// countListings repeats the restore through a proxy, which would distort its time.
+func (b *bench) countListings(r *rig, target string) {
+	var listings, pages atomic.Int64
+	endpoint := r.s3.Watch(func(request *http.Request) {
+		if q := request.URL.Query(); q.Get("prefix") == "lab/"+r.cluster+"/" {
+			pages.Add(1)
+			if q.Get("continuation-token") == "" && q.Get("start-after") == "" {
+				listings.Add(1)
+			}
+		}
+	})
+	cmd := r.restore(target)
+	cmd.Args[slices.Index(cmd.Args, "--s3-endpoint")+1] = endpoint
+	b.took(cmd)
+	b.add(figure{
+		what: "`restore data-dir`: full listings of the store", target: "1", value: float64(listings.Load()),
+		format: "%.0f", ok: listings.Load() == 1, detail: fmt.Sprintf("%d pages", pages.Load()),
 	})
 }
 
