@@ -71,7 +71,7 @@ type Compacted struct {
 // Compact removes nothing. Without changes after the newest snapshot, it does nothing and returns no error.
 // It refuses a point that already is a snapshot (fail.Unsafe). Missing or damaged objects are fail.Wanting.
 // After an error there is no manifest, and data that was already uploaded is unfinished until prune removes
-// it.
+// it. If a person must choose a history, the error is a [*point.UndecidedError].
 func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -80,7 +80,11 @@ func Compact(ctx context.Context, o CompactOptions) (*Compacted, error) {
 		return nil, err
 	}
 	begun := o.Now()
-	l, err := point.Locate(ctx, o.Repo, o.Point, point.Options{
+	locate := point.Choose
+	if o.DryRun {
+		locate = point.LocateListed
+	}
+	l, _, err := locate(ctx, o.Repo, o.Point, point.Options{
 		Identities: o.Identities, Now: begun,
 		Whole: true,
 	})

@@ -47,6 +47,7 @@ type Exported struct {
 // Export writes a restore point in the format of `etcdctl snapshot save`: the database followed by its
 // SHA-256, for stock etcdutl. Every byte is checked before the file gets its name, or before the first byte
 // is streamed. Only the owner can read the file, which contains the cluster's secrets in plain text.
+// If a person must choose a history, the error is a [*point.UndecidedError].
 func Export(ctx context.Context, o ExportOptions) (_ *Exported, err error) {
 	if o.Stream == nil {
 		if _, err := os.Lstat(o.To); err == nil {
@@ -54,7 +55,7 @@ func Export(ctx context.Context, o ExportOptions) (_ *Exported, err error) {
 				"choose another name, or move the existing file")
 		}
 	}
-	l, err := point.Locate(ctx, o.Repo, o.Point, point.Options{Identities: o.Identities})
+	l, _, err := point.Choose(ctx, o.Repo, o.Point, point.Options{Identities: o.Identities})
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/inventory"
 )
 
 // Description is everything known about one backup.
@@ -56,16 +56,30 @@ type Stored struct {
 // Show reads one backup's manifest and the result of its last verification, and asks the store about its
 // data. It does not read the data.
 func Show(ctx context.Context, r *repo.Repo, id object.SnapshotID) (*Description, error) {
-	c, err := r.FoldedCatalog(ctx)
+	c, err := inventory.Listed(ctx, r, 0)
 	if err != nil {
 		return nil, err
 	}
-	h, err := lineage.Read(ctx, r, c)
+	inv, err := inventory.Of(ctx, r, c)
 	if err != nil {
 		return nil, err
 	}
 	if id == point.Newest || id == "" {
-		c = point.WithoutEntries(c, func(e repo.Entry) bool { return h.Aside(e.Timeline) })
+		newest, err := inv.Default(ctx)
+		if err != nil {
+			return nil, err
+		}
+		id = newest.Entry.ID
+	}
+	return describeBackup(ctx, inv, id)
+}
+
+func describeBackup(ctx context.Context, inv *inventory.Inventory, id object.SnapshotID,
+) (*Description, error) {
+	r, c := inv.Repo, inv.Catalog
+	h, err := inv.WholeHistory(ctx)
+	if err != nil {
+		return nil, err
 	}
 	entries, err := point.Find(r, c, []object.SnapshotID{id})
 	if err != nil {

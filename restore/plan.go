@@ -97,10 +97,15 @@ type Source struct {
 	imported bool // Taken is not the time of the data
 }
 
-// Prepare inspects the source and this machine, decides everything, and refuses what is unsafe.
+// Prepare inspects the source and this machine, decides everything, and refuses what is unsafe. If a person
+// must choose a history, the error is a [*point.UndecidedError].
 func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	o, defaults := o.withDefaults()
 	if err := o.checkUsage(); err != nil {
+		return nil, err
+	}
+	o, err := o.withInventory(ctx)
+	if err != nil {
 		return nil, err
 	}
 	o, taken, err := o.withBackedUpMember(ctx)

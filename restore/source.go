@@ -5,11 +5,25 @@ import (
 	"fmt"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
 )
+
+// withInventory makes all searches of a restore use one listing. The marks and the records of restores, from
+// which the bump follows, are still read from the store.
+func (o Options) withInventory(ctx context.Context) (Options, error) {
+	if o.Repo == nil {
+		return o, nil
+	}
+	inv, err := inventory.Take(ctx, o.Repo)
+	if err == nil {
+		o.Repo = inv.Repo
+	}
+	return o, err
+}
 
 // inspectSource finds the snapshot to restore, and what is known of it before its bytes are read.
 func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
@@ -17,7 +31,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		return p.inspectFile(ctx)
 	}
 	r := p.options.Repo
-	l, c, err := point.LocateListed(ctx, r, p.options.Point, point.Options{Identities: p.options.Identities})
+	l, c, err := point.Choose(ctx, r, p.options.Point, point.Options{Identities: p.options.Identities})
 	if err != nil {
 		return subject{}, err
 	}

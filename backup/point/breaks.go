@@ -7,45 +7,26 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/lineage"
 )
-
-// readLineage returns how the timelines follow each other. A single one costs no request.
-func readLineage(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*lineage.History, error) {
-	if len(lineage.Timelines(c)) < 2 {
-		return &lineage.History{}, nil
-	}
-	return lineage.Read(ctx, r, c)
-}
-
-// candidates returns the catalog with those backups among which the newest one is sought: of the timeline
-// that was named, or else of the established history.
-func candidates(c *repo.Catalog, h *lineage.History, named object.Timeline) *repo.Catalog {
-	if named != (object.Timeline{}) {
-		return WithoutEntries(c, func(e repo.Entry) bool { return e.Timeline != named })
-	}
-	established := WithoutEntries(c, func(e repo.Entry) bool { return h.Aside(e.Timeline) })
-	if len(established.Backups()) == 0 {
-		return c
-	}
-	return established
-}
 
 // locateIn looks among imported files only for a point that names one, or for a revision that no live
 // history has: they are dated by their import, whatever the age of their data.
 func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Options) (*Located, error) {
-	h, err := readLineage(ctx, r, c)
+	inv, err := inventory.Of(ctx, r, c)
 	if err != nil {
 		return nil, err
 	}
+	h := inv.History
 	live := WithoutEntries(c, func(e repo.Entry) bool { return h.Imported(e.ID) && h.Aside(e.Timeline) })
 	among := live
 	if p.ID != "" || p.Timeline != (object.Timeline{}) {
 		among = c
 	}
-	out, recorded, err := locateAmong(ctx, r, among, h, p, o)
+	out, recorded, err := locateAmong(ctx, r, among, inv, p, o)
 	if err != nil && p.Revision != 0 && len(among.Entries) < len(c.Entries) {
-		if file, marks, failed := locateAmong(ctx, r, c, h, p, o); failed == nil {
+		if file, marks, failed := locateAmong(ctx, r, c, inv, p, o); failed == nil {
 			out, recorded, err = file, marks, nil
 		}
 	}
@@ -56,9 +37,9 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 		_, isLive := live.Find(e.ID)
 		return !isLive
 	})
-	out.Current = recorded.currentBeside(out.Timeline)
-	if lineage.IsImport(out.Snapshot) && len(h.Imports()) == 0 {
-		if h, err = lineage.Read(ctx, r, c); err != nil {
+	out.Current, out.AsOf = recorded.currentBeside(out.Timeline), out.date(p, recorded.recorded)
+	if lineage.IsImport(out.Snapshot) {
+		if h, err = inv.WholeHistory(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -92,12 +73,14 @@ func breakNotes(h *lineage.History, t object.Timeline) (notes []string) {
 
 // importNotes say that a point is an imported file, or that the default has passed over a new one.
 func importNotes(h *lineage.History, p Point, l *Located) []string {
-	for _, file := range slices.Backward(h.Imports()) {
-		switch {
-		case file.Timeline == l.Timeline:
-			return []string{fmt.Sprintf("backup %s is %s", file.ID, file)}
-		case p == Point{} && file.ID > l.Snapshot.ID:
-			return []string{fmt.Sprintf("an imported file is never the default; --id %s selects it", file.ID)}
+	all := h.Imports()
+	i := slices.IndexFunc(all, func(file lineage.Import) bool { return file.ID == l.Snapshot.ID })
+	if i >= 0 {
+		return []string{fmt.Sprintf("backup %s is %s", all[i].ID, all[i])}
+	}
+	for _, file := range slices.Backward(all) {
+		if p == (Point{}) && file.ID > l.Snapshot.ID && h.Aside(file.Timeline) {
+			return []string{fmt.Sprintf("a later imported file is not the default; --id %s selects it", file.ID)}
 		}
 	}
 	return nil

@@ -12,12 +12,8 @@ const workers = 16
 
 // Each calls f for every item, several at a time, and returns the first error.
 func Each[T any](ctx context.Context, items []T, f func(ctx context.Context, i int, item T) error) error {
-	return eachAtOnce(ctx, workers, items, f)
-}
-
-func eachAtOnce[T any](ctx context.Context, n int, items []T, f func(context.Context, int, T) error) error {
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(n)
+	g.SetLimit(workers)
 	for i, item := range items {
 		g.Go(func() error { return f(gctx, i, item) })
 	}

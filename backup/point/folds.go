@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/inventory"
 )
 
 // A search in a folded catalog unfolds wherever single segments matter, so that it finds the same point as in
@@ -26,7 +27,7 @@ func searchCatalog[T any](ctx context.Context, r *repo.Repo, c *repo.Catalog,
 	search func(*repo.Catalog) (*T, error),
 ) (found *T, err error) {
 	if c == nil {
-		if c, err = r.FoldedCatalog(ctx); err != nil {
+		if c, err = inventory.Listed(ctx, r, 0); err != nil {
 			return nil, err
 		}
 	}

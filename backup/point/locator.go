@@ -18,7 +18,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -34,9 +34,11 @@ type reader struct {
 type locator struct {
 	Options
 	reader
-	catalog *repo.Catalog
-	point   Point
-	lineage *lineage.History
+	catalog   *repo.Catalog
+	point     Point
+	inventory *inventory.Inventory
+	// line is the timeline that was named, or else the default one.
+	line object.Timeline
 
 	manifests map[object.SnapshotID]*manifest.Manifest
 	bad       map[object.SnapshotID]error // unreadable manifests
@@ -60,6 +62,9 @@ func (l *locator) locate(ctx context.Context) (*Located, error) {
 	if err := l.readManifests(ctx); err != nil {
 		return nil, err
 	}
+	if err := l.chooseTimeline(ctx); err != nil {
+		return nil, err
+	}
 	switch {
 	case l.point.Revision != 0:
 		return l.byRevision(ctx)
@@ -71,18 +76,7 @@ func (l *locator) locate(ctx context.Context) (*Located, error) {
 
 // byID locates a snapshot, alone or as the base of one revision.
 func (l *locator) byID(ctx context.Context) (*Located, error) {
-	among := l.catalog
-	if l.point.ID == Newest {
-		all := candidates(l.catalog, l.lineage, l.point.Timeline)
-		var err error
-		if among, err = siftNewest(ctx, l.repo, all); err != nil {
-			return nil, err
-		}
-		if among != all { // untrusted backups must not name the current timeline either
-			l.catalog = among
-		}
-	}
-	e, err := findEntry(l.repo, among, l.point.ID)
+	e, err := l.namedEntry(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +84,7 @@ func (l *locator) byID(ctx context.Context) (*Located, error) {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("backup %s: %w", e.ID, repo.ErrNoData),
 			hint.F("check the store's versions and copies of the repository for the object, or choose another backup (`{steward backup list}`)"))
 	}
-	m, err := l.repo.Manifest(ctx, e)
+	m, err := l.inventory.Repo.Manifest(ctx, e)
 	switch {
 	case errors.Is(err, trust.ErrUntrusted):
 		return nil, err
@@ -110,6 +104,21 @@ func (l *locator) byID(ctx context.Context) (*Located, error) {
 	return l.cover(ctx, e.Timeline, l.point.Revision)
 }
 
+// namedEntry returns the backup that the point's ID stands for.
+func (l *locator) namedEntry(ctx context.Context) (repo.Entry, error) {
+	if l.point.ID != Newest {
+		return findEntry(l.repo, l.catalog, l.point.ID)
+	}
+	b, err := l.inventory.Newest(ctx, l.point.Timeline)
+	if err != nil || b.Untrusted() {
+		return b.Entry, cmp.Or(err, b.Problem)
+	}
+	if last, _ := l.catalog.Newest(); last.ID != b.Entry.ID { // a forgery must not name the current timeline
+		l.catalog, err = withoutForgedBackups(ctx, l.inventory, l.catalog)
+	}
+	return b.Entry, err
+}
+
 func chooseAnother(id object.SnapshotID) hint.Text {
 	return hint.F("verify the backup (`{steward backup verify %s}`), or choose another one (`{steward backup list}`)", id)
 }
@@ -119,7 +128,7 @@ func (l *locator) newest(ctx context.Context) (*Located, error) {
 	if l.blocked != nil {
 		return nil, l.blocked
 	}
-	t := l.timeline()
+	t := l.line
 	w, ok := LastWindow(l.windows, t)
 	// Without the newest snapshot, the data that only snapshots contain (users, alarms) would silently be
 	// older: a person must decide that.
@@ -155,13 +164,17 @@ func (l *locator) newestSnapshot(t object.Timeline) (newest repo.Entry) {
 	return newest
 }
 
-// timeline returns the requested one, or the newest of the established history.
-func (l *locator) timeline() object.Timeline {
-	if l.point.Timeline != (object.Timeline{}) {
-		return l.point.Timeline
+// chooseTimeline sets line.
+func (l *locator) chooseTimeline(ctx context.Context) error {
+	if l.line = l.point.Timeline; l.line != (object.Timeline{}) {
+		return nil
 	}
-	e, _ := candidates(l.catalog, l.lineage, object.Timeline{}).Newest()
-	return e.Timeline
+	b, err := l.inventory.Default(ctx)
+	l.line = b.Entry.Timeline
+	if b.Untrusted() {
+		l.blocked = b.Problem
+	}
+	return err
 }
 
 // LastWindow returns the window of a timeline that reaches the highest revision.
@@ -175,7 +188,7 @@ func LastWindow(ws []cover.Window, t object.Timeline) (last cover.Window, ok boo
 }
 
 func (l *locator) byRevision(ctx context.Context) (*Located, error) {
-	t, rev := l.timeline(), l.point.Revision
+	t, rev := l.line, l.point.Revision
 	if l.point.Timeline == (object.Timeline{}) {
 		switch on := cover.Holding(l.windows, rev); {
 		case len(on) == 1:

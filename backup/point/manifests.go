@@ -2,17 +2,14 @@ package point
 
 import (
 	"context"
-	"sync"
+	"slices"
 
 	"etcd-steward/backup/changes/cover"
-	"etcd-steward/backup/damage"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/inventory"
 )
-
-// manifestReaders lets the backups of the default retention be read at once.
-const manifestReaders = 64
 
 // readManifests reads the manifests of the timelines in question: only they tell how far back each snapshot
 // reaches. An unreadable one is set aside; an unreachable store is an error.
@@ -20,30 +17,21 @@ func (l *locator) readManifests(ctx context.Context) error {
 	only := l.point.Timeline
 	l.manifests, l.bad = map[object.SnapshotID]*manifest.Manifest{}, map[object.SnapshotID]error{}
 	untrusted := refusals{repo: l.repo}
-	var mu sync.Mutex
-	backups := l.catalog.Backups()
-	err := eachAtOnce(ctx, manifestReaders, backups, func(ctx context.Context, _ int, e repo.Entry) error {
-		if only != (object.Timeline{}) && e.Timeline != only {
-			return nil
-		}
-		m, err := l.repo.Manifest(ctx, e)
-		_, about := damage.Of(ctx, err)
-		mu.Lock()
-		defer mu.Unlock()
-		switch {
-		case untrusted.add(e, err):
-		case about:
-			l.bad[e.ID] = err
-		case err != nil:
-			return err
-		default:
-			l.manifests[e.ID] = m
-			l.snaps = append(l.snaps, cover.Snapshot{Entry: e, Compact: m.Database.CompactRevision})
-		}
-		return nil
-	})
+	all, err := l.inventory.Read(ctx, slices.DeleteFunc(l.catalog.Backups(),
+		func(e repo.Entry) bool { return only != object.Timeline{} && e.Timeline != only })...)
 	if err != nil {
 		return err
+	}
+	for _, b := range all {
+		switch e := b.Entry; {
+		case b.Untrusted():
+			untrusted.add(e, b.Problem)
+		case b.Problem != nil:
+			l.bad[e.ID] = b.Problem
+		default:
+			l.manifests[e.ID] = b.Manifest
+			l.snaps = append(l.snaps, cover.Snapshot{Entry: e, Compact: b.Manifest.Database.CompactRevision})
+		}
 	}
 	l.siftSegments()
 	usable, notes, blocked := untrusted.sift(l.catalog)
@@ -53,4 +41,15 @@ func (l *locator) readManifests(ctx context.Context) error {
 	l.catalog, l.notes, l.blocked = usable, append(l.notes, notes...), blocked
 	l.windows = cover.Windows(l.snaps, l.catalog.Segments)
 	return nil
+}
+
+// withoutForgedBackups returns the catalog without the backups whose signers are ruled out.
+func withoutForgedBackups(ctx context.Context, inv *inventory.Inventory, c *repo.Catalog,
+) (*repo.Catalog, error) {
+	all, err := inv.Read(ctx, c.Backups()...)
+	forged := map[object.SnapshotID]bool{}
+	for _, b := range all {
+		forged[b.Entry.ID] = inv.Repo.Trust().PassOverError(b.Problem)
+	}
+	return WithoutEntries(c, func(e repo.Entry) bool { return forged[e.ID] }), err
 }

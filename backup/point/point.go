@@ -16,7 +16,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -60,6 +60,10 @@ type Located struct {
 	Revision object.Revision
 	// At is when the revision had been seen; zero if the revision is not a snapshot's.
 	At time.Time
+	// AsOf is the time whose state the point has, for people. Without At it can be late by the time that a
+	// segment was open. For the newest point, it is when a recorder last saw that nothing had changed. It is
+	// zero for a file, imported or not.
+	AsOf time.Time
 	// Moment describes how a Time was resolved; nil if none was given.
 	Moment *cover.Moment
 	// Snapshot is the base of the rebuild. It may be newer than Revision if its own history contains that.
@@ -161,12 +165,12 @@ func Locate(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, er
 	})
 }
 
-func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, h *lineage.History, p Point,
+func locateAmong(ctx context.Context, r *repo.Repo, c *repo.Catalog, inv *inventory.Inventory, p Point,
 	o Options,
 ) (*Located, traces, error) {
 	l := locator{
 		reader: reader{r, o.Identities}, catalog: c, point: p, Options: o, notes: noteImplausible(c),
-		lineage: h,
+		inventory: inv,
 	}
 	err := l.unfold(ctx, namedFolds(p))
 	if err != nil {

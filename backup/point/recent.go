@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/inventory"
 )
 
 // LocateListed is Locate without Options.Catalog, and returns the listing that it has made. A summary may
@@ -13,7 +14,7 @@ import (
 func LocateListed(ctx context.Context, r *repo.Repo, p Point, o Options) (*Located, *repo.Catalog, error) {
 	from := object.RevisionMax
 	for attempt := 1; ; attempt++ {
-		c, err := repo.RecentCatalog(ctx, r, from)
+		c, err := inventory.Listed(ctx, r, from)
 		if err != nil {
 			return nil, nil, err
 		}

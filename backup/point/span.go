@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -31,6 +32,8 @@ type Span struct {
 	Snapshot *manifest.Manifest `json:"-"`
 	// Segments can include folds.
 	Segments []object.Segment `json:"-"`
+	// Until is the time up to which changes are stored, if the span ends with the newest point.
+	Until time.Time `json:"-"`
 	// Notes are those of the point at its end.
 	Notes []string `json:"-"`
 
@@ -103,15 +106,22 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 		return nil, err
 	}
 	since.Without, until.Without = "", ""
-	end, err := Locate(ctx, r, until, o)
+	inv, err := inventory.Of(ctx, r, o.Catalog)
 	if err != nil {
 		return nil, err
 	}
-	first, err := locateStart(ctx, r, since, end, o)
+	end, err := Locate(ctx, inv.Repo, until, o)
 	if err != nil {
 		return nil, err
 	}
-	l := locator{reader: end.reader, catalog: o.Catalog, point: Point{Timeline: end.Timeline}, Options: o}
+	first, err := locateStart(ctx, inv.Repo, since, end, o)
+	if err != nil {
+		return nil, err
+	}
+	l := locator{
+		reader: end.reader, catalog: o.Catalog, inventory: inv, point: Point{Timeline: end.Timeline},
+		Options: o,
+	}
 	if err := l.readManifests(ctx); err != nil {
 		return nil, err
 	}
@@ -123,6 +133,9 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 		return nil, err
 	}
 	s.reader, s.Current, s.all, s.Notes = end.reader, end.Current, end.segments, end.Notes
+	if until.isNewest() && until.ID == "" {
+		s.Until = end.AsOf
+	}
 	for _, m := range l.manifests {
 		s.snaps = append(s.snaps, m)
 	}

@@ -31,7 +31,7 @@ func (l *locator) byTime(ctx context.Context) (*Located, error) {
 		return nil, l.lost
 	}
 	if err != nil {
-		return nil, err
+		return nil, l.explainRecent(marks, err)
 	}
 	out, err := l.cover(ctx, m.Timeline, m.Revision)
 	if err != nil {

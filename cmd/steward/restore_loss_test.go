@@ -7,6 +7,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/restorecmd"
+	"etcd-steward/cmd/steward/internal/source"
 )
 
 // losses is a program for the scripts: `losses --to-revision N` prints the loss report of `restore plan`,
@@ -26,7 +27,7 @@ func (o *lossOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	view, err := s.ForViewing(ctx, command.StandbyOptions{})
+	view, err := source.View(ctx, s, &source.Request{Use: source.Reading})
 	if err != nil {
 		return err
 	}

@@ -49,6 +49,7 @@ var commands = map[string]func(ts *testscript.TestScript, neg bool, args []strin
 	"moment":    cmdMoment,
 	"follow":    cmdFollow,
 	"front":     cmdFront,
+	"choose":    cmdChoose,
 	"dryrun":    cmdDryRun,
 	"alarm":     cmdAlarm,
 }

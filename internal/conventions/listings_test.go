@@ -2,7 +2,12 @@ package conventions
 
 import (
 	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -28,11 +33,49 @@ func TestPlainListings(t *testing.T) {
 	}
 }
 
-// calls reports whether a function calls a method with one of these names.
-func calls(fn *ast.FuncDecl, methods ...string) bool {
-	for n := range ast.Preorder(fn) {
+// TestOneChooser: commands leave listing and choosing to package source and the inventory. Whoever composes
+// that anew forgets a break, a signer or a copy, and means another backup than the other commands.
+func TestOneChooser(t *testing.T) {
+	const commands = "cmd/steward/internal/"
+	listings := []string{
+		"Catalog", "JudgedCatalog", "FoldedCatalog", "BackupCatalog", "RecentCatalog", "ComparedCatalogs",
+		"UsableCatalog", "repo.OpenView", "lineage.Read",
+	}
+	uses := []string{"backup.Export", "backup.Compact", "backup.Show", "backup.Copy", "restore.Prepare", "drill.Run"}
+	excepted := map[string]string{
+		"app/complete.go":            "offers all IDs",
+		"backupcmd/list_findings.go": "shows all backups",
+		"backupcmd/verify.go":        "checks every history of one store",
+		"command/signing_key.go":     "asks whether there is any backup",
+		"recovery/plan.go":           "gets its point from restorecmd",
+		"setupcmd/history.go":        "judges the running cluster",
+		"setupcmd/retention.go":      "judges all backups",
+		"setupcmd/store.go":          "tests the right to list",
+	}
+	for _, p := range packages(t) {
+		dir, isCommand := strings.CutPrefix(p.name(), commands)
+		if !isCommand {
+			continue
+		}
+		for _, name := range p.GoFiles {
+			f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			asks := calls(f, "source.Choose", "source.ChooseStore", "source.View")
+			if excepted[dir+"/"+name] == "" && (calls(f, listings...) || calls(f, uses...) && !asks) {
+				t.Errorf("%s/%s chooses a backup by itself: call source.Choose", p.name(), name)
+			}
+		}
+	}
+}
+
+// calls reports whether code calls a method with one of these names, or one of these qualified functions.
+func calls(code ast.Node, names ...string) bool {
+	for n := range ast.Preorder(code) {
 		if call, ok := n.(*ast.CallExpr); ok {
-			if sel, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains(methods, sel.Sel.Name) {
+			sel, ok := call.Fun.(*ast.SelectorExpr)
+			if ok && (slices.Contains(names, sel.Sel.Name) || slices.Contains(names, types.ExprString(sel))) {
 				return true
 			}
 		}

@@ -18,7 +18,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/membership/health"
 )
 
@@ -62,8 +62,8 @@ func (r reader) readSnapshots(ctx context.Context) (err error) {
 	return nil
 }
 
-// chooseNewest reports whether a listed backup shows how fresh the store is. An imported file, a dismissed
-// history and a date in the future do not, so these are chosen only if there is no other.
+// chooseNewest reports whether a listed backup shows how fresh the store is. One with a date in the future
+// does not. A backup that does not show it is chosen only if there is no other.
 func (r reader) chooseNewest(ctx context.Context) (bool, error) {
 	b := &r.Backup
 	for _, row := range r.Listing.Backups {
@@ -79,8 +79,7 @@ func (r reader) chooseNewest(ctx context.Context) (bool, error) {
 		if ahead && b.Ahead.IsZero() {
 			b.Ahead, b.AheadHost = row.ID.Time(), m.Source.Host
 		}
-		dismissed := len(b.Breaks) == 0 && r.History.Aside(row.Timeline)
-		if !ahead && !dismissed && !lineage.IsImport(m) {
+		if !ahead && inventory.ShowsFreshness(r.History, m) {
 			if r.Newest != nil && row.Time.After(b.Newest) {
 				b.Ahead = time.Time{} // the store has received this one since
 			}

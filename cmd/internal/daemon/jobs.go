@@ -140,6 +140,9 @@ func (c *cluster) compact(ctx context.Context) error {
 		Scratch: filepath.Join(c.spool, "scratch"),
 		Host:    c.host, Progress: stages(log),
 	})
+	if open, ok := errors.AsType[*point.UndecidedError](err); ok { // the default history has no new changes
+		out, err = &backup.Compacted{Nothing: open.Error()}, nil
+	}
 	if err != nil {
 		return err
 	}

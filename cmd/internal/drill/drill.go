@@ -27,6 +27,7 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/space"
@@ -151,9 +152,15 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		return explainSpace(err)
 	}
 	defer dir.Remove(&err)
+	from := r.Repo
+	if from != nil {
+		if from, err = inventory.Unattended(ctx, from); err != nil {
+			return err
+		}
+	}
 	var exact int64 // a bump would compact the revision that is compared
 	plan, err := restore.Prepare(ctx, restore.Options{
-		Repo: r.Repo, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
+		Repo: from, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
 		File: r.File, OpenFile: r.OpenFile, Inspect: r.Inspect,
 		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
 		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,

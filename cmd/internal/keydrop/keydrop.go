@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/inventory"
 )
 
 const (
@@ -40,11 +41,12 @@ type Drop struct {
 // are missing, or after ctx has ended, the counts of snapshots stand in. The error is why the point's own
 // count is unknown.
 func Find(ctx context.Context, at *point.Located, o backup.ViewOptions) (*Drop, error) {
-	c, err := o.Repo.FoldedCatalog(ctx)
+	inv, err := inventory.Take(ctx, o.Repo)
 	if err != nil {
 		return nil, err
 	}
-	s := search{at: at, catalog: c, view: o}
+	o.Repo = inv.Repo
+	s := search{at: at, catalog: repo.WithoutForgedSegments(o.Repo, inv.Catalog), view: o}
 	var most peak
 	left, to := int64(-1), at.Revision
 	for _, from := range s.snapshots(ctx) {
@@ -83,7 +85,9 @@ func (s search) snapshots(ctx context.Context) (all []Count) {
 	backups := s.catalog.Backups()
 	slices.SortStableFunc(backups, func(a, b repo.Entry) int { return cmp.Compare(a.Revision, b.Revision) })
 	for _, e := range slices.Backward(backups) {
-		if e.Timeline != s.at.Timeline || e.Revision > s.at.Revision {
+		// A later snapshot may have lost keys that the point's own one has.
+		later := e.ID > s.at.Snapshot.ID && e.Revision >= s.at.Snapshot.Database.Revision
+		if e.Timeline != s.at.Timeline || e.Revision > s.at.Revision || later {
 			continue
 		}
 		if m, err := s.view.Repo.Manifest(ctx, e); err == nil {

@@ -45,6 +45,16 @@ func Take(ctx context.Context, r *repo.Repo) (*Inventory, error) {
 	return Of(ctx, r, c)
 }
 
+// Unattended returns the repository of an inventory that takes the default history without a question.
+func Unattended(ctx context.Context, r *repo.Repo) (*repo.Repo, error) {
+	inv, err := Take(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	inv.Unattended = true
+	return inv.Repo, nil
+}
+
 // OfBackups lists a repository without checking the signatures of segments. It cannot locate a point.
 func OfBackups(ctx context.Context, r *repo.Repo) (*Inventory, error) {
 	c, err := repo.BackupCatalog(ctx, r)
@@ -67,9 +77,11 @@ func Of(ctx context.Context, r *repo.Repo, c *repo.Catalog) (_ *Inventory, err e
 	}
 	inv.Repo = repo.Through(r, &manifestStore{Store: r.Store(), inventory: inv, read: map[string][]byte{}})
 	if inv.Branched() {
-		inv.History, err = lineage.Read(ctx, inv.Repo, c)
+		if inv.History, err = lineage.Read(ctx, inv.Repo, c); err != nil {
+			return nil, err
+		}
 	}
-	return inv, err
+	return inv, nil
 }
 
 func carriedBy(r *repo.Repo) *Inventory {
@@ -118,7 +130,7 @@ func list(ctx context.Context, r *repo.Repo, from object.Revision) (*repo.Catalo
 }
 
 // goodFor is how long a listing is used again. A recorder may add changes while a person reads a question.
-const goodFor = 10 * time.Second
+const goodFor = time.Minute
 
 // Describes reports whether the inventory can stand in for a new one of r: it is recent, of the same
 // repository, and was judged by the same keys.

@@ -99,11 +99,13 @@ func TestUntrusted(t *testing.T) {
 // TestOneListing: whoever is given an inventory's repository lists nothing, and reads no manifest again.
 func TestOneListing(t *testing.T) {
 	ctx, s := t.Context(), newSite(t, nil)
-	all := []*manifest.Manifest{s.backUp(a1, 40, 5), s.backUp(a1, 50, 4), s.backUp(b1, 7, 3), s.backUp(a2, 3, 2)}
+	all := []*manifest.Manifest{
+		s.backUp(a1, 40, 5), s.backUp(a1, 50, 4), s.backUp(b1, 7, 3), s.backUp(a2, 3, 2),
+	}
 	s.mark(a1, 50, 4)
 	clear(s.store.asked)
 	first := s.take()
-	first.Unattended = true
+	must(Unattended(ctx, first.Repo))
 	for _, inv := range []*Inventory{
 		must(Take(ctx, first.Repo)), must(Of(ctx, first.Repo, must(Listed(ctx, first.Repo, 0)))),
 	} {
@@ -143,7 +145,8 @@ func TestListed(t *testing.T) {
 	for rev := range object.Revision(600) {
 		key := object.SegmentKey(a1, rev+2, rev+2, object.NewSnapshotID(hoursAgo(2)), false)
 		path := filepath.Join(s.dir, "main", key)
-		must(0, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, make([]byte, 200), 0o600)))
+		must(0, os.MkdirAll(filepath.Dir(path), 0o700))
+		must(0, os.WriteFile(path, make([]byte, 200), 0o600))
 	}
 	s.backUp(a1, 590, 1)
 	must(0, repo.RenewSummary(ctx, s.repo, must(Listed(ctx, s.repo, 0))))
@@ -155,7 +158,8 @@ func TestListed(t *testing.T) {
 	if got := must(Listed(ctx, inv.Repo, skipped)).Summarized(a1); got >= skipped {
 		t.Errorf("revision %d is still from the summary", got)
 	}
-	if whole := must(Listed(ctx, inv.Repo, 0)); whole.Summarized(a1) > 0 || whole != must(Listed(ctx, inv.Repo, 0)) {
+	whole := must(Listed(ctx, inv.Repo, 0))
+	if whole.Summarized(a1) > 0 || whole != must(Listed(ctx, inv.Repo, 0)) {
 		t.Error("the whole log is not listed once")
 	}
 }
@@ -243,7 +247,8 @@ func TestCompare(t *testing.T) {
 			func(f, c site) { f.put(shared, data); c.restoreAsB(2); c.backUp(b1, 1000, 1) }, true, false,
 		},
 		"only the store was lost": {
-			func(f, _ site) { must(0, f.repo.Admit(f.Context(), a1.Cluster, began)); f.backUp(a1, 60, 1) }, false, true,
+			func(f, _ site) { must(0, f.repo.Admit(f.Context(), a1.Cluster, began)); f.backUp(a1, 60, 1) },
+			false, true,
 		},
 		"other keys": {func(f, _ site) {
 			m, data := repotest.NewManifest(a1, 50, began)

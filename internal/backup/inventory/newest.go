@@ -67,8 +67,9 @@ func (inv *Inventory) Default(ctx context.Context) (Backup, error) {
 	rest = slices.DeleteFunc(rest, func(e repo.Entry) bool { return inv.History.Aside(e.Timeline) })
 	for {
 		b, err := inv.newestAmong(ctx, rest)
-		// The history has not judged what it could not read or believe, so that may be newer than its default.
-		if err != nil || b.Entry.Timeline == main || b.Problem != nil || !inv.History.Hears(b.Manifest.Signed) {
+		// The history has not judged what it could not read or believe, so that may be newer.
+		if err != nil || b.Entry.Timeline == main || b.Problem != nil ||
+			!inv.History.Hears(b.Manifest.Signed) {
 			return b, err
 		}
 		rest = slices.DeleteFunc(rest, func(e repo.Entry) bool { return e.Timeline == b.Entry.Timeline })
@@ -160,9 +161,5 @@ func (inv *Inventory) PerTimeline(ctx context.Context) (found []*manifest.Manife
 // history does not, nor that of an imported file which is not the default. While a break is open, both sides
 // count: the break has its own finding.
 func ShowsFreshness(h *lineage.History, m *manifest.Manifest) bool {
-	if lineage.IsImport(m) {
-		main, _ := h.Default()
-		return m.Timeline == main
-	}
-	return !h.Aside(m.Timeline) || len(h.Open()) > 0
+	return !h.Aside(m.Timeline) || len(h.Open()) > 0 && !h.Imported(m.ID)
 }

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
@@ -73,15 +74,9 @@ func (o *compactOptions) prepare(ctx context.Context, s *command.Session) (
 	if job.Recipients, err = s.Config.Recipients(); err != nil {
 		return job, err
 	}
-	if job.Identities, err = s.Identities(); err != nil {
-		return job, err
-	}
-	if job.Scratch, err = s.SpoolDir(); err != nil {
-		return job, err
-	}
-	if job.Repo, err = s.IntactRepository(ctx); err == nil {
-		job.Point, err = o.point.ChooseHistory(ctx, s, job.Repo, job.Point)
-	}
+	q := source.Request{Use: source.Extending, Point: job.Point, Flags: &o.point}
+	from, err := source.View(ctx, s, &q)
+	job.Repo, job.Point, job.Identities, job.Scratch = from.Repo, q.Point, from.Identities, from.Scratch
 	return job, err
 }
 

@@ -6,9 +6,11 @@ import (
 	"slices"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -52,6 +54,11 @@ func (o *copyOptions) run(ctx context.Context, s *command.Session) error {
 		return s.Usage("missing flag: --to URL")
 	case o.all && len(job.IDs) > 0:
 		return s.Usage("IDs and --all are mutually exclusive")
+	}
+	if slices.Contains(job.IDs, point.Newest) {
+		if _, err := source.ChooseStore(ctx, s, source.Request{Use: source.Examining}); err != nil {
+			return err
+		}
 	}
 	var err error
 	if job.From, err = s.Repository(ctx); err != nil {

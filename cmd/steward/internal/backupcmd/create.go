@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
@@ -109,7 +110,7 @@ func (o *createOptions) takeSnapshot(ctx context.Context, s *command.Session) (*
 		return nil, err
 	}
 	AddKit(ctx, s, job.Repo)
-	if o.afterBreak, err = command.WarnOfBreaks(ctx, s, job.Repo); err != nil && o.failOnBreak {
+	if o.afterBreak, err = source.WarnOfBreaks(ctx, s, job.Repo); err != nil && o.failOnBreak {
 		return nil, fmt.Errorf("backup %s is stored, but not checked for a break in history: %w", m.ID, err)
 	}
 	return m, nil

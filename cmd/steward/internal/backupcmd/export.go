@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -47,7 +48,7 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	job := backup.ExportOptions{Point: at, To: o.to}
+	job := backup.ExportOptions{To: o.to}
 	switch {
 	case o.to == "":
 		return s.Usage("missing flag: --to FILE")
@@ -59,15 +60,12 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 	case o.to == "-":
 		job.Stream, job.To = s.Stdout, ""
 	}
-	if err := command.FallBack(ctx, s, at); err != nil {
+	q := source.Request{Use: source.Restoring, Point: at, Flags: &o.point}
+	from, err := source.View(ctx, s, &q)
+	if err != nil {
 		return err
 	}
-	if job.Identities, job.Scratch, job.Repo, err = s.ForReading(ctx); err != nil {
-		return err
-	}
-	if job.Point, err = o.point.ChooseHistory(ctx, s, job.Repo, at); err != nil {
-		return err
-	}
+	job.Repo, job.Point, job.Identities, job.Scratch = from.Repo, q.Point, from.Identities, from.Scratch
 	job.Progress = s.Bars.Update
 	out, err := backup.Export(ctx, job)
 	if err != nil {

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
@@ -32,11 +34,12 @@ func showCommand() *command.Spec {
 }
 
 func backupShow(ctx context.Context, s *command.Session) error {
-	r, err := s.Repository(ctx)
+	q := source.Request{Use: source.Examining, Point: point.Point{ID: command.BackupID(s.Arg(0))}}
+	src, err := source.Choose(ctx, s, q)
 	if err != nil {
 		return err
 	}
-	d, err := backup.Show(ctx, r, command.BackupID(s.Arg(0)))
+	d, err := backup.Show(ctx, src.Repo, src.Point.ID)
 	if err != nil {
 		return err
 	}

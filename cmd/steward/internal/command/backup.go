@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/snapshot"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
@@ -111,15 +112,15 @@ func noteV2Keys(ctx context.Context, c *Call, access probe.Access, endpoint stri
 	}
 }
 
-// NewestManifest returns the manifest of the newest backup.
+// NewestManifest returns the manifest of the backup that "newest" means in one store.
 func NewestManifest(ctx context.Context, r *repo.Repo) (*manifest.Manifest, error) {
-	catalog, err := repo.BackupCatalog(ctx, r)
+	inv, err := inventory.OfBackups(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	newest, ok := catalog.Newest()
-	if !ok {
+	newest, err := inv.Default(ctx)
+	if errors.Is(err, inventory.ErrNone) {
 		return nil, Wanting(hint.F("take a backup now: {steward backup create}"), "no backup in %s", r.Store())
 	}
-	return r.Manifest(ctx, newest)
+	return newest.Manifest, cmp.Or(err, newest.Problem)
 }

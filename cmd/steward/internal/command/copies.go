@@ -4,15 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"etcd-steward/backup/copies"
-	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/steward/internal/fallback"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/term"
 )
 
 // storePatience is how long a store can take to return one small document before another store is used.
@@ -52,43 +48,4 @@ func SwitchStore(s *Session, name string) error {
 		return err
 	}
 	return s.Reconfigure()
-}
-
-// FallBack switches to the newest copy that has a restore point, if the first store is down or lacks it. The
-// zero point only needs a backup. Without such a copy, the command reports the problem of the first store.
-func FallBack(ctx context.Context, s *Session, at point.Point) error {
-	if len(s.Config.Stores().Spares()) == 0 {
-		return nil
-	}
-	var o point.Options
-	if !at.Time.IsZero() {
-		ids, err := s.IdentitiesOrAsk(ctx)
-		if err != nil {
-			return err
-		}
-		s.TypedIdentities, o.Identities = ids, ids // a pipe cannot be read again
-	}
-	choice, err := fallback.Choose(ctx, fallback.Request{
-		Copies: StoreNames(s)[1:], Point: at, Options: o,
-		Open: func(ctx context.Context, name string) (*repo.Repo, error) {
-			return ReachRepository(ctx, InStore(s, name))
-		},
-		Skipped: func(name string, why error) { s.Note("warning: copy %s cannot be used: %v", name, why) },
-	})
-	if choice.Copy == "" {
-		return err
-	}
-	if err := SwitchStore(s, choice.Copy); err != nil {
-		return err
-	}
-	problem := "lacks this restore point"
-	if s.FirstDown = choice.FirstDown; s.FirstDown {
-		problem = "is unreachable"
-	}
-	s.FellBack = fmt.Sprintf("USING COPY %s (%s), WHICH MAY BE OLDER: its newest data are of %s, %s ago",
-		choice.Copy, s.Config.Store, term.Time(choice.Newest), term.Age(time.Since(choice.Newest)))
-	s.Note("WARNING: the first store %s: %v", problem, choice.Why)
-	s.Note("WARNING: %s", s.FellBack)
-	s.Note("to use only the first store, add --store %s", copies.First)
-	return nil
 }

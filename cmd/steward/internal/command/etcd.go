@@ -5,7 +5,6 @@ import (
 	"os"
 	"time"
 
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/cmd/internal/discover"
 	"etcd-steward/internal/config"
@@ -70,12 +69,7 @@ func (s *Session) newestMembers(ctx context.Context) []manifest.ClusterMember {
 	if err != nil {
 		return nil
 	}
-	catalog, err := repo.BackupCatalog(ctx, r)
-	if err != nil || len(catalog.Backups()) == 0 {
-		return nil
-	}
-	backups := catalog.Backups()
-	m, err := r.Manifest(ctx, backups[len(backups)-1])
+	m, err := NewestManifest(ctx, r)
 	if err != nil {
 		return nil
 	}

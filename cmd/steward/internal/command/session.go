@@ -35,10 +35,6 @@ type Session struct {
 	Vouched []trust.Pin
 	// TypedIdentities spare a person a second question.
 	TypedIdentities []age.Identity
-	// FellBack is the warning that a copy is used instead of the first store, and FirstDown whether that is
-	// unreachable.
-	FellBack  string
-	FirstDown bool
 }
 
 // ResolveConfig returns the effective configuration: flags, environment, file, what this machine runs,

@@ -1,22 +1,12 @@
 package command
 
 import (
-	"context"
+	"time"
 
-	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/term"
 )
-
-// ForViewing opens the repository to read keys without a restore.
-func (s *Session) ForViewing(ctx context.Context, standby StandbyOptions) (o backup.ViewOptions, err error) {
-	o.Note, o.Progress, o.StandbyCache = func(n string) { s.Note("%s", n) }, s.Bars.Update, standby.Cache(s)
-	if o.Standby, err = standby.Dir(s); err != nil {
-		return o, err
-	}
-	o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx)
-	return o, err
-}
 
 // SpanOptions name the restore points at which a history or a comparison begins and ends.
 type SpanOptions struct{ First, Last PointOptions }
@@ -42,6 +32,10 @@ func (o *SpanOptions) Points(c *Call) (first, last point.Point, err error) {
 func (c *Call) NoteSpan(span *point.Span) {
 	if span.Current != (object.Timeline{}) {
 		c.Note("history of timeline %s, not of the current %s", span.Timeline, span.Current)
+	}
+	if !span.Until.IsZero() {
+		c.Note("the stored history ends with revision %d, as of %s (%s ago)", span.Last, term.Time(span.Until),
+			term.Age(time.Since(span.Until)))
 	}
 	for _, n := range span.Notes {
 		c.Note("%s", n)

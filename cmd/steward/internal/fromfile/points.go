@@ -6,17 +6,24 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
 )
 
-// OpenRepo returns the restore points of the file, or else those of the store.
+// OpenRepo returns the restore points of the file, or else those of the store that is chosen for q.
 func (o *Options) OpenRepo(ctx context.Context, s *command.Session, standby *command.StandbyOptions,
+	q *source.Request,
 ) (*past.Repo, error) {
 	if err := o.Check(s.Call, &standby.Use); err != nil {
 		return nil, err
 	}
 	if o.Name == "" {
-		view, err := s.ForViewing(ctx, *standby)
+		dir, err := standby.Dir(s)
+		if err != nil {
+			return nil, err
+		}
+		view, err := source.View(ctx, s, q)
+		view.Standby, view.StandbyCache = dir, standby.Cache(s)
 		return &past.Repo{View: view}, err
 	}
 	f, err := o.Inspect(ctx, s)
@@ -29,14 +36,14 @@ func (o *Options) OpenRepo(ctx context.Context, s *command.Session, standby *com
 
 // OpenSides is OpenRepo for the sides of a comparison. a and b are files, or "" for the store.
 func (o *Options) OpenSides(ctx context.Context, s *command.Session, standby *command.StandbyOptions,
-	a, b string,
+	q *source.Request, a, b string,
 ) (first, second *past.Repo, err error) {
 	if a == b {
-		first, err = (&Options{a, o.SkipHashCheck}).OpenRepo(ctx, s, standby)
+		first, err = (&Options{a, o.SkipHashCheck}).OpenRepo(ctx, s, standby, q)
 		return first, first, err
 	}
-	if first, err = (&Options{a, o.SkipHashCheck && a != ""}).OpenRepo(ctx, s, standby); err == nil {
-		second, err = (&Options{b, o.SkipHashCheck && b != ""}).OpenRepo(ctx, s, standby)
+	if first, err = (&Options{a, o.SkipHashCheck && a != ""}).OpenRepo(ctx, s, standby, q); err == nil {
+		second, err = (&Options{b, o.SkipHashCheck && b != ""}).OpenRepo(ctx, s, standby, q)
 	}
 	return first, second, err
 }

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -101,7 +102,11 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 	if o.live {
 		second = o.file.Name // nothing more is opened
 	}
-	if d.Repo, d.Other, err = o.file.OpenSides(ctx, s, &o.standby, o.file.Name, second); err != nil {
+	q := source.Read(to) // an older copy must not stand in for the later side
+	if o.live || o.toFile != "" {
+		q.Point = from
+	}
+	if d.Repo, d.Other, err = o.file.OpenSides(ctx, s, &o.standby, q, o.file.Name, second); err != nil {
 		return err
 	}
 	a, err := d.Repo.Locate(ctx, from)

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
@@ -58,7 +59,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	r, err := o.file.OpenRepo(ctx, s, &o.standby)
+	r, err := o.file.OpenRepo(ctx, s, &o.standby, source.Read(at))
 	if err != nil {
 		return err
 	}

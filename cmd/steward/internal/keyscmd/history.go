@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/cmd/steward/internal/source"
 )
 
 type historyOptions struct {
@@ -54,7 +55,7 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	r, err := o.file.OpenRepo(ctx, s, &o.standby)
+	r, err := o.file.OpenRepo(ctx, s, &o.standby, source.Read(last))
 	if err != nil {
 		return err
 	}

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/apply"
@@ -25,25 +28,21 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	if o.Client, err = api.Connect(r.given.api); err != nil {
 		return err
 	}
-	if r.given.objects.File.Name == "" {
-		stored, err := s.Silent().Repository(ctx)
-		if err == nil {
-			at, err = r.given.point.ChooseHistory(ctx, s, stored, at)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	stored, err := r.given.objects.openRepo(ctx, s)
+	q := source.Request{Use: source.Applying, Point: at, Flags: &r.given.point}
+	stored, err := r.given.objects.openRepo(ctx, s, &q)
 	if err != nil {
 		return err
 	}
+	at = q.Point
 	objects, err := r.openPoint(ctx, stored, at, queries, types)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, objects.Close()) }()
 	o.Backup, r.Point = objects.Reader, objects.Point.Resolved()
+	if t := objects.Point.AsOf; !t.IsZero() {
+		s.Note("the objects are as of %s (%s ago)", term.Time(t), term.Age(time.Since(t)))
+	}
 	o.Before = func(ref kube.Ref) string { return r.adviseBefore(ctx, stored, ref).String() }
 	for i, list := range types {
 		if queries[i].Types, err = resolveTypes(ctx, objects.Reader, objects.Discover, list); err != nil {

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/api"
@@ -100,7 +101,11 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 		from, to, labels = to, nil, [2]string{"to", "from"}
 	}
 	o.historyFile = fromfile.Options{Name: cmp.Or(to, from).file, SkipHashCheck: o.objects.File.SkipHashCheck}
-	if d.Repo, d.Other, err = o.objects.openRepos(ctx, s, from.file, o.historyFile.Name); err != nil {
+	q := source.Read(from.Point)
+	if to != nil && to.file == "" { // an older copy must not stand in for the later side
+		q.Point = to.Point
+	}
+	if d.Repo, d.Other, err = o.objects.openRepos(ctx, s, q, from.file, o.historyFile.Name); err != nil {
 		return err
 	}
 	a, err := d.Repo.Locate(ctx, from.Point)

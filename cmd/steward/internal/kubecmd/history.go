@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/human"
 	"etcd-steward/internal/term"
@@ -118,7 +119,7 @@ func (o *historyOptions) openWindow(ctx context.Context, s *command.Session,
 		s.Note("listing the deletions since %s", term.Time(w.Since.Time))
 	}
 	if err == nil {
-		r, err = o.objects.openRepo(ctx, s)
+		r, err = o.objects.openRepo(ctx, s, source.Read(w.Until))
 	}
 	return r, w, err
 }

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -76,20 +77,21 @@ func (o *ObjectOptions) sourceFlags(c *command.Call, at *command.PointOptions) [
 		&c.Flags.SpoolDir, &o.Standby.Use, &o.Standby.Skip, &o.File.Name, &o.File.SkipHashCheck)
 }
 
-func (o *ObjectOptions) openRepo(ctx context.Context, s *command.Session) (*past.Repo, error) {
-	r, _, err := o.openRepos(ctx, s, o.File.Name, o.File.Name)
+func (o *ObjectOptions) openRepo(ctx context.Context, s *command.Session, q *source.Request,
+) (*past.Repo, error) {
+	r, _, err := o.openRepos(ctx, s, q, o.File.Name, o.File.Name)
 	return r, err
 }
 
 // openRepos opens two files, or the store for "". The first result has the keys for both.
-func (o *ObjectOptions) openRepos(ctx context.Context, s *command.Session, a, b string,
+func (o *ObjectOptions) openRepos(ctx context.Context, s *command.Session, q *source.Request, a, b string,
 ) (first, second *past.Repo, err error) {
 	if a == "" || b == "" {
 		if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
-	if first, second, err = o.File.OpenSides(ctx, s, &o.Standby, a, b); err != nil {
+	if first, second, err = o.File.OpenSides(ctx, s, &o.Standby, q, a, b); err != nil {
 		return nil, nil, err
 	}
 	kits := first.View
@@ -110,7 +112,7 @@ func noteUnread(ctx context.Context, c *command.Call, r *kube.Reader, namespace 
 // openAt fetches a restore point, and reports which one it is. The caller must close the result.
 func (o *ObjectOptions) openAt(ctx context.Context, s *command.Session, at point.Point,
 ) (*past.Objects, error) {
-	r, err := o.openRepo(ctx, s)
+	r, err := o.openRepo(ctx, s, source.Read(at))
 	if err != nil {
 		return nil, err
 	}

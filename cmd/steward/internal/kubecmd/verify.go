@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
@@ -116,7 +117,7 @@ func (v *verifyOptions) reconcile(ctx context.Context, s *command.Session) (err 
 			return s.Usage("--api-server: %w", err)
 		}
 	}
-	stored, err := v.Objects.openRepo(ctx, s)
+	stored, err := v.Objects.openRepo(ctx, s, &source.Request{Use: source.Reading})
 	if err != nil {
 		return err
 	}

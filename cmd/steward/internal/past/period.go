@@ -1,7 +1,6 @@
 package past
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +8,8 @@ import (
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 )
 
@@ -118,16 +116,12 @@ func (r *Repo) endBefore(ctx context.Context, span *point.Span, w Window, until 
 	case until.ID != "" || until.Timeline != (object.Timeline{}):
 		return end, fmt.Errorf("%w of timeline %s", errBeginning, span.Timeline)
 	}
-	c, err := repo.BackupCatalog(ctx, r.View.Repo)
-	if err != nil || len(lineage.Timelines(c)) < 2 {
-		return end, cmp.Or(err, errBeginning)
-	}
-	lines, err := lineage.Read(ctx, r.View.Repo, c)
+	inv, err := inventory.Take(ctx, r.View.Repo)
 	if err != nil {
 		return end, err
 	}
 	var found bool
-	if end.Timeline, found = lines.Preceding(span.Timeline); !found {
+	if end.Timeline, found = inv.History.Preceding(span.Timeline); !found {
 		return end, errBeginning
 	}
 	return end, nil

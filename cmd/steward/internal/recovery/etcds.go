@@ -10,7 +10,9 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -138,8 +140,12 @@ func (r *Restoration) locateSecondary(ctx context.Context, s *cluster.Secondary,
 	if o.Point != at {
 		at.Time = cmp.Or(o.Point.Time, r.point.Located().At, r.point.Source.Taken)
 	}
+	listed, err := inventory.Unattended(ctx, site.Repo) // no flag names the timeline of a further etcd
+	if err != nil {
+		return err
+	}
 	o = restore.Options{
-		Repo: site.Repo, Point: at, Identities: o.Identities, ServerVersion: o.ServerVersion,
+		Repo: listed, Point: at, Identities: o.Identities, ServerVersion: o.ServerVersion,
 		Etcd: restore.EtcdHere(site.Machine, s.Etcd, ""), InitialCluster: s.Basis.InitialCluster,
 		InitialClusterToken: s.Basis.Token,
 	}
@@ -158,5 +164,8 @@ func (r *Restoration) locateSecondary(ctx context.Context, s *cluster.Secondary,
 	r.secondaryObjects = append(r.secondaryObjects, objects...)
 	r.warn("%s is restored too: to revision %d, from backup %s of %s", s.Etcd, p.Revision, p.Source.ID,
 		term.Time(p.Source.Taken))
+	if l := p.Located(); l.Current != (object.Timeline{}) {
+		r.warn("that is timeline %s of %s, not the current %s", l.Timeline, s.Etcd, l.Current)
+	}
 	return nil
 }

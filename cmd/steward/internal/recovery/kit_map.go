@@ -12,45 +12,35 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/kits"
-	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership/pki/cadir"
 	"etcd-steward/restore/move"
 )
 
-// resolveMap takes the old addresses from the newest backup that has the map's members. Of each timeline it
-// tries the last one, as the cluster may have moved already.
+// resolveMap takes the old addresses from the newest backup that has the map's members. It tries each
+// timeline, as the cluster may have moved already.
 func resolveMap(ctx context.Context, r *repo.Repo, m *move.Map) error {
-	c, err := repo.BackupCatalog(ctx, r)
-	if err == nil {
-		c, err = repo.WithoutForged(ctx, r, c)
-	}
+	inv, err := inventory.OfBackups(ctx, r)
 	if err != nil {
 		return err
 	}
-	var first error
-	tried := map[object.Timeline]bool{}
-	for _, e := range slices.Backward(c.Backups()) {
-		if tried[e.Timeline] {
-			continue
-		}
-		backup, err := r.Manifest(ctx, e)
+	backups, first := inv.PerTimeline(ctx)
+	if errors.Is(first, inventory.ErrNone) {
+		return fail.Hint(fmt.Errorf("--map needs the old addresses: %w", first), hint.F("{steward backup list}"))
+	}
+	for _, b := range backups {
+		err := m.Resolve(b.Source.Members)
 		if err == nil {
-			tried[e.Timeline], err = true, m.Resolve(backup.Source.Members)
-		}
-		if err == nil || ctx.Err() != nil {
-			return err
+			return nil
 		}
 		first = cmp.Or(first, err)
 	}
-	return cmp.Or(first, fail.New(fail.Wanting,
-		fmt.Errorf("--map needs the old addresses: %w in %s", point.ErrNone, r.Store()),
-		hint.F("{steward backup list}")))
+	return first
 }
 
 // chooseHost returns the host whose kit is restored. With a map it is that of the member which moves to this

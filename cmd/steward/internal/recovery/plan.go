@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore"
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
@@ -27,7 +28,8 @@ import (
 // Options say what cluster a restore makes. New addresses are in [KitOptions.Map].
 type Options struct {
 	// Point chooses the restore point. It may ask, so it is called once this machine has passed its checks.
-	Point func(context.Context, *repo.Repo) (point.Point, error)
+	// The repository that it returns carries the listing from which it has chosen.
+	Point func(context.Context, *repo.Repo) (*repo.Repo, point.Point, error)
 	// File is set if the restore point was imported for this restore.
 	File *File
 	// InitialCluster, or Single, replaces the members of the backup.
@@ -62,6 +64,7 @@ type Restoration struct {
 	site    *act.Site
 	keys    *envelope.FileKeys // of the objects that the plan needs
 	point   *restore.Plan
+	listed  *repo.Repo // with the listing from which point was chosen
 	ids     []age.Identity
 	basis   cluster.Basis
 	moved   []manifest.ClusterMember // the members at the addresses of siteMap
@@ -151,12 +154,12 @@ func (r *Restoration) choosePoint(ctx context.Context) (o restore.Options, err e
 	r.site.Identities = func(context.Context, *plan.Plan) ([]age.Identity, error) {
 		return []age.Identity{r.keys}, nil
 	}
-	at, err := r.options.Point(ctx, r.site.Repo)
+	listed, at, err := r.options.Point(ctx, r.site.Repo)
 	if err != nil {
 		return o, err
 	}
 	o = restore.Options{
-		Repo: r.site.Repo, Point: at, Single: r.options.Single, InitialCluster: r.options.InitialCluster,
+		Repo: listed, Point: at, Single: r.options.Single, InitialCluster: r.options.InitialCluster,
 		ServerVersion: r.options.ServerVersion, Etcd: restore.EtcdHere(r.site.Machine, r.site.Etcd, ""),
 		InitialClusterToken: restore.NewToken(),
 	}
@@ -177,6 +180,9 @@ func (r *Restoration) choosePoint(ctx context.Context) (o restore.Options, err e
 func (r *Restoration) planOwnMember(ctx context.Context, o *restore.Options) error {
 	for err := r.prepare(ctx, *o); err != nil; err = r.prepare(ctx, *o) {
 		if err := r.askTrust(ctx, err); err != nil {
+			return err
+		}
+		if o.Repo, o.Point, err = r.options.Point(ctx, r.site.Repo); err != nil {
 			return err
 		}
 	}
@@ -200,7 +206,7 @@ func (r *Restoration) prepare(ctx context.Context, o restore.Options) (err error
 	if r.point, err = prepareBeside(ctx, o); err != nil {
 		return err
 	}
-	r.basis = cluster.NewBasis(r.point, o)
+	r.basis, r.listed = cluster.NewBasis(r.point, o), o.Repo
 	return ctx.Err()
 }
 
@@ -252,7 +258,7 @@ func (r *Restoration) Located() *point.Located { return r.point.Located() }
 
 // View returns how to read further objects. Their keys are not shared with the other masters.
 func (r *Restoration) View() backup.ViewOptions {
-	return backup.ViewOptions{Repo: r.site.Repo, Identities: r.ids}
+	return backup.ViewOptions{Repo: r.listed, Identities: r.ids}
 }
 
 // Draft returns the steps of all masters.
@@ -261,9 +267,12 @@ func (r *Restoration) Draft() (*plan.Plan, error) {
 	if gap := r.point.Gap(); gap != "" { // the other masters see only the plan
 		warnings = append([]string{gap}, warnings...)
 	}
+	title := fmt.Sprintf("restore the cluster to revision %d", r.point.Revision)
+	if at := r.Located(); !at.AsOf.IsZero() {
+		title += fmt.Sprintf(", as of %s, %s before this plan", term.Time(at.AsOf), term.Age(time.Since(at.AsOf)))
+	}
 	draft, err := cluster.Draft(r.basis, cluster.Origin{
-		Host: r.Hostname, Made: time.Now(), Warnings: warnings,
-		Title: fmt.Sprintf("restore the cluster to revision %d", r.point.Revision),
+		Host: r.Hostname, Made: time.Now(), Warnings: warnings, Title: title,
 	})
 	if err != nil {
 		return nil, err

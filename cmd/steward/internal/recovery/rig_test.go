@@ -158,7 +158,9 @@ func (r *rig) node() *Node {
 // draft plans a restore of the newest point, and returns what the other masters would read.
 func draft(ctx context.Context, n *Node, o Options) (*plan.Plan, cluster.Basis, error) {
 	o.SkipChecks = []string{trialCheck, clockCheck}
-	o.Point = func(context.Context, *repo.Repo) (point.Point, error) { return point.Point{}, nil }
+	o.Point = func(_ context.Context, r *repo.Repo) (*repo.Repo, point.Point, error) {
+		return r, point.Point{}, nil
+	}
 	r, err := n.Plan(ctx, o)
 	if err != nil {
 		return nil, cluster.Basis{}, err

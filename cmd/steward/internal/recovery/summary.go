@@ -9,7 +9,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
@@ -68,14 +67,15 @@ func dated(t time.Time) string {
 
 // backup shows a restore point of a repository.
 func (s summary) backup(p *restore.Plan) {
-	at, from, when := p.Located(), "backup "+string(p.Source.ID), ", as of "+dated(p.Source.Taken)
+	at, from := p.Located(), "backup "+string(p.Source.ID)
+	when := ", as of " + dated(at.AsOf)
 	if at.Rebuilt() {
-		from, when = from+" of "+term.Time(p.Source.Taken)+" and the change log", ""
+		from += " of " + term.Time(p.Source.Taken) + " and the change log"
 	}
-	if !at.At.IsZero() {
-		when = ", as of " + dated(at.At)
+	if at.At.IsZero() && at.Revision < at.Top {
+		when += " or earlier"
 	}
-	if lineage.IsImport(at.Snapshot) {
+	if at.AsOf.IsZero() {
 		when = ", imported " + dated(p.Source.Taken)
 	}
 	s.field("Restore", fmt.Sprintf("revision %d%s", p.Revision, when))
@@ -148,7 +148,7 @@ func (r *Restoration) Summarize(page *term.Page, lost string) {
 func SummarizePart(page *term.Page, p *plan.Plan, b cluster.Basis, party string) {
 	s := summary{page}
 	s.field("Restore", fmt.Sprintf("revision %d, from backup %s", int64(b.NewRevision)-b.Bump, b.Snapshot))
-	s.field("Planned", fmt.Sprintf("on %s, %s", p.MadeBy, dated(p.Made)))
+	s.field("Planned", fmt.Sprintf("on %s, %s: %s", p.MadeBy, dated(p.Made), p.Title))
 	s.field("Lost", "every write after this point")
 	s.machines(b, party)
 	s.field("Steps", "once all are ready: stop, rename the old data, start a new cluster")

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
@@ -216,12 +217,9 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 		return o, err
 	}
 	s.TypedIdentities = o.Identities
-	if err := command.FallBack(ctx, s, o.Point); err != nil {
-		return o, err
-	}
-	o.CommonArgs = s.CommonArgs()
-	if o.Repo, err = s.Repository(ctx); err == nil {
-		o.Point, err = d.point.ChooseHistory(ctx, s, o.Repo, o.Point)
+	src, err := source.Choose(ctx, s, source.Request{Use: source.Restoring, Point: o.Point, Flags: &d.point})
+	if err == nil {
+		o.Repo, o.Point, o.CommonArgs = src.Repo, src.Point, s.CommonArgs()
 	}
 	return o, err
 }

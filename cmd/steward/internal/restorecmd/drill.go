@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/internal/drill"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -181,9 +182,11 @@ func (d *drillOptions) openSource(ctx context.Context, s *command.Session, o *dr
 		o.Scratch = cmp.Or(s.Flags.SpoolDir, anyfile.TempDir())
 		return nil
 	}
-	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err == nil {
-		o.Identities, o.Scratch, o.Repo, err = s.ForReading(ctx)
+	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
+		return err
 	}
+	from, err := source.View(ctx, s, &source.Request{Use: source.Examining, Point: o.Point})
+	o.Repo, o.Identities, o.Scratch = from.Repo, from.Identities, from.Scratch
 	return err
 }
 

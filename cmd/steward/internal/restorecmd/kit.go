@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
@@ -56,7 +56,7 @@ func caKeyFlag(o *recovery.KitOptions) *command.Flag {
 }
 
 func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
-	if err := command.FallBack(ctx, s, point.Point{}); err != nil {
+	if _, err := source.ChooseStore(ctx, s, source.Request{Use: source.Applying}); err != nil {
 		return err
 	}
 	if s.Flags.AllowUnsigned != "" && o.ToMachine() {

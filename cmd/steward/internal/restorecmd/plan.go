@@ -11,6 +11,7 @@ import (
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -27,6 +28,7 @@ type planOptions struct {
 	cluster recovery.Options
 	kind    *kind
 
+	source    *source.Source
 	deletions deletionCheck
 }
 
@@ -167,18 +169,19 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*rec
 		return nil, fail.Hint(err, hint.F("%s; with only a snapshot file: {steward restore plan --from-file FILE}",
 			fail.AdviceOf(err)))
 	}
-	if err := choosePlanStore(ctx, s, &o.point); err != nil {
+	if err := o.choosePlanStore(ctx, s); err != nil {
 		return nil, err
 	}
 	c := o.cluster
-	c.OneEtcd, c.StoreWarning = s.Given(&s.Flags.Etcd), s.FellBack
+	c.OneEtcd, c.StoreWarning = s.Given(&s.Flags.Etcd), o.source.CopyWarning
 	if c.File == nil || !isLocal(s) {
 		c.SharingWarning = plancmd.SharingWarning(s)
 	}
 	c.Inspect = o.deletions.inspect
 	c.TrialEtcd = []string{ownProgram(), serveName}
-	c.Point = func(ctx context.Context, r *repo.Repo) (point.Point, error) {
-		return o.point.Decided(ctx, s, r)
+	c.Point = func(ctx context.Context, r *repo.Repo) (*repo.Repo, point.Point, error) {
+		err := o.source.ChooseHistory(ctx, r)
+		return o.source.Repo, o.source.Point, err
 	}
 	r, err := nodeWithKit(s, o.kind.kit).Plan(ctx, c)
 	return r, o.hintDataDir(s, err)
@@ -191,7 +194,7 @@ func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *re
 		o.deletions.preview(ctx, r.Located())
 	}
 	o.deletions.warn(ctx, s)
-	command.WarnOfDrop(ctx, s.Call, r.Located(), r.View())
+	o.source.Warn(ctx, r.Located())
 }
 
 // propose shows the plan with what it will lose, and asks. A dry run answers with it instead.

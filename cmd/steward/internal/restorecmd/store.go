@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -18,20 +19,19 @@ import (
 
 // choosePlanStore decides where a new restore plan is kept: in the store that its data come from. Each store
 // has a lock of its own, so it refuses while a restore is in progress in another one, as far as it can know.
-func choosePlanStore(ctx context.Context, s *command.Session, o *command.PointOptions) error {
-	if len(s.Config.Copies) == 0 {
-		return nil
-	}
-	at, err := o.Point(s.Silent().Call)
+func (o *planOptions) choosePlanStore(ctx context.Context, s *command.Session) error {
+	at, err := o.point.Point(s.Call)
 	if err != nil {
 		return err
 	}
-	if err := command.FallBack(ctx, s, at); err != nil {
+	o.source, err = source.ChooseStore(ctx, s,
+		source.Request{Use: source.Restoring, Point: at, Flags: &o.point})
+	if err != nil {
 		return adviseOffline(s, forward, err)
 	}
 	unreachable := false
 	for _, name := range s.Config.Stores().OtherStores() {
-		if name == copies.First && s.FirstDown {
+		if name == copies.First && o.source.FirstDown {
 			unreachable = true
 			continue
 		}

@@ -1,0 +1,53 @@
+package point
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+)
+
+// ErrNotYet is wrapped in the refusal of a time that a recorder is about to cover.
+var ErrNotYet = errors.New("a recorder confirms an idle cluster once a minute")
+
+// explainRecent adds ErrNotYet if the time follows everything known, and a recorder seems to be at work.
+func (l *locator) explainRecent(known []cover.Mark, refusal error) error {
+	follows := func(m cover.Mark) bool { return !m.Time.Before(l.point.Time) }
+	atWork := func(m marks.Recorded) bool {
+		return m.Ended == "" && l.Now.Sub(m.Time) < lineage.Grace &&
+			(l.point.Timeline == m.Timeline || l.point.Timeline == object.Timeline{})
+	}
+	if slices.ContainsFunc(known, follows) || !slices.ContainsFunc(l.recorded, atWork) {
+		return refusal
+	}
+	return fail.Refused(fmt.Errorf("%w; %w", refusal, ErrNotYet),
+		hint.F("%s; or wait a minute, and pass the time %s", fail.AdviceOf(refusal), formatTime(l.point.Time)))
+}
+
+// date returns AsOf, from names and marks alone.
+func (l *Located) date(p Point, recorded []marks.Recorded) time.Time {
+	if lineage.IsImport(l.Snapshot) && l.Revision <= l.Snapshot.Database.Revision {
+		return time.Time{}
+	}
+	at := l.At
+	if at.IsZero() {
+		at = seenAt(l.Snapshot)
+		i := slices.IndexFunc(l.segments, func(s object.Segment) bool { return s.Holds(l.Revision) })
+		if i >= 0 {
+			at = l.segments[i].Time()
+		}
+	}
+	for _, m := range recorded {
+		if p.isNewest() && m.Timeline == l.Timeline && m.Through == l.Revision && m.Time.After(at) {
+			at = m.Time
+		}
+	}
+	return at
+}

@@ -1,0 +1,119 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"etcd-steward/backup/copies"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+// An answer is a history that a person can choose.
+type answer struct {
+	point.Choice
+	store string // "" for the one in use
+}
+
+// chooseTimeline turns the refusal of an undecided point into a question, and returns any other error.
+func (src *Source) chooseTimeline(ctx context.Context, refusal error) error {
+	open, ok := errors.AsType[*point.UndecidedError](refusal)
+	if !ok {
+		return refusal
+	}
+	var answers []answer
+	for _, c := range open.Choices {
+		answers = append(answers, answer{Choice: c})
+	}
+	_, err := src.ask(ctx, open.Cause, answers, fail.AdviceOf(refusal))
+	return err
+}
+
+// chooseSide chooses between a copy and a first store that does not continue it.
+func (src *Source) chooseSide(ctx context.Context, c *listedCopy) error {
+	before, after, earlier := c.comparison.Before, c.comparison.After, src.Point
+	onlyAfter := earlier.Time.After(before.Time) || earlier.Revision > before.Revision
+	if src.takesDefault() && (onlyAfter || !src.needsFirst()) {
+		src.session.Note("WARNING: the backups have a break in history: %s", c.cause())
+		if onlyAfter {
+			return nil
+		}
+		return src.useCopy(c)
+	}
+	if onlyAfter { // the copy's end is the nearest that it has
+		earlier.Time, earlier.Revision, earlier.Timeline = time.Time{}, 0, before.Timeline
+	}
+	side := func(label, store string, end lineage.Side, at point.Point) answer {
+		return answer{point.Choice{Label: label, State: end.String(), Seen: end.Time, Point: at}, store}
+	}
+	store, err := src.ask(ctx, c.cause(), []answer{
+		side("before the break, in copy "+c.name, c.name, before, earlier),
+		side("after the break, in the first store", copies.First, after, src.Point),
+	}, hint.F("if the new history is intended, accept it with `%s`", hint.Parse(lineage.AcceptCommand)))
+	switch {
+	case err != nil:
+		return err
+	case store == copies.First:
+		return command.SwitchStore(src.session, store)
+	}
+	return src.useCopy(c)
+}
+
+// ask sets the point that a person chooses, and returns its store. --yes is no answer.
+func (src *Source) ask(ctx context.Context, cause string, answers []answer, otherwise hint.Text,
+) (store string, _ error) {
+	s := src.session
+	s.Note("The backups have a break in history: %s.", cause)
+	var commands []hint.Text
+	for i, a := range answers {
+		s.Note("  %d) %s: %s; %s ago", i+1, a.Label, a.State, term.Age(time.Since(a.Seen)))
+		commands = append(commands, hint.F("%s:", a.Label), hint.F("  %s", src.commandFor(a)))
+	}
+	if !s.Interactive() || s.Flags.Yes {
+		return "", command.WithLines(fail.Refused(
+			errors.New("a break in history needs a decision; nothing was changed"),
+			hint.F("type one of these; %s", otherwise)), commands)
+	}
+	word, err := command.Typed(ctx, s.Call, func() (string, error) {
+		return term.Ask(s.Stdin, s.Stderr, fmt.Sprintf("Use which history? [1-%d]", len(answers)))
+	})
+	if err != nil {
+		return "", err
+	}
+	n, _ := strconv.Atoi(word)
+	if n < 1 || n > len(answers) {
+		return "", fail.New(fail.Failed, errors.New("aborted; nothing was changed"), "")
+	}
+	src.Point = answers[n-1].Point
+	return answers[n-1].store, nil
+}
+
+// commandFor returns the command as it was typed, with the flags that give an answer.
+func (src *Source) commandFor(a answer) hint.Text {
+	var args []string
+	if a.store != "" {
+		args = append(args, "--store", a.store)
+	}
+	o, at := src.flags, a.Point
+	if o == nil {
+		return hint.F("{%s %s}", src.session.Again(), args)
+	}
+	if at.Timeline != (object.Timeline{}) {
+		args = append(args, "--timeline", at.Timeline.String())
+	}
+	if at.Revision != 0 {
+		args = append(args, "--to-revision", fmt.Sprint(at.Revision))
+	}
+	if !at.Time.IsZero() {
+		args = append(args, "--to-time", at.Time.UTC().Format(time.RFC3339Nano))
+	}
+	return hint.F("{%s %s}", src.session.Again(&o.Time, &o.Revision, &o.Timeline), args)
+}

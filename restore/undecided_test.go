@@ -1,0 +1,72 @@
+package restore
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"etcd-steward/backup"
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/integration/forge"
+	"etcd-steward/internal/fail"
+)
+
+// TestUndecided: the functions that act on a point refuse what the commands refuse, and offer the histories.
+func TestUndecided(t *testing.T) {
+	var (
+		old      = object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+		wiped    = object.Timeline{Cluster: repotest.ClusterA, Cut: 2}
+		restored = object.Timeline{Cluster: repotest.ClusterB, Cut: 1}
+		reached  = map[object.Timeline]object.Revision{old: 50, wiped: 3, restored: 1000}
+	)
+	type lines = []object.Timeline
+	for name, c := range map[string]struct{ backedUp, recorded, choices lines }{
+		"a break":                     {lines{old, wiped}, nil, lines{old, wiped}},
+		"a break without a backup":    {lines{old}, lines{old, wiped}, nil},
+		"a restore":                   {lines{old, restored}, lines{old, restored}, nil},
+		"a restore that was given up": {lines{old, restored}, lines{restored, old}, lines{restored, old}},
+		"a restore without a backup":  {lines{old}, lines{old, restored}, lines{old}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, at, to := t.Context(), time.Now().Add(-time.Hour), filepath.Join(t.TempDir(), "new")
+			r := forge.Must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+			forge.Must(0, r.AddSuccessor(ctx, repo.Successor{
+				ClusterID: restored.Cluster, Timeline: old, Revision: 40, NewRevision: 1000, Restored: at,
+			}))
+			for _, line := range c.backedUp {
+				repotest.TakeBackup(t, r, line, reached[line], at)
+				at = at.Add(time.Minute)
+			}
+			for _, line := range c.recorded {
+				forge.Must(0, r.Marks().PutRecorded(ctx,
+					marks.Recorded{Timeline: line, Highest: reached[line], Through: reached[line], Time: at}))
+				at = at.Add(time.Minute)
+			}
+			errs := map[string]error{}
+			_, errs["Export"] = backup.Export(ctx, backup.ExportOptions{Repo: r, To: to})
+			_, errs["Compact"] = backup.Compact(ctx, backup.CompactOptions{Repo: r, Unencrypted: true})
+			_, errs["Prepare"] = Prepare(ctx, Options{
+				Repo: r, DataDir: to, Name: "m1", Single: true, InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"},
+			})
+			for call, err := range errs {
+				var got lines
+				open, ok := errors.AsType[*point.UndecidedError](err)
+				if ok && fail.ExitCode(err) == fail.Unsafe {
+					for _, choice := range open.Choices {
+						l, _, err := point.Choose(ctx, r, choice.Point, point.Options{})
+						got = append(got, forge.Must(l, err).Timeline)
+					}
+				}
+				if !slices.Equal(got, c.choices) {
+					t.Errorf("%s offers %v, want %v: %v", call, got, c.choices, err)
+				}
+			}
+		})
+	}
+}
