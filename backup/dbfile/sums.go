@@ -10,6 +10,14 @@ import (
 // RevisionSums visits the CRC-32C of each revision's first record, oldest first, until visit returns false.
 // Revisions whose first record was compacted are left out. It also works on an outline.
 func RevisionSums(ctx context.Context, h History, visit func(revision.Revision, uint32) bool) error {
+	return FirstRecords(ctx, h,
+		func(rev revision.Revision, sum uint32, _ bool) bool { return visit(rev, sum) })
+}
+
+// FirstRecords is RevisionSums, and also reports records without a key, which a revision bump leaves.
+func FirstRecords(ctx context.Context, h History,
+	visit func(_ revision.Revision, sum uint32, keyless bool) bool,
+) error {
 	f, ok := h.(*File)
 	if !ok {
 		return fmt.Errorf("read checksums: %T is not a db file", h)
@@ -19,11 +27,32 @@ func RevisionSums(ctx context.Context, h History, visit func(revision.Revision, 
 		if err != nil {
 			return err
 		}
+		seed := f.tree.keySeed()
 		return f.tree.walkRecords(ctx, keys, false, func(r *stored) error {
-			if r.Sub == 0 && !visit(r.Revision, r.updateCRC(0)) {
+			if r.Sub != 0 {
+				return nil
+			}
+			_, named, err := r.hashKey(seed)
+			if err == nil && !visit(r.Revision, r.updateCRC(0), !named) {
 				return errStop
 			}
-			return nil
+			return err
 		})
 	})
+}
+
+// KeysAt returns the number of keys at a revision that is not compacted. It also works on an outline.
+func KeysAt(ctx context.Context, h History, at revision.Revision) (keys int64, err error) {
+	f, ok := h.(*File)
+	if !ok {
+		return 0, fmt.Errorf("count keys: %T is not a db file", h)
+	}
+	err = f.read("keys", func() error {
+		counted, err := f.beginHistory(ctx, at, 0)
+		if err == nil {
+			keys = counted.keys
+		}
+		return err
+	})
+	return keys, err
 }

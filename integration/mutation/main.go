@@ -2,8 +2,10 @@
 // by a seed, runs the short tests of each mutant's package, and lists the mutants that survive. It never
 // changes the tree. See docs/develop/testing.md.
 //
-// It mutates the packages quorum, cover and retention, the choice of the next timeline, and the transitions
-// of plans. A mutant negates or moves a comparison, swaps an operator or a word, adds 1 to a number, or
+// It mutates the packages quorum, cover, retention, continuity and inventory, the choice of the next
+// timeline, and the transitions of plans.
+//
+// A mutant negates or moves a comparison, swaps an operator or a word, adds 1 to a number, or
 // disables an if. Or it removes a negation, an assignment, a call, a field or an entry of a table.
 //
 // Every place is equally likely. A mutant that does not compile is replaced by the next. One that makes no
@@ -38,6 +40,8 @@ var subjects = []subject{
 		name: "timeline", pattern: "backup/repo/*.go", tests: "Timeline",
 		functions: []string{"NextTimeline", "CutOf", "NewestOf", "newest", "compareProgress"},
 	},
+	{name: "continuity", pattern: "internal/backup/continuity/*.go"},
+	{name: "inventory", pattern: "internal/backup/inventory/*.go"},
 	{name: "plan table", pattern: "internal/plan/transition.go", tests: "Transitions"},
 }
 

@@ -1,0 +1,84 @@
+package continuity
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"etcd-steward/backup/repo/object"
+)
+
+func TestCompare(t *testing.T) {
+	known := Past{Reach: 10, Highest: 12, Term: 3, Facts: []Fact{
+		Record.Of(10, 7), Sampled.Of(10, 7), Keys.Of(10, 5), HashOf(8, 2, 9), Record.Of(12, 1),
+	}}
+	with := func(facts ...Fact) Present { return Present{Revision: 12, Term: 3, Unwritten: 10, Facts: facts} }
+	for name, c := range map[string]struct {
+		past Past
+		now  Present
+		want Answer
+		why  string
+	}{
+		"no evidence":        {known, Present{}, CannotTell, "revision 10 can no longer"},
+		"the end agrees":     {known, with(Record.Of(10, 7), HashOf(8, 2, 9)), Same, ""},
+		"only older agrees":  {known, with(HashOf(8, 2, 9)), CannotTell, ""},
+		"only beyond a gap":  {known, with(Record.Of(12, 1)), CannotTell, ""},
+		"only weak facts":    {known, with(Sampled.Of(10, 7+256), Keys.Of(10, 5)), CannotTell, ""},
+		"another compaction": {known, with(HashOf(8, 3, 1)), CannotTell, ""},
+		"a later count":      {known, with(Record.Of(10, 7), Keys.Of(11, 1)), Same, ""},
+		"another count":      {known, with(Record.Of(10, 7), Keys.Of(10, 1)), Different, "from 5 to 1"},
+		"another record":     {known, with(Record.Of(10, 7+256)), Different, "other events"},
+		"a lost record":      {known, with(Fact{Record.Of(10, 0).Subject, missing}), Different, "is gone"},
+		"another hash":       {known, with(HashOf(8, 2, 1)), Different, "up to revision 8"},
+		"a lower revision":   {known, Present{Revision: 1}, Different, "from 12 to 1"},
+		"below the reach":    {Past{Reach: 10}, Present{Revision: 9}, Different, "from 10 to 9"},
+		"a lower term":       {known, Present{Term: 1}, Different, "raft term"},
+		"a bump":             {Past{Reach: 1}, Present{Unwritten: 2}, Different, "bumped"},
+		"no past":            {Past{}, Present{Unwritten: 11}, Same, ""},
+		"an empty past":      {Past{Reach: 1}, Present{}, Same, ""},
+		"one write":          {Past{Reach: 2}, Present{}, CannotTell, ""},
+		"strangers":          {known, Present{Strangers: true, Facts: []Fact{Keys.Of(10, 5)}}, Different, "members"},
+		"replaced members":   {known, Present{Strangers: true, Facts: []Fact{HashOf(8, 2, 9)}}, CannotTell, ""},
+	} {
+		v := Compare(c.past, c.now)
+		if v.Answer != c.want || !strings.Contains(v.Why, c.why) || (v.Contradiction() != "") != (c.want == Different) {
+			t.Errorf("%s: got %+v, want answer %d with %q", name, v, c.want, c.why)
+		}
+	}
+}
+
+func TestNewest(t *testing.T) {
+	past := Past{Facts: []Fact{
+		Keys.Of(3, 0), Keys.Of(5, 1), Keys.Of(5, 2), Keys.Of(4, 0), Record.Of(6, 0), Keys.Of(7, 0),
+	}}
+	for limit, want := range map[object.Revision]Fact{2: {}, 5: Keys.Of(5, 1), 6: Keys.Of(5, 1)} {
+		if got, ok := past.Newest(limit, Keys); got != want || ok != (want != Fact{}) {
+			t.Errorf("up to %d: got %+v, %t", limit, got, ok)
+		}
+	}
+}
+
+func TestSegmentFacts(t *testing.T) {
+	now, last := time.UnixMilli(1e12), Record.Of(42, 0xbeef)
+	for keys, want := range map[int64][]Fact{
+		-1: {last}, 0: {last, Keys.Of(42, 0)}, 1<<24 - 2: {last, Keys.Of(42, 1<<24-2)}, 1 << 24: {last},
+	} {
+		id := SegmentID(now, last, keys)
+		got := SegmentFacts(object.Segment{ID: id, Last: 42})
+		if !slices.Equal(got, want) || !id.Time().Equal(now) {
+			t.Errorf("%d keys: %s has %+v", keys, id, got)
+		}
+	}
+	// This one is computed without the package, as in docs/reference/format.md.
+	const stored = "00X3AAA40028TBXVR00FM15HFK"
+	got := SegmentFacts(object.Segment{ID: stored, Last: 42})
+	if !slices.Equal(got, []Fact{last, Keys.Of(42, 1000)}) {
+		t.Errorf("a stored name has %+v", got)
+	}
+	for _, s := range []object.Segment{{ID: stored, Last: 43}, {ID: "01ARZ3NDEKTSV4RRFFQ69G5FAV", Last: 42}, {}} {
+		if got := SegmentFacts(s); got != nil {
+			t.Errorf("%+v has %+v", s, got)
+		}
+	}
+}
