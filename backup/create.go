@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/version"
@@ -105,13 +106,16 @@ func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error)
 	line, d, err := o.placeSnapshot(ctx, s, member, past)
 	if err == nil {
 		m = o.draft(s, member, line, id)
-		err = o.publish(ctx, s, m, early)
+		err = o.upload(ctx, s, m, early)
+	}
+	if err == nil {
+		_ = past.lineage.NoteReading(ctx, line, d.reading) // coordination must not stop a backup
+		err = o.Repo.PutManifest(ctx, m)
 	}
 	if closed := s.Close(); err != nil {
 		return nil, errors.Join(err, wrapNonNil("remove the spool", closed))
 	}
 	// From here on errors are ignored: the backup exists.
-	_ = past.lineage.NoteSample(ctx, d.sample, line)
 	o.endOlder(ctx, past.Catalog, line)
 	return m, nil
 }
@@ -145,8 +149,8 @@ type history struct {
 	*repo.Past
 	lineage *lineage.History
 	marks   []marks.Recorded // read only if the newest backup may be forged
-	// open has the marks of the timelines that the snapshot may continue.
-	open map[object.Timeline]marks.Recorded
+	// open has what is known of the timelines that the snapshot may continue.
+	open map[object.Timeline]continuity.Past
 }
 
 // prepare chooses the member and reads the history.
@@ -191,7 +195,7 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 		past.marks, err = point.ReadRecorded(ctx, o.Repo, past.Catalog)
 	}
 	if err == nil {
-		past.open, err = o.readOpenMarks(ctx, past.Past, member.ClusterID)
+		past.open, err = o.readOpen(ctx, past, member.ClusterID)
 	}
 	return member, past, err
 }
@@ -204,8 +208,8 @@ func (o *CreateOptions) chooseMember(ctx context.Context) (member snapshot.Membe
 	return snapshot.Choose(v, o.Cluster.Local)
 }
 
-// publish uploads the snapshot while it is checked, and writes the manifest.
-func (o *CreateOptions) publish(ctx context.Context, s *snapshot.Spool, m *manifest.Manifest,
+// upload stores the snapshot while it is checked, and completes the manifest.
+func (o *CreateOptions) upload(ctx context.Context, s *snapshot.Spool, m *manifest.Manifest,
 	early *earlyUpload,
 ) error {
 	var info dbfile.Info
@@ -230,7 +234,7 @@ func (o *CreateOptions) publish(ctx context.Context, s *snapshot.Spool, m *manif
 			m.ID, info.Revision, info.CompactRevision, info.Size, s.Revision, s.CompactRevision, s.Size)
 	}
 	m.Database = verify.Database(info, s.SHA256)
-	return o.Repo.PutManifest(ctx, m)
+	return nil
 }
 
 // draft returns the manifest with everything known before the check.

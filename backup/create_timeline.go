@@ -3,71 +3,57 @@ package backup
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
-	"etcd-steward/backup/changes"
-	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
-	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/lineage"
 )
 
 // recorderAlive is the maximum age of the mark of a running recorder, which writes it every minute.
 const recorderAlive = 10 * time.Minute
 
-// timeline returns the timeline of a spooled snapshot. Revisions and raft terms alone do not decide it, since
-// a history that was cut may have grown past both. So the snapshot is compared with the newest timeline: with
-// the last revision that its recorder noted before the stream, or else with the hash of its newest snapshot.
-// A timeline that has ended gets no further snapshot. If its successor began during the stream, the snapshot
-// may be of either history, so it is compared with that one's present mark. An outline may be undecided then.
-//
-// If the newest backup may be forged, a running recorder takes precedence: if the snapshot contains what it
-// noted, no history was cut.
-func (o *CreateOptions) timeline(ctx context.Context, f dbfile.History, s *snapshot.Spool,
-	member snapshot.Member, past history, d *descent,
-) (object.Timeline, error) {
-	if t, ok, err := continued(ctx, f, s, member, past.marks, o.Now()); ok || err != nil {
+// timeline returns the first of its cluster's open timelines that a snapshot does not contradict, and ends
+// those that it does. If a timeline began during the stream, the snapshot may be of either history, so it is
+// compared with what that one has now. An outline may be undecided then.
+func (o *CreateOptions) timeline(ctx context.Context, past history, d *descent) (object.Timeline, error) {
+	if t, ok, err := o.continued(ctx, past, d); ok || err != nil {
 		return t, err
 	}
-	id, term := member.ClusterID, member.RaftTerm
-	t := repo.NextTimeline(past.Catalog, past.Last, id, s.Revision, term, member.Quorum)
-	d.cause = past.wentBack(t, s.Revision, term)
-	for first := t; t.Cut < repo.CutMax; t.Cut++ {
-		rec, known, err := o.Repo.Marks().Recorded(ctx, t)
-		if err != nil && !errors.Is(err, store.Denied) {
+	t := past.firstOpen(d.cluster.ID)
+	for ; t.Cut < repo.CutMax; t.Cut++ {
+		mark, marked, err := o.readMark(ctx, t)
+		if err != nil {
 			return t, err
 		}
-		if known && rec.Ended != "" {
+		if mark.Ended != "" {
 			continue
 		}
-		noted, before := past.open[t]
-		if !before && t != first {
-			noted = rec
-		}
-		why, err := d.contradicts(ctx, f, s, noted, past, t)
-		if err == nil && why == "" {
-			why = o.fellBehind(ctx, s, noted)
-		}
+		why, err := o.contradicts(ctx, past, d, t, mark)
 		if err != nil || why == "" {
 			return t, err
 		}
+		d.began = why
+		// Until keys are pinned, a stranger's backup can end a timeline, but it is no evidence of a break.
+		if past.Last != nil && !past.lineage.Hears(past.Last.Signed) {
+			continue
+		}
+		d.cause = why
 		if err := o.yield(ctx, *d, past.lineage, why); err != nil {
 			return t, err
 		}
-		d.cause = why
-		if known { // for future recorders; a running one detects it itself
-			rec.Ended = why
-			if err := o.Repo.Marks().PutRecorded(ctx, rec); err != nil && !errors.Is(err, store.Denied) {
+		if marked { // for future recorders; a running one detects it itself
+			mark.Ended = why
+			if err := o.Repo.Marks().PutRecorded(ctx, mark); err != nil && !errors.Is(err, store.Denied) {
 				return t, err
 			}
 		}
@@ -75,57 +61,136 @@ func (o *CreateOptions) timeline(ctx context.Context, f dbfile.History, s *snaps
 	return t, fmt.Errorf("cluster %s has reached the maximum of %d timelines", t.Cluster, t.Cut)
 }
 
-// readOpenMarks reads the marks of the timelines that a cluster's next snapshot may be compared with.
-func (o *CreateOptions) readOpenMarks(ctx context.Context, past *repo.Past, id object.ClusterID,
-) (map[object.Timeline]marks.Recorded, error) {
-	open := map[object.Timeline]marks.Recorded{}
-	first := repo.NextTimeline(past.Catalog, past.Last, id, 0, 0, false) // without quorum, nothing is cut
-	for t := first; t.Cut < repo.CutMax; t.Cut++ {
-		rec, known, err := o.Repo.Marks().Recorded(ctx, t)
-		switch {
-		case err != nil && !errors.Is(err, store.Denied):
-			return nil, err
-		case !known && t != first:
-			return open, nil
-		case known && rec.Ended == "":
-			open[t] = rec
+// contradicts returns why a snapshot does not continue a timeline; "" if it may.
+func (o *CreateOptions) contradicts(ctx context.Context, past history, d *descent, t object.Timeline,
+	mark marks.Recorded,
+) (_ string, err error) {
+	known, before := past.open[t]
+	if !before {
+		if known, err = past.lineage.Past(ctx, t, nil, mark); err != nil {
+			return "", err
 		}
+	}
+	last := past.lastOn(t)
+	v, err := o.compare(ctx, d, known, last)
+	if err != nil {
+		return "", err
+	}
+	if d.resumes, err = past.lineage.Resumes(ctx, d.cluster, d.reading); err != nil {
+		return "", err
+	}
+	if d.resumes && last != nil && past.lineage.Aside(t) {
+		return "the history before the break has returned", nil
+	}
+	if v.Answer == continuity.CannotTell && d.cluster.Revision >= known.Reach {
+		// Coordination must not stop a backup.
+		_ = past.lineage.NoteDoubt(ctx, last, known.Reach, o.Now())
+	}
+	return v.Contradiction(), nil
+}
+
+// compare applies the rule to a snapshot. last is the timeline's newest one, if it has any.
+func (o *CreateOptions) compare(ctx context.Context, d *descent, known continuity.Past,
+	last *manifest.Manifest,
+) (_ continuity.Verdict, err error) {
+	if d.reading, err = continuity.ReadFile(ctx, d.file, known); err != nil {
+		return continuity.Verdict{}, err
+	}
+	now := d.reading.Present
+	now.Term, now.Strangers = d.term, last != nil && d.cluster.IsStrangerTo(last)
+	if now.Revision < max(known.Reach, known.Highest) { // the member may only lag
+		quorum, _ := lineage.Ask(ctx, o.Cluster.Look, o.Host)
+		now.Revision = quorum.Revision
+	}
+	return continuity.Compare(known, now), nil
+}
+
+// continued returns the newest timeline whose running recorder vouches for a snapshot. That overrules a
+// newest backup that may be forged, unless the backup is signed and the recorder has been silent since.
+func (o *CreateOptions) continued(ctx context.Context, past history, d *descent,
+) (object.Timeline, bool, error) {
+	alive := o.Now().Add(-recorderAlive)
+	if m := past.Last; m != nil && past.lineage.IsEvidence(m.Signed) && m.ID.Time().After(alive) {
+		alive = m.ID.Time()
+	}
+	slices.SortFunc(past.marks, func(a, b marks.Recorded) int {
+		return cmp.Compare(b.Timeline.Cut, a.Timeline.Cut)
+	})
+	for _, mark := range past.marks {
+		switch {
+		case mark.Timeline.Cluster != d.cluster.ID, mark.Ended != "", mark.Time.Before(alive), mark.Check == 0:
+			continue // it records something else, or has stopped
+		case past.Last != nil && past.Last.Timeline == mark.Timeline &&
+			past.Last.Database.Revision <= mark.Highest && past.lineage.IsEvidence(past.Last.Signed):
+			continue // that backup claims nothing that the recorder has not seen
+		}
+		v, err := o.compare(ctx, d, lineage.MarkPast(mark), nil)
+		if err != nil || v.Answer == continuity.Same {
+			return mark.Timeline, err == nil, err
+		}
+	}
+	return object.Timeline{}, false, nil
+}
+
+// readOpen reads what is known of the timelines that a cluster's next snapshot may be compared with.
+func (o *CreateOptions) readOpen(ctx context.Context, past history, id object.ClusterID,
+) (map[object.Timeline]continuity.Past, error) {
+	open := map[object.Timeline]continuity.Past{}
+	first := past.firstOpen(id)
+	for t := first; t.Cut < repo.CutMax; t.Cut++ {
+		mark, marked, err := o.readMark(ctx, t)
+		if err != nil || !marked && t != first {
+			return open, err
+		}
+		if mark.Ended != "" {
+			continue
+		}
+		known, err := past.lineage.Past(ctx, t, past.lastOn(t), mark)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range past.Catalog.Entries { // a manifest that cannot be read still has its name
+			if e.Timeline == t && e.Manifest.Key != "" {
+				known.Highest = max(known.Highest, e.Revision)
+			}
+		}
+		open[t] = known
 	}
 	return open, nil
 }
 
-// checkedRevisions returns the revisions whose records are compared with marks.
-func (h history) checkedRevisions() (revs []revision.Revision) {
-	for _, rec := range slices.AppendSeq(slices.Clone(h.marks), maps.Values(h.open)) {
-		if rec.Ended == "" {
-			revs = append(revs, rec.Check)
-		}
+// readMark returns a recorder's mark; false if there is none that this role may read.
+func (o *CreateOptions) readMark(ctx context.Context, t object.Timeline) (marks.Recorded, bool, error) {
+	mark, ok, err := o.Repo.Marks().Recorded(ctx, t)
+	if errors.Is(err, store.Denied) {
+		err = nil
 	}
-	return revs
+	return mark, ok, err
 }
 
-// continued returns the newest timeline whose recorder was running just before the snapshot, if the snapshot
-// contains everything that it noted.
-func continued(
-	ctx context.Context, f dbfile.History, s *snapshot.Spool, member snapshot.Member,
-	marked []marks.Recorded, now time.Time,
-) (object.Timeline, bool, error) {
-	slices.SortFunc(marked, func(a, b marks.Recorded) int {
-		return cmp.Compare(b.Timeline.Cut, a.Timeline.Cut)
-	})
-	for _, rec := range marked {
-		switch alive := now.Add(-recorderAlive); {
-		case rec.Timeline.Cluster != member.ClusterID, rec.Ended != "", rec.Time.Before(alive):
-			continue // it records something else, or has stopped
-		case rec.Highest > s.Revision, rec.RaftTerm > member.RaftTerm, rec.Check <= s.CompactRevision:
-			continue // the snapshot may lack what it noted
-		}
-		sum, err := revisionSum(ctx, f, rec.Check)
-		if err != nil || sum == rec.CheckSHA256 {
-			return rec.Timeline, err == nil, err
-		}
+// firstOpen returns a cluster's newest timeline.
+func (h history) firstOpen(id object.ClusterID) object.Timeline {
+	return repo.NextTimeline(h.Catalog, h.Last, id, 0, 0, false) // without quorum, nothing is cut
+}
+
+// lastOn returns the newest readable manifest of a timeline; nil if it has none.
+func (h history) lastOn(t object.Timeline) *manifest.Manifest {
+	if h.Last != nil && h.Last.Timeline == t {
+		return h.Last
 	}
-	return object.Timeline{}, false, nil
+	return h.lineage.LastSnapshot(t)
+}
+
+// checkedRevisions returns the revisions whose records are compared with marks.
+func (h history) checkedRevisions() (revs []revision.Revision) {
+	for _, mark := range h.marks {
+		revs = append(revs, mark.Check)
+	}
+	for _, known := range h.open {
+		checked, _ := known.Newest(object.RevisionMax, continuity.Events)
+		revs = append(revs, checked.Revision)
+	}
+	return revs
 }
 
 // endOlder ends the cluster's older timelines, so that a running recorder continues on the one of the
@@ -142,86 +207,4 @@ func (o *CreateOptions) endOlder(ctx context.Context, c *repo.Catalog, line obje
 			_ = o.Repo.Marks().PutRecorded(ctx, rec)
 		}
 	}
-}
-
-// wentBack returns the reason why a snapshot begins timeline t although it may contain everything recorded;
-// "" if it does not begin it, or if a recorder did and gave the reason.
-func (h history) wentBack(t object.Timeline, rev object.Revision, term uint64) string {
-	switch e, ok := h.Catalog.NewestOf(t.Cluster); {
-	case !ok || e.Timeline.Cut >= t.Cut:
-		return ""
-	case rev < e.Revision:
-		return fmt.Sprintf("the cluster is at revision %d, backup %s at %d", rev, e.ID, e.Revision)
-	case h.Last != nil && term < h.Last.Source.RaftTerm:
-		before := h.Last.Source.RaftTerm
-		return fmt.Sprintf("the cluster is at raft term %d, backup %s at %d", term, h.Last.ID, before)
-	}
-	return ""
-}
-
-// contradicts returns the reason why a snapshot does not continue a timeline; "" if it may.
-func (d descent) contradicts(ctx context.Context, f dbfile.History, s *snapshot.Spool, rec marks.Recorded,
-	past history, t object.Timeline,
-) (string, error) {
-	last := past.Last
-	if last != nil && last.Timeline == t {
-		if d.resumes && past.lineage.Aside(t) {
-			return "the history before the break has returned", nil
-		}
-		// First, since a recorder that has skipped a compaction may have noted a revision of another history.
-		if why, err := d.unlike(ctx, past.lineage, last, s, rec); err != nil || why != "" {
-			return why, err
-		}
-	}
-	// Up to the revision of a compaction, events may be missing.
-	if rec.Check > s.CompactRevision && rec.Check <= s.Revision {
-		sum, err := revisionSum(ctx, f, rec.Check)
-		if err != nil || sum == rec.CheckSHA256 {
-			return "", err
-		}
-		return fmt.Sprintf(
-			"the snapshot of revision %d and the change log hold different changes at revision %d",
-			s.Revision, rec.Check), nil
-	}
-	if last == nil || last.Timeline != t || last.Database.Revision > s.Revision ||
-		last.Database.CompactRevision < s.CompactRevision {
-		return "", nil
-	}
-	hash, err := f.HashKV(ctx, last.Database.Revision, last.Database.CompactRevision)
-	if err != nil || hash == last.Database.HashKV {
-		return "", err
-	}
-	return fmt.Sprintf("the snapshot of revision %d and backup %s have different histories up to revision %d",
-		s.Revision, last.ID, last.Database.Revision), nil
-}
-
-// fellBehind returns the reason if not only a snapshot's member lacks recorded revisions, but its quorum.
-func (o *CreateOptions) fellBehind(ctx context.Context, s *snapshot.Spool, rec marks.Recorded) string {
-	if s.Revision >= rec.Through {
-		return ""
-	}
-	now, ok := lineage.Ask(ctx, o.Cluster.Look, o.Host)
-	if !ok || now.Revision >= rec.Through {
-		return ""
-	}
-	return fmt.Sprintf("the cluster is at revision %d, its change log at %d", now.Revision, rec.Through)
-}
-
-// revisionSum returns the hash of a revision's event records, as in a recorder's mark
-// (docs/reference/format.md).
-func revisionSum(ctx context.Context, f dbfile.History, rev object.Revision) (sum object.SHA256, err error) {
-	var records [][]byte // the last change first, as the revision is probably near the end of the file
-	err = f.Records(ctx, rev, rev, true, func(r revision.Record) (bool, error) {
-		records = append(records, changes.AppendEvent(nil, r))
-		return true, nil
-	})
-	if err != nil {
-		return sum, fmt.Errorf("read revision %d of the snapshot: %w", rev, err)
-	}
-	h := sha256.New()
-	for _, r := range slices.Backward(records) {
-		_, _ = h.Write(r) // a hash's Write does not fail
-	}
-	h.Sum(sum[:0])
-	return sum, nil
 }

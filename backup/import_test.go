@@ -98,7 +98,7 @@ func TestIsForeign(t *testing.T) {
 	}
 }
 
-// TestRefuseForeign: the members are compared with those of the newest backup, unless a user adopts the file.
+// TestRefuseForeign: the members are compared with those of the newest backup.
 func TestRefuseForeign(t *testing.T) {
 	r := newRig(t)
 	content, info := snapshotFile(t, 1)
@@ -115,10 +115,6 @@ func TestRefuseForeign(t *testing.T) {
 	err = o.refuseForeign(t.Context(), newest, staging)
 	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--adopt") {
 		t.Errorf("got %v", err)
-	}
-	o.Adopt = true
-	if err := o.refuseForeign(t.Context(), newest, staging); err != nil {
-		t.Errorf("adopted: %v", err)
 	}
 }
 

@@ -13,20 +13,39 @@ import (
 	"etcd-steward/internal/backup/lineage"
 )
 
-// addLineage marks imported files, and the backups before a break in history.
+// addLineage marks imported files, and the backups before a break in history or a doubt.
 func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retention.Item) error {
 	h, err := lineage.Read(ctx, s.Repo, c)
 	if err != nil {
 		return err
 	}
 	held, lately := h.Held(s.Now), h.Held(s.Now.Add(-retention.PruneGap))
+	byID := map[object.SnapshotID]*retention.Item{}
 	for i := range items {
 		it := &items[i]
-		switch it.Imported = h.Imported(it.ID); {
+		byID[it.ID] = it
+		switch {
 		case slices.Contains(held, it.Timeline):
 			it.HeldUntil = s.Now.Add(retention.PruneGap)
 		case slices.Contains(lately, it.Timeline): // what the end of a hold frees is not overdue
 			it.HeldUntil = s.Now
+		}
+	}
+	for _, file := range h.Imports() {
+		if it := byID[file.ID]; it != nil && file.Rank != lineage.Proven {
+			it.Imported = file.Rank != lineage.Unproven
+			it.Unproven = file.Rank == lineage.Unproven || !h.Aside(file.Timeline)
+		}
+	}
+	for _, t := range lineage.Timelines(c) {
+		doubts, err := h.Doubts(ctx, t)
+		if err != nil {
+			return err
+		}
+		for _, d := range doubts {
+			if it := byID[d.Snapshot]; it != nil {
+				it.DoubtUntil, it.DoubtThrough = d.Until(), d.Revision
+			}
 		}
 	}
 	return nil

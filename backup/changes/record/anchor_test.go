@@ -7,13 +7,19 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/lineage"
 )
 
-// publish stores a snapshot's data and manifest. The recorder reads only the manifest.
+// publish stores a snapshot's manifest and notes, for the cluster's newest revision. The recorder does not
+// read the data.
 func (r *rig) publish(t object.Timeline, rev int64, auth uint64) {
 	r.t.Helper()
 	data := bytes.Repeat([]byte{1}, 400)
@@ -28,6 +34,7 @@ func (r *rig) publish(t object.Timeline, rev int64, auth uint64) {
 			BlockSize:  1 << 20, Blocks: []manifest.Block{{Size: 200}},
 		},
 	}
+	r.describe(m)
 	if err := r.repo.PutData(r.t.Context(), m, store.Source{
 		Reader: bytes.NewReader(data), Size: 400,
 		SHA256: m.Object.SHA256,
@@ -35,6 +42,33 @@ func (r *rig) publish(t object.Timeline, rev int64, auth uint64) {
 		r.t.Fatal(err)
 	}
 	if err := r.repo.PutManifest(r.t.Context(), m); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// describe completes a manifest from a real snapshot, and stores the facts of that.
+func (r *rig) describe(m *manifest.Manifest) {
+	ctx := r.t.Context()
+	member := snapshot.Member{Endpoint: r.c.Endpoints()[0], ClusterID: m.Timeline.Cluster}
+	status, err := r.cli.Status(ctx, member.Endpoint)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	member.ID = status.Header.MemberId
+	s, err := snapshot.Stream(ctx, r.options().Cluster, member,
+		snapshot.SpoolOptions{Dir: r.t.TempDir(), Unsealed: true})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	err = dbfile.Read(s.Path(), func(f *dbfile.File) error {
+		info, infoErr := f.Info(ctx)
+		m.Database.Keys, m.Database.HashKV = info.Keys, info.HashKV
+		m.Database.CompactRevision = info.CompactRevision
+		reading, readErr := continuity.ReadFile(ctx, f, continuity.Past{})
+		h, err := lineage.Read(ctx, r.repo, &repo.Catalog{})
+		return errors.Join(infoErr, readErr, err, h.NoteReading(ctx, m.Timeline, reading))
+	})
+	if err = errors.Join(err, s.Close()); err != nil {
 		r.t.Fatal(err)
 	}
 }

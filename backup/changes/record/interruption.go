@@ -23,7 +23,9 @@ func (f *follower) conclude(ctx context.Context, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	k := &f.known
-	k.compared = errors.Is(err, watch.ErrTooLarge) && (k.compared || f.tail.check.Revision == 0)
+	undecodable := errors.Is(err, wire.ErrMalformed)
+	unreadable := undecodable || errors.Is(err, watch.ErrTooLarge)
+	k.compared = unreadable && (k.compared || f.tail.check.Revision == 0)
 	f.tail.rollback()
 	f.late = false
 	f.wakeFlush()
@@ -31,8 +33,7 @@ func (f *follower) conclude(ctx context.Context, err error) error {
 	if !ok {
 		e = &troubleError{}
 	}
-	undecodable := errors.Is(err, wire.ErrMalformed)
-	if e.trouble == watchOmits || e.trouble == watchRepeats || undecodable {
+	if e.trouble == watchOmits || e.trouble == watchRepeats || e.trouble == uncompared || undecodable {
 		if k.faults++; k.faults < faultsMax {
 			return err
 		}
@@ -47,7 +48,9 @@ func (f *follower) conclude(ctx context.Context, err error) error {
 	case e.trouble == watchRepeats:
 		err = f.skipTo(ctx, next, GapRepeated, "the member repeats events and sends no others")
 	case e.trouble == historyChanged:
-		err = f.otherHistory(ctx, e.rev)
+		err = f.otherHistory(ctx, e)
+	case e.trouble == uncompared:
+		err = f.doubt(ctx)
 	case e.trouble == timelineEnded:
 		f.endTimeline(ctx, e.text)
 		err = nil
@@ -58,8 +61,7 @@ func (f *follower) conclude(ctx context.Context, err error) error {
 	case errors.Is(err, watch.ErrTooLarge):
 		err = f.tooLarge(ctx)
 	case undecodable && !k.plain:
-		k.check, k.plain = fingerprint{}, true
-		err = nil
+		err = f.watchAfterEnd(ctx)
 	case undecodable:
 		err = f.skipAll(ctx, GapUndecodable, "the member's messages about them cannot be decoded")
 	case e.trouble == logBehind:
@@ -80,15 +82,18 @@ func (f *follower) afterCompaction(ctx context.Context, at object.Revision) erro
 		return f.skipTo(ctx, at, GapCompacted,
 			fmt.Sprintf("history was compacted at %d before they were recorded", at))
 	}
-	if c := f.known.check.Revision; c > 0 {
-		f.demandCompacted(c)
-	}
-	f.known.check, f.known.plain = fingerprint{}, true
-	return nil
+	f.tail.count = uncounted // the compaction may have removed deletions (etcd before 3.5.18)
+	return f.watchAfterEnd(ctx)
 }
 
-func (f *follower) demandCompacted(rev object.Revision) {
-	f.demandProof(0, "revision %d is compacted and can no longer be compared", rev)
+// watchAfterEnd has the next watch begin right after the log's end, which the member cannot send again.
+func (f *follower) watchAfterEnd(ctx context.Context) error {
+	k := &f.known
+	if k.check.Revision > 0 && !k.compared || f.tail.inDoubt {
+		return f.doubt(ctx)
+	}
+	k.check, k.plain, k.decided = fingerprint{}, true, true
+	return nil
 }
 
 // skipTo gives revisions up. The log continues at the newest snapshot, if that is at least at `at` and near
@@ -122,19 +127,16 @@ func (f *follower) skipAll(ctx context.Context, reason GapReason, why string) er
 }
 
 // otherHistory decides what it means that a recorded revision now holds other events.
-func (f *follower) otherHistory(ctx context.Context, rev object.Revision) error {
+func (f *follower) otherHistory(ctx context.Context, e *troubleError) error {
 	// A compaction at this very revision may have removed events (etcd before 3.5.18), which proves nothing.
-	held, err := f.m.holds(ctx, rev-1)
-	if err != nil {
+	held, err := f.m.holds(ctx, e.rev-1)
+	switch {
+	case err != nil:
 		return err
+	case !held:
+		return f.doubt(ctx)
 	}
-	if !held {
-		f.demandCompacted(rev)
-		f.known.check, f.known.plain = fingerprint{}, true
-		return nil
-	}
-	return f.cutTimeline(ctx, fmt.Sprintf(
-		"revision %d holds other events than were recorded: the history was cut and has grown past it", rev))
+	return f.cutTimeline(ctx, e.text)
 }
 
 // tooLarge decides what to do about a message that is longer than what is read of a watch: first ask for
@@ -147,13 +149,7 @@ func (f *follower) tooLarge(ctx context.Context) error {
 		k.large = true
 		return nil
 	case !k.plain:
-		if k.check.Revision > 0 && !k.compared {
-			f.demandProof(0,
-				"revision %d can no longer be compared: the member sends more than %d MiB at once",
-				k.check.Revision, f.piece>>20)
-		}
-		k.check, k.plain = fingerprint{}, true
-		return nil
+		return f.watchAfterEnd(ctx)
 	}
 	return f.skipAll(ctx, GapOversized, fmt.Sprintf(
 		"the member sends them in a message of more than %d MiB (see --max-request-bytes)", f.piece>>20))

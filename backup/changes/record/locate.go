@@ -21,6 +21,8 @@ const checkMax = 100000
 type follower struct {
 	*openLog
 	m *member
+	// history is that of the store, if this session has read it.
+	history *lineage.History
 }
 
 // locate finds the log's end. After the first time it only checks that the cluster still continues it, unless
@@ -53,6 +55,7 @@ func (f *follower) locate(ctx context.Context) error {
 		}
 		return f.resumeSpool(ctx, err)
 	}
+	f.history = h
 	// Another recorder may be further than the cluster was when we connected.
 	if f.m.rev, f.m.term, err = f.m.newest(ctx); err != nil {
 		return err
@@ -138,11 +141,8 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 		k.from, k.highest, k.term = cmp.Or(rec.From, k.from), max(k.highest, rec.Highest),
 			max(k.term, rec.RaftTerm)
 	default:
-		rec = f.withSpoolEnd(rec, t)
-		if err = f.resumeAt(t, have, f.m, rec); err == nil && len(waiting) > 0 && lastOf(waiting) == have &&
-			lastOf(stored) < have && k.check.Revision != have {
-			f.demandUnnoted(have)
-		}
+		err = f.resumeAt(t, have, f.m, f.withSpoolEnd(rec, t))
+		f.learnEnd(segs)
 	}
 	if err != nil {
 		return err
@@ -151,6 +151,8 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 	if !slices.ContainsFunc(ws, func(w cover.Window) bool { return w.Timeline == t && w.To >= have }) {
 		f.demandSnapshot(SignalFirst, have,
 			"no full snapshot leads to revision %d, where the change log continues", have)
+	} else if f.history.Overtaken(t) {
+		f.demandSnapshot(SignalFirst, 0, "timeline %s is recorded again, and is not yet the default", t)
 	}
 	if why := f.contradiction(f.m); why != "" {
 		return cmp.Or(f.cutTimeline(ctx, why), errors.New(why)) // locate again, on the next timeline
@@ -239,7 +241,7 @@ func (f *follower) readSnapshot(ctx context.Context, c *repo.Catalog, t object.T
 		f.o.Log.Warn("manifest of the newest snapshot not readable", "snapshot", string(e.ID), "error", err)
 		return e.Revision
 	}
-	f.based, f.basedAt = m.Database.Size, e.Revision
+	f.based, f.basedAt, f.basedKeys = m.Database.Size, e.Revision, m.Database.Keys
 	rec.AuthRevision, rec.RaftTerm = m.Database.AuthRevision, max(rec.RaftTerm, m.Source.RaftTerm)
 	return e.Revision
 }

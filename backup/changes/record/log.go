@@ -33,7 +33,8 @@ type openLog struct {
 	whole, piece int
 	based        int64           // size of the newest snapshot's database
 	basedAt      object.Revision // its revision
-	unsure       bool            // nothing shows that the held segments follow the spooled ones
+	basedKeys    int64           // its number of keys
+	dissent      int             // members in a row whose data contradict the log
 	ended        *marks.Recorded // the mark of a timeline that has ended
 	followed     time.Time       // when a timeline was last ended because of another recorder's mark
 	late         bool            // the segment is due as soon as it ends with a whole revision
@@ -46,6 +47,8 @@ type knowledge struct {
 	away     bool // located by the spool alone: new segments are held back
 	timeline object.Timeline
 	check    fingerprint // of a recorded revision
+	recorded bool        // a segment ends where the log does
+	decided  bool        // the last session has just decided how the log continues
 	plain    bool        // begin right after the log's end: what is before it is gone
 	highest  object.Revision
 	from     object.Revision // where the log was begun
@@ -190,7 +193,7 @@ func (l *openLog) sealTail() error {
 	if err != nil {
 		return fmt.Errorf("seal revisions %d to %d: %w", l.tail.first, l.tail.have, err)
 	}
-	l.known.check, l.known.plain = check, false
+	l.known.check, l.known.plain, l.known.recorded = check, false, true
 	return l.tail.reset()
 }
 
@@ -211,11 +214,15 @@ func (l *openLog) watchFrom() (object.Revision, fingerprint) {
 func (l *openLog) currentMark() marks.Recorded {
 	k := &l.known
 	_, through := l.queue.stored()
+	check := k.check
+	if check.SHA256 == (object.SHA256{}) { // only its first record is known
+		check.Revision = 0
+	}
 	return marks.Recorded{
 		Timeline: k.timeline, Highest: max(k.highest, l.tail.have), Through: through.rev,
 		Time: through.at.UTC(),
 		From: k.from, RaftTerm: k.term, AuthRevision: k.auth,
-		Check: k.check.Revision, CheckSHA256: k.check.SHA256, Gaps: k.gaps, Host: l.o.Host,
+		Check: check.Revision, CheckSHA256: check.SHA256, Gaps: k.gaps, Host: l.o.Host,
 		Steward: steward(),
 	}
 }
@@ -226,8 +233,9 @@ func (l *openLog) resumeAt(t object.Timeline, have object.Revision, m *member, r
 		return err
 	}
 	l.known = knowledge{
-		located: true, timeline: t, check: fingerprint{rec.Check, rec.CheckSHA256}, term: rec.RaftTerm,
-		auth: rec.AuthRevision, authSeen: rec.AuthRevision > 0,
+		located: true, timeline: t, term: rec.RaftTerm,
+		check: fingerprint{Revision: rec.Check, SHA256: rec.CheckSHA256},
+		auth:  rec.AuthRevision, authSeen: rec.AuthRevision > 0,
 		highest: max(rec.Highest, have), from: rec.From, large: bulky(m.DBSize-l.based, m.rev-have),
 		gaps: l.spooledGaps(t), suspect: l.known.suspect, version: m.Version,
 	}
@@ -325,7 +333,7 @@ func (l *openLog) gap(to object.Revision, reason GapReason, why string, needFull
 	}
 	g := marks.RecordedGap{
 		From: l.tail.have + 1, To: to, Reason: why, Time: l.o.now().UTC(),
-		Final: reason == GapOversized || reason == GapUndecodable,
+		Final: reason == GapOversized || reason == GapUndecodable || reason == GapUnproven,
 	}
 	if err := l.tail.restart(to); err != nil {
 		return err
@@ -333,7 +341,7 @@ func (l *openLog) gap(to object.Revision, reason GapReason, why string, needFull
 	l.queue.skipGap(to)
 	k := &l.known
 	k.check, k.plain, k.faults, k.highest = fingerprint{}, false, 0, max(k.highest, to)
-	k.attempts = 0
+	k.attempts, k.recorded, k.decided = 0, false, needFull
 	k.gaps = append(k.gaps, g)[max(0, len(k.gaps)+1-gapsMax):]
 	l.signal(Signal{
 		Kind: SignalGap, NeedFull: needFull, Timeline: k.timeline, From: g.From, To: g.To, Reason: reason,
@@ -350,18 +358,6 @@ func (l *openLog) demandSnapshot(kind SignalKind, to object.Revision, format str
 	l.signal(Signal{
 		Kind: kind, NeedFull: true, Timeline: l.known.timeline, To: to, Text: fmt.Sprintf(format, args...),
 	})
-}
-
-// demandProof demands a snapshot: nothing shows that the log continues the history that it ended with.
-func (l *openLog) demandProof(to object.Revision, format string, args ...any) {
-	l.unsure = true
-	l.demandSnapshot(SignalUnproven, to, format, args...)
-}
-
-// demandUnnoted is demandProof for a spool that does not say what its last revision held.
-func (l *openLog) demandUnnoted(have object.Revision) {
-	l.demandProof(have,
-		"the spool ends at revision %d without its hash, so the log may not continue the same history", have)
 }
 
 // suspectVersion demands a full snapshot at intervals while the server's version is known to lose events.

@@ -180,29 +180,29 @@ func TestGapIsNotWidened(t *testing.T) {
 	r.mustEqual(r.segmentsFrom(run.timeline(), gap.To+1), int64(gap.To)+1, last)
 }
 
-// TestCompactedAtTheEnd: a compaction that removed only recorded revisions is no gap, but a revision that
-// cannot be compared is reported.
+// TestCompactedAtTheEnd: a compaction at the last recorded revision is no gap. One right after it is,
+// although etcd still has all missing revisions: they could belong to another history.
 func TestCompactedAtTheEnd(t *testing.T) {
 	r := newRig(t, lab.EtcdOptions{})
 	o := r.options()
 	run := r.start(o)
-	first := run.has(SignalFirst)
+	run.has(SignalFirst)
 	held := r.put(10)
 	run.waitStored(held)
-	_ = run.stop()
-	want, to := held+1, r.put(3)
-	if _, err := r.cli.Compact(t.Context(), held+1); err != nil {
-		t.Fatal(err)
-	}
-	run = r.start(o)
-	run.has(SignalUnproven)
-	last := r.put(3)
-	run.waitStored(last)
-	_ = run.stop()
-	l := r.read(run.timeline())
-	if l.from != first.To+1 || l.to != object.Revision(last) || run.got(SignalGap) != 0 ||
-		len(l.records[object.Revision(want)]) != 1 || len(l.records[object.Revision(to)]) != 1 {
-		t.Fatalf("log %d to %d, %d gaps", l.from, l.to, run.got(SignalGap))
+	for gaps := range 2 {
+		_ = run.stop()
+		to := r.put(3)
+		if _, err := r.cli.Compact(t.Context(), held+int64(gaps)); err != nil {
+			t.Fatal(err)
+		}
+		run = r.start(o)
+		run.waitStored(to)
+		joined := len(r.segmentsFrom(run.timeline(), object.Revision(held+1)).records) > 0
+		if run.got(SignalGap) != gaps || run.got(SignalUnproven) != gaps || joined != (gaps == 0) {
+			t.Fatalf("joined: %t, signals %+v; want %d gaps", joined, run.signals, gaps)
+		}
+		held = r.put(3)
+		run.waitStored(held)
 	}
 }
 

@@ -79,13 +79,18 @@ func keptProof(v *probe.View, cluster object.ClusterID, keys keySpan) (p changes
 // whether there is a key would walk its whole index.
 type keySpan struct{ from, to object.Revision }
 
-func (k *keySpan) addEvent(ev revision.Record) {
+// addEvent also returns how the event changes the number of keys.
+func (k *keySpan) addEvent(ev revision.Record) (growth int64) {
 	kv, err := revision.ParseKeyValue(ev.Value)
 	if ev.Tombstone || err != nil {
-		return
+		return -1
 	}
 	if created := object.Revision(kv.CreateRevision); created < k.from || created > k.to+1 {
 		k.from = created
 	}
 	k.to = ev.Revision
+	if kv.Version == 1 {
+		return 1
+	}
+	return 0
 }

@@ -255,6 +255,8 @@ func (r *Recorder) connectAndRecord(ctx context.Context) error {
 		}
 	}
 	r.mu.Lock()
+	decided := r.known.decided
+	r.known.decided = false // if no member answers now, anything can happen before one does
 	var err error
 	if r.tail.length >= r.o.SegmentSize {
 		err = r.sealTail() // it failed before
@@ -270,6 +272,9 @@ func (r *Recorder) connectAndRecord(ctx context.Context) error {
 	defer m.close()
 	f := &follower{openLog: &r.openLog, m: m}
 	if err := f.locate(ctx); err != nil {
+		return err
+	}
+	if err := f.checkContinuity(ctx, decided); err != nil {
 		return err
 	}
 	if _, held, _ := r.queue.held(); held > 0 && r.queue.full() {

@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/version"
 )
 
@@ -23,8 +24,8 @@ func steward() string { return version.Get().Version }
 func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
 	t, now := &l.tail, l.o.now()
 	seg := object.Segment{
-		Timeline: l.known.timeline, First: t.first, Last: t.have, ID: object.NewSnapshotID(now),
-		Encrypted: len(l.o.Recipients) > 0,
+		Timeline: l.known.timeline, First: t.first, Last: t.have,
+		ID: continuity.SegmentID(now, check.first, t.count), Encrypted: len(l.o.Recipients) > 0,
 	}
 	seg.Key = object.SegmentKey(seg.Timeline, seg.First, seg.Last, seg.ID, seg.Encrypted)
 	h := changes.Header{

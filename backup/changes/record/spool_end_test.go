@@ -116,29 +116,26 @@ func TestHistoryGoesBackWithoutStore(t *testing.T) {
 	}
 }
 
-// TestSpoolWithoutEnd: if the spool lacks the hash of its last revision, recording continues and a full
-// snapshot is demanded.
+// TestSpoolWithoutEnd: if the spool lacks its mark, the name of its last segment is evidence enough.
 func TestSpoolWithoutEnd(t *testing.T) {
 	r := newRig(t, lab.EtcdOptions{})
 	o := r.options()
 	run := r.start(o)
 	run.has(SignalFirst)
 	run.waitStored(r.put(5))
-	_, last, _ := r.spooled(run, 5)
+	r.spooled(run, 5)
 	if err := os.Remove(filepath.Join(o.SpoolDir, spoolEndName)); err != nil {
 		t.Fatal(err)
 	}
 	run = r.start(o)
-	if s := run.has(SignalUnproven); !s.NeedFull || s.To != object.Revision(last) {
-		t.Fatalf("got %+v", s)
-	}
-	last = r.put(5)
+	run.waitState(Recording)
+	last := r.put(5)
 	r.down.Store(false)
 	run.waitStored(last)
 	_ = run.stop()
 	l := r.read(run.timeline())
 	r.mustEqual(l, int64(l.from), last)
-	if run.got(SignalGap)+run.got(SignalEnded) != 0 {
+	if run.got(SignalGap)+run.got(SignalEnded)+run.got(SignalUnproven) != 0 {
 		t.Fatalf("signals %+v", run.signals)
 	}
 }
@@ -152,11 +149,8 @@ func TestHeldBack(t *testing.T) {
 	run.has(SignalFirst)
 	run.waitStored(r.put(5))
 	one := run.timeline()
-	copied := r.copyData()
 	first, last, _ := r.spooled(run, 5)
-	if err := os.Remove(filepath.Join(o.SpoolDir, spoolEndName)); err != nil {
-		t.Fatal(err)
-	}
+	copied := r.copyData()
 	// Another daemon gets further.
 	r.down.Store(false)
 	other := r.start(r.options())
@@ -172,7 +166,6 @@ func TestHeldBack(t *testing.T) {
 	r.goBack(copied)
 	now := r.put(30)
 	run = r.start(o)
-	run.has(SignalUnproven)
 	lab.Eventually(t, 20*time.Second, "it records without the store", func() error {
 		if s := run.Status(); s.Received < object.Revision(now) || s.Waiting < 2 {
 			return errors.New(s.Received.Hex())

@@ -87,11 +87,12 @@ const (
 	GapOversized   GapReason = "oversized"
 	GapUndecodable GapReason = "undecodable" // the member's messages cannot be decoded
 	GapDamaged     GapReason = "damaged"     // the spooled segment was damaged or lost
+	GapUnproven    GapReason = "unproven"    // they may belong to another history than the revisions before
 )
 
 // GapReasons are all reasons.
 var GapReasons = []GapReason{
-	GapCompacted, GapBehind, GapMissing, GapRepeated, GapOversized, GapUndecodable, GapDamaged,
+	GapCompacted, GapBehind, GapMissing, GapRepeated, GapOversized, GapUndecodable, GapDamaged, GapUnproven,
 }
 
 // Signal is an event that needs attention. NeedFull demands a full snapshot soon: one of Timeline

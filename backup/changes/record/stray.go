@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/wait"
@@ -45,7 +46,7 @@ func (f *follower) admit(ctx context.Context, c *repo.Catalog) (*lineage.History
 func (f *follower) checkStanding(ctx context.Context, h *lineage.History, rec marks.Recorded) error {
 	c := f.cluster()
 	cause, rival := h.Cause(c), h.IsRival(c)
-	if cause == lineage.OtherMembers && rec.Check > 0 {
+	if cause == continuity.OtherMembers && rec.Check > 0 {
 		// All members may have been replaced since the snapshot. The watch compares the noted revision.
 		held, err := f.m.holds(ctx, min(rec.Check, f.m.rev))
 		if err != nil {
@@ -77,15 +78,19 @@ func (f *follower) cutTimeline(ctx context.Context, why string) error {
 }
 
 func (f *follower) yield(ctx context.Context, why string) error {
-	c, err := repo.BackupCatalog(ctx, f.o.Repo)
-	if err != nil {
-		return err
-	}
-	h, err := lineage.Read(ctx, f.o.Repo, c)
+	h, err := f.readHistory(ctx)
 	if err != nil {
 		return err
 	}
 	return h.Yield(ctx, f.cluster(), why, f.grace())
+}
+
+func (f *follower) readHistory(ctx context.Context) (*lineage.History, error) {
+	c, err := repo.BackupCatalog(ctx, f.o.Repo)
+	if err != nil {
+		return nil, err
+	}
+	return lineage.Read(ctx, f.o.Repo, c)
 }
 
 // recordTurn records until the turn ends. again reports whether the recorder goes on with another one.

@@ -1,7 +1,6 @@
 package record
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"fmt"
 	"hash"
@@ -11,6 +10,7 @@ import (
 	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/continuity"
 )
 
 // trouble is why a session ended, if reconnecting alone does not help.
@@ -24,6 +24,7 @@ const (
 	// an event of revision rev is too large for a segment; later revisions can be recorded
 	eventOversized
 	historyChanged // at the recorded revision rev
+	uncompared     // the watch has no event of the recorded revision rev
 	timelineEnded
 )
 
@@ -38,12 +39,6 @@ func (e *troubleError) Error() string { return e.text }
 
 func newTrouble(what trouble, rev object.Revision, format string, args ...any) error {
 	return &troubleError{what, rev, fmt.Sprintf(format, args...)}
-}
-
-// fingerprint is a revision and the hash of its event records.
-type fingerprint struct {
-	Revision object.Revision
-	SHA256   object.SHA256
 }
 
 const (
@@ -71,10 +66,14 @@ type tail struct {
 	since           time.Time // when the first event in buf came
 	leases          []int64   // of events since leases were last read; bounded by leasesMax
 	keys            keySpan
+	// count is the number of keys at have, or uncounted. growth is what the partial revision adds.
+	count, growth int64
+	// inDoubt means that no revision may follow have before the history was compared again.
+	inDoubt bool
 
-	check   fingerprint // what the revision must be when the watch passes it; zero: nothing to check
-	sum     hash.Hash
-	checked int // events of the check's revision seen
+	check fingerprint // what the revision must be when the watch passes it; zero: nothing to check
+	sum   hash.Hash
+	seen  fingerprint // of the check's revision, as the watch sends it
 
 	mark     changes.TimeMark // the last in buf, or before it
 	unmarked time.Time        // when have came, as long as no mark says so
@@ -88,19 +87,20 @@ type tail struct {
 func (t *tail) resume(from object.Revision, check fingerprint) {
 	t.rollback()
 	t.main, t.open = from-1, false
-	t.check, t.checked, t.sum = check, 0, sha256.New()
+	t.check, t.seen, t.sum = check, fingerprint{}, sha256.New()
 }
 
 // rollback removes a partial revision.
 func (t *tail) rollback() {
 	t.buf.Truncate(t.length)
-	t.partial = 0
+	t.partial, t.growth = 0, 0
 	t.main, t.open = t.have, false
 }
 
 // restart moves the end of the log, behind a gap or at the start. What was recorded must have been sealed.
 func (t *tail) restart(have object.Revision) error {
 	t.have, t.unmarked, t.keys = have, time.Time{}, keySpan{}
+	t.count, t.growth, t.inDoubt = uncounted, 0, false
 	t.main, t.open = have, false
 	return t.reset()
 }
@@ -158,7 +158,9 @@ func (t *tail) addEvent(ev revision.Record, lease int64, now time.Time) error {
 	t.scratch = changes.AppendEvent(t.scratch[:0], ev)
 	if t.main == t.check.Revision {
 		t.sum.Write(t.scratch)
-		t.checked++
+		if ev.Sub == 0 {
+			t.seen = fingerprint{Revision: t.main, first: continuity.RecordOf(ev)}
+		}
 	}
 	if t.main <= t.have {
 		return nil
@@ -167,7 +169,7 @@ func (t *tail) addEvent(ev revision.Record, lease int64, now time.Time) error {
 		t.first, t.since = t.main, now
 	}
 	t.partial++
-	t.keys.addEvent(ev)
+	t.growth += t.keys.addEvent(ev)
 	if lease != 0 && len(t.leases) < leasesMax {
 		t.leases = append(t.leases, lease)
 	}
@@ -180,6 +182,8 @@ func (t *tail) beginRevision(rev object.Revision, now time.Time) error {
 	switch {
 	case rev <= t.main:
 		return newTrouble(watchRepeats, rev, "the watch sent revision %d again, after %d", rev, t.main)
+	case rev > t.have && t.inDoubt:
+		return errAgain
 	case rev != t.main+1 && rev > t.have+1:
 		return omitted(max(t.main, t.have), rev-1)
 	}
@@ -206,7 +210,10 @@ func (t *tail) completeRevision() {
 	}
 	t.last, t.length = t.length, t.buf.Len()
 	t.events += t.partial
-	t.partial, t.have = 0, t.main
+	if t.count != uncounted {
+		t.count += t.growth
+	}
+	t.partial, t.growth, t.have = 0, 0, t.main
 }
 
 // compareCheck ends the check once the watch has passed its revision.
@@ -216,13 +223,17 @@ func (t *tail) compareCheck(passed object.Revision) error {
 		return nil
 	}
 	t.check = fingerprint{}
-	// Without any event of it, a compaction at this very revision has removed them (etcd before 3.5.18
-	// removes tombstones).
-	if t.checked > 0 && !bytes.Equal(t.sum.Sum(nil), c.SHA256[:]) {
-		return newTrouble(historyChanged, c.Revision, "revision %d holds other events than were recorded",
-			c.Revision)
+	t.sum.Sum(t.seen.SHA256[:0])
+	v := continuity.Compare(continuity.Past{Reach: c.Revision, Facts: c.facts()},
+		continuity.Present{Facts: t.seen.facts()})
+	switch v.Answer {
+	case continuity.Different:
+		return newTrouble(historyChanged, c.Revision, "%s", v.Why)
+	case continuity.CannotTell:
+		return newTrouble(uncompared, c.Revision, "%s", v.Why)
+	default:
+		return nil
 	}
-	return nil
 }
 
 // addProgress notes that everything up to a revision has been sent.
@@ -300,6 +311,9 @@ func (t *tail) fingerprint() (fingerprint, error) {
 			return fingerprint{}, err
 		}
 		if r.Kind == changes.KindEvent {
+			if r.Event.Sub == 0 {
+				f.first = continuity.RecordOf(r.Event)
+			}
 			t.scratch = r.Append(t.scratch[:0])
 			sum.Write(t.scratch)
 		}

@@ -226,7 +226,7 @@ func TestTailCheck(t *testing.T) {
 		other.trouble != historyChanged {
 		t.Fatalf("other keys: got %v", err)
 	}
-	if err := again(message(t, false, 13, 14), 12); err != nil {
+	if err := again(message(t, false, 13, 14), 12); !errors.As(err, &other) || other.trouble != uncompared {
 		t.Fatalf("a revision that compaction has emptied: %v", err)
 	}
 }

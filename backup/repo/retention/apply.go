@@ -33,11 +33,12 @@ func Apply(p Policy, items []Item, now time.Time, loc *time.Location) []Decision
 		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID))
 	})
 	ds := make([]Decision, len(items))
-	recorded := slices.ContainsFunc(items, func(it Item) bool { return it.Good && !it.Imported })
+	recorded := slices.ContainsFunc(items, func(it Item) bool { return it.Good && !it.isFile() })
+	unproven := slices.ContainsFunc(items, func(it Item) bool { return it.Good && it.Unproven })
 	var shared []*Decision
 	held := map[object.Timeline][]*Decision{}
 	for i, it := range slices.Backward(items) {
-		it.Counts = it.Counts && (!it.Imported || !recorded)
+		it.Counts = it.Counts && (!it.isFile() || !recorded && it.Unproven == unproven)
 		if ds[i].Item = it; it.isHeld(now) {
 			held[it.Timeline] = append(held[it.Timeline], &ds[i])
 		} else {
@@ -53,7 +54,55 @@ func Apply(p Policy, items []Item, now time.Time, loc *time.Location) []Decision
 			}
 		}
 	}
+	if recorded && unproven {
+		p.replaceFiles(ds, items, now, loc)
+	}
+	for i := range ds {
+		if ds[i].Item.DoubtUntil.After(now) {
+			ds[i].keepInDoubt()
+		}
+	}
 	return ds
+}
+
+// replaceFiles removes the imported files that the policy would not keep if there were no other backups.
+func (p Policy) replaceFiles(ds []Decision, items []Item, now time.Time, loc *time.Location) {
+	files := slices.DeleteFunc(slices.Clone(items), func(it Item) bool { return !it.isFile() })
+	alone := Apply(p, files, now, loc)
+	for i := range ds {
+		if !ds[i].Item.isFile() {
+			continue
+		}
+		if !alone[0].Keep {
+			ds[i].Keep, ds[i].Why = false, alone[0].Why
+		}
+		alone = alone[1:]
+	}
+}
+
+const inDoubt = "the next backup is not known to continue it"
+
+func (d *Decision) keepInDoubt() {
+	if !d.Keep {
+		d.Keep, d.Why = true, []string{inDoubt}
+	}
+}
+
+// keepInDoubt keeps the segments that lead to the last restore point before a doubt.
+func keepInDoubt(ds []Decision, segs []SegmentDecision, now time.Time) []SegmentDecision {
+	for _, d := range ds {
+		it := d.Item
+		if !it.DoubtUntil.After(now) {
+			continue
+		}
+		for i, s := range segs {
+			leads := max(s.Segment.First, it.Revision+1) <= min(s.Segment.Last, it.DoubtThrough)
+			if !s.Keep && s.Segment.Timeline == it.Timeline && leads {
+				segs[i].Keep, segs[i].Why = true, inDoubt
+			}
+		}
+	}
+	return segs
 }
 
 // lastBackup returns the date of the newest backup that counts; zero if there is none. It is the present of a
@@ -123,7 +172,7 @@ func (r rule) keepNewest(good []*Decision, loc *time.Location) {
 		}
 		if !d.Item.Counts {
 			note := " (not verified)"
-			if d.Item.Imported {
+			if d.Item.isFile() {
 				note = " (imported)"
 			}
 			d.keepFor(why + note)
@@ -189,7 +238,7 @@ func (d *Decision) keepAnyway(why string) {
 func current(good []*Decision) *Decision {
 	best := good[0]
 	for _, d := range good {
-		if d.Item.Timeline.Cluster == best.Item.Timeline.Cluster && (!d.Item.Imported || d.Item.Counts) &&
+		if d.Item.Timeline.Cluster == best.Item.Timeline.Cluster && (!d.Item.isFile() || d.Item.Counts) &&
 			cmp.Or(cmp.Compare(d.Item.Timeline.Cut, best.Item.Timeline.Cut),
 				cmp.Compare(d.Item.Revision, best.Item.Revision)) > 0 {
 			best = d

@@ -80,7 +80,7 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 		}
 		segs = segs[n:]
 	}
-	return out
+	return keepInDoubt(ds, out, now)
 }
 
 // line is one timeline with a change log.

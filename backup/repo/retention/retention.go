@@ -83,10 +83,18 @@ type Item struct {
 	Recipients string
 	// Imported is set for a file of unknown age. It stays for 30 days, and replaces no recorded backup.
 	Imported bool
+	// Unproven is set for an imported file that may continue the history. It replaces only imported files.
+	Unproven bool
+	// DoubtUntil is set if a later snapshot could not be shown to continue this one. Until then it stays,
+	// with the change log up to DoubtThrough.
+	DoubtUntil   time.Time
+	DoubtThrough object.Revision
 	// HeldUntil is set if its timeline lies before a break in history. Until then, the policy applies to that
 	// timeline alone, as of its newest backup.
 	HeldUntil time.Time
 }
+
+func (it Item) isFile() bool { return it.Imported || it.Unproven }
 
 func (it Item) isHeld(now time.Time) bool { return it.HeldUntil.After(now) }
 

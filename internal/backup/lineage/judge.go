@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/continuity"
 )
 
 // A standing is what a timeline is to the established history.
@@ -25,11 +26,12 @@ const ContinuedAs = "continued as timeline "
 // judge gives every line its standing, oldest first.
 func (h *History) judge() {
 	all := h.lines
-	h.lines = nil
+	h.lines, h.main = nil, nil
 	for _, l := range all {
 		if h.main != nil && isUnsigned(l) && !isUnsigned(h.main) && h.repo.Trust().Override() == "" {
 			continue // anybody may have written it
 		}
+		l.standing = established
 		h.place(l, all)
 		h.lines = append(h.lines, l)
 		if l.standing == established && l.last != nil && (h.main == nil || l.succeeds(h.main)) {
@@ -54,7 +56,8 @@ func (h *History) place(l *line, all []*line) {
 		l.standing, l.heldUntil = dismissed, at.Add(heldFor)
 		return
 	}
-	if r, ok := h.restoreOf(l.side.Timeline, l.firstRevision(), l.began); ok && l.accepted == nil {
+	l.restore = h.restoreOf(l.side.Timeline, l.firstRevision(), l.began)
+	if r := l.restore; r != nil && l.accepted == nil {
 		if len(h.openLines()) > 0 {
 			h.decide(r.At, r.from)
 		}
@@ -103,19 +106,20 @@ func (l *line) firstRevision() object.Revision {
 
 // restoreOf returns the restore that explains a timeline which began at a revision (0: unknown). A restore
 // explains one timeline: a restored cluster can lose its data like any other.
-func (h *History) restoreOf(t object.Timeline, rev object.Revision, began time.Time) (restoreNote, bool) {
+func (h *History) restoreOf(t object.Timeline, rev object.Revision, began time.Time) *restoreNote {
 	before := h.newestOf(t.Cluster)
 	for _, r := range h.restores {
 		switch {
 		case r.Cluster != t.Cluster, rev != 0 && rev < r.Revision:
-		case t.Cut == 1:
-			return r, true
+		case r.explains.Cut != 0 && r.explains != t:
+		case t.Cut == 1, r.explains == t:
+			return &r
 		case before == nil, r.At.After(began.Add(time.Minute)): // a daemon can be quicker than the note
 		case before.last == nil || r.At.After(before.last.ID.Time()):
-			return r, true
+			return &r
 		}
 	}
-	return restoreNote{}, false
+	return nil
 }
 
 // causeOf returns why a line does not continue the established history; "" if nothing says so.
@@ -139,15 +143,12 @@ func (h *History) causeOf(l *line) string {
 	return ""
 }
 
-// contradictedBy is the rule: it returns why a cluster does not continue a line; "" if it may.
+// contradictedBy returns why a cluster does not continue a line, by its ID, revision and members alone; "" if
+// it may.
 func (l *line) contradictedBy(c Cluster) string {
-	switch id := l.side.Timeline.Cluster; {
-	case c.ID != id:
+	if id := l.side.Timeline.Cluster; c.ID != id {
 		return fmt.Sprintf("the cluster ID changed from %s to %s", id, c.ID)
-	case c.Revision != 0 && c.Revision < l.side.Revision:
-		return fmt.Sprintf("the revision went backwards from %d to %d", l.side.Revision, c.Revision)
-	case l.last != nil && c.IsStrangerTo(l.last):
-		return OtherMembers
 	}
-	return ""
+	now := continuity.Present{Revision: c.Revision, Strangers: l.last != nil && c.IsStrangerTo(l.last)}
+	return continuity.Compare(continuity.Past{Reach: l.side.Revision}, now).Contradiction()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/audit"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
@@ -25,7 +26,8 @@ var (
 // A writer is one machine's access to a repository.
 type writer struct {
 	*testing.T
-	repo *repo.Repo
+	repo  *repo.Repo
+	store store.Store
 }
 
 func newWriter(t *testing.T, st store.Store, p *trust.Policy) writer {
@@ -33,7 +35,7 @@ func newWriter(t *testing.T, st store.Store, p *trust.Policy) writer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return writer{t, r.Trusting(p)}
+	return writer{t, r.Trusting(p), st}
 }
 
 func (w writer) check(err error) {
@@ -63,6 +65,20 @@ func (w writer) restoreAsB(rev object.Revision, ago time.Duration) {
 }
 
 func (w writer) accept(t object.Timeline) { w.check(w.history().Accept(w.Context(), t, "m")) }
+
+// unpinned returns the same machine without pins.
+func (w writer) unpinned() writer {
+	return newWriter(w.T, w.store, &trust.Policy{Ring: &trust.Ring{}, Signer: w.repo.Trust().Signer})
+}
+
+// audit logs a run of `backup create` around a time.
+func (w writer) audit(ago time.Duration, flags ...string) {
+	signer, err := w.repo.Trust().Signer()
+	w.check(err)
+	at := time.Now().Add(-ago)
+	e := audit.Entry{Started: at.Add(-time.Hour), Host: "m", User: "root", Steward: "old", Command: "backup create", Flags: flags}
+	w.check(audit.Append(w.Context(), w.repo.Documents(), e, at.Add(time.Second), signer))
+}
 
 // TestRule: which breaks are open after timeline a1, at revision 450, and which history is the default.
 func TestRule(t *testing.T) {
@@ -118,6 +134,40 @@ func TestRule(t *testing.T) {
 			m.check(m.history().NoteOrigin(m.Context(), b1, Cluster{ID: b1.Cluster, Revision: 3}, "", false))
 			m.backUp(b1, 3, 30*day)
 		}, []object.Timeline{b1}, a1},
+		"a restore is given up, and the backups before it are pruned": {
+			func(m, _ writer) { m.restoreAsB(1000, 31*day); m.backUp(b1, 1000, 30*day) }, nil, a1,
+		},
+		"the record of a restore is lost": {func(m, _ writer) {
+			m.restoreAsB(1000, 2*day)
+			m.check(m.history().NoteOrigin(m.Context(), b1, Cluster{ID: b1.Cluster, Revision: 1000}, "", false))
+			m.backUp(b1, 1000, day)
+			m.check(m.repo.Store().Delete(m.Context(), "successors/"+b1.Cluster.String()+".json"))
+		}, nil, b1},
+		"a later restore under the old ID never runs": {func(m, _ writer) {
+			m.check(NoteRestore(m.Context(), m.repo, a1.Cluster, 440))
+			m.check(m.history().NoteOrigin(m.Context(), a2, Cluster{ID: a2.Cluster, Revision: 440}, "", false))
+			m.backUp(a2, 440, 0)
+			m.check(NoteRestore(m.Context(), m.repo, a1.Cluster, 9000))
+		}, nil, a2},
+		"a master without pins vouches for no stranger": {func(m, s writer) {
+			s.restoreAsB(1, 2*day)
+			m.check(m.unpinned().history().NoteOrigin(m.Context(), b1, Cluster{ID: b1.Cluster, Revision: 3}, "", false))
+			m.backUp(b1, 3, day)
+		}, []object.Timeline{b1}, a1},
+		"accepted where no break is seen": {
+			func(m, s writer) { s.restoreAsB(1, 2*day); m.backUp(b1, 3, day); m.unpinned().accept(b1) },
+			nil, b1,
+		},
+		"accepted under a release without notes": {
+			func(m, _ writer) { m.backUp(a2, 3, day); m.audit(day, "adopt") }, nil, a2,
+		},
+		"other entries of the audit log": {func(m, s writer) {
+			m.backUp(a2, 3, day)
+			m.audit(day)
+			m.audit(day, "adopt", "from-file")
+			m.audit(2*day, "adopt")
+			s.audit(day, "adopt")
+		}, []object.Timeline{a2}, a1},
 		"a stranger creates none": {func(_, s writer) { s.backUp(a2, 3, day) }, nil, a1},
 		"a stranger accepts none": {
 			func(m, s writer) { m.backUp(a2, 3, day); s.accept(a2) }, []object.Timeline{a2}, a1,

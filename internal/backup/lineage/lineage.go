@@ -72,7 +72,9 @@ type History struct {
 	imports  []*line
 	restores []restoreNote
 	stray    *strayNote
-	noted    map[string]bool // keys of the notes that exist
+	noted    map[string]time.Time // the notes that exist, and when they were stored
+	// lastAccept is the latest acceptance, even if it decided nothing.
+	lastAccept *acceptNote
 	// unreadable are the lines with unreadAt.
 	unreadable []*line
 	// main is the established history; nil if no live cluster was ever backed up.
@@ -115,40 +117,17 @@ func (h *History) Held(now time.Time) (all []object.Timeline) {
 }
 
 // Aside reports whether a timeline is never the default restore point: it follows a break that was not
-// accepted, or it is an imported file beside the backups of a live cluster.
+// accepted, or it has imported files that do not extend the established history.
 func (h *History) Aside(t object.Timeline) bool {
 	if l := find(h.lines, t); l != nil {
 		return l.standing != established
 	}
-	return h.main != nil && find(h.imports, t) != nil
-}
-
-// Import is a snapshot file that was stored as a backup.
-type Import struct {
-	ID       object.SnapshotID
-	Timeline object.Timeline
-	// FileTime is when the file claimed to be written; zero if that is unknown.
-	FileTime time.Time
-}
-
-func (i Import) String() string {
-	if i.FileTime.IsZero() {
-		return "an imported file: the age of its data is unknown"
+	l := find(h.imports, t)
+	if l == nil || h.extendsMain(l) {
+		return false
 	}
-	return "an imported file, which claims to be of " + term.Time(i.FileTime)
-}
-
-// Imports returns the imported files, oldest first.
-func (h *History) Imports() (all []Import) {
-	for _, l := range h.imports {
-		all = append(all, Import{ID: l.last.ID, Timeline: l.side.Timeline, FileTime: l.fileTime})
-	}
-	return all
-}
-
-// Imported reports whether a backup is an imported file.
-func (h *History) Imported(id object.SnapshotID) bool {
-	return slices.ContainsFunc(h.imports, func(l *line) bool { return l.first.ID == id || l.last.ID == id })
+	chosen, _ := h.Default()
+	return t != chosen
 }
 
 func find(lines []*line, t object.Timeline) *line {
@@ -170,7 +149,10 @@ func (h *History) newestOf(id object.ClusterID) *line {
 
 // Default returns the timeline that a command means if none is named; false if no backup counts.
 func (h *History) Default() (object.Timeline, bool) {
+	imported := h.defaultImport()
 	switch {
+	case imported != nil:
+		return imported.side.Timeline, true
 	case h.main != nil:
 		return h.main.side.Timeline, true
 	case len(h.imports) > 0:
@@ -179,12 +161,9 @@ func (h *History) Default() (object.Timeline, bool) {
 	return object.Timeline{}, false
 }
 
-// AcceptedAt returns when a person last typed AcceptCommand; zero if the store does not show it.
-func (h *History) AcceptedAt() (at time.Time) {
-	for _, l := range h.lines {
-		if l.accepted != nil && l.accepted.At.After(at) {
-			at = l.accepted.At
-		}
-	}
-	return at
+// Overtaken reports whether a timeline of the established history needs a snapshot to be the default again,
+// as after a restore that was given up.
+func (h *History) Overtaken(t object.Timeline) bool {
+	l := find(h.lines, t)
+	return l != nil && l.last != nil && l.standing == established && l != h.main
 }

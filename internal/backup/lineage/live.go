@@ -20,9 +20,6 @@ import (
 // Grace is how long a history counts as live after its last mark. A recorder writes one every minute.
 const Grace = 3 * time.Minute
 
-// OtherMembers is the cause of a break under the same cluster ID, which etcds with default settings share.
-const OtherMembers = "the cluster has none of the members that were backed up"
-
 // ErrStray is returned for an etcd that is not backed up because the cluster that it contradicts is live.
 var ErrStray = errors.New("this etcd is not the cluster that is being backed up")
 
@@ -128,8 +125,7 @@ func (h *History) expects(c Cluster) bool {
 	if own := h.newestOf(c.ID); own != nil {
 		next.Cut = own.side.Timeline.Cut + 1
 	}
-	_, ok := h.restoreOf(next, c.Revision, h.now)
-	return ok
+	return h.restoreOf(next, c.Revision, h.now) != nil
 }
 
 // Cause returns why a cluster is not the established history, whether or not that is stored; "" if it may be.

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/audit"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
@@ -22,6 +24,7 @@ import (
 const (
 	notesPrefix   = object.CoordinationPrefix + "history/"
 	strayKey      = notesPrefix + "stray.json"
+	lastAcceptKey = notesPrefix + "accepted.json"
 	restoreSuffix = "." + restoreKind + ".json"
 	noteFormat    = 1
 
@@ -29,29 +32,15 @@ const (
 	acceptKind  = "accepted"
 	importKind  = "imported"
 	sampleKind  = "sample"
+	endKind     = "end-" + sampleKind
+	doubtsKind  = "doubts"
+	filesKind   = "files"
 	strayKind   = "stray"
 	restoreKind = "restored"
 )
 
 func noteKey(t object.Timeline, kind string) string {
 	return notesPrefix + t.String() + "." + kind + ".json"
-}
-
-// originNote says why a timeline began.
-type originNote struct {
-	Cause string `json:"cause,omitempty"`
-	// After is the established timeline then. Pruning may remove the backups that show which one came first.
-	After object.Timeline `json:"after,omitzero"`
-	// Resumes reports that the established history has returned after a break.
-	Resumes bool `json:"resumes,omitempty"`
-}
-
-// acceptNote is a person's decision for a timeline.
-type acceptNote struct {
-	Host string    `json:"host"`
-	At   time.Time `json:"at"`
-	// Over are the timelines of the other breaks that were open.
-	Over []object.Timeline `json:"over,omitempty"`
 }
 
 type importNote struct {
@@ -74,10 +63,14 @@ type restoreNote struct {
 	At       time.Time        `json:"at"`
 
 	from object.Timeline
+	// explains is set for a copy that names its timeline.
+	explains   object.Timeline
+	repeatable bool // see History.mayRepeat
 }
 
 type document interface {
-	originNote | acceptNote | importNote | strayNote | restoreNote | Sample | repo.Successor
+	originNote | acceptNote | importNote | strayNote | restoreNote | sampleNote | endNote | doubtsNote |
+		filesNote | repo.Successor | audit.Entry
 }
 
 func putNote[T document](ctx context.Context, r *repo.Repo, key, kind string, note T) error {
@@ -91,36 +84,47 @@ func putNote[T document](ctx context.Context, r *repo.Repo, key, kind string, no
 	return nil
 }
 
-// getNote returns a document; nil if there is none that counts.
+func (h *History) has(key string) bool {
+	_, ok := h.noted[key]
+	return ok
+}
+
+// getNote returns a note; nil if there is none that counts.
 func getNote[T document](ctx context.Context, h *History, key, kind string) (*T, error) {
-	if strings.HasPrefix(key, notesPrefix) && !h.noted[key] {
+	if !h.has(key) {
 		return nil, nil
 	}
-	doc, err := h.readSigned(ctx, key)
+	note, _, err := getSigned[T](ctx, h, key, kind)
+	return note, err
+}
+
+// getSigned returns a document and its signer; nil if there is none that counts.
+func getSigned[T document](ctx context.Context, h *History, key, kind string) (*T, trust.Verdict, error) {
+	doc, signed, err := h.readSigned(ctx, key)
 	if note := new(T); doc != nil && sealed.Unseal(kind, noteFormat, doc, note) == nil {
-		return note, nil
+		return note, signed, nil
 	}
-	return nil, err
+	return nil, signed, err
 }
 
 // readSigned returns a document's bytes; nil unless its signature counts.
-func (h *History) readSigned(ctx context.Context, key string) ([]byte, error) {
+func (h *History) readSigned(ctx context.Context, key string) (_ []byte, v trust.Verdict, _ error) {
 	docs := h.repo.Documents()
 	doc, err := docs.Read(ctx, key)
 	switch {
 	case sealed.Unusable(err):
-		return nil, nil
+		return nil, v, nil
 	case err != nil:
-		return nil, err
+		return nil, v, err
 	case docs.Trust == nil:
-		return doc, nil
+		return doc, v, nil
 	}
-	v, _ := docs.Judge(ctx, trust.Host, key, doc, time.Time{})
+	v, _ = docs.Judge(ctx, trust.Host, key, doc, time.Time{})
 	// Only the first release wrote without signatures, and it wrote no notes.
 	if !h.Hears(v) || v.State == trust.Unsigned && strings.HasPrefix(key, notesPrefix) {
-		return nil, nil
+		return nil, v, nil
 	}
-	return doc, nil
+	return doc, v, nil
 }
 
 // readShared reads what belongs to no single timeline.
@@ -129,7 +133,10 @@ func (h *History) readShared(ctx context.Context, c *repo.Catalog) (err error) {
 		if err != nil {
 			return err
 		}
-		h.noted[info.Key] = true
+		h.noted[info.Key] = info.Modified
+	}
+	if h.lastAccept, err = getNote[acceptNote](ctx, h, lastAcceptKey, acceptKind); err != nil {
+		return err
 	}
 	if h.stray, err = getNote[strayNote](ctx, h, strayKey, strayKind); err != nil {
 		return err
@@ -138,31 +145,36 @@ func (h *History) readShared(ctx context.Context, c *repo.Catalog) (err error) {
 		h.stray = nil // it would not expire
 	}
 	for _, id := range c.Successors {
-		s, err := getNote[repo.Successor](ctx, h, "successors/"+id.String()+".json", "successor")
+		s, signed, err := getSigned[repo.Successor](ctx, h, "successors/"+id.String()+".json", "successor")
 		if err != nil {
 			return err
 		}
 		if s != nil && s.ClusterID == id {
-			h.restores = append(h.restores,
-				restoreNote{Cluster: id, Revision: s.NewRevision, At: s.Restored, from: s.Timeline})
+			h.restores = append(h.restores, restoreNote{
+				Cluster: id, Revision: s.NewRevision, At: s.Restored, from: s.Timeline,
+				repeatable: h.mayRepeat(signed),
+			})
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(h.noted)) {
 		if !strings.HasSuffix(key, restoreSuffix) {
 			continue
 		}
-		restored, err := getNote[restoreNote](ctx, h, key, restoreKind)
+		restored, signed, err := getSigned[restoreNote](ctx, h, key, restoreKind)
 		if err != nil {
 			return err
 		}
 		if restored != nil {
+			// The name is a timeline or a cluster ID.
+			restored.explains, _ = object.ParseTimeline(strings.TrimSuffix(path.Base(key), restoreSuffix))
+			restored.repeatable = h.mayRepeat(signed)
 			h.restores = append(h.restores, *restored)
 		}
 	}
 	return nil
 }
 
-func (h *History) readNotes(ctx context.Context, l *line) (err error) {
+func (h *History) readNotes(ctx context.Context, l *line, backups []repo.Entry) (err error) {
 	t := l.side.Timeline
 	if l.origin, err = getNote[originNote](ctx, h, noteKey(t, originKind), originKind); err != nil {
 		return err
@@ -170,52 +182,10 @@ func (h *History) readNotes(ctx context.Context, l *line) (err error) {
 	if l.accepted, err = getNote[acceptNote](ctx, h, noteKey(t, acceptKind), acceptKind); err != nil {
 		return err
 	}
-	imported, err := getNote[importNote](ctx, h, noteKey(t, importKind), importKind)
-	if imported != nil {
-		l.fileTime = imported.FileTime
-	}
-	return err
-}
-
-// NoteOrigin records why the timeline of a cluster's snapshot began, before that is stored. cause is what the
-// snapshot's content showed, and resumes the result of Resumes.
-func (h *History) NoteOrigin(ctx context.Context, t object.Timeline, c Cluster, cause string, resumes bool,
-) error {
-	switch l := find(h.lines, t); {
-	case resumes:
-		return putNote(ctx, h.repo, noteKey(t, originKind), originKind, originNote{Resumes: true})
-	case h.main == nil, l == nil && h.expects(c), l != nil && (l.origin != nil || l.standing != undecided):
-		return nil
-	case l != nil:
-		cause = l.cause
-	case cause == "":
-		cause = h.causeOf(&line{side: Side{Timeline: t, Revision: c.Revision}})
-	}
-	if cause == "" {
-		return nil
-	}
-	return putNote(ctx, h.repo, noteKey(t, originKind), originKind,
-		originNote{Cause: cause, After: h.main.side.Timeline})
-}
-
-// Accept records a person's decision that a timeline is the history that counts.
-func (h *History) Accept(ctx context.Context, t object.Timeline, host string) error {
-	note := acceptNote{Host: host, At: time.Now().UTC()}
-	for _, l := range h.lines {
-		if l.standing != established && l.side.Timeline != t {
-			note.Over = append(note.Over, l.side.Timeline)
-		}
-	}
-	inDoubt := h.Unchecked() != "" || h.main == nil && len(h.unreadable) > 0
-	if !inDoubt && (h.main == nil || h.main.side.Timeline == t && len(h.Open()) == 0) {
-		return nil // deciding nothing must not hold old backups
-	}
-	return putNote(ctx, h.repo, noteKey(t, acceptKind), acceptKind, note)
-}
-
-// NoteImport records the time that an imported file had.
-func NoteImport(ctx context.Context, r *repo.Repo, t object.Timeline, fileTime time.Time) error {
-	return putNote(ctx, r, noteKey(t, importKind), importKind, importNote{FileTime: fileTime.UTC()})
+	noted := h.noted[noteKey(t, originKind)]
+	l.notedLate = slices.ContainsFunc(backups,
+		func(e repo.Entry) bool { return e.Manifest.Modified.Before(noted) })
+	return h.readFiles(ctx, l, backups)
 }
 
 // NoteRestore explains the next timeline of a cluster that steward has restored without a new successor
@@ -231,7 +201,7 @@ func CopyNotes(ctx context.Context, from, to *repo.Repo) error {
 	h := &History{repo: from}
 	for info, err := range from.Store().List(ctx, notesPrefix, "") {
 		if err == nil && info.Key != strayKey && !strings.HasSuffix(info.Key, sampleKind+".json") {
-			err = h.copyNote(ctx, info.Key, to.Documents())
+			err = h.copyNote(ctx, info.Key, &History{repo: to})
 		}
 		if err != nil && !errors.Is(err, store.Denied) {
 			return fmt.Errorf("copy %s: %w", notesPrefix, err)
@@ -240,13 +210,34 @@ func CopyNotes(ctx context.Context, from, to *repo.Repo) error {
 	return nil
 }
 
-func (h *History) copyNote(ctx context.Context, key string, to *sealed.Documents) error {
-	doc, err := h.readSigned(ctx, key)
+func (h *History) copyNote(ctx context.Context, key string, to *History) error {
+	doc, _, err := h.readSigned(ctx, key)
 	if doc == nil {
 		return err
 	}
-	if has, _ := to.Read(ctx, key); !bytes.Equal(has, doc) {
-		_, err = to.Write(ctx, key, doc, store.PutOptions{})
+	has, _, _ := to.readSigned(ctx, key)
+	if bytes.Equal(has, doc) || writtenAt(has).After(writtenAt(doc)) { // a copy can be copied back
+		return nil
 	}
+	_, err = to.repo.Documents().Write(ctx, key, doc, store.PutOptions{})
 	return err
+}
+
+// writtenAt returns the time of a note that later ones replace; zero for any other document.
+func writtenAt(doc []byte) time.Time {
+	var accepted acceptNote
+	var restored restoreNote
+	var doubts doubtsNote
+	var files filesNote
+	switch {
+	case sealed.Unseal(acceptKind, noteFormat, doc, &accepted) == nil:
+		return accepted.At
+	case sealed.Unseal(restoreKind, noteFormat, doc, &restored) == nil:
+		return restored.At
+	case sealed.Unseal(doubtsKind, noteFormat, doc, &doubts) == nil && len(doubts.Doubts) > 0:
+		return doubts.Doubts[len(doubts.Doubts)-1].At
+	case sealed.Unseal(filesKind, noteFormat, doc, &files) == nil && len(files.Files) > 0:
+		return files.Files[len(files.Files)-1].ID.Time()
+	}
+	return time.Time{}
 }

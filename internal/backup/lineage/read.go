@@ -34,21 +34,34 @@ type line struct {
 
 	origin   *originNote
 	accepted *acceptNote
-	fileTime time.Time
+	// notedLate reports that the origin was noted after the first snapshot.
+	notedLate bool
+	// audited reports that accepted comes from a trusted entry of the audit log.
+	audited bool
+	files   []Import
+	rank    Rank
 
 	standing  standing
 	cause     string
+	restore   *restoreNote // which explains it
 	heldUntil time.Time
 }
 
 // Read reads at most two manifests, the mark and the notes of each timeline, unless some do not count. Any
 // kind of catalog will do.
 func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*History, error) {
-	h := &History{repo: r, now: time.Now(), noted: map[string]bool{}}
+	h := &History{repo: r, now: time.Now(), noted: map[string]time.Time{}}
 	if err := h.read(ctx, c); err != nil {
 		return nil, fmt.Errorf("compare the timelines: %w", err)
 	}
 	h.judge()
+	accepted, err := h.readAudited(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the audit log: %w", err)
+	}
+	if accepted {
+		h.judge()
+	}
 	return h, nil
 }
 
@@ -92,39 +105,6 @@ func (h *History) read(ctx context.Context, c *repo.Catalog) error {
 	return nil
 }
 
-// order sorts the lines by their beginnings. Those of one cluster keep the order of their cuts, whatever the
-// clocks said.
-func (h *History) order(byCut []*line) {
-	for _, l := range byCut {
-		if !l.unreadAt.IsZero() {
-			h.unreadable = append(h.unreadable, l)
-		}
-		switch {
-		case l.last == nil && (l.mark.Timeline.Cut == 0 || l.mark.Ended != ""):
-		case l.last != nil && IsImport(l.last) && l.mark.Timeline.Cut == 0:
-			h.imports = append(h.imports, l)
-		default:
-			if l.origin != nil {
-				if before := find(byCut, l.origin.After); before != nil && before.began.After(l.began) {
-					l.began = before.began.Add(time.Nanosecond)
-				}
-			}
-			if before := h.newestOf(l.side.Timeline.Cluster); before != nil && before.began.After(l.began) {
-				l.began = before.began
-			}
-			h.lines = append(h.lines, l)
-		}
-	}
-	byBeginning := func(a, b *line) int { return a.began.Compare(b.began) }
-	slices.SortStableFunc(h.lines, byBeginning)
-	slices.SortStableFunc(h.imports, byBeginning)
-}
-
-// IsImport reports whether a backup was made of a file, not streamed from a member.
-func IsImport(m *manifest.Manifest) bool {
-	return m.Source.MemberID == "" && !m.Source.Quorum && m.Source.Seconds == 0
-}
-
 func (h *History) readLine(ctx context.Context, t object.Timeline, backups []repo.Entry, marked bool,
 ) (l *line, err error) {
 	l = &line{side: Side{Timeline: t}}
@@ -139,11 +119,6 @@ func (h *History) readLine(ctx context.Context, t object.Timeline, backups []rep
 			return nil, err
 		}
 	}
-	if l.first == nil && len(backups) > 0 && !h.noted[noteKey(t, importKind)] {
-		if l.unreadAt, err = h.unreadAt(ctx, backups[len(backups)-1]); err != nil {
-			return nil, err
-		}
-	}
 	if marked {
 		if l.mark, err = h.readMark(ctx, t); err != nil {
 			return nil, err
@@ -155,18 +130,23 @@ func (h *History) readLine(ctx context.Context, t object.Timeline, backups []rep
 	} else {
 		l.measure()
 	}
-	return l, h.readNotes(ctx, l)
+	if err := h.readNotes(ctx, l, backups); err != nil {
+		return nil, err
+	}
+	ofCluster := l.rank == Proven || l.rank == "" && !h.has(noteKey(t, importKind))
+	if l.first == nil && len(backups) > 0 && ofCluster {
+		l.unreadAt, err = h.unreadAt(ctx, backups[len(backups)-1])
+	}
+	return l, err
 }
 
 // measure sets how far a line with a snapshot reaches.
 func (l *line) measure() {
 	db := l.last.Database
-	l.side.Keys, l.side.KeysAt, l.side.Revision = db.Keys, db.Revision, max(db.Revision, l.mark.Through)
-	for _, g := range l.mark.Gaps {
-		if g.To > db.Revision {
-			l.beyondGap, l.side.Revision = true, min(l.side.Revision, max(db.Revision, g.From-1))
-		}
-	}
+	l.side.Keys, l.side.KeysAt = db.Keys, db.Revision
+	l.side.Revision = reachOf(db.Revision, l.mark.Through, l.mark.Gaps)
+	l.beyondGap = slices.ContainsFunc(l.mark.Gaps,
+		func(g marks.RecordedGap) bool { return g.To > db.Revision })
 	if !l.beyondGap && l.mark.Time.After(l.side.Time) {
 		l.side.Time = l.mark.Time
 	}
@@ -198,7 +178,7 @@ func (h *History) readMark(ctx context.Context, t object.Timeline) (marks.Record
 	mark, _, err := h.repo.Marks().Recorded(ctx, t)
 	// Until keys are pinned, that also returns the marks of keys that are not on the roster.
 	if p := h.repo.Trust(); err == nil && p != nil && !p.Decided() && p.RosterKey != (trust.Key{}) {
-		if doc, err := h.readSigned(ctx, marks.RecordedKey(t)); doc == nil {
+		if doc, _, err := h.readSigned(ctx, marks.RecordedKey(t)); doc == nil {
 			return marks.Recorded{}, err
 		}
 	}

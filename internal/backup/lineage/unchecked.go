@@ -15,7 +15,7 @@ import (
 // Unchecked returns why the established history may follow a break that cannot be seen; "" if nothing says
 // so. Such a doubt is no break: nobody has signed its evidence, and it has no earlier side to restore.
 func (h *History) Unchecked() string {
-	if h.main == nil || slices.ContainsFunc(h.lines, func(l *line) bool { return l.accepted != nil }) {
+	if h.main == nil {
 		return ""
 	}
 	// Later lines were compared with this one.
@@ -25,7 +25,11 @@ func (h *History) Unchecked() string {
 			started := h.newestOf(r.Cluster)
 			return started != nil && started.side.Revision >= r.Revision && r.At.After(l.unreadAt)
 		}
-		if !slices.ContainsFunc(h.restores, explains) && !l.unreadAt.After(first.began) {
+		acceptedSince := func(other *line) bool {
+			return other != l && other.accepted != nil && h.AcceptedAt().After(l.unreadAt)
+		}
+		decided := slices.ContainsFunc(h.restores, explains) || slices.ContainsFunc(h.lines, acceptedSince)
+		if !decided && !l.unreadAt.After(first.began) {
 			return fmt.Sprintf("the earlier timeline %s has no readable manifest", l.side.Timeline)
 		}
 	}

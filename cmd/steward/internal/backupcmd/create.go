@@ -22,7 +22,8 @@ type createOptions struct {
 	file         fromfile.Options
 	failOnBreak  bool
 
-	afterBreak bool // a plain restore would refuse the new backup
+	afterBreak bool   // a plain restore would refuse the new backup
+	setAside   string // why an imported file does not count
 }
 
 func createCommand() *command.Spec {
@@ -76,9 +77,9 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	if lineage.IsImport(m) {
-		defer s.Note("beside a cluster's own backups, an imported file is used only with --id %s", m.ID)
-	} else if !o.afterBreak {
+	if o.setAside != "" {
+		defer s.Note("WARNING: the file does not count as a backup: %s\nonly --id %s selects it", o.setAside, m.ID)
+	} else if !o.afterBreak && !lineage.IsImport(m) {
 		defer command.NoteHowToRestore(s, m)
 	}
 	err = s.Answer(m, func(p *term.Page) {
@@ -123,5 +124,7 @@ func (o *createOptions) importFile(ctx context.Context, s *command.Session) (*ma
 	}
 	defer f.Close()
 	s.Note("importing %s", f)
-	return command.ImportFile(ctx, s, backup.ImportOptions{File: f.DB, Adopt: o.adopt})
+	return command.ImportFile(ctx, s, backup.ImportOptions{
+		File: f.DB, Adopt: o.adopt, SetAside: func(why string) { o.setAside = why },
+	})
 }

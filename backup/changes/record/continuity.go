@@ -1,0 +1,214 @@
+package record
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/lineage"
+)
+
+// A fingerprint identifies the events of a revision by their hash, by the first of them, or by both.
+type fingerprint struct {
+	Revision object.Revision
+	SHA256   object.SHA256
+	first    continuity.Fact
+}
+
+func (f fingerprint) facts() (all []continuity.Fact) {
+	if f.Revision != 0 && f.SHA256 != (object.SHA256{}) {
+		all = append(all, continuity.EventsOf(f.Revision, f.SHA256))
+	}
+	if f.first.Revision != 0 {
+		all = append(all, f.first)
+	}
+	return all
+}
+
+// learnEnd takes over what the names of segments say about the log's last revision.
+func (l *openLog) learnEnd(segs []object.Segment) {
+	for _, s := range segs {
+		if s.Last == l.tail.have {
+			l.known.recorded = true
+			l.learnFacts(continuity.SegmentFacts(s))
+		}
+	}
+}
+
+// learnFacts takes over the facts about the log's last revision that are not known yet.
+func (l *openLog) learnFacts(facts []continuity.Fact) {
+	for _, f := range facts {
+		switch {
+		case f.Revision != l.tail.have:
+		case f.Kind == continuity.Keys && l.tail.count == uncounted:
+			l.tail.count = int64(f.Value)
+		case f.Kind == continuity.Record && l.known.check.Revision != f.Revision && !l.known.plain:
+			l.known.check = fingerprint{Revision: f.Revision, first: f}
+		}
+	}
+}
+
+// checkContinuity compares the cluster with all that the next recorded revision would be joined to: the end
+// of the log, and a snapshot at or beyond it. decided means that the session before has just done so.
+func (f *follower) checkContinuity(ctx context.Context, decided bool) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.sealTail(); err != nil {
+		return err
+	}
+	if !decided || f.history != nil {
+		v, err := f.compareEnd(ctx)
+		if err == nil {
+			err = f.followVerdict(ctx, v)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	f.known.decided = false
+	if f.tail.count == uncounted && f.isCountable() {
+		// Without a count, the next comparison has less evidence. That is no reason not to record.
+		f.tail.count, _ = f.m.countKeys(ctx, f.tail.have)
+	}
+	return nil
+}
+
+// compareEnd answers Same also if the only open question is the log's last revision. The watch begins there,
+// and compares it at no cost before it records anything.
+func (f *follower) compareEnd(ctx context.Context) (continuity.Verdict, error) {
+	k, have := &f.known, f.tail.have
+	past, known := f.snapshotAtEnd(ctx)
+	if past.Reach > f.m.rev { // it may have been taken since the member was asked
+		var err error
+		if f.m.rev, f.m.term, err = f.m.newest(ctx); err != nil {
+			return continuity.Verdict{}, err
+		}
+	}
+	f.learnFacts(past.Facts)
+	past.Term, past.Facts = 0, append(past.Facts, k.check.facts()...) // locate has compared the terms
+	if f.tail.count != uncounted {
+		past.Facts = append(past.Facts, continuity.Keys.Of(have, uint64(f.tail.count)))
+	}
+	joined := []object.Revision{past.Reach}
+	if k.recorded || !known {
+		joined = append(joined, have)
+	}
+	var watched object.Revision
+	if k.check.Revision == have {
+		watched = have
+	}
+	now, err := f.m.observe(ctx, past, watched)
+	result := continuity.Verdict{Answer: continuity.Same}
+	for _, past.Reach = range joined {
+		v := continuity.Compare(past, now)
+		if v.Answer == continuity.Different {
+			return v, err
+		}
+		if v.Answer == continuity.CannotTell && past.Reach != watched {
+			result = v
+		}
+	}
+	if k.check.Revision != have {
+		k.check = fingerprint{} // it has been compared
+	}
+	return result, err
+}
+
+// snapshotAtEnd returns what is known from a snapshot at or beyond the log's end; nothing if there is none.
+// It returns false if the store does not say.
+func (f *follower) snapshotAtEnd(ctx context.Context) (_ continuity.Past, known bool) {
+	if f.history == nil {
+		// A recorder that knows its last revision has seen all that a snapshot has, and needs no store.
+		if f.known.check.Revision == f.tail.have || f.known.away {
+			return continuity.Past{}, false
+		}
+		ask, cancel := context.WithTimeout(ctx, uploadMin)
+		defer cancel()
+		h, err := f.readHistory(ask)
+		if err != nil {
+			return continuity.Past{}, false
+		}
+		f.history = h
+	}
+	past, err := f.snapshotPast(ctx, f.known.timeline, f.tail.have)
+	return past, err == nil
+}
+
+// snapshotPast returns what is known from a timeline's newest snapshot, unless that lies before a revision.
+func (f *follower) snapshotPast(ctx context.Context, t object.Timeline, from object.Revision,
+) (continuity.Past, error) {
+	m := f.history.LastSnapshot(t)
+	if m == nil || m.Database.Revision < from || !f.history.IsEvidence(m.Signed) {
+		return continuity.Past{}, nil
+	}
+	return f.history.SnapshotPast(ctx, m)
+}
+
+func (f *follower) followVerdict(ctx context.Context, v continuity.Verdict) error {
+	f.dissent++
+	if v.Answer == continuity.Different && f.dissent < len(f.m.voters) {
+		// One damaged member is no break in the cluster's history. The next session asks another.
+		f.known.located = f.history == nil
+		return fmt.Errorf("%s contradicts the backups: %s", f.m.Endpoint, v.Why)
+	}
+	f.dissent, f.tail.inDoubt = 0, false
+	switch v.Answer {
+	case continuity.Different:
+		return cmp.Or(f.cutTimeline(ctx, v.Why), errors.New(v.Why)) // locate again, on the next timeline
+	case continuity.CannotTell:
+		return f.doubt(ctx)
+	default:
+		return nil
+	}
+}
+
+// doubt leaves a gap, because nothing shows that the cluster continues the log. The snapshot that it demands
+// has more evidence, and is the base of what follows.
+func (f *follower) doubt(ctx context.Context) error {
+	have := f.tail.have
+	rev, _, err := f.m.newest(ctx)
+	if err != nil {
+		return err
+	}
+	why := fmt.Sprintf("nothing shows that the cluster still has the history up to revision %d", have)
+	if rev <= have { // there is no revision to leave out yet
+		f.demandSnapshot(SignalUnproven, 0, "%s", why)
+		k := &f.known
+		k.check, k.plain, k.faults, k.decided, f.tail.inDoubt = fingerprint{}, true, 0, true, true
+		return nil
+	}
+	held, err := f.m.holds(ctx, have+1)
+	switch {
+	case err != nil:
+		return err
+	case !held:
+		return f.gap(rev, GapCompacted, "history was compacted before they were recorded", true)
+	}
+	f.demandSnapshot(SignalUnproven, rev, "%s", why)
+	return f.gap(rev, GapUnproven, why, true)
+}
+
+// contradictsStore returns why the cluster cannot have the history that others stored while this recorder
+// was without the store, or "".
+func (f *follower) contradictsStore(ctx context.Context, t object.Timeline, mark marks.Recorded,
+) (string, error) {
+	snapshot, err := f.snapshotPast(ctx, t, mark.Check)
+	if err != nil {
+		return "", err
+	}
+	past := lineage.MarkPast(mark)
+	past.Reach, past.Facts = max(past.Reach, snapshot.Reach), slices.Concat(past.Facts, snapshot.Facts)
+	now, err := f.m.observe(ctx, past, 0)
+	return continuity.Compare(past, now).Contradiction(), err
+}
+
+// isCountable reports whether the cluster has few enough keys to count them.
+func (f *follower) isCountable() bool {
+	const keyMin = 256 // bytes that a key takes in all but the most unusual databases
+	return f.m.DBInUse <= countMax*keyMin || f.basedKeys > 0 && f.basedKeys <= countMax
+}

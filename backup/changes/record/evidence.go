@@ -1,0 +1,146 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"etcd-steward/backup/changes/watch"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/wire"
+	"etcd-steward/internal/backup/continuity"
+)
+
+const (
+	// countMax is how many keys a member is asked to count. It applies no write while it walks its index
+	// (server/v3 storage/mvcc/index.go, CountRevisions).
+	countMax  = 500000
+	uncounted = -1
+	// replayTimeout is long, since a member may need long for the first message of a watch that is behind.
+	replayTimeout = time.Minute
+)
+
+// present returns what the member has said without being asked for data.
+func (m *member) present() continuity.Present {
+	// Every revision takes an entry of the raft log, and a restore begins a new log.
+	unwritten := object.Revision(m.Revision) - object.Revision(m.Index)
+	return continuity.Present{Revision: m.rev, Term: m.term, Unwritten: unwritten}
+}
+
+// wentBack returns why the cluster cannot be one that had reached a revision and a raft term, or "".
+func (m *member) wentBack(rev object.Revision, term uint64) string {
+	return continuity.Compare(continuity.Past{Reach: rev, Term: term}, m.present()).Contradiction()
+}
+
+// observe asks the member for the newest fact of each kind, as far as that does not hold up its writes. It
+// does not read the events of revision watched.
+func (m *member) observe(ctx context.Context, past continuity.Past, watched object.Revision,
+) (continuity.Present, error) {
+	now := m.present()
+	count, ok := past.Newest(m.rev, continuity.Keys)
+	if ok && count.Value <= countMax {
+		keys, err := m.countKeys(ctx, count.Revision)
+		if err != nil {
+			return now, err
+		}
+		if keys != uncounted {
+			now.Facts = append(now.Facts, continuity.Keys.Of(count.Revision, uint64(keys)))
+		}
+	}
+	// Without any key, etcd has two hashes for one state: see dbfile.File.HashKV.
+	hash, ok := past.Newest(m.rev, continuity.Hash)
+	if ok && m.HashesQuickly() && !slices.Contains(past.Facts, continuity.Keys.Of(hash.Revision, 0)) {
+		now.Facts = append(now.Facts, m.hash(ctx, hash.Revision)...)
+	}
+	last, ok := past.Newest(m.rev, continuity.Record, continuity.Events, continuity.Empty)
+	if !ok || last.Revision == watched || last.Revision == hash.Revision && slices.Contains(now.Facts, hash) {
+		return now, nil
+	}
+	facts, err := m.revisionFacts(ctx, last)
+	now.Facts = append(now.Facts, facts...)
+	return now, err
+}
+
+// countKeys returns the number of keys at a revision; uncounted after an error or a compaction.
+func (m *member) countKeys(ctx context.Context, rev object.Revision) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	resp, err := m.cli.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(),
+		clientv3.WithRev(int64(rev)))
+	switch {
+	case errors.Is(err, rpctypes.ErrCompacted), errors.Is(err, rpctypes.ErrPermissionDenied):
+		return uncounted, nil
+	case err != nil:
+		return uncounted, fmt.Errorf("count the keys of %s at revision %d: %w", m.Endpoint, rev, err)
+	}
+	return resp.Count, nil
+}
+
+// hash returns the member's hash of a revision; nothing if it is compacted, or if the user may not ask.
+func (m *member) hash(ctx context.Context, rev object.Revision) []continuity.Fact {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	resp, err := m.cli.HashKV(ctx, m.Endpoint, int64(rev))
+	if err != nil {
+		return nil
+	}
+	return []continuity.Fact{continuity.HashOf(rev, object.Revision(max(0, resp.CompactRevision)), resp.Hash)}
+}
+
+// revisionFacts answers a fact about the events of a revision.
+func (m *member) revisionFacts(ctx context.Context, asked continuity.Fact) ([]continuity.Fact, error) {
+	held, err := m.holds(ctx, asked.Revision)
+	if err != nil || !held {
+		return nil, err
+	}
+	whole, err := m.holds(ctx, asked.Revision-1)
+	switch {
+	case err != nil:
+		return nil, err
+	case asked.Kind == continuity.Empty && !whole:
+		return []continuity.Fact{asked}, nil
+	case asked.Kind == continuity.Empty, m.rev-asked.Revision > checkMax:
+		return nil, nil
+	}
+	seen, err := m.replay(ctx, asked.Revision)
+	// A compaction at this very revision may have removed events (etcd before 3.5.18), which proves nothing.
+	if !whole && !slices.Contains(seen.facts(), asked) {
+		return nil, err
+	}
+	return seen.facts(), err
+}
+
+// replay returns the fingerprint of a revision; zero if the member cannot send it.
+func (m *member) replay(ctx context.Context, rev object.Revision) (fingerprint, error) {
+	ctx, cancel := context.WithTimeout(ctx, replayTimeout)
+	defer cancel()
+	stream, err := watch.Open(ctx, m.cli.ActiveConnection(), watch.Options{From: rev})
+	if err != nil {
+		return fingerprint{}, err
+	}
+	defer stream.Close()
+	// A check without facts stops the tail at the end of its revision, before anything is recorded.
+	t := &tail{have: rev}
+	t.resume(rev, fingerprint{Revision: rev})
+	for t.check.Revision != 0 {
+		resp, err := stream.Next()
+		if err == nil {
+			err = t.addResponse(resp, time.Time{})
+		}
+		_, faulty := errors.AsType[*troubleError](err)
+		switch {
+		case err == nil, t.check.Revision == 0:
+		case faulty, errors.Is(err, watch.ErrTooLarge), errors.Is(err, wire.ErrMalformed),
+			errors.Is(ctx.Err(), context.DeadlineExceeded):
+			return fingerprint{}, nil
+		default:
+			return fingerprint{}, fmt.Errorf("compare revision %d: %w", rev, err)
+		}
+	}
+	return t.seen, nil
+}

@@ -1,0 +1,78 @@
+package lineage
+
+import (
+	"context"
+	"slices"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/continuity"
+)
+
+// A Placement says what an imported file counts for, and where it is stored.
+type Placement struct {
+	Rank Rank
+	// Timeline is the one that the file joins; zero if it needs a new one.
+	Timeline object.Timeline
+	// Why is the reason for SetAside.
+	Why string
+	// Doubted is the import before it, if the file could not be shown to continue that.
+	Doubted *manifest.Manifest
+}
+
+// PlaceImport compares a file with the established history, and with the imports that may continue that.
+func (h *History) PlaceImport(ctx context.Context, f dbfile.History, info dbfile.Info) (Placement, error) {
+	p := Placement{Rank: Unproven}
+	for _, l := range []*line{h.importsHead(), h.main} {
+		if l == nil || h.restoredSince(l, info.Revision) {
+			continue
+		}
+		v, err := h.compareFile(ctx, l, f, info)
+		switch {
+		case err != nil || v.Answer == continuity.Different:
+			return Placement{Rank: SetAside, Why: v.Why}, err
+		case l == h.main && v.Answer == continuity.Same:
+			return Placement{Rank: Proven, Timeline: l.side.Timeline}, nil
+		case l != h.main && l.rank == Unproven:
+			p.Timeline = l.side.Timeline
+			if v.Answer == continuity.CannotTell {
+				p.Doubted = l.last
+			}
+		}
+	}
+	return p, nil
+}
+
+// importsHead returns the line of the last import that counted; nil if there is none since the established
+// history began.
+func (h *History) importsHead() *line {
+	for _, l := range slices.Backward(h.imports) {
+		if l.rank == Unproven && (h.main == nil || l.side.Time.After(h.main.began)) {
+			return l
+		}
+	}
+	return h.defaultImport()
+}
+
+// restoredSince reports whether a file of this revision can come from a restore after the end of a line.
+func (h *History) restoredSince(l *line, rev object.Revision) bool {
+	return slices.ContainsFunc(h.restores, func(r restoreNote) bool {
+		return r.At.After(l.last.ID.Time()) && l.side.Revision < r.Revision && r.Revision <= rev
+	})
+}
+
+func (h *History) compareFile(ctx context.Context, l *line, f dbfile.History, info dbfile.Info,
+) (continuity.Verdict, error) {
+	if db := l.last.Database; info.Revision < db.Revision || info.AuthRevision < db.AuthRevision {
+		why := "it is older than backup " + string(l.last.ID)
+		return continuity.Verdict{Answer: continuity.Different, Why: why}, nil
+	}
+	past, err := h.Past(ctx, l.side.Timeline, l.last, l.mark)
+	if err != nil {
+		return continuity.Verdict{}, err
+	}
+	r, err := continuity.ReadFile(ctx, f, past)
+	r.Revision = 0 // a running change log is always ahead of a file
+	return continuity.Compare(past, r.Present), err
+}

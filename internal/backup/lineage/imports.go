@@ -1,0 +1,152 @@
+package lineage
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/term"
+)
+
+// Rank is what an imported file counts for.
+type Rank string
+
+// The ranks. Files that earlier releases imported have none.
+const (
+	// Proven files continue the cluster's own timeline, and are backups on it like any other.
+	Proven Rank = "proven"
+	// Unproven files may continue it. They share a timeline, and replace only each other.
+	Unproven Rank = "unproven"
+	// SetAside files are older, foreign or different. They are used only by their IDs.
+	SetAside Rank = "aside"
+)
+
+// filesMax bounds a filesNote.
+const filesMax = 2000
+
+// filesNote lists the imported files of a timeline, which all have one rank.
+type filesNote struct {
+	Rank  Rank       `json:"rank"`
+	Files []fileNote `json:"files"`
+}
+
+type fileNote struct {
+	ID   object.SnapshotID `json:"id"`
+	Time time.Time         `json:"file_time,omitzero"`
+}
+
+// Import is a snapshot file that was stored as a backup.
+type Import struct {
+	ID       object.SnapshotID
+	Timeline object.Timeline
+	// FileTime is when the file claimed to be written; zero if that is unknown.
+	FileTime time.Time
+	Rank     Rank
+}
+
+func (i Import) String() string {
+	if i.FileTime.IsZero() {
+		return "an imported file: the age of its data is unknown"
+	}
+	return "an imported file, which claims to be of " + term.Time(i.FileTime)
+}
+
+// IsImport reports whether a backup was made of a file, not streamed from a member.
+func IsImport(m *manifest.Manifest) bool {
+	return m.Source.MemberID == "" && !m.Source.Quorum && m.Source.Seconds == 0
+}
+
+// hasOnlyImports reports whether no running cluster was ever on the line.
+func (l *line) hasOnlyImports() bool {
+	return l.last != nil && IsImport(l.first) && IsImport(l.last) && l.mark.Timeline.Cut == 0 &&
+		l.rank != Proven
+}
+
+// readFiles finds the imported files among a line's backups.
+func (h *History) readFiles(ctx context.Context, l *line, backups []repo.Entry) error {
+	t, times := l.side.Timeline, map[object.SnapshotID]time.Time{}
+	single, err := getNote[importNote](ctx, h, noteKey(t, importKind), importKind)
+	if err != nil {
+		return err
+	}
+	if single != nil && l.hasOnlyImports() {
+		times[l.last.ID] = single.FileTime
+	}
+	note, err := getNote[filesNote](ctx, h, noteKey(t, filesKind), filesKind)
+	if note != nil {
+		l.rank = note.Rank
+		for _, f := range note.Files {
+			times[f.ID] = f.Time
+		}
+	}
+	for _, e := range backups {
+		at, noted := times[e.ID]
+		if noted || l.hasOnlyImports() {
+			l.files = append(l.files, Import{ID: e.ID, Timeline: t, FileTime: at, Rank: l.rank})
+		}
+	}
+	return err
+}
+
+// Imports returns the imported files, oldest first.
+func (h *History) Imports() (all []Import) {
+	for _, l := range slices.Concat(h.lines, h.imports) {
+		all = append(all, l.files...)
+	}
+	slices.SortFunc(all, func(a, b Import) int { return cmp.Compare(a.ID, b.ID) })
+	return all
+}
+
+// Imported reports whether a backup is an imported file that is not known to continue a cluster's timeline.
+func (h *History) Imported(id object.SnapshotID) bool {
+	return slices.ContainsFunc(h.imports, func(l *line) bool {
+		return slices.ContainsFunc(l.files, func(f Import) bool { return f.ID == id })
+	})
+}
+
+// extendsMain reports whether a line of imports may be a later state of the established history.
+func (h *History) extendsMain(l *line) bool {
+	if l.rank == SetAside || h.main == nil {
+		return l.rank != SetAside
+	}
+	own := h.main
+	recording := own.mark.Ended == "" && l.side.Time.Sub(own.mark.Time) < Grace
+	if recording || len(h.openLines()) > 0 || !l.side.Time.After(own.side.Time) ||
+		!h.IsEvidence(l.last.Signed) {
+		return false
+	}
+	stranger := Cluster{Members: l.last.Source.Members}.IsStrangerTo(own.last)
+	return l.side.Revision > own.side.Revision && (l.rank == Unproven || !stranger)
+}
+
+// defaultImport returns the line of imports that is the default; nil if none is.
+func (h *History) defaultImport() (newest *line) {
+	for _, l := range h.imports {
+		if h.extendsMain(l) && (newest == nil || !l.side.Time.Before(newest.side.Time)) {
+			newest = l
+		}
+	}
+	return newest
+}
+
+// NoteImport records a file before its manifest is written.
+func (h *History) NoteImport(ctx context.Context, file Import) error {
+	note := filesNote{Rank: file.Rank}
+	for _, f := range append(h.Imports(), file) {
+		if f.Timeline == file.Timeline {
+			note.Files = append(note.Files, fileNote{f.ID, f.FileTime.UTC()})
+		}
+	}
+	note.Files = note.Files[max(0, len(note.Files)-filesMax):]
+	err := putNote(ctx, h.repo, noteKey(file.Timeline, filesKind), filesKind, note)
+	if err != nil || file.Rank != SetAside || file.FileTime.IsZero() {
+		return err
+	}
+	// Release c51bd0c4 knows only timelines of one file, and reads its time from here.
+	return putNote(ctx, h.repo, noteKey(file.Timeline, importKind), importKind,
+		importNote{FileTime: file.FileTime.UTC()})
+}
