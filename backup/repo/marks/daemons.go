@@ -90,7 +90,7 @@ func (m Marks) Daemons(ctx context.Context) (all []Daemon, err error) {
 		}
 		switch signed, believed := m.docs.BelievedBy(ctx, trust.Host, report.Key, doc, report.Modified); {
 		case !believed:
-		case !m.docs.SpeaksFor(signed, d.Host):
+		case !m.reportsFor(signed, d.Host):
 			signed.State = trust.Forged
 			m.docs.Ignore(report.Key, signed)
 		default:

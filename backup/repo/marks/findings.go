@@ -113,7 +113,7 @@ func (m Marks) believedFindings(ctx context.Context, report sealed.Named[string]
 		return d, false
 	}
 	signed, ok := m.docs.BelievedBy(ctx, trust.Host, report.Key, doc, report.Modified)
-	if ok && !m.docs.SpeaksFor(signed, d.Host) {
+	if ok && !m.reportsFor(signed, d.Host) {
 		signed.State, ok = trust.Forged, false
 		m.docs.Ignore(report.Key, signed)
 	}
@@ -121,6 +121,12 @@ func (m Marks) believedFindings(ctx context.Context, report sealed.Named[string]
 		d.At = report.Modified.UTC()
 	}
 	return d, ok
+}
+
+// reportsFor reports whether a signer can be the daemon of a host. Unlike a pause, a report holds nothing
+// back, so a pinned pod can make it under the name of an unpinned node.
+func (m Marks) reportsFor(signed trust.Verdict, host string) bool {
+	return m.docs.SpeaksFor(signed, host) || !m.docs.Trust.Ring.HasHost(host)
 }
 
 func (d DaemonFindings) isPlausible() bool {

@@ -278,6 +278,19 @@ func TestMarksInOwnName(t *testing.T) {
 	}
 }
 
+// TestPodUnderNodeName reads a pod's report on its node. They share a host name, and only the pod is pinned.
+func TestPodUnderNodeName(t *testing.T) {
+	st, pod := repotest.StoreOf(t), repotest.NewHost(t, "backup")
+	report := marks.DaemonFindings{Host: "m1", At: repotest.Day}
+	if err := openAs(t, st, "main", pod.Policy()).Marks().PutFindings(t.Context(), report); err != nil {
+		t.Fatal(err)
+	}
+	r := openAs(t, st, "main", repotest.NewHost(t, "m1").Policy(pod))
+	if all, _, err := r.Marks().Findings(t.Context()); err != nil || len(all) != 1 {
+		t.Errorf("reports %v, %v; ignored %v", all, err, r.Documents().Ignored())
+	}
+}
+
 func openAs(t testing.TB, st store.Store, cluster string, p *trust.Policy) *repo.Repo {
 	t.Helper()
 	r, err := repo.Open(t.Context(), st, cluster)
