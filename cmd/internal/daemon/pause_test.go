@@ -1,10 +1,17 @@
 package daemon
 
 import (
+	"context"
+	"iter"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/store"
+	"etcd-steward/integration/forge"
 )
 
 // TestPauseReplayed checks that a signed pause does not hold again when it is put back after its end.
@@ -34,12 +41,49 @@ func TestPauseReplayed(t *testing.T) {
 	}
 }
 
-// TestPauseOutlastsSlowReader lets a listing from before a pause end after a job has read that pause.
-func TestPauseOutlastsSlowReader(t *testing.T) {
-	now := time.Now()
-	var s pauseState
-	s.update(marks.Pause{At: now, Until: now.Add(time.Hour)}, now, now)
-	if news := s.update(marks.Pause{}, now.Add(-time.Second), now); news || !s.current(now).Holds(now) {
-		t.Error("an answer from before the pause has ended it")
+// overtaken is a store in which something happens just before a listing of the whole repository returns.
+type overtaken struct {
+	store.Store
+	meanwhile func()
+}
+
+func (s overtaken) List(ctx context.Context, prefix, after string) iter.Seq2[store.Info, error] {
+	return func(yield func(store.Info, error) bool) {
+		s.Store.List(ctx, prefix, after)(yield)
+		if prefix == "main/" {
+			s.meanwhile()
+		}
 	}
+}
+
+// TestPauseOutlastsSlowReader lets a listing from before a pause end after a job has read that pause. A later
+// listing without the pause does end it.
+func TestPauseOutlastsSlowReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), slowLog{}.cluster(t)
+		st := &overtaken{Store: repotest.StoreOf(t), meanwhile: func() {}}
+		c.repo.Repo = forge.Must(repo.Open(ctx, st, "main"))
+		putBackup(t, c.repo.Repo, 10, time.Now(), nil)
+		st.meanwhile = func() {
+			time.Sleep(time.Second)
+			p := marks.Pause{Host: "m1", At: time.Now(), Until: time.Now().Add(time.Hour)}
+			if err := c.repo.Marks().PutPause(ctx, p); err != nil || !c.readPause(ctx, pauseLimit) {
+				t.Errorf("the job has not read the pause: %v", err)
+			}
+			time.Sleep(time.Second)
+		}
+		forge.Must(c.observeOnce(ctx))
+		if !c.state.pause.current(time.Now()).Holds(time.Now()) {
+			t.Error("a listing from before the pause has ended it")
+		}
+
+		st.meanwhile = func() {}
+		if err := c.repo.Store().Delete(ctx, "coordination/pause.json"); err != nil {
+			t.Fatal(err)
+		}
+		forge.Must(c.observeOnce(ctx))
+		if c.state.pause.current(time.Now()).Holds(time.Now()) {
+			t.Error("the pause outlasts its deletion")
+		}
+	})
 }
