@@ -103,6 +103,11 @@ func (cl *Cluster) ChangesDir() string {
 	return filepath.Join(cl.config.statePath("changes"), cl.Name)
 }
 
+// MemoryFile returns where the daemon remembers the cluster's repository.
+func (cl *Cluster) MemoryFile() string {
+	return filepath.Join(cl.config.statePath("repositories"), cl.Name+".json")
+}
+
 // Watched reports whether the daemon surveys the cluster's members. A daemon that takes no snapshots may be
 // unable to reach them, so it does only if the file enables it.
 func (cl *Cluster) Watched() bool {
