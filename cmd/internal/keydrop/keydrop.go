@@ -1,5 +1,6 @@
 // Package keydrop finds out whether a restore point has lost most of the keys of the hours before it, as
-// after a mistaken deletion. It reads manifests and the change log, and downloads no snapshot.
+// after a mistaken deletion. It reads manifests and the change log, or asks a member, and downloads no
+// snapshot.
 package keydrop
 
 import (
@@ -59,7 +60,7 @@ func Find(ctx context.Context, at *point.Located, o backup.ViewOptions) (*Drop, 
 		}
 		to = from.Revision
 	}
-	if most.keys < fewKeys || 2*left >= most.keys {
+	if !isDrop(most.keys, left) {
 		return nil, err
 	}
 	return &Drop{Before: most.last, Left: left}, nil
