@@ -75,10 +75,10 @@ type Backups struct {
 	Store string
 	Read  time.Time
 	Bytes int64
-	// Unencrypted is about the newest backup. AfterBreak reports that it may lack the data of earlier ones.
+	// Unencrypted is about the newest backup. AfterBreak reports an open break in history.
 	Unencrypted, AfterBreak bool
 	OnEtcdDisk              bool
-	// Newest is the newest restore point; nil if nothing can be restored.
+	// Newest is the newest restore point of the default history; nil if nothing can be restored.
 	Newest    *Point
 	Snapshots []Snapshot
 	// Windows are the ranges in which every revision can be restored, Gaps those in which none can.
@@ -102,11 +102,14 @@ type Point struct {
 	Revision int64
 	At       time.Time // when Revision was last known to be the newest
 	Snapshot Snapshot  // that the restore starts from
+	// Imported reports that the point is an imported file. At is the file's claim then, or zero.
+	Imported bool
 }
 
 // A Snapshot is a full snapshot.
 type Snapshot struct {
 	ID       string
+	Timeline string
 	Revision int64
 	At       time.Time
 	Size     int64 // of the database; 0 if unknown
@@ -120,6 +123,7 @@ type Range struct {
 	First, Last int64
 	From, Until time.Time
 	Reason      string // of a gap
+	Timeline    string // of a window
 }
 
 // A Check is a verification or a drill.
@@ -138,6 +142,7 @@ type Survey struct {
 	At       time.Time
 	Summary  string // "3 voters, 3 up, quorum 2"
 	NoQuorum bool
+	Empty    bool // nothing was ever written to this etcd
 	Members  []Member
 }
 

@@ -21,7 +21,7 @@ func snapshotAt(age time.Duration) Snapshot {
 }
 
 func rangeOf(from, until time.Duration, reason string) Range {
-	return Range{revisionAt(from), revisionAt(until), before(from), before(until), reason}
+	return Range{revisionAt(from), revisionAt(until), before(from), before(until), reason, ""}
 }
 
 func modelOf(clusters ...Cluster) Model {
@@ -50,7 +50,7 @@ func healthy() Cluster {
 	for _, days := range []time.Duration{4, 5, 6, 7, 14, 21, 28, 60, 90, 120} {
 		b.Snapshots = append(b.Snapshots, snapshotAt(days*day))
 	}
-	b.Newest = &Point{revisionAt(0), before(8 * time.Second), b.Snapshots[0]}
+	b.Newest = &Point{revisionAt(0), before(8 * time.Second), b.Snapshots[0], false}
 	s := &Survey{At: before(4 * time.Second), Summary: "3 voters, 3 up, quorum 2"}
 	for i, role := range []string{"leader", "follower", "follower"} {
 		s.Members = append(s.Members, Member{

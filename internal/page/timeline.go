@@ -15,6 +15,7 @@ type timeline struct {
 	Ticks         []tick
 	Marks         []mark
 	Damaged       bool // a mark is
+	Histories     int  // timelines with a snapshot
 	Windows, Gaps []band
 	// Ranges are the windows and gaps as a table, the newest first.
 	Ranges limited[band]
@@ -26,11 +27,12 @@ type tick struct{ X, Label string }
 type mark struct {
 	X, Title string
 	Damaged  bool
+	Other    bool // of another history than the default one
 }
 
 type band struct {
 	Range
-	Gap             bool
+	Gap, Other      bool
 	X, Width, Title string
 }
 
@@ -75,9 +77,13 @@ func newTimeline(b *Backups, now time.Time) *timeline {
 	slices.SortFunc(snapshots, func(a, b Snapshot) int { return b.At.Compare(a.At) })
 	oldest := min(max(now.Sub(snapshots[len(snapshots)-1].At), 5*time.Minute), 10*365*day)
 	a := axis{now, oldest + oldest/10}
-	t := &timeline{Ticks: a.ticks(), Marks: a.marks(snapshots)}
+	histories := map[string]bool{}
+	for _, s := range snapshots {
+		histories[s.Timeline] = true
+	}
+	t := &timeline{Ticks: a.ticks(), Marks: a.marks(snapshots, b.Newest), Histories: len(histories)}
 	t.Damaged = slices.ContainsFunc(t.Marks, func(m mark) bool { return m.Damaged })
-	windows, gaps := a.bands(b.Windows, false), a.bands(b.Gaps, true)
+	windows, gaps := a.bands(b.Windows, b.Newest, false), a.bands(b.Gaps, nil, true)
 	t.Windows, t.Gaps = limitTo(columns/2, windows).Shown, limitTo(columns/2, gaps).Shown
 	all := slices.Concat(windows, gaps)
 	slices.SortStableFunc(all, newestBandFirst)
@@ -85,9 +91,12 @@ func newTimeline(b *Backups, now time.Time) *timeline {
 	return t
 }
 
+// excludes reports whether a timeline is another one than the point's. A nil point excludes none.
+func (p *Point) excludes(timeline string) bool { return p != nil && p.Snapshot.Timeline != timeline }
+
 // marks returns a mark for each column with snapshots, which are the newest first. A mark names its newest
 // snapshot, or a damaged one.
-func (a axis) marks(snapshots []Snapshot) (all []mark) {
+func (a axis) marks(snapshots []Snapshot, p *Point) (all []mark) {
 	column := func(s Snapshot) int { return int(a.position(s.At) * columns) }
 	for len(snapshots) > 0 {
 		n, s := 1, snapshots[0]
@@ -103,22 +112,28 @@ func (a axis) marks(snapshots []Snapshot) (all []mark) {
 		} else if s.Unreadable {
 			title += " · unreadable"
 		}
+		other := p.excludes(s.Timeline)
+		if other {
+			title += " · another history"
+		}
 		if n > 1 {
 			title += fmt.Sprintf(" · and %s more", term.Count(int64(n-1)))
 		}
-		all, snapshots = append(all, mark{percent(a.position(s.At)), title, s.Damaged}), snapshots[n:]
+		all, snapshots = append(all, mark{percent(a.position(s.At)), title, s.Damaged, other}), snapshots[n:]
 	}
 	return all
 }
 
 // bands returns the ranges, the newest first. Even the shortest one is wide enough to be seen.
-func (a axis) bands(ranges []Range, gap bool) (all []band) {
+func (a axis) bands(ranges []Range, p *Point, gap bool) (all []band) {
 	const narrowest = 0.005
 	for _, r := range ranges {
 		from := min(a.position(r.From), 1-narrowest)
-		what := "Any moment"
+		what, other := "Any moment", p.excludes(r.Timeline)
 		if gap {
 			what = "Gap"
+		} else if other {
+			what = "Another history"
 		}
 		title := fmt.Sprintf("%s · revisions %s to %s · from %s until %s", what, term.Count(r.First),
 			term.Count(r.Last), formatAgo(a.now, r.From), formatAgo(a.now, r.Until))
@@ -126,7 +141,7 @@ func (a axis) bands(ranges []Range, gap bool) (all []band) {
 			title += fmt.Sprintf(" · %.100s", cleanText(r.Reason))
 		}
 		width := max(a.position(r.Until)-from, narrowest)
-		all = append(all, band{r, gap, percent(from), percent(width), title})
+		all = append(all, band{r, gap, other, percent(from), percent(width), title})
 	}
 	slices.SortStableFunc(all, newestBandFirst)
 	return all
