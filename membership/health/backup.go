@@ -38,6 +38,12 @@ type Backup struct {
 	Stray  string
 	// Unchecked is why the history could not be compared with an earlier one; "": it was, or there is none.
 	Unchecked string
+	// Lost is the evidence that backups have vanished from the store; "": none have, or that was accepted.
+	Lost string
+	// Drop is a recent deletion of most keys; nil: none is known.
+	Drop *KeyDrop
+	// UntrustedKey is nil unless this machine signs backups that only it trusts.
+	UntrustedKey *UntrustedKey
 	// Refusal is why a restore without further flags would not use some backups; nil: it would.
 	Refusal *Refusal
 	// Unpruned is why retention is not applied, and UnprunedNext the remedy; empty: it is applied.
@@ -51,6 +57,8 @@ type Backup struct {
 	Gaps            []Gap         // newest first
 	// Recorder is the state of this machine's stewardd; nil: none runs, or it keeps no change log.
 	Recorder *Recorder
+	// Spooled describes the changes that this machine's stopped stewardd has not uploaded; "": none.
+	Spooled string
 
 	// Verified is the newest verification of any backup; zero: there was none.
 	Verified   time.Time
@@ -125,6 +133,7 @@ func (b backupJudge) judgeAll() {
 		return
 	}
 	b.judgeRecorder()
+	b.judgeSpool()
 	if b.Err != nil {
 		b.add(Warning, "backup-store", 0, draft{
 			Text:     "the backups cannot be read",
@@ -140,6 +149,7 @@ func (b backupJudge) judgeAll() {
 	for _, f := range []func(){
 		b.judgeBreaks, b.judgeAge, b.judgeRefusal, b.judgeLag, b.judgeGaps, b.judgeSnapshots, b.judgeLog,
 		b.judgeVerificationAge, b.judgeUpkeep, b.judgeRehearsal, b.judgeDaemons, b.judgeKits, b.judgeMaster,
+		b.judgeLoss, b.judgeDrop, b.judgeOwnKey,
 	} {
 		f()
 	}

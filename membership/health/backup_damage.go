@@ -17,6 +17,8 @@ type DamagedRange struct {
 	First, Last int64
 	Problem     string
 	Found       time.Time
+	// Disagrees reports that the objects are intact, but do not rebuild to the data that etcd had.
+	Disagrees bool
 }
 
 var afterDamage = hint.F("{steward backup create}; {steward backup verify --all}")
@@ -60,15 +62,19 @@ func (b backupJudge) judgeLog() {
 		return
 	}
 	d := b.DamagedLog[0]
+	what, next := "the change log is damaged", hint.F("check the store's disks; {steward backup verify --all}")
+	if d.Disagrees {
+		what, next = "the change log disagrees with etcd's data", hint.F("{steward backup verify --all --deep}")
+	}
 	severity, f := Critical, draft{
-		Text:     "the change log is damaged before the newest backup",
+		Text:     what + " before the newest backup",
 		Evidence: fmt.Sprintf("revisions %d to %d: %s", d.First, d.Last, d.Problem),
-		Next:     hint.F("check the store's disks; {steward backup verify --all}"),
+		Next:     next,
 	}
 	switch {
 	case d.Last > b.NewestRevision:
-		f.Text, f.Next = "the change log is damaged after the newest backup", afterDamage
-		f.NotReady = "the change log is damaged: " + f.Evidence
+		f.Text, f.Next = what+" after the newest backup", afterDamage
+		f.NotReady = what + ": " + f.Evidence
 	case !b.VerifiedOK || b.VerifiedRevision < d.Last:
 	case b.Now.Sub(d.Found) <= b.VerifiedMaxAge:
 		severity = Warning

@@ -253,6 +253,29 @@ var backupCases = []judgeCase{
 	}, []finding{
 		{Info, "kit-ca-keys", "", "/pki/ca.key", "--ca-keys"}, {Info, StoreShared, "", "/var/lib/etcd", "copies"},
 	}},
+	{"a log of two histories", func(in *Input) {
+		in.Backup.DamagedLog = []DamagedRange{{First: 5, Last: 1 << 40, Found: now, Disagrees: true}}
+	}, []finding{{Critical, BackupDamaged, "", "disagrees with etcd's data", "backup create"}}},
+	{
+		"an emptied store", func(in *Input) { in.Backup.Lost = "backup 01A" },
+		[]finding{{Critical, BackupLost, "", "backup 01A", "create --adopt"}},
+	},
+	{
+		"deleted keys", func(in *Input) { in.Backup.Drop = &KeyDrop{"00000000000000aa-1", 301, 300, 12} },
+		[]finding{{Info, "keys-dropped", "", "from 300 to 12", "--to-revision 301"}},
+	},
+	{
+		"changes in the spool", func(in *Input) { in.Backup.Spooled = "up to revision 5" },
+		[]finding{{Warning, "record-spooled", "", "revision 5", "start stewardd"}},
+	},
+	{
+		"a key off the roster", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{"m1", "K", true, true} },
+		[]finding{{Warning, "key-untrusted", "", "m1 K", "setup --join"}},
+	},
+	{
+		"a key off the list", func(in *Input) { in.Backup.UntrustedKey = &UntrustedKey{"m1", "K", false, true} },
+		[]finding{{Warning, "key-untrusted", "", "m1 K", "trust add m1 K"}},
+	},
 	{
 		"a roster without pins", func(in *Input) { in.Backup.Unpinned = true },
 		[]finding{{Info, "keys-unpinned", "", "trust.hosts", "setup --pin"}},

@@ -19,6 +19,7 @@ const (
 	HashUnknown    Kind = "hash-unknown"
 
 	HistoryBreak  Kind = "history-break"
+	BackupLost    Kind = "backup-lost"
 	BackupMissing Kind = "backup-none"
 	BackupStale   Kind = "backup-old"
 	BackupDamaged Kind = "verify-failed"
@@ -36,8 +37,8 @@ var Kinds = []Kind{
 	"even-voters", "single-voter", "quota", "growth", "fragmentation", "version-bug",
 	"version-skew", "version-old", "downgrade", "v2-keys",
 	"slow-fsync", "slow-commit", "clock", "certificate", "tls",
-	BackupMissing, BackupStale, "backup-store", "backup-not-configured", "daemon-none", "record-lag", "record-gap",
-	"history-unchecked",
+	BackupMissing, BackupLost, BackupStale, "backup-store", "backup-not-configured", "record-spooled",
+	"daemon-none", "record-lag", "record-gap", "history-unchecked", "keys-dropped", "key-untrusted",
 	"copy-store", "copy-lag", BackupDamaged, "signature", "retention", "verify-old", "drill-failed", "drill-old",
 	"standby-diverged", "standby-stale", "daemon-silent", StoreShared,
 	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none", "kit-ca-keys",

@@ -1,0 +1,36 @@
+package health
+
+import (
+	"fmt"
+
+	"etcd-steward/internal/hint"
+)
+
+// An UntrustedKey signs this machine's backups, and is neither pinned nor on the roster.
+type UntrustedKey struct {
+	Host, Key string
+	// Roster and List report that the configuration has a roster, or a list of allowed signers.
+	Roster, List bool
+}
+
+// judgeOwnKey leaves stewardd ready: with a flag, these backups can be restored.
+func (b backupJudge) judgeOwnKey() {
+	k := b.UntrustedKey
+	if k == nil {
+		return
+	}
+	f := draft{
+		Text:     "this host's signing key is not trusted: other machines would not restore its backups",
+		Evidence: fmt.Sprintf("no pin or roster has %s %s", k.Host, k.Key),
+	}
+	switch {
+	case k.Roster:
+		f.Next = hint.F("with the join code: {steward setup --join}")
+	case k.List:
+		f.Next = hint.F("where the operator's key is: {steward backup trust add %s %s}", k.Host, k.Key)
+	default:
+		f.Next = hint.F("add %q to trust.hosts on every machine and on the recovery card; then: {systemctl reload stewardd}",
+			k.Host+" "+k.Key)
+	}
+	b.add(Warning, "key-untrusted", 0, f)
+}
