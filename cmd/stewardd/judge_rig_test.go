@@ -34,6 +34,7 @@ type site struct {
 
 	listen, schedule, verify, prune string
 	records                         bool
+	pins                            string // of trust.hosts
 }
 
 func newSite(t *testing.T, s3 *lab.S3, f fault) *site {
@@ -81,9 +82,13 @@ s3: {endpoint: %q, ca_file: %s, access_key_id_file: DIR/access, secret_access_ke
 	if s.onDisk {
 		store = "store: file://DIR/store"
 	}
+	hosts := ""
+	if s.pins != "" {
+		hosts = ", hosts: [" + s.pins + "]"
+	}
 	return s.write("steward.yaml", strings.ReplaceAll(fmt.Sprintf(`%s
 encryption: {recipients: [%s]}
-trust: {key_file: DIR/key}
+trust: {key_file: DIR/key%s}
 notify: {after: 1s, urls_file: DIR/urls}
 listen: %q
 clusters:
@@ -94,7 +99,7 @@ clusters:
   prune: {schedule: %q}
   changes: {enabled: %t, flush: 1s}
   health: {enabled: true, interval: 1s}`,
-		store, s.identity.Recipient(), s.listen, s.etcd.Endpoint(0), s.schedule, s.verify, s.prune,
+		store, s.identity.Recipient(), hosts, s.listen, s.etcd.Endpoint(0), s.schedule, s.verify, s.prune,
 		s.records),
 		"DIR", s.dir), 0o600)
 }
@@ -166,7 +171,7 @@ func (s *site) checkDaemon() {
 		s.must(json.Unmarshal([]byte(body), &doc))
 		return s.compare(status.Path, doc.Clusters[0].Findings)
 	})
-	shown := []string{"main " + s.verdict}
+	shown := append([]string{"main " + s.verdict}, s.page...)
 	for _, f := range doc.Clusters[0].Findings {
 		shown = append(shown, fmt.Sprint(f.Severity, " ", f.Text))
 		if f.Severity > health.Info && s.state != "" {

@@ -31,6 +31,7 @@ type fault struct {
 	exit     int    // of health and fleet
 	notReady string
 	verdict  string // of the page
+	page     []string
 	state    fleet.State
 	message  string
 	alerts   string
@@ -61,6 +62,13 @@ var faults = []fault{
 		name: "break", happen: (*site).loseData,
 		findings: "critical history-break", exit: 3, verdict: "At risk", state: fleet.Critical,
 		message: "CRITICAL history-break", alerts: "EtcdHistoryBreak", remedy: "backup create --adopt",
+		page: []string{"etcd is empty", "Before the break: revision 4 ", "2 histories", "Another history"},
+	},
+	{
+		name: "lost", happen: (*site).loseNewest,
+		findings: "critical backup-lost", exit: 3, notReady: "backups lost: ", verdict: "At risk",
+		state: fleet.Critical, message: "CRITICAL backup-lost", alerts: "EtcdCriticalFinding",
+		remedy: "backup create --adopt",
 	},
 	{
 		name:     "retention",

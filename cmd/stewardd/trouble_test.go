@@ -159,7 +159,7 @@ func TestDamage(t *testing.T) {
 	d.awaitReady(30*time.Second, http.StatusServiceUnavailable, " is damaged: ")
 	d.awaitMetric(30*time.Second, "steward_job_failures_total", positive, "task=verify-database",
 		"reason=found-wanting")
-	d.awaitLog(5*time.Second, `the repository is damaged: backup `+string(entry.ID))
+	d.awaitLog(5*time.Second, `verification failed: backup `+string(entry.ID))
 	d.term()
 }
 

@@ -66,6 +66,11 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 	}
 	b := &f.Backup
 	k.setExpected(b)
+	rd := reader{Facts: f, repo: r, catalog: c}
+	if err := k.readLoss(ctx, rd); err != nil {
+		return f, err
+	}
+	b.UntrustedKey, b.Spooled = k.untrustedKey(rd), k.spooledBeyond(c)
 	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
 	if name := k.masterName(); !k.Config.Encryption.None && !slices.Contains(b.Kits, name) {
 		b.WithoutKit = name
@@ -93,6 +98,9 @@ func (k *Checkup) AddDaemon(b *health.Backup, own *status.Document) {
 		return
 	}
 	if own == nil {
+		if b.Err != nil {
+			b.Spooled = k.spooledBeyond(&repo.Catalog{})
+		}
 		name := k.masterName()
 		if k.Config.Trust.RosterKey != "" || slices.ContainsFunc(b.Daemons,
 			func(d health.Daemon) bool { return d.Host == name && !d.Silent(b.Newest) }) {
@@ -100,6 +108,7 @@ func (k *Checkup) AddDaemon(b *health.Backup, own *status.Document) {
 		}
 		return
 	}
+	b.Spooled = "" // a running recorder reports its own lag
 	c := own.Cluster(k.Cluster.Name)
 	if c == nil || c.Store != b.Store { // --store can name another one
 		return

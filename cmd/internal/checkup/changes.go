@@ -29,6 +29,7 @@ func (r reader) readLog(ctx context.Context) error {
 			if w.Timeline == r.Newest.Timeline && !v.OK && !r.isHarmless(v) {
 				b.DamagedLog = append(b.DamagedLog, health.DamagedRange{
 					First: int64(v.First), Last: int64(v.Last), Problem: v.Problem, Found: v.At,
+					Disagrees: v.Level == marks.LevelRebuilt,
 				})
 			}
 		}

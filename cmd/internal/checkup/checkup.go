@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/memory"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
@@ -30,6 +31,8 @@ type Checkup struct {
 	Repo func(context.Context) (*repo.Repo, error)
 	// Hint returns the command that helps with an error of the store.
 	Hint func(error) string
+	// Memory is what stewardd remembers of the repository. Commands leave it nil, and its file is read.
+	Memory *memory.Memory
 
 	pending chan *health.Backup   // the store's answer to an earlier examination
 	facts   atomic.Pointer[Facts] // the last that were read

@@ -40,10 +40,12 @@ func Contradicts(h *lineage.History, v *probe.View) bool {
 
 // CompareLive adds the break that a running cluster is, if the store does not show it yet, and returns its
 // cause. If the view suggests one, it asks the members again: the view may be older than the facts.
+// Otherwise it looks for deleted keys.
 func (f *Facts) CompareLive(ctx context.Context, a probe.Access, v *probe.View) (
 	c lineage.Cluster, cause string,
 ) {
 	if !Contradicts(f.History, v) {
+		f.countLive(ctx, a, v)
 		return c, ""
 	}
 	host, _ := os.Hostname()

@@ -9,6 +9,8 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/keydrop"
+	"etcd-steward/cmd/internal/memory"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/membership/health"
 )
@@ -28,6 +30,10 @@ type Facts struct {
 	Jobs     []marks.Daemon
 	Reports  []marks.DaemonFindings
 	Unusable []string
+	// Memory is that of this machine's stewardd after these facts; zero if it does not know the store.
+	Memory memory.Memory
+
+	counts []keydrop.Count // of recent snapshots
 }
 
 // reader collects the facts of one repository.
@@ -55,6 +61,7 @@ func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *backup.Listing)
 			return rd.Facts, err
 		}
 	}
+	rd.readDrop()
 	for _, k := range c.Kits {
 		if k.ID.Manifest {
 			rd.Backup.Kits = append(rd.Backup.Kits, k.ID.Host)

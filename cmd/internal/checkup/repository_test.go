@@ -14,6 +14,8 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/internal/memory"
 	"etcd-steward/membership/health"
 )
 
@@ -143,4 +145,45 @@ func TestSegmentAfterListing(t *testing.T) {
 	if got := s.verdict(listed, 0); got != "30" {
 		t.Errorf("got %q", got)
 	}
+}
+
+// TestLossNeedsEvidence checks that only the store's own answer makes a loss, that a forged backup hides none,
+// and that a machine without the memory hears of it.
+func TestLossNeedsEvidence(t *testing.T) {
+	s := newStock(t)
+	read := func(c *repo.Catalog) reader {
+		f, err := Read(t.Context(), s.Repo, c, nil)
+		s.must(err)
+		return reader{Facts: f, repo: s.Repo, catalog: c}
+	}
+	var m memory.Memory
+	expect := func(what string, c *repo.Catalog, losses int) {
+		var err error
+		if m, err = read(c).advanceMemory(t.Context(), m, "here"); err != nil || len(m.Lost) != losses {
+			t.Fatalf("%s: lost %v, %v", what, m.Lost, err)
+		}
+	}
+	late := s.list()
+	repotest.TakeBackup(t, s.Repo, timeline, 40, time.Now().Add(-time.Hour))
+	expect("the first listing", s.list(), 0)
+	expect("a listing that lags", late, 0)
+
+	s.must(s.Store().Delete(t.Context(), m.Newest.Manifest))
+	pinned := s.Trust()
+	pinned.Ring.Add(pinned.Pins()[0].Pin, trust.Host)
+	repotest.TakeBackup(t, s.Trusting(repotest.NewHost(t, "other").Policy()), timeline, 50, time.Now())
+	s.Trusting(pinned)
+	expect("a newer backup of an unknown host", s.list(), 1)
+
+	s.must(s.Marks().PutFindings(t.Context(), marks.DaemonFindings{
+		Host: "m1", At: time.Now(), Findings: []marks.Finding{{Severity: "critical", Kind: "backup-lost"}},
+	}))
+	if read(s.list()).reportedLoss(false) == "" {
+		t.Error("the published loss is not reported")
+	}
+	s.must(read(s.list()).History.Accept(t.Context(), timeline, "m1"))
+	if got := read(s.list()).reportedLoss(false); got != "" {
+		t.Errorf("after the acceptance: %s", got)
+	}
+	expect("accepted", s.list(), 0)
 }

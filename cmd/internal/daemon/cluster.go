@@ -16,6 +16,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -46,6 +47,8 @@ type cluster struct {
 	drillEtcd      []string
 	spool          string // the cluster's own directory
 	changesDir     string // likewise, for the change log
+	memoryFile     string
+	unsaved        bool   // the last write of memoryFile failed
 	pagesCert      string // listen_tls.cert
 	host           string
 	generation     int
@@ -78,7 +81,7 @@ func prepare(cfg *config.Config, cl *config.Cluster) (*cluster, error) {
 	}
 	c.shown = newPageReader(c, cfg)
 	c.unencrypted, c.pagesCert = cfg.Encryption.None, cfg.ListenTLS.Cert
-	c.channels = readChannels(cfg, cl)
+	c.channels, c.memoryFile = readChannels(cfg, cl), cl.MemoryFile()
 	var err error
 	if c.storeCfg, err = cfg.StoreConfig(); err != nil {
 		return nil, err
@@ -247,7 +250,7 @@ func (c *cluster) open(loop context.Context) error {
 		return err
 	}
 	r, err := repo.Open(ctx, st, c.name)
-	if r != nil && errors.Is(err, store.Unreadable) { // Admit decides without the identity
+	if r != nil && errors.Is(err, sealed.ErrDamaged) { // Admit decides without the identity
 		c.log.Warn("repository identity unreadable", "error", err, "hint", hintOf(err))
 	} else if err != nil {
 		return err

@@ -27,7 +27,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 		if b.Configured, b.Err = true, c.storeErr; b.Err != nil {
 			b.Hint = hintOf(b.Err)
 		}
-		b.MaxAge = cmp.Or(c.maxAge, b.MaxAge)
+		b.MaxAge, b.Spooled = cmp.Or(c.maxAge, b.MaxAge), "" // the recorder reports its own lag
 		checkup.SetRunning(&b, c.held.host, slices.Collect(maps.Keys(c.jobs)), recorder)
 		in.Backup = &b
 	}

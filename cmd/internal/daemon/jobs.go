@@ -103,6 +103,7 @@ func (c *cluster) snapshot(ctx context.Context) error {
 }
 
 func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) error {
+	c.awaitLossNoted(ctx)
 	log.Info("taking a backup")
 	m, err := backup.Create(ctx, backup.CreateOptions{
 		Repo: c.repo.Repo, Cluster: c.etcd, Unencrypted: c.unencrypted, Host: c.host,
@@ -254,7 +255,7 @@ func (c *cluster) verify(ctx context.Context, boot verify.Boot) error {
 		if len(all) > 1 {
 			what += fmt.Sprintf(", and %d more", len(all)-1)
 		}
-		return fail.New(fail.Wanting, fmt.Errorf("the repository is damaged: %s", what),
+		return fail.New(fail.Wanting, fmt.Errorf("verification failed: %s", what),
 			hint.F("run `{steward backup verify --all}` for details, and `{steward backup create}` for a new backup"))
 	}
 	if all := rep.Unreadable(); len(all) > 0 {

@@ -20,7 +20,7 @@ func (c *cluster) observe(loop context.Context) {
 	findings := &publisher{cluster: c}
 	for due := time.Now(); loop.Err() == nil; {
 		c.pulse.beat(c.id("store"))
-		if !time.Now().Before(due) || c.historyInDoubt() {
+		if !time.Now().Before(due) || c.historyInDoubt() || c.lossInDoubt(loop) {
 			began := time.Now()
 			_, err := c.observeOnce(loop)
 			if err != nil && loop.Err() == nil {
@@ -87,7 +87,7 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	ctx, cancel := repo.WithListTimeout(loop, observeLimit)
 	defer cancel()
 	defer c.pulse.beatDuring(ctx, c.id("store"))()
-	began := time.Now()
+	began, known, recorded := time.Now(), c.recallRepository(), c.recordedTimeline()
 	v, err := c.viewStore(ctx)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 		c.readMark(ctx, v.Repo, marks.Recorded{})
 		c.changes.setCatalog(repo.WithoutForgedSegments(c.repo.Repo, catalog))
 	}
-	k := &checkup.Checkup{Config: c.shown.config, Cluster: c.cfg, Machine: host.Detect("/")}
+	k := &checkup.Checkup{Config: c.shown.config, Cluster: c.cfg, Machine: host.Detect("/"), Memory: &known}
 	f, err := k.Read(ctx, v.Repo, catalog, nil)
 	if err != nil {
 		return nil, err
@@ -115,10 +115,12 @@ func (c *cluster) observeOnce(loop context.Context) (*repo.Catalog, error) {
 	h := holding{
 		backups: len(catalog.Backups()), unfinished: len(catalog.Unfinished()), objects: catalog.Objects,
 		bytes: catalog.Bytes, newest: f.Newest, verified: f.Verified, drills: f.Listing.Drills,
-		backup: f.Backup, host: c.host, history: f.History,
-		page: newPageBackups(f.Listing, datedCatalog{catalog, began}, f.Backup.NewestID),
+		backup: f.Backup, host: c.host, history: f.History, memory: f.Memory,
+		page: pageOf(f, datedCatalog{catalog, began}),
 	}
 	c.reportIgnored()
+	c.demandBase(recorded, catalog)
+	c.rememberRepository(known, f.Memory)
 	if c.state.storeAnswered(h) {
 		c.log.Info("store reachable", "backups", h.backups)
 	}

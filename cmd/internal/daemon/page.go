@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/internal/page"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/version"
 	"etcd-steward/membership/health"
 	"etcd-steward/membership/pki/check"
@@ -88,6 +89,9 @@ func (h *healthState) fillPage(out *page.Cluster, now time.Time) {
 	}
 	agreed := h.view.Agreed()
 	out.Survey = &page.Survey{At: h.view.At, Summary: h.view.State().String(), NoQuorum: noQuorum}
+	up := h.view.Answering()
+	written := slices.ContainsFunc(up, func(a *probe.Answer) bool { return a.Revision != 1 })
+	out.Survey.Empty = len(up) > 0 && !written
 	if agreed.Members == nil {
 		out.Survey.Summary, agreed.Members = "as last known", h.members
 	}

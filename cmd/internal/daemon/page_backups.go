@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/page"
 )
 
@@ -21,18 +22,51 @@ type pageBackups struct {
 	timeline object.Timeline
 }
 
-// newPageBackups converts a listing. newestID names its newest good backup, and is empty if there is none.
+// pageOf returns a repository with the point that a restore would choose. After a break, that is not the
+// newest one.
+func pageOf(f *checkup.Facts, c datedCatalog) *pageBackups {
+	id := object.SnapshotID(f.Backup.NewestID)
+	if t, ok := f.History.Default(); ok && f.Newest != nil && f.Newest.Timeline != t {
+		id = newestOn(t, f.Listing, c)
+	}
+	b := newPageBackups(f.Listing, c, string(id))
+	for _, file := range f.History.Imports() {
+		if p := b.Newest; p != nil && file.ID == id && p.At.Equal(p.Snapshot.At) {
+			p.At, p.Imported = file.FileTime, true
+		}
+	}
+	return b
+}
+
+// newestOn returns the newest backup of a timeline that is not known to be bad; "" if there is none.
+func newestOn(t object.Timeline, l *backup.Listing, c datedCatalog) object.SnapshotID {
+	for _, row := range allRows(l, c) {
+		if row.Timeline == t && row.Good() {
+			return row.ID
+		}
+	}
+	return ""
+}
+
+// allRows returns the listed backups, and then the older ones, which are known by their names only.
+func allRows(l *backup.Listing, c datedCatalog) []verify.Backup {
+	rows := slices.Clone(l.Backups)
+	for _, e := range slices.Backward(c.Backups()[:l.Older]) {
+		rows = append(rows,
+			verify.Backup{ID: e.ID, Timeline: e.Timeline, Revision: e.Revision, Time: e.Time()})
+	}
+	return rows
+}
+
+// newPageBackups converts a listing. newestID names the backup of its default point, if there is one.
 func newPageBackups(l *backup.Listing, c datedCatalog, newestID string) *pageBackups {
 	b := &pageBackups{Backups: page.Backups{Store: l.Store, Read: c.at, Bytes: l.Bytes}}
-	for _, e := range c.Backups()[:l.Older] { // known by their names only
-		b.Snapshots = append(b.Snapshots,
-			page.Snapshot{ID: string(e.ID), Revision: int64(e.Revision), At: e.Time()})
-	}
 	var newest verify.Backup
-	for _, row := range l.Backups {
+	for _, row := range allRows(l, c) {
 		s := page.Snapshot{
 			ID: string(row.ID), Revision: int64(row.Revision), At: row.Time, Size: row.Size,
 			Damaged: !row.Good() && !row.Unreadable, Unreadable: row.Unreadable,
+			Timeline: row.Timeline.String(),
 		}
 		if b.Snapshots = append(b.Snapshots, s); s.ID == newestID {
 			newest, b.Newest = row, &page.Point{Revision: s.Revision, At: s.At, Snapshot: s}
@@ -54,6 +88,7 @@ func newPageBackups(l *backup.Listing, c datedCatalog, newestID string) *pageBac
 // addWindow adds a window. If it holds the newest backup, the newest restore point moves to its end.
 func (b *pageBackups) addWindow(w backup.MomentWindow, newest verify.Backup, all *backup.AnyMoment) {
 	r := page.Range{First: int64(w.From), Last: int64(w.To), From: w.FromTime, Until: w.Until}
+	r.Timeline = w.Timeline.String()
 	if r.Until.After(b.Read.Add(maxSkew)) || r.Until.Before(r.From) {
 		r.Until = r.From // a wrong clock must not make a restore point look fresh
 	}

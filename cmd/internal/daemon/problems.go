@@ -66,7 +66,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 		switch {
 		case f.Severity == health.Info, f.Kind == jobFailing: // jobs have messages of their own
 			continue
-		case isOfStandby(f.Kind):
+		case isOfStandby(f.Kind), f.Kind == "key-untrusted":
 			p.Subject = host
 		case !read && f.Kind != "backup-store": // one cause, one message
 			continue

@@ -24,7 +24,7 @@ const (
 // store finds the others itself, and sooner.
 var localKinds = []health.Kind{
 	"retention", "record-lag", "copy-store", "copy-lag", "drill-old", "standby-diverged", "standby-stale",
-	health.StoreShared, "kit-ca-keys",
+	health.StoreShared, "kit-ca-keys", health.BackupLost, "key-untrusted", "keys-dropped",
 }
 
 // publisher stores a daemon's findings for `steward fleet`.

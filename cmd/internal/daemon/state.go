@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/memory"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/membership/health"
@@ -65,6 +66,7 @@ type holding struct {
 	backup              health.Backup
 	host                string // that has read it
 	history             *lineage.History
+	memory              memory.Memory
 	page                *pageBackups
 	drills              []marks.Drill // newest first
 }
