@@ -147,8 +147,8 @@ func TestSegmentAfterListing(t *testing.T) {
 	}
 }
 
-// TestLossNeedsEvidence checks that only the store's own answer makes a loss, that a forged backup hides none,
-// and that a machine without the memory hears of it.
+// TestLossNeedsEvidence checks that only the store's own answer makes a loss, that a forged backup hides
+// none, and that a machine without the memory hears of it.
 func TestLossNeedsEvidence(t *testing.T) {
 	s := newStock(t)
 	read := func(c *repo.Catalog) reader {

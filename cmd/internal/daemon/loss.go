@@ -70,8 +70,8 @@ func (c *cluster) lossInDoubt(ctx context.Context) bool {
 	return strings.HasPrefix(h.backup.Store, "file:") && c.newestIsGone(ctx, h.memory)
 }
 
-// awaitLossNoted delays a snapshot until a loss is on record, for at most observeLimit. After the snapshot, it
-// could pass for a prune.
+// awaitLossNoted delays a snapshot until a loss is on record, for at most observeLimit. After the snapshot,
+// it could pass for a prune.
 func (c *cluster) awaitLossNoted(ctx context.Context) {
 	known := c.recallRepository()
 	if !c.newestIsGone(ctx, known) {
