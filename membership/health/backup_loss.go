@@ -18,9 +18,13 @@ func (b backupJudge) judgeLoss() {
 	if b.Lost == "" {
 		return
 	}
+	accept := hint.F("to accept the loss: {steward backup create --adopt}")
+	if len(b.Breaks) > 0 { // the same command would give up the earlier history
+		accept = hint.Plain("decide about the break in history before you accept the loss")
+	}
 	b.add(Critical, BackupLost, 0, draft{
 		Text: "backups have vanished from the store", Evidence: b.Lost, NotReady: "backups lost: " + b.Lost,
-		Next: hint.F("check that the store is mounted and who can delete in it, and put the backups back; to accept the loss: {steward backup create --adopt}"),
+		Next: hint.F("check that the store is mounted and who can delete in it, and put the backups back; %s", accept),
 	})
 }
 

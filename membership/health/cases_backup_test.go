@@ -260,6 +260,9 @@ var backupCases = []judgeCase{
 		"an emptied store", func(in *Input) { in.Backup.Lost = "backup 01A" },
 		[]finding{{Critical, BackupLost, "", "backup 01A", "create --adopt"}},
 	},
+	{"a loss at a break", func(in *Input) { in.Backup.Lost, in.Backup.Breaks = "01A", []string{"cut"} }, []finding{
+		{Critical, HistoryBreak, "", "cut", "restore plan"}, {Critical, BackupLost, "", "01A", "decide about the break"},
+	}},
 	{
 		"deleted keys", func(in *Input) { in.Backup.Drop = &KeyDrop{"00000000000000aa-1", 301, 300, 12} },
 		[]finding{{Info, "keys-dropped", "", "from 300 to 12", "--to-revision 301"}},
