@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/wait"
 )
 
@@ -39,6 +40,9 @@ type leaseBook struct {
 	ended   bool      // one has ended since
 	limit   int       // how many are remembered; 0 means leasesKnown
 	denied  bool
+	// seenAt is the member's revision at the last list. While the log catches up, it is at an earlier one, at
+	// which the leases were others.
+	seenAt object.Revision
 
 	backlog []clientv3.LeaseID // left for the next round
 }
@@ -53,7 +57,7 @@ func (b *leaseBook) due(n int) bool {
 // recordLeases records new leases soon after an event came with them, and all leases at intervals.
 func (s *session) recordLeases(ctx context.Context) {
 	book := &s.r.book
-	book.limit = cmp.Or(book.limit, leasesKnown)
+	book.limit, book.seenAt = cmp.Or(book.limit, leasesKnown), 0
 	if book.granted == nil {
 		book.granted = map[clientv3.LeaseID]changes.Lease{}
 	}
@@ -108,6 +112,7 @@ func (s *session) noteLeases(ctx context.Context, all bool) error {
 		if err != nil {
 			return fmt.Errorf("list leases: %w", err)
 		}
+		book.seenAt = object.Revision(resp.GetRevision())
 		cut = len(resp.Leases) > book.limit
 		for _, l := range resp.Leases[:min(len(resp.Leases), book.limit)] {
 			present[l.ID] = true
@@ -139,7 +144,8 @@ func (s *session) noteLeases(ctx context.Context, all bool) error {
 		r.notes = slices.DeleteFunc(r.notes,
 			func(n changes.Record) bool { return n.Kind == changes.KindLeases })
 	}
-	r.notes.addLeases(found, complete, at, asked) // also with an error: they are not asked for again
+	// Also with an error: they are not asked for again.
+	r.notes.addLeases(found, complete, max(at, book.seenAt), asked)
 	return err
 }
 

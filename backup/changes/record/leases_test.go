@@ -96,3 +96,21 @@ func TestLeaseBurst(t *testing.T) {
 		return nil
 	})
 }
+
+// TestLeasesOfCatchUp: a list of leases has the member's revision, however far the log lags.
+func TestLeasesOfCatchUp(t *testing.T) {
+	r := newRig(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	run := r.start(r.options())
+	run.has(SignalFirst)
+	run.waitStored(r.put(1))
+	_ = run.stop()
+	present := object.Revision(r.put(3))
+	run.book.listed = time.Time{}
+	s := &session{r: run.Recorder, m: &member{cli: r.cli}}
+	if err := s.noteLeases(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	if list := run.notes[len(run.notes)-1].Leases; !list.Complete || list.Revision != present {
+		t.Errorf("%+v, want a complete list at revision %d", list, present)
+	}
+}
