@@ -94,12 +94,37 @@ func (s Census) Items(ctx context.Context, c *repo.Catalog, entries []repo.Entry
 			RetainUntil: b.LockedUntil,
 		}
 		if s.Repo.Trust().Uses(b.Signed) {
+			it.Auth = b.auth
 			it.Verified = b.Verified.Proves() || slices.Contains(rehearsed, b.ID)
 			it.Recipients = strings.Join(slices.Compact(slices.Sorted(slices.Values(b.Recipients))), "\n")
 		}
 		items = append(items, it)
 	}
+	if err := s.addDamage(ctx, c, items); err != nil {
+		return nil, nil, err
+	}
 	return items, skip, s.addLineage(ctx, c, items)
+}
+
+// addDamage adds where the change log before each backup has failed a verification.
+func (s Census) addDamage(ctx context.Context, c *repo.Catalog, items []retention.Item) error {
+	for _, t := range c.VerifiedChanges {
+		if !slices.ContainsFunc(items, func(it retention.Item) bool { return it.Timeline == t }) {
+			continue
+		}
+		checks, err := s.Repo.Marks().VerifiedRanges(ctx, t)
+		if err != nil {
+			return err
+		}
+		for _, failed := range slices.DeleteFunc(checks, func(v marks.VerifiedRange) bool { return v.OK }) {
+			for i, it := range items {
+				if it.Timeline == t && failed.First <= it.Revision {
+					items[i].Damaged = max(it.Damaged, min(failed.Last, it.Revision))
+				}
+			}
+		}
+	}
+	return nil
 }
 
 // rehearsedBackups returns the backups that drills and the last check of an identity have decrypted.

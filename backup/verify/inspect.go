@@ -3,6 +3,7 @@ package verify
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"etcd-steward/backup/changes/cover"
@@ -43,6 +44,8 @@ type Backup struct {
 	Unreadable bool `json:"unreadable,omitempty"`
 	// Problem is the reason why this is no good backup; empty if no problem is known.
 	Problem string `json:"problem,omitempty"`
+
+	auth string // see retention.Item
 }
 
 // Good reports whether no problem is known.
@@ -73,6 +76,7 @@ func describe(ctx context.Context, r *repo.Repo, c *repo.Catalog, e repo.Entry) 
 	}
 	out.Size, out.Keys, out.EtcdVersion = m.Database.Size, m.Database.Keys, m.Source.EtcdVersion
 	out.Compact, out.Signed, out.Recipients = m.Database.CompactRevision, m.Signed, m.Object.Recipients
+	out.auth = fmt.Sprint(m.Database.AuthRevision, m.Database.AuthEnabled) // enabling keeps the revision
 	if m.MadeFrom != nil {
 		out.MadeFrom = m.MadeFrom.Snapshot
 	}

@@ -33,8 +33,9 @@ func Overdue(p Policy, decisions []Decision, now time.Time, loc *time.Location) 
 		}
 	}
 	removedThen := map[string]bool{}
+	distinct := distinctSince(decisions, then.Add(-p.AnyMoment-PruneGap))
 	for _, d := range Apply(p, items, then, loc) {
-		removedThen[string(d.Item.ID)] = !d.Keep
+		removedThen[string(d.Item.ID)] = !d.Keep && (p.AnyMoment == 0 || !distinct[d.Item.ID])
 	}
 	var out []Item
 	for _, d := range decisions {

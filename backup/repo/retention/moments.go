@@ -25,7 +25,8 @@ type SegmentDecision struct {
 
 // Moments decides about the change log, in the order of object.SortSegments. It also keeps the backups in ds
 // (made by Apply) that the window of any moment needs: the newest good one before the window begins, and
-// those after gaps of the log. Unverified backups stay if no verified one gives their restore points.
+// those after gaps, damage or changes of users. Unverified backups stay if no verified one gives their
+// restore points.
 //
 // Every restore point from the window's first backup on remains. Older segments go: of that time, only
 // backups stay. Whatever the policy says, these stay: what follows the newest good backup of the current
@@ -176,6 +177,7 @@ func (l *line) window(length time.Duration, begins, now time.Time) {
 	}
 	if len(l.all) == 0 {
 		l.keepUnproven(length, nil)
+		l.keepDistinct(length, nil)
 		return
 	}
 	anchor, before := l.anchor(begins, now)
@@ -203,9 +205,10 @@ func (l *line) window(length time.Duration, begins, now time.Time) {
 	}
 	older := func(d *Decision) bool { return d.Item.Revision <= l.from }
 	if !before && slices.ContainsFunc(l.unproven, older) {
-		l.from = 0 // any of them may be the one that the window begins with
+		l.from, anchor = 0, nil // any of them may be the one that the window begins with
 	}
 	l.keepUnproven(length, have)
+	l.keepDistinct(length, anchor)
 }
 
 // keepUnproven keeps the unverified backups that add restore points to those that verified ones have. None

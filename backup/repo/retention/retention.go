@@ -70,6 +70,10 @@ type Item struct {
 	Revision object.Revision
 	// Compact is how far back its own history reaches; 0 if it was never compacted. Only Moments uses it.
 	Compact object.Revision
+	// Auth identifies its users and roles within its timeline; empty if they are unknown. Damaged is the last
+	// revision up to its own at which the change log has failed a verification; 0 if there is none.
+	Auth    string
+	Damaged object.Revision
 	// Good is set if it is complete and no check has found anything wrong. Only good ones count for a rule.
 	Good bool
 	// Verified is set if its last check opened the database and found nothing wrong.
