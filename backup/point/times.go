@@ -33,7 +33,7 @@ func (l *locator) byTime(ctx context.Context) (*Located, error) {
 	if err != nil {
 		return nil, l.explainRecent(marks, err)
 	}
-	out, err := l.cover(ctx, m.Timeline, m.Revision)
+	out, err := l.coverMoment(ctx, m)
 	if err != nil {
 		return nil, err
 	}
