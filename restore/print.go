@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -148,6 +149,17 @@ func (r Result) Print(page *term.Page) {
 		page.Line("As soon as etcd runs, compare this member with the signed backups:")
 		page.Line("  %s", hint.Command{Words: r.Verify})
 	}
+	if r.Accept != nil {
+		PrintAcceptance(page)
+	}
+}
+
+// PrintAcceptance ends a restore that has left no record which other machines trust.
+func PrintAcceptance(page *term.Page) {
+	page.Line("")
+	page.Line("Other machines see a break in history until you accept this restore.")
+	page.Line("Once etcd runs, type this on a trusted master, or with Helm in steward's pod:")
+	page.Line("  %s", hint.Parse(lineage.AcceptCommand).Elsewhere())
 }
 
 // PrintCluster prints, for a restore of the whole cluster, what all its members have in common.

@@ -41,6 +41,9 @@ type Result struct {
 	Others    []Command `json:"others,omitempty"`
 	// Verify is the command to run once etcd has started, after a restore from a standby's database.
 	Verify []string `json:"verify,omitempty"`
+	// Accept is the command that a trusted master must run once etcd has started, if no record of the restore
+	// counts there.
+	Accept []string `json:"accept,omitempty"`
 }
 
 // Command is a command for another host.
@@ -130,6 +133,9 @@ func (p *Plan) otherCommands() (all []Command) {
 	return all
 }
 
+// OutsiderWarning is the note of a restore whose record the configured pins or roster do not trust.
+const OutsiderWarning = "this machine's key is not trusted: accept the restore afterwards"
+
 // recordWithin bounds the write to the store, since the restore itself is done.
 const recordWithin = 30 * time.Second
 
@@ -146,11 +152,16 @@ func (p *Plan) recordSuccessor(ctx context.Context, res *Result) {
 		NewRevision: res.NewRevision,
 	})
 	if _, lived := p.history.lived[p.ClusterID]; err == nil && lived {
-		// An earlier record of the ID may stand. Without the note, a person is asked to accept the restore.
-		_ = lineage.NoteRestore(ctx, p.options.Repo, p.ClusterID, res.NewRevision)
+		// An earlier record of the ID may stand.
+		err = lineage.NoteRestore(ctx, p.options.Repo, p.ClusterID, res.NewRevision)
 	}
+	res.Recorded = err == nil && !p.options.Repo.Trust().IsOutsider()
+	if res.Recorded {
+		return
+	}
+	res.Accept = strings.Fields(lineage.AcceptCommand)
 	if err == nil {
-		res.Recorded = true
+		res.addNote(OutsiderWarning)
 		return
 	}
 	res.addNote(

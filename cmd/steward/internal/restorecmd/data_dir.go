@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
@@ -16,7 +15,6 @@ import (
 	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
-	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore"
 	"etcd-steward/restore/survivor"
@@ -110,6 +108,7 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	if o.File == "" && o.Standby == "" && o.StandbyCache != "" {
 		s.Note("this machine has a standby: if you trust its stewardd, --standby is faster")
 	}
+	outsider := o.File != "" && warnOutsider(ctx, s)
 	d.previewDeletions(ctx, s, o, plan.Located(), file)
 	if s.Flags.DryRun {
 		if err := s.Answer(plan, plan.Print); err != nil {
@@ -132,9 +131,8 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	if o.File != "" && command.ExplainRestore(ctx, s, res.ClusterID, res.NewRevision) {
-		advisesAdoption := func(note string) bool { return strings.Contains(note, lineage.AcceptCommand) }
-		res.Recorded, res.Notes = true, slices.DeleteFunc(res.Notes, advisesAdoption)
+	if o.File != "" {
+		recordFile(ctx, s, &res, outsider)
 	}
 	if s.Config.Stores().CopyInUse() != "" {
 		defer s.Note("restored from a copy: once etcd runs and the first store answers, type: %s",

@@ -28,6 +28,9 @@ type finishedRestore struct {
 
 // conclude checks Kubernetes, says what is left for people, and adds the members of --then-grow.
 func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
+	if !f.basis.Clone {
+		defer noteAcceptance(ctx, f.Session)
+	}
 	reconciled, unverified := f.verifyKubernetes(ctx, f.Machine())
 	if err := f.showChecklist(ctx, st, reconciled); err != nil {
 		return err

@@ -64,12 +64,15 @@ func (k *kind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
 // confirmPart asks before this machine claims a party.
 func confirmPart(ctx context.Context, j *plancmd.Joined, party string) error {
 	question := fmt.Sprintf("Restore this master (%s)?", party)
-	if j.Page().Wide || len(j.Plan.Of(party)) == 0 || j.Store.Executes(j.State, party) {
-		return j.ConfirmPart(ctx, party, question)
-	}
 	b, err := cluster.BasisOf(j.Plan)
 	if err != nil {
 		return err
+	}
+	if !b.Clone {
+		warnOutsider(ctx, j.Session)
+	}
+	if j.Page().Wide || len(j.Plan.Of(party)) == 0 || j.Store.Executes(j.State, party) {
+		return j.ConfirmPart(ctx, party, question)
 	}
 	show := func(page *term.Page) { recovery.SummarizePart(page, j.Plan, b, party) }
 	if err := j.Preview(show); err != nil {
@@ -148,6 +151,7 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 	if !first {
 		if b, err := cluster.BasisOf(p); err == nil && !b.Clone {
 			membercmd.NoteDaemonTask(ctx, s, true)
+			noteAcceptance(ctx, s) // its record may have been the first, which stays
 		}
 		return nil
 	}

@@ -38,6 +38,7 @@ func (s survivors) forceInPlace(ctx context.Context) error {
 		s.fresh.deletions.inspect(ctx, filepath.Join(p.Source.Path, "member", "snap", "db"), 0)
 		s.fresh.deletions.warn(ctx, s.Session)
 	}
+	outsider := warnOutsider(ctx, s.Session)
 	if s.Flags.DryRun {
 		return s.Answer(planned, show)
 	}
@@ -52,6 +53,9 @@ func (s survivors) forceInPlace(ctx context.Context) error {
 		return err
 	}
 	command.ExplainRestart(ctx, s.Session, p.Access, started.Revision)
+	if outsider {
+		defer noteAcceptance(ctx, s.Session)
+	}
 	return s.Answer(started, func(page *term.Page) {
 		page.Line("%s runs at revision %d, without force-new-cluster.", p.Etcd.Name, started.Revision)
 		for _, dir := range started.Kept {
