@@ -250,7 +250,7 @@ func (r *rig) addSegments(t *testing.T, line object.Timeline, first object.Revis
 	return last
 }
 
-// segmentOf adds a segment of revisions with one key each, closed at a given time.
+// segmentOf adds a segment of revisions with the keys of snapshotFile, closed at a given time.
 func (r *rig) segmentOf(t *testing.T, line object.Timeline, first, last object.Revision, at time.Time,
 	encrypted bool,
 ) object.Segment {
@@ -258,8 +258,8 @@ func (r *rig) segmentOf(t *testing.T, line object.Timeline, first, last object.R
 	var events []revision.Record
 	for rev := int64(first); rev <= int64(last); rev++ {
 		kv := mvccpb.KeyValue{
-			Key:   fmt.Appendf(nil, "/changed/%d", rev),
-			Value: fmt.Appendf(nil, "plain-value-%d", rev), CreateRevision: rev, ModRevision: rev, Version: 1,
+			Key:   fmt.Appendf(nil, "/registry/pods/default/pod-%04d", rev-2),
+			Value: fmt.Appendf(nil, "plain-value-%04d", rev-2), CreateRevision: rev, ModRevision: rev, Version: 1,
 		}
 		value, err := proto.Marshal(&kv)
 		if err != nil {

@@ -279,25 +279,29 @@ func TestAmbiguousPoint(t *testing.T) {
 	r := newRig(t)
 	content, info := snapshotFile(t, 20)
 	now := time.Now()
-	on := map[object.Timeline]*manifest.Manifest{}
+	on := map[object.Timeline][]*manifest.Manifest{}
 	for cut := range uint32(2) {
 		for _, ago := range []time.Duration{4 * time.Hour, time.Hour} {
 			m, obj := r.sealed(t, content, info, now.Add(-ago-time.Duration(cut)*time.Minute), false)
 			m.Timeline.Cut = cut + 1
 			m.Object.Key = object.DataKey(m.Timeline, info.Revision, m.ID, false)
 			r.put(t, m, obj)
-			on[m.Timeline] = m
+			on[m.Timeline] = append(on[m.Timeline], m)
 		}
 	}
 	wantRefused(t, r.st, nil, point.Point{Revision: info.Revision}, fail.Unsafe, "is ambiguous", "--timeline")
 	wantRefused(t, r.st, nil, point.Point{Time: now.Add(-2 * time.Hour)}, fail.Unsafe, "is ambiguous",
 		"--timeline")
-	for line, m := range on {
+	for line, both := range on {
 		for _, p := range []point.Point{
 			{Revision: info.Revision, Timeline: line},
 			{Time: now.Add(-2 * time.Hour), Timeline: line},
 			{Timeline: line},
 		} {
+			m := both[1]
+			if !p.Time.IsZero() { // it lies between the two
+				m = both[0]
+			}
 			l, err := point.Locate(t.Context(), r.repo, p, point.Options{})
 			if err != nil || l.Timeline != line || l.Snapshot.ID != m.ID || l.Revision != info.Revision {
 				t.Errorf("%+v: %+v, %v; want backup %s", p, l, err, m.ID)

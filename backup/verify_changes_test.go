@@ -169,7 +169,7 @@ func (r *logged) proofs(t *testing.T) (in []object.Segment, all []changes.Proof)
 }
 
 // lie drops one event of a transaction in the third round and recomputes all checksums: only the member's
-// hash can reveal it.
+// hash, or a later change of its key, can reveal it.
 func (r *logged) lie(t *testing.T) {
 	from := r.second.Database.Revision
 	for _, s := range r.segments(t) {
@@ -192,7 +192,9 @@ func (r *logged) lie(t *testing.T) {
 		r.put(t, h, slices.Delete(events, i, i+1), proofs)
 
 		rep, v := r.verify(t, verify.Options{All: true, Identities: []age.Identity{r.id}})
-		if !rep.OK || v.Level != marks.LevelContent {
+		damaged := func(f verify.ChangesFinding) bool { return f.Cause != verify.CauseTwoHistories }
+		if len(rep.Problems()) != len(v.Findings) || slices.ContainsFunc(v.Findings, damaged) ||
+			v.Level != marks.LevelContent {
 			t.Errorf("its checksums should be valid: %+v", v)
 		}
 		rep, v = r.deep(t)

@@ -183,3 +183,14 @@ func TestVerifyDeep(t *testing.T) {
 		t.Errorf("the scratch directory holds %v (%v)", left, err)
 	}
 }
+
+func TestVerifyWithoutIdentityFile(t *testing.T) {
+	l, _, _ := forkedLog(t, 0, 5)
+	if err := l.repo.Store().Delete(t.Context(), "repository.json"); err != nil {
+		t.Fatal(err)
+	}
+	rep := must(verify.Run(t.Context(), verify.Options{Repo: l.repo, Scratch: t.TempDir(), Host: "h"}))
+	if d := rep.DamagedDocuments; rep.OK || len(d) != 1 || d[0].Key != "repository.json" {
+		t.Errorf("%+v", rep)
+	}
+}

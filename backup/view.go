@@ -131,6 +131,9 @@ func (v *View) Get(ctx context.Context, l *point.Located, r keys.Range) iter.Seq
 		if err == nil {
 			err = l.Settle(ctx)
 		}
+		if err == nil {
+			err = l.CheckJoin(ctx, v.file)
+		}
 		if err != nil {
 			yield(revision.KeyValue{}, err)
 			return
@@ -141,7 +144,7 @@ func (v *View) Get(ctx context.Context, l *point.Located, r keys.Range) iter.Seq
 			Revision: l.Revision,
 		}
 		for kv, err := range keys.Get(ctx, p, r) {
-			if !yield(kv, point.WantingSegment(ctx, err)) {
+			if !yield(kv, l.Explain(ctx, err)) {
 				return
 			}
 		}

@@ -108,6 +108,9 @@ func (l *Located) Forward(ctx context.Context, o MaterialiseOptions) (*rebuild.R
 	if err := l.settleBehind(ctx); err != nil {
 		return nil, err
 	}
+	if err := l.checkJoinAt(ctx, o.Path); err != nil {
+		return nil, err
+	}
 	total := max(segmentBytes(l.Segments), 1)
 	o.Progress.Report("rebuild", 0, total)
 	run := func(with []object.Segment) (rebuild.Result, error) {
@@ -133,7 +136,7 @@ func (l *Located) Forward(ctx context.Context, o MaterialiseOptions) (*rebuild.R
 			filepath.Dir(o.Path)+", or choose another directory")
 	}
 	if err != nil {
-		return nil, l.hintDetour(WantingSegment(ctx, err))
+		return nil, l.hintDetour(l.Explain(ctx, err))
 	}
 	o.Progress.Report("rebuild", total, total)
 	return &res, nil

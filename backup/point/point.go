@@ -88,6 +88,7 @@ type Located struct {
 	segments []object.Segment // all usable ones of the timeline
 	snaps    []cover.Snapshot // likewise
 	settled  bool
+	joined   bool      // CheckJoin has passed
 	disputes []dispute // decided by Settle
 }
 

@@ -91,12 +91,17 @@ func (l *Located) Advance(ctx context.Context, path string, from Head) (Head, er
 	if n == from.Segments {
 		return from, nil
 	}
+	if from.Segments == 0 {
+		if err := l.checkJoinAt(ctx, path); err != nil {
+			return from, err
+		}
+	}
 	next, err := rebuild.Advance(ctx, rebuild.Options{
 		Path: path, Target: l.Segments[n-1].Last, From: &from.Checkpoint,
 		Segments: rebuild.FromRepo(l.repo, l.Segments[from.Segments:], l.identities),
 	})
 	if err != nil {
-		return from, WantingSegment(ctx, err)
+		return from, l.Explain(ctx, err)
 	}
 	return Head{Checkpoint: next, Segments: n, Keys: hashKeys(l.Segments)}, nil
 }
@@ -104,6 +109,10 @@ func (l *Located) Advance(ctx context.Context, path string, from Head) (Head, er
 // Resume is Forward for a copy of a file that Advance has written. from is the result of ResumeFrom.
 func (l *Located) Resume(ctx context.Context, o MaterialiseOptions, from Head) (*rebuild.Result, error) {
 	if err := l.settleBehind(ctx); err != nil {
+		return nil, err
+	}
+	l.joined = l.joined || o.TailOnly && from.Segments > 0 // Advance has compared the older records
+	if err := l.checkJoinAt(ctx, o.Path); err != nil {
 		return nil, err
 	}
 	o.Progress.Report("rebuild", 0, 1)

@@ -10,8 +10,8 @@ import (
 	"etcd-steward/internal/term"
 )
 
-// coverMoment is cover for a time. Users, roles and alarms change without a revision, so a snapshot from after
-// that time is the last resort, even if it has the very revision.
+// coverMoment is cover for a time. Users, roles and alarms change without a revision, so a snapshot from
+// after that time is the last resort, even if it has the very revision.
 func (l *locator) coverMoment(ctx context.Context, m cover.Moment) (*Located, error) {
 	nearest, err := l.cover(ctx, m.Timeline, m.Revision)
 	if err != nil || !nearest.Snapshot.ID.Time().After(l.point.Time) {

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/seam"
 )
 
 // applier brings one file to the target.
@@ -18,6 +19,8 @@ type applier struct {
 	segs   []Segment
 	res    Result
 	leases leases
+	stored []dbfile.Lease // the snapshot's
+	events seam.Succession
 	// next is what Advance keeps beside the result; nil in other rebuilds.
 	next *Checkpoint
 }
@@ -52,11 +55,11 @@ func (a *applier) prepare(ctx context.Context) (err error) {
 	if a.segs, err = needed(a.opts.Segments, a.res.Snapshot, target); err != nil {
 		return err
 	}
-	have, err := a.edit.Leases()
+	a.stored, err = a.edit.Leases()
 	if err != nil {
 		return err
 	}
-	a.leases = newLeases(have, a.res.Snapshot, target)
+	a.leases = newLeases(a.stored, a.res.Snapshot, target)
 	if a.res.Snapshot <= target {
 		return nil
 	}
@@ -102,7 +105,12 @@ func (a *applier) applyEvent(ev revision.Record) error {
 	if err != nil || !written {
 		return contradiction(err)
 	}
-	if kv, err := revision.ParseKeyValue(ev.Value); err == nil && kv.Lease != 0 {
+	kv, err := revision.ParseKeyValue(ev.Value)
+	if err != nil {
+		return err
+	}
+	a.events.Add(ev, kv)
+	if kv.Lease != 0 {
 		a.leases.used[kv.Lease] = true
 	}
 	if a.res.Applied++; a.res.Applied%progressEvery == 0 {
@@ -129,7 +137,7 @@ func contradiction(err error) error {
 // proofsMax bounds what a log full of proofs costs.
 const proofsMax = 1024
 
-// finish checks that the target was reached, and writes the leases.
+// finish checks that the target was reached, writes the leases, and closes the file.
 func (a *applier) finish(ctx context.Context) error {
 	if got, _ := a.edit.Revisions(); got != a.opts.Target {
 		return fmt.Errorf("%w: %d to %d", ErrMissing, got+1, a.opts.Target)
@@ -142,9 +150,17 @@ func (a *applier) finish(ctx context.Context) error {
 		a.readLaterLeases(ctx)
 	}
 	a.res.Assumed = a.leases.unknown()
+	return a.writeLeases()
+}
+
+// writeLeases writes the leases, and closes the file.
+func (a *applier) writeLeases() error {
 	set := a.leases.restored()
 	a.res.Leases = len(set)
-	return a.edit.SetLeases(set)
+	if err := a.edit.SetLeases(set); err != nil {
+		return err
+	}
+	return a.edit.Finish()
 }
 
 // laterMax is how many segments after the target are read for leases: a recorder asks for a lease within

@@ -65,7 +65,10 @@ func Advance(ctx context.Context, o Options) (next Checkpoint, err error) {
 	if proofs := newestProofs(a.res.Proofs); len(proofs) > 0 {
 		next.Proof = &proofs[len(proofs)-1]
 	}
-	return next, edit.Finish()
+	if err := edit.Finish(); err != nil {
+		return next, err
+	}
+	return next, a.checkSuccession(ctx)
 }
 
 // returnToCheckpoint removes the records that were written after the checkpoint.

@@ -19,14 +19,16 @@ import (
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/seam"
 )
 
 var (
 	// ErrMissing is returned if the snapshot and the segments do not reach the target without a hole.
 	ErrMissing = errors.New("revisions are missing")
 	// ErrContradiction is returned if a segment and the snapshot, or two segments, hold different changes for
-	// the same revision, or if a segment is of another timeline.
-	ErrContradiction = errors.New("the change log contradicts itself")
+	// the same revision, if an event does not follow from the state before it, or if a segment is of another
+	// timeline.
+	ErrContradiction = seam.ErrContradiction
 	// ErrNotProven is returned if the result does not have the hash that a member of the cluster gave.
 	ErrNotProven = errors.New("the rebuilt file does not have the recorded hash")
 )
@@ -110,14 +112,8 @@ func To(ctx context.Context, o Options) (res Result, err error) {
 	if err := a.finish(ctx); err != nil {
 		return res, err
 	}
-	if err := edit.Finish(); err != nil {
+	if err := a.checkResult(ctx); err != nil {
 		return res, err
-	}
-	if n := len(a.res.Proofs); n > 0 && !o.NoProof {
-		a.res.Proof = &a.res.Proofs[n-1]
-		if err := Prove(ctx, o.Path, a.res.Proofs[n-1:]); err != nil {
-			return res, err
-		}
 	}
 	return a.res, nil
 }

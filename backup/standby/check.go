@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/seam"
 	"etcd-steward/internal/platform"
 	"etcd-steward/internal/uptime"
 )
@@ -137,6 +138,13 @@ func (u *update) checkIfDue(ctx context.Context, m *manifest.Manifest) error {
 	case compare:
 		h.Compared = true
 		u.setProven(p.Revision, p.Time)
+	}
+	err = dbfile.Read(u.path, func(f *dbfile.File) error {
+		return seam.CheckFile(ctx, f, h.Head.Snapshot, h.Head.Revision)
+	})
+	if err != nil {
+		h.Checked = nil // so a restore reads the whole file, and finds the same
+		return err
 	}
 	h.Checked, c.Proof = c, p
 	return nil

@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changes/changestest"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
@@ -136,7 +137,7 @@ func (r *rig) wantRefused(why string) {
 	}
 }
 
-// addSegment stores a segment with one deletion and other records.
+// addSegment stores a segment with one new key and other records.
 func (r *rig) addSegment(rev object.Revision, others ...changes.Record) object.Segment {
 	var obj bytes.Buffer
 	w := must(changes.NewSealWriter(&obj, r.create.Spool.Recipients))
@@ -147,7 +148,9 @@ func (r *rig) addSegment(rev object.Revision, others ...changes.Record) object.S
 	h.First, h.Last, h.Events = rev, rev, 1
 	enc := must(changes.NewEncoder(w, h))
 	err := enc.Add(&changes.Record{Kind: changes.KindEvent, Event: revision.Record{
-		Revision: rev, Tombstone: true, Value: []byte("\x0a\x04last"),
+		Revision: rev, Value: changestest.Marshal(revision.KeyValue{
+			Key: fmt.Append(nil, "added", rev), CreateRevision: int64(rev), ModRevision: int64(rev), Version: 1,
+		}),
 	}})
 	for _, rec := range others {
 		err = errors.Join(err, enc.Add(&rec))

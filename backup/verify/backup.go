@@ -49,6 +49,7 @@ func (o *Options) checkBackup(ctx context.Context, e repo.Entry, v *Verdict, sta
 	if err := checkDatabase(ctx, m, s.File.Name()); err != nil {
 		return err
 	}
+	o.checkJoin(ctx, m, s.File.Name(), v)
 	if err := matchKits(ctx, o.kits, m, s.File.Name()); err != nil || o.Boot == nil {
 		return err
 	}

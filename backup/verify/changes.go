@@ -53,6 +53,8 @@ type ChangesFinding struct {
 	Problem string          `json:"problem"`
 	// Unreadable is set if the store did not return the segment, which may be intact.
 	Unreadable bool `json:"unreadable,omitempty"`
+	// Cause is CauseTwoHistories or CauseLostKeys if no object is damaged.
+	Cause string `json:"cause,omitempty"`
 
 	level string // the refuted level; empty if no result is recorded
 }
@@ -69,6 +71,7 @@ type logCheck struct {
 	chosen    []object.Segment
 	proofs    []changes.Proof
 	opened    bool // an identity has decrypted a backup, so it is not simply a wrong one
+	backups   []Verdict
 	verdict   ChangesVerdict
 }
 
@@ -111,6 +114,7 @@ func (o *Options) newLogCheck(ctx context.Context, c *repo.Catalog, t object.Tim
 		o:          o, timeline: t, manifests: map[object.SnapshotID]*manifest.Manifest{},
 		verdict: ChangesVerdict{Timeline: t, Level: marks.LevelContent},
 	}
+	l.backups = slices.DeleteFunc(slices.Clone(verdicts), func(v Verdict) bool { return v.Timeline != t })
 	var usable []repo.Entry
 	for _, e := range c.Backups() {
 		if e.Timeline == t {
@@ -152,6 +156,11 @@ func (l *logCheck) choose(ctx context.Context, entries []repo.Entry) error {
 	for _, e := range entries {
 		if e.Timeline == l.timeline && !l.o.All {
 			l.want = append(l.want, span{e.Revision + 1, l.nextSnapshot(e.Revision)})
+		}
+	}
+	for _, v := range l.backups {
+		if v.mixed != nil {
+			l.want = append(l.want, span{v.mixed.Revision, v.mixed.Revision})
 		}
 	}
 	if len(l.want) > 0 && !l.o.All && !l.o.named() {
@@ -238,6 +247,7 @@ func (l *logCheck) run(ctx context.Context) error {
 	for _, r := range RunsOf(l.withoutBad(l.chosen)) {
 		l.addRange(r.first, r.last, v.Level)
 	}
+	l.reportJoins()
 	if l.o.Boot != nil && v.Level != marks.LevelBytes {
 		if err := l.proveHashes(ctx); err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/hint"
 )
 
 // documentKinds are the kinds of sealed documents by key prefix (docs/reference/format.md). Manifests are
@@ -48,6 +49,10 @@ func (o *Options) readDocuments(ctx context.Context, rep *Report) error {
 	keys, err := documentKeys(ctx, o.Repo, o.All)
 	if err != nil {
 		return err
+	}
+	if len(o.catalog.Backups()) > 0 && !slices.Contains(keys, "repository.json") {
+		rep.addDocument("repository.json", damage.Errorf("the file is missing: put it back from a copy, or %s",
+			hint.F("write a new one with `{steward backup create}`")))
 	}
 	slices.Sort(keys)
 	problems := make([]error, len(keys))

@@ -25,6 +25,8 @@ type target struct {
 	changes.Proof
 	from string // who reported it
 	own  bool   // from a manifest, so it does not matter if the log does not lead there
+	// backup is the streamed snapshot that has it, if any.
+	backup object.SnapshotID
 }
 
 // targets returns the hashes of the revisions to verify, oldest first. The hash of a snapshot made by a
@@ -44,6 +46,7 @@ func (l *logCheck) targets() []target {
 			db := m.Database
 			add(changes.Proof{Revision: db.Revision, CompactRevision: db.CompactRevision, Hash: db.HashKV},
 				true, "backup %s has", s.ID)
+			out[len(out)-1].backup = s.ID
 		} else if p := m.MadeFrom.Proof; p != nil {
 			add(changes.Proof{Revision: p.Revision, CompactRevision: p.CompactRevision, Hash: p.HashKV}, true,
 				"member %s reported at %s", p.MemberID, p.Time.UTC().Format(time.RFC3339))

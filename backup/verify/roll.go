@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
+	"etcd-steward/internal/backup/seam"
 )
 
 // Limits bound the disk space that a rebuild takes.
@@ -119,7 +120,9 @@ func (r *roll) applyLeg(ctx context.Context, segs []object.Segment, last object.
 		Path: r.path, Target: to,
 		Segments: rebuild.FromRepo(l.o.Repo, segs, l.o.Identities), NoProof: true,
 	})
-	if err != nil {
+	// The file is complete nevertheless. A hash tells more: from where on the revisions are in doubt.
+	mixed, isMixed := errors.AsType[*seam.Error](err)
+	if err != nil && !isMixed {
 		return err
 	}
 	r.at = to
@@ -128,6 +131,10 @@ func (r *roll) applyLeg(ctx context.Context, segs []object.Segment, last object.
 			return err
 		}
 		r.done++
+	}
+	if isMixed && r.failedAt == 0 {
+		r.failedAt = mixed.Revision
+		l.reportMixed(r.base.ID, r.base.Revision, mixed)
 	}
 	return nil
 }
@@ -150,15 +157,13 @@ func (r *roll) compareHash(ctx context.Context, t target) error {
 		return err
 	}
 	if got != t.Hash {
-		r.failedAt = t.Revision
-		l.report(ChangesFinding{
-			First: r.good + 1, Last: t.Revision, Problem: fmt.Sprintf(
-				"rebuilt from backup %s, revision %d compacted at %d has HashKV %08x, %s %08x: "+
-					"the change log after revision %d is wrong",
-				r.base.ID, t.Revision, t.CompactRevision, got, t.from, t.Hash, r.good),
-			level: marks.LevelRebuilt,
-		})
-		return nil
+		found, err := r.explainHash(ctx, t, got)
+		// A backup that is known to be of another history says nothing against the log.
+		if err == nil && (found.Cause == CauseLostKeys || !l.bad[string(t.backup)]) {
+			r.failedAt = t.Revision
+			l.reportHistories(found)
+		}
+		return err
 	}
 	l.verdict.Proofs++
 	l.addRange(r.base.Revision+1, t.Revision, marks.LevelRebuilt)

@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/seam"
 )
 
 // Options choose the backups to verify, and how thoroughly. Of the change log, the part after each backup up
@@ -55,6 +56,8 @@ type Options struct {
 	Limits Limits
 
 	kits []KitVerdict // to match with the backup that is being verified
+	// catalog has the change log to compare backups with; nil outside Run.
+	catalog *repo.Catalog
 }
 
 // named reports whether certain backups were named.
@@ -110,6 +113,9 @@ type Verdict struct {
 	// Unknown is set if its data could not be read, which does not make it damaged.
 	Unknown bool `json:"-"`
 	removed bool // by a prune, since it was listed
+	// mixed is set if the change log does not continue it, and notJoined if they could not be compared.
+	mixed     *seam.Error
+	notJoined error
 }
 
 // The results of a verification.
@@ -149,6 +155,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if catalog, err = point.WithoutSegments(catalog, o.Without); err != nil {
 		return nil, err
 	}
+	o.catalog = catalog
 	rep := &Report{
 		Store: o.Repo.Store().String(), Cluster: o.Repo.Cluster(), Backups: []Verdict{},
 		Leftovers: LeftoversOf(catalog),

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
@@ -28,6 +30,33 @@ type eventLog struct {
 	next func() (key string, value []byte, ok bool)
 	// began, if set, makes each revision a segment, closed as many seconds after it as its number says.
 	began time.Time
+	// lives has the create revision and version of each key, and is updated. If it is nil, the log begins in
+	// an empty cluster, and its parts can be written in any order.
+	lives map[string]life
+}
+
+type life struct{ created, version int64 }
+
+// livesIn returns the keys of a snapshot, which a log must continue.
+func livesIn(ctx context.Context, path string) (map[string]life, error) {
+	lives := map[string]life{}
+	return lives, dbfile.Read(path, func(f *dbfile.File) error {
+		return f.Current(ctx, object.RevisionMax, func(key []byte, r revision.Record) error {
+			kv, err := revision.ParseKeyValue(r.Value)
+			lives[string(key)] = life{kv.CreateRevision, kv.Version}
+			return err
+		})
+	})
+}
+
+// lifeAfter returns what a put makes of a key.
+func (l eventLog) lifeAfter(key string, rev int64) life {
+	if l.lives == nil {
+		return life{2 + (rev-2)%int64(l.keys), 1 + (rev-2)/int64(l.keys)}
+	}
+	old := l.lives[key]
+	l.lives[key] = life{cmp.Or(old.created, rev), old.version + 1}
+	return l.lives[key]
 }
 
 // distinctValues is how many different values there are: more than fit into what a compressor looks back at.
@@ -93,11 +122,13 @@ func (l eventLog) encode(w *changes.SealWriter, line object.Timeline, first, las
 		if l.next != nil {
 			key, value, _ = l.next()
 		}
+		next := l.lifeAfter(key, rev)
 		ev := revision.Record{Revision: revision.Revision(rev), Value: changestest.Marshal(revision.KeyValue{
-			Key: []byte(key), CreateRevision: 2, ModRevision: rev, Version: 2 + rev/int64(l.keys),
+			Key: []byte(key), CreateRevision: next.created, ModRevision: rev, Version: next.version,
 			Value: value,
 		})}
 		if value == nil {
+			delete(l.lives, key)
 			ev.Tombstone, ev.Value = true, revision.AppendTombstone(nil, []byte(key))
 		}
 		err = enc.Add(&changes.Record{Kind: changes.KindEvent, Event: ev})

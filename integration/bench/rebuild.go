@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 )
 
@@ -73,6 +74,12 @@ func (r *rig) backUp() *exec.Cmd {
 // recorded makes the change log behind the repository's only snapshot; the last revision is returned.
 func (b *bench) recorded(r *rig, l eventLog, events int64) int64 {
 	rp, snap := b.onlyBackup(r)
+	if snap.Revision > 1 {
+		path := filepath.Join(r.dir, "continued.db")
+		b.took(r.steward("backup", "export", "newest", "--identity", r.identity, "--to", path))
+		l.lives = forge.Must(livesIn(b.Context(), path))
+		b.remove(path)
+	}
 	last := int64(snap.Revision) + events
 	if err := l.put(b.Context(), rp, snap.Timeline, int64(snap.Revision)+1, last); err != nil {
 		b.Fatalf("write the change log: %v", err)

@@ -33,6 +33,8 @@ type History struct {
 	// Began is the time of revision 0.
 	Began      time.Time
 	Recipients []age.Recipient
+	// Fill, if set, makes each revision create the next of its keys, as lab.FillOffline does.
+	Fill *lab.FillOptions
 
 	t    lab.T
 	repo *repo.Repo
@@ -81,7 +83,7 @@ func (h *History) Names(first, last object.Revision) {
 	}
 }
 
-// Segments adds segments that each put the key /counter.
+// Segments adds segments that each put the key /counter, with an empty value. Revision 2 has created it.
 func (h *History) Segments(first, last object.Revision) {
 	var buf bytes.Buffer
 	w, err := changes.NewSealWriter(&buf, nil)
@@ -94,7 +96,14 @@ func (h *History) Segments(first, last object.Revision) {
 			EtcdVersion: "3.6.0", Host: "m1", Steward: "meter", Created: h.TimeOf(rev).UTC(),
 		})
 		h.check(err)
-		kv := revision.KeyValue{Key: []byte("/counter"), CreateRevision: 2, ModRevision: int64(rev), Version: 2}
+		kv := revision.KeyValue{
+			Key: []byte("/counter"), CreateRevision: 2, ModRevision: int64(rev),
+			Version: int64(rev) - 1,
+		}
+		if h.Fill != nil {
+			kv.Key, kv.Value = []byte(h.Fill.Key(int(rev)-2)), h.Fill.Value(int(rev)-2)
+			kv.CreateRevision, kv.Version = int64(rev), 1
+		}
 		event := revision.Record{Revision: rev, Value: changestest.Marshal(kv)}
 		h.check(enc.Add(&changes.Record{Kind: changes.KindEvent, Event: event}))
 		h.check(errors.Join(enc.Close(), w.Close()))

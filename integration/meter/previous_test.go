@@ -53,7 +53,7 @@ clusters:
 	}
 	cli := etcd.Client(t)
 	for range 600 {
-		forge.Must(cli.Put(ctx, "/counter", "early"))
+		forge.Must(cli.Put(ctx, "/counter", "")) // as in History.Segments
 	}
 	forge.Must(cli.Compact(ctx, 600))
 	run(previous, "backup create")

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/seam"
 )
 
 // Range is a range of keys as in etcd's API: Key alone if End is nil; from Key on if End is one zero byte;
@@ -73,9 +74,9 @@ const entryOverhead = 128
 func Get(ctx context.Context, p Point, r Range) iter.Seq2[revision.KeyValue, error] {
 	return func(yield func(revision.KeyValue, error) bool) {
 		// Each pass keeps the lowest keys that fit, and the next begins after them.
-		for more := true; more; {
+		for first, more := true, true; more; first = false {
 			s := pass{Range: r, budget: cmp.Or(max(0, p.Budget), defaultBudget), live: map[string]entry{}}
-			if err := s.read(ctx, p); err != nil {
+			if err := s.read(ctx, p, first); err != nil {
 				yield(revision.KeyValue{}, err)
 				return
 			}
@@ -107,8 +108,9 @@ type pass struct {
 	bound  []byte // keys from here on are left to the next pass; nil: none are
 }
 
-// read reads the file and then the log.
-func (s *pass) read(ctx context.Context, p Point) error {
+// read reads the file and then the log. The first pass also checks that the log continues the file, with
+// all keys: evidence of two histories may lie outside the range.
+func (s *pass) read(ctx context.Context, p Point, first bool) error {
 	rev, compact, err := p.File.Revisions()
 	if err != nil {
 		return err
@@ -126,18 +128,27 @@ func (s *pass) read(ctx context.Context, p Point) error {
 	if err != nil || rev >= p.Revision {
 		return err
 	}
-	return rebuild.Stream(ctx, rebuild.StreamOptions{
+	var events seam.Succession
+	err = rebuild.Stream(ctx, rebuild.StreamOptions{
 		Segments: p.Segments, After: rev, Last: p.Revision,
 	}, func(r *changes.Record) error {
 		if r.Kind != changes.KindEvent {
 			return nil
 		}
-		key, err := r.Event.Key()
-		if err == nil {
-			s.update(key, r.Event, true)
+		kv, err := revision.ParseKeyValue(r.Event.Value)
+		if err != nil {
+			return err
 		}
-		return err
+		s.update(kv.Key, r.Event, true)
+		if first {
+			events.Add(r.Event, kv)
+		}
+		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return events.Finish(ctx, p.File, seam.Whole)
 }
 
 // update applies one change. clone means that its value is valid only during the call.

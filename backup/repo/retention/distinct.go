@@ -23,7 +23,7 @@ func (l *line) keepDistinct(length time.Duration, anchor *Decision) {
 		why := cmp.Or(d.Item.differenceFrom(kept), d.Item.differenceFrom(counting))
 		// After a gap, a later backup would stand in for it, with its own users.
 		if why == "" && !d.Keep && l.reachOf(kept).last < d.Item.Revision &&
-			slices.ContainsFunc(all[i:], func(later *Decision) bool { return later.Item.Auth != d.Item.Auth }) {
+			slices.ContainsFunc(all[i:], func(next *Decision) bool { return next.Item.Auth != d.Item.Auth }) {
 			why = "users or roles changed after it"
 		}
 		if why != "" {

@@ -100,11 +100,41 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if n == 0 {
 		return refusedBackups(rep)
 	}
+	if err := twoHistories(rep, n); err != nil {
+		return err
+	}
 	if store.Directory(s.Config.Store) == "" && !s.Flags.S3OldestVersions {
 		s.Note("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
 	}
 	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep),
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
+}
+
+// twoHistories returns the error of a verification whose problems all lie between intact objects; else nil.
+func twoHistories(rep *verify.Report, problems int) error {
+	what, unfollowed := "the backups hold two histories", false
+	for _, log := range rep.Changes {
+		for _, f := range log.Findings {
+			if f.Cause == "" {
+				continue
+			}
+			problems--
+			if f.Cause == verify.CauseLostKeys {
+				what = "etcd has lost keys without deletions"
+			}
+			unfollowed = unfollowed || !slices.ContainsFunc(rep.Backups, func(v verify.Verdict) bool {
+				return v.Timeline == log.Timeline && v.Revision >= f.Last && v.Revision > f.First
+			})
+		}
+	}
+	if problems > 0 {
+		return nil
+	}
+	advice := hint.F("delete nothing; if data are missing, restore an earlier backup by its ID: {steward backup list}")
+	if unfollowed {
+		advice = hint.F("%s; if etcd has the right data: {steward backup create}", advice)
+	}
+	return command.Wanting(advice, "%s; the objects in %s are not damaged", what, rep.Store)
 }
 
 func unreadableObjects(n int, where string) error {
