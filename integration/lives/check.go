@@ -26,11 +26,15 @@ func (p *player) check(Event) {
 		if len(alarms) > 0 || !backedUp {
 			return ""
 		}
+		if p.broken {
+			return "a break has ended, although nobody has accepted it"
+		}
 		return p.findStale()
 	})
 	if !p.suspect && hasKind(alarms, breakAlarm) {
 		p.violated(Quiet, "a break is reported in an unbroken history: %v", alarms)
 	}
+	p.broken = p.broken || slices.ContainsFunc(alarms, needsAcceptance)
 	p.eventually(Agreed, p.findDisagreement)
 	p.tryPoints(spread(p.untriedPoints(), pointsPerCheck))
 }
@@ -39,6 +43,11 @@ func (p *player) readAlarms() []Alarm {
 	alarms := p.site.Alarms()
 	p.logf("alarms: %v", alarms)
 	return alarms
+}
+
+// needsAcceptance is false for the alarm about a stray etcd, which ends by itself.
+func needsAcceptance(a Alarm) bool {
+	return a.Kind == breakAlarm && strings.Contains(strings.Join(a.Commands, " "), "--adopt")
 }
 
 func hasKind(alarms []Alarm, kind string) bool {

@@ -150,6 +150,7 @@ func (p *player) startDaemons(Event) {
 }
 
 func (p *player) endDaemons(e Event) {
+	p.unflushed = p.unflushed || p.hasDaemon() && !p.changed.IsZero()
 	for i, runs := range p.running {
 		if e.N > 0 && i != (e.N-1)%len(p.running) {
 			continue
@@ -164,6 +165,7 @@ func (p *player) endDaemons(e Event) {
 		}
 		if withKey {
 			p.keyLost, p.suspect = true, true
+			p.forgetBreaks()
 		}
 	}
 }
@@ -238,8 +240,7 @@ func (p *player) harmObject(e Event) {
 		p.site.Damage(key)
 	}
 	p.suspect, p.harmed = true, true
-	p.withdrawLastPoints()
-	clear(p.tried)
+	p.forgetBreaks()
 }
 
 func (p *player) swapStore(e Event) {
@@ -252,6 +253,5 @@ func (p *player) swapStore(e Event) {
 		return
 	}
 	p.unmounted, p.suspect = e.Verb == "lose-store", true
-	p.withdrawLastPoints()
-	clear(p.tried)
+	p.forgetBreaks()
 }

@@ -42,15 +42,25 @@ func (p *player) returnTo(name string) {
 	}
 }
 
+// lastPoint returns the newest state that has reached the store, or may still reach it.
+func (p *player) lastPoint() State {
+	if p.hasDaemon() || p.unflushed || p.outage {
+		return p.live
+	}
+	got := p.fetch(Request{Way: Get, On: Master})
+	return State{Revision: got.Revision, Keys: got.Data.Keys}
+}
+
 // replaceData starts etcd on other data, without telling the product.
 func (p *player) replaceData(change func()) {
-	before := p.live
+	before := p.lastPoint()
 	p.halt()
 	change()
 	p.boot()
-	if p.live.digest() != before.digest() {
+	if before.newestValue() > p.live.newestValue() {
 		p.promiseLastPoint(before)
 	}
+	p.broken = false
 	p.noteDoubt()
 	p.suspect = true
 	clear(p.tried)
@@ -104,6 +114,6 @@ func (p *player) restore(e Event) {
 	if p.live.digest() != p.last.Data.digest() {
 		p.violated(Exact, "etcd serves %v from a database with %v", p.live, p.last.Data)
 	}
-	p.suspect = p.suspect || r.On == Laptop
+	p.suspect, p.broken = p.suspect || r.On == Laptop, false
 	p.noteDoubt()
 }

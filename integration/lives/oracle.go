@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -28,6 +29,15 @@ func (s State) digest() digest {
 			kv.Lease)
 	}
 	return sha256.Sum256(b)
+}
+
+// newestValue orders states by their last write, since every value is a larger number than the one before.
+func (s State) newestValue() (newest int) {
+	for _, kv := range s.Keys {
+		n, _ := strconv.Atoi(string(kv.Value))
+		newest = max(newest, n)
+	}
+	return newest
 }
 
 func (s State) String() string {

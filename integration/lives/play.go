@@ -52,6 +52,8 @@ type player struct {
 	// suspect is set once the product has a reason to report a break, and harmed once something is destroyed
 	// that no command brings back.
 	suspect, harmed bool
+	broken          bool // a break was reported, and nothing has happened that could end it
+	unflushed       bool // a daemon may have left changes in its spool
 }
 
 // Play returns the first violation in a life, or nil.
@@ -169,5 +171,6 @@ func (p *player) fetch(r Request) Outcome {
 
 func (p *player) typeCommand(args ...string) {
 	p.last = p.site.Type(args...)
+	p.broken = p.broken && !slices.Contains(args, "--adopt")
 	p.logf("%v: exit %d: %s", args, p.last.Exit, p.last.Said)
 }

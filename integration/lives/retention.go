@@ -43,10 +43,11 @@ func (p *promises) promiseLastPoint(s State) {
 	}
 }
 
-// withdrawLastPoints is for a store that may have lost the evidence of a break.
-func (p *promises) withdrawLastPoints() {
-	p.lastPoints = nil
+// forgetBreaks is for a store whose evidence of a break may be lost, or no longer trusted.
+func (p *player) forgetBreaks() {
+	p.lastPoints, p.broken = nil, false
 	p.noteDoubt()
+	clear(p.tried)
 }
 
 // fetchPromised returns a sample of the promised points that can be restored now.
