@@ -27,7 +27,7 @@ func (p *player) check(Event) {
 			return ""
 		}
 		if p.broken {
-			return "a break has ended, although nobody has accepted it"
+			return "all is green, although nobody has accepted the break"
 		}
 		return p.findStale()
 	})

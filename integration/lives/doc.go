@@ -23,7 +23,8 @@
 //	lose-state N, lose-key N   kill a daemon and empty its state directory, without or with its key
 //	outage, outage-ends        the store is unreachable
 //	backup, adopt, verify      backup create; the same with --adopt; backup verify --all
-//	prune N, compact, copy     prune to the last N backups and three days of any moment; compact; copy
+//	prune N, compact           prune to the last N backups and three days of any moment; backup compact
+//	copy, repair               copy to the second store; copy back
 //	rekey, move                rekey into a new store; continue there
 //	save, import               save a snapshot as etcdctl does; import that file
 //	restore [HOW] N            restore N revisions before the default point, and start etcd on the result;

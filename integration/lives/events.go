@@ -50,6 +50,7 @@ var verbs = map[string]verb{
 	"adopt":   {needsBoth, typed("backup", "create", "--adopt")},
 	"verify":  {needsStore, typed("backup", "verify", "--all")},
 	"copy":    {needsStore, typed("backup", "copy", "--to", "second")},
+	"repair":  {needsStore, typed("backup", "copy", "--store", "second", "--to", "first")},
 	"compact": {needsStore, (*player).compactBackups},
 	"import":  {needsStore, (*player).importFile},
 	"prune":   {needsStore, (*player).prune},

@@ -16,7 +16,8 @@ type Range struct {
 	Versions bool
 }
 
-// A theme is a group of events. A "|" separates those that are equally likely.
+// A theme is a group of events. A "|" separates those that are equally likely. Each life leaves out many
+// themes. With all of them, one alarm would hide most other faults.
 type theme struct {
 	share  float64 // of the lives that have it
 	weight int
@@ -24,8 +25,7 @@ type theme struct {
 	sequel string // follows some events later
 }
 
-// Each life leaves out many themes. With all of them, one alarm would hide most other faults.
-var themes = []theme{
+var routine = []theme{
 	{1, 1, "update|update 1|update 5|delete|delete 3", ""},
 	{1, 1, "check|mend", ""},
 	{0.6, 2, "stop|stop|stop|kill|stop 1|kill 2", "start"},
@@ -39,11 +39,17 @@ var themes = []theme{
 	{0.4, 2, "prune 2|compact|copy|verify", ""},
 	{0.1, 1, "rekey", "move"},
 	{0.2, 2, "save", "import"},
+}
+
+var replacements = []theme{
 	{0.3, 2, "restore|restore 2|restore elsewhere|restore elsewhere 1|restore unused 1", ""},
 	{0.3, 3, "restore|restore 1|restore elsewhere 2", "give-up"},
 	{0.2, 2, "save", "etcdutl|etcdutl bump|etcdutl token"},
 	{0.4, 5, "image", "rollback"},
 	{0.2, 1, "wipe|wipe|lose-page", ""},
+}
+
+var mishaps = []theme{
 	{0.2, 1, "adopt", ""},
 	{0.2, 2, "lose any|damage any|lose manifest|damage snapshot|lose segment|damage segment", ""},
 	{0.1, 1, "lose-store", "remount|check"},
@@ -69,7 +75,7 @@ type generator struct {
 // Generate returns the life of a seed.
 func Generate(seed uint64, r Range) Life {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), Range: r}
-	urn := g.drawThemes()
+	urn := g.drawThemes(seed%2 == 1)
 	g.add("three|unpinned|||")
 	if r.Versions {
 		g.add("version 5|version 7|")
@@ -109,11 +115,18 @@ func (g *generator) addUnseen(events string) {
 	g.add("start", writes, "check||")
 }
 
-// drawThemes returns the themes of one life, each as often as its weight says.
-func (g *generator) drawThemes() (urn []theme) {
-	all := themes
+// drawThemes returns the themes of one life, each as often as its weight says. A narrow life has only
+// four, two of which replace etcd's data. Its events thus meet each other in many orders.
+func (g *generator) drawThemes(narrow bool) (urn []theme) {
+	all := slices.Concat(routine, replacements, mishaps)
 	if g.Days {
-		all = slices.Concat(themes, longThemes)
+		all = append(all, longThemes...)
+	}
+	if narrow {
+		for _, from := range [][]theme{replacements, replacements, all, all} {
+			urn = append(urn, from[g.IntN(len(from))])
+		}
+		return urn
 	}
 	for _, t := range all {
 		if g.Float64() < t.share {

@@ -71,9 +71,13 @@ func (p *player) restoreWithEtcdutl(e Event) {
 	if e.Word == "bump" {
 		bump = stockBump
 	}
-	if p.saved != "" {
-		p.replaceData(func() { p.site.Etcdutl(p.saved, bump, e.Word == "token") })
+	if p.saved == "" {
+		return
 	}
+	// After hours, or beside other histories, a bump may look like growth or like the return of one.
+	evident := p.hasDaemon() && p.changed.IsZero() && !e.Hurried && !p.suspect && p.live.Revision < bump
+	p.replaceData(func() { p.site.Etcdutl(p.saved, bump, e.Word == "token") })
+	p.broken = evident
 }
 
 // losePage happens to a single member only: several do not lose the same write.

@@ -11,7 +11,7 @@ import (
 
 // Every generated life can be replayed from its text, and every event that is not for written lives occurs.
 func TestGeneratedLivesReplay(t *testing.T) {
-	seen := []string{"programs", "halt-etcd", "mark", "expect", "said", "snapshots", "spooled"}
+	seen := []string{"programs", "halt-etcd", "mark", "expect", "said", "snapshots", "spooled", "repair"}
 	for seed := range uint64(500) {
 		r := Range{Days: true, Races: true, Versions: true}
 		l, err := Parse(Generate(seed, r).String())

@@ -52,7 +52,7 @@ type player struct {
 	// suspect is set once the product has a reason to report a break, and harmed once something is destroyed
 	// that no command brings back.
 	suspect, harmed bool
-	broken          bool // a break was reported, and nothing has happened that could end it
+	broken          bool // a break is evident or was reported, and nothing has happened that could end it
 	unflushed       bool // a daemon may have left changes in its spool
 }
 

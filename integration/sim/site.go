@@ -23,7 +23,7 @@ import (
 // A Judge returns the findings of `steward health` about the backups. Only a package below cmd can write one.
 type Judge func(context.Context, *repo.Repo, probe.Access) ([]health.Finding, error)
 
-// A site is the world of a life.
+// A site is the world of a life. It implements lives.Site.
 type site struct {
 	w       *world
 	ctx     context.Context

@@ -44,9 +44,9 @@ func outcomeOf(err error) lives.Outcome {
 // Type knows the subcommands of `steward backup` that events and hints use.
 func (s *site) Type(args ...string) lives.Outcome {
 	defer s.yield()
-	from, last, host := s.w.bucket, args[len(args)-1], s.console.host.name
+	from, to, last, host := s.w.bucket, s.second, args[len(args)-1], s.console.host.name
 	if slices.Contains(args, "--store") {
-		from = s.second
+		from, to = to, from
 	}
 	r, err := s.openRepo(from, lives.Master, args[1] != "compact")
 	switch name := args[1]; {
@@ -69,8 +69,8 @@ func (s *site) Type(args ...string) lives.Outcome {
 	case name == "verify":
 		err = s.verifyBackups(r, slices.Contains(args, "--all"))
 	case name == "copy":
-		to, _ := s.openRepo(s.second, lives.Master, true)
-		_, err = backup.Copy(s.ctx, backup.CopyOptions{From: r, To: to})
+		target, _ := s.openRepo(to, lives.Master, true)
+		_, err = backup.Copy(s.ctx, backup.CopyOptions{From: r, To: target})
 	case name == "list":
 		_, err = backup.List(s.ctx, backup.ListOptions{Repo: r})
 	default:
