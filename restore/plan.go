@@ -94,7 +94,8 @@ type Source struct {
 	// Point is the resolved restore point; nil for a file.
 	Point *point.Resolved `json:"point,omitempty"`
 
-	imported bool // Taken is not the time of the data
+	asOf     time.Time // of the point, if it is not the snapshot's own
+	imported bool      // Taken is not the time of the data
 }
 
 // Prepare inspects the source and this machine, decides everything, and refuses what is unsafe. If a person

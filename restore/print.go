@@ -86,6 +86,9 @@ func (s Source) fields(now time.Time) (l fieldList) {
 	if !s.Taken.IsZero() { // a pipe has no time
 		l.add(when, "%s, %s ago", term.Time(s.Taken), term.Age(now.Sub(s.Taken)))
 	}
+	if !s.asOf.IsZero() {
+		l.add("As of", "%s, %s ago", term.Time(s.asOf), term.Age(now.Sub(s.asOf)))
+	}
 	l.add("etcd", "%s", s.EtcdVersion)
 	size := ""
 	if s.Size > 0 {

@@ -61,7 +61,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		Point:     &resolved, imported: lineage.IsImport(m),
 	}
 	if l.Rebuilt() {
-		p.Source.Keys = 0 // the manifest has the snapshot's
+		p.Source.Keys, p.Source.asOf = 0, l.AsOf // the manifest has those of the snapshot
 	}
 	p.Notes = append(p.Notes, p.history.notes...)
 	inspectStandby(p)

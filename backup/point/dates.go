@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNotYet is wrapped in the refusal of a time that a recorder is about to cover.
-var ErrNotYet = errors.New("a recorder confirms an idle cluster once a minute")
+var ErrNotYet = errors.New("a recorder can take a minute to confirm that nothing has changed")
 
 // explainRecent adds ErrNotYet if the time follows everything known, and a recorder seems to be at work.
 func (l *locator) explainRecent(known []cover.Mark, refusal error) error {

@@ -149,7 +149,7 @@ func (l *locator) siftSegments() {
 	c.Segments = kept
 	l.catalog = &c
 	l.notes = append(l.notes, hint.F("%s of the change log ignored, not signed by a trusted host, such as %s; --trust \"HOST KEY\" adds a host; run `{steward config show}` there to see its key",
-		term.Counted(len(l.refused), "segment", "segments"), l.refused[0].Key).String())
+		term.Counted(len(l.refused)+l.inventory.Omitted, "segment", "segments"), l.refused[0].Key).String())
 }
 
 // judgeSegments checks the signatures of many segments, on every processor.

@@ -47,7 +47,7 @@ func Find(ctx context.Context, at *point.Located, o backup.ViewOptions) (*Drop, 
 		return nil, err
 	}
 	o.Repo = inv.Repo
-	s := search{at: at, catalog: repo.WithoutForgedSegments(o.Repo, inv.Catalog), view: o}
+	s := search{at: at, catalog: inv.Catalog, view: o}
 	var most peak
 	left, to := int64(-1), at.Revision
 	for _, from := range s.snapshots(ctx) {

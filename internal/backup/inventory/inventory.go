@@ -21,6 +21,8 @@ import (
 type Inventory struct {
 	Repo    *repo.Repo
 	Catalog *repo.Catalog
+	// Omitted is how many segments Catalog lacks because their signers are ruled out.
+	Omitted int
 	// History is empty unless there are several timelines, so that a single one costs no request.
 	History *lineage.History
 	// Unattended takes the default where a person would have to choose a history, as a rehearsal does.
@@ -42,7 +44,29 @@ func Take(ctx context.Context, r *repo.Repo) (*Inventory, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Of(ctx, r, c)
+	omitted := thinOut(r, c)
+	inv, err := Of(ctx, r, c)
+	if err == nil {
+		inv.Omitted = omitted
+	}
+	return inv, err
+}
+
+// forgedKept is how many segments that are ruled out stay in a catalog, so that notes can name them.
+const forgedKept = 100
+
+// thinOut removes the further ones, and counts them. Any writer can store very many, and each search for a
+// point would copy them again.
+func thinOut(r *repo.Repo, c *repo.Catalog) (omitted int) {
+	forged := 0
+	c.Segments = slices.Clone(slices.DeleteFunc(c.Segments, func(s object.Segment) bool {
+		if v := r.JudgeSegment(s); r.Trust().Uses(v) || r.Trust().Decides(v) {
+			return false
+		}
+		forged++
+		return forged > forgedKept
+	}))
+	return max(0, forged-forgedKept)
 }
 
 // Unattended returns the repository of an inventory that takes the default history without a question.
@@ -72,7 +96,7 @@ func Of(ctx context.Context, r *repo.Repo, c *repo.Catalog) (_ *Inventory, err e
 		widest: c,
 	}
 	if first := carriedBy(r); first != nil {
-		inv.Repo, inv.History, inv.Unattended = r, first.History, first.Unattended
+		inv.Repo, inv.History, inv.Unattended, inv.Omitted = r, first.History, first.Unattended, first.Omitted
 		return inv, nil
 	}
 	inv.Repo = repo.Through(r, &manifestStore{Store: r.Store(), inventory: inv, read: map[string][]byte{}})
@@ -117,6 +141,7 @@ func Listed(ctx context.Context, r *repo.Repo, from object.Revision) (*repo.Cata
 		if err != nil {
 			return nil, err
 		}
+		thinOut(r, c)
 		inv.widest = c
 	}
 	return inv.widest, nil

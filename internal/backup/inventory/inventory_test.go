@@ -4,14 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
@@ -142,12 +141,7 @@ func TestOneListing(t *testing.T) {
 // TestListed: segments that a summary has supplied are listed when they are needed, once.
 func TestListed(t *testing.T) {
 	ctx, s := t.Context(), newSite(t, nil)
-	for rev := range object.Revision(600) {
-		key := object.SegmentKey(a1, rev+2, rev+2, object.NewSnapshotID(hoursAgo(2)), false)
-		path := filepath.Join(s.dir, "main", key)
-		must(0, os.MkdirAll(filepath.Dir(path), 0o700))
-		must(0, os.WriteFile(path, make([]byte, 200), 0o600))
-	}
+	s.litter(600)
 	s.backUp(a1, 590, 1)
 	must(0, repo.RenewSummary(ctx, s.repo, must(Listed(ctx, s.repo, 0))))
 	inv := s.take()
@@ -161,6 +155,22 @@ func TestListed(t *testing.T) {
 	whole := must(Listed(ctx, inv.Repo, 0))
 	if whole.Summarized(a1) > 0 || whole != must(Listed(ctx, inv.Repo, 0)) {
 		t.Error("the whole log is not listed once")
+	}
+}
+
+// TestThinOut: only segments that nobody could use are left out.
+func TestThinOut(t *testing.T) {
+	m1 := repotest.NewHost(t, "m1")
+	s, overriding := newSite(t, m1.Policy()), m1.Policy(m1)
+	overriding.AllowUnsigned = "a test"
+	s.backUp(a1, 1, 3)
+	s.litter(forgedKept + 7)
+	s.record(a1, 200, 200, 1)
+	for p, want := range map[*trust.Policy]int{m1.Policy(): 0, overriding: 0, m1.Policy(m1): 7} {
+		inv := s.as(p).take()
+		if left := fold.Count(inv.Catalog.Segments...); inv.Omitted != want || left != forgedKept+8-want {
+			t.Errorf("%d omitted and %d left, want %d omitted", inv.Omitted, left, want)
+		}
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"iter"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -107,6 +109,16 @@ func (s site) damage(m *manifest.Manifest) { repotest.PutRaw(s, s.repo.Store(), 
 func (s site) record(t object.Timeline, first, last object.Revision, hours int) {
 	key := object.SegmentKey(t, first, last, object.NewSnapshotID(hoursAgo(hours)), false)
 	must(0, s.repo.PutSegment(s.Context(), object.Segment{Key: key}, repotest.Source(make([]byte, 1000))))
+}
+
+// litter adds unsigned segments from revision 2 on.
+func (s site) litter(n object.Revision) {
+	for rev := range n {
+		key := object.SegmentKey(a1, rev+2, rev+2, object.NewSnapshotID(hoursAgo(2)), false)
+		path := filepath.Join(s.dir, "main", key)
+		must(0, os.MkdirAll(filepath.Dir(path), 0o700))
+		must(0, os.WriteFile(path, make([]byte, 200), 0o600))
+	}
 }
 
 func (s site) mark(t object.Timeline, rev object.Revision, hours int) {
