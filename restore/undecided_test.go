@@ -70,3 +70,28 @@ func TestUndecided(t *testing.T) {
 		})
 	}
 }
+
+// TestFirstMark: until a recorder's mark has a time, its segments show that it is at work.
+func TestFirstMark(t *testing.T) {
+	ctx, now := t.Context(), time.Now()
+	r := forge.Must(repo.Open(ctx, repotest.StoreOf(t), "main"))
+	old := object.Timeline{Cluster: repotest.ClusterA, Cut: 1}
+	restored := object.Timeline{Cluster: repotest.ClusterB, Cut: 1}
+	repotest.TakeBackup(t, r, old, 50, now.Add(-time.Hour))
+	key := object.SegmentKey(restored, 1001, 1001, object.NewSnapshotID(now.Add(-time.Second)), false)
+	repotest.PutRaw(t, r.Store(), key, make([]byte, 200))
+	forge.Must(0, errors.Join(
+		r.Marks().PutRecorded(ctx, marks.Recorded{Timeline: restored, Highest: 1000}),
+		r.AddSuccessor(ctx, repo.Successor{
+			ClusterID: restored.Cluster, Timeline: old, Revision: 40, NewRevision: 1000, Restored: now,
+		})))
+	if _, ok := errors.AsType[*point.UndecidedError](point.CheckDecided(ctx, r, point.Point{})); !ok {
+		t.Error("the timeline that the cluster has left is restored without a question")
+	}
+	for later, want := range map[time.Duration]bool{0: true, time.Hour: false} {
+		_, err := point.Locate(ctx, r, point.Point{Time: now}, point.Options{Now: now.Add(later)})
+		if errors.Is(err, point.ErrNotYet) != want {
+			t.Errorf("%s later: %v", later, err)
+		}
+	}
+}

@@ -21,7 +21,7 @@ var ErrNotYet = errors.New("a recorder can take a minute to confirm that nothing
 func (l *locator) explainRecent(known []cover.Mark, refusal error) error {
 	follows := func(m cover.Mark) bool { return !m.Time.Before(l.point.Time) }
 	atWork := func(m marks.Recorded) bool {
-		return m.Ended == "" && l.Now.Sub(m.Time) < lineage.Grace &&
+		return m.Ended == "" && l.Now.Sub(lastSeen(m, known)) < lineage.Grace &&
 			(l.point.Timeline == m.Timeline || l.point.Timeline == object.Timeline{})
 	}
 	if slices.ContainsFunc(known, follows) || !slices.ContainsFunc(l.recorded, atWork) {
@@ -29,6 +29,17 @@ func (l *locator) explainRecent(known []cover.Mark, refusal error) error {
 	}
 	return fail.Refused(fmt.Errorf("%w; %w", refusal, ErrNotYet),
 		hint.F("%s; or wait a minute, and pass the time %s", fail.AdviceOf(refusal), formatTime(l.point.Time)))
+}
+
+// lastSeen returns the latest time on a mark's timeline. The first mark of a recorder may have none.
+func lastSeen(of marks.Recorded, known []cover.Mark) time.Time {
+	at := of.Time
+	for _, m := range known {
+		if m.Timeline == of.Timeline && m.Time.After(at) {
+			at = m.Time
+		}
+	}
+	return at
 }
 
 // date returns AsOf, from names and marks alone.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
@@ -111,7 +112,7 @@ func checkRecorded(ctx context.Context, inv *inventory.Inventory, p Point) error
 	if err != nil {
 		return err
 	}
-	all, err := ReadRecorded(ctx, inv.Repo, inv.Catalog)
+	all, err := readLastRecorded(ctx, inv)
 	all = slices.DeleteFunc(all, func(m marks.Recorded) bool {
 		isAfter := func(b lineage.Break) bool { return b.After.Timeline == m.Timeline }
 		return m.Ended != "" || !m.Time.After(end.Time) || slices.ContainsFunc(inv.History.Open(), isAfter)
@@ -138,4 +139,17 @@ func checkRecorded(ctx context.Context, inv *inventory.Inventory, p Point) error
 		open.Choices = append(open.Choices, newChoice("recorded last", end, p))
 	}
 	return fail.Refused(open, hint.F("if the running cluster has the right data, back it up with `{steward backup create}`"))
+}
+
+// readLastRecorded returns the recorders' marks, with the time of the last segment where that is later.
+func readLastRecorded(ctx context.Context, inv *inventory.Inventory) ([]marks.Recorded, error) {
+	var closed []cover.Mark
+	for _, s := range repo.WithoutForgedSegments(inv.Repo, inv.Catalog).Segments {
+		closed = append(closed, cover.Mark{Timeline: s.Timeline, Time: s.Time()})
+	}
+	all, err := ReadRecorded(ctx, inv.Repo, inv.Catalog)
+	for i, m := range all {
+		all[i].Time = lastSeen(m, closed)
+	}
+	return all, err
 }
