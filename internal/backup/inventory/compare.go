@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
@@ -83,7 +84,7 @@ func (inv *Inventory) Compare(ctx context.Context, copied *Inventory) (c Compari
 		c.Doubt = "the first store has begun a new repository; the copy has the earlier one, up to " +
 			term.Time(c.Before.Time)
 	}
-	c.Cause, err = inv.contradiction(ctx, copied, ours.Manifest, c.Break)
+	c.Cause, err = inv.contradiction(ctx, h, copied, ours.Manifest, c.Break)
 	return c, err
 }
 
@@ -95,8 +96,8 @@ func (inv *Inventory) begunApartFrom(copied *Inventory) bool {
 
 // contradiction lets the copy's history judge the first backup that followed its end. Later ones prove less:
 // an etcd that started empty outgrows any revision.
-func (inv *Inventory) contradiction(ctx context.Context, copied *Inventory, newest *manifest.Manifest,
-	ends lineage.Break,
+func (inv *Inventory) contradiction(ctx context.Context, ours *lineage.History, copied *Inventory,
+	newest *manifest.Manifest, ends lineage.Break,
 ) (string, error) {
 	following, err := inv.Read(ctx, slices.DeleteFunc(inv.Catalog.Backups(), func(e repo.Entry) bool {
 		return e.Time().Before(ends.Before.Time) || inv.History.Aside(e.Timeline)
@@ -117,12 +118,19 @@ func (inv *Inventory) contradiction(ctx context.Context, copied *Inventory, newe
 	if err != nil || slices.ContainsFunc(restored, explains) {
 		return "", err
 	}
-	if db := m.Database; db.Revision == ends.Before.KeysAt && db.Keys != ends.Before.Keys {
-		return fmt.Sprintf("the keys at revision %d changed from %d to %d", db.Revision, ends.Before.Keys, db.Keys), nil
-	}
-	h, err := copied.WholeHistory(ctx)
+	theirs, err := copied.WholeHistory(ctx)
 	if err != nil {
 		return "", err
 	}
-	return h.Cause(lineage.Cluster{ID: m.Timeline.Cluster, Revision: reached, Members: m.Source.Members}), nil
+	cluster := lineage.Cluster{ID: m.Timeline.Cluster, Revision: reached, Members: m.Source.Members}
+	if why := theirs.Cause(cluster); why != "" {
+		return why, nil
+	}
+	// An empty store numbers its timelines anew, so one name can stand for two histories.
+	past, err := theirs.SnapshotPast(ctx, theirs.LastSnapshot(m.Timeline))
+	if err != nil {
+		return "", err
+	}
+	present, err := ours.SnapshotPast(ctx, m)
+	return continuity.Compare(past, continuity.Present{Facts: present.Facts}).Contradiction(), err
 }
