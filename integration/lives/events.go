@@ -28,6 +28,7 @@ var verbs = map[string]verb{
 	"three": setting, "unpinned": setting, "previous": setting, "version": setting, "programs": setting,
 
 	"put":          {needsEtcd, (*player).putKeys},
+	"regrow":       {needsEtcd, (*player).regrow},
 	"lease":        {needsEtcd, (*player).putKeys},
 	"update":       {needsEtcd, (*player).changeKey},
 	"delete":       {needsEtcd, (*player).changeKey},

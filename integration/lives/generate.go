@@ -69,13 +69,15 @@ const (
 type generator struct {
 	*rand.Rand
 	Range
-	life Life
+	// A narrow life has only four themes, two of which replace etcd's data. They thus meet in many orders.
+	narrow bool
+	life   Life
 }
 
 // Generate returns the life of a seed.
 func Generate(seed uint64, r Range) Life {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), Range: r}
-	urn := g.drawThemes(seed%2 == 1)
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), Range: r, narrow: seed%2 == 1}
+	urn := g.drawThemes()
 	g.add("three|unpinned|||")
 	if r.Versions {
 		g.add("version 5|version 7|")
@@ -111,18 +113,22 @@ func Generate(seed uint64, r Range) Life {
 
 // addUnseen lets an event happen while no daemon runs, amid the work of an ordinary day.
 func (g *generator) addUnseen(events string) {
-	g.add("stop|stop|kill", writes, "backup|||", events, writes, "compact-etcd|compact-etcd 1||||")
+	g.add("stop|stop|kill", writes, "backup|||", events)
+	if g.narrow { // two histories are hardest to tell apart near the revision at which the first has ended
+		g.add("regrow|regrow 1|regrow 1|regrow 2|put 3", "compact-etcd|compact-etcd|compact-etcd 1|")
+	} else {
+		g.add(writes, "compact-etcd|compact-etcd 1||||")
+	}
 	g.add("start", writes, "check||")
 }
 
-// drawThemes returns the themes of one life, each as often as its weight says. A narrow life has only
-// four, two of which replace etcd's data. Its events thus meet each other in many orders.
-func (g *generator) drawThemes(narrow bool) (urn []theme) {
+// drawThemes returns the themes of one life, each as often as its weight says.
+func (g *generator) drawThemes() (urn []theme) {
 	all := slices.Concat(routine, replacements, mishaps)
 	if g.Days {
 		all = append(all, longThemes...)
 	}
-	if narrow {
+	if g.narrow {
 		for _, from := range [][]theme{replacements, replacements, all, all} {
 			urn = append(urn, from[g.IntN(len(from))])
 		}

@@ -60,10 +60,18 @@ func (p *player) replaceData(change func()) {
 	if before.newestValue() > p.live.newestValue() {
 		p.promiseLastPoint(before)
 	}
-	p.broken = false
+	p.broken, p.lostAt = false, before.Revision
 	p.noteDoubt()
 	p.suspect = true
 	clear(p.tried)
+}
+
+// regrow does not try to make up for a bump.
+func (p *player) regrow(e Event) {
+	const most = 50
+	if n := int(p.lostAt-p.live.Revision) + e.N; n > 0 && n <= most {
+		p.putKeys(Event{N: n})
+	}
 }
 
 func (p *player) restoreWithEtcdutl(e Event) {

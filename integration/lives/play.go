@@ -43,6 +43,7 @@ type player struct {
 	serial  int64     // makes every key, value, lease and user unique
 	running []bool    // by master
 	disks   map[string]bool
+	lostAt  int64 // the last revision of the history that was replaced last
 	saved   string
 	last    Outcome // of the last event that is a command
 	marked  mark
