@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/continuity"
@@ -123,11 +124,11 @@ func (f *follower) compareEnd(ctx context.Context) (continuity.Verdict, error) {
 // It returns false if the store does not say.
 func (f *follower) snapshotAtEnd(ctx context.Context) (_ continuity.Past, known bool) {
 	if f.history == nil {
-		// A recorder that knows its last revision has seen all that a snapshot has, and needs no store.
-		if f.known.check.Revision == f.tail.have || f.known.away {
+		// A recorder that has not lost touch with the cluster has seen all that a snapshot has.
+		if f.known.check.Revision == f.tail.have && !f.absent || f.known.away {
 			return continuity.Past{}, false
 		}
-		ask, cancel := context.WithTimeout(ctx, uploadMin)
+		ask, cancel := repo.WithListTimeout(ctx, askTimeout)
 		defer cancel()
 		h, err := f.readHistory(ask)
 		if err != nil {
@@ -153,7 +154,6 @@ func (f *follower) followVerdict(ctx context.Context, v continuity.Verdict) erro
 	f.dissent++
 	if v.Answer == continuity.Different && f.dissent < len(f.m.voters) {
 		// One damaged member is no break in the cluster's history. The next session asks another.
-		f.known.located = f.history == nil
 		return fmt.Errorf("%s contradicts the backups: %s", f.m.Endpoint, v.Why)
 	}
 	f.dissent, f.tail.inDoubt = 0, false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -186,3 +187,30 @@ func TestAuth(t *testing.T) {
 }
 
 func second[T any](_ T, err error) error { return err }
+
+// TestSnapshotWhileCutOff: a running recorder misses the writes that a snapshot has, and their rollback.
+func TestSnapshotWhileCutOff(t *testing.T) {
+	r := newRig(t, lab.EtcdOptions{})
+	var cutOff atomic.Bool
+	run := r.start(r.options(), func(rec *Recorder) {
+		rec.reach = func(ctx context.Context) (*member, error) {
+			if cutOff.Load() {
+				return nil, errors.New("cut off")
+			}
+			return rec.connect(ctx)
+		}
+	})
+	run.has(SignalFirst)
+	run.waitStored(r.put(3))
+	cutOff.Store(true)
+	copied, one := r.copyData(), run.timeline()
+	run.waitState(Reconnecting)
+	r.publish(one, r.put(2), 1)
+	r.goBack(copied)
+	last := r.put(5)
+	cutOff.Store(false)
+	run.waitStored(last)
+	if run.timeline() == one {
+		t.Errorf("the other history was recorded on timeline %s", one)
+	}
+}

@@ -23,6 +23,8 @@ type follower struct {
 	m *member
 	// history is that of the store, if this session has read it.
 	history *lineage.History
+	// absent means that the last session ended with a problem.
+	absent bool
 }
 
 // locate finds the log's end. After the first time it only checks that the cluster still continues it, unless

@@ -270,7 +270,7 @@ func (r *Recorder) connectAndRecord(ctx context.Context) error {
 		return err
 	}
 	defer m.close()
-	f := &follower{openLog: &r.openLog, m: m}
+	f := &follower{openLog: &r.openLog, m: m, absent: r.interrupted.Load()}
 	if err := f.locate(ctx); err != nil {
 		return err
 	}
