@@ -216,3 +216,14 @@ func TestHeld(t *testing.T) {
 		t.Errorf("held after 29 days: %t, after 31: %t", held(29*day), held(31*day))
 	}
 }
+
+// TestHeldBetweenBreaks: a history between two open breaks is held too.
+func TestHeldBetweenBreaks(t *testing.T) {
+	m := newWriter(t, repotest.StoreOf(t), repotest.NewHost(t, "m1").Policy())
+	m.backUp(a1, 450, 3*day)
+	m.backUp(a2, 30, 2*day)
+	m.backUp(a3, 2, day)
+	if got := m.history().Held(time.Now()); !slices.Equal(got, []object.Timeline{a1, a2}) {
+		t.Errorf("held: %v", got)
+	}
+}

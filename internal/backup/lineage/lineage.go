@@ -107,9 +107,11 @@ func (h *History) supersedes(s *strayNote) bool {
 // Held returns the earlier histories that retention must keep: while a break is open, and for 30 days after
 // the decision.
 func (h *History) Held(now time.Time) (all []object.Timeline) {
-	open := len(h.openLines()) > 0
+	open := h.openLines()
 	for _, l := range h.lines {
-		if l.last != nil && (open && l.standing == established || now.Before(l.heldUntil)) {
+		// A person can still choose any of them. Only the last one is still growing.
+		awaitsDecision := len(open) > 0 && l.standing != dismissed && l != open[len(open)-1]
+		if l.last != nil && (awaitsDecision || now.Before(l.heldUntil)) {
 			all = append(all, l.side.Timeline)
 		}
 	}
