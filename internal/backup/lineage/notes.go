@@ -200,7 +200,7 @@ func NoteRestore(ctx context.Context, r *repo.Repo, id object.ClusterID, rev obj
 func CopyNotes(ctx context.Context, from, to *repo.Repo) error {
 	h := &History{repo: from}
 	for info, err := range from.Store().List(ctx, notesPrefix, "") {
-		if err == nil && info.Key != strayKey && !strings.HasSuffix(info.Key, sampleKind+".json") {
+		if err == nil && info.Key != strayKey {
 			err = h.copyNote(ctx, info.Key, &History{repo: to})
 		}
 		if err != nil && !errors.Is(err, store.Denied) {
