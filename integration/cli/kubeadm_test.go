@@ -51,6 +51,7 @@ func TestRunbook(t *testing.T) {
 	s.loseData()
 	s.wipe()
 	first := s.typeRunbook(emptyMastersLoss)[0]
+	first.awaits(`(?s)key is not trusted.*Restore the cluster\?.*Left for you.*trusted master.*create --adopt`)
 	screen := converse(t, s.m1, first.awaits(`join code is lost.*\s+(.* --new-code)`)[1],
 		append(daemonKeys, "[y/N]", "y")...)
 	if !printedCard.MatchString(screen) || !strings.Contains(screen, "outdated") {
