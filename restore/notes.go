@@ -66,9 +66,6 @@ func (p *Plan) notePoint(l *point.Located) {
 				"permissions; --id ID --to-revision %d begins with an older snapshot",
 			l.Snapshot.ID, d.Revision, l.Revision)
 	}
-	if !p.options.Clone && p.options.Repo.Trust().IsOutsider() {
-		p.addNote(OutsiderWarning)
-	}
 	p.Notes = append(p.Notes, l.Notes...)
 	for id, err := range l.Unreadable {
 		p.addNote("ignored backup %s: its manifest cannot be read: %v", id, err)

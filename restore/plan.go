@@ -150,6 +150,9 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 		p.addNote("a Kubernetes database needs a separate confirmation (--allow-stale-caches): %s",
 			staleWarning)
 	}
+	if o.Repo != nil && !o.Clone && o.Repo.Trust().IsOutsider() {
+		p.addNote(OutsiderWarning)
+	}
 	p.setIdentity(d.token, d.cluster, s.revision)
 	return p, nil
 }
