@@ -15,7 +15,7 @@
 //	three, unpinned, previous  three masters; no pinned keys; the first daemon is of the previous release
 //	version N, programs        etcd 3.N; the life needs the real programs
 //	put N, update N, delete N  write N new keys; change or delete key number N
-//	regrow N                   write until etcd is N revisions past the last point of the history it replaced
+//	regrow N                   write until etcd is N revisions past the end of the history that it replaced
 //	lease, revoke              write a key with a new lease; revoke the lease of the first such key
 //	user, drop-user            add a user; delete the first one
 //	compact-etcd N             compact etcd, N revisions before its newest

@@ -81,7 +81,8 @@ func (o *oracle) judge(way Way, got Outcome) string {
 	}
 	sameUsers := func(s State) bool { return slices.Equal(s.Users, got.Data.Users) }
 	for rev, states := range o.states {
-		if (rev == got.Snapshot || o.offline && rev < got.Snapshot) && slices.ContainsFunc(states, sameUsers) {
+		isSource := rev == got.Snapshot || o.offline && rev < got.Snapshot
+		if isSource && slices.ContainsFunc(states, sameUsers) {
 			return ""
 		}
 	}

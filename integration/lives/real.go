@@ -192,6 +192,7 @@ func (s *realSite) Reload() {
 
 // daemonStatus is a part of /status.json.
 type daemonStatus struct {
+	Store    string   // empty until it was read
 	NotReady []string `json:"not_ready"`
 	Findings []Alarm
 	Recorder struct {
@@ -222,7 +223,7 @@ func (s *realSite) Recorded(rev int64, after time.Time) bool {
 		status := s.readStatus(m)
 		r := status.Recorder
 		return r.State == "recording" && r.Revision == rev && r.Through.After(after) && r.Unreached == "" &&
-			!hasKind(status.Findings, "backup-none")
+			status.Store != "" && !hasKind(status.Findings, "backup-none")
 	})
 }
 

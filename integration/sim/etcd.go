@@ -56,7 +56,9 @@ func newContent() content {
 }
 
 func newEtcd(w *world) *etcd {
-	return &etcd{w: w, content: newContent(), raft: raft{clusterID, memberID, 2}, changed: make(chan struct{})}
+	return &etcd{
+		w: w, content: newContent(), raft: raft{clusterID, memberID, 2}, changed: make(chan struct{}),
+	}
 }
 
 func (c *content) newest() revision.Revision { return c.history[len(c.history)-1].rev }

@@ -65,7 +65,9 @@ func (s *site) Type(args ...string) lives.Outcome {
 		})
 	case name == "prune":
 		policy := retention.Policy{Last: must(strconv.Atoi(last)), AnyMoment: lives.AnyMoment}
-		_, err = backup.Prune(s.ctx, backup.PruneOptions{Repo: r, Policy: policy, AllowLarge: true, Host: host})
+		_, err = backup.Prune(s.ctx, backup.PruneOptions{
+			Repo: r, Policy: policy, AllowLarge: true, Host: host,
+		})
 	case name == "verify":
 		err = s.verifyBackups(r, slices.Contains(args, "--all"))
 	case name == "copy":

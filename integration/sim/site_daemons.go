@@ -171,6 +171,12 @@ func (s *site) Spooled(rev int64) bool {
 	return r != nil && int64(r.Status().Received) == rev && r.Status().Waiting > 0
 }
 
+func (s *site) lacksSnapshot(r record.Status) bool {
+	stored, _ := s.openRepo(s.w.bucket, lives.Master, true)
+	isOwn := func(e repo.Entry) bool { return e.Timeline == r.Timeline }
+	return r.State == record.Recording && !slices.ContainsFunc(must(stored.Catalog(s.ctx)).Backups(), isOwn)
+}
+
 // daemonAlarms stands in for the findings that only stewardd has.
 func (s *site) daemonAlarms() (all []lives.Alarm) {
 	runs := false
@@ -179,6 +185,11 @@ func (s *site) daemonAlarms() (all []lives.Alarm) {
 		_, unpinned := s.policyOf(m.name, m.signer, true).IgnoredElsewhere()
 		if unpinned {
 			all = append(all, lives.Alarm{Kind: "signature", Text: m.name + " is not pinned"})
+		}
+		if m.stop != nil && s.lacksSnapshot(m.recorder.Load().Status()) {
+			all = append(all, lives.Alarm{
+				Kind: "readyz", Text: "no snapshot leads to the log", Commands: []string{"steward backup create"},
+			})
 		}
 	}
 	if runs && !s.Recorded(int64(s.w.etcd.newest()), time.Now().Add(-time.Minute)) {

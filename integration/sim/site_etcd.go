@@ -66,7 +66,8 @@ func (s *site) Read(rev int64) (lives.State, bool) {
 	e := s.w.etcd
 	resp, err := e.answerRange(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev})
 	return lives.State{
-		Revision: cmp.Or(rev, int64(e.newest())), Keys: resp.GetKvs(), Users: slices.Sorted(maps.Keys(e.users)),
+		Revision: cmp.Or(rev, int64(e.newest())), Keys: resp.GetKvs(),
+		Users: slices.Sorted(maps.Keys(e.users)),
 	}, err == nil
 }
 

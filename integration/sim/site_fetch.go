@@ -22,7 +22,8 @@ type fetch struct {
 
 func (s *site) Fetch(r lives.Request) lives.Outcome {
 	defer s.yield()
-	f := &fetch{site: s, at: point.Point{Time: r.Time, Revision: object.Revision(r.Revision)}, path: s.newPath()}
+	f := &fetch{site: s, path: s.newPath()}
+	f.at.Time, f.at.Revision = r.Time, object.Revision(r.Revision)
 	defer func() { check(os.RemoveAll(f.path)) }()
 	if r.Revision != 0 {
 		check(f.at.Timeline.UnmarshalText([]byte(r.Timeline)))
