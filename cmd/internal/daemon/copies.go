@@ -63,7 +63,7 @@ func copyJobs(c *cluster) (all []job) {
 		copying, pruning := cp.cfg.Schedules(c.cfg)
 		all = append(all, job{
 			name: "copy-" + cp.cfg.Name, schedule: copying, retries: otherRetries, limit: verifyLimit,
-			run: c.withBackups(cp.fill),
+			run: cp.fill,
 		}, job{
 			name: "prune-" + cp.cfg.Name, schedule: pruning, retries: otherRetries, limit: pruneLimit,
 			run: c.withBackups(cp.prune),
@@ -85,15 +85,27 @@ func (cp *copying) open(ctx context.Context) (*repo.Repo, error) {
 	return r.Trusting(cp.cluster.trust), nil
 }
 
-// fill copies what the copy lacks.
+// fill copies what the copy lacks. It does without withBackups, whose listing costs more than the whole job.
 func (cp *copying) fill(ctx context.Context) error {
-	defer cp.requestObserve()
-	log := cp.cluster.log.With("job", "copy-"+cp.cfg.Name)
-	o := backup.CopyOptions{Progress: stages(log), Recent: true}
-	var err error
-	if o.From, err = cp.openFirst(ctx); err != nil {
+	first, err := cp.openFirst(ctx)
+	if err != nil {
 		return err
 	}
+	c, err := replica.Outline(ctx, first)
+	if err != nil || len(c.Backups()) == 0 {
+		return err
+	}
+	err = cp.copyFrom(ctx, first)
+	if errors.Is(err, store.Denied) {
+		return fmt.Errorf("%w: %w", errNotAllowed, err)
+	}
+	return err
+}
+
+func (cp *copying) copyFrom(ctx context.Context, first *repo.Repo) (err error) {
+	defer cp.requestObserve()
+	log := cp.cluster.log.With("job", "copy-"+cp.cfg.Name)
+	o := backup.CopyOptions{From: first, Progress: stages(log), Recent: true}
 	var out *backup.Copied
 	for range 2 { // a prune may remove a backup between the listing and its turn
 		if o.To, err = cp.open(ctx); err != nil {
@@ -162,7 +174,7 @@ const measureLimit = 2 * time.Minute
 // observe compares the stores regularly and after every copy, until loop ends. It has no pulse: a copy that
 // hangs must not restart the daemon.
 func (cp *copying) observe(loop context.Context) {
-	every := min(max(cp.cfg.LagLimit(cp.cluster.cfg)/8, beatEvery), 5*time.Minute)
+	every := min(max(cp.cfg.LagLimit(cp.cluster.cfg)/4, beatEvery), 5*time.Minute)
 	for {
 		ctx, cancel := repo.WithListTimeout(loop, measureLimit)
 		lag, err := copies.Within(ctx, cp.measure)

@@ -121,7 +121,9 @@ func TestCopyCost(t *testing.T) {
 func TestCopyCatchesUp(t *testing.T) {
 	rng := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	synctest.Test(t, func(t *testing.T) {
-		s, ctx := newCopiedSite(t, 1), t.Context()
+		s, ctx := newCopiedSite(t, 2), t.Context()
+		s.history.Snapshot(2)
+		s.check(s.daemons[0].fill(ctx))
 		s.history.Names(1e7, 1e7) // dated by a clock that is years ahead
 		for range 8 {
 			from := object.Revision(time.Since(s.history.Began)/meter.Flush) + 1<<rng.IntN(16)

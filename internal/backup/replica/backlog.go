@@ -15,7 +15,7 @@ import (
 
 // countedMax is how many waiting segments of each timeline a Gauge counts. The lag
 // depends only on the oldest.
-const countedMax = 20
+const countedMax = shortPage - 1
 
 // Backlog is what awaits copying: the objects of which the copy has no later one of the same kind. Earlier
 // ones were pruned there, or are damaged, which the copy job reports. Forged ones do not count.
@@ -45,7 +45,7 @@ func (g *Gauge) Measure(ctx context.Context, first, second *repo.Repo) (Backlog,
 	if err := CheckRelated(ctx, first, second); err != nil {
 		return Backlog{}, err
 	}
-	c, err := outline(ctx, first)
+	c, err := Outline(ctx, first)
 	if err != nil {
 		return Backlog{}, err
 	}

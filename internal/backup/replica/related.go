@@ -45,7 +45,7 @@ func CheckRelated(ctx context.Context, first, second *repo.Repo) error {
 }
 
 func shareBackup(ctx context.Context, first, second *repo.Repo) (bool, error) {
-	c, err := outline(ctx, first)
+	c, err := Outline(ctx, first)
 	if err != nil {
 		return false, err
 	}

@@ -105,8 +105,8 @@ func (s *seeker) walk(ctx context.Context, without []string, visit func(store.In
 	return nil, errTooMany
 }
 
-// outline returns a catalog with all backups, and with the first segment of each timeline.
-func outline(ctx context.Context, r *repo.Repo) (*repo.Catalog, error) {
+// Outline returns a catalog with all backups, and with the first segment of each timeline.
+func Outline(ctx context.Context, r *repo.Repo) (*repo.Catalog, error) {
 	s := &seeker{store: r.Store()}
 	without := []string{object.AuditPrefix, object.CoordinationPrefix, object.KitsPrefix, object.PlansPrefix}
 	listed, err := s.walk(ctx, without, func(info store.Info) (bool, string) {
