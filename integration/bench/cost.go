@@ -34,6 +34,7 @@ const (
 type meteredSite struct {
 	rig
 	meter    meter.Meter
+	second   meter.Meter // of the copy, if there is one
 	config   string
 	commands map[string]meter.Cost
 	hour     meter.Cost
@@ -45,25 +46,7 @@ func (b *bench) storeCost() {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	young, old := b.startMetered(keptSegments), b.startMetered(10*keptSegments)
 	young.measureCommand(b, "backup verify", "--identity", young.identity)
-	// Whole rounds of the daemons' observation, and less than the hour after which they list more.
-	window := time.Duration(min(b.rounds, 11)) * 5 * time.Minute
-	fmt.Fprintf(os.Stderr, "bench: running the daemons for %v\n", window)
-	var wg sync.WaitGroup
-	for _, s := range []*meteredSite{young, old} {
-		defer s.startDaemons(b)()
-		wg.Go(func() { s.measureHour(b, window) })
-	}
-	wg.Wait()
-	add := func(what string, limit float64, format string, of func(*meteredSite) float64) {
-		v := of(young)
-		b.add(figure{what: what, target: "≤ " + number(limit), value: v, format: format, ok: v <= limit})
-		if aged := of(old); aged > 0 {
-			b.add(figure{
-				what: "the same at ten times the age, as a ratio", target: "≤ 1.30", value: aged / v,
-				format: "%.2f", ok: aged/v <= 1.3, detail: fmt.Sprintf(format, aged),
-			})
-		}
-	}
+	add := b.runDaemons(young, old)
 	add("three daemons: requests an hour", 1500, "%.0f", func(s *meteredSite) float64 { return float64(s.hour.Requests) })
 	add("MB downloaded an hour", 10, "%.1f", func(s *meteredSite) float64 { return float64(s.hour.Bytes) / 1e6 })
 	add("overwrites an hour", 450, "%.0f", func(s *meteredSite) float64 { return float64(s.hour.Overwrites) })
@@ -73,6 +56,50 @@ func (b *bench) storeCost() {
 	}{{"health", 12}, {"backup list", 12}, {"restore data-dir", 55}, {"keys get", 55}, {"backup verify", 600}} {
 		add("`"+c.name+"`: requests in sequence", c.limit, "%.0f",
 			func(s *meteredSite) float64 { return float64(s.commands[c.name].Sequence) })
+	}
+}
+
+// copyCost measures three daemons that also fill a copy, twelve times as often as by default.
+func (b *bench) copyCost() {
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	young, old := b.startMetered(keptSegments), b.startMetered(10*keptSegments)
+	for _, s := range []*meteredSite{young, old} {
+		server := httptest.NewServer(&s.second)
+		b.Cleanup(server.Close)
+		s.second.Bucket.CopyFrom(&s.meter.Bucket)
+		config := fmt.Appendf(forge.Must(os.ReadFile(s.config)),
+			"copies: [{store: %q, s3: {endpoint: %q}, schedule: '*/5 * * * *'}]\n", meter.URL, server.URL)
+		if err := os.WriteFile(s.config, config, 0o600); err != nil {
+			b.Fatalf("%v", err)
+		}
+		s.measureCommand(b, "backup copy", "--to", "second")
+	}
+	add := b.runDaemons(young, old)
+	add("three daemons with a copy: MB downloaded an hour", 25, "%.1f",
+		func(s *meteredSite) float64 { return float64(s.hour.Bytes) / 1e6 })
+}
+
+// runDaemons measures an hour of both sites. Its result adds a figure of the young one, and their ratio.
+func (b *bench) runDaemons(young, old *meteredSite,
+) func(string, float64, string, func(*meteredSite) float64) {
+	// Whole rounds of the daemons' observation, and less than the hour after which they list more.
+	window := time.Duration(min(b.rounds, 11)) * 5 * time.Minute
+	fmt.Fprintf(os.Stderr, "bench: running the daemons for %v\n", window)
+	var wg sync.WaitGroup
+	for _, s := range []*meteredSite{young, old} {
+		defer s.startDaemons(b)()
+		wg.Go(func() { s.measureHour(b, window) })
+	}
+	wg.Wait()
+	return func(what string, limit float64, format string, of func(*meteredSite) float64) {
+		v := of(young)
+		b.add(figure{what: what, target: "≤ " + number(limit), value: v, format: format, ok: v <= limit})
+		if aged := of(old); aged > 0 {
+			b.add(figure{
+				what: "the same at ten times the age, as a ratio", target: "≤ 1.30", value: aged / v,
+				format: "%.2f", ok: aged/v <= 1.3, detail: fmt.Sprintf(format, aged),
+			})
+		}
 	}
 }
 
@@ -98,14 +125,15 @@ clusters:
 `, meter.URL, server.URL, s.recipient, policy.Pins()[0].Pin, s.etcd.Endpoint(0)), 0o600); err != nil {
 		b.Fatalf("%v", err)
 	}
-	s.addRevisions(b, segments-newSegments)
+	s.addRevisions(b, 0, segments-newSegments)
 	b.took(s.program("steward", s.dir, "backup", "create"))
-	s.addRevisions(b, newSegments)
+	s.addRevisions(b, segments-newSegments, newSegments)
 	r := forge.Must(repo.Open(b.Context(), s.meter.Open(b), "main")).Trusting(policy)
 	snapshot, _ := forge.Must(r.Catalog(b.Context())).Newest()
 	last := snapshot.Revision + newSegments
 	h := s.meter.NewHistory(b, policy, snapshot.Timeline, last)
 	h.Recipients = []age.Recipient{forge.Must(age.ParseX25519Recipient(s.recipient))}
+	h.Fill = &lab.FillOptions{ValueSize: 16}
 	unread := object.Revision(1)
 	if segments > keptSegments { // it is not verified
 		unread = snapshot.Revision
@@ -128,9 +156,9 @@ clusters:
 	return s
 }
 
-func (s *meteredSite) addRevisions(b *bench, n int) {
+func (s *meteredSite) addRevisions(b *bench, first, n int) {
 	s.etcd.Stop(0)
-	lab.FillOffline(b, s.etcd.DataDir(0), lab.FillOptions{First: 1e6 - n, Keys: n, ValueSize: 16})
+	lab.FillOffline(b, s.etcd.DataDir(0), lab.FillOptions{First: first, Keys: n, ValueSize: 16})
 	s.etcd.Restart(b, 0)
 	s.etcd.WaitHealthy(b)
 }
@@ -145,7 +173,7 @@ func (s *meteredSite) program(name, state string, args ...string) *exec.Cmd {
 func (s *meteredSite) measureCommands(b *bench) {
 	s.measureCommand(b, "health")
 	s.measureCommand(b, "backup list")
-	s.measureCommand(b, "keys get", "/counter", "--identity", s.identity)
+	s.measureCommand(b, "keys get", lab.FillOptions{}.Key(0), "--identity", s.identity)
 	s.measureCommand(b, "restore data-dir", "--identity", s.identity, "--data-dir", filepath.Join(s.dir, "restored"),
 		"--name", "m1", "--initial-cluster", "m1=http://localhost:2380", "--initial-advertise-peer-urls",
 		"http://localhost:2380", "--yes")
@@ -197,8 +225,10 @@ func (s *meteredSite) measureHour(b *bench, window time.Duration) {
 		}
 	}
 	write(time.Minute) // the daemons' start is no regular cost
-	c := s.meter.Measure(func() { write(window) })
-	fmt.Fprintf(os.Stderr, "bench: daemons: %v\n", c)
+	var copied meter.Cost
+	c := s.meter.Measure(func() { copied = s.second.Measure(func() { write(window) }) })
+	fmt.Fprintf(os.Stderr, "bench: daemons: %v; in the copy: %v\n", c, copied)
+	c.Bytes += copied.Bytes
 	hourly := func(n int) int { return n * 60 / int(window.Minutes()) }
 	s.hour = meter.Cost{
 		Requests: hourly(c.Requests) + masters*s.commands["health"].Listings,

@@ -101,6 +101,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"oversize", b.oversize},
 		{"list", b.lists},
 		{"cost", b.storeCost},
+		{"copy-cost", b.copyCost},
 		{"garbage", b.garbage},
 		{"fleet", func() { b.fleets(clusters) }},
 		{"health", b.health},
