@@ -34,6 +34,7 @@ type realSite struct {
 	keys, pins    []string // all that masters ever had; those in the configuration
 	identities    []string
 	recipient     string
+	outage        bool
 	nextStore     string    // of a rekey
 	tick          time.Time // of the daily snapshot, which no life reaches
 }
@@ -42,6 +43,7 @@ type master struct {
 	name   Machine
 	listen string
 	daemon *lab.Process // nil while none runs
+	waits  bool         // for the end of an outage, to start its daemon
 }
 
 // NewReal returns a site with real etcd, directory stores, and the programs in STEWARD_PROGRAMS or else in
@@ -139,8 +141,22 @@ func (s *realSite) command(m Machine, program string, args ...string) *exec.Cmd 
 
 func (s *realSite) Wait(d time.Duration) { time.Sleep(d) }
 
+func (s *realSite) SetOutage(out bool) {
+	s.realStore.SetOutage(out)
+	s.outage = out
+	for i, m := range s.masters {
+		if m.waits {
+			s.Start(i)
+		}
+	}
+}
+
 func (s *realSite) Start(i int) {
 	m, programs := s.masters[i], s.programs
+	m.waits = s.outage // stewardd exits without the store's directory, and systemd tries again
+	if m.waits {
+		return
+	}
 	if i == 0 && s.life.Has("previous") {
 		programs = lab.Tool(s.t, "previous")
 	}
@@ -150,9 +166,12 @@ func (s *realSite) Start(i int) {
 
 func (s *realSite) Stop(i int, kill bool) {
 	m := s.masters[i]
-	if kill {
+	switch {
+	case m.waits:
+		m.waits = false
+	case kill:
 		m.daemon.Kill()
-	} else {
+	default:
 		m.daemon.Stop()
 	}
 	m.daemon = nil

@@ -83,6 +83,7 @@ func (f *fetch) restoreOn(m lives.Machine) (none point.Resolved, _ error) {
 	defer func() { check(os.RemoveAll(dir)) }()
 	plan, err := restore.Prepare(f.ctx, restore.Options{
 		Repo: f.repo, Point: f.at, Identities: f.identities, DataDir: dir,
+		InitialClusterToken: filepath.Base(dir), // no seed decides the default
 	})
 	if err != nil {
 		return none, err
