@@ -90,6 +90,7 @@ func (f *follower) compareEnd(ctx context.Context) (continuity.Verdict, error) {
 			return continuity.Verdict{}, err
 		}
 	}
+	f.snapshot = past.Reach
 	f.learnFacts(past.Facts)
 	past.Term, past.Facts = 0, append(past.Facts, k.check.facts()...) // locate has compared the terms
 	if f.tail.count != uncounted {
@@ -171,16 +172,20 @@ func (f *follower) followVerdict(ctx context.Context, v continuity.Verdict) erro
 // has more evidence, and is the base of what follows.
 func (f *follower) doubt(ctx context.Context) error {
 	have := f.tail.have
+	end := max(have, f.snapshot)
 	rev, _, err := f.m.newest(ctx)
 	if err != nil {
 		return err
 	}
-	why := fmt.Sprintf("nothing shows that the cluster still has the history up to revision %d", have)
-	if rev <= have { // there is no revision to leave out yet
+	why := fmt.Sprintf("nothing shows that the cluster still has the history up to revision %d", end)
+	if rev <= end { // there is no revision to leave out yet
 		f.demandSnapshot(SignalUnproven, 0, "%s", why)
+		if rev > have {
+			err = f.gap(rev, GapUnproven, why, false)
+		}
 		k := &f.known
 		k.check, k.plain, k.faults, k.decided, f.tail.inDoubt = fingerprint{}, true, 0, true, true
-		return nil
+		return err
 	}
 	held, err := f.m.holds(ctx, have+1)
 	switch {

@@ -25,6 +25,8 @@ type follower struct {
 	history *lineage.History
 	// absent means that the last session ended with a problem.
 	absent bool
+	// snapshot is the revision of a snapshot at or beyond the log's end, if this session has found one.
+	snapshot object.Revision
 }
 
 // locate finds the log's end. After the first time it only checks that the cluster still continues it, unless
