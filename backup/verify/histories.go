@@ -23,7 +23,7 @@ func (s Census) addLineage(ctx context.Context, c *repo.Catalog, items []retenti
 	byID := map[object.SnapshotID]*retention.Item{}
 	for i := range items {
 		it := &items[i]
-		byID[it.ID] = it
+		byID[it.ID], it.Recorded = it, h.RecordedAt(it.Timeline)
 		switch {
 		case slices.Contains(held, it.Timeline):
 			it.HeldUntil = s.Now.Add(retention.PruneGap)

@@ -46,16 +46,16 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 	invalid := p.Validate()
 	newest, end := currentLine(ds, now), newestDate(ds, segs, now)
 	good, unproven := goodOf(ds)
-	for len(segs) > 0 {
-		n := 1
-		for n < len(segs) && segs[n].Timeline == segs[0].Timeline {
+	for _, t := range recordedLines(ds, segs, end.Add(-p.AnyMoment)) {
+		n := 0
+		for n < len(segs) && segs[n].Timeline == t {
 			n++
 		}
-		line := newLine(good[segs[0].Timeline], segs[:n], now)
-		line.unproven = unproven[segs[0].Timeline]
-		begins, current := end.Add(-p.AnyMoment), segs[0].Timeline == newest
+		line := newLine(good[t], segs[:n], now)
+		line.unproven = unproven[t]
+		begins, current := end.Add(-p.AnyMoment), t == newest
 		held := slices.ContainsFunc(ds,
-			func(d Decision) bool { return d.Item.Timeline == segs[0].Timeline && d.Item.isHeld(now) })
+			func(d Decision) bool { return d.Item.Timeline == t && d.Item.isHeld(now) })
 		if held {
 			begins, current = lastBackup(line.all, now).Add(-p.AnyMoment), true
 		}
@@ -82,6 +82,21 @@ func Moments(p Policy, ds []Decision, segs []object.Segment, now time.Time) []Se
 		segs = segs[n:]
 	}
 	return keepInDoubt(ds, out, now)
+}
+
+// recordedLines returns the timelines of sorted segments, and then the others recorded since a time.
+func recordedLines(ds []Decision, segs []object.Segment, since time.Time) (all []object.Timeline) {
+	for i, s := range segs {
+		if i == 0 || s.Timeline != segs[i-1].Timeline {
+			all = append(all, s.Timeline)
+		}
+	}
+	for _, d := range ds {
+		if d.Item.Recorded.After(since) && !slices.Contains(all, d.Item.Timeline) {
+			all = append(all, d.Item.Timeline)
+		}
+	}
+	return all
 }
 
 // line is one timeline with a change log.
@@ -171,7 +186,7 @@ func (l *line) window(length time.Duration, begins, now time.Time) {
 	l.inside = length > 0 && len(l.all)+len(l.unproven) > 0 &&
 		(slices.ContainsFunc(l.segs, func(s object.Segment) bool { return after(s.Time()) }) ||
 			slices.ContainsFunc(slices.Concat(l.all, l.unproven),
-				func(d *Decision) bool { return after(d.Item.Time) }))
+				func(d *Decision) bool { return after(d.Item.Time) || after(d.Item.Recorded) }))
 	if !l.inside {
 		return
 	}

@@ -93,6 +93,8 @@ type Item struct {
 	// with the change log up to DoubtThrough.
 	DoubtUntil   time.Time
 	DoubtThrough object.Revision
+	// Recorded is when a recorder was last at work on its timeline. An idle cluster leaves no segments.
+	Recorded time.Time
 	// HeldUntil is set if its timeline lies before a break in history. Until then, the policy applies to that
 	// timeline alone, as of its newest backup.
 	HeldUntil time.Time

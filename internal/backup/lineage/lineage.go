@@ -169,3 +169,11 @@ func (h *History) Overtaken(t object.Timeline) bool {
 	l := find(h.lines, t)
 	return l != nil && l.last != nil && l.standing == established && l != h.main
 }
+
+// RecordedAt returns when a recorder last confirmed a timeline's state; zero if none has.
+func (h *History) RecordedAt(t object.Timeline) time.Time {
+	if l := find(h.lines, t); l != nil {
+		return l.mark.Time
+	}
+	return time.Time{}
+}
