@@ -21,6 +21,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/continuity"
 )
 
 // Flush is the time between two segments.
@@ -79,7 +80,7 @@ func (h *History) Mark(rev object.Revision) {
 // Names adds segments that can be listed, but not decoded. That is several times as fast as Segments.
 func (h *History) Names(first, last object.Revision) {
 	for rev := first; rev <= last; rev++ {
-		h.putSegment(rev, []byte("not a segment"))
+		h.putSegment(rev, object.NewSnapshotID(h.TimeOf(rev)), []byte("not a segment"))
 	}
 }
 
@@ -107,12 +108,12 @@ func (h *History) Segments(first, last object.Revision) {
 		event := revision.Record{Revision: rev, Value: changestest.Marshal(kv)}
 		h.check(enc.Add(&changes.Record{Kind: changes.KindEvent, Event: event}))
 		h.check(errors.Join(enc.Close(), w.Close()))
-		h.putSegment(rev, buf.Bytes())
+		h.putSegment(rev, continuity.SegmentID(h.TimeOf(rev), continuity.RecordOf(event), -1), buf.Bytes())
 	}
 }
 
-func (h *History) putSegment(rev object.Revision, data []byte) {
-	key := object.SegmentKey(h.Timeline, rev, rev, object.NewSnapshotID(h.TimeOf(rev)), h.Recipients != nil)
+func (h *History) putSegment(rev object.Revision, id object.SnapshotID, data []byte) {
+	key := object.SegmentKey(h.Timeline, rev, rev, id, h.Recipients != nil)
 	h.check(h.repo.PutSegment(h.t.Context(), object.Segment{Key: key}, repotest.Source(data)))
 }
 
