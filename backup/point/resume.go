@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/continuity"
 )
 
 // A Head says how far a snapshot's db file was advanced, and with which segments.
@@ -117,8 +118,12 @@ func (l *Located) Resume(ctx context.Context, o MaterialiseOptions, from Head) (
 	}
 	o.Progress.Report("rebuild", 0, 1)
 	rest := slices.Concat(l.Segments[from.Segments:], l.Behind)
+	// Only a point within a catch-up can follow a list that is dated too early, and recorders that put facts
+	// into the names of segments write no such list.
+	n := len(l.Segments)
+	dated := o.TailOnly && n > 0 && len(continuity.SegmentFacts(l.Segments[n-1])) > 0
 	res, err := rebuild.To(ctx, rebuild.Options{
-		Path: o.Path, Target: l.Revision, From: &from.Checkpoint, NoProof: o.NoProof,
+		Path: o.Path, Target: l.Revision, From: &from.Checkpoint, NoProof: o.NoProof, LeasesDated: dated,
 		Segments: rebuild.FromRepo(l.repo, rest, l.identities), Edit: dbfile.EditOptions{Lazy: o.TailOnly},
 	})
 	if err != nil {

@@ -63,7 +63,7 @@ func (a *applier) reviveLeases(ctx context.Context) (revived bool, err error) {
 			dropped[l.ID] = l.TTL
 		}
 	}
-	if len(dropped) == 0 {
+	if len(dropped) == 0 || a.opts.LeasesDated {
 		return false, nil
 	}
 	err = dbfile.Read(a.opts.Path, func(f *dbfile.File) error {

@@ -62,6 +62,9 @@ type Options struct {
 	// NoProof omits the last step: the file's hash for the newest recorded proof, which takes about 0.4 s per
 	// GB.
 	NoProof bool
+	// LeasesDated says that the recorder has dated its lists of leases with the member's revision. Otherwise
+	// all keys are read if a list has dropped a lease of the snapshot.
+	LeasesDated bool
 	// Progress is called at intervals with the number of events applied and the revision reached.
 	Progress func(events int64, r revision.Revision)
 	// Edit tunes how the file is written.
