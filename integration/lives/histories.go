@@ -63,6 +63,8 @@ func (p *player) replaceData(change func()) {
 	p.broken, p.lostAt = false, before.Revision
 	p.noteDoubt()
 	p.suspect = true
+	// Masters that do not trust each other can now record two histories under the same revisions.
+	p.harmed = p.harmed || p.keyLost && len(p.running) > 1
 	clear(p.tried)
 }
 
