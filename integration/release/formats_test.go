@@ -18,18 +18,19 @@ import (
 var computedKinds = map[string]string{
 	"backup/repo/marks/history.go":     `history\[\w+\]\{[^}]*"([a-z-]+)"\}`,
 	"backup/repo/sealed/board.go":      `(?:Leaf:|== openName \{\s+return) "([a-z-]+)"`,
-	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore)Kind += "([a-z]+)"`,
+	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files)Kind += "([a-z-]+)"`,
 }
 
 // unreleased are the formats that the golden repository of the next release must add.
 var unreleased = []string{
 	"accepted/1", "imported/1", "origin/1", "restored/1", "sample/1", "signers/2", "stray/1", "retention/1",
-	"summary/1",
+	"summary/1", "copied/1", "doubts/1", "end-sample/1", "files/1",
 }
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{
 	"backup/changes/record/spool_end.go", // on the daemon's own disk
+	"cmd/internal/memory/file.go",        // likewise
 	"backup/repo/sealed/signature.go",    // passes its arguments on
 }
 

@@ -32,7 +32,7 @@ const (
 	acceptKind  = "accepted"
 	importKind  = "imported"
 	sampleKind  = "sample"
-	endKind     = "end-" + sampleKind
+	endKind     = "end-sample"
 	doubtsKind  = "doubts"
 	filesKind   = "files"
 	strayKind   = "stray"
