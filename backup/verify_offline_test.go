@@ -8,10 +8,12 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changes/changestest"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
 	"etcd-steward/integration/lab"
 )
 
@@ -50,7 +52,7 @@ func (r *logged) compacted(t *testing.T, p point.Point) *manifest.Manifest {
 	return out.Backup
 }
 
-// rewrite drops an event of a revision after `from`, but not the revision, and the proofs in each segment for
+// rewrite changes a value after `from`, which only a hash can reveal. It drops the proofs in each segment for
 // which `keep` returns false.
 func (r *logged) rewrite(t *testing.T, from object.Revision,
 	keep func(changes.Proof) bool,
@@ -59,17 +61,11 @@ func (r *logged) rewrite(t *testing.T, from object.Revision,
 	for _, s := range r.segments(t) {
 		h, events, proofs := r.events(t, s)
 		proofs = slices.DeleteFunc(proofs, func(p changes.Proof) bool { return !keep(p) })
-		for i := range events {
-			main, sub := events[i].Revision, events[i].Sub
-			if last := i+1 == len(events); lie == 0 && from > 0 && main > from && sub > 0 {
-				if !last {
-					if events[i+1].Sub > 0 {
-						continue
-					}
-				}
-				lie = main
-				events = slices.Delete(events, i, i+1)
-				break
+		for i, ev := range events {
+			if lie == 0 && from > 0 && ev.Revision > from && !ev.Tombstone {
+				kv, _ := revision.ParseKeyValue(ev.Value)
+				kv.Value = []byte("a lie")
+				lie, events[i].Value = ev.Revision, changestest.Marshal(kv)
 			}
 		}
 		r.remove(t, s)

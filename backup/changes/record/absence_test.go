@@ -181,9 +181,9 @@ func (r *rig) absence(o Options, rng *rand.Rand, how method, meanwhile disturban
 	case undisturbed:
 	case withWrites:
 		r.writeUntil(rng.Uint64(), r.newest()+rng.Int64N(800))
-	case withCompaction: // up to the first missing revision: nothing is lost
+	case withCompaction: // up to the last recorded revision, which can still be compared
 		<-moment
-		r.compact(have + rng.Int64N(2))
+		r.compact(have)
 	case withRestart:
 		<-moment
 		_ = run.stop()
