@@ -141,6 +141,10 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 		return unusable
 	}
 	known, ok := r.Identity()
+	if ok { // a daemon outlives a store that is emptied
+		_, err := r.docs.Stat(ctx, identityKey)
+		ok = !errors.Is(err, store.NotFound)
+	}
 	if !ok && unusable == nil {
 		first, err := r.owner.create(ctx, id, now)
 		if err != nil {

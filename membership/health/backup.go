@@ -160,7 +160,7 @@ func (b backupJudge) judgeBreaks() {
 	if b.Unchecked != "" {
 		b.add(Warning, "history-unchecked", 0, draft{
 			Text: "etcd's history may have a break: data may be lost", Evidence: b.Unchecked,
-			Next: hint.F("get the manifests back from a copy; if etcd has the right data: {steward backup create --adopt}"),
+			Next: hint.F("if data are missing, get them back from a backup or a copy; if etcd has the right data: {steward backup create --adopt}"),
 		})
 	}
 	if len(b.Breaks) == 0 {
@@ -185,9 +185,13 @@ func (b backupJudge) judgeAge() {
 	switch age := b.Now.Sub(b.Newest); {
 	case b.Newest.IsZero() && b.Unreadable != "": // judgeSnapshots names the cause
 	case b.Newest.IsZero():
+		next := hint.F("{steward backup create}")
+		if len(b.Copies) > 0 { // a new backup would begin another repository, which the copy cannot fill
+			next = hint.F("if the store was emptied, first: {steward backup copy --store %s --to first}; %s",
+				b.Copies[0].Name, next)
+		}
 		b.add(Critical, BackupMissing, 0, draft{
-			Text: "there is no backup to restore from", Evidence: b.Store,
-			Next:     hint.F("{steward backup create}"),
+			Text: "there is no backup to restore from", Evidence: b.Store, Next: next,
 			NotReady: "no backup yet",
 		})
 	case age > b.MaxAge:
