@@ -77,6 +77,11 @@ func (o *CreateOptions) placeSnapshot(ctx context.Context, s *snapshot.Spool, me
 	}
 	// Most breaks are also found without their note, and coordination must not stop a backup.
 	_ = h.NoteOrigin(ctx, t, d.cluster, d.cause, d.resumes)
+	chosen, _ := h.Default()
+	file := h.LastSnapshot(chosen)
+	if file != nil && h.Imported(file.ID) && s.Revision < file.Database.Revision {
+		_ = h.NoteDoubt(ctx, file, file.Database.Revision, o.Now()) // an import opens no break, but it stays
+	}
 	if o.Adopt {
 		err = h.Accept(ctx, t, o.Host)
 	}

@@ -81,6 +81,14 @@ func TestOtherHistory(t *testing.T) {
 			r.write("new", 9)
 			r.compact(last + 1)
 		},
+		"rolled back, and the last change is repeated": func(r *breakRig, _ object.Timeline) {
+			image, rec := r.image(), r.record(r.o.Host)
+			r.write("first", 0)
+			r.check(errors.Join(rec.Wait(r.Context(), r.write("last", 0)), rec.Stop()))
+			r.swapData(image)
+			r.write("second", 0)
+			r.write("last", 0)
+		},
 		"bumped": func(r *breakRig, _ object.Timeline) {
 			bump := revision.Record{Revision: r.recorded("last", 2) + 1000}
 			r.editRecords(func(b *bolt.Bucket) error { return b.Put(bump.AppendKey(nil), []byte{}) })
@@ -233,4 +241,19 @@ func TestImportBesideLog(t *testing.T) {
 	r.overwrite("file")
 	r.importFile(r.save(), false)
 	r.want(0, "recorded")
+}
+
+// TestImportBeforeLoss: snapshots of an etcd that has lost its data do not push the last import out.
+func TestImportBeforeLoss(t *testing.T) {
+	r := newBreakRig(t)
+	r.write("file", 8)
+	r.importFile(r.save(), false)
+	r.swapData("")
+	for range 2 {
+		r.write("new", 0)
+		create(t, r.o)
+	}
+	if got := fmt.Sprint(r.kept(29)); got != "[2 3 10]" {
+		t.Errorf("the backups of revisions %s are left", got)
+	}
 }

@@ -108,7 +108,8 @@ func (h *History) Segments(first, last object.Revision) {
 		event := revision.Record{Revision: rev, Value: changestest.Marshal(kv)}
 		h.check(enc.Add(&changes.Record{Kind: changes.KindEvent, Event: event}))
 		h.check(errors.Join(enc.Close(), w.Close()))
-		h.putSegment(rev, continuity.SegmentID(h.TimeOf(rev), continuity.RecordOf(event), -1), buf.Bytes())
+		only := continuity.RecordOf(event)
+		h.putSegment(rev, continuity.SegmentID(h.TimeOf(rev), only, only, -1), buf.Bytes())
 	}
 }
 

@@ -44,6 +44,7 @@ func TestCatchUpOtherHistory(t *testing.T) {
 			o, line, have := r.away()
 			r.goBack(copied)
 			r.put(100)
+			r.compact(3) // or the latest revisions would be compared before the catch-up
 			o, log := r.logged(o)
 			run := r.start(o, prefer(how, func() {}))
 			if s := run.has(SignalEnded); !strings.Contains(s.Text, "holds other events") {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
@@ -34,10 +35,20 @@ func (f fingerprint) facts() (all []continuity.Fact) {
 // learnEnd takes over what the names of segments say about the log's last revision.
 func (l *openLog) learnEnd(segs []object.Segment) {
 	for _, s := range segs {
+		l.learnRecent(s)
 		if s.Last == l.tail.have {
 			l.known.recorded = true
 			l.learnFacts(continuity.SegmentFacts(s))
 		}
+	}
+}
+
+// learnRecent keeps what a segment's name says about the log's latest revisions, and forgets older facts.
+func (l *openLog) learnRecent(s object.Segment) {
+	oldest := l.tail.have - continuity.SpanMax
+	if s.Last > oldest {
+		l.known.recent = slices.DeleteFunc(append(l.known.recent, continuity.SegmentFacts(s)...),
+			func(f continuity.Fact) bool { return f.Revision <= oldest || f.Kind == continuity.Keys })
 	}
 }
 
@@ -105,6 +116,10 @@ func (f *follower) compareEnd(ctx context.Context) (continuity.Verdict, error) {
 		watched = have
 	}
 	now, err := f.m.observe(ctx, past, watched)
+	if err == nil && (f.absent || f.history != nil) {
+		past.Facts = append(past.Facts, k.recent...)
+		now.Facts = append(now.Facts, f.m.recentFacts(ctx, k.recent)...)
+	}
 	result := continuity.Verdict{Answer: continuity.Same}
 	for _, past.Reach = range joined {
 		v := continuity.Compare(past, now)
@@ -180,6 +195,7 @@ func (f *follower) doubt(ctx context.Context) error {
 	why := fmt.Sprintf("nothing shows that the cluster still has the history up to revision %d", end)
 	if rev <= end { // there is no revision to leave out yet
 		f.demandSnapshot(SignalUnproven, 0, "%s", why)
+		f.expectVerdict()
 		if rev > have {
 			err = f.gap(rev, GapUnproven, why, false)
 		}
@@ -216,4 +232,10 @@ func (f *follower) contradictsStore(ctx context.Context, t object.Timeline, mark
 func (f *follower) isCountable() bool {
 	const keyMin = 256 // bytes that a key takes in all but the most unusual databases
 	return f.m.DBInUse <= countMax*keyMin || f.basedKeys > 0 && f.basedKeys <= countMax
+}
+
+// expectVerdict prepares for a snapshot that may end the timeline.
+func (l *openLog) expectVerdict() {
+	l.gapAt.Store(time.Now().Unix())
+	l.followed = time.Time{}
 }

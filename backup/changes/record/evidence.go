@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/wire"
 	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/lineage"
 )
 
 const (
@@ -21,14 +23,15 @@ const (
 	// (server/v3 storage/mvcc/index.go, CountRevisions).
 	countMax  = 500000
 	uncounted = -1
+	// replayMax is how many revisions the spans of the recent segments cover at most.
+	replayMax = 2 * continuity.SpanMax
 	// replayTimeout is long, since a member may need long for the first message of a watch that is behind.
 	replayTimeout = time.Minute
 )
 
 // present returns what the member has said without being asked for data.
 func (m *member) present() continuity.Present {
-	// Every revision takes an entry of the raft log, and a restore begins a new log.
-	unwritten := object.Revision(m.Revision) - object.Revision(m.Index)
+	unwritten := lineage.ClusterOf(m.Answer, m.rev, "").Unwritten
 	return continuity.Present{Revision: m.rev, Term: m.term, Unwritten: unwritten}
 }
 
@@ -107,7 +110,8 @@ func (m *member) revisionFacts(ctx context.Context, asked continuity.Fact) ([]co
 	case asked.Kind == continuity.Empty, m.rev-asked.Revision > checkMax:
 		return nil, nil
 	}
-	seen, err := m.replay(ctx, asked.Revision)
+	t, err := m.replay(ctx, asked.Revision, asked.Revision)
+	seen := t.seen
 	// A compaction at this very revision may have removed events (etcd before 3.5.18), which proves nothing.
 	if !whole && !slices.Contains(seen.facts(), asked) {
 		return nil, err
@@ -115,18 +119,42 @@ func (m *member) revisionFacts(ctx context.Context, asked continuity.Fact) ([]co
 	return seen.facts(), err
 }
 
-// replay returns the fingerprint of a revision; zero if the member cannot send it.
-func (m *member) replay(ctx context.Context, rev object.Revision) (fingerprint, error) {
+// recentFacts answers the facts of the latest segments, if a further watch costs the member little.
+// Otherwise, and after an error, they are left to the next snapshot.
+func (m *member) recentFacts(ctx context.Context, asked []continuity.Fact) (answers []continuity.Fact) {
+	from, last := m.rev, object.Revision(0)
+	for _, f := range asked {
+		from, last = min(from, cmp.Or(f.Since, f.Revision)), max(last, f.Revision)
+	}
+	if from >= last || last > m.rev || m.rev-from > fewRevisions || !m.HashesQuickly() {
+		return nil
+	}
+	if whole, _ := m.holds(ctx, from-1); !whole {
+		return nil
+	}
+	t, _ := m.replay(ctx, from, last)
+	for _, f := range asked {
+		answer := t.firstRecord(f.Revision)
+		if f.Kind == continuity.Span {
+			answer, _ = continuity.SpanOf(f.Since, f.Revision, t.firstRecord)
+		}
+		answers = append(answers, answer)
+	}
+	return answers
+}
+
+// replay returns a tail that has seen the revisions up to rev; an empty one if the member cannot send them.
+func (m *member) replay(ctx context.Context, from, rev object.Revision) (*tail, error) {
 	ctx, cancel := context.WithTimeout(ctx, replayTimeout)
 	defer cancel()
-	stream, err := watch.Open(ctx, m.cli.ActiveConnection(), watch.Options{From: rev})
+	stream, err := watch.Open(ctx, m.cli.ActiveConnection(), watch.Options{From: from})
 	if err != nil {
-		return fingerprint{}, err
+		return &tail{}, err
 	}
 	defer stream.Close()
 	// A check without facts stops the tail at the end of its revision, before anything is recorded.
 	t := &tail{have: rev}
-	t.resume(rev, fingerprint{Revision: rev})
+	t.resume(from, fingerprint{Revision: rev})
 	for t.check.Revision != 0 {
 		resp, err := stream.Next()
 		if err == nil {
@@ -137,10 +165,10 @@ func (m *member) replay(ctx context.Context, rev object.Revision) (fingerprint, 
 		case err == nil, t.check.Revision == 0:
 		case faulty, errors.Is(err, watch.ErrTooLarge), errors.Is(err, wire.ErrMalformed),
 			errors.Is(ctx.Err(), context.DeadlineExceeded):
-			return fingerprint{}, nil
+			return &tail{}, nil
 		default:
-			return fingerprint{}, fmt.Errorf("compare revision %d: %w", rev, err)
+			return &tail{}, fmt.Errorf("compare revision %d: %w", rev, err)
 		}
 	}
-	return t.seen, nil
+	return t, nil
 }

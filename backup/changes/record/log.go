@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/slowlock"
 	"etcd-steward/internal/wait"
 )
@@ -21,7 +22,8 @@ type openLog struct {
 	o *Options
 	*reporter
 	queue *queue
-	rival atomic.Bool // it records under rivalTurnKey
+	rival atomic.Bool  // it records under rivalTurnKey
+	gapAt atomic.Int64 // Unix time of the last gap, or of a doubt that will become one
 
 	mu     slowlock.Mutex // held while the tail changes and a segment is made
 	tail   tail
@@ -46,10 +48,11 @@ type knowledge struct {
 	located  bool
 	away     bool // located by the spool alone: new segments are held back
 	timeline object.Timeline
-	check    fingerprint // of a recorded revision
-	recorded bool        // a segment ends where the log does
-	decided  bool        // the last session has just decided how the log continues
-	plain    bool        // begin right after the log's end: what is before it is gone
+	check    fingerprint       // of a recorded revision
+	recent   []continuity.Fact // of the segments that end shortly before the log does
+	recorded bool              // a segment ends where the log does
+	decided  bool              // the last session has just decided how the log continues
+	plain    bool              // begin right after the log's end: what is before it is gone
 	highest  object.Revision
 	from     object.Revision // where the log was begun
 	term     uint64
@@ -339,6 +342,7 @@ func (l *openLog) gap(to object.Revision, reason GapReason, why string, needFull
 		return err
 	}
 	l.queue.skipGap(to)
+	l.expectVerdict()
 	k := &l.known
 	k.check, k.plain, k.faults, k.highest = fingerprint{}, false, 0, max(k.highest, to)
 	k.attempts, k.recorded, k.decided = 0, false, needFull

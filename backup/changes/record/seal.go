@@ -23,9 +23,10 @@ func steward() string { return version.Get().Version }
 // to the spool directory at once.
 func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
 	t, now := &l.tail, l.o.now()
+	span, _ := continuity.SpanOf(t.first, t.have, t.firstRecord)
 	seg := object.Segment{
 		Timeline: l.known.timeline, First: t.first, Last: t.have,
-		ID: continuity.SegmentID(now, check.first, t.count), Encrypted: len(l.o.Recipients) > 0,
+		ID: continuity.SegmentID(now, span, check.first, t.count), Encrypted: len(l.o.Recipients) > 0,
 	}
 	seg.Key = object.SegmentKey(seg.Timeline, seg.First, seg.Last, seg.ID, seg.Encrypted)
 	h := changes.Header{
@@ -53,6 +54,7 @@ func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
 		return err
 	}
 	l.notes = nil
+	l.learnRecent(seg)
 	l.queue.add(s)
 	events := t.events
 	l.update(func(st *Status) { st.Events += events })

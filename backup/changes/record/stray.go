@@ -85,12 +85,12 @@ func (f *follower) yield(ctx context.Context, why string) error {
 	return h.Yield(ctx, f.cluster(), why, f.grace())
 }
 
-func (f *follower) readHistory(ctx context.Context) (*lineage.History, error) {
-	c, err := repo.BackupCatalog(ctx, f.o.Repo)
+func (l *openLog) readHistory(ctx context.Context) (*lineage.History, error) {
+	c, err := repo.BackupCatalog(ctx, l.o.Repo)
 	if err != nil {
 		return nil, err
 	}
-	return lineage.Read(ctx, f.o.Repo, c)
+	return lineage.Read(ctx, l.o.Repo, c)
 }
 
 // recordTurn records until the turn ends. again reports whether the recorder goes on with another one.

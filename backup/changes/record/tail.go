@@ -68,6 +68,8 @@ type tail struct {
 	keys            keySpan
 	// count is the number of keys at have, or uncounted. growth is what the partial revision adds.
 	count, growth int64
+	// firsts has the first records of the latest revisions that a watch has sent.
+	firsts [2 * replayMax]continuity.Fact
 	// inDoubt means that no revision may follow have before the history was compared again.
 	inDoubt bool
 
@@ -156,6 +158,9 @@ func (t *tail) addEvent(ev revision.Record, lease int64, now time.Time) error {
 		t.scratch = nil // one large event is no reason to keep its memory
 	}
 	t.scratch = changes.AppendEvent(t.scratch[:0], ev)
+	if ev.Sub == 0 && (t.main > t.have || t.empty()) { // a replay must not displace those of buf
+		t.firsts[int(t.main)%len(t.firsts)] = continuity.RecordOf(ev)
+	}
 	if t.main == t.check.Revision {
 		t.sum.Write(t.scratch)
 		if ev.Sub == 0 {
@@ -305,19 +310,21 @@ func (t *tail) putMark(at time.Time) error {
 
 // fingerprint returns that of the last whole revision in buf.
 func (t *tail) fingerprint() (fingerprint, error) {
-	f, sum := fingerprint{Revision: t.have}, sha256.New()
+	f, sum := fingerprint{Revision: t.have, first: t.firstRecord(t.have)}, sha256.New()
 	for r, err := range changes.Records(t.buf.Section(t.last, t.length)) {
 		if err != nil {
 			return fingerprint{}, err
 		}
 		if r.Kind == changes.KindEvent {
-			if r.Event.Sub == 0 {
-				f.first = continuity.RecordOf(r.Event)
-			}
 			t.scratch = r.Append(t.scratch[:0])
 			sum.Write(t.scratch)
 		}
 	}
 	sum.Sum(f.SHA256[:0])
 	return f, nil
+}
+
+// firstRecord returns the fact about a recent revision, or about another one if no watch has sent that.
+func (t *tail) firstRecord(rev object.Revision) continuity.Fact {
+	return t.firsts[int(rev)%len(t.firsts)]
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
@@ -48,7 +49,7 @@ func (u *uploader) run(ctx context.Context) {
 			u.update(func(st *Status) { st.UploadProblem = "" })
 		}
 		u.updateStored()
-		if time.Since(marked) >= u.o.MarkEvery {
+		if time.Since(marked) >= u.markInterval() {
 			marked = time.Now()
 			u.mergeMark(ctx)
 		}
@@ -80,8 +81,8 @@ func (u *uploader) store(ctx context.Context, s *pending) error {
 	ctx, cancel := context.WithTimeout(ctx, uploadMin+time.Duration(s.seg.Size/uploadRate)*time.Second)
 	defer cancel()
 	err = errors.Join(u.o.Repo.PutSegment(ctx, s.seg, s.source(r)), r.Close())
-	// If it exists, an earlier process stored it and ended before it could remove the file. Names are random,
-	// so it is no other segment.
+	// If it exists, an earlier process stored it and ended before it could remove the file. A name has
+	// checksums, so it has no other changes.
 	if err != nil && !errors.Is(err, store.Exists) {
 		return err
 	}
@@ -192,12 +193,34 @@ func (u *uploader) mergeMark(ctx context.Context) {
 		return
 	}
 	u.queue.noteMark(rec)
-	if u.o.Repo.Trust().Decides(trust.Verdict{State: trust.Unsigned}) {
-		return // without signatures, anyone could have ended the timeline
+	unpinned := u.o.Repo.Trust().Decides(trust.Verdict{State: trust.Unsigned})
+	if unpinned && stored.Ended != "" && !u.isSuperseded(ctx, rec.Timeline) {
+		return // anyone could have ended the timeline
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.known.timeline == rec.Timeline {
 		u.known.ended = stored.Ended
 	}
+}
+
+// isSuperseded reports whether the cluster's snapshots have moved on to the next timeline.
+func (u *uploader) isSuperseded(ctx context.Context, t object.Timeline) bool {
+	h, err := u.readHistory(ctx)
+	if err != nil {
+		return false
+	}
+	t.Cut++
+	next := h.LastSnapshot(t)
+	return next != nil && h.IsEvidence(next.Signed)
+}
+
+// markInterval is short after a gap. The snapshot that follows may find another history and end the timeline,
+// which the recorder learns from the mark.
+func (u *uploader) markInterval() time.Duration {
+	const snapshotTime = 5 * time.Minute
+	if time.Since(time.Unix(u.gapAt.Load(), 0)) < snapshotTime {
+		return min(u.o.MarkEvery, u.o.Progress)
+	}
+	return u.o.MarkEvery
 }

@@ -33,8 +33,9 @@ func addBreak(b *health.Backup, open lineage.Break) {
 // same.
 func Contradicts(h *lineage.History, v *probe.View) bool {
 	return h != nil && v != nil && slices.ContainsFunc(v.Answering(), func(a *probe.Answer) bool {
-		_, found := h.Compare(lineage.ClusterOf(a, object.Revision(a.Revision), ""))
-		return found && a.Quorum
+		c := lineage.ClusterOf(a, object.Revision(a.Revision), "")
+		_, found := h.Compare(c)
+		return (found || h.Mismatch(c) != "") && a.Quorum
 	})
 }
 
@@ -57,6 +58,9 @@ func (f *Facts) CompareLive(ctx context.Context, a probe.Access, v *probe.View) 
 	open, found := f.History.Compare(c)
 	if found && len(f.Backup.Breaks) == 0 {
 		addBreak(&f.Backup, open)
+	}
+	if len(f.Backup.Breaks) == 0 {
+		f.Backup.Unchecked = cmp.Or(f.Backup.Unchecked, f.History.Mismatch(c))
 	}
 	return c, open.Cause
 }

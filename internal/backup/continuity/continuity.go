@@ -105,7 +105,7 @@ func (f Fact) contradiction(value uint64) Verdict {
 	switch {
 	case f.Kind == Keys:
 		return different("the number of keys at revision %d changed from %d to %d", f.Revision, f.Value, value)
-	case f.Kind == Hash:
+	case f.Kind == Hash, f.Kind == Span:
 		return different("the history up to revision %d is not the one that was backed up", f.Revision)
 	case value == missing:
 		return different("revision %d was backed up, and is gone without a compaction", f.Revision)

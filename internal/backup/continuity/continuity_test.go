@@ -64,16 +64,18 @@ func TestSegmentFacts(t *testing.T) {
 	for keys, want := range map[int64][]Fact{
 		-1: {last}, 0: {last, Keys.Of(42, 0)}, 1<<24 - 2: {last, Keys.Of(42, 1<<24-2)}, 1 << 24: {last},
 	} {
-		id := SegmentID(now, last, keys)
-		got := SegmentFacts(object.Segment{ID: id, Last: 42})
+		id := SegmentID(now, last, last, keys)
+		got := SegmentFacts(object.Segment{ID: id, First: 42, Last: 42})
 		if !slices.Equal(got, want) || !id.Time().Equal(now) {
 			t.Errorf("%d keys: %s has %+v", keys, id, got)
 		}
 	}
 	// This one is computed without the package, as in docs/reference/format.md.
 	const stored = "00X3AAA40028TBXVR00FM15HFK"
+	span := Fact{Subject{Span, 42, 11}, 0x1234}
 	got := SegmentFacts(object.Segment{ID: stored, Last: 42})
-	if !slices.Equal(got, []Fact{last, Keys.Of(42, 1000)}) {
+	if !slices.Equal(got, []Fact{last, span, Keys.Of(42, 1000)}) ||
+		SegmentID(now, span, last, 1000) != stored {
 		t.Errorf("a stored name has %+v", got)
 	}
 	for _, s := range []object.Segment{{ID: stored, Last: 43}, {ID: "01ARZ3NDEKTSV4RRFFQ69G5FAV", Last: 42}, {}} {

@@ -19,6 +19,7 @@ const (
 	Sampled Kind = iota + 1 // 8 bits of the checksum of its first record: too few to confirm a history
 	Record                  // 16 bits of that checksum
 	Events                  // 64 bits of the SHA-256 of all its records
+	Span                    // the sum of the Record facts of the revisions up to it
 	Keys                    // the number of keys that exist
 	Hash                    // etcd's HashKV
 	// Empty says that history is compacted at exactly this revision, which has no record. That is the state
@@ -33,8 +34,8 @@ const missing = math.MaxUint64
 type Subject struct {
 	Kind     Kind
 	Revision object.Revision
-	// Compact is the compaction that a Hash depends on.
-	Compact object.Revision
+	// Since is the compaction that a Hash depends on, or the first revision of a Span.
+	Since object.Revision
 }
 
 // A Fact holds for every copy of one history.
@@ -71,6 +72,27 @@ func EventsOf(rev object.Revision, sum object.SHA256) Fact {
 // HashOf returns the fact about etcd's hash of a revision.
 func HashOf(rev, compact object.Revision, hash uint32) Fact {
 	return Fact{Subject{Hash, rev, compact}, uint64(hash)}
+}
+
+// SpanMax is how many revisions a Span covers. A job that runs again after a rollback may well repeat its
+// last change, but hardly all before it.
+const SpanMax = 32
+
+// SpanOf returns the fact about the last revisions of a range; false unless record has them all.
+func SpanOf(first, last object.Revision, record func(object.Revision) Fact) (Fact, bool) {
+	span := spanOf(first, last, 0)
+	for rev := span.Since; rev <= last; rev++ {
+		r := record(rev)
+		if r.Revision != rev {
+			return Fact{}, false
+		}
+		span.Value = (span.Value + r.Value) & math.MaxUint16
+	}
+	return span, true
+}
+
+func spanOf(first, last object.Revision, sum uint16) Fact {
+	return Fact{Subject{Span, last, max(first, last-SpanMax+1)}, uint64(sum)}
 }
 
 // Newest returns the fact of the highest revision up to a limit among some kinds; false if there is none.

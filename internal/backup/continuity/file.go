@@ -37,6 +37,9 @@ func ReadFile(ctx context.Context, f dbfile.History, past Past) (Reading, error)
 	s.Revision = rev
 	for _, fact := range past.Facts {
 		s.sums[fact.Revision] = missing
+		for rev := fact.Since; fact.Kind == Span && rev < fact.Revision; rev++ {
+			s.sums[rev] = missing
+		}
 	}
 	if err := s.scan(ctx); err != nil {
 		return Reading{}, err
@@ -111,6 +114,9 @@ func (s *snapshotFile) answer(ctx context.Context, asked Fact) (Fact, bool, erro
 			return Fact{asked.Subject, missing}, rev > s.compact, nil
 		}
 		return asked.Kind.Of(rev, sum), true, nil
+	case Span:
+		span, ok := SpanOf(asked.Since, rev, s.record)
+		return span, ok, nil
 	case Events:
 		// A compaction can leave a part of a revision, so then only agreement is evidence.
 		if sum != missing || rev > s.compact {
@@ -123,14 +129,22 @@ func (s *snapshotFile) answer(ctx context.Context, asked Fact) (Fact, bool, erro
 			return Keys.Of(rev, uint64(keys)), true, err
 		}
 	case Hash:
-		if asked.Compact >= s.compact {
-			hash, err := s.file.HashKV(ctx, rev, asked.Compact)
-			return HashOf(rev, asked.Compact, hash), true, err
+		if asked.Since >= s.compact {
+			hash, err := s.file.HashKV(ctx, rev, asked.Since)
+			return HashOf(rev, asked.Since, hash), true, err
 		}
 	case Empty:
 		return asked, rev == s.compact && sum == missing, nil
 	}
 	return Fact{}, false, nil
+}
+
+// record returns the Record fact of a revision that the past asks for; zero if the snapshot lacks it.
+func (s *snapshotFile) record(rev object.Revision) Fact {
+	if s.sums[rev] == missing {
+		return Fact{}
+	}
+	return Record.Of(rev, s.sums[rev])
 }
 
 // events hashes the records of a revision as a recorder does (docs/reference/format.md).

@@ -111,8 +111,12 @@ func TestRule(t *testing.T) {
 		if record != r.End {
 			t.Fatalf("seed %d: a recorder has %+v, a snapshot %+v", seed, record, r.End)
 		}
+		span, _ := SpanOf(2, saved.rev, func(rev object.Revision) Fact {
+			earlier, _ := model{records: saved.records, rev: rev}.logged()
+			return earlier
+		})
 		all := slices.Concat(r.Oldest, []Fact{
-			record, events, HashOf(saved.rev, 0, info.HashKV), Keys.Of(saved.rev, uint64(info.Keys)),
+			span, record, events, HashOf(saved.rev, 0, info.HashKV), Keys.Of(saved.rev, uint64(info.Keys)),
 		})
 		continued, rolledBack := saved.grown(rng, rng.IntN(9)), image.grown(rng, 4+rng.IntN(9))
 		for truth, later := range map[Answer]model{Same: continued, Different: rolledBack} {
@@ -121,7 +125,7 @@ func TestRule(t *testing.T) {
 			survives := slices.ContainsFunc(later.records,
 				func(r revision.Record) bool { return r.Revision == saved.rev && r.Sub == 0 })
 			decides := map[Kind]bool{
-				Record: survives, Hash: later.compact == 0,
+				Record: survives, Hash: later.compact == 0, Span: later.compact <= 2,
 				Events: later.compact < saved.rev || later.compact == saved.rev && truth == Same,
 			}
 			for _, f := range all {

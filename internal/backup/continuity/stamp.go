@@ -2,7 +2,6 @@ package continuity
 
 import (
 	"bytes"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"time"
@@ -16,8 +15,9 @@ import (
 // are stored and signed with the segment, cost no request, and can be listed by a role that cannot read it.
 // The recorder's mark would not do: after a crash it is up to a minute behind the segments.
 //
-// These are the offsets, after six bytes of time and two random ones.
+// These are the offsets, after six bytes of time.
 const (
+	spanAt   = 6
 	recordAt = 8
 	keysAt   = 10
 	tagAt    = 13
@@ -25,11 +25,12 @@ const (
 	uncounted = 1<<24 - 1
 )
 
-// SegmentID returns the ID for a segment that ends with the revision of a Record fact. A negative number of
-// keys is unknown.
-func SegmentID(now time.Time, last Fact, keys int64) object.SnapshotID {
-	id := ulid.MustNew(ulid.Timestamp(now), rand.Reader)
+// SegmentID returns the ID for a segment with a Span and a last Record. A negative number of keys is
+// unknown. Two segments have one ID only if they end alike in the same millisecond.
+func SegmentID(now time.Time, span, last Fact, keys int64) object.SnapshotID {
+	id := ulid.MustNew(ulid.Timestamp(now), nil)
 	count := min(uint64(keys), uncounted)
+	binary.BigEndian.PutUint16(id[spanAt:], uint16(span.Value))
 	binary.BigEndian.PutUint16(id[recordAt:], uint16(last.Value))
 	binary.BigEndian.PutUint32(id[keysAt:], uint32(count)<<8)
 	copy(id[tagAt:], tagOf(id, last.Revision))
@@ -43,6 +44,9 @@ func SegmentFacts(s object.Segment) []Fact {
 		return nil
 	}
 	facts := []Fact{Record.Of(s.Last, uint64(binary.BigEndian.Uint16(id[recordAt:])))}
+	if s.First < s.Last && s.Fold == nil {
+		facts = append(facts, spanOf(s.First, s.Last, binary.BigEndian.Uint16(id[spanAt:])))
+	}
 	keys := binary.BigEndian.Uint32(id[keysAt:]) >> 8
 	if keys != uncounted {
 		facts = append(facts, Keys.Of(s.Last, uint64(keys)))

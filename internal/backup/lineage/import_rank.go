@@ -65,7 +65,7 @@ func (h *History) restoredSince(l *line, rev object.Revision) bool {
 func (h *History) compareFile(ctx context.Context, l *line, f dbfile.History, info dbfile.Info,
 ) (continuity.Verdict, error) {
 	if db := l.last.Database; info.Revision < db.Revision || info.AuthRevision < db.AuthRevision {
-		why := "it is older than backup " + string(l.last.ID)
+		why := "it lacks changes of backup " + string(l.last.ID) + ", so it is older or etcd has lost data"
 		return continuity.Verdict{Answer: continuity.Different, Why: why}, nil
 	}
 	past, err := h.Past(ctx, l.side.Timeline, l.last, l.mark)

@@ -149,6 +149,8 @@ func (l *line) contradictedBy(c Cluster) string {
 	if id := l.side.Timeline.Cluster; c.ID != id {
 		return fmt.Sprintf("the cluster ID changed from %s to %s", id, c.ID)
 	}
-	now := continuity.Present{Revision: c.Revision, Strangers: l.last != nil && c.IsStrangerTo(l.last)}
+	now := continuity.Present{
+		Revision: c.Revision, Unwritten: c.Unwritten, Strangers: l.last != nil && c.IsStrangerTo(l.last),
+	}
 	return continuity.Compare(continuity.Past{Reach: l.side.Revision}, now).Contradiction()
 }

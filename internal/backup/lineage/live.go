@@ -28,7 +28,9 @@ type Cluster struct {
 	ID object.ClusterID
 	// Revision must be confirmed by a quorum after the history was read, or else be 0.
 	Revision object.Revision
-	Members  []manifest.ClusterMember
+	// Unwritten is that of continuity.Present.
+	Unwritten object.Revision
+	Members   []manifest.ClusterMember
 	// MemberIDs are those of Members, if they are known.
 	MemberIDs []uint64
 	Host      string
@@ -37,6 +39,10 @@ type Cluster struct {
 // ClusterOf returns the cluster of a member.
 func ClusterOf(a *probe.Answer, rev object.Revision, host string) Cluster {
 	c := Cluster{ID: object.ClusterID(a.ClusterID), Revision: rev, Host: host}
+	// Every revision takes an entry of the raft log, and a restore begins a new log.
+	if a.Index > 0 {
+		c.Unwritten = object.Revision(a.Revision) - object.Revision(a.Index)
+	}
 	for _, m := range a.Members {
 		c.Members = append(c.Members, manifest.ClusterMember{Name: m.Name, PeerURLs: m.PeerURLs})
 		c.MemberIDs = append(c.MemberIDs, m.ID)
@@ -117,6 +123,21 @@ func (h *History) Compare(c Cluster) (Break, bool) {
 		After: Side{Timeline: object.Timeline{Cluster: c.ID}, Time: h.now, Revision: c.Revision},
 	}
 	return b, b.Cause != ""
+}
+
+// Mismatch returns why the default backup is not one of a running cluster, although no break shows that; ""
+// if it may be.
+func (h *History) Mismatch(c Cluster) string {
+	own, file := h.newestOf(c.ID), h.defaultImport()
+	switch {
+	case file != nil && c.Revision < file.side.Revision:
+		return fmt.Sprintf("the cluster is at revision %d, but the imported backup %s at %d", c.Revision,
+			file.last.ID, file.side.Revision)
+	case own != nil && h.Overtaken(own.side.Timeline) && !h.expects(c):
+		return fmt.Sprintf("the cluster is on timeline %s, but the newest backup on %s", own.side.Timeline,
+			h.main.side.Timeline)
+	}
+	return ""
 }
 
 // expects reports whether a restore would explain the cluster's next timeline.
