@@ -139,7 +139,7 @@ func (p *player) mend(e Event) {
 	if p.keyLost {
 		p.site.Pin()
 		p.site.Reload()
-		p.keyLost = false
+		p.keyLost, p.broken = false, false // the record of a restore may count now, and explain a break
 	}
 	p.startDaemons(e)
 	p.settle()

@@ -251,6 +251,7 @@ func (p *player) swapStore(e Event) {
 		p.site.Unmount()
 	case p.unmounted:
 		p.site.Remount()
+		p.remounted = true
 	default:
 		return
 	}

@@ -65,6 +65,8 @@ func (p *player) replaceData(change func()) {
 	p.suspect = true
 	// Masters that do not trust each other can now record two histories under the same revisions.
 	p.harmed = p.harmed || p.keyLost && len(p.running) > 1
+	// Segments that went into an empty mount point are lost, and no later snapshot of this history will come.
+	p.harmed = p.harmed || p.remounted
 	clear(p.tried)
 }
 
@@ -122,6 +124,7 @@ func (p *player) restore(e Event) {
 		p.boot()
 		return
 	}
+	p.lastPoints = p.lastPoints[:min(p.seen, len(p.lastPoints))] // the others are an ordinary restore's past
 	p.copyDisks(beforeRestore)
 	p.site.UseDisks(Restored)
 	p.boot()

@@ -49,7 +49,7 @@ type player struct {
 	marked  mark
 	tried   map[Point]bool // since the last change of the history
 
-	halted, outage, unmounted, rekeyed, keyLost bool
+	halted, outage, unmounted, remounted, rekeyed, keyLost bool
 	// suspect is set once the product has a reason to report a break, and harmed once something is destroyed
 	// that no command brings back.
 	suspect, harmed bool
@@ -127,13 +127,14 @@ func (p *player) settle() {
 		p.site.Wait(200*time.Millisecond + time.Since(began)/10)
 	}
 	p.promiseMoment(p.live)
+	p.seen = len(p.lastPoints)
 }
 
 // eventually reports a problem that lasts for all of the patience. Without a daemon, nothing could end it.
 func (p *player) eventually(i Invariant, problem func() string) {
 	limit := patience
 	if i == Quiet {
-		limit *= 2 // the alarm about a stray etcd ends three minutes after it
+		limit *= 4 // for three minutes, the alarm about a stray etcd can hide the one whose hint helps
 	}
 	for pause := time.Second; p.violation == nil; pause *= 2 {
 		text := problem()
@@ -172,6 +173,9 @@ func (p *player) fetch(r Request) Outcome {
 
 func (p *player) typeCommand(args ...string) {
 	p.last = p.site.Type(args...)
+	if slices.Contains(args, "create") && !slices.Contains(args, "--from-file") {
+		p.seen = len(p.lastPoints)
+	}
 	p.broken = p.broken && !slices.Contains(args, "--adopt")
 	p.logf("%v: exit %d: %s", args, p.last.Exit, p.last.Said)
 }

@@ -25,6 +25,8 @@ type promise struct {
 type promises struct {
 	age                 time.Duration
 	moments, lastPoints []promise
+	// seen counts the lastPoints whose loss a daemon or a backup has had the chance to notice.
+	seen int
 	// doubtful is a week after the last event across which the product may be unable to follow the history.
 	// It keeps the point before only the first such event of a week.
 	doubtful time.Duration
