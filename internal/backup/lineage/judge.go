@@ -34,8 +34,12 @@ func (h *History) judge() {
 		l.standing = established
 		h.place(l, all)
 		h.lines = append(h.lines, l)
-		if l.standing == established && l.last != nil && (h.main == nil || l.succeeds(h.main)) {
+		switch {
+		case l.standing != established, l.last == nil:
+		case h.main == nil, l.succeeds(h.main):
 			h.main = l
+		default: // clients may have written to it before it was given up
+			l.heldUntil = l.side.Time.Add(heldFor)
 		}
 	}
 }
