@@ -84,3 +84,12 @@ func TestSegmentFacts(t *testing.T) {
 		}
 	}
 }
+
+func TestSpanOf(t *testing.T) {
+	from10 := func(rev object.Revision) Fact { return Record.Of(max(rev, 10), 0x8001) }
+	for last, want := range map[object.Revision]Fact{40: {}, 41: {Subject{Span, 41, 10}, 32}} {
+		if got, ok := SpanOf(2, last, from10); got != want || ok != (want != Fact{}) {
+			t.Errorf("up to %d: got %+v, %t", last, got, ok)
+		}
+	}
+}
