@@ -199,24 +199,25 @@ func TestOvertaken(t *testing.T) {
 	}
 }
 
-// streamGate can hold back the messages of the first watch until it is closed.
-type streamGate struct {
+// streamGate can hold back the messages of the watches that are open when it shuts, until they are closed.
+type streamGate struct{ shut atomic.Bool }
+
+type gatedStream struct {
 	grpc.ClientStream
-	shut atomic.Bool
+	*streamGate
 }
 
 func (g *streamGate) intercept(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn,
 	name string, next grpc.Streamer, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	s, err := next(ctx, desc, conn, name, opts...)
-	if err != nil || desc.StreamName != "Watch" || g.ClientStream != nil {
+	if err != nil || desc.StreamName != "Watch" || g.shut.Load() {
 		return s, err
 	}
-	g.ClientStream = s
-	return g, nil
+	return gatedStream{s, g}, nil
 }
 
-func (g *streamGate) RecvMsg(m any) error {
+func (g gatedStream) RecvMsg(m any) error {
 	if g.shut.Load() {
 		<-g.Context().Done()
 		return grpcstatus.FromContextError(g.Context().Err()).Err()
