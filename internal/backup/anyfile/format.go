@@ -90,8 +90,9 @@ func detectExactly(head []byte) format {
 	if len(head) == 0 {
 		return formatEmpty
 	}
-	// The oldest tar has no magic, but every header has a checksum.
-	if h, _ := tar.NewReader(bytes.NewReader(head)).Next(); h != nil {
+	// The oldest tar has no magic, but every header has a checksum. About one meta page in a thousand matches
+	// that too: its field is empty, and its bytes, taken as signed, can add up to zero.
+	if h, _ := tar.NewReader(bytes.NewReader(head)).Next(); h != nil && !isMeta(head) {
 		return formatTar
 	}
 	if head[0] == 0x08 && bytes.Contains(head[:min(len(head), 32)], []byte(`{"Root":{`)) {
