@@ -78,6 +78,8 @@ func (b *bench) countListings(r *rig, target string) {
 	})
 	cmd := r.restore(target)
 	cmd.Args[slices.Index(cmd.Args, "--s3-endpoint")+1] = endpoint
+	ca := slices.Index(cmd.Args, "--s3-ca-file") // the proxy has no TLS
+	cmd.Args = slices.Delete(cmd.Args, ca, ca+2)
 	b.took(cmd)
 	b.add(figure{
 		what: "`restore data-dir`: full listings of the store", target: "1", value: float64(listings.Load()),
