@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -73,9 +74,19 @@ func PlanCompact(v *probe.View, r CompactRule) (Compact, []gate.Gate) {
 // compactLimit is how long to wait for a compaction. etcd finishes it in any case.
 const compactLimit = 10 * time.Minute
 
-// Compact removes history, and waits until the member that was asked has removed it from its file; the others
-// do so at the same time. It reports false if that history was removed before.
+// Compact removes history, and waits until the members report the space as free. It reports false if that
+// history was removed before.
 func (c *Cluster) Compact(ctx context.Context, v *probe.View, revision int64) (done bool, err error) {
+	done, err = c.requestCompaction(ctx, v, revision)
+	if done {
+		_, err = c.awaitCompacted(ctx)
+	}
+	return done, err
+}
+
+// requestCompaction returns when the member that was asked has removed the history from its file. The others
+// do so at the same time.
+func (c *Cluster) requestCompaction(ctx context.Context, v *probe.View, revision int64) (bool, error) {
 	conn, err := c.dialVoter(ctx, v)
 	if err != nil {
 		return false, err
@@ -100,16 +111,18 @@ func (c *Cluster) Compact(ctx context.Context, v *probe.View, revision int64) (d
 var errShrinking = errors.New("the data in use still shrink")
 
 // awaitCompacted waits, for a minute at most, until the data in use shrink no more: each member removes
-// history at its own pace.
+// history at its own pace. etcd counts the pages that a commit has freed only after the next one, so an idle
+// cluster needs a write.
 func (c *Cluster) awaitCompacted(ctx context.Context) (*probe.View, error) {
-	var last int64 = -1
+	var last int64 = math.MaxInt64
 	v, err := c.await(ctx, time.Second, func(v *probe.View) error {
 		before := last
 		last = 0
 		for _, a := range v.Answering() {
 			last += a.DBInUse
 		}
-		if last != before {
+		if last < before {
+			_, _ = c.Writable(ctx, v) // a refusal only leaves the sizes too high
 			return errShrinking
 		}
 		return nil

@@ -349,3 +349,29 @@ func TestDisarm(t *testing.T) {
 		}
 	})
 }
+
+// TestCompactIdle: health and defrag decide by the size in use, so it must be current after a compaction
+// although no client writes.
+func TestCompactIdle(t *testing.T) {
+	eachVersion(t, func(t *testing.T, version string) {
+		lc := lab.StartEtcd(t, lab.EtcdOptions{Version: version, Members: 3, UnsafeNoFsync: true})
+		cli, c := lc.Client(t), maintained(t, lc)
+		var revision int64
+		for range 100 {
+			put, err := cli.Put(t.Context(), "k", strings.Repeat("x", 100<<10))
+			if err != nil {
+				t.Fatal(err)
+			}
+			revision = put.Header.Revision
+		}
+		done, err := c.Compact(t.Context(), look(t, c), revision)
+		if !done || err != nil {
+			t.Fatalf("got %t, %v; want a compaction", done, err)
+		}
+		for _, s := range Sizes(look(t, c)) {
+			if s.InUse > s.Size/2 {
+				t.Errorf("%s uses %d of %d bytes for one value", s.Name, s.InUse, s.Size)
+			}
+		}
+	})
+}

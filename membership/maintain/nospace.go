@@ -115,7 +115,7 @@ func (c *Cluster) shrink(ctx context.Context, v *probe.View, n Nospace, o Option
 	out *Freed,
 ) (*probe.View, error) {
 	if n.Compact.Revision > 0 {
-		done, err := c.Compact(ctx, v, n.Compact.Revision)
+		done, err := c.requestCompaction(ctx, v, n.Compact.Revision)
 		if err != nil {
 			return nil, err
 		}
