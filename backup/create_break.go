@@ -72,18 +72,41 @@ func (o *CreateOptions) placeSnapshot(ctx context.Context, s *snapshot.Spool, me
 	if err := o.yield(ctx, d, h, cmp.Or(d.cause, h.Rejects(t, d.cluster))); err != nil {
 		return t, d, err
 	}
+	if err := o.compareWithImport(ctx, h, &d, t); err != nil {
+		return t, d, err
+	}
 	if d.began != "" && o.Began != nil {
 		o.Began(t, d.began)
 	}
 	// Most breaks are also found without their note, and coordination must not stop a backup.
 	_ = h.NoteOrigin(ctx, t, d.cluster, d.cause, d.resumes)
-	chosen, _ := h.Default()
-	file := h.LastSnapshot(chosen)
-	if file != nil && h.Imported(file.ID) && s.Revision < file.Database.Revision {
-		_ = h.NoteDoubt(ctx, file, file.Database.Revision, o.Now()) // an import opens no break, but it stays
-	}
 	if o.Adopt {
 		err = h.Accept(ctx, t, o.Host)
 	}
 	return t, d, err
+}
+
+// compareWithImport applies the rule to a snapshot that displaces an imported file as the default. A file
+// cannot overrule a timeline's own snapshots, so only the first of them can be a break. Otherwise the file
+// is kept, as the last point before a doubt.
+func (o *CreateOptions) compareWithImport(ctx context.Context, h *lineage.History, d *descent,
+	t object.Timeline,
+) error {
+	file := h.DefaultImport()
+	if file == nil || d.cause != "" {
+		return nil
+	}
+	known, err := h.SnapshotPast(ctx, file)
+	if err != nil {
+		return err
+	}
+	v, err := o.compare(ctx, d, known, file)
+	switch {
+	case err != nil, v.Answer == continuity.Same:
+	case v.Answer == continuity.Different && h.LastSnapshot(t) == nil:
+		d.began, d.cause = v.Why, v.Why
+	default:
+		_ = h.NoteDoubt(ctx, file, known.Reach, o.Now()) // coordination must not stop a backup
+	}
+	return err
 }

@@ -243,17 +243,87 @@ func TestImportBesideLog(t *testing.T) {
 	r.want(0, "recorded")
 }
 
-// TestImportBeforeLoss: snapshots of an etcd that has lost its data do not push the last import out.
+// TestImportBeforeLoss: an imported file that is the default protects like any backup. An etcd that
+// contradicts it is a break, and neither its snapshots nor its own imports displace the file.
 func TestImportBeforeLoss(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		streamed bool
+		regrown  int
+	}{
+		"wiped":                     {},
+		"wiped and grown past":      {regrown: 30},
+		"wiped, with an old backup": {streamed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newBreakRig(t)
+			r.write("first", 3)
+			if c.streamed {
+				create(t, r.o)
+			}
+			r.overwrite("between")
+			last := r.write("file", 8)
+			r.importFile(r.save(), false)
+			r.swapData("")
+			for range 2 {
+				r.write("new", c.regrown)
+				create(t, r.o)
+				r.want(1, "file")
+			}
+			r.write("newer", 30)
+			r.overwrite("newer")
+			r.importFile(r.save(), false)
+			r.want(1, "file")
+			r.o.Adopt = true
+			create(t, r.o)
+			r.want(0, "newer")
+			if kept := r.kept(29); !slices.Contains(kept, last) {
+				t.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
+			}
+		})
+	}
+}
+
+// TestImportAheadOfTimeline: a cluster that continues its own timeline is no break because of a file that
+// could not be compared with that timeline. The file stays, since it may have lost writes.
+func TestImportAheadOfTimeline(t *testing.T) {
 	r := newBreakRig(t)
-	r.write("file", 8)
+	r.write("first", 0)
+	create(t, r.o)
+	image := r.image()
+	r.overwrite("between")
+	last := r.write("file", 8)
 	r.importFile(r.save(), false)
-	r.swapData("")
+	r.swapData(image)
 	for range 2 {
 		r.write("new", 0)
 		create(t, r.o)
 	}
-	if got := fmt.Sprint(r.kept(29)); got != "[2 3 10]" {
-		t.Errorf("the backups of revisions %s are left", got)
+	r.want(0, "new")
+	if kept := r.kept(29); !slices.Contains(kept, last) {
+		t.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
+	}
+}
+
+// TestBackupAfterImports: the cluster of an imported file continues it, and another cluster ignores it.
+func TestBackupAfterImports(t *testing.T) {
+	t.Parallel()
+	for name, next := range map[string]func(*breakRig){
+		"the same cluster": func(*breakRig) {},
+		"compacted":        func(r *breakRig) { r.overwrite("between") },
+		"another cluster": func(r *breakRig) {
+			r.etcd = lab.StartEtcd(r.T, lab.EtcdOptions{UnsafeNoFsync: true})
+			r.o.Cluster, r.o.Adopt = createOptions(r.T, r.o.Repo.Store(), r.etcd).Cluster, true
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newBreakRig(t)
+			r.write("file", 8)
+			r.importFile(r.save(), false)
+			next(r)
+			r.write("live", 0)
+			create(t, r.o)
+			r.want(0, "live")
+		})
 	}
 }

@@ -84,7 +84,11 @@ func Generate(seed uint64, r Range) Life {
 		g.add("previous||||")
 	}
 	g.add("put 1|put 3|put 8")
-	g.add("start|start|start|backup")
+	if seed%10 == 0 { // the only backups come from a job that imports files
+		g.add("save", "import")
+	} else {
+		g.add("start|start|start|backup")
+	}
 	absences := []float64{0, 0.3, 0.7}[g.IntN(3)]
 	var sequels []string
 	for left := 4 + g.IntN(mostThemes); left > 0 || len(sequels) > 0; left-- {

@@ -32,7 +32,7 @@ func (h *History) PlaceImport(ctx context.Context, f dbfile.History, info dbfile
 		switch {
 		case err != nil || v.Answer == continuity.Different:
 			return Placement{Rank: SetAside, Why: v.Why}, err
-		case l == h.main && v.Answer == continuity.Same:
+		case !l.hasOnlyImports() && v.Answer == continuity.Same:
 			return Placement{Rank: Proven, Timeline: l.side.Timeline}, nil
 		case l != h.main && l.rank == Unproven:
 			p.Timeline = l.side.Timeline

@@ -115,8 +115,9 @@ func (h *History) extendsMain(l *line) bool {
 	}
 	own := h.main
 	recording := own.mark.Ended == "" && l.side.Time.Sub(own.mark.Time) < Grace
-	if recording || len(h.openLines()) > 0 || !l.side.Time.After(own.side.Time) ||
-		!h.IsEvidence(l.last.Signed) {
+	beganEarlier := func(open *line) bool { return open.began.Before(l.side.Time) }
+	afterBreak := slices.ContainsFunc(h.openLines(), beganEarlier)
+	if recording || afterBreak || !l.side.Time.After(own.side.Time) || !h.IsEvidence(l.last.Signed) {
 		return false
 	}
 	stranger := Cluster{Members: l.last.Source.Members}.IsStrangerTo(own.last)
@@ -131,6 +132,16 @@ func (h *History) defaultImport() (newest *line) {
 		}
 	}
 	return newest
+}
+
+// DefaultImport returns the default backup if that is an imported file off the cluster's own timeline, and
+// otherwise nil.
+func (h *History) DefaultImport() *manifest.Manifest {
+	l := h.defaultImport()
+	if l == nil {
+		return nil
+	}
+	return l.last
 }
 
 // NoteImport records a file before its manifest is written.

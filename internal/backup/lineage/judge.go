@@ -60,6 +60,9 @@ func (h *History) place(l *line, all []*line) {
 		l.standing, l.heldUntil = dismissed, at.Add(heldFor)
 		return
 	}
+	if l.hasOnlyImports() { // they were the default when a break began
+		return
+	}
 	l.restore = h.restoreOf(l.side.Timeline, l.firstRevision(), l.began)
 	if r := l.restore; r != nil && l.accepted == nil {
 		if len(h.openLines()) > 0 {
@@ -130,6 +133,9 @@ func (h *History) restoreOf(t object.Timeline, rev object.Revision, began time.T
 func (h *History) causeOf(l *line) string {
 	if l.origin != nil && l.origin.Cause != "" {
 		return l.origin.Cause
+	}
+	if h.main == nil {
+		return ""
 	}
 	c := Cluster{ID: l.side.Timeline.Cluster, Revision: l.firstRevision()}
 	if l.first != nil {

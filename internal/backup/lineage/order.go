@@ -15,7 +15,7 @@ func (h *History) order(byCut []*line) {
 		for _, before := range h.predecessors(l, byCut) {
 			place(before)
 		}
-		h.add(l)
+		h.add(l, byCut)
 	}
 	byDate := slices.Clone(byCut)
 	slices.SortStableFunc(byDate, func(a, b *line) int { return a.began.Compare(b.began) })
@@ -42,13 +42,18 @@ func (h *History) predecessors(l *line, byCut []*line) (all []*line) {
 	return all
 }
 
-func (h *History) add(l *line) {
+// add files a line under the live histories or the imports. Imports at which a break began are the earlier
+// side of that break, so they are judged and kept as a live history is.
+func (h *History) add(l *line, all []*line) {
+	breaksFromIt := func(later *line) bool {
+		return later.origin != nil && later.origin.Cause != "" && later.origin.After == l.side.Timeline
+	}
 	if !l.unreadAt.IsZero() {
 		h.unreadable = append(h.unreadable, l)
 	}
 	switch {
 	case l.last == nil && (l.mark.Timeline.Cut == 0 || l.mark.Ended != ""):
-	case l.hasOnlyImports():
+	case l.hasOnlyImports() && !slices.ContainsFunc(all, breaksFromIt):
 		h.imports = append(h.imports, l)
 	default:
 		h.lines = append(h.lines, l)

@@ -23,10 +23,14 @@ type originNote struct {
 // resumes the result of Resumes.
 func (h *History) NoteOrigin(ctx context.Context, t object.Timeline, c Cluster, cause string, resumes bool,
 ) error {
-	if h.main == nil {
+	before := h.main
+	if cause != "" {
+		before = cmp.Or(h.defaultImport(), before)
+	}
+	if before == nil {
 		return nil
 	}
-	note := originNote{After: h.main.side.Timeline, Resumes: resumes}
+	note := originNote{After: before.side.Timeline, Resumes: resumes}
 	l := find(h.lines, t)
 	if l == nil {
 		l = &line{side: Side{Timeline: t, Revision: c.Revision}, standing: undecided}
@@ -41,6 +45,8 @@ func (h *History) NoteOrigin(ctx context.Context, t object.Timeline, c Cluster, 
 	case l.restore != nil && l.last == nil:
 	case l.standing == undecided && l.cause != "":
 		note.Cause = l.cause
+	case l.last == nil && before != h.main: // a recorder has begun it, and knew nothing of the import
+		note.Cause = cause
 	default:
 		return err
 	}
