@@ -23,6 +23,9 @@ type healthState struct {
 	term    uint64    // raft term of that leader
 	led     time.Time // last election seen; zero if none
 
+	clusterID uint64    // the last one that members agreed on
+	replaced  time.Time // when another ID was last seen; zero if never
+
 	learners     map[uint64]time.Time // when each was first seen as a learner
 	certificates []health.Certificate
 	tracker
@@ -59,12 +62,25 @@ func (h *healthState) recordSurvey(v *probe.View, found []health.Finding, certif
 		}
 		h.leader, h.term = agreed.Leader, term
 	}
+	if agreed.ClusterID != 0 {
+		if h.clusterID != 0 && h.clusterID != agreed.ClusterID {
+			h.replaced = v.At
+		}
+		h.clusterID = agreed.ClusterID
+	}
 	h.trackLearners(agreed, v.At)
 	h.view, h.certificates = v, certificates
 	if agreed.Members != nil {
 		h.members = agreed.Members
 	}
 	h.updateFindings(h.withHashes(v, found), v.At)
+}
+
+// replacedSince reports whether a survey after t was the first to show another cluster ID.
+func (h *healthState) replacedSince(t time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.replaced.After(t)
 }
 
 // ledSince returns how long ago an election was seen; 0 if none was.

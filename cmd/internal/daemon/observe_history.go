@@ -23,8 +23,8 @@ func (c *cluster) compareLive(ctx context.Context, f *checkup.Facts) {
 	c.health.history.Settle(&f.Backup)
 }
 
-// historyInDoubt reports whether the store must be read early: to confirm a break that a survey suggests, or
-// to renew or end an open one.
+// historyInDoubt reports whether the store must be read early: to confirm a break that a survey suggests, to
+// renew or end an open one, or to find the restore that explains a new cluster ID.
 func (c *cluster) historyInDoubt() bool {
 	h := c.state.lastHeld()
 	age := time.Since(h.backup.Read)
@@ -33,6 +33,8 @@ func (c *cluster) historyInDoubt() bool {
 		return false
 	case len(h.backup.Breaks) > 0:
 		return age > lineage.Grace/3
+	case c.health != nil && c.health.replacedSince(h.backup.Read):
+		return true
 	case c.health == nil || age < observeBroken:
 		return false
 	}
