@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/membership/pki/check"
 )
 
@@ -146,6 +147,9 @@ var backupCases = []judgeCase{
 		{Warning, "copy-store", "", "connection refused", "steward backup list --store c"},
 		{Warning, "copy-lag", "", "copy b is 3 hours behind", "steward backup copy --to b"},
 	}},
+	{"a copy has another repository", func(in *Input) {
+		in.Copies = []Copy{{Name: "a", Err: fail.Refused(errors.New("not a copy"), "copy to an empty location")}}
+	}, []finding{{Warning, "copy-store", "", "not a copy", "copy to an empty location"}}},
 	{"a job fails on one master", func(in *Input) {
 		in.Jobs = []FailingJob{{
 			Host: "m2", Job: "snapshot", Since: now, Reason: "permission",

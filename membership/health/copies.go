@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
 
@@ -21,6 +22,11 @@ type Copy struct {
 func judgeCopies(j *judge) {
 	for _, c := range j.Copies {
 		switch lag := j.Now.Sub(c.Since); {
+		case fail.ExitCode(c.Err) == fail.Unsafe:
+			j.add(Warning, "copy-store", 0, draft{
+				Text: "copy " + c.Name + " receives no backups", Evidence: c.Err.Error(),
+				Next: fail.AdviceOf(c.Err).Or(hint.F("{steward backup copy --to %s}", c.Name)),
+			})
 		case c.Err != nil:
 			j.add(Warning, "copy-store", 0, draft{
 				Text: "copy " + c.Name + " cannot be checked", Evidence: c.Err.Error(),
