@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 )
 
@@ -29,14 +30,17 @@ type history struct {
 	notes    []string
 }
 
-// readHistory reads the history from a listing and the successor records. Notes say which records these
-// credentials cannot read.
+// readHistory reads the history from a listing and the successor records. The listing may be as old as the
+// choice of the point, so it is brought up to date. Notes say which records these credentials cannot read.
 func readHistory(ctx context.Context, r *repo.Repo, c *repo.Catalog) (history, error) {
 	h := history{lived: map[object.ClusterID]string{}, recorded: map[object.Timeline]marks.Recorded{}}
 	if id, ok := r.Identity(); ok {
 		h.lived[id.ClusterID] = "the first cluster of the repository"
 	}
-	c, err := repo.WithoutForged(ctx, r, c)
+	c, err := inventory.CatchUp(ctx, r, c)
+	if err == nil {
+		c, err = repo.WithoutForged(ctx, r, c)
+	}
 	if err != nil {
 		return h, err
 	}

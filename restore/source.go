@@ -12,8 +12,8 @@ import (
 	"etcd-steward/restore/datadir"
 )
 
-// withInventory makes all searches of a restore use one listing. The marks and the records of restores, from
-// which the bump follows, are still read from the store.
+// withInventory makes all searches of a restore use one listing. The bump also covers what was stored after
+// it; see readHistory.
 func (o Options) withInventory(ctx context.Context) (Options, error) {
 	if o.Repo == nil {
 		return o, nil

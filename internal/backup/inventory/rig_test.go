@@ -1,7 +1,9 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"io"
 	"iter"
 	"os"
@@ -25,6 +27,8 @@ var (
 	b1 = object.Timeline{Cluster: repotest.ClusterB, Cut: 1}
 
 	began = time.Now().Truncate(time.Second)
+
+	errSilent = errors.New("no answer")
 )
 
 func hoursAgo(n int) time.Time { return began.Add(-time.Duration(n) * time.Hour) }
@@ -42,6 +46,8 @@ type counter struct {
 	mu      sync.Mutex
 	asked   map[string]int
 	failure error // of every Get
+	// failures are those of the requests for one key or prefix.
+	failures map[string]error
 }
 
 func (c *counter) count(name string) {
@@ -52,14 +58,19 @@ func (c *counter) count(name string) {
 
 func (c *counter) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	c.count(key)
-	if c.failure != nil {
-		return nil, c.failure
+	err := cmp.Or(c.failure, c.failures[key])
+	if err != nil {
+		return nil, err
 	}
 	return c.Store.Get(ctx, key, offset, length)
 }
 
 func (c *counter) List(ctx context.Context, prefix, after string) iter.Seq2[store.Info, error] {
 	c.count(prefix)
+	err := c.failures[prefix]
+	if err != nil {
+		return func(yield func(store.Info, error) bool) { yield(store.Info{}, err) }
+	}
 	return c.Store.List(ctx, prefix, after)
 }
 
