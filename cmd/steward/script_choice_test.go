@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"etcd-steward/integration/lab"
 )
 
 // choosers are the commands that mean a backup if none is named. NEW is a path that does not exist, and DIR
@@ -21,6 +24,7 @@ var choosers = map[string]string{
 	"diff":    "keys diff --from-id newest",
 	"dry-run": "restore data-dir --data-dir NEW --dry-run",
 	"restore": "restore data-dir --data-dir NEW --yes -o json",
+	"plan":    "restore plan --dry-run --skip-check trial -o wide",
 	"drill":   "drill --no-api",
 }
 
@@ -29,6 +33,41 @@ s3: {endpoint: %[3]q, path_style: true}
 encryption: {none: true}
 copies: [{store: "s3://%[1]s/%[2]s/second", schedule: never, s3: {endpoint: %[3]q, path_style: true}}]
 `
+
+const staticPod = `metadata: {name: etcd, namespace: kube-system}
+spec:
+  containers:
+  - image: etcd:3.6.16
+    command:
+    - etcd
+    - --name=%[1]s
+    - --data-dir=%[2]s
+    - --listen-client-urls=%[3]s
+    - --advertise-client-urls=%[3]s
+    - --listen-peer-urls=%[4]s
+    - --initial-advertise-peer-urls=%[4]s
+    - --initial-cluster=%[1]s=%[4]s
+    volumeMounts: [{name: data, mountPath: %[2]s}]
+  volumes: [{name: data, hostPath: {path: %[2]s}}]
+`
+
+// describeMaster writes the files of a machine whose kubelet runs the script's etcd, and returns their root.
+func describeMaster(ts *testscript.TestScript, dir string) string {
+	c, ok := ts.Value(clusterKey{}).(**lab.Cluster)
+	if !ok || *c == nil {
+		ts.Fatalf("no cluster was started")
+	}
+	m, root, data := (*c).Members[0], filepath.Join(dir, "root"), filepath.Join(dir, "etcd")
+	for name, text := range map[string]string{
+		"proc/self/.keep": "", "proc/7/cmdline": "kubelet\x00", data + "/.keep": "",
+		"etc/kubernetes/manifests/etcd.yaml": fmt.Sprintf(staticPod, m.Name, data, (*c).Endpoint(0), m.PeerURL),
+	} {
+		path := filepath.Join(root, name)
+		ts.Check(os.MkdirAll(filepath.Dir(path), 0o700))
+		ts.Check(os.WriteFile(path, []byte(text), 0o600))
+	}
+	return root
+}
 
 // choose ID [NAME=CODE...]: runs the choosers on the stores first and second below $S3_DIR/$PREFIX. Each must
 // use that backup, or else exit with the given code. None may list a store or read a manifest twice.
@@ -53,7 +92,11 @@ func cmdChoose(ts *testscript.TestScript, _ bool, args []string) {
 		dir, err := os.MkdirTemp(ts.MkAbs("."), name)
 		ts.Check(err)
 		line = strings.NewReplacer("NEW", dir+"/new", "DIR", dir).Replace(line)
+		if name == "plan" {
+			ts.Setenv("MACHINE_ROOT", describeMaster(ts, dir))
+		}
 		code := exitCode(ts, strings.Fields("steward "+line+" --config choose.yaml"))
+		ts.Setenv("MACHINE_ROOT", "")
 		want := 0
 		for _, arg := range args[1:] {
 			_, _ = fmt.Sscanf(arg, name+"=%d", &want)

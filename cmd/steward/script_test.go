@@ -36,6 +36,7 @@ func confined() app.Options {
 	o.Kinds = []plancmd.Kind{fileKind{}}
 	o.Sources = config.Options{
 		Flags: []config.Flag{{Name: "the test", Field: "listen", Value: lab.NoListener}},
+		Root:  os.Getenv("MACHINE_ROOT"), // files that stand for a master
 	}
 	if os.Getenv("AUDIT_PATIENTLY") != "" { // a busy machine must not lose the entries that a script expects
 		o.AuditLimit = 2 * time.Minute
