@@ -38,8 +38,16 @@ func TestCompare(t *testing.T) {
 		"no past":            {Past{}, Present{Unwritten: 11}, Same, ""},
 		"an empty past":      {Past{Reach: 1}, Present{}, Same, ""},
 		"one write":          {Past{Reach: 2}, Present{}, CannotTell, ""},
-		"strangers":          {known, Present{Strangers: true, Facts: []Fact{Keys.Of(10, 5)}}, Different, "members"},
-		"replaced members":   {known, Present{Strangers: true, Facts: []Fact{HashOf(8, 2, 9)}}, CannotTell, ""},
+		"the same revision":  {known, Present{Revision: 12, Term: 4}, CannotTell, ""},
+		"a bump after a gap": {known, Present{Unwritten: 11}, Different, "from revision 10 to 11"},
+		"another span": {
+			Past{Reach: 10, Facts: []Fact{spanOf(2, 10, 1)}},
+			Present{Facts: []Fact{spanOf(2, 10, 2)}},
+			Different, "up to revision 10",
+		},
+		"strangers that agree": {known, Present{Strangers: true, Facts: []Fact{Record.Of(10, 7)}}, Same, ""},
+		"strangers":            {known, Present{Strangers: true, Facts: []Fact{Keys.Of(10, 5)}}, Different, "members"},
+		"replaced members":     {known, Present{Strangers: true, Facts: []Fact{HashOf(8, 2, 9)}}, CannotTell, ""},
 	} {
 		v := Compare(c.past, c.now)
 		if v.Answer != c.want || !strings.Contains(v.Why, c.why) || (v.Contradiction() != "") != (c.want == Different) {
@@ -90,6 +98,43 @@ func TestSpanOf(t *testing.T) {
 	for last, want := range map[object.Revision]Fact{40: {}, 41: {Subject{Span, 41, 10}, 32}} {
 		if got, ok := SpanOf(2, last, from10); got != want || ok != (want != Fact{}) {
 			t.Errorf("up to %d: got %+v, %t", last, got, ok)
+		}
+	}
+}
+
+// TestSegmentSpan: a span needs two revisions. A fold has the ID of its last member, but not its range.
+func TestSegmentSpan(t *testing.T) {
+	last, span := Record.Of(42, 7), Fact{Subject{Span, 42, 41}, 9}
+	id := SegmentID(time.UnixMilli(1e12), span, last, -1)
+	for name, c := range map[string]struct {
+		segment object.Segment
+		want    []Fact
+	}{
+		"one revision":  {object.Segment{ID: id, First: 42, Last: 42}, []Fact{last}},
+		"two revisions": {object.Segment{ID: id, First: 41, Last: 42}, []Fact{last, span}},
+		"a fold":        {object.Segment{ID: id, First: 2, Last: 42, Fold: &object.Fold{}}, []Fact{last}},
+	} {
+		got := SegmentFacts(c.segment)
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+// TestStoredFacts: facts are compared with those that other releases have stored, so their values are fixed.
+func TestStoredFacts(t *testing.T) {
+	for name, c := range map[string]struct{ got, want Fact }{
+		"a sample has 8 bits":  {Sampled.Of(5, 0x123456), Fact{Subject{Sampled, 5, 0}, 0x56}},
+		"a record has 16 bits": {Record.Of(5, 0x123456), Fact{Subject{Record, 5, 0}, 0x3456}},
+		"a count is whole":     {Keys.Of(5, 0x123456), Fact{Subject{Keys, 5, 0}, 0x123456}},
+		"events have the first 64 bits": {
+			EventsOf(5, object.SHA256{1, 2, 3, 4, 5, 6, 7, 8, 9}),
+			Fact{Subject{Events, 5, 0}, 0x0102030405060708},
+		},
+		"a hash names its compaction": {HashOf(5, 3, 99), Fact{Subject{Hash, 5, 3}, 99}},
+	} {
+		if c.got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, c.got, c.want)
 		}
 	}
 }

@@ -64,6 +64,17 @@ func (m model) bumped() model {
 // read writes the model as a file, and asks that for a past.
 func (m model) read(t *testing.T, past Past) (r Reading, info dbfile.Info) {
 	t.Helper()
+	m.open(t, func(f *dbfile.File) (err error) {
+		if info, err = f.Info(t.Context()); err == nil {
+			r, err = ReadFile(t.Context(), f, past)
+		}
+		return err
+	})
+	return r, info
+}
+
+func (m model) open(t *testing.T, use func(*dbfile.File) error) {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "db")
 	db, err := bolt.Open(path, 0o600, &bolt.Options{NoSync: true, NoGrowSync: true})
 	if err != nil {
@@ -77,16 +88,10 @@ func (m model) read(t *testing.T, past Past) (r Reading, info dbfile.Info) {
 		}
 		return errors.Join(err, meta.Put([]byte("finishedCompactRev"), revision.Record{Revision: m.compact}.AppendKey(nil)))
 	})
-	err = errors.Join(err, db.Close(), dbfile.Read(path, func(f *dbfile.File) (err error) {
-		if info, err = f.Info(t.Context()); err == nil {
-			r, err = ReadFile(t.Context(), f, past)
-		}
-		return err
-	}))
+	err = errors.Join(err, db.Close(), dbfile.Read(path, use))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r, info
 }
 
 // logged returns the facts that a recorder has about the last revision.
@@ -181,4 +186,129 @@ func TestSampleHasBothEnds(t *testing.T) {
 	if got != "256 2 512 790" {
 		t.Errorf("counts and first revisions: %s", got)
 	}
+}
+
+// TestAnswers: which facts about revision 10 a snapshot can still answer.
+func TestAnswers(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 0))
+	saved := model{rev: 1}.grown(rng, 9)
+	later := saved.grown(rng, 3)
+	record, events := saved.logged()
+	_, info := saved.read(t, Past{})
+	_, compacted := saved.compacted(5).read(t, Past{})
+	count, hash := Keys.Of(10, uint64(info.Keys)), HashOf(10, 5, compacted.HashKV)
+	ninth, _ := model{records: saved.records, rev: 9}.logged()
+	span := spanOf(9, 10, uint16(ninth.Value+record.Value))
+	lacking := func(m model, rev object.Revision) model {
+		return m.without(func(r revision.Record) bool { return r.Revision == rev })
+	}
+	for name, c := range map[string]struct {
+		now   model
+		asked Fact
+		want  []Fact
+	}{
+		"a record at the end":             {saved, record, []Fact{record}},
+		"a record beyond the end":         {lacking(saved, 10), record, nil},
+		"a lost record":                   {lacking(later.compacted(9), 10), record, []Fact{{record.Subject, missing}}},
+		"a compacted record":              {lacking(later.compacted(10), 10), record, nil},
+		"a wrong sample":                  {later, Sampled.Of(10, record.Value+1), []Fact{Sampled.Of(10, record.Value)}},
+		"a span":                          {later, span, []Fact{span}},
+		"a span without its first":        {lacking(later, 9), span, nil},
+		"a span without its last":         {lacking(later, 10), span, nil},
+		"events at the compaction":        {later.compacted(10), events, []Fact{events}},
+		"other events at the compaction":  {later.compacted(10), Events.Of(10, 1), nil},
+		"other events after a compaction": {later.compacted(9), Events.Of(10, 1), []Fact{events}},
+		"a count at the compaction":       {later.compacted(10), Keys.Of(10, 99), []Fact{count}},
+		"a count before the compaction":   {later.compacted(11), count, nil},
+		"a hash of the same compaction":   {later.compacted(5), HashOf(10, 5, 1), []Fact{hash}},
+		"a hash of an earlier compaction": {later.compacted(6), hash, nil},
+		"no record, but no compaction":    {lacking(later, 10), Empty.Of(10, 0), nil},
+	} {
+		got, _ := c.now.read(t, Past{Facts: []Fact{c.asked}})
+		if !slices.Equal(got.Facts, c.want) {
+			t.Errorf("%s: got %+v, want %+v", name, got.Facts, c.want)
+		}
+	}
+}
+
+// TestSkippedFacts: a fact that cannot be answered does not hide those after it.
+func TestSkippedFacts(t *testing.T) {
+	saved := model{rev: 1}.grown(rand.New(rand.NewPCG(1, 0)), 9)
+	record, _ := saved.logged()
+	got, _ := saved.read(t, Past{Facts: []Fact{Record.Of(11, 1), record}})
+	if !slices.Equal(got.Facts, []Fact{record}) {
+		t.Errorf("got %+v, want %+v", got.Facts, record)
+	}
+}
+
+// TestEnd: what a snapshot says about its own revision, and about revisions that no write explains.
+func TestEnd(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 0))
+	saved := model{rev: 1}.grown(rng, 9)
+	record, _ := saved.logged()
+	for name, c := range map[string]struct {
+		now                 model
+		revision, unwritten object.Revision
+		end                 Fact
+	}{
+		"empty":                {model{}, 1, 0, Fact{}},
+		"written":              {saved, 10, 0, record},
+		"compacted at its end": {saved.compacted(10), 10, 0, record},
+		"bumped":               {saved.bumped(), 110, 110, Fact{Subject{Empty, 110, 0}, 0}},
+		"a hole":               {saved.without(func(r revision.Record) bool { return r.Revision == 5 }), 10, 6, record},
+	} {
+		got, _ := c.now.read(t, Past{})
+		if got.Revision != c.revision || got.Unwritten != c.unwritten || got.End != c.end {
+			t.Errorf("%s: revision %d, unwritten %d, end %+v", name, got.Revision, got.Unwritten, got.End)
+		}
+	}
+}
+
+// TestSampleSizes: the newest records follow the oldest without a hole, however often they were trimmed.
+func TestSampleSizes(t *testing.T) {
+	all := model{rev: 1}.grown(rand.New(rand.NewPCG(1, 0)), 1281)
+	for writes, newest := range map[int]int{256: 0, 257: 1, 768: 512, 1280: 512, 1281: 512} {
+		last := object.Revision(writes + 1)
+		r, _ := all.without(func(r revision.Record) bool { return r.Revision > last }).read(t, Past{})
+		if len(r.Oldest) != 256 || len(r.Newest) != newest {
+			t.Fatalf("%d writes: %d oldest and %d newest", writes, len(r.Oldest), len(r.Newest))
+		}
+		for i, f := range r.Newest {
+			if want := last - object.Revision(newest-1-i); f.Revision != want {
+				t.Fatalf("%d writes: sample %d is of revision %d, want %d", writes, i, f.Revision, want)
+			}
+		}
+	}
+}
+
+// A failingFile cannot tell its revisions.
+type failingFile struct{ dbfile.History }
+
+func (failingFile) Revisions() (_, _ object.Revision, _ error) { return 0, 0, dbfile.ErrDamaged }
+
+// TestUnreadable: a file that cannot be read is an error, not a snapshot without evidence.
+func TestUnreadable(t *testing.T) {
+	_, err := ReadFile(t.Context(), failingFile{}, Past{})
+	if !errors.Is(err, dbfile.ErrDamaged) {
+		t.Errorf("without revisions: %v", err)
+	}
+	saved := model{rev: 1}.grown(rand.New(rand.NewPCG(1, 0)), 9)
+	saved.records[0].Value = []byte{0x0a, 0x7f} // a key that is longer than its record
+	saved.open(t, func(f *dbfile.File) error {
+		_, err := ReadFile(t.Context(), f, Past{})
+		if !errors.Is(err, dbfile.ErrDamaged) {
+			t.Errorf("with a damaged record: %v", err)
+		}
+		return nil
+	})
+	// The first records are intact, so only counting meets the damage.
+	saved = model{rev: 1}.grown(rand.New(rand.NewPCG(1, 0)), 9)
+	saved.records = append(saved.records, revision.Record{Revision: 10, Sub: 2, Value: []byte{0x0a, 0x7f}})
+	saved.open(t, func(f *dbfile.File) error {
+		_, err := ReadFile(t.Context(), f, Past{Facts: []Fact{Keys.Of(10, 6)}})
+		if !errors.Is(err, dbfile.ErrDamaged) {
+			t.Errorf("with a damaged second record: %v", err)
+		}
+		return nil
+	})
 }

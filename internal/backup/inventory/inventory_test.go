@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/summary"
 	"etcd-steward/internal/fail"
 )
 
@@ -275,5 +276,32 @@ func TestCompare(t *testing.T) {
 				t.Errorf("cause %q and doubt %q, want %t and %t", got.Cause, got.Doubt, c.broken, c.doubt)
 			}
 		})
+	}
+}
+
+// TestListedAgain: a wider listing omits forged segments as the first one does, and needs no summary.
+func TestListedAgain(t *testing.T) {
+	ctx, m1 := t.Context(), repotest.NewHost(t, "m1")
+	s := newSite(t, m1.Policy(m1))
+	s.litter(500)
+	s.backUp(a1, 590, 1)
+	inv := s.take()
+	if again := must(Of(ctx, inv.Repo, inv.Catalog)); again.Omitted != 400 {
+		t.Errorf("%d segments omitted, want 400", again.Omitted)
+	}
+	// Only a listing with a summary is widened. A reader without a policy takes that of unsigned segments.
+	plain := s.as(nil)
+	must(0, repo.RenewSummary(ctx, plain.repo, must(Listed(ctx, plain.repo, 0))))
+	inv.widest = plain.take().Catalog
+	clear(s.store.asked)
+	s.store.failures = map[string]error{"main/": errSilent}
+	_, err := Listed(ctx, inv.Repo, 0)
+	if !errors.Is(err, errSilent) {
+		t.Errorf("in a failing store: %v", err)
+	}
+	s.store.failures = nil
+	left := fold.Count(must(Listed(ctx, inv.Repo, 0)).Segments...)
+	if asked := s.store.asked["main/"+summary.Key]; left != 100 || asked != 0 {
+		t.Errorf("%d segments after %d requests for the summary, want 100 after none", left, asked)
 	}
 }
