@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/internal/backup/inventory"
@@ -39,15 +40,18 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 	if err := refuseNewer(m.Source.EtcdVersion); err != nil {
 		return subject{}, err
 	}
-	if err := p.tryIdentities(ctx, m); err != nil {
-		return subject{}, p.explainDamage(ctx, l, err)
-	}
-	if err := p.trySegments(ctx, l); err != nil {
+	// Both are chains of requests, and neither needs the other.
+	var reading sync.WaitGroup
+	var unread error
+	reading.Go(func() { p.history, unread = readHistory(ctx, r, c) })
+	err = p.tryObjects(ctx, l)
+	reading.Wait()
+	if err != nil {
 		return subject{}, err
 	}
-	if p.history, err = readHistory(ctx, r, c); err != nil {
+	if unread != nil {
 		return subject{},
-			reportDamage(ctx, err,
+			reportDamage(ctx, unread,
 				hint.Plain("restore from a copy of the repository, or from a file that `steward backup export` wrote (--from-file)"))
 	}
 	p.manifest, p.point, p.gap = m, l, describeGap(r, c, l)
@@ -69,6 +73,15 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 	p.notePoint(l)
 	p.noteVerification(ctx, m.ID)
 	return subject{id: m.ID, sum: pointSum(l), revision: l.Revision}, nil
+}
+
+// tryObjects opens the snapshot and the segments of a point.
+func (p *Plan) tryObjects(ctx context.Context, l *point.Located) error {
+	err := p.tryIdentities(ctx, l.Snapshot)
+	if err != nil {
+		return p.explainDamage(ctx, l, err)
+	}
+	return p.trySegments(ctx, l)
 }
 
 // refuseNewer refuses a snapshot of an etcd that is newer than this program supports.
