@@ -236,6 +236,14 @@ func TestEnd(t *testing.T) {
 // TestCompare: what a copy with a backup of revision 50 says about a first store.
 func TestCompare(t *testing.T) {
 	shared, data := repotest.NewManifest(a1, 50, hoursAgo(10))
+	membersNamed := func(name string) []manifest.ClusterMember {
+		return []manifest.ClusterMember{{Name: name, PeerURLs: []string{"http://" + name + ":2380"}}}
+	}
+	backUpOf := func(s site, member string, rev object.Revision, hours int) {
+		m, data := repotest.NewManifest(a1, rev, hoursAgo(hours))
+		m.Source.Members = membersNamed(member)
+		s.put(m, data)
+	}
 	for name, c := range map[string]struct {
 		events        func(first, copied site)
 		broken, doubt bool
@@ -261,6 +269,18 @@ func TestCompare(t *testing.T) {
 			func(f, _ site) { must(0, f.repo.Admit(f.Context(), a1.Cluster, began)); f.backUp(a1, 60, 1) },
 			false, true,
 		},
+		"copied back into a new repository": {
+			func(f, _ site) { must(0, f.repo.Admit(f.Context(), a1.Cluster, began)); f.put(shared, data) },
+			false, false,
+		},
+		"the same members": {func(f, c site) { backUpOf(c, "m1", 55, 9); backUpOf(f, "m1", 90, 1) }, false, false},
+		"other members":    {func(f, c site) { backUpOf(c, "m1", 55, 9); backUpOf(f, "m2", 90, 1) }, true, false},
+		"a new ID for the same members": {func(f, c site) {
+			backUpOf(c, "m1", 55, 9)
+			m, data := repotest.NewManifest(b1, 90, hoursAgo(1))
+			m.Source.Members = membersNamed("m1")
+			f.put(m, data)
+		}, true, false},
 		"other keys": {func(f, _ site) {
 			m, data := repotest.NewManifest(a1, 50, began)
 			m.Database.Keys++
