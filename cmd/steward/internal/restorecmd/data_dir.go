@@ -30,7 +30,6 @@ type dataDirOptions struct {
 	allowStaleCaches bool
 	keepStandby      bool
 	deletions        deletionCheck
-	source           *source.Source // nil for a file
 }
 
 func dataDirCommand() *command.Spec {
@@ -106,12 +105,8 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	if d.allowStaleCaches && plan.Bump > 0 {
 		return s.Usage("--allow-stale-caches requires --bump-revision 0")
 	}
-	if o.File == "" {
-		d.source.Warn(ctx, plan.Located())
-		suggestStandby(s, o)
-	}
-	if ctx.Err() != nil {
-		return ctx.Err()
+	if o.File == "" && o.Standby == "" && o.StandbyCache != "" {
+		s.Note("this machine has a standby: if you trust its stewardd, --standby is faster")
 	}
 	outsider := o.File != "" && warnOutsider(ctx, s)
 	d.previewDeletions(ctx, s, o, plan.Located(), file)
@@ -145,12 +140,6 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	defer d.deletions.warn(ctx, s)
 	return s.Answer(res, res.Print)
-}
-
-func suggestStandby(s *command.Session, o restore.Options) {
-	if o.Standby == "" && o.StandbyCache != "" {
-		s.Note("this machine has a standby: if you trust its stewardd, --standby is faster")
-	}
 }
 
 // previewDeletions reads what is at hand, if a person can still choose another restore point.
@@ -226,10 +215,9 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 		return o, err
 	}
 	s.TypedIdentities = o.Identities
-	d.source, err = source.Choose(ctx, s,
-		source.Request{Use: source.Restoring, Point: o.Point, Flags: &d.point})
+	src, err := source.Choose(ctx, s, source.Request{Use: source.Restoring, Point: o.Point, Flags: &d.point})
 	if err == nil {
-		o.Repo, o.Point, o.CommonArgs = d.source.Repo, d.source.Point, s.CommonArgs()
+		o.Repo, o.Point, o.CommonArgs = src.Repo, src.Point, s.CommonArgs()
 	}
 	return o, err
 }

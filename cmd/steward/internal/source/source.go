@@ -58,9 +58,8 @@ type Source struct {
 	inventory *inventory.Inventory // nil until the chosen store is listed
 }
 
-// Choose chooses store, history and point. If it chooses a copy, the session continues as if --store had
-// named it. A point that does not exist is reported when it is used. A restore calls [Source.Warn] once it
-// has located the point.
+// Choose chooses store, history and point, and prints the warnings. If it chooses a copy, the session
+// continues as if --store had named it. A point that does not exist is reported when it is used.
 func Choose(ctx context.Context, s *command.Session, q Request) (*Source, error) {
 	src, err := ChooseStore(ctx, s, q)
 	if err != nil {
@@ -76,6 +75,11 @@ func Choose(ctx context.Context, s *command.Session, q Request) (*Source, error)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if q.Use == Restoring {
+		if l, _ := src.locate(ctx, src.Repo); l != nil {
+			src.Warn(ctx, l)
+		}
 	}
 	return src, ctx.Err()
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // View is Choose for a command that decrypts the backup into the spool directory. It sets q.Point to the
-// chosen one, and prints the warnings for Restoring.
+// chosen one.
 func View(ctx context.Context, s *command.Session, q *Request) (o backup.ViewOptions, err error) {
 	o.Note, o.Progress = func(n string) { s.Note("%s", n) }, s.Bars.Update
 	if s.TypedIdentities, err = s.Identities(); err != nil { // a pipe cannot be read again
@@ -19,17 +19,10 @@ func View(ctx context.Context, s *command.Session, q *Request) (o backup.ViewOpt
 		return o, err
 	}
 	src, err := Choose(ctx, s, *q)
-	if err != nil {
-		return o, err
+	if err == nil {
+		o.Repo, o.Identities, q.Point = src.Repo, s.TypedIdentities, src.Point
 	}
-	o.Repo, o.Identities, q.Point = src.Repo, s.TypedIdentities, src.Point
-	if q.Use == Restoring {
-		l, _ := src.locate(ctx, src.Repo) // the command reports a point that does not exist
-		if l != nil {
-			src.Warn(ctx, l)
-		}
-	}
-	return o, ctx.Err()
+	return o, err
 }
 
 // Read returns the request of a command that only reads a point.

@@ -18,7 +18,7 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-// Warn names the data that the located point lacks.
+// Warn is the last step of Choose. It names the data that the located point lacks.
 func (src *Source) Warn(ctx context.Context, at *point.Located) {
 	src.warnOfSpool(at)
 	if at.NeedIdentity(src.session.TypedIdentities) == nil {
