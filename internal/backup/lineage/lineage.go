@@ -67,6 +67,8 @@ type Break struct {
 type History struct {
 	repo *repo.Repo
 	now  time.Time
+	// hasSnapshots includes those that are unfinished, damaged or untrusted.
+	hasSnapshots bool
 
 	lines    []*line // of live clusters, oldest first
 	imports  []*line

@@ -171,7 +171,7 @@ func (h *History) Admit(ctx context.Context, c Cluster, now time.Time) error {
 	if _, intact := h.repo.Identity(); !intact {
 		return err
 	}
-	if h.expects(c) {
+	if h.expects(c) || h.isAbandoned() {
 		return nil
 	}
 	earlier := h.imports // their IDs are invented
@@ -184,6 +184,14 @@ func (h *History) Admit(ctx context.Context, c Cluster, now time.Time) error {
 		}
 	}
 	return err
+}
+
+// isAbandoned reports whether a cluster has claimed the repository, but has no snapshot in it and is not
+// about to store one. There is nothing to protect then.
+func (h *History) isAbandoned() bool {
+	claim, _ := h.repo.Identity()
+	isRecorded := func(l *line) bool { return h.now.Sub(l.mark.Time) < Grace }
+	return !h.hasSnapshots && h.now.Sub(claim.Created) > Grace && !slices.ContainsFunc(h.lines, isRecorded)
 }
 
 // Yield returns ErrStray (fail.Unsafe) if a cluster, which contradicts the established history for a cause,

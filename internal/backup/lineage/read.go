@@ -50,7 +50,7 @@ type line struct {
 // Read reads at most two manifests, the mark and the notes of each timeline, unless some do not count. Any
 // kind of catalog will do.
 func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*History, error) {
-	h := &History{repo: r, now: time.Now(), noted: map[string]time.Time{}}
+	h := &History{repo: r, now: time.Now(), noted: map[string]time.Time{}, hasSnapshots: len(c.Entries) > 0}
 	if err := h.read(ctx, c); err != nil {
 		return nil, fmt.Errorf("compare the timelines: %w", err)
 	}
