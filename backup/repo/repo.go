@@ -19,6 +19,7 @@ import (
 
 // Repo is one cluster's repository in a store. It is safe for concurrent use.
 type Repo struct {
+	whole store.Store // has the repositories of all clusters
 	docs  *sealed.Documents
 	owner *owner
 
@@ -49,7 +50,7 @@ func OpenLater(st store.Store, cluster string) (*Repo, error) {
 	}
 	docs := &sealed.Documents{Store: scoped{st: st, prefix: cluster + "/"}, Cluster: cluster}
 	return &Repo{
-		docs: docs, owner: &owner{docs: docs},
+		docs: docs, whole: st, owner: &owner{docs: docs},
 		adoptedSnapshots: adoption.NewIndex(docs, adoption.Snapshots),
 		adoptedSegments:  adoption.NewIndex(docs, adoption.Segments),
 	}, nil
@@ -72,7 +73,7 @@ func (r *Repo) Documents() *sealed.Documents { return r.docs }
 func (r *Repo) Marks() marks.Marks { return marks.Of(r.docs) }
 
 // Signers returns the repository's lists of allowed signers.
-func (r *Repo) Signers() signersLists { return signersLists{r.docs} }
+func (r *Repo) Signers() signersLists { return signersLists{r.docs, r.whole} }
 
 // Plans returns the documents of multi-host plans (docs/operate/plans.md). kindOf returns the kind of the
 // document with a name, "" for an invalid name.

@@ -42,7 +42,21 @@ func parseSignersKey(key string) (int, error) {
 }
 
 // signersLists are the lists of allowed signers in a repository.
-type signersLists struct{ docs *sealed.Documents }
+type signersLists struct {
+	docs  *sealed.Documents
+	whole store.Store
+}
+
+// rosterDocuments returns the repository that has the masters' roster.
+func (l signersLists) rosterDocuments() *sealed.Documents {
+	p := l.docs.Trust
+	if p == nil || p.RosterCluster == "" || p.RosterCluster == l.docs.Cluster {
+		return l.docs
+	}
+	return &sealed.Documents{
+		Store: scoped{st: l.whole, prefix: p.RosterCluster + "/"}, Cluster: p.RosterCluster, Trust: p,
+	}
+}
 
 // stored is the result of findNewest.
 type stored struct {
@@ -57,7 +71,7 @@ type stored struct {
 // Apply pins the keys of the roster and of the newest list of allowed signers, if the configuration has keys
 // for them. The warning is why there is no list, or why an older or a remembered one applies.
 func (l signersLists) Apply(ctx context.Context) (warning string, err error) {
-	hosts, failed := roster.Hosts(ctx, l.docs)
+	hosts, failed := roster.Hosts(ctx, l.rosterDocuments())
 	for _, pin := range hosts {
 		// A master that is missing from the roster may have the best backup, so it is refused, not ignored.
 		l.docs.Trust.Ring.AddRoster(pin)

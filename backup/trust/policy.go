@@ -30,6 +30,9 @@ type Policy struct {
 	FirstStore string
 	// RosterKey signs the roster of the masters that `steward setup` has joined; zero without one.
 	RosterKey Key
+	// RosterCluster names the repository with that roster, if the masters have several. If it is empty, each
+	// repository has its own.
+	RosterCluster string
 }
 
 // Accept returns nil if an object may be used, and otherwise ErrUntrusted with exit code Unsafe. The object's

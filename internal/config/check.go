@@ -53,6 +53,7 @@ func (c *Config) check(etcdLater bool) Problems {
 	for i := range c.Clusters {
 		cl := &c.Clusters[i]
 		k.checkName(cl, seen)
+		k.checkSecondary(i)
 		connection := &checker{Config: c, problems: cl.unusable}
 		connection.checkConnection(cl)
 		if cl.unusable = connection.problems; !etcdLater {
@@ -335,7 +336,7 @@ func (c *Config) checkDaemon() Problems {
 	k.checkListenTLS()
 	work, writes := false, false
 	for _, cl := range c.Clusters {
-		if cl.ambiguous != nil {
+		if cl.ambiguous != nil && (cl.Secondary == "" || cl.Snapshot.Schedule != schedule.Never) {
 			k.reject(cl.at, "%v: set the endpoints, or give the cluster the name of its etcd", cl.ambiguous)
 		}
 		writes = writes || cl.Snapshot.Schedule != schedule.Never || cl.Snapshot.Compact != schedule.Never

@@ -88,6 +88,9 @@ func (c *Config) fileError(field string, err error) error {
 	return fail.New(fail.Usage, fmt.Errorf("%s: %s: %w", c.origin(field), field, err), hint)
 }
 
+// NamesTLS reports whether the configuration file has the cluster's TLS settings.
+func (cl *Cluster) NamesTLS() bool { return cl.config.origins[cl.at+".tls"].Kind == originFile }
+
 // Records reports whether the daemon records the cluster's changes. Without a schedule of snapshots, it only
 // maintains backups that other daemons take.
 func (cl *Cluster) Records() bool {

@@ -37,6 +37,9 @@ type Config struct {
 	lookup    func(string) (string, bool)
 	copyInUse string
 	oldest    bool // see ReadOldestVersions
+	selected  string
+	// withoutBackups is the selected etcd if it belongs to no configured cluster, and no store was passed.
+	withoutBackups string
 }
 
 // pageSettings configure the status page.
@@ -78,6 +81,7 @@ type Encryption struct {
 // Cluster is one etcd cluster.
 type Cluster struct {
 	Name         string    `yaml:"name"`
+	Secondary    string    `yaml:"secondary"` // the name of its etcd on the first cluster's masters
 	Endpoints    []string  `yaml:"endpoints"`
 	TLS          TLS       `yaml:"tls"`
 	Username     string    `yaml:"username"`
@@ -260,7 +264,7 @@ func (c *Config) Path() string { return c.path }
 func (c *Config) Cluster(name string) (*Cluster, error) {
 	var names []string
 	for i := range c.Clusters {
-		if c.Clusters[i].Name == name || name == "" && len(c.Clusters) == 1 {
+		if c.Clusters[i].Name == name || name == "" && (len(c.Clusters) == 1 || c.HasSecondaries()) {
 			return &c.Clusters[i], nil
 		}
 		names = append(names, c.Clusters[i].Name)

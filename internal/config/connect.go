@@ -17,6 +17,11 @@ import (
 
 // StoreConfig returns the configuration for store.Open. It reads the S3 keys.
 func (c *Config) StoreConfig() (store.Config, error) {
+	if c.withoutBackups != "" {
+		return store.Config{}, fail.New(fail.Usage,
+			fmt.Errorf("no store configured for %s: %s has only other clusters", c.withoutBackups, c.path),
+			hint.F("to back it up too: {steward setup}"))
+	}
 	if c.Store == "" {
 		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
 			hint.F("set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in %s; on a running master: {steward setup}; on an empty one, paste the recovery card that setup printed",

@@ -204,30 +204,33 @@ func nearestURL(list string) []string {
 // variable names. Endpoints in the file without TLS are meant that way, unless they cannot work without.
 func (r *resolver) detect() error {
 	opts := r.opts
-	var m *host.Machine
+	meant, _ := r.Cluster(opts.Cluster)
 	for i := range r.Clusters {
 		cl := &r.Clusters[i]
+		chosen := opts.Etcd != "" && !opts.NoEtcd && (len(r.Clusters) == 1 || cl == meant)
+		if chosen {
+			if err := r.obeyEtcd(cl); err != nil {
+				return err
+			}
+		}
 		from := r.origins[cl.at+".endpoints"]
 		switch {
 		case from.Kind == originFile:
 			if !opts.NoEtcd && cl.TLS == (TLS{}) && allHTTPS(cl.Endpoints) {
-				r.adopt(cl, demandedFiles(host.Detect(opts.Root), cl.Endpoints))
+				r.adopt(cl, demandedFiles(r.machine(), cl.Endpoints))
 			}
 			continue
 		case opts.NoEtcd, opts.Etcd == "" && from.Kind != "" && !allHTTPS(cl.Endpoints): // no files needed
 			r.adopt(cl, Found{})
 			continue
 		}
-		if m == nil {
-			m = host.Detect(opts.Root)
-		}
-		name, chosen := "", opts.Etcd != "" && (len(r.Clusters) == 1 || cl.Name == opts.Cluster)
-		if chosen {
+		m, name := r.machine(), cl.Secondary
+		switch own := r.EtcdOf(cl, m); {
+		case chosen:
 			name = opts.Etcd
-		} else if slices.ContainsFunc(m.Etcds, func(e host.Workload) bool { return e.Name == cl.Name }) {
-			name = cl.Name
-		}
-		if name == "" && from.Kind == "" && len(r.Clusters) > 1 {
+		case own != nil:
+			name = own.Name
+		case from.Kind == "" && len(r.Clusters) > 1 && !r.HasSecondaries():
 			continue // check reports it
 		}
 		found, err := findEtcd(m, name)
@@ -280,7 +283,7 @@ func allHTTPS(endpoints []string) bool {
 
 // ClusterOf returns the name of the configured cluster that an etcd belongs to; "" if there is none.
 func (c *Config) ClusterOf(e *host.Workload) string {
-	i := slices.IndexFunc(c.Clusters, func(cl Cluster) bool { return cl.Name == e.Name })
+	i := slices.IndexFunc(c.Clusters, func(cl Cluster) bool { return cmp.Or(cl.Secondary, cl.Name) == e.Name })
 	if i < 0 {
 		i = slices.IndexFunc(c.Clusters, func(cl Cluster) bool { return e.Serves(cl.Endpoints) })
 	}

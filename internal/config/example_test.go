@@ -49,7 +49,8 @@ func TestExample(t *testing.T) {
 		}
 	}
 	want := []string{
-		"s3.profile", "encryption.none", "clusters[0].tls.server_name", "clusters[0].prune.host",
+		"s3.profile", "encryption.none", "clusters[0].secondary", "clusters[0].tls.server_name",
+		"clusters[0].prune.host",
 		"clusters[0].standby.dir",
 	}
 	if diff := cmp.Diff(want, absent); diff != "" {

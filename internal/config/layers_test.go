@@ -108,6 +108,7 @@ func TestDefaults(t *testing.T) {
 		"clusters[0].drill.schedule":                 "never (default)",
 		"clusters[0].drill.allow_identity_on_master": "false (default)",
 
+		"clusters[0].secondary":                        " (default)",
 		"clusters[0].changes.proof":                    "1h (default)",
 		"clusters[0].standby.dir":                      " (default)",
 		"clusters[0].standby.allow_identity_on_master": "false (default)",

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/input"
 )
 
@@ -45,7 +46,7 @@ type Options struct {
 	// Cluster is the cluster that flags and environment belong to; "" is the only one. Without clusters in
 	// the file, one of this name is assumed.
 	Cluster string
-	// Etcd selects one of several etcds on this machine for Cluster.
+	// Etcd selects one of several etcds on this machine, and the cluster that it belongs to.
 	Etcd string
 	// NoEtcd is set by callers that never connect to etcd: detection is skipped.
 	NoEtcd bool
@@ -62,7 +63,8 @@ type resolver struct {
 	*Config
 	opts Options
 	// named is the flag that has the name of a store instead of a URL, if there is one.
-	named Flag
+	named    Flag
+	detected *host.Machine // see machine
 }
 
 // Load reads the daemon's configuration from the file at path and from flags. etcdctl's variables apply only
@@ -151,6 +153,9 @@ func (r *resolver) fillDefaults() error {
 		if cl.Name == "" && len(r.Clusters) == 1 {
 			cl.Name = DefaultCluster
 		}
+	}
+	if err := r.selectCluster(); err != nil {
+		return err
 	}
 	if r.opts.Etcdctl {
 		if err := r.applyEtcdctl(); err != nil {

@@ -126,6 +126,9 @@ func (c *Config) TrustPolicy(more ...trust.Pin) (*trust.Policy, error) {
 		p.Ring.Add(pin, f.role)
 	}
 	p.RosterKey, _ = trust.ParseKey(c.Trust.RosterKey) // zero if unset; check rejects an invalid one
+	if c.HasSecondaries() {
+		p.RosterCluster = c.Clusters[0].Name
+	}
 	p.FirstStore = c.Stores().firstOfCopy()
 	for _, pin := range more {
 		p.Ring.AddMore(pin)

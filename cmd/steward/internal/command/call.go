@@ -33,6 +33,10 @@ type Call struct {
 	spec  *Spec
 	help  helpLevel
 	given map[*Flag]bool
+
+	clusterOfEtcd string // see config.Config.Selected
+	// selector is a flag with its value that hints need, although nobody has typed it.
+	selector []string
 }
 
 // Target names an etcd of this machine, and its cluster. Either may be empty.

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"os"
 	"time"
 
 	"etcd-steward/backup/repo/manifest"
@@ -54,7 +53,7 @@ func (s *Session) sources(cl *config.Cluster) discover.Sources {
 	from := discover.Sources{
 		Etcd: s.EtcdName(), Listen: s.Config.Listen, Cluster: cl.Name, Backup: s.Silent().newestMembers,
 	}
-	if s.Given(&s.Flags.Endpoints) || os.Getenv("ETCDCTL_ENDPOINTS") != "" {
+	if s.hasEndpoints() {
 		from.Endpoints = cl.Endpoints
 	}
 	return from

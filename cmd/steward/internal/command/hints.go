@@ -49,6 +49,11 @@ func (c *Call) lacking(words []string) (more []string) {
 			more = append(more, c.RepeatEach(f.variable)...)
 		}
 	}
+	_, hasEtcd := l.valueOf(c.flagOf(&c.Flags.Etcd))
+	_, hasCluster := l.valueOf(c.flagOf(&c.Flags.Cluster))
+	if !hasEtcd && !hasCluster && l.command.Uses&(Store|Etcd|WhichEtcd) != 0 {
+		more = append(more, c.selector...)
+	}
 	return more
 }
 

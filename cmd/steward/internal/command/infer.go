@@ -1,23 +1,24 @@
 package command
 
 import (
+	"cmp"
+	"os"
+
 	"etcd-steward/internal/host"
 )
 
-// InferEtcd lets a command on a machine with several etcds do without --etcd and --cluster. Each follows from
-// the other; if the cluster names none, the etcd is the one in --etcd-servers of the API server.
+// InferEtcd lets a command on a machine with several etcds do without --etcd. It is the etcd that the
+// cluster's endpoints lead to; if the cluster names none, it is the one in --etcd-servers of the API server.
 func InferEtcd(s *Session) error {
 	m := s.Machine()
-	if len(m.Etcds) < 2 || s.Target != (Target{}) {
+	if len(m.Etcds) < 2 || s.Target != (Target{}) || s.Given(&s.Flags.Etcd) {
 		return nil
 	}
 	var e *host.Workload
 	cl, _ := s.Cluster() // nil if there are several
 	switch {
-	case s.Given(&s.Flags.Etcd):
-		e, _ = m.Named(s.Flags.Etcd)
 	case cl != nil && len(cl.Endpoints) > 0:
-		e = m.EtcdAt(cl.Endpoints)
+		e = m.EtcdFor(cl.Endpoints)
 	case s.ClusterName() == "", cl != nil && s.spec.ChecksCluster:
 		e = m.MainEtcd()
 	}
@@ -25,8 +26,30 @@ func InferEtcd(s *Session) error {
 		return nil // the command asks for the flag
 	}
 	s.Target.Etcd = e.Name
-	if cl == nil && s.ClusterName() == "" {
-		s.Target.Cluster = s.Config.ClusterOf(e)
-	}
 	return s.Reconfigure()
+}
+
+// HasSelector reports whether the user has said which cluster is meant.
+func (c *Call) HasSelector() bool {
+	return cmp.Or(c.namedCluster(), c.EtcdName()) != "" || c.hasEndpoints()
+}
+
+func (c *Call) hasEndpoints() bool {
+	return c.Given(&c.Flags.Endpoints) || os.Getenv("ETCDCTL_ENDPOINTS") != ""
+}
+
+// For returns a call for one of several clusters or etcds. Its hints select the same one.
+func (c *Call) For(t Target) *Call {
+	one := *c
+	one.Target, one.selector = t, []string{"--etcd", t.Etcd}
+	if t.Etcd == "" {
+		one.selector = []string{"--cluster", t.Cluster}
+	}
+	return &one
+}
+
+// For returns a session for one of several clusters or etcds.
+func (s *Session) For(t Target) (*Session, error) {
+	one := &Session{Call: s.Call.For(t)}
+	return one, one.Reconfigure()
 }

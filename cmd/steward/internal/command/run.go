@@ -108,7 +108,7 @@ func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session
 	}
 	s := &Session{Call: c, Config: cfg}
 	c.Configured = s
-	if c.spec.Infer {
+	if c.spec.Infer || c.spec.Uses&Etcd != 0 && c.hasEndpoints() {
 		err = InferEtcd(s)
 	}
 	if err == nil {

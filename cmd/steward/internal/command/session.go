@@ -41,7 +41,7 @@ type Session struct {
 // defaults.
 func (c *Call) ResolveConfig() (*config.Config, error) {
 	opts := c.Sources
-	opts.Optional, opts.Etcdctl, opts.Cluster, opts.Etcd = true, true, c.ClusterName(), c.EtcdName()
+	opts.Optional, opts.Etcdctl, opts.Cluster, opts.Etcd = true, true, c.namedCluster(), c.EtcdName()
 	opts.NoEtcd, opts.Flags = c.spec.Uses&Etcd == 0, slices.Clone(opts.Flags)
 	for _, f := range c.spec.accepted {
 		name := "--" + f.Name()
@@ -62,6 +62,7 @@ func (c *Call) ResolveConfig() (*config.Config, error) {
 	if err != nil {
 		return cfg, err
 	}
+	c.clusterOfEtcd = cfg.Selected()
 	return cfg, c.chooseVersions(cfg)
 }
 
@@ -77,8 +78,10 @@ func (s *Session) Reconfigure() error {
 // EtcdName returns the etcd of this machine that was named or inferred; "" if none.
 func (c *Call) EtcdName() string { return cmp.Or(c.Target.Etcd, c.Flags.Etcd) }
 
-// ClusterName returns the cluster that the user has named; "" if none.
-func (c *Call) ClusterName() string {
+// ClusterName returns the cluster that the user has named, by itself or by its etcd; "" if none.
+func (c *Call) ClusterName() string { return cmp.Or(c.namedCluster(), c.clusterOfEtcd) }
+
+func (c *Call) namedCluster() string {
 	return cmp.Or(c.Target.Cluster, c.GivenOrEnv(&c.Flags.Cluster))
 }
 

@@ -94,7 +94,7 @@ func (s *Shared) flags() []*Flag {
 		Duration(&s.Timeout, "timeout", "give up after this `DURATION`, as in 30m; a number is in seconds").
 			DefaultText("never").in(general),
 		String(&s.Etcd, "etcd", "`NAME` of the unit or pod of this machine's etcd, if there are several").
-			in(Etcd | WhichEtcd).carriedTo(Etcd | WhichEtcd),
+			in(Etcd | WhichEtcd).carriedTo(Etcd | WhichEtcd | Store),
 		Bool(&s.Yes, "yes", "do not ask for confirmation").Alias("y").in(Asking),
 		String(&s.Store, "store", "`URL` of the store: s3://bucket/prefix, a directory, or the name of a copy").
 			Sets("store").orEnv("STEWARD_STORE").in(general).carriedTo(Store),
