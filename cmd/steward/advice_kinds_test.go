@@ -35,6 +35,8 @@ var untypedAdvice = map[health.Kind]string{
 	"retention":           "its advice comes from cmd/internal/pruning",
 	"daemon-none":         "takes a master",
 	"kit-ca-keys":         "takes a master",
+	"etcd-unprotected":    "takes a master: TestTwoEtcds",
+	"installer-ca-key":    "advises no command of steward",
 	"daemon-silent":       "advises no command of steward",
 	health.StoreShared:    "advises no command of steward",
 	"v2-keys":             "advises no command of steward",

@@ -90,6 +90,8 @@ type Backup struct {
 	WithoutDaemon string
 	// CAKeys are the files that this master's kit omits, although nobody has chosen that.
 	CAKeys []string
+	// Unprotected are the machine's other etcds that no configured cluster backs up.
+	Unprotected []string
 	// SharedWith is etcd's data directory if the only store is on the same file system.
 	SharedWith string
 

@@ -92,6 +92,13 @@ func (b backupJudge) judgeKits() {
 
 // judgeMaster reports what remains after the setup of this master.
 func (b backupJudge) judgeMaster() {
+	for _, name := range b.Unprotected {
+		b.add(Info, "etcd-unprotected", 0, draft{
+			Text:     name + " runs on this machine too, and has no backups",
+			Evidence: "it belongs to no configured cluster, and was not checked",
+			Next:     hint.F("to back it up, on each master: {steward setup}; to check it: {steward health --etcd %s}", name),
+		})
+	}
 	if b.Unpinned { // no warning: other masters may still have to join
 		b.add(Info, "keys-unpinned", 0, draft{
 			Text:     "no keys are pinned: verifications can be forged",

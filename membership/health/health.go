@@ -97,6 +97,8 @@ type Input struct {
 	Jobs []FailingJob
 	// Forced are etcds of this machine that form a new cluster whenever they start.
 	Forced []host.Forced
+	// InstallerKey is the file of etcd's CA key, if this machine's installer needs it and it is missing.
+	InstallerKey string
 	// Place is this machine's, for restores that are advised.
 	Place membership.Place
 	// LedSince is how long ago the leader changed; 0: unknown.
@@ -122,6 +124,7 @@ func Judge(in Input) []Finding {
 	j.certificates()
 	judgeRoles(j)
 	j.forced()
+	j.installer()
 	if in.Backup != nil {
 		backupJudge{j, *in.Backup}.judgeAll()
 	}

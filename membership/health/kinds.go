@@ -36,13 +36,13 @@ var Kinds = []Kind{
 	"peer-unreachable", "auth-refused", "never-started", "server-error", "lag", "learner",
 	"even-voters", "single-voter", "quota", "growth", "fragmentation", "version-bug",
 	"version-skew", "version-old", "downgrade", "v2-keys",
-	"slow-fsync", "slow-commit", "clock", "certificate", "tls",
+	"slow-fsync", "slow-commit", "clock", "certificate", "tls", "installer-ca-key",
 	BackupMissing, BackupLost, BackupStale, "backup-store", "backup-not-configured", "record-spooled",
 	"daemon-none", "record-lag", "record-gap", "history-unchecked", "keys-dropped", "key-untrusted",
 	"copy-store", "copy-lag", BackupDamaged, "signature", "retention", "verify-old", "drill-failed", "drill-old",
 	"standby-diverged", "standby-stale", "daemon-silent", StoreShared,
 	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none", "kit-ca-keys",
-	"job-failing", HashUnknown,
+	"etcd-unprotected", "job-failing", HashUnknown,
 }
 
 // OfBackups reports whether findings of this kind follow from the backups, and not from the members' answers.

@@ -49,6 +49,7 @@ type Options struct {
 // Examine asks the members, the store and this machine's stewardd, all at once.
 func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) {
 	in := health.Input{Place: k.Place, Forced: k.Machine.Forced()}
+	in.InstallerKey = k.Machine.MissingInstallerKey()
 	var own *status.Document
 	var wg sync.WaitGroup
 	wg.Go(func() { own = status.Ask(ctx, k.Config.Listen) })
@@ -76,6 +77,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	}
 	if in.Backup != nil {
 		k.AddDaemon(in.Backup, own)
+		in.Backup.Unprotected = k.unprotected()
 	}
 	in.Standby = k.standby()
 	in.LedSince = LeaderAge(known, v, in.Now)

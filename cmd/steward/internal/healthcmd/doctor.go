@@ -69,6 +69,8 @@ func (o *doctorOptions) run(ctx context.Context, c *command.Call) error {
 		log, err = logs.Journal(ctx, unit, lines)
 	case len(c.Arguments) > 1:
 		return diagnoseFiles(ctx, c)
+	case len(c.Arguments) == 0 && c.EtcdName() == "" && len(c.Machine().Etcds) > 1:
+		return diagnoseEtcds(ctx, c, lines)
 	case len(c.Arguments) > 0:
 		log, err = logs.File(ctx, file, c.Stdin)
 	default:
@@ -104,12 +106,35 @@ type severalLogs struct {
 
 // diagnoseFiles reads each file on its own: the start of one member does not resolve another one's problem.
 func diagnoseFiles(ctx context.Context, c *command.Call) error {
+	return diagnoseEach(ctx, c, c.Arguments, func(file string) (logs.Log, error) {
+		return logs.File(ctx, file, c.Stdin)
+	})
+}
+
+// diagnoseEtcds reads the log of each etcd of this machine.
+func diagnoseEtcds(ctx context.Context, c *command.Call, lines int) error {
+	m := c.Machine()
+	var names []string
+	for _, e := range m.Etcds {
+		names = append(names, e.Name)
+	}
+	return diagnoseEach(ctx, c, names, func(name string) (logs.Log, error) {
+		log, err := logs.Own(ctx, m, name, lines)
+		if hasFindings(log) {
+			completeSteps(c.For(command.Target{Etcd: name}), log.Found)
+		}
+		return log, err
+	})
+}
+
+func diagnoseEach(ctx context.Context, c *command.Call, names []string, read func(string) (logs.Log, error),
+) error {
 	sum := severalLogs{Log: logs.Log{
-		Name: fmt.Sprintf("the set of %d logs", len(c.Arguments)), Report: &doctor.Report{Found: []doctor.Found{}},
+		Name: fmt.Sprintf("the set of %d logs", len(names)), Report: &doctor.Report{Found: []doctor.Found{}},
 	}}
 	var unread []error
-	for _, file := range c.Arguments {
-		log, err := logs.File(ctx, file, c.Stdin)
+	for _, name := range names {
+		log, err := read(name)
 		if fail.ExitCode(err) == fail.Usage || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}

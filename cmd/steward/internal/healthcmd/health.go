@@ -34,7 +34,7 @@ severity, the evidence, and the next command to type. Exits with 3 if a finding 
 		Details: `docs/reference/checks.md explains the findings. Members with more than about 35 MB are compared
 by the hashes of a recent compaction, which delays no write. --fresh-hash compares the present data, and waits
 for 2m by default. Exits with 1 if no member answers, and with 4 if the endpoints belong to different
-clusters.`,
+clusters. Without --cluster, --etcd or --endpoints, it checks every configured cluster.`,
 		Examples: []string{"steward health", "steward health --fresh-hash -o json", "steward health --watch"},
 		Flags: []*command.Flag{
 			command.Bool(&o.watch, "watch", "show a live screen, with the findings that need a history").Alias("w"),
@@ -57,28 +57,18 @@ func (o *healthOptions) run(ctx context.Context, s *command.Session) error {
 		return fail.New(fail.Usage, errors.New("--watch needs a terminal"),
 			hint.F("without one, repeat: {steward health -o json}"))
 	}
-	k, err := newCheckup(s)
-	if err != nil {
-		return err
-	}
 	if o.watch {
+		k, err := newCheckup(s)
+		if err != nil {
+			return err
+		}
 		return watchHealth(ctx, s, k)
 	}
-	in, err := o.examineOnce(ctx, s, k)
+	all, err := o.examineAll(ctx, s)
 	if err != nil {
 		return err
 	}
-	r := newHealthReport(s.Call, k.Cluster.Name, in)
-	if err := s.Answer(r, func(p *term.Page) { r.printReport(p, in.Now) }); err != nil {
-		return err
-	}
-	if _, err := in.View.OneCluster(); err != nil {
-		return command.Answered(err)
-	}
-	if r.Verdict == health.Info {
-		return nil
-	}
-	return command.Wanting(r.Findings[0].Next, "%s", tally(r.Findings))
+	return all.answer(s)
 }
 
 func (o *healthOptions) examineOnce(ctx context.Context, s *command.Session, k *checkup.Checkup,
@@ -137,6 +127,8 @@ type healthReport struct {
 	Backup    *backupReport       `json:"backup"`
 	Standby   *health.Standby     `json:"standby,omitempty"`
 	Findings  []health.Finding    `json:"findings"`
+	// Others are the machine's further clusters. Verdict includes theirs.
+	Others []healthReport `json:"other_clusters,omitempty"`
 }
 
 // backupReport is the backups' part of the answer.

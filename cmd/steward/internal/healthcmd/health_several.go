@@ -1,0 +1,135 @@
+package healthcmd
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+// A subject is a cluster that health judges.
+type subject struct {
+	*command.Session
+	name string // "" for that of the configuration
+}
+
+// subjects returns the cluster that the user has selected, or else all that this machine knows.
+func subjects(s *command.Session) (all []subject, _ error) {
+	for _, t := range targets(s) {
+		one, err := s.For(t)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, subject{one, t.Cluster})
+		if s.Config.Store == "" && len(s.Config.Clusters) == 1 { // no repository tells them apart by name
+			all[len(all)-1].name = t.Etcd
+		}
+	}
+	if len(all) == 0 {
+		return []subject{{Session: s}}, nil
+	}
+	return all, nil
+}
+
+// targets returns nil if the session means one cluster already.
+func targets(s *command.Session) (all []command.Target) {
+	cfg := s.Config
+	if s.HasSelector() || len(cfg.Clusters) == 1 && len(cfg.Clusters[0].Endpoints) > 0 {
+		return nil
+	}
+	m := s.Machine()
+	if len(cfg.Clusters) > 1 {
+		for i := range cfg.Clusters {
+			t := command.Target{Cluster: cfg.Clusters[i].Name}
+			e := cfg.EtcdOf(&cfg.Clusters[i], m)
+			if e != nil {
+				t.Etcd = e.Name
+			}
+			all = append(all, t)
+		}
+		return all
+	}
+	primary := m.PrimaryEtcd()
+	if primary == nil {
+		return nil // the command asks for --etcd
+	}
+	all = []command.Target{{Etcd: primary.Name}}
+	if cfg.Store == "" { // else the backups would be compared with each of them
+		for _, e := range m.Beside(primary) {
+			all = append(all, command.Target{Etcd: e.Name})
+		}
+	}
+	return all
+}
+
+// An examination is the result for one subject.
+type examination struct {
+	report healthReport
+	now    time.Time
+	// unanswered says that no member answers, or that members of different clusters do.
+	unanswered error
+}
+
+type examinations []examination
+
+// examineAll asks all clusters at once, so that one which is down does not delay the others.
+func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (examinations, error) {
+	clusters, err := subjects(s)
+	if err != nil {
+		return nil, err
+	}
+	all := make(examinations, len(clusters))
+	var g errgroup.Group
+	for i, c := range clusters {
+		g.Go(func() error {
+			k, err := newCheckup(c.Session)
+			if err != nil {
+				return err
+			}
+			in, err := o.examineOnce(ctx, c.Session, k)
+			if err != nil {
+				return err
+			}
+			all[i] = examination{report: newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in), now: in.Now}
+			_, all[i].unanswered = in.View.OneCluster()
+			return nil
+		})
+	}
+	return all, g.Wait()
+}
+
+// answer prints all clusters, and returns the result of the worst. In JSON, the first one keeps the fields
+// that it has alone.
+func (all examinations) answer(s *command.Session) error {
+	whole := all[0].report
+	findings, unanswered := slices.Clone(whole.Findings), all[0].unanswered
+	for _, e := range all[1:] {
+		whole.Others, findings = append(whole.Others, e.report), append(findings, e.report.Findings...)
+		unanswered = cmp.Or(unanswered, e.unanswered)
+	}
+	whole.Verdict = health.Worst(findings)
+	err := s.Answer(whole, func(p *term.Page) {
+		for i, e := range all {
+			if i > 0 {
+				p.Line("")
+			}
+			e.report.printReport(p, e.now)
+		}
+	})
+	switch {
+	case err != nil:
+		return err
+	case unanswered != nil:
+		return command.Answered(unanswered)
+	case whole.Verdict == health.Info:
+		return nil
+	}
+	worst := slices.IndexFunc(findings, func(f health.Finding) bool { return f.Severity == whole.Verdict })
+	return command.Wanting(findings[worst].Next, "%s", tally(findings))
+}
