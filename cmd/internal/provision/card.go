@@ -121,7 +121,7 @@ var (
 	copiedFields = []string{
 		"s3.endpoint", "s3.region", "s3.path_style", "s3.object_lock.", "s3.sse", "s3.kms_key",
 		"encryption.none", "trust.roster_key",
-		"clusters.name", "clusters.kit.ca_keys", "clusters.retention.", "clusters.prune.",
+		"clusters.name", "clusters.secondary", "clusters.kit.ca_keys", "clusters.retention.", "clusters.prune.",
 		"clusters.snapshot.schedule", "clusters.snapshot.timezone",
 	}
 	// coveredFields are on the card in another form, or setup finds or asks for them again.
@@ -150,13 +150,30 @@ func (c Card) settings() (text string, omitted []string, err error) {
 	e.setValue(cfg.Trust.Hosts, "trust", "hosts")
 	e.setValue(cfg.Trust.Verifiers, "trust", "verifiers")
 	e.setValue(cfg.Trust.Operators, "trust", "operators")
-	e.setValue(c.Cluster.Kit.Paths, "clusters", "kit", "paths")
 	own := slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return cl.Name == c.Cluster.Name })
+	omitted = c.copyFields(e, own)
+	for i := 1; cfg.HasSecondaries() && i < len(cfg.Clusters); i++ {
+		e.openCluster(cfg.Clusters[i].Name)
+		omitted = append(omitted, c.copyFields(e, i)...)
+	}
+	var out bytes.Buffer
+	enc := yaml.NewEncoder(&out)
+	enc.SetIndent(2)
+	err = errors.Join(e.err, enc.Encode(e.root), enc.Close())
+	slices.Sort(omitted)
+	return out.String(), slices.Compact(omitted), err
+}
+
+// copyFields copies the general fields and those of one cluster. It returns the blocks that the card lacks.
+func (c Card) copyFields(e *editor, cluster int) (omitted []string) {
+	cfg := c.Config
+	e.setValue(cfg.Clusters[cluster].Kit.Paths, "clusters", "kit", "paths")
 	for _, s := range cfg.Effective() {
-		field := strings.Replace(s.Field, fmt.Sprintf("clusters[%d]", own), "clusters", 1)
+		field := strings.Replace(s.Field, fmt.Sprintf("clusters[%d]", cluster), "clusters", 1)
 		matches := func(prefix string) bool { return strings.HasPrefix(field, prefix) }
 		switch {
 		case !strings.HasPrefix(s.From, cfg.Path()+":") || s.Value == "":
+		case cfg.HasSecondaries() && matches("clusters["): // it has its own turn
 		case slices.ContainsFunc(copiedFields, matches):
 			*e.findField(true, strings.Split(field, ".")) = yaml.Node{Kind: yaml.ScalarNode, Value: s.Value}
 		case !slices.ContainsFunc(coveredFields, matches):
@@ -164,9 +181,5 @@ func (c Card) settings() (text string, omitted []string, err error) {
 			omitted = append(omitted, block)
 		}
 	}
-	var out bytes.Buffer
-	enc := yaml.NewEncoder(&out)
-	enc.SetIndent(2)
-	err = errors.Join(e.err, enc.Encode(e.root), enc.Close())
-	return out.String(), slices.Compact(omitted), err
+	return omitted
 }

@@ -32,6 +32,9 @@ func editConfig(current []byte, a Answers) ([]byte, error) {
 	e.setShared(a)
 	e.setCluster(a)
 	e.setRetention(a.Janitor)
+	for _, s := range a.Secondaries {
+		e.setSecondary(s, a)
+	}
 	enc := yaml.NewEncoder(&out)
 	enc.SetIndent(2)
 	if err := errors.Join(e.err, enc.Encode(&doc), enc.Close(), doc.Decode(&after)); err != nil {
@@ -45,8 +48,9 @@ func editConfig(current []byte, a Answers) ([]byte, error) {
 
 // editor changes fields of a configuration, and keeps the first error.
 type editor struct {
-	root *yaml.Node
-	err  error
+	root    *yaml.Node
+	cluster int // the index of the one that paths lead through
+	err     error
 }
 
 func (e *editor) setStore(a Answers) {
@@ -90,7 +94,7 @@ func (e *editor) setShared(a Answers) {
 }
 
 func (e *editor) setCluster(a Answers) {
-	if a.Cluster != config.DefaultCluster {
+	if a.Cluster != config.DefaultCluster || len(a.Secondaries) > 0 {
 		e.setValue(a.Cluster, "clusters", "name")
 	}
 	e.setValue(a.Endpoints, "clusters", "endpoints")
@@ -104,6 +108,28 @@ func (e *editor) setCluster(a Answers) {
 	}
 }
 
+func (e *editor) setSecondary(s Secondary, a Answers) {
+	e.openCluster(s.Cluster)
+	e.setValue(s.Etcd, "clusters", "secondary")
+	e.setValue(s.Endpoints, "clusters", "endpoints")
+	e.setValue(a.CAKeys, "clusters", "kit", "ca_keys")
+	e.setRetention(a.Janitor)
+}
+
+// openCluster makes paths lead through the cluster of a name, which it adds if necessary. The first cluster
+// must exist.
+func (e *editor) openCluster(name string) {
+	list := e.root.Content[fieldIndex(e.root, "clusters")+1]
+	e.cluster = slices.IndexFunc(list.Content, func(cluster *yaml.Node) bool {
+		i := fieldIndex(cluster, "name")
+		return i >= 0 && cluster.Content[i+1].Value == name
+	})
+	if e.cluster < 0 {
+		e.cluster, list.Content = len(list.Content), append(list.Content, &yaml.Node{Kind: yaml.MappingNode})
+		e.setValue(name, "clusters", "name")
+	}
+}
+
 // fieldIndex returns the index of a field's name in a mapping; -1 without it.
 func fieldIndex(m *yaml.Node, name string) int {
 	for i := 0; i+1 < len(m.Content); i += 2 {
@@ -114,7 +140,7 @@ func fieldIndex(m *yaml.Node, name string) int {
 	return -1
 }
 
-// findField returns the node at a path, which leads through the first cluster. Missing ones are created, or
+// findField returns the node at a path, which leads through the current cluster. Missing ones are created, or
 // else the result is nil.
 func (e *editor) findField(create bool, path []string) *yaml.Node {
 	n := e.root
@@ -133,7 +159,7 @@ func (e *editor) findField(create bool, path []string) *yaml.Node {
 		if len(n.Content) == 0 {
 			*n = yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{{Kind: yaml.MappingNode}}}
 		}
-		n = n.Content[0]
+		n = n.Content[e.cluster]
 	}
 	return n
 }

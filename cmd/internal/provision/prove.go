@@ -74,11 +74,16 @@ func (p Proof) awaitDaemon(ctx context.Context) error {
 	if p.Changed {
 		p.Master.Note("waiting for stewardd and a proven backup")
 	}
+	return AwaitCluster(ctx, p.Master.Daemon, &p.Config.Clusters[0])
+}
+
+// AwaitCluster waits until the daemon works for one cluster, about which ask returns its report.
+func AwaitCluster(ctx context.Context, ask func(context.Context) *status.Cluster, cl *config.Cluster) error {
 	var why string
 	begun := time.Now()
 	_, err := wait.Until(ctx, 200*time.Millisecond, wait.Forever, func() (bool, error) {
 		var limit time.Duration // it changes with the reason
-		why, limit = whyNotReady(p.Master.Daemon(ctx), &p.Config.Clusters[0])
+		why, limit = whyNotReady(ask(ctx), cl)
 		return why == "" || time.Since(begun) > limit, nil
 	})
 	if err != nil {

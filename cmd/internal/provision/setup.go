@@ -75,6 +75,16 @@ type Answers struct {
 	// detect them, and find them through links among the credentials.
 	TLS     config.TLS
 	LinkTLS bool
+
+	Secondaries []Secondary
+}
+
+// A Secondary is a further etcd of the same masters, with its own repository in the store.
+type Secondary struct {
+	Cluster, Etcd string
+	Endpoints     []string
+	// TLS is empty if the configuration names the files.
+	TLS config.TLS
 }
 
 // A File is a file, a directory or a symbolic link as it should be.
@@ -124,7 +134,11 @@ func Files(a Answers, current []byte) ([]File, error) {
 // checkPaths rejects paths that a unit file cannot hold, and directories that the unit hides.
 func checkPaths(a Answers) error {
 	dir := store.Directory(a.Store)
-	for _, p := range []string{dir, a.TLS.CA, a.TLS.Cert, a.TLS.Key} {
+	paths := []string{dir, a.TLS.CA, a.TLS.Cert, a.TLS.Key}
+	for _, s := range a.Secondaries {
+		paths = append(paths, s.TLS.CA, s.TLS.Cert, s.TLS.Key)
+	}
+	for _, p := range paths {
 		if strings.ContainsFunc(p, func(r rune) bool { return r < ' ' || strings.ContainsRune(`"'\%`, r) }) {
 			return fail.New(fail.Usage, fmt.Errorf("path %q cannot be used in a systemd unit", p),
 				"use a path without quotes, backslashes and percent signs")
@@ -184,6 +198,15 @@ func dropIns(a Answers) []File {
 		for _, f := range etcdFiles(a.TLS) {
 			service += "LoadCredential=" + f[0] + ":" + f[1] + "\n"
 			watch += "PathChanged=" + f[1] + "\n"
+		}
+	}
+	for _, s := range a.Secondaries {
+		for _, f := range etcdFiles(s.TLS) {
+			service += "LoadCredential=" + f[0] + "." + s.Cluster + ":" + f[1] + "\n"
+			line := "PathChanged=" + f[1] + "\n"
+			if !strings.Contains(watch, line) { // the etcds often share their files
+				watch += line
+			}
 		}
 	}
 	dropIn := func(path, section, lines string) File {

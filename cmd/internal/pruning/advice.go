@@ -34,7 +34,7 @@ func advise(r *repo.Repo, cfg *config.Config, cl *config.Cluster, denied bool, a
 		return "the daemon's prune has not removed them", catchUp
 	}
 	why = "the daemon cannot decrypt backups, and prune.without_identity is not set"
-	if cfg.Path() == config.DefaultPath && len(cfg.Clusters) == 1 && !cl.RefusesReadBack() {
+	if cfg.Path() == config.DefaultPath && (len(cfg.Clusters) == 1 || cfg.HasSecondaries()) && !cl.RefusesReadBack() {
 		return why, hint.F("{steward setup} && %s", catchUp)
 	}
 	return why, hint.F("set `%s` for the cluster in %s, reload stewardd, then: {%s --config %[2]s --cluster %[4]s}",
@@ -60,14 +60,22 @@ func onAnotherMachine(r *repo.Repo, cfg *config.Config) (where string, command h
 	case cfg.Trust.RosterKey == "": // there is no code to join with
 		return "daily on another machine" + keys, byHand
 	}
+	if cfg.HasSecondaries() { // one janitor joins for all of them
+		flags = clusterFlags(cfg, cfg.Clusters[0].Name)
+		for _, cl := range cfg.Clusters[1:] {
+			flags = append(flags, "--secondary", cl.Secondary)
+		}
+	}
 	return "on another machine" + keys, hint.F("{steward setup --join --janitor %s}", flags).Elsewhere()
 }
 
 // storeFlags returns the flags with which a machine without a configuration reaches the repository.
-func storeFlags(r *repo.Repo, cfg *config.Config) []string {
+func storeFlags(r *repo.Repo, cfg *config.Config) []string { return clusterFlags(cfg, r.Cluster()) }
+
+func clusterFlags(cfg *config.Config, cluster string) []string {
 	flags := cfg.Stores().Flags()
-	if r.Cluster() != config.DefaultCluster {
-		flags = append(flags, "--cluster", r.Cluster())
+	if cluster != config.DefaultCluster {
+		flags = append(flags, "--cluster", cluster)
 	}
 	return flags
 }

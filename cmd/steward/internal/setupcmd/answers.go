@@ -36,9 +36,8 @@ func (u *setupRun) readConfig(context.Context) (err error) {
 		return fail.Hint(err, fail.AdviceOf(err).Or(hint.F("correct it, or set it aside: {steward setup --undo}")))
 	}
 	u.enrollment = provision.Enrollment{Host: command.Hostname(), Before: u.before}
-	if len(u.before.Clusters) > 1 {
-		return fail.New(fail.Usage, fmt.Errorf("%s has several clusters, and setup manages one",
-			config.DefaultPath), hint.F("edit the file, then: {systemctl reload stewardd}"))
+	if err := u.choosePrimary(); err != nil {
+		return err
 	}
 	if u.before.Encryption.None && u.Given(&u.Flags.Recipients) && !u.Given(&u.Flags.NoEncryption) {
 		return u.setFlag(&u.Flags.NoEncryption, "false")
@@ -116,7 +115,7 @@ func (u *setupRun) findEtcd(ctx context.Context) error {
 	if cl.TLS != (config.TLS{}) {
 		assumed = []string{"https://127.0.0.1:2379"}
 	}
-	if !slices.Equal(cl.Endpoints, assumed) || u.Given(&u.Flags.Etcd, &u.Flags.Endpoints) {
+	if !slices.Equal(cl.Endpoints, assumed) || u.EtcdName() != "" || u.Given(&u.Flags.Endpoints) {
 		a.Endpoints = cl.Endpoints
 	}
 	if cl.Username != "" && (cl.PasswordFile == "" || u.isPassed("clusters[0].password_file")) {

@@ -52,10 +52,15 @@ func (u *setupRun) chooseJanitor(context.Context) error {
 			"run this on a machine that is no master")
 	}
 	cl, err := u.Cluster()
-	if err == nil {
-		u.answers.Cluster, u.answers.Janitor = cl.Name, true
+	if err != nil {
+		return err
 	}
-	return err
+	u.answers.Cluster, u.answers.Janitor = cl.Name, true
+	for _, etcd := range u.options.secondaries {
+		u.answers.Secondaries = append(u.answers.Secondaries,
+			provision.Secondary{Cluster: config.SecondaryName(cl.Name, etcd), Etcd: etcd})
+	}
+	return nil
 }
 
 func (u *setupRun) planJanitor(context.Context) error {

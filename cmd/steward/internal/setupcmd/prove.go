@@ -66,6 +66,7 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	out.Identity, out.Pinned = identityLeft(u.options.newIdentity, out.Recipients), r.Trust().Decided()
 	out.Retention = checkRetention(ctx, u.Config, r)
 	u.unprotected = u.checkHistory(ctx, r)
+	u.proveSecondaries(ctx)
 	if out.Card, err = recoveryCard(ctx, u.Session, r); err != nil {
 		u.Note("warning: no recovery card: %v", err)
 	}
@@ -100,6 +101,9 @@ func (u *setupRun) printProtection(p *term.Page) {
 		"Snapshots", cl.Snapshot.Schedule + " (" + cl.Snapshot.Timezone + ")",
 		"Changes", changes, "Readable by", readers,
 	}, screen.Repeated("Masters", masters)...)...)
+	for _, s := range r.Secondaries {
+		s.print(p)
+	}
 	r.Retention.print(p)
 	if r.Identity != "" {
 		p.Line("")

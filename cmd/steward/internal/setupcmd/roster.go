@@ -74,7 +74,7 @@ func (u *setupRun) joinCommand() hint.Text {
 		{"--s3-ca-file", ca},
 		{"--s3-sse", a.SSE},
 		{"--s3-kms-key", a.KMSKey},
-		{"--etcd", u.EtcdName()},
+		{"--etcd", u.Flags.Etcd},
 	} {
 		if f[1] != "" {
 			words = append(words, f[0], f[1])

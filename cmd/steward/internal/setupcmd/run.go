@@ -58,12 +58,14 @@ type setupResult struct {
 	Code       string            `json:"join_code,omitempty"` // only when it is new
 	Card       string            `json:"recovery_card,omitempty"`
 	Retention  retentionResult   `json:"retention,omitzero"`
+	// Secondaries are the further etcds of this master.
+	Secondaries []secondaryResult `json:"secondaries,omitempty"`
 }
 
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		u.shareProxy, u.readConfig, u.findEtcd, u.askStore, u.checkShare, u.findKeys, u.readRepository,
-		u.agreeOnRoster, u.chooseCAKeys,
+		u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -122,7 +124,7 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(u.Answer(u.result, u.printProtection), u.unprotected)
+	return cmp.Or(u.Answer(u.result, u.printProtection), u.unprotected, u.result.unprovenSecondary())
 }
 
 // applyChanges writes no file until the store has passed its test.

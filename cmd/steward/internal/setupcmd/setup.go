@@ -18,6 +18,7 @@ type setupOptions struct {
 	card, undo, janitor        bool
 	codeFile, keysFile         string
 	newIdentity                string
+	secondaries                []string
 }
 
 // Setup returns `steward setup`.
@@ -52,6 +53,7 @@ signed are ignored. docs/start/install.md has the details.`,
 			command.Bool(&o.card, "card", "only print the recovery card"),
 			command.Bool(&o.undo, "undo", "stop stewardd, set its configuration aside; backups stay"),
 			command.Bool(&o.janitor, "janitor", "with --join: verify and prune here, which needs no etcd"),
+			command.List(&o.secondaries, "secondary", "with --janitor: also for the masters' further etcd `NAME`"),
 		},
 		Uses:      command.Changing | command.DryRun,
 		Verbatim:  true, // it would make a flag of another run permanent
@@ -114,6 +116,8 @@ func (o *setupOptions) checkFlags(c *command.Call) error {
 		return c.Usage("stewardd would not use --signing-key-file: set trust.key_file in %s", config.DefaultPath)
 	case f.S3OldestVersions:
 		return c.Usage("stewardd would not use --s3-oldest-versions")
+	case c.Given(&o.secondaries) && !o.janitor:
+		return c.Usage("--secondary requires --janitor: a master finds its etcds itself")
 	case c.Given(&o.codeFile) && !o.join:
 		return c.Usage("--code-file requires --join")
 	case o.codeFile == "-" && o.keysFile == "-":

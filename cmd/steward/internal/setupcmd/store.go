@@ -16,20 +16,25 @@ import (
 )
 
 // openAnswered opens the repository as the daemon will, before any file is written.
-func (u *setupRun) openAnswered(ctx context.Context) error {
+func (u *setupRun) openAnswered(ctx context.Context) (err error) {
+	u.repo, err = u.openCluster(ctx, u.answers.Cluster)
+	return err
+}
+
+func (u *setupRun) openCluster(ctx context.Context, name string) (*repo.Repo, error) {
 	sc, err := u.Config.StoreConfig()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if k := u.answers.Keys; k != (provision.Keys{}) {
 		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.Profile = k.ID, k.Secret, ""
 	}
 	sc.S3.Attempts, sc.S3.BackoffMax = 3, time.Second // a person waits, and a typo is likelier than an outage
 	st, err := store.Open(ctx, sc)
-	if err == nil {
-		u.repo, err = repo.Open(ctx, st, u.answers.Cluster)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	return repo.Open(ctx, st, name)
 }
 
 // readRepository opens the store, unless it is a directory that setup will create. One that was in use, or

@@ -1,0 +1,224 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/kit"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/steward/internal/backupcmd"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// choosePrimary makes the first cluster the one that setup asks about. That has the roster, so --etcd with
+// another etcd adds that one and does not replace it.
+func (u *setupRun) choosePrimary() error {
+	m, cfg := u.Machine(), u.before
+	first := &cfg.Clusters[0]
+	isUnrelated := func(cl config.Cluster) bool { return cl.Secondary == "" && cfg.EtcdOf(&cl, m) == nil }
+	if len(cfg.Clusters) > 1 {
+		if slices.ContainsFunc(cfg.Clusters[1:], isUnrelated) || cmp.Or(u.ClusterName(), first.Name) != first.Name {
+			return fail.New(fail.Usage,
+				fmt.Errorf("%s has several clusters, and setup manages only the first with the other etcds of its masters",
+					config.DefaultPath), hint.F("edit the file, then: {systemctl reload stewardd}"))
+		}
+		u.Target.Cluster = first.Name
+	}
+	primary := cfg.EtcdOf(first, m)
+	if primary == nil && !u.Given(&u.Flags.Etcd, &u.Flags.Endpoints) {
+		primary = m.PrimaryEtcd()
+	}
+	if primary == nil || len(m.Beside(primary)) == 0 {
+		return nil
+	}
+	if u.Given(&u.Flags.Etcd) {
+		named, err := m.Named(u.Flags.Etcd)
+		if err != nil || !m.Apart(primary, named) {
+			return err
+		}
+	}
+	u.Target.Etcd = primary.Name
+	return nil
+}
+
+// findSecondaries keeps the further clusters that are configured, and adds the other etcds of this machine.
+// --etcd and --endpoints limit that to the etcd that they name.
+func (u *setupRun) findSecondaries(ctx context.Context) error {
+	m, known := u.Machine(), map[string]bool{}
+	for i := range u.before.Clusters[1:] {
+		s := configuredSecondary(u.before, &u.before.Clusters[i+1], m)
+		u.answers.Secondaries, known[s.Etcd] = append(u.answers.Secondaries, s), true
+	}
+	primary, _ := m.Named(u.EtcdName())
+	if primary == nil {
+		return nil
+	}
+	for _, e := range m.Beside(primary) {
+		named := e.Name == u.Flags.Etcd
+		if known[e.Name] || !named && u.Given(&u.Flags.Etcd, &u.Flags.Endpoints) {
+			continue
+		}
+		found := config.Reach(m, e)
+		s := provision.Secondary{
+			Cluster: config.SecondaryName(u.answers.Cluster, e.Name), Etcd: e.Name, Endpoints: found.Endpoints,
+			TLS: found.TLS,
+		}
+		err := u.testSecondary(ctx, s)
+		switch {
+		case err == nil:
+			u.answers.Secondaries = append(u.answers.Secondaries, s)
+		case named || ctx.Err() != nil:
+			return fmt.Errorf("%s: %w", e.Name, err)
+		default: // the first cluster matters more
+			u.Note("warning: %s gets NO BACKUPS: %v", e.Name, err)
+			u.Note("to add it later: %s", hint.F("{steward setup --etcd %s}", e.Name))
+		}
+	}
+	return nil
+}
+
+// configuredSecondary fills in what the configuration leaves to detection, which the daemon cannot do.
+func configuredSecondary(cfg *config.Config, cl *config.Cluster, m *host.Machine) provision.Secondary {
+	s := provision.Secondary{Cluster: cl.Name, Etcd: cl.Secondary, Endpoints: cl.Endpoints}
+	e := cfg.EtcdOf(cl, m)
+	if e == nil {
+		return s
+	}
+	if s.Etcd = e.Name; !cl.NamesTLS() {
+		s.TLS = config.Reach(m, e).TLS
+	}
+	return s
+}
+
+// testSecondary checks that an etcd answers, and that the daemon's keys can open a repository that admits it.
+func (u *setupRun) testSecondary(ctx context.Context, s provision.Secondary) error {
+	if len(s.Endpoints) == 0 {
+		return errors.New("its settings have no client URL")
+	}
+	cl := u.Config.Clusters[0]
+	cl.Endpoints, cl.TLS, cl.Username, cl.PasswordFile = s.Endpoints, s.TLS, "", ""
+	etcd, err := cl.Etcd()
+	if err != nil {
+		return err
+	}
+	bounded, cancel := context.WithTimeout(ctx, 4*command.SurveyTimeout)
+	defer cancel()
+	view, err := probe.Look(bounded, etcd.Access, probe.Options{})
+	if err != nil {
+		return err
+	}
+	members, err := view.OneCluster()
+	if err != nil {
+		return err
+	}
+	live := lineage.ClusterOf(members[0], 0, command.Hostname())
+	u.Note("%s at %s: cluster %s, %s", s.Etcd, s.Endpoints[0], live.ID,
+		term.Counted(len(live.Members), "member", "members"))
+	if u.repo == nil { // the store's directory is yet to be created
+		return nil
+	}
+	err = u.checkRepository(ctx, s.Cluster, live)
+	if err != nil {
+		return fmt.Errorf("open cluster %s in the store: %w", s.Cluster, err)
+	}
+	return nil
+}
+
+// checkRepository writes nothing, since nobody has been asked yet.
+func (u *setupRun) checkRepository(ctx context.Context, name string, live lineage.Cluster) error {
+	r, err := u.openCluster(ctx, name)
+	if err != nil {
+		return err
+	}
+	catalog, err := repo.BackupCatalog(ctx, r)
+	_, claimed := r.Identity()
+	if err != nil || !claimed {
+		return err
+	}
+	h, err := lineage.Read(ctx, r, catalog)
+	if err != nil {
+		return err
+	}
+	return h.Admit(ctx, live, time.Now())
+}
+
+// secondaryResult is the state of a further etcd's backups.
+type secondaryResult struct {
+	Cluster  string            `json:"cluster"`
+	Etcd     string            `json:"etcd"`
+	Backup   object.SnapshotID `json:"backup,omitempty"`
+	Revision object.Revision   `json:"revision,omitempty"`
+	// Problem is why its backups are not proven.
+	Problem string `json:"problem,omitempty"`
+}
+
+// proveSecondaries returns no error, which would lose a new join code.
+func (u *setupRun) proveSecondaries(ctx context.Context) {
+	for i := range u.Config.Clusters[1:] {
+		cl := &u.Config.Clusters[i+1]
+		out := secondaryResult{Cluster: cl.Name, Etcd: cl.Secondary}
+		err := u.proveSecondary(ctx, cl, &out)
+		if err != nil {
+			out.Problem = err.Error()
+		}
+		u.result.Secondaries = append(u.result.Secondaries, out)
+	}
+}
+
+func (u *setupRun) proveSecondary(ctx context.Context, cl *config.Cluster, out *secondaryResult) error {
+	ask := func(ctx context.Context) *status.Cluster { return status.Ask(ctx, u.Config.Listen).Cluster(cl.Name) }
+	if err := provision.AwaitCluster(ctx, ask, cl); err != nil {
+		return err
+	}
+	one := &command.Session{Call: u.Call.For(command.Target{Cluster: cl.Name}), Config: u.Config}
+	r, err := one.IntactRepository(ctx)
+	if err != nil {
+		return err
+	}
+	m, err := command.NewestManifest(ctx, r)
+	if err != nil {
+		return err
+	}
+	out.Backup, out.Revision = m.ID, m.Database.Revision
+	if !u.result.Changed || u.Config.Encryption.None {
+		return nil
+	}
+	err = backupcmd.StoreKit(ctx, one, r, cl)
+	if errors.Is(err, kit.ErrNothing) {
+		return nil
+	}
+	return err
+}
+
+func (s secondaryResult) print(p *term.Page) {
+	p.Line("")
+	if s.Problem != "" {
+		p.Line("NOT PROVEN: %s: %s", s.Etcd, s.Problem)
+		return
+	}
+	p.Line("%s is backed up too, as cluster %s", s.Etcd, s.Cluster)
+	p.Fields("Backup", fmt.Sprintf("%s, revision %d, proven", s.Backup, s.Revision))
+}
+
+func (r setupResult) unprovenSecondary() error {
+	i := slices.IndexFunc(r.Secondaries, func(s secondaryResult) bool { return s.Problem != "" })
+	if i < 0 {
+		return nil
+	}
+	etcd := r.Secondaries[i].Etcd
+	return command.Wanting(hint.F("{steward health --etcd %s}", etcd), "the backups of %s are not proven", etcd)
+}
