@@ -124,7 +124,7 @@ func clientURL(b membership.Basis, e *host.Workload, peer *url.URL) string {
 			}
 		}
 	}
-	if e != nil {
+	if e != nil && !servesOtherCluster(e, b) { // that cluster's clients must not write to this one
 		for _, u := range e.URLs("advertise-client-urls") {
 			if x, err := url.Parse(u); err == nil && address.SameHost(x, peer) {
 				client = u

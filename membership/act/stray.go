@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
+	"maps"
 	"slices"
+	"strings"
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -52,18 +54,15 @@ func (h *Host) withoutStray(b membership.Basis, endpoints []string) []string {
 
 // hasPortOf reports whether an etcd listens at the port of a URL.
 func hasPortOf(e *host.Workload, raw string) bool {
-	port := func(raw string) string {
-		if u, err := url.Parse(raw); err == nil {
-			return u.Port()
-		}
-		return raw
-	}
-	return slices.ContainsFunc(slices.Concat(e.URLs("listen-peer-urls"), e.URLs("listen-client-urls")),
-		func(own string) bool { return port(own) == port(raw) })
+	own := slices.Concat(e.URLs("listen-peer-urls"), e.URLs("listen-client-urls"))
+	return host.SharePort(own, []string{raw})
 }
 
 // mayStopStray returns a refusal unless the stray etcd is unused, or a person gives it up.
 func (l *local) mayStopStray(ctx context.Context) error {
+	if err := l.refuseOtherCluster(ctx); err != nil {
+		return err
+	}
 	if l.SetAside || l.isUnused(ctx) {
 		return nil
 	}
@@ -79,6 +78,33 @@ func (l *local) mayStopStray(ctx context.Context) error {
 		return nil
 	}
 	return fail.Refused(errors.New(what), "if it is not needed, add --set-aside to stop it and rename its data")
+}
+
+// servesOtherCluster reports whether an etcd is set up as a member at other ports than a new member's. Both
+// could then run on this machine, as kubespray's main etcd and its etcd for events do. e can be nil.
+func servesOtherCluster(e *host.Workload, b membership.Basis) bool {
+	return e != nil && b.Adds != nil && !e.Bare() && !isMember(e, b.Removed()) &&
+		!host.SharePort(e.URLs("listen-peer-urls"), []string{b.Adds.PeerURL})
+}
+
+// refuseOtherCluster keeps a running member of another cluster from being taken over, whatever the flags say.
+func (l *local) refuseOtherCluster(ctx context.Context) error {
+	if !servesOtherCluster(l.etcd, l.basis) {
+		return nil
+	}
+	process, err := l.Control.Process(ctx, l.etcd)
+	if err != nil || process == "" {
+		return err
+	}
+	members := slices.Sorted(maps.Keys(l.etcd.InitialCluster()))
+	if len(members) == 0 {
+		members = []string{l.etcd.Member()}
+	}
+	return fail.Refused(
+		fmt.Errorf("%s is a running member of another cluster (%s), and cannot become %s", l.etcd.Name,
+			strings.Join(members, ", "), l.basis.Adds.Name),
+		hint.F("give %s a unit and settings of its own, as on the other masters, and name it with --etcd NAME",
+			l.basis.Adds.Name))
 }
 
 // isUnused reports whether this machine's etcd runs without a cluster's settings, and never had a key.

@@ -32,6 +32,7 @@ addition back, unless the new member has started.`,
 			command.Bool(&o.voter, "voter", "add a voter at once: it counts for the quorum before it has any data"),
 			o.noWaitFlag())...),
 		Uses:    changeGroups,
+		Infer:   true,
 		Changes: command.ChangesSystem, Preserves: true,
 		Run: func(ctx context.Context, s *command.Session) error {
 			return o.addMember(ctx, s, s.Arg(0), s.Arg(1))

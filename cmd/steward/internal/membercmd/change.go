@@ -237,7 +237,7 @@ func (m *change) carryOut(ctx context.Context, c *operate.Change, noWait bool) e
 	}
 	if c.Joins {
 		noteControlPlane(m.Session, c.Basis)
-		NoteDaemonTask(ctx, m.Session, false)
+		noteAfterJoin(ctx, m.Session)
 	}
 	return nil
 }

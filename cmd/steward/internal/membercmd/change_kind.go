@@ -43,6 +43,9 @@ func (changeKind) Owns(name string) bool {
 }
 
 func (k changeKind) Prepare(_ context.Context, j *plancmd.Joined) error {
+	if err := inferEtcd(j); err != nil {
+		return err
+	}
 	site, err := j.Site()
 	if err != nil {
 		return err
@@ -56,6 +59,24 @@ func (k changeKind) Prepare(_ context.Context, j *plancmd.Joined) error {
 		return err
 	}
 	return equipRunner(j.Plans, j.Runner, j.Plan, site)
+}
+
+// inferEtcd chooses the etcd that a plan is about, on a machine that has several. The data of a new member
+// do not show that, but its peer URL does.
+func inferEtcd(j *plancmd.Joined) error {
+	b, err := membership.BasisOf(*j.Plan)
+	if err != nil || j.Given(&j.Flags.Etcd) {
+		return err
+	}
+	if b.Adds == nil {
+		return plancmd.InferEtcd(j.Session, j.Plan)
+	}
+	e := j.Machine().EtcdForPeer(b.Adds.PeerURL)
+	if e == nil {
+		return nil
+	}
+	j.Target.Etcd = e.Name
+	return j.Reconfigure()
 }
 
 // equipRunner prepares a runner for a change of members, whichever command executes it.

@@ -33,7 +33,8 @@ func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
 	if service, _ := provision.InspectService(ctx); service.Active {
 		return DaemonTask{}
 	}
-	if path := s.Config.Path(); len(s.Config.Clusters) > 1 || path != "" && path != config.DefaultPath {
+	path, unrelated := s.Config.Path(), len(s.Config.Clusters) > 1 && !s.Config.HasSecondaries()
+	if unrelated || path != "" && path != config.DefaultPath {
 		return DaemonTask{command: hint.F("{systemctl enable --now stewardd}")} // setup refuses these
 	}
 	if mustJoin(ctx, s) {
@@ -80,12 +81,19 @@ func (d DaemonTask) PrintItem(page *term.Page) {
 
 // NoteDaemonTask ends a command that has no other checklist.
 func NoteDaemonTask(ctx context.Context, s *command.Session, afterPlanner bool) {
-	if d := FindDaemonTask(ctx, s); !d.command.IsZero() {
-		d.afterPlanner = afterPlanner
-		_ = s.PrintTo(s.Stderr, func(page *term.Page) {
-			page.Line("")
-			page.Line("Left for you:")
-			d.PrintItem(page)
-		})
+	d := FindDaemonTask(ctx, s)
+	d.afterPlanner = afterPlanner
+	noteTasks(s, FindMachineTasks(s), d)
+}
+
+func noteTasks(s *command.Session, m MachineTasks, d DaemonTask) {
+	if m.isEmpty() && d.command.IsZero() {
+		return
 	}
+	_ = s.PrintTo(s.Stderr, func(page *term.Page) {
+		page.Line("")
+		page.Line("Left for you:")
+		m.PrintItems(page)
+		d.PrintItem(page)
+	})
 }

@@ -2,6 +2,7 @@ package membercmd
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 	"etcd-steward/membership/step"
@@ -32,8 +34,11 @@ func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined
 		return err
 	}
 	site.Host.SetAside, site.Host.Image = k.setAside, k.image
+	_, lacks := site.Host.Prospect(b)
 	restored, err := restore(ctx, j.Session, recovery.Replacement{
 		Member: b.Removed().Name, Empty: site.Host.NeedsKit(ctx, j.Plan, b),
+		Signed: errors.Is(lacks, setup.ErrNoPKI) && !site.Host.Machine.HasMember() &&
+			address.In(b.Removed().PeerURLs, b.Adds.PeerURL),
 		ClearStray: func(ctx context.Context) error { return site.ClearStray(ctx, j.Plan, j.Note) },
 	})
 	if err != nil || !restored {

@@ -68,7 +68,7 @@ func (o *joinOptions) run(ctx context.Context, s *command.Session) error {
 	s.Note("the operator's machine promotes it once it has caught up: %s",
 		hint.F("{steward plan status %s}", p.ID))
 	noteControlPlane(s, b)
-	NoteDaemonTask(ctx, s, false)
+	noteAfterJoin(ctx, s)
 	return nil
 }
 

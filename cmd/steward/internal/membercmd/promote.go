@@ -18,6 +18,7 @@ own rule. Then it promotes the learner and compares the data of all members.`,
 		Examples: []string{"steward member promote m4"},
 		Flags:    o.flags(),
 		Uses:     changeGroups,
+		Infer:    true,
 		Changes:  command.ChangesSystem, Preserves: true,
 		Run: func(ctx context.Context, s *command.Session) error {
 			return o.changeMembers(ctx, s, request{

@@ -22,6 +22,7 @@ at once on this machine; for another one, it says what is left to do.`,
 		},
 		Flags:   o.flags(),
 		Uses:    changeGroups,
+		Infer:   true,
 		Changes: command.ChangesSystem,
 		Run: func(ctx context.Context, s *command.Session) error {
 			return o.changeMembers(ctx, s, request{

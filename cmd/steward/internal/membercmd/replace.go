@@ -33,6 +33,7 @@ the same command resumes. A member that still answers is replaced only with --fo
 			command.String(&o.name, "name", "`NAME` of the new member (default: that of the old one)"),
 			o.noWaitFlag())...),
 		Uses:    changeGroups,
+		Infer:   true,
 		Changes: command.ChangesSystem,
 		Run:     o.run,
 	}

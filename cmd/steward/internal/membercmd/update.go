@@ -35,6 +35,7 @@ on this machine; another one needs a shared store, and its command is printed.`,
 		Flags: o.flags(command.LooseList(&o.clientURLs, "client-url",
 			"`URL` that the member advertises to clients (default: unchanged)")),
 		Uses:    changeGroups,
+		Infer:   true,
 		Changes: command.ChangesSystem,
 		Run:     o.run,
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -15,6 +16,9 @@ type Replacement struct {
 	Member string
 	// Empty reports that the machine cannot join without that master's files.
 	Empty bool
+	// Signed reports that it would get new certificates from the plan. The kit is still better: only that
+	// has the installer's files, and the master's other etcds.
+	Signed bool
 	// ClearStray stops an etcd of another cluster, and renames its data.
 	ClearStray func(context.Context) error
 }
@@ -22,7 +26,8 @@ type Replacement struct {
 // RestoreReplaced restores this machine's node kit after a question, or finishes that. It reports whether it
 // has: the store may have none.
 func (n *Node) RestoreReplaced(ctx context.Context, r Replacement) (bool, error) {
-	if n.AllowUnsigned || !r.Empty && !n.isKitUnfinished() {
+	required := r.Empty || n.isKitUnfinished()
+	if n.AllowUnsigned || !required && !r.Signed {
 		return false, nil
 	}
 	repo, err := n.Repository(ctx)
@@ -41,18 +46,17 @@ func (n *Node) RestoreReplaced(ctx context.Context, r Replacement) (bool, error)
 		n.Note("the store has no node kit of %s", n.Hostname)
 		return false, nil
 	}
-	n.Note("this master is empty: it needs its node kit first")
-	out, content, err := n.openOwnKit(ctx, false)
-	if err == nil {
-		err = r.ClearStray(ctx)
+	if required {
+		n.Note("this master is empty: it needs its node kit first")
+	} else {
+		n.Note("this master is empty, and the store has its node kit")
+	}
+	out, content, err := n.prepareReplacedKit(ctx, r)
+	if err != nil && !required && ctx.Err() == nil {
+		n.Note("warning: continuing without the node kit, with new certificates: %v", err)
+		return false, nil
 	}
 	if err != nil {
-		return false, err
-	}
-	if err := n.planWholeKit(out, content); err != nil {
-		if len(out.requests()) > 0 { // this command has no --ca-key
-			err = fail.Hint(err, hint.F("first: {steward restore kit --ca-key FILE %s}", out.args))
-		}
 		return false, err
 	}
 	if err := n.Preview(out.PrintPlan); err != nil {
@@ -62,4 +66,19 @@ func (n *Node) RestoreReplaced(ctx context.Context, r Replacement) (bool, error)
 		return false, err
 	}
 	return true, n.becomeMaster(ctx, out, content)
+}
+
+func (n *Node) prepareReplacedKit(ctx context.Context, r Replacement) (*RestoredKit, *kit.Kit, error) {
+	out, content, err := n.openOwnKit(ctx, false)
+	if err == nil {
+		err = r.ClearStray(ctx)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	err = n.planWholeKit(out, content)
+	if err != nil && len(out.requests()) > 0 { // this command has no --ca-key
+		err = fail.Hint(err, hint.F("first: {steward restore kit --ca-key FILE %s}", out.args))
+	}
+	return out, content, err
 }

@@ -45,6 +45,7 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 		page.Line("")
 		page.Line("Left for you:")
 		daemon.PrintItem(page)
+		membercmd.FindMachineTasks(f.Session).PrintItems(page)
 		c.addMembers(st)
 		c.addStore()
 		if f.servesKubernetes(ctx) {

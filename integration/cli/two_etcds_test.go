@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"encoding/json"
+	"regexp"
+	"strings"
+	"testing"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
+)
+
+const installerKey = "/etc/ssl/etcd/ssl/ca-key.pem"
+
+// twoEtcds are three kubespray masters with a second etcd for events.
+type twoEtcds struct {
+	*fleet
+	events     *machines.Cluster
+	m1, m2, m3 *machines.Machine
+	join       string
+}
+
+// TestTwoEtcds begins with an installation that backs up only the main etcd. It adds the second one, and
+// replaces the first machine.
+func TestTwoEtcds(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	f := &twoEtcds{fleet: newFleet(t, 3, 3, machines.EtcdOptions{})}
+	f.events, f.m1, f.m2, f.m3 = f.c.Events(t), f.n.Machines[0], f.n.Machines[1], f.n.Machines[2]
+	for _, m := range f.n.Machines {
+		m.WriteFile(t, installerKey, f.c.CA.KeyPEM(t), 0o600, "")
+	}
+	f.setUpMainAlone()
+	f.setUpBoth()
+	f.replaceFirstMachine()
+}
+
+// wantHealth accepts warnings, since the disk of a busy test machine is slow.
+func (f *twoEtcds) wantHealth(m *machines.Machine, flags, pattern string) string {
+	f.t.Helper()
+	return wantShell(f.t, m, 0, pattern, "steward health "+flags+" || test $? = 3")
+}
+
+func (f *twoEtcds) setUpMainAlone() {
+	t := f.t
+	f.wantHealth(f.m1, "--config /dev/null", "(?s)Cluster etcd .* 3 up.*Cluster etcd-events .* 3 up")
+	screen := wantShell(t, f.m1, 0, "", "steward setup --etcd etcd --ca-keys --yes")
+	code := regexp.MustCompile(`Join code: (.*)`).FindStringSubmatch(screen)[1]
+	f.m2.WriteFile(t, "/root/code", code, 0o600, "")
+	f.join = "steward setup --join --code-file /root/code --ca-keys --yes"
+
+	f.wantHealth(f.m1, "", "etcd-unprotected")
+	f.wantHealth(f.m1, "--etcd etcd-events", "Cluster etcd-events .* 3 up")
+	for _, command := range []string{
+		"backup create --etcd etcd-events", "backup list --etcd etcd-events",
+		"backup create --endpoints " + f.events.Members[2].Endpoint,
+	} {
+		wantShell(t, f.m1, 2, "no store configured for etcd-events", "steward "+command)
+	}
+	wantShell(t, f.m1, 2, "main is etcd on this machine", "steward health --cluster main --etcd etcd-events")
+}
+
+func (f *twoEtcds) setUpBoth() {
+	t := f.t
+	screen := wantShell(t, f.m1, 0, "etcd-events is backed up too", "steward setup --yes")
+	if strings.Contains(screen, "Join code: ") || !strings.Contains(screen, "secondary: etcd-events") {
+		t.Error("want the old join code to stay, and a card with both clusters")
+	}
+	wantShell(t, f.m2, 0, "etcd-events is backed up too", f.join)
+	wantShell(t, f.m2, 0, "(?m)^unchanged", "steward setup --yes")
+	// The roster of the first cluster applies to the second, whose first backup m1 has signed.
+	wantShell(t, f.m2, 0, `signed by: m1 \(`, "steward backup list --etcd etcd-events")
+	wantShell(t, f.m2, 0, "", "steward setup --pin --yes; steward backup create")
+
+	var report struct {
+		Cluster string
+		Others  []struct{ Cluster string } `json:"other_clusters"`
+	}
+	out := f.wantHealth(f.m2, "-o json", "")
+	err := json.Unmarshal([]byte(out), &report)
+	if err != nil || report.Cluster != "main" || len(report.Others) != 1 {
+		t.Errorf("health has judged %+v, %v; want main and one more", report, err)
+	}
+	f.m3.Systemctl(t, "stop", "etcd-events")
+	wantShell(t, f.m2, 3, "(?s)Cluster main .* 3 up.*Cluster etcd-events .* 2 up.*--etcd etcd-events", "steward health")
+	wantShell(t, f.m3, 0, "(?s)==> .*etcd.*==> .*etcd-events", "steward doctor || test $? = 3")
+	f.m3.Systemctl(t, "start", "etcd-events")
+	f.events.WaitHealthy(t)
+}
+
+func (f *twoEtcds) replaceFirstMachine() {
+	t, m1 := f.t, f.m1
+	m1.Script(t, `systemctl disable -q --now stewardd stewardd-credentials.path etcd etcd-events
+		rm -r /etc/systemd/system/etcd*.service /etc/etcd* /etc/ssl/etcd /var/lib/etcd*; systemctl daemon-reload`)
+	m1.WriteFile(t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
+	wantShell(t, f.m2, 0, "", "steward setup --card >/root/card")
+	m1.WriteFile(t, "/root/card", f.m2.ReadFile(t, "/root/card"), 0o600, "")
+	m1.Script(t, "rm /etc/steward/steward.yaml /etc/steward/s3-ca.pem; sh /root/card")
+
+	f.m2.Systemctl(t, "stop", "stewardd") // if it has seen an election, the plan waits for a minute
+	op, id := f.begin(f.m2, "member", "replace", "etcd1")
+	left := f.run(0, m1, "member", "join", id, siteIdentity, "--yes").Stderr
+	f.end(op)
+	if m1.ReadFile(t, installerKey) != f.c.CA.KeyPEM(t) {
+		t.Error("the new machine lacks the key that kubespray's next run needs")
+	}
+	f.refuseToTakeMain()
+	next := regexp.MustCompile(`(?m)^ +(steward member replace etcd1-events .*)$`).FindStringSubmatch(left)
+	if next == nil {
+		t.Fatal("the member for events is not among the tasks")
+	}
+	wantShell(t, m1, 0, "", next[1]+" --yes")
+	f.c.WaitHealthy(t)
+	f.events.WaitHealthy(t)
+
+	m1.Must(t, "rm", installerKey)
+	f.wantHealth(m1, "", "installer-ca-key")
+}
+
+// refuseToTakeMain hides the second unit, so that the main member is the machine's only etcd.
+func (f *twoEtcds) refuseToTakeMain() {
+	t, m1 := f.t, f.m1
+	pid := m1.Property(t, "etcd", "MainPID")
+	m1.Script(t, "mv /etc/systemd/system/etcd-events.service /root/")
+	wantShell(t, m1, 4, "etcd is a running member of another cluster",
+		"steward member replace etcd1-events --set-aside --yes --config /dev/null --endpoints "+
+			f.events.Members[1].Endpoint)
+	m1.Script(t, "mv /root/etcd-events.service /etc/systemd/system/")
+	if m1.Property(t, "etcd", "MainPID") != pid {
+		t.Error("the main member was restarted")
+	}
+}
