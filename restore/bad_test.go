@@ -224,9 +224,11 @@ func TestOccupied(t *testing.T) {
 		!strings.Contains(err.Error(), "a running etcd has locked") {
 		t.Errorf("under a running etcd's log: %v", err)
 	}
-	wal.WALDir = filepath.Join(wal.DataDir, "wal")
-	if _, err := Prepare(t.Context(), wal); fail.ExitCode(err) != fail.Usage {
-		t.Errorf("a log inside the data directory: %v", err)
+	for _, overlap := range []string{"", "..", "member", "member/snap", "member/snap/wal"} {
+		wal.WALDir = filepath.Join(wal.DataDir, overlap)
+		if _, err := Prepare(t.Context(), wal); fail.ExitCode(err) != fail.Usage {
+			t.Errorf("a log in %s: %v", wal.WALDir, err)
+		}
 	}
 	if _, err := c.Client(t).Put(t.Context(), "/alive", "v"); err != nil {
 		t.Errorf("the running etcd was disturbed: %v", err)

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -14,14 +15,14 @@ import (
 // says where it came from; it is "" if nothing was missing.
 func (o Options) withDefaults() (Options, string) {
 	e := o.Etcd
+	if e != nil && o.WALDir == "" && (o.DataDir == "" || filepath.Clean(o.DataDir) == e.DataDir) {
+		o.WALDir = e.WALDir // etcd would not find a log anywhere else, and start as a new member
+	}
 	if e == nil || o.DataDir != "" && o.Name != "" && len(o.InitialAdvertisePeerURLs) > 0 {
 		return o, ""
 	}
 	if o.DataDir == "" {
 		o.DataDir = e.DataDir
-		if o.WALDir == "" {
-			o.WALDir = e.WALDir
-		}
 	}
 	if o.Name == "" {
 		o.Name = e.Name

@@ -13,7 +13,7 @@ import (
 type Etcd struct {
 	Label   string // its name, and the unit or file that defines it
 	DataDir string
-	WALDir  string // "" if the log is inside DataDir
+	WALDir  string // "" if it is not configured
 	// Owner is zero if it is unknown: a container can run as any user.
 	Owner    Owner
 	Name     string

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"strings"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
 )
 
@@ -20,15 +23,13 @@ import (
 type placement struct {
 	data *place
 	wal  *place
-	step func(string)
-	sync func(*place) error // makes the last rename durable
+	// nestedWAL is the path of a log inside the data directory, relative to that. One rename places both.
+	nestedWAL string
+	step      func(string)
+	sync      func(*place) error // makes the last rename durable
 }
 
 func newPlacement(id, dataDir, walDir string) (*placement, error) {
-	if walDir != "" && (within(filepath.Clean(walDir), filepath.Clean(dataDir)) ||
-		within(filepath.Clean(dataDir), filepath.Clean(walDir))) {
-		return nil, nested(dataDir, walDir)
-	}
 	data, err := newPlace(dataDir, id, "data")
 	if err != nil {
 		return nil, err
@@ -36,6 +37,13 @@ func newPlacement(id, dataDir, walDir string) (*placement, error) {
 	pl := &placement{data: &data, step: func(string) {}, sync: (*place).syncMove}
 	if walDir == "" {
 		return pl, nil
+	}
+	asked, err := filepath.Abs(walDir)
+	if err != nil {
+		return nil, err
+	}
+	if pl.nestedWAL = cmp.Or(disk.Below(data.asked, asked), disk.Below(data.final, asked)); pl.nestedWAL != "" {
+		return pl, pl.checkNested(walDir)
 	}
 	wal, err := newPlace(walDir, id, "wal")
 	if err != nil {
@@ -49,8 +57,22 @@ func newPlacement(id, dataDir, walDir string) (*placement, error) {
 }
 
 func nested(dataDir, walDir string) error {
-	return fail.New(fail.Usage, fmt.Errorf("--wal-dir %s and --data-dir %s are inside each other", walDir,
-		dataDir), "omit --wal-dir to keep the log in the data directory")
+	return fail.New(fail.Usage, fmt.Errorf("the WAL directory %s overlaps the data in %s", walDir, dataDir),
+		"set --wal-dir to a directory of its own, such as "+filepath.Join(dataDir, "member/wal"))
+}
+
+// checkNested refuses a log that would replace the database, or that one rename cannot place with it.
+func (pl *placement) checkNested(walDir string) error {
+	const database = "member/snap"
+	switch {
+	case within(database, pl.nestedWAL), within(pl.nestedWAL, database):
+		return nested(pl.data.asked, walDir)
+	case pl.data.inside && !within(pl.nestedWAL, "member"):
+		return fail.Refused(
+			fmt.Errorf("%s is a mount point, so one rename cannot place both the data and the WAL %s",
+				pl.data.asked, walDir), hint.F("this handles it: {steward restore plan}"))
+	}
+	return nil
 }
 
 func within(path, dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
@@ -79,8 +101,11 @@ func (pl *placement) close() (err error) {
 	return err
 }
 
-// walBuilt returns where a separate write-ahead log is built, or "".
+// walBuilt returns where the write-ahead log is built; "" for etcd's default place.
 func (pl *placement) walBuilt() string {
+	if pl.nestedWAL != "" {
+		return filepath.Join(pl.data.built(), pl.nestedWAL)
+	}
 	if pl.wal == nil {
 		return ""
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -213,6 +214,8 @@ func (p *Plan) inspectHost() (err error) {
 	p.DataDir = pl.data.final
 	if pl.wal != nil {
 		p.WALDir = pl.wal.final
+	} else if pl.nestedWAL != "" {
+		p.WALDir = filepath.Join(p.DataDir, pl.nestedWAL)
 	}
 	for _, place := range pl.places() {
 		p.WorkDirs = append(p.WorkDirs, place.work)

@@ -18,6 +18,7 @@ var layouts = map[string]struct {
 }{
 	"3.5 on IPv6":    {machines.EtcdOptions{Flavour: machines.DropIn, Version: "3.5", IPv6: true}, nil},
 	"3.7, WAL apart": {machines.EtcdOptions{Flavour: machines.YAML, Version: "3.7", WALDir: "/srv/e/w"}, nil},
+	"WAL inside":     {machines.EtcdOptions{Flavour: machines.YAML, WALDir: "/var/lib/etcd/wal"}, nil},
 	"no TLS":         {machines.EtcdOptions{PlainHTTP: true}, nil},
 	"config file":    {machines.EtcdOptions{Flavour: machines.PodYAML, Kubelet: realKubelet}, nil},
 	"authentication": {arrange: func(f *fleet) { f.enableAuth("m1-client", "m2-client", "m3-client") }},

@@ -145,7 +145,7 @@ func checkDirs(j *job) error {
 				"stop etcd, move the log into a subdirectory, and set wal-dir to that")
 		}
 	}
-	return disk.CheckReplaceable(dirs[0])
+	return disk.CheckReplaceable(dirs[0], j.nestedWAL())
 }
 
 // isDisabled reports whether etcd is known to be a disabled unit.

@@ -104,7 +104,14 @@ func (j *job) suffix() string {
 	return disk.AsideSuffix(j.Plan.Made) + "-" + id[max(0, len(id)-6):]
 }
 
-// dirs returns the data directory, and that of the WAL if it has its own.
+// nestedWAL returns the configured directory of the WAL relative to the data directory, if it lies there.
+func (j *job) nestedWAL() string {
+	data, _ := j.etcd.DataDir() // dirs reports the errors
+	wal, _ := j.etcd.WALDir()
+	return disk.Below(data, wal)
+}
+
+// dirs returns the data directory, and that of the WAL if it lies outside.
 func (j *job) dirs() ([]string, error) {
 	data, err := j.etcd.DataDir()
 	if err != nil {
@@ -115,12 +122,12 @@ func (j *job) dirs() ([]string, error) {
 		return nil, err
 	}
 	all := []string{j.machine.Path(data)}
-	if wal == "" {
+	if wal == "" || j.nestedWAL() != "" {
 		return all, nil
 	}
-	if strings.HasPrefix(wal+"/", data+"/") || strings.HasPrefix(data+"/", wal+"/") {
-		return nil, fail.Refused(fmt.Errorf("the WAL directory %s and the data directory %s of %s are "+
-			"inside each other: they cannot be renamed apart", wal, data, j.etcd.Label()),
+	if strings.HasPrefix(data+"/", wal+"/") {
+		return nil, fail.Refused(fmt.Errorf("the WAL directory %s of %s contains the data directory %s: "+
+			"they cannot be renamed apart", wal, j.etcd.Label(), data),
 			"restore this member by hand: docs/restore/cluster.md")
 	}
 	return append(all, j.machine.Path(wal)), nil

@@ -28,6 +28,10 @@ func (j *job) rebuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	walDir, nested := next[1], j.nestedWAL()
+	if nested != "" {
+		walDir = filepath.Join(next[0], nested)
+	}
 	uid, gid, err := ownerOf(j.machine, j.etcd, dirs[0])
 	switch {
 	case err != nil:
@@ -37,7 +41,7 @@ func (j *job) rebuild(ctx context.Context) error {
 	case disk.Exists(next[0]): // an earlier run has built it; the restore renames it when it is complete
 		err = adoptRebuilt(ctx, j, next[0])
 	default:
-		err = buildData(ctx, j, next[0], next[1], fmt.Sprintf("%d:%d", uid, gid))
+		err = buildData(ctx, j, next[0], walDir, fmt.Sprintf("%d:%d", uid, gid))
 	}
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -38,10 +39,27 @@ func SuccessorPath(dir, suffix string) (string, error) {
 	return real + successorMark + suffix, err
 }
 
+// Below returns the path of a directory relative to dataDir if it lies inside that, as etcd's WAL may; else
+// "". Such a directory is renamed with the data directory.
+func Below(dataDir, dir string) string {
+	rel, inside := strings.CutPrefix(filepath.Clean(dir), filepath.Clean(dataDir)+"/")
+	if !inside {
+		return ""
+	}
+	return rel
+}
+
 // CheckReplaceable refuses a data directory of which a part is mounted or linked from elsewhere. Its
-// successor would be on another disk, and the next boot would mount old data over the new ones.
-func CheckReplaceable(dataDir string) error {
-	for _, part := range []string{"member", "member/snap", "member/wal"} {
+// successor would be on another disk, and the next boot would mount old data over the new ones. nested are
+// further parts, as Below returns them.
+func CheckReplaceable(dataDir string, nested ...string) error {
+	parts := []string{"member", "member/snap", "member/wal"}
+	for _, part := range nested {
+		for ; part != "" && part != "."; part = filepath.Dir(part) {
+			parts = append(parts, part)
+		}
+	}
+	for _, part := range parts {
 		path, what := filepath.Join(dataDir, part), "a mount point"
 		if _, err := os.Readlink(path); err == nil {
 			what = "a symbolic link"

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"filippo.io/age"
@@ -220,7 +221,10 @@ func prepareBeside(ctx context.Context, o restore.Options) (p *restore.Plan, err
 	if o.DataDir, err = disk.SuccessorPath(o.Etcd.DataDir, suffix); err != nil {
 		return nil, err
 	}
-	if o.Etcd.WALDir != "" {
+	nested := disk.Below(o.Etcd.DataDir, o.Etcd.WALDir)
+	if nested != "" {
+		o.WALDir = filepath.Join(o.DataDir, nested)
+	} else if o.Etcd.WALDir != "" {
 		if o.WALDir, err = disk.SuccessorPath(o.Etcd.WALDir, suffix); err != nil {
 			return nil, err
 		}

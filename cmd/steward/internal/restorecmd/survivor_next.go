@@ -61,7 +61,7 @@ func (s survivors) next(r survivor.Result) (all []string) {
 // asideCommands returns what moves the data of these directories away. Some may be missing, or "".
 func asideCommands(dirs []string, suffix string) (all [][]string) {
 	for _, dir := range dirs {
-		if dir == "" {
+		if dir == "" || disk.Below(dirs[0], dir) != "" {
 			continue
 		}
 		dir, err := disk.FollowLinks(dir)
