@@ -222,11 +222,12 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	switch {
 	case u.Given(&u.options.keysFile):
 		text, err := u.readSecretFile(ctx, &u.options.keysFile)
-		words := strings.Fields(text)
-		if err != nil || len(words) != 2 {
-			return cmp.Or(err, u.Usage("--s3-keys-file: want the key ID and the secret key on two lines"))
+		if err != nil {
+			return err
 		}
-		a.Keys = provision.Keys{ID: words[0], Secret: words[1]}
+		if a.Keys, err = provision.ParseKeys(text); err != nil {
+			return u.Usage("--s3-keys-file: %v", err)
+		}
 	case !profile && strings.HasPrefix(u.originOf("s3.access_key_id_file"), config.DefaultPath):
 	case !profile && stored != provision.Keys{}:
 		a.Keys = stored
