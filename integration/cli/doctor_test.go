@@ -49,3 +49,28 @@ func TestDoctorReadsTheJournal(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+// TestStoppedKubelet: etcd's last log is clean, and only the kubelet's journal has the cause.
+func TestStoppedKubelet(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	f := newFleetWithoutStore(t, 1, 1, machines.EtcdOptions{Flavour: machines.StaticPod})
+	m := f.n.Machines[0]
+	// This is the message of kubelet 1.34.
+	m.WriteFile(t, "/root/kubelet", `echo 'E1230 03:00:00.000000 1 run.go:72] "command failed" `+
+		`err="failed to run Kubelet: running with swap on is not supported"'; exit 1`, 0o600, "")
+	m.WriteFile(t, "/etc/systemd/system/kubelet.service.d/swap.conf",
+		"[Service]\nRestart=no\nExecStart=\nExecStart=/bin/sh /root/kubelet\n", 0o644, "")
+	m.Reboot(t)
+	lab.Eventually(t, time.Minute, "the kubelet has failed", func() error {
+		return m.Run(t.Context(), "sh", "-c", "journalctl -u kubelet | grep -q 'swap on'").Err()
+	})
+	const cause = "(?s)the kubelet is not running.*swap on.*systemctl enable --now kubelet"
+	wantShell(t, m, 3, cause, "steward doctor")
+	wantShell(t, m, 1, cause, "steward health")
+
+	m.Script(t, "rm /etc/systemd/system/kubelet.service.d/swap.conf; systemctl daemon-reload")
+	m.Script(t, "systemctl enable --now kubelet.service")
+	f.c.WaitHealthy(t)
+	wantShell(t, m, 0, "", "steward doctor >/root/out || :; ! grep not-running /root/out")
+}

@@ -97,6 +97,8 @@ type Input struct {
 	Jobs []FailingJob
 	// Forced are etcds of this machine that form a new cluster whenever they start.
 	Forced []host.Forced
+	// Starter keeps this machine's etcd from starting; nil if nothing is known to.
+	Starter *Starter
 	// InstallerKey is the file of etcd's CA key, if this machine's installer needs it and it is missing.
 	InstallerKey string
 	// Place is this machine's, for restores that are advised.

@@ -25,8 +25,11 @@ func (j *judge) reach() {
 		}) { // the members run, and need no restore
 			next = hint.F("restart nothing: {steward tls recover}")
 		}
-		j.add(Critical, NoAnswer, 0,
-			draft{Text: "no member answers", Evidence: j.View.Silence(), Next: next})
+		evidence := j.View.Silence()
+		if s := j.Starter; s != nil { // a restore would need it too
+			evidence, next = s.evidence()+"; "+evidence, steps(s.Advice(), inAMinute)
+		}
+		j.add(Critical, NoAnswer, 0, draft{Text: "no member answers", Evidence: evidence, Next: next})
 	}
 	for i := range j.View.Answers {
 		j.endpoint(&j.View.Answers[i])

@@ -74,7 +74,7 @@ func (o *doctorOptions) run(ctx context.Context, c *command.Call) error {
 	case len(c.Arguments) > 0:
 		log, err = logs.File(ctx, file, c.Stdin)
 	default:
-		log, err = logs.Own(ctx, c.Machine(), c.EtcdName(), lines)
+		log, err = diagnoseOwn(ctx, c.Machine(), c.EtcdName(), lines)
 	}
 	if err != nil && !hasFindings(log) {
 		return err
@@ -119,7 +119,7 @@ func diagnoseEtcds(ctx context.Context, c *command.Call, lines int) error {
 		names = append(names, e.Name)
 	}
 	return diagnoseEach(ctx, c, names, func(name string) (logs.Log, error) {
-		log, err := logs.Own(ctx, m, name, lines)
+		log, err := diagnoseOwn(ctx, m, name, lines)
 		if hasFindings(log) {
 			completeSteps(c.For(command.Target{Etcd: name}), log.Found)
 		}
@@ -190,7 +190,7 @@ func printDiagnosis(p *term.Page, log logs.Log) {
 		p.Line("log: %s", logKinds[log.Kind])
 		p.Line("")
 	}
-	if log.Lines == 0 {
+	if log.Lines == 0 && len(log.Found) == 0 {
 		p.Line("the journal has no entries")
 	} else if len(log.Found) == 0 {
 		lines := term.Counted(int(log.Lines), "line", "lines")
@@ -211,11 +211,14 @@ func printDiagnosis(p *term.Page, log logs.Log) {
 			p.Line("")
 		}
 		p.Line("%s: %s (%s)", f.ID, f.Means, severity)
-		p.Fields(append([]string{
-			"cause", f.Cause,
-			"seen", occurrences(f),
-			"line", f.Example,
-		}, screen.Repeated("next", f.Next)...)...)
+		fields := []string{"cause", f.Cause}
+		if f.Lines > 0 {
+			fields = append(fields, "seen", occurrences(f))
+		}
+		if f.Example != "" {
+			fields = append(fields, "line", f.Example)
+		}
+		p.Fields(append(fields, screen.Repeated("next", f.Next)...)...)
 	}
 	if log.Cut > 0 {
 		p.Line("")

@@ -96,6 +96,10 @@ func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (exa
 			if err != nil {
 				return err
 			}
+			if len(in.View.Answering()) == 0 {
+				own, _ := k.Machine.Named(c.EtcdName())
+				in.Starter = findStarter(ctx, k.Machine, cmp.Or(own, k.Machine.EtcdAt(k.Cluster.Endpoints)))
+			}
 			all[i] = examination{report: newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in), now: in.Now}
 			_, all[i].unanswered = in.View.OneCluster()
 			return nil
