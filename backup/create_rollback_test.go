@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/store"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // image returns a copy of etcd's disk. Going back to it does not lower the raft term.
@@ -279,6 +280,49 @@ func TestImportBeforeLoss(t *testing.T) {
 			r.want(0, "newer")
 			if kept := r.kept(29); !slices.Contains(kept, last) {
 				t.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
+			}
+		})
+	}
+}
+
+// TestImportsAfterLoss: a job that only imports files has seen proof of a loss. Its later files, which can no
+// longer be compared, must not become the default before a person has decided.
+func TestImportsAfterLoss(t *testing.T) {
+	t.Parallel()
+	for name, regrown := range map[string]int{"below the backup": 1, "grown past": 30} {
+		t.Run(name, func(t *testing.T) {
+			r := newBreakRig(t)
+			unchecked := func() string {
+				c, err := r.o.Repo.Catalog(r.Context())
+				r.check(err)
+				h, err := lineage.Read(r.Context(), r.o.Repo, c)
+				r.check(err)
+				return h.Unchecked()
+			}
+			r.write("first", 0)
+			older := r.save()
+			r.write("file", 8)
+			r.importFile(r.save(), false)
+			r.importFile(older, false)
+			if why := unchecked(); why != "" {
+				t.Errorf("an older file of the same history raises a doubt: %s", why)
+			}
+			r.swapData("")
+			r.write("wiped", regrown)
+			r.importFile(r.save(), false)
+			for range 2 {
+				if r.want(0, "file"); unchecked() == "" {
+					t.Error("nothing says that etcd has lost its data")
+				}
+				r.write("wiped", 30)
+				r.overwrite("wiped")
+				r.importFile(r.save(), false)
+			}
+			r.importFile(r.save(), true)
+			r.overwrite("accepted")
+			r.importFile(r.save(), false)
+			if r.want(0, "accepted"); unchecked() != "" {
+				t.Errorf("the doubt outlasts the decision: %s", unchecked())
 			}
 		})
 	}

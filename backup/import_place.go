@@ -83,7 +83,9 @@ func (o *ImportOptions) place(ctx context.Context, f *anyfile.File, info dbfile.
 // members alone, which must do for a role that cannot write notes.
 func (o *ImportOptions) noteImport(ctx context.Context, p importPlace, id object.SnapshotID, at time.Time,
 ) error {
-	err := p.history.NoteImport(ctx, lineage.Import{ID: id, Timeline: p.Timeline, FileTime: at, Rank: p.Rank})
+	err := p.history.NoteImport(ctx, lineage.Import{
+		ID: id, Timeline: p.Timeline, FileTime: at, Rank: p.Rank, Contradicts: p.Contradicts,
+	})
 	if p.Rank != lineage.SetAside { // coordination must not stop a backup
 		_ = p.history.NoteReading(ctx, p.Timeline, p.reading)
 		if p.Doubted != nil {

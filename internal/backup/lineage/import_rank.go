@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -17,6 +18,8 @@ type Placement struct {
 	Timeline object.Timeline
 	// Why is the reason for SetAside.
 	Why string
+	// Contradicts reports that the file has another history, and is not merely older.
+	Contradicts bool
 	// Doubted is the import before it, if the file could not be shown to continue that.
 	Doubted *manifest.Manifest
 }
@@ -28,10 +31,16 @@ func (h *History) PlaceImport(ctx context.Context, f dbfile.History, info dbfile
 		if l == nil || h.restoredSince(l, info.Revision) {
 			continue
 		}
-		v, err := h.compareFile(ctx, l, f, info)
-		switch {
+		v, err := h.compareFile(ctx, l, f)
+		switch db := l.last.Database; {
 		case err != nil || v.Answer == continuity.Different:
-			return Placement{Rank: SetAside, Why: v.Why}, err
+			return Placement{Rank: SetAside, Why: v.Why, Contradicts: true}, err
+		case info.Revision < db.Revision || info.AuthRevision < db.AuthRevision:
+			why := "it lacks changes of backup " + string(l.last.ID) + ", so it is older or etcd has lost data"
+			return Placement{Rank: SetAside, Why: why}, nil
+		case v.Answer == continuity.CannotTell && l == cmp.Or(h.defaultImport(), h.main) &&
+			h.contradictingImport() != nil:
+			return Placement{Rank: SetAside, Why: h.Unchecked(), Contradicts: true}, nil
 		case !l.hasOnlyImports() && v.Answer == continuity.Same:
 			return Placement{Rank: Proven, Timeline: l.side.Timeline}, nil
 		case l != h.main && l.rank == Unproven:
@@ -62,12 +71,7 @@ func (h *History) restoredSince(l *line, rev object.Revision) bool {
 	})
 }
 
-func (h *History) compareFile(ctx context.Context, l *line, f dbfile.History, info dbfile.Info,
-) (continuity.Verdict, error) {
-	if db := l.last.Database; info.Revision < db.Revision || info.AuthRevision < db.AuthRevision {
-		why := "it lacks changes of backup " + string(l.last.ID) + ", so it is older or etcd has lost data"
-		return continuity.Verdict{Answer: continuity.Different, Why: why}, nil
-	}
+func (h *History) compareFile(ctx context.Context, l *line, f dbfile.History) (continuity.Verdict, error) {
 	past, err := h.Past(ctx, l.side.Timeline, l.last, l.mark)
 	if err != nil {
 		return continuity.Verdict{}, err

@@ -32,6 +32,8 @@ const filesMax = 2000
 type filesNote struct {
 	Rank  Rank       `json:"rank"`
 	Files []fileNote `json:"files"`
+	// Contradicts is that of Placement.
+	Contradicts bool `json:"contradicts,omitempty"`
 }
 
 type fileNote struct {
@@ -46,6 +48,8 @@ type Import struct {
 	// FileTime is when the file claimed to be written; zero if that is unknown.
 	FileTime time.Time
 	Rank     Rank
+	// Contradicts is that of Placement.
+	Contradicts bool
 }
 
 func (i Import) String() string {
@@ -78,7 +82,7 @@ func (h *History) readFiles(ctx context.Context, l *line, backups []repo.Entry) 
 	}
 	note, err := getNote[filesNote](ctx, h, noteKey(t, filesKind), filesKind)
 	if note != nil {
-		l.rank = note.Rank
+		l.rank, l.contradicts = note.Rank, note.Contradicts
 		for _, f := range note.Files {
 			times[f.ID] = f.Time
 		}
@@ -134,6 +138,25 @@ func (h *History) defaultImport() (newest *line) {
 	return newest
 }
 
+// contradictingImport returns the line of a file that shows that etcd has lost the data of the default
+// backup; nil if there is none, or a person has decided. It matters only if that backup is a file too: any
+// other job or recorder will meet the loss itself.
+func (h *History) contradictingImport() *line {
+	chosen := cmp.Or(h.defaultImport(), h.main)
+	if chosen == nil || !IsImport(chosen.last) {
+		return nil
+	}
+	for _, l := range slices.Backward(h.imports) {
+		at := l.side.Time
+		isLater := func(r restoreNote) bool { return r.At.After(at) }
+		if l.contradicts && at.After(chosen.side.Time) && at.After(h.AcceptedAt()) &&
+			!slices.ContainsFunc(h.restores, isLater) {
+			return l
+		}
+	}
+	return nil
+}
+
 // DefaultImport returns the default backup if that is an imported file off the cluster's own timeline, and
 // otherwise nil.
 func (h *History) DefaultImport() *manifest.Manifest {
@@ -146,7 +169,7 @@ func (h *History) DefaultImport() *manifest.Manifest {
 
 // NoteImport records a file before its manifest is written.
 func (h *History) NoteImport(ctx context.Context, file Import) error {
-	note := filesNote{Rank: file.Rank}
+	note := filesNote{Rank: file.Rank, Contradicts: file.Contradicts}
 	for _, f := range append(h.Imports(), file) {
 		if f.Timeline == file.Timeline {
 			note.Files = append(note.Files, fileNote{f.ID, f.FileTime.UTC()})

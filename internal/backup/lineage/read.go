@@ -40,6 +40,8 @@ type line struct {
 	audited bool
 	files   []Import
 	rank    Rank
+	// contradicts is that of Placement.
+	contradicts bool
 
 	standing  standing
 	cause     string

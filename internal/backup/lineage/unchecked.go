@@ -15,6 +15,10 @@ import (
 // Unchecked returns why the established history may follow a break that cannot be seen; "" if nothing says
 // so. Such a doubt is no break: nobody has signed its evidence, and it has no earlier side to restore.
 func (h *History) Unchecked() string {
+	file := h.contradictingImport()
+	if file != nil {
+		return fmt.Sprintf("the imported file %s has another history than the default backup", file.last.ID)
+	}
 	if h.main == nil {
 		return ""
 	}
