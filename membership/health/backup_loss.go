@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"etcd-steward/internal/hint"
 )
@@ -19,7 +20,8 @@ func (b backupJudge) judgeLoss() {
 		return
 	}
 	accept := hint.F("to accept the loss: {steward backup create --adopt}")
-	if len(b.Breaks) > 0 { // the same command would give up the earlier history
+	if len(b.Breaks) > 0 || slices.ContainsFunc(b.Copies, func(c Copy) bool { return c.Break != "" }) {
+		// The same command would give up the earlier history.
 		accept = hint.Plain("decide about the break in history before you accept the loss")
 	}
 	b.add(Critical, BackupLost, 0, draft{

@@ -12,16 +12,24 @@ import (
 type Copy struct {
 	Name, Store string
 	Err         error // why it cannot be compared; the fields below are empty then
+	// Break says why the first store does not continue the history in the copy; "" if nothing says so.
+	Break string
 	// At least Waiting backups and segments await copying, the oldest one since Since.
 	Waiting int
 	Since   time.Time
 	Limit   time.Duration // how long it can wait
 }
 
-// judgeCopies judges the further stores. None of its findings is critical: the first store has the backups.
+// judgeCopies judges the further stores. Only a break is critical: otherwise the first store has the backups.
 func judgeCopies(j *judge) {
 	for _, c := range j.Copies {
 		switch lag := j.Now.Sub(c.Since); {
+		case c.Break != "":
+			j.add(Critical, HistoryBreak, 0, draft{
+				Text: "the first store does not continue copy " + c.Name + ": data may be lost", Evidence: c.Break,
+				Next: hint.F("to get the earlier data back: {steward restore plan --store %s}; to accept the new history: {steward backup create --adopt}",
+					c.Name),
+			})
 		case fail.ExitCode(c.Err) == fail.Unsafe:
 			j.add(Warning, "copy-store", 0, draft{
 				Text: "copy " + c.Name + " receives no backups", Evidence: c.Err.Error(),

@@ -2,12 +2,16 @@ package checkup
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
+	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
 	"etcd-steward/membership/health"
 )
 
@@ -30,7 +34,7 @@ func (k *Checkup) copies(ctx context.Context) []health.Copy {
 			})
 			all[i] = health.Copy{
 				Name: cp.Name, Store: cp.Store, Err: err, Waiting: lag.Waiting, Since: lag.Since,
-				Limit: cp.LagLimit(k.Cluster),
+				Limit: cp.LagLimit(k.Cluster), Break: BreakOf(err),
 			}
 		})
 	}
@@ -47,6 +51,47 @@ func measure(ctx context.Context, first *repo.Repo, cp config.Copy) (copies.Lag,
 	if err != nil {
 		return copies.Lag{}, err
 	}
-	backlog, err := new(replica.Gauge).Measure(ctx, first, second)
-	return copies.Lag(backlog), err
+	return MeasureCopy(ctx, new(replica.Gauge), first, second)
+}
+
+// A copyBreak is the error for a copy that the first store does not continue.
+type copyBreak struct{ lineage.Break }
+
+func (b copyBreak) Error() string { return describeBreak(b.Break) }
+
+// BreakOf returns the break in history that an error of MeasureCopy stands for; "" if it is none.
+func BreakOf(err error) string {
+	b, ok := errors.AsType[copyBreak](err)
+	if !ok {
+		return ""
+	}
+	return b.Error()
+}
+
+// MeasureCopy returns how far a copy lags. If it has another repository, the first store may have been lost
+// together with etcd's data, which only the copy can show. So the two are compared as a restore would.
+func MeasureCopy(ctx context.Context, g *replica.Gauge, first, second *repo.Repo) (copies.Lag, error) {
+	backlog, refusal := g.Measure(ctx, first, second)
+	if fail.ExitCode(refusal) != fail.Unsafe {
+		return copies.Lag(backlog), refusal
+	}
+	c, err := compareStores(ctx, first, second.Trusting(first.Trust()))
+	if err != nil || c.Cause == "" {
+		return copies.Lag{}, refusal // which is a finding too
+	}
+	return copies.Lag{}, copyBreak{c.Break}
+}
+
+func compareStores(ctx context.Context, first, second *repo.Repo) (inventory.Comparison, error) {
+	var both [2]*inventory.Inventory
+	for i, r := range []*repo.Repo{first, second} {
+		c, err := replica.Outline(ctx, r) // a copy's change log can be very long
+		if err == nil {
+			both[i], err = inventory.Of(ctx, r, c)
+		}
+		if err != nil {
+			return inventory.Comparison{}, err
+		}
+	}
+	return both[0].Compare(ctx, both[1])
 }

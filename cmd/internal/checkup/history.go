@@ -25,8 +25,11 @@ func (r reader) readBreaks(ctx context.Context) (err error) {
 }
 
 func addBreak(b *health.Backup, open lineage.Break) {
-	b.Breaks = append(b.Breaks, fmt.Sprintf("%s; before: %s; after: %s", open.Cause, open.Before, open.After))
-	b.Stray = cmp.Or(b.Stray, open.Stray)
+	b.Breaks, b.Stray = append(b.Breaks, describeBreak(open)), cmp.Or(b.Stray, open.Stray)
+}
+
+func describeBreak(b lineage.Break) string {
+	return fmt.Sprintf("%s; before: %s; after: %s", b.Cause, b.Before, b.After)
 }
 
 // Contradicts reports whether a view seems not to continue the stored history. A member that lags looks the

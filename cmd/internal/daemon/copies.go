@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -197,8 +198,7 @@ func (cp *copying) measure(ctx context.Context) (copies.Lag, error) {
 	if err := errors.Join(errFirst, errSecond); err != nil {
 		return copies.Lag{}, err
 	}
-	backlog, err := cp.gauge.Measure(ctx, first, second)
-	return copies.Lag(backlog), err
+	return checkup.MeasureCopy(ctx, &cp.gauge, first, second)
 }
 
 // keepCopies sets the copies of a configuration.

@@ -34,6 +34,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	for _, name := range slices.Sorted(maps.Keys(c.copies)) {
 		s := c.copies[name]
 		cp := health.Copy{Name: name, Store: "the copy", Err: s.err, Limit: s.limit}
+		cp.Break = checkup.BreakOf(s.err)
 		if s.lag != nil {
 			cp.Waiting, cp.Since = s.lag.Waiting, s.lag.Since
 		}
