@@ -28,6 +28,8 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/handover"
 )
@@ -73,10 +75,13 @@ var goldenReaders = map[string]struct {
 	"verified-ranges/1": {func(g *golden) any {
 		return g.must(g.repo.Marks().VerifiedRanges(g.t.Context(), g.newest().Timeline))
 	}, `all(.ok and .host == "m1") and (map(.last) | max) == $revision`},
+	// Since c51bd0c4, the open plan's lock in etcd is a further revision.
 	"recorded/1": {func(g *golden) any {
 		rec, _, err := g.repo.Marks().LatestRecorded(g.t.Context())
 		return g.must(rec, err)
-	}, `.through == $revision and .host == "m1"`},
+	}, `.through == $revision + (if .steward == "c51bd0c4" then 1 else 0 end) and .host == "m1"`},
+	"sample/1":      {readSample, `. == [2, 3]`},
+	"retention/1":   {func(g *golden) any { return g.unseal("retention/1", new(any)) }, `.at | startswith("20")`},
 	"plan/2":        {readPlan, `.kind == "member-add" and .authenticated`},
 	"plan-state/2":  {readPlan, `.phase == "open" and (.events | length) > 0 and .authenticated`},
 	"plan-open/2":   {readPlan, `.id == $plan`}, // the command has no other way to find it
@@ -116,6 +121,23 @@ var goldenReaders = map[string]struct {
 		`any(.problems[]; .open and .seen.m1 != null)`,
 	},
 	authority: {readAuthority, `. == "golden-ca"`},
+}
+
+// readSample returns the revisions that the next snapshot would be compared with.
+func readSample(g *golden) any {
+	ctx := g.t.Context()
+	c, err := g.repo.Catalog(ctx)
+	g.must(nil, err)
+	h, err := lineage.Read(ctx, g.repo, c)
+	g.must(nil, err)
+	past, err := h.SnapshotPast(ctx, h.LastSnapshot(g.newest().Timeline))
+	var sampled []int64
+	for _, f := range past.Facts {
+		if f.Kind == continuity.Sampled {
+			sampled = append(sampled, int64(f.Revision))
+		}
+	}
+	return g.must(sampled, err)
 }
 
 // authority stands for the objects in ca/, which have no format of steward's.

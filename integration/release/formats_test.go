@@ -21,9 +21,10 @@ var computedKinds = map[string]string{
 	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files)Kind += "([a-z-]+)"`,
 }
 
-// unreleased are the formats that the golden repository of the next release must add.
+// unreleased are the formats that the golden repository of the next release must add. Those of c51bd0c4
+// among them need a break or a long log, and are read by TestHistories in integration/compat.
 var unreleased = []string{
-	"accepted/1", "imported/1", "origin/1", "restored/1", "sample/1", "signers/2", "stray/1", "retention/1",
+	"accepted/1", "imported/1", "origin/1", "restored/1", "signers/2", "stray/1",
 	"summary/1", "copied/1", "doubts/1", "end-sample/1", "files/1",
 }
 
