@@ -16,7 +16,8 @@ func TestNestedWAL(t *testing.T) {
 	for name, given := range map[string]func(o *Options, wal string){
 		"by a flag": func(o *Options, wal string) { o.WALDir = wal },
 		"by etcd's settings": func(o *Options, wal string) {
-			o.Etcd = &Etcd{DataDir: o.DataDir, WALDir: wal, Owner: Owner{UID: os.Geteuid(), GID: os.Getegid()}}
+			owner := Owner{UID: os.Geteuid(), GID: os.Getegid()}
+			o.Etcd = &Etcd{DataDir: o.DataDir, WALDir: wal, Owner: owner}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -29,9 +30,11 @@ func TestNestedWAL(t *testing.T) {
 			if err != nil || res.WALDir != wal {
 				t.Fatalf("got the log %q, %v; want %s", res.WALDir, err, wal)
 			}
+			peer := res.Members[0].PeerURLs[0]
+			member := &lab.EtcdMember{Name: res.Name, DataDir: res.DataDir, PeerURL: peer}
 			c := lab.StartEtcdMembers(t,
 				lab.EtcdOptions{Version: "3.6", UnsafeNoFsync: true, ExtraArgs: []string{"--wal-dir", wal}},
-				[]*lab.EtcdMember{{Name: res.Name, DataDir: res.DataDir, PeerURL: res.Members[0].PeerURLs[0]}})
+				[]*lab.EtcdMember{member})
 			got, err := c.Client(t).Get(t.Context(), "any")
 			if err != nil || fmt.Sprintf("%016x", got.Header.ClusterId) != res.ClusterID.String() {
 				t.Errorf("got %v, %v; want cluster %s", got, err, res.ClusterID)

@@ -264,7 +264,7 @@ func (c *Config) Path() string { return c.path }
 func (c *Config) Cluster(name string) (*Cluster, error) {
 	var names []string
 	for i := range c.Clusters {
-		if c.Clusters[i].Name == name || name == "" && (len(c.Clusters) == 1 || c.HasSecondaries()) {
+		if c.Clusters[i].Name == name || name == "" && c.HasDefault() {
 			return &c.Clusters[i], nil
 		}
 		names = append(names, c.Clusters[i].Name)

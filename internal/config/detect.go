@@ -230,7 +230,7 @@ func (r *resolver) detect() error {
 			name = opts.Etcd
 		case own != nil:
 			name = own.Name
-		case from.Kind == "" && len(r.Clusters) > 1 && !r.HasSecondaries():
+		case from.Kind == "" && !r.HasDefault():
 			continue // check reports it
 		}
 		found, err := findEtcd(m, name)
@@ -283,7 +283,8 @@ func allHTTPS(endpoints []string) bool {
 
 // ClusterOf returns the name of the configured cluster that an etcd belongs to; "" if there is none.
 func (c *Config) ClusterOf(e *host.Workload) string {
-	i := slices.IndexFunc(c.Clusters, func(cl Cluster) bool { return cmp.Or(cl.Secondary, cl.Name) == e.Name })
+	namesIt := func(cl Cluster) bool { return cmp.Or(cl.Secondary, cl.Name) == e.Name }
+	i := slices.IndexFunc(c.Clusters, namesIt)
 	if i < 0 {
 		i = slices.IndexFunc(c.Clusters, func(cl Cluster) bool { return e.Serves(cl.Endpoints) })
 	}

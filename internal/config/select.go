@@ -19,9 +19,11 @@ func SecondaryName(primary, etcd string) string {
 	return primary + "-" + etcd
 }
 
-// HasSecondaries reports whether the further clusters are other etcds of the first one's masters. The first
-// one is then meant unless another is named.
+// HasSecondaries reports whether the further clusters are other etcds of the first one's masters.
 func (c *Config) HasSecondaries() bool { return len(c.Clusters) > 1 && c.Clusters[1].Secondary != "" }
+
+// HasDefault reports whether the first cluster is meant unless another is named.
+func (c *Config) HasDefault() bool { return len(c.Clusters) == 1 || c.HasSecondaries() }
 
 // Selected returns the cluster that Options.Etcd has chosen; "" if that is the one that is meant anyway.
 func (c *Config) Selected() string { return c.selected }
@@ -57,8 +59,9 @@ func (c *Config) EtcdOf(cl *Cluster, m *host.Machine) *host.Workload {
 // onlyPrimary returns the one etcd that is not configured as a secondary; nil if there are none or several.
 func (c *Config) onlyPrimary(m *host.Machine) (found *host.Workload) {
 	for i := range m.Etcds {
+		hasIt := func(cl Cluster) bool { return cl.Secondary == m.Etcds[i].Name }
 		switch {
-		case slices.ContainsFunc(c.Clusters, func(cl Cluster) bool { return cl.Secondary == m.Etcds[i].Name }):
+		case slices.ContainsFunc(c.Clusters, hasIt):
 		case found != nil:
 			return nil
 		default:

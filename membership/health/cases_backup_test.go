@@ -257,6 +257,15 @@ var backupCases = []judgeCase{
 	}, []finding{
 		{Info, "kit-ca-keys", "", "/pki/ca.key", "--ca-keys"}, {Info, StoreShared, "", "/var/lib/etcd", "copies"},
 	}},
+	{"a second etcd without backups", func(in *Input) {
+		in.Backup.Unprotected = []string{"etcd-events"}
+	}, []finding{{Info, "etcd-unprotected", "", "no configured cluster", "steward health --etcd etcd-events"}}},
+	{"kubespray's CA without its key", func(in *Input) {
+		in.InstallerKey = "/ssl/ca-key.pem"
+	}, []finding{{Info, "installer-ca-key", "", "/ssl/ca-key.pem", "another etcd host"}}},
+	{"the first store does not continue a copy", func(in *Input) {
+		in.Copies = []Copy{{Name: "a", Err: errors.New("unrelated"), Break: "the revision went backwards"}}
+	}, []finding{{Critical, HistoryBreak, "", "went backwards", "steward restore plan --store a"}}},
 	{"a log of two histories", func(in *Input) {
 		in.Backup.DamagedLog = []DamagedRange{{First: 5, Last: 1 << 40, Found: now, Disagrees: true}}
 	}, []finding{{Critical, BackupDamaged, "", "disagrees with etcd's data", "backup create"}}},

@@ -34,7 +34,7 @@ func advise(r *repo.Repo, cfg *config.Config, cl *config.Cluster, denied bool, a
 		return "the daemon's prune has not removed them", catchUp
 	}
 	why = "the daemon cannot decrypt backups, and prune.without_identity is not set"
-	if cfg.Path() == config.DefaultPath && (len(cfg.Clusters) == 1 || cfg.HasSecondaries()) && !cl.RefusesReadBack() {
+	if cfg.Path() == config.DefaultPath && cfg.HasDefault() && !cl.RefusesReadBack() {
 		return why, hint.F("{steward setup} && %s", catchUp)
 	}
 	return why, hint.F("set `%s` for the cluster in %s, reload stewardd, then: {%s --config %[2]s --cluster %[4]s}",

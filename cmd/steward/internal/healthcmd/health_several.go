@@ -100,7 +100,7 @@ func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (exa
 				own, _ := k.Machine.Named(c.EtcdName())
 				in.Starter = findStarter(ctx, k.Machine, cmp.Or(own, k.Machine.EtcdAt(k.Cluster.Endpoints)))
 			}
-			all[i] = examination{report: newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in), now: in.Now}
+			all[i].report, all[i].now = newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in), in.Now
 			_, all[i].unanswered = in.View.OneCluster()
 			return nil
 		})

@@ -33,8 +33,8 @@ func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
 	if service, _ := provision.InspectService(ctx); service.Active {
 		return DaemonTask{}
 	}
-	path, unrelated := s.Config.Path(), len(s.Config.Clusters) > 1 && !s.Config.HasSecondaries()
-	if unrelated || path != "" && path != config.DefaultPath {
+	path := s.Config.Path()
+	if !s.Config.HasDefault() || path != "" && path != config.DefaultPath {
 		return DaemonTask{command: hint.F("{systemctl enable --now stewardd}")} // setup refuses these
 	}
 	if mustJoin(ctx, s) {

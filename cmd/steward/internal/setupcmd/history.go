@@ -41,6 +41,24 @@ func (u *setupRun) admitEtcd(ctx context.Context, catalog *repo.Catalog) error {
 	return h.Admit(ctx, u.etcd, time.Now())
 }
 
+// admitSecondary refuses the repository of another cluster. It writes nothing: nobody has been asked yet.
+func (u *setupRun) admitSecondary(ctx context.Context, name string, live lineage.Cluster) error {
+	r, err := u.openCluster(ctx, name)
+	if err != nil {
+		return err
+	}
+	catalog, err := repo.BackupCatalog(ctx, r)
+	_, claimed := r.Identity()
+	if err != nil || !claimed {
+		return err
+	}
+	h, err := lineage.Read(ctx, r, catalog)
+	if err != nil {
+		return err
+	}
+	return h.Admit(ctx, live, time.Now())
+}
+
 // checkHistory fails if a restore would not use the backups of this etcd.
 func (u *setupRun) checkHistory(ctx context.Context, r *repo.Repo) error {
 	catalog, err := repo.BackupCatalog(ctx, r)

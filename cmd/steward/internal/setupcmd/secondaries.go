@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"etcd-steward/backup/kit"
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/status"
@@ -31,7 +29,8 @@ func (u *setupRun) choosePrimary() error {
 	first := &cfg.Clusters[0]
 	isUnrelated := func(cl config.Cluster) bool { return cl.Secondary == "" && cfg.EtcdOf(&cl, m) == nil }
 	if len(cfg.Clusters) > 1 {
-		if slices.ContainsFunc(cfg.Clusters[1:], isUnrelated) || cmp.Or(u.ClusterName(), first.Name) != first.Name {
+		namesOther := cmp.Or(u.ClusterName(), first.Name) != first.Name
+		if namesOther || slices.ContainsFunc(cfg.Clusters[1:], isUnrelated) {
 			return fail.New(fail.Usage,
 				fmt.Errorf("%s has several clusters, and setup manages only the first with the other etcds of its masters",
 					config.DefaultPath), hint.F("edit the file, then: {systemctl reload stewardd}"))
@@ -74,8 +73,8 @@ func (u *setupRun) findSecondaries(ctx context.Context) error {
 		}
 		found := config.Reach(m, e)
 		s := provision.Secondary{
-			Cluster: config.SecondaryName(u.answers.Cluster, e.Name), Etcd: e.Name, Endpoints: found.Endpoints,
-			TLS: found.TLS,
+			Cluster: config.SecondaryName(u.answers.Cluster, e.Name), Etcd: e.Name,
+			Endpoints: found.Endpoints, TLS: found.TLS,
 		}
 		err := u.testSecondary(ctx, s)
 		switch {
@@ -131,29 +130,11 @@ func (u *setupRun) testSecondary(ctx context.Context, s provision.Secondary) err
 	if u.repo == nil { // the store's directory is yet to be created
 		return nil
 	}
-	err = u.checkRepository(ctx, s.Cluster, live)
+	err = u.admitSecondary(ctx, s.Cluster, live)
 	if err != nil {
 		return fmt.Errorf("open cluster %s in the store: %w", s.Cluster, err)
 	}
 	return nil
-}
-
-// checkRepository writes nothing, since nobody has been asked yet.
-func (u *setupRun) checkRepository(ctx context.Context, name string, live lineage.Cluster) error {
-	r, err := u.openCluster(ctx, name)
-	if err != nil {
-		return err
-	}
-	catalog, err := repo.BackupCatalog(ctx, r)
-	_, claimed := r.Identity()
-	if err != nil || !claimed {
-		return err
-	}
-	h, err := lineage.Read(ctx, r, catalog)
-	if err != nil {
-		return err
-	}
-	return h.Admit(ctx, live, time.Now())
 }
 
 // secondaryResult is the state of a further etcd's backups.
@@ -180,7 +161,9 @@ func (u *setupRun) proveSecondaries(ctx context.Context) {
 }
 
 func (u *setupRun) proveSecondary(ctx context.Context, cl *config.Cluster, out *secondaryResult) error {
-	ask := func(ctx context.Context) *status.Cluster { return status.Ask(ctx, u.Config.Listen).Cluster(cl.Name) }
+	ask := func(ctx context.Context) *status.Cluster {
+		return status.Ask(ctx, u.Config.Listen).Cluster(cl.Name)
+	}
 	if err := provision.AwaitCluster(ctx, ask, cl); err != nil {
 		return err
 	}
