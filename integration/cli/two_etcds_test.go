@@ -96,6 +96,7 @@ func (f *twoEtcds) replaceFirstMachine() {
 	wantShell(t, f.m2, 0, "", "steward setup --card >/root/card")
 	m1.WriteFile(t, "/root/card", f.m2.ReadFile(t, "/root/card"), 0o600, "")
 	m1.Script(t, "rm /etc/steward/steward.yaml /etc/steward/s3-ca.pem; sh /root/card")
+	wantShell(t, m1, 1, "(?s)cluster etcd-events is not checked.*Backups in s3:", "steward health")
 
 	f.m2.Systemctl(t, "stop", "stewardd") // if it has seen an election, the plan waits for a minute
 	op, id := f.begin(f.m2, "member", "replace", "etcd1")

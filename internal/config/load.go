@@ -48,6 +48,8 @@ type Options struct {
 	Cluster string
 	// Etcd selects one of several etcds on this machine, and the cluster that it belongs to.
 	Etcd string
+	// EmptyMachine says that Etcd is yet to be set up here. It then only selects a secondary cluster.
+	EmptyMachine bool
 	// NoEtcd is set by callers that never connect to etcd: detection is skipped.
 	NoEtcd bool
 	// CheckEtcdLater leaves errors in the settings of a connection to [Cluster.Etcd].

@@ -82,6 +82,10 @@ func (r *resolver) machine() *host.Machine {
 // selectCluster makes Options.Etcd choose the cluster, and with it the repository. An etcd that belongs to
 // none of the configured clusters gets one without a store.
 func (r *resolver) selectCluster() error {
+	if r.opts.EmptyMachine {
+		r.selectSecondary()
+		r.opts.Etcd = ""
+	}
 	if r.opts.Etcd == "" || r.path == "" {
 		return nil
 	}
@@ -123,14 +127,20 @@ func (r *resolver) choose(cl *Cluster) {
 // selectAbsent is for an etcd that this machine lacks. That is a mistake, unless the configuration knows the
 // name, or the machine has no etcd that could be taken for it.
 func (r *resolver) selectAbsent(etcds []*host.Workload, absent error) error {
-	i := slices.IndexFunc(r.Clusters, func(cl Cluster) bool { return cl.Secondary == r.opts.Etcd })
-	switch {
-	case i >= 0 && r.opts.Cluster == "":
-		r.choose(&r.Clusters[i])
-	case i < 0 && slices.ContainsFunc(etcds, func(e *host.Workload) bool { return e != nil }):
+	known := r.selectSecondary()
+	if !known && slices.ContainsFunc(etcds, func(e *host.Workload) bool { return e != nil }) {
 		return fmt.Errorf("--etcd %s: %w", r.opts.Etcd, absent)
 	}
 	return nil
+}
+
+// selectSecondary reports whether the configuration itself names the etcd.
+func (r *resolver) selectSecondary() bool {
+	i := slices.IndexFunc(r.Clusters, func(cl Cluster) bool { return cl.Secondary == r.opts.Etcd })
+	if i >= 0 && r.opts.Cluster == "" {
+		r.choose(&r.Clusters[i])
+	}
+	return i >= 0
 }
 
 // checkSelectors refuses a cluster together with the etcd of another one. A command that does not connect

@@ -164,6 +164,13 @@ func TestSecondaries(t *testing.T) {
 			t.Errorf("got %+v, %v; want prod at the default port", cl, err)
 		}
 	}
+	cfg, err := Resolve(Options{
+		Path: write(t, small+card), Root: t.TempDir(), LookupEnv: noEnv,
+		Etcd: "etcd-events", EmptyMachine: true,
+	})
+	if err != nil || cfg.Selected() != "events" {
+		t.Errorf("--etcd on an empty machine: got %+v, %v; want the secondary", cfg, err)
+	}
 	for _, clusters := range []string{
 		"[{name: a, secondary: etcd}]",
 		"[{name: a}, {name: b, secondary: etcd-events}, {name: c, endpoints: ['http://c.invalid:1']}]",

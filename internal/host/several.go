@@ -101,3 +101,9 @@ func (m *Machine) PrimaryEtcd() *Workload {
 	}
 	return e
 }
+
+// HasOwnName reports whether an etcd's name selects it. A package's unit has that of kubeadm's pod.
+func (m *Machine) HasOwnName(e *Workload) bool {
+	named, _ := m.Named(e.Name)
+	return named != nil
+}

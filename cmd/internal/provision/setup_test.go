@@ -139,3 +139,24 @@ func TestCodeKey(t *testing.T) {
 		t.Error("the key does not follow from the code")
 	}
 }
+
+// TestJanitorOfSecondary: the daemon starts with both clusters on a machine without etcd, and only prunes.
+func TestJanitorOfSecondary(t *testing.T) {
+	text, err := editConfig(nil, Answers{
+		Store: "/srv/backups", Cluster: "prod", Janitor: true,
+		Secondaries: []Secondary{{Cluster: "prod-etcd-events", Etcd: "etcd-events"}},
+	})
+	must(t, err)
+	path := filepath.Join(t.TempDir(), "steward.yaml")
+	must(t, os.WriteFile(path, text, 0o600))
+	cfg, err := config.Load(path)
+	must(t, err)
+	if len(cfg.Clusters) != 2 || !cfg.HasSecondaries() {
+		t.Fatalf("want a cluster and its secondary:\n%s", text)
+	}
+	for _, cl := range cfg.Clusters {
+		if !cl.Schedules().Snapshot.IsNever() || !cl.Prune.WithoutIdentity {
+			t.Errorf("cluster %s is not only pruned:\n%s", cl.Name, text)
+		}
+	}
+}

@@ -22,7 +22,7 @@ func InferEtcd(s *Session) error {
 	case s.ClusterName() == "", cl != nil && s.spec.ChecksCluster:
 		e = m.MainEtcd()
 	}
-	if e == nil {
+	if e == nil || !m.HasOwnName(e) {
 		return nil // the command asks for the flag
 	}
 	s.Target.Etcd = e.Name

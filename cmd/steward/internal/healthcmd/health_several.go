@@ -46,10 +46,15 @@ func targets(s *command.Session) (all []command.Target) {
 	m := s.Machine()
 	if len(cfg.Clusters) > 1 {
 		for i := range cfg.Clusters {
-			t := command.Target{Cluster: cfg.Clusters[i].Name}
-			e := cfg.EtcdOf(&cfg.Clusters[i], m)
-			if e != nil {
+			cl := &cfg.Clusters[i]
+			t, e := command.Target{Cluster: cl.Name}, cfg.EtcdOf(cl, m)
+			switch {
+			case e != nil:
 				t.Etcd = e.Name
+			case cl.Secondary != "" && len(cl.Endpoints) == 0:
+				s.Note("cluster %s is not checked: it has no endpoints, and this machine has no %s", cl.Name,
+					cl.Secondary)
+				continue
 			}
 			all = append(all, t)
 		}

@@ -92,9 +92,7 @@ func (o *planOptions) cloneFlag() *command.Flag {
 
 // allowMissingEtcd accepts --etcd on an empty master, where that etcd comes with the node kit.
 func allowMissingEtcd(c *command.Call, o *config.Options) {
-	if o.Etcd != "" && !c.Machine().HasMember() {
-		o.Etcd = ""
-	}
+	o.EmptyMachine = o.Etcd != "" && !c.Machine().HasMember()
 }
 
 // checkFlags comes before any question.

@@ -41,7 +41,7 @@ func (u *setupRun) choosePrimary() error {
 	if primary == nil && !u.Given(&u.Flags.Etcd, &u.Flags.Endpoints) {
 		primary = m.PrimaryEtcd()
 	}
-	if primary == nil || len(m.Beside(primary)) == 0 {
+	if primary == nil || !m.HasOwnName(primary) || len(m.Beside(primary)) == 0 {
 		return nil
 	}
 	if u.Given(&u.Flags.Etcd) {
