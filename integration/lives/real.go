@@ -25,6 +25,7 @@ import (
 
 // realSite has a directory and a host name for each machine.
 type realSite struct {
+	upgraded bool
 	*realEtcd
 	*realStore
 	t             *testing.T
@@ -157,12 +158,16 @@ func (s *realSite) Start(i int) {
 	if m.waits {
 		return
 	}
-	if i == 0 && s.life.Has("previous") {
+	if i == 0 && s.RunsPrevious() {
 		programs = lab.Tool(s.t, "previous")
 	}
 	m.daemon = lab.Start(s.t, "stewardd-"+string(m.name), s.command(m.name, filepath.Join(programs, "stewardd")))
 	s.readStatus(m) // from then on, it handles signals
 }
+
+func (s *realSite) RunsPrevious() bool { return s.life.Has("previous") && !s.upgraded }
+
+func (s *realSite) Upgrade() { s.upgraded = true }
 
 func (s *realSite) Stop(i int, kill bool) {
 	m := s.masters[i]

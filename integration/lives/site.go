@@ -146,3 +146,10 @@ type Alarm struct {
 	Kind, Severity, Text string
 	Commands             []string
 }
+
+// An Upgradable site can run the previous release as its first daemon.
+type Upgradable interface {
+	RunsPrevious() bool
+	// Upgrade takes effect at that daemon's next start.
+	Upgrade()
+}
