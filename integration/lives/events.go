@@ -252,6 +252,8 @@ func (p *player) swapStore(e Event) {
 	case p.unmounted:
 		p.site.Remount()
 		p.remounted = true
+		// The segments in the mount point are lost. If they follow a break, no snapshot mends their timeline.
+		p.harmed = p.harmed || p.lostAt != 0
 	default:
 		return
 	}
