@@ -181,6 +181,7 @@ func TestDemandMet(t *testing.T) {
 	}
 	gap := demand{kind: record.SignalGap, timeline: line, revision: 40, at: now}
 	auth := demand{kind: record.SignalAuth, timeline: line, at: now}
+	other := object.Timeline{Cluster: line.Cluster + 1, Cut: 1}
 	for _, c := range []struct {
 		name string
 		d    demand
@@ -197,6 +198,9 @@ func TestDemandMet(t *testing.T) {
 		},
 		{"of the timeline that followed: none of this one can come", gap, at(0, later, 1), true},
 		{"of the timeline that followed, but from before the demand", gap, at(time.Minute, later, 1), false},
+		{"of the cluster that replaced this one", gap, at(0, other, 1), true},
+		{"of another cluster, from before the demand", gap, at(time.Minute, other, 99), false},
+		{"of another cluster, but made from its change log", gap, at(0, other, offline), false},
 		{"rights before", auth, at(time.Second, line, 99), false},
 		{"rights after", auth, at(0, line, 1), true},
 		{"rights after, but made from a change log", auth, at(0, line, offline), false},

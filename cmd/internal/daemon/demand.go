@@ -26,14 +26,19 @@ type demand struct {
 // that the change log lacks, so only a snapshot streamed from etcd meets it.
 func (d demand) metBy(e repo.Entry, streamed func(repo.Entry) bool) bool {
 	if d.revision > 0 {
-		return e.Timeline == d.timeline && e.Revision >= d.revision || d.outlived(e)
+		return e.Timeline == d.timeline && e.Revision >= d.revision || d.outlived(e, streamed)
 	}
 	return d.inTime(e) && streamed(e)
 }
 
-// outlived reports whether a backup shows that the demand's timeline has ended since.
-func (d demand) outlived(e repo.Entry) bool {
-	return e.Timeline.Cluster == d.timeline.Cluster && e.Timeline.Cut > d.timeline.Cut && d.inTime(e)
+// outlived reports whether a backup shows that the demand's timeline has ended since: the cluster has a later
+// one, or another cluster answers in its place. Cuts of two clusters have no order, so only a snapshot that
+// etcd streamed shows the latter.
+func (d demand) outlived(e repo.Entry, streamed func(repo.Entry) bool) bool {
+	if e.Timeline.Cluster != d.timeline.Cluster {
+		return d.inTime(e) && streamed(e)
+	}
+	return e.Timeline.Cut > d.timeline.Cut && d.inTime(e)
 }
 
 func (d demand) inTime(e repo.Entry) bool {
