@@ -7,8 +7,8 @@ import (
 )
 
 // keySetting matches a line of a shell script, an environment file or AWS's credentials file. A secret can
-// end in "=" too, so only AWS's names count.
-var keySetting = regexp.MustCompile(`(?i)^(?:export\s+)?(aws_[a-z_]+)\s*=\s*(.*)$`)
+// end in "=" too, so only AWS's names count. A comment may follow the value.
+var keySetting = regexp.MustCompile(`(?i)^(?:export\s+)?(aws_[a-z_]+)\s*=\s*(.*?)(?:\s+#.*)?$`)
 
 // ParseKeys reads the access key ID and the secret key: as two words, or under the names that AWS gives them.
 // No error repeats the text.

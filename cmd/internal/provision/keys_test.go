@@ -11,6 +11,7 @@ func TestParseKeys(t *testing.T) {
 		"id se/cret==",
 		"AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=se/cret==\n",
 		"# backups\r\nexport AWS_SECRET_ACCESS_KEY='se/cret==' \r\nexport AWS_ACCESS_KEY_ID=\"id\"\r\nAWS_REGION=x\r\n",
+		"AWS_ACCESS_KEY_ID=id  # checked\nAWS_SECRET_ACCESS_KEY=\"se/cret==\"\t# rotated in May\n",
 		"[default]\naws_access_key_id = id\naws_secret_access_key = se/cret==\n",
 	} {
 		got, err := ParseKeys(text)
