@@ -81,10 +81,11 @@ func (l *local) mayStopStray(ctx context.Context) error {
 }
 
 // servesOtherCluster reports whether an etcd is set up as a member at other ports than a new member's. Both
-// could then run on this machine, as kubespray's main etcd and its etcd for events do. e can be nil.
+// could then run on this machine, as kubespray's main etcd and its etcd for events do. Without a peer URL of
+// its own, an etcd has no port that other members could reach. e can be nil.
 func servesOtherCluster(e *host.Workload, b membership.Basis) bool {
-	return e != nil && b.Adds != nil && !e.Bare() && !isMember(e, b.Removed()) &&
-		!host.SharePort(e.URLs("listen-peer-urls"), []string{b.Adds.PeerURL})
+	return e != nil && b.Adds != nil && e.Settings["listen-peer-urls"].Value != "" &&
+		!isMember(e, b.Removed()) && !host.SharePort(e.URLs("listen-peer-urls"), []string{b.Adds.PeerURL})
 }
 
 // refuseOtherCluster keeps a running member of another cluster from being taken over, whatever the flags say.
