@@ -125,8 +125,7 @@ func (r *runner) myTurn(ctx, loop context.Context, l *lease.Lease, w claim) erro
 	if l == nil {
 		return err
 	}
-	// The lease must be released even if the work was cancelled.
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
+	last, cancel := releaseContext(ctx, loop, w.ttl)
 	defer cancel()
 	if err != nil || w.demanded {
 		// Another daemon can try at once, perhaps with other credentials.
@@ -140,6 +139,19 @@ func (r *runner) myTurn(ctx, loop context.Context, l *lease.Lease, w claim) erro
 		r.log.Warn("tick not marked as done", "error", e)
 	}
 	return nil
+}
+
+// releaseContext bounds the release of a lease, which must happen even if the work was cancelled. A lease
+// that stays holds up all daemons until it expires, so trying is worth that long, unless this one must stop.
+func releaseContext(work, loop context.Context, ttl time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(work), max(ttl, cleanupLimit))
+	hurry := func() { time.AfterFunc(cleanupLimit, cancel) }
+	forgetWork, forgetLoop := context.AfterFunc(work, hurry), context.AfterFunc(loop, hurry)
+	return ctx, func() {
+		forgetWork()
+		forgetLoop()
+		cancel()
+	}
 }
 
 func (w claim) isDone(ctx context.Context) (bool, error) {
