@@ -151,7 +151,7 @@ func (o *Observer) readPackets() (urgent bool) {
 		} else if len(s.head) > 0 {
 			f.learnProtocol(s)
 		}
-		urgent = urgent || f.Protocol == Plaintext && !f.searched && o.isOwnAddress(s.from.Addr())
+		urgent = urgent || f.Protocol == Plaintext && f.searches == 0 && o.isOwnAddress(s.from.Addr())
 	})
 	return urgent
 }
@@ -218,12 +218,14 @@ func (o *Observer) scanSockets(thorough bool) error {
 	return o.capture.followPorts(unknown)
 }
 
-// searchProcesses searches once for the process of each open connection.
+// searchProcesses searches for the process of each open connection, at most twice. The kernel lists sockets
+// one after the other, so the first listing can have only the server's end of a new connection.
 func (o *Observer) searchProcesses(sockets []socket, thorough bool) {
 	unnamed, elsewhere := map[flowKey]*flow{}, false
 	for key, f := range o.flows {
-		if own := o.isOwnAddress(key.client.Addr()); f.Open && !f.searched && (own || thorough) {
-			unnamed[key], f.searched, elsewhere = f, true, elsewhere || !own
+		own := o.isOwnAddress(key.client.Addr())
+		if f.Open && f.PID == 0 && f.searches < 2 && (own || thorough) {
+			unnamed[key], f.searches, elsewhere = f, f.searches+1, elsewhere || !own
 		}
 	}
 	if elsewhere {

@@ -118,6 +118,22 @@ func TestObserve(t *testing.T) {
 	}
 }
 
+// TestListingMissesClient connects while the kernel lists its sockets, so that only the server's end is seen.
+func TestListingMissesClient(t *testing.T) {
+	conn := send(t, sink(t, "127.0.0.1"), "GET /")
+	client := netip.MustParseAddrPort(conn.LocalAddr().String())
+	o := &Observer{machine: &host.Machine{Root: "/"}, flows: map[flowKey]*flow{}}
+	f := o.flowOf(flowKey{client, netip.MustParseAddrPort(conn.RemoteAddr().String()).Port()})
+	f.Open = true
+	all, err := ownSockets()
+	must(t, err)
+	o.searchProcesses(slices.DeleteFunc(slices.Clone(all), func(s socket) bool { return s.local == client }), true)
+	o.searchProcesses(all, true)
+	if f.PID != os.Getpid() {
+		t.Errorf("the client is process %d, want %d", f.PID, os.Getpid())
+	}
+}
+
 // TestOtherNamespace names a process whose network is its own, like that of a pod.
 func TestOtherNamespace(t *testing.T) {
 	lab.System(t)

@@ -58,7 +58,7 @@ type flow struct {
 	Client
 	seen     time.Time
 	spoke    bool   // it has sent a byte
-	searched bool   // for its process
+	searches int    // for its process
 	first    uint32 // sequence number of its first byte, if Since is set
 	last     uint32 // that of the previous segment
 	frames   int    // consecutive segments that looked like HTTP/2
