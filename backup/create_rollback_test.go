@@ -278,9 +278,7 @@ func TestImportBeforeLoss(t *testing.T) {
 			r.o.Adopt = true
 			create(t, r.o)
 			r.want(0, "newer")
-			if kept := r.kept(29); !slices.Contains(kept, last) {
-				t.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
-			}
+			r.wantHeld(last)
 		})
 	}
 }
@@ -344,8 +342,15 @@ func TestImportAheadOfTimeline(t *testing.T) {
 		create(t, r.o)
 	}
 	r.want(0, "new")
-	if kept := r.kept(29); !slices.Contains(kept, last) {
-		t.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
+	r.wantHeld(last)
+}
+
+// wantHeld checks that a prune after 29 days keeps the backup of a revision.
+func (r *breakRig) wantHeld(last object.Revision) {
+	r.t.Helper()
+	kept := r.kept(29)
+	if !slices.Contains(kept, last) {
+		r.t.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
 	}
 }
 
