@@ -37,6 +37,8 @@ var untypedAdvice = map[health.Kind]string{
 	"kit-ca-keys":         "takes a master",
 	"etcd-unprotected":    "takes a master: TestTwoEtcds",
 	"installer-ca-key":    "advises no command of steward",
+	"restore-refused":     "takes a master, and repeats the hint of the restore",
+	health.SplitBrain:     "takes machines: TestSplitBrain",
 	"daemon-silent":       "advises no command of steward",
 	health.StoreShared:    "advises no command of steward",
 	"v2-keys":             "advises no command of steward",

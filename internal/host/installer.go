@@ -1,18 +1,31 @@
 package host
 
 import (
+	"crypto/tls"
+	"errors"
+	"io/fs"
 	"path"
 
 	"etcd-steward/internal/host/certnames"
 )
 
 // MissingInstallerKey returns the file in which kubespray expects the key of etcd's CA, if this machine has
-// that CA without it; else "". kubespray leaves the key on every etcd host. If its first host lacks it, the
-// next run makes a new CA and installs it everywhere, which locks all clients out.
+// that CA without its key; else "". kubespray leaves the key on every etcd host. If its first host lacks it,
+// the next run makes a new CA and installs it everywhere, which locks all clients out. If it has the key of a
+// former CA, the next run cannot issue certificates.
 func (m *Machine) MissingInstallerKey() string {
-	ca, key := path.Join(certnames.KubesprayDir, "ca.pem"), path.Join(certnames.KubesprayDir, "ca-key.pem")
-	if len(m.Etcds) == 0 || !m.Tree().Exists(ca) || m.Tree().Exists(key) {
+	file := path.Join(certnames.KubesprayDir, "ca-key.pem")
+	ca, err := m.Tree().Read(path.Join(certnames.KubesprayDir, "ca.pem"))
+	if len(m.Etcds) == 0 || err != nil {
 		return ""
 	}
-	return key
+	key, err := m.Tree().Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return file
+	}
+	_, mismatch := tls.X509KeyPair(ca, key) // like openssl, it takes the first certificate
+	if err == nil && mismatch != nil {
+		return file
+	}
+	return ""
 }

@@ -48,7 +48,13 @@ func (v *View) OneCluster() (ours []*Answer, err error) {
 // Separate returns the advice for a view of several clusters. A command that asks only the agreed one is no
 // help if its members lead to the other.
 func (v *View) Separate(askAgreed hint.Text) hint.Text {
-	agreed := v.Agreed()
+	agreed, answering := v.Agreed(), v.Answering()
+	for _, a := range answering {
+		isOlder := func(b *Answer) bool { return b.ClusterID == agreed.ClusterID && a.RestoredAfter(b) }
+		if slices.ContainsFunc(answering, isOlder) {
+			return hint.F("%s has a cluster that was restored: {steward health}", a.Endpoint)
+		}
+	}
 	for _, m := range agreed.Members {
 		if slices.ContainsFunc(v.Answers, func(a Answer) bool {
 			return a.Err == nil && a.ClusterID != agreed.ClusterID && m.Leads(a.Endpoint)

@@ -68,7 +68,7 @@ var backupCases = []judgeCase{
 		in.Certificates = []Certificate{{
 			Where: "/pki/kube.crt", Leaf: certificate("kube", now.Add(-day)), Foreign: true,
 		}}
-	}, []finding{{Critical, "certificate", "/pki/kube.crt", "has expired", "certs renew all"}}},
+	}, []finding{{Critical, "certificate", "/pki/kube.crt", "has expired", "steward tls recover --kubernetes"}}},
 	{"roles of this machine", func(in *Input) {
 		in.Roles = check.Judge([]check.Role{
 			{Name: "peer CA", Kind: check.Bundle, File: check.File{Path: "ca.crt"}},
@@ -262,7 +262,10 @@ var backupCases = []judgeCase{
 	}, []finding{{Info, "etcd-unprotected", "", "no configured cluster", "steward health --etcd etcd-events"}}},
 	{"kubespray's CA without its key", func(in *Input) {
 		in.InstallerKey = "/ssl/ca-key.pem"
-	}, []finding{{Info, "installer-ca-key", "", "/ssl/ca-key.pem", "another etcd host"}}},
+	}, []finding{{Info, "installer-ca-key", "", "/ssl/ca-key.pem", "the key of etcd's CA"}}},
+	{"a layout that a restore refuses", func(in *Input) {
+		in.Unrestorable = errors.New("the WAL directory is a mount point")
+	}, []finding{{Info, "restore-refused", "", "mount point", "steward config show"}}},
 	{"the first store does not continue a copy", func(in *Input) {
 		in.Copies = []Copy{{Name: "a", Err: errors.New("unrelated"), Break: "the revision went backwards"}}
 	}, []finding{{Critical, HistoryBreak, "", "went backwards", "steward restore plan --store a"}}},

@@ -152,6 +152,18 @@ var reachCases = []judgeCase{
 		},
 	},
 	{
+		"the old side of a restore", func(in *Input) {
+			restored := &in.View.Answers[2]
+			restored.ClusterID, restored.Members = 0xd, restored.Members[2:]
+			restored.Revision += 1_000_000_000
+		},
+		[]finding{
+			{Critical, SplitBrain, "", "restored: 000000000000000d on m3", "steward member add m1"},
+			{Critical, "cluster-differs", "m3", "", "steward member add m1"},
+			{Warning, "fault-tolerance", "", "", "steward member add m1"},
+		},
+	},
+	{
 		"other members", func(in *Input) { in.View.Answers[2].Members = in.View.Answers[2].Members[:2] },
 		[]finding{{Warning, "members-differ", "m3", "m1, m2", "member replace"}},
 	},

@@ -117,6 +117,9 @@ func (j *judge) certificate(where string, member uint64, c *x509.Certificate, fo
 	if member == 0 {
 		f.Member = where
 	}
+	if j.Now.After(c.NotAfter) && !(foreign && c.IsCA) { // only its own tool replaces such a CA
+		f.Cause, j.kubernetesExpired = CauseExpired, j.kubernetesExpired || foreign
+	}
 	j.add(severityOf[p.Level], "certificate", member, f)
 }
 
@@ -134,6 +137,14 @@ func judgeRoles(j *judge) {
 	for _, r := range j.Roles {
 		for _, p := range r.Problems {
 			if p.OfDates() || p.Level == check.Info || p.Code == "plaintext" {
+				continue
+			}
+			if p.Code == "not-loaded" && slices.Contains(j.Rejected, r.Holder) {
+				j.kubernetesExpired = true
+				j.add(Critical, "tls", 0, draft{
+					Member: r.Holder, Text: "still uses its old certificate, and is rejected", Evidence: p.Text,
+					Cause: CauseExpired,
+				})
 				continue
 			}
 			severity, text := Info, "has a TLS problem as "

@@ -75,6 +75,8 @@ type Finding struct {
 	Confidence Confidence `json:"confidence"`
 	// NotReady is the line of stewardd's /readyz. It is set only if backups are stale or cannot be restored.
 	NotReady string `json:"-"`
+	// Cause is "" unless other findings can have the same.
+	Cause Cause `json:"-"`
 }
 
 // Input is what Judge judges.
@@ -97,9 +99,16 @@ type Input struct {
 	Jobs []FailingJob
 	// Forced are etcds of this machine that form a new cluster whenever they start.
 	Forced []host.Forced
-	// Starter keeps this machine's etcd from starting; nil if nothing is known to.
-	Starter *Starter
-	// InstallerKey is the file of etcd's CA key, if this machine's installer needs it and it is missing.
+	// Obstacle is nil unless no member answers, and the reason is known here.
+	Obstacle *Obstacle
+	// Rejected are the programs of this machine's control plane that log that they are unauthorized.
+	Rejected []string
+	// LeftOut are the answers of members that the restore of this cluster has declared gone.
+	LeftOut []*probe.Answer
+	// Unrestorable is why a restore would refuse this machine; nil if it would not, or that is unknown.
+	Unrestorable error
+	// InstallerKey is the file of etcd's CA key, if this machine's installer needs it and it is missing or
+	// belongs to another CA.
 	InstallerKey string
 	// Place is this machine's, for restores that are advised.
 	Place membership.Place
@@ -127,12 +136,14 @@ func Judge(in Input) []Finding {
 	judgeRoles(j)
 	j.forced()
 	j.installer()
+	j.unrestorable()
 	if in.Backup != nil {
 		backupJudge{j, *in.Backup}.judgeAll()
 	}
 	judgeCopies(j)
 	judgeStandby(j)
 	j.jobs()
+	j.uniteCauses()
 	slices.SortStableFunc(j.found, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(order(a.Kind), order(b.Kind)),
 			strings.Compare(a.Member, b.Member))
@@ -154,6 +165,8 @@ type judge struct {
 	Input
 	adviser
 	found []Finding
+	// kubernetesExpired reports that a finding with CauseExpired is not about etcd's own certificates.
+	kubernetesExpired bool
 }
 
 // A draft is the part of a finding that each rule writes.
@@ -162,6 +175,7 @@ type draft struct {
 
 	Next       hint.Text
 	Confidence Confidence
+	Cause      Cause
 }
 
 // add adds a finding about a member; ID 0 is the cluster.
@@ -172,6 +186,7 @@ func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
 	f := Finding{
 		Severity: s, Kind: k, Member: d.Member, Text: d.Text, Evidence: d.Evidence, NotReady: d.NotReady,
 		Next: d.Next.String(), Commands: commandLines(d.Next), Confidence: cmp.Or(d.Confidence, Certain),
+		Cause: d.Cause,
 	}
 	if member != 0 {
 		f.MemberID = fmt.Sprintf("%016x", member)

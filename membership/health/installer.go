@@ -1,6 +1,9 @@
 package health
 
-import "etcd-steward/internal/hint"
+import (
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+)
 
 // installer gives no warning: the key may have been removed on purpose, and only one host needs it.
 func (j *judge) installer() {
@@ -8,8 +11,19 @@ func (j *judge) installer() {
 		return
 	}
 	j.add(Info, "installer-ca-key", 0, draft{
-		Text:     "if this is its first etcd host, kubespray's next run makes a new CA and locks all clients out",
-		Evidence: j.InstallerKey + " is missing",
-		Next:     hint.Plain("before kubespray runs, copy that file from another etcd host"),
+		Text:     "if this is its first etcd host, kubespray's next run locks all clients out",
+		Evidence: j.InstallerKey + " is missing, or is not the key of ca.pem",
+		Next:     hint.Plain("before kubespray runs, copy the key of etcd's CA to that file"),
+	})
+}
+
+// unrestorable gives no warning: the backups are sound, and can be restored by hand.
+func (j *judge) unrestorable() {
+	if j.Unrestorable == nil {
+		return
+	}
+	j.add(Info, "restore-refused", 0, draft{
+		Text: "a restore would refuse this machine", Evidence: j.Unrestorable.Error(),
+		Next: fail.AdviceOf(j.Unrestorable).Or(hint.F("{steward config show}")),
 	})
 }

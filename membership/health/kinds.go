@@ -9,6 +9,7 @@ type Kind string
 // The kinds that other packages compare.
 const (
 	NoAnswer       Kind = "no-answer"
+	SplitBrain     Kind = "split-brain"
 	QuorumLost     Kind = "quorum-lost"
 	Divergence     Kind = "divergence"
 	ClusterChanged Kind = "cluster-changed"
@@ -28,15 +29,15 @@ const (
 
 // Kinds has all kinds, the most urgent first. Findings of one severity are shown in this order.
 var Kinds = []Kind{
-	NoAnswer, QuorumLost, "force-new-cluster", Divergence, "cluster-differs", HistoryBreak, ClusterChanged,
-	WentBack, AlarmCorrupt,
+	NoAnswer, SplitBrain, QuorumLost, "force-new-cluster", Divergence, "cluster-differs", HistoryBreak,
+	ClusterChanged, WentBack, AlarmCorrupt,
 	AlarmNoSpace, "alarm-other", "alarm-of-gone-member", NoLeader, "read-fails", "fault-tolerance",
 	"members-differ",
 	"leader-differs", "leader-flapping", "term-differs", "unreachable", "endpoint", "misrouted",
 	"peer-unreachable", "auth-refused", "never-started", "server-error", "lag", "learner",
 	"even-voters", "single-voter", "quota", "growth", "fragmentation", "version-bug",
 	"version-skew", "version-old", "downgrade", "v2-keys",
-	"slow-fsync", "slow-commit", "clock", "certificate", "tls", "installer-ca-key",
+	"slow-fsync", "slow-commit", "clock", "certificate", "tls", "installer-ca-key", "restore-refused",
 	BackupMissing, BackupLost, BackupStale, "backup-store", "backup-not-configured", "record-spooled",
 	"daemon-none", "record-lag", "record-gap", "history-unchecked", "keys-dropped", "key-untrusted",
 	"copy-store", "copy-lag", BackupDamaged, "signature", "retention", "verify-old", "drill-failed", "drill-old",

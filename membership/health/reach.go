@@ -20,14 +20,9 @@ func (j *judge) reach() {
 		next := steps(hint.F("on each master: {steward doctor}"),
 			hint.F("if no member can be started and a data directory is left, on its machine: %s", restoreSurvivor),
 			when("if none is left", j.advice.Recover()))
-		if slices.ContainsFunc(j.View.Answers, func(a probe.Answer) bool {
-			return len(a.Certificates) > 0 && j.Now.After(a.Certificates[0].NotAfter)
-		}) { // the members run, and need no restore
-			next = hint.F("restart nothing: {steward tls recover}")
-		}
 		evidence := j.View.Silence()
-		if s := j.Starter; s != nil { // a restore would need it too
-			evidence, next = s.evidence()+"; "+evidence, steps(s.Advice(), inAMinute)
+		if j.Obstacle != nil {
+			evidence = j.Obstacle.evidence()
 		}
 		j.add(Critical, NoAnswer, 0, draft{Text: "no member answers", Evidence: evidence, Next: next})
 	}

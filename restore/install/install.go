@@ -94,6 +94,21 @@ func Prepare(k *kit.Kit, m *host.Machine, now time.Time) (*Plan, error) {
 	return p, nil
 }
 
+// PrepareEdits plans to replace files of a machine by entries of its own kit that were edited. Unlike
+// Prepare, it accepts a member, and holds no etcd.
+func PrepareEdits(edited []kit.Entry, m *host.Machine, now time.Time) (*Plan, error) {
+	p, users := &Plan{machine: m}, &userTable{tree: m.Tree(), real: m.Root == "/"}
+	for _, e := range edited {
+		f := File{Path: e.Path, entry: e, owner: users.find(e)}
+		err := p.decide(&f, now)
+		if err != nil {
+			return nil, err
+		}
+		p.Files = append(p.Files, f)
+	}
+	return p, nil
+}
+
 func isManifest(k *kit.Kit, e kit.Entry) bool {
 	return path.Dir(e.Path) == k.Manifests && !e.Mode.IsDir()
 }

@@ -18,8 +18,7 @@ var machine = []Signature{
 		Cause: "the host's address changed, or the configuration is from another host",
 		Next: []string{
 			"ip address",
-			"if the change is permanent: steward member update NAME PEER_URL, " +
-				"then change the listen and advertise URLs",
+			"steward member update NAME PEER_URL  # on that host, if the change is permanent",
 		},
 	},
 	{ // server/etcdserver/bootstrap.go, client/pkg/fileutil

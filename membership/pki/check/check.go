@@ -74,6 +74,14 @@ func (r Result) Fails() bool {
 	return slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Fails })
 }
 
+// Unloaded reports whether a program still runs with an earlier content of one of its files.
+func Unloaded(roles []Result, holder string) bool {
+	return slices.ContainsFunc(roles, func(r Result) bool {
+		return r.Holder == holder &&
+			slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Code == "not-loaded" })
+	})
+}
+
 // Level returns the level of the worst problem.
 func (r Result) Level() (worst Level) {
 	for _, p := range r.Problems {

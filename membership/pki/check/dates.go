@@ -18,7 +18,9 @@ const day = 24 * time.Hour
 // The steps that fix a certificate.
 var (
 	nextIssue   = hint.F("on the machine that holds it: {steward tls issue}").String()
-	nextForeign = hint.F("issue it again with the same names; if kubeadm issued it: {kubeadm certs renew all}; then restart the programs that use it, on one machine at a time").String()
+	nextForeign = hint.F("issue it again with the same names; if kubeadm issued it: {kubeadm certs renew all}; then restart the programs that use it, on one machine at a time: {steward tls recover --kubernetes}").String()
+	nextExpired = hint.F("on one machine at a time: {steward tls recover --kubernetes}").String()
+	nextAdmin   = hint.F("if kubeadm issued it: {kubeadm certs renew admin.conf}; {cp /etc/kubernetes/admin.conf /root/.kube/config}").String()
 	nextNode    = hint.F("issue it again with the same names; if the kubelet should have renewed it: {journalctl -u kubelet}").String()
 )
 
@@ -53,6 +55,8 @@ func Dates(c *x509.Certificate, foreign bool, now time.Time) (Problem, bool) {
 	if foreign {
 		if p.Next = nextForeign; c.IsCA {
 			p.Next = "replace the CA by the procedure of the tool that created it"
+		} else if p.Fails {
+			p.Next = nextExpired
 		} else if strings.HasPrefix(c.Subject.CommonName, "system:node:") { // kubeadm does not renew these
 			p.Next = nextNode
 		}
@@ -79,6 +83,9 @@ func (j *judge) dependOn(certs ...*x509.Certificate) bool {
 		if p, ok := Dates(c, j.Foreign, j.now); ok {
 			if j.Kind == AutoTLS { // peers do not verify it
 				p.Next, p.Fails = nextEnable, false
+			}
+			if j.File.Path == "/root/.kube/config" && p.Next == nextForeign { // kubeadm never touches it
+				p.Next = nextAdmin
 			}
 			if j.isKubeletsOwn(c) {
 				p.Level, p.Fails = Info, false

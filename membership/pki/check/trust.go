@@ -53,7 +53,13 @@ func (j *judge) judgeBundle() {
 	j.judgeLoaded()
 }
 
-func (r Role) nextRestart() string { return "restart " + r.Holder + ", on one machine at a time" }
+func (r Role) nextRestart() string {
+	next := "restart " + r.Holder + ", on one machine at a time"
+	if r.Foreign {
+		next = hint.F("%s: {steward tls recover --kubernetes}", next).String()
+	}
+	return next
+}
 
 // judgeLoaded reports a file that is newer than the process that has read it.
 func (j *judge) judgeLoaded() {

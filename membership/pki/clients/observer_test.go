@@ -127,7 +127,8 @@ func TestListingMissesClient(t *testing.T) {
 	f.Open = true
 	all, err := ownSockets()
 	must(t, err)
-	o.searchProcesses(slices.DeleteFunc(slices.Clone(all), func(s socket) bool { return s.local == client }), true)
+	isClient := func(s socket) bool { return s.local == client }
+	o.searchProcesses(slices.DeleteFunc(slices.Clone(all), isClient), true)
 	o.searchProcesses(all, true)
 	if f.PID != os.Getpid() {
 		t.Errorf("the client is process %d, want %d", f.PID, os.Getpid())

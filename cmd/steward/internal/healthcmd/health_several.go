@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
@@ -101,12 +102,13 @@ func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (exa
 			if err != nil {
 				return err
 			}
-			if len(in.View.Answering()) == 0 {
-				own, _ := k.Machine.Named(c.EtcdName())
-				in.Starter = findStarter(ctx, k.Machine, cmp.Or(own, k.Machine.EtcdAt(k.Cluster.Endpoints)))
-			}
+			examineMachine(ctx, c.Session, k, &in)
 			all[i].report, all[i].now = newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in), in.Now
 			_, all[i].unanswered = in.View.OneCluster()
+			found := all[i].report.Findings
+			if all[i].unanswered != nil && len(found) > 0 && found[0].Cause != "" {
+				all[i].unanswered = fail.Hint(all[i].unanswered, found[0].Next)
+			}
 			return nil
 		})
 	}

@@ -46,7 +46,7 @@ func (t MachineTasks) PrintItems(page *term.Page) {
 		page.Line("      %s", hint.F("{steward member replace %s --etcd %s}", e.Member(), e.Name))
 	}
 	if t.installerKey != "" {
-		page.Line("[ ] Before kubespray runs again, copy this file from another etcd host:")
+		page.Line("[ ] Before kubespray runs again, copy the key of etcd's CA to:")
 		page.Line("      %s", t.installerKey)
 		page.Line("    Without it, kubespray can make a new CA, which locks all clients out.")
 	}

@@ -27,6 +27,8 @@ func updateCommand() *command.Spec {
 		Help: `For a member whose address has changed and whose data is intact. Separate several URLs with
 commas. On the member's machine, etcd's configuration is changed and etcd is restarted. That happens at once
 on this machine; another one needs a shared store, and its command is printed.`,
+		Details: `If the only member cannot start because its machine has a new IP address, the command first
+replaces that address in the machine's settings and certificates, and starts etcd.`,
 		Examples: []string{
 			"steward member update m1 https://10.0.0.1:2380",
 			`steward member update m1 https://10.0.0.1:2380 \
@@ -43,6 +45,10 @@ on this machine; another one needs a shared store, and its command is printed.`,
 
 func (o *updateOptions) run(ctx context.Context, s *command.Session) error {
 	to := membership.Address{PeerURLs: strings.Split(s.Arg(1), ","), ClientURLs: o.clientURLs}
+	running, err := readdressOnlyMember(ctx, s, s.Arg(0), to.PeerURLs[0])
+	if err != nil || !running {
+		return err
+	}
 	return o.changeMembers(ctx, s, request{
 		kind: membership.KindUpdate, op: host.Other,
 		draft: func(from membership.Origin) (plan.Plan, error) {

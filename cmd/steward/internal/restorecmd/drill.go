@@ -20,6 +20,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/act"
 	"etcd-steward/restore/kube/rehearse"
 )
 
@@ -51,7 +52,9 @@ file, or one that succeeds from this machine's standby: pass --no-standby there.
 			command.Bool(&d.noAPI, "no-api", "start no API server"),
 		}, d.objects.Flags()),
 		Uses: command.Reading | command.Spool,
-		Run:  d.run,
+		Run: func(ctx context.Context, s *command.Session) error {
+			return cmp.Or(d.run(ctx, s), checkDrilledMachine(s))
+		},
 	}
 }
 
@@ -93,6 +96,17 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	return command.Wanting(res.Advice.Or(hint.F("delete nothing; take a good backup now: {steward backup create}")),
 		"the drill has failed: %s", res.Problem)
+}
+
+// checkDrilledMachine is not recorded: it says nothing about the backups, nor about other masters.
+func checkDrilledMachine(s *command.Session) error {
+	m := s.Machine()
+	own, _ := m.Named(s.EtcdName())
+	err := act.CheckLayout(m, cmp.Or(own, m.PrimaryEtcd()))
+	if err == nil {
+		return nil
+	}
+	return command.Wanting(fail.AdviceOf(err), "the backup is sound, but a restore would refuse this machine: %w", err)
 }
 
 // drillFile records nothing: a file says nothing about the backups of a store.

@@ -148,18 +148,20 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 	if err := recovery.ForgetKeys(ctx, r, p, last); err != nil {
 		return err
 	}
+	b, err := cluster.BasisOf(p)
+	if err != nil {
+		return err
+	}
+	rememberLeftOut(s, b)
 	if !first {
-		if b, err := cluster.BasisOf(p); err == nil && !b.Clone {
+		if !b.Clone {
 			membercmd.NoteDaemonTask(ctx, s, true)
 			noteAcceptance(ctx, s) // its record may have been the first, which stays
 		}
 		return nil
 	}
 	s.Note("the cluster is restored")
-	f := finishedRestore{Session: s, options: &k.reconcile, behind: len(st.Behind())}
-	if f.basis, err = cluster.BasisOf(p); err != nil {
-		return err
-	}
+	f := finishedRestore{Session: s, options: &k.reconcile, basis: b, behind: len(st.Behind())}
 	if step := state.Steps[cluster.StepName(cluster.Replace, 0, party)]; step != nil {
 		f.fenced = step.Began
 	}

@@ -23,42 +23,55 @@ func FindingTitle(f health.Finding) string {
 	return fmt.Sprintf("%-8s  %s%s%s [%s]", strings.ToUpper(f.Severity.String()), who, f.Text, sure, f.Kind)
 }
 
-// PrintFindings prints findings, each after an empty line. Slow disks have one remedy, so they share a block.
+// PrintFindings prints findings, each after an empty line. Those with one cause share the block of the first.
 func PrintFindings(p *term.Page, all []health.Finding) {
-	isDisk := func(f health.Finding) bool { return f.Kind == "slow-fsync" || f.Kind == "slow-commit" }
-	worst := slices.IndexFunc(all, isDisk)
 	for i, f := range all {
-		if isDisk(f) && i != worst {
+		sameCause := func(other health.Finding) bool { return causeOf(f) != "" && causeOf(other) == causeOf(f) }
+		if slices.ContainsFunc(all[:i], sameCause) {
 			continue
 		}
 		p.Line("")
 		p.Line("%s", FindingTitle(f))
-		if i != worst {
-			PrintFindingDetails(p, f)
-			continue
-		}
-		p.Line("          %s", f.Evidence)
+		printEvidence(p, f)
 		for _, other := range all[i+1:] {
-			if isDisk(other) {
-				p.Line("          also %s: %s", other.Member, strings.TrimPrefix(other.Text, "slow disk: "))
+			if sameCause(other) {
+				printSymptom(p, other)
 			}
 		}
 		PrintNext(p, f.Next)
 	}
 }
 
+const slowDisk = "slow disk"
+
+func causeOf(f health.Finding) health.Cause {
+	if f.Kind == "slow-fsync" || f.Kind == "slow-commit" {
+		return slowDisk
+	}
+	return f.Cause
+}
+
+func printSymptom(p *term.Page, f health.Finding) {
+	p.Line("          %s: %s", strings.TrimSpace("also "+f.Member), strings.TrimPrefix(f.Text, slowDisk+": "))
+}
+
 // PrintFindingDetails prints the evidence and the next steps.
 func PrintFindingDetails(p *term.Page, f health.Finding) {
-	if f.Evidence != "" {
-		lines := []string{f.Evidence}
-		if f.Kind == health.HistoryBreak { // both histories, one below the other
-			lines = strings.Split(f.Evidence, "; ")
-		}
-		for _, line := range lines {
-			p.Line("          %s", line)
-		}
-	}
+	printEvidence(p, f)
 	PrintNext(p, f.Next)
+}
+
+func printEvidence(p *term.Page, f health.Finding) {
+	if f.Evidence == "" {
+		return
+	}
+	lines := []string{f.Evidence}
+	if f.Kind == health.HistoryBreak || f.Kind == health.SplitBrain { // both sides, one below the other
+		lines = strings.Split(f.Evidence, "; ")
+	}
+	for _, line := range lines {
+		p.Line("          %s", line)
+	}
 }
 
 const (

@@ -64,8 +64,8 @@ type setupResult struct {
 
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		u.shareProxy, u.readConfig, u.findEtcd, u.askStore, u.checkShare, u.findKeys, u.readRepository,
-		u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys,
+		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.askStore, u.checkShare, u.findKeys,
+		u.readRepository, u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys,
 	} {
 		if err := step(ctx); err != nil {
 			return err

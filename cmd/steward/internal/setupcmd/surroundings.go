@@ -5,6 +5,8 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/fail"
+	"etcd-steward/restore/act"
 )
 
 func (u *setupRun) shareProxy(context.Context) (err error) {
@@ -23,4 +25,16 @@ func (u *setupRun) checkShare(context.Context) error {
 		u.Note("warning: other masters do not see the locks in %s: mount it without nolock, local_lock and nobrl", dir)
 	}
 	return provision.CheckShare(dir, u.result.DryRun)
+}
+
+// warnOfLayout refuses nothing: the backups are of use also for a restore by hand.
+func (u *setupRun) warnOfLayout(context.Context) error {
+	m := u.Machine()
+	for i := range m.Etcds {
+		err := act.CheckLayout(m, &m.Etcds[i])
+		if err != nil {
+			u.Note("warning: a restore would refuse this machine: %v; %s", err, fail.HintOf(err))
+		}
+	}
+	return nil
 }

@@ -23,6 +23,7 @@ type recoverOptions struct {
 	ca                      caOptions
 	validity, sign, answers string
 	noRestart, allowOutage  bool
+	kubernetes              bool
 }
 
 func recoverCommand() *command.Spec {
@@ -35,12 +36,16 @@ quorum once a majority has valid ones, and names the next machine. The exit code
 		Details: `An expired CA is renewed with the same key. Only then are etcd and the API server restarted.
 The command needs no store, no API server and no running etcd.
 
+With --kubernetes, it also renews the expired certificates of the control plane, the kubelet and root's
+kubeconfig, and restarts the programs that have not loaded theirs.
+
 With an offline CA:
    steward tls csr                               # on each member
    steward tls recover --sign etcd-requests      # on the CA's machine
    steward tls recover --answers etcd-requests   # on each member`,
 		Examples: []string{"steward tls recover", "steward tls recover --ca etcd-ca --identity ca-identity.txt"},
 		Flags: append(o.ca.flags(), validityFlag(&o.validity),
+			command.Bool(&o.kubernetes, "kubernetes", "also renew the certificates of Kubernetes, and restart its programs"),
 			command.String(&o.sign, "sign", "`DIR` of requests to answer; an expired CA is renewed as ca.crt there"),
 			command.String(&o.answers, "answers", "`DIR` or file with the answers of an offline CA"),
 			command.Bool(&o.noRestart, "no-restart", "renew an expired CA's files, and leave the restarts to a second run"),
@@ -61,6 +66,15 @@ type recoverAnswer struct {
 	Stale   []string      `json:"needs_restart,omitempty"`
 	Members repair.Survey `json:"members,omitempty"`
 	Quorum  bool          `json:"quorum"`
+	// Kubernetes is nil without --kubernetes.
+	Kubernetes *kubernetesRecovery `json:"kubernetes,omitempty"`
+}
+
+func (a recoverAnswer) printFiles(p *term.Page) {
+	if len(a.Changes) > 0 || a.Kubernetes.isEmpty() {
+		a.printChanges(p)
+	}
+	a.Kubernetes.printFiles(p)
 }
 
 func (o *recoverOptions) run(ctx context.Context, s *command.Session) error {
@@ -72,10 +86,17 @@ func (o *recoverOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	a := recoverAnswer{replacedFiles: replacedFiles{r.Changes(), s.Flags.DryRun}, Stale: staleNames(r)}
+	if o.kubernetes {
+		a.Kubernetes, err = prepareKubernetes(ctx, s.Machine(), a.Changes)
+	}
+	if err != nil {
+		return err
+	}
 	question := "Install these files?"
 	restart := len(r.Stale) > 0 && len(r.Due()) == 0 && !o.noRestart
 	again := hint.F("{steward tls recover %s}", s.RepeatEach(&s.Flags.Config, &o.ca.path, &o.ca.key,
-		&s.Flags.Identities, &o.answers, &o.allowNewNames, &o.validity, &s.Flags.Etcd)).String()
+		&s.Flags.Identities, &o.answers, &o.allowNewNames, &o.validity, &o.kubernetes,
+		&s.Flags.Etcd)).String()
 	if restart {
 		if err := r.CheckOrder(ctx, o.allowOutage, again); err != nil {
 			return err
@@ -85,25 +106,45 @@ func (o *recoverOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("Restarted members reach only each other. Begin with any member that is down.")
 	}
 	if a.DryRun {
-		return s.Answer(a, a.printChanges)
+		return s.Answer(a, a.printFiles)
 	}
-	if len(a.Changes) > 0 || restart {
-		if err := a.confirmChanges(ctx, s.Call, question); err != nil {
-			return err
+	if !s.Flags.Yes && (len(a.Changes) > 0 || restart || !a.Kubernetes.isEmpty()) {
+		err = s.Preview(a.printFiles)
+		if err == nil {
+			err = s.Confirm(ctx, question)
 		}
 	}
-	if err := r.Install(ctx); err != nil {
+	if err != nil {
+		return err
+	}
+	return a.carryOut(ctx, s, r, restart, again)
+}
+
+func (a recoverAnswer) carryOut(ctx context.Context, s *command.Session, r *repair.Recovery, restart bool,
+	again string,
+) error {
+	err := r.Install(ctx)
+	if err == nil {
+		err = a.Kubernetes.install(ctx, s)
+	}
+	if err != nil {
 		return err
 	}
 	a.Members, err = r.Finish(ctx, restart, recoverPatience)
 	a.Stale, a.Quorum = staleNames(r), a.Members.Quorum()
+	if err == nil {
+		err = a.Kubernetes.restartParts(ctx, s, a.Quorum)
+	}
 	if !r.Listed() {
 		s.Note("warning: the member list is from this machine's settings, and may be incomplete")
 	}
 	if err = cmp.Or(err, s.Answer(a, a.printRecovery)); err != nil {
 		return err
 	}
-	return r.Verdict(a.Members, again)
+	if a.Kubernetes == nil {
+		noteKubernetes(s, hint.Parse(again))
+	}
+	return cmp.Or(r.Verdict(a.Members, again), a.Kubernetes.verdict())
 }
 
 func staleNames(r *repair.Recovery) (all []string) {
@@ -118,6 +159,9 @@ func (o *recoverOptions) prepareRecovery(ctx context.Context, s *command.Session
 	misused := rejectFlags(s.Call, "without --answers", &o.allowNewNames)
 	if s.Given(&o.answers) {
 		misused = rejectFlags(s.Call, "with --answers", &o.ca.path, &o.ca.key, &o.validity)
+	}
+	if o.kubernetes {
+		misused = cmp.Or(misused, rejectFlags(s.Call, "with --kubernetes", &o.noRestart))
 	}
 	if err = cmp.Or(err, misused); err != nil {
 		return nil, err
@@ -150,7 +194,7 @@ func (o *recoverOptions) prepareRecovery(ctx context.Context, s *command.Session
 }
 
 func (a recoverAnswer) printRecovery(p *term.Page) {
-	a.printChanges(p)
+	a.printFiles(p)
 	if slices.ContainsFunc(a.Changes, func(c repair.Change) bool { return c.Roles == nil }) {
 		p.Line("The CA was renewed. Update its other copies from the first file above.")
 	}
@@ -182,7 +226,7 @@ func (a recoverAnswer) printRecovery(p *term.Page) {
 // signForRecovery is `tls issue --csr` for a CA that may have expired.
 func (o *recoverOptions) signForRecovery(ctx context.Context, s *command.Session) error {
 	if err := rejectFlags(s.Call, "with --sign", &o.answers, &o.noRestart, &o.allowNewNames, &o.allowOutage,
-		&o.trustSubject); err != nil {
+		&o.trustSubject, &o.kubernetes); err != nil {
 		return err
 	}
 	b, err := (&batchOptions{ca: o.ca, validity: o.validity}).newBatch(ctx, s)

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
+	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
@@ -13,6 +16,8 @@ import (
 	"etcd-steward/membership/health"
 	"etcd-steward/membership/health/doctor"
 	"etcd-steward/membership/health/doctor/logs"
+	"etcd-steward/membership/pki/check"
+	"etcd-steward/membership/pki/check/collect"
 )
 
 // runtimes are the units of the container runtimes that kubelets use.
@@ -31,24 +36,60 @@ func isDown(ctx context.Context, m *host.Machine, e *host.Workload) bool {
 	return err == nil && pid == 0 && e.Kind != host.Container
 }
 
-// findStarter returns the service that keeps a static pod from starting; nil if none is known to.
-func findStarter(ctx context.Context, m *host.Machine, e *host.Workload) *health.Starter {
-	if e == nil || e.Kind != host.StaticPod || e.Held || !isDown(ctx, m, e) {
+// findObstacle returns what keeps an etcd of this machine from starting; nil if nothing is known to.
+func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *health.Obstacle {
+	if e == nil || e.Held || !isDown(ctx, m, e) {
 		return nil
 	}
-	// The runtime comes first: without it, the kubelet exits too.
-	s := &health.Starter{What: "the container runtime", Unit: stoppedRuntime(ctx, m)}
-	if s.Unit == "" {
-		if m.KubeletRuns() {
-			return nil
+	gone := inplace.FindNewAddress(m, e)
+	switch {
+	case gone != nil:
+		return &health.Obstacle{
+			Text: "etcd listens on " + gone.Old + ", which this machine no longer has",
+			Next: hint.F("if the change is permanent: {steward member update %s %s}", e.Member(), gone.PeerURL),
 		}
-		s.What, s.Unit = "the kubelet", "kubelet.service"
-		if m.Kubelet != nil {
-			s.Unit = cmp.Or(m.Kubelet.Unit, s.Unit)
-		}
+	case e.Kind != host.StaticPod:
+		return nil
 	}
-	s.LastError = lastError(ctx, m, s.Unit)
-	return s
+	runtime := stoppedRuntime(ctx, m) // it comes first: without it, the kubelet exits too
+	switch {
+	case runtime != "":
+		return stoppedService(ctx, m, "the container runtime", runtime)
+	case m.KubeletRuns() && !hasExpired(ctx, m, isKubeletClient):
+		return nil
+	}
+	unit := "kubelet.service"
+	if m.Kubelet != nil {
+		unit = cmp.Or(m.Kubelet.Unit, unit)
+	}
+	o := stoppedService(ctx, m, "the kubelet", unit)
+	if hasExpired(ctx, m, isKubeletClient) {
+		o.Text = "the kubelet does not start with its expired certificate"
+		o.Expired, o.Next = true, hint.F("{steward tls recover --kubernetes}")
+	}
+	return o
+}
+
+func stoppedService(ctx context.Context, m *host.Machine, what, unit string) *health.Obstacle {
+	o := &health.Obstacle{
+		Text: what + " is not running", LastError: lastError(ctx, m, unit),
+		Next: hint.F("{systemctl enable --now %s}", unit),
+	}
+	if o.LastError != "" {
+		o.Next = hint.F("fix the cause of that error; %s", o.Next)
+	}
+	return o
+}
+
+func isKubeletClient(r check.Result) bool {
+	return strings.HasPrefix(r.Chain[0].Subject.CommonName, "system:node:")
+}
+
+// hasExpired reports whether the files of this machine have an expired certificate in one of some roles.
+func hasExpired(ctx context.Context, m *host.Machine, counts func(check.Result) bool) bool {
+	now := time.Now()
+	return slices.ContainsFunc(check.Judge(collect.Machine(ctx, m, collect.Options{}), now),
+		func(r check.Result) bool { return len(r.Chain) > 0 && now.After(r.Expires) && counts(r) })
 }
 
 // stoppedRuntime returns the unit of an installed runtime; "" if any of them runs.
@@ -97,11 +138,15 @@ func diagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (
 		return log, err
 	}
 	down := doctor.Found{ID: "not-running", Severity: doctor.Fatal, Means: e.Name + " is not running"}
-	starter := findStarter(ctx, m, e)
+	obstacle := findObstacle(ctx, m, e)
+	if hasFindings(log) && !hasExpired(ctx, m, func(r check.Result) bool { return !r.Foreign }) {
+		// The log is of an earlier run, and the files were renewed since.
+		log.Found = slices.DeleteFunc(log.Found, func(f doctor.Found) bool { return f.ID == "certificate-expired" })
+	}
 	switch {
-	case starter != nil:
-		down.Cause, down.Example = starter.What+" is not running", starter.LastError
-		down.Next = []string{starter.Advice().String()}
+	case obstacle != nil:
+		down.Cause, down.Example = obstacle.Text, obstacle.LastError
+		down.Next = []string{obstacle.Next.String()}
 	case hasFindings(log) && !log.Found[0].Over && log.Found[0].Severity == doctor.Fatal:
 		return log, err
 	case e.Held:

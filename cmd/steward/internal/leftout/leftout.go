@@ -1,0 +1,78 @@
+// Package leftout remembers the members that a restore has declared gone, and asks them again. If they boot
+// with their old data, they can form the old cluster beside the restored one.
+package leftout
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/rootdir"
+)
+
+const (
+	// file is in the state directory.
+	file    = "left-out.json"
+	maxFile = 1 << 20
+)
+
+// A Record is about the last restore of one etcd of this machine.
+type Record struct {
+	Etcd       string           `json:"etcd"`
+	Restored   object.ClusterID `json:"cluster_id"`
+	ClientURLs []string         `json:"client_urls"`
+}
+
+func read(stateDir string) (all []Record, _ error) {
+	dir, err := rootdir.OpenState(stateDir)
+	if err != nil {
+		return nil, err
+	}
+	text, err := rootdir.ReadFile(filepath.Join(dir, file), maxFile)
+	if err != nil {
+		return nil, err
+	}
+	err = json.Unmarshal(text, &all)
+	return all, err
+}
+
+// Save replaces the record of an etcd.
+func Save(stateDir string, r Record) error {
+	all, err := read(stateDir)
+	if errors.Is(err, fs.ErrNotExist) && len(r.ClientURLs) == 0 {
+		return nil
+	}
+	all = slices.DeleteFunc(all, func(was Record) bool { return was.Etcd == r.Etcd })
+	text, err := json.Marshal(append(all, r))
+	if err != nil {
+		return err
+	}
+	dir, err := rootdir.MakeState(stateDir)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(filepath.Join(dir, file), text, 0o600)
+}
+
+// Ask returns the answers of the members that the restore of a cluster has left out, if they are of another
+// cluster. Only root can read the records.
+func Ask(ctx context.Context, stateDir string, restored uint64, access probe.Access) []*probe.Answer {
+	all, _ := read(stateDir) // most machines have none
+	i := slices.IndexFunc(all, func(r Record) bool { return uint64(r.Restored) == restored })
+	if i < 0 || len(all[i].ClientURLs) == 0 {
+		return nil
+	}
+	// Other machines may have these addresses by now, so they get no password.
+	access.Endpoints, access.Others, access.Username, access.Password = all[i].ClientURLs, nil, "", ""
+	v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
+	if err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(v.Answering(), func(a *probe.Answer) bool { return a.ClusterID == restored })
+}

@@ -1,0 +1,129 @@
+package tlscmd
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/inplace"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/pki/check"
+	"etcd-steward/membership/pki/check/collect"
+	"etcd-steward/membership/pki/repair"
+)
+
+// A kubernetesRecovery is the part of `tls recover` for the certificates that etcd does not use.
+type kubernetesRecovery struct {
+	// Files are replaced, and the programs in Restarts are restarted.
+	Files    []string `json:"files"`
+	Restarts []string `json:"restarts"`
+
+	edit    *inplace.Edit
+	machine *host.Machine
+	kubelet bool
+	parts   []*host.Workload
+}
+
+// prepareKubernetes also finds the programs that have not loaded a certificate which was renewed before.
+func prepareKubernetes(ctx context.Context, m *host.Machine, ofEtcd []repair.Change,
+) (*kubernetesRecovery, error) {
+	var except []string
+	for _, c := range ofEtcd {
+		except = append(except, c.File)
+	}
+	edit, err := inplace.Renew(m, except)
+	if err != nil {
+		return nil, err
+	}
+	k := &kubernetesRecovery{Files: edit.Paths(), edit: edit, machine: m}
+	roles := check.Judge(collect.Machine(ctx, m, collect.Options{}), time.Now())
+	isStale := func(w *host.Workload) bool {
+		return edit.Concerns(w) || check.Unloaded(roles, w.Name)
+	}
+	if m.Kubelet != nil && isStale(m.Kubelet) {
+		k.kubelet, k.Restarts = true, []string{m.Kubelet.Name}
+	}
+	for i := range m.Parts {
+		w := &m.Parts[i]
+		// A kubelet that starts afresh also starts the pods that do not run.
+		if isStale(w) && !(k.kubelet && w.Kind == host.StaticPod && m.PodProcess(w) == 0) {
+			k.parts, k.Restarts = append(k.parts, w), append(k.Restarts, w.Name)
+		}
+	}
+	return k, nil
+}
+
+func (k *kubernetesRecovery) isEmpty() bool { return k == nil || len(k.Files)+len(k.Restarts) == 0 }
+
+// install comes before the wait for etcd, which cannot start without the kubelet.
+func (k *kubernetesRecovery) install(ctx context.Context, s *command.Session) error {
+	if k == nil {
+		return nil
+	}
+	err := k.edit.Execute(ctx)
+	if err != nil || !k.kubelet {
+		return err
+	}
+	return inplace.RestartKubelet(ctx, k.machine, s.Note)
+}
+
+// restartParts leaves an API server alone whose old connections may be all that it has of etcd.
+func (k *kubernetesRecovery) restartParts(ctx context.Context, s *command.Session, quorum bool) error {
+	if k == nil {
+		return nil
+	}
+	m := s.Machine() // the recovery of etcd may have changed a manifest
+	for _, w := range k.parts {
+		if w.Program == "kube-apiserver" && !quorum && m.MainEtcd() == nil {
+			s.Note("%s is not restarted before etcd has a quorum", w.Name)
+			continue
+		}
+		s.Note("restarting %s", w.Name)
+		err := setup.NewControl(m).Relaunch(ctx, w, s.Note, nil)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (k *kubernetesRecovery) verdict() error {
+	if k == nil || len(k.edit.Unsigned) == 0 {
+		return nil
+	}
+	return command.Wanting("copy the key of its CA beside that CA's certificate, and repeat the command",
+		"expired, and not renewed: %s", strings.Join(k.edit.Unsigned, ", "))
+}
+
+func (k *kubernetesRecovery) printFiles(p *term.Page) {
+	if k.isEmpty() {
+		return
+	}
+	if len(k.Files) > 0 {
+		p.Line("")
+		p.Line("Renewed certificates of Kubernetes:")
+	}
+	for _, file := range k.Files {
+		p.Line("  %s", file)
+	}
+	if len(k.Restarts) > 0 {
+		p.Line("Restarts: %s", strings.Join(k.Restarts, ", "))
+	}
+}
+
+// noteKubernetes keeps a recovery of etcd alone from sounding complete.
+func noteKubernetes(s *command.Session, again hint.Text) {
+	edit, err := inplace.Renew(s.Machine(), nil)
+	if err != nil || len(s.Machine().Parts) == 0 {
+		return
+	}
+	n := len(edit.Files) + len(edit.Unsigned)
+	if n > 0 {
+		s.Note("%s of Kubernetes expired too: %s", term.Counted(n, "certificate", "certificates"),
+			hint.F("{%s --kubernetes}", again))
+	}
+}

@@ -1,0 +1,80 @@
+package health
+
+import (
+	"slices"
+
+	"etcd-steward/internal/hint"
+)
+
+// A Cause is shared by findings that one remedy ends. Screens show them as one.
+type Cause string
+
+// The causes.
+const (
+	CauseExpired    Cause = "expired certificates"
+	CauseObstacle   Cause = "etcd cannot start"
+	CauseSplitBrain Cause = "split brain"
+)
+
+// An Obstacle keeps this machine's etcd from starting.
+type Obstacle struct {
+	Text string // one clause
+	// LastError is from the journal of a service that etcd needs; "" if that has none.
+	LastError string
+	Next      hint.Text
+	// Expired reports that an expired certificate is behind it.
+	Expired bool
+}
+
+func (o Obstacle) evidence() string {
+	if o.LastError == "" {
+		return o.Text
+	}
+	return o.Text + "; its last error: " + o.LastError
+}
+
+// unite gives one cause and its remedy to the findings that have it already, and to those of some kinds.
+// Their own advice would treat a symptom, and could contradict the remedy.
+func (j *judge) unite(cause Cause, next hint.Text, symptoms ...Kind) {
+	for i, f := range j.found {
+		if f.Cause == cause || slices.Contains(symptoms, f.Kind) {
+			f.Cause, f.Next, f.Commands = cause, next.String(), commandLines(next)
+			j.found[i] = f
+		}
+	}
+}
+
+// uniteCauses follows all checks.
+func (j *judge) uniteCauses() {
+	silence := []Kind{NoAnswer, "endpoint", "unreachable"}
+	if len(j.up) > 0 {
+		silence = nil
+	}
+	recovery := hint.F("restart nothing: {steward tls recover}")
+	if j.kubernetesExpired {
+		recovery = hint.F("restart nothing: {steward tls recover --kubernetes}")
+	}
+	switch o := j.Obstacle; {
+	case o != nil && !o.Expired:
+		j.unite(CauseObstacle, o.Next, silence...)
+		j.unite(CauseExpired, recovery)
+	case o != nil, j.showsExpired():
+		j.unite(CauseExpired, recovery, silence...)
+	default:
+		j.unite(CauseExpired, recovery)
+	}
+	j.splitBrain()
+}
+
+// showsExpired reports whether a member runs with an expired certificate.
+func (j *judge) showsExpired() bool {
+	if j.View == nil {
+		return false
+	}
+	for _, a := range j.View.Answers {
+		if len(a.Certificates) > 0 && j.Now.After(a.Certificates[0].NotAfter) {
+			return true
+		}
+	}
+	return false
+}
