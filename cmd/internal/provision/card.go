@@ -55,7 +55,8 @@ func (c Card) Script() (string, error) {
 	for _, other := range c.Config.Copies {
 		comment("A copy of the store is in %s", strings.TrimSpace(other.Store+" "+other.S3.Endpoint))
 	}
-	comment("On each empty master, with its old name, address and programs, paste as root:")
+	comment("On each empty master, with its old name, address and programs, paste as root")
+	comment("(or save it, and type: steward setup --from-card FILE):")
 	fmt.Fprintf(&b, "(set -Ce; umask 077; mkdir -p %s\ncat >%s <<'END'\n%sEND\n", configDir, config.DefaultPath,
 		settings)
 	if ca != "" {

@@ -17,7 +17,7 @@ type setupOptions struct {
 	join, newCode, pin, caKeys bool
 	card, undo, janitor        bool
 	codeFile, keysFile         string
-	newIdentity                string
+	newIdentity, cardFile      string
 	secondaries                []string
 }
 
@@ -51,6 +51,7 @@ signed are ignored. docs/start/install.md has the details.`,
 			command.Bool(&o.caKeys, "ca-keys",
 				"include the CA keys in the encrypted node kit; --ca-keys=false declines"),
 			command.Bool(&o.card, "card", "only print the recovery card"),
+			command.Rare(command.String(&o.cardFile, "from-card", "only write the settings of the recovery card in `FILE`"))[0],
 			command.Bool(&o.undo, "undo", "stop stewardd, set its configuration aside; backups stay"),
 			command.Bool(&o.janitor, "janitor", "with --join: verify and prune here, which needs no etcd"),
 			command.List(&o.secondaries, "secondary", "with --janitor: also for the masters' further etcd `NAME`"),
@@ -73,6 +74,9 @@ func (o *setupOptions) run(ctx context.Context, c *command.Call) (err error) {
 	}
 	if o.card {
 		return showCard(ctx, c)
+	}
+	if c.Given(&o.cardFile) {
+		return applyCard(ctx, c, o.cardFile)
 	}
 	u := &setupRun{
 		Session: &command.Session{Call: c}, options: o,
@@ -97,7 +101,11 @@ func (o *setupOptions) checkFlags(c *command.Call) error {
 		append([]command.Variable{
 			&o.card, &o.undo, &o.join, &o.pin, &o.newCode, &o.newIdentity, &o.keysFile, &o.caKeys, &f.Trust,
 		}, f.Settings()...),
-		{&o.janitor, &o.card, &o.caKeys, &o.undo},
+		append([]command.Variable{
+			&o.cardFile, &o.card, &o.undo, &o.join, &o.pin, &o.newCode, &o.newIdentity, &o.keysFile,
+			&o.caKeys, &f.Trust,
+		}, f.Settings()...),
+		{&o.janitor, &o.cardFile, &o.card, &o.caKeys, &o.undo},
 		{&o.undo, &o.caKeys, &o.join, &o.newCode, &o.newIdentity, &o.keysFile},
 		{&o.undo, &f.Recipients, &f.NoEncryption},
 		{&o.join, &o.newCode, &o.newIdentity, &f.Recipients, &f.NoEncryption},

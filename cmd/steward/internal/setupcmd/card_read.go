@@ -1,0 +1,58 @@
+package setupcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
+	"etcd-steward/internal/term"
+)
+
+// applyCard is `steward setup --from-card`. Like a pasted card, it replaces no file.
+func applyCard(ctx context.Context, c *command.Call, path string) error {
+	text, err := input.ReadArgument(ctx, path, c.Stdin, input.MaxFile)
+	if err != nil {
+		return err
+	}
+	files, err := provision.ReadCard(text)
+	if err != nil {
+		return fail.New(fail.Usage, fmt.Errorf("%s: %w", path, err),
+			hint.F("a master that is left prints it again: {steward setup --card}"))
+	}
+	m, result := provision.Machine{Root: "/", Now: time.Now()}, setupResult{DryRun: c.Flags.DryRun}
+	changes, err := m.Compare(files)
+	if err != nil {
+		return err
+	}
+	for _, change := range changes {
+		switch change.Action {
+		case provision.Replace:
+			return fail.Refused(fmt.Errorf("%s exists, and differs from the card", change.Path),
+				hint.F("to use the card instead, first: {mv %s %[1]s.old}", change.Path))
+		case provision.Create:
+			result.Files, result.Changed = append(result.Files, change), true
+		default: // setup has given it to the daemon
+		}
+	}
+	if !result.DryRun {
+		err = m.Apply(result.Files)
+	}
+	if err != nil {
+		return err
+	}
+	return c.Answer(result, func(p *term.Page) {
+		for _, f := range result.Files {
+			p.Line("%s %s", f.Action, f.Path)
+		}
+		if result.DryRun {
+			p.Line("dry run: nothing was changed")
+			return
+		}
+		p.Line("next, with the S3 keys in the environment, on one master: %s", hint.F("{steward restore plan}"))
+	})
+}
