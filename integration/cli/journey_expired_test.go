@@ -25,7 +25,7 @@ func TestJourneyExpired(t *testing.T) {
 	m.InstallSteward(t)
 	m.WriteFile(t, "/root/web.yaml", shopWorkload, 0o600, "")
 	m.Script(t, adminKubectl+"create namespace shop; "+adminKubectl+"create -f /root/web.yaml")
-	m.Script(t, "mkdir /root/.kube; cp /etc/kubernetes/admin.conf /root/.kube/config")
+	m.Script(t, "mkdir -p /root/.kube; cp /etc/kubernetes/admin.conf /root/.kube/config")
 	expireLeaves(t, m)
 	m.Reboot(t)
 

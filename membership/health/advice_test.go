@@ -80,6 +80,9 @@ func accepted(t *testing.T, name string, in Input) (commands int) {
 			t.Errorf("%s: %s: %d commands of %d are found in %q", name, f.Kind, len(f.Commands), got, f.Next)
 		}
 		for _, command := range f.Commands {
+			if f.Cause == CauseSplitBrain { // it is for the other cluster, on which TestSplitBrain types it
+				continue
+			}
 			if err := refusal(in.View, command); err != nil {
 				t.Errorf("%s: %s advises what is refused: %s: %v", name, f.Kind, command, err)
 			}

@@ -75,9 +75,10 @@ func (e *Edit) Paths() (all []string) {
 // Concerns reports whether a program reads a file that the edit replaces.
 func (e *Edit) Concerns(w *host.Workload) bool {
 	return slices.ContainsFunc(e.Paths(), func(file string) bool {
+		isUse := func(u kit.Use) bool { return u.Path == file && u.Workload == w.Name }
 		// The kubelet reaches its certificate through a kubeconfig and a link.
 		return w == e.machine.Kubelet && strings.HasPrefix(file, "/var/lib/kubelet/") ||
-			slices.ContainsFunc(e.uses, func(u kit.Use) bool { return u.Path == file && u.Workload == w.Name })
+			slices.ContainsFunc(e.uses, isUse)
 	})
 }
 
@@ -90,7 +91,10 @@ func RestartKubelet(ctx context.Context, m *host.Machine, say func(string, ...an
 	control := setup.NewControl(m)
 	err := control.Relaunch(ctx, m.Kubelet, say, nil)
 	for i := 0; err == nil && i < len(m.Etcds); i++ {
-		err = control.WakeKubelet(ctx, say, &m.Etcds[i])
+		if m.Etcds[i].Kind == host.StaticPod {
+			say("waiting for the kubelet to start %s", m.Etcds[i].Name)
+			err = control.Start(ctx, &m.Etcds[i])
+		}
 	}
 	return err
 }

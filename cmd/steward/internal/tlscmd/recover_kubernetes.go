@@ -105,7 +105,7 @@ func (k *kubernetesRecovery) printFiles(p *term.Page) {
 	}
 	if len(k.Files) > 0 {
 		p.Line("")
-		p.Line("Renewed certificates of Kubernetes:")
+		p.Line("New certificates of Kubernetes:")
 	}
 	for _, file := range k.Files {
 		p.Line("  %s", file)
