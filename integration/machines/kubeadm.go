@@ -58,6 +58,23 @@ func (n *Net) Kubeadm(t lab.T) {
 	}
 }
 
+// KubeadmInit makes a machine the only master of a new cluster, and first resets what it had.
+func (m *Machine) KubeadmInit(t lab.T) {
+	t.Helper()
+	if m.Exists(t, "/etc/kubernetes/admin.conf") {
+		m.Must(t, "kubeadm", "reset", "--force")
+	}
+	m.Must(t, "kubeadm", "init", "--config", kubeadmFile)
+}
+
+// KubeadmJoin makes a machine with the packages a worker.
+func (m *Machine) KubeadmJoin(t lab.T, master *Machine) {
+	t.Helper()
+	worker, _, _ := strings.Cut(fmt.Sprintf(kubeadmJoin, master.IP, m.IP), "controlPlane:")
+	m.WriteFile(t, kubeadmFile, worker, 0o600, "")
+	m.Must(t, "kubeadm", "join", "--config", kubeadmFile)
+}
+
 const loopbackNetwork = `{"cniVersion": "1.0.0", "name": "lo", "type": "loopback"}`
 
 // Like that of the packages, this kubelet exits every ten seconds until it has a configuration.

@@ -64,7 +64,7 @@ func (j *job) checkMachine(ctx context.Context) error {
 	pod := func(w *host.Workload) bool { return w.Kind == host.StaticPod }
 	if slices.ContainsFunc(append(j.controlPlane(), j.etcd), pod) && !j.machine.KubeletRuns() {
 		return fail.Refused(errors.New("the kubelet is not running, and etcd or the control plane needs it"),
-			hint.F("{systemctl enable --now kubelet}, and run the same command again"))
+			hint.F("{systemctl enable --now kubelet}, and run the same command again; if it exits, {steward doctor} says why"))
 	}
 	f := found{Disabled: isDisabled(ctx, j), Version: version}
 	for _, w := range append(j.controlPlane(), j.etcd) {

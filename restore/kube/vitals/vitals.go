@@ -7,6 +7,7 @@ package vitals
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -83,6 +84,7 @@ type Monitor struct {
 	cluster  *cluster
 	canaries *canary.Set
 	tokens   []token
+	backedUp authorities
 }
 
 // A cluster is everything that has been observed. Its methods judge it, without I/O.
@@ -117,7 +119,7 @@ func New(ctx context.Context, o Options) (*Monitor, error) {
 	first, cancel := context.WithTimeout(ctx, 5*time.Second)
 	m.readLeases(first) // Round reports what cannot be read
 	cancel()
-	if err := m.readBackup(ctx); err != nil {
+	if err := errors.Join(m.readBackup(ctx), m.readBackedUpAuthorities(ctx)); err != nil {
 		return nil, fmt.Errorf("read the objects of the backup: %w", err)
 	}
 	return m, nil
@@ -148,7 +150,8 @@ func (m *Monitor) Round(ctx context.Context, d *api.Discovery) Round {
 	unread = append(unread, m.readLeases(ctx)...)
 
 	r := c.judge(canaries, webhooks)
-	r.Findings = abridge(slices.Concat(r.Findings, unread, canaries, accounts, webhooks, skew))
+	trust := m.checkAuthorities(ctx, r.Nodes) // after the canaries: the controller manager runs by now
+	r.Findings = abridge(slices.Concat(r.Findings, unread, canaries, accounts, webhooks, skew, trust))
 	return r
 }
 

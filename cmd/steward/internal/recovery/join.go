@@ -80,6 +80,7 @@ func (n *Node) Actions(ctx context.Context, b cluster.Basis, keys handover.Machi
 		p.AllowUnsigned = b.AllowUnsigned
 	}
 	site.Keys, site.Identities = keys, n.sharedIdentities(keys)
+	site.Inspect = n.readingAuthorities(nil, n.warnOfAuthorities)
 	site.InstallKit = func(ctx context.Context, k cluster.Kit) error {
 		return n.installOffered(ctx, keys.Plan, site, k, b.Map)
 	}

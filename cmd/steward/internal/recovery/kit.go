@@ -150,13 +150,20 @@ func (n *Node) PlanKit(k *kit.Kit) (*install.Plan, error) {
 		return nil, fail.New(fail.Usage, errors.New("only root can restore a kit to the machine"),
 			"run it as root, or pass --to DIR")
 	}
+	if err := checkKitAddress(k); err != nil {
+		return nil, err
+	}
+	return install.Prepare(k, n.Machine(), time.Now())
+}
+
+func checkKitAddress(k *kit.Kit) error {
 	for _, url := range k.Peers {
 		if err := address.CheckHere(url); err != nil && !address.IsLoopback(url) {
-			return nil, fail.Refused(fmt.Errorf("the kit is for another machine: %w", err),
+			return fail.Refused(fmt.Errorf("the kit is for another machine: %w", err),
 				"give this machine the address of "+k.Host+", name its new one with --map OLD=NEW@IP, or restore to another directory: --to DIR")
 		}
 	}
-	return install.Prepare(k, n.Machine(), time.Now())
+	return nil
 }
 
 // ExecuteKit writes the files, and starts the programs of the machine.

@@ -70,7 +70,8 @@ func (r *Restoration) offerKit(ctx context.Context, all kits.Kits, m cluster.Mem
 }
 
 // matchingVersion returns a host's newest kit that has this machine's encryption configuration: API servers
-// must read each other's Secrets. The keys of the kits that it opens are not shared.
+// must read each other's Secrets. It prefers one with the same CA.
+// The keys of the kits that it opens are not shared.
 func (r *Restoration) matchingVersion(ctx context.Context, all kits.Kits, from string) (object.SnapshotID,
 	error,
 ) {
@@ -78,7 +79,9 @@ func (r *Restoration) matchingVersion(ctx context.Context, all kits.Kits, from s
 	if err != nil {
 		return "", err
 	}
-	if content.EncryptsLike(r.site.Machine) {
+	own, encryptsAlike := keysOfMachine(r.site.Machine), content.EncryptsLike(r.site.Machine)
+	fits := func(k *kit.Kit) bool { return k.EncryptsLike(r.site.Machine) && !own.differsFrom(keysOfKit(k)) }
+	if fits(content) {
 		return newest.ID, nil
 	}
 	versions, err := all.History(ctx, from)
@@ -91,9 +94,12 @@ func (r *Restoration) matchingVersion(ctx context.Context, all kits.Kits, from s
 		}
 		if _, content, err = readKit(ctx, all, from, k.ID, r.ids); err != nil {
 			r.Note("warning: %v", err)
-		} else if content.EncryptsLike(r.site.Machine) {
+		} else if fits(content) {
 			return k.ID, nil
 		}
+	}
+	if encryptsAlike {
+		return newest.ID, nil // this master may be the one with other keys, which compareKeys says
 	}
 	return "", fail.Hint(
 		fmt.Errorf("no node kit of %s has the encryption configuration of %s", from, r.Hostname),

@@ -134,6 +134,9 @@ func (k *RestoredKit) PrintResult(p *term.Page) {
 		p.Line("started %s", strings.Join(k.Started, ", "))
 	}
 	for _, unit := range changedRuntimes(k.Files) {
+		if k.Dir != "" { // nothing was installed
+			break
+		}
 		p.Line("restart the container runtime, whose configuration has changed: %s",
 			hint.F("{systemctl restart %s}", unit))
 	}

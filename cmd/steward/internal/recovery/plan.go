@@ -1,7 +1,9 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -66,11 +68,14 @@ type Restoration struct {
 	keys    *envelope.FileKeys // of the objects that the plan needs
 	point   *restore.Plan
 	listed  *repo.Repo // with the listing from which point was chosen
+	chosen  point.Point
 	ids     []age.Identity
 	basis   cluster.Basis
 	moved   []manifest.ClusterMember // the members at the addresses of siteMap
 	siteMap *move.Map
 	present presentCluster
+	// authorities are the public keys of the backup's Kubernetes CAs, once the trial has read them.
+	authorities []string
 
 	secondaryObjects []string // that the restores of further etcds and of node kits read
 	warnings         []string
@@ -80,11 +85,23 @@ type Restoration struct {
 // Plan checks this machine, resolves the restore point, and decides what all masters have in common. It stops
 // nothing. Cheap refusals come before questions, and questions before the trial, which is slow.
 func (n *Node) Plan(ctx context.Context, options Options) (*Restoration, error) {
+	r, err := n.planOnce(ctx, options)
+	if !errors.Is(err, errKitRestored) {
+		return r, err
+	}
+	listed, at := r.listed, r.chosen // a person has chosen them already
+	options.Point = func(context.Context, *repo.Repo) (*repo.Repo, point.Point, error) {
+		return listed, at, nil
+	}
+	return n.planOnce(ctx, options)
+}
+
+func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, error) {
 	r := &Restoration{Node: n, options: options}
 	if err := r.checkMachine(ctx); err != nil {
 		return nil, err
 	}
-	r.site.Inspect = options.Inspect
+	r.site.Inspect = n.readingAuthorities(options.Inspect, func(found []string) { r.authorities = found })
 	o, err := r.choosePoint(ctx)
 	if err != nil {
 		return nil, err
@@ -115,7 +132,10 @@ func (n *Node) Plan(ctx context.Context, options Options) (*Restoration, error) 
 		return nil, err
 	}
 	err = r.rehearse(ctx)
-	r.warnOfLosses() // the gravest warning is next to the question
+	r.warnOfLosses()                                     // the gravest warnings are next to the question
+	if err == nil || errors.Is(err, act.ErrUnreadable) { // the kit may have that key too
+		err = cmp.Or(r.compareKeys(ctx), err)
+	}
 	return r, err
 }
 
@@ -207,7 +227,7 @@ func (r *Restoration) prepare(ctx context.Context, o restore.Options) (err error
 	if r.point, err = prepareBeside(ctx, o); err != nil {
 		return err
 	}
-	r.basis, r.listed = cluster.NewBasis(r.point, o), o.Repo
+	r.basis, r.listed, r.chosen = cluster.NewBasis(r.point, o), o.Repo, o.Point
 	return ctx.Err()
 }
 

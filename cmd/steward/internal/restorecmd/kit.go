@@ -11,7 +11,10 @@ import (
 	"etcd-steward/internal/term"
 )
 
-type kitOptions struct{ recovery.KitOptions }
+type kitOptions struct {
+	recovery.KitOptions
+	setAside bool
+}
 
 func kitCommand() *command.Spec {
 	o := new(kitOptions)
@@ -36,6 +39,7 @@ names and addresses; the command is the same on all new machines. See docs/resto
 			command.String(&o.To, "to", "write to an empty `DIR` instead of the machine"),
 			command.Bool(&o.Check, "check",
 				"only check whether this kit and the newest backup can restore an empty machine"),
+			command.Bool(&o.setAside, "set-aside", "first stop this machine's etcd, and rename its data"),
 			mapFlag(&o.KitOptions),
 			caKeyFlag(&o.KitOptions),
 			command.List(&o.Signed, "signed", "`FILES` with the certificates for the signing requests of an earlier run"),
@@ -62,6 +66,9 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	if s.Flags.AllowUnsigned != "" && o.ToMachine() {
 		return s.Usage("--allow-unsigned needs --to DIR: an untrusted kit is never written to the machine")
 	}
+	if o.setAside && (!o.ToMachine() || s.Flags.DryRun) {
+		return s.Usage("--set-aside cannot be combined with --to, --check or --dry-run")
+	}
 	n := nodeWithKit(s, o.KitOptions)
 	out, content, err := n.OpenKit(ctx)
 	if err != nil {
@@ -69,6 +76,15 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	if o.Check {
 		return checkKit(ctx, s, out, content)
+	}
+	if o.setAside {
+		err = s.Confirm(ctx, "Stop etcd on this machine, and rename its data?")
+		if err == nil {
+			err = n.SetDataAside(ctx, content)
+		}
+	}
+	if err != nil {
+		return err
 	}
 	if out.Plan, err = n.PlanKit(content); err != nil {
 		return err

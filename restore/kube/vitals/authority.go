@@ -1,0 +1,126 @@
+package vitals
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/util/cert"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/tree"
+)
+
+const (
+	checkAuthority = "cluster-ca"
+	checkJoin      = "cluster-info"
+)
+
+var (
+	// rootCA has the CAs that nodes and pods trust. The controller manager keeps it up to date.
+	rootCA = kube.Ref{Resource: "configmaps", Namespace: "kube-system", Name: "kube-root-ca.crt"}
+	// clusterInfo has the CA that kubeadm gives to a node that joins. Nothing updates it.
+	clusterInfo = kube.Ref{Resource: "configmaps", Namespace: "kube-public", Name: "cluster-info"}
+)
+
+// authorities are the CAs in those two ConfigMaps. A list is empty if its ConfigMap is missing.
+type authorities struct{ root, join []*x509.Certificate }
+
+func (a *authorities) addConfigMap(ref kube.Ref, o tree.Map) {
+	if ref == rootCA {
+		a.root, _ = cert.ParseCertsPEM([]byte(o.Entry("data", "ca.crt")))
+		return
+	}
+	config, err := clientcmd.Load([]byte(o.Entry("data", "kubeconfig")))
+	if err != nil {
+		return
+	}
+	for _, c := range config.Clusters {
+		found, _ := cert.ParseCertsPEM(c.CertificateAuthorityData)
+		a.join = append(a.join, found...)
+	}
+}
+
+// disjoint reports whether two lists have CAs, and no key in common.
+func disjoint(a, b []*x509.Certificate) bool {
+	return len(a) > 0 && len(b) > 0 && !slices.ContainsFunc(a, func(x *x509.Certificate) bool {
+		return slices.ContainsFunc(b, func(y *x509.Certificate) bool {
+			return bytes.Equal(x.RawSubjectPublicKeyInfo, y.RawSubjectPublicKeyInfo)
+		})
+	})
+}
+
+func (m *Monitor) readBackedUpAuthorities(ctx context.Context) error {
+	for _, ref := range []kube.Ref{rootCA, clusterInfo} {
+		types := []kube.Type{kube.Builtin(ref.Resource)}
+		q := kube.Query{Types: types, Namespace: ref.Namespace, Name: ref.Name}
+		for o, err := range m.options.Backup.Objects(ctx, q) {
+			if err != nil {
+				return err
+			}
+			decoded, err := o.Decode()
+			if err == nil { // the comparison of objects reports those that cannot be decrypted
+				m.backedUp.addConfigMap(ref, decoded.Object)
+			}
+		}
+	}
+	return nil
+}
+
+// checkAuthorities checks that the nodes from before the restore can connect, and that new ones can join.
+func (m *Monitor) checkAuthorities(ctx context.Context, nodes []Node) []finding.Finding {
+	if len(m.backedUp.root)+len(m.backedUp.join) == 0 {
+		return nil
+	}
+	var live authorities
+	for _, ref := range []kube.Ref{rootCA, clusterInfo} {
+		o, err := m.options.Client.Get(ctx, kube.Builtin(ref.Resource), ref.Namespace, ref.Name)
+		switch {
+		case err == nil:
+			live.addConfigMap(ref, o.Object)
+		case !apierrors.IsNotFound(err):
+			return []finding.Finding{m.unanswered(checkAuthority, "get "+ref.String(), err)}
+		}
+	}
+	return judgeAuthorities(m.backedUp, live, nodes)
+}
+
+func judgeAuthorities(backup, live authorities, nodes []Node) (findings []finding.Finding) {
+	changed := disjoint(backup.root, live.root)
+	if changed {
+		// A CA may have been replaced on purpose. Then the heartbeats show that the nodes have it.
+		f := finding.Finding{
+			Check: checkAuthority, State: finding.Note, Component: finding.Key, Object: rootCA,
+			Message: "the cluster has another CA than in the backup, which locks old nodes and kubeconfigs out",
+			Next:    hint.F("{steward restore plan}").String(),
+		}
+		for _, n := range nodes {
+			if n.Heartbeat != "alive" {
+				f.Evidence = append(f.Evidence, n.Name+" sends no heartbeat")
+			}
+		}
+		findings = append(findings, f)
+	}
+	if !disjoint(live.join, live.root) {
+		return findings
+	}
+	f := finding.Finding{
+		Check: checkJoin, State: finding.Failed, Component: finding.Key, Object: clusterInfo,
+		Message: "no node can join: it has another CA than the cluster",
+		Evidence: []string{
+			"to get the old CA back, restore again and accept the node kit",
+			"to keep the new one, write this ConfigMap again with the command below; then " +
+				finding.HowToAccept(clusterInfo),
+		},
+		Next: hint.F("{kubeadm init phase bootstrap-token}").String(),
+	}
+	if !changed && disjoint(backup.join, backup.root) {
+		f = excuse(f)
+	}
+	return append(findings, f)
+}
