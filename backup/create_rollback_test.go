@@ -347,10 +347,10 @@ func TestImportAheadOfTimeline(t *testing.T) {
 
 // wantHeld checks that a prune after 29 days keeps the backup of a revision.
 func (r *breakRig) wantHeld(last object.Revision) {
-	r.t.Helper()
+	r.Helper()
 	kept := r.kept(29)
 	if !slices.Contains(kept, last) {
-		r.t.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
+		r.Errorf("the backups of revisions %v are left, but not that of %d", kept, last)
 	}
 }
 

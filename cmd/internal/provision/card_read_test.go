@@ -18,7 +18,7 @@ func TestReadCard(t *testing.T) {
 	must(t, err)
 	if len(want) != 2 || !strings.Contains(card, "'END'\n"+string(want[0].Content)+"END\n") ||
 		string(want[1].Content) != string(cert) {
-		t.Fatalf("got %q from:\n%s", want, card)
+		t.Fatalf("got %+v from:\n%s", want, card)
 	}
 	eachLine := func(before, after string) string {
 		return before + strings.ReplaceAll(card, "\n", after+"\n"+before)
@@ -32,7 +32,7 @@ func TestReadCard(t *testing.T) {
 	} {
 		got, err := ReadCard([]byte(saved))
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got %q, %v", name, got, err)
+			t.Errorf("%s: got %+v, %v", name, got, err)
 		}
 	}
 	for cause, saved := range map[string]string{
