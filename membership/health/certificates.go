@@ -117,7 +117,7 @@ func (j *judge) certificate(where string, member uint64, c *x509.Certificate, fo
 	if member == 0 {
 		f.Member = where
 	}
-	if j.Now.After(c.NotAfter) && !(foreign && c.IsCA) { // only its own tool replaces such a CA
+	if j.Now.After(c.NotAfter) && (!foreign || !c.IsCA) { // only its own tool replaces a foreign CA
 		f.Cause, j.kubernetesExpired = CauseExpired, j.kubernetesExpired || foreign
 	}
 	j.add(severityOf[p.Level], "certificate", member, f)

@@ -50,7 +50,8 @@ func prepareKubernetes(ctx context.Context, m *host.Machine, ofEtcd []repair.Cha
 	for i := range m.Parts {
 		w := &m.Parts[i]
 		// A kubelet that starts afresh also starts the pods that do not run.
-		if isStale(w) && !(k.kubelet && w.Kind == host.StaticPod && m.PodProcess(w) == 0) {
+		startsAnyway := k.kubelet && w.Kind == host.StaticPod && m.PodProcess(w) == 0
+		if isStale(w) && !startsAnyway {
 			k.parts, k.Restarts = append(k.parts, w), append(k.Restarts, w.Name)
 		}
 	}

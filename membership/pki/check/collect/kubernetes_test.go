@@ -73,7 +73,7 @@ func TestRenewedKubeconfig(t *testing.T) {
 	}
 }
 
-// TestRenewalAdvice checks that kubeadm is advised only for the certificates that it renews.
+// TestRenewalAdvice checks that a command is advised only for the certificates that it renews.
 func TestRenewalAdvice(t *testing.T) {
 	const serving = "var/lib/kubelet/pki/kubelet.crt"
 	expired := forge.Days(-9, -2)
@@ -85,7 +85,7 @@ func TestRenewalAdvice(t *testing.T) {
 		{serving, forge.New("m1@1700000000", own, expired).PEM() + own.PEM(), "restart kubelet", check.Info},
 		{serving, forge.New("m1", nil, forge.CA, expired).PEM(), "restart kubelet", check.Info},
 		{serving, forge.New("system:node:m1", ca, expired).PEM(), "journalctl -u kubelet", check.Warning},
-		{"etc/kubernetes/pki/a.crt", forge.New("a", ca, expired).PEM(), "renew all; then restart", check.Warning},
+		{"etc/kubernetes/pki/a.crt", forge.New("a", ca, expired).PEM(), "recover --kubernetes", check.Warning},
 	} {
 		root := t.TempDir()
 		fixture.Put(t, root, c.file, c.text)
