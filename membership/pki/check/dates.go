@@ -55,10 +55,10 @@ func Dates(c *x509.Certificate, foreign bool, now time.Time) (Problem, bool) {
 	if foreign {
 		if p.Next = nextForeign; c.IsCA {
 			p.Next = "replace the CA by the procedure of the tool that created it"
-		} else if p.Fails {
-			p.Next = nextExpired
 		} else if strings.HasPrefix(c.Subject.CommonName, "system:node:") { // kubeadm does not renew these
 			p.Next = nextNode
+		} else if p.Fails {
+			p.Next = nextExpired
 		}
 	}
 	p.Text = fmt.Sprintf("%s %q %s %s", what, nameOf(c), verb, at.UTC().Format(time.RFC3339))
