@@ -53,7 +53,7 @@ func (n *Node) readingAuthorities(inspect restore.Inspector, found func([]string
 func (n *Node) warnOfAuthorities(ofBackup []string) {
 	if differ(keysOfMachine(n.Machine()).authorities, ofBackup) {
 		n.Note("warning: %s. To give it its old files: %s", anotherCA,
-			hint.F("{steward restore rollback}, then {steward restore kit --set-aside}"))
+			hint.F("{steward restore rollback}; find its earlier kit with {steward backup kit --list}; {steward restore kit --set-aside --id ID}"))
 	}
 }
 
