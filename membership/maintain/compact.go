@@ -84,8 +84,7 @@ func (c *Cluster) Compact(ctx context.Context, v *probe.View, revision int64) (d
 	return done, err
 }
 
-// requestCompaction returns when the member that was asked has removed the history from its file. The others
-// do so at the same time.
+// requestCompaction returns when the voters that answer have removed the history from their files.
 func (c *Cluster) requestCompaction(ctx context.Context, v *probe.View, revision int64) (bool, error) {
 	conn, err := c.dialVoter(ctx, v)
 	if err != nil {
@@ -97,6 +96,7 @@ func (c *Cluster) requestCompaction(ctx context.Context, v *probe.View, revision
 	_, err = pb.NewKVClient(conn).Compact(ctx, &pb.CompactionRequest{Revision: revision, Physical: true})
 	switch {
 	case err == nil:
+		c.awaitVoters(ctx, v, revision)
 		return true, nil
 	case errors.Is(err, rpctypes.ErrCompacted):
 		return false, nil
@@ -108,24 +108,49 @@ func (c *Cluster) requestCompaction(ctx context.Context, v *probe.View, revision
 	return false, err
 }
 
+// awaitVoters repeats a compaction on each voter. Each removes history at its own pace, and refuses the
+// repetition only when it has finished. Any other failure merely leaves that member's size too high.
+func (c *Cluster) awaitVoters(ctx context.Context, v *probe.View, revision int64) {
+	for _, a := range v.Answering() {
+		if a.Learner || !a.Quorum || a.ClusterID != v.Agreed().ClusterID {
+			continue
+		}
+		conn, err := probe.Dial(ctx, c.Access, v, a.MemberID)
+		if err != nil {
+			continue
+		}
+		conn.Limit = compactLimit
+		_, _ = pb.NewKVClient(conn).Compact(ctx, &pb.CompactionRequest{Revision: revision, Physical: true})
+		_ = conn.Close()
+	}
+}
+
 var errShrinking = errors.New("the data in use still shrink")
 
-// awaitCompacted waits, for a minute at most, until the data in use shrink no more: each member removes
-// history at its own pace. etcd counts the pages that a commit has freed only after the next one, so an idle
-// cluster needs a write.
+// settledAfter is how many writes in a row must free nothing. etcd counts the pages that a commit has freed
+// after the next one, or after the one that follows it if a read was still open.
+const settledAfter = 2
+
+// awaitCompacted waits, for a minute at most, until the data in use shrink no more. An idle cluster needs
+// writes for that.
 func (c *Cluster) awaitCompacted(ctx context.Context) (*probe.View, error) {
 	var last int64 = math.MaxInt64
+	unchanged := 0
 	v, err := c.await(ctx, time.Second, func(v *probe.View) error {
 		before := last
 		last = 0
 		for _, a := range v.Answering() {
 			last += a.DBInUse
 		}
+		unchanged++
 		if last < before {
-			_, _ = c.Writable(ctx, v) // a refusal only leaves the sizes too high
-			return errShrinking
+			unchanged = 0
 		}
-		return nil
+		if unchanged == settledAfter {
+			return nil
+		}
+		_, _ = c.Writable(ctx, v) // a refusal only leaves the sizes too high
+		return errShrinking
 	})
 	if errors.Is(err, errShrinking) {
 		err = nil
