@@ -258,6 +258,6 @@ func TestSetupDirectory(t *testing.T) {
 	m.Script(t, hint)
 	wantUnchanged(t, m, command)
 	wantShell(t, m, 0, "changed: .* /srv/new/etcd", "umask 077; steward setup --store /srv/new/etcd --yes")
-	wantShell(t, m, 0, "^$", "find /srv/new/etcd ! -user steward")
+	wantShell(t, m, 0, "^$", "find /srv/new/etcd -ignore_readdir_race ! -user steward")
 	wantShell(t, m, 1, "does not exist", "mv /srv/new/etcd /srv/unmounted; steward setup --yes")
 }

@@ -21,6 +21,7 @@ var verdictLine = regexp.MustCompile(frame + `--- (PASS|FAIL|SKIP): ([^/\s]+) \(
 type verdict struct {
 	pkg, test, outcome string
 	took               time.Duration
+	lastWords          string // of a test that has failed
 }
 
 // progress is the state of a package whose jobs are running.
@@ -53,15 +54,18 @@ func (r *report) record(j job, res result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	name, failed := j.pkg.ImportPath, false
+	output := strings.ReplaceAll(res.output, frame, "")
 	for _, m := range verdictLine.FindAllStringSubmatch(res.output, -1) {
 		took, _ := time.ParseDuration(m[3])
-		r.verdicts = append(r.verdicts, verdict{name, m[2], m[1], took})
-		failed = failed || m[1] == "FAIL"
+		v := verdict{pkg: name, test: m[2], outcome: m[1], took: took}
+		if v.outcome == "FAIL" {
+			v.lastWords, failed = lastWords(output, v.test), true
+		}
+		r.verdicts = append(r.verdicts, v)
 	}
 	if res.err != nil && !failed { // a timeout, a crash, or the wrapper
 		r.verdicts = append(r.verdicts, verdict{pkg: name, test: strings.Join(j.tests, "|"), outcome: "FAIL"})
 	}
-	output := strings.ReplaceAll(res.output, frame, "")
 	_, _ = fmt.Fprintf(r.log, "##### %s %v: %.1fs CPU\n%s", name, j.tests, res.cpu.Seconds(), output)
 	p := r.packages[j.pkg]
 	p.pending, p.cpu = p.pending-1, p.cpu+res.cpu
@@ -104,11 +108,42 @@ func digest(output string) string {
 		}
 	}
 	for i, m := range messages {
-		if len(m) > 2*edge {
-			messages[i] = m[:edge] + " [...] " + m[len(m)-edge:]
-		}
+		messages[i] = shorten(m, edge)
 	}
 	return strings.Join(messages, "")
+}
+
+// lastWords returns the end of what the files of a test have said before it failed. It is repeated at the end
+// of the run, since a CI service may show only that. The lab's logs of servers follow a failure, and are
+// left out.
+func lastWords(output, test string) string {
+	const kept, edge = 2, 600
+	output, _, _ = strings.Cut(output, "--- FAIL: "+test+" (")
+	var messages []string
+	for line := range strings.Lines(output) {
+		switch {
+		case messageLine.MatchString(line):
+			messages = append(messages, line)
+		case strings.HasPrefix(line, "        ") && len(messages) > 0:
+			messages[len(messages)-1] += line
+		}
+	}
+	messages = slices.DeleteFunc(messages, func(m string) bool {
+		return !strings.Contains(messageLine.FindString(m), "_test.go:")
+	})
+	var words strings.Builder
+	for _, m := range messages[max(0, len(messages)-kept):] {
+		words.WriteString(shorten(m, edge))
+	}
+	return words.String()
+}
+
+// shorten keeps that many bytes at each end of a message.
+func shorten(message string, edge int) string {
+	if len(message) <= 2*edge {
+		return message
+	}
+	return message[:edge] + " [...] " + message[len(message)-edge:]
 }
 
 // conclude writes base.times, and prints the closing line.
@@ -125,7 +160,7 @@ func (r *report) conclude(base string) error {
 			skipped++
 		default:
 			failed++
-			_, _ = fmt.Fprintf(r.out, "failed: %s %s\n", v.pkg, v.test)
+			_, _ = fmt.Fprintf(r.out, "failed: %s %s\n%s", v.pkg, v.test, v.lastWords)
 		}
 	}
 	err := os.WriteFile(base+".times", []byte(times.String()), 0o644)

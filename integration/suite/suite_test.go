@@ -45,6 +45,7 @@ func TestRunTier(t *testing.T) {
 		{"main", "Good|Machine", "", "\n2 passed, 0 failed, 2 skipped\n", false},
 		{"system", "", "", "\n2 passed, 0 failed, 0 skipped\n", false},
 		{"main", "Bad", "", "got 1, want 2", true},
+		{"main", "Bad", "", "failed: m/a/p TestBad\n    p_test.go:", true},
 		{"main", "Good|Crash", "", "\n2 passed, 2 failed, 0 skipped\n", true},
 		{"main", "Good", "false", "\n0 passed, 2 failed, 0 skipped\n", true},
 		{"main", "Mistyped", "", "", true},
