@@ -162,6 +162,11 @@ func (p *player) mend(e Event) {
 func (p *player) typeHints(alarms []Alarm) {
 	var typed []string
 	for _, a := range alarms {
+		site, hasCopy := p.site.(Copied)
+		if hasCopy && strings.Contains(a.Next, "set store under copies to an empty location") {
+			p.logf("the copy gets an empty location")
+			site.MoveCopy()
+		}
 		for _, command := range a.Commands {
 			if keepsLiveData.MatchString(command) && !slices.Contains(typed, command) {
 				typed = append(typed, command)

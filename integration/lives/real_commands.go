@@ -82,6 +82,11 @@ func (s *realSite) Move() Outcome {
 	return s.Type("backup", "rekey", "--store", old, "--to", s.first)
 }
 
+func (s *realSite) MoveCopy() {
+	s.second = s.t.TempDir()
+	s.configure()
+}
+
 func (s *realSite) Windows() []Window {
 	_, a := s.askSteward(Master, "backup", "list", "--all")
 	return a.AnyMoment.Windows

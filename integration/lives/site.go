@@ -143,8 +143,14 @@ type Window struct {
 
 // An Alarm is a warning, a critical finding, a failed verification, or a daemon that is not ready.
 type Alarm struct {
-	Kind, Severity, Text string
-	Commands             []string
+	Kind, Severity, Text, Next string
+	Commands                   []string
+}
+
+// A Copied site has a second store.
+type Copied interface {
+	// MoveCopy configures an empty location for it.
+	MoveCopy()
 }
 
 // An Upgradable site can run the previous release as its first daemon.

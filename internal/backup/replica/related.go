@@ -41,7 +41,8 @@ func CheckRelated(ctx context.Context, first, second *repo.Repo) error {
 		fmt.Errorf("%s is not a copy of %s: they share neither repository.json nor a backup",
 			second.Store(), first.Store()),
 		"if only repository.json was lost, put it back from the other store; otherwise keep that store, "+
-			"which may have the only earlier backups, and copy to an empty location (docs/backup/copies.md)")
+			"which may have the only earlier backups; in steward.yaml, set store under copies to an "+
+			"empty location, then: systemctl reload stewardd (docs/backup/copies.md)")
 }
 
 func shareBackup(ctx context.Context, first, second *repo.Repo) (bool, error) {
