@@ -39,6 +39,8 @@ type changeOptions struct {
 	force  string
 	noWait bool
 	kind   changeKind
+	// again is set for a change that follows the one that was typed. It resumes this one.
+	again hint.Text
 }
 
 func (o *changeOptions) flags(own ...*command.Flag) []*command.Flag {
@@ -102,7 +104,7 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 		if err := m.inviteOthers(ctx, c); err != nil {
 			return err
 		}
-		return m.carryOut(ctx, c, o.noWait)
+		return o.carryOut(ctx, m, c)
 	})
 }
 
@@ -213,9 +215,9 @@ func (m *change) inviteOthers(ctx context.Context, c *operate.Change) error {
 }
 
 // carryOut executes this machine's parties of an open plan.
-func (m *change) carryOut(ctx context.Context, c *operate.Change, noWait bool) error {
+func (o *changeOptions) carryOut(ctx context.Context, m *change, c *operate.Change) error {
 	p := c.Plan
-	if noWait {
+	if o.noWait {
 		m.Note("the plan is open; to resume it here: %s",
 			hint.F("{steward plan run %s --party %s}", p.ID, membership.Operator))
 		return m.ShowStatus(ctx, p.ID)
@@ -224,7 +226,7 @@ func (m *change) carryOut(ctx context.Context, c *operate.Change, noWait bool) e
 		return err
 	}
 	if c.Joins { // `steward plan run` lacks --set-aside and --image
-		c.Runner.Resume = hint.Plain("the same command")
+		c.Runner.Resume = o.again.Or(hint.Plain("the same command"))
 	}
 	if err := c.Run(ctx); err != nil {
 		return err
@@ -235,9 +237,8 @@ func (m *change) carryOut(ctx context.Context, c *operate.Change, noWait bool) e
 	if m.NoStore() {
 		m.noteLeftWithoutStore(ctx, c)
 	}
-	if c.Joins {
-		noteControlPlane(m.Session, c.Basis)
-		noteAfterJoin(ctx, m.Session)
+	if c.Joins && o.again.IsZero() {
+		return finishMachine(ctx, m.Session, c.Basis)
 	}
 	return nil
 }

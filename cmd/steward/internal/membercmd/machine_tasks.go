@@ -1,10 +1,11 @@
 package membercmd
 
 import (
-	"context"
 	"errors"
+	"slices"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -15,6 +16,9 @@ type MachineTasks struct {
 	installerKey string
 	// withoutData are the etcds of other clusters that are set up here, and have lost their data too.
 	withoutData []*host.Workload
+	// absent are clusters that are not set up here, and in which the machine at oldHost had a member.
+	absent  []config.Cluster
+	oldHost string
 }
 
 // FindMachineTasks returns the tasks that remain after a restore or a change of members.
@@ -22,28 +26,36 @@ func FindMachineTasks(s *command.Session) MachineTasks {
 	return MachineTasks{installerKey: s.Machine().MissingInstallerKey()}
 }
 
-// noteAfterJoin lists all that is left on a machine that has become a member.
-func noteAfterJoin(ctx context.Context, s *command.Session) {
-	tasks, m := FindMachineTasks(s), s.Machine()
+// etcdsWithoutData returns the etcds of other clusters that are set up on this machine, and have no data.
+func etcdsWithoutData(s *command.Session) []*host.Workload {
+	m := s.Machine()
 	own, err := m.Named(s.EtcdName())
-	if err == nil {
-		for _, e := range m.Beside(own) {
-			_, whose := m.Whose(e)
-			if errors.Is(whose, host.ErrNoIdentity) {
-				tasks.withoutData = append(tasks.withoutData, e)
-			}
-		}
+	if err != nil {
+		return nil
 	}
-	noteTasks(s, tasks, FindDaemonTask(ctx, s))
+	return slices.DeleteFunc(m.Beside(own), func(e *host.Workload) bool {
+		_, err := m.Whose(e)
+		return !errors.Is(err, host.ErrNoIdentity)
+	})
 }
 
-func (t MachineTasks) isEmpty() bool { return t.installerKey == "" && len(t.withoutData) == 0 }
+func replaceHint(e *host.Workload) hint.Text {
+	return hint.F("{steward member replace %s --etcd %s}", e.Member(), e.Name)
+}
+
+func (t MachineTasks) isEmpty() bool {
+	return t.installerKey == "" && len(t.withoutData)+len(t.absent) == 0
+}
 
 // PrintItems adds the tasks to a checklist.
 func (t MachineTasks) PrintItems(page *term.Page) {
 	for _, e := range t.withoutData {
 		page.Line("[ ] %s has no data either. Replace its member:", e.Name)
-		page.Line("      %s", hint.F("{steward member replace %s --etcd %s}", e.Member(), e.Name))
+		page.Line("      %s", replaceHint(e))
+	}
+	for _, cl := range t.absent {
+		page.Line("[ ] %s is not set up here. Before kubespray does that, type on another master:", cl.Secondary)
+		page.Line("      %s", hint.F("{steward member remove %s --cluster %s}", t.oldHost, cl.Name).Elsewhere())
 	}
 	if t.installerKey != "" {
 		page.Line("[ ] Before kubespray runs again, copy the key of etcd's CA to:")

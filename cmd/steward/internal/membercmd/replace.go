@@ -23,7 +23,8 @@ func replaceCommand() *command.Spec {
 		Help: `MEMBER is an ID, a name or a URL. The old member is removed, and the new one added as a
 learner and promoted. On the new machine, this command does everything, and needs no store.`,
 		Details: `Elsewhere, it prints a command for the new machine and waits for it. After an interruption,
-the same command resumes. A member that still answers is replaced only with --force REASON.`,
+the same command resumes. A member that still answers is replaced only with --force REASON. The new machine
+then replaces its members of the secondary clusters too, unless --etcd or --endpoints selects one.`,
 		Examples: []string{
 			"steward member replace m3",
 			"steward member replace m3 --peer-url https://10.0.0.9:2380",
@@ -35,19 +36,21 @@ the same command resumes. A member that still answers is replaced only with --fo
 		Uses:    changeGroups,
 		Infer:   true,
 		Changes: command.ChangesSystem,
-		Run:     o.run,
+		Run: func(ctx context.Context, s *command.Session) error {
+			return o.replace(ctx, s, s.Arg(0))
+		},
 	}
 }
 
-func (o *replaceOptions) run(ctx context.Context, s *command.Session) error {
+func (o *replaceOptions) replace(ctx context.Context, s *command.Session, who string) error {
 	return o.changeMembers(ctx, s, request{
 		kind: membership.KindReplace, op: host.Replace,
 		draft: func(from membership.Origin) (plan.Plan, error) {
-			return from.Replace(membership.Replacement{Who: s.Arg(0), Name: o.name, PeerURL: o.peerURL})
+			return from.Replace(membership.Replacement{Who: who, Name: o.name, PeerURL: o.peerURL})
 		},
 		matches: func(b membership.Basis) bool {
 			old := b.Removed()
-			return b.Adds != nil && means(b, s.Arg(0), old.ID) && b.Adds.Name == cmp.Or(o.name, old.Name) &&
+			return b.Adds != nil && means(b, who, old.ID) && b.Adds.Name == cmp.Or(o.name, old.Name) &&
 				address.Same(b.Adds.PeerURL, cmp.Or(o.peerURL, cmp.Or(old.PeerURLs...)))
 		},
 	})

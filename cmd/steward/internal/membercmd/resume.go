@@ -123,7 +123,7 @@ func (o *changeOptions) resume(ctx context.Context, m *change, e *earlierChange)
 		return err
 	}
 	c.Runner = e.Runner
-	return m.carryOut(ctx, c, o.noWait)
+	return o.carryOut(ctx, m, c)
 }
 
 // means reports whether an argument names a member of a plan, which may have been removed since.
