@@ -7,7 +7,7 @@
     steward_first: "{{ ansible_play_hosts_all[0] }}"
     down: >-
       {% for host in (steward_down | default('')).split(',') if host -%}
-      {{ hostvars[host].etcd_member_name | default(host) }}{{ '' if loop.last else ',' }}
+      {{ steward_members[host].name }}{{ '' if loop.last else ',' }}
       {%- endfor %}
     without: "{{ '--without %s --gone %s' % (down | quote, down | quote) if down else '' }}"
     point: >-
@@ -53,31 +53,24 @@
           {%- else -%}
           The others are no quorum. Bring hosts back, or on one master: steward restore plan --single
           {%- endif %}
+    - name: Find the members
+      ansible.builtin.import_role: {name: etcd_steward, tasks_from: members}
     # The plan would notice only after it has stopped the others.
-    - name: Check the hosts that are down
-      when: down != ''
+    - name: Stop if a host that is down answers
+      when: alive != []
+      ansible.builtin.fail:
+        msg: "{{ alive | join(', ') }} still answers. Stop its etcd, or take its host out of steward_down."
+      vars:
+        alive: >-
+          {{ (steward_down | default('')).split(',') | select | map('extract', steward_members)
+             | selectattr('reachable', 'defined') | selectattr('reachable') | map(attribute='name') | list }}
       run_once: true
-      block:
-        - name: List the members
-          ansible.builtin.shell: PATH=$PATH:/usr/local/bin steward member list -o json
-          register: steward_listed
-          failed_when: false
-          changed_when: false
-          check_mode: false
-        - name: Stop if one answers
-          when: alive != []
-          ansible.builtin.fail:
-            msg: "{{ alive | join(', ') }} still answers. Stop its etcd, or take its host out of steward_down."
-          vars:
-            alive: >-
-              {{ (steward_listed.stdout | default('{}', true) | from_json).members | default([], true)
-                 | selectattr('reachable') | map(attribute='name', default='') | intersect(down.split(',')) }}
     - name: Restore
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: plan}
       vars:
         kind: restore
         make: restore plan {{ point }} {{ steward_flags }}
-        resume: restore run
+        resume: restore run {{ steward_selector }}
         join: restore run {{ without }}
         joining: "{{ ansible_play_hosts_all[1:] }}"
         reader: "{{ steward_first }}"

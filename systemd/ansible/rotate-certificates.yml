@@ -18,6 +18,8 @@
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: prepare}
       vars:
         way_on: A rotation needs every member. Bring it back, or replace it first.
+    - name: Find the members
+      ansible.builtin.import_role: {name: etcd_steward, tasks_from: members}
     - name: Rotate
       ansible.builtin.import_role: {name: etcd_steward, tasks_from: plan}
       vars:

@@ -29,7 +29,8 @@ steward_restore_secret_access_key: "{{ steward_s3_secret_access_key }}"
 steward_ca_cert_file: ""
 steward_ca_key_file: ""
 
-# Further flags of the command that makes a plan, as typed in a shell.
+# Further flags of the command that makes a plan, as typed in a shell. --cluster and --etcd reach every
+# command, also in setup.yml.
 steward_flags: ""
 # Skip the question.
 steward_yes: false

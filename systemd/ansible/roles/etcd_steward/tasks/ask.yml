@@ -1,5 +1,5 @@
 - name: Look for an unfinished plan
-  ansible.builtin.command: "{{ run }} now plan code -o json"
+  ansible.builtin.command: "{{ run }} now plan code {{ steward_selector }} -o json"
   register: steward_open
   no_log: true
   failed_when: false
@@ -24,7 +24,8 @@
           steward_to_time and steward_to_revision out. To give it up, on each host: steward restore rollback
 - name: Make the plan, without opening it
   ansible.builtin.command: >-
-    {{ run }} now {{ 'plan show ' + (steward_open.stdout | from_json).plan if resuming else make + ' --dry-run' }}
+    {{ run }} now {% if resuming %}plan show {{ (steward_open.stdout | from_json).plan }} {{ steward_selector }}
+    {% else %}{{ make }} --dry-run{% endif %}
   register: steward_shown
   failed_when: false
   changed_when: false

@@ -12,11 +12,14 @@
   changed_when: true
 - name: Wait for its code
   when: steward_is_first and joining != []
-  ansible.builtin.command: "{{ run }} code"
+  ansible.builtin.command: "{{ run }} code {{ steward_selector }}"
   register: steward_opened
   no_log: true
   failed_when: false
   changed_when: false
+- name: Report why the code cannot be read
+  when: first.steward_opened.rc | default(0) == 2 and steward_is_first
+  ansible.builtin.fail: {msg: "{{ steward_opened.stderr_lines }}"}
 - name: Note its restore point
   when: [steward_is_first, kind == 'restore', not resuming, steward_opened.stdout | default('') != '']
   ansible.builtin.copy: {content: "{{ opened.plan }} {{ point | trim }}", dest: "{{ steward_note }}", mode: "0600"}
@@ -27,7 +30,7 @@
     # A host that an earlier run left out has missed the sharing of the backup's keys.
     - name: Find the late hosts
       when: resuming
-      ansible.builtin.command: "{{ run }} now plan status {{ opened.plan }} -o json"
+      ansible.builtin.command: "{{ run }} now plan status {{ opened.plan }} {{ steward_selector }} -o json"
       delegate_to: "{{ steward_first }}"
       register: steward_status
       failed_when: false
@@ -38,14 +41,16 @@
         files: "{{ (of_reader if late else {}) | combine({'plan-code': opened.code}) }}"
         late: >-
           {{ (steward_status.stdout | default('{}', true) | from_json).parties | default([])
-             | selectattr('party', 'eq', etcd_member_name | default(inventory_hostname))
+             | selectattr('party', 'eq', steward_members[inventory_hostname].name)
              | selectattr('late', 'defined') | list }}
     - name: Start this host's part
-      ansible.builtin.command: "{{ run }} start {{ join }} {{ opened.plan }} --code-file plan-code {{ unattended }}"
+      ansible.builtin.command: >-
+        {{ run }} start {{ join }} {{ opened.plan }} {{ steward_selector }} --code-file plan-code {{ unattended }}
       register: steward_started
       changed_when: true
 - name: Follow the plan
   ansible.builtin.include_tasks: follow.yml
 - name: Show the result
-  when: steward_is_first and steward_part.rc == 0
+  # A new member has tasks of its own.
+  when: (steward_is_first or kind == 'member-replace') and steward_part.rc | default(1) == 0
   ansible.builtin.debug: {msg: "{{ steward_part.stdout_lines }}"}

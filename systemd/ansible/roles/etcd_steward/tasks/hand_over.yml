@@ -9,6 +9,13 @@
       {% if text | trim %}printf '%s\n' {{ text | quote }} >{{ name }}{% endif %}
 
       {% endfor %}
+  register: steward_handed
   no_log: true
+  failed_when: false
   changed_when: false
   check_mode: false
+# The shell's errors name files, and never their content.
+- name: Report why the files were not handed over
+  when: steward_handed.rc | default(1) != 0
+  ansible.builtin.fail:
+    msg: "{{ steward_handed.stderr_lines | default(['Ansible could not run the task. Try another version of it.']) }}"

@@ -28,7 +28,7 @@
       {% if steward_s3_region %}--s3-region {{ steward_s3_region | quote }}{% endif %}
       {% if steward_s3_ca_file %}--s3-ca-file {{ steward_dir }}/s3-ca{% endif %}
       {% if steward_s3_access_key_id %}--s3-keys-file {{ steward_dir }}/s3-keys{% endif %}
-    setup: "{{ steward_run | join(' ') }} now setup --yes -o json"
+    setup: "{{ steward_run | join(' ') }} now setup {{ steward_selector }} --yes -o json"
     code: "{{ lookup('file', steward_code_path) if steward_code_path is file else '' }}"
   when: not ansible_check_mode
   # Ansible skips `always` after a fatal error. So each host here stops itself when another has failed.

@@ -9,3 +9,6 @@ steward_code_path: "{{ steward_keep_dir }}/join-code"
 steward_card_path: "{{ steward_keep_dir }}/recovery-card.txt"
 steward_is_first: "{{ inventory_hostname == steward_first }}"
 steward_code_form: "([0-9A-Z]{4}-){5}[0-9A-Z]{4}"
+# What selects a cluster in steward_flags applies to every command.
+steward_selector: >-
+  {{ steward_flags | regex_findall('(?:^| )(--(?:cluster|etcd)(?: +|=)[^ ]+)') | join(' ') }}
