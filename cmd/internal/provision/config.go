@@ -35,6 +35,9 @@ func editConfig(current []byte, a Answers) ([]byte, error) {
 	for _, s := range a.Secondaries {
 		e.setSecondary(s, a)
 	}
+	for _, name := range a.Absent {
+		e.removeCluster(name)
+	}
 	enc := yaml.NewEncoder(&out)
 	enc.SetIndent(2)
 	if err := errors.Join(e.err, enc.Encode(&doc), enc.Close(), doc.Decode(&after)); err != nil {
@@ -114,6 +117,12 @@ func (e *editor) setSecondary(s Secondary, a Answers) {
 	e.setValue(s.Endpoints, "clusters", "endpoints")
 	e.setValue(a.CAKeys, "clusters", "kit", "ca_keys")
 	e.setRetention(a.Janitor)
+}
+
+func (e *editor) removeCluster(name string) {
+	e.openCluster(name)
+	list := e.root.Content[fieldIndex(e.root, "clusters")+1]
+	list.Content = slices.Delete(list.Content, e.cluster, e.cluster+1)
 }
 
 // openCluster makes paths lead through the cluster of a name, which it adds if necessary. The first cluster

@@ -77,6 +77,8 @@ type Answers struct {
 	LinkTLS bool
 
 	Secondaries []Secondary
+	// Absent are configured secondary clusters of which this machine has no etcd. They are removed.
+	Absent []string
 }
 
 // A Secondary is a further etcd of the same masters, with its own repository in the store.

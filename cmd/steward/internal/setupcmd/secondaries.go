@@ -38,7 +38,9 @@ func (u *setupRun) choosePrimary() error {
 		u.Target.Cluster = first.Name
 	}
 	primary := cfg.EtcdOf(first, m)
-	if primary == nil && !u.Given(&u.Flags.Etcd, &u.Flags.Endpoints) {
+	// A master that had one etcd when it was set up names no endpoints, and its repository is of that etcd.
+	keepsFirst := u.service.Enabled && !u.Given(&u.Flags.Store, &u.Flags.Cluster, &u.Flags.Endpoints)
+	if primary == nil && (keepsFirst || !u.Given(&u.Flags.Etcd, &u.Flags.Endpoints)) {
 		primary = m.PrimaryEtcd()
 	}
 	if primary == nil || !m.HasOwnName(primary) || len(m.Beside(primary)) == 0 {
@@ -59,7 +61,15 @@ func (u *setupRun) choosePrimary() error {
 func (u *setupRun) findSecondaries(ctx context.Context) error {
 	m, known := u.Machine(), map[string]bool{}
 	for i := range u.before.Clusters[1:] {
-		s := configuredSecondary(u.before, &u.before.Clusters[i+1], m)
+		cl := &u.before.Clusters[i+1]
+		// A card names no endpoints. Without the etcd, stewardd would not start.
+		if len(cl.Endpoints) == 0 && u.before.EtcdOf(cl, m) == nil {
+			u.Note("warning: this machine has no %s, so it takes NO BACKUPS of it", cl.Secondary)
+			u.Note("once it runs here: %s", hint.F("{steward setup --etcd %s}", cl.Secondary))
+			u.answers.Absent = append(u.answers.Absent, cl.Name)
+			continue
+		}
+		s := configuredSecondary(u.before, cl, m)
 		u.answers.Secondaries, known[s.Etcd] = append(u.answers.Secondaries, s), true
 	}
 	primary, _ := m.Named(u.EtcdName())
