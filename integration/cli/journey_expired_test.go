@@ -19,12 +19,7 @@ import (
 // TestJourneyExpired boots a kubeadm master on which every certificate has expired, also the kubelet's.
 func TestJourneyExpired(t *testing.T) {
 	lab.Soak(t)
-	f := &fleet{t: t, n: machines.Start(t, machines.Options{Count: 1})}
-	f.n.Kubeadm(t)
-	m := f.n.Machines[0]
-	m.InstallSteward(t)
-	m.WriteFile(t, "/root/web.yaml", shopWorkload, 0o600, "")
-	m.Script(t, adminKubectl+"create namespace shop; "+adminKubectl+"create -f /root/web.yaml")
+	f, m, _ := newShop(t, 2)
 	m.Script(t, "mkdir -p /root/.kube; cp /etc/kubernetes/admin.conf /root/.kube/config")
 	expireLeaves(t, m)
 	m.Reboot(t)

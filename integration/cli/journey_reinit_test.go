@@ -5,24 +5,13 @@ import (
 	"testing"
 
 	"etcd-steward/integration/lab"
-	"etcd-steward/integration/machines"
 )
 
 // TestJourneyKubeadmInit restores a master on which somebody has typed `kubeadm reset` and `kubeadm init`.
 // A worker that joined before must then run new pods.
 func TestJourneyKubeadmInit(t *testing.T) {
 	lab.Soak(t)
-	f := &fleet{t: t, n: machines.Start(t, machines.Options{Count: 2})}
-	master, worker := f.n.Machines[0], f.n.Machines[1]
-	master.InstallKubeadm(t)
-	worker.InstallKubeadm(t)
-	master.KubeadmInit(t)
-	worker.KubeadmJoin(t, master)
-	master.InstallSteward(t)
-	master.WriteFile(t, "/root/web.yaml",
-		strings.Replace(shopWorkload, "hostNetwork: true", "hostNetwork: true, nodeName: "+worker.Name, 1), 0o600, "")
-	master.Script(t, adminKubectl+"create namespace shop; "+adminKubectl+"create -f /root/web.yaml")
-	master.Script(t, adminKubectl+"rollout status --timeout 5m deployment/web")
+	f, master, _ := newShop(t, 2)
 	wantShell(t, master, 0, "", "steward setup --store /srv/backups --ca-keys --yes --new-identity /root/identity.txt")
 	// It would store the new cluster, and the restore would ask for a history.
 	master.Systemctl(t, "stop", "stewardd")
@@ -36,6 +25,5 @@ func TestJourneyKubeadmInit(t *testing.T) {
 			t.Errorf("%q is missing", want)
 		}
 	}
-	master.Script(t, adminKubectl+"scale --replicas 2 deployment/web")
-	master.Script(t, adminKubectl+"rollout status --timeout 5m deployment/web")
+	scaleShop(t, master)
 }

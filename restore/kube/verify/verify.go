@@ -21,10 +21,12 @@ import (
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
+	"etcd-steward/restore/kube/internal/moved"
 	"etcd-steward/restore/kube/verify/drift"
 	"etcd-steward/restore/kube/verify/inventory"
 	"etcd-steward/restore/kube/verify/servers"
 	"etcd-steward/restore/kube/vitals"
+	"etcd-steward/restore/move"
 )
 
 // Options say what is verified.
@@ -37,6 +39,8 @@ type Options struct {
 	// APIServers are the Addresses of servers.Options.
 	APIServers []string
 	Accepted   drift.Accepted
+	// Map is the resolved map of a restore onto other addresses; nil for any other.
+	Map *move.Map
 	// PodCanary and AccountKeys are those of vitals.Options.
 	PodCanary   string
 	AccountKeys [][]byte
@@ -68,6 +72,7 @@ type checker struct {
 	servers  *servers.Checker
 	comparer *drift.Comparer
 	monitor  *vitals.Monitor // nil until an API server is reliable
+	moved    *moved.Site     // nil without a map
 	unread   string          // see kube.Reader.Unread
 
 	// The last comparison of objects, and when the next one is due.
@@ -91,13 +96,17 @@ func Run(ctx context.Context, o Options) (last *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
+	site, err := expectMove(ctx, &o)
+	if err != nil {
+		return nil, err
+	}
 	backup, err := inventory.Take(ctx, o.Backup, o.Scratch)
 	if err != nil {
 		return nil, err
 	}
 	r := o.Restore
 	c := &checker{
-		Options: o, unread: unread,
+		Options: o, unread: unread, moved: site,
 		servers: servers.New(servers.Options{
 			Client: o.Client.WithoutRetries(), Backup: backup, Etcd: o.Etcd, Revision: r.Revision,
 			NewRevision: r.NewRevision, Restored: r.Time, Addresses: o.APIServers,
@@ -244,6 +253,9 @@ func (c *checker) checkVitals(ctx context.Context, types *api.Discovery, r *Resu
 	}
 	v := c.monitor.Round(ctx, types)
 	r.Kinds, r.Nodes, r.Pods, r.Findings = v.Kinds, v.Nodes, v.Pods, slices.Concat(r.Findings, v.Findings)
+	if c.moved != nil {
+		c.addMoveTasks(ctx, r)
+	}
 	return nil
 }
 

@@ -3,7 +3,9 @@ package kubecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strconv"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/verify"
 )
@@ -83,6 +86,10 @@ func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, sto
 		s.Note("API servers are not compared with etcd itself: %v", unreachable)
 	}
 	o.Restore = v.describeRestore(l, records, running)
+	o.Map, err = recovery.MapFrom(s.StateDir(), l.Snapshot)
+	if err != nil && !errors.Is(err, fs.ErrPermission) { // only root has restored a kit
+		s.Note("warning: %v", err)
+	}
 	return objects, nil
 }
 

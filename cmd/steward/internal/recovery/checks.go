@@ -51,7 +51,7 @@ func (n *Node) CheckConfigured(m *host.Machine, entries string) error {
 		return err
 	}
 	name := n.EtcdName()
-	advice := hint.F("if this master is new and empty: %s", n.kitHint(cluster.Kit{}, entries))
+	advice := n.adviseEmpty(entries)
 	if len(m.Etcds) == 0 {
 		_, err := m.Etcd(name)
 		return fail.New(fail.Usage, err, advice)
@@ -70,7 +70,7 @@ func (n *Node) refuseBare(m *host.Machine, entries string) error {
 		return err
 	}
 	return fail.New(fail.Usage, fmt.Errorf("%s has no configuration as a member", e.Label()),
-		hint.F("if this master is new and empty: %s", n.kitHint(cluster.Kit{}, entries)))
+		n.adviseEmpty(entries))
 }
 
 // preferKit refuses an etcd with default URLs if the cluster has node kits. Then its members had settings,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo/kits"
@@ -40,8 +41,12 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 			return err
 		}
 		hosts, err := kits.Of(r.Documents()).Hosts(ctx)
-		if err != nil || len(n.Kit.Map) == 0 && !slices.Contains(hosts, n.Hostname) {
+		if err != nil {
 			return err
+		}
+		if len(n.Kit.Map) == 0 && !slices.Contains(hosts, n.Hostname) {
+			n.kitsOfOthers = hosts
+			return nil
 		}
 		n.Note("this master is empty: it needs its node kit first")
 	}
@@ -165,4 +170,14 @@ func (n *Node) installOffered(ctx context.Context, p *plan.Plan, site *act.Site,
 	site.Machine, site.Etcd = n.Machine(), n.EtcdName()
 	site.Access, err = n.Access()
 	return err
+}
+
+// adviseEmpty says how a machine without a configured etcd gets one.
+func (n *Node) adviseEmpty(entries string) hint.Text {
+	if len(n.kitsOfOthers) == 0 {
+		return hint.F("if this master is new and empty: %s", n.kitHint(cluster.Kit{}, entries))
+	}
+	return hint.F("the store has no node kit of %s, only of %s; give this machine such a name and its address, "+
+		"or map the old members to the new ones: {steward restore plan --map %s %s}",
+		n.Hostname, strings.Join(n.kitsOfOthers, ", "), "OLD="+n.Hostname+"@IP", n.Hints.Reading)
 }

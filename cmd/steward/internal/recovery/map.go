@@ -87,3 +87,27 @@ func (r *Restoration) checkMove(ctx context.Context) error {
 	}
 	return r.site.CheckMoved(ctx, r.basis)
 }
+
+// MapOf returns the resolved map of a restore; nil if neither the plan nor this machine has it.
+func (n *Node) MapOf(b cluster.Basis) *move.Map {
+	if b.Map != nil {
+		return b.Map
+	}
+	m, _ := n.savedMap()
+	return m
+}
+
+// MapFrom returns the map with which this machine's kit was restored, if a backup is from before that move.
+func MapFrom(stateDir string, backup *manifest.Manifest) (*move.Map, error) {
+	m, err := (&Node{StateDir: stateDir}).savedMap()
+	if m == nil || len(m.Members) == 0 {
+		return nil, err
+	}
+	for _, was := range backup.Source.Members {
+		moved, found := m.MemberAt(was.PeerURLs)
+		if found && moved.Old == was.Name {
+			return m, nil
+		}
+	}
+	return nil, nil
+}

@@ -79,6 +79,9 @@ type Node struct {
 	Yes bool
 	// AllowUnsigned reports that signatures are not enforced. Then no kit is restored unasked.
 	AllowUnsigned bool
+
+	// kitsOfOthers are the hosts that have a kit, if this machine was found to have none.
+	kitsOfOthers []string
 }
 
 // Hints are the parts of advice that depend on how the program was called.

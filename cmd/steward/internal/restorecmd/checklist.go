@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/act"
+	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/kube/verify"
 )
 
@@ -40,21 +41,40 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 	default:
 		daemon = membercmd.FindDaemonTask(ctx, f.Session)
 	}
+	moving := f.findMoveTasks(ctx)
 	return f.Preview(func(page *term.Page) {
 		c := checklist{f, page}
 		page.Line("")
 		page.Line("Left for you:")
 		daemon.PrintItem(page)
 		membercmd.FindMachineTasks(f.Session).PrintItems(page)
+		c.addOtherEtcds()
 		c.addMembers(st)
 		c.addStore()
 		if f.servesKubernetes(ctx) {
-			c.addKubernetes(reconciled)
+			c.addMove(moving)
+			c.addKubernetes(reconciled, moving.onWorkers == "")
 		} else {
 			c.item("Start or restart the clients of this etcd.")
 		}
 		c.addOldData(st)
 	})
+}
+
+// addOtherEtcds names the clusters that may have lost the same machines, and were not restored.
+func (c checklist) addOtherEtcds() {
+	m := c.Machine()
+	own, err := m.Named(c.EtcdName())
+	if err != nil || len(recovery.LeftOut(c.basis)) == 0 || own != m.PrimaryEtcd() {
+		return
+	}
+	for _, e := range m.Beside(own) {
+		isIt := func(s cluster.Secondary) bool { return s.Etcd == e.Name }
+		if !slices.ContainsFunc(c.basis.Secondaries, isIt) {
+			c.item(e.Name+" was not restored. See what it needs:",
+				hint.F("{steward health --etcd %s}", e.Name).Elsewhere())
+		}
+	}
 }
 
 func (c checklist) addMembers(st *plan.Status) {
@@ -95,12 +115,14 @@ func (c checklist) addStore() {
 	}
 }
 
-func (c checklist) addKubernetes(reconciled bool) {
+func (c checklist) addKubernetes(reconciled, restartKubelets bool) {
 	if others := recovery.OtherClients(c.Machine(), c.basis); others != "" {
 		c.item("Start or restart " + others + ".")
 		c.item("After the API servers, restart their controller managers and schedulers.")
 	}
-	c.item("On every node, restart the kubelet:", hint.F("{systemctl restart kubelet}"))
+	if restartKubelets {
+		c.item("On every node, restart the kubelet:", hint.F("{systemctl restart kubelet}"))
+	}
 	c.item("Restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
 		hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))
 	c.item("Restart every operator and ingress controller:",

@@ -53,6 +53,12 @@ func parseObject(parts []string, resolve func(string) (kube.Type, error)) (kube.
 	return kube.Ref{}, errors.New("want TYPE/NAME")
 }
 
+// With also accepts every change of some objects.
+func (a Accepted) With(objects ...kube.Ref) Accepted {
+	a.objects = slices.Concat(a.objects, objects)
+	return a
+}
+
 // HasObject reports whether every change of an object is accepted. A namespace includes its contents.
 func (a Accepted) HasObject(r kube.Ref) bool {
 	return a.all || slices.ContainsFunc(a.objects, func(o kube.Ref) bool {
