@@ -57,6 +57,9 @@ func (b backupJudge) judgeDaemons() {
 	// Without a kit or a member's name among the daemons, backups are taken from outside on purpose.
 	if who := b.membersWithout(hosts); who != "" && len(hosts) > 0 &&
 		(len(b.Kits) > 0 || slices.ContainsFunc(hosts, b.isMember)) {
+		if slices.ContainsFunc(hosts, b.isMember) { // the others have been removed or moved
+			hosts = slices.DeleteFunc(hosts, func(host string) bool { return !b.isMember(host) })
+		}
 		b.add(Info, "daemon-none", 0, draft{
 			Text: "no stewardd runs on " + who, Evidence: "backups depend on " + strings.Join(hosts, ", "),
 			Next: hint.F("there: %s", join),

@@ -133,10 +133,11 @@ func (k *RestoredKit) PrintResult(p *term.Page) {
 	if len(k.Started) > 0 {
 		p.Line("started %s", strings.Join(k.Started, ", "))
 	}
-	for _, unit := range changedRuntimes(k.Files) {
-		if k.Dir != "" { // nothing was installed
-			break
-		}
+	installed := k.Files
+	if k.Dir != "" {
+		installed = nil
+	}
+	for _, unit := range changedRuntimes(installed) {
 		p.Line("restart the container runtime, whose configuration has changed: %s",
 			hint.F("{systemctl restart %s}", unit))
 	}

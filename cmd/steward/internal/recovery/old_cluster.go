@@ -139,6 +139,11 @@ func (r *Restoration) warnOfLosses() {
 	if !p.Quorum {
 		return
 	}
+	if !r.basis.Clone && p.revision < to.Revision { // as after a start without data
+		r.warn("etcd runs, but has not reached the restore point: it is at revision %d. Its data are renamed, and its "+
+			"writes are lost", p.revision)
+		return
+	}
 	text := fmt.Sprintf("THIS CLUSTER WORKS: %d of %s. Its writes after the restore point are lost, also from now on",
 		len(p.answering), term.Counted(len(p.Members), "member answers", "members answer"))
 	if len(p.Members) > 1 {
