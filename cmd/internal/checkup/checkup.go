@@ -90,7 +90,12 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 
 // LeaderAge returns how long ago the leader of a view changed, as a stewardd has seen it; 0 if unknown.
 func LeaderAge(known *status.Cluster, v *probe.View, now time.Time) time.Duration {
-	return known.LeaderAge(v.Agreed().Term, now)
+	agreed := v.Agreed()
+	// The daemon can mean another etcd of this machine by the same name, whose terms say nothing about this one.
+	if known != nil && known.View != nil && !known.View.IsOf(agreed.ClusterID) {
+		return 0
+	}
+	return known.LeaderAge(agreed.Term, now)
 }
 
 // How often a Watch repeats its expensive parts at most.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"time"
 
 	"etcd-steward/membership/health"
@@ -63,6 +64,12 @@ type View struct {
 	Members       []Member  `json:"members"`
 	// Findings are explained in docs/reference/checks.md.
 	Findings []Finding `json:"findings"`
+}
+
+// IsOf reports whether the view can be of a cluster. It has no ID while no member answers.
+func (v *View) IsOf(cluster uint64) bool {
+	id, err := strconv.ParseUint(v.ClusterID, 16, 64)
+	return err != nil || id == cluster
 }
 
 // Member is one member and its URLs.
