@@ -25,11 +25,8 @@ type twoEtcds struct {
 func TestTwoEtcds(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
-	f := &twoEtcds{fleet: newFleet(t, 3, 3, machines.EtcdOptions{})}
+	f := &twoEtcds{fleet: newFleet(t, 3, 3, machines.EtcdOptions{Flavour: machines.KubesprayRole})}
 	f.events, f.m1, f.m2, f.m3 = f.c.Events(t), f.n.Machines[0], f.n.Machines[1], f.n.Machines[2]
-	for _, m := range f.n.Machines {
-		m.WriteFile(t, installerKey, f.c.CA.KeyPEM(t), 0o600, "")
-	}
 	f.setUpMainAlone()
 	f.setUpBoth()
 	f.replaceFirstMachine()
@@ -62,7 +59,9 @@ func (f *twoEtcds) setUpMainAlone() {
 
 func (f *twoEtcds) setUpBoth() {
 	t := f.t
-	screen := wantShell(t, f.m1, 0, "etcd-events is backed up too", "steward setup --yes")
+	// A master that got its second etcd later names no endpoints.
+	f.m1.Script(t, "sed -i 's/endpoints: .*/name: main/' /etc/steward/steward.yaml")
+	screen := wantShell(t, f.m1, 0, "etcd-events is backed up too", "steward setup --etcd etcd-events --yes")
 	if strings.Contains(screen, "Join code: ") || !strings.Contains(screen, "secondary: etcd-events") {
 		t.Error("want the old join code to stay, and a card with both clusters")
 	}
@@ -105,28 +104,25 @@ func (f *twoEtcds) replaceFirstMachine() {
 	if m1.ReadFile(t, installerKey) != f.c.CA.KeyPEM(t) {
 		t.Error("the new machine lacks the key that kubespray's next run needs")
 	}
-	f.refuseToTakeMain()
-	next := regexp.MustCompile(`(?m)^ +(steward member replace etcd1-events .*)$`).FindStringSubmatch(left)
-	if next == nil {
-		t.Fatal("the member for events is not among the tasks")
+	if strings.Contains(left, "has no data either") {
+		t.Error("the member for events is left to the operator")
 	}
-	wantShell(t, m1, 0, "", next[1]+" --yes")
 	f.c.WaitHealthy(t)
 	f.events.WaitHealthy(t)
 
 	m1.Must(t, "rm", installerKey)
-	f.wantHealth(m1, "", "installer-ca-key")
+	f.wantHealth(m1, "", "(?s)Cluster main .* 3 up.*installer-ca-key.*Cluster etcd-events .* 3 up")
+	f.refuseToTakeMain()
 }
 
 // refuseToTakeMain hides the second unit, so that the main member is the machine's only etcd.
 func (f *twoEtcds) refuseToTakeMain() {
 	t, m1 := f.t, f.m1
 	pid := m1.Property(t, "etcd", "MainPID")
-	m1.Script(t, "mv /etc/systemd/system/etcd-events.service /root/")
+	m1.Script(t, "systemctl disable -q --now etcd-events; mv /etc/systemd/system/etcd-events.service /root/")
 	wantShell(t, m1, 4, "etcd is a running member of another cluster",
 		"steward member replace etcd1-events --set-aside --yes --config /dev/null --endpoints "+
 			f.events.Members[1].Endpoint)
-	m1.Script(t, "mv /root/etcd-events.service /etc/systemd/system/")
 	if m1.Property(t, "etcd", "MainPID") != pid {
 		t.Error("the main member was restarted")
 	}

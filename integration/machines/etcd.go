@@ -86,6 +86,7 @@ func Etcd(t lab.T, n *Net, opts EtcdOptions) *Cluster {
 		c.Start(t, m)
 	}
 	c.WaitHealthy(t)
+	c.markExisting(t)
 	if opts.Password {
 		lab.EnableAuth(t, c.Client(t))
 	}

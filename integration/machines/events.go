@@ -7,7 +7,7 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// Events runs a second etcd beside each member of a Kubespray cluster, as kubespray does for events:
+// Events runs a second etcd beside each member of a cluster of kubespray, as that does for events:
 // etcd-events.service, with the same certificates. The result is for clients only: Start and Stop do not
 // apply.
 func (c *Cluster) Events(t lab.T) *Cluster {
@@ -22,12 +22,17 @@ func (c *Cluster) Events(t lab.T) *Cluster {
 		events.Members = append(events.Members, &e)
 	}
 	for _, e := range events.Members {
-		installUnit("EnvironmentFile="+e.Files.Config+"\nExecStart=/usr/local/bin/etcd")(t, events, e)
+		install := installUnit("EnvironmentFile=" + e.Files.Config + "\nExecStart=/usr/local/bin/etcd")
+		if c.Opts.Flavour == KubesprayRole {
+			install, events.Opts.Token = installAsRole, "k8s_events_etcd"
+		}
+		install(t, events, e)
 		events.Configure(t, e, events.InitialCluster(), "new")
 		e.WriteFile(t, e.Files.Config, ports.Replace(e.ReadFile(t, e.Files.Config)), 0o640, "")
 		e.Script(t, "systemctl enable -q etcd-events; systemctl start --no-block etcd-events")
 	}
 	events.WaitHealthy(t)
+	events.markExisting(t)
 	return events
 }
 

@@ -14,6 +14,8 @@ type Flavour string
 // The flavours. Each has its files where its tool has them, and the members' names that it gives.
 const (
 	Kubespray Flavour = "kubespray" // etcd.service reads /etc/etcd.env; etcd runs as user etcd
+	// the same files with the owners, settings and slow elections of kubespray's own role
+	KubesprayRole Flavour = "kubespray's role"
 	// etcd.service, whose drop-in has the flags on ExecStart=, over several lines
 	DropIn Flavour = "drop-in"
 	YAML   Flavour = "yaml" // etcd.service runs etcd --config-file /etc/etcd/etcd.conf.yml
@@ -63,6 +65,7 @@ func init() {
 				}
 			},
 		},
+		KubesprayRole: kubesprayRole,
 		DropIn: {
 			prefix: "m", token: "etcd-cluster", owner: "etcd",
 			files:   hostFiles("/etc/systemd/system/etcd.service.d/20-cluster.conf"),
