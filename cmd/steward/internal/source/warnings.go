@@ -34,8 +34,8 @@ func (src *Source) warnOfSpool(at *point.Located) {
 		return
 	}
 	if last := spooled.Through(cl.ChangesDir())[at.Timeline]; last > at.Top {
-		s.Note("WARNING: changes up to revision %d are only in this machine's spool; the store ends at %d", last, at.Top)
-		s.Note("  To include them, let stewardd upload them first: %s", hint.F("{systemctl start stewardd}"))
+		s.Note("WARNING: changes up to revision %d are only in this machine's spool.", last)
+		s.Note("  The store ends at %d. To upload them first: %s", at.Top, hint.F("{systemctl start stewardd}"))
 	}
 }
 
@@ -68,7 +68,7 @@ func (src *Source) warnOfDrop(ctx context.Context, at *point.Located) {
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, context.DeadlineExceeded):
-		s.Note("not checked whether most keys were deleted since the snapshot: the change log is too long")
+		s.Note("not checked whether most keys were deleted: reading the changes takes too long")
 	case err != nil:
 		s.Note("not checked whether most keys were deleted before this point: %v", err)
 	case d != nil:
