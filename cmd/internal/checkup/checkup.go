@@ -91,7 +91,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 // LeaderAge returns how long ago the leader of a view changed, as a stewardd has seen it; 0 if unknown.
 func LeaderAge(known *status.Cluster, v *probe.View, now time.Time) time.Duration {
 	agreed := v.Agreed()
-	// The daemon can mean another etcd of this machine by the same name, whose terms say nothing about this one.
+	// The daemon can know another etcd of this machine by the same name, with other terms.
 	if known != nil && known.View != nil && !known.View.IsOf(agreed.ClusterID) {
 		return 0
 	}
