@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/util/cert"
 
 	"etcd-steward/internal/hint"
@@ -36,11 +35,7 @@ func (a *authorities) addConfigMap(ref kube.Ref, o tree.Map) {
 		a.root, _ = cert.ParseCertsPEM([]byte(o.Entry("data", "ca.crt")))
 		return
 	}
-	config, err := clientcmd.Load([]byte(o.Entry("data", "kubeconfig")))
-	if err != nil {
-		return
-	}
-	for _, c := range config.Clusters {
+	for _, c := range joinClusters(o) {
 		found, _ := cert.ParseCertsPEM(c.CertificateAuthorityData)
 		a.join = append(a.join, found...)
 	}
@@ -78,16 +73,18 @@ func (m *Monitor) checkAuthorities(ctx context.Context, nodes []Node) []finding.
 		return nil
 	}
 	var live authorities
+	var addresses []finding.Finding
 	for _, ref := range []kube.Ref{rootCA, clusterInfo} {
 		o, err := m.options.Client.Get(ctx, kube.Builtin(ref.Resource), ref.Namespace, ref.Name)
 		switch {
 		case err == nil:
 			live.addConfigMap(ref, o.Object)
+			addresses = append(addresses, m.cluster.judgeJoinAddress(o.Object)...)
 		case !apierrors.IsNotFound(err):
 			return []finding.Finding{m.unanswered(checkAuthority, "get "+ref.String(), err)}
 		}
 	}
-	return judgeAuthorities(m.backedUp, live, nodes)
+	return append(judgeAuthorities(m.backedUp, live, nodes), addresses...)
 }
 
 func judgeAuthorities(backup, live authorities, nodes []Node) (findings []finding.Finding) {
