@@ -38,6 +38,7 @@ type Config struct {
 	copyInUse string
 	oldest    bool // see ReadOldestVersions
 	selected  string
+	backedUp  string // see Options.BackedUp
 	// withoutBackups is the selected etcd if it belongs to no configured cluster, and no store was passed.
 	withoutBackups string
 }

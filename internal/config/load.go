@@ -48,6 +48,8 @@ type Options struct {
 	Cluster string
 	// Etcd selects one of several etcds on this machine, and the cluster that it belongs to.
 	Etcd string
+	// BackedUp is the etcd of this machine that the only cluster's backups are of. See [Config.IsUndecided].
+	BackedUp string
 	// EmptyMachine says that Etcd is yet to be set up here. It then only selects a secondary cluster.
 	EmptyMachine bool
 	// NoEtcd is set by callers that never connect to etcd: detection is skipped.
@@ -95,7 +97,7 @@ func Resolve(opts Options) (*Config, error) {
 		opts.LookupEnv = os.LookupEnv
 	}
 	c := &Config{sources: sources{origins: map[string]Origin{}}, lookup: opts.LookupEnv}
-	c.ListenTLS.config = c
+	c.ListenTLS.config, c.backedUp = c, opts.BackedUp
 	r := &resolver{Config: c, opts: opts}
 	if err := r.readFile(); err != nil {
 		return nil, err

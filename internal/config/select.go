@@ -52,8 +52,16 @@ func (c *Config) EtcdOf(cl *Cluster, m *host.Machine) *host.Workload {
 		return c.onlyPrimary(m)
 	case listed && len(c.Clusters) == 1 && len(m.Etcds) > 1: // a load balancer
 		return m.PrimaryEtcd()
+	case c.backedUp != "" && len(c.Clusters) == 1:
+		e, _ = m.Named(c.backedUp)
 	}
-	return nil
+	return e
+}
+
+// IsUndecided reports whether it is open which etcd of a machine the only cluster in the store is, as with a
+// recovery card. Options.Etcd then decides that, unless Options.BackedUp does.
+func (c *Config) IsUndecided(m *host.Machine) bool {
+	return c.Store != "" && len(c.Clusters) == 1 && len(m.Etcds) > 1 && c.EtcdOf(&c.Clusters[0], m) == nil
 }
 
 // onlyPrimary returns the one etcd that is not configured as a secondary; nil if there are none or several.
@@ -86,7 +94,7 @@ func (r *resolver) selectCluster() error {
 		r.selectSecondary()
 		r.opts.Etcd = ""
 	}
-	if r.opts.Etcd == "" || r.path == "" {
+	if r.opts.Etcd == "" || r.path == "" && r.backedUp == "" {
 		return nil
 	}
 	m := r.machine()
@@ -170,7 +178,7 @@ func (r *resolver) unconfigure(e *host.Workload) {
 	case i < 0:
 		r.Store, r.S3, r.Copies, r.withoutBackups = "", S3{}, nil, e.Name
 		r.forget("store", "s3", "copies")
-	case r.opts.Flags[i].Value != r.Store && !copyName.MatchString(r.opts.Flags[i].Value):
+	case r.backedUp == "" && r.opts.Flags[i].Value != r.Store && !copyName.MatchString(r.opts.Flags[i].Value):
 		return // another store has no repository of the configured cluster to keep clear of
 	}
 	cl.Name = SecondaryName(cl.Name, e.Name)

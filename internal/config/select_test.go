@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"etcd-steward/internal/host"
 )
 
 // clientPorts are those of kubespray's two etcds. Their peers listen one port below and one above.
@@ -152,6 +154,32 @@ func TestSelectedRepository(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: got %s (%v), want %s", name, got, err, c.want)
 		}
+	}
+}
+
+// TestUndecided: a card with one cluster does not say which etcd that is.
+func TestUndecided(t *testing.T) {
+	root := kubesprayWithEvents(t)
+	for _, c := range []struct {
+		backedUp, etcd string
+		hasStore       bool
+	}{{"", "etcd-events", true}, {"etcd", "etcd-events", false}, {"etcd", "etcd", true}} {
+		cfg, err := Resolve(Options{
+			Path: write(t, "store: /first\n"), Root: root, LookupEnv: noEnv, Etcd: c.etcd, BackedUp: c.backedUp,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		undecided := cfg.IsUndecided(host.Detect(root))
+		if (cfg.Store != "") != c.hasStore || undecided != (c.backedUp == "") {
+			t.Errorf("%+v: got the store %q; undecided: %t", c, cfg.Store, undecided)
+		}
+	}
+	cfg, err := Resolve(Options{
+		Root: root, LookupEnv: noEnv, Etcd: "etcd-events", BackedUp: "etcd", Flags: []Flag{{"--store", "store", "/first"}},
+	})
+	if err != nil || cfg.Selected() != "etcd-events" {
+		t.Errorf("without a file: got %+v, %v; want a repository of its own", cfg, err)
 	}
 }
 

@@ -46,6 +46,7 @@ func TestOneChooser(t *testing.T) {
 		"app/complete.go":            "offers all IDs",
 		"backupcmd/list_findings.go": "shows all backups",
 		"backupcmd/verify.go":        "checks every history of one store",
+		"command/infer.go":           "asks which etcd the backups are of",
 		"command/signing_key.go":     "asks whether there is any backup",
 		"recovery/plan.go":           "gets its point from restorecmd",
 		"setupcmd/history.go":        "judges the running cluster",

@@ -2,8 +2,10 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"os"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/internal/host"
 )
 
@@ -27,6 +29,49 @@ func InferEtcd(s *Session) error {
 	}
 	s.Target.Etcd = e.Name
 	return s.Reconfigure()
+}
+
+// AskStoreForEtcd keeps --etcd from taking the repository of the machine's first etcd for that of a further one,
+// where the configuration leaves that open. The newest backup decides. Without one, the flag does.
+func AskStoreForEtcd(ctx context.Context, s *Session) error {
+	if s.EtcdName() == "" || s.namedCluster() != "" {
+		return nil
+	}
+	m := s.Machine()
+	named, _ := m.Named(s.EtcdName())
+	first := m.PrimaryEtcd()
+	if named == nil || first == nil || !m.Apart(first, named) || !s.Config.IsUndecided(m) {
+		return nil
+	}
+	if m.EtcdForPeer(backedUpPeer(ctx, s.Silent())) != first {
+		return nil
+	}
+	s.Sources.BackedUp = first.Name
+	return s.Reconfigure()
+}
+
+// backedUpPeer returns a peer URL of the newest backup, or "". The command itself reports a store that fails.
+func backedUpPeer(ctx context.Context, s *Session) string {
+	ctx, cancel := context.WithTimeout(ctx, 4*SurveyTimeout)
+	defer cancel()
+	r, err := s.Repository(ctx)
+	if err != nil {
+		return ""
+	}
+	catalog, err := repo.BackupCatalog(ctx, r)
+	if err != nil {
+		return ""
+	}
+	newest, found := catalog.Newest()
+	if !found {
+		return ""
+	}
+	// Its signer may be unknown here. A forgery can only make the command do without the store.
+	m, _ := repo.ReadManifest(ctx, r, newest)
+	if m == nil || len(m.Source.Members) == 0 {
+		return ""
+	}
+	return cmp.Or(m.Source.Members[0].PeerURLs...)
 }
 
 // HasSelector reports whether the user has said which cluster is meant.

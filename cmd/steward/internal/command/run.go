@@ -111,6 +111,9 @@ func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session
 	if c.spec.Infer || c.spec.Uses&Etcd != 0 && c.hasEndpoints() {
 		err = InferEtcd(s)
 	}
+	if err == nil && c.spec.Uses&Etcd != 0 {
+		err = AskStoreForEtcd(ctx, s)
+	}
 	if err == nil {
 		s.noteEtcdctlHabits()
 		err = s.adviseVersions(run(ctx, s))

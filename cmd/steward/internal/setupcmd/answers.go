@@ -25,14 +25,33 @@ import (
 )
 
 // daemonConfig returns the configuration without flags and variables, as the daemon sees it.
-func daemonConfig() (*config.Config, error) {
-	return config.Resolve(config.Options{
+func daemonConfig() (*config.Config, error) { return config.Resolve(daemonSources()) }
+
+func daemonSources() config.Options {
+	return config.Options{
 		Path: config.DefaultPath, Optional: true, LookupEnv: func(string) (string, bool) { return "", false },
-	})
+	}
 }
 
-func (u *setupRun) readConfig(context.Context) (err error) {
-	if u.before, err = daemonConfig(); err != nil {
+// backedUpEtcd returns the etcd that the store's backups are of, if --etcd names another one. Flags that do not
+// resolve yet are reported later.
+func (u *setupRun) backedUpEtcd(ctx context.Context) string {
+	trial, err := u.For(u.Target)
+	if err != nil {
+		return ""
+	}
+	_ = command.AskStoreForEtcd(ctx, trial)
+	return trial.Sources.BackedUp
+}
+
+func (u *setupRun) readConfig(ctx context.Context) (err error) {
+	sources := daemonSources()
+	if u.Given(&u.Flags.Etcd) {
+		u.Sources.BackedUp = u.backedUpEtcd(ctx)
+		sources.BackedUp = u.Sources.BackedUp
+	}
+	u.before, err = config.Resolve(sources)
+	if err != nil {
 		return fail.Hint(err, fail.AdviceOf(err).Or(hint.F("correct it, or set it aside: {steward setup --undo}")))
 	}
 	u.enrollment = provision.Enrollment{Host: command.Hostname(), Before: u.before}
