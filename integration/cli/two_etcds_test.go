@@ -17,7 +17,7 @@ type twoEtcds struct {
 	*fleet
 	events     *machines.Cluster
 	m1, m2, m3 *machines.Machine
-	join       string
+	join, code string
 }
 
 // TestTwoEtcds begins with an installation that backs up only the main etcd. It adds the second one, and
@@ -25,11 +25,43 @@ type twoEtcds struct {
 func TestTwoEtcds(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
-	f := &twoEtcds{fleet: newFleet(t, 3, 3, machines.EtcdOptions{Flavour: machines.KubesprayRole})}
-	f.events, f.m1, f.m2, f.m3 = f.c.Events(t), f.n.Machines[0], f.n.Machines[1], f.n.Machines[2]
+	f := newTwoEtcds(t)
 	f.setUpMainAlone()
 	f.setUpBoth()
 	f.replaceFirstMachine()
+}
+
+// TestTwoEtcdsInTurn replaces a machine while only the main etcd is configured. Then it replaces that machine
+// again while the second etcd, now configured, has no quorum.
+func TestTwoEtcdsInTurn(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	f := newTwoEtcds(t)
+	f.setUpMainAlone()
+	wantShell(t, f.m2, 0, "", f.join+" --etcd etcd")
+	f.emptyFirstMachine()
+	left := f.replaceFirstMember(0)
+	if strings.Contains(left, "has no data either") {
+		t.Error("the member for events is left to the operator")
+	}
+	f.events.WaitHealthy(t)
+	wantShell(t, f.m1, 2, "no store configured for etcd-events", "steward backup create --etcd etcd-events")
+	wantShell(t, f.m1, 0, "etcd-events is backed up too", "echo "+f.code+" >/root/code; "+f.join+" --etcd etcd-events")
+
+	wantShell(t, f.m2, 0, "etcd-events is backed up too", "steward setup --yes")
+	f.emptyFirstMachine()
+	f.m3.Systemctl(t, "stop", "etcd-events")
+	left = f.replaceFirstMember(4)
+	if !regexp.MustCompile(`(?s)Left for you.*has no data either.*Start stewardd`).MatchString(left) {
+		t.Error("the failure hides the tasks")
+	}
+	f.c.WaitHealthy(t)
+}
+
+func newTwoEtcds(t *testing.T) *twoEtcds {
+	f := &twoEtcds{fleet: newFleet(t, 3, 3, machines.EtcdOptions{Flavour: machines.KubesprayRole})}
+	f.events, f.m1, f.m2, f.m3 = f.c.Events(t), f.n.Machines[0], f.n.Machines[1], f.n.Machines[2]
+	return f
 }
 
 // wantHealth accepts warnings, since the disk of a busy test machine is slow.
@@ -42,8 +74,8 @@ func (f *twoEtcds) setUpMainAlone() {
 	t := f.t
 	f.wantHealth(f.m1, "--config /dev/null", "(?s)Cluster etcd .* 3 up.*Cluster etcd-events .* 3 up")
 	screen := wantShell(t, f.m1, 0, "", "steward setup --etcd etcd --ca-keys --yes")
-	code := regexp.MustCompile(`Join code: (.*)`).FindStringSubmatch(screen)[1]
-	f.m2.WriteFile(t, "/root/code", code, 0o600, "")
+	f.code = regexp.MustCompile(`Join code: (.*)`).FindStringSubmatch(screen)[1]
+	f.m2.WriteFile(t, "/root/code", f.code, 0o600, "")
 	f.join = "steward setup --join --code-file /root/code --ca-keys --yes"
 
 	f.wantHealth(f.m1, "", "etcd-unprotected")
@@ -87,7 +119,8 @@ func (f *twoEtcds) setUpBoth() {
 	f.events.WaitHealthy(t)
 }
 
-func (f *twoEtcds) replaceFirstMachine() {
+// emptyFirstMachine leaves it the programs, the identity and the second machine's card.
+func (f *twoEtcds) emptyFirstMachine() {
 	t, m1 := f.t, f.m1
 	m1.Script(t, `systemctl disable -q --now stewardd stewardd-credentials.path etcd etcd-events
 		rm -r /etc/systemd/system/etcd*.service /etc/etcd* /etc/ssl/etcd /var/lib/etcd*; systemctl daemon-reload`)
@@ -95,12 +128,22 @@ func (f *twoEtcds) replaceFirstMachine() {
 	wantShell(t, f.m2, 0, "", "steward setup --card >/root/card")
 	m1.WriteFile(t, "/root/card", f.m2.ReadFile(t, "/root/card"), 0o600, "")
 	m1.Script(t, "rm /etc/steward/steward.yaml /etc/steward/s3-ca.pem; sh /root/card")
-	wantShell(t, m1, 1, "(?s)cluster etcd-events is not checked.*Backups in s3:", "steward health")
+}
 
-	f.m2.Systemctl(t, "stop", "stewardd") // if it has seen an election, the plan waits for a minute
+// replaceFirstMember returns the screen of the new machine.
+func (f *twoEtcds) replaceFirstMember(wantCode int) string {
+	f.m2.Systemctl(f.t, "stop", "stewardd") // if it has seen an election, the plan waits for a minute
 	op, id := f.begin(f.m2, "member", "replace", "etcd1")
-	left := f.run(0, m1, "member", "join", id, siteIdentity, "--yes").Stderr
+	screen := f.run(wantCode, f.m1, "member", "join", id, siteIdentity, "--yes").Stderr
 	f.end(op)
+	return screen
+}
+
+func (f *twoEtcds) replaceFirstMachine() {
+	t, m1 := f.t, f.m1
+	f.emptyFirstMachine()
+	wantShell(t, m1, 1, "(?s)cluster etcd-events is not checked.*Backups in s3:", "steward health")
+	left := f.replaceFirstMember(0)
 	if m1.ReadFile(t, installerKey) != f.c.CA.KeyPEM(t) {
 		t.Error("the new machine lacks the key that kubespray's next run needs")
 	}

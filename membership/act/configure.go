@@ -73,7 +73,7 @@ func restartHint(w *host.Workload) hint.Text {
 func (l *local) write(w wanted) (string, []setup.Edit, error) {
 	if l.etcd != nil {
 		edits, err := setup.Configure(l.Machine, l.etcd, w.settings, l.Plan.ID)
-		if err == nil {
+		if err == nil && len(edits) > 0 {
 			l.Say("etcd's configuration written: %s", paths(edits))
 		}
 		return l.etcd.Name, edits, err

@@ -238,7 +238,7 @@ func (o *changeOptions) carryOut(ctx context.Context, m *change, c *operate.Chan
 		m.noteLeftWithoutStore(ctx, c)
 	}
 	if c.Joins && o.again.IsZero() {
-		return finishMachine(ctx, m.Session, c.Basis)
+		return finishMachine(ctx, m.Session, c.Basis, o.force)
 	}
 	return nil
 }

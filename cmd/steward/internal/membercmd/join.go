@@ -67,7 +67,7 @@ func (o *joinOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	s.Note("the operator's machine promotes it once it has caught up: %s",
 		hint.F("{steward plan status %s}", p.ID))
-	return finishMachine(ctx, s, b)
+	return finishMachine(ctx, s, b, "")
 }
 
 // offerRollback offers to undo this machine's part if the plan is being rolled back elsewhere. --yes was not

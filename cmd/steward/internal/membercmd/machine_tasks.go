@@ -54,7 +54,8 @@ func (t MachineTasks) PrintItems(page *term.Page) {
 		page.Line("      %s", replaceHint(e))
 	}
 	for _, cl := range t.absent {
-		page.Line("[ ] %s is not set up here. Before kubespray does that, type on another master:", cl.Secondary)
+		page.Line("[ ] %s is not set up here. Before kubespray does that, remove", cl.Secondary)
+		page.Line("    its old member. On another master:")
 		page.Line("      %s", hint.F("{steward member remove %s --cluster %s}", t.oldHost, cl.Name).Elsewhere())
 	}
 	if t.installerKey != "" {

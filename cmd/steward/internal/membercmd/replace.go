@@ -24,7 +24,7 @@ func replaceCommand() *command.Spec {
 learner and promoted. On the new machine, this command does everything, and needs no store.`,
 		Details: `Elsewhere, it prints a command for the new machine and waits for it. After an interruption,
 the same command resumes. A member that still answers is replaced only with --force REASON. The new machine
-then replaces its members of the secondary clusters too, unless --etcd or --endpoints selects one.`,
+then replaces its members of its other etcds too, unless --etcd or --endpoints selects one.`,
 		Examples: []string{
 			"steward member replace m3",
 			"steward member replace m3 --peer-url https://10.0.0.9:2380",

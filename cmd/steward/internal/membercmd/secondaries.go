@@ -15,15 +15,12 @@ import (
 )
 
 // finishMachine follows a change that has made this machine a member. A replaced machine has lost the members
-// of its secondary clusters too, so they are replaced in turn, unless a flag has selected one etcd.
-func finishMachine(ctx context.Context, s *command.Session, b membership.Basis) error {
+// of its other etcds too, so they are replaced in turn, unless a flag has selected one etcd. force is the
+// reason that was given for the first change.
+func finishMachine(ctx context.Context, s *command.Session, b membership.Basis, force string) error {
+	var err error
 	if b.Removes != 0 && !s.Given(&s.Flags.Etcd, &s.Flags.Endpoints) {
-		for _, e := range etcdsWithoutData(s) {
-			err := replaceSecondary(ctx, s, e)
-			if err != nil {
-				return fmt.Errorf("%s is a member again, but not %s: %w", b.Adds.Name, e.Member(), err)
-			}
-		}
+		err = replaceOthers(ctx, s, b, force)
 	}
 	noteControlPlane(s, b)
 	tasks := FindMachineTasks(s)
@@ -32,25 +29,56 @@ func finishMachine(ctx context.Context, s *command.Session, b membership.Basis) 
 		tasks.absent, tasks.oldHost = absentSecondaries(s), cmp.Or(move.HostsOf(b.Removed().PeerURLs)...)
 	}
 	noteTasks(s, tasks, FindDaemonTask(ctx, s))
+	return err
+}
+
+// replaceOthers leaves an etcd alone that is set up for another address than the new member's. It fails only
+// for a configured cluster: another etcd may have had no member on the old machine.
+func replaceOthers(ctx context.Context, s *command.Session, b membership.Basis, force string) error {
+	for _, e := range etcdsWithoutData(s) {
+		target := command.Target{Cluster: secondaryOf(s.Config, e), Etcd: e.Name}
+		peerURL := cmp.Or(e.URLs("initial-advertise-peer-urls")...)
+		sameHost := slices.Equal(move.HostsOf([]string{peerURL}), move.HostsOf([]string{b.Adds.PeerURL}))
+		if !address.IsHere(peerURL) || target.Cluster == "" && !sameHost {
+			continue
+		}
+		o := &replaceOptions{changeOptions: changeOptions{again: replaceHint(e), force: force}, peerURL: peerURL}
+		err := o.replaceInTurn(ctx, s, target, e)
+		switch {
+		case err == nil:
+		case target.Cluster != "" || ctx.Err() != nil:
+			return fmt.Errorf("%s is a member again, but not %s: %w", b.Adds.Name, e.Member(), err)
+		default:
+			s.Note("warning: %s is not replaced: %v", e.Member(), err)
+		}
+	}
 	return nil
 }
 
-// replaceSecondary leaves an etcd alone that is no secondary, or that is set up for another address.
-func replaceSecondary(ctx context.Context, s *command.Session, e *host.Workload) error {
-	i := slices.IndexFunc(s.Config.Clusters, func(cl config.Cluster) bool { return cl.Secondary == e.Name })
-	peerURL := cmp.Or(e.URLs("initial-advertise-peer-urls")...)
-	if i < 0 || !address.IsHere(peerURL) {
-		return nil
+// secondaryOf returns the name of the configured cluster of a further etcd, or "".
+func secondaryOf(cfg *config.Config, e *host.Workload) string {
+	for _, cl := range cfg.Clusters {
+		if cl.Secondary == e.Name {
+			return cl.Name
+		}
 	}
-	one, err := s.For(command.Target{Cluster: s.Config.Clusters[i].Name, Etcd: e.Name})
+	return ""
+}
+
+func (o *replaceOptions) replaceInTurn(ctx context.Context, s *command.Session, t command.Target,
+	e *host.Workload,
+) error {
+	one, err := s.For(t)
+	if err == nil {
+		err = command.AskStoreForEtcd(ctx, one)
+	}
 	if err != nil {
 		return err
 	}
 	if s.JSON() { // a program reads one document
 		one.Stdout = s.Stderr
 	}
-	s.Note("this machine has also lost its member of %s, which is next: %s", e.Name, replaceHint(e))
-	o := &replaceOptions{changeOptions: changeOptions{again: replaceHint(e)}, peerURL: peerURL}
+	s.Note("this machine has also lost its member of %s, which is next: %s", e.Name, o.again)
 	return o.replace(ctx, one, e.Member())
 }
 
