@@ -23,8 +23,11 @@ var helmCard = regexp.MustCompile(`(?s)# RECOVERY CARD.*restore plan\n`)
 // lost, and the host restores with the card that the installation has printed.
 func TestHelm(t *testing.T) {
 	lab.Soak(t)
-	f := newHelmSite(t)
+	f := &fleet{t: t, n: machines.Start(t, machines.Options{Count: 1})}
+	f.n.Kubeadm(t)
 	m := f.n.Machines[0]
+	m.InstallSteward(t)
+	f.prepareHelm(m)
 	const kubectl = asAdmin + "kubectl -n kube-system "
 	helm := func(how string) string {
 		return helmCard.FindString(wantShell(t, m, 0, "ed25519:", asAdmin+
@@ -70,13 +73,11 @@ func TestHelm(t *testing.T) {
 	wantShell(t, m, 0, "", f.operatorKeys()+"steward backup verify --all "+siteIdentity)
 }
 
-// newHelmSite has one master with the image, the packed chart, its values and its Secrets.
-func newHelmSite(t *testing.T) *fleet {
-	f := &fleet{t: t, n: machines.Start(t, machines.Options{Count: 1})}
-	f.n.Kubeadm(t)
+// prepareHelm starts a store, and gives a master the image, the packed chart, its values and its Secrets.
+func (f *fleet) prepareHelm(m *machines.Machine) {
+	t := f.t
 	f.s3 = lab.StartS3(t, lab.S3Options{Host: f.n.HostIP})
-	m, helm := f.n.Machines[0], lab.Tool(t, "helm")
-	m.InstallSteward(t)
+	helm := lab.Tool(t, "helm")
 	m.Install(t, helm, "/usr/bin/helm")
 	m.Install(t, f.s3.CA.File, "/root/s3-ca")
 	for _, args := range [][]string{
@@ -108,5 +109,4 @@ kubectl -n kube-system create secret generic client \
 			}
 		}
 	})
-	return f
 }
