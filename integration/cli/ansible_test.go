@@ -27,10 +27,7 @@ exit $(($? == 137 ? 255 : $?)) # a power cut breaks the connection
 `
 
 const ansibleInventory = `etcd:
-  hosts:
-    m1: {etcd_member_name: %s}
-    m2: {etcd_member_name: %s}
-    m3: {etcd_member_name: %s}
+  hosts: {m1: {%s}, m2: {%s}, m3: {%s}}
   vars:
     ansible_user: root
     ansible_python_interpreter: /usr/bin/python3
@@ -58,7 +55,7 @@ type controller struct {
 // TestAnsible takes one cluster through all playbooks.
 func TestAnsible(t *testing.T) {
 	lab.Soak(t)
-	c := newController(t)
+	c := newController(t, machines.Debian)
 	m1, m3 := c.c.Members[0], c.c.Members[2]
 	c.play(true, "", "setup.yml")
 	c.play(true, `(?s)RECAP(.*changed=0){3}`, "setup.yml")
@@ -137,10 +134,10 @@ func (c *controller) replaceLost(m3 *machines.Member) {
 	}
 }
 
-func newController(t *testing.T) *controller {
+func newController(t *testing.T, flavour machines.Flavour) *controller {
 	n := machines.Start(t, machines.Options{Count: 3})
 	c := &controller{fleet: &fleet{t: t, n: n}, dir: t.TempDir()}
-	c.c = machines.Etcd(t, n, machines.EtcdOptions{Flavour: machines.Debian})
+	c.c = machines.Etcd(t, n, machines.EtcdOptions{Flavour: flavour})
 	c.s3 = lab.StartS3(t, lab.S3Options{Host: n.HostIP, Accounts: true})
 	GiveRoles(t, c.s3, "lab")
 	var err error
@@ -155,8 +152,15 @@ mv *.deb steward.deb`, lab.Root(), runtime.GOARCH)
 	c.write("ssh", enterMachine)
 	c.write("identity.txt", c.identity.String())
 	c.write("ca.key", c.c.CA.KeyPEM(t))
-	all := c.c.Members
-	c.write("hosts.yml", fmt.Sprintf(ansibleInventory, all[0].MemberName, all[1].MemberName, all[2].MemberName,
+	var hosts []string
+	for _, m := range c.c.Members {
+		variable := "etcd_member_name: " + m.MemberName
+		if flavour == machines.KubesprayRole { // its inventories rarely name members
+			variable = "ip: " + m.IP
+		}
+		hosts = append(hosts, variable)
+	}
+	c.write("hosts.yml", fmt.Sprintf(ansibleInventory, hosts[0], hosts[1], hosts[2],
 		"steward.deb", c.s3.URL(), c.s3.Endpoint, c.s3.CA.File, c.s3.Access, c.s3.Secret, c.identity.Recipient(),
 		c.c.CA.File))
 	c.shell("chmod +x ssh")

@@ -18,6 +18,15 @@ var policyBlock = regexp.MustCompile("(?ms)^```json policy=(backup|janitor|resto
 // GiveRoles creates the accounts. Their permissions apply to the cluster main below a prefix of the bucket.
 func GiveRoles(t *testing.T, s3 *lab.S3, prefix string) {
 	t.Helper()
+	for _, role := range []string{"backup", "janitor", "restore", "compact"} {
+		s3.CreateUser(role, role+role)
+	}
+	allowRoles(t, s3, prefix, "main")
+}
+
+// allowRoles replaces the bucket's policy. cluster can be a pattern.
+func allowRoles(t *testing.T, s3 *lab.S3, prefix, cluster string) {
+	t.Helper()
 	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -26,9 +35,8 @@ func GiveRoles(t *testing.T, s3 *lab.S3, prefix string) {
 	n := 0
 	for _, m := range policyBlock.FindAllStringSubmatch(string(text), -1) {
 		role := m[1]
-		s3.CreateUser(role, role+role)
 		var doc struct{ Statement []map[string]any }
-		filled := strings.NewReplacer("BUCKET", s3.Bucket, "PREFIX", prefix, "CLUSTER", "main").Replace(m[2])
+		filled := strings.NewReplacer("BUCKET", s3.Bucket, "PREFIX", prefix, "CLUSTER", cluster).Replace(m[2])
 		if err := json.Unmarshal([]byte(filled), &doc); err != nil {
 			t.Fatalf("policy %s in docs/reference/security.md: %v", role, err)
 		}

@@ -31,8 +31,8 @@ func InferEtcd(s *Session) error {
 	return s.Reconfigure()
 }
 
-// AskStoreForEtcd keeps --etcd from taking the repository of the machine's first etcd for that of a further one,
-// where the configuration leaves that open. The newest backup decides. Without one, the flag does.
+// AskStoreForEtcd keeps --etcd from taking the repository of the machine's first etcd for that of a further
+// one, where the configuration leaves that open. The newest backup decides. Without one, the flag does.
 func AskStoreForEtcd(ctx context.Context, s *Session) error {
 	if s.EtcdName() == "" || s.namedCluster() != "" {
 		return nil

@@ -33,8 +33,8 @@ func daemonSources() config.Options {
 	}
 }
 
-// backedUpEtcd returns the etcd that the store's backups are of, if --etcd names another one. Flags that do not
-// resolve yet are reported later.
+// backedUpEtcd returns the etcd that the store's backups are of, if --etcd names another one. Flags that do
+// not resolve yet are reported later.
 func (u *setupRun) backedUpEtcd(ctx context.Context) string {
 	trial, err := u.For(u.Target)
 	if err != nil {

@@ -60,6 +60,8 @@ type setupResult struct {
 	Retention  retentionResult   `json:"retention,omitzero"`
 	// Secondaries are the further etcds of this master.
 	Secondaries []secondaryResult `json:"secondaries,omitempty"`
+	// LeftOut are those that get no backups from it.
+	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
 }
 
 func (u *setupRun) setUpMaster(ctx context.Context) error {

@@ -78,6 +78,11 @@
         backup: true
       delegate_to: localhost
       become: false
+    - name: Report etcds without backups
+      ansible.builtin.debug:
+        msg: "{{ item.etcd }} gets NO BACKUPS from this host: {{ item.reason }}. Mend that, and run setup.yml again."
+      loop: "{{ (steward_pinned.stdout | from_json).etcds_left_out | default([]) }}"
+      loop_control: {label: "{{ item.etcd }}"}
     - name: Report that nobody prunes
       when: steward_is_first and retention.problem is defined
       ansible.builtin.debug:
