@@ -85,14 +85,20 @@ func (f *finder) podFiles(dir string) map[string][]podFile {
 			continue
 		}
 		text, err := f.Read(file)
-		key := file
-		var pod cmdline.Pod
-		if err == nil && yamledit.Decode(text, &pod) == nil && pod.Metadata.Name != "" {
-			key = podKey(&pod)
-		}
+		key := cmp.Or(PodInManifest(text), file)
 		all[key] = append(all[key], podFile{file, text, err})
 	}
 	return all
+}
+
+// PodInManifest returns the namespace and name of the pod in a manifest; "" if it has none.
+func PodInManifest(manifest []byte) string {
+	var pod cmdline.Pod
+	err := yamledit.Decode(manifest, &pod)
+	if err != nil || pod.Metadata.Name == "" {
+		return ""
+	}
+	return podKey(&pod)
 }
 
 func podKey(pod *cmdline.Pod) string {

@@ -173,8 +173,26 @@ func leftOut(k *kit.Kit, m *host.Machine, e kit.Entry) string {
 		return "a link to " + e.Target + ", outside the places that a kit can change"
 	case path.Dir(e.Path) == m.Manifests && m.Manifests != k.Manifests:
 		return "the kubelet of this machine would start it"
+	case isManifest(k, e) && m.RunsEtcd(e.Data, e.Path):
+		original := originalOf(k, e)
+		if original != e.Path {
+			return "a copy of " + original + ", which defines the same pod"
+		}
 	}
 	return ""
+}
+
+// originalOf returns the manifest with the shortest name among those that define an entry's pod. People add
+// to the name of a copy, and kubeadm finds only the original.
+func originalOf(k *kit.Kit, e kit.Entry) string {
+	pod, original := host.PodInManifest(e.Data), e.Path
+	for _, other := range k.Entries {
+		shorter := len(other.Path) < len(original) && isManifest(k, other)
+		if pod != "" && shorter && host.PodInManifest(other.Data) == pod {
+			original = other.Path
+		}
+	}
+	return original
 }
 
 // targetAllowed reports whether a link leads to a place that a kit can change.

@@ -313,3 +313,30 @@ func TestBelowDirectory(t *testing.T) {
 		t.Error("a directory with files was accepted")
 	}
 }
+
+// TestCopyOfManifest: a kit was taken while somebody's copy of etcd's manifest lay beside it.
+func TestCopyOfManifest(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("needs root: run `sudo make test`")
+	}
+	for _, name := range []string{"etcd.yaml.bak", "etcd_old.yaml", "a-copy-of-etcd.yaml"} {
+		root, fresh := machine(t, "kubeadm", 997), t.TempDir()
+		text, err := os.ReadFile(filepath.Join(root, "etc/kubernetes/manifests/etcd.yaml"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		fixture.Put(t, root, "etc/kubernetes/manifests/"+name, string(text))
+		addUsers(t, fresh, 123)
+		p, err := install.Prepare(stored(t, root), host.Detect(fresh), time.Now())
+		if err == nil {
+			err = p.Execute(t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		parked, _ := filepath.Glob(filepath.Join(fresh, "etc/kubernetes/steward-parked/*"))
+		if len(parked) != 1 || filepath.Base(parked[0]) != "etcd.yaml" {
+			t.Errorf("with %s, etcd's manifests are %q", name, parked)
+		}
+	}
+}
