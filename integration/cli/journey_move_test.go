@@ -28,7 +28,9 @@ func TestJourneyMove(t *testing.T) {
 	master.Script(t, "tar xf /root/kept.tar -C /\n"+printedCard.FindString(screen))
 
 	const restore = "steward restore plan " + siteIdentity
-	wantShell(t, master, 2, "only of m1.*steward restore plan --map", restore+" --yes")
+	for _, flag := range []string{" --dry-run", " --yes"} {
+		wantShell(t, master, 2, "only of m1.*steward restore plan --map", restore+flag)
+	}
 	j := f.journey(8)
 	_, left, _ := strings.Cut(j.types(master, restore+" --map m1=m3@"+master.IP), "Left for you:")
 	wantShell(t, master, 3, "(?s)cluster-info.*old address.*delete node m1",

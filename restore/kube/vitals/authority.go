@@ -27,6 +27,10 @@ var (
 	clusterInfo = kube.Ref{Resource: "configmaps", Namespace: "kube-public", Name: "cluster-info"}
 )
 
+// wayToOldCA names the kit first: the newest backup has the new CA by now, so a restore would offer none.
+var wayToOldCA = hint.F("to get the old CA back, find the last node kit from before its loss: " +
+	"{steward backup kit --list}; then {steward restore kit --set-aside --id ID}, and restore again").String()
+
 // authorities are the CAs in those two ConfigMaps. A list is empty if its ConfigMap is missing.
 type authorities struct{ root, join []*x509.Certificate }
 
@@ -94,12 +98,16 @@ func judgeAuthorities(backup, live authorities, nodes []Node) (findings []findin
 		f := finding.Finding{
 			Check: checkAuthority, State: finding.Note, Component: finding.Key, Object: rootCA,
 			Message: "the cluster has another CA than in the backup, which locks old nodes and kubeconfigs out",
-			Next:    hint.F("{steward restore plan}").String(),
 		}
 		for _, n := range nodes {
 			if n.Heartbeat != "alive" {
 				f.Evidence = append(f.Evidence, n.Name+" sends no heartbeat")
 			}
+		}
+		if len(nodes) > 0 && len(f.Evidence) == 0 {
+			f.Message = "the cluster has another CA than in the backup; all nodes have connected with it"
+		} else {
+			f.Evidence = append(f.Evidence, wayToOldCA)
 		}
 		findings = append(findings, f)
 	}
@@ -110,7 +118,7 @@ func judgeAuthorities(backup, live authorities, nodes []Node) (findings []findin
 		Check: checkJoin, State: finding.Failed, Component: finding.Key, Object: clusterInfo,
 		Message: "no node can join: it has another CA than the cluster",
 		Evidence: []string{
-			"to get the old CA back, restore again and accept the node kit",
+			wayToOldCA,
 			"to keep the new one, write this ConfigMap again with the command below; then " +
 				finding.HowToAccept(clusterInfo),
 		},

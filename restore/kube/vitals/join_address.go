@@ -19,9 +19,9 @@ func joinClusters(configMap tree.Map) map[string]*clientcmdapi.Cluster {
 	return config.Clusters
 }
 
-// judgeJoinAddress finds an address in cluster-info that a master had in the backup, and that no node has now.
-// A silent node has its own finding. Nothing is dialled, since the verification may run where that address is
-// not routed, so the address of a load balancer is not judged.
+// judgeJoinAddress finds an address in cluster-info that a master had in the backup, and that no node has
+// now. A silent node has its own finding. Nothing is dialled, since the verification may run where that
+// address is not routed, so the address of a load balancer is not judged.
 func (c *cluster) judgeJoinAddress(configMap tree.Map) (findings []finding.Finding) {
 	if c.unread[typeNodes] || c.accepted != nil && c.accepted(clusterInfo) {
 		return nil

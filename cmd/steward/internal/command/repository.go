@@ -136,8 +136,14 @@ func (s *Session) TrustPolicy() (*trust.Policy, error) {
 func (s *Session) noteIgnored() {
 	const shown = 3
 	var all []sealed.Ignored
+	seen := map[string]bool{} // a command may have opened a repository twice
 	for _, r := range s.Repos {
-		all = append(all, r.Documents().Ignored()...)
+		for _, m := range r.Documents().Ignored() {
+			if !seen[m.Key] {
+				all = append(all, m)
+			}
+			seen[m.Key] = true
+		}
 	}
 	for _, m := range all[:min(shown, len(all))] {
 		if m.Signed.State == trust.Unread {

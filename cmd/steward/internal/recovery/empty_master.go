@@ -29,6 +29,9 @@ func (n *Node) needsKit() bool {
 // map was corrected, it does so again. What it leaves undone, CheckConfigured refuses.
 func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 	switch remapped := n.waitingKit().hasOtherMap(n.Kit.mapEntries()); {
+	case n.DryRun && n.needsKit():
+		_, _ = n.hasKit(ctx) // only for the advice
+		return nil
 	case n.DryRun, n.AllowUnsigned, remapped && len(n.Kit.Map) == 0:
 		return nil
 	case remapped:
@@ -36,17 +39,9 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 	case !n.needsKit():
 		return nil
 	default:
-		r, err := n.Repository(ctx)
-		if err != nil {
+		has, err := n.hasKit(ctx)
+		if !has {
 			return err
-		}
-		hosts, err := kits.Of(r.Documents()).Hosts(ctx)
-		if err != nil {
-			return err
-		}
-		if len(n.Kit.Map) == 0 && !slices.Contains(hosts, n.Hostname) {
-			n.kitsOfOthers = hosts
-			return nil
 		}
 		n.Note("this master is empty: it needs its node kit first")
 	}
@@ -65,6 +60,23 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 		return err
 	}
 	return n.becomeMaster(ctx, out, content)
+}
+
+// hasKit reports whether this machine has a kit, by its name or through a map. If not, it notes who has one.
+func (n *Node) hasKit(ctx context.Context) (bool, error) {
+	r, err := n.Repository(ctx)
+	if err != nil {
+		return false, err
+	}
+	hosts, err := kits.Of(r.Documents()).Hosts(ctx)
+	if err != nil {
+		return false, err
+	}
+	if len(n.Kit.Map) == 0 && !slices.Contains(hosts, n.Hostname) {
+		n.kitsOfOthers = hosts
+		return false, nil
+	}
+	return true, nil
 }
 
 // openOwnKit reads this machine's kit: the version that was chosen before, or else the newest. A clone's map

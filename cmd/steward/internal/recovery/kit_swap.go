@@ -23,6 +23,8 @@ import (
 const (
 	anotherCA = "THIS MASTER HAS ANOTHER KUBERNETES CA than the backup. Every node, pod and kubeconfig from " +
 		"before will be locked out, and no node can join"
+	earlierCA = "THE KUBERNETES CA WAS REPLACED between the node kit that waits here and this backup. Only nodes " +
+		"and kubeconfigs with the earlier CA will connect, as is right after a mistaken `kubeadm init`"
 	anotherAccountKey = "THIS MASTER HAS ANOTHER SERVICE ACCOUNT KEY than its node kit. The tokens of running " +
 		"pods will be rejected"
 	// kitsTried bounds the versions that are downloaded in search of the backup's CA.
@@ -79,6 +81,10 @@ func (r *Restoration) compareKeys(ctx context.Context) error {
 	text := anotherAccountKey
 	if differ(own.authorities, wanted.authorities) {
 		text = anotherCA
+		waiting := r.waitingKit()
+		if waiting.ID != "" && waiting.ID.Time().Before(r.Located().AsOf) {
+			text = earlierCA
+		}
 	}
 	if content == nil {
 		r.warn("%s. If that is not intended, first copy the old /etc/kubernetes and /var/lib/kubelet/pki here",
@@ -97,7 +103,7 @@ func (r *Restoration) noteUncompared(own, wanted clusterKeys) {
 	case len(own.authorities) == 0 || len(wanted.authorities) == 0:
 		r.Note("not compared with the backup: this master's Kubernetes CA")
 	case len(own.accounts) == 0 || len(wanted.accounts) == 0:
-		r.Note("not compared, for lack of a node kit: the service account key")
+		r.Note("not compared, as no node kit fits the backup: the service account key")
 	}
 }
 

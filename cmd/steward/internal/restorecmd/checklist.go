@@ -2,6 +2,7 @@ package restorecmd
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/verify"
 )
 
@@ -124,12 +126,24 @@ func (c checklist) addKubernetes(reconciled, restartKubelets bool) {
 		c.item("On every node, restart the kubelet:", hint.F("{systemctl restart kubelet}"))
 	}
 	c.item("Restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
-		hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))
+		append(c.kubectlSetting(), hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))...)
 	c.item("Restart every operator and ingress controller:",
 		hint.F("{kubectl -n NAMESPACE rollout restart deployment}"))
 	if !reconciled && !c.isSecondary(c.Machine()) {
 		c.item("Check that Kubernetes has reconciled:", c.verifyCommand())
 	}
+}
+
+// kubectlSetting gives a plain kubectl the kubeconfig of the verification. Root often has none of its own.
+func (c checklist) kubectlSetting() []hint.Text {
+	if c.basis.Clone || os.Getenv("KUBECONFIG") != "" && c.options.API.Kubeconfig == "" {
+		return nil
+	}
+	client, err := api.Connect(api.Options{Kubeconfig: c.options.API.Kubeconfig, Master: true})
+	if err != nil || client.Kubeconfig() == "" {
+		return nil
+	}
+	return []hint.Text{hint.F("{export %s}", "KUBECONFIG="+client.Kubeconfig())}
 }
 
 func (c checklist) addOldData(st *plan.Status) {
