@@ -56,6 +56,12 @@ func TestTwoEtcdsInTurn(t *testing.T) {
 		t.Error("the failure hides the tasks")
 	}
 	f.c.WaitHealthy(t)
+
+	f.m3.Systemctl(t, "start", "etcd-events")
+	f.events.WaitHealthy(t, f.events.Members[1:]...)
+	wantShell(t, f.m1, 0, "(?m)steward setup --join --etcd etcd-events$",
+		"steward member replace etcd1-events --etcd etcd-events --yes")
+	f.events.WaitHealthy(t)
 }
 
 func newTwoEtcds(t *testing.T) *twoEtcds {

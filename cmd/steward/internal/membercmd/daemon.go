@@ -47,7 +47,7 @@ func setupHint(s *command.Session, flags ...string) hint.Text {
 	if s.ClusterName() == "" && s.Config.Path() == "" && s.Restored != "" && s.Restored != config.DefaultCluster {
 		flags = append(flags, "--cluster", s.Restored)
 	}
-	line := hint.F("{steward setup %s}", slices.Concat(flags, s.StoreArgs(), s.Repeat(&s.Flags.Etcd)))
+	line := hint.F("{steward setup %s}", slices.Concat(flags, s.StoreArgs()))
 	if os.Getenv("AWS_ACCESS_KEY_ID") != "" { // setup would give the operator's keys to the daemon
 		return hint.F("{env -u AWS_ACCESS_KEY_ID -u AWS_SECRET_ACCESS_KEY %s}", line)
 	}
@@ -56,7 +56,8 @@ func setupHint(s *command.Session, flags ...string) hint.Text {
 
 // mustJoin reports whether the store has a roster without this machine's key.
 func mustJoin(ctx context.Context, s *command.Session) bool {
-	if len(s.Repos) == 0 { // the store is unreachable
+	// The store may be unreachable, and only the first cluster's repository has the roster.
+	if len(s.Repos) == 0 || isSecondary(s) {
 		return s.Config.Trust.RosterKey != ""
 	}
 	return provision.MustJoin(ctx, s.Config, s.Repos[0])
@@ -96,4 +97,9 @@ func noteTasks(s *command.Session, m MachineTasks, d DaemonTask) {
 		m.PrintItems(page)
 		d.PrintItem(page)
 	})
+}
+
+func isSecondary(s *command.Session) bool {
+	cl, err := s.Cluster()
+	return err == nil && (cl.Secondary != "" || s.Config.Selected() != "")
 }

@@ -42,7 +42,8 @@ func replaceOthers(ctx context.Context, s *command.Session, b membership.Basis, 
 		if !address.IsHere(peerURL) || target.Cluster == "" && !sameHost {
 			continue
 		}
-		o := &replaceOptions{changeOptions: changeOptions{again: replaceHint(e), force: force}, peerURL: peerURL}
+		o := &replaceOptions{peerURL: peerURL}
+		o.again, o.force = replaceHint(e), force
 		err := o.replaceInTurn(ctx, s, target, e)
 		switch {
 		case err == nil:

@@ -208,8 +208,11 @@ func (n *Node) AfterKit(moved *move.Map) (lines []string) {
 			add("(add --clone if the old cluster continues), and on each of the others:", run)
 			continue
 		}
-		add(fmt.Sprintf("next, if the other members of %s are healthy, on one of them:", e.Name),
-			hint.F("{steward member replace %s}", e.Member()))
+		replace := hint.F("{steward member replace %s}", e.Member())
+		if len(m.Etcds) > 1 && e != m.PrimaryEtcd() {
+			replace = hint.F("{steward member replace %s --etcd %s}", e.Member(), e.Name)
+		}
+		add(fmt.Sprintf("next, if the other members of %s are healthy, on one of them:", e.Name), replace)
 		add("next, if the cluster is lost, once the kits are restored, on one master:",
 			hint.F("{steward restore plan %s}", common))
 		add("and on each of the others:", run)
