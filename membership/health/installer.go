@@ -13,7 +13,8 @@ func (j *judge) installer() {
 	j.add(Info, "installer-ca-key", 0, draft{
 		Text:     "if this is its first etcd host, kubespray's next run locks all clients out",
 		Evidence: j.InstallerKey + " is missing, or is not the key of ca.pem",
-		Next:     hint.Plain("before kubespray runs, copy the key of etcd's CA to that file"),
+		Next: hint.F("before kubespray runs, copy the key of etcd's CA to that file (docs/operate/tls.md); " +
+			"then: {steward backup kit}"),
 	})
 }
 

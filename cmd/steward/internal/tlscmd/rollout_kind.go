@@ -167,6 +167,7 @@ func (k *rolloutKind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.R
 			}
 			page.Line("  export %s", term.ShellWord(variable))
 		}
+		printInstallerTask(page, all.Machine().MissingInstallerKey())
 	}); err != nil || count.Failed == 0 {
 		return err
 	}
