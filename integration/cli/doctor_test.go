@@ -69,7 +69,8 @@ func TestStoppedKubelet(t *testing.T) {
 	wantShell(t, m, 3, cause, "steward doctor")
 	wantShell(t, m, 1, cause, "steward health")
 
-	m.Script(t, "rm /etc/systemd/system/kubelet.service.d/swap.conf; systemctl daemon-reload")
+	m.Script(t, "rm /etc/systemd/system/kubelet.service.d/swap.conf; systemctl daemon-reload; systemctl reset-failed")
+	wantShell(t, m, 0, "", "steward doctor >/root/out || :; grep 'kubelet is not running' /root/out && ! grep swap /root/out")
 	m.Script(t, "systemctl enable --now kubelet.service")
 	f.c.WaitHealthy(t)
 	wantShell(t, m, 0, "", "steward doctor >/root/out || :; ! grep not-running /root/out")

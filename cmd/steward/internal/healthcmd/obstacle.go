@@ -71,9 +71,11 @@ func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *healt
 }
 
 func stoppedService(ctx context.Context, m *host.Machine, what, unit string) *health.Obstacle {
-	o := &health.Obstacle{
-		Text: what + " is not running", LastError: lastError(ctx, m, unit),
-		Next: hint.F("{systemctl enable --now %s}", unit),
+	o := &health.Obstacle{Text: what + " is not running", Next: hint.F("{systemctl enable --now %s}", unit)}
+	// A service that runs logs errors too. They are a cause only if it has failed.
+	st, err := setup.NewControl(m).Services.State(ctx, unit)
+	if err != nil || st.Active != "inactive" {
+		o.LastError = lastError(ctx, m, unit)
 	}
 	if o.LastError != "" {
 		o.Next = hint.F("fix the cause of that error; %s", o.Next)
