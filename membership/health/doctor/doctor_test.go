@@ -115,6 +115,7 @@ var partly = map[string][]string{
 	"x509: malformed crl": {"3.6", "3.7"},
 	"alarm raised":        {"3.5"}, "wal: crc mismatch": {"3.5"},
 	"assertion failed: Page expected to be": {"3.7"},
+	"invalid revision length":               {"3.6", "3.7"},
 }
 
 // TestTextsAreReal: every text of the table is in the binaries of etcd that it is said to be in. A text that

@@ -166,6 +166,11 @@ func TestKnownEnds(t *testing.T) {
 		`{"level":"panic","msg":"failed to update; member unknown","cluster-id":"8e9"}`:                                     "member-unknown",
 		"panic: pgid (32300) above high water mark (32300)":                                                                 "db-damaged",
 		"panic: invalid freelist page: 66, page type is leaf":                                                               "db-damaged",
+		"panic: invalid page allocation: 0":                                                                                 "db-damaged",
+		"panic: invalid revision length: 3":                                                                                 "db-damaged",
+		"2026-02-28 03:26:52.000000 C | mvcc: cannot unmarshal event: proto: illegal wireType 7":                            "db-damaged",
+		failed("wal: max entry size limit exceeded, recBytes: 176, fileSize(2048) - offset(2000)"):                          "wal-damaged",
+		"panic: cannot use none as id":                                                                                      "wal-damaged",
 		`{"level":"warn","msg":"x","error":"accept tcp [::]:2379: accept4: too many open files"}`:                           "open-files",
 	} {
 		if r := read(t, text+"\n"); !slices.Equal(ids(r), []string{want}) {

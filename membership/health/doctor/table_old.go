@@ -16,6 +16,7 @@ var oldTexts = map[string][][]string{
 		"reject message from removed member"),
 	"member-unknown": or("error updating attributes of unknown member"),
 	"db-damaged": or("recovering backend from snapshot error",
+		"cannot unmarshal event",
 		"cannot open database at…invalid database",
 		"cannot open database at…checksum error"),
 	"wal-damaged":     or("read wal error", "open wal error"),
