@@ -22,6 +22,12 @@ func (d *Directory) copyTo(ctx context.Context, to files) error {
 	if err := copyFile(ctx, d.db, to.db); err != nil || d.Flaw != "" {
 		return err
 	}
+	if d.Base != "" { // etcd would leave the snapshot's checksum behind its pages
+		err := os.Truncate(to.db, d.Info.Size)
+		if err != nil {
+			return err
+		}
+	}
 	if d.Obstacle != "" {
 		return d.rewriteLog(ctx, to)
 	}
@@ -90,7 +96,11 @@ func copyUpTo(ctx context.Context, dst io.Writer, src io.Reader, n int64) error 
 
 // size returns how much space a copy needs.
 func (d *Directory) size() (n int64, err error) {
-	for _, dir := range []string{d.snap(), d.wal} {
+	dirs := []string{d.snap(), d.wal}
+	if d.Base != "" { // it lies among other files
+		n, dirs = d.Info.Size, dirs[1:]
+	}
+	for _, dir := range dirs {
 		if d.Flaw != "" {
 			return d.Info.Size, nil
 		}

@@ -36,6 +36,15 @@ type Directory struct {
 	Flaw string `json:"flaw,omitempty"`
 	// Damage is why not even the database is of use.
 	Damage string `json:"damage,omitempty"`
+	// Doubt is how the database contradicts itself or its log. etcd may start on it, and serve wrong data.
+	Doubt string `json:"doubt,omitempty"`
+	// ComparedWrites is the number of keys whose last write in the log was compared with the database.
+	ComparedWrites int `json:"compared_writes,omitempty"`
+	// LogDamage is why the log is of use only up to Last.
+	LogDamage string `json:"log_damage,omitempty"`
+	// Base is an older snapshot that stands in for the damaged database. Unused says why others cannot.
+	Base   string   `json:"base,omitempty"`
+	Unused []string `json:"unused_snapshots,omitempty"`
 	// Archived means that it is a file. It proves nothing, since the member's last state may be newer.
 	Archived bool `json:"archived,omitempty"`
 
@@ -43,7 +52,9 @@ type Directory struct {
 	reconfigured uint64 // the index of the last change of members
 	torn         bool   // the log ends inside a record
 	span         span
-	updated      bool // Members can differ from those in the database
+	updated      bool   // Members can differ from those in the database
+	confirmed    bool   // the database has a value that the log has written
+	stop         string // see Source.Stop
 }
 
 // files are the paths of a data directory's parts. Only db is certain to exist.
@@ -66,24 +77,35 @@ func findFiles(dir, walDir string) files {
 // read reads a data directory without changing it.
 func read(ctx context.Context, c Checker, path string, f files) (*Directory, error) {
 	d := &Directory{Path: path, files: f}
+	err := d.read(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+func (d *Directory) read(ctx context.Context, c Checker) error {
 	raft, err := d.readDatabase(ctx, c)
 	if errors.Is(err, dbfile.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
 		d.Damage = err.Error()
-		return d, nil
+		return nil
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	d.Applied, d.Members = Position{raft.Term, raft.Index}, raft.Members
 	d.Version = cmp.Or(raft.StorageVersion, raft.ClusterVersion)
 	if d.wal == "" {
 		d.Flaw, d.Commit = "it is a snapshot, without a write-ahead log", raft.Index
-		return d, nil
+		return d.audit(ctx, &raftLog{})
 	}
 	log, err := readLog(d.wal, raft.Index, Position{})
 	d.Cluster, d.Member, d.Last = object.ClusterID(log.cluster), datadir.MemberID(log.member), log.last
 	d.Commit, d.Tail, d.reconfigured = max(log.commit, raft.Index), log.tail, log.reconfigured
 	d.torn = log.torn
+	if err != nil && log.cluster != 0 && log.span.end > raft.Index && log.continues(raft.Index) {
+		d.LogDamage, err = err.Error(), nil
+	}
 	start := d.newestSnapshot(&log)
 	if err == nil {
 		d.updateMembers(&log, start)
@@ -109,7 +131,7 @@ func read(ctx context.Context, c Checker, path string, f files) (*Directory, err
 	default:
 		d.Obstacle, d.span = obstacle, log.span
 	}
-	return d, nil
+	return d.audit(ctx, &log)
 }
 
 // readDatabase checks every page and record, since a copy of a running etcd's file is often torn.

@@ -76,6 +76,8 @@ func refuseInPlace(d *Directory, running []Running) error {
 		why = fmt.Sprintf("its cluster has %d members, and the others would shut down", len(d.Members))
 	case d.Flaw != "":
 		why = d.Flaw
+	case d.Doubt != "":
+		why = d.Doubt
 	case d.Obstacle != "":
 		why = d.Obstacle
 	case d.reconfigured > d.Applied.Index:

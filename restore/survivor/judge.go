@@ -37,8 +37,9 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 	}
 	v := Verdict{Ranked: slices.Clone(dirs)}
 	slices.SortStableFunc(v.Ranked, func(a, b *Directory) int {
-		return cmp.Or(strings.Compare(a.Damage, b.Damage), b.newest().Compare(a.newest()),
-			strings.Compare(a.Flaw, b.Flaw), strings.Compare(a.Obstacle, b.Obstacle))
+		return cmp.Or(strings.Compare(a.Damage, b.Damage), cmp.Compare(a.doubts(), b.doubts()),
+			b.newest().Compare(a.newest()), strings.Compare(a.Flaw, b.Flaw),
+			strings.Compare(a.Obstacle, b.Obstacle))
 	})
 	best := v.Best()
 	runs := func(id uint64) bool {
@@ -49,8 +50,7 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 	if best.Damage != "" {
 		return v, fail.New(fail.Wanting,
 			fmt.Errorf("the data of %s cannot be used: %s", best.Path, best.Damage),
-			"pass another member's directory with --from; if this is a copy of a running etcd's files, stop "+
-				"etcd and copy them again")
+			best.rescueAdvice("if this is a copy of a running etcd's files, stop etcd and copy them again"))
 	}
 	for _, d := range v.Ranked {
 		if d.Cluster != 0 && best.Cluster != 0 && d.Cluster != best.Cluster {
@@ -87,7 +87,15 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 }
 
 // intact reports whether the database and the whole log are of use.
-func (d *Directory) intact() bool { return d.Flaw == "" && d.Damage == "" }
+func (d *Directory) intact() bool { return d.Flaw+d.Damage+d.Doubt+d.LogDamage == "" }
+
+// doubts ranks a sound database before a damaged one, however old it is.
+func (d *Directory) doubts() int {
+	if d.Doubt == "" {
+		return 0
+	}
+	return 1
+}
 
 // isLast reports whether it counts as the last state of its member. So does a directory that was copied too
 // early: a person has to rule that out.
@@ -128,6 +136,9 @@ const lastStates = "these are the last states of the members, not older copies"
 
 // Proof says what the directories prove.
 func (v Verdict) Proof() string {
+	if v.Best().Doubt != "" {
+		return "The database is damaged: any key may be missing, outdated, or back from deletion."
+	}
 	if v.Voters == 1 && v.Best().Archived {
 		return "The cluster had one member. Writes after this file was made are lost."
 	}

@@ -36,6 +36,12 @@ func (f files) newestSnapshot(log *raftLog) raftSnapshot {
 // findObstacle returns why etcd would not start on the files as they are, or "" (server/v3
 // etcdserver/bootstrap.go, recoverSnapshot).
 func (d *Directory) findObstacle(log *raftLog, start raftSnapshot) string {
+	switch {
+	case d.Base != "":
+		return "its database is damaged, and " + d.Base + " stands in for it"
+	case d.LogDamage != "":
+		return "its write-ahead log is damaged"
+	}
 	if n := len(log.snapshots); n > 0 && log.snapshots[n-1].Index > d.Applied.Index {
 		index := log.snapshots[n-1].Index
 		// A database that the leader has sent replaces the old one at the start.

@@ -12,29 +12,49 @@ func (v Verdict) Print(page *term.Page) {
 	for _, d := range v.Ranked {
 		switch {
 		case d.Damage != "":
-			t.Row(d.label(), "", "", "unusable", d.Path)
+			t.Row(d.label(), "", "", d.state(), d.Path)
 		case d.Flaw != "":
-			t.Row(d.label(), d.Applied, d.Info.Revision, "database only", d.Path)
+			t.Row(d.label(), d.Applied, d.Info.Revision, d.state(), d.Path)
 		default:
-			if d.Obstacle == "" {
-				t.Row(d.label(), d.Last, d.Info.Revision, "intact", d.Path)
-			} else {
-				t.Row(d.label(), d.Last, d.Info.Revision, "recoverable", d.Path)
+			t.Row(d.label(), d.Last, d.Info.Revision, d.state(), d.Path)
+			if d.Obstacle != "" && d.intact() {
 				t.Note(d.Path, d.Obstacle+"; the log has all later writes")
 			}
 			if d.Archived && v.Voters > 1 {
 				t.Note(d.Path, "an archive may be older than the member's last state, and proves nothing")
 			}
 		}
-		t.Note(d.Path, d.Flaw+d.Damage)
+		for _, note := range append([]string{d.Flaw + d.Damage, d.Doubt, d.LogDamage}, d.Unused...) {
+			t.Note(d.Path, note)
+		}
 	}
 	page.Table(t)
 	page.Line("")
+	best := v.Best()
+	if best.Damage+best.Doubt == "" {
+		printWrapped(page, "%s", best.checked())
+	}
 	printWrapped(page, "%s", v.Proof())
 	if n := v.lacking(); n > 0 && v.Voters > 1 {
 		page.Line("To rule that out, add %s that can still be read: --from DIR",
 			term.Counted(n, "data directory", "data directories"))
 	}
+}
+
+func (d *Directory) state() string {
+	switch {
+	case d.Damage != "":
+		return "unusable"
+	case d.Doubt != "":
+		return "damaged"
+	case d.Flaw != "":
+		return "database only"
+	case d.LogDamage != "":
+		return "part of the log"
+	case d.Obstacle != "":
+		return "recoverable"
+	}
+	return "intact"
 }
 
 // mostShown bounds the entries that are printed; -o json has all.

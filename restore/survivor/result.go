@@ -25,12 +25,20 @@ type Result struct {
 	Etcd string `json:"etcd,omitempty"`
 	// Kept are the entries that may never have been acknowledged.
 	Kept []Entry `json:"kept"`
-	// Missing is what the file may lack, since only the database was used; otherwise empty.
+	// Missing is what the file may lack, since the log was not used to its end; otherwise empty.
 	Missing string `json:"missing,omitempty"`
 }
 
-// missing says what the database alone may lack.
+// missing says what a snapshot lacks without the whole log.
 func (d *Directory) missing() string {
+	switch {
+	case d.Flaw != "":
+	case d.LogDamage != "":
+		return fmt.Sprintf("the write-ahead log was used up to index %d, where it is damaged. Later writes are missing",
+			d.Last.Index)
+	default:
+		return ""
+	}
 	text := "only the database was used: " + d.Flaw
 	if n := d.Last.Index - d.Applied.Index; d.Last.Index > d.Applied.Index {
 		return fmt.Sprintf("%s. It lacks the last %d entries of the log", text, n)

@@ -44,7 +44,8 @@ func (d *Directory) rewriteLog(ctx context.Context, to files) (err error) {
 		written++
 		return cmp.Or(ctx.Err(), w.Save(&raftpb.HardState{}, []*raftpb.Entry{e}))
 	}}
-	if err := old.read(d.wal); err != nil {
+	err = old.read(d.wal)
+	if err != nil && (d.LogDamage == "" || written < d.Last.Index) {
 		return err
 	}
 	return w.Save(&raftpb.HardState{Term: proto.Uint64(d.Last.Term), Commit: proto.Uint64(written)}, nil)

@@ -107,14 +107,20 @@ func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
 	if err == nil {
 		err = d.refuseV2()
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	if d.Doubt != "" {
+		f.Warnings = append(f.Warnings, "the data is damaged, and any key may be missing or outdated: "+d.Doubt)
+	}
+	switch {
 	case d.Damage != "":
 		return fail.New(fail.Wanting, fmt.Errorf("the data of %s cannot be used: %s", f.Name, d.Damage),
 			"use another backup; if these are the files of a running etcd, stop it and copy them again")
 	case d.Flaw != "":
 		return fmt.Errorf("%w: %s", ErrLogUnused, d.Flaw)
+	case d.LogDamage != "":
+		f.Warnings = append(f.Warnings, d.missing())
 	case d.torn:
 		f.Warnings = append(f.Warnings,
 			"the write-ahead log ends inside a record: harmless after a crash, but if the copy was cut short, writes are missing")

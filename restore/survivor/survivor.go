@@ -87,7 +87,14 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 		if err != nil {
 			return c, err
 		}
+		d.stop = s.Stop
 		all = append(all, d)
+	}
+	all, err := combine(ctx, o.Checker, all)
+	if err != nil {
+		return c, err
+	}
+	for _, d := range all {
 		for _, m := range d.Members {
 			urls = append(urls, m.ClientURLs...)
 		}
@@ -96,7 +103,6 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 		slices.Sort(urls)
 		c.running = withoutNamesakes(o.Ask(ctx, slices.Compact(urls)), all)
 	}
-	var err error
 	c.Verdict, err = o.judgeQuorum(all, c.running)
 	return c, err
 }
@@ -106,7 +112,7 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 func (o Options) judgeQuorum(dirs []*Directory, running []Running) (Verdict, error) {
 	v, err := judge(dirs, running)
 	if err == nil && o.Force == "" {
-		err = v.refuse()
+		err = cmp.Or(v.refuse(), v.Best().refuseDoubt())
 	}
 	if err != nil || !o.DatabaseOnly {
 		return v, err
@@ -138,7 +144,7 @@ const copyGrowth = 256 << 20
 // Recover makes a snapshot file of the best directory.
 func (c *Case) Recover(ctx context.Context) (r Result, err error) {
 	best, to := c.Best(), c.options.To
-	r = Result{Verdict: c.Verdict, File: to}
+	r = Result{Verdict: c.Verdict, File: to, Missing: best.missing()}
 	if _, err := os.Lstat(to); err == nil {
 		return r, fail.New(fail.Usage, fmt.Errorf("%s exists", to), "choose another file with --to")
 	}
@@ -162,7 +168,6 @@ func (c *Case) Recover(ctx context.Context) (r Result, err error) {
 		return r, err
 	}
 	if best.Flaw != "" {
-		r.Missing = best.missing()
 		err = r.publish(ctx, c.options.Checker, copied.db)
 		return r, err
 	}

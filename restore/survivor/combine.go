@@ -1,0 +1,51 @@
+package survivor
+
+import (
+	"context"
+	"slices"
+)
+
+// combine gives each damaged directory the database of the newest snapshot that its log continues. The
+// results take the place of both.
+func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, error) {
+	snapshots := slices.DeleteFunc(slices.Clone(all), func(d *Directory) bool {
+		return d.wal != "" || d.Damage != "" || d.Doubt != ""
+	})
+	slices.SortStableFunc(snapshots, func(a, b *Directory) int { return b.Applied.Compare(a.Applied) })
+	var used []*Directory
+	for i, d := range all {
+		if d.wal == "" || d.Damage+d.Doubt+d.Flaw == "" {
+			continue
+		}
+		for _, s := range snapshots {
+			both := &Directory{
+				Path: d.Path, Base: s.Path, Archived: d.Archived, files: files{s.db, d.wal}, stop: d.stop,
+			}
+			err := both.read(ctx, c)
+			if err != nil {
+				return nil, err
+			}
+			why := both.whyUnrelated()
+			if why == "" {
+				all[i], used = both, append(used, s)
+				break
+			}
+			d.Unused = append(d.Unused, "its log cannot be applied to "+s.Path+": "+why)
+		}
+	}
+	return slices.DeleteFunc(all, func(d *Directory) bool { return slices.Contains(used, d) }), nil
+}
+
+// whyUnrelated returns "" if the log continues the database. IDs, terms and indexes do not show that: a cluster
+// that is created again has the same ones.
+func (d *Directory) whyUnrelated() string {
+	switch {
+	case d.Damage+d.Flaw != "":
+		return d.Damage + d.Flaw
+	case d.Doubt != "":
+		return "they have different histories"
+	case !d.confirmed:
+		return "they have no write in common, which would show one history"
+	}
+	return ""
+}

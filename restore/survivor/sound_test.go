@@ -1,0 +1,126 @@
+package survivor
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"etcd-steward/integration/lab"
+)
+
+// anyRequest sends a random request on a few keys. Many of them fail when etcd applies them.
+func anyRequest(ctx context.Context, rng *rand.Rand, c *lab.Cluster, cli *clientv3.Client) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	key, other := fmt.Sprint("k", rng.IntN(12)), fmt.Sprint("o", rng.IntN(3))
+	value, lease := fmt.Sprint(rng.IntN(4))[rng.IntN(2):], clientv3.LeaseID(1+rng.IntN(3))
+	now, err := cli.Get(ctx, key)
+	if err != nil {
+		return
+	}
+	known := int64(0)
+	if len(now.Kvs) > 0 && rng.IntN(4) > 0 {
+		known = now.Kvs[0].ModRevision
+	}
+	ops := []clientv3.Op{
+		clientv3.OpPut(key, value), clientv3.OpPut(key, value),
+		clientv3.OpPut(other, value), clientv3.OpDelete(key),
+		clientv3.OpPut(key, value, clientv3.WithLease(lease)), clientv3.OpPut(key, "", clientv3.WithIgnoreValue()),
+		clientv3.OpPut(key, value, clientv3.WithIgnoreLease()), clientv3.OpGet(key, clientv3.WithRev(1)),
+		clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut(key, value), clientv3.OpDelete(other)}, nil),
+	}
+	op, otherwise := ops[rng.IntN(len(ops))], ops[rng.IntN(len(ops))]
+	txn := cli.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", known))
+	switch n := rng.IntN(100); {
+	case n < 20:
+		_, _ = cli.Do(ctx, op)
+	case n < 70:
+		_, _ = txn.Then(op).Commit()
+	case n < 80:
+		_, _ = txn.Then(op).Else(otherwise).Commit()
+	case n < 85:
+		_, _ = txn.Then(op, otherwise).Commit()
+	case n < 90:
+		grant := &pb.LeaseGrantRequest{ID: int64(lease), TTL: 600}
+		_, _ = pb.NewLeaseClient(cli.ActiveConnection()).LeaseGrant(ctx, grant)
+	case n < 93:
+		_, _ = cli.Revoke(ctx, lease)
+	case n < 94:
+		_, _ = cli.Delete(ctx, key, clientv3.WithPrefix())
+	case n < 96:
+		_, _ = cli.Compact(ctx, now.Header.Revision-int64(rng.IntN(20)))
+	case n < 97:
+		_, _ = cli.Defragment(ctx, c.Endpoint(0))
+	case n < 98:
+		_, _ = pb.NewMaintenanceClient(cli.ActiveConnection()).Alarm(ctx, &pb.AlarmRequest{
+			Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: now.Header.MemberId,
+		})
+	default:
+		_, _ = cli.AlarmDisarm(ctx, &clientv3.AlarmMember{})
+	}
+}
+
+func wantNoDoubt(t *testing.T, what, dir string) (compared int) {
+	t.Helper()
+	d, err := read(t.Context(), checker, dir, filesOf(dir, ""))
+	must(t, err)
+	if d.Damage+d.Doubt+d.LogDamage != "" {
+		t.Fatalf("%s: %s%s%s", what, d.Damage, d.Doubt, d.LogDamage)
+	}
+	return d.ComparedWrites
+}
+
+// TestSoundStaysSound kills a member after any requests, compactions and defragmentations.
+func TestSoundStaysSound(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(lab.Seed(t), 0))
+	rounds := 4
+	if lab.Soaking() {
+		rounds = 40
+	}
+	for _, version := range lab.Versions() {
+		c := lab.StartEtcd(t, lab.EtcdOptions{
+			Version: version, UnsafeNoFsync: true,
+			ExtraArgs: []string{"--snapshot-count=50", "--backend-batch-interval=5ms"},
+		})
+		compared := 0
+		for round := range rounds {
+			cli := c.Client(t)
+			_, err := cli.AlarmDisarm(t.Context(), &clientv3.AlarmMember{})
+			must(t, err)
+			_, err = cli.Put(t.Context(), "round", fmt.Sprint(round))
+			must(t, err)
+			commitDatabase(t, c)
+			for range min(round, 1) * rng.IntN(150) {
+				anyRequest(t.Context(), rng, c, cli)
+			}
+			c.Kill(0)
+			compared += wantNoDoubt(t, fmt.Sprintf("etcd %s, round %d", version, round), c.DataDir(0))
+			c.Restart(t, 0)
+			c.WaitHealthy(t)
+		}
+		if compared == 0 {
+			t.Errorf("etcd %s: no write was compared", version)
+		}
+		wantNoDoubt(t, "etcd "+version+", restored with a bump", restoreBumped(t, c))
+	}
+}
+
+func restoreBumped(t *testing.T, c *lab.Cluster) (dir string) {
+	file, dir := filepath.Join(t.TempDir(), "db"), filepath.Join(t.TempDir(), "data")
+	saveSnapshot(t, c, file)
+	cmd := exec.CommandContext(t.Context(), lab.Tool(t, "etcdutl"), "snapshot", "restore", file,
+		"--data-dir", dir, "--bump-revision", "1000", "--mark-compacted")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return dir
+}
