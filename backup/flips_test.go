@@ -38,9 +38,9 @@ const damages = 10_000
 // data.
 func TestEveryFlipIsFound(t *testing.T) {
 	n := damages
-	if !lab.Thorough() || lab.Racing {
+	if !lab.Soaking() || lab.Racing {
 		n = 400
-		t.Logf("%d of %d: make test-system runs all of them without the race detector", n, damages)
+		t.Logf("%d of %d: make soak runs all of them without the race detector", n, damages)
 	}
 	seed := lab.Seed(t)
 	var all sync.WaitGroup

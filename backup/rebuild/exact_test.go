@@ -36,9 +36,12 @@ func TestExact(t *testing.T) {
 			if v.members == 1 {
 				lab.System(t)
 			}
-			if !lab.Thorough() || lab.Racing {
-				t.Logf("3000 of %d revisions: make test-system runs all of them", v.revisions)
+			switch {
+			case !lab.Thorough() || lab.Racing:
+				t.Logf("3000 of %d revisions: make soak runs all of them", v.revisions)
 				v.revisions = 3000
+			case !lab.Soaking(): // enough for each member to pass --snapshot-count
+				v.revisions = min(v.revisions, 20_000)
 			}
 			exact(t, number("STEWARD_REVISIONS", v.revisions), lab.EtcdOptions{
 				Version: v.version, Members: v.members, UnsafeNoFsync: true,

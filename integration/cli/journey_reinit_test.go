@@ -10,7 +10,8 @@ import (
 // TestJourneyKubeadmInit restores a master on which somebody has typed `kubeadm reset` and `kubeadm init`.
 // A worker that joined before must then run new pods.
 func TestJourneyKubeadmInit(t *testing.T) {
-	lab.Soak(t)
+	lab.System(t)
+	t.Parallel()
 	f, master, _ := newShop(t, 2)
 	wantShell(t, master, 0, "", "steward setup --store /srv/backups --ca-keys --yes --new-identity /root/identity.txt")
 	// It would store the new cluster, and the restore would ask for a history.

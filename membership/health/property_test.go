@@ -74,7 +74,11 @@ func TestAnyView(t *testing.T) {
 	h := NewHistory()
 	kinds := map[Kind]int{}
 	at := now
-	for range 4000 {
+	views := 1500
+	if lab.Soaking() {
+		views = 4000
+	}
+	for range views {
 		at = at.Add(time.Duration(rng.IntN(100)) * time.Second)
 		v := anyView(rng, at)
 		in := Input{
