@@ -38,8 +38,8 @@ type Directory struct {
 	Damage string `json:"damage,omitempty"`
 	// Doubt is how the database contradicts itself or its log. etcd may start on it, and serve wrong data.
 	Doubt string `json:"doubt,omitempty"`
-	// ComparedWrites is the number of keys whose last write in the log was compared with the database.
-	ComparedWrites int `json:"compared_writes,omitempty"`
+	// ComparedKeys is the number of keys whose writes in the log were compared with the database.
+	ComparedKeys int `json:"compared_keys,omitempty"`
 	// LogDamage is why the log is of use only up to Last.
 	LogDamage string `json:"log_damage,omitempty"`
 	// Base is an older snapshot that stands in for the damaged database. Unused says why others cannot.

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor/internal/audit"
 )
 
@@ -30,18 +31,18 @@ func (d *Directory) audit(ctx context.Context, log *raftLog) error {
 	}
 	return dbfile.Read(d.db, func(f *dbfile.File) error {
 		r, err := audit.Check(ctx, f, &writes)
-		d.Doubt, d.ComparedWrites, d.confirmed = r.Doubt, r.Compared, r.Confirmed > 0
+		d.Doubt, d.ComparedKeys, d.confirmed = r.Doubt, r.Compared, r.Confirmed > 0
 		return err
 	})
 }
 
 // checked says what the database has passed.
 func (d *Directory) checked() string {
-	if d.ComparedWrites == 0 {
+	if d.ComparedKeys == 0 {
 		return "Checked: the database's pages and revisions. Its log has no write to compare it with."
 	}
-	return fmt.Sprintf("Checked: the database's pages and revisions, and the log's last write to %d of its keys.",
-		d.ComparedWrites)
+	return fmt.Sprintf("Checked: the database's pages and revisions, and %s against its log.",
+		term.Counted(d.ComparedKeys, "key", "keys"))
 }
 
 // rescueAdvice begins with stopping etcd, since each of its starts overwrites pages that may still have data.

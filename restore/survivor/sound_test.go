@@ -74,7 +74,7 @@ func wantNoDoubt(t *testing.T, what, dir string) (compared int) {
 	if d.Damage+d.Doubt+d.LogDamage != "" {
 		t.Fatalf("%s: %s%s%s", what, d.Damage, d.Doubt, d.LogDamage)
 	}
-	return d.ComparedWrites
+	return d.ComparedKeys
 }
 
 // TestSoundStaysSound kills a member after any requests, compactions and defragmentations.

@@ -16,7 +16,7 @@ import (
 type Report struct {
 	// Doubt is the first contradiction; empty if there is none.
 	Doubt string
-	// Compared counts the writes of the log that could contradict the database.
+	// Compared counts the keys whose requests in the log were compared with the database.
 	Compared int
 	// Confirmed counts the writes of the log whose value the database has. They show that both have one
 	// history.

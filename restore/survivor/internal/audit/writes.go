@@ -10,53 +10,65 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// recentKeys bounds the keys whose last write is kept. A power cut harms the last commits.
-const recentKeys = 4096
+// recentWrites bounds what is kept of each kind. A power cut harms the last commits.
+const recentWrites = 4096
 
-// Writes has the last write to each recent key of a log. The zero value is an empty log.
+// Writes has what the recent requests of a log say about their keys. The zero value is an empty log.
 //
-// A log has requests, not their results. So a write only says what its key cannot be, whatever the result
-// was.
+// A log has requests, not their results. So a request only says what its key cannot be, whatever the result.
 type Writes struct {
-	last  map[string]write
-	count int
-	asked values
+	keys map[string]keyClaims
+	// replaced has the revisions that conditional writes have demanded. No key can still be at one of them.
+	replaced map[keyRevision]moment
+	asked    values
+	now      moment
 	// Requests up to these indexes may have been refused, or their keys may have expired since.
 	refusable, expirable uint64
 }
 
-type write struct {
+// A moment is a write's place in the log.
+type moment struct {
 	index  uint64
 	number int // among all writes; a transaction can have many
-	rule   rule
-	// modified is the revision that a conditional write has asked of its key.
-	modified int64
-	// value is the sum of what a put has asked for.
-	value uint64
 }
 
-type rule int
+type keyRevision struct {
+	key      uint64 // its sum
+	modified int64
+}
 
-const (
-	anyState   rule = iota // the write may have failed for a reason that the log does not show
-	hasValue               // after a put
-	isAbsent               // after a deletion
-	exists                 // after a put on condition that the key is absent
-	hasChanged             // after a write on condition of the key's revision
-)
+// keyClaims follow from the requests for one key.
+type keyClaims struct {
+	last moment
+	// value is the sum of what the last request has put; 0 if that is nothing.
+	value uint64
+	// The last request has certainly set that value, or deleted the key.
+	hasValue, isAbsent bool
+	// created is the index of a request after which the key existed, and no other could delete it; or 0.
+	created uint64
+}
+
+// A condition decides whether a write is applied.
+type condition struct {
+	always bool
+	// known is set for a condition on the key's own revision, which is 0 for an absent key.
+	known    bool
+	modified int64
+}
 
 // Add notes the request of a log entry that the database includes. Indexes must ascend.
 func (w *Writes) Add(index uint64, request []byte) {
 	var r pb.InternalRaftRequest
 	err := proto.Unmarshal(request, &r)
+	w.now.index = index
 	switch {
 	case err != nil: // a request of the v2 API
 	case r.GetPut() != nil:
-		w.addPut(r.GetPut(), write{index: index, rule: hasValue})
+		w.addPut(r.GetPut(), condition{always: true})
 	case r.GetDeleteRange() != nil:
-		w.addDelete(r.GetDeleteRange(), write{index: index, rule: isAbsent})
+		w.addDelete(r.GetDeleteRange(), condition{always: true})
 	case r.GetTxn() != nil:
-		w.addTxn(r.GetTxn(), conditionOf(index, r.GetTxn()))
+		w.addTxn(r.GetTxn(), conditionOf(r.GetTxn()))
 	case r.GetLeaseRevoke() != nil:
 		w.expirable = index
 	case r.GetAuthDisable() != nil, r.GetAlarm().GetAction() == pb.AlarmRequest_DEACTIVATE:
@@ -64,120 +76,123 @@ func (w *Writes) Add(index uint64, request []byte) {
 	}
 }
 
-func (w *Writes) addPut(p *pb.PutRequest, as write) {
-	asked := put{key: sum(p.GetKey()), value: sum(p.GetValue()), replaces: as.modified}
+func (w *Writes) addPut(p *pb.PutRequest, when condition) {
+	asked := put{key: sum(p.GetKey()), value: sum(p.GetValue()), replaces: when.modified}
 	if p.GetIgnoreValue() {
 		asked.value = unchanged
 	}
 	w.asked.add(asked)
-	if p.GetLease() != 0 || p.GetIgnoreLease() || p.GetIgnoreValue() {
-		as.rule = anyState
-	}
+	var claims keyClaims
 	if len(p.GetValue()) > 0 {
-		as.value = sum(p.GetValue())
+		claims.value = asked.value
 	}
-	w.set(p.GetKey(), as)
-}
-
-func (w *Writes) addDelete(d *pb.DeleteRangeRequest, as write) {
-	if len(d.GetRangeEnd()) > 0 {
-		clear(w.last)
+	if p.GetLease() != 0 || p.GetIgnoreLease() || p.GetIgnoreValue() { // it can fail, and its key can expire
+		w.set(p.GetKey(), claims, condition{})
 		return
 	}
-	if as.rule == exists {
-		as.rule = anyState
+	claims.hasValue, claims.created = when.always, w.keys[string(p.GetKey())].created
+	if when.always || when.known && when.modified == 0 {
+		claims.created = w.now.index
 	}
-	w.set(d.GetKey(), as)
+	w.set(p.GetKey(), claims, when)
 }
 
-func (w *Writes) addTxn(t *pb.TxnRequest, as write) {
-	// The other branch comes last: if it writes to the same key, that can have any state.
-	for i, op := range slices.Concat(t.GetSuccess(), t.GetFailure()) {
-		if i > 0 {
-			as = write{index: as.index}
-		}
+func (w *Writes) addDelete(d *pb.DeleteRangeRequest, when condition) {
+	if len(d.GetRangeEnd()) > 0 {
+		clear(w.keys)
+		return
+	}
+	w.set(d.GetKey(), keyClaims{isAbsent: when.always}, when)
+}
+
+func (w *Writes) addTxn(t *pb.TxnRequest, when condition) {
+	for _, op := range slices.Concat(t.GetSuccess(), t.GetFailure()) {
 		switch {
 		case op.GetRequestPut() != nil:
-			w.addPut(op.GetRequestPut(), as)
+			w.addPut(op.GetRequestPut(), when)
 		case op.GetRequestDeleteRange() != nil:
-			w.addDelete(op.GetRequestDeleteRange(), as)
+			w.addDelete(op.GetRequestDeleteRange(), when)
 		case op.GetRequestTxn() != nil:
-			w.addTxn(op.GetRequestTxn(), write{index: as.index})
+			w.addTxn(op.GetRequestTxn(), condition{})
 		}
+		when = condition{} // it was that of the first operation
 	}
 }
 
 // conditionOf knows transactions as Kubernetes sends them: one write, on condition of its key's revision.
-func conditionOf(index uint64, t *pb.TxnRequest) write {
-	as := write{index: index}
+func conditionOf(t *pb.TxnRequest) condition {
 	if len(t.GetCompare()) != 1 || len(t.GetSuccess()) != 1 {
-		return as
+		return condition{}
 	}
 	c, op := t.GetCompare()[0], t.GetSuccess()[0]
 	sameKey := bytes.Equal(c.GetKey(), op.GetRequestPut().GetKey()) ||
 		bytes.Equal(c.GetKey(), op.GetRequestDeleteRange().GetKey())
 	switch {
 	case !sameKey, c.GetResult() != pb.Compare_EQUAL, len(c.GetRangeEnd()) > 0:
-	case c.GetTarget() == pb.Compare_MOD && c.GetModRevision() > 0:
-		as.rule, as.modified = hasChanged, c.GetModRevision()
-	case c.GetTarget() == pb.Compare_MOD && c.GetModRevision() == 0,
-		c.GetTarget() == pb.Compare_CREATE && c.GetCreateRevision() == 0,
+	case c.GetTarget() == pb.Compare_MOD:
+		return condition{known: true, modified: c.GetModRevision()}
+	case c.GetTarget() == pb.Compare_CREATE && c.GetCreateRevision() == 0,
 		c.GetTarget() == pb.Compare_VERSION && c.GetVersion() == 0:
-		as.rule = exists
+		return condition{known: true}
 	}
-	return as
+	return condition{}
 }
 
-func (w *Writes) set(key []byte, as write) {
-	if w.last == nil {
-		w.last = map[string]write{}
+func (w *Writes) set(key []byte, claims keyClaims, when condition) {
+	if w.keys == nil {
+		w.keys, w.replaced = map[string]keyClaims{}, map[keyRevision]moment{}
 	}
-	w.count++
-	as.number = w.count
-	w.last[string(key)] = as
-	if len(w.last) > 2*recentKeys {
-		maps.DeleteFunc(w.last, func(_ string, old write) bool { return old.number+recentKeys < w.count })
+	w.now.number++
+	claims.last = w.now
+	w.keys[string(key)] = claims
+	if when.modified > 0 {
+		w.replaced[keyRevision{sum(key), when.modified}] = w.now
+	}
+	isOld := func(m moment) bool { return m.number+recentWrites < w.now.number }
+	if len(w.keys) > 2*recentWrites {
+		maps.DeleteFunc(w.keys, func(_ string, c keyClaims) bool { return isOld(c.last) })
+	}
+	if len(w.replaced) > 2*recentWrites {
+		maps.DeleteFunc(w.replaced, func(_ keyRevision, m moment) bool { return isOld(m) })
 	}
 }
 
 func (w *Writes) has(key []byte) bool {
-	_, found := w.last[string(key)]
+	_, found := w.keys[string(key)]
 	return found
 }
 
-// compare finds the newest write that contradicts a database. Unless all writes were permitted, it only
-// counts those that confirm it.
+// compare finds the newest write that a database lacks. Unless all writes were permitted, it only counts
+// those that confirm it.
 func (w *Writes) compare(current map[string]keyState, permitted bool) (r Report) {
 	var newest uint64
-	for key, last := range w.last {
+	for key, claims := range w.keys {
 		state := current[key]
-		if last.value != 0 && state.value == last.value {
+		if claims.value != 0 && state.value == claims.value {
 			r.Confirmed++
 		}
-		uncertain := last.rule == anyState || last.rule == exists && last.index < w.expirable
-		if !permitted || uncertain || last.index < w.refusable {
+		if !permitted || claims.last.index < w.refusable {
 			continue
 		}
 		r.Compared++
-		if last.contradicts(state) && last.index > newest {
-			newest = last.index
-			r.Doubt = fmt.Sprintf("its database lacks the write to %.128q at index %d of its log", key, newest)
+		lost := w.lostWrite(key, claims, state)
+		if lost > max(newest, w.refusable) {
+			newest = lost
+			r.Doubt = fmt.Sprintf("its database lacks the write to %.128q at index %d of its log", key, lost)
 		}
 	}
 	return r
 }
 
-func (w write) contradicts(key keyState) bool {
-	switch w.rule {
-	case hasValue:
-		return key.modified == 0 || w.value != 0 && key.value != w.value
-	case isAbsent:
-		return key.modified != 0
-	case exists:
-		return key.modified == 0
-	case hasChanged:
-		return key.modified == w.modified
-	case anyState:
+// lostWrite returns the index of a request that contradicts a key's state, or 0.
+func (w *Writes) lostWrite(key string, claims keyClaims, state keyState) uint64 {
+	exists := state.modified != 0
+	switch {
+	case claims.hasValue && (!exists || claims.value != 0 && state.value != claims.value),
+		claims.isAbsent && exists:
+		return claims.last.index
+	case !exists && claims.created > w.expirable:
+		return claims.created
 	}
-	return false
+	return w.replaced[keyRevision{sum([]byte(key)), state.modified}].index
 }

@@ -1,0 +1,54 @@
+package audit
+
+import (
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// ifAt is a put, or without a value a deletion, on condition of the key's revision.
+func ifAt(modified int64, value string) *pb.InternalRaftRequest {
+	key := []byte("k")
+	op := new(pb.RequestOp)
+	op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}
+	if value != "" {
+		op.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: []byte(value)}}
+	}
+	at := &pb.Compare{Key: key, Target: pb.Compare_MOD}
+	at.TargetUnion = &pb.Compare_ModRevision{ModRevision: modified}
+	txn := &pb.TxnRequest{Compare: []*pb.Compare{at}, Success: []*pb.RequestOp{op}}
+	return &pb.InternalRaftRequest{Txn: txn}
+}
+
+// TestLostWrites: a later request must not hide that an earlier one is missing.
+func TestLostWrites(t *testing.T) {
+	type log = []*pb.InternalRaftRequest
+	revoke := &pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: 1}}
+	for name, c := range map[string]struct {
+		log      log
+		modified int64
+		lost     bool
+	}{
+		"both updates are there":  {log{ifAt(5, "a"), ifAt(6, "b")}, 7, false},
+		"the last update":         {log{ifAt(5, "a"), ifAt(6, "b")}, 6, true},
+		"both updates":            {log{ifAt(5, "a"), ifAt(6, "b")}, 5, true},
+		"an update and deletion":  {log{ifAt(5, "a"), ifAt(6, "")}, 5, true},
+		"a creation and update":   {log{ifAt(0, "a"), ifAt(6, "b")}, 0, true},
+		"created, then deleted":   {log{ifAt(0, "a"), ifAt(6, "")}, 0, false},
+		"it may have had a lease": {log{ifAt(0, "a"), revoke, ifAt(6, "b")}, 0, false},
+	} {
+		var w Writes
+		for i, r := range c.log {
+			request, err := proto.Marshal(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.Add(uint64(i)+1, request)
+		}
+		got := w.compare(map[string]keyState{"k": {modified: c.modified}}, true)
+		if (got.Doubt != "") != c.lost {
+			t.Errorf("%s: got %q", name, got.Doubt)
+		}
+	}
+}
