@@ -18,6 +18,9 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 			continue
 		}
 		for _, s := range snapshots {
+			if d.Damage+d.Doubt == "" && s.Applied.Index <= d.Applied.Index { // its own database is better
+				continue
+			}
 			both := &Directory{
 				Path: d.Path, Base: s.Path, Archived: d.Archived, files: files{s.db, d.wal}, stop: d.stop,
 			}
@@ -25,7 +28,7 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 			if err != nil {
 				return nil, err
 			}
-			why := both.whyUnrelated()
+			why := both.whyUnrelated(d.Applied)
 			if why == "" {
 				all[i], used = both, append(used, s)
 				break
@@ -38,10 +41,12 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 
 // whyUnrelated returns "" if the log continues the database. IDs, terms and indexes do not show that: a cluster
 // that is created again has the same ones.
-func (d *Directory) whyUnrelated() string {
+func (d *Directory) whyUnrelated(damaged Position) string {
 	switch {
 	case d.Damage+d.Flaw != "":
 		return d.Damage + d.Flaw
+	case d.Last.Index < damaged.Index:
+		return "the log ends before the damaged database"
 	case d.Doubt != "":
 		return "they have different histories"
 	case !d.confirmed:

@@ -52,8 +52,8 @@ func (d *Directory) rescueAdvice(otherwise string) hint.Text {
 	if d.stop == "" {
 		return advice
 	}
-	return hint.Join("; then ", hint.Plain("first keep etcd from starting, which overwrites what can be saved: "+d.stop),
-		advice)
+	stop := hint.Plain("each start of etcd overwrites what can be saved, so first: " + d.stop)
+	return hint.Join("; then ", stop, advice)
 }
 
 // refuseDoubt keeps wrong data from being restored without a reason.

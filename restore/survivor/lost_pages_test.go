@@ -193,6 +193,31 @@ func TestOlderSnapshot(t *testing.T) {
 	}
 }
 
+// TestOlderSnapshotAndShortLog: a database that goes further than its log must not give way to a snapshot.
+func TestOlderSnapshotAndShortLog(t *testing.T) {
+	t.Parallel()
+	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	keys, old := numbered(15), filepath.Join(t.TempDir(), "old.db")
+	apply(t, c, strings.Join(keys[:5], " "))
+	saveSnapshot(t, c, old)
+	apply(t, c, strings.Join(keys[5:10], " "))
+	segment := filepath.Join(filesOf(c.DataDir(0), "").wal, "0000000000000000-0000000000000000.wal")
+	short, err := os.ReadFile(segment)
+	must(t, err)
+	apply(t, c, strings.Join(keys[10:], " "))
+	c.Stop(0)
+	must(t, os.WriteFile(segment, short, 0o600))
+
+	o := options(t, c.DataDir(0))
+	o.From = append(o.From, Source{Path: old})
+	r, err := recoverWith(t, o)
+	must(t, err)
+	lost := missing(t, r.File, keys)
+	if len(lost) > 0 || r.Complete {
+		t.Errorf("lost %q; complete: %t", lost, r.Complete)
+	}
+}
+
 // TestDamagedLog: the entries before a damaged one are used, and the loss is named.
 func TestDamagedLog(t *testing.T) {
 	t.Parallel()
