@@ -50,7 +50,7 @@ func (d *Directory) whyUnrelated(damaged Position) string {
 	case d.Doubt != "":
 		return "they have different histories"
 	case !d.confirmed:
-		return "they have no write in common, which would show one history"
+		return "the log does not show where the snapshot ends; an exported revision or time cannot be used"
 	}
 	return ""
 }

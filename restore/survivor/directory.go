@@ -53,7 +53,7 @@ type Directory struct {
 	torn         bool   // the log ends inside a record
 	span         span
 	updated      bool   // Members can differ from those in the database
-	confirmed    bool   // the database has a value that the log has written
+	confirmed    bool   // the log has the last put of the database, and only up to Applied
 	stop         string // see Source.Stop
 }
 

@@ -15,23 +15,29 @@ import (
 
 // audit compares the database with its own revisions, and with the part of a log that it includes.
 func (d *Directory) audit(ctx context.Context, log *raftLog) error {
-	var writes audit.Writes
+	var writes, later audit.Writes
 	// Entries that a snapshot from the leader has overridden stay in the files. etcd 3.4 notes no term.
 	includes := log.span.end >= d.Applied.Index && log.continues(log.span.after) &&
 		(d.Applied.Term == 0 || log.span.has(d.Applied))
 	if includes && d.wal != "" {
 		again := raftLog{visit: func(e *raftpb.Entry) error {
 			at := Position{e.GetTerm(), e.GetIndex()}
-			if e.GetType() == raftpb.EntryNormal && at.Index <= d.Applied.Index && log.span.has(at) {
+			switch {
+			case e.GetType() != raftpb.EntryNormal || !log.span.has(at):
+			case at.Index <= d.Applied.Index:
 				writes.Add(at.Index, e.GetData())
+			case d.Base != "":
+				later.Add(at.Index, e.GetData())
 			}
 			return ctx.Err()
 		}}
-		_ = again.read(d.wal) // damage lies behind these entries, and the first reading has reported it
+		_ = again.read(d.wal) // the first reading has reported any damage
 	}
 	return dbfile.Read(d.db, func(f *dbfile.File) error {
 		r, err := audit.Check(ctx, f, &writes)
-		d.Doubt, d.ComparedKeys, d.confirmed = r.Doubt, r.Compared, r.Confirmed > 0
+		d.Doubt, d.ComparedKeys = r.Doubt, r.Compared
+		// An exported revision has later keys than its index says, and the log would apply them again.
+		d.confirmed = r.Confirmed > 0 && r.EndsIn(&writes) && !r.EndsIn(&later)
 		return err
 	})
 }

@@ -2,6 +2,7 @@ package survivor
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	bolt "go.etcd.io/bbolt"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/dbfile"
@@ -215,6 +217,41 @@ func TestOlderSnapshotAndShortLog(t *testing.T) {
 	lost := missing(t, r.File, keys)
 	if len(lost) > 0 || r.Complete {
 		t.Errorf("lost %q; complete: %t", lost, r.Complete)
+	}
+}
+
+// TestExportedRevision: an export has the keys of its revision, but the index of its snapshot. The log would
+// be applied to it twice.
+func TestExportedRevision(t *testing.T) {
+	t.Parallel()
+	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	cli, export := c.Client(t), filepath.Join(t.TempDir(), "export.db")
+	var index uint64
+	for i, key := range numbered(10) {
+		_, err := cli.Put(t.Context(), key, "v")
+		must(t, err)
+		if i == 4 {
+			status, err := cli.Status(t.Context(), c.Endpoint(0))
+			must(t, err)
+			index = status.RaftIndex
+		}
+	}
+	image := saveSnapshot(t, c, export)
+	c.Stop(0)
+	must(t, os.WriteFile(filesOf(c.DataDir(0), "").db, make([]byte, 1<<16), 0o600))
+	must(t, os.WriteFile(export, image[:len(image)-32], 0o600))
+	db, err := bolt.Open(export, 0o600, nil)
+	must(t, err)
+	must(t, db.Update(func(tx *bolt.Tx) error {
+		return tx.Bucket([]byte("meta")).Put([]byte("consistent_index"), binary.BigEndian.AppendUint64(nil, index))
+	}))
+	must(t, db.Close())
+
+	o := options(t, c.DataDir(0))
+	o.From, o.SkipHashCheck = append(o.From, Source{Path: export}), true
+	r, err := recoverWith(t, o)
+	if err != nil || r.Info.Revision != 11 || r.Complete {
+		t.Errorf("got revision %d and %v; complete: %t; want the export alone", r.Info.Revision, err, r.Complete)
 	}
 }
 

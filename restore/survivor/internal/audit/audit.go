@@ -21,7 +21,12 @@ type Report struct {
 	// Confirmed counts the writes of the log whose value the database has. They show that both have one
 	// history.
 	Confirmed int
+
+	newest put
 }
+
+// EndsIn reports whether a part of a log has asked for the newest value of the database.
+func (r Report) EndsIn(log *Writes) bool { return log.asked.has(r.newest) }
 
 // Check reads every record once. Its memory grows with the keys, by about 60 MB for a million.
 func Check(ctx context.Context, f *dbfile.File, log *Writes) (Report, error) {
@@ -40,6 +45,7 @@ func Check(ctx context.Context, f *dbfile.File, log *Writes) (Report, error) {
 	// etcd decides about permissions and alarms when it applies a write, so any of them may have been
 	// refused.
 	r := log.compare(s.current, !info.AuthEnabled && len(info.Alarms) == 0)
+	r.newest = put{key: sum(s.newest.Key), value: sum(s.newest.Value)}
 	if s.doubt != "" {
 		r.Doubt = s.doubt
 	}
@@ -62,6 +68,7 @@ type scan struct {
 	compacted revision.Revision
 	last      revision.Record   // the newest one above the compaction
 	keys      map[uint64]keyAge // those that exist, by their sums
+	newest    revision.KeyValue // the last put
 	origin    origin
 	log       *Writes
 	current   map[string]keyState // of the log's keys
@@ -86,6 +93,8 @@ func (s *scan) add(r revision.Record) (more bool, _ error) {
 	s.keys[id] = keyAge{kv.Version, int64(r.Revision)}
 	if r.Tombstone {
 		delete(s.keys, id)
+	} else {
+		s.newest = kv
 	}
 	switch {
 	case !s.log.has(kv.Key):
