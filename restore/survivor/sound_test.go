@@ -113,6 +113,39 @@ func TestSoundStaysSound(t *testing.T) {
 	}
 }
 
+// TestSoundAfterLeadersSnapshot: the log of a member that was left behind has a gap.
+func TestSoundAfterLeadersSnapshot(t *testing.T) {
+	lab.Soak(t)
+	rng := rand.New(rand.NewPCG(lab.Seed(t), 0))
+	c := lab.StartEtcd(t, lab.EtcdOptions{
+		Members: 3, UnsafeNoFsync: true,
+		ExtraArgs: []string{"--snapshot-count=20", "--snapshot-catchup-entries=5"},
+	})
+	for i := range c.Members {
+		_, err := c.ClientOf(t, i).Defragment(t.Context(), c.Endpoint(i)) // it commits the new database
+		must(t, err)
+	}
+	for round := range 6 {
+		behind := 1 + round%2
+		c.Kill(behind)
+		wantNoDoubt(t, fmt.Sprint("round ", round), c.DataDir(behind))
+		c.WaitHealthy(t, 0)
+		cli := c.ClientOf(t, 0)
+		for range 100 {
+			anyRequest(t.Context(), rng, c, cli)
+		}
+		c.Restart(t, behind)
+		c.WaitHealthy(t)
+		for range rng.IntN(40) {
+			anyRequest(t.Context(), rng, c, cli)
+		}
+	}
+	log, err := readLog(filesOf(c.DataDir(1), "").wal, 0, Position{})
+	if err != nil || log.continues(0) {
+		t.Errorf("the member has received no snapshot: %v", err)
+	}
+}
+
 func restoreBumped(t *testing.T, c *lab.Cluster) (dir string) {
 	file, dir := filepath.Join(t.TempDir(), "db"), filepath.Join(t.TempDir(), "data")
 	saveSnapshot(t, c, file)
