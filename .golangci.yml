@@ -89,8 +89,8 @@ linters:
           deny: [{pkg: github.com/aws, desc: "one package uses S3"}]
         rule-21:
           list-mode: lax
-          files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/integration/**"]
-          deny: [{pkg: go.etcd.io/bbolt, desc: "one package reads etcd's file, one finishes it"}]
+          files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/restore/survivor/internal/salvage/**", "!${config-path}/integration/**"]
+          deny: [{pkg: go.etcd.io/bbolt, desc: "one package reads etcd's file, one finishes it, and one makes a new one of a damaged one"}]
         rule-22:
           list-mode: lax
           files: ["!$test", "!${config-path}/backup/dbfile/**", "!${config-path}/restore/datadir/**", "!${config-path}/restore/survivor/**", "!${config-path}/integration/**"]

@@ -49,8 +49,8 @@ var importRules = []importRule{
 	{"", "github.com/aws", []string{"backup/store", "integration"}, "one package uses S3"},
 	{
 		"", "go.etcd.io/bbolt",
-		[]string{"backup/dbfile", "restore/datadir", "integration"},
-		"one package reads etcd's file, one finishes it",
+		[]string{"backup/dbfile", "restore/datadir", "restore/survivor/internal/salvage", "integration"},
+		"one package reads etcd's file, one finishes it, and one makes a new one of a damaged one",
 	},
 	{
 		"", "go.etcd.io/etcd/server",

@@ -9,7 +9,7 @@ import (
 // results take the place of both.
 func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, error) {
 	snapshots := slices.DeleteFunc(slices.Clone(all), func(d *Directory) bool {
-		return d.wal != "" || d.Damage != "" || d.Doubt != ""
+		return d.wal != "" || d.isHarmed()
 	})
 	slices.SortStableFunc(snapshots, func(a, b *Directory) int { return b.Applied.Compare(a.Applied) })
 	var used []*Directory
@@ -18,7 +18,7 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 			continue
 		}
 		for _, s := range snapshots {
-			if d.Damage+d.Doubt == "" && s.Applied.Index <= d.Applied.Index { // its own database is better
+			if !d.isHarmed() && s.Applied.Index <= d.Applied.Index { // its own database is better
 				continue
 			}
 			both := &Directory{
@@ -50,7 +50,7 @@ func (d *Directory) whyUnrelated(damaged Position) string {
 	case d.Doubt != "":
 		return "they have different histories"
 	case !d.confirmed:
-		return "the log does not show where the snapshot ends; an exported revision or time cannot be used"
+		return "the log does not show where the snapshot ends"
 	}
 	return ""
 }

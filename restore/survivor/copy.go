@@ -1,6 +1,7 @@
 package survivor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,9 @@ const copyStep = 256 << 20
 // to its begin. Of a directory with a flaw, only the database is copied. File systems that can share the
 // blocks do so.
 func (d *Directory) copyTo(ctx context.Context, to files) error {
+	if d.fromStart {
+		return cmp.Or(os.MkdirAll(to.snap(), 0o700), d.rewriteLog(ctx, to))
+	}
 	if err := copyFile(ctx, d.db, to.db); err != nil || d.Flaw != "" {
 		return err
 	}
@@ -97,7 +101,7 @@ func copyUpTo(ctx context.Context, dst io.Writer, src io.Reader, n int64) error 
 // size returns how much space a copy needs.
 func (d *Directory) size() (n int64, err error) {
 	dirs := []string{d.snap(), d.wal}
-	if d.Base != "" { // it lies among other files
+	if d.Base != "" || d.fromStart { // it lies among other files
 		n, dirs = d.Info.Size, dirs[1:]
 	}
 	for _, dir := range dirs {

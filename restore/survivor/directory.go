@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/survivor/internal/salvage"
 )
 
 // Directory is what a data directory, or a copy of one, says about itself.
@@ -42,7 +43,11 @@ type Directory struct {
 	ComparedKeys int `json:"compared_keys,omitempty"`
 	// LogDamage is why the log is of use only up to Last.
 	LogDamage string `json:"log_damage,omitempty"`
-	// Base is an older snapshot that stands in for the damaged database. Unused says why others cannot.
+	// Salvage is set if the database was made of the damaged one's pages. Doubt then says how that is
+	// damaged.
+	Salvage *salvage.Report `json:"salvage,omitempty"`
+	// Base is an older snapshot that stands in for the damaged database, or fills the holes of a salvage.
+	// Unused says why others cannot.
 	Base   string   `json:"base,omitempty"`
 	Unused []string `json:"unused_snapshots,omitempty"`
 	// Archived means that it is a file. It proves nothing, since the member's last state may be newer.
@@ -54,6 +59,7 @@ type Directory struct {
 	span         span
 	updated      bool   // Members can differ from those in the database
 	confirmed    bool   // the log has the last put of the database, and only up to Applied
+	fromStart    bool   // the whole log is replayed, and db only has the members
 	stop         string // see Source.Stop
 }
 

@@ -4,42 +4,52 @@ import (
 	"context"
 	"fmt"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor/internal/audit"
+	"etcd-steward/restore/survivor/internal/salvage"
 )
 
 // audit compares the database with its own revisions, and with the part of a log that it includes.
 func (d *Directory) audit(ctx context.Context, log *raftLog) error {
-	var writes, later audit.Writes
+	return dbfile.Read(d.db, func(f *dbfile.File) error {
+		var writes, later audit.Writes
+		tail, err := salvage.NewTail(ctx, f)
+		if err != nil {
+			return err
+		}
+		d.visitOwnLog(ctx, log, func(index uint64, request []byte) {
+			if index <= d.Applied.Index {
+				writes.Add(index, request)
+				tail.Add(index, request)
+			} else if d.Base != "" {
+				later.Add(index, request)
+			}
+		})
+		r, err := audit.Check(ctx, f, &writes)
+		d.Doubt, d.ComparedKeys = r.Doubt, r.Compared
+		// An exported revision has later keys than its index says, and the log would apply them again.
+		d.confirmed = r.EndsIn(&writes) && !r.EndsIn(&later)
+		if err != nil || d.Doubt != "" {
+			return err
+		}
+		index, key, err := tail.Lost(ctx)
+		if index != 0 {
+			d.Doubt = fmt.Sprintf("its database lacks the write to %.128q at index %d of its log", key, index)
+		}
+		return err
+	})
+}
+
+// visitOwnLog visits the requests of a log, if that has led to the database.
+func (d *Directory) visitOwnLog(ctx context.Context, log *raftLog, visit func(index uint64, request []byte)) {
 	// Entries that a snapshot from the leader has overridden stay in the files. etcd 3.4 notes no term.
 	includes := log.span.end >= d.Applied.Index && log.continues(log.span.after) &&
 		(d.Applied.Term == 0 || log.span.has(d.Applied))
 	if includes && d.wal != "" {
-		again := raftLog{visit: func(e *raftpb.Entry) error {
-			at := Position{e.GetTerm(), e.GetIndex()}
-			switch {
-			case e.GetType() != raftpb.EntryNormal || !log.span.has(at):
-			case at.Index <= d.Applied.Index:
-				writes.Add(at.Index, e.GetData())
-			case d.Base != "":
-				later.Add(at.Index, e.GetData())
-			}
-			return ctx.Err()
-		}}
-		_ = again.read(d.wal) // the first reading has reported any damage
+		log.requests(ctx, d.wal, visit)
 	}
-	return dbfile.Read(d.db, func(f *dbfile.File) error {
-		r, err := audit.Check(ctx, f, &writes)
-		d.Doubt, d.ComparedKeys = r.Doubt, r.Compared
-		// An exported revision has later keys than its index says, and the log would apply them again.
-		d.confirmed = r.Confirmed > 0 && r.EndsIn(&writes) && !r.EndsIn(&later)
-		return err
-	})
 }
 
 // checked says what the database has passed.
@@ -51,22 +61,23 @@ func (d *Directory) checked() string {
 		term.Counted(d.ComparedKeys, "key", "keys"))
 }
 
-// rescueAdvice begins with stopping etcd, since each of its starts overwrites pages that may still have data.
-func (d *Directory) rescueAdvice(otherwise string) hint.Text {
-	advice := hint.Plain("pass another member's directory with --from, or this one and an older snapshot: " +
-		"--from DIR --from FILE; " + otherwise)
-	if d.stop == "" {
-		return advice
+// refuseDamaged begins its advice with stopping etcd, since each start overwrites pages that may have data.
+func (d *Directory) refuseDamaged(err error, advice string) error {
+	if d.stop != "" {
+		advice = "each start of etcd overwrites what can be saved, so first: " + d.stop + "; then " + advice
 	}
-	stop := hint.Plain("each start of etcd overwrites what can be saved, so first: " + d.stop)
-	return hint.Join("; then ", stop, advice)
+	return fail.New(fail.Wanting, err, advice)
 }
 
-// refuseDoubt keeps wrong data from being restored without a reason.
-func (d *Directory) refuseDoubt() error {
+// refuseDoubt keeps data that may be wrong from being restored without a reason.
+func (v Verdict) refuseDoubt() error {
+	d, accept := v.Best(), `--force "REASON"`
 	if d.Doubt == "" {
 		return nil
 	}
-	return fail.New(fail.Wanting, fmt.Errorf("the data of %s is damaged: %s", d.Path, d.Doubt),
-		d.rescueAdvice(`to use what is left, add --force "REASON"`))
+	if v.Stored != nil {
+		accept += " --use survivor"
+	}
+	return d.refuseDamaged(fmt.Errorf("the data of %s is damaged, and what can be saved is not proven", d.Path),
+		"to accept that, repeat the command with "+accept)
 }

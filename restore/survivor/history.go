@@ -85,6 +85,9 @@ func (r Result) Compare(ctx context.Context, from *repo.Repo, ids []age.Identity
 	if err != nil {
 		h = r.Uncompared(err)
 	}
+	if r.Best().Salvage != nil && err == nil && h.Relation == Unproven {
+		h.Reason = "a salvage has only the last value of each key"
+	}
 	h.Timeline, h.Stored = newest.Timeline, newest.Revision
 	switch {
 	case h.Relation != Same:

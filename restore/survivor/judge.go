@@ -23,6 +23,8 @@ type Verdict struct {
 	Running []string `json:"running,omitempty"`
 	// Complete means that the first directory has every write that was ever acknowledged.
 	Complete bool `json:"complete"`
+	// Stored is set if the store has a backup and no member's data is sound.
+	Stored *StoredPoint `json:"stored,omitempty"`
 
 	startable []string // those of Found on which etcd starts as they are
 }
@@ -48,9 +50,9 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 		})
 	}
 	if best.Damage != "" {
-		return v, fail.New(fail.Wanting,
-			fmt.Errorf("the data of %s cannot be used: %s", best.Path, best.Damage),
-			best.rescueAdvice("if this is a copy of a running etcd's files, stop etcd and copy them again"))
+		return v, best.refuseDamaged(fmt.Errorf("the data of %s cannot be used: %s", best.Path, best.Damage),
+			"pass another member's directory with --from, or this one and an older snapshot: --from DIR --from FILE; "+
+				"if this is a copy of a running etcd's files, stop etcd and copy them again")
 	}
 	for _, d := range v.Ranked {
 		if d.Cluster != 0 && best.Cluster != 0 && d.Cluster != best.Cluster {
@@ -115,8 +117,12 @@ func (v Verdict) refuse() error {
 	here, running := strings.Join(v.startable, ", "), strings.Join(v.Running, ", ")
 	switch {
 	case len(v.Running) >= v.Quorum:
+		next, best := hint.F("{steward health}"), v.Best()
+		if best.Name != "" && !slices.Contains(v.Running, best.Name) && best.Doubt+best.Obstacle != "" {
+			next = hint.F("the others have the data; replace this member: {steward member replace %s}", best.Name)
+		}
 		return fail.Refused(fmt.Errorf("the quorum is not lost: %d of %d voters run (%s)", len(v.Running),
-			v.Voters, running), hint.F("{steward health}"))
+			v.Voters, running), next)
 	case len(v.startable)+len(v.Running) < v.Quorum:
 		return nil
 	}
@@ -136,6 +142,9 @@ const lastStates = "these are the last states of the members, not older copies"
 
 // Proof says what the directories prove.
 func (v Verdict) Proof() string {
+	if v.Best().Salvage != nil {
+		return "A salvage is not proven, because etcd's pages have no checksums."
+	}
 	if v.Best().Doubt != "" {
 		return "The database is damaged: any key may be missing, outdated, or back from deletion."
 	}

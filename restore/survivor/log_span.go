@@ -1,6 +1,11 @@
 package survivor
 
-import "slices"
+import (
+	"context"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
 
 // span is the part of a log that has no gap, up to its last entry.
 type span struct {
@@ -39,5 +44,34 @@ func (s *span) has(p Position) bool { return s.termAt(p.Index) == p.Term }
 func (l *raftLog) continues(index uint64) bool {
 	return l.span.after <= index && !slices.ContainsFunc(l.snapshots, func(s Position) bool {
 		return s.Index > index && !l.span.has(s)
+	})
+}
+
+// isWhole reports whether the log begins with the cluster. That of a restored cluster also begins at index 1,
+// but with a raft snapshot from before the first election.
+func (l *raftLog) isWhole() bool {
+	restored := slices.ContainsFunc(l.snapshots, func(s Position) bool { return s.Term == 1 && s.Index > 0 })
+	return l.continues(0) && !restored
+}
+
+// again reads a log once more, and visits the entries of its span. The first reading has reported any damage.
+func (l *raftLog) again(ctx context.Context, dir string, visit func(*raftpb.Entry)) {
+	visited := l.span.after
+	reader := raftLog{visit: func(e *raftpb.Entry) error {
+		if e.GetIndex() > visited && l.span.has(Position{e.GetTerm(), e.GetIndex()}) {
+			visited = e.GetIndex()
+			visit(e)
+		}
+		return ctx.Err()
+	}}
+	_ = reader.read(dir)
+}
+
+// requests is again for the entries that do not change the members.
+func (l *raftLog) requests(ctx context.Context, dir string, visit func(index uint64, request []byte)) {
+	l.again(ctx, dir, func(e *raftpb.Entry) {
+		if e.GetType() == raftpb.EntryNormal {
+			visit(e.GetIndex(), e.GetData())
+		}
 	})
 }

@@ -2,6 +2,7 @@ package survivor
 
 import (
 	"fmt"
+	"slices"
 
 	"etcd-steward/internal/term"
 )
@@ -30,8 +31,12 @@ func (v Verdict) Print(page *term.Page) {
 	}
 	page.Table(t)
 	page.Line("")
+	salvaged := slices.IndexFunc(v.Ranked, func(d *Directory) bool { return d.Salvage != nil })
+	if salvaged >= 0 {
+		v.printSalvage(page, v.Ranked[salvaged])
+	}
 	best := v.Best()
-	if best.Damage+best.Doubt == "" {
+	if !best.isHarmed() && !best.fromStart {
 		printWrapped(page, "%s", best.checked())
 	}
 	printWrapped(page, "%s", v.Proof())
@@ -45,6 +50,8 @@ func (d *Directory) state() string {
 	switch {
 	case d.Damage != "":
 		return "unusable"
+	case d.Salvage != nil:
+		return "salvaged"
 	case d.Doubt != "":
 		return "damaged"
 	case d.Flaw != "":

@@ -42,7 +42,11 @@ func (c *Case) open(ctx context.Context, s Source) (*Directory, error) {
 		return read(ctx, c.options.Checker, s.Path, parts)
 	case errors.Is(err, dbfile.ErrDamaged),
 		f != nil && fail.ExitCode(err) == fail.Wanting && len(c.options.From) > 1: // another one may be whole
-		return &Directory{Path: s.Path, Damage: err.Error(), Archived: true}, nil
+		d := &Directory{Path: s.Path, Damage: err.Error(), Archived: true}
+		if st != nil && st.Mode().IsRegular() { // it may be a plain db file, whose pages can be salvaged
+			d.db = s.Path
+		}
+		return d, nil
 	case errors.Is(err, os.ErrNotExist):
 		return nil, fail.New(fail.Usage, err, "name a data directory with --from")
 	case errors.Is(err, anyfile.ErrNoDatabase):

@@ -227,8 +227,9 @@ func TestHotCopies(t *testing.T) {
 	if err := os.WriteFile(db, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := recoverFrom(t, good); fail.ExitCode(err) != fail.Wanting || fail.HintOf(err) == "" {
-		t.Errorf("a torn database: %v", err)
+	r, err = recoverFrom(t, good) // the log still has the cluster's first write
+	if err != nil || r.Best().state() != "recoverable" || len(missing(t, r.File, keys)) > 0 {
+		t.Errorf("a torn database: %+v, %v", r.Best(), err)
 	}
 }
 

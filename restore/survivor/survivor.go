@@ -15,7 +15,10 @@ import (
 	"path/filepath"
 	"slices"
 
+	"filippo.io/age"
+
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/internal/backup/anyfile"
@@ -29,6 +32,7 @@ import (
 type Source struct {
 	Path, WALDir string
 	Stop         string // how a person stops the etcd that may run on it
+	Stopped      bool   // nothing starts that etcd by itself any more
 }
 
 // Running is a member that answers.
@@ -49,6 +53,11 @@ type Options struct {
 	Checker Checker
 	// Ask returns the members that run elsewhere, some of them perhaps at these client URLs. It may be nil.
 	Ask func(ctx context.Context, urls []string) []Running
+	// Store opens the repository. It is called only if no member's data is sound, and may be nil.
+	Store func(ctx context.Context) (*repo.Repo, []age.Identity, error)
+	// Orphans reports the objects of Kubernetes in a salvaged db file whose owners are missing. It may be
+	// nil.
+	Orphans func(ctx context.Context, db string, found func(name string)) error
 	// Programs are etcd programs that may be used, the best first.
 	Programs []string
 	// Own is a command that calls [Serve] with the argument that follows, for machines whose etcd is in an
@@ -56,7 +65,7 @@ type Options struct {
 	Own []string
 	// DatabaseOnly leaves out the write-ahead logs, for a log that etcd cannot replay.
 	DatabaseOnly bool
-	// Force is why to continue although the quorum is not lost.
+	// Force is why to continue although the quorum is not lost, or to accept a salvage.
 	Force string
 	// To is the snapshot file, which must not exist. Copies lie beside it for a while.
 	To string
@@ -68,6 +77,8 @@ type Case struct {
 	options  Options
 	running  []Running
 	unpacked []*anyfile.File
+	scratch  []*scratch.Dir
+	stored   *StoredPoint
 }
 
 // Examine reads the directories and says what they prove. If the quorum is not lost, it returns an error with
@@ -87,10 +98,12 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 		if err != nil {
 			return c, err
 		}
-		d.stop = s.Stop
+		if !s.Stopped {
+			d.stop = s.Stop
+		}
 		all = append(all, d)
 	}
-	all, err := combine(ctx, o.Checker, all)
+	all, err := c.rescue(ctx, all)
 	if err != nil {
 		return c, err
 	}
@@ -104,6 +117,10 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 		c.running = withoutNamesakes(o.Ask(ctx, slices.Compact(urls)), all)
 	}
 	c.Verdict, err = o.judgeQuorum(all, c.running)
+	c.Stored = c.stored
+	if err == nil && o.Force == "" {
+		err = c.refuseDoubt()
+	}
 	return c, err
 }
 
@@ -112,7 +129,7 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 func (o Options) judgeQuorum(dirs []*Directory, running []Running) (Verdict, error) {
 	v, err := judge(dirs, running)
 	if err == nil && o.Force == "" {
-		err = cmp.Or(v.refuse(), v.Best().refuseDoubt())
+		err = v.refuse()
 	}
 	if err != nil || !o.DatabaseOnly {
 		return v, err
@@ -129,12 +146,15 @@ func newScratch(to string, space int64) (*scratch.Dir, error) {
 	return dir, fail.Hint(err, "choose a file on another disk with --to")
 }
 
-// Close removes what was unpacked.
+// Close removes what was unpacked, fetched or salvaged.
 func (c *Case) Close() error {
 	for _, f := range c.unpacked {
 		f.Close()
 	}
-	c.unpacked = nil
+	for _, s := range c.scratch {
+		s.Remove(new(error))
+	}
+	c.unpacked, c.scratch = nil, nil
 	return nil
 }
 
@@ -147,6 +167,11 @@ func (c *Case) Recover(ctx context.Context) (r Result, err error) {
 	r = Result{Verdict: c.Verdict, File: to, Missing: best.missing()}
 	if _, err := os.Lstat(to); err == nil {
 		return r, fail.New(fail.Usage, fmt.Errorf("%s exists", to), "choose another file with --to")
+	}
+	if best.Salvage != nil {
+		r.Kept = c.kept()
+		err = r.publish(ctx, c.options.Checker, best.db)
+		return r, err
 	}
 	var e engine
 	if best.Flaw == "" {

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/cmd/steward/internal/orphans"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
@@ -31,6 +32,8 @@ type survivorOptions struct {
 	databaseOnly, inPlace, byPlan bool
 	file                          fromfile.Options // only SkipHashCheck
 	fresh                         planOptions
+	// damaged is set once this machine's data has turned out to be. Each start of etcd would overwrite more.
+	damaged bool
 }
 
 func survivorCommand() *command.Spec {
@@ -42,7 +45,8 @@ func survivorCommand() *command.Spec {
 the best data directory, and leads to its restore.`,
 		Details: `It reads the data directory, or those that you name with --from, and says what they prove.
 The best one becomes a snapshot file, with the last writes that a plain --force-new-cluster would lose, and is
-compared with the store. On a terminal, or with --plan or one of a plan's flags, a restore plan follows.
+compared with the store. Of a damaged database, as after a power cut, it saves what it can, and says what is
+uncertain. On a terminal, or with --plan or one of a plan's flags, a restore plan follows.
 Otherwise it prints the commands that restore the file, which has the cluster's secrets in plain text.
 docs/restore/lost-quorum.md explains it.`,
 		Examples: []string{
@@ -70,7 +74,7 @@ func (o *survivorOptions) flags() []*command.Flag {
 		command.String(&o.etcdBinary, "etcd-binary", "etcd program `FILE` to replay the log with").
 			DefaultText("this machine's"),
 		command.Bool(&o.databaseOnly, "database-only", "do without the write-ahead logs, if etcd cannot replay them"),
-		command.String(&o.force, "force", "continue although the quorum is not lost, for this `REASON`"),
+		command.String(&o.force, "force", "accept a salvage, or that the quorum is not lost, for this `REASON`"),
 		command.String(&o.use, "use", "`HISTORY` to restore: survivor or store").
 			DefaultText("the one that includes the other"),
 		command.Bool(&o.inPlace, "in-place", "start the etcd of a single member once with force-new-cluster"),
@@ -127,6 +131,10 @@ func (s survivors) makeSnapshot(ctx context.Context, o survivor.Options) (r surv
 ) {
 	c, err := survivor.Examine(ctx, o)
 	defer func() { _ = c.Close() }()
+	own, missing := s.machine.Etcd(s.EtcdName())
+	s.damaged = missing == nil && slices.ContainsFunc(c.Ranked, func(d *survivor.Directory) bool {
+		return d.Damage+d.Doubt+d.Base != "" && isDataDir(own, d.Path)
+	})
 	if err != nil && len(c.Ranked) > 0 {
 		err = cmp.Or(s.Preview(c.Print), err)
 	}
@@ -144,7 +152,10 @@ func (s survivors) makeSnapshot(ctx context.Context, o survivor.Options) (r surv
 
 func (s survivors) options() (o survivor.Options, err error) {
 	o = survivor.Options{
-		Force: s.force, DatabaseOnly: s.databaseOnly, To: s.to, Ask: s.running,
+		Force: s.force, DatabaseOnly: s.databaseOnly, To: s.to, Ask: s.running, Orphans: orphans.Find,
+	}
+	if s.Config.Store != "" {
+		o.Store = s.openStore
 	}
 	if o.To == "" {
 		dir, err := rootdir.MakeState(filepath.Join(s.StateDir(), "survivors"))
@@ -171,14 +182,14 @@ func (s survivors) options() (o survivor.Options, err error) {
 		for _, dir := range from {
 			d := survivor.Source{Path: dir, WALDir: s.walDir}
 			if missing == nil && isDataDir(own, dir) {
-				d.Stop = s.stopping(own)
+				d.Stop, d.Stopped = s.stopping(own), isKeptStopped(own)
 			}
 			o.From = append(o.From, d)
 		}
 	case missing != nil:
 		return o, fail.New(fail.Usage, missing, "name the data directory with --from DIR")
 	default:
-		d := survivor.Source{Stop: s.stopping(own)}
+		d := survivor.Source{Stop: s.stopping(own), Stopped: isKeptStopped(own)}
 		if d.Path, err = own.DataDir(); err == nil {
 			d.WALDir, err = own.WALDir()
 		}
@@ -213,6 +224,8 @@ func isDataDir(e *host.Workload, dir string) bool {
 	y, errY := os.Stat(dir)
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
+
+func isKeptStopped(e *host.Workload) bool { return e.Held || e.Parked != "" }
 
 // refuseRestart refuses while the kubelet can start etcd on one of the directories at any time, such as
 // between two crashes.

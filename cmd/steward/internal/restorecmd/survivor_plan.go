@@ -9,8 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"filippo.io/age"
+
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovery"
@@ -144,7 +147,12 @@ func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume 
 		return resume, err
 	}
 	s.Note("stopping %s", own.Label())
+	from[i].Stopped = true
 	return func() error {
+		if s.damaged {
+			s.Note("%s stays stopped, since each start overwrites what can be saved", own.Label())
+			return nil
+		}
 		s.Note("starting %s again", own.Label())
 		ctx := context.WithoutCancel(ctx)
 		if err := control.Release(ctx, own); err != nil {
@@ -184,16 +192,26 @@ func (s survivors) compareStore(ctx context.Context, r survivor.Result) (h *surv
 	if s.Config.Store == "" {
 		return nil, nil
 	}
+	stored, ids, err := s.openStore(ctx)
+	switch {
+	case stored == nil:
+		return r.Uncompared(err), ctx.Err()
+	case err != nil:
+		return nil, err
+	}
+	return r.Compare(ctx, stored, ids, s.Bars.Update), ctx.Err()
+}
+
+// openStore also returns the repository if only the identities are wrong.
+func (s survivors) openStore(ctx context.Context) (*repo.Repo, []age.Identity, error) {
 	opening, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
 	stored, err := s.Repository(opening)
 	if err != nil {
-		return r.Uncompared(err), ctx.Err()
+		return nil, nil, err
 	}
-	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
-		return nil, err
-	}
-	return r.Compare(ctx, stored, s.TypedIdentities, s.Bars.Update), ctx.Err()
+	s.TypedIdentities, err = s.IdentitiesOrAsk(ctx)
+	return stored, s.TypedIdentities, err
 }
 
 // winner returns the history that is restored; "" if a person has yet to choose.

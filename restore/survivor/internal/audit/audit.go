@@ -18,9 +18,6 @@ type Report struct {
 	Doubt string
 	// Compared counts the keys whose requests in the log were compared with the database.
 	Compared int
-	// Confirmed counts the writes of the log whose value the database has. They show that both have one
-	// history.
-	Confirmed int
 
 	newest put
 }
@@ -28,7 +25,7 @@ type Report struct {
 // EndsIn reports whether a part of a log has asked for the newest value of the database.
 func (r Report) EndsIn(log *Writes) bool { return log.asked.has(r.newest) }
 
-// Check reads every record once. Its memory grows with the keys, by about 60 MB for a million.
+// Check reads every record once. Its memory grows with the keys, by about 80 MB for a million.
 func Check(ctx context.Context, f *dbfile.File, log *Writes) (Report, error) {
 	info, err := f.Summary()
 	if err != nil {
@@ -62,7 +59,10 @@ type keyState struct {
 	value    uint64 // its sum
 }
 
-type keyAge struct{ version, modified int64 }
+type keyAge struct {
+	version, modified int64
+	value             uint64 // its sum
+}
 
 type scan struct {
 	compacted revision.Revision
@@ -86,11 +86,11 @@ func (s *scan) add(r revision.Record) (more bool, _ error) {
 		s.doubt = s.findMissing(r, kv, s.keys[id].version)
 		s.last = r
 	}
-	if s.doubt == "" && !r.Tombstone && !s.origin.admits(kv, s.keys[id].modified) {
+	if s.doubt == "" && !r.Tombstone && !s.origin.admits(kv, s.keys[id]) {
 		s.doubt = fmt.Sprintf("its database has a value of %.128q, at revision %d, that its log never wrote",
 			kv.Key, r.Revision)
 	}
-	s.keys[id] = keyAge{kv.Version, int64(r.Revision)}
+	s.keys[id] = keyAge{kv.Version, int64(r.Revision), sum(kv.Value)}
 	if r.Tombstone {
 		delete(s.keys, id)
 	} else {

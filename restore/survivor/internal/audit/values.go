@@ -44,12 +44,14 @@ type origin struct {
 	anchors int
 }
 
-// admits reports whether a record can be as it was written. replaced is its key's previous revision. A client
+// admits reports whether a record can be as it was written. previous is its key's last record. A client
 // can put the same value for years, but replace one revision only once: such a put is an anchor.
-func (o *origin) admits(kv revision.KeyValue, replaced int64) bool {
-	key, value := sum(kv.Key), sum(kv.Value)
+func (o *origin) admits(kv revision.KeyValue, previous keyAge) bool {
+	key, value, replaced := sum(kv.Key), sum(kv.Value), previous.modified
 	if o.anchors >= anchorsNeeded {
-		return o.asked.has(put{key: key, value: value}) || o.asked.has(put{key: key, value: unchanged})
+		kept := previous.value == value || previous.version != kv.Version-1
+		return o.asked.has(put{key: key, value: value}) ||
+			kept && o.asked.has(put{key: key, value: unchanged})
 	}
 	if replaced > 0 && o.asked.has(put{key, value, replaced}) {
 		o.anchors++

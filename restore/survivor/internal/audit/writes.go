@@ -99,7 +99,8 @@ func (w *Writes) addPut(p *pb.PutRequest, when condition) {
 
 func (w *Writes) addDelete(d *pb.DeleteRangeRequest, when condition) {
 	if len(d.GetRangeEnd()) > 0 {
-		clear(w.keys)
+		first, end := string(d.GetKey()), string(d.GetRangeEnd())
+		maps.DeleteFunc(w.keys, func(key string, _ keyClaims) bool { return first <= key && (key < end || end == "\x00") })
 		return
 	}
 	w.set(d.GetKey(), keyClaims{isAbsent: when.always}, when)
@@ -162,15 +163,11 @@ func (w *Writes) has(key []byte) bool {
 	return found
 }
 
-// compare finds the newest write that a database lacks. Unless all writes were permitted, it only counts
-// those that confirm it.
+// compare finds the newest write that a database lacks. Unless all writes were permitted, it finds none.
 func (w *Writes) compare(current map[string]keyState, permitted bool) (r Report) {
 	var newest uint64
 	for key, claims := range w.keys {
 		state := current[key]
-		if claims.value != 0 && state.value == claims.value {
-			r.Confirmed++
-		}
 		if !permitted || claims.last.index < w.refusable {
 			continue
 		}

@@ -1,0 +1,97 @@
+package survivor
+
+import (
+	"bytes"
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	bolt "go.etcd.io/bbolt"
+
+	"etcd-steward/integration/lab"
+)
+
+// TestOlderSnapshotAndShortLog: a database that goes further than its log must not give way to a snapshot.
+func TestOlderSnapshotAndShortLog(t *testing.T) {
+	t.Parallel()
+	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	keys, old := numbered(15), filepath.Join(t.TempDir(), "old.db")
+	apply(t, c, strings.Join(keys[:5], " "))
+	saveSnapshot(t, c, old)
+	apply(t, c, strings.Join(keys[5:10], " "))
+	segment := filepath.Join(filesOf(c.DataDir(0), "").wal, "0000000000000000-0000000000000000.wal")
+	short, err := os.ReadFile(segment)
+	must(t, err)
+	apply(t, c, strings.Join(keys[10:], " "))
+	c.Stop(0)
+	must(t, os.WriteFile(segment, short, 0o600))
+
+	o := options(t, c.DataDir(0))
+	o.From = append(o.From, Source{Path: old})
+	r, err := recoverWith(t, o)
+	must(t, err)
+	lost := missing(t, r.File, keys)
+	if len(lost) > 0 || r.Complete {
+		t.Errorf("lost %q; complete: %t", lost, r.Complete)
+	}
+}
+
+// TestExportedRevision: an export has the keys of its revision, but the index of its snapshot. The log would
+// be applied to it twice.
+func TestExportedRevision(t *testing.T) {
+	t.Parallel()
+	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	cli, export := c.Client(t), filepath.Join(t.TempDir(), "export.db")
+	var index uint64
+	for i, key := range numbered(10) {
+		_, err := cli.Put(t.Context(), key, "v")
+		must(t, err)
+		if i == 4 {
+			status, err := cli.Status(t.Context(), c.Endpoint(0))
+			must(t, err)
+			index = status.RaftIndex
+		}
+	}
+	image := saveSnapshot(t, c, export)
+	c.Stop(0)
+	must(t, os.WriteFile(filesOf(c.DataDir(0), "").db, make([]byte, 1<<16), 0o600))
+	must(t, os.WriteFile(export, image[:len(image)-32], 0o600))
+	db, err := bolt.Open(export, 0o600, nil)
+	must(t, err)
+	must(t, db.Update(func(tx *bolt.Tx) error {
+		return tx.Bucket([]byte("meta")).Put([]byte("consistent_index"), binary.BigEndian.AppendUint64(nil, index))
+	}))
+	must(t, db.Close())
+
+	o := options(t, c.DataDir(0))
+	o.From, o.SkipHashCheck = append(o.From, Source{Path: export}), true
+	r, err := recoverWith(t, o)
+	if err != nil || r.Info.Revision != 11 || r.Best().Base != "" {
+		t.Errorf("got revision %d and %v; want 11, without %q", r.Info.Revision, err, r.Best().Base)
+	}
+}
+
+// TestDamagedLog: the entries before a damaged one are used, and the loss is named.
+func TestDamagedLog(t *testing.T) {
+	t.Parallel()
+	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	keys, f := numbered(30), filesOf(c.DataDir(0), "")
+	apply(t, c, strings.Join(keys[:5], " "))
+	old := saveSnapshot(t, c, filepath.Join(t.TempDir(), "db"))
+	apply(t, c, strings.Join(keys[5:], " ")+" the-last-key")
+	c.Stop(0)
+	must(t, os.WriteFile(f.db, old[:len(old)-32], 0o600))
+	segment := filepath.Join(f.wal, "0000000000000000-0000000000000000.wal")
+	log, err := os.ReadFile(segment)
+	must(t, err)
+	must(t, os.WriteFile(segment, bytes.ReplaceAll(log, []byte("the-last-key"), []byte("another-key!")), 0o600))
+
+	r, err := recoverFrom(t, c.DataDir(0))
+	must(t, err)
+	lost := missing(t, r.File, keys)
+	if len(lost) > 0 || r.Complete || !strings.Contains(r.Missing, "Later writes are missing") {
+		t.Errorf("lost %q; complete: %t; the note is %q", lost, r.Complete, r.Missing)
+	}
+}

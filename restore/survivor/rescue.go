@@ -1,0 +1,198 @@
+package survivor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/survivor/internal/salvage"
+)
+
+// isHarmed reports whether the database is unusable, or may have wrong data.
+func (d *Directory) isHarmed() bool { return d.Damage+d.Doubt != "" }
+
+func (d *Directory) isSoundMember() bool { return d.wal != "" && !d.isHarmed() }
+
+// rescue takes the best way that the evidence allows: a sound member; a log, replayed onto a snapshot or onto
+// nothing; or else a salvage of the pages.
+func (c *Case) rescue(ctx context.Context, all []*Directory) ([]*Directory, error) {
+	all, err := combine(ctx, c.options.Checker, all)
+	if err != nil || slices.ContainsFunc(all, (*Directory).isSoundMember) ||
+		!slices.ContainsFunc(all, (*Directory).isHarmed) {
+		return all, err
+	}
+	stored := c.openStore(ctx, all)
+	all, err = stored.combine(ctx, all)
+	if err != nil || slices.ContainsFunc(all, (*Directory).isSoundMember) {
+		return all, err
+	}
+	older := newestFile(all)
+	if older == nil {
+		older = stored.newestPoint(ctx)
+	}
+	for i, d := range all {
+		if d.isHarmed() && d.db != "" {
+			all[i], err = c.salvage(ctx, d, older)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return c.withoutSuperseded(all, older), ctx.Err()
+}
+
+// newestFile returns the sound snapshot that goes furthest; nil if there is none.
+func newestFile(all []*Directory) (newest *Directory) {
+	for _, d := range all {
+		if !d.isHarmed() && (newest == nil || d.Info.Revision > newest.Info.Revision) {
+			newest = d
+		}
+	}
+	return newest
+}
+
+// withoutSuperseded drops the snapshots if a salvage continues the newest of them, and a person has accepted
+// that. Otherwise a sound snapshot ranks first.
+func (c *Case) withoutSuperseded(all []*Directory, older *Directory) []*Directory {
+	continues := func(d *Directory) bool {
+		return d.Salvage != nil && d.Salvage.UsedSnapshot && d.Info.Revision > older.Info.Revision
+	}
+	if c.options.Force == "" || older == nil || !slices.ContainsFunc(all, continues) {
+		return all
+	}
+	return slices.DeleteFunc(all, func(d *Directory) bool { return d.wal == "" && !d.isHarmed() })
+}
+
+// salvage returns what can be saved of a directory; or the directory, if that is nothing. older may be nil.
+func (c *Case) salvage(ctx context.Context, harmed, older *Directory) (*Directory, error) {
+	d := &Directory{
+		Path: harmed.Path, Archived: harmed.Archived, Unused: harmed.Unused, files: harmed.files,
+		stop: harmed.stop, Doubt: cmp.Or(harmed.Damage, harmed.Doubt),
+	}
+	log := d.readLogAlone(c.options.DatabaseOnly)
+	in := salvage.Input{DB: d.db, Log: func(visit func(index uint64, request []byte)) error {
+		if d.Flaw == "" {
+			log.requests(ctx, d.wal, visit)
+		}
+		return ctx.Err()
+	}}
+	in.WholeLog = d.Flaw == "" && log.isWhole()
+	space := fileSize(d.db)
+	if older != nil {
+		in.Older, space = older.db, max(space, older.Info.Size)
+	}
+	to, err := c.newFile("salvage", space+copyGrowth)
+	if err != nil {
+		return nil, err
+	}
+	d.Salvage, err = salvage.Run(ctx, in, to)
+	if errors.Is(err, salvage.ErrNothing) {
+		return harmed, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("salvage %s: %w", d.Path, err)
+	}
+	d.db = to
+	err = d.readSalvaged(ctx, &log)
+	if err != nil {
+		return nil, err
+	}
+	if c.canReplayAll(ctx, d, &log) {
+		d.Obstacle = "its database is damaged, and its log begins with the cluster's first write"
+		d.Doubt, d.Salvage, d.Applied, d.fromStart = "", nil, Position{}, true
+		return d, nil
+	}
+	if older != nil && d.Salvage.UsedSnapshot {
+		d.Base = older.Path
+	} else if older != nil {
+		d.Unused = append(d.Unused, older.Path+" was not used: nothing shows that it has the same history")
+	}
+	if c.options.Orphans != nil {
+		err = c.options.Orphans(ctx, d.db, d.Salvage.Orphans.Add)
+	}
+	return d, err
+}
+
+func fileSize(path string) int64 {
+	st, err := os.Stat(path)
+	if err != nil {
+		return 0
+	}
+	return st.Size()
+}
+
+// readLogAlone notes what a log says without a database.
+func (d *Directory) readLogAlone(unwanted bool) raftLog {
+	if d.wal == "" {
+		d.Flaw = "it is a file, without a write-ahead log"
+		return raftLog{}
+	}
+	log, err := readLog(d.wal, 0, Position{})
+	d.Cluster, d.Member = object.ClusterID(log.cluster), datadir.MemberID(log.member)
+	d.Last, d.Commit, d.Tail, d.span = log.last, log.commit, log.tail, log.span
+	switch {
+	case unwanted:
+		d.Flaw = "the write-ahead log was not wanted"
+	case err != nil && log.span.end == 0:
+		d.Flaw = err.Error()
+	case err != nil:
+		d.LogDamage = err.Error()
+	}
+	return log
+}
+
+func (d *Directory) readSalvaged(ctx context.Context, log *raftLog) error {
+	err := dbfile.Read(d.db, func(f *dbfile.File) error {
+		raft, err := f.Raft()
+		if err != nil {
+			return err
+		}
+		d.Members, d.Version = raft.Members, cmp.Or(raft.StorageVersion, raft.ClusterVersion, log.v2.version)
+		d.Info, err = f.Info(ctx)
+		return err
+	})
+	d.Applied = Position{log.span.termAt(d.Salvage.Applied), d.Salvage.Applied}
+	if err != nil || d.wal == "" {
+		return err
+	}
+	if d.Flaw+d.LogDamage == "" && d.Last.Index < d.Applied.Index {
+		d.LogDamage = fmt.Sprintf("its write-ahead log ends at index %d, before the database (%d)", d.Last.Index,
+			d.Applied.Index)
+	}
+	start := d.newestSnapshot(log)
+	if len(d.Members) == 0 {
+		d.Members, d.updated = d.loggedMembers(ctx, log, start), true
+	}
+	d.updateMembers(log, start)
+	for _, m := range d.Members {
+		if m.ID == log.member {
+			d.Name = m.Name
+		}
+	}
+	return nil
+}
+
+// canReplayAll reports whether etcd can make the whole database again from the log.
+func (c *Case) canReplayAll(ctx context.Context, d *Directory, log *raftLog) bool {
+	if d.Flaw+d.LogDamage != "" || !log.isWhole() || d.Salvage.PredatesLog || d.Name == "" {
+		return false
+	}
+	_, err := findEngine(ctx, c.options, d.Version)
+	return err == nil
+}
+
+// newFile returns the path for a file that lasts until the case is closed.
+func (c *Case) newFile(name string, space int64) (string, error) {
+	s, err := newScratch(c.options.To, space)
+	if err != nil {
+		return "", err
+	}
+	c.scratch = append(c.scratch, s)
+	return s.Beside(name), nil
+}
