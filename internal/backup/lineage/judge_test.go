@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/audit"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/store"
@@ -225,5 +226,29 @@ func TestHeldBetweenBreaks(t *testing.T) {
 	m.backUp(a3, 2, day)
 	if got := m.history().Held(time.Now()); !slices.Equal(got, []object.Timeline{a1, a2}) {
 		t.Errorf("held: %v", got)
+	}
+}
+
+// TestHeldAfterFile: a file, such as a salvage, may lack what the earlier backups have. Its restore is no
+// break, but holds them like one.
+func TestHeldAfterFile(t *testing.T) {
+	for from, want := range map[object.Timeline][]object.Timeline{a1: nil, a2: {a1}} {
+		m := newWriter(t, repotest.StoreOf(t), repotest.NewHost(t, "m1").Policy())
+		m.backUp(a1, 450, 3*day)
+		file, data := repotest.NewManifest(a2, 460, time.Now().Add(-2*day))
+		file.Source = manifest.Source{}
+		m.check(m.repo.PutData(t.Context(), file, repotest.Source(data)))
+		m.check(m.repo.PutManifest(t.Context(), file))
+		m.check(m.history().NoteImport(t.Context(), Import{ID: file.ID, Timeline: a2, Rank: SetAside}))
+		m.check(m.repo.AddSuccessor(t.Context(), repo.Successor{
+			ClusterID: repotest.ClusterB, Timeline: from, Revision: 450, NewRevision: 1000,
+			Restored: time.Now().Add(-day),
+		}))
+		m.backUp(b1, 1000, time.Hour)
+		h := m.history()
+		now, later := h.Held(time.Now()), h.Held(time.Now().Add(30*day))
+		if !slices.Equal(now, want) || len(later) > 0 || len(h.openLines()) > 0 || h.Aside(b1) {
+			t.Errorf("restored from %s: held are %v, and later %v; want %v", from, now, later, want)
+		}
 	}
 }
