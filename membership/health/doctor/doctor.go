@@ -180,9 +180,10 @@ func (r *reader) report(kind string, found []sighting, unknown []Found, begin ti
 		out.Found = append(out.Found, f)
 	}
 	over := map[bool]int{true: 1}
+	vague := map[string]int{UnknownID: 1} // a crash often ends in lines that only follow from its cause
 	slices.SortStableFunc(out.Found, func(a, b Found) int {
 		return cmp.Or(over[a.Over]-over[b.Over], cmp.Compare(b.Severity, a.Severity),
-			cmp.Compare(b.Last.Line, a.Last.Line))
+			vague[a.ID]-vague[b.ID], cmp.Compare(b.Last.Line, a.Last.Line))
 	})
 	return out
 }

@@ -24,8 +24,8 @@ var quorumLost = []Signature{
 		Cause: "too many members are down or unreachable, or a disk or network is so slow that they time out",
 		Next: []string{
 			"steward health  # how many voters are reachable",
-			"start the missing members first",
-			"only if they are permanently lost: steward restore survivor",
+			"if there are other members, start those that are missing first",
+			"only if they are permanently lost, or this is the only member: steward restore survivor",
 		},
 	},
 	{ // server/etcdserver/api/rafthttp
@@ -55,7 +55,8 @@ var quorumLost = []Signature{
 		Cause: "it reaches no majority of the members, or they do not accept it as a member",
 		Next: []string{
 			"steward health  # how many voters are reachable",
-			"start the missing members; only if they are permanently lost: steward restore survivor",
+			"if there are other members, start those that are missing first",
+			"only if they are permanently lost, or this is the only member: steward restore survivor",
 		},
 	},
 	{ // server/etcdserver/version/monitor.go

@@ -99,7 +99,7 @@ var data = []Signature{
 		Cause: "a power failure, a failing disk, or a file that was truncated, or copied while etcd ran",
 		Next: []string{
 			"steward member list", "with a quorum of others: steward member replace NAME",
-			"without one, stop etcd's restarts, which overwrite what can be saved; here: steward restore survivor",
+			"without one, do not restart etcd, which overwrites what can be saved; here: steward restore survivor",
 			"if that finds nothing usable, on one of the masters: steward restore plan",
 		},
 	},
