@@ -3,6 +3,8 @@ package survivor
 import (
 	"context"
 	"slices"
+
+	"etcd-steward/restore/survivor/internal/salvage"
 )
 
 // combine gives each damaged directory the database of the newest snapshot that its log continues. The
@@ -28,7 +30,11 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 			if err != nil {
 				return nil, err
 			}
-			why := both.whyUnrelated(d.Applied)
+			reached, err := d.reached(ctx)
+			if err != nil {
+				return nil, err
+			}
+			why := both.whyUnrelated(reached)
 			if why == "" {
 				all[i], used = both, append(used, s)
 				break
@@ -39,13 +45,21 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 	return slices.DeleteFunc(all, func(d *Directory) bool { return slices.Contains(used, d) }), nil
 }
 
+// reached returns the last index that the database has included, also if it cannot be opened.
+func (d *Directory) reached(ctx context.Context) (uint64, error) {
+	if d.Damage == "" {
+		return d.Applied.Index, nil
+	}
+	return salvage.LastIndex(ctx, d.db)
+}
+
 // whyUnrelated returns "" if the log continues the database. IDs, terms and indexes do not show that: a cluster
 // that is created again has the same ones.
-func (d *Directory) whyUnrelated(damaged Position) string {
+func (d *Directory) whyUnrelated(reached uint64) string {
 	switch {
 	case d.Damage+d.Flaw != "":
 		return d.Damage + d.Flaw
-	case d.Last.Index < damaged.Index:
+	case d.Last.Index < reached:
 		return "the log ends before the damaged database"
 	case d.Doubt != "":
 		return "they have different histories"

@@ -53,8 +53,8 @@ type cutSite struct {
 	leases   []clientv3.LeaseID
 	revision int64
 	hash     uint32
-	// ancient is a snapshot from before the log's first entry, old one from after it.
-	ancient, old string
+	// The member was restored from the snapshot seed. ancient is an earlier one, and old a later one.
+	ancient, seed, old string
 	commits      []commit
 }
 
@@ -120,6 +120,7 @@ func newCutSite(t *testing.T, rng *rand.Rand, version string, p cutPlan) *cutSit
 	s := &cutSite{
 		cutPlan: p, t: t, rng: rng, cli: first.Client(t), version: version, modified: map[string]int64{},
 		ancient: filepath.Join(files, "ancient.db"), old: filepath.Join(files, "old.db"),
+		seed: filepath.Join(files, "seed.db"),
 	}
 	for i := range p.keys {
 		key := fmt.Sprint("/registry/configmaps/", i)
@@ -130,9 +131,9 @@ func newCutSite(t *testing.T, rng *rand.Rand, version string, p cutPlan) *cutSit
 	}
 	saveSnapshot(t, first, s.ancient)
 	s.churn(p.keys / 4)
-	saveSnapshot(t, first, filepath.Join(files, "seed.db"))
+	saveSnapshot(t, first, s.seed)
 	first.Kill(0)
-	s.c = startRestored(t, version, filepath.Join(files, "seed.db"), "--snapshot-count=100",
+	s.c = startRestored(t, version, s.seed, "--snapshot-count=100",
 		"--backend-batch-interval=10ms")
 	s.cli = s.c.Client(t)
 	if p.auth {

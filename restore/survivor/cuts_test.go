@@ -137,10 +137,10 @@ func TestOlderSnapshot(t *testing.T) {
 			t.Errorf("etcd %s: got %+v of %+v; want the hash %d", version, r.Info, r.Best(), s.hash)
 		}
 
-		// It has the same name, and similar indexes and terms.
+		// It has the same name, and similar indexes and terms. Only a salvage may use it, with a warning.
 		o.From[1].Path = newCutSite(t, rng, version, plan).old
 		c, _ := Examine(t.Context(), o)
-		if c.Complete || c.Ranked[1].Base != "" || len(c.Ranked[1].Unused) != 2 {
+		if c.Complete || len(c.Ranked[1].Unused) != 1 || !c.Ranked[1].Salvage.SnapshotUnproven {
 			t.Errorf("etcd %s: the snapshot of another history gives %+v", version, c.Ranked[1])
 		}
 		must(t, c.Close())
@@ -159,8 +159,8 @@ func TestHoles(t *testing.T) {
 	must(t, err)
 	lost := missing(t, r.File, []string{key})
 	named := r.Best().Salvage.Missing
-	if len(lost) != 1 || len(named) != 1 ||
-		named[0].First > s.modified[key] || named[0].Last < s.modified[key] {
+	hasKey := func(r salvage.Revisions) bool { return r.First <= s.modified[key] && s.modified[key] <= r.Last }
+	if len(lost) != 1 || !slices.ContainsFunc(named, hasKey) {
 		t.Errorf("lost %q, of revision %d; named are %v", lost, s.modified[key], named)
 	}
 

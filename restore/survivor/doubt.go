@@ -55,9 +55,10 @@ func (d *Directory) visitOwnLog(ctx context.Context, log *raftLog, visit func(in
 // checked says what the database has passed.
 func (d *Directory) checked() string {
 	if d.ComparedKeys == 0 {
-		return "Checked: the database's pages and revisions. Its log has no write to compare it with."
+		return "Checked: the database's pages and revisions. No key could be compared with a log."
 	}
-	return fmt.Sprintf("Checked: the database's pages and revisions, and %s against its log.",
+	return fmt.Sprintf("Checked: the database's pages and revisions, and %s against its log. "+
+		"A changed value that is older than the log would not be noticed.",
 		term.Counted(d.ComparedKeys, "key", "keys"))
 }
 

@@ -151,6 +151,9 @@ func (v Verdict) Proof() string {
 	if v.Voters == 1 && v.Best().Archived {
 		return "The cluster had one member. Writes after this file was made are lost."
 	}
+	if v.Voters == 1 && !v.Best().intact() {
+		return "The cluster has one member, and its log is not whole. The last writes may be lost."
+	}
 	of := fmt.Sprintf("%d of %d voters: ", len(v.Found), v.Voters)
 	if v.Complete {
 		return of + "every acknowledged write is here, if " + lastStates + "."

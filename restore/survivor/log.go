@@ -51,6 +51,7 @@ type raftLog struct {
 	span      span
 	named     uint64     // the first index, as the name of the first segment has it
 	snapshots []Position // the raft snapshots that are committed, the newest last
+	segment   io.ReaderAt // the last one, while the log is read
 	updates   []memberUpdate
 	visit     func(*raftpb.Entry) error // unless nil, it gets the entries instead
 }
@@ -92,6 +93,14 @@ func (l *raftLog) read(dir string) error {
 	if l.cluster == 0 {
 		return fmt.Errorf("read the write-ahead log %s: it does not name its cluster", dir)
 	}
+	if l.visit != nil { // the first reading has checked the rest
+		return nil
+	}
+	// A hole in an earlier segment has failed the checksum with which the next one begins.
+	err = l.checkRest(io.NewSectionReader(l.segment, d.LastOffset(), maxSegment))
+	if err != nil {
+		return fmt.Errorf("read the write-ahead log %s: %w", dir, err)
+	}
 	return nil
 }
 
@@ -132,6 +141,7 @@ func (l *raftLog) open(dir string) (files []fileutil.FileReader, closeAll func()
 		if files == nil || seq != previous+1 {
 			files, l.named = nil, index
 		}
+		l.segment = f
 		files, previous = append(files, fileutil.NewFileReader(f)), seq
 	}
 	if len(files) == 0 {

@@ -3,8 +3,10 @@ package survivor
 import (
 	"bytes"
 	"encoding/binary"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -93,5 +95,55 @@ func TestDamagedLog(t *testing.T) {
 	lost := missing(t, r.File, keys)
 	if len(lost) > 0 || r.Complete || !strings.Contains(r.Missing, "Later writes are missing") {
 		t.Errorf("lost %q; complete: %t; the note is %q", lost, r.Complete, r.Missing)
+	}
+}
+
+// TestZeroedLog: etcd takes zeros for the end of its log. They are damage if committed entries follow. A
+// database whose pages go further than that must not give way to an older snapshot.
+func TestZeroedLog(t *testing.T) {
+	t.Parallel()
+	s := newCutSite(t, rand.New(rand.NewPCG(lab.Seed(t), 0)), "3.6", cutPlan{keys: 100, sizes: kubernetesSizes})
+	last := s.commits[len(s.commits)-1]
+	from, to := len(s.commits[0].log)/pageSize, len(s.commits[len(s.commits)-4].log)/pageSize-2
+	for page := from; page < to; page++ {
+		cut := commit{db: s.commits[0].db, log: slices.Clone(last.log)}
+		clear(cut.log[page*pageSize:][:pageSize])
+		s.with(cut)
+		d, err := read(t.Context(), checker, "etcd", s.files())
+		if err != nil || d.intact() {
+			t.Errorf("without page %d of the log: %v, intact", page, err)
+		}
+	}
+	cut := commit{db: slices.Clone(last.db), log: slices.Clone(last.log)}
+	clear(cut.db[:2*pageSize])
+	clear(cut.log[from*pageSize:][:pageSize])
+	o := s.with(cut)
+	o.From = append(o.From, Source{Path: s.old})
+	r, err := recoverWith(t, o)
+	must(t, err)
+	wrong := last.acked.differences(contentsOfFile(t, r.File))
+	if r.Complete || len(wrong) > 0 {
+		t.Errorf("complete: %t; wrong: %q", r.Complete, wrong)
+	}
+}
+
+// TestSnapshotOfRestore: the file that a cluster was restored from and its log have everything together.
+func TestSnapshotOfRestore(t *testing.T) {
+	t.Parallel()
+	s := newCutSite(t, rand.New(rand.NewPCG(lab.Seed(t), 0)), "3.6", cutPlan{keys: 100, sizes: []int{300}})
+	cut := s.last(nil)
+	o := s.with(cut)
+	o.From = append(o.From, Source{Path: s.seed})
+	r, err := recoverWith(t, o)
+	must(t, err)
+	got, report := contentsOfFile(t, r.File), r.Best().Salvage
+	for key, want := range cut.acked {
+		_, value, _ := strings.Cut(want, ": ") // the revisions are estimates
+		if !strings.HasSuffix(got[key], value) && !slices.Contains(report.Undecided.First, key) {
+			t.Errorf("%s is %.60q, not %.60q", key, got[key], want)
+		}
+	}
+	if len(got) != len(cut.acked) || !report.SnapshotUnproven {
+		t.Errorf("%d keys, not %d; %+v", len(got), len(cut.acked), report)
 	}
 }

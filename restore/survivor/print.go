@@ -3,6 +3,7 @@ package survivor
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"etcd-steward/internal/term"
 )
@@ -40,7 +41,10 @@ func (v Verdict) Print(page *term.Page) {
 		printWrapped(page, "%s", best.checked())
 	}
 	printWrapped(page, "%s", v.Proof())
-	if n := v.lacking(); n > 0 && v.Voters > 1 {
+	if v.Voters > 0 && len(v.Running) >= v.Quorum {
+		printWrapped(page, "THE QUORUM IS NOT LOST: etcd runs on %s, and may have newer data.", strings.Join(v.Running, ", "))
+	}
+	if n := v.lacking(); n > 0 && v.Voters > 1 && !best.isHarmed() {
 		page.Line("To rule that out, add %s that can still be read: --from DIR",
 			term.Counted(n, "data directory", "data directories"))
 	}

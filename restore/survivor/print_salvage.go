@@ -18,10 +18,10 @@ func (v Verdict) printSalvage(page *term.Page, d *Directory) {
 		term.Counted(int(d.Info.Keys), "key", "keys"), d.Info.Revision, sources)
 	doubts := s.Doubts()
 	if d.missing() != "" {
-		doubts = append(doubts, "The last writes may be missing, since the log could not be used to its end.")
+		doubts = append(doubts, "The last writes may be missing, since the log is absent or damaged.")
 	}
 	if len(doubts) == 0 {
-		page.Line("No revision is missing, and no key is in doubt.")
+		page.Line("It lacks no revision, and no key is in doubt.")
 	} else {
 		page.Line("What is uncertain:")
 	}
@@ -34,12 +34,16 @@ func (v Verdict) printSalvage(page *term.Page, d *Directory) {
 	}
 	page.Line("")
 	if v.Best().Salvage == nil {
-		printWrapped(page, `%s is used instead, %s. To use the salvage, add --force "REASON".`, v.Best().Path,
-			lacks(int64(v.Best().Info.Revision), d))
+		way := `leave that out, and add --force "REASON"`
+		if s.UsedSnapshot && d.Info.Revision > v.Best().Info.Revision {
+			way = `add --force "REASON"`
+		}
+		printWrapped(page, "%s is used instead, %s. To use the salvage, %s.", v.Best().Path,
+			lacks(int64(v.Best().Info.Revision), d), way)
 		page.Line("")
 	}
-	if v.Stored == nil && len(v.Ranked) == 1 {
-		page.Line("An older snapshot, or another member's directory, may give more. To add it:")
+	if v.Stored == nil && len(v.Ranked) == 1 && d.Base == "" {
+		page.Line("An older snapshot or another member's directory may give a better result:")
 		page.Line("  %s", hint.F("{steward restore survivor --from %s --from PATH}", d.Path))
 		page.Line("")
 	}

@@ -111,7 +111,7 @@ func (c *Case) salvage(ctx context.Context, harmed, older *Directory) (*Director
 	if older != nil && d.Salvage.UsedSnapshot {
 		d.Base = older.Path
 	} else if older != nil {
-		d.Unused = append(d.Unused, older.Path+" was not used: nothing shows that it has the same history")
+		d.Unused = append(d.Unused, older.Path+" has another history, and fills no holes")
 	}
 	if c.options.Orphans != nil {
 		err = c.options.Orphans(ctx, d.db, d.Salvage.Orphans.Add)

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/internal/space"
@@ -120,7 +121,8 @@ func ApplyLog(ctx context.Context, o Options, f *anyfile.File) error {
 	switch {
 	case d.Damage != "":
 		return fail.New(fail.Wanting, fmt.Errorf("the data of %s cannot be used: %s", f.Name, d.Damage),
-			"use another backup; if these are the files of a running etcd, stop it and copy them again")
+			hint.F("use another backup, or save what is left: {steward restore survivor --from %s}; "+
+				"if these are the files of a running etcd, stop it and copy them again", f.Name))
 	case d.Flaw != "":
 		return fmt.Errorf("%w: %s", ErrLogUnused, d.Flaw)
 	case d.LogDamage != "":

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/fail"
 )
 
 // StoredPoint is the newest restore point of the store, which a person can prefer to a salvage.
@@ -54,6 +55,9 @@ func (c *Case) openStore(ctx context.Context, all []*Directory) *storedBackups {
 
 func (s *storedBackups) note(err error) {
 	text := fmt.Sprintf("the store's backups were not used: %v", err)
+	if fail.HintOf(err) != "" {
+		text += "; " + fail.HintOf(err)
+	}
 	if !errors.Is(err, point.ErrNone) && !slices.Contains(s.harmed.Unused, text) {
 		s.harmed.Unused = append(s.harmed.Unused, text)
 	}

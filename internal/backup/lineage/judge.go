@@ -66,7 +66,7 @@ func (h *History) place(l *line, all []*line) {
 	l.restore = h.restoreOf(l.side.Timeline, l.firstRevision(), l.began)
 	if r := l.restore; r != nil && l.accepted == nil {
 		// A file, such as a salvage, may lack what the earlier backups have.
-		if len(h.openLines()) > 0 || find(h.imports, r.from) != nil {
+		if len(h.openLines()) > 0 || r.from.Cut == 0 || find(h.imports, r.from) != nil {
 			h.decide(r.At, r.from)
 		}
 		return

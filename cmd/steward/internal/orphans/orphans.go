@@ -15,23 +15,17 @@ import (
 // Find calls found for each of them. It finds none in a file that is not of Kubernetes.
 func Find(ctx context.Context, db string, found func(name string)) error {
 	return dbfile.Read(db, func(f *dbfile.File) error {
-		last, _, err := f.Revisions()
+		c := census{uids: map[string][]string{}}
+		err := each(ctx, f, c.findPrefix)
 		if err != nil {
 			return err
 		}
-		var o kube.Options
-		err = f.Current(ctx, last, func(key []byte, _ revision.Record) error {
-			prefix, isSystem := bytes.CutSuffix(key, []byte("/namespaces/kube-system"))
-			if isSystem && (o.Prefix == "" || len(prefix) < len(o.Prefix)) {
-				o.Prefix = string(prefix)
-			}
-			return nil
-		})
-		if err != nil {
+		c.reader = kube.NewReader(kube.Options{Prefix: c.prefix})
+		err = each(ctx, f, c.addDependent)
+		if err != nil || len(c.dependents) == 0 {
 			return err
 		}
-		c := census{reader: kube.NewReader(o), exists: map[string]bool{}, unread: map[string]bool{}}
-		err = f.Current(ctx, last, c.add)
+		err = each(ctx, f, c.addOwner)
 		for _, d := range c.dependents {
 			if err == nil && !slices.ContainsFunc(d.owners, c.mayExist) {
 				found(d.ref.String())
@@ -41,11 +35,25 @@ func Find(ctx context.Context, db string, found func(name string)) error {
 	})
 }
 
+func each(ctx context.Context, f *dbfile.File, visit func(revision.KeyValue)) error {
+	last, _, err := f.Revisions()
+	if err != nil {
+		return err
+	}
+	return f.Current(ctx, last, func(_ []byte, r revision.Record) error {
+		kv, err := revision.ParseKeyValue(r.Value)
+		visit(kv)
+		return err
+	})
+}
+
+// A census decodes only what has an owner or the name of one. Decoding all would take longer than a salvage.
 type census struct {
+	prefix     string
 	reader     *kube.Reader
-	exists     map[string]bool // by UID
-	unread     map[string]bool // the names of objects that are encrypted, or cannot be decoded
 	dependents []dependent
+	// uids has those of the objects that have an owner's name.
+	uids map[string][]string
 }
 
 type dependent struct {
@@ -55,29 +63,53 @@ type dependent struct {
 
 type owner struct{ uid, name string }
 
-func (c *census) add(_ []byte, r revision.Record) error {
-	kv, err := revision.ParseKeyValue(r.Value)
-	if err != nil {
-		return err
+// unreadable stands for the UID of an object that is encrypted, or cannot be decoded.
+const unreadable = "?"
+
+func (c *census) findPrefix(kv revision.KeyValue) {
+	prefix, isSystem := bytes.CutSuffix(kv.Key, []byte("/namespaces/kube-system"))
+	if isSystem && (c.prefix == "" || len(prefix) < len(c.prefix)) {
+		c.prefix = string(prefix)
+	}
+}
+
+func (c *census) addDependent(kv revision.KeyValue) {
+	if !bytes.HasPrefix(kv.Value, []byte("k8s")) && !bytes.Contains(kv.Value, []byte(`"ownerReferences"`)) {
+		return
 	}
 	o, isObject := c.reader.Object(kv)
 	if !isObject {
-		return nil
+		return
 	}
 	meta, err := o.Meta()
-	if err != nil {
-		c.unread[o.Name] = true
-		return nil //nolint:nilerr // it may be an owner
+	if err != nil || len(meta.OwnerReferences) == 0 || meta.DeletionTimestamp != nil {
+		return
 	}
-	c.exists[string(meta.UID)] = true
 	d := dependent{ref: o.Ref}
 	for _, reference := range meta.OwnerReferences {
-		d.owners = append(d.owners, owner{string(reference.UID), reference.Name})
+		d.owners, c.uids[reference.Name] = append(d.owners, owner{string(reference.UID), reference.Name}), nil
 	}
-	if len(d.owners) > 0 && meta.DeletionTimestamp == nil {
-		c.dependents = append(c.dependents, d)
-	}
-	return nil
+	c.dependents = append(c.dependents, d)
 }
 
-func (c *census) mayExist(o owner) bool { return c.exists[o.uid] || c.unread[o.name] }
+func (c *census) addOwner(kv revision.KeyValue) {
+	name := kv.Key[bytes.LastIndexByte(kv.Key, '/')+1:]
+	uids, isNamed := c.uids[string(name)]
+	if !isNamed {
+		return
+	}
+	o, isObject := c.reader.Object(kv)
+	if !isObject {
+		return
+	}
+	uid := unreadable
+	meta, err := o.Meta()
+	if err == nil {
+		uid = string(meta.UID)
+	}
+	c.uids[o.Name] = append(uids, uid)
+}
+
+func (c *census) mayExist(o owner) bool {
+	return slices.Contains(c.uids[o.name], o.uid) || slices.Contains(c.uids[o.name], unreadable)
+}

@@ -51,6 +51,7 @@ func (s survivors) next(r survivor.Result) (all []string) {
 		args = append(args, "--data-dir", dirs[0], "--name", name, "--initial-cluster", name+"="+url,
 			"--initial-advertise-peer-urls", url)
 	}
+	args = append(args, s.StoreArgs()...) // so that the store knows of the restore, and sees no break
 	all = append(all, hint.F("{steward restore data-dir --from-file %s %s}", r.File, args).String())
 	if !slices.Contains(start, "") && start != nil {
 		add(start...)

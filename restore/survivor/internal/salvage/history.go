@@ -52,7 +52,7 @@ func newHistory(s *scan, c cover, older span, compacted int64, log *survey) *his
 	for _, l := range slices.AppendSeq(s.inline, maps.Values(s.leaves)) {
 		witnesses = append(witnesses, l.span)
 	}
-	s.records = nil
+	s.records, s.leaves, s.branches = nil, nil, nil // their memory is needed for the keys
 	h.merge(newCensus(witnesses), c, log)
 	h.anchors = log.anchors(h.records)
 	h.dropTorn(log)

@@ -58,6 +58,17 @@ func (f pageFile) begins(id uint64) bool {
 	return order.Uint64(b) == id && (flags == branchFlag || flags == leafFlag || flags == freelistFlag)
 }
 
+// countElements returns how many the leaves claim to have, as far as they have room for them.
+func (f pageFile) countElements() (n int) {
+	for id := range f.count() {
+		p := f.page(id)
+		if p.is(leafFlag) {
+			n += min(int(order.Uint16(p[10:])), len(p)/elementSize)
+		}
+	}
+	return n
+}
+
 // page returns a page with those that continue it, up to the first that was used for something else since. It
 // is nil if no page begins there.
 func (f pageFile) page(id uint64) page {

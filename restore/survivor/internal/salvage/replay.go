@@ -169,7 +169,9 @@ func (r *replay) confirm(o outcome) {
 	passed := revisions(r.stretch.from, r.revision)
 	if !r.stretch.miscount {
 		r.closed.add(passed)
-	} else if r.gaps.overlaps(passed) {
+	}
+	// A refused write and a missed one would also give the right count.
+	if r.gaps.overlaps(passed) && (r.stretch.miscount || r.refusable && r.incomplete) {
 		r.undecided.join(r.stretch.doubts)
 	}
 	r.stretch = stretch{from: r.revision + 1}
@@ -204,12 +206,11 @@ func firstKey(request *pb.InternalRaftRequest, o outcome) []byte {
 // stretchMayLack reports whether a record may be lost between the last one and the next. Where it was, only
 // an exact count would tell.
 func (r *replay) stretchMayLack() bool {
-	between := revisions(min(r.stretch.from, r.revision), r.revision)
+	between := revisions(r.stretch.from, r.revision)
 	if len(r.ahead) > 0 {
 		between.end = later(between.end, r.ahead[0].place())
 	}
-	return r.gaps.overlaps(between) || between.first.revision <= r.compacted &&
-		len(r.vouched.gaps(span{between.first, earlier(between.end, place{revision: r.compacted + 1})})) > 0
+	return between.first.before(between.end) && r.gaps.overlaps(between)
 }
 
 // apply gives writes the revision that has been reached.

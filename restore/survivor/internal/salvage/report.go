@@ -29,13 +29,18 @@ type Report struct {
 	Orphans Names `json:"objects_without_owner,omitzero"`
 	// Unaligned means that the log has writes, and nothing shows which of them the database had.
 	Unaligned bool `json:"log_unaligned,omitempty"`
+	// SnapshotUnproven means that the older snapshot was used, although nothing shows that it has the same
+	// history.
+	SnapshotUnproven bool `json:"snapshot_unproven,omitempty"`
 	// GuessedLeases counts the leases whose lifetime is lost.
 	GuessedLeases int        `json:"guessed_leases,omitempty"`
 	Users         UsersState `json:"users"`
 
 	// Applied is the index of the last log entry that the database is known to have included.
 	Applied uint64 `json:"-"`
-	// UsedSnapshot reports whether the older snapshot has the same history.
+	// NoRecords means that the damaged file had none.
+	NoRecords bool `json:"-"`
+	// UsedSnapshot is false if the older snapshot has another history.
 	UsedSnapshot bool `json:"-"`
 	// PredatesLog reports whether the database had data before the first entry of its log.
 	PredatesLog bool `json:"-"`
@@ -119,8 +124,13 @@ func (r *Report) Doubts() (all []string) {
 	add(r.Users == UsersLost, "AUTHENTICATION WAS ON AND IS OFF, because users or roles are lost. %s", anybody)
 	add(r.Users == UsersUnknown, "AUTHENTICATION IS OFF, and no page shows whether it was on. %s", anybody)
 	add(r.Users == UsersOutdated, "Users, roles and the switch for authentication may lack their last changes.")
+	add(r.NoRecords && !r.UsedSnapshot && len(r.Missing) > 0,
+		"THE DATABASE HAS NO KEY LEFT. Every key that was last written before the log begins is missing.")
+	add(r.SnapshotUnproven, "Nothing shows that the snapshot is of this cluster, or that the log begins where it "+
+		"ends. Changes between the two are missing.")
 	add(len(r.Missing) > 0, "Changes may be lost in revision %s. A key that was last written there is outdated "+
 		"or missing, and one that was deleted there is back.", r.listMissing())
+	add(len(r.Missing) > 0 && r.FromLog > 0, "Keys from the log may have other revisions and versions.")
 	add(r.Unaligned, "Nothing shows where the database ends in the log. Its last writes may be missing, and "+
 		"their revisions are estimated.")
 	add(r.Stale.Count > 0, "%s may not have the last value: %s.", term.Counted(r.Stale.Count, "key", "keys"), r.Stale)

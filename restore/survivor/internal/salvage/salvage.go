@@ -28,7 +28,7 @@ var ErrNothing = errors.New("neither its pages nor its log have a key")
 type Input struct {
 	// DB is the damaged file. It may be missing.
 	DB string
-	// Older is a sound snapshot, or "". It is used only if it has the same history.
+	// Older is a sound snapshot, or "". It is not used if the pages show that it has another history.
 	Older string
 	Log   Log
 	// WholeLog means that the log begins with the cluster's first entry, and not after a restore.
@@ -64,6 +64,22 @@ func Run(ctx context.Context, in Input, to string) (report *Report, err error) {
 	return report, err
 }
 
+// LastIndex returns that of the last log entry which any commit on a file's pages has included; 0 if there is
+// none.
+func LastIndex(ctx context.Context, db string) (_ uint64, err error) {
+	m, err := mapFile(db)
+	if err != nil {
+		return 0, err
+	}
+	defer m.close()
+	defer guardFaults(&err)()
+	s, err := scanCatalogs(ctx, m.data)
+	if err != nil || len(s.catalogs) == 0 {
+		return 0, err
+	}
+	return s.catalogs[0].index, nil
+}
+
 type work struct {
 	pages         *scan
 	log           Log
@@ -79,7 +95,7 @@ func (w *work) run(ctx context.Context, to string) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	compacted := w.pages.lastCompaction(log)
+	own, compacted := len(w.pages.records), w.pages.lastCompaction(log)
 	trees := w.pages.chooseTrees(compacted)
 	sources := []*scan{w.pages}
 	older, err := w.addSnapshot(ctx, log)
@@ -91,6 +107,7 @@ func (w *work) run(ctx context.Context, to string) (*Report, error) {
 	}
 	s := readSettings(sources)
 	w.report.Applied, w.report.Users = s.applied, s.takeUsers(log)
+	w.report.NoRecords = own == 0
 	h := newHistory(w.pages, trees, older.span, compacted, log)
 	if len(h.records) == 0 && len(log.keys) == 0 {
 		return nil, ErrNothing
@@ -175,10 +192,13 @@ func (w *work) addSnapshot(ctx context.Context, log *survey) (o olderState, err 
 	if err != nil {
 		return o, fmt.Errorf("read the older snapshot: %w", err)
 	}
-	if !isRelated(w.pages.records[:own], w.pages.records[own:], log) {
+	added := w.pages.records[own:]
+	same, different := compareRecords(w.pages.records[:own], added)
+	if different > same/20 { // a few may be torn, or undone by a restore
 		w.pages.records = w.pages.records[:own]
 		return o, nil
 	}
+	w.report.SnapshotUnproven = same == 0 && (len(added) == 0 || !log.asks(&added[len(added)-1]))
 	last, compacted, err := w.snapshot.Revisions()
 	if err != nil {
 		return o, err
@@ -189,10 +209,8 @@ func (w *work) addSnapshot(ctx context.Context, log *survey) (o olderState, err 
 	return o, err
 }
 
-// isRelated reports whether a snapshot has the history of the pages. A few of their records may be torn, or
-// undone by a restore. If they have no revision in common, the log must have made the snapshot's last record.
-func isRelated(pages, snapshot []record, log *survey) bool {
-	same, different := 0, 0
+// compareRecords counts those of the pages whose revisions the snapshot has too.
+func compareRecords(pages, snapshot []record) (same, different int) {
 	for i := range pages {
 		at, found := slices.BinarySearchFunc(snapshot, pages[i].place(),
 			func(r record, p place) int { return r.place().compare(p) })
@@ -204,8 +222,5 @@ func isRelated(pages, snapshot []record, log *survey) bool {
 			different++
 		}
 	}
-	if same+different == 0 {
-		return len(snapshot) > 0 && log.asks(&snapshot[len(snapshot)-1])
-	}
-	return different <= same/20
+	return same, different
 }

@@ -85,6 +85,7 @@ type scan struct {
 
 func scanFile(ctx context.Context, data []byte) (*scan, error) {
 	s := &scan{file: newPageFile(data), leaves: map[uint64]*leaf{}, branches: map[uint64]*branch{}}
+	s.records = make([]record, 0, min(s.file.countElements(), mostRecords))
 	for id := range s.file.count() {
 		s.addPage(id)
 		if len(s.records) > mostRecords {

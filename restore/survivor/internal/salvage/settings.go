@@ -30,8 +30,10 @@ type settings struct {
 
 func readSettings(sources []*scan) *settings {
 	s := &settings{sources: sources, buckets: map[bucketName][]element{}}
-	meta, _ := s.take(metaBucket, isMeta)
-	s.applied = meta.index
+	if len(sources) > 0 && len(sources[0].catalogs) > 0 { // a snapshot's index may be of an earlier log
+		s.applied = sources[0].catalogs[0].index
+	}
+	s.take(metaBucket, isMeta)
 	s.take(clusterBucket, isClusterSetting)
 	s.take(membersBucket, isMember)
 	s.take(removedBucket, func(e element) bool { return isMemberID(e.key) && string(e.value) == "removed" })

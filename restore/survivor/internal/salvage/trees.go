@@ -122,10 +122,11 @@ func (s *scan) chooseTrees(compacted int64) (c cover) {
 	return c
 }
 
-// hasRival reports whether a root may be an inner branch, whose page a lost root should have replaced.
+// hasRival reports whether a branch has a sibling before it. It is then no root, but lies on the page that a
+// lost root should have replaced.
 func (s *scan) hasRival(root *branch) bool {
 	for _, b := range s.branches {
-		if b.height >= root.height && b.children[0].first.before(root.children[0].first) {
+		if b.height >= root.height && !root.children[0].first.before(b.end) {
 			return true
 		}
 	}
