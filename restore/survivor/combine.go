@@ -25,6 +25,7 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 			}
 			both := &Directory{
 				Path: d.Path, Base: s.Path, Archived: d.Archived, files: files{s.db, d.wal}, stop: d.stop,
+				replaced: d.servedFile(),
 			}
 			err := both.read(ctx, c)
 			if err != nil {

@@ -33,6 +33,8 @@ type cutPlan struct {
 	auth  bool
 	// ordinary cuts only harm pages of recent writes.
 	ordinary bool
+	// newFile means that each commit writes one, whose pages had nothing before.
+	newFile bool
 	// beside is done in each of the last commits, beside a write.
 	beside func(*cutSite)
 }
@@ -55,7 +57,7 @@ type cutSite struct {
 	hash     uint32
 	// The member was restored from the snapshot seed. ancient is an earlier one, and old a later one.
 	ancient, seed, old string
-	commits      []commit
+	commits            []commit
 }
 
 // A commit is the member's state after one of its last writes.
@@ -287,7 +289,9 @@ func (s *cutSite) cut() commit {
 			var former [][]byte
 			for _, earlier := range s.commits[last-depth : last] {
 				page := make([]byte, pageSize)
-				copy(page, earlier.db[min(at, len(earlier.db)):])
+				if !s.newFile {
+					copy(page, earlier.db[min(at, len(earlier.db)):])
+				}
 				if !bytes.Equal(page, s.commits[last].db[at:at+pageSize]) {
 					former = append(former, page)
 				}

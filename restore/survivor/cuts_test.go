@@ -26,7 +26,7 @@ var otherCuts = []cutPlan{
 	{name: "other requests", keys: 300, sizes: kubernetesSizes, mixed: true},
 	{name: "compaction", keys: 1000, sizes: kubernetesSizes, beside: func(s *cutSite) { s.churn(30) }},
 	{name: "large values", keys: 100, sizes: []int{500, 20_000, 150_000}},
-	{name: "defragmentation", keys: 1000, sizes: kubernetesSizes, beside: func(s *cutSite) {
+	{name: "defragmentation", keys: 1000, sizes: kubernetesSizes, newFile: true, beside: func(s *cutSite) {
 		_, err := s.cli.Defragment(s.t.Context(), s.c.Endpoint(0))
 		must(s.t, err)
 	}},
@@ -159,7 +159,8 @@ func TestHoles(t *testing.T) {
 	must(t, err)
 	lost := missing(t, r.File, []string{key})
 	named := r.Best().Salvage.Missing
-	hasKey := func(r salvage.Revisions) bool { return r.First <= s.modified[key] && s.modified[key] <= r.Last }
+	at := s.modified[key]
+	hasKey := func(r salvage.Revisions) bool { return r.First <= at && at <= r.Last }
 	if len(lost) != 1 || !slices.ContainsFunc(named, hasKey) {
 		t.Errorf("lost %q, of revision %d; named are %v", lost, s.modified[key], named)
 	}

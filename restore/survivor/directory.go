@@ -59,6 +59,7 @@ type Directory struct {
 	span         span
 	updated      bool   // Members can differ from those in the database
 	confirmed    bool   // the log has the last put of the database, and only up to Applied
+	replaced     string // see servedFile
 	fromStart    bool   // the whole log is replayed, and db only has the members
 	stop         string // see Source.Stop
 }

@@ -49,8 +49,8 @@ type raftLog struct {
 	v2              v2Content
 
 	span      span
-	named     uint64     // the first index, as the name of the first segment has it
-	snapshots []Position // the raft snapshots that are committed, the newest last
+	named     uint64      // the first index, as the name of the first segment has it
+	snapshots []Position  // the raft snapshots that are committed, the newest last
 	segment   io.ReaderAt // the last one, while the log is read
 	updates   []memberUpdate
 	visit     func(*raftpb.Entry) error // unless nil, it gets the entries instead

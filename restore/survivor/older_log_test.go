@@ -11,8 +11,12 @@ import (
 	"testing"
 
 	bolt "go.etcd.io/bbolt"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/revision"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fail"
 )
 
 // TestOlderSnapshotAndShortLog: a database that goes further than its log must not give way to a snapshot.
@@ -145,5 +149,37 @@ func TestSnapshotOfRestore(t *testing.T) {
 	}
 	if len(got) != len(cut.acked) || !report.SnapshotUnproven {
 		t.Errorf("%d keys, not %d; %+v", len(got), len(cut.acked), report)
+	}
+}
+
+// TestServedWrongData: etcd has lost a key, and a client has created it again. On the whole data that request
+// fails, so the log no longer gives what was acknowledged.
+func TestServedWrongData(t *testing.T) {
+	t.Parallel()
+	c := lab.StartEtcd(t, lab.EtcdOptions{})
+	apply(t, c, "a b c")
+	c.Stop(0)
+	must(t, dbfile.Update(filesOf(c.DataDir(0), "").db, func(tx *bolt.Tx) error {
+		return tx.Bucket([]byte("key")).Delete(revision.Record{Revision: 3}.AppendKey(nil))
+	}))
+	c.Restart(t, 0)
+	c.WaitHealthy(t)
+	created, err := c.Client(t).Txn(t.Context()).If(clientv3.Compare(clientv3.ModRevision("b"), "=", 0)).
+		Then(clientv3.OpPut("b", "again")).Commit()
+	if err != nil || !created.Succeeded {
+		t.Fatal(created, err)
+	}
+	apply(t, c, "d")
+	c.Stop(0)
+
+	o := options(t, c.DataDir(0))
+	r, err := recoverWith(t, o)
+	if err != nil || r.Complete || r.Missing == "" {
+		t.Errorf("with force: %v; complete: %t; the note is %q", err, r.Complete, r.Missing)
+	}
+	o.Force, o.To = "", o.To+"2"
+	_, err = recoverWith(t, o)
+	if fail.ExitCode(err) != fail.Wanting {
+		t.Errorf("without force: %v", err)
 	}
 }

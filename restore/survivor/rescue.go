@@ -17,6 +17,14 @@ import (
 // isHarmed reports whether the database is unusable, or may have wrong data.
 func (d *Directory) isHarmed() bool { return d.Damage+d.Doubt != "" }
 
+// servedFile returns the database if it has wrong data on which etcd can have run; otherwise "".
+func (d *Directory) servedFile() string {
+	if d.Damage != "" || d.Doubt == "" {
+		return ""
+	}
+	return d.db
+}
+
 func (d *Directory) isSoundMember() bool { return d.wal != "" && !d.isHarmed() }
 
 // rescue takes the best way that the evidence allows: a sound member; a log, replayed onto a snapshot or onto
@@ -105,7 +113,7 @@ func (c *Case) salvage(ctx context.Context, harmed, older *Directory) (*Director
 	}
 	if c.canReplayAll(ctx, d, &log) {
 		d.Obstacle = "its database is damaged, and its log begins with the cluster's first write"
-		d.Doubt, d.Salvage, d.Applied, d.fromStart = "", nil, Position{}, true
+		d.Doubt, d.Salvage, d.Applied, d.fromStart, d.replaced = "", nil, Position{}, true, harmed.servedFile()
 		return d, nil
 	}
 	if older != nil && d.Salvage.UsedSnapshot {

@@ -199,6 +199,10 @@ func (c *Case) Recover(ctx context.Context) (r Result, err error) {
 	if err := replay(ctx, e, best, s.Beside(""), to); err != nil {
 		return r, err
 	}
+	err = r.checkSameOutcomes(ctx, copied.db, c.options.Force)
+	if err != nil {
+		return r, err
+	}
 	// A forced etcd forgets all members but itself, and a later restore needs them. A newer etcd also
 	// upgrades the cluster, whose own etcd would refuse the result.
 	if err := dbfile.Read(best.db, func(f *dbfile.File) error {
