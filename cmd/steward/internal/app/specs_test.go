@@ -30,7 +30,7 @@ func TestAuditAndTrust(t *testing.T) {
 		`backup compact, backup create, backup kit, backup prune, backup trust add, backup trust adopt,
 		backup trust revoke`)
 	check("audited", func(c *command.Spec) bool { return c.Changes == command.ChangesSystem },
-		`alarm disarm, compact, defrag, kube apply, member add, member join, member move-leader,
+		`alarm disarm, compact, defrag, keys apply, kube apply, member add, member join, member move-leader,
 		member promote, member remove, member replace, member update, member upgrade plan, member upgrade run,
 		nospace, pause, plan close, plan rollback, plan run, restore, restore data-dir, restore kit,
 		restore plan, restore rollback, restore run, restore survivor, setup, tls enable, tls init,

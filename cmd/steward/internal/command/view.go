@@ -5,6 +5,7 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/human"
 	"etcd-steward/internal/term"
 )
 
@@ -24,6 +25,22 @@ func (o *SpanOptions) Points(c *Call) (first, last point.Point, err error) {
 	o.First.From, o.First.Without = true, o.Last.Without
 	if first, err = o.First.Point(c); err == nil {
 		last, err = o.Last.Point(c)
+	}
+	return first, last, err
+}
+
+// PointsSince is Points for a command with the flag --since, whose value is a duration or a time.
+func (o *SpanOptions) PointsSince(c *Call, since string) (first, last point.Point, err error) {
+	first, last, err = o.Points(c)
+	back, notDuration := human.ParseDuration(since)
+	switch {
+	case err != nil || since == "":
+	case c.Given(&o.First.Time, &o.First.Revision):
+		err = c.Usage("--since cannot be combined with --from-time or --from-revision")
+	case notDuration == nil:
+		first.Time = time.Now().Add(-back.Abs())
+	default:
+		first.Time, err = ParseWhen(since, time.Now())
 	}
 	return first, last, err
 }

@@ -13,12 +13,16 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/hint"
 )
 
 type historyOptions struct {
 	rangeOptions
+	deleted bool
+	since   string
 	span    command.SpanOptions
 	file    fromfile.Options
 	standby command.StandbyOptions
@@ -33,13 +37,18 @@ func historyCommand() *command.Spec {
 		Details: `Each line has the revision, the time, put or delete, the key, and the beginning of the value.
 "<=" marks the latest possible time of a change that was not recorded at once. The history begins with one
 snapshot, which has the last change of each key. With --from-time or --from-revision, less is downloaded.
-Nothing is restored.`,
+With --deleted, each row is all that one revision has deleted, with the command that puts it back. Nothing is
+restored.`,
 		Examples: []string{
+			"steward keys history --deleted --since 2h",
 			"steward keys history /app/config --identity steward-identity.txt",
 			"steward keys history /registry/secrets/ --prefix --from-time -2h --keys-only",
 		},
-		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{o.limitFlag("only the newest `NUMBER` of changes")},
-			o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
+		Flags: slices.Concat(o.rangeFlags(), []*command.Flag{
+			command.Bool(&o.deleted, "deleted", "only deletions, each with its undo; without a KEY, of all keys"),
+			command.String(&o.since, "since", "begin this `DURATION` ago, as in 2h, or at a time"),
+			o.limitFlag("only the newest `NUMBER` of changes"),
+		}, o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Spool,
 		Run:  o.run,
 	}
@@ -47,11 +56,14 @@ Nothing is restored.`,
 
 func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
+	if o.deleted && len(s.Arguments) == 0 && !o.fromKey {
+		o.prefix = true // all keys
+	}
 	selected, err := o.keyRange(s.Call)
 	if err != nil {
 		return err
 	}
-	first, last, err := o.span.Points(s.Call)
+	first, last, err := o.span.PointsSince(s.Call, o.since)
 	if err != nil {
 		return err
 	}
@@ -59,20 +71,52 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	span, err := r.LocateSpan(ctx, first, last)
+	span, err := o.locate(ctx, s.Call, r, past.Window{Since: first, Until: last, Gaps: true})
 	if err != nil {
 		return err
 	}
 	s.NoteSpan(span)
-	n, err := o.printChanges(s.Call, span, r.Changes(ctx, span, selected))
+	list, lacking := o.printChanges, "not changed"
+	if o.deleted {
+		list, lacking = o.printDeletions, "not deleted"
+	}
+	n, err := list(s.Call, span, r.Changes(ctx, span, selected))
 	if err != nil {
 		return err
 	}
 	s.NoteIncomplete(span)
+	begins := max(span.First, 1)
+	if o.deleted { // a compaction leaves nothing of a deletion
+		begins = min(max(begins, span.Complete), span.Last)
+	}
+	if o.deleted && !span.Until.IsZero() {
+		s.Note("a deletion of the last seconds is not listed yet: %s", waitForLog)
+	}
 	if n == 0 {
-		return o.notFound(s.Call, &o.file, "not changed in revisions %d to %d", max(span.First, 1), span.Last)
+		return o.notFound(s.Call, &o.file, "%s in revisions %d to %d", lacking, begins, span.Last)
 	}
 	return nil
+}
+
+// locate lets --since reach further back than the history does, and says where that begins.
+func (o *historyOptions) locate(ctx context.Context, c *command.Call, r *past.Repo, w past.Window,
+) (*point.Span, error) {
+	if o.since == "" {
+		return r.LocateSpan(ctx, w.Since, w.Until)
+	}
+	p, err := r.LocatePeriod(ctx, w)
+	if err != nil {
+		return nil, err
+	}
+	if len(p.Spans) > 1 {
+		earlier := p.Spans[len(p.Spans)-2]
+		c.Note("changes before a gap or a restore are not listed; for those: %s", hint.F(
+			"{%s --timeline %s --to-revision %d}", c.Again(command.Variables(o.span.Last.Flags())...),
+			earlier.Timeline, earlier.Last))
+	} else if p.Short != "" {
+		c.Note("%s", p.Short)
+	}
+	return p.Newest(), nil
 }
 
 // printChanges prints all changes, or the last ones, and counts all.

@@ -14,8 +14,8 @@ import (
 // Command returns `steward keys`.
 func Command() *command.Spec {
 	return &command.Spec{
-		Name: "keys", Summary: "read keys at any restore point, without restoring anything",
-		Commands: []*command.Spec{getCommand(), historyCommand(), diffCommand()},
+		Name: "keys", Summary: "read keys at any restore point, and put them back",
+		Commands: []*command.Spec{getCommand(), historyCommand(), diffCommand(), applyCommand()},
 	}
 }
 
@@ -29,12 +29,18 @@ type rangeOptions struct {
 }
 
 func (o *rangeOptions) rangeFlags() []*command.Flag {
+	return append(o.selectionFlags(), command.Bool(&o.keysOnly, "keys-only", "print no values"), o.hexFlag())
+}
+
+func (o *rangeOptions) selectionFlags() []*command.Flag {
 	return []*command.Flag{
 		command.Bool(&o.prefix, "prefix", "all keys that begin with KEY; without a KEY, all keys"),
 		command.Bool(&o.fromKey, "from-key", "all keys from KEY on, in byte order"),
-		command.Bool(&o.keysOnly, "keys-only", "print no values"),
-		command.Bool(&o.Hex, "hex", "print keys and values in hex"),
 	}
+}
+
+func (o *rangeOptions) hexFlag() *command.Flag {
+	return command.Bool(&o.Hex, "hex", "print keys and values in hex")
 }
 
 func (o *rangeOptions) limitFlag(usage string) *command.Flag {

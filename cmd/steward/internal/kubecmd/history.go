@@ -16,7 +16,6 @@ import (
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/human"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
@@ -102,25 +101,18 @@ func (o *historyOptions) run(ctx context.Context, s *command.Session) error {
 // openWindow opens the backups, and returns the part of their history that the flags ask for.
 func (o *historyOptions) openWindow(ctx context.Context, s *command.Session,
 ) (r *past.Repo, w past.Window, err error) {
-	if w.Since, w.Until, err = o.span.Points(s.Call); err != nil {
+	w.Since, w.Until, err = o.span.PointsSince(s.Call, o.since)
+	if err != nil {
 		return nil, w, err
 	}
 	first, last, now := &o.span.First, &o.span.Last, time.Now()
-	back, notDuration := human.ParseDuration(o.since)
-	switch hasStart := s.Given(&first.Time, &first.Revision); {
-	case o.since != "" && hasStart:
-		err = s.Usage("--since cannot be combined with --from-time or --from-revision")
-	case o.since != "" && notDuration == nil:
-		w.Since.Time = now.Add(-back.Abs())
-	case o.since != "":
-		w.Since.Time, err = command.ParseWhen(o.since, now)
-	case o.deleted && !hasStart && !s.Given(&last.ID, &last.Revision, &last.Timeline, &o.objects.File.Name):
+	bounded := s.Given(&first.Time, &first.Revision, &last.ID, &last.Revision, &last.Timeline,
+		&o.objects.File.Name)
+	if o.deleted && o.since == "" && !bounded {
 		w.Since.Time = cmp.Or(w.Until.Time, now).Add(-deletedWithin)
 		s.Note("listing the deletions since %s", term.Time(w.Since.Time))
 	}
-	if err == nil {
-		r, err = o.objects.openRepo(ctx, s, source.Read(w.Until))
-	}
+	r, err = o.objects.openRepo(ctx, s, source.Read(w.Until))
 	return r, w, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -85,21 +86,15 @@ const LiveTimeout = 5 * time.Second
 // OpenLive makes the running cluster the second side, at its present revision. Its note begins with label.
 func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access, label string, note func(string, ...any),
 ) error {
-	cli, err := clientv3.New(clientv3.Config{
-		Endpoints: etcd.Endpoints, TLS: etcd.TLS, Username: etcd.Username, Password: etcd.Password,
-		DialTimeout: LiveTimeout, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithNoProxy()}, Context: ctx,
-	})
+	cli, err := d.Connect(ctx, etcd)
 	if err != nil {
-		return fmt.Errorf("connect to %v: %w", etcd.Endpoints, err)
+		return err
 	}
-	d.close = append(d.close, cli.Close)
 	first, cancel := context.WithTimeout(ctx, LiveTimeout)
 	defer cancel()
 	resp, err := cli.Get(first, "\x00")
 	if err != nil {
-		return fail.New(fail.Failed, fmt.Errorf("read the newest revision from %v: %w", etcd.Endpoints, err),
-			hint.F("check --endpoints, --cacert, --cert and --key: {steward config show}"))
+		return Unreachable(etcd, err)
 	}
 	at := liveSide{
 		Live: true, ClusterID: object.ClusterID(resp.Header.ClusterId), Revision: resp.Header.Revision,
@@ -115,4 +110,28 @@ func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access, label string, n
 		return keys.Live(ctx, cli, r, at.Revision)
 	}
 	return nil
+}
+
+// Connect returns a client of the running cluster, which Close ends.
+func (d *Sides) Connect(ctx context.Context, etcd probe.Access) (*clientv3.Client, error) {
+	cli, err := clientv3.New(clientv3.Config{
+		Endpoints: etcd.Endpoints, TLS: etcd.TLS, Username: etcd.Username, Password: etcd.Password,
+		DialTimeout: LiveTimeout, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithNoProxy()}, Context: ctx,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("connect to %v: %w", etcd.Endpoints, err)
+	}
+	d.close = append(d.close, cli.Close)
+	return cli, nil
+}
+
+// Unreachable explains the error of a first request.
+func Unreachable(etcd probe.Access, err error) error {
+	if errors.Is(err, rpctypes.ErrUserEmpty) || errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return fail.Hint(fmt.Errorf("read the newest revision from %v: %w", etcd.Endpoints, err),
+			"pass a --user whose role may read these keys")
+	}
+	return fail.New(fail.Failed, fmt.Errorf("read the newest revision from %v: %w", etcd.Endpoints, err),
+		hint.F("check --endpoints, --cacert, --cert and --key: {steward config show}"))
 }

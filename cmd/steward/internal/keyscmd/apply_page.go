@@ -1,0 +1,139 @@
+package keyscmd
+
+import (
+	"context"
+	"fmt"
+
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/putback"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+)
+
+// shownKeys bounds each list on the screen.
+const shownKeys = 20
+
+func (r *applyRun) print(p *term.Page) {
+	created, overwritten := "Created", "Overwritten"
+	if r.DryRun {
+		created, overwritten = "To create", "To overwrite"
+	}
+	for _, list := range []struct {
+		title string
+		keys  putback.Keys
+	}{
+		{created, r.Created},
+		{overwritten, r.Overwritten},
+		{"Left with another value, which --overwrite would replace", r.Different},
+		{"Left out for a lease", r.Leased},
+		{"Left alone, because a client has changed them meanwhile", r.Concurrent},
+		{"Left out as too large for one request", r.TooLarge},
+	} {
+		if list.keys.Count == 0 {
+			continue
+		}
+		p.Line("%s: %s", list.title, term.Counted(list.keys.Count, "key", "keys"))
+		for _, key := range list.keys.First[:min(len(list.keys.First), shownKeys)] {
+			p.Line("  %s", r.given.Escape(key, false))
+		}
+		if list.keys.Count > shownKeys {
+			p.Line("  and %s more; -o json lists up to 1,000", term.Count(int64(list.keys.Count-shownKeys)))
+		}
+	}
+	if r.Unchanged > 0 {
+		p.Line("Already right: %s", term.Counted(r.Unchanged, "key", "keys"))
+	}
+	if r.job.After != nil {
+		p.Line("Not counted: the keys up to %s, which the interrupted run has handled",
+			r.given.Escape(r.job.After, false))
+	}
+}
+
+// answer prints the outcome. Keys that should have been written and were not are a finding.
+func (r *applyRun) answer() error {
+	s := r.session
+	err := s.Answer(r, r.print)
+	switch {
+	case err != nil:
+		return err
+	case r.DryRun:
+		s.Note("dry run: nothing was changed")
+	case r.TooLarge.Count > 0:
+		return command.Wanting("raise etcd's --max-request-bytes, and repeat the command",
+			"%s too large for this cluster", term.Counted(r.TooLarge.Count, "key is", "keys are"))
+	case r.Concurrent.Count > 0:
+		return command.Wanting("check those keys before you repeat the command, which would then write them",
+			"a client has changed %s meanwhile", term.Counted(r.Concurrent.Count, "key", "keys"))
+	case r.Leased.Count == r.Total() && r.Total() > 0:
+		return command.Wanting(hint.F("their clients create them again; to read one: {steward keys get KEY %s}",
+			[]string{"--to-revision", fmt.Sprint(r.Point.Revision)}), "all these keys have a lease")
+	}
+	return nil
+}
+
+func (r *applyRun) nothingStored() error {
+	s, o := r.session, r.given
+	what := fmt.Sprintf("revision %d has no such key", r.Point.Revision)
+	if s.Given(&o.deletedAt) {
+		what = fmt.Sprintf("revision %d has deleted no such key", o.deletedAt)
+	}
+	advice := hint.F("for the deletions, each with its undo: {steward keys history --deleted %s %s %s}",
+		s.Arguments, s.RepeatEach(&o.prefix, &o.fromKey), o.file.Args())
+	if len(r.job.Range.End) == 0 {
+		advice = hint.F("for all keys that begin with it, add --prefix; %s", advice)
+	}
+	return command.Wanting(advice, "%s", what)
+}
+
+// noteTarget says where the keys go, and what may make them other than the user expects.
+func (r *applyRun) noteTarget() {
+	s, o := r.session, r.given
+	s.Note("to the cluster at %v, revision %d", r.endpoints, r.Compared)
+	named := r.Resumed || s.Given(&o.point.ID, &o.point.Revision, &o.point.Time, &o.deletedAt)
+	switch {
+	case o.file.Name != "":
+	case r.cluster != r.Point.Timeline.Cluster:
+		s.Note("warning: the restore point is of cluster %s, not of the running cluster %s",
+			r.Point.Timeline.Cluster, r.cluster)
+	case !named && r.Compared > int64(r.Point.Revision):
+		s.Note("warning: the store lacks the cluster's last %s, so the keys may have had later values; %s",
+			term.Counted(int(r.Compared-int64(r.Point.Revision)), "revision", "revisions"), waitForLog)
+	}
+}
+
+const waitForLog = "stewardd stores a change within about 10 seconds"
+
+// checkQuota refuses writes that would raise the alarm NOSPACE, which stops those of all clients.
+func (r *applyRun) checkQuota(ctx context.Context) error {
+	const perKey = 100 // etcd's own fields, and bbolt's
+	s := r.session
+	access, err := s.Access()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := s.SurveyContext(ctx)
+	defer cancel()
+	v, err := probe.Look(ctx, access, probe.Options{Metrics: true}) // before 3.6, only those tell the quota
+	if err != nil {
+		s.Note("warning: the keys may exceed etcd's quota, which could not be read: %v", err)
+		return nil
+	}
+	need, checked := (r.Bytes+perKey*int64(r.Writes()))*4/3, false // pages are not filled to the brim
+	for _, a := range v.Answering() {
+		checked = checked || a.Quota > 0
+		if a.Quota > 0 && max(a.DBSize+min(need, batchBytes), a.DBInUse+need) > a.Quota {
+			return fail.Refused(fmt.Errorf("the keys need about %s, and etcd already uses %s of its quota of %s",
+				term.Bytes(need), term.Bytes(a.DBSize), term.Bytes(a.Quota)),
+				hint.F("raise quota-backend-bytes, or free space first: {steward health}"))
+		}
+	}
+	if !checked {
+		s.Note("warning: the keys may exceed etcd's quota, which no member tells")
+	}
+	return nil
+}
+
+// batchBytes is the largest request. etcd adds that to the size of its file, also if there are free pages.
+const batchBytes = 1 << 20

@@ -1,0 +1,156 @@
+package keyscmd
+
+import (
+	"bytes"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/kube"
+)
+
+// A deletion is all keys that one revision has deleted.
+type deletion struct {
+	Revision  object.Revision `json:"revision"`
+	SeenAfter time.Time       `json:"seen_after,omitzero"`
+	SeenBy    time.Time       `json:"seen_by,omitzero"`
+	Count     int             `json:"count"`
+	First     []byte          `json:"first_key"`
+	Last      []byte          `json:"last_key"`
+	Undo      string          `json:"undo"`
+
+	seen string
+}
+
+// deletions groups changes by their revisions.
+func deletions(changes iter.Seq2[keys.Change, error]) iter.Seq2[*deletion, error] {
+	return func(yield func(*deletion, error) bool) {
+		var d *deletion
+		for c, err := range changes {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if d != nil && d.Revision != c.Revision {
+				if !yield(d, nil) {
+					return
+				}
+				d = nil
+			}
+			if c.Deleted && d == nil {
+				d = &deletion{
+					Revision: c.Revision, SeenAfter: c.Time.After, SeenBy: c.Time.By,
+					seen: screen.ChangeTime(c.Time),
+				}
+			}
+			if c.Deleted {
+				d.add(c.KeyValue.Key)
+			}
+		}
+		if d != nil {
+			yield(d, nil)
+		}
+	}
+}
+
+func (d *deletion) add(key []byte) {
+	if d.Count == 0 || bytes.Compare(key, d.First) < 0 {
+		d.First = bytes.Clone(key)
+	}
+	if bytes.Compare(key, d.Last) > 0 {
+		d.Last = bytes.Clone(key)
+	}
+	d.Count++
+}
+
+// typeablePrefix returns the beginning that all keys share, as far as it can stand in a command.
+func (d *deletion) typeablePrefix() string {
+	n := 0
+	for n < len(d.First) {
+		r, size := utf8.DecodeRune(d.First[n:])
+		if r == utf8.RuneError || !unicode.IsPrint(r) || n == 0 && r == '-' ||
+			!bytes.HasPrefix(d.Last, d.First[:n+size]) {
+			break
+		}
+		n += size
+	}
+	return string(d.First[:n])
+}
+
+// selection returns the arguments that select no other key of the revision than those that were listed.
+func (o *historyOptions) selection(c *command.Call, d *deletion) []string {
+	shared := d.typeablePrefix()
+	switch {
+	case d.Count == 1 && shared == string(d.First):
+		return []string{shared}
+	case !o.prefix || len(shared) < len(c.Arg(0)):
+		return append(slices.Clone(c.Arguments), c.RepeatEach(&o.prefix, &o.fromKey)...)
+	case shared == "":
+		return []string{"--prefix"}
+	}
+	return []string{shared, "--prefix"}
+}
+
+func (o *historyOptions) undo(c *command.Call, s *point.Span, d *deletion) string {
+	objects := []byte(kube.DefaultPrefix + "/")
+	undo := hint.F("{steward kube history --deleted --from-revision %d %s}", d.Revision, o.file.Args())
+	if !bytes.HasPrefix(d.First, objects) || !bytes.HasPrefix(d.Last, objects) {
+		from := o.file.Args()
+		if s.Current != (object.Timeline{}) || c.Given(&o.span.Last.Timeline) {
+			from = []string{"--timeline", s.Timeline.String()}
+		}
+		undo = hint.F("{steward keys apply %s --deleted-at %d %s}", o.selection(c, d), d.Revision, from)
+	}
+	return c.Complete(undo).String()
+}
+
+// printDeletions prints all deletions, or the last ones, and counts all.
+func (o *historyOptions) printDeletions(c *command.Call, s *point.Span, changes iter.Seq2[keys.Change, error],
+) (n int, _ error) {
+	width := max(len("revision"), len(fmt.Sprint(s.Last)))
+	title := fmt.Sprintf("%*s  %-24s  %s\n", width, "REVISION", "SEEN", "DELETED")
+	out := command.NewStream(c, s, "deletions", func(d *deletion) string {
+		before, what := title, o.Escape(d.First, false)
+		title = ""
+		if d.Count > 1 {
+			what = fmt.Sprintf("%s: %s to %s", term.Counted(d.Count, "key", "keys"), what, o.Escape(d.Last, false))
+		}
+		return before + fmt.Sprintf("%*d  %-24s  %s\n%*s  undo: %s\n", width, d.Revision, d.seen, what, width, "", d.Undo)
+	}, func(d *deletion) any { return d })
+	var waiting []*deletion // the last ones, if there is a limit
+	for d, err := range deletions(changes) {
+		if err != nil {
+			return n, err
+		}
+		n, d.Undo, waiting = n+1, o.undo(c, s, d), append(waiting, d)
+		if len(waiting) > o.limit {
+			waiting = waiting[1:]
+		}
+		if o.limit == 0 {
+			err = out.Add(d)
+		}
+		if err != nil {
+			return n, err
+		}
+	}
+	for _, d := range waiting {
+		err := out.Add(d)
+		if err != nil {
+			return n, err
+		}
+	}
+	if n > out.N {
+		c.Note("%d older deletions are not shown: --limit %d", n-out.N, o.limit)
+	}
+	return n, out.End(command.Counted{Count: out.N})
+}

@@ -1,0 +1,167 @@
+// Package putback writes keys of a restore point into a running etcd. It never deletes, and every write is on
+// condition that the key is as it was when the work began.
+package putback
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/backup/revision"
+	"etcd-steward/restore/kube"
+)
+
+// A Job is the keys of a range at a restore point, and the cluster that gets them.
+type Job struct {
+	KV clientv3.KV
+	// Stored returns the keys of the restore point in order.
+	Stored kube.Source
+	Range  keys.Range
+	// Selects narrows the range. It may be nil.
+	Selects   func(key []byte) bool
+	Overwrite bool
+	// Compared is the cluster's revision when the work began. What a client has done to a key since then
+	// stays.
+	Compared int64
+	// After is the last key that an earlier run has dealt with, or nil.
+	After []byte
+}
+
+// Keys counts keys, and has the first of them.
+type Keys struct {
+	Count int      `json:"count"`
+	First [][]byte `json:"first,omitempty"`
+}
+
+const mostNamed = 1000
+
+func (k *Keys) add(key []byte) {
+	k.Count++
+	if len(k.First) < mostNamed {
+		k.First = append(k.First, bytes.Clone(key))
+	}
+}
+
+// An Outcome says what becomes, or became, of each key of the restore point.
+type Outcome struct {
+	Created     Keys `json:"created"`
+	Overwritten Keys `json:"overwritten"`
+	Unchanged   int  `json:"unchanged"`
+	// Different keys have another value now, and stay as they are.
+	Different Keys `json:"different"`
+	// Leased keys had a lease or have one. They belong to a client that renews it.
+	Leased Keys `json:"leased"`
+	// Concurrent keys were changed by a client since the work began.
+	Concurrent Keys `json:"concurrent"`
+	// TooLarge keys exceed the cluster's limit for one request.
+	TooLarge Keys `json:"too_large"`
+	// Bytes is the size of the keys and values to write.
+	Bytes int64 `json:"bytes"`
+}
+
+// Writes counts the keys that are created or overwritten.
+func (o *Outcome) Writes() int { return o.Created.Count + o.Overwritten.Count }
+
+// Total counts all keys.
+func (o *Outcome) Total() int {
+	return o.Writes() + o.Unchanged + o.Different.Count + o.Leased.Count +
+		o.Concurrent.Count + o.TooLarge.Count
+}
+
+// A KubernetesError names a key that only an API server should write.
+type KubernetesError struct{ Key []byte }
+
+func (e *KubernetesError) Error() string { return fmt.Sprintf("%q is an object of Kubernetes", e.Key) }
+
+// isOfKubernetes leaves other programs' JSON alone, unless it lies below Kubernetes' default prefix.
+func isOfKubernetes(kv *revision.KeyValue) bool {
+	return bytes.HasPrefix(kv.Value, []byte("k8s\x00")) || bytes.HasPrefix(kv.Value, []byte("k8s:enc:")) ||
+		bytes.HasPrefix(kv.Key, []byte(kube.DefaultPrefix+"/")) && kube.ResemblesObject(kv.Value)
+}
+
+// A write puts a value if its key still has a revision, which is 0 for an absent key.
+type write struct {
+	key, value string
+	replaces   int64
+}
+
+// Plan writes nothing.
+func (j *Job) Plan(ctx context.Context) (*Outcome, error) {
+	o := &Outcome{}
+	return o, j.compare(ctx, o, func(w write) error {
+		o.count(w)
+		return nil
+	})
+}
+
+func (o *Outcome) count(w write) {
+	o.Bytes += int64(len(w.key) + len(w.value))
+	if w.replaces == 0 {
+		o.Created.add([]byte(w.key))
+	} else {
+		o.Overwritten.add([]byte(w.key))
+	}
+}
+
+// compare passes the writes on, and counts all other keys.
+func (j *Job) compare(ctx context.Context, o *Outcome, visit func(write) error) error {
+	never := func(_, _ *revision.KeyValue) bool { return false }
+	for d, err := range keys.Diff(j.Stored(ctx, j.Range), j.live(ctx), never) {
+		switch stored, live := d.Before, d.After; {
+		case err != nil:
+		case stored == nil, bytes.Compare(d.Key, j.After) <= 0, j.Selects != nil && !j.Selects(d.Key):
+		case isOfKubernetes(stored):
+			err = &KubernetesError{bytes.Clone(d.Key)}
+		case live != nil && keys.SameValue(stored, live):
+			o.Unchanged++
+		case stored.Lease != 0, live != nil && live.Lease != 0:
+			o.Leased.add(d.Key)
+		case live == nil:
+			err = visit(write{key: string(d.Key), value: string(stored.Value)})
+		case !j.Overwrite:
+			o.Different.add(d.Key)
+		case live.ModRevision > j.Compared:
+			o.Concurrent.add(d.Key)
+		default:
+			err = visit(write{string(d.Key), string(stored.Value), live.ModRevision})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// live reads the keys at the compared revision, so that one which a client has deleted since stays deleted.
+// If that revision was compacted, only the newest one is left.
+func (j *Job) live(ctx context.Context) iter.Seq2[revision.KeyValue, error] {
+	at := j.Compared
+	_, err := j.KV.Get(ctx, string(j.anyKey()), clientv3.WithRev(at), clientv3.WithKeysOnly())
+	if errors.Is(err, rpctypes.ErrCompacted) {
+		at = 0
+	}
+	return keys.Live(ctx, j.KV, j.Range, at)
+}
+
+// anyKey returns one of the range, since a user may not be allowed to read others.
+func (j *Job) anyKey() []byte {
+	if len(j.Range.Key) == 0 {
+		return []byte{0}
+	}
+	return j.Range.Key
+}
+
+// Now returns the cluster's ID and revision.
+func (j *Job) Now(ctx context.Context) (cluster uint64, revision int64, err error) {
+	r, err := j.KV.Get(ctx, string(j.anyKey()), clientv3.WithKeysOnly())
+	if err != nil {
+		return 0, 0, err
+	}
+	return r.Header.ClusterId, r.Header.Revision, nil
+}

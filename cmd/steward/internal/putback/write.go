@@ -1,0 +1,115 @@
+package putback
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// etcd accepts 128 operations and 1.5 MiB in a request by default.
+const (
+	batchKeys  = 128
+	batchBytes = 1 << 20
+)
+
+// requestTimeout ends the wait for a cluster that has lost its quorum.
+const requestTimeout = time.Minute
+
+// Run writes the keys. After each batch it calls done with the last key, from which another run can go on.
+func (j *Job) Run(ctx context.Context, done func(last []byte) error) (*Outcome, error) {
+	w := &writer{kv: j.KV, outcome: &Outcome{}, most: batchKeys}
+	var batch []write
+	size := 0
+	flush := func() error {
+		if len(batch) == 0 {
+			return nil
+		}
+		err := w.write(ctx, batch)
+		if err != nil {
+			return err
+		}
+		last := batch[len(batch)-1].key
+		batch, size = batch[:0], 0
+		return done([]byte(last))
+	}
+	err := j.compare(ctx, w.outcome, func(next write) (err error) {
+		added := 2*len(next.key) + len(next.value) // the condition has the key too
+		if len(batch) >= w.most || size+added > batchBytes {
+			err = flush()
+		}
+		batch, size = append(batch, next), size+added
+		return err
+	})
+	if err == nil {
+		err = flush()
+	}
+	return w.outcome, err
+}
+
+type writer struct {
+	kv      clientv3.KV
+	outcome *Outcome
+	most    int // keys in a request that the cluster accepts
+}
+
+// write halves a batch until it is accepted, or the key that is in the way stands alone.
+func (w *writer) write(ctx context.Context, batch []write) error {
+	r, err := w.send(ctx, batch)
+	tooMany := errors.Is(err, rpctypes.ErrTooManyOps)
+	tooLarge := errors.Is(err, rpctypes.ErrRequestTooLarge) ||
+		status.Code(err) == codes.ResourceExhausted // gRPC's own limit; etcd's errors have no such status
+	switch {
+	case err == nil && r.Succeeded:
+		for _, written := range batch {
+			w.outcome.count(written)
+		}
+		return nil
+	case err != nil && !tooLarge && (!tooMany || len(batch) == 1):
+		return err
+	case len(batch) == 1 && tooLarge:
+		w.outcome.TooLarge.add([]byte(batch[0].key))
+		return nil
+	case len(batch) == 1:
+		w.explain(batch[0], r)
+		return nil
+	}
+	half := len(batch) / 2
+	if tooMany {
+		w.most = min(w.most, half)
+	}
+	err = w.write(ctx, batch[:half])
+	if err != nil {
+		return err
+	}
+	return w.write(ctx, batch[half:])
+}
+
+func (w *writer) send(ctx context.Context, batch []write) (*clientv3.TxnResponse, error) {
+	var conditions []clientv3.Cmp
+	var puts, otherwise []clientv3.Op
+	for _, next := range batch {
+		conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(next.key), "=", next.replaces))
+		puts = append(puts, clientv3.OpPut(next.key, next.value))
+	}
+	if len(batch) == 1 {
+		otherwise = append(otherwise, clientv3.OpGet(batch[0].key))
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return w.kv.Txn(ctx).If(conditions...).Then(puts...).Else(otherwise...).Commit()
+}
+
+// explain tells a client's change from the write of a run that was interrupted before it could note it.
+func (w *writer) explain(refused write, r *clientv3.TxnResponse) {
+	now := r.Responses[0].GetResponseRange().GetKvs()
+	if len(now) == 1 && string(now[0].Value) == refused.value && now[0].Lease == 0 {
+		w.outcome.Unchanged++
+	} else {
+		w.outcome.Concurrent.add([]byte(refused.key))
+	}
+}
