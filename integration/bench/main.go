@@ -92,6 +92,8 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"snapshot-growth", b.snapshotGrowth},
 		{"restore", b.restores},
 		{"restore-file", b.fileRestores},
+		{"salvage", b.salvages},
+		{"keys-apply", b.keysApply},
 		{"drill", b.drills},
 		{"standby", b.standbys},
 		{"rebuild", b.rebuilds},
