@@ -90,7 +90,7 @@ func (c *Case) salvage(ctx context.Context, harmed, older *Directory) (*Director
 		}
 		return ctx.Err()
 	}}
-	in.WholeLog = d.Flaw == "" && log.isWhole()
+	in.WholeLog, in.DamagedLog = d.Flaw == "" && log.isWhole(), d.LogDamage != ""
 	space := fileSize(d.db)
 	if older != nil {
 		in.Older, space = older.db, max(space, older.Info.Size)

@@ -105,8 +105,10 @@ func (h *history) dropTorn(log *survey) {
 	if len(h.anchors) == 0 {
 		return
 	}
-	first, last := h.anchors[0], h.anchors[len(h.anchors)-1]
-	reach := last.revision + int64(min(log.last-last.index, mostRevision))
+	first, reach := h.anchors[0], int64(mostRevision)
+	if log.short {
+		reach = h.anchors[len(h.anchors)-1].revision
+	}
 	for i := range h.records {
 		r := &h.records[i]
 		if first.revision < r.revision && r.revision <= reach && log.contradicts(r) {

@@ -69,6 +69,7 @@ const repeated = math.MaxUint64
 // A survey is what the first reading of a log finds.
 type survey struct {
 	first, last uint64
+	short       bool              // the database may have writes after the last entry
 	puts        map[putSum]uint64 // the index of each
 	// keys are all that it puts, and say whether some put keeps the old value.
 	keys map[string]bool

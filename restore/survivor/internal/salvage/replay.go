@@ -24,7 +24,7 @@ type replay struct {
 	counting bool
 	// unaligned means that no anchor tells that revision.
 	unaligned bool
-	// outlastsLog means that the database has writes after the log's end.
+	// outlastsLog means that the database may have writes after the log's end.
 	outlastsLog bool
 	// incomplete means that records are lost which the log cannot make again for certain.
 	incomplete bool
@@ -55,7 +55,7 @@ func newReplay(h *history, log *survey, applied uint64, refusable bool) *replay 
 		refusable: refusable, leased: map[int64][]*key{}, revoked: map[int64]bool{},
 	}
 	start := h.newest()
-	r.begins, r.unaligned, r.outlastsLog = applied+1, len(h.anchors) == 0, log.last < applied
+	r.begins, r.unaligned, r.outlastsLog = applied+1, len(h.anchors) == 0, log.short
 	if !r.unaligned {
 		start, r.begins = h.anchors[0].revision-1, h.anchors[0].index
 	}

@@ -33,6 +33,8 @@ type Input struct {
 	Log   Log
 	// WholeLog means that the log begins with the cluster's first entry, and not after a restore.
 	WholeLog bool
+	// DamagedLog means that it lacks its end.
+	DamagedLog bool
 }
 
 // Run writes a new db file. It returns [dbfile.ErrInUse] if an etcd runs on the damaged one.
@@ -48,7 +50,7 @@ func Run(ctx context.Context, in Input, to string) (report *Report, err error) {
 	}
 	defer older.close()
 	defer guardFaults(&err)()
-	w := &work{log: in.Log, wholeLog: in.WholeLog}
+	w := &work{log: in.Log, wholeLog: in.WholeLog, damagedLog: in.DamagedLog}
 	w.pages, err = scanFile(ctx, damaged.data)
 	if err != nil {
 		return nil, err
@@ -84,6 +86,7 @@ type work struct {
 	pages         *scan
 	log           Log
 	wholeLog      bool
+	damagedLog    bool
 	snapshot      *dbfile.File // or nil
 	snapshotPages []byte
 	report        Report
@@ -107,7 +110,7 @@ func (w *work) run(ctx context.Context, to string) (*Report, error) {
 	}
 	s := readSettings(sources)
 	w.report.Applied, w.report.Users = s.applied, s.takeUsers(log)
-	w.report.NoRecords = own == 0
+	w.report.NoRecords, log.short = own == 0, log.last < s.applied || w.damagedLog && own > 0
 	h := newHistory(w.pages, trees, older.span, compacted, log)
 	if len(h.records) == 0 && len(log.keys) == 0 {
 		return nil, ErrNothing
