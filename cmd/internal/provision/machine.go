@@ -170,7 +170,13 @@ func (m Machine) compareDirectory(f File, st fs.FileInfo) (Action, error) {
 	return Repair, err
 }
 
+// lookupOwner also takes a pair of numbers, which need no entry in the databases of users and groups.
 func lookupOwner(f File) (uid, gid int, err error) {
+	uid, uidErr := strconv.Atoi(f.Owner)
+	gid, gidErr := strconv.Atoi(f.Group)
+	if uidErr == nil && gidErr == nil {
+		return uid, gid, nil
+	}
 	u, err := user.Lookup(f.Owner)
 	if err != nil {
 		return 0, 0, err

@@ -2,8 +2,8 @@ package provision
 
 import (
 	"os"
-	"os/user"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -93,10 +93,6 @@ func TestDropIns(t *testing.T) {
 
 // TestNothingIsDeleted applies three sets of answers and undoes them, all within one second.
 func TestNothingIsDeleted(t *testing.T) {
-	me, err := user.Current()
-	must(t, err)
-	group, err := user.LookupGroupId(me.Gid)
-	must(t, err)
 	m := Machine{Root: t.TempDir(), Now: time.Now()}
 	for _, secret := range []string{"one", "two", "three"} {
 		files, err := Files(Answers{
@@ -104,7 +100,7 @@ func TestNothingIsDeleted(t *testing.T) {
 		}, nil)
 		must(t, err)
 		for i := range files {
-			files[i].Owner, files[i].Group = me.Username, group.Name
+			files[i].Owner, files[i].Group = strconv.Itoa(os.Getuid()), strconv.Itoa(os.Getgid())
 		}
 		changes, err := m.Compare(files)
 		must(t, err)
