@@ -20,11 +20,12 @@ const maxServices = 4096
 
 func (f *finder) findUnits() {
 	names := unit.Services(f.Tree)
+	index := unit.NewIndex(f.Tree)
 	for _, name := range names[:min(len(names), maxServices)] {
-		s, err := unit.Load(f.Tree, name)
+		s, err := index.Load(name)
 		switch {
 		case err == nil:
-			f.addUnit(s)
+			f.addUnit(index, s)
 		case tree.Missing(err) && s.Path == "":
 		case isEtcdService(s) || cmdline.IsProgram(strings.TrimSuffix(name, ".service")):
 			files := s.Files()
@@ -34,11 +35,11 @@ func (f *finder) findUnits() {
 }
 
 // addUnit adds a unit if it runs one of the programs.
-func (f *finder) addUnit(s *unit.Service) {
+func (f *finder) addUnit(index *unit.Index, s *unit.Service) {
 	sp := unit.NewSpecifiers(s.Name, f.m.Hostname).With(f.specifiers).With(unit.Specifiers{
 		'y': s.Path, 'Y': path.Dir(s.Path),
 	})
-	env, envFiles := s.Environment(f.Tree, sp)
+	env, envFiles := index.Environment(s, sp)
 	command, err := s.Command(env, sp)
 	if err != nil {
 		f.noteUnit(s, err)

@@ -48,7 +48,13 @@ type Resolved struct {
 // Environment returns the variables of a service's process that files define, and its environment files.
 // Unreadable ones have an Err.
 func (s *Service) Environment(t tree.Tree, sp Specifiers) (map[string]Variable, []EnvironmentFile) {
-	env := s.implied(t, sp)
+	return s.environment(t, sp, defaultEnvironment(t))
+}
+
+// environment adds to env, which has systemd's defaults.
+func (s *Service) environment(t tree.Tree, sp Specifiers, env map[string]Variable,
+) (map[string]Variable, []EnvironmentFile) {
+	s.addImplied(t, sp, env)
 	for _, e := range List(s.Entries, "Service", "Environment") {
 		for _, w := range assignments(e.Value) {
 			text, err := sp.Expand(w.Text)

@@ -17,8 +17,8 @@ var ownDirectories = []struct{ setting, variable, below string }{
 	{"ConfigurationDirectory", "CONFIGURATION_DIRECTORY", "/etc"},
 }
 
-// implied returns the variables that systemd sets by itself. Environment= and EnvironmentFile= override them.
-func (s *Service) implied(t tree.Tree, sp Specifiers) map[string]Variable {
+// defaultEnvironment returns the variables that systemd gives to every service.
+func defaultEnvironment(t tree.Tree) map[string]Variable {
 	env := map[string]Variable{}
 	files := append([]string{"/etc/systemd/system.conf"}, t.Glob("/etc/systemd/system.conf.d/*.conf")...)
 	for _, file := range files {
@@ -34,6 +34,11 @@ func (s *Service) implied(t tree.Tree, sp Specifiers) map[string]Variable {
 			}
 		}
 	}
+	return env
+}
+
+// addImplied adds the variables that systemd sets by itself. Environment= and EnvironmentFile= override them.
+func (s *Service) addImplied(t tree.Tree, sp Specifiers, env map[string]Variable) {
 	if user, err := sp.Expand(Last(s.Entries, "Service", "User")); err == nil && user != "" {
 		env["USER"], env["LOGNAME"] = Variable{Value: user, File: s.Path}, Variable{Value: user, File: s.Path}
 		if home := Home(t, user); home != "" {
@@ -62,7 +67,6 @@ func (s *Service) implied(t tree.Tree, sp Specifiers) map[string]Variable {
 			}
 		}
 	}
-	return env
 }
 
 // Home returns the home directory of a user in /etc/passwd, or "".

@@ -5,6 +5,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 
 	"etcd-steward/internal/host/tree"
 )
@@ -65,11 +66,19 @@ func Services(t tree.Tree) []string {
 
 // Load reads a service and its drop-ins. The error is that of an unreadable file, or fs.ErrNotExist if the
 // service has none.
-func Load(t tree.Tree, name string) (*Service, error) {
+func Load(t tree.Tree, name string) (*Service, error) { return (&Index{tree: t}).Load(name) }
+
+// Load returns the same as the function of that name.
+func (x *Index) Load(name string) (*Service, error) {
+	t := x.tree
 	s := &Service{Name: name}
 	var last error
 	for _, file := range append([]string{name}, template(name)...) {
 		for _, dir := range Dirs {
+			if x.lacks(dir, file) {
+				last = syscall.ENOENT
+				continue
+			}
 			p := path.Join(dir, file)
 			if isMask(t, p) {
 				s.Masked = true
@@ -86,11 +95,11 @@ func Load(t tree.Tree, name string) (*Service, error) {
 			}
 			s.Path = p
 			s.add(p, text)
-			return s, s.dropIns(t)
+			return s, s.dropIns(x)
 		}
 	}
 	if s.generate(t) {
-		return s, s.dropIns(t)
+		return s, s.dropIns(x)
 	}
 	return s, last
 }
@@ -122,10 +131,14 @@ func template(name string) []string {
 
 // dropIns reads the drop-ins in the order of their names. Of several with one name, the first directory
 // counts.
-func (s *Service) dropIns(t tree.Tree) error {
+func (s *Service) dropIns(x *Index) error {
+	t := x.tree
 	files := map[string]string{}
 	for _, sub := range dropInDirs(s.Name) {
 		for _, dir := range Dirs {
+			if x.lacks(dir, sub) {
+				continue
+			}
 			dir = path.Join(dir, sub)
 			for _, name := range t.List(dir) {
 				if _, taken := files[name]; !taken && strings.HasSuffix(name, ".conf") && name[0] != '.' {
