@@ -38,7 +38,7 @@ func attack(t *testing.T, home, script string) {
 func battlefield(t *testing.T) (home string, unharmed func()) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	dir := t.TempDir()
 	// the test's own directory, through which the attacker passes

@@ -15,7 +15,7 @@ import (
 // TestByHand runs the commands with which docs/reference/format.md opens a segment, verbatim, and checks that
 // they detect damage.
 func TestByHand(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/format.md"))
+	page, err := os.ReadFile(lab.Path("docs/reference/format.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -188,7 +188,7 @@ func hardWay(t *testing.T) (root string) {
 // TestAuthorityKey: etcd's user cannot add the key of an authority, neither with a link nor with a setting.
 func TestAuthorityKey(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	const key = "/etc/kubernetes/pki/ca.key"
 	for file, text := range map[string]string{

@@ -33,7 +33,7 @@ func commands(t *testing.T) map[string]string {
 	t.Helper()
 	var page []byte
 	for _, name := range []string{"docs/restore/by-hand.md", "docs/reference/security.md"} {
-		text, err := os.ReadFile(filepath.Join(lab.Root(), name))
+		text, err := os.ReadFile(lab.Path(name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -173,7 +173,7 @@ func bash(t *testing.T, dir, script string, env []string, succeeds bool) string 
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), env...)
-	cmd.Env = append(cmd.Env, "PATH="+filepath.Join(lab.Root(), "bin", "tools")+":"+os.Getenv("PATH"))
+	cmd.Env = append(cmd.Env, "PATH="+lab.Path("bin/tools")+":"+os.Getenv("PATH"))
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -22,7 +22,7 @@ import (
 // mountNew mounts a file system that the command makes.
 func mountNew(t *testing.T, mkfs string) string {
 	if _, err := exec.LookPath(strings.Fields(mkfs)[0]); err != nil || os.Geteuid() != 0 {
-		lab.Unavailable(t, "needs root and "+mkfs, "sudo make setup test")
+		lab.Unavailable(t, "needs root and "+mkfs, "sudo make setup test test-extended")
 	}
 	image, mount := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	if out, err := exec.Command("sh", "-ec", `truncate -s 320M "$0"; $2 -q "$0"; mount -o loop "$0" "$1"`,

@@ -28,7 +28,7 @@ func mountTmpfs(t *testing.T, options string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, options); err != nil {
 		t.Skipf("mounting a small file system: %v", err)

@@ -7,7 +7,6 @@ import (
 	"encoding/xml"
 	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -38,7 +37,7 @@ func TestPolicyImmutableScope(t *testing.T) {
 func TestLifecycleRules(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
+	page, err := os.ReadFile(lab.Path("docs/reference/security.md"))
 	block := regexp.MustCompile("(?s)```json lifecycle\n(.*?)```").FindSubmatch(page)
 	if block == nil {
 		t.Fatalf("no lifecycle rules: %v", err)

@@ -23,7 +23,7 @@ var policyBlock = regexp.MustCompile("(?ms)^ *```json policy=([a-z]+)\n(.*?)^ *`
 // policies returns the documented policies for the lab's bucket.
 func policies(t *testing.T, bucket string) map[string]map[string]any {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
+	text, err := os.ReadFile(lab.Path("docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 func TestInputLimits(t *testing.T) {
 	if info, ok := debug.ReadBuildInfo(); ok &&
 		slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("the race detector needs more memory: run `make test`")
+		t.Skip("the race detector needs more memory: run `make test-extended`")
 	}
 	t.Parallel()
 	dir, server := t.TempDir(), httptest.NewTLSServer(http.NotFoundHandler())

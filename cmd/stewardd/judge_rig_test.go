@@ -124,9 +124,9 @@ func (s *site) startDaemon() {
 // steward runs a command that must exit with a code, and returns its output.
 func (s *site) steward(code int, args string) string {
 	s.t.Helper()
-	program := filepath.Join(lab.Root(), "bin", "steward")
+	program := lab.Built("steward")
 	if _, err := os.Stat(program); err != nil {
-		lab.Unavailable(s.t, "steward is not built", "make test")
+		lab.Unavailable(s.t, "steward is not built", "make build")
 	}
 	var stderr bytes.Buffer
 	cmd := exec.Command(program, append(strings.Fields(args), "--config", s.configFile())...)

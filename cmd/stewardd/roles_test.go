@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -28,7 +27,7 @@ var policyBlock = regexp.MustCompile("(?ms)^ *```json policy=([a-z]+)\n(.*?)^ *`
 func (r *rig) policies() map[string]string {
 	documented := map[string]string{}
 	for _, m := range policyBlock.FindAllStringSubmatch(readFile(r.t,
-		filepath.Join(lab.Root(), "docs/reference/security.md")), -1) {
+		lab.Path("docs/reference/security.md")), -1) {
 		documented[m[1]] = strings.NewReplacer("BUCKET", r.s3.Bucket, "PREFIX", "lab", "CLUSTER",
 			"main").Replace(m[2])
 	}

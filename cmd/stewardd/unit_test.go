@@ -15,7 +15,7 @@ func unitFolder(t *testing.T) string {
 	t.Helper()
 	lab.NeedPrograms(t, "systemd-analyze")
 	dir := t.TempDir()
-	units, err := filepath.Glob(filepath.Join(lab.Root(), "systemd", "stewardd*"))
+	units, err := filepath.Glob(lab.Path("systemd") + "/stewardd*")
 	if err != nil || len(units) < 3 {
 		t.Fatalf("units: %v %v", units, err)
 	}
@@ -40,7 +40,7 @@ func TestUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(dropIn, []byte(readFile(t,
-		filepath.Join(lab.Root(), "systemd", "10-kubespray.conf"))), 0o600); err != nil {
+		lab.Path("systemd/10-kubespray.conf"))), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	out, err := exec.Command("systemd-analyze",
@@ -73,7 +73,7 @@ func TestUnitSecurity(t *testing.T) {
 
 // TestUnitAgrees checks that the unit agrees with the program.
 func TestUnitAgrees(t *testing.T) {
-	unit := readFile(t, filepath.Join(lab.Root(), "systemd", "stewardd.service"))
+	unit := readFile(t, lab.Path("systemd/stewardd.service"))
 	for _, want := range []string{
 		"--config /etc/steward/steward.yaml\n", "CacheDirectory=steward\n", "StateDirectory=steward\n",
 		"Type=notify\n", "ExecReload=/bin/kill -HUP $MAINPID\n", "CapabilityBoundingSet=\n",
@@ -86,7 +86,7 @@ func TestUnitAgrees(t *testing.T) {
 	if strings.Contains(unit, "\nProcSubset=pid") {
 		t.Error("the unit hides the boot ID, so no check of the standby counts")
 	}
-	example := readFile(t, filepath.Join(lab.Root(), "systemd", "steward.yaml.example"))
+	example := readFile(t, lab.Path("systemd/steward.yaml.example"))
 	for line := range strings.SplitSeq(unit, "\n") {
 		name, _, ok := strings.Cut(strings.TrimPrefix(line, "LoadCredential="), ":")
 		if !ok || !strings.HasPrefix(line, "LoadCredential=") {

@@ -194,7 +194,7 @@ func (c *controller) play(succeeds bool, want, playbook string, variables ...str
 		c.write(m.Name+".pid", fmt.Sprint(m.Leader()))
 	}
 	cmd := exec.CommandContext(t.Context(), "ansible-playbook", "-vvv", "-i", "hosts.yml",
-		filepath.Join(lab.Root(), "systemd/ansible", playbook))
+		filepath.Join(lab.Path("systemd/ansible"), playbook))
 	for _, v := range variables {
 		cmd.Args = append(cmd.Args, "-e", v)
 	}

@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -210,7 +209,7 @@ func (b *besieged) undo(t *testing.T) {
 	if exec.Command("aws", "--version").Run() != nil {
 		t.Skip("the AWS command line is not installed")
 	}
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
+	text, err := os.ReadFile(lab.Path("docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

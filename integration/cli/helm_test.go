@@ -86,7 +86,7 @@ func (f *fleet) prepareHelm(m *machines.Machine) {
 	m.Install(t, helm, "/usr/bin/helm")
 	m.Install(t, f.s3.CA.File, "/root/s3-ca")
 	for _, args := range [][]string{
-		{helm, "package", "-d", m.Root + "/root", filepath.Join(lab.Root(), "systemd/helm/etcd-steward")},
+		{helm, "package", "-d", m.Root + "/root", lab.Path("systemd/helm/etcd-steward")},
 		{"openssl", "genpkey", "-algorithm", "ed25519", "-out", m.Root + "/root/signing-key"},
 	} {
 		if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {

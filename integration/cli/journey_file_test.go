@@ -2,7 +2,6 @@ package cli
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -28,7 +27,7 @@ func TestJourneyTar(t *testing.T) {
 	fresh.Script(t, "base64 -d /root/sent >/root/etcd.tar.gz")
 	wantShell(t, fresh, 0, "had one member", "steward restore survivor --from-file /root/etcd.tar.gz --dry-run")
 
-	runbook, err := os.ReadFile(filepath.Join(lab.Root(), "docs/RUNBOOK-3AM.md"))
+	runbook, err := os.ReadFile(lab.Path("docs/RUNBOOK-3AM.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

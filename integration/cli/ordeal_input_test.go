@@ -70,7 +70,7 @@ func (o *ordeal) otherClusterInputs() []badInput {
 // etcd2Inputs passes the files of a real etcd 2 to every command that takes files.
 func (o *ordeal) etcd2Inputs() []badInput {
 	m1 := o.n.Machines[0]
-	m1.Install(o.t, filepath.Join(lab.Root(), "restore/survivor/testdata/etcd-2.3.tar.gz"), "/root/etcd2.tar")
+	m1.Install(o.t, lab.Path("restore/survivor/testdata/etcd-2.3.tar.gz"), "/root/etcd2.tar")
 	m1.Script(o.t, "mkdir /root/v2; cd /root/v2; tar -xf ../etcd2.tar; "+
 		"cp $(find -name '*.snap' | sort | tail -1) a.snap")
 	const file, says = "/root/v2/a.snap", "only v2 keys, of etcd 2"

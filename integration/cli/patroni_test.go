@@ -93,7 +93,7 @@ func TestPatroni(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", line)
 		cmd.Dir, cmd.Env = work, []string{
-			"PATH=" + filepath.Join(lab.Root(), "bin") + ":" + os.Getenv("PATH"), "HOME=" + work,
+			"PATH=" + lab.BuiltDir() + ":" + os.Getenv("PATH"), "HOME=" + work,
 			"STEWARD_CONFIG=" + work + "/steward.yaml",
 		}
 		out, err := cmd.CombinedOutput()

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -18,7 +17,7 @@ const cronSnapshot = "/root/snapshot.db.gz"
 // restoresFile types the runbook's row for a snapshot file.
 func (j *journey) restoresFile(m *machines.Machine) string {
 	t := j.f.t
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/RUNBOOK-3AM.md"))
+	text, err := os.ReadFile(lab.Path("docs/RUNBOOK-3AM.md"))
 	row := regexp.MustCompile("I only have a snapshot file \\| `(.*?)`").FindSubmatch(text)
 	if row == nil {
 		t.Fatalf("the runbook has no row for a file: %v", err)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -258,7 +257,7 @@ func (f *fleet) secretsAreGone() {
 // startDaemon starts stewardd as docs/start/install.md does on kubespray's masters.
 func (f *fleet) startDaemon(m *machines.Machine) {
 	f.t.Helper()
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "systemd/10-kubespray.conf"))
+	text, err := os.ReadFile(lab.Path("systemd/10-kubespray.conf"))
 	if err != nil {
 		f.t.Fatal(err)
 	}

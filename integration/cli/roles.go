@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,7 +26,7 @@ func GiveRoles(t *testing.T, s3 *lab.S3, prefix string) {
 // allowRoles replaces the bucket's policy. cluster can be a pattern.
 func allowRoles(t *testing.T, s3 *lab.S3, prefix, cluster string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
+	text, err := os.ReadFile(lab.Path("docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -186,7 +185,7 @@ var emptyMastersLoss = runbookLoss{`steward\s+restore\s+plan`, func(a *attendant
 // typeRunbook types the commands of docs/RUNBOOK-3AM.md literally, and returns each master's restore.
 func (f *fleet) typeRunbook(loss runbookLoss) (restores []*attendant) {
 	f.t.Helper()
-	text, err := os.ReadFile(filepath.Join(lab.Root(), "docs/RUNBOOK-3AM.md"))
+	text, err := os.ReadFile(lab.Path("docs/RUNBOOK-3AM.md"))
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -57,7 +56,7 @@ func giveJanitorBothRoles(t *testing.T, s3 *lab.S3) {
 	t.Helper()
 	s3.CreateUser("backup", "backupbackup")
 	s3.CreateUser("janitor", "janitorjanitor")
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/reference/security.md"))
+	page, err := os.ReadFile(lab.Path("docs/reference/security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -28,7 +27,7 @@ func setupBlock(t *testing.T, name string) string {
 // pageBlock returns the commands of a page's block that is marked run=NAME.
 func pageBlock(t *testing.T, path, name string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(lab.Root(), path))
+	page, err := os.ReadFile(lab.Path(path))
 	block := regexp.MustCompile("(?s)```sh run=" + name + "\n(.*?)\n```").FindSubmatch(page)
 	if block == nil {
 		t.Fatalf("%s has no block %s: %v", path, name, err)

@@ -233,7 +233,7 @@ func (x *expiryRig) startDaemon() {
 	m.InstallSteward(x.t)
 	m.Script(x.t, "install -d -o steward -g steward -m 0700 /var/lib/steward /var/lib/steward/store")
 	m.WriteFile(x.t, "/etc/systemd/system/stewardd.service.d/10-kubespray.conf",
-		strings.ReplaceAll(x.hostFile(lab.Root()+"/systemd/10-kubespray.conf"), "HOSTNAME", m.Name),
+		strings.ReplaceAll(x.hostFile(lab.Path("systemd/10-kubespray.conf")), "HOSTNAME", m.Name),
 		0o644, "")
 	m.WriteFile(x.t, "/etc/steward/steward.yaml", `store: file:///var/lib/steward/store
 encryption: {none: true}

@@ -15,7 +15,7 @@ import (
 func (f *fleet) installVersion(m *machines.Machine, previous bool) {
 	f.t.Helper()
 	for _, name := range []string{"steward", "stewardd"} {
-		program := lab.Root() + "/bin/" + name
+		program := lab.Built(name)
 		if previous {
 			program = lab.Tool(f.t, "previous/"+name)
 		}

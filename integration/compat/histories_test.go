@@ -53,7 +53,7 @@ func TestRecordHistories(t *testing.T) {
 	check(t, err)
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
 	etcd.AwaitClusterVersion(t)
-	s, l := site{lab.Root() + "/bin/steward", t.TempDir()}, life{Identity: identity.String()}
+	s, l := site{lab.Path("bin/steward"), t.TempDir()}, life{Identity: identity.String()}
 	check(t, os.Mkdir(s.dir+"/store", 0o700))
 	s.writeFile(t, "identity.txt", l.Identity)
 	s.writeConfig(t, etcd.Endpoint(0), fmt.Sprintf("encryption: {recipients: [%s]}", identity.Recipient()))

@@ -28,7 +28,7 @@ func TestRecordRepository(t *testing.T) {
 	check(t, err)
 	etcd := lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
 	etcd.AwaitClusterVersion(t)
-	s := site{lab.Root() + "/bin/steward", t.TempDir()}
+	s := site{lab.Path("bin/steward"), t.TempDir()}
 	check(t, os.Mkdir(s.dir+"/store", 0o700))
 	s.writeConfig(t, etcd.Endpoint(0), fmt.Sprintf("encryption: {recipients: [%s]}", identity.Recipient()))
 	s.writeFile(t, "identity.txt", identity.String())

@@ -102,7 +102,7 @@ func TestSurface(t *testing.T) {
 		}
 	}
 	// No single scrape has every metric. TestMetricsDocumented ties this page to the code.
-	for _, row := range metricRow.FindAllStringSubmatch(readFile(t, lab.Root()+"/docs/reference/metrics.md"), -1) {
+	for _, row := range metricRow.FindAllStringSubmatch(readFile(t, lab.Path("docs/reference/metrics.md")), -1) {
 		current.add("metrics", row[1])
 		for label := range strings.FieldsSeq(strings.ReplaceAll(row[2], ",", " ")) {
 			current.add("metrics", row[1]+"{"+label+"}")

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -321,7 +320,7 @@ func applyUnreadable(t *testing.T, r *rig) {
 	_, err = r.KV.Delete(t.Context(), key)
 	must(t, err)
 	put := applyAt(r, 3, before, "vaults/v -n elsewhere -o json").answer().Objects[0].Next
-	etcdctl := filepath.Join(lab.Root(), "bin", "tools", "etcdctl") + " --endpoints " + r.Etcd.Endpoint(0)
+	etcdctl := lab.Path("bin/tools/etcdctl") + " --endpoints " + r.Etcd.Endpoint(0)
 	applyType(r, 0, strings.Replace(put, "| etcdctl", "| "+etcdctl, 1))
 	got, err := r.KV.Delete(t.Context(), key, clientv3.WithPrevKV())
 	if must(t, err); len(got.PrevKvs) != 1 || string(got.PrevKvs[0].Value) != value {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -24,7 +23,7 @@ type applyOutput struct {
 
 // applyShell prepares a command line that finds steward and the plane's kubectl.
 func applyShell(r *rig, line string) *exec.Cmd {
-	bin := filepath.Join(lab.Root(), "bin")
+	bin := lab.BuiltDir()
 	cmd := exec.CommandContext(r.t.Context(), "sh", "-c", "exec "+line)
 	cmd.Env = append(r.environment(), fmt.Sprintf("PATH=%s:%[1]s/tools/kubernetes-%s:%[3]s", bin,
 		lab.KubernetesVersion(), os.Getenv("PATH")))

@@ -3,7 +3,6 @@ package kubedrill
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,7 +18,7 @@ var overviewBlock = regexp.MustCompile("(?ms)^```sh run=([a-z]+)\n(.*?)^```$")
 // docs/restore/kubernetes-objects.md.
 func typeOverview(t *testing.T, r *rig) {
 	const shop = "/api/v1/namespaces/shop"
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/restore/kubernetes-objects.md"))
+	page, err := os.ReadFile(lab.Path("docs/restore/kubernetes-objects.md"))
 	must(t, err)
 	r.Create(t, "/api/v1/namespaces", "metadata: {name: shop}")
 	r.ApplyIn(t, "shop", drillDeployment("web", 2))

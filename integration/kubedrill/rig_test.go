@@ -89,13 +89,13 @@ func (r *rig) run(name string, test func(t *testing.T, r *rig)) bool {
 func (r *rig) environment() []string {
 	return []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + r.dir, "TMPDIR=" + r.dir, "STEWARD_CONFIG=" + r.config,
-		"KUBECONFIG=" + r.Kubeconfig,
+		"KUBECONFIG=" + r.Kubeconfig, lab.Threads(),
 	}
 }
 
 // command prepares steward with the rig's configuration, identity and administrator's kubeconfig.
 func (r *rig) command(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(r.t.Context(), filepath.Join(lab.Root(), "bin", "steward"), args...)
+	cmd := exec.CommandContext(r.t.Context(), lab.Built("steward"), args...)
 	cmd.Env = r.environment()
 	return cmd
 }
@@ -123,7 +123,7 @@ func (r *rig) mustSteward(args ...string) string {
 
 func (r *rig) startRecording() {
 	r.floor = r.Revision(r.t)
-	cmd := exec.Command(filepath.Join(lab.Root(), "bin", "stewardd"), "--config", r.config)
+	cmd := exec.Command(lab.Built("stewardd"), "--config", r.config)
 	cmd.Env = append(r.environment(), "STATE_DIRECTORY="+r.dir, "CACHE_DIRECTORY="+r.dir)
 	r.daemon = lab.Start(r.owner, "stewardd", cmd)
 }

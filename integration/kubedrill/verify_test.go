@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -100,7 +99,7 @@ func TestVerify(t *testing.T) {
 		APIFlags: []string{"--etcd-servers-overrides=/events#" + events.Endpoint(0)},
 	})
 	r.Apply(t, verifyObjects)
-	r.Kubectl(t, "apply", "-f", filepath.Join(lab.Root(), "docs", "rbac", "read-only.yaml"))
+	r.Kubectl(t, "apply", "-f", lab.Path("docs/rbac/read-only.yaml"))
 	r.AwaitField(t, verifyWeb, "status.readyReplicas", 1)
 	r.Await(t, verifyPath+"secrets/token",
 		func(o *controlplane.Object) bool { return controlplane.Field(o, "data.token") != "" })
@@ -219,7 +218,7 @@ func verifyRoles(t *testing.T, r *rig) {
 	}) {
 		w.fatalf("read-only: %v", left)
 	}
-	r.Kubectl(t, "apply", "-f", filepath.Join(lab.Root(), "docs", "rbac", "verify.yaml"))
+	r.Kubectl(t, "apply", "-f", lab.Path("docs/rbac/verify.yaml"))
 	r.AwaitField(t, verifyWeb, "spec.replicas", 2) // the autoscaler has moved on
 	r.Kubectl(t, "rollout", "restart", "deployment/web")
 	verifyPrints(r, args, 0, "Reconciled:", "steward-verify: created since the restore by kubectl")

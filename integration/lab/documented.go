@@ -2,7 +2,6 @@ package lab
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -11,7 +10,7 @@ import (
 // docs/operate/tls.md.
 func Documented(t testing.TB, page, text string) string {
 	t.Helper()
-	all, err := os.ReadFile(filepath.Join(Root(), page))
+	all, err := os.ReadFile(Path(page))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,10 @@ package lab
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
-	"path/filepath"
 	"runtime"
 	"strconv"
 	"sync"
@@ -32,30 +29,6 @@ type T interface {
 }
 
 var _ T = (*testing.T)(nil)
-
-// root is found when a process starts: tests start in their package's directory, and some leave it.
-var root, errRoot = findRoot()
-
-func findRoot() (string, error) {
-	dir, err := os.Getwd()
-	for ; err == nil; dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir, nil
-		}
-		if dir == filepath.Dir(dir) {
-			return "", errors.New("this process was not started in the repository")
-		}
-	}
-	return "", err
-}
-
-// Root returns the repository's top directory. The process must have been started in it.
-func Root() string {
-	if errRoot != nil {
-		panic(errRoot)
-	}
-	return root
-}
 
 // Busy returns how long something may take in a test that takes less than d on an idle machine: three times
 // as long under the race detector. Such limits find what hangs; they measure nothing.

@@ -11,7 +11,7 @@ import (
 func Soaking() bool { return os.Getenv("STEWARD_SOAK") != "" }
 
 // Thorough reports whether `make test-system` or `make soak` runs the test. A test function that calls it
-// runs in `make test`, and again in `make test-system` with its further cases.
+// runs in a tier without root, and again in `make test-system` with its further cases.
 func Thorough() bool { return os.Getenv("STEWARD_SYSTEM") != "" || Soaking() }
 
 // System leaves a test or subtest to `make test-system`, because it needs a prepared host or much time. The
@@ -24,7 +24,7 @@ func System(t T) {
 	SkipShort(t)
 }
 
-// Versions returns the tier's share of the supported etcd versions: 3.6 for `make test`, the others for
+// Versions returns the tier's share of the supported etcd versions: 3.6 without root, the others for
 // `make test-system`, and all for the soak. Like System, it belongs in the test function itself.
 func Versions() []string {
 	if Thorough() && !Soaking() {
@@ -66,7 +66,7 @@ func RequireSystem(t T) {
 func SkipShort(t T) {
 	t.Helper()
 	if testing.Testing() && testing.Short() {
-		skip(t, "starts servers: run by `make test`")
+		skip(t, "starts servers: run by `make test test-extended`")
 	}
 }
 
@@ -85,7 +85,7 @@ func Unavailable(t T, reason, command string) {
 func NeedRoot(t T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		Unavailable(t, "needs root", "sudo make test")
+		Unavailable(t, "needs root", "sudo make test test-extended")
 	}
 }
 
@@ -94,7 +94,7 @@ func NeedPrograms(t T, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
-			Unavailable(t, name+" is not installed", "sudo make setup test")
+			Unavailable(t, name+" is not installed", "sudo make setup test test-extended")
 		}
 	}
 }

@@ -3,16 +3,15 @@ package lab
 import (
 	"cmp"
 	"os"
-	"path/filepath"
 )
 
 // Tool returns the path of a program in bin/tools: etcd-3.6, etcdctl, versitygw, age, ...
 func Tool(t T, name string) string {
 	t.Helper()
 	SkipShort(t)
-	path := filepath.Join(Root(), "bin", "tools", name)
+	path := Path("bin/tools/" + name)
 	if _, err := os.Stat(path); err != nil {
-		command := "make test"
+		command := "make tools"
 		if Thorough() {
 			command = "make bin/tools/" + name
 		}

@@ -1,7 +1,6 @@
 package lives
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/base64"
@@ -53,7 +52,7 @@ func NewReal(t *testing.T, l Life) Site {
 	lab.NeedRoot(t)
 	s := &realSite{
 		t: t, life: l, dir: t.TempDir(), realEtcd: startRealEtcd(t, l), realStore: newRealStore(t),
-		programs: cmp.Or(os.Getenv("STEWARD_PROGRAMS"), filepath.Join(lab.Root(), "bin")),
+		programs: lab.BuiltDir(),
 		tick:     time.Now().UTC().Add(12 * time.Hour),
 	}
 	for i, m := range s.cluster.Members {

@@ -22,7 +22,7 @@ var programs = struct {
 // for running it, as long as this process lives.
 func Program(t lab.T, dir string) string {
 	t.Helper()
-	return build(t, dir, "build", "-buildvcs=false")
+	return build(t, dir, filepath.Base(dir), "build", "-buildvcs=false")
 }
 
 // Tests returns the program of the calling package's own tests (its directory: "membership") for tests that
@@ -38,12 +38,30 @@ func Tests(t lab.T, dir string) string {
 // TestsOf is Program for the tests of any package.
 func TestsOf(t lab.T, dir string) string {
 	t.Helper()
-	return build(t, dir, "test", "-c", "-vet=off")
+	return build(t, dir, filepath.Base(dir)+".test", "test", "-c", "-vet=off")
 }
 
-func build(t lab.T, dir string, how ...string) string {
+// prebuilt returns the path of a file that the Makefile has made for this run, or "". Asking Go whether a
+// program is up to date would cost each test process seconds.
+func prebuilt(name string) string {
+	if os.Getenv("STEWARD_PROGRAMS") == "" {
+		return ""
+	}
+	path := lab.Built(name)
+	_, err := os.Stat(path)
+	if err != nil {
+		return ""
+	}
+	return path
+}
+
+func build(t lab.T, dir, name string, how ...string) string {
 	t.Helper()
 	lab.SkipShort(t)
+	path := prebuilt(name)
+	if path != "" {
+		return path
+	}
 	programs.Lock()
 	defer programs.Unlock()
 	key := how[0] + " " + dir

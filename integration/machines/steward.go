@@ -18,11 +18,26 @@ import (
 var built atomic.Bool
 
 // InstallSteward runs `make install` for the machine, with its user, directories and units, as a package
-// would. Nothing is configured or started.
+// would. Nothing is configured or started. In the Makefile's tiers, the pages of the manual are empty files.
 func (m *Machine) InstallSteward(t lab.T) {
 	t.Helper()
-	runMake(t, "install", "DESTDIR="+m.Root)
+	staged := prebuilt("installed")
+	if staged == "" {
+		runMake(t, "install", "DESTDIR="+m.Root)
+	} else {
+		m.copyTree(t, staged)
+	}
 	m.Script(t, "systemd-sysusers; systemd-tmpfiles --create steward.conf; systemctl daemon-reload")
+}
+
+// copyTree lays the files of a directory over the machine's disk.
+func (m *Machine) copyTree(t lab.T, dir string) {
+	t.Helper()
+	cp := exec.CommandContext(t.Context(), "cp", "-R", "--preserve=mode", "--remove-destination", dir+"/.", m.Root)
+	out, err := cp.CombinedOutput()
+	if err != nil {
+		t.Fatalf("copy %s to %s: %v\n%s", dir, m.Name, err, out)
+	}
 }
 
 // ConfigureSteward starts an S3 server, and makes it the store of all machines, where steward is installed.

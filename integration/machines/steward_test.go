@@ -3,7 +3,6 @@ package machines
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -289,7 +288,7 @@ func TestTarball(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
 	m := Start(t, Options{}).Machine("m1")
-	page := readHost(t, filepath.Join(lab.Root(), "docs/start/install.md"))
+	page := readHost(t, lab.Path("docs/start/install.md"))
 	commands := regexp.MustCompile("(?s)```sh master\n(.*?)```").FindStringSubmatch(page)
 	if commands == nil {
 		t.Fatal("docs/start/install.md has no block `sh master`")
@@ -297,7 +296,7 @@ func TestTarball(t *testing.T) {
 	mode := m.Must(t, "stat", "-c", "%a %U", "/", "/etc", "/usr")
 	runMake(t, "tarball")
 	m.WriteFile(t, "/root/etcd-steward.tar.gz",
-		readHost(t, filepath.Join(lab.Root(), "bin", "etcd-steward.tar.gz")), 0o600, "")
+		readHost(t, lab.Path("bin/etcd-steward.tar.gz")), 0o600, "")
 	m.Script(t, "cd /root\n"+commands[1])
 	if got := m.Must(t, "stat", "-c", "%a %U", "/", "/etc", "/usr"); got != mode {
 		t.Errorf("the tarball changed directories that existed from\n%s to\n%s", mode, got)

@@ -25,12 +25,13 @@ var block = regexp.MustCompile("(?ms)^ *```console screen=(\\S+)\n(.*?)^ *```$")
 
 // Screens returns those of the README and the manual.
 func Screens() (all []Screen, _ error) {
-	root := os.DirFS(lab.Root())
-	top, topErr := fs.Glob(root, "docs/*.md")
-	pages, err := fs.Glob(root, "docs/*/*.md")
+	docs := os.DirFS(lab.Path("docs"))
+	top, topErr := fs.Glob(docs, "*.md")
+	pages, err := fs.Glob(docs, "*/*.md")
 	err = errors.Join(topErr, err)
-	for _, page := range append(append(pages, top...), "README.md") {
-		text, readErr := fs.ReadFile(root, page)
+	for _, name := range append(append(pages, top...), "../README.md") {
+		page := filepath.Join("docs", name)
+		text, readErr := os.ReadFile(lab.Path(page))
 		err = errors.Join(err, readErr)
 		for _, b := range block.FindAllStringSubmatch(string(text), -1) {
 			all = append(all, Screen{page, b[1], b[2]})

@@ -27,7 +27,7 @@ func TestSummaryBesidePrevious(t *testing.T) {
 	ctx, m, dir := t.Context(), new(Meter), t.TempDir()
 	etcd, server := lab.StartEtcd(t, lab.EtcdOptions{Version: "3.6", UnsafeNoFsync: true}), httptest.NewServer(m)
 	t.Cleanup(server.Close)
-	previous, current := filepath.Dir(lab.Tool(t, "previous/steward")), lab.Root()+"/bin"
+	previous, current := filepath.Dir(lab.Tool(t, "previous/steward")), lab.BuiltDir()
 	os.WriteFile(dir+"/config.yaml", fmt.Appendf(nil, `store: %s
 s3: {endpoint: %q}
 encryption: {none: true}

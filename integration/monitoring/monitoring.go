@@ -19,7 +19,7 @@ import (
 )
 
 // Path returns the path of a file in docs/monitoring.
-func Path(name string) string { return filepath.Join(lab.Root(), "docs", "monitoring", name) }
+func Path(name string) string { return lab.Path("docs/monitoring/" + name) }
 
 // Read returns the content of a file in docs/monitoring.
 func Read(t *testing.T, name string) []byte {

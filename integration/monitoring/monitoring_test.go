@@ -145,9 +145,9 @@ func TestRunbooks(t *testing.T) {
 	for _, line := range slices.Compact(slices.Sorted(slices.Values(commands))) {
 		name := regexp.MustCompile(`^[a-z]+( [a-z][a-z-]+)+`).FindString(line)
 		words := strings.Fields(name)
-		program := filepath.Join(lab.Root(), "bin", words[0])
+		program := lab.Built(words[0])
 		if _, err := os.Stat(program); err != nil {
-			lab.Unavailable(t, words[0]+" is not built", "make test")
+			lab.Unavailable(t, words[0]+" is not built", "make build")
 		}
 		help, err := exec.Command(program, append(words[1:], "--help")...).CombinedOutput()
 		for _, want := range append(regexp.MustCompile(`--[a-z-]+`).FindAllString(line, -1), name) {

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"etcd-steward/integration/lab"
 )
 
 // computedKinds has the files that pass a variable as the kind of a document, each with the pattern of the
@@ -21,12 +23,15 @@ var computedKinds = map[string]string{
 	"internal/backup/lineage/notes.go": `\t(?:origin|accept|import|sample|stray|restore|end|doubts|files)Kind += "([a-z-]+)"`,
 }
 
-// unreleased are the formats that the golden repository of the next release must add. Those of c51bd0c4
-// among them need a break or a long log, and are read by TestHistories in integration/compat.
-var unreleased = []string{
+// inCompat are the formats that need a break, a copy or a long log. integration/compat has them: in the
+// repositories of TestHistories and TestNotes, and signers/2 as TestAdopt writes it.
+var inCompat = []string{
 	"accepted/1", "imported/1", "origin/1", "restored/1", "signers/2", "stray/1",
-	"summary/1", "copied/1", "doubts/1", "end-sample/1", "files/1",
+	"summary/1", "copied/1", "doubts/1", "files/1",
 }
+
+// unreleased are the formats that the golden repository of the next release must add.
+var unreleased []string
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{
@@ -45,7 +50,7 @@ func TestGoldenHasAllFormats(t *testing.T) {
 	}
 	written := writtenFormats(t)
 	for _, format := range written {
-		if kept[format] == "" && slices.Contains(unreleased, format) {
+		if kept[format] == "" && slices.Contains(slices.Concat(inCompat, unreleased), format) {
 			continue
 		}
 		if kept[format] == "" {
@@ -59,7 +64,7 @@ func TestGoldenHasAllFormats(t *testing.T) {
 	// This also notices if writtenFormats misses one.
 	var documented []string
 	for _, m := range regexp.MustCompile("`(?:etcd-steward/)?([a-z-]+/[0-9]+)`").FindAllStringSubmatch(
-		read(t, inTree("docs/reference/format.md")), -1) {
+		read(t, lab.Path("docs/reference/format.md")), -1) {
 		documented = append(documented, m[1])
 	}
 	slices.Sort(documented)
@@ -74,7 +79,7 @@ func writtenFormats(t *testing.T) (formats []string) {
 	for _, top := range []string{"backup", "cmd", "internal", "membership", "restore"} {
 		for path := range strings.FieldsSeq(newShell(t).run(
 			`cd "$TOP"; find "$1" -name '*.go' ! -name '*_test.go'`, top)) {
-			sources[path] = read(t, inTree(path))
+			sources[path] = read(t, lab.Path(path))
 		}
 	}
 	all := strings.Join(slices.Collect(maps.Values(sources)), "")
@@ -82,7 +87,7 @@ func writtenFormats(t *testing.T) (formats []string) {
 		if !strings.Contains(text, "Seal(") || slices.Contains(notInRepository, path) {
 			continue
 		}
-		for _, args := range sealCalls(t, inTree(path)) {
+		for _, args := range sealCalls(t, lab.Path(path)) {
 			kinds := []string{args[0]}
 			if args[0] == "" && computedKinds[path] != "" {
 				kinds = submatches(computedKinds[path], all)

@@ -33,7 +33,7 @@ func unpackGolden(t *testing.T, archive string) *shell {
 	t.Helper()
 	needPrograms(t, "jq")
 	s := newShell(t)
-	s.run(`tar -xzf "$TOP/integration/release/$1"; chmod 0600 steward.yaml code`, archive)
+	s.run(`tar -xzf "$1"; chmod 0600 steward.yaml code`, lab.Path("integration/release/"+archive))
 	s.run(`echo "listen: $1" >>steward.yaml`, lab.NoListener)
 	s.env = append(s.env, "STEWARD_CONFIG="+s.dir+"/steward.yaml", "STEWARD_STORE="+s.dir+"/store",
 		"STEWARD_IDENTITY="+s.dir+"/identity.txt")
@@ -121,5 +121,5 @@ func TestRecordGolden(t *testing.T) {
 		t.Fatalf("record-golden exited with %d", r.Code)
 	}
 	newShell(t).run(`set -o noclobber; cat "$1" >"$2"`, m.Root+"/srv/golden.tar.gz",
-		inTree("integration/release/testdata/golden/"+name+".tar.gz"))
+		lab.Path("integration/release/testdata/golden/"+name+".tar.gz"))
 }

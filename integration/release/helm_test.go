@@ -23,7 +23,7 @@ const behindService = "mode=CronJob,etcd.onMasters=false,cluster.endpoints={http
 
 func helmTemplate(t *testing.T, values string, more ...string) *exec.Cmd {
 	return exec.CommandContext(t.Context(), lab.Tool(t, "helm"), append([]string{
-		"template", "backup", inTree("systemd/helm/etcd-steward"),
+		"template", "backup", lab.Path("systemd/helm/etcd-steward"),
 		"--set", "config.store=s3://backups/prod,config.encryption.none=true", "--set", values,
 	}, more...)...)
 }
@@ -68,11 +68,11 @@ func TestChartPrivileges(t *testing.T) {
 func TestChartMonitoring(t *testing.T) {
 	lab.System(t)
 	board := rendered[core.ConfigMap](t, "monitoring.yaml", "monitoring.dashboard=true")
-	if board.Data["etcd-steward.json"] != read(t, inTree("docs/monitoring/dashboard.json")) {
+	if board.Data["etcd-steward.json"] != read(t, lab.Path("docs/monitoring/dashboard.json")) {
 		t.Error("the dashboard differs from its source")
 	}
 	got, err := helmTemplate(t, "monitoring.rules=true,monitoring.podMonitor=true").Output()
-	want := read(t, inTree("docs/monitoring/alerts.yaml")) + read(t, inTree("docs/monitoring/recording.yaml"))
+	want := read(t, lab.Path("docs/monitoring/alerts.yaml")) + read(t, lab.Path("docs/monitoring/recording.yaml"))
 	if n := strings.Count(string(got), " expr:"); err != nil || n != strings.Count(want, " expr:") {
 		t.Errorf("%d rules, %v", n, err)
 	}
@@ -131,7 +131,7 @@ type schema struct {
 // TestChartKnowsKeys keeps the chart's schema equal to the keys of the configuration, at every depth.
 func TestChartKnowsKeys(t *testing.T) {
 	var root schema
-	if err := json.Unmarshal([]byte(read(t, inTree("systemd/helm/etcd-steward/values.schema.json"))), &root); err != nil {
+	if err := json.Unmarshal([]byte(read(t, lab.Path("systemd/helm/etcd-steward/values.schema.json"))), &root); err != nil {
 		t.Fatal(err)
 	}
 	var compare func(path string, s *schema, of reflect.Type)

@@ -43,7 +43,7 @@ func checkSBOM(t *testing.T, dir string) {
 	s, sbom := newShell(t), only(t, dir, "*.cdx.json")
 	licenses := s.run(`tar -xzOf "$1" --wildcards '*/THIRD-PARTY-LICENSES'`, only(t, dir, "*.tar.gz"))
 	for _, name := range []string{"steward", "stewardd"} {
-		info, err := buildinfo.ReadFile(inTree("bin/" + name))
+		info, err := buildinfo.ReadFile(lab.Path("bin/" + name))
 		if err != nil || len(info.Deps) == 0 {
 			t.Fatalf("build information of %s: %v, %v", name, info, err)
 		}

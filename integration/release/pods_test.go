@@ -29,7 +29,7 @@ func manifests(t *testing.T) (static, ofSet *core.Pod) {
 	var set apps.DaemonSet
 	static = &core.Pod{}
 	for file, into := range map[string]any{"static-pod.yaml": static, "daemonset.yaml": &set} {
-		if err := yaml.UnmarshalStrict([]byte(read(t, inTree("systemd/container/"+file))), into); err != nil {
+		if err := yaml.UnmarshalStrict([]byte(read(t, lab.Path("systemd/container/"+file))), into); err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}
 	}
@@ -74,7 +74,7 @@ func TestPods(t *testing.T) {
 	t.Parallel()
 	needPrograms(t)
 	p := newPodMaster(t, machines.Kubelet{})
-	p.Install(t, inTree("bin/stewardd"), "/usr/bin/stewardd")
+	p.Install(t, lab.Built("stewardd"), "/usr/bin/stewardd")
 	p.runBoth(func(string) {})
 }
 
@@ -110,7 +110,7 @@ func newPodMaster(t *testing.T, k machines.Kubelet) *podMaster {
 	n := machines.Start(t, machines.Options{})
 	machines.Etcd(t, n, machines.EtcdOptions{Flavour: machines.StaticPod, Kubelet: k})
 	p := &podMaster{n.Machines[0], t, lab.StartS3(t, lab.S3Options{Host: n.HostIP})}
-	p.Install(t, inTree("bin/steward"), "/usr/bin/steward")
+	p.Install(t, lab.Built("steward"), "/usr/bin/steward")
 	return p
 }
 
@@ -151,7 +151,7 @@ func (p *podMaster) runBoth(inspect func(pid string)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.runPod("static", read(t, inTree("systemd/container/static-pod.yaml")), inspect)
+	p.runPod("static", read(t, lab.Path("systemd/container/static-pod.yaml")), inspect)
 	p.runPod("set", string(text), inspect)
 }
 

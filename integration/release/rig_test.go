@@ -17,15 +17,12 @@ import (
 // epoch is the time of all files in the packages.
 const epoch = "1700000000"
 
-// inTree returns the path of a file of the repository.
-func inTree(path string) string { return filepath.Join(lab.Root(), path) }
-
-// needPrograms requires steward and stewardd in bin, and further programs in PATH.
+// needPrograms requires steward and stewardd, and further programs in PATH.
 func needPrograms(t *testing.T, further ...string) {
 	t.Helper()
 	lab.SkipShort(t)
-	if _, err := os.Stat(inTree("bin/stewardd")); err != nil {
-		lab.Unavailable(t, "the programs are not built", "make test")
+	if _, err := os.Stat(lab.Built("stewardd")); err != nil {
+		lab.Unavailable(t, "the programs are not built", "make build")
 	}
 	lab.NeedPrograms(t, further...)
 }
@@ -41,19 +38,22 @@ type shell struct {
 func newShell(t *testing.T, env ...string) *shell {
 	dir := t.TempDir()
 	return &shell{t, dir, append([]string{
-		"PATH=" + inTree("bin") + ":" + os.Getenv("PATH"), "TOP=" + lab.Root(), "STEWARD_CONFIG=" + withoutDaemon(t),
+		"PATH=" + lab.BuiltDir() + ":" + os.Getenv("PATH"), "STEWARD_CONFIG=" + withoutDaemon(t),
 		"STATE_DIRECTORY=" + dir + "/state", "CACHE_DIRECTORY=" + dir + "/cache",
 		// A restore asks the running cluster about its leases.
 		"STEWARD_STATE=" + dir + "/plans", "ETCDCTL_ENDPOINTS=http://" + lab.NoListener,
 	}, env...)}
 }
 
-// try runs a script up to its first failure.
+// try runs a script up to its first failure. In the script, $TOP is the repository.
 func (s *shell) try(script string, args ...string) (stdout, stderr string, err error) {
 	cmd := exec.CommandContext(s.t.Context(), "bash",
 		append([]string{"-euo", "pipefail", "-c", script, "bash"}, args...)...)
 	var out, problems bytes.Buffer
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = s.dir, append(os.Environ(), s.env...), &out, &problems
+	if strings.Contains(script, "$TOP") { // other scripts need not run again after every change
+		cmd.Env = append(cmd.Env, "TOP="+lab.Root())
+	}
 	err = cmd.Run()
 	return out.String(), problems.String(), err
 }
@@ -110,7 +110,7 @@ func contains(t *testing.T, what, text string, want ...string) {
 // block returns the block of a page that has this tag.
 func block(t *testing.T, page, tag string) string {
 	t.Helper()
-	_, text, found := strings.Cut(read(t, inTree(page)), "```"+tag+"\n")
+	_, text, found := strings.Cut(read(t, lab.Path(page)), "```"+tag+"\n")
 	if !found {
 		t.Fatalf("%s has no block %q", page, tag)
 	}

@@ -83,7 +83,7 @@ func TestTutorial(t *testing.T) {
 	s.run(`mkdir tools; ln -s "$1" tools/etcd; ln -s "$2" tools/etcdctl`, lab.Tool(t, "etcd-3.6"),
 		lab.Tool(t, "etcdctl"))
 	page := strings.NewReplacer("127.0.0.1:23790", lab.FreeAddr(t), "127.0.0.1:23800", lab.FreeAddr(t)).
-		Replace(read(t, inTree("docs/start/first-backup.md")))
+		Replace(read(t, lab.Path("docs/start/first-backup.md")))
 	paste, blocks := pasteInto(t, s), pastedBlock.FindAllStringSubmatch(page, -1)
 	paste("PATH=$PWD/tools:$PATH\n")
 	if !slices.ContainsFunc(blocks, func(b []string) bool { return strings.Contains(b[1], "steward restore") }) {

@@ -42,7 +42,7 @@ func TestConfigModes(t *testing.T) {
 // TestOwner: a config of another user is refused, since that user controls its content.
 func TestOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	path := write(t, small)
 	if err := os.Chown(path, 12345, 0); err != nil {

@@ -151,7 +151,7 @@ func TestOpenPrivate(t *testing.T) {
 // not.
 func TestOwnerIsInherited(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	const daemon = 4711
 	dir := t.TempDir()

@@ -15,7 +15,7 @@ import (
 // TestUnpackByHand runs the command of docs/restore/new-machines.md, which needs no steward.
 func TestUnpackByHand(t *testing.T) {
 	lab.Tool(t, "age")
-	page, err := os.ReadFile(filepath.Join(lab.Root(), "docs/restore/new-machines.md"))
+	page, err := os.ReadFile(lab.Path("docs/restore/new-machines.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestUnpackByHand(t *testing.T) {
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
 	cmd.Dir = work
 	cmd.Env = append(os.Environ(), "IDENTITY=identity", "KIT="+objects[0],
-		"PATH="+filepath.Join(lab.Root(), "bin/tools")+":"+os.Getenv("PATH"))
+		"PATH="+lab.Path("bin/tools")+":"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -115,7 +115,7 @@ func storedIn(t *testing.T, st store.Store, root string, id *age.X25519Identity)
 // of the same names, whose numbers differ. Manifests are parked. A second restore changes nothing.
 func TestRestored(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	for _, name := range []string{"kubeadm", "kubespray", "hard-way"} {
 		t.Run(name, func(t *testing.T) {
@@ -317,7 +317,7 @@ func TestBelowDirectory(t *testing.T) {
 // TestCopyOfManifest: a kit was taken while somebody's copy of etcd's manifest lay beside it.
 func TestCopyOfManifest(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	for _, name := range []string{"etcd.yaml.bak", "etcd_old.yaml", "a-copy-of-etcd.yaml"} {
 		root, fresh := machine(t, "kubeadm", 997), t.TempDir()

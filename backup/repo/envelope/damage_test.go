@@ -31,7 +31,7 @@ func TestFlips(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	content := mixed(seed, 3*smallBlock-777)
 	step := 1
-	if lab.Racing { // make test runs all flips without the race detector
+	if lab.Racing { // make test-extended runs all flips without the race detector
 		step = 15
 	}
 	for name, to := range map[string][]age.Recipient{"plain": nil, "encrypted": {id.Recipient()}} {

@@ -232,7 +232,7 @@ func TestBuffersReused(t *testing.T) {
 				want = 4*BlockSize + 3*BlockSize + 12<<20
 			}
 			t.Logf("%d MiB of %s with 2 workers: %d MiB allocated", len(content)>>20, name, sealing>>20)
-			// Under the race detector, the compressor's pools drop buffers at random. `make test` also runs
+			// Under the race detector, the compressor's pools drop buffers at random. CI also runs
 			// this test without it.
 			if sealing > want && !lab.Racing {
 				t.Errorf("the writer allocated %d MiB, more than %d", sealing>>20, want>>20)

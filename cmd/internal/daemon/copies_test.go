@@ -85,7 +85,7 @@ func (s *copiedSite) hour(fill bool) int {
 // benchmark "copy-cost" has whole programs, and logs of the default retention.
 func TestCopyCost(t *testing.T) {
 	if lab.SkipShort(t); lab.Racing {
-		t.Skip("too slow under the race detector; run by `make test`")
+		t.Skip("too slow under the race detector; run by `make test-extended`")
 	}
 	var hours []int
 	for _, segments := range []object.Revision{2000, 20_000} {

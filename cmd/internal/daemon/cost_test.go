@@ -26,7 +26,7 @@ import (
 // programs.
 func TestStoreCost(t *testing.T) {
 	if lab.SkipShort(t); lab.Racing {
-		t.Skip("too slow under the race detector; run by `make test`")
+		t.Skip("too slow under the race detector; run by `make test-extended`")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		const snapshot = 4000

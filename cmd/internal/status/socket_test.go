@@ -15,7 +15,7 @@ import (
 // TestSocketIsPrivate checks that root is served, and another user is not.
 func TestSocketIsPrivate(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	name := t.TempDir() // unique
 	l, err := Listen(name)
@@ -44,7 +44,7 @@ func TestSocketIsPrivate(t *testing.T) {
 
 func TestImpostorIsNotAsked(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	for uid, asked := range map[uintptr]bool{0: true, 65534: false} {
 		name := socketName(t.TempDir())

@@ -177,7 +177,7 @@ func (r *rig) testDirectories(t *testing.T) {
 }
 
 func (r *rig) testRefusals(t *testing.T) {
-	v2 := "tar xf " + filepath.Join(lab.Root(), "restore/survivor/testdata/etcd-2.3.tar.gz")
+	v2 := "tar xf " + lab.Path("restore/survivor/testdata/etcd-2.3.tar.gz")
 	for _, c := range []struct {
 		script, entry string
 		code          fail.Code

@@ -123,7 +123,7 @@ func TestAsideCommands(t *testing.T) {
 
 func TestSetAsideMount(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	dir := filepath.Join(t.TempDir(), "etcd")
 	if err := os.Mkdir(dir, 0o700); err != nil {

@@ -84,7 +84,7 @@ func TestHostileDataDirectory(t *testing.T) {
 // putting a link in the way.
 func TestAsideFollowsNoLinkOfOthers(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	const other = 4711
 	root := t.TempDir()

@@ -22,7 +22,7 @@ func TestSuccessor(t *testing.T) {
 			}
 			if mount {
 				if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
-					t.Skipf("mount: %v: run `sudo make test`", err)
+					t.Skipf("mount: %v: run `sudo make test test-extended`", err)
 				}
 				t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 			}
@@ -67,7 +67,7 @@ func TestSucceedInterrupted(t *testing.T) {
 	for _, member := range []string{"new-x.leaving/member", "member"} {
 		dir := t.TempDir()
 		if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m,mode=700"); err != nil {
-			t.Skipf("mount: %v: run `sudo make test`", err)
+			t.Skipf("mount: %v: run `sudo make test test-extended`", err)
 		}
 		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 		fixture.Put(t, dir, "member/old", "")

@@ -14,7 +14,7 @@ import (
 // such a program, and its version is unknown.
 func TestVersionOfAForeignProgram(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	root := t.TempDir()
 	fixture.Put(t, root, "etc/systemd/system/etcd.service", "[Service]\nExecStart=/usr/bin/etcd --name=m1\n")

@@ -12,7 +12,7 @@ import (
 
 func TestForeignLinksAreRefused(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: run `sudo make test`")
+		t.Skip("needs root: run `sudo make test test-extended`")
 	}
 	ca := forge.New("ca", nil, forge.CA)
 	for _, name := range []string{"/ca", "/ca/ca.crt", "/ca/ca.key"} {

@@ -54,7 +54,7 @@ func TestVerdictsOfEtcd(t *testing.T) {
 			t.Errorf("%s: too few verdicts of one kind", role)
 		}
 	}
-	page := string(forge.Must(os.ReadFile(lab.Root() + "/docs/reference/checks.md")))
+	page := string(forge.Must(os.ReadFile(lab.Path("docs/reference/checks.md"))))
 	for difference := range tr.differences {
 		if !strings.Contains(page, "| "+difference+" |") {
 			t.Errorf("docs/reference/checks.md does not list that openssl %s", difference)
