@@ -51,8 +51,7 @@ func (p *player) lastPoint() State {
 	return State{Revision: got.Revision, Keys: got.Data.Keys}
 }
 
-// upgrade ends the time of the previous release. Its recorder joins two histories in ways that leave no trace
-// in the store, so no later release can restore them exactly.
+// upgrade ends the time of the previous release, so that this one meets a break in the log that it wrote.
 func (p *player) upgrade() {
 	site, ok := p.site.(Upgradable)
 	if !ok || !site.RunsPrevious() {

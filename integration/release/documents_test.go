@@ -75,12 +75,13 @@ var goldenReaders = map[string]struct {
 	"verified-ranges/1": {func(g *golden) any {
 		return g.must(g.repo.Marks().VerifiedRanges(g.t.Context(), g.newest().Timeline))
 	}, `all(.ok and .host == "m1") and (map(.last) | max) == $revision`},
-	// Since c51bd0c4, the open plan's lock in etcd is a further revision.
+	// The open plan's lock in etcd is a further revision, which only the mark of c51bd0c4 includes.
 	"recorded/1": {func(g *golden) any {
 		rec, _, err := g.repo.Marks().LatestRecorded(g.t.Context())
 		return g.must(rec, err)
 	}, `.through == $revision + (if .steward == "c51bd0c4" then 1 else 0 end) and .host == "m1"`},
-	"sample/1":      {readSample, `. == [2, 3]`},
+	"sample/1":      {func(g *golden) any { return revisionsWith(g, continuity.Sampled) }, `. == [2, 3]`},
+	"end-sample/1":  {func(g *golden) any { return revisionsWith(g, continuity.Record) }, `. == [3]`},
 	"retention/1":   {func(g *golden) any { return g.unseal("retention/1", new(any)) }, `.at | startswith("20")`},
 	"plan/2":        {readPlan, `.kind == "member-add" and .authenticated`},
 	"plan-state/2":  {readPlan, `.phase == "open" and (.events | length) > 0 and .authenticated`},
@@ -123,8 +124,8 @@ var goldenReaders = map[string]struct {
 	authority: {readAuthority, `. == "golden-ca"`},
 }
 
-// readSample returns the revisions that the next snapshot would be compared with.
-func readSample(g *golden) any {
+// revisionsWith returns the revisions at which the next snapshot would be compared with a kind of fact.
+func revisionsWith(g *golden, kind continuity.Kind) any {
 	ctx := g.t.Context()
 	c, err := g.repo.Catalog(ctx)
 	g.must(nil, err)
@@ -133,7 +134,7 @@ func readSample(g *golden) any {
 	past, err := h.SnapshotPast(ctx, h.LastSnapshot(g.newest().Timeline))
 	var sampled []int64
 	for _, f := range past.Facts {
-		if f.Kind == continuity.Sampled {
+		if f.Kind == kind {
 			sampled = append(sampled, int64(f.Revision))
 		}
 	}

@@ -1,6 +1,7 @@
 # The programs of other projects that the tests run, in bin/tools. Each directory here pins the source of some.
 T = integration/tools
-TOOLS        = $(addprefix bin/tools/,etcd-3.5 etcd-3.6 etcd-3.7 etcdctl etcdutl versitygw age age-keygen age-plugin-tagtest)
+MAIN_TOOLS   = $(addprefix bin/tools/,etcd-3.6 versitygw)
+TOOLS        = $(MAIN_TOOLS) $(addprefix bin/tools/,etcd-3.5 etcd-3.7 etcdctl etcdutl age age-keygen age-plugin-tagtest)
 SYSTEM_TOOLS = $(addprefix bin/tools/,etcd-3.5.7 minio nfpm kwok helm) $(call kubernetes,$(STEWARD_KUBERNETES))
 
 source     = $(T)/$(1)/go.mod $(T)/$(1)/go.sum
@@ -54,7 +55,7 @@ bin/tools/golangci-lint: $(call source,golangci-lint)
 endif
 
 # The release that must be able to share a plan with this version. It needs the repository's history.
-PREVIOUS = c51bd0c4
+PREVIOUS = 624edd35
 bin/tools/previous: $(T)/tools.mk
 	rm -rf $@ $@.src && mkdir -p $@.src && git archive $(PREVIOUS) | tar -x -C $@.src
 	$(MAKE) -C $@.src build VERSION=previous COMMIT=$(PREVIOUS) && mv $@.src/bin $@ && rm -rf $@.src
