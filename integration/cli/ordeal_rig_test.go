@@ -100,12 +100,12 @@ func (o *ordeal) varyLayouts() {
 		mv /var/lib/etcd/member/wal /srv/etcd/wal; echo ETCD_WAL_DIR=/srv/etcd/wal >>/etc/etcd.env`)
 }
 
-// listFiles prints the state of etcd's unit, and names, owners, modes and hashes of all configuration and
+// listFiles prints the state of etcd's unit, and names, owners, modes and checksums of all configuration and
 // data. It leaves out what a rollback keeps on purpose: copies of configuration files, and the unused data.
 const listFiles = `systemctl is-active -q etcd && echo etcd runs
 	find /etc /var/lib/etcd $(ls -d /srv/etcd/wal 2>/dev/null) \
 	\( -name 'new-*' -o -name '*-restore-*' -o -path /etc/ssl/certs \) -prune -o -name '*.service.d' -o \
-	-printf '%p %u:%g %m %l\n' -type f -exec md5sum {} + | sort`
+	-printf '%p %u:%g %m %l\n' -type f -exec cksum {} + | sort`
 
 // wantNoLitter wants steward to have left no temporary files, directories and keys.
 func (o *ordeal) wantNoLitter(after string) {
