@@ -17,10 +17,11 @@ GOBUILD = GOGC=400 go build
 # Without keys, the AWS SDK would ask the metadata service of EC2.
 export AWS_EC2_METADATA_DISABLED = true
 
-.PHONY: help build demo demo-s3 check tools setup test test-system test-race test-portable soak fuzz mutants bench lint lint-rules fmt count \
-  install tarball release image clean bin/demo bin/suite
+.PHONY: help build demo demo-s3 check tools setup test test-extended test-system test-race test-portable test-affected \
+  soak fuzz mutants bench lint lint-rules fmt count install tarball release image clean bin/demo bin/suite \
+  test-programs machine-programs
 help: ## list the targets
-	@grep -h -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
+	@grep -h -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 15
 
 include integration/tools/tools.mk
 
@@ -40,31 +41,69 @@ setup: ## install the Debian packages and build the tools that test-system needs
 	@integration/setup
 	@$(MAKE) --silent tools $(SYSTEM_TOOLS)
 
+# The tests start programs without the ID of the commit, so that a commit alone makes no test run again.
+TESTED = $(CURDIR)/bin/programs
+test-programs:
+	@echo "building steward and stewardd for the tests (the first build takes a few minutes)"
+	@$(GOBUILD) -ldflags '-s -w' -o "$(TESTED)/" ./cmd/steward ./cmd/stewardd
+# Every machine gets a copy of one installation. steward only checks that a page of the manual exists, so the
+# pages are empty there, and an edit to one does not concern every test with machines.
+machine-programs: test-programs build
+	@$(GOBUILD) -ldflags '-s -w' -o "$(TESTED)/" ./integration/kubelet ./integration/pause ./cmd/steward/testdata/age-plugin-token
+	@GOGC=400 go test -c -vet=off -ldflags '-s -w' -o "$(TESTED)/" ./cmd/steward
+	@rm -rf bin/programs/installed
+	@$(MAKE) --silent install PROGRAMS=bin/programs DESTDIR=bin/programs/installed
+	@find bin/programs/installed -name '*.md' -exec truncate -s 0 {} +
+
 # docs/develop/testing.md describes the tiers. PKG and RUN narrow them: make test PKG=./restore RUN=TestAnyMoment
-PKG   = ./...
-RUN   =
-SUITE = bin/suite -run '$(value RUN)' $(if $(ISOLATE),-exec "$(CURDIR)/integration/isolate")
+PKG      = ./...
+RUN      =
+NARROWED = $(value RUN)$(filter-out ./...,$(PKG))
+STEWARD_PROGRAMS ?= $(TESTED)
+SUITE    = STEWARD_PROGRAMS="$(STEWARD_PROGRAMS)" bin/suite -log bin/$@ -run '$(value RUN)' \
+  $(if $(SHARD),-shard '$(SHARD)') $(if $(ISOLATE),-exec "$(CURDIR)/integration/isolate")
+ROOTLESS = tools build test-programs bin/suite
 check: lint ## lint, and the tests that start no server
 	go test -short -vet=off $(PKG)
-test: tools build bin/suite ## the main job on real etcd and S3; needs no root
+ifeq ($(NARROWED),)
+test: $(MAIN_TOOLS) test-programs bin/suite ## the rules, and the main job on real etcd and S3; needs no root
 	@$(SUITE) main $(PKG)
-test-system: setup build bin/suite ## machines, Kubernetes, packages and the race detector; as root
+	@echo "The other tests that need no root: make test-extended"
+	@echo "All of CI's tests that your change can affect: sudo make test-affected"
+test-extended: $(ROOTLESS) ## the other tests that need no root
+	@$(SUITE) extended $(PKG)
+test-system: setup machine-programs bin/suite ## machines, Kubernetes, packages, and the next two; as root
+	@$(SUITE) system,portable,race $(PKG)
+else
+test test-extended: $(ROOTLESS)
+	@$(SUITE) main,extended $(PKG)
+test-system: setup machine-programs bin/suite
 	@$(SUITE) system $(PKG)
-	@$(if $(RUN)$(filter-out ./...,$(PKG)),,$(MAKE) --no-print-directory test-race test-portable)
-test-race: PKG = ./backup/changes/record ./backup/changes/watch ./backup/repo/envelope ./backup/repo/lease \
-  ./backup/store ./cmd/internal/daemon ./cmd/internal/notify ./internal/plan ./internal/probe
-test-race: tools bin/suite ## the concurrent packages under the race detector; needs a C compiler
-	@$(SUITE) race $(PKG)
-LAPTOP_SCRIPTS = create|list|verify|export|prune|copy|compact|keys|kube|fleet|moments|identity
-test-portable: tools ## the commands for a laptop, without the system calls that only Linux has
-	go test -tags portable -vet=off -ldflags '-s -w' -count 1 $(if $(ISOLATE),-exec "$(CURDIR)/integration/isolate") \
-	  -run '^Test(NeedsLinux|Scripts)$$/^($(LAPTOP_SCRIPTS))$$' ./cmd/steward
+endif
+test-race: $(ROOTLESS) ## the concurrent packages, or PKG, under the race detector; needs a C compiler
+	@$(SUITE) $(if $(NARROWED),race-all,race) $(PKG)
+test-portable: tools test-programs bin/suite ## the commands for a laptop, without the system calls that only Linux has
+	@$(SUITE) portable $(PKG)
+
+# The settings are those of .ci/run, so that a pass stands for one in CI.
+test-affected: export CI = true
+test-affected: override STEWARD_PROGRAMS = $(TESTED)
+ifeq ($(shell id -u),0)
+test-affected: export STEWARD_PREPARED = 1
+test-affected: ISOLATE = 1
+test-affected: setup machine-programs bin/suite ## all of CI's tests that have not passed on the same inputs, failed ones first
+	@$(SUITE) -reuse main,extended,system,portable,race $(PKG)
+else
+test-affected: $(ROOTLESS)
+	@$(SUITE) -reuse main,extended,portable,race $(PKG)
+	@echo "The tests that need root were left out: sudo make test-affected"
+endif
 
 SOAK_TREES = $(addprefix soak-,backup cmd integration internal membership restore)
 SOAK_PARTS = $(SOAK_TREES) soak-kubernetes soak-race soak-histories
 .PHONY: soak-setup soak-lives $(SOAK_PARTS)
 soak: $(SOAK_PARTS) fuzz mutants ## every layout, version and kill point, for many hours; docs/develop/testing.md names its parts
-$(SOAK_PARTS): soak-setup build bin/suite
+$(SOAK_PARTS): soak-setup machine-programs bin/suite
 soak-setup: setup
 	@integration/setup soak
 soak-backup: bin/tools/seaweedfs
@@ -74,17 +113,17 @@ $(SOAK_TREES): soak-%:
 soak-kubernetes: $(call kubernetes,1.36)
 	@STEWARD_KUBERNETES=1.36 $(SUITE) soak ./cmd/internal/drill ./integration/kubedrill ./integration/kubelet ./restore/kube/...
 soak-race:
-	@STEWARD_SYSTEM=1 $(SUITE) race $(PKG)
+	@STEWARD_SYSTEM=1 $(SUITE) race-all $(PKG)
 SOAK ?= 8
 soak-histories: RUN = TestExact|TestAnyCover|TestStorm|TestRandom
 soak-histories:
 	for i in $$(seq $(SOAK)); do STEWARD_REVISIONS=100000 STEWARD_SOAK=5m \
-	  $(SUITE) race ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
+	  $(SUITE) race-all ./backup/rebuild ./backup/changes/... ./cmd/stewardd || exit; done
 # soak-cmd and soak-integration include these lives.
 SIMULATED = 2000
 REAL      = 100
 soak-lives: RUN = TestRandomLives
-soak-lives: tools build bin/suite bin/tools/previous
+soak-lives: tools test-programs bin/suite bin/tools/previous
 	@STEWARD_LIVES=$(SIMULATED) $(SUITE) soak ./cmd/internal/simlives
 	@STEWARD_LIVES=$(REAL) $(SUITE) soak ./integration/lives
 fuzz: ## every fuzz target for 10,000,000 executions, which takes hours (docs/develop/testing.md)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,16 +62,36 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) fail.Code {
 // secretValue is a value in every etcd of the scripts. It must never appear in a store.
 const secretValue = "plain-text-that-must-not-leak"
 
-// TestScripts runs testdata/*.txtar. Each script begins with the promise that it tests, and has its own
-// directory with a store and two age identities, and access to real servers.
+// mainScripts are those of `make test`. They need no program but etcd 3.6 and the S3 server.
+var mainScripts = []string{
+	"testdata/health.txtar", "testdata/member.txtar", "testdata/restore.txtar", "testdata/tls-issue.txtar",
+}
+
+func TestMainScripts(t *testing.T) { runScripts(t, mainScripts, startServers(t)) }
+
+// TestScripts runs the rest of testdata/*.txtar.
 func TestScripts(t *testing.T) {
+	all, err := filepath.Glob("testdata/*.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
 	env := startServers(t)
+	env["ETCDCTL"] = lab.Tool(t, "etcdctl")
+	env["ETCDUTL"] = lab.Tool(t, "etcdutl")
+	env["AGE"] = lab.Tool(t, "age")
+	isMain := func(script string) bool { return slices.Contains(mainScripts, script) }
+	runScripts(t, slices.DeleteFunc(all, isMain), env)
+}
+
+// runScripts runs scripts side by side. Each begins with the promise that it tests, and has its own directory
+// with a store and two age identities, and access to real servers.
+func runScripts(t *testing.T, scripts []string, env map[string]string) {
 	cmds := maps.Clone(commands)
 	cmds["etcd"], cmds["restored"] = etcdFor(t), restoredFor(t)
 	maps.Copy(cmds, clusterCommands(t))
 	cmds["rewrite"] = cmdRewrite
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata",
+		Files:               scripts,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup:               func(e *testscript.Env) error { return prepare(e, env) },
@@ -121,8 +142,7 @@ func startServers(t *testing.T) map[string]string {
 		"ROLES_S3": roles.Endpoint, "ROLES_CA": roles.CA.File, "ROLES_BUCKET": roles.Bucket,
 		"ROLES_DIR":                 filepath.Join(roles.Dir, roles.Bucket),
 		"AWS_EC2_METADATA_DISABLED": "true",
-		"ETCDCTL":                   lab.Tool(t, "etcdctl"), "ETCDUTL": lab.Tool(t, "etcdutl"),
-		"SECRET": secretValue, "AGE": lab.Tool(t, "age"),
+		"SECRET":                    secretValue,
 	}
 }
 

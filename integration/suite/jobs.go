@@ -14,59 +14,79 @@ import (
 
 // A job is some tests of a package, for one process.
 type job struct {
-	pkg   *testPackage
+	*selection
 	tests []string
 }
 
 // A result is how the process of a job ended.
 type result struct {
-	output string
-	cpu    time.Duration // with the children that it waited for
-	err    error
+	started time.Time
+	output  string
+	testLog string        // the files and variables that it has used
+	cpu     time.Duration // with the children that it waited for
+	err     error
 }
 
-func split(t tier, packages []*testPackage) (jobs []job) {
-	for _, p := range packages {
-		for tests := range slices.Chunk(p.tests, t.jobSize) {
-			jobs = append(jobs, job{p, tests})
-		}
+func split(s *selection, all []string) (jobs []job) {
+	for tests := range slices.Chunk(all, s.tier.jobSize) {
+		jobs = append(jobs, job{s, tests})
 	}
 	return jobs
 }
 
-func (j job) execute(ctx context.Context, t tier, wrapper string) result {
+func (j job) execute(ctx context.Context, wrapper string) result {
+	testLog, err := os.CreateTemp("", "steward-testlog-")
+	if err != nil {
+		return result{err: err}
+	}
+	_ = testLog.Close()
+	defer func() { _ = os.Remove(testLog.Name()) }()
+	only := "^(" + strings.Join(j.tests, "|") + ")$"
+	if j.tier.subtests != "" {
+		only += "/" + j.tier.subtests
+	}
 	args := []string{
-		j.pkg.program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=" + t.timeout.String(),
-		fmt.Sprint("-test.cpu=", max(2, runtime.GOMAXPROCS(0))),
-		"-test.run=^(" + strings.Join(j.tests, "|") + ")$",
+		j.program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=" + j.tier.timeout.String(),
+		fmt.Sprint("-test.cpu=", max(2, runtime.GOMAXPROCS(0))), "-test.run=" + only,
+	}
+	if j.tier.isRecorded() {
+		args = append(args, "-test.testlogfile="+testLog.Name())
 	}
 	if wrapper != "" {
 		args = slices.Insert(args, 0, wrapper)
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = j.pkg.Dir
-	cmd.Env = append(cmd.Environ(), t.env...)
+	cmd.Env = append(cmd.Environ(), j.tier.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 10 * time.Second // a child that outlives its test must not hold up the run
+	started := time.Now()
 	out, err := cmd.CombinedOutput()
-	r := result{output: string(out), err: err}
+	used, _ := os.ReadFile(testLog.Name())
+	r := result{started: started, output: string(out), testLog: string(used), err: err}
 	if state := cmd.ProcessState; state != nil {
 		r.cpu = state.UserTime() + state.SystemTime()
 	}
 	return r
 }
 
-// schedule runs the jobs in order, one for each processor, and up to perCPU while processors are idle. Many
-// tests wait for elections and timeouts, but on an overloaded machine etcd misses its own deadlines.
-func schedule(ctx context.Context, jobs []job, perCPU int, run func(job)) {
+// mayStart reports whether the job can join that many others: one for each processor, and up to the tier's
+// limit while a processor is spare. Many tests wait for elections and timeouts, but on an overloaded machine
+// etcd misses its own deadlines.
+func (j job) mayStart(running int, spare bool) bool {
+	processors := runtime.GOMAXPROCS(0)
+	most := max(1, j.tier.jobsPerCPU*processors)
+	return running < most && (running < processors || spare)
+}
+
+// schedule runs the jobs in order.
+func schedule(ctx context.Context, jobs []job, run func(job)) {
 	const interval = 250 * time.Millisecond
-	most := max(1, perCPU*runtime.GOMAXPROCS(0))
-	least := min(most, runtime.GOMAXPROCS(0))
 	ticks, ended := time.Tick(interval), make(chan struct{})
 	running, idle, spare := 0, idleTime(), false
 	for running > 0 || len(jobs) > 0 && ctx.Err() == nil {
-		if len(jobs) > 0 && ctx.Err() == nil && (running < least || spare && running < most) {
+		if len(jobs) > 0 && ctx.Err() == nil && jobs[0].mayStart(running, spare) {
 			next := jobs[0]
 			jobs, running, spare = jobs[1:], running+1, false
 			go func() {

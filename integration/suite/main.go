@@ -1,7 +1,12 @@
-// Command suite runs one tier of the tests for the Makefile. docs/develop/testing.md describes the tiers.
+// Command suite runs tiers of the tests for the Makefile. docs/develop/testing.md describes the tiers.
 //
 // Unlike `go test ./...`, it compiles everything before the first server starts, keeps the test programs for
 // the next run, and starts further tests only while a processor is idle.
+//
+// With -reuse, it leaves out each test that has passed on the same inputs. It learns them as Go's test cache
+// does, from the program's build ID and from the log of the files and variables that the test has used. That
+// cache itself cannot serve here. It holds one result for a whole package, so that one failed journey would
+// repeat all others, and it compares the times of files, which every build of steward changes.
 package main
 
 import (
@@ -9,25 +14,40 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"regexp"
+	"strings"
 	"syscall"
-	"time"
 )
 
+// A request is what the command line asks for.
+type request struct {
+	tiers    []string
+	patterns []string
+	only     string
+	shard    shard
+	wrapper  string
+	reuse    bool
+	log      string
+}
+
 func main() {
-	only := flag.String("run", "", "run only the test functions that match this regular expression")
-	wrapper := flag.String("exec", "", "run each test program through this `program`")
+	var req request
+	flag.StringVar(&req.only, "run", "", "run only the test functions that match this `regexp`")
+	flag.StringVar(&req.wrapper, "exec", "", "run each test program through this `program`")
+	flag.StringVar(&req.log, "log", "bin/test", "write `NAME`.log and NAME.times")
+	flag.BoolVar(&req.reuse, "reuse", false, "leave out the tests that have passed on the same inputs")
+	flag.Func("shard", "run only the part `I/N` of the tests", req.shard.parse)
 	flag.Parse()
 	if flag.NArg() < 2 {
-		fmt.Fprintln(os.Stderr, "usage: suite [-run REGEXP] [-exec PROGRAM] main|system|race|soak PACKAGE...")
+		fmt.Fprintln(os.Stderr, "usage: suite [FLAGS] TIER[,TIER...] PACKAGE...")
+		flag.PrintDefaults()
 		os.Exit(2)
 	}
+	req.tiers = strings.Split(flag.Arg(0), ",")
+	req.patterns = flag.Args()[1:]
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	err := runTier(ctx, os.Stdout, request{flag.Arg(0), flag.Args()[1:], *only, *wrapper})
+	err := runTiers(ctx, os.Stdout, req)
 	stop()
 	if err != nil {
 		if !errors.Is(err, errTestsFailed) {
@@ -35,56 +55,4 @@ func main() {
 		}
 		os.Exit(1)
 	}
-}
-
-// A request is what the command line asks for.
-type request struct {
-	tier     string
-	patterns []string
-	only     string
-	wrapper  string
-}
-
-var errTestsFailed = errors.New("tests failed")
-
-func runTier(ctx context.Context, out io.Writer, req request) error {
-	tier, err := findTier(req.tier)
-	if err != nil {
-		return err
-	}
-	only, err := regexp.Compile(req.only)
-	if err != nil {
-		return err
-	}
-	bin, err := filepath.Abs("bin")
-	if err != nil {
-		return err
-	}
-	packages, err := selectTests(ctx, tier, req.patterns, only)
-	if err != nil {
-		return err
-	}
-	start := time.Now()
-	_, _ = fmt.Fprintf(out, "%s: compiling the tests of %d packages\n", tier.name, len(packages))
-	if err := compile(ctx, tier, packages, filepath.Join(bin, "tests")); err != nil {
-		return err
-	}
-	_, _ = fmt.Fprintf(out, "%s: compiled in %v\n", tier.name, time.Since(start).Round(time.Second))
-	jobs := split(tier, packages)
-	base := filepath.Join("bin", "test-"+tier.name)
-	log, err := os.Create(base + ".log")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = log.Close() }()
-	report := newReport(out, log, jobs)
-	schedule(ctx, jobs, tier.jobsPerCPU, func(j job) {
-		if result := j.execute(ctx, tier, req.wrapper); ctx.Err() == nil {
-			report.record(j, result)
-		}
-	})
-	if ctx.Err() != nil {
-		return errors.New("interrupted")
-	}
-	return report.conclude(base)
 }

@@ -16,61 +16,93 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 )
 
-// A testPackage is a package as `go list` describes it, with the tests that were selected.
+const allPackages = "./..."
+
+// A testPackage is a package as `go list` describes it, with what its test files contain.
 type testPackage struct {
 	ImportPath, Dir           string
+	Match                     []string // the patterns that name it
 	TestGoFiles, XTestGoFiles []string
 
-	tests   []string
-	program string // set by compile
+	name string // its directory within the module
+	// namesakes counts the earlier packages of the module whose import path has the same last element.
+	namesakes int
+	functions []testFunction
+	// upwardPaths are its strings that begin with "../". A test may pass one to a child process.
+	upwardPaths []string
 }
 
-// selectTests returns the packages that have tests of the tier.
-func selectTests(ctx context.Context, t tier, patterns []string, only *regexp.Regexp,
-) (packages []*testPackage, err error) {
-	list := exec.CommandContext(ctx, "go", "list", "-json=ImportPath,Dir,TestGoFiles,XTestGoFiles")
-	list.Args, list.Stderr = append(list.Args, patterns...), os.Stderr
+// A testFunction is a test, a fuzz target or an example.
+type testFunction struct {
+	dir    string // within the module
+	name   string
+	marked bool // it calls one of marks
+}
+
+// listPackages returns all packages of the module, whatever the patterns match. So a test program has the
+// same place in every run, and is not linked again.
+func listPackages(ctx context.Context, root string, patterns []string) ([]*testPackage, error) {
+	args := []string{"list", "-find", "-json=ImportPath,Dir,Match,TestGoFiles,XTestGoFiles", allPackages}
+	list := exec.CommandContext(ctx, "go", append(args, patterns...)...)
+	list.Dir = root
+	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
 		return nil, fmt.Errorf("list packages: %w", err)
 	}
+	var packages []*testPackage
+	seen := map[string]int{}
 	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
 		p := new(testPackage)
-		if err := decoder.Decode(p); err != nil {
+		err = decoder.Decode(p)
+		if err != nil {
 			return nil, fmt.Errorf("list packages: %w", err)
 		}
-		for _, name := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
-			file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil,
-				parser.SkipObjectResolution)
-			if err != nil {
-				return nil, err
-			}
-			p.tests = append(p.tests, testFunctions(file, t.markedOnly)...)
+		p.namesakes = seen[path.Base(p.ImportPath)]
+		seen[path.Base(p.ImportPath)]++
+		p.name = strings.TrimPrefix(p.Dir, root+"/")
+		err = p.parseTests()
+		if err != nil {
+			return nil, err
 		}
-		p.tests = slices.DeleteFunc(p.tests, func(name string) bool { return !only.MatchString(name) })
-		if len(p.tests) > 0 {
-			packages = append(packages, p)
-		}
-	}
-	if len(packages) == 0 {
-		return nil, fmt.Errorf("no test of the %s tier in %v matches %q", t.name, patterns, only)
+		packages = append(packages, p)
 	}
 	return packages, nil
 }
 
+// isRequested reports whether a pattern of the request names the package, beside listPackages' own.
+func (p *testPackage) isRequested() bool { return len(p.Match) > 1 }
+
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
 
-func testFunctions(file *ast.File, markedOnly bool) (names []string) {
-	for _, decl := range file.Decls {
-		f, ok := decl.(*ast.FuncDecl)
-		if ok && f.Recv == nil && testName.MatchString(f.Name.Name) && f.Name.Name != "TestMain" &&
-			(!markedOnly || isMarked(f)) {
-			names = append(names, f.Name.Name)
+func (p *testPackage) parseTests() error {
+	for _, name := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil,
+			parser.SkipObjectResolution)
+		if err != nil && p.isRequested() {
+			return err
+		}
+		if err != nil {
+			continue
+		}
+		for node := range ast.Preorder(file) {
+			switch n := node.(type) {
+			case *ast.FuncDecl:
+				if n.Recv == nil && testName.MatchString(n.Name.Name) && n.Name.Name != "TestMain" {
+					p.functions = append(p.functions, testFunction{p.name, n.Name.Name, isMarked(n)})
+				}
+			case *ast.BasicLit:
+				text, _ := strconv.Unquote(n.Value)
+				if strings.HasPrefix(text, "../") {
+					p.upwardPaths = append(p.upwardPaths, text)
+				}
+			}
 		}
 	}
-	return names
+	return nil
 }
 
 // marks are the calls by which a test function joins the system tier.
@@ -83,31 +115,4 @@ func isMarked(f *ast.FuncDecl) bool {
 		}
 	}
 	return false
-}
-
-// compile builds the test programs below dir. Go names each after the last element of its import path, so
-// packages that share one go into different directories.
-func compile(ctx context.Context, t tier, packages []*testPackage, dir string) error {
-	args, env := []string{"test", "-c", "-vet=off", "-ldflags=-s -w"}, []string{"GOGC=400"}
-	if t.race {
-		// Tests pass damaged files to bbolt, which trusts its pages. checkptr would make that fatal.
-		args = append(args, "-race", "-gcflags=go.etcd.io/bbolt/...=-d=checkptr=0")
-		env, dir = append(env, "CGO_ENABLED=1"), filepath.Join(dir, "race")
-	}
-	namesakes, batches := map[string]int{}, map[string][]string{}
-	for _, p := range packages {
-		name := path.Base(p.ImportPath)
-		batch := filepath.Join(dir, strconv.Itoa(namesakes[name]))
-		namesakes[name]++
-		batches[batch] = append(batches[batch], p.ImportPath)
-		p.program = filepath.Join(batch, name+".test")
-	}
-	for batch, paths := range batches {
-		cmd := exec.CommandContext(ctx, "go", slices.Concat(args, []string{"-o", batch + "/"}, paths)...)
-		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), os.Stderr, os.Stderr
-		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("compile tests: %w", err)
-		}
-	}
-	return nil
 }

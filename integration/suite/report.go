@@ -5,24 +5,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 )
-
-// With -test.v=test2json, the testing package frames its own lines, so that a test's output cannot pass for
-// one. Subtests are not counted.
-const frame = "\x16"
-
-var verdictLine = regexp.MustCompile(frame + `--- (PASS|FAIL|SKIP): ([^/\s]+) \((\S+s)\)`)
-
-type verdict struct {
-	pkg, test, outcome string
-	took               time.Duration
-	lastWords          string // of a test that has failed
-}
 
 // progress is the state of a package whose jobs are running.
 type progress struct {
@@ -36,16 +23,21 @@ type report struct {
 	mu       sync.Mutex
 	out      io.Writer
 	start    time.Time
-	packages map[*testPackage]*progress
+	packages map[*selection]*progress
 	verdicts []verdict
 	log      io.Writer
+	total    int // test functions
+	finished int
+	// namesSkips is for a person who has asked for particular tests, and needs to know what runs them.
+	namesSkips bool
 }
 
 func newReport(out, log io.Writer, jobs []job) *report {
-	r := &report{out: out, log: log, start: time.Now(), packages: map[*testPackage]*progress{}}
+	r := &report{out: out, log: log, start: time.Now(), packages: map[*selection]*progress{}}
 	for _, j := range jobs {
-		r.packages[j.pkg] = cmp.Or(r.packages[j.pkg], &progress{})
-		r.packages[j.pkg].pending++
+		r.packages[j.selection] = cmp.Or(r.packages[j.selection], &progress{})
+		r.packages[j.selection].pending++
+		r.total += len(j.tests)
 	}
 	return r
 }
@@ -53,21 +45,14 @@ func newReport(out, log io.Writer, jobs []job) *report {
 func (r *report) record(j job, res result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	name, failed := j.pkg.ImportPath, false
+	name := j.pkg.ImportPath
 	output := strings.ReplaceAll(res.output, frame, "")
-	for _, m := range verdictLine.FindAllStringSubmatch(res.output, -1) {
-		took, _ := time.ParseDuration(m[3])
-		v := verdict{pkg: name, test: m[2], outcome: m[1], took: took}
-		if v.outcome == "FAIL" {
-			v.lastWords, failed = lastWords(output, v.test), true
-		}
-		r.verdicts = append(r.verdicts, v)
-	}
-	if res.err != nil && !failed { // a timeout, a crash, or the wrapper
-		r.verdicts = append(r.verdicts, verdict{pkg: name, test: strings.Join(j.tests, "|"), outcome: "FAIL"})
-	}
-	_, _ = fmt.Fprintf(r.log, "##### %s %v: %.1fs CPU\n%s", name, j.tests, res.cpu.Seconds(), output)
-	p := r.packages[j.pkg]
+	r.verdicts = append(r.verdicts, verdictsOf(j, res)...)
+	r.finished += len(j.tests)
+	_, _ = fmt.Fprintf(r.log, "##### %s %s %v: %.1fs CPU, from %v to %v\n%s", j.tier.name, name, j.tests,
+		res.cpu.Seconds(), res.started.Sub(r.start).Round(time.Second),
+		time.Since(r.start).Round(time.Second), output)
+	p := r.packages[j.selection]
 	p.pending, p.cpu = p.pending-1, p.cpu+res.cpu
 	if res.err != nil {
 		p.failed = true
@@ -78,96 +63,38 @@ func (r *report) record(j job, res result) {
 		if p.failed {
 			word = "FAIL"
 		}
-		_, _ = fmt.Fprintf(r.out, "%s  %-50s %6.1fs CPU\n", word, name, p.cpu.Seconds())
+		_, _ = fmt.Fprintf(r.out, "%s  %-8s  %-42s %6.1fs CPU  %d/%d\n", word, j.tier.name, j.pkg.name,
+			p.cpu.Seconds(), r.finished, r.total)
 	}
 }
 
-var (
-	routineLine = regexp.MustCompile(`^\s*(=== |--- PASS|--- SKIP)`)
-	messageLine = regexp.MustCompile(`^ +\w+\.go:\d+: `)
-)
-
-// digest shortens the output of a failed job. A test with machines logs thousands of lines, and Go does not
-// mark the one that failed it. So this keeps the last message of each line of code, cut in the middle.
-func digest(output string) string {
-	const edge = 1000
-	var messages []string
-	for line := range strings.Lines(output) {
-		switch place := messageLine.FindString(line); {
-		case routineLine.MatchString(line):
-		case place != "":
-			messages = slices.DeleteFunc(messages, func(m string) bool { return strings.HasPrefix(m, place) })
-			messages = append(messages, line)
-		case strings.HasPrefix(line, "        ") && len(messages) > 0:
-			messages[len(messages)-1] += line
-		default:
-			messages = append(messages, line)
-			if strings.HasPrefix(line, "--- FAIL") && len(messages) > 1 {
-				messages[len(messages)-2] = "\n" + messages[len(messages)-2] // no later message replaces it
-			}
-		}
-	}
-	for i, m := range messages {
-		messages[i] = shorten(m, edge)
-	}
-	return strings.Join(messages, "")
-}
-
-// lastWords returns the end of what the files of a test have said before it failed. It is repeated at the end
-// of the run, since a CI service may show only that. The lab's logs of servers follow a failure, and are
-// left out.
-func lastWords(output, test string) string {
-	const kept, edge = 2, 600
-	output, _, _ = strings.Cut(output, "--- FAIL: "+test+" (")
-	var messages []string
-	for line := range strings.Lines(output) {
-		switch {
-		case messageLine.MatchString(line):
-			messages = append(messages, line)
-		case strings.HasPrefix(line, "        ") && len(messages) > 0:
-			messages[len(messages)-1] += line
-		}
-	}
-	messages = slices.DeleteFunc(messages, func(m string) bool {
-		return !strings.Contains(messageLine.FindString(m), "_test.go:")
+func (r *report) ranInAnotherTier(skip verdict) bool {
+	return slices.ContainsFunc(r.verdicts, func(v verdict) bool {
+		return v.pkg == skip.pkg && v.outcome != skipped && slices.Equal(v.tests, skip.tests)
 	})
-	var words strings.Builder
-	for _, m := range messages[max(0, len(messages)-kept):] {
-		words.WriteString(shorten(m, edge))
-	}
-	return words.String()
-}
-
-// shorten keeps that many bytes at each end of a message.
-func shorten(message string, edge int) string {
-	if len(message) <= 2*edge {
-		return message
-	}
-	return message[:edge] + " [...] " + message[len(message)-edge:]
 }
 
 // conclude writes base.times, and prints the closing line.
 func (r *report) conclude(base string) error {
 	slices.SortStableFunc(r.verdicts, func(a, b verdict) int { return cmp.Compare(b.took, a.took) })
 	var times strings.Builder
-	var passed, failed, skipped int
+	counts := map[outcome]int{}
 	for _, v := range r.verdicts {
-		fmt.Fprintf(&times, "%.2f\t%s\t%s\t%s\n", v.took.Seconds(), v.outcome, v.pkg, v.test)
-		switch v.outcome {
-		case "PASS":
-			passed++
-		case "SKIP":
-			skipped++
-		default:
-			failed++
-			_, _ = fmt.Fprintf(r.out, "failed: %s %s\n%s", v.pkg, v.test, v.lastWords)
+		test := strings.Join(v.tests, "|")
+		fmt.Fprintf(&times, "%.2f\t%s\t%s\t%s\t%s\n", v.took.Seconds(), v.outcome, v.pkg.ImportPath, test, v.tier.name)
+		counts[v.outcome]++
+		switch {
+		case v.outcome == failed:
+			_, _ = fmt.Fprintf(r.out, "failed: %s %s (%s)\n%s", v.pkg.ImportPath, test, v.tier.name, v.lastWords)
+		case v.outcome == skipped && r.namesSkips && !r.ranInAnotherTier(v):
+			_, _ = fmt.Fprintf(r.out, "skipped: %s (%s): %s\n", test, v.tier.name, v.lastWords)
 		}
 	}
 	err := os.WriteFile(base+".times", []byte(times.String()), 0o644)
 	_, _ = fmt.Fprintf(r.out, "ran for %v; %s.log has all output, with the reason for each skip\n",
 		time.Since(r.start).Round(time.Second), base)
-	_, _ = fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", passed, failed, skipped)
-	if err == nil && failed > 0 {
+	_, _ = fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", counts[passed], counts[failed], counts[skipped])
+	if err == nil && counts[failed] > 0 {
 		return errTestsFailed
 	}
 	return err

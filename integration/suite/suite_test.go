@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -17,7 +18,7 @@ const sample = `package p
 import ("fmt"; "os"; "testing")
 
 var lab = struct{ System func(*testing.T) }{func(t *testing.T) {
-	if os.Getenv("STEWARD_SYSTEM") == "" { t.Skip() }
+	if os.Getenv("STEWARD_SYSTEM") == "" { t.Skip("needs machines") }
 }}
 
 func TestGood(t *testing.T)    { fmt.Println("--- FAIL: TestQuoted (0.00s)"); t.Run("sub", func(*testing.T) {}) }
@@ -42,16 +43,21 @@ func TestRunTier(t *testing.T) {
 		tier, only, wrapper, want string
 		fails                     bool
 	}{
-		{"main", "Good|Machine", "", "\n2 passed, 0 failed, 2 skipped\n", false},
+		{"extended", "Good|Machine", "", "\n2 passed, 0 failed, 2 skipped\n", false},
 		{"system", "", "", "\n2 passed, 0 failed, 0 skipped\n", false},
-		{"main", "Bad", "", "got 1, want 2", true},
-		{"main", "Bad", "", "failed: m/a/p TestBad\n    p_test.go:", true},
-		{"main", "Good|Crash", "", "\n2 passed, 2 failed, 0 skipped\n", true},
-		{"main", "Good", "false", "\n0 passed, 2 failed, 0 skipped\n", true},
-		{"main", "Mistyped", "", "", true},
+		{"extended", "Bad", "", "got 1, want 2", true},
+		{"extended", "Bad", "", "failed: m/a/p TestBad (extended)\n    p_test.go:", true},
+		{"extended", "Good|Crash", "", "\n2 passed, 2 failed, 0 skipped\n", true},
+		{"extended", "Good", "false", "\n0 passed, 2 failed, 0 skipped\n", true},
+		{"extended", "Mistyped", "", "", true},
+		{"extended", "Machine", "", "skipped: TestMachine (extended): needs machines\n", false},
+		{"system", "GoodToo", "", "try: make test PKG=./b/p RUN=TestGoodToo\n", true},
 	} {
 		var out strings.Builder
-		err := runTier(t.Context(), &out, request{c.tier, []string{"./..."}, c.only, c.wrapper})
+		err := runTiers(t.Context(), &out, request{
+			tiers: []string{c.tier}, patterns: []string{allPackages}, only: c.only, wrapper: c.wrapper, log: "bin/test",
+		})
+		fmt.Fprintln(&out, err)
 		if (err != nil) != c.fails || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%+v: got %v and\n%s", c, err, &out)
 		}

@@ -2,16 +2,20 @@ package main
 
 import (
 	"cmp"
+	_ "embed"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"time"
 )
 
 // A tier says which tests run, and how.
 type tier struct {
 	name       string
-	markedOnly bool // only the test functions that call one of marks
-	race       bool
+	includes   func(testFunction) bool
+	subtests   string // a regular expression; "" runs all
+	build      *build
 	env        []string
 	jobSize    int // test functions in one process
 	jobsPerCPU int // at most; 0 runs one job at a time
@@ -24,23 +28,86 @@ const oneThread = "GOMAXPROCS=1"
 
 const soakTimeout = 4 * time.Hour
 
-func findTier(name string) (tier, error) {
-	for _, t := range []tier{
-		{name: "main", env: []string{oneThread}, jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute},
+// A testList has, for the directory of a package, some of its test functions. None stands for all.
+type testList map[string][]string
+
+//go:embed main.txt
+var mainText string
+
+var (
+	mainTests     = parseList(mainText)
+	portableTests = testList{"cmd/steward": {"TestNeedsLinux", "TestScripts"}}
+	raceTests     = testList{
+		"backup/changes/record": nil, "backup/changes/watch": nil, "backup/repo/envelope": nil,
+		"backup/repo/lease": nil, "backup/store": nil, "cmd/internal/daemon": nil, "cmd/internal/notify": nil,
+		"internal/plan": nil, "internal/probe": nil,
+	}
+)
+
+const laptopScripts = "^(create|list|verify|export|prune|copy|compact|keys|kube|fleet|moments|identity)$"
+
+func parseList(text string) testList {
+	list := testList{}
+	for line := range strings.Lines(text) {
+		line, _, _ = strings.Cut(line, "#")
+		words := strings.Fields(line)
+		if len(words) > 0 {
+			list[words[0]] = append(list[words[0]], words[1:]...)
+		}
+	}
+	return list
+}
+
+func (l testList) includes(f testFunction) bool {
+	names, listed := l[f.dir]
+	return listed && (len(names) == 0 || slices.Contains(names, f.name))
+}
+
+func everyTest(testFunction) bool { return true }
+
+// tiers returns all tiers. Every test function is in exactly one of the first two, where it may skip itself.
+func tiers() []tier {
+	// By default, the race detector sleeps for a second at each exit.
+	raceEnv := []string{"GORACE=atexit_sleep_ms=0", oneThread}
+	return []tier{
 		{
-			name: "system", markedOnly: true, env: []string{"STEWARD_SYSTEM=1", oneThread},
+			name: "main", includes: mainTests.includes,
+			build: plainBuild, env: []string{oneThread}, jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
+		},
+		{
+			name:     "extended",
+			includes: func(f testFunction) bool { return !mainTests.includes(f) },
+			build:    plainBuild, env: []string{oneThread},
+			jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
+		},
+		{
+			name: "system", includes: func(f testFunction) bool { return f.marked },
+			build: plainBuild, env: []string{"STEWARD_SYSTEM=1", oneThread},
 			jobSize: 1, jobsPerCPU: 3, timeout: 20 * time.Minute,
 		},
 		{
-			// By default, the race detector sleeps for a second at each exit.
-			name: "race", race: true, env: []string{"GORACE=atexit_sleep_ms=0", oneThread},
-			jobSize: 8, jobsPerCPU: 3, timeout: 15 * time.Minute,
+			name: "race", includes: raceTests.includes,
+			build: raceBuild, env: raceEnv, jobSize: 8, jobsPerCPU: 3, timeout: 15 * time.Minute,
 		},
 		{
-			name: "soak", env: []string{"STEWARD_SOAK=" + cmp.Or(os.Getenv("STEWARD_SOAK"), "5m")},
+			name: "portable", includes: portableTests.includes, subtests: laptopScripts,
+			build: portableBuild, env: []string{oneThread},
+			jobSize: 8, jobsPerCPU: 3, timeout: 10 * time.Minute,
+		},
+		{
+			name: "race-all", includes: everyTest,
+			build: raceBuild, env: raceEnv, jobSize: 8, jobsPerCPU: 3, timeout: 15 * time.Minute,
+		},
+		{
+			name: "soak", includes: everyTest,
+			build: plainBuild, env: []string{"STEWARD_SOAK=" + cmp.Or(os.Getenv("STEWARD_SOAK"), "5m")},
 			jobSize: 1, timeout: soakTimeout,
 		},
-	} {
+	}
+}
+
+func findTier(name string) (tier, error) {
+	for _, t := range tiers() {
 		if t.name == name {
 			if os.Getenv("STEWARD_SOAK")+os.Getenv("STEWARD_SYSTEM") != "" { // a part of the soak
 				t.timeout = soakTimeout
@@ -50,3 +117,7 @@ func findTier(name string) (tier, error) {
 	}
 	return tier{}, fmt.Errorf("unknown tier %q", name)
 }
+
+// isRecorded reports whether passes can be reused later. That needs the fixed seeds which lab.Seed gives in
+// CI. The soak never reuses any, and its logs of inputs would be huge.
+func (t tier) isRecorded() bool { return os.Getenv("CI") != "" && t.timeout != soakTimeout }
