@@ -22,6 +22,7 @@ export AWS_EC2_METADATA_DISABLED = true
   test-programs machine-programs
 help: ## list the targets
 	@grep -h -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 15
+	@echo "PKG and RUN narrow the tests: make test PKG=./restore RUN=TestAnyMoment"
 
 include integration/tools/tools.mk
 
@@ -96,7 +97,7 @@ test-affected: setup machine-programs bin/suite ## all of CI's tests that have n
 else
 test-affected: $(ROOTLESS)
 	@$(SUITE) -reuse main,extended,portable,race $(PKG)
-	@echo "The tests that need root were left out: sudo make test-affected"
+	@echo "Any tests that need root were left out. To include them, repeat this with sudo."
 endif
 
 SOAK_TREES = $(addprefix soak-,backup cmd integration internal membership restore)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 )
 
@@ -19,7 +20,7 @@ func Thorough() bool { return os.Getenv("STEWARD_SYSTEM") != "" || Soaking() }
 func System(t T) {
 	t.Helper()
 	if !Thorough() {
-		skip(t, "run by `make test-system`")
+		skip(t, fmt.Sprintf("run by `sudo make test-system PKG=./%s RUN=%s`", packageDir(), functionOf(t)))
 	}
 	SkipShort(t)
 }
@@ -48,8 +49,24 @@ func SoakVersions() []string {
 func Soak(t T) {
 	t.Helper()
 	if !Soaking() {
-		skip(t, "run by `make soak`")
+		tree, _, _ := strings.Cut(packageDir(), "/")
+		skip(t, fmt.Sprintf("run by `sudo make soak-%s RUN=%s`", tree, functionOf(t)))
 	}
+}
+
+// startDir is the directory of the package under test, which a test may leave later.
+var startDir, _ = os.Getwd()
+
+func packageDir() string { return strings.TrimPrefix(startDir, root+"/") }
+
+// functionOf returns the name of the test function, also for a subtest.
+func functionOf(t T) string {
+	test, ok := t.(testing.TB)
+	if !ok {
+		return ""
+	}
+	name, _, _ := strings.Cut(test.Name(), "/")
+	return name
 }
 
 // RequireSystem guards the parts of the lab that only `make test-system` provides. It fails a test that has

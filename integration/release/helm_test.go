@@ -31,7 +31,9 @@ func helmTemplate(t *testing.T, values string, more ...string) *exec.Cmd {
 // rendered returns the one object of a template. Fields that Kubernetes lacks are errors.
 func rendered[T apps.DaemonSet | batch.CronJob | core.ConfigMap](t *testing.T, file, values string) (o T) {
 	t.Helper()
-	text, err := helmTemplate(t, values, "-s", "templates/"+file).Output()
+	helm := helmTemplate(t, values, "-s", "templates/"+file)
+	helm.Stderr = t.Output()
+	text, err := helm.Output()
 	if err == nil {
 		err = yaml.UnmarshalStrict(text, &o)
 	}

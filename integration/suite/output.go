@@ -52,19 +52,30 @@ func verdictsOf(j job, res result) (verdicts []verdict) {
 	return verdicts
 }
 
-// skipReason returns the last message of a test. Those of parallel tests can lie between it and the verdict.
-func skipReason(output, test string) (reason string) {
+// messagesOf returns what a test and its subtests have said. Parallel tests take turns in the output.
+func messagesOf(output, test string) (messages []string) {
 	speaker := ""
 	for line := range strings.Lines(output) {
-		if strings.HasPrefix(line, "=== ") {
+		switch {
+		case strings.HasPrefix(line, "=== "):
 			words := strings.Fields(line)
-			speaker = words[len(words)-1]
-		}
-		if speaker == test && messageLine.MatchString(line) {
-			reason = strings.TrimSpace(messageLine.ReplaceAllString(line, ""))
+			speaker, _, _ = strings.Cut(words[len(words)-1], "/")
+		case speaker != test:
+		case messageLine.MatchString(line):
+			messages = append(messages, line)
+		case strings.HasPrefix(line, "        ") && len(messages) > 0:
+			messages[len(messages)-1] += line
 		}
 	}
-	return reason
+	return messages
+}
+
+func skipReason(output, test string) string {
+	messages := messagesOf(output, test)
+	if len(messages) == 0 {
+		return ""
+	}
+	return strings.TrimSpace(messageLine.ReplaceAllString(messages[len(messages)-1], ""))
 }
 
 var (
@@ -103,17 +114,7 @@ func digest(output string) string {
 // left out.
 func lastWords(output, test string) string {
 	const kept, edge = 2, 600
-	output, _, _ = strings.Cut(output, "--- FAIL: "+test+" (")
-	var messages []string
-	for line := range strings.Lines(output) {
-		switch {
-		case messageLine.MatchString(line):
-			messages = append(messages, line)
-		case strings.HasPrefix(line, "        ") && len(messages) > 0:
-			messages[len(messages)-1] += line
-		}
-	}
-	messages = slices.DeleteFunc(messages, func(m string) bool {
+	messages := slices.DeleteFunc(messagesOf(output, test), func(m string) bool {
 		return !strings.Contains(messageLine.FindString(m), "_test.go:")
 	})
 	var words strings.Builder

@@ -80,13 +80,16 @@ func (r *report) conclude(base string) error {
 	var times strings.Builder
 	counts := map[outcome]int{}
 	for _, v := range r.verdicts {
+		if v.outcome == skipped && r.ranInAnotherTier(v) {
+			continue
+		}
 		test := strings.Join(v.tests, "|")
 		fmt.Fprintf(&times, "%.2f\t%s\t%s\t%s\t%s\n", v.took.Seconds(), v.outcome, v.pkg.ImportPath, test, v.tier.name)
 		counts[v.outcome]++
 		switch {
 		case v.outcome == failed:
 			_, _ = fmt.Fprintf(r.out, "failed: %s %s (%s)\n%s", v.pkg.ImportPath, test, v.tier.name, v.lastWords)
-		case v.outcome == skipped && r.namesSkips && !r.ranInAnotherTier(v):
+		case v.outcome == skipped && r.namesSkips:
 			_, _ = fmt.Fprintf(r.out, "skipped: %s (%s): %s\n", test, v.tier.name, v.lastWords)
 		}
 	}

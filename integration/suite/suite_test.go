@@ -51,11 +51,13 @@ func TestRunTier(t *testing.T) {
 		{"extended", "Good", "false", "\n0 passed, 2 failed, 0 skipped\n", true},
 		{"extended", "Mistyped", "", "", true},
 		{"extended", "Machine", "", "skipped: TestMachine (extended): needs machines\n", false},
+		{"extended,system", "Machine", "", "\n2 passed, 0 failed, 0 skipped\n", false},
 		{"system", "GoodToo", "", "try: make test PKG=./b/p RUN=TestGoodToo\n", true},
 	} {
 		var out strings.Builder
 		err := runTiers(t.Context(), &out, request{
-			tiers: []string{c.tier}, patterns: []string{allPackages}, only: c.only, wrapper: c.wrapper, log: "bin/test",
+			tiers: strings.Split(c.tier, ","), patterns: []string{allPackages},
+			only: c.only, wrapper: c.wrapper, log: "bin/test",
 		})
 		fmt.Fprintln(&out, err)
 		if (err != nil) != c.fails || !strings.Contains(out.String(), c.want) {
@@ -87,5 +89,18 @@ func TestMarksAreFound(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestLastWordsAreTheTestsOwn(t *testing.T) {
+	const output = `=== RUN   TestMap/sub
+    p_test.go:1: own
+=== CONT  TestMapTwice
+    p_test.go:2: another's
+--- FAIL: TestMap (0.00s)
+`
+	got := lastWords(output, "TestMap")
+	if got != "    p_test.go:1: own\n" {
+		t.Errorf("got %q", got)
 	}
 }
