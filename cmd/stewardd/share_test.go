@@ -12,7 +12,9 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust/keyfile"
 	"etcd-steward/backup/verify"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 )
 
@@ -22,7 +24,11 @@ func TestShare(t *testing.T) {
 	const every = 3 * time.Second
 	var all []*stewardd
 	for i := range 3 {
-		all = append(all, r.start(settings{name: fmt.Sprint("master", i), schedule: "@every 3s"}))
+		d := r.prepare(settings{name: fmt.Sprint("master", i), schedule: "@every 3s"})
+		// A daemon that makes its key after another's first backup warns of that, and rightly.
+		forge.Must(keyfile.LoadOrCreate(d.state + "/signing-key"))
+		d.run()
+		all = append(all, d)
 	}
 	lab.Eventually(t, 60*time.Second, "eight backups", func() error {
 		if n := len(r.catalog("").Backups()); n < 8 {
