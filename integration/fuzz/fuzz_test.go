@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -69,12 +70,16 @@ func TestCorporaHaveTargets(t *testing.T) {
 	for _, target := range targets {
 		known[filepath.Join(target.dir, "testdata", "fuzz", target.name)] = true
 	}
-	for depth := range 6 {
-		corpora, _ := filepath.Glob(strings.Repeat("*/", depth) + "testdata/fuzz/*")
-		for _, dir := range corpora {
-			if !known[dir] {
-				t.Errorf("%s has no target", dir)
-			}
+	err = filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
+		if path == "bin" { // it changes with every run, so a pass could never be reused
+			return fs.SkipDir
 		}
+		if strings.HasSuffix(filepath.Dir(path), "testdata/fuzz") && !known[path] {
+			t.Errorf("%s has no target", path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -90,6 +90,9 @@ var declaration = regexp.MustCompile(`(?m)^func (Fuzz\w*)\(\w+ \*testing\.F\)`)
 // findTargets reads the sources. `go test -list` would link the tests of every package.
 func findTargets(root string, only *regexp.Regexp) (all []target, _ error) {
 	err := filepath.WalkDir(root, func(path string, _ os.DirEntry, err error) error {
+		if path == filepath.Join(root, "bin") {
+			return filepath.SkipDir
+		}
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
