@@ -99,7 +99,7 @@ func contentID(path string) string {
 }
 
 // buildID matches that of a Go program. Its last part is the hash of the program, and stays the same after
-// a change to code that the linker leaves out (cmd/go/internal/work/buildid.go).
+// a change to code that the linker leaves out (see buildid.go in the source of the go command).
 var buildID = regexp.MustCompile(`(?:[\w-]{20}/){3}([\w-]{20})`)
 
 func goContentID(file io.ReaderAt) string {
