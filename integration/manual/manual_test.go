@@ -33,7 +33,11 @@ var checked = regexp.MustCompile(`(?m)manual\.Shows\([\w.]+, "([\w-]+)"|^shows (
 // TestEveryScreenIsChecked also finds a check whose screen is gone, in tests that only the soak runs.
 func TestEveryScreenIsChecked(t *testing.T) {
 	root, names := os.DirFS(lab.Root()), map[string]bool{}
-	for _, pattern := range []string{"*/*/*_test.go", "cmd/steward/testdata/*.txtar"} {
+	patterns := []string{"cmd/steward/testdata/*.txtar"}
+	for top := range strings.FieldsSeq("backup cmd integration internal membership restore") {
+		patterns = append(patterns, top+"/*/*_test.go")
+	}
+	for _, pattern := range patterns {
 		for _, file := range forge.Must(fs.Glob(root, pattern)) {
 			for _, m := range checked.FindAllStringSubmatch(string(forge.Must(fs.ReadFile(root, file))), -1) {
 				names[m[1]+m[2]] = true
