@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
@@ -82,6 +83,7 @@ func (s *asked) interview(ctx context.Context) {
 		s.noteRefusal(ctx, err)
 		s.Err = s.AuthErr
 	default:
+		s.Hangs = errors.Is(err, context.DeadlineExceeded) && s.conn.GetState() == connectivity.Ready
 		// That our own bound has passed is no reason: the silence of the other side is.
 		s.Err = a.Explain(context.WithoutCancel(ctx), s.e, err, cause)
 	}
@@ -142,7 +144,8 @@ func (s *asked) readCluster(ctx context.Context) {
 			_, err := pb.NewKVClient(s.conn).Range(reading,
 				&pb.RangeRequest{Key: []byte("etcd-steward/quorum"), CountOnly: true})
 			// A refusal to read this key has been agreed with a quorum, too.
-			s.Quorum = err == nil || endpoint.NeedsUser(endpoint.Error(err))
+			err = endpoint.Error(err)
+			s.Quorum = err == nil || endpoint.NeedsUser(err) || errors.Is(err, rpctypes.ErrCorrupt)
 		})
 	}
 	wg.Wait()

@@ -42,7 +42,7 @@ func (l *looker) compareHashes(ctx context.Context) (hashed, kept bool) {
 			clusters[s.ClusterID] = append(clusters[s.ClusterID], s)
 		}
 	}
-	if l.options.Harmless && l.hasLargeVoter() {
+	if l.options.Harmless && (l.options.KeptOnly || l.hasLargeVoter()) {
 		for _, voters := range clusters {
 			l.compareKept(ctx, voters)
 		}
@@ -218,4 +218,15 @@ func sameHashes(voters []*asked) bool {
 		}
 	}
 	return true
+}
+
+// CopyHashes copies the hashes of another view: they remain what these members had at one revision.
+func CopyHashes(v, from *View) {
+	v.Hashed, v.Kept, v.HashedAt = true, from.Kept, from.HashedAt
+	for i := range v.Answers {
+		a := &v.Answers[i]
+		if b := from.ByID(a.MemberID); a.Err == nil && b != nil && b.ClusterID == a.ClusterID {
+			a.Hash, a.HashErr = b.Hash, b.HashErr
+		}
+	}
 }

@@ -20,6 +20,8 @@ type Options struct {
 	// Harmless rules out new hashes unless every voter [Answer.HashesQuickly]. The hashes that the voters
 	// have kept of a compaction are read instead, even without Hash. It needs Metrics.
 	Harmless bool
+	// KeptOnly makes Harmless treat every voter as large.
+	KeptOnly bool
 	// Unkept is a compaction that Harmless must not ask for while it is the newest, or 0.
 	Unkept int64
 	// Compaction is the revision of a past compaction, or 0. The hashes that the voters have kept of it are

@@ -28,8 +28,11 @@ func missing(newest, index uint64) uint64 { return max(newest, index) - index }
 // one revision, and one may have been applied and not counted.
 func Ahead(a, b *Answer) (odd, certain bool) {
 	switch {
-	case b.After.Revision == 0 || a.Applied == 0 || a.Applied > b.Applied || a.Revision <= b.After.Revision:
+	case b.After.Revision == 0 || a.Applied == 0 || a.Revision <= b.After.Revision:
 		return false, false
+	case a.Applied > b.Applied: // as often as not, in a busy cluster
+		certain = a.Quorum && b.Quorum && uint64(a.Revision-b.After.Revision-1) > a.Applied-b.Applied
+		return certain, certain
 	case a.Revision > b.After.Revision+1:
 		// After a power cut, until a leader is elected, a database may hold more than its log has committed.
 		return true, a.Leader != 0 && b.Leader != 0

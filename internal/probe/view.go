@@ -32,6 +32,8 @@ type Answer struct {
 	Given    bool // by the user or the configuration, not by another member
 	// Err is why there is no answer. Only Certificates and what came over HTTP may be set then.
 	Err error
+	// Hangs reports that the server has greeted this client, and then not answered in time.
+	Hangs bool
 	// Named is the member that has the endpoint among its client URLs, as another member said; 0: unknown.
 	Named uint64
 	RTT   time.Duration // of the status request

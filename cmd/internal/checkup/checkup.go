@@ -133,7 +133,7 @@ func (w *Watch) Next(ctx context.Context) (health.Input, error) {
 	if w.hashes.Observe(in.View); in.View.Hashed {
 		w.hashed, w.hashedAt = in.View, time.Now()
 	} else {
-		keepHashes(in.View, w.hashed)
+		probe.CopyHashes(in.View, w.hashed)
 	}
 	if o.Store {
 		w.backup, w.spares, w.storeAt = in.Backup, in.Copies, time.Now()
@@ -146,15 +146,4 @@ func (w *Watch) Next(ctx context.Context) (health.Input, error) {
 	}
 	in.Backup, in.Copies, in.History, w.last = w.backup, w.spares, w.history, in.View
 	return in, nil
-}
-
-// keepHashes copies the hashes of an earlier view: they remain what these members had at one revision.
-func keepHashes(v, earlier *probe.View) {
-	v.Hashed, v.Kept, v.HashedAt = true, earlier.Kept, earlier.HashedAt
-	for i := range v.Answers {
-		a := &v.Answers[i]
-		if b := earlier.ByID(a.MemberID); a.Err == nil && b != nil && b.ClusterID == a.ClusterID {
-			a.Hash, a.HashErr = b.Hash, b.HashErr
-		}
-	}
 }
