@@ -111,10 +111,7 @@ func (s *fileStore) commit(ctx context.Context, root *os.Root, key string, tmp t
 	if ctx.Err() != nil {
 		return interrupted(ctx, "put", key)
 	}
-	if err := s.makeDirs(root, directoryOf(key)); err != nil {
-		return s.writeError(key, err)
-	}
-	err := atomicfile.CommitBelow(root, tmp.File, tmp.name, key, !opts.IfAbsent)
+	err := s.place(root, key, tmp, !opts.IfAbsent)
 	if err == nil {
 		return nil
 	}
@@ -126,6 +123,24 @@ func (s *fileStore) commit(ctx context.Context, root *os.Root, key string, tmp t
 		}
 	}
 	return s.taken(key, err)
+}
+
+// place gives a file its key. It tries twice, since a deletion may remove the directory just before.
+func (s *fileStore) place(root *os.Root, key string, tmp temporary, replace bool) error {
+	for f := tmp.File; ; {
+		err := s.makeDirs(root, directoryOf(key))
+		if err == nil {
+			err = atomicfile.CommitBelow(root, f, tmp.name, key, replace)
+		}
+		_ = f.Close() // unless the commit has
+		if !errors.Is(err, fs.ErrNotExist) || f != tmp.File {
+			return err
+		}
+		f, err = root.Open(tmp.name)
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // taken explains why a key cannot be written: a directory may have its name.
@@ -209,5 +224,16 @@ func (s *fileStore) Delete(ctx context.Context, key string) error {
 	if err := atomicfile.SyncBelow(root, filepath.Dir(key)); err != nil {
 		return s.fail("delete", key, err)
 	}
+	removeEmpty(root, directoryOf(key))
 	return nil
+}
+
+// removeEmpty removes a directory that has lost its last object, if it lies as deep as that of a day. Those
+// above do not multiply, and may have an owner or a mode of their own.
+func removeEmpty(root *os.Root, dir string) {
+	const dayDepth = 3
+	st, err := root.Lstat(dir)
+	if err == nil && st.IsDir() && strings.Count(dir, "/") >= dayDepth {
+		_ = root.Remove(dir) // it fails if the directory has more
+	}
 }
