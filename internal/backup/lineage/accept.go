@@ -53,6 +53,15 @@ func (h *History) AcceptedAt() (at time.Time) {
 	return at
 }
 
+// DecidedAfter reports whether a person has restored or accepted a cluster after a state of it that is known
+// by its revision and its time. Either will do, since each start of etcd renews the time of its files.
+func (h *History) DecidedAfter(id object.ClusterID, rev object.Revision, at time.Time) bool {
+	isLater := func(r restoreNote) bool {
+		return r.Cluster == id && (r.At.After(at) || rev > 0 && r.Revision > rev)
+	}
+	return !at.IsZero() && (h.AcceptedAt().After(at) || slices.ContainsFunc(h.restores, isLater))
+}
+
 // auditedMax bounds the entries of the audit log that are read for one timeline.
 const auditedMax = 200
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 )
@@ -43,7 +44,15 @@ func (h *History) NoteDoubt(ctx context.Context, last *manifest.Manifest, reach 
 
 // Doubts returns the noted doubts of a timeline, oldest first. Some may have expired.
 func (h *History) Doubts(ctx context.Context, t object.Timeline) ([]Doubt, error) {
-	note, err := getNote[doubtsNote](ctx, h, noteKey(t, doubtsKind), doubtsKind)
+	if !h.has(noteKey(t, doubtsKind)) {
+		return nil, nil
+	}
+	return ReadDoubts(ctx, h.repo, t)
+}
+
+// ReadDoubts is Doubts for a caller that needs no more of the history.
+func ReadDoubts(ctx context.Context, r *repo.Repo, t object.Timeline) ([]Doubt, error) {
+	note, _, err := getSigned[doubtsNote](ctx, &History{repo: r}, noteKey(t, doubtsKind), doubtsKind)
 	if note == nil {
 		return nil, err
 	}

@@ -50,9 +50,14 @@ type Import struct {
 	Rank     Rank
 	// Contradicts is that of Placement.
 	Contradicts bool
+	// Member is set if it is no file, but a snapshot of a member that did not speak for its cluster.
+	Member string
 }
 
 func (i Import) String() string {
+	if i.Member != "" {
+		return "a variant: the data of " + i.Member + ", which differed from the cluster's"
+	}
 	if i.FileTime.IsZero() {
 		return "an imported file: the age of its data is unknown"
 	}
@@ -63,6 +68,18 @@ func (i Import) String() string {
 func IsImport(m *manifest.Manifest) bool {
 	return m.Source.MemberID == "" && !m.Source.Quorum && m.Source.Seconds == 0
 }
+
+// AsImport returns the source of a variant, for which IsImport holds. Only a variant has a member's name too.
+func AsImport(s manifest.Source) manifest.Source {
+	s.MemberName = cmp.Or(s.MemberName, s.MemberID)
+	s.MemberID = ""
+	s.Quorum = false
+	s.Seconds = 0
+	return s
+}
+
+// IsVariant reports whether a backup has the data of a member that did not speak for its cluster.
+func IsVariant(m *manifest.Manifest) bool { return IsImport(m) && m.Source.MemberName != "" }
 
 // hasOnlyImports reports whether no running cluster was ever on the line.
 func (l *line) hasOnlyImports() bool {
@@ -87,10 +104,17 @@ func (h *History) readFiles(ctx context.Context, l *line, backups []repo.Entry) 
 			times[f.ID] = f.Time
 		}
 	}
+	member := ""
+	if l.hasOnlyImports() && IsVariant(l.last) {
+		member = l.last.Source.MemberName
+		l.rank = SetAside // also if the note is lost
+	}
 	for _, e := range backups {
 		at, noted := times[e.ID]
 		if noted || l.hasOnlyImports() {
-			l.files = append(l.files, Import{ID: e.ID, Timeline: t, FileTime: at, Rank: l.rank})
+			l.files = append(l.files, Import{
+				ID: e.ID, Timeline: t, FileTime: at, Rank: l.rank, Member: member,
+			})
 		}
 	}
 	return err

@@ -46,9 +46,11 @@ func (h *History) judge() {
 
 func isUnsigned(l *line) bool { return l.last != nil && l.last.Signed.State == trust.Unsigned }
 
-// succeeds is false for a restored cluster that was given up while the earlier one went on.
+// succeeds is false for a restored cluster that was given up: the earlier one has had a quorum since this one
+// was last backed up or recorded.
 func (l *line) succeeds(earlier *line) bool {
-	return l.side.Timeline.Cluster == earlier.side.Timeline.Cluster || l.last.ID > earlier.last.ID
+	return l.side.Timeline.Cluster == earlier.side.Timeline.Cluster || l.last.ID > earlier.confirmed ||
+		l.recordedAt().After(earlier.confirmed.Time())
 }
 
 // place judges a line by those before it.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/term"
 )
@@ -34,6 +35,8 @@ type Side struct {
 	// Keys is the count in the snapshot of revision KeysAt, which is 0 if there is none.
 	Keys   int64
 	KeysAt object.Revision
+	// Members has their names, if the other side of a break has others.
+	Members string
 }
 
 // BackedUp reports whether the history has a snapshot.
@@ -50,6 +53,9 @@ func (s Side) String() string {
 	case s.KeysAt != s.Revision:
 		keys += fmt.Sprintf(" in its snapshot of revision %d", s.KeysAt)
 	}
+	if s.Members != "" {
+		name += " (members: " + s.Members + ")"
+	}
 	return fmt.Sprintf("%s: last seen %s, revision %d, %s", name, term.Time(s.Time), s.Revision, keys)
 }
 
@@ -61,6 +67,17 @@ type Break struct {
 	Began time.Time
 	// Stray is the host of an etcd that is refused because the earlier history is still recorded.
 	Stray string
+	// Forked reports that the earlier history ends with a minority of the later one's members.
+	Forked bool
+}
+
+func (b *Break) nameMembers(before, after []manifest.ClusterMember) {
+	if len(before) > 0 && len(after) > 0 && namesOf(before) != namesOf(after) {
+		b.Before.Members = namesOf(before)
+		b.After.Members = namesOf(after)
+		b.Forked = b.Before.Timeline.Cluster == b.After.Timeline.Cluster && 2*len(before) < len(after) &&
+			shared(after, before) == len(before)
+	}
 }
 
 // History is how the timelines of a repository follow each other.
@@ -86,7 +103,9 @@ type History struct {
 // Open returns the breaks that wait for a person, oldest first.
 func (h *History) Open() (all []Break) {
 	for _, l := range h.openLines() {
-		all = append(all, Break{Cause: l.cause, Before: h.main.side, After: l.side, Began: l.began})
+		b := Break{Cause: l.cause, Before: h.main.side, After: l.side, Began: l.began}
+		b.nameMembers(h.main.lastMembers(), l.lastMembers())
+		all = append(all, b)
 	}
 	if s := h.stray; s != nil && h.main != nil && h.now.Sub(s.At) < Grace && !h.supersedes(s) {
 		after := Side{Timeline: object.Timeline{Cluster: s.Cluster}, Time: s.At, Revision: s.Revision}
@@ -102,6 +121,9 @@ func (h *History) openLines() []*line {
 // supersedes reports whether a stray etcd has got a timeline, or a decision, since it was seen.
 func (h *History) supersedes(s *strayNote) bool {
 	own := h.newestOf(s.Cluster)
+	if own != nil && own == h.main && own != h.lines[len(h.lines)-1] && own.confirmed.Time().After(s.At) {
+		return true // it was a replaced history, and is the default again
+	}
 	return own != nil && (own.standing == undecided || own.accepted != nil && own.accepted.At.After(s.At)) ||
 		slices.ContainsFunc(h.restores, func(r restoreNote) bool { return r.At.After(s.At) })
 }

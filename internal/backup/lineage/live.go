@@ -12,9 +12,8 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/term"
+	"etcd-steward/internal/sides"
 )
 
 // Grace is how long a history counts as live after its last mark. A recorder writes one every minute.
@@ -34,6 +33,9 @@ type Cluster struct {
 	// MemberIDs are those of Members, if they are known.
 	MemberIDs []uint64
 	Host      string
+	// Answering are the members that this host reaches. Beside are other clusters that answer with a quorum.
+	Answering []manifest.ClusterMember
+	Beside    []object.ClusterID
 }
 
 // ClusterOf returns the cluster of a member.
@@ -50,6 +52,21 @@ func ClusterOf(a *probe.Answer, rev object.Revision, host string) Cluster {
 	return c
 }
 
+// SeenIn adds who answers in a survey.
+func (c Cluster) SeenIn(v *probe.View) Cluster {
+	for _, a := range v.Answering() {
+		own := slices.IndexFunc(a.Members, func(m probe.Member) bool { return m.ID == a.MemberID })
+		id := object.ClusterID(a.ClusterID)
+		switch {
+		case id != c.ID && a.Quorum:
+			c.Beside = append(c.Beside, id)
+		case id == c.ID && own >= 0:
+			c.Answering = append(c.Answering, manifest.ClusterMember{PeerURLs: a.Members[own].PeerURLs})
+		}
+	}
+	return c
+}
+
 // Ask returns a cluster with a revision that includes every write before the call; false without a quorum.
 // It looks twice, since a member tells its revision before the linearizable read that makes it catch up.
 func Ask(ctx context.Context, look func(context.Context) (*probe.View, error), host string) (Cluster, bool) {
@@ -61,24 +78,24 @@ func Ask(ctx context.Context, look func(context.Context) (*probe.View, error), h
 	if err != nil {
 		return Cluster{}, false
 	}
-	for _, a := range second.Answering() {
+	for _, a := range sides.Of(second).Sides[0] {
 		caughtUp := func(b *probe.Answer) bool { return b.Endpoint == a.Endpoint && b.Quorum }
 		if slices.ContainsFunc(first.Answering(), caughtUp) {
-			return ClusterOf(a, object.Revision(a.Revision), host), true
+			return ClusterOf(a, object.Revision(a.Revision), host).SeenIn(second), true
 		}
 	}
 	return Cluster{}, false
 }
 
-// shared counts the members of a backup that the cluster has.
-func (c Cluster) shared(m *manifest.Manifest) (n int) {
+// shared counts the stored members that are among the running ones.
+func shared(running, stored []manifest.ClusterMember) (n int) {
 	peers := map[string]bool{}
-	for _, member := range c.Members {
+	for _, member := range running {
 		for _, u := range member.PeerURLs {
 			peers[hostPort(u)] = true
 		}
 	}
-	for _, member := range m.Source.Members {
+	for _, member := range stored {
 		if slices.ContainsFunc(member.PeerURLs, func(u string) bool { return peers[hostPort(u)] }) {
 			n++
 		}
@@ -101,12 +118,7 @@ func (c Cluster) IsStrangerTo(m *manifest.Manifest) bool {
 			return false // it has a new address
 		}
 	}
-	return len(c.Members) > 0 && len(m.Source.Members) > 0 && c.shared(m) == 0
-}
-
-// lacksMemberOf reports whether a line's cluster could run beside this one.
-func (c Cluster) lacksMemberOf(l *line) bool {
-	return l.last != nil && len(c.Members) > 0 && c.shared(l.last) < len(l.last.Source.Members)
+	return len(c.Members) > 0 && len(m.Source.Members) > 0 && shared(c.Members, m.Source.Members) == 0
 }
 
 // Compare returns the break that a running cluster is, if the store does not show it yet.
@@ -122,6 +134,7 @@ func (h *History) Compare(c Cluster) (Break, bool) {
 		Cause: own.contradictedBy(c), Before: h.main.side,
 		After: Side{Timeline: object.Timeline{Cluster: c.ID}, Time: h.now, Revision: c.Revision},
 	}
+	b.nameMembers(h.main.lastMembers(), c.Members)
 	return b, b.Cause != ""
 }
 
@@ -179,7 +192,7 @@ func (h *History) Admit(ctx context.Context, c Cluster, now time.Time) error {
 		earlier = []*line{h.main}
 	}
 	for _, l := range earlier {
-		if c.shared(l.last) > 0 || c.Host != "" && l.mark.Host == c.Host {
+		if shared(c.Members, l.last.Source.Members) > 0 || c.Host != "" && l.mark.Host == c.Host {
 			return nil
 		}
 	}
@@ -192,35 +205,6 @@ func (h *History) isAbandoned() bool {
 	claim, _ := h.repo.Identity()
 	isRecorded := func(l *line) bool { return h.now.Sub(l.mark.Time) < Grace }
 	return !h.hasSnapshots && h.now.Sub(claim.Created) > Grace && !slices.ContainsFunc(h.lines, isRecorded)
-}
-
-// Yield returns ErrStray (fail.Unsafe) if a cluster, which contradicts the established history for a cause,
-// must leave the repository to it: that history was recorded within grace, and can be running elsewhere. It
-// tells the other masters.
-func (h *History) Yield(ctx context.Context, c Cluster, cause string, grace time.Duration) error {
-	if cause == "" || h.main == nil || h.expects(c) {
-		return nil
-	}
-	live := h.main
-	// The established cluster may just have returned, on a timeline that has no snapshot yet.
-	if own := h.newestOf(c.ID); own != nil && own.last == nil && own.contradictedBy(c) != "" {
-		live = own
-	}
-	silent := h.now.Sub(live.mark.Time)
-	// Two etcds with default settings even have the same member. Only their hosts tell them apart.
-	twin := len(c.Members) == 1 && live.mark.Host != c.Host && h.main.last.Source.Host != c.Host
-	elsewhere := twin || c.lacksMemberOf(h.main)
-	if !elsewhere || silent > grace || live.mark.Ended != "" || live.beyondGap {
-		return nil
-	}
-	// The refusal matters more than the note.
-	_ = putNote(ctx, h.repo, strayKey, strayKind,
-		strayNote{Cluster: c.ID, Revision: c.Revision, Cause: cause, Host: c.Host, At: h.now.UTC()})
-	return fail.Refused(
-		fmt.Errorf("%w: %s, and %s recorded timeline %s %s ago", ErrStray, cause, live.mark.Host,
-			live.side.Timeline, term.Age(max(silent, 0))),
-		hint.F("if that cluster still runs, follow the advice on one of its masters: %s; if this etcd replaces it: {steward backup create --adopt}",
-			hint.F("{steward health}").Elsewhere()))
 }
 
 // Rejects returns why a timeline is not, or would not be, the established history; "" if it is.

@@ -2,6 +2,7 @@ package lineage
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,8 @@ const (
 	endKind     = "end-sample"
 	doubtsKind  = "doubts"
 	filesKind   = "files"
+	membersKind = "members"
+	lossesKind  = "losses"
 	strayKind   = "stray"
 	restoreKind = "restored"
 )
@@ -70,7 +73,7 @@ type restoreNote struct {
 
 type document interface {
 	originNote | acceptNote | importNote | strayNote | restoreNote | sampleNote | endNote | doubtsNote |
-		filesNote | repo.Successor | audit.Entry
+		filesNote | membersNote | lossesNote | repo.Successor | audit.Entry
 }
 
 func putNote[T document](ctx context.Context, r *repo.Repo, key, kind string, note T) error {
@@ -182,6 +185,11 @@ func (h *History) readNotes(ctx context.Context, l *line, backups []repo.Entry) 
 	if l.accepted, err = getNote[acceptNote](ctx, h, noteKey(t, acceptKind), acceptKind); err != nil {
 		return err
 	}
+	members, err := getNote[membersNote](ctx, h, noteKey(t, membersKind), membersKind)
+	if err != nil {
+		return err
+	}
+	l.members = *cmp.Or(members, new(membersNote))
 	noted := h.noted[noteKey(t, originKind)]
 	l.notedLate = slices.ContainsFunc(backups,
 		func(e repo.Entry) bool { return e.Manifest.Modified.Before(noted) })
@@ -229,7 +237,13 @@ func writtenAt(doc []byte) time.Time {
 	var restored restoreNote
 	var doubts doubtsNote
 	var files filesNote
+	var members membersNote
+	var losses lossesNote
 	switch {
+	case sealed.Unseal(membersKind, noteFormat, doc, &members) == nil:
+		return members.newest().At
+	case sealed.Unseal(lossesKind, noteFormat, doc, &losses) == nil && len(losses.Losses) > 0:
+		return losses.Losses[len(losses.Losses)-1].At
 	case sealed.Unseal(acceptKind, noteFormat, doc, &accepted) == nil:
 		return accepted.At
 	case sealed.Unseal(restoreKind, noteFormat, doc, &restored) == nil:

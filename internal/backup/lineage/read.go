@@ -32,6 +32,10 @@ type line struct {
 	// unreadAt is the time of a backup with an unreadable manifest, if no other backup counts.
 	unreadAt time.Time
 
+	// confirmed is its last snapshot that a member without a quorum has not sent; "" if there is none.
+	confirmed object.SnapshotID
+
+	members  membersNote
 	origin   *originNote
 	accepted *acceptNote
 	// notedLate reports that the origin was noted after the first snapshot.
@@ -121,6 +125,10 @@ func (h *History) readLine(ctx context.Context, t object.Timeline, backups []rep
 			return nil, err
 		}
 	}
+	l.confirmed, err = h.lastConfirmed(ctx, l.last, backups)
+	if err != nil {
+		return nil, err
+	}
 	if marked {
 		if l.mark, err = h.readMark(ctx, t); err != nil {
 			return nil, err
@@ -140,6 +148,19 @@ func (h *History) readLine(ctx context.Context, t object.Timeline, backups []rep
 		l.unreadAt, err = h.unreadAt(ctx, backups[len(backups)-1])
 	}
 	return l, err
+}
+
+// lastConfirmed searches from a manifest on, which may be nil. The backups begin with the highest revision.
+func (h *History) lastConfirmed(ctx context.Context, m *manifest.Manifest, backups []repo.Entry,
+) (_ object.SnapshotID, err error) {
+	for m != nil && !m.Source.Quorum && !IsImport(m) {
+		backups = backups[1+slices.IndexFunc(backups, func(e repo.Entry) bool { return e.ID == m.ID }):]
+		m, _, err = h.firstCounting(ctx, backups)
+	}
+	if m == nil {
+		return "", err
+	}
+	return m.ID, nil
 }
 
 // measure sets how far a line with a snapshot reaches.

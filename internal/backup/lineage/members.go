@@ -1,0 +1,129 @@
+package lineage
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+)
+
+// membersMax bounds a membersNote.
+const membersMax = 64
+
+// membersNote has the member lists that a timeline's recorders have seen, oldest first.
+type membersNote struct {
+	Lists []memberList `json:"lists"`
+}
+
+type memberList struct {
+	At time.Time `json:"at"`
+	// Revision was the cluster's newest when the list was first seen.
+	Revision object.Revision `json:"revision"`
+	Members  []Member        `json:"members"`
+}
+
+// Member is a member that has started. etcd never gives its ID to another one.
+type Member struct {
+	ID string `json:"id"`
+	manifest.ClusterMember
+}
+
+// SameMembers reports whether two lists are equal.
+func SameMembers(a, b []Member) bool {
+	return slices.EqualFunc(a, b, func(x, y Member) bool {
+		return x.ID == y.ID && x.Name == y.Name && slices.Equal(x.PeerURLs, y.PeerURLs) &&
+			slices.Equal(x.ClientURLs, y.ClientURLs)
+	})
+}
+
+func (n membersNote) newest() (last memberList) {
+	if len(n.Lists) > 0 {
+		last = n.Lists[len(n.Lists)-1]
+	}
+	return last
+}
+
+func (l memberList) has(id string) bool {
+	return slices.ContainsFunc(l.Members, func(m Member) bool { return m.ID == id })
+}
+
+// NoteMembers adds a cluster's members to its timeline, unless they are the last ones there.
+func NoteMembers(ctx context.Context, r *repo.Repo, t object.Timeline, rev object.Revision, members []Member,
+) error {
+	key := noteKey(t, membersKind)
+	stored, _, err := getSigned[membersNote](ctx, &History{repo: r}, key, membersKind)
+	note := cmp.Or(stored, new(membersNote))
+	if err != nil || SameMembers(note.newest().Members, members) {
+		return err
+	}
+	lists := append(note.Lists, memberList{At: time.Now().UTC(), Revision: rev, Members: members})
+	return putNote(ctx, r, key, membersKind, membersNote{lists[max(0, len(lists)-membersMax):]})
+}
+
+// MembersAt returns the members of a restore point that begins with a snapshot: the last that were noted
+// after it, up to a revision and a time, or else its own. A zero time is no limit.
+func MembersAt(ctx context.Context, r *repo.Repo, m *manifest.Manifest, rev object.Revision, at time.Time,
+) ([]manifest.ClusterMember, error) {
+	note, _, err := getSigned[membersNote](ctx, &History{repo: r}, noteKey(m.Timeline, membersKind),
+		membersKind)
+	return cmp.Or(note, new(membersNote)).after(m, rev, at), err
+}
+
+// after is MembersAt. m may be nil.
+func (n membersNote) after(m *manifest.Manifest, rev object.Revision, at time.Time) []manifest.ClusterMember {
+	m = cmp.Or(m, new(manifest.Manifest))
+	for _, list := range slices.Backward(n.Lists) {
+		if list.Revision > rev || !at.IsZero() && list.At.After(at) {
+			continue
+		}
+		isOlder := cmp.Or(cmp.Compare(list.Revision, m.Database.Revision), list.At.Compare(m.ID.Time())) < 0
+		if isOlder || len(list.Members) == 0 {
+			break
+		}
+		var all []manifest.ClusterMember
+		for _, member := range list.Members {
+			all = append(all, member.ClusterMember)
+		}
+		return all
+	}
+	return m.Source.Members
+}
+
+// lastMembers returns the last known members of a line.
+func (l *line) lastMembers() []manifest.ClusterMember {
+	return l.members.after(l.last, object.RevisionMax, time.Time{})
+}
+
+// Revived returns why a cluster with these members does not continue a timeline; "" if it may. A member that
+// the timeline has lost shows that it follows a member which was forced to form a cluster of its own.
+func (h *History) Revived(t object.Timeline, members []Member) string {
+	l := find(h.lines, t)
+	if l == nil || len(l.members.Lists) < 2 {
+		return ""
+	}
+	var names []string
+	for _, m := range members {
+		had := func(list memberList) bool { return list.has(m.ID) }
+		if !had(l.members.newest()) && slices.ContainsFunc(l.members.Lists, had) {
+			names = append(names, m.Name)
+		}
+	}
+	if 2*len(names) <= len(members) {
+		return ""
+	}
+	return "the backups follow a cluster that has split off from " + strings.Join(names, ", ")
+}
+
+func namesOf(members []manifest.ClusterMember) string {
+	var names []string
+	for _, m := range members {
+		names = append(names, cmp.Or(m.Name, "one that never started"))
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}

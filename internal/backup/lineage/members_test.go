@@ -1,0 +1,31 @@
+package lineage
+
+import (
+	"testing"
+	"time"
+
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+)
+
+func TestMembersOfPoint(t *testing.T) {
+	began := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
+	hour := func(n time.Duration) time.Time { return began.Add(n * time.Hour) }
+	list := func(at time.Time, rev object.Revision, name string) memberList {
+		return memberList{at, rev, []Member{{ClusterMember: manifest.ClusterMember{Name: name}}}}
+	}
+	note := membersNote{[]memberList{list(hour(0), 10, "older"), list(hour(2), 10, "idle"), list(hour(3), 20, "last")}}
+	m := &manifest.Manifest{ID: object.NewSnapshotID(hour(1))}
+	m.Database.Revision = 10
+	m.Source.Members = []manifest.ClusterMember{{Name: "snapshot"}}
+	for _, c := range []struct {
+		revision object.Revision
+		at       time.Time
+		want     string
+	}{{5, time.Time{}, "snapshot"}, {10, hour(1), "snapshot"}, {19, time.Time{}, "idle"}, {20, hour(4), "last"}} {
+		got := namesOf(note.after(m, c.revision, c.at))
+		if got != c.want {
+			t.Errorf("revision %d at %v has the list %q, want %q", c.revision, c.at, got, c.want)
+		}
+	}
+}
