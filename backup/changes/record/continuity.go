@@ -184,15 +184,10 @@ func (f *follower) snapshotPast(ctx context.Context, t object.Timeline, from obj
 }
 
 func (f *follower) followVerdict(ctx context.Context, v continuity.Verdict) error {
-	f.dissent++
-	if v.Answer == continuity.Different && f.dissent < len(f.m.voters) {
-		// One damaged member is no break in the cluster's history. The next session asks another.
-		return fmt.Errorf("%s contradicts the backups: %s", f.m.Endpoint, v.Why)
-	}
-	f.dissent, f.tail.inDoubt = 0, false
+	f.tail.inDoubt = f.tail.inDoubt && v.Answer == continuity.Different
 	switch v.Answer {
 	case continuity.Different:
-		return cmp.Or(f.cutTimeline(ctx, v.Why), errors.New(v.Why)) // locate again, on the next timeline
+		return cmp.Or(f.contradicted(ctx, v.Why), errors.New(v.Why)) // locate again, on the next timeline
 	case continuity.CannotTell:
 		return f.doubt(ctx)
 	default:

@@ -136,7 +136,7 @@ func (f *follower) otherHistory(ctx context.Context, e *troubleError) error {
 	case !held:
 		return f.doubt(ctx)
 	}
-	return f.cutTimeline(ctx, e.text)
+	return f.contradicted(ctx, e.text)
 }
 
 // tooLarge decides what to do about a message that is longer than what is read of a watch: first ask for

@@ -25,6 +25,8 @@ type follower struct {
 	history *lineage.History
 	// absent means that the last session ended with a problem.
 	absent bool
+	// cut means that this session has ended the timeline.
+	cut bool
 	// snapshot is the revision of a snapshot at or beyond the log's end, if this session has found one.
 	snapshot object.Revision
 }
@@ -36,7 +38,7 @@ func (f *follower) locate(ctx context.Context) error {
 	defer f.mu.Unlock()
 	if f.known.located {
 		if why := f.contradiction(f.m); why != "" {
-			if err := f.cutTimeline(ctx, why); err != nil {
+			if err := f.contradicted(ctx, why); err != nil {
 				return err
 			}
 		}
@@ -151,6 +153,11 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 	if err != nil {
 		return err
 	}
+	members, _ := f.m.listMembers(ctx) // without them, the data are still compared
+	revived := f.history.Revived(t, members)
+	if revived != "" {
+		return cmp.Or(f.cutTimeline(ctx, revived), errors.New(revived))
+	}
 	ws := cover.Windows(cover.Snapshots(c), segs)
 	if !slices.ContainsFunc(ws, func(w cover.Window) bool { return w.Timeline == t && w.To >= have }) {
 		f.demandSnapshot(SignalFirst, have,
@@ -159,7 +166,7 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 		f.demandSnapshot(SignalFirst, 0, "timeline %s is recorded again, and is not yet the default", t)
 	}
 	if why := f.contradiction(f.m); why != "" {
-		return cmp.Or(f.cutTimeline(ctx, why), errors.New(why)) // locate again, on the next timeline
+		return cmp.Or(f.contradicted(ctx, why), errors.New(why)) // locate again, on the next timeline
 	}
 	return nil
 }

@@ -21,9 +21,10 @@ import (
 type openLog struct {
 	o *Options
 	*reporter
-	queue *queue
-	rival atomic.Bool  // it records under rivalTurnKey
-	gapAt atomic.Int64 // Unix time of the last gap, or of a doubt that will become one
+	queue  *queue
+	rival  atomic.Bool  // it records under rivalTurnKey
+	beside atomic.Bool  // another recorder holds the turn, and neglects it
+	gapAt  atomic.Int64 // Unix time of the last gap, or of a doubt that will become one
 
 	mu     slowlock.Mutex // held while the tail changes and a segment is made
 	tail   tail
@@ -36,7 +37,7 @@ type openLog struct {
 	based        int64           // size of the newest snapshot's database
 	basedAt      object.Revision // its revision
 	basedKeys    int64           // its number of keys
-	dissent      int             // members in a row whose data contradict the log
+	dissent      []uint64        // the members whose data contradict the log
 	ended        *marks.Recorded // the mark of a timeline that has ended
 	followed     time.Time       // when a timeline was last ended because of another recorder's mark
 	late         bool            // the segment is due as soon as it ends with a whole revision
@@ -269,6 +270,7 @@ func (l *openLog) beginTimeline(ctx context.Context, t object.Timeline, m *membe
 	if err := l.resumeAt(t, m.rev, m, marks.Recorded{From: m.rev}); err != nil {
 		return err
 	}
+	l.noteMembers(ctx, m, t, nil) // before the mark, which another side of the cluster could follow
 	if err := l.putMark(ctx); err != nil {
 		return err
 	}

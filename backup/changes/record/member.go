@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"etcd-steward/backup/changes/watch"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 )
 
 // member is a connection to one member that has a quorum.
@@ -24,7 +26,8 @@ type member struct {
 	cli     *clientv3.Client
 	rev     object.Revision // the cluster's, by a linearizable read
 	term    uint64
-	voters  []*probe.Answer // all that have a quorum
+	voters  []*probe.Answer // all of its side that have a quorum
+	survey  probe.View      // from which it was chosen
 }
 
 func (m *member) close() { _ = m.cli.Close() }
@@ -39,17 +42,48 @@ const (
 	askTimeout = 5 * time.Second
 )
 
-// connect connects to a voter that has a quorum: in the order of the endpoints given, then any other. After a
-// failure, it begins after the member that was tried last.
-func (r *Recorder) connect(ctx context.Context) (*member, error) {
+// votersOf returns the voters of a side that have a quorum, except some.
+func votersOf(s sides.Side, except []uint64) []*probe.Answer {
+	return slices.DeleteFunc(slices.Clone(s), func(a *probe.Answer) bool {
+		return a.Learner || !a.Quorum || slices.Contains(except, a.MemberID)
+	})
+}
+
+// survey asks the members that may be watched. It is an error if only the local one may, and that differs.
+func (r *Recorder) survey(ctx context.Context) (*probe.View, error) {
 	v, err := r.o.Cluster.Look(ctx)
 	if err != nil {
 		return nil, err
 	}
-	voters, err := v.OneCluster() // the given endpoints first
-	voters = slices.DeleteFunc(voters, func(a *probe.Answer) bool { return a.Learner || !a.Quorum })
-	if len(voters) == 0 {
+	answers, err := v.OneCluster()
+	if len(votersOf(answers, nil)) == 0 {
 		return nil, errors.Join(errors.New("no voter with a quorum to watch"), err)
+	}
+	if !r.o.Cluster.Local {
+		return v, nil
+	}
+	whole := sides.Of(sides.Whole(ctx, r.o.Cluster.Access, v))
+	if whole.StateOf(answers[0].MemberID) == sides.Diverged {
+		return nil, errors.New("the local member has other data than most")
+	}
+	return v, nil
+}
+
+// connect connects to a voter that has a quorum, on the side that speaks for the cluster: in the order of the
+// endpoints given, then any other. After a failure, it begins after the member that was tried last.
+func (r *Recorder) connect(ctx context.Context) (*member, error) {
+	v, err := r.survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	dissent := slices.Clone(r.dissent)
+	r.mu.Unlock()
+	cluster := sides.Of(v)
+	side := cluster.Speaker(func(s sides.Side) bool { return len(votersOf(s, dissent)) == 0 })
+	voters := votersOf(side, dissent)
+	if len(voters) == 0 {
+		voters = votersOf(side, nil)
 	}
 	var last uint64
 	r.update(func(s *Status) {
@@ -60,16 +94,19 @@ func (r *Recorder) connect(ctx context.Context) (*member, error) {
 	if i := slices.IndexFunc(voters, func(a *probe.Answer) bool { return a.MemberID == last }); i >= 0 {
 		voters = slices.Concat(voters[i+1:], voters[:i+1])
 	}
-	for _, v := range voters {
-		m, dialErr := r.dial(ctx, v)
+	slices.SortStableFunc(voters, func(a, b *probe.Answer) int {
+		return cmp.Compare(cluster.StateOf(a.MemberID), cluster.StateOf(b.MemberID))
+	})
+	for _, a := range voters {
+		m, dialErr := r.dial(ctx, a)
 		if dialErr == nil {
 			m.voters = voters
-			r.update(func(s *Status) { s.Endpoint, s.Member = v.Endpoint, v.MemberID })
+			m.survey = *v
 			return m, nil
 		}
 		err = errors.Join(err, dialErr)
 	}
-	return nil, err
+	return nil, cmp.Or(err, errors.New("the members differ, and none of them has a quorum"))
 }
 
 // dial connects to one member and asks it, through a quorum, for the cluster's revision.
@@ -93,6 +130,12 @@ func (r *Recorder) dial(ctx context.Context, a *probe.Answer) (*member, error) {
 		return nil, err
 	}
 	return m, nil
+}
+
+// refresh updates the revision and the term.
+func (m *member) refresh(ctx context.Context) (err error) {
+	m.rev, m.term, err = m.newest(ctx)
+	return err
 }
 
 // newest returns the cluster's newest revision and its raft term, as a quorum confirms them.

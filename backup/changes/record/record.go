@@ -202,6 +202,10 @@ func (r *Recorder) takeTurns(ctx context.Context) error {
 		if ctx.Err() != nil || !again {
 			return why
 		}
+		if errors.Is(why, errUnable) {
+			r.o.Log.Warn("recording left to other daemons", "reason", why)
+			(&uploader{openLog: &r.openLog}).mergeMark(ctx) // the next recorder compares the cluster with it
+		}
 		r.mu.Lock()
 		err = r.sealTail()
 		r.known.located = false // the other daemon records further
@@ -217,7 +221,7 @@ func (r *Recorder) takeTurns(ctx context.Context) error {
 	}
 }
 
-// record runs one session after the other until ctx ends or the cluster is refused.
+// record runs one session after the other until ctx ends, the cluster is refused, or no member is left.
 func (r *Recorder) record(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -225,6 +229,7 @@ func (r *Recorder) record(ctx context.Context) error {
 	defer cancel()
 	wg.Go(func() { r.flushLate(ctx) })
 	var again retries
+	reached := time.Now()
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := r.connectAndRecord(ctx)
@@ -237,13 +242,23 @@ func (r *Recorder) record(ctx context.Context) error {
 		again.ended(time.Since(began))
 		r.update(func(s *Status) { s.Reconnects++ })
 		if err != nil && (again.row > quietTries || !errors.Is(err, errFull) && !errors.Is(err, errAgain)) {
-			r.interrupted.Store(true)
-			r.update(func(s *Status) { s.State, s.Problem = Reconnecting, err.Error() })
-			again.log(r.o.Log, err)
+			r.noteInterruption(&again, err)
+		}
+		_, unreached := errors.AsType[*unreachedError](err)
+		if !unreached {
+			reached = time.Now()
+		} else if time.Since(reached)+again.nextPause() > r.o.TurnTTL/3 {
+			return errUnable
 		}
 		_ = wait.Sleep(ctx, again.nextPause())
 	}
 	return context.Cause(ctx)
+}
+
+func (r *Recorder) noteInterruption(again *retries, err error) {
+	r.interrupted.Store(true)
+	r.update(func(s *Status) { s.State, s.Problem = Reconnecting, err.Error() })
+	again.log(r.o.Log, err)
 }
 
 // connectAndRecord makes one connection and records until it fails.
@@ -267,10 +282,16 @@ func (r *Recorder) connectAndRecord(ctx context.Context) error {
 	}
 	m, err := r.reach(ctx)
 	if err != nil {
-		return err
+		return &unreachedError{err}
 	}
 	defer m.close()
+	r.update(func(s *Status) { s.Endpoint, s.Member = m.Endpoint, m.MemberID })
 	f := &follower{openLog: &r.openLog, m: m, absent: r.interrupted.Load()}
+	defer func() {
+		if f.cut && r.beside.Load() { // the holder must not begin the next timeline first
+			_ = f.locate(ctx) // the next session meets the same error
+		}
+	}()
 	if err := f.locate(ctx); err != nil {
 		return err
 	}
@@ -309,6 +330,9 @@ var (
 
 // refusedError is a decision that retrying would not change.
 type refusedError struct{ error }
+
+// unreachedError is why no member could be watched.
+type unreachedError struct{ error }
 
 // ticks yields at intervals until ctx ends.
 func ticks(ctx context.Context, every time.Duration) iter.Seq[struct{}] {

@@ -58,7 +58,7 @@ func (r *Recorder) recordFrom(ctx context.Context, m *member) error {
 	r.o.Log.Log(ctx, level, "recording", "endpoint", m.Endpoint, "version", m.Version, "from", int64(from))
 	var wg sync.WaitGroup
 	for _, ask := range []func(context.Context){
-		s.checkProgress, s.awaitStore, s.recordLeases, s.recordAuth, s.recordProofs,
+		s.checkProgress, s.awaitStore, s.recordLeases, s.recordAuth, s.recordProofs, s.recordMembers,
 	} {
 		wg.Go(func() { ask(ctx) })
 	}
@@ -189,7 +189,7 @@ func (s *session) checkProgress(ctx context.Context) {
 		case err == nil:
 			s.cancel(newTrouble(watchSilent, 0, "the watch on %s has been silent for %s", s.m.Endpoint,
 				silent.Round(time.Second)))
-		case final || time.Since(answered) > s.stall:
+		case final || time.Since(answered) > s.stall/2: // a read needs less patience than a watch
 			s.cancel(err)
 		}
 	}

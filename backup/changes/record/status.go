@@ -110,6 +110,7 @@ type Signal struct {
 type reporter struct {
 	mu     sync.Mutex
 	status Status
+	own    []object.SnapshotID // of its latest segments
 	log    *slog.Logger
 	notify func(Signal)
 }

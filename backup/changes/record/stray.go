@@ -1,8 +1,11 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/repo"
@@ -10,6 +13,7 @@ import (
 	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/sides"
 	"etcd-steward/internal/wait"
 )
 
@@ -24,7 +28,9 @@ const (
 // errOtherTurn ends a turn that was taken under the wrong one of the two leases.
 var errOtherTurn = errors.New("the cluster's place in history has changed")
 
-func (f *follower) cluster() lineage.Cluster { return lineage.ClusterOf(f.m.Answer, f.m.rev, f.o.Host) }
+func (f *follower) cluster() lineage.Cluster {
+	return lineage.ClusterOf(f.m.Answer, f.m.rev, f.o.Host).SeenIn(&f.m.survey)
+}
 
 // grace is lineage.Grace at this recorder's pace.
 func (f *follower) grace() time.Duration { return min(2*(f.o.MarkEvery+f.o.TurnTTL), lineage.Grace) }
@@ -56,6 +62,9 @@ func (f *follower) checkStanding(ctx context.Context, h *lineage.History, rec ma
 			cause, rival = "", false
 		}
 	}
+	if f.beside.Load() { // the holder may be recording the others, which only look idle from here
+		cause = cmp.Or(cause, h.SplitOff(c))
+	}
 	if err := h.Yield(ctx, c, cause, f.grace()); err != nil {
 		f.rival.Store(true)
 		return &refusedError{err}
@@ -66,14 +75,39 @@ func (f *follower) checkStanding(ctx context.Context, h *lineage.History, rec ma
 	return nil
 }
 
+// contradicted follows a member's contradiction of the log. That is no break while another voter may continue
+// it, so the next session asks that one.
+func (f *follower) contradicted(ctx context.Context, why string) error {
+	m := f.m
+	if m.cluster != f.known.timeline.Cluster {
+		return f.cutTimeline(ctx, why)
+	}
+	if !slices.Contains(f.dissent, m.MemberID) {
+		f.dissent = append(f.dissent, m.MemberID)
+	}
+	refuted := fmt.Errorf("%s contradicts the backups: %s", m.Endpoint, why)
+	cluster := sides.Of(&m.survey)
+	mayContinue := func(s sides.Side) bool { return len(votersOf(s, f.dissent)) > 0 }
+	switch {
+	case slices.ContainsFunc(cluster.Sides, mayContinue), cluster.StateOf(m.MemberID) == sides.Diverged:
+		return refuted
+	case f.beside.Load() && m.survey.SeesMinority(): // the holder may reach the majority
+		return &refusedError{errors.Join(errUnable, refuted)}
+	}
+	return f.cutTimeline(ctx, why)
+}
+
 // cutTimeline ends the timeline because the cluster contradicts it, unless the cluster is a stray etcd and
 // the timeline goes on elsewhere.
 func (f *follower) cutTimeline(ctx context.Context, why string) error {
+	f.dissent = nil
 	if err := f.yield(ctx, why); errors.Is(err, lineage.ErrStray) { // a silent store does not keep it open
 		f.rival.Store(true)
 		return &refusedError{err}
 	}
+	f.tail.inDoubt = false
 	f.endTimeline(ctx, why)
+	f.cut = true
 	return nil
 }
 
@@ -95,13 +129,14 @@ func (l *openLog) readHistory(ctx context.Context) (*lineage.History, error) {
 
 // recordTurn records until the turn ends. again reports whether the recorder goes on with another one.
 func (r *Recorder) recordTurn(mine context.Context) (again bool, err error) {
-	if r.rival.Load() {
+	if r.rival.Load() || r.beside.Load() {
 		var cancel context.CancelFunc
 		mine, cancel = context.WithTimeoutCause(mine, rivalTurn, errOtherTurn)
 		defer cancel()
 	}
 	err = r.record(mine)
-	again = errors.Is(err, errTurnLost) || errors.Is(err, errOtherTurn) || errors.Is(err, lineage.ErrStray)
+	again = errors.Is(err, errTurnLost) || errors.Is(err, errOtherTurn) || errors.Is(err, errUnable) ||
+		errors.Is(err, lineage.ErrStray)
 	return again, err
 }
 

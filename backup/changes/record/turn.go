@@ -22,26 +22,33 @@ const renewAhead = 10 * time.Second
 // errTurnLost ends a recorder's work when another one records.
 var errTurnLost = errors.New("another daemon records now")
 
-// waitTurn waits until this recorder may record, or until the store has been unable to say for a TTL. mine
-// ends with errTurnLost when another recorder takes over; release ends the turn.
+// errUnable ends the turn of a recorder that has no member to watch. Another master may have one.
+var errUnable = errors.New("no member that speaks for the cluster can be watched from here")
+
+// waitTurn waits until this recorder can and may record, or until the store has been unable to say for a TTL.
+// mine ends with errTurnLost when another recorder takes over; release ends the turn.
 func (r *Recorder) waitTurn(ctx context.Context) (mine context.Context, release func(), err error) {
 	var unknown time.Time
-	w := &waiter{r: r}
-	defer func() { r.releaseLease(ctx, w.next) }()
-	for {
-		pause := r.o.TurnTTL / 3
+	w := &waiter{r: r, overseer: overseer{openLog: &r.openLog}}
+	defer w.leave(ctx)
+	r.beside.Store(false)
+	for w.awaitMember(ctx) {
 		l, outcome, err := r.claimTurn(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return nil, nil, context.Cause(ctx)
+		case outcome == lease.Held:
+			unknown = time.Time{}
+			r.update(func(s *Status) { s.State, s.Problem = Standby, "recorded by "+l.Status().Holder })
+			l = w.standBy(ctx, l.Status())
+			if l == nil {
+				continue
+			}
+			r.beside.Store(true)
+			fallthrough
 		case outcome == lease.Mine:
 			r.update(func(s *Status) { s.Turns++ })
 			mine, release = r.keepTurn(ctx, l)
 			return mine, release, nil
-		case outcome == lease.Held:
-			unknown = time.Time{}
-			r.update(func(s *Status) { s.State, s.Problem = Standby, "recorded by "+l.Status().Holder })
-			pause = w.pause(ctx, l.Status())
 		case errors.Is(err, store.Denied), !unknown.IsZero() && time.Since(unknown) >= r.o.TurnTTL:
 			r.log.Warn("recorder lease not available, recording without it", "error", err)
 			mine, release = r.keepTurn(ctx, nil)
@@ -49,8 +56,9 @@ func (r *Recorder) waitTurn(ctx context.Context) (mine context.Context, release 
 		case unknown.IsZero():
 			unknown = time.Now()
 		}
-		_ = wait.Sleep(ctx, pause)
+		_ = wait.Sleep(ctx, r.o.TurnTTL/3)
 	}
+	return nil, nil, context.Cause(ctx)
 }
 
 // claimTurn asks for the lease once.
@@ -85,6 +93,12 @@ func (r *Recorder) keepTurn(ctx context.Context, l *lease.Lease) (mine context.C
 			l = r.renewTurn(mine, l, cancel)
 		}
 	})
+	if r.beside.Load() {
+		wg.Go(func() {
+			r.awaitHolder(mine)
+			cancel(errTurnLost)
+		})
+	}
 	return mine, func() {
 		cancel(context.Canceled)
 		wg.Wait()

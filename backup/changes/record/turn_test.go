@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/integration/forge"
 )
 
 // leaseServer is as much of S3 as leases use, without a network, so that an hour can pass at once.
@@ -84,10 +84,8 @@ func queueUp(t *testing.T, s *leaseServer, daemons int) <-chan turn {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &Recorder{}
-		r.reporter = &reporter{log: slog.New(slog.DiscardHandler)}
-		r.o = &Options{Host: fmt.Sprint("m", i), TurnTTL: 30 * time.Second}
-		r.o.Repo, _ = repo.OpenLater(st, "main")
+		r := newQuiet(t, forge.Must(repo.OpenLater(st, "main")), fmt.Sprint("m", i))
+		r.member.rev.Store(0) // this server lists nothing
 		ctx, die := context.WithCancel(t.Context())
 		t.Cleanup(die)
 		go func() {
@@ -107,7 +105,7 @@ func TestTurnRequests(t *testing.T) {
 		requests, writes := s.counts()
 		time.Sleep(time.Hour)
 		r, w := s.counts()
-		if r-requests > 660 || w-writes > 195 || len(turns) != 1 {
+		if r-requests > 780 || w-writes > 195 || len(turns) != 1 {
 			t.Errorf("%d requests, %d writes and %d turns in an hour", r-requests, w-writes, len(turns))
 		}
 	})

@@ -80,6 +80,7 @@ func (u *uploader) store(ctx context.Context, s *pending) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, uploadMin+time.Duration(s.seg.Size/uploadRate)*time.Second)
 	defer cancel()
+	u.noteOwn(s.seg)
 	err = errors.Join(u.o.Repo.PutSegment(ctx, s.seg, s.source(r)), r.Close())
 	// If it exists, an earlier process stored it and ended before it could remove the file. A name has
 	// checksums, so it has no other changes.
