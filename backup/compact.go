@@ -177,6 +177,7 @@ func (c *compaction) run(ctx context.Context) (_ *manifest.Manifest, err error) 
 	if err != nil {
 		return nil, err
 	}
+	c.located.ReadMembers(ctx)
 	m := c.manifest(res, full)
 	m.Object = sealed.Object(object.DataKey(m.Timeline, m.Database.Revision, m.ID,
 		len(sealed.Recipients) > 0))
@@ -204,6 +205,7 @@ func (c *compaction) manifest(res *rebuild.Result, full rebuild.Full) *manifest.
 			Steward: version.Get().Version,
 		},
 	}
+	m.Source.Members = c.located.Members()
 	m.Source.Seconds = 0 // no stream began at the ID's time
 	if len(c.located.Segments) > 0 {
 		m.MadeFrom.First, m.MadeFrom.Last = base.Database.Revision+1, res.Revision

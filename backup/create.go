@@ -46,6 +46,12 @@ type CreateOptions struct {
 	// Began, if set, is called if the snapshot begins a timeline because the cluster does not continue the
 	// history that was backed up.
 	Began func(t object.Timeline, why string)
+	// Differs, if set, is called with a warning if members hold different data. The data of those that do not
+	// speak for the cluster is stored too, and is restored only by its ID.
+	Differs func(warning string)
+	// Scheduled says that other masters can take this backup. It is then an error if only such data can be
+	// stored from here.
+	Scheduled bool
 	// Now is time.Now, except in tests.
 	Now func() time.Time
 }
@@ -80,13 +86,32 @@ func Create(ctx context.Context, o CreateOptions) (*manifest.Manifest, error) {
 
 // attempt reads the history, takes a snapshot and stores it.
 func (o *CreateOptions) attempt(ctx context.Context) (*manifest.Manifest, error) {
-	member, past, err := o.prepare(ctx)
+	past, err := o.prepare(ctx)
 	if err != nil {
 		return nil, err
 	}
-	id := object.NewSnapshotID(o.Now())
+	m, err := o.backUpSides(ctx, past)
+	variant, ok := errors.AsType[*variantError](err)
+	if ok {
+		return o.setAside(ctx, variant, past)
+	}
+	return m, err
+}
+
+func (o *CreateOptions) spoolOptions() snapshot.SpoolOptions {
 	spool := o.Spool
 	spool.Progress = func(done, total int64) { o.Progress.Report("snapshot", done, total) }
+	return spool
+}
+
+// backUp stores a member's snapshot as a backup of its cluster.
+func (o *CreateOptions) backUp(ctx context.Context, member snapshot.Member, past history,
+) (*manifest.Manifest, error) {
+	if o.Chosen != nil {
+		o.Chosen(member)
+	}
+	id := object.NewSnapshotID(o.Now())
+	spool := o.spoolOptions()
 	spool.Keep = past.checkedRevisions()
 	var early *earlyUpload
 	defer func() { early.abort() }()
@@ -150,17 +175,21 @@ type history struct {
 	marks   []marks.Recorded // read only if the newest backup may be forged
 	// open has what is known of the timelines that the snapshot may continue.
 	open map[object.Timeline]continuity.Past
+
+	survey survey
+	// mustContinue makes a snapshot that contradicts it fail with errOtherHistory.
+	mustContinue bool
 }
 
-// prepare chooses the member and reads the history.
-func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, error) {
-	var member snapshot.Member
+// prepare surveys the members and reads the history.
+func (o *CreateOptions) prepare(ctx context.Context) (history, error) {
 	var past history
+	member := &past.survey.first
 	var catalog *repo.Catalog
 	var seen time.Time
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		member, err = o.chooseMember(gctx)
+		past.survey, err = o.surveyMembers(gctx)
 		seen = o.Now()
 		return err
 	})
@@ -171,24 +200,21 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 		return err
 	})
 	if err := g.Wait(); err != nil {
-		return member, past, err
+		return past, err
 	}
 	var err error
 	past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID)
 	// A lower term proves a cut only if it was read after the listing: that backup may follow an election.
 	if err == nil && past.Last != nil && member.RaftTerm < past.Last.Source.RaftTerm {
-		if member, err = o.chooseMember(ctx); err == nil {
+		if past.survey, err = o.surveyMembers(ctx); err == nil {
 			past.Past, err = repo.ReadPast(ctx, o.Repo, catalog, member.ClusterID)
 		}
 	}
 	if err == nil {
-		err = o.admit(ctx, member, past.lineage, seen)
+		err = o.admit(ctx, *member, past.lineage, seen)
 	}
 	if err != nil {
-		return member, past, err
-	}
-	if o.Chosen != nil {
-		o.Chosen(member)
+		return past, err
 	}
 	if past.Doubtful {
 		past.marks, err = point.ReadRecorded(ctx, o.Repo, past.Catalog)
@@ -196,15 +222,7 @@ func (o *CreateOptions) prepare(ctx context.Context) (snapshot.Member, history, 
 	if err == nil {
 		past.open, err = o.readOpen(ctx, past, member.ClusterID)
 	}
-	return member, past, err
-}
-
-func (o *CreateOptions) chooseMember(ctx context.Context) (member snapshot.Member, err error) {
-	v, err := o.Cluster.Look(ctx)
-	if err != nil {
-		return member, err
-	}
-	return snapshot.Choose(v, o.Cluster.Local)
+	return past, err
 }
 
 // upload stores the snapshot while it is checked, and completes the manifest.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"etcd-steward/backup/dbfile"
@@ -17,12 +18,15 @@ import (
 // A descent is what a snapshot shows about the history that it belongs to.
 type descent struct {
 	file    dbfile.History // open only while the snapshot is placed
+	member  snapshot.Member
 	cluster lineage.Cluster
 	term    uint64 // 0 without a quorum
 	reading continuity.Reading
 	resumes bool   // see lineage.History.Resumes
 	began   string // why it begins a timeline; "" if it does not
 	cause   string // began, if that rests on evidence
+	// continuesBreak reports that its timeline has snapshots, and is not the default anyway.
+	continuesBreak bool
 }
 
 func (o *CreateOptions) clusterOf(member snapshot.Member) lineage.Cluster {
@@ -43,10 +47,18 @@ func (o *CreateOptions) admit(ctx context.Context, member snapshot.Member, h *li
 	return err
 }
 
-// yield refuses a stray etcd, unless a person accepts it.
-func (o *CreateOptions) yield(ctx context.Context, d descent, h *lineage.History, cause string) error {
-	if o.Adopt || d.resumes {
+// yield keeps a snapshot from changing the default, unless it may or a person accepts it. cause is why it
+// would begin a break, if it would.
+func (o *CreateOptions) yield(ctx context.Context, d descent, past history, cause string) error {
+	h := past.lineage
+	moves := cmp.Or(cause, h.Replaced(d.cluster))
+	switch {
+	case o.Adopt, d.resumes:
 		return nil
+	case past.mustContinue && d.cause != "":
+		return errOtherHistory
+	case moves != "" && !d.member.Quorum && len(d.member.Members) > 1 && !d.continuesBreak:
+		return &variantError{d.member, fmt.Sprintf("%s has no quorum, and %s", d.member.Name, moves)}
 	}
 	return h.Yield(ctx, d.cluster, cause, lineage.Grace)
 }
@@ -61,7 +73,7 @@ func (o *CreateOptions) placeSnapshot(ctx context.Context, s *snapshot.Spool, me
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	h := past.lineage
-	d = descent{file: f, cluster: o.clusterOf(member)}
+	d = descent{file: f, member: member, cluster: o.clusterOf(member).SeenIn(past.survey.view)}
 	d.cluster.Revision = s.Revision
 	if member.Quorum {
 		d.term = member.RaftTerm
@@ -69,7 +81,8 @@ func (o *CreateOptions) placeSnapshot(ctx context.Context, s *snapshot.Spool, me
 	if t, err = o.timeline(ctx, past, &d); err != nil {
 		return t, d, err
 	}
-	if err := o.yield(ctx, d, h, cmp.Or(d.cause, h.Rejects(t, d.cluster))); err != nil {
+	d.continuesBreak = h.Aside(t) && h.LastSnapshot(t) != nil
+	if err := o.yield(ctx, d, past, cmp.Or(d.cause, h.Rejects(t, d.cluster))); err != nil {
 		return t, d, err
 	}
 	if err := o.compareWithImport(ctx, h, &d, t); err != nil {

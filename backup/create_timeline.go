@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/lineage"
@@ -48,7 +49,7 @@ func (o *CreateOptions) timeline(ctx context.Context, past history, d *descent) 
 			continue
 		}
 		d.cause = why
-		if err := o.yield(ctx, *d, past.lineage, why); err != nil {
+		if err := o.yield(ctx, *d, past, why); err != nil {
 			return t, err
 		}
 		if marked { // for future recorders; a running one detects it itself
@@ -99,7 +100,9 @@ func (o *CreateOptions) compare(ctx context.Context, d *descent, known continuit
 	now := d.reading.Present
 	now.Term, now.Strangers = d.term, last != nil && d.cluster.IsStrangerTo(last)
 	if now.Revision < max(known.Reach, known.Highest) { // the member may only lag
-		quorum, _ := lineage.Ask(ctx, o.Cluster.Look, o.Host)
+		alone := snapshot.Cluster{Access: o.Cluster.Access, Local: true} // others may have other data
+		alone.Endpoints = []string{d.member.Endpoint}
+		quorum, _ := lineage.Ask(ctx, alone.Look, o.Host)
 		now.Revision = quorum.Revision
 	}
 	return continuity.Compare(known, now), nil

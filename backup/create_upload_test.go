@@ -160,10 +160,10 @@ func TestEarlyUpload(t *testing.T) {
 
 func endFirstTimeline(t *testing.T, o CreateOptions) {
 	t.Helper()
-	member, err := o.chooseMember(t.Context())
+	s, err := o.surveyMembers(t.Context())
 	if err == nil {
 		err = o.Repo.Marks().PutRecorded(t.Context(), marks.Recorded{
-			Timeline: object.Timeline{Cluster: member.ClusterID, Cut: 1}, Time: time.Now(), Ended: "cut",
+			Timeline: object.Timeline{Cluster: s.first.ClusterID, Cut: 1}, Time: time.Now(), Ended: "cut",
 		})
 	}
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
@@ -68,6 +69,16 @@ func (o Options) withMembers(m *manifest.Manifest) (Options, string, error) {
 	return o, "", fail.New(fail.Usage,
 		fmt.Errorf("the members of the new cluster are unknown: the backup does not list %s", self),
 		"--single for a cluster of this member alone; or name all: --initial-cluster "+self+",NAME=URL")
+}
+
+// withPointMembers returns the manifest of a point's snapshot with the members of the point; nil for a file.
+func withPointMembers(l *point.Located) *manifest.Manifest {
+	if l == nil {
+		return nil
+	}
+	m := *l.Snapshot
+	m.Source.Members = l.Members()
+	return &m
 }
 
 func initialMember(name string, urls []string) string {

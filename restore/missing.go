@@ -33,7 +33,8 @@ func (o Options) withBackedUpMember(ctx context.Context) (Options, string, error
 		if err != nil {
 			return o, "", err
 		}
-		m = l.Snapshot
+		l.ReadMembers(ctx)
+		m = withPointMembers(l)
 	}
 	o = o.withMemberOf(m.Source.Members)
 	taken := fmt.Sprintf("the name and the peer URL come from the backup, whose member is called %q", o.Name)

@@ -131,7 +131,7 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o, defaults, err = o.withMembers(p.manifest); err != nil {
+	if o, defaults, err = o.withMembers(withPointMembers(p.point)); err != nil {
 		return nil, err
 	}
 	if defaults != "" {

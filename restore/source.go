@@ -54,6 +54,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 			reportDamage(ctx, unread,
 				hint.Plain("restore from a copy of the repository, or from a file that `steward backup export` wrote (--from-file)"))
 	}
+	l.ReadMembers(ctx)
 	p.manifest, p.point, p.gap = m, l, describeGap(r, c, l)
 	resolved := l.Resolved()
 	p.OldClusterID = m.Timeline.Cluster

@@ -38,6 +38,7 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 		return !isLive
 	})
 	out.Current, out.AsOf = recorded.currentBeside(out.Timeline), out.date(p, recorded.recorded)
+	out.asked = p
 	if lineage.IsImport(out.Snapshot) {
 		if h, err = inv.WholeHistory(ctx); err != nil {
 			return nil, err

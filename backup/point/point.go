@@ -87,6 +87,8 @@ type Located struct {
 	reader
 	segments []object.Segment // all usable ones of the timeline
 	snaps    []cover.Snapshot // likewise
+	asked    Point
+	members  []manifest.ClusterMember // set by ReadMembers
 	settled  bool
 	joined   bool      // CheckJoin has passed
 	disputes []dispute // decided by Settle

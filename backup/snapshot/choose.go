@@ -13,6 +13,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 )
 
 // Cluster says how to reach a cluster, and which of its members may be backed up.
@@ -58,7 +59,9 @@ type grade int
 const (
 	gradeFollower grade = iota
 	gradeLeader
+	gradeDoubtful
 	gradeLagging
+	gradeDiverged
 	gradeLearner // from here on: never
 	gradeCorrupt
 	gradeRefused
@@ -72,23 +75,27 @@ type candidate struct {
 }
 
 // Choose returns the member of a view to take a snapshot from: a follower rather than the leader, which has
-// more to do; a lagging one only if there is no other; never a learner, which may lack history, nor a member
-// that etcd reports as corrupt. Without a quorum it is the member with the newest data. If local is set, the
-// view's first member is the only choice.
+// more to do; one that lags or differs from most only if there is no other; never a learner, which may lack
+// history, nor a member that etcd reports as corrupt and that no other can be compared with. Without a quorum
+// it is the member with the newest data. If local is set, the view's first member is the only choice.
 func Choose(v *probe.View, local bool) (Member, error) {
 	all, err := rank(v, local)
 	if err != nil {
 		return Member{}, err
 	}
 	best, agreed := all[0], v.Agreed()
-	if best.grade > gradeLagging {
+	if best.grade > gradeDiverged {
 		return Member{}, unsuitable(all, agreed, local)
+	}
+	if local {
+		agreed.Quorum = best.Quorum
 	}
 	known, _ := agreed.Member(best.MemberID)
 	m := Member{
 		Endpoint: best.Endpoint, ID: best.MemberID, Name: known.Name,
 		ClusterID: object.ClusterID(best.ClusterID), Leader: best.Leader == best.MemberID,
-		RaftTerm: best.Term, RaftIndex: best.Applied, Quorum: agreed.Quorum, Note: explain(v, all, local),
+		RaftTerm: best.Term, RaftIndex: best.Applied, Quorum: agreed.Quorum,
+		Note: explain(v, agreed, all, local),
 	}
 	for _, o := range best.Members {
 		m.Members = append(m.Members,
@@ -105,11 +112,12 @@ func rank(v *probe.View, local bool) ([]candidate, error) {
 		return nil, err
 	}
 	all := make([]candidate, len(answering))
+	cluster := sides.Among(answering)
 	for i, a := range answering {
-		all[i] = assess(v, a)
+		all[i] = assess(v, a, cluster)
 	}
 	if local {
-		return all, nil
+		return all[:1], nil
 	}
 	quorum := v.Agreed().Quorum
 	slices.SortStableFunc(all, func(a, b candidate) int {
@@ -122,7 +130,8 @@ func rank(v *probe.View, local bool) ([]candidate, error) {
 }
 
 // assess grades a member.
-func assess(v *probe.View, a *probe.Answer) candidate {
+func assess(v *probe.View, a *probe.Answer, cluster sides.Cluster) candidate {
+	state := cluster.StateOf(a.MemberID)
 	corrupt := func(al probe.Alarm) bool {
 		return al.Kind == "CORRUPT" && (al.Member == a.MemberID || al.Member == 0)
 	}
@@ -130,12 +139,18 @@ func assess(v *probe.View, a *probe.Answer) candidate {
 	switch lag := v.Lag(a); {
 	case a.AuthErr != nil:
 		c.grade, c.note = gradeRefused, a.AuthErr.Error()
-	case slices.ContainsFunc(a.Alarms, corrupt):
+	case slices.ContainsFunc(a.Alarms, corrupt) && len(v.Answering()) == 1:
 		c.grade, c.note = gradeCorrupt, "its data is corrupt (alarm CORRUPT)"
 	case a.Learner:
 		c.grade, c.note = gradeLearner, "a learner, which may lack history"
+	case state == sides.Diverged:
+		c.grade, c.note = gradeDiverged, "its data differs from that of the others"
 	case lag > maxLag:
 		c.grade, c.note = gradeLagging, fmt.Sprintf("%d raft entries behind", lag)
+	case state == sides.CutOff, state == sides.Stuck:
+		c.grade, c.note = gradeLagging, "it does not keep up with the others"
+	case state == sides.Unknown, slices.ContainsFunc(a.Alarms, corrupt) && !cluster.IsSplit():
+		c.grade, c.note = gradeDoubtful, "its data may differ from that of the others"
 	case a.Leader == a.MemberID:
 		c.grade, c.note = gradeLeader, "the leader"
 	}
@@ -143,8 +158,8 @@ func assess(v *probe.View, a *probe.Answer) candidate {
 }
 
 // explain says why the first member was chosen.
-func explain(v *probe.View, all []candidate, local bool) string {
-	best, agreed := all[0], v.Agreed()
+func explain(v *probe.View, agreed probe.Agreement, all []candidate, local bool) string {
+	best := all[0]
 	var why string
 	switch {
 	case local:
@@ -152,7 +167,7 @@ func explain(v *probe.View, all []candidate, local bool) string {
 		if best.note != "" {
 			why += ": " + best.note
 		}
-	case best.grade == gradeLagging:
+	case best.grade >= gradeDoubtful:
 		why = best.note + ", but no better member answers"
 	case len(all) == 1 && len(best.Members) <= 1:
 		why = "the only member"
@@ -160,6 +175,8 @@ func explain(v *probe.View, all []candidate, local bool) string {
 		why = "the newest data of the members that answer"
 	case best.grade == gradeLeader:
 		why = "the leader, since no follower is suitable"
+	case sides.Of(v).IsSplit():
+		why = "a follower, whose data not all members share"
 	default:
 		why = "a follower with the newest data"
 	}

@@ -29,7 +29,7 @@ func NewBasis(p *restore.Plan, o restore.Options) Basis {
 			b.Signers = append(b.Signers, pin.Pin)
 		}
 	}
-	old := l.Snapshot.Source.Members
+	old := l.Members()
 	for _, m := range p.Members {
 		member := Member{Name: m.Name, PeerURLs: m.PeerURLs}
 		for _, was := range old {

@@ -87,7 +87,7 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 			term.Counted(int(m.Database.Keys), "key", "keys"), term.Bytes(m.Database.Size),
 			term.Bytes(m.Object.Size), term.Seconds(time.Since(begun).Seconds()))
 	})
-	if err == nil && o.failOnBreak && o.afterBreak {
+	if err == nil && o.failOnBreak && (o.afterBreak || lineage.IsVariant(m)) {
 		return command.Wanting(hint.F("{steward backup list}"), "the backup is stored, but data may be lost")
 	}
 	return err

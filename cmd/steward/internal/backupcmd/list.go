@@ -145,6 +145,9 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 			t.Note(string(b.ID), b.Problem)
 		} else if imported >= 0 {
 			problem = "imported"
+			if imports[imported].Member != "" {
+				problem = "variant"
+			}
 			t.Note(string(b.ID), imports[imported].String())
 		} else if b.NoQuorum {
 			problem = "no quorum"

@@ -98,6 +98,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 		}
 		noteV2Keys(ctx, s.Call, o.Cluster.Access, m.Endpoint)
 	}
+	o.Differs = func(warning string) { s.Note("WARNING: %s; see `%s`", warning, hint.F("{steward health}")) }
 	o.Began = func(t object.Timeline, why string) {
 		s.Note("warning: timeline %s begins with this backup: %s; see `%s`", t, why,
 			hint.F("{steward backup list}"))

@@ -79,7 +79,7 @@ func (r *Restoration) planSecondaries(ctx context.Context, o restore.Options) er
 		resources, waits := e.Overrides(m), awaitsData(m, e)
 		switch {
 		case len(m.Etcds) == 1 || e.Name == r.site.Etcd:
-		case !r.options.OneEtcd && slices.ContainsFunc(r.point.Located().Snapshot.Source.Members,
+		case !r.options.OneEtcd && slices.ContainsFunc(r.point.Located().Members(),
 			func(old manifest.ClusterMember) bool {
 				return address.SameSet(old.PeerURLs, e.URLs("initial-advertise-peer-urls"))
 			}):

@@ -14,8 +14,10 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership/pki/cadir"
@@ -34,7 +36,11 @@ func resolveMap(ctx context.Context, r *repo.Repo, m *move.Map) error {
 		return fail.Hint(fmt.Errorf("--map needs the old addresses: %w", first), hint.F("{steward backup list}"))
 	}
 	for _, b := range backups {
-		err := m.Resolve(b.Source.Members)
+		members, _ := lineage.MembersAt(ctx, r, b, object.RevisionMax, time.Time{}) // or else the snapshot's
+		err := m.Resolve(members)
+		if err != nil && m.Resolve(b.Source.Members) == nil { // a map for an earlier point
+			err = nil
+		}
 		if err == nil {
 			return nil
 		}

@@ -1,0 +1,124 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/snapshot"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
+)
+
+// A survey is what the members have said before a snapshot.
+type survey struct {
+	sides.Cluster
+	view *probe.View
+	// first is the member that numbers speak for, or the local one if only that may be backed up.
+	first snapshot.Member
+}
+
+func (o *CreateOptions) surveyMembers(ctx context.Context) (s survey, err error) {
+	s.view, err = o.Cluster.Look(ctx)
+	if err != nil {
+		return s, err
+	}
+	if o.Cluster.Local {
+		s.view = sides.Whole(ctx, o.Cluster.Access, s.view)
+	}
+	sides.AddHashes(ctx, o.Cluster.Access, s.view)
+	s.Cluster = sides.Of(s.view)
+	s.first, err = snapshot.Choose(s.view, o.Cluster.Local)
+	return s, err
+}
+
+// memberOf returns the member to back a side up from.
+func (s survey) memberOf(side sides.Side, note string) (snapshot.Member, error) {
+	if side.Has(s.first.ID) && note == "" {
+		return s.first, nil
+	}
+	part := new(probe.View)
+	for _, a := range side {
+		answer := *a
+		answer.Alarms = nil // whomever etcd blames, the data of each side is worth keeping
+		part.Answers = append(part.Answers, answer)
+	}
+	m, err := snapshot.Choose(part, false)
+	m.Note = cmp.Or(note, "it differs from most members, but continues the backups")
+	return m, err
+}
+
+// errOtherHistory means that a snapshot was not stored, since another side may continue the stored history.
+var errOtherHistory = errors.New("the member contradicts the backups")
+
+// backUpSides stores the side that speaks for the cluster, and then the data of the others. Only a snapshot
+// shows whether a side continues the stored history.
+func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manifest.Manifest, err error) {
+	s := past.survey
+	if o.Cluster.Local {
+		if s.StateOf(s.first.ID) == sides.Diverged && !o.Adopt {
+			return nil, &variantError{s.first, s.first.Name + " has other data than " + s.namesOf(s.Sides[0])}
+		}
+		return o.backUp(ctx, s.first, past)
+	}
+	trial := past
+	trial.mustContinue = !o.Adopt
+	tried := false
+	speaker := s.Speaker(func(side sides.Side) bool {
+		member, unsuitable := s.memberOf(side, "")
+		if unsuitable != nil {
+			return true
+		}
+		m, err = o.backUp(ctx, member, trial)
+		tried = !errors.Is(err, errOtherHistory)
+		return !tried
+	})
+	if !tried {
+		m, err = o.backUp(ctx, s.first, past)
+	}
+	for _, side := range s.Sides {
+		if err == nil && !slices.Equal(side, speaker) {
+			o.warn("%s has other data than %s; %s", s.namesOf(side), s.namesOf(speaker), o.keepSide(ctx, side, past))
+		}
+	}
+	return m, err
+}
+
+func (s survey) namesOf(side sides.Side) string {
+	var names []string
+	for _, a := range side {
+		names = append(names, s.view.Agreed().NameOf(a.MemberID))
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("%s (revision %d)", strings.Join(names, ", "), side[0].Revision)
+}
+
+func (o *CreateOptions) warn(format string, args ...any) {
+	if o.Differs != nil {
+		o.Differs(fmt.Sprintf(format, args...))
+	}
+}
+
+// keepSide stores the data of a side once, and says where it is. A failure does not fail the backup.
+func (o *CreateOptions) keepSide(ctx context.Context, side sides.Side, past history) string {
+	for _, a := range side {
+		stored, ok := past.Catalog.NewestOf(variantID(object.ClusterID(a.ClusterID), a.MemberID))
+		if ok {
+			return fmt.Sprintf("its revision %d is kept as backup %s", stored.Revision, stored.ID)
+		}
+	}
+	member, err := past.survey.memberOf(side, "to keep the data that differs")
+	if err != nil {
+		return "that data is not stored: " + err.Error()
+	}
+	m, err := o.storeVariant(ctx, member, past)
+	if err != nil {
+		return "that data is not stored: " + err.Error()
+	}
+	return "that data is kept as backup " + string(m.ID)
+}
