@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -84,7 +85,7 @@ func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cov
 		a.Windows = append(a.Windows, out)
 	}
 	for _, g := range cover.Gaps(ws) {
-		if gap, ok := explainGap(g, begins, recorded); ok {
+		if gap, ok := explainGap(g, begins, recorded, segs); ok {
 			a.Gaps = append(a.Gaps, gap)
 		}
 	}
@@ -92,7 +93,7 @@ func (o ListOptions) anyMoment(ctx context.Context, c *repo.Catalog, snaps []cov
 		// after a gap, nothing can be restored before the next snapshot
 		if w, ok := point.LastWindow(ws, rec.Timeline); ok && w.To < rec.Through {
 			gap, _ := explainGap(cover.Gap{Timeline: rec.Timeline, From: w.To + 1, To: rec.Through}, begins,
-				recorded)
+				recorded, segs)
 			a.Gaps = append(a.Gaps, gap)
 		}
 	}
@@ -160,13 +161,22 @@ func logBegins(segs []object.Segment) map[object.Timeline]object.Revision {
 // explainGap adds the reported reason to a gap. Revisions before the first segment of a timeline are no gap:
 // there was no change log yet.
 func explainGap(g cover.Gap, begins map[object.Timeline]object.Revision,
-	recorded []marks.Recorded,
+	recorded []marks.Recorded, segs []object.Segment,
 ) (MomentGap, bool) {
+	isLogged := func(rev object.Revision) bool {
+		return slices.ContainsFunc(segs, func(s object.Segment) bool {
+			return s.Timeline == g.Timeline && s.First <= rev && rev <= s.Last
+		})
+	}
 	out := MomentGap{Gap: g}
 	for _, rec := range recorded {
 		for _, n := range rec.Gaps {
 			if rec.Timeline == g.Timeline && n.From <= g.To && n.To >= g.From {
 				out.Reason, out.Noted = n.Reason, n.Time
+				if n.From > g.From && !isLogged(n.From-1) || n.To < g.To && !isLogged(n.To+1) {
+					out.Reason = fmt.Sprintf("%d to %d: %s; the others are no longer stored",
+						max(n.From, g.From), min(n.To, g.To), n.Reason)
+				}
 			}
 		}
 	}

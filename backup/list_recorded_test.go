@@ -107,3 +107,11 @@ func TestSeveralRestores(t *testing.T) {
 		}
 	}
 }
+
+func TestPrunedRevisionsGetNoReason(t *testing.T) {
+	recorded := []marks.Recorded{{Gaps: []marks.RecordedGap{{From: 65, To: 96, Reason: "compacted"}}}}
+	got, _ := explainGap(cover.Gap{From: 57, To: 447}, nil, recorded, nil)
+	if got.Reason != "65 to 96: compacted; the others are no longer stored" {
+		t.Errorf("the reason is %q", got.Reason)
+	}
+}

@@ -253,9 +253,10 @@ func (l *logCheck) run(ctx context.Context) error {
 			return err
 		}
 	}
+	err := l.excuseAccepted(ctx)
 	v.OK = len(v.Findings) == 0
 	v.Result = v.result()
-	return nil
+	return err
 }
 
 func (l *logCheck) report(f ChangesFinding) {

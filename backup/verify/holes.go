@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/prune"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
 
@@ -36,7 +37,7 @@ func (l *logCheck) findHoles(ctx context.Context) error {
 	}
 	explained := rec.Gaps
 	if slices.ContainsFunc(holes, func(h span) bool { return len(l.unexplained(h, explained)) > 0 }) {
-		explained = append(l.prunedMeanwhile(ctx), explained...)
+		explained = slices.Concat(l.prunedMeanwhile(ctx), l.prunedAfterDoubts(ctx, runs), explained)
 	}
 	for _, hole := range holes {
 		if l.o.named() && !l.wanted(hole.first, hole.last) {
@@ -89,6 +90,28 @@ func (l *logCheck) prunedMeanwhile(ctx context.Context) (gone []marks.RecordedGa
 	}
 	// No plan excuses a hole after the newest backup.
 	return []marks.RecordedGap{{From: 1, To: min(through, l.snaps[len(l.snaps)-1].Revision)}}
+}
+
+// prunedAfterDoubts returns the revisions between the runs that retention keeps for doubts, and the log
+// proper. Like those before the first segment, they are pruned up to a backup, and never beyond it.
+func (l *logCheck) prunedAfterDoubts(ctx context.Context, runs Runs) (gone []marks.RecordedGap) {
+	doubts, _ := lineage.ReadDoubts(ctx, l.o.Repo, l.timeline) // what cannot be read explains nothing
+	for i, run := range runs {
+		endsInRun := func(d lineage.Doubt) bool { return run.meets(d.Revision, d.Revision) }
+		if !slices.ContainsFunc(doubts, endsInRun) {
+			break
+		}
+		next := span{endless, endless}
+		if i+1 < len(runs) {
+			next = runs[i+1]
+		}
+		for _, s := range l.snaps {
+			if run.last < s.Revision && s.Revision <= next.last {
+				gone = append(gone, marks.RecordedGap{From: run.last + 1, To: min(s.Revision, next.first-1)})
+			}
+		}
+	}
+	return gone
 }
 
 // newestStored returns the newest revision in a segment or a snapshot. The recorder's mark may be newer than

@@ -23,10 +23,11 @@ import (
 )
 
 type verifyOptions struct {
-	all, deep bool
-	last      int
-	file      fromfile.Options
-	point     command.PointOptions // only Without
+	all, deep  bool
+	acceptLoss bool
+	last       int
+	file       fromfile.Options
+	point      command.PointOptions // only Without
 }
 
 func verifyCommand() *command.Spec {
@@ -59,6 +60,7 @@ because no trusted host has signed it.`,
 			command.Int(&o.last, "last", "verify this `NUMBER` of the newest backups").Alias("n").DefaultText("1"),
 			command.Bool(&o.deep, "deep",
 				"also restore into a scratch etcd, and prove the change log by rebuilding databases"),
+			command.Bool(&o.acceptLoss, "accept-loss", "stop reporting what is now lost of the older change log"),
 			o.point.WithoutFlag(),
 		}, o.file.Flags()...),
 		Uses:  command.Reading | command.Spool,
@@ -69,7 +71,7 @@ because no trusted host has signed it.`,
 
 func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
-	if err := o.file.Check(s.Call, &o.all, &o.last, &o.point.Without); err != nil {
+	if err := o.file.Check(s.Call, &o.all, &o.last, &o.acceptLoss, &o.point.Without); err != nil {
 		return err
 	}
 	if o.file.Name != "" {
@@ -81,6 +83,9 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	job.Progress = s.Bars.Update
 	rep, err := verify.Run(ctx, job)
+	if err == nil && o.acceptLoss {
+		rep, err = acceptLosses(ctx, s, job, rep)
+	}
 	if err != nil {
 		return err
 	}
@@ -145,12 +150,26 @@ func unreadableObjects(n int, where string) error {
 // adviseOnDamage asks for a new backup only while none follows the damage. Otherwise the advice would be a
 // circle: the next verification finds the same objects.
 func adviseOnDamage(ctx context.Context, r *repo.Repo, rep *verify.Report) hint.Text {
-	// The last backup of the report can be an imported file, which a restore would not use.
-	if d, err := backup.Show(ctx, r, point.Newest); err == nil && followsDamage(d.Manifest, rep) {
-		return hint.F("delete nothing; the newest backup, %s, is intact: check the store's disks, and replace the damaged objects from a copy if you have one",
-			d.Manifest.ID)
+	newest := intactAfterDamage(ctx, r, rep)
+	if newest != nil {
+		advice := hint.F("delete nothing; the newest backup, %s, is intact: check the store's disks, and replace the damaged objects from a copy if you have one",
+			newest.ID)
+		if hasLosses(rep) {
+			return hint.F("%s; if the changes are lost for good, repeat the command with --accept-loss", advice)
+		}
+		return advice
 	}
 	return hint.F("delete nothing; take a good backup now: {steward backup create}")
+}
+
+// intactAfterDamage returns the newest backup if it follows all damage, and otherwise nil. The last backup of
+// the report can be an imported file, which a restore would not use.
+func intactAfterDamage(ctx context.Context, r *repo.Repo, rep *verify.Report) *manifest.Manifest {
+	d, err := backup.Show(ctx, r, point.Newest)
+	if err != nil || !followsDamage(d.Manifest, rep) {
+		return nil
+	}
+	return d.Manifest
 }
 
 // followsDamage reports whether a backup was found intact, and no later backup or change is damaged.
