@@ -4,15 +4,14 @@ import (
 	"context"
 	"slices"
 
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/restore/survivor/internal/salvage"
 )
 
-// combine gives each damaged directory the database of the newest snapshot that its log continues. The
-// results take the place of both.
+// combine gives each damaged directory the database of the newest snapshot or sound member that its log
+// continues. The result takes the place of the directory, and of such a snapshot.
 func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, error) {
-	snapshots := slices.DeleteFunc(slices.Clone(all), func(d *Directory) bool {
-		return d.wal != "" || d.isHarmed()
-	})
+	snapshots := slices.DeleteFunc(slices.Clone(all), (*Directory).isHarmed)
 	slices.SortStableFunc(snapshots, func(a, b *Directory) int { return b.Applied.Compare(a.Applied) })
 	var used []*Directory
 	for i, d := range all {
@@ -21,6 +20,9 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 		}
 		for _, s := range snapshots {
 			if !d.isHarmed() && s.Applied.Index <= d.Applied.Index { // its own database is better
+				continue
+			}
+			if s.wal != "" && !d.goesBeyond(s) {
 				continue
 			}
 			both := &Directory{
@@ -43,7 +45,17 @@ func combine(ctx context.Context, c Checker, all []*Directory) ([]*Directory, er
 			d.Unused = append(d.Unused, "its log cannot be applied to "+s.Path+": "+why)
 		}
 	}
-	return slices.DeleteFunc(all, func(d *Directory) bool { return slices.Contains(used, d) }), nil
+	return slices.DeleteFunc(all, func(d *Directory) bool { return d.wal == "" && slices.Contains(used, d) }), nil
+}
+
+// goesBeyond reports whether a damaged member's log ends after all that a sound member has.
+func (d *Directory) goesBeyond(sound *Directory) bool {
+	if d.wal == "" || !d.isHarmed() {
+		return false
+	}
+	log, _ := readLog(d.wal, 0, Position{}) // a damaged one counts as far as it goes
+	isOwn := sound.Cluster == 0 || object.ClusterID(log.cluster) == sound.Cluster
+	return isOwn && (log.last.Compare(sound.newest()) > 0 || d.Applied.Compare(sound.newest()) > 0)
 }
 
 // reached returns the last index that the database has included, also if it cannot be opened.

@@ -62,6 +62,7 @@ type Directory struct {
 	updated      bool   // Members can differ from those in the database
 	confirmed    bool   // the log has the last put of the database, and only up to Applied
 	replaced     string // see servedFile
+	stale        bool   // it is sound, but the salvage of another member goes further
 	fromStart    bool   // the whole log is replayed, and db only has the members
 	stop         string // see Source.Stop
 }

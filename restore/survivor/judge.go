@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -26,6 +27,9 @@ type Verdict struct {
 	// Stored is set if the store has a backup and no member's data is sound.
 	Stored *StoredPoint `json:"stored,omitempty"`
 
+	// Outrun is the revision of members that run with the same IDs, and lack writes of the first directory.
+	Outrun object.Revision `json:"running_revision,omitempty"`
+
 	startable []string // those of Found on which etcd starts as they are
 }
 
@@ -44,6 +48,7 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 			strings.Compare(a.Obstacle, b.Obstacle))
 	})
 	best := v.Best()
+	running, v.Outrun = withoutOutrun(running, best)
 	runs := func(id uint64) bool {
 		return slices.ContainsFunc(running, func(r Running) bool {
 			return uint64(r.Member) == id && (best.Cluster == 0 || r.Cluster == best.Cluster)
@@ -91,9 +96,9 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 // intact reports whether the database and the whole log are of use.
 func (d *Directory) intact() bool { return d.Flaw+d.Damage+d.Doubt+d.LogDamage == "" }
 
-// doubts ranks a sound database before a damaged one, however old it is.
+// doubts ranks a sound database before a damaged one, unless it is a member that lacks writes of a salvage.
 func (d *Directory) doubts() int {
-	if d.Doubt == "" {
+	if d.Doubt == "" && !d.stale {
 		return 0
 	}
 	return 1

@@ -236,3 +236,9 @@ func (l *raftLog) dropCommitted() {
 	}
 	l.tail = l.tail[n:]
 }
+
+// Committed returns the highest index that a write-ahead log knows to be committed, as far as it can be read.
+func Committed(walDir string) uint64 {
+	log, _ := readLog(walDir, 0, Position{})
+	return log.commit
+}

@@ -3,6 +3,7 @@ package survivor
 import (
 	"testing"
 
+	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -18,14 +19,16 @@ func TestNamesakes(t *testing.T) {
 		{true, []object.Revision{0}, 1},
 		{true, []object.Revision{39, 41}, 2},
 		{false, []object.Revision{1}, 1},
+		{false, []object.Revision{6, 6}, 0},
+		{false, []object.Revision{6, 40}, 2},
 	} {
-		d := &Directory{Archived: c.archived}
+		d := &Directory{Archived: c.archived, Members: make([]dbfile.Member, 3)}
 		d.Info.Revision = 40
 		var running []Running
 		for _, r := range c.revisions {
 			running = append(running, Running{Revision: r})
 		}
-		if got := withoutNamesakes(running, []*Directory{d}); len(got) != c.counted {
+		if got, _ := withoutOutrun(running, d); len(got) != c.counted {
 			t.Errorf("%+v: %d members count", c, len(got))
 		}
 	}

@@ -26,6 +26,12 @@ func (v Verdict) Print(page *term.Page) {
 				t.Note(d.Path, "an archive may be older than the member's last state, and proves nothing")
 			}
 		}
+		if d.stale {
+			t.Note(d.Path, "it is sound, but lacks the last writes of the salvage; to use it, pass it alone")
+		}
+		if d.Salvage == nil && !v.Best().isHarmed() && d.goesBeyond(v.Best()) {
+			t.Note(d.Path, "ITS LOG GOES FURTHER than the result, and could not be applied")
+		}
 		faults := []string{d.Flaw + d.Damage, d.Doubt, d.LogDamage, d.Unsalvaged}
 		for _, note := range append(faults, d.Unused...) {
 			t.Note(d.Path, note)
@@ -44,6 +50,11 @@ func (v Verdict) Print(page *term.Page) {
 	printWrapped(page, "%s", v.Proof())
 	if v.Voters > 0 && len(v.Running) >= v.Quorum {
 		printWrapped(page, "THE QUORUM IS NOT LOST: etcd runs on %s, and may have newer data.", strings.Join(v.Running, ", "))
+	}
+	if v.Outrun > 0 {
+		printWrapped(page, "THE RUNNING MEMBERS LACK AT LEAST %d WRITES: they are at revision %d, and %s at %d. "+
+			"What they have taken since they lost their data is not in it.",
+			best.Info.Revision-v.Outrun, v.Outrun, best.Path, best.Info.Revision)
 	}
 	if n := v.lacking(); n > 0 && v.Voters > 1 && !best.isHarmed() {
 		page.Line("To rule that out, add %s that can still be read: --from DIR",

@@ -27,17 +27,26 @@ func (d *Directory) servedFile() string {
 
 func (d *Directory) isSoundMember() bool { return d.wal != "" && !d.isHarmed() }
 
-// rescue takes the best way that the evidence allows: a sound member; a log, replayed onto a snapshot or onto
-// nothing; or else a salvage of the pages.
+// hasSoundEnd reports whether a sound member goes as far as every damaged one.
+func hasSoundEnd(all []*Directory) bool {
+	return slices.ContainsFunc(all, func(sound *Directory) bool {
+		return sound.isSoundMember() && !slices.ContainsFunc(all, func(d *Directory) bool {
+			return d.goesBeyond(sound)
+		})
+	})
+}
+
+// rescue takes the best way that the evidence allows: a sound member that goes furthest; a log, replayed onto
+// another database or onto nothing; or else a salvage of the pages.
 func (c *Case) rescue(ctx context.Context, all []*Directory) ([]*Directory, error) {
 	all, err := combine(ctx, c.options.Checker, all)
-	if err != nil || slices.ContainsFunc(all, (*Directory).isSoundMember) ||
+	if err != nil || hasSoundEnd(all) ||
 		!slices.ContainsFunc(all, (*Directory).isHarmed) {
 		return all, err
 	}
 	stored := c.openStore(ctx, all)
 	all, err = stored.combine(ctx, all)
-	if err != nil || slices.ContainsFunc(all, (*Directory).isSoundMember) {
+	if err != nil || hasSoundEnd(all) {
 		return all, err
 	}
 	older := newestFile(all)
@@ -57,6 +66,12 @@ func (c *Case) rescue(ctx context.Context, all []*Directory) ([]*Directory, erro
 		default:
 			return nil, err
 		}
+	}
+	for _, sound := range all {
+		isFurther := func(d *Directory) bool {
+			return d.Salvage != nil && d.Info.Revision > sound.Info.Revision && d.goesBeyond(sound)
+		}
+		sound.stale = sound.isSoundMember() && slices.ContainsFunc(all, isFurther)
 	}
 	return c.withoutSuperseded(all, older), ctx.Err()
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -89,17 +90,26 @@ func readArchived(ctx context.Context, c Checker, f *anyfile.File) (*Directory, 
 	return d, nil
 }
 
-// withoutNamesakes ignores the members that run if none has reached the revision of an archive. They are
-// another cluster: etcd derives its IDs from its settings, so a fresh installation can have the same ones.
-func withoutNamesakes(running []Running, dirs []*Directory) []Running {
-	for _, d := range dirs {
-		if !d.Archived || slices.ContainsFunc(running, func(r Running) bool {
-			return r.Revision == 0 || r.Revision >= d.Info.Revision
-		}) {
-			return running
+// withoutOutrun ignores the members that run if they must have all writes of a directory, and have not
+// reached its revision. It then returns theirs. They are another cluster: etcd derives its IDs from its
+// settings, so members that start on empty disks get the same ones. Less than a quorum may merely lag.
+func withoutOutrun(running []Running, d *Directory) (_ []Running, newest object.Revision) {
+	others := 0
+	voters := slices.DeleteFunc(slices.Clone(d.Members), func(m dbfile.Member) bool { return m.Learner })
+	for _, r := range running {
+		if d.Cluster != 0 && r.Cluster != d.Cluster {
+			continue
 		}
+		if r.Revision == 0 || r.Revision >= d.Info.Revision {
+			return running, 0
+		}
+		newest = max(newest, r.Revision)
+		others++
 	}
-	return nil
+	if !d.Archived && 2*others <= len(voters) {
+		return running, 0
+	}
+	return nil, newest
 }
 
 // ErrLogUnused is returned by [ApplyLog] if the database is usable, but may lack the last writes.

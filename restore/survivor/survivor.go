@@ -114,7 +114,7 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 	}
 	if o.Ask != nil {
 		slices.Sort(urls)
-		c.running = withoutNamesakes(o.Ask(ctx, slices.Compact(urls)), all)
+		c.running = o.Ask(ctx, slices.Compact(urls))
 	}
 	c.Verdict, err = o.judgeQuorum(all, c.running)
 	c.Stored = c.stored
