@@ -110,7 +110,7 @@ func (a *Advice) differing(id uint64, reason string) hint.Text {
 	if a.member(id).Learner {
 		return a.remove(id, "").Or(a.remove(id, reason))
 	}
-	return a.replace(id, "").Or(a.replace(id, reason)).Or(a.remove(id, reason))
+	return a.replace(id, "").Or(a.replace(id, reason)).Or(a.leadFirst(id)).Or(a.remove(id, reason))
 }
 
 // Promote returns the command that makes a learner a voter, or "" if it would be refused now.

@@ -52,7 +52,7 @@ func (c *Cluster) Gates(leaves ID) gate.Cluster {
 // led is how long ago the leader changed; 0: unknown.
 func (c *Cluster) gates(s scope, led time.Duration) []gate.Gate {
 	shared := c.Gates(s.leaves)
-	all := slices.Concat(shared.Agreement(), c.led(led), shared.Alarms(), shared.SameData(false))
+	all := slices.Concat(shared.Agreement(), c.led(led), c.dataGates(s.leaves))
 	if s.harmless {
 		return all
 	}
@@ -177,7 +177,9 @@ func (o Origin) hint(c *Cluster, g gate.Gate) hint.Text {
 		}
 		text, way = "bring it back; if it is permanently lost: ", a.remove(g.Member, "").Or(a.next())
 	case gate.ReplaceMember:
-		text, way = "replace that member: ", a.differing(g.Member, "its data is corrupt")
+		if len(c.sides().Differences) == 0 { // otherwise, the alarm may blame the wrong one
+			text, way = "replace that member: ", a.differing(g.Member, "its data is corrupt")
+		}
 	case gate.SettleLearner:
 		text, way = g.Safe+": ", a.promote(g.Member).Or(a.remove(g.Member, ""))
 	case gate.AddMember:

@@ -27,6 +27,9 @@ func (a *Advice) recovery() hint.Text {
 	switch v := a.origin.View; {
 	case v != nil && v.Agreed().Quorum:
 		return reachAll
+	case a.cluster == nil && v != nil && len(v.Answering()) > 0 && v.Agreed().Members == nil:
+		return hint.F("start etcd on the other members; if that is impossible, on the machine of %s, once etcd is stopped there: %s",
+			v.Answering()[0].Endpoint, hint.F("{steward restore survivor}").Elsewhere())
 	case a.cluster == nil:
 		return a.restore(nil)
 	}

@@ -20,6 +20,7 @@ var untypedAdvice = map[health.Kind]string{
 	"members-differ":      passes,
 	"leader-differs":      passes,
 	"term-differs":        passes,
+	"member-stuck":        "takes a frozen disk: the life cut-off-recorder",
 	"lag":                 passes,
 	health.HashUnknown:    "takes a large database: TestHealthOfLargeCluster",
 	"force-new-cluster":   "takes an etcd that this machine starts",

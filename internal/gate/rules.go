@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 )
 
 // Below these differences, in raft entries, two answers say nothing: they are never of the same moment.
@@ -147,40 +148,54 @@ func (c Cluster) alarm(a probe.Alarm) Gate {
 	return g
 }
 
-// SameData wants equal hashes from all voters that gave one at the same revision. certain also wants a hash
-// from every voter.
+// SameData wants no difference between the voters. certain also wants hashes from all that prove it.
 func (c Cluster) SameData(certain bool) (all []Gate) {
-	var first *Member
-	for _, m := range c.voters(!certain) {
-		switch {
-		case m.Answer == nil || m.Answer.Hash == nil:
-			if certain {
-				all = append(all, Gate{
-					Rule: "all members' data are known to be equal", Evidence: m.Name + " gave no hash",
-					Member: m.ID, Safe: hint.F("bring it back: {steward health}").String(), Fix: RemoveMember,
-				})
-			}
-		case first == nil:
-			first = &m
-		default:
-			all = append(all, differ(*first, m, certain)...)
+	var answers []*probe.Answer
+	names := map[uint64]string{}
+	for _, m := range c.voters(true) {
+		answers = append(answers, m.Answer)
+		names[m.Answer.MemberID] = m.Name
+	}
+	name := func(id uint64) string { return cmp.Or(names[id], fmt.Sprintf("%016x", id)) }
+	for _, d := range sides.Among(answers).Differences {
+		if d.Certain || certain {
+			return []Gate{{
+				Rule: "all members hold the same data", Evidence: d.Evidence(name),
+				Safe: hint.F("find the member whose data differs, and replace it: {steward health}").String(),
+			}}
 		}
+	}
+	if !certain {
+		return nil
+	}
+	for _, m := range uncompared(c.voters(false)) {
+		g := Gate{
+			Rule: "all members' data are known to be equal", Evidence: m.Name + " gave no hash",
+			Member: m.ID, Safe: hint.F("bring it back, or replace it: {steward health}").String(), Fix: RemoveMember,
+		}
+		if m.Answer != nil && m.Answer.Hash != nil {
+			g.Evidence += " of the same revisions"
+			g.Safe = "wait until the compaction has ended"
+		}
+		all = append(all, g)
 	}
 	return all
 }
 
-// differ compares the hashes of two members.
-func differ(a, b Member, certain bool) []Gate {
-	x, y := a.Answer.Hash, b.Answer.Hash
-	if equal, differ := x.Compare(*y); equal || !differ && !certain {
-		return nil
+// uncompared returns the members without a hash that can be compared with the first.
+func uncompared(members []Member) (all []Member) {
+	var first *probe.Hash
+	for _, m := range members {
+		if m.Answer != nil && m.Answer.Hash != nil {
+			first = cmp.Or(first, m.Answer.Hash)
+			equal, differ := first.Compare(*m.Answer.Hash)
+			if equal || differ {
+				continue
+			}
+		}
+		all = append(all, m)
 	}
-	return []Gate{{
-		Rule: "all members hold the same data",
-		Evidence: fmt.Sprintf("%s has hash %08x at revision %d, %s has %08x at %d", a.Name, x.Sum, x.Revision,
-			b.Name, y.Sum, y.Revision),
-		Safe: hint.F("find the member whose data differs, and replace it: {steward health}").String(),
-	}}
+	return all
 }
 
 // Unchecked returns, as warnings, what the rules could not check although the members answer. It refuses
@@ -191,17 +206,8 @@ func (c Cluster) Unchecked(hashed bool) []string {
 		return nil
 	}
 	var names []string
-	var first *probe.Hash
-	for _, m := range voters {
-		hash, known := m.Answer.Hash, false
-		if hash != nil {
-			first = cmp.Or(first, hash)
-			equal, differ := first.Compare(*hash)
-			known = equal || differ
-		}
-		if !known {
-			names = append(names, m.Name)
-		}
+	for _, m := range uncompared(voters) {
+		names = append(names, m.Name)
 	}
 	if len(names) == 0 {
 		return nil

@@ -31,6 +31,8 @@ type Site struct {
 	Ask func(ctx context.Context, question string) bool
 	// Identities, unless nil, returns those that decrypt the CA's key.
 	Identities func(context.Context) ([]age.Identity, error)
+	// CheckData, unless nil, can refuse that the removed member's data on this machine are renamed.
+	CheckData func(context.Context) error
 	// Certified, unless nil, updates Access once this machine has received its certificates.
 	Certified func() error
 

@@ -73,6 +73,9 @@ func (l *local) checkVacant(ctx context.Context, found *problems, e *host.Worklo
 	if e != nil && (!stray || e.Value("data-dir") != l.etcd.Value("data-dir")) {
 		found.add(l.checkData(e, l.basis))
 	}
+	if l.site.CheckData != nil {
+		found.add(l.site.CheckData(ctx))
+	}
 	for _, u := range urls {
 		if u != "" && (runs == nil || !hasPortOf(l.etcd, u)) {
 			found.add(checkPort(ctx, u))

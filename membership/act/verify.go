@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 	"etcd-steward/membership"
 )
 
@@ -24,11 +26,19 @@ func (j *job) verify(ctx context.Context) error {
 			}
 		}
 		gates := r.cluster.Gates(0)
+		corrupt := false
 		for _, g := range slices.Concat(gates.Agreement(), gates.Alarms()) {
-			r.err = errors.New(g.String())
+			if g.Fix == gate.ReplaceMember && j.basis.Removes != 0 { // it lasts beyond its repair
+				corrupt = true
+			} else {
+				r.err = errors.New(g.String())
+			}
 		}
 		if r.err == nil {
 			r.err = j.compareHashes(ctx, len(r.cluster.Members))
+		}
+		if r.err == nil && corrupt {
+			j.say("the alarm CORRUPT still refuses all writes; once no member differs: %s", hint.F("{steward alarm disarm}"))
 		}
 		if r.err == nil || fail.ExitCode(r.err) == fail.Wanting {
 			break
@@ -43,11 +53,16 @@ func (j *job) compareHashes(ctx context.Context, members int) error {
 	if err != nil {
 		return err
 	}
+	later := j.leftToRepair(c)
+	members -= len(later)
 	var first probe.Hash
 	var by membership.Spec
 	for _, m := range c.Members {
 		switch {
 		case m.Learner:
+			continue
+		case later.Has(uint64(m.ID)):
+			j.say("WARNING: %s still has other data: %s", m.Short(), hint.F("{steward health}"))
 			continue
 		case m.Answer == nil:
 			return fmt.Errorf("%s does not answer from here", m.Short())
@@ -69,4 +84,21 @@ func (j *job) compareHashes(ctx context.Context, members int) error {
 	j.Output = map[string]any{"revision": first.Revision, "hash": hash, "members": members}
 	j.say("all %d members have the hash %s at revision %d", members, hash, first.Revision)
 	return nil
+}
+
+// leftToRepair returns the old members that differ from the majority, if a replacement has joined that. Only
+// another plan can replace them, so this one must be able to end.
+func (j *job) leftToRepair(c *membership.Cluster) sides.Side {
+	var answers []*probe.Answer
+	for _, m := range c.Members {
+		if m.Answer != nil {
+			answers = append(answers, m.Answer)
+		}
+	}
+	all := sides.Among(answers)
+	added, _ := j.basis.Added(c)
+	if j.basis.Removes == 0 || all.IsTied() || !all.Sides[0].Has(uint64(added.ID)) {
+		return nil
+	}
+	return slices.Concat(all.Sides[1:]...)
 }

@@ -47,6 +47,9 @@ func (w *adviser) firstStep() hint.Text {
 // refill returns what to do about the first voter that is missing.
 func (w *adviser) refill() hint.Text {
 	for _, m := range w.agreed.Members {
+		if !m.Learner && w.isHanging(m.ID) {
+			return hint.F("%s is stuck: %s", w.name(m.ID), stopStuck)
+		}
 		if !m.Learner && w.standings[m.ID] == probe.Down {
 			return steps(hint.F("start etcd on %s", w.name(m.ID)), w.ifLost(m.ID))
 		}
@@ -98,9 +101,20 @@ func (w *adviser) readvertise(id uint64) hint.Text {
 }
 
 // diverged returns what to do if members hold different data. No program can tell which history is right:
-// most members may have the wrong one. odd are those that differ from most.
-func (w *adviser) diverged(odd ...uint64) hint.Text {
+// most members may have the wrong one. Only if no member seems to differ, it follows etcd's alarm, which has
+// blamed one or, with 0, none.
+func (w *adviser) diverged(blamed uint64) hint.Text {
 	all := hint.F("{steward backup create}; find out whose data is right (docs/operate/health.md, divergence)")
+	var odd []uint64
+	for _, a := range w.sides.Suspects() {
+		odd = append(odd, a.MemberID)
+	}
+	for _, m := range w.agreed.Members {
+		suspect := !w.answers(m) || m.ID == blamed && len(w.ours()) == len(w.agreed.Members)
+		if suspect && len(w.sides.Differences) == 0 {
+			odd = append(odd, m.ID)
+		}
+	}
 	for _, id := range odd {
 		all = steps(all, when("if "+w.name(id)+" is wrong", w.advice.Differing(id, "its data differs")))
 	}

@@ -36,6 +36,8 @@ type Backup struct {
 	// Stray is the host of an etcd that is a break while the earlier history goes on.
 	Breaks []string
 	Stray  string
+	// Forked says that the history before a break ends with a minority of the members after it.
+	Forked bool
 	// Restored reports that the running cluster which is a break has begun with a snapshot.
 	Restored bool
 	// Unchecked is why the history could not be compared with an earlier one; "": it was, or there is none.
@@ -180,6 +182,9 @@ func (b backupJudge) judgeBreaks() {
 	}
 	// A restore would take writes from a cluster that works.
 	switch {
+	case b.Forked:
+		f.Text = "a member has run as a cluster of its own, and was backed up before the break"
+		f.Next = hint.F("stop that member's etcd; if the cluster after the break is right, on one of its masters: {steward backup create --adopt}; to see what only that member has: {steward backup list}")
 	case b.Stray == "":
 	case b.Restored || b.Owner != nil || b.View != nil && !b.agreed.Quorum:
 		// For some minutes, a cluster that was stopped for a restore looks like one that still runs.

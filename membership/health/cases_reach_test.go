@@ -223,7 +223,7 @@ var reachCases = []judgeCase{
 				in.View.Answers[2].After.Leader = 3, 3
 		},
 		[]finding{
-			{Critical, "leader-differs", "m3", "same term", "backup create"},
+			{Critical, "leader-differs", "m3", "two clusters", "backup create"},
 			{Warning, "fault-tolerance", "", "", ""},
 		},
 	},
@@ -238,6 +238,16 @@ var reachCases = []judgeCase{
 		"another term", func(in *Input) { in.View.Answers[2].Term, in.View.Answers[2].After.Term = 9, 9 },
 		[]finding{{Warning, "term-differs", "m3", "term 9, the leader's is 5", "check again"}},
 	},
+	{"a former leader with a hung disk", func(in *Input) {
+		a := &in.View.Answers[2]
+		a.Quorum = false
+		a.Leader, a.After.Leader = 3, 3
+		a.Term, a.After.Term = 4, 4
+		a.Applied, a.After.Applied = 999, 999
+	}, []finding{
+		{Warning, "member-stuck", "m3", "its disk probably hangs", "stop etcd"},
+		{Warning, "fault-tolerance", "", "another voter", "stop etcd"},
+	}},
 	{"behind with applying", func(in *Input) {
 		for i := range in.View.Answers {
 			in.View.Answers[i].Index, in.View.Answers[i].Applied, in.View.Answers[i].After.Index = 9000, 9000,

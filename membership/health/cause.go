@@ -14,6 +14,7 @@ const (
 	CauseExpired    Cause = "expired certificates"
 	CauseObstacle   Cause = "etcd cannot start"
 	CauseSplitBrain Cause = "split brain"
+	causeSurplus    Cause = "lost data"
 )
 
 // An Obstacle keeps this machine's etcd from starting.
@@ -62,6 +63,9 @@ func (j *judge) uniteCauses() {
 		j.unite(CauseExpired, recovery, silence...)
 	default:
 		j.unite(CauseExpired, recovery)
+	}
+	if j.Surplus != nil { // they would advise replacing the member
+		j.unite(causeSurplus, j.Surplus.Next, "unreachable", "never-started", "fault-tolerance", "endpoint")
 	}
 	j.splitBrain()
 }

@@ -49,17 +49,19 @@ type rule struct {
 	steps []func()
 }
 
+const dataCheck = "data"
+
 // clusterRules are the checks of the members' answers.
 func (j *judge) clusterRules() []rule {
 	return []rule{
 		{name: "members", ofEach: true, steps: []func(){j.reach, j.unseen}},
 		{name: "quorum", blind: j.lacksMembers(), steps: []func(){j.quorum}},
 		{name: "raft", ofEach: true, lacks: lacksList, steps: []func(){
-			j.membership, j.learners, j.leader, j.flapping, j.lag,
+			j.membership, j.learners, j.leader, j.stuck, j.flapping, j.lag,
 		}},
 		{name: "peer-ports", ofEach: true, lacks: j.lacksPeerPort, steps: []func(){j.peers}},
-		{name: "data", ofEach: true, lacks: j.lacksHash, steps: []func(){
-			j.hashes, j.revisions, j.foreignEntries, j.past,
+		{name: dataCheck, ofEach: true, lacks: j.lacksHash, steps: []func(){
+			j.differences, j.surplus, j.hashes, j.past,
 		}},
 		{name: "alarms", steps: []func(){j.alarms}},
 		{name: "quota", ofEach: true, lacks: lacksQuota, steps: []func(){j.size, j.fragments}},
@@ -91,6 +93,12 @@ func (j *judge) check(r rule, needsAnswer bool) Check {
 	before := len(j.found)
 	for _, step := range r.steps {
 		step()
+	}
+	for i := before; i < len(j.found); i++ {
+		// History keeps events for a fixed time, and the caller keeps comparisons of data.
+		if r.name != dataCheck && (needsAnswer || j.found[i].MemberID != "") {
+			j.found[i].check = r.name
+		}
 	}
 	c := Check{Name: r.name, Result: Passed}
 	switch {

@@ -10,33 +10,25 @@ import (
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 )
 
 // Members of one cluster may have different histories. etcd itself notices nothing of it: all are healthy,
 // and no alarm is raised.
 
-// hashes compares HashKV at one revision, and names the members that differ from most.
+// hashes names the members whose data could not be compared.
 func (j *judge) hashes() {
 	if !j.View.Hashed || len(j.ours()) < 2 {
 		return
 	}
-	groups := map[[2]int64]map[uint32][]*probe.Answer{} // by revision and compaction, then by hash
+	groups := map[[2]int64]bool{} // by revision and compaction
 	var unknown []string
 	for _, a := range j.ours() {
 		switch {
 		case a.Hash != nil:
-			at := [2]int64{a.Hash.Revision, a.Hash.Compact}
-			if groups[at] == nil {
-				groups[at] = map[uint32][]*probe.Answer{}
-			}
-			groups[at][a.Hash.Sum] = append(groups[at][a.Hash.Sum], a)
+			groups[[2]int64{a.Hash.Revision, a.Hash.Compact}] = true
 		case !a.Learner && a.HashErr != nil:
 			unknown = append(unknown, fmt.Sprintf("%s: %v", j.name(a.MemberID), a.HashErr))
-		}
-	}
-	for at, sums := range groups {
-		if len(sums) > 1 {
-			j.differentData(at[0], at[1], sums)
 		}
 	}
 	if len(groups) > 1 {
@@ -56,87 +48,59 @@ func (j *judge) hashes() {
 	j.add(Info, HashUnknown, 0, f)
 }
 
-// differentData names who has which hash, the most common one first. If none is the most common, all members
-// may be wrong.
-func (j *judge) differentData(revision, compact int64, sums map[uint32][]*probe.Answer) {
-	keys := slices.SortedFunc(maps.Keys(sums),
-		func(a, b uint32) int { return cmp.Or(len(sums[b])-len(sums[a]), cmp.Compare(a, b)) })
-	majority := len(sums[keys[0]]) > len(sums[keys[1]])
-	var evidence []string
-	var odd []uint64
-	for i, k := range keys {
-		evidence = append(evidence, fmt.Sprintf("%s %08x", j.names(sums[k]), k))
-		for _, a := range sums[k] {
-			if i > 0 || !majority {
-				odd = append(odd, a.MemberID)
-			}
-		}
-	}
-	next := j.diverged(odd...)
-	if j.View.Kept {
-		next = steps(hint.F("compare the present data: {steward health --fresh-hash}"), next)
-	}
-	j.add(Critical, Divergence, 0, draft{
-		Text: "members hold different data at one revision",
-		Evidence: fmt.Sprintf("at revision %d, compacted at %d: %s", revision, compact,
-			strings.Join(evidence, ", ")),
-		Next: next,
-	})
-}
-
-// revisions finds members that have applied no more entries than another, and are at a higher revision: the
-// same entries lead to the same revision. This shows a split even while the data at the lower revision is
-// still equal.
-func (j *judge) revisions() {
-	seen := map[[2]uint64]bool{}
-	for _, a := range j.ours() {
-		for _, b := range j.ours() {
-			pair := [2]uint64{min(a.MemberID, b.MemberID), max(a.MemberID, b.MemberID)}
-			confidence, odd := ahead(a, b)
-			if !odd || seen[pair] {
-				continue
-			}
-			seen[pair] = true
-			j.add(Critical, Divergence, 0, draft{
-				Text: "members that have applied the same entries are at different revisions",
-				Evidence: fmt.Sprintf("%s at revision %d after entry %d, %s at %d after %d",
-					j.name(a.MemberID), a.Revision, a.Applied, j.name(b.MemberID), b.After.Revision,
-					b.Applied),
-				Next: j.diverged(a.MemberID, b.MemberID), Confidence: confidence,
-			})
-		}
-	}
-}
-
-// ahead reports whether a is at a revision that contradicts b, and how sure that is.
-func ahead(a, b *probe.Answer) (Confidence, bool) {
-	odd, certain := probe.Ahead(a, b)
-	if certain {
-		return Certain, odd
-	}
-	return Likely, odd
-}
-
-// foreignEntries finds members that have applied more than the leader has. A leader with a quorum has every
-// committed entry, and its second answer came after the first answers of all.
-func (j *judge) foreignEntries() {
-	leader := j.leading()
-	if leader == nil || !j.agreed.Quorum || leader.After.Leader != leader.MemberID {
+// differences reports each sign that members do not share their data.
+func (j *judge) differences() {
+	if len(j.sides.Differences) == 0 {
 		return
 	}
+	next := j.diverged(0)
+	for _, d := range j.sides.Differences {
+		f := draft{Evidence: d.Evidence(j.name), Next: next}
+		if !d.Certain {
+			f.Confidence = Likely
+		}
+		switch d.Sign {
+		case sides.Hashes:
+			f.Text = "members hold different data at one revision"
+			f.Evidence = j.listHashes(*d.A.Hash)
+			if j.View.Kept {
+				f.Next = steps(hint.F("compare the present data: {steward health --fresh-hash}"), next)
+			}
+			j.add(Critical, Divergence, 0, f)
+		case sides.Revisions:
+			f.Text = "members that have applied the same entries are at different revisions"
+			j.add(Critical, Divergence, 0, f)
+		case sides.Entries:
+			f.Text = "has applied entries that the leader does not have: its data has another history"
+			j.add(Critical, Divergence, d.A.MemberID, f)
+		case sides.Leaders: // the check of the leader reports it
+		}
+	}
+}
+
+// listHashes names who has which hash of some revisions, the most common one first.
+func (j *judge) listHashes(of probe.Hash) string {
+	sums := map[uint32][]*probe.Answer{}
 	for _, a := range j.ours() {
-		if a.Leader != leader.MemberID && a.Leader != 0 && a.Term > leader.After.Term {
-			continue // another leader was elected meanwhile, and the old one does not know yet
+		if a.Hash != nil && a.Hash.Revision == of.Revision && a.Hash.Compact == of.Compact {
+			sums[a.Hash.Sum] = append(sums[a.Hash.Sum], a)
 		}
-		if a.Applied > leader.After.Index {
-			j.add(Critical, Divergence, a.MemberID, draft{
-				Text: "has applied entries that the leader does not have: its data has another history",
-				Evidence: fmt.Sprintf("applied entry %d; the leader, %s, has %d", a.Applied,
-					j.name(leader.MemberID), leader.After.Index),
-				Next: steps(hint.F("{steward backup create}"),
-					hint.Parse(j.advice.Differing(a.MemberID, "its data has another history"))),
-			})
-		}
+	}
+	byCount := func(a, b uint32) int { return cmp.Or(len(sums[b])-len(sums[a]), cmp.Compare(a, b)) }
+	var all []string
+	for _, sum := range slices.SortedFunc(maps.Keys(sums), byCount) {
+		all = append(all, fmt.Sprintf("%s %08x", j.names(sums[sum]), sum))
+	}
+	return fmt.Sprintf("at revision %d, compacted at %d: %s", of.Revision, of.Compact, strings.Join(all, ", "))
+}
+
+// surplus judges the directory of this machine's member.
+func (j *judge) surplus() {
+	if j.Surplus != nil {
+		j.add(Critical, Divergence, 0, draft{
+			Text: "the running cluster has lost data that this machine still has", Evidence: j.Surplus.Text,
+			Cause: causeSurplus,
+		})
 	}
 }
 
@@ -155,6 +119,8 @@ func (j *judge) past() {
 			f.Text = "the cluster ID changed"
 			f.Next = hint.F("if another tool restored it on purpose: {steward backup create --adopt}; if its data were lost: {steward restore plan}; otherwise check the endpoints: {steward member list}")
 		}
-		j.add(Critical, e.kind, e.member, f)
+		if e.kind != ClusterChanged || !j.AwaitsBackups {
+			j.add(Critical, e.kind, e.member, f)
+		}
 	}
 }

@@ -77,6 +77,8 @@ type Finding struct {
 	NotReady string `json:"-"`
 	// Cause is "" unless other findings can have the same.
 	Cause Cause `json:"-"`
+
+	check string // that must see the members to refute it; "" if none does
 }
 
 // Input is what Judge judges.
@@ -101,6 +103,10 @@ type Input struct {
 	Forced []host.Forced
 	// Obstacle is nil unless no member answers, and the reason is known here.
 	Obstacle *Obstacle
+	// Surplus is set if this machine's member is down, and has writes that its running cluster lacks.
+	Surplus *Obstacle
+	// AwaitsBackups says that the backups are about to be read, and may explain a new cluster ID.
+	AwaitsBackups bool
 	// Rejected are the programs of this machine's control plane that log that they are unauthorized.
 	Rejected []string
 	// LeftOut are the answers of members that the restore of this cluster has declared gone.

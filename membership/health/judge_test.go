@@ -96,8 +96,11 @@ func TestAheadWithoutLeader(t *testing.T) {
 		v := well(2)
 		a, b := &v.Answers[0], &v.Answers[1]
 		a.Revision, a.Leader, b.Leader = 910, leader, leader
-		if got, odd := ahead(a, b); !odd || got != want {
-			t.Errorf("leader %d: got %q, %t, want %q", leader, got, odd, want)
+		got := Judge(Input{Now: now, View: v})
+		if !slices.ContainsFunc(got, func(f Finding) bool {
+			return f.Kind == Divergence && f.Confidence == want
+		}) {
+			t.Errorf("leader %d: got %+v, want a divergence that is %s", leader, got, want)
 		}
 	}
 }

@@ -32,7 +32,7 @@ var Kinds = []Kind{
 	NoAnswer, SplitBrain, QuorumLost, "force-new-cluster", Divergence, "cluster-differs", HistoryBreak,
 	ClusterChanged, WentBack, AlarmCorrupt,
 	AlarmNoSpace, "alarm-other", "alarm-of-gone-member", NoLeader, "read-fails", "fault-tolerance",
-	"members-differ",
+	"member-stuck", "members-differ",
 	"leader-differs", "leader-flapping", "term-differs", "unreachable", "endpoint", "misrouted",
 	"members-unseen", "peer-unreachable", "auth-refused", "never-started", "server-error", "lag", "learner",
 	"even-voters", "single-voter", "quota", "growth", "fragmentation", "never-compacts", "version-bug",

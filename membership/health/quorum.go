@@ -16,6 +16,12 @@ func (j *judge) quorum() {
 		evidence = fmt.Sprintf("%d voters, %d down, quorum %d", s.Voters, s.Voters-s.Up, s.Quorum)
 	}
 	switch {
+	case len(j.agreed.Members) == 0 && len(j.up) > 0 && j.agreed.Leader == 0:
+		j.add(Critical, QuorumLost, 0, draft{
+			Text: "no quorum: nothing can be written", Evidence: "no member that answers knows a leader",
+			Next: hint.Parse(j.advice.Recover()), Confidence: Likely,
+		})
+		return
 	case len(j.agreed.Members) == 0:
 		return
 	case !j.agreed.Quorum && !s.CanCommit():

@@ -2,10 +2,12 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 )
 
 const (
@@ -61,10 +63,14 @@ func (j *judge) leader() {
 func (j *judge) follower(a, leader *probe.Answer) {
 	evidence := fmt.Sprintf("term %d, leader %s; most follow %s", a.Term, j.name(a.Leader),
 		j.name(j.agreed.Leader))
+	isRival := func(d sides.Difference) bool {
+		return d.Sign == sides.Leaders && (d.A == a && d.B == leader || d.A == leader && d.B == a)
+	}
 	switch {
-	case a.Leader != j.agreed.Leader && leader != nil && insist(a, leader):
+	case j.sides.StateOf(a.MemberID) == sides.Stuck: // a finding of its own
+	case a.Leader != j.agreed.Leader && slices.ContainsFunc(j.sides.Differences, isRival):
 		j.add(Critical, "leader-differs", a.MemberID, draft{
-			Text:     "follows another leader in the same term: these are two clusters",
+			Text:     "follows another leader, and has a quorum too: these are two clusters",
 			Evidence: evidence, Confidence: Likely,
 			Next: hint.F("check again: {steward health}; if it persists: {steward backup create}; to see where each member was restored from, on each host: {steward doctor}"),
 		})
@@ -80,19 +86,6 @@ func (j *judge) follower(a, leader *probe.Answer) {
 			Next: hint.F("%s; if it persists, its peer port can be reached in one direction only", inSeconds),
 		})
 	}
-}
-
-// insist reports whether a and the leader's own member follow two leaders in one term, and did so again in
-// their second answers.
-//
-// Once is not enough. etcd reports the term of the last entry that it has applied, so a new leader still
-// reports the old term, in which the others still follow its predecessor. Between its two answers, each must
-// also have answered a linearizable read: a member that has done that under a new leader has applied that
-// leader's first entry, and reports its term.
-func insist(a, leader *probe.Answer) bool {
-	return a.Leader != leader.Leader && a.Quorum && leader.Quorum && a.Term == leader.Term &&
-		a.After.Term == a.Term && leader.After.Term == a.Term && a.After.Leader == a.Leader &&
-		leader.After.Leader == leader.Leader
 }
 
 // flapping judges how often the leader changed recently.

@@ -95,6 +95,10 @@ func (j *judge) endpoint(a *probe.Answer) {
 				hint.F("to see more, %s", f.Next))
 		}
 		j.add(severity, "auth-refused", who, f)
+	case a.Err != nil && a.Given && len(j.up) > 0 && len(j.agreed.Members) == 0: // it may well be a member
+		j.add(Warning, "endpoint", 0, draft{
+			Member: a.Endpoint, Text: "this endpoint does not answer", Evidence: a.Err.Error(), Next: onItsHost,
+		})
 	case a.Err != nil && a.Given && a.Named == 0:
 		j.add(Warning, "endpoint", 0, draft{
 			Member: a.Endpoint, Text: "this endpoint does not answer, and no member advertises it",

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 	"etcd-steward/membership"
 	"etcd-steward/membership/quorum"
 )
@@ -19,13 +20,14 @@ type adviser struct {
 	state     quorum.State
 	standings map[uint64]probe.Standing
 	minority  bool // there is a quorum, and most of its voters do not answer here
+	sides     sides.Cluster
 	advice    *membership.Advice
 }
 
 func newAdviser(v *probe.View, advice *membership.Advice) adviser {
 	w := adviser{
 		view: v, agreed: v.Agreed(), up: v.Answering(), state: v.Cluster().State(),
-		standings: v.Standings(), minority: v.SeesMinority(), advice: advice,
+		standings: v.Standings(), minority: v.SeesMinority(), advice: advice, sides: sides.Of(v),
 	}
 	for _, m := range w.agreed.Members {
 		if !m.Learner && w.standings[m.ID].IsHidden() {

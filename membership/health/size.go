@@ -31,6 +31,11 @@ func (j *judge) alarms() {
 		case al.Kind == "CORRUPT":
 			kind = AlarmCorrupt
 			f.Text, f.Next = "etcd found its data corrupt", j.diverged(al.Member)
+			if len(j.sides.Differences) > 0 && !j.sides.Suspects().Has(al.Member) {
+				f.Text = "etcd found that the members' data differ, and refuses all writes"
+				f.Evidence += "; it is " + j.names(j.sides.Suspects()) + " that differs from most"
+				al.Member = 0 // etcd blames whoever differs from the leader
+			}
 			if len(disarmGates(j.View)) == 0 {
 				f.Next = hint.F("the data of all members is equal now, so: {steward alarm disarm}")
 			}

@@ -69,7 +69,7 @@ func GatesOfDisarm(v *probe.View, alarms []Alarm) (all []gate.Gate) {
 		all = append(all, belowQuota(v)...)
 	}
 	if hasKind(alarms, "CORRUPT") {
-		all = slices.Concat(all, sameRevision(v), gate.Of(v).SameData(true))
+		all = append(all, gate.Of(v).SameData(true)...)
 	}
 	return all
 }
@@ -85,25 +85,6 @@ func belowQuota(v *probe.View) (all []gate.Gate) {
 					term.Bytes(s.Quota), share*100, term.Bytes(s.InUse)),
 				Safe: hint.F("{steward nospace}: without space the next write raises the alarm again").String(),
 			})
-		}
-	}
-	return all
-}
-
-// sameRevision wants members to be at one revision after the same entries. Where one has changed more by
-// them, the hashes may still be equal at the last revision that all members have.
-func sameRevision(v *probe.View) (all []gate.Gate) {
-	agreed := v.Agreed()
-	for _, a := range v.Answering() {
-		for _, b := range v.Answering() {
-			if odd, _ := probe.Ahead(a, b); odd && a.ClusterID == b.ClusterID {
-				all = append(all, gate.Gate{
-					Rule: "all members hold the same data",
-					Evidence: fmt.Sprintf("%s is at revision %d and %s at %d, after the same entries",
-						agreed.NameOf(a.MemberID), a.Revision, agreed.NameOf(b.MemberID), b.After.Revision),
-					Safe: hint.F("find out which of them is right, and replace the other: {steward health}").String(),
-				})
-			}
 		}
 	}
 	return all

@@ -200,7 +200,7 @@ func TestDisarmGates(t *testing.T) {
 		"quota is not told": {unknown, nospace, "", false},
 		"equal":             {hashed(5, 5, 5), corrupt, "", false},
 		"one differs":       {hashed(5, 6, 5), corrupt, "hold the same data", false},
-		"equal so far":      {split, corrupt, "after the same entries", false},
+		"equal so far":      {split, corrupt, "at revision 50010 after entry 1000", false},
 		"one is not known":  {hashed(5, 5), corrupt, "known to be equal", false},
 		"no room, corrupt":  {full, corrupt, "known to be equal", false},
 	} {

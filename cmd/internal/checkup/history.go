@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 	"etcd-steward/membership/health"
 )
 
@@ -26,6 +27,7 @@ func (r reader) readBreaks(ctx context.Context) (err error) {
 
 func addBreak(b *health.Backup, open lineage.Break) {
 	b.Breaks, b.Stray = append(b.Breaks, describeBreak(open)), cmp.Or(b.Stray, open.Stray)
+	b.Forked = b.Forked || open.Forked
 }
 
 func describeBreak(b lineage.Break) string {
@@ -35,7 +37,7 @@ func describeBreak(b lineage.Break) string {
 // Contradicts reports whether a view seems not to continue the stored history. A member that lags looks the
 // same.
 func Contradicts(h *lineage.History, v *probe.View) bool {
-	return h != nil && v != nil && slices.ContainsFunc(v.Answering(), func(a *probe.Answer) bool {
+	return h != nil && v != nil && slices.ContainsFunc(sides.Of(v).Sides[0], func(a *probe.Answer) bool {
 		c := lineage.ClusterOf(a, object.Revision(a.Revision), "")
 		_, found := h.Compare(c)
 		return (found || h.Mismatch(c) != "") && a.Quorum

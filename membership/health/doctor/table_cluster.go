@@ -20,10 +20,11 @@ var quorumLost = []Signature{
 			"ready to serve client requests",
 		},
 		Brief: time.Minute, Rare: time.Hour,
-		Means: "the cluster cannot commit: there is no leader, or it reaches no majority",
+		Means: "this member cannot commit: it has no leader or no majority, or its own disk hangs",
 		Cause: "too many members are down or unreachable, or a disk or network is so slow that they time out",
 		Next: []string{
 			"steward health  # how many voters are reachable",
+			"if the others have a quorum, check this member's disk and network, and restore nothing",
 			"if there are other members, start those that are missing first",
 			"only if they are permanently lost, or this is the only member: steward restore survivor",
 		},

@@ -14,6 +14,15 @@ var identity = []Signature{
 			"never start it again under its old identity: remove it, and add it as a new member",
 		},
 	},
+	{ // raft raft.go; etcd issue 12227
+		ID: "cluster-begun-anew", Severity: Fatal, Any: or("need non-empty snapshot"), Over: started,
+		Means: "this member leads a cluster that was begun anew, and another one has the earlier data",
+		Cause: "most members started on empty data directories, with initial-cluster-state new",
+		Next: []string{
+			"steward health  # on the machine that was not wiped: it may have the only data",
+			"replace no member; stop etcd everywhere, and on that machine: steward restore survivor",
+		},
+	},
 	{ // server/etcdserver/bootstrap.go
 		ID: "already-bootstrapped", Severity: Fatal, Any: or("has already been bootstrapped"), Over: started,
 		Means: "this member has no data, but the cluster already has a member with its name",

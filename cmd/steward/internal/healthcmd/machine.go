@@ -9,6 +9,7 @@ import (
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/leftout"
+	"etcd-steward/cmd/steward/internal/surplus"
 	"etcd-steward/internal/host"
 	"etcd-steward/membership/health"
 	"etcd-steward/membership/health/doctor/logs"
@@ -27,6 +28,10 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 		in.Obstacle = findObstacle(ctx, m, own)
 	} else {
 		in.LeftOut = leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)
+		found := surplus.Find(ctx, m, own, k.Access, in.View)
+		if found != nil && !found.IsExplained(ctx, k.Repo) {
+			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}
+		}
 	}
 	in.Rejected = findRejected(ctx, m, in.Roles)
 	if len(in.Forced) == 0 { // a finding of its own

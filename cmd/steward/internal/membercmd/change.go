@@ -99,6 +99,11 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 	if err := changelock.New(m.site.Access, p, c.Basis, s.Note).CheckFree(ctx); err != nil {
 		return err
 	}
+	m.site.CheckData = guardData(s, m.site, p, o.force != "")
+	err = m.site.CheckData(ctx) // before a person is asked, and again once etcd is stopped
+	if err != nil {
+		return err
+	}
 	return m.Propose(ctx, p, proposal{change: c, session: s}, nil, func(r *plan.Runner) error {
 		c.Runner = r
 		if err := m.inviteOthers(ctx, c); err != nil {
@@ -221,6 +226,9 @@ func (o *changeOptions) carryOut(ctx context.Context, m *change, c *operate.Chan
 		m.Note("the plan is open; to resume it here: %s",
 			hint.F("{steward plan run %s --party %s}", p.ID, membership.Operator))
 		return m.ShowStatus(ctx, p.ID)
+	}
+	if m.site.CheckData == nil { // the plan is resumed
+		m.site.CheckData = guardData(m.Session, m.site, p, o.force != "")
 	}
 	if err := equipRunner(m.Plans, c.Runner, p, m.site); err != nil {
 		return err

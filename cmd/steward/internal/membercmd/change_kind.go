@@ -58,6 +58,7 @@ func (k changeKind) Prepare(_ context.Context, j *plancmd.Joined) error {
 	if err := operate.ReachAsMember(site, *cl, j.Plan); err != nil {
 		return err
 	}
+	site.CheckData = guardData(j.Session, site, j.Plan, false)
 	return equipRunner(j.Plans, j.Runner, j.Plan, site)
 }
 

@@ -1,0 +1,185 @@
+// Package surplus finds writes that a stopped member has and its running cluster lacks. They prove that the
+// cluster has lost data, as when most members have started again on empty directories.
+package surplus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
+	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/survivor"
+)
+
+// A Surplus is what only a data directory has.
+type Surplus struct {
+	Dir      string
+	Evidence string
+
+	cluster  object.ClusterID
+	written  time.Time // when etcd last changed the directory's database
+	revision revision.Revision
+}
+
+func (s *Surplus) String() string {
+	return fmt.Sprintf("%s has writes that the running cluster lacks: %s", s.Dir, s.Evidence)
+}
+
+// Save returns the command that keeps the writes.
+func (s *Surplus) Save() hint.Text {
+	return hint.F("save them first: {steward restore survivor --from %s --to survivor.db}", s.Dir)
+}
+
+// Find compares this machine's etcd, which may be nil, with the cluster of a survey. It returns nil unless
+// the directory is of that cluster's ID and proves a loss. An etcd that answers is compared by package sides.
+func Find(ctx context.Context, m *host.Machine, e *host.Workload, access probe.Access, v *probe.View,
+) *Surplus {
+	if e == nil {
+		return nil
+	}
+	id, err := m.Whose(e)
+	if err != nil || id.Cluster != v.Agreed().ClusterID || v.ByID(id.Member) != nil {
+		return nil
+	}
+	dir, err := e.DataDir()
+	if err != nil {
+		return nil
+	}
+	wal, _ := e.WALDir() // Whose has read it
+	return compare(ctx, m.Path(dir), m.Path(cmp.Or(wal, datadir.WALPath(dir))), access, v)
+}
+
+func compare(ctx context.Context, dir, wal string, access probe.Access, v *probe.View) *Surplus {
+	speakers := sides.Of(v).Sides[0]
+	i := slices.IndexFunc(speakers, func(a *probe.Answer) bool { return a.Quorum })
+	if i < 0 {
+		return nil
+	}
+	// The directory is read first, so that a sound cluster has all of it, even if its etcd still runs.
+	had := readDirectory(ctx, dir, wal)
+	conn, err := probe.DialURL(ctx, access, speakers[i].Endpoint, speakers[i].MemberID)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = conn.Close() }()
+	conn.Limit = requestTimeout
+	evidence := had.exceeds(ctx, conn)
+	if evidence == "" {
+		return nil
+	}
+	return &Surplus{
+		Dir: dir, Evidence: evidence,
+		cluster: object.ClusterID(speakers[i].ClusterID), written: had.written, revision: had.revision,
+	}
+}
+
+const (
+	requestTimeout = 5 * time.Second
+	// sampled is how many of the oldest and of the newest writes are looked for in the cluster.
+	sampled = 16
+)
+
+// A directory is what could be read of one. The rest is zero.
+type directory struct {
+	committed uint64
+	revision  revision.Revision
+	writes    []*mvccpb.KeyValue
+	written   time.Time
+}
+
+func readDirectory(ctx context.Context, dir, wal string) (d directory) {
+	d.committed = survivor.Committed(wal)
+	info, err := os.Stat(datadir.DBPath(dir))
+	if err == nil {
+		d.written = info.ModTime()
+	}
+	// The log is evidence enough if the database is damaged or in use.
+	_ = dbfile.Read(datadir.DBPath(dir), func(f *dbfile.File) (err error) {
+		d.revision, _, err = f.Revisions()
+		for _, backwards := range []bool{true, false} {
+			enough := len(d.writes) + sampled
+			sample := func(r revision.Record) (bool, error) {
+				kv := new(mvccpb.KeyValue)
+				torn := proto.Unmarshal(r.Value, kv)
+				if torn == nil && !r.Tombstone && kv.ModRevision == int64(r.Revision) {
+					d.writes = append(d.writes, kv)
+				}
+				return len(d.writes) < enough, nil
+			}
+			err = errors.Join(err, f.Records(ctx, 1, d.revision, backwards, sample))
+		}
+		return err
+	})
+	return d
+}
+
+// exceeds returns what the directory has and a member with a quorum lacks; "" if nothing shows that.
+func (d directory) exceeds(ctx context.Context, conn *probe.Conn) string {
+	keys := pb.NewKVClient(conn)
+	_, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte{0}}) // it has caught up afterwards
+	if err != nil {
+		return ""
+	}
+	status, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
+	now := revision.Revision(status.GetHeader().GetRevision())
+	switch {
+	case err != nil:
+		return ""
+	case d.revision > now:
+		return fmt.Sprintf("at least %d, since it is at revision %d and the cluster at %d", d.revision-now, d.revision, now)
+	case d.committed > status.RaftIndex:
+		return fmt.Sprintf("it has committed %d raft entries, and the cluster only %d", d.committed, status.RaftIndex)
+	}
+	for _, kv := range d.writes {
+		if lacks(ctx, keys, kv) {
+			return fmt.Sprintf("up to %d, such as that to %.128q at revision %d", d.revision-1, kv.Key, kv.ModRevision)
+		}
+	}
+	return ""
+}
+
+// lacks reports whether a cluster certainly never had a write. It may have outgrown its revision since.
+func lacks(ctx context.Context, keys pb.KVClient, write *mvccpb.KeyValue) bool {
+	then, err := keys.Range(ctx, &pb.RangeRequest{
+		Key: write.Key, Revision: write.ModRevision, KeysOnly: true,
+	})
+	if err == nil {
+		return len(then.Kvs) == 0 || then.Kvs[0].ModRevision != write.ModRevision
+	}
+	now, err := keys.Range(ctx, &pb.RangeRequest{Key: write.Key, KeysOnly: true})
+	if err != nil || len(now.Kvs) == 0 || now.Kvs[0].CreateRevision > write.ModRevision {
+		return false // it may have been deleted since
+	}
+	return now.Kvs[0].CreateRevision != write.CreateRevision || now.Kvs[0].ModRevision < write.ModRevision
+}
+
+// IsExplained reports whether a person has restored or accepted the cluster since the directory was in use.
+func (s *Surplus) IsExplained(ctx context.Context, open func(context.Context) (*repo.Repo, error)) bool {
+	r, err := open(ctx)
+	if err != nil {
+		return false
+	}
+	inv, err := inventory.OfBackups(ctx, r)
+	if err != nil {
+		return false
+	}
+	h, err := inv.WholeHistory(ctx)
+	return err == nil && h.DecidedAfter(s.cluster, s.revision, s.written)
+}

@@ -1,0 +1,45 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"etcd-steward/internal/probe"
+)
+
+func TestLateMemberList(t *testing.T) {
+	v := leaderless(lost(well(3), 2, 3))
+	v.Answers[0].Members = nil
+	got := Judge(Input{Now: now, View: v})
+	advisesBackups := func(f Finding) bool { return strings.Contains(f.Next, "restore plan") }
+	if !has(got, finding{Critical, QuorumLost, "", "no quorum", "restore survivor"}) ||
+		slices.ContainsFunc(got, advisesBackups) {
+		t.Errorf("got %s", list(got))
+	}
+}
+
+func TestOnlyEvidenceResolves(t *testing.T) {
+	full := well(3)
+	full.Answers[2].DBSize = full.Answers[2].Quota
+	withoutQuorum := leaderless(lost(well(3), 2, 3))
+	for name, c := range map[string]struct {
+		before, after *probe.View
+		kind          Kind
+		holds         bool
+	}{
+		"nobody answers":        {withoutQuorum, lost(well(3), 1, 2, 3), QuorumLost, true},
+		"one member is back":    {withoutQuorum, lost(well(3), 3), QuorumLost, false},
+		"the member is silent":  {full, lost(well(3), 3), "quota", true},
+		"another one is silent": {full, lost(well(3), 2), "quota", false},
+		"the member is removed": {full, well(2), "quota", false},
+		"somebody answers":      {lost(well(3), 1, 2, 3), withoutQuorum, NoAnswer, false},
+	} {
+		isKind := func(f Finding) bool { return f.Kind == c.kind }
+		before := Judge(Input{Now: now, View: c.before})
+		kept := Examine(Input{Now: now, View: c.after}).Unrefuted(before)
+		if !slices.ContainsFunc(before, isKind) || slices.ContainsFunc(kept, isKind) != c.holds {
+			t.Errorf("%s: of %s\nthese hold: %s", name, list(before), list(kept))
+		}
+	}
+}
