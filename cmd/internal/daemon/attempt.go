@@ -164,8 +164,14 @@ func (w claim) isDone(ctx context.Context) (bool, error) {
 // runHeld runs the job and renews the lease. The job outlasts a lost lease: whoever has it may fail too.
 func (r *runner) runHeld(ctx context.Context, l *lease.Lease) error {
 	if l != nil {
-		_, stop := l.Hold(ctx)
+		held, stop := l.Hold(ctx)
 		defer stop()
+		if r.job.progress != nil {
+			go func() {
+				awaitStandstill(held, r.job.progress)
+				stop()
+			}()
+		}
 	}
 	r.state.start()
 	began := time.Now()

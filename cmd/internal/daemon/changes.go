@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 )
 
@@ -120,7 +121,9 @@ func (c recording) runOnce(loop context.Context) error {
 	c.changes.attach(r.Status, r.Prove)
 	defer c.changes.detach()
 	ended := make(chan error, 1)
-	go func() { ended <- r.Run(loop) }()
+	running, stop := context.WithCancelCause(loop)
+	defer stop(nil)
+	go func() { ended <- r.Run(running) }()
 	var marked time.Time
 	for hung := (<-chan time.Time)(nil); ; {
 		select {
@@ -136,6 +139,10 @@ func (c recording) runOnce(loop context.Context) error {
 		c.pulse.beat(c.id("changes"))
 		s := c.changes.status()
 		c.markBegun(s.State)
+		stray := c.stray.Swap(false)
+		if stray && s.State == record.Recording { // a recorder reads the history only at its start
+			stop(lineage.ErrStray)
+		}
 		last, read := c.changes.lastMark() // observe reads it too
 		due := min(time.Since(marked), time.Since(read)) >= paceOf(c.cfg.Changes).mark
 		if s.State != record.Recording && due {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"filippo.io/age"
@@ -67,6 +68,9 @@ type cluster struct {
 	begun   chan struct{} // closed when the recorder knows whether it needs a snapshot
 	health  *healthState  // nil if this daemon does not survey the members
 	members probe.Access
+
+	progress atomic.Uint64 // counts the reports of snapshots
+	stray    atomic.Bool   // the recorder must check whether its cluster is still the one that is backed up
 
 	channels *channels
 	shown    *pageReader
@@ -163,7 +167,7 @@ func (c *cluster) run(loop, work context.Context) {
 	c.state.keepJobs(jobs, c.maxAge)
 	if c.health = c.state.keepHealth(c.cfg.Watched()); c.health != nil {
 		others := []func(context.Context) []string{
-			func(context.Context) []string { return c.health.clientURLs() },
+			func(context.Context) []string { return c.health.clientURLs() }, c.memberMemory().recall,
 		}
 		c.members.Others, c.etcd.Others = others, others
 	}

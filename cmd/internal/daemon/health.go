@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -23,10 +24,11 @@ func (c *cluster) watch(loop context.Context) {
 	h := c.cfg.Health
 	w := &watcher{
 		jobs: c.failingJobs, state: c.health, interval: time.Duration(h.Interval),
-		compare:      time.Duration(h.Compare),
-		certificates: c.ownCertificates,
-		machine:      &host.Machine{Root: "/"}, // each survey examines it
-		here:         address.IsHere,
+		compare:       time.Duration(h.Compare),
+		certificates:  c.ownCertificates,
+		machine:       &host.Machine{Root: "/"}, // each survey examines it
+		here:          address.IsHere,
+		awaitsBackups: c.awaitsBackups,
 		survey: func(ctx context.Context, o probe.Options) (*probe.View, error) {
 			return probe.Look(ctx, c.members, o)
 		},
@@ -36,6 +38,10 @@ func (c *cluster) watch(loop context.Context) {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(loop), 2*compareLimit)
 		stop := c.pulse.beatDuring(bounded, c.id(name))
 		w.surveyOnce(loop, c.log.With("job", name))
+		err := c.memberMemory().remember(loop, c.health.clientURLs())
+		if err != nil {
+			c.log.Debug("members not remembered", "error", err)
+		}
 		stop()
 		cancel()
 		c.pulse.sleep(loop, c.id(name), max(time.Until(due), time.Second))
@@ -75,6 +81,7 @@ type watcher struct {
 	here              func(url string) bool // reports whether it leads to this host
 	machine           *host.Machine
 	jobs              func(now time.Time) []health.FailingJob // nil if unknown
+	awaitsBackups     func(*probe.View) bool                  // see health.Input; nil means never
 
 	compared time.Time // last comparison by this daemon
 	hashes   probe.HashSchedule
@@ -114,7 +121,10 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	if w.jobs != nil {
 		in.Jobs = w.jobs(in.Now)
 	}
-	found := health.Judge(in)
+	in.AwaitsBackups = w.awaitsBackups != nil && w.awaitsBackups(v)
+	report := health.Examine(in)
+	found := slices.Concat(report.Findings, report.Unrefuted(w.state.findings()))
+	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	w.state.history.Add(v)
 	w.state.recordSurvey(v, found, in.Certificates)
 	for _, n := range w.state.takeNews() {

@@ -76,6 +76,24 @@ func (h *healthState) recordSurvey(v *probe.View, found []health.Finding, certif
 	h.updateFindings(h.withHashes(v, found), v.At)
 }
 
+// findings returns those of the last survey.
+func (h *healthState) findings() (all []health.Finding) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, f := range h.found {
+		all = append(all, f.Finding)
+	}
+	return all
+}
+
+// isNew reports whether a view is the first of another cluster ID.
+func (h *healthState) isNew(v *probe.View) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	id := v.Agreed().ClusterID
+	return id != 0 && id != h.clusterID
+}
+
 // replacedSince reports whether a survey after t was the first to show another cluster ID.
 func (h *healthState) replacedSince(t time.Time) bool {
 	h.mu.Lock()

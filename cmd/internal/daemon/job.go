@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/backup/repo/lease"
@@ -27,6 +28,10 @@ type job struct {
 	first <-chan struct{}
 	// urgent reports whether a tick skips the jitter; nil means never.
 	urgent func(ctx context.Context) bool
+	// impaired reports whether another daemon would probably do better now; nil means never.
+	impaired func(ctx context.Context) bool
+	// progress moves while the work does; nil if nothing shows that.
+	progress *atomic.Uint64
 	// done reports whether the store shows that a tick is done; nil if only the lease shows it.
 	done func(ctx context.Context, tick time.Time) (bool, error)
 	// demands request work outside the schedule; met reports whether they are met. Both can be nil.
@@ -116,6 +121,10 @@ func (r *runner) loop(ctx context.Context) {
 			demanded.again = r.runDemand(ctx, &demanded.failures)
 			continue
 		}
+		if demanded.failures > 0 && !r.job.demands.pending() { // another backup has met the demand
+			demanded.failures = 0
+			r.state.settled()
+		}
 		r.state.setNext(at.next)
 		r.awaitDemand(ctx, r.pauseAt(at, now, beatEvery))
 	}
@@ -173,6 +182,9 @@ func (r *runner) runTick(ctx context.Context, at span) {
 				return
 			}
 			continue
+		}
+		if !r.yieldTick(ctx, at, interval) {
+			return
 		}
 		o, until, err := r.attempt(ctx, claim{tick: tick, ttl: leaseFor(interval), done: r.job.done})
 		// Another daemon's lease is checked when it expires, and regularly before, since it can be released.

@@ -53,6 +53,7 @@ func (c *cluster) jobs() []job {
 				return c.repo.streamedSince(ctx, tick)
 			},
 			run: c.snapshot, demands: c.state.demands, met: c.demandsMet, first: first, urgent: c.unprotected,
+			impaired: c.lacksQuorum, progress: &c.progress,
 		},
 		{
 			name: "compact", schedule: at.Compact, retries: otherRetries, limit: verifyLimit,
@@ -105,9 +106,14 @@ func (c *cluster) snapshot(ctx context.Context) error {
 func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) error {
 	c.awaitLossNoted(ctx)
 	log.Info("taking a backup")
+	logStage := stages(log)
 	m, err := backup.Create(ctx, backup.CreateOptions{
-		Repo: c.repo.Repo, Cluster: c.etcd, Unencrypted: c.unencrypted, Host: c.host,
-		Progress: stages(log),
+		Repo: c.repo.Repo, Cluster: c.etcd, Unencrypted: c.unencrypted, Host: c.host, Scheduled: true,
+		Progress: func(stage string, done, total int64) {
+			c.progress.Add(1)
+			logStage(stage, done, total)
+		},
+		Differs: func(warning string) { log.Error("members hold different data", "detail", warning) },
 		Spool: snapshot.SpoolOptions{
 			Dir: c.spool, Recipients: c.recipients,
 			StallTimeout: time.Duration(c.cfg.Snapshot.StallTimeout),

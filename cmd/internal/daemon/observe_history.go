@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/probe"
 )
 
 // compareLive compares the surveyed cluster with the stored history. A daemon that does not record would
@@ -19,6 +20,7 @@ func (c *cluster) compareLive(ctx context.Context, f *checkup.Facts) {
 	// Yield tells the other masters.
 	if err := f.History.Yield(ctx, live, cause, lineage.Grace); errors.Is(err, lineage.ErrStray) {
 		f.Backup.Stray = c.host
+		c.stray.Store(true)
 	}
 	c.health.history.Settle(&f.Backup)
 }
@@ -40,4 +42,10 @@ func (c *cluster) historyInDoubt() bool {
 	}
 	v := c.health.lastView()
 	return v != nil && v.At.After(h.backup.Read) && checkup.Contradicts(h.history, v)
+}
+
+// awaitsBackups reports whether the store is yet to be searched for the restore that explains a cluster ID.
+func (c *cluster) awaitsBackups(v *probe.View) bool {
+	return c.state.storeWorks() &&
+		(c.health.isNew(v) || c.health.replacedSince(c.state.lastHeld().backup.Read))
 }

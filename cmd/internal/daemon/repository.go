@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // repository answers questions about the backups of a cluster.
@@ -50,7 +51,7 @@ func (r repository) streamed(ctx context.Context) func(repo.Entry) bool {
 		if err != nil {
 			r.log.Debug("manifest not readable", "id", e.ID, "error", err)
 		}
-		return err == nil && m.MadeFrom == nil
+		return err == nil && m.MadeFrom == nil && !lineage.IsVariant(m)
 	}
 }
 
