@@ -3,8 +3,6 @@ package lab
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -17,7 +15,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 )
 
 // EtcdOptions say what kind of cluster a test needs. The zero value is one member of etcd 3.6 without TLS.
@@ -40,15 +37,18 @@ type Cluster struct {
 	Pair    Pair // with TLS, a client's certificate
 	Members []*EtcdMember
 
-	t    T
-	opts EtcdOptions
+	t     T
+	opts  EtcdOptions
+	login bool // clients log in as root
 }
 
 // EtcdMember is one member. Name, DataDir and PeerURL are what a restore must know; the rest is filled in.
 type EtcdMember struct {
 	Name, DataDir, PeerURL string
-	Endpoint               string // client URL
-	Version                string // "" is the cluster's: it is in mid-upgrade otherwise
+	Endpoint               string   // client URL
+	Version                string   // "" is the cluster's: it is in mid-upgrade otherwise
+	Host                   string   // its address in a network of its own; "" means loopback
+	Enter                  []string // the words that run a command in that network
 	Proc                   *Process
 	args                   []string
 }
@@ -94,7 +94,11 @@ func StartEtcdMembers(t T, opts EtcdOptions, members []*EtcdMember) *Cluster {
 		c.CA = NewCA(t)
 		c.Pair = c.CA.Issue(t, "client", time.Now().Add(Valid))
 		if c.opts.ServerPair == (Pair{}) {
-			c.opts.ServerPair = c.CA.Issue(t, "etcd", time.Now().Add(Valid))
+			var hosts []string
+			for _, m := range members {
+				hosts = append(hosts, m.Host)
+			}
+			c.opts.ServerPair = c.CA.IssueFor(t, "etcd", time.Now().Add(Valid), hosts...)
 		}
 	}
 	var initial []string
@@ -126,6 +130,9 @@ func (c *Cluster) command(m *EtcdMember, initial, state string) []string {
 		}
 	}
 	m.Endpoint = scheme + FreeAddr(c.t)
+	if m.Host != "" {
+		m.Endpoint = scheme + m.Host + ":2379"
+	}
 	args = append(args, "--name", m.Name, "--data-dir", m.DataDir, "--log-level", "error",
 		"--listen-client-urls", m.Endpoint, "--advertise-client-urls", m.Endpoint,
 		"--listen-peer-urls", m.PeerURL, "--initial-advertise-peer-urls", m.PeerURL,
@@ -140,7 +147,8 @@ func (c *Cluster) command(m *EtcdMember, initial, state string) []string {
 func (c *Cluster) launch(t T, m *EtcdMember) {
 	t.Helper()
 	version := cmp.Or(m.Version, c.Version)
-	cmd := exec.Command(Tool(t, "etcd-"+version), m.args...)
+	words := slices.Concat(m.Enter, []string{Tool(t, "etcd-"+version)}, m.args)
+	cmd := exec.Command(words[0], words[1:]...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "ETCD_") })
 	if c.opts.GOGC != "" {
 		cmd.Env = append(cmd.Env, "GOGC="+c.opts.GOGC)
@@ -233,64 +241,6 @@ func (c *Cluster) WaitHealthy(t T, members ...int) {
 		})
 		_ = cli.Close()
 	}
-}
-
-// Client connects to all members until the test ends.
-func (c *Cluster) Client(t T) *clientv3.Client {
-	return c.client(t, clientv3.Config{Endpoints: c.Endpoints()})
-}
-
-// ClientOf connects to member i alone.
-func (c *Cluster) ClientOf(t T, i int) *clientv3.Client {
-	return c.client(t, clientv3.Config{Endpoints: []string{c.Endpoint(i)}})
-}
-
-// ClientAs connects to all members as a user.
-func (c *Cluster) ClientAs(t T, user, password string) *clientv3.Client {
-	return c.client(t, clientv3.Config{
-		Endpoints: c.Endpoints(), Username: user, Password: password,
-		DialTimeout: 30 * time.Second,
-	})
-}
-
-func (c *Cluster) client(t T, cfg clientv3.Config) *clientv3.Client {
-	t.Helper()
-	cfg.TLS, cfg.Logger = c.TLSConfig(t), zap.NewNop()
-	cfg.DialOptions = append(cfg.DialOptions, Again(), redialSoon())
-	cli, err := clientv3.New(cfg)
-	if err != nil {
-		t.Fatalf("connect to %v: %v", cfg.Endpoints, err)
-	}
-	t.Cleanup(func() { _ = cli.Close() })
-	return cli
-}
-
-// TLSConfig is what a client needs; nil without TLS.
-func (c *Cluster) TLSConfig(t T) *tls.Config {
-	t.Helper()
-	if c.CA == nil {
-		return nil
-	}
-	return ClientTLS(t, c.CA, c.Pair)
-}
-
-// ClientTLS is the configuration of a client that trusts ca and shows pair.
-func ClientTLS(t T, ca *CA, pair Pair) *tls.Config {
-	t.Helper()
-	pem, err := os.ReadFile(ca.File)
-	if err != nil {
-		t.Fatalf("read the CA: %v", err)
-	}
-	cfg := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
-	cfg.RootCAs.AppendCertsFromPEM(pem)
-	if pair != (Pair{}) {
-		cert, err := tls.LoadX509KeyPair(pair.Cert, pair.Key)
-		if err != nil {
-			t.Fatalf("read the client's certificate: %v", err)
-		}
-		cfg.Certificates = []tls.Certificate{cert}
-	}
-	return cfg
 }
 
 // HashKV asks member i for its hash at rev; 0 is the newest revision.

@@ -14,7 +14,10 @@ const (
 )
 
 // check types no hint, so a life can go on with an open break.
-func (p *player) check(Event) {
+func (p *player) check(Event) { p.checkBeside(p.readAlarms) }
+
+// checkBeside demands the live data unless there are alarms.
+func (p *player) checkBeside(readAlarms func() []Alarm) {
 	p.settle()
 	if !p.hasDaemon() { // as a nightly job does; nothing else claims to have the live data
 		p.typeCommand("backup", "create")
@@ -22,7 +25,7 @@ func (p *player) check(Event) {
 	backedUp := p.hasDaemon() || p.last.Exit == 0
 	var alarms []Alarm
 	p.eventually(Green, func() string {
-		alarms = p.readAlarms()
+		alarms = readAlarms()
 		if len(alarms) > 0 || !backedUp {
 			return ""
 		}
@@ -31,7 +34,7 @@ func (p *player) check(Event) {
 		}
 		return p.findStale()
 	})
-	if !p.suspect && hasKind(alarms, breakAlarm) {
+	if !p.mayBreak && hasKind(alarms, breakAlarm) {
 		p.violated(Quiet, "a break is reported in an unbroken history: %v", alarms)
 	}
 	p.broken = p.broken || slices.ContainsFunc(alarms, needsAcceptance)
@@ -107,7 +110,7 @@ func (p *player) tryPoints(points []Point) {
 	for _, at := range points {
 		p.tried[at] = true
 		got := p.fetch(Request{Way: Export, On: Master, Point: at})
-		if got.Exit != 0 && !p.suspect {
+		if got.Exit != 0 && !p.excusesFailure(at, got) {
 			p.violated(Exact, "%v is listed, but cannot be restored: %s", at, got.Said)
 		}
 	}
@@ -137,6 +140,7 @@ var keepsLiveData = regexp.MustCompile(`^steward backup (create|verify|copy)\b`)
 // mend is an operator who wants all to be green.
 func (p *player) mend(e Event) {
 	if p.keyLost {
+		p.endHarm()
 		p.site.Pin()
 		p.site.Reload()
 		p.keyLost, p.broken = false, false // the record of a restore may count now, and explain a break
@@ -146,7 +150,10 @@ func (p *player) mend(e Event) {
 	rounds := 0
 	p.eventually(Quiet, func() string {
 		alarms := p.readAlarms()
-		if len(alarms) == 0 || p.harmed && rounds == 2 {
+		if rounds >= 2 { // the hints of an excused alarm must have been typed, too
+			alarms = slices.DeleteFunc(alarms, p.isExcused)
+		}
+		if len(alarms) == 0 {
 			return ""
 		}
 		rounds++
@@ -156,7 +163,7 @@ func (p *player) mend(e Event) {
 	if rounds > 0 {
 		p.observe()
 	}
-	p.check(e)
+	p.checkBeside(func() []Alarm { return slices.DeleteFunc(p.readAlarms(), p.isExcused) })
 }
 
 func (p *player) typeHints(alarms []Alarm) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"path/filepath"
@@ -70,11 +71,7 @@ func Entries(tx *bolt.Tx, bucket string) iter.Seq2[[]byte, []byte] {
 // keepNewestRecord leaves what etcd finds if the write of the records' root page was lost, and that page was
 // the newest leaf before: a sound tree, the same revision, and hardly any key.
 func keepNewestRecord(path string) error {
-	db, err := bolt.Open(path, 0o600, &bolt.Options{NoSync: true})
-	if err != nil {
-		return err
-	}
-	err = db.Update(func(tx *bolt.Tx) (err error) {
+	return updateDatabase(path, func(tx *bolt.Tx) (err error) {
 		var names [][]byte
 		for name := range Entries(tx, "key") {
 			names = append(names, name)
@@ -84,5 +81,44 @@ func keepNewestRecord(path string) error {
 		}
 		return err
 	})
-	return errors.Join(err, db.Close())
+}
+
+// oddWrites is by how many entries a diverged member differs.
+const oddWrites = 6
+
+func updateDatabase(path string, update func(*bolt.Tx) error) error {
+	db, err := bolt.Open(path, 0o600, &bolt.Options{NoSync: true})
+	if err != nil {
+		return err
+	}
+	return errors.Join(db.Update(update), db.Close())
+}
+
+// skipEntries has a database claim entries that it has not applied, as after etcd issue 13766.
+func skipEntries(path string) error {
+	return updateDatabase(path, func(tx *bolt.Tx) error {
+		meta := tx.Bucket([]byte("meta"))
+		name := []byte("consistent_index")
+		return meta.Put(name, binary.BigEndian.AppendUint64(nil,
+			binary.BigEndian.Uint64(meta.Get(name))+oddWrites))
+	})
+}
+
+// addRecords gives a database writes that no other member has.
+func addRecords(path string) error {
+	return updateDatabase(path, func(tx *bolt.Tx) (failed error) {
+		records := tx.Bucket([]byte("key"))
+		last, _ := records.Cursor().Last()
+		rev := int64(binary.BigEndian.Uint64(last))
+		for range oddWrites {
+			rev++
+			key := fmt.Appendf(nil, "/odd-%d", rev)
+			value, err := proto.Marshal(&mvccpb.KeyValue{
+				Key: key, CreateRevision: rev, ModRevision: rev, Version: 1,
+			})
+			name := append(binary.BigEndian.AppendUint64(nil, uint64(rev)), "_\x00\x00\x00\x00\x00\x00\x00\x00"...)
+			failed = errors.Join(failed, err, records.Put(name, value))
+		}
+		return failed
+	})
 }

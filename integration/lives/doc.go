@@ -39,15 +39,37 @@
 //	                           snapshot, segment, successor, repository or any
 //	lose-store, remount        the store is empty; its former content is back
 //	hours N                    N hours pass
+//	upkeep, accept-loss        verify and prune as stewardd does by default; backup verify --accept-loss
 //	check, sweep               check the invariants; restore the newest 40 points
 //	mend                       type the hints of all alarms, and check
 //	mark, expect WHAT          remember the present; demand a result (see expectations)
 //	said WORDS                 demand words from the last command
 //	snapshots N, spooled       wait for N backups; wait until the first daemon has spooled all changes
 //
+// # Masters that disagree
+//
+// With the setting network, each master has a network namespace, and the store is an S3 server. N is a
+// master from 1 on, or else the one that records. Clients and commands then avoid it until heal. Such a life
+// has no event above that replaces all disks or changes the store.
+//
+//	network, five, defaults    three masters with a network; five; the default flush and timeouts
+//	cut WHAT N                 from the other masters, or only their peers or clients ports, or only inbound
+//	                           or outbound; from its own etcd; from the store
+//	pause etcd|daemon N        stop the process
+//	freeze N, late N           freeze the member's disk; delay some of its answers
+//	outdate WHAT N             its daemon has an old password or certificate
+//	diverge fewer|more N, lead its member has fewer or more writes than the others; that member leads
+//	backups, corrupt N         back up on sound and faulty masters; the same under CORRUPT of N, or of none
+//	wipe-one N, wipe-most      one member, or a majority, starts empty and as new
+//	force N, remove N          cut it off and force a new cluster; remove it as etcdctl does
+//	leave-out [most]           one master, or a majority, misses a restore and returns
+//	reboot N                   its daemon restarts while its etcd is down
+//	lose-sight                 the quorum is lost, and then the last member hangs for a while
+//	heal                       end the faults, and replace the members that differ
+//
 // # Limits
 //
 // A daemon has two minutes to correct a wrong default or to raise an alarm, so that a busy machine causes no
-// failure. Only wrong data fails at once. Stores are directories or in memory. No life has a roster, a
-// standby, an expiring lease, a member that differs from the others, or `steward restore plan`.
+// failure. Only wrong data fails at once. No life has a roster, a standby, an expiring lease, steward's own
+// changes of members, or `steward restore plan`.
 package lives

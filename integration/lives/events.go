@@ -7,13 +7,16 @@ import (
 	"time"
 )
 
-// A need is a precondition of an event. etcd is started for it; during an outage of the store, it is skipped.
+// A need is a precondition of an event. etcd is started for it; without any other, it is skipped.
 type need int
 
 const (
 	needsEtcd need = 1 << iota
 	needsStore
-	needsBoth = needsEtcd | needsStore
+	needsNetwork
+	needsNoIncident
+	needsAllMasters = needsNetwork | needsNoIncident
+	needsBoth       = needsEtcd | needsStore
 )
 
 type verb struct {
@@ -26,6 +29,7 @@ var setting = verb{0, func(*player, Event) {}}
 
 var verbs = map[string]verb{
 	"three": setting, "unpinned": setting, "previous": setting, "version": setting, "programs": setting,
+	"five": setting, "network": setting, "defaults": setting,
 
 	"put":          {needsEtcd, (*player).putKeys},
 	"regrow":       {needsEtcd, (*player).regrow},
@@ -47,16 +51,18 @@ var verbs = map[string]verb{
 	"lose-key":   {0, (*player).endDaemons},
 	"hours":      {0, (*player).passHours},
 
-	"backup":  {needsBoth, typed("backup", "create")},
-	"adopt":   {needsBoth, typed("backup", "create", "--adopt")},
-	"verify":  {needsStore, typed("backup", "verify", "--all")},
-	"copy":    {needsStore, typed("backup", "copy", "--to", "second")},
-	"repair":  {needsStore, typed("backup", "copy", "--store", "second", "--to", "first")},
-	"compact": {needsStore, (*player).compactBackups},
-	"import":  {needsStore, (*player).importFile},
-	"prune":   {needsStore, (*player).prune},
-	"rekey":   {needsStore, (*player).rekey},
-	"move":    {needsStore, (*player).moveStore},
+	"backup":      {needsBoth, typed("backup", "create")},
+	"adopt":       {needsBoth, typed("backup", "create", "--adopt")},
+	"verify":      {needsStore, typed("backup", "verify", "--all")},
+	"accept-loss": {needsStore, typed("backup", "verify", "--accept-loss")},
+	"upkeep":      {needsStore, (*player).upkeep},
+	"copy":        {needsStore, typed("backup", "copy", "--to", "second")},
+	"repair":      {needsStore, typed("backup", "copy", "--store", "second", "--to", "first")},
+	"compact":     {needsStore, (*player).compactBackups},
+	"import":      {needsStore, (*player).importFile},
+	"prune":       {needsStore, (*player).prune},
+	"rekey":       {needsStore, (*player).rekey},
+	"move":        {needsStore, (*player).moveStore},
 
 	"restore":   {needsStore, (*player).restore},
 	"give-up":   {0, func(p *player, _ Event) { p.returnTo(beforeRestore) }},
@@ -72,6 +78,24 @@ var verbs = map[string]verb{
 	"damage":      {needsStore, (*player).harmObject},
 	"lose-store":  {needsStore, (*player).swapStore},
 	"remount":     {needsStore, (*player).swapStore},
+
+	"cut":        {needsNetwork, (*player).impair},
+	"pause":      {needsNetwork, (*player).impair},
+	"freeze":     {needsNetwork, (*player).impair},
+	"late":       {needsNetwork, (*player).impair},
+	"outdate":    {needsNetwork, (*player).impair},
+	"diverge":    {needsAllMasters, (*player).diverge},
+	"lead":       {needsNetwork, (*player).leadDiverged},
+	"corrupt":    {needsNetwork, (*player).raiseCorrupt},
+	"wipe-one":   {needsAllMasters, (*player).wipeOne},
+	"wipe-most":  {needsAllMasters, (*player).wipeMost},
+	"force":      {needsAllMasters, (*player).force},
+	"leave-out":  {needsAllMasters, (*player).leaveOut},
+	"remove":     {needsAllMasters, (*player).removeMember},
+	"reboot":     {needsAllMasters, (*player).reboot},
+	"lose-sight": {needsAllMasters, (*player).loseSight},
+	"backups":    {needsNetwork, (*player).backUpEverywhere},
+	"heal":       {needsNetwork, (*player).heal},
 
 	"check":     {needsBoth, (*player).check},
 	"mend":      {needsBoth, (*player).mend},
@@ -166,7 +190,7 @@ func (p *player) endDaemons(e Event) {
 			p.site.LoseState(i, withKey)
 		}
 		if withKey {
-			p.keyLost, p.suspect = true, true
+			p.keyLost, p.mayBreak = true, true
 			p.forgetBreaks()
 		}
 	}
@@ -241,7 +265,8 @@ func (p *player) harmObject(e Event) {
 	} else {
 		p.site.Damage(key)
 	}
-	p.suspect, p.harmed = true, true
+	p.harms = append(p.harms, harmOf(key))
+	p.mayBreak = p.mayBreak || !objectKinds["segment"].MatchString(key) // it may have explained a timeline
 	p.forgetBreaks()
 }
 
@@ -249,14 +274,14 @@ func (p *player) swapStore(e Event) {
 	switch {
 	case e.Verb == "lose-store":
 		p.site.Unmount()
+		p.unmountedAt = p.live.Revision
 	case p.unmounted:
 		p.site.Remount()
-		p.remounted = true
-		// The segments in the mount point are lost. If they follow a break, no snapshot mends their timeline.
-		p.harmed = p.harmed || p.lostAt != 0
+		// What went into the mount point is lost.
+		p.harms = append(p.harms, harm{from: p.unmountedAt, to: slices.Max(p.revisions())})
 	default:
 		return
 	}
-	p.unmounted, p.suspect = e.Verb == "lose-store", true
+	p.unmounted, p.mayBreak = e.Verb == "lose-store", true
 	p.forgetBreaks()
 }

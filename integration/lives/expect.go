@@ -22,14 +22,21 @@ var expectations = map[string]func(*player) string{
 		isCritical := func(a Alarm) bool { return a.Severity == "critical" }
 		return p.wantAlarms(func(all []Alarm) bool { return slices.ContainsFunc(all, isCritical) })
 	},
-	"break": func(p *player) string {
-		return p.wantAlarms(func(all []Alarm) bool { return hasKind(all, breakAlarm) })
-	},
+	"break":      expectAlarm(breakAlarm),
+	"divergence": expectAlarm("divergence"),
+	"stuck":      expectAlarm("member-stuck"),
 	"no break": func(p *player) string {
 		return p.wantAlarms(func(all []Alarm) bool { return !hasKind(all, breakAlarm) })
 	},
-	"success":   func(p *player) string { return wantExit(p.last, 0) },
-	"refusal":   func(p *player) string { return wantExit(p.fetch(Request{Way: Restore, On: Spare}), exitRefused) },
+	"success": func(p *player) string { return wantExit(p.last, 0) },
+	"refusal": func(p *player) string { return wantExit(p.fetch(Request{Way: Restore, On: Spare}), exitRefused) },
+	"failure": func(p *player) string { return wantExit(p.last, exitWanting) },
+	"no growth": func(p *player) string {
+		if p.hasGrown() {
+			return fmt.Sprintf("the store had these numbers of objects: %v", p.sizes)
+		}
+		return ""
+	},
 	"live data": (*player).findStale,
 	"good copy": func(p *player) string {
 		listed := p.site.Type("backup", "list", "--store", "second")
@@ -43,6 +50,12 @@ var expectations = map[string]func(*player) string{
 	},
 	"mark by revision": func(p *player) string { return p.wantMark(Request{Point: p.marked.point}) },
 	"mark by time":     func(p *player) string { return p.wantMark(Request{Time: p.marked.time}) },
+}
+
+func expectAlarm(kind string) func(*player) string {
+	return func(p *player) string {
+		return p.wantAlarms(func(all []Alarm) bool { return hasKind(all, kind) })
+	}
 }
 
 func (p *player) expect(e Event) {

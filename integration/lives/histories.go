@@ -78,11 +78,12 @@ func (p *player) replaceData(change func()) {
 	}
 	p.broken, p.lostAt = false, before.Revision
 	p.noteDoubt()
-	p.suspect = true
+	p.mayBreak = true
+	p.unmountedAt = min(p.unmountedAt, p.live.Revision)
 	// Masters that do not trust each other can now record two histories under the same revisions.
-	p.harmed = p.harmed || p.keyLost && len(p.running) > 1
-	// Segments that went into an empty mount point are lost, and no later snapshot of this history will come.
-	p.harmed = p.harmed || p.remounted
+	if p.keyLost && len(p.running) > 1 {
+		p.harmFrom(min(before.Revision, p.live.Revision))
+	}
 	clear(p.tried)
 }
 
@@ -103,7 +104,7 @@ func (p *player) restoreWithEtcdutl(e Event) {
 		return
 	}
 	// After hours, or beside other histories, a bump may look like growth or like the return of one.
-	evident := p.hasDaemon() && p.changed.IsZero() && !e.Hurried && !p.suspect && p.live.Revision < bump
+	evident := p.hasDaemon() && p.changed.IsZero() && !e.Hurried && !p.mayBreak && p.live.Revision < bump
 	p.replaceData(func() { p.site.Etcdutl(p.saved, bump, e.Word == "token") })
 	p.broken = evident
 }
@@ -118,7 +119,7 @@ func (p *player) losePage(Event) {
 	p.site.Save()
 	p.replaceData(func() { p.site.EditDatabase(keepNewestRecord) })
 	p.observePast() // etcd now gives other answers about its past, too
-	p.harmed = true
+	p.harms = append(p.harms, harm{from: 1, to: p.live.Revision})
 }
 
 func (p *player) restore(e Event) {
@@ -147,6 +148,6 @@ func (p *player) restore(e Event) {
 	if p.live.digest() != p.last.Data.digest() {
 		p.violated(Exact, "etcd serves %v from a database with %v", p.live, p.last.Data)
 	}
-	p.suspect, p.broken = p.suspect || r.On == Laptop, false
+	p.mayBreak, p.broken = p.mayBreak || r.On == Laptop, false
 	p.noteDoubt()
 }

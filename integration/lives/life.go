@@ -15,8 +15,11 @@ type Event struct {
 	Hurried bool
 }
 
+// kind returns the event without its number.
+func (e Event) kind() string { return strings.TrimSpace(e.Verb + " " + e.Word) }
+
 func (e Event) String() string {
-	text := strings.TrimSpace(e.Verb + " " + e.Word)
+	text := e.kind()
 	if e.N != 0 {
 		text += " " + strconv.Itoa(e.N)
 	}
@@ -45,11 +48,20 @@ func (l Life) Has(verb string) bool {
 
 // Masters returns the number of machines with a member and a daemon.
 func (l Life) Masters() int {
-	if l.Has("three") {
+	switch {
+	case l.Has("five"):
+		return 5
+	case l.Has("three"), l.Has("network"):
 		return 3
 	}
 	return 1
 }
+
+func (l Life) needsTLS() bool {
+	return slices.ContainsFunc(l, func(e Event) bool { return e.kind() == "outdate certificate" })
+}
+
+func (l Life) needsPassword() bool { return l.Has("outdate") && !l.needsTLS() }
 
 // Parse reads a life.
 func Parse(text string) (l Life, err error) {
@@ -90,6 +102,12 @@ func parseEvent(text string) (e Event, ok bool) {
 		return e, objectKinds[e.Word] != nil
 	case "restore":
 		return e, slices.Contains([]string{"", "elsewhere", "unused"}, e.Word)
+	case "cut", "pause", "outdate":
+		return e, slices.Contains(Faults, Fault(e.kind())) && e.N >= 0
+	case "diverge":
+		return e, (e.Word == "fewer" || e.Word == "more") && e.N >= 0
+	case "leave-out":
+		return e, e.Word == "" || e.Word == "most"
 	case "etcdutl":
 		return e, slices.Contains([]string{"", "bump", "token"}, e.Word)
 	}

@@ -12,10 +12,11 @@ import (
 // Every generated life can be replayed from its text, and every event that is not for written lives occurs.
 func TestGeneratedLivesReplay(t *testing.T) {
 	seen := []string{"programs", "halt-etcd", "mark", "expect", "said", "snapshots", "spooled", "repair"}
+	seen = append(seen, "defaults", "accept-loss", "upkeep")
 	for seed := range uint64(500) {
 		r := Range{Days: true, Races: true, Versions: true}
-		l, err := Parse(Generate(seed, r).String())
-		if err != nil || !slices.Equal(l, Generate(seed, r)) {
+		l, err := Parse(Generate(seed, r).String() + ";" + GenerateNetwork(seed, r).String())
+		if err != nil || !slices.Equal(l, append(Generate(seed, r), GenerateNetwork(seed, r)...)) {
 			t.Fatalf("seed %d is replayed as %v: %v", seed, l, err)
 		}
 		for _, e := range l {

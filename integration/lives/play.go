@@ -11,12 +11,16 @@ type Invariant string
 
 // The invariants, and what a written life expects beyond them.
 const (
-	Exact    Invariant = "a restore yields what etcd had"
-	Agreed   Invariant = "all commands mean the same point"
-	Green    Invariant = "green means that a plain restore has the live data"
-	Retained Invariant = "retention keeps promised points and the default"
-	Quiet    Invariant = "an alarm has a cause, and its hints end it"
-	Expected Invariant = "the life has its expected result"
+	Exact      Invariant = "a restore yields what etcd had"
+	Agreed     Invariant = "all commands mean the same point"
+	Green      Invariant = "green means that a plain restore has the live data"
+	Retained   Invariant = "retention keeps promised points and the default"
+	Quiet      Invariant = "an alarm has a cause, and its hints end it"
+	Recorded   Invariant = "writes reach the store while one daemon reaches it and a quorum"
+	Followed   Invariant = "a plain restore has the side with a quorum that continues the history, or asks"
+	Told       Invariant = "no command passes over acknowledged writes in silence"
+	Unresolved Invariant = "a check that could not run resolves no finding"
+	Expected   Invariant = "the life has its expected result"
 )
 
 // A Violation ends a life.
@@ -32,7 +36,10 @@ const patience = 2 * time.Minute
 
 // A player knows what has happened to a site.
 type player struct {
-	site Site
+	site    Site
+	network Network // nil unless the life has one
+	life    Life
+	incident
 	logf func(format string, args ...any)
 	oracle
 	promises
@@ -49,25 +56,35 @@ type player struct {
 	marked  mark
 	tried   map[Point]bool // since the last change of the history
 
-	halted, outage, unmounted, remounted, rekeyed, keyLost bool
-	// suspect is set once the product has a reason to report a break, and harmed once something is destroyed
-	// that no command brings back.
-	suspect, harmed bool
-	broken          bool // a break is evident or was reported, and nothing has happened that could end it
-	unflushed       bool // a daemon may have left changes in its spool
+	harms       []harm
+	unmountedAt int64         // the lowest revision since the store was unmounted
+	sizes       []int         // the number of objects after each upkeep
+	happened    []string      // the kinds of the events that were possible
+	skipped     bool          // the present event was not
+	longestWait time.Duration // of a write for the store, during a fault
+
+	halted, outage, unmounted, rekeyed, keyLost bool
+
+	mayBreak  bool // the product has had a reason for the finding history-break
+	broken    bool // a break is evident or was reported, and nothing has happened that could end it
+	unflushed bool // a daemon may have left changes in its spool
 }
 
-// Play returns the first violation in a life, or nil.
-func Play(l Life, site Site, logf func(format string, args ...any)) *Violation {
+// play returns the player at the end of a life, or at its first violation.
+func play(l Life, site Site, logf func(format string, args ...any)) *player {
 	p := &player{
-		site: site, logf: logf, oracle: oracle{states: map[int64][]State{}},
+		life: l, site: site, logf: logf, oracle: oracle{states: map[int64][]State{}},
 		running: make([]bool, l.Masters()), disks: map[string]bool{}, tried: map[Point]bool{},
+	}
+	if l.Has("network") {
+		p.network = site.(Network)
 	}
 	defer p.endDaemons(Event{Verb: "kill"})
 	p.observe()
 	for i, e := range l {
 		v := verbs[e.Verb]
-		if v.needs&needsStore != 0 && p.outage {
+		p.skipped = !p.isPossible(v)
+		if p.skipped {
 			continue
 		}
 		logf("== %v (revision %d)", e, p.live.Revision)
@@ -75,6 +92,9 @@ func Play(l Life, site Site, logf func(format string, args ...any)) *Violation {
 			p.boot()
 		}
 		v.play(p, e)
+		if !p.skipped {
+			p.happened = append(p.happened, e.kind())
+		}
 		if p.violation != nil {
 			p.violation.Played = l[:i+1]
 			break
@@ -83,7 +103,12 @@ func Play(l Life, site Site, logf func(format string, args ...any)) *Violation {
 			p.settle()
 		}
 	}
-	return p.violation
+	return p
+}
+
+func (p *player) isPossible(v verb) bool {
+	return (v.needs&needsStore == 0 || !p.outage) && (v.needs&needsNetwork == 0 || p.network != nil) &&
+		(v.needs&needsNoIncident == 0 || len(p.faulty) == 0)
 }
 
 func (p *player) violated(i Invariant, format string, args ...any) {

@@ -27,7 +27,7 @@ type realSite struct {
 	upgraded bool
 	*realEtcd
 	*realStore
-	t             *testing.T
+	t             testing.TB
 	life          Life
 	dir, programs string
 	masters       []*master
@@ -37,26 +37,44 @@ type realSite struct {
 	outage        bool
 	nextStore     string    // of a rekey
 	tick          time.Time // of the daily snapshot, which no life reaches
+	console       Machine   // where commands for Master are typed
+
+	// These are for a life with a network.
+	wires    *wires
+	s3       *lab.S3
+	restores int
 }
 
 type master struct {
-	name   Machine
-	listen string
-	daemon *lab.Process // nil while none runs
-	waits  bool         // for the end of an outage, to start its daemon
+	name      Machine
+	listen    string
+	daemon    *lab.Process // nil while none runs
+	paused    bool
+	transport http.Transport
+	enter     []string // runs a command in its network
+	waits     bool     // for the end of an outage, to start its daemon
 }
 
-// NewReal returns a site with real etcd, directory stores, and the programs in STEWARD_PROGRAMS or else in
+// NewReal returns a site with real etcd, real stores, and the programs in STEWARD_PROGRAMS or else in
 // bin. Setting host names needs root.
-func NewReal(t *testing.T, l Life) Site {
+func NewReal(t testing.TB, l Life) Site {
 	lab.NeedRoot(t)
 	s := &realSite{
-		t: t, life: l, dir: t.TempDir(), realEtcd: startRealEtcd(t, l), realStore: newRealStore(t),
+		t: t, life: l, dir: t.TempDir(), console: Master, realStore: newRealStore(t),
 		programs: lab.BuiltDir(),
 		tick:     time.Now().UTC().Add(12 * time.Hour),
 	}
+	if l.Has("network") {
+		s.wires = newWires(t, l.Masters())
+		s.startS3()
+	}
+	s.realEtcd = startRealEtcd(t, l, s.wires)
 	for i, m := range s.cluster.Members {
-		s.masters = append(s.masters, &master{name: Machine(m.Name), listen: lab.FreeAddr(t)})
+		s.masters = append(s.masters, &master{name: Machine(m.Name), listen: lab.FreeAddr(t), enter: m.Enter})
+		if s.wires != nil {
+			s.masters[i].transport.DialContext = s.wires.dialer(i)
+			s.writeCredentials(Machine(m.Name), true)
+		}
 		s.LoseState(i, true)
 	}
 	s.addIdentity()
@@ -64,7 +82,7 @@ func NewReal(t *testing.T, l Life) Site {
 	return s
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -96,8 +114,7 @@ clusters:
 - name: main
   endpoints: [%s]
 `
-	masterConfig = `  changes: {flush: 1s}
-  snapshot: {schedule: "%d %d * * *", jitter: 0s}
+	masterConfig = `  snapshot: {schedule: "%d %d * * *", jitter: 0s}
   retention: {hourly: 0, daily: 0, weekly: 0, monthly: 0, any_moment: %v}
   prune: {schedule: never}
   verify: {schedule: never}
@@ -112,9 +129,20 @@ func (s *realSite) configure() {
 		pins = ""
 	}
 	endpoints := strings.Join(s.cluster.Endpoints(), ", ")
-	for _, m := range s.masters {
-		text := fmt.Sprintf(cardConfig+masterConfig, s.first, s.recipient, pins, m.listen, endpoints,
+	for i, m := range s.masters {
+		store := s.first
+		if s.wires != nil { // as setup leaves it, a master knows only its own member
+			store = s.s3.URL()
+			endpoints = s.cluster.Endpoint(i)
+		}
+		text := fmt.Sprintf(cardConfig+masterConfig, store, s.recipient, pins, m.listen, endpoints,
 			s.tick.Minute(), s.tick.Hour(), AnyMoment)
+		if !s.life.Has("defaults") {
+			text += "  changes: {flush: 1s}\n"
+		}
+		if s.wires != nil {
+			text += s.networkConfig(m.name)
+		}
 		if s.life.Has("copy") {
 			text += fmt.Sprintf(copyConfig, s.second)
 		}
@@ -127,7 +155,13 @@ func (s *realSite) configure() {
 }
 
 func (s *realSite) command(m Machine, program string, args ...string) *exec.Cmd {
-	cmd := exec.Command("sh", slices.Concat([]string{"-c", `hostname "$0" && exec "$@"`, string(m), program}, args)...)
+	words := []string{"-c", `hostname "$0" && exec "$@"`, string(m)}
+	for _, host := range s.masters {
+		if host.name == m {
+			words = append(words, host.enter...)
+		}
+	}
+	cmd := exec.Command("sh", slices.Concat(words, []string{program}, args)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUTS}
 	cmd.Dir = s.path(m, "")
 	cmd.Env = []string{
@@ -135,6 +169,9 @@ func (s *realSite) command(m Machine, program string, args ...string) *exec.Cmd 
 		"HOME=" + s.path(m, "state"), "STATE_DIRECTORY=" + s.path(m, "state"),
 		"STEWARD_STATE=" + s.path(m, "state/root"), "CACHE_DIRECTORY=" + s.path(m, "cache"),
 		"STEWARD_CONFIG=" + s.path(m, "config"),
+	}
+	if s.s3 != nil {
+		cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID="+s.s3.Access, "AWS_SECRET_ACCESS_KEY="+s.s3.Secret)
 	}
 	return cmd
 }
@@ -179,6 +216,7 @@ func (s *realSite) Stop(i int, kill bool) {
 		m.daemon.Stop()
 	}
 	m.daemon = nil
+	m.paused = false
 }
 
 // LoseState makes the new key itself, to know its pin.
@@ -204,7 +242,9 @@ func (s *realSite) Pin() {
 }
 
 func (s *realSite) runningMasters() []*master {
-	return slices.DeleteFunc(slices.Clone(s.masters), func(m *master) bool { return m.daemon == nil })
+	return slices.DeleteFunc(slices.Clone(s.masters), func(m *master) bool {
+		return m.daemon == nil || m.paused
+	})
 }
 
 func (s *realSite) Reload() {
@@ -231,7 +271,7 @@ func (s *realSite) readStatus(m *master) daemonStatus {
 		if m.daemon.Ended() {
 			s.t.Fatalf("stewardd has ended: %v", m.daemon.Err())
 		}
-		resp, err := (&http.Client{Timeout: patience}).Get("http://" + m.listen + "/status.json")
+		resp, err := (&http.Client{Timeout: patience, Transport: &m.transport}).Get("http://" + m.listen + "/status.json")
 		if err != nil {
 			return err
 		}

@@ -62,7 +62,7 @@ func (s *realSite) askSteward(m Machine, args ...string) (out Outcome, a answer)
 }
 
 func (s *realSite) Type(args ...string) Outcome {
-	out, _ := s.runSteward(Master, args...)
+	out, _ := s.runSteward(s.console, args...)
 	return out
 }
 
@@ -88,8 +88,8 @@ func (s *realSite) MoveCopy() {
 }
 
 func (s *realSite) Windows() []Window {
-	_, a := s.askSteward(Master, "backup", "list", "--all")
-	return a.AnyMoment.Windows
+	_, a := s.askSteward(s.console, "backup", "list", "--all")
+	return slices.DeleteFunc(a.AnyMoment.Windows, func(w Window) bool { return !s.isOfCluster(w) })
 }
 
 // aboutMachine are findings that depend on the load of the test machine, or on how a life runs etcd.
@@ -102,7 +102,7 @@ func (s *realSite) Alarms() (all []Alarm) {
 	if verified.Exit != 0 {
 		all = append(all, Alarm{Kind: "verification", Text: verified.Said})
 	}
-	out, health := s.askSteward(Master, "health", "--timeout", patience.String())
+	out, health := s.askSteward(s.console, "health", "--timeout", patience.String())
 	if out.Exit != 0 && len(health.Findings) == 0 {
 		all = append(all, Alarm{Kind: "health", Text: out.Said})
 	}
@@ -141,6 +141,9 @@ func (s *realSite) flagsOf(r Request) (flags []string) {
 }
 
 func (s *realSite) Fetch(r Request) Outcome {
+	if r.On == Master {
+		r.On = s.console
+	}
 	target := s.diskDir("fetched")
 	if r.On == Spare {
 		s.fillMirror()
@@ -150,9 +153,9 @@ func (s *realSite) Fetch(r Request) Outcome {
 	}
 	check(s.t, os.RemoveAll(target))
 	check(s.t, os.Mkdir(target, 0o700))
-	path := filepath.Join(target, string(Master))
+	path := filepath.Join(target, string(s.console))
 	own := map[Way][]string{
-		Restore: {"--data-dir", path, "--name", string(Master), "--yes"},
+		Restore: {"--data-dir", path, "--name", string(s.console), "--yes"},
 		Export:  {"--to", path},
 		Get:     {"/", "--prefix"},
 	}
@@ -171,6 +174,7 @@ func (s *realSite) Fetch(r Request) Outcome {
 	check(s.t, err)
 	out.Point = Point{a.Point.Timeline, a.Point.Revision}
 	out.Snapshot, out.Data = a.Point.SnapshotRevision, data
+	out.Members = 1 + len(a.Others)
 	if r.On != Spare {
 		s.restoreOthers(r.On, a, target)
 	}

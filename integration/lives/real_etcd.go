@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -28,24 +29,42 @@ const LeaseSeconds = 100_000_000
 const inUse = "in-use"
 
 type realEtcd struct {
-	t       *testing.T
-	disks   string // has a directory for each set of disks
-	token   string
-	cluster *lab.Cluster
-	client  *clientv3.Client
+	t          testing.TB
+	disks      string // has a directory for each set of disks
+	token      string
+	cluster    *lab.Cluster
+	clusterIDs map[string]bool // all that it has had
+
+	mu        sync.Mutex
+	used      []int // the members that clients use
+	connected *clientv3.Client
 }
 
-func startRealEtcd(t *testing.T, l Life) *realEtcd {
-	e := &realEtcd{t: t, disks: t.TempDir(), token: "life"}
+func startRealEtcd(t testing.TB, l Life, w *wires) *realEtcd {
+	e := &realEtcd{t: t, disks: t.TempDir(), token: "life", clusterIDs: map[string]bool{}}
 	o := lab.EtcdOptions{Members: l.Masters(), Dir: e.diskDir(inUse), UnsafeNoFsync: true, Token: e.token}
 	for _, event := range l {
 		if event.Verb == "version" {
 			o.Version = fmt.Sprint("3.", event.N)
 		}
 	}
+	if w != nil {
+		e.startApart(l, w, o)
+		return e
+	}
 	e.cluster = lab.StartEtcd(t, o)
-	e.client = e.cluster.Client(t)
+	e.connected = e.cluster.Client(t)
 	return e
+}
+
+// client connects only when it is needed, since a login waits for a quorum.
+func (e *realEtcd) client() *clientv3.Client {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.connected == nil {
+		e.connected = e.cluster.ClientOf(e.t, e.used...)
+	}
+	return e.connected
 }
 
 func (e *realEtcd) diskDir(name string) string { return filepath.Join(e.disks, name) }
@@ -70,55 +89,56 @@ func (e *realEtcd) Put(key, value string, lease int64) {
 	if lease != 0 {
 		e.ask(rpctypes.ErrLeaseExist, func(ctx context.Context) error {
 			grant := &pb.LeaseGrantRequest{ID: lease, TTL: LeaseSeconds}
-			return errorOf(clientv3.RetryLeaseClient(e.client).LeaseGrant(ctx, grant))
+			return errorOf(clientv3.RetryLeaseClient(e.client()).LeaseGrant(ctx, grant))
 		})
 	}
 	// The condition keeps a repeated request from making a second revision.
 	written := clientv3.Compare(clientv3.Value(key), "=", value)
 	put := clientv3.OpPut(key, value, clientv3.WithLease(clientv3.LeaseID(lease)))
 	e.ask(nil, func(ctx context.Context) error {
-		return errorOf(e.client.Txn(ctx).If(written).Else(put).Commit())
+		return errorOf(e.client().Txn(ctx).If(written).Else(put).Commit())
 	})
 }
 
 func (e *realEtcd) Delete(key string) {
-	e.ask(nil, func(ctx context.Context) error { return errorOf(e.client.Delete(ctx, key)) })
+	e.ask(nil, func(ctx context.Context) error { return errorOf(e.client().Delete(ctx, key)) })
 }
 
 func (e *realEtcd) Revoke(lease int64) {
 	e.ask(rpctypes.ErrLeaseNotFound, func(ctx context.Context) error {
-		return errorOf(e.client.Revoke(ctx, clientv3.LeaseID(lease)))
+		return errorOf(e.client().Revoke(ctx, clientv3.LeaseID(lease)))
 	})
 }
 
 func (e *realEtcd) SetUser(name string, exists bool) {
 	if exists {
 		e.ask(rpctypes.ErrUserAlreadyExist, func(ctx context.Context) error {
-			return errorOf(e.client.UserAddWithOptions(ctx, name, "", &clientv3.UserAddOptions{NoPassword: true}))
+			return errorOf(e.client().UserAddWithOptions(ctx, name, "", &clientv3.UserAddOptions{NoPassword: true}))
 		})
 		return
 	}
 	e.ask(rpctypes.ErrUserNotFound, func(ctx context.Context) error {
-		return errorOf(e.client.UserDelete(ctx, name))
+		return errorOf(e.client().UserDelete(ctx, name))
 	})
 }
 
 func (e *realEtcd) Compact(rev int64) {
 	e.ask(rpctypes.ErrCompacted, func(ctx context.Context) error {
-		return errorOf(e.client.Compact(ctx, rev, clientv3.WithCompactPhysical()))
+		return errorOf(e.client().Compact(ctx, rev, clientv3.WithCompactPhysical()))
 	})
 }
 
 func (e *realEtcd) Read(rev int64) (s State, held bool) {
 	e.ask(rpctypes.ErrCompacted, func(ctx context.Context) error {
-		keys, err := e.client.Get(ctx, "/", clientv3.WithPrefix(), clientv3.WithRev(rev))
+		keys, err := e.client().Get(ctx, "/", clientv3.WithPrefix(), clientv3.WithRev(rev))
 		if err != nil {
 			return err
 		}
-		users, err := e.client.UserList(ctx)
+		users, err := e.client().UserList(ctx)
 		if err != nil {
 			return err
 		}
+		e.clusterIDs[fmt.Sprintf("%016x", keys.Header.ClusterId)] = true
 		slices.Sort(users.Users)
 		s, held = State{Revision: cmp.Or(rev, keys.Header.Revision), Keys: keys.Kvs, Users: users.Users}, true
 		return nil
@@ -129,7 +149,7 @@ func (e *realEtcd) Read(rev int64) (s State, held bool) {
 func (e *realEtcd) Save() string {
 	path := filepath.Join(e.t.TempDir(), "saved.db")
 	e.ask(nil, func(ctx context.Context) error {
-		resp, err := e.client.SnapshotWithVersion(ctx)
+		resp, err := e.client().SnapshotWithVersion(ctx)
 		if err != nil {
 			return err
 		}

@@ -17,12 +17,12 @@ import (
 
 // realStore changes a directory store while daemons use it, so any file may be gone a moment later.
 type realStore struct {
-	t                     *testing.T
+	t                     testing.TB
 	first, second, mirror string
 	hidden                string // the content before Unmount
 }
 
-func newRealStore(t *testing.T) *realStore {
+func newRealStore(t testing.TB) *realStore {
 	return &realStore{t: t, first: t.TempDir(), second: t.TempDir(), mirror: t.TempDir()}
 }
 

@@ -3,6 +3,7 @@ package lives
 import (
 	"os"
 	"testing"
+	"time"
 
 	"etcd-steward/integration/lab"
 )
@@ -23,5 +24,29 @@ func TestWrittenLives(t *testing.T) {
 
 func TestRandomLives(t *testing.T) {
 	lab.System(t)
-	realRunner().PlayRandom(t, 4, 100)
+	realRunner().PlayRandom(t, Generate, 1, 100)
+}
+
+func TestRandomLivesOfMasters(t *testing.T) {
+	lab.System(t)
+	realRunner().PlayRandom(t, GenerateNetwork, 1, 30)
+}
+
+// BenchmarkWriteToStore measures how long a write waits for the store after a fault of the recording master.
+func BenchmarkWriteToStore(b *testing.B) {
+	for _, fault := range Faults {
+		b.Run(string(fault), func(b *testing.B) {
+			l, err := Parse("network; defaults; put; start; put; " + string(fault))
+			check(b, err)
+			var longest time.Duration
+			for b.Loop() {
+				p := play(l, NewReal(b, l), func(string, ...any) {})
+				if p.violation != nil {
+					b.Fatal(p.violation.Text)
+				}
+				longest = max(longest, p.longestWait)
+			}
+			b.ReportMetric(longest.Seconds(), "s/write")
+		})
+	}
 }

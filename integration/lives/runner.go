@@ -6,6 +6,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,6 +28,8 @@ type Runner struct {
 	Real bool
 
 	failures atomic.Uint64
+	mu       sync.Mutex
+	happened map[string]int // by the kind of event
 }
 
 // PlayWritten plays the lives of written.txt, or else the one in STEWARD_LIFE.
@@ -41,22 +44,23 @@ func (r *Runner) PlayWritten(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if r.Real || !l.Has("programs") {
-			r.run(t, name, l)
+		if r.Real || !l.Has("programs") && !l.Has("network") {
+			r.Play(t, name, l)
 		}
 	}
 }
 
 // PlayRandom plays the seeds from 1 to fixed. The soak plays new ones instead, and so does STEWARD_LIVES,
 // which is their number.
-func (r *Runner) PlayRandom(t *testing.T, fixed, soak uint64) {
+func (r *Runner) PlayRandom(t *testing.T, generate func(uint64, Range) Life, fixed, soak uint64) {
+	t.Cleanup(func() { t.Logf("events: %v", r.happened) })
 	first, n, kinds := uint64(1), fixed, Range{Days: !r.Real, Races: !r.Real}
 	if lab.Soaking() || os.Getenv("STEWARD_LIVES") != "" {
 		first, n = lab.Seed(t), numberFromEnv(t, "STEWARD_LIVES", soak)
 		kinds.Races, kinds.Versions = true, r.Real && lab.Soaking()
 	}
 	for i := range n {
-		r.run(t, fmt.Sprint(first+i), Generate(first+i, kinds))
+		r.Play(t, fmt.Sprint(first+i), generate(first+i, kinds))
 	}
 }
 
@@ -71,7 +75,19 @@ func numberFromEnv(t *testing.T, name string, unset uint64) uint64 {
 	return n
 }
 
-func (r *Runner) run(t *testing.T, name string, l Life) {
+func (r *Runner) count(kinds []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.happened == nil {
+		r.happened = map[string]int{}
+	}
+	for _, kind := range kinds {
+		r.happened[kind]++
+	}
+}
+
+// Play plays one life.
+func (r *Runner) Play(t *testing.T, name string, l Life) {
 	t.Run(name, func(t *testing.T) {
 		if r.Real {
 			t.Parallel()
@@ -98,9 +114,11 @@ func (r *Runner) run(t *testing.T, name string, l Life) {
 func (r *Runner) play(t *testing.T, l Life, trace *strings.Builder) (v *Violation) {
 	r.WithSite(t, l, func(s Site) {
 		began := time.Now()
-		v = Play(l, s, func(format string, args ...any) {
+		p := play(l, s, func(format string, args ...any) {
 			fmt.Fprintf(trace, "%v %s\n", time.Since(began).Round(time.Second/10), fmt.Sprintf(format, args...))
 		})
+		v = p.violation
+		r.count(p.happened)
 	})
 	return v
 }

@@ -130,10 +130,14 @@ type Outcome struct {
 	Point
 	Snapshot int64
 	Data     State
+	Members  int // of a restored cluster
 }
 
-// exitRefused is steward's exit code where a person must decide.
-const exitRefused = 4
+// These are steward's exit codes for damage, and where a person must decide.
+const (
+	exitWanting = 3
+	exitRefused = 4
+)
 
 // A Window is a range of restore points.
 type Window struct {
@@ -143,8 +147,8 @@ type Window struct {
 
 // An Alarm is a warning, a critical finding, a failed verification, or a daemon that is not ready.
 type Alarm struct {
-	Kind, Severity, Text, Next string
-	Commands                   []string
+	Kind, Severity, Text, Evidence, Next string
+	Commands                             []string
 }
 
 // A Copied site has a second store.

@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/rekey"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/verify"
 	"etcd-steward/integration/lives"
@@ -41,6 +43,11 @@ func outcomeOf(err error) lives.Outcome {
 	return lives.Outcome{Exit: int(fail.ExitCode(err)), Said: fmt.Sprint(err, "; ", fail.HintOf(err))}
 }
 
+// defaultRetention is that of docs/reference/configuration.md.
+var defaultRetention = retention.Policy{
+	Last: 4, Hourly: 24, Daily: 7, Weekly: 4, Monthly: 12, AnyMoment: lives.AnyMoment,
+}
+
 // Type knows the subcommands of `steward backup` that events and hints use.
 func (s *site) Type(args ...string) lives.Outcome {
 	defer s.yield()
@@ -64,12 +71,16 @@ func (s *site) Type(args ...string) lives.Outcome {
 			Repo: r, Identities: s.identities, Recipients: s.recipients, Scratch: s.scratchDir(), Host: host,
 		})
 	case name == "prune":
-		policy := retention.Policy{Last: must(strconv.Atoi(last)), AnyMoment: lives.AnyMoment}
-		_, err = backup.Prune(s.ctx, backup.PruneOptions{
-			Repo: r, Policy: policy, AllowLarge: true, Host: host,
-		})
+		o := backup.PruneOptions{Repo: r, Policy: defaultRetention, Host: host}
+		if slices.Contains(args, "--keep-last") {
+			o.Policy = retention.Policy{Last: must(strconv.Atoi(last)), AnyMoment: lives.AnyMoment}
+			o.AllowLarge = true
+		}
+		_, err = backup.Prune(s.ctx, o)
+		err = errors.Join(err, prune.PlansOf(r).Expire(s.ctx, time.Now()))
 	case name == "verify":
-		err = s.verifyBackups(r, slices.Contains(args, "--all"))
+		newest, _ := strconv.Atoi(last) // 0 without --last
+		err = s.verifyBackups(r, slices.Contains(args, "--all"), newest)
 	case name == "copy":
 		target, _ := s.openRepo(to, lives.Master, true)
 		_, err = backup.Copy(s.ctx, backup.CopyOptions{From: r, To: target})
@@ -81,9 +92,10 @@ func (s *site) Type(args ...string) lives.Outcome {
 	return outcomeOf(err)
 }
 
-func (s *site) verifyBackups(r *repo.Repo, all bool) error {
+func (s *site) verifyBackups(r *repo.Repo, all bool, newest int) error {
 	report, err := verify.Run(s.ctx, verify.Options{
-		Repo: r, All: all, Identities: s.identities, Scratch: s.scratchDir(), Host: s.console.host.name,
+		Repo: r, All: all, Last: newest, Identities: s.identities, Scratch: s.scratchDir(),
+		Host: s.console.host.name,
 	})
 	if err == nil && !report.OK {
 		return fmt.Errorf("damaged: %v, unreadable: %v", report.Problems(), report.Unreadable())

@@ -52,5 +52,14 @@ func TestWrittenLives(t *testing.T) {
 
 func TestRandomLives(t *testing.T) {
 	lab.System(t)
-	runner().PlayRandom(t, 40, 2000)
+	runner().PlayRandom(t, lives.Generate, 20, 2000)
+}
+
+func TestDullLife(t *testing.T) {
+	lab.System(t)
+	l, err := lives.Dull()
+	if err != nil {
+		t.Fatal(err)
+	}
+	runner().Play(t, "90 days", l)
 }
