@@ -63,7 +63,7 @@ func (p *Plan) inspectSource(ctx context.Context) (subject, error) {
 		EtcdVersion: m.Source.EtcdVersion,
 		Keys:        m.Database.Keys, Size: m.Database.Size, Stored: l.Stored(),
 		Encrypted: m.Object.Encrypted(),
-		Point:     &resolved, imported: lineage.IsImport(m),
+		Point:     &resolved, imported: lineage.IsImport(m) && !lineage.IsVariant(m),
 	}
 	if l.Rebuilt() {
 		p.Source.Keys, p.Source.asOf = 0, l.AsOf // the manifest has those of the snapshot

@@ -80,6 +80,9 @@ func importNotes(h *lineage.History, p Point, l *Located) []string {
 		return []string{fmt.Sprintf("backup %s is %s", all[i].ID, all[i])}
 	}
 	for _, file := range slices.Backward(all) {
+		if p == (Point{}) && file.ID > l.Snapshot.ID && file.Member != "" {
+			return []string{fmt.Sprintf("%s had other data than the default; --id %s selects it", file.Member, file.ID)}
+		}
 		if p == (Point{}) && file.ID > l.Snapshot.ID && h.Aside(file.Timeline) {
 			return []string{fmt.Sprintf("a later imported file is not the default; --id %s selects it", file.ID)}
 		}

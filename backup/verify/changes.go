@@ -93,6 +93,11 @@ func (o *Options) changeLogs(ctx context.Context, c *repo.Catalog, entries []rep
 			return nil, err
 		}
 		if len(l.chosen) == 0 {
+			found, err := l.holesAlone(ctx)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, found...)
 			continue
 		}
 		begun := time.Now()

@@ -165,3 +165,22 @@ func (l *logCheck) unexplained(hole span, reported []marks.RecordedGap) []span {
 	}
 	return left
 }
+
+// holesAlone returns a verdict if a log that has no new segment to read lacks revisions.
+func (l *logCheck) holesAlone(ctx context.Context) ([]ChangesVerdict, error) {
+	if len(l.want) == 0 || l.o.named() {
+		return nil, nil
+	}
+	err := l.findHoles(ctx)
+	if err == nil {
+		err = l.excuseAccepted(ctx)
+	}
+	v := l.verdict
+	if err != nil || len(v.Findings) == 0 {
+		return nil, err
+	}
+	v.First = v.Findings[0].First
+	v.Last = v.Findings[len(v.Findings)-1].Last
+	v.Result = v.result()
+	return []ChangesVerdict{v}, nil
+}

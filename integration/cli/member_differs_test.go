@@ -53,7 +53,8 @@ func repairCorrupt(t *testing.T, version string) {
 	j := f.journey(3)
 	screen := j.types(wrong.Machine, "steward health")
 	screen = j.types(wrong.Machine, j.reads(screen, "steward member replace"))
-	j.types(wrong.Machine, j.reads(screen, "steward alarm disarm"))
+	_, checklist, _ := strings.Cut(screen, "Left for you")
+	j.types(wrong.Machine, j.reads(checklist, "steward alarm disarm"))
 
 	got, err := f.c.Client(t, wrong.Endpoint).Put(t.Context(), "key", "later", clientv3.WithPrevKV())
 	if err != nil || string(got.PrevKv.Value) != "the-right-value" {

@@ -8,7 +8,7 @@ var dataIncidents = [][]string{
 	{"stop||", "diverge more|diverge more 2", "lead|", "start|", "backups|corrupt 1|corrupt 2"},
 	{"wipe-one|wipe-one 2"},
 	{"wipe-most"},
-	{"force|force 3", "backups|"},
+	{"force|force 2|force 3", "backups|"},
 	{"stop|", "leave-out"},
 	{"leave-out most"},
 	{"remove|remove 2"},

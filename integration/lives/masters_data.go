@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -111,9 +112,15 @@ func (p *player) force(e Event) {
 	p.putKeys(Event{N: 2})
 	p.forked = true
 	p.mayBreak = true
-	if p.hasDaemon() {
-		p.checkFollowed()
+	if !p.hasDaemon() {
+		return
 	}
+	p.checkFollowed()
+	// If the forced member reaches the others, they stop.
+	invitesIt := func(a Alarm) bool { return strings.Contains(a.Next, "start etcd") }
+	p.eventually(Expected, func() string {
+		return p.wantAlarms(func(all []Alarm) bool { return !slices.ContainsFunc(all, invitesIt) })
+	})
 }
 
 // leaveOut restores the cluster without the last masters, which then return with their old data.

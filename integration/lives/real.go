@@ -258,6 +258,7 @@ type daemonStatus struct {
 	Store    string   // empty until it was read
 	NotReady []string `json:"not_ready"`
 	Findings []Alarm
+	View     struct{ Findings []Alarm }
 	Recorder struct {
 		State, Unreached string
 		Through          time.Time

@@ -29,7 +29,7 @@ func (s *realSite) writeCredentials(m Machine, valid bool) {
 	}
 	s.writeFile(s.path(m, "password"), password)
 	if s.cluster.CA != nil {
-		pair := s.cluster.CA.Issue(s.t, "client", until)
+		pair := s.cluster.CA.Issue(s.t, string(m), until)
 		check(s.t, os.Rename(pair.Cert, s.path(m, "client.crt")))
 		check(s.t, os.Rename(pair.Key, s.path(m, "client.key")))
 	}
@@ -56,7 +56,7 @@ func (s *realSite) Recorder() int {
 	}))
 }
 
-func (s *realSite) Findings(master int) []Alarm { return s.readStatus(s.masters[master]).Findings }
+func (s *realSite) Findings(master int) []Alarm { return s.readStatus(s.masters[master]).View.Findings }
 
 func (s *realSite) Use(masters ...int) {
 	s.console = s.masters[masters[0]].name

@@ -100,27 +100,6 @@ func (w *adviser) readvertise(id uint64) hint.Text {
 		hint.F("on its host, set --advertise-client-urls to %s and restart etcd", m.AtPeer()))
 }
 
-// diverged returns what to do if members hold different data. No program can tell which history is right:
-// most members may have the wrong one. Only if no member seems to differ, it follows etcd's alarm, which has
-// blamed one or, with 0, none.
-func (w *adviser) diverged(blamed uint64) hint.Text {
-	all := hint.F("{steward backup create}; find out whose data is right (docs/operate/health.md, divergence)")
-	var odd []uint64
-	for _, a := range w.sides.Suspects() {
-		odd = append(odd, a.MemberID)
-	}
-	for _, m := range w.agreed.Members {
-		suspect := !w.answers(m) || m.ID == blamed && len(w.ours()) == len(w.agreed.Members)
-		if suspect && len(w.sides.Differences) == 0 {
-			odd = append(odd, m.ID)
-		}
-	}
-	for _, id := range odd {
-		all = steps(all, when("if "+w.name(id)+" is wrong", w.advice.Differing(id, "its data differs")))
-	}
-	return all
-}
-
 // allowed returns a command of maintenance if its gates accept it, with a reason if they want one, and
 // otherwise what must be done first.
 func (w *adviser) allowed(command hint.Text, gates []gate.Gate) hint.Text {

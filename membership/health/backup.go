@@ -38,6 +38,8 @@ type Backup struct {
 	Stray  string
 	// Forked says that the history before a break ends with a minority of the members after it.
 	Forked bool
+	// ForcedIDs are the members that have run as a cluster of their own, in hex.
+	ForcedIDs []string
 	// Restored reports that the running cluster which is a break has begun with a snapshot.
 	Restored bool
 	// Unchecked is why the history could not be compared with an earlier one; "": it was, or there is none.
@@ -184,7 +186,7 @@ func (b backupJudge) judgeBreaks() {
 	switch {
 	case b.Forked:
 		f.Text = "a member has run as a cluster of its own, and was backed up before the break"
-		f.Next = hint.F("stop that member's etcd; if the cluster after the break is right, on one of its masters: {steward backup create --adopt}; to see what only that member has: {steward backup list}")
+		f.Next = hint.F("stop that member's etcd for good; if the cluster after the break is right, on one of its masters: {steward backup create --adopt}")
 	case b.Stray == "":
 	case b.Restored || b.Owner != nil || b.View != nil && !b.agreed.Quorum:
 		// For some minutes, a cluster that was stopped for a restore looks like one that still runs.
@@ -192,7 +194,7 @@ func (b backupJudge) judgeBreaks() {
 		f.Next = hint.F("if it was restored on purpose: {steward backup create --adopt}; if the earlier cluster still runs, on one of its masters: {steward health}")
 	default:
 		f.Text = "the etcd on " + b.Stray + " has another history than the cluster that is backed up"
-		f.Next = hint.F("stop that etcd; to replace its member, follow the advice on another master: {steward health}")
+		f.Next = hint.F("stop that etcd; to replace its member, follow the advice on a master of the cluster that is backed up: {steward health}")
 	}
 	b.add(Critical, HistoryBreak, 0, f)
 }

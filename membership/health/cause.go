@@ -15,6 +15,8 @@ const (
 	CauseObstacle   Cause = "etcd cannot start"
 	CauseSplitBrain Cause = "split brain"
 	causeSurplus    Cause = "lost data"
+	causeForced     Cause = "forced member"
+	causeCutOff     Cause = "cut off"
 )
 
 // An Obstacle keeps this machine's etcd from starting.
@@ -67,6 +69,8 @@ func (j *judge) uniteCauses() {
 	if j.Surplus != nil { // they would advise replacing the member
 		j.unite(causeSurplus, j.Surplus.Next, "unreachable", "never-started", "fault-tolerance", "endpoint")
 	}
+	j.keepForcedOut()
+	j.uniteCutOff()
 	j.splitBrain()
 }
 

@@ -78,6 +78,30 @@ func (j *judge) differences() {
 	}
 }
 
+// diverged returns what to do if members hold different data. No program can tell which history is right:
+// most members may have the wrong one. Only if no member seems to differ, it follows etcd's alarm, which has
+// blamed one or, with 0, none.
+func (j *judge) diverged(blamed uint64) hint.Text {
+	all := hint.F("find out whose data is right (docs/operate/health.md, divergence)")
+	if j.Backup == nil || j.Backup.Configured { // otherwise, a replacement keeps both sides on its machine
+		all = steps(hint.F("{steward backup create}"), all)
+	}
+	var odd []uint64
+	for _, a := range j.sides.Suspects() {
+		odd = append(odd, a.MemberID)
+	}
+	for _, m := range j.agreed.Members {
+		suspect := !j.answers(m) || m.ID == blamed && len(j.ours()) == len(j.agreed.Members)
+		if suspect && len(j.sides.Differences) == 0 {
+			odd = append(odd, m.ID)
+		}
+	}
+	for _, id := range odd {
+		all = steps(all, when("if "+j.name(id)+" is wrong", j.advice.Differing(id, "its data differs")))
+	}
+	return all
+}
+
 // listHashes names who has which hash of some revisions, the most common one first.
 func (j *judge) listHashes(of probe.Hash) string {
 	sums := map[uint32][]*probe.Answer{}

@@ -1,6 +1,11 @@
 package health
 
-import "etcd-steward/internal/hint"
+import (
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/hint"
+)
 
 // forced judges etcds with force-new-cluster, which is meant for one start.
 func (j *judge) forced() {
@@ -23,5 +28,19 @@ func (j *judge) forced() {
 			f.Next = hint.F("%s; then {systemctl daemon-reload}", f.Next)
 		}
 		j.add(Critical, "force-new-cluster", 0, f)
+	}
+}
+
+// keepForcedOut replaces the advice to start a member that has run as a cluster of its own. Its data say that
+// the others were removed, and they stop when it tells them so.
+func (j *judge) keepForcedOut() {
+	for _, m := range j.agreed.Members {
+		if j.Backup == nil || j.answers(m) || !slices.Contains(j.Backup.ForcedIDs, fmt.Sprintf("%016x", m.ID)) {
+			continue
+		}
+		warning := hint.F("%s was forced to form a cluster of its own, so keep its etcd stopped: it would stop the others",
+			j.name(m.ID))
+		j.unite(causeForced, steps(warning, when("replace it", j.advice.Lost(m.ID)).Or(inAMinute)), "unreachable",
+			"fault-tolerance")
 	}
 }

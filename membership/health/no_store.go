@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/sides"
 )
 
 // withoutStore adapts advice to a machine without a store. A new machine then joins by itself, and a restore
@@ -54,7 +55,8 @@ func onNewMachine(step string) string {
 // localhost, its host is a placeholder.
 func (w *adviser) joinURL(leavesLocalhost bool) (url string) {
 	for _, a := range w.view.Answers {
-		if a.Err != nil || a.Learner || a.Proxy || a.ClusterID != w.agreed.ClusterID {
+		if a.Err != nil || a.Learner || a.Proxy || a.ClusterID != w.agreed.ClusterID ||
+			w.sides.StateOf(a.MemberID) == sides.Diverged {
 			continue
 		}
 		// The leader is least likely to be the member that is replaced.

@@ -133,3 +133,17 @@ func (j *judge) learners() {
 		j.add(severity, "learner", m.ID, f)
 	}
 }
+
+// uniteCutOff replaces the advice for a lost quorum while the store shows that the others have one. A restore
+// of this member would split the cluster.
+func (j *judge) uniteCutOff() {
+	const recently = 90 * time.Second // a recorder's mark can be a minute old
+	b := j.Backup
+	if b == nil || j.agreed.Quorum || len(j.up) == 0 || j.Now.Sub(b.Through) > recently ||
+		slices.ContainsFunc(j.up, func(a *probe.Answer) bool { return a.Revision >= b.ThroughRevision }) {
+		return
+	}
+	next := hint.F("the others had a quorum %s ago, at revision %d, so restore nothing yet; check this machine's network, and again in two minutes: {steward health}",
+		span(j.Now.Sub(b.Through)), b.ThroughRevision)
+	j.unite(causeCutOff, next, QuorumLost, NoLeader)
+}

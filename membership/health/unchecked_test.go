@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"etcd-steward/internal/probe"
 )
@@ -41,5 +42,21 @@ func TestOnlyEvidenceResolves(t *testing.T) {
 		if !slices.ContainsFunc(before, isKind) || slices.ContainsFunc(kept, isKind) != c.holds {
 			t.Errorf("%s: of %s\nthese hold: %s", name, list(before), list(kept))
 		}
+	}
+}
+
+// The store can know more about a member than the survey does.
+func TestStoreCorrectsAdvice(t *testing.T) {
+	b := backedUp()
+	b.Through = now.Add(-8 * time.Second)
+	b.ThroughRevision = 950
+	got := Judge(Input{Now: now, View: leaderless(lost(well(3), 2, 3)), Backup: b})
+	if !has(got, finding{Critical, QuorumLost, "", "no quorum", "restore nothing"}) {
+		t.Errorf("a master that is cut off gets %s", list(got))
+	}
+	b.ForcedIDs = []string{"0000000000000003"}
+	advice := list(Judge(Input{Now: now, View: lost(well(3), 3), Backup: b}))
+	if strings.Contains(advice, "start etcd") || !strings.Contains(advice, "steward member replace m3") {
+		t.Errorf("a member that was forced gets %s", advice)
 	}
 }

@@ -117,6 +117,9 @@ func (c *Cluster) Disarm(ctx context.Context, v *probe.View, alarms []Alarm) err
 		if _, err := pb.NewMaintenanceClient(conn).Alarm(ctx, req); err != nil {
 			return fmt.Errorf("disarm %s of %s: %w", al.Kind, al.Name, err)
 		}
+		if al.Member == 0 {
+			al.Name = "the cluster"
+		}
 		c.say("disarmed %s of %s", al.Kind, al.Name)
 	}
 	return nil

@@ -19,6 +19,7 @@ func (r reader) readBreaks(ctx context.Context) (err error) {
 		return err
 	}
 	r.Backup.Unchecked = r.History.Unchecked()
+	r.Backup.ForcedIDs = r.History.Forced()
 	for _, open := range r.History.Open() {
 		addBreak(&r.Backup, open)
 	}

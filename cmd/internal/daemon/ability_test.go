@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/health"
 )
@@ -94,6 +96,22 @@ func TestNewClusterIDAwaitsBackups(t *testing.T) {
 		late := reportsChange(8)
 		if early || late != (breaks != nil) {
 			t.Errorf("breaks %q: reported before the store was read: %t; afterwards: %t", breaks, early, late)
+		}
+	}
+}
+
+func TestSnapshotAfterCorrupt(t *testing.T) {
+	c := &cluster{state: newState().cluster("main"), health: newHealthState(), maxAge: time.Hour}
+	m := &manifest.Manifest{ID: object.NewSnapshotID(time.Now().Add(-time.Minute))}
+	m.Database.Alarms = []string{"CORRUPT"}
+	c.state.storeAnswered(holding{newest: m})
+	for _, alarms := range [][]probe.Alarm{{{Kind: "CORRUPT"}}, nil} {
+		v := wellView(time.Now())
+		v.Answers[0].Alarms = alarms
+		c.health.recordSurvey(v, nil, nil)
+		c.demandAfterAlarm()
+		if c.state.demands.pending() != (alarms == nil) {
+			t.Errorf("with the alarms %v, the demands are %v", alarms, c.state.demands.all())
 		}
 	}
 }

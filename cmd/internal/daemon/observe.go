@@ -42,6 +42,7 @@ func (c *cluster) observe(loop context.Context) {
 		for _, n := range c.state.takeBackupNews(time.Now()) {
 			n.logTo(c.log)
 		}
+		c.demandAfterAlarm()
 		findings.publishIfDue(loop, time.Now())
 		select {
 		case <-loop.Done():

@@ -1,10 +1,12 @@
 package daemon
 
 import (
+	"slices"
 	"time"
 
 	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/gate"
 	"etcd-steward/membership/health"
 )
 
@@ -38,4 +40,24 @@ func (c *clusterState) awaitsSnapshot() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.changes != nil && c.changes.isBroken() || logEndLost(c.held.backup)
+}
+
+// demandDisarmed is the reason for a snapshot without an alarm that has ended.
+const demandDisarmed record.SignalKind = "disarmed"
+
+// demandAfterAlarm demands a snapshot once the alarm CORRUPT of the newest one has ended. Until then, every
+// restored cluster would have that alarm, and refuse writes.
+func (c *cluster) demandAfterAlarm() {
+	m := c.state.lastHeld().newest
+	if m == nil || !slices.Contains(m.Database.Alarms, "CORRUPT") || c.health == nil || c.maxAge == 0 ||
+		c.state.demands.pending() {
+		return
+	}
+	v := c.health.lastView()
+	taken := m.ID.Time()
+	if v != nil && v.At.After(taken) && v.Agreed().Quorum && len(gate.Of(v).Alarms("CORRUPT")) == 0 {
+		c.state.demands.add(demand{
+			kind: demandDisarmed, timeline: m.Timeline, at: taken.Add(time.Millisecond),
+		})
+	}
 }

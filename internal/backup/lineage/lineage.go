@@ -91,6 +91,7 @@ type History struct {
 	imports  []*line
 	restores []restoreNote
 	stray    *strayNote
+	split    *membersNote         // see noteSplit
 	noted    map[string]time.Time // the notes that exist, and when they were stored
 	// lastAccept is the latest acceptance, even if it decided nothing.
 	lastAccept *acceptNote
@@ -121,7 +122,11 @@ func (h *History) openLines() []*line {
 // supersedes reports whether a stray etcd has got a timeline, or a decision, since it was seen.
 func (h *History) supersedes(s *strayNote) bool {
 	own := h.newestOf(s.Cluster)
-	if own != nil && own == h.main && own != h.lines[len(h.lines)-1] && own.confirmed.Time().After(s.At) {
+	ranBeside := func(l *line) bool {
+		return l.standing == established && l.side.Timeline.Cluster != s.Cluster &&
+			l.side.Time.After(own.began)
+	}
+	if own == h.main && own.confirmed.Time().After(s.At) && slices.ContainsFunc(h.lines, ranBeside) {
 		return true // it was a replaced history, and is the default again
 	}
 	return own != nil && (own.standing == undecided || own.accepted != nil && own.accepted.At.After(s.At)) ||

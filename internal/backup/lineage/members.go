@@ -3,6 +3,7 @@ package lineage
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -82,7 +83,8 @@ func (n membersNote) after(m *manifest.Manifest, rev object.Revision, at time.Ti
 			continue
 		}
 		isOlder := cmp.Or(cmp.Compare(list.Revision, m.Database.Revision), list.At.Compare(m.ID.Time())) < 0
-		if isOlder || len(list.Members) == 0 {
+		mayBeStale := !m.Source.Quorum && !IsImport(m) // its member may have missed its own removal
+		if isOlder && !mayBeStale || len(list.Members) == 0 {
 			break
 		}
 		var all []manifest.ClusterMember
@@ -103,20 +105,60 @@ func (l *line) lastMembers() []manifest.ClusterMember {
 // the timeline has lost shows that it follows a member which was forced to form a cluster of its own.
 func (h *History) Revived(t object.Timeline, members []Member) string {
 	l := find(h.lines, t)
-	if l == nil || len(l.members.Lists) < 2 {
+	if l == nil || l.members.revivedIn(members) == nil {
 		return ""
 	}
-	var names []string
+	return "the backups follow a cluster that has split off from " + strings.Join(l.members.revivedIn(members), ", ")
+}
+
+// revivedIn returns the names of the members that the last list has lost, if they are the majority.
+func (n membersNote) revivedIn(members []Member) (names []string) {
 	for _, m := range members {
 		had := func(list memberList) bool { return list.has(m.ID) }
-		if !had(l.members.newest()) && slices.ContainsFunc(l.members.Lists, had) {
+		if !had(n.newest()) && slices.ContainsFunc(n.Lists, had) {
 			names = append(names, m.Name)
 		}
 	}
 	if 2*len(names) <= len(members) {
-		return ""
+		return nil
 	}
-	return "the backups follow a cluster that has split off from " + strings.Join(names, ", ")
+	slices.Sort(names)
+	return names
+}
+
+// noteSplit keeps the members of a stray that has split off from a line, after those of that line.
+func (h *History) noteSplit(ctx context.Context, c Cluster, from *line) error {
+	if len(c.MemberIDs) == 0 || c.ID != from.side.Timeline.Cluster || !c.lacksQuorumOf(from) {
+		return nil
+	}
+	own := memberList{At: h.now.UTC(), Revision: c.Revision}
+	for i, id := range c.MemberIDs {
+		own.Members = append(own.Members, Member{fmt.Sprintf("%016x", id), c.Members[i]})
+	}
+	return putNote(ctx, h.repo, splitKey, membersKind, membersNote{[]memberList{from.members.newest(), own}})
+}
+
+// Forced returns the IDs of the members that have run as a cluster of their own, while the others went on.
+func (h *History) Forced() (ids []string) {
+	if h.main == nil {
+		return nil
+	}
+	id := h.main.side.Timeline.Cluster
+	notes := []membersNote{*cmp.Or(h.split, new(membersNote))}
+	for _, l := range h.lines {
+		if l.side.Timeline.Cluster == id {
+			notes = append(notes, l.members)
+		}
+	}
+	for _, note := range notes {
+		if note.revivedIn(h.newestOf(id).members.newest().Members) == nil {
+			continue
+		}
+		for _, m := range note.newest().Members {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }
 
 func namesOf(members []manifest.ClusterMember) string {

@@ -17,6 +17,8 @@ func TestMembersOfPoint(t *testing.T) {
 	note := membersNote{[]memberList{list(hour(0), 10, "older"), list(hour(2), 10, "idle"), list(hour(3), 20, "last")}}
 	m := &manifest.Manifest{ID: object.NewSnapshotID(hour(1))}
 	m.Database.Revision = 10
+	m.Source.MemberID = "a0"
+	m.Source.Quorum = true
 	m.Source.Members = []manifest.ClusterMember{{Name: "snapshot"}}
 	for _, c := range []struct {
 		revision object.Revision
@@ -27,5 +29,10 @@ func TestMembersOfPoint(t *testing.T) {
 		if got != c.want {
 			t.Errorf("revision %d at %v has the list %q, want %q", c.revision, c.at, got, c.want)
 		}
+	}
+	m.Source.Quorum = false
+	got := namesOf(note.after(m, 10, hour(1)))
+	if got != "older" {
+		t.Errorf("a snapshot without a quorum has the list %q, want the recorder's", got)
 	}
 }

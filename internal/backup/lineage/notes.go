@@ -25,6 +25,7 @@ import (
 const (
 	notesPrefix   = object.CoordinationPrefix + "history/"
 	strayKey      = notesPrefix + "stray.json"
+	splitKey      = notesPrefix + "stray.members.json"
 	lastAcceptKey = notesPrefix + "accepted.json"
 	restoreSuffix = "." + restoreKind + ".json"
 	noteFormat    = 1
@@ -142,6 +143,10 @@ func (h *History) readShared(ctx context.Context, c *repo.Catalog) (err error) {
 		return err
 	}
 	if h.stray, err = getNote[strayNote](ctx, h, strayKey, strayKind); err != nil {
+		return err
+	}
+	h.split, err = getNote[membersNote](ctx, h, splitKey, membersKind)
+	if err != nil {
 		return err
 	}
 	if h.stray != nil && h.stray.At.After(h.now.Add(object.SkewMax)) {

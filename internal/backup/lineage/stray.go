@@ -24,7 +24,8 @@ func (h *History) Yield(ctx context.Context, c Cluster, cause string, grace time
 	if live == nil {
 		return nil
 	}
-	// The refusal matters more than the note.
+	// The refusal matters more than the notes.
+	_ = h.noteSplit(ctx, c, live)
 	_ = putNote(ctx, h.repo, strayKey, strayKind,
 		strayNote{Cluster: c.ID, Revision: c.Revision, Cause: cause, Host: c.Host, At: h.now.UTC()})
 	sign := "timeline " + live.side.Timeline.String() + " is in use"
@@ -47,8 +48,12 @@ func (h *History) rivalOf(c Cluster, grace time.Duration) *line {
 		// A person who gives a restore up starts the old data on the machines of the restored cluster.
 		members := live.lastMembers()
 		returned := shared(c.Answering, members)
-		givenUp := 2*returned >= len(members) || returned > 0 && live.mark.Host == c.Host
-		if givenUp || !isRecent(live.recordedAt()) && !slices.Contains(c.Beside, live.side.Timeline.Cluster) {
+		sameHost := live.mark.Host == c.Host && (returned > 0 || len(c.Members) == 1)
+		givenUp := sameHost || returned > 0 && 2*returned >= len(members)
+		// Once both were seen to run, the silence of the restored cluster decides nothing.
+		wasStray := h.stray != nil && h.stray.Cluster == c.ID && h.stray.At.After(live.began)
+		runs := isRecent(live.recordedAt()) || slices.Contains(c.Beside, live.side.Timeline.Cluster)
+		if givenUp || !runs && !wasStray {
 			return nil
 		}
 		return live

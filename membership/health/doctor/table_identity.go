@@ -41,6 +41,7 @@ var identity = []Signature{
 		Cause: "it was removed while it was down, or its service was never disabled",
 		Next: []string{
 			"steward member list",
+			"if another member was started with force-new-cluster, stop that one, and start this one again",
 			"on that host: stop and disable etcd; to add it again: steward member add NAME " +
 				"PEER_URL, with an empty data directory",
 		},

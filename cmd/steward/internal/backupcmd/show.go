@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
 
@@ -131,6 +132,9 @@ func signer(v trust.Verdict) string {
 }
 
 func sourceMember(s manifest.Source) string {
+	if lineage.IsVariant(&manifest.Manifest{Source: s}) {
+		return s.MemberName + ", whose data differed from the cluster's"
+	}
 	role := "follower"
 	if s.Leader {
 		role = "leader"

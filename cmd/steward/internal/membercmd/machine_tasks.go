@@ -1,19 +1,24 @@
 package membercmd
 
 import (
+	"context"
 	"errors"
 	"slices"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/gate"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/membership"
 )
 
 // MachineTasks are what a master still lacks after one of its members has come back.
 type MachineTasks struct {
 	installerKey string
+	corrupt      bool // the alarm has outlasted its repair
 	// withoutData are the etcds of other clusters that are set up here, and have lost their data too.
 	withoutData []*host.Workload
 	// absent are clusters that are not set up here, and in which the machine at oldHost had a member.
@@ -39,16 +44,31 @@ func etcdsWithoutData(s *command.Session) []*host.Workload {
 	})
 }
 
+// isCorrupt reports whether the members that a plan keeps have the alarm CORRUPT.
+func isCorrupt(ctx context.Context, s *command.Session, b membership.Basis) bool {
+	access, err := s.Access()
+	if err != nil {
+		return false
+	}
+	access.Endpoints = b.Endpoints()
+	v, err := probe.Look(ctx, access, probe.Options{})
+	return err == nil && len(gate.Of(v).Alarms("CORRUPT")) > 0
+}
+
 func replaceHint(e *host.Workload) hint.Text {
 	return hint.F("{steward member replace %s --etcd %s}", e.Member(), e.Name)
 }
 
 func (t MachineTasks) isEmpty() bool {
-	return t.installerKey == "" && len(t.withoutData)+len(t.absent) == 0
+	return !t.corrupt && t.installerKey == "" && len(t.withoutData)+len(t.absent) == 0
 }
 
 // PrintItems adds the tasks to a checklist.
 func (t MachineTasks) PrintItems(page *term.Page) {
+	if t.corrupt {
+		page.Line("[ ] Clear the alarm CORRUPT. Until then, the cluster takes NO WRITES:")
+		page.Line("      %s", hint.F("{steward alarm disarm}"))
+	}
 	for _, e := range t.withoutData {
 		page.Line("[ ] %s has no data either. Replace its member:", e.Name)
 		page.Line("      %s", replaceHint(e))

@@ -26,6 +26,7 @@ func finishMachine(ctx context.Context, s *command.Session, b membership.Basis, 
 	tasks := FindMachineTasks(s)
 	tasks.withoutData = etcdsWithoutData(s)
 	if b.Removes != 0 {
+		tasks.corrupt = isCorrupt(ctx, s, b)
 		tasks.absent, tasks.oldHost = absentSecondaries(s), cmp.Or(move.HostsOf(b.Removed().PeerURLs)...)
 	}
 	noteTasks(s, tasks, FindDaemonTask(ctx, s))

@@ -122,6 +122,10 @@ func WarnOfBreaks(ctx context.Context, s *command.Session, r *repo.Repo) (warned
 		return true, errors.New(why)
 	case len(breaks) == 0:
 		return false, nil
+	case breaks[0].Stray != "": // this backup is of the other cluster, which needs no decision
+		s.Note("WARNING: the etcd on %s has another history, and is not backed up: %s; see `%s`", breaks[0].Stray,
+			breaks[0].Cause, hint.F("{steward health}"))
+		return true, nil
 	}
 	s.Note("WARNING: the backups have a break in history: %s", breaks[0].Cause)
 	s.Note("  before the break: %s", breaks[0].Before)
