@@ -64,10 +64,16 @@ func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manif
 		if s.StateOf(s.first.ID) == sides.Diverged && !o.Adopt {
 			return nil, &variantError{s.first, s.first.Name + " has other data than " + s.namesOf(s.Sides[0])}
 		}
+		if s.IsSplit() {
+			o.warn("%s has other data than %s", s.namesOf(s.Sides[1]), s.namesOf(s.Sides[0]))
+		}
 		return o.backUp(ctx, s.first, past)
 	}
+	if !s.IsSplit() {
+		return o.backUpEither(ctx, past)
+	}
 	trial := past
-	trial.mustContinue = !o.Adopt
+	trial.mustContinue = true
 	tried := false
 	speaker := s.Speaker(func(side sides.Side) bool {
 		member, unsuitable := s.memberOf(side, "")
@@ -85,6 +91,23 @@ func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manif
 		if err == nil && !slices.Equal(side, speaker) {
 			o.warn("%s has other data than %s; %s", s.namesOf(side), s.namesOf(speaker), o.keepSide(ctx, side, past))
 		}
+	}
+	return m, err
+}
+
+// backUpEither asks a second member before it opens a break, unless new hashes have shown that both are
+// alike.
+func (o *CreateOptions) backUpEither(ctx context.Context, past history) (*manifest.Manifest, error) {
+	s := past.survey
+	others := slices.DeleteFunc(slices.Clone(s.Sides[0]), func(a *probe.Answer) bool {
+		return a.MemberID == s.first.ID || !a.Quorum || a.Hash != nil && !s.view.Kept
+	})
+	second, none := s.memberOf(others, "a second opinion, since "+s.first.Name+" contradicts the backups")
+	trial := past
+	trial.mustContinue = none == nil
+	m, err := o.backUp(ctx, s.first, trial)
+	if errors.Is(err, errOtherHistory) {
+		return o.backUp(ctx, second, past)
 	}
 	return m, err
 }

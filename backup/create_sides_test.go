@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"strings"
 	"testing"
 
 	"etcd-steward/backup/store"
@@ -49,4 +50,21 @@ func TestBackupsFollowTheStoredSide(t *testing.T) {
 	etcd.Diverge(t, 1, "the-right-value")
 	must(Create(ctx, o))
 	expect("most members differ", 2)
+}
+
+// The database is too large for new hashes, so only its snapshot shows that a member differs.
+func TestOneMemberOpensNoBreak(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	etcd := lab.StartEtcd(t, lab.EtcdOptions{Members: 3, UnsafeNoFsync: true})
+	for _, key := range []string{"a", "b", "c"} {
+		must(etcd.Client(t).Put(ctx, key, "the-right-value"+strings.Repeat(".", 1<<20)))
+	}
+	o := createOptions(t, must(store.Open(ctx, store.Config{URL: "file://" + t.TempDir()})), etcd)
+	before := must(Create(ctx, o))
+	etcd.Diverge(t, 0, "the-right-value")
+	after := must(Create(ctx, o))
+	if after.Timeline != before.Timeline || after.Database.HashKV != before.Database.HashKV {
+		t.Errorf("the backup is of %s, on timeline %s", after.Source.MemberName, after.Timeline)
+	}
 }

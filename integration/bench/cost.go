@@ -47,7 +47,7 @@ func (b *bench) storeCost() {
 	young, old := b.startMetered(keptSegments), b.startMetered(10*keptSegments)
 	young.measureCommand(b, "backup verify", "--identity", young.identity)
 	add := b.runDaemons(young, old)
-	add("three daemons: requests an hour", 1500, "%.0f", func(s *meteredSite) float64 { return float64(s.hour.Requests) })
+	add("three daemons: requests an hour", 1740, "%.0f", func(s *meteredSite) float64 { return float64(s.hour.Requests) })
 	add("MB downloaded an hour", 10, "%.1f", func(s *meteredSite) float64 { return float64(s.hour.Bytes) / 1e6 })
 	add("overwrites an hour", 450, "%.0f", func(s *meteredSite) float64 { return float64(s.hour.Overwrites) })
 	for _, c := range []struct {

@@ -2,6 +2,7 @@ package lives
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -125,23 +126,36 @@ func (p *player) checkRecording() {
 	if !slices.ContainsFunc(p.soundMasters(), func(i int) bool { return p.running[i] }) {
 		return
 	}
-	acknowledged := p.changed
-	want := p.live.Revision
-	old := p.objects("segment")
-	isStored := func(key string) bool {
-		s := harmOf(key)
-		return s.to == want || s.from <= want && want < s.to && !slices.Contains(old, key)
-	}
-	for !slices.ContainsFunc(p.objects("segment"), isStored) {
-		if time.Since(acknowledged) > patience {
-			p.violated(Recorded, "revision %d is not in the store", want)
+	began := p.changed
+	first := p.live.Revision
+	waiting := map[int64]time.Time{first: began} // when each revision was acknowledged
+	for len(waiting) > 0 {
+		p.site.Wait(time.Second)
+		p.dropStored(waiting)
+		if time.Since(began) > patience {
+			p.violated(Recorded, "revisions %v are not in the store", slices.Sorted(maps.Keys(waiting)))
 			return
 		}
-		p.site.Wait(time.Second)
-		p.putKeys(Event{})
+		// A watch can outlast its fault for a while, so a benchmark goes on writing.
+		if !waiting[first].IsZero() || p.life.Has("defaults") && time.Since(began) < time.Minute {
+			p.putKeys(Event{})
+			waiting[p.live.Revision] = p.changed
+		}
 	}
-	p.longestWait = max(p.longestWait, time.Since(acknowledged))
 	p.checkFollowed()
+}
+
+// dropStored removes the revisions that a segment or a snapshot has, and notes how long they have waited.
+func (p *player) dropStored(waiting map[int64]time.Time) {
+	for _, key := range slices.Concat(p.objects("segment"), p.objects("manifest")) {
+		stored := harmOf(key)
+		for rev, acknowledged := range waiting {
+			if stored.from <= rev && rev <= stored.to {
+				p.longestWait = max(p.longestWait, time.Since(acknowledged))
+				delete(waiting, rev)
+			}
+		}
+	}
 }
 
 // checkFollowed demands the data and the members of the sound masters from a plain restore.

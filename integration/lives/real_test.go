@@ -32,6 +32,14 @@ func TestRandomLivesOfMasters(t *testing.T) {
 	realRunner().PlayRandom(t, GenerateNetwork, 1, 30)
 }
 
+// A daemon of the previous release keeps the recorder's lease when it is cut off.
+func TestPreviousReleaseCutOff(t *testing.T) {
+	lab.Soak(t)
+	l, err := Parse("network; previous; put; start; stop 2; stop 3; put; start; cut masters 1; heal; mend")
+	check(t, err)
+	realRunner().Play(t, "life", l)
+}
+
 // BenchmarkWriteToStore measures how long a write waits for the store after a fault of the recording master.
 func BenchmarkWriteToStore(b *testing.B) {
 	for _, fault := range Faults {

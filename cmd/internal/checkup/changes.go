@@ -44,7 +44,7 @@ func (r reader) readLog(ctx context.Context) error {
 		}
 		if !stored {
 			b.Gaps = append(b.Gaps, health.Gap{
-				Text: fmt.Sprintf("revisions %d to %d: %s", g.From, g.To, cmp.Or(g.Reason, "not recorded")),
+				Text: fmt.Sprintf("revisions %d to %d: %s", g.From, g.To, cmp.Or(g.Reason, "pruned, lost or not recorded")),
 				Open: int64(g.To) >= b.NewestRevision,
 			})
 		}

@@ -135,6 +135,9 @@ func (c *changesState) proveAfter(id object.SnapshotID) {
 func (c *changesState) setMark(m marks.Recorded) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if m.Time.IsZero() && c.mark != nil { // the first mark of a timeline says nothing about a lag
+		m.Through, m.Time = c.mark.Through, c.mark.Time
+	}
 	c.mark, c.markRead = &m, time.Now()
 }
 

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 )
 
@@ -20,5 +21,16 @@ func TestNoProofAtStart(t *testing.T) {
 	}
 	if proofs != 2 {
 		t.Errorf("%d proofs for two new snapshots", proofs)
+	}
+}
+
+func TestFirstMarkOfTimelineIsNoLag(t *testing.T) {
+	c := newChangesState()
+	recorded := time.Now()
+	c.setMark(marks.Recorded{Through: 7, Time: recorded})
+	c.setMark(marks.Recorded{From: 5})
+	got := c.facts(nil).Through
+	if !got.Equal(recorded) {
+		t.Errorf("changes count as recorded until %v, want %v", got, recorded)
 	}
 }

@@ -120,7 +120,7 @@ func (b *pageBackups) addWindow(w backup.MomentWindow, newest verify.Backup, all
 func gapRange(g backup.MomentGap, windows []backup.MomentWindow, now time.Time) page.Range {
 	r := page.Range{
 		First: int64(g.From), Last: int64(g.To), From: now, Until: now,
-		Reason: cmp.Or(g.Reason, "not recorded"),
+		Reason: cmp.Or(g.Reason, "pruned, lost or not recorded"),
 	}
 	for _, w := range windows {
 		switch {

@@ -79,7 +79,7 @@ func windowsTable(a *backup.AnyMoment, withTimelines bool, now time.Time) *term.
 	var rows [][]any
 	addGap := func(g backup.MomentGap) {
 		rows = append(rows, []any{"GAP", g.From, g.To, "", "", "", "", timeline(g.Timeline)})
-		t.Note(fmt.Sprintf("gap from %d to %d", g.From, g.To), cmp.Or(g.Reason, "not recorded"))
+		t.Note(fmt.Sprintf("gap from %d to %d", g.From, g.To), cmp.Or(g.Reason, "pruned, lost or not recorded"))
 	}
 	for _, w := range a.Windows {
 		if w.Segments == 0 && !besideGap(w, a.Gaps) {

@@ -111,7 +111,7 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if store.Directory(s.Config.Store) == "" && !s.Flags.S3OldestVersions {
 		s.Note("if objects were overwritten or deleted in a bucket with versions, add --s3-oldest-versions")
 	}
-	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep),
+	return command.Wanting(adviseOnDamage(ctx, job.Repo, rep, o.acceptCommand()),
 		"%s damaged or missing in %s", term.Counted(n, "object is", "objects are"), rep.Store)
 }
 
@@ -149,13 +149,13 @@ func unreadableObjects(n int, where string) error {
 
 // adviseOnDamage asks for a new backup only while none follows the damage. Otherwise the advice would be a
 // circle: the next verification finds the same objects.
-func adviseOnDamage(ctx context.Context, r *repo.Repo, rep *verify.Report) hint.Text {
+func adviseOnDamage(ctx context.Context, r *repo.Repo, rep *verify.Report, accept hint.Text) hint.Text {
 	newest := intactAfterDamage(ctx, r, rep)
 	if newest != nil {
 		advice := hint.F("delete nothing; the newest backup, %s, is intact: check the store's disks, and replace the damaged objects from a copy if you have one",
 			newest.ID)
 		if hasLosses(rep) {
-			return hint.F("%s; if the changes are lost for good, repeat the command with --accept-loss", advice)
+			return hint.F("%s; if the changes are lost for good: %s", advice, accept)
 		}
 		return advice
 	}

@@ -8,6 +8,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/hint"
 )
 
 // lossesOf returns the findings of a change log that a person can accept. What is unreadable may be intact.
@@ -51,4 +52,16 @@ func acceptLosses(ctx context.Context, s *command.Session, job verify.Options, r
 		}
 	}
 	return verify.Run(ctx, job)
+}
+
+// acceptCommand returns a command that finds the same losses as this one, and accepts them.
+func (o *verifyOptions) acceptCommand() hint.Text {
+	var flags []string
+	if o.all || o.last > 1 {
+		flags = append(flags, "--all")
+	}
+	if o.deep {
+		flags = append(flags, "--deep")
+	}
+	return hint.F("{steward backup verify --accept-loss %s}", flags)
 }
