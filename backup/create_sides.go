@@ -89,7 +89,8 @@ func (o *CreateOptions) backUpSides(ctx context.Context, past history) (m *manif
 	}
 	for _, side := range s.Sides {
 		if err == nil && !slices.Equal(side, speaker) {
-			o.warn("%s has other data than %s; %s", s.namesOf(side), s.namesOf(speaker), o.keepSide(ctx, side, past))
+			kept := o.keepSide(ctx, side, past)
+			o.warn("%s has other data than %s; %s", s.namesOf(side), s.namesOf(speaker), kept)
 		}
 	}
 	return m, err

@@ -92,7 +92,7 @@ func (f *follower) contradicted(ctx context.Context, why string) error {
 	case slices.ContainsFunc(cluster.Sides, mayContinue), cluster.StateOf(m.MemberID) == sides.Diverged:
 		return refuted
 	case f.beside.Load() && m.survey.SeesMinority(): // the holder may reach the majority
-		return &refusedError{errors.Join(errUnable, refuted)}
+		return &refusedError{errors.Join(errTurnLost, refuted)}
 	}
 	return f.cutTimeline(ctx, why)
 }

@@ -38,7 +38,8 @@ const standstillMax = 5 * time.Minute
 func awaitStandstill(ctx context.Context, progress *atomic.Uint64) {
 	for {
 		before := progress.Load()
-		if wait.Sleep(ctx, standstillMax) != nil || progress.Load() == before {
+		ended := wait.Sleep(ctx, standstillMax)
+		if ended != nil || progress.Load() == before {
 			return
 		}
 	}

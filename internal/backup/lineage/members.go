@@ -111,7 +111,7 @@ func (h *History) Revived(t object.Timeline, members []Member) string {
 	return "the backups follow a cluster that has split off from " + strings.Join(l.members.revivedIn(members), ", ")
 }
 
-// revivedIn returns the names of the members that the last list has lost, if they are the majority.
+// revivedIn returns the names of the members that the last list has lost, if it is a minority of them all.
 func (n membersNote) revivedIn(members []Member) (names []string) {
 	for _, m := range members {
 		had := func(list memberList) bool { return list.has(m.ID) }
@@ -119,7 +119,8 @@ func (n membersNote) revivedIn(members []Member) (names []string) {
 			names = append(names, m.Name)
 		}
 	}
-	if 2*len(names) <= len(members) {
+	isForeign := func(m Member) bool { return !memberList{Members: members}.has(m.ID) }
+	if 2*len(names) <= len(members) || slices.ContainsFunc(n.newest().Members, isForeign) {
 		return nil
 	}
 	slices.Sort(names)

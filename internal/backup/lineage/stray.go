@@ -16,11 +16,17 @@ import (
 // was recorded within grace, and can be running elsewhere. cause is why the cluster contradicts the
 // established history, if it does. Yield tells the other masters.
 func (h *History) Yield(ctx context.Context, c Cluster, cause string, grace time.Duration) error {
-	cause = cmp.Or(cause, h.Replaced(c))
-	if cause == "" || h.main == nil || h.expects(c) {
+	if h.main == nil || h.expects(c) {
 		return nil
 	}
-	live := h.rivalOf(c, grace)
+	var live *line
+	switch {
+	case h.Replaced(c) != "" && h.successorMayRun(c, grace):
+		live = h.main
+		cause = cmp.Or(cause, h.Replaced(c))
+	case cause != "":
+		live = h.rivalOf(c, grace)
+	}
 	if live == nil {
 		return nil
 	}
@@ -38,25 +44,27 @@ func (h *History) Yield(ctx context.Context, c Cluster, cause string, grace time
 			hint.F("{steward health}").Elsewhere()))
 }
 
+// successorMayRun reports whether the cluster that has replaced this one was not given up. A person who does
+// that starts the old data on its machines.
+func (h *History) successorMayRun(c Cluster, grace time.Duration) bool {
+	members := h.main.lastMembers()
+	returned := shared(c.Answering, members)
+	sameHost := h.main.mark.Host == c.Host && (returned > 0 || len(c.Members) == 1)
+	if sameHost || returned > 0 && 2*returned >= len(members) {
+		return false
+	}
+	// Once both were seen to run, its silence decides nothing.
+	wasStray := h.stray != nil && h.stray.Cluster == c.ID && h.stray.At.After(h.main.began)
+	answers := slices.Contains(c.Beside, h.main.side.Timeline.Cluster)
+	return wasStray || answers || h.now.Sub(h.main.recordedAt()) <= grace
+}
+
 // rivalOf returns the line whose cluster may be running beside this one; nil if there is none.
 func (h *History) rivalOf(c Cluster, grace time.Duration) *line {
 	own := h.newestOf(c.ID)
 	live := h.main
 	isRecent := func(t time.Time) bool { return h.now.Sub(t) <= grace }
 	switch {
-	case h.Replaced(c) != "":
-		// A person who gives a restore up starts the old data on the machines of the restored cluster.
-		members := live.lastMembers()
-		returned := shared(c.Answering, members)
-		sameHost := live.mark.Host == c.Host && (returned > 0 || len(c.Members) == 1)
-		givenUp := sameHost || returned > 0 && 2*returned >= len(members)
-		// Once both were seen to run, the silence of the restored cluster decides nothing.
-		wasStray := h.stray != nil && h.stray.Cluster == c.ID && h.stray.At.After(live.began)
-		runs := isRecent(live.recordedAt()) || slices.Contains(c.Beside, live.side.Timeline.Cluster)
-		if givenUp || !runs && !wasStray {
-			return nil
-		}
-		return live
 	case own == nil:
 	case own.standing == undecided && c.lacksQuorumOf(own):
 		if isRecent(own.recordedAt()) || own.last != nil && isRecent(own.side.Time) {

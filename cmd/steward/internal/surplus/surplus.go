@@ -144,7 +144,7 @@ func (d directory) exceeds(ctx context.Context, conn *probe.Conn) string {
 		return ""
 	case d.revision > now:
 		return fmt.Sprintf("at least %d, since it is at revision %d and the cluster at %d", d.revision-now, d.revision, now)
-	case d.committed > status.RaftIndex:
+	case d.revision == 0 && d.committed > status.RaftIndex: // weaker, since a restore begins a new log too
 		return fmt.Sprintf("it has committed %d raft entries, and the cluster only %d", d.committed, status.RaftIndex)
 	}
 	for _, kv := range d.writes {
