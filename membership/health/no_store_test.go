@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 )
 
@@ -25,7 +26,7 @@ func TestWithoutStore(t *testing.T) {
 		{patterned(3, 0b110, ""), QuorumLost, "start etcd on", "steward restore survivor"},
 		{patterned(3, 0b111, ""), NoAnswer, "on each master: steward doctor", "steward restore plan --from-file FILE"},
 		{well(2), "fault-tolerance", "add a third one on a new machine, typed there: steward member add", ":2380" + at},
-		{diverged, Divergence, "the next step needs a store: steward setup; steward backup create", at},
+		{diverged, Divergence, "find out whose data is right", "steward member replace m3 --force 'its data differs'" + at},
 	} {
 		in := Input{Now: now, View: c.view, Backup: &Backup{}}
 		accepted(t, string(c.kind), in)
@@ -33,9 +34,13 @@ func TestWithoutStore(t *testing.T) {
 		if !slices.ContainsFunc(all, func(f Finding) bool {
 			return f.Kind == c.kind && strings.HasPrefix(f.Next, c.first) &&
 				strings.HasSuffix(f.Commands[len(f.Commands)-1], c.last) &&
-				strings.Contains(f.Next, "setup") == (c.kind == Divergence)
+				!strings.Contains(f.Next, "setup")
 		}) {
 			t.Errorf("want %s with %q ... %q, got %s", c.kind, c.first, c.last, list(all))
 		}
+	}
+	got := new(judge).withoutStore(hint.F("{steward backup create}")).String()
+	if got != "the next step needs a store: steward setup; steward backup create" {
+		t.Errorf("a backup is advised as %q", got)
 	}
 }
