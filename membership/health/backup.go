@@ -40,6 +40,9 @@ type Backup struct {
 	Forked bool
 	// ForcedIDs are the members that have run as a cluster of their own, in hex.
 	ForcedIDs []string
+	// ClaimedByOther reports that the repository is another cluster's, and that none of its backups is
+	// usable.
+	ClaimedByOther bool
 	// Restored reports that the running cluster which is a break has begun with a snapshot.
 	Restored bool
 	// Unchecked is why the history could not be compared with an earlier one; "": it was, or there is none.
@@ -204,6 +207,9 @@ func (b backupJudge) judgeAge() {
 	case b.Newest.IsZero() && b.Unreadable != "": // judgeSnapshots names the cause
 	case b.Newest.IsZero():
 		next := hint.F("{steward backup create}")
+		if b.ClaimedByOther {
+			next = hint.F("%s; if that is refused, and this cluster replaces the earlier one: {steward backup create --adopt}", next)
+		}
 		if len(b.Copies) > 0 { // a new backup would begin another repository, which the copy cannot fill
 			next = hint.F("if the store was emptied, first: {steward backup copy --store %s --to first}; %s",
 				b.Copies[0].Name, next)

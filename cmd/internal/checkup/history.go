@@ -51,6 +51,9 @@ func Contradicts(h *lineage.History, v *probe.View) bool {
 func (f *Facts) CompareLive(ctx context.Context, a probe.Access, v *probe.View) (
 	c lineage.Cluster, cause string,
 ) {
+	if f.History != nil && v != nil {
+		f.Backup.ClaimedByOther = f.History.CannotRelate(object.ClusterID(v.Agreed().ClusterID))
+	}
 	if !Contradicts(f.History, v) {
 		f.countLive(ctx, a, v)
 		return c, ""

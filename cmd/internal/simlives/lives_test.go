@@ -63,3 +63,14 @@ func TestDullLife(t *testing.T) {
 	}
 	runner().Play(t, "90 days", l)
 }
+
+// Nothing shows that the new cluster replaces the old one, so a plain backup is refused. This life is not
+// among the written ones, where it would wait in real time for a daemon that cannot record.
+func TestNewClusterAfterOnlyManifestIsDamaged(t *testing.T) {
+	lab.SkipShort(t)
+	l, err := lives.Parse("put 3; backup; damage manifest 0; save; etcdutl token; put 2; start; mend")
+	if err != nil {
+		t.Fatal(err)
+	}
+	runner().Play(t, "mended", l)
+}

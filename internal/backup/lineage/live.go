@@ -199,6 +199,16 @@ func (h *History) Admit(ctx context.Context, c Cluster, now time.Time) error {
 	return err
 }
 
+// CannotRelate reports whether another cluster has claimed the repository, and none of its snapshots is left
+// to show whether this one has taken its place.
+func (h *History) CannotRelate(id object.ClusterID) bool {
+	if h.main != nil || !h.hasSnapshots {
+		return false
+	}
+	claim, intact := h.repo.Identity()
+	return intact && id != 0 && claim.ClusterID != id
+}
+
 // isAbandoned reports whether a cluster has claimed the repository, but has no snapshot in it and is not
 // about to store one. There is nothing to protect then.
 func (h *History) isAbandoned() bool {
