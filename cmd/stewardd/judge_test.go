@@ -174,6 +174,7 @@ func (s *site) loseData() {
 	s.etcd.Kill(0)
 	s.must(os.RemoveAll(s.etcd.Members[0].DataDir))
 	s.etcd.Restart(s.t, 0)
+	s.etcd.WaitHealthy(s.t)
 	if out := s.steward(3, "health --timeout 1m"); !strings.Contains(out, "went backwards from 4 to 1") {
 		s.t.Errorf("health does not compare etcd with its backups:\n%s", out)
 	}
