@@ -8,10 +8,15 @@ import (
 	"etcd-steward/internal/wait"
 )
 
+// quorumWithin bounds the question before a snapshot. The snapshot itself waits as long as is configured.
+const quorumWithin = 5 * time.Second
+
 // lacksQuorum reports whether this master reaches members, but no quorum. Its snapshot would be stale, and
 // would still count as that of the tick.
 func (c *cluster) lacksQuorum(ctx context.Context) bool {
-	v, err := c.etcd.Look(ctx)
+	etcd := c.etcd
+	etcd.Access.Timeout = min(etcd.Access.Timeout, quorumWithin)
+	v, err := etcd.Look(ctx)
 	return err == nil && !v.Agreed().Quorum && len(v.Agreed().Members) > 1
 }
 
