@@ -24,7 +24,7 @@ func (w *world) runBackups(ctx context.Context) {
 func (w *world) runAbsence(ctx context.Context) {
 	for range w.random.IntN(3) {
 		w.pause(ctx, "world", time.Second, 30*time.Minute)
-		if w.chance(0.03) {
+		if w.chance(0.15) { // only some of these lead to a catch-up
 			w.etcd.write(oneOf(w.scheduler, 2500, 4500))
 		}
 		w.etcd.write(oneOf(w.scheduler, 1, 10, 50))
