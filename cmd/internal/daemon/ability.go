@@ -15,7 +15,7 @@ const quorumWithin = 5 * time.Second
 // would still count as that of the tick.
 func (c *cluster) lacksQuorum(ctx context.Context) bool {
 	etcd := c.etcd
-	etcd.Access.Timeout = min(etcd.Access.Timeout, quorumWithin)
+	etcd.Timeout = min(etcd.Timeout, quorumWithin)
 	v, err := etcd.Look(ctx)
 	return err == nil && !v.Agreed().Quorum && len(v.Agreed().Members) > 1
 }
