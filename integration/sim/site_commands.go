@@ -56,8 +56,9 @@ func (s *site) Type(args ...string) lives.Outcome {
 		from, to = to, from
 	}
 	r, err := s.openRepo(from, lives.Master, args[1] != "compact")
+	needsIdentity := args[1] == "compact" || args[1] == "prune" || slices.Contains(args, "--from-file")
 	switch name := args[1]; {
-	case err != nil:
+	case err != nil && needsIdentity:
 	case slices.Contains(args, "--from-file"):
 		_, err = backup.Import(s.ctx, backup.ImportOptions{
 			Repo: r, File: last, Recipients: s.recipients, Scratch: s.scratchDir(), Host: host,

@@ -64,6 +64,16 @@ func TestDullLife(t *testing.T) {
 	runner().Play(t, "90 days", l)
 }
 
+// A damaged repository.json stops neither the acceptance of a break nor a verification.
+func TestBreakBesideDamagedIdentity(t *testing.T) {
+	lab.SkipShort(t)
+	l, err := lives.Parse("put; start; save; put 2; etcdutl bump; put; damage repository; mend; expect no break")
+	if err != nil {
+		t.Fatal(err)
+	}
+	runner().Play(t, "mended", l)
+}
+
 // Nothing shows that the new cluster replaces the old one, so a plain backup is refused. This life is not
 // among the written ones, where it would wait in real time for a daemon that cannot record.
 func TestNewClusterAfterOnlyManifestIsDamaged(t *testing.T) {
