@@ -24,7 +24,24 @@ const (
 	usualMetricsPort = "2381"
 	// listenersWithin bounds the search, since a firewall may drop packets to the other ports.
 	listenersWithin = time.Second
+	// turnsWithin bounds how long members wait for their turn to be asked for metrics.
+	turnsWithin = 400 * time.Millisecond
 )
+
+// readMetricsInTurn reads one member's metrics after the other. A page takes a member some milliseconds of
+// CPU time, and writes wait while a quorum is busy with that.
+func (l *looker) readMetricsInTurn(ctx context.Context) {
+	answering := slices.DeleteFunc(slices.Clone(l.all), func(s *asked) bool { return s.Err != nil })
+	turns, cancel := context.WithTimeout(ctx, turnsWithin)
+	defer cancel()
+	inTurn(turns, answering, func(s *asked) {
+		s.metricsAt = s.e
+		s.Metrics = s.metricsNow(ctx)
+		if s.Metrics == nil {
+			s.findMetrics(ctx)
+		}
+	})
+}
 
 // findMetrics looks elsewhere for what a client URL does not serve. A page counts only if it names the
 // member.

@@ -18,7 +18,8 @@ type Options struct {
 	// about a second per GB, and applies no write meanwhile. Repeated surveys use a [HashSchedule].
 	Hash bool
 	// Harmless rules out new hashes unless every voter [Answer.HashesQuickly]. The hashes that the voters
-	// have kept of a compaction are read instead, even without Hash. It needs Metrics.
+	// have kept of a compaction are read instead, even without Hash. It needs their metrics: without Metrics,
+	// it reads those of one member at a time.
 	Harmless bool
 	// KeptOnly makes Harmless treat every voter as large.
 	KeptOnly bool
@@ -76,6 +77,9 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 	l.askAgain(ctx)
 	if o.Listen {
 		l.listen(ctx)
+	}
+	if o.Harmless && !o.Metrics {
+		l.readMetricsInTurn(ctx)
 	}
 	if o.Hash || o.Compaction > 0 || o.Harmless && l.hasLargeVoter() {
 		v.Hashed, v.Kept = l.compareHashes(ctx)

@@ -20,7 +20,7 @@ const (
 // member without a hash is no error.
 func AddHashes(ctx context.Context, access probe.Access, v *probe.View) {
 	c := Of(v)
-	o := probe.Options{GivenOnly: true, Metrics: true, Hash: true, Harmless: true, HashTimeout: hashWithin}
+	o := probe.Options{GivenOnly: true, Hash: true, Harmless: true, HashTimeout: hashWithin}
 	suspect := len(c.Differences) > 0 || slices.ContainsFunc(c.answers, isAlarmed)
 	access.Endpoints = nil
 	for _, a := range c.answers {
