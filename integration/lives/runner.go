@@ -39,12 +39,15 @@ func (r *Runner) PlayWritten(t *testing.T) {
 		sections = []string{"replay\n" + text}
 	}
 	for _, section := range sections {
-		name, text, _ := strings.Cut(section, "\n")
+		heading, text, _ := strings.Cut(section, "\n")
+		name, isVariation := strings.CutSuffix(heading, " (variation)")
 		l, err := Parse(text)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if r.Real || !l.Has("programs") && !l.Has("network") {
+		needsReal := l.Has("programs") || l.Has("network")
+		leftToSoak := isVariation && !needsReal && !lab.Soaking()
+		if r.Real && !leftToSoak || !r.Real && !needsReal {
 			r.Play(t, name, l)
 		}
 	}
