@@ -23,6 +23,7 @@ func TestFieldLogs(t *testing.T) {
 		"zap-revpair.log":                {"revision-missing", ""},
 		"etcd37-in-35-cluster-panic.log": {"foreign-record", ""},
 		"advertise-mismatch.log":         {"initial-cluster", ""},
+		"begun-anew.log":                 {"cluster-begun-anew", ""},
 		"bool-True.log":                  {"flags", ""},
 		"dns.log":                        {"name-resolution", ""},
 		"existing-unreachable.log":       {"members-unreachable", ""},
