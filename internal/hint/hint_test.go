@@ -3,6 +3,8 @@ package hint
 import (
 	"os/exec"
 	"testing"
+
+	"etcd-steward/internal/term"
 )
 
 func TestFormat(t *testing.T) {
@@ -23,8 +25,14 @@ func TestFormat(t *testing.T) {
 
 // TestShell lets a real shell split a command.
 func TestShell(t *testing.T) {
-	for _, value := range []string{"", "a b", "$(echo x)", "`echo x`", "it's", "*", "~", "#", "a;b", "{a,b}", "a\nb", `\`} {
+	for _, value := range []string{
+		"", "a b", "$(echo x)", "`echo x`", "it's", "*", "~", "#", "a;b", "{a,b}", "a\nb", `\`,
+		"-\x1b[2J%s'\"!\\n$(echo x)", "\xff\u202e\t1",
+	} {
 		line := F("{printf [%%s] %s}", value).String()
+		if line != term.Clean(line) {
+			t.Errorf("%q is not safe for a terminal", line)
+		}
 		if out, err := exec.Command("sh", "-c", line).Output(); err != nil || string(out) != "["+value+"]" {
 			t.Errorf("%s printed %q, %v", line, out, err)
 		}
