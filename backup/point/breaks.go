@@ -18,6 +18,10 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 	if err != nil {
 		return nil, err
 	}
+	if len(inv.PassedOver) > 0 && p.Revision == 0 && (p.ID == "" || p.ID == Newest) {
+		c = WithoutEntries(c, func(e repo.Entry) bool { return inv.PassedOver[e.ID] })
+		inv.Catalog = c
+	}
 	h := inv.History
 	live := WithoutEntries(c, func(e repo.Entry) bool { return h.Imported(e.ID) && h.Aside(e.Timeline) })
 	among := live
@@ -44,12 +48,28 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 			return nil, err
 		}
 	}
-	out.Notes = slices.Concat(out.Notes, breakNotes(h, out.Timeline), importNotes(h, p, out))
-	if p.ID == Newest && p.Revision == 0 && out.Top > out.Revision && out.Current != (object.Timeline{}) {
-		out.Notes = append(out.Notes, fmt.Sprintf(
-			"\"newest\" is a snapshot alone; for the end of this history, add --to-revision %d", out.Top))
-	}
+	out.Notes = slices.Concat(out.Notes, breakNotes(h, out.Timeline), importNotes(h, p, out),
+		omissionNotes(live, p, out))
 	return out, nil
+}
+
+// omissionNotes name the later data that a point lacks although it was asked for as the newest.
+func omissionNotes(c *repo.Catalog, p Point, l *Located) []string {
+	isLater := func(e repo.Entry) bool { return e.Timeline == l.Timeline && e.Revision > l.Revision }
+	switch {
+	case p.ID == Newest && p.Revision == 0 && l.Top > l.Revision:
+		omitted := fmt.Sprintf("revisions %d to %d of the change log; --to-revision newest includes them",
+			l.Revision+1, l.Top)
+		if l.Top == l.Revision+1 {
+			omitted = fmt.Sprintf("revision %d of the change log; --to-revision newest includes it", l.Top)
+		}
+		return []string{`"newest" is a snapshot alone, which leaves out ` + omitted}
+	case p.Revision == object.RevisionMax && slices.ContainsFunc(c.Backups(), isLater):
+		return []string{fmt.Sprintf(
+			"backup %s leads no further than revision %d; without its ID, --to-revision newest reaches later data",
+			l.Snapshot.ID, l.Revision)}
+	}
+	return nil
 }
 
 // breakNotes say on which side of each open break a timeline is.

@@ -73,7 +73,7 @@ func completeID(c *repo.Catalog, prefix object.SnapshotID) (object.SnapshotID, e
 	if _, err := object.ParseSnapshotID(string(prefix)); err == nil {
 		return prefix, nil
 	} else if !idPrefix.MatchString(string(prefix)) {
-		return "", fail.New(fail.Usage, err, hint.F("{steward backup list}"))
+		return "", fail.New(fail.Usage, fmt.Errorf("%w, or %q", err, Newest), hint.F("{steward backup list}"))
 	}
 	var found []string
 	for _, e := range c.Entries { // in order of their IDs

@@ -98,8 +98,12 @@ func (l *locator) byID(ctx context.Context) (*Located, error) {
 	l.snaps = []cover.Snapshot{s}
 	l.siftSegments()
 	l.windows = cover.Windows(l.snaps, l.catalog.Segments)
-	if l.point.Revision == 0 {
+	switch l.point.Revision {
+	case 0:
 		return l.located(cover.Plan{Timeline: e.Timeline, Revision: e.Revision, Snapshot: s}), nil
+	case object.RevisionMax:
+		w, _ := LastWindow(l.windows, e.Timeline) // the snapshot itself makes one
+		return l.locateEnd(ctx, w)
 	}
 	return l.cover(ctx, e.Timeline, l.point.Revision)
 }
@@ -148,10 +152,16 @@ func (l *locator) newest(ctx context.Context) (*Located, error) {
 		return nil, fail.New(fail.Wanting, fmt.Errorf("%w of timeline %s in %s", ErrNone, t, l.repo.Store()),
 			hint.F("{steward backup list --all}"))
 	}
-	if err := l.refuseUndecided(t, w.To); err != nil {
+	return l.locateEnd(ctx, w)
+}
+
+// locateEnd locates the highest revision of a window.
+func (l *locator) locateEnd(ctx context.Context, w cover.Window) (*Located, error) {
+	err := l.refuseUndecided(w.Timeline, w.To)
+	if err != nil {
 		return nil, err
 	}
-	return (&tail{locator: l, timeline: t, promised: w.To, bad: map[string]error{}}).locate(ctx)
+	return (&tail{locator: l, timeline: w.Timeline, promised: w.To, bad: map[string]error{}}).locate(ctx)
 }
 
 func (l *locator) newestSnapshot(t object.Timeline) (newest repo.Entry) {

@@ -23,7 +23,8 @@ import (
 
 // Point names a restore point by at most one of ID, Revision and Time. The zero value is the newest revision
 // that can be reached, with the change log. ID with Revision rebuilds that revision from that snapshot and no
-// other, as all members of one restored cluster must.
+// other, as all members of one restored cluster must. ID with object.RevisionMax is the newest revision that
+// this snapshot leads to.
 type Point struct {
 	ID       object.SnapshotID
 	Revision object.Revision

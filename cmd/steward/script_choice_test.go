@@ -69,6 +69,11 @@ func describeMaster(ts *testscript.TestScript, dir string) string {
 	return root
 }
 
+// master: continues on a machine whose kubelet runs the first member of `cluster`.
+func cmdMaster(ts *testscript.TestScript, _ bool, _ []string) {
+	ts.Setenv("MACHINE_ROOT", describeMaster(ts, ts.MkAbs("master")))
+}
+
 // choose ID [NAME=CODE...]: runs the choosers on the stores first and second below $S3_DIR/$PREFIX. Each must
 // use that backup, or else exit with the given code. None may list a store or read a manifest twice.
 func cmdChoose(ts *testscript.TestScript, _ bool, args []string) {

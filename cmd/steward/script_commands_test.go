@@ -52,6 +52,7 @@ var commands = map[string]func(ts *testscript.TestScript, neg bool, args []strin
 	"follow":    cmdFollow,
 	"front":     cmdFront,
 	"choose":    cmdChoose,
+	"master":    cmdMaster,
 	"dryrun":    cmdDryRun,
 	"alarm":     cmdAlarm,
 }

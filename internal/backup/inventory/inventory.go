@@ -27,6 +27,8 @@ type Inventory struct {
 	History *lineage.History
 	// Unattended takes the default where a person would have to choose a history, as a rehearsal does.
 	Unattended bool
+	// PassedOver are backups that a restore point uses only if it names them, or names a revision.
+	PassedOver map[object.SnapshotID]bool
 
 	taken time.Time
 	pins  []trust.Pinned
@@ -97,6 +99,7 @@ func Of(ctx context.Context, r *repo.Repo, c *repo.Catalog) (_ *Inventory, err e
 	}
 	if first := carriedBy(r); first != nil {
 		inv.Repo, inv.History, inv.Unattended, inv.Omitted = r, first.History, first.Unattended, first.Omitted
+		inv.PassedOver = first.PassedOver
 		return inv, nil
 	}
 	inv.Repo = repo.Through(r, &manifestStore{Store: r.Store(), inventory: inv, read: map[string][]byte{}})

@@ -31,13 +31,14 @@ func exportCommand() *command.Spec {
 		Args:    "[ID|newest]",
 		Usage:   "steward backup export ID|newest|--to-revision R|--to-time TIME --to FILE|- [flags]",
 		Help: `Writes the file that "etcdctl snapshot save" would have written. It contains the
-cluster's secrets in plain text. An existing file is never replaced.`,
+cluster's secrets in plain text. An existing file is never replaced. The argument "newest"
+is the newest snapshot alone; --to-revision newest includes the changes recorded since.`,
 		Details: `The file is decrypted, decompressed and verified, with etcd's hash at its end. A
-revision or a time is rebuilt from a snapshot and the change log. The argument "newest" is the newest
-snapshot alone, and --to-revision newest is the newest recorded change. The restores of k3s,
-RKE2, k0s and Talos do not bump the revision, so pass --bump-revision auto for them.`,
+revision or a time is rebuilt from a snapshot and the change log. With an ID, it is rebuilt from that
+snapshot. The restores of k3s, RKE2, k0s and Talos do not bump the revision, so pass
+--bump-revision auto for them.`,
 		Examples: []string{
-			"steward backup export newest --to etcd.db --identity steward-identity.txt",
+			"steward backup export --to-revision newest --to etcd.db --identity id.txt",
 			"steward backup export --to-time -15m --to etcd.db",
 			"etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd",
 		},

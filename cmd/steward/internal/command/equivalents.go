@@ -39,7 +39,7 @@ var foreignFlags = map[string]string{ //nolint:gosec // advice, not credentials
 func equivalents() map[string]hint.Text {
 	health := hint.F("{steward health}")
 	all := map[string]hint.Text{
-		"snapshot save":    hint.F("{steward backup create}; for a file, then {steward backup export newest --to FILE}"),
+		"snapshot save":    hint.F("{steward backup create}; for a file, then {steward backup export --to-revision newest --to FILE}"),
 		"snapshot status":  hint.F("{steward backup verify --from-file FILE}"),
 		"snapshot restore": hint.F("{steward restore plan --from-file FILE}; for a directory alone, {steward restore data-dir --from-file FILE}"),
 		"endpoint health":  health,

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
@@ -70,10 +71,16 @@ func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
 			return p, fail.New(fail.Usage, err, hint.F("{steward backup list -o wide}"))
 		}
 	}
-	if rev != "" && (id != "" || BackupID(rev) != point.Newest) { // the newest change is the default
+	toNewest := BackupID(rev) == point.Newest
+	switch {
+	case toNewest && (id == "" || p.ID == point.Newest):
+		p.ID = "" // the newest change is the default
+	case toNewest:
+		p.Revision = object.RevisionMax
+	case rev != "":
 		n, err := strconv.ParseInt(rev, 10, 64)
 		if err != nil || n < 1 {
-			return p, c.Usage("--%s %q: want 1 or more", revision, rev)
+			return p, c.Usage(`--%s %q: want 1 or more, or "newest"`, revision, rev)
 		}
 		p.Revision = object.Revision(n)
 	}
@@ -90,6 +97,9 @@ func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
 func BackupID(arg string) object.SnapshotID {
 	if strings.EqualFold(arg, string(point.Newest)) || strings.EqualFold(arg, "latest") {
 		return point.Newest
+	}
+	if arg != "" && !unicode.IsDigit(rune(arg[0])) { // no ID: its error quotes it as it was typed
+		return object.SnapshotID(arg)
 	}
 	return object.SnapshotID(strings.ToUpper(arg))
 }

@@ -3,6 +3,7 @@ package kubecmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -32,7 +33,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	if o.Client, err = api.Connect(r.given.api); err != nil {
 		return err
 	}
-	q := source.Request{Use: source.Applying, Point: at, Flags: &r.given.point}
+	q := source.Request{Use: source.Applying, Point: at, Flags: &r.given.point, PutsBack: true}
 	stored, err := r.given.objects.openRepo(ctx, s, &q)
 	if err != nil {
 		return err
@@ -44,6 +45,9 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	}
 	defer func() { err = errors.Join(err, objects.Close()) }()
 	o.Backup, r.Point = objects.Reader, objects.Point.Resolved()
+	if command.BackupID(r.given.point.Revision) == point.Newest { // printed commands must not move on
+		r.given.point.Revision = fmt.Sprint(r.Point.Revision)
+	}
 	noteAge(s, objects.Point)
 	o.Before = func(ref kube.Ref) string { return r.adviseBefore(ctx, stored, ref).String() }
 	selections := r.selections(queries, types)

@@ -100,7 +100,7 @@ func (v *verifyOptions) namedOrigin(s *command.Session) (o readback.Origin, err 
 	if err != nil {
 		return o, err
 	}
-	if at.Revision == 0 {
+	if at.Revision == 0 || at.Revision == object.RevisionMax {
 		return o, s.Usage("--to-revision %q: want the revision that was restored", v.point.Revision)
 	}
 	first, err := strconv.ParseInt(v.first, 10, 64)

@@ -41,6 +41,8 @@ type Request struct {
 	Point point.Point
 	// Flags are those from which Point was parsed. Reading and Examining need none.
 	Flags *command.PointOptions
+	// PutsBack marks a command that writes the point into a running cluster. It passes over safety backups.
+	PutsBack bool
 }
 
 // Source is a restore point in a repository.
@@ -72,6 +74,9 @@ func Choose(ctx context.Context, s *command.Session, q Request) (*Source, error)
 	r, err := open(ctx)
 	if err == nil {
 		err = src.ChooseHistory(ctx, r)
+	}
+	if err == nil && q.PutsBack {
+		err = src.passOverSafetyBackups(ctx)
 	}
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/keydrop"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/inventory"
@@ -30,7 +31,7 @@ func (src *Source) Warn(ctx context.Context, at *point.Located) {
 func (src *Source) warnOfSpool(at *point.Located) {
 	s := src.session
 	cl, _ := s.Config.Cluster(src.Repo.Cluster())
-	if cl == nil || !isNewest(src.Point) {
+	if cl == nil || !isNewest(src.Point) && src.Point.Revision != object.RevisionMax {
 		return
 	}
 	if last := spooled.Through(cl.ChangesDir())[at.Timeline]; last > at.Top {
