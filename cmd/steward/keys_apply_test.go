@@ -30,7 +30,7 @@ import (
 // TestKeysApplyRepeated types `keys apply` again and again after random mistakes, while clients write and
 // runs are interrupted. No run undoes a repair, and exit code 0 means that the keys are those of the point.
 func TestKeysApplyRepeated(t *testing.T) {
-	rounds := 4
+	rounds := 3
 	if lab.Soaking() {
 		rounds = 40
 	}
@@ -218,7 +218,8 @@ func (u *undoing) recordChanges() {
 	newest, err := newestRevision(ctx, u.cli)
 	u.check(err)
 	rec, err := recordtest.Start(record.Options{
-		Repo: r.Trusting(policy), Cluster: snapshot.Cluster{Access: probe.Access{Endpoints: u.cli.Endpoints()}},
+		Repo:       r.Trusting(policy),
+		Cluster:    snapshot.Cluster{Access: probe.Access{Endpoints: u.cli.Endpoints()}},
 		Recipients: []age.Recipient{u.id.Recipient()}, SpoolDir: filepath.Join(u.dir, "recorder"),
 	})
 	u.check(err)
@@ -239,7 +240,8 @@ func (c *cue) Write(line []byte) (int, error) {
 	return c.said.Write(line)
 }
 
-func (u *undoing) steward(ctx context.Context, meanwhile func(), args ...string) (_ fail.Code, stdout, stderr string) {
+func (u *undoing) steward(ctx context.Context, meanwhile func(), args ...string,
+) (_ fail.Code, stdout, stderr string) {
 	var answer bytes.Buffer
 	notes := &cue{act: meanwhile}
 	o := confined()

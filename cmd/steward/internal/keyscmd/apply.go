@@ -4,23 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"etcd-steward/backup"
 	"etcd-steward/backup/point"
-	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/putback"
-	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/backup/safety"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"
@@ -29,11 +26,12 @@ import (
 
 type applyOptions struct {
 	rangeOptions
-	overwrite bool
-	deletedAt int64
-	point     command.PointOptions
-	file      fromfile.Options
-	standby   command.StandbyOptions
+	overwrite    bool
+	deletedAt    int64
+	deletedUntil int64
+	point        command.PointOptions
+	file         fromfile.Options
+	standby      command.StandbyOptions
 }
 
 func applyCommand() *command.Spec {
@@ -43,9 +41,10 @@ func applyCommand() *command.Spec {
 		Usage: "steward keys apply KEY [RANGE_END] [--prefix] [flags]",
 		Help:  "Shows what it will write, and asks. It creates the keys that are missing, and deletes none.",
 		Details: `The keys are those of a restore point, by default the newest. Keys that have another value now stay as
-they are, unless you pass --overwrite, which takes a backup first. Keys with a lease are left out. If a client
-changes a key meanwhile, its change stays, and the exit code is 3. After an interruption, the same command
-finishes the work. docs/restore/keys.md explains it.`,
+they are, unless you pass --overwrite, which takes a safety backup first. Later runs use that backup only if
+--id names it. Keys with a lease are left out. At the end, the cluster is compared with the restore point. If
+a client has changed a key meanwhile, its change stays, and the exit code is 3. After an interruption, the
+same command finishes the work. docs/restore/keys.md explains it.`,
 		Examples: []string{
 			"steward keys apply /app/ --prefix --to-time -15m",
 			"steward keys apply /app/config --overwrite --to-revision 4790",
@@ -54,7 +53,9 @@ finishes the work. docs/restore/keys.md explains it.`,
 			command.Int64(&o.deletedAt, "deleted-at", "only the keys that this `REVISION` deleted, as they were before").
 				DefaultText("none"),
 			command.Bool(&o.overwrite, "overwrite", "also give existing keys their earlier values"),
-		}, o.point.Flags(), o.file.Flags(), command.Rare(append(o.standby.Flags(), o.hexFlag())...)),
+		}, o.point.Flags(), o.file.Flags(), command.Rare(append(o.standby.Flags(), o.hexFlag(),
+			command.Int64(&o.deletedUntil, "deleted-until", "with --deleted-at, also those deleted up to this `REVISION`").
+				DefaultText("none"))...)),
 		Uses:    command.Reading | command.Changing | command.Spool | command.State | command.DryRun,
 		Changes: command.ChangesSystem,
 		Run:     o.run,
@@ -74,7 +75,16 @@ type applyRun struct {
 	session *command.Session
 	given   *applyOptions
 	job     putback.Job
-	journal *putback.Journal
+	stored  *past.Repo
+	// journal is this run's, and replaces lastRun before the first write. isRepeat reports that both were
+	// asked for the same point.
+	journal  putback.Journal
+	lastRun  *putback.Journal
+	isRepeat bool
+	// isNewest is set if nobody has chosen the point.
+	isNewest bool
+	// backupIsDefault is set if a restore without a point would now use Backup.
+	backupIsDefault bool
 	// The running cluster.
 	cluster   object.ClusterID
 	endpoints []string
@@ -111,20 +121,6 @@ func (o *applyOptions) run(ctx context.Context, s *command.Session) (err error) 
 	return err
 }
 
-func (o *applyOptions) restorePoint(c *command.Call) (point.Point, error) {
-	at, err := o.point.Point(c)
-	switch {
-	case err != nil || !c.Given(&o.deletedAt):
-	case c.Given(&o.point.ID, &o.point.Revision, &o.point.Time):
-		err = c.Usage("--deleted-at cannot be combined with --id, --to-revision or --to-time")
-	case o.deletedAt < 2:
-		err = c.Usage("--deleted-at %d: want 2 or more", o.deletedAt)
-	default:
-		at.Revision = object.Revision(o.deletedAt - 1)
-	}
-	return at, err
-}
-
 // connect reaches the cluster before anything is downloaded. It returns the point of an interrupted run
 // instead of the given one.
 func (r *applyRun) connect(ctx context.Context, sides *past.Sides, at point.Point) (point.Point, error) {
@@ -144,92 +140,23 @@ func (r *applyRun) connect(ctx context.Context, sides *past.Sides, at point.Poin
 		return at, past.Unreachable(etcd, err)
 	}
 	r.cluster, r.endpoints = object.ClusterID(cluster), etcd.Endpoints
-	typed := s.Again(&s.Flags.Yes, &s.Flags.DryRun).String()
-	r.journal, err = putback.OpenJournal(journalDir(s), cluster, typed)
-	if err != nil {
-		return at, fail.Hint(err, "to begin anew, remove it")
-	}
-	// A cluster that is behind the journal was restored since.
-	r.Resumed = !r.journal.Began.IsZero() && r.journal.Compared <= now
-	if r.Resumed {
-		s.Note("finishing the run of %s; to begin anew, remove %s", term.Time(r.journal.Began), r.journal.Path())
-		at = point.Point{Timeline: r.journal.Timeline, Revision: r.journal.Revision, Without: at.Without}
-	} else {
-		r.journal.Began, r.journal.Compared, r.journal.After = time.Now().UTC(), now, nil
-	}
-	r.Compared, r.job.Compared, r.job.After = r.journal.Compared, r.journal.Compared, r.journal.After
-	return at, nil
-}
-
-// journalDir is in the user's cache for somebody who cannot use the machine's state directory.
-func journalDir(s *command.Session) string {
-	const name = "keys-apply"
-	cache, err := os.UserCacheDir()
-	if err == nil && os.Geteuid() != 0 && s.StateDir() == command.DefaultState {
-		return filepath.Join(cache, "steward", name)
-	}
-	return filepath.Join(s.StateDir(), name)
-}
-
-func (r *applyRun) openPoint(ctx context.Context, sides *past.Sides, at point.Point) (err error) {
-	s, o := r.session, r.given
-	sides.Repo, err = o.file.OpenRepo(ctx, s, &o.standby, source.Read(at))
-	if err != nil {
-		return err
-	}
-	l, err := sides.Repo.Locate(ctx, at)
-	if fail.ExitCode(err) == fail.Unsafe && s.Given(&o.deletedAt) { // its hint is about other flags
-		return fail.Hint(err, hint.F("%s; for the stored deletions: {steward keys history --deleted %s}",
-			waitForLog, o.file.Args()))
-	}
-	if err != nil {
-		return err
-	}
-	r.Point, r.journal.Timeline, r.journal.Revision = l.Resolved(), l.Timeline, l.Revision
-	s.NotePoint("from ", r.Point)
-	r.noteTarget()
-	if s.Given(&o.deletedAt) {
-		deletion := point.Point{Timeline: l.Timeline, Revision: l.Revision + 1, Without: at.Without}
-		r.job.Selects, err = deletedBy(ctx, sides.Repo, deletion, r.job.Range)
-		if err != nil {
-			return err
-		}
-	}
-	err = sides.OpenViews(ctx, l, nil)
-	r.job.Stored = sides.Before
-	return err
-}
-
-// deletedBy returns a test for the keys that a revision has deleted.
-func deletedBy(ctx context.Context, r *past.Repo, at point.Point, within keys.Range,
-) (func([]byte) bool, error) {
-	span, err := r.LocateSpan(ctx, at, at)
-	if err != nil {
-		return nil, err
-	}
-	seed, deleted := maphash.MakeSeed(), map[uint64]bool{} // sums take less memory than keys
-	for change, err := range r.Changes(ctx, span, within) {
-		if err != nil {
-			return nil, err
-		}
-		if change.Deleted && change.Revision == at.Revision {
-			deleted[maphash.Bytes(seed, change.KeyValue.Key)] = true
-		}
-	}
-	return func(key []byte) bool { return deleted[maphash.Bytes(seed, key)] }, nil
+	at, err = r.openJournal(at, now)
+	r.Compared = r.journal.Compared
+	r.job.Compared = r.journal.Compared
+	r.job.After = r.journal.After
+	return at, err
 }
 
 // proceed shows the plan, and executes it if the user agrees.
 func (r *applyRun) proceed(ctx context.Context) error {
 	s := r.session
 	switch {
-	case r.Total() == 0 && !r.Resumed:
+	case r.Total() == 0:
 		return r.nothingStored()
+	case r.Writes() == 0:
+		return r.finishIdle(ctx)
 	case s.Flags.DryRun:
 		return r.answer()
-	case r.Writes() == 0:
-		r.DryRun = false
-		return errors.Join(r.answer(), r.journal.Finish())
 	}
 	err := r.checkQuota(ctx)
 	if err == nil && !s.Flags.Yes {
@@ -238,28 +165,61 @@ func (r *applyRun) proceed(ctx context.Context) error {
 	if err == nil {
 		err = s.Confirm(ctx, fmt.Sprintf("Write %s?", term.Counted(r.Writes(), "key", "keys")))
 	}
-	if err == nil && r.Overwritten.Count > 0 && !r.Resumed {
-		err = r.backUp(ctx)
-	}
 	if err != nil {
 		return err
 	}
-	return r.execute(ctx)
-}
-
-// backUp uses a directory of this machine if there is no store.
-func (r *applyRun) backUp(ctx context.Context) error {
-	s, isLocal := r.session, r.session.NoStore()
-	err := s.UseLocalStore()
-	if err == nil {
-		r.Backup, err = s.BackupNow(ctx, s.Note)
+	if r.Overwritten.Count > 0 && !r.Resumed {
+		err = r.backUp(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("take a backup before overwriting: %w", err)
 	}
+	err = r.execute(ctx)
+	if r.backupIsDefault {
+		s.Note("warning: a plain restore now defaults to backup %s, which has the overwritten values; "+
+			"that ends when stewardd records this run, or with: %s", r.Backup, hint.F("{steward backup create %s}",
+			s.RepeatEach(&s.Flags.Recipients, &s.Flags.NoEncryption)))
+	}
+	return err
+}
+
+// finishIdle ends a run that has nothing to write.
+func (r *applyRun) finishIdle(ctx context.Context) error {
+	r.DryRun = r.session.Flags.DryRun
+	err := r.answer()
+	if r.Resumed && !r.DryRun {
+		return errors.Join(err, r.journal.Finish(r.Measured))
+	}
+	if err == nil && r.isNewest {
+		return r.explainIdleRun(ctx)
+	}
+	return err
+}
+
+// backUp takes a safety backup. It uses a directory of this machine if there is no store.
+func (r *applyRun) backUp(ctx context.Context) error {
+	s, isLocal := r.session, r.session.NoStore()
+	err := s.UseLocalStore()
+	if err != nil {
+		return err
+	}
+	o, err := s.CreateOptions(ctx)
+	if err != nil {
+		return err
+	}
+	o.Repo = safety.Marking(o.Repo, func(err error) { s.Note("warning: %v", err) })
+	m, err := backup.Create(ctx, o)
+	if err != nil {
+		return err
+	}
+	r.Backup = string(m.ID)
+	s.Note("backup %s: revision %d, %s, proven", m.ID, m.Database.Revision, term.Bytes(m.Database.Size))
 	if isLocal {
 		s.Note("the backup is in %s, and is not encrypted unless you have named a recipient", s.Config.Store)
+		return nil
 	}
+	newest, unknown := command.NewestManifest(ctx, o.Repo)
+	r.backupIsDefault = unknown != nil || newest.ID == m.ID
 	return nil
 }
 
@@ -277,15 +237,19 @@ func (r *applyRun) execute(ctx context.Context) error {
 	r.DryRun = false
 	r.Outcome, err = r.job.Run(ctx, r.journal.Advance)
 	if err == nil {
-		return errors.Join(r.answer(), r.journal.Finish())
+		return errors.Join(r.journal.Finish(r.Measured), r.answer())
 	}
-	r.session.Note("at least %s written; to finish: %s", term.Counted(r.Writes(), "key was", "keys were"),
-		r.session.Again())
 	switch {
 	case errors.Is(err, rpctypes.ErrNoSpace):
 		err = fail.Hint(err, hint.F("etcd accepts no writes until you type: {steward nospace}"))
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		err = fail.Hint(err, "pass a --user whose role may write these keys")
 	}
+	if r.Writes() == 0 && !r.Unanswered && !r.Resumed {
+		r.session.Note("no key was written; to repeat: %s", r.repeatCommand())
+		return errors.Join(err, r.lastRun.Save())
+	}
+	r.session.Note("at least %s written; to finish: %s", term.Counted(r.Writes(), "key was", "keys were"),
+		r.repeatCommand())
 	return errors.Join(err, r.journal.Save())
 }

@@ -30,6 +30,8 @@ func (r *applyRun) print(p *term.Page) {
 		{"Left out for a lease", r.Leased},
 		{"Left alone, because a client has changed them meanwhile", r.Concurrent},
 		{"Left out as too large for one request", r.TooLarge},
+		{"Written, and changed by a client since", r.ChangedSince},
+		{"Kept, although the restore point lacks them", r.Extra},
 	} {
 		if list.keys.Count == 0 {
 			continue
@@ -45,10 +47,6 @@ func (r *applyRun) print(p *term.Page) {
 	if r.Unchanged > 0 {
 		p.Line("Already right: %s", term.Counted(r.Unchanged, "key", "keys"))
 	}
-	if r.job.After != nil {
-		p.Line("Not counted: the keys up to %s, which the interrupted run has handled",
-			r.given.Escape(r.job.After, false))
-	}
 }
 
 // answer prints the outcome. Keys that should have been written and were not are a finding.
@@ -61,10 +59,10 @@ func (r *applyRun) answer() error {
 	case r.DryRun:
 		s.Note("dry run: nothing was changed")
 	case r.TooLarge.Count > 0:
-		return command.Wanting("raise etcd's --max-request-bytes, and repeat the command",
+		return command.Wanting(hint.F("raise etcd's --max-request-bytes, then repeat: %s", r.repeatCommand()),
 			"%s too large for this cluster", term.Counted(r.TooLarge.Count, "key is", "keys are"))
 	case r.Concurrent.Count > 0:
-		return command.Wanting("check those keys before you repeat the command, which would then write them",
+		return command.Wanting(hint.F("check those keys first, since a repeat can write them: %s", r.repeatCommand()),
 			"a client has changed %s meanwhile", term.Counted(r.Concurrent.Count, "key", "keys"))
 	case r.Leased.Count == r.Total() && r.Total() > 0:
 		return command.Wanting(hint.F("their clients create them again; to read one: {steward keys get KEY %s %s}",
@@ -76,11 +74,12 @@ func (r *applyRun) answer() error {
 func (r *applyRun) nothingStored() error {
 	s, o := r.session, r.given
 	what := fmt.Sprintf("revision %d has no such key", r.Point.Revision)
-	if s.Given(&o.deletedAt) {
+	if o.deletedUntil > o.deletedAt {
+		what = fmt.Sprintf("revisions %d to %d have deleted no such key", o.deletedAt, o.deletedUntil)
+	} else if s.Given(&o.deletedAt) {
 		what = fmt.Sprintf("revision %d has deleted no such key", o.deletedAt)
 	}
-	advice := hint.F("for the deletions, each with its undo: {steward keys history --deleted %s %s %s}",
-		s.Arguments, s.RepeatEach(&o.prefix, &o.fromKey), o.file.Args())
+	advice := hint.F("for the deletions, each with its undo: %s", o.deletionsOf(s.Call, o.file.Args()...))
 	if len(r.job.Range.End) == 0 {
 		advice = hint.F("for all keys that begin with it, add --prefix; %s", advice)
 	}
@@ -91,13 +90,12 @@ func (r *applyRun) nothingStored() error {
 func (r *applyRun) noteTarget() {
 	s, o := r.session, r.given
 	s.Note("to the cluster at %v, revision %d", r.endpoints, r.Compared)
-	named := r.Resumed || s.Given(&o.point.ID, &o.point.Revision, &o.point.Time, &o.deletedAt)
 	switch {
 	case o.file.Name != "":
 	case r.cluster != r.Point.Timeline.Cluster:
 		s.Note("warning: the restore point is of cluster %s, not of the running cluster %s",
 			r.Point.Timeline.Cluster, r.cluster)
-	case !named && r.Compared > int64(r.Point.Revision):
+	case r.isNewest && r.Compared > int64(r.Point.Revision):
 		s.Note("warning: the store lacks the cluster's last %s, so the keys may have had later values; %s",
 			term.Counted(int(r.Compared-int64(r.Point.Revision)), "revision", "revisions"), waitForLog)
 	}

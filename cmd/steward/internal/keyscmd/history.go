@@ -37,8 +37,8 @@ func historyCommand() *command.Spec {
 		Details: `Each line has the revision, the time, put or delete, the key, and the beginning of the value.
 "<=" marks the latest possible time of a change that was not recorded at once. The history begins with one
 snapshot, which has the last change of each key. With --from-time or --from-revision, less is downloaded.
-With --deleted, each row is all that one revision has deleted, with the command that puts it back. Nothing is
-restored.`,
+With --deleted, each row is all that one revision has deleted, with the command that puts it back. A burst of
+deletions also gets one command for all of them. Nothing is restored.`,
 		Examples: []string{
 			"steward keys history --deleted --since 2h",
 			"steward keys history /app/config --identity steward-identity.txt",
@@ -110,9 +110,10 @@ func (o *historyOptions) locate(ctx context.Context, c *command.Call, r *past.Re
 	}
 	if len(p.Spans) > 1 {
 		earlier := p.Spans[len(p.Spans)-2]
-		c.Note("changes before a gap or a restore are not listed; for those: %s", hint.F(
-			"{%s --timeline %s --to-revision %d}", c.Again(command.Variables(o.span.Last.Flags())...),
-			earlier.Timeline, earlier.Last))
+		end := []string{"--timeline", earlier.Timeline.String(), "--to-revision", fmt.Sprint(earlier.Last)}
+		others := c.RepeatAll(command.Variables(o.span.Last.Flags())...)
+		c.Note("changes before a gap or a restore are not listed; for those: %s",
+			hint.F("{steward keys history %s}", withKeys(c.Arguments, others, end)))
 	} else if p.Short != "" {
 		c.Note("%s", p.Short)
 	}

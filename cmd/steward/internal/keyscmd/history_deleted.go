@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
-	"slices"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -28,14 +27,21 @@ type deletion struct {
 	First     []byte          `json:"first_key"`
 	Last      []byte          `json:"last_key"`
 	Undo      string          `json:"undo"`
+	// UndoBurst is set for the last deletion of a burst, and undoes all of them.
+	UndoBurst string `json:"undo_burst,omitempty"`
 
 	seen string
+	// ends is the burst whose last deletion this is; nil unless that has several.
+	ends *burst
+	// lastPut is the latest revision that has written one of its keys, as far as a burst needs to know.
+	lastPut object.Revision
 }
 
 // deletions groups changes by their revisions.
 func deletions(changes iter.Seq2[keys.Change, error]) iter.Seq2[*deletion, error] {
 	return func(yield func(*deletion, error) bool) {
 		var d *deletion
+		var puts recentPuts
 		for c, err := range changes {
 			if err != nil {
 				yield(nil, err)
@@ -55,6 +61,9 @@ func deletions(changes iter.Seq2[keys.Change, error]) iter.Seq2[*deletion, error
 			}
 			if c.Deleted {
 				d.add(c.KeyValue.Key)
+				d.lastPut = max(d.lastPut, puts.revisionOf(c.KeyValue.Key))
+			} else {
+				puts.add(c)
 			}
 		}
 		if d != nil {
@@ -87,29 +96,36 @@ func (d *deletion) typeablePrefix() string {
 	return string(d.First[:n])
 }
 
-// selection returns the arguments that select no other key of the revision than those that were listed.
-func (o *historyOptions) selection(c *command.Call, d *deletion) []string {
+// selection returns the arguments and flags that select no other key of the revision than those that were
+// listed.
+func (o *historyOptions) selection(c *command.Call, d *deletion) (args, flags []string) {
 	shared := d.typeablePrefix()
 	switch {
 	case d.Count == 1 && shared == string(d.First):
-		return []string{shared}
+		return []string{shared}, nil
 	case !o.prefix || len(shared) < len(c.Arg(0)):
-		return append(slices.Clone(c.Arguments), c.RepeatEach(&o.prefix, &o.fromKey)...)
+		return c.Arguments, c.RepeatEach(&o.prefix, &o.fromKey)
 	case shared == "":
-		return []string{"--prefix"}
+		return nil, []string{"--prefix"}
 	}
-	return []string{shared, "--prefix"}
+	return []string{shared}, []string{"--prefix"}
 }
 
-func (o *historyOptions) undo(c *command.Call, s *point.Span, d *deletion) string {
+func (d *deletion) isOfKubernetes() bool {
 	objects := []byte(kube.DefaultPrefix + "/")
+	return bytes.HasPrefix(d.First, objects) && bytes.HasPrefix(d.Last, objects)
+}
+
+func (o *historyOptions) undo(c *command.Call, s *point.Span, d *deletion, more ...string) string {
 	undo := hint.F("{steward kube history --deleted --from-revision %d %s}", d.Revision, o.file.Args())
-	if !bytes.HasPrefix(d.First, objects) || !bytes.HasPrefix(d.Last, objects) {
+	if !d.isOfKubernetes() {
 		from := o.file.Args()
 		if s.Current != (object.Timeline{}) || c.Given(&o.span.Last.Timeline) {
 			from = []string{"--timeline", s.Timeline.String()}
 		}
-		undo = hint.F("{steward keys apply %s --deleted-at %d %s}", o.selection(c, d), d.Revision, from)
+		args, flags := o.selection(c, d)
+		deletedAt := []string{"--deleted-at", fmt.Sprint(d.Revision)}
+		undo = hint.F("{steward keys apply %s}", withKeys(args, flags, deletedAt, more, from))
 	}
 	return c.Complete(undo).String()
 }
@@ -125,14 +141,22 @@ func (o *historyOptions) printDeletions(c *command.Call, s *point.Span, changes 
 		if d.Count > 1 {
 			what = fmt.Sprintf("%s: %s to %s", term.Counted(d.Count, "key", "keys"), what, o.Escape(d.Last, false))
 		}
-		return before + fmt.Sprintf("%*d  %-24s  %s\n%*s  undo: %s\n", width, d.Revision, d.seen, what, width, "", d.Undo)
+		row := fmt.Sprintf("%*d  %-24s  %s\n%*s  undo: %s\n", width, d.Revision, d.seen, what, width, "", d.Undo)
+		if d.UndoBurst != "" {
+			row += fmt.Sprintf("%*s  undo all %d since revision %d: %s\n", width, "", d.ends.deletions,
+				d.ends.keys.Revision, d.UndoBurst)
+		}
+		return before + row
 	}, func(d *deletion) any { return d })
 	var waiting []*deletion // the last ones, if there is a limit
-	for d, err := range deletions(changes) {
+	for d, err := range markBursts(deletions(changes)) {
 		if err != nil {
 			return n, err
 		}
 		n, d.Undo, waiting = n+1, o.undo(c, s, d), append(waiting, d)
+		if d.ends != nil && !d.ends.keys.isOfKubernetes() {
+			d.UndoBurst = o.undo(c, s, &d.ends.keys, "--deleted-until", fmt.Sprint(d.Revision))
+		}
 		if len(waiting) > o.limit {
 			waiting = waiting[1:]
 		}

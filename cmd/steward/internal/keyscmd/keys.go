@@ -86,8 +86,8 @@ func (o *rangeOptions) notFound(c *command.Call, file *fromfile.Options, format 
 		what = "keys from " + key + " to " + end
 	}
 	advice := hint.F("for the restore points: {steward backup list}")
-	if what == "key "+c.Arg(0) {
-		advice = hint.F("%s; for all its changes: {steward keys history %s}", advice, key)
+	if what == "key "+key {
+		advice = hint.F("%s; for all its changes: %s", advice, o.historyOf(c))
 	}
 	if file.Name != "" {
 		advice = hint.F("to list the keys: {steward keys get --prefix --keys-only %s}", file.Args())

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -118,6 +119,7 @@ func (d *Sides) Connect(ctx context.Context, etcd probe.Access) (*clientv3.Clien
 		Endpoints: etcd.Endpoints, TLS: etcd.TLS, Username: etcd.Username, Password: etcd.Password,
 		DialTimeout: LiveTimeout, Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithNoProxy()}, Context: ctx,
+		MaxCallSendMsgSize: math.MaxInt32, // the server decides; the client's own limit is 2 MiB
 	})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %v: %w", etcd.Endpoints, err)

@@ -10,36 +10,45 @@ import (
 	"path/filepath"
 	"time"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/atomicfile"
 	"etcd-steward/internal/rootdir"
 )
 
-// A Journal lets the same command finish an interrupted run. "The newest point" or "15 minutes ago" would
-// otherwise mean another point by then.
+// A Journal has the last run that wrote a selection of keys. With it, the same command finishes an
+// interrupted run, and does not undo a finished one. "The newest point" or "15 minutes ago" would otherwise
+// mean another point by then.
 type Journal struct {
-	Began    time.Time       `json:"began"`
-	Timeline object.Timeline `json:"timeline,omitzero"` // zero for a file
-	Revision object.Revision `json:"revision"`
-	// Compared and After are those of the Job.
-	Compared int64  `json:"compared_revision"`
-	After    []byte `json:"after,omitempty"`
+	Began time.Time `json:"began"`
+	// Asked are the flags of the restore point, as they were typed.
+	Asked string `json:"asked"`
+	// Either Timeline or Snapshot is set, unless the point is in a file.
+	Timeline object.Timeline   `json:"timeline,omitzero"`
+	Snapshot object.SnapshotID `json:"snapshot,omitempty"`
+	Revision object.Revision   `json:"revision"`
+	// Overwrite, Compared and After are those of the Job.
+	Overwrite bool   `json:"overwrite"`
+	Compared  int64  `json:"compared_revision"`
+	After     []byte `json:"after,omitempty"`
+	// Ended is a revision that has all of the run's writes; 0 until it is finished.
+	Ended int64 `json:"ended_revision,omitempty"`
 
 	path  string
 	saved time.Time
 }
 
 const (
-	// journalLife is how long a run counts as interrupted. Later, the same command is a new request.
+	// journalLife is how long a run is remembered. Later, the same command is a new request.
 	journalLife = 24 * time.Hour
 	// journalBytes has room for a key of the largest request.
 	journalBytes = 16 << 20
 	savesApart   = time.Second
 )
 
-// OpenJournal returns the journal of a command on a cluster. Began is zero unless a run was interrupted.
-func OpenJournal(dir string, cluster uint64, command string) (*Journal, error) {
-	path := filepath.Join(dir, fmt.Sprintf("%016x-%.12x.json", cluster, sha256.Sum256([]byte(command))))
+// OpenJournal returns the journal of a selection of keys on a cluster. Began is zero if it has no run.
+func OpenJournal(dir string, cluster uint64, selection string) (*Journal, error) {
+	path := filepath.Join(dir, fmt.Sprintf("%016x-%.12x.json", cluster, sha256.Sum256([]byte(selection))))
 	j := &Journal{path: path}
 	data, err := rootdir.ReadFile(path, journalBytes)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -60,8 +69,41 @@ func OpenJournal(dir string, cluster uint64, command string) (*Journal, error) {
 // Path is that of its file.
 func (j *Journal) Path() string { return j.path }
 
-// Save makes it durable.
+// Begin replaces the run with a new one. compared is the cluster's revision.
+func (j *Journal) Begin(asked string, overwrite bool, compared int64) {
+	*j = Journal{
+		Began: time.Now().UTC(), Asked: asked, Overwrite: overwrite, Compared: compared, path: j.path,
+	}
+}
+
+// Pin notes where a point was found. A snapshot that was asked for stays its base: others may be damaged.
+func (j *Journal) Pin(asked point.Point, l *point.Located) {
+	j.Revision = l.Revision
+	if asked.ID != "" {
+		j.Snapshot = l.Snapshot.ID
+	} else {
+		j.Timeline = l.Timeline
+	}
+}
+
+// Point returns the run's restore point, in a form that never moves.
+func (j *Journal) Point(without string) point.Point {
+	return point.Point{ID: j.Snapshot, Timeline: j.Timeline, Revision: j.Revision, Without: without}
+}
+
+// IsUndoneBy reports whether a point lies after the run's own, and lacks some of its writes. Such a point can
+// have the very mistake that the run has repaired.
+func (j *Journal) IsUndoneBy(l *point.Located) bool {
+	sameHistory := j.Snapshot != "" || j.Timeline == l.Timeline
+	return l.File.Name == "" && sameHistory && l.Revision > j.Revision &&
+		(j.Ended == 0 || int64(l.Revision) < j.Ended)
+}
+
+// Save makes it durable. A journal without a run has no file.
 func (j *Journal) Save() error {
+	if j.Began.IsZero() {
+		return os.Remove(j.path)
+	}
 	data, err := json.Marshal(j)
 	if err != nil {
 		return err
@@ -80,11 +122,17 @@ func (j *Journal) Advance(last []byte) error {
 	return j.Save()
 }
 
-// Finish removes it.
-func (j *Journal) Finish() error {
-	err := os.Remove(j.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// Finish notes the end of the run, and removes the journals that have expired.
+func (j *Journal) Finish(ended int64) error {
+	dir := filepath.Dir(j.path)
+	files, _ := os.ReadDir(dir) // an expired journal that stays does no harm
+	for _, f := range files {
+		info, err := f.Info()
+		if err == nil && time.Since(info.ModTime()) > journalLife {
+			_ = os.Remove(filepath.Join(dir, f.Name()))
+		}
 	}
-	return err
+	j.Ended = ended
+	j.After = nil
+	return j.Save()
 }

@@ -1,15 +1,12 @@
 // Package putback writes keys of a restore point into a running etcd. It never deletes, and every write is on
-// condition that the key is as it was when the work began.
+// condition that the key is as it was when the work began. Its outcome is read from the cluster afterwards.
 package putback
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"iter"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/backup/rebuild/keys"
@@ -57,18 +54,26 @@ type Outcome struct {
 	Different Keys `json:"different"`
 	// Leased keys had a lease or have one. They belong to a client that renews it.
 	Leased Keys `json:"leased"`
-	// Concurrent keys were changed by a client since the work began.
+	// Concurrent keys were changed by a client since the work began, and are not as at the restore point.
 	Concurrent Keys `json:"concurrent"`
 	// TooLarge keys exceed the cluster's limit for one request.
 	TooLarge Keys `json:"too_large"`
+	// ChangedSince are those of the created and overwritten keys that a client has changed afterwards.
+	ChangedSince Keys `json:"changed_since"`
+	// Extra keys are in the range, and not in the restore point. They stay.
+	Extra Keys `json:"extra"`
 	// Bytes is the size of the keys and values to write.
 	Bytes int64 `json:"bytes"`
+	// Measured is the cluster's revision that the outcome describes.
+	Measured int64 `json:"measured_revision"`
+	// Unanswered is set if a request has failed that may have been applied nevertheless.
+	Unanswered bool `json:"-"`
 }
 
 // Writes counts the keys that are created or overwritten.
 func (o *Outcome) Writes() int { return o.Created.Count + o.Overwritten.Count }
 
-// Total counts all keys.
+// Total counts all keys of the restore point.
 func (o *Outcome) Total() int {
 	return o.Writes() + o.Unchanged + o.Different.Count + o.Leased.Count +
 		o.Concurrent.Count + o.TooLarge.Count
@@ -83,70 +88,6 @@ func (e *KubernetesError) Error() string { return fmt.Sprintf("%q is an object o
 func isOfKubernetes(kv *revision.KeyValue) bool {
 	return bytes.HasPrefix(kv.Value, []byte("k8s\x00")) || bytes.HasPrefix(kv.Value, []byte("k8s:enc:")) ||
 		bytes.HasPrefix(kv.Key, []byte(kube.DefaultPrefix+"/")) && kube.ResemblesObject(kv.Value)
-}
-
-// A write puts a value if its key still has a revision, which is 0 for an absent key.
-type write struct {
-	key, value string
-	replaces   int64
-}
-
-// Plan writes nothing.
-func (j *Job) Plan(ctx context.Context) (*Outcome, error) {
-	o := &Outcome{}
-	return o, j.compare(ctx, o, func(w write) error {
-		o.count(w)
-		return nil
-	})
-}
-
-func (o *Outcome) count(w write) {
-	o.Bytes += int64(len(w.key) + len(w.value))
-	if w.replaces == 0 {
-		o.Created.add([]byte(w.key))
-	} else {
-		o.Overwritten.add([]byte(w.key))
-	}
-}
-
-// compare passes the writes on, and counts all other keys.
-func (j *Job) compare(ctx context.Context, o *Outcome, visit func(write) error) error {
-	never := func(_, _ *revision.KeyValue) bool { return false }
-	for d, err := range keys.Diff(j.Stored(ctx, j.Range), j.live(ctx), never) {
-		switch stored, live := d.Before, d.After; {
-		case err != nil:
-		case stored == nil, bytes.Compare(d.Key, j.After) <= 0, j.Selects != nil && !j.Selects(d.Key):
-		case isOfKubernetes(stored):
-			err = &KubernetesError{bytes.Clone(d.Key)}
-		case live != nil && keys.SameValue(stored, live):
-			o.Unchanged++
-		case stored.Lease != 0, live != nil && live.Lease != 0:
-			o.Leased.add(d.Key)
-		case live == nil:
-			err = visit(write{key: string(d.Key), value: string(stored.Value)})
-		case !j.Overwrite:
-			o.Different.add(d.Key)
-		case live.ModRevision > j.Compared:
-			o.Concurrent.add(d.Key)
-		default:
-			err = visit(write{string(d.Key), string(stored.Value), live.ModRevision})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// live reads the keys at the compared revision, so that one which a client has deleted since stays deleted.
-// If that revision was compacted, only the newest one is left.
-func (j *Job) live(ctx context.Context) iter.Seq2[revision.KeyValue, error] {
-	at := j.Compared
-	_, err := j.KV.Get(ctx, string(j.anyKey()), clientv3.WithRev(at), clientv3.WithKeysOnly())
-	if errors.Is(err, rpctypes.ErrCompacted) {
-		at = 0
-	}
-	return keys.Live(ctx, j.KV, j.Range, at)
 }
 
 // anyKey returns one of the range, since a user may not be allowed to read others.

@@ -21,8 +21,9 @@ const (
 const requestTimeout = time.Minute
 
 // Run writes the keys. After each batch it calls done with the last key, from which another run can go on.
+// After an error, only the outcome's writes are reliable.
 func (j *Job) Run(ctx context.Context, done func(last []byte) error) (*Outcome, error) {
-	w := &writer{kv: j.KV, outcome: &Outcome{}, most: batchKeys}
+	w := &writer{comparison: &comparison{Job: j, outcome: &Outcome{}}, most: batchKeys}
 	var batch []write
 	size := 0
 	flush := func() error {
@@ -37,7 +38,7 @@ func (j *Job) Run(ctx context.Context, done func(last []byte) error) (*Outcome, 
 		batch, size = batch[:0], 0
 		return done([]byte(last))
 	}
-	err := j.compare(ctx, w.outcome, func(next write) (err error) {
+	err := w.compare(ctx, func(next write) (err error) {
 		added := 2*len(next.key) + len(next.value) // the condition has the key too
 		if len(batch) >= w.most || size+added > batchBytes {
 			err = flush()
@@ -48,34 +49,37 @@ func (j *Job) Run(ctx context.Context, done func(last []byte) error) (*Outcome, 
 	if err == nil {
 		err = flush()
 	}
+	if err == nil {
+		err = w.measure(ctx)
+	}
 	return w.outcome, err
 }
 
 type writer struct {
-	kv      clientv3.KV
-	outcome *Outcome
-	most    int // keys in a request that the cluster accepts
+	*comparison
+	most int // keys in a request that the cluster accepts
 }
 
 // write halves a batch until it is accepted, or the key that is in the way stands alone.
 func (w *writer) write(ctx context.Context, batch []write) error {
-	r, err := w.send(ctx, batch)
+	applied, err := w.send(ctx, batch)
 	tooMany := errors.Is(err, rpctypes.ErrTooManyOps)
 	tooLarge := errors.Is(err, rpctypes.ErrRequestTooLarge) ||
 		status.Code(err) == codes.ResourceExhausted // gRPC's own limit; etcd's errors have no such status
 	switch {
-	case err == nil && r.Succeeded:
+	case applied:
 		for _, written := range batch {
 			w.outcome.count(written)
 		}
 		return nil
 	case err != nil && !tooLarge && (!tooMany || len(batch) == 1):
+		w.outcome.Unanswered = !errors.Is(err, rpctypes.ErrPermissionDenied)
 		return err
 	case len(batch) == 1 && tooLarge:
-		w.outcome.TooLarge.add([]byte(batch[0].key))
+		w.fates[batch[0].index] = oversized
 		return nil
 	case len(batch) == 1:
-		w.explain(batch[0], r)
+		w.fates[batch[0].index] = preempted
 		return nil
 	}
 	half := len(batch) / 2
@@ -89,27 +93,15 @@ func (w *writer) write(ctx context.Context, batch []write) error {
 	return w.write(ctx, batch[half:])
 }
 
-func (w *writer) send(ctx context.Context, batch []write) (*clientv3.TxnResponse, error) {
+func (w *writer) send(ctx context.Context, batch []write) (applied bool, _ error) {
 	var conditions []clientv3.Cmp
-	var puts, otherwise []clientv3.Op
+	var puts []clientv3.Op
 	for _, next := range batch {
 		conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(next.key), "=", next.replaces))
 		puts = append(puts, clientv3.OpPut(next.key, next.value))
 	}
-	if len(batch) == 1 {
-		otherwise = append(otherwise, clientv3.OpGet(batch[0].key))
-	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return w.kv.Txn(ctx).If(conditions...).Then(puts...).Else(otherwise...).Commit()
-}
-
-// explain tells a client's change from the write of a run that was interrupted before it could note it.
-func (w *writer) explain(refused write, r *clientv3.TxnResponse) {
-	now := r.Responses[0].GetResponseRange().GetKvs()
-	if len(now) == 1 && string(now[0].Value) == refused.value && now[0].Lease == 0 {
-		w.outcome.Unchanged++
-	} else {
-		w.outcome.Concurrent.add([]byte(refused.key))
-	}
+	r, err := w.KV.Txn(ctx).If(conditions...).Then(puts...).Commit()
+	return err == nil && r.Succeeded, err
 }
