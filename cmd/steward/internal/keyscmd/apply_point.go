@@ -47,9 +47,7 @@ func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 		return at, fail.Hint(err, "to begin anew, remove it")
 	}
 	asked := strings.Join(s.Repeat(&o.point.ID, &o.point.Revision, &o.point.Time, &o.point.Timeline), " ")
-	// A cluster that is behind the journal was restored since.
-	isCurrent := !last.Began.IsZero() && max(last.Compared, last.Ended) <= now
-	r.isRepeat = isCurrent && (asked == last.Asked || at == last.Point(at.Without))
+	r.isRepeat = last.Describes(now) && (asked == last.Asked || at == last.Point(at.Without))
 	r.Resumed = r.isRepeat && last.Ended == 0 && last.Overwrite == o.overwrite
 	r.lastRun = last
 	r.journal = *last
@@ -82,7 +80,7 @@ func (r *applyRun) openPoint(ctx context.Context, sides *past.Sides, at point.Po
 		return err
 	}
 	l, err := sides.Repo.Locate(ctx, at)
-	if err == nil && r.isRepeat && r.lastRun.IsUndoneBy(l) {
+	if err == nil && r.keepsLastPoint(at, l) {
 		s.Note("keeping the point of the run of %s, which revision %d could undo; --to-revision %[2]d selects that",
 			term.Time(r.lastRun.Began), l.Revision)
 		at = r.lastRun.Point(at.Without)
@@ -94,7 +92,7 @@ func (r *applyRun) openPoint(ctx context.Context, sides *past.Sides, at point.Po
 	r.Point = l.Resolved()
 	r.journal.Pin(at, l)
 	r.stored = sides.Repo
-	r.isNewest = o.file.Name == "" && at == point.Point{Timeline: at.Timeline, Without: at.Without}
+	r.isNewest = o.file.Name == "" && isDefault(at)
 	s.NotePoint("from ", r.Point)
 	r.noteTarget()
 	if s.Given(&o.deletedAt) {
@@ -106,6 +104,15 @@ func (r *applyRun) openPoint(ctx context.Context, sides *past.Sides, at point.Po
 	err = sides.OpenViews(ctx, l, nil)
 	r.job.Stored = sides.Before
 	return err
+}
+
+func isDefault(at point.Point) bool { return at.ID == "" && at.Revision == 0 && at.Time.IsZero() }
+
+// keepsLastPoint reports whether a point has moved on to one that would undo the last run. The end of the
+// change log is no person's choice, so it must not undo a run that has named its point either.
+func (r *applyRun) keepsLastPoint(at point.Point, l *point.Located) bool {
+	isEndOfLog := isDefault(at) && l.Rebuilt() && r.lastRun.Describes(r.Compared)
+	return (r.isRepeat || isEndOfLog) && r.lastRun.IsUndoneBy(l)
 }
 
 // adviseOnDeletion replaces the hint for a revision that is not stored, which is about other flags.

@@ -69,6 +69,12 @@ func OpenJournal(dir string, cluster uint64, selection string) (*Journal, error)
 // Path is that of its file.
 func (j *Journal) Path() string { return j.path }
 
+// Describes reports whether it has a run on the cluster whose revision is now. A cluster that is behind the
+// journal was restored since.
+func (j *Journal) Describes(now int64) bool {
+	return !j.Began.IsZero() && max(j.Compared, j.Ended) <= now
+}
+
 // Begin replaces the run with a new one. compared is the cluster's revision.
 func (j *Journal) Begin(asked string, overwrite bool, compared int64) {
 	*j = Journal{
