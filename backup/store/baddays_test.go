@@ -366,3 +366,38 @@ func TestMetadataRefuses(t *testing.T) {
 	_, err := open(t, s3.StoreConfigFor("", "")).Head(t.Context(), "x")
 	wantKind(t, err, store.BadCredentials, "head x")
 }
+
+// TestMetadataThrottles has a metadata service that demands a token, and throttles its first requests.
+func TestMetadataThrottles(t *testing.T) {
+	var requests atomic.Int64
+	metadata := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch n := requests.Add(1); {
+		case n <= 2, n == 4:
+			w.WriteHeader(http.StatusTooManyRequests)
+		case r.Method == http.MethodPut:
+			w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "300")
+			io.WriteString(w, "token")
+		case r.Header.Get("X-Aws-Ec2-Metadata-Token") == "":
+			w.WriteHeader(http.StatusUnauthorized)
+		case strings.HasSuffix(r.URL.Path, "/role"):
+			io.WriteString(w, `{"Code":"Success","AccessKeyId":"a","SecretAccessKey":"s","Expiration":"2200-01-01T00:00:00Z"}`)
+		default:
+			io.WriteString(w, "role")
+		}
+	}))
+	t.Cleanup(metadata.Close)
+	s3 := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(s3.Close)
+	none := filepath.Join(t.TempDir(), "none")
+	for name, value := range map[string]string{
+		"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": none,
+		"AWS_SHARED_CREDENTIALS_FILE": none,
+		"AWS_EC2_METADATA_DISABLED":   "", "AWS_EC2_METADATA_SERVICE_ENDPOINT": metadata.URL,
+	} {
+		t.Setenv(name, value)
+	}
+	s := open(t, store.Config{URL: "s3://bucket/p", S3: store.S3Options{Endpoint: s3.URL}})
+	if _, err := s.Head(t.Context(), "x"); err != nil {
+		t.Error(err)
+	}
+}

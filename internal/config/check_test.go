@@ -116,7 +116,7 @@ func TestErrors(t *testing.T) {
 		},
 		{
 			"tab", "log:\n\tlevel: info\n",
-			`2: found character that cannot start any token (quote a value that begins with @ or with *: "@daily")`,
+			`2: found character that cannot start any token (indent with spaces, not tabs)`,
 		},
 		{
 			"not true", "s3: {path_style: maybe}\nstore: s3://b\n",

@@ -17,13 +17,41 @@ var optional = []string{
 	"      # dir: /var/lib/steward/standby", "      # host: m1",
 }
 
-// TestExample: the example that is installed is accepted, names every field, and tells the truth about the
-// defaults.
-func TestExample(t *testing.T) {
+// filledExample returns the example with keys in place of its placeholders.
+func filledExample(t *testing.T) []byte {
+	t.Helper()
 	text, err := os.ReadFile(example)
 	if err != nil {
 		t.Fatal(err)
 	}
+	key := "ed25519:" + strings.Repeat("B", 42) + "A="
+	return []byte(strings.NewReplacer("age1YOUR_PUBLIC_KEY", recipient, "ed25519:PUBLIC_KEY", key).
+		Replace(string(text)))
+}
+
+// TestExampleHasNoKey: a line that a reader leaves unchanged must not let a stranger decrypt or sign.
+func TestExampleHasNoKey(t *testing.T) {
+	text, err := os.ReadFile(example)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if key := regexp.MustCompile(`age1\w{50,}|ed25519:\S{43}`).Find(text); key != nil {
+		t.Errorf("the example has the key %s", key)
+	}
+	_, err = resolve(t, string(text), Options{})
+	for _, field := range []string{
+		"encryption.recipients", "trust.hosts", "trust.verifiers", "trust.operators", "trust.roster_key",
+	} {
+		if err == nil || !strings.Contains(err.Error(), field+": ") {
+			t.Errorf("%s is accepted: %v", field, err)
+		}
+	}
+}
+
+// TestExample: with keys, the installed example is accepted, names every field, and tells the truth about the
+// defaults.
+func TestExample(t *testing.T) {
+	text := filledExample(t)
 	for _, line := range optional {
 		if !strings.Contains(string(text), line+"\n") {
 			t.Errorf("the example does not show %q", line)
@@ -71,10 +99,7 @@ func TestExample(t *testing.T) {
 
 // TestExampleCopy: the commented copy is right as well, and shows the defaults.
 func TestExampleCopy(t *testing.T) {
-	text, err := os.ReadFile(example)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := filledExample(t)
 	block := regexp.MustCompile(`(?m)^# copies:\n(#.*\n)+`).Find(text)
 	c, err := resolve(t, small+regexp.MustCompile(`(?m)^# `).ReplaceAllString(string(block), ""), Options{})
 	if err != nil || len(c.Copies) != 1 {
@@ -88,10 +113,7 @@ func TestExampleCopy(t *testing.T) {
 
 // TestExampleSecondCluster: the commented second cluster is right as well.
 func TestExampleSecondCluster(t *testing.T) {
-	text, err := os.ReadFile(example)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := filledExample(t)
 	full := strings.ReplaceAll(string(text), "\n#  - name: events", "\n  - name: events")
 	full = strings.ReplaceAll(full, "\n#    ", "\n    ")
 	c, err := resolve(t, full, Options{})

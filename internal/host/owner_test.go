@@ -102,11 +102,48 @@ func TestRKE2Steps(t *testing.T) {
 	fixture.Put(t, root, "srv/rke2/server/db/etcd/config", "{}")
 	got := fail.HintOf(Detect(root).Refuse(Restore))
 	for _, want := range []string{
-		"export --to-revision newest", "systemctl stop rke2-server && rke2-killall.sh", "--etcd-s3=false",
+		"export --to-revision newest", "--etcd-s3=false",
+		"systemctl stop rke2-server && env RKE2_DATA_DIR=/srv/rke2 rke2-killall.sh",
 		"--token-file=/srv/rke2/server/token", ":9345", "/srv/rke2/server/db.old", "--adopt",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in %s", want, got)
+		}
+	}
+}
+
+// TestK3sUnit checks that the steps repeat what the installer has stored in the unit, without its secrets.
+func TestK3sUnit(t *testing.T) {
+	const installed = "server \\\n\t'--server' \\\n\t'https://10.0.0.1:6443' \\\n\t'--node-ip' \\\n\t'10.0.0.2' " +
+		"\\\n\t'--data-dir' \\\n\t'/big' \\\n"
+	for _, c := range []struct{ args, variables, config, want, port string }{
+		{installed, "", "data-dir: /other", "k3s server --node-ip 10.0.0.2 --data-dir /big", "6443"},
+		{"server -s=https://10.0.0.1 -t hunter2 -d=/big/ --cluster-init", "", "", "k3s server -d=/big/ --cluster-init", "6443"},
+		{
+			"server --etcd-s3 --etcd-s3-secret-key -hunter2 --agent-token=hunter2 $MORE",
+			"MORE=--https-listen-port 7443\nK3S_DATA_DIR=/big\nK3S_URL=https://10.0.0.1\nK3S_TOKEN=hunter2", "",
+			"env K3S_DATA_DIR=/big k3s server --etcd-s3 --https-listen-port 7443", "7443",
+		},
+		{"server", "K3S_DATA_DIR=/other", "data-dir: /big", "env K3S_DATA_DIR=/other k3s server", "6443"},
+		{"server -c /etc/own.yaml", "", "data-dir: /other", "k3s server -c /etc/own.yaml", "6443"},
+	} {
+		root := t.TempDir()
+		for name, text := range map[string]string{
+			"etc/systemd/system/k3s.service": "[Service]\nEnvironmentFile=-/etc/systemd/system/k3s.service.env\n" +
+				"ExecStart=/usr/local/bin/k3s " + c.args + "\n",
+			"etc/systemd/system/k3s.service.env": c.variables + "\n", "etc/rancher/k3s/config.yaml": c.config,
+			"etc/own.yaml.d/disk.yml": "data-dir: /big", "big/server/db/etcd/config": "{}",
+		} {
+			fixture.Put(t, root, name, text)
+		}
+		m := Detect(root)
+		if m.Owner.Token() != "/big/server/token" || m.Owner.CA != "/big/server/tls/etcd/server-ca.crt" {
+			t.Errorf("%s: token %s, CA %s", c.args, m.Owner.Token(), m.Owner.CA)
+		}
+		got := fail.HintOf(m.Refuse(Restore)) + m.Owner.Native(reset)
+		if strings.Count(got, c.want+" --cluster-reset") != 2 || strings.Contains(got, "hunter2") ||
+			!strings.Contains(got, ":"+c.port+`" and "token-file: /big/server/token"`) {
+			t.Errorf("%s: want %q in: %s", c.args, c.want, got)
 		}
 	}
 }
