@@ -107,6 +107,9 @@ type Cluster struct {
 	config    *Config // that contains it
 	at        string  // its field path: clusters[0]
 
+	passwordUser string // the user that ETCDCTL_USER names
+	fileUser     string // the user that the file names
+
 	unusable      Problems // of the connection's settings
 	schemeAssumed bool     // the endpoints were written as host:port
 }

@@ -37,7 +37,8 @@ func (r *resolver) applyEtcdctl() error {
 	if !found {
 		password, _ = r.lookup("ETCDCTL_PASSWORD")
 	}
-	if cluster.password = secret(password); user == "" {
+	cluster.password, cluster.passwordUser = secret(password), name
+	if user == "" {
 		return nil
 	}
 	return r.override("cluster.username", name, Origin{Kind: originEnvironment, Name: "ETCDCTL_USER"})
@@ -61,7 +62,7 @@ func (cl *Cluster) respellEndpoints() {
 }
 
 // settleConnection applies etcdctl's rules, once all sources were read: host:port uses TLS if there are files
-// for it, http:// uses no such files, and --user can have the password.
+// for it, and http:// uses no such files.
 func (c *Config) settleConnection(cl *Cluster) {
 	if cl.schemeAssumed && cl.TLS == (TLS{}) {
 		for i, e := range cl.Endpoints {
@@ -79,13 +80,28 @@ func (c *Config) settleConnection(cl *Cluster) {
 			}
 		}
 	}
-	name, password, has := strings.Cut(cl.Username, ":")
-	if file := cl.at + ".password_file"; has && c.overridden(cl.at+".username") && !c.overridden(file) {
-		cl.Username, cl.password, cl.PasswordFile = name, secret(password), ""
-		delete(c.origins, file)
-	}
-	if cl.Username == "" {
+	c.settlePassword(cl)
+}
+
+// settlePassword keeps the password of the first source that has one for this user. A password whose source
+// names a user is never given to another one.
+func (c *Config) settlePassword(cl *Cluster) {
+	file := cl.at + ".password_file"
+	if c.overridden(file) && cl.PasswordFile != "" {
 		cl.password = ""
+		return
+	}
+	fits := func(owner string) bool { return owner == "" || owner == cl.Username }
+	name, password, inFlag := strings.Cut(cl.Username, ":")
+	switch {
+	case inFlag && c.overridden(cl.at+".username"):
+		cl.Username, cl.password = name, secret(password)
+	case cl.Username == "" || !fits(cl.passwordUser):
+		cl.password = ""
+	}
+	if cl.password != "" || !fits(cl.fileUser) {
+		cl.PasswordFile = ""
+		delete(c.origins, file)
 	}
 }
 

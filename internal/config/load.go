@@ -154,6 +154,7 @@ func (r *resolver) fillDefaults() error {
 	for i := range r.Clusters {
 		cl := &r.Clusters[i]
 		cl.config, cl.at = r.Config, index("clusters", i)
+		cl.fileUser = cl.Username
 		if cl.Name == "" && len(r.Clusters) == 1 {
 			cl.Name = DefaultCluster
 		}
