@@ -39,7 +39,7 @@ func (c *Config) parse(text []byte) error {
 	case errors.Is(err, io.EOF):
 		return nil // an empty file
 	case err != nil:
-		return p.syntax(err)
+		return p.syntax(err, text)
 	}
 	if err := dec.Decode(&more); !errors.Is(err, io.EOF) {
 		p.problems.add(p.at(&more), "second YAML document: only one is allowed")
@@ -55,11 +55,12 @@ var (
 	yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)$`)
 	// The library counts lines from 0 in errors of its parser, as opposed to its scanner (yaml/v3 decode.go,
 	// parser.fail).
-	fromZero = regexp.MustCompile(`^did not find expected (['<]|node content|key)`)
+	fromZero    = regexp.MustCompile(`^did not find expected (['<]|node content|key)`)
+	tabIndented = regexp.MustCompile(`^[ -]*\t`)
 )
 
 // syntax converts an error of the YAML library to a problem with a line.
-func (p *parser) syntax(err error) error {
+func (p *parser) syntax(err error, file []byte) error {
 	at, text := Origin{Kind: originFile, Name: p.file, Line: 1}, err.Error()
 	if m := yamlLine.FindStringSubmatch(text); m != nil {
 		if n, err := strconv.Atoi(m[1]); err == nil {
@@ -69,7 +70,11 @@ func (p *parser) syntax(err error) error {
 		}
 		text = m[2]
 	}
-	if strings.Contains(text, "cannot start any token") || strings.Contains(text, "expected alphabetic or numeric") {
+	lines := strings.Split(string(input.Text(file)), "\n")
+	switch {
+	case at.Line <= len(lines) && tabIndented.MatchString(lines[at.Line-1]), strings.Contains(text, "tab character"):
+		text += " (indent with spaces, not tabs)"
+	case strings.Contains(text, "cannot start any token"), strings.Contains(text, "expected alphabetic or numeric"):
 		text += ` (quote a value that begins with @ or with *: "@daily")`
 	}
 	p.problems.add(at, "%s", text)

@@ -74,8 +74,8 @@ func AdviceFor(err error) hint.Text {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return hint.Plain("allow more time with --timeout; --timeout 0 never gives up")
 	}
-	if ps := config.Problems(nil); errors.As(err, &ps) { // with the flags at fault, it would fail as well
-		return hint.Plain("correct it; `steward config show` shows the effective values and their sources")
+	if ps := config.Problems(nil); errors.As(err, &ps) {
+		return hint.Plain("correct it; docs/reference/configuration.md describes every setting")
 	}
 	if errors.Is(err, sealed.ErrNewerFormat) {
 		return hint.F("install the newest version that any master has: {steward version}")
