@@ -40,6 +40,8 @@ type Options struct {
 	Path     string
 	Optional bool
 	Flags    []Flag
+	// text stands in for the content of the file.
+	text []byte
 	// Etcdctl honours etcdctl's variables: ETCDCTL_ENDPOINTS, _CACERT, _CERT, _KEY, _USER, _PASSWORD,
 	// _DIAL_TIMEOUT.
 	Etcdctl bool
@@ -111,8 +113,20 @@ func Resolve(opts Options) (*Config, error) {
 	return c.Stores().using(r.named), nil
 }
 
+// ResolveText returns the configuration that a file with this text gives a command on an empty machine.
+func ResolveText(name string, text []byte) (*Config, error) {
+	return Resolve(Options{
+		Path: name, text: append([]byte{}, text...), NoEtcd: true, Root: os.DevNull,
+		LookupEnv: func(string) (string, bool) { return "", false },
+	})
+}
+
 func (r *resolver) readFile() error {
 	path := r.opts.Path
+	if r.opts.text != nil {
+		r.path = path
+		return fail.New(fail.Usage, r.parse(r.opts.text), "")
+	}
 	if path == "" {
 		return nil
 	}

@@ -58,8 +58,8 @@ func (c Card) Script() (string, error) {
 	for _, other := range c.Config.Copies {
 		comment("A copy of the store is in %s", strings.TrimSpace(other.Store+" "+other.S3.Endpoint))
 	}
-	comment("On each empty master, with its old name, address and programs, paste as root")
-	comment("(or save it, and type: steward setup --from-card FILE):")
+	comment("On each empty master, with its old name, address and programs, save this card")
+	comment("and type as root: steward setup --from-card FILE. Or paste it into a shell:")
 	fmt.Fprintf(&b, "(set -Ce; umask 077; mkdir -p %s\ncat >%s <<'END'\n%sEND\n", configDir, config.DefaultPath,
 		settings)
 	if ca != "" {
@@ -76,7 +76,7 @@ func (c Card) Script() (string, error) {
 		return b.String(), nil
 	}
 	comment("Then, on one master: steward restore plan")
-	comment("If the other masters still work, instead: steward restore kit")
+	comment("If the other masters still work, instead, on one of them: steward member replace NAME")
 	return b.String(), nil
 }
 

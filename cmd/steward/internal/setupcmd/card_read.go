@@ -54,6 +54,7 @@ func applyCard(ctx context.Context, c *command.Call, path string) error {
 			return
 		}
 		p.Line("next, with the S3 keys in the environment, on one master: %s", hint.F("{steward restore plan}"))
-		p.Line("if the other masters still work, instead: %s", hint.F("{steward restore kit}"))
+		p.Line("if the other masters still work, instead, on one of them: %s",
+			hint.F("{steward member replace NAME}").Elsewhere())
 	})
 }
