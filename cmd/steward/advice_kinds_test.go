@@ -31,6 +31,7 @@ var untypedAdvice = map[health.Kind]string{
 	health.BackupLost:     "typed in cmd/stewardd: TestOneJudge",
 	"key-untrusted":       "followed in cmd/stewardd: TestLostKey",
 	"keys-dropped":        "its restore takes a master; cmd/stewardd: TestDeletedKeys checks the revision",
+	"example-keys":        "advises no command of steward",
 	"record-spooled":      "advises no command of steward",
 	"signature":           "typed in cmd/stewardd: TestOneJudge",
 	"retention":           "its advice comes from cmd/internal/pruning",

@@ -124,3 +124,22 @@ func TestExampleSecondCluster(t *testing.T) {
 		t.Errorf("got %+v", c.Clusters)
 	}
 }
+
+func TestExampleKeys(t *testing.T) {
+	file := write(t, "# kept\n"+exampleRecipient+"\n")
+	for text, want := range map[string]string{
+		"encryption: {none: true}":                                                     "",
+		"encryption: {recipients_file: " + file + "}":                                  "encryption.recipients_file",
+		"encryption: {recipients_file: /none, recipients: [" + exampleRecipient + "]}": "encryption.recipients",
+		"trust: {hosts: [a ed25519:" + exampleSigners[0] + "=, b ed25519:" + exampleSigners[1] +
+			"=], roster_key: 'ed25519:" + exampleSigners[4] + "='}": "trust.hosts trust.roster_key",
+	} {
+		c, err := resolve(t, text, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(ExampleKeys(c), " "); got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}

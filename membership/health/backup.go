@@ -99,6 +99,8 @@ type Backup struct {
 	WithoutDaemon string
 	// CAKeys are the files that this master's kit omits, although nobody has chosen that.
 	CAKeys []string
+	// ExampleKeys are the fields of the configuration that have a key of an example.
+	ExampleKeys []string
 	// Unprotected are the machine's other etcds that no configured cluster backs up.
 	Unprotected []string
 	// SharedWith is etcd's data directory if the only store is on the same file system.
@@ -136,6 +138,7 @@ type backupJudge struct {
 }
 
 func (b backupJudge) judgeAll() {
+	b.judgeExampleKeys()
 	if !b.Configured {
 		b.add(Info, "backup-not-configured", 0, draft{
 			Text: "no store is configured: the state of the backups is unknown",

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 
 	"etcd-steward/internal/hint"
 )
@@ -33,4 +34,15 @@ func (b backupJudge) judgeOwnKey() {
 			k.Host+" "+k.Key)
 	}
 	b.add(Warning, "key-untrusted", 0, f)
+}
+
+func (b backupJudge) judgeExampleKeys() {
+	if len(b.ExampleKeys) == 0 {
+		return
+	}
+	b.add(Warning, "example-keys", 0, draft{
+		Text:     "the configuration has keys of the example: strangers could decrypt or sign backups",
+		Evidence: "in " + strings.Join(b.ExampleKeys, ", "),
+		Next:     hint.F("replace or remove them on every machine and on the recovery card; then: {systemctl reload stewardd}"),
+	})
 }

@@ -266,6 +266,9 @@ var backupCases = []judgeCase{
 	{"a second etcd without backups", func(in *Input) {
 		in.Backup.Unprotected = []string{"etcd-events"}
 	}, []finding{{Info, "etcd-unprotected", "", "no configured cluster", "steward health --etcd etcd-events"}}},
+	{"keys of the example", func(in *Input) {
+		in.Backup.ExampleKeys = []string{"trust.hosts"}
+	}, []finding{{Warning, "example-keys", "", "trust.hosts", "systemctl reload stewardd"}}},
 	{"kubespray's CA without its key", func(in *Input) {
 		in.InstallerKey = "/ssl/ca-key.pem"
 	}, []finding{{Info, "installer-ca-key", "", "/ssl/ca-key.pem", "the key of etcd's CA"}}},

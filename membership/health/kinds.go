@@ -40,6 +40,7 @@ var Kinds = []Kind{
 	"slow-fsync", "slow-commit", "clock", "certificate", "tls", "installer-ca-key", "restore-refused",
 	BackupMissing, BackupLost, BackupStale, "backup-store", "backup-not-configured", "record-spooled",
 	"daemon-none", "record-lag", "record-gap", "history-unchecked", "keys-dropped", "key-untrusted",
+	"example-keys",
 	"copy-store", "copy-lag", BackupDamaged, "signature", "retention", "verify-old", "drill-failed", "drill-old",
 	"standby-diverged", "standby-stale", "daemon-silent", StoreShared,
 	"identity-unchecked", "identity-on-master", "paused", "keys-unpinned", "kit-none", "kit-ca-keys",

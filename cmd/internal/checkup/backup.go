@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/config"
 	"etcd-steward/internal/config/schedule"
 	"etcd-steward/internal/hint"
 	"etcd-steward/membership/health"
@@ -70,6 +71,7 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 	if err := k.readLoss(ctx, rd); err != nil {
 		return f, err
 	}
+	b.ExampleKeys = config.ExampleKeys(k.Config)
 	b.UntrustedKey, b.Spooled = k.untrustedKey(rd), k.spooledBeyond(c)
 	b.Unpinned = k.Config.Trust.RosterKey != "" && !r.Trust().Decided()
 	if name := k.masterName(); !k.Config.Encryption.None && !slices.Contains(b.Kits, name) {

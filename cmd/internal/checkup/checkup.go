@@ -78,6 +78,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	if in.Backup != nil {
 		k.AddDaemon(in.Backup, own)
 		in.Backup.Unprotected = k.unprotected()
+		in.Backup.ExampleKeys = config.ExampleKeys(k.Config) // also if the store was not read
 	}
 	in.Standby = k.standby()
 	in.LedSince = LeaderAge(known, v, in.Now)

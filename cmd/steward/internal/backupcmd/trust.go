@@ -109,8 +109,7 @@ the first use. Machines accept the list once their configuration names that key 
 trust.operators.`,
 		Examples: []string{
 			"steward backup trust add m1",
-			`steward backup trust add --verifier check1 \
-   ed25519:/FHNjmIYoaONpH7QAjDwWAgW7RO6MwOsXeuRFUiQgCU=`,
+			"steward backup trust add --verifier check1 ed25519:KEY",
 		},
 		Flags: []*command.Flag{
 			command.Bool(&o.verifier, "verifier", "trust the host's verifications, not its backups"),
