@@ -31,6 +31,7 @@ type S3Options struct {
 	AccessKeyID     string // static credentials, if set
 	SecretAccessKey string
 	SessionToken    string
+	KeyFiles        KeyFiles // where the static credentials come from, if they are to be renewed
 
 	// Links lead to objects that these credentials may not be allowed to read, by key; see LinksTo.
 	Links map[string]string
@@ -51,6 +52,9 @@ type S3Options struct {
 	// Transport wraps the HTTP transport, if set. Tests inject faults with it.
 	Transport func(http.RoundTripper) http.RoundTripper
 }
+
+// KeyFiles are the paths of files with one line each. They are read again if the store refuses a request.
+type KeyFiles struct{ AccessKeyID, SecretAccessKey, SessionToken string }
 
 // ObjectLock is the retention that a Put with Retain requests.
 type ObjectLock struct {

@@ -27,6 +27,7 @@ type s3Store struct {
 	bucket string
 	prefix string // without slashes at its ends, may be empty
 	opts   S3Options
+	keys   *fileKeys
 
 	dialect dialect
 }
@@ -45,8 +46,29 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	if err != nil {
 		return nil, &Error{Op: "open", Kind: Invalid, Err: err, Hint: hintCAFile.text()}
 	}
+	keys := &fileKeys{opts: opts, shared: awsfiles.Digest()}
+	cfg, err := loadAWSConfig(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Region == "" {
+		if opts.Endpoint == "" && cfg.BaseEndpoint == nil {
+			return nil, invalid(errors.New("no region: set s3.region (or AWS_REGION)"))
+		}
+		cfg.Region = "us-east-1"
+	}
+	keys.source = lastResort(cfg, opts)
+	cfg.Credentials = keys
+	s := &s3Store{bucket: bucket, prefix: prefix, opts: opts, keys: keys}
+	s.client = s3.NewFromConfig(cfg, func(o *s3.Options) { s3ClientOptions(o, opts, transport) },
+		s3.WithAPIOptions(opts.Encryption.addTo, s.pinVersions))
+	return s, nil
+}
+
+// loadAWSConfig reads AWS's variables and shared files.
+func loadAWSConfig(ctx context.Context, opts S3Options) (aws.Config, error) {
 	if err := awsfiles.Check(); err != nil {
-		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: hintAWSSettings.text()}
+		return aws.Config{}, &Error{Op: "open", Kind: BadCredentials, Err: err, Hint: hintAWSSettings.text()}
 	}
 	load := []func(*config.LoadOptions) error{
 		config.WithLogger(logging.Nop{}), config.WithClientLogMode(0), config.WithAppID("etcd-steward"),
@@ -63,19 +85,9 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	cfg, err := config.LoadDefaultConfig(ctx, load...)
 	if err != nil {
 		err = fmt.Errorf("load the AWS configuration: %w", err)
-		return nil, &Error{Op: "open", Kind: BadCredentials, Err: err}
+		return cfg, &Error{Op: "open", Kind: BadCredentials, Err: err}
 	}
-	if cfg.Region == "" {
-		if opts.Endpoint == "" && cfg.BaseEndpoint == nil {
-			return nil, invalid(errors.New("no region: set s3.region (or AWS_REGION)"))
-		}
-		cfg.Region = "us-east-1"
-	}
-	cfg.Credentials = lastResort(cfg, opts)
-	s := &s3Store{bucket: bucket, prefix: prefix, opts: opts}
-	s.client = s3.NewFromConfig(cfg, func(o *s3.Options) { s3ClientOptions(o, opts, transport) },
-		s3.WithAPIOptions(opts.Encryption.addTo, s.pinVersions))
-	return s, nil
+	return cfg, nil
 }
 
 // s3ClientOptions sets every option that affects bytes or safety.

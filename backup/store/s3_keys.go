@@ -12,14 +12,20 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
 // metadataTimeout bounds each of the two requests to EC2's metadata service, which answers within
 // milliseconds if there is one.
 const metadataTimeout = 1200 * time.Millisecond
+
+// metadataAttempts bounds each request to a metadata service that is busy. The pauses are at most a second.
+const metadataAttempts = 4
 
 // renewAhead is how long before their end temporary keys are renewed, so that none expires on a request's
 // way.
@@ -63,28 +69,16 @@ func (k *lastingKeys) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	return keys, err
 }
 
-// forget drops temporary keys, and reports whether there were any.
+// forget drops keys that are temporary or come from a program, and reports whether there were any.
 func (k *lastingKeys) forget() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.renewable = k.renewable || k.last.CanExpire
+	k.renewable = k.renewable || k.last.CanExpire || k.last.Source == processcreds.ProviderName
 	if k.renewable {
 		k.last = aws.Credentials{}
 		k.cache.Invalidate()
 	}
 	return k.renewable
-}
-
-// forgetKeys drops temporary keys that the store has refused, and reports whether it did. By the store's
-// clock they may have expired already.
-func (s *s3Store) forgetKeys(f failure) bool {
-	source := s.client.Options().Credentials
-	if role, ok := source.(*instanceRole); ok {
-		source = role.next
-	}
-	keys, ok := source.(*lastingKeys)
-	_, fromStore := errors.AsType[*apiError](f.err)
-	return ok && fromStore && keys.forget()
 }
 
 // lastResort replaces the last of the SDK's credential providers, EC2's metadata service: on other machines
@@ -99,11 +93,21 @@ func lastResort(cfg aws.Config, opts S3Options) aws.CredentialsProvider {
 	}
 	client := imds.NewFromConfig(cfg, func(o *imds.Options) {
 		o.HTTPClient = &http.Client{Timeout: metadataTimeout, Transport: &http.Transport{}}
-		o.Retryer = aws.NopRetryer{}
+		o.Retryer = retry.NewStandard(func(o *retry.StandardOptions) {
+			o.MaxAttempts, o.RateLimiter = metadataAttempts, ratelimit.None
+			o.Retryables = []retry.IsErrorRetryable{retry.IsErrorRetryableFunc(retriesMetadata)}
+		})
 	})
 	role := ec2rolecreds.New(func(o *ec2rolecreds.Options) { o.Client = client })
 	keys := &lastingKeys{cache: aws.NewCredentialsCache(role, renewEarly)}
 	return &instanceRole{next: keys, profile: opts.Profile}
+}
+
+// retriesMetadata repeats a request only if a service has answered: other machines must fail quickly. Status
+// 401 follows a request for a token that was throttled.
+func retriesMetadata(err error) aws.Ternary {
+	status := httpStatus(err)
+	return aws.BoolTernary(isBusy(status, nil) || status == http.StatusUnauthorized)
 }
 
 // instanceRole gets keys from the role of an EC2 instance.
@@ -122,6 +126,8 @@ func (r *instanceRole) Retrieve(ctx context.Context) (aws.Credentials, error) {
 		return keys, nil
 	case r.found.Load(), ctx.Err() != nil:
 		return keys, err
+	case retriesMetadata(err).Bool():
+		return keys, &Error{Op: "open", Kind: Unavailable, Err: fmt.Errorf("EC2's metadata service: %w", err)}
 	}
 	return keys, &Error{
 		Op: "open", Kind: BadCredentials, Err: errors.New(r.places()),

@@ -57,7 +57,7 @@ func (s *s3Store) again(ctx context.Context, f failure, made *tries) bool {
 	if f.kind == ClockSkew {
 		made.skewed++ // the SDK corrects its clock once it has seen the server's
 	}
-	if f.kind == BadCredentials && !made.renewed && s.forgetKeys(f) {
+	if !made.renewed && s.keys.renew(ctx, f) {
 		made.renewed = true
 		return true
 	}

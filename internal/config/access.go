@@ -136,17 +136,14 @@ func (c *Config) readSecret(field, path string) (secret, error) {
 	if err := c.checkSecret(secretFile{field: field, path: path}); err != nil {
 		return "", err
 	}
-	text, err := input.ReadFile(path, maxFile)
-	if errors.Is(err, input.ErrTooLarge) {
+	line, err := input.ReadLine(path)
+	switch {
+	case errors.Is(err, input.ErrTooLarge):
 		return "", c.fileError(field, err)
-	}
-	if err != nil {
+	case errors.Is(err, input.ErrNotOneLine):
+		return "", c.fileError(field, fmt.Errorf("%s %w", path, err))
+	case err != nil:
 		return "", fmt.Errorf("%s: read %s: %w", c.origin(field), field, err)
-	}
-	line := strings.TrimRight(string(input.Text(text)), "\n")
-	if line == "" || strings.ContainsAny(line, "\r\n\x00") {
-		return "", fail.New(fail.Usage, fmt.Errorf("%s: %s: %s must hold one line", c.origin(field), field,
-			path), "")
 	}
 	return secret(line), nil
 }

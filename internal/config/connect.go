@@ -40,6 +40,10 @@ func (c *Config) storeConfig(url string, s3 S3, at string) (store.Config, error)
 		Endpoint: s3.Endpoint, Region: s3.Region, CAFile: s3.CAFile, Profile: s3.Profile,
 		ObjectLock: store.ObjectLock{Mode: s3.ObjectLock.Mode, Days: s3.ObjectLock.Days},
 		Encryption: s3.encryption(),
+		KeyFiles: store.KeyFiles{
+			AccessKeyID: s3.AccessKeyIDFile, SecretAccessKey: s3.SecretAccessKeyFile,
+			SessionToken: s3.SessionTokenFile,
+		},
 	}
 	if c.given(at + ".path_style") {
 		s.PathStyle = &s3.PathStyle

@@ -33,3 +33,19 @@ func HoldsKey(text string) bool { return secretKey.MatchString(text) }
 
 // HideKeys returns a message without the secret keys that it quotes.
 func HideKeys(message string) string { return secretKey.ReplaceAllString(message, "(secret key)") }
+
+// ErrNotOneLine is returned by [ReadLine] for a file that is empty or has several lines.
+var ErrNotOneLine = errors.New("must hold one line")
+
+// ReadLine reads a secret of one line. Errors never contain it.
+func ReadLine(path string) (string, error) {
+	raw, err := ReadFile(path, MaxFile)
+	if err != nil {
+		return "", err
+	}
+	line := bytes.TrimRight(Text(raw), "\n")
+	if len(line) == 0 || bytes.ContainsAny(line, "\r\n\x00") {
+		return "", ErrNotOneLine
+	}
+	return string(line), nil
+}

@@ -28,6 +28,7 @@ func (u *setupRun) openCluster(ctx context.Context, name string) (*repo.Repo, er
 	}
 	if k := u.answers.Keys; k != (provision.Keys{}) {
 		sc.S3.AccessKeyID, sc.S3.SecretAccessKey, sc.S3.Profile = k.ID, k.Secret, ""
+		sc.S3.SessionToken, sc.S3.KeyFiles = "", store.KeyFiles{}
 	}
 	sc.S3.Attempts, sc.S3.BackoffMax = 3, time.Second // a person waits, and a typo is likelier than an outage
 	st, err := store.Open(ctx, sc)
