@@ -2,10 +2,13 @@ package command
 
 import (
 	"errors"
+	"io/fs"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 
+	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -112,10 +115,24 @@ func (c *Call) completeError(err error) error {
 		}
 	}
 	advice := AdviceFor(err)
+	if c.readsMissingDirectory(err) {
+		advice = hint.F("correct the store's path, or mount its disk; see which path applies: {steward config show}")
+	}
 	if len(advice.Commands()) == 0 {
 		return err
 	}
 	return fail.Hint(err, c.Complete(advice))
+}
+
+// readsMissingDirectory reports whether the store is missing for a command that takes no backups. A new
+// directory would not help it.
+func (c *Call) readsMissingDirectory(err error) bool {
+	if c.spec.Uses&Sealing != 0 || c.Configured == nil || !errors.Is(err, store.NoBucket) {
+		return false
+	}
+	dir := store.Directory(c.Configured.Config.Store)
+	_, err = os.Stat(dir)
+	return dir != "" && errors.Is(err, fs.ErrNotExist)
 }
 
 // CompleteFindings returns findings with completed commands.

@@ -9,6 +9,7 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/internal/hint"
@@ -51,8 +52,24 @@ const identityTries = 3
 
 // IdentitiesOrAsk also lets a person type an identity, or the name of its file. It is not stored.
 func (s *Session) IdentitiesOrAsk(ctx context.Context) ([]age.Identity, error) {
+	return s.identitiesOrAsk(ctx, func() bool { return true })
+}
+
+// IdentitiesFor is IdentitiesOrAsk, without the question if a restore point is known not to be encrypted.
+func (s *Session) IdentitiesFor(ctx context.Context, at point.Point) ([]age.Identity, error) {
+	return s.identitiesOrAsk(ctx, func() bool {
+		r, err := ReachRepository(ctx, s.Silent())
+		if err != nil {
+			return true
+		}
+		located, err := point.Locate(ctx, r, at, point.Options{})
+		return err != nil || located.NeedIdentity(nil) != nil
+	})
+}
+
+func (s *Session) identitiesOrAsk(ctx context.Context, needed func() bool) ([]age.Identity, error) {
 	ids, err := s.Identities()
-	if err != nil || len(ids) > 0 || s.Config.Encryption.None || !s.Interactive() {
+	if err != nil || len(ids) > 0 || s.Config.Encryption.None || !s.Interactive() || !needed() {
 		return ids, err
 	}
 	for prompt, tries := identityPrompt, 0; tries < identityTries; {

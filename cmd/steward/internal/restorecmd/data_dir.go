@@ -251,7 +251,7 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 		s.TypedIdentities, err = s.Identities()
 		return o, cmp.Or(err, survivor.RefuseV2Snapshot(o.File))
 	}
-	if o.Identities, err = s.IdentitiesOrAsk(ctx); err != nil {
+	if o.Identities, err = s.IdentitiesFor(ctx, o.Point); err != nil {
 		return o, err
 	}
 	s.TypedIdentities = o.Identities

@@ -53,7 +53,11 @@ file, or one that succeeds from this machine's standby: pass --no-standby there.
 		}, d.objects.Flags()),
 		Uses: command.Reading | command.Spool,
 		Run: func(ctx context.Context, s *command.Session) error {
-			return cmp.Or(d.run(ctx, s), checkDrilledMachine(s))
+			err := d.run(ctx, s)
+			if err == nil {
+				warnOfLayout(s)
+			}
+			return err
 		},
 	}
 }
@@ -98,15 +102,15 @@ func (d *drillOptions) run(ctx context.Context, s *command.Session) error {
 		"the drill has failed: %s", res.Problem)
 }
 
-// checkDrilledMachine is not recorded: it says nothing about the backups, nor about other masters.
-func checkDrilledMachine(s *command.Session) error {
+// warnOfLayout fails no drill: it says nothing about the backups, nor about other masters.
+func warnOfLayout(s *command.Session) {
 	m := s.Machine()
 	own, _ := m.Named(s.EtcdName())
 	err := act.CheckLayout(m, cmp.Or(own, m.PrimaryEtcd()))
-	if err == nil {
-		return nil
+	if err != nil {
+		s.Note("warning: the backup is sound, but a restore would refuse this machine: %s",
+			hint.Join("; ", hint.Plain(err.Error()), fail.AdviceOf(err)))
 	}
-	return command.Wanting(fail.AdviceOf(err), "the backup is sound, but a restore would refuse this machine: %w", err)
 }
 
 // drillFile records nothing: a file says nothing about the backups of a store.
@@ -196,7 +200,7 @@ func (d *drillOptions) openSource(ctx context.Context, s *command.Session, o *dr
 		o.Scratch = cmp.Or(s.Flags.SpoolDir, anyfile.TempDir())
 		return nil
 	}
-	if s.TypedIdentities, err = s.IdentitiesOrAsk(ctx); err != nil {
+	if s.TypedIdentities, err = s.IdentitiesFor(ctx, o.Point); err != nil {
 		return err
 	}
 	from, err := source.View(ctx, s, &source.Request{Use: source.Examining, Point: o.Point})
