@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -146,6 +147,9 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 		ok = !errors.Is(err, store.NotFound)
 	}
 	if !ok && unusable == nil {
+		if nesting.ClusterOf(ctx, r.whole) != "" && !r.hasIdentity(ctx) {
+			return fmt.Errorf("create repository %q: %s is a repository itself", r.Cluster(), r.whole)
+		}
 		first, err := r.owner.create(ctx, id, now)
 		if err != nil {
 			return err
@@ -174,6 +178,12 @@ func (r *Repo) Admit(ctx context.Context, id object.ClusterID, now time.Time) er
 			r.Store(),
 			known.ClusterID, id),
 		hint.F("another cluster needs another name (--cluster NAME); if this cluster was restored from that one and replaces it, run `{steward backup create --adopt}` once"))
+}
+
+// hasIdentity reports whether repository.json exists now.
+func (r *Repo) hasIdentity(ctx context.Context) bool {
+	_, err := r.docs.Stat(ctx, identityKey)
+	return err == nil
 }
 
 // hasBackupOf reports whether the repository has a manifest of a cluster.

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/adoption"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
 )
 
@@ -29,7 +30,25 @@ type Repo struct {
 // Open opens a repository and reads its identity, if there is one. It refuses (fail.Unsafe) a repository of a
 // newer format. If the identity exists but cannot be used, Open returns the repository with an
 // [*IdentityError]: its backups can still be read.
+//
+// The store may also be the cluster's repository itself, unless that contains another one of this name.
 func Open(ctx context.Context, st store.Store, cluster string) (*Repo, error) {
+	r, err := openBelow(ctx, st, cluster)
+	absent := err == nil && r.owner.identity.Load() == nil
+	if !absent && !errors.Is(err, store.Denied) { // no role can read a nested repository
+		return r, err
+	}
+	parent, refused := nesting.Parent(ctx, st, cluster)
+	switch {
+	case refused != nil:
+		return nil, refused
+	case parent != nil:
+		return openBelow(ctx, parent, cluster)
+	}
+	return r, err
+}
+
+func openBelow(ctx context.Context, st store.Store, cluster string) (*Repo, error) {
 	r, err := OpenLater(st, cluster)
 	if err != nil {
 		return nil, err
@@ -42,7 +61,7 @@ func Open(ctx context.Context, st store.Store, cluster string) (*Repo, error) {
 }
 
 // OpenLater opens a repository whose store may be unreachable. The identity is read when a cluster is
-// admitted.
+// admitted. The store cannot be a repository itself.
 func OpenLater(st store.Store, cluster string) (*Repo, error) {
 	if err := object.ValidateClusterName(cluster); err != nil {
 		return nil, fail.New(fail.Usage, err,

@@ -27,6 +27,7 @@ type s3Store struct {
 	bucket string
 	prefix string // without slashes at its ends, may be empty
 	opts   S3Options
+	limits pace.Limits
 	keys   *fileKeys
 
 	dialect dialect
@@ -59,7 +60,7 @@ func openS3(ctx context.Context, bucket, prefix string, opts S3Options, limits p
 	}
 	keys.source = lastResort(cfg, opts)
 	cfg.Credentials = keys
-	s := &s3Store{bucket: bucket, prefix: prefix, opts: opts, keys: keys}
+	s := &s3Store{bucket: bucket, prefix: prefix, opts: opts, limits: limits, keys: keys}
 	s.client = s3.NewFromConfig(cfg, func(o *s3.Options) { s3ClientOptions(o, opts, transport) },
 		s3.WithAPIOptions(opts.Encryption.addTo, s.pinVersions))
 	return s, nil

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/config"
 )
 
@@ -104,16 +105,10 @@ func recordHint(err error) string {
 
 // runOnce runs one recorder. It returns nil only after loop has ended.
 func (c recording) runOnce(loop context.Context) error {
-	// The recorder reads etcd even if the store is unreachable, so it does not wait for connect.
-	st, err := store.Open(loop, c.storeCfg)
+	to, err := c.openEarly(loop)
 	if err != nil {
 		return err
 	}
-	to, err := repo.OpenLater(st, c.name)
-	if err != nil {
-		return err
-	}
-	c.applyFirst(loop, to.Trusting(c.trust))
 	r, err := record.New(c.options(to))
 	if err != nil {
 		return err
@@ -143,6 +138,9 @@ func (c recording) runOnce(loop context.Context) error {
 		if stray && s.State == record.Recording { // a recorder reads the history only at its start
 			stop(lineage.ErrStray)
 		}
+		if url := c.repositoryURL.Load(); url != nil && *url != to.Store().String() {
+			stop(errOtherRepository)
+		}
 		last, read := c.changes.lastMark() // observe reads it too
 		due := min(time.Since(marked), time.Since(read)) >= paceOf(c.cfg.Changes).mark
 		if s.State != record.Recording && due {
@@ -150,6 +148,29 @@ func (c recording) runOnce(loop context.Context) error {
 			c.readMark(loop, to, last)
 		}
 	}
+}
+
+// errOtherRepository restarts a recorder that began during an outage, and took a repository for a store.
+var errOtherRepository = errors.New("the store is the repository itself")
+
+// openEarly does not wait for connect: the recorder reads etcd even if the store is unreachable.
+func (c recording) openEarly(loop context.Context) (*repo.Repo, error) {
+	st, err := store.Open(loop, c.storeCfg)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(loop, signersLimit)
+	defer cancel()
+	to, err := repo.Open(ctx, st, c.name)
+	_, ofAnother := errors.AsType[*nesting.Error](err)
+	if to == nil && !ofAnother {
+		to, err = repo.OpenLater(st, c.name)
+	}
+	if to == nil {
+		return nil, err
+	}
+	c.applyFirst(ctx, to.Trusting(c.trust))
+	return to, nil
 }
 
 // beatPause is short until the recorder has begun: the first snapshot waits for it.

@@ -64,6 +64,8 @@ type cluster struct {
 	observer repo.Observer
 	wake     chan struct{} // makes observe read the repository now
 
+	repositoryURL atomic.Pointer[string] // of repo, for the recorder
+
 	changes *changesState // nil if this daemon records no changes
 	begun   chan struct{} // closed when the recorder knows whether it needs a snapshot
 	health  *healthState  // nil if this daemon does not survey the members
@@ -273,6 +275,7 @@ func (c *cluster) open(loop context.Context) error {
 				"hint", "see docs/backup/stores.md")
 		}
 	}
+	c.repositoryURL.Store(new(r.Store().String()))
 	c.repo = repository{r.Trusting(c.trust), c.log}
 	c.applySigners(ctx, r)
 	warnOfNewKey(ctx, c)

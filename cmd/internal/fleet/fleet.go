@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/membership/health"
 )
 
@@ -139,9 +140,28 @@ func Read(ctx context.Context, o Options) ([]Row, error) {
 			}
 		}
 	}
+	if len(rows) == 0 {
+		rows = o.readItself(ctx)
+	}
 	rows = o.withMissing(rows)
 	slices.SortFunc(rows, compareRows)
 	return rows, nil
+}
+
+// readItself returns the row of a store whose URL is that of one repository.
+func (o *Options) readItself(ctx context.Context) []Row {
+	name := path.Base(o.Store.String())
+	parent, _ := nesting.Parent(ctx, o.Store, name) // nil for any other store
+	if parent == nil || !o.wants(name) {
+		return []Row{}
+	}
+	above := *o
+	above.Store = parent
+	found := above.visitWithin(ctx, name, false)
+	if found.row == nil {
+		return []Row{}
+	}
+	return []Row{*found.row}
 }
 
 // visitAll visits directories concurrently; done is how many were visited before.

@@ -110,7 +110,7 @@ func storeKits(ctx context.Context, s *command.Session) error {
 	}
 	var all []storedKit
 	for i := range clusters {
-		r, err := s.OpenRepository(ctx, st, clusters[i].Name)
+		r, err := s.OpenMeant(ctx, st, clusters[i].Name)
 		if err != nil {
 			return err
 		}

@@ -61,9 +61,10 @@ func (t *targetStore) openRepository(ctx context.Context, s *command.Session, fr
 	if err != nil {
 		return nil, fmt.Errorf("--to: %w", err)
 	}
-	if st.String()+"/"+from.Cluster() == from.Store().String() &&
+	to, err := s.OpenRepository(ctx, st, from.Cluster())
+	if to != nil && to.Store().String() == from.Store().String() &&
 		(store.Directory(sc.URL) != "" || sc.S3.Endpoint == source.S3.Endpoint) {
 		return nil, s.Usage("--to %s is the store to copy from", st)
 	}
-	return s.OpenRepository(ctx, st, from.Cluster())
+	return to, err
 }

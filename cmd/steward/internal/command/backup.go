@@ -80,7 +80,7 @@ func (s *Session) CreateOptions(ctx context.Context) (o backup.CreateOptions, er
 	if err != nil {
 		return o, err
 	}
-	o.Repo, err = s.OpenRepository(ctx, st, cmp.Or(s.Restored, cl.Name))
+	o.Repo, err = s.OpenMeant(ctx, st, cmp.Or(s.Restored, cl.Name))
 	if o.Repo != nil && errors.Is(err, sealed.ErrDamaged) { // Admit decides without the identity
 		s.Note("warning: %v", err)
 	} else if err != nil {

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -62,6 +63,7 @@ func (s *Session) applyCurrentSigners(ctx context.Context, oldest *repo.Repo) er
 	if err != nil {
 		return err
 	}
+	sc.URL = nesting.StoreURL(oldest.Store())
 	sc.S3.Oldest = nil
 	st, err := store.Open(ctx, sc)
 	if err != nil {

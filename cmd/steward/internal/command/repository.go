@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -55,7 +56,7 @@ func (s *Session) IntactRepository(ctx context.Context) (*repo.Repo, error) {
 		}
 		name = cl.Name
 	}
-	r, err := s.OpenRepository(ctx, st, name)
+	r, err := s.OpenMeant(ctx, st, name)
 	if err != nil {
 		return r, err
 	}
@@ -76,6 +77,16 @@ func (s *Session) IntactRepository(ctx context.Context) (*repo.Repo, error) {
 		strings.Join(names, ", ")), "name one with --cluster NAME")
 }
 
+// OpenMeant is OpenRepository, except that a repository's own URL names the cluster if the user has not.
+func (s *Session) OpenMeant(ctx context.Context, st store.Store, name string) (*repo.Repo, error) {
+	r, err := s.OpenRepository(ctx, st, name)
+	other, isRepository := errors.AsType[*nesting.Error](err)
+	if isRepository && s.ClusterName() == "" && s.Restored == "" && name == s.Config.Clusters[0].Name {
+		return s.OpenRepository(ctx, st, other.Cluster)
+	}
+	return r, err
+}
+
 // OpenRepository opens a repository with this machine's key and the keys that operators have allowed. It may
 // return one with an error, as repo.Open does.
 func (s *Session) OpenRepository(ctx context.Context, st store.Store, name string) (*repo.Repo, error) {
@@ -86,12 +97,6 @@ func (s *Session) OpenRepository(ctx context.Context, st store.Store, name strin
 	r, err := repo.Open(ctx, st, name)
 	if r == nil {
 		return nil, err
-	}
-	if _, used := r.Identity(); !used && err == nil {
-		// Screens show the URL of a repository, and people pass that as the store.
-		if _, err := st.Head(ctx, "repository.json"); err == nil {
-			s.Note("warning: %s is the repository of one cluster; pass its parent as the store", st)
-		}
 	}
 	warning, failed := r.Trusting(policy).Signers().Apply(ctx)
 	if failed != nil {

@@ -9,6 +9,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -39,6 +40,7 @@ func (r *Restoration) offerKeys(ctx context.Context, m handover.Machine) error {
 		return err
 	}
 	objects = append(objects, r.secondaryObjects...)
+	sc.URL = nesting.StoreURL(r.site.Repo.Store())
 	links, err := sc.LinksTo(ctx, objects, linksValid)
 	if err != nil {
 		return err

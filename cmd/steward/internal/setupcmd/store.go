@@ -1,16 +1,19 @@
 package setupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/internal/backup/nesting"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 )
@@ -50,7 +53,22 @@ func (u *setupRun) readRepository(ctx context.Context) error {
 	if errors.Is(err, store.BadCredentials) {
 		return fail.Hint(err, "check the S3 keys; to pass others: --s3-keys-file FILE")
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return u.nameWholeStore()
+}
+
+// nameWholeStore replaces a repository's own URL: the daemon needs the directory above it, and so do further
+// etcds.
+func (u *setupRun) nameWholeStore() error {
+	given, whole := strings.TrimRight(u.Config.Store, "/"), nesting.StoreURL(u.repo.Store())
+	dir, own := store.Directory(given), u.repo.Store().String()
+	if given != own && (dir == "" || dir != store.Directory(own)) {
+		return nil
+	}
+	u.answers.Store = cmp.Or(store.Directory(whole), whole)
+	return u.setFlag(&u.Flags.Store, u.answers.Store)
 }
 
 // testStore uses the store as the daemon does: conditional writes, reads and lists.

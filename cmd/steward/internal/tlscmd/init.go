@@ -178,7 +178,12 @@ func storeCA(ctx context.Context, s *command.Session, files []cadir.File) (strin
 	if err != nil {
 		return "", err
 	}
-	dir := path.Join(cl.Name, object.CAPrefix, time.Now().UTC().Format("20060102-150405.000"))
+	r, err := s.Silent().OpenMeant(ctx, st, cl.Name)
+	if r == nil { // a damaged identity does not matter here
+		return "", err
+	}
+	st = r.Store()
+	dir := path.Join(object.CAPrefix, time.Now().UTC().Format("20060102-150405.000"))
 	for _, f := range files {
 		src := store.Source{
 			Reader: bytes.NewReader(f.Data), Size: int64(len(f.Data)), SHA256: sha256.Sum256(f.Data),
