@@ -57,6 +57,8 @@ func TestRealKubelet(t *testing.T) {
 	awaitProcesses(t, m.Machine, "^kube-apiserver ", 1)
 	awaitProcesses(t, m.Machine, "^etcd .*:3379", 1)
 	vip := awaitProcesses(t, m.Machine, "^pause vip", 1)
+	drill := f.run(0, m.Machine, "drill", "--no-api", "--identity", "/root/identity.txt")
+	findAdvice(t, drill, `warning: the backup is sound, but a restore would refuse`)
 	for _, advice := range []string{`mv \S+\.bak /root/`, `sed .* /etc/cron.d/etcd`} {
 		m.Script(t, findAdvice(t, f.run(4, m.Machine, restoreAlone...), advice))
 	}
