@@ -27,7 +27,7 @@ spec:
 `
 
 var (
-	printedCard     = regexp.MustCompile(`(?s)# RECOVERY CARD.*restore kit\n`)
+	printedCard     = regexp.MustCompile(`(?s)# RECOVERY CARD.*member replace NAME\n`)
 	printedJoinCode = regexp.MustCompile(`(?m)^  (steward setup --join .*)\nJoin code: (.*)$`)
 	daemonKeys      = []string{"access key ID", "backup", "secret key", "backupbackup"}
 )
