@@ -386,7 +386,9 @@ func TestMetadataThrottles(t *testing.T) {
 		}
 	}))
 	t.Cleanup(metadata.Close)
-	s3 := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	s3 := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("ETag", "1")
+	}))
 	t.Cleanup(s3.Close)
 	none := filepath.Join(t.TempDir(), "none")
 	for name, value := range map[string]string{

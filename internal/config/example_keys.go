@@ -37,7 +37,8 @@ func ExampleKeys(c *Config) (fields []string) {
 		fields = append(fields, "encryption.recipients_file")
 	}
 	for _, pin := range append(c.Trust.pins(), pinLine{field: "trust.roster_key", line: c.Trust.RosterKey}) {
-		if slices.ContainsFunc(exampleSigners, func(key string) bool { return strings.Contains(pin.line, key) }) {
+		isPinned := func(key string) bool { return strings.Contains(pin.line, key) }
+		if slices.ContainsFunc(exampleSigners, isPinned) {
 			fields = append(fields, pin.field)
 		}
 	}

@@ -25,6 +25,7 @@ func TestRenewedKeys(t *testing.T) {
 			var valid, requests atomic.Int64
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				requests.Add(1)
+				w.Header().Set("X-Amz-Request-Id", "1")
 				if !strings.Contains(r.Header.Get("Authorization"), fmt.Sprintf("=id%d/", valid.Load())) ||
 					r.Header.Get("X-Amz-Security-Token") != fmt.Sprint("token", valid.Load()) {
 					http.Error(w, "<Error><Code>"+c.refusal+"</Code></Error>", http.StatusForbidden)
@@ -84,7 +85,7 @@ func TestRenewedKeys(t *testing.T) {
 			}
 			valid.Add(1)
 			requests.Store(0)
-			if err := st.Delete(t.Context(), "a"); err == nil || requests.Load() > 2 {
+			if _, err := st.Get(t.Context(), "a", 0, -1); err == nil || requests.Load() > 2 {
 				t.Errorf("without valid keys: %v after %d requests", err, requests.Load())
 			}
 		})

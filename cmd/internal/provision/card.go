@@ -164,6 +164,9 @@ func (c Card) settings() (text string, omitted []string, err error) {
 	e.setValue(cfg.Trust.Verifiers, "trust", "verifiers")
 	e.setValue(cfg.Trust.Operators, "trust", "operators")
 	own := slices.IndexFunc(cfg.Clusters, func(cl config.Cluster) bool { return cl.Name == c.Cluster.Name })
+	if cfg.HasSecondaries() { // one card is for all etcds of the masters, whichever was selected
+		own = 0
+	}
 	omitted = c.copyFields(e, own)
 	for i := 1; cfg.HasSecondaries() && i < len(cfg.Clusters); i++ {
 		e.openCluster(cfg.Clusters[i].Name)

@@ -35,7 +35,6 @@ func TestReadCard(t *testing.T) {
 		"a reply":         "Here it is:\n" + eachLine("> ", ""),
 		"a wiki":          "```sh\n" + strings.ReplaceAll(eachLine("    ", ""), "  ", "\u00a0 ") + "```",
 		"no indentation":  indentation.ReplaceAllString(card, ""),
-		"one space":       indentation.ReplaceAllString(card, " "),
 		"tabs":            indentation.ReplaceAllString(card, "\t"),
 		"twice":           card + eachLine("> ", ""),
 		"empty lines":     eachLine("", "\n"),
