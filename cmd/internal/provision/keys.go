@@ -26,8 +26,10 @@ var (
 	// keyMember matches a member of a JSON object, at any depth, whose value is a string.
 	keyMember = regexp.MustCompile(`"(\w+)"\s*:\s*("(?:[^"\\]|\\.)*")`)
 	// plainID matches no word of the other forms. A request's signature has no room for most of those signs.
-	plainID   = regexp.MustCompile(`^[^=,;/"'{\[#]*[^=,;/"'{\[#:]$`)
-	notLetter = regexp.MustCompile(`[^a-z]`)
+	plainID     = regexp.MustCompile(`^[^=,;/"'{\[#]*[^=,;/"'{\[#:]$`)
+	codeFence   = regexp.MustCompile("(?m)^```\\w*$")
+	controlSign = regexp.MustCompile(`[^\PC\t\r\n]`)
+	notLetter   = regexp.MustCompile(`[^a-z]`)
 )
 
 // roleOf knows the names of AWS and MinIO in any spelling, such as "Access key ID" and "secretKey".
@@ -57,7 +59,10 @@ func (v keyValues) add(name, value string) {
 // ParseKeys reads the access key ID and the secret key: as two words, or under their names in settings, a
 // table or JSON. No error repeats the text.
 func ParseKeys(text string) (Keys, error) {
-	text = strings.TrimSpace(text)
+	text = strings.TrimSpace(codeFence.ReplaceAllString(text, ""))
+	if controlSign.MatchString(text) {
+		return Keys{}, errors.New("the file has control characters, such as a terminal's colours")
+	}
 	values := keyValues{}
 	var words []string
 	switch {
