@@ -264,6 +264,7 @@ func TestSetupDirectory(t *testing.T) {
 	_, hint, _ = strings.Cut(wantShell(t, m, 4, "others can read", edited+command+" 2>&1"), "hint: ")
 	m.Script(t, hint)
 	wantUnchanged(t, m, command)
+	wantUnchanged(t, m, strings.Replace(command, "/var/backups/etcd", "file:///var/backups/etcd/main", 1))
 	wantShell(t, m, 0, "changed: .* /srv/new/etcd", "umask 077; steward setup --store /srv/new/etcd --yes")
 	wantShell(t, m, 0, "^$", "find /srv/new/etcd -ignore_readdir_race ! -user steward")
 	wantShell(t, m, 1, "does not exist", "mv /srv/new/etcd /srv/unmounted; steward setup --yes")

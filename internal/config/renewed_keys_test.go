@@ -22,9 +22,8 @@ func TestRenewedKeys(t *testing.T) {
 		{"process", "profile: process", "InvalidAccessKeyId"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var valid, requests atomic.Int64
+			var valid atomic.Int64
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				requests.Add(1)
 				w.Header().Set("X-Amz-Request-Id", "1")
 				if !strings.Contains(r.Header.Get("Authorization"), fmt.Sprintf("=id%d/", valid.Load())) ||
 					r.Header.Get("X-Amz-Security-Token") != fmt.Sprint("token", valid.Load()) {
@@ -84,9 +83,9 @@ func TestRenewedKeys(t *testing.T) {
 				renew()
 			}
 			valid.Add(1)
-			requests.Store(0)
-			if _, err := st.Get(t.Context(), "a", 0, -1); err == nil || requests.Load() > 2 {
-				t.Errorf("without valid keys: %v after %d requests", err, requests.Load())
+			_, err = st.Get(t.Context(), "a", 0, -1)
+			if err == nil || !strings.HasSuffix(err.Error(), "(after 2 attempts)") {
+				t.Errorf("without valid keys: got %v, want one further attempt", err)
 			}
 		})
 	}
