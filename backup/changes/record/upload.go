@@ -33,6 +33,8 @@ type uploader struct {
 func (u *uploader) run(ctx context.Context) {
 	var failures int
 	var marked time.Time
+	began := time.Now()
+	isConfirmed := false
 	for ctx.Err() == nil {
 		changed := u.queue.change()
 		if s := u.queue.oldest(); s != nil {
@@ -47,6 +49,13 @@ func (u *uploader) run(ctx context.Context) {
 			}
 			failures = 0
 			u.update(func(st *Status) { st.UploadProblem = "" })
+		}
+		// The stored mark can be days old, so the first proof of the cluster's state is stored at once.
+		_, covered := u.queue.stored()
+		if !isConfirmed && covered.at.After(began) {
+			isConfirmed = true
+			marked = time.Now()
+			u.mergeMark(ctx)
 		}
 		u.updateStored()
 		if time.Since(marked) >= u.markInterval() {
