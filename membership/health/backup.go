@@ -40,7 +40,7 @@ type Backup struct {
 	Forked bool
 	// ForcedIDs are the members that have run as a cluster of their own, in hex.
 	ForcedIDs []string
-	// ClaimedByOther reports that the repository is another cluster's, and that none of its backups is
+	// ClaimedByOther reports that the repository may be another cluster's, and that none of its backups is
 	// usable.
 	ClaimedByOther bool
 	// Restored reports that the running cluster which is a break has begun with a snapshot.

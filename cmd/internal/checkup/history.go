@@ -52,7 +52,7 @@ func (f *Facts) CompareLive(ctx context.Context, a probe.Access, v *probe.View) 
 	c lineage.Cluster, cause string,
 ) {
 	if f.History != nil && v != nil {
-		f.Backup.ClaimedByOther = f.History.CannotRelate(object.ClusterID(v.Agreed().ClusterID))
+		f.Backup.ClaimedByOther = f.History.CannotRelate(ctx, object.ClusterID(v.Agreed().ClusterID))
 	}
 	if !Contradicts(f.History, v) {
 		f.countLive(ctx, a, v)

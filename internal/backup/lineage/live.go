@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
@@ -199,14 +200,21 @@ func (h *History) Admit(ctx context.Context, c Cluster, now time.Time) error {
 	return err
 }
 
-// CannotRelate reports whether another cluster has claimed the repository, and none of its snapshots is left
-// to show whether this one has taken its place.
-func (h *History) CannotRelate(id object.ClusterID) bool {
-	if h.main != nil || !h.hasSnapshots {
+// CannotRelate reports whether another cluster may have claimed the repository, and none of its snapshots is
+// left to show whether this one has taken its place.
+func (h *History) CannotRelate(ctx context.Context, id object.ClusterID) bool {
+	if h.main != nil || id == 0 {
 		return false
 	}
 	claim, intact := h.repo.Identity()
-	return intact && id != 0 && claim.ClusterID != id
+	if intact {
+		return h.hasSnapshots && claim.ClusterID != id
+	}
+	doc, err := h.repo.Documents().Read(ctx, "repository.json")
+	if err == nil {
+		err = sealed.Unseal("repository", 1, doc, &claim)
+	}
+	return errors.Is(err, sealed.ErrDamaged)
 }
 
 // isAbandoned reports whether a cluster has claimed the repository, but has no snapshot in it and is not
