@@ -1,6 +1,8 @@
 package kube
 
 import (
+	"strconv"
+
 	"k8s.io/apimachinery/pkg/labels"
 
 	"etcd-steward/internal/term"
@@ -15,6 +17,15 @@ type Release struct {
 // String returns the arguments that name the release for Helm, such as "web -n shop". It is safe to print.
 func (r Release) String() string {
 	return term.ShellWord(term.Clean(r.Name)) + " -n " + term.ShellWord(term.Clean(r.Namespace))
+}
+
+// Rollback returns the words of the command that returns to a version, given any record of the release.
+func (r Release) Rollback(record Ref, version int) []string {
+	words := []string{"helm", "rollback", term.Clean(r.Name), strconv.Itoa(version), "-n", term.Clean(r.Namespace)}
+	if record.Is("", "configmaps") {
+		return append([]string{"env", "HELM_DRIVER=configmap"}, words...)
+	}
+	return words
 }
 
 // Deployed selects Helm's record of the version that is installed.

@@ -25,14 +25,16 @@ type Burst struct {
 
 // continuesBurst reports whether the current step follows the newest burst without a pause.
 func (t *Tracker) continuesBurst() bool {
-	switch b, now := t.burst, t.step.seen.By; {
-	case b == nil:
-		return false
-	case now.IsZero() || b.seen.IsZero():
-		return t.step.last-b.Last <= burstRevisions
-	default:
-		return now.Sub(b.seen) <= burstPause
+	return t.burst != nil && t.follows(t.burst.Last, t.burst.seen)
+}
+
+// follows reports whether the current step comes after a change without a pause.
+func (t *Tracker) follows(revision object.Revision, seen time.Time) bool {
+	now := t.step.seen.By
+	if now.IsZero() || seen.IsZero() {
+		return t.step.last-revision <= burstRevisions
 	}
+	return now.Sub(seen) <= burstPause
 }
 
 // joinBurst adds a deletion that no other has caused. The second deletion of one name begins a new burst,

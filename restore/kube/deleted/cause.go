@@ -23,7 +23,7 @@ func isDefinition(r kube.Ref) bool { return r.Is(definitionGroup, definitions) }
 type beginning struct {
 	*version
 	owners     []string // as in Tracker.owners
-	release    kube.Release
+	release    *release // nil if it has none
 	selectedBy []int
 }
 
@@ -39,9 +39,7 @@ func (t *Tracker) beginDeletions(keys []string) {
 		}
 	}
 	for _, b := range all {
-		if parent := t.parentOf(b); parent != nil && parent.cause() != b.deletion {
-			b.deletion.parent = parent.cause()
-		}
+		t.assignCause(b)
 	}
 	for _, b := range all {
 		t.recordLoss(b)
@@ -62,7 +60,23 @@ func (t *Tracker) beginDeletions(keys []string) {
 		}
 		if t.listCause(cause); !cause.selected && len(b.selectedBy) > 0 && t.inWindow() {
 			t.list.Routine[b.deletion.Object.Type()]++
+			b.deletion.counted = true
 		}
+	}
+}
+
+func (t *Tracker) assignCause(b beginning) {
+	switch d, parent := b.deletion, t.parentOf(b); {
+	case parent != nil && parent.cause() != d:
+		d.parent, d.dropped = parent.cause(), parent.dropped
+		if d.dropped != nil && !d.Routine {
+			d.dropped.needsBackup = true
+		}
+	case b.release == nil, d.inherited:
+	case helm.IsRecord(d.Object):
+		t.joinPurge(b)
+	default:
+		t.joinUpgrade(b)
 	}
 }
 
@@ -78,6 +92,10 @@ func (t *Tracker) describeDeletion(key string) beginning {
 		SeenAfter: t.step.seen.After, SeenBy: t.step.seen.By, Routine: isRoutine(o.Ref, meta), key: key,
 		number: t.begun, created: b.created, contents: b.contents,
 	}
+	if e, edited := t.edits[key]; edited { // the undo brings back what it was before
+		d.contents = &contents{last: e.before}
+		delete(t.edits, key)
+	}
 	if due := meta.DeletionTimestamp; d.Before == 0 && due != nil {
 		grace := *cmp.Or(meta.DeletionGracePeriodSeconds, new(int64))
 		d.SeenBy = due.Add(time.Duration(1-grace) * time.Second) // the timestamp is rounded down
@@ -91,7 +109,7 @@ func (t *Tracker) describeDeletion(key string) beginning {
 	case o.Is("", "endpoints"): // the API server deletes them with their Service, whoever has written them
 		b.owners = append(b.owners, t.part.Reader.Key(kube.Builtin("services").Ref(o.Namespace, o.Name)))
 	}
-	b.release = helm.ReleaseOf(o.Ref, meta)
+	b.release = t.releaseOf(o.Ref, meta)
 	if b.deletion = d; b.whole && !d.Routine {
 		b.readContent(o)
 	}
@@ -101,7 +119,7 @@ func (t *Tracker) describeDeletion(key string) beginning {
 	if d.UID != "" {
 		t.owners[d.UID] = b.deletion
 	}
-	t.beginUninstall(b.deletion, meta)
+	t.beginUninstall(b, meta)
 	for i := range t.selections {
 		if t.selects(i, o.Ref, meta) {
 			b.selectedBy = append(b.selectedBy, i)
@@ -139,7 +157,10 @@ func (t *Tracker) parentOf(b beginning) (parent *Deletion) {
 	if parent != nil && !parent.cause().Routine {
 		return parent
 	}
-	uninstall := t.uninstalls[b.release]
+	var uninstall *Deletion
+	if b.release != nil {
+		uninstall = b.release.uninstall
+	}
 	if uninstall != b.deletion && t.isUninstalling(uninstall) &&
 		(uninstall.Before == 0 || int64(uninstall.Before) >= b.created) {
 		return uninstall
@@ -167,6 +188,10 @@ func isRoutine(r kube.Ref, meta *metav1.ObjectMeta) bool {
 		return false
 	case "apiservices.apiregistration.k8s.io": // the API server keeps one for each version of a CRD
 		return meta.Labels["kube-aggregator.kubernetes.io/automanaged"] != ""
+	case "endpointslices.discovery.k8s.io": // Kubernetes also replaces those that `--cascade orphan` has left
+		if owners.IsGeneratedSlice(meta) {
+			return true
+		}
 	case "secrets", "configmaps":
 		oldRelease := meta.Labels["owner"] == "helm" && helm.Status(meta.Labels["status"]) == helm.Superseded
 		if temporary := fate == owners.Data && meta.GenerateName != ""; oldRelease || temporary {

@@ -44,6 +44,14 @@ func (t *Tracker) Compare(keys []string) {
 // contents are the first and the last content of an object, before its deletion began.
 type contents struct{ first, last digest }
 
+// lastContent is zero if the version is not compared.
+func (v *version) lastContent() digest {
+	if v.contents == nil {
+		return digest{}
+	}
+	return v.contents.last
+}
+
 func (t *Tracker) readContents(v *version, o *kube.Object) {
 	if !t.compared[o.Key] {
 		return

@@ -29,7 +29,7 @@ const (
 	Terminating State = "terminating"
 	Back        State = "back"     // an object has its name again
 	Partial     State = "partial"  // a namespace, CRD or release is back without some of its objects
-	Replaced    State = "replaced" // it, or one of its objects, was created again with other content
+	Replaced    State = "replaced" // it, or one of its objects, has other content now
 )
 
 // A Deletion is that of one object, with all that followed from it.
@@ -38,6 +38,8 @@ type Deletion struct {
 	UID    string   `json:"uid,omitempty"`
 	// Release is set if Object is Helm's record of it.
 	Release kube.Release `json:"release,omitzero"`
+	// Upgrade is set if Object is the record of one. The objects that it has dropped went with it.
+	Upgrade *Upgrade `json:"upgrade,omitempty"`
 	// Timeline and Before name the last restore point before it began. Before is 0 if the history that was
 	// read begins later.
 	Timeline object.Timeline `json:"timeline,omitzero"`
@@ -52,7 +54,8 @@ type Deletion struct {
 	Routine bool `json:"routine,omitempty"`
 	// Lost are the selected objects that it has removed and that are not back, except routine ones.
 	Lost []kube.Ref `json:"-"`
-	// Replaced are those that were created again with other content. It needs Tracker.Compare.
+	// Replaced are those that were created again with other content, or changed during an uninstall. It needs
+	// Tracker.Compare.
 	Replaced []kube.Ref `json:"replaced,omitempty"`
 	// Burst is nil for a routine deletion, for one by `helm upgrade`, and if Before is 0.
 	Burst *Burst `json:"-"`
@@ -68,6 +71,12 @@ type Deletion struct {
 	selected, listed bool
 	// inherited is set once a restored cluster continues the deletion, whose objects are already counted.
 	inherited bool
+	// counted is set if it is in List.Routine.
+	counted bool
+	// dropped is the deletion by an upgrade that has led to this one, or is this one. needsBackup is set
+	// there if more was lost than Helm can render.
+	dropped     *Deletion
+	needsBackup bool
 }
 
 // cause returns the deletion that led to this one, or else this one.
@@ -105,7 +114,8 @@ type List struct {
 	// Routine counts by type the routine deletions that are left out, and Dropped those beyond MaxListed.
 	Routine map[string]int
 	Dropped int
-	// Recreated are the keys of the listed objects that were created again, except replaced ones.
+	// Recreated are the keys of the listed objects that were created again, or changed during an
+	// uninstall, except replaced ones.
 	Recreated []string
 }
 
@@ -114,6 +124,9 @@ func (t *Tracker) selects(i int, ref kube.Ref, meta *metav1.ObjectMeta) bool {
 	s, namespace := t.selections[i], ref.Namespace
 	switch {
 	case s.Release != kube.Release{}:
+		if r := t.releaseOf(ref, meta); r != nil {
+			return s.Release == r.name || s.Release == r.marks
+		}
 		return s.Release == helm.ReleaseOf(ref, meta)
 	case s.Types != "" && namespace == "":
 		namespace = s.Query.Namespace

@@ -38,7 +38,11 @@ var cast = map[string]struct{ apiVersion, kind, meta, rest string }{
 	"helm":       {"v1", "Secret", "labels: {owner: helm, status: superseded}", ""},
 	record + "1": {"v1", "Secret", "labels: {owner: helm, name: app, status: superseded}", ""},
 	record + "2": {"v1", "Secret", "labels: {owner: helm, name: app, status: deployed}", ""},
+	record + "3": {"v1", "Secret", "labels: {owner: helm, name: app, status: deployed}", ""},
+	record + "4": {"v1", "Secret", "labels: {owner: helm, name: app, status: deployed}", ""},
+	"part":       {"v1", "Secret", ownedBy("v1", "ConfigMap", "chart"), ""},
 	"chart":      {"v1", "ConfigMap", "annotations: {meta.helm.sh/release-name: app, meta.helm.sh/release-namespace: shop}", ""},
+	"orphan":     {"discovery.k8s.io/v1", "EndpointSlice", "labels: {endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}", ""},
 	"hook":       {"v1", "ConfigMap", "annotations: {helm.sh/hook-delete-policy: hook-succeeded}", ""},
 	"canary":     {"v1", "ReplicationController", "labels: {steward-canary: run}", ""},
 	"event":      {"v1", "Event", "", ""},
@@ -58,7 +62,7 @@ func stored(word string) revision.KeyValue {
 	name, text, _ := strings.Cut(strings.Replace(strings.TrimLeft(word, "-~"), "R", record, 1), "=")
 	c := cast[name]
 	if text != "" && strings.HasPrefix(name, record) {
-		c.meta = strings.Replace(c.meta, "deployed", text, 1)
+		c.meta = "labels: {owner: helm, name: app, status: " + text + "}"
 	} else if text != "" {
 		c.rest = "data: {v: " + text + "}"
 	}
@@ -114,6 +118,7 @@ func playOn(t *testing.T, tracker *Tracker, history string) List {
 					created[key] = int64(p.Last)
 				}
 				c.KeyValue.CreateRevision, c.Time.By = created[key], now
+				c.KeyValue.ModRevision = int64(p.Last)
 				if changes = append(changes, c); c.Deleted {
 					delete(created, key)
 				}
@@ -147,6 +152,7 @@ func rows(l List) string {
 
 func TestCauses(t *testing.T) {
 	for history, want := range map[string]string{
+		"orphan : -orphan":                      "",
 		": cm cm -cm":                           "cm@12+0 gone",
 		"cm : canary -canary -cm":               "cm@12+0 gone",
 		"cm=a : -cm cm=b":                       "cm@10+0 replaced",

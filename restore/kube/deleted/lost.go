@@ -35,7 +35,9 @@ func (t *Tracker) recordLoss(b beginning) {
 	t.losses[d.key] = loss{d, cause, selected}
 }
 
-func (d *Deletion) hasContents() bool { return IsContainer(d.Object) || d.Release != kube.Release{} }
+func (d *Deletion) hasContents() bool {
+	return IsContainer(d.Object) || d.Release != kube.Release{} || d.Upgrade != nil
+}
 
 // assignLosses tells the listed deletions which of their objects are still gone, and which are replaced. It
 // returns the keys of those that were created again.

@@ -49,11 +49,11 @@ type Tracker struct {
 
 	burst     *Burst // the newest
 	burstKeys map[string]bool
-	// uninstalls has the last deletion of each release, and installed the revision that last created a
-	// record.
-	uninstalls map[kube.Release]*Deletion
-	installed  map[kube.Release]int64
-	upgrades   map[kube.Release]upgrade
+	// releases are indexed by the namespace of their records, and byMarks by that of their objects.
+	releases, byMarks map[kube.Release]*release
+	// marked has the keys of the records that say "uninstalling", and edits what was changed meanwhile.
+	marked map[string]bool
+	edits  map[string]edit
 }
 
 // A step is one revision, or a gap. Its objects go at once: an owner can follow its dependents.
@@ -117,8 +117,9 @@ func (t *Tracker) Read(p Part) error {
 func (t *Tracker) beginTimeline() {
 	t.objects, t.wholeBytes, t.step = map[string]*version{}, 0, step{}
 	t.owners, t.olderOwners, t.beforeRestore = map[string]*Deletion{}, nil, map[string]*Deletion{}
-	t.burst, t.uninstalls, t.installed = nil, map[kube.Release]*Deletion{}, map[kube.Release]int64{}
-	t.upgrades = map[kube.Release]upgrade{}
+	t.burst = nil
+	t.releases, t.byMarks = map[kube.Release]*release{}, map[kube.Release]*release{}
+	t.marked, t.edits = map[string]bool{}, map[string]edit{}
 	for _, d := range t.list.Deletions {
 		if d.UID != "" {
 			t.beforeRestore[d.UID] = d
@@ -140,12 +141,12 @@ func (t *Tracker) putKey(kv revision.KeyValue) kube.Ref {
 	v.part, v.created = t.parts, o.Created
 	terminating := t.keepValue(v, o)
 	if helm.IsRecord(o.Ref) {
-		terminating = t.followRecord(v, o).IsRemoval() || terminating
+		terminating = t.followRecord(o).IsRemoval() || terminating
 	}
 	switch {
 	case !terminating:
 		v.written, v.deletion = o.Revision, nil
-		t.readContents(v, o)
+		t.followContent(v, o)
 	case v.deletion == nil:
 		t.step.begun = append(t.step.begun, o.Key)
 	}
@@ -169,6 +170,7 @@ func (t *Tracker) endStep() {
 			t.listCause(v.deletion.cause())
 			t.prolongBurst(v.deletion.cause())
 			t.releaseValue(v)
+			t.forgetRecord(v.deletion.Object, key)
 		}
 		delete(t.objects, key)
 	}
@@ -194,11 +196,15 @@ func (t *Tracker) Has(ref kube.Ref) bool { return t.objects[t.part.Reader.Key(re
 // List returns the deletions in the parts that were read.
 func (t *Tracker) List() List {
 	l := t.list
+	// A record that was listed may have become part of its release's deletion.
 	l.Deletions = slices.Clone(l.Deletions)
+	l.Deletions = slices.DeleteFunc(l.Deletions, func(d *Deletion) bool { return d.parent != nil })
 	slices.SortFunc(l.Deletions, func(a, b *Deletion) int { return b.number - a.number })
 	for _, d := range l.Deletions {
 		d.Lost, d.Replaced = nil, nil
 		switch v := t.objects[d.key]; {
+		case d.Upgrade != nil:
+			d.State = Back // unless its losses say otherwise
 		case v == nil:
 			d.State = Gone
 		case v.deletion != nil:
@@ -212,8 +218,11 @@ func (t *Tracker) List() List {
 			t.judgeUninstall(d)
 		}
 	}
-	l.Recreated = append(t.assignLosses(t.olderLosses), t.assignLosses(t.losses)...)
+	l.Recreated = slices.Concat(t.assignLosses(t.olderLosses), t.assignLosses(t.losses), t.assignEdits())
 	for _, d := range l.Deletions {
+		if d.Upgrade != nil {
+			t.judgeUpgrade(d)
+		}
 		slices.SortFunc(d.Lost, prepare.Compare)
 		slices.SortFunc(d.Replaced, prepare.Compare)
 	}

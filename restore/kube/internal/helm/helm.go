@@ -1,4 +1,4 @@
-// Package helm reads the marks that Helm 3.2 and later leave on objects.
+// Package helm reads the records of Helm 3.2 and later, and the marks that it leaves on objects.
 //
 // Helm keeps a record of each version of a release, in a Secret or a ConfigMap, and annotates the objects of
 // the chart. `helm uninstall` first marks the newest record, then deletes the objects, and last the records.
@@ -28,6 +28,8 @@ const (
 	Superseded   Status = "superseded"
 	Uninstalling Status = "uninstalling"
 	Uninstalled  Status = "uninstalled"
+
+	PendingRollback Status = "pending-rollback"
 )
 
 // IsRemoval reports whether `helm uninstall` has set the status.
@@ -38,7 +40,23 @@ func (s Status) IsPending() bool { return strings.HasPrefix(string(s), "pending-
 
 // IsRecord reports whether an object has the type and name of a record.
 func IsRecord(r kube.Ref) bool {
-	return (r.Is("", "secrets") || r.Is("", "configmaps")) && strings.HasPrefix(r.Name, "sh.helm.release.v1.")
+	_, version := ParseRecord(r)
+	return version > 0
+}
+
+// ParseRecord returns the release and the version in the name of a record; zero for any other object. It
+// needs no content, which may be encrypted.
+func ParseRecord(r kube.Ref) (_ kube.Release, version int) {
+	rest, named := strings.CutPrefix(r.Name, "sh.helm.release.v1.")
+	i := strings.LastIndex(rest, ".v")
+	if !named || i < 1 || !r.Is("", "secrets") && !r.Is("", "configmaps") {
+		return kube.Release{}, 0
+	}
+	version, err := strconv.Atoi(rest[i+len(".v"):])
+	if err != nil || version < 1 {
+		return kube.Release{}, 0
+	}
+	return kube.Release{Namespace: r.Namespace, Name: rest[:i]}, version
 }
 
 // StatusOf returns the status of a record; "" for any other object.
@@ -61,8 +79,8 @@ func ModifiedAt(record metav1.Object) time.Time {
 // ReleaseOf returns the release of a record, or of an object of a chart; zero for any other object. A
 // ReplicaSet has the release of its Deployment, whose annotations it inherits.
 func ReleaseOf(r kube.Ref, o metav1.Object) kube.Release {
-	if IsRecord(r) {
-		return kube.Release{Namespace: r.Namespace, Name: o.GetLabels()["name"]}
+	if release, version := ParseRecord(r); version > 0 {
+		return release
 	}
 	marks := o.GetAnnotations()
 	return kube.Release{Namespace: marks["meta.helm.sh/release-namespace"], Name: marks["meta.helm.sh/release-name"]}

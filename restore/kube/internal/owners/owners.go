@@ -76,12 +76,17 @@ func recreates(owner metav1.OwnerReference, r kube.Ref, o metav1.Object) bool {
 		"Pod podcertificaterequests.certificates.k8s.io":
 		return true
 	case "Service endpointslices.discovery.k8s.io", "Endpoints endpointslices.discovery.k8s.io":
-		by := o.GetLabels()["endpointslice.kubernetes.io/managed-by"]
-		return by == "endpointslice-controller.k8s.io" || by == "endpointslicemirroring-controller.k8s.io"
+		return IsGeneratedSlice(o)
 	case "Pod persistentvolumeclaims": // an ephemeral volume
 		return strings.HasPrefix(r.Name, owner.Name+"-")
 	}
 	return false
+}
+
+// IsGeneratedSlice reports whether Kubernetes has written an EndpointSlice.
+func IsGeneratedSlice(o metav1.Object) bool {
+	by := o.GetLabels()["endpointslice.kubernetes.io/managed-by"]
+	return by == "endpointslice-controller.k8s.io" || by == "endpointslicemirroring-controller.k8s.io"
 }
 
 // CanaryLabel marks the objects that `kube verify` creates to see controllers react, and then deletes.
