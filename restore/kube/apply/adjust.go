@@ -103,8 +103,9 @@ func (p *planner) adjustItem(ctx context.Context, it *Item) error {
 			p.warnAbout(it, "its claims are not selected; those that are missing start with empty volumes")
 		}
 	case "cronjobs.batch":
-		if !p.ResumeCronJobs && (it.live == nil || prepare.IsSuspended(it.live)) &&
-			prepare.IsDue(it.stored, time.Now()) {
+		// An undo has suspended only those that it created.
+		held := it.live == nil || prepare.IsSuspended(it.live) && (!p.Undo || it.live.GetUID() != it.uid)
+		if !p.ResumeCronJobs && held && prepare.IsDue(it.stored, time.Now()) {
 			prepare.Suspend(it.want)
 			it.addNotes("suspended, because a run is due; --resume-cronjobs keeps it active")
 			it.Next = p.kubectl("patch", it.Object, "-p", `{"spec":{"suspend":false}}`)

@@ -50,7 +50,8 @@ type Options struct {
 	// OnlyMissing leaves all existing objects as they are. A selected namespace then stands for its contents.
 	OnlyMissing bool
 	// Undo, with OnlyMissing, tells the objects that were created again with other content from those that
-	// are back. It also takes back what Helm has written to the records that it has kept.
+	// are back, and names the changed ones of a release or a namespace. It also takes back what Helm has
+	// written to the records that it has kept.
 	Undo bool
 	// KeepRollouts brings back the pods that a workload had not updated yet. AdvanceRollouts accepts that
 	// they start updated. Without either, such a workload is blocked.
@@ -115,6 +116,7 @@ const (
 	Recreated Outcome = "recreated"
 	Missing   Outcome = "missing"
 	Replaced  Outcome = "replaced" // needs Options.Undo
+	Differs   Outcome = "differs"  // it was asked for, and is not as it was at the restore point
 )
 
 // An Item is one object of a plan. Its texts are bounded and safe to print.
@@ -131,6 +133,8 @@ type Item struct {
 	Steps []string `json:"steps,omitempty"`
 	// HeldRollout reports that the item is blocked for want of KeepRollouts or AdvanceRollouts.
 	HeldRollout bool `json:"held_rollout,omitempty"`
+	// AwaitsCleanup reports that the item is blocked by a deletion which a returning controller would finish.
+	AwaitsCleanup bool `json:"awaits_cleanup,omitempty"`
 	// Unvalidated reports that no dry run is possible until another object of the plan exists.
 	Unvalidated bool `json:"unvalidated,omitempty"`
 	// Routine reports that the object is left out as most of its type are.
@@ -159,6 +163,8 @@ type Plan struct {
 	Items []*Item `json:"objects"`
 	// Warnings concern data that does not come back, and are to be shown first.
 	Warnings []string `json:"warnings,omitempty"`
+	// EmptyReleases are the selected releases of which only the records can come back.
+	EmptyReleases []kube.Release `json:"empty_releases,omitempty"`
 
 	Options `json:"-"`
 	served  *api.Discovery

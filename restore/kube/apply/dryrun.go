@@ -84,15 +84,19 @@ func (p *Plan) tryChange(ctx context.Context, it *Item) error {
 
 // noteOverridden names the fields that the server does not store as sent, as after a mutating webhook.
 func (p *Plan) noteOverridden(it *Item, result *object) {
-	var paths []string
-	for _, f := range p.differences(it.want, result) {
+	if paths := p.overriddenPaths(it.want, result); len(paths) > 0 {
+		it.addNotes("the server overrides " + strings.Join(paths, ", "))
+	}
+}
+
+// overriddenPaths returns the fields that were changed or removed. Added ones are mostly defaults.
+func (p *Plan) overriddenPaths(before, after *object) (paths []string) {
+	for _, f := range p.differences(before, after) {
 		if f.Before != nil {
 			paths = append(paths, f.Path)
 		}
 	}
-	if len(paths) > 0 {
-		it.addNotes("the server overrides " + strings.Join(paths, ", "))
-	}
+	return paths
 }
 
 // isRejection reports whether an error concerns one object, and not the connection.

@@ -33,7 +33,7 @@ func (p *Plan) Execute(ctx context.Context) (err error) {
 			it.decide(Pending, it.postponed, "")
 		}
 	}
-	done := append(p.With(Created, Changed, Unchanged), p.WithOutcome(Exists)...)
+	done := append(p.With(Created, Changed, Unchanged), p.WithOutcome(Exists, Differs)...)
 	if err != nil {
 		// The next plan lacks the namespaces, CRDs and volumes that exist. Owners may still be missing.
 		done = slices.DeleteFunc(done, func(it *Item) bool {

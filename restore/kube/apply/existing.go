@@ -56,10 +56,10 @@ func (p *planner) settleItem(it *Item, live *object) {
 		it.decide(LeftOut, "was being deleted at the restore point, and still is", p.kubectl("describe", it.Object))
 	case deleting, sameVersion && (!untouched || it.hasType(claims) || it.hasType(volumes)):
 		return // an untouched claim can still lack its volume
-	case p.Undo && it.Action == undecided && live.GetUID() != it.uid:
-		return // it may be replaced
 	case untouched:
 		it.decide(Unchanged, "", "")
+	case p.Undo && it.Action == undecided && (live.GetUID() != it.uid || p.mustMatch(it)):
+		return // its content decides
 	case it.ifMissing, it.unreadable && !it.named && (omitted != "" ||
 		owners.Of(it.Object, live) == owners.Data || !p.Query.Selector.Matches(live.GetLabels())):
 		it.decide(LeftOut, "exists, and was written after the restore point", p.Command("history", it.source))
@@ -77,25 +77,31 @@ func (p *planner) settleItem(it *Item, live *object) {
 // update of its own object.
 func (p *Plan) keepExisting(it *Item) {
 	it.Notes, it.Outcome, it.Unvalidated = nil, Exists, false
-	if it.fate == owners.Data && it.live.GetUID() == it.uid {
+	if it.fate == owners.Data && it.live.GetUID() == it.uid && !p.mustMatch(it) {
 		it.decide(LeftOut, "exists, and is kept up to date by "+it.controller.Kind+" "+it.controller.Name,
 			p.Command("history", it.source))
 		return
 	}
 	it.decide(LeftOut, "exists, and differs from the backup", p.Command("apply", it.source))
-	if p.Undo && it.live.GetUID() != it.uid {
-		it.Outcome, it.Fields = Replaced, p.differences(it.live, it.want)
-		it.decide(LeftOut, "was created again with other content", it.Next+" --force-conflicts")
+	switch {
+	case p.Undo && it.live.GetUID() != it.uid:
+		it.Outcome, it.Reason = Replaced, "was created again with other content"
+	case p.mustMatch(it):
+		it.Outcome, it.Reason = Differs, "was changed after the restore point"
+	default:
+		return
 	}
-	if it.Outcome == Replaced && helm.IsRecord(it.Object) { // an old one among newer ones confuses Helm
-		it.Next = historyOf(helm.ReleaseOf(it.Object, it.live))
+	it.Fields, it.Next = p.differences(it.live, it.want), it.Next+" --force-conflicts"
+	if helm.IsRecord(it.Object) {
+		it.Next = helmAdvice(it)
 	}
 }
 
 // confirmReplaced asks the server what would become of the backup's content. An object that differs only by
-// defaults or by the work of a webhook is back. If the server does not say, it stays replaced.
+// defaults or by the work of a webhook is back. If the server does not say, it keeps its outcome.
 func (p *Plan) confirmReplaced(ctx context.Context) error {
-	differing := p.where(func(it *Item) bool { return it.Outcome == Replaced && it.Fields != nil })
+	differing := p.WithOutcome(Replaced, Differs)
+	differing = slices.DeleteFunc(differing, func(it *Item) bool { return it.Fields == nil })
 	return forEach(ctx, differing, func(ctx context.Context, it *Item) error {
 		it.classic = true
 		result, err := p.sendItem(ctx, it, dryRunAll)

@@ -13,7 +13,7 @@ func (p *Plan) adjustFinalizers(it *Item) {
 	if it.live == nil {
 		return
 	}
-	if it.ifMissing {
+	if it.ifMissing && (it.live.GetUID() != it.uid || !p.mustMatch(it)) {
 		it.want.SetFinalizers(it.live.GetFinalizers())
 	}
 	for _, name := range declared.Finalizers(it.live) {

@@ -66,7 +66,7 @@ func (p *Plan) lostOwners(it *Item) []metav1.OwnerReference {
 }
 
 func (p *Plan) noteLostOwners(context.Context) error {
-	for _, it := range append(p.With(Changed, Unchanged), p.WithOutcome(Exists)...) {
+	for _, it := range append(p.With(Changed, Unchanged), p.WithOutcome(Exists, Differs)...) {
 		for _, o := range p.lostOwners(it) {
 			it.addNotes("gets back its owner " + o.Kind + " " + o.Name)
 		}

@@ -41,6 +41,8 @@ type planner struct {
 	holders     map[string]string
 	liveVolumes []*object
 	reserved    map[kube.Ref]bool
+	// releases are those of the options.
+	releases []*storedRelease
 	// extra are permissions that no item stands for.
 	extra []api.Access
 
@@ -78,7 +80,7 @@ func NewPlan(ctx context.Context, o Options) (_ *Plan, err error) {
 		p.checkDeletions, p.checkUninstalls, p.omitDoomed, p.omitFinished, p.planNamespaces, p.settleExisting,
 		p.planClasses, p.planTypes, p.readLive, p.unmarkRecords, p.adjustAll, p.confirmReplaced,
 		p.checkInstalled, p.checkRights, p.dryRun, p.blockDependents, p.noteLostOwners, p.accountForOmitted,
-		p.offerResources, p.listReleaseObjects, p.listPointing,
+		p.offerResources, p.checkManifests, p.listReleaseObjects, p.listPointing,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, o.Client.Explain(err)
@@ -200,18 +202,13 @@ func (p *Plan) explainTerminating(ctx context.Context, namespace *object) error 
 
 // explainFinalizer refuses if an object has a finalizer that Kubernetes does not remove by itself.
 func (p *Plan) explainFinalizer(ref kube.Ref, u *object) error {
-	for i, name := range u.GetFinalizers() {
-		if declared.IsBuiltInFinalizer(name) {
-			continue
-		}
-		patch := fmt.Sprintf(`[{"op":"test","path":"/metadata/finalizers/%d","value":%q},`+
-			`{"op":"remove","path":"/metadata/finalizers/%[1]d"}]`, i, name)
-		return fail.Refused(fmt.Errorf("namespace %s is stuck in Terminating: %s/%s has the finalizer %s",
-			ref.Namespace, ref.Type(), printable(ref.Name), printable(name)),
-			"if the finalizer's controller is gone, skip its cleanup: "+
-				p.kubectl("patch", ref, "--type", "json", "-p", patch))
+	names := declared.Finalizers(u)
+	if len(names) == 0 {
+		return nil
 	}
-	return nil
+	return fail.Refused(fmt.Errorf("namespace %s is stuck in Terminating: %s/%s has the finalizer %s",
+		ref.Namespace, ref.Type(), printable(ref.Name), printable(names[0])),
+		"if the finalizer's controller is gone, skip its cleanup: "+p.finalizerRemoval(ref, u, names[0]))
 }
 
 // planTypes finds the version in which each object is sent, and adds the CRDs that the cluster lacks.
@@ -297,8 +294,7 @@ func (p *planner) readLive(ctx context.Context) error {
 		case err != nil:
 			return err
 		case s.live != nil && s.live.GetDeletionTimestamp() != nil:
-			it.decide(Blocked, "is being deleted; finalizers: "+
-				cmp.Or(strings.Join(s.live.GetFinalizers(), ", "), "none"), p.kubectl("describe", it.Object))
+			return p.blockTerminating(ctx, it, s.live)
 		default:
 			it.live = s.live
 		}

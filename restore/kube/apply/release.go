@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -10,23 +9,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/internal/helm"
 )
-
-// declaringRelease returns the release that an object is a record of, or whose chart has it; zero if none.
-func declaringRelease(o *kube.Object) kube.Release {
-	plain, err := o.Plain()
-	if err != nil || !helm.IsRecord(o.Ref) && !bytes.Contains(plain, []byte(helm.Domain)) { // spares decoding
-		return kube.Release{}
-	}
-	meta, err := o.Meta()
-	if err != nil || metav1.GetControllerOfNoCopy(meta) != nil {
-		return kube.Release{}
-	}
-	return helm.ReleaseOf(o.Ref, meta)
-}
 
 // recordsByRelease returns Helm's readable records in the plan.
 func (p *Plan) recordsByRelease() map[kube.Release][]*Item {
@@ -54,7 +41,7 @@ func (p *planner) checkUninstalls(context.Context) error {
 		release := helm.ReleaseOf(it.source, it.stored)
 		err := fmt.Errorf("release %s was already being uninstalled at the restore point", release)
 		advice := "choose a revision before that: " + p.Command("history", it.source)
-		if slices.Contains(p.Releases, release) && !p.Partial {
+		if it.release != nil && !p.Partial {
 			return fail.Refused(err, advice)
 		}
 		p.Warnings = append(p.Warnings, err.Error()+"\n"+advice)
@@ -63,7 +50,7 @@ func (p *planner) checkUninstalls(context.Context) error {
 }
 
 // restoresRelease reports whether the user expects a release that Helm can use, not only some of its objects.
-func (p *Plan) restoresRelease(r kube.Release) bool { return p.Undo || slices.Contains(p.Releases, r) }
+func (p *Plan) restoresRelease(records []*Item) bool { return p.Undo || records[0].release != nil }
 
 // unmarkRecords writes back the records that `helm uninstall` has changed and kept, as with --keep-history.
 func (p *planner) unmarkRecords(context.Context) error {
@@ -71,8 +58,8 @@ func (p *planner) unmarkRecords(context.Context) error {
 		return it.live != nil && helm.StatusOf(it.Object, it.live).IsRemoval() &&
 			!helm.StatusOf(it.Object, it.stored).IsRemoval()
 	}
-	for release, records := range p.recordsByRelease() {
-		if !p.restoresRelease(release) || !slices.ContainsFunc(records, isMarked) {
+	for _, records := range p.recordsByRelease() {
+		if !p.restoresRelease(records) || !slices.ContainsFunc(records, isMarked) {
 			continue
 		}
 		for _, it := range records {
@@ -90,7 +77,11 @@ func (p *planner) checkInstalled(ctx context.Context) error {
 	for release, records := range p.recordsByRelease() {
 		writes := slices.DeleteFunc(slices.Clone(records),
 			func(it *Item) bool { return !it.hasAction(Created, Changed) })
-		if len(writes) == 0 || !p.restoresRelease(release) {
+		superseded := slices.IndexFunc(records, isSuperseded)
+		if superseded >= 0 {
+			writes = append(writes, p.leaveToHelm(records[superseded])...)
+		}
+		if len(writes) == 0 || !p.restoresRelease(records) {
 			continue
 		}
 		newer, err := p.hasNewerRecord(ctx, release, records[0].of)
@@ -104,12 +95,41 @@ func (p *planner) checkInstalled(ctx context.Context) error {
 			it.decide(Blocked, "Helm has installed or upgraded the release since the restore point", "")
 		}
 		writes[0].addNotes("after an upgrade, use `helm rollback`; after a new installation, uninstall that first")
-		writes[0].Next = historyOf(release)
+		writes[0].Next = helmAdvice(records[max(superseded, 0)])
 	}
 	return nil
 }
 
-func historyOf(r kube.Release) string { return "helm history " + r.String() }
+// isSuperseded reports whether a record was the deployed one, and Helm has gone on from it.
+func isSuperseded(it *Item) bool {
+	return it.live != nil && helm.StatusOf(it.Object, it.stored) == helm.Deployed &&
+		helm.StatusOf(it.Object, it.live) == helm.Superseded
+}
+
+// leaveToHelm handles a selected release whose record is superseded. It returns the objects that an upgrade
+// has dropped: once they exist, Helm 3 cannot roll back.
+func (p *Plan) leaveToHelm(record *Item) (dropped []*Item) {
+	for _, it := range p.Items {
+		switch {
+		case it.release == nil, it.release != record.release, helm.IsRecord(it.Object):
+		case it.Action == Created:
+			dropped = append(dropped, it)
+		case it.Outcome == Differs:
+			it.Next = helmAdvice(record)
+		}
+	}
+	return dropped
+}
+
+// helmAdvice returns Helm's command for a record that must not be written among newer ones.
+func helmAdvice(record *Item) string {
+	release, version := helm.ParseRecord(record.Object)
+	inPlace := record.release != nil && record.release.marks == release
+	if inPlace && isSuperseded(record) && record.live.GetUID() == record.uid {
+		return hint.F("{%s}", release.Rollback(record.Object, version)).String()
+	}
+	return "helm history " + release.String()
+}
 
 // hasNewerRecord reports whether the cluster has a record of a release that is not from the backup.
 func (p *planner) hasNewerRecord(ctx context.Context, release kube.Release, t kube.Type,
@@ -137,6 +157,10 @@ func (p *planner) listReleaseObjects(ctx context.Context) error {
 	if !p.WholeNamespace() || len(releases) == 0 {
 		return nil
 	}
+	stored, err := p.selectReleases(ctx, slices.Collect(maps.Keys(releases)))
+	if err != nil {
+		return err
+	}
 	for o, err := range p.Backup.Objects(ctx, kube.Query{}) {
 		if err != nil {
 			return err
@@ -144,12 +168,13 @@ func (p *planner) listReleaseObjects(ctx context.Context) error {
 		if p.index[o.Ref] != nil {
 			continue
 		}
-		release := declaringRelease(o)
-		if releases[release] == nil || !p.Lacks(ctx, o.Ref) {
+		release := p.releaseOf(o, stored)
+		if release == nil || !p.Lacks(ctx, o.Ref) {
 			continue
 		}
 		it := p.addItem(&Item{Object: o.Ref, of: p.Backup.TypeOf(o.Ref), Outcome: Missing})
-		it.decide(LeftOut, "outside of the namespace; belongs to the Helm release "+release.Name, p.releaseCommand(release, o.Ref))
+		it.decide(LeftOut, "outside of the namespace; belongs to the Helm release "+release.name.Name,
+			p.releaseCommand(release.name, o.Ref))
 	}
 	return nil
 }

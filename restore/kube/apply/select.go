@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -26,6 +25,8 @@ type origin struct {
 	named, unreadable, finished, spent bool
 	// replaced reports that this incarnation is gone from the cluster.
 	replaced bool
+	// release is the selected release that it belongs to, or nil.
+	release *storedRelease
 }
 
 // readSelection makes an item of every selected object.
@@ -59,17 +60,21 @@ func (p *planner) readSelection(ctx context.Context) error {
 // hasList reports whether objects and releases select instead of the queries.
 func (o Options) hasList() bool { return len(o.Objects)+len(o.Releases) > 0 }
 
-func (p *planner) readList(ctx context.Context) error {
+func (p *planner) readList(ctx context.Context) (err error) {
+	p.releases, err = p.selectReleases(ctx, p.Releases)
+	if err != nil {
+		return err
+	}
 	listed := map[kube.Ref]bool{}
 	for _, ref := range p.Objects {
 		listed[ref] = true
 	}
 	for o, err := range p.Backup.Objects(ctx, kube.Query{}) {
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case listed[o.Ref], len(p.Releases) > 0 && slices.Contains(p.Releases, declaringRelease(o)):
-			p.addItem(p.newItem(o, true))
+		}
+		if release := p.releaseOf(o, p.releases); release != nil || listed[o.Ref] {
+			p.addItem(p.newItem(o, true)).release = release
 		}
 	}
 	if len(p.Items) == 0 {
