@@ -158,6 +158,17 @@ func applyTerminal(t *testing.T, r *rig) {
 	s.reply("y")
 	s.ends(true, "1 of 1 object converged")
 	applyWants(r, note, "data.a", "old", "data.b", "")
+
+	// An object that needed no write at the time of the question is compared again at the end.
+	r.Create(t, applyDefault+"/configmaps", "metadata: {name: second}")
+	before = r.mark()
+	r.Delete(t, applyDefault+"/configmaps/second")
+	s = applyOnTerminal(r, before, "cm/note cm/second")
+	s.await("Apply these objects?")
+	r.Patch(t, note, "data: {a: meddled}")
+	s.reply("y")
+	s.await(`data.a: "meddled" -> "old"`)
+	s.ends(false, "1 object differs from the restore point")
 }
 
 // applyLostVolumes has a volume whose provisioner would delete it with its claim.

@@ -23,8 +23,11 @@ type app struct {
 // shell types a command line that must succeed, with NAME for the app's name.
 func (a *app) shell(line string) applyOutput {
 	a.t.Helper()
-	line = strings.NewReplacer("NAME", a.name, "helm ", lab.Tool(a.t, "helm")+" ").Replace(line)
-	return applyType(a.rig, 0, line)
+	return applyType(a.rig, 0, a.expand(line))
+}
+
+func (a *app) expand(line string) string {
+	return strings.NewReplacer("NAME", a.name, "helm ", lab.Tool(a.t, "helm")+" ").Replace(line)
 }
 
 // install leaves the app with an earlier version. With a strategy, the last one is held back from db-0.

@@ -77,6 +77,7 @@ func TestMistakes(t *testing.T) {
 			})
 		}
 	}
+	r.run("releases", func(_ *testing.T, r *rig) { undoReleases(r) })
 }
 
 var (

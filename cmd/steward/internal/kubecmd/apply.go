@@ -46,7 +46,7 @@ a terminal, it prints the command that proceeds. After writing, it waits until t
 restore point. A deleted owner or CRD brings back the objects that went with it. Objects that are left out
 come back if you name them. Without a restore point, something deleted comes back in its last state, as with
 --undo. That creates what is missing and changes nothing else. It exits with 3 if an object was created again with
-other content, or if more of the namespace or release was deleted in the same burst.
+other content, if an object of the namespace or release was changed, or if more went in the same burst.
 
    steward kube apply -n shop --to-time -1h
    steward kube apply --release web -n shop
@@ -168,7 +168,7 @@ func (o *applyOptions) selectedRelease() kube.Release {
 func (r *applyRun) proceed(ctx context.Context) error {
 	c := r.call
 	agreed := c.Flags.Yes && !c.Flags.DryRun
-	alreadyBack := r.OnlyMissing && len(r.WithOutcome(apply.Exists, apply.Replaced)) > 0
+	alreadyBack := r.OnlyMissing && len(r.WithOutcome(apply.Exists, apply.Replaced, apply.Differs)) > 0
 	if len(r.With(apply.LeftOut)) == len(r.Items) && !alreadyBack {
 		if len(r.remaining) > 0 {
 			return r.printItems() // reportRemaining has the better explanation
@@ -228,6 +228,8 @@ func (r *applyRun) findObstacles() (next hint.Text, err error) {
 			hint.F("what they ran before: {%s --keep-rollouts}", next),
 			hint.F("their new template: {%s --advance-rollouts}", next),
 		})
+	case slices.ContainsFunc(r.Items, func(it *apply.Item) bool { return it.AwaitsCleanup }):
+		// --partial can destroy data.
 	case !r.Partial && len(r.With(apply.Created, apply.Changed)) > 0:
 		advice, next = "resolve the causes above, or apply only the others: ", hint.F("{%s --partial}", next)
 	}
@@ -255,7 +257,10 @@ func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 		if awaited := len(r.WithOutcome(apply.Awaited)); awaited > 0 {
 			r.call.Note("%s still to reappear", term.Counted(awaited, "left-out object has", "left-out objects have"))
 		}
-		return r.reportMissing(apply.Missing)
+		if err := r.compareWithPoint(ctx); err != nil {
+			return err
+		}
+		return cmp.Or(r.printComparison(), r.reportMissing(apply.Missing))
 	}
 	var last string
 	r.Findings, err = r.Wait(ctx, wait, func(open []finding.Finding) {
@@ -269,6 +274,9 @@ func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 		r.call.Note("the objects were applied; to wait again: %s", r.commandLine())
 		return err
 	}
+	if err := r.compareWithPoint(ctx); err != nil {
+		return err
+	}
 	r.Converged = new(len(r.Findings) == 0)
 	if err := r.printConvergence(n); err != nil || *r.Converged {
 		return err
@@ -278,6 +286,14 @@ func (r *applyRun) awaitConvergence(ctx context.Context) (err error) {
 	}
 	return command.Wanting(hint.F("resolve the causes above, then check again: %s", r.commandLine()),
 		"%s not converged", term.Counted(len(r.Findings), "object has", "objects have"))
+}
+
+func (r *applyRun) compareWithPoint(ctx context.Context) error {
+	err := r.Compare(ctx)
+	if err != nil {
+		r.call.Note("the objects were applied; to check them again: %s", r.commandLine())
+	}
+	return err
 }
 
 // reportMissing returns an error if left-out objects have one of the outcomes.

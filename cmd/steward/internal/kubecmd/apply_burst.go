@@ -44,20 +44,28 @@ func (r *applyRun) selectDeleted(ctx context.Context, stored *past.Repo, of dele
 	if err != nil {
 		return err
 	}
+	var upgrades []hint.Text
 	for _, d := range found.Deletions {
 		switch {
 		case d.Routine || d.Before < r.Point.Revision:
+		case d.Upgrade != nil && d.Upgrade.Rollback > 0:
+			upgrades = append(upgrades, r.undoOf(d))
+		case d.Upgrade != nil:
+			o.Objects = append(o.Objects, d.Upgrade.Dropped...)
 		case d.Release != kube.Release{}:
 			o.Releases = append(o.Releases, d.Release)
 		default:
 			o.Objects = append(o.Objects, d.Object)
 		}
 	}
-	if len(o.Objects)+len(o.Releases) == 0 {
-		return command.Wanting(hint.F("to list the deletions: {steward kube history --deleted %s}", r.sourceFlags()),
-			"nothing selected was deleted in revisions %d to %d", r.Point.Revision+1, until)
+	switch {
+	case len(o.Objects)+len(o.Releases) > 0:
+		return nil
+	case len(upgrades) > 0:
+		return command.WithLines(command.Wanting("to undo that:", "the selected objects were dropped by Helm"), upgrades)
 	}
-	return nil
+	return command.Wanting(hint.F("to list the deletions: {steward kube history --deleted %s}", r.sourceFlags()),
+		"nothing selected was deleted in revisions %d to %d", r.Point.Revision+1, until)
 }
 
 // onTimeline returns a point in the history of this run's restore point; its end for revision 0.
@@ -110,10 +118,18 @@ func (r *applyRun) findNearby(ctx context.Context, stored *past.Repo, asOf time.
 	}
 	r.offerRest(left, of)
 	others = slices.DeleteFunc(append(others, beside...), func(d *deleted.Deletion) bool {
-		return d.Routine || planned[d.Object] || slices.Contains(left, d)
+		return d.Routine || planned[firstLoss(d)] || slices.Contains(left, d)
 	})
 	r.others = slices.DeleteFunc(others[:min(len(others), maxNearby)],
-		func(d *deleted.Deletion) bool { return !isLeft(d.Object) })
+		func(d *deleted.Deletion) bool { return !isLeft(firstLoss(d)) })
+}
+
+// firstLoss returns the object that a deletion began with.
+func firstLoss(d *deleted.Deletion) kube.Ref {
+	if d.Upgrade != nil {
+		return d.Upgrade.Dropped[0]
+	}
+	return d.Object
 }
 
 // undoesPartOf reports whether a burst, which may be nil, has a deletion that this run is meant to undo.
@@ -136,17 +152,17 @@ func (r *applyRun) offerRest(left []*deleted.Deletion, of deleted.Selection) {
 		if d.Before < r.Point.Revision {
 			earliest = d
 		} else {
-			r.addRemaining(undoCommand(d))
+			r.addRemaining(r.undoOf(d))
 		}
 	}
 	switch {
 	case earliest == nil:
 	case of.Release != kube.Release{}:
-		r.addRemaining(releaseCommand(of.Release, pointBefore(earliest)))
+		r.addRemaining(r.withTarget(releaseCommand(of.Release, pointBefore(earliest))))
 	case r.given.deletedUntil > 0:
-		r.addRemaining(burstCommand(earliest, r.given.selection.words(r.call)))
+		r.addRemaining(r.withTarget(burstCommand(earliest, r.given.selection.words(r.call))))
 	default:
-		r.addRemaining(burstCommand(earliest, []string{"-n", term.Clean(of.Query.Namespace)}))
+		r.addRemaining(r.withTarget(burstCommand(earliest, []string{"-n", term.Clean(of.Query.Namespace)})))
 	}
 }
 
@@ -160,7 +176,7 @@ func (r *applyRun) noteOthers() {
 	for _, d := range r.others[:min(len(r.others), namedNearby)] {
 		r.call.Note("  %s", subjectOf(d))
 		if d.Before > 0 {
-			r.call.Note("    undo: %s", r.withTarget(undoCommand(d)))
+			r.call.Note("    undo: %s", r.undoOf(d))
 		}
 	}
 	if len(r.others) > namedNearby {

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
+	"etcd-steward/restore/kube/apply"
 	"etcd-steward/restore/kube/deleted"
 )
 
@@ -64,16 +65,23 @@ func (r *applyRun) openPoint(ctx context.Context, stored *past.Repo, at point.Po
 	o := &r.given.plan
 	o.Undo = o.Undo || !o.OnlyMissing && o.Into == ""
 	o.OnlyMissing, o.Force = true, false
-	c.Note("using the last state before the deletion of %s, and creating only what is missing", nameDeletion(d))
+	c.Note("using the last state before the %s, and creating only what is missing", nameDeletion(d))
+	if d.Upgrade != nil && d.Upgrade.Rollback > 0 {
+		c.Note("warning: Helm 3 cannot roll back once dropped objects exist again; to undo the upgrade: %s", r.undoOf(d))
+	}
 	c.NotePoint("", l.Resolved())
 	return stored.OpenObjects(ctx, l)
 }
 
 func nameDeletion(d *deleted.Deletion) string {
-	if d.SeenBy.IsZero() {
-		return subjectOf(d)
+	name := subjectOf(d)
+	if d.Upgrade == nil {
+		name = "deletion of " + name
 	}
-	return fmt.Sprintf("%s (%s)", subjectOf(d), deletionTime(d))
+	if d.SeenBy.IsZero() {
+		return name
+	}
+	return fmt.Sprintf("%s (%s)", name, deletionTime(d))
 }
 
 // A deletionSearch finds the deletion that a run without a restore point undoes.
@@ -133,7 +141,11 @@ func isUnmatched(m deleted.Match) bool { return m.Cause == nil || m.Cause.Before
 func (s *deletionSearch) checkPresence(ctx context.Context, of deleted.Selection) (err error) {
 	q := of.Query
 	if of.Release != (kube.Release{}) {
-		q = of.Release.Deployed()
+		release, err := apply.FindRelease(ctx, s.newest.Reader, of.Release)
+		if err != nil {
+			return err
+		}
+		q = release.Deployed()
 	} else if q.Types, err = resolveTypes(ctx, s.newest.Reader, s.newest.Discover, of.Types); err != nil {
 		if s.missing = append(s.missing, of); errors.Is(err, kube.ErrUnknownType) {
 			return nil // its CRD may be deleted
@@ -179,7 +191,7 @@ func (s *deletionSearch) soleCause(all []*deleted.Deletion) (*deleted.Deletion, 
 	}
 	var lines []hint.Text
 	for _, d := range all[:min(len(all), maxOffered)] {
-		lines = append(lines, s.withTarget(undoCommand(d)))
+		lines = append(lines, s.undoOf(d))
 	}
 	return nil, command.WithLines(command.Wanting("choose among the latest:",
 		"the selected objects were removed by %d deletions; nothing was changed", len(all)),
@@ -225,7 +237,20 @@ func (r *applyRun) adviseBefore(ctx context.Context, stored *past.Repo, ref kube
 }
 
 // withTarget adds this run's backup and cluster to another `kube apply`.
-func (r *applyRun) withTarget(apply hint.Text) hint.Text {
+func (r *applyRun) withTarget(line hint.Text) hint.Text {
+	return hint.F("{%s %s}", line, r.targetFlags())
+}
+
+func (r *applyRun) targetFlags() []string {
 	o := r.given
-	return hint.F("{%s %s %s}", apply, r.call.Repeat(&o.plan.Into, &o.api.Kubeconfig, &o.api.Context), r.sourceFlags())
+	return append(r.call.Repeat(&o.plan.Into, &o.api.Kubeconfig, &o.api.Context), r.sourceFlags()...)
+}
+
+// undoOf returns the command line that undoes a deletion in this run's cluster.
+func (r *applyRun) undoOf(d *deleted.Deletion) hint.Text {
+	helmFlags := r.call.Repeat(&r.given.api.Kubeconfig)
+	if name := r.given.api.Context; name != "" {
+		helmFlags = append(helmFlags, "--kube-context", name)
+	}
+	return hint.Join(" && ", undoSteps(d, r.targetFlags(), helmFlags)...)
 }

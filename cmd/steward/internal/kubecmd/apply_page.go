@@ -61,7 +61,7 @@ func (r *applyRun) printItems() error {
 	})
 }
 
-func stateOf(it *apply.Item) string { return fmt.Sprint(it.Action, len(it.Notes)) }
+func stateOf(it *apply.Item) string { return fmt.Sprint(it.Action, len(it.Notes), isDifferent(it)) }
 
 // applyRow writes a label, a subject, and details below it.
 func applyRow(p *term.Page, label, subject string, details ...string) {
@@ -85,10 +85,14 @@ func applyDetail(p *term.Page, prefix, text string) {
 
 func applyLabel(a apply.Action) string { return strings.ReplaceAll(string(a), "-", " ") }
 
+func isDifferent(it *apply.Item) bool {
+	return it.Outcome == apply.Replaced || it.Outcome == apply.Differs
+}
+
 func applyItemRows(p *term.Page, it *apply.Item) {
 	label := applyLabel(it.Action)
-	if it.Outcome == apply.Replaced {
-		label = string(apply.Replaced)
+	if isDifferent(it) {
+		label = string(it.Outcome)
 	}
 	applyRow(p, label, it.Object.String(), append([]string{it.Reason}, it.Notes...)...)
 	if it.Outcome == apply.Awaited {
@@ -107,7 +111,7 @@ func applyItemRows(p *term.Page, it *apply.Item) {
 	for i, step := range it.Steps {
 		applyDetail(p, fmt.Sprintf("%d. ", i+1), step)
 	}
-	if it.Action == apply.LeftOut && it.Outcome != apply.Replaced {
+	if it.Action == apply.LeftOut && !isDifferent(it) {
 		applyDetail(p, "if needed: ", it.Next)
 	} else {
 		applyDetail(p, "next: ", it.Next)
@@ -116,14 +120,14 @@ func applyItemRows(p *term.Page, it *apply.Item) {
 
 func (r *applyRun) writeSummary(p *term.Page) {
 	var counts []string
-	replaced := len(r.WithOutcome(apply.Replaced))
+	replaced, differing := len(r.WithOutcome(apply.Replaced)), len(r.WithOutcome(apply.Differs))
 	for _, a := range []apply.Action{
 		apply.Created, apply.Changed, apply.Unchanged, apply.LeftOut, apply.Conflict, apply.Blocked,
 		apply.Failed, apply.Pending,
 	} {
 		n := len(r.With(a))
 		if a == apply.LeftOut {
-			n -= replaced
+			n -= replaced + differing
 		}
 		if n > 0 && a == apply.Conflict {
 			counts = append(counts, term.Counted(n, "conflict", "conflicts"))
@@ -133,6 +137,9 @@ func (r *applyRun) writeSummary(p *term.Page) {
 	}
 	if replaced > 0 {
 		counts = append(counts, term.Count(int64(replaced))+" replaced")
+	}
+	if differing > 0 {
+		counts = append(counts, term.Counted(differing, "differs", "differ"))
 	}
 	if n := len(r.StillDeleted); n > 0 {
 		counts = append(counts, term.Count(int64(n))+" not back")
@@ -161,13 +168,7 @@ func (r *applyRun) printConvergence(total int) error {
 		return nil
 	}
 	return r.call.PrintTo(r.call.Stdout, func(p *term.Page) {
-		for _, it := range r.Items {
-			if it.Outcome == apply.Recreated {
-				applyRow(p, "recreated", it.Object.String(), it.Notes...)
-			} else if r.shown[it] != stateOf(it) {
-				applyRow(p, "note", it.Object.String(), it.Notes...)
-			}
-		}
+		r.writeNews(p)
 		for _, f := range r.Findings {
 			applyRow(p, string(f.State), f.Object.String(),
 				append([]string{string(f.Component) + ": " + f.Message}, f.Evidence...)...)
@@ -175,5 +176,38 @@ func (r *applyRun) printConvergence(total int) error {
 		}
 		p.Line("%s of %s converged", term.Count(int64(total-len(r.Findings))),
 			term.Counted(total, "object", "objects"))
+		r.writeDifferences(p)
 	})
+}
+
+// printComparison ends a run that does not wait.
+func (r *applyRun) printComparison() error {
+	if r.call.JSON() {
+		return nil
+	}
+	return r.call.PrintTo(r.call.Stdout, func(p *term.Page) {
+		r.writeNews(p)
+		r.writeDifferences(p)
+	})
+}
+
+// writeNews writes what has become of the items since they were shown.
+func (r *applyRun) writeNews(p *term.Page) {
+	for _, it := range r.Items {
+		switch {
+		case it.Outcome == apply.Recreated:
+			applyRow(p, "recreated", it.Object.String(), it.Notes...)
+		case r.shown[it] == stateOf(it):
+		case isDifferent(it):
+			applyItemRows(p, it)
+		default:
+			applyRow(p, "note", it.Object.String(), it.Notes...)
+		}
+	}
+}
+
+func (r *applyRun) writeDifferences(p *term.Page) {
+	if n := len(r.WithOutcome(apply.Replaced, apply.Differs)) + len(r.StillDeleted); n > 0 {
+		p.Line("%s not back as before", term.Counted(n, "object is", "objects are"))
+	}
 }

@@ -39,7 +39,7 @@ func (r *applyRun) findRemaining(ctx context.Context, stored *past.Repo, at poin
 		lacks := func(ref kube.Ref) bool { return r.Lacks(ctx, ref) }
 		if d.Before > 0 && (replaced || slices.ContainsFunc(d.Lost, lacks)) {
 			left = append(left, d)
-			r.addRemaining(undoCommand(d))
+			r.addRemaining(r.undoOf(d))
 		}
 	}
 	r.together = r.burstCommands(left)
@@ -60,7 +60,6 @@ func (r *applyRun) burstCommands(all []*deleted.Deletion) (lines []hint.Text) {
 }
 
 func (r *applyRun) addRemaining(undo hint.Text) {
-	undo = r.withTarget(undo)
 	r.remaining = append(r.remaining, undo)
 	r.NotUndone = append(r.NotUndone, r.call.Complete(undo).String())
 }
@@ -69,7 +68,7 @@ func (r *applyRun) addRemaining(undo hint.Text) {
 // to undo a deletion as a whole.
 func (r *applyRun) reportRemaining(outcome error) error {
 	if outcome == nil {
-		outcome = r.reportReplaced()
+		outcome = r.reportDifferences()
 	}
 	n := len(r.remaining)
 	if n == 0 {
@@ -103,11 +102,20 @@ func (r *applyRun) reportRemaining(outcome error) error {
 	return outcome
 }
 
-func (r *applyRun) reportReplaced() error {
-	n := len(r.WithOutcome(apply.Replaced))
-	if n == 0 {
-		return nil
+// reportDifferences returns an error if the run leaves something that was asked for in another state.
+func (r *applyRun) reportDifferences() error {
+	const advice = "to get the earlier content back, type the commands above"
+	replaced, all := len(r.WithOutcome(apply.Replaced)), len(r.WithOutcome(apply.Replaced, apply.Differs))
+	switch {
+	case all > replaced:
+		return command.Wanting(hint.F("%s; then check again: %s", advice, r.commandLine()),
+			"%s from the restore point", term.Counted(all, "object differs", "objects differ"))
+	case replaced > 0:
+		return command.Wanting(advice, "%s created again with other content",
+			term.Counted(replaced, "object was", "objects were"))
+	case len(r.EmptyReleases) > 0:
+		return command.Wanting(hint.F("to find an earlier restore point: {steward kube history --deleted %s}", r.sourceFlags()),
+			"release %s has no objects at this restore point", r.EmptyReleases[0])
 	}
-	return command.Wanting("to get the earlier content back, type the commands above",
-		"%s created again with other content", term.Counted(n, "object was", "objects were"))
+	return nil
 }

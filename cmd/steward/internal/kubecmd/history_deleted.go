@@ -1,7 +1,6 @@
 package kubecmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -46,6 +45,8 @@ type deletionRow struct {
 	*deleted.Deletion
 	// Undo is empty if no restore point precedes the deletion.
 	Undo string `json:"undo,omitempty"`
+
+	steps []string // the commands of Undo
 }
 
 func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, of deleted.Selection) error {
@@ -74,7 +75,10 @@ func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, 
 	for _, d := range found.Deletions {
 		row := deletionRow{Deletion: d}
 		if d.Before > 0 {
-			row.Undo = s.Complete(hint.F("{%s %s}", undoCommand(d), source)).String()
+			for _, step := range undoSteps(d, source, nil) {
+				row.steps = append(row.steps, s.Complete(step).String())
+			}
+			row.Undo = strings.Join(row.steps, " && ")
 		}
 		answer.Deletions = append(answer.Deletions, row)
 	}
@@ -129,6 +133,9 @@ func subjectOf(d *deleted.Deletion) string {
 	if d.Release != (kube.Release{}) {
 		return "Helm release " + d.Release.String()
 	}
+	if d.Upgrade != nil {
+		return "Helm upgrade of " + d.Upgrade.Release.String()
+	}
 	return shortRef(d.Object).String()
 }
 
@@ -160,11 +167,25 @@ func (a deletionsAnswer) printRows(p *term.Page) {
 			bursts, open = bursts[1:], d.Burst
 		}
 		p.Line("%s", lines[i+1])
-		if n := len(d.Replaced); n > 0 && d.Replaced[0] != d.Object {
-			p.Line("  %s other content now, such as %s", term.Counted(n, "object has", "objects have"),
-				shortRef(d.Replaced[0]))
-		}
-		p.Line("  undo: %s", cmp.Or(d.Undo, "needs a backup from before this history"))
+		d.printDetails(p)
+	}
+}
+
+func (d deletionRow) printDetails(p *term.Page) {
+	if u := d.Upgrade; u != nil {
+		p.Line("  dropped %s, such as %s", term.Counted(len(u.Dropped), "object", "objects"), shortRef(u.Dropped[0]))
+	}
+	if n := len(d.Replaced); n > 0 && d.Replaced[0] != d.Object {
+		p.Line("  %s other content now, such as %s", term.Counted(n, "object has", "objects have"),
+			shortRef(d.Replaced[0]))
+	}
+	if len(d.steps) == 0 {
+		p.Line("  undo: needs a backup from before this history")
+	}
+	label := "undo"
+	for _, step := range d.steps {
+		p.Line("  %s: %s", label, step)
+		label = "then"
 	}
 }
 

@@ -2,6 +2,8 @@ package kubecmd
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/hint"
@@ -21,6 +23,30 @@ func undoCommand(d *deleted.Deletion) hint.Text {
 		words = []string{"-n", term.Clean(d.Object.Name)}
 	}
 	return hint.F("{steward kube apply %s --undo %s}", words, pointBefore(d))
+}
+
+// undoSteps returns the commands that undo a deletion, with further flags for each program. After an upgrade,
+// Helm goes first: Helm 3 cannot roll back to a version whose dropped objects exist already.
+func undoSteps(d *deleted.Deletion, applyFlags, helmFlags []string) (steps []hint.Text) {
+	u := d.Upgrade
+	if u == nil {
+		return []hint.Text{hint.F("{%s %s}", undoCommand(d), applyFlags)}
+	}
+	if u.Rollback > 0 {
+		steps = append(steps, hint.F("{%s %s}", u.Release.Rollback(d.Object, u.Rollback), helmFlags))
+	}
+	byNamespace := map[string][]string{}
+	for _, ref := range u.NeedBackup {
+		byNamespace[ref.Namespace] = append(byNamespace[ref.Namespace], objectWords(shortRef(ref))[0])
+	}
+	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
+		words := byNamespace[namespace]
+		if namespace != "" {
+			words = append(words, "-n", term.Clean(namespace))
+		}
+		steps = append(steps, hint.F("{steward kube apply %s --undo %s %s}", words, pointBefore(d), applyFlags))
+	}
+	return steps
 }
 
 func releaseCommand(r kube.Release, at []string) hint.Text {
