@@ -150,7 +150,8 @@ func releaseElsewhere(a *app) {
 		list, undo := a.listSince(from)
 		list.has(`Helm release flux -n records [2-9] gone`)
 		if line != "" {
-			undo = line
+			// Once only: a repeat would rightly report the record that this test has moved as still deleted.
+			a.shell(line + " --yes").has("3 created")
 		}
 		a.undoTwice(undo, before)
 		applyWants(a.rig, "/api/v1/namespaces/records/secrets/"+name, "metadata.labels.status", "deployed")
