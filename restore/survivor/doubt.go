@@ -7,48 +7,30 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/survivor/internal/applier"
 	"etcd-steward/restore/survivor/internal/audit"
-	"etcd-steward/restore/survivor/internal/salvage"
 )
 
 // audit compares the database with its own revisions, and with the part of a log that it includes.
 func (d *Directory) audit(ctx context.Context, log *raftLog) error {
 	return dbfile.Read(d.db, func(f *dbfile.File) error {
-		var writes, later audit.Writes
-		tail, err := salvage.NewTail(ctx, f)
-		if err != nil {
-			return err
-		}
-		d.visitOwnLog(ctx, log, func(index uint64, request []byte) {
-			if index <= d.Applied.Index {
-				writes.Add(index, request)
-				tail.Add(index, request)
-			} else if d.Base != "" {
-				later.Add(index, request)
-			}
-		})
-		r, err := audit.Check(ctx, f, &writes)
-		d.Doubt, d.ComparedKeys = r.Doubt, r.Compared
-		// An exported revision has later keys than its index says, and the log would apply them again.
-		d.confirmed = r.EndsIn(&writes) && !r.EndsIn(&later)
-		if err != nil || d.Doubt != "" {
-			return err
-		}
-		index, key, err := tail.Lost(ctx)
-		if index != 0 {
-			d.Doubt = fmt.Sprintf("its database lacks the write to %.128q at index %d of its log", key, index)
-		}
+		r, err := audit.Check(ctx, f, d.ownLog(ctx, log))
+		d.Doubt, d.ComparedKeys, d.confirmed = r.Doubt, r.Compared, r.Confirmed
 		return err
 	})
 }
 
-// visitOwnLog visits the requests of a log, if that has led to the database.
-func (d *Directory) visitOwnLog(ctx context.Context, log *raftLog, visit func(index uint64, request []byte)) {
+// ownLog returns the requests of a log if that has led to the database, and otherwise nil.
+func (d *Directory) ownLog(ctx context.Context, log *raftLog) applier.Log {
 	// Entries that a snapshot from the leader has overridden stay in the files. etcd 3.4 notes no term.
 	includes := log.span.end >= d.Applied.Index && log.continues(log.span.after) &&
 		(d.Applied.Term == 0 || log.span.has(d.Applied))
-	if includes && d.wal != "" {
+	if !includes || d.wal == "" {
+		return nil
+	}
+	return func(visit func(index uint64, request []byte)) error {
 		log.requests(ctx, d.wal, visit)
+		return ctx.Err()
 	}
 }
 

@@ -116,6 +116,10 @@ func (c *Case) salvage(ctx context.Context, harmed, older *Directory) (*Director
 	if older != nil {
 		in.Older, space = older.db, max(space, older.Info.Size)
 	}
+	err := salvage.CheckSize(space)
+	if err != nil {
+		return nil, fmt.Errorf("salvage %s: %w", d.Path, err)
+	}
 	to, err := c.newFile("salvage", space+copyGrowth)
 	if err != nil {
 		return nil, err

@@ -16,14 +16,17 @@ import (
 )
 
 // anyRequest sends a random request on a few keys. Many of them fail when etcd applies them.
-func anyRequest(ctx context.Context, rng *rand.Rand, c *lab.Cluster, cli *clientv3.Client) {
+func anyRequest(ctx context.Context, rng *rand.Rand, c *lab.Cluster, cli *clientv3.Client, alarms bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	key, other := fmt.Sprint("k", rng.IntN(12)), fmt.Sprint("o", rng.IntN(3))
 	value, lease := fmt.Sprint(rng.IntN(4))[rng.IntN(2):], clientv3.LeaseID(1+rng.IntN(3))
+	if rng.IntN(2) == 0 {
+		value = fmt.Sprint(rng.Uint64())
+	}
 	now, err := cli.Get(ctx, key)
-	if err != nil {
-		return
+	if err != nil { // a client that must not read can still try to write
+		now = &clientv3.GetResponse{Header: &pb.ResponseHeader{}}
 	}
 	known := int64(0)
 	if len(now.Kvs) > 0 && rng.IntN(4) > 0 {
@@ -35,6 +38,9 @@ func anyRequest(ctx context.Context, rng *rand.Rand, c *lab.Cluster, cli *client
 		clientv3.OpPut(key, value, clientv3.WithLease(lease)), clientv3.OpPut(key, "", clientv3.WithIgnoreValue()),
 		clientv3.OpPut(key, value, clientv3.WithIgnoreLease()), clientv3.OpGet(key, clientv3.WithRev(1)),
 		clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut(key, value), clientv3.OpDelete(other)}, nil),
+		clientv3.OpTxn(nil, []clientv3.Op{
+			clientv3.OpGet(other, clientv3.WithRev(now.Header.Revision+2-rng.Int64N(30))), clientv3.OpPut(key, value),
+		}, nil),
 	}
 	op, otherwise := ops[rng.IntN(len(ops))], ops[rng.IntN(len(ops))]
 	txn := cli.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", known))
@@ -58,7 +64,7 @@ func anyRequest(ctx context.Context, rng *rand.Rand, c *lab.Cluster, cli *client
 		_, _ = cli.Compact(ctx, now.Header.Revision-int64(rng.IntN(20)))
 	case n < 97:
 		_, _ = cli.Defragment(ctx, c.Endpoint(0))
-	case n < 98:
+	case n < 98 && alarms:
 		_, _ = pb.NewMaintenanceClient(cli.ActiveConnection()).Alarm(ctx, &pb.AlarmRequest{
 			Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: now.Header.MemberId,
 		})
@@ -99,7 +105,7 @@ func TestSoundStaysSound(t *testing.T) {
 			must(t, err)
 			commitDatabase(t, c)
 			for range min(round, 1) * rng.IntN(150) {
-				anyRequest(t.Context(), rng, c, cli)
+				anyRequest(t.Context(), rng, c, cli, true)
 			}
 			c.Kill(0)
 			compared += wantNoDoubt(t, fmt.Sprintf("etcd %s, round %d", version, round), c.DataDir(0))
@@ -132,12 +138,12 @@ func TestSoundAfterLeadersSnapshot(t *testing.T) {
 		c.WaitHealthy(t, 0)
 		cli := c.ClientOf(t, 0)
 		for range 100 {
-			anyRequest(t.Context(), rng, c, cli)
+			anyRequest(t.Context(), rng, c, cli, true)
 		}
 		c.Restart(t, behind)
 		c.WaitHealthy(t)
 		for range rng.IntN(40) {
-			anyRequest(t.Context(), rng, c, cli)
+			anyRequest(t.Context(), rng, c, cli, true)
 		}
 	}
 	log, err := readLog(filesOf(c.DataDir(1), "").wal, 0, Position{})

@@ -1,15 +1,19 @@
-// Package audit compares a database whose structure is sound with its own revisions, and with the last writes
-// of its log. After a power cut, a page can have its former content back. etcd then starts, and serves wrong
-// data.
+// Package audit compares a database whose structure is sound with its own revisions, and with its log. After
+// a power cut, a page can have its former content back. etcd then starts, and serves wrong data.
+//
+// The log has two ways to contradict a database. It has never asked for one of the values, or etcd must have
+// accepted a request after the last one that can have left a key as it is.
 package audit
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
+	"etcd-steward/restore/survivor/internal/applier"
 )
 
 // A Report says how a database agrees with itself and with a log.
@@ -18,107 +22,156 @@ type Report struct {
 	Doubt string
 	// Compared counts the keys whose requests in the log were compared with the database.
 	Compared int
-
-	newest put
+	// Confirmed means that the log asks for the database's newest value, and only in entries that the
+	// database includes. An exported revision has later keys than its index says.
+	Confirmed bool
 }
 
-// EndsIn reports whether a part of a log has asked for the newest value of the database.
-func (r Report) EndsIn(log *Writes) bool { return log.asked.has(r.newest) }
-
-// Check reads every record once. Its memory grows with the keys, by about 80 MB for a million.
-func Check(ctx context.Context, f *dbfile.File, log *Writes) (Report, error) {
+// Check needs the log that has led to the database, or nil. Its memory grows with the keys, by about 200 MB
+// for a million.
+func Check(ctx context.Context, f *dbfile.File, log applier.Log) (Report, error) {
 	info, err := f.Summary()
 	if err != nil {
 		return Report{}, err
 	}
-	s := scan{
-		compacted: info.CompactRevision, last: revision.Record{Revision: max(info.CompactRevision, 1)},
-		keys: map[uint64]keyAge{}, log: log, origin: origin{asked: log.asked}, current: map[string]keyState{},
+	db := newDatabase(int64(info.Revision), int64(info.CompactRevision))
+	err = f.Records(ctx, 0, info.Revision, false, db.add)
+	if err != nil || db.doubt != "" || log == nil {
+		return Report{Doubt: db.doubt}, err
 	}
-	err = f.Records(ctx, 0, info.Revision, false, s.add)
+	err = db.readSettings(f)
+	if err != nil || db.doubt != "" {
+		return Report{Doubt: db.doubt}, err
+	}
+	c, err := compare(db, log)
 	if err != nil {
 		return Report{}, err
 	}
-	// etcd decides about permissions and alarms when it applies a write, so any of them may have been
-	// refused.
-	r := log.compare(s.current, !info.AuthEnabled && len(info.Alarms) == 0)
-	r.newest = put{key: sum(s.newest.Key), value: sum(s.newest.Value)}
-	if s.doubt != "" {
-		r.Doubt = s.doubt
+	values := origin{log: c, previous: make([]keyAge, len(c.sorted))}
+	err = f.Records(ctx, 0, info.Revision, false, values.add)
+	r := Report{Doubt: cmp.Or(values.doubt, c.doubt, db.findLostLease())}
+	r.Confirmed = c.asked.has(put{key: sum(db.newest.Key), value: sum(db.newest.Value)}) && !c.repeatsNewest
+	for _, k := range c.sorted {
+		if k.compared {
+			r.Compared++
+		}
 	}
-	return r, nil
+	return r, err
 }
 
 var seed = maphash.MakeSeed()
 
 func sum(b []byte) uint64 { return maphash.Bytes(seed, b) }
 
-// keyState is the newest record of a key. It is zero if the key does not exist.
-type keyState struct {
-	modified int64
-	value    uint64 // its sum
+// A key is one that the database or the log names.
+type key struct {
+	name   []byte
+	record []byte // its newest, in the mapped file; nil if it does not exist
+	// revision is that of its newest record. Without one, it is that of the compaction.
+	revision int64
+	// After the entry with the index settled, no put can have been accepted. After that with the index known,
+	// it is as the database has it. They differ if a lease from before the log may have removed it.
+	settled, known uint64
+	position       int32 // among the sorted keys
+	hasRecord      bool
+	compared       bool
+	// echoed means that a put without a condition asks for its value, and may have been refused.
+	echoed bool
 }
 
-type keyAge struct {
-	version, modified int64
-	value             uint64 // its sum
+func (k *key) exists() bool { return k.record != nil }
+
+// keyValue cannot fail: only records that parse are kept.
+func (k *key) keyValue() revision.KeyValue {
+	kv, _ := revision.ParseKeyValue(k.record)
+	return kv
 }
 
-type scan struct {
-	compacted revision.Revision
-	last      revision.Record   // the newest one above the compaction
-	keys      map[uint64]keyAge // those that exist, by their sums
-	newest    revision.KeyValue // the last put
-	origin    origin
-	log       *Writes
-	current   map[string]keyState // of the log's keys
-	doubt     string
+type database struct {
+	revision, compacted int64
+	settings            applier.Settings
+	keys                map[uint64]*key   // by the sums of their names
+	last                revision.Record   // the newest one above the compaction
+	newest              revision.KeyValue // the last put
+	doubt               string
 }
 
-func (s *scan) add(r revision.Record) (more bool, _ error) {
+func newDatabase(last, compacted int64) *database {
+	return &database{
+		revision: last, compacted: compacted, keys: map[uint64]*key{},
+		last: revision.Record{Revision: revision.Revision(max(compacted, 1))},
+	}
+}
+
+func (db *database) add(r revision.Record) (more bool, _ error) {
 	kv, err := revision.ParseKeyValue(r.Value)
 	if err != nil {
-		s.doubt = fmt.Sprintf("the record of revision %d is undecodable", r.Revision)
+		db.doubt = fmt.Sprintf("the record of revision %d is undecodable", r.Revision)
 		return false, nil //nolint:nilerr // that is a finding
 	}
-	id := sum(kv.Key)
-	if r.Revision > s.compacted {
-		s.doubt = s.findMissing(r, kv, s.keys[id].version)
-		s.last = r
+	k := db.keys[sum(kv.Key)]
+	if k == nil {
+		k = &key{name: kv.Key, hasRecord: true}
 	}
-	if s.doubt == "" && !r.Tombstone && !s.origin.admits(kv, s.keys[id]) {
-		s.doubt = fmt.Sprintf("its database has a value of %.128q, at revision %d, that its log never wrote",
-			kv.Key, r.Revision)
+	if int64(r.Revision) > db.compacted {
+		db.doubt = db.findMissing(r, kv, k.keyValue().Version)
+		db.last = r
 	}
-	s.keys[id] = keyAge{kv.Version, int64(r.Revision), sum(kv.Value)}
-	if r.Tombstone {
-		delete(s.keys, id)
-	} else {
-		s.newest = kv
+	k.revision = int64(r.Revision)
+	k.record = nil
+	if !r.Tombstone {
+		k.record = r.Value
+		db.newest = kv
 	}
-	switch {
-	case !s.log.has(kv.Key):
-	case r.Tombstone:
-		delete(s.current, string(kv.Key))
-	default:
-		s.current[string(kv.Key)] = keyState{int64(r.Revision), sum(kv.Value)}
+	if len(kv.Key) > 0 { // the record of a revision bump has none
+		db.keys[sum(kv.Key)] = k
 	}
-	return s.doubt == "", nil
+	return db.doubt == "", nil
 }
 
 // findMissing judges a record above the compaction. A compaction leaves all of those, and the newest earlier
 // record of each key that existed.
-func (s *scan) findMissing(r revision.Record, kv revision.KeyValue, previous int64) string {
-	next := s.last.Revision + 1
+func (db *database) findMissing(r revision.Record, kv revision.KeyValue, previous int64) string {
+	next := db.last.Revision + 1
 	switch {
 	case r.Revision == next+1:
 		return fmt.Sprintf("its database lacks revision %d", next)
 	case r.Revision > next:
 		return fmt.Sprintf("its database lacks the revisions %d to %d", next, r.Revision-1)
-	case r.Revision == next && r.Sub != 0, r.Revision < next && r.Sub != s.last.Sub+1:
+	case r.Revision == next && r.Sub != 0, r.Revision < next && r.Sub != db.last.Sub+1:
 		return fmt.Sprintf("its database lacks changes of revision %d", r.Revision)
 	case r.Tombstone && previous == 0, kv.Version > previous+1:
 		return fmt.Sprintf("its database lacks what %.128q was before revision %d", kv.Key, r.Revision)
 	}
 	return ""
+}
+
+func (db *database) readSettings(f *dbfile.File) error {
+	raft, err := f.Raft()
+	if err != nil {
+		return err
+	}
+	db.settings = applier.Settings{Index: raft.Index, Lags: raft.Term == 0, Compacted: db.compacted}
+	return f.Settings(func(bucket string, key, value []byte) {
+		err := db.settings.Add(bucket, key, value)
+		if err != nil {
+			db.doubt = fmt.Sprintf("its database has an undecodable element in the bucket %s", bucket)
+		}
+	})
+}
+
+// findLostLease uses that etcd removes a lease and its keys in one commit.
+func (db *database) findLostLease() string {
+	var first revision.KeyValue
+	for _, k := range db.keys {
+		kv := k.keyValue()
+		isFirst := first.Key == nil || string(kv.Key) < string(first.Key)
+		if kv.Lease != 0 && isFirst && !db.settings.HasLease(kv.Lease) {
+			first = kv
+		}
+	}
+	if first.Key == nil {
+		return ""
+	}
+	return fmt.Sprintf("its database lacks lease %x, so that %.128q never expires", uint64(first.Lease), first.Key)
 }

@@ -1,60 +1,114 @@
 package audit
 
 import (
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"etcd-steward/backup/revision"
 )
 
 const (
-	// mostValues bounds the memory to about 50 MB. Beyond it, the log counts as beginning anew.
+	// mostValues bounds the memory to about 70 MB. Beyond it, the log counts as beginning anew.
 	mostValues = 1 << 20
 	// anchorsNeeded is more than one, since the log may begin between a request and its repetition.
 	anchorsNeeded = 3
+	// sectorBytes is the least that a disk loses.
+	sectorBytes = 512
 )
 
 // values are all that a log has asked to put. Pages have no checksums, so only these show that a value which
 // spans several pages has lost one of them.
-type values map[put]struct{}
+type values struct {
+	puts  map[put]struct{}
+	since uint64 // it has all entries after this index
+}
 
-// A put has the sums of a key and a value.
+// A put has the sums of a key and a value. Any request has an entry with only those.
 type put struct {
 	key, value uint64
-	// replaces is the revision that the request has demanded of its key; 0 in the entry that any put has.
+	// replaces is the revision that the request has demanded of its key.
 	replaces int64
+	// length stands in for the sum in a further entry for a long value.
+	length int
 }
 
 // unchanged stands for the value of a put that keeps the old one.
 const unchanged = 0
 
-func (v *values) add(p put) {
-	if *v == nil || len(*v) >= mostValues {
-		*v = values{}
+func (v *values) add(index uint64, p *pb.PutRequest, replaces int64) {
+	if len(v.puts) >= mostValues {
+		v.puts = nil
+		v.since = index
 	}
-	(*v)[p] = struct{}{}
-	(*v)[put{key: p.key, value: p.value}] = struct{}{}
+	if v.puts == nil {
+		v.puts = map[put]struct{}{}
+	}
+	key, value := sum(p.GetKey()), sum(p.GetValue())
+	if p.GetIgnoreValue() {
+		value = unchanged
+	}
+	v.puts[put{key: key, value: value}] = struct{}{}
+	v.puts[put{key: key, value: value, replaces: replaces}] = struct{}{}
+	if len(p.GetValue()) >= sectorBytes {
+		v.puts[put{key: key, length: len(p.GetValue())}] = struct{}{}
+	}
 }
 
-func (v values) has(p put) bool {
-	_, found := v[p]
+func (v *values) has(p put) bool {
+	_, found := v.puts[p]
 	return found
+}
+
+type keyAge struct {
+	version, modified int64
+	value             uint64 // its sum
 }
 
 // An origin follows the records of a database, to find from where on they were made by a log.
 type origin struct {
-	asked   values
+	log      *comparison
+	previous []keyAge // of each key, by its position
+	// A client can put the same value for years, but replace one revision only once: such a put is an anchor.
 	anchors int
+	// echoes counts the current values that were put without a condition, where etcd may have refused that.
+	echoes int
+	doubt  string
 }
 
-// admits reports whether a record can be as it was written. previous is its key's last record. A client
-// can put the same value for years, but replace one revision only once: such a put is an anchor.
-func (o *origin) admits(kv revision.KeyValue, previous keyAge) bool {
-	key, value, replaced := sum(kv.Key), sum(kv.Value), previous.modified
-	if o.anchors >= anchorsNeeded {
-		kept := previous.value == value || previous.version != kv.Version-1
-		return o.asked.has(put{key: key, value: value}) ||
-			kept && o.asked.has(put{key: key, value: unchanged})
+func (o *origin) add(r revision.Record) (more bool, _ error) {
+	kv, err := revision.ParseKeyValue(r.Value)
+	if err != nil || len(kv.Key) == 0 {
+		return true, err
 	}
-	if replaced > 0 && o.asked.has(put{key, value, replaced}) {
+	k := o.log.find(kv.Key)
+	now := keyAge{}
+	if !r.Tombstone {
+		now = keyAge{kv.Version, int64(r.Revision), sum(kv.Value)}
+	}
+	if !r.Tombstone && !o.admits(kv, now, o.previous[k.position]) {
+		o.doubt = fmt.Sprintf("its database has a value of %.128q, at revision %d, that its log never wrote",
+			kv.Key, r.Revision)
+	}
+	if k.echoed && k.revision == now.modified {
+		o.echoes++
+	}
+	o.previous[k.position] = now
+	return o.doubt == "", nil
+}
+
+// admits reports whether a record can be as it was written.
+func (o *origin) admits(kv revision.KeyValue, now, previous keyAge) bool {
+	asked, key := &o.log.asked, sum(kv.Key)
+	isLogged := o.anchors >= anchorsNeeded || now.modified >= o.log.logged
+	if previous.modified > 0 && asked.has(put{key: key, value: now.value, replaces: previous.modified}) {
 		o.anchors++
 	}
-	return true
+	kept := previous.value == now.value || previous.version != now.version-1
+	if asked.has(put{key: key, value: now.value}) || kept && asked.has(put{key: key, value: unchanged}) {
+		return true
+	}
+	// Echoes prove less than anchors, so the log must also have what the value was before it was torn.
+	looksTorn := len(kv.Value) >= sectorBytes && asked.has(put{key: key, length: len(kv.Value)})
+	return !isLogged && (o.echoes < anchorsNeeded || !looksTorn)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"etcd-steward/backup/revision"
+	"etcd-steward/restore/survivor/internal/applier"
 )
 
 // A state is what a key is after a change. ModRevision is also set for a deletion.
@@ -21,7 +22,8 @@ type state struct {
 
 // A key has what records and log say about it, up to the revision that the replay has reached.
 type key struct {
-	name []byte
+	name     []byte
+	position int // in the table
 	// last is its newest record; live is the newest that was not compacted, unless it was deleted since.
 	last, live *record
 	// rebuilt is a later change, which the log has made where records may be lost.
@@ -29,8 +31,8 @@ type key struct {
 	// presumed is a later change, which the log seems to have made where a compaction explains why it has no
 	// record, or before the log's revisions are known.
 	presumed *state
-	// requested means that an entry after the one of its newest record may have changed it.
-	requested bool
+	// guessedGone means that its newest record has given way to a deletion that is not certain.
+	guessedGone bool
 }
 
 func stateOfRecord(r *record) state {
@@ -68,17 +70,19 @@ func (k *key) found() state {
 // isVouched reports whether the best tree has the key's state.
 func (k *key) isVouched() bool { return k.rebuilt == nil && k.live != nil && k.live.origin == mainTree }
 
-// add moves the key to its next record.
-func (k *key) add(r *record, h *history) {
+// add moves the key to its next record. It reports whether that is part of the key's history.
+func (k *key) add(r *record, h *history) bool {
 	// After a restore to an earlier revision, free pages still have the records that were undone.
 	if r.compacted && k.isVouched() && h.vouched.has(r.place()) && !h.isLogged(r) {
 		k.last, k.presumed = r, nil
-		return
+		return false
 	}
-	k.last, k.live, k.rebuilt, k.presumed, k.requested = r, r, nil, nil, false
+	k.last, k.live, k.rebuilt, k.presumed = r, r, nil, nil
+	k.guessedGone = false
 	if r.compacted {
 		k.live = nil
 	}
+	return true
 }
 
 // A keyTable has all keys of the records and the log, in order.
@@ -110,28 +114,21 @@ func newKeyTable(records []record, log *survey) keyTable {
 	}
 	t := make(keyTable, count)
 	for i := range t {
-		t[i].name = all[i].name
+		t[i] = key{name: all[i].name, position: i}
 	}
 	return t
 }
 
-// within returns the keys of a range as etcd's API gives it: without an end it is one key, and an end of one
-// zero byte is no limit.
-func (t keyTable) within(name, end []byte) keyTable {
-	search := func(name []byte) (int, bool) {
-		return slices.BinarySearchFunc(t, name, func(k key, name []byte) int {
-			return bytes.Compare(k.name, name)
-		})
-	}
-	from, found := search(name)
-	switch {
-	case len(end) == 0 && found:
-		return t[from : from+1]
-	case len(end) == 0:
+// search returns the positions of a range as etcd's API gives it.
+func (t keyTable) search(first, end []byte) (from, to int) {
+	return applier.Search(len(t), func(i int) []byte { return t[i].name }, first, end)
+}
+
+// find returns nil for a key that neither the records nor the log have.
+func (t keyTable) find(name []byte) *key {
+	from, to := t.search(name, nil)
+	if from == to {
 		return nil
-	case bytes.Equal(end, []byte{0}):
-		return t[from:]
 	}
-	to, _ := search(end)
-	return t[from:max(from, to)]
+	return &t[from]
 }

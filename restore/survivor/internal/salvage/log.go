@@ -2,57 +2,13 @@ package salvage
 
 import (
 	"hash/maphash"
-	"iter"
 	"math"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
+
+	"etcd-steward/restore/survivor/internal/applier"
 )
-
-// A Log visits the normal entries of a write-ahead log in order, without those that a leader has overridden.
-// It is read twice.
-type Log func(visit func(index uint64, request []byte)) error
-
-// each skips requests of the v2 API.
-func (log Log) each(visit func(index uint64, r *pb.InternalRaftRequest)) error {
-	return log(func(index uint64, request []byte) {
-		var r pb.InternalRaftRequest
-		err := proto.Unmarshal(request, &r)
-		if err != nil {
-			r.Reset()
-		}
-		visit(index, &r)
-	})
-}
-
-// transactionOf gives all requests that name keys one form. It is nil for the others.
-func transactionOf(r *pb.InternalRaftRequest) *pb.TxnRequest {
-	var op pb.RequestOp
-	switch {
-	case r.GetPut() != nil:
-		op.Request = &pb.RequestOp_RequestPut{RequestPut: r.GetPut()}
-	case r.GetDeleteRange() != nil:
-		op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: r.GetDeleteRange()}
-	default:
-		return r.GetTxn()
-	}
-	return &pb.TxnRequest{Success: []*pb.RequestOp{&op}}
-}
-
-// operations yields those of all branches.
-func operations(t *pb.TxnRequest) iter.Seq[*pb.RequestOp] {
-	return func(yield func(*pb.RequestOp) bool) {
-		pending := slices.Concat(t.GetSuccess(), t.GetFailure())
-		for i := 0; i < len(pending); i++ {
-			nested := pending[i].GetRequestTxn()
-			pending = append(append(pending, nested.GetSuccess()...), nested.GetFailure()...)
-			if !yield(pending[i]) {
-				return
-			}
-		}
-	}
-}
 
 var seed = maphash.MakeSeed()
 
@@ -72,20 +28,15 @@ type survey struct {
 	short       bool              // the database may have writes after the last entry
 	puts        map[putSum]uint64 // the index of each
 	// keys are all that it puts, and say whether some put keeps the old value.
-	keys map[string]bool
-	// leases has the last lifetime that each was granted, and 0 for those that were revoked.
-	leases    map[int64]int64
+	keys      map[string]bool
+	settings  applier.Survey
 	compacted int64
-	// authChanged is the index of the last change of users, roles or authentication.
-	authChanged uint64
 	// enablesAuth is the index of the last request to turn it on; 0 if one to turn it off follows.
 	enablesAuth uint64
-	// authenticated and alarmed mean that etcd may have refused a write after it was logged.
-	authenticated, alarmed bool
 }
 
 func newSurvey() *survey {
-	return &survey{puts: map[putSum]uint64{}, keys: map[string]bool{}, leases: map[int64]int64{}}
+	return &survey{puts: map[putSum]uint64{}, keys: map[string]bool{}}
 }
 
 func (s *survey) add(index uint64, r *pb.InternalRaftRequest) {
@@ -93,25 +44,16 @@ func (s *survey) add(index uint64, r *pb.InternalRaftRequest) {
 		s.first = index
 	}
 	s.last = index
+	s.settings.Add(index, r)
 	switch {
-	case r.GetLeaseGrant() != nil:
-		s.leases[r.GetLeaseGrant().GetID()] = max(r.GetLeaseGrant().GetTTL(), 1)
-	case r.GetLeaseRevoke() != nil:
-		s.leases[r.GetLeaseRevoke().GetID()] = 0
 	case r.GetCompaction() != nil:
 		s.compacted = r.GetCompaction().GetRevision()
-	case r.GetAlarm().GetAction() == pb.AlarmRequest_ACTIVATE:
-		s.alarmed = true
-	case r.GetAuthenticate() != nil:
-		s.authenticated = true
 	case r.GetAuthEnable() != nil:
-		s.authChanged, s.enablesAuth, s.authenticated = index, index, true
+		s.enablesAuth = index
 	case r.GetAuthDisable() != nil:
-		s.authChanged, s.enablesAuth, s.authenticated = index, 0, true
-	case changesUsers(r):
-		s.authChanged = index
+		s.enablesAuth = 0
 	}
-	for op := range operations(transactionOf(r)) {
+	for op := range applier.Operations(applier.TransactionOf(r)) {
 		if op.GetRequestPut() != nil {
 			s.addPut(index, op.GetRequestPut())
 		}
@@ -126,14 +68,6 @@ func (s *survey) addPut(index uint64, p *pb.PutRequest) {
 		index = repeated
 	}
 	s.puts[sum] = index
-}
-
-func changesUsers(r *pb.InternalRaftRequest) bool {
-	return r.GetAuthUserAdd() != nil || r.GetAuthUserDelete() != nil ||
-		r.GetAuthUserChangePassword() != nil ||
-		r.GetAuthUserGrantRole() != nil || r.GetAuthUserRevokeRole() != nil ||
-		r.GetAuthRoleAdd() != nil || r.GetAuthRoleDelete() != nil ||
-		r.GetAuthRoleGrantPermission() != nil || r.GetAuthRoleRevokePermission() != nil
 }
 
 // asks reports whether the log has a put of a record's key and value.

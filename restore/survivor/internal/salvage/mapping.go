@@ -22,6 +22,14 @@ type mapping struct {
 // mostBytes is eight times the size that etcd's documentation recommends at most.
 const mostBytes = 64 << 30
 
+// CheckSize returns an error if a file of this size cannot be salvaged.
+func CheckSize(size int64) error {
+	if size > mostBytes {
+		return fmt.Errorf("the database has more than %d GiB, which is the limit of a salvage", mostBytes>>30)
+	}
+	return nil
+}
+
 func mapFile(path string) (m mapping, err error) {
 	if path == "" {
 		return m, nil
@@ -54,8 +62,9 @@ func (m *mapping) lockAndMap() error {
 	if err != nil || st.Size() == 0 {
 		return err
 	}
-	if st.Size() > mostBytes {
-		return fmt.Errorf("it has more than %d GiB", mostBytes>>30)
+	err = CheckSize(st.Size())
+	if err != nil {
+		return err
 	}
 	m.data, err = unix.Mmap(fd, 0, int(st.Size()), unix.PROT_READ, unix.MAP_SHARED)
 	return err

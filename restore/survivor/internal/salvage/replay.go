@@ -2,9 +2,14 @@ package salvage
 
 import (
 	"bytes"
+	"fmt"
+	"maps"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"etcd-steward/restore/survivor/internal/applier"
+	"etcd-steward/restore/survivor/internal/bitset"
 )
 
 // A replay follows the log and the records side by side. A record tells what its request did. Only where
@@ -14,7 +19,12 @@ import (
 // one too low, and so every later condition on them would fail too.
 type replay struct {
 	*history
-	keys keyTable
+	keys    keyTable
+	applier *applier.Applier
+	// candidates has all keys that exist, and some that did.
+	candidates bitset.Set
+	// unrequested has the keys that no entry after the one of their newest record may have changed.
+	unrequested bitset.Set
 	// revision has been reached; ahead and pending are the records and anchors after it.
 	revision int64
 	ahead    []record
@@ -28,11 +38,10 @@ type replay struct {
 	outlastsLog bool
 	// incomplete means that records are lost which the log cannot make again for certain.
 	incomplete bool
-	// refusable means that etcd may have refused a write for its permissions or an alarm.
-	refusable bool
 
-	leased  map[int64][]*key // the keys that have had each lease
-	revoked map[int64]bool
+	leased map[int64][]*key // the keys that have had each lease
+	// lifetimes has the last one that each lease was granted, and 0 for those that were revoked.
+	lifetimes map[int64]int64
 
 	stretch stretch
 	// closed are the stretches in which the log has made as many revisions as they have.
@@ -42,18 +51,21 @@ type replay struct {
 
 // A stretch follows the last record that the log was seen to make.
 type stretch struct {
-	from     int64
-	miscount bool
-	guessed  bool // the outcome of one of its requests was not certain
-	doubts   Names
+	from      int64
+	miscount  bool
+	guessed   bool // the outcome of one of its requests was not certain
+	refusable bool // etcd may have refused one of its writes
+	doubts    Names
 }
 
 // newReplay needs the index of the last entry that the database is known to include; 0 if there is none.
-func newReplay(h *history, log *survey, applied uint64, refusable bool) *replay {
+func newReplay(h *history, log *survey, applied uint64, stored applier.Settings) *replay {
 	r := &replay{
 		history: h, keys: newKeyTable(h.records, log), ahead: h.records, pending: h.anchors,
-		refusable: refusable, leased: map[int64][]*key{}, revoked: map[int64]bool{},
+		applier: applier.New(stored, &log.settings), leased: map[int64][]*key{}, lifetimes: map[int64]int64{},
 	}
+	r.candidates = bitset.New(len(r.keys))
+	r.unrequested = bitset.New(len(r.keys))
 	start := h.newest()
 	r.begins, r.unaligned, r.outlastsLog = applied+1, len(h.anchors) == 0, log.short
 	if !r.unaligned {
@@ -70,13 +82,17 @@ func (r *replay) advance(to int64) {
 	for ; len(r.ahead) > 0 && r.ahead[0].revision <= to; r.ahead = r.ahead[1:] {
 		next := &r.ahead[0]
 		k := &r.keys[next.key]
-		k.add(next, r.history)
-		r.noteLease(k, next.keyValue().Lease)
+		isPart := k.add(next, r.history)
+		if isPart {
+			r.unrequested.Add(k.position)
+		}
+		r.noteChange(k, next.keyValue().Lease)
 	}
 	r.revision = max(r.revision, to)
 }
 
-func (r *replay) noteLease(k *key, lease int64) {
+func (r *replay) noteChange(k *key, lease int64) {
+	r.candidates.Add(k.position)
 	keys := r.leased[lease]
 	if lease != 0 && (len(keys) == 0 || keys[len(keys)-1] != k) {
 		r.leased[lease] = append(keys, k)
@@ -94,6 +110,8 @@ func (r *replay) stateOf(k *key) state {
 	if r.inCompacted() {
 		return k.passing()
 	}
+	k.guessedGone = k.guessedGone || r.acceptsPresumed(k) && !k.presumed.exists && !k.presumed.certain &&
+		k.found().exists
 	return r.settled(k)
 }
 
@@ -110,9 +128,10 @@ func (r *replay) acceptsPresumed(k *key) bool {
 	if k.presumed == nil {
 		return false
 	}
-	found, certain := k.found(), k.presumed.certain && !r.refusable
+	found, certain := k.found(), k.presumed.certain
 	if !k.presumed.exists {
-		return !k.isVouched() || certain && (r.incomplete || !k.presumed.uncounted)
+		mayLackDeletion := r.incomplete || k.last == nil || k.last.revision < r.compacted
+		return mayLackDeletion && !k.isVouched() || certain && (r.incomplete || !k.presumed.uncounted)
 	}
 	return r.incomplete && k.presumed.uncounted &&
 		(k.last == nil || certain && !bytes.Equal(found.Value, k.presumed.Value))
@@ -120,17 +139,24 @@ func (r *replay) acceptsPresumed(k *key) bool {
 
 // add applies one entry of the log.
 func (r *replay) add(index uint64, request *pb.InternalRaftRequest) {
+	if r.unaligned && r.outlastsLog { // its changes could replace later ones
+		r.trackLeases(request, r.outcomeOf(index, request))
+		return
+	}
 	r.counting = index >= r.begins
 	if len(r.pending) > 0 && r.pending[0].index == index {
 		r.synchronise(r.pending[0].revision - 1)
 		r.pending = r.pending[1:]
 	}
-	o := r.outcomeOf(request)
-	r.markRequested(request)
+	o := r.outcomeOf(index, request)
+	if !o.refused {
+		r.markRequested(request)
+	}
 	hasRecord := len(r.ahead) > 0 && r.ahead[0].revision == r.revision+1
 	switch {
 	case !r.counting:
 		r.presume(o)
+	case o.refused && !o.doubtful && !r.inCompacted() && !r.incomplete: // a repetition may have made the record
 	case hasRecord && r.mayHaveMade(request, &r.ahead[0]):
 		r.confirm(o)
 	case hasRecord && len(o.writes) > 0: // etcd has refused it, or an earlier entry was counted wrongly
@@ -138,11 +164,13 @@ func (r *replay) add(index uint64, request *pb.InternalRaftRequest) {
 		r.stretch.doubts.Add(string(o.writes[0].key.name))
 		if r.inCompacted() || r.stretchMayLack() {
 			r.apply(o.writes, o)
+		} else {
+			o.refused = true
 		}
 	case !hasRecord:
 		r.decideAlone(request, o)
 	}
-	r.trackLeases(request)
+	r.trackLeases(request, o)
 }
 
 func (r *replay) synchronise(revision int64) {
@@ -171,7 +199,7 @@ func (r *replay) confirm(o outcome) {
 		r.closed.add(passed)
 	}
 	// A refused write and a missed one would also give the right count.
-	if r.gaps.overlaps(passed) && (r.stretch.miscount || r.refusable && r.incomplete) {
+	if r.gaps.overlaps(passed) && (r.stretch.miscount || r.stretch.refusable && r.incomplete) {
 		r.undecided.join(r.stretch.doubts)
 	}
 	r.stretch = stretch{from: r.revision + 1}
@@ -179,13 +207,14 @@ func (r *replay) confirm(o outcome) {
 
 // decideAlone applies an entry whose revision, if it made one, has no record.
 func (r *replay) decideAlone(request *pb.InternalRaftRequest, o outcome) {
-	if o.doubtful && r.incomplete || r.refusable && len(o.writes) > 0 {
+	if o.doubtful && r.incomplete || o.refusable && len(o.writes) > 0 {
 		r.stretch.doubts.Add(string(firstKey(request, o)))
 	}
 	if len(o.writes) == 0 {
 		return
 	}
-	r.stretch.guessed = r.stretch.guessed || r.refusable || o.doubtful && r.incomplete
+	r.stretch.refusable = r.stretch.refusable || o.refusable
+	r.stretch.guessed = r.stretch.guessed || o.refusable || o.doubtful && r.incomplete
 	if r.unaligned { // only the conditions tell how far the revisions went
 		r.revision = max(r.revision, o.demanded)
 	}
@@ -228,7 +257,8 @@ func (r *replay) apply(writes []write, o outcome) {
 
 func (r *replay) stamp(w write, revision int64, o outcome) *state {
 	next := w.state
-	next.ModRevision, next.earliest, next.certain, next.uncounted = revision, revision, o.certain, !r.counting
+	next.ModRevision, next.earliest, next.uncounted = revision, revision, !r.counting
+	next.certain = o.certain && !o.refusable
 	// It may also have failed, and left the key at any revision that it can have had.
 	if r.stretch.guessed || r.inCompacted() {
 		next.earliest = min(revision, max(w.state.earliest, o.demanded)+1)
@@ -236,16 +266,17 @@ func (r *replay) stamp(w write, revision int64, o outcome) *state {
 	if next.exists && next.CreateRevision == 0 {
 		next.CreateRevision = revision
 	}
-	r.noteLease(w.key, next.Lease)
+	r.noteChange(w.key, next.Lease)
 	return &next
 }
 
-func (r *replay) trackLeases(request *pb.InternalRaftRequest) {
+func (r *replay) trackLeases(request *pb.InternalRaftRequest, o outcome) {
 	switch {
+	case o.refused:
 	case request.GetLeaseGrant() != nil:
-		delete(r.revoked, request.GetLeaseGrant().GetID())
-	case request.GetLeaseRevoke().GetID() != 0:
-		r.revoked[request.GetLeaseRevoke().GetID()] = true
+		r.lifetimes[request.GetLeaseGrant().GetID()] = max(request.GetLeaseGrant().GetTTL(), 1)
+	case request.GetLeaseRevoke() != nil:
+		r.lifetimes[request.GetLeaseRevoke().GetID()] = 0
 	}
 }
 
@@ -256,11 +287,26 @@ func (r *replay) finish() {
 	// A branch from before its last children makes their records look compacted. The log knows better.
 	for i := range r.keys {
 		k := &r.keys[i]
-		if k.live == nil && k.last != nil && !k.requested && r.isLogged(k.last) && !r.outlastsLog {
+		if k.live == nil && k.last != nil && r.unrequested.Has(i) && r.isLogged(k.last) && !r.outlastsLog {
 			k.live = k.last
 		}
 	}
 	r.undecided.join(r.stretch.doubts)
+	r.settleLeases()
+}
+
+// settleLeases corrects the lifetimes where etcd may have refused the last grant or revocation.
+func (r *replay) settleLeases() {
+	for _, id := range slices.Sorted(maps.Keys(r.lifetimes)) {
+		switch exists := r.applier.HasLease(id); {
+		case exists == applier.No:
+			r.lifetimes[id] = 0
+		case exists == applier.Maybe:
+			r.undecided.Add(fmt.Sprintf("lease %x", uint64(id)))
+		case r.lifetimes[id] == 0: // the database has it
+			delete(r.lifetimes, id)
+		}
+	}
 }
 
 // missing returns the gaps that the log has not closed.

@@ -23,7 +23,7 @@ type Report struct {
 	Unvouched Names `json:"maybe_deleted,omitzero"`
 	// Stale keys are known to have had a lost or torn record, and may not have their last value.
 	Stale Names `json:"maybe_stale,omitzero"`
-	// Undecided has the first key of each request that etcd may have decided otherwise.
+	// Undecided has the first key, or the lease, of each request that etcd may have decided otherwise.
 	Undecided Names `json:"undecided_writes,omitzero"`
 	// Orphans are objects of Kubernetes whose owners are all missing. The caller finds them.
 	Orphans Names `json:"objects_without_owner,omitzero"`
@@ -136,7 +136,7 @@ func (r *Report) Doubts() (all []string) {
 	add(r.Stale.Count > 0, "%s may not have the last value: %s.", term.Counted(r.Stale.Count, "key", "keys"), r.Stale)
 	add(r.Unvouched.Count > 0, "%s may be back from deletion: %s.",
 		term.Counted(r.Unvouched.Count, "key", "keys"), r.Unvouched)
-	add(r.Undecided.Count > 0, "%s may have had another outcome, for a condition or a permission: %s.",
+	add(r.Undecided.Count > 0, "%s may have had another outcome, for a condition, a lease or a permission: %s.",
 		term.Counted(r.Undecided.Count, "request", "requests"), r.Undecided)
 	add(r.Orphans.Count > 0, "Kubernetes will delete %s whose owner is missing: %s.",
 		term.Counted(r.Orphans.Count, "object", "objects"), r.Orphans)

@@ -1,15 +1,17 @@
 package salvage
 
 import (
-	"bytes"
-	"cmp"
+	"iter"
+	"math"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"etcd-steward/backup/revision"
+	"etcd-steward/restore/survivor/internal/applier"
 )
 
-// An outcome is what a request does to the keys as the replay has them. It follows server/v3 etcdserver/txn:
-// all conditions see the state before the request, and an error changes nothing.
+// An outcome is what a request does to the keys as the replay has them.
 type outcome struct {
 	writes []write
 	// demanded is the highest revision that a condition has shown to exist.
@@ -18,7 +20,8 @@ type outcome struct {
 	doubtful bool
 	// certain means that it had no condition, or only such that demanded a revision and got it.
 	certain bool
-	failed  bool
+	// refused means that etcd has answered with an error, and refusable that it may have.
+	refused, refusable bool
 }
 
 // A write has the state that its key gets, without the revisions.
@@ -27,82 +30,105 @@ type write struct {
 	state state
 }
 
-func (r *replay) outcomeOf(request *pb.InternalRaftRequest) outcome {
-	o := outcome{certain: true}
-	revoked := request.GetLeaseRevoke()
-	for _, k := range r.leased[revoked.GetID()] {
+func (r *replay) outcomeOf(index uint64, request *pb.InternalRaftRequest) outcome {
+	v := view{replay: r, outcome: outcome{certain: true}}
+	applied := r.applier.Apply(index, request, &v)
+	o := v.outcome
+	o.refused = applied.Accepted == applier.No
+	o.refusable = applied.Accepted == applier.Maybe
+	revoked := request.GetLeaseRevoke().GetID()
+	for _, k := range r.leased[revoked] {
 		now := r.stateOf(k)
-		if now.exists && now.Lease == revoked.GetID() {
+		if !o.refused && now.exists && now.Lease == revoked {
 			o.writes = append(o.writes, write{key: k})
 		}
 	}
-	r.decide(transactionOf(request), &o)
-	if o.failed {
-		o.writes = nil
+	for _, op := range applied.Writes {
+		deletion := op.GetRequestDeleteRange()
+		if deletion == nil {
+			o.writes = append(o.writes, r.put(op.GetRequestPut())...)
+			continue
+		}
+		for k := range r.existing(deletion.GetKey(), deletion.GetRangeEnd()) {
+			o.writes = append(o.writes, write{key: k})
+		}
 	}
 	return o
 }
 
-func (r *replay) decide(t *pb.TxnRequest, o *outcome) {
-	branch := t.GetSuccess()
-	if slices.ContainsFunc(t.GetCompare(), func(c *pb.Compare) bool { return !r.holds(c, o) }) {
-		branch = t.GetFailure()
+// put returns no write if the log has changed since its first reading.
+func (r *replay) put(p *pb.PutRequest) []write {
+	k := r.keys.find(p.GetKey())
+	if k == nil {
+		return nil
 	}
-	for _, op := range branch {
-		switch {
-		case op.GetRequestPut() != nil:
-			r.put(op.GetRequestPut(), o)
-		case op.GetRequestDeleteRange() != nil:
-			keys := r.keys.deletedBy(op.GetRequestDeleteRange())
-			for i := range keys {
-				if r.stateOf(&keys[i]).exists {
-					o.writes = append(o.writes, write{key: &keys[i]})
-				}
-			}
-		case op.GetRequestTxn() != nil:
-			r.decide(op.GetRequestTxn(), o)
-		}
-	}
-}
-
-func (r *replay) put(p *pb.PutRequest, o *outcome) {
-	keys := r.keys.within(p.GetKey(), nil)
-	if len(keys) == 0 { // the log has changed since its first reading
-		o.failed = true
-		return
-	}
-	next := r.stateOf(&keys[0])
-	if !next.exists && (p.GetIgnoreValue() || p.GetIgnoreLease()) || r.revoked[p.GetLease()] {
-		o.failed = true
-	}
+	next := r.stateOf(k)
 	if !p.GetIgnoreValue() {
 		next.Value = p.GetValue()
 	}
 	if !p.GetIgnoreLease() {
 		next.Lease = p.GetLease()
 	}
-	next.Key, next.exists = keys[0].name, true
+	next.Key, next.exists = k.name, true
 	next.Version++
-	o.writes = append(o.writes, write{&keys[0], next})
+	return []write{{k, next}}
 }
 
-func (r *replay) holds(c *pb.Compare, o *outcome) bool {
-	keys := r.keys.within(c.GetKey(), c.GetRangeEnd())
-	demanded := c.GetModRevision()
-	if c.GetTarget() == pb.Compare_MOD && c.GetResult() == pb.Compare_EQUAL && demanded > 0 &&
-		len(keys) == 1 && len(c.GetRangeEnd()) == 0 {
-		return r.hasRevision(&keys[0], demanded, o)
-	}
-	o.doubtful, o.certain = true, false
-	found := false
-	for i := range keys {
-		now := r.stateOf(&keys[i])
-		if now.exists && !satisfies(now, c) {
-			return false
+// existing yields the keys of a range that exist. A queue has far more that once did.
+func (r *replay) existing(first, end []byte) iter.Seq[*key] {
+	return func(yield func(*key) bool) {
+		for i := range r.candidates.Within(r.keys.search(first, end)) {
+			k := &r.keys[i]
+			if r.isGone(k) {
+				r.candidates.Remove(i)
+			} else if r.stateOf(k).exists && !yield(k) {
+				return
+			}
 		}
-		found = found || now.exists
 	}
-	return found || c.GetTarget() != pb.Compare_VALUE && satisfies(state{}, c)
+}
+
+// isGone reports whether a key cannot exist again before its next change.
+func (r *replay) isGone(k *key) bool { return !k.passing().exists && !r.settled(k).exists }
+
+// A view answers for one request from the replay's keys, and notes how far a lost record would matter.
+type view struct {
+	replay  *replay
+	outcome outcome
+}
+
+// Holds implements [applier.Keys].
+func (v *view) Holds(c *pb.Compare) applier.Answer {
+	r, k := v.replay, v.replay.keys.find(c.GetKey())
+	if k != nil && applier.Demanded(c) > 0 {
+		return applier.Known(r.hasRevision(k, applier.Demanded(c), &v.outcome))
+	}
+	v.outcome.doubtful, v.outcome.certain = true, false
+	return applier.Known(applier.Holds(c, func(yield func(revision.KeyValue) bool) {
+		for k := range r.existing(c.GetKey(), c.GetRangeEnd()) {
+			if !yield(r.stateOf(k).KeyValue) {
+				return
+			}
+		}
+	}))
+}
+
+// Exists implements [applier.Keys].
+func (v *view) Exists(name []byte) applier.Answer {
+	k := v.replay.keys.find(name)
+	return applier.Known(k != nil && v.replay.stateOf(k).exists)
+}
+
+// Revision implements [applier.Keys]. Only outside the compacted part is every revision counted.
+func (v *view) Revision() (least, most int64) {
+	r := v.replay
+	switch {
+	case r.unaligned || r.inCompacted():
+		return 0, math.MaxInt64
+	case r.stretch.guessed:
+		return r.stretch.from - 1, math.MaxInt64
+	}
+	return r.revision, r.revision
 }
 
 // hasRevision takes a condition as evidence: a client has seen the key at the revision that it demands. If
@@ -119,73 +145,38 @@ func (r *replay) hasRevision(k *key, demanded int64, o *outcome) bool {
 	return exact || inferred
 }
 
-func satisfies(s state, c *pb.Compare) bool {
-	var result int
-	switch c.GetTarget() {
-	case pb.Compare_VALUE:
-		result = bytes.Compare(s.Value, c.GetValue())
-	case pb.Compare_CREATE:
-		result = cmp.Compare(s.CreateRevision, c.GetCreateRevision())
-	case pb.Compare_MOD:
-		result = cmp.Compare(s.ModRevision, c.GetModRevision())
-	case pb.Compare_VERSION:
-		result = cmp.Compare(s.Version, c.GetVersion())
-	case pb.Compare_LEASE:
-		result = cmp.Compare(s.Lease, c.GetLease())
-	}
-	switch c.GetResult() {
-	case pb.Compare_NOT_EQUAL:
-		return result != 0
-	case pb.Compare_GREATER:
-		return result > 0
-	case pb.Compare_LESS:
-		return result < 0
-	}
-	return result == 0
-}
-
 // mayHaveMade reports whether a request can have made a record, whatever its conditions.
 func (r *replay) mayHaveMade(request *pb.InternalRaftRequest, made *record) bool {
 	if request.GetLeaseRevoke() != nil {
 		return made.tombstone && r.stateOf(&r.keys[made.key]).Lease == request.GetLeaseRevoke().GetID()
 	}
-	return mayWrite(request, made)
-}
-
-// mayWrite is mayHaveMade for the requests that name their keys.
-func mayWrite(request *pb.InternalRaftRequest, made *record) bool {
 	kv := made.keyValue()
-	for op := range operations(transactionOf(request)) {
-		put, deletion := op.GetRequestPut(), op.GetRequestDeleteRange()
-		if made.tombstone && inRange(kv.Key, deletion.GetKey(), deletion.GetRangeEnd()) ||
-			!made.tombstone && inRange(kv.Key, put.GetKey(), nil) &&
-				(put.GetIgnoreValue() || bytes.Equal(put.GetValue(), kv.Value)) {
+	for op := range applier.Operations(applier.TransactionOf(request)) {
+		deletion := op.GetRequestDeleteRange()
+		if made.tombstone && applier.InRange(kv.Key, deletion.GetKey(), deletion.GetRangeEnd()) ||
+			!made.tombstone && applier.MayGive(op.GetRequestPut(), kv) {
 			return true
 		}
 	}
 	return false
 }
 
-func (t keyTable) deletedBy(d *pb.DeleteRangeRequest) keyTable {
-	return t.within(d.GetKey(), d.GetRangeEnd())
-}
-
-func inRange(name, first, end []byte) bool {
-	return len(first) > 0 && len(keyTable{{name: name}}.within(first, end)) > 0
-}
-
 // markRequested marks the keys that a request may change, whatever its conditions.
 func (r *replay) markRequested(request *pb.InternalRaftRequest) {
-	for _, k := range r.leased[request.GetLeaseRevoke().GetID()] {
-		k.requested = true
+	revoked := request.GetLeaseRevoke().GetID()
+	for _, k := range r.leased[revoked] {
+		r.unrequested.Remove(k.position)
 	}
-	for op := range operations(transactionOf(request)) {
-		keys := r.keys.within(op.GetRequestPut().GetKey(), nil)
-		if op.GetRequestDeleteRange() != nil {
-			keys = r.keys.deletedBy(op.GetRequestDeleteRange())
+	if revoked != 0 { // clients can use one ID again and again
+		r.leased[revoked] = slices.DeleteFunc(r.leased[revoked], r.isGone)
+	}
+	for op := range applier.Operations(applier.TransactionOf(request)) {
+		first, end := op.GetRequestDeleteRange().GetKey(), op.GetRequestDeleteRange().GetRangeEnd()
+		if op.GetRequestPut() != nil {
+			first = op.GetRequestPut().GetKey()
 		}
-		for i := range keys {
-			keys[i].requested = true
+		for i := range r.unrequested.Within(r.keys.search(first, end)) {
+			r.unrequested.Remove(i)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
+	"etcd-steward/restore/survivor/internal/applier"
 )
 
 // ErrNothing is returned if neither the file nor the log has any key.
@@ -30,7 +31,7 @@ type Input struct {
 	DB string
 	// Older is a sound snapshot, or "". It is not used if the pages show that it has another history.
 	Older string
-	Log   Log
+	Log   applier.Log
 	// WholeLog means that the log begins with the cluster's first entry, and not after a restore.
 	WholeLog bool
 	// DamagedLog means that it lacks its end.
@@ -84,7 +85,7 @@ func LastIndex(ctx context.Context, db string) (_ uint64, err error) {
 
 type work struct {
 	pages         *scan
-	log           Log
+	log           applier.Log
 	wholeLog      bool
 	damagedLog    bool
 	snapshot      *dbfile.File // or nil
@@ -94,7 +95,7 @@ type work struct {
 
 func (w *work) run(ctx context.Context, to string) (*Report, error) {
 	log := newSurvey()
-	err := w.log.each(log.add)
+	err := w.log.Each(log.add)
 	if err != nil {
 		return nil, err
 	}
@@ -115,13 +116,15 @@ func (w *work) run(ctx context.Context, to string) (*Report, error) {
 	if len(h.records) == 0 && len(log.keys) == 0 {
 		return nil, ErrNothing
 	}
-	r := newReplay(h, log, s.applied, s.authEnabled || s.alarmed || log.authenticated || log.alarmed)
+	stored := s.forApplier(log, w.report.Users)
+	if w.wholeLog && stored.Unrelated {
+		stored = applier.Settings{}
+	}
+	r := newReplay(h, log, s.applied, stored)
 	if w.wholeLog && len(h.records) == 0 {
 		r.begins, r.unaligned, r.incomplete = 0, false, false
 	}
-	if !r.unaligned || !r.outlastsLog { // else its changes could replace later ones
-		err = w.log.each(r.add)
-	}
+	err = w.log.Each(r.add)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +134,7 @@ func (w *work) run(ctx context.Context, to string) (*Report, error) {
 		return nil, err
 	}
 	w.conclude(r, log, trees.end, out)
-	w.report.GuessedLeases, err = s.updateLeases(log, out.leases)
+	w.report.GuessedLeases, err = s.updateLeases(r.lifetimes, out.leases)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
+	"etcd-steward/restore/survivor/internal/applier"
 )
 
 // settings are the buckets beside the keys. A reference can lead to a page that has since been used for
@@ -25,7 +26,9 @@ type settings struct {
 	// applied is the index of the newest commit that was found; 0 if there is none.
 	applied     uint64
 	authEnabled bool
-	alarmed     bool
+	alarms      []element
+	// freshLeases means that the leases are those of that commit.
+	freshLeases bool
 }
 
 func readSettings(sources []*scan) *settings {
@@ -37,9 +40,11 @@ func readSettings(sources []*scan) *settings {
 	s.take(clusterBucket, isClusterSetting)
 	s.take(membersBucket, isMember)
 	s.take(removedBucket, func(e element) bool { return isMemberID(e.key) && string(e.value) == "removed" })
-	s.take(leaseBucket, func(e element) bool { return leaseOf(e) != nil })
+	leases, found := s.take(leaseBucket, func(e element) bool { return leaseOf(e) != nil })
+	s.freshLeases = found && leases.index == s.applied
 	alarms, _ := s.take(alarmBucket, func(e element) bool { return len(e.value) == 0 })
-	s.alarmed, s.buckets[alarmBucket] = len(alarms.elements) > 0, nil // they name the old members
+	s.alarms = alarms.elements
+	s.buckets[alarmBucket] = nil // they name the old members
 	s.buckets[keyBucket] = nil
 	return s
 }
@@ -120,14 +125,14 @@ func (s *settings) takeUsers(log *survey) UsersState {
 		oldest -= min(oldest, recentEntries)
 	}
 	switch {
-	case s.authEnabled && !whole, !hasSwitch && log.authenticated:
+	case s.authEnabled && !whole, !hasSwitch && log.settings.Authenticated:
 		s.buckets[authBucket] = nil
 		return UsersLost
 	case !s.authEnabled && log.enablesAuth > auth.index:
 		return UsersLost
 	case !hasSwitch:
 		return UsersUnknown
-	case log.authChanged > oldest, !hasUsers, !hasRoles:
+	case log.settings.AuthChanged > oldest, !hasUsers, !hasRoles:
 		return UsersOutdated
 	case len(users.elements) > 0 && min(auth.index, users.index, roles.index)+1 < log.first:
 		return UsersOutdated // the log does not show what happened since
@@ -138,17 +143,41 @@ func (s *settings) takeUsers(log *survey) UsersState {
 // isRole tells a role from a user: both begin with a name, and a role's permission looks like a password.
 func isRole(u *authpb.User) bool { return len(u.GetPassword()) > 0 && u.GetPassword()[0] != '$' }
 
+// forApplier returns what the log's requests met. It follows takeUsers.
+func (s *settings) forApplier(log *survey, users UsersState) applier.Settings {
+	meta := s.buckets[metaBucket]
+	stored := applier.Settings{
+		Index: s.applied, Lags: numberOf(meta, "term") == 0, Compacted: compactionOf(meta),
+		Unrelated:    s.applied == 0 || log.last < s.applied || log.first > s.applied+1,
+		LeasesUnsure: !s.freshLeases, UsersUnsure: users != UsersKept,
+	}
+	add := func(bucket bucketName, elements ...element) {
+		for _, e := range elements {
+			err := stored.Add(string(bucket), e.key, e.value)
+			stored.Unrelated = stored.Unrelated || err != nil
+		}
+	}
+	for _, bucket := range []bucketName{leaseBucket, authBucket, usersBucket, rolesBucket} {
+		add(bucket, s.buckets[bucket]...)
+	}
+	add(alarmBucket, s.alarms...)
+	if s.authEnabled { // takeUsers may have turned it off
+		add(authBucket, element{key: []byte(authEnabledKey), value: []byte{1}})
+	}
+	return stored
+}
+
 // guessedLifetime is that of Kubernetes' events, in seconds.
 const guessedLifetime = 3600
 
 // updateLeases applies the log's grants and revocations, and adds the leases that keys have. etcd does not
 // start without those. It returns how many lifetimes it had to guess.
-func (s *settings) updateLeases(log *survey, inUse map[int64]bool) (guessed int, _ error) {
+func (s *settings) updateLeases(lifetimes map[int64]int64, inUse map[int64]bool) (guessed int, _ error) {
 	leases := map[string]*leasepb.Lease{}
 	for _, e := range s.buckets[leaseBucket] {
 		leases[string(e.key)] = leaseOf(e)
 	}
-	for id, lifetime := range log.leases {
+	for id, lifetime := range lifetimes {
 		key := string(leaseKey(id))
 		if lifetime == 0 {
 			delete(leases, key)

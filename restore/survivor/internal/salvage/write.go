@@ -24,7 +24,10 @@ func (r *replay) collect(report *Report) (result, error) {
 	out := result{leases: map[int64]bool{}}
 	for i := range r.keys {
 		k := &r.keys[i]
-		last := r.settled(k)
+		last := r.stateOf(k)
+		if k.guessedGone {
+			report.Undecided.Add(string(k.name))
+		}
 		if !last.exists || len(k.name) == 0 {
 			continue
 		}

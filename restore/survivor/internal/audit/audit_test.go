@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -38,17 +39,29 @@ func TestLostWrites(t *testing.T) {
 		"created, then deleted":   {log{ifAt(0, "a"), ifAt(6, "")}, 0, false},
 		"it may have had a lease": {log{ifAt(0, "a"), revoke, ifAt(6, "b")}, 0, false},
 	} {
-		var w Writes
-		for i, r := range c.log {
-			request, err := proto.Marshal(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			w.Add(uint64(i)+1, request)
+		db := newDatabase(max(c.modified, 6), 6)
+		db.settings.Index = uint64(len(c.log))
+		if c.modified > 0 {
+			value := map[int64]string{5: "old", 6: "a", 7: "b"}[c.modified]
+			kv := &mvccpb.KeyValue{Key: []byte("k"), Value: []byte(value), ModRevision: c.modified}
+			db.keys[sum(kv.Key)] = &key{name: kv.Key, record: marshal(t, kv), revision: c.modified, hasRecord: true}
 		}
-		got := w.compare(map[string]keyState{"k": {modified: c.modified}}, true)
-		if (got.Doubt != "") != c.lost {
-			t.Errorf("%s: got %q", name, got.Doubt)
+		got, err := compare(db, func(visit func(uint64, []byte)) error {
+			for i, r := range c.log {
+				visit(uint64(i)+1, marshal(t, r))
+			}
+			return nil
+		})
+		if err != nil || (got.doubt != "") != c.lost {
+			t.Errorf("%s: got %q, %v", name, got.doubt, err)
 		}
 	}
+}
+
+func marshal(t *testing.T, m proto.Message) []byte {
+	data, err := proto.Marshal(m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
 }

@@ -1,0 +1,186 @@
+package audit
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"etcd-steward/restore/survivor/internal/applier"
+	"etcd-steward/restore/survivor/internal/bitset"
+)
+
+// mostNames bounds the keys that only the log names. Further ones count as unnamed.
+const mostNames = 1 << 20
+
+// A survey finds the last entry that can have left each key as the database has it, whatever etcd decided.
+type survey struct {
+	db       *database
+	settings applier.Survey
+	asked    values
+	// repeatsNewest means that an entry after the database's last asks for its newest value.
+	repeatsNewest bool
+	names         int
+
+	// The maps have the index of the last request.
+	ranges         map[keyRange]uint64
+	revoked        map[int64]uint64
+	lastRevocation uint64
+	leased         map[leasedKey]struct{} // of the keys that do not exist
+
+	sorted []*key
+	// unnamed stands for all other keys.
+	unnamed key
+	// final is the index of the last entry that can have changed any key.
+	final uint64
+}
+
+type keyRange struct{ first, end string }
+
+type leasedKey struct {
+	lease int64
+	key   *key
+}
+
+func newSurvey(db *database) *survey {
+	return &survey{
+		db: db, ranges: map[keyRange]uint64{}, revoked: map[int64]uint64{}, leased: map[leasedKey]struct{}{},
+		unnamed: key{revision: db.compacted, settled: db.settings.Index},
+	}
+}
+
+func (s *survey) add(index uint64, r *pb.InternalRaftRequest) {
+	s.settings.Add(index, r)
+	t := applier.TransactionOf(r)
+	if index > s.db.settings.Index {
+		for op := range applier.Operations(t) {
+			p := op.GetRequestPut()
+			if p != nil && bytes.Equal(p.GetKey(), s.db.newest.Key) && bytes.Equal(p.GetValue(), s.db.newest.Value) {
+				s.repeatsNewest = true
+			}
+		}
+		return
+	}
+	if r.GetLeaseRevoke() != nil {
+		s.revoked[r.GetLeaseRevoke().GetID()] = index
+		s.lastRevocation = index
+	}
+	s.addBranch(index, t.GetSuccess(), t.GetCompare())
+	s.addBranch(index, t.GetFailure(), nil)
+}
+
+// addBranch needs the conditions that hold if the branch is taken.
+func (s *survey) addBranch(index uint64, branch []*pb.RequestOp, conditions []*pb.Compare) {
+	for op := range applier.Operations(&pb.TxnRequest{Success: branch}) {
+		deletion := op.GetRequestDeleteRange()
+		switch {
+		case op.GetRequestPut() != nil:
+			s.addPut(index, op.GetRequestPut(), conditions)
+		case len(deletion.GetRangeEnd()) > 0:
+			s.ranges[keyRange{string(deletion.GetKey()), string(deletion.GetRangeEnd())}] = index
+		case deletion != nil:
+			s.mayHaveDeleted(index, s.name(deletion.GetKey()))
+		}
+	}
+}
+
+func (s *survey) addPut(index uint64, p *pb.PutRequest, conditions []*pb.Compare) {
+	var replaces int64
+	for _, c := range conditions {
+		if bytes.Equal(c.GetKey(), p.GetKey()) {
+			replaces = max(replaces, applier.Demanded(c))
+		}
+	}
+	s.asked.add(index, p, replaces)
+	k := s.name(p.GetKey())
+	switch {
+	case k.exists() && k.revision > replaces && applier.MayGive(p, k.keyValue()):
+		k.settled = index
+		k.compared = true
+	case !k.exists() && p.GetLease() != 0:
+		s.leased[leasedKey{p.GetLease(), k}] = struct{}{}
+	}
+}
+
+func (s *survey) mayHaveDeleted(index uint64, k *key) {
+	if !k.exists() {
+		k.settled = max(k.settled, index)
+	}
+}
+
+// name is find that adds a missing key.
+func (s *survey) name(name []byte) *key {
+	k := s.find(name)
+	if k == &s.unnamed && s.names < mostNames {
+		k = &key{name: bytes.Clone(name), revision: s.db.compacted}
+		s.db.keys[sum(name)] = k
+		s.names++
+	}
+	return k
+}
+
+func (s *survey) find(name []byte) *key { return cmp.Or(s.db.keys[sum(name)], &s.unnamed) }
+
+func (s *survey) search(first, end []byte) (from, to int) {
+	return applier.Search(len(s.sorted), func(i int) []byte { return s.sorted[i].name }, first, end)
+}
+
+// finish follows the last entry.
+func (s *survey) finish() {
+	s.sorted = slices.SortedFunc(maps.Values(s.db.keys), func(a, b *key) int {
+		return bytes.Compare(a.name, b.name)
+	})
+	for l := range s.leased {
+		s.mayHaveDeleted(s.revoked[l.lease], l.key)
+	}
+	s.settleRanges()
+	s.final = s.db.settings.Index
+	for _, k := range s.sorted {
+		k.known = k.settled
+		if !k.exists() {
+			k.known = max(k.settled, s.lastRevocation)
+		}
+		if k.hasRecord && k.revision == s.db.revision {
+			s.final = min(s.final, k.known)
+		}
+	}
+	s.unnamed.known = s.unnamed.settled
+	s.settleInOrder()
+}
+
+// settleRanges begins with the last deletion, so that it visits each key once.
+func (s *survey) settleRanges() {
+	absent := bitset.New(len(s.sorted))
+	for i, k := range s.sorted {
+		k.position = int32(i)
+		if !k.exists() {
+			absent.Add(i)
+		}
+	}
+	lastFirst := func(a, b keyRange) int { return cmp.Compare(s.ranges[b], s.ranges[a]) }
+	for _, r := range slices.SortedFunc(maps.Keys(s.ranges), lastFirst) {
+		for i := range absent.Within(s.search([]byte(r.first), []byte(r.end))) {
+			s.mayHaveDeleted(s.ranges[r], s.sorted[i])
+			absent.Remove(i)
+		}
+	}
+}
+
+// settleInOrder uses that an earlier revision was made by an earlier entry.
+func (s *survey) settleInOrder() {
+	all := append(slices.Clone(s.sorted), &s.unnamed)
+	slices.SortFunc(all, func(a, b *key) int { return cmp.Compare(b.revision, a.revision) })
+	limit, nextLimit := s.final, s.final
+	for i, k := range all {
+		if i > 0 && k.revision != all[i-1].revision {
+			limit = nextLimit
+		}
+		k.settled = min(k.settled, limit)
+		k.known = min(k.known, limit)
+		if k.hasRecord {
+			nextLimit = min(nextLimit, max(k.known, 1)-1)
+		}
+	}
+}
