@@ -75,7 +75,7 @@ func TestMachinesSalvage(t *testing.T) {
 	m.Script(t, "mkdir -m 0700 /srv/backups; steward backup create")
 	put("logged")
 	cut()
-	wantShell(t, m.Machine, 0, `(?s)recoverable.*backup \S+ stands in.*every acknowledged write`,
+	wantShell(t, m.Machine, 0, `(?s)recoverable.*backup \S+ stands in.*the end of its log may be lost too`,
 		"steward restore survivor --plan --yes")
 	wantValue(t, f.c, "logged")
 

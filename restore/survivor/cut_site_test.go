@@ -30,6 +30,8 @@ type cutPlan struct {
 	sizes []int
 	// mixed adds leases, ranges and nested transactions to the writes of Kubernetes.
 	mixed bool
+	// plain sends them without conditions.
+	plain bool
 	auth  bool
 	// ordinary cuts only harm pages of recent writes.
 	ordinary bool
@@ -62,8 +64,9 @@ type cutSite struct {
 
 // A commit is the member's state after one of its last writes.
 type commit struct {
-	db, log []byte
-	acked   contents
+	db, log  []byte
+	acked    contents
+	settings contents
 }
 
 // contents has each key with its value, its revisions, its version and its lease.
@@ -75,6 +78,22 @@ func contentsOf(t *testing.T, cli *clientv3.Client) contents {
 	all := contents{}
 	for _, kv := range r.Kvs {
 		all.add(kv)
+	}
+	return all
+}
+
+// settingsOf has the leases and users.
+func settingsOf(t *testing.T, cli *clientv3.Client) contents {
+	leases, err := cli.Leases(t.Context())
+	must(t, err)
+	users, err := cli.UserList(t.Context())
+	must(t, err)
+	all := contents{}
+	for _, l := range leases.Leases {
+		all[fmt.Sprintf("lease %x", l.ID)] = "there"
+	}
+	for _, name := range users.Users {
+		all["user "+name] = "there"
 	}
 	return all
 }
@@ -136,7 +155,7 @@ func newCutSite(t *testing.T, rng *rand.Rand, version string, p cutPlan) *cutSit
 	saveSnapshot(t, first, s.seed)
 	first.Kill(0)
 	s.c = startRestored(t, version, s.seed, "--snapshot-count=100",
-		"--backend-batch-interval=10ms")
+		"--backend-batch-interval=10ms", "--bcrypt-cost=4")
 	s.cli = s.c.Client(t)
 	if p.auth {
 		lab.EnableAuth(t, s.cli)
@@ -208,8 +227,11 @@ func (s *cutSite) write(n int) {
 }
 
 func (s *cutSite) replace(key string, op clientv3.Op, outdated int64) {
-	r, err := s.cli.Txn(s.t.Context()).
-		If(clientv3.Compare(clientv3.ModRevision(key), "=", s.modified[key]-outdated)).Then(op).Commit()
+	txn := s.cli.Txn(s.t.Context())
+	if !s.plain {
+		txn = txn.If(clientv3.Compare(clientv3.ModRevision(key), "=", s.modified[key]-outdated))
+	}
+	r, err := txn.Then(op).Commit()
 	must(s.t, err)
 	s.revision = r.Header.Revision
 	switch {
@@ -274,6 +296,7 @@ func (s *cutSite) awaitCommit() (c commit) {
 	must(s.t, err)
 	c.log = slices.Concat(bytes.TrimRight(log, "\x00"), make([]byte, pageSize))
 	c.acked = contentsOf(s.t, s.cli)
+	c.settings = settingsOf(s.t, s.cli)
 	return c
 }
 

@@ -134,7 +134,7 @@ func TestOlderSnapshot(t *testing.T) {
 		o.Force, o.From = "", append(o.From, Source{Path: s.old})
 		r, err := recoverWith(t, o)
 		must(t, err)
-		if !r.Complete || r.Best().Base != s.old ||
+		if !r.Best().intact() || r.Missing != "" || r.Best().Base != s.old ||
 			int64(r.Info.Revision) != s.revision || r.Info.HashKV != s.hash {
 			t.Errorf("etcd %s: got %+v of %+v; want the hash %d", version, r.Info, r.Best(), s.hash)
 		}
@@ -251,7 +251,7 @@ func TestWholeLog(t *testing.T) {
 		o.Force = ""
 		r, err := recoverWith(t, o)
 		must(t, err)
-		if !r.Complete || r.Info.HashKV != hash {
+		if !r.Best().intact() || r.Missing != "" || r.Info.HashKV != hash {
 			t.Errorf("etcd %s: got %+v of %+v", version, r.Info, r.Best())
 		}
 

@@ -58,6 +58,7 @@ type Directory struct {
 	files
 	reconfigured uint64 // the index of the last change of members
 	torn         bool   // the log ends inside a record
+	outlastsLog  bool   // a raft snapshot shows that the log went further
 	span         span
 	updated      bool   // Members can differ from those in the database
 	confirmed    bool   // the log has the last put of the database, and only up to Applied
@@ -116,6 +117,7 @@ func (d *Directory) read(ctx context.Context, c Checker) error {
 	d.Cluster, d.Member, d.Last = object.ClusterID(log.cluster), datadir.MemberID(log.member), log.last
 	d.Commit, d.Tail, d.reconfigured = max(log.commit, raft.Index), log.tail, log.reconfigured
 	d.torn = log.torn
+	d.outlastsLog = d.hasSnapshotAfter(log.last.Index)
 	if err != nil && log.cluster != 0 && log.span.end > raft.Index && log.continues(raft.Index) {
 		d.LogDamage, err = err.Error(), nil
 	}

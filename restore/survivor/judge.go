@@ -65,6 +65,7 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 				best.Cluster, d.Path, d.Cluster), "pass the directories of one cluster")
 		}
 	}
+	trusted := 0 // voters whose disks show no lost write
 	for _, m := range best.Members {
 		if m.Learner {
 			continue
@@ -81,6 +82,11 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 			}) {
 				v.startable = append(v.startable, name)
 			}
+			if slices.ContainsFunc(dirs, func(d *Directory) bool {
+				return d.isLast() && uint64(d.Member) == m.ID && !d.hasLostWrites()
+			}) {
+				trusted++
+			}
 		case runs(m.ID):
 			v.Running = append(v.Running, name)
 		}
@@ -89,12 +95,16 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 	// Every quorum that acknowledged a write shares a voter with these.
 	// An old database may not know all voters.
 	outdated := best.Obstacle != "" && best.reconfigured > best.Applied.Index
-	v.Complete = best.intact() && v.lacking() <= 0 && !outdated
+	v.Complete = best.intact() && trusted > v.Voters-v.Quorum && !outdated
 	return v, nil
 }
 
 // intact reports whether the database and the whole log are of use.
 func (d *Directory) intact() bool { return d.Flaw+d.Damage+d.Doubt+d.LogDamage == "" }
+
+// hasLostWrites reports whether the disk has lost something that etcd had synced. Nothing would show that it
+// has also lost the end of the log.
+func (d *Directory) hasLostWrites() bool { return d.Obstacle != "" || d.outlastsLog }
 
 // doubts ranks a sound database before a damaged one, unless it is a member that lacks writes of a salvage.
 func (d *Directory) doubts() int {
@@ -162,6 +172,9 @@ func (v Verdict) Proof() string {
 	of := fmt.Sprintf("%d of %d voters: ", len(v.Found), v.Voters)
 	if v.Complete {
 		return of + "every acknowledged write is here, if " + lastStates + "."
+	}
+	if v.lacking() <= 0 && slices.ContainsFunc(v.Ranked, (*Directory).hasLostWrites) {
+		return of + "a disk has lost writes, so the end of its log may be lost too, with acknowledged writes."
 	}
 	return of + "this proves nothing. Writes that only other directories have are lost."
 }

@@ -33,6 +33,17 @@ func (f files) newestSnapshot(log *raftLog) raftSnapshot {
 	return raftSnapshot{}
 }
 
+// hasSnapshotAfter reports whether the member has made a raft snapshot of a later entry. It only does that
+// for entries in its log. One from the leader comes with a database.
+func (f files) hasSnapshotAfter(last uint64) bool {
+	names, _ := rootdir.Names(f.snap()) // without them, there is no such sign
+	return slices.ContainsFunc(names, func(name string) bool {
+		var at Position
+		_, err := fmt.Sscanf(name, "%016x-%016x.snap", &at.Term, &at.Index)
+		return err == nil && at.Index > last && !slices.Contains(names, fmt.Sprintf("%016x.snap.db", at.Index))
+	})
+}
+
 // findObstacle returns why etcd would not start on the files as they are, or "" (server/v3
 // etcdserver/bootstrap.go, recoverSnapshot).
 func (d *Directory) findObstacle(log *raftLog, start raftSnapshot) string {

@@ -59,7 +59,7 @@ func TestPowerFailure(t *testing.T) {
 			if err != nil || obstacle == "" || !strings.Contains(r.Best().Obstacle, obstacle) {
 				t.Fatalf("etcd %s: %v, %+v; want %q", version, err, r.Ranked, obstacle)
 			}
-			if lost := missing(t, r.File, keys); len(lost) > 0 || r.Info.Revision != 41 || !r.Complete {
+			if lost := missing(t, r.File, keys); len(lost) > 0 || r.Info.Revision != 41 || r.Missing != "" || r.Complete {
 				t.Errorf("etcd %s, %s: revision %d, lost %q: %s", version, obstacle, r.Info.Revision, lost, r.Proof())
 			}
 		}

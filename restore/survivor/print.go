@@ -20,7 +20,7 @@ func (v Verdict) Print(page *term.Page) {
 		default:
 			t.Row(d.label(), d.Last, d.Info.Revision, d.state(), d.Path)
 			if d.Obstacle != "" && d.intact() {
-				t.Note(d.Path, d.Obstacle+"; the log has all later writes")
+				t.Note(d.Path, d.Obstacle+"; the log can be replayed")
 			}
 			if d.Archived && v.Voters > 1 {
 				t.Note(d.Path, "an archive may be older than the member's last state, and proves nothing")
