@@ -26,8 +26,8 @@ import (
 )
 
 // TestAppliedAsEtcdDoes sends random requests to etcd, which refuses many, and copies its database now and
-// then. Wherever the log begins, no copy is called damaged. Applying the log to a copy gives etcd's later keys
-// and leases, or names a doubt.
+// then. Wherever the log begins, no copy is called damaged. Applying the log to a copy gives etcd's later
+// keys and leases, or names a doubt.
 func TestAppliedAsEtcdDoes(t *testing.T) {
 	t.Parallel()
 	versions, copies := lab.Versions(), 25
@@ -93,10 +93,12 @@ func startDifferential(t *testing.T, version string, auth bool) *differential {
 		version = "3.6"
 	}
 	// Without fsync, etcd 3.4 does not even write the end of its log.
-	c := lab.StartEtcdMembers(t, lab.EtcdOptions{Version: version, UnsafeNoFsync: m.Enter == nil, ExtraArgs: []string{
+	o := lab.EtcdOptions{Version: version, UnsafeNoFsync: m.Enter == nil, ExtraArgs: []string{
 		"--bcrypt-cost=4", "--auth-token=jwt,sign-method=HS256,ttl=1h,priv-key=" + secret,
-	}}, []*lab.EtcdMember{m})
-	cli, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), MaxUnaryRetries: 1, Logger: zap.NewNop()})
+	}}
+	c := lab.StartEtcdMembers(t, o, []*lab.EtcdMember{m})
+	config := clientv3.Config{Endpoints: c.Endpoints(), MaxUnaryRetries: 1, Logger: zap.NewNop()}
+	cli, err := clientv3.New(config)
 	must(t, err)
 	t.Cleanup(func() { _ = cli.Close() })
 	d := &differential{

@@ -82,9 +82,7 @@ func judge(dirs []*Directory, running []Running) (Verdict, error) {
 			}) {
 				v.startable = append(v.startable, name)
 			}
-			if slices.ContainsFunc(dirs, func(d *Directory) bool {
-				return d.isLast() && uint64(d.Member) == m.ID && !d.hasLostWrites()
-			}) {
+			if hasTrusted(dirs, m.ID) {
 				trusted++
 			}
 		case runs(m.ID):
@@ -105,6 +103,12 @@ func (d *Directory) intact() bool { return d.Flaw+d.Damage+d.Doubt+d.LogDamage =
 // hasLostWrites reports whether the disk has lost something that etcd had synced. Nothing would show that it
 // has also lost the end of the log.
 func (d *Directory) hasLostWrites() bool { return d.Obstacle != "" || d.outlastsLog }
+
+func hasTrusted(dirs []*Directory, member uint64) bool {
+	return slices.ContainsFunc(dirs, func(d *Directory) bool {
+		return d.isLast() && uint64(d.Member) == member && !d.hasLostWrites()
+	})
+}
 
 // doubts ranks a sound database before a damaged one, unless it is a member that lacks writes of a salvage.
 func (d *Directory) doubts() int {

@@ -27,7 +27,10 @@ func TestOneLostPage(t *testing.T) {
 		for _, auth := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s auth %t", version, auth), func(t *testing.T) {
 				t.Parallel()
-				plan := cutPlan{keys: 60, sizes: []int{300, 1500, 9000}, plain: true, auth: auth, beside: (*cutSite).session}
+				plan := cutPlan{
+					keys: 60, sizes: []int{300, 1500, 9000}, plain: true, auth: auth,
+					beside: (*cutSite).session,
+				}
 				s := newCutSite(t, rand.New(rand.NewPCG(lab.Seed(t), 0)), version, plan)
 				// Most cuts break the structure. Only the others are hard to find, so only they count.
 				states := map[string]int{}
@@ -90,7 +93,8 @@ func (s *cutSite) tryOnePage() (state string) {
 	if s.auth {
 		cli = started.ClientAs(t, "root", lab.RootPassword)
 	}
-	wrong := slices.Concat(c.acked.differences(contentsOf(t, cli)), c.settings.differences(settingsOf(t, cli)))
+	wrong := c.acked.differences(contentsOf(t, cli))
+	wrong = append(wrong, c.settings.differences(settingsOf(t, cli))...)
 	if len(wrong) > 0 {
 		t.Errorf("commit %d without page %d is intact, but %q", last, at/pageSize, wrong)
 	}

@@ -39,7 +39,8 @@ func anyRequest(ctx context.Context, rng *rand.Rand, c *lab.Cluster, cli *client
 		clientv3.OpPut(key, value, clientv3.WithIgnoreLease()), clientv3.OpGet(key, clientv3.WithRev(1)),
 		clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut(key, value), clientv3.OpDelete(other)}, nil),
 		clientv3.OpTxn(nil, []clientv3.Op{
-			clientv3.OpGet(other, clientv3.WithRev(now.Header.Revision+2-rng.Int64N(30))), clientv3.OpPut(key, value),
+			clientv3.OpGet(other, clientv3.WithRev(now.Header.Revision+2-rng.Int64N(30))),
+			clientv3.OpPut(key, value),
 		}, nil),
 	}
 	op, otherwise := ops[rng.IntN(len(ops))], ops[rng.IntN(len(ops))]

@@ -6,8 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// A tokenSurvey finds out whether tokens follow the revision of authentication. Simple tokens and certificates
-// do. A JWT keeps the revision of its login, and etcd refuses it after the next change of a user or role.
+// A tokenSurvey finds out whether tokens follow the revision of authentication. Simple tokens and
+// certificates do. A JWT keeps the revision of its login, and is refused after the next change of any user.
 type tokenSurvey struct {
 	follow bool
 	// newest has each user's highest revision. It is the largest number after a login.

@@ -90,7 +90,8 @@ func (k *key) keyValue() revision.KeyValue {
 type database struct {
 	revision, compacted int64
 	settings            applier.Settings
-	keys                map[uint64]*key   // by the sums of their names
+	keys                map[uint64]*key // by the sums of their names
+	all                 []*key
 	last                revision.Record   // the newest one above the compaction
 	newest              revision.KeyValue // the last put
 	doubt               string
@@ -112,6 +113,7 @@ func (db *database) add(r revision.Record) (more bool, _ error) {
 	k := db.keys[sum(kv.Key)]
 	if k == nil {
 		k = &key{name: kv.Key, hasRecord: true}
+		db.addKey(k)
 	}
 	if int64(r.Revision) > db.compacted {
 		db.doubt = db.findMissing(r, kv, k.keyValue().Version)
@@ -123,10 +125,14 @@ func (db *database) add(r revision.Record) (more bool, _ error) {
 		k.record = r.Value
 		db.newest = kv
 	}
-	if len(kv.Key) > 0 { // the record of a revision bump has none
-		db.keys[sum(kv.Key)] = k
-	}
 	return db.doubt == "", nil
+}
+
+func (db *database) addKey(k *key) {
+	if len(k.name) > 0 { // the record of a revision bump has none
+		db.keys[sum(k.name)] = k
+		db.all = append(db.all, k)
+	}
 }
 
 // findMissing judges a record above the compaction. A compaction leaves all of those, and the newest earlier
@@ -162,16 +168,11 @@ func (db *database) readSettings(f *dbfile.File) error {
 
 // findLostLease uses that etcd removes a lease and its keys in one commit.
 func (db *database) findLostLease() string {
-	var first revision.KeyValue
-	for _, k := range db.keys {
-		kv := k.keyValue()
-		isFirst := first.Key == nil || string(kv.Key) < string(first.Key)
-		if kv.Lease != 0 && isFirst && !db.settings.HasLease(kv.Lease) {
-			first = kv
+	for _, k := range db.all {
+		lease := k.keyValue().Lease
+		if lease != 0 && !db.settings.HasLease(lease) {
+			return fmt.Sprintf("its database lacks lease %x, so that %.128q never expires", uint64(lease), k.name)
 		}
 	}
-	if first.Key == nil {
-		return ""
-	}
-	return fmt.Sprintf("its database lacks lease %x, so that %.128q never expires", uint64(first.Lease), first.Key)
+	return ""
 }

@@ -44,7 +44,7 @@ func TestLostWrites(t *testing.T) {
 		if c.modified > 0 {
 			value := map[int64]string{5: "old", 6: "a", 7: "b"}[c.modified]
 			kv := &mvccpb.KeyValue{Key: []byte("k"), Value: []byte(value), ModRevision: c.modified}
-			db.keys[sum(kv.Key)] = &key{name: kv.Key, record: marshal(t, kv), revision: c.modified, hasRecord: true}
+			db.addKey(&key{name: kv.Key, record: marshal(t, kv), revision: c.modified, hasRecord: true})
 		}
 		got, err := compare(db, func(visit func(uint64, []byte)) error {
 			for i, r := range c.log {

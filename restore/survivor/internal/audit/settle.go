@@ -56,8 +56,8 @@ func (s *survey) add(index uint64, r *pb.InternalRaftRequest) {
 	t := applier.TransactionOf(r)
 	if index > s.db.settings.Index {
 		for op := range applier.Operations(t) {
-			p := op.GetRequestPut()
-			if p != nil && bytes.Equal(p.GetKey(), s.db.newest.Key) && bytes.Equal(p.GetValue(), s.db.newest.Value) {
+			p, newest := op.GetRequestPut(), s.db.newest
+			if p != nil && bytes.Equal(p.GetKey(), newest.Key) && bytes.Equal(p.GetValue(), newest.Value) {
 				s.repeatsNewest = true
 			}
 		}
@@ -115,7 +115,7 @@ func (s *survey) name(name []byte) *key {
 	k := s.find(name)
 	if k == &s.unnamed && s.names < mostNames {
 		k = &key{name: bytes.Clone(name), revision: s.db.compacted}
-		s.db.keys[sum(name)] = k
+		s.db.addKey(k)
 		s.names++
 	}
 	return k
@@ -129,9 +129,8 @@ func (s *survey) search(first, end []byte) (from, to int) {
 
 // finish follows the last entry.
 func (s *survey) finish() {
-	s.sorted = slices.SortedFunc(maps.Values(s.db.keys), func(a, b *key) int {
-		return bytes.Compare(a.name, b.name)
-	})
+	s.sorted = s.db.all
+	slices.SortFunc(s.sorted, func(a, b *key) int { return bytes.Compare(a.name, b.name) })
 	for l := range s.leased {
 		s.mayHaveDeleted(s.revoked[l.lease], l.key)
 	}

@@ -35,7 +35,8 @@ func queue(b *testing.B, rounds int) Input {
 			t.Success = append(t.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: p}})
 		}
 		all := &pb.DeleteRangeRequest{Key: []byte("/q/"), RangeEnd: []byte("/q0")}
-		log = append(log, marshal(b, &pb.InternalRaftRequest{Txn: &t}), marshal(b, &pb.InternalRaftRequest{DeleteRange: all}))
+		log = append(log, marshal(b, &pb.InternalRaftRequest{Txn: &t}))
+		log = append(log, marshal(b, &pb.InternalRaftRequest{DeleteRange: all}))
 	}
 	log = append(log, marshal(b, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/last")}}))
 	last := int64(len(log)) + 1

@@ -43,6 +43,11 @@ type replay struct {
 	// lifetimes has the last one that each lease was granted, and 0 for those that were revoked.
 	lifetimes map[int64]int64
 
+	// included is the index of the last entry that the database is known to include; 0 if there is none.
+	included uint64
+	// mayBeEarly means that a record since the last anchor may be that of a later entry with the same value.
+	mayBeEarly bool
+
 	stretch stretch
 	// closed are the stretches in which the log has made as many revisions as they have.
 	closed    spans
@@ -62,7 +67,8 @@ type stretch struct {
 func newReplay(h *history, log *survey, applied uint64, stored applier.Settings) *replay {
 	r := &replay{
 		history: h, keys: newKeyTable(h.records, log), ahead: h.records, pending: h.anchors,
-		applier: applier.New(stored, &log.settings), leased: map[int64][]*key{}, lifetimes: map[int64]int64{},
+		included: applied, applier: applier.New(stored, &log.settings),
+		leased: map[int64][]*key{}, lifetimes: map[int64]int64{},
 	}
 	r.candidates = bitset.New(len(r.keys))
 	r.unrequested = bitset.New(len(r.keys))
@@ -144,7 +150,8 @@ func (r *replay) add(index uint64, request *pb.InternalRaftRequest) {
 		return
 	}
 	r.counting = index >= r.begins
-	if len(r.pending) > 0 && r.pending[0].index == index {
+	isAnchor := len(r.pending) > 0 && r.pending[0].index == index
+	if isAnchor {
 		r.synchronise(r.pending[0].revision - 1)
 		r.pending = r.pending[1:]
 	}
@@ -156,8 +163,10 @@ func (r *replay) add(index uint64, request *pb.InternalRaftRequest) {
 	switch {
 	case !r.counting:
 		r.presume(o)
-	case o.refused && !o.doubtful && !r.inCompacted() && !r.incomplete: // a repetition may have made the record
+	case o.refused && !o.doubtful && !r.inCompacted() && !r.incomplete:
+		// a repetition may have made the record
 	case hasRecord && r.mayHaveMade(request, &r.ahead[0]):
+		r.mayBeEarly = !isAnchor && (r.mayBeEarly || !r.explains(o, &r.ahead[0]))
 		r.confirm(o)
 	case hasRecord && len(o.writes) > 0: // etcd has refused it, or an earlier entry was counted wrongly
 		r.stretch.miscount = true
@@ -168,9 +177,20 @@ func (r *replay) add(index uint64, request *pb.InternalRaftRequest) {
 			o.refused = true
 		}
 	case !hasRecord:
+		mayRepeat := r.mayBeEarly && len(r.ahead) == 0 && (index <= r.included || r.included == 0)
+		o.refusable = o.refusable || mayRepeat && len(o.writes) > 0
 		r.decideAlone(request, o)
 	}
 	r.trackLeases(request, o)
+}
+
+// explains reports whether an outcome has certainly made a record.
+func (r *replay) explains(o outcome, made *record) bool {
+	isSure := !o.refusable && (!o.doubtful || !r.incomplete && !r.inCompacted())
+	return isSure && slices.ContainsFunc(o.writes, func(w write) bool {
+		return w.key == &r.keys[made.key] && w.state.exists != made.tombstone &&
+			bytes.Equal(w.state.Value, made.keyValue().Value)
+	})
 }
 
 func (r *replay) synchronise(revision int64) {
