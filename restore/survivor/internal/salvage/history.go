@@ -36,6 +36,14 @@ func (h *history) isLogged(r *record) bool {
 	return len(h.anchors) > 0 && r.revision >= h.anchors[0].revision
 }
 
+// isAnchored reports whether exactly one entry can have made a record.
+func (h *history) isAnchored(r *record) bool {
+	_, found := slices.BinarySearchFunc(h.anchors, r.revision, func(a anchor, revision int64) int {
+		return cmp.Compare(a.revision, revision)
+	})
+	return found
+}
+
 // mayLack reports whether a revision can have had a record that matters and was not found.
 func (h *history) mayLack(revision int64) bool {
 	at := place{revision: revision}

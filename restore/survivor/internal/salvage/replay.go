@@ -156,9 +156,7 @@ func (r *replay) add(index uint64, request *pb.InternalRaftRequest) {
 		r.pending = r.pending[1:]
 	}
 	o := r.outcomeOf(index, request)
-	if !o.refused {
-		r.markRequested(request)
-	}
+	r.markRequested(request)
 	hasRecord := len(r.ahead) > 0 && r.ahead[0].revision == r.revision+1
 	switch {
 	case !r.counting:
@@ -210,9 +208,13 @@ func (r *replay) confirm(o outcome) {
 	first := &r.keys[r.ahead[0].key]
 	r.advance(r.revision + 1)
 	if slices.ContainsFunc(o.writes, func(w write) bool { return w.key == first }) {
-		r.apply(slices.DeleteFunc(o.writes, func(w write) bool {
+		unrecorded := slices.DeleteFunc(o.writes, func(w write) bool {
 			return w.key.last != nil && w.key.last.revision == r.revision
-		}), o)
+		})
+		if len(unrecorded) > 0 && r.mayBeEarly && r.revision > r.compacted {
+			r.undecided.Add(string(unrecorded[0].key.name))
+		}
+		r.apply(unrecorded, o)
 	}
 	passed := revisions(r.stretch.from, r.revision)
 	if !r.stretch.miscount {
@@ -309,6 +311,9 @@ func (r *replay) finish() {
 		k := &r.keys[i]
 		if k.live == nil && k.last != nil && r.unrequested.Has(i) && r.isLogged(k.last) && !r.outlastsLog {
 			k.live = k.last
+			if !r.isAnchored(k.last) { // the entry that made it may be earlier, and a deletion may follow
+				r.undecided.Add(string(k.name))
+			}
 		}
 	}
 	r.undecided.join(r.stretch.doubts)

@@ -116,6 +116,7 @@ func (v *view) Holds(c *pb.Compare) applier.Answer {
 // Exists implements [applier.Keys].
 func (v *view) Exists(name []byte) applier.Answer {
 	k := v.replay.keys.find(name)
+	v.outcome.certain = v.outcome.certain && !v.replay.inCompacted()
 	return applier.Known(k != nil && v.replay.stateOf(k).exists)
 }
 
