@@ -26,7 +26,7 @@ func (r *replay) collect(report *Report) (result, error) {
 		k := &r.keys[i]
 		last := r.stateOf(k)
 		if k.guessedGone {
-			report.Undecided.Add(string(k.name))
+			r.undecided.Add(string(k.name))
 		}
 		if !last.exists || len(k.name) == 0 {
 			continue
