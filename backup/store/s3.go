@@ -117,6 +117,7 @@ func s3ClientOptions(o *s3.Options, opts S3Options, transport http.RoundTripper)
 	// Longer bodies wait until the server accepts them (100-continue), so that a refusal costs no upload.
 	o.ContinueHeaderThresholdBytes = 1 << 20
 	o.APIOptions = append(o.APIOptions, withoutAcceptEncoding)
+	o.HTTPSignerV4 = uncachedSigner{}
 }
 
 // withoutAcceptEncoding keeps the SDK from sending and signing that header, which Google's front ends change

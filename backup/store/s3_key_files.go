@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"net/http"
 	"sync"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"etcd-steward/backup/store/internal/awsfiles"
 	"etcd-steward/internal/input"
@@ -100,4 +102,16 @@ func (o *S3Options) readKeyFiles() (changed bool) {
 		*file.key = line
 	}
 	return changed
+}
+
+// uncachedSigner derives a signing key for each request. The SDK's signer keeps that key for a day, by the ID
+// alone, and so ignores a new secret for the same ID.
+type uncachedSigner struct{}
+
+// SignHTTP implements s3.HTTPSignerV4.
+func (uncachedSigner) SignHTTP(ctx context.Context, keys aws.Credentials, r *http.Request,
+	payloadHash, service, region string, at time.Time, options ...func(*v4.SignerOptions),
+) error {
+	signer := v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true }) // as S3's default
+	return signer.SignHTTP(ctx, keys, r, payloadHash, service, region, at, options...)
 }
