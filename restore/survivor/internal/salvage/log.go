@@ -27,6 +27,8 @@ type survey struct {
 	first, last uint64
 	short       bool              // the database may have writes after the last entry
 	puts        map[putSum]uint64 // the index of each
+	// applied is the index of the database's last known commit; 0 if there is none.
+	applied uint64
 	// keys are all that it puts, and say whether some put keeps the old value.
 	keys      map[string]bool
 	settings  applier.Survey
@@ -88,10 +90,22 @@ type anchor struct {
 	revision int64
 }
 
+// lateAnchorsNeeded is how many pairs must show that pages are newer than the last known commit.
+const lateAnchorsNeeded = 3
+
 // anchors pairs the records with the entries that alone ask for their values. A record can also be older
-// than the log, which repeats its value. Such a pair is left out where it would mean more revisions than
-// entries.
-func (s *survey) anchors(records []record) (all []anchor) {
+// than the log, which repeats its value after the commit that has the record.
+func (s *survey) anchors(records []record) []anchor {
+	all, late := s.pairRecords(records, true)
+	if 0 < late && late < lateAnchorsNeeded {
+		all, _ = s.pairRecords(records, false)
+	}
+	return all
+}
+
+// pairRecords leaves a pair out where it would mean more revisions than entries. A late pair has an entry
+// after the last known commit.
+func (s *survey) pairRecords(records []record, withLate bool) (all []anchor, late int) {
 	seen := map[uint64]bool{}
 	for i := range slices.Backward(records) {
 		r := &records[i]
@@ -100,13 +114,21 @@ func (s *survey) anchors(records []record) (all []anchor) {
 		if r.tombstone || a.index == 0 || a.index == repeated || seen[a.index] || s.keys[string(kv.Key)] {
 			continue
 		}
+		isLate := 0 < s.applied && s.applied < a.index
+		if isLate && !withLate {
+			continue
+		}
 		seen[a.index] = true
-		if len(all) == 0 || a.precedes(all[len(all)-1]) {
-			all = append(all, a)
+		if len(all) > 0 && !a.precedes(all[len(all)-1]) {
+			continue
+		}
+		all = append(all, a)
+		if isLate {
+			late++
 		}
 	}
 	slices.Reverse(all)
-	return all
+	return all, late
 }
 
 func (a anchor) precedes(b anchor) bool {

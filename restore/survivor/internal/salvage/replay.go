@@ -116,8 +116,10 @@ func (r *replay) stateOf(k *key) state {
 	if r.inCompacted() {
 		return k.passing()
 	}
-	k.guessedGone = k.guessedGone || r.acceptsPresumed(k) && !k.presumed.exists && !k.presumed.certain &&
-		k.found().exists
+	if r.acceptsPresumed(k) && !k.presumed.exists && k.found().exists {
+		// The best tree may be right: a repeated value can have put the record before the deletion.
+		k.guessedGone = k.guessedGone || !k.presumed.certain || k.isVouched()
+	}
 	return r.settled(k)
 }
 

@@ -112,6 +112,7 @@ func (w *work) run(ctx context.Context, to string) (*Report, error) {
 	s := readSettings(sources)
 	w.report.Applied, w.report.Users = s.applied, s.takeUsers(log)
 	w.report.NoRecords, log.short = own == 0, log.last < s.applied || w.damagedLog && own > 0
+	log.applied = s.applied
 	h := newHistory(w.pages, trees, older.span, compacted, log)
 	if len(h.records) == 0 && len(log.keys) == 0 {
 		return nil, ErrNothing
