@@ -188,7 +188,7 @@ func (p *planner) findAbsent(ctx context.Context, m helm.Manifest) (absent []kub
 }
 
 func (p *planner) locateEntry(e helm.Entry) kube.Ref {
-	t, err := p.Backup.Resolve(e.GroupKind.String())
+	t, err := p.Backup.Resolve(e.String())
 	switch {
 	case err != nil: // its CRD is gone too
 		return kube.Ref{Group: e.Group, Resource: e.Kind, Namespace: e.Namespace, Name: e.Name}
