@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
@@ -177,7 +178,7 @@ func (r *applyRun) proceed(ctx context.Context) error {
 	err = r.execute(ctx)
 	if r.backupIsDefault {
 		s.Note("warning: a plain restore now defaults to backup %s, which has the overwritten values; "+
-			"that ends when stewardd records this run, or with: %s", r.Backup, hint.F("{steward backup create %s}",
+			"that ends when stewardd records this run, or once all keys are repaired, with: %s", r.Backup, hint.F("{steward backup create %s}",
 			s.RepeatEach(&s.Flags.Recipients, &s.Flags.NoEncryption)))
 	}
 	return err
@@ -190,7 +191,8 @@ func (r *applyRun) finishIdle(ctx context.Context) error {
 	if r.Resumed && !r.DryRun {
 		return errors.Join(err, r.journal.Finish(r.Measured))
 	}
-	if err == nil && r.isNewest {
+	isNewestSnapshot := r.given.file.Name == "" && command.BackupID(r.given.point.ID) == point.Newest
+	if err == nil && (r.isNewest || isNewestSnapshot) {
 		return r.explainIdleRun(ctx)
 	}
 	return err
@@ -218,9 +220,13 @@ func (r *applyRun) backUp(ctx context.Context) error {
 		s.Note("the backup is in %s, and is not encrypted unless you have named a recipient", s.Config.Store)
 		return nil
 	}
-	newest, unknown := command.NewestManifest(ctx, o.Repo)
-	r.backupIsDefault = unknown != nil || newest.ID == m.ID
+	r.backupIsDefault = mayBeNewest(ctx, o.Repo, m.ID)
 	return nil
+}
+
+func mayBeNewest(ctx context.Context, r *repo.Repo, id object.SnapshotID) bool {
+	newest, err := command.NewestManifest(ctx, r)
+	return err != nil || newest.ID == id
 }
 
 func (r *applyRun) execute(ctx context.Context) error {

@@ -66,7 +66,7 @@ const deletedWithin = 24 * time.Hour
 // explainIdleRun ends a run that had nothing to write because the newest point may already have the mistake.
 func (r *applyRun) explainIdleRun(ctx context.Context) error {
 	s, o := r.session, r.given
-	missing, err := r.countDeleted(ctx)
+	missing, last, err := r.countDeleted(ctx)
 	if err != nil {
 		s.Note("warning: cannot search for deleted keys: %v", err)
 	}
@@ -74,9 +74,11 @@ func (r *applyRun) explainIdleRun(ctx context.Context) error {
 		s.Note("this is the newest restore point; for earlier values: %s", o.historyOf(s.Call))
 		return ctx.Err()
 	}
-	advice := hint.F("for the deletions, each with its undo: %s", o.deletionsOf(s.Call, "--since", "24h"))
+	advice := hint.F("for the deletions, each with its undo: %s; for earlier values: %s",
+		o.deletionsOf(s.Call, "--since", "24h"), o.historyOf(s.Call))
 	deleted := term.Counted(missing, "key was", "keys were") + " deleted before it"
-	if r.isRepeat || s.Given(&o.point.Revision) { // the first run has done the work, or this point was wanted
+	repeatsWork := r.isRepeat && int64(last) <= r.lastRun.Ended // a later deletion is another mistake
+	if repeatsWork || s.Given(&o.point.ID, &o.point.Revision) {
 		s.Note("this is the newest restore point, and %s; %s", deleted, advice)
 		return nil
 	}
@@ -84,23 +86,23 @@ func (r *applyRun) explainIdleRun(ctx context.Context) error {
 }
 
 // countDeleted counts the selected keys that were deleted recently and are still missing, apart from those
-// that are known to have had a lease.
-func (r *applyRun) countDeleted(ctx context.Context) (int, error) {
+// that are known to have had a lease. last is the revision of the last of those deletions.
+func (r *applyRun) countDeleted(ctx context.Context) (count int, last object.Revision, _ error) {
 	since := point.Point{Time: time.Now().Add(-deletedWithin)}
 	until := r.onTimeline(int64(r.Point.Revision))
 	period, err := r.stored.LocatePeriod(ctx, past.Window{Since: since, Until: until, Gaps: true})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	missing := map[uint64]bool{}
+	missing := map[uint64]object.Revision{}
 	leased := map[uint64]bool{}
 	for change, err := range r.stored.Changes(ctx, period.Newest(), r.job.Range) {
 		if err != nil {
-			return 0, err
+			return 0, 0, err
 		}
 		sum := sumOf(change.KeyValue.Key)
 		if change.Deleted && !leased[sum] {
-			missing[sum] = true
+			missing[sum] = change.Revision
 		} else {
 			delete(missing, sum)
 		}
@@ -113,5 +115,8 @@ func (r *applyRun) countDeleted(ctx context.Context) (int, error) {
 	for _, key := range r.Extra.First {
 		delete(missing, sumOf(key))
 	}
-	return len(missing), nil
+	for _, revision := range missing {
+		last = max(last, revision)
+	}
+	return len(missing), last, nil
 }
