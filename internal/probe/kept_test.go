@@ -45,9 +45,10 @@ func (c large) compact(at int64, o ...clientv3.CompactOption) int64 {
 func (c large) await(o Options, voters int, revision int64, reason string) (v *View) {
 	c.t.Helper()
 	o.Hash, o.Harmless = true, true
+	access := Access{Endpoints: c.Endpoints(), Timeout: lab.Busy(5 * time.Second)}
 	for _, o.Metrics = range []bool{false, true} { // in turn, and all at once
 		lab.Eventually(c.t, time.Minute, fmt.Sprint(voters, " hashes of ", revision, " ", reason), func() error {
-			v = look(c.t, time.Minute, Access{Endpoints: c.Endpoints(), Timeout: lab.Busy(5 * time.Second)}, o)
+			v = look(c.t, time.Minute, access, o)
 			if n, at := v.Compared(); n != voters || at != revision || !strings.Contains(text(v), reason) {
 				return errors.New(text(v))
 			}
