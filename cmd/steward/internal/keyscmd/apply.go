@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -79,8 +78,8 @@ type applyRun struct {
 	stored  *past.Repo
 	// journal is this run's, and replaces lastRun before the first write. isRepeat reports that both were
 	// asked for the same point.
-	journal  putback.Journal
-	lastRun  *putback.Journal
+	journal  putback.LastRun
+	lastRun  *putback.LastRun
 	isRepeat bool
 	// isNewest is set if nobody has chosen the point.
 	isNewest bool
@@ -230,7 +229,7 @@ func mayBeNewest(ctx context.Context, r *repo.Repo, id object.SnapshotID) bool {
 }
 
 func (r *applyRun) execute(ctx context.Context) error {
-	_, err := rootdir.MakeState(filepath.Dir(r.journal.Path()))
+	_, err := rootdir.MakeState(journalDir(r.session))
 	if err == nil {
 		err = r.journal.Save()
 	}

@@ -42,17 +42,20 @@ func (r *applyRun) openJournal(at point.Point, now int64) (point.Point, error) {
 	s, o := r.session, r.given
 	selection := fmt.Sprintf("%q %q %q", r.job.Range.Key, r.job.Range.End,
 		s.Repeat(&o.deletedAt, &o.deletedUntil, &o.file.Name, &s.Flags.Store))
-	last, err := putback.OpenJournal(journalDir(s), uint64(r.cluster), selection)
+	asked := strings.Join(s.Repeat(&o.point.ID, &o.point.Revision, &o.point.Time, &o.point.Timeline), " ")
+	last, err := putback.OpenLastRun(journalDir(s), putback.Request{
+		Cluster: uint64(r.cluster), Command: s.Again(&s.Flags.Yes, &s.Flags.DryRun).String(),
+		Selection: selection, Point: asked, Overwrite: o.overwrite,
+	})
 	if err != nil {
 		return at, fail.Hint(err, "to begin anew, remove it")
 	}
-	asked := strings.Join(s.Repeat(&o.point.ID, &o.point.Revision, &o.point.Time, &o.point.Timeline), " ")
 	r.isRepeat = last.Describes(now) && (asked == last.Asked || at == last.Point(at.Without))
 	r.Resumed = r.isRepeat && last.Ended == 0 && last.Overwrite == o.overwrite
 	r.lastRun = last
 	r.journal = *last
 	if r.Resumed {
-		s.Note("finishing the run of %s; to begin anew, remove %s", term.Time(last.Began), last.Path())
+		s.Note("finishing the run of %s; to begin anew, remove %s", term.Time(last.Began), last.Paths())
 		return last.Point(at.Without), nil
 	}
 	if r.isRepeat { // after a printed repeat, the first command is still recognized

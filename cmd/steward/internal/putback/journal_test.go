@@ -1,6 +1,9 @@
 package putback
 
 import (
+	"crypto/sha256"
+	"fmt"
+	"os"
 	"testing"
 	"time"
 
@@ -11,8 +14,8 @@ import (
 // TestJournal: only the same selection on the same cluster finds a run, until it is a day old.
 func TestJournal(t *testing.T) {
 	dir := t.TempDir()
-	open := func(cluster uint64, command string) *Journal {
-		j, err := OpenJournal(dir, cluster, command)
+	open := func(cluster uint64, selection string) *LastRun {
+		j, err := OpenLastRun(dir, Request{Cluster: cluster, Command: "steward " + selection, Selection: selection})
 		must(t, err)
 		return j
 	}
@@ -36,5 +39,25 @@ func TestJournal(t *testing.T) {
 	must(t, j.Save())
 	if !open(1, "apply").Began.IsZero() {
 		t.Error("an old run is remembered")
+	}
+}
+
+// TestReleasedJournal continues a run that 0.4.0 has begun.
+func TestReleasedJournal(t *testing.T) {
+	dir := t.TempDir()
+	q := Request{Cluster: 1, Command: "steward keys apply /a --overwrite", Selection: "/a", Overwrite: true}
+	path := fmt.Sprintf("%s/0000000000000001-%.12x.json", dir, sha256.Sum256([]byte(q.Command)))
+	began := time.Now().Format(time.RFC3339)
+	text := `{"began":"` + began + `","revision":7,"compared_revision":9,"after":"L2E="}`
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+	j, err := OpenLastRun(dir, q)
+	must(t, err)
+	if !j.Describes(9) || j.Revision != 7 || string(j.After) != "/a" || !j.Overwrite || j.Ended != 0 {
+		t.Fatalf("got %+v", j)
+	}
+	must(t, j.Finish(12))
+	_, err = os.Stat(path)
+	if !os.IsNotExist(err) {
+		t.Errorf("the finished run keeps its journal: %v", err)
 	}
 }
