@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -107,5 +108,61 @@ func TestMachinesKitReplace(t *testing.T) {
 	}
 	f.bring(m1, lost, "member", "replace", lost.MemberName)
 	lost.Reboot(t)
+	f.c.WaitHealthy(t)
+}
+
+// TestMachinesKitJoin empties a master again and again, and brings it back without `restore kit`. Its kit
+// names no other member, like that of kubeadm's first master.
+func TestMachinesKitJoin(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	f := newFleet(t, 3, 3, machines.EtcdOptions{})
+	m1, lost := f.n.Machines[0], f.c.Members[2]
+	lost.WriteFile(t, "/root/identity.txt", f.identity.String()+"\n", 0o600, "")
+	lost.Script(t, "sed -i 's,^ETCD_INITIAL_CLUSTER=.*,ETCD_INITIAL_CLUSTER="+lost.MemberName+"="+lost.PeerURL+
+		",' /etc/etcd.env")
+	f.run(0, lost.Machine, "backup", "kit")
+	f.run(0, lost.Machine, "backup", "create")
+	empty := func() {
+		f.c.Stop(t, lost)
+		lost.Script(t, `rm -rf /etc/ssl/etcd /etc/etcd* /var/lib/etcd /etc/systemd/system/etcd.service*
+			rm -f /etc/systemd/system/*.wants/etcd.service
+			systemctl daemon-reload`)
+		f.c.WaitHealthy(t, f.c.Members[:2]...)
+	}
+	returns := func(args ...string) {
+		r := f.run(0, lost.Machine, append(args, siteIdentity, "--yes")...)
+		mishaps{fleet: f}.says(r, "restored the node kit")
+	}
+
+	empty()
+	mishaps{fleet: f}.says(f.run(4, lost.Machine, "member", "replace", lost.MemberName, "--dry-run"), "without its node kit")
+	returns("member", "replace", lost.MemberName)
+	f.c.WaitHealthy(t)
+
+	empty()
+	f.run(0, m1, "member", "remove", lost.MemberName, "--yes")
+	op, id := f.begin(m1, "member", "add", lost.MemberName, lost.PeerURL)
+	returns("member", "join", id)
+	f.end(op)
+	f.c.WaitHealthy(t)
+
+	if !lab.Soaking() {
+		return
+	}
+	empty()
+	f.run(0, m1, "member", "remove", lost.MemberName, "--yes")
+	// Only m1's backup names the other members.
+	r := f.run(1, lost.Machine, "member", "add", lost.MemberName, lost.PeerURL, siteIdentity, "--yes")
+	mishaps{fleet: f}.says(r, "with --endpoints")
+	var shown struct {
+		Key string `json:"public_key"`
+	}
+	err := json.Unmarshal([]byte(f.run(0, m1, "config", "show", "-o", "json").Stdout), &shown)
+	if err != nil {
+		t.Fatal(err)
+	}
+	empty()
+	returns("member", "add", lost.MemberName, lost.PeerURL, "--trust", shown.Key)
 	f.c.WaitHealthy(t)
 }

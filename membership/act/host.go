@@ -85,18 +85,21 @@ func (h *Host) Like(v *probe.View) *setup.Template {
 	return setup.NewTemplate(h.Machine, e)
 }
 
-// NeedsKit reports whether this machine replaces a master at its address, and lacks files that the plan does
-// not bring: those of a Kubernetes node, or certificates that no step signs.
+// NeedsKit reports whether the new member's machine lacks files that the plan does not bring: those of a
+// Kubernetes node, or certificates that no step signs. One that replaces a master at its address is to become
+// such a node again. Any other one may get only etcd.
 func (h *Host) NeedsKit(ctx context.Context, p *plan.Plan, b membership.Basis) bool {
 	h, e, err := h.detect()
-	if err != nil || h.Machine.HasMember() || b.Adds == nil ||
-		!address.In(b.Removed().PeerURLs, b.Adds.PeerURL) {
+	if err != nil || h.Machine.HasMember() || b.Adds == nil {
 		return false
 	}
 	isPod := b.Like != nil && b.Like.Kind == host.StaticPod
 	if _, err := h.wanted(b, "", e); errors.Is(err, setup.ErrNoPKI) {
 		_, signs := p.Step(step.SignCertificates)
-		return !signs || isPod || h.Machine.Kubelet != nil
+		returns := address.In(b.Removed().PeerURLs, b.Adds.PeerURL)
+		if !signs || returns && (isPod || h.Machine.Kubelet != nil) {
+			return true
+		}
 	}
 	return isPod && !kubeletStaysUp(ctx, h.Machine)
 }

@@ -17,8 +17,9 @@ type addOptions struct {
 	voter bool
 }
 
-func addCommand() *command.Spec {
+func addCommand(kit KitRestorer) *command.Spec {
 	o := new(addOptions)
+	o.kit = kit
 	return &command.Spec{
 		Name: "add", Args: "NAME PEER_URL",
 		Summary: "add a member as a learner, and promote it once it has caught up",
@@ -26,12 +27,12 @@ func addCommand() *command.Spec {
 command for the new machine and waits for it. After an interruption, the same command resumes.`,
 		Details: `Nothing is changed before the machine has been checked and a verified backup was taken. A
 learner that makes no progress is removed again. Ctrl-C on another machine than the new one rolls the
-addition back, unless the new member has started.`,
+addition back, unless the new member has started. An empty machine is offered its node kit first.`,
 		Examples: []string{"steward member add m4 https://10.0.0.4:2380 --endpoints https://m1:2379"},
 		Flags: o.flags(append(o.kind.flags(),
 			command.Bool(&o.voter, "voter", "add a voter at once: it counts for the quorum before it has any data"),
 			o.noWaitFlag())...),
-		Uses:    changeGroups,
+		Uses:    changeGroups | command.Opening,
 		Infer:   true,
 		Changes: command.ChangesSystem, Preserves: true,
 		Run: func(ctx context.Context, s *command.Session) error {
@@ -47,7 +48,7 @@ func Add(ctx context.Context, s *command.Session, name, peerURL string) error {
 
 func (o *addOptions) addMember(ctx context.Context, s *command.Session, name, peerURL string) error {
 	return o.changeMembers(ctx, s, request{
-		kind: membership.KindAdd, op: host.Add,
+		kind: membership.KindAdd, op: host.Add, member: name, peerURL: peerURL,
 		draft: func(from membership.Origin) (plan.Plan, error) {
 			return from.Add(membership.Newcomer{Name: name, PeerURL: peerURL, Voter: o.voter})
 		},

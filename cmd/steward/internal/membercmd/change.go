@@ -39,6 +39,8 @@ type changeOptions struct {
 	force  string
 	noWait bool
 	kind   changeKind
+	// kit is set for a command that can be typed on an empty machine.
+	kit KitRestorer
 	// again is set for a change that follows the one that was typed. It resumes this one.
 	again hint.Text
 }
@@ -53,9 +55,11 @@ func (o *changeOptions) noWaitFlag() *command.Flag {
 
 // A request is the change that a command line asks for.
 type request struct {
-	kind  string
-	op    host.Operation
-	draft func(membership.Origin) (plan.Plan, error)
+	kind string
+	op   host.Operation
+	// member and peerURL are as they were typed for an addition or a replacement.
+	member, peerURL string
+	draft           func(membership.Origin) (plan.Plan, error)
 	// matches reports whether an earlier plan of this kind makes the same change.
 	matches func(membership.Basis) bool
 	goal    goal
@@ -63,15 +67,10 @@ type request struct {
 
 // changeMembers plans a change or resumes it, asks, and executes this machine's part of it.
 func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, want request) error {
-	all, err := o.openPlans(ctx, s)
+	m, err := o.beginChange(ctx, s, want)
 	if err != nil {
 		return err
 	}
-	m, err := newChange(all, want.op)
-	if err != nil {
-		return err
-	}
-	m.site.Host.SetAside, m.site.Host.Image = o.kind.setAside, o.kind.image
 	if earlier, err := m.settleEarlier(ctx, want); err != nil {
 		return err
 	} else if earlier != nil {
@@ -86,7 +85,7 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 		return plancmd.AnswerReached(s, want.goal.member+" "+want.goal.text)
 	}
 	if err != nil {
-		return err
+		return m.adviseEndpoints(seen.View, err)
 	}
 	p, err := plan.New(d)
 	if err != nil {
@@ -111,6 +110,28 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 		}
 		return o.carryOut(ctx, m, c)
 	})
+}
+
+// beginChange prepares this machine, and opens the plans.
+func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, want request) (*change, error) {
+	joins := o.kit != nil && !o.noWait && !s.NoStore() && becomesMember(ctx, s, want)
+	if joins {
+		err := o.kit.restoreBeforePlan(ctx, s, want.member, o.kind.setAside)
+		if err != nil {
+			return nil, err
+		}
+	}
+	all, err := o.openPlans(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	m, err := newChange(all, want.op)
+	if err != nil {
+		return nil, err
+	}
+	m.joins = joins
+	m.site.Host.SetAside, m.site.Host.Image = o.kind.setAside, o.kind.image
+	return m, nil
 }
 
 // openPlans uses the local store if none is configured. A dry run does not create it: then Store is nil.
@@ -161,6 +182,8 @@ func draftWhenCalm(ctx context.Context, c *command.Call, survey func() (membersh
 type change struct {
 	*plancmd.Plans
 	site *act.Site
+	// joins is set if this machine is to become a member, and has a store.
+	joins bool
 }
 
 // newChange checks what it can without the cluster, and before a person is asked.
@@ -172,7 +195,7 @@ func newChange(all *plancmd.Plans, op host.Operation) (*change, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &change{all, site}, site.Host.Machine.Refuse(op)
+	return &change{Plans: all, site: site}, site.Host.Machine.Refuse(op)
 }
 
 // survey returns what a plan is made from.
@@ -181,6 +204,11 @@ func (m *change) survey(ctx context.Context, op host.Operation, force string) (m
 	if wider, err := s.ReadAccess(); err == nil && (op == host.Add || op == host.Replace) {
 		// A new machine's etcd is down. Only the first source, its own settings, may lead to a change.
 		access.Others = wider.Others[:1]
+		// Those of kubeadm's first master name no other member. One that another source names must show a
+		// certificate of this machine's authority, which proves the cluster unless two etcds share it.
+		if m.joins && len(site.Host.Machine.Etcds) == 1 && access.TLS != nil && access.TLS.RootCAs != nil {
+			access.Others = wider.Others
+		}
 	}
 	v, err := probe.Settled(ctx, access,
 		probe.Options{Hash: true, HashTimeout: plancmd.HashTimeout, Metrics: op == host.Replace})
@@ -201,6 +229,14 @@ func (m *change) survey(ctx context.Context, op host.Operation, force string) (m
 		origin.LedSince = checkup.LeaderAge(known, v, time.Now())
 	}
 	return origin, nil
+}
+
+// adviseEndpoints completes the error of a new member's machine that has found no other member.
+func (m *change) adviseEndpoints(v *probe.View, err error) error {
+	if !m.joins || v == nil || len(v.Answering()) > 0 || m.Given(&m.Flags.Endpoints) {
+		return err
+	}
+	return fail.Hint(err, hint.F("name a healthy member with --endpoints URL; %s", fail.AdviceOf(err)))
 }
 
 // inviteOthers prints the commands for the other machines of a new plan.

@@ -1,6 +1,7 @@
 package membercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/step"
 )
@@ -22,11 +24,11 @@ import (
 // A KitRestorer is [recovery.Node.RestoreReplaced]. The restore commands provide it, and import this package.
 type KitRestorer func(context.Context, *command.Session, recovery.Replacement) (bool, error)
 
-// restoreIfEmpty gives an empty machine the node kit of the master that it replaces.
+// restoreIfEmpty gives an empty machine the node kit that has its name and address.
 func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined, k changeKind,
 	b membership.Basis,
 ) error {
-	if b.Removes == 0 || j.NoStore() || j.State.Phase != plan.Open || j.State.Steps[step.Configure] != nil {
+	if j.NoStore() || j.State.Phase != plan.Open || j.State.Steps[step.Configure] != nil {
 		return nil
 	}
 	site, err := j.Site()
@@ -36,15 +38,68 @@ func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined
 	site.Host.SetAside, site.Host.Image = k.setAside, k.image
 	_, lacks := site.Host.Prospect(b)
 	restored, err := restore(ctx, j.Session, recovery.Replacement{
-		Member: b.Removed().Name, Empty: site.Host.NeedsKit(ctx, j.Plan, b),
-		Signed: errors.Is(lacks, setup.ErrNoPKI) && !site.Host.Machine.HasMember() &&
-			address.In(b.Removed().PeerURLs, b.Adds.PeerURL),
+		Member: formerName(b), Empty: site.Host.NeedsKit(ctx, j.Plan, b),
+		Signed:     errors.Is(lacks, setup.ErrNoPKI) && !site.Host.Machine.HasMember(),
 		ClearStray: func(ctx context.Context) error { return site.ClearStray(ctx, j.Plan, j.Note) },
 	})
 	if err != nil || !restored {
 		return err
 	}
 	return k.Prepare(ctx, j) // with the kit's certificates
+}
+
+// formerName returns the name under which the new member's machine may have been a master before.
+func formerName(b membership.Basis) string {
+	if address.In(b.Removed().PeerURLs, b.Adds.PeerURL) {
+		return b.Removed().Name
+	}
+	return b.Adds.Name
+}
+
+// becomesMember reports whether a request makes this machine a member, as far as that is known without the
+// cluster. A replacement at the same address names none, so the store is asked for it.
+func becomesMember(ctx context.Context, s *command.Session, want request) bool {
+	if want.peerURL != "" {
+		return address.CheckHere(want.peerURL) == nil
+	}
+	r, err := s.Silent().Repository(ctx)
+	if err != nil {
+		return false
+	}
+	var stored membership.Cluster
+	for _, m := range recovery.StoredMembers(ctx, r) {
+		spec := membership.Spec{Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs}
+		stored.Members = append(stored.Members, membership.Member{Spec: spec})
+	}
+	m, err := stored.Find(want.member)
+	if err != nil {
+		return want.member == command.Hostname()
+	}
+	return address.CheckHere(cmp.Or(m.PeerURLs...)) == nil
+}
+
+// restoreBeforePlan gives an empty machine its node kit, if it cannot even reach the cluster without one.
+func (restore KitRestorer) restoreBeforePlan(ctx context.Context, s *command.Session, member string,
+	setAside bool,
+) error {
+	_, err := restore(ctx, s, recovery.Replacement{
+		Member: member, Empty: !s.Machine().HasMember() && !reachesOthers(ctx, s), SetAside: setAside,
+	})
+	return err
+}
+
+// reachesOthers reports whether an endpoint answers that is not the etcd which a package has started here.
+func reachesOthers(ctx context.Context, s *command.Session) bool {
+	access, err := s.Access()
+	if err != nil {
+		return false
+	}
+	if len(s.Machine().Etcds) > 0 {
+		access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
+	}
+	v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
+	return err == nil && slices.ContainsFunc(v.Answers,
+		func(a probe.Answer) bool { return a.Err == nil || a.AuthRefused })
 }
 
 // noteEmptyMachine says what a person must bring to a new machine before the printed command works there.
@@ -61,13 +116,13 @@ func noteEmptyMachine(ctx context.Context, all *plancmd.Plans, b membership.Basi
 	if strings.HasPrefix(all.Config.Store, "s3:") {
 		all.Note("without S3 keys of its own, it needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
-	old := b.Removed()
+	name := formerName(b)
 	r, err := all.Repository(ctx)
-	if err != nil || !address.In(old.PeerURLs, b.Adds.PeerURL) {
+	if err != nil {
 		return
 	}
-	if hosts, _ := kits.Of(r.Documents()).Hosts(ctx); slices.Contains(hosts, old.Name) {
-		all.Note("it can restore the node kit of %s, with the age identity and keys that have both the backup and the restore role", old.Name)
+	if hosts, _ := kits.Of(r.Documents()).Hosts(ctx); slices.Contains(hosts, name) {
+		all.Note("it can restore the node kit of %s, with the age identity and keys that have both the backup and the restore role", name)
 	}
 }
 

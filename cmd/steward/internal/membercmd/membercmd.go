@@ -11,7 +11,7 @@ func Command(kit KitRestorer) *command.Spec {
 	return &command.Spec{
 		Name: "member", Summary: "list, add, join, replace and remove members of a cluster",
 		Commands: []*command.Spec{
-			listCommand(), addCommand(), joinCommand(kit), replaceCommand(), removeCommand(),
+			listCommand(), addCommand(kit), joinCommand(kit), replaceCommand(kit), removeCommand(),
 			promoteCommand(), updateCommand(), moveLeaderCommand(), upgradeCommand(),
 		},
 	}

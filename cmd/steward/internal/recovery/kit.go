@@ -160,10 +160,12 @@ func (n *Node) PlanKit(k *kit.Kit) (*install.Plan, error) {
 	return install.Prepare(k, n.Machine(), time.Now())
 }
 
+var errKitElsewhere = errors.New("the kit is for another machine")
+
 func checkKitAddress(k *kit.Kit) error {
 	for _, url := range k.Peers {
 		if err := address.CheckHere(url); err != nil && !address.IsLoopback(url) {
-			return fail.Refused(fmt.Errorf("the kit is for another machine: %w", err),
+			return fail.Refused(fmt.Errorf("%w: %w", errKitElsewhere, err),
 				"give this machine the address of "+k.Host+", name its new one with --map OLD=NEW@IP, or restore to another directory: --to DIR")
 		}
 	}

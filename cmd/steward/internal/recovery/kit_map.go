@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/inventory"
@@ -47,6 +48,20 @@ func resolveMap(ctx context.Context, r *repo.Repo, m *move.Map) error {
 		first = cmp.Or(first, err)
 	}
 	return first
+}
+
+// StoredMembers returns the cluster's members as the store has last seen them; nil if it cannot tell.
+func StoredMembers(ctx context.Context, r *repo.Repo) []manifest.ClusterMember {
+	inv, err := inventory.OfBackups(ctx, r)
+	if err != nil {
+		return nil
+	}
+	newest, err := inv.Default(ctx)
+	if err != nil || newest.Problem != nil {
+		return nil
+	}
+	members, _ := lineage.MembersAt(ctx, r, newest.Manifest, object.RevisionMax, time.Time{})
+	return members
 }
 
 // chooseHost returns the host whose kit is restored. With a map it is that of the member which moves to this

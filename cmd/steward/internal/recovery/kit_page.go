@@ -2,14 +2,18 @@ package recovery
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 
 	"etcd-steward/backup/kit"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
+	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/install"
 	"etcd-steward/restore/move"
 )
@@ -178,7 +182,7 @@ func changedRuntimes(files []install.File) (units []string) {
 }
 
 // AfterKit returns what to type next. Which of the two ways is right depends on the other members.
-func (n *Node) AfterKit(moved *move.Map) (lines []string) {
+func (n *Node) AfterKit(ctx context.Context, moved *move.Map) (lines []string) {
 	add := func(text string, command hint.Text) { lines = append(lines, text, "  "+command.String()) }
 	m := n.Machine()
 	if m.Owner != nil {
@@ -214,14 +218,31 @@ func (n *Node) AfterKit(moved *move.Map) (lines []string) {
 			add("(add --clone if the old cluster continues), and on each of the others:", run)
 			continue
 		}
-		replace := hint.F("{steward member replace %s}", e.Member())
-		if len(m.Etcds) > 1 && e != m.PrimaryEtcd() {
-			replace = hint.F("{steward member replace %s --etcd %s}", e.Member(), e.Name)
-		}
-		add(fmt.Sprintf("next, if the other members of %s are healthy, on one of them:", e.Name), replace)
+		add(fmt.Sprintf("next, if the other members of %s are healthy, here or on one of them:", e.Name),
+			n.rejoinCommand(ctx, m, e))
 		add("next, if the cluster is lost, once the kits are restored, on one master:",
 			hint.F("{steward restore plan %s}", common))
 		add("and on each of the others:", run)
 	}
 	return lines
+}
+
+// rejoinCommand returns the command that makes an etcd a member again. A restore may have left it out: then
+// there is nobody to replace. The repository knows that only of the first etcd.
+func (n *Node) rejoinCommand(ctx context.Context, m *host.Machine, e *host.Workload) hint.Text {
+	if len(m.Etcds) > 1 && e != m.PrimaryEtcd() {
+		return hint.F("{steward member replace %s --etcd %s}", e.Member(), e.Name)
+	}
+	replace := hint.F("{steward member replace %s}", e.Member())
+	r, err := n.Repository(ctx)
+	if err != nil {
+		return replace
+	}
+	members := StoredMembers(ctx, r)
+	peers := e.URLs("initial-advertise-peer-urls")
+	isIt := func(x manifest.ClusterMember) bool { return x.Name == e.Member() || overlap(x.PeerURLs, peers) }
+	if len(members) == 0 || len(peers) == 0 || slices.ContainsFunc(members, isIt) {
+		return replace
+	}
+	return AddCommand(cluster.Member{Name: e.Member(), PeerURLs: peers})
 }

@@ -3,8 +3,10 @@ package recovery
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/install"
 )
@@ -30,5 +32,24 @@ func TestKitCommands(t *testing.T) {
 	}
 	if strings.Contains(p.String(), "restart containerd") {
 		t.Errorf("an unchanged runtime is restarted:\n%s", p.String())
+	}
+}
+
+// TestAfterKit: a member that a restore has left out cannot be replaced.
+func TestAfterKit(t *testing.T) {
+	r := newRig(t)
+	r.addEtcd(parked, "etcd", 12379)
+	next := func() string { return strings.Join(r.node().AfterKit(t.Context(), nil), "\n") }
+	if got := next(); !strings.Contains(got, "steward member replace m2\n") {
+		t.Errorf("while it is a member:\n%s", got)
+	}
+	alone, data := repotest.NewManifest(r.backup.Timeline, 43, time.Now())
+	alone.Source.Members = r.backup.Source.Members[:1]
+	r.must(r.sources.repo.PutData(t.Context(), alone, repotest.Source(data)))
+	r.must(r.sources.repo.PutManifest(t.Context(), alone))
+	got := next()
+	if !strings.Contains(got, "steward member add m2 http://127.0.0.2:12380\n") ||
+		strings.Contains(got, "member replace") {
+		t.Errorf("once it is left out:\n%s", got)
 	}
 }

@@ -108,7 +108,7 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	if out.Dir == "" {
-		out.Next = n.AfterKit(out.Map)
+		out.Next = n.AfterKit(ctx, out.Map)
 	}
 	return s.Answer(out, out.PrintResult)
 }
