@@ -109,11 +109,12 @@ func (s survivors) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	lacksProgram := s.findProgram(ctx, &o) // a salvage and a snapshot need none
 	switch planned, err := s.leadsToPlan(ctx); {
 	case err != nil:
 		return err
 	case planned:
-		return s.restoreByPlan(ctx, o)
+		return s.restoreByPlan(ctx, o, lacksProgram)
 	}
 	r, h, err := s.makeSnapshot(ctx, o)
 	if err != nil {

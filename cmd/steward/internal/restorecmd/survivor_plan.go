@@ -19,6 +19,7 @@ import (
 	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
@@ -75,8 +76,8 @@ func (s survivors) checkPlannable(ctx context.Context) error {
 }
 
 // restoreByPlan leads from an etcd without a quorum to a restored cluster.
-func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options) error {
-	resume, err := s.stopOwn(ctx, o.From)
+func (s survivors) restoreByPlan(ctx context.Context, o survivor.Options, lacksProgram error) error {
+	resume, err := s.stopOwn(ctx, o.From, lacksProgram)
 	if err != nil {
 		return err
 	}
@@ -123,9 +124,11 @@ func (s survivors) restoreAlone(ctx context.Context, o survivor.Options) (opened
 	})
 }
 
-// stopOwn stops this machine's etcd if its directory is a source, unless it may be serving clients. resume
-// lets it run again.
-func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume func() error, err error) {
+// stopOwn stops this machine's etcd if its directory is a source, unless it may be serving clients, or no
+// program could replay its log. resume lets it run again.
+func (s survivors) stopOwn(ctx context.Context, from []survivor.Source, lacksProgram error) (
+	resume func() error, err error,
+) {
 	resume = func() error { return nil }
 	own, err := s.machine.Etcd(s.EtcdName())
 	if err != nil {
@@ -140,10 +143,14 @@ func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume 
 	if err != nil || pid == 0 && refuseRestart(s.machine.Etcds, from) == nil {
 		return resume, err
 	}
-	if err := s.refuseServing(ctx, from[i]); err != nil {
+	why, err := s.refuseServing(ctx, own, from[i])
+	if err != nil {
 		return resume, err
 	}
-	if err := s.Confirm(ctx, "No member has a leader. Stop etcd here to read its data?"); err != nil {
+	if lacksProgram != nil && pid != 0 && len(from) == 1 { // one that does not run may need a salvage instead
+		return resume, lacksProgram
+	}
+	if err := s.Confirm(ctx, why+". Stop etcd here to read its data?"); err != nil {
 		return resume, err
 	}
 	s.Note("stopping %s", own.Label())
@@ -165,26 +172,31 @@ func (s survivors) stopOwn(ctx context.Context, from []survivor.Source) (resume 
 	}, control.Stop(ctx, own)
 }
 
-// refuseServing refuses if a member has a leader, or if etcd runs on the directory and cannot be asked.
-func (s survivors) refuseServing(ctx context.Context, d survivor.Source) error {
+// refuseServing refuses if a member has a leader, or if etcd runs on the directory and may answer others.
+// Otherwise it returns why etcd may be stopped.
+func (s survivors) refuseServing(ctx context.Context, own *host.Workload, d survivor.Source) (string, error) {
 	access, err := s.ReadAccess()
 	if err != nil {
-		return err
+		return "", err
 	}
 	access.Timeout = command.SurveyTimeout
 	v, err := probe.Look(ctx, access, probe.Options{})
 	if err != nil {
-		return err
+		return "", err
 	}
 	answers := v.Answering()
 	if slices.ContainsFunc(answers, func(a *probe.Answer) bool { return a.Leader != 0 }) {
-		return fail.Refused(errors.New("the quorum is not lost: the cluster has a leader"), hint.F("{steward health}"))
+		return "", fail.Refused(errors.New("the quorum is not lost: the cluster has a leader"),
+			hint.F("{steward health}"))
 	}
 	pid, err := disk.Holder(d.Path)
-	if err == nil && pid != 0 && len(answers) == 0 {
-		err = fail.Refused(fmt.Errorf("an etcd runs on %s, and does not answer", d.Path), d.Stop)
+	switch {
+	case err != nil || pid == 0 || len(answers) > 0:
+		return "No member has a leader", err
+	case isSilent(ctx, access.Credentials(), own):
+		return "No member answers, although etcd runs", nil
 	}
-	return err
+	return "", fail.Refused(fmt.Errorf("an etcd runs on %s, and cannot be asked: %s", d.Path, v.Silence()), d.Stop)
 }
 
 // compareStore compares the snapshot with the store. It returns nil without a store, or without backups.
