@@ -23,6 +23,7 @@ func finishMachine(ctx context.Context, s *command.Session, b membership.Basis, 
 		err = replaceOthers(ctx, s, b, force)
 	}
 	noteControlPlane(s, b)
+	awaitControlPlane(ctx, s, b)
 	tasks := FindMachineTasks(s)
 	tasks.withoutData = etcdsWithoutData(s)
 	if b.Removes != 0 {

@@ -69,6 +69,9 @@ func (n *Node) recordKit(k *RestoredKit) error {
 		n.writeState(kitFile, writtenKit{cluster.Kit{Host: k.Host, ID: k.ID}, k.Map.Entries()}))
 }
 
+// HasKit reports whether a node kit was ever restored to the machine with this state directory.
+func HasKit(stateDir string) bool { return disk.Exists(filepath.Join(stateDir, kitFile)) }
+
 // isKitUnfinished reports whether this machine has a part of a kit, and no data.
 func (n *Node) isKitUnfinished() bool {
 	return disk.Exists(filepath.Join(n.StateDir, unfinishedKit)) &&
