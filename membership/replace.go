@@ -82,9 +82,10 @@ func (d *draft) leave(m Member, n Newcomer, same bool) {
 	}
 	d.check(n)
 	if m.Answer == nil {
+		d.plan.Steps[len(d.plan.Steps)-1].Text += ", unless the change log is current"
 		d.step(plan.Step{
 			Action: step.ConfirmDead, Party: Operator,
-			Text: "verify that " + m.Short() + " has been unreachable from every member for 1m",
+			Text: "verify that " + m.Short() + " is dead: silent for 1m, or stopped here",
 		})
 	}
 	d.remove(m, false)

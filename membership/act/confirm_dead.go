@@ -3,9 +3,12 @@ package act
 import (
 	"context"
 	"fmt"
+	"net"
+	"net/url"
 	"slices"
 	"time"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/uptime"
@@ -26,12 +29,13 @@ func watchFor(b membership.Basis, now uptime.Moment, p Pace) time.Duration {
 }
 
 // confirmDead waits until the member has been silent for long enough, here and for the others. An answer ends
-// it.
+// it. A member that this machine keeps stopped cannot come back, so a few surveys are enough.
 func (j *job) confirmDead(ctx context.Context) error {
 	end := time.Now().Add(watchFor(j.basis, uptime.Now(), j.pace))
 	// A survey that nobody answers ends it: it says nothing of the member, and its time must not count.
 	r := j.retry("watching the member", 0, j.survey)
 	heard := traffic{}
+	held := true // at every survey so far
 	for round := 1; r.next(ctx); round++ {
 		m, ok := r.cluster.Member(j.basis.Removes)
 		if !ok {
@@ -42,14 +46,20 @@ func (j *job) confirmDead(ctx context.Context) error {
 				"roll this plan back, as the member is back; or replace it with a plan made with --force "+
 					"REASON")
 		}
-		if err := j.checkUnconnected(ctx, m, heard, round == 1); err != nil {
+		witnessed, err := j.checkUnconnected(ctx, m, heard, round == 1)
+		if err != nil {
 			return err
+		}
+		held = held && witnessed && j.keepsStopped(ctx, m.Spec)
+		if held && round >= watchLeast {
+			j.say("%s is stopped on this machine, and sends nothing to the others", m.Short())
+			return nil
 		}
 		left := time.Until(end)
 		if left <= 0 && round >= watchLeast {
 			return nil
 		}
-		if round == 1 {
+		if round == 1 && !held {
 			j.say("%s does not answer; watching it for another %v", m.Short(),
 				max(left, 0).Round(time.Second))
 		}
@@ -58,17 +68,19 @@ func (j *job) confirmDead(ctx context.Context) error {
 }
 
 // checkUnconnected wants no other member connected with this one, by their metrics: silence here is not
-// death.
-func (j *job) checkUnconnected(ctx context.Context, m membership.Member, heard traffic, tell bool) error {
+// death. It reports whether any could be asked.
+func (j *job) checkUnconnected(ctx context.Context, m membership.Member, heard traffic, tell bool) (bool,
+	error,
+) {
 	c, err := j.lookFor(ctx, probe.Options{Metrics: true})
 	if err != nil {
-		return err
+		return false, err
 	}
 	witnesses := slices.DeleteFunc(slices.Clone(c.Members), func(x membership.Member) bool {
 		return x.Learner || x.Answer == nil || x.Answer.Metrics == nil
 	})
 	if x, ok := heard.connected(witnesses, m.ID); ok {
-		return fail.New(fail.Failed,
+		return true, fail.New(fail.Failed,
 			fmt.Errorf("%s does not answer here, but %s is connected with it: it is not dead", m.Spec, x),
 			"find out why it cannot be reached from here (client port, firewall, certificates); "+
 				"or replace it with a plan made with --force REASON")
@@ -76,7 +88,36 @@ func (j *job) checkUnconnected(ctx context.Context, m membership.Member, heard t
 	if len(witnesses) == 0 && tell {
 		j.say("no member's metrics can be read: its death is confirmed from this machine only")
 	}
-	return nil
+	return len(witnesses) > 0, nil
+}
+
+// keepsStopped reports whether this is a member's machine, and holds its etcd. Settings can be copied to any
+// machine, so the proof is the member's address, at which nothing listens.
+func (j *job) keepsStopped(ctx context.Context, m membership.Spec) bool {
+	l, err := j.here("")
+	if err != nil || !isMember(l.etcd, m) || !l.etcd.Held || l.checkIdle(ctx, l.etcd) != nil {
+		return false
+	}
+	return len(m.PeerURLs) > 0 && !slices.ContainsFunc(m.PeerURLs, func(u string) bool {
+		return !isOwnAddress(u, j.basis) || checkPort(ctx, u) != nil
+	})
+}
+
+// isOwnAddress reports whether the members of a cluster reach this machine at a URL. /etc/hosts can map a
+// name to loopback, which every machine has: that counts only if all members are there.
+func isOwnAddress(raw string, b membership.Basis) bool {
+	u, err := url.Parse(raw)
+	if err != nil {
+		return false
+	}
+	ips, err := address.Resolve(u.Hostname(), address.Lookup)
+	oneMachine := !slices.ContainsFunc(b.Members,
+		func(m membership.Spec) bool { return !slices.ContainsFunc(m.PeerURLs, address.IsLoopback) })
+	isForeign := func(ip string) bool {
+		at := "//" + net.JoinHostPort(ip, "0")
+		return !address.IsHere(at) || address.IsLoopback(at) && !oneMachine
+	}
+	return err == nil && len(ips) > 0 && !slices.ContainsFunc(ips, isForeign)
 }
 
 // traffic is how many bytes each witness had received from the watched member, at the last survey.

@@ -86,13 +86,17 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Sit
 	if err != nil {
 		return err
 	}
-	if all.NoStore() {
-		access := site.Access
-		if b.Adds != nil { // a package's empty etcd on the new machine can have the cluster's IDs
-			access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
-		}
-		access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
+	access := site.Access
+	if b.Adds != nil { // a package's empty etcd on the new machine can have the cluster's IDs
+		access.Endpoints = slices.DeleteFunc(slices.Clone(access.Endpoints), address.IsLoopback)
+	}
+	access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
+	_, isDead := p.Step(step.ConfirmDead) // one that answers may be the member whose changes were recorded
+	switch {
+	case all.NoStore():
 		site.Backup = localBackup{all.Session, access, p.ID}.take
+	case isDead && p.Kind == membership.KindReplace:
+		site.Backup = logOrBackup{all.Session, access, b}.take
 	}
 	r.Actions, r.AwaitRepair = site.Actions(), true
 	r.Invitation = func(p *plan.Plan, party string) string {

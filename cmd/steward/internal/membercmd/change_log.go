@@ -1,0 +1,92 @@
+package membercmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
+	"etcd-steward/membership"
+)
+
+const (
+	// markFresh is the age up to which a mark shows a recorder at work, which writes it every minute.
+	markFresh = 3 * time.Minute
+	// flushWithin is how long a recorder takes to store a change. It is not waited for longer than a backup
+	// would take at backupRate, in bytes per second.
+	flushWithin = 15 * time.Second
+	backupRate  = 100 << 20
+)
+
+// A logOrBackup protects the replacement of a dead member, which leaves the data of the others as they are.
+type logOrBackup struct {
+	*command.Session
+	access probe.Access
+	basis  membership.Basis
+}
+
+// take takes a backup, unless the change log leads to the revision that the cluster has now.
+func (l logOrBackup) take(ctx context.Context, say func(format string, a ...any)) (string, error) {
+	r, err := l.Silent().Repository(ctx)
+	if err != nil {
+		return l.BackupNow(ctx, say)
+	}
+	at := l.awaitLog(ctx, r)
+	if at == nil {
+		return l.BackupNow(ctx, say)
+	}
+	say("no backup is needed: backup %s and the change log lead to revision %d", at.Snapshot.ID, at.Revision)
+	return fmt.Sprintf("%s and the change log up to revision %d", at.Snapshot.ID, at.Revision), nil
+}
+
+// awaitLog returns nil in any doubt. The backup then reports what is wrong.
+func (l logOrBackup) awaitLog(ctx context.Context, r *repo.Repo) (at *point.Located) {
+	now := l.revision(ctx)
+	if now == 0 {
+		return nil
+	}
+	limit := min(flushWithin, time.Duration(l.basis.DBSize/backupRate)*time.Second)
+	_, _ = wait.Until(ctx, time.Second, limit, func() (bool, error) {
+		at = recordedPoint(ctx, r, object.ClusterID(l.basis.ClusterID))
+		return at == nil || at.Revision >= now, nil
+	})
+	// A log that is ahead of the cluster is that of another history.
+	if at == nil || at.Revision < now || at.Revision > l.revision(ctx) {
+		return nil
+	}
+	return at
+}
+
+// revision returns the highest of the cluster's members; 0 if it has no quorum.
+func (l logOrBackup) revision(ctx context.Context) (highest object.Revision) {
+	v, err := probe.Look(ctx, l.access, probe.Options{})
+	if err != nil || !v.Agreed().Quorum {
+		return 0
+	}
+	for _, a := range v.Answering() {
+		if membership.ID(a.ClusterID) == l.basis.ClusterID {
+			highest = max(highest, object.Revision(a.Revision))
+		}
+	}
+	return highest
+}
+
+// recordedPoint returns what a restore would choose without a question, if that is trusted, and on the
+// timeline that a recorder of this cluster is continuing. A recorder ends one that the cluster has left.
+func recordedPoint(ctx context.Context, r *repo.Repo, cluster object.ClusterID) *point.Located {
+	at, _, err := point.Choose(ctx, r, point.Point{}, point.Options{Whole: true})
+	if err != nil || at.Timeline.Cluster != cluster || at.Vouched().State == trust.Unsigned {
+		return nil
+	}
+	mark, marked, err := r.Marks().Recorded(ctx, at.Timeline)
+	if err != nil || !marked || mark.Ended != "" || time.Since(mark.Time) > markFresh {
+		return nil
+	}
+	return at
+}
