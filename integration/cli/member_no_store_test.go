@@ -117,3 +117,15 @@ func TestMachinesThenGrow(t *testing.T) {
 	a.ends()
 	f.want(f.c.Client(t), "etcd1", "etcd2", "etcd3")
 }
+
+// TestMachinesOldAddress adds a member on its own machine, with an address that it no longer has.
+func TestMachinesOldAddress(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	f := newFleetWithoutStore(t, 2, 2, machines.EtcdOptions{})
+	first, moved := f.c.Members[0], f.c.Members[1]
+	f.run(0, first.Machine, "member", "remove", moved.MemberName, "--force", "the test shrinks it", "--yes")
+	r := f.run(2, moved.Machine, "member", "add", moved.MemberName, "https://192.0.2.1:2380", "--endpoints",
+		first.Endpoint, "--dry-run")
+	mishaps{fleet: f}.says(r, "hint: steward member add "+moved.MemberName+" "+moved.PeerURL)
+}

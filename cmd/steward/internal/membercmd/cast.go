@@ -1,6 +1,7 @@
 package membercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -28,6 +29,16 @@ func (o *changeOptions) cast(m *change, p *plan.Plan) (*operate.Change, error) {
 	c := &operate.Change{Plan: p, Basis: b, Site: m.site, Say: m.Note, Joins: !o.noWait && m.isNewMachine(b)}
 	others := slices.DeleteFunc(requiredParties(p),
 		func(party string) bool { return party == membership.Operator || party == c.Here() })
+	moved := m.presentAddress(b)
+	switch {
+	case moved != "" && m.NoStore():
+		return nil, fail.New(fail.Usage,
+			fmt.Errorf("this machine is %s, but at %s, not at %s", b.Adds.Name, moved, b.Adds.PeerURL),
+			m.againAt(b, moved))
+	case moved != "":
+		m.Note("warning: this machine is %s, but at %s; to make it the member, instead: %s", b.Adds.Name, moved,
+			m.againAt(b, moved))
+	}
 	switch {
 	case len(others) > 0 && m.NoStore():
 		return nil, o.refuseOtherMachine(m, b, others[0])
@@ -68,6 +79,31 @@ func (m *change) isNewMachine(b membership.Basis) bool {
 	}
 	return b.Adds != nil && isHere(b.Adds.PeerURL) &&
 		(m.NoStore() || !slices.ContainsFunc(b.Members, staysHere))
+}
+
+// presentAddress returns the peer URL of this machine's etcd, if that has the new member's name, and the
+// planned address is not this machine's. Otherwise it returns "".
+func (m *change) presentAddress(b membership.Basis) string {
+	e, _ := m.site.Host.Machine.Etcd(m.EtcdName())
+	if b.Adds == nil || e == nil || e.Member() != b.Adds.Name || address.CheckHere(b.Adds.PeerURL) == nil {
+		return ""
+	}
+	if b.Removes != 0 && !address.In(b.Removed().PeerURLs, b.Adds.PeerURL) { // it is meant to move away
+		return ""
+	}
+	own := cmp.Or(e.URLs("initial-advertise-peer-urls")...)
+	if address.IsLoopback(own) || address.CheckHere(own) != nil {
+		return ""
+	}
+	return own
+}
+
+// againAt returns the command as it was typed, with another peer URL for the new member.
+func (m *change) againAt(b membership.Basis, peerURL string) hint.Text {
+	if b.Removes != 0 {
+		return hint.F("{%s --peer-url %s}", m.Again(), peerURL)
+	}
+	return hint.F("{steward member add %s %s %s}", b.Adds.Name, peerURL, m.RepeatAll())
 }
 
 // requiredParties returns the parties without which a plan cannot be done.

@@ -67,3 +67,29 @@ func TestGrownCluster(t *testing.T) {
 		}
 	}
 }
+
+// TestPresentAddresses restores m2 alone. Its settings have the members at 127.0.0.x.
+func TestPresentAddresses(t *testing.T) {
+	for name, c := range map[string]struct{ ownListed, want string }{
+		"the settings were corrected": {"http://127.0.1.2:12380", "http://127.0.0.3:12380"},
+		"the settings are outdated":   {"http://127.0.0.2:12380", "http://127.0.1.3:12380"},
+	} {
+		r := newRig(t)
+		r.addEtcd(manifests, "etcd", 12379)
+		n := r.node()
+		site, err := n.offlineSite()
+		r.must(err)
+		restoration := &Restoration{Node: n, site: site, basis: cluster.Basis{
+			Members: []cluster.Member{{Name: "m2", PeerURLs: []string{"http://127.0.0.2:12380"}}},
+			Old: []cluster.Member{
+				{Name: "m2", PeerURLs: []string{c.ownListed}},
+				{Name: "m3", PeerURLs: []string{"http://127.0.1.3:12380"}},
+			},
+		}}
+		r.must(restoration.checkOld(t.Context()))
+		left := LeftOut(restoration.basis)
+		if got := AddCommand(left[len(left)-1]).String(); got != "steward member add m3 "+c.want {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}

@@ -29,7 +29,30 @@ func (r *Restoration) checkOld(ctx context.Context) error {
 	for _, m := range r.present.Members {
 		r.basis.AddOld(m.Name, m.PeerURLs, m.ClientURLs)
 	}
+	own, _ := r.site.Machine.Etcd(r.site.Etcd)
+	if own != nil && !r.basis.Moved {
+		addPresentAddresses(&r.basis, own.InitialCluster())
+	}
 	return nil
+}
+
+// addPresentAddresses puts the peer URLs in etcd's settings before those of the old member list, for members
+// that are left out. Settings are often older than the list. They are newer if only they have the address at
+// which this member is restored.
+func addPresentAddresses(b *cluster.Basis, configured map[string][]string) {
+	own := b.Members[0]
+	isOutdated := func(m cluster.Member) bool {
+		return m.Name == own.Name && !overlap(m.PeerURLs, own.PeerURLs)
+	}
+	if !overlap(configured[own.Name], own.PeerURLs) || !slices.ContainsFunc(b.Old, isOutdated) {
+		return
+	}
+	for i, m := range b.Old {
+		now := configured[m.Name]
+		if !isPlanned(*b, now) && !overlap(m.PeerURLs, now) {
+			b.Old[i].PeerURLs = slices.Concat(now, m.PeerURLs)
+		}
+	}
 }
 
 // checkOutsiders wants a person to say so if members that are left out could form the old cluster again.
