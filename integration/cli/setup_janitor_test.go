@@ -47,6 +47,12 @@ func TestSetupJanitor(t *testing.T) {
 	wantShell(t, other, 0, "(?m)^changed: this machine verifies and prunes", join+"janitor")
 	wantShell(t, other, 0, "(?m)^unchanged", join+"janitor")
 	wantShell(t, other, 0, "^active", "systemctl is-active stewardd; systemctl start steward-kit steward-renew")
+	t.Run("health and pins", func(t *testing.T) {
+		wantShell(t, other, 0, "(?s)Backups in s3:.*only the backups are judged.*keys-unpinned", "steward health")
+		wantShell(t, other, 0, "(?s)hosts:.* "+master.Name+" ed25519:", "steward setup --pin --yes 2>&1")
+		wantShell(t, other, 0, "(?m)^unchanged", join+"janitor --pin")
+		wantShell(t, other, 0, "", "steward health >/root/screen && ! grep keys-unpinned /root/screen")
+	})
 	wantShell(t, master, 0, "", "steward health")
 	wantShell(t, master, 0, "applied by another machine", "steward setup")
 }

@@ -121,6 +121,14 @@ func (cl *Cluster) Watched() bool {
 		cl.config.given(cl.at+".health.enabled"))
 }
 
+// IsJanitor reports whether this machine only maintains the cluster's backups: it takes none, has no etcd of
+// the cluster, and was not told where one is.
+func (cl *Cluster) IsJanitor() bool {
+	hasEtcd := cl.config.given(cl.at+".endpoints") || cl.TLS != (TLS{}) ||
+		cl.ambiguous != nil && cl.Secondary == ""
+	return cl.Snapshot.Schedule == schedule.Never && !cl.Watched() && !hasEtcd
+}
+
 // Policy returns the cluster's retention policy.
 func (cl *Cluster) Policy() retention.Policy {
 	r := cl.Retention

@@ -24,6 +24,8 @@ type View struct {
 	Unkept int64
 	// SilentPeers has why the peer URLs of members without an answer cannot be reached, where that was tried.
 	SilentPeers map[uint64]error
+	// Unasked reports that there are no answers because this machine is not meant to reach the members.
+	Unasked bool
 }
 
 // Answer is what one endpoint said, or why it said nothing. Unknown fields have their zero value.

@@ -15,6 +15,14 @@ import (
 
 // reach judges which members answer.
 func (j *judge) reach() {
+	if j.View.Unasked {
+		j.add(Info, "members-unseen", 0, draft{
+			Text:     "this machine has no etcd, so only the backups are judged",
+			Evidence: "it takes no snapshots, and no endpoints are set",
+			Next:     hint.F("to check the members, on a master: {steward health}").Elsewhere(),
+		})
+		return
+	}
 	refused := slices.ContainsFunc(j.View.Answers, func(a probe.Answer) bool { return a.AuthRefused })
 	if len(j.up) == 0 && !refused {
 		next := steps(hint.F("on each master: {steward doctor}"),

@@ -57,9 +57,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 		wg.Go(func() { in.Backup = k.backupWithin(ctx, k.backup) })
 		wg.Go(func() { in.Copies = k.copies(ctx) })
 	}
-	look := o.Compare
-	look.Metrics, look.Listen, look.Peers = true, true, o.Peers
-	v, err := probe.Look(ctx, k.Access, look)
+	v, err := k.survey(ctx, o)
 	wg.Wait()
 	if err != nil {
 		return in, err
@@ -87,6 +85,16 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	in.Certificates = slices.Concat(health.OfFiles(k.Cluster.TLS.CA, k.Cluster.TLS.Cert),
 		health.OfRoles(in.Roles))
 	return in, nil
+}
+
+// survey returns a view without answers on a janitor: its default endpoint says nothing about the cluster.
+func (k *Checkup) survey(ctx context.Context, o Options) (*probe.View, error) {
+	if k.Cluster.IsJanitor() {
+		return &probe.View{At: time.Now(), Unasked: true}, nil
+	}
+	look := o.Compare
+	look.Metrics, look.Listen, look.Peers = true, true, o.Peers
+	return probe.Look(ctx, k.Access, look)
 }
 
 // LeaderAge returns how long ago the leader of a view changed, as a stewardd has seen it; 0 if unknown.

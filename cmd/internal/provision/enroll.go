@@ -126,6 +126,18 @@ func (e *Enrollment) Join(ctx context.Context, r *repo.Repo, code Code) error {
 	return nil
 }
 
+// Stay reads the roster that a janitor has joined, which needs no code.
+func (e *Enrollment) Stay(ctx context.Context, r *repo.Repo) error {
+	stored, _, err := e.readOwnRoster(ctx, r, "")
+	if errors.Is(err, roster.ErrForeign) {
+		return fail.Refused(err, hint.F("join again, with the newest code: {steward setup --join --janitor --pin}"))
+	}
+	if err == nil {
+		e.Roster = *stored
+	}
+	return err
+}
+
 // ChangesRoster reports whether Publish has something to write.
 func (e *Enrollment) ChangesRoster() bool { return e.code != nil }
 
@@ -139,13 +151,24 @@ func (e *Enrollment) Pins(ctx context.Context, r *repo.Repo) ([]string, error) {
 			"run setup without --pin first, and let the other masters join")
 	}
 	masters, err := e.knownMasters(ctx, r)
+	return e.pinned(masters), err
+}
+
+// PinsOfOthers is Pins after Join or Stay. It leaves this machine out, whose key may not exist yet, and
+// which trusts itself.
+func (e *Enrollment) PinsOfOthers() []string {
+	isOwn := func(p trust.Pin) bool { return p.Host == e.Host }
+	return e.pinned(slices.DeleteFunc(slices.Clone(e.Roster.Hosts), isOwn))
+}
+
+func (e *Enrollment) pinned(masters []trust.Pin) []string {
 	pins := slices.Clone(e.Before.Trust.Hosts)
 	for _, pin := range masters {
 		if !slices.Contains(pins, pin.String()) {
 			pins = append(pins, pin.String())
 		}
 	}
-	return pins, err
+	return pins
 }
 
 // Publish lists the signing key of r in the roster, if that changes. It returns the join code if it is new.

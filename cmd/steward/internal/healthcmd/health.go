@@ -95,7 +95,9 @@ func newCheckup(s *command.Session) (*checkup.Checkup, error) {
 		return nil, err
 	}
 	k.Place = command.RestorePlace(s, k.Machine)
-	k.Access, err = s.ReadAccess()
+	if !k.Cluster.IsJanitor() {
+		k.Access, err = s.ReadAccess()
+	}
 	return k, err
 }
 

@@ -52,7 +52,7 @@ func targets(s *command.Session) (all []command.Target) {
 			switch {
 			case e != nil:
 				t.Etcd = e.Name
-			case cl.Secondary != "" && len(cl.Endpoints) == 0:
+			case cl.Secondary != "" && len(cl.Endpoints) == 0 && !cl.IsJanitor():
 				s.Note("cluster %s is not checked: it has no endpoints, and this machine has no %s", cl.Name,
 					cl.Secondary)
 				continue
@@ -104,7 +104,9 @@ func (o *healthOptions) examineAll(ctx context.Context, s *command.Session) (exa
 			}
 			examineMachine(ctx, c.Session, k, &in)
 			all[i].report, all[i].now = newHealthReport(c.Call, cmp.Or(c.name, k.Cluster.Name), in), in.Now
-			_, all[i].unanswered = in.View.OneCluster()
+			if !in.View.Unasked {
+				_, all[i].unanswered = in.View.OneCluster()
+			}
 			found := all[i].report.Findings
 			if all[i].unanswered != nil && len(found) > 0 && found[0].Cause != "" {
 				all[i].unanswered = fail.Hint(all[i].unanswered, found[0].Next)

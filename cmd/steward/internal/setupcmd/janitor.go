@@ -14,15 +14,22 @@ import (
 	"etcd-steward/internal/term"
 )
 
+// pinsJanitor reports whether this is `setup --pin`, with no other change, on a machine that is a janitor.
+func (u *setupRun) pinsJanitor() bool {
+	changes := append(u.Flags.Settings(), &u.options.newIdentity, &u.options.caKeys)
+	if !u.options.pin || u.Given(changes...) {
+		return false
+	}
+	cfg, err := daemonConfig()
+	return err == nil && cfg.Clusters[0].IsJanitor()
+}
+
 // setUpJanitor makes this machine verify and prune for masters whose keys cannot. It joins the roster: so it
 // knows the masters' keys, and they believe its verifications.
 func (u *setupRun) setUpJanitor(ctx context.Context) error {
-	if !u.options.join {
-		return u.Usage("--janitor requires --join")
-	}
 	for _, step := range []func(context.Context) error{
 		u.shareProxy, u.readConfig, u.chooseJanitor, u.askStore, u.checkShare, u.findKeys, u.readRepository,
-		u.agreeOnRoster, u.planJanitor,
+		u.enrollJanitor, u.planJanitor,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -61,6 +68,20 @@ func (u *setupRun) chooseJanitor(context.Context) error {
 			provision.Secondary{Cluster: config.SecondaryName(cl.Name, etcd), Etcd: etcd})
 	}
 	return nil
+}
+
+// enrollJanitor needs no code only to pin keys. A janitor never replaces the roster.
+func (u *setupRun) enrollJanitor(ctx context.Context) (err error) {
+	if u.options.join {
+		err = u.agreeOnRoster(ctx)
+	} else {
+		err = u.enrollment.Stay(ctx, u.repo)
+	}
+	if err == nil && u.options.pin {
+		u.answers.Hosts = u.enrollment.PinsOfOthers()
+		u.warnOfPins()
+	}
+	return err
 }
 
 func (u *setupRun) planJanitor(context.Context) error {

@@ -53,11 +53,15 @@ func (u *setupRun) readJoinCode(ctx context.Context) (code provision.Code, err e
 // pinMasters adds the masters of the roster to trust.hosts.
 func (u *setupRun) pinMasters(ctx context.Context) (err error) {
 	u.answers.Hosts, err = u.enrollment.Pins(ctx, u.repo)
+	u.warnOfPins()
+	return err
+}
+
+func (u *setupRun) warnOfPins() {
 	if len(u.answers.Hosts) > len(u.before.Trust.Hosts) {
 		u.Note("warning: --pin ignores the backups of masters that have not joined, and the verifications " +
 			"and drills of machines that are not in trust.verifiers (docs/start/hardening.md)")
 	}
-	return err
 }
 
 // joinCommand returns the command for the other masters. It has what they need to reach the store.

@@ -87,7 +87,7 @@ func (o *setupOptions) run(ctx context.Context, c *command.Call) (err error) {
 		return err
 	case o.undo:
 		return u.undoSetup(ctx)
-	case o.janitor:
+	case o.janitor, u.pinsJanitor():
 		return u.setUpJanitor(ctx)
 	}
 	return u.setUpMaster(ctx)
@@ -109,7 +109,7 @@ func (o *setupOptions) checkFlags(c *command.Call) error {
 		{&o.undo, &o.caKeys, &o.join, &o.newCode, &o.newIdentity, &o.keysFile},
 		{&o.undo, &f.Recipients, &f.NoEncryption},
 		{&o.join, &o.newCode, &o.newIdentity, &f.Recipients, &f.NoEncryption},
-		{&o.pin, &o.undo, &o.join, &o.newCode},
+		{&o.pin, &o.undo, &o.newCode},
 		{&o.newIdentity, &f.Recipients, &f.NoEncryption},
 		{&o.keysFile, &f.S3Profile},
 	} {
@@ -124,6 +124,10 @@ func (o *setupOptions) checkFlags(c *command.Call) error {
 		return c.Usage("stewardd would not use --signing-key-file: set trust.key_file in %s", config.DefaultPath)
 	case f.S3OldestVersions:
 		return c.Usage("stewardd would not use --s3-oldest-versions")
+	case o.janitor && !o.join:
+		return c.Usage("--janitor requires --join")
+	case c.Given(&o.pin) && c.Given(&o.join) && !o.janitor:
+		return c.Usage("--pin cannot be combined with --join")
 	case c.Given(&o.secondaries) && !o.janitor:
 		return c.Usage("--secondary requires --janitor: a master finds its etcds itself")
 	case c.Given(&o.codeFile) && !o.join:
