@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
@@ -55,6 +56,24 @@ func TestSetupJanitor(t *testing.T) {
 	})
 	wantShell(t, master, 0, "", "steward health")
 	wantShell(t, master, 0, "applied by another machine", "steward setup")
+	t.Run("new code", func(t *testing.T) { namesJanitor(t, master, other) })
+	t.Run("stronger keys", func(t *testing.T) { staysHardened(t, master) })
+}
+
+func namesJanitor(t *testing.T, master, janitor *machines.Machine) {
+	lab.Eventually(t, time.Minute, "the card lists only the master", func() error {
+		return master.Run(t.Context(), "sh", "-c", `test "$(steward setup --card | grep -c '^# Master')" = 1`).Err()
+	})
+	wantShell(t, master, 0, "(?s)On "+janitor.Name+", run:\\s+steward setup --join --janitor.*trust revoke",
+		"steward setup --new-code --yes")
+	wantShell(t, janitor, 4, "--join --janitor --pin", "steward setup --pin --yes")
+}
+
+func staysHardened(t *testing.T, master *machines.Machine) {
+	const stronger = "steward setup --s3-keys-file /root/janitor"
+	wantShell(t, master, 0, "keys can read backups", stronger+" --dry-run")
+	converse(t, master, stronger+"; grep -x backup /etc/steward/credentials/s3-access-key-id",
+		"can read and delete backups", "n")
 }
 
 // giveJanitorBothRoles creates two accounts with the policies of docs/reference/security.md.

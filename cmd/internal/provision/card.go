@@ -88,7 +88,7 @@ func (c Card) thingsToKeep(hasCA bool, omitted []string) (all []string) {
 	if dir := store.Directory(cfg.Store); dir != "" {
 		all = append(all, "the directory "+dir+", which must outlive this machine")
 	} else {
-		all = append(all, "S3 keys with the roles backup and restore")
+		all = append(all, "S3 keys with the roles backup and restore; stewardd's need only backup")
 	}
 	if cfg.S3.CAFile != "" && !hasCA {
 		all = append(all, cfg.S3.CAFile+", to be copied to "+storeCAFile)

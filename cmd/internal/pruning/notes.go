@@ -28,6 +28,12 @@ type note struct {
 // NoteDenied records that a daemon's keys cannot delete. Check reports that until another machine prunes.
 func NoteDenied(ctx context.Context, r *repo.Repo, now time.Time) { putNote(ctx, r, deniedKey, now) }
 
+// WasDenied reports whether a daemon's keys were ever found unable to delete, as on a hardened cluster.
+func WasDenied(ctx context.Context, r *repo.Repo) bool {
+	at, _ := readNote(ctx, r, deniedKey, time.Now()) // it decides only about a warning
+	return !at.IsZero()
+}
+
 // putNote ignores errors: a full store must still be pruned, and without notes Check judges by the listing.
 func putNote(ctx context.Context, r *repo.Repo, key string, now time.Time) {
 	if doc, err := sealed.Seal(noteKind, noteFormat, note{At: now.UTC()}); err == nil {

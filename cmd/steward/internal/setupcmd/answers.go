@@ -265,6 +265,11 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 }
 
 func (u *setupRun) askKeys(ctx context.Context) (k provision.Keys, err error) {
+	if u.answers.Janitor {
+		u.Note("stewardd keeps the following keys. It needs the roles janitor and restore.")
+	} else {
+		u.Note("stewardd keeps the following keys. It needs only the role backup.")
+	}
 	err = u.askUntilValid(ctx, "S3 access key ID (empty: the role of this EC2 instance):",
 		func(text string) error { k.ID = text; return nil })
 	if err != nil || k.ID == "" {

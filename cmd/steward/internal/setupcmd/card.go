@@ -49,9 +49,11 @@ func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (text s
 	if card.Cluster, err = s.Cluster(); err != nil {
 		return "", err
 	}
-	if card.Masters, err = roster.Hosts(ctx, r.Documents()); err != nil {
+	listed, err := roster.Hosts(ctx, r.Documents())
+	if err != nil {
 		return "", err
 	}
+	card.Masters = provision.SortHosts(ctx, r, listed).Masters
 	line, _ := s.Config.PublicKey()
 	if own, bad := trust.ParsePin(line); bad == nil && len(card.Masters) == 0 {
 		card.Masters = []trust.Pin{own}

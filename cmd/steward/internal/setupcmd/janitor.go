@@ -3,7 +3,6 @@ package setupcmd
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/provision"
@@ -105,20 +104,13 @@ func (u *setupRun) planJanitor(context.Context) error {
 		u.Config.Clusters[0].Policy().String())
 }
 
+const janitorKeys = "pass keys with the janitor and restore roles (docs/reference/security.md): --s3-keys-file FILE"
+
 func (u *setupRun) testJanitorKeys(ctx context.Context) error {
-	const hint = "pass keys with the janitor and restore roles (docs/reference/security.md): --s3-keys-file FILE"
 	if err := pruning.Allowed(ctx, u.repo); err != nil {
-		return fail.Hint(err, hint)
+		return fail.Hint(err, janitorKeys)
 	}
-	m, err := command.NewestManifest(ctx, u.repo)
-	if err != nil {
-		return err
-	}
-	body, err := u.repo.Data(ctx, m, 0, 1)
-	if err != nil {
-		return fail.Hint(fmt.Errorf("test the right to read backups: %w", err), hint)
-	}
-	return body.Close()
+	return u.testReading(ctx)
 }
 
 func (u *setupRun) installJanitor(ctx context.Context) error {

@@ -3,11 +3,13 @@ package setupcmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/cmd/steward/internal/backupcmd"
@@ -61,6 +63,8 @@ func (u *setupRun) proveBackups(ctx context.Context) (err error) {
 	}
 	out.Code, out.Recipients = code, u.enrollment.Roster.Settings.Recipients
 	out.Masters, _ = roster.Hosts(ctx, r.Documents()) // an error must not lose the new code
+	_, _ = r.Signers().Apply(ctx)                     // a new roster says whose reports count
+	out.hosts = provision.SortHosts(ctx, r, out.Masters)
 	out.Store, out.Cluster = u.Config.Store, r.Cluster()
 	out.Backup, out.Revision = m.ID, m.Database.Revision
 	out.Identity, out.Pinned = identityLeft(u.options.newIdentity, out.Recipients), r.Trust().Decided()
@@ -92,15 +96,12 @@ func (u *setupRun) printProtection(p *term.Page) {
 		changes = fmt.Sprintf("stored within %v; any moment of the last %v can be restored", cl.Changes.Flush,
 			cl.Retention.AnyMoment)
 	}
-	var masters []string
-	for _, pin := range r.Masters {
-		masters = append(masters, pin.String())
-	}
-	p.Fields(append([]string{
+	p.Fields(slices.Concat([]string{
 		"Backup", fmt.Sprintf("%s, revision %d, proven", r.Backup, r.Revision),
 		"Snapshots", cl.Snapshot.Schedule + " (" + cl.Snapshot.Timezone + ")",
 		"Changes", changes, "Readable by", readers,
-	}, screen.Repeated("Masters", masters)...)...)
+	}, pinFields("Masters", r.hosts.Masters), pinFields("Janitor", r.hosts.Janitors),
+		pinFields("Earlier keys", r.hosts.Earlier))...)
 	for _, s := range r.Secondaries {
 		s.print(p)
 	}
@@ -111,11 +112,7 @@ func (u *setupRun) printProtection(p *term.Page) {
 		p.Line("Without it no backup can be restored. Keep two copies, neither in the store.")
 	}
 	if r.Code != "" {
-		p.Line("")
-		p.Line("On each of the other masters, run as root:")
-		p.Line("  %s", r.Join)
-		p.Line("Join code: %s", r.Code)
-		p.Line("Keep it secret. It is stored nowhere, and shown only once.")
+		r.printNewCode(p)
 	} else if !u.options.join { // an interrupted run may have stored its roster without printing the code
 		p.Line("")
 		p.Line("To add a master, run there: %s", r.Join)
@@ -131,5 +128,32 @@ func (u *setupRun) printProtection(p *term.Page) {
 	if r.Changed {
 		p.Line("")
 		r.printCard(p)
+	}
+}
+
+func pinFields(label string, pins []trust.Pin) []string {
+	var lines []string
+	for _, pin := range pins {
+		lines = append(lines, pin.String())
+	}
+	return screen.Repeated(label, lines)
+}
+
+// printNewCode says who needs the code, and that it takes nobody's trust away.
+func (r setupResult) printNewCode(p *term.Page) {
+	p.Line("")
+	p.Line("On each of the other masters, run as root:")
+	p.Line("  %s", r.Join)
+	p.Line("Join code: %s", r.Code)
+	p.Line("Keep it secret. It is stored nowhere, and shown only once.")
+	for _, janitor := range r.hosts.Janitors {
+		p.Line("")
+		p.Line("The janitor trusts no new master until it joins again. On %s, run:", janitor.Host)
+		p.Line("  %s", hint.F("{steward setup --join --janitor}").Elsewhere())
+	}
+	if len(r.Masters) > 1 {
+		p.Line("")
+		p.Line("All keys above stay trusted. Revoke those of lost machines (docs/start/hardening.md):")
+		p.Line("  %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())
 	}
 }

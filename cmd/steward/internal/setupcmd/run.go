@@ -62,12 +62,14 @@ type setupResult struct {
 	Secondaries []secondaryResult `json:"secondaries,omitempty"`
 	// LeftOut are those that get no backups from it.
 	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
+
+	hosts provision.Hosts // Masters, sorted
 }
 
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.askStore, u.checkShare, u.findKeys,
-		u.readRepository, u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys,
+		u.readRepository, u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -188,7 +190,7 @@ func (u *setupRun) previewChanges(last string) error {
 			}
 		}
 		if u.enrollment.ReplacesCode() {
-			p.Line("replace the join code: the other masters must join again")
+			p.Line("replace the join code: the other masters and any janitor must join again")
 			p.Line("  earlier recovery cards become outdated: keep the new one")
 		}
 		if u.enrollment.ChangesRoster() {

@@ -1,0 +1,36 @@
+package provision
+
+import (
+	"context"
+	"slices"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/trust"
+)
+
+// Hosts are the keys of a roster, by what they are for.
+type Hosts struct {
+	Masters, Janitors []trust.Pin
+	// Earlier are those of machines whose name has joined again with another key.
+	Earlier []trust.Pin
+}
+
+// SortHosts tells janitors from masters by their daemons' reports, since a roster has no roles. A host
+// without a report counts as a master.
+func SortHosts(ctx context.Context, r *repo.Repo, roster []trust.Pin) (h Hosts) {
+	reports, _, _ := r.Marks().Findings(ctx) // they only choose a label
+	for i, pin := range roster {
+		isNamesake := func(p trust.Pin) bool { return p.Host == pin.Host }
+		isJanitor := func(d marks.DaemonFindings) bool { return d.Host == pin.Host && d.BackupMaxAge == 0 }
+		switch {
+		case slices.ContainsFunc(roster[i+1:], isNamesake):
+			h.Earlier = append(h.Earlier, pin)
+		case slices.ContainsFunc(reports, isJanitor):
+			h.Janitors = append(h.Janitors, pin)
+		default:
+			h.Masters = append(h.Masters, pin)
+		}
+	}
+	return h
+}

@@ -1,0 +1,31 @@
+package provision
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/trust"
+)
+
+func TestSortHosts(t *testing.T) {
+	st, _ := repotest.FileStore(t)
+	r, err := repo.Open(t.Context(), st, "main")
+	must(t, err)
+	for _, d := range []marks.DaemonFindings{{Host: "m1", BackupMaxAge: 3600}, {Host: "ops"}} {
+		d.At = time.Now()
+		must(t, r.Marks().PutFindings(t.Context(), d))
+	}
+	var pins []trust.Pin
+	for _, host := range []string{"m1", "m2", "ops", "m1"} {
+		pins = append(pins, trust.Pin{Host: host, Key: NewCode().Signer().Key()})
+	}
+	got := SortHosts(t.Context(), r, pins)
+	want := Hosts{Masters: []trust.Pin{pins[1], pins[3]}, Janitors: pins[2:3], Earlier: pins[:1]}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
