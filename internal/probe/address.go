@@ -23,6 +23,17 @@ func (m Member) Leads(endpoint string) bool {
 		func(u string) bool { return strings.TrimSuffix(u, "/") == endpoint })
 }
 
+// IsAt reports whether an answer comes from the member's address, whichever cluster it is of. A member that a
+// restore by hand has listed, and that has not started since, has only a peer URL to tell by.
+func (m Member) IsAt(a *Answer) bool {
+	if len(m.ClientURLs) > 0 {
+		return m.Leads(a.Endpoint)
+	}
+	return slices.ContainsFunc(a.Members, func(own Member) bool {
+		return own.ID == a.MemberID && len(m.PeerURLs) > 0 && address.SameSet(own.PeerURLs, m.PeerURLs)
+	})
+}
+
 // AtPeer returns the client URL that the member should have: the host of its peer URL, on the port of its
 // client URL. It is "" if the member has no peer URL.
 func (m Member) AtPeer() string {

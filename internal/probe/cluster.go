@@ -15,7 +15,8 @@ import (
 // or if the endpoints belong to different clusters.
 //
 // With a quorum, another cluster may answer at the address of a member: that machine still has old data, as
-// after a restore that left it out, and its member counts as dead.
+// after a restore that left it out, and its member counts as dead. The others that such a machine names do
+// not count either, unless they have a quorum.
 func (v *View) OneCluster() (ours []*Answer, err error) {
 	answering, agreed := v.Answering(), v.Agreed()
 	if len(answering) == 0 {
@@ -25,9 +26,11 @@ func (v *View) OneCluster() (ours []*Answer, err error) {
 	ambiguous := !agreed.Quorum
 	for _, a := range answering {
 		by[a.ClusterID] = append(by[a.ClusterID], a.Endpoint)
-		if a.ClusterID == agreed.ClusterID {
+		switch {
+		case a.ClusterID == agreed.ClusterID:
 			ours = append(ours, a)
-		} else if !slices.ContainsFunc(agreed.Members, func(m Member) bool { return m.Leads(a.Endpoint) }) {
+		case slices.ContainsFunc(agreed.Members, func(m Member) bool { return m.IsAt(a) }):
+		case a.Given, a.Quorum:
 			ambiguous = true
 		}
 	}
@@ -57,7 +60,7 @@ func (v *View) Separate(askAgreed hint.Text) hint.Text {
 	}
 	for _, m := range agreed.Members {
 		if slices.ContainsFunc(v.Answers, func(a Answer) bool {
-			return a.Err == nil && a.ClusterID != agreed.ClusterID && m.Leads(a.Endpoint)
+			return a.Err == nil && a.ClusterID != agreed.ClusterID && m.IsAt(&a)
 		}) {
 			return hint.F("the machine of %s runs etcd with the data of another cluster; if those are not needed, stop etcd there; then: %s",
 				agreed.NameOf(m.ID), askAgreed)

@@ -50,9 +50,13 @@ func (w *adviser) refill() hint.Text {
 		if !m.Learner && w.isHanging(m.ID) {
 			return hint.F("%s is stuck: %s", w.name(m.ID), stopStuck)
 		}
-		if !m.Learner && w.standings[m.ID] == probe.Down {
-			return steps(hint.F("start etcd on %s", w.name(m.ID)), w.ifLost(m.ID))
+		if m.Learner || w.standings[m.ID] != probe.Down {
+			continue
 		}
+		if a := w.stranger(m); a != nil {
+			return w.rejoin(m, a).Or(inAMinute)
+		}
+		return steps(hint.F("start etcd on %s", w.name(m.ID)), w.ifLost(m.ID))
 	}
 	return inSeconds
 }
@@ -76,21 +80,6 @@ func (w *adviser) askOurs() hint.Text {
 	}
 	slices.Sort(ours)
 	return hint.F("{steward health --endpoints %s}", strings.Join(slices.Compact(ours), ","))
-}
-
-// otherCluster returns what to do about an answer of another cluster. At the address of a member, that one's
-// machine still has old data.
-func (w *adviser) otherCluster(d probe.Dissent) hint.Text {
-	for _, m := range w.agreed.Members {
-		if !m.Leads(d.Endpoint) {
-			continue
-		}
-		if way := w.advice.Lost(m.ID); way != "" {
-			return hint.F("the machine of %s runs etcd with the data of another cluster; if those are not needed: %s",
-				w.name(m.ID), hint.Parse(way))
-		}
-	}
-	return w.view.Separate(w.askOurs())
 }
 
 // readvertise returns how a member gets a client URL that leads to it.

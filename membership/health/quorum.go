@@ -89,8 +89,8 @@ func (j *judge) membership() {
 		f := draft{Text: d.Text, Evidence: "answer of " + d.Endpoint}
 		switch d.About {
 		case "cluster":
-			f.Next = j.otherCluster(d)
-			j.add(Critical, "cluster-differs", d.Member, f)
+			i := slices.IndexFunc(j.up, func(a *probe.Answer) bool { return a.Endpoint == d.Endpoint })
+			j.otherCluster(j.up[i], f)
 		case "members":
 			f.Next, f.Confidence = steps(inAMinute, when("if it persists, this member has another history",
 				j.advice.Differing(d.Member, "it has another member list"))), Likely

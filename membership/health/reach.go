@@ -46,7 +46,7 @@ func (j *judge) reach() {
 			})
 		}
 		switch {
-		case j.view.ByID(m.ID) != nil:
+		case j.view.ByID(m.ID) != nil, j.stranger(m) != nil: // the latter is a finding of its own
 		case j.minority && j.failsHandshake(m.ID): // the way to it is open
 			j.silent(m)
 		case j.minority && j.standings[m.ID].IsHidden():

@@ -33,12 +33,11 @@ func (s side) lists(a *probe.Answer) bool {
 
 func (s side) describe() string {
 	var names []string
-	var revision int64
 	for _, a := range s {
-		names, revision = append(names, self(a).Name), max(revision, a.Revision)
+		names = append(names, self(a).Name)
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("%016x on %s, revision %d", s[0].ClusterID, strings.Join(names, ", "), revision)
+	return fmt.Sprintf("%016x on %s, revision %d", s[0].ClusterID, strings.Join(names, ", "), s.revision())
 }
 
 // findSides returns a restored cluster, and the members outside it that run with the data which it has
@@ -62,6 +61,9 @@ func (j *judge) findSides() (restored, old side) {
 			restored, old = others, ours
 		case ours[0].RestoredAfter(others[0]) && others.lists(ours[0]):
 			old = others
+		case j.agreed.Quorum: // other tools bump no revision
+			isUnrelated := func(a *probe.Answer) bool { return a.Quorum || !ours.succeeds(a) }
+			old = slices.DeleteFunc(others, isUnrelated)
 		}
 	}
 	// A member of the restored cluster that still has its old data is a finding of its own.
@@ -81,13 +83,20 @@ func (j *judge) splitBrain() {
 		severity, text = Critical, "the old cluster runs beside the restored one, and accepts writes"
 	}
 	j.add(severity, SplitBrain, 0, draft{
-		Text: text, Evidence: "restored: " + restored.describe() + "; old: " + old.describe(),
+		Text: text, Evidence: "restored: " + restored.describe() + "; old: " + old.describe() +
+			"; the old cluster " + laterWrites(old, restored),
 	})
 	endpoints := slices.DeleteFunc(slices.Clone(self(restored[0]).ClientURLs), address.IsLoopback)
 	if len(endpoints) == 0 {
 		endpoints = []string{self(restored[0]).AtPeer()}
 	}
-	next := hint.Plain("join them to the restored cluster, which renames their data")
+	next := saveLaterWrites(old, restored)
+	for _, m := range j.agreed.Members {
+		if restored[0].ClusterID == j.agreed.ClusterID && j.stranger(m) != nil { // no member is added before
+			next = steps(next, when(m.Name+" is still a member, and comes first", j.advice.Lost(m.ID)))
+		}
+	}
+	next = steps(next, hint.Plain("join them to the restored cluster, which renames their data"))
 	for _, a := range old {
 		m := self(a)
 		next = steps(next, hint.F("on %s: %s", m.Name, hint.F("{steward member add %s %s --set-aside --endpoints %s}",
