@@ -3,6 +3,7 @@ package probe
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -63,28 +64,12 @@ func dialAny(ctx context.Context, urls []string) (err error) {
 func Greet(ctx context.Context, peerURL string, conf *tls.Config, limit time.Duration) (
 	uint64, time.Duration, error,
 ) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	tr := &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true} // and no proxy
-	defer tr.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(peerURL, "/")+"/members",
-		nil)
+	header, _, err := askPeer(ctx, peerURL, conf, limit)
 	if err != nil {
 		return 0, 0, err
 	}
-	resp, err := tr.RoundTrip(req)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, 1<<20)); err != nil {
-		return 0, 0, err
-	}
-	id, err := strconv.ParseUint(resp.Header.Get("X-Etcd-Cluster-ID"), 16, 64)
-	if err != nil {
-		return 0, 0, fmt.Errorf("%s is not an etcd peer (HTTP %d)", peerURL, resp.StatusCode)
-	}
-	at, err := http.ParseTime(resp.Header.Get("Date"))
+	id, _ := strconv.ParseUint(header.Get(clusterHeader), 16, 64) // askPeer has checked it
+	at, err := http.ParseTime(header.Get("Date"))
 	if err != nil {
 		return id, 0, nil //nolint:nilerr // a proxy removed the time
 	}
@@ -93,4 +78,46 @@ func Greet(ctx context.Context, peerURL string, conf *tls.Config, limit time.Dur
 		skew = 0
 	}
 	return id, skew, nil
+}
+
+// MembersAtPeer is Greet for the member list.
+func MembersAtPeer(ctx context.Context, peerURL string, conf *tls.Config, limit time.Duration) (
+	members []Member, _ error,
+) {
+	_, body, err := askPeer(ctx, peerURL, conf, limit)
+	if err != nil {
+		return nil, err
+	}
+	err = json.Unmarshal(body, &members)
+	return members, err
+}
+
+const clusterHeader = "X-Etcd-Cluster-ID"
+
+func askPeer(ctx context.Context, peerURL string, conf *tls.Config, limit time.Duration) (
+	http.Header, []byte, error,
+) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	tr := &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true} // and no proxy
+	defer tr.CloseIdleConnections()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(peerURL, "/")+"/members",
+		nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp, err := tr.RoundTrip(req)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
+	if err != nil {
+		return nil, nil, err
+	}
+	_, err = strconv.ParseUint(resp.Header.Get(clusterHeader), 16, 64)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s is not an etcd peer (HTTP %d)", peerURL, resp.StatusCode)
+	}
+	return resp.Header, body, nil
 }

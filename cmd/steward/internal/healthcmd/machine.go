@@ -26,6 +26,9 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 	own = cmp.Or(own, m.EtcdAt(k.Cluster.Endpoints))
 	if len(in.View.Answering()) == 0 {
 		in.Obstacle = findObstacle(ctx, m, own)
+		if in.Obstacle == nil && own != nil {
+			in.Obstacle = findMoved(ctx, m, own)
+		}
 	} else {
 		in.LeftOut = leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)
 		found := surplus.Find(ctx, m, own, k.Access, in.View)

@@ -1,0 +1,43 @@
+package healthcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/etcdtls"
+	"etcd-steward/internal/probe"
+	"etcd-steward/membership/health"
+)
+
+// peerTimeout bounds a request to this machine's own peer port.
+const peerTimeout = time.Second
+
+// findMoved returns nil unless an etcd of this machine runs at another address than its cluster knows. Once
+// it has started without a quorum, it locks its database and serves no client: only its peer port tells.
+func findMoved(ctx context.Context, m *host.Machine, e *host.Workload) *health.Obstacle {
+	configured := e.URLs("initial-advertise-peer-urls")
+	own := slices.IndexFunc(configured, address.IsHere)
+	if own < 0 || e.Settings["initial-advertise-peer-urls"].Value == "" {
+		return nil
+	}
+	conf, err := etcdtls.Peer(m, e, configured[own])
+	if err != nil {
+		return nil // the check of the certificates reports it
+	}
+	members, _ := probe.MembersAtPeer(ctx, configured[own], conf, peerTimeout)
+	i := slices.IndexFunc(members, func(listed probe.Member) bool { return listed.Name == e.Member() })
+	leadsHere := func(u string) bool { return address.CheckHere(u) == nil }
+	if i < 0 || len(members[i].PeerURLs) == 0 || slices.ContainsFunc(members[i].PeerURLs, leadsHere) {
+		return nil
+	}
+	return &health.Obstacle{
+		Text: fmt.Sprintf("this machine has a new address: its settings have %s, but the members look for each other by their list, which has %s",
+			configured[own], members[i].PeerURLs[0]),
+		Next: hint.F("give the machines their old addresses and settings back; if all have moved for good, stop etcd on each, then on one: {steward restore survivor}"),
+	}
+}
