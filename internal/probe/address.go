@@ -34,6 +34,20 @@ func (m Member) IsAt(a *Answer) bool {
 	})
 }
 
+// SharesHost reports whether two members, of any clusters, have peer URLs with one host.
+func (m Member) SharesHost(other Member) bool {
+	for _, a := range m.PeerURLs {
+		for _, b := range other.PeerURLs {
+			x, errX := url.Parse(a)
+			y, errY := url.Parse(b)
+			if errX == nil && errY == nil && address.SameHost(x, y) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // AtPeer returns the client URL that the member should have: the host of its peer URL, on the port of its
 // client URL. It is "" if the member has no peer URL.
 func (m Member) AtPeer() string {

@@ -26,6 +26,8 @@ type View struct {
 	SilentPeers map[uint64]error
 	// Unasked reports that there are no answers because this machine is not meant to reach the members.
 	Unasked bool
+	// Primary are the members of this machine's main cluster. Callers add them to a further one's view.
+	Primary []Member
 }
 
 // Answer is what one endpoint said, or why it said nothing. Unknown fields have their zero value.

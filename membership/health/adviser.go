@@ -56,7 +56,7 @@ func (w *adviser) refill() hint.Text {
 		if a := w.stranger(m); a != nil {
 			return w.rejoin(m, a).Or(inAMinute)
 		}
-		return steps(hint.F("start etcd on %s", w.name(m.ID)), w.ifLost(m.ID))
+		return w.ifLeft(m).Or(steps(hint.F("start etcd on %s", w.name(m.ID)), w.ifLost(m.ID)))
 	}
 	return inSeconds
 }
@@ -67,6 +67,18 @@ func (w *adviser) ifLost(id uint64) hint.Text {
 		return hint.Text{}
 	}
 	return when("if it is permanently lost", cmp.Or(w.advice.Lost(id), w.advice.Next())).Or(inAMinute)
+}
+
+// ifLeft returns the removal of a further etcd's member whose host has left the main cluster: installers
+// remove only the main member. It is empty for others, and if the two clusters have different addresses.
+func (w *adviser) ifLeft(m probe.Member) hint.Text {
+	isOutside := func(m probe.Member) bool { return !slices.ContainsFunc(w.view.Primary, m.SharesHost) }
+	runsOutside := func(other probe.Member) bool { return w.answers(other) && isOutside(other) }
+	if w.minority || !isOutside(m) || slices.ContainsFunc(w.agreed.Members, runsOutside) {
+		return hint.Text{}
+	}
+	return when("the host of "+w.name(m.ID)+" is no longer in the main cluster; if it has left for good",
+		w.advice.Remove(m.ID))
 }
 
 // askOurs returns the command that asks only members of this cluster which answer, if any.

@@ -20,6 +20,22 @@ var reachCases = []judgeCase{
 			"start etcd on m3; if it is permanently lost: steward member replace m3",
 		},
 	}},
+	{"a silent member whose host has left the main cluster", func(in *Input) {
+		lost(in.View, 3).Primary = well(2).Answers[0].Members
+	}, []finding{
+		{Warning, "unreachable", "m3", "", "no longer in the main cluster; if it has left for good: steward member remove m3"},
+		{Warning, "fault-tolerance", "", "", "steward member remove m3"},
+	}},
+	{"a silent member whose host is in the main cluster", func(in *Input) {
+		lost(in.View, 3).Primary = well(3).Answers[0].Members
+	}, []finding{
+		{Warning, "unreachable", "m3", "", "member replace m3"}, {Warning, "fault-tolerance", "", "", "start etcd"},
+	}},
+	{"a silent member, and a main cluster at other addresses", func(in *Input) {
+		lost(in.View, 3).Primary = well(5).Answers[0].Members[3:]
+	}, []finding{
+		{Warning, "unreachable", "m3", "", "member replace m3"}, {Warning, "fault-tolerance", "", "", "start etcd"},
+	}},
 	{"a silent member whose name is no name", func(in *Input) {
 		in.View = lost(well(3), 3)
 		listed(in.View, func(m []probe.Member) []probe.Member { m[2].Name = "$(reboot)"; return m })

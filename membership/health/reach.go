@@ -218,7 +218,7 @@ func (j *judge) silent(m probe.Member) {
 		f.Text = "does not answer from here, although the other members hear it"
 		f.Next = hint.F("check its client port and the firewall, %s", onItsHost)
 	case j.state.CanCommit(): // otherwise quorum-lost says what to do
-		f.Next = steps(f.Next, j.ifLost(m.ID))
+		f.Next = j.ifLeft(m).Or(steps(f.Next, j.ifLost(m.ID)))
 	}
 	switch {
 	case len(m.ClientURLs) == 0:

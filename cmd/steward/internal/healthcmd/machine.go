@@ -11,6 +11,7 @@ import (
 	"etcd-steward/cmd/steward/internal/leftout"
 	"etcd-steward/cmd/steward/internal/surplus"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/probe"
 	"etcd-steward/membership/health"
 	"etcd-steward/membership/health/doctor/logs"
 	"etcd-steward/membership/pki/check"
@@ -31,6 +32,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 		}
 	} else {
 		in.LeftOut = leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)
+		in.View.Primary = primaryMembers(ctx, s, own, in.View)
 		found := surplus.Find(ctx, m, own, k.Access, in.View)
 		if found != nil && !found.IsExplained(ctx, k.Repo) {
 			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}
@@ -40,6 +42,30 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 	if len(in.Forced) == 0 { // a finding of its own
 		in.Unrestorable = act.CheckLayout(m, own)
 	}
+}
+
+// primaryMembers asks the machine's main etcd for its members, if a further one misses some of its own.
+func primaryMembers(ctx context.Context, s *command.Session, own *host.Workload, v *probe.View,
+) []probe.Member {
+	m := s.Machine()
+	primary := m.PrimaryEtcd()
+	allAnswer := len(v.Answering()) >= len(v.Agreed().Members)
+	if allAnswer || own == nil || primary == nil || !m.Apart(primary, own) {
+		return nil
+	}
+	main, err := s.For(command.Target{Etcd: primary.Name})
+	if err != nil {
+		return nil
+	}
+	access, err := main.Access()
+	if err != nil {
+		return nil
+	}
+	seen, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
+	if err != nil || !seen.Agreed().Quorum { // its list may be outdated
+		return nil
+	}
+	return seen.Agreed().Members
 }
 
 // rejectedWithin is longer than the pause between two attempts of a controller to become the leader.
