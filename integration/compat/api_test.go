@@ -153,8 +153,10 @@ func declareObject(o types.Object, q types.Qualifier) string {
 func declareType(t *types.Named, q types.Qualifier) string {
 	shape := t.Underlying()
 	if all, ok := shape.(*types.Struct); ok {
-		fields := slices.DeleteFunc(slices.Collect(all.Fields()),
-			func(f *types.Var) bool { return !f.Exported() && !f.Embedded() })
+		fields := slices.DeleteFunc(slices.Collect(all.Fields()), func(f *types.Var) bool {
+			isAside := strings.HasPrefix(types.Unalias(f.Type()).String(), "etcd-steward/internal/aside.")
+			return !f.Exported() && (!f.Embedded() || isAside) // an aside.Value promotes nothing
+		})
 		// Callers notice the other fields only if they prevent ==.
 		if !types.Comparable(all) && types.Comparable(types.NewStruct(fields, nil)) {
 			fields = append(fields, types.NewField(0, nil, "_", types.NewSlice(types.Typ[types.Int]), false))

@@ -3,6 +3,8 @@ package hint
 import (
 	"regexp"
 	"strings"
+
+	"etcd-steward/internal/aside"
 )
 
 // wordPattern is a word as [Command.String] prints it. A final comma or colon is prose.
@@ -33,4 +35,51 @@ func Parse(advice string) (t Text) {
 		}
 		t.parts, advice = append(t.parts, part{prose: advice[:at[2]]}, found), advice[at[3]:]
 	}
+}
+
+// Parsed returns the advice with the steward commands that [Parse] finds in its prose.
+func (t Text) Parsed() (out Text) {
+	for _, p := range t.merged() {
+		if p.isProse() {
+			out.parts = append(out.parts, Parse(p.prose).parts...)
+		} else {
+			out.parts = append(out.parts, p)
+		}
+	}
+	return out
+}
+
+// Behind returns the advice that a released struct carries beside its string. If the struct was stored, or
+// the string has been changed, it parses that.
+func Behind(c aside.Carrier[Text], advice string) Text {
+	kept := *aside.Of(c)
+	if kept.String() != advice {
+		return Parse(advice)
+	}
+	return kept
+}
+
+// untold matches what seems to be a command in a plain string, up to the end of its clause. It serves
+// released tables and stored text. New advice has its commands in braces, and needs no entry here.
+var untold = regexp.MustCompile(`(?m)(?:(?:^|[ (])(steward|[a-z-]+ctl|k0s|k3s|kops|rke2)|` +
+	`(?:^ *|[:;,] +|\()(cp|etcdutl|fio|helm|kubeadm|mv|oc|openssl|[a-z]+ -[a-zA-Z]+))` +
+	` (?:'[^'\n]*'|"[^"\n]*"|[,:;] -|[,:;]\S|[^,:;\n])+`)
+
+// flagPattern is a flag, with the next word if that is no word of prose.
+const flagPattern = `--[a-z0-9-]+(?:=\S+| (?:[^a-z\s(-]|[a-z]+[\d./-]\w)\S*)?`
+
+// flagsToAdd matches flags that prose names, which a person copies into a command.
+var flagsToAdd = regexp.MustCompile(flagPattern + `(?: ` + flagPattern + `)*`)
+
+// Whole returns what must not be broken when the advice is printed: its lines, and the flags and what
+// seems to be a command in its prose.
+func (t Text) Whole() []string {
+	all := t.Lines()
+	for _, p := range t.merged() {
+		for _, at := range untold.FindAllStringSubmatchIndex(p.prose, -1) {
+			all = append(all, p.prose[max(at[2], at[4]):at[1]])
+		}
+		all = append(all, flagsToAdd.FindAllString(p.prose, -1)...)
+	}
+	return all
 }

@@ -95,8 +95,12 @@ func (m *Machine) refuseWith(op Operation, point string) error {
 
 // RestoreAdvice returns all steps that restore the point which arguments of `steward backup export` select.
 func (d *Distribution) RestoreAdvice(point string) []hint.Text {
-	export := hint.Parse(fmt.Sprintf("steward backup export %s --to %s --identity FILE --bump-revision auto",
-		point, d.feed.file))
+	identity := " --identity FILE"
+	if slices.Contains(strings.Fields(point), "--identity") {
+		identity = ""
+	}
+	export := hint.Parse(fmt.Sprintf("steward backup export %s --to %s%s --bump-revision auto",
+		point, d.feed.file, identity))
 	return append([]hint.Text{export}, d.RestoreSteps(d.feed.file)...)
 }
 

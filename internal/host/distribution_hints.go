@@ -49,24 +49,35 @@ func (d *Distribution) Adapt(advice hint.Text) hint.Text {
 		op, refused := operationOf(c)
 		if op == Restore && !slices.Contains(c.Words, "--from-file") { // a file needs no export
 			return hint.F("export the data, with --identity FILE if they are encrypted, and follow the printed steps: {steward backup export %s --to %s --bump-revision auto}",
-				pointOf(c.Words), d.feed.file), true
+				ExportArgs(c.Words[3:]), d.feed.file), true
 		}
 		return hint.Plain(d.Native(op)), refused
 	})
 }
 
-// pointOf returns the arguments of an export for the restore point that a restore command selects.
-func pointOf(words []string) (args []string) {
-	which := strings.Fields(NewestChange)
-	for i, word := range words[:len(words)-1] {
-		switch word {
-		case "--id":
-			which = []string{words[i+1]}
-		case "--to-revision", "--to-time":
-			which, args = nil, append(args, word, words[i+1])
-		case "--timeline", "--identity", "--store", "--cluster":
-			args = append(args, word, words[i+1])
+// ExportArgs turns the flags of a restore into the arguments of an export of the same point from the same
+// store. It keeps each flag that it does not know.
+func ExportArgs(flags []string) []string {
+	var id, args []string
+	hasMoment := false
+	for len(flags) > 0 {
+		end := 1
+		if len(flags) > 1 && !strings.HasPrefix(flags[1], "--") {
+			end = 2
 		}
+		name, _, _ := strings.Cut(flags[0], "=")
+		switch name {
+		case "--id":
+			id = []string{strings.TrimPrefix(flags[end-1], "--id=")}
+		case "--map", "--server-version": // about the new cluster, which the distribution makes
+		default:
+			hasMoment = hasMoment || name == "--to-revision" || name == "--to-time"
+			args = append(args, flags[:end]...)
+		}
+		flags = flags[end:]
 	}
-	return append(which, args...)
+	if id == nil && !hasMoment {
+		return append(strings.Fields(NewestChange), args...)
+	}
+	return append(id, args...)
 }

@@ -1,7 +1,12 @@
 package host
 
 import (
+	"errors"
+	"os"
+	"syscall"
+
 	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/tree"
 )
 
 // Forced is an etcd that leaves its cluster and forms a new one whenever it starts.
@@ -29,6 +34,18 @@ func (m *Machine) Forced() (all []Forced) {
 		}
 		if f.Running || f.Source != "" {
 			all = append(all, f)
+		}
+	}
+	return all
+}
+
+// Unread returns the files that may define an etcd or its settings, and that this process cannot read.
+func (m *Machine) Unread() (all []Problem) {
+	_, err := os.ReadDir(m.Path(m.Manifests)) // to Detect, such a directory is empty
+	for _, p := range append([]Problem{{Path: m.Manifests, Err: err}}, m.Problems...) {
+		_, isOfSystem := errors.AsType[syscall.Errno](p.Err)
+		if isOfSystem && !tree.Missing(p.Err) {
+			all = append(all, p)
 		}
 	}
 	return all

@@ -41,7 +41,8 @@ func (o Obstacle) evidence() string {
 func (j *judge) unite(cause Cause, next hint.Text, symptoms ...Kind) {
 	for i, f := range j.found {
 		if f.Cause == cause || slices.Contains(symptoms, f.Kind) {
-			f.Cause, f.Next, f.Commands = cause, next.String(), commandLines(next)
+			f.Cause = cause
+			f.advise(next)
 			j.found[i] = f
 		}
 	}

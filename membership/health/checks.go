@@ -84,7 +84,7 @@ func (j *judge) otherRules() []rule {
 	}
 	return []rule{
 		{name: "certificates", ofEach: true, steps: []func(){j.certificates, func() { judgeRoles(j) }}},
-		{name: "this-machine", steps: []func(){j.forced, j.installer, j.unrestorable}},
+		{name: "this-machine", blind: j.lacksFiles(), steps: []func(){j.forced, j.installer, j.unrestorable}},
 		{name: "backups", blind: j.lacksBackups(), steps: []func(){backups, j.jobs}},
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -79,7 +80,20 @@ type Finding struct {
 	Cause Cause `json:"-"`
 
 	check string // that must see the members to refute it; "" if none does
+	remedy
 }
+
+// remedy is Next with its structure, for [hint.Behind].
+type remedy = aside.Value[hint.Text]
+
+func (f *Finding) advise(next hint.Text) {
+	f.Next = next.String()
+	f.Commands = commandLines(next)
+	*aside.Of(f) = next
+}
+
+// unread are the files of this machine that could not be read, and may hide a finding.
+type unread = aside.Value[[]host.Problem]
 
 // Input is what Judge judges.
 type Input struct {
@@ -122,6 +136,8 @@ type Input struct {
 	Place membership.Place
 	// LedSince is how long ago the leader changed; 0: unknown.
 	LedSince time.Duration
+
+	unread
 }
 
 // Judge returns what is wrong, the worst first.
@@ -183,9 +199,9 @@ func (j *judge) add(s Severity, k Kind, member uint64, d draft) {
 	}
 	f := Finding{
 		Severity: s, Kind: k, Member: d.Member, Text: d.Text, Evidence: d.Evidence, NotReady: d.NotReady,
-		Next: d.Next.String(), Commands: commandLines(d.Next), Confidence: cmp.Or(d.Confidence, Certain),
-		Cause: d.Cause,
+		Confidence: cmp.Or(d.Confidence, Certain), Cause: d.Cause,
 	}
+	f.advise(d.Next)
 	if member != 0 {
 		f.MemberID = fmt.Sprintf("%016x", member)
 		f.Member = cmp.Or(f.Member, j.name(member))

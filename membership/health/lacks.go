@@ -5,6 +5,7 @@ import (
 
 	"github.com/coreos/go-semver/semver"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/probe"
 )
 
@@ -89,6 +90,14 @@ func (j *judge) lacksV2() string {
 		why = a.V2Err.Error()
 	}
 	return why
+}
+
+func (j *judge) lacksFiles() string {
+	files := *aside.Of(&j.Input)
+	if len(files) == 0 {
+		return ""
+	}
+	return files[0].Path + " cannot be read"
 }
 
 func (j *judge) lacksBackups() string {

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/memory"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -50,6 +51,7 @@ type Options struct {
 func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) {
 	in := health.Input{Place: k.Place, Forced: k.Machine.Forced(), Owner: k.Machine.Owner}
 	in.InstallerKey = k.Machine.MissingInstallerKey()
+	*aside.Of(&in) = k.Machine.Unread()
 	var own *status.Document
 	var wg sync.WaitGroup
 	wg.Go(func() { own = status.Ask(ctx, k.Config.Listen) })

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -140,7 +141,14 @@ func (c *Call) CompleteFindings(findings []health.Finding) []health.Finding {
 	findings = slices.Clone(findings)
 	for i := range findings {
 		f := &findings[i]
-		f.Next, f.Commands = c.Complete(hint.Parse(f.Next)).String(), slices.Clone(f.Commands)
+		// The released strings have the flags also in the commands for other masters.
+		here := hint.Behind(f, f.Next).Parsed().Map(func(next hint.Command) hint.Command {
+			return hint.Command{Words: next.Words}
+		})
+		next := c.Complete(here)
+		*aside.Of(f) = next
+		f.Next = next.String()
+		f.Commands = slices.Clone(f.Commands)
 		for j, line := range f.Commands {
 			f.Commands[j] = c.Complete(hint.Parse(line)).String()
 		}

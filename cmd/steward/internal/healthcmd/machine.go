@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/leftout"
 	"etcd-steward/cmd/steward/internal/surplus"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/health"
@@ -33,6 +34,8 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 	} else {
 		in.LeftOut = leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)
 		in.View.Primary = primaryMembers(ctx, s, own, in.View)
+		unread := aside.Of(in)
+		*unread = append(*unread, leftout.Unread(s.StateDir())...)
 		found := surplus.Find(ctx, m, own, k.Access, in.View)
 		if found != nil && !found.IsExplained(ctx, k.Repo) {
 			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}

@@ -7,11 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
 )
@@ -63,7 +65,7 @@ func Save(stateDir string, r Record) error {
 // Ask returns the answers of the members that the restore of a cluster has left out, if they are of another
 // cluster. Only root can read the records.
 func Ask(ctx context.Context, stateDir string, restored uint64, access probe.Access) []*probe.Answer {
-	all, _ := read(stateDir) // most machines have none
+	all, _ := read(stateDir) // Unread reports the error
 	i := slices.IndexFunc(all, func(r Record) bool { return uint64(r.Restored) == restored })
 	if i < 0 || len(all[i].ClientURLs) == 0 {
 		return nil
@@ -75,4 +77,18 @@ func Ask(ctx context.Context, stateDir string, restored uint64, access probe.Acc
 		return nil
 	}
 	return slices.DeleteFunc(v.Answering(), func(a *probe.Answer) bool { return a.ClusterID == restored })
+}
+
+// Unread returns the file of the records if it may exist, and Ask cannot read it.
+func Unread(stateDir string) []host.Problem {
+	path := filepath.Join(stateDir, file)
+	_, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) { // most machines have none
+		return nil
+	}
+	_, err = read(stateDir)
+	if err == nil {
+		return nil
+	}
+	return []host.Problem{{Path: path, Err: err}}
 }

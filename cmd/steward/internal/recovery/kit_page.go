@@ -186,7 +186,7 @@ func (n *Node) AfterKit(ctx context.Context, moved *move.Map) (lines []string) {
 	add := func(text string, command hint.Text) { lines = append(lines, text, "  "+command.String()) }
 	m := n.Machine()
 	if m.Owner != nil {
-		export := m.Owner.Adapt(hint.F("{steward restore plan %s}", n.Hints.Reading)).Commands()[0]
+		export := n.Hints.Complete(hint.F("{steward restore plan %s}", n.Hints.Reading)).Commands()[0]
 		add("next, if the cluster is lost, on one server; it prints the further steps:",
 			hint.F("{%s}", export.Words))
 		return lines

@@ -1,12 +1,15 @@
 package recovery
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/install"
 )
@@ -51,5 +54,24 @@ func TestAfterKit(t *testing.T) {
 	if !strings.Contains(got, "steward member add m2 http://127.0.0.2:12380\n") ||
 		strings.Contains(got, "member replace") {
 		t.Errorf("once it is left out:\n%s", got)
+	}
+}
+
+// TestAfterKitOnK3s: the next command reads the same store.
+func TestAfterKitOnK3s(t *testing.T) {
+	const flags = "--config /root/s.yaml --store s3://backups/prod --s3-endpoint https://s3.example " +
+		"--s3-path-style --s3-ca-file ca.pem --identity id.txt --trust m1"
+	root := t.TempDir()
+	err := os.MkdirAll(filepath.Join(root, "var/lib/rancher/k3s/server/db/etcd"), 0o700)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := host.Detect(root)
+	n := &Node{Machine: func() *host.Machine { return m }}
+	n.Hints.Reading = strings.Fields(flags)
+	n.Hints.Complete = m.Owner.Adapt
+	next := strings.Join(n.AfterKit(t.Context(), nil), "\n")
+	if !strings.Contains(next, "steward backup export --to-revision newest "+flags+" --to ") {
+		t.Errorf("got %s", next)
 	}
 }

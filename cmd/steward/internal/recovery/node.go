@@ -92,6 +92,8 @@ type Hints struct {
 	Reading, State []string
 	// Vouched are the hosts that only the maker of a plan trusts.
 	Vouched []trust.Pin
+	// Complete adds the flags of the run, and adapts advice to a distribution.
+	Complete func(hint.Text) hint.Text
 }
 
 // flagWords returns the arguments that give a flag a value, or a list; none for an empty one.

@@ -20,6 +20,7 @@ func nodeOf(s *command.Session) *recovery.Node {
 			Resume: onThisMaster(s, forward.command), Rollback: onThisMaster(s, backward.command),
 			Status:  onAnyMaster(s, hint.F("{steward restore status}")),
 			Reading: s.CommonArgs(), State: s.Repeat(&s.Flags.StateDir), Vouched: s.Vouched,
+			Complete: s.Complete,
 		},
 	}
 }

@@ -3,7 +3,6 @@ package restorecmd
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovery"
@@ -18,15 +17,8 @@ func refuseDistribution(s *command.Session, at *command.PointOptions) error {
 	if m.Owner == nil {
 		return nil
 	}
-	var args []string
-	switch {
-	case s.Given(&at.Revision, &at.Time):
-	case at.ID != "":
-		args = []string{at.ID}
-	default:
-		args = strings.Fields(host.NewestChange)
-	}
-	args = slices.Concat(args, s.RepeatEach(&at.Revision, &at.Time, &at.Timeline, &at.Without), s.StoreArgs())
+	point := s.RepeatEach(&at.ID, &at.Revision, &at.Time, &at.Timeline, &at.Without)
+	args := host.ExportArgs(append(point, s.CommonArgs()...))
 	return m.RefuseRestore(hint.Command{Words: args}.String())
 }
 

@@ -2,12 +2,12 @@ package screen
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
@@ -39,7 +39,7 @@ func PrintFindings(p *term.Page, all []health.Finding) {
 				printSymptom(p, other)
 			}
 		}
-		PrintNext(p, f.Next)
+		PrintNext(p, hint.Behind(&f, f.Next))
 	}
 }
 
@@ -59,7 +59,7 @@ func printSymptom(p *term.Page, f health.Finding) {
 // PrintFindingDetails prints the evidence and the next steps.
 func PrintFindingDetails(p *term.Page, f health.Finding) {
 	printEvidence(p, f)
-	PrintNext(p, f.Next)
+	PrintNext(p, hint.Behind(&f, f.Next))
 }
 
 func printEvidence(p *term.Page, f health.Finding) {
@@ -76,43 +76,25 @@ func printEvidence(p *term.Page, f health.Finding) {
 }
 
 const (
-	stepColumns = 62  // of a page, beside "next:", with a backslash
-	quotedSpace = "␣" // stands for a space within quotes, where no line may break
+	stepColumns = 62 // of a page of 80
+	stepMargins = 18 // "next:" before a step, and a backslash after it
 )
 
-// quotedText matches quotes as a shell reads them, but no apostrophe of prose.
-var quotedText = regexp.MustCompile(`"[^"]*"|\B'[^']*'(?:\\''[^']*')*\B`)
-
-// wordPair matches the program with its command, or a flag with its value.
-var wordPair = regexp.MustCompile(`(\bsteward|\B--[a-z-]+) [^-\s]\S*`)
-
 // PrintNext prints the steps after a finding. A command that needs several lines can be pasted.
-func PrintNext(p *term.Page, next string) {
-	label, columns := "next:", stepColumns
-	if p.Wide {
-		columns = len(next)
+func PrintNext[A fail.Advice](p *term.Page, advice A) {
+	next := hint.F("%s", advice).Parsed()
+	columns := stepColumns
+	switch {
+	case p.Wide:
+		columns = len(next.String())
+	case p.Width > 2*stepMargins:
+		columns = min(columns, p.Width-stepMargins)
 	}
-	next = quotedText.ReplaceAllStringFunc(next,
-		func(text string) string { return strings.ReplaceAll(text, " ", quotedSpace) })
-	for step := range strings.SplitSeq(next, "; ") {
-		if before, short, ok := strings.Cut(step, ": steward "); ok && !strings.Contains(step, " --") &&
-			len("steward "+short) <= columns { // it gets no backslash, so it stays on one line
-			step = before + ": " + strings.ReplaceAll("steward "+short, " ", quotedSpace)
-		}
-		step = wordPair.ReplaceAllStringFunc(step, func(pair string) string {
-			if utf8.RuneCountInString(pair) > columns {
-				return pair
-			}
-			return strings.ReplaceAll(pair, " ", quotedSpace)
-		})
-		lines, command := term.Wrap(step, columns), false
-		for i, line := range lines {
-			line = strings.ReplaceAll(line, quotedSpace, " ")
-			command = command || strings.Contains(line+" ", "steward ") && strings.Contains(step, " --")
-			if command && i+1 < len(lines) {
-				line += " \\"
-			}
-			p.Line("          %-5s %s", label, line)
+	label := "next:"
+	for _, step := range next.Steps() {
+		text := step.Text()
+		for _, line := range term.Continue(text.String(), columns, text.Whole()...) {
+			p.Verbatim(fmt.Sprintf("          %-5s %s", label, term.Clean(line)))
 			label = ""
 		}
 	}
