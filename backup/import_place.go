@@ -106,12 +106,13 @@ func (o *ImportOptions) noteImport(ctx context.Context, p importPlace, id object
 func (o *ImportOptions) refuseForeign(ctx context.Context, newest repo.Entry, raft dbfile.Raft) error {
 	m, err := repo.ReadManifest(ctx, o.Repo, newest)
 	if err != nil {
-		return fail.Hint(fmt.Errorf("compare the members with those of the newest backup: %w", err),
-			"if the file is of the same cluster, add --adopt")
+		err = fmt.Errorf("compare the members with those of the newest backup: %w", err)
+		return fail.Hint(fail.Mark(err, lineage.ErrForeignFile), "if the file is of the same cluster, add --adopt")
 	}
 	if isForeign(m.Source, raft) {
 		err := fmt.Errorf("the file seems to be of another cluster: it has no member of backup %s", m.ID)
-		return fail.Refused(err, "check the file and the store; if they belong together, add --adopt")
+		return fail.Refused(fail.Mark(err, lineage.ErrForeignFile),
+			"check the file and the store; if they belong together, add --adopt")
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 )
 
@@ -113,7 +115,8 @@ func TestRefuseForeign(t *testing.T) {
 	staging := dbfile.Raft{Members: []dbfile.Member{{ID: 1, PeerURLs: []string{"https://10.9.0.1:2380"}}}}
 	o := ImportOptions{Repo: r.repo}
 	err = o.refuseForeign(t.Context(), newest, staging)
-	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--adopt") {
+	if fail.ExitCode(err) != fail.Unsafe || !strings.Contains(fail.HintOf(err), "--adopt") ||
+		!errors.Is(err, lineage.ErrForeignFile) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/lineage"
 )
 
@@ -18,6 +19,15 @@ const restartClients = "restart all clients afterwards, or their requests will h
 
 func (t *Target) addNote(format string, a ...any) {
 	t.Notes = append(t.Notes, fmt.Sprintf(format, a...))
+}
+
+// routineNotes are those of a plan's notes that warn of nothing. A summary leaves them out.
+type routineNotes = aside.Value[[]string]
+
+func (p *Plan) addRoutineNote(note string) {
+	p.Notes = append(p.Notes, note)
+	routine := aside.Of(p)
+	*routine = append(*routine, note)
 }
 
 // noteManifest adds notes about the manifest.
@@ -48,7 +58,8 @@ func (p *Plan) notePoint(l *point.Located) {
 			l.Current)
 	}
 	if left := l.Top - l.Revision; left > 0 {
-		p.addNote("this timeline can be restored up to revision %d: revisions left out: %d", l.Top, left)
+		p.addRoutineNote(
+			fmt.Sprintf("this timeline can be restored up to revision %d: revisions left out: %d", l.Top, left))
 	}
 	rec := p.history.recorded[l.Timeline]
 	if rec.Highest > l.Top && l.Revision == l.Top {
@@ -85,6 +96,6 @@ func (p *Plan) noteVerification(ctx context.Context, id object.SnapshotID) {
 	case !v.OK:
 		p.addNote("the last verification, on %s, FAILED: %s", v.At.Format(time.RFC3339), v.Problem)
 	default:
-		p.addNote("verified (%s) on %s", v.Level, v.At.Format(time.RFC3339))
+		p.addRoutineNote(fmt.Sprintf("verified (%s) on %s", v.Level, v.At.Format(time.RFC3339)))
 	}
 }

@@ -73,6 +73,7 @@ type Plan struct {
 
 	standbyNotes []string // why the standby is not used
 	standbyMoved bool
+	routineNotes
 
 	staleCaches bool // the data belong to Kubernetes, and get no bump
 	gap         string
@@ -116,13 +117,14 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	defaults = cmp.Or(defaults, taken)
 	p := &Plan{
 		options: o, Target: Target{Name: o.Name}, PeerURLs: o.InitialAdvertisePeerURLs,
 		Mode: fmt.Sprintf("%04o", o.mode().Perm()),
 	}
 	if defaults != "" {
-		p.Notes = append(p.Notes, defaults)
+		p.addRoutineNote(defaults)
+	} else if taken != "" {
+		p.Notes = append(p.Notes, taken)
 	}
 	if err := p.inspectHost(); err != nil {
 		return nil, err
@@ -135,7 +137,7 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	if defaults != "" {
-		p.Notes = append(p.Notes, defaults)
+		p.addRoutineNote(defaults)
 	}
 	p.options, p.InitialCluster = o, o.InitialCluster
 	if err := p.checkDisk(); err != nil {

@@ -38,6 +38,16 @@ func Hint[A Advice](err error, advice A) error { return New(ExitCode(err), err, 
 // Refused wraps err with the code [Unsafe]: the request would endanger data or quorum.
 func Refused[A Advice](err error, advice A) error { return New(Unsafe, err, advice) }
 
+// Mark returns err with the same text, code and hint, and makes [errors.Is] find kind in it.
+func Mark(err, kind error) error { return &marked{err, kind} }
+
+type marked struct {
+	error
+	kind error
+}
+
+func (m *marked) Unwrap() []error { return []error{m.error, m.kind} }
+
 // AdviceOf returns the outermost hint in err's chain.
 func AdviceOf(err error) hint.Text {
 	for {

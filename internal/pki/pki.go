@@ -10,11 +10,15 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"time"
 )
+
+// ErrNoCA marks the errors of a search that has found no certificate authority.
+var ErrNoCA = errors.New("no CA found")
 
 const (
 	// Validity is that of kubeadm's certificates.

@@ -16,6 +16,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
+	"etcd-steward/membership/health"
 )
 
 // How long the daemon may be not ready: while it takes a backup, and for any other reason.
@@ -107,12 +108,21 @@ func whyNotReady(c *status.Cluster, cl *config.Cluster) (string, time.Duration) 
 	}
 	answers := func(m status.Member) bool { return m.Answers }
 	switch {
-	case strings.Contains(why, "no backup yet"), strings.Contains(why, " old (limit "):
+	case why != "" && awaitsSnapshot(c):
 		return why, firstBackupLimit
 	case why == "" && cl.Watched() && (c.View == nil || !slices.ContainsFunc(c.View.Members, answers)):
 		why = "no member of etcd answers it"
 	}
 	return why, readyLimit
+}
+
+// awaitsSnapshot reports whether the daemon lacks a recent backup, and takes one itself.
+func awaitsSnapshot(c *status.Cluster) bool {
+	isDue := func(f health.Finding) bool {
+		return f.Kind == health.BackupMissing || f.Kind == health.BackupStale
+	}
+	isSnapshot := func(j status.Job) bool { return j.Name == "snapshot" }
+	return slices.ContainsFunc(c.Findings, isDue) && slices.ContainsFunc(c.Jobs, isSnapshot)
 }
 
 func (p Proof) proveBackup(ctx context.Context) (*manifest.Manifest, error) {

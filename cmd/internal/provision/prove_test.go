@@ -10,6 +10,8 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/config"
+	"etcd-steward/membership/health"
 )
 
 // scriptedMaster records what a proof makes it do. The tests of setup on machines have the real one.
@@ -104,4 +106,27 @@ func TestProofJoinsBeforeWaiting(t *testing.T) {
 		t.Error("proven with a failing daemon")
 	}
 	wantRoster(t, p.Repo, code, "m1 m2")
+}
+
+// TestPatience: only a snapshot that is due may take long, in whatever words the daemon says so.
+func TestPatience(t *testing.T) {
+	for _, c := range []struct {
+		kind health.Kind
+		job  string
+		want time.Duration
+	}{
+		{health.BackupMissing, "snapshot", firstBackupLimit},
+		{health.BackupStale, "snapshot", firstBackupLimit},
+		{health.BackupMissing, "verify", readyLimit},
+		{health.BackupDamaged, "snapshot", readyLimit},
+	} {
+		report := &status.Cluster{
+			NotReady: []string{"other words"}, Findings: []health.Finding{{Kind: c.kind}},
+			Jobs: []status.Job{{Name: c.job}},
+		}
+		_, got := whyNotReady(report, &config.Cluster{})
+		if got != c.want {
+			t.Errorf("%s with the job %s may last %v, want %v", c.kind, c.job, got, c.want)
+		}
+	}
 }

@@ -6,6 +6,7 @@
 package lineage
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -25,6 +26,9 @@ const (
 
 // AcceptCommand accepts the history of the cluster that it backs up.
 const AcceptCommand = "steward backup create --adopt"
+
+// ErrForeignFile marks the refusal to import a file that may be of another cluster.
+var ErrForeignFile = errors.New("the file may be of another cluster")
 
 // Side is the last known state of one history.
 type Side struct {

@@ -1,7 +1,6 @@
 package cadir
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/pki"
 )
 
 // Default is the directory that `steward tls init` creates.
@@ -53,7 +53,7 @@ func OnMachine(m *host.Machine, etcd string, withKey bool) (string, error) {
 		return l.Cert, nil
 	}
 	return "", fail.New(fail.Usage,
-		errors.New("no CA found: ./"+Default+" does not exist, and this machine has no key of etcd's CA"),
+		fmt.Errorf("%w: ./%s does not exist, and this machine has no key of etcd's CA", pki.ErrNoCA, Default),
 		hint.F("pass the CA with --ca DIR|FILE, or create one with `{steward tls init}`"))
 }
 

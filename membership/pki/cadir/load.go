@@ -21,6 +21,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
+	reissue "etcd-steward/internal/pki"
 	"etcd-steward/internal/rootdir"
 	"etcd-steward/membership/pki"
 )
@@ -39,17 +40,19 @@ type Location struct {
 // Locate finds the files of the CA in a directory, or the key that belongs to a certificate file. If there is
 // no certificate, the error wraps [fs.ErrNotExist].
 func Locate(path string) (Location, error) {
-	advice := hint.F("pass an existing CA with --ca DIR|FILE, or create one with `{steward tls init}`")
+	noCA := func(err error) error {
+		return fail.New(fail.Usage, fail.Mark(err, reissue.ErrNoCA),
+			hint.F("pass an existing CA with --ca DIR|FILE, or create one with `{steward tls init}`"))
+	}
 	st, err := os.Stat(path)
 	if err != nil {
-		return Location{}, fail.New(fail.Usage, fmt.Errorf("read the CA: %w", err), advice)
+		return Location{}, noCA(fmt.Errorf("read the CA: %w", err))
 	}
 	l := Location{Cert: path}
 	if st.IsDir() {
 		if l.Cert = firstExisting(path, certNames...); l.Cert == "" {
 			_, err := rootdir.Names(path)
-			return l, fail.New(fail.Usage,
-				fmt.Errorf("find ca.crt or ca.pem in %s: %w", path, cmp.Or(err, fs.ErrNotExist)), advice)
+			return l, noCA(fmt.Errorf("find ca.crt or ca.pem in %s: %w", path, cmp.Or(err, fs.ErrNotExist)))
 		}
 	}
 	stem := strings.TrimSuffix(filepath.Base(l.Cert), filepath.Ext(l.Cert))

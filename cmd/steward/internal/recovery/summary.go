@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
@@ -102,15 +103,11 @@ func (s summary) machines(b cluster.Basis, own string) {
 	}
 }
 
-// routineNotes begin the notes of a restore that warn of nothing. Any other note is shown.
-var routineNotes = []string{
-	"name, directories and peer URLs are ", "the members are ", "verified (", "this timeline can be restored ",
-}
-
+// cautions returns the notes of a restore, without those that it has marked as routine.
 func cautions(p *restore.Plan) []string {
-	return slices.DeleteFunc(slices.Clone(p.Notes), func(note string) bool {
-		return slices.ContainsFunc(routineNotes, func(s string) bool { return strings.HasPrefix(note, s) })
-	})
+	routine := *aside.Of(p)
+	isRoutine := func(note string) bool { return slices.Contains(routine, note) }
+	return slices.DeleteFunc(slices.Clone(p.Notes), isRoutine)
 }
 
 // laterWrites is the loss if nothing has counted it.

@@ -3,15 +3,16 @@ package restorecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -50,11 +51,13 @@ func (o *planOptions) restoreFile(ctx context.Context, s *command.Session) error
 	if err != nil {
 		return err
 	}
-	if err := o.importFile(ctx, s, f); strings.HasSuffix(fail.HintOf(err), "--adopt") {
+	err = o.importFile(ctx, s, f)
+	if errors.Is(err, lineage.ErrForeignFile) {
 		return fail.Hint(err, hint.F(
 			"if file and store belong together: {steward backup create %s --adopt}, then {steward restore plan --id ID}",
 			o.file.Args()))
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	opened, err := o.restoreCluster(ctx, s)

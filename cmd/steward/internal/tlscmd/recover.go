@@ -3,6 +3,7 @@ package tlscmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	reissue "etcd-steward/internal/pki"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/pki"
@@ -183,7 +185,7 @@ func (o *recoverOptions) prepareRecovery(ctx context.Context, s *command.Session
 		var ca *pki.Authority
 		if ca, err = o.ca.load(ctx, s, true); err == nil {
 			err = r.Sign(ctx, ca, validity)
-		} else if strings.Contains(fail.HintOf(err), "tls init") { // a new CA would not help
+		} else if errors.Is(err, reissue.ErrNoCA) { // a new CA would not help
 			err = fail.Hint(err, hint.F("pass --ca DIR, or for an offline CA: {steward tls csr}"))
 		}
 	}
