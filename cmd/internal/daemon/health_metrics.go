@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
+	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
 )
 
@@ -54,14 +55,6 @@ var (
 		"When a certificate expires that a member presented or this host uses.", "certificate", "where")
 )
 
-// watchedKinds are shown from the start, with 0, so that alerts can tell "none" from "no survey yet".
-var watchedKinds = map[health.Kind]health.Severity{
-	health.QuorumLost: health.Critical, health.Divergence: health.Critical,
-	health.AlarmNoSpace: health.Critical, health.AlarmCorrupt: health.Critical,
-	health.NoLeader: health.Critical,
-	health.WentBack: health.Critical, health.ClusterChanged: health.Critical,
-}
-
 func (h *healthState) collect(to sink) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -102,8 +95,10 @@ func collectFindings(to sink, found []health.Finding, h *healthState) {
 	n := map[which]int{}
 	if h != nil && h.lastView() != nil {
 		found = slices.Concat(found, h.worstFirst())
-		for k, s := range watchedKinds {
-			n[which{k, s}] = 0
+		for _, k := range health.Kinds {
+			if trait.Has(k, trait.Counted) {
+				n[which{k, health.Critical}] = 0
+			}
 		}
 	}
 	for _, f := range found {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"etcd-steward/integration/monitoring"
+	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
 )
 
@@ -67,5 +68,29 @@ func checkKinds(t *testing.T, alternatives string) {
 		if !slices.ContainsFunc(health.Kinds, func(k health.Kind) bool { return re.MatchString(string(k)) }) {
 			t.Errorf("no finding is of kind %s", pattern)
 		}
+	}
+}
+
+// TestAlertsFollowRows compares the kinds that the rules list with the rows of health.Kinds.
+func TestAlertsFollowRows(t *testing.T) {
+	listed := regexp.MustCompile(`kind[=!]~"([^"]*)"`)
+	traitOf := map[string]trait.Set{
+		"EtcdBackupWarning": trait.WarningAlerts, "EtcdCriticalFinding": trait.OwnAlert,
+	}
+	for _, r := range monitoring.Rules(t) {
+		want, hasList := traitOf[r.Alert]
+		if !hasList {
+			continue
+		}
+		delete(traitOf, r.Alert)
+		names := regexp.MustCompile("^(?:" + listed.FindStringSubmatch(r.Expr)[1] + ")$")
+		for _, k := range health.Kinds {
+			if names.MatchString(string(k)) != trait.Has(k, want) {
+				t.Errorf("%s and the row of %s disagree", r.Alert, k)
+			}
+		}
+	}
+	if len(traitOf) > 0 {
+		t.Errorf("no such rules: %v", traitOf)
 	}
 }

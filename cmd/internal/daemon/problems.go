@@ -1,12 +1,11 @@
 package daemon
 
 import (
-	"slices"
-	"strings"
 	"time"
 
 	"etcd-steward/cmd/internal/notify"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
 )
 
@@ -23,7 +22,7 @@ func (c *clusterState) observation(host string, now time.Time) notify.Observatio
 	}
 	return notify.Observation{At: now, Problems: problems, Unknown: func(name string) bool {
 		switch kind := health.Kind(name); {
-		case isOfStandby(kind): // only the machine with the standby knows
+		case trait.Has(kind, trait.OfStandby):
 			return c.standby.current() == nil
 		case kind.OfBackups():
 			return !read
@@ -37,8 +36,6 @@ func (c *clusterState) observation(host string, now time.Time) notify.Observatio
 const jobFailing = "job-failing"
 
 func endsWithSnapshot(k health.Kind) bool { return k == health.BackupMissing || k == "record-gap" }
-
-func isOfStandby(k health.Kind) bool { return strings.HasPrefix(string(k), "standby-") }
 
 func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.Problem) {
 	c.mu.Lock()
@@ -66,7 +63,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 		switch {
 		case f.Severity == health.Info, f.Kind == jobFailing: // jobs have messages of their own
 			continue
-		case isOfStandby(f.Kind), f.Kind == "key-untrusted":
+		case trait.Has(f.Kind, trait.PerHost):
 			p.Subject = host
 		case !read && f.Kind != "backup-store": // one cause, one message
 			continue
@@ -91,9 +88,6 @@ func (j *jobState) progress(now time.Time) (running bool, failure error) {
 	return !j.running.IsZero() || now.Sub(j.lastSuccess) < 2*observeLimit, j.lastErr
 }
 
-// hostKinds are findings about the files of one machine, unless they name a member.
-var hostKinds = []health.Kind{"tls", "certificate", "force-new-cluster"}
-
 // criticalFindings also reports whether a member answered, and whether the members' data were compared.
 func (h *healthState) criticalFindings(host string) (all []notify.Problem, answered, compared bool) {
 	h.mu.Lock()
@@ -103,7 +97,7 @@ func (h *healthState) criticalFindings(host string) (all []notify.Problem, answe
 			continue
 		}
 		p := notify.Problem{Kind: string(f.Kind), Subject: f.Member, Text: f.Text, Next: f.Next}
-		if p.Subject == "" && slices.Contains(hostKinds, f.Kind) {
+		if p.Subject == "" && trait.Has(f.Kind, trait.PerHost) {
 			p.Subject = host
 		}
 		all = append(all, p)

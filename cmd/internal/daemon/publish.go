@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
 )
 
@@ -19,13 +20,6 @@ const (
 	// surveyStale is how long a survey may be overdue before its findings are no longer repeated.
 	surveyStale = 10 * time.Minute
 )
-
-// localKinds are the findings about backups that need a master's configuration or disks. A reader of the
-// store finds the others itself, and sooner.
-var localKinds = []health.Kind{
-	"retention", "record-lag", "copy-store", "copy-lag", "drill-old", "standby-diverged", "standby-stale",
-	health.StoreShared, "kit-ca-keys", health.BackupLost, "key-untrusted", "keys-dropped",
-}
 
 // publisher stores a daemon's findings for `steward fleet`.
 type publisher struct {
@@ -75,7 +69,7 @@ func currentFindings(c *cluster, now time.Time) (marks.DaemonFindings, bool) {
 		found = c.health.worstFirst()
 	}
 	for _, f := range c.state.backupFindings(now) {
-		if slices.Contains(localKinds, f.Kind) {
+		if trait.Has(f.Kind, trait.Published) {
 			found = append(found, f)
 		}
 	}
