@@ -28,6 +28,14 @@ func (c Command) String() string {
 	return strings.Join(quoted, " ")
 }
 
+// Is reports whether this is one of steward's commands, given as "member add", or as "backup" for a group.
+func (c Command) Is(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		words := strings.Fields("steward " + name)
+		return len(c.Words) >= len(words) && slices.Equal(c.Words[:len(words)], words)
+	})
+}
+
 // Text is advice: prose and commands. The zero value is no advice.
 type Text struct{ parts []part }
 
@@ -35,6 +43,8 @@ type Text struct{ parts []part }
 type part struct {
 	prose   string
 	command Command
+	// isMachine marks the prose of [Step.Machine].
+	isMachine bool
 }
 
 // Plain returns advice without commands. Braces and percent signs have no meaning in it.
@@ -159,6 +169,11 @@ func (t Text) Commands() (all []Command) {
 		}
 	}
 	return all
+}
+
+// Has reports whether a command of the advice [Command.Is] one of these.
+func (t Text) Has(names ...string) bool {
+	return slices.ContainsFunc(t.Commands(), func(c Command) bool { return c.Is(names...) })
 }
 
 // Map returns the advice with each command replaced by what f makes of a copy.

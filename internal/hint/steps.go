@@ -2,6 +2,7 @@ package hint
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -9,11 +10,24 @@ import (
 type Step struct {
 	// Condition says when or why the step is taken.
 	Condition string
-	Do        Text
+	// Machine says where its commands are typed.
+	Machine string
+	Do      Text
 }
 
 // Text returns the step as advice.
-func (s Step) Text() Text { return Join(": ", Plain(s.Condition), s.Do) }
+func (s Step) Text() Text {
+	machine := Text{[]part{{prose: s.Machine, isMachine: true}}}
+	return Join(": ", Join(", ", Plain(s.Condition), machine), s.Do)
+}
+
+// Remedy returns the advice to take steps, one after the other.
+func Remedy(steps ...Step) (all Text) {
+	for _, s := range steps {
+		all = Join("; ", all, s.Text())
+	}
+	return all
+}
 
 // stepEnd matches the end of a step, or a quoted text, in which none ends. An apostrophe quotes nothing.
 var stepEnd = regexp.MustCompile(`; |"[^"]*"|\B'[^']*'\B`)
@@ -41,6 +55,12 @@ func (t Text) Steps() (all []Step) {
 
 func stepOf(parts []part) Step {
 	parts = Text{parts}.merged()
+	at := slices.IndexFunc(parts, func(p part) bool { return p.isMachine })
+	if at >= 0 && at+1 < len(parts) {
+		parts[at+1].prose = strings.TrimPrefix(parts[at+1].prose, ": ")
+		condition := strings.TrimSuffix(Text{parts[:at]}.String(), ", ")
+		return Step{Condition: condition, Machine: parts[at].prose, Do: Text{parts[at+1:]}}
+	}
 	if len(parts) > 1 && parts[1].isCommand() {
 		condition, isLead := strings.CutSuffix(parts[0].prose, ": ")
 		if isLead {
@@ -66,7 +86,7 @@ func (t Text) merged() (all []part) {
 
 func (p part) isCommand() bool { return len(p.command.Words) > 0 }
 
-func (p part) isProse() bool { return !p.isCommand() }
+func (p part) isProse() bool { return !p.isCommand() && !p.isMachine }
 
 // shellSyntax matches what continues a command outside of its braces: operators, redirections, patterns and
 // further flags.

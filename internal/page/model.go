@@ -1,6 +1,10 @@
 package page
 
-import "time"
+import (
+	"time"
+
+	"etcd-steward/internal/hint"
+)
 
 // A Model is everything that the page shows. Its texts and numbers may be hostile: the page cleans, escapes
 // and bounds them.
@@ -65,9 +69,8 @@ type Finding struct {
 	Level                  Level
 	Member, Text, Evidence string
 	Since                  time.Time // zero if unknown
-	// Next has the next steps, separated by "; ". Those that end in one of Commands get a button to copy it.
-	Next     string
-	Commands []string
+	// Next has the next steps. Those that end in a command get a button to copy it.
+	Next hint.Text
 }
 
 // Backups is the content of a repository.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 func rendered(t *testing.T, m Model) string {
@@ -61,15 +63,16 @@ func TestHeaders(t *testing.T) {
 func TestAdvice(t *testing.T) {
 	long := "steward " + strings.Repeat("x", maxText)
 	got := adviceOf(Finding{
-		Next:     "wait; on m1: steward doctor; steward a\nreboot; steward unlisted; " + long,
-		Commands: []string{"steward doctor", "steward a\nreboot", long},
+		Next: hint.F("wait; on m1: {steward doctor}; {steward a} >%s; steward unlisted; {%s}; {df -h}",
+			"\nreboot", strings.Fields(long)),
 	})
 	want := []advice{
 		{"wait", ""},
 		{"on m1:", "steward doctor"},
-		{"steward a\nreboot", ""},
+		{"steward a >\nreboot", ""},
 		{"steward unlisted", ""},
 		{long, ""},
+		{"", "df -h"},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q", got)

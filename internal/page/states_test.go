@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"etcd-steward/internal/hint"
 )
 
 var now = time.Date(2026, 3, 14, 3, 7, 30, 0, time.UTC)
@@ -72,13 +74,12 @@ func degraded() Cluster {
 	c.Findings = []Finding{
 		{
 			Level: Info, Member: "m2", Text: "21% of its database is free space",
-			Next: "steward defrag", Commands: []string{"steward defrag"},
+			Next: hint.F("{steward defrag}"),
 		},
 		{
 			Level: Warning, Member: "m3", Text: "does not respond", Since: before(14 * time.Minute),
 			Evidence: "https://10.0.0.13:2379: connection refused",
-			Next:     "on m3: steward doctor; if it is permanently lost: steward member replace m3",
-			Commands: []string{"steward doctor", "steward member replace m3"},
+			Next:     hint.F("on m3: {steward doctor}; if it is permanently lost: {steward member replace m3}"),
 		},
 	}
 	b := c.Backups
@@ -97,9 +98,8 @@ func noQuorum() Cluster {
 	c.Backups.Newest.At, c.Backups.Windows[0].Until = before(22*time.Minute), before(22*time.Minute)
 	c.Findings = []Finding{{
 		Level: Critical, Text: "quorum lost: the cluster cannot commit", Evidence: "1 of 3 voters responds",
-		Since:    before(21 * time.Minute),
-		Next:     "start etcd on m2 or m3; if they are permanently lost: steward restore survivor",
-		Commands: []string{"steward restore survivor"},
+		Since: before(21 * time.Minute),
+		Next:  hint.F("start etcd on m2 or m3; if they are permanently lost: {steward restore survivor}"),
 	}}
 	return c
 }
@@ -138,8 +138,7 @@ func hostile() Model {
 	c.Survey.Members[0] = Member{evil, "leader", evil, true, math.MaxInt64, -1, 1, 1 << 40}
 	c.Findings = []Finding{{
 		Level: Critical, Member: evil, Text: evil, Evidence: evil + strings.Repeat("W", 1<<20),
-		Next:     evil + "; steward x\nreboot; steward " + attack,
-		Commands: []string{"steward x\nreboot", "steward " + attack},
+		Next: hint.F("%s; {steward x} >%s; {steward %s}", evil, "\nreboot", attack),
 	}}
 	c.Certificates[0] = Certificate{evil, evil, time.Time{}, Critical}
 	b := c.Backups

@@ -188,12 +188,13 @@ const maxAdvice = 8
 
 // adviceOf splits the next steps of a finding. A command is offered for copying only if it is shown exactly.
 func adviceOf(f Finding) (all []advice) {
-	for step := range strings.SplitSeq(f.Next, "; ") {
+	for _, s := range f.Next.Steps() {
+		step := s.Text().String()
 		a := advice{Text: step}
-		for _, command := range f.Commands {
-			if text, ok := strings.CutSuffix(step, command); ok && cleanText(command) == command {
+		for _, command := range s.Do.Lines() {
+			text, endsStep := strings.CutSuffix(step, command)
+			if endsStep && cleanText(command) == command {
 				a = advice{strings.TrimSpace(text), command}
-				break
 			}
 		}
 		if step != "" && len(all) < maxAdvice {

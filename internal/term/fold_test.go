@@ -8,6 +8,9 @@ import (
 )
 
 func TestFold(t *testing.T) {
+	commands := []string{
+		"steward backup create --adopt --store /srv/backups", "mv /var/lib/etcd /var/lib/etcd.old",
+	}
 	for text, want := range map[string]string{
 		"short\n\n": "short\n\n",
 		"Recorded through revision 6 as of 2026-12-31 08:46:28Z, 1s ago.\n": "Recorded through revision 6 as of\n" +
@@ -23,7 +26,7 @@ func TestFold(t *testing.T) {
 		"stewardd is not running on this machine, so nothing is recorded": "stewardd is not running on this machine,\n" +
 			"  so nothing is recorded",
 	} {
-		if got := Fold(text, 40); got != want {
+		if got := Fold(text, 40, commands...); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	}
@@ -54,7 +57,7 @@ func TestFoldKeepsUnits(t *testing.T) {
 				line, used = line+" "+units[i], append(used, units[i])
 			}
 		}
-		got := Fold(line, width)
+		got := Fold(line, width, units[firstCommand:]...)
 		if !slices.Equal(strings.Fields(got), strings.Fields(line)) {
 			t.Fatalf("%q became %q", line, got)
 		}
@@ -75,7 +78,7 @@ func TestScreenKeepsCommands(t *testing.T) {
 	var out strings.Builder
 	s := &Screen{w: &out, size: func() (int, int) { return foldMin, 24 }}
 	command := "kubectl get leases -l apiserver.kubernetes.io/identity=kube-apiserver"
-	if err := s.Draw("next: " + command); err != nil {
+	if err := s.Draw("next: "+command, command); err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.ReplaceAll(out.String(), clearLine+"\r\n", ""); !strings.Contains(got, command) {

@@ -42,11 +42,11 @@ func NewScreen(w io.Writer) (*Screen, bool) {
 	return s, true
 }
 
-// Draw shows as much of text as fits. Its lines must be clean.
-func (s *Screen) Draw(text string) error {
+// Draw shows as much of text as fits. Its lines must be clean. The commands are not folded.
+func (s *Screen) Draw(text string, commands ...string) error {
 	width, height := s.size()
 	var lines []string
-	for line := range strings.SplitSeq(Fold(strings.TrimRight(text, "\n"), width), "\n") {
+	for line := range strings.SplitSeq(Fold(strings.TrimRight(text, "\n"), width, commands...), "\n") {
 		rest := []rune(line)
 		for ; len(rest) > width && width >= foldMin; rest = rest[width:] { // a command must not lose its end
 			lines = append(lines, string(rest[:width]))

@@ -28,8 +28,20 @@ func wordsOf(line string, commands []string) (all []word) {
 	return all
 }
 
-// Continue is for a column of fixed width, where [Fold] would let a long command run over. It returns the lines
-// of a text. One that ends within a command gets a backslash, beyond the width.
+// unbreakable returns the words of a line, with each of the commands as one.
+func unbreakable(line string, commands []string) (pieces []string) {
+	for _, w := range wordsOf(line, commands) {
+		if w.inCommand {
+			pieces[len(pieces)-1] += w.text
+		} else {
+			pieces = append(pieces, w.text)
+		}
+	}
+	return pieces
+}
+
+// Continue is for a column of fixed width, where [Fold] would let a long command run over. It returns the
+// lines of a text. One that ends within a command gets a backslash, beyond the width.
 func Continue(text string, width int, commands ...string) (lines []string) {
 	short := slices.DeleteFunc(slices.Clone(commands), func(c string) bool {
 		return widthOf(c) > width || strings.Contains(c, " --")

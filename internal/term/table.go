@@ -19,6 +19,8 @@ const (
 type Page struct {
 	// Rewrite, if set, returns what Line prints for its arguments.
 	Rewrite func(a []any) []any
+	// Whole, if set, returns the commands in a line and its arguments, which are not folded.
+	Whole func(line string, a []any) []string
 
 	// Wide shows every column, in lines of any length. By default tables fit 80 columns.
 	Wide bool
@@ -40,7 +42,12 @@ func (p *Page) Line(format string, a ...any) {
 	if p.Rewrite != nil {
 		values = p.Rewrite(a)
 	}
-	p.text.WriteString(Fold(strings.TrimRight(Clean(fmt.Sprintf(format, values...)), " "), p.Width) + "\n")
+	line := strings.TrimRight(Clean(fmt.Sprintf(format, values...)), " ")
+	var commands []string
+	if p.Whole != nil && p.Width > 0 && widthOf(line) > p.Width {
+		commands = p.Whole(line, values)
+	}
+	p.text.WriteString(Fold(line, p.Width, commands...) + "\n")
 }
 
 // Verbatim writes the lines of a file that a person copies from the screen, so that none is folded.

@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"etcd-steward/internal/address"
@@ -12,43 +11,49 @@ import (
 
 // withoutStore adapts advice to a machine without a store. A new machine then joins by itself, and a restore
 // takes a file. Setup comes only before the steps that cannot do without it.
-func (j *judge) withoutStore(next hint.Text) hint.Text {
-	has := func(step string, commands ...string) bool {
-		return slices.ContainsFunc(commands, func(c string) bool { return strings.Contains(step, "steward "+c) })
-	}
-	whole := next.String()
-	var all []string
-	ready := has(whole, "setup")
-	for step := range strings.SplitSeq(whole, "; ") {
+func (j *judge) withoutStore(advice hint.Text) hint.Text {
+	next := advice.Parsed() // membership gives its advice as released strings
+	var all []hint.Step
+	ready := next.Has("setup")
+	for _, step := range next.Steps() {
 		switch {
-		case has(step, "member replace ", "member add "):
-			step = onNewMachine(step) + " " + hint.F("{--endpoints %s}", j.joinURL(has(whole, "member update "))).String()
-		case !ready && has(step, "backup ", "tls rotate "):
-			all, ready = append(all, hint.F("the next step needs a store: {steward setup}").String()), true
+		case step.Do.Has("member replace", "member add"):
+			step = onNewMachine(step, j.joinURL(next.Has("member update")))
+		case !ready && step.Do.Has("backup", "tls rotate"):
+			all = append(all, hint.Step{Condition: "the next step needs a store", Do: hint.F("{steward setup}")})
+			ready = true
 		}
 		all = append(all, step)
 	}
-	if has(whole, "restore plan") {
-		all = append(all, hint.F("if you only have a snapshot file: {steward restore plan --from-file FILE}").String())
+	if next.Has("restore plan") {
+		all = append(all, hint.Step{
+			Condition: "if you only have a snapshot file", Do: hint.F("{steward restore plan --from-file FILE}"),
+		})
 	}
-	if adapted := strings.Join(all, "; "); adapted != whole {
-		return hint.Parse(adapted)
+	adapted := hint.Remedy(all...)
+	if adapted.String() == advice.String() {
+		return advice // with only the commands that its author has named
 	}
-	return next
+	return adapted
 }
 
-// onNewMachine adds to a step where its command is typed.
-func onNewMachine(step string) string {
-	condition, command, ok := strings.Cut(step, ": steward ")
+// onNewMachine returns a step that the joining machine takes by itself, with the help of the member at url.
+func onNewMachine(step hint.Step, url string) hint.Step {
+	step.Do = step.Do.Map(func(c hint.Command) hint.Command {
+		if c.Is("member replace", "member add") {
+			c.Words = append(c.Words, "--endpoints", url)
+		}
+		return c
+	})
 	switch {
-	case !ok:
-		return "on the new machine: " + step
-	case strings.HasPrefix(command, "member replace "):
-		return "on its machine or a new one, " + step
-	case strings.Contains(condition, "machine"):
-		return condition + ", typed there: steward " + command
+	case step.Machine != "":
+		step.Machine += ", typed there"
+	case step.Condition != "" && step.Do.Has("member replace"):
+		return hint.Step{Machine: "on its machine or a new one, " + step.Condition, Do: step.Do}
+	default:
+		step.Machine = "on the new machine"
 	}
-	return condition + ", on the new machine: steward " + command
+	return step
 }
 
 // joinURL returns the client URL of a voter, for another machine. If the only one is still to leave

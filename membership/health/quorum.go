@@ -58,8 +58,12 @@ func (j *judge) quorum() {
 // tolerance judges how many further voters may fail.
 func (j *judge) tolerance(evidence string) {
 	s, f, severity, kind := j.state, draft{Evidence: evidence}, Warning, Kind("fault-tolerance")
-	grow := func(condition string) hint.Text {
-		return when(condition, j.advice.Grow()).Or(j.firstStep())
+	grow := func(machine string) hint.Text {
+		add := j.advice.Grow()
+		if add == "" {
+			return j.firstStep()
+		}
+		return hint.Step{Machine: machine, Do: hint.Parse(add)}.Text()
 	}
 	switch missing := s.Voters - s.Up; {
 	case s.Voters == 1:

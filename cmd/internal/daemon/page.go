@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/version"
@@ -75,7 +76,7 @@ func pageFinding(f since) page.Finding {
 	}
 	return page.Finding{
 		Level: levels[f.Severity], Member: f.Member, Text: f.Text, Evidence: f.Evidence, Since: f.at,
-		Next: f.Next, Commands: f.Commands,
+		Next: hint.Behind(&f.Finding, f.Next),
 	}
 }
 

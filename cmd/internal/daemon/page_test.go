@@ -95,7 +95,7 @@ func TestPageCopies(t *testing.T) {
 	}
 	var got []string
 	for _, f := range s.pageModel().Clusters[0].Findings {
-		got = append(got, f.Next)
+		got = append(got, f.Next.String())
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, []string{"steward backup copy --to far", "steward backup list --store disk"}) {

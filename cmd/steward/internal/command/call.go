@@ -89,7 +89,7 @@ func (c *Call) PrintTo(w io.Writer, page func(*term.Page)) error {
 
 // Page returns an empty page.
 func (c *Call) Page() *term.Page {
-	return &term.Page{Wide: c.Flags.Output == "wide", Rewrite: c.completeValues}
+	return &term.Page{Wide: c.Flags.Output == "wide", Rewrite: c.completeValues, Whole: commandsIn}
 }
 
 // Preview shows the planned changes before a person is asked.
@@ -107,7 +107,8 @@ func (c *Call) Note(format string, a ...any) {
 	}
 	values := c.completeValues(a)
 	c.Bars.Close(true)
-	_, _ = fmt.Fprintln(c.Stderr, term.Fit(c.Stderr, term.Clean(locatePages(fmt.Sprintf(format, values...)))))
+	line := term.Clean(locatePages(fmt.Sprintf(format, values...)))
+	_, _ = fmt.Fprintln(c.Stderr, term.Fit(c.Stderr, line, commandsIn(line, values)...))
 }
 
 // Confirm asks before something is changed. Without a terminal it requires --yes.

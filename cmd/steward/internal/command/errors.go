@@ -18,7 +18,10 @@ import (
 
 // explain prints an error and the next command to type, and returns the exit code.
 func explain(w io.Writer, err error, interrupted bool) fail.Code {
-	say := func(line string) { _, _ = fmt.Fprintln(w, term.Fit(w, line)) }
+	say := func(line string, commands ...string) {
+		commands = append(commands, hint.Plain(line).Whole()...)
+		_, _ = fmt.Fprintln(w, term.Fit(w, line, commands...))
+	}
 	if interrupted && !errors.Is(err, errAnswered) {
 		what := ": " + sentence(err)
 		if err == context.Canceled { //nolint:errorlint // alone it adds nothing
@@ -28,12 +31,13 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 		return fail.Interrupted
 	}
 	say("steward: " + sentence(err))
-	if advice := HintFor(err); advice != "" {
-		say("hint: " + term.Clean(locatePages(advice)))
+	advice := AdviceFor(err)
+	if !advice.IsZero() {
+		say("hint: "+term.Clean(locatePages(advice.String())), advice.Lines()...)
 	}
 	if long, ok := errors.AsType[*longHintError](err); ok {
 		for _, line := range long.lines {
-			say("  " + term.Clean(line.String()))
+			say("  "+term.Clean(line.String()), line.Lines()...)
 		}
 	}
 	return fail.ExitCode(err)

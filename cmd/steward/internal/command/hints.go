@@ -106,6 +106,17 @@ func (c *Call) completeValues(values []any) []any {
 	return values
 }
 
+// commandsIn returns what must stay whole in a line: the commands of the hints among its values, and those
+// that have reached it in a string.
+func commandsIn(line string, values []any) []string {
+	all := hint.Plain(line).Whole()
+	for _, v := range values {
+		t, _ := v.(hint.Text)
+		all = append(all, t.Lines()...)
+	}
+	return all
+}
+
 func (c *Call) completeError(err error) error {
 	if err == nil {
 		return nil

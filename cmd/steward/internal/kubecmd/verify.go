@@ -201,7 +201,8 @@ func runVerify(ctx context.Context, c *command.Call, o verify.Options) error {
 			screen, _ = term.NewScreen(c.Stderr)
 		}
 		if screen != nil {
-			return screen.Draw(report.Live(r, o.Wait))
+			text := report.Live(r, o.Wait)
+			return screen.Draw(text, hint.Plain(text).Whole()...)
 		}
 		return c.PrintTo(c.Stderr, func(p *term.Page) { log.Print(p, r) })
 	}
