@@ -1,0 +1,392 @@
+package incident
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/membership/health"
+)
+
+// How long things take that need no help.
+const (
+	electionTime = 15 * time.Second
+	settlingTime = 2 * time.Minute // for the daemons to notice a repair
+	joiningTime  = 5 * time.Minute
+)
+
+var (
+	recoverThere = hint.F("{steward recover}").Elsewhere()
+	doctorThere  = hint.F("{steward doctor}").Elsewhere()
+	stopFirst    = hint.Plain("to have its data checked, stop etcd, and type this command again")
+)
+
+// Choose returns the next step, given the masters that this run reaches. There must be at least one.
+//
+// Whatever they say, it keeps to these rules:
+//   - etcd starts only on a directory that is sound, and of the cluster that the others or the store have.
+//   - A master that does not answer keeps its vote and its data until a person says otherwise.
+//   - Of two histories, neither is given up until a person chooses.
+func Choose(masters []Master, w Wishes) Choice {
+	s := newScene(masters, w)
+	rules := []func() (Choice, bool){s.equip, s.continuePlan, s.renew, s.rewind, s.fetchKit}
+	for _, rule := range rules {
+		c, applies := rule()
+		if applies {
+			return s.permitted(c)
+		}
+	}
+	if slices.ContainsFunc(s.sides, func(side Side) bool { return side.Quorum }) {
+		return s.permitted(s.withQuorum())
+	}
+	return s.permitted(s.withoutQuorum())
+}
+
+// A scene is what all masters of a run know together.
+type scene struct {
+	Wishes
+	masters []Master
+	sides   []Side
+	store   Store
+}
+
+func newScene(masters []Master, w Wishes) *scene {
+	s := &scene{Wishes: w, masters: masters}
+	// A master that has seen members differ knows more than one that has not compared them.
+	informed := slices.Clone(masters)
+	slices.SortStableFunc(informed, func(a, b Master) int { return insight(b) - insight(a) })
+	for _, m := range informed {
+		for _, side := range m.Sides {
+			isPlaced := func(member Member) bool { return s.sideOf(member) != nil }
+			if !slices.ContainsFunc(side.Members, isPlaced) {
+				s.sides = append(s.sides, side)
+			}
+		}
+		if m.Store.rank() > s.store.rank() {
+			s.store = m.Store
+		}
+	}
+	return s
+}
+
+// Known returns the sides and the store, as several masters know them together.
+func Known(masters []Master) ([]Side, Store) {
+	s := newScene(masters, Wishes{})
+	return s.sides, s.store
+}
+
+func insight(m Master) (n int) {
+	for _, side := range m.Sides {
+		n += 100 + len(side.Members)
+	}
+	return n
+}
+
+func (s Store) rank() int {
+	switch {
+	case s.Revision > 0:
+		return 3
+	case s.Configured && s.Problem == "":
+		return 2
+	case s.Configured:
+		return 1
+	}
+	return 0
+}
+
+// sideOf returns nil for a member that does not answer.
+func (s *scene) sideOf(m Member) *Side {
+	i := slices.IndexFunc(s.sides, func(side Side) bool { return has(side.Members, m) })
+	if i < 0 {
+		return nil
+	}
+	return &s.sides[i]
+}
+
+// masterOf returns nil for a member whose machine this run does not reach.
+func (s *scene) masterOf(m Member) *Master {
+	i := slices.IndexFunc(s.masters, func(master Master) bool { return master.Self.is(m) })
+	if i < 0 {
+		return nil
+	}
+	return &s.masters[i]
+}
+
+func (s *scene) where(is func(Master) bool) []Master {
+	return slices.DeleteFunc(slices.Clone(s.masters), func(m Master) bool { return !is(m) })
+}
+
+func hosts(masters []Master) (all []string) {
+	for _, m := range masters {
+		all = append(all, m.Host)
+	}
+	return all
+}
+
+func list(names []string) string { return strings.Join(names, ", ") }
+
+// permitted turns a step into advice if steward does not control its machine, or if that is to be left out.
+func (s *scene) permitted(c Choice) Choice {
+	for _, m := range s.masters {
+		isOn := slices.Contains(c.On, m.Host)
+		isOfAll := len(c.On) == 0 && c.Action != Nothing
+		switch {
+		case m.Foreign != "" && (isOn || isOfAll):
+			found := c.Found
+			if len(m.Findings) > 0 { // the disk of such a machine may not have been read
+				found = "health finds: " + m.Findings[0].Text + "."
+			}
+			return refusal(fmt.Sprintf("%s steward does not change %s: %s.", found, m.Host, m.Foreign),
+				worstAdvice(m))
+		case isOn && c.Action != Stop && s.isGone(m.Self):
+			return refusal("You have said that "+m.Self.Label()+" is gone, and this is its machine.",
+				hint.Plain("type the command on a master that stays"))
+		}
+	}
+	return c
+}
+
+func refusal(found string, next hint.Text) Choice {
+	return Choice{Order: Order{Action: Refuse}, Found: found, Next: next}
+}
+
+func elsewhere(found string, names ...string) Choice {
+	return Choice{
+		Order: Order{Action: Elsewhere}, Found: found, Next: hint.F("on %s: %s", list(names), recoverThere),
+	}
+}
+
+// worstAdvice returns what health says about a master's worst finding.
+func worstAdvice(m Master) hint.Text {
+	if len(m.Findings) == 0 {
+		return doctorThere
+	}
+	return hint.Parse(m.Findings[0].Next).Or(doctorThere)
+}
+
+// equip gives blank machines the configuration with which they find the store.
+func (s *scene) equip() (Choice, bool) {
+	for _, m := range s.masters {
+		if m.Blank && m.Store.Problem != "" {
+			return refusal(fmt.Sprintf("%s is an empty machine, and cannot read the store: %s.", m.Host, m.Store.Problem),
+				hint.Parse(m.Store.Advice)), true
+		}
+	}
+	lacking := s.where(func(m Master) bool { return m.Blank && !m.Store.Configured })
+	if len(lacking) == 0 {
+		return Choice{}, false
+	}
+	found := fmt.Sprintf("On %s, neither etcd nor steward is set up.", list(hosts(lacking)))
+	if !s.HasCard && !s.store.Configured {
+		return refusal(found, hint.F("pass the recovery card: {steward recover --card-file FILE}; "+
+			"with only a snapshot file, install etcd, then: {steward recover --from-file FILE}")), s.Point == ""
+	}
+	return Choice{
+		Order: Order{Action: ApplyCard}, On: hosts(lacking), Found: found,
+		Does: "Write the settings of the recovery card.",
+	}, true
+}
+
+// continuePlan comes before any diagnosis, since a plan stops things on purpose.
+func (s *scene) continuePlan() (Choice, bool) {
+	seeing := s.where(func(m Master) bool { return m.Plan != nil })
+	if len(seeing) == 0 {
+		return Choice{}, false
+	}
+	taking := s.where(func(m Master) bool { return m.Plan != nil && m.Plan.Mine })
+	p := seeing[0].Plan
+	found := fmt.Sprintf("A plan that was made on %s is unfinished: %s.", p.By, p.Title)
+	if len(taking) == 0 || p.Kind == OtherPlan {
+		c := refusal(found, hint.F("see what it waits for: {steward plan status %s}; "+
+			"if nobody will finish it: {steward plan close %[1]s --force REASON}", p.ID))
+		if p.Kind != OtherPlan {
+			c.Patience = joiningTime
+		}
+		return c, true
+	}
+	m := taking[0]
+	c := Choice{Order: Order{Plan: p.ID}, On: []string{m.Host}, Found: found, Does: "Continue it."}
+	switch {
+	case p.Kind == RestorePlan:
+		leading := s.where(func(m Master) bool { return m.Plan != nil && m.Plan.Mine && m.Plan.Leads })
+		following := slices.DeleteFunc(slices.Clone(taking), func(m Master) bool { return m.Plan.Leads })
+		c.Action, c.On = Continue, hosts(slices.Concat(leading, following))
+		c.Loses = passedOver(taking, p.Revision)
+	case m.Plan.Leads && m.Plan.Adds != (Member{}):
+		c.Action, c.Member, c.SetAside = Rejoin, m.Plan.Adds, true
+		c.Endpoints = s.endpointsWithout(m.Self)
+	default:
+		c.Action, c.Member = Resume, m.Plan.Adds
+	}
+	return c, true
+}
+
+// passedOver names the disks that go further than a restore point.
+func passedOver(masters []Master, revision int64) string {
+	var all []string
+	for _, m := range masters {
+		isRestored := m.Disk.Revision-revision >= halfBump
+		if m.Disk.Revision > revision && !isRestored {
+			all = append(all, fmt.Sprintf("%s on %s is at revision %d", m.Disk.Dir, m.Host, m.Disk.Revision))
+		}
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s: what follows revision %d stays only in the renamed directory.", list(all), revision)
+}
+
+func (s *scene) endpointsWithout(self Member) []string {
+	for _, side := range s.sides {
+		if side.Quorum && len(side.endpoints(self)) > 0 {
+			return side.endpoints(self)
+		}
+	}
+	return nil
+}
+
+func (side Side) endpoints(except Member) (all []string) {
+	for _, m := range side.Members {
+		if !m.is(except) && m.Endpoint != "" {
+			all = append(all, m.Endpoint)
+		}
+	}
+	return all
+}
+
+// renew comes early: with expired certificates, healthy members look dead.
+func (s *scene) renew() (Choice, bool) {
+	if !slices.ContainsFunc(s.masters, func(m Master) bool { return m.ExpiredAnywhere }) {
+		return Choice{}, false
+	}
+	const found = "Certificates have expired."
+	expired := s.where(func(m Master) bool { return m.Expired && !s.tried(Renew, m.Host) })
+	if len(expired) > 0 {
+		return Choice{
+			Order: Order{Action: Renew}, On: hosts(expired[:1]), Found: found,
+			Does: "Replace them, and restart only the programs that must load them.",
+		}, true
+	}
+	left := s.where(func(m Master) bool { return m.Expired })
+	if len(left) > 0 {
+		return refusal(found, worstAdvice(left[0])), true
+	}
+	c := elsewhere(found, "each of the other masters in turn")
+	c.Patience = electionTime
+	return c, true
+}
+
+// rewind restores the point that the person has named, unless that is done and only its aftermath is left.
+func (s *scene) rewind() (Choice, bool) {
+	isDone := func(m Master) bool { return m.Unfinished.Planned && m.Unfinished.Point == s.Point }
+	if s.Point == "" || slices.ContainsFunc(s.masters, isDone) {
+		return Choice{}, false
+	}
+	c := Choice{
+		Order: Order{Action: Rewind, Gone: s.Gone}, On: []string{s.planner().Host},
+		Found: "You have asked for " + s.Point + ".", Does: "Restore all masters. The plan shows what that loses.",
+	}
+	if len(s.Gone) > 0 && !s.Mapped {
+		c.Members = s.withoutGone(Voters(s.masters))
+	}
+	return c, true
+}
+
+// planner returns the master that makes a plan from the store. One that needs no kit is quicker.
+func (s *scene) planner() Master {
+	for _, m := range s.masters {
+		if !m.Blank && !s.isGone(m.Self) {
+			return m
+		}
+	}
+	return s.masters[0]
+}
+
+func (s *scene) isGone(m Member) bool { return slices.Contains(s.Gone, m.Label()) }
+
+// isGivenUp reports whether a person has said that a member has no data worth waiting for.
+func (s *scene) isGivenUp(m Member) bool { return s.isGone(m) || slices.Contains(s.Wiped, m.Label()) }
+
+func (s *scene) withoutGone(voters []Member) []Member {
+	return slices.DeleteFunc(slices.Clone(voters), s.isGone)
+}
+
+// fetchKit gives a blank machine its certificates, if there is a cluster that it could then ask.
+func (s *scene) fetchKit() (Choice, bool) {
+	hasQuorum := slices.ContainsFunc(s.sides, func(side Side) bool { return side.Quorum })
+	for _, m := range s.masters {
+		isBlind := len(s.sides) == 0 && len(m.Listening) > 0
+		if !m.Blank || (!hasQuorum && !isBlind) {
+			continue
+		}
+		found := m.Host + " is an empty machine, and other masters run."
+		switch {
+		case m.HasKit && !s.tried(RestoreKit, m.Host):
+			return Choice{
+				Order: Order{Action: RestoreKit}, On: []string{m.Host}, Found: found,
+				Does: "Restore its node kit. If the others have a quorum, make it a member again.",
+			}, true
+		case len(m.Sides) == 0 && m.Self == Member{}:
+			return refusal(found+" The store has neither a member at its address nor a node kit of its name.",
+				hint.Plain("type it on a master; to add a new one, see docs/operate/members.md")), true
+		case len(m.Sides) == 0:
+			return refusal(found+" The store has no node kit with its certificates.", hint.F(
+				"on a master that has the key of etcd's CA: %s",
+				hint.F("{steward member replace %s}", m.Self.Label()).Elsewhere())), true
+		}
+	}
+	return Choice{}, false
+}
+
+// Voters returns the cluster's voters as the best source has them: a side with a quorum, the store, a member
+// that answers, a disk, or etcd's settings.
+func Voters(masters []Master) []Member {
+	s := newScene(masters, Wishes{})
+	for _, side := range s.sides {
+		continuesStore := s.store.Revision == 0 || side.Cluster == s.store.Cluster
+		if side.Quorum && continuesStore && len(side.Voters) > 1 {
+			return side.Voters
+		}
+	}
+	if len(s.store.Members) > 0 {
+		return s.store.Members
+	}
+	return s.votersOf("")
+}
+
+// votersOf returns the voters of a cluster; with "", those of any.
+func (s *scene) votersOf(cluster string) []Member {
+	for _, side := range s.sides {
+		if (cluster == "" || side.Cluster == cluster) && len(side.Voters) > 0 {
+			return side.Voters
+		}
+	}
+	for _, m := range byProgress(s.masters) {
+		isCurrent := m.Disk.Reach >= s.store.Revision || len(s.store.Members) == 0
+		if (cluster == "" || m.Disk.Cluster == cluster) && len(m.Disk.Voters) > 0 && isCurrent {
+			return m.Disk.Voters
+		}
+	}
+	if len(s.store.Members) > 0 {
+		return s.store.Members
+	}
+	var longest []Member
+	for _, m := range s.masters {
+		if len(m.Configured) > len(longest) {
+			longest = m.Configured
+		}
+	}
+	return longest
+}
+
+// critical returns the first master with a critical finding; nil if there is none.
+func (s *scene) critical() *Master {
+	isCritical := func(m Master) bool { return health.Worst(m.Findings) == health.Critical }
+	i := slices.IndexFunc(s.masters, isCritical)
+	if i < 0 {
+		return nil
+	}
+	return &s.masters[i]
+}

@@ -1,0 +1,208 @@
+// Package incident decides what brings a cluster one step closer to being whole. [Choose] is pure. The
+// command `steward recover` looks at the masters, asks it, does that step, and looks again, so it needs no
+// record of how far it has come. `steward health` asks it whether that command would help.
+package incident
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"etcd-steward/internal/address"
+	"etcd-steward/membership/health"
+)
+
+// A Master is what one machine knows: of itself, of the members that answer it, and of the store.
+type Master struct {
+	// Host is the name by which the person knows the machine.
+	Host string `json:"host"`
+	// Self is its member. It is zero on a machine that neither its settings nor the store make one.
+	Self Member `json:"member,omitzero"`
+	// Foreign is why steward must not change this machine; "" if it may.
+	Foreign string `json:"foreign,omitempty"`
+	// Blank reports that it lacks etcd's settings and certificates, and HasKit that the store has them.
+	Blank  bool `json:"blank,omitempty"`
+	HasKit bool `json:"has_kit,omitempty"`
+
+	Disk Disk `json:"disk"`
+	// Running reports that etcd has a process, and Held that steward keeps it from having one.
+	Running bool `json:"running"`
+	Held    bool `json:"held,omitempty"`
+	// KubeletDown reports that nothing would start this machine's static pods.
+	KubeletDown bool `json:"kubelet_down,omitempty"`
+	// Expired reports that a file of this machine has an expired certificate.
+	Expired bool `json:"expired,omitempty"`
+	// NewPeerURL is set if the cluster's only member listens on an address that its machine has lost.
+	NewPeerURL string `json:"new_peer_url,omitempty"`
+	// Moved reports that the member list has this member at an address that is not this machine's.
+	Moved bool `json:"moved,omitempty"`
+	// Configured are the members in etcd's settings.
+	Configured []Member `json:"configured,omitempty"`
+
+	// Sides are the members that answer, grouped by the data that they share.
+	Sides []Side `json:"sides,omitempty"`
+	// Listening are the members whose ports are open. A blank machine has no certificate to ask them more.
+	Listening []string `json:"listening,omitempty"`
+	Store     Store    `json:"store"`
+	// Plan is the unfinished one; nil if there is none.
+	Plan *Plan `json:"plan,omitempty"`
+	// JustRestored is the cluster that a restore has made here within the last hour.
+	JustRestored string `json:"just_restored,omitempty"`
+	// Unfinished is what an earlier step has left to do here.
+	Unfinished Unfinished `json:"unfinished,omitzero"`
+	// Findings are those of health that are worse than info.
+	Findings []health.Finding `json:"findings,omitempty"`
+	// ExpiredAnywhere reports that health blames expired certificates.
+	ExpiredAnywhere bool `json:"expired_anywhere,omitempty"`
+}
+
+// A Member is an entry of a member list, or of etcd's settings.
+type Member struct {
+	Name    string `json:"name,omitempty"`
+	PeerURL string `json:"peer_url,omitempty"`
+	// ID is in hex; "" if only settings or the store name the member.
+	ID string `json:"id,omitempty"`
+	// Endpoint and Committed are set if it answers: where, and the last entry that it knows to be committed.
+	Endpoint  string `json:"endpoint,omitempty"`
+	Committed uint64 `json:"committed,omitempty"`
+}
+
+// is matches by any field. A member that never started has no name, one that has moved has another URL, and
+// one without a quorum may tell only its ID.
+func (m Member) is(other Member) bool {
+	sameName := m.Name != "" && m.Name == other.Name
+	sameURL := m.PeerURL != "" && address.Same(m.PeerURL, other.PeerURL)
+	sameID := m.ID != "" && m.ID == other.ID
+	return sameName || sameURL || sameID
+}
+
+// Label returns the name, or else what is known of the member.
+func (m Member) Label() string { return cmp.Or(m.Name, m.PeerURL, m.ID) }
+
+// find returns the entry of a member in a list, and whether there is one.
+func find(list []Member, m Member) (Member, bool) {
+	i := slices.IndexFunc(list, m.is)
+	if i < 0 {
+		return Member{}, false
+	}
+	return list[i], true
+}
+
+func has(list []Member, m Member) bool { return slices.ContainsFunc(list, m.is) }
+
+func labels(list []Member) (all []string) {
+	for _, m := range list {
+		all = append(all, m.Label())
+	}
+	slices.Sort(all)
+	return all
+}
+
+// A Side has members that answer, and share their data.
+type Side struct {
+	Cluster string   `json:"cluster_id"`
+	Members []Member `json:"members"`
+	// Voters and Learners are their member list.
+	Voters   []Member `json:"voters"`
+	Learners []Member `json:"learners,omitempty"`
+	Revision int64    `json:"revision"`
+	// Quorum reports that one of them has served a read that needs one. Leader is the ID of their leader.
+	Quorum bool   `json:"quorum"`
+	Leader string `json:"leader,omitempty"`
+	// Outvoted reports that more members follow the same leader with other data, and have come as far.
+	Outvoted bool     `json:"outvoted,omitempty"`
+	Alarms   []string `json:"alarms,omitempty"`
+}
+
+// DiskState says what a data directory is good for.
+type DiskState string
+
+// The states.
+const (
+	NoData  DiskState = "empty"
+	Sound   DiskState = "sound"   // etcd can start on it, and its database agrees with its log
+	Damaged DiskState = "damaged" // etcd must not start on it, but something can be saved
+	InUse   DiskState = "in use"  // by etcd, so it was not checked
+)
+
+// A Disk is a master's data directory.
+type Disk struct {
+	State DiskState `json:"state"`
+	Dir   string    `json:"dir,omitempty"`
+	// Cluster and Member are IDs in hex; "" if they cannot be read.
+	Cluster string   `json:"cluster_id,omitempty"`
+	Member  string   `json:"member_id,omitempty"`
+	Voters  []Member `json:"voters,omitempty"`
+	// Revision is that of its database. With its log, it goes to Reach at most.
+	Revision int64 `json:"revision,omitempty"`
+	Reach    int64 `json:"reach,omitempty"`
+	// Term and Index are those of the last entry of its log.
+	Term  uint64 `json:"term,omitempty"`
+	Index uint64 `json:"index,omitempty"`
+	// Damage says what is wrong with it, and Surplus which of its writes the running cluster lacks.
+	Damage  string `json:"damage,omitempty"`
+	Surplus string `json:"surplus,omitempty"`
+}
+
+// Store is the default restore point.
+type Store struct {
+	Configured bool `json:"configured"`
+	// Problem is why it cannot be read, and Advice what helps. NeedsKeys says that it lacks S3 keys.
+	Problem   string `json:"problem,omitempty"`
+	Advice    string `json:"advice,omitempty"`
+	NeedsKeys bool   `json:"needs_keys,omitempty"`
+	// WriteOnly reports that its keys cannot read backups, and NeedsIdentity that it cannot decrypt them.
+	WriteOnly     bool `json:"write_only,omitempty"`
+	NeedsIdentity bool `json:"needs_identity,omitempty"`
+
+	// Revision is 0 without a backup.
+	Revision int64     `json:"revision,omitempty"`
+	AsOf     time.Time `json:"as_of,omitzero"`
+	Cluster  string    `json:"cluster_id,omitempty"`
+	Timeline string    `json:"timeline,omitempty"`
+	Members  []Member  `json:"members,omitempty"`
+	// Recording reports that some master has added to the change log a moment ago.
+	Recording bool `json:"recording,omitempty"`
+	// Break is set if the running cluster does not continue the store.
+	Break bool `json:"break,omitempty"`
+}
+
+// PlanKind is what an unfinished plan does.
+type PlanKind string
+
+// The kinds.
+const (
+	RestorePlan PlanKind = "restore"
+	MemberPlan  PlanKind = "member-change"
+	OtherPlan   PlanKind = "other"
+)
+
+// A Plan is unfinished. One that is being rolled back is an [OtherPlan].
+type Plan struct {
+	ID    string   `json:"id"`
+	Kind  PlanKind `json:"kind"`
+	Title string   `json:"title"`
+	By    string   `json:"made_by"`
+	// Mine reports that this machine has a part in it that is not done, and Leads that it has made the plan.
+	Mine  bool `json:"mine"`
+	Leads bool `json:"leads,omitempty"`
+	// Revision is the restore point of a restore.
+	Revision int64 `json:"revision,omitempty"`
+	// Adds is the member that joins here, if any. Its ID is that of the one which it replaces, if any.
+	Adds Member `json:"adds,omitzero"`
+}
+
+// Unfinished is what a master still lacks after its etcd was restored or has joined.
+type Unfinished struct {
+	// Changed reports that its kubelet must be restarted, and its stewardd must run.
+	Changed bool `json:"changed,omitempty"`
+	// Planned reports that it has planned a restore that is done. Point is what the person had asked for.
+	Planned bool   `json:"planned,omitempty"`
+	Point   string `json:"point,omitempty"`
+	// Verify reports that Kubernetes can be checked here.
+	Verify bool `json:"verify,omitempty"`
+	// DaemonDown reports that stewardd does not run. It may need the join code, and S3 keys of its own.
+	DaemonDown bool `json:"daemon_down,omitempty"`
+	NeedsCode  bool `json:"needs_join_code,omitempty"`
+	NeedsKeys  bool `json:"needs_keys,omitempty"`
+}

@@ -1,0 +1,161 @@
+package incident
+
+import (
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/term"
+)
+
+// halfBump tells a restored cluster from the one that it replaces. A restore adds at least 10^9 to the
+// revision, and the old cluster may have gone on writing.
+const halfBump = 500_000_000
+
+// firstRevision is that of a cluster that never had a key.
+const firstRevision = 1
+
+// A rival is a history that only a person may give up. At most one of its fields is set; with none, it is
+// the store's.
+type rival struct {
+	side   *Side
+	master *Master
+}
+
+func (s *scene) describe(r rival) History {
+	switch {
+	case r.side != nil:
+		what := "what runs on "
+		isReplaced := func(old Side) bool { return r.side.Revision-old.Revision >= halfBump }
+		if slices.ContainsFunc(s.sides, isReplaced) {
+			what = "the restored cluster on "
+		}
+		return History{labels(r.side.Members)[0], what + r.side.Describe()}
+	case r.master != nil:
+		d := r.master.Disk
+		text := fmt.Sprintf("%s on %s, at revision %d", d.Dir, r.master.Host, d.Revision)
+		if d.State == Damaged {
+			text = fmt.Sprintf("what can be saved of the damaged %s on %s", d.Dir, r.master.Host)
+		}
+		return History{r.master.Self.Label(), text}
+	}
+	return History{UseStore, "the store, " + s.store.Describe()}
+}
+
+// Describe names the members, and says how far they are.
+func (side Side) Describe() string {
+	state := ""
+	if !side.Quorum {
+		state = ", without a quorum"
+	}
+	return fmt.Sprintf("%s%s, at revision %d", list(labels(side.Members)), state, side.Revision)
+}
+
+// Describe says how far a store with backups goes.
+func (s Store) Describe() string {
+	if s.AsOf.IsZero() {
+		return fmt.Sprintf("at revision %d", s.Revision)
+	}
+	return fmt.Sprintf("at revision %d, as of %s", s.Revision, term.Time(s.AsOf))
+}
+
+// isChosen reports whether the person has named a history.
+func (s *scene) isChosen(r rival) bool {
+	switch {
+	case r.side != nil:
+		return slices.Contains(labels(r.side.Members), s.Use)
+	case r.master != nil:
+		return s.Use == UseSurvivor || s.Use == r.master.Self.Label()
+	}
+	return s.Use == UseStore
+}
+
+// settle returns the only history, or the one that the person has chosen. Otherwise it returns the question.
+func (s *scene) settle(rivals []rival, found string) (rival, *Choice) {
+	if len(rivals) == 1 {
+		return rivals[0], nil
+	}
+	i := slices.IndexFunc(rivals, s.isChosen)
+	if i >= 0 {
+		return rivals[i], nil
+	}
+	ask := &Choice{
+		Order: Order{Action: AskHistory}, Found: found,
+		Loses: "Histories are never merged. The others stay in the store, or in renamed directories.",
+	}
+	for _, r := range rivals {
+		ask.Histories = append(ask.Histories, s.describe(r))
+	}
+	return rival{}, ask
+}
+
+// claims returns the sides that could be the cluster.
+func (s *scene) claims() []rival {
+	var all, withKeys []rival
+	for i := range s.sides {
+		side := &s.sides[i]
+		if !side.Quorum || side.Outvoted {
+			continue
+		}
+		all = append(all, rival{side: side})
+		if side.Revision > firstRevision {
+			withKeys = append(withKeys, rival{side: side})
+		}
+	}
+	switch {
+	case len(withKeys) > 0:
+		return withKeys
+	case len(all) > 0:
+		return all[:1]
+	}
+	// Masters have seen the same members differently.
+	return []rival{{side: &s.sides[slices.IndexFunc(s.sides, func(side Side) bool { return side.Quorum })]}}
+}
+
+// rivalsOf adds to the running sides what they may have lost: other members' data, and the store's.
+func (s *scene) rivalsOf(claims []rival) []rival {
+	all := slices.Clone(claims)
+	isKept := func(cluster string, revision int64) bool {
+		replaces := func(c rival) bool { return s.supersedes(*c.side, cluster, revision) }
+		return slices.ContainsFunc(claims, replaces)
+	}
+	for i := range s.sides {
+		side := &s.sides[i]
+		if !side.Quorum && !isKept(side.Cluster, side.Revision) {
+			all = append(all, rival{side: side})
+		}
+	}
+	progress := byProgress(s.masters)
+	for i := range progress {
+		m := &progress[i]
+		isStopped := m.Disk.State != NoData && s.sideOf(m.Self) == nil
+		if isStopped && (m.Disk.Surplus != "" || !isKept(m.Disk.Cluster, m.Disk.Revision)) {
+			all = append(all, rival{master: m})
+		}
+	}
+	if s.isBroken() {
+		all = append(all, rival{})
+	}
+	return all
+}
+
+// supersedes reports whether nobody would want some data instead of a side's: it is the side's own past, it
+// has no key, or a restore or a person has put the side in its place.
+func (s *scene) supersedes(side Side, cluster string, revision int64) bool {
+	isOwn := cluster == "" || (cluster == side.Cluster && revision <= side.Revision)
+	isAccepted := cluster != side.Cluster && side.Cluster == s.store.Cluster && !s.store.Break
+	isEmpty := revision > 0 && revision <= firstRevision
+	return isOwn || isAccepted || isEmpty || side.Revision-revision >= halfBump
+}
+
+// differs reports whether members with the ID of a side's cluster are known to have other data.
+func (s *scene) differs(side Side) bool {
+	return slices.ContainsFunc(s.sides, func(other Side) bool {
+		return other.Cluster == side.Cluster && !has(other.Members, side.Members[0])
+	})
+}
+
+// isBroken reports whether the running cluster contradicts the store. After a restore, new machines see that
+// until the master that planned it has joined the roster.
+func (s *scene) isBroken() bool {
+	return s.store.Break && !slices.ContainsFunc(s.masters, func(m Master) bool { return m.JustRestored != "" })
+}

@@ -1,0 +1,240 @@
+package incident
+
+import (
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/hint"
+)
+
+// withQuorum decides which history goes on, and then brings everything else in line with it.
+func (s *scene) withQuorum() Choice {
+	rivals := s.rivalsOf(s.claims())
+	kept, ask := s.settle(rivals, "There are several histories, and only you can tell which one is right.")
+	switch {
+	case ask != nil:
+		return *ask
+	case kept.master != nil:
+		return s.survive(*kept.master, s.votersOn(*kept.master))
+	case kept.side == nil:
+		return s.restore(s.store.Members)
+	case !kept.side.Quorum:
+		return s.surviveOn(*kept.side)
+	}
+	side := *kept.side
+	rules := []func(Side) (Choice, bool){s.adopt, s.start, s.rejoin, s.clearAlarms, s.finish, s.awaitOthers}
+	for _, rule := range rules {
+		c, applies := rule(side)
+		if applies {
+			return c
+		}
+	}
+	return s.whole(side)
+}
+
+// adopt lets the store follow the cluster that the person has preferred to it.
+func (s *scene) adopt(side Side) (Choice, bool) {
+	able := s.where(func(m Master) bool { return !m.Blank && len(m.Sides) > 0 })
+	if !s.isBroken() || len(able) == 0 || s.tried(Adopt, able[0].Host) {
+		return Choice{}, false
+	}
+	return Choice{
+		Order: Order{Action: Adopt, Endpoints: side.endpoints(Member{})}, On: hosts(able[:1]),
+		Found: "The running cluster does not continue the backups.", Does: "Back it up from now on.",
+		Loses: "The store's earlier history, " + s.store.Describe() + ", is kept for 30 days.",
+	}, true
+}
+
+// belongs reports whether a disk is that of a member of a side's cluster.
+func (d Disk) belongs(side Side) bool {
+	isIt := func(m Member) bool { return m.ID == d.Member }
+	isListed := slices.ContainsFunc(side.Voters, isIt) || slices.ContainsFunc(side.Learners, isIt)
+	return d.Cluster == side.Cluster && isListed && d.Surplus == ""
+}
+
+func (s *scene) start(side Side) (Choice, bool) {
+	stopped := s.where(func(m Master) bool {
+		canStart := m.Disk.State == Sound && m.Disk.belongs(side) && !m.Moved && !s.isGone(m.Self)
+		needsKubelet := m.KubeletDown && has(side.Members, m.Self)
+		return (canStart || needsKubelet) && !s.tried(Start, m.Host)
+	})
+	return starting(stopped), len(stopped) > 0
+}
+
+func starting(stopped []Master) Choice {
+	what := "etcd"
+	if slices.ContainsFunc(stopped, func(m Master) bool { return m.KubeletDown }) {
+		what = "the kubelet"
+	}
+	return Choice{
+		Order: Order{Action: Start}, On: hosts(stopped), Does: "Start it.",
+		Found: fmt.Sprintf("On %s, %s is not running. The data there is sound.", list(hosts(stopped)), what),
+	}
+}
+
+// rejoin repairs the first master that is not a working member of the side.
+func (s *scene) rejoin(side Side) (Choice, bool) {
+	for _, m := range s.masters {
+		if m.Self == (Member{}) || s.isGone(m.Self) || has(side.Members, m.Self) {
+			continue
+		}
+		isIntact := m.Disk.belongs(side) && m.Disk.State != Damaged && s.sideOf(m.Self) == nil
+		switch {
+		case isIntact && m.Moved && !s.tried(Readdress, m.Host):
+			return Choice{
+				Order: Order{Action: Readdress, Member: m.Self, Endpoints: side.endpoints(m.Self)},
+				On:    []string{m.Host}, Found: m.Host + " has a new address, which the cluster does not know.",
+				Does: "Change it in the member list.",
+			}, true
+		case isIntact && m.Disk.State == InUse:
+			c := refusal(fmt.Sprintf("etcd runs on %s, but is cut off or stuck. The others have a quorum.", m.Host),
+				hint.F("for the reason, on %s: %s; %s", m.Host, doctorThere, stopFirst))
+			c.Patience = electionTime
+			return c, true
+		}
+		return s.prepareRejoin(side, m), true
+	}
+	return Choice{}, false
+}
+
+// prepareRejoin returns what must come before a master can join, or else that step itself.
+func (s *scene) prepareRejoin(side Side, m Master) Choice {
+	c := s.rejoining(side, m)
+	// etcd accepts no new member while another voter is down.
+	for _, v := range side.Voters {
+		answering := s.sideOf(v)
+		if v.is(m.Self) || (answering != nil && answering.Cluster == side.Cluster) {
+			continue
+		}
+		isBroken := answering != nil || s.masterOf(v) != nil || v.Name == ""
+		if !isBroken && !s.isGivenUp(v) {
+			return s.askSilent([]Member{v}, c.Found+" etcd accepts no new member while another one is down.")
+		}
+		c.Order = Order{Action: Remove, Member: v, Endpoints: side.endpoints(m.Self)}
+		c.Does += fmt.Sprintf(" First remove %s, which is down too and can join afterwards.", v.Label())
+		return c
+	}
+	// A new member gets the leader's data. Replacing the leader itself moves that role away.
+	leads := func(member Member) bool { return member.ID == side.Leader }
+	own := s.sideOf(m.Self)
+	isSoleLeader := own != nil && len(own.Members) == 1 && leads(own.Members[0])
+	if s.differs(side) && !slices.ContainsFunc(side.Members, leads) && !isSoleLeader {
+		c.Order = Order{Action: MoveLeader, Member: side.Members[0], Endpoints: side.endpoints(m.Self)}
+	}
+	return c
+}
+
+func (s *scene) rejoining(side Side, m Master) Choice {
+	d, own := m.Disk, s.sideOf(m.Self)
+	entry, _ := find(slices.Concat(side.Voters, side.Learners), m.Self)
+	c := Choice{
+		Order: Order{
+			Action: Rejoin, Member: Member{Name: m.Self.Name, PeerURL: m.Self.PeerURL, ID: entry.ID},
+			Endpoints: side.endpoints(m.Self),
+			// Otherwise the change compares the data once more, when etcd has stopped.
+			SetAside: d.Cluster != side.Cluster || s.isChosen(rival{side: &side}),
+		},
+		On:   []string{m.Host},
+		Does: fmt.Sprintf("Make %s a member again, with the data of %s.", m.Host, list(labels(side.Members))),
+	}
+	if d.State != NoData {
+		c.Loses = fmt.Sprintf("Whatever only %s has stays there, under another name.", d.Dir)
+	}
+	follows := own != nil && own.Cluster == side.Cluster && own.Leader == side.Leader
+	c.StopFirst = own != nil && !follows
+	switch {
+	case follows:
+		c.Found, c.Reason = fmt.Sprintf("The data of %s differs from the others'.", m.Host), "its data differs"
+	case d.State == NoData:
+		c.Found = m.Host + " has no data."
+	case d.State == Damaged:
+		c.Found = fmt.Sprintf("The data of %s is damaged: %s.", m.Host, d.Damage)
+	case d.Cluster != side.Cluster, own != nil, d.Surplus != "":
+		c.Found = m.Host + " has the data of another cluster."
+	case !d.belongs(side):
+		c.Found = m.Host + " was removed from the cluster."
+	default:
+		c.Found = fmt.Sprintf("etcd does not start on the data of %s.", m.Host)
+	}
+	return c
+}
+
+func (s *scene) clearAlarms(side Side) (Choice, bool) {
+	c := Choice{Order: Order{Endpoints: side.endpoints(Member{})}, On: []string{s.planner().Host}}
+	switch {
+	case slices.Contains(side.Alarms, "CORRUPT") && !s.differs(side):
+		c.Action, c.Found = Disarm, "The alarm CORRUPT refuses all writes."
+		c.Does = "Compare the members' data, and clear the alarm if they are equal."
+	case slices.Contains(side.Alarms, "NOSPACE"):
+		c.Action, c.Found = FreeSpace, "The database is full, and refuses all writes."
+		c.Does = "Take a backup, remove old revisions, defragment, and clear the alarm. No key is removed."
+	}
+	return c, c.Action != ""
+}
+
+func (s *scene) finish(side Side) (Choice, bool) {
+	left := s.where(func(m Master) bool {
+		return m.Unfinished.Changed && has(side.Members, m.Self) && !s.tried(Finish, m.Host)
+	})
+	return Choice{
+		Order: Order{Action: Finish}, On: hosts(left),
+		Found: fmt.Sprintf("etcd is back on %s.", list(hosts(left))),
+		Does:  "Restart any kubelet, see that stewardd runs, and check the result.",
+	}, len(left) > 0
+}
+
+// awaitOthers deals with the masters that this run does not reach.
+func (s *scene) awaitOthers(side Side) (Choice, bool) {
+	var missing []Member
+	for _, v := range slices.Concat(side.Voters, s.Former) {
+		switch {
+		case has(side.Members, v), has(missing, v):
+		case !s.isGone(v):
+			missing = append(missing, v)
+		case has(side.Voters, v) && s.sideOf(v) == nil:
+			entry, _ := find(side.Voters, v)
+			return Choice{
+				Order: Order{Action: Remove, Member: entry, Endpoints: side.endpoints(v)},
+				On:    []string{s.planner().Host}, Found: v.Label() + " is gone.", Does: "Remove it from the cluster.",
+			}, true
+		}
+	}
+	if len(missing) == 0 {
+		return s.awaitStrays(side)
+	}
+	names := labels(missing)
+	c := elsewhere(fmt.Sprintf("The cluster has a quorum, but lacks %s.", list(names)), names...)
+	c.Next = hint.F("%s; to do without: {steward recover --gone %s}", c.Next, joinFlag(names))
+	return c, true
+}
+
+// awaitStrays names the masters that are no members any more, and still serve what they had.
+func (s *scene) awaitStrays(side Side) (Choice, bool) {
+	var strays []Member
+	for _, other := range s.sides {
+		knowsUs := slices.ContainsFunc(side.Members, func(m Member) bool { return has(other.Voters, m) })
+		if knowsUs && !has(side.Members, other.Members[0]) {
+			strays = append(strays, other.Members...)
+		}
+	}
+	names := labels(strays)
+	c := elsewhere(fmt.Sprintf("The cluster works, but etcd still runs with other data on %s.", list(names)), names...)
+	c.Next = hint.F("to make it a member again, %s; or stop and disable etcd there", c.Next)
+	return c, len(strays) > 0
+}
+
+// whole ends a run. Findings that no rule has dealt with are for a person.
+func (s *scene) whole(side Side) Choice {
+	m := s.critical()
+	if m == nil {
+		return Choice{Order: Order{Action: Nothing}, Found: fmt.Sprintf(
+			"The cluster is whole: %s, at revision %d.", list(labels(side.Members)), side.Revision)}
+	}
+	f := m.Findings[0]
+	c := refusal(fmt.Sprintf("All members work, but health finds %s on %s: %s.", f.Kind, m.Host, f.Text),
+		worstAdvice(*m))
+	if len(s.Tried) > 0 {
+		c.Patience = settlingTime
+	}
+	return c
+}
