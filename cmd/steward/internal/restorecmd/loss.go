@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/hint"
@@ -24,7 +25,11 @@ const (
 )
 
 // A Loss is what a restore undoes.
-type Loss struct{ past.Loss }
+type Loss struct {
+	past.Loss
+	// hasSuccessor reports that the cluster has left the point's timeline. The counts end where it did.
+	hasSuccessor bool
+}
 
 // FindLoss never fails: problems become notes.
 func FindLoss(ctx context.Context, s *command.Session, at *point.Located, o backup.ViewOptions,
@@ -37,7 +42,7 @@ func FindLoss(ctx context.Context, s *command.Session, at *point.Located, o back
 	if err != nil && ctx.Err() == nil {
 		s.Note("cannot list the changes that will be lost: %v; try: %s", err, l.Command)
 	}
-	return &Loss{*l}
+	return &Loss{Loss: *l, hasSuccessor: at.Current != object.Timeline{}}
 }
 
 // Print shows nothing if nothing is lost.
@@ -61,6 +66,9 @@ func (l *Loss) Print(page *term.Page) {
 		}
 		page.Table(t)
 		printRest(page, len(l.Keys), "group")
+	}
+	if l.hasSuccessor {
+		page.Line("Every write since the last restore or break is lost too, and not counted here.")
 	}
 	page.Line("In full: %s", l.Command)
 }
@@ -86,6 +94,9 @@ func (l *Loss) summary() string {
 	}
 	if count("key", keys.Vanish, keys.Return, keys.Change); parts == nil {
 		return ""
+	}
+	if l.hasSuccessor {
+		return "every write since the last restore or break, and before that: " + strings.Join(parts, "; ")
 	}
 	return "all changes since: " + strings.Join(parts, "; ")
 }
