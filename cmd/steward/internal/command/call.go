@@ -113,7 +113,7 @@ func (c *Call) Note(format string, a ...any) {
 
 // Confirm asks before something is changed. Without a terminal it requires --yes.
 func (c *Call) Confirm(ctx context.Context, question string) error {
-	if c.Flags.Yes {
+	if c.Flags.Yes || (c.Parent != nil && c.Parent.Agreed) {
 		return nil
 	}
 	if !c.Interactive() {
@@ -138,8 +138,11 @@ func AskYes(ctx context.Context, c *Call, question string) error {
 
 // Interactive reports whether a person can be asked.
 func (c *Call) Interactive() bool {
-	return !c.JSON() && term.IsTerminal(c.Stdin) && term.IsTerminal(c.Stderr)
+	atTerminal := term.IsTerminal(c.Stdin) && term.IsTerminal(c.Stderr)
+	return !c.JSON() && (atTerminal || c.isRelayed())
 }
+
+func (c *Call) isRelayed() bool { return c.Parent != nil && c.Parent.Relayed }
 
 // Typed waits for a person's input, or for the end of ctx.
 func Typed[T any](ctx context.Context, c *Call, read func() (T, error)) (T, error) {

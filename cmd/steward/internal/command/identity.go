@@ -21,6 +21,9 @@ func (s *Session) Identities() ([]age.Identity, error) {
 	if len(s.TypedIdentities) > 0 {
 		return s.TypedIdentities, nil
 	}
+	if s.Parent != nil && len(s.Parent.Identities) > 0 {
+		return s.Parent.Identities, nil
+	}
 	files := s.IdentityFiles()
 	if len(files) == 0 && s.Config.Encryption.IdentityFile != "" {
 		files = []string{s.Config.Encryption.IdentityFile}
@@ -69,9 +72,15 @@ func (s *Session) IdentitiesFor(ctx context.Context, at point.Point) ([]age.Iden
 
 func (s *Session) identitiesOrAsk(ctx context.Context, needed func() bool) ([]age.Identity, error) {
 	ids, err := s.Identities()
-	if err != nil || len(ids) > 0 || s.Config.Encryption.None || !s.Interactive() || !needed() {
+	canHide := s.Interactive() && !s.isRelayed()
+	if err != nil || len(ids) > 0 || s.Config.Encryption.None || !canHide || !needed() {
 		return ids, err
 	}
+	return s.AskIdentities(ctx)
+}
+
+// AskIdentities lets a person type an identity, or the name of its file. An empty answer is none.
+func (s *Session) AskIdentities(ctx context.Context) ([]age.Identity, error) {
 	for prompt, tries := identityPrompt, 0; tries < identityTries; {
 		text, err := Typed(ctx, s.Call,
 			func() (string, error) { return term.AskSecret(s.Stdin, s.Stderr, prompt) })
@@ -81,7 +90,8 @@ func (s *Session) identitiesOrAsk(ctx context.Context, needed func() bool) ([]ag
 		if prompt = ""; text == "" || text[0] == '#' {
 			continue
 		}
-		if ids, err = identityFrom(text); err == nil {
+		ids, err := identityFrom(text)
+		if err == nil {
 			return ids, nil
 		}
 		s.Note("%v", err)

@@ -11,6 +11,7 @@ import (
 // portable are the groups and commands that need no master. A new one is Linux's until it is listed.
 var portable = []string{
 	"backup", "keys", "kube", "health", "fleet", "identity", "audit", "config", "version", "completion", "man",
+	"recover", // with --ssh
 }
 
 func (s *Spec) checkPlatform() error {

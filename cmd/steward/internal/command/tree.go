@@ -27,6 +27,8 @@ type Env struct {
 	AuditLimit time.Duration
 	// PlanHook is the Hook of the runners of plans.
 	PlanHook func(point string)
+	// Parent is set if the command is a step of another one.
+	Parent *Parent
 }
 
 const defaultAuditLimit = 2 * time.Second

@@ -51,7 +51,7 @@ func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *healt
 	case e.Kind != host.StaticPod:
 		return nil
 	}
-	runtime := stoppedRuntime(ctx, m) // it comes first: without it, the kubelet exits too
+	runtime := StoppedRuntime(ctx, m) // it comes first: without it, the kubelet exits too
 	switch {
 	case runtime != "":
 		return stoppedService(ctx, m, "the container runtime", runtime)
@@ -94,8 +94,8 @@ func hasExpired(ctx context.Context, m *host.Machine, counts func(check.Result) 
 		func(r check.Result) bool { return len(r.Chain) > 0 && now.After(r.Expires) && counts(r) })
 }
 
-// stoppedRuntime returns the unit of an installed runtime; "" if any of them runs.
-func stoppedRuntime(ctx context.Context, m *host.Machine) (stopped string) {
+// StoppedRuntime returns the unit of an installed runtime; "" if any of them runs.
+func StoppedRuntime(ctx context.Context, m *host.Machine) (stopped string) {
 	services := setup.NewControl(m).Services
 	for _, unit := range runtimes {
 		st, err := services.State(ctx, unit)

@@ -20,6 +20,8 @@ type DaemonTask struct {
 	withoutCode hint.Text
 	// afterPlanner is set on the other masters of a restore. They trust it only once its planner has joined.
 	afterPlanner bool
+	// ByHand reports a configuration that setup refuses. Only the unit is left to start.
+	ByHand bool
 }
 
 // FindDaemonTask returns what is left to do here. It does not start the daemon itself: only a person has the
@@ -35,7 +37,7 @@ func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
 	}
 	path := s.Config.Path()
 	if !s.Config.HasDefault() || path != "" && path != config.DefaultPath {
-		return DaemonTask{command: hint.F("{systemctl enable --now stewardd}")} // setup refuses these
+		return DaemonTask{command: hint.F("{systemctl enable --now stewardd}"), ByHand: true}
 	}
 	if mustJoin(ctx, s) {
 		return DaemonTask{command: setupHint(s, "--join"), withoutCode: setupHint(s, "--new-code")}
@@ -63,6 +65,12 @@ func mustJoin(ctx context.Context, s *command.Session) bool {
 	return provision.MustJoin(ctx, s.Config, s.Repos[0])
 }
 
+// IsDone reports whether stewardd runs.
+func (d DaemonTask) IsDone() bool { return d.command.IsZero() }
+
+// NeedsCode reports whether this machine must join the roster.
+func (d DaemonTask) NeedsCode() bool { return !d.withoutCode.IsZero() }
+
 // PrintItem adds the task to a checklist.
 func (d DaemonTask) PrintItem(page *term.Page) {
 	if d.command.IsZero() {
@@ -88,7 +96,7 @@ func NoteDaemonTask(ctx context.Context, s *command.Session, afterPlanner bool) 
 }
 
 func noteTasks(s *command.Session, m MachineTasks, d DaemonTask) {
-	if m.isEmpty() && d.command.IsZero() {
+	if s.Parent != nil || (m.isEmpty() && d.command.IsZero()) {
 		return
 	}
 	_ = s.PrintTo(s.Stderr, func(page *term.Page) {

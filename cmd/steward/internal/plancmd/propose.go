@@ -29,6 +29,14 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 		a.noteSharing(p)
 		return a.Answer(p, show)
 	}
+	if a.Parent != nil && a.Parent.Agreed { // the steps are named as they are taken
+		show = func(page *term.Page) {
+			k.Describe(page, p)
+			for _, warning := range p.Warnings {
+				page.Line("warning: %s", warning)
+			}
+		}
+	}
 	if err := a.Preview(show); err != nil {
 		return err
 	}

@@ -127,7 +127,7 @@ func (r *Restoration) askTrust(ctx context.Context, err error) error {
 	name := trust.ClaimedHost(err)
 	question := fmt.Sprintf("Was it made by %s? Trust its key for this restore?",
 		cmp.Or(name, "one of your masters"))
-	if r.Confirm(ctx, question) != nil {
+	if r.Decide(ctx, question) != nil {
 		return err
 	}
 	r.site.Repo.Trust().Ring.AddMore(trust.Pin{Host: cmp.Or(name, "confirmed-master"), Key: v.Key})

@@ -86,3 +86,6 @@ func (n *Node) Actions(ctx context.Context, b cluster.Basis, keys handover.Machi
 	}
 	return site.Actions(), nil
 }
+
+// IsKitUnfinished reports whether the restore of this machine's node kit was interrupted.
+func (n *Node) IsKitUnfinished() bool { return n.isKitUnfinished() }

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"filippo.io/age"
 
@@ -17,18 +18,23 @@ import (
 	"etcd-steward/restore/move"
 )
 
-// offerKits adds the kits of the other members to the plan, if this machine is new: then they may be, too.
+// offerKits adds the kits of the members that may be on new machines to the plan. If this machine is new,
+// all others may be.
 func (r *Restoration) offerKits(ctx context.Context) error {
 	r.basis.Map = r.siteMap
-	if len(r.ids) == 0 || r.AllowUnsigned || install.CheckNoData(r.site.Machine) != nil {
-		return nil //nolint:nilerr // a machine with data is not new
+	isNew := install.CheckNoData(r.site.Machine) == nil
+	maybeNew := slices.DeleteFunc(slices.Clone(r.basis.Members[1:]), func(m cluster.Member) bool {
+		return !isNew && (!r.ExpectsNewMachines || r.present.answersAt(m.PeerURLs))
+	})
+	if len(r.ids) == 0 || r.AllowUnsigned || (!isNew && len(maybeNew) == 0) {
+		return nil
 	}
 	all := kits.Of(r.site.Repo.Documents())
 	if hosts, err := all.Hosts(ctx); err != nil || len(hosts) == 0 {
 		return err
 	}
 	r.basis.Kits = map[string]cluster.Kit{}
-	for _, m := range r.basis.Members[1:] {
+	for _, m := range maybeNew {
 		if err := r.offerKit(ctx, all, m); err != nil {
 			r.warn("if %s is empty, it needs steward restore kit first: %.300v", m.Name, err)
 			if advice := fail.HintOf(hintKitTrust(err)); advice != "" {

@@ -145,7 +145,7 @@ func (r *Restoration) acceptsKit(ctx context.Context, why string, k *RestoredKit
 			"stops etcd here now, renames its data, and keeps every file that it replaces.", why, k.ID,
 			term.Time(k.Time())))
 	})
-	return err == nil && r.Confirm(ctx, "Restore that node kit first?") == nil
+	return err == nil && r.Decide(ctx, "Restore that node kit first?") == nil
 }
 
 func (r *Restoration) swapKit(ctx context.Context, out *RestoredKit, content *kit.Kit) error {

@@ -52,6 +52,11 @@ func (r *Restoration) grownCluster() string {
 
 func (p presentCluster) answers(m probe.Member) bool { return slices.Contains(p.answering, m.ID) }
 
+func (p presentCluster) answersAt(peers []string) bool {
+	isIt := func(m probe.Member) bool { return overlap(m.PeerURLs, peers) && p.answers(m) }
+	return slices.ContainsFunc(p.Members, isIt)
+}
+
 // refuseRunning refuses while members run that no step of the plan stops. The plan itself would find them
 // only after it has stopped this machine.
 func (r *Restoration) refuseRunning(ctx context.Context) (err error) {

@@ -32,6 +32,8 @@ type Person interface {
 	Preview(page func(*term.Page)) error
 	// Confirm returns an error unless the answer is yes.
 	Confirm(ctx context.Context, question string) error
+	// Decide is Confirm for a question that an earlier agreement to the whole recovery does not answer.
+	Decide(ctx context.Context, question string) error
 	// Interactive reports whether somebody is there to answer.
 	Interactive() bool
 	// Usage returns the error for options that cannot be followed.
@@ -79,6 +81,8 @@ type Node struct {
 	Yes bool
 	// AllowUnsigned reports that signatures are not enforced. Then no kit is restored unasked.
 	AllowUnsigned bool
+	// ExpectsNewMachines reports that masters which do not answer may be empty, although this one is not.
+	ExpectsNewMachines bool
 
 	// kitsOfOthers are the hosts that have a kit, if this machine was found to have none.
 	kitsOfOthers []string

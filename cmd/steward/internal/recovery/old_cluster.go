@@ -88,7 +88,7 @@ func (r *Restoration) checkOutsiders(ctx context.Context) error {
 	if err := r.Preview(func(page *term.Page) { summary{page}.paragraph("", "", what) }); err != nil {
 		return err
 	}
-	if err := r.Confirm(ctx, "Are they lost, or is etcd disabled there for good?"); err != nil {
+	if err := r.Decide(ctx, "Are they lost, or is etcd disabled there for good?"); err != nil {
 		return refused
 	}
 	return nil

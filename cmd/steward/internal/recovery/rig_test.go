@@ -49,6 +49,8 @@ func (p *person) Confirm(_ context.Context, question string) error {
 	return nil
 }
 
+func (p *person) Decide(ctx context.Context, question string) error { return p.Confirm(ctx, question) }
+
 func (p *person) Interactive() bool { return p.present }
 
 func (p *person) Usage(format string, a ...any) error {

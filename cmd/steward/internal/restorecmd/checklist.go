@@ -38,16 +38,15 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 	switch {
 	case f.basis.Clone: // it must not write to the original's repository
 	case isLocal(f.Session): // it has no store yet
+	case f.Parent != nil: // it starts the daemon
 	case f.JSON():
 		membercmd.NoteDaemonTask(ctx, f.Session, false)
 	default:
 		daemon = membercmd.FindDaemonTask(ctx, f.Session)
 	}
 	moving := f.findMoveTasks(ctx)
-	return f.Preview(func(page *term.Page) {
+	items := func(page *term.Page) {
 		c := checklist{f, page}
-		page.Line("")
-		page.Line("Left for you:")
 		daemon.PrintItem(page)
 		membercmd.FindMachineTasks(f.Session).PrintItems(page)
 		c.addOtherEtcds()
@@ -60,6 +59,16 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 			c.item("Start or restart the clients of this etcd.")
 		}
 		c.addOldData(st)
+	}
+	if f.Parent != nil {
+		page := f.Page()
+		items(page)
+		return f.Parent.Leave(page.String())
+	}
+	return f.Preview(func(page *term.Page) {
+		page.Line("")
+		page.Line("Left for you:")
+		items(page)
 	})
 }
 
@@ -83,6 +92,9 @@ func (c checklist) addMembers(st *plan.Status) {
 	for _, party := range st.Behind() {
 		c.item("On "+party+", when it is back (until then, one failure less is tolerated):",
 			onAnyMaster(c.Session, forward.command))
+	}
+	if c.Parent != nil { // it brings the others back, or names them
+		return
 	}
 	own, err := c.Machine().Etcd(c.EtcdName())
 	if err != nil || len(c.basis.Grow) > 0 || address.IsLoopback(c.basis.Members[0].PeerURLs[0]) {
@@ -123,7 +135,11 @@ func (c checklist) addKubernetes(reconciled, restartKubelets bool) {
 		c.item("After the API servers, restart their controller managers and schedulers.")
 	}
 	if restartKubelets {
-		c.item("On every node, restart the kubelet:", hint.F("{systemctl restart kubelet}"))
+		where := "node"
+		if c.Parent != nil {
+			where = "worker"
+		}
+		c.item("On every "+where+", restart the kubelet:", hint.F("{systemctl restart kubelet}"))
 	}
 	c.item("Restart kube-proxy, the CNI, CSI drivers and CoreDNS:",
 		append(c.kubectlSetting(), hint.F("{kubectl -n kube-system rollout restart daemonset,deployment}"))...)

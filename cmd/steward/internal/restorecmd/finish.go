@@ -28,6 +28,9 @@ type finishedRestore struct {
 
 // conclude checks Kubernetes, says what is left for people, and adds the members of --then-grow.
 func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
+	if f.Parent != nil { // it checks Kubernetes once the kubelets have been restarted
+		return f.showChecklist(ctx, st, f.whyPostponed(f.Machine()) == "")
+	}
 	if !f.basis.Clone {
 		defer noteAcceptance(ctx, f.Session)
 	}

@@ -63,12 +63,15 @@ func (k *kind) Run(ctx context.Context, j *plancmd.Joined, party string) error {
 
 // confirmPart asks before this machine claims a party.
 func confirmPart(ctx context.Context, j *plancmd.Joined, party string) error {
+	if j.Parent != nil && j.Parent.Agreed { // the person has seen the plan on the first master
+		return nil
+	}
 	question := fmt.Sprintf("Restore this master (%s)?", party)
 	b, err := cluster.BasisOf(j.Plan)
 	if err != nil {
 		return err
 	}
-	if !b.Clone {
+	if !b.Clone && j.Parent == nil { // steward recover has this machine join the roster
 		warnOutsider(ctx, j.Session)
 	}
 	if j.Page().Wide || len(j.Plan.Of(party)) == 0 || j.Store.Executes(j.State, party) {
@@ -126,10 +129,14 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 		return onThisMaster(s, d.command)
 	}
 	run := onAnyMaster(s, forward.command)
-	r.Invitation = func(*plan.Plan, string) string { return run.String() }
+	invitation := run
+	if s.Parent != nil {
+		invitation = onAnyMaster(s, hint.F("{steward recover}"))
+	}
+	r.Invitation = func(*plan.Plan, string) string { return invitation.String() }
 	r.Without = func(party string) string { return hint.F("{%s --without %s}", run, party).String() }
 	err := all.RunPart(ctx, r, p, party)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && s.Parent == nil {
 		s.Note("interrupted; resume: %s; bring the old state back: %s",
 			onThisMaster(s, forward.command), onThisMaster(s, backward.command))
 	}
@@ -154,7 +161,7 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 	}
 	rememberLeftOut(s, b)
 	if !first {
-		if !b.Clone {
+		if !b.Clone && s.Parent == nil {
 			membercmd.NoteDaemonTask(ctx, s, true)
 			noteAcceptance(ctx, s) // its record may have been the first, which stays
 		}

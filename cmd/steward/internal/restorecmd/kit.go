@@ -107,7 +107,7 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	if err := n.ExecuteKit(ctx, out, content); err != nil {
 		return err
 	}
-	if out.Dir == "" {
+	if out.Dir == "" && s.Parent == nil {
 		out.Next = n.AfterKit(ctx, out.Map)
 	}
 	return s.Answer(out, out.PrintResult)

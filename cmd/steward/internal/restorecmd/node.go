@@ -7,6 +7,7 @@ import (
 	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
 	"etcd-steward/restore/cluster"
 )
 
@@ -16,6 +17,7 @@ func nodeOf(s *command.Session) *recovery.Node {
 		Person: s, Sources: sources{s}, Machine: s.Machine, Hostname: command.Hostname(),
 		StateDir: s.StateDir(), Progress: s.Bars.Update,
 		DryRun: s.Flags.DryRun, Yes: s.Flags.Yes, AllowUnsigned: s.Given(&s.Flags.AllowUnsigned),
+		ExpectsNewMachines: s.Parent != nil,
 		Hints: recovery.Hints{
 			Resume: onThisMaster(s, forward.command), Rollback: onThisMaster(s, backward.command),
 			Status:  onAnyMaster(s, hint.F("{steward restore status}")),
@@ -24,6 +26,12 @@ func nodeOf(s *command.Session) *recovery.Node {
 		},
 	}
 }
+
+// PartyHere returns this machine's party in a restore plan.
+func PartyHere(s *command.Session, p *plan.Plan) (string, error) { return nodeOf(s).MemberHere(p) }
+
+// IsKitUnfinished reports whether the restore of this machine's node kit was interrupted.
+func IsKitUnfinished(s *command.Session) bool { return nodeOf(s).IsKitUnfinished() }
 
 // nodeWithKit is nodeOf for a command that may restore a node kit.
 func nodeWithKit(s *command.Session, o recovery.KitOptions) *recovery.Node {

@@ -151,18 +151,32 @@ func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (o
 	if err := nameLocal(s); err != nil {
 		return true, err
 	}
-	if others := p.Parties()[1:]; len(others) > 0 {
-		code, err := runner.Code(p.ID)
-		if err != nil {
-			return true, err
-		}
-		s.Note("leave this running, and type on each of the other masters (%s): %s",
-			strings.Join(others, ", "), onAnyMaster(s, forward.command))
-		s.Note("it asks for this code: %s", code.Reveal())
-		s.Note("to see the code again, type here: %s", hint.F("{steward plan code %s}", p.ID))
+	err = inviteOthers(s, runner, p)
+	if err != nil {
+		return true, err
 	}
 	defer o.deletions.warn(ctx, s) // without a trial, only this part reads the whole database
 	return true, o.kind.runPart(ctx, &plancmd.Plans{Session: s, Store: r.Plans}, runner, p, p.Parties()[0])
+}
+
+// inviteOthers says how the other masters join a plan that this one has made.
+func inviteOthers(s *command.Session, runner *plan.Runner, p *plan.Plan) error {
+	others := p.Parties()[1:]
+	if len(others) == 0 && s.Parent == nil {
+		return nil
+	}
+	code, err := runner.Code(p.ID)
+	if err != nil {
+		return err
+	}
+	if s.Parent != nil {
+		return s.Parent.Opened(command.OpenPlan{ID: p.ID, Code: code.Reveal(), Others: others})
+	}
+	s.Note("leave this running, and type on each of the other masters (%s): %s",
+		strings.Join(others, ", "), onAnyMaster(s, forward.command))
+	s.Note("it asks for this code: %s", code.Reveal())
+	s.Note("to see the code again, type here: %s", hint.F("{steward plan code %s}", p.ID))
+	return nil
 }
 
 func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*recovery.Restoration, error) {

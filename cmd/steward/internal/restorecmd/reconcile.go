@@ -15,6 +15,7 @@ import (
 	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/kube/api"
 )
 
@@ -66,6 +67,13 @@ func (f finishedRestore) whyPostponed(m *host.Machine) string {
 		return "API servers on other machines must be started first"
 	}
 	return ""
+}
+
+// CanVerify reports whether the check of Kubernetes can pass on this machine after a restore, without a
+// person's help. behind is the number of masters that the plan has finished without.
+func CanVerify(s *command.Session, b cluster.Basis, behind int) bool {
+	f, m := finishedRestore{Session: s, options: &reconcileOptions{}, basis: b, behind: behind}, s.Machine()
+	return len(m.Part("kube-apiserver")) > 0 && !f.isSecondary(m) && f.whyPostponed(m) == ""
 }
 
 // verifyKubernetes waits until Kubernetes has reconciled. If the check cannot start, it says so and returns

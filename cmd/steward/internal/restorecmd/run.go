@@ -104,6 +104,12 @@ func (o *runOptions) run(ctx context.Context, s *command.Session) error {
 	if err := confirmPart(ctx, j, party); err != nil {
 		return err
 	}
+	if s.Parent != nil && party == j.Plan.Parties()[0] {
+		err = inviteOthers(s, j.Runner, j.Plan)
+	}
+	if err != nil {
+		return err
+	}
 	return k.runPart(ctx, j.Plans, j.Runner, j.Plan, party)
 }
 

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
@@ -44,6 +45,16 @@ func (s survivors) findProgram(ctx context.Context, o *survivor.Options) error {
 		_, err = program.Find(ctx, o.Programs, o.Own, version)
 	}
 	return err
+}
+
+// KeepEtcdProgram is for a command that stops etcd before `restore survivor` runs. That may need the program
+// of etcd's container, and says so itself if it finds none.
+func KeepEtcdProgram(ctx context.Context, s *command.Session) {
+	run := survivors{s, new(survivorOptions), s.Machine()}
+	o, err := run.options()
+	if err == nil {
+		_ = run.findProgram(ctx, &o)
+	}
 }
 
 func (s survivors) copyProgram(own *host.Workload) (string, error) {
