@@ -11,10 +11,12 @@ import (
 // The dry runs that need a master: while its etcd runs, and after it has stopped.
 var (
 	DryRunsOnMaster = []string{
+		"recover",
 		"setup", "setup --undo", "restore plan", "restore run --single", "restore kit --to /root/kit",
 		"tls issue", "tls install /root/requests", "tls rotate leaf", "tls rotate ca --ca /root/next",
 	}
 	DryRunsWithoutEtcd = []string{
+		"recover",
 		"restore survivor --force test", "restore survivor --in-place", "tls recover",
 	}
 )

@@ -22,7 +22,7 @@ var (
 	transients = anyOf(
 		// Messages between a process and its child, which is the same program.
 		`^cmd/stewardd\.bootCommand$`, `^cmd/internal/drill\.Serve$`, `^cmd/internal/notify\.(Send|Child)$`,
-		`^membership/pki/certfile\.loadAsUser$`,
+		`^membership/pki/certfile\.loadAsUser$`, `^cmd/steward/internal/recovercmd/remote\.`,
 		// Formats that etcd, Kubernetes and Teams define.
 		`^cmd/internal/notify\.sendTeams$`,
 		`^backup/dbfile\.UpdateMembers$`,

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/steward/internal/maintaincmd"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/recovercmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/cmd/steward/internal/tlscmd"
@@ -57,6 +58,7 @@ func Tree(o Options) *command.Tree {
 	root := rootCommand(
 		setupcmd.Setup(),
 		backupcmd.Backup(),
+		recovercmd.Command(o.runStep),
 		restorecmd.Command(),
 		restorecmd.Drill(),
 		backupcmd.Identity(),
@@ -81,5 +83,16 @@ func Tree(o Options) *command.Tree {
 		manCommand(o),
 	)
 	root.Commands = append(root.Commands, restorecmd.Children()...)
+	root.Commands = append(root.Commands, recovercmd.Agent(o.runStep))
 	return command.NewTree(root, o.Env)
+}
+
+// runStep executes a command line as a step of another command, whose tree is in use.
+func (o Options) runStep(ctx context.Context, env command.Env, args []string) error {
+	o.Env = env
+	c, err := Tree(o).Parse(args...)
+	if err != nil {
+		return err
+	}
+	return c.Execute(ctx)
 }

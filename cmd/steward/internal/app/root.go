@@ -14,7 +14,7 @@ COMMANDS:
    steward setup          start scheduled backups on this master
    steward health         check cluster and backups, and say what to do next
    steward backup list    show what can be restored
-   steward restore plan   restore a dead cluster
+   steward recover        repair a broken cluster, or restore a dead one
    steward member list    show the members, before you replace one
    steward identity new   begin a first backup of any etcd, without root
 
@@ -26,10 +26,8 @@ func rootCommand(commands ...*command.Spec) *command.Spec {
 	var showVersion bool
 	return &command.Spec{
 		Name: "steward", Summary: "keep etcd recoverable",
-		Help: `At 3 a.m. with a dead control plane, in this order:
-   steward health
-   steward backup list
-   steward restore plan       (if you start etcd yourself: restore data-dir)
+		Help: `At 3 a.m. with a dead control plane, as root on a master:
+   steward recover            (if you start etcd yourself: restore data-dir)
 
 --help-all adds the shared flags and the exit codes.`,
 		Details: `stewardd takes backups on schedule. steward lists, verifies and restores them, takes one now,

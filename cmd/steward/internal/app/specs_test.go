@@ -32,11 +32,12 @@ func TestAuditAndTrust(t *testing.T) {
 	check("audited", func(c *command.Spec) bool { return c.Changes == command.ChangesSystem },
 		`alarm disarm, compact, defrag, keys apply, kube apply, member add, member join, member move-leader,
 		member promote, member remove, member replace, member update, member upgrade plan, member upgrade run,
-		nospace, pause, plan close, plan rollback, plan run, restore, restore data-dir, restore kit,
+		nospace, pause, plan close, plan rollback, plan run, recover, recover-agent,
+		restore, restore data-dir, restore kit,
 		restore plan, restore rollback, restore run, restore survivor, setup, tls enable, tls init,
 		tls install, tls issue, tls recover, tls renew, tls rotate ca, tls rotate leaf`)
 	check("not always audited", func(c *command.Spec) bool { return c.OnlyShows != nil },
-		"backup kit, pause, restore kit, setup")
+		"backup kit, pause, recover, recover-agent, restore kit, setup")
 }
 
 // TestSpecsAreComplete finds what a new command may have forgotten.

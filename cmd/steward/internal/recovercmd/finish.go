@@ -1,0 +1,128 @@
+package recovercmd
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/fail"
+)
+
+func task(t local.Task) local.Step {
+	return local.Step{Order: incident.Order{Action: incident.Finish}, Task: t, Agreed: true}
+}
+
+// finish does what a restore or a change of members would leave for a person.
+func (r *run) finish(ctx context.Context, on []*master) error {
+	// The other masters trust a restore only once the one that planned it has joined the roster.
+	planner := slices.IndexFunc(on, func(m *master) bool { return m.facts.Unfinished.Planned })
+	if planner > 0 {
+		on[0], on[planner] = on[planner], on[0]
+	}
+	err := r.onAll(ctx, task(local.Restart), on)
+	if err == nil {
+		err = r.startDaemons(ctx, on)
+	}
+	if err == nil && on[0].facts.Unfinished.Planned {
+		err = r.verify(ctx, on[0])
+	}
+	if err != nil {
+		return err
+	}
+	for _, m := range on {
+		out, err := m.Do(ctx, task(local.HandOver), m.lent, ignorePlan)
+		if err != nil {
+			return err
+		}
+		r.report.leave(out.Left)
+	}
+	if r.unverified != nil { // the next run checks again
+		on = on[1:]
+	}
+	return r.onAll(ctx, task(local.ForgetMark), on)
+}
+
+func (r *run) startDaemons(ctx context.Context, on []*master) error {
+	hasDaemon := func(m *master) bool { return !m.facts.Unfinished.DaemonDown }
+	down := slices.DeleteFunc(slices.Clone(on), hasDaemon)
+	needsCode := slices.IndexFunc(down, func(m *master) bool { return m.facts.Unfinished.NeedsCode })
+	if needsCode < 0 {
+		return r.enrollAll(ctx, down, false)
+	}
+	isLost, err := r.askJoinCode(ctx)
+	if err != nil {
+		return err
+	}
+	if !isLost {
+		return r.enrollAll(ctx, down, false)
+	}
+	first := down[needsCode]
+	err = r.enroll(ctx, first, local.NewCode, "")
+	if err != nil {
+		return err
+	}
+	// Masters that never stopped would go on accepting the lost code.
+	isSpared := func(m *master) bool { return m == first || m.facts.Blank }
+	return r.enrollAll(ctx, slices.DeleteFunc(slices.Clone(r.masters), isSpared), true)
+}
+
+func (r *run) enrollAll(ctx context.Context, on []*master, isNewCode bool) error {
+	for _, m := range on {
+		code := ""
+		if isNewCode || m.facts.Unfinished.NeedsCode {
+			code = r.secrets.joinCode
+		}
+		err := r.enroll(ctx, m, local.Enroll, code)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) (err error) {
+	secrets := local.Secrets{JoinCode: code}
+	if m.facts.Unfinished.NeedsKeys {
+		secrets.DaemonKeys, err = r.daemonKeys(ctx, m.name)
+	}
+	if err != nil {
+		return err
+	}
+	out, err := m.Do(ctx, task(t), secrets, ignorePlan)
+	if m.facts.Unfinished.NeedsCode {
+		r.report.NewHosts = append(r.report.NewHosts, m.name)
+	}
+	if out.JoinCode != "" {
+		r.secrets.joinCode = out.JoinCode
+		r.report.JoinCode, r.report.Card = out.JoinCode, out.Card
+		// The person needs it now, on the masters that this run does not reach.
+		r.report.keptShown = !r.JSON()
+		err = errors.Join(err, r.Preview(r.report.printKeep))
+	}
+	// The daemon runs, and has a finding. The next look shows whether that lasts.
+	if fail.ExitCode(err) == fail.Wanting {
+		r.Note("%v", err)
+		return nil
+	}
+	return err
+}
+
+// verify checks Kubernetes on the master that has planned the restore.
+func (r *run) verify(ctx context.Context, m *master) error {
+	if !m.facts.Unfinished.Verify {
+		return nil
+	}
+	reading, err := r.readingSecrets(ctx, m)
+	if err != nil {
+		return err
+	}
+	_, err = m.Do(ctx, task(local.Verify), reading, ignorePlan)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	r.report.Reconciled = err == nil
+	r.unverified = err
+	return nil
+}

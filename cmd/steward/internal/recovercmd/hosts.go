@@ -1,0 +1,151 @@
+package recovercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/cmd/steward/internal/recovercmd/remote"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/platform"
+	"etcd-steward/internal/version"
+)
+
+// A master is a machine that this run reaches.
+type master struct {
+	remote.Worker
+	// name is what the person has typed, never what the machine says.
+	name  string
+	close func()
+	// lent are the S3 keys that it gets for every request, since it has none.
+	lent  local.Secrets
+	facts incident.Master
+}
+
+// connect finds the masters. One that ssh cannot reach is like any other that does not answer.
+func (r *run) connect(ctx context.Context) error {
+	here := &r.options.here
+	here.Call = r.Call
+	if len(r.options.hosts) == 0 {
+		r.masters = []*master{{Worker: here, name: command.Hostname(), close: func() {}}}
+		return nil
+	}
+	o := remote.Options{Person: r.person, Flags: r.SharedFlags(), Attended: r.Interactive()}
+	var lacking, differing []string
+	for _, name := range r.options.hosts {
+		if name == command.Hostname() && os.Geteuid() == 0 && platform.Linux {
+			r.masters = append(r.masters, &master{Worker: here, name: name, close: func() {}})
+			continue
+		}
+		h, err := remote.Dial(ctx, name, o)
+		switch {
+		case err == nil:
+			r.masters = append(r.masters, &master{Worker: h, name: name, close: h.Close})
+		case errors.Is(err, remote.ErrUnreachable):
+			r.Note("%s: %v", name, err)
+			r.report.Unreached = append(r.report.Unreached, name)
+		case errors.Is(err, remote.ErrNoSteward):
+			lacking = append(lacking, name)
+		case errors.Is(err, remote.ErrOtherRelease):
+			differing = append(differing, name)
+		default:
+			return err
+		}
+	}
+	return r.checkConnected(lacking, differing)
+}
+
+func (r *run) checkConnected(lacking, differing []string) error {
+	var problems []error
+	if len(lacking) > 0 {
+		problems = append(problems, fmt.Errorf("%w on %s", remote.ErrNoSteward, strings.Join(lacking, ", ")))
+	}
+	if len(differing) > 0 {
+		problems = append(problems, fmt.Errorf("%w on %s", remote.ErrOtherRelease, strings.Join(differing, ", ")))
+	}
+	if len(problems) > 0 {
+		return fail.New(fail.Usage, errors.Join(problems...), "install steward "+version.Get().Version+" there")
+	}
+	if len(r.masters) == 0 {
+		return fail.New(fail.Failed, errors.New("no host can be reached"),
+			hint.F("this must work: {ssh %s sudo steward version}", r.options.hosts[0]))
+	}
+	return nil
+}
+
+func (r *run) disconnect() {
+	var g errgroup.Group
+	for _, m := range r.masters {
+		g.Go(func() error { m.close(); return nil })
+	}
+	_ = g.Wait()
+}
+
+// look asks all masters at once. Those without S3 keys are asked again, with the daemon's.
+func (r *run) look(ctx context.Context) ([]incident.Master, error) {
+	var g errgroup.Group
+	for _, m := range r.masters {
+		g.Go(func() error { return m.look(ctx) })
+	}
+	err := g.Wait()
+	if err != nil {
+		return nil, err
+	}
+	var all []incident.Master
+	for _, m := range r.masters {
+		if m.facts.Store.NeedsKeys && m.lent.Keys.ID == "" {
+			err = r.lendKeys(ctx, m)
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, m.facts)
+	}
+	return all, r.checkDistinct()
+}
+
+func (m *master) look(ctx context.Context) (err error) {
+	m.facts, err = m.Look(ctx, m.lent)
+	m.facts.Host = m.name
+	return err
+}
+
+func (r *run) lendKeys(ctx context.Context, m *master) (err error) {
+	m.lent.Keys, err = r.daemonKeys(ctx, m.name)
+	if err != nil {
+		return err
+	}
+	return m.look(ctx)
+}
+
+// checkDistinct refuses two names of one machine, whose disk would count twice.
+func (r *run) checkDistinct() error {
+	for i, m := range r.masters {
+		self := m.facts.Self
+		twin := slices.IndexFunc(r.masters[:i], func(other *master) bool {
+			return self.PeerURL != "" && other.facts.Self.PeerURL == self.PeerURL && other.facts.Self.Name == self.Name
+		})
+		if twin >= 0 {
+			return r.Usage("%s and %s are both the member %s: name only one", r.masters[twin].name, m.name, self.Label())
+		}
+	}
+	return nil
+}
+
+// named returns the masters of a choice, which has their names from this run.
+func (r *run) named(hosts []string) (all []*master) {
+	for _, name := range hosts {
+		i := slices.IndexFunc(r.masters, func(m *master) bool { return m.name == name })
+		all = append(all, r.masters[i])
+	}
+	return all
+}

@@ -1,0 +1,168 @@
+package local
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/inplace"
+	"etcd-steward/cmd/steward/internal/membercmd"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/readyz"
+	"etcd-steward/internal/wait"
+)
+
+// readyWithin bounds the wait for an API server after its kubelet was restarted.
+const readyWithin = 5 * time.Minute
+
+func (j *job) doTask(ctx context.Context) (Outcome, error) {
+	switch j.Task {
+	case PrintCard:
+		return j.setup(ctx, "--card")
+	case Restart:
+		return Outcome{}, j.restartKubelet(ctx)
+	case Enroll, NewCode:
+		return j.enroll(ctx)
+	case Verify:
+		return Outcome{}, j.verify(ctx)
+	case HandOver:
+		return j.handOver()
+	case ForgetMark:
+		return Outcome{}, marksOf(j.Call).forget()
+	}
+	return Outcome{}, fmt.Errorf("this release has no task %q", j.Task)
+}
+
+// restartKubelet empties its caches, which are of the data that was replaced. It also ends the pauses between
+// the starts of an API server that has failed without its etcd.
+func (j *job) restartKubelet(ctx context.Context) error {
+	m := j.Call.Machine()
+	err := inplace.RestartKubelet(ctx, m, j.Call.Note)
+	if err != nil {
+		return err
+	}
+	for _, w := range m.Part("kube-apiserver") {
+		var gate readyz.Gate
+		err = wait.Retry{
+			Every: time.Second, Limit: readyWithin,
+			Report: func(why error) { j.Call.Note("waiting for %s: %v", w.Label(), why) },
+			GiveUp: func(why error) error {
+				return fail.Hint(fmt.Errorf("%s is not ready after %v: %w", w.Label(), readyWithin, why),
+					hint.F("check its log (journalctl, or /var/log/pods), then: {steward recover}"))
+			},
+		}.Do(ctx, func() (bool, error) { return false, gate.Ask(ctx, m, w) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// verify checks Kubernetes. A restore without a store has its point in a directory of this machine.
+func (j *job) verify(ctx context.Context) error {
+	s, err := j.session()
+	if err != nil {
+		return err
+	}
+	words := []string{"kube", "verify"}
+	if s.Config.Store == "" {
+		words = append(words, flag("--store", recovery.LastLocalStore(s.StateDir()))...)
+	}
+	return j.steward(ctx, words)
+}
+
+// enroll starts stewardd. With a join code it also runs on a master whose daemon has the former one.
+func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
+	s, err := j.session()
+	if err != nil {
+		return out, err
+	}
+	j.Call.Note("starting stewardd, and waiting for a proven backup")
+	if membercmd.FindDaemonTask(ctx, s).ByHand {
+		return out, provision.Start(ctx)
+	}
+	words := append([]string{"--yes"}, j.Call.StoreArgs()...)
+	if j.Task == NewCode {
+		words = append(words, "--new-code")
+	}
+	code, err := j.secretFlag("--code-file", j.secrets.JoinCode)
+	if err != nil {
+		return out, err
+	}
+	if code != nil {
+		words = append(words, "--join")
+	}
+	var keys []string
+	if k := j.secrets.DaemonKeys; k.ID != "" {
+		keys, err = j.secretFlag("--s3-keys-file", k.ID+"\n"+k.Secret+"\n")
+	}
+	if err != nil {
+		return out, err
+	}
+	// setup would give the daemon any keys that it finds, also those that can read backups.
+	err = withKeys(Secrets{}, func() (err error) {
+		out, err = j.setup(ctx, slices.Concat(words, code, keys)...)
+		return err
+	})
+	return out, err
+}
+
+// setup runs `steward setup`, which inherits no flag, since it would make that permanent. It can have an
+// answer and an error: a new join code must not be lost.
+func (j *job) setup(ctx context.Context, flags ...string) (out Outcome, err error) {
+	var answer bytes.Buffer
+	err = j.execute(ctx, &answer, append([]string{"setup", "-o", "json"}, flags...))
+	if answer.Len() == 0 {
+		return out, err
+	}
+	unreadable := json.Unmarshal(answer.Bytes(), &out)
+	if unreadable != nil {
+		return out, fmt.Errorf("read the answer of setup: %w", unreadable)
+	}
+	return out, err
+}
+
+func (j *job) handOver() (Outcome, error) {
+	left, isRestore := marksOf(j.Call).read(leftMark)
+	if isRestore {
+		return Outcome{Left: left}, nil
+	}
+	s, err := j.session()
+	if err != nil {
+		return Outcome{}, err
+	}
+	page := s.Page()
+	membercmd.FindMachineTasks(s).PrintItems(page)
+	old := setAside(s)
+	if len(old) > 0 {
+		page.Line("[ ] In a week, remove the old data on %s:", command.Hostname())
+	}
+	for _, dir := range old {
+		page.Line("      %s", hint.F("{rm -r %s}", dir))
+	}
+	return Outcome{Left: page.String()}, nil
+}
+
+// setAside returns the renamed data directories of a master that has joined. Those of a restore are on the
+// list of the master that has planned it.
+func setAside(s *command.Session) []string {
+	_, hasJoined := marksOf(s.Call).read(joinedMark)
+	e, err := s.Machine().Etcd(s.EtcdName())
+	if err != nil || !hasJoined {
+		return nil
+	}
+	dir, err := e.DataDir()
+	if err != nil {
+		return nil
+	}
+	beside, _ := filepath.Glob(filepath.Clean(dir) + ".bak-*") // a name that is no pattern has none
+	return beside
+}

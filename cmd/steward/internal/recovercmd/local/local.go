@@ -1,0 +1,203 @@
+// Package local is this machine's part in `steward recover`. It gathers the facts that package incident
+// judges, and takes a step by running the command that a person would type. So each step has that command's
+// gates, journal, rollback and entry in the audit log.
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+
+	"filippo.io/age"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/heaplimit"
+	"etcd-steward/internal/hint"
+)
+
+// A Runner executes a command line of steward, without the program's name.
+type Runner func(ctx context.Context, env command.Env, args []string) error
+
+// A Machine is the one on which this process runs. It does one thing at a time.
+type Machine struct {
+	// Call has the flags that steps inherit, and the streams that they use.
+	Call *command.Call
+	Run  Runner
+	// Relayed is that of [command.Parent].
+	Relayed bool
+	// Changed is set once a step was taken.
+	Changed bool
+}
+
+// Secrets are those that one request needs. They stay in memory.
+type Secrets struct {
+	// Keys replace the machine's own S3 keys for the request.
+	Keys         provision.Keys `json:"keys,omitzero"`
+	SessionToken string         `json:"session_token,omitempty"`
+	Identities   []age.Identity `json:"-"`
+	PlanCode     string         `json:"plan_code,omitempty"`
+	// DaemonKeys and JoinCode are for stewardd, which keeps the keys.
+	DaemonKeys provision.Keys `json:"daemon_keys,omitzero"`
+	JoinCode   string         `json:"join_code,omitempty"`
+}
+
+// A Step is an order, with what the person has added to it.
+type Step struct {
+	incident.Order
+	// Task is the part of [incident.Finish] or [incident.ApplyCard] that is meant.
+	Task Task `json:"task,omitempty"`
+	// Agreed says that the person has agreed to it.
+	Agreed bool `json:"agreed,omitempty"`
+	// Point describes the restore that the person has asked for, and PointFlags ask for it.
+	Point      string   `json:"point,omitempty"`
+	PointFlags []string `json:"point_flags,omitempty"`
+	// KitFlags are for each command that can restore a node kit.
+	KitFlags []string `json:"kit_flags,omitempty"`
+	Card     string   `json:"card,omitempty"`
+}
+
+// A Task is a part of a step.
+type Task string
+
+// The tasks.
+const (
+	PrintCard  Task = "print-card"
+	Restart    Task = "restart"
+	Enroll     Task = "enroll"
+	NewCode    Task = "new-code"
+	Verify     Task = "verify"
+	HandOver   Task = "hand-over" // return what is left for the person
+	ForgetMark Task = "forget"
+)
+
+// An Outcome is what a step has to tell.
+type Outcome struct {
+	// JoinCode and Card are named as in the answer of `steward setup`.
+	JoinCode string `json:"join_code,omitempty"`
+	Card     string `json:"recovery_card,omitempty"`
+	// Left are the lines of a checklist.
+	Left string `json:"left,omitempty"`
+}
+
+// session reads the configuration afresh, since the last step may have changed it.
+func (m *Machine) session() (*command.Session, error) {
+	call := *m.Call
+	cfg, err := call.ResolveConfig()
+	if err != nil {
+		return nil, err
+	}
+	s := &command.Session{Call: &call, Config: cfg}
+	return s, command.InferEtcd(s)
+}
+
+// A job is a step that is being taken.
+type job struct {
+	*Machine
+	Step
+	secrets Secrets
+	opened  func(command.OpenPlan)
+	pipes   []*os.File
+}
+
+// steward runs a command. Its answer is a part of the progress, unless it only lists a plan's steps again.
+func (j *job) steward(ctx context.Context, words []string, secret ...string) error {
+	j.Call.Note("running: %s", hint.F("{steward %s}", words).Elsewhere())
+	answer := j.Call.Stderr
+	if j.Action.Weight() >= incident.Rejoin.Weight() {
+		answer = io.Discard
+	}
+	return j.execute(ctx, answer, append(secret, j.Call.Inherit(words)...))
+}
+
+func (j *job) execute(ctx context.Context, stdout io.Writer, args []string) error {
+	defer heaplimit.Set(math.MaxInt64) // a command that streams has set a limit for itself
+	env := j.Call.Env
+	env.Stdout = stdout
+	if j.Call.JSON() {
+		env.Stdin = nil // nobody is asked
+	}
+	marks := marksOf(j.Call)
+	env.Parent = &command.Parent{
+		Agreed: j.Agreed, Relayed: j.Relayed, Identities: j.secrets.Identities, Leave: marks.leave,
+		Opened: func(p command.OpenPlan) error {
+			j.opened(p)
+			return marks.notePlan(p.ID, j.Point)
+		},
+	}
+	return j.Run(ctx, env, args)
+}
+
+// secretFlag passes a secret to a flag that takes a file, through a pipe. It returns nothing for "".
+func (j *job) secretFlag(flag, secret string) ([]string, error) {
+	if secret == "" {
+		return nil, nil
+	}
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	j.pipes = append(j.pipes, r)
+	go func() { // a card can be larger than a pipe's buffer
+		_, _ = io.WriteString(w, secret) // the reader reports a short text
+		_ = w.Close()
+	}()
+	return []string{fmt.Sprintf("%s=/proc/self/fd/%d", flag, r.Fd())}, nil
+}
+
+func (j *job) closePipes() {
+	for _, r := range j.pipes {
+		_ = r.Close()
+	}
+}
+
+// The variables from which the AWS SDK takes keys. steward prefers them to those of stewardd.
+const (
+	keyVariable    = "AWS_ACCESS_KEY_ID"
+	secretVariable = "AWS_SECRET_ACCESS_KEY" //nolint:gosec // a name
+	tokenVariable  = "AWS_SESSION_TOKEN"     //nolint:gosec // a name
+)
+
+// ExportedKeys returns the S3 keys in the environment.
+func ExportedKeys() Secrets {
+	return Secrets{
+		Keys:         provision.Keys{ID: os.Getenv(keyVariable), Secret: os.Getenv(secretVariable)},
+		SessionToken: os.Getenv(tokenVariable),
+	}
+}
+
+// withKeys calls f with other S3 keys in the environment; without any, if s has none.
+func withKeys(s Secrets, f func() error) error {
+	before := ExportedKeys()
+	err := export(s)
+	if err == nil {
+		err = f()
+	}
+	return errors.Join(err, export(before))
+}
+
+func export(s Secrets) (err error) {
+	values := map[string]string{
+		keyVariable: s.Keys.ID, secretVariable: s.Keys.Secret, tokenVariable: s.SessionToken,
+	}
+	for name, value := range values {
+		if value == "" {
+			err = errors.Join(err, os.Unsetenv(name))
+		} else {
+			err = errors.Join(err, os.Setenv(name, value))
+		}
+	}
+	return err
+}
+
+// using calls f with the keys of a request, if it has any.
+func using(s Secrets, f func() error) error {
+	if s.Keys.ID == "" {
+		return f()
+	}
+	return withKeys(s, f)
+}

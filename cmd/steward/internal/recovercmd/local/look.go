@@ -1,0 +1,276 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/healthcmd"
+	"etcd-steward/cmd/steward/internal/inplace"
+	"etcd-steward/cmd/steward/internal/restorecmd"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
+	"etcd-steward/membership/health"
+)
+
+// Look returns what this machine knows. It changes nothing.
+func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts incident.Master, err error) {
+	if os.Geteuid() != 0 {
+		return facts, fail.New(fail.Usage, errors.New("recover needs root"),
+			hint.F("run it with sudo; or from here: {steward recover --ssh HOSTS}"))
+	}
+	err = using(secrets, func() error {
+		s, err := m.session()
+		if err != nil {
+			return err
+		}
+		l := &look{Session: s, quiet: s.Silent(), machine: s.Machine()}
+		err = l.gather(ctx)
+		facts = l.facts
+		return err
+	})
+	return facts, err
+}
+
+// A look gathers the facts once.
+type look struct {
+	*command.Session
+	// quiet is for the store. The step that follows repeats its warnings.
+	quiet   *command.Session
+	machine *host.Machine
+	own     *host.Workload // nil if there is none
+	facts   incident.Master
+	// known are the client URLs that the disk and the store have of other members.
+	known []string
+}
+
+func (l *look) gather(ctx context.Context) (err error) {
+	if len(l.machine.Etcds) > 0 {
+		l.own, err = l.machine.Named(l.EtcdName())
+	}
+	if err != nil && l.machine.HasMember() {
+		return err
+	}
+	store := l.readStore(ctx)
+	pid := l.findProcess(ctx)
+	disk := l.readDisk(ctx, pid > 0)
+	in, err := l.examine(ctx)
+	if err != nil {
+		return err
+	}
+	l.facts = incident.Observe(in, l.CompleteFindings(health.Judge(in)))
+	f := &l.facts
+	store.Recording, store.Break = f.Store.Recording, f.Store.Break
+	f.Host = command.Hostname()
+	f.Store = store
+	f.Running = pid != 0
+	f.Disk = disk
+	l.findSelf(ctx, in)
+	l.findLayout(in)
+	l.findPlans(ctx)
+	l.findUnfinished(ctx)
+	l.findOtherEtcds()
+	return ctx.Err()
+}
+
+// crashesWithin is how long an etcd lives that panics on its data.
+const crashesWithin = 5 * time.Second
+
+// findProcess returns etcd's process; -1 between two starts, or if it is unknown. One that has just started
+// is watched, since a directory can be read only between two crashes.
+func (l *look) findProcess(ctx context.Context) (pid int) {
+	if l.own == nil {
+		return 0
+	}
+	control := setup.NewControl(l.machine)
+	_, err := wait.Until(ctx, 100*time.Millisecond, crashesWithin, func() (_ bool, err error) {
+		pid, err = control.Running(ctx, l.own)
+		if err != nil || pid <= 0 {
+			return true, err
+		}
+		started, unknown := l.machine.StartedAt(pid)
+		return unknown == nil && time.Since(started) > crashesWithin, nil
+	})
+	if err != nil {
+		return -1 // the database's lock still keeps it from being read while it is in use
+	}
+	return pid
+}
+
+// examine asks every member that anything here knows of. This machine's own etcd may be of another cluster
+// than the others, and then leads to none of them.
+func (l *look) examine(ctx context.Context) (health.Input, error) {
+	access, err := l.ReadAccess()
+	if err != nil && l.machine.HasMember() && !restorecmd.IsKitUnfinished(l.Session) {
+		return health.Input{}, err
+	}
+	if err != nil { // its certificates are yet to come
+		access = probe.Access{Endpoints: []string{"http://127.0.0.1:2379"}}
+	}
+	wide := access
+	wide.Others = nil
+	wide.Endpoints = slices.Concat(access.Endpoints, slices.DeleteFunc(l.known, func(u string) bool {
+		isSecure := strings.HasPrefix(u, "https://")
+		return isSecure != (access.TLS != nil) || (access.Username != "" && !isSecure)
+	}))
+	for _, source := range access.Others {
+		wide.Endpoints = append(wide.Endpoints, source(ctx)...)
+	}
+	v, err := probe.Look(ctx, wide, probe.Options{})
+	if err != nil {
+		return health.Input{}, err
+	}
+	// An address that only the past knows must not become a finding.
+	isCorrupt := false
+	for _, a := range v.Answering() {
+		if !slices.Contains(access.Endpoints, a.Endpoint) {
+			access.Endpoints = append(slices.Clone(access.Endpoints), a.Endpoint)
+		}
+		isCorrupt = isCorrupt || slices.ContainsFunc(a.Alarms, func(x probe.Alarm) bool { return x.Kind == "CORRUPT" })
+	}
+	return healthcmd.Examine(ctx, l.Session, access, isCorrupt) // under that alarm, a hash delays no write
+}
+
+// ownAnswer returns nil if this machine's etcd does not answer.
+func (l *look) ownAnswer(v *probe.View) *probe.Answer {
+	for i := range v.Answers {
+		a := &v.Answers[i]
+		isOwn := l.own != nil && l.own.Serves([]string{a.Endpoint})
+		isUnknown := l.own == nil && address.IsHere(a.Endpoint) // a distribution or a person runs it
+		if a.Err == nil && (isOwn || isUnknown) {
+			return a
+		}
+	}
+	return nil
+}
+
+// findSelf says which member this machine is.
+func (l *look) findSelf(ctx context.Context, in health.Input) {
+	f, answer := &l.facts, l.ownAnswer(in.View)
+	if in.Surplus != nil {
+		f.Disk.Surplus = in.Surplus.Text
+	}
+	if answer != nil {
+		f.Disk = incident.Disk{
+			State: incident.InUse, Dir: f.Disk.Dir, Cluster: incident.ID(answer.ClusterID),
+			Member: incident.ID(answer.MemberID), Revision: answer.Revision, Index: answer.Index,
+			Reach: answer.Revision + int64(answer.Unapplied()), //nolint:gosec // a count of entries
+		}
+	}
+	stored, isStored := memberHere(f.Store.Members)
+	// Debian's package starts an etcd of its own, which is in the way if the store knows this machine.
+	isPackaged := !l.machine.HasMember() && isStored && !address.IsLoopback(stored.PeerURL)
+	hasNone := l.own == nil && answer == nil && l.machine.Owner == nil && len(l.machine.Missed) == 0
+	f.Blank = hasNone || isPackaged || restorecmd.IsKitUnfinished(l.Session)
+	if f.Blank {
+		l.findBlank(ctx, stored)
+		return
+	}
+	f.Self = incident.Member{ID: f.Disk.Member}
+	if l.own == nil {
+		return
+	}
+	f.Self.Name = l.own.Member()
+	f.Self.PeerURL = cmp.Or(l.own.URLs("initial-advertise-peer-urls")...)
+	configured := l.own.InitialCluster()
+	for _, name := range slices.Sorted(maps.Keys(configured)) {
+		f.Configured = append(f.Configured, incident.Member{Name: name, PeerURL: cmp.Or(configured[name]...)})
+	}
+	f.Moved = l.hasMoved()
+}
+
+func memberHere(members []incident.Member) (incident.Member, bool) {
+	for _, m := range members {
+		if address.CheckHere(m.PeerURL) == nil {
+			return m, true
+		}
+	}
+	return incident.Member{}, false
+}
+
+// findBlank describes a machine that only the store can make a member.
+func (l *look) findBlank(ctx context.Context, self incident.Member) {
+	f := &l.facts
+	f.Sides = slices.DeleteFunc(f.Sides, func(s incident.Side) bool { return s.Cluster == f.Disk.Cluster })
+	f.Disk = incident.Disk{State: incident.NoData}
+	f.Store.Break = false // only the package's etcd can have contradicted it
+	f.Self = self
+	f.HasKit = l.hasKit(ctx)
+	for _, m := range f.Store.Members {
+		open, _ := address.Listening(ctx, []string{m.PeerURL}) // only the end of ctx is an error
+		if m != self && len(open) > 0 {
+			f.Listening = append(f.Listening, m.Label())
+		}
+	}
+}
+
+// hasMoved compares the settings with the newest member list that names this member.
+func (l *look) hasMoved() bool {
+	f := &l.facts
+	var lists [][]incident.Member
+	for _, side := range f.Sides {
+		lists = append(lists, side.Voters)
+	}
+	for _, listed := range slices.Concat(append(lists, f.Disk.Voters, f.Store.Members)...) {
+		if listed.Name == f.Self.Name {
+			return !address.Same(listed.PeerURL, f.Self.PeerURL) && address.CheckHere(listed.PeerURL) != nil
+		}
+	}
+	return false
+}
+
+// findLayout says how etcd is run here, and whether steward controls that.
+func (l *look) findLayout(in health.Input) {
+	f, m := &l.facts, l.machine
+	foreign := cmp.Or(m.Refuse(host.Other), in.Unrestorable)
+	if len(m.Missed) > 0 && l.own == nil {
+		foreign = cmp.Or(foreign, fmt.Errorf("%s runs etcd in a way that it does not know", m.Missed[0]))
+	}
+	if l.own == nil && !f.Blank {
+		foreign = cmp.Or(foreign, errors.New("neither a unit nor a static pod runs its etcd"))
+	}
+	if len(in.Forced) > 0 {
+		foreign = cmp.Or(foreign, fmt.Errorf("%s forms a new cluster whenever it starts", in.Forced[0].Name))
+	}
+	if l.own != nil && !f.Blank {
+		foreign = cmp.Or(foreign, l.own.Changeable())
+		f.Held = l.own.Held
+		f.KubeletDown = l.own.Kind == host.StaticPod && !m.KubeletRuns()
+		gone := inplace.FindNewAddress(m, l.own)
+		if gone != nil && address.IsHere(gone.PeerURL) {
+			f.NewPeerURL = gone.PeerURL
+		}
+	}
+	if foreign != nil {
+		f.Foreign = foreign.Error()
+	}
+}
+
+// findOtherEtcds keeps a master from counting as whole while another etcd of it has no data.
+func (l *look) findOtherEtcds() {
+	if l.own == nil || l.facts.Blank {
+		return
+	}
+	for _, e := range l.machine.Beside(l.own) {
+		_, err := l.machine.Whose(e)
+		if errors.Is(err, host.ErrNoIdentity) && !e.Bare() {
+			l.facts.Findings = slices.Insert(l.facts.Findings, 0, health.Finding{
+				Severity: health.Critical, Kind: health.NoAnswer, Confidence: health.Certain,
+				Text: e.Name + " has no data", Next: hint.F("{steward recover --etcd %s}", e.Name).String(),
+			})
+		}
+	}
+}

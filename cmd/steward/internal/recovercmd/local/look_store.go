@@ -1,0 +1,240 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/kits"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/membercmd"
+	"etcd-steward/cmd/steward/internal/plancmd"
+	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/cmd/steward/internal/restorecmd"
+	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/plan"
+	"etcd-steward/membership"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/handover"
+)
+
+// storeWithin bounds each question to the store. A stopped etcd can often be repaired without it.
+const storeWithin = time.Minute
+
+// readStore describes the default restore point.
+func (l *look) readStore(ctx context.Context) incident.Store {
+	if l.Config.Store == "" {
+		return incident.Store{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	s := incident.Store{
+		Configured: true, NeedsIdentity: !l.Config.Encryption.None && l.Config.Encryption.IdentityFile == "",
+	}
+	r, at, err := l.locate(ctx)
+	if err != nil {
+		s.Problem, s.Advice = err.Error(), l.Complete(command.AdviceFor(err)).String()
+		isRefused := errors.Is(err, store.BadCredentials) || errors.Is(err, store.Denied)
+		s.NeedsKeys = isRefused && !l.hasKeys() && ExportedKeys().Keys.ID == ""
+	}
+	if at == nil {
+		return s
+	}
+	s.Revision, s.AsOf = int64(at.Revision), at.AsOf
+	s.Cluster, s.Timeline = incident.ID(uint64(at.Timeline.Cluster)), at.Timeline.String()
+	at.ReadMembers(ctx)
+	for _, m := range at.Members() {
+		s.Members = append(s.Members, incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...)})
+		l.known = append(l.known, m.ClientURLs...)
+	}
+	data, err := r.Data(ctx, at.Snapshot, 0, 1)
+	s.WriteOnly = errors.Is(err, store.Denied)
+	if err == nil {
+		_ = data.Close()
+	}
+	return s
+}
+
+// locate returns no point, and no error, if the store has no backup. A copy stands in as for a restore.
+func (l *look) locate(ctx context.Context) (*repo.Repo, *point.Located, error) {
+	src, err := source.ChooseStore(ctx, l.quiet, *source.Read(point.Point{}))
+	if err != nil {
+		return nil, nil, err
+	}
+	r, err := command.ReachRepository(ctx, l.quiet)
+	if err == nil {
+		err = src.ChooseHistory(ctx, r)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	at, err := point.Locate(ctx, src.Repo, src.Point, point.Options{})
+	if err == nil {
+		return r, at, nil
+	}
+	inv, unlisted := inventory.OfBackups(ctx, src.Repo)
+	if unlisted == nil {
+		_, unlisted = inv.Default(ctx)
+	}
+	if errors.Is(unlisted, inventory.ErrNone) {
+		return nil, nil, nil
+	}
+	return nil, nil, err
+}
+
+// hasKeys reports whether stewardd has S3 keys on this machine.
+func (l *look) hasKeys() bool {
+	return provision.Machine{Root: "/"}.StoredKeys().ID != "" || l.Config.S3.AccessKeyIDFile != ""
+}
+
+func (l *look) hasKit(ctx context.Context) bool {
+	if len(l.quiet.Repos) == 0 {
+		return false
+	}
+	hosts, _ := kits.Of(l.quiet.Repos[0].Documents()).Hosts(ctx) // then it is treated as having none
+	return slices.Contains(hosts, command.Hostname())
+}
+
+// planStores returns where plans are kept. Without a store, restores and changes of members each have a
+// directory.
+func (l *look) planStores(ctx context.Context) (all []*plancmd.Plans) {
+	urls := []string{l.quiet.Config.Store}
+	last := recovery.LastLocalStore(l.StateDir())
+	if l.Config.Store == "" && last != "" {
+		urls = append(urls, recovery.StoreURL(last))
+	}
+	for _, url := range urls {
+		s, cfg := l.quiet.Silent(), *l.quiet.Config
+		cfg.Store = url
+		s.Config = &cfg
+		plans, err := plancmd.Find(ctx, s)
+		if err == nil { // the store's problem is known already
+			all = append(all, plans)
+		}
+	}
+	return all
+}
+
+// findPlans finds the unfinished plan, and the restore that this machine has just been through.
+func (l *look) findPlans(ctx context.Context) {
+	if l.facts.Store.Problem != "" && len(l.quiet.Repos) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	for _, plans := range l.planStores(ctx) {
+		l.findPlanned(ctx, plans)
+		current, _ := plans.Store.Current(ctx) // a step reports a plan that cannot be read
+		if current.Status == nil {
+			continue
+		}
+		p, err := plans.Store.Load(ctx, current.ID)
+		if err != nil {
+			continue
+		}
+		found := &incident.Plan{ID: p.ID, Kind: incident.OtherPlan, Title: p.Title, By: p.MadeBy}
+		switch {
+		case current.Status.Phase == plan.RollingBack:
+		case p.Kind == cluster.Kind:
+			l.describeRestore(found, p, current.Status)
+		case current.Open && membercmd.ChangeKind().Owns(p.Kind):
+			describeChange(found, p, current.Status, plans.Store.Machine)
+		}
+		if current.Open || found.Mine {
+			l.facts.Plan = found
+		}
+	}
+}
+
+func isPartDone(st *plan.Status, party string) bool {
+	return slices.ContainsFunc(st.Parties, func(p plan.PartyStatus) bool {
+		return p.Party == party && len(p.Steps) > 0 && p.Steps[len(p.Steps)-1].Mark == plan.DoneOK
+	})
+}
+
+func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Status) {
+	b, err := cluster.BasisOf(p)
+	if err != nil {
+		return
+	}
+	found.Kind, found.Revision = incident.RestorePlan, int64(b.NewRevision)-b.Bump
+	party, err := restorecmd.PartyHere(l.Session, p)
+	if err != nil {
+		return
+	}
+	found.Leads = party == p.Parties()[0]
+	isDone := st.Phase == plan.Done
+	isLate := isDone && slices.Contains(st.Behind(), party)
+	// The command that ended the plan was killed before it had forgotten the plan's keys.
+	hasKeys := handover.Remembered(filepath.Join(l.StateDir(), "plans", p.ID))
+	isUntidy := isDone && len(st.Behind()) == 0 && hasKeys
+	found.Mine = (!st.Finished && (found.Leads || !isPartDone(st, party))) || isLate || isUntidy
+
+	restored, disk := incident.ID(uint64(b.ClusterID)), l.facts.Disk
+	isRecent := isDone && st.Authenticated && time.Since(st.Changed) < time.Hour
+	if isRecent && disk.Cluster == restored && disk.Revision >= int64(b.NewRevision) {
+		l.facts.JustRestored = restored
+	}
+}
+
+func describeChange(found *incident.Plan, p *plan.Plan, st *plan.Status, here plan.Machine) {
+	b, err := membership.BasisOf(*p)
+	if err != nil {
+		return
+	}
+	found.Kind = incident.MemberPlan
+	found.Leads = slices.ContainsFunc(st.Parties, func(party plan.PartyStatus) bool {
+		isUnclaimed := party.Machine == plan.Machine{} && p.MadeBy == command.Hostname()
+		return party.Party == membership.Operator && (party.Machine == here || isUnclaimed)
+	})
+	joins := b.Adds != nil && address.CheckHere(b.Adds.PeerURL) == nil
+	if joins {
+		found.Adds = incident.Member{Name: b.Adds.Name, PeerURL: b.Adds.PeerURL}
+		found.Adds.ID = incident.ID(uint64(b.Removes))
+	}
+	found.Mine = found.Leads || (joins && !isPartDone(st, b.Adds.Name))
+}
+
+// findPlanned reads the restore that a mark names. It may have been rolled back.
+func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans) {
+	id, asked := marksOf(l.Call).plan()
+	if id == "" {
+		return
+	}
+	st, err := plans.Store.Status(ctx, id)
+	if err != nil || st.Phase != plan.Done {
+		return
+	}
+	p, err := plans.Store.Load(ctx, id)
+	if err != nil {
+		return
+	}
+	b, err := cluster.BasisOf(p)
+	u := &l.facts.Unfinished
+	u.Planned, u.Point = true, asked
+	u.Verify = err == nil && restorecmd.CanVerify(l.Session, b, len(st.Behind()))
+}
+
+// findUnfinished says what an earlier step has left to do.
+func (l *look) findUnfinished(ctx context.Context) {
+	u := &l.facts.Unfinished
+	_, u.Changed = marksOf(l.Call).read(changedMark)
+	if !u.Changed || l.Config.Store == "" || l.facts.Blank {
+		return
+	}
+	daemon := membercmd.FindDaemonTask(ctx, l.quiet)
+	u.DaemonDown, u.NeedsCode = !daemon.IsDone(), daemon.NeedsCode()
+	// If this look had no keys either, the machine has a role or a profile.
+	u.NeedsKeys = u.DaemonDown && !daemon.ByHand && !l.hasKeys() && ExportedKeys().Keys.ID != "" &&
+		store.Directory(l.Config.Store) == ""
+}

@@ -1,0 +1,177 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/restorecmd"
+)
+
+// Do takes a step. opened is called if this machine has made a restore plan, which then waits for others.
+func (m *Machine) Do(ctx context.Context, step Step, secrets Secrets, opened func(command.OpenPlan),
+) (out Outcome, err error) {
+	m.Changed = true
+	j := &job{Machine: m, Step: step, secrets: secrets, opened: opened}
+	defer j.closePipes()
+	err = using(secrets, func() (err error) {
+		if step.Task != "" {
+			out, err = j.doTask(ctx)
+			return err
+		}
+		return j.do(ctx)
+	})
+	return out, err
+}
+
+func (j *job) do(ctx context.Context) error {
+	switch j.Action {
+	case incident.Start:
+		return j.start(ctx)
+	case incident.Stop:
+		return j.stop(ctx)
+	case incident.ApplyCard:
+		return j.applyCard(ctx)
+	case incident.Renew:
+		return j.renew(ctx)
+	case incident.RestoreKit, incident.Rejoin, incident.Resume, incident.Continue:
+		return j.comeBack(ctx)
+	case incident.Survive, incident.Restore, incident.Rewind:
+		return j.restore(ctx)
+	case incident.Readdress:
+		return j.onCluster(ctx, "member", "update", j.Member.Name, j.Member.PeerURL)
+	case incident.MoveLeader:
+		return j.onCluster(ctx, "member", "move-leader", j.Member.ID)
+	case incident.Remove:
+		return j.onCluster(ctx, "member", "remove", j.Member.ID)
+	case incident.FreeSpace:
+		return j.onCluster(ctx, "nospace")
+	case incident.Disarm:
+		return j.onCluster(ctx, "alarm", "disarm")
+	case incident.Adopt:
+		return j.onCluster(ctx, "backup", "create", "--adopt")
+	default:
+		return fmt.Errorf("this release has no step %q", j.Action)
+	}
+}
+
+// flag returns nothing for an empty value. It is one word, so that no value can become a flag.
+func flag(name string, values ...string) []string {
+	value := strings.Join(values, ",")
+	if value == "" {
+		return nil
+	}
+	return []string{name + "=" + value}
+}
+
+// onCluster runs a command on the side that is kept. This machine's own etcd may be on another one.
+func (j *job) onCluster(ctx context.Context, words ...string) error {
+	// Another master may have supplied these, and must not be able to pass a flag.
+	if strings.HasPrefix(j.Member.Name, "-") || strings.HasPrefix(j.Member.PeerURL, "-") ||
+		strings.HasPrefix(j.Member.ID, "-") {
+		return fmt.Errorf("%q is no valid member", j.Member.Label())
+	}
+	return j.steward(ctx, slices.Concat(words, flag("--endpoints", j.Endpoints...)))
+}
+
+func (j *job) applyCard(ctx context.Context) error {
+	card, err := j.secretFlag("--from-card", j.Card)
+	if err != nil {
+		return err
+	}
+	j.Call.Note("writing the settings of the recovery card")
+	_, err = j.setup(ctx, card...)
+	return err
+}
+
+func (j *job) renew(ctx context.Context) error {
+	words, m := []string{"tls", "recover"}, j.Call.Machine()
+	if m.Kubelet != nil || len(m.Parts) > 0 {
+		words = append(words, "--kubernetes")
+	}
+	return j.steward(ctx, words)
+}
+
+// comeBack takes a step after which this machine's kubelet and daemon need attention.
+func (j *job) comeBack(ctx context.Context) error {
+	err := marksOf(j.Call).noteChange()
+	if err != nil {
+		return err
+	}
+	code, err := j.secretFlag("--code-file", j.secrets.PlanCode)
+	switch {
+	case err != nil:
+		return err
+	case j.Action == incident.RestoreKit:
+		return j.steward(ctx, slices.Concat([]string{"restore", "kit"}, j.KitFlags, j.clearPackaged(ctx)))
+	case j.Action == incident.Rejoin:
+		return j.rejoin(ctx)
+	case j.Action == incident.Continue:
+		return j.steward(ctx, slices.Concat([]string{"restore", "run"}, j.KitFlags), code...)
+	case strings.HasPrefix(j.Plan, "-"):
+		return fmt.Errorf("%q is no plan", j.Plan)
+	case j.Member != incident.Member{}:
+		return j.steward(ctx, []string{"member", "join", j.Plan}, code...)
+	}
+	return j.steward(ctx, []string{"plan", "run", j.Plan})
+}
+
+// clearPackaged returns the flag that removes a package's own etcd from a kit's way, if that never had a key.
+func (j *job) clearPackaged(ctx context.Context) []string {
+	s, err := j.session()
+	if err != nil || restorecmd.IsKitUnfinished(s) {
+		return nil
+	}
+	m := s.Machine()
+	e, err := m.Named(s.EtcdName())
+	if err != nil || !isKeyless(ctx, s, e) {
+		return nil
+	}
+	return []string{"--set-aside"}
+}
+
+func (j *job) rejoin(ctx context.Context) error {
+	err := errors.Join(marksOf(j.Call).write(joinedMark, ""), j.clearWay(ctx))
+	if err != nil {
+		return err
+	}
+	words := []string{"member", "add", j.Member.Name, j.Member.PeerURL}
+	if j.Member.ID != "" {
+		words = slices.Concat([]string{"member", "replace", j.Member.ID}, flag("--name", j.Member.Name),
+			flag("--peer-url", j.Member.PeerURL))
+	}
+	if j.SetAside {
+		words = append(words, "--set-aside")
+	}
+	return j.onCluster(ctx, append(words, flag("--force", j.Reason)...)...)
+}
+
+func (j *job) restore(ctx context.Context) error {
+	words := []string{"restore", "plan"}
+	if j.Action == incident.Survive {
+		words = slices.Concat([]string{"restore", "survivor", "--plan"}, flag("--force", j.Reason), flag("--use", j.Use))
+	}
+	if j.Action == incident.Rewind {
+		words = append(words, j.PointFlags...)
+	}
+	var members []string
+	for _, m := range j.Members {
+		members = append(members, m.Name+"="+m.PeerURL)
+	}
+	if len(members) == 1 {
+		words = append(words, "--single")
+	} else {
+		words = append(words, flag("--members", members...)...)
+	}
+	if j.StopFirst {
+		err := j.stop(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	return j.steward(ctx, slices.Concat(words, flag("--gone", j.Gone...), flag("--timeline", j.Timeline), j.KitFlags))
+}

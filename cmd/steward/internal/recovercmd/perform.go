@@ -1,0 +1,137 @@
+package recovercmd
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/hint"
+)
+
+func (r *run) perform(ctx context.Context, c incident.Choice) (err error) {
+	step := local.Step{
+		Order: c.Order, Agreed: !r.asksItself(c), Point: r.wishes.Point, PointFlags: r.pointFlags,
+		KitFlags: r.Repeat(&r.options.caKeys),
+	}
+	on := r.named(c.On)
+	switch {
+	case c.Action == incident.Finish:
+		return r.finish(ctx, on)
+	case c.Action.IsRestore():
+		return r.restore(ctx, step, on)
+	case c.Action == incident.ApplyCard:
+		step.Card, err = r.card(ctx)
+	case c.Action == incident.RestoreKit:
+		return r.restoreKit(ctx, step, on[0])
+	}
+	if err != nil {
+		return err
+	}
+	return r.onAll(ctx, step, on)
+}
+
+func ignorePlan(command.OpenPlan) {}
+
+// onAll takes a step on several masters at once. A failure on one does not interrupt the others.
+func (r *run) onAll(ctx context.Context, step local.Step, on []*master) error {
+	failures := make([]error, len(on))
+	var wg sync.WaitGroup
+	for i, m := range on {
+		wg.Go(func() { _, failures[i] = m.Do(ctx, step, r.withPlanCode(m.lent), ignorePlan) })
+	}
+	wg.Wait()
+	return errors.Join(failures...)
+}
+
+func (r *run) withPlanCode(s local.Secrets) local.Secrets {
+	s.PlanCode = r.secrets.planCode
+	return s
+}
+
+func (r *run) restoreKit(ctx context.Context, step local.Step, m *master) error {
+	reading, err := r.readingSecrets(ctx, m)
+	if err != nil {
+		return err
+	}
+	_, err = m.Do(ctx, step, reading, ignorePlan)
+	return err
+}
+
+// restore has a plan made or resumed on the first master, and joined on all others that it names.
+func (r *run) restore(ctx context.Context, step local.Step, on []*master) (err error) {
+	first := on[0]
+	switch {
+	case step.Action != incident.Continue:
+		var reading local.Secrets
+		reading, err = r.readingSecrets(ctx, first)
+		if err == nil {
+			err = r.lead(ctx, step, first, reading)
+		}
+	case first.facts.Plan.Leads: // the plan has the keys of what it reads
+		err = r.lead(ctx, step, first, first.lent)
+	default:
+		err = r.onAll(ctx, step, on)
+	}
+	if err == nil {
+		r.wishes.Restored = true
+		r.wishes.Point, r.wishes.Use = "", ""
+	}
+	return err
+}
+
+// lead runs the first master's part. The parts wait for each other, so a failure interrupts all.
+func (r *run) lead(ctx context.Context, step local.Step, first *master, secrets local.Secrets) error {
+	g, ctx := errgroup.WithContext(ctx)
+	var once sync.Once
+	invite := func(p command.OpenPlan) {
+		r.invite(p, first)
+		for _, m := range r.masters {
+			if m != first {
+				g.Go(func() error { return r.follow(ctx, step, m, p) })
+			}
+		}
+	}
+	g.Go(func() error {
+		_, err := first.Do(ctx, step, secrets, func(p command.OpenPlan) { once.Do(func() { invite(p) }) })
+		return err
+	})
+	return g.Wait()
+}
+
+// follow joins a plan on a master, if that has a part in it.
+func (r *run) follow(ctx context.Context, leading local.Step, m *master, p command.OpenPlan) error {
+	err := m.look(ctx)
+	if err != nil || m.facts.Plan == nil || !m.facts.Plan.Mine {
+		return err
+	}
+	step := local.Step{Agreed: true, KitFlags: leading.KitFlags}
+	step.Action = incident.Continue
+	secrets := m.lent
+	secrets.PlanCode = p.Code
+	_, err = m.Do(ctx, step, secrets, ignorePlan)
+	return err
+}
+
+// invite asks the person to fetch the masters that this run does not reach.
+func (r *run) invite(p command.OpenPlan, first *master) {
+	if len(p.Others) < len(r.masters) && r.wishes.Mapped {
+		return
+	}
+	away := slices.DeleteFunc(slices.Clone(p.Others), func(party string) bool {
+		isIt := func(m *master) bool { return m != first && m.facts.Self.Name == party }
+		return slices.ContainsFunc(r.masters, isIt)
+	})
+	if len(away) == 0 {
+		return
+	}
+	r.Note("leave this running, and type on each of the other masters (%s): %s", strings.Join(away, ", "),
+		hint.F("{steward recover %s}", r.StoreArgs()).Elsewhere())
+	r.Note("it asks for this code: %s", p.Code)
+}

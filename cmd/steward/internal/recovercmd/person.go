@@ -1,0 +1,114 @@
+package recovercmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+// A person is at this run's terminal. While they are asked, the other hosts' progress waits.
+type person struct {
+	*command.Call
+	mu       sync.Mutex
+	password string
+}
+
+type asker func(in io.Reader, out io.Writer, prompt string) (string, error)
+
+func (p *person) ask(ctx context.Context, how asker, prompt string) (string, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return command.Typed(ctx, p.Call, func() (string, error) { return how(p.Stdin, p.Stderr, prompt) })
+}
+
+// Show prints a line of a host, without any sequence that a terminal would obey.
+func (p *person) Show(host, line string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	line = term.Clean(line)
+	folded := term.Fold(line, term.Width(p.Stderr)-len(host+": "), hint.Plain(line).Whole()...)
+	for part := range strings.SplitSeq(folded, "\n") {
+		_, _ = fmt.Fprintln(p.Stderr, strings.TrimRight(host+": "+part, " "))
+	}
+}
+
+// Ask passes a host's question on.
+func (p *person) Ask(ctx context.Context, host, question string) (string, error) {
+	if !p.Interactive() {
+		return "", fmt.Errorf("nobody can answer %q", term.Clean(question))
+	}
+	return p.ask(ctx, term.Ask, host+": "+strings.TrimSpace(term.Clean(question)))
+}
+
+// Password asks once for all hosts, as they usually share it, and again for one that refuses it.
+func (p *person) Password(ctx context.Context, host string, again bool) (_ string, err error) {
+	switch {
+	case !p.Interactive():
+		return "", fail.New(fail.Usage, fmt.Errorf("sudo on %s needs a password", host),
+			"use a terminal, log in as root, or allow steward in sudoers without a password")
+	case p.password == "" || again:
+		p.password, err = p.ask(ctx, term.AskSecret, "Password for sudo on "+host+" (input is hidden):")
+	}
+	return p.password, err
+}
+
+// askOne repeats a question until the answer is one of some words. An empty one aborts.
+func (r *run) askOne(ctx context.Context, question string, words []string) (string, error) {
+	for range command.CodeTries {
+		text, err := r.person.ask(ctx, term.Ask, fmt.Sprintf("%s [%s]", question, strings.Join(words, "/")))
+		i := slices.IndexFunc(words, func(w string) bool { return strings.EqualFold(w, text) })
+		switch {
+		case err != nil:
+			return "", err
+		case i >= 0:
+			return words[i], nil
+		case text == "":
+			return "", fail.New(fail.Failed, errNoAnswer, "")
+		}
+	}
+	return "", fail.New(fail.Failed, errNoAnswer, "")
+}
+
+// askSilent asks about each master, since they can have different fates.
+func (r *run) askSilent(ctx context.Context, c incident.Choice) error {
+	err := r.show(c, true)
+	if err != nil {
+		return err
+	}
+	w := &r.wishes
+	fates := map[string]*[]string{"intact": &w.Intact, "wiped": &w.Wiped, "gone": &w.Gone}
+	for _, name := range c.Silent {
+		fate, err := r.askOne(ctx, "What has become of "+term.Clean(name)+"?", []string{"intact", "wiped", "gone"})
+		if err != nil {
+			return err
+		}
+		*fates[fate] = append(*fates[fate], name)
+	}
+	return nil
+}
+
+func (r *run) askHistory(ctx context.Context, c incident.Choice) error {
+	err := r.show(c, true)
+	if err != nil {
+		return err
+	}
+	var words []string
+	for _, h := range c.Histories {
+		words = append(words, term.Clean(h.Use))
+	}
+	use, err := r.askOne(ctx, "Keep which history?", words)
+	if err == nil && use == r.wishes.Use { // it has not settled the question before
+		err = fail.New(fail.Failed, errNoAnswer, "")
+	}
+	r.wishes.Use = use
+	return err
+}

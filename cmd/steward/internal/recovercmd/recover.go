@@ -1,0 +1,181 @@
+// Package recovercmd has `steward recover`. It looks at the masters that it reaches, lets package incident
+// choose a step, asks the person what only they can know, has the step taken, and looks again.
+package recovercmd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/cmd/steward/internal/recovercmd/remote"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/platform"
+)
+
+// shared are the flags that the steps inherit.
+const shared = command.Reading | command.Changing | command.Spool | command.State
+
+type options struct {
+	hosts, gone, wiped []string
+	use                string
+
+	point         command.PointOptions
+	file          string
+	moves, caKeys []string
+
+	cardFile, keysFile, planCodeFile, joinCodeFile string
+	newCode                                        bool
+
+	here local.Machine
+}
+
+// Command returns `steward recover`. run executes the commands that it is made of.
+func Command(run local.Runner) *command.Spec {
+	o := &options{here: local.Machine{Run: run}}
+	return &command.Spec{
+		Name: "recover", Summary: "find out what has happened to the cluster, and make it whole again",
+		Help: `Run it as root on any master, or name all of them with --ssh. It says what has happened and
+what a repair would lose, asks, and goes on until the cluster is whole. Typed again, it continues.`,
+		Details: `It starts a stopped etcd, renews expired certificates, frees a full database, rejoins a master
+that has lost its data, or restores the cluster from the best disk or the store. Each step is a command that
+it prints, with that command's checks and rollback. No data is deleted.
+
+--yes never declares a master gone, never chooses between histories, and never accepts a salvage: that takes
+--gone, --wiped or --use. With --ssh, this machine reads the identity, the card, the codes and the keys, and
+all other paths are those of the masters.
+
+Exits with 0 if the cluster is whole, with 3 if the next step is on another machine or Kubernetes has not
+reconciled, and with 4 if it needs an answer or cannot repair what it has found.`,
+		Examples: []string{
+			"steward recover", "steward recover --ssh m1,m2,m3 --card-file recovery-card.txt",
+			`steward recover --to-time "10 minutes ago"`,
+		},
+		Flags: o.flags(),
+		Uses:  shared | command.DryRun, ChecksCluster: true, Configure: allowMissingEtcd,
+		Changes: command.ChangesSystem, OnlyShows: func(*command.Call) bool { return !o.here.Changed },
+		RunBare: o.run,
+	}
+}
+
+func (o *options) flags() []*command.Flag {
+	p := &o.point
+	return append([]*command.Flag{
+		command.List(&o.hosts, "ssh", "`HOSTS` of all masters, to do everything from here").Carried(),
+		command.String(&o.cardFile, "card-file", "`FILE` with the recovery card, for empty machines").Carried(),
+		command.String(&p.Time, "to-time", "go back to this `TIME`, as in \"2006-01-02 15:04\" or -15m"),
+		command.List(&o.gone, "gone", "`MASTERS` to do without, whose etcd is lost or permanently disabled").Carried(),
+		command.List(&o.wiped, "wiped", "`MASTERS` that have lost their data, and will take part").Carried(),
+	}, command.Rare(
+		command.String(&o.use, "use", "`HISTORY` to keep if there are several: store, or a member's name"),
+		command.String(&p.Revision, "to-revision", "go back to this `REVISION`"),
+		command.String(&p.ID, "id", "go back to the snapshot `BACKUP` alone"),
+		command.String(&o.file, "from-file", "restore the snapshot, archive or data directory at this `PATH`"),
+		command.List(&o.moves, "map", "`LIST` of the members' new names and addresses: m1=n1@10.1.0.11,..."),
+		command.List(&o.caKeys, "ca-key", "`FILES` with private keys of authorities, if the node kits lack them"),
+		command.String(&o.keysFile, "s3-keys-file", "`FILE` with the S3 keys of stewardd, for empty machines").Carried(),
+		command.String(&o.planCodeFile, "code-file", "`FILE` with the code of the open plan [$"+command.CodeVariable+"]"),
+		command.String(&o.joinCodeFile, "join-code-file", "`FILE` with the join code of steward setup").Carried(),
+		command.Bool(&o.newCode, "new-code", "replace the join code, if it is needed and lost"),
+	)...)
+}
+
+// allowMissingEtcd accepts --etcd on an empty master, where that etcd comes with the node kit.
+func allowMissingEtcd(c *command.Call, o *config.Options) {
+	o.EmptyMachine = o.Etcd != "" && !c.Machine().HasMember()
+}
+
+// Agent returns the command that --ssh starts on each host.
+func Agent(run local.Runner) *command.Spec {
+	here := &local.Machine{Run: run}
+	return &command.Spec{
+		Name: remote.AgentName, Hidden: true, Summary: "take the steps of steward recover --ssh on this machine",
+		Uses: shared, ChecksCluster: true, Configure: allowMissingEtcd,
+		Changes: command.ChangesSystem, OnlyShows: func(*command.Call) bool { return !here.Changed },
+		RunBare: func(ctx context.Context, c *command.Call) error {
+			begin := func(flags []string, attended bool, person io.ReadWriter) (remote.Worker, error) {
+				call, err := c.WithFlags(flags)
+				if err != nil {
+					return nil, err
+				}
+				call.Stdin, call.Stdout, call.Stderr = person, person, person
+				here.Call = call
+				here.Relayed = attended
+				return here, nil
+			}
+			return remote.Serve(ctx, c.Stdin, c.Stdout, begin)
+		},
+	}
+}
+
+// maxHosts is more than any etcd cluster should have.
+const maxHosts = 15
+
+func (o *options) check(c *command.Call) error {
+	for i, name := range o.hosts {
+		err := remote.CheckName(name)
+		switch {
+		case err != nil:
+			return c.Usage("--ssh: %w", err)
+		case slices.Contains(o.hosts[:i], name):
+			return c.Usage("--ssh names %s twice", name)
+		}
+	}
+	both := slices.IndexFunc(o.gone, func(name string) bool { return slices.Contains(o.wiped, name) })
+	hasPoint := c.Given(&o.point.Time, &o.point.Revision, &o.point.ID)
+	switch {
+	case len(o.hosts) > maxHosts:
+		return c.Usage("--ssh takes at most %d hosts", maxHosts)
+	case len(o.hosts) == 0 && !platform.Linux:
+		return fail.New(fail.Usage, errors.New("this machine is no master"), hint.F("{steward recover --ssh HOSTS}"))
+	case both >= 0:
+		return c.Usage("%s is in both --gone and --wiped", o.gone[both])
+	case hasPoint && o.file != "":
+		return c.Usage("--from-file cannot be combined with a restore point")
+	case o.use != "" && (hasPoint || o.file != "" || len(o.moves) > 0):
+		return c.Usage("--use cannot be combined with a restore point, a file or a map")
+	case o.newCode && o.joinCodeFile != "":
+		return c.Usage("--new-code and --join-code-file are mutually exclusive")
+	}
+	return nil
+}
+
+func (o *options) run(ctx context.Context, c *command.Call) error {
+	err := o.check(c)
+	if err != nil {
+		return err
+	}
+	r := &run{Call: c, options: o, person: &person{Call: c}}
+	r.wishes = incident.Wishes{Gone: o.gone, Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
+	r.wishes.Point = strings.Join(c.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves), " ")
+	r.pointFlags, err = o.pointFlags(c)
+	if err == nil {
+		err = r.readFiles(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	defer r.disconnect()
+	err = r.connect(ctx)
+	if err != nil {
+		return err
+	}
+	return r.makeWhole(ctx)
+}
+
+// pointFlags returns the flags of `restore plan`. A time is fixed here, since a master may be in another zone.
+func (o *options) pointFlags(c *command.Call) ([]string, error) {
+	at, err := o.point.Point(c)
+	words := c.Repeat(&o.point.Revision, &o.point.ID, &o.file, &o.moves)
+	if !at.Time.IsZero() {
+		words = append(words, "--to-time", at.Time.UTC().Format(time.RFC3339Nano))
+	}
+	return words, err
+}

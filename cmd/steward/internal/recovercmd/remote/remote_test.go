@@ -1,0 +1,171 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
+)
+
+// listener is a person who agrees to everything.
+type listener struct{ heard []string }
+
+func (l *listener) Show(host, line string) { l.heard = append(l.heard, host+": "+line) }
+
+func (l *listener) Ask(_ context.Context, host, question string) (string, error) {
+	l.Show(host, question)
+	return "y", nil
+}
+
+func (*listener) Password(context.Context, string, bool) (string, error) { return "secret", nil }
+
+// asking is a machine whose step asks a question, and then fails. With waits, it only waits.
+type asking struct {
+	person      io.ReadWriter
+	waits       bool
+	got         local.Secrets
+	interrupted chan struct{}
+}
+
+func (*asking) Look(context.Context, local.Secrets) (incident.Master, error) {
+	return incident.Master{Disk: incident.Disk{State: incident.Sound, Index: 1<<63 + 1}}, nil
+}
+
+func (a *asking) Do(ctx context.Context, _ local.Step, s local.Secrets, opened func(command.OpenPlan),
+) (local.Outcome, error) {
+	a.got = s
+	opened(command.OpenPlan{Code: "CODE"})
+	if a.waits {
+		<-ctx.Done()
+		close(a.interrupted)
+		return local.Outcome{}, ctx.Err()
+	}
+	fmt.Fprint(a.person, "one\ntw")
+	fmt.Fprintln(a.person, "o")
+	agrees, err := term.Confirm(a.person, a.person, "Go on?")
+	return local.Outcome{JoinCode: "NEW"}, fail.Refused(errors.Join(err, fmt.Errorf("agrees: %v", agrees)), "do that")
+}
+
+// connect joins a host and an agent by pipes.
+func connect(t *testing.T, w *asking, p Person) *Host {
+	requests, toAgent := io.Pipe()
+	replies, toHost := io.Pipe()
+	go func() {
+		begin := func(_ []string, _ bool, person io.ReadWriter) (Worker, error) {
+			w.person = person
+			return w, nil
+		}
+		toHost.CloseWithError(Serve(context.WithoutCancel(t.Context()), requests, toHost, begin))
+	}()
+	h := &Host{name: "m2", person: p, requests: &sender[request]{to: toAgent}, replies: newScanner(replies)}
+	h.hangUp = func() { toAgent.Close() }
+	t.Cleanup(h.Close)
+	err := errors.Join(awaitGreeting(h.replies), h.requests.send(request{Begin: &beginning{}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+func TestConversation(t *testing.T) {
+	t.Parallel()
+	machine, person := new(asking), new(listener)
+	h := connect(t, machine, person)
+	facts, err := h.Look(t.Context(), local.Secrets{})
+	if err != nil || facts.Disk.Index != 1<<63+1 {
+		t.Errorf("the look has %+v, %v", facts.Disk, err)
+	}
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	code := ""
+	out, err := h.Do(t.Context(), local.Step{}, local.Secrets{Identities: []age.Identity{id}},
+		func(p command.OpenPlan) { code = p.Code })
+	if fail.ExitCode(err) != fail.Unsafe || err.Error() != "on m2: agrees: true" || fail.HintOf(err) != "on m2: do that" {
+		t.Errorf("the error is %v, with the hint %q", err, fail.HintOf(err))
+	}
+	if out.JoinCode != "NEW" || code != "CODE" || command.PublicKeyOf(machine.got.Identities[0]) != id.Recipient().String() {
+		t.Errorf("the outcome is %+v, and the plan's code %q", out, code)
+	}
+	want := []string{"m2: one", "m2: two", "m2: Go on? [y/N] "}
+	if !slices.Equal(person.heard, want) {
+		t.Errorf("the person has seen %q, want %q", person.heard, want)
+	}
+}
+
+func TestHangingUpInterrupts(t *testing.T) {
+	t.Parallel()
+	machine := &asking{waits: true, interrupted: make(chan struct{})}
+	h := connect(t, machine, new(listener))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, err := h.Do(ctx, local.Step{}, local.Secrets{}, func(command.OpenPlan) { cancel() })
+	if fail.ExitCode(err) == fail.OK {
+		t.Error("the step has succeeded")
+	}
+	<-machine.interrupted
+}
+
+func TestHostNames(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"m1", "root@m1.example.org", "10.0.0.1", "fd00::1", "ssh://ops@[fd00::1]:2222", "_a"} {
+		err := CheckName(name)
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	for _, name := range []string{"", "-oProxyCommand=x", "m1 m2", "m1;x", "$(x)", "m1\n", strings.Repeat("a", 256)} {
+		if CheckName(name) == nil {
+			t.Errorf("%q is accepted", name)
+		}
+	}
+}
+
+// TestFailedLogins runs the real script below a stand-in for ssh. The machines' tests use the real one.
+func TestFailedLogins(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir+":/usr/bin:/bin")
+	install := func(name, text string) {
+		err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text+"\n"), 0o700)
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	install("id", "echo 1000")
+	install("sudo", `printf %s "$3" >&2; read password; [ "$password" = secret ] || exit 1; shift 3; exec "$@"`)
+	const login = `for last; do :; done; echo "a login script"; exec sh -c "$last"`
+	for _, c := range []struct {
+		ssh, steward string
+		want         error
+	}{
+		{"echo No route to host >&2; exit 255", "", ErrUnreachable},
+		{"exit 111", "", ErrNoSteward},
+		{login, "echo unknown command >&2; exit 2", ErrOtherRelease},
+		{login, "echo " + greetingPrefix + "0; cat", ErrOtherRelease},
+		{login, "echo " + greeting + "; cat >/dev/null", nil},
+	} {
+		install("ssh", c.ssh)
+		install("steward", c.steward)
+		h, err := Dial(t.Context(), "m2", Options{Person: new(listener)})
+		if !errors.Is(err, c.want) {
+			t.Errorf("with %q and %q: got %v, want %v", c.ssh, c.steward, err, c.want)
+		}
+		if err == nil {
+			h.Close()
+		}
+	}
+}

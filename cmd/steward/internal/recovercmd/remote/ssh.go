@@ -1,0 +1,204 @@
+package remote
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+)
+
+// The errors of [Dial] that its caller can collect for several hosts.
+var (
+	// ErrUnreachable means that ssh could not log in. The host may be dead, or only silent.
+	ErrUnreachable  = errors.New("ssh cannot log in")
+	ErrNoSteward    = errors.New("steward is not installed")
+	ErrOtherRelease = errors.New("another release of steward is installed")
+)
+
+// passwordPrompt is what sudo prints before it reads a password. The script adds a newline.
+const passwordPrompt = "steward: sudo needs a password" //nolint:gosec // a prompt
+
+// script starts the agent as root. sudo's own PATH often lacks /usr/local/bin. It is quoted for any login
+// shell, so it has no single quote, backslash or line break.
+const script = `sh -c 'p=$(command -v steward || echo /usr/local/bin/steward); [ -x "$p" ] || exit 111; ` +
+	`[ "$(id -u)" != 0 ] || exec "$p" ` + AgentName + `; n=$(echo; echo .); ` +
+	`exec sudo -S -p "` + passwordPrompt + `${n%.}" "$p" ` + AgentName + `'`
+
+// The exit codes of the script, of steward for an unknown command, and of ssh itself.
+const (
+	exitNoSteward = 111
+	exitUsage     = int(fail.Usage)
+	exitSSH       = 255
+)
+
+// endsWithin is how long an agent gets to end its step in order, before ssh is killed.
+const endsWithin = 20 * time.Second
+
+// destination matches what a person can name: a host of their ssh configuration, with a user or as a URL.
+var destination = regexp.MustCompile(`^[a-zA-Z0-9_\[][a-zA-Z0-9._@:%/\[\]-]{0,254}$`)
+
+// CheckName returns an error for a host that ssh could take for an option, or pass to a shell.
+func CheckName(name string) error {
+	if !destination.MatchString(name) {
+		return fmt.Errorf("%q is no host: want HOST or USER@HOST, as for ssh", name)
+	}
+	return nil
+}
+
+// Options are those of all connections of a run.
+type Options struct {
+	Person Person
+	// Flags are the shared ones of the person's command. Attended says that they can be asked.
+	Flags    []string
+	Attended bool
+}
+
+// Dial starts the agent on a host. ssh asks on the terminal for what it needs, so dial one host at a time.
+func Dial(ctx context.Context, name string, o Options) (*Host, error) {
+	err := CheckName(name)
+	if err != nil {
+		return nil, err
+	}
+	c, err := startSSH(ctx, name, o.Person)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, c.hangUp)()
+	h := &Host{
+		name: name, person: o.Person, requests: &sender[request]{to: c.stdin}, replies: newScanner(c.stdout),
+		hangUp: c.hangUp,
+	}
+	err = awaitGreeting(h.replies)
+	if err != nil {
+		c.hangUp()
+		return nil, cmp.Or(ctx.Err(), c.explain(err))
+	}
+	c.greeted()
+	return h, h.requests.send(request{Begin: &beginning{Flags: o.Flags, Attended: o.Attended}})
+}
+
+func awaitGreeting(lines *bufio.Scanner) error {
+	for lines.Scan() {
+		switch line := lines.Text(); {
+		case strings.HasSuffix(line, greeting):
+			return nil
+		case strings.Contains(line, greetingPrefix):
+			return ErrOtherRelease
+		}
+	}
+	return io.EOF
+}
+
+// A connection is a process of ssh.
+type connection struct {
+	name   string
+	cmd    *exec.Cmd
+	stdin  io.WriteCloser
+	stdout io.Reader
+	hangUp func()
+
+	mu sync.Mutex
+	// hasAgent ends the asking for sudo's password: from then on, that would reach the agent.
+	hasAgent bool
+	// said are the last lines of ssh and sudo until then. refusal is why no password was given.
+	said    []string
+	refusal error
+}
+
+func startSSH(ctx context.Context, name string, person Person) (*connection, error) {
+	// Hanging up ends it, so that a step is interrupted in order.
+	cmd := exec.CommandContext(context.WithoutCancel(ctx), "ssh", "-T", "-o", "ConnectTimeout=15", //nolint:gosec // checked
+		"-o", "ServerAliveInterval=15", "--", name, script)
+	stdin, errIn := cmd.StdinPipe()
+	stdout, errOut := cmd.StdoutPipe()
+	stderr, errErr := cmd.StderrPipe()
+	err := errors.Join(errIn, errOut, errErr)
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return nil, fail.New(fail.Usage, fmt.Errorf("start ssh: %w", err), "install OpenSSH's client")
+	}
+	c := &connection{name: name, cmd: cmd, stdin: stdin, stdout: stdout}
+	read := make(chan struct{})
+	go func() {
+		defer close(read)
+		c.readMessages(ctx, stderr, person)
+	}()
+	c.hangUp = sync.OnceFunc(func() {
+		_ = stdin.Close()
+		select {
+		case <-read:
+		case <-time.After(endsWithin):
+			_ = cmd.Process.Kill()
+		}
+		_ = cmd.Wait() // explain reads its exit code
+	})
+	return c, nil
+}
+
+func (c *connection) greeted() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hasAgent = true
+}
+
+// readMessages handles the standard error of ssh, sudo and the agent.
+func (c *connection) readMessages(ctx context.Context, stderr io.Reader, person Person) {
+	const keptLines = 3
+	asked := false
+	for lines := newScanner(stderr); lines.Scan(); {
+		line := strings.TrimSpace(lines.Text())
+		c.mu.Lock()
+		switch {
+		case c.hasAgent:
+			person.Show(c.name, line)
+		case strings.HasSuffix(line, passwordPrompt):
+			c.refusal = c.givePassword(ctx, person, asked)
+			asked = true
+		case line != "":
+			c.said = append(c.said, line)[max(0, len(c.said)+1-keptLines):]
+		}
+		c.mu.Unlock()
+	}
+}
+
+func (c *connection) givePassword(ctx context.Context, person Person, again bool) error {
+	password, err := person.Password(ctx, c.name, again)
+	if err == nil {
+		_, err = io.WriteString(c.stdin, password+"\n")
+	}
+	if err != nil {
+		_ = c.stdin.Close()
+	}
+	return err
+}
+
+// explain returns why a connection that has ended has started no agent.
+func (c *connection) explain(cause error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	said := strings.Join(c.said, " ")
+	switch code := c.cmd.ProcessState.ExitCode(); {
+	case c.refusal != nil:
+		return c.refusal
+	case code == exitSSH:
+		return fmt.Errorf("%w: %s", ErrUnreachable, said)
+	case code == exitNoSteward:
+		return ErrNoSteward
+	case code == exitUsage, errors.Is(cause, ErrOtherRelease):
+		return ErrOtherRelease
+	}
+	return fail.New(fail.Usage, fmt.Errorf("cannot run steward as root on %s: %s", c.name, said),
+		hint.F("this must work: {ssh %s sudo steward version}", c.name))
+}

@@ -1,0 +1,224 @@
+package recovercmd
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+// report is the answer of `steward recover`.
+type report struct {
+	Whole  bool `json:"whole"`
+	DryRun bool `json:"dry_run,omitempty"`
+	// Choice is the next step, or why there is none. Masters are the facts that it follows from.
+	Choice  incident.Choice   `json:"choice"`
+	Masters []incident.Master `json:"masters"`
+	// Steps are those that this run has taken.
+	Steps      []incident.Choice `json:"steps,omitempty"`
+	Reconciled bool              `json:"kubernetes_reconciled,omitempty"`
+	// Unreached are the hosts that ssh could not log in to.
+	Unreached []string `json:"unreached,omitempty"`
+	// Left are the lines of the person's checklist.
+	Left []string `json:"left,omitempty"`
+	// NewHosts have got a new signing key.
+	NewHosts []string `json:"new_hosts,omitempty"`
+	// JoinCode and Card are set if the join code was replaced.
+	JoinCode string `json:"join_code,omitempty"`
+	Card     string `json:"recovery_card,omitempty"`
+
+	keptShown bool
+}
+
+// last returns the zero value before the first step.
+func (rep *report) last() incident.Choice {
+	if len(rep.Steps) == 0 {
+		return incident.Choice{}
+	}
+	return rep.Steps[len(rep.Steps)-1]
+}
+
+// leave adds a master's checklist, unless another one has had the same.
+func (rep *report) leave(tasks string) {
+	if tasks != "" && !strings.Contains(strings.Join(rep.Left, "\n")+"\n", tasks) {
+		rep.Left = append(rep.Left, strings.Split(strings.TrimRight(tasks, "\n"), "\n")...)
+	}
+}
+
+// show prints a step or a question. The first one that needs an answer also lists the data that exists.
+func (r *run) show(c incident.Choice, asks bool) error {
+	withData := asks && !r.shown
+	r.shown = r.shown || withData
+	return r.Preview(func(p *term.Page) {
+		if len(r.report.Steps) > 0 || !withData {
+			p.Line("")
+		}
+		r.report.printChoice(p, c, withData)
+	})
+}
+
+func (rep *report) printChoice(p *term.Page, c incident.Choice, withData bool) {
+	p.Line("%s", c.Found)
+	if withData {
+		p.Line("")
+		printData(p, rep.Masters)
+		p.Line("")
+	}
+	if c.Action == incident.AskSilent {
+		p.Line("intact  its disk still has etcd's data; nothing is restored without it")
+		p.Line("wiped   its data is lost or damaged, and it takes part; a new machine will do")
+		p.Line("gone    it stays off for good, or until it is empty; go on without it")
+	}
+	width := 0
+	for _, h := range c.Histories {
+		width = max(width, len(h.Use))
+	}
+	for _, h := range c.Histories {
+		p.Line("%-*s  %s", width, h.Use, h.Text)
+	}
+	if c.Does != "" {
+		p.Line("Will do:  %s", c.Does)
+	}
+	if c.Loses != "" {
+		p.Line("Loss:     %s", c.Loses)
+	}
+}
+
+// printData lists the running members, the disks and the store.
+func printData(p *term.Page, masters []incident.Master) {
+	sides, store := incident.Known(masters)
+	for _, s := range sides {
+		p.Line("Running:  %s", s.Describe())
+	}
+	for _, m := range masters {
+		d := m.Disk
+		switch {
+		case m.Blank:
+			p.Line("Disk:     %s is an empty machine", m.Host)
+		case d.Revision > 0 && d.State != incident.Damaged:
+			p.Line("Disk:     %s on %s is %s, at revision %d", d.Dir, m.Host, d.State, d.Revision)
+		case d.Dir != "":
+			p.Line("Disk:     %s on %s is %s", d.Dir, m.Host, d.State)
+		}
+	}
+	switch {
+	case store.Revision > 0:
+		p.Line("Store:    %s", store.Describe())
+	case store.Problem != "":
+		p.Line("Store:    %s", store.Problem)
+	case store.Configured:
+		p.Line("Store:    it has no backup")
+	default:
+		p.Line("Store:    none is configured")
+	}
+}
+
+func (rep *report) printKeep(p *term.Page) {
+	p.Line("")
+	p.Line("The join code was replaced. Keep the new one, and this card instead of the old:")
+	p.Line("")
+	for line := range strings.Lines(rep.Card) {
+		p.Verbatim(term.Clean(strings.TrimSuffix(line, "\n")) + "\n")
+	}
+	p.Line("")
+	p.Line("Join code: %s", rep.JoinCode)
+}
+
+func (rep *report) printLeft(p *term.Page) {
+	if len(rep.Left) == 0 && len(rep.NewHosts) == 0 && rep.JoinCode == "" {
+		return
+	}
+	p.Line("")
+	p.Line("Left for you:")
+	if rep.JoinCode != "" {
+		p.Line("[ ] Keep the new card and join code from above. Join code: %s", rep.JoinCode)
+		p.Line("[ ] A janitor trusts no new master until it has that code. Type there:")
+		p.Line("      %s", hint.F("{steward setup --join --janitor}").Elsewhere())
+		p.Line("[ ] On each master that was not asked for that code, and was not in --ssh:")
+		p.Line("      %s", hint.F("{steward setup --join}").Elsewhere())
+	}
+	for _, line := range rep.Left {
+		p.Line("%s", line)
+	}
+	if len(rep.NewHosts) > 0 {
+		p.Line("[ ] The lost machines' signing keys are still trusted. Find the older key of")
+		p.Line("    %s, and revoke it:", strings.Join(rep.NewHosts, ", "))
+		p.Line("      %s", hint.F("{steward backup trust list}").Elsewhere())
+		p.Line("      %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())
+	}
+}
+
+// conclude prints the result, and returns the exit code.
+func (r *run) conclude(c incident.Choice) error {
+	rep := &r.report
+	rep.DryRun = r.Flags.DryRun
+	rep.Whole = c.Action == incident.Nothing && r.unverified == nil
+	if c.Action == incident.AskHistory {
+		c.Next = useHints(c)
+	}
+	rep.Choice.Next = r.Complete(c.Next)
+	err := r.Answer(rep, func(p *term.Page) {
+		if len(rep.Steps) > 0 {
+			p.Line("")
+		}
+		rep.printChoice(p, c, !r.shown && c.Action != incident.Nothing)
+		rep.printChecks(p, c)
+		rep.printLeft(p)
+	})
+	isAsking := c.Action == incident.AskSilent || c.Action == incident.AskHistory
+	switch {
+	case err != nil:
+		return err
+	case c.Action == incident.Elsewhere:
+		return command.Wanting(c.Next, "the cluster is not whole yet")
+	case c.Action == incident.Refuse:
+		return fail.Refused(command.Answered(errors.New("steward cannot repair this")), c.Next)
+	case isAsking:
+		return fail.Refused(command.Answered(errors.New("only a person can answer this")), c.Next)
+	case rep.DryRun:
+		r.Note("dry run: nothing was changed")
+	case r.unverified != nil:
+		return fail.New(fail.Wanting, command.Answered(fmt.Errorf("etcd is restored; kube verify: %w", r.unverified)),
+			command.AdviceFor(r.unverified).Or(hint.F("repair that, and check again: {steward recover}")))
+	}
+	return nil
+}
+
+func useHints(c incident.Choice) hint.Text {
+	var all []hint.Text
+	for _, h := range c.Histories {
+		all = append(all, hint.F("{steward recover --use %s}", h.Use))
+	}
+	return hint.F("choose one: %s", hint.Join("; or: ", all...))
+}
+
+// printChecks says what "whole" covers, and what it does not.
+func (rep *report) printChecks(p *term.Page, c incident.Choice) {
+	if c.Action != incident.Nothing {
+		return
+	}
+	if len(rep.Unreached) > 0 {
+		p.Line("Not checked, since ssh could not log in: %s.", strings.Join(rep.Unreached, ", "))
+	}
+	if rep.Reconciled {
+		p.Line("Kubernetes has reconciled.")
+	}
+	var kinds []string
+	for _, m := range rep.Masters {
+		for _, f := range m.Findings {
+			if f.Severity == health.Warning && !slices.Contains(kinds, string(f.Kind)) {
+				kinds = append(kinds, string(f.Kind))
+			}
+		}
+	}
+	if len(kinds) > 0 {
+		p.Line("health warns of %s: %s", strings.Join(kinds, ", "), hint.F("{steward health}"))
+	}
+}

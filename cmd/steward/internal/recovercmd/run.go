@@ -1,0 +1,196 @@
+package recovercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/wait"
+)
+
+// A run is one `steward recover`.
+type run struct {
+	*command.Call
+	options    *options
+	person     *person
+	pointFlags []string
+	masters    []*master
+	wishes     incident.Wishes
+	secrets    secrets
+
+	// agreed is the weight of the heaviest step that the person has agreed to.
+	agreed int
+	// shown is set once the data that exists has been listed.
+	shown bool
+	// waitingSince is when the present wait began; zero if there is none.
+	waitingSince time.Time
+	// setback is the error of the last step, if the next look may find another way.
+	setback error
+	// unverified is why Kubernetes does not count as reconciled.
+	unverified error
+	report     report
+}
+
+// lookEvery is the pause between two looks while something is expected to end by itself.
+const lookEvery = 3 * time.Second
+
+func (r *run) makeWhole(ctx context.Context) error {
+	for {
+		facts, err := r.look(ctx)
+		if err != nil {
+			return r.giveUp(ctx, err)
+		}
+		c := incident.Choose(facts, r.wishes)
+		if r.report.Masters == nil {
+			r.warnOfUnused(facts, c)
+		}
+		r.report.Masters, r.report.Choice = facts, c
+		switch {
+		case r.Flags.DryRun:
+			return r.conclude(c)
+		case r.isPatient(c):
+			err = wait.Sleep(ctx, lookEvery)
+		case c.Action.Weight() > 0:
+			err = r.take(ctx, c)
+		case c.Action == incident.AskSilent && r.canDecide():
+			err = r.askSilent(ctx, c)
+		case c.Action == incident.AskHistory && r.canDecide():
+			err = r.askHistory(ctx, c)
+		default:
+			return r.conclude(c)
+		}
+		if err != nil {
+			return r.giveUp(ctx, err)
+		}
+	}
+}
+
+// warnOfUnused names answers that mean nothing here. They are no error: a script that has removed a master
+// repeats its --gone.
+func (r *run) warnOfUnused(facts []incident.Master, c incident.Choice) {
+	var known []string
+	for _, v := range incident.Voters(facts) {
+		known = append(known, v.Label())
+	}
+	for _, name := range slices.Concat(r.options.gone, r.options.wiped) {
+		if len(known) > 0 && !slices.Contains(known, name) {
+			r.Note("warning: no voter is named %q, only %s", name, strings.Join(known, ", "))
+		}
+	}
+	if r.options.use != "" && c.Action == incident.AskHistory {
+		r.Note("warning: no history is named %q", r.options.use)
+	}
+}
+
+// canDecide reports whether a person is there for the questions that --yes does not answer.
+func (r *run) canDecide() bool { return r.Interactive() && !r.Flags.Yes }
+
+func (r *run) isPatient(c incident.Choice) bool {
+	if c.Patience == 0 {
+		r.waitingSince = time.Time{}
+		return false
+	}
+	if r.waitingSince.IsZero() {
+		r.waitingSince = time.Now()
+		r.Note("%s Waiting up to %v for that to end.", c.Found, c.Patience)
+	}
+	return time.Since(r.waitingSince) < c.Patience
+}
+
+// take has a step taken. It refuses to take one twice, so a run always ends.
+func (r *run) take(ctx context.Context, c incident.Choice) error {
+	isSame := func(taken incident.Choice) bool {
+		isSameOrder := taken.Action == c.Action && taken.Member == c.Member && taken.Use == c.Use
+		return isSameOrder && slices.Equal(taken.On, c.On)
+	}
+	if slices.ContainsFunc(r.report.Steps, isSame) {
+		if r.setback != nil {
+			return r.setback
+		}
+		return fail.New(fail.Failed, fmt.Errorf("the step %s has not helped: %s", c.Action, c.Found),
+			hint.F("{steward health}"))
+	}
+	err := r.agree(ctx, c)
+	if err != nil {
+		return err
+	}
+	leavesOut := c.Action == incident.Remove || c.Action == incident.Survive || c.Action == incident.Restore
+	if leavesOut && r.wishes.Former == nil {
+		r.wishes.Former = incident.Voters(r.report.Masters)
+	}
+	r.report.Steps = append(r.report.Steps, c)
+	for _, host := range c.On {
+		r.wishes.Tried = append(r.wishes.Tried, incident.Attempt{Action: c.Action, Host: host})
+	}
+	err = r.perform(ctx, c)
+	r.setback = nil
+	if err != nil && ctx.Err() == nil && hasOtherWay(c, err) {
+		r.Note("%v", err)
+		r.setback = err
+		return nil
+	}
+	return err
+}
+
+// hasOtherWay reports whether package incident knows what to do after a step has failed in this way.
+func hasOtherWay(c incident.Choice, err error) bool {
+	hasFound := fail.ExitCode(err) == fail.Wanting
+	showsSalvage := c.Action == incident.Survive && c.Use == "" && hasFound
+	leavesOthers := c.Action == incident.Renew && hasFound
+	return showsSalvage || leavesOthers || c.Action == incident.Start
+}
+
+// asksItself reports whether only the step's own command can say what it loses: it must read the backup, or
+// authenticate another master's plan.
+func (r *run) asksItself(c incident.Choice) bool {
+	isJoining := c.Action == incident.Continue || c.Action == incident.Resume
+	return c.Action == incident.Rewind || (isJoining && len(r.options.hosts) == 0)
+}
+
+// agree shows a step. It asks unless the person has agreed to one that can cost as much.
+func (r *run) agree(ctx context.Context, c incident.Choice) error {
+	weight := c.Action.Weight()
+	// An empty machine can tell nothing before it has the card, which replaces no file.
+	isCovered := weight <= r.agreed || c.Action == incident.ApplyCard
+	// Stopping etcd was shown as the beginning of this step.
+	if isCovered && c.Action == incident.Survive && r.report.last().Found == c.Found {
+		return nil
+	}
+	err := r.show(c, !isCovered)
+	if err != nil || isCovered {
+		return err
+	}
+	if c.Action == incident.RestoreKit { // it has announced the step that follows
+		weight = incident.Rejoin.Weight()
+	}
+	r.agreed = weight
+	if r.asksItself(c) {
+		return nil
+	}
+	return r.Confirm(ctx, "Go on?")
+}
+
+var errNoAnswer = errors.New("aborted; nothing more was changed")
+
+// giveUp says how to go on. It shows a new join code even if the run fails afterwards.
+func (r *run) giveUp(ctx context.Context, err error) error {
+	again := hint.F("to continue: %s", r.Again(&r.options.planCodeFile))
+	switch {
+	case len(r.report.Steps) == 0:
+	case ctx.Err() != nil:
+		r.Note("the recovery is unfinished, and etcd may be stopped; %s", again)
+	case fail.ExitCode(err) != fail.Usage: // else the same words would fail again
+		err = fail.Hint(err, hint.Join("; ", command.AdviceFor(err), again))
+	}
+	if r.report.JoinCode == "" || r.report.keptShown {
+		return err
+	}
+	return errors.Join(err, r.Answer(r.report, r.report.printKeep))
+}

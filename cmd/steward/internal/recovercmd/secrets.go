@@ -1,0 +1,187 @@
+package recovercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"filippo.io/age"
+
+	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
+	"etcd-steward/internal/term"
+)
+
+// secrets are what the person has given so far. Each is asked for once, and only when a step needs it.
+type secrets struct {
+	card               string
+	planCode, joinCode string
+	identities         []age.Identity
+	// daemon are S3 keys of the role backup. reading are those that can also read backups.
+	daemon  provision.Keys
+	reading local.Secrets
+}
+
+// readFiles comes before any connection, so that a typo changes nothing.
+func (r *run) readFiles(ctx context.Context) (err error) {
+	o, s := r.options, &r.secrets
+	s.reading, s.planCode = local.ExportedKeys(), os.Getenv(command.CodeVariable)
+	var keys string
+	for _, f := range []struct{ flag, into *string }{
+		{&o.cardFile, &s.card},
+		{&o.keysFile, &keys},
+		{&o.planCodeFile, &s.planCode},
+		{&o.joinCodeFile, &s.joinCode},
+	} {
+		if !r.Given(f.flag) {
+			continue
+		}
+		text, err := input.ReadArgument(ctx, *f.flag, r.Stdin, input.MaxFile)
+		if err != nil {
+			return r.Usage("%s: %w", r.FlagName(f.flag), err)
+		}
+		*f.into = string(input.Text(text))
+	}
+	err = r.parseFiles(keys)
+	if err != nil {
+		return err
+	}
+	s.identities, err = (&command.Session{Call: r.Call, Config: &config.Config{}}).Identities()
+	return err
+}
+
+func (r *run) parseFiles(keys string) (err error) {
+	o, s := r.options, &r.secrets
+	if r.Given(&o.keysFile) {
+		s.daemon, err = provision.ParseKeys(keys)
+	}
+	if err != nil {
+		return r.Usage("--s3-keys-file: %w", err)
+	}
+	if r.Given(&o.cardFile) {
+		_, err = provision.ReadCard([]byte(s.card))
+		r.wishes.HasCard = true
+	}
+	if err != nil {
+		return r.Usage("--card-file: %w", err)
+	}
+	if r.Given(&o.joinCodeFile) {
+		_, err = provision.ParseCode(s.joinCode)
+	}
+	if err != nil {
+		return r.Usage("--join-code-file: %w", err)
+	}
+	return nil
+}
+
+// card returns the person's recovery card, or else that of a master which is left.
+func (r *run) card(ctx context.Context) (string, error) {
+	i := slices.IndexFunc(r.masters, func(m *master) bool { return m.facts.Store.Configured })
+	if r.wishes.HasCard || i < 0 {
+		return r.secrets.card, nil
+	}
+	m := r.masters[i]
+	r.Note("using the recovery card of %s", m.name)
+	out, err := m.Do(ctx, task(local.PrintCard), m.lent, ignorePlan)
+	return out.Card, err
+}
+
+func (r *run) askKeys(ctx context.Context, role string) (k provision.Keys, err error) {
+	k.ID, err = r.person.ask(ctx, term.Ask, "S3 access key ID ("+role+"):")
+	if err == nil && k.ID != "" {
+		k.Secret, err = r.person.ask(ctx, term.AskSecret, "S3 secret key (input is hidden):")
+	}
+	if err == nil && k.Secret == "" {
+		err = fail.New(fail.Failed, errNoAnswer, "")
+	}
+	return k, err
+}
+
+// daemonKeys returns the keys that stewardd keeps on new masters.
+func (r *run) daemonKeys(ctx context.Context, host string) (_ provision.Keys, err error) {
+	switch {
+	case r.secrets.daemon.ID != "":
+	case r.Interactive():
+		r.Note("%s has no S3 keys. stewardd will keep these, so they need not be able to read backups.", host)
+		r.secrets.daemon, err = r.askKeys(ctx, "role backup")
+	default:
+		err = fail.New(fail.Usage, fmt.Errorf("%s has no S3 keys for stewardd", host),
+			hint.F("pass keys of the role backup: {steward recover --s3-keys-file FILE}"))
+	}
+	return r.secrets.daemon, err
+}
+
+// readingSecrets returns what a master needs to read and decrypt backups.
+func (r *run) readingSecrets(ctx context.Context, m *master) (local.Secrets, error) {
+	s := m.lent
+	if m.facts.Store.WriteOnly {
+		var err error
+		s, err = r.readingKeys(ctx, m)
+		if err != nil {
+			return s, err
+		}
+	}
+	if m.facts.Store.NeedsIdentity && len(r.secrets.identities) == 0 && r.Interactive() {
+		ids, err := (&command.Session{Call: r.Call}).AskIdentities(ctx)
+		if err != nil {
+			return s, err
+		}
+		r.secrets.identities = ids
+	}
+	s.Identities = r.secrets.identities
+	return s, nil
+}
+
+func (r *run) readingKeys(ctx context.Context, m *master) (_ local.Secrets, err error) {
+	if r.secrets.reading.Keys.ID == "" && r.Interactive() {
+		r.Note("The S3 keys of %s cannot read backups. It gets these only in memory.", m.name)
+		r.secrets.reading.Keys, err = r.askKeys(ctx, "roles backup and restore")
+	}
+	if err != nil {
+		return local.Secrets{}, err
+	}
+	facts, err := m.Look(ctx, r.secrets.reading)
+	switch {
+	case err != nil:
+	case facts.Store.Problem != "":
+		err = fail.New(fail.Usage, fmt.Errorf("with these S3 keys: %s", facts.Store.Problem), facts.Store.Advice)
+	case facts.Store.WriteOnly:
+		err = fail.New(fail.Usage, fmt.Errorf("the S3 keys cannot read backups on %s", m.name),
+			"export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY with the roles backup and restore; "+
+				"if steward.yaml names files with keys or a profile, comment those lines out")
+	}
+	return r.secrets.reading, err
+}
+
+// askJoinCode reports whether the code is lost, and must be replaced.
+func (r *run) askJoinCode(ctx context.Context) (isLost bool, err error) {
+	if r.options.newCode || r.secrets.joinCode != "" {
+		return r.options.newCode, nil
+	}
+	if !r.Interactive() {
+		return false, fail.New(fail.Usage, errors.New("etcd is back, but stewardd needs the join code"),
+			hint.F("{steward recover --join-code-file FILE}; if it is lost: {steward recover --new-code}"))
+	}
+	const prompt = `Join code of steward setup, or the new one of another master ("lost" replaces it):`
+	for range command.CodeTries {
+		var text string
+		text, err = r.person.ask(ctx, term.Ask, prompt)
+		if err != nil || text == "lost" {
+			return err == nil, err
+		}
+		_, err = provision.ParseCode(text)
+		if err == nil {
+			r.secrets.joinCode = text
+			return false, nil
+		}
+		r.Note("%v", err)
+	}
+	return false, err
+}
