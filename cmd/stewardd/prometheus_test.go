@@ -158,7 +158,7 @@ func TestPrometheus(t *testing.T) {
 	r.etcd.Kill(0)
 	lab.Eventually(t, time.Minute, "alerts are active", func() error {
 		active, err := p.activeAlerts(rules)
-		if err == nil && (active["EtcdQuorumLost"] != "main has no quorum: steward health" ||
+		if err == nil && (active["EtcdQuorumLost"] != "main has no quorum: steward recover" ||
 			!strings.HasPrefix(active["EtcdBackupTooOld"], "The newest backup of main is ")) {
 			err = fmt.Errorf("active: %q", active)
 		}

@@ -27,7 +27,7 @@ groups:
         expr: max by (cluster) (steward_health_findings{kind="history-break"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }} does not continue the history in its backups: steward health"
+          summary: "{{ $labels.cluster }} does not continue the history in its backups: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdhistorybreak
       # Damage has its own alert, and explains one failing job: the one that found it.
       - alert: EtcdBackupWarning
@@ -119,21 +119,21 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }} has no quorum: steward health"
+          summary: "{{ $labels.cluster }} has no quorum: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdquorumlost
       - alert: EtcdNoFurtherFailure
         expr: max by (cluster) (steward_health_failures_tolerated) <= 0 and max by (cluster) (steward_health_voters) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }} does not tolerate another failure: steward health"
+          summary: "{{ $labels.cluster }} does not tolerate another failure: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdnofurtherfailure
       - alert: EtcdMemberDown
         expr: max by (cluster, member) (steward_member_up) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.member }} of {{ $labels.cluster }} is unreachable: steward health"
+          summary: "{{ $labels.member }} of {{ $labels.cluster }} is unreachable: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdmemberdown
       - alert: EtcdCriticalFinding
         expr: max by (cluster, kind) (steward_health_findings{severity="critical", kind!~"divergence|quorum-lost|alarm-.*|cluster-changed|revision-went-back|certificate|history-break|backup-none|backup-old|verify-failed|drill-failed|standby-diverged"}) > 0
@@ -146,7 +146,7 @@ groups:
         expr: max by (cluster) (steward_health_findings{kind="divergence"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Members of {{ $labels.cluster }} hold different data: steward health"
+          summary: "Members of {{ $labels.cluster }} hold different data: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcddatadiffers
       - alert: EtcdDataNotCompared
         expr: time() - max by (cluster) (steward_health_data_compared_timestamp_seconds) > 3600 or (max by (cluster) (steward_health_voters) > 1 unless max by (cluster) (steward_health_data_compared_timestamp_seconds))
@@ -165,7 +165,7 @@ groups:
         expr: max by (cluster, kind) (steward_health_findings{severity="critical", kind=~"alarm-.*"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.kind }}: steward alarm list"
+          summary: "{{ $labels.cluster }}: {{ $labels.kind }}: steward recover"
           runbook_url: file:///usr/local/share/doc/etcd-steward/monitoring/RUNBOOKS.md#etcdalarmraised
       - alert: EtcdCertificateRenewalDue
         expr: min by (cluster, certificate) (steward_certificate_expires_timestamp_seconds) - time() < 30 * 86400

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
@@ -127,6 +128,7 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	w.state.history.Add(v)
 	w.state.recordSurvey(v, found, in.Certificates)
+	w.state.recoverHelps.Store(w.machine != nil && incident.Helps(in, found))
 	for _, n := range w.state.takeNews() {
 		n.logTo(log)
 	}

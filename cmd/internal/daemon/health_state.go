@@ -3,6 +3,7 @@ package daemon
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/internal/probe"
@@ -11,6 +12,9 @@ import (
 
 // healthState holds the results of the surveys of a cluster's members.
 type healthState struct {
+	// recoverHelps reports that `steward recover` has something to do about the last survey.
+	recoverHelps atomic.Bool
+
 	history *health.History
 
 	mu      sync.Mutex

@@ -107,6 +107,11 @@ func (h *healthState) fillPage(out *page.Cluster, now time.Time) {
 	for _, f := range h.found {
 		out.Findings = append(out.Findings, pageFinding(f))
 	}
+	if len(out.Findings) > 0 && h.recoverHelps.Load() {
+		slices.SortStableFunc(out.Findings, func(a, b page.Finding) int { return int(b.Level - a.Level) })
+		first := &out.Findings[0]
+		first.Next = hint.Join("; ", hint.F("as root on a master: {steward recover}"), first.Next)
+	}
 	all := slices.Clone(h.certificates)
 	for _, a := range h.view.Answers {
 		for _, c := range a.Certificates {

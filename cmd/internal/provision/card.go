@@ -75,8 +75,7 @@ func (c Card) Script() (string, error) {
 		}
 		return b.String(), nil
 	}
-	comment("Then, on one master: steward restore plan")
-	comment("If the other masters still work, instead, on one of them: steward member replace NAME")
+	comment("Then, whether or not other masters still work: steward recover")
 	return b.String(), nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
@@ -130,6 +131,8 @@ type healthReport struct {
 	Standby   *health.Standby     `json:"standby,omitempty"`
 	Findings  []health.Finding    `json:"findings"`
 	Checks    []health.Check      `json:"checks"`
+	// Recover is the command that repairs what was found, if this is a master and it can.
+	Recover hint.Text `json:"recover,omitzero"`
 	// NotChecked is the line on what the checks could not see.
 	NotChecked string `json:"not_checked,omitempty"`
 	// Others are the machine's further clusters. Verdict includes theirs.
@@ -161,6 +164,9 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 		Findings: append([]health.Finding{}, findings...), Standby: in.Standby,
 		Checks: examined.Checks, NotChecked: examined.NotChecked(),
 	}
+	if in.Place.Name != "" && incident.Helps(in, findings) {
+		r.Recover = c.Complete(hint.F("{steward recover}"))
+	}
 	if id := in.View.Agreed().ClusterID; id != 0 {
 		r.ClusterID = fmt.Sprintf("%016x", id)
 	}
@@ -177,6 +183,10 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 // printReport shows the members, the state of the backups and the findings, the worst first.
 func (r healthReport) printReport(p *term.Page, now time.Time) {
 	r.printState(p, now)
+	if !r.Recover.IsZero() {
+		p.Line("")
+		p.Line("One command repairs this, and asks first: %s", r.Recover)
+	}
 	screen.PrintFindings(p, r.Findings)
 }
 

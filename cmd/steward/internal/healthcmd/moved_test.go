@@ -26,7 +26,7 @@ func TestMovedMember(t *testing.T) {
 		switch {
 		case (got != nil) != moved:
 			t.Errorf("listed at %s: got %+v", listed, got)
-		case moved && !(strings.Contains(got.Text, listed) && strings.Contains(got.Text, peer.URL)):
+		case moved && (!strings.Contains(got.Text, listed) || !strings.Contains(got.Text, peer.URL)):
 			t.Errorf("%q does not name both addresses", got.Text)
 		}
 	}

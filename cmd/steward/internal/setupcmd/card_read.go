@@ -53,8 +53,6 @@ func applyCard(ctx context.Context, c *command.Call, path string) error {
 			p.Line("dry run: nothing was changed")
 			return
 		}
-		p.Line("next, with the S3 keys in the environment, on one master: %s", hint.F("{steward restore plan}"))
-		p.Line("if the other masters still work, instead, on one of them: %s",
-			hint.F("{steward member replace NAME}").Elsewhere())
+		p.Line("next, whether or not other masters still work: %s", hint.F("{steward recover}"))
 	})
 }
