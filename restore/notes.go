@@ -22,7 +22,7 @@ func (t *Target) addNote(format string, a ...any) {
 }
 
 // routineNotes are those of a plan's notes that warn of nothing. A summary leaves them out.
-type routineNotes = aside.Value[[]string]
+type routineNotes = aside.Value[[]string] //nolint:unused // aside.Of reads it
 
 func (p *Plan) addRoutineNote(note string) {
 	p.Notes = append(p.Notes, note)

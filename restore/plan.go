@@ -73,7 +73,7 @@ type Plan struct {
 
 	standbyNotes []string // why the standby is not used
 	standbyMoved bool
-	routineNotes
+	routineNotes //nolint:unused // aside.Of reads it
 
 	staleCaches bool // the data belong to Kubernetes, and get no bump
 	gap         string

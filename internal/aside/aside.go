@@ -8,9 +8,9 @@
 package aside
 
 // A Value is embedded in the struct that carries it.
-type Value[T any] struct{ value T }
+type Value[T any] struct{ value T } //nolint:unused // the linter does not follow a generic interface
 
-func (v *Value[T]) address() *T { return &v.value }
+func (v *Value[T]) address() *T { return &v.value } //nolint:unused // likewise
 
 // A Carrier is a pointer to a struct that embeds a Value.
 type Carrier[T any] interface{ address() *T }

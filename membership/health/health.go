@@ -79,12 +79,12 @@ type Finding struct {
 	// Cause is "" unless other findings can have the same.
 	Cause Cause `json:"-"`
 
-	check string // that must see the members to refute it; "" if none does
-	remedy
+	check  string // that must see the members to refute it; "" if none does
+	remedy        //nolint:unused // aside.Of reads it
 }
 
 // remedy is Next with its structure, for [hint.Behind].
-type remedy = aside.Value[hint.Text]
+type remedy = aside.Value[hint.Text] //nolint:unused // aside.Of reads it
 
 func (f *Finding) advise(next hint.Text) {
 	f.Next = next.String()
@@ -93,7 +93,7 @@ func (f *Finding) advise(next hint.Text) {
 }
 
 // unread are the files of this machine that could not be read, and may hide a finding.
-type unread = aside.Value[[]host.Problem]
+type unread = aside.Value[[]host.Problem] //nolint:unused // aside.Of reads it
 
 // Input is what Judge judges.
 type Input struct {
@@ -137,7 +137,7 @@ type Input struct {
 	// LedSince is how long ago the leader changed; 0: unknown.
 	LedSince time.Duration
 
-	unread
+	unread //nolint:unused // aside.Of reads it
 }
 
 // Judge returns what is wrong, the worst first.
