@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"os"
-	"strings"
 	"testing"
 
 	"etcd-steward/integration/lab"
@@ -27,12 +25,7 @@ func TestJourneyTar(t *testing.T) {
 	fresh.Script(t, "base64 -d /root/sent >/root/etcd.tar.gz")
 	wantShell(t, fresh, 0, "had one member", "steward restore survivor --from-file /root/etcd.tar.gz --dry-run")
 
-	runbook, err := os.ReadFile(lab.Path("docs/RUNBOOK-3AM.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	j := f.journey(2)
-	command, _, _ := strings.Cut(j.reads(string(runbook), "steward restore plan --from-file"), "`")
-	j.types(fresh, strings.Replace(command, "FILE", "/root/etcd.tar.gz", 1))
+	j.types(fresh, j.readsFileRestore("/root/etcd.tar.gz"))
 	wantShell(t, fresh, 0, "^key\nlast\n$", "etcdctl get key")
 }

@@ -27,7 +27,7 @@ spec:
 `
 
 var (
-	printedCard     = regexp.MustCompile(`(?s)# RECOVERY CARD.*member replace NAME\n`)
+	printedCard     = regexp.MustCompile(`(?s)# RECOVERY CARD.*work: steward recover\n`)
 	printedJoinCode = regexp.MustCompile(`(?m)^  (steward setup --join .*)\nJoin code: (.*)$`)
 	daemonKeys      = []string{"access key ID", "backup", "secret key", "backupbackup"}
 )
@@ -40,8 +40,8 @@ type kubeadmSite struct {
 	shopUID    string
 }
 
-// TestRunbook types the runbook three times on the only master: with just a snapshot file, after it has lost
-// etcd's data, and after it has lost its disk. Then the operator has only the card, the identity and S3 keys.
+// TestRunbook restores the only master three times: with just a snapshot file, after it has lost etcd's data,
+// and by the runbook after it has lost its disk. Then only the card, the identity and S3 keys are left.
 func TestRunbook(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
@@ -51,23 +51,25 @@ func TestRunbook(t *testing.T) {
 	}
 	s.loseData()
 	s.wipe()
-	first := s.typeRunbook(emptyMastersLoss)[0]
-	first.awaits(`(?s)key is not trusted.*Restore the cluster\?.*Left for you.*trusted master.*create --adopt`)
-	manual.Shows(t, "restore-empty-master", first.seen())
-	screen := converse(t, s.m1, first.awaits(`join code is lost.*\s+(.* --new-code)`)[1],
-		append(daemonKeys, "[y/N]", "y")...)
-	if !printedCard.MatchString(screen) || !strings.Contains(screen, "outdated") {
-		t.Error("a new join code must come with a new card")
+	runbook, err := os.ReadFile(lab.Path("docs/RUNBOOK-3AM.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := &desk{fleet: s.fleet, code: "lost"}
+	screen := d.recovers(s.m1, runbookBlock.FindStringSubmatch(string(runbook))[2])
+	if !strings.Contains(screen, "# RECOVERY CARD") || d.code == "lost" || !strings.Contains(screen, "has reconciled") {
+		t.Error("want a new join code with a new card, and a check of Kubernetes")
 	}
 	s.wantWorking()
 }
 
-// TestRunbookThreeMasters loses all disks. The card is from before the other masters joined.
-func TestRunbookThreeMasters(t *testing.T) {
+// TestRestoreThreeMasters loses all disks. The card is from before the other masters joined.
+func TestRestoreThreeMasters(t *testing.T) {
 	lab.Soak(t)
 	s := newKubeadmSite(t, 3)
 	s.wipe()
-	restores := s.typeRunbook(emptyMastersLoss)
+	restores := s.typeRestoreCommands(emptyMastersLoss)
+	manual.Shows(t, "restore-empty-master", restores[0].seen())
 	for _, i := range []int{2, 0, 1} {
 		command := restores[i].awaits(`Left for you:\s+\[ \] Start stewardd.*\s+(.* --join)`)[1]
 		if i == 2 { // too early: its warning must end when the first master has joined
@@ -81,7 +83,10 @@ func TestRunbookThreeMasters(t *testing.T) {
 
 // newKubeadmSite accepts the defaults of setup. The masters' S3 keys have the backup role.
 func newKubeadmSite(t *testing.T, masters int) *kubeadmSite {
-	n := machines.Start(t, machines.Options{Count: masters})
+	return newKubeadmSiteOn(t, machines.Start(t, machines.Options{Count: masters}))
+}
+
+func newKubeadmSiteOn(t *testing.T, n *machines.Net) *kubeadmSite {
 	n.Kubeadm(t)
 	s3 := lab.StartS3(t, lab.S3Options{Host: n.HostIP, Accounts: true})
 	GiveRoles(t, s3, "lab")
@@ -98,7 +103,7 @@ func newKubeadmSite(t *testing.T, masters int) *kubeadmSite {
 	s.shopUID = s.m1.Script(t, adminKubectl+"create namespace shop -o jsonpath={.metadata.uid}")
 	s.m1.Script(t, adminKubectl+"create -f /root/web.yaml")
 	s.m1.Script(t, adminKubectl+"rollout status --timeout 5m deployment/web")
-	if masters == 1 {
+	if len(n.Machines) == 1 {
 		s.restoreFromFile()
 	}
 
@@ -137,7 +142,7 @@ func (s *kubeadmSite) loseData() {
 steward backup list | grep 'signed by: m1 ([2-9])'`).Err()
 	})
 	wantShell(t, m, 3, "NOT PROVEN", "steward setup")
-	restore := s.typeRunbook(runbookLoss{"(?s)CRITICAL.*history-break", func(a *attendant, identity string) {
+	restore := s.typeRestoreCommands(runbookLoss{"(?s)CRITICAL.*history-break", func(a *attendant, identity string) {
 		a.answers("Age secret key", identity)
 		a.answers("Use which history", "1")
 		a.lines-- // a choice, like "y"

@@ -14,17 +14,19 @@ import (
 
 const cronSnapshot = "/root/snapshot.db.gz"
 
-// restoresFile types the runbook's row for a snapshot file.
+// restoresFile types the manual's command for a snapshot file.
 func (j *journey) restoresFile(m *machines.Machine) string {
-	t := j.f.t
-	text, err := os.ReadFile(lab.Path("docs/RUNBOOK-3AM.md"))
-	row := regexp.MustCompile("I only have a snapshot file \\| `(.*?)`").FindSubmatch(text)
-	if row == nil {
-		t.Fatalf("the runbook has no row for a file: %v", err)
-	}
-	screen := j.types(m, strings.Replace(string(row[1]), "FILE", cronSnapshot, 1))
-	wantOneScreen(t, screen, "Restore the cluster?")
+	screen := j.types(m, j.readsFileRestore(cronSnapshot))
+	wantOneScreen(j.f.t, screen, "Restore the cluster?")
 	return screen
+}
+
+func (j *journey) readsFileRestore(file string) string {
+	page, err := os.ReadFile(lab.Path("docs/restore/cluster.md"))
+	if err != nil {
+		j.f.t.Fatal(err)
+	}
+	return strings.Replace(j.reads(string(page), "steward restore plan --from-file"), "snapshot.db.gz", file, 1)
 }
 
 // wantOneScreen checks what a terminal shows before a question.

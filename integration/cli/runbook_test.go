@@ -182,25 +182,29 @@ var emptyMastersLoss = runbookLoss{`steward\s+restore\s+plan`, func(a *attendant
 	a.answers("Restore it to this machine", "y")
 }}
 
-// typeRunbook types the commands of docs/RUNBOOK-3AM.md literally, and returns each master's restore.
-func (f *fleet) typeRunbook(loss runbookLoss) (restores []*attendant) {
+// restoreCommands are those of a restore without `steward recover`, each with the masters that it is for.
+var restoreCommands = []struct{ on, command string }{
+	{"first", "steward health"},
+	{"first", "steward backup list"},
+	{"first", "steward restore plan"},
+	{"others", "steward restore run"},
+	{"all", "systemctl restart kubelet"},
+	{"first", "steward kube verify"},
+}
+
+// typeRestoreCommands returns each master's restore.
+func (f *fleet) typeRestoreCommands(loss runbookLoss) (restores []*attendant) {
 	f.t.Helper()
-	text, err := os.ReadFile(lab.Path("docs/RUNBOOK-3AM.md"))
-	if err != nil {
-		f.t.Fatal(err)
-	}
 	on := map[string][]*machines.Machine{
 		"first": f.n.Machines[:1], "others": f.n.Machines[1:], "all": f.n.Machines,
 	}
-	typed := 0
-	for _, block := range runbookBlock.FindAllStringSubmatch(string(text), -1) {
-		command, env := strings.TrimSpace(block[2]), ""
-		if block[1] == "others" {
+	for _, step := range restoreCommands {
+		command, env := step.command, ""
+		if step.on == "others" {
 			env = "export AWS_ACCESS_KEY_ID=backup AWS_SECRET_ACCESS_KEY=backupbackup; "
 		}
-		for _, m := range on[block[1]] {
-			a := f.types(m, env+command, block[1] == "first")
-			typed++
+		for _, m := range on[step.on] {
+			a := f.types(m, env+command, step.on == "first")
 			switch command {
 			case "steward health":
 				a.awaits(loss.health)
@@ -223,9 +227,6 @@ func (f *fleet) typeRunbook(loss runbookLoss) (restores []*attendant) {
 			f.restoredBy(restores)
 			restores[0].awaits(`(?s)removed the stale leader lease.*the cluster is restored.*Reconciled: .*Left for you:`)
 		}
-	}
-	if want := 3 + 2*len(f.n.Machines); typed != want {
-		f.t.Errorf("the page has %d commands to type, want %d", typed, want)
 	}
 	return restores
 }

@@ -57,6 +57,7 @@ var masked = []string{
 	"systemd-userdbd.socket",
 	"systemd-update-utmp.service", "systemd-update-utmp-runlevel.service", "systemd-firstboot.service",
 	"systemd-tmpfiles-clean.timer", "ldconfig.service", "systemd-hwdb-update.service",
+	"ssh.service", "ssh.socket",
 }
 
 // build makes its disk and its network.

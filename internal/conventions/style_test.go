@@ -90,7 +90,7 @@ func TestColumns(t *testing.T) {
 
 // TestPages: the pages for emergencies stay short.
 func TestPages(t *testing.T) {
-	for path, most := range map[string]int{"README.md": 120, "docs/RUNBOOK-3AM.md": 62} {
+	for path, most := range map[string]int{"README.md": 120, "docs/RUNBOOK-3AM.md": 24} {
 		if n := strings.Count(read(t, "../../"+path), "\n"); n > most {
 			t.Errorf("%s has %d lines, more than %d", path, n, most)
 		}
