@@ -139,11 +139,12 @@ var keepsLiveData = regexp.MustCompile(`^steward backup (create|verify|copy)\b`)
 
 // mend is an operator who wants all to be green.
 func (p *player) mend(e Event) {
-	if p.keyLost {
+	if p.keysLost > 0 {
 		p.endHarm()
 		p.site.Pin()
 		p.site.Reload()
-		p.keyLost, p.broken = false, false // the record of a restore may count now, and explain a break
+		p.keysLost, p.forks = 0, nil
+		p.broken = false // the record of a restore may count now, and explain a break
 	}
 	p.startDaemons(e)
 	p.settle()

@@ -190,7 +190,9 @@ func (p *player) endDaemons(e Event) {
 			p.site.LoseState(i, withKey)
 		}
 		if withKey {
-			p.keyLost, p.mayBreak = true, true
+			p.keysLost++
+			p.mayBreak = true
+			p.noteUntrustedForks()
 			p.forgetBreaks()
 		}
 	}

@@ -61,7 +61,7 @@ func (p *player) isExcused(a Alarm) bool {
 
 // excusesFailure reports whether a listed point may be refused in these words.
 func (p *player) excusesFailure(at Point, got Outcome) bool {
-	if p.keyLost && got.Exit == exitRefused { // until the new key is pinned
+	if p.keysLost > 0 && got.Exit == exitRefused { // until the new key is pinned
 		return true
 	}
 	return slices.ContainsFunc(p.harms, func(h harm) bool {

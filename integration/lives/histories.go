@@ -1,5 +1,7 @@
 package lives
 
+import "slices"
+
 // Names of copies of the disks.
 const (
 	diskImage     = "image"
@@ -80,11 +82,20 @@ func (p *player) replaceData(change func()) {
 	p.noteDoubt()
 	p.mayBreak = true
 	p.unmountedAt = min(p.unmountedAt, p.live.Revision)
-	// Masters that do not trust each other can now record two histories under the same revisions.
-	if p.keyLost && len(p.running) > 1 {
-		p.harmFrom(min(before.Revision, p.live.Revision))
+	if p.keysLost > 0 {
+		p.forks = append(p.forks, min(before.Revision, p.live.Revision))
 	}
+	p.noteUntrustedForks()
 	clear(p.tried)
+}
+
+// noteUntrustedForks allows for a limit that the manual states: keys that do not trust each other can record
+// two histories under the same revisions. That takes another master, or a second lost key on the only one.
+func (p *player) noteUntrustedForks() {
+	hasStrangers := len(p.running) > 1 || p.keysLost > 1
+	if hasStrangers && len(p.forks) > 0 {
+		p.harmFrom(slices.Min(p.forks))
+	}
 }
 
 // regrow does not try to make up for a bump.

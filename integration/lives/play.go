@@ -63,7 +63,10 @@ type player struct {
 	skipped     bool          // the present event was not
 	longestWait time.Duration // of a write for the store, during a fault
 
-	halted, outage, unmounted, rekeyed, keyLost bool
+	halted, outage, unmounted, rekeyed bool
+
+	keysLost int     // since keys were last pinned
+	forks    []int64 // the revisions to which etcd was set back meanwhile
 
 	mayBreak  bool // the product has had a reason for the finding history-break
 	broken    bool // a break is evident or was reported, and nothing has happened that could end it
