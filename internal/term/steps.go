@@ -40,6 +40,15 @@ func unbreakable(line string, commands []string) (pieces []string) {
 	return pieces
 }
 
+// Words returns the words of a text, where each of some commands counts as one.
+func Words(text string, commands ...string) []string {
+	all := unbreakable(strings.Join(strings.Fields(text), " "), commands)
+	for i := range all {
+		all[i] = strings.TrimSpace(all[i])
+	}
+	return all
+}
+
 // Continue is for a column of fixed width, where [Fold] would let a long command run over. It returns the
 // lines of a text. One that ends within a command gets a backslash, beyond the width.
 func Continue(text string, width int, commands ...string) (lines []string) {

@@ -36,8 +36,8 @@ func when(condition, command string) hint.Text {
 // firstStep returns what must be done before a change that is refused now.
 func (w *adviser) firstStep() hint.Text {
 	next := w.advice.Next()
-	if strings.HasPrefix(next, "steward member replace ") ||
-		strings.HasPrefix(next, "steward member remove ") {
+	all := hint.Parse(next).Steps()
+	if len(all) > 0 && all[0].Condition == "" && all[0].Do.Has("member replace", "member remove") {
 		// Only its operator knows whether that member will come back.
 		return when("start etcd on every member; if one is permanently lost", next)
 	}

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"etcd-steward/internal/hint"
@@ -109,7 +108,7 @@ func (j *judge) certificate(where string, member uint64, c *x509.Certificate, fo
 	}
 	f := draft{Text: what + text, Next: hint.Parse(p.Next), Evidence: fmt.Sprintf("%q, %s, %s %s",
 		cmp.Or(c.Subject.CommonName, c.Subject.String()), where, moment, at.UTC().Format(time.RFC3339))}
-	if strings.Contains(p.Next, "tls rotate") && !allVote(j.View) {
+	if f.Next.Has("tls rotate") && !allVote(j.View) {
 		if f.Next = hint.F("on the machine that holds it: {steward tls issue}"); c.IsCA {
 			f.Next = hint.F("rotate the CA once all members are healthy; {steward tls check}")
 		}

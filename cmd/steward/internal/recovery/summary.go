@@ -3,13 +3,13 @@ package recovery
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
@@ -21,21 +21,10 @@ const screenWidth = 80
 // A summary is what a person must read before a restore. It ends with the warnings, which are never cut.
 type summary struct{ page *term.Page }
 
-// closingCommand matches a command that ends a clause.
-var closingCommand = regexp.MustCompile(`: (steward [a-z][^;:]*(?:;|$))`)
-
-// unbroken returns the words of a text. A command counts as one: people copy it.
-func unbroken(text string) []string {
-	at := closingCommand.FindStringSubmatchIndex(text)
-	if at == nil {
-		return strings.Fields(text)
-	}
-	return slices.Concat(strings.Fields(text[:at[2]]), []string{text[at[2]:at[3]]}, unbroken(text[at[3]:]))
-}
-
+// paragraph keeps each command on one line, since people copy it. A plan stores its warnings as text.
 func (s summary) paragraph(label, indent, text string) {
 	line, empty := label, true
-	for _, word := range unbroken(text) {
+	for _, word := range term.Words(text, hint.Parse(text).Lines()...) {
 		if !empty && utf8.RuneCountInString(line+word) > screenWidth {
 			s.page.Line("%s", line)
 			line = indent
