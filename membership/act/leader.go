@@ -103,7 +103,7 @@ func (c *client) moveLeader(ctx context.Context, in *membership.Cluster, from, t
 			c.access.Endpoints = append(slices.Clip(c.access.Endpoints), m.Answer.Endpoint)
 		}
 	}
-	return c.awaitLeader(ctx, from)
+	return c.awaitLeader(ctx, from, 0)
 }
 
 // successor returns the voter that is to lead: the requested one, or the one that has applied most.
@@ -129,7 +129,9 @@ func successor(c *membership.Cluster, from, to membership.ID) (best membership.M
 }
 
 // awaitLeader waits until all members that answer have followed one leader, other than `gone`, for a while.
-func (c *client) awaitLeader(ctx context.Context, gone membership.ID) (leader membership.Member, err error) {
+// The leader of the term `settled` has led for long enough already.
+func (c *client) awaitLeader(ctx context.Context, gone membership.ID, settled uint64,
+) (leader membership.Member, err error) {
 	var since time.Time
 	r := c.retry("waiting for a stable leader", c.pace.Start,
 		func(ctx context.Context) (*membership.Cluster, error) {
@@ -157,7 +159,7 @@ func (c *client) awaitLeader(ctx context.Context, gone membership.ID) (leader me
 			leader, since = now, time.Now()
 		}
 		ago := time.Since(since)
-		if ago >= c.pace.Settle {
+		if ago >= c.pace.Settle || (settled != 0 && r.cluster.Term() == settled) {
 			return leader, nil
 		}
 		r.err = fmt.Errorf("%s has led for only %v", leader.Short(), ago.Round(time.Second))

@@ -32,7 +32,7 @@ func (j *job) waitGone(ctx context.Context) error {
 		}
 		alarms := j.alarmsOfRemoved(r.cluster)
 		if len(alarms) == 0 {
-			_, err := j.awaitLeader(ctx, j.basis.Removes)
+			_, err := j.awaitLeader(ctx, j.basis.Removes, j.basis.Term)
 			return err
 		}
 		if r.err = j.disarm(ctx, r.cluster, alarms); r.err == nil {
