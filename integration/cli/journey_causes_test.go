@@ -38,7 +38,7 @@ func TestSplitBrain(t *testing.T) {
 		lab.Eventually(t, time.Minute, m.Name+" reports the split", func() error {
 			return m.Run(t.Context(), "sh", "-c", "steward health | grep 'CRITICAL.*split-brain'").Err()
 		})
-		screen = wantShell(t, m, 3, critical, "steward health")
+		screen = wantShell(t, m, 3, critical, "steward health -o wide")
 		if strings.Contains(screen, "member replace") {
 			t.Errorf("%s advises discarding the restored member", m.Name)
 		}
@@ -67,7 +67,7 @@ func TestJourneyNewAddress(t *testing.T) {
 	m.Script(t, `systemctl stop etcd; link=$(ip -o address show to `+m.IP+` | cut -d' ' -f2)
 		ip address flush dev $link; ip address add `+ip+`/24 dev $link; systemctl start etcd || :`)
 
-	screen := wantShell(t, m, 1, "no longer has", "steward health")
+	screen := wantShell(t, m, 1, "no longer has", "steward health -o wide")
 	j := f.journey(2)
 	j.types(m, j.reads(screen, "steward member update"))
 	wantShell(t, m, 0, regexp.QuoteMeta(ip+":2380"), "steward member list -o wide")

@@ -30,7 +30,7 @@ func TestJourneyExpired(t *testing.T) {
 	}
 	wantShell(t, m, 3, "tls recover --kubernetes", "steward doctor")
 	j := f.journey(1)
-	j.types(m, j.reads(screen, "steward tls recover"))
+	j.types(m, j.reads(screen, "steward recover"))
 	const kubectl = "kubectl --kubeconfig /root/.kube/config -n shop "
 	lab.Eventually(t, 3*time.Minute, "the Deployment scales", func() error {
 		return m.Run(t.Context(), "sh", "-ec", kubectl+"scale --replicas 2 deployment/web; "+

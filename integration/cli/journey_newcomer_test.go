@@ -29,7 +29,7 @@ func TestJourneyGrowFromLocalhost(t *testing.T) {
 	m3.Must(t, "etcdctl", "put", "key", "stray")
 
 	j := f.journey(4)
-	screen := j.types(m1, "steward health")
+	screen := j.types(m1, "steward health -o wide")
 	follow := func(m *machines.Machine, words, address string) {
 		screen = j.types(m, strings.NewReplacer("ADDRESS", address, "NAME", m.Name).Replace(j.reads(screen, words)))
 		if asked := strings.Contains(screen, strayQuestion); asked != (m == m3) {
@@ -153,12 +153,12 @@ func (j *journey) replaces(master, empty *machines.Machine, keys string, prompts
 	t := j.f.t
 	t.Helper()
 	lab.Eventually(t, 3*time.Minute, "the cluster has settled after the loss", func() error {
-		if r := master.Run(t.Context(), "steward", "health"); !strings.Contains(r.Stdout, "member replace") {
+		if r := master.Run(t.Context(), "steward", "health", "-o", "wide"); !strings.Contains(r.Stdout, "member replace") {
 			return errors.New(r.Stdout + r.Stderr)
 		}
 		return nil
 	})
-	op := j.begins(master, j.reads(j.types(master, "steward health"), "steward member replace"))
+	op := j.begins(master, j.reads(j.types(master, "steward health -o wide"), "steward member replace"))
 	op.answers(`\[y/N\]`, "y")
 	code := op.awaits("asks for this code: ([0-9A-Z-]{29})")[1]
 	t.Cleanup(func() {

@@ -28,11 +28,11 @@ func TestJourneyTwoEtcdsSurvivor(t *testing.T) {
 	lab.Eventually(t, time.Minute, "both quorums are lost", func() error {
 		return m1.Run(t.Context(), "sh", "-c", "test $(steward health | grep -c quorum-lost) = 2").Err()
 	})
-	wantShell(t, m1, 3, "(?s)survivor --etcd.*survivor --etcd", "steward health")
+	wantShell(t, m1, 3, "(?s)survivor --etcd.*survivor --etcd", "steward health -o wide")
 
 	j := f.journey(6)
 	for _, name := range []string{"etcd", "etcd-events"} {
-		advice := wantShell(t, m1, 3, "", "steward health --etcd "+name)
+		advice := wantShell(t, m1, 3, "", "steward health -o wide --etcd "+name)
 		left := j.types(m1, j.reads(advice, "steward restore survivor"))
 		for i, m := range lost {
 			j.types(m, j.reads(left, "steward member add "+clusters[name].Members[i+1].MemberName+" "))

@@ -51,7 +51,7 @@ func repairCorrupt(t *testing.T, version string) {
 	})
 
 	j := f.journey(3)
-	screen := j.types(wrong.Machine, "steward health")
+	screen := j.types(wrong.Machine, "steward health -o wide")
 	screen = j.types(wrong.Machine, j.reads(screen, "steward member replace"))
 	_, checklist, _ := strings.Cut(screen, "Left for you")
 	j.types(wrong.Machine, j.reads(checklist, "steward alarm disarm"))
@@ -76,7 +76,7 @@ func refuseLastCopy(t *testing.T, f *fleet) {
 		f.c.Start(t, m)
 	}
 	f.c.WaitHealthy(t, wiped...)
-	screen := f.run(3, last.Machine, "health").Stdout
+	screen := f.run(3, last.Machine, "health", "-o", "wide").Stdout
 	if !strings.Contains(screen, "steward restore survivor") || strings.Contains(screen, "steward member re") {
 		t.Error("health does not advise saving the data")
 	}

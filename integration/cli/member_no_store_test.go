@@ -31,7 +31,7 @@ func TestJourneyReplaceWithoutStore(t *testing.T) {
 	})
 
 	j := f.journey(2)
-	screen := manual.Shows(t, "health-member-down", j.types(alive[0].Machine, "steward health"))
+	screen := manual.Shows(t, "health-member-down", j.types(alive[0].Machine, "steward health -o wide"))
 	screen = manual.Shows(t, "member-replace", j.types(lost.Machine, j.reads(screen, "steward member replace")))
 
 	f.c.WaitHealthy(t)

@@ -10,7 +10,8 @@ import (
 	"etcd-steward/integration/machines"
 )
 
-// A kubeadmDesk has three hardened masters of the real kubeadm. Their old worker is the laptop too.
+// A kubeadmDesk has three hardened masters of the real kubeadm, whose etcd 3.5 steward does not have built in.
+// Their old worker is the laptop too.
 type kubeadmDesk struct {
 	*desk
 	site *kubeadmSite
@@ -19,7 +20,7 @@ type kubeadmDesk struct {
 }
 
 func newKubeadmDesk(t *testing.T) *kubeadmDesk {
-	n := machines.Start(t, machines.Options{Count: 4})
+	n := machines.Start(t, machines.Options{Count: 4, KubeadmEtcd: "3.5"})
 	site, worker := newKubeadmSiteOn(t, firstOf(n, 3)), n.Machines[3]
 	worker.InstallKubeadm(t)
 	worker.InstallSteward(t)
@@ -30,7 +31,7 @@ func newKubeadmDesk(t *testing.T) *kubeadmDesk {
 	return &kubeadmDesk{desk: d, site: site}
 }
 
-// TestRecoverKubeadm plays the four journeys from one place.
+// TestRecoverKubeadm plays the journeys from one place.
 func TestRecoverKubeadm(t *testing.T) {
 	lab.Soak(t)
 	d := newKubeadmDesk(t)
@@ -57,6 +58,19 @@ func (d *kubeadmDesk) playJourneys(types func(flags string, on ...*machines.Mach
 		}
 		d.wantWorking()
 	}
+	// The first master's etcd then begins a cluster of its own.
+	d.mark()
+	d.right = []string{all[1].Name}
+	all[0].Blackhole(d.t, ":2380") // or the log of a young cluster could still repair it
+	all[0].Script(d.t, "mv /var/lib/etcd/member /root/lost-member; pkill -KILL -x etcd")
+	lab.Eventually(d.t, 3*time.Minute, "the API server has written to the empty etcd", func() error {
+		return all[0].Run(d.t.Context(), "grep", "-rq", "/registry/", "/var/lib/etcd").Err()
+	})
+	all[0].Heal(d.t)
+	types("", all[0])
+	d.wantWorking()
+	d.right = nil
+
 	d.mark()
 	d.replace(all[2])
 	types("", all[2])

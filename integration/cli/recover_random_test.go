@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,8 +14,8 @@ import (
 	"etcd-steward/integration/machines"
 )
 
-// TestRecoverRandomIncidents harms each master in a random way, kills `steward recover --ssh` at a random
-// line of its progress, and types it again. The incidents follow each other on one cluster.
+// TestRecoverRandomIncidents plays the incidents in a random order, kills `steward recover --ssh` at a random
+// line of its progress, and types it again. They follow each other on one cluster.
 func TestRecoverRandomIncidents(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
@@ -24,68 +25,66 @@ func TestRecoverRandomIncidents(t *testing.T) {
 	}
 	random := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	d := newDesk(t, 3, machines.EtcdOptions{})
+	order := random.Perm(len(incidents))
 	for round := range rounds {
+		d.right = nil
 		d.write(d.c.Members[0])
 		d.awaitStored(d.c.Members[0])
-		harms := d.harm(random)
-		lines := 5 + random.IntN(60)
-		t.Logf("incident %d: %s; killed after %d lines", round, harms, lines)
-		d.killAfter(lines, random.IntN(2) == 0)
-		d.recovers(d.laptop, d.overSSH())
+		what, odd := incidents[order[round%len(order)]], d.c.Members[random.IntN(3)]
+		lines := 5 + random.IntN(45)
+		t.Logf("incident %d: %s, %s; killed after %d lines", round, what.name, odd.Name, lines)
+		stray := what.happen(d, random, odd)
+		screens := d.killAfter(lines, random.IntN(2) == 0)
+		screens += d.recovers(d.laptop, d.overSSH())
 		d.wantWhole(d.c.Members...)
+		d.wantKept(odd, stray, screens)
+		if t.Failed() {
+			return
+		}
 	}
 }
 
-// harm returns what it has done. Where a disk stays whole, the last writes are not in the store.
-func (d *desk) harm(random *rand.Rand) string {
-	harms := []struct {
-		name    string
-		isWhole bool
-		do      func(*machines.Member)
-	}{
-		{"spared", true, func(*machines.Member) {}},
-		{"stopped", true, func(m *machines.Member) { d.c.Stop(d.t, m) }},
-		{"wiped", false, d.loseData},
-		{"replaced", false, d.replaceMachine},
-		{"damaged", false, func(m *machines.Member) {
-			d.c.Stop(d.t, m)
-			m.Must(d.t, "dd", "if=/dev/zero", "of="+m.DataDir+"/member/snap/db", "bs=4096", "count=2", "conv=notrunc")
-		}},
+// wantKept wants the key of another history in a renamed directory that a screen has named. Without such a
+// key, it checks nothing.
+func (d *desk) wantKept(m *machines.Member, key, screens string) {
+	if key == "" {
+		return
 	}
-	drawn := []int{1 + random.IntN(len(harms)-1), random.IntN(len(harms)), random.IntN(len(harms))}
-	random.Shuffle(len(drawn), func(i, j int) { drawn[i], drawn[j] = drawn[j], drawn[i] })
-	for i, h := range drawn {
-		if harms[h].isWhole {
-			d.write(d.c.Members[i])
-		}
+	files := m.Script(d.t, fmt.Sprintf("grep -rlF %s %s.bak-*", key, m.DataDir))
+	dir, _, _ := strings.Cut(files, "/member/")
+	if !strings.Contains(screens, dir) {
+		d.t.Errorf("no screen names %s", dir)
 	}
-	d.c.WaitHealthy(d.t)
-	var names []string
-	for i, h := range drawn {
-		harms[h].do(d.c.Members[i])
-		names = append(names, fmt.Sprint(d.c.Members[i].Name, " ", harms[h].name))
-	}
-	return strings.Join(names, ", ")
 }
 
 // killAfter kills the command on the laptop, which ends the agents in order, or else the agents.
-func (d *desk) killAfter(lines int, agents bool) {
+func (d *desk) killAfter(lines int, agents bool) (screen string) {
 	s := d.begins(d.laptop, d.overSSH())
 	d.attend("the command has made progress", func() bool {
 		return strings.Count(s.seen(), "\n") >= lines || len(s.done) > 0
 	}, s)
-	victims := []*machines.Machine{d.laptop}
 	if agents {
-		victims = d.n.Machines
+		d.kill(s, d.n.Machines...)
+	} else {
+		d.kill(s, d.laptop)
 	}
-	for _, m := range victims {
+	return s.seen()
+}
+
+// kill returns once the command and all its agents have ended.
+func (d *desk) kill(s *sitting, on ...*machines.Machine) {
+	for _, m := range on {
 		m.Script(d.t, "pkill -9 -f '^[^ ]*steward recover' || test $? = 1")
 	}
+	d.attend("the command ends", func() bool { return len(s.done) > 0 }, s) // it may be at a question
 	<-s.done
 	d.t.Logf("%s, killed:\n%s", s.command, s.seen())
 	for _, m := range d.n.Machines {
 		lab.Eventually(d.t, time.Minute, "the agent on "+m.Name+" has ended", func() error {
-			return m.Run(d.t.Context(), "sh", "-c", "! pgrep -f '^[^ ]*steward recover'").Err()
+			if m.Run(d.t.Context(), "pgrep", "-f", "^[^ ]*steward recover").Stdout != "" {
+				return errors.New("it still runs")
+			}
+			return nil
 		})
 	}
 }

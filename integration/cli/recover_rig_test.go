@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"etcd-steward/integration/forge"
@@ -22,16 +24,19 @@ type desk struct {
 	laptop *machines.Machine
 	// card and code are what they have kept of `steward setup`. The code is "lost" if they have not.
 	card, code string
-	// fates say what has become of masters, and history which one is right.
-	fates   map[string]string
-	history string
+	// fates say what has become of masters, and right which of them have the right history.
+	fates map[string]string
+	right []string
 	// planCode is the last that a screen has shown.
 	planCode string
 	// written is the number of keys that the cluster has acknowledged.
 	written int
 }
 
-const cardFile = "/root/card.txt"
+const (
+	cardFile     = "/root/card.txt"
+	writtenValue = "the-right-value"
+)
 
 // newDesk has masters as kubespray leaves them, whose S3 keys cannot read backups, and a laptop.
 func newDesk(t *testing.T, masters int, o machines.EtcdOptions) *desk {
@@ -86,8 +91,8 @@ func (d *desk) answer(a *sitting, prompt string) string {
 		return "y"
 	case fate != nil && d.fates[fate[1]] != "":
 		return d.fates[fate[1]]
-	case says("Keep which history") && d.history != "":
-		return d.history
+	case says("Keep which history") && slices.ContainsFunc(d.right, says):
+		return d.right[slices.IndexFunc(d.right, says)]
 	case says("Keep which history") && strings.Contains(a.seen(), "a salvage is not proven"):
 		return firstHistory.FindStringSubmatch(prompt)[1]
 	case says("Password for sudo"):
@@ -243,7 +248,7 @@ func (d *desk) plain(m *machines.Machine) string {
 func (d *desk) write(through *machines.Member) {
 	cli := d.c.Client(d.t, through.Endpoint)
 	for range 5 {
-		forge.Must(cli.Put(d.t.Context(), fmt.Sprint("/written/", d.written), "kept"))
+		forge.Must(cli.Put(d.t.Context(), fmt.Sprint("/written/", d.written), writtenValue))
 		d.written++
 	}
 }
@@ -265,10 +270,10 @@ func (d *desk) wantWhole(members ...*machines.Member) {
 	var names []string
 	for _, m := range members {
 		names = append(names, m.MemberName)
-		got := forge.Must(d.c.Client(t, m.Endpoint).Get(t.Context(), "/written/", clientv3.WithPrefix(),
-			clientv3.WithCountOnly()))
-		if got.Count != int64(d.written) {
-			t.Errorf("%s has %d keys, want %d", m.Name, got.Count, d.written)
+		got := forge.Must(d.c.Client(t, m.Endpoint).Get(t.Context(), "/written/", clientv3.WithPrefix()))
+		isChanged := func(kv *mvccpb.KeyValue) bool { return string(kv.Value) != writtenValue }
+		if got.Count != int64(d.written) || slices.ContainsFunc(got.Kvs, isChanged) {
+			t.Errorf("%s has %v, want %d keys with the value %s", m.Name, got.Kvs, d.written, writtenValue)
 		}
 		if d.s3 != nil {
 			d.wantHardened(m.Machine)
@@ -303,4 +308,15 @@ func (d *desk) replaceMachine(m *machines.Member) {
 	m.Script(d.t, "useradd --system etcd")
 	m.InstallSteward(d.t)
 	m.AllowSSH(d.t, d.laptop)
+}
+
+// powerOff also disables etcd, since a boot would wait for its quorum. powerOn starts it.
+func (d *desk) powerOff(m *machines.Member) {
+	m.Systemctl(d.t, "disable", "-q", "etcd")
+	m.PowerCut(d.t)
+}
+
+func (d *desk) powerOn(m *machines.Member) {
+	m.Boot(d.t)
+	d.c.Start(d.t, m)
 }

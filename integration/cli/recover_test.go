@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
 	"etcd-steward/integration/manual"
@@ -22,7 +25,11 @@ func TestRecover(t *testing.T) {
 	wantShell(t, m1.Machine, 0, "^The cluster is whole: etcd1, etcd2, etcd3", "steward recover")
 
 	d.c.Stop(t, m3)
-	wantShell(t, m1.Machine, 3, "(?s)asks first: steward recover\n.*WARNING", "steward health")
+	screen := wantShell(t, m1.Machine, 3, "(?s)asks first: steward recover\n.*WARNING", "steward health")
+	if strings.Contains(manual.Shows(t, "health-recover", screen), "member replace") {
+		t.Error("health names a second command")
+	}
+	wantShell(t, m1.Machine, 3, "steward member replace", "steward health -o wide")
 	wantShell(t, m1.Machine, 0, "", "steward health -o json | grep '\"next\": .*steward member replace'")
 	lab.Eventually(t, time.Minute, "the page names the command", func() error {
 		page, err := m1.Get("http://127.0.0.1:7379/")
@@ -96,64 +103,51 @@ func TestRecoverOnEach(t *testing.T) {
 	d.wantWhole(m1, m2, m3)
 }
 
-// TestRecoverAfterHandwork has three of five members restored by etcdutl, while two old ones still run.
-func TestRecoverAfterHandwork(t *testing.T) {
+// TestRecoverTwoOfFive replaces two machines, of which only the first may get the secrets. Then the database
+// fills up.
+func TestRecoverTwoOfFive(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
-	d := &desk{fleet: newFleetWithoutStore(t, 5, 5, machines.EtcdOptions{PlainHTTP: true}), history: "etcd1"}
-	restored, old := d.c.Members[:3], d.c.Members[3:]
-	d.write(old[0])
-	kept := d.written
-	for _, m := range restored {
-		m.Install(t, lab.Tool(t, "etcdctl"), "/usr/local/bin/etcdctl")
-		m.Install(t, lab.Tool(t, "etcdutl"), "/usr/local/bin/etcdutl")
-		m.Must(t, "etcdctl", "--endpoints", old[0].Endpoint, "snapshot", "save", "/root/snapshot.db")
-	}
-	d.write(old[0])
-	d.written = kept
-	for _, m := range restored {
-		d.loseData(m)
-		m.Script(t, fmt.Sprintf(`etcdutl snapshot restore /root/snapshot.db --data-dir /root/new --name %s \
-			--initial-cluster %s --initial-cluster-token again --initial-advertise-peer-urls %s
-			mv /root/new/member %s; chown -R etcd: %[4]s`, m.MemberName, d.c.InitialCluster(), m.PeerURL, m.DataDir))
-	}
-	for _, m := range restored {
-		d.c.Start(t, m)
-	}
-	d.c.WaitHealthy(t, restored...)
-
-	wantShell(t, old[0].Machine, 4, "(?s)only a person.*--use etcd1.*--use etcd4", "steward recover --yes")
-	code, screen := d.outcome(d.begins(old[0].Machine, "steward recover"))
-	if code != 3 || !strings.Contains(screen, "on etcd5: steward recover") {
-		t.Fatalf("exit code %d, want 3 and the other old member", code)
-	}
-	d.recovers(old[1].Machine, "steward recover")
+	d := newDesk(t, 5, machines.EtcdOptions{})
+	d.write(d.c.Members[0])
+	d.replaceMachine(d.c.Members[3])
+	d.replaceMachine(d.c.Members[4])
+	screen := d.recovers(d.laptop, d.overSSH())
 	d.wantWhole(d.c.Members...)
-	old[0].Script(t, "grep -rq /written/9 "+old[0].DataDir+".bak-*")
+	if !strings.Contains(screen, "The S3 keys of m4 cannot read") || strings.Contains(screen, "S3 keys of m5") {
+		t.Error("want the keys that read backups on m4 alone")
+	}
+
+	cli := d.c.Client(t)
+	forge.Must(pb.NewMaintenanceClient(cli.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{
+		Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE,
+		MemberID: forge.Must(cli.MemberList(t.Context())).Members[0].ID,
+	}))
+	d.recovers(d.laptop, d.overSSH())
+	d.write(d.c.Members[0])
 }
 
-// TestRecoverNewAddresses gives all masters other addresses, and corrects their settings by hand.
-func TestRecoverNewAddresses(t *testing.T) {
+// TestRecoverLateMaster loses a master while a restore waits for it. It returns with its old data.
+func TestRecoverLateMaster(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
-	d := newDesk(t, 3, machines.EtcdOptions{PlainHTTP: true})
-	d.write(d.c.Members[0])
-	d.c.WaitHealthy(t)
-	for _, m := range d.c.Members {
-		d.c.Stop(t, m)
-	}
-	for _, m := range d.c.Members {
-		ip := m.IP + "0"
-		m.Script(t, `link=$(ip -o address show to `+m.IP+` | cut -d' ' -f2)
-			ip address flush dev $link; ip address add `+ip+`/24 dev $link`)
-		m.Endpoint = strings.Replace(m.Endpoint, m.IP, ip, 1)
-		m.PeerURL = strings.Replace(m.PeerURL, m.IP, ip, 1)
-		m.IP = ip
-	}
-	for _, m := range d.c.Members {
-		d.c.Configure(t, m, d.c.InitialCluster(), "existing")
-		d.c.Start(t, m)
-	}
-	d.recoversOnEach("steward recover", d.n.Machines...)
-	d.wantWhole(d.c.Members...)
+	d := newDesk(t, 3, machines.EtcdOptions{})
+	m1, m2, m3 := d.c.Members[0], d.c.Members[1], d.c.Members[2]
+	d.write(m1)
+	before, kept := d.awaitStored(m1), d.written
+	d.write(m1)
+	d.written = kept
+	d.powerOff(m3)
+	command := fmt.Sprint(d.overSSH(), " --to-revision ", before)
+	s := d.begins(d.laptop, command)
+	d.attend("the plan waits", func() bool { return strings.Contains(s.seen(), "for etcd3 (not started") }, s)
+	d.kill(s, d.laptop)
+	s = d.begins(d.laptop, command+" --gone etcd3")
+	d.attend("it goes on without etcd3", func() bool { return strings.Contains(s.seen(), "is restored") }, s)
+	d.kill(s, d.laptop)
+	d.write(m2)
+	d.powerOn(m3)
+	d.planCode = "" // another master has it
+	d.recovers(d.laptop, d.overSSH())
+	d.wantWhole(m1, m2, m3)
 }

@@ -140,7 +140,7 @@ func TestJourneyLostQuorum(t *testing.T) {
 	lost[1].Must(t, "rm", "-r", lost[1].DataDir+"/member")
 	f.awaitNoLeader(m1)
 	j := f.journey(4)
-	screen := j.types(m1.Machine, j.reads(j.types(m1.Machine, "steward health"), "steward restore survivor"))
+	screen := j.types(m1.Machine, j.reads(j.types(m1.Machine, "steward health -o wide"), "steward restore survivor"))
 	for _, m := range lost {
 		j.types(m.Machine, j.reads(screen, "steward member add "+m.MemberName))
 	}

@@ -84,7 +84,7 @@ func (a *attendant) ends() {
 	select {
 	case err := <-a.done:
 		var exit *exec.ExitError
-		if errors.As(err, &exit) && strings.HasSuffix(a.command, "steward health") {
+		if errors.As(err, &exit) && strings.Contains(a.command, "steward health") {
 			err = nil // it has findings
 		}
 		a.t.Logf("%s\n%s", a.command, a.seen())
@@ -184,7 +184,7 @@ var emptyMastersLoss = runbookLoss{`steward\s+restore\s+plan`, func(a *attendant
 
 // restoreCommands are those of a restore without `steward recover`, each with the masters that it is for.
 var restoreCommands = []struct{ on, command string }{
-	{"first", "steward health"},
+	{"first", "steward health -o wide"},
 	{"first", "steward backup list"},
 	{"first", "steward restore plan"},
 	{"others", "steward restore run"},
@@ -206,7 +206,7 @@ func (f *fleet) typeRestoreCommands(loss runbookLoss) (restores []*attendant) {
 		for _, m := range on[step.on] {
 			a := f.types(m, env+command, step.on == "first")
 			switch command {
-			case "steward health":
+			case "steward health -o wide":
 				a.awaits(loss.health)
 			case "steward restore plan":
 				loss.planQuestions(a, f.identity.String())

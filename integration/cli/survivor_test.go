@@ -45,7 +45,7 @@ func survive(t *testing.T, f *fleet) {
 		lost.PowerCut(t)
 	}
 	const command = "steward restore survivor"
-	if r := f.run(3, m1, "health"); !strings.Contains(r.Stdout, command) {
+	if r := f.run(3, m1, "health", "-o", "wide"); !strings.Contains(r.Stdout, command) {
 		t.Fatalf("health does not advise %s", command)
 	}
 	r := f.run(4, m1, "restore", "survivor")

@@ -37,7 +37,7 @@ func TestKubeadmTutorial(t *testing.T) {
 	manual.Shows(t, "kubeadm-stored", await("stored", `(?m)^prices `))
 	wantShell(t, m, 0, "", block("disaster"))
 	manual.Shows(t, "kubeadm-health", await("health", `CRITICAL.*history-break`))
-	restored := converse(t, m, block("restore"), "Use which history", "1", "Restore the cluster", "y")
+	restored := converse(t, m, block("restore"), "Keep which history", "store", "Go on?", "y")
 	manual.Shows(t, "kubeadm-restore", restored)
 	manual.Shows(t, "kubeadm-check", wantShell(t, m, 0, "", "exec 2>&1; "+block("check")))
 	if health := m.Run(t.Context(), "steward", "health").Stdout; strings.Contains(health, "CRITICAL") {

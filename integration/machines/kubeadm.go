@@ -1,7 +1,9 @@
 package machines
 
 import (
+	"cmp"
 	"fmt"
+	"os/exec"
 	"path"
 	"strings"
 
@@ -27,7 +29,7 @@ func (m *Machine) InstallKubeadm(t lab.T) {
 		"/etc/kubernetes/manifests/.kubelet-keep":                   "",
 		"/etc/cni/net.d/loopback.conf":                              loopbackNetwork,
 
-		kubeadmFile:    fmt.Sprintf(kubeadmInit, m.IP, version) + confinedKubelet,
+		kubeadmFile:    fmt.Sprintf(kubeadmInit, m.IP, version, m.net.etcdTag(t)) + confinedKubelet,
 		KubeadmUpgrade: fmt.Sprintf(kubeadmUpgrade, version, lab.Soaking()),
 	} {
 		m.WriteFile(t, name, text, 0o644, "")
@@ -36,12 +38,24 @@ func (m *Machine) InstallKubeadm(t lab.T) {
 	for image := range strings.FieldsSeq(m.Must(t, "kubeadm", "config", "images", "list", "--config", kubeadmFile)) {
 		switch name, _, _ := strings.Cut(path.Base(image), ":"); name {
 		case "etcd":
-			m.importImage(t, image, lab.Tool(t, "etcd-3.6"), name)
+			m.importImage(t, image, lab.Tool(t, "etcd-"+cmp.Or(m.net.kubeadmEtcd, "3.6")), name)
 		case "kube-apiserver", "kube-controller-manager", "kube-scheduler":
 			m.importImage(t, image, lab.KubeTool(t, name), name)
 		}
 	}
 	m.Systemctl(t, "enable", "-q", "--now", "kubelet")
+}
+
+// etcdTag returns "" for kubeadm's default. kubeadm chooses etcd's flags by the tag.
+func (n *Net) etcdTag(t lab.T) string {
+	if n.kubeadmEtcd == "" {
+		return ""
+	}
+	out, err := exec.CommandContext(t.Context(), lab.Tool(t, "etcd-"+n.kubeadmEtcd), "--version").Output()
+	if err != nil {
+		t.Fatalf("ask etcd for its version: %v", err)
+	}
+	return strings.Fields(string(out))[2] + "-0" // etcd Version: 3.5.21
 }
 
 // Kubeadm makes all machines masters, with `kubeadm init` and `kubeadm join`. The first one's API server is
@@ -119,6 +133,7 @@ certificateKey: ` + certificateKey + `
 controlPlaneEndpoint: %[1]s:6443
 imageRepository: lab.invalid
 kubernetesVersion: %[2]s
+etcd: {local: {imageTag: "%[3]s"}}
 proxy: {disabled: true}
 dns: {disabled: true}
 ---

@@ -26,6 +26,8 @@ import (
 type Options struct {
 	Count int  // 0 means 1; at most 9
 	IPv6  bool // each has an IPv6 address too
+	// KubeadmEtcd is the etcd that kubeadm runs, as in "3.5"; "" for its own choice.
+	KubeadmEtcd string
 }
 
 // Net is machines on one bridge. The first is called m1.
@@ -35,7 +37,8 @@ type Net struct {
 	HostIP  string
 	HostIP6 string // with Options.IPv6
 
-	slot *slot
+	slot        *slot
+	kubeadmEtcd string
 }
 
 // maxCount is how many machines a Net can have.
@@ -55,7 +58,7 @@ func Start(t lab.T, opts Options) *Net {
 	if err != nil {
 		t.Fatalf("start machines: %v", err)
 	}
-	n := &Net{slot: s, HostIP: s.ip(1)}
+	n := &Net{slot: s, HostIP: s.ip(1), kubeadmEtcd: opts.KubeadmEtcd}
 	if opts.IPv6 {
 		n.HostIP6 = s.ip6(1)
 	}

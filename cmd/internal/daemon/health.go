@@ -128,6 +128,7 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	w.state.history.Add(v)
 	w.state.recordSurvey(v, found, in.Certificates)
+	w.state.recoverApplies.Store(w.machine != nil && len(w.machine.Etcds) > 0 && incident.Applies(in))
 	w.state.recoverHelps.Store(w.machine != nil && incident.Helps(in, found))
 	for _, n := range w.state.takeNews() {
 		n.logTo(log)

@@ -12,8 +12,9 @@ import (
 
 // healthState holds the results of the surveys of a cluster's members.
 type healthState struct {
-	// recoverHelps reports that `steward recover` has something to do about the last survey.
-	recoverHelps atomic.Bool
+	// recoverApplies reports that `steward recover` may change this master, and recoverHelps that it has
+	// something to do about the last survey.
+	recoverApplies, recoverHelps atomic.Bool
 
 	history *health.History
 

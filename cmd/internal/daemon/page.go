@@ -31,13 +31,29 @@ func (s *state) pageModel() page.Model {
 	clusters := s.all()
 	for _, name := range slices.Sorted(maps.Keys(clusters)) {
 		c := page.Cluster{Name: name}
-		if h := clusters[name].watched(); h != nil {
+		h := clusters[name].watched()
+		if h != nil {
 			h.fillPage(&c, m.Now)
 		}
 		clusters[name].fillPage(&c, m.Now)
+		if h != nil {
+			h.leadWithRecover(&c)
+		}
 		m.Clusters = append(m.Clusters, c)
 	}
 	return m
+}
+
+// leadWithRecover puts that command before the advice of the worst finding, if it would help.
+func (h *healthState) leadWithRecover(out *page.Cluster) {
+	hasBreak := out.Backups != nil && out.Backups.AfterBreak
+	helps := h.recoverHelps.Load() || (hasBreak && h.recoverApplies.Load())
+	if !helps || len(out.Findings) == 0 {
+		return
+	}
+	slices.SortStableFunc(out.Findings, func(a, b page.Finding) int { return int(b.Level - a.Level) })
+	worst := &out.Findings[0]
+	worst.Next = hint.Join("; ", hint.F("as root on a master: {steward recover}"), worst.Next)
 }
 
 // fillPage adds the backups, their findings and the plan.
@@ -106,11 +122,6 @@ func (h *healthState) fillPage(out *page.Cluster, now time.Time) {
 	}
 	for _, f := range h.found {
 		out.Findings = append(out.Findings, pageFinding(f))
-	}
-	if len(out.Findings) > 0 && h.recoverHelps.Load() {
-		slices.SortStableFunc(out.Findings, func(a, b page.Finding) int { return int(b.Level - a.Level) })
-		first := &out.Findings[0]
-		first.Next = hint.Join("; ", hint.F("as root on a master: {steward recover}"), first.Next)
 	}
 	all := slices.Clone(h.certificates)
 	for _, a := range h.view.Answers {

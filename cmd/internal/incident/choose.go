@@ -13,6 +13,7 @@ import (
 // How long things take that need no help.
 const (
 	electionTime = 15 * time.Second
+	restartTime  = time.Minute
 	settlingTime = 2 * time.Minute // for the daemons to notice a repair
 	joiningTime  = 5 * time.Minute
 )
@@ -214,6 +215,13 @@ func (s *scene) continuePlan() (Choice, bool) {
 		following := slices.DeleteFunc(slices.Clone(taking), func(m Master) bool { return m.Plan.Leads })
 		c.Action, c.On = Continue, hosts(slices.Concat(leading, following))
 		c.Loses = passedOver(taking, p.Revision)
+		isStaying := func(name string) bool { return !slices.Contains(s.Gone, name) }
+		if len(leading) > 0 {
+			c.Gone = slices.DeleteFunc(slices.Clone(leading[0].Plan.Awaited), isStaying)
+		}
+		if m.Plan.Late && len(leading) == 0 { // nothing makes late masters wait for each other
+			c.On = c.On[:1]
+		}
 	case m.Plan.Leads && m.Plan.Adds != (Member{}):
 		c.Action, c.Member, c.SetAside = Rejoin, m.Plan.Adds, true
 		c.Endpoints = s.endpointsWithout(m.Self)

@@ -239,3 +239,20 @@ func (s situation) facts() []Master {
 	}
 	return facts
 }
+
+// A replacement refuses an etcd that is not the member which it removes, also between two of its crashes.
+func TestRejoinClearsTheWay(t *testing.T) {
+	t.Parallel()
+	for name, differs := range map[string]func(*Master){
+		"removed":       func(m *Master) { m.Sides[0].Voters = m.Sides[0].Voters[1:] },
+		"begun anew":    func(m *Master) { m.Disk.Member, m.Disk.Revision = "another", firstRevision },
+		"of a stranger": leftOut,
+	} {
+		facts := situation{states: oneDown, differs: differs}.facts()
+		facts[0].Running = true
+		c := Choose(facts, Wishes{})
+		if c.Action != Rejoin || !c.StopFirst || !c.SetAside {
+			t.Errorf("%s: got %+v, want a rejoin that stops etcd and renames its data", name, c.Order)
+		}
+	}
+}

@@ -23,6 +23,8 @@ type Master struct {
 	// Blank reports that it lacks etcd's settings and certificates, and HasKit that the store has them.
 	Blank  bool `json:"blank,omitempty"`
 	HasKit bool `json:"has_kit,omitempty"`
+	// KitName is the name under which the store has them: the one that the machine gives itself.
+	KitName string `json:"kit_name,omitempty"`
 
 	Disk Disk `json:"disk"`
 	// Running reports that etcd has a process, and Held that steward keeps it from having one.
@@ -41,7 +43,8 @@ type Master struct {
 
 	// Sides are the members that answer, grouped by the data that they share.
 	Sides []Side `json:"sides,omitempty"`
-	// Listening are the members whose ports are open. A blank machine has no certificate to ask them more.
+	// Listening are the other members whose ports are open, if this machine is blank or has moved, and so
+	// cannot ask them more.
 	Listening []string `json:"listening,omitempty"`
 	Store     Store    `json:"store"`
 	// Plan is the unfinished one; nil if there is none.
@@ -186,6 +189,10 @@ type Plan struct {
 	// Mine reports that this machine has a part in it that is not done, and Leads that it has made the plan.
 	Mine  bool `json:"mine"`
 	Leads bool `json:"leads,omitempty"`
+	// Awaited are the members whose parts a restore still needs.
+	Awaited []string `json:"awaited,omitempty"`
+	// Late reports that the others have finished it without this machine.
+	Late bool `json:"late,omitempty"`
 	// Revision is the restore point of a restore.
 	Revision int64 `json:"revision,omitempty"`
 	// Adds is the member that joins here, if any. Its ID is that of the one which it replaces, if any.

@@ -311,6 +311,13 @@ func readdressing(m Master) Choice {
 func (s *scene) move(disks []Master, voters []Member) Choice {
 	const found = "The masters have new addresses, and the member list has the old ones."
 	best := disks[0]
+	isReached := func(name string) bool { return s.masterOf(Member{Name: name}) != nil }
+	running := slices.DeleteFunc(slices.Clone(best.Listening), isReached)
+	if !s.store.Configured && len(running) > 0 {
+		return refusal(found+" Without a store, the masters cannot share a plan.",
+			hint.F("name all masters: {steward recover --ssh %s}; or stop etcd on %s, and type this again here",
+				joinFlag(labels(voters)), list(running)))
+	}
 	var members []Member
 	for _, v := range s.withoutGone(voters) {
 		now, known := find(best.Configured, Member{Name: v.Name})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
 	"etcd-steward/membership/health"
@@ -55,10 +56,21 @@ func Observe(in health.Input, findings []health.Finding) Master {
 	return m
 }
 
+// Covers reports whether advice names a command that `steward recover` would choose or rule out by itself.
+func Covers(advice hint.Text) bool {
+	return advice.Has("member add", "member remove", "member replace", "member update", "member move-leader",
+		"restore plan", "restore run", "restore survivor", "restore kit", "tls recover", "nospace", "alarm disarm")
+}
+
+// Applies reports whether a checkup is of a cluster that `steward recover` may change.
+func Applies(in health.Input) bool {
+	return in.View != nil && !in.View.Unasked && in.Owner == nil && in.Unrestorable == nil && len(in.Forced) == 0
+}
+
 // Helps reports whether `steward recover` has something to do or to ask, as far as a checkup can tell. It
 // reads no disk, and so sees every machine from outside.
 func Helps(in health.Input, findings []health.Finding) bool {
-	if in.View == nil || in.View.Unasked || in.Owner != nil || in.Unrestorable != nil || len(in.Forced) > 0 {
+	if !Applies(in) {
 		return false
 	}
 	m := Observe(in, findings)

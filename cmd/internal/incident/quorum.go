@@ -127,12 +127,13 @@ func (s *scene) prepareRejoin(side Side, m Master) Choice {
 func (s *scene) rejoining(side Side, m Master) Choice {
 	d, own := m.Disk, s.sideOf(m.Self)
 	entry, _ := find(slices.Concat(side.Voters, side.Learners), m.Self)
+	// A replacement stops, compares and renames only what belongs to the member that it removes.
+	isStranger := d.Cluster != side.Cluster || (d.Member != "" && d.Member != entry.ID)
 	c := Choice{
 		Order: Order{
 			Action: Rejoin, Member: Member{Name: m.Self.Name, PeerURL: m.Self.PeerURL, ID: entry.ID},
 			Endpoints: side.endpoints(m.Self),
-			// Otherwise the change compares the data once more, when etcd has stopped.
-			SetAside: d.Cluster != side.Cluster || s.isChosen(rival{side: &side}),
+			SetAside:  isStranger || s.isChosen(rival{side: &side}),
 		},
 		On:   []string{m.Host},
 		Does: fmt.Sprintf("Make %s a member again, with the data of %s.", m.Host, list(labels(side.Members))),
@@ -141,18 +142,23 @@ func (s *scene) rejoining(side Side, m Master) Choice {
 		c.Loses = fmt.Sprintf("Whatever only %s has stays there, under another name.", d.Dir)
 	}
 	follows := own != nil && own.Cluster == side.Cluster && own.Leader == side.Leader
-	c.StopFirst = own != nil && !follows
+	isInTheWay := m.Running && (entry.ID == "" || (isStranger && d.State != NoData))
+	c.StopFirst = (own != nil && !follows) || isInTheWay
 	switch {
 	case follows:
 		c.Found, c.Reason = fmt.Sprintf("The data of %s differs from the others'.", m.Host), "its data differs"
 	case d.State == NoData:
 		c.Found = m.Host + " has no data."
+	case d.Revision == firstRevision && d.State != Damaged:
+		c.Found = m.Host + " has begun anew, without its data."
+	case entry.ID == "" && d.Cluster == side.Cluster && d.Surplus == "" && own == nil:
+		c.Found = m.Host + " was removed from the cluster."
 	case d.State == Damaged:
 		c.Found = fmt.Sprintf("The data of %s is damaged: %s.", m.Host, d.Damage)
 	case d.Cluster != side.Cluster, own != nil, d.Surplus != "":
 		c.Found = m.Host + " has the data of another cluster."
 	case !d.belongs(side):
-		c.Found = m.Host + " was removed from the cluster."
+		c.Found = m.Host + " has the data of a member that was replaced."
 	default:
 		c.Found = fmt.Sprintf("etcd does not start on the data of %s.", m.Host)
 	}
@@ -205,6 +211,9 @@ func (s *scene) awaitOthers(side Side) (Choice, bool) {
 	names := labels(missing)
 	c := elsewhere(fmt.Sprintf("The cluster has a quorum, but lacks %s.", list(names)), names...)
 	c.Next = hint.F("%s; to do without: {steward recover --gone %s}", c.Next, joinFlag(names))
+	if s.Restored { // the other masters are restarting their kubelets
+		c.Patience = restartTime
+	}
 	return c, true
 }
 

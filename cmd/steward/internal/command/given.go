@@ -122,7 +122,7 @@ func (c *Call) spell(f *Flag, value string) []string {
 // environment says here.
 func (c *Call) StoreArgs() (words []string) {
 	for _, f := range c.spec.accepted {
-		if value := c.GivenOrEnv(f.variable); f.carried&Store != 0 && value != "" {
+		if value := c.GivenOrEnv(f.variable); f.carried&Store != 0 && f.groups != 0 && value != "" {
 			words = append(words, c.spell(f, value)...)
 		}
 	}

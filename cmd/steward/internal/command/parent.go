@@ -17,6 +17,8 @@ type Parent struct {
 	Relayed bool
 	// Identities spare the person a question in every step.
 	Identities []age.Identity
+	// Links are those of [Session], for every step.
+	Links map[string]string
 	// Opened is called once a restore plan is open. It invites the other masters.
 	Opened func(OpenPlan) error
 	// Leave gets the tasks that are left after a restore, to show them last.

@@ -107,6 +107,9 @@ func (c *Call) inSession(ctx context.Context, run func(context.Context, *Session
 		return err
 	}
 	s := &Session{Call: c, Config: cfg}
+	if c.Parent != nil {
+		s.Links = c.Parent.Links
+	}
 	c.Configured = s
 	if c.spec.Infer || c.spec.Uses&Etcd != 0 && c.hasEndpoints() {
 		err = InferEtcd(s)

@@ -167,6 +167,9 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 	if in.Place.Name != "" && incident.Helps(in, findings) {
 		r.Recover = c.Complete(hint.F("{steward recover}"))
 	}
+	if !r.Recover.IsZero() && !c.JSON() && !c.Page().Wide {
+		r.leadWithRecover()
+	}
 	if id := in.View.Agreed().ClusterID; id != 0 {
 		r.ClusterID = fmt.Sprintf("%016x", id)
 	}
@@ -180,12 +183,26 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 	return r
 }
 
+// leadWithRecover replaces the advice that `steward recover` would follow, so that a person has one thing
+// to type.
+func (r *healthReport) leadWithRecover() {
+	for i := range r.Findings {
+		f := &r.Findings[i]
+		if f.Severity > health.Info && incident.Covers(hint.Behind(f, f.Next)) {
+			f.Next = r.Recover.String()
+		}
+	}
+}
+
 // printReport shows the members, the state of the backups and the findings, the worst first.
 func (r healthReport) printReport(p *term.Page, now time.Time) {
 	r.printState(p, now)
 	if !r.Recover.IsZero() {
 		p.Line("")
 		p.Line("One command repairs this, and asks first: %s", r.Recover)
+	}
+	if !r.Recover.IsZero() && !p.Wide {
+		p.Line("To see the single commands instead, add -o wide.")
 	}
 	screen.PrintFindings(p, r.Findings)
 }

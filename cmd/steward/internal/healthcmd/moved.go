@@ -17,19 +17,25 @@ import (
 // peerTimeout bounds a request to this machine's own peer port.
 const peerTimeout = time.Second
 
-// findMoved returns nil unless an etcd of this machine runs at another address than its cluster knows. Once
-// it has started without a quorum, it locks its database and serves no client: only its peer port tells.
-func findMoved(ctx context.Context, m *host.Machine, e *host.Workload) *health.Obstacle {
+// AskOwnPeerPort returns the member list of an etcd of this machine, and where it has asked; nothing if that
+// fails. An etcd that has started without a quorum locks its database and serves no client.
+func AskOwnPeerPort(ctx context.Context, m *host.Machine, e *host.Workload) (members []probe.Member, at string) {
 	configured := e.URLs("initial-advertise-peer-urls")
 	own := slices.IndexFunc(configured, address.IsHere)
 	if own < 0 || e.Settings["initial-advertise-peer-urls"].Value == "" {
-		return nil
+		return nil, ""
 	}
 	conf, err := etcdtls.Peer(m, e, configured[own])
 	if err != nil {
-		return nil // the check of the certificates reports it
+		return nil, "" // the check of the certificates reports it
 	}
-	members, _ := probe.MembersAtPeer(ctx, configured[own], conf, peerTimeout)
+	members, _ = probe.MembersAtPeer(ctx, configured[own], conf, peerTimeout)
+	return members, configured[own]
+}
+
+// findMoved returns nil unless an etcd of this machine runs at another address than its cluster knows.
+func findMoved(ctx context.Context, m *host.Machine, e *host.Workload) *health.Obstacle {
+	members, at := AskOwnPeerPort(ctx, m, e)
 	i := slices.IndexFunc(members, func(listed probe.Member) bool { return listed.Name == e.Member() })
 	leadsHere := func(u string) bool { return address.CheckHere(u) == nil }
 	if i < 0 || len(members[i].PeerURLs) == 0 || slices.ContainsFunc(members[i].PeerURLs, leadsHere) {
@@ -37,7 +43,7 @@ func findMoved(ctx context.Context, m *host.Machine, e *host.Workload) *health.O
 	}
 	return &health.Obstacle{
 		Text: fmt.Sprintf("this machine has a new address: its settings have %s, but the members look for each other by their list, which has %s",
-			configured[own], members[i].PeerURLs[0]),
+			at, members[i].PeerURLs[0]),
 		Next: hint.F("give the machines their old addresses and settings back; if all have moved for good, stop etcd on each, then on one: {steward restore survivor}"),
 	}
 }

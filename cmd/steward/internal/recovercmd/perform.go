@@ -1,6 +1,7 @@
 package recovercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -55,12 +56,42 @@ func (r *run) withPlanCode(s local.Secrets) local.Secrets {
 	return s
 }
 
+// restoreKit has the master that holds the secrets open the kit for any other.
 func (r *run) restoreKit(ctx context.Context, step local.Step, m *master) error {
-	reading, err := r.readingSecrets(ctx, m)
+	holder := cmp.Or(r.secrets.holder, m)
+	secrets, err := r.readingSecrets(ctx, holder)
 	if err != nil {
 		return err
 	}
-	_, err = m.Do(ctx, step, reading, ignorePlan)
+	if holder != m {
+		lending := task(local.LendKit)
+		lending.KitOf = m.facts.KitName
+		out, err := holder.Do(ctx, lending, secrets, ignorePlan)
+		if err != nil {
+			return err
+		}
+		secrets = m.lent
+		secrets.Loan = out.Loan
+	}
+	_, err = m.Do(ctx, step, secrets, ignorePlan)
+	return err
+}
+
+// joinLate takes part in a restore whose keys were shared before this master came.
+func (r *run) joinLate(ctx context.Context, step local.Step, m *master) error {
+	secrets, err := r.readingSecrets(ctx, m)
+	if err != nil {
+		return err
+	}
+	asking := task(local.PrintCode)
+	asking.Plan = step.Plan
+	for _, other := range r.masters {
+		if other != m && r.secrets.planCode == "" {
+			out, _ := other.Do(ctx, asking, other.lent, ignorePlan) // then the step asks the person
+			r.secrets.planCode = out.PlanCode
+		}
+	}
+	_, err = m.Do(ctx, step, r.withPlanCode(secrets), ignorePlan)
 	return err
 }
 
@@ -74,8 +105,14 @@ func (r *run) restore(ctx context.Context, step local.Step, on []*master) (err e
 		if err == nil {
 			err = r.lead(ctx, step, first, reading)
 		}
-	case first.facts.Plan.Leads: // the plan has the keys of what it reads
-		err = r.lead(ctx, step, first, first.lent)
+	case first.facts.Plan.Leads:
+		var recording local.Secrets
+		recording, err = r.recordingKeys(ctx, first)
+		if err == nil {
+			err = r.lead(ctx, step, first, recording)
+		}
+	case first.facts.Plan.Late:
+		err = r.joinLate(ctx, step, first)
 	default:
 		err = r.onAll(ctx, step, on)
 	}
@@ -126,7 +163,7 @@ func (r *run) invite(p command.OpenPlan, first *master) {
 	}
 	away := slices.DeleteFunc(slices.Clone(p.Others), func(party string) bool {
 		isIt := func(m *master) bool { return m != first && m.facts.Self.Name == party }
-		return slices.ContainsFunc(r.masters, isIt)
+		return slices.ContainsFunc(r.masters, isIt) || slices.Contains(r.wishes.Gone, party)
 	})
 	if len(away) == 0 {
 		return
@@ -134,4 +171,5 @@ func (r *run) invite(p command.OpenPlan, first *master) {
 	r.Note("leave this running, and type on each of the other masters (%s): %s", strings.Join(away, ", "),
 		hint.F("{steward recover %s}", r.StoreArgs()).Elsewhere())
 	r.Note("it asks for this code: %s", p.Code)
+	r.Note("to do without one, interrupt this, and type it again with --gone NAME")
 }

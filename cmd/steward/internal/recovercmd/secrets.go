@@ -27,6 +27,8 @@ type secrets struct {
 	// daemon are S3 keys of the role backup. reading are those that can also read backups.
 	daemon  provision.Keys
 	reading local.Secrets
+	// holder is the master that has got those keys and the identity; nil if none has.
+	holder *master
 }
 
 // readFiles comes before any connection, so that a typo changes nothing.
@@ -120,6 +122,7 @@ func (r *run) daemonKeys(ctx context.Context, host string) (_ provision.Keys, er
 
 // readingSecrets returns what a master needs to read and decrypt backups.
 func (r *run) readingSecrets(ctx context.Context, m *master) (local.Secrets, error) {
+	r.secrets.holder = m
 	s := m.lent
 	if m.facts.Store.WriteOnly {
 		var err error
@@ -137,6 +140,17 @@ func (r *run) readingSecrets(ctx context.Context, m *master) (local.Secrets, err
 	}
 	s.Identities = r.secrets.identities
 	return s, nil
+}
+
+// recordingKeys returns the S3 keys for a master that resumes its restore. The plan has the keys of what it
+// reads, but without the role restore, the new cluster would count as a break in history.
+func (r *run) recordingKeys(ctx context.Context, m *master) (local.Secrets, error) {
+	canGet := r.Interactive() || r.secrets.reading.Keys.ID != ""
+	if !m.facts.Store.WriteOnly || !canGet {
+		return m.lent, nil
+	}
+	r.secrets.holder = m
+	return r.readingKeys(ctx, m)
 }
 
 func (r *run) readingKeys(ctx context.Context, m *master) (_ local.Secrets, err error) {

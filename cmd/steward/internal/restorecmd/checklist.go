@@ -89,9 +89,13 @@ func (c checklist) addOtherEtcds() {
 }
 
 func (c checklist) addMembers(st *plan.Status) {
+	catchUp := forward.command
+	if c.Parent != nil { // it may remove that member
+		catchUp = hint.F("{steward recover}")
+	}
 	for _, party := range st.Behind() {
 		c.item("On "+party+", when it is back (until then, one failure less is tolerated):",
-			onAnyMaster(c.Session, forward.command))
+			onAnyMaster(c.Session, catchUp))
 	}
 	if c.Parent != nil { // it brings the others back, or names them
 		return

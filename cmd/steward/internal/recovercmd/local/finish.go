@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/recovery"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/readyz"
@@ -27,6 +29,11 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 	switch j.Task {
 	case PrintCard:
 		return j.setup(ctx, "--card")
+	case PrintCode:
+		return j.ask(ctx, j.Call.Inherit([]string{"plan", "code", "-o", "json", "--", j.Plan}))
+	case LendKit:
+		loan, err := j.lendKit(ctx)
+		return Outcome{Loan: loan}, err
 	case Restart:
 		return Outcome{}, j.restartKubelet(ctx)
 	case Enroll, NewCode:
@@ -89,6 +96,20 @@ func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
 	if membercmd.FindDaemonTask(ctx, s).ByHand {
 		return out, provision.Start(ctx)
 	}
+	// Until a moved cluster has joined the roster, setup cannot tell it from a stray one beside the old cluster.
+	err = wait.Retry{
+		Every: 20 * time.Second, Limit: lineage.Grace + time.Minute, FirstReport: time.Nanosecond,
+		Report: func(error) {
+			j.Call.Note("waiting until the old cluster has stored nothing for %v", lineage.Grace)
+		},
+	}.Do(ctx, func() (final bool, err error) {
+		out, err = j.setUpDaemon(ctx)
+		return !errors.Is(err, lineage.ErrStray), err
+	})
+	return out, err
+}
+
+func (j *job) setUpDaemon(ctx context.Context) (out Outcome, err error) {
 	words := append([]string{"--yes"}, j.Call.StoreArgs()...)
 	if j.Task == NewCode {
 		words = append(words, "--new-code")
@@ -115,17 +136,22 @@ func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
 	return out, err
 }
 
-// setup runs `steward setup`, which inherits no flag, since it would make that permanent. It can have an
-// answer and an error: a new join code must not be lost.
-func (j *job) setup(ctx context.Context, flags ...string) (out Outcome, err error) {
+// setup runs `steward setup`, which inherits no flag, since it would make that permanent.
+func (j *job) setup(ctx context.Context, flags ...string) (Outcome, error) {
+	return j.ask(ctx, append([]string{"setup", "-o", "json"}, flags...))
+}
+
+// ask runs a command that answers in JSON. It can have an answer and an error: a new join code must not be
+// lost.
+func (j *job) ask(ctx context.Context, args []string) (out Outcome, err error) {
 	var answer bytes.Buffer
-	err = j.execute(ctx, &answer, append([]string{"setup", "-o", "json"}, flags...))
+	err = j.execute(ctx, &answer, args)
 	if answer.Len() == 0 {
 		return out, err
 	}
 	unreadable := json.Unmarshal(answer.Bytes(), &out)
 	if unreadable != nil {
-		return out, fmt.Errorf("read the answer of setup: %w", unreadable)
+		return out, fmt.Errorf("read the answer of a step: %w", unreadable)
 	}
 	return out, err
 }

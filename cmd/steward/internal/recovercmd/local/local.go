@@ -41,6 +41,7 @@ type Secrets struct {
 	SessionToken string         `json:"session_token,omitempty"`
 	Identities   []age.Identity `json:"-"`
 	PlanCode     string         `json:"plan_code,omitempty"`
+	Loan         Loan           `json:"loan,omitzero"`
 	// DaemonKeys and JoinCode are for stewardd, which keeps the keys.
 	DaemonKeys provision.Keys `json:"daemon_keys,omitzero"`
 	JoinCode   string         `json:"join_code,omitempty"`
@@ -59,6 +60,8 @@ type Step struct {
 	// KitFlags are for each command that can restore a node kit.
 	KitFlags []string `json:"kit_flags,omitempty"`
 	Card     string   `json:"card,omitempty"`
+	// KitOf is the host whose node kit [LendKit] opens.
+	KitOf string `json:"kit_of,omitempty"`
 }
 
 // A Task is a part of a step.
@@ -67,6 +70,8 @@ type Task string
 // The tasks.
 const (
 	PrintCard  Task = "print-card"
+	PrintCode  Task = "print-code"
+	LendKit    Task = "lend-kit"
 	Restart    Task = "restart"
 	Enroll     Task = "enroll"
 	NewCode    Task = "new-code"
@@ -80,8 +85,11 @@ type Outcome struct {
 	// JoinCode and Card are named as in the answer of `steward setup`.
 	JoinCode string `json:"join_code,omitempty"`
 	Card     string `json:"recovery_card,omitempty"`
+	// PlanCode is named as in the answer of `steward plan code`.
+	PlanCode string `json:"code,omitempty"`
 	// Left are the lines of a checklist.
 	Left string `json:"left,omitempty"`
+	Loan Loan   `json:"loan,omitzero"`
 }
 
 // session reads the configuration afresh, since the last step may have changed it.
@@ -121,9 +129,14 @@ func (j *job) execute(ctx context.Context, stdout io.Writer, args []string) erro
 	if j.Call.JSON() {
 		env.Stdin = nil // nobody is asked
 	}
+	identities, err := j.secrets.decrypting()
+	if err != nil {
+		return err
+	}
 	marks := marksOf(j.Call)
 	env.Parent = &command.Parent{
-		Agreed: j.Agreed, Relayed: j.Relayed, Identities: j.secrets.Identities, Leave: marks.leave,
+		Agreed: j.Agreed, Relayed: j.Relayed, Identities: identities, Links: j.secrets.Loan.Links,
+		Leave: marks.leave,
 		Opened: func(p command.OpenPlan) error {
 			j.opened(p)
 			return marks.notePlan(p.ID, j.Point)

@@ -189,7 +189,23 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 	for _, name := range slices.Sorted(maps.Keys(configured)) {
 		f.Configured = append(f.Configured, incident.Member{Name: name, PeerURL: cmp.Or(configured[name]...)})
 	}
+	if answer == nil && f.Disk.State == incident.InUse {
+		f.Disk.Voters = l.votersAtPeerPort(ctx)
+	}
 	f.Moved = l.hasMoved()
+	if f.Moved {
+		f.Listening = listening(ctx, f.Configured, f.Self)
+	}
+}
+
+func (l *look) votersAtPeerPort(ctx context.Context) (all []incident.Member) {
+	members, _ := healthcmd.AskOwnPeerPort(ctx, l.machine, l.own)
+	for _, m := range members {
+		if !m.Learner {
+			all = append(all, incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...), ID: incident.ID(m.ID)})
+		}
+	}
+	return all
 }
 
 func memberHere(members []incident.Member) (incident.Member, bool) {
@@ -209,12 +225,19 @@ func (l *look) findBlank(ctx context.Context, self incident.Member) {
 	f.Store.Break = false // only the package's etcd can have contradicted it
 	f.Self = self
 	f.HasKit = l.hasKit(ctx)
-	for _, m := range f.Store.Members {
+	f.KitName = command.Hostname()
+	f.Listening = listening(ctx, f.Store.Members, self)
+}
+
+// listening returns the other members whose peer ports are open.
+func listening(ctx context.Context, members []incident.Member, self incident.Member) (names []string) {
+	for _, m := range members {
 		open, _ := address.Listening(ctx, []string{m.PeerURL}) // only the end of ctx is an error
-		if m != self && len(open) > 0 {
-			f.Listening = append(f.Listening, m.Label())
+		if m.Name != self.Name && len(open) > 0 {
+			names = append(names, m.Label())
 		}
 	}
+	return names
 }
 
 // hasMoved compares the settings with the newest member list that names this member.

@@ -173,12 +173,15 @@ func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Stat
 		return
 	}
 	found.Leads = party == p.Parties()[0]
+	found.Awaited = slices.DeleteFunc(p.Parties(), func(party string) bool {
+		return isPartDone(st, party) || slices.Contains(st.Behind(), party)
+	})
 	isDone := st.Phase == plan.Done
-	isLate := isDone && slices.Contains(st.Behind(), party)
+	found.Late = isDone && slices.Contains(st.Behind(), party)
 	// The command that ended the plan was killed before it had forgotten the plan's keys.
 	hasKeys := handover.Remembered(filepath.Join(l.StateDir(), "plans", p.ID))
 	isUntidy := isDone && len(st.Behind()) == 0 && hasKeys
-	found.Mine = (!st.Finished && (found.Leads || !isPartDone(st, party))) || isLate || isUntidy
+	found.Mine = (!st.Finished && (found.Leads || !isPartDone(st, party))) || found.Late || isUntidy
 
 	restored, disk := incident.ID(uint64(b.ClusterID)), l.facts.Disk
 	isRecent := isDone && st.Authenticated && time.Since(st.Changed) < time.Hour

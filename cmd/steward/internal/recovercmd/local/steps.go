@@ -111,7 +111,8 @@ func (j *job) comeBack(ctx context.Context) error {
 	case j.Action == incident.Rejoin:
 		return j.rejoin(ctx)
 	case j.Action == incident.Continue:
-		return j.steward(ctx, slices.Concat([]string{"restore", "run"}, j.KitFlags), code...)
+		words := slices.Concat([]string{"restore", "run"}, flag("--without", j.Gone...), j.KitFlags)
+		return j.steward(ctx, words, code...)
 	case strings.HasPrefix(j.Plan, "-"):
 		return fmt.Errorf("%q is no plan", j.Plan)
 	case j.Member != incident.Member{}:
