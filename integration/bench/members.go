@@ -55,6 +55,9 @@ type master struct {
 // replaceMB bounds the database: three machines share one disk.
 const replaceMB = 2000
 
+// rejoinLimit is how much longer than the script `steward recover` may take.
+const rejoinLimit = 1.5
+
 // replaces compares `steward member replace` and `member join` with the same steps typed as a script of
 // etcdctl: snapshot, remove, add as a learner, configure, start, promote, until all are healthy. What steward
 // does beyond that is part of its time: it watches for a minute whether the member is dead, proves the
@@ -70,19 +73,29 @@ func (b *bench) replaces() {
 	fill := min(b.mb, replaceMB)
 	fmt.Fprintf(os.Stderr, "bench: loading %d MB into three members\n", fill)
 	lab.Fill(b, c.Client(b), lab.FillOptions{Keys: fill * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
-	var ours, script []float64
+	m.startDaemons()
+	var ours, rejoins, script []float64
 	var steps []map[string]float64
 	for range max(1, b.rounds/2) {
 		m.lose()
 		total, each := m.steward()
 		ours, steps = append(ours, total), append(steps, each)
 		m.lose()
+		rejoins = append(rejoins, m.recovers())
+		m.lose()
 		script = append(script, m.script())
 	}
-	var r []float64
+	var r, rejoined []float64
 	for i := range ours {
 		r = append(r, ours[i]/script[i])
+		rejoined = append(rejoined, rejoins[i]/script[i])
 	}
+	b.add(figure{
+		what: fmt.Sprintf("rejoining a wiped member, database of %d MB: `steward recover` on its machine, against "+
+			"a script of etcdctl", fill), target: fmt.Sprint("at most ", rejoinLimit),
+		value: median(rejoined), format: "%.2f", ok: median(rejoined) <= rejoinLimit,
+		detail: fmt.Sprintf("steward %s s; script %s s", list(rejoins), list(script)),
+	})
 	b.add(figure{
 		what: fmt.Sprintf(
 			"replacing a dead member, database of %d MB: `steward member replace` and `join`, against the "+
@@ -113,6 +126,40 @@ func (b *bench) equip(n *machines.Net, on ...*machines.Machine) *rig {
 			s3.URL(), s3.Endpoint, r.recipient), 0o640, "")
 	}
 	return r
+}
+
+// startDaemons returns once the store has a backup, and a change log that is current.
+func (m *master) startDaemons() {
+	first := m.c.Members[0]
+	var setup struct {
+		JoinCode string `json:"join_code"`
+	}
+	err := json.Unmarshal([]byte(first.Must(m.b, "steward", "setup", "--yes", "-o", "json")), &setup)
+	if err != nil {
+		m.b.Fatalf("read the answer of setup: %v", err)
+	}
+	m.lost.WriteFile(m.b, "/root/code", setup.JoinCode, 0o600, "")
+	m.lost.Must(m.b, "steward", "setup", "--join", "--code-file", "/root/code", "--yes")
+	lab.Eventually(m.b, 10*time.Minute, "the daemon has a backup and records", func() error {
+		return first.Run(m.b.Context(), "sh", "-c",
+			`steward health -o json | grep -c -e '"recorded_through"' -e '"verified_ok": true' | grep -x 2`).Err()
+	})
+}
+
+// recovers returns how long `steward recover` takes on the lost member's machine, in seconds.
+func (m *master) recovers() float64 {
+	start := time.Now()
+	op := m.lost.Exec(m.b, "steward", "recover", "--yes")
+	<-op.Done()
+	took := time.Since(start).Seconds()
+	if op.Err() != nil {
+		m.b.Fatalf("recover: %v\n%s", op.Err(), op.Tail(4<<10))
+	}
+	if !strings.Contains(op.Tail(4<<10), "The cluster is whole") {
+		m.b.Fatalf("recover has not finished:\n%s", op.Tail(4<<10))
+	}
+	fmt.Fprintln(os.Stderr, op.Tail(4<<10)) // to see whether it took a backup
+	return took
 }
 
 // lose kills the last member and takes its disk away, and waits until the others agree on a leader.
