@@ -10,8 +10,8 @@ import (
 	"etcd-steward/integration/machines"
 )
 
-// A kubeadmDesk has three hardened masters of the real kubeadm, whose etcd 3.5 steward does not have built in.
-// Their old worker is the laptop too.
+// A kubeadmDesk has three hardened masters of the real kubeadm, whose etcd 3.5 steward does not have built
+// in. Their old worker is the laptop too.
 type kubeadmDesk struct {
 	*desk
 	site *kubeadmSite

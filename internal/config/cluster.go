@@ -124,9 +124,12 @@ func (cl *Cluster) Watched() bool {
 // IsJanitor reports whether this machine only maintains the cluster's backups: it takes none, has no etcd of
 // the cluster, and was not told where one is.
 func (cl *Cluster) IsJanitor() bool {
+	if cl.Snapshot.Schedule != schedule.Never {
+		return false
+	}
 	hasEtcd := cl.config.given(cl.at+".endpoints") || cl.TLS != (TLS{}) ||
 		cl.ambiguous != nil && cl.Secondary == ""
-	return cl.Snapshot.Schedule == schedule.Never && !cl.Watched() && !hasEtcd
+	return !cl.Watched() && !hasEtcd
 }
 
 // Policy returns the cluster's retention policy.

@@ -64,7 +64,8 @@ func Covers(advice hint.Text) bool {
 
 // Applies reports whether a checkup is of a cluster that `steward recover` may change.
 func Applies(in health.Input) bool {
-	return in.View != nil && !in.View.Unasked && in.Owner == nil && in.Unrestorable == nil && len(in.Forced) == 0
+	return in.View != nil && !in.View.Unasked && in.Owner == nil && in.Unrestorable == nil &&
+		len(in.Forced) == 0
 }
 
 // Helps reports whether `steward recover` has something to do or to ask, as far as a checkup can tell. It

@@ -19,7 +19,8 @@ const peerTimeout = time.Second
 
 // AskOwnPeerPort returns the member list of an etcd of this machine, and where it has asked; nothing if that
 // fails. An etcd that has started without a quorum locks its database and serves no client.
-func AskOwnPeerPort(ctx context.Context, m *host.Machine, e *host.Workload) (members []probe.Member, at string) {
+func AskOwnPeerPort(ctx context.Context, m *host.Machine, e *host.Workload,
+) (members []probe.Member, at string) {
 	configured := e.URLs("initial-advertise-peer-urls")
 	own := slices.IndexFunc(configured, address.IsHere)
 	if own < 0 || e.Settings["initial-advertise-peer-urls"].Value == "" {

@@ -96,7 +96,8 @@ func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
 	if membercmd.FindDaemonTask(ctx, s).ByHand {
 		return out, provision.Start(ctx)
 	}
-	// Until a moved cluster has joined the roster, setup cannot tell it from a stray one beside the old cluster.
+	// Until a moved cluster has joined the roster, setup cannot tell it from a stray one beside the
+	// old cluster.
 	err = wait.Retry{
 		Every: 20 * time.Second, Limit: lineage.Grace + time.Minute, FirstReport: time.Nanosecond,
 		Report: func(error) {

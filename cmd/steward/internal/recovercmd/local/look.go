@@ -202,7 +202,8 @@ func (l *look) votersAtPeerPort(ctx context.Context) (all []incident.Member) {
 	members, _ := healthcmd.AskOwnPeerPort(ctx, l.machine, l.own)
 	for _, m := range members {
 		if !m.Learner {
-			all = append(all, incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...), ID: incident.ID(m.ID)})
+			member := incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...), ID: incident.ID(m.ID)}
+			all = append(all, member)
 		}
 	}
 	return all
