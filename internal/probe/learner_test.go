@@ -1,9 +1,15 @@
 package probe
 
 import (
+	"context"
 	"errors"
+	"net"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"etcd-steward/integration/lab"
 )
@@ -30,5 +36,30 @@ func TestLearnerWithPassword(t *testing.T) {
 			}
 			return nil
 		})
+	}
+}
+
+// TestServiceLeadsToLearner has a balancer lead the first connection to a learner, which names no member.
+func TestServiceLeadsToLearner(t *testing.T) {
+	t.Parallel()
+	c := start(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	learner := c.Endpoint(c.AddLearner(t))
+	var isFirst atomic.Bool
+	isFirst.Store(true)
+	service := "http://" + lab.FreeAddr(t)
+	balance := func(ctx context.Context, address string) (net.Conn, error) {
+		switch {
+		case "http://"+address != service:
+		case isFirst.Swap(false):
+			address = strings.TrimPrefix(learner, "http://")
+		default:
+			address = strings.TrimPrefix(c.Endpoint(0), "http://")
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	a := Access{Endpoints: []string{service}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(balance)}}
+	v := look(t, time.Minute, a, Options{})
+	if !v.Answers[0].Learner || !v.Agreed().Quorum {
+		t.Errorf("want the learner's answer, and the voter's: %s", text(v))
 	}
 }

@@ -60,9 +60,9 @@ func Look(ctx context.Context, a Access, o Options) (*View, error) {
 		l.startAsking(ctx, e, 0).Given = true
 	}
 	l.collect(ctx)
+	l.lookPastLearners(ctx)
 	for _, known := range a.Others {
-		if o.GivenOnly || ctx.Err() != nil ||
-			slices.ContainsFunc(l.all, func(s *asked) bool { return s.Err == nil || s.AuthRefused }) {
+		if o.GivenOnly || ctx.Err() != nil || slices.ContainsFunc(l.all, (*asked).canNameMembers) {
 			break
 		}
 		for _, u := range known(ctx) {

@@ -84,12 +84,21 @@ func Greet(ctx context.Context, peerURL string, conf *tls.Config, limit time.Dur
 func MembersAtPeer(ctx context.Context, peerURL string, conf *tls.Config, limit time.Duration) (
 	members []Member, _ error,
 ) {
-	_, body, err := askPeer(ctx, peerURL, conf, limit)
-	if err != nil {
-		return nil, err
-	}
-	err = json.Unmarshal(body, &members)
+	_, members, err := ClusterAtPeer(ctx, peerURL, conf, limit)
 	return members, err
+}
+
+// ClusterAtPeer is Greet and MembersAtPeer in one request.
+func ClusterAtPeer(ctx context.Context, peerURL string, conf *tls.Config, limit time.Duration) (
+	id uint64, members []Member, _ error,
+) {
+	header, body, err := askPeer(ctx, peerURL, conf, limit)
+	if err != nil {
+		return 0, nil, err
+	}
+	id, _ = strconv.ParseUint(header.Get(clusterHeader), 16, 64) // askPeer has checked it
+	err = json.Unmarshal(body, &members)
+	return id, members, err
 }
 
 const clusterHeader = "X-Etcd-Cluster-ID"

@@ -214,7 +214,7 @@ func (d *dataDirOptions) confirmStaleCaches(ctx context.Context, c *command.Call
 func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session) (restore.Options, error) {
 	o := d.member
 	o.File, o.SkipHashCheck = d.file.Name, d.file.SkipHashCheck
-	o.Etcd = restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir)
+	o.Etcd = cmp.Or(restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir), etcdOfEnvironment(s.Machine()))
 	o.CommonArgs, o.Progress, o.Inspect = s.CommonArgs(), s.Bars.Update, d.deletions.inspect
 	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
 		return d.confirmStaleCaches(ctx, s.Call, warning)

@@ -144,7 +144,11 @@ func (s survivors) makeSnapshot(ctx context.Context, o survivor.Options) (r surv
 		// Any other hint would be a step towards stopping a member that works.
 		err = fail.Hint(err, hint.F("the cluster has a quorum, and needs no recovery: {steward health}"))
 	}
-	if err != nil && len(c.Ranked) > 0 {
+	switch {
+	case err == nil || len(c.Ranked) == 0:
+	case s.Flags.DryRun && s.JSON(): // the verdict is a dry run's answer, also if it refuses
+		err = cmp.Or(s.Answer(c.Verdict, c.Print), err)
+	default:
 		err = cmp.Or(s.Preview(c.Print), err)
 	}
 	if err != nil || s.Flags.DryRun {

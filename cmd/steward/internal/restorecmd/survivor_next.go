@@ -2,6 +2,7 @@ package restorecmd
 
 import (
 	"cmp"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -22,6 +23,9 @@ func (s survivors) next(r survivor.Result) (all []string) {
 		if place.Name == "" && m.Name == r.Best().Name && len(m.PeerURLs) > 0 {
 			place.Name, place.PeerURL = m.Name, m.PeerURLs[0]
 		}
+	}
+	if place.DataDir == "" && len(s.machine.Etcds) == 0 {
+		place.DataDir = dataDirOf(r.Best())
 	}
 	dirs, start := []string{cmp.Or(place.DataDir, "/var/lib/etcd"), ""}, []string(nil)
 	if own, err := s.machine.Etcd(s.EtcdName()); err == nil {
@@ -57,6 +61,18 @@ func (s survivors) next(r survivor.Result) (all []string) {
 		add(start...)
 	}
 	return all
+}
+
+// dataDirOf returns the data directory that a survivor was read from; "" if that was a file.
+func dataDirOf(d *survivor.Directory) string {
+	dir, err := filepath.Abs(d.Path)
+	if err != nil || d.Archived {
+		return ""
+	}
+	if disk.Exists(filepath.Join(dir, "snap")) { // its subdirectory member was named
+		return filepath.Dir(dir)
+	}
+	return dir
 }
 
 // asideCommands returns what moves the data of these directories away. Some may be missing, or "".
