@@ -40,6 +40,7 @@ type raftLog struct {
 	member, cluster uint64
 	last            Position
 	commit          uint64
+	term, vote      uint64  // of the last state
 	tail            []Entry // those above commit and floor, the newest last
 	floor           uint64
 	wanted          Position
@@ -166,6 +167,7 @@ func (l *raftLog) add(d wal.Decoder, rec *walpb.Record) error {
 			return fmt.Errorf("undecodable state: %w", err)
 		}
 		l.commit = s.GetCommit()
+		l.term, l.vote = s.GetTerm(), s.GetVote()
 		l.dropCommitted()
 	case wal.SnapshotType:
 		var s walpb.Snapshot

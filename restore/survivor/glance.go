@@ -1,0 +1,146 @@
+package survivor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
+	"etcd-steward/restore/datadir"
+)
+
+// Glance checks what etcd's start depends on: the database's pages and records, the log's checksums, and that
+// the two fit each other. Unlike [Examine], it compares no values and salvages nothing, so it is quick enough
+// for every start. Of Info it sets only Revision. An error means that the directory could not be checked.
+func Glance(ctx context.Context, s Source) (*Directory, error) {
+	d := &Directory{Path: s.Path, files: filesOf(s.Path, s.WALDir)}
+	var log raftLog
+	var logErr error
+	readOwnLog := sync.OnceFunc(func() { log, logErr = readLog(d.wal, d.Applied.Index, Position{}) })
+	err := dbfile.Read(d.db, func(f *dbfile.File) error {
+		raft, err := f.Raft()
+		if err != nil {
+			return err
+		}
+		d.Applied, d.Members = Position{raft.Term, raft.Index}, raft.Members
+		go readOwnLog()
+		d.Info.Revision, _, err = f.Revisions()
+		if err != nil {
+			return err
+		}
+		return checkRecords(ctx, f)
+	})
+	readOwnLog()
+	switch {
+	case errors.Is(err, dbfile.ErrDamaged), errors.Is(err, fs.ErrNotExist):
+		d.Damage = err.Error()
+	case err != nil:
+		return nil, err
+	}
+	_, isUnread := errors.AsType[*fs.PathError](logErr)
+	if isUnread && !errors.Is(logErr, fs.ErrNotExist) {
+		return nil, logErr
+	}
+	d.judgeLog(&log, logErr)
+	return d, nil
+}
+
+func checkRecords(ctx context.Context, f *dbfile.File) error {
+	var malformed error
+	err := f.CheckRecords(ctx, func(r revision.Record) {
+		_, err := revision.ParseKeyValue(r.Value)
+		if err != nil && malformed == nil {
+			malformed = fmt.Errorf("%w: revision %d: %w", dbfile.ErrDamaged, r.Revision, err)
+		}
+	})
+	return errors.Join(err, malformed)
+}
+
+// judgeLog is the part of [Glance] that follows from the log.
+func (d *Directory) judgeLog(log *raftLog, unreadable error) {
+	d.Cluster, d.Member = object.ClusterID(log.cluster), datadir.MemberID(log.member)
+	d.Last = log.last
+	d.Commit = max(log.commit, d.Applied.Index)
+	segments, _ := filepath.Glob(filepath.Join(d.wal, "*.wal")) // a name that is no pattern has none
+	switch {
+	case unreadable != nil && len(segments) == 0:
+		d.Flaw = "it has no write-ahead log"
+	case unreadable != nil:
+		d.LogDamage = unreadable.Error()
+	case log.last.Index < d.Applied.Index:
+		d.Flaw = fmt.Sprintf("its write-ahead log ends at index %d, before the database (%d)", log.last.Index,
+			d.Applied.Index)
+	case d.Damage == "":
+		d.Obstacle = d.findObstacle(log, d.newestSnapshot(log))
+	}
+}
+
+// BeganAlone reports whether a write-ahead log is that of a cluster which began empty, added no member or
+// user, and has itself accepted only keys that are expected. etcd may be running on it.
+//
+// kubeadm's first member gets its former IDs again. If the others' log is young, their leader then appends
+// its entries to the wrong ones. Those are the others' too, and do not count.
+func BeganAlone(walDir string, isExpected func(key string) bool) bool {
+	errOther, errAbsorbed := errors.New("it has another past"), errors.New("it has got the others' members")
+	var log raftLog
+	last := uint64(0)
+	log.visit = func(e *raftpb.Entry) error {
+		isOwn := log.vote == log.member || log.term <= 1 || e.GetTerm() > log.term
+		isGap := e.GetIndex() > last+1 // the log was cut, or a leader has replaced the database
+		last = e.GetIndex()
+		changesMembers := e.GetType() != raftpb.EntryNormal
+		isFounding := isOwn && adds(e, log.member)
+		switch {
+		case isGap, last == 1 && !isFounding, last > 1 && isOwn && changesMembers:
+			return errOther
+		case changesMembers && !isOwn:
+			return errAbsorbed
+		case changesMembers, !isOwn, asksOnly(e.GetData(), isExpected):
+			return nil
+		}
+		return errOther
+	}
+	err := log.read(walDir)
+	// A restore puts a raft snapshot directly after the entries that name the members.
+	isRestored := slices.ContainsFunc(log.snapshots, func(at Position) bool { return at.Index == 1 })
+	return (err == nil || errors.Is(err, errAbsorbed)) && last > 0 && !isRestored
+}
+
+// adds is false for the first entry of a member that has joined, which names the founder.
+func adds(e *raftpb.Entry, member uint64) bool {
+	var change raftpb.ConfChange
+	err := proto.Unmarshal(e.GetData(), &change)
+	return err == nil && e.GetType() == raftpb.EntryConfChange && change.GetNodeId() == member
+}
+
+func asksOnly(request []byte, isExpected func(key string) bool) bool {
+	var r pb.InternalRaftRequest
+	err := proto.Unmarshal(request, &r)
+	if err != nil { // etcd 3.5 also logs its own attributes, in the format of the v2 API
+		return true
+	}
+	if r.GetAuthUserAdd() != nil || r.GetAuthRoleAdd() != nil {
+		return false
+	}
+	return putsOnly(r.GetPut(), r.GetTxn(), isExpected)
+}
+
+// putsOnly accepts nil for both requests.
+func putsOnly(put *pb.PutRequest, txn *pb.TxnRequest, isExpected func(key string) bool) bool {
+	for _, op := range slices.Concat(txn.GetSuccess(), txn.GetFailure()) {
+		if !putsOnly(op.GetRequestPut(), op.GetRequestTxn(), isExpected) {
+			return false
+		}
+	}
+	return put == nil || isExpected(string(put.GetKey()))
+}
