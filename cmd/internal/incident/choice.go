@@ -84,6 +84,7 @@ const (
 	Restore  Action = "restore"
 	Rewind   Action = "restore-point"
 	Continue Action = "continue-restore"
+	Found    Action = "found" // an empty cluster, which only [AtStart] does
 )
 
 // Weight orders actions by what they can cost. Agreeing to one is agreeing to all that are no heavier. It is
@@ -94,7 +95,7 @@ func (a Action) Weight() int {
 		return 1
 	case Rejoin, Remove, Adopt, Resume:
 		return 2
-	case Stop, Survive, Restore, Rewind, Continue:
+	case Stop, Survive, Restore, Rewind, Continue, Found:
 		return 3
 	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory:
 	}

@@ -109,6 +109,8 @@ type Side struct {
 	Voters   []Member `json:"voters"`
 	Learners []Member `json:"learners,omitempty"`
 	Revision int64    `json:"revision"`
+	// Size is that of their largest database, in bytes.
+	Size int64 `json:"db_size,omitempty"`
 	// Quorum reports that one of them has served a read that needs one. Leader is the ID of their leader.
 	Quorum bool   `json:"quorum"`
 	Leader string `json:"leader,omitempty"`
@@ -142,6 +144,8 @@ type Disk struct {
 	// Term and Index are those of the last entry of its log.
 	Term  uint64 `json:"term,omitempty"`
 	Index uint64 `json:"index,omitempty"`
+	// Committed is the last entry that its log or its database knows to be committed.
+	Committed uint64 `json:"committed,omitempty"`
 	// Damage says what is wrong with it, and Surplus which of its writes the running cluster lacks.
 	Damage  string `json:"damage,omitempty"`
 	Surplus string `json:"surplus,omitempty"`

@@ -47,6 +47,9 @@ func (side Side) Describe() string {
 	if !side.Quorum {
 		state = ", without a quorum"
 	}
+	if side.Revision == 0 { // it does not say without a password
+		return list(labels(side.Members)) + state
+	}
 	return fmt.Sprintf("%s%s, at revision %d", list(labels(side.Members)), state, side.Revision)
 }
 

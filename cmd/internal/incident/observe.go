@@ -13,8 +13,8 @@ import (
 	"etcd-steward/membership/health"
 )
 
-// recently is a little more than the time between two marks of a recorder.
-const recently = 90 * time.Second
+// Recently is a little more than the time between two marks of a recorder.
+const Recently = 90 * time.Second
 
 // ID returns the ID of a cluster or a member as the facts have it.
 func ID(id uint64) string {
@@ -26,7 +26,7 @@ func ID(id uint64) string {
 
 // Observe returns the facts that a checkup has: those of the members, and some of the store.
 func Observe(in health.Input, findings []health.Finding) Master {
-	m := Master{Sides: sidesOf(in.View), Disk: Disk{State: NoData}}
+	m := Master{Sides: SidesOf(in.View), Disk: Disk{State: NoData}}
 	// Only the master that has made a restore still knows the members that it left out.
 	unseen := slices.DeleteFunc(slices.Clone(in.LeftOut), func(a *probe.Answer) bool {
 		return slices.ContainsFunc(m.Sides, func(s Side) bool { return s.Cluster == ID(a.ClusterID) })
@@ -50,7 +50,7 @@ func Observe(in health.Input, findings []health.Finding) Master {
 	if b != nil && b.Configured {
 		m.Store = Store{
 			Configured: true, Revision: max(b.NewestRevision, b.ThroughRevision),
-			Recording: in.Now.Sub(b.Through) < recently, Break: len(b.Breaks) > 0 && b.Stray == "",
+			Recording: in.Now.Sub(b.Through) < Recently, Break: len(b.Breaks) > 0 && b.Stray == "",
 		}
 	}
 	return m
@@ -84,8 +84,8 @@ func Helps(in health.Input, findings []health.Finding) bool {
 	return action != Nothing && action != Refuse
 }
 
-// sidesOf groups the answers by their cluster, and then by their data.
-func sidesOf(v *probe.View) (all []Side) {
+// SidesOf groups the answers by their cluster, and then by their data.
+func SidesOf(v *probe.View) (all []Side) {
 	var clusters []uint64
 	for _, a := range v.Answering() {
 		if !slices.Contains(clusters, a.ClusterID) {
@@ -162,6 +162,7 @@ func sideOf(group sides.Side) Side {
 		m.Committed = a.Index
 		s.Members = append(s.Members, m)
 		s.Revision = max(s.Revision, a.Revision)
+		s.Size = max(s.Size, a.DBSize)
 		for _, alarm := range a.Alarms {
 			if !slices.Contains(s.Alarms, alarm.Kind) {
 				s.Alarms = append(s.Alarms, alarm.Kind)
