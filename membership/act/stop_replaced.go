@@ -62,5 +62,10 @@ func (l *local) startEtcd(ctx context.Context) error {
 	if err := l.Control.Release(ctx, l.etcd); err != nil {
 		return err
 	}
+	// The kubelet first asks its API server, which may be this machine's, and waiting for this etcd.
+	err := l.Control.WakeKubelet(ctx, l.Say, l.etcd)
+	if err != nil {
+		return err
+	}
 	return l.Control.Begin(ctx, l.etcd)
 }
