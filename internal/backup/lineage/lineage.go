@@ -123,8 +123,12 @@ func (h *History) openLines() []*line {
 	return slices.DeleteFunc(slices.Clone(h.lines), func(l *line) bool { return l.standing != undecided })
 }
 
-// supersedes reports whether a stray etcd has got a timeline, or a decision, since it was seen.
+// supersedes reports whether a stray etcd has got a timeline or a decision since it was seen, or was
+// replaced.
 func (h *History) supersedes(s *strayNote) bool {
+	if h.main.members.joinedAfter(s.Host, s.At) {
+		return true
+	}
 	own := h.newestOf(s.Cluster)
 	ranBeside := func(l *line) bool {
 		return l.standing == established && l.side.Timeline.Cluster != s.Cluster &&

@@ -53,6 +53,17 @@ func (l memberList) has(id string) bool {
 	return slices.ContainsFunc(l.Members, func(m Member) bool { return m.ID == id })
 }
 
+// joinedAfter reports whether the member of a name was first listed after a time, under its present ID.
+func (n membersNote) joinedAfter(name string, at time.Time) bool {
+	for _, m := range n.newest().Members {
+		hadIt := func(list memberList) bool { return list.has(m.ID) && !list.At.After(at) }
+		if m.Name == name {
+			return !n.Lists[0].At.After(at) && !slices.ContainsFunc(n.Lists, hadIt)
+		}
+	}
+	return false
+}
+
 // NoteMembers adds a cluster's members to its timeline, unless they are the last ones there.
 func NoteMembers(ctx context.Context, r *repo.Repo, t object.Timeline, rev object.Revision, members []Member,
 ) error {
@@ -94,6 +105,19 @@ func (n membersNote) after(m *manifest.Manifest, rev object.Revision, at time.Ti
 		return all
 	}
 	return m.Source.Members
+}
+
+// Lists reports whether a reader of the default restore point finds a member of a cluster.
+func (h *History) Lists(cluster object.ClusterID, member uint64) bool {
+	chosen, exists := h.Default()
+	if !exists || h.main == nil || chosen != h.main.side.Timeline || chosen.Cluster != cluster {
+		return false
+	}
+	noted := h.main.members.newest().Members
+	i := slices.IndexFunc(noted, func(m Member) bool { return m.ID == fmt.Sprintf("%016x", member) })
+	return i >= 0 && slices.ContainsFunc(h.main.lastMembers(), func(m manifest.ClusterMember) bool {
+		return slices.Equal(m.PeerURLs, noted[i].PeerURLs)
+	})
 }
 
 // lastMembers returns the last known members of a line.

@@ -36,3 +36,28 @@ func TestMembersOfPoint(t *testing.T) {
 		t.Errorf("a snapshot without a quorum has the list %q, want the recorder's", got)
 	}
 }
+
+// TestStrayEndsWithItsMember has a master whose etcd began anew, and which has then joined again.
+func TestStrayEndsWithItsMember(t *testing.T) {
+	seen := time.Now().Add(-time.Minute)
+	list := func(after time.Duration, first, second string) memberList {
+		return memberList{At: seen.Add(after), Members: []Member{
+			{first, manifest.ClusterMember{Name: "m1"}}, {second, manifest.ClusterMember{Name: "m2"}},
+		}}
+	}
+	for name, c := range map[string]struct {
+		lists []memberList
+		open  int
+	}{
+		"it still runs":        {[]memberList{list(-time.Hour, "a", "b")}, 1},
+		"the first list":       {[]memberList{list(time.Second, "a", "b")}, 1},
+		"another was replaced": {[]memberList{list(-time.Hour, "a", "b"), list(time.Second, "a", "c")}, 1},
+		"it was replaced":      {[]memberList{list(-time.Hour, "a", "b"), list(time.Second, "c", "b")}, 0},
+	} {
+		h := &History{now: time.Now(), main: &line{members: membersNote{c.lists}}}
+		h.stray = &strayNote{Host: "m1", At: seen}
+		if len(h.Open()) != c.open {
+			t.Errorf("%s: got the breaks %+v, want %d", name, h.Open(), c.open)
+		}
+	}
+}
