@@ -134,6 +134,7 @@ func startServers(t *testing.T) map[string]string {
 		"ETCD_KEY":     secure.Pair.Key,
 		"ETCD_EXPIRED": late.Endpoint(0), "ETCD_EXPIRED_CA": old.File, "ETCD_EXPIRED_CERT": soon.Cert,
 		"ETCD_EXPIRED_KEY": soon.Key, "ETCD_BIG": big.Endpoint(0),
+		"ETCD36":   lab.Tool(t, "etcd-3.6"),
 		"OTHER_CA": other.File, "NOBODY_LISTENS": lab.FreeAddr(t),
 		"S3": s3.Endpoint, "S3_HOST": strings.TrimPrefix(s3.Endpoint, "https://"), "S3_CA": s3.CA.File,
 		"S3_DIR": filepath.Join(s3.Dir, s3.Bucket), "BUCKET": s3.Bucket, "S3_EXPIRED": expired.Endpoint,

@@ -64,6 +64,9 @@ func (c *Config) check(etcdLater bool) Problems {
 		k.checkHealth(cl)
 		k.checkDefrag(cl)
 		k.checkRetention(cl)
+		if cl.Heal.Promote && !cl.Records() {
+			k.reject(cl.at+".heal.promote", "needs snapshots and the change log, whose recorder lists the members")
+		}
 		const day = Duration(24 * time.Hour) // a third of it leaves the hourly timer several attempts
 		checkRange(k, cl.at+".renew.validity", cl.Renew.Validity, day, 3650*day)
 		for _, p := range cl.Kit.Paths {

@@ -101,6 +101,7 @@ type Cluster struct {
 	Ping         Ping      `yaml:"ping"`
 	Kit          Kit       `yaml:"kit"`
 	Renew        Renew     `yaml:"renew"`
+	Heal         heal      `yaml:"heal"`
 
 	ambiguous error   // the etcd of this cluster is one of several on this machine
 	password  secret  // from ETCDCTL_USER or ETCDCTL_PASSWORD
@@ -213,6 +214,13 @@ type Renew struct {
 	Validity Duration `yaml:"validity"`
 }
 
+// heal configures what happens without a person to a member that has lost its data. With Enabled, a unit of
+// root rejoins this master. With Promote, the daemon promotes the learners that `steward member start` adds.
+type heal struct {
+	Enabled bool `yaml:"enabled"`
+	Promote bool `yaml:"promote"`
+}
+
 // Log configures the daemon's log on standard error.
 type Log struct {
 	Level  string `yaml:"level"`
@@ -259,6 +267,8 @@ var defaults = map[string]string{
 	"clusters[].health.compare":         "5m",
 	"clusters[].renew.enabled":          "false",
 	"clusters[].renew.validity":         "365d",
+	"clusters[].heal.enabled":           "false",
+	"clusters[].heal.promote":           "false",
 	"clusters[].kit.ca_keys":            "false",
 }
 

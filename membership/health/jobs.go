@@ -21,6 +21,7 @@ var jobNext = map[string]hint.Text{
 	"permission":    hint.Plain("on its host, check who owns the directory in the error: its user must be able to write there"),
 	"disk-full":     hint.F("on its host, free space on the disk that holds the spool directory: {df -h}"),
 	"certificates":  hint.F("on its host: {steward tls renew}; {systemctl status steward-renew.timer}"),
+	"member":        hint.F("on its host: {steward recover}; {systemctl status steward-heal}"),
 	"found-wanting": hint.F("{steward backup verify --all}"),
 }
 

@@ -4,6 +4,7 @@ package checkup
 import (
 	"context"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -107,6 +108,23 @@ func LeaderAge(known *status.Cluster, v *probe.View, now time.Time) time.Duratio
 		return 0
 	}
 	return known.LeaderAge(agreed.Term, now)
+}
+
+// LeaderDied reports whether the leader before the present one is a member that does not answer. That
+// explains an election, and is no sign of an unstable cluster.
+func LeaderDied(known *status.Cluster, v *probe.View) bool {
+	if known == nil || known.View == nil {
+		return false
+	}
+	agreed := v.Agreed()
+	for _, text := range slices.Backward(known.View.Leaders) {
+		id, _ := strconv.ParseUint(text, 16, 64) // no member has the ID 0
+		if id != agreed.Leader {
+			_, isMember := agreed.Member(id)
+			return isMember && v.ByID(id) == nil
+		}
+	}
+	return false
 }
 
 // How often a Watch repeats its expensive parts at most.

@@ -1,6 +1,7 @@
 package checkup
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +19,20 @@ func TestLeaderAgeOfOtherCluster(t *testing.T) {
 		got := LeaderAge(known, &probe.View{Answers: []probe.Answer{a}}, now)
 		if got != want {
 			t.Errorf("cluster %x: got %v, want %v", cluster, got, want)
+		}
+	}
+}
+
+func TestLeaderDied(t *testing.T) {
+	members := []probe.Member{{ID: 1}, {ID: 2}, {ID: 3}}
+	v := &probe.View{Answers: []probe.Answer{
+		{ClusterID: 9, MemberID: 2, Leader: 2, Term: 3, Quorum: true, Members: members},
+		{ClusterID: 9, MemberID: 3, Leader: 2, Term: 3, Quorum: true, Members: members},
+	}}
+	for leaders, want := range map[string]bool{"1": true, "1 2": true, "3 2": false, "1 3": false, "7 2": false, "": false} {
+		known := &status.Cluster{View: &status.View{Leaders: strings.Fields(leaders)}}
+		if LeaderDied(known, v) != want {
+			t.Errorf("after the leaders %q: got %t", leaders, !want)
 		}
 	}
 }

@@ -162,6 +162,7 @@ func (c *cluster) run(loop, work context.Context) {
 	}
 	c.followTLSFiles()
 	c.state.keepRenewal(c.name, c.cfg.Renew.Enabled)
+	c.state.keepHealing(c.name, c.cfg.Heal.Enabled, c.channels.after)
 	c.state.keepCopies(c.copies)
 	c.state.standby.configure(c.cfg.StandbyDir())
 	c.disk = disklimit.New(int64(c.limits.Disk))
@@ -195,6 +196,9 @@ func (c *cluster) run(loop, work context.Context) {
 			work: work, after: c.requestObserve, now: wallNow, paused: c.readPause,
 		}
 		wg.Go(func() { r.loop(loop) })
+	}
+	if c.cfg.Heal.Promote {
+		wg.Go(func() { c.promoteLearners(loop) })
 	}
 	wg.Go(func() { c.shown.run(loop) })
 	wg.Go(func() { keepStandby(loop, c) })

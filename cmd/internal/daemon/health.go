@@ -12,6 +12,8 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/health"
@@ -30,6 +32,7 @@ func (c *cluster) watch(loop context.Context) {
 		machine:       &host.Machine{Root: "/"}, // each survey examines it
 		here:          address.IsHere,
 		awaitsBackups: c.awaitsBackups,
+		besideService: c.cfg.Heal.Promote || host.IsBesideService(c.cfg.Endpoints),
 		survey: func(ctx context.Context, o probe.Options) (*probe.View, error) {
 			return probe.Look(ctx, c.members, o)
 		},
@@ -83,6 +86,7 @@ type watcher struct {
 	machine           *host.Machine
 	jobs              func(now time.Time) []health.FailingJob // nil if unknown
 	awaitsBackups     func(*probe.View) bool                  // see health.Input; nil means never
+	besideService     bool                                    // the members run in other pods
 
 	compared time.Time // last comparison by this daemon
 	hashes   probe.HashSchedule
@@ -126,12 +130,24 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 	report := health.Examine(in)
 	found := slices.Concat(report.Findings, report.Unrefuted(w.state.findings()))
 	slices.SortStableFunc(found, func(a, b health.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
+	if w.besideService {
+		adaptToPods(found)
+	}
 	w.state.history.Add(v)
 	w.state.recordSurvey(v, found, in.Certificates)
 	w.state.recoverApplies.Store(w.machine != nil && len(w.machine.Etcds) > 0 && incident.Applies(in))
 	w.state.recoverHelps.Store(w.machine != nil && incident.Helps(in, found))
 	for _, n := range w.state.takeNews() {
 		n.logTo(log)
+	}
+}
+
+func adaptToPods(findings []health.Finding) {
+	for i := range findings {
+		f := &findings[i]
+		next := host.AdaptToPods(hint.Behind(f, f.Next).Parsed())
+		*aside.Of(f) = next
+		f.Next = next.String()
 	}
 }
 

@@ -24,10 +24,12 @@ type healthState struct {
 	hashed  *hashing         // the last conclusive comparison; nil before the first
 	unknown []health.Finding // data that the last comparison could not compare
 	leader  uint64
+	former  uint64    // the leader before it
 	moved   uint64    // changes of leader between two surveys
 	term    uint64    // raft term of that leader
 	led     time.Time // last election seen; zero if none
 
+	answered  time.Time // the last survey that a member answered
 	clusterID uint64    // the last one that members agreed on
 	replaced  time.Time // when another ID was last seen; zero if never
 
@@ -61,9 +63,15 @@ func (h *healthState) recordSurvey(v *probe.View, found []health.Finding, certif
 	if h.leader != 0 && agreed.Leader != 0 && h.leader != agreed.Leader {
 		h.moved++
 	}
+	if len(v.Answering()) > 0 {
+		h.answered = v.At
+	}
 	if term := agreed.Term; term != 0 {
 		if h.term != 0 && (h.leader != agreed.Leader || h.term != term) {
 			h.led = v.At
+		}
+		if agreed.Leader != h.leader {
+			h.former = h.leader
 		}
 		h.leader, h.term = agreed.Leader, term
 	}

@@ -13,7 +13,7 @@ import (
 // advice.
 func (c *clusterState) observation(host string, now time.Time) notify.Observation {
 	read := c.storeWorks()
-	problems := c.backupProblems(host, now)
+	problems := append(c.backupProblems(host, now), c.healingReport().problems(host, now)...)
 	answered, compared := true, true // without surveys, old findings end
 	if h := c.watched(); h != nil {
 		var found []notify.Problem

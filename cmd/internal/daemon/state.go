@@ -52,6 +52,7 @@ type clusterState struct {
 	shown     *pageState
 	health    *healthState         // nil if this daemon does not survey the members
 	daemons   []marks.Daemon       // of all masters, from the store
+	healing   *healingReport       // nil unless the member heals itself
 	renewal   func() status.Job    // nil unless certificates are renewed automatically
 	copies    map[string]copyState // by name
 }

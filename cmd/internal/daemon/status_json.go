@@ -57,7 +57,7 @@ func (c *clusterState) outcomes() []status.Job {
 	if renewal != nil {
 		all = append(all, renewal())
 	}
-	return all
+	return append(all, c.healingReport().jobs(time.Now())...)
 }
 
 func (j *jobState) outcome(name string) status.Job {
@@ -81,8 +81,13 @@ func (h *healthState) document() *status.View {
 	}
 	agreed := h.view.Agreed()
 	v := &status.View{
-		At: h.view.At.UTC(), Term: h.term, LeaderChanged: h.led.UTC(),
+		At: h.view.At.UTC(), Term: h.term, Answered: h.answered.UTC(), LeaderChanged: h.led.UTC(),
 		Members: []status.Member{}, Findings: []status.Finding{},
+	}
+	for _, id := range []uint64{h.former, h.leader} {
+		if id != 0 {
+			v.Leaders = append(v.Leaders, fmt.Sprintf("%016x", id))
+		}
 	}
 	if h.led.IsZero() {
 		v.LeaderChanged = time.Time{}

@@ -103,6 +103,7 @@ func (e *editor) setCluster(a Answers) {
 	e.setValue(a.Endpoints, "clusters", "endpoints")
 	e.setValue(a.Username, "clusters", "username")
 	e.setValue(a.CAKeys, "clusters", "kit", "ca_keys")
+	e.setValue(a.Heal, "clusters", "heal", "enabled")
 	if a.Password != nil {
 		e.removeField("clusters", "password_file")
 	}
@@ -116,6 +117,7 @@ func (e *editor) setSecondary(s Secondary, a Answers) {
 	e.setValue(s.Etcd, "clusters", "secondary")
 	e.setValue(s.Endpoints, "clusters", "endpoints")
 	e.setValue(a.CAKeys, "clusters", "kit", "ca_keys")
+	e.setValue(a.Heal, "clusters", "heal", "enabled")
 	e.setRetention(a.Janitor)
 }
 

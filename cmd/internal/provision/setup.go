@@ -64,6 +64,8 @@ type Answers struct {
 	Hosts []string
 	// CAKeys is whether the node kit has the keys of authorities.
 	CAKeys *bool
+	// Heal is whether the member rejoins by itself; nil leaves the configuration as it is.
+	Heal *bool
 	// Janitor is set for a machine that verifies and prunes, and takes no backups.
 	Janitor bool
 

@@ -20,6 +20,8 @@ func TestLeaderAge(t *testing.T) {
 		}
 		return Document{Clusters: []Cluster{{Name: "none"}, {Name: cluster, View: v}}}
 	}
+	// Its own member began a cluster of one, and is stopped. So it knows no other to ask.
+	blind := &View{At: now, Term: 2, Answered: now.Add(-5 * time.Minute)}
 	for name, x := range map[string]struct {
 		page any
 		want time.Duration
@@ -33,6 +35,7 @@ func TestLeaderAge(t *testing.T) {
 		"a moment in 2 min":    {page("main", -2*time.Minute, 7), 0},
 		"clocks to the second": {page("main", -time.Second, 7), time.Second},
 		"not looked yet":       {Document{Clusters: []Cluster{{Name: "main"}}}, 0},
+		"nobody answers it":    {Document{Clusters: []Cluster{{Name: "main", View: blind}}}, 5 * time.Minute},
 		"another program":      {"up", 0},
 	} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

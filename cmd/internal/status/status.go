@@ -3,6 +3,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -59,6 +60,10 @@ type View struct {
 	ClusterID string    `json:"cluster_id,omitempty"` // in hex
 	Leader    string    `json:"leader,omitempty"`     // its ID in hex
 	Term      uint64    `json:"raft_term,omitempty"`  // of the last survey that found a leader
+	// Leaders are the last two that it has seen, the newest last.
+	Leaders []string `json:"leaders,omitempty"`
+	// Answered is the time of the last survey that a member answered.
+	Answered time.Time `json:"answered,omitzero"`
 	// LeaderChanged is when this daemon last saw a new leader or term; zero if never.
 	LeaderChanged time.Time `json:"leader_changed,omitzero"`
 	Members       []Member  `json:"members"`
@@ -92,14 +97,14 @@ type Finding struct {
 const maxDocument = 4 << 20
 
 // LeaderAge returns how long ago the leader changed; 0 if unknown. If the current raft term differs from the
-// one that the daemon knows, there was an election since its last survey.
+// one that the daemon knows, there was an election since a member last answered it.
 func (c *Cluster) LeaderAge(term uint64, now time.Time) time.Duration {
 	if c == nil || c.View == nil {
 		return 0
 	}
 	at := c.View.LeaderChanged
 	if seen := c.View.Term; seen != 0 && term != 0 && seen != term {
-		at = c.View.At
+		at = cmp.Or(c.View.Answered, c.View.At)
 	}
 	ago := now.Sub(at)
 	if at.IsZero() || ago < -time.Minute { // an impossible date

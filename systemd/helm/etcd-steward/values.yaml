@@ -1,6 +1,7 @@
 # docs/start/helm.md explains the installation.
 
-# DaemonSet runs stewardd: snapshots, the change log and health checks. CronJob only takes snapshots.
+# DaemonSet runs stewardd on the masters: snapshots, the change log and health checks. Deployment runs it for an
+# etcd behind a Service, with etcd.onMasters off. CronJob only takes snapshots.
 mode: DaemonSet
 
 # As `make image` builds it.
@@ -31,7 +32,7 @@ etcd:
     cert: /etc/kubernetes/pki/etcd/healthcheck-client.crt
     key: /etc/kubernetes/pki/etcd/healthcheck-client.key
 
-# Only for mode CronJob. The DaemonSet follows cluster.snapshot.schedule.
+# Only for mode CronJob. stewardd follows cluster.snapshot.schedule.
 cronJob:
   schedule: "0 */6 * * *"
   timeZone: Etc/UTC
@@ -41,7 +42,7 @@ cronJob:
 # Of stewardd's status page and metrics. Two releases on the same masters need two ports.
 port: 7379
 
-# These need the DaemonSet, and the first two the Prometheus operator.
+# These need stewardd, and the first two the Prometheus operator.
 monitoring:
   # Also serves the metrics on the masters' addresses, without authentication.
   podMonitor: false

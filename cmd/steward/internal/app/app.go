@@ -16,6 +16,8 @@ import (
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovercmd"
+	"etcd-steward/cmd/steward/internal/recovercmd/heal"
+	"etcd-steward/cmd/steward/internal/recovercmd/pod"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/cmd/steward/internal/setupcmd"
 	"etcd-steward/cmd/steward/internal/tlscmd"
@@ -62,7 +64,7 @@ func Tree(o Options) *command.Tree {
 		restorecmd.Command(),
 		restorecmd.Drill(),
 		backupcmd.Identity(),
-		membercmd.Command(restorecmd.RestoreKitOfMember),
+		membercmd.Command(restorecmd.RestoreKitOfMember, heal.Command(o.runStep), pod.Command(o.runStep)),
 		healthcmd.Health(),
 		healthcmd.Fleet(),
 		healthcmd.Audit(),

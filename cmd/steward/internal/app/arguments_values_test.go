@@ -103,7 +103,7 @@ func TestEveryArgumentNeedsItsValue(t *testing.T) {
 	tree := Tree(Options{})
 	for _, c := range tree.Root.All()[1:] {
 		path := c.Path()
-		anyText := strings.HasPrefix(path, "keys ") || path == "complete"
+		anyText := strings.HasPrefix(path, "keys ") || path == "complete" || path == "member start"
 		for _, args := range [][]string{{""}, {" "}, {"a", ""}, {"--", "\n"}} {
 			_, err := tree.Parse(append(strings.Fields(path), args...)...)
 			if refused := fail.ExitCode(err) == fail.Usage; refused == anyText {

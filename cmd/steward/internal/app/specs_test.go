@@ -30,14 +30,15 @@ func TestAuditAndTrust(t *testing.T) {
 		`backup compact, backup create, backup kit, backup prune, backup trust add, backup trust adopt,
 		backup trust revoke`)
 	check("audited", func(c *command.Spec) bool { return c.Changes == command.ChangesSystem },
-		`alarm disarm, compact, defrag, keys apply, kube apply, member add, member join, member move-leader,
-		member promote, member remove, member replace, member update, member upgrade plan, member upgrade run,
+		`alarm disarm, compact, defrag, keys apply, kube apply, member add, member heal, member join,
+		member move-leader, member promote, member remove, member replace, member start,
+		member update, member upgrade plan, member upgrade run,
 		nospace, pause, plan close, plan rollback, plan run, recover, recover-agent,
 		restore, restore data-dir, restore kit,
 		restore plan, restore rollback, restore run, restore survivor, setup, tls enable, tls init,
 		tls install, tls issue, tls recover, tls renew, tls rotate ca, tls rotate leaf`)
 	check("not always audited", func(c *command.Spec) bool { return c.OnlyShows != nil },
-		"backup kit, pause, recover, recover-agent, restore kit, setup")
+		"backup kit, member heal, member start, pause, recover, recover-agent, restore kit, setup")
 }
 
 // TestSpecsAreComplete finds what a new command may have forgotten.

@@ -128,3 +128,9 @@ func RestorePlace(s *Session, m *host.Machine) (p membership.Place) {
 	p.DataDir, _ = e.HostPath(e.Value("data-dir"))
 	return p
 }
+
+// KnowsEndpoints reports whether the user or the configuration file has said where the cluster is.
+func (s *Session) KnowsEndpoints() bool {
+	cl, err := s.Cluster()
+	return err == nil && cl.NamesEndpoints()
+}

@@ -23,6 +23,9 @@ func (c *Call) Complete(t hint.Text) hint.Text {
 	if host.NeedsAdapting(t) {
 		t = c.Machine().Owner.Adapt(t)
 	}
+	if c.isBesideService() {
+		t = host.AdaptToPods(t)
+	}
 	return t.Map(func(next hint.Command) hint.Command {
 		end := slices.Index(next.Words, "--")
 		if end < 0 {
@@ -33,6 +36,14 @@ func (c *Call) Complete(t hint.Text) hint.Text {
 		}
 		return next
 	})
+}
+
+func (c *Call) isBesideService() bool {
+	if c.Configured == nil {
+		return false
+	}
+	cl, err := c.Configured.Cluster()
+	return err == nil && (cl.Heal.Promote || host.IsBesideService(cl.Endpoints))
 }
 
 // lacking returns the given flags that a command uses and does not have.

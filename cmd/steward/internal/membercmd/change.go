@@ -227,6 +227,9 @@ func (m *change) survey(ctx context.Context, op host.Operation, force string) (m
 	if cl, err := s.Cluster(); err == nil {
 		known := status.Ask(ctx, s.Config.Listen).Cluster(cl.Name)
 		origin.LedSince = checkup.LeaderAge(known, v, time.Now())
+		if s.Parent != nil && checkup.LeaderDied(known, v) { // the incident that is being repaired
+			origin.LedSince = 0
+		}
 	}
 	return origin, nil
 }

@@ -152,6 +152,13 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 	if err != nil {
 		return err
 	}
+	started, err := o.findPod(c)
+	if err != nil {
+		return err
+	}
+	if started != nil {
+		return o.recoverPod(ctx, c, started)
+	}
 	r := &run{Call: c, options: o, person: &person{Call: c}}
 	r.wishes = incident.Wishes{Gone: o.gone, Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
 	r.wishes.Point = strings.Join(c.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves), " ")
@@ -170,7 +177,8 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 	return r.makeWhole(ctx)
 }
 
-// pointFlags returns the flags of `restore plan`. A time is fixed here, since a master may be in another zone.
+// pointFlags returns the flags of `restore plan`. A time is fixed here, since a master may be in another
+// zone.
 func (o *options) pointFlags(c *command.Call) ([]string, error) {
 	at, err := o.point.Point(c)
 	words := c.Repeat(&o.point.Revision, &o.point.ID, &o.file, &o.moves)

@@ -15,7 +15,7 @@ import (
 
 // pinsJanitor reports whether this is `setup --pin`, with no other change, on a machine that is a janitor.
 func (u *setupRun) pinsJanitor() bool {
-	changes := append(u.Flags.Settings(), &u.options.newIdentity, &u.options.caKeys)
+	changes := append(u.Flags.Settings(), &u.options.newIdentity, &u.options.caKeys, &u.options.heal)
 	if !u.options.pin || u.Given(changes...) {
 		return false
 	}

@@ -93,5 +93,8 @@ func (u *setupRun) joinCommand() hint.Text {
 	if a.CAKeys != nil {
 		words = append(words, fmt.Sprint("--ca-keys=", *a.CAKeys))
 	}
+	if a.Heal != nil && *a.Heal {
+		words = append(words, "--heal")
+	}
 	return hint.F("{steward setup --join %s}", words).Elsewhere()
 }

@@ -69,7 +69,7 @@ type setupResult struct {
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.askStore, u.checkShare, u.findKeys,
-		u.readRepository, u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys,
+		u.readRepository, u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys, u.offerHealing,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -15,7 +15,7 @@ import (
 
 type setupOptions struct {
 	join, newCode, pin, caKeys bool
-	card, undo, janitor        bool
+	card, undo, janitor, heal  bool
 	codeFile, keysFile         string
 	newIdentity, cardFile      string
 	secondaries                []string
@@ -50,6 +50,7 @@ signed are ignored. docs/start/install.md has the details.`,
 				"`FILE` with the S3 key ID and secret on two lines, as CSV or as JSON; - for standard input"),
 			command.Bool(&o.caKeys, "ca-keys",
 				"include the CA keys in the encrypted node kit; --ca-keys=false declines"),
+			command.Bool(&o.heal, "heal", "let this master rejoin by itself if it loses its data"),
 			command.Bool(&o.card, "card", "only print the recovery card"),
 			command.Rare(command.String(&o.cardFile, "from-card", "only write the settings of the recovery card in `FILE`"))[0],
 			command.Bool(&o.undo, "undo", "stop stewardd, set its configuration aside; backups stay"),
@@ -112,6 +113,7 @@ func (o *setupOptions) checkFlags(c *command.Call) error {
 		{&o.pin, &o.undo, &o.newCode},
 		{&o.newIdentity, &f.Recipients, &f.NoEncryption},
 		{&o.keysFile, &f.S3Profile},
+		{&o.heal, &o.card, &o.cardFile, &o.undo, &o.janitor},
 	} {
 		for _, other := range rule[1:] {
 			if c.Given(rule[0]) && c.Given(other) {

@@ -63,10 +63,11 @@ func Find(ctx context.Context, m *host.Machine, e *host.Workload, access probe.A
 		return nil
 	}
 	wal, _ := e.WALDir() // Whose has read it
-	return compare(ctx, m.Path(dir), m.Path(cmp.Or(wal, datadir.WALPath(dir))), access, v)
+	return Compare(ctx, m.Path(dir), m.Path(cmp.Or(wal, datadir.WALPath(dir))), access, v)
 }
 
-func compare(ctx context.Context, dir, wal string, access probe.Access, v *probe.View) *Surplus {
+// Compare is Find for a directory that is known to be of the surveyed cluster, and whose etcd is stopped.
+func Compare(ctx context.Context, dir, wal string, access probe.Access, v *probe.View) *Surplus {
 	speakers := sides.Of(v).Sides[0]
 	i := slices.IndexFunc(speakers, func(a *probe.Answer) bool { return a.Quorum })
 	if i < 0 {

@@ -36,7 +36,7 @@ func TestCompare(t *testing.T) {
 	expect := func(when, want string) {
 		t.Helper()
 		access := probe.Access{Endpoints: c.Endpoints(), Timeout: time.Minute}
-		got := compare(ctx, dir, datadir.WALPath(dir), access,
+		got := Compare(ctx, dir, datadir.WALPath(dir), access,
 			forge.Must(probe.Look(ctx, access, probe.Options{})))
 		if (got == nil) != (want == "") || got != nil && !strings.Contains(got.Evidence, want) {
 			t.Errorf("%s: got %v, want %q", when, got, want)

@@ -101,6 +101,10 @@ env:
   - {name: CREDENTIALS_DIRECTORY, value: /etc/steward}
   - {name: STATE_DIRECTORY, value: /var/lib/steward}
   - {name: CACHE_DIRECTORY, value: /var/cache/steward}
+  {{- if eq .Values.mode "Deployment" }}
+  # For the journal of `steward member remove`, which is refused below a directory that all can write.
+  - {name: STEWARD_STATE, value: /dev/shm/steward}
+  {{- end }}
   {{- range .Values.env }}
   - {{ toJson . }}
   {{- end }}

@@ -13,14 +13,15 @@
 {{- if eq .Values.mode "CronJob" }}
   {{- range $block := list "snapshot" "prune" "verify" "drill" "defrag" }}
     {{- if dig $block "schedule" "" $cluster }}
-      {{- fail (printf "cluster.%s.schedule needs mode DaemonSet: a CronJob has only cronJob.schedule" $block) }}
+      {{- fail (printf "cluster.%s.schedule needs mode DaemonSet or Deployment: a CronJob has only cronJob.schedule" $block) }}
     {{- end }}
   {{- end }}
   {{- range keys (pick $config "copies" "notify" "limits") (pick $cluster "changes" "health" "ping" "standby") }}
-    {{- fail (printf "%s needs mode DaemonSet" .) }}
+    {{- fail (printf "%s needs mode DaemonSet or Deployment" .) }}
   {{- end }}
 {{- else }}
-  {{- $address := ternary "" "127.0.0.1" .Values.monitoring.podMonitor }}
+  {{- /* The kubelet probes a pod with a network of its own at the pod's address. */}}
+  {{- $address := ternary "" "127.0.0.1" (or .Values.monitoring.podMonitor (eq .Values.mode "Deployment")) }}
   {{- $config = set $config "listen" (printf "%s:%d" $address (int .Values.port)) }}
 {{- end -}}
 apiVersion: v1

@@ -1,5 +1,5 @@
 {{- if eq .Values.mode "DaemonSet" }}
-{{- if not .Values.etcd.onMasters }}{{ fail "etcd.onMasters is off: set mode to CronJob" }}{{ end -}}
+{{- if not .Values.etcd.onMasters }}{{ fail "etcd.onMasters is off: set mode to Deployment or CronJob" }}{{ end -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {{- include "steward.metadata" . | nindent 2 }}

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/readyz"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/wait"
 )
 
@@ -56,7 +57,15 @@ func (j *job) restartKubelet(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	_, hadStray := marksOf(j.Call).read(strayMark)
 	for _, w := range m.Part("kube-apiserver") {
+		if hadStray { // its cache would go on from that etcd's revision, and lack everything before
+			j.Call.Note("restarting %s", w.Label())
+			err = setup.NewControl(m).Relaunch(ctx, w, j.Call.Note, nil)
+		}
+		if err != nil {
+			return err
+		}
 		var gate readyz.Gate
 		err = wait.Retry{
 			Every: time.Second, Limit: readyWithin,
@@ -75,7 +84,7 @@ func (j *job) restartKubelet(ctx context.Context) error {
 
 // verify checks Kubernetes. A restore without a store has its point in a directory of this machine.
 func (j *job) verify(ctx context.Context) error {
-	s, err := j.session()
+	s, err := j.Session()
 	if err != nil {
 		return err
 	}
@@ -88,7 +97,7 @@ func (j *job) verify(ctx context.Context) error {
 
 // enroll starts stewardd. With a join code it also runs on a master whose daemon has the former one.
 func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
-	s, err := j.session()
+	s, err := j.Session()
 	if err != nil {
 		return out, err
 	}
@@ -162,7 +171,7 @@ func (j *job) handOver() (Outcome, error) {
 	if isRestore {
 		return Outcome{Left: left}, nil
 	}
-	s, err := j.session()
+	s, err := j.Session()
 	if err != nil {
 		return Outcome{}, err
 	}

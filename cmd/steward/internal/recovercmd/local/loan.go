@@ -22,7 +22,7 @@ const loanValid = 15 * time.Minute
 
 // lendKit opens the newest node kit of another host. That host still checks the kit's signature itself.
 func (j *job) lendKit(ctx context.Context) (Loan, error) {
-	s, err := j.session()
+	s, err := j.Session()
 	if err != nil {
 		return Loan{}, err
 	}

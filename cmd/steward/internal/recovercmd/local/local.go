@@ -30,6 +30,8 @@ type Machine struct {
 	Run  Runner
 	// Relayed is that of [command.Parent].
 	Relayed bool
+	// Known are further client URLs of the members.
+	Known []string
 	// Changed is set once a step was taken.
 	Changed bool
 }
@@ -92,8 +94,8 @@ type Outcome struct {
 	Loan Loan   `json:"loan,omitzero"`
 }
 
-// session reads the configuration afresh, since the last step may have changed it.
-func (m *Machine) session() (*command.Session, error) {
+// Session reads the configuration afresh, since the last step may have changed it.
+func (m *Machine) Session() (*command.Session, error) {
 	call := *m.Call
 	cfg, err := call.ResolveConfig()
 	if err != nil {

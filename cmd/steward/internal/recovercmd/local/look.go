@@ -33,11 +33,11 @@ func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts incident.Mas
 			hint.F("run it with sudo; or from here: {steward recover --ssh HOSTS}"))
 	}
 	err = using(secrets, func() error {
-		s, err := m.session()
+		s, err := m.Session()
 		if err != nil {
 			return err
 		}
-		l := &look{Session: s, quiet: s.Silent(), machine: s.Machine()}
+		l := &look{Session: s, quiet: s.Silent(), machine: s.Machine(), known: slices.Clone(m.Known)}
 		err = l.gather(ctx)
 		facts = l.facts
 		return err

@@ -39,7 +39,9 @@ func (l *look) readDisk(ctx context.Context, running bool) incident.Disk {
 	if running {
 		return d
 	}
-	read, err := l.examineDirectory(ctx, dir)
+	wal, _ := l.own.WALDir() // if it is unclear, the layout is foreign
+	d.Committed = survivor.Committed(l.machine.Path(cmp.Or(wal, datadir.WALPath(dir))))
+	read, err := l.examineDirectory(ctx, dir, wal)
 	switch {
 	case read != nil:
 		return l.describe(d, read)
@@ -50,12 +52,11 @@ func (l *look) readDisk(ctx context.Context, running bool) incident.Disk {
 }
 
 // examineDirectory returns nil only with an error.
-func (l *look) examineDirectory(ctx context.Context, dir string) (*survivor.Directory, error) {
+func (l *look) examineDirectory(ctx context.Context, dir, wal string) (*survivor.Directory, error) {
 	scratch, err := rootdir.MakeState(filepath.Join(l.StateDir(), "survivors"))
 	if err != nil {
 		return nil, err
 	}
-	wal, _ := l.own.WALDir() // if it is unclear, the layout is foreign
 	own := survivor.Source{Path: l.machine.Path(dir), WALDir: wal, Stop: l.own.ByHand(), Stopped: true}
 	o := survivor.Options{
 		From: []survivor.Source{own}, Programs: setup.Binaries(l.machine, l.own),

@@ -20,6 +20,7 @@ type marks struct{ dir string }
 const (
 	changedMark = "changed" // empty
 	joinedMark  = "joined"  // empty; the change was no restore
+	strayMark   = "stray"   // empty; an etcd with other data has served this machine's API server
 	planMark    = "plan"    // the ID of the restore that was planned here, and in a second line its point
 	leftMark    = "left"    // what that restore has left for the person
 
@@ -68,7 +69,7 @@ func (m marks) leave(tasks string) error { return m.write(leftMark, tasks) }
 
 // forget removes the mark of the change last, so that an interruption leaves something to finish.
 func (m marks) forget() error {
-	for _, name := range []string{leftMark, planMark, joinedMark, changedMark} {
+	for _, name := range []string{leftMark, planMark, joinedMark, strayMark, changedMark} {
 		err := os.Remove(filepath.Join(m.dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

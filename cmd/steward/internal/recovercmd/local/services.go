@@ -19,7 +19,7 @@ const servesWithin = 30 * time.Second
 
 // ownEtcd returns this machine's etcd, and what controls it.
 func (j *job) ownEtcd() (*command.Session, *setup.Control, *host.Workload, error) {
-	s, err := j.session()
+	s, err := j.Session()
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -103,6 +103,10 @@ func (j *job) stop(ctx context.Context) error {
 func (j *job) clearWay(ctx context.Context) error {
 	if !j.StopFirst {
 		return nil
+	}
+	err := marksOf(j.Call).write(strayMark, "")
+	if err != nil {
+		return err
 	}
 	return j.stop(ctx)
 }

@@ -123,7 +123,7 @@ func (j *job) comeBack(ctx context.Context) error {
 
 // clearPackaged returns the flag that removes a package's own etcd from a kit's way, if that never had a key.
 func (j *job) clearPackaged(ctx context.Context) []string {
-	s, err := j.session()
+	s, err := j.Session()
 	if err != nil || restorecmd.IsKitUnfinished(s) {
 		return nil
 	}

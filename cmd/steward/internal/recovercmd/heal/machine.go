@@ -1,0 +1,144 @@
+package heal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/platform"
+	"etcd-steward/internal/space"
+	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/survivor"
+)
+
+// own returns this master's etcd as it is now, and its data directory.
+func (p *pass) own() (m *host.Machine, e *host.Workload, dir string, err error) {
+	m = p.Machine()
+	e, err = m.Etcd(p.EtcdName())
+	if err == nil {
+		dir, err = e.DataDir()
+	}
+	return m, e, m.Path(dir), err
+}
+
+// works asks only this master's etcd. If that is a voter with a quorum, it notes the cluster in the journal.
+func (p *pass) works(ctx context.Context) bool {
+	_, e, dir, err := p.own()
+	access, unusable := ownAccess(p.Session)
+	if err != nil || unusable != nil {
+		return false
+	}
+	a := askOwn(ctx, access)
+	isOther := func(known endpoint) bool { return known.Member != e.Member() }
+	hadOthers := slices.ContainsFunc(p.journal.Endpoints, isOther)
+	if a == nil || (hadOthers && p.isNewborn()) {
+		return false
+	}
+	j := p.journal
+	j.Cluster, j.Endpoints, j.Mount = incident.ID(a.ClusterID), nil, mountOf(dir)
+	for _, m := range a.Members {
+		for _, url := range m.Reached() {
+			j.Endpoints = append(j.Endpoints, endpoint{m.Name, url})
+		}
+	}
+	return true
+}
+
+func (p *pass) isNewborn() bool {
+	m, e, dir, err := p.own()
+	if err != nil {
+		return false
+	}
+	wal, _ := e.WALDir() // if it is unclear, no log is found
+	if wal != "" {
+		wal = m.Path(wal)
+	}
+	return survivor.BeganAlone(cmp.Or(wal, datadir.WALPath(dir)), incident.IsStartupKey)
+}
+
+// nearest returns the directory that has a path, or would have it.
+func nearest(dir string) (string, error) {
+	target, err := disk.FollowLinks(dir)
+	if err == nil {
+		target, err = disk.NearestDir(target)
+	}
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(target)
+}
+
+// mountOf returns the mount point of a directory's file system; "" if it is unknown.
+func mountOf(dir string) string {
+	at, err := nearest(dir)
+	if err != nil {
+		return ""
+	}
+	for at != "/" {
+		var own, above syscall.Stat_t
+		err := errors.Join(syscall.Stat(at, &own), syscall.Stat(filepath.Dir(at), &above))
+		isRoot, _ := platform.MountRoot(at) // only newer kernels tell, but also of a bind mount
+		if err != nil || isRoot || own.Dev != above.Dev {
+			break
+		}
+		at = filepath.Dir(at)
+	}
+	return at
+}
+
+// vigil gathers what only this unit knows.
+func (p *pass) vigil(ctx context.Context) (v incident.Vigil, _ error) {
+	m, e, dir, err := p.own()
+	if err != nil {
+		return v, err
+	}
+	j := p.journal
+	v = incident.Vigil{Known: j.known(), Begun: j.Begun.order(), Recent: len(j.recent(time.Now()))}
+	v.Newborn = p.isNewborn()
+	if j.Mount != "" && mountOf(j.Mount) != j.Mount {
+		v.Unmounted = j.Mount
+	}
+	v.Stopped, err = isStopped(ctx, m, e)
+	if err != nil {
+		return v, err
+	}
+	v.Paused = p.isPaused(ctx)
+	at, err := nearest(dir)
+	if err == nil {
+		v.Free, err = space.Free(at)
+	}
+	return v, err
+}
+
+// isStopped tells an etcd that a person has stopped from one that fails.
+func isStopped(ctx context.Context, m *host.Machine, e *host.Workload) (bool, error) {
+	switch {
+	case e.Held:
+		return true, nil
+	case e.Kind == host.StaticPod:
+		return !m.KubeletRuns(), nil
+	case e.Kind != host.Unit:
+		return false, nil // steward does not control it, which the choice says
+	}
+	state, err := setup.NewControl(m).Services.State(ctx, e.Unit)
+	return state.Active == "inactive", err
+}
+
+// isPaused takes a store that answers and hides the pause for paused. The look reports one that does not.
+func (p *pass) isPaused(ctx context.Context) bool {
+	r, err := command.ReachRepository(ctx, p.Silent())
+	if err != nil {
+		return false
+	}
+	pause, err := r.Marks().Pause(ctx)
+	return err != nil || pause.Holds(time.Now())
+}

@@ -1,0 +1,87 @@
+package recovercmd
+
+import (
+	"context"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/pod"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/term"
+)
+
+// findPod returns nil unless this is the container of a member that `steward member start` stands before.
+func (o *options) findPod(c *command.Call) (*pod.Running, error) {
+	if len(o.hosts) > 0 {
+		return nil, nil
+	}
+	return pod.Find(c)
+}
+
+// recoverPod asks as on a master. The member's next start takes the step.
+func (o *options) recoverPod(ctx context.Context, c *command.Call, member *pod.Running) error {
+	for _, flag := range []command.Variable{
+		&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves, &o.caKeys, &o.cardFile, &o.keysFile,
+		&o.planCodeFile, &o.joinCodeFile, &o.newCode,
+	} {
+		if c.Given(flag) {
+			return c.Usage("%s is for masters; docs/operate/pods.md says what works in a pod", c.FlagName(flag))
+		}
+	}
+	if member.IsBusy() {
+		return command.Wanting(follow(member), "a recovery is under way")
+	}
+	r := &run{Call: c, options: o, person: &person{Call: c}}
+	r.wishes = incident.Wishes{Gone: o.gone, Wiped: o.wiped, Use: o.use}
+	for {
+		facts, err := member.Look(ctx)
+		if err != nil {
+			return err
+		}
+		r.wishes = facts.Answered(r.wishes) // the next start must not depend on hearing them again
+		choice := incident.InPod(facts, r.wishes)
+		r.report.Masters, r.report.Choice = []incident.Master{facts.Master}, choice
+		switch {
+		case c.Flags.DryRun:
+			return r.conclude(choice)
+		case choice.Action.Weight() > 0:
+			return r.request(ctx, member, choice)
+		case choice.Action == incident.AskSilent && r.canDecide():
+			err = r.askSilent(ctx, choice)
+		case choice.Action == incident.AskHistory && r.canDecide():
+			err = r.askHistory(ctx, choice)
+		default:
+			return r.conclude(choice)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// request says all before it stops etcd, since this command ends with the container.
+func (r *run) request(ctx context.Context, member *pod.Running, c incident.Choice) error {
+	err := r.show(c, true)
+	if err == nil {
+		err = r.Confirm(ctx, "Go on?")
+	}
+	if err != nil {
+		return err
+	}
+	r.report.Steps = []incident.Choice{c}
+	err = r.Answer(r.report, func(p *term.Page) {
+		p.Line("The member does that as it starts; %s", follow(member))
+	})
+	if err != nil {
+		return err
+	}
+	return member.Request(c.Action, r.wishes)
+}
+
+func follow(member *pod.Running) hint.Text {
+	if host.InPod() {
+		return hint.F("follow it: {kubectl logs -f %s}", member.Name())
+	}
+	return hint.Plain("follow the log of its container")
+}

@@ -1,0 +1,130 @@
+package pod
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/restore/survivor"
+)
+
+// found begins an empty cluster. The random token gives it an ID that no old disk has.
+func (m *member) found() (bootstrap, error) {
+	var pairs []string
+	for _, url := range m.etcd.peerURLs {
+		pairs = append(pairs, m.etcd.name+"="+url)
+	}
+	return bootstrap{cluster: strings.Join(pairs, ","), state: "new", token: rand.Text()}, m.etcd.setAside(false)
+}
+
+// restore builds the newest restore point. That can take minutes, so only a later look puts it in place.
+func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice) error {
+	wanted := fmt.Sprint(p.Store.Timeline, " ", p.Store.Revision)
+	if m.staged == wanted {
+		m.Note("steward: restored %s; starting a cluster of one", p.Store.Describe())
+		return m.etcd.install()
+	}
+	m.staged = ""
+	m.Note("steward: %s %s", c.Found, c.Does)
+	var point []string
+	if c.Timeline != "" {
+		point = []string{"--timeline=" + c.Timeline}
+	}
+	err := m.build(ctx, point...)
+	if err != nil {
+		return pending(fmt.Errorf("the restore has failed: %w", err))
+	}
+	m.staged = wanted
+	return pendingError{"The restore is built. Asking all members again."}
+}
+
+// build restores a cluster of this member alone into the stage.
+func (m *member) build(ctx context.Context, point ...string) error {
+	e := m.etcd
+	err := e.clearStage()
+	if err != nil {
+		return err
+	}
+	words := []string{
+		"restore", "data-dir", "--yes", "--single", "--data-dir=" + e.stage(), "--name=" + e.name,
+		"--initial-advertise-peer-urls=" + strings.Join(e.peerURLs, ","),
+	}
+	if e.walDir != "" {
+		words = append(words, "--wal-dir="+e.stagedWAL())
+	}
+	return m.steward(ctx, io.Discard, append(words, point...))
+}
+
+func (m *member) steward(ctx context.Context, answer io.Writer, words []string) error {
+	env := m.Env
+	env.Stdin, env.Stdout = nil, answer
+	env.Parent = &command.Parent{Agreed: true}
+	return m.run(ctx, env, m.Inherit(words))
+}
+
+// survive does what a person has asked for once. If that fails, the member goes on as it would have.
+func (m *member) survive(ctx context.Context, c incident.Choice) error {
+	file := filepath.Join(m.etcd.own(), "survivor.db")
+	_ = os.Remove(file) // of an attempt that was killed; the data that it was made of is still there
+	defer func() { _ = os.Remove(file) }()
+	point, err := m.rescue(ctx, c, file)
+	if err == nil {
+		err = m.build(ctx, point...)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		return pending(errors.Join(fmt.Errorf("nothing was changed: %w", err), m.etcd.dropRequest()))
+	}
+	m.Note("steward: starting a cluster of one; the old data is kept in %s.bak-TIME", m.etcd.member())
+	return m.etcd.install()
+}
+
+// rescue makes a snapshot file of the disk, and returns the flags that restore the history which wins.
+func (m *member) rescue(ctx context.Context, c incident.Choice, file string) ([]string, error) {
+	e := m.etcd
+	words := []string{"restore", "survivor", "-o", "json", "--from=" + e.dir, "--to=" + file, "--etcd-binary=" + e.program}
+	for _, flag := range []string{"--wal-dir=" + e.walDir, "--force=" + c.Reason, "--use=" + c.Use} {
+		if !strings.HasSuffix(flag, "=") {
+			words = append(words, flag)
+		}
+	}
+	choose := hint.F("to keep this disk's data, add --use survivor to: %s", recoverHint(e.name))
+	var out bytes.Buffer
+	err := m.steward(ctx, &out, words)
+	if fail.ExitCode(err) == fail.Wanting {
+		err = fail.Hint(err, choose)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var answer struct {
+		History *survivor.History `json:"history"`
+	}
+	err = json.Unmarshal(out.Bytes(), &answer)
+	h := answer.History
+	fromFile := []string{"--from-file=" + file, "--spool-dir=" + e.own()}
+	switch {
+	case err != nil:
+		return nil, err
+	case h == nil, c.Use == incident.UseSurvivor, h.Winner == survivor.Survivor:
+		return fromFile, nil
+	case h.Winner == survivor.Store:
+		return nil, nil
+	case h.Relation != survivor.Forked && h.Stored <= h.Survived:
+		return fromFile, nil
+	}
+	return nil, fail.Hint(fmt.Errorf("the store has revision %d and this disk %d: %s", h.Stored, h.Survived, h.Reason), choose)
+}

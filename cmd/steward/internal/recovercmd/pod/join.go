@@ -1,0 +1,146 @@
+package pod
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
+)
+
+const (
+	// changeLimit is more than etcd takes to give a change of members up.
+	changeLimit = 10 * time.Second
+	// settleLimit bounds the waits that only spare etcd a failed first start.
+	settleLimit = 6 * time.Second
+	settlePoll  = 200 * time.Millisecond
+)
+
+// join makes this member a learner of the side with a quorum. Its old ID is never used again, even if it
+// seems not to have started: that member may have promised entries that this disk lacks.
+func (m *member) join(ctx context.Context, s *sight, c incident.Choice) (bootstrap, error) {
+	m.cause = cmp.Or(m.cause, c.Found) // a second attempt finds the data set aside
+	m.testify(incident.Joining)
+	defer func() { m.testify(m.peerState()) }()
+	conn, err := dialVoter(ctx, s, c.Endpoints)
+	if err != nil {
+		return bootstrap{}, err
+	}
+	defer func() { _ = conn.Close() }() // the answers have arrived
+	cluster := pb.NewClusterClient(conn)
+	err = m.leave(ctx, cluster)
+	if err == nil {
+		err = errors.Join(m.etcd.setAside(m.disk.State != incident.NoData), m.etcd.dropRequest())
+	}
+	if err != nil {
+		return bootstrap{}, err
+	}
+	m.disk = incident.Disk{State: incident.NoData, Dir: m.disk.Dir}
+	m.awaitVersion(ctx, s)
+	added, err := cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: m.etcd.peerURLs, IsLearner: true})
+	switch {
+	case errors.Is(err, rpctypes.ErrTooManyLearners):
+		return bootstrap{}, errors.New("another member joins first")
+	case errors.Is(err, rpctypes.ErrUnhealthy):
+		return bootstrap{}, errors.New("etcd takes a new member only once all others have been connected for 5 seconds")
+	case err != nil:
+		return bootstrap{}, fmt.Errorf("etcd takes no learner at %s: %w", m.etcd.peerURLs[0], err)
+	}
+	id := added.GetMember().GetID()
+	m.awaitListed(ctx, s, id)
+	m.Note("steward: %s It joins cluster %s as the learner %s.", m.cause,
+		incident.ID(added.GetHeader().GetClusterId()), incident.ID(id))
+	var pairs []string
+	for _, listed := range added.GetMembers() {
+		name := "member-" + incident.ID(listed.GetID()) // etcd matches the others by their URLs
+		if listed.GetID() == id {
+			name = m.etcd.name
+		}
+		for _, url := range listed.GetPeerURLs() {
+			pairs = append(pairs, name+"="+url)
+		}
+	}
+	return bootstrap{cluster: strings.Join(pairs, ","), state: "existing"}, nil
+}
+
+func dialVoter(ctx context.Context, s *sight, endpoints []string) (*probe.Conn, error) {
+	for _, a := range s.view.Answering() {
+		isOnSide := slices.ContainsFunc(a.Members, func(listed probe.Member) bool {
+			return listed.ID == a.MemberID && slices.ContainsFunc(endpoints, listed.Leads)
+		})
+		if !a.Quorum || (!isOnSide && !slices.Contains(endpoints, a.Endpoint)) {
+			continue
+		}
+		conn, err := probe.DialURL(ctx, s.access, a.Endpoint, a.MemberID)
+		if err == nil {
+			conn.Limit = changeLimit
+		}
+		return conn, err
+	}
+	return nil, errors.New("no voter with a quorum answers")
+}
+
+// leave removes this member's own entry from the member list, if it has one.
+func (m *member) leave(ctx context.Context, cluster pb.ClusterClient) error {
+	list, err := cluster.MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+	if err != nil {
+		return fmt.Errorf("list the members: %w", err)
+	}
+	for _, listed := range list.GetMembers() {
+		if !slices.ContainsFunc(listed.GetPeerURLs(), m.etcd.isOwn) {
+			continue
+		}
+		// The survey may have read the list of a member that lagged.
+		isCurrent := m.disk.State == incident.Sound && incident.ID(listed.GetID()) == m.disk.Member
+		if isCurrent && m.etcd.readRequest() == nil {
+			return errors.New("the cluster lists this member after all")
+		}
+		_, err = cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: listed.GetID()})
+		if err != nil {
+			return fmt.Errorf("etcd does not remove the old member yet: %w", err)
+		}
+	}
+	return nil
+}
+
+// awaitVersion waits until a young cluster has chosen its version. Before that, a new member refuses to
+// start.
+func (m *member) awaitVersion(ctx context.Context, s *sight) {
+	m.awaitPeers(ctx, s, func(ctx context.Context, peerURL string) bool {
+		var v struct {
+			Server  string `json:"etcdserver"`
+			Cluster string `json:"etcdcluster"`
+		}
+		err := json.Unmarshal(m.etcd.get(ctx, peerURL, "/version"), &v)
+		return err != nil || strings.HasPrefix(v.Server, strings.TrimSuffix(v.Cluster, "0"))
+	})
+}
+
+// awaitListed waits until all have applied the addition. etcd compares its settings with the list of any one.
+func (m *member) awaitListed(ctx context.Context, s *sight, id uint64) {
+	m.awaitPeers(ctx, s, func(ctx context.Context, peerURL string) bool {
+		isNew := func(listed probe.Member) bool { return listed.ID == id }
+		return slices.ContainsFunc(m.etcd.ask(ctx, peerURL, askLimit).members, isNew)
+	})
+}
+
+func (m *member) awaitPeers(ctx context.Context, s *sight, isReady func(context.Context, string) bool) {
+	ctx, cancel := context.WithTimeout(ctx, settleLimit)
+	defer cancel()
+	for _, peer := range s.Peers {
+		// If it is not, etcd ends, and the next start joins again.
+		_, _ = wait.Until(ctx, settlePoll, settleLimit, func() (bool, error) {
+			return peer.State != incident.Serving || isReady(ctx, peer.URL), nil
+		})
+	}
+}

@@ -1,0 +1,184 @@
+package pod
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/space"
+)
+
+// How long another member may take to answer. A sound member does not wait as long.
+const (
+	askLimit    = 3 * time.Second
+	glanceLimit = 500 * time.Millisecond
+	storeLimit  = 30 * time.Second
+)
+
+// A sight is the result of one look.
+type sight struct {
+	incident.Pod
+	// known are the peer URLs that were found without the store.
+	known   []string
+	answers []answer
+	access  probe.Access
+	view    *probe.View // nil if no etcd runs
+}
+
+// named returns the peer URLs in the settings and on the disk.
+func (m *member) named() (urls []string) {
+	for _, other := range slices.Concat(m.etcd.configured, m.disk.Voters) {
+		urls = append(urls, other.PeerURL)
+	}
+	return urls
+}
+
+// glanceAt returns whom a sound member asks. Only one that is alone could be beside a cluster that it does
+// not know.
+func (m *member) glanceAt(ctx context.Context) []string {
+	var served []string
+	_, err := m.session()
+	if err == nil && len(m.disk.Voters) == 1 {
+		served, err = m.askEndpoints(ctx, glanceLimit)
+	}
+	if err != nil && !m.hasWarned {
+		m.hasWarned = true
+		m.Note("steward: warning: this member could not heal: %v", err)
+	}
+	return append(m.named(), served...)
+}
+
+// askEndpoints returns the peer URLs of the cluster that steward's configuration leads to. They keep a member
+// whose settings name only itself from trusting a store that is empty by mistake.
+func (m *member) askEndpoints(ctx context.Context, limit time.Duration) (urls []string, _ error) {
+	s, err := m.session()
+	if err != nil || !s.KnowsEndpoints() {
+		return nil, err
+	}
+	configured, err := s.Access()
+	if err != nil {
+		return nil, err
+	}
+	access, err := m.etcd.access(configured, configured.Endpoints)
+	if err != nil {
+		return nil, err
+	}
+	access.Timeout = limit
+	v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range v.Answering() {
+		for _, listed := range a.Members {
+			urls = append(urls, listed.PeerURLs...)
+		}
+	}
+	return urls, nil
+}
+
+// look asks no more than the choice needs, unless it is to be whole.
+func (m *member) look(ctx context.Context, whole bool) *sight {
+	e := m.etcd
+	s := &sight{Pod: incident.Pod{
+		Master: incident.Master{
+			Host: e.name, Disk: m.disk, Configured: e.configured,
+			Self: incident.Member{Name: e.name, PeerURL: slices.Min(e.peerURLs), ID: m.disk.Member},
+		},
+		PeerURLs: e.peerURLs, SetAside: e.hasSetAside(), Recover: recoverHint,
+		MayFound: m.mayFound, MayRestore: m.mayRestore,
+	}}
+	isSound := m.disk.State == incident.Sound && !whole
+	if isSound {
+		s.hear(e.askAll(ctx, m.glanceAt(ctx), glanceLimit))
+		if !slices.ContainsFunc(s.answers, m.contradicts) {
+			return s
+		}
+	}
+	served, _ := m.askEndpoints(ctx, askLimit) // the survey reports that
+	s.known = slices.Concat(m.named(), served)
+	s.hear(e.askAll(ctx, s.known, askLimit))
+	m.survey(ctx, s)
+	hasQuorum := slices.ContainsFunc(s.Sides, func(side incident.Side) bool { return side.Quorum })
+	if whole || (!isSound && !hasQuorum) {
+		m.askStore(ctx, s)
+	}
+	at, err := disk.NearestDir(e.dir)
+	if err == nil {
+		s.Free, _ = space.Free(at) // then there is no room
+	}
+	return s
+}
+
+// lookTwice is for a command that looks only once, and must not be told to ask again.
+func (m *member) lookTwice(ctx context.Context, whole bool) incident.Pod {
+	s := m.look(ctx, whole)
+	if m.disk.State == incident.NoData {
+		s = m.look(ctx, whole)
+	}
+	return s.Pod
+}
+
+func (s *sight) hear(answers []answer) {
+	s.answers, s.Peers = answers, []incident.Peer{}
+	for _, a := range answers {
+		s.Peers = append(s.Peers, a.Peer)
+	}
+}
+
+// contradicts reports whether an etcd is of another cluster than this disk, or does not list its member.
+func (m *member) contradicts(a answer) bool {
+	isSelf := func(listed probe.Member) bool { return incident.ID(listed.ID) == m.disk.Member }
+	agrees := a.Cluster == m.disk.Cluster && slices.ContainsFunc(a.members, isSelf)
+	return a.State == incident.Serving && !agrees
+}
+
+// askStore adds the store, and then asks all members again, with those that it lists.
+func (m *member) askStore(ctx context.Context, s *sight) {
+	err := m.readStore(ctx, &s.Pod)
+	if err != nil {
+		s.Store.Configured = true
+		s.Store.Problem = err.Error()
+		s.Store.Advice = command.AdviceFor(err).String()
+	}
+	if errors.Is(err, store.NoBucket) { // a new one would let a second cluster begin
+		s.Store.Advice = "correct the store's address, or mount it"
+	}
+	urls := slices.Clone(s.known)
+	for _, listed := range s.Store.Members {
+		urls = append(urls, listed.PeerURL)
+	}
+	s.hear(m.etcd.askAll(ctx, urls, askLimit))
+	m.survey(ctx, s)
+	s.Earlier, m.earlier = m.earlier, s.Peers
+}
+
+// session reads the configuration afresh. A sound member starts without it.
+func (m *member) session() (*command.Session, error) {
+	call := *m.Call
+	cfg, err := call.ResolveConfig()
+	if err != nil {
+		return nil, err
+	}
+	return (&command.Session{Call: &call, Config: cfg}).Silent(), nil
+}
+
+// recoverHint names this program by its path, since etcd's image does not have it in PATH.
+func recoverHint(member string) hint.Text {
+	own, err := os.Executable()
+	if err != nil {
+		own = "steward"
+	}
+	if host.InPod() {
+		return hint.F("{kubectl exec -it %s -c etcd -- %s recover}", member, own)
+	}
+	return hint.F("in the container of %s: {%s recover}", member, own)
+}

@@ -1,0 +1,227 @@
+package pod
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/probe"
+)
+
+// waitingPath is where a member that waits answers on its peer port. etcd has no such path.
+const waitingPath = "/steward/waiting"
+
+// Limits of what other members say.
+const (
+	maxAnswer = 64 << 10
+	maxPeers  = 64
+)
+
+// A testimony is what a waiting member says about itself.
+type testimony struct {
+	PeerURLs []string           `json:"peer_urls"`
+	State    incident.PeerState `json:"state"`
+	Token    string             `json:"token"`
+	Knows    []string           `json:"knows"`
+}
+
+// A peerPort answers in etcd's place, so that an empty member can be told from a silent one.
+type peerPort struct {
+	server *http.Server
+	says   atomic.Pointer[testimony]
+}
+
+// holdPort does nothing if the port is held already.
+func (m *member) holdPort() error {
+	if m.port != nil {
+		return nil
+	}
+	m.port = new(peerPort)
+	m.port.server = &http.Server{Handler: m.port, ReadHeaderTimeout: askLimit}
+	m.testify(m.peerState())
+	for _, raw := range etcdconf.Split(m.etcd.value("listen-peer-urls")) {
+		l, err := m.etcd.listen(raw)
+		if err != nil {
+			return fmt.Errorf("listen at %s: %w", raw, err)
+		}
+		go func() { _ = m.port.server.Serve(l) }() // without it, the others take this member for silent
+	}
+	return nil
+}
+
+func (e *etcd) listen(raw string) (net.Listener, error) {
+	u, err := url.Parse(raw)
+	if err != nil {
+		return nil, err
+	}
+	var conf *tls.Config
+	if u.Scheme == "https" {
+		conf, err = e.peerServerTLS()
+	}
+	if err != nil {
+		return nil, err
+	}
+	l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", u.Host)
+	if err != nil || conf == nil {
+		return l, err
+	}
+	return tls.NewListener(l, conf), nil
+}
+
+func (m *member) closePort() {
+	if m.port != nil {
+		_ = m.port.server.Close() // etcd reports a port that is still taken
+	}
+}
+
+func (m *member) peerState() incident.PeerState {
+	if m.disk.State == incident.NoData && !m.etcd.hasSetAside() {
+		return incident.Empty
+	}
+	return incident.HasData
+}
+
+// testify takes back all earlier answers, since it changes the token.
+func (m *member) testify(state incident.PeerState) {
+	if m.port != nil {
+		t := testimony{PeerURLs: m.etcd.peerURLs, State: state, Token: rand.Text(), Knows: m.named()}
+		m.port.says.Store(&t)
+	}
+}
+
+// ServeHTTP never answers with 403 or 410, which an etcd takes for its own removal.
+func (p *peerPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path != waitingPath {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(p.says.Load()) //nolint:errchkjson // the peer asks again
+}
+
+// An answer is what was found at a peer URL.
+type answer struct {
+	incident.Peer
+	// members are those of a running etcd. names are all peer URLs that the answer has.
+	members []probe.Member
+	names   []string
+}
+
+// askAll asks at some peer URLs, and at all that an answer names. The result is in the order of the URLs.
+func (e *etcd) askAll(ctx context.Context, urls []string, limit time.Duration) (all []answer) {
+	asked := map[string]answer{}
+	for len(urls) > 0 {
+		var fresh []string
+		for _, u := range urls {
+			known := slices.AppendSeq(slices.Clone(fresh), maps.Keys(asked))
+			if u != "" && !e.isOwn(u) && !address.In(known, u) && len(known) < maxPeers {
+				fresh = append(fresh, u)
+			}
+		}
+		answers := make([]answer, len(fresh))
+		var wg sync.WaitGroup
+		for i, u := range fresh {
+			wg.Go(func() { answers[i] = e.ask(ctx, u, limit) })
+		}
+		wg.Wait()
+		urls = nil
+		for _, a := range answers {
+			asked[a.URL] = a
+			urls = append(urls, a.names...)
+		}
+	}
+	for _, u := range slices.Sorted(maps.Keys(asked)) {
+		all = append(all, asked[u])
+	}
+	return all
+}
+
+func (e *etcd) ask(ctx context.Context, peerURL string, limit time.Duration) answer {
+	a := answer{Peer: incident.Peer{URL: peerURL, State: incident.Silent}}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	conf, err := e.peerClientTLS()
+	if err != nil {
+		a.Why = err.Error()
+		return a
+	}
+	cluster, members, err := probe.ClusterAtPeer(ctx, peerURL, conf, limit)
+	if err == nil {
+		a.State, a.Cluster, a.members = incident.Serving, incident.ID(cluster), members
+		for _, m := range members {
+			a.names = append(a.names, m.PeerURLs...)
+		}
+		return a
+	}
+	var t testimony
+	unanswered := json.Unmarshal(e.get(ctx, peerURL, waitingPath), &t)
+	switch {
+	case unanswered != nil:
+		a.Why = causeOf(err)
+		return a
+	case !address.In(t.PeerURLs, peerURL): // a name can still lead to an address that another pod has taken
+		a.Why = "another member answers there"
+		return a
+	}
+	a.State, a.Token, a.names = incident.HasData, t.Token, t.Knows
+	if t.State == incident.Empty || t.State == incident.Joining {
+		a.State = t.State
+	}
+	return a
+}
+
+// causeOf leaves the ports of a connection out, which would make each wait look like a new one.
+func causeOf(err error) string {
+	lookup, isLookup := errors.AsType[*net.DNSError](err)
+	connection, isConnection := errors.AsType[*net.OpError](err)
+	switch {
+	case isLookup && lookup.IsNotFound:
+		return "no such host"
+	case isLookup:
+		return "its name cannot be resolved"
+	case errors.Is(err, context.DeadlineExceeded), os.IsTimeout(err):
+		return "no answer in time"
+	case isConnection:
+		return connection.Err.Error()
+	}
+	return err.Error()
+}
+
+// get returns nothing unless a peer has the path.
+func (e *etcd) get(ctx context.Context, peerURL, path string) []byte {
+	conf, err := e.peerClientTLS()
+	if err != nil {
+		return nil
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(peerURL, "/")+path, nil)
+	if err != nil {
+		return nil
+	}
+	transport := &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true} // and no proxy
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = response.Body.Close() }() // it was only read
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	if err != nil || response.StatusCode != http.StatusOK {
+		return nil
+	}
+	return body
+}

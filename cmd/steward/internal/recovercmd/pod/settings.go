@@ -1,0 +1,168 @@
+package pod
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/internal/address"
+	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/input"
+)
+
+// mark is in the environment of an etcd that this package has started.
+const mark = "STEWARD_MEMBER_START=1"
+
+// An etcd is a command line with its environment, and the settings that follow from them.
+type etcd struct {
+	program       string
+	args, environ []string
+	settings      etcdconf.Settings
+	// config is the text of its YAML file; nil without one.
+	config []byte
+
+	name        string
+	dir, walDir string // walDir is "" unless it is apart
+	peerURLs    []string
+	configured  []incident.Member
+}
+
+// readEtcd takes relative paths to be below workDir.
+func readEtcd(args, environ []string, workDir string) (*etcd, error) {
+	e := &etcd{args: args, environ: environ}
+	given := etcdconf.Given{Args: etcdconf.FromScript("etcd's command", args[1:]), Env: etcdconf.Settings{}}
+	for _, pair := range environ {
+		name, value, _ := strings.Cut(pair, "=")
+		given.Env[name] = etcdconf.Setting{Value: value, Source: "the environment"}
+	}
+	below := func(path string) string {
+		if path == "" || filepath.IsAbs(path) {
+			return path
+		}
+		return filepath.Join(workDir, path)
+	}
+	var err error
+	e.settings, _, err = given.Settings(func(path string) (_ etcdconf.Settings, err error) {
+		e.config, err = input.ReadFile(below(path), input.MaxFile)
+		if err != nil {
+			return nil, err
+		}
+		return etcdconf.ReadYAML(e.config, path)
+	})
+	if err != nil {
+		return nil, fail.New(fail.Usage, fmt.Errorf("read etcd's settings: %w", err), "")
+	}
+	e.name = e.value("name")
+	e.dir = below(cmp.Or(e.settings["data-dir"].Value, e.name+".etcd"))
+	e.walDir = below(e.settings["wal-dir"].Value)
+	e.peerURLs = etcdconf.Split(e.value("initial-advertise-peer-urls"))
+	for _, pair := range etcdconf.Split(e.settings["initial-cluster"].Value) {
+		name, url, _ := strings.Cut(pair, "=")
+		e.configured = append(e.configured, incident.Member{Name: name, PeerURL: url})
+	}
+	return e, fail.New(fail.Usage, e.check(), hint.Plain("see docs/operate/pods.md"))
+}
+
+func (e *etcd) value(flag string) string {
+	return cmp.Or(e.settings[flag].Value, etcdconf.Default(flag))
+}
+
+func (e *etcd) check() error {
+	for _, flag := range []string{"discovery", "discovery-srv", "discovery-endpoints"} {
+		if e.settings[flag].Value != "" {
+			return fmt.Errorf("etcd has --%s: name the members with --initial-cluster instead", flag)
+		}
+	}
+	urls := slices.Clone(e.peerURLs)
+	for _, m := range e.configured {
+		urls = append(urls, m.PeerURL)
+	}
+	for _, url := range urls {
+		isURL := strings.HasPrefix(url, "http://") || strings.HasPrefix(url, "https://")
+		if !isURL || strings.ContainsAny(url, "$ ") {
+			return fmt.Errorf("%q in etcd's settings is no peer URL such as https://HOST:2380", url)
+		}
+	}
+	switch {
+	case len(e.peerURLs) == 0:
+		return errors.New("etcd lacks --initial-advertise-peer-urls")
+	case e.settings["force-new-cluster"].On():
+		return errors.New("etcd has --force-new-cluster, and would leave the others at every start")
+	}
+	return nil
+}
+
+// checkFlags has etcd parse its flags, and stop. Any other program, such as a script around it, is not run.
+func (e *etcd) checkFlags(ctx context.Context) error {
+	if !strings.HasPrefix(filepath.Base(e.program), "etcd") {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeLimit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, e.program, append([]string{"--version"}, e.args[1:]...)...) //nolint:gosec // the user's own
+	out, err := cmd.CombinedOutput()
+	if err == nil || ctx.Err() != nil {
+		return nil
+	}
+	line, _, _ := strings.Cut(string(out), "\n")
+	return fail.New(fail.Usage, fmt.Errorf("etcd refuses its flags: %.300s", line), "")
+}
+
+func (e *etcd) isOwn(url string) bool { return address.In(e.peerURLs, url) }
+
+// A bootstrap has the settings that etcd reads only at its first start.
+type bootstrap struct{ cluster, state, token string }
+
+// become replaces this process by etcd. It returns only an error.
+func (e *etcd) become(first bootstrap) error {
+	args, environ, err := e.command(first)
+	if err != nil {
+		return err
+	}
+	err = syscall.Exec(e.program, args, append(environ, mark)) //nolint:gosec // the user's own command
+	return fmt.Errorf("run %s: %w", e.program, err)
+}
+
+// command returns etcd's arguments and environment. The last of equal flags counts, but etcd refuses a flag
+// beside its variable, and ignores both beside a YAML file.
+func (e *etcd) command(first bootstrap) (args, environ []string, err error) {
+	args, environ = slices.Clone(e.args), slices.Clone(e.environ)
+	set := func(flag, value string) {
+		isIts := func(pair string) bool { return strings.HasPrefix(pair, etcdconf.Variable(flag)+"=") }
+		environ = slices.DeleteFunc(environ, isIts)
+		args = append(args, "--"+flag+"="+value)
+	}
+	config := e.config
+	for _, s := range [][2]string{
+		{"initial-cluster", first.cluster}, {"initial-cluster-state", first.state}, {"initial-cluster-token", first.token},
+	} {
+		switch {
+		case s[1] == "" || err != nil:
+		case config != nil:
+			config, err = etcdconf.SetYAML(config, s[0], s[1])
+		default:
+			set(s[0], s[1])
+		}
+	}
+	if err != nil || config == nil || first == (bootstrap{}) {
+		return args, environ, err
+	}
+	file := filepath.Join(e.own(), "etcd.yaml")
+	set("config-file", file)
+	err = os.MkdirAll(e.own(), 0o700)
+	if err == nil {
+		err = atomicfile.Write(file, config, 0o600)
+	}
+	return args, environ, err
+}

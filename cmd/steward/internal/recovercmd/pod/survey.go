@@ -1,0 +1,93 @@
+package pod
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/surplus"
+	"etcd-steward/internal/probe"
+)
+
+// survey asks the running members at their client ports, where alone they prove a quorum.
+func (m *member) survey(ctx context.Context, s *sight) {
+	answers := s.answers
+	if m.disk.State == incident.InUse {
+		answers = append(slices.Clip(answers), m.etcd.ask(ctx, m.etcd.peerURLs[0], askLimit))
+	}
+	var endpoints []string
+	for _, a := range answers {
+		for _, listed := range a.members {
+			endpoints = append(endpoints, listed.Reached()...)
+		}
+	}
+	s.view, s.Sides, s.Unasked = nil, nil, ""
+	if len(endpoints) == 0 {
+		return
+	}
+	slices.Sort(endpoints)
+	err := m.lookAt(ctx, s, slices.Compact(endpoints))
+	if err != nil {
+		s.Unasked = err.Error()
+		return
+	}
+	s.Sides = incident.SidesOf(s.view)
+	for _, a := range s.view.Answers {
+		switch {
+		case errors.Is(a.AuthErr, probe.ErrLoginQuorum) && a.Err != nil:
+			s.Sides = append(s.Sides, lockedSides(answers, a.Endpoint)...)
+		case a.AuthErr != nil && !errors.Is(a.AuthErr, probe.ErrLoginQuorum):
+			s.Unasked = a.AuthErr.Error()
+		}
+	}
+	if len(s.Sides) == 0 {
+		s.Unasked = cmp.Or(s.Unasked, s.view.Silence())
+	}
+	isStopped := m.disk.State == incident.Sound || m.disk.State == incident.Damaged
+	if isStopped && incident.ID(s.view.Agreed().ClusterID) == m.disk.Cluster && s.view.Agreed().Quorum {
+		found := surplus.Compare(ctx, m.etcd.dir, m.etcd.wal(), s.access, s.view)
+		if found != nil {
+			s.Disk.Surplus = found.String()
+		}
+	}
+}
+
+// lockedSides describes a member that cannot check a password for lack of a quorum, by what its peer port
+// says.
+func lockedSides(answers []answer, endpoint string) []incident.Side {
+	for _, a := range answers {
+		side := incident.Side{Cluster: a.Cluster}
+		for _, listed := range a.members {
+			m := incident.Member{Name: listed.Name, ID: incident.ID(listed.ID)}
+			m.PeerURL = cmp.Or(listed.PeerURLs...)
+			if !listed.Learner {
+				side.Voters = append(side.Voters, m)
+			}
+			if listed.Leads(endpoint) && slices.Contains(listed.PeerURLs, a.URL) {
+				side.Members = append(side.Members, m)
+			}
+		}
+		if len(side.Members) > 0 {
+			return []incident.Side{side}
+		}
+	}
+	return nil
+}
+
+func (m *member) lookAt(ctx context.Context, s *sight, endpoints []string) error {
+	var configured probe.Access
+	session, err := m.session()
+	if err == nil {
+		configured, err = session.Access()
+	}
+	if err != nil {
+		return err
+	}
+	s.access, err = m.etcd.access(configured, endpoints)
+	if err == nil {
+		s.view, err = probe.Look(ctx, s.access, probe.Options{})
+	}
+	return err
+}

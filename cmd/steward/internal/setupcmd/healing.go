@@ -1,0 +1,21 @@
+package setupcmd
+
+import (
+	"context"
+
+	"etcd-steward/internal/hint"
+)
+
+// offerHealing asks no question, so that scripts which answer those of earlier releases keep working.
+func (u *setupRun) offerHealing(context.Context) error {
+	cl := &u.before.Clusters[0]
+	switch {
+	case u.Given(&u.options.heal):
+		u.answers.Heal = &u.options.heal
+	case cl.HealingChosen():
+		u.answers.Heal = &cl.Heal.Enabled
+	case u.Interactive() && !u.Flags.Yes:
+		u.Note("With three masters, one that loses its data can rejoin by itself: %s", hint.F("{steward setup --heal}"))
+	}
+	return nil
+}
