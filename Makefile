@@ -108,7 +108,7 @@ $(SOAK_PARTS): soak-setup machine-programs bin/suite
 soak-setup: setup
 	@integration/setup soak
 soak-backup: bin/tools/seaweedfs
-soak-integration: bin/tools/previous bin/tools/promtool
+soak-integration: bin/tools/previous bin/tools/promtool bin/tools/coredns
 $(SOAK_TREES): soak-%:
 	@$(SUITE) soak ./$*/...
 soak-kubernetes: $(call kubernetes,1.36)

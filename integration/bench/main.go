@@ -109,6 +109,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"health", b.health},
 		{"stall", b.stalls},
 		{"replace", b.replaces},
+		{"start", b.starts},
 		{"cluster", b.clusters},
 		{"tls", b.tlsPlans},
 		{"kube-inspect", b.kubeInspect},

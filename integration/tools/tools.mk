@@ -46,7 +46,11 @@ bin/tools/golangci-lint:
 	@$(T)/conda golangci-lint=2.12.2 $@
 bin/tools/helm:
 	@$(T)/conda kubernetes-helm=4.2.0 $@
+bin/tools/coredns:
+	@$(T)/conda coredns=1.8.4 $@
 else
+bin/tools/coredns:
+	GOBIN="$(CURDIR)/$(@D)" go install github.com/coredns/coredns@v1.12.1
 bin/tools/helm:
 	GOBIN="$(CURDIR)/$(@D)" go install helm.sh/helm/v4/cmd/helm@v4.2.0
 export STEWARD_KUBERNETES ?= 1.36
