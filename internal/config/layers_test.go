@@ -69,6 +69,8 @@ func TestDefaults(t *testing.T) {
 		"notify.after":                "1m (default)",
 		"clusters[0].health.enabled":  "true (default)", "clusters[0].health.interval": "30s (default)",
 		"clusters[0].kit.ca_keys":            "false (default)",
+		"clusters[0].heal.enabled":           "false (default)",
+		"clusters[0].heal.promote":           "false (default)",
 		"clusters[0].kit.paths":              " (default)",
 		"clusters[0].health.compare":         "5m (default)",
 		"clusters[0].dial_timeout":           "5s (default)",
