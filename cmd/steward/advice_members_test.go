@@ -168,7 +168,8 @@ func adviseNoAnswer(_ *testing.T, f *follower) {
 func (f *follower) restore(command string) {
 	f.t.Helper()
 	dir := f.path("restored")
-	yours := strings.NewReplacer("/var/lib/etcd", dir, "https://ADDRESS:2380", f.PeerURL(0), "NAME", "m0")
+	yours := strings.NewReplacer("/var/lib/etcd", dir, f.DataDir(0), dir, "https://ADDRESS:2380", f.PeerURL(0),
+		"NAME", "m0")
 	f.must(yours.Replace(command), "--yes")
 	m := &lab.EtcdMember{Name: "m0", DataDir: dir, PeerURL: f.PeerURL(0)}
 	f.Cluster = lab.StartEtcdMembers(f.t, lab.EtcdOptions{UnsafeNoFsync: true}, []*lab.EtcdMember{m})

@@ -54,7 +54,8 @@ func (b *bench) untilServing(r *rig, dir string, behindSteward bool) (seconds, a
 	client, peer := lab.FreeAddr(b), r.etcd.PeerURL(0)
 	cmd := exec.Command(lab.Tool(b, "etcd-3.6"), "--data-dir", dir, "--name", r.etcd.Members[0].Name,
 		"--listen-client-urls", "http://"+client, "--advertise-client-urls", "http://"+client,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--quota-backend-bytes=34359738368")
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--quota-backend-bytes=34359738368",
+		"--initial-cluster", r.etcd.Members[0].Name+"="+peer)
 	if behindSteward {
 		etcd := cmd.Args
 		cmd = r.steward("member", "start", "--restore", "--identity", r.identity)

@@ -36,7 +36,10 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice)
 		return m.etcd.install()
 	}
 	m.staged = ""
-	m.Note("steward: %s %s", c.Found, c.Does)
+	if m.announced != c.Does { // a restore that fails is tried again and again
+		m.announced = c.Does
+		m.Note("steward: %s %s", c.Found, c.Does)
+	}
 	var point []string
 	if c.Timeline != "" {
 		point = []string{"--timeline=" + c.Timeline}
@@ -67,9 +70,17 @@ func (m *member) build(ctx context.Context, point ...string) error {
 }
 
 func (m *member) steward(ctx context.Context, answer io.Writer, words []string) error {
+	s, err := m.session()
+	if err != nil {
+		return err
+	}
+	identities, err := s.Identities() // a step does not inherit --identity
+	if err != nil {
+		return err
+	}
 	env := m.Env
 	env.Stdin, env.Stdout = nil, answer
-	env.Parent = &command.Parent{Agreed: true}
+	env.Parent = &command.Parent{Agreed: true, Identities: identities}
 	return m.run(ctx, env, m.Inherit(words))
 }
 

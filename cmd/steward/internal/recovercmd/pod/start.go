@@ -96,8 +96,8 @@ type member struct {
 	port *peerPort // nil until it is held
 	// earlier are the peers of the last look that has read the store.
 	earlier []incident.Peer
-	// staged describes the restore point that lies ready beside the data.
-	staged string
+	// staged describes the restore point that lies ready, and announced the last that was tried.
+	staged, announced string
 	// cause is why it joins.
 	cause     string
 	hasWarned bool
