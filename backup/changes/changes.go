@@ -1,5 +1,5 @@
 // Package changes is the format of the change log: segments, each with all changes of the revisions First to
-// Last of one timeline, as the records that etcd itself stores. docs/reference/format.md describes it.
+// Last of one timeline, as the records that etcd itself stores. docs/develop/format.md describes it.
 //
 // A segment is read back exactly or refused, whatever happened to its bytes. Reading takes memory for one
 // event, not for the segment. The package does not talk to etcd (backup/changes/record does) and does not

@@ -12,17 +12,17 @@ import (
 	"etcd-steward/integration/lab"
 )
 
-// TestByHand runs the commands with which docs/reference/format.md opens a segment, verbatim, and checks that
+// TestByHand runs the commands with which docs/develop/format.md opens a segment, verbatim, and checks that
 // they detect damage.
 func TestByHand(t *testing.T) {
-	page, err := os.ReadFile(lab.Path("docs/reference/format.md"))
+	page, err := os.ReadFile(lab.Path("docs/develop/format.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, script, ok := strings.Cut(string(page), "```sh run=segment\n")
 	script, _, ok2 := strings.Cut(script, "```")
 	if !ok || !ok2 {
-		t.Fatal("docs/reference/format.md has no commands for a segment")
+		t.Fatal("docs/develop/format.md has no commands for a segment")
 	}
 	lab.NeedPrograms(t, "bash", "zstd", "sha256sum")
 	id, err := age.GenerateX25519Identity()

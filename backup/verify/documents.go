@@ -19,7 +19,7 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-// documentKinds are the kinds of sealed documents by key prefix (docs/reference/format.md). Manifests are
+// documentKinds are the kinds of sealed documents by key prefix (docs/develop/format.md). Manifests are
 // read with their backups.
 var documentKinds = []struct{ prefix, kind string }{
 	{"repository.json", "repository"},

@@ -64,12 +64,12 @@ func TestGoldenHasAllFormats(t *testing.T) {
 	// This also notices if writtenFormats misses one.
 	var documented []string
 	for _, m := range regexp.MustCompile("`(?:etcd-steward/)?([a-z-]+/[0-9]+)`").FindAllStringSubmatch(
-		read(t, lab.Path("docs/reference/format.md")), -1) {
+		read(t, lab.Path("docs/develop/format.md")), -1) {
 		documented = append(documented, m[1])
 	}
 	slices.Sort(documented)
 	if documented = slices.Compact(documented); !slices.Equal(written, documented) {
-		t.Errorf("the code writes\n%q\nbut docs/reference/format.md describes\n%q", written, documented)
+		t.Errorf("the code writes\n%q\nbut docs/develop/format.md describes\n%q", written, documented)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // TestPlainListings: a plain catalog needs 1 kB for each segment, and gives the same results as a folded one.
-// So no other test notices a command that stops folding. See docs/reference/change-log.md.
+// So no other test notices a command that stops folding. See docs/develop/change-log.md.
 func TestPlainListings(t *testing.T) {
 	fallbacks := []string{
 		"backup/point.searchCatalog", "backup/repo.BackupCatalog", "backup/repo.below",

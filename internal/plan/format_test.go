@@ -16,16 +16,16 @@ import (
 	"etcd-steward/internal/plan"
 )
 
-// With the plan's code, the commands of docs/reference/format.md compute the tag of a state.
+// With the plan's code, the commands of docs/develop/format.md compute the tag of a state.
 func TestTagByHand(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/format.md")
+	page, err := os.ReadFile("../../docs/develop/format.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, script, ok := strings.Cut(string(page), "```sh run=plan\n")
 	script, _, end := strings.Cut(script, "```")
 	if !ok || !end {
-		t.Fatal("docs/reference/format.md has no such commands")
+		t.Fatal("docs/develop/format.md has no such commands")
 	}
 	lab.NeedPrograms(t, "openssl", "jq")
 	pl := filePlace(t)
@@ -50,7 +50,7 @@ func TestTagByHand(t *testing.T) {
 	}
 }
 
-// A stranger can check a plan's ID with what docs/reference/format.md says, on the bytes in the store.
+// A stranger can check a plan's ID with what docs/develop/format.md says, on the bytes in the store.
 func TestIDByHand(t *testing.T) {
 	pl := filePlace(t)
 	p := sample(t, "a m1", "b m2 after a final", "c m1 after b optional")

@@ -28,7 +28,7 @@ type tagged struct {
 const tagPrefix = "hmac-sha256:"
 
 // computeTag returns the HMAC-SHA-256 of a document, with a key that HKDF-SHA-256 derives from the code.
-// docs/reference/format.md computes it with stock tools.
+// docs/develop/format.md computes it with stock tools.
 func (c Code) computeTag(name string, sequence uint64, content []byte) (string, error) {
 	key, err := hkdf.Key(sha256.New, []byte(c.symbols), nil, "etcd-steward plan", sha256.Size)
 	if err != nil {

@@ -1,5 +1,5 @@
 // Package fold replaces sequences of segments in a listing with one entry each (object.Fold), and recognizes
-// their members in a later listing. It does no I/O. See docs/reference/change-log.md.
+// their members in a later listing. It does no I/O. See docs/develop/change-log.md.
 package fold
 
 import (

@@ -10,7 +10,7 @@ import (
 )
 
 // Names of the objects of a repository, relative to <store prefix>/<cluster name>/. See
-// docs/reference/format.md.
+// docs/develop/format.md.
 //
 // Snapshots are in directories by month and segments by day, according to their IDs: a store lists
 // directories in parallel, but the pages of one directory in sequence, and some servers read the whole

@@ -55,7 +55,7 @@ func (r request) fail(kind store.Kind, cause error) error {
 	return &store.Error{Op: r.op, Key: r.key, Kind: kind, Err: cause}
 }
 
-// validKey reports whether a key has the form that docs/reference/format.md allows.
+// validKey reports whether a key has the form that docs/develop/format.md allows.
 func validKey(key string) bool {
 	for segment := range strings.SplitSeq(key, "/") {
 		if segment == "" || segment[0] == '.' || len(segment) > 255 {

@@ -78,7 +78,7 @@ func TestSegmentFacts(t *testing.T) {
 			t.Errorf("%d keys: %s has %+v", keys, id, got)
 		}
 	}
-	// This one is computed without the package, as in docs/reference/format.md.
+	// This one is computed without the package, as in docs/develop/format.md.
 	const stored = "00X3AAA40028TBXVR00FM15HFK"
 	span := Fact{Subject{Span, 42, 11}, 0x1234}
 	got := SegmentFacts(object.Segment{ID: stored, Last: 42})

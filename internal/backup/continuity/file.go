@@ -147,7 +147,7 @@ func (s *snapshotFile) record(rev object.Revision) Fact {
 	return Record.Of(rev, s.sums[rev])
 }
 
-// events hashes the records of a revision as a recorder does (docs/reference/format.md).
+// events hashes the records of a revision as a recorder does (docs/develop/format.md).
 func (s *snapshotFile) events(ctx context.Context, rev object.Revision) (Fact, error) {
 	var records [][]byte // the last change first, as the revision is probably near the end of the file
 	err := s.file.Records(ctx, rev, rev, true, func(r revision.Record) (bool, error) {

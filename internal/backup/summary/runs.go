@@ -1,5 +1,5 @@
 // Package summary lets a listing skip the parts of a change log that an earlier listing has seen. A part is
-// skipped only if the store still lists both of its ends. See docs/reference/change-log.md.
+// skipped only if the store still lists both of its ends. See docs/develop/change-log.md.
 package summary
 
 import (
