@@ -61,7 +61,7 @@ func testDamagedSpool(t *testing.T, spoil func(*testing.T, string), kept bool) {
 	first, last := r.put(1), r.put(4)
 	var path string
 	lab.Eventually(t, 20*time.Second, "a segment is spooled", func() error {
-		files, err := filepath.Glob(filepath.Join(o.SpoolDir, "*"+spoolSeparator+"*"))
+		files, err := filepath.Glob(filepath.Join(o.SpoolDir, "*~*"))
 		if s := run.Status(); err != nil || len(files) == 0 || s.Received < object.Revision(last) {
 			return errors.Join(err, errors.New(s.Received.Hex()))
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -23,16 +22,14 @@ import (
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/backup/spooled"
 	"etcd-steward/internal/rootdir"
 )
 
-// A file of the spool directory is named <segment's key, its slashes replaced>~<SHA-256 of its bytes>. It
-// appears whole or not at all.
+// A segment's file appears whole or not at all, under the name that package spooled gives it.
 const (
-	spoolSeparator = "~"
-	spoolSlash     = "_" // in no key of a segment
-	tempPrefix     = ".record-tmp-"
-	damagedEnding  = ".damaged"
+	tempPrefix    = ".record-tmp-"
+	damagedEnding = ".damaged"
 )
 
 // openQueue creates the spool directory if necessary and takes over its segments.
@@ -167,8 +164,7 @@ func (s *pending) writeFile(dir string, write func(io.Writer) error) error {
 	if s.data == nil { // it was never in memory
 		written = [sha256.Size]byte(sum.Sum(nil))
 	}
-	path := filepath.Join(dir, strings.ReplaceAll(s.seg.Key, "/", spoolSlash)+spoolSeparator+
-		hex.EncodeToString(written[:]))
+	path := filepath.Join(dir, spooled.FileName(s.seg.Key, written))
 	if err == nil {
 		err = atomicfile.Commit(f, path, true)
 	}
@@ -184,21 +180,16 @@ func (s *pending) writeFile(dir string, write func(io.Writer) error) error {
 
 // readSpooled trusts a file's name; the upload compares its bytes with the hash in it.
 func readSpooled(dir string, f os.DirEntry) (*pending, error) {
-	key, sum, _ := strings.Cut(f.Name(), spoolSeparator)
-	seg, err := object.ParseSegmentKey(strings.ReplaceAll(key, spoolSlash, "/"))
+	seg, sum, err := spooled.ParseFileName(f.Name())
 	if err != nil {
 		return nil, err
-	}
-	hash, err := hex.DecodeString(sum)
-	if err != nil || len(hash) != sha256.Size {
-		return nil, errors.New("its name does not end in a SHA-256")
 	}
 	info, err := f.Info()
 	if err != nil {
 		return nil, err
 	}
 	seg.Size = info.Size()
-	return &pending{seg: seg, sum: [sha256.Size]byte(hash), path: filepath.Join(dir, f.Name())}, nil
+	return &pending{seg: seg, sum: sum, path: filepath.Join(dir, f.Name())}, nil
 }
 
 // open returns the segment's bytes. Close them after use.
