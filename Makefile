@@ -182,7 +182,7 @@ tarball: build ## bin/etcd-steward.tar.gz, for machines without Go (docs/start/i
 	rm -rf bin/tarball
 	LEVEL=6 $(PACK) $$(go env GOARCH) bin bin/tarball tar
 	mv bin/tarball/*.tar.gz bin/etcd-steward.tar.gz && rmdir bin/tarball
-release: build bin/tools/nfpm ## packages for amd64 and arm64, the chart and the playbooks in bin/release, reproducibly (docs/reference/support.md)
+release: build bin/tools/nfpm ## packages for amd64 and arm64, the chart and the playbooks in bin/release, reproducibly (docs/develop/releasing.md)
 	rm -f $(RELEASE)/etcd-steward[-_]* $(RELEASE)/SHA256SUMS
 	for arch in $(ARCHS); do \
 	  GOOS=linux GOARCH=$$arch GOAMD64=v1 GOARM64=v8.0 $(MAKE) --no-print-directory build PROGRAMS=bin/linux-$$arch && \

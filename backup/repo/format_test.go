@@ -27,12 +27,12 @@ import (
 	"etcd-steward/integration/manual"
 )
 
-// commands reads the shell commands of docs/restore/by-hand.md and docs/reference/security.md. "run=step" or "run=step,way"
-// after ```sh names them.
+// commands reads the shell commands of docs/restore/by-hand.md and docs/develop/security.md. "run=step" or
+// "run=step,way" after ```sh names them.
 func commands(t *testing.T) map[string]string {
 	t.Helper()
 	var page []byte
-	for _, name := range []string{"docs/restore/by-hand.md", "docs/reference/security.md"} {
+	for _, name := range []string{"docs/restore/by-hand.md", "docs/develop/security.md"} {
 		text, err := os.ReadFile(lab.Path(name))
 		if err != nil {
 			t.Fatal(err)
@@ -274,7 +274,7 @@ func putSnapshot(t *testing.T, st store.Store, snap []byte, to []age.Recipient, 
 }
 
 // TestVerificationByHand checks the signature of a verification with jq, openssl and the commands of
-// docs/reference/security.md. It must be invalid with another outcome, cluster or key.
+// docs/develop/security.md. It must be invalid with another outcome, cluster or key.
 func TestVerificationByHand(t *testing.T) {
 	lab.NeedPrograms(t, "openssl")
 	public, private, err := ed25519.GenerateKey(nil)
@@ -326,7 +326,7 @@ func TestVerificationByHand(t *testing.T) {
 }
 
 // TestSignatureByHand checks a manifest's signature with openssl and the commands of
-// docs/reference/security.md. It must be invalid with another byte, name or key.
+// docs/develop/security.md. It must be invalid with another byte, name or key.
 func TestSignatureByHand(t *testing.T) {
 	lab.NeedPrograms(t, "openssl")
 	public, private, err := ed25519.GenerateKey(nil)

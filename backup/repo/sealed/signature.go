@@ -15,7 +15,7 @@ import (
 // A signed document has the field "signature" before its checksum: the signer's public key and an Ed25519
 // signature. The signature covers a line with the document's key in the store, and all lines of the document
 // except the signature, the checksum and retain_until. Each store sets the last one for itself, so a copy
-// keeps the signature of the original. sed and openssl can check it (docs/reference/security.md).
+// keeps the signature of the original. sed and openssl can check it (docs/develop/security.md).
 
 var unsignedLine = regexp.MustCompile(`^  "(?:signature|retain_until|checksum)": "[^"\\]*",?\n$`)
 
