@@ -2,10 +2,12 @@ package conventions
 
 import (
 	"go/ast"
+	"go/build"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -129,15 +131,58 @@ func TestTopLevel(t *testing.T) {
 	}
 }
 
-// TestNoPlaces: the repository names no machine's paths.
+// TestNoPlaces: no Go file or page names a directory of the machine on which it was written.
 func TestNoPlaces(t *testing.T) {
+	checkout, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	places := append(filepath.SplitList(build.Default.GOPATH), checkout, os.Getenv("HOME"))
+	texts := pages(t)
 	for _, files := range parseAll(t, true) {
 		for _, f := range files {
-			for _, bad := range []string{"/wo" + "rk/", "/root" + "/go", "proxy.golang" + ".org"} {
-				if strings.Contains(f.text, bad) {
-					t.Errorf("%s names %q", f.path, bad)
-				}
+			texts[f.path] = f.text
+		}
+	}
+	for path, text := range texts {
+		for _, place := range places {
+			if namesPlace(text, place) {
+				t.Errorf("%s names %s, a directory of this machine", path, place)
 			}
+		}
+	}
+}
+
+// namesPlace reports whether text has the directory as a whole path, or as the start of one. It ignores a
+// directory directly below the root, such as /src or /root, and the home directories of the examples.
+func namesPlace(text, dir string) bool {
+	dir = filepath.Clean(dir)
+	if strings.Count(dir, "/") < 2 || slices.Contains(exampleHomes, dir) || !strings.Contains(text, dir) {
+		return false
+	}
+	return regexp.MustCompile(`(^|[^\w.-])` + regexp.QuoteMeta(dir) + `($|[^\w-])`).MatchString(text)
+}
+
+// exampleHomes appear in tests and messages, and can also be a contributor's home directory.
+var exampleHomes = []string{"/home/core", "/home/me", "/home/u"}
+
+// TestNamesPlace: short and partial paths raise no false alarm.
+func TestNamesPlace(t *testing.T) {
+	for _, c := range []struct {
+		text, dir string
+		want      bool
+	}{
+		{`open("/a/b/file")`, "/a/b", true},
+		{"It is in /a/b.", "/a/b/", true},
+		{"file:///a/b", "/a/b", true},
+		{"/a/bc /a/b-c /x/a/b", "/a/b", false},
+		{"/root/.kube/config", "/root", false},
+		{"/src/file", "/src/", false},
+		{"/home/me/file", "/home/me", false},
+		{"/a/b.", "", false},
+	} {
+		if got := namesPlace(c.text, c.dir); got != c.want {
+			t.Errorf("%q names %q: got %t", c.text, c.dir, got)
 		}
 	}
 }
@@ -146,7 +191,7 @@ func TestNoPlaces(t *testing.T) {
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
-	top := []string{"../../README.md", "../../CONTRIBUTING.md", "../../CHANGELOG.md"}
+	top := []string{"../../README.md", "../../CONTRIBUTING.md", "../../CHANGELOG.md", "../../SECURITY.md"}
 	for _, path := range append(top, filesBelow(t, manual)...) {
 		if filepath.Ext(path) == ".md" {
 			out[path] = read(t, path)
