@@ -45,6 +45,8 @@ type Pod struct {
 	Free                 int64
 	// Unasked is why running members could not be asked for their quorum.
 	Unasked string
+	// EndpointProblem is why the configured endpoints cannot rule out a running cluster.
+	EndpointProblem string
 	// MayFound and MayRestore are the user's permissions.
 	MayFound, MayRestore bool
 	// Recover is how `steward recover` is typed in a pod.
@@ -161,6 +163,9 @@ func (p Pod) found() Choice {
 		return p.awaitQuorum()
 	case len(p.Peers) > 0 && p.Peers[0].URL < p.Self.PeerURL:
 		return refusal(empty+". The first one decides: "+p.Peers[0].URL+".", hint.Plain("read its log"))
+	case p.EndpointProblem != "":
+		return refusal("A cluster may run at the configured endpoints: "+p.EndpointProblem+".",
+			hint.Plain("correct steward's endpoints, login or certificates"))
 	case !store.Configured:
 		return refusal(empty+", but only a store can tell whether there are others.",
 			hint.Plain("configure the store of stewardd here too"))

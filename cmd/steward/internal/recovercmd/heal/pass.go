@@ -72,7 +72,7 @@ func (p *pass) show(ctx context.Context) (err error) {
 		err = p.answer(report{Enabled: true, Choice: c})
 	}
 	if err == nil && c.Action == incident.Refuse {
-		return fail.Refused(command.Answered(errors.New("only a person can repair this")), c.Next)
+		return fail.Refused(command.Answered(errors.New("the member would not be healed now")), c.Next)
 	}
 	return err
 }

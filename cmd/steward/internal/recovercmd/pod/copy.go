@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 // copySelf stands in for cp, which the image lacks. A rename replaces a copy that is running.
@@ -22,6 +24,9 @@ func copySelf(c *command.Call, dir string) error {
 	defer func() { _ = from.Close() }() // it was only read
 	path := filepath.Join(dir, "steward")
 	to, err := os.OpenFile(path+".part", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o755) //nolint:gosec // a program
+	if errors.Is(err, os.ErrNotExist) {
+		return fail.Hint(err, hint.Plain("mount a volume there, which etcd's container mounts too"))
+	}
 	if err != nil {
 		return err
 	}

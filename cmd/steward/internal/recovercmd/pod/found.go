@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
@@ -28,6 +29,12 @@ func (m *member) found() (bootstrap, error) {
 	return bootstrap{cluster: strings.Join(pairs, ","), state: "new", token: rand.Text()}, m.etcd.setAside(false)
 }
 
+// A restore that fails late has downloaded the backup, so the rest before the next grows with its duration.
+const (
+	restPerAttempt = 4
+	longestRest    = 5 * time.Minute
+)
+
 // restore builds the newest restore point. That can take minutes, so only a later look puts it in place.
 func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice) error {
 	wanted := fmt.Sprint(p.Store.Timeline, " ", p.Store.Revision)
@@ -44,9 +51,15 @@ func (m *member) restore(ctx context.Context, p incident.Pod, c incident.Choice)
 	if c.Timeline != "" {
 		point = []string{"--timeline=" + c.Timeline}
 	}
+	if time.Now().Before(m.retryAt) {
+		return m.restoreFailure
+	}
+	began := time.Now()
 	err := m.build(ctx, point...)
 	if err != nil {
-		return pending(fmt.Errorf("the restore has failed: %w", err))
+		m.restoreFailure = pending(fmt.Errorf("the restore has failed: %w", err))
+		m.retryAt = time.Now().Add(min(restPerAttempt*time.Since(began), longestRest))
+		return m.restoreFailure
 	}
 	m.staged = wanted
 	return pendingError{"The restore is built. Asking all members again."}

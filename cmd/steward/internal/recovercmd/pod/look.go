@@ -1,8 +1,10 @@
 package pod
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -46,9 +48,11 @@ func (m *member) named() (urls []string) {
 // not know.
 func (m *member) glanceAt(ctx context.Context) []string {
 	var served []string
-	_, err := m.session()
-	if err == nil && len(m.disk.Voters) == 1 {
+	var err error
+	if len(m.disk.Voters) == 1 {
 		served, err = m.askEndpoints(ctx, glanceLimit)
+	} else {
+		_, err = m.session()
 	}
 	if err != nil && !m.hasWarned {
 		m.hasWarned = true
@@ -58,7 +62,8 @@ func (m *member) glanceAt(ctx context.Context) []string {
 }
 
 // askEndpoints returns the peer URLs of the cluster that steward's configuration leads to. They keep a member
-// whose settings name only itself from trusting a store that is empty by mistake.
+// whose settings name only itself from trusting a store that is empty by mistake. Silence is no error, since
+// nothing answers before the first start.
 func (m *member) askEndpoints(ctx context.Context, limit time.Duration) (urls []string, _ error) {
 	s, err := m.session()
 	if err != nil || !s.KnowsEndpoints() {
@@ -82,7 +87,21 @@ func (m *member) askEndpoints(ctx context.Context, limit time.Duration) (urls []
 			urls = append(urls, listed.PeerURLs...)
 		}
 	}
-	return urls, nil
+	if len(urls) > 0 {
+		return urls, nil
+	}
+	return nil, refusalIn(v)
+}
+
+// refusalIn returns why a server that has shown itself at an endpoint has not listed its members.
+func refusalIn(v *probe.View) error {
+	for _, a := range v.Answers {
+		isThere := a.Err == nil || a.AuthErr != nil || a.Hangs || a.Certificates != nil
+		if isThere {
+			return fmt.Errorf("%s: %w", a.Endpoint, cmp.Or(a.AuthErr, a.Err, errors.New("it lists no members")))
+		}
+	}
+	return nil
 }
 
 // look asks no more than the choice needs, unless it is to be whole.
@@ -103,7 +122,10 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 			return s
 		}
 	}
-	served, _ := m.askEndpoints(ctx, askLimit) // the survey reports that
+	served, err := m.askEndpoints(ctx, askLimit)
+	if err != nil {
+		s.EndpointProblem = err.Error()
+	}
 	s.known = slices.Concat(m.named(), served)
 	s.hear(e.askAll(ctx, s.known, askLimit))
 	m.survey(ctx, s)

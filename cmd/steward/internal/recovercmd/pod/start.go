@@ -98,6 +98,9 @@ type member struct {
 	earlier []incident.Peer
 	// staged describes the restore point that lies ready, and announced the last that was tried.
 	staged, announced string
+	// restoreFailure is that of the last restore, which is not repeated before retryAt.
+	restoreFailure error
+	retryAt        time.Time
 	// cause is why it joins.
 	cause     string
 	hasWarned bool
