@@ -15,7 +15,7 @@ import (
 // Options select what is requested besides each member's status and member list.
 type Options struct {
 	// Hash asks the voters in turn for their HashKV at one revision. Each reads its whole database for that,
-	// about a second per GB, and applies no write meanwhile. Repeated surveys use a [HashSchedule].
+	// 1 to 2 seconds per GB, and applies no write meanwhile. Repeated surveys use a [HashSchedule].
 	Hash bool
 	// Harmless rules out new hashes unless every voter [Answer.HashesQuickly]. The hashes that the voters
 	// have kept of a compaction are read instead, even without Hash. It needs their metrics: without Metrics,

@@ -43,7 +43,7 @@ func (j *judge) hashes() {
 	}
 	if j.View.Kept {
 		f.Text = "data not compared on all members: a new hash of this database would delay writes"
-		f.Next = hint.F("wait for a compaction, or stall each member in turn for about a second per GB: {steward health --fresh-hash}")
+		f.Next = hint.F("wait for a compaction, or stall each member in turn for one to two seconds per GB: {steward health --fresh-hash}")
 	}
 	j.add(Info, HashUnknown, 0, f)
 }

@@ -39,7 +39,7 @@ clusters. Without --cluster, --etcd or --endpoints, it checks every configured c
 		Examples: []string{"steward health", "steward health --fresh-hash -o json", "steward health --watch"},
 		Flags: []*command.Flag{
 			command.Bool(&o.watch, "watch", "show a live screen, with the findings that need a history").Alias("w"),
-			command.Bool(&o.freshHash, "fresh-hash", "hash all data now, stalling each member's writes for about 1s per GB"),
+			command.Bool(&o.freshHash, "fresh-hash", "hash all data now, stalling each member's writes for 1 to 2s per GB"),
 		},
 		Uses: command.Store | command.Etcd,
 		Run:  o.run,
