@@ -46,43 +46,16 @@ func (b *bench) clusters() {
 	c.WaitHealthy(b)
 	l.backUp()
 	var ours, script, planning, whole []float64
-	for range max(1, b.rounds/2) {
+	for range b.rounds {
 		plan, run := l.steward()
 		ours, planning, whole = append(ours, run), append(planning, plan), append(whole, plan+run)
 		script = append(script, l.script())
 	}
-	b.ratio(fmt.Sprintf("restoring three masters, %d MB, from the operator's yes to equal hashes: `steward "+
-		"restore plan` and `run`, against download, `age -d`, `zstd -d` and `etcdutl` on all at once", fill), 1,
-		"steward", ours, "script", script)
-	b.limit("planning that restore before the yes, with a trial rebuild and a boot", 30, "s", planning)
-	b.ratio(fmt.Sprintf("restoring three masters, %d MB, planning included, against a script of stock tools", fill),
-		0.8, "steward", whole, "script", script)
-	l.typing()
-}
-
-// typing compares what a person types on all three masters for the two restores.
-func (l *lostCluster) typing() {
-	ours := []string{"steward restore plan", "/root/identity", "y"}
-	for range l.c.Members[1:] {
-		ours = append(ours, "steward restore run", "XXXX-XXXX-XXXX-XXXX-XXXX-XXXX", "y")
-	}
-	var script []string
-	for _, m := range l.c.Members {
-		script = append(script, strings.Split(stopByHand+"; "+startByHand, "; ")...)
-		script = append(script, "curl "+l.url+" | age -d -i /root/identity | zstd -d > fetched.db",
-			"etcdutl "+strings.Join(l.etcdutlArgs(m, "fetched.db", m.DataDir, "restored"), " "))
-	}
-	script = append(script, "etcdctl endpoint hashkv --cluster")
-	for _, side := range []struct {
-		name  string
-		lines []string
-	}{{"steward, with identity, codes and answers", ours}, {"the script, without credentials", script}} {
-		l.b.add(figure{
-			what: "typed for that restore: " + side.name, target: "none", detail: "counted",
-			value:  float64(len(strings.Join(side.lines, ""))),
-			format: fmt.Sprintf("%d lines, %%.0f characters", len(side.lines)),
-		})
-	}
+	b.waited(fmt.Sprintf("restoring three masters of %d MB, until etcd runs on all with equal hashes", fill), whole)
+	b.ratio("the same against download, `age -d`, `zstd -d` and `etcdutl` on all at once", 0.8,
+		"steward", whole, "script", script)
+	b.limit("the trial restore before the question, which the script lacks", 30, "s", planning)
+	b.ratio("the rest against that script", 1, "steward", ours, "script", script)
 }
 
 const (

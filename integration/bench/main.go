@@ -1,16 +1,19 @@
 // Command bench measures the figures of docs/reference/performance.md. Most are ratios of two things that run
 // in turn, because absolute times vary from run to run. It keeps the latest result of each part in
-// performance.json, also one that misses its target, and generates the page's tables and plot from that file.
+// performance.json, also one that misses its target, and generates the page's tables from that file.
 package main
 
 import (
 	"flag"
 	"fmt"
 	"log"
+	"math"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/integration/lab"
@@ -22,7 +25,7 @@ func main() {
 	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
 	only := flag.String("only", "", "comma-separated parts (default: all): "+partNames(new(bench).parts(0, 0)))
 	segments := flag.Int("segments", 1_000_000, "how many segments the part scale-segments ends with")
-	renderOnly := flag.Bool("render", false, "measure nothing; generate the page and the plot from "+dataFile)
+	renderOnly := flag.Bool("render", false, "measure nothing; generate the page from "+dataFile)
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	watched := flag.String("bare-watch", "", "watch this etcd from a revision (for this program itself)")
 	flag.Parse()
@@ -90,7 +93,7 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"snapshot", b.snapshots},
 		{"snapshot-dense", b.denseSnapshots},
 		{"restore", b.restores},
-		{previousPart, b.previous},
+		{"previous", b.previous},
 		{"restore-file", b.fileRestores},
 		{"salvage", b.salvages},
 		{"keys-apply", b.keysApply},
@@ -129,7 +132,6 @@ type bench struct {
 	rig        *rig
 	column     string // of the figures that are added now
 	figures    []figure
-	panels     []panel
 }
 
 // figure is one line of the page.
@@ -171,6 +173,11 @@ func (b *bench) limit(what string, limit float64, unit string, values []float64)
 		strings.ReplaceAll(unit, "%", "%%"), ok: v <= limit, detail: "highest of " + list(values)})
 }
 
+// waited adds the median of the seconds that an operator waits.
+func (b *bench) waited(what string, seconds []float64) {
+	b.add(figure{what: what, target: "none", value: median(seconds), format: "%.0f s", detail: list(seconds)})
+}
+
 func (b *bench) add(f figure) {
 	b.figures = append(b.figures, f)
 	fmt.Fprintf(os.Stderr, "bench: %s: "+f.format+" (target %s)\n       %s\n", f.what, f.value, f.target,
@@ -188,4 +195,12 @@ func list(v []float64) string {
 		s = append(s, fmt.Sprintf("%.2f", x))
 	}
 	return strings.Join(s, " ")
+}
+
+// number formats a value with thousands separators, and with a decimal only if it is small.
+func number(v float64) string {
+	if v < 10 {
+		return humanize.Ftoa(math.Round(v*10) / 10)
+	}
+	return humanize.Comma(int64(math.Round(v)))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,13 +8,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
-	"etcd-steward/internal/plan"
 )
 
 // blindRuns is how often a cluster is asked for its health of which two members swallow every packet.
@@ -58,11 +55,9 @@ const replaceMB = 2000
 // rejoinLimit is how much longer than the script `steward recover` may take.
 const rejoinLimit = 1.5
 
-// replaces compares `steward member replace` and `member join` with the same steps typed as a script of
-// etcdctl: snapshot, remove, add as a learner, configure, start, promote, until all are healthy. What steward
-// does beyond that is part of its time: it watches for a minute whether the member is dead, proves the
-// backup, sends it to S3, waits until the learner has caught up for ten seconds, and compares the data of all
-// members.
+// replaces compares `steward recover` on a wiped member with a script of etcdctl: snapshot, remove, add as a
+// learner, configure, start, promote, until all are healthy. steward's time includes watching the learner
+// keep up, and comparing the data of all members.
 func (b *bench) replaces() {
 	n := machines.Start(b, machines.Options{Count: 3})
 	c := machines.Etcd(b, n, machines.EtcdOptions{
@@ -74,36 +69,15 @@ func (b *bench) replaces() {
 	fmt.Fprintf(os.Stderr, "bench: loading %d MB into three members\n", fill)
 	lab.Fill(b, c.Client(b), lab.FillOptions{Keys: fill * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
 	m.startDaemons()
-	var ours, rejoins, script []float64
-	var steps []map[string]float64
-	for range max(1, b.rounds/2) {
+	var ours, script []float64
+	for range b.rounds {
 		m.lose()
-		total, each := m.steward()
-		ours, steps = append(ours, total), append(steps, each)
-		m.lose()
-		rejoins = append(rejoins, m.recovers())
+		ours = append(ours, m.recovers())
 		m.lose()
 		script = append(script, m.script())
 	}
-	var r, rejoined []float64
-	for i := range ours {
-		r = append(r, ours[i]/script[i])
-		rejoined = append(rejoined, rejoins[i]/script[i])
-	}
-	b.add(figure{
-		what: fmt.Sprintf("rejoining a wiped member, database of %d MB: `steward recover` on its machine, against "+
-			"a script of etcdctl", fill), target: fmt.Sprint("at most ", rejoinLimit),
-		value: median(rejoined), format: "%.2f", ok: median(rejoined) <= rejoinLimit,
-		detail: fmt.Sprintf("steward %s s; script %s s", list(rejoins), list(script)),
-	})
-	b.add(figure{
-		what: fmt.Sprintf(
-			"replacing a dead member, database of %d MB: `steward member replace` and `join`, against the "+
-				"same steps as a script of etcdctl", fill), target: "none",
-		value: median(r), format: "%.2f", ok: true,
-		detail: fmt.Sprintf("steward %s s (%s); script %s s; ratios %s", list(ours), longest(steps),
-			list(script), list(r)),
-	})
+	b.waited(fmt.Sprintf("`steward recover` on a wiped member of %d MB, until the cluster is whole", fill), ours)
+	b.ratio("the same against a script of etcdctl", rejoinLimit, "steward", ours, "script", script)
 }
 
 // equip installs steward on machines, with a store in S3. The rig that it returns has that and the identity.
@@ -142,7 +116,7 @@ func (m *master) startDaemons() {
 	m.lost.Must(m.b, "steward", "setup", "--join", "--code-file", "/root/code", "--yes")
 	lab.Eventually(m.b, 10*time.Minute, "the daemon has a backup and records", func() error {
 		return first.Run(m.b.Context(), "sh", "-c",
-			`steward health -o json | grep -c -e '"recorded_through"' -e '"verified_ok": true' | grep -x 2`).Err()
+			`steward health -o json | grep -c -e '"recorded_through"' -e '"newest_id"' | grep -x 2`).Err()
 	})
 }
 
@@ -187,68 +161,6 @@ func (m *master) lose() {
 		return nil
 	})
 }
-
-// steward replaces the member. It returns how long that took, and of it each step, in seconds.
-func (m *master) steward() (total float64, steps map[string]float64) {
-	start := time.Now()
-	op := m.c.Members[0].Exec(m.b, "steward", "member", "replace", m.lost.MemberName, "--yes")
-	var open []string
-	lab.Eventually(m.b, 2*time.Minute, "a plan is open", func() error {
-		select {
-		case <-op.Done():
-			m.b.Fatalf("member replace ended: %v\n%s", op.Err(), op.Tail(4<<10))
-		default:
-		}
-		if open = openPlan.FindStringSubmatch(op.Tail(4 << 10)); open == nil {
-			return errors.New("none yet")
-		}
-		return nil
-	})
-	id, code := open[1], open[2]
-	m.lost.Must(m.b, "env", "STEWARD_PLAN_CODE="+code, "steward", "member", "join", id, "--yes")
-	<-op.Done()
-	if err := op.Err(); err != nil {
-		m.b.Fatalf("member replace: %v\n%s", err, op.Tail(4<<10))
-	}
-	total = time.Since(start).Seconds()
-	doc := m.c.Members[0].Must(m.b, "steward", "plan", "status", id, "-o", "json")
-	var status plan.Status
-	if err := json.Unmarshal([]byte(doc), &status); err != nil {
-		m.b.Fatalf("plan status: %v: %s", err, doc)
-	}
-	steps = map[string]float64{}
-	for _, party := range status.Parties {
-		for _, s := range party.Steps {
-			steps[s.Name] = s.Ended.Sub(s.Began).Seconds()
-		}
-	}
-	return total, steps
-}
-
-// longest are the steps that take more than a second, the longest first.
-func longest(rounds []map[string]float64) string {
-	of := func(name string) (all []float64) {
-		for _, steps := range rounds {
-			all = append(all, steps[name])
-		}
-		return all
-	}
-	var names []string
-	for name := range rounds[0] {
-		if median(of(name)) >= 1 {
-			names = append(names, name)
-		}
-	}
-	slices.SortFunc(names, func(a, b string) int { return cmp.Compare(median(of(b)), median(of(a))) })
-	for i, name := range names {
-		names[i] = fmt.Sprintf("%s %s", name, list(of(name)))
-	}
-	return strings.Join(names, ", ")
-}
-
-// openPlan finds the plan's ID and its code in what is printed for the new machine.
-var openPlan = regexp.MustCompile(
-	`(?s)steward member join (member-replace-[0-9a-f]{16}).*asks for this code: ([0-9A-Z-]{29})\n`)
 
 // script is what people have in their runbooks.
 func (m *master) script() float64 {

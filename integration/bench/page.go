@@ -3,9 +3,9 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,49 +17,45 @@ import (
 const (
 	dataFile = "performance.json"
 	pageFile = "performance.md"
-	plotFile = "scale.svg"
 )
 
 func referenceDir() string { return filepath.Join(lab.Root(), "docs", "reference") }
 
-// previousPart is for the maintainers, so the page leaves it out.
-const previousPart = "previous"
-
-// publish updates the page and the plot in dir from the data file.
+// publish updates the page in dir from the data file.
 func publish(dir string) error {
-	files, err := render(dir)
+	page, err := render(dir)
 	if err != nil {
 		return err
 	}
-	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
-			return err
-		}
-	}
-	return nil
+	return os.WriteFile(filepath.Join(dir, pageFile), []byte(page), 0o644)
 }
 
-// render returns what the page and the plot must contain, by their names. Of the page, it replaces only the
-// text between markers.
-func render(dir string) (map[string]string, error) {
+// marker begins the table of a part. The other parts are only in the data file.
+var marker = regexp.MustCompile(`<!-- bench (\S+) -->`)
+
+// render returns what the page must contain. It replaces only the text between markers.
+func render(dir string) (string, error) {
 	all, err := readResults(dir)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	old, err := os.ReadFile(filepath.Join(dir, pageFile))
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	page := string(old)
-	delete(all, previousPart)
-	var panels []panel
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if page, err = fillBlock(page, name, all[name].table()); err != nil {
-			return nil, err
+	for _, found := range marker.FindAllStringSubmatch(page, -1) {
+		name := found[1]
+		r, isKnown := all[name]
+		if !isKnown {
+			return "", fmt.Errorf("%s shows the part %s, which %s lacks", pageFile, name, dataFile)
 		}
-		panels = append(panels, all[name].Panels...)
+		page, err = fillBlock(page, name, r.table())
+		if err != nil {
+			return "", err
+		}
 	}
-	return map[string]string{pageFile: page, plotFile: drawPanels(panels)}, nil
+	return page, nil
 }
 
 func fillBlock(page, name, text string) (string, error) {

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -13,10 +14,9 @@ import (
 
 func TestPageAgreesWithData(t *testing.T) {
 	dir := referenceDir()
-	for name, want := range forge.Must(render(dir)) {
-		if diff := cmp.Diff(want, string(forge.Must(os.ReadFile(filepath.Join(dir, name))))); diff != "" {
-			t.Errorf("%s differs from %s; run: go run ./integration/bench -render\n%s", name, dataFile, diff)
-		}
+	page := string(forge.Must(os.ReadFile(filepath.Join(dir, pageFile))))
+	if diff := cmp.Diff(forge.Must(render(dir)), page); diff != "" {
+		t.Errorf("%s differs from %s; run: go run ./integration/bench -render\n%s", pageFile, dataFile, diff)
 	}
 	all := forge.Must(readResults(dir))
 	for _, p := range new(bench).parts(0, 0) {
@@ -31,16 +31,32 @@ func TestPageAgreesWithData(t *testing.T) {
 	}
 }
 
+// A figure on the page has at least three rounds on a named processor.
+func TestPageHasSoundFigures(t *testing.T) {
+	all := forge.Must(readResults(referenceDir()))
+	fewRounds := regexp.MustCompile(`-rounds [012]\b`)
+	shown := marker.FindAllStringSubmatch(forge.Must(render(referenceDir())), -1)
+	for _, found := range shown {
+		r := all[found[1]]
+		if fewRounds.MatchString(r.Command) || !regexp.MustCompile(`^\D.*, \d+ cores`).MatchString(r.Hardware) {
+			t.Errorf("the page shows %s, on %s", r.Command, r.Hardware)
+		}
+	}
+	if len(shown) == 0 {
+		t.Error("the page has no table")
+	}
+}
+
 // A run replaces its own table with its remarks, and changes nothing else on the page.
 func TestRunReplacesItsResult(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(referenceDir())); err != nil {
 		t.Fatal(err)
 	}
-	want := strings.Replace(forge.Must(render(dir))[pageFile], forge.Must(readResults(dir))["fleet"].table(),
+	want := strings.Replace(forge.Must(render(dir)), forge.Must(readResults(dir))["restore"].table(),
 		"| Figure | Measured |\n|---|---|\n| slow | 2.0 s |\n| counted | 3 |\n\n"+
 			"`make bench`, on 2027-01-02 (one core).\n", 1)
-	if err := keepResult(dir, "fleet", result{
+	if err := keepResult(dir, "restore", result{
 		Command: "make bench", Commit: "abc1234", Date: "2027-01-02", Hardware: "one core",
 		Rows: []row{
 			figure{what: "slow", target: "≤ 1 s", value: 2, format: "%.1f s"}.row(),
@@ -49,7 +65,7 @@ func TestRunReplacesItsResult(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(want, forge.Must(render(dir))[pageFile]); diff != "" {
+	if diff := cmp.Diff(want, forge.Must(render(dir))); diff != "" {
 		t.Error(diff)
 	}
 }

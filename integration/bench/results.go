@@ -29,9 +29,8 @@ type result struct {
 	Date        string `json:"date"`
 	Hardware    string `json:"hardware"`
 	// Note is what else is known about this run. It is written by hand, and the next run drops it.
-	Note   string  `json:"note,omitempty"`
-	Rows   []row   `json:"figures"`
-	Panels []panel `json:"panels,omitempty"`
+	Note string `json:"note,omitempty"`
+	Rows []row  `json:"figures"`
 }
 
 // A row is a figure as it is stored. The page shows neither its target nor its rounds.
@@ -64,12 +63,11 @@ func (b *bench) measure(p part) result {
 		Command: "make bench BENCH='" + args + "'", Commit: b.commit(),
 		Date: time.Now().UTC().Format(time.DateOnly), Hardware: machine(),
 	}
-	b.figures, b.panels = nil, nil
+	b.figures = nil
 	p.run()
 	for _, f := range b.figures {
 		r.Rows = append(r.Rows, f.row())
 	}
-	r.Panels = b.panels
 	return r
 }
 

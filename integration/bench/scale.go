@@ -87,9 +87,7 @@ func (b *bench) scaleSegments(most int) {
 		daemon.measure(b.rounds, func() (float64, float64) { return r.firstListing(b) })
 		copying.measure(b.rounds, func() (float64, float64) { return r.copyAgain(b) })
 	}
-	for pair := range slices.Chunk([]*scaling{list, restore, prune, verify, daemon, copying, history}, 2) {
-		b.reportScaling("segments", "segments, in a directory", sizes, pair...)
-	}
+	b.reportScaling("segments", sizes, list, restore, prune, verify, daemon, copying, history)
 }
 
 // firstListing measures stewardd, with the memory settings of its unit, until it has read the store. Its
@@ -120,10 +118,8 @@ func (r *rig) copyAgain(b *bench) (seconds, anonMB float64) {
 	return b.took(r.steward("backup", "copy", "--to", second))
 }
 
-// reportScaling compares the largest size with the smallest, and adds a panel each for time and memory.
-func (b *bench) reportScaling(unit, axis string, sizes []float64, all ...*scaling) {
-	times := panel{Title: "Seconds", Axis: axis, X: sizes, Slope: 1}
-	memory := panel{Title: "Anonymous memory in MB", Axis: axis, X: sizes}
+// reportScaling compares the largest size with the smallest.
+func (b *bench) reportScaling(unit string, sizes []float64, all ...*scaling) {
 	end := len(sizes) - 1
 	between := fmt.Sprintf("at %s %s against %s", number(sizes[end]), unit, number(sizes[0]))
 	for _, s := range all {
@@ -139,8 +135,5 @@ func (b *bench) reportScaling(unit, axis string, sizes []float64, all ...*scalin
 			target: fmt.Sprintf("≤ %.2f", flatMax), value: grown, format: "%.2f", ok: grown <= flatMax,
 			detail: list(s.anon) + " MB",
 		})
-		times.Lines = append(times.Lines, line{s.command, s.seconds})
-		memory.Lines = append(memory.Lines, line{s.command, s.anon})
 	}
-	b.panels = append(b.panels, times, memory)
 }

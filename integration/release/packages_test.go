@@ -74,7 +74,7 @@ var installedFiles = []string{
 	"/usr/lib/systemd/system/steward-kit.timer", "/usr/share/man/man8/steward.8.gz",
 	"/usr/share/man/man8/stewardd.8.gz", "/usr/share/bash-completion/completions/steward",
 	"/usr/share/fish/vendor_completions.d/steward.fish", "/usr/share/doc/etcd-steward/start/install.md",
-	"/usr/share/doc/etcd-steward/README.md", "/usr/share/doc/etcd-steward/reference/scale.svg",
+	"/usr/share/doc/etcd-steward/README.md", "/usr/share/doc/etcd-steward/reference/performance.json",
 }
 
 func checkFiles(t *testing.T, m *machines.Machine, want bool, further ...string) {

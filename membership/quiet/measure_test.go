@@ -16,7 +16,7 @@ var (
 	rate   = flag.Int("rate", 200, "writes per second of each client in TestMeasure")
 )
 
-// TestMeasure prints the figures of docs/reference/performance.md.
+// TestMeasure counts the moves of the leader in which a write fails.
 func TestMeasure(t *testing.T) {
 	lab.Soak(t)
 	for _, version := range []string{"3.5", "3.6", "3.7"} {
