@@ -17,7 +17,8 @@ func TestNextExists(t *testing.T) {
 		t.Fatal(err)
 	}
 	roles, _ := filepath.Glob("../../membership/pki/check/*.go")
-	files = append(append(files, roles...), "../../docs/operate/health.md", "../../docs/reference/checks.md")
+	files = append(append(files, roles...), "../../docs/operate/health.md", "../../docs/reference/checks.md",
+		"../../docs/develop/checks.md")
 	command := regexp.MustCompile(`\bsteward ([a-z-]+)(?: ([a-z-]+))?`)
 	root, n := app.Tree(confined()).Root, 0
 	for _, path := range files {

@@ -4,6 +4,8 @@
 // Every line of the block must occur in the output, wherever that breaks its lines. Commands, which begin
 // with "$ ", and lines of dots are not compared. Words with a digit, absolute paths, units and a member's
 // role stand for any word, since they differ from run to run.
+//
+// [Table] does the same for the tables that tests generate from the code.
 package manual
 
 import (

@@ -16,8 +16,10 @@ const DefaultPath = "/etc/steward/steward.yaml"
 // DefaultCluster is the name of a single cluster without one.
 const DefaultCluster = "main"
 
-// Config is the content of the file.
+// Config is the content of the file. TestReferenceKeys copies the comment of each key to the manual. A
+// comment ends with "Default: ..." only if the default depends on the machine or on other keys.
 type Config struct {
+	// Where backups go: `s3://bucket/prefix` or a directory. Required.
 	Store      string     `yaml:"store"`
 	S3         S3         `yaml:"s3"`
 	Copies     []Copy     `yaml:"copies"`
@@ -25,8 +27,9 @@ type Config struct {
 	Trust      Trust      `yaml:"trust"`
 	Clusters   []Cluster  `yaml:"clusters"`
 	Limits     Limits     `yaml:"limits"`
-	Listen     string     `yaml:"listen"`
-	// ListenNames are further host names that the daemon answers to.
+	// The address of the status page and metrics.
+	Listen string `yaml:"listen"`
+	// Further host names that clients can use for it.
 	ListenNames []string     `yaml:"listen_names"`
 	ListenTLS   ListenTLS    `yaml:"listen_tls"`
 	Notify      Notify       `yaml:"notify"`
@@ -46,62 +49,84 @@ type Config struct {
 
 // pageSettings configure the status page.
 type pageSettings struct {
-	// Fleet adds every cluster in the store.
+	// Show every cluster of the store on the status page.
 	Fleet bool `yaml:"fleet"`
 }
 
 // S3 configures access to an s3:// store. Keys are read from files; without them, the SDK's chain applies:
 // environment, profile, instance role.
 type S3 struct {
-	Endpoint            string     `yaml:"endpoint"`
-	Region              string     `yaml:"region"`
-	PathStyle           bool       `yaml:"path_style"`
-	CAFile              string     `yaml:"ca_file"`
-	Profile             string     `yaml:"profile"`
-	AccessKeyIDFile     string     `yaml:"access_key_id_file"`
-	SecretAccessKeyFile string     `yaml:"secret_access_key_file"`
-	SessionTokenFile    string     `yaml:"session_token_file"`
-	ObjectLock          ObjectLock `yaml:"object_lock"`
-	SSE                 string     `yaml:"sse"`
-	KMSKey              string     `yaml:"kms_key"`
+	// The server's URL; a bare host means https. Default: AWS.
+	Endpoint string `yaml:"endpoint"`
+	// The bucket's region. Default: from AWS's configuration.
+	Region string `yaml:"region"`
+	// Put the bucket in the path, not the host name. Default: true with an endpoint.
+	PathStyle bool `yaml:"path_style"`
+	// A PEM file with the only CAs to trust. Default: the system's CAs.
+	CAFile string `yaml:"ca_file"`
+	// A profile in AWS's shared files, instead of key files.
+	Profile string `yaml:"profile"`
+	// The access key's ID.
+	AccessKeyIDFile string `yaml:"access_key_id_file"`
+	// The access key's secret.
+	SecretAccessKeyFile string `yaml:"secret_access_key_file"`
+	// The token of temporary keys.
+	SessionTokenFile string     `yaml:"session_token_file"`
+	ObjectLock       ObjectLock `yaml:"object_lock"`
+	// Server-side encryption: `AES256`, `aws:kms` or `aws:kms:dsse`. Default: the bucket's.
+	SSE string `yaml:"sse"`
+	// The KMS key's ID, ARN or alias; implies `aws:kms`. Default: the server's.
+	KMSKey string `yaml:"kms_key"`
 }
 
-// ObjectLock protects every snapshot and manifest. Mode is "", governance or compliance.
+// ObjectLock protects every snapshot and manifest.
 type ObjectLock struct {
+	// `governance` or `compliance`; the bucket must allow it.
 	Mode string `yaml:"mode"`
-	Days int    `yaml:"days"`
+	// How long each object is locked, 1 to 36,500.
+	Days int `yaml:"days"`
 }
 
 // Encryption holds the age public keys that can decrypt backups, or None.
 type Encryption struct {
-	Recipients     []string `yaml:"recipients"`
-	RecipientsFile string   `yaml:"recipients_file"`
-	IdentityFile   string   `yaml:"identity_file"`
-	None           bool     `yaml:"none"`
+	// The age public keys; the identity of any one decrypts.
+	Recipients []string `yaml:"recipients"`
+	// A file with one public key per line.
+	RecipientsFile string `yaml:"recipients_file"`
+	// The secret key, which a master should not have.
+	IdentityFile string `yaml:"identity_file"`
+	// Write unencrypted backups. Without it, recipients are required.
+	None bool `yaml:"none"`
 }
 
 // Cluster is one etcd cluster.
 type Cluster struct {
-	Name         string    `yaml:"name"`
-	Secondary    string    `yaml:"secondary"` // the name of its etcd on the first cluster's masters
-	Endpoints    []string  `yaml:"endpoints"`
-	TLS          TLS       `yaml:"tls"`
-	Username     string    `yaml:"username"`
-	PasswordFile string    `yaml:"password_file"`
-	DialTimeout  Duration  `yaml:"dial_timeout"`
-	Snapshot     Snapshot  `yaml:"snapshot"`
-	Changes      Changes   `yaml:"changes"`
-	Retention    Retention `yaml:"retention"`
-	Prune        Prune     `yaml:"prune"`
-	Verify       Verify    `yaml:"verify"`
-	Drill        drill     `yaml:"drill"`
-	Defrag       defrag    `yaml:"defrag"`
-	Standby      standby   `yaml:"standby"`
-	Health       Health    `yaml:"health"`
-	Ping         Ping      `yaml:"ping"`
-	Kit          Kit       `yaml:"kit"`
-	Renew        Renew     `yaml:"renew"`
-	Heal         heal      `yaml:"heal"`
+	// Its directory in the store; required if there are several.
+	Name string `yaml:"name"`
+	// The unit or pod of its etcd, if that runs on the first cluster's masters.
+	Secondary string `yaml:"secondary"`
+	// Client URLs, all http or all https. Default: detected, or `http://127.0.0.1:2379`.
+	Endpoints []string `yaml:"endpoints"`
+	TLS       TLS      `yaml:"tls"`
+	// The user for etcd's own authentication.
+	Username string `yaml:"username"`
+	// That user's password.
+	PasswordFile string `yaml:"password_file"`
+	// The time allowed to connect, 1s to 5m.
+	DialTimeout Duration  `yaml:"dial_timeout"`
+	Snapshot    Snapshot  `yaml:"snapshot"`
+	Changes     Changes   `yaml:"changes"`
+	Retention   Retention `yaml:"retention"`
+	Prune       Prune     `yaml:"prune"`
+	Verify      Verify    `yaml:"verify"`
+	Drill       drill     `yaml:"drill"`
+	Defrag      defrag    `yaml:"defrag"`
+	Standby     standby   `yaml:"standby"`
+	Health      Health    `yaml:"health"`
+	Ping        Ping      `yaml:"ping"`
+	Kit         Kit       `yaml:"kit"`
+	Renew       Renew     `yaml:"renew"`
+	Heal        heal      `yaml:"heal"`
 
 	ambiguous error   // the etcd of this cluster is one of several on this machine
 	password  secret  // from ETCDCTL_USER or ETCDCTL_PASSWORD
@@ -118,112 +143,149 @@ type Cluster struct {
 // TLS names the files of an etcd client. They are read at every handshake, so renewed certificates need no
 // restart.
 type TLS struct {
-	CA         string `yaml:"ca"`
-	Cert       string `yaml:"cert"`
-	Key        string `yaml:"key"`
+	// etcd's CA. Default: detected.
+	CA string `yaml:"ca"`
+	// The client certificate. Default: detected.
+	Cert string `yaml:"cert"`
+	// That certificate's key. Default: detected.
+	Key string `yaml:"key"`
+	// The name in the servers' certificates. Default: the endpoint's host.
 	ServerName string `yaml:"server_name"`
 }
 
-// Snapshot configures full snapshots. Member is any or local; Jitter is the maximum random
-// delay after a tick. Compact is the schedule of snapshots made from the change log, without etcd.
+// Snapshot configures full snapshots.
 type Snapshot struct {
-	Schedule     string   `yaml:"schedule"`
-	Timezone     string   `yaml:"timezone"`
-	Jitter       Duration `yaml:"jitter"`
-	Member       string   `yaml:"member"`
-	Spool        string   `yaml:"spool"`
+	// When to take a snapshot; `never` also turns off the change log.
+	Schedule string `yaml:"schedule"`
+	// The zone of all schedules and of retention.
+	Timezone string `yaml:"timezone"`
+	// The longest random delay, capped at a tenth of the interval.
+	Jitter Duration `yaml:"jitter"`
+	// `any` is the healthiest member, `local` the first endpoint's.
+	Member string `yaml:"member"`
+	// Where snapshots and working copies wait. Default: `spool` in the cache directory.
+	Spool string `yaml:"spool"`
+	// When to abort a silent stream, 1s to 1h.
 	StallTimeout Duration `yaml:"stall_timeout"`
-	Retries      int      `yaml:"retries"`
-	Compact      string   `yaml:"compact"`
+	// Retries until the next tick, 0 to 1,000.
+	Retries int `yaml:"retries"`
+	// When to build a snapshot from the change log; needs the identity.
+	Compact string `yaml:"compact"`
 }
 
-// Changes configures the change log. A segment is stored after Flush, or when it
-// reaches the size Segment. Spool limits the disk space used while the store is unreachable. Proof is how
-// often a member's HashKV is recorded.
+// Changes configures the change log.
 type Changes struct {
-	Enabled bool     `yaml:"enabled"`
-	Flush   Duration `yaml:"flush"`
-	Segment Size     `yaml:"segment"`
-	Spool   Size     `yaml:"spool"`
-	Proof   Duration `yaml:"proof"`
+	// Record the change log.
+	Enabled bool `yaml:"enabled"`
+	// How often to store changes, 1s to 1h.
+	Flush Duration `yaml:"flush"`
+	// The size at which they are stored earlier, 64KiB to 64MiB.
+	Segment Size `yaml:"segment"`
+	// How much can wait for the store; at least 1MiB and two segments.
+	Spool Size `yaml:"spool"`
+	// How often to record a member's HashKV, 1s to 24h.
+	Proof Duration `yaml:"proof"`
 }
 
 // Retention holds the rules for backups: prune keeps a backup that matches one of them.
 type Retention struct {
-	Last    int      `yaml:"last"`
-	Hourly  int      `yaml:"hourly"`
-	Daily   int      `yaml:"daily"`
-	Weekly  int      `yaml:"weekly"`
-	Monthly int      `yaml:"monthly"`
-	Within  Duration `yaml:"within"`
-	// AnyMoment is how long every moment can be restored. Older segments are removed.
+	// How many of the newest backups stay.
+	Last int `yaml:"last"`
+	// How many hours keep their newest backup.
+	Hourly int `yaml:"hourly"`
+	// The same for days.
+	Daily int `yaml:"daily"`
+	// The same for ISO weeks.
+	Weekly int `yaml:"weekly"`
+	// The same for months.
+	Monthly int `yaml:"monthly"`
+	// The age up to which all backups stay.
+	Within Duration `yaml:"within"`
+	// How long every moment can be restored.
 	AnyMoment Duration `yaml:"any_moment"`
 }
 
-// Prune schedules the removal of backups that Retention does not keep.
+// Prune schedules the removal of backups that Retention does not keep. WithoutIdentity is off unless it is
+// set, so that an upgrade removes nothing new.
 type Prune struct {
+	// When to prune.
 	Schedule string `yaml:"schedule"`
-	// WithoutIdentity lets a trusted host's backup replace others once it was read back. It is off unless it
-	// is set, so that an upgrade removes nothing new.
+	// Let a trusted backup that was only read back replace older ones. On after setup, or without a
+	// configuration file.
 	WithoutIdentity bool `yaml:"without_identity"`
-	// Host is the name of the only machine that prunes. A store without conditional writes needs one.
+	// The only machine that prunes; a store without conditional writes needs one.
 	Host string `yaml:"host"`
 }
 
-// Verify schedules checks of backups: Schedule reads every byte of the newest one, Deep also restores it
-// into a scratch etcd.
+// Verify schedules checks of backups.
 type Verify struct {
+	// When to read the newest backup back.
 	Schedule string `yaml:"schedule"`
-	Deep     string `yaml:"deep"`
+	// When to also restore it into a scratch etcd; needs the identity.
+	Deep string `yaml:"deep"`
 }
 
-// drill schedules rehearsals of a restore. They need the identity, so the daemon refuses them on a master
-// unless AllowIdentityOnMaster is set.
+// drill schedules rehearsals of a restore.
 type drill struct {
-	Schedule              string `yaml:"schedule"`
-	AllowIdentityOnMaster bool   `yaml:"allow_identity_on_master"`
+	// When to run a drill; needs the identity.
+	Schedule string `yaml:"schedule"`
+	// Allow scheduled drills on a master.
+	AllowIdentityOnMaster bool `yaml:"allow_identity_on_master"`
 }
 
-// standby keeps the database of the newest restore point below Dir. It needs the identity, like a drill.
+// standby keeps the database of the newest restore point.
 type standby struct {
-	Dir                   string `yaml:"dir"`
-	AllowIdentityOnMaster bool   `yaml:"allow_identity_on_master"`
+	// Where to keep a standby; needs the identity.
+	Dir string `yaml:"dir"`
+	// Allow a standby on a master.
+	AllowIdentityOnMaster bool `yaml:"allow_identity_on_master"`
 }
 
 // Health configures how often the daemon surveys the members and compares their data. To compare,
 // each member reads its whole database.
 type Health struct {
-	Enabled  bool     `yaml:"enabled"`
+	// Check the members. Without a snapshot schedule, it must be set explicitly.
+	Enabled bool `yaml:"enabled"`
+	// How often to check, 1s to 10m.
 	Interval Duration `yaml:"interval"`
-	Compare  Duration `yaml:"compare"`
+	// The shortest time between comparisons of their data, from `interval` to 7d.
+	Compare Duration `yaml:"compare"`
 }
 
-// Kit configures the node kit: the certificates and configurations of a master. Paths are further files and
-// directories. CAKeys includes the private keys of certificate authorities.
+// Kit configures the node kit: the certificates and configurations of a master.
 type Kit struct {
-	Paths  []string `yaml:"paths"`
-	CAKeys bool     `yaml:"ca_keys"`
+	// Further files and directories for the node kit.
+	Paths []string `yaml:"paths"`
+	// Include the private keys of CAs.
+	CAKeys bool `yaml:"ca_keys"`
 }
 
-// Renew configures the automatic renewal of this machine's certificates. CA and CAKey default to etcd's CA
-// file and the key beside it. Only root reads them, never the daemon.
+// Renew configures the automatic renewal of this machine's certificates. Only root reads the CA's files,
+// never the daemon.
 type Renew struct {
-	Enabled  bool     `yaml:"enabled"`
-	CA       string   `yaml:"ca"`
-	CAKey    string   `yaml:"ca_key"`
+	// Renew certificates when a third of their lifetime is left.
+	Enabled bool `yaml:"enabled"`
+	// The CA's certificate or directory. Default: etcd's CA file.
+	CA string `yaml:"ca"`
+	// The CA's key. Default: the key beside it.
+	CAKey string `yaml:"ca_key"`
+	// The lifetime of new certificates, 1d to 3650d.
 	Validity Duration `yaml:"validity"`
 }
 
-// heal configures what happens without a person to a member that has lost its data. With Enabled, a unit of
-// root rejoins this master. With Promote, the daemon promotes the learners that `steward member start` adds.
+// heal configures what happens without a person to a member that has lost its data.
 type heal struct {
+	// Rejoin this master after it loses its data. Restart stewardd after turning it on.
 	Enabled bool `yaml:"enabled"`
+	// Promote the learners that members in pods add.
 	Promote bool `yaml:"promote"`
 }
 
 // Log configures the daemon's log on standard error.
 type Log struct {
-	Level  string `yaml:"level"`
+	// `debug`, `info`, `warn` or `error`.
+	Level string `yaml:"level"`
+	// `text` or `json`.
 	Format string `yaml:"format"`
 }
 

@@ -17,14 +17,18 @@ import (
 // defaultCopy is the name of a single copy without one.
 const defaultCopy = "second"
 
-// Copy is another store that stewardd fills from the first one. Prune is the schedule on which each cluster's
-// retention is applied there.
+// Copy is another store that stewardd fills from the first one.
 type Copy struct {
-	Name     string `yaml:"name"`
-	Store    string `yaml:"store"`
-	S3       S3     `yaml:"s3"`
+	// Its name for `--store` and `--to`; required if there are several.
+	Name string `yaml:"name"`
+	// A bucket or a directory. Required.
+	Store string `yaml:"store"`
+	// The same keys as the first store's `s3`; none is inherited.
+	S3 S3 `yaml:"s3"`
+	// When to copy.
 	Schedule string `yaml:"schedule"`
-	Prune    string `yaml:"prune"`
+	// When to apply each cluster's retention to the copy.
+	Prune string `yaml:"prune"`
 
 	config *Config // that contains it
 	at     string  // its field path: copies[0]

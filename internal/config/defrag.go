@@ -8,10 +8,14 @@ import (
 
 // defrag schedules the rolling defragmentation of the members that would return MinReclaimable bytes.
 type defrag struct {
-	Schedule          string   `yaml:"schedule"`
-	MinReclaimable    Size     `yaml:"min_reclaimable"`
-	Pause             Duration `yaml:"pause"`
-	AllowSingleMember bool     `yaml:"allow_single_member"`
+	// When to defragment; needs a snapshot schedule.
+	Schedule string `yaml:"schedule"`
+	// Skip members with less free space in their file; at least 1MiB.
+	MinReclaimable Size `yaml:"min_reclaimable"`
+	// The time between two members, 1s to 10m.
+	Pause Duration `yaml:"pause"`
+	// Accept that a cluster of one does not answer meanwhile.
+	AllowSingleMember bool `yaml:"allow_single_member"`
 }
 
 func (c *checker) checkDefrag(cl *Cluster) {

@@ -10,9 +10,12 @@ import (
 // Limits bound the traffic between the store and stewardd's scheduled jobs, and the jobs' writes to the spool
 // directory, for each cluster. The change log and the commands of steward are never limited.
 type Limits struct {
-	Upload   Rate `yaml:"upload"`
+	// The rate of scheduled jobs to the store.
+	Upload Rate `yaml:"upload"`
+	// Their rate from the store.
 	Download Rate `yaml:"download"`
-	Disk     Rate `yaml:"disk"`
+	// Their rate of writing to the spool directory.
+	Disk Rate `yaml:"disk"`
 }
 
 // OfStore returns the limits in the form that store.Open takes.

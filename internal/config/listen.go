@@ -12,10 +12,14 @@ import (
 // ListenTLS protects the daemon's pages. A client needs the token in TokenFile or a certificate of ClientCA;
 // without either field, all clients are served. Its methods read the files at every call.
 type ListenTLS struct {
-	Cert      string `yaml:"cert"`
-	Key       string `yaml:"key"`
+	// The daemon's certificate.
+	Cert string `yaml:"cert"`
+	// That certificate's key.
+	Key string `yaml:"key"`
+	// A bearer token of at least 16 characters.
 	TokenFile string `yaml:"token_file"`
-	ClientCA  string `yaml:"client_ca"`
+	// The CAs of clients; with a token too, either suffices.
+	ClientCA string `yaml:"client_ca"`
 
 	config *Config // that contains it
 }

@@ -7,15 +7,17 @@ import (
 	"etcd-steward/internal/rootdir"
 )
 
-// Notify configures messages about critical problems. URLsFile has one URL per line. After is how long a
-// problem must last to be announced.
+// Notify configures messages about critical problems.
 type Notify struct {
-	URLsFile string   `yaml:"urls_file"`
-	After    Duration `yaml:"after"`
+	// Notification URLs, one per line.
+	URLsFile string `yaml:"urls_file"`
+	// How long a problem must last to be announced, 1s to 1h.
+	After Duration `yaml:"after"`
 }
 
-// Ping configures a dead man's switch. URLFile has the URL that is requested after each backup.
+// Ping configures a dead man's switch.
 type Ping struct {
+	// A URL to request after each proven backup.
 	URLFile string `yaml:"url_file"`
 }
 

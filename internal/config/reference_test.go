@@ -1,49 +1,122 @@
 package config
 
 import (
+	"go/ast"
+	goparser "go/parser"
+	"go/token"
 	"os"
+	"path/filepath"
 	"reflect"
-	"regexp"
 	"strings"
 	"testing"
+
+	"etcd-steward/integration/manual"
 )
 
-// TestReferencePage: docs/reference/configuration.md has a row for every key and for no other, with the
-// default of the code. It also names every credential, and etcdctl's variables.
+const referencePage = "docs/reference/configuration.md"
+
+// TestReferenceKeys generates the tables of keys from the comments of the fields, and from the defaults.
+func TestReferenceKeys(t *testing.T) {
+	comments := fieldComments(t)
+	for _, block := range []struct {
+		table, prefix string
+		of            reflect.Type
+	}{
+		{"keys", "", reflect.TypeFor[Config]()},
+		{"keys of a cluster", "clusters[].", reflect.TypeFor[Cluster]()},
+		{"keys of a copy", "copies[].", reflect.TypeFor[Copy]()},
+	} {
+		rows := [][]string{{"Key", "Default", "Meaning"}}
+		for _, k := range keysOf(block.of, block.prefix) {
+			meaning, described, _ := strings.Cut(comments[k.field], " Default: ")
+			value := strings.TrimSuffix(described, ".")
+			fixed, isFixed := defaults[k.path]
+			switch {
+			case isFixed && described != "":
+				t.Errorf("the comment of %s repeats a default of the code", k.field)
+			case isFixed:
+				value = "`" + fixed + "`"
+			case described == "":
+				value = implicitDefault(k)
+			}
+			rows = append(rows, []string{"`" + strings.TrimPrefix(k.path, block.prefix) + "`", value, meaning})
+		}
+		manual.Table(t, referencePage, block.table, rows)
+	}
+}
+
+// A referenceKey is a row of the reference.
+type referenceKey struct {
+	path  string // clusters[].tls.ca
+	field string // TLS.CA
+	of    reflect.Type
+}
+
+// keysOf returns the keys of a block, in the order of declaration.
+func keysOf(block reflect.Type, prefix string) (all []referenceKey) {
+	for i := range block.NumField() {
+		f := block.Field(i)
+		name := f.Tag.Get("yaml")
+		path := prefix + name
+		switch {
+		case name == "", path == "clusters", path == "copies": // these two have their own tables
+		case f.Type.Kind() == reflect.Struct && path != "copies[].s3": // its one row refers to s3
+			all = append(all, keysOf(f.Type, path+".")...)
+		default:
+			all = append(all, referenceKey{path, block.Name() + "." + f.Name, f.Type})
+		}
+	}
+	return all
+}
+
+// implicitDefault returns the default of a key that has none in defaults or in its comment; "" if it is unset.
+func implicitDefault(k referenceKey) string {
+	switch {
+	case k.path == "clusters[].name":
+		return "`" + DefaultCluster + "`"
+	case k.path == "copies[].name":
+		return "`" + defaultCopy + "`"
+	case k.of == reflect.TypeFor[bool](), k.of == reflect.TypeFor[Rate]():
+		return "`" + leafText(reflect.Zero(k.of)) + "`"
+	}
+	return ""
+}
+
+// fieldComments returns the comments of this package's fields, on one line each, by names such as TLS.CA.
+func fieldComments(t *testing.T) map[string]string {
+	t.Helper()
+	paths, _ := filepath.Glob("*.go")
+	comments := map[string]string{}
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		file, err := goparser.ParseFile(token.NewFileSet(), path, nil, goparser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		block := ""
+		for node := range ast.Preorder(file) {
+			switch n := node.(type) {
+			case *ast.TypeSpec:
+				block = n.Name.Name
+			case *ast.Field:
+				if n.Tag != nil && len(n.Names) == 1 {
+					comments[block+"."+n.Names[0].Name] = strings.Join(strings.Fields(n.Doc.Text()), " ")
+				}
+			}
+		}
+	}
+	return comments
+}
+
+// TestReferencePage: the page names every credential, and etcdctl's variables.
 func TestReferencePage(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/configuration.md")
+	text, err := os.ReadFile("../../" + referencePage)
 	if err != nil {
 		t.Fatal(err)
 	}
 	page := string(text)
-	_, tables, _ := strings.Cut(page, "\n## Keys\n")
-	tables, _, _ = strings.Cut(tables, "\n## ")
-	rows := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([^`]+)` \\|([^|]*)\\|").FindAllStringSubmatch(tables, -1) {
-		rows[row[1]] = strings.Trim(row[2], " `")
-	}
-
-	keys := map[string]bool{}
-	whole := &Config{Copies: []Copy{{}}, Clusters: []Cluster{{}}}
-	eachLeaf(reflect.ValueOf(whole).Elem(), "", func(path string, _ reflect.Value) {
-		key := anyCluster(path)
-		if strings.HasPrefix(key, "copies[].s3.") { // one row refers to those of s3
-			key = "copies[].s3"
-		}
-		keys[key] = true
-		got, found := rows[key]
-		if !found {
-			t.Errorf("the page has no row for %s", key)
-		} else if want, ok := defaults[key]; ok && got != want {
-			t.Errorf("%s: the page has the default %q, want %q", key, got, want)
-		}
-	})
-	for key := range rows {
-		if !keys[key] {
-			t.Errorf("the page has a row for the unknown key %s", key)
-		}
-	}
-
 	for _, name := range credentialNames {
 		if !strings.Contains(page, "`"+name+"`") {
 			t.Errorf("the page does not name the credential %s", name)

@@ -13,17 +13,21 @@ import (
 	"etcd-steward/backup/trust/keyfile"
 )
 
-// Trust lists trusted signers. Hosts, Verifiers and Operators are lines of a name and a public key, as
-// `steward config show` and `steward backup trust add` print them. Operators sign the lists of allowed
-// signers. KeyFile holds this machine's private key, OperatorKeyFile that of the current operator.
-// RosterKey is the public key of the join code, whose roster in the store lists further hosts.
+// Trust lists trusted signers. A pin is a name and a public key, as `steward config show` prints it. The
+// roster of the join code, in the store, lists further hosts.
 type Trust struct {
-	Hosts           []string `yaml:"hosts"`
-	Verifiers       []string `yaml:"verifiers"`
-	Operators       []string `yaml:"operators"`
-	RosterKey       string   `yaml:"roster_key"`
-	KeyFile         string   `yaml:"key_file"`
-	OperatorKeyFile string   `yaml:"operator_key_file"`
+	// Pins of the machines that take backups.
+	Hosts []string `yaml:"hosts"`
+	// Pins of the machines whose verifications count.
+	Verifiers []string `yaml:"verifiers"`
+	// Pins of the people who sign the store's list of signers.
+	Operators []string `yaml:"operators"`
+	// The public key of the join code.
+	RosterKey string `yaml:"roster_key"`
+	// This machine's signing key. Default: `signing-key` in the state directory.
+	KeyFile string `yaml:"key_file"`
+	// An operator's signing key. Default: `~/.config/steward/operator-key`.
+	OperatorKeyFile string `yaml:"operator_key_file"`
 }
 
 const keyName = "signing-key"

@@ -27,7 +27,7 @@ const (
 )
 
 // transitions has the next mark by event and present mark. What it lacks cannot happen. Every event can be
-// repeated: after a lost answer it is recorded again. docs/reference/checks.md prints it.
+// repeated: after a lost answer it is recorded again. docs/develop/checks.md prints it.
 var transitions = map[stepEvent]map[Mark]Mark{
 	stepBegins: {"": Begun, Begun: Begun, Failed: Begun},
 	stepDone:   {Begun: DoneOK, Failed: DoneOK, DoneOK: DoneOK},

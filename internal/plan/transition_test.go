@@ -2,49 +2,28 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
-	"os"
-	"strings"
 	"testing"
+
+	"etcd-steward/integration/manual"
 )
 
-// TestTransitions tries every event on every kind of step with every mark, and compares the result with the
-// table in docs/reference/checks.md. With STEWARD_UPDATE=1 it writes that table: read the difference.
+// TestTransitions tries every event on every kind of step with every mark, and generates the manual's table
+// from the results.
 func TestTransitions(t *testing.T) {
 	events := []stepEvent{stepBegins, stepDone, stepFails, undoBegins, undoDone, undoFails}
-	var table strings.Builder
-	fmt.Fprint(&table, "| The step is |")
+	titles := []string{"The step is"}
 	for _, event := range events {
-		fmt.Fprintf(&table, " %s |", event)
+		titles = append(titles, string(event))
 	}
-	fmt.Fprint(&table, "\n|---|", strings.Repeat("---|", len(events)), "\n")
+	rows := [][]string{titles}
 	for _, mark := range []Mark{"", Begun, Failed, DoneOK, Undoing, Undone} {
-		fmt.Fprintf(&table, "| %s |", cmp.Or(string(mark), "not begun"))
+		row := []string{cmp.Or(string(mark), "not begun")}
 		for _, event := range events {
-			fmt.Fprintf(&table, " %s |", tryEvent(t, mark, event))
+			row = append(row, tryEvent(t, mark, event))
 		}
-		fmt.Fprintln(&table)
+		rows = append(rows, row)
 	}
-	const path, begin, end = "../../docs/reference/checks.md", "<!-- transitions -->\n", "<!-- end -->"
-	page, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, rest, ok := strings.Cut(string(page), begin)
-	have, after, ended := strings.Cut(rest, end)
-	if !ok || !ended {
-		t.Fatalf("%s has no place for the table", path)
-	}
-	if have == table.String() {
-		return
-	}
-	if os.Getenv("STEWARD_UPDATE") == "" {
-		t.Fatalf("the table in %s differs; STEWARD_UPDATE=1 writes this one:\n%s", path, &table)
-	}
-	page = []byte(before + begin + table.String() + end + after)
-	if err := os.WriteFile(path, page, 0o644); err != nil { //nolint:gosec // a public page
-		t.Fatal(err)
-	}
+	manual.Table(t, "docs/develop/checks.md", "transitions", rows)
 }
 
 // tryEvent returns the cell of the table: the next mark, "-" if the event is refused, and a star if it is

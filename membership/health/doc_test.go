@@ -1,33 +1,65 @@
 package health
 
 import (
-	"os"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"regexp"
 	"strings"
 	"testing"
+
+	"etcd-steward/integration/manual"
 )
 
-// TestDocs: docs/reference/checks.md has a row for every kind, and for no other.
+// rowComment matches the severity and the meaning in the comment of a row.
+var rowComment = regexp.MustCompile(`(?s)^((?:info|warning|critical)[^:]*):\s(.*)`)
+
+// TestDocs generates the tables of findings from the comments in kinds.go.
 func TestDocs(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/checks.md")
+	titles := []string{"Kind", "Severity", "Meaning"}
+	members := [][]string{titles}
+	backups := [][]string{titles}
+	for i, comment := range rowComments(t) {
+		kind := Kinds[i]
+		m := rowComment.FindStringSubmatch(comment)
+		if m == nil {
+			t.Fatalf("the row of %s needs a comment such as // warning: A member is behind.", kind)
+		}
+		cells := []string{"`" + string(kind) + "`", m[1], m[2]}
+		if kind.OfBackups() {
+			backups = append(backups, cells)
+		} else {
+			members = append(members, cells)
+		}
+	}
+	manual.Table(t, "docs/reference/checks.md", "findings of members", members)
+	manual.Table(t, "docs/reference/checks.md", "findings of backups", backups)
+}
+
+// rowComments returns the comment of each of Kinds.
+func rowComments(t *testing.T) (all []string) {
+	t.Helper()
+	set := token.NewFileSet()
+	file, err := parser.ParseFile(set, "kinds.go", nil, parser.ParseComments)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## Findings\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	rows := map[string]int{}
-	for line := range strings.SplitSeq(section, "\n") {
-		if name, ok := strings.CutPrefix(line, "| `"); ok {
-			name, _, _ = strings.Cut(name, "`")
-			rows[name]++
+	comments := ast.NewCommentMap(set, file, file.Comments)
+	for node := range ast.Preorder(file) {
+		call, ok := node.(*ast.CallExpr)
+		if !ok {
+			continue
+		}
+		if name, ok := call.Fun.(*ast.Ident); ok && name.Name == "row" {
+			var text strings.Builder
+			for _, group := range comments[call] {
+				text.WriteString(group.Text())
+			}
+			all = append(all, text.String())
 		}
 	}
-	for _, k := range Kinds {
-		if rows[string(k)] != 1 {
-			t.Errorf("%s has %d rows", k, rows[string(k)])
-		}
-		delete(rows, string(k))
+	if len(all) != len(Kinds) {
+		t.Fatalf("kinds.go has %d rows for %d kinds", len(all), len(Kinds))
 	}
-	if len(rows) > 0 {
-		t.Errorf("no kinds: %v", rows)
-	}
+	return all
 }

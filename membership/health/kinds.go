@@ -32,91 +32,179 @@ const (
 )
 
 // Kinds has all kinds, the most urgent first. Findings of one severity are shown in this order.
+// TestDocs copies the comment of each row, "severity: meaning", to the manual.
 var Kinds = trait.Declare([]trait.Row[Kind]{
+	// critical: No known member answers.
 	row(NoAnswer),
+	// critical; warning if they have no leader: Members that a restore left out still run with their old
+	// data.
 	row(SplitBrain),
+	// critical: Too few voters answer and follow one leader.
 	row(QuorumLost, trait.Counted, trait.OwnAlert),
+	// critical: This machine's etcd is set to start with `--force-new-cluster`.
 	row("force-new-cluster", trait.PerHost),
+	// critical: Members hold different data, or a stopped one has writes that the cluster lacks.
 	row(Divergence, trait.Counted, trait.OwnAlert),
+	// critical: An endpoint belongs to another cluster.
 	row("cluster-differs"),
+	// critical: The cluster does not continue its backups.
 	row(HistoryBreak, trait.OfBackups, trait.OwnAlert),
+	// critical for up to an hour: The cluster ID changed (trend).
 	row(ClusterChanged, trait.Counted, trait.OwnAlert),
+	// critical for an hour: A member's revision went backwards (trend).
 	row(WentBack, trait.Counted, trait.OwnAlert),
+	// critical: etcd's own check found different data.
 	row(AlarmCorrupt, trait.Counted, trait.OwnAlert),
+	// critical: A database reached its quota, so the cluster refuses writes.
 	row(AlarmNoSpace, trait.Counted, trait.OwnAlert),
+	// critical: etcd has raised an unknown alarm.
 	row("alarm-other", trait.OwnAlert),
+	// warning: A removed member's alarm is still raised.
 	row("alarm-of-gone-member", trait.OwnAlert),
+	// critical; warning if only some: Members know no leader.
 	row(NoLeader, trait.Counted),
+	// critical: There is a leader, but no linearizable read returned in time.
 	row("read-fails"),
+	// warning: Voters are missing, or there are only two.
 	row("fault-tolerance"),
+	// warning: A member runs, but applies nothing or finishes no request.
 	row("member-stuck"),
+	// warning: A member's list of members differs from the majority's.
 	row("members-differ"),
+	// warning; critical if both have a quorum: Members follow different leaders.
 	row("leader-differs"),
+	// warning: The leader changed 3 times in 15 minutes (trend).
 	row("leader-flapping"),
+	// warning: A member's raft term differs from the leader's.
 	row("term-differs"),
+	// warning: A member does not answer from here.
 	row("unreachable"),
+	// warning: An endpoint is a gRPC proxy, or is silent and belongs to no member.
 	row("endpoint"),
+	// warning: A member advertises a client URL that does not lead to it.
 	row("misrouted"),
+	// info: Most members cannot be checked from this machine.
 	row("members-unseen"),
+	// warning; info for an only member: A member answers clients, but not on its peer URL.
 	row("peer-unreachable"),
+	// warning; critical if no member answers fully: This etcd user lacks permissions.
 	row("auth-refused"),
+	// warning: A member was added and never started.
 	row("never-started"),
+	// warning: A member reports an error of its own.
 	row("server-error"),
+	// warning at 1,000 entries, critical at 5,000 unapplied: A member is behind.
 	row("lag"),
+	// info; warning after 10 min, or 5 without progress: A member does not vote yet (trend).
 	row("learner"),
+	// info: An even number of voters adds no fault tolerance.
 	row("even-voters"),
+	// info: The cluster has only one voter.
 	row("single-voter"),
+	// warning at 80 %, critical at 95 %: A database is close to its quota.
 	row("quota"),
+	// warning at 3 days, critical at 4 hours: A database will soon reach its quota (trend).
 	row("growth"),
+	// warning: At least 45 % of a file of 100 MiB or more is free space.
 	row("fragmentation"),
+	// info from 10,000 revisions: The history was never compacted, or not for a week.
 	row("never-compacts"),
+	// info to critical: This version of etcd has a known bug.
 	row("version-bug"),
+	// info, warning or critical: Members differ by a patch, a minor version, or several.
 	row("version-skew"),
+	// warning: etcd is older than 3.5.
 	row("version-old"),
+	// info: A downgrade is in progress.
 	row("downgrade"),
+	// warning: etcd has, or may have, keys of the v2 API, which no backup contains.
 	row("v2-keys"),
+	// info: On etcd 3.4, changes of users trigger no snapshot.
 	row("users-unrecorded"),
+	// info at 10 ms, warning at 0.5 s, critical at 1 s: The WAL's p99 fsync latency is high.
 	row("slow-fsync"),
+	// info at 25 ms, warning at 0.25 s: The database's p99 commit latency is high.
 	row("slow-commit"),
+	// warning: A member's clock is off by 2 s, or the newest backup is dated in the future.
 	row("clock"),
+	// info at 30 days, warning at 14, critical at 7: A certificate expires soon, or is invalid.
 	row("certificate", trait.PerHost, trait.OwnAlert),
+	// critical if the cluster needs it, else info: A TLS file here does not suit its role.
 	row("tls", trait.PerHost),
+	// info: kubespray's CA lacks its matching key on this machine.
 	row("installer-ca-key"),
+	// info, only for root: A restore would refuse this machine's layout.
 	row("restore-refused"),
+	// critical: The store holds no good backup.
 	row(BackupMissing, trait.OfBackups, trait.OwnAlert),
+	// critical: Backups that a stewardd knew have vanished.
 	row(BackupLost, trait.OfBackups, trait.Published),
+	// warning at 2 intervals (12 h), critical at 8 (48 h): The newest good backup is old.
 	row(BackupStale, trait.OfBackups, trait.OwnAlert),
+	// warning; critical for the newest backup: The store is unreadable, or that backup is archived or lacks
+	// its KMS key.
 	row("backup-store", trait.OfBackups),
+	// info: No store is configured here.
 	row("backup-not-configured", trait.OfBackups),
+	// warning: stewardd is stopped, and its spool has changes that the store lacks.
 	row("record-spooled", trait.OfBackups),
+	// warning on a master that was set up, else info: No stewardd runs on a member's machine.
 	row("daemon-none", trait.OfBackups),
+	// warning at the daemon's limit, or 5 min: The change log is behind.
 	row("record-lag", trait.OfBackups, trait.Published),
+	// warning until the next backup, then info: Some revisions cannot be restored.
 	row("record-gap", trait.OfBackups, trait.WarningAlerts),
+	// warning: A break cannot be ruled out, or the default backup is an import or abandoned restore that
+	// later data does not continue.
 	row("history-unchecked", trait.OfBackups, trait.WarningAlerts),
+	// info for about a day: More than half of at least 10 keys were deleted.
 	row("keys-dropped", trait.OfBackups, trait.Published),
+	// warning: This host's own pins and roster lack its signing key.
 	row("key-untrusted", trait.OfBackups, trait.PerHost, trait.Published, trait.WarningAlerts),
+	// warning: The configuration has a key from a published example.
 	row("example-keys", trait.OfBackups),
+	// warning: A copy is unreadable, or holds another repository.
 	row("copy-store", trait.OfBackups, trait.Published),
+	// warning at 2 intervals (2 days): A copy is behind.
 	row("copy-lag", trait.OfBackups, trait.Published),
+	// critical until a later backup is verified: A backup or the change log is damaged.
 	row(BackupDamaged, trait.OfBackups, trait.WarningAlerts, trait.OwnAlert),
+	// warning; info for older backups or a key that is only missing here: A restore would not trust a backup.
 	row("signature", trait.OfBackups, trait.WarningAlerts),
+	// warning: Expired backups are not being removed.
 	row("retention", trait.OfBackups, trait.Published, trait.WarningAlerts),
+	// warning at 2 intervals (2 days); info in a new repository: No backup was read back recently.
 	row("verify-old", trait.OfBackups),
+	// critical: A drill failed, and none has since passed with that backup or a newer one.
 	row("drill-failed", trait.OfBackups, trait.OwnAlert),
+	// warning at 2 intervals; info at 90 days: The last successful drill is old.
 	row("drill-old", trait.OfBackups, trait.Published),
+	// critical: This machine's standby does not match a member's hash.
 	row("standby-diverged", trait.OfBackups, trait.OfStandby, trait.PerHost, trait.Published, trait.OwnAlert),
+	// warning at 30 min: The standby is not being updated.
 	row("standby-stale", trait.OfBackups, trait.OfStandby, trait.PerHost, trait.Published,
 		trait.WarningAlerts),
+	// warning after 3 h, for a day: A stewardd has stopped reporting.
 	row("daemon-silent", trait.OfBackups, trait.WarningAlerts),
+	// info: The store and all copies are on the file system of this machine's etcd.
 	row(StoreShared, trait.OfBackups, trait.Published),
+	// info at 90 days: Nobody has recently proven that the identity still exists.
 	row("identity-unchecked", trait.OfBackups),
+	// info: `allow_identity_on_master` is set.
 	row("identity-on-master", trait.OfBackups),
+	// info: Scheduled jobs are paused.
 	row("paused", trait.OfBackups),
+	// info: Signing keys were not pinned after setup.
 	row("keys-unpinned", trait.OfBackups),
+	// info: A member has no node kit.
 	row("kit-none", trait.OfBackups),
+	// info: Nobody has chosen whether this master's kit includes the CA keys.
 	row("kit-ca-keys", trait.OfBackups, trait.Published),
+	// info: Another etcd on this machine belongs to no configured cluster.
 	row("etcd-unprotected", trait.OfBackups),
+	// warning: A job of some master's stewardd is failing.
 	row("job-failing", trait.OfBackups, trait.WarningAlerts),
+	// info: A member's data could not be compared.
 	row(HashUnknown),
 })
 

@@ -15,8 +15,8 @@ var (
 	mChRevision = metric("changes_recorded_revision", "Last revision up to which everything is in the store.")
 	mChRecorded = metric("changes_recorded_timestamp_seconds",
 		"Time up to which everything is in the store; it advances while nothing changes.")
-	mChAge      = metric("changes_age_seconds", "Time since then: the changes that would be lost now.")
-	mChAgeLimit = metric("changes_age_limit_seconds", "Age above which the daemon is not ready.")
+	mChAge      = metric("changes_age_seconds", "Time span of the changes that would be lost now.")
+	mChAgeLimit = metric("changes_age_limit_seconds", "Change log age above which the daemon is not ready.")
 	mChReceived = metric("changes_received_revision", "Last revision received by this daemon.")
 	mChEvents   = metric("changes_events_total", "Events recorded by this daemon.")
 	mChBytes    = metric("changes_stored_bytes_total", "Size of the segments stored by this daemon.")
@@ -30,11 +30,11 @@ var (
 	mChHealed   = metric("changes_healed_total", "Faulty watches that another watch corrected.")
 	mChGaps     = metric("changes_gaps_total", "Times that revisions were not recorded, by reason.", "reason")
 	mChGapTime  = metric("changes_last_gap_timestamp_seconds",
-		"When revisions were last not recorded by any daemon.")
+		"When the last gap in the change log occurred; absent if never.")
 	mChDemanded = metric("changes_snapshots_demanded_total",
 		"Full snapshots demanded by the change log, by reason.", "reason")
 	mChProof   = metric("changes_proof_revision", "Newest revision with a HashKV from a member, as a proof.")
-	mChProofAt = metric("changes_proof_timestamp_seconds", "When the member returned it.")
+	mChProofAt = metric("changes_proof_timestamp_seconds", "When a member returned the newest proof.")
 )
 
 // recorderStates maps every state to its label.

@@ -5,7 +5,7 @@ import "etcd-steward/backup/repo/marks"
 // The metrics of drills, whichever machine ran them.
 var (
 	mDrill   = metric("drill_timestamp_seconds", "When the last drill ended.")
-	mDrillOK = metric("drill_ok", "0 while a failed drill stands, else 1.")
+	mDrillOK = metric("drill_ok", "0 after a failed drill, until one passes with that backup or a newer one.")
 
 	mDrillSuccess = metric("drill_success_timestamp_seconds", "When the last successful drill ended.")
 	mDrillSeconds = metric("drill_duration_seconds", "Duration of the last successful drill.")

@@ -19,7 +19,7 @@ import (
 var (
 	mHeLooked   = metric("health_look_timestamp_seconds", "When this daemon last surveyed the members.")
 	mHeFindings = metric("health_findings",
-		"Current findings, by kind and severity; docs/reference/checks.md explains the kinds.", "kind", "severity")
+		"Current findings; docs/reference/checks.md explains the kinds.", "kind", "severity")
 	mHeWorst    = metric("health_worst", "The worst finding: 0 nothing or info, 1 warning, 2 critical.")
 	mHeQuorum   = metric("health_quorum", "1 if a linearizable read succeeded.")
 	mHeVoters   = metric("health_voters", "Voting members.")
@@ -33,7 +33,7 @@ var (
 		"When this daemon last saw a new leader or term; absent if never.")
 	mHeVersions = metric("health_server_versions", "Number of different etcd versions in the cluster.")
 	mHeEqual    = metric("health_data_equal",
-		"1 if the members' data were equal at the last comparison, else 0.")
+		"0 from a difference in the members' data until all voters are equal again, else 1.")
 	mHeCompared = metric("health_data_compared_timestamp_seconds",
 		"When this daemon last compared members' data.")
 
@@ -44,7 +44,7 @@ var (
 	mHeBehind = metric("member_leader_lag_entries",
 		"Raft log entries of the leader that the member lacks.", "member")
 	mHeDB = metric("member_db_bytes",
-		"Size of the member's database: the file, and the part in use.", "member", "kind")
+		"Size of the member's database, by kind: file or in_use.", "member", "kind")
 	mHeQuota = metric("member_quota_bytes", "Quota of the member's database; absent if unknown.", "member")
 	mHeClock = metric("member_clock_skew_seconds",
 		"Difference between the member's clock and this host's, to half a second; absent if unknown.",
@@ -52,7 +52,7 @@ var (
 	mHeLearner = metric("member_learner_seconds",
 		"Time since this daemon first saw the member as a learner.", "member")
 	mHeExpires = metric("certificate_expires_timestamp_seconds",
-		"When a certificate expires that a member presented or this host uses.", "certificate", "where")
+		"When a certificate of a member or of this host expires.", "certificate", "where")
 )
 
 func (h *healthState) collect(to sink) {

@@ -14,7 +14,7 @@ import (
 // descs are all metrics.
 var descs []*prometheus.Desc
 
-// processMetric describes a metric, which docs/reference/metrics.md must list.
+// processMetric describes a metric. TestMetricsDocumented copies its help to the manual.
 func processMetric(name, help string, labels ...string) *prometheus.Desc {
 	d := prometheus.NewDesc("steward_"+name, help, labels, nil)
 	descs = append(descs, d)
@@ -28,9 +28,10 @@ func metric(name, help string, labels ...string) *prometheus.Desc {
 
 // The metrics of backups, jobs and the store.
 var (
-	mLastSuccess = metric("last_success_timestamp_seconds", "When the newest complete backup was started.")
-	mAge         = metric("backup_age_seconds", "Age of the newest complete backup.")
-	mAgeLimit    = metric("backup_age_limit_seconds",
+	mLastSuccess = metric("last_success_timestamp_seconds",
+		"When the newest backup that is not known to be damaged was started.")
+	mAge      = metric("backup_age_seconds", "Age of the newest good backup.")
+	mAgeLimit = metric("backup_age_limit_seconds",
 		"Age of the newest backup above which the daemon is not ready: two intervals of the schedule.")
 	mDuration = metric("backup_duration_seconds", "How long etcd took to stream the newest backup.")
 	mBytes    = metric("backup_bytes",
@@ -42,11 +43,12 @@ var (
 	mRepoBytes   = metric("repository_bytes", "Size of all objects of the repository.")
 	mRepoObjects = metric("repository_objects", "Objects of the repository.")
 
-	mVerified         = metric("verified_timestamp_seconds", "When a backup was last verified.", "level")
+	mVerified = metric("verified_timestamp_seconds",
+		"When a backup was last verified, by level: bytes, database or deep.", "level")
 	mVerifiedRevision = metric("verified_revision", "Revision of the backup that was last verified.")
 	mVerifiedOK       = metric("verified_ok", "0 from damage until a later backup is verified, else 1.")
 	mRestoreSeconds   = metric("verified_restore_seconds",
-		"How long the last verification took to restore the backup into a scratch etcd.")
+		"How long the last deep verification took to restore the backup into a scratch etcd.")
 
 	mJobFailures = metric("job_failures_total",
 		"Failed attempts of this daemon, by reason.", "task", "reason")

@@ -2,14 +2,12 @@ package daemon
 
 import (
 	"errors"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
@@ -22,37 +20,45 @@ import (
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/integration/manual"
 	"etcd-steward/membership/health"
 )
 
 var descName = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)"`)
 
-// TestMetricsDocumented checks that docs/reference/metrics.md lists exactly the existing metrics, with their
-// labels.
+// descLabels returns the labels of a metric, in the order of its declaration.
+func descLabels(d *prometheus.Desc) []string {
+	return strings.Split(regexp.MustCompile(`variableLabels: \{([^}]*)\}`).FindStringSubmatch(d.String())[1], ",")
+}
+
+// TestMetricsDocumented generates the table of metrics. Descriptors have no type, so it scrapes them.
 func TestMetricsDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/reference/metrics.md")
+	families, err := completeState(t).registry().Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
-	row := regexp.MustCompile("(?m)^\\| `(steward_[a-z_]+)` \\| ([^|]*)\\|")
-	documented := map[string][]string{}
-	for _, m := range row.FindAllStringSubmatch(string(text), -1) {
-		documented[m[1]] = strings.FieldsFunc(m[2], func(r rune) bool { return r == ',' || r == ' ' })
-	}
-	exists := map[string][]string{}
-	labels := regexp.MustCompile(`variableLabels: \{([^}]*)\}`)
+	labels := map[string][]string{}
 	for _, d := range descs {
-		name := descName.FindStringSubmatch(d.String())[1]
-		exists[name] = strings.FieldsFunc(labels.FindStringSubmatch(d.String())[1],
-			func(r rune) bool { return r == ',' })
+		labels[descName.FindStringSubmatch(d.String())[1]] = descLabels(d)
 	}
-	if diff := cmp.Diff(exists, documented, cmpopts.EquateEmpty()); diff != "" {
-		t.Errorf("metrics (-exist +documented):\n%s", diff)
+	// integration/compat reads the first two columns.
+	rows := [][]string{{"Metric", "Labels", "Type", "Meaning"}}
+	for _, f := range families {
+		if names, ours := labels[f.GetName()]; ours {
+			kind := strings.ToLower(f.GetType().String())
+			rows = append(rows, []string{"`" + f.GetName() + "`", strings.Join(names, ", "), kind, f.GetHelp()})
+			delete(labels, f.GetName())
+		}
 	}
+	if len(labels) > 0 {
+		t.Fatalf("completeState lacks the metrics %v", labels)
+	}
+	manual.Table(t, "docs/reference/metrics.md", "metrics", rows)
 }
 
-// TestMetricsContent checks that a scrape of a complete state is valid and contains every metric.
-func TestMetricsContent(t *testing.T) {
+// completeState returns a state that has every metric.
+func completeState(t *testing.T) *state {
+	t.Helper()
 	s := newState()
 	s.setReload(true)
 	c := s.cluster("main")
@@ -92,22 +98,21 @@ func TestMetricsContent(t *testing.T) {
 	v2, found, certificates := fullView(t, now)
 	v2.Answers[0].Term++ // an election
 	h.recordSurvey(v2, found, certificates)
+	return s
+}
 
+// TestMetricsContent checks that a scrape of a complete state is valid.
+func TestMetricsContent(t *testing.T) {
+	s := completeState(t)
 	registry := s.registry()
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := map[string]bool{}
 	var steward []*dto.MetricFamily
 	for _, f := range families {
-		if shown[f.GetName()] = true; strings.HasPrefix(f.GetName(), "steward_") {
+		if strings.HasPrefix(f.GetName(), "steward_") {
 			steward = append(steward, f)
-		}
-	}
-	for _, d := range descs {
-		if name := descName.FindStringSubmatch(d.String())[1]; !shown[name] {
-			t.Errorf("%s is missing", name)
 		}
 	}
 	problems, err := promlint.NewWithMetricFamilies(steward).Lint()

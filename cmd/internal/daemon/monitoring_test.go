@@ -25,8 +25,7 @@ var (
 func TestMonitoringMetrics(t *testing.T) {
 	labelsOf := map[string][]string{"up": {"job"}}
 	for _, d := range descs {
-		labels := regexp.MustCompile(`variableLabels: \{([^}]*)\}`).FindStringSubmatch(d.String())[1]
-		labelsOf[descName.FindStringSubmatch(d.String())[1]] = strings.Split(labels, ",")
+		labelsOf[descName.FindStringSubmatch(d.String())[1]] = descLabels(d)
 	}
 	labelsOf["steward_changes_lag_seconds_bucket"] = labelsOf["steward_changes_lag_seconds"]
 	var queries []string

@@ -7,7 +7,7 @@ import (
 )
 
 var mRenewalOK = metric("renewal_ok",
-	"1 unless the automatic renewal of this machine's certificates fails or no longer runs.")
+	"0 if the automatic renewal of certificates fails or has not run for three hours.")
 
 // keepRenewal sets whether the results of steward-renew.service are reported. The daemon itself can neither
 // read the CA's key nor write etcd's files.

@@ -28,7 +28,8 @@ var (
 		"When the standby last held the newest restore point.")
 	mStandbyProvenAt = metric("standby_proven_revision",
 		"Newest revision at which the standby has a member's HashKV.")
-	mStandbyProven   = metric("standby_proven_timestamp_seconds", "When the member reported that HashKV.")
+	mStandbyProven = metric("standby_proven_timestamp_seconds",
+		"When a member reported the HashKV that the standby matches.")
 	mStandbyDiverged = metric("standby_diverged", "1 from a HashKV that differs until the next snapshot.")
 )
 

@@ -32,7 +32,7 @@ func (l Level) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 // A Problem is one fault of a role, or a fact worth knowing.
 type Problem struct {
 	Level Level  `json:"severity"`
-	Code  string `json:"code"` // listed in docs/reference/checks.md
+	Code  string `json:"code"` // listed in docs/develop/checks.md
 	Text  string `json:"text"`
 	// Next has the next steps, separated by "; ", each with its command last.
 	Next string `json:"next,omitempty"`

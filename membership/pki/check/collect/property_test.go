@@ -54,10 +54,10 @@ func TestVerdictsOfEtcd(t *testing.T) {
 			t.Errorf("%s: too few verdicts of one kind", role)
 		}
 	}
-	page := string(forge.Must(os.ReadFile(lab.Path("docs/reference/checks.md"))))
+	page := string(forge.Must(os.ReadFile(lab.Path("docs/develop/checks.md"))))
 	for difference := range tr.differences {
 		if !strings.Contains(page, "| "+difference+" |") {
-			t.Errorf("docs/reference/checks.md does not list that openssl %s", difference)
+			t.Errorf("docs/develop/checks.md does not list that openssl %s", difference)
 		}
 	}
 }
