@@ -56,17 +56,24 @@ func Fold(text string, width int, commands ...string) string {
 
 func foldLine(line string, width int, commands []string) string {
 	left := margin.FindString(line)
-	indent := strings.Repeat(" ", max(2, min(widthOf(left), width/3)))
-	var out strings.Builder
-	out.WriteString(left)
-	used := widthOf(left)
+	indent := max(2, min(widthOf(left), width/3))
+	var lines []string
+	current := left
 	for i, piece := range unbreakable(line[len(left):], commands) {
-		if i > 0 && used+widthOf(piece) > width {
-			piece, used = indent+strings.TrimLeft(piece, " "), 0
-			out.WriteString("\n")
+		bare := strings.TrimLeft(piece, " ")
+		spare := width - widthOf(bare)
+		if widthOf(current)+widthOf(piece) <= width || i == 0 && spare < 0 {
+			current += piece
+			continue
 		}
-		out.WriteString(piece)
-		used += widthOf(piece)
+		if done := strings.TrimRight(current, " "); done != "" {
+			lines = append(lines, done)
+		}
+		spaces := indent
+		if spare >= 0 { // the indentation must not push a long word over the edge
+			spaces = min(indent, spare)
+		}
+		current = strings.Repeat(" ", spaces) + bare
 	}
-	return out.String()
+	return strings.Join(append(lines, current), "\n")
 }

@@ -22,9 +22,9 @@ type Page struct {
 	// Whole, if set, returns the commands in a line and its arguments, which are not folded.
 	Whole func(line string, a []any) []string
 
-	// Wide shows every column, in lines of any length. By default tables fit 80 columns.
+	// Wide shows every column. By default tables fit 80 columns.
 	Wide bool
-	// Width, if set, is where longer lines are folded.
+	// Width, if set, is that of the terminal. Longer lines are folded, and wider tables are split.
 	Width int
 
 	text strings.Builder
@@ -78,18 +78,19 @@ func (p *Page) Fields(pairs ...string) {
 // Table is a table without lines, so that both awk and people can read it.
 type Table struct {
 	columns []column
-	rows    [][]string
+	rows    int
 	notes   []string
 }
 
 type column struct {
 	title              string
 	right, wide, prose bool
-	width, least       int
+	width              int
+	cells              []string
 }
 
 // NewTable returns a table with these columns. A mark before the title says what a column holds: ">" numbers,
-// "+" details that only wide pages show, "~" prose, which is wrapped on all others.
+// "+" details that only wide pages show, "~" prose, which is wrapped if the table is too wide.
 func NewTable(titles ...string) *Table {
 	t := &Table{}
 	for _, title := range titles {
@@ -104,11 +105,13 @@ func NewTable(titles ...string) *Table {
 
 // Row adds a row. Cells that are missing are empty.
 func (t *Table) Row(cells ...any) {
-	row := make([]string, len(t.columns))
-	for i, c := range cells {
-		row[i] = Clean(fmt.Sprint(c))
+	for i := range t.columns {
+		t.columns[i].cells = append(t.columns[i].cells, "")
 	}
-	t.rows = append(t.rows, row)
+	for i, c := range cells {
+		t.columns[i].cells[t.rows] = Clean(fmt.Sprint(c))
+	}
+	t.rows++
 }
 
 // Note adds a line below the table, for text that is too long for a column. An empty text adds none.
@@ -120,33 +123,14 @@ func (t *Table) Note(subject, text string) {
 
 // Table writes a table under upper-case titles, and its notes. Columns without any content are left out.
 func (p *Page) Table(t *Table) {
-	var shown []int
-	total := -len(gap)
-	for i := range t.columns {
-		c := &t.columns[i]
-		c.width, c.least = 0, max(proseMin, len(c.title))
-		for _, row := range t.rows {
-			c.width = max(c.width, widthOf(row[i]))
-			for word := range strings.FieldsSeq(row[i]) {
-				c.least = max(c.least, widthOf(word))
-			}
+	for i, block := range p.blocks(t.measured(p.Wide)) {
+		if i > 0 {
+			p.Line("")
 		}
-		if c.width == 0 && len(t.rows) > 0 || c.wide && !p.Wide {
-			continue
+		p.row(block, func(c column) string { return c.title })
+		for n := range t.rows {
+			p.row(block, func(c column) string { return c.cells[n] })
 		}
-		c.width = max(c.width, len(c.title))
-		shown = append(shown, i)
-		total += c.width + len(gap)
-	}
-	if !p.Wide {
-		t.narrow(shown, total-pageWidth)
-	}
-	titles := make([]string, len(t.columns))
-	for i, c := range t.columns {
-		titles[i] = c.title
-	}
-	for _, row := range slices.Insert(slices.Clone(t.rows), 0, titles) {
-		p.row(t.columns, shown, row)
 	}
 	for i, note := range t.notes {
 		if i == 0 {
@@ -156,42 +140,29 @@ func (p *Page) Table(t *Table) {
 	}
 }
 
-// narrow makes the widest columns of prose narrower, by as much as the table is too wide.
-func (t *Table) narrow(shown []int, over int) {
-	for ; over > 0; over-- {
-		widest := &column{}
-		for _, i := range shown {
-			if c := &t.columns[i]; c.prose && c.width > max(c.least, widest.width) {
-				widest = c
-			}
-		}
-		widest.width--
-	}
-}
-
 // row writes one row, in as many lines as its longest cell takes.
-func (p *Page) row(columns []column, shown []int, row []string) {
+func (p *Page) row(columns []column, cellOf func(column) string) {
 	cells := make([][]string, len(columns))
 	lines := 1
-	for _, i := range shown {
-		cells[i] = []string{row[i]}
-		if columns[i].prose {
-			cells[i] = Wrap(row[i], columns[i].width)
+	for i, c := range columns {
+		cells[i] = []string{cellOf(c)}
+		if c.prose {
+			cells[i] = Wrap(cellOf(c), c.width)
 		}
 		lines = max(lines, len(cells[i]))
 	}
 	for n := range lines {
 		var line strings.Builder
-		for _, i := range shown {
+		for i, c := range columns {
 			cell := ""
 			if n < len(cells[i]) {
 				cell = cells[i][n]
 			}
 			align := text.AlignLeft
-			if columns[i].right {
+			if c.right {
 				align = text.AlignRight
 			}
-			line.WriteString(align.Apply(cell, columns[i].width) + gap)
+			line.WriteString(align.Apply(cell, c.width) + gap)
 		}
 		p.Line("%s", line.String())
 	}
