@@ -78,6 +78,7 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.awaitPage("drill", "Snapshot "+string(newest.ID), "in about 41s measured by a drill", "passed drill on")
+	d.awaitPage("lists", "Taken "+string(newest.ID), "backup list --all", "succeeded snapshot")
 	d.awaitPage("fleet", "1 of 1 cluster in need of attention", "warning main no backup was ever verified")
 
 	p, err := plan.New(plan.Plan{

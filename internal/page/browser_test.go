@@ -26,19 +26,21 @@ var states = []struct {
 		"production Protected No findings", "revision 48,211,907 snapshot 1h ago + change log",
 		"8s ago 2026-03-14 03:07:22 UTC", "in about 41s measured by a drill 2d ago", "23 snapshots · 0 gaps",
 		"m1 leader 3.6.16 814", "of 2.0 GiB (39%)", "reaches its quota in 34d", "passed drill on vault",
-		"server.crt 212 days",
+		"server.crt 212 days", "the newest 5 of 23 snapshots", "steward backup list --all",
+		"01KKN4Z7Q8R2V6XH0000000060 48,201,107 812 MiB 1h ago", "succeeded snapshot 8.4s 1h ago",
 	}, []string{"Findings", "Plan", "failed"}},
 	{"degraded", modelOf(degraded()), []string{
 		"Needs attention 2 findings", "Findings warning m3: does not respond", "connection refused",
 		"if it is permanently lost: steward member replace m3", "m3 not responding", "1 gap",
 		"failed verification on m3 block 17", "Certificates m1 /etc/kubernetes/pki/etcd/peer.crt 11 days",
+		"failed snapshot 3.1s 1h2m ago snapshot stream interrupted", "skipped prune", "0000001500 damaged",
 	}, []string{"Protected"}},
 	{"no-quorum", modelOf(noQuorum()), []string{
 		"No quorum", "to the state of 22m ago", "critical quorum lost", "steward restore survivor",
 		"m2 not responding",
 	}, []string{"Protected", "leader"}},
 	{"nothing-backed-up", modelOf(nothingBackedUp()), []string{
-		"production No backup", "no usable backup", "steward backup create",
+		"production No backup", "no usable backup", "steward backup create", "No job has run here yet",
 	}, []string{"Protected", "You can restore"}},
 	{"plan-running", modelOf(planRunning()), []string{
 		"Needs attention A plan is open", "Plan: replace m3 with m4 3 of 6 steps done · about 1m35s left",

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ type growth struct {
 	Size, InUse, Quota int64 // of the member that is closest to its quota; Quota is 0 if unknown
 	Percent            int
 	// Line and Area are polygons in a square of 100, whose top is Top bytes. They are empty without history.
+	// Top is the quota if that is known, since a reader takes the filled share for the used one.
 	Top        int64
 	Line, Area string
 	Since      time.Time
@@ -48,7 +50,7 @@ func newGrowth(c Cluster) *growth {
 		return g
 	}
 	sizes := slices.DeleteFunc(slices.Clone(c.Backups.Snapshots),
-		func(s Snapshot) bool { return s.Size <= 0 || !s.At.Before(c.Survey.At) })
+		func(s Snapshot) bool { return s.Size <= 0 || s.Imported || !s.At.Before(c.Survey.At) })
 	slices.SortFunc(sizes, func(a, b Snapshot) int { return a.At.Compare(b.At) })
 	if len(sizes) > 0 {
 		g.drawHistory(append(sizes[max(0, len(sizes)-maxSizes):], Snapshot{At: c.Survey.At, Size: g.Size}))
@@ -62,9 +64,7 @@ func (g *growth) drawHistory(sizes []Snapshot) {
 	for _, s := range sizes {
 		g.Top = max(g.Top, min(s.Size, 1<<60))
 	}
-	if g.Top += g.Top / 4; g.Quota > 0 && g.Top > g.Quota/4 { // far below the quota, growth looks flat
-		g.Top = g.Quota
-	}
+	g.Top = cmp.Or(g.Quota, 2*g.Top)
 	span, top := last.At.Sub(first.At), float64(g.Top)
 	var points []string
 	for _, s := range sizes {

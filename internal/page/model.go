@@ -46,7 +46,32 @@ type Cluster struct {
 	// Plan is the unfinished plan; nil if there is none.
 	Plan         *Plan
 	Certificates []Certificate
+	// Runs are the last attempts of this daemon's jobs, in any order.
+	Runs []Run
 }
+
+// A Run is one attempt at a job.
+type Run struct {
+	Job     string
+	Ended   time.Time
+	Seconds float64 // 0 if it failed before the work began
+	Outcome Outcome
+	Problem string
+}
+
+// MaxRuns is the most runs of one job that the page shows.
+const MaxRuns = 6
+
+// An Outcome is the result of a run, as the page names it.
+type Outcome string
+
+// The outcomes of a run.
+const (
+	RunSucceeded Outcome = "succeeded"
+	RunFailed    Outcome = "failed"
+	RunSkipped   Outcome = "skipped" // this host is not allowed to do the job
+	RunStopped   Outcome = "stopped" // by a pause or a reload
+)
 
 // A Level says how urgent something is.
 type Level int
@@ -119,6 +144,9 @@ type Snapshot struct {
 	Damaged  bool
 	// Unreadable is set if the store does not return it.
 	Unreadable bool
+	// Imported is set for an imported file. At is the time of the import then, and FileTime the file's claim.
+	Imported bool
+	FileTime time.Time
 }
 
 // A Range is a range of revisions, and the time that it covers.

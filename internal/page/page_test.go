@@ -91,13 +91,10 @@ func TestAxis(t *testing.T) {
 	}
 }
 
-// TestModestSetup checks that the page remarks plain backups on etcd's disk, and scales its chart.
+// TestModestSetup checks that the page remarks plain backups on etcd's disk.
 func TestModestSetup(t *testing.T) {
 	c := healthy()
 	c.Backups.Unencrypted, c.Backups.OnEtcdDisk = true, true
-	for i := range c.Survey.Members {
-		c.Survey.Members[i].Quota = 64 << 30
-	}
 	var b strings.Builder
 	if err := Render(&b, modelOf(c)); err != nil {
 		t.Fatal(err)
@@ -107,7 +104,49 @@ func TestModestSetup(t *testing.T) {
 			t.Errorf("%q is shown: %t", text, !want)
 		}
 	}
-	if g := newGrowth(c); g.Top < g.Size || g.Top > 2*g.Size {
-		t.Errorf("the chart of %d bytes ends at %d", g.Size, g.Top)
+}
+
+// TestLists checks that an imported archive hides no recent snapshot, and a frequent job no rare one.
+func TestLists(t *testing.T) {
+	c := healthy()
+	for i := range 100 {
+		file := Snapshot{ID: "file", At: now, Imported: true, FileTime: before(20 * time.Hour)}
+		c.Backups.Snapshots = append(c.Backups.Snapshots, file)
+		c.Runs = append(c.Runs, Run{Job: "snapshot", Ended: before(time.Duration(i) * time.Second)})
+	}
+	v := newClusterView(c, now, "")
+	var ages []time.Duration
+	for _, s := range v.Latest {
+		ages = append(ages, now.Sub(s.Date())/time.Hour)
+	}
+	if !slices.Equal(ages, []time.Duration{1, 7, 13, 19, 20}) {
+		t.Errorf("snapshots: %+v", v.Latest)
+	}
+	var jobs []string
+	for _, r := range v.LastRuns {
+		jobs = append(jobs, r.Job)
+	}
+	want := []string{"snapshot", "snapshot", "snapshot", "verify-bytes", "prune", "verify-deep"}
+	if !slices.Equal(jobs, want) || !v.LastRuns[0].Ended.Equal(now) {
+		t.Errorf("runs: %+v", v.LastRuns)
+	}
+}
+
+// TestChartShowsShareOfQuota checks that the chart is as full as the database, however small that is.
+func TestChartShowsShareOfQuota(t *testing.T) {
+	for quota, want := range map[int64]string{
+		1 << 40: "100.0,99.9", 8 << 30: "100.0,90.1", 2 << 30: "100.0,60.3", 800 << 20: "100.0,0.0",
+		0: "100.0,50.0",
+	} {
+		c := healthy()
+		for i := range c.Survey.Members {
+			c.Survey.Members[i].Quota = quota
+		}
+		if g := newGrowth(c); !strings.HasSuffix(g.Line, " "+want) {
+			t.Errorf("quota %d: the line is %s, want it to end at %s", quota, g.Line, want)
+		}
+		if got := strings.Contains(rendered(t, modelOf(c)), `class="scale quota"`); got != (quota > 0) {
+			t.Errorf("quota %d: a dashed line is drawn: %t", quota, got)
+		}
 	}
 }

@@ -60,7 +60,15 @@ func healthy() Cluster {
 			InUse: 640 << 20, Quota: 2 << 30,
 		})
 	}
-	return Cluster{Name: "production", Backups: b, Survey: s, Certificates: []Certificate{
+	runs := []Run{
+		{"verify-bytes", before(3 * time.Hour), 6.3, RunSucceeded, ""},
+		{"prune", before(3*time.Hour + time.Minute), 1.4, RunSucceeded, ""},
+		{"verify-deep", before(day), 9.2, RunSucceeded, ""},
+	}
+	for i, taken := range b.Snapshots[:MaxRuns] {
+		runs = append(runs, Run{"snapshot", taken.At, 8.4 - float64(i)/10, RunSucceeded, ""})
+	}
+	return Cluster{Name: "production", Backups: b, Survey: s, Runs: runs, Certificates: []Certificate{
 		{Name: "etcd-ca", Where: "/etc/kubernetes/pki/etcd/ca.crt", Expires: now.Add(3200 * day)},
 		{Name: "m1", Where: "/etc/kubernetes/pki/etcd/server.crt", Expires: now.Add(212 * day)},
 		{Name: "m1", Where: "/etc/kubernetes/pki/etcd/peer.crt", Expires: now.Add(212 * day)},
@@ -86,6 +94,10 @@ func degraded() Cluster {
 	b.Windows = []Range{rangeOf(73*time.Hour, 9*time.Hour, ""), rangeOf(7*time.Hour, 8*time.Second, "")}
 	b.Gaps = []Range{rangeOf(9*time.Hour, 7*time.Hour, "compacted before it was recorded")}
 	b.Snapshots[4].Damaged = true
+	c.Runs[1].Outcome, c.Runs[1].Problem = RunSkipped, "not allowed: access denied"
+	c.Runs = append(c.Runs, Run{
+		"snapshot", before(62 * time.Minute), 3.1, RunFailed, "snapshot stream interrupted after 310 MiB of 812 MiB",
+	})
 	b.Verifications[1].OK, b.Verifications[1].Problem = false, "block 17 has another checksum"
 	return c
 }
@@ -107,6 +119,7 @@ func noQuorum() Cluster {
 func nothingBackedUp() Cluster {
 	c := healthy()
 	c.Backups, c.Certificates = &Backups{Store: "s3://backups/etcd", Read: before(time.Second)}, nil
+	c.Runs = nil
 	return c
 }
 
@@ -135,6 +148,7 @@ func hostile() Model {
 	c.Name = evil
 	c.Plan = &Plan{ID: evil, Title: evil, Phase: evil, Steps: []Step{{evil, evil, evil, Failed}}}
 	c.Survey.Summary = evil
+	c.Runs[0] = Run{evil, time.Time{}, math.Inf(1), RunFailed, evil + strings.Repeat("W", 1<<20)}
 	c.Survey.Members[0] = Member{evil, "leader", evil, true, math.MaxInt64, -1, 1, 1 << 40}
 	c.Findings = []Finding{{
 		Level: Critical, Member: evil, Text: evil, Evidence: evil + strings.Repeat("W", 1<<20),

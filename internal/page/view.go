@@ -21,6 +21,8 @@ const (
 	maxChecks       = 5
 	maxCertificates = 12
 	maxRanges       = 25
+	maxSnapshots    = 5
+	maxJobs         = 25
 )
 
 // maxFleet limits the rows of a fleet.
@@ -52,6 +54,8 @@ type clusterView struct {
 	StepsDone int
 	Expiring  limited[certificateView]
 	Checks    []Check
+	Latest    []snapshotView
+	LastRuns  []Run
 	Timeline  *timeline
 	Growth    *growth
 }
@@ -121,6 +125,7 @@ func newClusterView(c Cluster, now time.Time, anchor string) clusterView {
 	v := clusterView{Cluster: c, Now: now, Anchor: anchor, Growth: newGrowth(c)}
 	v.Level, v.Verdict = verdictOf(c)
 	v.Found, v.Expiring = findingViews(c.Findings), certificateViews(c.Certificates, now)
+	v.LastRuns = lastRuns(c.Runs)
 	if c.Survey != nil {
 		v.Members = limitTo(maxMembers, c.Survey.Members)
 	}
@@ -137,6 +142,7 @@ func newClusterView(c Cluster, now time.Time, anchor string) clusterView {
 			limitTo(maxChecks, b.Verifications).Shown)
 		slices.SortStableFunc(v.Checks, func(a, b Check) int { return b.At.Compare(a.At) })
 		v.Timeline = newTimeline(b, now)
+		v.Latest = snapshotViews(b)
 		checks := slices.Concat(b.Drills, b.Verifications) // a drill is closer to a restore
 		if i := slices.IndexFunc(checks, func(c Check) bool { return c.OK && c.RestoreSeconds > 0 }); i >= 0 {
 			v.Estimate = &checks[i]

@@ -56,12 +56,13 @@ func (h *healthState) leadWithRecover(out *page.Cluster) {
 	worst.Next = hint.Join("; ", hint.F("as root on a master: {steward recover}"), worst.Next)
 }
 
-// fillPage adds the backups, their findings and the plan.
+// fillPage adds the backups, their findings, the jobs and the plan.
 func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 	c.shown.noteView()
 	c.shown.mu.Lock()
 	out.Plan = c.shown.plan
 	c.shown.mu.Unlock()
+	out.Runs = c.pageRuns()
 	c.mu.Lock()
 	changes, backups, drills, newest := c.changes, c.held.page, c.held.drills, c.held.newest
 	c.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/page"
 )
 
@@ -35,7 +36,22 @@ func pageOf(f *checkup.Facts, c datedCatalog) *pageBackups {
 			p.At, p.Imported = file.FileTime, true
 		}
 	}
+	b.markImported(f.History.Imports())
 	return b
+}
+
+// markImported gives imported files their own dates.
+func (b *pageBackups) markImported(imports []lineage.Import) {
+	dates := map[string]time.Time{}
+	for _, file := range imports {
+		if file.Member == "" { // else it is a snapshot of a member
+			dates[string(file.ID)] = file.FileTime
+		}
+	}
+	for i := range b.Snapshots {
+		s := &b.Snapshots[i]
+		s.FileTime, s.Imported = dates[s.ID]
+	}
 }
 
 // newestOn returns the newest backup of a timeline that is not known to be bad; "" if there is none.

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/internal/memory"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/page"
 	"etcd-steward/membership/health"
 )
 
@@ -83,7 +84,8 @@ type jobState struct {
 	lastErr     error     // of the last attempt; nil after a success
 	failing     time.Time // since then, every attempt has failed
 	notAllowed  string
-	wasDenied   bool // since the start or the last reload
+	wasDenied   bool       // since the start or the last reload
+	runs        []page.Run // the last attempts, the oldest first
 }
 
 func newState() *state { return &state{clusters: map[string]*clusterState{}} }
@@ -246,6 +248,9 @@ func (j *jobState) start() {
 func (j *jobState) idle() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if !j.running.IsZero() {
+		j.noteRunLocked(page.RunStopped, "")
+	}
 	j.running = time.Time{}
 }
 
@@ -253,6 +258,7 @@ func (j *jobState) idle() {
 func (j *jobState) succeed(took time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.noteRunLocked(page.RunSucceeded, "")
 	j.running, j.lastErr, j.notAllowed = time.Time{}, nil, ""
 	j.lastSuccess, j.seconds = time.Now(), took.Seconds()
 }
@@ -270,6 +276,7 @@ func (j *jobState) fail(reason string, err error) {
 	if j.lastErr == nil {
 		j.failing = time.Now()
 	}
+	j.noteRunLocked(page.RunFailed, err.Error())
 	j.running, j.lastErr = time.Time{}, err
 	j.failures[reason]++
 }
@@ -279,6 +286,7 @@ func (j *jobState) fail(reason string, err error) {
 func (j *jobState) deny(why string) (news bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.noteRunLocked(page.RunSkipped, why)
 	news, j.wasDenied = !j.wasDenied, true
 	j.running, j.lastErr, j.notAllowed = time.Time{}, nil, why
 	return news
