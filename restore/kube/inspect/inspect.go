@@ -80,7 +80,9 @@ func PrintEach(ctx context.Context, w io.Writer, r *kube.Reader, queries []kube.
 	case o.Format == "yaml", o.Format == "json":
 		p = &documentPrinter{Options: o, out: out, listing: l, list: !single}
 	default:
-		p = &tablePrinter{Options: o, out: out, problems: &l.Problems, reader: r, query: q}
+		p = &tablePrinter{
+			Options: o, out: out, width: term.Width(w), problems: &l.Problems, reader: r, query: q,
+		}
 	}
 	for _, q := range queries {
 		before := l.Printed

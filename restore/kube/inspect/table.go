@@ -22,6 +22,7 @@ const chunkRows = 5000
 type tablePrinter struct {
 	Options
 	out      io.Writer
+	width    int // of the terminal; 0 if out is none
 	problems *Problems
 	reader   *kube.Reader
 	query    kube.Query
@@ -63,10 +64,14 @@ func (p *tablePrinter) finish() error {
 		return nil
 	}
 	page := term.Page{Wide: p.Format == "wide"}
+	if !p.NoHeaders { // a table that is split needs its titles
+		page.Width = p.width
+	}
 	page.Table(p.chunk)
 	text := page.String()
-	if p.chunk = nil; p.rows > chunkRows || p.NoHeaders {
-		_, text, _ = strings.Cut(text, "\n") // only the first chunk can have titles
+	p.chunk = nil
+	if p.NoHeaders || p.rows > chunkRows && p.width == 0 {
+		_, text, _ = strings.Cut(text, "\n") // scripts expect the titles once
 	}
 	_, err := io.WriteString(p.out, text)
 	return err

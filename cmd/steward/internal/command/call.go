@@ -78,9 +78,7 @@ func (c *Call) Print(text string) error {
 // PrintTo writes a page for people.
 func (c *Call) PrintTo(w io.Writer, page func(*term.Page)) error {
 	p := c.Page()
-	if !p.Wide {
-		p.Width = term.Width(w)
-	}
+	p.Width = term.Width(w)
 	page(p)
 	c.Bars.Close(true)
 	_, err := io.WriteString(w, p.String())

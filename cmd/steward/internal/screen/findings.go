@@ -85,6 +85,8 @@ func PrintNext[A fail.Advice](p *term.Page, advice A) {
 	next := hint.F("%s", advice).Parsed()
 	columns := stepColumns
 	switch {
+	case p.Wide && p.Width > 2*stepMargins:
+		columns = p.Width - stepMargins
 	case p.Wide:
 		columns = len(next.String())
 	case p.Width > 2*stepMargins:

@@ -90,7 +90,8 @@ func printSettings(p *term.Page, settings []config.Setting) {
 		rows = append(rows, []string{s.Field, value, s.From})
 		t.Row(s.Field, value, s.From)
 	}
-	if p.Wide {
+	const tableWidth = 160 // a narrower terminal would part the fields from their values
+	if p.Wide && (p.Width == 0 || p.Width >= tableWidth) {
 		p.Table(t)
 		return
 	}
