@@ -52,7 +52,7 @@ func addCommand(t *testing.T, l list, program, command string) {
 			continue
 		}
 		for name := range strings.SplitSeq(row[1], ", ") {
-			if heading == "COMMANDS:" {
+			if strings.HasPrefix(heading, "COMMANDS") {
 				addCommand(t, l, program, command+" "+name)
 			} else if strings.HasSuffix(heading, "OPTIONS:") {
 				flag, _, takesValue := strings.Cut(name, " ")

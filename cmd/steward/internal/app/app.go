@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 
 	"etcd-steward/cmd/steward/internal/backupcmd"
@@ -57,33 +58,20 @@ func Tree(o Options) *command.Tree {
 		tlscmd.Kind(),
 		restorecmd.Kind(),
 	}, o.Kinds...)
-	root := rootCommand(
-		setupcmd.Setup(),
-		backupcmd.Backup(),
-		recovercmd.Command(o.runStep),
-		restorecmd.Command(),
-		restorecmd.Drill(),
-		backupcmd.Identity(),
-		membercmd.Command(restorecmd.RestoreKitOfMember, heal.Command(o.runStep), pod.Command(o.runStep)),
-		healthcmd.Health(),
-		healthcmd.Fleet(),
-		healthcmd.Audit(),
-		tlscmd.Command(),
-		kubecmd.Command(),
-		keyscmd.Command(),
-		plancmd.Command(kinds...),
-		healthcmd.Doctor(),
-		maintaincmd.Defrag(),
-		maintaincmd.Compact(),
-		maintaincmd.Alarm(),
-		maintaincmd.Nospace(),
-		backupcmd.Pause(),
-		setupcmd.Config(),
-		versionCommand(),
-		completionCommand(),
-		completeCommand(o),
-		manCommand(o),
-	)
+	root := rootCommand(slices.Concat(
+		forTask("for everyday use",
+			setupcmd.Setup(), healthcmd.Health(), backupcmd.Backup(),
+			recovercmd.Command(o.runStep), restorecmd.Command(), kubecmd.Command()),
+		forTask("to read backups, and to rehearse a restore",
+			keyscmd.Command(), restorecmd.Drill(), backupcmd.Identity()),
+		forTask("to maintain the cluster",
+			membercmd.Command(restorecmd.RestoreKitOfMember, heal.Command(o.runStep), pod.Command(o.runStep)),
+			tlscmd.Command(), plancmd.Command(kinds...), backupcmd.Pause(),
+			maintaincmd.Defrag(), maintaincmd.Compact(), maintaincmd.Alarm(), maintaincmd.Nospace()),
+		forTask("to investigate",
+			healthcmd.Doctor(), healthcmd.Fleet(), healthcmd.Audit(), setupcmd.Config(), versionCommand()),
+	)...)
+	root.Commands = append(root.Commands, completionCommand(), completeCommand(o), manCommand(o))
 	root.Commands = append(root.Commands, restorecmd.Children()...)
 	root.Commands = append(root.Commands, recovercmd.Agent(o.runStep))
 	return command.NewTree(root, o.Env)

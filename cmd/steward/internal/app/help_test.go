@@ -120,3 +120,19 @@ func stewardCalls(t *testing.T, script string) (calls [][]string) {
 	})
 	return calls
 }
+
+// TestHelpIsGrouped also checks what a person sees of it on the first screen.
+func TestHelpIsGrouped(t *testing.T) {
+	lines := strings.Split(outputOf(t, "--help"), "\n")
+	first := strings.Join(lines[:24], "\n")
+	for _, want := range []string{"steward recover", "setup", "health", "backup", "recover", "restore", "kube"} {
+		if !strings.Contains(first, "\n   "+want+" ") {
+			t.Errorf("the first screen lacks %s:\n%s", want, first)
+		}
+	}
+	for _, c := range Tree(Options{}).Root.Commands {
+		if !c.Hidden && c.Task == "" {
+			t.Errorf("%s is in no group of the help", c.Name)
+		}
+	}
+}

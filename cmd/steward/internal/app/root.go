@@ -22,6 +22,14 @@ All commands: steward --help
 One command:  steward COMMAND --help
 `
 
+// forTask puts commands below one heading of the help.
+func forTask(task string, commands ...*command.Spec) []*command.Spec {
+	for _, c := range commands {
+		c.Task = task
+	}
+	return commands
+}
+
 func rootCommand(commands ...*command.Spec) *command.Spec {
 	var showVersion bool
 	return &command.Spec{

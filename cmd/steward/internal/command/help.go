@@ -50,13 +50,7 @@ func (s *Spec) help(level helpLevel) string {
 	if len(s.Examples) > 0 {
 		blocks = append(blocks, "EXAMPLES:\n"+s.exampleLines())
 	}
-	var commands, options, shared []helpRow
-	for _, c := range s.Commands {
-		if !c.Hidden {
-			names := append([]string{c.Name}, c.Aliases...)
-			commands = append(commands, helpRow{strings.Join(names, ", "), c.Summary})
-		}
-	}
+	var options, shared []helpRow
 	for _, f := range s.Shown() {
 		if level == fullHelp || len(s.Commands) == 0 && f.groups&^DryRun == 0 && !f.rare {
 			options = append(options, helpRow{f.label(), s.describe(f)})
@@ -68,9 +62,31 @@ func (s *Spec) help(level helpLevel) string {
 	} else if len(s.Commands) == 0 {
 		shared = s.namedRows()
 	}
-	blocks = append(blocks, level.section("COMMANDS:", commands), level.section("OPTIONS:", options),
+	blocks = append(blocks, s.commandSections(level)...)
+	blocks = append(blocks, level.section("OPTIONS:", options),
 		level.section("MORE OPTIONS (explained by --help-all):", shared))
 	return paragraphs(blocks...) + "\n"
+}
+
+// commandSections returns the commands of a group, below one heading for each task.
+func (s *Spec) commandSections(level helpLevel) (sections []string) {
+	var headings []string
+	rows := map[string][]helpRow{}
+	for _, c := range s.Commands {
+		if c.Hidden {
+			continue
+		}
+		heading := strings.TrimSpace("COMMANDS "+c.Task) + ":"
+		if rows[heading] == nil {
+			headings = append(headings, heading)
+		}
+		names := append([]string{c.Name}, c.Aliases...)
+		rows[heading] = append(rows[heading], helpRow{strings.Join(names, ", "), c.Summary})
+	}
+	for _, heading := range headings {
+		sections = append(sections, level.section(heading, rows[heading]))
+	}
+	return sections
 }
 
 func paragraphs(blocks ...string) string {

@@ -15,6 +15,8 @@ type Spec struct {
 	Hidden  bool
 	// Summary is the line in the list of commands.
 	Summary string
+	// Task completes the heading "COMMANDS" above that line, as in "to investigate".
+	Task string
 	// Args names the arguments. Those in brackets may be missing, and dots let the last one be repeated.
 	Args string
 	// AnyArgs passes arguments on as they are, even blank ones: a key of etcd can be anything.
