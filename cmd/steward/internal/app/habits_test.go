@@ -33,9 +33,6 @@ func TestHabits(t *testing.T) {
 		}
 	}
 	for typed, want := range map[string]string{
-		"snapshot save x.db":                        "steward backup create",
-		"snapshot":                                  "status: steward backup verify --from-file FILE",
-		"-w table endpoint status --cluster":        "steward member list",
 		"defrag --cluster":                          "finds all members",
 		"--password secret member list":             "ETCDCTL_PASSWORD",
 		"health --insecure-skip-tls-verify":         "--cacert",

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -22,7 +23,7 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 		if isFlag {
 			respelled, err := t.respellFlag(args[i:])
 			if err != nil {
-				return nil, err
+				return nil, cmp.Or(t.foreignCommand(args), err)
 			}
 			arg, args[i] = respelled, respelled
 		}
@@ -48,7 +49,8 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 			if n := len(l.valued); n > 0 && l.valued[n-1].err != nil { // arg was refused as a flag's value
 				return l, nil //nolint:nilerr // checkFlagValues reports it
 			}
-			return nil, l.command.unknownCommand(args[i:])
+			unknown := l.command.unknownCommand(arg, t.adviceWithin(l.command, args))
+			return nil, cmp.Or(t.foreignCommand(args), unknown)
 		default:
 			l.command = l.command.Find(arg)
 		}
@@ -61,20 +63,13 @@ func (t *Tree) sort(args []string) (*sortedLine, error) {
 
 var helpFlags = map[string]helpLevel{"h": shortHelp, "help": shortHelp, "help-all": fullHelp}
 
-// unknownCommand returns the error for the first of words.
-func (s *Spec) unknownCommand(words []string) error {
-	name, advice := words[0], s.helpCommand()
+// unknownCommand returns the error for a name that s lacks. A similar name replaces the advice.
+func (s *Spec) unknownCommand(name string, advice hint.Text) error {
 	if best := Resembling(name, s.CommandNames()); best != "" {
 		advice = hint.F("did you mean `{%s %s %s}`?", program, s.path, best)
 	}
 	if found := s.below(name); !found.IsZero() {
 		advice = hint.F("did you mean %s?", found)
-	}
-	if len(s.path) == 0 || s.Name == "kube" && name == "describe" {
-		advice = equivalentOf(words).Or(advice)
-	}
-	if s.Name == "kube" && (name == "undo" || name == "undelete") {
-		advice = hint.F("to list deletions with the commands that undo them: {steward kube history --deleted}")
 	}
 	return fail.New(fail.Usage, fmt.Errorf("unknown command `%s %s`", s.fullName(), name), advice)
 }

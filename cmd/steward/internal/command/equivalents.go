@@ -1,12 +1,6 @@
 package command
 
-import (
-	"maps"
-	"slices"
-	"strings"
-
-	"etcd-steward/internal/hint"
-)
+import "etcd-steward/internal/hint"
 
 const (
 	omitTuning  = "omit it: the connection needs no tuning"
@@ -35,45 +29,124 @@ var foreignFlags = map[string]string{ //nolint:gosec // advice, not credentials
 	"sort-by":                  "pipe the output into sort",
 }
 
-// equivalents returns what does the work of the commands of etcdctl, etcdutl and kubectl.
-func equivalents() map[string]hint.Text {
-	health := hint.F("{steward health}")
-	all := map[string]hint.Text{
-		"snapshot save":    hint.F("{steward backup create}; for a file, then {steward backup export --to-revision newest --to FILE}"),
-		"snapshot status":  hint.F("{steward backup verify --from-file FILE}"),
-		"snapshot restore": hint.F("{steward restore plan --from-file FILE}; for a directory alone, {steward restore data-dir --from-file FILE}"),
-		"endpoint health":  health,
-		"endpoint status":  hint.F("{steward member list}"),
-		"endpoint hashkv":  health,
-		"cluster-health":   health,
-		"check":            health,
-		"status":           health,
-		"hashkv":           hint.F("{steward backup verify --from-file FILE}"),
-		"compaction":       hint.F("{steward compact --revision REVISION}"),
-		"move-leader":      hint.F("{steward member move-leader MEMBER}"),
-		"downgrade":        hint.F("{steward member upgrade plan --to VERSION}"),
-		"get":              hint.F("to read a backup: {steward keys get KEY}, or {steward kube get TYPE}"),
-		"describe":         hint.F("{steward kube get TYPE/NAME -o yaml}; for its changes, {steward kube history TYPE/NAME}"),
-		"watch":            hint.F("for past changes: {steward keys history KEY}"),
-	}
-	for name := range strings.FieldsSeq("put del txn lease lock elect auth user role make-mirror") {
-		all[name] = hint.F("steward has no equivalent: {etcdctl %s --help}", name)
-	}
-	return all
+// An equivalent says what to type instead of commands of other tools, or of likely guesses.
+type equivalent struct {
+	// phrases are separated by commas. One that names a group of steward stands for that group without a
+	// command of its own.
+	phrases string
+	advice  hint.Text
 }
 
-// equivalentOf returns advice for another program's command, if words begin with one.
-func equivalentOf(words []string) hint.Text {
-	all := equivalents()
-	var group []hint.Text
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		switch first, second, _ := strings.Cut(name, " "); {
-		case first != words[0]:
-		case second == "" || slices.Contains(words, second):
-			return all[name]
-		default:
-			group = append(group, hint.F("%s: {%s}", second, all[name].Commands()[0].Words))
-		}
+// equivalents returns the table for etcdctl, etcdutl, kubectl, kubeadm, k3s, talosctl, restic, Velero,
+// Litestream and pgBackRest.
+//
+//nolint:funlen // a table
+func equivalents() []equivalent {
+	return []equivalent{
+		{
+			"init, install, start, replicate, schedule, stanza-create, backup init, backup schedule",
+			hint.F("to start scheduled backups, as root: {steward setup}; " +
+				"without root, begin with: {steward identity new}"),
+		},
+		{
+			"uninstall, reset",
+			hint.F("to stop the backups on this master: {steward setup --undo}; " +
+				"to take a member out of the cluster: {steward member remove MEMBER}"),
+		},
+		{
+			"status, endpoint health, endpoint hashkv, cluster-health, etcd status",
+			hint.F("{steward health}"),
+		},
+		{
+			"check",
+			hint.F("for the cluster: {steward health}; for the stored backups: {steward backup verify}"),
+		},
+		{"endpoint, etcd", hint.F("{steward health}; for the members: {steward member list}")},
+
+		{"backup", hint.F("to take a backup: {steward backup create}; all commands: {steward backup --help}")},
+		{
+			"save, snapshot save, snapshot create, etcd snapshot, etcd-snapshot, etcd-snapshot save, " +
+				"backup save, backup snapshot, backup now",
+			hint.F("{steward backup create}; " +
+				"for a file, then: {steward backup export --to-revision newest --to FILE}"),
+		},
+		{
+			"snapshot",
+			hint.F("to take one: {steward backup create}; to list them: {steward backup list}; " +
+				"to check a file: {steward backup verify --from-file FILE}"),
+		},
+		{
+			"import, backup import, backup add, snapshot import",
+			hint.F("{steward backup create --from-file FILE}"),
+		},
+		{
+			"snapshots, backups, info, stats, generations, ltx, wal, get backups, snapshot list, snapshot ls, " +
+				"etcd-snapshot list, etcd-snapshot ls, backup get, backup snapshots, backup status, backup info",
+			hint.F("{steward backup list}"),
+		},
+		{
+			"list, ls",
+			hint.F("backups: {steward backup list}; members: {steward member list}; " +
+				"the keys in a backup: {steward keys get --prefix --keys-only}"),
+		},
+		{"backup describe", hint.F("{steward backup show ID}")},
+		{"backup check", hint.F("{steward backup verify}")},
+		{"snapshot status, snapshot verify, hashkv", hint.F("{steward backup verify --from-file FILE}")},
+		{"backup download", hint.F("{steward backup export --to-revision newest --to FILE}")},
+		{
+			"forget, prune, expire, snapshot delete, snapshot prune, etcd-snapshot delete, etcd-snapshot prune, " +
+				"backup delete, backup remove, backup rm, backup forget, backup expire",
+			hint.F("backups are removed by the retention policy; " +
+				"to see which would be: {steward backup prune --dry-run}"),
+		},
+
+		{
+			"restore, backup restore, restore create, restore latest, restore newest",
+			hint.F("for the whole cluster: {steward recover}; for one data directory: " +
+				"{steward restore data-dir --data-dir DIR}; all commands: {steward restore --help}"),
+		},
+		{
+			"snapshot restore, etcd-snapshot restore, bootstrap",
+			hint.F("for the whole cluster: {steward recover --from-file FILE}; " +
+				"for one data directory: {steward restore data-dir --from-file FILE --data-dir DIR}"),
+		},
+		{"server, cluster-reset, repair", hint.F("to repair or restore a cluster: {steward recover}")},
+		{"restore get, restore describe, restore logs", hint.F("{steward restore status}")},
+
+		{
+			"get, find, dump",
+			hint.F("to read a backup: {steward keys get KEY}, or {steward kube get TYPE}"),
+		},
+		{"keys list, keys ls", hint.F("{steward keys get --prefix --keys-only}")},
+		{"kube list, kube ls", hint.F("{steward kube get TYPE}")},
+		{"keys restore, keys put", hint.F("to put a key of a backup back: {steward keys apply KEY}")},
+		{"kube restore", hint.F("{steward kube apply TYPE/NAME}")},
+		{
+			"describe, kube describe",
+			hint.F("{steward kube get TYPE/NAME -o yaml}; for its changes, {steward kube history TYPE/NAME}"),
+		},
+		{
+			"kube undo, kube undelete",
+			hint.F("to list deletions with the commands that undo them: {steward kube history --deleted}"),
+		},
+		{"watch", hint.F("for past changes: {steward keys history KEY}")},
+
+		{"members, endpoint status, etcd members, member status", hint.F("{steward member list}")},
+		{"member delete, etcd remove-member, etcd leave", hint.F("{steward member remove MEMBER}")},
+		{"move-leader, etcd forfeit-leadership", hint.F("{steward member move-leader MEMBER}")},
+		{"downgrade, etcd downgrade", hint.F("{steward member upgrade plan --to VERSION}")},
+		{"compaction", hint.F("{steward compact --revision REVISION}")},
+		{"etcd defrag", hint.F("{steward defrag}")},
+		{"etcd alarm", hint.F("{steward alarm list}")},
+		{
+			"certs, certificate",
+			hint.F("for etcd's certificates: {steward tls check}; to renew them: {steward tls rotate leaf}"),
+		},
+		{"key", hint.F("for the key that decrypts backups: {steward identity --help}; " +
+			"for etcd's keys: {steward keys --help}")},
+		{
+			"put, del, txn, lease, lock, elect, auth, user, role, make-mirror",
+			hint.F("steward has no equivalent: {etcdctl --help}"),
+		},
 	}
-	return hint.Join("; ", group...)
 }

@@ -32,7 +32,7 @@ func (c *Call) parseFlags(words []string) error {
 	app := &cli.App{
 		Name: program, HideHelp: true, Writer: io.Discard,
 		ExitErrHandler: func(*cli.Context, error) {},
-		OnUsageError:   func(_ *cli.Context, err error, _ bool) error { return c.spec.wrongFlag(err) },
+		OnUsageError:   func(_ *cli.Context, err error, _ bool) error { return c.wrongFlag(err) },
 		Action: func(parsed *cli.Context) error {
 			for _, f := range c.spec.accepted {
 				if parsed.IsSet(f.Name()) {
@@ -49,15 +49,21 @@ func (c *Call) parseFlags(words []string) error {
 }
 
 // wrongFlag replaces the parser's error for an unknown flag by one with a suggestion.
-func (s *Spec) wrongFlag(err error) error {
-	advice := s.helpCommand()
+func (c *Call) wrongFlag(err error) error {
+	s := c.spec
+	advice := c.tree.adviceWithin(s, s.path)
 	if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); ok {
 		name = strings.TrimLeft(name, "-")
 		names := []string{"help"}
 		for _, f := range s.Shown() {
 			names = append(names, f.names...)
 		}
-		if best := Resembling(name, names); best != "" {
+		best := Resembling(name, names)
+		switch {
+		case best == "":
+		case len(s.Commands) > 0: // the flag can as well be another tool's
+			advice = hint.F("did you mean --%s? Otherwise: %s", best, advice)
+		default:
 			advice = hint.F("did you mean --%s? `%s` lists all flags", best, advice)
 		}
 		advice = hint.Plain(foreignFlags[name]).Or(advice)

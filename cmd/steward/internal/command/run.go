@@ -22,7 +22,8 @@ func (c *Call) Check() error {
 		return nil
 	}
 	if len(c.spec.Commands) > 0 && c.spec != c.tree.Root && (len(c.given) == 0 || len(c.Arguments) > 0) {
-		return c.Usage("`%s` needs a command", c.spec.fullName())
+		return fail.New(fail.Usage, fmt.Errorf("`%s` needs a command", c.spec.fullName()),
+			c.tree.adviceWithin(c.spec, c.spec.path))
 	}
 	if err := c.checkFormat(); err != nil {
 		return err
