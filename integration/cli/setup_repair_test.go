@@ -67,7 +67,7 @@ func TestSetupRepairs(t *testing.T) {
 	// No command has taken a backup yet, so the daemon has run the plugin in its sandbox.
 	wantReadable(t, m, etcd)
 	out := wantShell(t, m, 0, "Join code: ", command+"; test ! -e /etc/steward/.steward.yaml.tmp-1")
-	wantShell(t, m, 0, "^unchanged(.|\n)*do not have the join code", command+" 2>/dev/null")
+	wantShell(t, m, 0, "^unchanged(.|\n)*join code. If you have lost it", command+" 2>/dev/null")
 	m.Systemctl(t, "start", "steward-kit.service")
 
 	// A second signing key stands in for a second master.

@@ -117,6 +117,9 @@ func TestSetup(t *testing.T) {
 		!strings.Contains(screen, "LoadCredential=") || !strings.Contains(screen, "Move "+defaultIdentity) {
 		t.Fatal("want the drop-in, the reminder, the command and the code, but not the identity")
 	}
+	if strings.Index(screen, "# RECOVERY CARD") > strings.Index(screen, "You must keep") {
+		t.Error("on a terminal, the card must not push the join code off the screen")
+	}
 	join, code := printed[1], printed[2]
 	env := fmt.Sprintf("export STORE=%s STEWARD_S3_ENDPOINT=%s STEWARD_S3_CA_FILE=/root/ca.pem\n", url,
 		s3.Endpoint)

@@ -79,6 +79,12 @@ func (c Card) Script() (string, error) {
 	return b.String(), nil
 }
 
+// LeavesOut reports whether the card names files of the masters that a restore needs and no backup has.
+func (c Card) LeavesOut() bool {
+	ownersFiles := c.Owner != nil && c.Owner.Token() == "" && len(c.Owner.Keep) > 0
+	return c.NoKit || len(c.CAKeys) > 0 || ownersFiles
+}
+
 func (c Card) thingsToKeep(hasCA bool, omitted []string) (all []string) {
 	cfg := c.Config
 	if !cfg.Encryption.None {

@@ -37,21 +37,32 @@ func showCard(ctx context.Context, c *command.Call) error {
 		return err
 	}
 	out := setupResult{Store: cfg.Store, Cluster: r.Cluster()}
-	if out.Card, err = recoveryCard(ctx, s, r); err != nil {
+	err = out.addCard(ctx, s, r)
+	if err != nil {
 		return err
 	}
 	return s.Answer(out, out.printCard)
 }
 
+func (r *setupResult) addCard(ctx context.Context, s *command.Session, in *repo.Repo) error {
+	card, err := recoveryCard(ctx, s, in)
+	if err != nil {
+		return err
+	}
+	r.leavesOut = card.LeavesOut()
+	r.Card, err = card.Script()
+	return err
+}
+
 // recoveryCard returns this master's card. The store says whether a node kit exists.
-func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (text string, err error) {
-	card := provision.Card{Config: s.Config}
+func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (card provision.Card, err error) {
+	card.Config = s.Config
 	if card.Cluster, err = s.Cluster(); err != nil {
-		return "", err
+		return card, err
 	}
 	listed, err := roster.Hosts(ctx, r.Documents())
 	if err != nil {
-		return "", err
+		return card, err
 	}
 	card.Masters = provision.SortHosts(ctx, r, listed).Masters
 	line, _ := s.Config.PublicKey()
@@ -61,13 +72,13 @@ func recoveryCard(ctx context.Context, s *command.Session, r *repo.Repo) (text s
 	_, err = kits.Of(r.Documents()).Find(ctx, command.Hostname(), "")
 	card.NoKit = errors.Is(err, kits.ErrNone) || errors.Is(err, trust.ErrUntrusted)
 	if err != nil && !card.NoKit {
-		return "", err
+		return card, err
 	}
 	m := s.Machine()
 	if card.Owner = m.Owner; !card.Cluster.Kit.CAKeys || m.Owner != nil && card.NoKit {
 		card.CAKeys = checkup.CAKeys(m)
 	}
-	return card.Script()
+	return card, nil
 }
 
 func (r setupResult) printCard(p *term.Page) { p.Verbatim(r.Card) }

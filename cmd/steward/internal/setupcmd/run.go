@@ -64,6 +64,8 @@ type setupResult struct {
 	LeftOut []leftOutEtcd `json:"etcds_left_out,omitempty"`
 
 	hosts provision.Hosts // Masters, sorted
+	// leavesOut says that the card names files which no backup has.
+	leavesOut bool
 }
 
 func (u *setupRun) setUpMaster(ctx context.Context) error {
@@ -128,7 +130,11 @@ func (u *setupRun) changeMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(u.Answer(u.result, u.printProtection), u.unprotected, u.result.unprovenSecondary())
+	ending := u.printInPipe
+	if term.IsTerminal(u.Stdout) {
+		ending = u.printOnTerminal
+	}
+	return cmp.Or(u.Answer(u.result, ending), u.unprotected, u.result.unprovenSecondary())
 }
 
 // applyChanges writes no file until the store has passed its test.

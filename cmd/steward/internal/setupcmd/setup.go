@@ -26,11 +26,11 @@ func Setup() *command.Spec {
 	o := new(setupOptions)
 	return &command.Spec{
 		Name:    "setup",
-		Summary: "configure stewardd on this master, start it, and wait for the first proven backup",
+		Summary: "start scheduled backups on this master, and prove the first one",
 		Help: `Run it as root. It finds etcd, asks for the store and for who can read backups,
 and shows every file before it writes it. Run it again to change or repair.`,
-		Details: `At the end it prints the command and the code for the other masters, and the
-recovery card, which prepares an empty machine for a restore. Every answer is also a flag. Without
+		Details: `It prints the recovery card, which prepares an empty machine for a restore, and
+the command and the code for the other masters. Every answer is also a flag. Without
 --code-file, --join asks for the code.
 
 --new-identity has no effect if recipients are configured. After --pin, objects that other keys have

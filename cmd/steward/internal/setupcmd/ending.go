@@ -1,0 +1,133 @@
+package setupcmd
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"etcd-steward/backup/store"
+	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+// printOnTerminal begins with the card, which can fill a screen, so that the join code stays in view.
+func (u *setupRun) printOnTerminal(p *term.Page) {
+	if u.result.Changed {
+		p.Line("")
+		u.result.printCard(p)
+		p.Line("")
+	}
+	u.printProtection(p)
+	u.printThingsToKeep(p)
+}
+
+// printInPipe ends with the card. A script that cuts it from its first line on must not get the join code.
+func (u *setupRun) printInPipe(p *term.Page) {
+	u.printProtection(p)
+	u.printThingsToKeep(p)
+	if u.result.Changed {
+		p.Line("")
+		u.result.printCard(p)
+	}
+}
+
+// printProtection says what is protected now, and what is not yet.
+func (u *setupRun) printProtection(p *term.Page) {
+	r, cl := u.result, &u.Config.Clusters[0]
+	switch {
+	case u.unprotected != nil:
+		p.Line("NOT PROVEN: a restore from %s may not use this etcd's backups", r.Store)
+	case r.Changed:
+		p.Line("changed: cluster %s is backed up to %s", r.Cluster, r.Store)
+	default:
+		p.Line("unchanged: cluster %s is backed up to %s", r.Cluster, r.Store)
+	}
+	readers, changes := strings.Join(r.Recipients, ", "), "not recorded"
+	if readers == "" {
+		readers = "everybody with access to the store (not encrypted)"
+	}
+	if cl.Records() {
+		changes = fmt.Sprintf("stored within %v; any moment of the last %v can be restored", cl.Changes.Flush,
+			cl.Retention.AnyMoment)
+	}
+	p.Fields(slices.Concat([]string{
+		"Backup", fmt.Sprintf("%s, revision %d, proven", r.Backup, r.Revision),
+		"Snapshots", cl.Snapshot.Schedule + " (" + cl.Snapshot.Timezone + ")",
+		"Changes", changes, "Readable by", readers,
+	}, pinFields("Masters", r.hosts.Masters), pinFields("Janitor", r.hosts.Janitors),
+		pinFields("Earlier keys", r.hosts.Earlier))...)
+	for _, s := range r.Secondaries {
+		s.print(p)
+	}
+	r.Retention.print(p)
+	if r.Code != "" {
+		r.printEarlierHosts(p)
+	}
+	if !r.Pinned {
+		p.Line("")
+		p.Line("Until keys are pinned, whoever can write to the store can forge verifications.")
+		p.Line("When all masters have joined, run on each: %s", hint.F("{steward setup --pin}"))
+	}
+}
+
+func pinFields(label string, pins []trust.Pin) []string {
+	var lines []string
+	for _, pin := range pins {
+		lines = append(lines, pin.String())
+	}
+	return screen.Repeated(label, lines)
+}
+
+// printEarlierHosts says who needs a new code, and that it takes nobody's trust away.
+func (r setupResult) printEarlierHosts(p *term.Page) {
+	for _, janitor := range r.hosts.Janitors {
+		p.Line("")
+		p.Line("The janitor trusts no new master until it joins again. On %s, run:", janitor.Host)
+		p.Line("  %s", hint.F("{steward setup --join --janitor}").Elsewhere())
+	}
+	if len(r.Masters) > 1 {
+		p.Line("")
+		p.Line("All keys above stay trusted. Revoke those of lost machines (docs/start/hardening.md):")
+		p.Line("  %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())
+	}
+}
+
+// printThingsToKeep must fit a screen of 80 by 24, so it has no list that grows with the cluster.
+func (u *setupRun) printThingsToKeep(p *term.Page) {
+	r := u.result
+	p.Line("")
+	p.Line("You must keep these, away from the masters:")
+	if r.Identity != "" {
+		p.Line("- The identity. Move %s off this master now.", r.Identity)
+	} else if len(r.Recipients) > 0 {
+		p.Line("- The identity, which is the secret key that decrypts the backups.")
+	}
+	if len(r.Recipients) > 0 {
+		p.Line("  Without it no backup can be restored. Keep two copies, neither in the store.")
+	}
+	p.Line("- The recovery card. To save it: %s", hint.F("{steward setup --card} > recovery-card.txt"))
+	if r.leavesOut {
+		p.Line("- The files that the card lists at its top. They are NOT IN THE BACKUPS.")
+	}
+	if store.Directory(r.Store) == "" {
+		p.Line("- S3 keys that can read the backups, or a way to issue them.")
+	}
+	switch {
+	case r.Code != "":
+		p.Line("- The join code. It is secret, stored nowhere, and shown only this once.")
+		p.Line("")
+		p.Line("On each of the other masters, run as root:")
+		p.Line("  %s", r.Join)
+		p.Line("Join code: %s", r.Code)
+		return
+	case u.options.join:
+		p.Line("- The join code. Every new or replaced master needs it.")
+	default: // an interrupted run may have stored its roster without printing the code
+		p.Line("- The join code. If you have lost it, replace it: %s", hint.F("{steward setup --new-code}"))
+	}
+	p.Line("")
+	p.Line("To add a master, run there as root:")
+	p.Line("  %s", r.Join)
+}
