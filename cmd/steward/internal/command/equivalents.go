@@ -37,116 +37,112 @@ type equivalent struct {
 	advice  hint.Text
 }
 
-// equivalents returns the table for etcdctl, etcdutl, kubectl, kubeadm, k3s, talosctl, restic, Velero,
+// equivalents is the table for etcdctl, etcdutl, kubectl, kubeadm, k3s, talosctl, restic, Velero,
 // Litestream and pgBackRest.
-//
-//nolint:funlen // a table
-func equivalents() []equivalent {
-	return []equivalent{
-		{
-			"init, install, start, replicate, schedule, stanza-create, backup init, backup schedule",
-			hint.F("to start scheduled backups, as root: {steward setup}; " +
-				"without root, begin with: {steward identity new}"),
-		},
-		{
-			"uninstall, reset",
-			hint.F("to stop the backups on this master: {steward setup --undo}; " +
-				"to take a member out of the cluster: {steward member remove MEMBER}"),
-		},
-		{
-			"status, endpoint health, endpoint hashkv, cluster-health, etcd status",
-			hint.F("{steward health}"),
-		},
-		{
-			"check",
-			hint.F("for the cluster: {steward health}; for the stored backups: {steward backup verify}"),
-		},
-		{"endpoint, etcd", hint.F("{steward health}; for the members: {steward member list}")},
+var equivalents = []equivalent{
+	{
+		"init, install, start, replicate, schedule, stanza-create, backup init, backup schedule",
+		hint.F("to start scheduled backups, as root: {steward setup}; " +
+			"without root, begin with: {steward identity new}"),
+	},
+	{
+		"uninstall, reset",
+		hint.F("to stop the backups on this master: {steward setup --undo}; " +
+			"to take a member out of the cluster: {steward member remove MEMBER}"),
+	},
+	{
+		"status, endpoint health, endpoint hashkv, cluster-health, etcd status",
+		hint.F("{steward health}"),
+	},
+	{
+		"check",
+		hint.F("for the cluster: {steward health}; for the stored backups: {steward backup verify}"),
+	},
+	{"endpoint, etcd", hint.F("{steward health}; for the members: {steward member list}")},
 
-		{"backup", hint.F("to take a backup: {steward backup create}; all commands: {steward backup --help}")},
-		{
-			"save, snapshot save, snapshot create, etcd snapshot, etcd-snapshot, etcd-snapshot save, " +
-				"backup save, backup snapshot, backup now",
-			hint.F("{steward backup create}; " +
-				"for a file, then: {steward backup export --to-revision newest --to FILE}"),
-		},
-		{
-			"snapshot",
-			hint.F("to take one: {steward backup create}; to list them: {steward backup list}; " +
-				"to check a file: {steward backup verify --from-file FILE}"),
-		},
-		{
-			"import, backup import, backup add, snapshot import",
-			hint.F("{steward backup create --from-file FILE}"),
-		},
-		{
-			"snapshots, backups, info, stats, generations, ltx, wal, get backups, snapshot list, snapshot ls, " +
-				"etcd-snapshot list, etcd-snapshot ls, backup get, backup snapshots, backup status, backup info",
-			hint.F("{steward backup list}"),
-		},
-		{
-			"list, ls",
-			hint.F("backups: {steward backup list}; members: {steward member list}; " +
-				"the keys in a backup: {steward keys get --prefix --keys-only}"),
-		},
-		{"backup describe", hint.F("{steward backup show ID}")},
-		{"backup check", hint.F("{steward backup verify}")},
-		{"snapshot status, snapshot verify, hashkv", hint.F("{steward backup verify --from-file FILE}")},
-		{"backup download", hint.F("{steward backup export --to-revision newest --to FILE}")},
-		{
-			"forget, prune, expire, snapshot delete, snapshot prune, etcd-snapshot delete, etcd-snapshot prune, " +
-				"backup delete, backup remove, backup rm, backup forget, backup expire",
-			hint.F("backups are removed by the retention policy; " +
-				"to see which would be: {steward backup prune --dry-run}"),
-		},
+	{"backup", hint.F("to take a backup: {steward backup create}; all commands: {steward backup --help}")},
+	{
+		"save, snapshot save, snapshot create, etcd snapshot, etcd-snapshot, etcd-snapshot save, " +
+			"backup save, backup snapshot, backup now",
+		hint.F("{steward backup create}; " +
+			"for a file, then: {steward backup export --to-revision newest --to FILE}"),
+	},
+	{
+		"snapshot",
+		hint.F("to take one: {steward backup create}; to list them: {steward backup list}; " +
+			"to check a file: {steward backup verify --from-file FILE}"),
+	},
+	{
+		"import, backup import, backup add, snapshot import",
+		hint.F("{steward backup create --from-file FILE}"),
+	},
+	{
+		"snapshots, backups, info, stats, generations, ltx, wal, get backups, snapshot list, snapshot ls, " +
+			"etcd-snapshot list, etcd-snapshot ls, backup get, backup snapshots, backup status, backup info",
+		hint.F("{steward backup list}"),
+	},
+	{
+		"list, ls",
+		hint.F("backups: {steward backup list}; members: {steward member list}; " +
+			"the keys in a backup: {steward keys get --prefix --keys-only}"),
+	},
+	{"backup describe", hint.F("{steward backup show ID}")},
+	{"backup check", hint.F("{steward backup verify}")},
+	{"snapshot status, snapshot verify, hashkv", hint.F("{steward backup verify --from-file FILE}")},
+	{"backup download", hint.F("{steward backup export --to-revision newest --to FILE}")},
+	{
+		"forget, prune, expire, snapshot delete, snapshot prune, etcd-snapshot delete, etcd-snapshot prune, " +
+			"backup delete, backup remove, backup rm, backup forget, backup expire",
+		hint.F("backups are removed by the retention policy; " +
+			"to see which would be: {steward backup prune --dry-run}"),
+	},
 
-		{
-			"restore, backup restore, restore create, restore latest, restore newest",
-			hint.F("for the whole cluster: {steward recover}; for one data directory: " +
-				"{steward restore data-dir --data-dir DIR}; all commands: {steward restore --help}"),
-		},
-		{
-			"snapshot restore, etcd-snapshot restore, bootstrap",
-			hint.F("for the whole cluster: {steward recover --from-file FILE}; " +
-				"for one data directory: {steward restore data-dir --from-file FILE --data-dir DIR}"),
-		},
-		{"server, cluster-reset, repair", hint.F("to repair or restore a cluster: {steward recover}")},
-		{"restore get, restore describe, restore logs", hint.F("{steward restore status}")},
+	{
+		"restore, backup restore, restore create, restore latest, restore newest",
+		hint.F("for the whole cluster: {steward recover}; for one data directory: " +
+			"{steward restore data-dir --data-dir DIR}; all commands: {steward restore --help}"),
+	},
+	{
+		"snapshot restore, etcd-snapshot restore, bootstrap",
+		hint.F("for the whole cluster: {steward recover --from-file FILE}; " +
+			"for one data directory: {steward restore data-dir --from-file FILE --data-dir DIR}"),
+	},
+	{"server, cluster-reset, repair", hint.F("to repair or restore a cluster: {steward recover}")},
+	{"restore get, restore describe, restore logs", hint.F("{steward restore status}")},
 
-		{
-			"get, find, dump",
-			hint.F("to read a backup: {steward keys get KEY}, or {steward kube get TYPE}"),
-		},
-		{"keys list, keys ls", hint.F("{steward keys get --prefix --keys-only}")},
-		{"kube list, kube ls", hint.F("{steward kube get TYPE}")},
-		{"keys restore, keys put", hint.F("to put a key of a backup back: {steward keys apply KEY}")},
-		{"kube restore", hint.F("{steward kube apply TYPE/NAME}")},
-		{
-			"describe, kube describe",
-			hint.F("{steward kube get TYPE/NAME -o yaml}; for its changes, {steward kube history TYPE/NAME}"),
-		},
-		{
-			"kube undo, kube undelete",
-			hint.F("to list deletions with the commands that undo them: {steward kube history --deleted}"),
-		},
-		{"watch", hint.F("for past changes: {steward keys history KEY}")},
+	{
+		"get, find, dump",
+		hint.F("to read a backup: {steward keys get KEY}, or {steward kube get TYPE}"),
+	},
+	{"keys list, keys ls", hint.F("{steward keys get --prefix --keys-only}")},
+	{"kube list, kube ls", hint.F("{steward kube get TYPE}")},
+	{"keys restore, keys put", hint.F("to put a key of a backup back: {steward keys apply KEY}")},
+	{"kube restore", hint.F("{steward kube apply TYPE/NAME}")},
+	{
+		"describe, kube describe",
+		hint.F("{steward kube get TYPE/NAME -o yaml}; for its changes, {steward kube history TYPE/NAME}"),
+	},
+	{
+		"kube undo, kube undelete",
+		hint.F("to list deletions with the commands that undo them: {steward kube history --deleted}"),
+	},
+	{"watch", hint.F("for past changes: {steward keys history KEY}")},
 
-		{"members, endpoint status, etcd members, member status", hint.F("{steward member list}")},
-		{"member delete, etcd remove-member, etcd leave", hint.F("{steward member remove MEMBER}")},
-		{"move-leader, etcd forfeit-leadership", hint.F("{steward member move-leader MEMBER}")},
-		{"downgrade, etcd downgrade", hint.F("{steward member upgrade plan --to VERSION}")},
-		{"compaction", hint.F("{steward compact --revision REVISION}")},
-		{"etcd defrag", hint.F("{steward defrag}")},
-		{"etcd alarm", hint.F("{steward alarm list}")},
-		{
-			"certs, certificate",
-			hint.F("for etcd's certificates: {steward tls check}; to renew them: {steward tls rotate leaf}"),
-		},
-		{"key", hint.F("for the key that decrypts backups: {steward identity --help}; " +
-			"for etcd's keys: {steward keys --help}")},
-		{
-			"put, del, txn, lease, lock, elect, auth, user, role, make-mirror",
-			hint.F("steward has no equivalent: {etcdctl --help}"),
-		},
-	}
+	{"members, endpoint status, etcd members, member status", hint.F("{steward member list}")},
+	{"member delete, etcd remove-member, etcd leave", hint.F("{steward member remove MEMBER}")},
+	{"move-leader, etcd forfeit-leadership", hint.F("{steward member move-leader MEMBER}")},
+	{"downgrade, etcd downgrade", hint.F("{steward member upgrade plan --to VERSION}")},
+	{"compaction", hint.F("{steward compact --revision REVISION}")},
+	{"etcd defrag", hint.F("{steward defrag}")},
+	{"etcd alarm", hint.F("{steward alarm list}")},
+	{
+		"certs, certificate",
+		hint.F("for etcd's certificates: {steward tls check}; to renew them: {steward tls rotate leaf}"),
+	},
+	{"key", hint.F("for the key that decrypts backups: {steward identity --help}; " +
+		"for etcd's keys: {steward keys --help}")},
+	{
+		"put, del, txn, lease, lock, elect, auth, user, role, make-mirror",
+		hint.F("steward has no equivalent: {etcdctl --help}"),
+	},
 }

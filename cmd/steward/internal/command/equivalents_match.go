@@ -52,7 +52,7 @@ func beginWith(words []typedWord, phrase []string) bool {
 // equivalentOf returns the longest phrase of the table that a command line begins with, and its advice.
 func (t *Tree) equivalentOf(line []string) (longest []string, advice hint.Text) {
 	words := t.typedWords(line)
-	for _, e := range equivalents() {
+	for _, e := range equivalents {
 		for text := range strings.SplitSeq(e.phrases, ",") {
 			phrase := strings.Fields(text)
 			if len(phrase) > len(longest) && beginWith(words, phrase) {
