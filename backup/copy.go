@@ -101,7 +101,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		return nil, err
 	}
 	catalog := listed.Have
-	entries, segments := catalog.Backups(), catalog.Segments
+	entries, segments := repo.WithArchive(catalog).Backups(), catalog.Segments
 	if len(o.IDs) > 0 {
 		segments = nil
 		if entries, err = o.namedBackups(ctx, catalog); err != nil {
@@ -112,7 +112,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		From: o.From.Store().String(), To: o.To.Store().String(),
 		Backups: make([]CopyResult, len(entries)),
 	}
-	c := copier{o: o, there: listed.There}
+	c := copier{o: o, there: repo.WithArchive(listed.There)}
 	if err := c.copyDocuments(ctx, out); err != nil {
 		return nil, err
 	}

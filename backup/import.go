@@ -45,7 +45,7 @@ type ImportOptions struct {
 
 // Import stores a snapshot file as a backup, after checking all of it. A file that is older than the
 // newest backup, or of another history, is never the default restore point.
-func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err error) {
+func Import(ctx context.Context, o ImportOptions) (*manifest.Manifest, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -61,12 +61,24 @@ func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err err
 	if err != nil {
 		return nil, anyfile.Wanting(err)
 	}
-	raft := f.Raft
 	place, err := o.place(ctx, f, full.Info)
 	if err != nil {
 		return nil, err
 	}
-	line := place.Timeline
+	m, err := o.upload(ctx, f, full, place.Timeline)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.noteImport(ctx, place, m.ID, f.Time); err != nil {
+		return nil, err
+	}
+	return m, o.Repo.PutManifest(ctx, m)
+}
+
+// upload stores the data of a checked file, and returns the manifest that is still to be written.
+func (o *ImportOptions) upload(ctx context.Context, f *anyfile.File, full rebuild.Full, line object.Timeline,
+) (_ *manifest.Manifest, err error) {
+	raft := f.Raft
 	s, err := scratch.New(o.Scratch, full.Size)
 	if err != nil {
 		return nil, err
@@ -90,20 +102,19 @@ func Import(ctx context.Context, o ImportOptions) (_ *manifest.Manifest, err err
 		})
 	}
 	m.Object = sealed.Object(object.DataKey(line, m.Database.Revision, m.ID, len(sealed.Recipients) > 0))
-	if err := uploadFile(ctx, o.Repo, m, s.File, o.Progress); err != nil {
-		return nil, err
-	}
-	if err := o.noteImport(ctx, place, m.ID, f.Time); err != nil {
-		return nil, err
-	}
-	return m, o.Repo.PutManifest(ctx, m)
+	return m, uploadFile(ctx, o.Repo, m, s.File, o.Progress)
 }
 
 // checkImport reads and checks the whole file.
 func checkImport(ctx context.Context, f *anyfile.File) (full rebuild.Full, err error) {
-	if err = f.Seal(ctx, anyfile.AcceptHashed); err == nil {
-		full.Info, err = f.Check(ctx)
+	if err := f.Seal(ctx, anyfile.AcceptHashed); err != nil {
+		return full, err
 	}
+	return checkSealed(ctx, f)
+}
+
+func checkSealed(ctx context.Context, f *anyfile.File) (full rebuild.Full, err error) {
+	full.Info, err = f.Check(ctx)
 	full.Size, full.SHA256 = f.Size+sha256.Size, f.SHA256
 	return full, err
 }

@@ -48,8 +48,14 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	decisions := retention.Apply(o.Policy, items, now, o.Location)
 	o.keepIrremovable(ctx, decisions)
 	refused := o.decideSegments(res, segs, decisions, now)
-	res.addBackups(entries, decisions, now)
-	for _, e := range o.abandonedUploads(catalog, now) {
+	files, err := o.decideArchive(ctx, catalog, items, now)
+	if err != nil {
+		return nil, err
+	}
+	whole := repo.WithArchive(catalog)
+	// The files come first: a plan checks that one of the last backups that it keeps exists.
+	res.addBackups(whole.Backups(), slices.Concat(files, decisions), now)
+	for _, e := range o.abandonedUploads(whole, now) {
 		res.Remove = append(res.Remove, fateOf(e, []string{"upload unfinished for a day"}))
 	}
 	slices.SortStableFunc(res.Remove, func(a, b Fate) int { return a.Time.Compare(b.Time) })
@@ -85,6 +91,7 @@ func (r *PruneResult) addBackups(entries []repo.Entry, decisions []retention.Dec
 	}
 	for _, d := range decisions {
 		f := fateOf(byID[d.Item.ID], d.Why)
+		f.Time = d.Item.Time // for a file of the archive, its own date
 		if d.Item.Counts {
 			r.Counting++
 		}

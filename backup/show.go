@@ -17,6 +17,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // Description is everything known about one backup.
@@ -93,7 +94,11 @@ func describeBackup(ctx context.Context, inv *inventory.Inventory, id object.Sna
 		Manifest: m, Signed: m.Signed,
 		Data: Stored{Store: r.Store().String(), Key: m.Object.Key, Bytes: m.Object.Size},
 	}
-	for _, file := range h.Imports() {
+	a, err := lineage.ReadArchive(ctx, r, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, file := range append(h.Imports(), a.Imports()...) {
 		if file.ID == m.ID {
 			d.Imported = file.String()
 		}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/lineage"
 )
@@ -28,6 +30,9 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 	if p.ID != "" || p.Timeline != (object.Timeline{}) {
 		among = c
 	}
+	if archived.Holds(p.Timeline) && p.Revision != 0 {
+		among = repo.WithArchive(c)
+	}
 	out, recorded, err := locateAmong(ctx, r, among, inv, p, o)
 	if err != nil && p.Revision != 0 && len(among.Entries) < len(c.Entries) {
 		if file, marks, failed := locateAmong(ctx, r, c, inv, p, o); failed == nil {
@@ -35,7 +40,7 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 		}
 	}
 	if err != nil {
-		return nil, err
+		return nil, adviseFiles(ctx, inv, p, err)
 	}
 	recorded.catalog = WithoutEntries(recorded.catalog, func(e repo.Entry) bool {
 		_, isLive := live.Find(e.ID)
@@ -43,13 +48,16 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 	})
 	out.Current, out.AsOf = recorded.currentBeside(out.Timeline), out.date(p, recorded.recorded)
 	out.asked = p
+	if archived.Holds(out.Timeline) {
+		out.At = time.Time{} // it was not seen at its import
+	}
 	if lineage.IsImport(out.Snapshot) {
 		if h, err = inv.WholeHistory(ctx); err != nil {
 			return nil, err
 		}
 	}
 	out.Notes = slices.Concat(out.Notes, breakNotes(h, out.Timeline), importNotes(h, p, out),
-		omissionNotes(live, p, out))
+		fileNotes(ctx, inv, p, out), omissionNotes(live, p, out))
 	return out, nil
 }
 

@@ -52,6 +52,7 @@ func findEntry(r *repo.Repo, c *repo.Catalog, id object.SnapshotID) (repo.Entry,
 		}
 		return e, nil
 	}
+	c = repo.WithArchive(c)
 	id, err := completeID(c, id)
 	if err != nil {
 		return repo.Entry{}, err

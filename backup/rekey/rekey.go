@@ -91,7 +91,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	backups, kits := catalog.Backups(), kitManifests(catalog)
+	backups, kits := repo.WithArchive(catalog).Backups(), kitManifests(catalog)
 	apart, overlapping := splitOverlaps(catalog.Segments)
 	for _, e := range backups {
 		r.total += e.Data.Size
@@ -155,8 +155,12 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	if err := r.copyDocuments(ctx); err != nil {
 		return nil, err
 	}
-	r.there, err = r.To.FoldedCatalog(ctx)
-	return catalog, err
+	there, err := r.To.FoldedCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.there = repo.WithArchive(there)
+	return catalog, nil
 }
 
 // each calls f for the items in their order, with some calls at once.

@@ -75,6 +75,7 @@ type Catalog struct {
 	// Latest is when the store received the newest of them, by its own clock.
 	Latest time.Time
 
+	archive  []Entry // see separateArchive
 	ceilings map[object.Timeline]ceiling
 	// foldsInDoubt is set if what is plausible may depend on single members of a fold.
 	foldsInDoubt bool
@@ -175,6 +176,7 @@ func (l *catalogBuilder) finishCatalog(ctx context.Context) (*Catalog, error) {
 	if err := l.repo.dropTwins(ctx, c); err != nil {
 		return nil, err
 	}
+	c.separateArchive()
 	return c, nil
 }
 

@@ -251,10 +251,10 @@ func (o *Options) choose(ctx context.Context) (*repo.Catalog, []repo.Entry, erro
 		return catalog, entries, err
 	}
 	entries = catalog.Backups()
-	if !o.All {
-		entries = entries[max(0, len(entries)-o.Last):]
+	if o.All {
+		return catalog, append(repo.ArchiveOf(catalog).Backups(), entries...), nil
 	}
-	return catalog, entries, nil
+	return catalog, entries[max(0, len(entries)-o.Last):], nil
 }
 
 // Backup verifies one backup and records the result.

@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/continuity"
 )
 
@@ -68,7 +69,8 @@ func (h *History) place(l *line, all []*line) {
 	l.restore = h.restoreOf(l.side.Timeline, l.firstRevision(), l.began)
 	if r := l.restore; r != nil && l.accepted == nil {
 		// A file, such as a salvage, may lack what the earlier backups have.
-		if len(h.openLines()) > 0 || r.from.Cut == 0 || find(h.imports, r.from) != nil {
+		isFile := r.from.Cut == 0 || find(h.imports, r.from) != nil || archived.Holds(r.from)
+		if len(h.openLines()) > 0 || isFile {
 			h.decide(r.At, r.from)
 		}
 		return

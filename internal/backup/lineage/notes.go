@@ -37,6 +37,7 @@ const (
 	endKind     = "end-sample"
 	doubtsKind  = "doubts"
 	filesKind   = "files"
+	archiveKind = "archive"
 	membersKind = "members"
 	lossesKind  = "losses"
 	strayKind   = "stray"
@@ -74,7 +75,7 @@ type restoreNote struct {
 
 type document interface {
 	originNote | acceptNote | importNote | strayNote | restoreNote | sampleNote | endNote | doubtsNote |
-		filesNote | membersNote | lossesNote | repo.Successor | audit.Entry
+		filesNote | archiveNote | membersNote | lossesNote | repo.Successor | audit.Entry
 }
 
 func putNote[T document](ctx context.Context, r *repo.Repo, key, kind string, note T) error {
@@ -242,11 +243,14 @@ func writtenAt(doc []byte) time.Time {
 	var restored restoreNote
 	var doubts doubtsNote
 	var files filesNote
+	var archive archiveNote
 	var members membersNote
 	var losses lossesNote
 	switch {
 	case sealed.Unseal(membersKind, noteFormat, doc, &members) == nil:
 		return members.newest().At
+	case sealed.Unseal(archiveKind, noteFormat, doc, &archive) == nil:
+		return archive.At
 	case sealed.Unseal(lossesKind, noteFormat, doc, &losses) == nil && len(losses.Losses) > 0:
 		return losses.Losses[len(losses.Losses)-1].At
 	case sealed.Unseal(acceptKind, noteFormat, doc, &accepted) == nil:

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/archived"
 )
 
 // readers is how many timelines are read at once.
@@ -71,8 +72,13 @@ func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*History, error) 
 	return h, nil
 }
 
-// Timelines returns the timelines that have a backup or a mark, by cluster and cut.
+// Timelines returns the timelines that have a backup or a mark, by cluster and cut. Those of the archive are
+// no history, even if the catalog includes them.
 func Timelines(c *repo.Catalog) []object.Timeline {
+	return slices.DeleteFunc(timelinesOf(c), archived.Holds)
+}
+
+func timelinesOf(c *repo.Catalog) []object.Timeline {
 	all := slices.Clone(c.Recorded)
 	for _, e := range c.Entries {
 		all = append(all, e.Timeline)

@@ -20,6 +20,7 @@ import (
 type createOptions struct {
 	local, adopt bool
 	file         fromfile.Options
+	dir          string
 	failOnBreak  bool
 
 	afterBreak bool   // a plain restore would refuse the new backup
@@ -35,7 +36,11 @@ func createCommand() *command.Spec {
 verifies it and stores it. The backup exists once its ID is printed.`,
 		Details: `Followers are preferred to the leader. Without quorum any surviving member is
 used, and the backup says so. With --from-file, that file is stored instead of a new snapshot;
-an encrypted one needs --identity.`,
+an encrypted one needs --identity.
+
+--from-dir imports every snapshot below a directory, and skips those that the store already has.
+These files never become the default restore point. They are kept for 30 days, and then by their
+own dates. It exits with 3 if a file fails. See docs/start/from-cron.md.`,
 		Examples: []string{
 			"steward backup create",
 			"steward backup create --store /var/backups/etcd --no-encryption",
@@ -47,6 +52,7 @@ an encrypted one needs --identity.`,
 			command.Bool(&o.adopt, "adopt",
 				"accept this cluster's data after a break in history, or a --from-file of other members"),
 			command.Bool(&o.failOnBreak, "fail-on-break", "store the backup, but exit with 3 after a break in history"),
+			command.String(&o.dir, "from-dir", "import the old snapshots below this `DIR`"),
 		}, o.file.Flags()...),
 		Uses:    command.Store | command.Etcd | command.Sealing | command.Spool,
 		Changes: command.ChangesBackups, Preserves: true,
@@ -56,11 +62,8 @@ an encrypted one needs --identity.`,
 
 func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
-	if err := o.file.Check(s.Call); err != nil {
+	if err := o.checkFlags(s.Call); err != nil {
 		return err
-	}
-	if o.failOnBreak && o.file.Name != "" {
-		return s.Usage("--fail-on-break cannot be combined with --from-file")
 	}
 	begun := time.Now()
 	if s.Given(&s.Flags.Store) && provision.CreateLocal(s.Config.Store) {
@@ -68,6 +71,9 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	if err := o.checkNeeds(s); err != nil {
 		return err
+	}
+	if o.dir != "" {
+		return o.importDirectory(ctx, s)
 	}
 	create := o.takeSnapshot
 	if o.file.Name != "" {
@@ -91,6 +97,23 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 		return command.Wanting(hint.F("{steward backup list}"), "the backup is stored, but data may be lost")
 	}
 	return err
+}
+
+func (o *createOptions) checkFlags(c *command.Call) error {
+	switch {
+	case o.failOnBreak && o.file.Name != "":
+		return c.Usage("--fail-on-break cannot be combined with --from-file")
+	case !c.Given(&o.dir):
+		return o.file.Check(c)
+	case o.dir == "":
+		return c.Usage("--from-dir is empty")
+	}
+	for _, flag := range []command.Variable{&o.file.Name, &o.local, &o.adopt, &o.failOnBreak} {
+		if c.Given(flag) {
+			return c.Usage("%s cannot be combined with --from-dir", c.FlagName(flag))
+		}
+	}
+	return nil
 }
 
 // Create takes a backup as `steward backup create` does without flags of its own, and prints no result.

@@ -37,7 +37,7 @@ func (o *createOptions) checkNeeds(s *command.Session) error {
 	for _, err := range n.problems {
 		hints = append(hints, fail.AdviceOf(err))
 	}
-	if at := assumedEndpoints(s); at != "" && o.file.Name == "" {
+	if at := assumedEndpoints(s); at != "" && o.file.Name == "" && o.dir == "" {
 		hints = append(hints, hint.F("set --endpoints unless etcd is at %s", at))
 	}
 	err := fail.New(fail.ExitCode(n.problems[0]), errors.Join(n.problems...), "")

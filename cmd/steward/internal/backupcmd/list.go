@@ -83,22 +83,24 @@ func backupList(ctx context.Context, s *command.Session, last int) error {
 		*backup.Listing
 		Standby  *health.Standby  `json:"standby,omitempty"`
 		Findings []health.Finding `json:"findings,omitempty"`
-	}{l, here, j.findings}, func(p *term.Page) {
+		Archive  *archiveListing  `json:"archive,omitempty"`
+	}{l, here, j.findings, j.archive}, func(p *term.Page) {
 		backupTable(p, l, j.imports, time.Now())
 		signersLine(p, slices.Values(l.Backups), func(b verify.Backup) trust.Verdict { return b.Signed })
 		momentsTable(p, l, time.Now())
 		screen.DrillsLine(p, l.Drills, time.Now())
 		screen.StandbyLine(p, here, time.Now())
+		archiveTable(p, j.archive)
 		printListFindings(p, j.findings)
 	}); err != nil {
 		return err
 	}
 	noteUnlisted(s.Call, l)
-	return nothingToRestore(l)
+	return nothingToRestore(l, j.archive)
 }
 
 // nothingToRestore returns an error if no backup is good.
-func nothingToRestore(l *backup.Listing) error {
+func nothingToRestore(l *backup.Listing, archive *archiveListing) error {
 	switch {
 	case l.Older > 0 || slices.ContainsFunc(l.Backups, verify.Backup.Good):
 		return nil
@@ -107,6 +109,9 @@ func nothingToRestore(l *backup.Listing) error {
 	case len(l.Backups) > 0:
 		return command.Wanting(hint.F("for details: {steward backup verify --all}"),
 			"none of the backups in %s is good", l.Store)
+	case archive != nil:
+		return command.Wanting(hint.F("take a backup now: {steward backup create}"),
+			"%s has only imported files, and no default restore point", l.Store)
 	case l.ClusterID == "" && l.Objects == 0:
 		return command.Wanting(
 			hint.F("check --store and --cluster ({steward config show}), or take the first backup: {steward backup create}"),
@@ -126,7 +131,7 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 	}
 	t := term.NewTable("id", when, age, ">revision", "+>size", "+>stored", "+>keys", "+etcd",
 		"+timeline", "verified", "+signed by", "+locked until", "problem", "+made from", "~in")
-	for _, b := range l.Backups {
+	for _, b := range byOwnDates(l.Backups, imports) {
 		size, keys, timeline, locked, problem := "", "", "", "", ""
 		if b.Size > 0 {
 			size, keys = term.Bytes(b.Size), term.Count(b.Keys)
@@ -144,7 +149,6 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 			}
 			t.Note(string(b.ID), b.Problem)
 		} else if imported >= 0 {
-			problem = "imported"
 			if imports[imported].Member != "" {
 				problem = "variant"
 			}
@@ -158,6 +162,26 @@ func backupTable(p *term.Page, l *backup.Listing, imports []lineage.Import, now 
 			b.MadeFrom, strings.Join(b.Stores, ", "))
 	}
 	p.Table(t)
+}
+
+// byOwnDates gives imported files their own dates in place of the time of their import, and moves them there.
+func byOwnDates(rows []verify.Backup, imports []lineage.Import) []verify.Backup {
+	rows = slices.Clone(rows)
+	for _, file := range imports {
+		from := slices.IndexFunc(rows, func(b verify.Backup) bool { return b.ID == file.ID })
+		if from < 0 || file.FileTime.IsZero() || file.Member != "" {
+			continue
+		}
+		row := rows[from]
+		row.Time = file.FileTime
+		rows = slices.Delete(rows, from, from+1)
+		to := slices.IndexFunc(rows, func(b verify.Backup) bool { return b.Time.Before(row.Time) })
+		if to < 0 {
+			to = len(rows)
+		}
+		rows = slices.Insert(rows, to, row)
+	}
+	return rows
 }
 
 // noteUnlisted reports what the tables do not show.

@@ -51,10 +51,12 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 		if err := s.Answer(struct {
 			*copies.Merged
 			Findings []health.Finding `json:"findings,omitempty"`
-		}{m, j.findings}, func(p *term.Page) {
+			Archive  *archiveListing  `json:"archive,omitempty"`
+		}{m, j.findings, j.archive}, func(p *term.Page) {
 			mergedPage(p, m, j.imports, time.Now())
 			screen.DrillsLine(p, m.Drills, time.Now())
 			screen.StandbyLine(p, command.StandbyStatus(s), time.Now())
+			archiveTable(p, j.archive)
 			printListFindings(p, j.findings)
 		}); err != nil {
 			return err
@@ -74,7 +76,7 @@ func listMerged(ctx context.Context, s *command.Session, last int) error {
 	case slices.ContainsFunc(m.Backups, func(b verify.Backup) bool { return len(b.Stores) > 0 }):
 		return nil
 	}
-	return nothingToRestore(&m.Listing)
+	return nothingToRestore(&m.Listing, j.archive)
 }
 
 func mergedPage(p *term.Page, m *copies.Merged, imports []lineage.Import, now time.Time) {

@@ -19,6 +19,7 @@ import (
 type judgement struct {
 	findings []health.Finding
 	imports  []lineage.Import
+	archive  *archiveListing
 }
 
 // listJudged lists the last backups of a repository, with the findings that `health` has about them.
@@ -32,6 +33,9 @@ func listJudged(ctx context.Context, s *command.Session, r *repo.Repo, last int)
 	defer v.Close()
 	r, c := v.Repo, v.Catalog
 	l, err := backup.List(ctx, backup.ListOptions{Repo: r, Last: last, Catalog: c})
+	if err == nil {
+		j.archive, err = listArchive(ctx, r, c, last)
+	}
 	if err != nil || len(l.Backups) == 0 { // the command's error says that
 		return l, j, err
 	}

@@ -21,21 +21,25 @@ import (
 
 // ImportFile stores a snapshot file. It needs no etcd.
 func ImportFile(ctx context.Context, s *Session, o backup.ImportOptions) (*manifest.Manifest, error) {
-	o.Unencrypted, o.Host, o.Progress = s.Config.Encryption.None, Hostname(), s.Bars.Update
-	var err error
-	if o.Recipients, err = s.Config.Recipients(); err != nil {
-		return nil, err
-	}
-	if o.Scratch, err = s.SpoolDir(); err != nil {
-		return nil, err
-	}
-	if o.Repo, err = s.IntactRepository(ctx); err != nil {
-		return nil, err
-	}
-	if err := needSigningKey(ctx, s, o.Repo); err != nil {
+	if err := PrepareImport(ctx, s, &o); err != nil {
 		return nil, err
 	}
 	return backup.Import(ctx, o)
+}
+
+// PrepareImport sets the options that follow from the session.
+func PrepareImport(ctx context.Context, s *Session, o *backup.ImportOptions) (err error) {
+	o.Unencrypted, o.Host, o.Progress = s.Config.Encryption.None, Hostname(), s.Bars.Update
+	if o.Recipients, err = s.Config.Recipients(); err != nil {
+		return err
+	}
+	if o.Scratch, err = s.SpoolDir(); err != nil {
+		return err
+	}
+	if o.Repo, err = s.IntactRepository(ctx); err != nil {
+		return err
+	}
+	return needSigningKey(ctx, s, o.Repo)
 }
 
 // BackupNow takes a verified backup before membership or maintenance changes anything.

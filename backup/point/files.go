@@ -1,0 +1,105 @@
+package point
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/repo"
+	"etcd-steward/internal/backup/archived"
+	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+// typedWithin is how far a file's date can follow a time that means it: people leave out the seconds.
+const typedWithin = time.Minute
+
+// datedFiles returns the imported files that have a date, oldest first.
+func datedFiles(ctx context.Context, inv *inventory.Inventory, h *lineage.History) ([]lineage.Import, error) {
+	a, err := lineage.ReadArchive(ctx, inv.Repo, inv.Catalog)
+	if err != nil {
+		return nil, err
+	}
+	all := slices.DeleteFunc(slices.Concat(h.Imports(), a.Imports()),
+		func(f lineage.Import) bool { return f.FileTime.IsZero() || f.Member != "" })
+	slices.SortStableFunc(all, func(a, b lineage.Import) int { return a.FileTime.Compare(b.FileTime) })
+	return all, nil
+}
+
+// filesAround returns the last file up to a time, and the first one after it. It leaves out one that is
+// further from that time than a backup on the same side.
+func filesAround(files []lineage.Import, backups []repo.Entry, at time.Time) (near []lineage.Import) {
+	end := at.Add(typedWithin)
+	n := slices.IndexFunc(files, func(f lineage.Import) bool { return !f.FileTime.Before(end) })
+	if n < 0 {
+		n = len(files)
+	}
+	for _, f := range files[max(0, n-1):min(len(files), n+1)] {
+		isBetween := func(e repo.Entry) bool { return e.Time().After(f.FileTime) == e.Time().Before(at) }
+		if !slices.ContainsFunc(backups, isBetween) {
+			near = append(near, f)
+		}
+	}
+	return near
+}
+
+// adviseFiles adds the imported files near a point to its refusal. No time selects a file by itself: its date
+// is only a claim, and it may be of another cluster.
+func adviseFiles(ctx context.Context, inv *inventory.Inventory, p Point, refusal error) error {
+	isNone := errors.Is(refusal, ErrNone)
+	isOutside := fail.ExitCode(refusal) == fail.Unsafe && !errors.Is(refusal, cover.ErrAmbiguous)
+	if !isNone && (!isOutside || p.Time.IsZero()) {
+		return refusal
+	}
+	h, err := inv.WholeHistory(ctx)
+	if err != nil {
+		return refusal
+	}
+	files, _ := datedFiles(ctx, inv, h) // the refusal matters more
+	backups := slices.DeleteFunc(inv.Catalog.Backups(), func(e repo.Entry) bool {
+		return slices.ContainsFunc(files, func(f lineage.Import) bool { return f.ID == e.ID })
+	})
+	at := p.Time
+	if at.IsZero() {
+		at = time.Now()
+	}
+	near := filesAround(files, backups, at)
+	if len(near) == 0 {
+		return refusal
+	}
+	advice := hint.F("the nearest imported file is of %s; to restore it", term.Time(near[0].FileTime))
+	if len(near) > 1 {
+		advice = hint.F("the nearest imported files are of %s and %s (%s); to restore the first",
+			term.Time(near[0].FileTime), term.Time(near[1].FileTime), near[1].ID)
+	}
+	advice = hint.F("%s: {steward restore plan --id %s}", advice, near[0].ID)
+	if slices.ContainsFunc(backups, func(e repo.Entry) bool { return e.Time().Before(at) }) {
+		advice = hint.Join("; ", fail.AdviceOf(refusal), advice) // the change log may come nearer
+	}
+	return fail.Hint(refusal, advice)
+}
+
+// fileNotes say that a point is a file of the archive, or that a file is nearer to its time than the point.
+func fileNotes(ctx context.Context, inv *inventory.Inventory, p Point, l *Located) []string {
+	inexact := l.Moment != nil && !l.Moment.Exact
+	if !inexact && !lineage.IsImport(l.Snapshot) {
+		return nil
+	}
+	files, _ := datedFiles(ctx, inv, inv.History) // no restore needs their dates
+	for _, f := range slices.Backward(files) {
+		switch {
+		case archived.Holds(f.Timeline) && f.ID == l.Snapshot.ID:
+			return []string{fmt.Sprintf("backup %s is %s", f.ID, f)}
+		case inexact && f.FileTime.After(l.At.Add(typedWithin)) && f.FileTime.Before(p.Time.Add(typedWithin)):
+			return []string{fmt.Sprintf("an imported file of %s is nearer to that time; --id %s selects it",
+				term.Time(f.FileTime), f.ID)}
+		}
+	}
+	return nil
+}

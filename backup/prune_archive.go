@@ -1,0 +1,56 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/retention"
+	"etcd-steward/internal/backup/archived"
+	"etcd-steward/internal/backup/lineage"
+)
+
+// decideArchive decides about the files that were imported from directories. The backups are decided without
+// them, so a file replaces none. After its first 30 days, a file stays if the policy would keep a backup of
+// the file's own date.
+func (o *PruneOptions) decideArchive(ctx context.Context, c *repo.Catalog, backups []retention.Item,
+	now time.Time,
+) ([]retention.Decision, error) {
+	a, err := lineage.ReadArchive(ctx, o.Repo, c)
+	if err != nil || len(a.Files) == 0 {
+		return nil, err
+	}
+	c = repo.ArchiveOf(c)
+	files, forged, err := o.census(now).Items(ctx, c, c.Backups())
+	if err != nil {
+		return nil, err
+	}
+	byID := map[object.SnapshotID]lineage.ArchivedFile{}
+	for _, f := range a.Files {
+		byID[f.Entry.ID] = f
+	}
+	for i := range files {
+		it := &files[i]
+		if at := byID[it.ID].Time; !at.IsZero() && at.Before(it.Time) {
+			it.Time = at
+		}
+		it.Counts = it.Good && !forged[it.ID] // every page was checked at the import
+		it.Recipients = ""                    // an old file is no way back to the present data
+	}
+	var decided []retention.Decision
+	for _, d := range retention.Apply(o.Policy, slices.Concat(backups, files), now, o.Location) {
+		f, isFile := byID[d.Item.ID]
+		if !isFile {
+			continue
+		}
+		if until := f.Entry.Time().Add(archived.KeptFor); !d.Keep && until.After(now) {
+			d.Keep = true
+			d.Why = []string{"imported; kept until " + until.UTC().Format(time.DateOnly)}
+		}
+		d.Item.Counts = false // the result counts only backups
+		decided = append(decided, d)
+	}
+	return decided, nil
+}

@@ -1,0 +1,161 @@
+package backupcmd
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/archived"
+	"etcd-steward/internal/backup/crondir"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+type fileResult string
+
+const (
+	fileImported fileResult = "imported"
+	fileKnown    fileResult = "already-imported"
+	fileIgnored  fileResult = "ignored"
+	fileFailed   fileResult = "failed"
+)
+
+// copiedWithin is the distance between modification times that no schedule explains.
+const copiedWithin = time.Minute
+
+// A fileReport says what became of one entry of an imported directory.
+type fileReport struct {
+	File     string            `json:"file"`
+	Result   fileResult        `json:"result"`
+	Reason   string            `json:"reason,omitempty"`
+	ID       object.SnapshotID `json:"id,omitempty"`
+	Revision object.Revision   `json:"revision,omitempty"`
+	FileTime time.Time         `json:"file_time,omitzero"`
+	// DatedBy is empty for a file that was not read.
+	DatedBy crondir.Basis `json:"dated_by,omitempty"`
+	// KeptUntil is when the retention policy begins to apply.
+	KeptUntil time.Time `json:"kept_until,omitzero"`
+
+	advice hint.Text
+}
+
+func (r fileReport) stored(result fileResult, f lineage.ArchivedFile) fileReport {
+	r.Result = result
+	r.ID = f.Entry.ID
+	r.Revision = f.Entry.Revision
+	r.FileTime = f.Time
+	r.KeptUntil = f.Entry.ID.Time().Add(archived.KeptFor).UTC()
+	return r
+}
+
+type dirReport struct {
+	Directory string       `json:"directory"`
+	Files     []fileReport `json:"files"`
+}
+
+// add also shows the progress.
+func (d *dirReport) add(c *command.Call, r fileReport) {
+	d.Files = append(d.Files, r)
+	if r.Result == fileImported {
+		c.Note("imported %s: revision %d of %s", r.File, r.Revision, term.Time(r.FileTime))
+	}
+}
+
+func (d *dirReport) with(results ...fileResult) []fileReport {
+	return slices.DeleteFunc(slices.Clone(d.Files),
+		func(r fileReport) bool { return !slices.Contains(results, r.Result) })
+}
+
+// conclude prints the result, and returns an error if a snapshot is missing from the store.
+func (d *dirReport) conclude(s *command.Session, hasBackups bool) error {
+	if err := s.Answer(d, d.print); err != nil {
+		return err
+	}
+	if n := d.countCopied(); n > 0 {
+		s.Note("WARNING: %d files have no date in their names, and nearly the same modification time.", n)
+		s.Note("  If a copy has reset it, import the originals or a `cp -a` of them, which corrects the dates.")
+	}
+	stored, failed := d.with(fileImported, fileKnown), d.with(fileFailed)
+	if len(stored) > 0 && !hasBackups {
+		s.Note("the store has no backup of the running cluster yet: %s", hint.F("{steward backup create}"))
+	}
+	switch {
+	case len(failed) > 0:
+		return command.Wanting(failed[0].advice.Or(hint.Plain("fix or remove the file, and repeat the command")),
+			"%s not imported", term.Counted(len(failed), "file was", "files were"))
+	case len(stored) == 0:
+		return command.Wanting("check the path; links are not followed", "no snapshot found in %s", d.Directory)
+	}
+	return nil
+}
+
+func (d *dirReport) print(p *term.Page) {
+	fields := []string{"Imported", term.Counted(len(d.with(fileImported)), "file", "files")}
+	if n := len(d.with(fileKnown)); n > 0 {
+		fields = append(fields, "Skipped", term.Counted(n, "file", "files")+" that the store already has")
+	}
+	fields = appendLines(fields, "Ignored", d.describeIgnored())
+	var failures []string
+	for _, r := range d.with(fileFailed) {
+		if strings.Contains(r.Reason, r.File) {
+			failures = append(failures, r.Reason)
+		} else {
+			failures = append(failures, r.File+": "+r.Reason)
+		}
+	}
+	fields = appendLines(fields, "FAILED", failures)
+	if stored := d.with(fileImported, fileKnown); len(stored) > 0 {
+		first := slices.MinFunc(stored, func(a, b fileReport) int { return a.KeptUntil.Compare(b.KeptUntil) })
+		slices.SortFunc(stored, func(a, b fileReport) int { return a.FileTime.Compare(b.FileTime) })
+		fields = append(fields,
+			"Dates", term.Time(stored[0].FileTime)+" to "+term.Time(stored[len(stored)-1].FileTime),
+			"Kept", fmt.Sprintf("until %s; then the retention policy decides by these dates",
+				first.KeptUntil.Format(time.DateOnly)),
+			"Restore", "only with --id; the default restore point is unchanged")
+	}
+	p.Fields(fields...)
+}
+
+// appendLines adds a field with several values.
+func appendLines(fields []string, name string, lines []string) []string {
+	for _, line := range lines {
+		fields = append(fields, name, line)
+		name = ""
+	}
+	return fields
+}
+
+// describeIgnored returns one line for each reason. -o json names every file.
+func (d *dirReport) describeIgnored() (lines []string) {
+	ignored := d.with(fileIgnored)
+	for len(ignored) > 0 {
+		first, before := ignored[0], len(ignored)
+		ignored = slices.DeleteFunc(ignored, func(r fileReport) bool { return r.Reason == first.Reason })
+		if more := before - len(ignored) - 1; more > 0 {
+			first.File += fmt.Sprintf(" and %d more", more)
+		}
+		lines = append(lines, fmt.Sprintf("%s (%s)", first.File, first.Reason))
+	}
+	return lines
+}
+
+// countCopied counts the new files whose dates are probably those of a copy.
+func (d *dirReport) countCopied() (n int) {
+	var times []time.Time
+	for _, r := range d.with(fileImported) {
+		if r.DatedBy == crondir.ByModification {
+			times = append(times, r.FileTime)
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	for i, t := range times {
+		if i > 0 && t.Sub(times[i-1]) < copiedWithin || i+1 < len(times) && times[i+1].Sub(t) < copiedWithin {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,73 @@
+package backupcmd
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/archived"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/term"
+)
+
+// archiveListing has the files that were imported from directories, by their own dates, the newest first.
+type archiveListing struct {
+	Files []archiveRow `json:"files"`
+	// Older counts the files that are not shown.
+	Older int `json:"older"`
+}
+
+type archiveRow struct {
+	verify.Backup
+	File     string    `json:"file,omitempty"`
+	FileTime time.Time `json:"file_time,omitzero"`
+	// KeptUntil is when the retention policy begins to apply.
+	KeptUntil time.Time `json:"kept_until"`
+}
+
+// listArchive returns nil if the repository has no archive.
+func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (*archiveListing, error) {
+	a, err := lineage.ReadArchive(ctx, r, c)
+	if err != nil || len(a.Files) == 0 {
+		return nil, err
+	}
+	l := new(archiveListing)
+	if last > 0 {
+		l.Older = max(0, len(a.Files)-last)
+	}
+	shown := a.Files[l.Older:]
+	slices.Reverse(shown)
+	l.Files = make([]archiveRow, len(shown))
+	return l, point.Each(ctx, shown, func(ctx context.Context, i int, f lineage.ArchivedFile) (err error) {
+		l.Files[i] = archiveRow{File: f.Name, FileTime: f.Time, KeptUntil: f.Entry.Time().Add(archived.KeptFor)}
+		l.Files[i].Backup, err = verify.Inspect(ctx, r, c, f.Entry)
+		return err
+	})
+}
+
+func archiveTable(p *term.Page, l *archiveListing) {
+	if l == nil {
+		return
+	}
+	t := term.NewTable("imported file", "time", ">revision", "+>size", "+>keys", "+etcd", "+kept until",
+		"problem", "~name")
+	for _, f := range l.Files {
+		problem := ""
+		if f.Problem != "" {
+			problem = "BAD"
+			t.Note(string(f.ID), f.Problem)
+		}
+		t.Row(f.ID, term.Time(f.FileTime), f.Revision, term.Bytes(f.Size), term.Count(f.Keys), f.EtcdVersion,
+			f.KeptUntil.Format(time.DateOnly), problem, f.File)
+	}
+	if p.String() != "" {
+		p.Line("")
+	}
+	p.Table(t)
+	if l.Older > 0 {
+		p.Line("%s not shown: --all, or --last N", term.Counted(l.Older, "older file", "older files"))
+	}
+}

@@ -1,0 +1,159 @@
+package lineage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/backup/archived"
+)
+
+const (
+	// archiveMax is how many files share a timeline. Their note must fit into a document.
+	archiveMax = 500
+	// stampsMax is how many copies of one file are recognised without reading them.
+	stampsMax = 64
+)
+
+// archiveNote describes the files of one timeline of the archive.
+type archiveNote struct {
+	Files []archivedNote `json:"files"`
+	At    time.Time      `json:"at"`
+}
+
+type archivedNote struct {
+	ID object.SnapshotID `json:"id"`
+	FileFacts
+}
+
+// FileFacts are what an import knows about a file. They are zero if its note is lost or not trusted.
+type FileFacts struct {
+	// Name is its path below the imported directory, and Time when it was written.
+	Name string    `json:"name"`
+	Time time.Time `json:"file_time"`
+	// SHA256 is that of its database.
+	SHA256 object.SHA256 `json:"sha256"`
+	// Stamps identify the files that had this database, by path, size and modification time.
+	Stamps []string `json:"stamps"`
+}
+
+// An ArchivedFile is a snapshot file that was imported from a directory.
+type ArchivedFile struct {
+	Entry repo.Entry
+	FileFacts
+}
+
+// Import describes the file as any other imported one.
+func (f ArchivedFile) Import() Import {
+	return Import{ID: f.Entry.ID, Timeline: f.Entry.Timeline, FileTime: f.Time, Rank: SetAside}
+}
+
+// An Archive has the files that were imported from directories. It is no part of the History.
+type Archive struct {
+	// Files are in the order of their own dates.
+	Files []ArchivedFile
+
+	repo *repo.Repo
+}
+
+// ReadArchive reads one note for every 500 files, and makes no request if the catalog has none.
+func ReadArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*Archive, error) {
+	c = repo.ArchiveOf(c)
+	facts := map[object.SnapshotID]FileFacts{}
+	for _, t := range timelinesOf(c) {
+		note, _, err := getSigned[archiveNote](ctx, &History{repo: r}, noteKey(t, archiveKind), archiveKind)
+		if err != nil {
+			return nil, fmt.Errorf("read the dates of the imported files: %w", err)
+		}
+		for _, f := range cmp.Or(note, new(archiveNote)).Files {
+			facts[f.ID] = f.FileFacts
+		}
+	}
+	a := &Archive{repo: r}
+	for _, e := range c.Backups() {
+		a.Files = append(a.Files, ArchivedFile{e, facts[e.ID]})
+	}
+	a.sortByDate()
+	return a, nil
+}
+
+func (a *Archive) sortByDate() {
+	slices.SortStableFunc(a.Files, func(x, y ArchivedFile) int { return x.Time.Compare(y.Time) })
+}
+
+// Imports describes the files as any other imported ones.
+func (a *Archive) Imports() (all []Import) {
+	for _, f := range a.Files {
+		all = append(all, f.Import())
+	}
+	return all
+}
+
+// WithStamp returns the file that was read under a stamp.
+func (a *Archive) WithStamp(stamp string) (ArchivedFile, bool) {
+	return a.findFile(func(f ArchivedFile) bool { return slices.Contains(f.Stamps, stamp) })
+}
+
+// WithDatabase returns the file that has this database.
+func (a *Archive) WithDatabase(sum object.SHA256) (ArchivedFile, bool) {
+	return a.findFile(func(f ArchivedFile) bool { return f.SHA256 == sum })
+}
+
+func (a *Archive) findFile(matches func(ArchivedFile) bool) (ArchivedFile, bool) {
+	i := slices.IndexFunc(a.Files, matches)
+	if i < 0 {
+		return ArchivedFile{}, false
+	}
+	return a.Files[i], true
+}
+
+// TimelineFor returns the timeline on which a new file of this revision is stored.
+func (a *Archive) TimelineFor(rev object.Revision) object.Timeline {
+	count := map[object.Timeline]int{}
+	for _, f := range a.Files {
+		count[f.Entry.Timeline]++
+	}
+	t := object.Timeline{Cluster: archived.ClusterFor(rev), Cut: 1}
+	for count[t] >= archiveMax {
+		t.Cut++
+	}
+	return t
+}
+
+// NoteCopy records that another file has the database of an archived one, and returns the result. The earlier
+// date counts, since copying a file can only make it look younger.
+func (a *Archive) NoteCopy(ctx context.Context, f ArchivedFile, other FileFacts) (ArchivedFile, error) {
+	if other.Time.Before(f.Time) {
+		f.Name = other.Name
+		f.Time = other.Time
+	}
+	f.Stamps = slices.Concat(f.Stamps, other.Stamps)
+	f.Stamps = f.Stamps[max(0, len(f.Stamps)-stampsMax):]
+	return f, a.NoteFile(ctx, f)
+}
+
+// NoteFile records a file, before its manifest is written.
+func (a *Archive) NoteFile(ctx context.Context, file ArchivedFile) error {
+	a.Files = slices.DeleteFunc(a.Files, func(f ArchivedFile) bool { return f.Entry.ID == file.Entry.ID })
+	a.Files = append(a.Files, file)
+	a.sortByDate()
+	t := file.Entry.Timeline
+	note := archiveNote{At: time.Now().UTC()}
+	// Earlier releases know no archive. This note makes them set its files aside.
+	earlier := filesNote{Rank: SetAside}
+	for _, f := range a.Files {
+		if f.Entry.Timeline == t {
+			note.Files = append(note.Files, archivedNote{f.Entry.ID, f.FileFacts})
+			earlier.Files = append(earlier.Files, fileNote{f.Entry.ID, f.Time})
+		}
+	}
+	slices.SortFunc(earlier.Files, func(x, y fileNote) int { return cmp.Compare(x.ID, y.ID) })
+	if err := putNote(ctx, a.repo, noteKey(t, filesKind), filesKind, earlier); err != nil {
+		return err
+	}
+	return putNote(ctx, a.repo, noteKey(t, archiveKind), archiveKind, note)
+}
