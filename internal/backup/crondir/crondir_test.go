@@ -53,7 +53,8 @@ func TestList(t *testing.T) {
 		"store/main/repository.json", "lost+found/x",
 	} {
 		path := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

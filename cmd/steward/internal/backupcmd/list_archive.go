@@ -42,7 +42,8 @@ func listArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog, last int) (
 	slices.Reverse(shown)
 	l.Files = make([]archiveRow, len(shown))
 	return l, point.Each(ctx, shown, func(ctx context.Context, i int, f lineage.ArchivedFile) (err error) {
-		l.Files[i] = archiveRow{File: f.Name, FileTime: f.Time, KeptUntil: f.Entry.Time().Add(archived.KeptFor)}
+		until := f.Entry.Time().Add(archived.KeptFor)
+		l.Files[i] = archiveRow{File: f.Name, FileTime: f.Time, KeptUntil: until}
 		l.Files[i].Backup, err = verify.Inspect(ctx, r, c, f.Entry)
 		return err
 	})
