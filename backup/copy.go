@@ -24,6 +24,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -101,7 +102,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		return nil, err
 	}
 	catalog := listed.Have
-	entries, segments := repo.WithArchive(catalog).Backups(), catalog.Segments
+	entries, segments := lineage.WithArchive(catalog).Backups(), catalog.Segments
 	if len(o.IDs) > 0 {
 		segments = nil
 		if entries, err = o.namedBackups(ctx, catalog); err != nil {
@@ -112,7 +113,7 @@ func Copy(ctx context.Context, o CopyOptions) (*Copied, error) {
 		From: o.From.Store().String(), To: o.To.Store().String(),
 		Backups: make([]CopyResult, len(entries)),
 	}
-	c := copier{o: o, there: repo.WithArchive(listed.There)}
+	c := copier{o: o, there: lineage.WithArchive(listed.There)}
 	if err := c.copyDocuments(ctx, out); err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/version"
 )
@@ -41,6 +42,8 @@ type ImportOptions struct {
 	SetAside func(why string)
 	// Now is time.Now, except in tests.
 	Now func() time.Time
+
+	addition
 }
 
 // Import stores a snapshot file as a backup, after checking all of it. A file that is older than the
@@ -51,6 +54,9 @@ func Import(ctx context.Context, o ImportOptions) (*manifest.Manifest, error) {
 	}
 	if err := requireDecision(o.Recipients, o.Unencrypted); err != nil {
 		return nil, err
+	}
+	if a := *aside.Of(&o); a != nil {
+		return o.importToArchive(ctx, a)
 	}
 	f, err := anyfile.Open(ctx, o.File, anyfile.Options{Scratch: o.Scratch, Progress: o.Progress})
 	if err != nil {

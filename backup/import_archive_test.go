@@ -8,7 +8,9 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/retention"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/lineage"
 )
 
@@ -24,7 +26,9 @@ func (r *breakRig) archiveFile(days int) {
 	a, err := lineage.ReadArchive(ctx, r.o.Repo, c)
 	r.check(err)
 	o := ImportOptions{Repo: r.o.Repo, Recipients: r.o.Spool.Recipients, Scratch: r.TempDir()}
-	_, err = ImportToArchive(ctx, o, a, f, lineage.FileFacts{Time: time.Now().AddDate(0, 0, -days)})
+	facts := lineage.FileFacts{Time: time.Now().AddDate(0, 0, -days)}
+	*aside.Of(&o) = &crondir.Addition{Archive: a, File: f, Facts: facts}
+	_, err = Import(ctx, o)
 	r.check(err)
 }
 

@@ -22,7 +22,7 @@ func (o *PruneOptions) decideArchive(ctx context.Context, c *repo.Catalog, backu
 	if err != nil || len(a.Files) == 0 {
 		return nil, err
 	}
-	c = repo.ArchiveOf(c)
+	c = lineage.ArchiveOf(c)
 	files, forged, err := o.census(now).Items(ctx, c, c.Backups())
 	if err != nil {
 		return nil, err

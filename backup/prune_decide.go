@@ -11,6 +11,7 @@ import (
 	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // decidePrune reads the repository and applies the policy. In a dry run, a refusal is part of the result.
@@ -52,7 +53,7 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	whole := repo.WithArchive(catalog)
+	whole := lineage.WithArchive(catalog)
 	// The files come first: a plan checks that one of the last backups that it keeps exists.
 	res.addBackups(whole.Backups(), slices.Concat(files, decisions), now)
 	for _, e := range o.abandonedUploads(whole, now) {

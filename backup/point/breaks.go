@@ -31,7 +31,7 @@ func locateIn(ctx context.Context, r *repo.Repo, c *repo.Catalog, p Point, o Opt
 		among = c
 	}
 	if archived.Holds(p.Timeline) && p.Revision != 0 {
-		among = repo.WithArchive(c)
+		among = lineage.WithArchive(c)
 	}
 	out, recorded, err := locateAmong(ctx, r, among, inv, p, o)
 	if err != nil && p.Revision != 0 && len(among.Entries) < len(c.Entries) {

@@ -73,9 +73,9 @@ func adviseFiles(ctx context.Context, inv *inventory.Inventory, p Point, refusal
 	if len(near) == 0 {
 		return refusal
 	}
-	advice := hint.F("the nearest imported file is of %s; to restore it", term.Time(near[0].FileTime))
+	advice := hint.F("the nearest imported file is of %s; select it with --id, as in", term.Time(near[0].FileTime))
 	if len(near) > 1 {
-		advice = hint.F("the nearest imported files are of %s and %s (%s); to restore the first",
+		advice = hint.F("the nearest imported files are of %s and %s (%s); select the first with --id, as in",
 			term.Time(near[0].FileTime), term.Time(near[1].FileTime), near[1].ID)
 	}
 	advice = hint.F("%s: {steward restore plan --id %s}", advice, near[0].ID)

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -52,7 +53,7 @@ func findEntry(r *repo.Repo, c *repo.Catalog, id object.SnapshotID) (repo.Entry,
 		}
 		return e, nil
 	}
-	c = repo.WithArchive(c)
+	c = lineage.WithArchive(c)
 	id, err := completeID(c, id)
 	if err != nil {
 		return repo.Entry{}, err

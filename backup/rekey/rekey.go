@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -91,7 +92,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	backups, kits := repo.WithArchive(catalog).Backups(), kitManifests(catalog)
+	backups, kits := lineage.WithArchive(catalog).Backups(), kitManifests(catalog)
 	apart, overlapping := splitOverlaps(catalog.Segments)
 	for _, e := range backups {
 		r.total += e.Data.Size
@@ -159,7 +160,7 @@ func (r *run) prepareTarget(ctx context.Context) (*repo.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.there = repo.WithArchive(there)
+	r.there = lineage.WithArchive(there)
 	return catalog, nil
 }
 

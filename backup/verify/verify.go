@@ -22,6 +22,7 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/backup/seam"
 )
 
@@ -252,7 +253,7 @@ func (o *Options) choose(ctx context.Context) (*repo.Catalog, []repo.Entry, erro
 	}
 	entries = catalog.Backups()
 	if o.All {
-		return catalog, append(repo.ArchiveOf(catalog).Backups(), entries...), nil
+		return catalog, append(lineage.ArchiveOf(catalog).Backups(), entries...), nil
 	}
 	return catalog, entries[max(0, len(entries)-o.Last):], nil
 }

@@ -19,7 +19,7 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-// Limits of one directory. docs/start/from-cron.md lists them.
+// Limits of one directory. docs/reference/support.md lists them.
 const (
 	entriesMax = 20_000
 	nameMax    = 512

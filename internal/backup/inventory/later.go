@@ -75,7 +75,7 @@ func timelineEnds(c *repo.Catalog) map[object.Timeline]string {
 	for _, t := range slices.Compact(all) {
 		ends[t] = t.String() + "/snapshots/"
 	}
-	for _, e := range repo.WithArchive(c).Entries {
+	for _, e := range lineage.WithArchive(c).Entries {
 		ends[e.Timeline] = max(ends[e.Timeline], e.Data.Key, e.Manifest.Key)
 	}
 	return ends

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/archived"
 )
@@ -47,6 +48,11 @@ type ArchivedFile struct {
 	FileFacts
 }
 
+// NewArchivedFile describes the file that a manifest stores.
+func NewArchivedFile(m *manifest.Manifest, facts FileFacts) ArchivedFile {
+	return ArchivedFile{repo.Entry{Timeline: m.Timeline, Revision: m.Database.Revision, ID: m.ID}, facts}
+}
+
 // Import describes the file as any other imported one.
 func (f ArchivedFile) Import() Import {
 	return Import{ID: f.Entry.ID, Timeline: f.Entry.Timeline, FileTime: f.Time, Rank: SetAside}
@@ -62,7 +68,7 @@ type Archive struct {
 
 // ReadArchive reads one note for every 500 files, and makes no request if the catalog has none.
 func ReadArchive(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*Archive, error) {
-	c = repo.ArchiveOf(c)
+	c = ArchiveOf(c)
 	facts := map[object.SnapshotID]FileFacts{}
 	for _, t := range timelinesOf(c) {
 		note, _, err := getSigned[archiveNote](ctx, &History{repo: r}, noteKey(t, archiveKind), archiveKind)

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/inventory"
@@ -122,11 +123,15 @@ func (d *dirImport) importEntry(ctx context.Context, f crondir.File) (fileReport
 		same, err = d.archive.NoteCopy(ctx, same, facts)
 		return r.stored(fileKnown, same), err
 	}
-	file, err := backup.ImportToArchive(ctx, d.job, d.archive, opened, facts)
-	if err != nil && file.Entry.ID == "" && fail.ExitCode(err) == fail.Wanting {
+	*aside.Of(&d.job) = &crondir.Addition{Archive: d.archive, File: opened, Facts: facts}
+	m, err := backup.Import(ctx, d.job)
+	if m == nil && fail.ExitCode(err) == fail.Wanting {
 		return d.judgeFailure(ctx, f, err)
 	}
-	return r.stored(fileImported, file), err
+	if err != nil {
+		return r, err
+	}
+	return r.stored(fileImported, lineage.NewArchivedFile(m, facts)), nil
 }
 
 // judgeFailure tells a damaged snapshot from an unfinished one, and from a file that never was one.

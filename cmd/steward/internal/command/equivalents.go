@@ -74,7 +74,8 @@ var equivalents = []equivalent{
 	},
 	{
 		"import, backup import, backup add, snapshot import",
-		hint.F("{steward backup create --from-file FILE}"),
+		hint.F("for a directory of snapshots: {steward backup create --from-dir DIR}; " +
+			"for one file: {steward backup create --from-file FILE}"),
 	},
 	{
 		"snapshots, backups, info, stats, generations, ltx, wal, get backups, snapshot list, snapshot ls, " +

@@ -1,0 +1,27 @@
+package lineage
+
+import (
+	"cmp"
+	"slices"
+
+	"etcd-steward/backup/repo"
+	"etcd-steward/internal/aside"
+)
+
+// ArchiveOf returns a catalog that has only the files of the archive as its entries.
+func ArchiveOf(c *repo.Catalog) *repo.Catalog {
+	return &repo.Catalog{Entries: *aside.Of(c), Verified: c.Verified, Latest: c.Latest}
+}
+
+// WithArchive returns the catalog with those files among its entries.
+func WithArchive(c *repo.Catalog) *repo.Catalog {
+	files := *aside.Of(c)
+	if len(files) == 0 {
+		return c
+	}
+	all := *c
+	all.Entries = slices.Concat(c.Entries, files)
+	*aside.Of(&all) = nil
+	slices.SortFunc(all.Entries, func(a, b repo.Entry) int { return cmp.Compare(a.ID, b.ID) })
+	return &all
+}
