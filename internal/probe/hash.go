@@ -21,6 +21,10 @@ const (
 	// difference counts only if it shows twice.
 	hashRounds = 3
 	hashPause  = 100 * time.Millisecond // in which a compaction may end
+	// coldHashPerGB allows for a database that is not in the page cache. largestSum, in GB, bounds what
+	// members can make a caller wait.
+	coldHashPerGB = 30 * time.Second
+	largestSum    = 40
 )
 
 var errHashTimeout = errors.New("timed out while computing the hash")
@@ -28,7 +32,7 @@ var errHashTimeout = errors.New("timed out while computing the hash")
 // compareHashes asks the voters of each cluster for their hash, and reports whether the answers hold a
 // comparison, and whether it is that of a compaction.
 func (l *looker) compareHashes(ctx context.Context) (hashed, kept bool) {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(max(l.options.HashTimeout, 0), defaultHashTimeout))
+	ctx, cancel := context.WithTimeout(ctx, l.hashTimeout())
 	defer cancel()
 	clusters := map[uint64][]*asked{}
 	for _, s := range l.all {
@@ -64,6 +68,20 @@ func (l *looker) compareHashes(ctx context.Context) (hashed, kept bool) {
 	}
 	l.computeHashes(ctx, clusters)
 	return true, false
+}
+
+// hashTimeout grows with the databases that are to be read. A member continues a hash that nobody waits for,
+// and answers nothing meanwhile, so the caller's next survey would take it for dead.
+func (l *looker) hashTimeout() time.Duration {
+	given := cmp.Or(max(l.options.HashTimeout, 0), defaultHashTimeout)
+	if l.options.Harmless || !l.options.Hash {
+		return given
+	}
+	var gigabytes float64
+	for _, s := range l.all {
+		gigabytes += float64(s.DBInUse) / 1e9
+	}
+	return max(given, time.Duration(min(gigabytes, largestSum)*float64(coldHashPerGB)))
 }
 
 // readKeptHashes asks for the hashes of a past compaction.

@@ -141,3 +141,24 @@ func TestHashCompare(t *testing.T) {
 		}
 	}
 }
+
+// TestHashTimeout: a plan that gave up on two hashes of 2 GB then found that no member answered.
+func TestHashTimeout(t *testing.T) {
+	for _, c := range []struct {
+		options Options
+		bytes   int64
+		want    time.Duration
+	}{
+		{Options{Hash: true}, 1e6, 30 * time.Second},
+		{Options{Hash: true, HashTimeout: 30 * time.Second}, 2e9, 2 * time.Minute},
+		{Options{Hash: true, HashTimeout: time.Hour}, 2e9, time.Hour},
+		{Options{Hash: true}, 1 << 62, 20 * time.Minute},
+		{Options{Hash: true, Harmless: true, HashTimeout: time.Second}, 2e9, time.Second},
+	} {
+		voter := &asked{Answer: Answer{DBInUse: c.bytes}}
+		l := &looker{options: c.options, all: []*asked{voter, voter}}
+		if got := l.hashTimeout(); got != c.want {
+			t.Errorf("%+v, two members of %d bytes: got %v, want %v", c.options, c.bytes, got, c.want)
+		}
+	}
+}

@@ -29,7 +29,8 @@ type Options struct {
 	// compared first, which costs nothing. If all are equal, none is computed. If they differ, new ones are
 	// computed even without Hash.
 	Compaction int64
-	// HashTimeout bounds the wait for hashes, which members continue to compute; 0 means 30 s.
+	// HashTimeout bounds the wait for hashes, which members continue to compute; 0 means 30 s. New hashes of
+	// large databases get longer.
 	HashTimeout time.Duration
 	// Metrics reads every member's /metrics.
 	Metrics bool
