@@ -25,6 +25,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/manual"
+	"etcd-steward/internal/backup/archived"
 )
 
 // commands reads the shell commands of docs/restore/by-hand.md and docs/develop/security.md. "run=step" or
@@ -105,6 +106,7 @@ func TestRestoreByHand(t *testing.T) {
 			if c.way != "aws" {
 				putSnapshot(t, st, snap, c.to, 3*time.Hour)
 				putSnapshot(t, st, snap, c.to, 0)
+				putImportedFile(t, st)
 			}
 			work := t.TempDir()
 			restored := followPage(t, c.way, work, append(c.env, "IDENTITY="+identityFile))
@@ -113,6 +115,17 @@ func TestRestoreByHand(t *testing.T) {
 			}
 			damagedPage(t, work)
 		})
+	}
+}
+
+// putImportedFile stores the manifest's name of a file that was imported after all backups.
+func putImportedFile(t *testing.T, st store.Store) {
+	t.Helper()
+	line := object.Timeline{Cluster: archived.ClusterFor(2), Cut: 1}
+	key := "main/" + line.String() + "/snapshots/2099-01/0000000000000002-" + strings.Repeat("7", 26) + ".json"
+	_, err := st.Put(t.Context(), key, store.Source{Reader: strings.NewReader("{}"), Size: 2}, store.PutOptions{})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -139,8 +152,8 @@ func followPage(t *testing.T, way, work string, env []string) []byte {
 	if len(lines) < 2 || lines[len(lines)-1] != lines[len(lines)-2] {
 		t.Fatalf("etcdutl's HashKV differs from the manifest's: %q", out)
 	}
-	if n := strings.Count(readFile(t, filepath.Join(work, "manifests.txt")), "\n"); n != 2 {
-		t.Fatalf("%d manifests are listed, want 2", n)
+	if n := strings.Count(readFile(t, filepath.Join(work, "manifests.txt")), "\n"); n != 3 {
+		t.Fatalf("%d manifests are listed, want 3", n)
 	}
 	if _, err := os.Stat(filepath.Join(work, "restored", "member", "snap", "db")); err != nil {
 		t.Fatal(err)
