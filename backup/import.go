@@ -56,7 +56,7 @@ func Import(ctx context.Context, o ImportOptions) (*manifest.Manifest, error) {
 		return nil, err
 	}
 	if a := *aside.Of(&o); a != nil {
-		return o.importToArchive(ctx, a)
+		return o.addToArchive(ctx, a)
 	}
 	f, err := anyfile.Open(ctx, o.File, anyfile.Options{Scratch: o.Scratch, Progress: o.Progress})
 	if err != nil {

@@ -13,9 +13,9 @@ import (
 // addition is set by `steward backup create --from-dir`.
 type addition = aside.Value[*crondir.Addition]
 
-// importToArchive stores a file after checking all of it. The file is compared with no backup, and does not
+// addToArchive stores a file after checking all of it. The file is compared with no backup, and does not
 // claim the repository for its cluster.
-func (o *ImportOptions) importToArchive(ctx context.Context, a *crondir.Addition) (*manifest.Manifest, error) {
+func (o *ImportOptions) addToArchive(ctx context.Context, a *crondir.Addition) (*manifest.Manifest, error) {
 	full, err := checkSealed(ctx, a.File)
 	if err != nil {
 		return nil, anyfile.Wanting(err)

@@ -177,7 +177,7 @@ func recordedLines(p *term.Page, a *backup.AnyMoment, now time.Time) {
 	if a.Orphans > 0 {
 		p.Line("Unusable: %s without a snapshot before them.", term.Counted(a.Orphans, "segment", "segments"))
 	}
-	p.Line("Users, roles, alarms and members are in full snapshots only.")
+	p.Line("Users, roles and alarms are in full snapshots only.")
 }
 
 // filledLines name the last revisions that are in a full snapshot, but not in the change log.
