@@ -45,9 +45,9 @@ func (o *PruneOptions) decideArchive(ctx context.Context, c *repo.Catalog, backu
 		if !isFile {
 			continue
 		}
-		if until := f.Entry.Time().Add(archived.KeptFor); !d.Keep && until.After(now) {
+		if until := f.Entry.Time().Add(archived.KeptFor); until.After(now) {
 			d.Keep = true
-			d.Why = []string{"imported; kept until " + until.UTC().Format(time.DateOnly)}
+			d.Why = []string{"imported; kept at least until " + until.UTC().Format(time.DateOnly)}
 		}
 		d.Item.Counts = false // the result counts only backups
 		decided = append(decided, d)

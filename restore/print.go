@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -38,11 +39,7 @@ func (p *Plan) Print(page *term.Page) {
 	l.add("Cluster", "%s", p.InitialCluster)
 	l.add("Token", "%s", tokenText(p.Token, p.TokenFrom))
 	if p.ClusterID != 0 {
-		was := ""
-		if p.OldClusterID != 0 {
-			was = fmt.Sprintf(" (was %s)", p.OldClusterID)
-		}
-		l.add("Cluster ID", "%s%s", p.ClusterID, was)
+		l.add("Cluster ID", "%s", p.describeClusterID())
 	}
 	bump := "no bump: the exact history"
 	if p.Bump > 0 {
@@ -169,11 +166,19 @@ func PrintAcceptance(page *term.Page) {
 	page.Line("  %s", hint.Parse(lineage.AcceptCommand).Elsewhere())
 }
 
+// describeClusterID adds the former ID, which a file does not have.
+func (p *Plan) describeClusterID() string {
+	if p.OldClusterID == 0 || archived.IsInvented(p.OldClusterID) {
+		return p.ClusterID.String()
+	}
+	return fmt.Sprintf("%s (was %s)", p.ClusterID, p.OldClusterID)
+}
+
 // PrintCluster prints, for a restore of the whole cluster, what all its members have in common.
 func PrintCluster(p *Plan, page *term.Page) {
 	l := p.Source.fields(time.Now())
 	l.add("Cluster", "%s", p.InitialCluster)
-	l.add("Cluster ID", "%s (was %s)", p.ClusterID, p.OldClusterID)
+	l.add("Cluster ID", "%s", p.describeClusterID())
 	l.add("Token", "%s (new for this plan)", p.Token)
 	l.add("Revision", "%d -> %d, bumped by %d (%s)", p.Revision, p.NewRevision, p.Bump, p.BumpFrom)
 	l.add("Disk", "%s needed on each machine, %s free here", term.Bytes(p.DiskNeed), term.Bytes(p.DiskFree))

@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/backup/changes/cover"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/lineage"
@@ -73,16 +74,16 @@ func adviseFiles(ctx context.Context, inv *inventory.Inventory, p Point, refusal
 	if len(near) == 0 {
 		return refusal
 	}
-	advice := hint.F("the nearest imported file is of %s; select it with --id, as in", term.Time(near[0].FileTime))
-	if len(near) > 1 {
-		advice = hint.F("the nearest imported files are of %s and %s (%s); select the first with --id, as in",
-			term.Time(near[0].FileTime), term.Time(near[1].FileTime), near[1].ID)
+	found := &archived.NearError{Err: refusal, Asked: p.Time}
+	for _, f := range near {
+		found.Files = append(found.Files, archived.NearFile{ID: f.ID, Time: f.FileTime})
 	}
-	advice = hint.F("%s: {steward restore plan --id %s}", advice, near[0].ID)
 	if slices.ContainsFunc(backups, func(e repo.Entry) bool { return e.Time().Before(at) }) {
-		advice = hint.Join("; ", fail.AdviceOf(refusal), advice) // the change log may come nearer
+		found.Otherwise = fail.AdviceOf(refusal)
 	}
-	return fail.Hint(refusal, advice)
+	return fail.Hint(found, found.Advice(func(id object.SnapshotID) hint.Text {
+		return hint.F("{steward restore plan --id %s}", id)
+	}))
 }
 
 // fileNotes say that a point is a file of the archive, or that a file is nearer to its time than the point.

@@ -12,6 +12,7 @@ import (
 	"github.com/coreos/go-semver/semver"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -93,7 +94,11 @@ func (j *job) checkMachine(ctx context.Context) error {
 // refuse: an earlier restore has another ID, and so has an etcd that started after it had lost its data.
 func reportOtherCluster(j *job) {
 	id, err := j.machine.Whose(j.etcd)
-	if err == nil && !j.basis.Empty() && id.Cluster != uint64(j.basis.OldClusterID) {
+	switch {
+	case err != nil, j.basis.Empty():
+	case archived.IsInvented(j.basis.OldClusterID):
+		j.Say("the backup is an imported file, which does not say which cluster it is of")
+	case id.Cluster != uint64(j.basis.OldClusterID):
 		j.Say("warning: %s has the data of cluster %016x, and the backup is of another cluster (%s)",
 			j.etcd.Name, id.Cluster, j.basis.OldClusterID)
 	}

@@ -20,7 +20,10 @@ const (
 
 // Holds reports whether a timeline belongs to the archive. Its name decides, so that no lost or untrusted
 // document can make a file count as a backup.
-func Holds(t object.Timeline) bool { return t.Cluster>>32 == mark }
+func Holds(t object.Timeline) bool { return IsInvented(t.Cluster) }
+
+// IsInvented reports whether a cluster ID is one of the archive. A snapshot file does not have its own.
+func IsInvented(id object.ClusterID) bool { return id>>32 == mark }
 
 // ClusterFor returns the cluster ID under which a file of this revision is stored.
 func ClusterFor(rev object.Revision) object.ClusterID {

@@ -53,7 +53,7 @@ func archiveTable(p *term.Page, l *archiveListing) {
 	if l == nil {
 		return
 	}
-	t := term.NewTable("imported file", "time", ">revision", "+>size", "+>keys", "+etcd", "+kept until",
+	t := term.NewTable("imported file", "time", "+>revision", "+>size", "+>keys", "+etcd", "+kept until",
 		"problem", "~name")
 	for _, f := range l.Files {
 		problem := ""

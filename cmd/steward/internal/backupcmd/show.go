@@ -15,6 +15,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/term"
 )
@@ -60,9 +61,13 @@ func describe(d *backup.Description, now time.Time) []string {
 	if db.AuthEnabled {
 		auth = fmt.Sprintf("on (auth revision %d)", db.AuthRevision)
 	}
+	cluster := m.Cluster
+	if !archived.Holds(m.Timeline) {
+		cluster += " (" + m.Timeline.Cluster.String() + ")"
+	}
 	fields := []string{
 		"ID", string(m.ID),
-		"Cluster", m.Cluster + " (" + m.Timeline.Cluster.String() + ")",
+		"Cluster", cluster,
 		"Timeline", m.Timeline.String(),
 		when, at,
 		"Revision", fmt.Sprint(db.Revision),
@@ -134,6 +139,9 @@ func signer(v trust.Verdict) string {
 func sourceMember(s manifest.Source) string {
 	if lineage.IsVariant(&manifest.Manifest{Source: s}) {
 		return s.MemberName + ", whose data differed from the cluster's"
+	}
+	if lineage.IsImport(&manifest.Manifest{Source: s}) {
+		return "" // a file does not say who wrote it, or whether that member had a quorum
 	}
 	role := "follower"
 	if s.Leader {

@@ -37,6 +37,8 @@ type Call struct {
 	clusterOfEtcd string // see config.Config.Selected
 	// selector is a flag with its value that hints need, although nobody has typed it.
 	selector []string
+	// points are those that the command has parsed.
+	points []typedPoint
 }
 
 // Target names an etcd of this machine, and its cluster. Either may be empty.

@@ -137,7 +137,7 @@ func (c *Call) completeError(err error) error {
 			long.lines[i] = c.Complete(line)
 		}
 	}
-	advice := AdviceFor(err)
+	advice := c.adviseNearFiles(err).Or(AdviceFor(err))
 	if c.readsMissingDirectory(err) {
 		advice = hint.F("correct the store's path, or mount its disk; see which path applies: {steward config show}")
 	}

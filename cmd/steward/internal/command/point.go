@@ -90,6 +90,7 @@ func (o *PointOptions) Point(c *Call) (p point.Point, err error) {
 			c.Note("--%s %s is %s", moment, at, p.Time.UTC().Format("2006-01-02T15:04:05.999Z07:00"))
 		}
 	}
+	c.points = append(c.points, typedPoint{o, p.Time})
 	return p, err
 }
 

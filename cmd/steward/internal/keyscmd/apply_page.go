@@ -6,6 +6,7 @@ import (
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/putback"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
@@ -91,7 +92,7 @@ func (r *applyRun) noteTarget() {
 	s, o := r.session, r.given
 	s.Note("to the cluster at %v, revision %d", r.endpoints, r.Compared)
 	switch {
-	case o.file.Name != "":
+	case o.file.Name != "", archived.Holds(r.Point.Timeline):
 	case r.cluster != r.Point.Timeline.Cluster:
 		s.Note("warning: the restore point is of cluster %s, not of the running cluster %s",
 			r.Point.Timeline.Cluster, r.cluster)

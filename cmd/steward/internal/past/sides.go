@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
@@ -103,7 +104,8 @@ func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access, label string, n
 	}
 	d.To = at
 	note("%s the cluster at %v, revision %d", label, etcd.Endpoints, at.Revision)
-	if d.From.File.Name == "" && at.ClusterID != d.From.Timeline.Cluster {
+	isFile := d.From.File.Name != "" || archived.Holds(d.From.Timeline)
+	if !isFile && at.ClusterID != d.From.Timeline.Cluster {
 		note("warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
 			d.From.Timeline.Cluster, at.ClusterID)
 	}

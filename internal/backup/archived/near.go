@@ -1,0 +1,37 @@
+package archived
+
+import (
+	"time"
+
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+)
+
+// A NearFile is an imported file of about the time that was asked for.
+type NearFile struct {
+	ID   object.SnapshotID
+	Time time.Time
+}
+
+// A NearError is the refusal of a restore point, near which there are imported files.
+type NearError struct {
+	Err error
+	// Asked is the time of the point; zero for the default one.
+	Asked time.Time
+	Files []NearFile
+	// Otherwise is the advice of Err, if the backups may come nearer than the files.
+	Otherwise hint.Text
+}
+
+func (e *NearError) Error() string { return e.Err.Error() }
+func (e *NearError) Unwrap() error { return e.Err }
+
+// Advice names each file, with the command that selects it.
+func (e *NearError) Advice(selecting func(object.SnapshotID) hint.Text) hint.Text {
+	steps := []hint.Text{e.Otherwise}
+	for _, f := range e.Files {
+		steps = append(steps, hint.F("for the imported file of %s: %s", term.Time(f.Time), selecting(f.ID)))
+	}
+	return hint.Join("; ", steps...)
+}
