@@ -13,6 +13,7 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/input"
 )
@@ -99,7 +100,13 @@ func resultOf(err error) result {
 	if err == nil {
 		return result{}
 	}
-	return result{Code: fail.ExitCode(err), Error: input.HideKeys(err.Error()), Hint: command.HintFor(err)}
+	r := result{Code: fail.ExitCode(err), Error: input.HideKeys(err.Error()), Hint: command.HintFor(err)}
+	near, isNear := errors.AsType[*archived.NearError](err)
+	if isNear {
+		r.Near = near.Files
+		r.Hint = near.Otherwise.String()
+	}
+	return r
 }
 
 // A relay is the terminal of the agent's commands. A read asks the person, and the line that is unfinished

@@ -20,7 +20,9 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
 )
 
 const (
@@ -72,6 +74,8 @@ type result struct {
 	Code  fail.Code `json:"code,omitempty"`
 	Error string    `json:"error,omitempty"`
 	Hint  string    `json:"hint,omitempty"`
+	// Near are the imported files near a refused restore point. The caller names them in its own command.
+	Near []archived.NearFile `json:"near,omitempty"`
 }
 
 // A sender writes messages of one direction, from any goroutine.
@@ -129,6 +133,9 @@ func errorOf(host string, r *result) error {
 	code := r.Code
 	if code != fail.Usage && code != fail.Wanting && code != fail.Unsafe {
 		code = fail.Failed
+	}
+	if len(r.Near) > 0 {
+		err = &archived.NearError{Err: err, Files: r.Near, Otherwise: hint.Plain(r.Hint)}
 	}
 	if r.Hint == "" {
 		return fail.New(code, err, "")
