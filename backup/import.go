@@ -43,7 +43,7 @@ type ImportOptions struct {
 	// Now is time.Now, except in tests.
 	Now func() time.Time
 
-	addition
+	addition //nolint:unused // aside.Of reads it
 }
 
 // Import stores a snapshot file as a backup, after checking all of it. A file that is older than the

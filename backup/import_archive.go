@@ -11,7 +11,7 @@ import (
 )
 
 // addition is set by `steward backup create --from-dir`.
-type addition = aside.Value[*crondir.Addition]
+type addition = aside.Value[*crondir.Addition] //nolint:unused // aside.Of reads it
 
 // addToArchive stores a file after checking all of it. The file is compared with no backup, and does not
 // claim the repository for its cluster.

@@ -75,7 +75,7 @@ type Catalog struct {
 	// Latest is when the store received the newest of them, by its own clock.
 	Latest time.Time
 
-	archive
+	archive  //nolint:unused // aside.Of reads it
 	ceilings map[object.Timeline]ceiling
 	// foldsInDoubt is set if what is plausible may depend on single members of a fold.
 	foldsInDoubt bool

@@ -8,7 +8,7 @@ import (
 )
 
 // archive carries the files of `steward backup create --from-dir`, which package lineage reads.
-type archive = aside.Value[[]Entry]
+type archive = aside.Value[[]Entry] //nolint:unused // aside.Of reads it
 
 // separateArchive takes the imported archive out of Entries. Its IDs have the time of the import, so whatever
 // looks for the newest backup, for a schedule or an alarm, would take an old file for a fresh snapshot.
