@@ -40,6 +40,9 @@ func TestKubeadmTutorial(t *testing.T) {
 	restored := converse(t, m, block("restore"), "Keep which history", "store", "Go on?", "y")
 	manual.Shows(t, "kubeadm-restore", restored)
 	manual.Shows(t, "kubeadm-check", wantShell(t, m, 0, "", "exec 2>&1; "+block("check")))
+	verify := lab.Documented(t, "docs/restore/kubernetes-verify.md",
+		"steward kube verify --identity steward-identity.txt")
+	manual.Shows(t, "kube-verify", wantShell(t, m, 0, "", "exec 2>&1; "+asAdmin+verify))
 	if health := m.Run(t.Context(), "steward", "health").Stdout; strings.Contains(health, "CRITICAL") {
 		t.Errorf("after the tutorial:\n%s", health)
 	}
