@@ -56,8 +56,12 @@ func Observe(in health.Input, findings []health.Finding) Master {
 	return m
 }
 
-// Covers reports whether advice names a command that `steward recover` would choose or rule out by itself.
-func Covers(advice hint.Text) bool {
+// Covers reports whether a finding's advice is something that `steward recover` would choose or rule out by
+// itself. That for a missing member names no command right after an election.
+func Covers(kind health.Kind, advice hint.Text) bool {
+	if kind == "fault-tolerance" || kind == "unreachable" {
+		return true
+	}
 	return advice.Has("member add", "member remove", "member replace", "member update", "member move-leader",
 		"restore plan", "restore run", "restore survivor", "restore kit", "tls recover", "nospace", "alarm disarm")
 }

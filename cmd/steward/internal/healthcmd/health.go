@@ -188,7 +188,7 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 func (r *healthReport) leadWithRecover() {
 	for i := range r.Findings {
 		f := &r.Findings[i]
-		if f.Severity > health.Info && incident.Covers(hint.Behind(f, f.Next)) {
+		if f.Severity > health.Info && incident.Covers(f.Kind, hint.Behind(f, f.Next)) {
 			f.Next = r.Recover.String()
 		}
 	}

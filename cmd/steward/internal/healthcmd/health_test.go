@@ -1,0 +1,24 @@
+package healthcmd
+
+import (
+	"testing"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/membership/health"
+)
+
+// TestLeadsWithRecoverAfterElection: if the stopped member was the leader, no replacement is advised yet.
+func TestLeadsWithRecoverAfterElection(t *testing.T) {
+	const later = "check again in a minute: steward health"
+	r := healthReport{Recover: hint.F("{steward recover}"), Findings: []health.Finding{
+		{Kind: "fault-tolerance", Severity: health.Warning, Next: "start etcd on m3; " + later},
+		{Kind: "unreachable", Severity: health.Warning, Next: "on its host: steward doctor; " + later},
+		{Kind: "members-differ", Severity: health.Warning, Next: later},
+	}}
+	r.leadWithRecover()
+	for i, want := range []string{"steward recover", "steward recover", later} {
+		if f := r.Findings[i]; f.Next != want {
+			t.Errorf("%s: got %q, want %q", f.Kind, f.Next, want)
+		}
+	}
+}
