@@ -17,8 +17,8 @@ GOBUILD = GOGC=400 go build
 # Without keys, the AWS SDK would ask the metadata service of EC2.
 export AWS_EC2_METADATA_DISABLED = true
 
-.PHONY: help build demo demo-s3 check tools setup test test-extended test-system test-race test-portable test-affected \
-  soak fuzz mutants bench lint lint-rules fmt count install tarball release image clean bin/demo bin/suite \
+.PHONY: help build demo demo-s3 check tools setup test test-guards test-extended test-system test-race test-portable \
+  test-affected soak fuzz mutants bench lint lint-rules fmt count install tarball release image clean bin/demo bin/suite \
   test-programs machine-programs
 help: ## list the targets
 	@grep -h -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 15
@@ -69,15 +69,17 @@ check: lint ## lint, and the tests that start no server
 ifeq ($(NARROWED),)
 test: $(MAIN_TOOLS) test-programs bin/suite ## the rules, and the main job on real etcd and S3; needs no root
 	@$(SUITE) main $(PKG)
-	@echo "The other tests that need no root: make test-extended"
+	@echo "The other tests that need no root: make test-guards test-extended"
 	@echo "All of CI's tests that your change can affect: sudo make test-affected"
+test-guards: $(MAIN_TOOLS) build test-programs bin/suite ## the conventions, the promises of compatibility, and the manual
+	@$(SUITE) guards $(PKG)
 test-extended: $(ROOTLESS) ## the other tests that need no root
 	@$(SUITE) extended $(PKG)
 test-system: setup machine-programs bin/suite ## machines, Kubernetes, packages, and the next two; as root
 	@$(SUITE) system,portable,race $(PKG)
 else
-test test-extended: $(ROOTLESS)
-	@$(SUITE) main,extended $(PKG)
+test test-guards test-extended: $(ROOTLESS)
+	@$(SUITE) main,guards,extended $(PKG)
 test-system: setup machine-programs bin/suite
 	@$(SUITE) system $(PKG)
 endif
@@ -89,14 +91,19 @@ test-portable: tools test-programs bin/suite ## the commands for a laptop, witho
 # The settings are those of .ci/run, so that a pass stands for one in CI.
 test-affected: export CI = true
 test-affected: override STEWARD_PROGRAMS = $(TESTED)
+# If lint fails, the cheap tiers still run, so that one run names all that a change has forgotten.
+AFFECTED = if $(MAKE) --no-print-directory lint; then $(SUITE) -reuse -first guards,main $(LATER_TIERS) $(PKG); \
+  else $(SUITE) -reuse guards,main $(PKG); echo "make lint has failed, so no further test was run"; exit 1; fi
 ifeq ($(shell id -u),0)
 test-affected: export STEWARD_PREPARED = 1
 test-affected: ISOLATE = 1
-test-affected: setup machine-programs bin/suite ## all of CI's tests that have not passed on the same inputs, failed ones first
-	@$(SUITE) -reuse main,extended,system,portable,race $(PKG)
+test-affected: LATER_TIERS = extended,system,portable,race
+test-affected: setup machine-programs bin/suite ## lint, and all of CI's tests that have not passed on the same inputs
+	@$(AFFECTED)
 else
+test-affected: LATER_TIERS = extended,portable,race
 test-affected: $(ROOTLESS)
-	@$(SUITE) -reuse main,extended,portable,race $(PKG)
+	@$(AFFECTED)
 	@echo "Any tests that need root were left out. To include them, repeat this with sudo."
 endif
 

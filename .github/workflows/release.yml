@@ -15,7 +15,7 @@ jobs:
         with: {go-version: 1.26.x, check-latest: true, cache-dependency-path: "**/go.sum"}
       - name: Check that the tag has the number of the sources
         run: test "$GITHUB_REF_NAME" = "v$(cat internal/version/VERSION)"
-      - run: env -u CI make test test-extended
+      - run: env -u CI make test test-guards test-extended
       - run: make release
       - name: Publish the image
         run: |

@@ -7,7 +7,7 @@ jobs:
   make:
     strategy:
       fail-fast: false
-      matrix: {target: [lint, test, test-extended]}
+      matrix: {target: [lint, test, test-guards, test-extended]}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

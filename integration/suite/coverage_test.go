@@ -19,7 +19,7 @@ func TestListsNameTests(t *testing.T) {
 			existing[f.dir] = append(existing[f.dir], f.name)
 		}
 	}
-	for _, list := range []testList{mainTests, portableTests, raceTests} {
+	for _, list := range []testList{mainTests, guardTests, waitingTests, portableTests, raceTests} {
 		for dir, names := range list {
 			if existing[dir] == nil {
 				t.Errorf("%s has no tests", dir)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"runtime"
@@ -71,33 +72,42 @@ func (j job) execute(ctx context.Context, wrapper string) result {
 	return r
 }
 
-// mayStart reports whether the job can join that many others: one for each processor, and up to the tier's
-// limit while a processor is spare. Many tests wait for elections and timeouts, but on an overloaded machine
-// etcd misses its own deadlines.
-func (j job) mayStart(running int, spare bool) bool {
+// mostlyWaits reports whether the job is a test of waiting.txt, in a tier that does not skip it.
+func (j job) mostlyWaits() bool {
+	return j.tier.name == "system" && waitingTests.includes(testFunction{dir: j.pkg.name, name: j.tests[0]})
+}
+
+// mayStart reports whether the job can join the running ones: one for each processor, and further ones while a
+// processor is spare. Many tests wait for elections and timeouts, but on an overloaded machine etcd misses its
+// own deadlines. So the tier limits the number of jobs, without those that mostly wait.
+func (j job) mayStart(running []job, spare bool) bool {
 	processors := runtime.GOMAXPROCS(0)
 	most := max(1, j.tier.jobsPerCPU*processors)
-	return running < most && (running < processors || spare)
+	computing := len(slices.DeleteFunc(slices.Clone(running), job.mostlyWaits))
+	return computing < most && (len(running) < processors || spare)
 }
 
 // schedule runs the jobs in order.
 func schedule(ctx context.Context, jobs []job, run func(job)) {
 	const interval = 250 * time.Millisecond
-	ticks, ended := time.Tick(interval), make(chan struct{})
-	running, idle, spare := 0, idleTime(), false
-	for running > 0 || len(jobs) > 0 && ctx.Err() == nil {
-		if len(jobs) > 0 && ctx.Err() == nil && jobs[0].mayStart(running, spare) {
-			next := jobs[0]
-			jobs, running, spare = jobs[1:], running+1, false
+	ticks, ended := time.Tick(interval), make(chan int)
+	running := map[int]job{}
+	next, idle, spare := 0, idleTime(), false
+	for len(running) > 0 || (next < len(jobs) && ctx.Err() == nil) {
+		if next < len(jobs) && ctx.Err() == nil && jobs[next].mayStart(slices.Collect(maps.Values(running)), spare) {
+			i := next
+			running[i] = jobs[i]
+			next++
+			spare = false
 			go func() {
-				run(next)
-				ended <- struct{}{}
+				run(jobs[i])
+				ended <- i
 			}()
 			continue
 		}
 		select {
-		case <-ended:
-			running--
+		case i := <-ended:
+			delete(running, i)
 		case <-ticks:
 			now := idleTime()
 			idle, spare = now, now-idle > interval/5

@@ -22,6 +22,8 @@ import (
 
 // A request is what the command line asks for.
 type request struct {
+	// first are the tiers that must pass before any test of the other tiers starts.
+	first    []string
 	tiers    []string
 	patterns []string
 	only     string
@@ -37,6 +39,10 @@ func main() {
 	flag.StringVar(&req.wrapper, "exec", "", "run each test program through this `program`")
 	flag.StringVar(&req.log, "log", "bin/test", "write `NAME`.log and NAME.times")
 	flag.BoolVar(&req.reuse, "reuse", false, "leave out the tests that have passed on the same inputs")
+	flag.Func("first", "run these `TIERS` before the others, and stop if a test fails", func(list string) error {
+		req.first = strings.Split(list, ",")
+		return nil
+	})
 	flag.Func("shard", "run only the part `I/N` of the tests", req.shard.parse)
 	flag.Parse()
 	if flag.NArg() < 2 {

@@ -32,14 +32,23 @@ type report struct {
 	namesSkips bool
 }
 
-func newReport(out, log io.Writer, jobs []job) *report {
-	r := &report{out: out, log: log, start: time.Now(), packages: map[*selection]*progress{}}
+func newReport(out, log io.Writer) *report {
+	return &report{out: out, log: log, start: time.Now(), packages: map[*selection]*progress{}}
+}
+
+// expect announces the jobs that are about to run.
+func (r *report) expect(jobs []job) {
+	before := r.total
 	for _, j := range jobs {
 		r.packages[j.selection] = cmp.Or(r.packages[j.selection], &progress{})
 		r.packages[j.selection].pending++
 		r.total += len(j.tests)
 	}
-	return r
+	_, _ = fmt.Fprintf(r.out, "test functions to run: %d\n", r.total-before)
+}
+
+func (r *report) hasFailures() bool {
+	return slices.ContainsFunc(r.verdicts, func(v verdict) bool { return v.outcome == failed })
 }
 
 func (r *report) record(j job, res result) {
@@ -74,8 +83,8 @@ func (r *report) ranInAnotherTier(skip verdict) bool {
 	})
 }
 
-// conclude writes base.times, and prints the closing line.
-func (r *report) conclude(base string) error {
+// conclude writes base.times, prints the closing line, and returns its counts.
+func (r *report) conclude(base string) (map[outcome]int, error) {
 	slices.SortStableFunc(r.verdicts, func(a, b verdict) int { return cmp.Compare(b.took, a.took) })
 	var times strings.Builder
 	counts := map[outcome]int{}
@@ -97,8 +106,5 @@ func (r *report) conclude(base string) error {
 	_, _ = fmt.Fprintf(r.out, "ran for %v; %s.log has all output, with the reason for each skip\n",
 		time.Since(r.start).Round(time.Second), base)
 	_, _ = fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", counts[passed], counts[failed], counts[skipped])
-	if err == nil && counts[failed] > 0 {
-		return errTestsFailed
-	}
-	return err
+	return counts, err
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -140,5 +141,28 @@ func TestFailedFirst(t *testing.T) {
 	want := []string{"TestC", "TestA", "TestB"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// TestWaitingFirst: a test that mostly waits starts before the others, and takes none of their places.
+func TestWaitingFirst(t *testing.T) {
+	system := forge.Must(findTier("system"))
+	computing := &selection{tier: system, pkg: &testPackage{name: "backup"}, tests: []string{"TestA"}}
+	waiting := &selection{tier: system, pkg: &testPackage{name: "integration/cli"}, tests: []string{"TestB", "TestHeal"}}
+	jobs, _ := planJobs([]*selection{computing, waiting}, openRecords(t.Context(), t.TempDir(), ""), false)
+	var got []string
+	for _, j := range jobs {
+		got = append(got, j.tests...)
+	}
+	want := []string{"TestHeal", "TestA", "TestB"}
+	if !slices.Equal(got, want) {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+	limit := system.jobsPerCPU * runtime.GOMAXPROCS(0)
+	if !jobs[1].mayStart(slices.Repeat(jobs[:1], limit), true) {
+		t.Error("waiting tests keep another from a spare processor")
+	}
+	if jobs[1].mayStart(slices.Repeat(jobs[1:2], limit), true) {
+		t.Error("the tier's limit does not hold")
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -23,41 +25,92 @@ func runTiers(ctx context.Context, out io.Writer, req request) error {
 	if err != nil {
 		return err
 	}
-	err = compile(ctx, out, selected)
+	err = os.MkdirAll(filepath.Dir(req.log), 0o755)
 	if err != nil {
 		return err
 	}
-	records := openRecords(ctx, root, req.wrapper)
-	jobs, reused := planJobs(selected, records, req.reuse)
 	log, err := os.Create(req.log + ".log")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	report := newReport(out, log, jobs)
-	report.namesSkips = req.only != "" || !slices.Contains(req.patterns, allPackages)
-	_, _ = fmt.Fprintf(out, "test functions to run: %d\n", report.total)
+	r := &runner{req: req, records: openRecords(ctx, root, req.wrapper), report: newReport(out, log)}
+	r.report.namesSkips = req.only != "" || !slices.Contains(req.patterns, allPackages)
+
+	isFirst := func(s *selection) bool { return slices.Contains(req.first, s.tier.name) }
+	later := slices.DeleteFunc(slices.Clone(selected), isFirst)
+	err = r.run(ctx, selected[:len(selected)-len(later)])
+	switch {
+	case err != nil:
+	case r.report.hasFailures() && len(later) > 0:
+		_, _ = fmt.Fprintf(out, "not run, since a cheaper test has failed: %s\n", strings.Join(req.tiers, ", "))
+	default:
+		err = r.run(ctx, later)
+	}
+	if err != nil {
+		return err
+	}
+	return r.conclude()
+}
+
+// A runner is the state of one request.
+type runner struct {
+	req     request
+	records *records
+	report  *report
+	// reusedPasses and reusedSkips count the tests that -reuse has left out.
+	reusedPasses, reusedSkips int
+}
+
+// run compiles and runs some of the request's tests. A failed test is no error here, but part of the report.
+func (r *runner) run(ctx context.Context, selected []*selection) error {
+	if len(selected) == 0 {
+		return nil
+	}
+	err := compile(ctx, r.report.out, selected)
+	if err != nil {
+		return err
+	}
+	jobs, reused := planJobs(selected, r.records, r.req.reuse)
+	r.reusedPasses += reused[passed]
+	r.reusedSkips += reused[skipped]
+	r.report.expect(jobs)
 	schedule(ctx, jobs, func(j job) {
-		res := j.execute(ctx, req.wrapper)
+		res := j.execute(ctx, r.req.wrapper)
 		if ctx.Err() != nil {
 			return
 		}
-		res.err = errors.Join(res.err, records.save(j, res))
-		report.record(j, res)
+		res.err = errors.Join(res.err, r.records.save(j, res))
+		r.report.record(j, res)
 	})
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}
-	if req.reuse {
-		_, _ = fmt.Fprintf(out, "not run, since their inputs are unchanged: %d that had passed, %d that had been skipped\n",
-			reused[passed], reused[skipped])
-	}
-	return report.conclude(req.log)
+	return nil
 }
 
-// planJobs returns the jobs in their order, and counts the tests that it leaves out by their last outcome.
+func (r *runner) conclude() error {
+	if r.req.reuse {
+		_, _ = fmt.Fprintf(r.report.out,
+			"not run, since their inputs are unchanged: %d that had passed, %d that had been skipped\n",
+			r.reusedPasses, r.reusedSkips)
+	}
+	counts, err := r.report.conclude(r.req.log)
+	switch {
+	case err != nil:
+		return err
+	case counts[failed] > 0:
+		return errTestsFailed
+	case r.req.only != "" && counts[passed]+r.reusedPasses == 0 && counts[skipped]+r.reusedSkips > 0:
+		return fmt.Errorf("every test that matches %q was skipped", r.req.only)
+	}
+	return nil
+}
+
+// planJobs returns the jobs in their order: those that failed last time, those that mostly wait, and the rest.
+// It counts the tests that it leaves out by their last outcome.
 func planJobs(selected []*selection, records *records, reuse bool) ([]job, map[outcome]int) {
-	var first, later []job
+	var first, waiting, later []job
 	reused := map[outcome]int{}
 	for _, s := range selected {
 		var failedBefore, others []string
@@ -73,7 +126,13 @@ func planJobs(selected []*selection, records *records, reuse bool) ([]job, map[o
 			}
 		}
 		first = append(first, split(s, failedBefore)...)
-		later = append(later, split(s, others)...)
+		for _, j := range split(s, others) {
+			if j.mostlyWaits() {
+				waiting = append(waiting, j)
+			} else {
+				later = append(later, j)
+			}
+		}
 	}
-	return append(first, later...), reused
+	return slices.Concat(first, waiting, later), reused
 }

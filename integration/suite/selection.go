@@ -46,7 +46,7 @@ func selectTests(ctx context.Context, root string, req request) ([]*selection, e
 	}
 	var selected []*selection
 	position := 0
-	for _, name := range req.tiers {
+	for _, name := range slices.Concat(req.first, req.tiers) {
 		t, err := findTier(name)
 		if err != nil {
 			return nil, err
@@ -69,7 +69,7 @@ func selectTests(ctx context.Context, root string, req request) ([]*selection, e
 	}
 	if len(selected) == 0 {
 		return nil, fmt.Errorf("no test in %s matches %q (tiers: %s)%s", strings.Join(req.patterns, " "),
-			req.only, strings.Join(req.tiers, ", "), commandsFor(packages, only))
+			req.only, strings.Join(slices.Concat(req.first, req.tiers), ", "), commandsFor(packages, only))
 	}
 	return selected, nil
 }
@@ -80,7 +80,7 @@ func commandsFor(packages []*testPackage, only *regexp.Regexp) string {
 	var lines []string
 	for _, p := range packages {
 		for _, f := range p.functions {
-			target := "test" // with PKG or RUN, it includes the extended tier
+			target := "test" // with PKG or RUN, it includes all tiers without root
 			if f.marked {
 				target = "test-system"
 			}

@@ -27,8 +27,8 @@ func TestBad(t *testing.T)     { t.Error("got 1, want 2") }
 func TestCrash(t *testing.T)   { os.Exit(3) }
 `
 
-// TestRunTier runs a module with two packages of the same name. No kind of failure may end in success.
-func TestRunTier(t *testing.T) {
+// enterSample enters a module with two packages of the same name.
+func enterSample(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, fstest.MapFS{
 		"go.mod":        {Data: []byte("module m\n")},
@@ -39,6 +39,11 @@ func TestRunTier(t *testing.T) {
 	}
 	t.Chdir(dir)
 	t.Setenv("STEWARD_SYSTEM", "")
+}
+
+// TestRunTier: no kind of failure may end in success.
+func TestRunTier(t *testing.T) {
+	enterSample(t)
 	for _, c := range []struct {
 		tier, only, wrapper, want string
 		fails                     bool
@@ -50,7 +55,8 @@ func TestRunTier(t *testing.T) {
 		{"extended", "Good|Crash", "", "\n2 passed, 2 failed, 0 skipped\n", true},
 		{"extended", "Good", "false", "\n0 passed, 2 failed, 0 skipped\n", true},
 		{"extended", "Mistyped", "", "", true},
-		{"extended", "Machine", "", "skipped: TestMachine (extended): needs machines\n", false},
+		{"extended", "Machine", "", "skipped: TestMachine (extended): needs machines\n", true},
+		{"extended", "Machine", "", `every test that matches "Machine" was skipped`, true},
 		{"extended,system", "Machine", "", "\n2 passed, 0 failed, 0 skipped\n", false},
 		{"system", "GoodToo", "", "try: make test PKG=./b/p RUN=TestGoodToo\n", true},
 	} {
@@ -61,6 +67,25 @@ func TestRunTier(t *testing.T) {
 		})
 		fmt.Fprintln(&out, err)
 		if (err != nil) != c.fails || !strings.Contains(out.String(), c.want) {
+			t.Errorf("%+v: got %v and\n%s", c, err, &out)
+		}
+	}
+}
+
+// TestCheapTiersFirst: all failures of the first tiers are reported, and no later test starts after one.
+func TestCheapTiersFirst(t *testing.T) {
+	enterSample(t)
+	for _, c := range []struct{ only, want string }{
+		{"Bad|Machine", "not run, since a cheaper test has failed: system\n"},
+		{"Bad|Machine", "\n0 passed, 2 failed, 2 skipped\n"},
+		{"Good|Machine", "\n4 passed, 0 failed, 0 skipped\n"},
+	} {
+		var out strings.Builder
+		err := runTiers(t.Context(), &out, request{
+			first: []string{"extended"}, tiers: []string{"system"}, patterns: []string{allPackages},
+			only: c.only, log: "bin/test",
+		})
+		if (err != nil) != strings.Contains(c.only, "Bad") || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%+v: got %v and\n%s", c, err, &out)
 		}
 	}

@@ -31,11 +31,19 @@ const soakTimeout = 4 * time.Hour
 // A testList has, for the directory of a package, some of its test functions. None stands for all.
 type testList map[string][]string
 
-//go:embed main.txt
-var mainText string
+var (
+	//go:embed main.txt
+	mainText string
+	//go:embed guards.txt
+	guardsText string
+	//go:embed waiting.txt
+	waitingText string
+)
 
 var (
 	mainTests     = parseList(mainText)
+	guardTests    = parseList(guardsText)
+	waitingTests  = parseList(waitingText)
 	portableTests = testList{"cmd/steward": {"TestNeedsLinux", "TestScripts"}}
 	raceTests     = testList{
 		"backup/changes/record": nil, "backup/changes/watch": nil, "backup/repo/envelope": nil,
@@ -65,7 +73,7 @@ func (l testList) includes(f testFunction) bool {
 
 func everyTest(testFunction) bool { return true }
 
-// tiers returns all tiers. Every test function is in exactly one of the first two, where it may skip itself.
+// tiers returns all tiers. Every test function is in exactly one of the first three, where it may skip itself.
 func tiers() []tier {
 	// By default, the race detector sleeps for a second at each exit.
 	raceEnv := []string{"GORACE=atexit_sleep_ms=0", oneThread}
@@ -75,8 +83,14 @@ func tiers() []tier {
 			build: plainBuild, env: []string{oneThread}, jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
 		},
 		{
+			name:     "guards",
+			includes: func(f testFunction) bool { return guardTests.includes(f) && !mainTests.includes(f) },
+			build:    plainBuild, env: []string{oneThread},
+			jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
+		},
+		{
 			name:     "extended",
-			includes: func(f testFunction) bool { return !mainTests.includes(f) },
+			includes: func(f testFunction) bool { return !mainTests.includes(f) && !guardTests.includes(f) },
 			build:    plainBuild, env: []string{oneThread},
 			jobSize: 8, jobsPerCPU: 5, timeout: 10 * time.Minute,
 		},
