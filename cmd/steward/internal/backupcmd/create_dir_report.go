@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/backup/crondir"
 	"etcd-steward/internal/backup/lineage"
@@ -98,7 +99,7 @@ func (d *dirReport) print(p *term.Page) {
 	if n := len(d.with(fileKnown)); n > 0 {
 		fields = append(fields, "Skipped", term.Counted(n, "file", "files")+" that the store already has")
 	}
-	fields = appendLines(fields, "Ignored", d.describeIgnored())
+	fields = append(fields, screen.Repeated("Ignored", d.describeIgnored())...)
 	var failures []string
 	for _, r := range d.with(fileFailed) {
 		if strings.Contains(r.Reason, r.File) {
@@ -107,7 +108,7 @@ func (d *dirReport) print(p *term.Page) {
 			failures = append(failures, r.File+": "+r.Reason)
 		}
 	}
-	fields = appendLines(fields, "FAILED", failures)
+	fields = append(fields, screen.Repeated("FAILED", failures)...)
 	if stored := d.with(fileImported, fileKnown); len(stored) > 0 {
 		first := slices.MinFunc(stored, func(a, b fileReport) int { return a.KeptUntil.Compare(b.KeptUntil) })
 		slices.SortFunc(stored, func(a, b fileReport) int { return a.FileTime.Compare(b.FileTime) })
@@ -118,15 +119,6 @@ func (d *dirReport) print(p *term.Page) {
 			"Restore", "only with --id; the default restore point is unchanged")
 	}
 	p.Fields(fields...)
-}
-
-// appendLines adds a field with several values.
-func appendLines(fields []string, name string, lines []string) []string {
-	for _, line := range lines {
-		fields = append(fields, name, line)
-		name = ""
-	}
-	return fields
 }
 
 // describeIgnored returns one line for each reason. -o json names every file.
