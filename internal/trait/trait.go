@@ -21,6 +21,8 @@ const (
 	WarningAlerts
 	// OwnAlert has a rule of its own. Any other critical finding raises EtcdCriticalFinding.
 	OwnAlert
+	// Recoverable is repaired or ruled out by `steward recover`, even if its advice names no command.
+	Recoverable
 )
 
 // A Row has the traits of a kind.

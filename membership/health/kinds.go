@@ -66,7 +66,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	// critical: There is a leader, but no linearizable read returned in time.
 	row("read-fails"),
 	// warning: Voters are missing, or there are only two.
-	row("fault-tolerance"),
+	row("fault-tolerance", trait.Recoverable),
 	// warning: A member runs, but applies nothing or finishes no request.
 	row("member-stuck"),
 	// warning: A member's list of members differs from the majority's.
@@ -78,7 +78,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	// warning: A member's raft term differs from the leader's.
 	row("term-differs"),
 	// warning: A member does not answer from here.
-	row("unreachable"),
+	row("unreachable", trait.Recoverable),
 	// warning: An endpoint is a gRPC proxy, or is silent and belongs to no member.
 	row("endpoint"),
 	// warning: A member advertises a client URL that does not lead to it.

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
+	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
 )
 
@@ -59,7 +60,7 @@ func Observe(in health.Input, findings []health.Finding) Master {
 // Covers reports whether a finding's advice is something that `steward recover` would choose or rule out by
 // itself. That for a missing member names no command right after an election.
 func Covers(kind health.Kind, advice hint.Text) bool {
-	if kind == "fault-tolerance" || kind == "unreachable" {
+	if trait.Has(kind, trait.Recoverable) {
 		return true
 	}
 	return advice.Has("member add", "member remove", "member replace", "member update", "member move-leader",
