@@ -34,18 +34,12 @@ var errHashTimeout = errors.New("timed out while computing the hash")
 func (l *looker) compareHashes(ctx context.Context) (hashed, kept bool) {
 	ctx, cancel := context.WithTimeout(ctx, l.hashTimeout())
 	defer cancel()
-	clusters := map[uint64][]*asked{}
 	for _, s := range l.all {
-		known := slices.ContainsFunc(clusters[s.ClusterID],
-			func(o *asked) bool { return o.MemberID == s.MemberID })
-		switch {
-		case s.Err != nil || known:
-		case s.Learner:
+		if s.Err == nil && s.Learner {
 			s.HashErr = errors.New("learners return no hash")
-		default:
-			clusters[s.ClusterID] = append(clusters[s.ClusterID], s)
 		}
 	}
+	clusters := l.votersByCluster()
 	if l.options.Harmless && (l.options.KeptOnly || l.hasLargeVoter()) {
 		for _, voters := range clusters {
 			l.compareKept(ctx, voters)
@@ -70,6 +64,18 @@ func (l *looker) compareHashes(ctx context.Context) (hashed, kept bool) {
 	return true, false
 }
 
+// votersByCluster returns one answer of each voter.
+func (l *looker) votersByCluster() map[uint64][]*asked {
+	clusters := map[uint64][]*asked{}
+	for _, s := range l.all {
+		known := slices.ContainsFunc(clusters[s.ClusterID], func(o *asked) bool { return o.MemberID == s.MemberID })
+		if s.Err == nil && !s.Learner && !known {
+			clusters[s.ClusterID] = append(clusters[s.ClusterID], s)
+		}
+	}
+	return clusters
+}
+
 // hashTimeout grows with the databases that are to be read. A member continues a hash that nobody waits for,
 // and answers nothing meanwhile, so the caller's next survey would take it for dead.
 func (l *looker) hashTimeout() time.Duration {
@@ -78,8 +84,10 @@ func (l *looker) hashTimeout() time.Duration {
 		return given
 	}
 	var gigabytes float64
-	for _, s := range l.all {
-		gigabytes += float64(s.DBInUse) / 1e9
+	for _, voters := range l.votersByCluster() {
+		for _, s := range voters {
+			gigabytes += float64(s.DBInUse) / 1e9
+		}
 	}
 	return max(given, time.Duration(min(gigabytes, largestSum)*float64(coldHashPerGB)))
 }

@@ -155,8 +155,11 @@ func TestHashTimeout(t *testing.T) {
 		{Options{Hash: true}, 1 << 62, 20 * time.Minute},
 		{Options{Hash: true, Harmless: true, HashTimeout: time.Second}, 2e9, time.Second},
 	} {
-		voter := &asked{Answer: Answer{DBInUse: c.bytes}}
-		l := &looker{options: c.options, all: []*asked{voter, voter}}
+		first := &asked{Answer: Answer{MemberID: 1, DBInUse: c.bytes}}
+		second := &asked{Answer: Answer{MemberID: 2, DBInUse: c.bytes}}
+		learner := &asked{Answer: Answer{MemberID: 3, DBInUse: c.bytes, Learner: true}}
+		// Neither a learner nor the second endpoint of a voter computes a hash.
+		l := &looker{options: c.options, all: []*asked{first, second, second, learner}}
 		if got := l.hashTimeout(); got != c.want {
 			t.Errorf("%+v, two members of %d bytes: got %v, want %v", c.options, c.bytes, got, c.want)
 		}
