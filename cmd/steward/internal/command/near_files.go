@@ -17,7 +17,7 @@ type typedPoint struct {
 }
 
 // adviseNearFiles returns this command with an imported file in place of a refused point. It returns nothing
-// for any other error.
+// for any other error. It drops --yes, since nobody has agreed to the file yet.
 func (c *Call) adviseNearFiles(err error) hint.Text {
 	near, isNear := errors.AsType[*archived.NearError](err)
 	if !isNear || len(c.points) == 0 {
@@ -32,6 +32,6 @@ func (c *Call) adviseNearFiles(err error) hint.Text {
 			selection = []string{flag, string(id)}
 		}
 		return hint.F("{%s %s %s %s %s}", program, c.spec.path, c.Arguments, selection,
-			c.RepeatAll(&o.ID, &o.Time, &o.Timeline))
+			c.RepeatAll(&o.ID, &o.Time, &o.Timeline, &c.Flags.Yes))
 	})
 }
