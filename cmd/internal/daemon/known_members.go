@@ -18,7 +18,7 @@ const knownMembersMax = 1 << 20
 // A memberMemory has the members' client URLs across restarts. A daemon often starts while its own etcd is
 // down, and would otherwise take the whole cluster for dead.
 type memberMemory struct {
-	path      string
+	path      string // "" if the cluster keeps nothing on disk
 	endpoints []string
 }
 
@@ -29,6 +29,9 @@ type knownMembers struct {
 }
 
 func (c *cluster) memberMemory() memberMemory {
+	if c.memoryFile == "" {
+		return memberMemory{}
+	}
 	return memberMemory{strings.TrimSuffix(c.memoryFile, ".json") + ".members", c.members.Endpoints}
 }
 
@@ -48,7 +51,7 @@ func (m memberMemory) recall(context.Context) []string {
 }
 
 func (m memberMemory) remember(ctx context.Context, urls []string) error {
-	if len(urls) == 0 || slices.Equal(urls, m.recall(ctx)) {
+	if m.path == "" || len(urls) == 0 || slices.Equal(urls, m.recall(ctx)) {
 		return nil
 	}
 	text, err := json.Marshal(knownMembers{m.endpoints, urls})
