@@ -58,6 +58,7 @@ type Directory struct {
 	files
 	reconfigured uint64 // the index of the last change of members
 	torn         bool   // the log ends inside a record
+	hasWrites    bool   // see LogHasWrites
 	outlastsLog  bool   // a raft snapshot shows that the log went further
 	span         span
 	updated      bool   // Members can differ from those in the database

@@ -70,6 +70,7 @@ func checkRecords(ctx context.Context, f *dbfile.File) error {
 func (d *Directory) judgeLog(log *raftLog, unreadable error) {
 	d.Cluster, d.Member = object.ClusterID(log.cluster), datadir.MemberID(log.member)
 	d.Last = log.last
+	d.hasWrites = log.v2.v3 || log.v2.keys
 	d.Commit = max(log.commit, d.Applied.Index)
 	segments, _ := filepath.Glob(filepath.Join(d.wal, "*.wal")) // a name that is no pattern has none
 	switch {
@@ -84,6 +85,9 @@ func (d *Directory) judgeLog(log *raftLog, unreadable error) {
 		d.Obstacle = d.findObstacle(log, d.newestSnapshot(log))
 	}
 }
+
+// LogHasWrites reports whether [Glance] has seen a client's write in the log.
+func (d *Directory) LogHasWrites() bool { return d.hasWrites }
 
 // BeganAlone reports whether a write-ahead log is that of a cluster which began empty, added no member or
 // user, and has itself accepted only keys that are expected. etcd may be running on it.

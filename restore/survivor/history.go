@@ -16,6 +16,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/memberdata"
 )
 
 // Relation is how the history of a survivor relates to the one in the store.
@@ -89,12 +90,12 @@ func (r Result) Compare(ctx context.Context, from *repo.Repo, ids []age.Identity
 		h.Reason = "a salvage has only the last value of each key"
 	}
 	h.Timeline, h.Stored = newest.Timeline, newest.Revision
-	switch {
-	case h.Relation != Same:
-	case h.Stored > h.Survived:
+	if h.Relation != Same {
+		return h
+	}
+	h.Winner = Survivor
+	if memberdata.AgainstStore(int64(h.Survived), int64(h.Stored), memberdata.Same) == memberdata.Included {
 		h.Winner = Store
-	default: // also at the same revision: the change log has no users, roles and alarms
-		h.Winner = Survivor
 	}
 	return h
 }

@@ -63,6 +63,8 @@ func AtStart(p Pod) Choice {
 	s := newScene([]Master{p.Master}, Wishes{})
 	quorums := slices.DeleteFunc(slices.Clone(s.sides), func(side Side) bool { return !side.Quorum })
 	switch {
+	case p.Disk.State == NotChecked:
+		return refusal("The data could not be checked: "+p.Disk.Unchecked+".", hint.Plain("check the volume"))
 	case p.Disk.State == Sound:
 		return p.startSound(s, quorums)
 	case len(quorums) > 0:

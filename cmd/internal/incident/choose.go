@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/memberdata"
 	"etcd-steward/membership/health"
 )
 
@@ -235,7 +236,7 @@ func (s *scene) continuePlan() (Choice, bool) {
 func passedOver(masters []Master, revision int64) string {
 	var all []string
 	for _, m := range masters {
-		isRestored := m.Disk.Revision-revision >= halfBump
+		isRestored := memberdata.Replaces(m.Disk.Revision, revision)
 		if m.Disk.Revision > revision && !isRestored {
 			all = append(all, fmt.Sprintf("%s on %s is at revision %d", m.Disk.Dir, m.Host, m.Disk.Revision))
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/memberdata"
 	"etcd-steward/membership/health"
 )
 
@@ -119,20 +120,18 @@ type Side struct {
 	Alarms   []string `json:"alarms,omitempty"`
 }
 
-// DiskState says what a data directory is good for.
-type DiskState string
-
-// The states.
+// The states of a disk.
 const (
-	NoData  DiskState = "empty"
-	Sound   DiskState = "sound"   // etcd can start on it, and its database agrees with its log
-	Damaged DiskState = "damaged" // etcd must not start on it, but something can be saved
-	InUse   DiskState = "in use"  // by etcd, so it was not checked
+	NoData     = memberdata.Empty
+	Sound      = memberdata.Sound
+	Damaged    = memberdata.Damaged
+	InUse      = memberdata.InUse
+	NotChecked = memberdata.NotChecked
 )
 
 // A Disk is a master's data directory.
 type Disk struct {
-	State DiskState `json:"state"`
+	State memberdata.State `json:"state"`
 	Dir   string    `json:"dir,omitempty"`
 	// Cluster and Member are IDs in hex; "" if they cannot be read.
 	Cluster string   `json:"cluster_id,omitempty"`
@@ -149,6 +148,8 @@ type Disk struct {
 	// Damage says what is wrong with it, and Surplus which of its writes the running cluster lacks.
 	Damage  string `json:"damage,omitempty"`
 	Surplus string `json:"surplus,omitempty"`
+	// Unchecked is the error of the check, or of its thorough part.
+	Unchecked string `json:"unchecked,omitempty"`
 }
 
 // Store is the default restore point.

@@ -4,12 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/internal/memberdata"
 	"etcd-steward/internal/term"
 )
-
-// halfBump tells a restored cluster from the one that it replaces. A restore adds at least 10^9 to the
-// revision, and the old cluster may have gone on writing.
-const halfBump = 500_000_000
 
 // firstRevision is that of a cluster that never had a key.
 const firstRevision = 1
@@ -25,7 +22,7 @@ func (s *scene) describe(r rival) History {
 	switch {
 	case r.side != nil:
 		what := "what runs on "
-		isReplaced := func(old Side) bool { return r.side.Revision-old.Revision >= halfBump }
+		isReplaced := func(old Side) bool { return memberdata.Replaces(r.side.Revision, old.Revision) }
 		if slices.ContainsFunc(s.sides, isReplaced) {
 			what = "the restored cluster on "
 		}
@@ -147,7 +144,7 @@ func (s *scene) supersedes(side Side, cluster string, revision int64) bool {
 	isOwn := cluster == "" || (cluster == side.Cluster && revision <= side.Revision)
 	isAccepted := cluster != side.Cluster && side.Cluster == s.store.Cluster && !s.store.Break
 	isEmpty := revision > 0 && revision <= firstRevision
-	return isOwn || isAccepted || isEmpty || side.Revision-revision >= halfBump
+	return isOwn || isAccepted || isEmpty || memberdata.Replaces(side.Revision, revision)
 }
 
 // differs reports whether members with the ID of a side's cluster are known to have other data.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/memberdata"
 )
 
 // byProgress returns the masters with the longest log first, by raft's rule.
@@ -14,9 +15,17 @@ func byProgress(masters []Master) []Master {
 	sorted := slices.Clone(masters)
 	slices.SortStableFunc(sorted, func(a, b Master) int {
 		return cmp.Or(cmp.Compare(b.Disk.Term, a.Disk.Term), cmp.Compare(b.Disk.Index, a.Disk.Index),
-			cmp.Compare(len(a.Disk.Damage), len(b.Disk.Damage))) // of equal logs, the sound one
+			cmp.Compare(a.Disk.harm(), b.Disk.harm()))
 	})
 	return sorted
+}
+
+// harm ranks a sound disk before a damaged one with the same log.
+func (d Disk) harm() int {
+	if d.State == Damaged {
+		return 1
+	}
+	return 0
 }
 
 func joinFlag(names []string) string { return strings.Join(names, ",") }
@@ -64,9 +73,9 @@ func (s *scene) stoppedRivals() (all []rival) {
 	sorted := byProgress(s.masters)
 	for i := range sorted {
 		d := sorted[i].Disk
-		isNewer := func(m Master) bool { return m.Disk.Revision-d.Revision >= halfBump }
-		runsNewer := func(side Side) bool { return side.Revision-d.Revision >= halfBump }
-		isReplaced := s.store.Revision-d.Revision >= halfBump || slices.ContainsFunc(sorted, isNewer) ||
+		isNewer := func(m Master) bool { return memberdata.Replaces(m.Disk.Revision, d.Revision) }
+		runsNewer := func(side Side) bool { return memberdata.Replaces(side.Revision, d.Revision) }
+		isReplaced := memberdata.Replaces(s.store.Revision, d.Revision) || slices.ContainsFunc(sorted, isNewer) ||
 			slices.ContainsFunc(s.sides, runsNewer)
 		isEmpty := d.Revision == firstRevision && len(all) > 0
 		if d.State != NoData && !isReplaced && !isEmpty && !slices.Contains(clusters, d.Cluster) {
@@ -131,8 +140,8 @@ func (s *scene) cannotConfirm(stopped []Master) bool {
 // members could then make a quorum that lacks them.
 func (s *scene) isBehindStore(disks []Master) bool {
 	reaches := func(m Master) bool {
-		isUnread := m.Disk.State == InUse && m.Disk.Revision == 0
-		return isUnread || (m.Disk.State != Damaged && m.Disk.Reach >= s.store.Revision)
+		standing := memberdata.AgainstStore(m.Disk.Reach, s.store.Revision, memberdata.NotCompared)
+		return m.Disk.State != Damaged && standing != memberdata.Behind
 	}
 	answers := func(side Side) bool { return side.Revision >= s.store.Revision }
 	return !slices.ContainsFunc(disks, reaches) && !slices.ContainsFunc(s.sides, answers)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"etcd-steward/internal/memberdata"
 )
 
 // A world is a cluster after an incident, reduced to what a choice can depend on.
@@ -113,7 +115,7 @@ func (w *world) factsOf(n *node) Master {
 	}
 	if n.hasData() {
 		m.Disk = Disk{
-			State: map[state]DiskState{running: InUse, stopped: Sound, damaged: Damaged}[n.state],
+			State: map[state]memberdata.State{running: InUse, stopped: Sound, damaged: Damaged}[n.state],
 			Dir:   m.Disk.Dir, Cluster: n.cluster, Member: n.member().ID, Voters: w.voters,
 			Revision: n.revision, Reach: n.revision, Index: uint64(n.revision),
 		}

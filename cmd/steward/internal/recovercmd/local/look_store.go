@@ -1,27 +1,23 @@
 package local
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"etcd-steward/backup/point"
-	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/restorecmd"
-	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/address"
-	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 	"etcd-steward/restore/cluster"
@@ -31,65 +27,25 @@ import (
 // storeWithin bounds each question to the store. A stopped etcd can often be repaired without it.
 const storeWithin = time.Minute
 
-// readStore describes the default restore point.
+// readStore describes the default restore point, and what this machine lacks to restore it.
 func (l *look) readStore(ctx context.Context) incident.Store {
-	if l.Config.Store == "" {
-		return incident.Store{}
-	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
-	s := incident.Store{
-		Configured: true, NeedsIdentity: !l.Config.Encryption.None && l.Config.Encryption.IdentityFile == "",
-	}
-	r, at, err := l.locate(ctx)
-	if err != nil {
-		s.Problem, s.Advice = err.Error(), l.Complete(command.AdviceFor(err)).String()
-		isRefused := errors.Is(err, store.BadCredentials) || errors.Is(err, store.Denied)
-		s.NeedsKeys = isRefused && !l.hasKeys() && ExportedKeys().Keys.ID == ""
-	}
-	if at == nil {
+	facts := examiner.Store(ctx, l.quiet, examiner.OrCopy)
+	l.known = append(l.known, facts.ClientURLs...)
+	s, encryption := facts.Store, l.Config.Encryption
+	s.NeedsIdentity = s.Configured && !encryption.None && encryption.IdentityFile == ""
+	isRefused := errors.Is(facts.Err, store.BadCredentials) || errors.Is(facts.Err, store.Denied)
+	s.NeedsKeys = isRefused && !l.hasKeys() && ExportedKeys().Keys.ID == ""
+	if facts.Point == nil {
 		return s
 	}
-	s.Revision, s.AsOf = int64(at.Revision), at.AsOf
-	s.Cluster, s.Timeline = incident.ID(uint64(at.Timeline.Cluster)), at.Timeline.String()
-	at.ReadMembers(ctx)
-	for _, m := range at.Members() {
-		s.Members = append(s.Members, incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...)})
-		l.known = append(l.known, m.ClientURLs...)
-	}
-	data, err := r.Data(ctx, at.Snapshot, 0, 1)
+	data, err := facts.Repo.Data(ctx, facts.Point.Snapshot, 0, 1)
 	s.WriteOnly = errors.Is(err, store.Denied)
 	if err == nil {
 		_ = data.Close()
 	}
 	return s
-}
-
-// locate returns no point, and no error, if the store has no backup. A copy stands in as for a restore.
-func (l *look) locate(ctx context.Context) (*repo.Repo, *point.Located, error) {
-	src, err := source.ChooseStore(ctx, l.quiet, *source.Read(point.Point{}))
-	if err != nil {
-		return nil, nil, err
-	}
-	r, err := command.ReachRepository(ctx, l.quiet)
-	if err == nil {
-		err = src.ChooseHistory(ctx, r)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	at, err := point.Locate(ctx, src.Repo, src.Point, point.Options{})
-	if err == nil {
-		return r, at, nil
-	}
-	inv, unlisted := inventory.OfBackups(ctx, src.Repo)
-	if unlisted == nil {
-		_, unlisted = inv.Default(ctx)
-	}
-	if errors.Is(unlisted, inventory.ErrNone) {
-		return nil, nil, nil
-	}
-	return nil, nil, err
 }
 
 // hasKeys reports whether stewardd has S3 keys on this machine.

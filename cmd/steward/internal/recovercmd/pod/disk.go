@@ -1,25 +1,21 @@
 package pod
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"etcd-steward/backup/dbfile"
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host/disk"
-	"etcd-steward/internal/input"
 	"etcd-steward/restore/datadir"
-	"etcd-steward/restore/survivor"
 )
 
 // The data directory can be a mount point, so only what is in it is renamed.
@@ -39,52 +35,14 @@ func (e *etcd) wal() string { return cmp.Or(e.walDir, datadir.WALPath(e.dir)) }
 
 // readDisk returns an error if the directory cannot be checked, which says nothing about its data.
 func (e *etcd) readDisk(ctx context.Context) (incident.Disk, error) {
-	none := incident.Disk{State: incident.NoData, Dir: e.dir}
-	read, err := survivor.Glance(ctx, survivor.Source{Path: e.dir, WALDir: e.walDir})
-	if errors.Is(err, dbfile.ErrInUse) {
-		return none, fail.Refused(fmt.Errorf("an etcd runs on %s", e.dir), "stop it first")
-	}
-	if err != nil {
-		return none, err
-	}
-	d := incident.Disk{
-		State: incident.Sound, Dir: e.dir, Revision: int64(read.Info.Revision),
-		Cluster: incident.ID(uint64(read.Cluster)), Member: incident.ID(uint64(read.Member)),
-		Term: read.Last.Term, Index: read.Last.Index, Committed: read.Commit,
-		Damage: cmp.Or(read.Damage, read.LogDamage, read.Flaw, read.Obstacle),
-	}
-	d.Reach = d.Revision + int64(max(d.Index, read.Applied.Index)-read.Applied.Index) //nolint:gosec // a count
-	for _, m := range read.Members {
-		if !m.Learner {
-			voter := incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...), ID: incident.ID(m.ID)}
-			d.Voters = append(d.Voters, voter)
-		}
-	}
-	if d.Damage != "" {
-		d.State = incident.Damaged
-	}
-	// An etcd that is killed in its first moments leaves files, but has acknowledged nothing. A founder's
-	// first entry only names itself.
-	isUnused := d.Index == 0 || (d.Index == 1 && read.Damage != "")
-	if isUnused && d.Revision <= 1 && read.LogDamage == "" && isNew(datadir.DBPath(e.dir)) {
-		return none, nil
+	d := examiner.Directory(ctx, examiner.Request{Dir: e.dir, WALDir: e.walDir}).Disk
+	switch d.State { //nolint:exhaustive // the others are verdicts
+	case incident.InUse:
+		return d, fail.Refused(fmt.Errorf("an etcd runs on %s", e.dir), "stop it first")
+	case incident.NotChecked:
+		return d, cmp.Or(context.Cause(ctx), errors.New(d.Unchecked))
 	}
 	return d, nil
-}
-
-// A database that never had a key uses a few pages, but its file is grown by 16 MiB of zeros at once.
-const (
-	newPages = 64 << 10
-	newFile  = 17 << 20
-)
-
-// isNew reports whether a database is missing, or has too little in it to be worth a salvage.
-func isNew(db string) bool {
-	content, err := input.ReadFile(db, newFile)
-	if err != nil {
-		return errors.Is(err, fs.ErrNotExist)
-	}
-	return len(bytes.TrimRight(content, "\x00")) <= newPages
 }
 
 // unusedSuffix marks what was set aside although it had no data.

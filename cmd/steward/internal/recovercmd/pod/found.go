@@ -15,8 +15,10 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/memberdata"
 	"etcd-steward/restore/survivor"
 )
 
@@ -138,17 +140,31 @@ func (m *member) rescue(ctx context.Context, c incident.Choice, file string) ([]
 		History *survivor.History `json:"history"`
 	}
 	err = json.Unmarshal(out.Bytes(), &answer)
-	h := answer.History
-	fromFile := []string{"--from-file=" + file, "--spool-dir=" + e.own()}
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case h == nil, c.Use == incident.UseSurvivor, h.Winner == survivor.Survivor:
-		return fromFile, nil
-	case h.Winner == survivor.Store:
-		return nil, nil
-	case h.Relation != survivor.Forked && h.Stored <= h.Survived:
-		return fromFile, nil
 	}
-	return nil, fail.Hint(fmt.Errorf("the store has revision %d and this disk %d: %s", h.Stored, h.Survived, h.Reason), choose)
+	side, err := winner(answer.History, c.Use)
+	if side != survivor.Survivor {
+		return nil, fail.Hint(err, choose)
+	}
+	return []string{"--from-file=" + file, "--spool-dir=" + e.own()}, nil
+}
+
+// winner returns the history to restore. h is nil if the store has no backup. The person has agreed to the one
+// that goes further, and cannot be asked again, so a disk that is not behind needs no proof.
+func winner(h *survivor.History, use string) (survivor.Side, error) {
+	if h == nil || use == incident.UseSurvivor {
+		return survivor.Survivor, nil
+	}
+	switch examiner.Standing(h) {
+	case memberdata.Includes, memberdata.NotBehind:
+		return survivor.Survivor, nil
+	case memberdata.Included:
+		return survivor.Store, nil
+	case memberdata.Behind, memberdata.Undecided:
+	}
+	if h.Stored == 0 {
+		return "", fmt.Errorf("the store cannot be read, and may go further than this disk: %s", h.Reason)
+	}
+	return "", fmt.Errorf("the store has revision %d and this disk %d: %s", h.Stored, h.Survived, h.Reason)
 }

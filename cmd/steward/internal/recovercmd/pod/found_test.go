@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/restore/survivor"
 )
 
 // TestFailedRestoreRests: a member that looks every second does not download its backup all the time.
@@ -36,4 +37,27 @@ func TestFailedRestoreRests(t *testing.T) {
 			t.Errorf("%d attempts in ten minutes, want 4", attempts)
 		}
 	})
+}
+
+// TestWinner: a store that cannot be read does not lose against the disk.
+func TestWinner(t *testing.T) {
+	for name, c := range map[string]struct {
+		history *survivor.History
+		use     string
+		want    survivor.Side
+	}{
+		"no backup":          {nil, "", survivor.Survivor},
+		"the store is ahead": {&survivor.History{Relation: survivor.Same, Stored: 9, Survived: 7}, "", survivor.Store},
+		"the disk is ahead":  {&survivor.History{Relation: survivor.Same, Stored: 5, Survived: 7}, "", survivor.Survivor},
+		"no identity":        {&survivor.History{Relation: survivor.Unproven, Stored: 7, Survived: 7}, "", survivor.Survivor},
+		"behind, unproven":   {&survivor.History{Relation: survivor.Unproven, Stored: 9, Survived: 7}, "", ""},
+		"forked":             {&survivor.History{Relation: survivor.Forked, Stored: 5, Survived: 7}, "", ""},
+		"unreadable":         {&survivor.History{Relation: survivor.Unproven, Survived: 7}, "", ""},
+		"overruled":          {&survivor.History{Relation: survivor.Unproven, Survived: 7}, "survivor", survivor.Survivor},
+	} {
+		got, err := winner(c.history, c.use)
+		if got != c.want || (err == nil) != (c.want != "") {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
+		}
+	}
 }
