@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
@@ -23,6 +24,8 @@ import (
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/prune"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/repo/sealed"
@@ -30,6 +33,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/continuity"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/backup/safety"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/handover"
 )
@@ -121,6 +125,15 @@ var goldenReaders = map[string]struct {
 		func(g *golden) any { return g.unseal("notified/1", new(any)) },
 		`any(.problems[]; .open and .seen.m1 != null)`,
 	},
+	"members/1": {readMembers, `map(.name) == ["m1"]`},
+	"losses/1": {func(g *golden) any {
+		return g.must(lineage.ReadLosses(g.t.Context(), g.openRepo("noted"), g.newest().Timeline))
+	}, `length == 1 and .[0].host == "m1" and .[0].first > 0 and .[0].last >= $revision`},
+	"safety/1": {readSafety, `. == [false, false, false, true, false]`},
+	"archive/1": {readArchive, `length == 1 and .[0].name == "etcd-2026-01-02.db" and
+		(.[0].file_time | startswith("2026-01-02"))`},
+	// Only earlier releases read that of an archive. integration/compat has the others.
+	"files/1": {func(g *golden) any { return g.unseal("files/1", new(any)) }, `.rank == "aside"`},
 	authority: {readAuthority, `. == "golden-ca"`},
 }
 
@@ -139,6 +152,36 @@ func revisionsWith(g *golden, kind continuity.Kind) any {
 		}
 	}
 	return g.must(sampled, err)
+}
+
+// readMembers returns the members that a restore point has if its snapshot names none.
+func readMembers(g *golden) any {
+	bare := &manifest.Manifest{Timeline: g.newest().Timeline}
+	return g.must(lineage.MembersAt(g.t.Context(), g.repo, bare, object.RevisionMax, time.Time{}))
+}
+
+// readSafety reports for each backup whether it is a safety backup. The audit log would tell that too.
+func readSafety(g *golden) any {
+	g.run("rm -rf unaudited; cp -a noted unaudited; rm -r unaudited/main/audit")
+	ctx, r := g.t.Context(), g.openRepo("unaudited")
+	c, err := r.Catalog(ctx)
+	g.must(nil, err)
+	var all []any
+	for _, e := range c.Backups() {
+		m, err := r.Manifest(ctx, e)
+		g.must(nil, err)
+		all = append(all, g.must(safety.Is(ctx, r, m)))
+	}
+	return all
+}
+
+func readArchive(g *golden) any {
+	r := g.openRepo("noted")
+	c, err := r.Catalog(g.t.Context())
+	g.must(nil, err)
+	archive, err := lineage.ReadArchive(g.t.Context(), r, c)
+	g.must(nil, err)
+	return archive.Files
 }
 
 // authority stands for the objects in ca/, which have no format of steward's.

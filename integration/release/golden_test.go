@@ -29,6 +29,10 @@ import (
 //	rekeyed.txt    decrypts it
 //	restore-plan   the code and the one-time identity of that plan
 //	join-code      has signed the roster
+//
+// Since 1b294e00, they also have:
+//
+//	noted          the first repository with an imported directory, a safety backup and an accepted loss
 func unpackGolden(t *testing.T, archive string) *shell {
 	t.Helper()
 	needPrograms(t, "jq")

@@ -59,7 +59,7 @@ bin/tools/golangci-lint: $(call source,golangci-lint)
 endif
 
 # The release that must be able to share a plan with this version. It needs the repository's history.
-PREVIOUS = 624edd35
+PREVIOUS = 1b294e00
 bin/tools/previous: $(T)/tools.mk
 	rm -rf $@ $@.src && mkdir -p $@.src && git archive $(PREVIOUS) | tar -x -C $@.src
 	$(MAKE) -C $@.src build VERSION=previous COMMIT=$(PREVIOUS) && mv $@.src/bin $@ && rm -rf $@.src

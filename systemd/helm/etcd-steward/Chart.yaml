@@ -1,6 +1,6 @@
 apiVersion: v2
 name: etcd-steward
 description: Encrypted and verified backups of etcd in S3
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
 kubeVersion: ">=1.27.0-0"
