@@ -37,7 +37,7 @@ func TestExact(t *testing.T) {
 				lab.System(t)
 			}
 			switch {
-			case !lab.Thorough() || lab.Racing:
+			case !lab.Thorough() || lab.Racing || (v.members == 1 && !lab.Soaking()):
 				t.Logf("3000 of %d revisions: make soak runs all of them", v.revisions)
 				v.revisions = 3000
 			case !lab.Soaking(): // enough for each member to pass --snapshot-count

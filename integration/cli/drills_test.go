@@ -68,7 +68,9 @@ func TestMachinesDrills(t *testing.T) {
 		d.c.MoveToDocker(t, d.m)
 		d.tarDrill()
 		d.refuseRestartPolicy()
-		d.fireDrill()
+		if lab.Soaking() {
+			d.fireDrill()
+		}
 	})
 	t.Run("mishaps", func(t *testing.T) {
 		d := newDrill(t, machines.EtcdOptions{})

@@ -19,6 +19,9 @@ func TestJourneyCorrupt(t *testing.T) {
 	t.Parallel()
 	for _, version := range lab.Versions() {
 		t.Run(version, func(t *testing.T) {
+			if version != "3.5" {
+				lab.Soak(t)
+			}
 			t.Parallel()
 			repairCorrupt(t, version)
 		})

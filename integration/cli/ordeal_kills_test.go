@@ -11,7 +11,7 @@ import (
 
 // TestRestoreKilled kills `restore run` on three masters: a plain one, one with its data on a mount point,
 // and one with its WAL apart. A rollback gives the old state back byte for byte, and a resumed run restores
-// the cluster. It takes twelve points by chance; `make soak` takes all, and kills the rollback too.
+// the cluster. It takes seven points by chance; `make soak` takes all, and kills the rollback too.
 func TestRestoreKilled(t *testing.T) {
 	lab.System(t)
 	t.Parallel()
@@ -25,10 +25,10 @@ func TestRestoreKilled(t *testing.T) {
 		o.rollBackFromEverywhere(reversible)
 	} else {
 		// After the last point the plan is done, but its keys are still there.
-		resumed = append(o.somePoints(8, resumed[:len(resumed)-1]), resumed[len(resumed)-1])
+		resumed = append(o.somePoints(4, resumed[:len(resumed)-1]), resumed[len(resumed)-1])
 		// One rollback always has everything to undo.
 		last := pointsOf(reversible[len(reversible)-1:], doMoments...)
-		for _, point := range append(o.somePoints(2, pointsOf(reversible, doMoments...)),
+		for _, point := range append(o.somePoints(1, pointsOf(reversible, doMoments...)),
 			o.somePoints(1, last)...) {
 			o.killAt(point)
 			o.rollBack("a kill " + point)

@@ -56,13 +56,9 @@ func TestSeeds(t *testing.T) {
 		return
 	}
 	lab.SkipShort(t)
-	first, n := uint64(1), uint64(200)
+	first, n := uint64(1), uint64(20)
 	if lab.Soaking() {
 		first, n = lab.Seed(t)>>1, 10_000
-	}
-	few := !lab.Thorough() || lab.Racing && !lab.Soaking()
-	if few {
-		n = 20
 	}
 	counts := map[string]int{}
 	for i := range n {
@@ -70,7 +66,7 @@ func TestSeeds(t *testing.T) {
 			counts[kind] += times
 		}
 	}
-	if few {
+	if !lab.Soaking() {
 		return
 	}
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {

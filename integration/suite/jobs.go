@@ -77,9 +77,9 @@ func (j job) mostlyWaits() bool {
 	return j.tier.name == "system" && waitingTests.includes(testFunction{dir: j.pkg.name, name: j.tests[0]})
 }
 
-// mayStart reports whether the job can join the running ones: one for each processor, and further ones while a
-// processor is spare. Many tests wait for elections and timeouts, but on an overloaded machine etcd misses its
-// own deadlines. So the tier limits the number of jobs, without those that mostly wait.
+// mayStart reports whether the job can join the running ones: one for each processor, and further ones while
+// a processor is spare. Many tests wait for elections and timeouts, but on an overloaded machine etcd misses
+// its own deadlines. So the tier limits the number of jobs, without those that mostly wait.
 func (j job) mayStart(running []job, spare bool) bool {
 	processors := runtime.GOMAXPROCS(0)
 	most := max(1, j.tier.jobsPerCPU*processors)
@@ -94,7 +94,8 @@ func schedule(ctx context.Context, jobs []job, run func(job)) {
 	running := map[int]job{}
 	next, idle, spare := 0, idleTime(), false
 	for len(running) > 0 || (next < len(jobs) && ctx.Err() == nil) {
-		if next < len(jobs) && ctx.Err() == nil && jobs[next].mayStart(slices.Collect(maps.Values(running)), spare) {
+		if next < len(jobs) && ctx.Err() == nil &&
+			jobs[next].mayStart(slices.Collect(maps.Values(running)), spare) {
 			i := next
 			running[i] = jobs[i]
 			next++

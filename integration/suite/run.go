@@ -107,8 +107,8 @@ func (r *runner) conclude() error {
 	return nil
 }
 
-// planJobs returns the jobs in their order: those that failed last time, those that mostly wait, and the rest.
-// It counts the tests that it leaves out by their last outcome.
+// planJobs returns the jobs in their order: those that failed last time, those that mostly wait, and the
+// rest. It counts the tests that it leaves out by their last outcome.
 func planJobs(selected []*selection, records *records, reuse bool) ([]job, map[outcome]int) {
 	var first, waiting, later []job
 	reused := map[outcome]int{}

@@ -73,7 +73,8 @@ func (l testList) includes(f testFunction) bool {
 
 func everyTest(testFunction) bool { return true }
 
-// tiers returns all tiers. Every test function is in exactly one of the first three, where it may skip itself.
+// tiers returns all tiers. Every test function is in exactly one of the first three, where it may skip
+// itself.
 func tiers() []tier {
 	// By default, the race detector sleeps for a second at each exit.
 	raceEnv := []string{"GORACE=atexit_sleep_ms=0", oneThread}

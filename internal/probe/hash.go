@@ -68,7 +68,8 @@ func (l *looker) compareHashes(ctx context.Context) (hashed, kept bool) {
 func (l *looker) votersByCluster() map[uint64][]*asked {
 	clusters := map[uint64][]*asked{}
 	for _, s := range l.all {
-		known := slices.ContainsFunc(clusters[s.ClusterID], func(o *asked) bool { return o.MemberID == s.MemberID })
+		isSame := func(o *asked) bool { return o.MemberID == s.MemberID }
+		known := slices.ContainsFunc(clusters[s.ClusterID], isSame)
 		if s.Err == nil && !s.Learner && !known {
 			clusters[s.ClusterID] = append(clusters[s.ClusterID], s)
 		}
