@@ -41,6 +41,9 @@ func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil
 type Signature struct {
 	ID       string // API: never renamed
 	Severity Severity
+	// OfData reports that an etcd which ends with the problem cannot use its data. Other problems that
+	// concern the data lack it, if their lines also come from a disk or a permission.
+	OfData bool
 	// Any are alternatives: a line shows the problem if it contains all texts of one of them.
 	Any [][]string
 	// Means, Cause and Next are for people. Next has the next steps, commands first.

@@ -205,10 +205,14 @@ var harmless = []string{
 
 // ambiguous are lines with the texts of two signatures, and the one that explains them.
 var ambiguous = map[string]string{
-	"creating peer listener failed: listen tcp :2380: bind: address already in use": "address-in-use",
-	"rejected connection: open /pki/server.key: permission denied":                  "tls-file-unreadable",
-	"certificate has expired or is not yet valid: current time 1 is before 2":       "certificate-early",
-	"certificate signed by unknown authority (insecure algorithm SHA1-RSA)":         "certificate-weak",
+	"creating peer listener failed: listen tcp :2380: bind: address already in use":  "address-in-use",
+	"rejected connection: open /pki/server.key: permission denied":                   "tls-file-unreadable",
+	"certificate has expired or is not yet valid: current time 1 is before 2":        "certificate-early",
+	"certificate signed by unknown authority (insecure algorithm SHA1-RSA)":          "certificate-weak",
+	"failed to open WAL: open /var/lib/etcd/member/wal: too many open files":         "open-files",
+	"failed to read WAL, cannot be repaired: no space left on device":                "disk-full",
+	"failed to read WAL, cannot be repaired: disk quota exceeded":                    "disk-full",
+	"cannot access data directory: open /var/lib/etcd/.touch: read-only file system": "disk-fails",
 }
 
 // TestAmbiguous checks that each of them has one explanation.

@@ -3,7 +3,7 @@ package doctor
 // data has problems of what is on the disk.
 var data = []Signature{
 	{ // server/etcdserver/corrupt.go
-		ID: "divergence", Severity: Fatal,
+		ID: "divergence", Severity: Fatal, OfData: true,
 		Any: or(
 			"found data inconsistency with peers",
 			"found hash mismatch",
@@ -25,7 +25,7 @@ var data = []Signature{
 		},
 	},
 	{ // raft raft.go, log.go
-		ID: "raft-log", Severity: Fatal, Any: or(
+		ID: "raft-log", Severity: Fatal, OfData: true, Any: or(
 			"state.commit…is out of range [",
 			"applied(…is out of range [prevApplied(",
 			"applied index…is newer than",
@@ -40,7 +40,7 @@ var data = []Signature{
 		},
 	},
 	{ // raft confchange/confchange.go
-		ID: "forced-non-voter", Severity: Fatal, Any: or("removed all voters"), Over: started,
+		ID: "forced-non-voter", Severity: Fatal, OfData: true, Any: or("removed all voters"), Over: started,
 		Means: "the write-ahead log leaves this cluster without a voter",
 		Cause: "force-new-cluster was used on the data of a learner or of a removed member",
 		Next:  []string{"steward restore survivor --dry-run  # what the data directory still has"},
@@ -64,6 +64,7 @@ var data = []Signature{
 			"failed to read WAL",
 			"snap: crc mismatch",
 		),
+		Not:   append([]string{"permission denied", "too many open files"}, unwritable...),
 		Means: "this member's write-ahead log is damaged",
 		Cause: "a failing disk, a power failure on storage that does not honor fsync, or removed files",
 		Next: []string{
@@ -73,7 +74,7 @@ var data = []Signature{
 		},
 	},
 	{ // bbolt, server/storage/backend
-		ID: "db-damaged", Severity: Fatal, Over: started,
+		ID: "db-damaged", Severity: Fatal, OfData: true, Over: started,
 		Any: or(
 			"failed to open database…invalid database",
 			"failed to recover v3 backend from snapshot",

@@ -3,7 +3,7 @@ package doctor
 // identity has members that are not who the cluster expects: a wiped disk, an old member, another cluster.
 var identity = []Signature{
 	{ // raft log.go; etcd issues 10951, 13509
-		ID: "wiped-disk", Severity: Fatal, Any: or("tocommit(…is out of range [lastIndex("),
+		ID: "wiped-disk", Severity: Fatal, OfData: true, Any: or("tocommit(…is out of range [lastIndex("),
 		Over:  started,
 		Means: "this member lost data that it had acknowledged, and etcd refuses to continue",
 		Cause: "its data directory was wiped, or replaced by an older one, while the cluster still relies " +
@@ -24,7 +24,8 @@ var identity = []Signature{
 		},
 	},
 	{ // server/etcdserver/bootstrap.go
-		ID: "already-bootstrapped", Severity: Fatal, Any: or("has already been bootstrapped"), Over: started,
+		ID: "already-bootstrapped", Severity: Fatal, OfData: true, Any: or("has already been bootstrapped"),
+		Over:  started,
 		Means: "this member has no data, but the cluster already has a member with its name",
 		Cause: "the disk was wiped, or data-dir was changed, and initial-cluster-state is new",
 		Next: []string{
@@ -78,14 +79,14 @@ var identity = []Signature{
 		},
 	},
 	{ // server/etcdserver/server.go, api/membership/cluster.go
-		ID: "member-unknown", Severity: Fatal, Over: started,
+		ID: "member-unknown", Severity: Fatal, OfData: true, Over: started,
 		Any:   or("failed to find local ID in cluster members", "failed to update; member unknown"),
 		Means: "this member's log refers to a member that its data does not have",
 		Cause: "its data directory belongs to another member, or is from before a membership change",
 		Next:  []string{"steward member list", "with a quorum of others: steward member replace NAME"},
 	},
 	{ // server/etcdserver/version/downgrade.go, server/storage/schema/schema.go
-		ID: "downgraded", Severity: Fatal, Over: started,
+		ID: "downgraded", Severity: Fatal, OfData: true, Over: started,
 		Any: or(
 			"invalid downgrade; server version is",
 			"cannot downgrade storage",

@@ -1,5 +1,9 @@
 package doctor
 
+// unwritable are the kernel's errors for a disk that takes no writes. etcd's own words around them blame its
+// files.
+var unwritable = []string{"no space left on device", "disk quota exceeded", "read-only file system"}
+
 // machine has problems of the host, and of how etcd is started there.
 var machine = []Signature{
 	{ // net
@@ -31,12 +35,13 @@ var machine = []Signature{
 			"mkdir /…: permission denied",
 			"open /…: permission denied",
 		),
-		Not:   []string{rejected},
+		Not:   append([]string{rejected}, unwritable...),
 		Means: "permission denied: etcd cannot read or write its files",
 		Cause: "wrong owner or mode, often after a restore as root, or SELinux",
 		Next: []string{
 			"steward config show  # the data directory and its owner",
 			"ls -ldZ DATA_DIR DATA_DIR/member",
+			"namei -l DATA_DIR/member/snap/db  # etcd's user must enter each directory, and write the file",
 			"chown -R etcd: DATA_DIR; chmod 700 DATA_DIR; restorecon -R DATA_DIR",
 		},
 	},
@@ -92,7 +97,8 @@ var machine = []Signature{
 		Next: []string{"steward config show", "etcd --help, of the version that is installed"},
 	},
 	{ // the kernel's EMFILE
-		ID: "open-files", Severity: Serious, Any: or("too many open files"), Over: started,
+		ID: "open-files", Severity: Serious, Over: started,
+		Any:   or("too many open files", "file descriptor limit of etcd process is too low"),
 		Means: "etcd cannot open more files or connections",
 		Cause: "the limit of its unit or container is too low, or a client does not close its connections",
 		Next: []string{

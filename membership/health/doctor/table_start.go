@@ -58,7 +58,7 @@ var starting = []Signature{
 		Next:  []string{"steward config show  # the files and what is wrong with them"},
 	},
 	{ // server/storage/mvcc/kvstore_txn.go
-		ID: "revision-missing", Severity: Fatal, Over: started,
+		ID: "revision-missing", Severity: Fatal, OfData: true, Over: started,
 		Any:   or("range failed to find revision pair", "range cannot find rev"),
 		Means: "this member's database lacks a revision that is in its index",
 		Cause: "a damaged or truncated database file, or an etcd that was killed during a defragmentation",
