@@ -19,6 +19,8 @@ type job struct {
 	*plan.Task
 	site  *Site
 	basis membership.Basis
+	// failure is the first failed start of this machine's etcd that the step has seen.
+	failure *setup.Failure
 }
 
 // local is a job on the machine of the member.

@@ -5,15 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
+	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
-	"etcd-steward/membership/health/doctor/logs"
 )
 
 // waitStarted waits until the new member is known by its name, and answers.
@@ -101,7 +101,8 @@ func (j *job) startAgain(ctx context.Context) error {
 	return l.startEtcd(ctx)
 }
 
-// exited returns why this machine's etcd has no process, or nil. failed reports that systemd has given up.
+// exited returns why this machine's etcd has no process, or nil. failed reports that no further start
+// is likely to succeed.
 func (j *job) exited(ctx context.Context) (failed bool, why error) {
 	l, _ := j.here("")
 	if l == nil || l.etcd == nil {
@@ -115,25 +116,24 @@ func (j *job) exited(ctx context.Context) (failed bool, why error) {
 		st, err := l.Control.Services.State(ctx, e.Unit)
 		failed = err == nil && st.Active == "failed"
 	}
-	if line := l.lastLogLine(ctx); line != "" {
-		return failed, fmt.Errorf("%s has no process; it last logged: %.400s", e.Name, line)
+	if f := l.Control.FailureSince(ctx, e, l.Plan.Made.Add(-skewMax)); f != nil {
+		return failed || j.failsAgain(f), f.Err
 	}
 	return failed, fmt.Errorf("%s has no process", e.Name)
 }
 
-// logNoise matches what follows etcd's last message: the lines of systemd, and of a stack trace.
-var logNoise = regexp.MustCompile(
-	`systemd\[1\]|\.service\b|^(Start|Stopp)(ed|ing) |^Failed to start |^(goroutine|created by) |\.go:\d+( \+0x\w+)?$|^\S+\(.*\)$|^\s*$`)
-
-// lastLogLine returns etcd's last message since the plan was made; "" if its log cannot be read.
-func (l *local) lastLogLine(ctx context.Context) (last string) {
-	_ = logs.Since(ctx, l.Machine, l.etcd, l.Plan.Made.Add(-skewMax), func(line []byte) {
-		if !logNoise.Match(line) {
-			last = string(line)
-		}
-	})
-	return last
+// failsAgain reports whether an earlier start has failed in the same way. A single failure can be that of a
+// member which has not yet heard of the new one.
+func (j *job) failsAgain(f *setup.Failure) bool {
+	if j.failure == nil || j.failure.Err.Error() != f.Err.Error() {
+		j.failure = f
+	}
+	return f.Final && f.At.Sub(j.failure.At) > failsFor
 }
+
+// failsFor is less than the usual pause between two starts, and more than the members need to hear of a
+// change.
+const failsFor = 8 * time.Second
 
 // startHint is the way out if an etcd that the plan has started is not what it should be.
 func startHint(p *plan.Plan) hint.Text {

@@ -167,10 +167,13 @@ func (j *job) shareKeys(ctx context.Context) error {
 	return j.site.Keys.ShareWith(ctx, recipients)
 }
 
-// ownerOf returns who owns the present data of an etcd, or else the user that it runs as.
+// ownerOf returns who gets the restored data: the user that etcd runs as. The settings of a container do not
+// tell that user, and root can use any data, so there the present owner stays.
 func ownerOf(m *host.Machine, e *host.Workload, dataDir string) (uid, gid int, err error) {
+	user, isKnown := setup.DataOwner(m, e)
 	for _, dir := range []string{filepath.Join(dataDir, "member"), dataDir} {
-		if d, err := disk.Inspect(dir); err != nil || d.Exists {
+		d, err := disk.Inspect(dir)
+		if err != nil || (d.Exists && (!isKnown || d.UID == user.UID)) {
 			return d.UID, d.GID, err
 		}
 	}

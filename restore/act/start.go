@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
+	"etcd-steward/internal/wait"
 )
 
 // start lets etcd start on the new data. The next step waits for its cluster, but not for a late member.
@@ -15,10 +18,38 @@ func (j *job) start(ctx context.Context) error {
 	if err := checkPlaced(j); err != nil {
 		return err
 	}
-	if err := j.launch(ctx, j.etcd); err != nil || !j.isLate(j.Step.Party) {
+	if err := j.launchEtcd(ctx); err != nil || !j.isLate(j.Step.Party) {
 		return err
 	}
 	return restored{j}.verify(ctx)
+}
+
+// opensWithin bounds the wait for etcd to open its database. A slower start is left to the next step.
+const opensWithin = 15 * time.Second
+
+// launchEtcd returns once etcd has got past its flags, files and ports. Only this machine can read why it has
+// not, and the other machines would wait for a leader.
+func (j *job) launchEtcd(ctx context.Context) error {
+	began := time.Now()
+	err := j.launch(ctx, j.etcd)
+	if err != nil || j.control.Diagnose == nil {
+		return explainStart(err)
+	}
+	dirs, err := j.dirs()
+	if err != nil {
+		return err
+	}
+	_, err = wait.Until(ctx, j.pace.Poll/10, opensWithin, func() (bool, error) {
+		pid, _ := disk.Holder(dirs[0]) // then it waits to the end
+		return pid != 0, j.control.CheckStart(ctx, j.etcd, began)
+	})
+	return explainStart(err)
+}
+
+// explainStart adds the ways out to the error of a start. It returns nil for nil.
+func explainStart(err error) error {
+	return fail.Hint(err, hint.Join("; ", fail.AdviceOf(err),
+		hint.F("then run the same command again; the old state comes back with: {steward restore rollback}")))
 }
 
 // checkPlaced refuses data that do not belong to the restored cluster.

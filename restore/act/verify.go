@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -15,7 +16,14 @@ import (
 
 // verify waits until all members serve the restored cluster, with the same hash of all keys.
 func (j restored) verify(ctx context.Context) error {
-	access := j.access()
+	access, began := j.access(), time.Now()
+	pid, unknown := j.control.Running(ctx, j.etcd)
+	if j.Again && unknown == nil && pid == 0 { // systemd may have given up since the earlier run
+		j.Say("starting %s again", j.etcd.Name)
+		if err := j.launchEtcd(ctx); err != nil {
+			return err
+		}
+	}
 	return wait.Retry{
 		Every: j.pace.Poll / 4, Limit: j.pace.Agree, GiveUp: incompleteCluster,
 		Report: func(why error) {
@@ -26,6 +34,9 @@ func (j restored) verify(ctx context.Context) error {
 			j.UpdateLate(ctx)
 		},
 	}.Do(ctx, func() (final bool, _ error) {
+		if err := j.control.CheckStart(ctx, j.etcd, began.Add(-opensWithin)); err != nil {
+			return true, explainStart(err)
+		}
 		var hash *probe.Hash
 		// Hashing a large database takes minutes, so it waits until all members have started.
 		for _, o := range []probe.Options{{}, {Hash: true, HashTimeout: j.pace.Agree}} {

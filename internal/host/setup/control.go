@@ -23,6 +23,8 @@ type Control struct {
 	Services Services
 	// Patience bounds the wait for a process to start or to end; 0 means 2 minutes.
 	Patience time.Duration
+	// Diagnose, if set, ends a wait for etcd once its start has failed.
+	Diagnose Diagnoser
 }
 
 const normalPatience = 2 * time.Minute
@@ -199,14 +201,18 @@ func (c *Control) Process(ctx context.Context, w *host.Workload) (string, error)
 // waitFor waits until a workload has a process, or has none.
 func (c *Control) waitFor(ctx context.Context, w *host.Workload, running bool) error {
 	patience := cmp.Or(c.Patience, normalPatience)
-	var unknown error
+	var unknown, failed error
+	began := time.Now()
 	reached, err := wait.Until(ctx, processPoll, patience, func() (bool, error) {
 		pid, err := c.Running(ctx, w)
 		unknown = err
-		return err == nil && (pid != 0) == running, context.Cause(ctx)
+		if running && pid == 0 { // a process that ends at once is rarely seen
+			failed = c.CheckStart(ctx, w, began)
+		}
+		return failed != nil || (err == nil && (pid != 0) == running), context.Cause(ctx)
 	})
 	if reached {
-		return nil
+		return failed
 	}
 	if err != nil {
 		return fmt.Errorf("wait for %s: %w", w.Label(), err)

@@ -195,7 +195,10 @@ func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *
 		return nil
 	}
 	limit := max(kubeletActs, c.kubeletWindow())
-	runs, err := pollFor(ctx, limit, func() (bool, error) { return c.Machine.PodProcess(w) != 0, nil })
+	began := time.Now()
+	runs, err := pollFor(ctx, limit, func() (bool, error) {
+		return c.Machine.PodProcess(w) != 0, c.CheckStart(ctx, w, began)
+	})
 	if err != nil || runs {
 		return err
 	}

@@ -1,6 +1,9 @@
 package setup
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Verb is what systemd does with a unit.
 type Verb string
@@ -43,6 +46,10 @@ type State struct {
 	PID    int    // of the main process, in systemd's own namespace; 0 if there is none
 	// Invocation is different after every start.
 	Invocation string
+	// Started is when the last main process began; zero if there was none since the unit was loaded.
+	Started time.Time
+	// NeedsReload reports that the unit's files have changed since systemd has read them.
+	NeedsReload bool
 }
 
 // Running reports whether the unit has, or is about to have, a process.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	sd "github.com/coreos/go-systemd/v22/dbus"
 	"github.com/godbus/dbus/v5"
@@ -192,6 +193,10 @@ func (s *systemd) State(ctx context.Context, unit string) (State, error) {
 	}
 	if id, ok := p["InvocationID"].([]byte); ok {
 		st.Invocation = hex.EncodeToString(id)
+	}
+	st.NeedsReload, _ = p["NeedDaemonReload"].(bool)
+	if micros, _ := p["ExecMainStartTimestamp"].(uint64); micros > 0 {
+		st.Started = time.UnixMicro(int64(micros))
 	}
 	if pid, ok := p["MainPID"].(uint32); ok {
 		st.PID = int(pid)
