@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -35,6 +36,7 @@ type kubelet struct {
 	api              string            // of an API server; "" is none
 	synced           bool              // it has answered since this kubelet started, or there is none
 	bad              map[string]string
+	logs             string // the directory of the pods' logs; "" is none
 }
 
 func newKubelet(manifests, state string) (*kubelet, error) {
@@ -184,13 +186,36 @@ func (k *kubelet) start(name string, p *pod, c container, before *task) *task {
 		Key: name, Hash: p.hash, Grace: p.grace(), file: filepath.Join(k.state, name+".json"),
 		done: make(chan struct{}), started: time.Now(), pause: pause, wake: k.wake,
 	}
-	if err := t.spawn(p, c); err != nil {
+	output, err := k.openLog(p, c)
+	if err == nil {
+		err = t.spawn(p, c, output)
+	}
+	if output != nil {
+		_ = output.Close() // the process has its own descriptor
+	}
+	if err != nil {
 		log.Printf("%s: %v", name, err)
 		t.finish()
 		return t
 	}
 	log.Printf("%s runs as %d", name, t.PID)
 	return t
+}
+
+// openLog creates the log of a container's next start, named as a kubelet names it. It returns nil for a
+// container that gets none.
+func (k *kubelet) openLog(p *pod, c container) (*os.File, error) {
+	if k.logs == "" || c.Name != "etcd" {
+		return nil, nil
+	}
+	node, _ := os.Hostname()
+	dir := filepath.Join(k.logs, p.key()+"-"+node+"_"+p.hash, c.Name)
+	err := os.MkdirAll(dir, 0o755)
+	if err != nil {
+		return nil, err
+	}
+	earlier, _ := os.ReadDir(dir)
+	return os.Create(filepath.Join(dir, strconv.Itoa(len(earlier))+".log"))
 }
 
 // wake makes sync look at once.

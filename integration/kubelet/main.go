@@ -13,6 +13,8 @@
 //   - a container that exits is started again, after a growing pause;
 //   - hostPath volumes that are mounted at another path are mounted there, for that container alone, and
 //     created if their type says so;
+//   - with -pod-logs, each start of a container named etcd writes a file of its own there, without the
+//     runtime's prefix on its lines. All other output is this program's own;
 //   - pods survive the kubelet's own exit and restart, as containers do (its unit must say KillMode=process).
 //
 // It does not pull images (a command is looked up in PATH on the host), isolate or probe anything, run init
@@ -41,6 +43,7 @@ func main() {
 	poll := flag.Duration("file-check-frequency", 20*time.Second, "how often the directory is read again")
 	api := flag.String("api", "",
 		"HOST:PORT of an API server that must have answered once before static pods are stopped")
+	logs := flag.String("pod-logs", "", "directory for the output of etcd's containers")
 	flag.Parse()
 	log.SetFlags(0)
 	k, err := newKubelet(*manifests, *state)
@@ -48,6 +51,7 @@ func main() {
 		log.Fatal(err)
 	}
 	k.poll, k.api = *poll, *api
+	k.logs = *logs
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGTERM, syscall.SIGINT)
 	for tick := time.Tick(interval); ; {

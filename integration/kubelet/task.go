@@ -36,7 +36,8 @@ type task struct {
 // containerArg makes this program be what execs a container's command, after it has mounted the volumes.
 const containerArg = "in-a-container-of-the-stand-in"
 
-func (t *task) spawn(p *pod, c container) error {
+// spawn starts the process. output may be nil.
+func (t *task) spawn(p *pod, c container, output *os.File) error {
 	mounts, err := p.mounts(c)
 	if err != nil {
 		return err
@@ -55,9 +56,12 @@ func (t *task) spawn(p *pod, c container) error {
 	for _, e := range c.Env {
 		cmd.Env = append(cmd.Env, e.Name+"="+e.Value)
 	}
-	// Its output is this program's own: the journal of kubelet.service. A group of its own keeps signals that
-	// are meant for this program away.
+	// Without a log, its output is this program's own: the journal of kubelet.service. A group of its own
+	// keeps signals that are meant for this program away.
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if output != nil {
+		cmd.Stdout, cmd.Stderr = output, output
+	}
 	cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
 	if len(mounts) > 0 {
 		cmd.SysProcAttr.Cloneflags = unix.CLONE_NEWNS

@@ -35,7 +35,8 @@ func (k Kubelet) Install(t lab.T, m *Machine) {
 // Restart starts an installed kubelet again, with these options.
 func (k Kubelet) Restart(t lab.T, m *Machine) {
 	t.Helper()
-	flags, unsynced := fmt.Sprint("--file-check-frequency=", ManifestCheck), " --api=127.0.0.1:1"
+	flags := fmt.Sprint("--pod-logs=/var/log/pods --file-check-frequency=", ManifestCheck)
+	unsynced := " --api=127.0.0.1:1"
 	if k.Real {
 		flags = "--config=/var/lib/kubelet/config.yaml --node-ip=" + m.IP
 		unsynced = " --kubeconfig=/etc/kubernetes/kubelet.conf"
