@@ -97,6 +97,10 @@ func (d *desk) answer(a *sitting, prompt string) string {
 		return firstHistory.FindStringSubmatch(prompt)[1]
 	case says("Password for sudo"):
 		return machines.AdminPassword
+	case says("etcd user with the role root"):
+		return "root"
+	case says("Password of root"):
+		return lab.RootPassword
 	case says("role backup"):
 		a.secretKey = "backupbackup"
 		return "backup"

@@ -27,6 +27,8 @@ type Obstacle struct {
 	Next      hint.Text
 	// Expired reports that an expired certificate is behind it.
 	Expired bool
+	// Manual reports that only a person can remove it.
+	Manual bool
 }
 
 func (o Obstacle) evidence() string {

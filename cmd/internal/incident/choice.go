@@ -18,6 +18,8 @@ type Wishes struct {
 	Gone, Wiped, Intact []string
 	// Use is the history to keep if there are several: [UseStore], [UseSurvivor] or a member's name.
 	Use string
+	// Insists reports that Use comes from a flag. It then overrules every cause that has been found.
+	Insists bool
 	// HasCard reports that the recovery card is at hand.
 	HasCard bool
 
@@ -53,6 +55,7 @@ const (
 	Refuse     Action = "refuse"      // steward cannot repair it
 	AskSilent  Action = "ask-silent"  // what has become of masters that do not answer
 	AskHistory Action = "ask-history" // which history to keep
+	AskLogin   Action = "ask-login"   // for etcd's user and password
 )
 
 // These actions lose nothing.
@@ -61,6 +64,7 @@ const (
 	RestoreKit Action = "restore-kit"
 	Renew      Action = "renew-certificates"
 	Start      Action = "start"
+	GiveData   Action = "change-owner"
 	Readdress  Action = "update-address"
 	MoveLeader Action = "move-leader"
 	FreeSpace  Action = "free-space"
@@ -91,13 +95,13 @@ const (
 // 0 for those that change nothing.
 func (a Action) Weight() int {
 	switch a {
-	case ApplyCard, RestoreKit, Renew, Start, Readdress, MoveLeader, FreeSpace, Disarm, Finish:
+	case ApplyCard, RestoreKit, Renew, Start, GiveData, Readdress, MoveLeader, FreeSpace, Disarm, Finish:
 		return 1
 	case Rejoin, Remove, Adopt, Resume:
 		return 2
 	case Stop, Survive, Restore, Rewind, Continue, Found:
 		return 3
-	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory:
+	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory, AskLogin:
 	}
 	return 0
 }
@@ -115,6 +119,8 @@ type Choice struct {
 	Found string `json:"found"`
 	Does  string `json:"does,omitempty"`
 	Loses string `json:"loses,omitempty"`
+	// Causes are why members do not work, as far as that is known.
+	Causes []Cause `json:"causes,omitempty"`
 	// Next is what a person can do instead of steward.
 	Next hint.Text `json:"next,omitzero"`
 	// Patience is how long to keep looking before Elsewhere or Refuse is the result.

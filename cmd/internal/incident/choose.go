@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,6 +31,7 @@ var (
 // Whatever they say, it keeps to these rules:
 //   - etcd starts only on a directory that is sound, and of the cluster that the others or the store have.
 //   - A master that does not answer keeps its vote and its data until a person says otherwise.
+//   - Data is set aside, and a member is replaced, only on evidence about the data. A failed start is none.
 //   - Of two histories, neither is given up until a person chooses.
 func Choose(masters []Master, w Wishes) Choice {
 	s := newScene(masters, w)
@@ -40,10 +42,10 @@ func Choose(masters []Master, w Wishes) Choice {
 			return s.permitted(c)
 		}
 	}
-	if slices.ContainsFunc(s.sides, func(side Side) bool { return side.Quorum }) {
-		return s.permitted(s.withQuorum())
+	if s.hasQuorum() {
+		return s.permitted(s.evidenced(s.withQuorum()))
 	}
-	return s.permitted(s.withoutQuorum())
+	return s.permitted(s.evidenced(s.withoutQuorum()))
 }
 
 // A scene is what all masters of a run know together.
@@ -141,7 +143,7 @@ func (s *scene) permitted(c Choice) Choice {
 				found = "health finds: " + m.Findings[0].Text + "."
 			}
 			return refusal(fmt.Sprintf("%s steward does not change %s: %s.", found, m.Host, m.Foreign),
-				worstAdvice(m))
+				worstAdvice(m)).because(appendCause(nil, m, cmp.Or(m.Obstacle, m.Ended)))
 		case isOn && c.Action != Stop && s.isGone(m.Self):
 			return refusal("You have said that "+m.Self.Label()+" is gone, and this is its machine.",
 				hint.Plain("type the command on a master that stays"))
@@ -181,6 +183,10 @@ func (s *scene) equip() (Choice, bool) {
 		return Choice{}, false
 	}
 	found := fmt.Sprintf("On %s, neither etcd nor steward is set up.", list(hosts(lacking)))
+	hasData := func(m Master) bool { return m.Disk.State != NoData && !s.isOverruled(m) }
+	if !s.HasCard && !s.store.Configured && slices.ContainsFunc(lacking, hasData) {
+		return s.evidenced(Choice{}), true
+	}
 	if !s.HasCard && !s.store.Configured {
 		return refusal(found, hint.F("pass the recovery card: {steward recover --card-file FILE}; "+
 			"with only a snapshot file, install etcd, then: {steward recover --from-file FILE}")), s.Point == ""
@@ -322,21 +328,27 @@ func (s *scene) withoutGone(voters []Member) []Member {
 	return slices.DeleteFunc(slices.Clone(voters), s.isGone)
 }
 
-// fetchKit gives a blank machine its certificates, if there is a cluster that it could then ask.
+// fetchKit gives a blank machine its settings and certificates, if there is a cluster that it could then ask,
+// or data that it could then start on.
 func (s *scene) fetchKit() (Choice, bool) {
-	hasQuorum := slices.ContainsFunc(s.sides, func(side Side) bool { return side.Quorum })
 	for _, m := range s.masters {
 		isBlind := len(s.sides) == 0 && len(m.Listening) > 0
-		if !m.Blank || (!hasQuorum && !isBlind) {
+		hasData := m.Disk.State != NoData && m.HasKit && !s.isOverruled(m)
+		if !m.Blank || (!s.hasQuorum() && !isBlind && !hasData) {
 			continue
 		}
 		found := m.Host + " is an empty machine, and other masters run."
+		if m.Disk.State != NoData {
+			found = m.Host + " has etcd's data, but not its settings."
+		}
 		switch {
 		case m.HasKit && !s.tried(RestoreKit, m.Host):
 			return Choice{
 				Order: Order{Action: RestoreKit}, On: []string{m.Host}, Found: found,
 				Does: "Restore its node kit. If the others have a quorum, make it a member again.",
 			}, true
+		case m.Disk.State != NoData && !s.isOverruled(m):
+			return s.evidenced(Choice{}), true
 		case len(m.Sides) == 0 && m.Self == Member{}:
 			return refusal(found+" The store has neither a member at its address nor a node kit of its name.",
 				hint.Plain("type it on a master; to add a new one, see docs/operate/members.md")), true
@@ -347,47 +359,6 @@ func (s *scene) fetchKit() (Choice, bool) {
 		}
 	}
 	return Choice{}, false
-}
-
-// Voters returns the cluster's voters as the best source has them: a side with a quorum, the store, a member
-// that answers, a disk, or etcd's settings.
-func Voters(masters []Master) []Member {
-	s := newScene(masters, Wishes{})
-	for _, side := range s.sides {
-		continuesStore := s.store.Revision == 0 || side.Cluster == s.store.Cluster
-		if side.Quorum && continuesStore && len(side.Voters) > 1 {
-			return side.Voters
-		}
-	}
-	if len(s.store.Members) > 0 {
-		return s.store.Members
-	}
-	return s.votersOf("")
-}
-
-// votersOf returns the voters of a cluster; with "", those of any.
-func (s *scene) votersOf(cluster string) []Member {
-	for _, side := range s.sides {
-		if (cluster == "" || side.Cluster == cluster) && len(side.Voters) > 0 {
-			return side.Voters
-		}
-	}
-	for _, m := range byProgress(s.masters) {
-		isCurrent := m.Disk.Reach >= s.store.Revision || len(s.store.Members) == 0
-		if (cluster == "" || m.Disk.Cluster == cluster) && len(m.Disk.Voters) > 0 && isCurrent {
-			return m.Disk.Voters
-		}
-	}
-	if len(s.store.Members) > 0 {
-		return s.store.Members
-	}
-	var longest []Member
-	for _, m := range s.masters {
-		if len(m.Configured) > len(longest) {
-			longest = m.Configured
-		}
-	}
-	return longest
 }
 
 // critical returns the first master with a critical finding; nil if there is none.

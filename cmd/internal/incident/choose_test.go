@@ -64,7 +64,6 @@ var smallRepairs = []situation{
 		name: "only the kubelet is stopped", states: healthy, differs: func(m *Master) { m.KubeletDown = true },
 		want: Start, says: "the kubelet is not running",
 	},
-	{name: "it does not start", states: oneDown, wishes: tried(Start), want: Rejoin, says: "does not start"},
 	{
 		name: "expired", states: twoDead, differs: func(m *Master) { m.Expired, m.ExpiredAnywhere = true, true },
 		want: Renew,
@@ -211,10 +210,13 @@ var decisions = []situation{
 
 func TestChoose(t *testing.T) {
 	t.Parallel()
-	for _, table := range [][]situation{smallRepairs, rejoins, lostQuorums, decisions} {
+	for _, table := range [][]situation{smallRepairs, rejoins, lostQuorums, decisions, causes, silences} {
 		for _, s := range table {
 			c := Choose(s.facts(), s.wishes)
 			words := strings.Join([]string{c.Found, c.Does, c.Loses, c.Next.String()}, " ")
+			for _, cause := range c.Causes {
+				words += " " + cause.Text
+			}
 			for _, h := range c.Histories {
 				words += " " + h.Text
 			}

@@ -31,6 +31,16 @@ type Master struct {
 	// Running reports that etcd has a process, and Held that steward keeps it from having one.
 	Running bool `json:"running"`
 	Held    bool `json:"held,omitempty"`
+	// Ended is why the latest start of etcd has ended with an error. Its cause may have been removed since.
+	Ended *Cause `json:"ended,omitempty"`
+	// Unstarted is what is known about an etcd that is down without such an error.
+	Unstarted *Cause `json:"unstarted,omitempty"`
+	// Obstacle is what would now keep etcd from starting, whatever its data.
+	Obstacle *Cause `json:"obstacle,omitempty"`
+	// Certificates is a fault of etcd's own, and Complaint the worst problem in the output of an etcd that
+	// runs without a quorum.
+	Certificates *Cause `json:"certificates,omitempty"`
+	Complaint    *Cause `json:"complaint,omitempty"`
 	// KubeletDown reports that nothing would start this machine's static pods.
 	KubeletDown bool `json:"kubelet_down,omitempty"`
 	// Expired reports that a file of this machine has an expired certificate.
@@ -44,6 +54,9 @@ type Master struct {
 
 	// Sides are the members that answer, grouped by the data that they share.
 	Sides []Side `json:"sides,omitempty"`
+	// Contacts say why members do not answer, and Login is set if those that do refuse this user.
+	Contacts []Contact `json:"contacts,omitempty"`
+	Login    *Login    `json:"login,omitempty"`
 	// Listening are the other members whose ports are open, if this machine is blank or has moved, and so
 	// cannot ask them more.
 	Listening []string `json:"listening,omitempty"`
@@ -120,6 +133,9 @@ type Side struct {
 	Alarms   []string `json:"alarms,omitempty"`
 }
 
+// Has reports whether a member answers on the side.
+func (side Side) Has(m Member) bool { return has(side.Members, m) }
+
 // The states of a disk.
 const (
 	NoData     = memberdata.Empty
@@ -132,7 +148,7 @@ const (
 // A Disk is a master's data directory.
 type Disk struct {
 	State memberdata.State `json:"state"`
-	Dir   string    `json:"dir,omitempty"`
+	Dir   string           `json:"dir,omitempty"`
 	// Cluster and Member are IDs in hex; "" if they cannot be read.
 	Cluster string   `json:"cluster_id,omitempty"`
 	Member  string   `json:"member_id,omitempty"`
@@ -150,6 +166,8 @@ type Disk struct {
 	Surplus string `json:"surplus,omitempty"`
 	// Unchecked is the error of the check, or of its thorough part.
 	Unchecked string `json:"unchecked,omitempty"`
+	// RightOwner is etcd's user and group, if the data belongs to another user and etcd cannot write it.
+	RightOwner string `json:"right_owner,omitempty"`
 }
 
 // Store is the default restore point.

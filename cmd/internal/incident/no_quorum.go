@@ -47,7 +47,8 @@ func (s *scene) withoutQuorum() Choice {
 	}
 	disks := byProgress(s.where(func(m Master) bool {
 		isOfCluster := m.Disk.Cluster == "" || m.Disk.Cluster == cluster
-		return m.Disk.State != NoData && isOfCluster && !s.isGone(m.Self)
+		isUsable := m.Disk.State != NotChecked || s.isChosen(rival{master: &m})
+		return m.Disk.State != NoData && isUsable && isOfCluster && !s.isGone(m.Self)
 	}))
 	switch {
 	case len(disks) > 0 && s.tried(Stop, disks[0].Host):
@@ -75,7 +76,8 @@ func (s *scene) stoppedRivals() (all []rival) {
 		d := sorted[i].Disk
 		isNewer := func(m Master) bool { return memberdata.Replaces(m.Disk.Revision, d.Revision) }
 		runsNewer := func(side Side) bool { return memberdata.Replaces(side.Revision, d.Revision) }
-		isReplaced := memberdata.Replaces(s.store.Revision, d.Revision) || slices.ContainsFunc(sorted, isNewer) ||
+		isReplaced := memberdata.Replaces(s.store.Revision, d.Revision) ||
+			slices.ContainsFunc(sorted, isNewer) ||
 			slices.ContainsFunc(s.sides, runsNewer)
 		isEmpty := d.Revision == firstRevision && len(all) > 0
 		if d.State != NoData && !isReplaced && !isEmpty && !slices.Contains(clusters, d.Cluster) {
@@ -104,30 +106,55 @@ func (s *scene) regain(cluster string, voters []Member, disks []Master) (Choice,
 		}
 	}
 	stopped := slices.DeleteFunc(slices.Clone(disks), func(m Master) bool {
-		return m.Disk.State != Sound || !has(voters, m.Self) || s.tried(Start, m.Host)
+		return m.Disk.State != Sound || !has(voters, m.Self) || s.tried(Start, m.Host) || s.wouldFailAgain(m)
 	})
 	quorum := len(voters)/2 + 1
 	mayRegain := len(running)+len(stopped)+len(silent) >= quorum
+	gaveNoSign := func(m Member) bool { return !s.isAlive(m) }
+	alive := slices.Concat(running, slices.DeleteFunc(slices.Clone(silent), gaveNoSign))
 	switch {
 	case len(stopped) > 0 && mayRegain && s.cannotConfirm(stopped):
 		return refusal(fmt.Sprintf("etcd is not running on %s. Only the store could tell whether the cluster was "+
 			"restored without it, and that cannot be read: %s.", list(hosts(stopped)), s.store.Problem),
 			hint.F("repair the store, and type this again; if it was not, start etcd as %s says", doctorThere)), true
 	case len(stopped) > 0 && mayRegain && !s.isBehindStore(disks):
-		return starting(stopped), true
-	case len(voters) > 0 && len(running) >= quorum:
-		c := refusal(fmt.Sprintf("etcd runs on enough masters (%s), but has no leader.", list(labels(running))),
-			hint.F("for the reason, on each of them: %s; %s", doctorThere, stopFirst))
-		c.Patience = electionTime
-		return c, true
+		return s.starting(stopped), true
+	case len(voters) > 0 && len(alive) >= quorum && !s.insistsOn(disks):
+		return s.leaderless(alive, disks), true
 	case len(silent) > 0 && s.store.Recording && len(running) > 0 && s.isBehindStore(disks):
 		c := refusal("The other masters are storing newer changes, so they have a quorum, and this one is cut off.",
 			hint.F("check this machine's network; then: {steward health}"))
-		return c, true
+		return c.because(s.failedContacts(silent)), true
 	case len(silent) > 0:
 		return s.askSilent(silent, "The cluster has no quorum."), true
 	}
 	return Choice{}, false
+}
+
+// insistsOn reports whether a flag has chosen the store, or one of some disks.
+func (s *scene) insistsOn(disks []Master) bool {
+	isChosen := func(m Master) bool { return s.isChosen(rival{master: &m}) }
+	return s.Insists && (s.isChosen(rival{}) || slices.ContainsFunc(disks, isChosen))
+}
+
+// leaderless is for members that run, are enough for a quorum, and show none here.
+func (s *scene) leaderless(alive []Member, disks []Master) Choice {
+	causes := s.withoutLeader(alive)
+	next := hint.F("for the reason, on each of them: %s; %s", doctorThere, stopFirst)
+	if len(causes) > 0 {
+		next = hint.F("remove the cause, and type this command again; for more, on each of them: %s", doctorThere)
+	}
+	if len(disks) > 0 {
+		next = hint.F("%s; to restore all from one disk: {steward recover --use %s}", next, disks[0].Self.Label())
+	}
+	state := "has no leader"
+	hasRefused := func(m Member) bool { return s.sideOf(m) == nil && s.hasReplied(m, Refused) }
+	if slices.ContainsFunc(alive, hasRefused) {
+		state = "cannot be asked"
+	}
+	c := refusal(fmt.Sprintf("etcd runs on enough masters (%s), but %s.", list(labels(alive)), state), next)
+	c.Patience = electionTime
+	return c.because(causes)
 }
 
 // cannotConfirm reports whether nothing shows that stopped members are of today's cluster.
@@ -147,19 +174,30 @@ func (s *scene) isBehindStore(disks []Master) bool {
 	return !slices.ContainsFunc(disks, reaches) && !slices.ContainsFunc(s.sides, answers)
 }
 
-// askSilent asks about members that may be dead or merely silent, until one is known to have its data.
+// askSilent asks about members that may be dead or merely silent, until one is known to have its data. A
+// member that has given a sign of life has some.
 func (s *scene) askSilent(silent []Member, found string) Choice {
 	names := labels(silent)
-	isUnknown := func(name string) bool { return !slices.Contains(s.Intact, name) }
-	intact := slices.DeleteFunc(slices.Clone(names), isUnknown)
-	if len(intact) > 0 {
-		return elsewhere(fmt.Sprintf("%s The data on %s can bring it back without a loss.", found, list(intact)),
-			intact...)
+	intact := slices.DeleteFunc(slices.Clone(silent), func(m Member) bool {
+		return !s.isAlive(m) && !slices.Contains(s.Intact, m.Label())
+	})
+	runsHere := slices.ContainsFunc(s.masters, func(m Master) bool { return m.Disk.State == InUse })
+	switch others := labels(intact); {
+	case runsHere && slices.ContainsFunc(intact, s.mayRun): // there, the same rule would send the person back
+		return refusal(fmt.Sprintf("%s %s cannot be asked from here.", found, list(others)),
+			hint.F("repair the network, or start what is off, and type this command again; to compare all disks: "+
+				"{steward recover --ssh HOSTS}; to give up the data there: {steward recover --wiped %s}", joinFlag(others)),
+		).because(s.withoutLeader(intact))
+	case len(intact) > 0:
+		c := elsewhere(fmt.Sprintf("%s The data on %s can bring it back without a loss.", found, list(others)), others...)
+		c.Causes = s.failedContacts(intact)
+		return c
 	}
 	return Choice{
-		Order: Order{Action: AskSilent}, Silent: names,
+		Order: Order{Action: AskSilent}, Silent: names, Causes: s.failedContacts(silent),
 		Found: fmt.Sprintf("%s No answer comes from %s.", found, list(names)),
-		Next: hint.F("if their disks still have etcd's data, on each: %s; "+
+		Next: hint.F("if etcd runs there, open its ports in the firewall; "+
+			"if their disks still have etcd's data, on each: %s; "+
 			"if they have lost it, and will take part as empty machines: {steward recover --wiped %s}; "+
 			"to do without them: {steward recover --gone %[2]s}", recoverThere, joinFlag(names)),
 	}
@@ -251,6 +289,7 @@ func (s *scene) survive(m Master, voters []Member) Choice {
 		c.Use, c.Reason, c.StopFirst = UseSurvivor, "a person has chosen this history", true
 	case m.Disk.State == Sound && len(voters) == 1:
 		c.Reason = "the only member does not start, or lacks stored writes"
+		c = c.because(appendCause(nil, m, m.Ended))
 	}
 	// The end of a log can be read only while its etcd is stopped.
 	running := s.where(func(other Master) bool { return other.Running && !s.tried(Stop, other.Host) })

@@ -2,11 +2,14 @@ package incident
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
@@ -27,7 +30,9 @@ func ID(id uint64) string {
 
 // Observe returns the facts that a checkup has: those of the members, and some of the store.
 func Observe(in health.Input, findings []health.Finding) Master {
-	m := Master{Sides: SidesOf(in.View), Disk: Disk{State: NoData}}
+	m := Master{
+		Sides: SidesOf(in.View), Disk: Disk{State: NoData}, Contacts: contactsOf(in), Login: loginOf(in.View),
+	}
 	// Only the master that has made a restore still knows the members that it left out.
 	unseen := slices.DeleteFunc(slices.Clone(in.LeftOut), func(a *probe.Answer) bool {
 		return slices.ContainsFunc(m.Sides, func(s Side) bool { return s.Cluster == ID(a.ClusterID) })
@@ -57,6 +62,40 @@ func Observe(in health.Input, findings []health.Finding) Master {
 	return m
 }
 
+// contactsOf returns the client URLs that have given no answer.
+func contactsOf(in health.Input) (all []Contact) {
+	for _, a := range in.View.Answers {
+		if a.Err == nil {
+			continue
+		}
+		c := Contact{Member: Member{ID: ID(a.Named)}, URL: a.Endpoint, Reply: NoReply, Reason: a.Err.Error()}
+		if a.Named == 0 && address.IsLoopback(a.Endpoint) {
+			c.Member = Member{Name: in.Place.Name, PeerURL: in.Place.PeerURL}
+		}
+		switch {
+		case a.AuthRefused, len(a.Certificates) > 0:
+			c.Reply = Refused
+		case errors.Is(a.Err, syscall.ECONNREFUSED):
+			c.Reply = Closed
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// loginOf returns nil if any member has accepted this user, or if none has judged the login.
+func loginOf(v *probe.View) (refused *Login) {
+	for _, a := range v.Answers {
+		switch {
+		case a.Err == nil && !a.AuthRefused && len(a.Members) > 0:
+			return nil
+		case a.AuthErr != nil && !errors.Is(a.AuthErr, probe.ErrLoginQuorum):
+			refused = &Login{Reason: a.AuthErr.Error(), Advice: fail.HintOf(a.AuthErr)}
+		}
+	}
+	return refused
+}
+
 // Covers reports whether a finding's advice is something that `steward recover` would choose or rule out by
 // itself. That for a missing member names no command right after an election.
 func Covers(kind health.Kind, advice hint.Text) bool {
@@ -76,7 +115,7 @@ func Applies(in health.Input) bool {
 // Helps reports whether `steward recover` has something to do or to ask, as far as a checkup can tell. It
 // reads no disk, and so sees every machine from outside.
 func Helps(in health.Input, findings []health.Finding) bool {
-	if !Applies(in) {
+	if !Applies(in) || (in.Obstacle != nil && in.Obstacle.Manual) {
 		return false
 	}
 	m := Observe(in, findings)
@@ -86,7 +125,7 @@ func Helps(in health.Input, findings []health.Finding) bool {
 		return false
 	}
 	action := Choose([]Master{m}, Wishes{}).Action
-	return action != Nothing && action != Refuse
+	return action != Nothing && action != Refuse && action != AskLogin
 }
 
 // SidesOf groups the answers by their cluster, and then by their data.

@@ -1,9 +1,11 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 )
 
@@ -54,22 +56,50 @@ func (d Disk) belongs(side Side) bool {
 
 func (s *scene) start(side Side) (Choice, bool) {
 	stopped := s.where(func(m Master) bool {
-		canStart := m.Disk.State == Sound && m.Disk.belongs(side) && !m.Moved && !s.isGone(m.Self)
+		canStart := m.Disk.State == Sound && m.Disk.belongs(side) && !m.Moved && !s.isGone(m.Self) &&
+			!s.wouldFailAgain(m)
 		needsKubelet := m.KubeletDown && has(side.Members, m.Self)
 		return (canStart || needsKubelet) && !s.tried(Start, m.Host)
 	})
-	return starting(stopped), len(stopped) > 0
+	return s.starting(stopped), len(stopped) > 0
 }
 
-func starting(stopped []Master) Choice {
+// starting returns the start of some masters, or the change of owner that must come first.
+func (s *scene) starting(stopped []Master) Choice {
 	what := "etcd"
 	if slices.ContainsFunc(stopped, func(m Master) bool { return m.KubeletDown }) {
 		what = "the kubelet"
 	}
-	return Choice{
+	// The screen has the masters in the person's order.
+	stopped = s.where(func(m Master) bool { return slices.Contains(hosts(stopped), m.Host) })
+	c := Choice{
 		Order: Order{Action: Start}, On: hosts(stopped), Does: "Start it.",
 		Found: fmt.Sprintf("On %s, %s is not running. The data there is sound.", list(hosts(stopped)), what),
 	}
+	misowned := slices.DeleteFunc(slices.Clone(stopped), func(m Master) bool {
+		return m.Disk.RightOwner == "" || s.tried(GiveData, m.Host)
+	})
+	if len(misowned) > 0 {
+		d := misowned[0].Disk
+		c.Action, c.On = GiveData, hosts(misowned)
+		c.Found = fmt.Sprintf("On %s, the data is sound, but has the wrong owner: etcd cannot write %s.", list(c.On), d.Dir)
+		c.Does = fmt.Sprintf("Make %s its owner, and start etcd.", d.RightOwner)
+		return c
+	}
+	for _, m := range stopped {
+		cause := cmp.Or(m.Ended, m.Unstarted)
+		switch {
+		case m.Obstacle != nil:
+			c.Causes = appendCause(c.Causes, m, m.Obstacle)
+		case cause != nil && !s.tried(GiveData, m.Host): // its remedy is of use only if it fails again
+			last := Cause{Kind: cause.Kind, ID: cause.ID, Text: "the last start has failed: " + cause.Text, Output: cause.Output}
+			c.Causes = appendCause(c.Causes, m, &last)
+		}
+	}
+	if len(c.Causes) > 0 {
+		c.Does = "Start it, to see whether the cause is still there."
+	}
+	return c
 }
 
 // rejoin repairs the first master that is not a working member of the side.
@@ -90,7 +120,13 @@ func (s *scene) rejoin(side Side) (Choice, bool) {
 			c := refusal(fmt.Sprintf("etcd runs on %s, but is cut off or stuck. The others have a quorum.", m.Host),
 				hint.F("for the reason, on %s: %s; %s", m.Host, doctorThere, stopFirst))
 			c.Patience = electionTime
-			return c, true
+			return c.because(s.withoutLeader(side.Voters)), true
+		case m.reachesNoPeerPort(side.Members) && !s.isOverruled(m):
+			c := refusal(m.Host+" could not join, since it reaches the peer port of no member.",
+				hint.F("open the network, and type this command again; if the cause does not apply: "+
+					"{steward recover --wiped %s}", m.Self.Label()))
+			c.Patience = electionTime
+			return c.because(s.failedContacts(side.Members)), true
 		}
 		return s.prepareRejoin(side, m), true
 	}
@@ -129,9 +165,14 @@ func (s *scene) rejoining(side Side, m Master) Choice {
 	entry, _ := find(slices.Concat(side.Voters, side.Learners), m.Self)
 	// A replacement stops, compares and renames only what belongs to the member that it removes.
 	isStranger := d.Cluster != side.Cluster || (d.Member != "" && d.Member != entry.ID)
+	peerURL := m.Self.PeerURL
+	if address.IsLoopback(peerURL) && entry.PeerURL != "" && !address.IsLoopback(entry.PeerURL) {
+		// An etcd without settings advertises localhost. A replacement takes it for that of another member.
+		peerURL, isStranger = entry.PeerURL, true
+	}
 	c := Choice{
 		Order: Order{
-			Action: Rejoin, Member: Member{Name: m.Self.Name, PeerURL: m.Self.PeerURL, ID: entry.ID},
+			Action: Rejoin, Member: Member{Name: m.Self.Name, PeerURL: peerURL, ID: entry.ID},
 			Endpoints: side.endpoints(m.Self),
 			SetAside:  isStranger || s.isChosen(rival{side: &side}),
 		},
@@ -149,6 +190,8 @@ func (s *scene) rejoining(side Side, m Master) Choice {
 		c.Found, c.Reason = fmt.Sprintf("The data of %s differs from the others'.", m.Host), "its data differs"
 	case d.State == NoData:
 		c.Found = m.Host + " has no data."
+	case d.State == NotChecked:
+		c.Found = "The data of " + m.Host + " could not be checked, and you have given it up."
 	case d.Revision == firstRevision && d.State != Damaged:
 		c.Found = m.Host + " has begun anew, without its data."
 	case entry.ID == "" && d.Cluster == side.Cluster && d.Surplus == "" && own == nil:
@@ -161,6 +204,7 @@ func (s *scene) rejoining(side Side, m Master) Choice {
 		c.Found = m.Host + " has the data of a member that was replaced."
 	default:
 		c.Found = fmt.Sprintf("etcd does not start on the data of %s.", m.Host)
+		c = c.because(appendCause(nil, m, m.Ended))
 	}
 	return c
 }
@@ -210,7 +254,13 @@ func (s *scene) awaitOthers(side Side) (Choice, bool) {
 	}
 	names := labels(missing)
 	c := elsewhere(fmt.Sprintf("The cluster has a quorum, but lacks %s.", list(names)), names...)
-	c.Next = hint.F("%s; to do without: {steward recover --gone %s}", c.Next, joinFlag(names))
+	c.Causes = s.failedContacts(missing)
+	if !slices.ContainsFunc(missing, s.mayRun) {
+		c.Next = hint.F("%s; to do without: {steward recover --gone %s}", c.Next, joinFlag(names))
+	} else if !slices.ContainsFunc(missing, s.isAlive) {
+		c.Next = hint.F("if etcd runs there, open the network; otherwise %s; if a machine is lost for good: "+
+			"{steward recover --gone %s}", c.Next, joinFlag(names))
+	}
 	if s.Restored { // the other masters are restarting their kubelets
 		c.Patience = restartTime
 	}

@@ -115,7 +115,7 @@ func (v Vigil) choose(m Master) Choice {
 	case !isFound:
 		return waiting("The other members that this one knew have no quorum.")
 	case c.Action != Rejoin:
-		return waiting(c.Found)
+		return waiting(c.Summary())
 	}
 	reason := v.objection(m, side, c)
 	if reason != "" {

@@ -6,9 +6,9 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/cmd/internal/discover"
+	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/act"
@@ -103,7 +103,7 @@ func (s *Session) Site() (*act.Site, error) {
 			return !s.Flags.Yes && s.Interactive() && AskYes(ctx, s.Call, question) == nil
 		},
 		Host: &act.Host{
-			Machine: m, Control: setup.NewControl(m), Etcd: s.EtcdName(),
+			Machine: m, Control: diagnosis.NewControl(m), Etcd: s.EtcdName(),
 		},
 	}, nil
 }

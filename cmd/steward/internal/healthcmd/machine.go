@@ -41,6 +41,9 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}
 		}
 	}
+	if in.Obstacle == nil {
+		in.Obstacle = findManualObstacle(ctx, m, own, *in)
+	}
 	in.Rejected = findRejected(ctx, m, in.Roles)
 	if len(in.Forced) == 0 { // a finding of its own
 		in.Unrestorable = act.CheckLayout(m, own)

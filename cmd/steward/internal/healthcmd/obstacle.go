@@ -8,10 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/diagnosis"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 	"etcd-steward/membership/health/doctor"
@@ -25,15 +29,54 @@ var runtimes = []string{"containerd.service", "crio.service", "cri-docker.servic
 
 // isDown reports whether an etcd is known to have no process.
 func isDown(ctx context.Context, m *host.Machine, e *host.Workload) bool {
-	control := setup.NewControl(m)
-	if e.Kind == host.Unit {
-		st, err := control.Services.State(ctx, e.Unit)
-		if err == nil && st.Sub == "auto-restart" {
-			return true
-		}
+	return diagnosis.Latest(ctx, setup.NewControl(m), e).Down
+}
+
+// WhyNotStarted returns the error of what should have started an etcd that is down; nil if there is none.
+func WhyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *incident.Cause {
+	o := findObstacle(ctx, m, e)
+	if o == nil || o.LastError == "" {
+		return nil
 	}
-	pid, err := control.Running(ctx, e)
-	return err == nil && pid == 0 && e.Kind != host.Container
+	return &incident.Cause{
+		Kind: incident.OfSurroundings, Text: o.Text, Output: o.LastError, Remedy: []string{o.Next.String()},
+	}
+}
+
+// findManualObstacle returns what keeps an etcd of this machine from working, and what `steward recover` would
+// leave to a person; nil if nothing is known to.
+func findManualObstacle(ctx context.Context, m *host.Machine, e *host.Workload, in health.Input,
+) *health.Obstacle {
+	if e == nil || e.Held {
+		return nil
+	}
+	control := setup.NewControl(m)
+	find := diagnosis.Settled
+	isOwn := func(a *probe.Answer) bool { return e.Serves([]string{a.Endpoint}) }
+	if slices.ContainsFunc(in.View.Answering(), isOwn) {
+		find = diagnosis.Latest // a healthy member must not delay the report
+	}
+	start := find(ctx, control, e)
+	ended := start.Ended(ctx)
+	var cause *incident.Cause
+	_, unknown := m.Whose(e)
+	switch {
+	case !start.Down && !in.View.Agreed().Quorum:
+		cause, _ = diagnosis.Certificates(in.Roles, e)
+	case !start.Down:
+	case unknown != nil: // a start without data fails for many reasons, which a rejoin removes
+		cause = cmp.Or(diagnosis.MissingMount(m, e), examiner.Misplaced(ctx, m, e, incident.Observe(in, nil)),
+			start.Obstacle(ctx, control, ended))
+	case ended != nil && ended.Kind != incident.OfData && ended.ID != "" && setup.WrongOwner(m, e) == "":
+		cause = ended
+	}
+	if cause == nil {
+		return nil
+	}
+	return &health.Obstacle{
+		Text: cause.Text, LastError: cause.Output, Manual: true,
+		Next: hint.F("for the remedy, and to go on afterwards: {steward recover}"),
+	}
 }
 
 // findObstacle returns what keeps an etcd of this machine from starting; nil if nothing is known to.

@@ -83,7 +83,7 @@ func (r *run) enrollAll(ctx context.Context, on []*master, isNewCode bool) error
 }
 
 func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) (err error) {
-	secrets := local.Secrets{JoinCode: code}
+	secrets := local.Secrets{JoinCode: code, Login: m.lent.Login}
 	if m.facts.Unfinished.NeedsKeys {
 		secrets.DaemonKeys, err = r.daemonKeys(ctx, m.name)
 	}

@@ -119,6 +119,7 @@ func (r *run) restore(ctx context.Context, step local.Step, on []*master) (err e
 	if err == nil {
 		r.wishes.Restored = true
 		r.wishes.Point, r.wishes.Use = "", ""
+		r.wishes.Insists = false
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package recovercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -110,5 +111,33 @@ func (r *run) askHistory(ctx context.Context, c incident.Choice) error {
 		err = fail.New(fail.Failed, errNoAnswer, "")
 	}
 	r.wishes.Use = use
+	return err
+}
+
+// mayAskLogin reports whether etcd wants a login, or has refused the one that the person has typed. A
+// password is no decision, so --yes does not keep it from being asked for.
+func (r *run) mayAskLogin(c incident.Choice, facts []incident.Master) bool {
+	isRefused := func(m incident.Master) bool { return m.Login != nil }
+	isMistyped := r.logins > 0 && c.Action == incident.Refuse && slices.ContainsFunc(facts, isRefused)
+	return r.Interactive() && r.logins < command.CodeTries && (c.Action == incident.AskLogin || isMistyped)
+}
+
+// askLogin gives the masters a login for the rest of this run.
+func (r *run) askLogin(ctx context.Context, c incident.Choice) error {
+	r.logins++
+	r.Note("%s", c.Found)
+	user, err := r.person.ask(ctx, term.Ask, "etcd user with the role root [root]")
+	if err != nil {
+		return err
+	}
+	user = cmp.Or(user, "root")
+	password, err := r.person.ask(ctx, term.AskSecret, "Password of "+term.Clean(user)+" (input is hidden):")
+	if err == nil && password == "" {
+		err = fail.New(fail.Failed, errNoAnswer, "")
+	}
+	r.secrets.reading.Login = user + ":" + password
+	for _, m := range r.masters {
+		m.lent.Login = r.secrets.reading.Login
+	}
 	return err
 }

@@ -161,6 +161,7 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 	}
 	r := &run{Call: c, options: o, person: &person{Call: c}}
 	r.wishes = incident.Wishes{Gone: o.gone, Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
+	r.wishes.Insists = o.use != ""
 	r.wishes.Point = strings.Join(c.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves), " ")
 	r.pointFlags, err = o.pointFlags(c)
 	if err == nil {

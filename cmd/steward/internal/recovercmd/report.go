@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -69,8 +70,11 @@ func (rep *report) printChoice(p *term.Page, c incident.Choice, withData bool) {
 	if withData {
 		p.Line("")
 		printData(p, rep.Masters)
+	}
+	if withData || len(c.Causes) > 0 {
 		p.Line("")
 	}
+	printCauses(p, c.Causes)
 	if c.Action == incident.AskSilent {
 		p.Line("intact  its disk still has etcd's data; nothing is restored without it")
 		p.Line("wiped   its data is lost or damaged, and it takes part; a new machine will do")
@@ -91,6 +95,33 @@ func (rep *report) printChoice(p *term.Page, c incident.Choice, withData bool) {
 	}
 }
 
+// printCauses says why members do not work. Masters that share a cause share its lines.
+func printCauses(p *term.Page, causes []incident.Cause) {
+	for len(causes) > 0 {
+		c := causes[0]
+		var hosts []string
+		causes = slices.DeleteFunc(slices.Clone(causes), func(other incident.Cause) bool {
+			isSame := other.Text == c.Text && other.Output == c.Output && other.File == c.File
+			if isSame {
+				hosts = append(hosts, other.Host)
+			}
+			return isSame
+		})
+		fields := []string{
+			"Cause", "on " + strings.Join(hosts, ", ") + ", " + c.Text, "Output", c.Output, "File", c.File,
+			"Likely", c.Likely,
+		}
+		for pair := range slices.Chunk(append(fields, screen.Repeated("Remedy", c.Remedy)...), 2) {
+			if pair[1] != "" {
+				p.Line("%-10s%s", strings.TrimPrefix(pair[0]+":", ":"), pair[1])
+			}
+		}
+		if len(causes) == 0 || len(c.Remedy) > 0 {
+			p.Line("")
+		}
+	}
+}
+
 // printData lists the running members, the disks and the store.
 func printData(p *term.Page, masters []incident.Master) {
 	sides, store := incident.Known(masters)
@@ -100,12 +131,17 @@ func printData(p *term.Page, masters []incident.Master) {
 	for _, m := range masters {
 		d := m.Disk
 		switch {
+		case d.State == incident.NotChecked:
+			p.Line("Disk:     %s on %s was not checked: %s", d.Dir, m.Host, d.Unchecked)
 		case m.Blank:
 			p.Line("Disk:     %s is an empty machine", m.Host)
 		case d.Revision > 0 && d.State != incident.Damaged:
 			p.Line("Disk:     %s on %s is %s, at revision %d", d.Dir, m.Host, d.State, d.Revision)
 		case d.Dir != "":
 			p.Line("Disk:     %s on %s is %s", d.Dir, m.Host, d.State)
+		}
+		if d.State != incident.NotChecked && d.Unchecked != "" {
+			p.Line("          but %s", d.Unchecked)
 		}
 	}
 	switch {
@@ -172,7 +208,8 @@ func (r *run) conclude(c incident.Choice) error {
 		rep.printChecks(p, c)
 		rep.printLeft(p)
 	})
-	isAsking := c.Action == incident.AskSilent || c.Action == incident.AskHistory
+	isAsking := c.Action == incident.AskSilent || c.Action == incident.AskHistory ||
+		c.Action == incident.AskLogin
 	switch {
 	case err != nil:
 		return err

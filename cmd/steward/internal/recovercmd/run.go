@@ -27,6 +27,8 @@ type run struct {
 
 	// agreed is the weight of the heaviest step that the person has agreed to.
 	agreed int
+	// logins counts how often the person has been asked for etcd's password.
+	logins int
 	// shown is set once the data that exists has been listed.
 	shown bool
 	// waitingSince is when the present wait began; zero if there is none.
@@ -63,6 +65,8 @@ func (r *run) makeWhole(ctx context.Context) error {
 			err = r.askSilent(ctx, c)
 		case c.Action == incident.AskHistory && r.canDecide():
 			err = r.askHistory(ctx, c)
+		case r.mayAskLogin(c, facts):
+			err = r.askLogin(ctx, c)
 		default:
 			return r.conclude(c)
 		}
@@ -99,7 +103,7 @@ func (r *run) isPatient(c incident.Choice) bool {
 	}
 	if r.waitingSince.IsZero() {
 		r.waitingSince = time.Now()
-		r.Note("%s Waiting up to %v for that to end.", c.Found, c.Patience)
+		r.Note("%s Waiting up to %v for that to end.", c.Summary(), c.Patience)
 	}
 	return time.Since(r.waitingSince) < c.Patience
 }
@@ -114,7 +118,7 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 		if r.setback != nil {
 			return r.setback
 		}
-		return fail.New(fail.Failed, fmt.Errorf("the step %s has not helped: %s", c.Action, c.Found),
+		return fail.New(fail.Failed, fmt.Errorf("the step %s has not helped: %s", c.Action, c.Summary()),
 			hint.F("{steward health}"))
 	}
 	err := r.agree(ctx, c)

@@ -14,11 +14,11 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/trust"
+	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
-	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/act"
@@ -136,7 +136,7 @@ func (n *Node) offlineSite() (*act.Site, error) {
 	}
 	m := n.Machine()
 	site := &act.Site{
-		Machine: m, Control: setup.NewControl(m), Etcd: n.EtcdName(), Access: access,
+		Machine: m, Control: diagnosis.NewControl(m), Etcd: n.EtcdName(), Access: access,
 		Backup: n.BackupNow, Progress: n.Progress,
 	}
 	site.Secondary = n.secondarySites(site)

@@ -43,7 +43,9 @@ type Secrets struct {
 	SessionToken string         `json:"session_token,omitempty"`
 	Identities   []age.Identity `json:"-"`
 	PlanCode     string         `json:"plan_code,omitempty"`
-	Loan         Loan           `json:"loan,omitzero"`
+	// Login is etcd's user and password, as USER:PASSWORD.
+	Login string `json:"login,omitempty"`
+	Loan  Loan   `json:"loan,omitzero"`
 	// DaemonKeys and JoinCode are for stewardd, which keeps the keys.
 	DaemonKeys provision.Keys `json:"daemon_keys,omitzero"`
 	JoinCode   string         `json:"join_code,omitempty"`
@@ -209,9 +211,19 @@ func export(s Secrets) (err error) {
 	return err
 }
 
-// using calls f with the keys of a request, if it has any.
-func using(s Secrets, f func() error) error {
-	if s.Keys.ID == "" {
+// loginVariable is etcdctl's, which steward reads too.
+const loginVariable = "ETCDCTL_USER"
+
+// using calls f with the keys and the login of a request, if it has any.
+func using(s Secrets, f func() error) (err error) {
+	if s.Login != "" { // the variable was unset, or nobody would have been asked
+		err = os.Setenv(loginVariable, s.Login)
+		defer func() { err = errors.Join(err, os.Unsetenv(loginVariable)) }()
+	}
+	switch {
+	case err != nil:
+		return err
+	case s.Keys.ID == "":
 		return f()
 	}
 	return withKeys(s, f)

@@ -9,10 +9,10 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/cmd/steward/internal/restorecmd"
@@ -22,7 +22,6 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
-	"etcd-steward/internal/wait"
 	"etcd-steward/membership/health"
 )
 
@@ -53,6 +52,13 @@ type look struct {
 	machine *host.Machine
 	own     *host.Workload // nil if there is none
 	facts   incident.Master
+	// start is the latest of that etcd, and ended its error.
+	start diagnosis.Start
+	ended *incident.Cause
+	// hasUser reports that the members were asked with a login.
+	hasUser bool
+	// blind is why no member can be asked; nil if they can.
+	blind error
 	// known are the client URLs that the disk and the store have of other members.
 	known []string
 }
@@ -65,8 +71,8 @@ func (l *look) gather(ctx context.Context) (err error) {
 		return err
 	}
 	store := l.readStore(ctx)
-	pid := l.findProcess(ctx)
-	disk := l.readDisk(ctx, pid > 0)
+	l.findStart(ctx)
+	disk := l.readDisk(ctx, l.start.PID > 0)
 	in, err := l.examine(ctx)
 	if err != nil {
 		return err
@@ -76,38 +82,28 @@ func (l *look) gather(ctx context.Context) (err error) {
 	store.Recording, store.Break = f.Store.Recording, f.Store.Break
 	f.Host = command.Hostname()
 	f.Store = store
-	f.Running = pid != 0
+	f.Running = l.start.PID != 0
 	f.Disk = disk
+	if f.Login != nil {
+		f.Login.Missing = !l.hasUser
+	}
 	l.findSelf(ctx, in)
 	l.findLayout(in)
+	l.findCauses(ctx, in)
+	if l.blind != nil && f.Obstacle == nil { // otherwise the same file keeps etcd from starting
+		return l.blind
+	}
 	l.findPlans(ctx)
 	l.findUnfinished(ctx)
 	l.findOtherEtcds()
 	return ctx.Err()
 }
 
-// crashesWithin is how long an etcd lives that panics on its data.
-const crashesWithin = 5 * time.Second
-
-// findProcess returns etcd's process; -1 between two starts, or if it is unknown. One that has just started
-// is watched, since a directory can be read only between two crashes.
-func (l *look) findProcess(ctx context.Context) (pid int) {
-	if l.own == nil {
-		return 0
+func (l *look) findStart(ctx context.Context) {
+	if l.own != nil {
+		l.start = diagnosis.Settled(ctx, setup.NewControl(l.machine), l.own)
+		l.ended = l.start.Ended(ctx)
 	}
-	control := setup.NewControl(l.machine)
-	_, err := wait.Until(ctx, 100*time.Millisecond, crashesWithin, func() (_ bool, err error) {
-		pid, err = control.Running(ctx, l.own)
-		if err != nil || pid <= 0 {
-			return true, err
-		}
-		started, unknown := l.machine.StartedAt(pid)
-		return unknown == nil && time.Since(started) > crashesWithin, nil
-	})
-	if err != nil {
-		return -1 // the database's lock still keeps it from being read while it is in use
-	}
-	return pid
 }
 
 // examine asks every member that anything here knows of. This machine's own etcd may be of another cluster
@@ -115,11 +111,12 @@ func (l *look) findProcess(ctx context.Context) (pid int) {
 func (l *look) examine(ctx context.Context) (health.Input, error) {
 	access, err := l.ReadAccess()
 	if err != nil && l.machine.HasMember() && !restorecmd.IsKitUnfinished(l.Session) {
-		return health.Input{}, err
+		l.blind = err
 	}
 	if err != nil { // its certificates are yet to come
 		access = probe.Access{Endpoints: []string{"http://127.0.0.1:2379"}}
 	}
+	l.hasUser = access.Username != ""
 	wide := access
 	wide.Others = nil
 	wide.Endpoints = slices.Concat(access.Endpoints, slices.DeleteFunc(l.known, func(u string) bool {
@@ -148,13 +145,20 @@ func (l *look) examine(ctx context.Context) (health.Input, error) {
 func (l *look) ownAnswer(v *probe.View) *probe.Answer {
 	for i := range v.Answers {
 		a := &v.Answers[i]
-		isOwn := l.own != nil && l.own.Serves([]string{a.Endpoint})
+		// Another etcd can have taken the port while this machine's own is down.
+		isOwn := l.own != nil && l.own.Serves([]string{a.Endpoint}) && (!l.start.Down || l.isOnOwnDisk(a))
 		isUnknown := l.own == nil && address.IsHere(a.Endpoint) // a distribution or a person runs it
 		if a.Err == nil && (isOwn || isUnknown) {
 			return a
 		}
 	}
 	return nil
+}
+
+// isOnOwnDisk reports whether an answer is of the member in this machine's data directory.
+func (l *look) isOnOwnDisk(a *probe.Answer) bool {
+	id, err := l.machine.Whose(l.own)
+	return err == nil && id == host.Identity{Cluster: a.ClusterID, Member: a.MemberID}
 }
 
 // findSelf says which member this machine is.

@@ -2,10 +2,13 @@ package local
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/host"
@@ -17,6 +20,9 @@ import (
 // servesWithin is how long an etcd that was started gets to serve, before the masters are looked at again.
 const servesWithin = 30 * time.Second
 
+// beginsWithin is how long systemd gets to give a unit a process. It leaves no error if a condition fails.
+const beginsWithin = 12 * time.Second
+
 // ownEtcd returns this machine's etcd, and what controls it.
 func (j *job) ownEtcd() (*command.Session, *setup.Control, *host.Workload, error) {
 	s, err := j.Session()
@@ -25,7 +31,7 @@ func (j *job) ownEtcd() (*command.Session, *setup.Control, *host.Workload, error
 	}
 	m := s.Machine()
 	e, err := m.Etcd(s.EtcdName())
-	return s, setup.NewControl(m), e, err
+	return s, diagnosis.NewControl(m), e, err
 }
 
 // start starts etcd, what it runs on, and what a plan that was closed has left stopped.
@@ -39,29 +45,80 @@ func (j *job) start(ctx context.Context) error {
 		return err
 	}
 	j.Call.Note("starting %s", e.Label())
-	all := []*host.Workload{e}
+	err = control.Release(ctx, e) // it also has systemd read the unit again
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	err = j.begin(ctx, control, e)
 	for i := range control.Machine.Parts {
-		if control.Machine.Parts[i].Held {
-			all = append(all, &control.Machine.Parts[i])
+		w := &control.Machine.Parts[i]
+		if err == nil && w.Held {
+			err = j.resume(ctx, control, w)
 		}
 	}
-	for _, w := range all {
-		err = control.Release(ctx, w)
-		if err == nil {
-			err = control.WakeKubelet(ctx, j.Call.Note, w)
-		}
-		if err == nil {
-			err = control.Begin(ctx, w)
-		}
-		if err != nil {
-			return err
-		}
+	if err == nil {
+		err = awaitStart(ctx, s, control, e, began)
 	}
-	_, err = wait.Until(ctx, time.Second, servesWithin, func() (bool, error) {
-		a := askOwn(ctx, s, e)
-		return a != nil && a.Quorum, nil
+	failure := control.FailureSince(ctx, e, began)
+	if failure != nil { // no error of this step: the next look finds it, and decides what follows
+		j.Call.Note("%v", failure.Err)
+		return ctx.Err()
+	}
+	return err
+}
+
+// awaitStart returns once etcd serves or has failed, or after a limit.
+func awaitStart(ctx context.Context, s *command.Session, control *setup.Control, e *host.Workload,
+	began time.Time,
+) error {
+	_, err := wait.Until(ctx, time.Second, servesWithin, func() (bool, error) {
+		if diagnosis.Latest(ctx, control, e).Down {
+			return control.FailureSince(ctx, e, began) != nil || time.Since(began) > beginsWithin, nil
+		}
+		return isServing(ctx, s, e), nil
 	})
 	return err
+}
+
+func (j *job) resume(ctx context.Context, control *setup.Control, w *host.Workload) error {
+	err := control.Release(ctx, w)
+	if err != nil {
+		return err
+	}
+	return j.begin(ctx, control, w)
+}
+
+// begin starts a workload that is not held. systemd would let a unit that has failed finish its pause first.
+func (j *job) begin(ctx context.Context, control *setup.Control, w *host.Workload) error {
+	if w.Kind == host.Unit {
+		st, err := control.Services.State(ctx, w.Unit)
+		if err == nil && st.Sub == "auto-restart" {
+			return control.Services.Do(ctx, setup.VerbRestart, w.Unit)
+		}
+	}
+	err := control.WakeKubelet(ctx, j.Call.Note, w)
+	if err != nil {
+		return err
+	}
+	return control.Begin(ctx, w)
+}
+
+// isServing reports whether an etcd of this machine has a quorum, or has judged a login, which takes one.
+func isServing(ctx context.Context, s *command.Session, e *host.Workload) bool {
+	return slices.ContainsFunc(surveyOwn(ctx, s, e), func(a probe.Answer) bool {
+		return a.Quorum || (a.AuthRefused && !errors.Is(a.AuthErr, probe.ErrLoginQuorum))
+	})
+}
+
+// giveData changes the owner of this machine's data.
+func (j *job) giveData() error {
+	_, control, e, err := j.ownEtcd()
+	if err != nil {
+		return err
+	}
+	j.Call.Note("changing the owner of the data of %s", e.Label())
+	return setup.GiveData(control.Machine, e)
 }
 
 // startKubelet starts what a static pod needs, if that is stopped.
@@ -111,22 +168,22 @@ func (j *job) clearWay(ctx context.Context) error {
 	return j.stop(ctx)
 }
 
-// askOwn returns nil unless an etcd of this machine answers.
-func askOwn(ctx context.Context, s *command.Session, e *host.Workload) *probe.Answer {
+// surveyOwn returns the answers of an etcd of this machine; none if it cannot be asked.
+func surveyOwn(ctx context.Context, s *command.Session, e *host.Workload) []probe.Answer {
 	access, err := s.Access()
 	if err != nil {
 		return nil
 	}
 	access.Endpoints = e.ClientURLs()
 	v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
-	if err != nil || len(v.Answering()) == 0 {
+	if err != nil {
 		return nil
 	}
-	return v.Answering()[0]
+	return v.Answers
 }
 
 // isKeyless reports whether an etcd answers, and never had a key.
 func isKeyless(ctx context.Context, s *command.Session, e *host.Workload) bool {
-	a := askOwn(ctx, s, e)
-	return a != nil && a.Revision == 1
+	isNew := func(a probe.Answer) bool { return a.Err == nil && a.Revision == 1 }
+	return slices.ContainsFunc(surveyOwn(ctx, s, e), isNew)
 }

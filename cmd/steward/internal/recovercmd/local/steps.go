@@ -32,6 +32,8 @@ func (j *job) do(ctx context.Context) error {
 	switch j.Action {
 	case incident.Start:
 		return j.start(ctx)
+	case incident.GiveData:
+		return j.giveData()
 	case incident.Stop:
 		return j.stop(ctx)
 	case incident.ApplyCard:

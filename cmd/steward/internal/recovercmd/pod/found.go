@@ -150,8 +150,8 @@ func (m *member) rescue(ctx context.Context, c incident.Choice, file string) ([]
 	return []string{"--from-file=" + file, "--spool-dir=" + e.own()}, nil
 }
 
-// winner returns the history to restore. h is nil if the store has no backup. The person has agreed to the one
-// that goes further, and cannot be asked again, so a disk that is not behind needs no proof.
+// winner returns the history to restore. h is nil if the store has no backup. The person has agreed to the
+// one that goes further, and cannot be asked again, so a disk that is not behind needs no proof.
 func winner(h *survivor.History, use string) (survivor.Side, error) {
 	if h == nil || use == incident.UseSurvivor {
 		return survivor.Survivor, nil

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host/etcdconf"
+	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/input"
 )
 
@@ -108,14 +108,10 @@ func (e *etcd) checkFlags(ctx context.Context) error {
 	if !strings.HasPrefix(filepath.Base(e.program), "etcd") {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeLimit)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, e.program, append([]string{"--version"}, e.args[1:]...)...) //nolint:gosec // the user's own
-	out, err := cmd.CombinedOutput()
-	if err == nil || ctx.Err() != nil {
+	line := setup.TryFlags(ctx, e.program, e.args[1:])
+	if line == "" {
 		return nil
 	}
-	line, _, _ := strings.Cut(string(out), "\n")
 	return fail.New(fail.Usage, fmt.Errorf("etcd refuses its flags: %.300s", line), "")
 }
 

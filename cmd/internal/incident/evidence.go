@@ -1,0 +1,125 @@
+package incident
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"etcd-steward/internal/hint"
+)
+
+// evidenced is the rule for every step that a diagnosis has led to. A step that loses nothing may be tried.
+// Any other step, question or verdict needs that no master is kept from working by something other than its
+// data.
+func (s *scene) evidenced(c Choice) Choice {
+	if c.Action.Weight() == Start.Weight() {
+		return c
+	}
+	var hindered []Master
+	var causes []Cause
+	for _, m := range s.masters {
+		cause := s.hindrance(m, c)
+		if cause != nil {
+			hindered = append(hindered, m)
+			causes = appendCause(causes, m, cause)
+		}
+	}
+	if len(hindered) > 0 {
+		return s.leaveToPerson(hindered).because(causes)
+	}
+	return s.loggedIn(c)
+}
+
+// hindrance returns what a person must see to on a master before a choice stands; nil if there is nothing.
+func (s *scene) hindrance(m Master, c Choice) *Cause {
+	switch {
+	case m.Foreign != "", s.isOverruled(m):
+		return nil
+	case m.Obstacle != nil && s.isInTheWay(m, c):
+		cause := *m.Obstacle
+		if m.Ended != nil && (m.Disk.State == Sound || m.Disk.State == NotChecked) {
+			cause.Output = cmp.Or(cause.Output, m.Ended.Output)
+		}
+		return &cause
+	case m.Disk.State == NotChecked:
+		return &Cause{Kind: OfUnknown, Text: "the check of the data has failed: " + m.Disk.Unchecked}
+	case m.Disk.State == Sound && s.tried(Start, m.Host) && !s.hasEvidenceAgainst(m):
+		return cmp.Or(m.Ended, m.Unstarted, &Cause{Kind: OfUnknown, Text: "etcd has no process, and has left no error"})
+	}
+	return nil
+}
+
+// isOverruled reports whether a flag says what to do with a master's data, whatever has been found.
+func (s *scene) isOverruled(m Master) bool { return s.Insists || s.Point != "" || s.isGivenUp(m.Self) }
+
+// isInTheWay reports whether a master's obstacle matters. An etcd that runs meets one only at its next start.
+func (s *scene) isInTheWay(m Master, c Choice) bool {
+	isRestarted := c.Action.Weight() == Restore.Weight() ||
+		(c.Action == Rejoin && slices.Contains(c.On, m.Host))
+	switch {
+	case m.Obstacle.isMisdirection():
+		return true
+	case m.Obstacle.Kind == OfCertificates && s.hasQuorum() && m.Disk.State != Sound:
+		return false // a rejoin issues the certificates that are missing, and checks the others first
+	}
+	return m.Disk.State != InUse || isRestarted
+}
+
+// hasEvidenceAgainst reports whether a sound disk is known to be of no use. A failed start alone does not
+// show that.
+func (s *scene) hasEvidenceAgainst(m Master) bool {
+	disowns := func(side Side) bool { return side.Quorum && !m.Disk.belongs(side) }
+	return (m.Ended != nil && m.Ended.Kind == OfData) || slices.ContainsFunc(s.sides, disowns)
+}
+
+// wouldFailAgain reports whether the last start has failed, and an obstacle is still there. An error alone
+// may be of a cause that has been removed since, so only another start can tell.
+func (s *scene) wouldFailAgain(m Master) bool {
+	return m.Ended != nil && m.Obstacle != nil && !s.isOverruled(m)
+}
+
+func (s *scene) hasQuorum() bool {
+	return slices.ContainsFunc(s.sides, func(side Side) bool { return side.Quorum })
+}
+
+// leaveToPerson refuses, and names the flag that overrules the refusal.
+func (s *scene) leaveToPerson(hindered []Master) Choice {
+	var members []Member
+	for _, m := range hindered {
+		members = append(members, Member{Name: cmp.Or(m.Self.Label(), m.Host)})
+	}
+	best, where := byProgress(hindered)[0], list(hosts(hindered))
+	found := fmt.Sprintf("etcd would not work on %s, even with new data.", where)
+	overrule := hint.F("to give up the data there all the same: {steward recover --wiped %s}", joinFlag(labels(members)))
+	switch state := best.Disk.State; {
+	case state == Sound:
+		found = fmt.Sprintf("etcd does not start on %s, although the data there is sound.", where)
+	case state == NotChecked:
+		found = fmt.Sprintf("The data of %s could not be checked.", where)
+	case state == InUse && best.Obstacle.isMisdirection():
+		found = fmt.Sprintf("etcd runs on %s, but not on its data or at its address.", where)
+	case state == NoData:
+		overrule = hint.F("if the cause does not apply: {steward recover --wiped %s}", joinFlag(labels(members)))
+	}
+	if !s.hasQuorum() && (best.Disk.State == Sound || best.Disk.State == Damaged) {
+		overrule = hint.F("to restore from that data all the same: {steward recover --use %s}", best.Self.Label())
+	}
+	return refusal(found, hint.F("remove the cause, and type this command again; %s", overrule))
+}
+
+// loggedIn keeps members that only want a password from counting as lost.
+func (s *scene) loggedIn(c Choice) Choice {
+	refused := s.where(func(m Master) bool { return m.Login != nil })
+	isInsisted := c.Action.Weight() == Restore.Weight() && (s.Insists || len(s.Gone)+len(s.Wiped) > 0)
+	if len(refused) == 0 || isInsisted || (s.hasQuorum() && c.Action.Weight() == 0) {
+		return c
+	}
+	login := refused[0].Login
+	if !login.Missing {
+		return refusal("etcd runs, and refuses the login: "+login.Reason+".", hint.Parse(login.Advice))
+	}
+	return Choice{
+		Order: Order{Action: AskLogin}, Found: "etcd runs, and wants a user and a password.",
+		Next: hint.F("{steward recover --user root --password-file FILE}"),
+	}
+}

@@ -1,0 +1,27 @@
+package recovercmd
+
+import (
+	"testing"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/internal/term"
+)
+
+func TestPrintCauses(t *testing.T) {
+	flag := incident.Cause{Text: "etcd refuses a flag", Output: "-x\x1b[2J", Remedy: []string{"remove it", "start it"}}
+	var causes []incident.Cause
+	for _, host := range []string{"m1", "m2"} {
+		flag.Host = host
+		causes = append(causes, flag)
+	}
+	var p term.Page
+	printCauses(&p, append(causes, incident.Cause{Host: "m3", Text: "the disk is full"}))
+	want := "Cause:    on m1, m2, etcd refuses a flag\n" +
+		"Output:   " + term.Clean(flag.Output) + "\n" +
+		"Remedy:   remove it\n" +
+		"          start it\n\n" +
+		"Cause:    on m3, the disk is full\n\n"
+	if p.String() != want {
+		t.Errorf("got\n%swant\n%s", p.String(), want)
+	}
+}
