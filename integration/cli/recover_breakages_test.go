@@ -112,9 +112,10 @@ var breakages = []breakage{
 	{ // 11925, 12144
 		name: "data mode", says: "permission denied", unitsOnly: true, harm: "chmod 500 $DATA", mend: "chmod 700 $DATA",
 	},
-	{
+	{ // with a free inode, etcd's second start succeeds: the first has cut its log short
 		name: "disk full", says: "the disk is full", mend: rootDisk,
-		harm: ownDisk + "rm -f $DATA/member/wal/*.tmp; fallocate -d $DATA/member/wal/*; cat /dev/zero >$DATA/filler || true",
+		harm: ownDisk + `cat /dev/zero >$DATA/filler || true; mount -o remount,nr_inodes=64 /mnt/disk
+			touch $(seq -f $DATA/filler%g 64) || true`,
 	},
 	{name: "read-only", says: "read-only", harm: ownDisk + "mount -o remount,ro /mnt/disk", mend: rootDisk},
 	{
