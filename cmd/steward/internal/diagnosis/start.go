@@ -207,11 +207,14 @@ func linesOf(ctx context.Context, r io.Reader) (o Output) {
 // NewControl returns a control whose waits for etcd end as soon as a start has failed.
 func NewControl(m *host.Machine) *setup.Control {
 	c := setup.NewControl(m)
-	c.Diagnose = diagnose
+	c.Diagnose = diagnoser{}
 	return c
 }
 
-func diagnose(ctx context.Context, c *setup.Control, e *host.Workload, since time.Time) *setup.Failure {
+type diagnoser struct{}
+
+func (diagnoser) Failure(ctx context.Context, c *setup.Control, e *host.Workload, since time.Time,
+) *setup.Failure {
 	s := Latest(ctx, c, e)
 	if s.At.Before(since.Add(-fileClockLag)) {
 		return nil
