@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
+	"etcd-steward/membership/health/doctor/logs"
 )
 
 // waitStarted waits until the new member is known by its name, and answers.
@@ -119,7 +121,24 @@ func (j *job) exited(ctx context.Context) (failed bool, why error) {
 	if f := l.Control.FailureSince(ctx, e, l.Plan.Made.Add(-skewMax)); f != nil {
 		return failed || j.failsAgain(f), f.Err
 	}
+	if line := l.lastLogLine(ctx); line != "" { // a control need not have a Diagnoser
+		return failed, fmt.Errorf("%s has no process; it last logged: %.400s", e.Name, line)
+	}
 	return failed, fmt.Errorf("%s has no process", e.Name)
+}
+
+// logNoise matches what follows etcd's last message: the lines of systemd, and of a stack trace.
+var logNoise = regexp.MustCompile(
+	`systemd\[1\]|\.service\b|^(Start|Stopp)(ed|ing) |^Failed to start |^(goroutine|created by) |\.go:\d+( \+0x\w+)?$|^\S+\(.*\)$|^\s*$`)
+
+// lastLogLine returns etcd's last message since the plan was made; "" if its log cannot be read.
+func (l *local) lastLogLine(ctx context.Context) (last string) {
+	_ = logs.Since(ctx, l.Machine, l.etcd, l.Plan.Made.Add(-skewMax), func(line []byte) {
+		if !logNoise.Match(line) {
+			last = string(line)
+		}
+	})
+	return last
 }
 
 // failsAgain reports whether an earlier start has failed in the same way. A single failure can be that of a
