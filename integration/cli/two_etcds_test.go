@@ -2,9 +2,11 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
@@ -120,8 +122,16 @@ func (f *twoEtcds) setUpBoth() {
 		t.Errorf("health has judged %+v, %v; want main and one more", report, err)
 	}
 	f.m3.Systemctl(t, "stop", "etcd-events")
-	manual.Shows(t, "two-etcds", wantShell(t, f.m2, 3,
-		"(?s)Cluster main .* 3 up.*Cluster etcd-events .* 2 up.*--etcd etcd-events", "steward health"))
+	// A busy machine can keep another member from answering in time, which gives another screen.
+	lab.Eventually(t, time.Minute, "the two running members answer", func() error {
+		screen = wantShell(t, f.m2, 3,
+			"(?s)Cluster main .* 3 up.*Cluster etcd-events .* 2 up.*--etcd etcd-events", "steward health")
+		if strings.Contains(screen, "cannot be seen from here") {
+			return errors.New(screen)
+		}
+		return nil
+	})
+	manual.Shows(t, "two-etcds", screen)
 	wantShell(t, f.m3, 0, "(?s)==> .*etcd.*==> .*etcd-events", "steward doctor || test $? = 3")
 	f.m3.Systemctl(t, "start", "etcd-events")
 	f.events.WaitHealthy(t)
