@@ -59,8 +59,8 @@ func messagesOf(output, test string) (messages []string) {
 		switch {
 		case strings.HasPrefix(line, "=== "):
 			words := strings.Fields(line)
-			speaker, _, _ = strings.Cut(words[len(words)-1], "/")
-		case speaker != test:
+			speaker = words[len(words)-1]
+		case speaker != test && !strings.HasPrefix(speaker, test+"/"):
 		case messageLine.MatchString(line):
 			messages = append(messages, line)
 		case strings.HasPrefix(line, "        ") && len(messages) > 0:
@@ -114,6 +114,11 @@ func digest(output string) string {
 // left out.
 func lastWords(output, test string) string {
 	const kept, edge = 2, 600
+	// The last messages of a test can be those of a parallel subtest that has passed.
+	failedSubtest := regexp.MustCompile(`--- FAIL: (` + regexp.QuoteMeta(test) + `/\S+)`).FindStringSubmatch(output)
+	if failedSubtest != nil {
+		test = failedSubtest[1]
+	}
 	messages := slices.DeleteFunc(messagesOf(output, test), func(m string) bool {
 		return !strings.Contains(messageLine.FindString(m), "_test.go:")
 	})

@@ -129,3 +129,18 @@ func TestLastWordsAreTheTestsOwn(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestLastWordsAreTheFailedSubtests(t *testing.T) {
+	const output = `=== RUN   TestMap/bad
+    p_test.go:1: the cause
+=== CONT  TestMap/good
+    p_test.go:2: passing
+    p_test.go:3: passing
+--- FAIL: TestMap/bad (0.00s)
+--- FAIL: TestMap (0.00s)
+`
+	got := lastWords(output, "TestMap")
+	if got != "    p_test.go:1: the cause\n" {
+		t.Errorf("got %q", got)
+	}
+}
