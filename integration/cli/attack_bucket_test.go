@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"os/exec"
@@ -33,7 +34,9 @@ func TestAttackedBucket(t *testing.T) {
 	b.types(b.desk, "credentials", 0, verifyAll...)
 	b.replayMark()
 	b.master.Script(t, "systemctl daemon-reload; systemctl start stewardd")
-	b.masterTurns(b.recorded("/first"))
+	first := b.recorded("/first")
+	b.awaitCatchUp()
+	b.masterTurns(first)
 	b.masterRevoked()
 	b.bucketTaken()
 }
@@ -51,6 +54,18 @@ func (b *besieged) replayMark() {
 		b.t.Fatal(err)
 	}
 	b.says(b.types(b.master, "credentials", 3, "health"), "changes are not being recorded")
+}
+
+// awaitCatchUp waits for the snapshot of the tick that the daemon has missed. After the forgeries, that
+// snapshot would begin the timeline that the test's own backup is to begin.
+func (b *besieged) awaitCatchUp() {
+	b.t.Helper()
+	lab.Eventually(b.t, 2*time.Minute, "stewardd has caught up on its schedule", func() error {
+		if len(b.trusted()) <= len(b.real) {
+			return errors.New(b.master.Journal(b.t, "stewardd"))
+		}
+		return nil
+	})
 }
 
 // says checks the output of a command.
