@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -48,7 +49,7 @@ func (w *partyRun) perform(ctx context.Context, step Step, d direction) (*State,
 	action, task := w.Actions[step.Action], w.newTask(step, st, again)
 	switch {
 	case d == doing:
-		w.say("%s: %s", step.Name, step.Text)
+		w.announce(step)
 		w.hook("before do", step.Name)
 		err = action.Do(ctx, task)
 		w.hook("after do", step.Name)
@@ -132,9 +133,11 @@ func (w *partyRun) recordFailure(ctx context.Context, step Step, d direction, ca
 
 // newTask returns what an action is given.
 func (w *partyRun) newTask(step Step, st *State, again bool) *Task {
+	began := time.Now()
 	t := &Task{
 		Plan: w.plan, Step: step, Again: again, Late: st.Late, Offline: w.Board == nil,
 		say: w.Say, ledger: w.ledger, results: map[string]json.RawMessage{},
+		isSilent: func() bool { return w.isSilent(began) },
 	}
 	for name := range w.plan.allBefore(step.Name) {
 		if s := st.Steps[name]; s != nil {

@@ -34,6 +34,9 @@ type Runner struct {
 	Cluster string
 	// Say, unless nil, is given lines for people.
 	Say func(line string)
+	// Brief, unless nil, is called for each step that begins, instead of Say. A wait and [Task.Progress] are
+	// then mentioned only once they have taken long.
+	Brief func(Step)
 	// TakeOver moves the party to this machine from one that is permanently lost.
 	TakeOver bool
 	// AwaitRepair makes a party keep waiting when a step of another one has failed, so that only the command
@@ -68,6 +71,22 @@ func (r *Runner) say(format string, a ...any) {
 	if r.Say != nil {
 		r.Say(fmt.Sprintf(format, a...))
 	}
+}
+
+// routineTime is how long a wait or a step may take without a word, for a runner that is brief.
+const routineTime = 30 * time.Second
+
+// isSilent reports whether the progress of something that began at some time is left out.
+func (r *Runner) isSilent(began time.Time) bool {
+	return r.Brief != nil && time.Since(began) < routineTime
+}
+
+func (r *Runner) announce(step Step) {
+	if r.Brief != nil {
+		r.Brief(step)
+		return
+	}
+	r.say("%s: %s", step.Name, step.Text)
 }
 
 func (r *Runner) hook(when, point string) {

@@ -45,6 +45,8 @@ type Task struct {
 	say     func(string)
 	ledger  *ledger
 	results map[string]json.RawMessage // of the steps before it; its own only from this machine's journal
+	// isSilent reports whether Progress is left out; nil means never.
+	isSilent func() bool
 }
 
 // Result decodes the result of a step, of any party, that this step waits for, directly or not. While a step
@@ -82,6 +84,13 @@ func (t *Task) UpdateLate(ctx context.Context) {
 func (t *Task) Say(format string, a ...any) {
 	if t.say != nil {
 		t.say(fmt.Sprintf(format, a...))
+	}
+}
+
+// Progress is Say for a line that is routine.
+func (t *Task) Progress(format string, a ...any) {
+	if t.isSilent == nil || !t.isSilent() {
+		t.Say(format, a...)
 	}
 }
 

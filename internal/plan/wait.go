@@ -26,6 +26,7 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 	prompt, least := cmp.Or(w.Poll, pollPrompt), cmp.Or(w.Poll, pollLeast)
 	var said string
 	var at time.Time
+	began := time.Now()
 	pause, soon := prompt, time.Now().Add(pollSoon)
 	for {
 		var st *State
@@ -51,16 +52,17 @@ func (w *partyRun) awaitStep(ctx context.Context, step Step, event stepEvent) (*
 		default:
 			return st, err
 		}
-		if text != said || time.Since(at) > sayAgain {
-			if text != said {
-				pause, soon = prompt, time.Now().Add(pollSoon)
-			}
+		if text != said {
+			pause, soon = prompt, time.Now().Add(pollSoon)
+		}
+		if (text != said || time.Since(at) > sayAgain) && !w.isSilent(began) {
 			w.say("%s: waiting %s", step.Name, text)
 			if text == said {
 				w.offerWithout(st, first.steps)
 			}
-			said, at = text, time.Now()
+			at = time.Now()
 		}
+		said = text
 		if err := wait.Sleep(ctx, pause); err != nil {
 			return nil, w.explainWait(ctx, step, said, err)
 		}

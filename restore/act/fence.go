@@ -32,7 +32,7 @@ func (j *job) fence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := j.control.Fence(ctx, j.Say, j.controlPlane(), []*host.Workload{j.etcd}); err != nil {
+	if err := j.control.Fence(ctx, j.Progress, j.controlPlane(), []*host.Workload{j.etcd}); err != nil {
 		return err
 	}
 	return awaitClosed(ctx, j.pace, append(used, j.etcd))

@@ -88,7 +88,7 @@ func (j restored) removeLeaderLeases(ctx context.Context, kv pb.KVClient, server
 				return nil, fmt.Errorf("remove %s: %w", key, err)
 			}
 			if res.GetSucceeded() {
-				j.Say("removed the stale leader lease %s", key)
+				j.Progress("removed the stale leader lease %s", key)
 			}
 			removed = append(removed, item)
 		}

@@ -145,7 +145,7 @@ func (j restored) awaitStopped(ctx context.Context) error {
 func (j restored) retry(ctx context.Context, what string, check func() error) error {
 	err := wait.Retry{
 		Every: j.pace.Poll, Limit: j.pace.Agree,
-		Report: func(why error) { j.Say("waiting for %s: %v", what, why) },
+		Report: func(why error) { j.Progress("waiting for %s: %v", what, why) },
 		GiveUp: func(why error) error { return fmt.Errorf("gave up waiting for %s: %w", what, why) },
 	}.Do(ctx, func() (bool, error) { return false, check() })
 	return cmp.Or(err, context.Cause(ctx))

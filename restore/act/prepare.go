@@ -103,7 +103,7 @@ func (j restored) takeBackup(ctx context.Context) error {
 		j.Say("the clone has no backup: give it its own store or cluster name before stewardd starts")
 		return nil
 	}
-	id, err := j.site.Backup(ctx, j.Say)
+	id, err := j.site.Backup(ctx, j.Progress)
 	if err != nil {
 		return fmt.Errorf("the cluster is restored, but has no backup yet: %w", err)
 	}

@@ -59,7 +59,7 @@ func buildData(ctx context.Context, j *job, dataDir, walDir, owner string) error
 	if err != nil {
 		return explainReplaced(ctx, j, err)
 	}
-	j.Say("revision %d rebuilt in %.1f s, HashKV %08x", res.Revision, res.Seconds, res.HashKV)
+	j.Progress("revision %d rebuilt in %.1f s, HashKV %08x", res.Revision, res.Seconds, res.HashKV)
 	j.Output, err = res.Built()
 	return err
 }

@@ -55,14 +55,14 @@ func (j *job) awaitReady(ctx context.Context, w *host.Workload) error {
 	var gate readyz.Gate
 	err := wait.Retry{
 		Every: j.pace.Poll, Limit: j.pace.Ready,
-		Report: func(why error) { j.Say("waiting for %s: %v", w.Label(), why) },
+		Report: func(why error) { j.Progress("waiting for %s: %v", w.Label(), why) },
 		GiveUp: func(why error) error {
 			return fail.Hint(fmt.Errorf("%s is not ready after %v: %w", w.Label(), j.pace.Ready, why),
 				hint.F("check its log (journalctl, or /var/log/pods), then: {steward restore run}"))
 		},
 	}.Do(ctx, func() (bool, error) { return false, gate.Ask(ctx, j.machine, w) })
 	if err == nil {
-		j.Say("%s is ready", w.Label())
+		j.Progress("%s is ready", w.Label())
 	}
 	return err
 }

@@ -27,7 +27,7 @@ func (j restored) verify(ctx context.Context) error {
 	return wait.Retry{
 		Every: j.pace.Poll / 4, Limit: j.pace.Agree, GiveUp: incompleteCluster,
 		Report: func(why error) {
-			j.Say("waiting for the restored cluster: %v", why)
+			j.Progress("waiting for the restored cluster: %v", why)
 			if pid, err := j.control.Running(ctx, j.etcd); err == nil && pid <= 0 {
 				j.Say("%s has no process; for the reason: %s", j.etcd.Name, hint.F("{steward doctor}"))
 			}
@@ -50,7 +50,7 @@ func (j restored) verify(ctx context.Context) error {
 				return true, incompleteCluster(err)
 			}
 		}
-		j.Say("%s the hash %08x at revision %d",
+		j.Progress("%s the hash %08x at revision %d",
 			term.Counted(len(j.expected()), "member has", "members have"), hash.Sum, hash.Revision)
 		j.Output = map[string]any{"revision": hash.Revision, "hash_kv": hash.Sum}
 		return true, nil
