@@ -55,6 +55,8 @@ type Directory struct {
 	// Archived means that it is a file. It proves nothing, since the member's last state may be newer.
 	Archived bool `json:"archived,omitempty"`
 
+	v2Keys //nolint:unused // aside.Of reads it
+
 	files
 	reconfigured uint64 // the index of the last change of members
 	torn         bool   // the log ends inside a record
@@ -115,6 +117,7 @@ func (d *Directory) read(ctx context.Context, c Checker) error {
 		return d.audit(ctx, &raftLog{})
 	}
 	log, err := readLog(d.wal, raft.Index, Position{})
+	d.findV2Keys(log.v2)
 	d.Cluster, d.Member, d.Last = object.ClusterID(log.cluster), datadir.MemberID(log.member), log.last
 	d.Commit, d.Tail, d.reconfigured = max(log.commit, raft.Index), log.tail, log.reconfigured
 	d.torn = log.torn

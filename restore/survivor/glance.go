@@ -71,6 +71,7 @@ func (d *Directory) judgeLog(log *raftLog, unreadable error) {
 	d.Cluster, d.Member = object.ClusterID(log.cluster), datadir.MemberID(log.member)
 	d.Last = log.last
 	d.hasWrites = log.v2.v3 || log.v2.keys
+	d.findV2Keys(log.v2)
 	d.Commit = max(log.commit, d.Applied.Index)
 	segments, _ := filepath.Glob(filepath.Join(d.wal, "*.wal")) // a name that is no pattern has none
 	switch {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/term"
 )
 
@@ -89,6 +90,10 @@ func (r Result) Print(page *term.Page) {
 	if r.Missing != "" {
 		page.Line("")
 		printWrapped(page, "Note: %s.", r.Missing)
+	}
+	if len(r.Ranked) > 0 && *aside.Of(r.Best()) {
+		page.Line("")
+		printWrapped(page, "WARNING: the snapshot lacks the KEYS OF THE v2 API in %s.", r.Best().Path)
 	}
 	if n := len(r.Kept); n > 0 {
 		page.Line("")

@@ -10,6 +10,7 @@ import (
 	"github.com/coreos/go-semver/semver"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/rootdir"
 )
@@ -79,6 +80,24 @@ func (c *v2Content) addSnapshot(file string) {
 	}
 }
 
+func (c *v2Content) addNewestSnapshot(dir string) {
+	names, _ := rootdir.Names(dir)
+	for _, name := range slices.Backward(names) {
+		if filepath.Ext(name) == ".snap" {
+			c.addSnapshot(filepath.Join(dir, name))
+			return
+		}
+	}
+}
+
+// v2Keys reports that a directory has keys of the v2 API, or had some within the span of its log.
+type v2Keys = aside.Value[bool] //nolint:unused // aside.Of reads it
+
+func (d *Directory) findV2Keys(ofLog v2Content) {
+	ofLog.addNewestSnapshot(d.snap())
+	*aside.Of(d) = ofLog.keys
+}
+
 // refuseV2 refuses a source without v3 keys whose keys are those of the v2 API: it would restore as an empty
 // cluster.
 func (d *Directory) refuseV2() error {
@@ -94,13 +113,7 @@ func (d *Directory) refuseV2() error {
 		return nil
 	}
 	log, _ := readLog(d.wal, 0, Position{}) // a part of it is enough
-	names, _ := rootdir.Names(d.snap())
-	for _, name := range slices.Backward(names) {
-		if filepath.Ext(name) == ".snap" {
-			log.v2.addSnapshot(filepath.Join(d.snap(), name))
-			break
-		}
-	}
+	log.v2.addNewestSnapshot(d.snap())
 	if d.Damage != "" && strings.HasPrefix(log.v2.version, "3.") { // its database may have had keys
 		if log.v2.keys { // as in the result of `etcdctl backup`
 			d.Damage += "; beside it are v2 keys, which steward does not restore"
