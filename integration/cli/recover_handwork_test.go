@@ -134,7 +134,8 @@ func (d *desk) readdress() {
 	}
 }
 
-// TestRecoverMap loses all masters, and restores them onto machines with other names and addresses.
+// TestRecoverMap loses all masters, and restores them onto machines with other names and addresses. One of
+// those has too old an etcd at first.
 func TestRecoverMap(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
@@ -146,15 +147,21 @@ func TestRecoverMap(t *testing.T) {
 	d.harden()
 	d.write(d.c.Members[0])
 	d.awaitStored(d.c.Members[0])
-	var entries []string
 	for i, m := range d.c.Members {
 		m.PowerCut(t)
 		m.Endpoint = strings.Replace(m.Endpoint, m.IP, spare[i].IP, 1)
 		m.Machine = spare[i]
-		entries = append(entries, fmt.Sprintf("%s=%[1]s@%s", m.MemberName, m.IP))
 		d.replaceMachine(m)
 	}
 	f.n.Machines = spare
-	d.recovers(d.laptop, d.overSSH()+" --card-file "+cardFile+" --map "+strings.Join(entries, ","))
+	command := d.overSSH() + " --card-file " + cardFile
+	spare[2].Install(t, lab.Tool(t, "etcd-3.5"), "/usr/local/bin/etcd")
+	code, screen := d.outcome(d.begins(d.laptop, command))
+	proposal := fmt.Sprintf("etcd3 becomes etcd3 at %s\n", spare[2].IP)
+	if code == 0 || !strings.Contains(screen, proposal) || !strings.Contains(screen, "has etcd 3.5") {
+		t.Fatalf("exit code %d, want the map, and the failure of %s", code, spare[2].Name)
+	}
+	spare[2].Install(t, lab.Tool(t, "etcd-"+d.c.Opts.Version), "/usr/local/bin/etcd")
+	d.recovers(d.laptop, command)
 	d.wantWhole(d.c.Members...)
 }

@@ -27,6 +27,7 @@ var incidents = []struct {
 	{"forced beside its cluster", (*desk).force},
 	{"returned after a restore", (*desk).missRestore},
 	{"removed by etcdctl", (*desk).removeByHand},
+	{"restored on each master", (*desk).restoreEach},
 	{"cut off while the others are lost", (*desk).lagAndLose},
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -29,6 +30,8 @@ type desk struct {
 	right []string
 	// planCode is the last that a screen has shown.
 	planCode string
+	// mistypes makes the person give another identity the next time.
+	mistypes bool
 	// written is the number of keys that the cluster has acknowledged.
 	written int
 }
@@ -95,6 +98,8 @@ func (d *desk) answer(a *sitting, prompt string) string {
 		return d.right[slices.IndexFunc(d.right, says)]
 	case says("Keep which history") && strings.Contains(a.seen(), "a salvage is not proven"):
 		return firstHistory.FindStringSubmatch(prompt)[1]
+	case says("Its address at the new site"):
+		return firstHistory.FindStringSubmatch(prompt)[1]
 	case says("Password for sudo"):
 		return machines.AdminPassword
 	case says("etcd user with the role root"):
@@ -109,6 +114,9 @@ func (d *desk) answer(a *sitting, prompt string) string {
 		return d.s3.Access
 	case says("S3 secret key"):
 		return a.secretKey
+	case says("Age secret key") && d.mistypes:
+		d.mistypes = false
+		return forge.Must(age.GenerateX25519Identity()).String()
 	case says("Age secret key"):
 		return d.identity.String()
 	case says("Code of plan"):

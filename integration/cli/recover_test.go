@@ -61,7 +61,9 @@ func TestRecover(t *testing.T) {
 	d.replaceMachine(m2)
 	d.loseData(m3)
 	wantShell(t, m1.Machine, 4, "(?s)only a person.*--gone etcd2,etcd3", "steward recover --yes")
-	manual.Shows(t, "recover-ssh", d.recovers(d.laptop, d.overSSH()))
+	d.wantIdentityCheckedFirst(m1)
+	screen = manual.Shows(t, "recover-ssh", d.recovers(d.laptop, d.overSSH()))
+	wantBrief(t, screen)
 	d.wantWhole(m1, m2, m3)
 	again := d.recovers(d.laptop, d.overSSH())
 	if strings.Contains(again, "running:") {

@@ -2,7 +2,6 @@ package move
 
 import (
 	"bytes"
-	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/oldsite"
 	"etcd-steward/internal/pki"
 )
 
@@ -49,12 +49,12 @@ func refuseUnknown(files map[string]string) error {
 	if len(files) == 0 {
 		return nil
 	}
-	var found, entries []string
-	for _, host := range slices.Sorted(maps.Keys(files)) {
-		found, entries = append(found, host+" in "+files[host]), append(entries, host+"=NEW")
+	lacking := &oldsite.Error{Files: files}
+	var entries []string
+	for _, host := range lacking.Hosts() {
+		entries = append(entries, host+"=NEW")
 	}
-	return fail.Refused(
-		fmt.Errorf("the kit has addresses of the old site that the map lacks: %s", strings.Join(found, ", ")),
+	return fail.Refused(lacking,
 		"add --map "+strings.Join(entries, ",")+"; NEW is the same address only if the new site is to use it")
 }
 

@@ -232,7 +232,7 @@ func (p Pod) foundByPerson(w Wishes) Choice {
 	if c.Action == Restore && hasBreak && !isChosen {
 		return Choice{
 			Order: Order{Action: AskHistory}, Found: "The backups have a break in history.",
-			Histories: []History{{UseStore, "the history before it, " + p.Store.Describe()}},
+			Histories: []History{{Use: UseStore, Text: "the history before it, " + p.Store.Describe()}},
 		}
 	}
 	if isChosen {

@@ -11,6 +11,10 @@ import (
 type Wishes struct {
 	// Point describes a restore that the person has asked for; "" if none.
 	Point string
+	// Revision is that point, if the person has named it by its revision.
+	Revision int64
+	// Reconfirmed reports that the person has answered [AskPlan] with yes.
+	Reconfirmed bool
 	// Mapped reports that this restore is onto other names or addresses.
 	Mapped bool
 	// Gone are masters to do without. Wiped are those that have lost their data and will take part, and
@@ -23,7 +27,7 @@ type Wishes struct {
 	// HasCard reports that the recovery card is at hand.
 	HasCard bool
 
-	// Former are the voters that the cluster had before this run left some out.
+	// Former is that of the last [Choice].
 	Former []Member
 	// Restored reports that this run has restored the cluster.
 	Restored bool
@@ -56,6 +60,8 @@ const (
 	AskSilent  Action = "ask-silent"  // what has become of masters that do not answer
 	AskHistory Action = "ask-history" // which history to keep
 	AskLogin   Action = "ask-login"   // for etcd's user and password
+	AskPlan    Action = "ask-plan"    // whether a restore that was given up may discard newer writes
+	AskMap     Action = "ask-map"     // whether new machines take the place of the old masters
 )
 
 // These actions lose nothing.
@@ -101,9 +107,14 @@ func (a Action) Weight() int {
 		return 2
 	case Stop, Survive, Restore, Rewind, Continue, Found:
 		return 3
-	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory, AskLogin:
+	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory, AskLogin, AskPlan, AskMap:
 	}
 	return 0
+}
+
+// IsQuestion reports whether only a person can say what comes next.
+func (a Action) IsQuestion() bool {
+	return slices.Contains([]Action{AskSilent, AskHistory, AskLogin, AskPlan, AskMap}, a)
 }
 
 // IsRestore reports whether the action executes a restore plan.
@@ -119,6 +130,8 @@ type Choice struct {
 	Found string `json:"found"`
 	Does  string `json:"does,omitempty"`
 	Loses string `json:"loses,omitempty"`
+	// LosesV2Keys reports that Loses names keys of the v2 API.
+	LosesV2Keys bool `json:"loses_v2_keys,omitempty"`
 	// Causes are why members do not work, as far as that is known.
 	Causes []Cause `json:"causes,omitempty"`
 	// Next is what a person can do instead of steward.
@@ -129,6 +142,10 @@ type Choice struct {
 	// Silent are the masters that AskSilent is about, and Histories the answers to AskHistory.
 	Silent    []string  `json:"silent,omitempty"`
 	Histories []History `json:"histories,omitempty"`
+	// Moves are the map that AskMap proposes.
+	Moves []Move `json:"moves,omitempty"`
+	// Former are the voters that are expected back, even once no member list has them.
+	Former []Member `json:"former,omitempty"`
 }
 
 // An Order is what a master needs to know to take a step.
@@ -161,4 +178,6 @@ type History struct {
 	// Use is the word that chooses it.
 	Use  string `json:"use"`
 	Text string `json:"text"`
+	// Recommended is set if the others are known to be an accident. A person still chooses.
+	Recommended bool `json:"recommended,omitempty"`
 }

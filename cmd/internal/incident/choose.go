@@ -33,19 +33,24 @@ var (
 //   - A master that does not answer keeps its vote and its data until a person says otherwise.
 //   - Data is set aside, and a member is replaced, only on evidence about the data. A failed start is none.
 //   - Of two histories, neither is given up until a person chooses.
+//   - The cluster is whole only if every member that is expected shares its data.
 func Choose(masters []Master, w Wishes) Choice {
 	s := newScene(masters, w)
-	rules := []func() (Choice, bool){s.equip, s.continuePlan, s.renew, s.rewind, s.fetchKit}
+	return s.remembering(s.withV2Keys(s.permitted(s.next())))
+}
+
+func (s *scene) next() Choice {
+	rules := []func() (Choice, bool){s.equip, s.continuePlan, s.renew, s.proposeMap, s.rewind, s.fetchKit}
 	for _, rule := range rules {
 		c, applies := rule()
 		if applies {
-			return s.permitted(c)
+			return c
 		}
 	}
 	if s.hasQuorum() {
-		return s.permitted(s.evidenced(s.withQuorum()))
+		return s.evidenced(s.withQuorum())
 	}
-	return s.permitted(s.evidenced(s.withoutQuorum()))
+	return s.evidenced(s.withoutQuorum())
 }
 
 // A scene is what all masters of a run know together.
@@ -54,9 +59,12 @@ type scene struct {
 	masters []Master
 	sides   []Side
 	store   Store
+	// kept is the side with a quorum that goes on, once that is settled.
+	kept *Side
 }
 
 func newScene(masters []Master, w Wishes) *scene {
+	masters = separated(masters)
 	s := &scene{Wishes: w, masters: masters}
 	// A master that has seen members differ knows more than one that has not compared them.
 	informed := slices.Clone(masters)
@@ -64,7 +72,7 @@ func newScene(masters []Master, w Wishes) *scene {
 	for _, m := range informed {
 		for _, side := range m.Sides {
 			isPlaced := func(member Member) bool { return s.sideOf(member) != nil }
-			if !slices.ContainsFunc(side.Members, isPlaced) {
+			if !slices.ContainsFunc(side.Members, isPlaced) && !s.isUnrelated(side) {
 				s.sides = append(s.sides, side)
 			}
 		}
@@ -73,6 +81,13 @@ func newScene(masters []Master, w Wishes) *scene {
 		}
 	}
 	return s
+}
+
+// isUnrelated reports whether a side is a cluster of its own, on machines that the person does without.
+func (s *scene) isUnrelated(side Side) bool {
+	isReached := func(m Member) bool { return s.masterOf(m) != nil }
+	isAllGone := len(side.Voters) > 0 && len(s.withoutGone(side.Voters)) == 0
+	return isAllGone && !slices.ContainsFunc(side.Members, isReached)
 }
 
 // Known returns the sides and the store, as several masters know them together.
@@ -156,12 +171,6 @@ func refusal(found string, next hint.Text) Choice {
 	return Choice{Order: Order{Action: Refuse}, Found: found, Next: next}
 }
 
-func elsewhere(found string, names ...string) Choice {
-	return Choice{
-		Order: Order{Action: Elsewhere}, Found: found, Next: hint.F("on %s: %s", list(names), recoverThere),
-	}
-}
-
 // worstAdvice returns what health says about a master's worst finding.
 func worstAdvice(m Master) hint.Text {
 	if len(m.Findings) == 0 {
@@ -218,6 +227,10 @@ func (s *scene) continuePlan() (Choice, bool) {
 	c := Choice{Order: Order{Plan: p.ID}, On: []string{m.Host}, Found: found, Does: "Continue it."}
 	switch {
 	case p.Kind == RestorePlan:
+		question, isAsked := s.askAgain(taking)
+		if isAsked {
+			return question, true
+		}
 		leading := s.where(func(m Master) bool { return m.Plan != nil && m.Plan.Mine && m.Plan.Leads })
 		following := slices.DeleteFunc(slices.Clone(taking), func(m Master) bool { return m.Plan.Leads })
 		c.Action, c.On = Continue, hosts(slices.Concat(leading, following))
@@ -288,7 +301,7 @@ func (s *scene) renew() (Choice, bool) {
 	if len(left) > 0 {
 		return refusal(found, worstAdvice(left[0])), true
 	}
-	c := elsewhere(found, "each of the other masters in turn")
+	c := s.elsewhere(found, "each of the other masters in turn")
 	c.Patience = electionTime
 	return c, true
 }

@@ -210,7 +210,8 @@ var decisions = []situation{
 
 func TestChoose(t *testing.T) {
 	t.Parallel()
-	for _, table := range [][]situation{smallRepairs, rejoins, lostQuorums, decisions, causes, silences} {
+	tables := [][]situation{smallRepairs, rejoins, lostQuorums, decisions, causes, silences, expectations}
+	for _, table := range tables {
 		for _, s := range table {
 			c := Choose(s.facts(), s.wishes)
 			words := strings.Join([]string{c.Found, c.Does, c.Loses, c.Next.String()}, " ")

@@ -26,6 +26,8 @@ type Master struct {
 	HasKit bool `json:"has_kit,omitempty"`
 	// KitName is the name under which the store has them: the one that the machine gives itself.
 	KitName string `json:"kit_name,omitempty"`
+	// Address is the IP address by which other masters would reach the machine, if it has no data.
+	Address string `json:"address,omitempty"`
 
 	Disk Disk `json:"disk"`
 	// Running reports that etcd has a process, and Held that steward keeps it from having one.
@@ -51,6 +53,8 @@ type Master struct {
 	Moved bool `json:"moved,omitempty"`
 	// Configured are the members in etcd's settings.
 	Configured []Member `json:"configured,omitempty"`
+	// Former is that of the last [Choice] of an earlier run.
+	Former []Member `json:"former,omitempty"`
 
 	// Sides are the members that answer, grouped by the data that they share.
 	Sides []Side `json:"sides,omitempty"`
@@ -131,6 +135,11 @@ type Side struct {
 	// Outvoted reports that more members follow the same leader with other data, and have come as far.
 	Outvoted bool     `json:"outvoted,omitempty"`
 	Alarms   []string `json:"alarms,omitempty"`
+	// V2Keys reports that a member serves keys of the v2 API.
+	V2Keys bool `json:"v2_keys,omitempty"`
+
+	// listed is the entry of a single member as etcd has it, if Voters has another.
+	listed Member
 }
 
 // Has reports whether a member answers on the side.
@@ -168,6 +177,10 @@ type Disk struct {
 	Unchecked string `json:"unchecked,omitempty"`
 	// RightOwner is etcd's user and group, if the data belongs to another user and etcd cannot write it.
 	RightOwner string `json:"right_owner,omitempty"`
+	// V2Keys reports that its log or its raft snapshot has keys of the v2 API.
+	V2Keys bool `json:"v2_keys,omitempty"`
+	// Founded is when an empty cluster began on it. It is set only if that cluster contradicts the store.
+	Founded time.Time `json:"founded,omitzero"`
 }
 
 // Store is the default restore point.
@@ -180,6 +193,10 @@ type Store struct {
 	// WriteOnly reports that its keys cannot read backups, and NeedsIdentity that it cannot decrypt them.
 	WriteOnly     bool `json:"write_only,omitempty"`
 	NeedsIdentity bool `json:"needs_identity,omitempty"`
+	// Recipients are the public keys of the default restore point, and those of new backups.
+	Recipients []string `json:"recipients,omitempty"`
+	// KitHosts are the machines that have a node kit. Only a master without data lists them.
+	KitHosts []string `json:"kit_hosts,omitempty"`
 
 	// Revision is 0 without a backup.
 	Revision int64     `json:"revision,omitempty"`
@@ -218,6 +235,14 @@ type Plan struct {
 	Late bool `json:"late,omitempty"`
 	// Revision is the restore point of a restore.
 	Revision int64 `json:"revision,omitempty"`
+	// Dormant reports that a restore has stopped nothing yet, and that the command which made it has ended.
+	// Begun are the hosts that have joined it.
+	Dormant bool     `json:"dormant,omitempty"`
+	Begun   []string `json:"begun,omitempty"`
+	// Confirmed is etcd's revision when a person agreed to a restore, and Points are the flags with which
+	// they asked for it. Only the master that has made the plan knows both.
+	Confirmed int64    `json:"confirmed_revision,omitempty"`
+	Points    []string `json:"points,omitempty"`
 	// Adds is the member that joins here, if any. Its ID is that of the one which it replaces, if any.
 	Adds Member `json:"adds,omitzero"`
 }

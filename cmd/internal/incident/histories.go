@@ -26,16 +26,16 @@ func (s *scene) describe(r rival) History {
 		if slices.ContainsFunc(s.sides, isReplaced) {
 			what = "the restored cluster on "
 		}
-		return History{labels(r.side.Members)[0], what + r.side.Describe()}
+		return History{Use: labels(r.side.Members)[0], Text: what + r.side.Describe()}
 	case r.master != nil:
 		d := r.master.Disk
 		text := fmt.Sprintf("%s on %s, at revision %d", d.Dir, r.master.Host, d.Revision)
 		if d.State == Damaged {
 			text = fmt.Sprintf("what can be saved of the damaged %s on %s", d.Dir, r.master.Host)
 		}
-		return History{r.master.Self.Label(), text}
+		return History{Use: r.master.Self.Label(), Text: text}
 	}
-	return History{UseStore, "the store, " + s.store.Describe()}
+	return History{Use: UseStore, Text: "the store, " + s.store.Describe()}
 }
 
 // Describe names the members, and says how far they are.
@@ -88,6 +88,28 @@ func (s *scene) settle(rivals []rival, found string) (rival, *Choice) {
 	return rival{}, ask
 }
 
+// recommending names the commonest accident: a single member has started without its data.
+func (s *scene) recommending(ask Choice, rivals []rival) Choice {
+	if len(rivals) != 2 || rivals[0].side == nil || rivals[1] != (rival{}) {
+		return ask
+	}
+	side := *rivals[0].side
+	m := s.masterOf(side.Members[0])
+	switch {
+	case m != nil && !m.Disk.Founded.IsZero() && m.Disk.Founded.After(s.store.AsOf.Add(-Recently)):
+		ask.Found = fmt.Sprintf("etcd on %s started empty at %s. The store has the data from before.", m.Host,
+			term.Time(m.Disk.Founded))
+	case side.Revision == firstRevision:
+		ask.Found = "The cluster that runs has never had a key. The store has the data from before."
+	default:
+		return ask
+	}
+	store := ask.Histories[1]
+	store.Recommended = true
+	ask.Histories = []History{store, ask.Histories[0]}
+	return ask
+}
+
 // claims returns the sides that could be the cluster.
 func (s *scene) claims() []rival {
 	var all, withKeys []rival
@@ -132,7 +154,7 @@ func (s *scene) rivalsOf(claims []rival) []rival {
 			all = append(all, rival{master: m})
 		}
 	}
-	if s.isBroken() {
+	if s.isBroken() || (claims[0].side.Revision == firstRevision && s.store.Revision > firstRevision) {
 		all = append(all, rival{})
 	}
 	return all

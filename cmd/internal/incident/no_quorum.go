@@ -189,7 +189,7 @@ func (s *scene) askSilent(silent []Member, found string) Choice {
 				"{steward recover --ssh HOSTS}; to give up the data there: {steward recover --wiped %s}", joinFlag(others)),
 		).because(s.withoutLeader(intact))
 	case len(intact) > 0:
-		c := elsewhere(fmt.Sprintf("%s The data on %s can bring it back without a loss.", found, list(others)), others...)
+		c := s.elsewhere(fmt.Sprintf("%s The data on %s can bring it back without a loss.", found, list(others)), others...)
 		c.Causes = s.failedContacts(intact)
 		return c
 	}
@@ -207,7 +207,7 @@ func (s *scene) askSilent(silent []Member, found string) Choice {
 func (s *scene) takeBest(disks []Master, voters []Member) Choice {
 	further := s.answersFurther(disks)
 	if further != nil && s.Use == "" {
-		return elsewhere("The quorum is lost, and "+further.Label()+" has the newest data.", further.Label())
+		return s.elsewhere("The quorum is lost, and "+further.Label()+" has the newest data.", further.Label())
 	}
 	if len(disks) == 0 || (s.Use == UseStore && s.store.Revision > 0) {
 		return s.restore(voters)
@@ -267,7 +267,7 @@ func (s *scene) surviveOn(side Side) Choice {
 		}
 	}
 	name := side.Members[0].Label()
-	c := elsewhere("That history is on "+name+".", name)
+	c := s.elsewhere("That history is on "+name+".", name)
 	c.Next = hint.F("on %s: %s", name, hint.F("{steward recover --use %s}", name).Elsewhere())
 	return c
 }
@@ -295,7 +295,8 @@ func (s *scene) survive(m Master, voters []Member) Choice {
 	running := s.where(func(other Master) bool { return other.Running && !s.tried(Stop, other.Host) })
 	if len(s.masters) > 1 && len(running) > 0 {
 		c.Order = Order{Action: Stop}
-		c.On = hosts(s.where(func(other Master) bool { return other.Disk.State != NoData }))
+		others := s.where(func(o Master) bool { return o.Disk.State != NoData && o.Host != m.Host })
+		c.On = append(c.On, hosts(others)...)
 	}
 	return c
 }

@@ -130,6 +130,10 @@ func Helps(in health.Input, findings []health.Finding) bool {
 
 // SidesOf groups the answers by their cluster, and then by their data.
 func SidesOf(v *probe.View) (all []Side) {
+	v, separate := takeSeparate(v)
+	for _, a := range separate {
+		all = append(all, sideOf(sides.Side{a}))
+	}
 	var clusters []uint64
 	for _, a := range v.Answering() {
 		if !slices.Contains(clusters, a.ClusterID) {
@@ -207,6 +211,7 @@ func sideOf(group sides.Side) Side {
 		s.Members = append(s.Members, m)
 		s.Revision = max(s.Revision, a.Revision)
 		s.Size = max(s.Size, a.DBSize)
+		s.V2Keys = s.V2Keys || a.MayHaveV2Keys()
 		for _, alarm := range a.Alarms {
 			if !slices.Contains(s.Alarms, alarm.Kind) {
 				s.Alarms = append(s.Alarms, alarm.Kind)

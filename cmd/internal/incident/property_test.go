@@ -127,6 +127,8 @@ func (p *operator) types(hosts, gone []string) (Action, error) {
 		switch {
 		case c.Action == AskSilent:
 			p.answer(&w, c.Silent, p.node(hosts[0]))
+		case c.Action == Nothing && len(p.serving()) < len(p.voters):
+			return "", errors.New("it is called whole, and lacks a voter")
 		case c.Action.Weight() == 0:
 			return c.Action, nil
 		default:

@@ -15,7 +15,7 @@ func (s *scene) withQuorum() Choice {
 	kept, ask := s.settle(rivals, "There are several histories, and only you can tell which one is right.")
 	switch {
 	case ask != nil:
-		return *ask
+		return s.recommending(*ask, rivals)
 	case kept.master != nil:
 		return s.survive(*kept.master, s.votersOn(*kept.master))
 	case kept.side == nil:
@@ -23,15 +23,22 @@ func (s *scene) withQuorum() Choice {
 	case !kept.side.Quorum:
 		return s.surviveOn(*kept.side)
 	}
-	side := *kept.side
-	rules := []func(Side) (Choice, bool){s.adopt, s.start, s.rejoin, s.clearAlarms, s.finish, s.awaitOthers}
+	s.kept = kept.side
+	return s.align(*kept.side)
+}
+
+// align returns the first step that a side with a quorum lacks.
+func (s *scene) align(side Side) Choice {
+	rules := []func(Side) (Choice, bool){
+		s.adopt, s.start, s.becomeReachable, s.rejoin, s.clearAlarms, s.finish, s.removeGone,
+	}
 	for _, rule := range rules {
 		c, applies := rule(side)
 		if applies {
 			return c
 		}
 	}
-	return s.whole(side)
+	return s.judge(side)
 }
 
 // adopt lets the store follow the cluster that the person has preferred to it.
@@ -110,6 +117,8 @@ func (s *scene) rejoin(side Side) (Choice, bool) {
 		}
 		isIntact := m.Disk.belongs(side) && m.Disk.State != Damaged && s.sideOf(m.Self) == nil
 		switch {
+		case m.Self.PeerURL == "" && m.Disk.State != NoData && m.Foreign == "":
+			return withoutAddress(m), true
 		case isIntact && m.Moved && !s.tried(Readdress, m.Host):
 			return Choice{
 				Order: Order{Action: Readdress, Member: m.Self, Endpoints: side.endpoints(m.Self)},
@@ -218,6 +227,10 @@ func (s *scene) clearAlarms(side Side) (Choice, bool) {
 	case slices.Contains(side.Alarms, "NOSPACE"):
 		c.Action, c.Found = FreeSpace, "The database is full, and refuses all writes."
 		c.Does = "Take a backup, remove old revisions, defragment, and clear the alarm. No key is removed."
+		if !s.store.Configured {
+			c.Does = "Remove old revisions, defragment, and clear the alarm. No key is removed."
+			c.Loses = "The earlier values of all keys. No store is configured, so NO BACKUP is taken first."
+		}
 	}
 	return c, c.Action != ""
 }
@@ -231,69 +244,4 @@ func (s *scene) finish(side Side) (Choice, bool) {
 		Found: fmt.Sprintf("etcd is back on %s.", list(hosts(left))),
 		Does:  "Restart any kubelet, see that stewardd runs, and check the result.",
 	}, len(left) > 0
-}
-
-// awaitOthers deals with the masters that this run does not reach.
-func (s *scene) awaitOthers(side Side) (Choice, bool) {
-	var missing []Member
-	for _, v := range slices.Concat(side.Voters, s.Former) {
-		switch {
-		case has(side.Members, v), has(missing, v):
-		case !s.isGone(v):
-			missing = append(missing, v)
-		case has(side.Voters, v) && s.sideOf(v) == nil:
-			entry, _ := find(side.Voters, v)
-			return Choice{
-				Order: Order{Action: Remove, Member: entry, Endpoints: side.endpoints(v)},
-				On:    []string{s.planner().Host}, Found: v.Label() + " is gone.", Does: "Remove it from the cluster.",
-			}, true
-		}
-	}
-	if len(missing) == 0 {
-		return s.awaitStrays(side)
-	}
-	names := labels(missing)
-	c := elsewhere(fmt.Sprintf("The cluster has a quorum, but lacks %s.", list(names)), names...)
-	c.Causes = s.failedContacts(missing)
-	if !slices.ContainsFunc(missing, s.mayRun) {
-		c.Next = hint.F("%s; to do without: {steward recover --gone %s}", c.Next, joinFlag(names))
-	} else if !slices.ContainsFunc(missing, s.isAlive) {
-		c.Next = hint.F("if etcd runs there, open the network; otherwise %s; if a machine is lost for good: "+
-			"{steward recover --gone %s}", c.Next, joinFlag(names))
-	}
-	if s.Restored { // the other masters are restarting their kubelets
-		c.Patience = restartTime
-	}
-	return c, true
-}
-
-// awaitStrays names the masters that are no members any more, and still serve what they had.
-func (s *scene) awaitStrays(side Side) (Choice, bool) {
-	var strays []Member
-	for _, other := range s.sides {
-		knowsUs := slices.ContainsFunc(side.Members, func(m Member) bool { return has(other.Voters, m) })
-		if knowsUs && !has(side.Members, other.Members[0]) {
-			strays = append(strays, other.Members...)
-		}
-	}
-	names := labels(strays)
-	c := elsewhere(fmt.Sprintf("The cluster works, but etcd still runs with other data on %s.", list(names)), names...)
-	c.Next = hint.F("to make it a member again, %s; or stop and disable etcd there", c.Next)
-	return c, len(strays) > 0
-}
-
-// whole ends a run. Findings that no rule has dealt with are for a person.
-func (s *scene) whole(side Side) Choice {
-	m := s.critical()
-	if m == nil {
-		return Choice{Order: Order{Action: Nothing}, Found: fmt.Sprintf(
-			"The cluster is whole: %s, at revision %d.", list(labels(side.Members)), side.Revision)}
-	}
-	f := m.Findings[0]
-	c := refusal(fmt.Sprintf("All members work, but health finds %s on %s: %s.", f.Kind, m.Host, f.Text),
-		worstAdvice(*m))
-	if len(s.Tried) > 0 {
-		c.Patience = settlingTime
-	}
-	return c
 }

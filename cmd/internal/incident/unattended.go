@@ -106,12 +106,15 @@ func (v Vigil) choose(m Master) Choice {
 		w.Use = side.Members[0].Label()
 	}
 	c := Choose([]Master{m}, w)
-	isWorking := isFound && has(side.Members, m.Self)
+	isOwnQuorum := func(own Side) bool { return own.Quorum && own.Has(m.Self) }
+	isWorking := isFound && Works(m.Self, m.Sides)
 	switch {
 	case isWorking && v.Begun.Action != "" && m.Unfinished.Changed:
 		return Choice{Order: Order{Action: Finish}, Found: "A healing was interrupted.", Does: "Finish it."}
 	case isWorking:
 		return Choice{Order: Order{Action: Nothing}, Found: "This member works."}
+	case !isFound && slices.ContainsFunc(m.Sides, isOwnQuorum) && !Works(m.Self, m.Sides):
+		return waiting("The data of " + m.Host + " differs from the others'.")
 	case !isFound:
 		return waiting("The other members that this one knew have no quorum.")
 	case c.Action != Rejoin:

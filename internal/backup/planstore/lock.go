@@ -66,6 +66,16 @@ func (l *lock) Hold(ctx context.Context, name string) (context.Context, func(), 
 	}, nil
 }
 
+// IsRunning reports whether a command executes a party. The lock of a command that was killed lasts a while,
+// so only the party's own machine can tell at once.
+func (s *Store) IsRunning(ctx context.Context, p *plan.Plan, party string, isHere bool) bool {
+	if isHere {
+		return s.bareRunner().Local().Running(p, party)
+	}
+	held, err := lease.Peek(ctx, s.repo.Store(), lockPrefix+plan.LockName(p.ID, party)+lockSuffix)
+	return err == nil && held.Holder != "" && time.Now().Before(held.Until)
+}
+
 var errNoConditions = errors.New("does not honour conditions")
 
 // checkLocks returns errNoConditions if a lock in the store would exclude nobody.

@@ -18,6 +18,7 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/memberdata"
 	"etcd-steward/internal/rootdir"
@@ -180,7 +181,7 @@ func describe(q Request, read *survivor.Directory, state memberdata.State) Resul
 	r := Result{Disk: incident.Disk{
 		State: state, Dir: q.Dir, Revision: int64(read.Info.Revision),
 		Cluster: incident.ID(uint64(read.Cluster)), Member: incident.ID(uint64(read.Member)),
-		Term: read.Last.Term, Index: read.Last.Index, Committed: read.Commit,
+		Term: read.Last.Term, Index: read.Last.Index, Committed: read.Commit, V2Keys: *aside.Of(read),
 	}}
 	unapplied := max(read.Last.Index, read.Applied.Index) - read.Applied.Index
 	r.Reach = r.Revision + int64(unapplied)

@@ -14,6 +14,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/cmd/steward/internal/recovercmd/remote"
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/platform"
@@ -29,6 +30,24 @@ type master struct {
 	// lent are the S3 keys that it gets for every request, since it has none.
 	lent  local.Secrets
 	facts incident.Master
+	// hostname is what the machine calls itself.
+	hostname string
+	manner   local.Manner
+}
+
+// Do takes a step in the manner of the run.
+func (m *master) Do(ctx context.Context, step local.Step, secrets local.Secrets,
+	opened func(command.OpenPlan),
+) (local.Outcome, error) {
+	step.Manner = m.manner
+	return m.Worker.Do(ctx, step, secrets, opened)
+}
+
+func (r *run) manner() local.Manner {
+	isWide := r.Page().Wide
+	return local.Manner{
+		Wide: isWide, Brief: len(r.options.hosts) > 0 && !isWide && !r.JSON(), Together: len(r.masters) > 1,
+	}
 }
 
 // connect finds the masters. One that ssh cannot reach is like any other that does not answer.
@@ -94,6 +113,7 @@ func (r *run) disconnect() {
 func (r *run) look(ctx context.Context) ([]incident.Master, error) {
 	var g errgroup.Group
 	for _, m := range r.masters {
+		m.manner = r.manner()
 		g.Go(func() error { return m.look(ctx) })
 	}
 	err := g.Wait()
@@ -115,6 +135,7 @@ func (r *run) look(ctx context.Context) ([]incident.Master, error) {
 
 func (m *master) look(ctx context.Context) (err error) {
 	m.facts, err = m.Look(ctx, m.lent)
+	m.hostname = m.facts.Host
 	m.facts.Host = m.name
 	return err
 }
@@ -132,7 +153,9 @@ func (r *run) checkDistinct() error {
 	for i, m := range r.masters {
 		self := m.facts.Self
 		twin := slices.IndexFunc(r.masters[:i], func(other *master) bool {
-			return self.PeerURL != "" && other.facts.Self.PeerURL == self.PeerURL && other.facts.Self.Name == self.Name
+			isSame := self.PeerURL != "" && other.facts.Self.PeerURL == self.PeerURL && other.facts.Self.Name == self.Name
+			// Every etcd without settings has the same name and URL.
+			return isSame && (!address.IsLoopback(self.PeerURL) || other.hostname == m.hostname)
 		})
 		if twin >= 0 {
 			return r.Usage("%s and %s are both the member %s: name only one", r.masters[twin].name, m.name, self.Label())

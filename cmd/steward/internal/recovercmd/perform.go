@@ -22,6 +22,7 @@ func (r *run) perform(ctx context.Context, c incident.Choice) (err error) {
 		KitFlags: r.Repeat(&r.options.caKeys),
 	}
 	on := r.named(c.On)
+	r.mayBeStopped = r.mayBeStopped || c.Action == incident.Stop
 	switch {
 	case c.Action == incident.Finish:
 		return r.finish(ctx, on)
@@ -30,7 +31,7 @@ func (r *run) perform(ctx context.Context, c incident.Choice) (err error) {
 	case c.Action == incident.ApplyCard:
 		step.Card, err = r.card(ctx)
 	case c.Action == incident.RestoreKit:
-		return r.restoreKit(ctx, step, on[0])
+		return r.withKit(ctx, step, on[0])
 	}
 	if err != nil {
 		return err
@@ -56,8 +57,31 @@ func (r *run) withPlanCode(s local.Secrets) local.Secrets {
 	return s
 }
 
-// restoreKit has the master that holds the secrets open the kit for any other.
-func (r *run) restoreKit(ctx context.Context, step local.Step, m *master) error {
+// checkFirst finds what would make a restore fail after etcd was stopped for it: a wrong secret, and a node
+// kit or a program that an empty machine lacks. The plan checks the rest before it stops anything.
+func (r *run) checkFirst(ctx context.Context, c incident.Choice) error {
+	if c.Action != incident.Stop && c.Action != incident.Survive {
+		return nil
+	}
+	first := r.named(c.On)[0]
+	secrets, err := r.readingSecrets(ctx, first)
+	if err == nil {
+		err = checkIdentities(first.facts.Store, secrets.Identities)
+	}
+	step := task(local.CheckKit)
+	step.KitFlags = r.Repeat(&r.options.caKeys)
+	for _, m := range r.masters {
+		takesPart := m.facts.Blank && m.facts.HasKit && !slices.Contains(r.wishes.Gone, m.facts.Self.Label())
+		if err == nil && takesPart && !r.hasCheckedKits {
+			err = r.withKit(ctx, step, m)
+		}
+	}
+	r.hasCheckedKits = true
+	return err
+}
+
+// withKit has the master that holds the secrets open the kit for any other.
+func (r *run) withKit(ctx context.Context, step local.Step, m *master) error {
 	holder := cmp.Or(r.secrets.holder, m)
 	secrets, err := r.readingSecrets(ctx, holder)
 	if err != nil {
@@ -117,6 +141,7 @@ func (r *run) restore(ctx context.Context, step local.Step, on []*master) (err e
 		err = r.onAll(ctx, step, on)
 	}
 	if err == nil {
+		r.mayBeStopped = false
 		r.wishes.Restored = true
 		r.wishes.Point, r.wishes.Use = "", ""
 		r.wishes.Insists = false
@@ -129,6 +154,7 @@ func (r *run) lead(ctx context.Context, step local.Step, first *master, secrets 
 	g, ctx := errgroup.WithContext(ctx)
 	var once sync.Once
 	invite := func(p command.OpenPlan) {
+		r.mayBeStopped = true
 		r.invite(p, first)
 		for _, m := range r.masters {
 			if m != first {
@@ -171,6 +197,7 @@ func (r *run) invite(p command.OpenPlan, first *master) {
 	}
 	r.Note("leave this running, and type on each of the other masters (%s): %s", strings.Join(away, ", "),
 		hint.F("{steward recover %s}", r.StoreArgs()).Elsewhere())
+	r.Note("on an empty machine, add --card-file FILE with the recovery card")
 	r.Note("it asks for this code: %s", p.Code)
 	r.Note("to do without one, interrupt this, and type it again with --gone NAME")
 }

@@ -114,6 +114,39 @@ func (r *run) askHistory(ctx context.Context, c incident.Choice) error {
 	return err
 }
 
+func (r *run) askPlan(ctx context.Context, c incident.Choice) error {
+	err := r.show(c, true)
+	if err == nil {
+		err = command.AskYes(ctx, r.Call, "Continue the plan, and discard those writes?")
+	}
+	r.wishes.Reconfirmed = true
+	r.agreed = incident.Continue.Weight()
+	return withAdvice(err, r.Complete(c.Next))
+}
+
+func (r *run) askMap(ctx context.Context, c incident.Choice) error {
+	err := r.show(c, true)
+	if err == nil {
+		err = command.AskYes(ctx, r.Call, "Are the old masters lost for good, and is this map right?")
+	}
+	entries, gone := incident.MapFlags(c.Moves)
+	flag := []string{"--map", strings.Join(entries, ",")}
+	// The plan must still show what an earlier restore point loses.
+	r.hasProposedMap = r.wishes.Point == ""
+	r.agreed = incident.Rewind.Weight()
+	r.wishes.Mapped = true
+	r.wishes.Point = strings.TrimSpace(r.wishes.Point + " " + strings.Join(flag, " "))
+	r.pointFlags = slices.Concat(r.pointFlags, flag, []string{"--gone", strings.Join(gone, ",")})
+	return withAdvice(err, r.Complete(hint.F("to change the map: {steward recover %s}", flag)))
+}
+
+func withAdvice(err error, advice hint.Text) error {
+	if err == nil {
+		return nil
+	}
+	return fail.New(fail.ExitCode(err), err, advice)
+}
+
 // mayAskLogin reports whether etcd wants a login, or has refused the one that the person has typed. A
 // password is no decision, so --yes does not keep it from being asked for.
 func (r *run) mayAskLogin(c incident.Choice, facts []incident.Master) bool {

@@ -48,8 +48,9 @@ what a repair would lose, asks, and goes on until the cluster is whole. Typed ag
 that has lost its data, or restores the cluster from the best disk or the store. Each step is a command that
 it prints, with that command's checks and rollback. No data is deleted.
 
---yes never declares a master gone, never chooses between histories, and never accepts a salvage: that takes
---gone, --wiped or --use. With --ssh, this machine reads the identity, the card, the codes and the keys, and
+--yes never declares a master gone, never chooses between histories, never accepts a salvage or a map, and
+never continues a restore that was given up before further writes. That takes --gone, --wiped, --use, --map or
+the plan's restore point. With --ssh, this machine reads the identity, the card, the codes and the keys, and
 all other paths are those of the masters.
 
 Exits with 0 if the cluster is whole, with 3 if the next step is on another machine or Kubernetes has not
@@ -160,10 +161,10 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 		return o.recoverPod(ctx, c, started)
 	}
 	r := &run{Call: c, options: o, person: &person{Call: c}}
-	r.wishes = incident.Wishes{Gone: o.gone, Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
+	r.wishes = incident.Wishes{Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
 	r.wishes.Insists = o.use != ""
 	r.wishes.Point = strings.Join(c.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves), " ")
-	r.pointFlags, err = o.pointFlags(c)
+	err = r.readPoint()
 	if err == nil {
 		err = r.readFiles(ctx)
 	}
@@ -178,13 +179,23 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 	return r.makeWhole(ctx)
 }
 
-// pointFlags returns the flags of `restore plan`. A time is fixed here, since a master may be in another
-// zone.
-func (o *options) pointFlags(c *command.Call) ([]string, error) {
-	at, err := o.point.Point(c)
-	words := c.Repeat(&o.point.Revision, &o.point.ID, &o.file, &o.moves)
-	if !at.Time.IsZero() {
-		words = append(words, "--to-time", at.Time.UTC().Format(time.RFC3339Nano))
+// readPoint sets the flags of `restore plan`. A time is fixed here, since a master may be in another zone.
+func (r *run) readPoint() (err error) {
+	o := r.options
+	r.at, err = o.point.Point(r.Call)
+	r.pointFlags = r.Repeat(&o.point.Revision, &o.point.ID, &o.file, &o.moves)
+	if !r.at.Time.IsZero() {
+		r.pointFlags = append(r.pointFlags, "--to-time", r.at.Time.UTC().Format(time.RFC3339Nano))
 	}
-	return words, err
+	r.wishes.Revision = int64(r.at.Revision)
+	// A member that keeps its name on a new machine is gone only from the old one.
+	for _, name := range o.gone {
+		keepsName := func(entry string) bool { return strings.Contains(entry, "="+name+"@") }
+		if slices.ContainsFunc(o.moves, keepsName) {
+			r.pointFlags = append(r.pointFlags, "--gone", name)
+		} else {
+			r.wishes.Gone = append(r.wishes.Gone, name)
+		}
+	}
+	return err
 }

@@ -46,6 +46,15 @@ func (rep *report) last() incident.Choice {
 	return rep.Steps[len(rep.Steps)-1]
 }
 
+// isNewLoss reports whether a step loses something that no agreement to a lighter or equal step has named.
+func (rep *report) isNewLoss(c incident.Choice) bool {
+	return (c.Action == incident.FreeSpace && c.Loses != "") || (c.LosesV2Keys && !rep.hasLostV2Keys())
+}
+
+func (rep *report) hasLostV2Keys() bool {
+	return slices.ContainsFunc(rep.Steps, func(c incident.Choice) bool { return c.LosesV2Keys })
+}
+
 // leave adds a master's checklist, unless another one has had the same.
 func (rep *report) leave(tasks string) {
 	if tasks != "" && !strings.Contains(strings.Join(rep.Left, "\n")+"\n", tasks) {
@@ -85,10 +94,16 @@ func (rep *report) printChoice(p *term.Page, c incident.Choice, withData bool) {
 		width = max(width, len(h.Use))
 	}
 	for _, h := range c.Histories {
+		if h.Recommended {
+			h.Text += " (recommended)"
+		}
 		p.Line("%-*s  %s", width, h.Use, h.Text)
 	}
 	if c.Does != "" {
 		p.Line("Will do:  %s", c.Does)
+	}
+	for _, m := range c.Moves {
+		p.Line("          %s becomes %s at %s", m.Old, m.New, m.Address)
 	}
 	if c.Loses != "" {
 		p.Line("Loss:     %s", c.Loses)
@@ -206,10 +221,11 @@ func (r *run) conclude(c incident.Choice) error {
 		}
 		rep.printChoice(p, c, !r.shown && c.Action != incident.Nothing)
 		rep.printChecks(p, c)
+		if rep.hasLostV2Keys() {
+			p.Line("The keys of the v2 API are only in the old data directory. Keep it until you have moved them.")
+		}
 		rep.printLeft(p)
 	})
-	isAsking := c.Action == incident.AskSilent || c.Action == incident.AskHistory ||
-		c.Action == incident.AskLogin
 	switch {
 	case err != nil:
 		return err
@@ -217,7 +233,7 @@ func (r *run) conclude(c incident.Choice) error {
 		return command.Wanting(c.Next, "the cluster is not whole yet")
 	case c.Action == incident.Refuse:
 		return fail.Refused(command.Answered(errors.New("steward cannot repair this")), c.Next)
-	case isAsking:
+	case c.Action.IsQuestion():
 		return fail.Refused(command.Answered(errors.New("only a person can answer this")), c.Next)
 	case rep.DryRun:
 		r.Note("dry run: nothing was changed")

@@ -8,8 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
@@ -20,6 +22,7 @@ type run struct {
 	*command.Call
 	options    *options
 	person     *person
+	at         point.Point
 	pointFlags []string
 	masters    []*master
 	wishes     incident.Wishes
@@ -27,6 +30,11 @@ type run struct {
 
 	// agreed is the weight of the heaviest step that the person has agreed to.
 	agreed int
+	// hasProposedMap is set if the restore that the person has agreed to is steward's proposal.
+	hasProposedMap bool
+	// mayBeStopped is set from the first step that stops etcd until a restore has ended.
+	mayBeStopped   bool
+	hasCheckedKits bool
 	// logins counts how often the person has been asked for etcd's password.
 	logins int
 	// shown is set once the data that exists has been listed.
@@ -56,7 +64,7 @@ func (r *run) makeWhole(ctx context.Context) error {
 		r.report.Masters, r.report.Choice = facts, c
 		switch {
 		case r.Flags.DryRun:
-			return r.conclude(c)
+			return r.preview(ctx, c)
 		case r.isPatient(c):
 			err = wait.Sleep(ctx, lookEvery)
 		case c.Action.Weight() > 0:
@@ -65,9 +73,14 @@ func (r *run) makeWhole(ctx context.Context) error {
 			err = r.askSilent(ctx, c)
 		case c.Action == incident.AskHistory && r.canDecide():
 			err = r.askHistory(ctx, c)
+		case c.Action == incident.AskPlan && r.canDecide():
+			err = r.askPlan(ctx, c)
+		case c.Action == incident.AskMap && r.canDecide():
+			err = r.askMap(ctx, c)
 		case r.mayAskLogin(c, facts):
 			err = r.askLogin(ctx, c)
 		default:
+			r.remember(ctx, c)
 			return r.conclude(c)
 		}
 		if err != nil {
@@ -125,10 +138,11 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 	if err != nil {
 		return err
 	}
-	leavesOut := c.Action == incident.Remove || c.Action == incident.Survive || c.Action == incident.Restore
-	if leavesOut && r.wishes.Former == nil {
-		r.wishes.Former = incident.Voters(r.report.Masters)
+	err = r.checkFirst(ctx, c)
+	if err != nil {
+		return err
 	}
+	r.remember(ctx, c)
 	r.report.Steps = append(r.report.Steps, c)
 	for _, host := range c.On {
 		r.wishes.Tried = append(r.wishes.Tried, incident.Attempt{Action: c.Action, Host: host})
@@ -143,6 +157,37 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 	return err
 }
 
+// remember keeps the voters that are expected back on each master, for the runs that follow.
+func (r *run) remember(ctx context.Context, c incident.Choice) {
+	r.wishes.Former = c.Former
+	step := task(local.NoteFormer)
+	step.Members = c.Former
+	for _, m := range r.masters {
+		if slices.Equal(m.facts.Former, c.Former) {
+			continue
+		}
+		_, err := m.Do(ctx, step, m.lent, ignorePlan)
+		if err != nil { // a full disk must not prevent a repair
+			r.Note("warning: a later run may not know which voters are out: %v", err)
+		}
+	}
+}
+
+// preview ends a dry run. The restore point that the person has named must exist.
+func (r *run) preview(ctx context.Context, c incident.Choice) error {
+	if c.Action == incident.Rewind && r.options.file == "" {
+		m, step := r.named(c.On)[0], task(local.FindPoint)
+		step.At = r.at
+		out, err := m.Do(ctx, step, m.lent, ignorePlan)
+		if err != nil {
+			return err
+		}
+		c.Does = "Restore all masters to " + out.Point + ". The plan shows what that loses."
+		r.report.Choice = c
+	}
+	return r.conclude(c)
+}
+
 // hasOtherWay reports whether package incident knows what to do after a step has failed in this way.
 func hasOtherWay(c incident.Choice, err error) bool {
 	hasFound := fail.ExitCode(err) == fail.Wanting
@@ -155,16 +200,15 @@ func hasOtherWay(c incident.Choice, err error) bool {
 // authenticate another master's plan.
 func (r *run) asksItself(c incident.Choice) bool {
 	isJoining := c.Action == incident.Continue || c.Action == incident.Resume
-	return c.Action == incident.Rewind || (isJoining && len(r.options.hosts) == 0)
+	return (c.Action == incident.Rewind && !r.hasProposedMap) || (isJoining && len(r.options.hosts) == 0)
 }
 
 // agree shows a step. It asks unless the person has agreed to one that can cost as much.
 func (r *run) agree(ctx context.Context, c incident.Choice) error {
 	weight := c.Action.Weight()
 	// An empty machine can tell nothing before it has the card, which replaces no file.
-	isCovered := weight <= r.agreed || c.Action == incident.ApplyCard
-	// Stopping etcd was shown as the beginning of this step.
-	if isCovered && c.Action == incident.Survive && r.report.last().Found == c.Found {
+	isCovered := (weight <= r.agreed || c.Action == incident.ApplyCard) && !r.report.isNewLoss(c)
+	if isCovered && r.hasShown(c) {
 		return nil
 	}
 	err := r.show(c, !isCovered)
@@ -174,11 +218,18 @@ func (r *run) agree(ctx context.Context, c incident.Choice) error {
 	if c.Action == incident.RestoreKit { // it has announced the step that follows
 		weight = incident.Rejoin.Weight()
 	}
-	r.agreed = weight
+	r.agreed = max(r.agreed, weight)
 	if r.asksItself(c) {
 		return nil
 	}
 	return r.Confirm(ctx, "Go on?")
+}
+
+// hasShown reports whether a question, or the stop of etcd, has described a step already.
+func (r *run) hasShown(c incident.Choice) bool {
+	return (c.Action == incident.Survive && r.report.last().Found == c.Found) ||
+		(c.Action == incident.Continue && r.wishes.Reconfirmed) ||
+		(c.Action == incident.Rewind && r.hasProposedMap)
 }
 
 var errNoAnswer = errors.New("aborted; nothing more was changed")
@@ -192,6 +243,9 @@ func (r *run) giveUp(ctx context.Context, err error) error {
 		r.Note("the recovery is unfinished, and etcd may be stopped; %s", again)
 	case fail.ExitCode(err) != fail.Usage: // else the same words would fail again
 		err = fail.Hint(err, hint.Join("; ", command.AdviceFor(err), again))
+	}
+	if r.mayBeStopped && ctx.Err() == nil {
+		r.Note("the recovery is unfinished: etcd and the control plane MAY BE STOPPED on every master")
 	}
 	if r.report.JoinCode == "" || r.report.keptShown {
 		return err

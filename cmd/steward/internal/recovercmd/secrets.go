@@ -9,6 +9,7 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
@@ -132,14 +133,63 @@ func (r *run) readingSecrets(ctx context.Context, m *master) (local.Secrets, err
 		}
 	}
 	if m.facts.Store.NeedsIdentity && len(r.secrets.identities) == 0 && r.Interactive() {
-		ids, err := (&command.Session{Call: r.Call}).AskIdentities(ctx)
+		err := r.askIdentities(ctx, m.facts.Store)
 		if err != nil {
 			return s, err
 		}
-		r.secrets.identities = ids
 	}
 	s.Identities = r.secrets.identities
 	return s, nil
+}
+
+// askIdentities asks again for one that does not fit. An older backup or kit may need it all the same, so a
+// person who repeats it is believed.
+func (r *run) askIdentities(ctx context.Context, store incident.Store) error {
+	for range command.CodeTries {
+		before := publicKeys(r.secrets.identities)
+		ids, err := (&command.Session{Call: r.Call}).AskIdentities(ctx)
+		r.secrets.identities = ids
+		if err != nil || len(ids) == 0 || slices.Equal(publicKeys(ids), before) {
+			return err
+		}
+		unfit := checkIdentities(store, ids)
+		if unfit == nil {
+			break
+		}
+		r.Note("%v; type the right one, or the same again for an older backup", unfit)
+	}
+	return nil
+}
+
+// publicKeys returns nil if the key of an identity is unknown, as that of a plugin.
+func publicKeys(ids []age.Identity) (keys []string) {
+	for _, id := range ids {
+		switch id := id.(type) {
+		case *age.X25519Identity:
+			keys = append(keys, id.Recipient().String())
+		case *age.HybridIdentity:
+			keys = append(keys, id.Recipient().String())
+		default:
+			return nil
+		}
+	}
+	return keys
+}
+
+// checkIdentities returns an error if they are known to open neither the newest backup nor a new one.
+func checkIdentities(store incident.Store, ids []age.Identity) error {
+	keys := publicKeys(ids)
+	fits := func(key string) bool { return slices.Contains(store.Recipients, key) }
+	advice := hint.F("pass the identity that steward setup has made: {steward recover --identity FILE}")
+	switch {
+	case !store.NeedsIdentity || len(store.Recipients) == 0:
+	case len(ids) == 0:
+		return fail.New(fail.Usage, errors.New("the backups are encrypted, and no identity was given"), advice)
+	case keys != nil && !slices.ContainsFunc(keys, fits):
+		return fail.New(fail.Usage, fmt.Errorf("this identity does not open the backups, which are encrypted to %.80s",
+			store.Recipients[0]), advice)
+	}
+	return nil
 }
 
 // recordingKeys returns the S3 keys for a master that resumes its restore. The plan has the keys of what it

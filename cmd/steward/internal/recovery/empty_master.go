@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,9 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/oldsite"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/act"
 	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/install"
@@ -46,11 +49,15 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 		n.Note("this master is empty: it needs its node kit first")
 	}
 	out, content, err := n.openOwnKit(ctx, clone)
+	if unmapped, lacks := errors.AsType[*oldsite.Error](err); lacks && n.ExpectsNewMachines && !n.Yes &&
+		n.Interactive() {
+		out, content, err = n.completeMap(ctx, unmapped, clone)
+	}
 	if err == nil {
 		n.KeepIdentities(out.identities)
 		err = n.planWholeKit(out, content)
 	}
-	if err == nil {
+	if err == nil && !n.Brief {
 		err = n.Preview(out.PrintPlan)
 	}
 	if err == nil {
@@ -60,6 +67,21 @@ func (n *Node) restoreOwnKit(ctx context.Context, clone bool) error {
 		return err
 	}
 	return n.becomeMaster(ctx, out, content)
+}
+
+// completeMap asks for the addresses of no member, such as a load balancer's, and opens the kit again.
+func (n *Node) completeMap(ctx context.Context, unmapped *oldsite.Error, clone bool) (*RestoredKit, *kit.Kit,
+	error,
+) {
+	for _, host := range unmapped.Hosts() {
+		n.Note("%s also names %s, which is no master's address", unmapped.Files[host], host)
+		typed, err := n.Ask(ctx, fmt.Sprintf("Its address at the new site [%s]", term.Clean(host)))
+		if err != nil {
+			return nil, nil, err
+		}
+		n.Kit.Map = append(slices.Clone(n.Kit.Map), host+"="+cmp.Or(typed, host))
+	}
+	return n.openOwnKit(ctx, clone)
 }
 
 // hasKit reports whether this machine has a kit, by its name or through a map. If not, it notes who has one.
@@ -116,6 +138,7 @@ func (n *Node) becomeMaster(ctx context.Context, out *RestoredKit, content *kit.
 	if err := n.ExecuteKit(ctx, out, content); err != nil {
 		return err
 	}
+	out.brief = n.Brief
 	return errors.Join(n.Reload(), n.Preview(out.PrintResult))
 }
 

@@ -59,6 +59,7 @@ type RestoredKit struct {
 	repo       *repo.Repo
 	identities []age.Identity
 	args       []string // of the command that restores this kit
+	brief      bool
 }
 
 // OpenKit finds, decrypts and reads the requested kit. Another version of this machine's kit keeps its map.

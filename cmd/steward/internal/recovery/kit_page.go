@@ -134,7 +134,7 @@ func (k *RestoredKit) PrintResult(p *term.Page) {
 	if _, err := os.Stat("/sys/fs/selinux/enforce"); err == nil && k.Dir == "" {
 		p.Line("SELinux is enabled: run restorecon -R /etc /var/lib/kubelet")
 	}
-	if len(k.Started) > 0 {
+	if len(k.Started) > 0 && !k.brief {
 		p.Line("started %s", strings.Join(k.Started, ", "))
 	}
 	installed := k.Files
@@ -145,7 +145,9 @@ func (k *RestoredKit) PrintResult(p *term.Page) {
 		p.Line("restart the container runtime, whose configuration has changed: %s",
 			hint.F("{systemctl restart %s}", unit))
 	}
-	k.printMap(p)
+	if !k.brief {
+		k.printMap(p)
+	}
 	k.printLeftOut(p)
 	k.printProblems(p)
 	k.printRequests(p)

@@ -73,8 +73,12 @@ type Node struct {
 	Hostname string
 	StateDir string
 	Progress point.Progress
-	Kit      KitOptions
-	Hints    Hints
+	// Ask returns a line that the person types.
+	Ask func(ctx context.Context, question string) (string, error)
+	// Brief leaves out what is routine about a node kit.
+	Brief bool
+	Kit   KitOptions
+	Hints Hints
 
 	DryRun bool
 	// Yes reports that Confirm agrees without asking. That cannot settle the risk of a split brain.

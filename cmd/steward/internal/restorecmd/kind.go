@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
@@ -135,6 +136,10 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 	}
 	r.Invitation = func(*plan.Plan, string) string { return invitation.String() }
 	r.Without = func(party string) string { return hint.F("{%s --without %s}", run, party).String() }
+	r.AwaitRepair = s.Parent != nil && s.Parent.ResumesOthers
+	if s.Parent != nil && s.Parent.Brief {
+		r.Brief = func(step plan.Step) { noteMilestone(s, p, step) }
+	}
 	err := all.RunPart(ctx, r, p, party)
 	if ctx.Err() != nil && s.Parent == nil {
 		s.Note("interrupted; resume: %s; bring the old state back: %s",
@@ -173,4 +178,20 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 		f.fenced = step.Began
 	}
 	return f.conclude(ctx, st)
+}
+
+// noteMilestone names the steps of the first master that a person waits for.
+func noteMilestone(s *command.Session, p *plan.Plan, step plan.Step) {
+	now := term.Time(time.Now())
+	isStep := func(action string) bool { return step.Name == cluster.StepName(action, 0, p.Parties()[0]) }
+	switch {
+	case isStep(cluster.Rebuild):
+		s.Note("building the new data on each master; nothing is stopped for that")
+	case isStep(cluster.Fence):
+		s.Note("%s: the outage begins: stopping etcd and the control plane", now)
+	case isStep(cluster.Start):
+		s.Note("starting etcd on the new data")
+	case isStep(cluster.Backup):
+		s.Note("%s: the outage has ended; taking a backup of the new cluster", now)
+	}
 }

@@ -1,6 +1,7 @@
 package restorecmd
 
 import (
+	"context"
 	"filippo.io/age"
 
 	"etcd-steward/cmd/steward/internal/command"
@@ -8,6 +9,7 @@ import (
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/cluster"
 )
 
@@ -17,7 +19,11 @@ func nodeOf(s *command.Session) *recovery.Node {
 		Person: s, Sources: sources{s}, Machine: s.Machine, Hostname: command.Hostname(),
 		StateDir: s.StateDir(), Progress: s.Bars.Update,
 		DryRun: s.Flags.DryRun, Yes: s.Flags.Yes, AllowUnsigned: s.Given(&s.Flags.AllowUnsigned),
-		ExpectsNewMachines: s.Parent != nil,
+		ExpectsNewMachines: s.Parent != nil, Brief: s.Parent != nil && s.Parent.Brief,
+		Ask: func(ctx context.Context, question string) (string, error) {
+			read := func() (string, error) { return term.Ask(s.Stdin, s.Stderr, question) }
+			return command.Typed(ctx, s.Call, read)
+		},
 		Hints: recovery.Hints{
 			Resume: onThisMaster(s, forward.command), Rollback: onThisMaster(s, backward.command),
 			Status:  onAnyMaster(s, hint.F("{steward restore status}")),

@@ -148,6 +148,8 @@ func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (o
 	if err != nil {
 		return false, err
 	}
+	r.KeepConsent(p, strings.Join(s.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file.Name,
+		&o.kind.kit.Map), " "))
 	if err := nameLocal(s); err != nil {
 		return true, err
 	}

@@ -15,6 +15,8 @@ import (
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/platform"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
 	"etcd-steward/internal/space"
 	"etcd-steward/restore/datadir"
 	"etcd-steward/restore/survivor"
@@ -30,7 +32,8 @@ func (p *pass) own() (m *host.Machine, e *host.Workload, dir string, err error) 
 	return m, e, m.Path(dir), err
 }
 
-// works asks only this master's etcd. If that is a voter with a quorum, it notes the cluster in the journal.
+// works reports whether this master's etcd is a voter with a quorum and the others' data. It then notes the
+// cluster in the journal.
 func (p *pass) works(ctx context.Context) bool {
 	_, e, dir, err := p.own()
 	access, unusable := ownAccess(p.Session)
@@ -40,7 +43,7 @@ func (p *pass) works(ctx context.Context) bool {
 	a := askOwn(ctx, access)
 	isOther := func(known endpoint) bool { return known.Member != e.Member() }
 	hadOthers := slices.ContainsFunc(p.journal.Endpoints, isOther)
-	if a == nil || (hadOthers && p.isNewborn()) {
+	if a == nil || (hadOthers && p.isNewborn()) || !sharesData(ctx, access, a) {
 		return false
 	}
 	j := p.journal
@@ -51,6 +54,13 @@ func (p *pass) works(ctx context.Context) bool {
 		}
 	}
 	return true
+}
+
+// sharesData compares a member with those that answer, by the hashes that delay no write.
+func sharesData(ctx context.Context, access probe.Access, own *probe.Answer) bool {
+	v := sides.Whole(ctx, access, &probe.View{Answers: []probe.Answer{*own}})
+	sides.AddHashes(ctx, access, v)
+	return incident.Works(incident.Member{ID: incident.ID(own.MemberID)}, incident.SidesOf(v))
 }
 
 func (p *pass) isNewborn() bool {

@@ -35,6 +35,12 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 	case LendKit:
 		loan, err := j.lendKit(ctx)
 		return Outcome{Loan: loan}, err
+	case CheckKit:
+		return Outcome{}, j.checkKit(ctx)
+	case FindPoint:
+		return j.findPoint(ctx)
+	case NoteFormer:
+		return Outcome{}, noteFormer(j.Call, j.Members)
 	case Restart:
 		return Outcome{}, j.restartKubelet(ctx)
 	case Enroll, NewCode:

@@ -13,6 +13,7 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
@@ -55,17 +56,29 @@ type Secrets struct {
 type Step struct {
 	incident.Order
 	// Task is the part of [incident.Finish] or [incident.ApplyCard] that is meant.
-	Task Task `json:"task,omitempty"`
+	Task   Task `json:"task,omitempty"`
+	Manner `json:"manner,omitzero"`
 	// Agreed says that the person has agreed to it.
 	Agreed bool `json:"agreed,omitempty"`
 	// Point describes the restore that the person has asked for, and PointFlags ask for it.
 	Point      string   `json:"point,omitempty"`
 	PointFlags []string `json:"point_flags,omitempty"`
+	// At is the restore point that [FindPoint] looks for.
+	At point.Point `json:"at,omitzero"`
 	// KitFlags are for each command that can restore a node kit.
 	KitFlags []string `json:"kit_flags,omitempty"`
 	Card     string   `json:"card,omitempty"`
 	// KitOf is the host whose node kit [LendKit] opens.
 	KitOf string `json:"kit_of,omitempty"`
+}
+
+// A Manner is how all steps of a run are taken.
+type Manner struct {
+	// Wide shows a restore's plan in full. Brief leaves out progress that is routine.
+	Wide  bool `json:"wide,omitempty"`
+	Brief bool `json:"brief,omitempty"`
+	// Together says that the run resumes the other masters' parts of a plan too.
+	Together bool `json:"together,omitempty"`
 }
 
 // A Task is a part of a step.
@@ -76,6 +89,9 @@ const (
 	PrintCard  Task = "print-card"
 	PrintCode  Task = "print-code"
 	LendKit    Task = "lend-kit"
+	CheckKit   Task = "check-kit"
+	FindPoint  Task = "find-point"
+	NoteFormer Task = "note-former" // keep Members as the voters that are expected back
 	Restart    Task = "restart"
 	Enroll     Task = "enroll"
 	NewCode    Task = "new-code"
@@ -94,6 +110,8 @@ type Outcome struct {
 	// Left are the lines of a checklist.
 	Left string `json:"left,omitempty"`
 	Loan Loan   `json:"loan,omitzero"`
+	// Point describes the result of [FindPoint].
+	Point string `json:"point,omitempty"`
 }
 
 // Session reads the configuration afresh, since the last step may have changed it.
@@ -140,7 +158,7 @@ func (j *job) execute(ctx context.Context, stdout io.Writer, args []string) erro
 	marks := marksOf(j.Call)
 	env.Parent = &command.Parent{
 		Agreed: j.Agreed, Relayed: j.Relayed, Identities: identities, Links: j.secrets.Loan.Links,
-		Leave: marks.leave,
+		Leave: marks.leave, Brief: j.Brief, ResumesOthers: j.Together,
 		Opened: func(p command.OpenPlan) error {
 			j.opened(p)
 			return marks.notePlan(p.ID, j.Point)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
@@ -93,6 +94,9 @@ func (l *look) gather(ctx context.Context) (err error) {
 	if l.blind != nil && f.Obstacle == nil { // otherwise the same file keeps etcd from starting
 		return l.blind
 	}
+	l.findFounding()
+	l.findNewSite(ctx)
+	f.Former = readFormer(l.Call)
 	l.findPlans(ctx)
 	l.findUnfinished(ctx)
 	l.findOtherEtcds()
@@ -132,8 +136,8 @@ func (l *look) examine(ctx context.Context) (health.Input, error) {
 	}
 	// An address that only the past knows must not become a finding.
 	isCorrupt := false
-	for _, a := range v.Answering() {
-		if !slices.Contains(access.Endpoints, a.Endpoint) {
+	for _, a := range v.Answers { // also those with equal IDs, which may be separate clusters
+		if a.Err == nil && !slices.Contains(access.Endpoints, a.Endpoint) {
 			access.Endpoints = append(slices.Clone(access.Endpoints), a.Endpoint)
 		}
 		isCorrupt = isCorrupt || slices.ContainsFunc(a.Alarms, func(x probe.Alarm) bool { return x.Kind == "CORRUPT" })
@@ -229,16 +233,23 @@ func (l *look) findBlank(ctx context.Context, self incident.Member) {
 	f.Disk = incident.Disk{State: incident.NoData}
 	f.Store.Break = false // only the package's etcd can have contradicted it
 	f.Self = self
-	f.HasKit = l.hasKit(ctx)
 	f.KitName = command.Hostname()
 	f.Listening = listening(ctx, f.Store.Members, self)
 }
 
 // listening returns the other members whose peer ports are open.
 func listening(ctx context.Context, members []incident.Member, self incident.Member) (names []string) {
-	for _, m := range members {
-		open, _ := address.Listening(ctx, []string{m.PeerURL}) // only the end of ctx is an error
-		if m.Name != self.Name && len(open) > 0 {
+	isOpen := make([]bool, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() {
+			open, _ := address.Listening(ctx, []string{m.PeerURL}) // only the end of ctx is an error
+			isOpen[i] = len(open) > 0
+		})
+	}
+	wg.Wait()
+	for i, m := range members {
+		if m.Name != self.Name && isOpen[i] {
 			names = append(names, m.Label())
 		}
 	}

@@ -83,7 +83,7 @@ func (l *look) findMisplaced(ctx context.Context) {
 
 func (l *look) findMount() {
 	missing := diagnosis.MissingMount(l.machine, l.own)
-	if missing != nil && l.hasNoKey() {
+	if missing != nil && (l.hasNoKey() || !l.beganAlone(incident.IsStartupKey).IsZero()) {
 		l.misdirect(missing, missing.Text)
 	}
 }

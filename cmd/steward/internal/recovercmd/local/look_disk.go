@@ -1,11 +1,13 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/examiner"
@@ -13,6 +15,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/survivor"
 )
 
 // readDisk checks this machine's data directory as `restore survivor` does, unless etcd runs on it.
@@ -48,4 +51,30 @@ func (l *look) readDisk(ctx context.Context, running bool) incident.Disk {
 	l.known = append(l.known, found.ClientURLs...)
 	found.Dir = dir
 	return found.Disk
+}
+
+// beganAlone returns when a cluster began empty on this machine, if it has accepted only expected keys.
+// Otherwise it returns the zero time.
+func (l *look) beganAlone(isExpected func(key string) bool) time.Time {
+	dir, err := l.own.DataDir()
+	if err != nil {
+		return time.Time{}
+	}
+	dir = l.machine.Path(dir)
+	wal, _ := l.own.WALDir() // if it is unclear, no log is found
+	if wal != "" {
+		wal = l.machine.Path(wal)
+	}
+	// etcd changes the directory "member" only at its first start.
+	member, err := os.Stat(filepath.Dir(datadir.WALPath(dir)))
+	if err != nil || !survivor.BeganAlone(cmp.Or(wal, datadir.WALPath(dir)), isExpected) {
+		return time.Time{}
+	}
+	return member.ModTime().UTC()
+}
+
+func (l *look) findFounding() {
+	if l.facts.Store.Break && l.own != nil && l.facts.Disk.State == incident.InUse {
+		l.facts.Disk.Founded = l.beganAlone(func(string) bool { return true })
+	}
 }

@@ -3,6 +3,10 @@ package local
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"time"
@@ -37,9 +41,17 @@ func (l *look) readStore(ctx context.Context) incident.Store {
 	s.NeedsIdentity = s.Configured && !encryption.None && encryption.IdentityFile == ""
 	isRefused := errors.Is(facts.Err, store.BadCredentials) || errors.Is(facts.Err, store.Denied)
 	s.NeedsKeys = isRefused && !l.hasKeys() && ExportedKeys().Keys.ID == ""
+	recipients, _ := l.Config.Recipients() // a step reports the error
+	for _, r := range recipients {
+		key, isPrinted := r.(fmt.Stringer)
+		if isPrinted {
+			s.Recipients = append(s.Recipients, key.String())
+		}
+	}
 	if facts.Point == nil {
 		return s
 	}
+	s.Recipients = slices.Compact(append(s.Recipients, facts.Point.Snapshot.Object.Recipients...))
 	data, err := facts.Repo.Data(ctx, facts.Point.Snapshot, 0, 1)
 	s.WriteOnly = errors.Is(err, store.Denied)
 	if err == nil {
@@ -53,12 +65,41 @@ func (l *look) hasKeys() bool {
 	return provision.Machine{Root: "/"}.StoredKeys().ID != "" || l.Config.S3.AccessKeyIDFile != ""
 }
 
-func (l *look) hasKit(ctx context.Context) bool {
-	if len(l.quiet.Repos) == 0 {
-		return false
+// findNewSite says what a machine without data has for taking the place of an old master.
+func (l *look) findNewSite(ctx context.Context) {
+	f := &l.facts
+	if (!f.Blank && (!f.Held || f.Disk.State != incident.NoData)) || len(l.quiet.Repos) == 0 {
+		return
 	}
-	hosts, _ := kits.Of(l.quiet.Repos[0].Documents()).Hosts(ctx) // then it is treated as having none
-	return slices.Contains(hosts, command.Hostname())
+	f.Store.KitHosts, _ = kits.Of(l.quiet.Repos[0].Documents()).Hosts(ctx) // unread kits count as none
+	f.HasKit = f.Blank && slices.Contains(f.Store.KitHosts, command.Hostname())
+	f.Address = ownAddress(f.Store.Members)
+}
+
+// ownAddress returns the address that this machine would use towards the old masters, or else its only one.
+func ownAddress(old []incident.Member) string {
+	for _, m := range old {
+		peer, err := url.Parse(m.PeerURL)
+		if err != nil || net.ParseIP(peer.Hostname()) == nil {
+			continue
+		}
+		source := address.Source(peer.Hostname())
+		if source.IsGlobalUnicast() {
+			return source.String()
+		}
+	}
+	var all []string
+	own, _ := net.InterfaceAddrs() // without them, a person fills the address in
+	for _, a := range own {
+		prefix, err := netip.ParsePrefix(a.String())
+		if err == nil && prefix.Addr().IsGlobalUnicast() {
+			all = append(all, prefix.Addr().String())
+		}
+	}
+	if len(all) != 1 {
+		return ""
+	}
+	return all[0]
 }
 
 // planStores returns where plans are kept. Without a store, restores and changes of members each have a
@@ -103,6 +144,7 @@ func (l *look) findPlans(ctx context.Context) {
 		case current.Status.Phase == plan.RollingBack:
 		case p.Kind == cluster.Kind:
 			l.describeRestore(found, p, current.Status)
+			l.describeConsent(ctx, found, plans, p, current.Status)
 		case current.Open && membercmd.ChangeKind().Owns(p.Kind):
 			describeChange(found, p, current.Status, plans.Store.Machine)
 		}
@@ -143,6 +185,33 @@ func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Stat
 	isRecent := isDone && st.Authenticated && time.Since(st.Changed) < time.Hour
 	if isRecent && disk.Cluster == restored && disk.Revision >= int64(b.NewRevision) {
 		l.facts.JustRestored = restored
+	}
+}
+
+// describeConsent says whether a restore was given up before it stopped anything, and what was confirmed.
+func (l *look) describeConsent(ctx context.Context, found *incident.Plan, plans *plancmd.Plans, p *plan.Plan,
+	st *plan.Status,
+) {
+	hasStopped := false
+	for _, party := range st.Parties {
+		isFence := func(s plan.StepStatus) bool {
+			return s.Name == cluster.StepName(cluster.Fence, 0, party.Party) && s.Mark != ""
+		}
+		hasStopped = hasStopped || slices.ContainsFunc(party.Steps, isFence)
+		if party.Machine.Host != "" {
+			found.Begun = append(found.Begun, party.Machine.Host)
+		}
+	}
+	if len(found.Begun) == 0 {
+		found.Begun = []string{p.MadeBy}
+	}
+	found.Dormant = !hasStopped && !st.Finished && !plans.Store.IsRunning(ctx, p, p.Parties()[0], found.Leads)
+	consent := recovery.ReadConsent(l.StateDir(), p.ID)
+	found.Confirmed = consent.Revision
+	found.Points = []string{consent.Point}
+	id, typed := marksOf(l.Call).plan()
+	if id == p.ID {
+		found.Points = append(found.Points, typed)
 	}
 }
 

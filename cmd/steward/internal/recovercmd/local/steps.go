@@ -15,9 +15,13 @@ import (
 // Do takes a step. opened is called if this machine has made a restore plan, which then waits for others.
 func (m *Machine) Do(ctx context.Context, step Step, secrets Secrets, opened func(command.OpenPlan),
 ) (out Outcome, err error) {
-	m.Changed = true
+	m.Changed = m.Changed || step.Task != FindPoint
 	j := &job{Machine: m, Step: step, secrets: secrets, opened: opened}
 	defer j.closePipes()
+	if j.isRoutine() {
+		release := j.holdOutput()
+		defer func() { release(err) }()
+	}
 	err = using(secrets, func() (err error) {
 		if step.Task != "" {
 			out, err = j.doTask(ctx)
@@ -160,6 +164,9 @@ func (j *job) restore(ctx context.Context) error {
 	}
 	if j.Action == incident.Rewind {
 		words = append(words, j.PointFlags...)
+	}
+	if j.Wide {
+		words = append(words, "--output=wide")
 	}
 	var members []string
 	for _, m := range j.Members {

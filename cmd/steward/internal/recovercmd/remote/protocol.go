@@ -30,7 +30,7 @@ const (
 	AgentName = "recover-agent"
 	// greeting is the agent's first line. A login script may print others before it. The number changes
 	// with the meaning of any message.
-	greeting       = greetingPrefix + "1"
+	greeting       = greetingPrefix + "2"
 	greetingPrefix = "steward recover agent "
 	// maxMessage bounds a line. The largest have a recovery card, or the findings of a cluster.
 	maxMessage = 4 << 20
