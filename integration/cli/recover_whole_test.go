@@ -1,11 +1,11 @@
 package cli
 
 import (
-	"net/http"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"strings"
 	"testing"

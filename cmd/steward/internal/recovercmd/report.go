@@ -219,7 +219,7 @@ func (r *run) conclude(c incident.Choice) error {
 		if len(rep.Steps) > 0 {
 			p.Line("")
 		}
-		rep.printChoice(p, c, !r.shown && c.Action != incident.Nothing)
+		rep.printChoice(p, c, !r.shown && (c.Action != incident.Nothing || rep.DryRun))
 		rep.printChecks(p, c)
 		if rep.hasLostV2Keys() {
 			p.Line("The keys of the v2 API are only in the old data directory. Keep it until you have moved them.")
