@@ -77,7 +77,7 @@ func (r *run) checkConnected(lacking, differing []string) error {
 	}
 	if len(r.masters) == 0 {
 		return fail.New(fail.Failed, errors.New("no host can be reached"),
-			hint.F("this must work: {ssh %s sudo steward version}", r.options.hosts[0]))
+			hint.F("this must work: {ssh %s true}", r.options.hosts[0]))
 	}
 	return nil
 }

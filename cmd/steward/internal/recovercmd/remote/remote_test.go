@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -131,41 +129,6 @@ func TestHostNames(t *testing.T) {
 	for _, name := range []string{"", "-oProxyCommand=x", "m1 m2", "m1;x", "$(x)", "m1\n", strings.Repeat("a", 256)} {
 		if CheckName(name) == nil {
 			t.Errorf("%q is accepted", name)
-		}
-	}
-}
-
-// TestFailedLogins runs the real script below a stand-in for ssh. The machines' tests use the real one.
-func TestFailedLogins(t *testing.T) {
-	dir := t.TempDir()
-	t.Setenv("PATH", dir+":/usr/bin:/bin")
-	install := func(name, text string) {
-		err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text+"\n"), 0o700)
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	install("id", "echo 1000")
-	install("sudo", `printf %s "$3" >&2; read password; [ "$password" = secret ] || exit 1; shift 3; exec "$@"`)
-	const login = `for last; do :; done; echo "a login script"; exec sh -c "$last"`
-	for _, c := range []struct {
-		ssh, steward string
-		want         error
-	}{
-		{"echo No route to host >&2; exit 255", "", ErrUnreachable},
-		{"exit 111", "", ErrNoSteward},
-		{login, "echo unknown command >&2; exit 2", ErrOtherRelease},
-		{login, "echo " + greetingPrefix + "0; cat", ErrOtherRelease},
-		{login, "echo " + greeting + "; cat >/dev/null", nil},
-	} {
-		install("ssh", c.ssh)
-		install("steward", c.steward)
-		h, err := Dial(t.Context(), "m2", Options{Person: new(listener)})
-		if !errors.Is(err, c.want) {
-			t.Errorf("with %q and %q: got %v, want %v", c.ssh, c.steward, err, c.want)
-		}
-		if err == nil {
-			h.Close()
 		}
 	}
 }

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -28,10 +30,14 @@ var (
 // passwordPrompt is what sudo prints before it reads a password. The script adds a newline.
 const passwordPrompt = "steward: sudo needs a password" //nolint:gosec // a prompt
 
+// startPrefix precedes the words with which the script runs steward as root.
+const startPrefix = "steward: starts "
+
 // script starts the agent as root. sudo's own PATH often lacks /usr/local/bin. It is quoted for any login
 // shell, so it has no single quote, backslash or line break.
 const script = `sh -c 'p=$(command -v steward || echo /usr/local/bin/steward); [ -x "$p" ] || exit 111; ` +
-	`[ "$(id -u)" != 0 ] || exec "$p" ` + AgentName + `; n=$(echo; echo .); ` +
+	`s="sudo "; [ "$(id -u)" != 0 ] || s=; echo "` + startPrefix + `$s$p" >&2; ` +
+	`[ -n "$s" ] || exec "$p" ` + AgentName + `; n=$(echo; echo .); ` +
 	`exec sudo -S -p "` + passwordPrompt + `${n%.}" "$p" ` + AgentName + `'`
 
 // The exit codes of the script, of steward for an unknown command, and of ssh itself.
@@ -46,6 +52,9 @@ const endsWithin = 20 * time.Second
 
 // destination matches what a person can name: a host of their ssh configuration, with a user or as a URL.
 var destination = regexp.MustCompile(`^[a-zA-Z0-9_\[][a-zA-Z0-9._@:%/\[\]-]{0,254}$`)
+
+// withPort matches HOST:PORT, which ssh takes for the name of a host.
+var withPort = regexp.MustCompile(`^([^/]*@)?([^:/]+|\[.+\]):\d+$`)
 
 // CheckName returns an error for a host that ssh could take for an option, or pass to a shell.
 func CheckName(name string) error {
@@ -113,12 +122,38 @@ type connection struct {
 	// said are the last lines of ssh and sudo until then. refusal is why no password was given.
 	said    []string
 	refusal error
+	// starts are the words after startPrefix; nil if the script has not got that far.
+	starts []string
+}
+
+// limits returns the options that keep a dead host from blocking the run, where the person's configuration
+// has none. An ssh that cannot print its configuration gets all.
+func limits(ctx context.Context, name string) (options []string) {
+	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", name) //nolint:gosec // checked
+	cmd.WaitDelay = time.Second
+	text, _ := cmd.Output() // the login reports the same error
+	isSet := map[string]bool{}
+	for line := range strings.Lines(string(text)) {
+		setting, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		isSet[setting] = value != "none" && value != "0"
+	}
+	// The timeout would include the login to a proxy, which can wait for a person.
+	if !isSet["connecttimeout"] && !isSet["proxyjump"] && !isSet["proxycommand"] {
+		options = append(options, "-o", "ConnectTimeout=15")
+	}
+	if !isSet["serveraliveinterval"] {
+		options = append(options, "-o", "ServerAliveInterval=15")
+	}
+	return options
 }
 
 func startSSH(ctx context.Context, name string, person Person) (*connection, error) {
+	args := slices.Concat([]string{"-T"}, limits(ctx, name), []string{"--", name, script})
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
 	// Hanging up ends it, so that a step is interrupted in order.
-	cmd := exec.CommandContext(context.WithoutCancel(ctx), "ssh", "-T", "-o", "ConnectTimeout=15", //nolint:gosec // checked
-		"-o", "ServerAliveInterval=15", "--", name, script)
+	cmd := exec.CommandContext(context.WithoutCancel(ctx), "ssh", args...) //nolint:gosec // checked
 	stdin, errIn := cmd.StdinPipe()
 	stdout, errOut := cmd.StdoutPipe()
 	stderr, errErr := cmd.StderrPipe()
@@ -153,20 +188,50 @@ func (c *connection) greeted() {
 	c.hasAgent = true
 }
 
+// endsLineAfter is the silence after which a line without a newline counts as complete.
+const endsLineAfter = time.Second
+
+// A lineEnder adds the newline that a request to the person can lack.
+type lineEnder struct {
+	from   io.Reader
+	isOpen bool
+}
+
+func (l *lineEnder) Read(p []byte) (int, error) {
+	var deadline time.Time
+	if l.isOpen {
+		deadline = time.Now().Add(endsLineAfter)
+	}
+	pipe, isPipe := l.from.(*os.File)
+	if isPipe {
+		_ = pipe.SetReadDeadline(deadline) // without it, the line waits for its newline
+	}
+	n, err := l.from.Read(p)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		n, err = copy(p, "\n"), nil
+	}
+	l.isOpen = n > 0 && p[n-1] != '\n'
+	return n, err
+}
+
 // readMessages handles the standard error of ssh, sudo and the agent.
 func (c *connection) readMessages(ctx context.Context, stderr io.Reader, person Person) {
 	const keptLines = 3
 	asked := false
-	for lines := newScanner(stderr); lines.Scan(); {
+	for lines := newScanner(&lineEnder{from: stderr}); lines.Scan(); {
 		line := strings.TrimSpace(lines.Text())
+		_, starts, isStart := strings.Cut(line, startPrefix)
 		c.mu.Lock()
 		switch {
+		case isStart && c.starts == nil: // it can be read after the greeting, which has another pipe
+			c.starts = strings.Fields(starts)
 		case c.hasAgent:
 			person.Show(c.name, line)
 		case strings.HasSuffix(line, passwordPrompt):
 			c.refusal = c.givePassword(ctx, person, asked)
 			asked = true
 		case line != "":
+			person.Show(c.name, line) // the login can be waiting for what it asks
 			c.said = append(c.said, line)[max(0, len(c.said)+1-keptLines):]
 		}
 		c.mu.Unlock()
@@ -192,13 +257,27 @@ func (c *connection) explain(cause error) error {
 	switch code := c.cmd.ProcessState.ExitCode(); {
 	case c.refusal != nil:
 		return c.refusal
+	case code == exitSSH && withPort.MatchString(c.name):
+		return fail.New(fail.Usage, fmt.Errorf("ssh takes %s for the name of a host, and cannot log in", c.name),
+			"with a port, write ssh://"+c.name)
 	case code == exitSSH:
-		return fmt.Errorf("%w: %s", ErrUnreachable, said)
+		return ErrUnreachable
 	case code == exitNoSteward:
 		return ErrNoSteward
 	case code == exitUsage, errors.Is(cause, ErrOtherRelease):
 		return ErrOtherRelease
 	}
 	return fail.New(fail.Usage, fmt.Errorf("cannot run steward as root on %s: %s", c.name, said),
-		hint.F("this must work: {ssh %s sudo steward version}", c.name))
+		c.advise(said))
+}
+
+// advise returns a remedy, or a command that repeats the failure. Its -t lets sudo ask for a password.
+func (c *connection) advise(said string) hint.Text {
+	switch {
+	case strings.Contains(said, "must have a tty"):
+		return hint.Plain(`log in as root, or add "Defaults:USER !requiretty" to sudoers there`)
+	case len(c.starts) == 0:
+		return hint.F("this must work: {ssh -t %s true}", c.name)
+	}
+	return hint.F("this must work: {ssh -t %s %s version}", c.name, c.starts)
 }
