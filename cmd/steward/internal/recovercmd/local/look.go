@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/cmd/steward/internal/healthcmd"
@@ -30,6 +31,10 @@ func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts incident.Mas
 	if os.Geteuid() != 0 {
 		return facts, fail.New(fail.Usage, errors.New("recover needs root"),
 			hint.F("run it with sudo; or from here: {steward recover --ssh HOSTS}"))
+	}
+	_, err = provision.Machine{Root: "/"}.ShareProxy() // ssh and sudo drop the person's variables
+	if err != nil {
+		return facts, err
 	}
 	err = using(secrets, func() error {
 		s, err := m.Session()
