@@ -26,12 +26,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 	m := k.Machine
 	own, _ := m.Named(s.EtcdName())
 	own = cmp.Or(own, m.EtcdAt(k.Cluster.Endpoints))
-	if len(in.View.Answering()) == 0 {
-		in.Obstacle = findObstacle(ctx, m, own)
-		if in.Obstacle == nil && own != nil {
-			in.Obstacle = findMoved(ctx, m, own)
-		}
-	} else {
+	if len(in.View.Answering()) > 0 {
 		in.LeftOut = leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)
 		in.View.Primary = primaryMembers(ctx, s, own, in.View)
 		unread := aside.Of(in)
@@ -41,9 +36,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}
 		}
 	}
-	if in.Obstacle == nil {
-		in.Obstacle = findManualObstacle(ctx, m, own, *in)
-	}
+	in.Obstacle = findOwnObstacle(ctx, m, own, *in)
 	in.Rejected = findRejected(ctx, m, in.Roles)
 	if len(in.Forced) == 0 { // a finding of its own
 		in.Unrestorable = act.CheckLayout(m, own)

@@ -27,11 +27,6 @@ import (
 // runtimes are the units of the container runtimes that kubelets use.
 var runtimes = []string{"containerd.service", "crio.service", "cri-docker.service"}
 
-// isDown reports whether an etcd is known to have no process.
-func isDown(ctx context.Context, m *host.Machine, e *host.Workload) bool {
-	return diagnosis.Latest(ctx, setup.NewControl(m), e).Down
-}
-
 // WhyNotStarted returns the error of what should have started an etcd that is down; nil if there is none.
 func WhyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *incident.Cause {
 	o := findObstacle(ctx, m, e)
@@ -43,32 +38,66 @@ func WhyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *inci
 	}
 }
 
-// findManualObstacle returns what keeps an etcd of this machine from working, and what `steward recover` would
-// leave to a person; nil if nothing is known to.
-func findManualObstacle(ctx context.Context, m *host.Machine, e *host.Workload, in health.Input,
+// findOwnObstacle returns what keeps an etcd of this machine from working; nil if nothing is known to.
+func findOwnObstacle(ctx context.Context, m *host.Machine, e *host.Workload, in health.Input,
 ) *health.Obstacle {
-	if e == nil || e.Held {
+	if e == nil {
 		return nil
 	}
-	control := setup.NewControl(m)
+	isSilent := len(in.View.Answering()) == 0
+	var moved *health.Obstacle
+	if isSilent { // the wait for a new process can use up the time
+		moved = findMoved(ctx, m, e)
+	}
 	find := diagnosis.Settled
-	isOwn := func(a *probe.Answer) bool { return e.Serves([]string{a.Endpoint}) }
-	if slices.ContainsFunc(in.View.Answering(), isOwn) {
+	if moved != nil || e.Held || isAnswering(e, in.View) {
 		find = diagnosis.Latest // a healthy member must not delay the report
 	}
-	start := find(ctx, control, e)
+	start := find(ctx, setup.NewControl(m), e)
+	var o *health.Obstacle
+	if isSilent && start.Down {
+		o = findObstacle(ctx, m, e)
+	}
+	if o != nil || moved != nil || e.Held {
+		return cmp.Or(o, moved)
+	}
+	return findManualObstacle(ctx, m, e, start, in)
+}
+
+func isAnswering(e *host.Workload, v *probe.View) bool {
+	isOwn := func(a *probe.Answer) bool { return e.Serves([]string{a.Endpoint}) }
+	return slices.ContainsFunc(v.Answering(), isOwn)
+}
+
+// findManualObstacle returns the obstacle that `steward recover` would leave to a person; nil without one.
+func findManualObstacle(ctx context.Context, m *host.Machine, e *host.Workload, start diagnosis.Start,
+	in health.Input,
+) *health.Obstacle {
+	hasQuorum := in.View.Agreed().Quorum
+	if !start.Down && hasQuorum {
+		return nil
+	}
+	f := incident.Observe(in, nil)
+	id, unknown := m.Whose(e)
+	hasData := unknown == nil || !start.Down
+	if hasData { // health does not read it, so it counts like that of an etcd that runs
+		f.Disk = incident.Disk{
+			State: incident.InUse, Cluster: incident.ID(id.Cluster), Member: incident.ID(id.Member),
+		}
+	}
 	ended := start.Ended(ctx)
-	var cause *incident.Cause
-	_, unknown := m.Whose(e)
+	examiner.Member{Machine: m, Etcd: e, Start: start, Ended: ended, Roles: in.Roles}.FindObstacle(ctx, &f)
+	cause := f.Obstacle
 	switch {
-	case !start.Down && !in.View.Agreed().Quorum:
-		cause, _ = diagnosis.Certificates(in.Roles, e)
-	case !start.Down:
-	case unknown != nil: // a start without data fails for many reasons, which a rejoin removes
-		cause = cmp.Or(diagnosis.MissingMount(m, e), examiner.Misplaced(ctx, m, e, incident.Observe(in, nil)),
-			start.Obstacle(ctx, control, ended))
+	case !start.Down: // it meets an obstacle only at its next start
+		cause = f.Certificates
+	case !hasData && hasQuorum && cause == f.Certificates: // a rejoin issues them
+		cause = nil
+	case !hasData: // such a start fails for many reasons, which a rejoin removes
 	case ended != nil && ended.Kind != incident.OfData && ended.ID != "" && setup.WrongOwner(m, e) == "":
 		cause = ended
+	case isAnswering(e, in.View): // its ports may be those of its own process, which was not found
+		cause = nil
 	}
 	if cause == nil {
 		return nil
@@ -79,9 +108,9 @@ func findManualObstacle(ctx context.Context, m *host.Machine, e *host.Workload, 
 	}
 }
 
-// findObstacle returns what keeps an etcd of this machine from starting; nil if nothing is known to.
+// findObstacle returns what keeps an etcd that is down from starting; nil if nothing is known to.
 func findObstacle(ctx context.Context, m *host.Machine, e *host.Workload) *health.Obstacle {
-	if e == nil || e.Held || !isDown(ctx, m, e) {
+	if e.Held {
 		return nil
 	}
 	gone := inplace.FindNewAddress(m, e)
@@ -179,7 +208,7 @@ func lastError(ctx context.Context, m *host.Machine, unit string) (last string) 
 func diagnoseOwn(ctx context.Context, m *host.Machine, name string, lines int) (logs.Log, error) {
 	log, err := logs.Own(ctx, m, name, lines)
 	e, _ := m.Named(name)
-	if e == nil || ctx.Err() != nil || !isDown(ctx, m, e) {
+	if e == nil || ctx.Err() != nil || !diagnosis.Latest(ctx, setup.NewControl(m), e).Down {
 		return log, err
 	}
 	down := doctor.Found{ID: "not-running", Severity: doctor.Fatal, Means: e.Name + " is not running"}

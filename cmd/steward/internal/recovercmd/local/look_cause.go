@@ -1,7 +1,6 @@
 package local
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/internal/endpoint"
@@ -22,7 +20,8 @@ import (
 // findCauses says why this machine's etcd does not work, and what would keep a new one from working.
 func (l *look) findCauses(ctx context.Context, in health.Input) {
 	f := &l.facts
-	l.findMisplaced(ctx)
+	own := examiner.Member{Machine: l.machine, Etcd: l.own, Start: l.start, Ended: l.ended, Roles: in.Roles}
+	own.FindObstacle(ctx, f)
 	if l.own == nil || f.Blank {
 		return
 	}
@@ -33,59 +32,11 @@ func (l *look) findCauses(ctx context.Context, in health.Input) {
 	if !l.start.Down && l.ownSide() == nil {
 		f.Complaint = l.start.Output(ctx).Complaint(ctx)
 	}
-	f.Obstacle = cmp.Or(f.Obstacle, l.start.Obstacle(ctx, setup.NewControl(l.machine), l.ended))
-	certificates, isObstacle := diagnosis.Certificates(in.Roles, l.own)
-	f.Certificates = certificates
-	if isObstacle {
-		f.Obstacle = cmp.Or(f.Obstacle, certificates)
-	}
-	if f.Disk.State == incident.Sound || f.Disk.State == incident.InUse {
-		voters := incident.Voters([]incident.Master{*f})
-		f.Obstacle = cmp.Or(examiner.Unreachable(l.own, f.Disk, voters), f.Obstacle)
-	}
-	l.findMount()
 	if f.Disk.State == incident.Sound && setup.WrongOwner(l.machine, l.own) != "" {
 		owner, _ := setup.DataOwner(l.machine, l.own)
 		f.Disk.RightOwner = owner.String()
 	}
 	f.Contacts = append(l.contactPeers(ctx), f.Contacts...)
-}
-
-// hasNoKey reports whether etcd's directory is known to have none. One that has some is where the data is,
-// whatever /etc/fstab or another directory says.
-func (l *look) hasNoKey() bool {
-	d := l.facts.Disk
-	isUnread := d.Revision == 0 && (d.State == incident.InUse || d.State == incident.Damaged)
-	return d.Revision <= 1 && !isUnread
-}
-
-// misdirect records that the data is not in etcd's directory, which is then no evidence.
-func (l *look) misdirect(cause *incident.Cause, why string) {
-	l.facts.Obstacle = cause
-	d := &l.facts.Disk
-	if d.State != incident.InUse {
-		*d = incident.Disk{State: incident.NotChecked, Dir: cmp.Or(d.Dir, "the data"), Unchecked: why}
-	}
-}
-
-// findMisplaced keeps a master from counting as one without data, if only etcd's settings are gone or wrong.
-func (l *look) findMisplaced(ctx context.Context) {
-	f := &l.facts
-	hasNoLog := f.Disk.State == incident.Damaged && f.Disk.Cluster == ""
-	if (!hasNoLog && !l.hasNoKey()) || f.Disk.State == incident.NotChecked || (l.own == nil) != f.Blank {
-		return
-	}
-	cause := examiner.Misplaced(ctx, l.machine, l.own, *f)
-	if cause != nil {
-		l.misdirect(cause, "etcd's settings do not lead to it")
-	}
-}
-
-func (l *look) findMount() {
-	missing := diagnosis.MissingMount(l.machine, l.own)
-	if missing != nil && l.hasNoKey() {
-		l.misdirect(missing, missing.Text)
-	}
 }
 
 // ownSide returns nil unless this machine's member is on a side with a quorum.
