@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 )
 
@@ -105,6 +106,14 @@ var dataCases = []judgeCase{
 	{"no hash in time", func(in *Input) {
 		in.View.Answers[2].Hash, in.View.Answers[2].HashErr = nil, errors.New("not in the time")
 	}, []finding{{Info, HashUnknown, "", "m3: not in the time", "--timeout"}}},
+	{"no hash for this user", func(in *Input) {
+		a := &in.View.Answers[2]
+		a.Hash, a.HashErr, a.AuthRefused = nil, errors.New("etcdserver: user name not found"), true
+		a.AuthErr = fail.Hint(errors.New("the common name is not a user"), "pass --user")
+	}, []finding{
+		{Warning, "auth-refused", "m3", "is not a user", "pass --user"},
+		{Info, HashUnknown, "", "m3: the common name is not a user", "pass --user"},
+	}},
 	{"the revision went back", func(in *Input) {
 		in.History = seen(at(time.Minute, well(3), func(v *probe.View) { v.Answers[1].Revision = 950 }))
 	}, []finding{{Critical, WentBack, "m2", "revision 900 now, 950 at", "restored on purpose"}}},

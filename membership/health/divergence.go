@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
@@ -23,10 +24,14 @@ func (j *judge) hashes() {
 	}
 	groups := map[[2]int64]bool{} // by revision and compaction
 	var unknown []string
+	var login hint.Text
 	for _, a := range j.ours() {
 		switch {
 		case a.Hash != nil:
 			groups[[2]int64{a.Hash.Revision, a.Hash.Compact}] = true
+		case !a.Learner && a.HashErr != nil && a.AuthErr != nil:
+			unknown = append(unknown, fmt.Sprintf("%s: %v", j.name(a.MemberID), a.AuthErr))
+			login = fail.AdviceOf(a.AuthErr)
 		case !a.Learner && a.HashErr != nil:
 			unknown = append(unknown, fmt.Sprintf("%s: %v", j.name(a.MemberID), a.HashErr))
 		}
@@ -45,6 +50,7 @@ func (j *judge) hashes() {
 		f.Text = "data not compared on all members: a new hash of this database would delay writes"
 		f.Next = hint.F("wait for a compaction, or stall each member in turn for one to two seconds per GB: {steward health --fresh-hash}")
 	}
+	f.Next = login.Or(f.Next) // neither time nor a compaction helps a user who is refused
 	j.add(Info, HashUnknown, 0, f)
 }
 
