@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
@@ -32,7 +33,10 @@ const (
 	requestTimeout = 5 * time.Second
 )
 
-var errHeld = errors.New("another change of members is in progress")
+var (
+	errHeld  = errors.New("another change of members is in progress")
+	errLogin = errors.New("the login is refused")
+)
 
 // Lock is the lock of one plan. Its methods must not be called concurrently.
 type Lock struct {
@@ -62,6 +66,20 @@ func (l *Lock) CheckFree(ctx context.Context) error {
 	defer l.disconnect()
 	if _, err := l.readKey(ctx); errors.Is(err, errHeld) {
 		return err
+	}
+	return context.Cause(ctx)
+}
+
+// CheckLogin returns an error if the members refuse this user, as the survey for a new plan does. It writes
+// nothing.
+func (l *Lock) CheckLogin(ctx context.Context) error {
+	defer l.disconnect()
+	_, err := l.readKey(ctx)
+	switch {
+	case errors.Is(err, errLogin):
+		return err
+	case endpoint.IsRefused(err): // an older etcd tells its status to anyone
+		return fail.Refused(err, fail.AdviceOf(err))
 	}
 	return context.Cause(ctx)
 }
@@ -209,6 +227,10 @@ func (l *Lock) connect(ctx context.Context) error {
 	}
 	err = errors.New("no voter has a leader")
 	for _, a := range v.Answers {
+		isRefused := a.Err != nil && a.AuthErr != nil && !errors.Is(a.AuthErr, probe.ErrLoginQuorum)
+		if isRefused && slices.Contains(l.basis.Endpoints(), a.Endpoint) {
+			err = fail.Mark(fmt.Errorf("%s: %w", a.Endpoint, a.AuthErr), errLogin)
+		}
 		m := l.basis.Member(membership.ID(a.MemberID))
 		if a.Err != nil || a.Leader == 0 || membership.ID(a.ClusterID) != l.basis.ClusterID ||
 			m.ID == 0 || m.Learner || m.ID == l.basis.Removes {

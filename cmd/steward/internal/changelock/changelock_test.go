@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
@@ -98,5 +99,37 @@ func TestLock(t *testing.T) {
 	release()
 	if !strings.Contains(said, "warning: no lock in etcd") {
 		t.Errorf("got the warning %q", said)
+	}
+}
+
+// TestCheckLogin wants the exit codes that each etcd leads to for a new plan.
+func TestCheckLogin(t *testing.T) {
+	t.Parallel()
+	for version, want := range map[string]fail.Code{"3.5.7": fail.Unsafe, "3.6": fail.Failed} {
+		etcd := lab.StartEtcd(t, lab.EtcdOptions{
+			Version: version, UnsafeNoFsync: true, ExtraArgs: []string{"--bcrypt-cost=4"},
+		})
+		ctx, cli := t.Context(), etcd.Client(t)
+		h := forge.Must(cli.Status(ctx, etcd.Endpoint(0))).Header
+		forge.Must(cli.UserAdd(ctx, "root", "pw"))
+		forge.Must(cli.UserGrantRole(ctx, "root", "root"))
+		forge.Must(cli.AuthEnable(ctx))
+		check := func(user, password string) error {
+			a := probe.Access{Timeout: time.Minute, Username: user, Password: password}
+			return New(a, &plan.Plan{}, membership.Basis{
+				ClusterID: membership.ID(h.ClusterId),
+				Members:   []membership.Spec{{ID: membership.ID(h.MemberId), ClientURLs: etcd.Endpoints()}},
+			}, t.Logf).CheckLogin(ctx)
+		}
+		err := check("", "")
+		if fail.ExitCode(err) != want || !strings.Contains(fail.HintOf(err), "--user root") {
+			t.Errorf("%s without a user: got %v with the hint %q, want exit %d", version, err, fail.HintOf(err), want)
+		}
+		err = check("root", "pw")
+		etcd.Stop(0)
+		err = errors.Join(err, check("", ""))
+		if err != nil {
+			t.Errorf("%s with a user, or when it is down: %v", version, err)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"etcd-steward/cmd/steward/internal/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/plan"
@@ -114,6 +115,12 @@ func (o *changeOptions) resume(ctx context.Context, m *change, e *earlierChange)
 	if m.Flags.DryRun {
 		m.Note("plan %s is unfinished, and would be resumed", p.ID)
 		return m.Answer(p, func(page *term.Page) { plancmd.PrintPlan(page, p, o.kind) })
+	}
+	if !o.noWait {
+		err = changelock.New(m.site.Access, p, c.Basis, m.Note).CheckLogin(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	m.Note("resuming plan %s: %s", p.ID, p.Title)
 	if o.force != "" {
