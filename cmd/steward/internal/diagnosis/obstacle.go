@@ -165,7 +165,7 @@ func Certificates(roles []check.Result, e *host.Workload) (cause *incident.Cause
 			}
 			found := &incident.Cause{
 				Kind: incident.OfCertificates, Text: "etcd does not work as " + r.Role + ": " + p.Text,
-				File: r.Where, Remedy: []string{p.Next},
+				File: fileAtFault(roles, r, p), Remedy: []string{p.Next},
 			}
 			if !isObstacle && slices.Contains(unloadable, p.Code) {
 				cause, isObstacle = found, true
@@ -174,4 +174,24 @@ func Certificates(roles []check.Result, e *host.Workload) (cause *incident.Cause
 		}
 	}
 	return cause, isObstacle
+}
+
+// fileAtFault returns the CA file that a problem names, or else the role's own file. A CA file that does not
+// trust this certificate, but trusts another one, is taken to be right.
+func fileAtFault(roles []check.Result, r check.Result, p check.Problem) string {
+	words := strings.FieldsFunc(p.Text, func(c rune) bool { return c == ' ' || c == ':' })
+	isCA := func(other check.Result) bool { return strings.HasSuffix(other.Role, " CA") }
+	isNamed := func(ca check.Result) bool { return isCA(ca) && slices.Contains(words, ca.Where) }
+	i := slices.IndexFunc(roles, isNamed)
+	if i < 0 {
+		return r.Where
+	}
+	ca := roles[i]
+	isTrusted := func(other check.Result) bool {
+		return !isCA(other) && len(ca.Chain) > 0 && slices.ContainsFunc(other.Chain, ca.Chain[0].Equal)
+	}
+	if (p.Code == "untrusted" || p.Code == "chain") && slices.ContainsFunc(roles, isTrusted) {
+		return r.Where
+	}
+	return ca.Where
 }

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
+	"etcd-steward/membership/pki/check"
 )
 
 const (
@@ -103,6 +104,37 @@ func TestMissingMount(t *testing.T) {
 		got := MissingMount(m, forge.Must(m.Etcd("")))
 		if (got == nil) != (c.want == "") || (got != nil && !strings.HasSuffix(got.Text, " "+c.want)) {
 			t.Errorf("%q: got %+v, want %q", c.text, got, c.want)
+		}
+	}
+}
+
+func TestFileOfCertificates(t *testing.T) {
+	ca, other := forge.New("ca", nil, forge.CA), forge.New("other", nil, forge.CA)
+	roleOf := func(path string, issuer *forge.Cert, trusted check.File) check.Role {
+		leaf := forge.New("m1", issuer)
+		return check.Role{
+			Holder: "etcd", Kind: check.Client, Verifiers: []check.Verifier{{CA: trusted}},
+			File: check.File{Path: path, Data: []byte(leaf.PEM())},
+		}
+	}
+	for name, c := range map[string]struct {
+		bundle string
+		issuer *forge.Cert
+		want   string
+	}{
+		"a wrong CA":          {other.PEM(), ca, "/ca.crt"},
+		"an empty CA file":    {"", ca, "/ca.crt"},
+		"a wrong certificate": {ca.PEM(), other, "/peer.crt"},
+	} {
+		trusted := check.File{Path: "/ca.crt", Data: []byte(c.bundle)}
+		roles := check.Judge([]check.Role{
+			roleOf("/peer.crt", c.issuer, trusted), roleOf("/server.crt", ca, trusted),
+			{Name: "peer CA", Holder: "etcd", Kind: check.Bundle, File: trusted},
+			{Name: "client CA", Holder: "etcd", Kind: check.Bundle, File: trusted},
+		}, time.Now())
+		got, _ := Certificates(roles, &host.Workload{Name: "etcd"})
+		if got == nil || got.File != c.want {
+			t.Errorf("%s: got %+v, want the file %s", name, got, c.want)
 		}
 	}
 }
