@@ -19,6 +19,15 @@ import (
 	"etcd-steward/restore/datadir"
 )
 
+// A memoryFault is the error for a mapped page that the kernel cannot provide. It says nothing about the
+// page's content: a full tmpfs cannot even map a hole of a sparse file.
+type memoryFault interface {
+	error
+	Addr() uintptr
+}
+
+var errUnmapped = errors.New("a page cannot be read: the file system is full, or its disk fails")
+
 // Glance checks what etcd's start depends on: the database's pages and records, the log's checksums, and that
 // the two fit each other. Unlike [Examine], it compares no values and salvages nothing, so it is quick enough
 // for every start. Of Info it sets only Revision. An error means that the directory could not be checked.
@@ -41,7 +50,10 @@ func Glance(ctx context.Context, s Source) (*Directory, error) {
 		return checkRecords(ctx, f)
 	})
 	readOwnLog()
+	_, isUnmapped := errors.AsType[memoryFault](err)
 	switch {
+	case isUnmapped:
+		return nil, &fs.PathError{Op: "map", Path: d.db, Err: errUnmapped}
 	case errors.Is(err, dbfile.ErrDamaged), errors.Is(err, fs.ErrNotExist):
 		d.Damage = err.Error()
 	case err != nil:
