@@ -53,7 +53,16 @@ func TestNotFenced(t *testing.T) {
 	site, impatient := siteOf(h, openRepo(t, m.dir)), *c.runners["m1"]
 	site.Pace.Silent, site.Control.Patience = time.Second, time.Second
 	impatient.Actions = site.Actions()
+	var told atomic.Int32
+	impatient.Say = func(line string) {
+		if strings.Contains(line, "waiting until nothing answers at "+outsider.Endpoint(0)) {
+			told.Add(1)
+		}
+	}
 	wantError(t, impatient.Run(t.Context(), c.plan, "m1"), fail.Unsafe, "answers at "+outsider.Endpoint(0))
+	if told.Load() != 1 {
+		t.Errorf("the wait was explained %d times, want once", told.Load())
+	}
 	outsider.Stop(0)
 	m.check(c.runUntil(t.Context(), "m1", cluster.Replace))
 

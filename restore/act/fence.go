@@ -106,13 +106,18 @@ const dialLimit = 2 * time.Second
 // checkFenced waits until nothing answers at any address of the old cluster's members. Two of them that were
 // left running would be a quorum.
 func (j *job) checkFenced(ctx context.Context) error {
-	var at string
+	var at, told string
 	fenced, err := wait.Until(ctx, j.pace.Poll, j.pace.Silent, func() (_ bool, err error) {
 		if at, err = firstAnswering(ctx, slices.Concat(j.basis.OldURLs(), j.basis.ClientURLs())); err != nil {
 			return false, err
 		}
 		// Without a store, every machine checks for itself, and one that has passed starts its etcd.
-		return at == "" || len(restored{j}.running(ctx)) > 0, nil
+		isFenced := at == "" || len(restored{j}.running(ctx)) > 0
+		if !isFenced && at != told {
+			j.Say("waiting until nothing answers at %s, an address of the old cluster", at)
+			told = at
+		}
+		return isFenced, nil
 	})
 	if fenced || err != nil {
 		return err
