@@ -45,7 +45,7 @@ func (j *job) start(ctx context.Context) error {
 		return err
 	}
 	j.Call.Note("starting %s", e.Label())
-	err = control.Release(ctx, e) // it also has systemd read the unit again
+	err = j.release(ctx, control, e) // it also has systemd read the unit again
 	if err != nil {
 		return err
 	}
@@ -81,8 +81,16 @@ func awaitStart(ctx context.Context, s *command.Session, control *setup.Control,
 	return err
 }
 
+// release lets a workload start. A mask is a person's setting, so they must learn that it is gone.
+func (j *job) release(ctx context.Context, control *setup.Control, w *host.Workload) error {
+	if w.Service != nil && w.Service.Masked {
+		j.Call.Note("unmasking %s", w.Unit)
+	}
+	return control.Release(ctx, w)
+}
+
 func (j *job) resume(ctx context.Context, control *setup.Control, w *host.Workload) error {
-	err := control.Release(ctx, w)
+	err := j.release(ctx, control, w)
 	if err != nil {
 		return err
 	}
