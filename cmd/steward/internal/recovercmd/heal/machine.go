@@ -1,7 +1,6 @@
 package heal
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
@@ -18,8 +18,6 @@ import (
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
 	"etcd-steward/internal/space"
-	"etcd-steward/restore/datadir"
-	"etcd-steward/restore/survivor"
 )
 
 // own returns this master's etcd as it is now, and its data directory.
@@ -64,15 +62,8 @@ func sharesData(ctx context.Context, access probe.Access, own *probe.Answer) boo
 }
 
 func (p *pass) isNewborn() bool {
-	m, e, dir, err := p.own()
-	if err != nil {
-		return false
-	}
-	wal, _ := e.WALDir() // if it is unclear, no log is found
-	if wal != "" {
-		wal = m.Path(wal)
-	}
-	return survivor.BeganAlone(cmp.Or(wal, datadir.WALPath(dir)), incident.IsStartupKey)
+	m, e, _, err := p.own()
+	return err == nil && !examiner.Founded(m, e, incident.IsStartupKey).IsZero()
 }
 
 // nearest returns the directory that has a path, or would have it.
