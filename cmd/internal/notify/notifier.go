@@ -184,7 +184,7 @@ func (n *Notifier) loadMemory(log *slog.Logger, now time.Time) {
 	kept := map[string]*tracked{}
 	for _, p := range n.Problems {
 		if p != nil {
-			p.counted, kept[p.identifier()] = now, p
+			p.first, p.counted, kept[p.identifier()] = p.Since, now, p
 		}
 	}
 	n.Problems = kept

@@ -19,6 +19,8 @@ type Problem struct {
 	Next    string `json:"next,omitempty"`
 	// Warning marks a problem that can wait until morning. It is not stored: each observation sets it again.
 	Warning bool `json:"-"`
+	// After, if set, is how long the problem must last without a pause, in addition to Options.After.
+	After time.Duration `json:"-"`
 }
 
 func (p Problem) identifier() string { return p.Kind + "/" + shorten(p.Subject, maxName) }
@@ -49,9 +51,10 @@ const (
 type tracked struct {
 	Problem
 	Phase phase     `json:"phase"`
-	Since time.Time `json:"since"`
+	Since time.Time `json:"since"`          // the start of the episode that is, or will be, announced
 	Ended time.Time `json:"ended,omitzero"` // zero while it is seen
 
+	first   time.Time // the start of its first episode, so that one that flaps is announced too
 	counted time.Time // its absence counts from then
 }
 
@@ -66,14 +69,18 @@ func (m *memory) trackProblems(seen Observation, now time.Time, after time.Durat
 		present[key] = true
 		t := m.Problems[key]
 		if t == nil {
-			t = &tracked{Phase: pending, Since: now}
+			t = &tracked{Phase: pending, Since: now, first: now}
 			m.Problems[key] = t
 		}
 		if t.Phase != firm || !m.Ledger[key].Open {
 			t.Problem = p // numbers in the text change; after the announcement they are not worth a write
 		}
+		if !t.Ended.IsZero() && !m.Ledger[key].Open {
+			t.Since = now
+		}
 		t.Ended, t.counted = time.Time{}, now
-		if t.Phase == gone || now.Sub(t.Since).Abs() >= after {
+		isOld := now.Sub(t.first).Abs() >= after && now.Sub(t.Since).Abs() >= p.After
+		if t.Phase == gone || isOld {
 			t.Phase = firm
 		}
 	}
