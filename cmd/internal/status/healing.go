@@ -26,6 +26,10 @@ const (
 	healingOverdue = time.Hour
 	// healingGrace keeps a restart of etcd from counting as a failure.
 	healingGrace = time.Minute
+	// healingLongest ends a healing whose process was killed. healingSettles lets the daemon survey the
+	// members and read the store again.
+	healingLongest = 15 * time.Minute
+	healingSettles = 2 * time.Minute
 )
 
 // A Healing is the state of one cluster's member.
@@ -37,6 +41,13 @@ type Healing struct {
 	// Healed is when it was last healed, and Cause what had happened to it.
 	Healed time.Time `json:"healed,omitzero"`
 	Cause  string    `json:"cause,omitempty"`
+	// Began is when the member began to join again. It is zero once that has a result.
+	Began time.Time `json:"began,omitzero"`
+}
+
+// IsUnderWay reports whether the member is being healed, or was a moment ago.
+func (h Healing) IsUnderWay(now time.Time) bool {
+	return now.Sub(h.Began).Abs() < healingLongest || now.Sub(h.Healed).Abs() < healingSettles
 }
 
 func (d Healings) fileOf(cluster string) string { return filepath.Join(string(d), cluster+".json") }
@@ -54,11 +65,18 @@ func (d Healings) Read(cluster string) (h Healing, _ error) {
 	return h, err
 }
 
+// Begin stores that the member is about to join again.
+func (d Healings) Begin(cluster string, now time.Time) error {
+	h, _ := d.Read(cluster) // a damaged file is replaced
+	h.Began = now.UTC()
+	return d.write(cluster, h, now)
+}
+
 // Record stores why the member is not healed, which is "" if it works. cause is "" unless it has just been.
 func (d Healings) Record(cluster, reason, cause string, now time.Time) error {
 	last, _ := d.Read(cluster) // a damaged file is replaced
 	h := last
-	h.Reason = shorten(reason)
+	h.Reason, h.Began = shorten(reason), time.Time{}
 	switch {
 	case reason == "":
 		h.Waiting = time.Time{}
@@ -72,6 +90,10 @@ func (d Healings) Record(cluster, reason, cause string, now time.Time) error {
 	if h == last && now.Sub(last.At).Abs() < healingSign {
 		return nil
 	}
+	return d.write(cluster, h, now)
+}
+
+func (d Healings) write(cluster string, h Healing, now time.Time) error {
 	h.At = now.UTC()
 	text, err := json.Marshal(h)
 	if err != nil {

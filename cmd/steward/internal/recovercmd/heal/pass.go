@@ -114,6 +114,7 @@ func (p *pass) mend(ctx context.Context) (c incident.Choice, cause string, err e
 		p.journal.Begun = nil
 		return c, "", p.journal.save()
 	case c.Action == incident.Rejoin:
+		_ = status.MachineHealings.Begin(p.cluster, time.Now()) // without it, stewardd only says too much
 		err = p.rejoin(ctx, c, vigil)
 	}
 	if err != nil {
