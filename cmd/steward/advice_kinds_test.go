@@ -47,6 +47,7 @@ var untypedAdvice = map[health.Kind]string{
 	"members-unseen":      "its command is for other machines",
 	"never-compacts":      "advises no command of steward",
 	"users-unrecorded":    "takes etcd 3.4",
+	"plan-open":           "takes a plan: plan-open.txtar",
 	"paused":              "typed in pause.txtar",
 	"tls":                 "takes a master: TestMachinesTLSCheck",
 	"copy-store":          "takes a copy: copies.txtar",

@@ -115,7 +115,7 @@ var faults = []fault{
 	{
 		name: "unreadable", happen: func(s *site) { s.write("secret", "another-secret", 0o600) },
 		findings: "warning backup-store", exit: 3, notReady: "main: store: ", verdict: "Needs attention",
-		message: "CRITICAL backup-store", alerts: "EtcdBackupMissing, EtcdBackupStoreDown",
+		message: "WARNING backup-store", alerts: "EtcdBackupMissing, EtcdBackupStoreDown",
 	},
 }
 

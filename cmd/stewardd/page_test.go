@@ -58,7 +58,7 @@ func TestPage(t *testing.T) {
 		top: "page: {fleet: true}",
 	})
 	d.awaitPage("backup", "Any moment · revisions", "0 gaps", "1 voter, 1 up", "leader", "of 2.0 GiB",
-		"not measured", "steward restore plan", "logarithmic time axis",
+		"not measured", "steward recover", "logarithmic time axis",
 		"no backup was ever verified", "steward backup verify",
 		"shown by "+r.etcd.Endpoint(0))
 	put, err := r.cli.Put(t.Context(), "after", "the snapshot")
@@ -111,7 +111,8 @@ func TestPage(t *testing.T) {
 	go func() { ended <- runner.Run(t.Context(), p, "m1"); close(begun) }()
 	steps := 0
 	for step := range begun {
-		d.awaitPage("plan", fmt.Sprintf("%d of 2 steps done", steps), "running m1 "+step, "plan status "+p.ID)
+		d.awaitPage("plan", fmt.Sprintf("%d of 2 steps done", steps), "running m1 "+step, "plan status "+p.ID,
+			"info plan "+p.ID+" is unfinished")
 		steps++
 		viewed <- true
 	}

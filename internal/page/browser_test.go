@@ -210,7 +210,7 @@ func (s *site) checkPointer() {
 	s.Call("Browser.grantPermissions",
 		browser.Params{"permissions": []string{"clipboardReadWrite", "clipboardSanitizedWrite"}}, nil)
 	s.pointAt(".how button", "mousePressed", "mouseReleased")
-	s.await("the restore is copied", `navigator.clipboard.readText().then(t => t === "steward restore plan")`)
+	s.await("the restore is copied", `navigator.clipboard.readText().then(t => t === "steward recover")`)
 	s.pointAt(".findings .command button", "mousePressed", "mouseReleased")
 	s.await("the command is copied", `navigator.clipboard.readText().then(t => t === "steward doctor")`)
 	s.checkQuiet("pointer")

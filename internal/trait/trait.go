@@ -21,8 +21,11 @@ const (
 	WarningAlerts
 	// OwnAlert has a rule of its own. Any other critical finding raises EtcdCriticalFinding.
 	OwnAlert
-	// Recoverable is repaired or ruled out by `steward recover`, even if its advice names no command.
+	// Recoverable is repaired or ruled out by `steward recover`, even if its advice names no command. Its
+	// alert's runbook names that command too.
 	Recoverable
+	// CriticalAlert is only a warning at first, but raises a critical alert, and so sends a critical message.
+	CriticalAlert
 )
 
 // A Row has the traits of a kind.

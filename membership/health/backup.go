@@ -111,6 +111,8 @@ type Backup struct {
 	// Daemons are those that have reported to the store, and Kits the hosts that have a node kit there.
 	Daemons []Daemon
 	Kits    []string
+
+	openPlan //nolint:unused // aside.Of reads it
 }
 
 // A Refusal names an object that a restore would not use because of its signature.
@@ -163,7 +165,7 @@ func (b backupJudge) judgeAll() {
 	for _, f := range []func(){
 		b.judgeBreaks, b.judgeAge, b.judgeRefusal, b.judgeLag, b.judgeGaps, b.judgeSnapshots, b.judgeLog,
 		b.judgeVerificationAge, b.judgeUpkeep, b.judgeRehearsal, b.judgeDaemons, b.judgeKits, b.judgeMaster,
-		b.judgeLoss, b.judgeDrop, b.judgeOwnKey,
+		b.judgeLoss, b.judgeDrop, b.judgeOwnKey, b.judgePlan,
 	} {
 		f()
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/plan"
 	"etcd-steward/membership/pki/check"
 )
 
@@ -168,6 +170,14 @@ var backupCases = []judgeCase{
 		func(in *Input) { in.Backup.PausedUntil, in.Backup.PausedWhy = in.Now.Add(time.Hour), "disks" },
 		[]finding{{Info, "paused", "", "disks", "pause --end"}},
 	},
+	{
+		"a plan that runs", withPlan("member-add", 14*time.Minute),
+		[]finding{{Info, "plan-open", "", "is unfinished", "plan status member-add-0123456789abcdef"}},
+	},
+	{
+		"an abandoned restore", withPlan("restore", 15*time.Minute),
+		[]finding{{Warning, "plan-open", "", "no progress for 15 minutes", "steward restore rollback"}},
+	},
 	{"a current standby", func(in *Input) { in.Standby = &Standby{Updated: now.Add(-time.Minute)} }, nil},
 	{
 		"a stale standby",
@@ -312,4 +322,14 @@ var backupCases = []judgeCase{
 		"a master without a kit", func(in *Input) { in.Backup.WithoutKit = "node1" },
 		[]finding{{Info, "kit-none", "", "no kit of node1", "backup kit"}},
 	},
+}
+
+// withPlan adds an open plan that was made a day ago, and has last changed some time ago.
+func withPlan(kind string, idle time.Duration) func(*Input) {
+	return func(in *Input) {
+		*aside.Of(in.Backup) = &plan.Status{
+			ID: kind + "-0123456789abcdef", Kind: kind, Title: "change it", Phase: plan.Open,
+			Made: now.Add(-24 * time.Hour), Changed: now.Add(-idle),
+		}
+	}
 }

@@ -35,28 +35,28 @@ const (
 // TestDocs copies the comment of each row, "severity: meaning", to the manual.
 var Kinds = trait.Declare([]trait.Row[Kind]{
 	// critical: No known member answers.
-	row(NoAnswer),
+	row(NoAnswer, trait.Recoverable),
 	// critical; warning if they have no leader: Members that a restore left out still run with their old
 	// data.
-	row(SplitBrain),
+	row(SplitBrain, trait.Recoverable),
 	// critical: Too few voters answer and follow one leader.
-	row(QuorumLost, trait.Counted, trait.OwnAlert),
+	row(QuorumLost, trait.Counted, trait.OwnAlert, trait.Recoverable),
 	// critical: This machine's etcd is set to start with `--force-new-cluster`.
 	row("force-new-cluster", trait.PerHost),
 	// critical: Members hold different data, or a stopped one has writes that the cluster lacks.
-	row(Divergence, trait.Counted, trait.OwnAlert),
+	row(Divergence, trait.Counted, trait.OwnAlert, trait.Recoverable),
 	// critical: An endpoint belongs to another cluster.
 	row("cluster-differs"),
 	// critical: The cluster does not continue its backups.
-	row(HistoryBreak, trait.OfBackups, trait.OwnAlert),
+	row(HistoryBreak, trait.OfBackups, trait.OwnAlert, trait.Recoverable),
 	// critical for up to an hour: The cluster ID changed (trend).
 	row(ClusterChanged, trait.Counted, trait.OwnAlert),
 	// critical for an hour: A member's revision went backwards (trend).
 	row(WentBack, trait.Counted, trait.OwnAlert),
 	// critical: etcd's own check found different data.
-	row(AlarmCorrupt, trait.Counted, trait.OwnAlert),
+	row(AlarmCorrupt, trait.Counted, trait.OwnAlert, trait.Recoverable),
 	// critical: A database reached its quota, so the cluster refuses writes.
-	row(AlarmNoSpace, trait.Counted, trait.OwnAlert),
+	row(AlarmNoSpace, trait.Counted, trait.OwnAlert, trait.Recoverable),
 	// critical: etcd has raised an unknown alarm.
 	row("alarm-other", trait.OwnAlert),
 	// warning: A removed member's alarm is still raised.
@@ -140,7 +140,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	// critical: Backups that a stewardd knew have vanished.
 	row(BackupLost, trait.OfBackups, trait.Published),
 	// warning at 2 intervals (12 h), critical at 8 (48 h): The newest good backup is old.
-	row(BackupStale, trait.OfBackups, trait.OwnAlert),
+	row(BackupStale, trait.OfBackups, trait.OwnAlert, trait.CriticalAlert),
 	// warning; critical for the newest backup: The store is unreadable, or that backup is archived or lacks
 	// its KMS key.
 	row("backup-store", trait.OfBackups),
@@ -151,7 +151,7 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	// warning on a master that was set up, else info: No stewardd runs on a member's machine.
 	row("daemon-none", trait.OfBackups),
 	// warning at the daemon's limit, or 5 min: The change log is behind.
-	row("record-lag", trait.OfBackups, trait.Published),
+	row("record-lag", trait.OfBackups, trait.Published, trait.CriticalAlert),
 	// warning until the next backup, then info: Some revisions cannot be restored.
 	row("record-gap", trait.OfBackups, trait.WarningAlerts),
 	// warning: A break cannot be ruled out, or the default backup is an import or abandoned restore that
@@ -192,6 +192,8 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("identity-unchecked", trait.OfBackups),
 	// info: `allow_identity_on_master` is set.
 	row("identity-on-master", trait.OfBackups),
+	// info; warning after 15 min without progress: A plan, such as a restore, is unfinished.
+	row("plan-open", trait.OfBackups, trait.WarningAlerts),
 	// info: Scheduled jobs are paused.
 	row("paused", trait.OfBackups),
 	// info: Signing keys were not pinned after setup.

@@ -15,9 +15,11 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/config/schedule"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
 	"etcd-steward/membership/health"
 )
 
@@ -36,6 +38,10 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 		return &health.Backup{}, nil
 	}
 	r, err := k.Repo(ctx)
+	open := make(chan *plan.Status, 1)
+	if err == nil {
+		go func(r *repo.Repo) { open <- openPlan(ctx, r) }(r)
+	}
 	if err == nil && c == nil {
 		var v *repo.View
 		if v, err = repo.OpenView(ctx, r, searched); err == nil {
@@ -53,6 +59,7 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 	case err != nil:
 		return &health.Backup{Configured: true, Store: k.Config.Store, Err: err, Hint: k.Hint(err)}, nil
 	}
+	*aside.Of(&f.Backup) = <-open
 	k.facts.Store(f)
 	return &f.Backup, f.Listing
 }

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/cmd/internal/checkup"
 	"etcd-steward/cmd/internal/status"
+	"etcd-steward/internal/aside"
 	"etcd-steward/membership/health"
 )
 
@@ -17,6 +18,7 @@ import (
 func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 	in := health.Input{Now: now, Standby: c.standby.current()}
 	recorder, failing := c.recorderFacts(), status.FailingJobs(c.outcomes())
+	open := c.shown.openPlan()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.health == nil { // otherwise, the survey judges the jobs
@@ -29,6 +31,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 		}
 		b.MaxAge, b.Spooled = cmp.Or(c.maxAge, b.MaxAge), "" // the recorder reports its own lag
 		checkup.SetRunning(&b, c.held.host, slices.Collect(maps.Keys(c.jobs)), recorder)
+		*aside.Of(&b) = open
 		in.Backup = &b
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.copies)) {

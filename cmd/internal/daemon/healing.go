@@ -43,6 +43,15 @@ func (r *healingReport) jobs(now time.Time) []status.Job {
 	return []status.Job{r.results.Job(r.cluster, r.since, now)}
 }
 
+// isUnderWay reports false if r is nil.
+func (r *healingReport) isUnderWay(now time.Time) bool {
+	if r == nil {
+		return false
+	}
+	last, _ := r.results.Read(r.cluster) // the job reports that
+	return last.IsUnderWay(now)
+}
+
 // problems returns nothing if r is nil.
 func (r *healingReport) problems(host string, now time.Time) (all []notify.Problem) {
 	if r == nil {

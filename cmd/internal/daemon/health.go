@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/status"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/aside"
@@ -134,9 +133,8 @@ func (w *watcher) surveyOnce(loop context.Context, log *slog.Logger) {
 		adaptToPods(found)
 	}
 	w.state.history.Add(v)
+	w.noteSurroundings(in, found) // first, so that no new finding is shown with old advice
 	w.state.recordSurvey(v, found, in.Certificates)
-	w.state.recoverApplies.Store(w.machine != nil && len(w.machine.Etcds) > 0 && incident.Applies(in))
-	w.state.recoverHelps.Store(w.machine != nil && incident.Helps(in, found))
 	for _, n := range w.state.takeNews() {
 		n.logTo(log)
 	}

@@ -6,16 +6,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/health"
 )
 
 // healthState holds the results of the surveys of a cluster's members.
 type healthState struct {
-	// recoverApplies reports that `steward recover` may change this master, and recoverHelps that it has
-	// something to do about the last survey.
-	recoverApplies, recoverHelps atomic.Bool
-
+	around  atomic.Pointer[surroundings]
 	history *health.History
 
 	mu      sync.Mutex
@@ -34,6 +32,7 @@ type healthState struct {
 	replaced  time.Time // when another ID was last seen; zero if never
 
 	learners     map[uint64]time.Time // when each was first seen as a learner
+	names        map[string]string    // by ID in hex; also of members that were removed since
 	certificates []health.Certificate
 	tracker
 }
@@ -46,7 +45,9 @@ type hashing struct {
 }
 
 func newHealthState() *healthState {
-	return &healthState{history: health.NewHistory(), learners: map[uint64]time.Time{}}
+	return &healthState{
+		history: health.NewHistory(), learners: map[uint64]time.Time{}, names: map[string]string{},
+	}
 }
 
 func (h *healthState) lastView() *probe.View {
@@ -85,6 +86,9 @@ func (h *healthState) recordSurvey(v *probe.View, found []health.Finding, certif
 	h.view, h.certificates = v, certificates
 	if agreed.Members != nil {
 		h.members = agreed.Members
+	}
+	for _, m := range agreed.Members {
+		h.names[incident.ID(m.ID)] = m.Name
 	}
 	h.updateFindings(h.withHashes(v, found), v.At)
 }

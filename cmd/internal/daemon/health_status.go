@@ -38,7 +38,7 @@ func (s *state) statusPage(w http.ResponseWriter, _ *http.Request) {
 		}
 		for _, f := range found {
 			page.Line("%s: %s (%s)", f.Severity, f.Text, f.Kind)
-			printDetails(page, f)
+			h.printDetails(page, f)
 		}
 		if h != nil {
 			h.print(page, now)
@@ -102,15 +102,16 @@ func (h *healthState) print(page *term.Page, now time.Time) {
 			who = f.Member + ": "
 		}
 		page.Line("%s: %s%s (%s, since %s)", f.Severity, who, f.Text, f.Kind, f.at.UTC().Format(time.RFC3339))
-		printDetails(page, f.Finding)
+		h.printDetails(page, f.Finding)
 	}
 }
 
-func printDetails(page *term.Page, f health.Finding) {
+// printDetails also works if h is nil.
+func (h *healthState) printDetails(page *term.Page, f health.Finding) {
 	if f.Evidence != "" {
 		page.Line("  evidence: %s", f.Evidence)
 	}
 	if f.Next != "" {
-		page.Line("  next: %s", f.Next)
+		page.Line("  next: %s", h.firstAdvice(f))
 	}
 }

@@ -93,3 +93,36 @@ func TestAlertsFollowRows(t *testing.T) {
 		t.Errorf("no such rules: %v", traitOf)
 	}
 }
+
+// TestRunbooksLeadWithRecover compares the alerts and their runbooks with the first advice of their findings.
+func TestRunbooksLeadWithRecover(t *testing.T) {
+	const command = "steward recover"
+	alertOf := map[health.Kind]string{
+		health.QuorumLost: "EtcdQuorumLost", health.Divergence: "EtcdDataDiffers",
+		health.HistoryBreak: "EtcdHistoryBreak", health.AlarmCorrupt: "EtcdAlarmRaised",
+		health.AlarmNoSpace: "EtcdAlarmRaised", "fault-tolerance": "EtcdNoFurtherFailure",
+		"unreachable": "EtcdMemberDown",
+	}
+	runbook := func(alert string) string {
+		_, text, _ := strings.Cut(string(monitoring.Read(t, "RUNBOOKS.md")), "\n## "+alert+"\n")
+		text, _, _ = strings.Cut(text, "\n## ")
+		return text
+	}
+	want, shared := map[string]bool{}, runbook("EtcdCriticalFinding")
+	for _, k := range health.Kinds {
+		switch recoverable := trait.Has(k, trait.Recoverable); {
+		case alertOf[k] != "":
+			want[alertOf[k]] = recoverable
+		case recoverable != (strings.Contains(shared, "`"+string(k)+"`") && strings.Contains(shared, command)):
+			t.Errorf("the runbook of EtcdCriticalFinding and the row of %s disagree", k)
+		}
+	}
+	for _, r := range monitoring.Rules(t) {
+		inSummary := strings.HasSuffix(r.Annotations["summary"], ": "+command)
+		inRunbook := strings.Contains(runbook(r.Alert), "```sh\n"+command+"\n")
+		if inSummary != want[r.Alert] || inRunbook != want[r.Alert] {
+			t.Errorf("%s: recover is in the summary: %t, first in the runbook: %t; want %t", r.Alert, inSummary,
+				inRunbook, want[r.Alert])
+		}
+	}
+}

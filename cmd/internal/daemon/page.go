@@ -10,7 +10,6 @@ import (
 
 	"etcd-steward/backup/changes/record"
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/internal/hint"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/version"
@@ -36,24 +35,9 @@ func (s *state) pageModel() page.Model {
 			h.fillPage(&c, m.Now)
 		}
 		clusters[name].fillPage(&c, m.Now)
-		if h != nil {
-			h.leadWithRecover(&c)
-		}
 		m.Clusters = append(m.Clusters, c)
 	}
 	return m
-}
-
-// leadWithRecover puts that command before the advice of the worst finding, if it would help.
-func (h *healthState) leadWithRecover(out *page.Cluster) {
-	hasBreak := out.Backups != nil && out.Backups.AfterBreak
-	helps := h.recoverHelps.Load() || (hasBreak && h.recoverApplies.Load())
-	if !helps || len(out.Findings) == 0 {
-		return
-	}
-	slices.SortStableFunc(out.Findings, func(a, b page.Finding) int { return int(b.Level - a.Level) })
-	worst := &out.Findings[0]
-	worst.Next = hint.Join("; ", hint.F("as root on a master: {steward recover}"), worst.Next)
 }
 
 // fillPage adds the backups, their findings, the jobs and the plan.
@@ -66,9 +50,9 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 	c.mu.Lock()
 	changes, backups, drills, newest := c.changes, c.held.page, c.held.drills, c.held.newest
 	c.mu.Unlock()
-	found := c.backupFindings(now)
+	found, h := c.backupFindings(now), c.watched()
 	for _, f := range found {
-		out.Findings = append(out.Findings, pageFinding(since{Finding: f}))
+		out.Findings = append(out.Findings, h.pageFinding(since{Finding: f}))
 	}
 	if backups != nil {
 		var live record.Status
@@ -87,13 +71,14 @@ func (c *clusterState) fillPage(out *page.Cluster, now time.Time) {
 	}
 }
 
-func pageFinding(f since) page.Finding {
+// pageFinding also works if h is nil.
+func (h *healthState) pageFinding(f since) page.Finding {
 	levels := map[health.Severity]page.Level{
 		health.Info: page.Info, health.Warning: page.Warning, health.Critical: page.Critical,
 	}
 	return page.Finding{
 		Level: levels[f.Severity], Member: f.Member, Text: f.Text, Evidence: f.Evidence, Since: f.at,
-		Next: hint.Behind(&f.Finding, f.Next),
+		Next: h.firstAdvice(f.Finding),
 	}
 }
 
@@ -122,7 +107,7 @@ func (h *healthState) fillPage(out *page.Cluster, now time.Time) {
 		out.Survey.Members = append(out.Survey.Members, one)
 	}
 	for _, f := range h.found {
-		out.Findings = append(out.Findings, pageFinding(f))
+		out.Findings = append(out.Findings, h.pageFinding(f))
 	}
 	all := slices.Clone(h.certificates)
 	for _, a := range h.view.Answers {

@@ -22,8 +22,15 @@ const (
 type pageState struct {
 	viewed chan struct{} // full if the page was requested since the last round
 
-	mu   sync.Mutex
-	plan *page.Plan
+	mu     sync.Mutex
+	plan   *page.Plan
+	status *plan.Status // of the same plan, for its finding
+}
+
+func (s *pageState) openPlan() *plan.Status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.status
 }
 
 func newPageState() *pageState { return &pageState{viewed: make(chan struct{}, 1)} }
@@ -36,7 +43,7 @@ func (s *pageState) noteView() {
 }
 
 // pageReader reads the store for the page, so that no request does. It is apart from the watchdog: a store
-// that hangs here makes only the page stale.
+// that hangs here makes only the page and the finding about a plan stale.
 type pageReader struct {
 	c      *cluster
 	config *config.Config
@@ -89,6 +96,7 @@ func (r *pageReader) readPlan(loop context.Context) {
 	defer cancel()
 	board := r.c.repo.Plans(plan.DocumentKind)
 	var shown *page.Plan
+	var status *plan.Status
 	id, err := plan.Newest(ctx, board)
 	if err == nil && id != "" && id != r.ended {
 		var p *plan.Plan
@@ -98,7 +106,7 @@ func (r *pageReader) readPlan(loop context.Context) {
 		case st.Phase.Finished():
 			r.ended = id
 		case st.Phase != "":
-			shown = pagePlan(p, st)
+			shown, status = pagePlan(p, st), p.Status(st)
 		}
 	}
 	if err != nil {
@@ -110,7 +118,7 @@ func (r *pageReader) readPlan(loop context.Context) {
 	state := r.c.state.shown
 	state.mu.Lock()
 	defer state.mu.Unlock()
-	state.plan = shown
+	state.plan, state.status = shown, status
 }
 
 // pagePlan returns the steps of a plan in the order of their execution.

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"slices"
 	"time"
 
 	"etcd-steward/cmd/internal/notify"
@@ -9,29 +10,36 @@ import (
 	"etcd-steward/membership/health"
 )
 
-// observation returns the critical findings about the members, and those about backups that are no mere
-// advice.
+// observation returns the problems that deserve a message. One that is held back counts as unknown, so that
+// it is not taken for resolved.
 func (c *clusterState) observation(host string, now time.Time) notify.Observation {
-	read := c.storeWorks()
-	problems := append(c.backupProblems(host, now), c.healingReport().problems(host, now)...)
-	answered, compared := true, true // without surveys, old findings end
-	if h := c.watched(); h != nil {
-		var found []notify.Problem
-		found, answered, compared = h.criticalFindings(host)
-		problems = append(problems, found...)
-	}
+	read, healer, members := c.storeWorks(), c.healingReport(), c.memberProblems(host, now)
+	healing := healer.isUnderWay(now)
+	problems := slices.Concat(c.backupProblems(host, now), healer.problems(host, now), members.all)
+	problems = slices.DeleteFunc(problems, func(p notify.Problem) bool {
+		kind := health.Kind(p.Kind)
+		return slices.Contains(members.explained, kind) ||
+			(healing || members.apart) && !p.Warning && !trait.Has(kind, trait.PerHost)
+	})
 	return notify.Observation{At: now, Problems: problems, Unknown: func(name string) bool {
 		switch kind := health.Kind(name); {
+		case healing, slices.Contains(members.explained, kind):
+			return true
 		case trait.Has(kind, trait.OfStandby):
 			return c.standby.current() == nil
 		case kind.OfBackups():
 			return !read
+		case kind == health.NoAnswer:
+			return !members.surveyed
 		case kind == health.Divergence:
-			return !answered || !compared
+			return !members.answered || !members.compared
 		}
-		return !answered
+		return !members.answered
 	}}
 }
+
+// maxEvidence is the length beyond which a message leaves the evidence to `steward health`.
+const maxEvidence = 160
 
 const jobFailing = "job-failing"
 
@@ -42,7 +50,7 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 	running, failure := c.jobs["snapshot"].progress(now)
 	_, defragFailure := c.jobs["defrag"].progress(now)
 	c.mu.Unlock()
-	read := c.storeWorks()
+	read, found, h := c.storeWorks(), c.backupFindings(now), c.watched()
 	if defragFailure != nil && read {
 		all = append(all, notify.Problem{
 			Kind: jobFailing, Subject: "defrag", Text: "defragmentation failed: " + defragFailure.Error(),
@@ -52,13 +60,17 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 	if failure != nil && read {
 		all = append(all, notify.Problem{
 			Kind: jobFailing, Subject: "snapshot", Text: "backup failed: " + failure.Error(),
-			Next: hint.F("{journalctl -u stewardd}").String(),
+			Next:    h.inMessage(hint.F("{journalctl -u stewardd}")),
+			Warning: len(ofKind(found, health.BackupMissing)) == 0, // it is announced in place of that
 		})
 	}
-	for _, f := range c.backupFindings(now) {
+	for _, f := range found {
 		p := notify.Problem{
-			Kind: string(f.Kind), Text: f.Text + ": " + f.Evidence, Next: f.Next,
-			Warning: f.Severity < health.Critical && f.NotReady == "",
+			Kind: string(f.Kind), Text: f.Text, Next: h.oneCommand(f),
+			Warning: f.Severity < health.Critical && !trait.Has(f.Kind, trait.CriticalAlert),
+		}
+		if f.Evidence != "" && len(f.Evidence) <= maxEvidence {
+			p.Text += ": " + f.Evidence
 		}
 		switch {
 		case f.Severity == health.Info, f.Kind == jobFailing: // jobs have messages of their own
@@ -71,6 +83,10 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 			continue // the snapshot that ends it is under way, or its failure is announced
 		case f.Kind == health.BackupDamaged && p.Warning: // it must not hide new damage
 			p.Subject = "older changes"
+		case f.Kind == "backup-store" && !p.Warning: // an outage must not hide it
+			p.Subject = "newest backup"
+		case f.Kind == health.HistoryBreak && c.lastHeld().backup.Stray != "" && c.healingReport() != nil:
+			p.After = patience // the cluster goes on, and that member's healer may not have begun yet
 		}
 		all = append(all, p)
 	}
@@ -86,21 +102,4 @@ func (j *jobState) progress(now time.Time) (running bool, failure error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !j.running.IsZero() || now.Sub(j.lastSuccess) < 2*observeLimit, j.lastErr
-}
-
-// criticalFindings also reports whether a member answered, and whether the members' data were compared.
-func (h *healthState) criticalFindings(host string) (all []notify.Problem, answered, compared bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, f := range h.found {
-		if f.Severity != health.Critical {
-			continue
-		}
-		p := notify.Problem{Kind: string(f.Kind), Subject: f.Member, Text: f.Text, Next: f.Next}
-		if p.Subject == "" && trait.Has(f.Kind, trait.PerHost) {
-			p.Subject = host
-		}
-		all = append(all, p)
-	}
-	return all, h.view != nil && len(h.view.Answering()) > 0, h.hashed != nil || len(h.members) == 1
 }

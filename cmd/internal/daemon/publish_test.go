@@ -22,7 +22,7 @@ func TestPublishFindings(t *testing.T) {
 	p := &publisher{cluster: &cluster{
 		name: "main", host: "m1", repo: repository{Repo: r}, cfg: &config.Cluster{}, maxAge: time.Hour,
 		log: slog.New(slog.DiscardHandler), health: newHealthState(), pulse: newPulse(),
-		state: &clusterState{},
+		state: newState().cluster("main"),
 	}}
 	began := time.Now().Add(-24 * time.Hour)
 	for _, step := range []struct {

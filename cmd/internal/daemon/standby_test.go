@@ -28,7 +28,7 @@ func TestStandbyRest(t *testing.T) {
 // TestStandbyAnnounced checks that a divergence is announced, outlasts a failed update, and cannot be
 // resolved by a daemon without a standby.
 func TestStandbyAnnounced(t *testing.T) {
-	c, log, now := &clusterState{}, slog.New(slog.DiscardHandler), time.Now()
+	c, log, now := newState().cluster("main"), slog.New(slog.DiscardHandler), time.Now()
 	if !c.observation("h", now).Unknown("standby-diverged") {
 		t.Error("a daemon without a standby claims to know")
 	}

@@ -8,6 +8,44 @@ import (
 	"etcd-steward/membership/health"
 )
 
+// A Use says what `steward recover` can do about the findings of a checkup.
+type Use int
+
+// The uses.
+const (
+	// Useless is for a cluster that it must not change, or would find nothing to do about.
+	Useless Use = iota
+	// Allowed is for a checkup that has seen too little to rule it out, such as a daemon's survey.
+	Allowed
+	Helpful
+)
+
+// UseOfRecover judges a survey of the members, which has read neither a disk nor the store.
+func UseOfRecover(in health.Input, findings []health.Finding) Use {
+	switch {
+	case Helps(in, findings):
+		return Helpful
+	case Applies(in):
+		return Allowed
+	}
+	return Useless
+}
+
+// FirstAdvice returns what a person should do first about a finding: command, which is the caller's way to
+// say `steward recover`, or else the finding's own advice. health, the status page and messages all show it.
+func FirstAdvice(f health.Finding, use Use, command hint.Text) hint.Text {
+	own := hint.Behind(&f, f.Next)
+	switch {
+	case f.Severity == health.Info:
+	case f.Kind == health.NoAnswer && f.Cause == health.CauseObstacle && !Covers("", own):
+		// Its advice removes the reason why etcd does not start.
+	case use == Helpful && Covers(f.Kind, own),
+		use == Allowed && f.Severity == health.Critical && trait.Has(f.Kind, trait.Recoverable):
+		return command
+	}
+	return own
+}
+
 // Covers reports whether a finding's advice is something that `steward recover` would choose or rule out by
 // itself. That for a missing member names no command right after an election.
 func Covers(kind health.Kind, advice hint.Text) bool {

@@ -168,7 +168,7 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 		r.Recover = c.Complete(hint.F("{steward recover}"))
 	}
 	if !r.Recover.IsZero() && !c.JSON() && !c.Page().Wide {
-		r.leadWithRecover()
+		r.keepFirstAdvice()
 	}
 	if id := in.View.Agreed().ClusterID; id != 0 {
 		r.ClusterID = fmt.Sprintf("%016x", id)
@@ -183,14 +183,10 @@ func newHealthReport(c *command.Call, cluster string, in health.Input) healthRep
 	return r
 }
 
-// leadWithRecover replaces the advice that `steward recover` would follow, so that a person has one thing
-// to type.
-func (r *healthReport) leadWithRecover() {
-	for i := range r.Findings {
-		f := &r.Findings[i]
-		if f.Severity > health.Info && incident.Covers(f.Kind, hint.Behind(f, f.Next)) {
-			f.Next = r.Recover.String()
-		}
+// keepFirstAdvice gives a person one thing to type, where `steward recover` helps.
+func (r *healthReport) keepFirstAdvice() {
+	for i, f := range r.Findings {
+		r.Findings[i].Next = incident.FirstAdvice(f, incident.Helpful, r.Recover).String()
 	}
 }
 

@@ -14,9 +14,11 @@ func TestLeadsWithRecoverAfterElection(t *testing.T) {
 		{Kind: "fault-tolerance", Severity: health.Warning, Next: "start etcd on m3; " + later},
 		{Kind: "unreachable", Severity: health.Warning, Next: "on its host: steward doctor; " + later},
 		{Kind: "members-differ", Severity: health.Warning, Next: later},
+		{Kind: health.HistoryBreak, Severity: health.Critical, Next: "stop that etcd"},
+		{Kind: health.NoAnswer, Severity: health.Critical, Cause: health.CauseObstacle, Next: "mount it"},
 	}}
-	r.leadWithRecover()
-	for i, want := range []string{"steward recover", "steward recover", later} {
+	r.keepFirstAdvice()
+	for i, want := range []string{"steward recover", "steward recover", later, "steward recover", "mount it"} {
 		if f := r.Findings[i]; f.Next != want {
 			t.Errorf("%s: got %q, want %q", f.Kind, f.Next, want)
 		}

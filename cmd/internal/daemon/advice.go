@@ -1,0 +1,63 @@
+package daemon
+
+import (
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host"
+	"etcd-steward/membership/health"
+)
+
+// surroundings are what the last survey has shown about the place of the daemon.
+type surroundings struct {
+	use           incident.Use
+	besideService bool // the members run in other pods
+	// hadEtcd reports that any survey found a unit or a manifest of etcd here, and hasEtcd that the last did.
+	hadEtcd, hasEtcd bool
+}
+
+// lastSurroundings returns the zero value if h is nil.
+func (h *healthState) lastSurroundings() surroundings {
+	if h == nil || h.around.Load() == nil {
+		return surroundings{}
+	}
+	return *h.around.Load()
+}
+
+// lostEtcd reports whether this machine's etcd was taken away, as `kubeadm reset` does.
+func (h *healthState) lostEtcd() bool {
+	s := h.lastSurroundings()
+	return s.hadEtcd && !s.hasEtcd
+}
+
+// noteSurroundings follows a survey.
+func (w *watcher) noteSurroundings(in health.Input, found []health.Finding) {
+	s := surroundings{besideService: w.besideService, hasEtcd: w.machine != nil && len(w.machine.Etcds) > 0}
+	s.hadEtcd = s.hasEtcd || w.state.lastSurroundings().hadEtcd
+	if w.machine != nil && !w.besideService {
+		s.use = incident.UseOfRecover(in, found)
+	}
+	w.state.around.Store(&s)
+}
+
+// firstAdvice returns the advice of a finding for the pages. h can be nil.
+func (h *healthState) firstAdvice(f health.Finding) hint.Text {
+	return incident.FirstAdvice(f, h.lastSurroundings().use, hint.F("as root on a master: {steward recover}"))
+}
+
+// oneCommand returns the advice of a finding for a message. h can be nil.
+func (h *healthState) oneCommand(f health.Finding) string {
+	return h.inMessage(h.firstAdvice(f).Parsed())
+}
+
+// inMessage leaves any choice between commands to `steward health`. h can be nil.
+func (h *healthState) inMessage(next hint.Text) string {
+	inPods := h.lastSurroundings().besideService
+	if inPods {
+		next = host.AdaptToPods(next)
+	}
+	n := len(next.Lines())
+	if n == 1 || n == 0 && inPods && !next.IsZero() {
+		return next.String()
+	}
+	return hint.F("{steward health}").String()
+}

@@ -1,0 +1,41 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/plan"
+)
+
+// openPlan is the unfinished plan in the store; nil if there is none, or that is unknown.
+type openPlan = aside.Value[*plan.Status] //nolint:unused // aside.Of reads it
+
+// planStall is how long a plan may go without a change of its state.
+const planStall = 15 * time.Minute
+
+// judgePlan measures up to the reading of the store, since the plan may have advanced after it.
+func (b backupJudge) judgePlan() {
+	p := *aside.Of(&b.Backup)
+	if p == nil {
+		return
+	}
+	severity, f := Info, draft{
+		Text: "plan " + p.ID + " is unfinished", Evidence: fmt.Sprintf("%s (%s)", p.Title, p.Phase),
+		Next: hint.F("{steward plan status %s}", p.ID),
+	}
+	idle := b.Read.Sub(cmp.Or(p.Changed, p.Made))
+	if idle >= planStall {
+		severity = Warning
+		f.Text += ", and has made no progress for " + span(idle)
+	}
+	if p.Kind == "restore" && p.Phase == plan.Open {
+		f.Next = hint.F("%s; if nobody is running it, to finish it: {steward recover}", f.Next)
+	}
+	if p.Kind == "restore" && !p.RollbackOver {
+		f.Next = hint.F("%s; to give it up, on each of its masters: {steward restore rollback}", f.Next)
+	}
+	b.add(severity, "plan-open", 0, f)
+}
