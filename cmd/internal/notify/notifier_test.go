@@ -343,7 +343,7 @@ func TestRateLimit(t *testing.T) {
 func TestMessage(t *testing.T) {
 	at := time.Date(2026, 3, 1, 3, 4, 5, 0, time.UTC)
 	full := noSpace
-	full.Next = "steward nospace"
+	full.Next = "as root on a master: steward recover"
 	got := compose("main", "m1", []*tracked{
 		{Problem: noQuorum, Phase: gone, Since: at.Add(-time.Hour), Ended: at.Add(-4 * time.Minute)},
 		{Problem: full, Phase: firm, Since: at},
