@@ -118,7 +118,7 @@ func TestMessagesLeadWithRecover(t *testing.T) {
 func TestSeverityOfMessages(t *testing.T) {
 	s := newSpeaker(t)
 	s.storeFailed(errors.New("unreachable"))
-	s.expect("WARNING backup-store/ > steward backup list")
+	s.expect("CRITICAL backup-old/ after 1h0m0s > steward health", "WARNING backup-store/ > steward backup list")
 	s.storeAnswered(heldSince(time.Now().Add(-2 * time.Hour)))
 	s.expect("CRITICAL backup-old/ > steward health") // its advice has two commands
 	s.hold(func(*health.Backup) {})

@@ -186,7 +186,7 @@ func noteMilestone(s *command.Session, p *plan.Plan, step plan.Step) {
 	isStep := func(action string) bool { return step.Name == cluster.StepName(action, 0, p.Parties()[0]) }
 	switch {
 	case isStep(cluster.Rebuild):
-		s.Note("building the new data on each master; nothing is stopped for that")
+		s.Note("building the new data on each master, beside the old")
 	case isStep(cluster.Fence):
 		s.Note("%s: the outage begins: stopping etcd and the control plane", now)
 	case isStep(cluster.Start):
