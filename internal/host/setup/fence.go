@@ -203,7 +203,11 @@ func (c *Control) WakeKubelet(ctx context.Context, say func(string, ...any), w *
 		return err
 	}
 	say("restarting the kubelet: it has not started %s within %v", w.Name, limit)
-	return c.Services.Do(ctx, verbTryRestart, kubelet.Unit)
+	err = c.Services.Do(ctx, verbTryRestart, kubelet.Unit)
+	if err != nil {
+		return err
+	}
+	return c.endStuckAPIServers(ctx, say, nil)
 }
 
 const processPoll = 100 * time.Millisecond

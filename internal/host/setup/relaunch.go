@@ -48,7 +48,11 @@ func (c *Control) Relaunch(ctx context.Context, w *host.Workload, say func(strin
 	if err := change(); err != nil {
 		return err
 	}
-	return c.relaunchUnit(ctx, w)
+	err := c.relaunchUnit(ctx, w)
+	if err != nil || w != c.Machine.Kubelet {
+		return err
+	}
+	return c.endStuckAPIServers(ctx, say, nil)
 }
 
 // staysDown is how long a restarted unit must be down to count as failed. It passes such states briefly.
@@ -278,6 +282,10 @@ func (r *podRestart) awaitPod(ctx context.Context) error {
 		r.say("restarting the kubelet: it has not replaced %s within %v", r.w.Name,
 			time.Since(began).Round(time.Second))
 		if err := r.Services.Do(ctx, VerbRestart, r.kubeletUnit()); err != nil {
+			return err
+		}
+		err = r.endStuckAPIServers(ctx, r.say, r.w)
+		if err != nil {
 			return err
 		}
 		f := podFence{control: r.Control}
