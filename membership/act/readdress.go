@@ -37,6 +37,11 @@ func (l *local) readdress(ctx context.Context) error {
 				",")
 		}
 	}
+	if l.runsWith(ctx, settings) {
+		l.Say("etcd has that address already, and keeps running")
+		l.Output = Configured{Etcd: l.etcd.Name}
+		return nil
+	}
 	return l.restart(ctx, func() error {
 		edits, err := setup.Configure(l.Machine, l.etcd, settings, l.Plan.ID)
 		if err == nil {
@@ -44,6 +49,19 @@ func (l *local) readdress(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// runsWith reports whether a cluster's only member has these settings and listens at its new peer URLs, as
+// after `member update` has changed its machine's files. A client URL would be published only by a restart.
+func (l *local) runsWith(ctx context.Context, settings map[string]string) bool {
+	to := l.basis.Updates
+	for flag, value := range settings {
+		if l.etcd.Value(flag) != value {
+			return false
+		}
+	}
+	open, err := address.Listening(ctx, to.PeerURLs)
+	return err == nil && len(open) == len(to.PeerURLs) && len(to.ClientURLs) == 0 && len(l.basis.Members) == 1
 }
 
 // listenAt returns at which further URLs etcd must listen to serve these, which must lead to this machine.

@@ -71,7 +71,7 @@ func readdressOnlyMember(ctx context.Context, s *command.Session, member, peerUR
 
 func noteOldAddress(s *command.Session, old string) {
 	s.Note("clients elsewhere must use the new address instead of %s", old)
-	if len(s.Machine().Part("kube-apiserver")) > 0 {
+	if len(s.Machine().Part("kube-apiserver")) > 0 && s.Parent == nil { // that lists the tasks
 		s.Note("so must Kubernetes' nodes and ConfigMaps: docs/restore/new-machines.md")
 	}
 }
@@ -94,9 +94,28 @@ func startReaddressed(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	// The plan explains an etcd that does not answer.
-	_, err = wait.Until(ctx, time.Second, startsWithin, func() (bool, error) {
+	serves, err := wait.Until(ctx, time.Second, startsWithin, func() (bool, error) {
 		v, err := probe.Look(ctx, access, probe.Options{GivenOnly: true})
 		return err == nil && v.Agreed().Quorum, err
 	})
-	return err
+	if err != nil || !serves {
+		return err
+	}
+	return restartControlPlane(ctx, s)
+}
+
+// restartControlPlane waits for the API server first, since a kubelet without one replaces no pod. The member
+// list must be updated whatever becomes of Kubernetes, so a failure is a warning.
+func restartControlPlane(ctx context.Context, s *command.Session) error {
+	m := s.Machine()
+	var err error
+	for _, w := range m.Part("kube-apiserver") {
+		s.Note("waiting for %s", w.Label())
+		err = errors.Join(err, awaitAPIServer(ctx, setup.NewControl(m), w, s.Note, readyWithin))
+	}
+	err = errors.Join(err, inplace.RestartStale(ctx, m, s.Note))
+	if err != nil && ctx.Err() == nil {
+		s.Note("WARNING: Kubernetes may not work at the new address: %v", err)
+	}
+	return ctx.Err()
 }
