@@ -172,11 +172,11 @@ func checkProgram(ctx context.Context, j *job) (string, error) {
 		j.Say("warning: the backup is of etcd %s, and this machine has %s: etcd supports upgrades by one "+
 			"minor version only", was, have)
 	}
-	return have.String(), checkVersion(have, cmp.Or(j.basis.ServerVersion, j.basis.EtcdVersion))
+	return have.String(), checkVersion(j.etcd, have, cmp.Or(j.basis.ServerVersion, j.basis.EtcdVersion))
 }
 
 // checkVersion refuses an etcd that is older than the one for which the data are made: it would not start.
-func checkVersion(have *semver.Version, madeFor string) error {
+func checkVersion(e *host.Workload, have *semver.Version, madeFor string) error {
 	if strings.Count(madeFor, ".") == 1 {
 		madeFor += ".0"
 	}
@@ -184,9 +184,15 @@ func checkVersion(have *semver.Version, madeFor string) error {
 	if err != nil || have.Major == want.Major && have.Minor >= want.Minor {
 		return nil //nolint:nilerr // the backup does not tell
 	}
+	remedy := hint.F("install etcd %d.%d here", want.Major, want.Minor)
+	if e.Kind == host.StaticPod {
+		remedy = hint.F("in %s, replace the image %s with one of etcd %d.%d", e.Manifest, e.Image,
+			want.Major, want.Minor)
+	}
 	return fail.Refused(fmt.Errorf("this machine has etcd %s, and the data are made for etcd %d.%d",
 		have, want.Major, want.Minor),
-		hint.F("install etcd %d.%d here; or {steward restore rollback}, and then {steward restore plan --server-version %d.%d}", want.Major, want.Minor, have.Major, have.Minor))
+		hint.F("%s; or {steward restore rollback}, and then {steward restore plan --server-version %d.%d}",
+			remedy, have.Major, have.Minor))
 }
 
 // checkCertificate returns an error if etcd could not use a certificate now.

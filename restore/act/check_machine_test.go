@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coreos/go-semver/semver"
+
 	"etcd-steward/integration/dirhost"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/lab"
@@ -33,6 +35,16 @@ func TestExpired(t *testing.T) {
 		if err := checkCertificate(c.cert, now); (err != nil) != c.refused {
 			t.Errorf("%+v: %v", c.cert, err)
 		}
+	}
+}
+
+// TestOlderImage: installing a program does not help a static pod.
+func TestOlderImage(t *testing.T) {
+	e := &host.Workload{Kind: host.StaticPod}
+	e.Manifest, e.Image = "/manifests/etcd.yaml", "etcd:3.5.21-0"
+	got := fail.HintOf(checkVersion(e, semver.New("3.5.21"), "3.6"))
+	if !strings.HasPrefix(got, "in /manifests/etcd.yaml, replace the image etcd:3.5.21-0 with one of etcd 3.6; ") {
+		t.Error(got)
 	}
 }
 

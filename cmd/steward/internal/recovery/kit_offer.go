@@ -1,9 +1,12 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 
 	"filippo.io/age"
 
@@ -13,6 +16,7 @@ import (
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host"
 	"etcd-steward/restore/cluster"
 	"etcd-steward/restore/install"
 	"etcd-steward/restore/move"
@@ -70,9 +74,35 @@ func (r *Restoration) offerKit(ctx context.Context, all kits.Kits, m cluster.Mem
 	if err != nil {
 		return err
 	}
+	image := olderImage(content, cmp.Or(r.basis.ServerVersion, r.basis.EtcdVersion))
+	if image != "" {
+		r.warn("if %s is empty, the restore will stop there before it changes any data: its node kit runs %.200s, "+
+			"which is older than the data. Then change the image in etcd's manifest, and repeat the command",
+			m.Name, image)
+	}
 	r.basis.Kits[r.basis.Party(m)] = cluster.Kit{Host: found.Host, ID: found.ID}
 	r.secondaryObjects = append(r.secondaryObjects, r.site.Repo.Cluster()+"/"+found.Object.Key)
 	return nil
+}
+
+// etcdImage matches etcd's image in a manifest. Its second group is the minor version.
+var etcdImage = regexp.MustCompile(`(?m)^[\s-]*image:\s*["']?(\S*etcd:v?3\.(\d+)\.[^\s"']+)`)
+
+// olderImage returns the image of a kit's etcd if that cannot run data that is made for a version; else "".
+func olderImage(k *kit.Kit, madeFor string) string {
+	var want int
+	_, _ = fmt.Sscanf(madeFor, "3.%d", &want) // no image is older than an unknown version
+	for _, e := range k.Entries {
+		found := etcdImage.FindSubmatch(e.Data)
+		if found == nil || host.PodInManifest(e.Data) == "" {
+			continue
+		}
+		have, err := strconv.Atoi(string(found[2]))
+		if err == nil && have < want {
+			return string(found[1])
+		}
+	}
+	return ""
 }
 
 // matchingVersion returns a host's newest kit that has this machine's encryption configuration: API servers
