@@ -69,6 +69,7 @@ func TestSetupRepairs(t *testing.T) {
 	out := wantShell(t, m, 0, "Join code: ", command+"; test ! -e /etc/steward/.steward.yaml.tmp-1")
 	wantShell(t, m, 0, "^unchanged(.|\n)*join code. If you have lost it", command+" 2>/dev/null")
 	m.Systemctl(t, "start", "steward-kit.service")
+	wantKitTimerKept(t, m)
 
 	// A second signing key stands in for a second master.
 	code := regexp.MustCompile("Join code: (.*)").FindStringSubmatch(out)[1]
@@ -204,4 +205,17 @@ func TestSetupKilled(t *testing.T) {
 		}
 		wantUndone(t, m)
 	}
+}
+
+// wantKitTimerKept: a restart of stewardd does not postpone the next kit, and its stop ends the timer.
+func wantKitTimerKept(t *testing.T, m *machines.Machine) {
+	const timer, since = "steward-kit.timer", "ActiveEnterTimestampMonotonic"
+	before := m.Property(t, timer, since)
+	m.Systemctl(t, "restart", "stewardd")
+	if m.Property(t, timer, since) != before || m.Property(t, timer, "ActiveState") != "active" {
+		t.Error("the timer has not kept running")
+	}
+	m.Script(t, "systemctl stop stewardd; timeout 30 sh -c 'while systemctl is-active "+timer+"; do sleep 0.1; done'")
+	m.Systemctl(t, "start", "stewardd")
+	m.Systemctl(t, "is-active", timer)
 }

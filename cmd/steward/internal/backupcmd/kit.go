@@ -26,7 +26,7 @@ func kitCommand() *command.Spec {
 	return &command.Spec{
 		Name:    "kit",
 		Summary: "store what this master needs beside a snapshot: certificates, configurations, manifests",
-		Help: `Run it as root on a master; steward-kit.timer does so every six hours. The kit has
+		Help: `Run it as root on a master; steward-kit.timer does so every 15 minutes. The kit has
 every file that etcd, the control plane and the kubelet use, always encrypted.`,
 		Details: `An unchanged kit is not stored again. docs/restore/new-machines.md has the
 details.`,
