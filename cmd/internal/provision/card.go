@@ -140,7 +140,7 @@ var (
 		"s3.endpoint", "s3.region", "s3.path_style", "s3.object_lock.", "s3.sse", "s3.kms_key",
 		"encryption.none", "trust.roster_key",
 		"clusters.name", "clusters.secondary", "clusters.kit.ca_keys", "clusters.retention.", "clusters.prune.",
-		"clusters.snapshot.schedule", "clusters.snapshot.timezone",
+		"clusters.snapshot.schedule", "clusters.snapshot.timezone", "clusters.heal.",
 	}
 	// coveredFields are on the card in another form, or setup finds or asks for them again.
 	coveredFields = []string{

@@ -51,6 +51,7 @@ clusters:
   - name: prod
     endpoints: ["http://b.invalid:1"]
     snapshot: {schedule: "*/30 * * * *"}
+    heal: {enabled: true}
     retention: {hourly: 0, monthly: 120, any_moment: 240h}
     kit: {ca_keys: false, paths: ["/it's $(exit 1), \nEND\n"]}
 `, string(cert)+ca.KeyPEM(t))
@@ -72,7 +73,7 @@ clusters:
 	got.S3.CAFile = was.S3.CAFile
 	a, b := got.Clusters[0], was.Clusters[1]
 	if got.Store != was.Store || got.S3 != was.S3 || !reflect.DeepEqual(got.Trust, was.Trust) ||
-		!reflect.DeepEqual(got.Encryption, was.Encryption) || a.Name != b.Name ||
+		!reflect.DeepEqual(got.Encryption, was.Encryption) || a.Name != b.Name || !a.Heal.Enabled ||
 		a.Retention != b.Retention || a.Snapshot.Schedule != b.Snapshot.Schedule ||
 		!reflect.DeepEqual(a.Kit, b.Kit) || !a.CAKeysChosen() {
 		t.Errorf("the card changes settings:\n%s", script)
