@@ -59,6 +59,7 @@ type verifyOptions struct {
 	point              command.PointOptions
 	apiServers, accept []string
 	podCanary          string
+	controlPlaneOnly   bool
 	// These describe a restore that steward has not made. bump is the number in bumpRevision.
 	restoredAt, bumpRevision string
 	bump                     int64
@@ -143,6 +144,9 @@ func (v *verifyOptions) reconcile(ctx context.Context, s *command.Session) (err 
 	}
 	if err != nil {
 		s.Note("warning: cannot read the service account keys from the node kits: %v", err)
+	}
+	if v.controlPlaneOnly {
+		return awaitControlPlane(ctx, s.Call, o)
 	}
 	return runVerify(ctx, s.Call, o)
 }

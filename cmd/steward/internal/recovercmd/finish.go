@@ -1,6 +1,7 @@
 package recovercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -25,7 +26,7 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 	if err == nil {
 		err = r.startDaemons(ctx, on)
 	}
-	if err == nil && on[0].facts.Unfinished.Planned {
+	if err == nil {
 		err = r.verify(ctx, on[0])
 	}
 	if err != nil {
@@ -93,6 +94,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	out, err := m.Do(ctx, task(t), secrets, ignorePlan)
 	if m.facts.Unfinished.NeedsCode {
 		r.report.NewHosts = append(r.report.NewHosts, m.name)
+		r.report.lostHosts = append(r.report.lostHosts, cmp.Or(out.Replaces, m.name))
 	}
 	if out.JoinCode != "" {
 		r.secrets.joinCode = out.JoinCode
@@ -109,7 +111,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	return err
 }
 
-// verify checks Kubernetes on the master that has planned the restore.
+// verify checks Kubernetes on the master that has planned the restore, or has a new address.
 func (r *run) verify(ctx context.Context, m *master) error {
 	if !m.facts.Unfinished.Verify {
 		return nil
@@ -118,11 +120,13 @@ func (r *run) verify(ctx context.Context, m *master) error {
 	if err != nil {
 		return err
 	}
-	_, err = m.Do(ctx, task(local.Verify), reading, ignorePlan)
+	out, err := m.Do(ctx, task(local.Verify), reading, ignorePlan)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	r.report.Reconciled = err == nil
+	if err == nil {
+		r.report.Reconciled, r.report.checked = out.Checked == "", out.Checked
+	}
 	r.unverified = err
 	return nil
 }

@@ -36,6 +36,9 @@ type report struct {
 	Card     string `json:"recovery_card,omitempty"`
 
 	keptShown bool
+	// lostHosts are the machines that NewHosts replace. checked is [local.Outcome.Checked].
+	lostHosts []string
+	checked   string
 }
 
 // last returns the zero value before the first step.
@@ -184,8 +187,8 @@ func (rep *report) printLeft(p *term.Page) {
 		p.Line("%s", line)
 	}
 	if len(rep.NewHosts) > 0 {
-		p.Line("[ ] The lost machines' signing keys are still trusted. Find the older key of")
-		p.Line("    %s, and revoke it:", strings.Join(rep.NewHosts, ", "))
+		p.Line("[ ] The lost machines' signing keys are still trusted. Revoke the old key of")
+		p.Line("    %s on your own machine: a hardened master's S3 keys may not.", strings.Join(rep.lostHosts, ", "))
 		p.Line("      %s", hint.F("{steward backup trust list}").Elsewhere())
 		p.Line("      %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())
 	}
@@ -246,6 +249,9 @@ func (rep *report) printChecks(p *term.Page, c incident.Choice) {
 	}
 	if rep.Reconciled {
 		p.Line("Kubernetes has reconciled.")
+	}
+	if rep.checked != "" {
+		p.Line("%s", rep.checked)
 	}
 	var kinds []string
 	for _, m := range rep.Masters {

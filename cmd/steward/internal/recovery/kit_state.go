@@ -72,6 +72,13 @@ func (n *Node) recordKit(k *RestoredKit) error {
 // HasKit reports whether a node kit was ever restored to the machine with this state directory.
 func HasKit(stateDir string) bool { return disk.Exists(filepath.Join(stateDir, kitFile)) }
 
+// KitHost returns the host whose node kit was last restored to this machine; "" if that is unknown.
+func KitHost(stateDir string) string {
+	var k writtenKit
+	_ = (&Node{StateDir: stateDir}).readState(kitFile, &k) // most machines have none
+	return k.Host
+}
+
 // isKitUnfinished reports whether this machine has a part of a kit, and no data.
 func (n *Node) isKitUnfinished() bool {
 	return disk.Exists(filepath.Join(n.StateDir, unfinishedKit)) &&

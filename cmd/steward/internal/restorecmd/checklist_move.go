@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/wait"
 	"etcd-steward/restore/kube/api"
 	"etcd-steward/restore/kube/finding"
 	"etcd-steward/restore/kube/verify"
+	"etcd-steward/restore/move"
 )
 
 // registerWithin is how long the new masters' kubelets get to create their nodes.
@@ -36,6 +38,16 @@ func (f finishedRestore) findMoveTasks(ctx context.Context) (t moveTasks) {
 	if err != nil || m == nil || f.basis.Clone || len(f.Machine().Part("kube-apiserver")) == 0 {
 		return t
 	}
+	return askMoveTasks(ctx, client, m)
+}
+
+// PrintMoveTasks adds to a checklist what Kubernetes needs after its masters have got other addresses.
+func PrintMoveTasks(ctx context.Context, page *term.Page, client *api.Client, m *move.Map) {
+	checklist{page: page}.addMove(askMoveTasks(ctx, client, m))
+}
+
+func askMoveTasks(ctx context.Context, client *api.Client, m *move.Map) moveTasks {
+	t := moveTasks{incomplete: true}
 	ctx, cancel := context.WithTimeout(ctx, registerWithin)
 	defer cancel()
 	isUnknown := func(task finding.Finding) bool { return task.State == finding.Waiting }

@@ -36,13 +36,15 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		loan, err := j.lendKit(ctx)
 		return Outcome{Loan: loan}, err
 	case Restart:
-		return Outcome{}, j.restartKubelet(ctx)
+		return Outcome{}, j.restart(ctx)
 	case Enroll, NewCode:
-		return j.enroll(ctx)
+		out, err := j.enroll(ctx)
+		out.Replaces = recovery.KitHost(j.Call.StateDir())
+		return out, err
 	case Verify:
-		return Outcome{}, j.verify(ctx)
+		return j.verify(ctx)
 	case HandOver:
-		return j.handOver()
+		return j.handOver(ctx)
 	case ForgetMark:
 		return Outcome{}, marksOf(j.Call).forget()
 	}
@@ -83,16 +85,21 @@ func (j *job) restartKubelet(ctx context.Context) error {
 }
 
 // verify checks Kubernetes. A restore without a store has its point in a directory of this machine.
-func (j *job) verify(ctx context.Context) error {
+func (j *job) verify(ctx context.Context) (out Outcome, err error) {
+	a := marksOf(j.Call).newAddress()
+	if a != nil {
+		out.Checked, err = j.checkControlPlane(ctx, a)
+		return out, err
+	}
 	s, err := j.Session()
 	if err != nil {
-		return err
+		return out, err
 	}
 	words := []string{"kube", "verify"}
 	if s.Config.Store == "" {
 		words = append(words, flag("--store", recovery.LastLocalStore(s.StateDir()))...)
 	}
-	return j.steward(ctx, words)
+	return out, j.steward(ctx, words)
 }
 
 // enroll starts stewardd. With a join code it also runs on a master whose daemon has the former one.
@@ -166,16 +173,21 @@ func (j *job) ask(ctx context.Context, args []string) (out Outcome, err error) {
 	return out, err
 }
 
-func (j *job) handOver() (Outcome, error) {
-	left, isRestore := marksOf(j.Call).read(leftMark)
-	if isRestore {
-		return Outcome{Left: left}, nil
-	}
+func (j *job) handOver(ctx context.Context) (Outcome, error) {
 	s, err := j.Session()
 	if err != nil {
 		return Outcome{}, err
 	}
 	page := s.Page()
+	printUnprotected(s, page)
+	left, isRestore := marksOf(j.Call).read(leftMark)
+	if isRestore {
+		return Outcome{Left: left + page.String()}, nil
+	}
+	a := marksOf(j.Call).newAddress()
+	if a != nil {
+		a.printTasks(ctx, page)
+	}
 	membercmd.FindMachineTasks(s).PrintItems(page)
 	old := setAside(s)
 	if len(old) > 0 {

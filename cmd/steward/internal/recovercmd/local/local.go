@@ -94,6 +94,10 @@ type Outcome struct {
 	// Left are the lines of a checklist.
 	Left string `json:"left,omitempty"`
 	Loan Loan   `json:"loan,omitzero"`
+	// Checked says how far Kubernetes was checked, if not in full.
+	Checked string `json:"checked,omitempty"`
+	// Replaces is the host whose node kit this machine has got.
+	Replaces string `json:"replaces,omitempty"`
 }
 
 // Session reads the configuration afresh, since the last step may have changed it.

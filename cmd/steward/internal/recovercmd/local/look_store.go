@@ -188,6 +188,7 @@ func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans) {
 func (l *look) findUnfinished(ctx context.Context) {
 	u := &l.facts.Unfinished
 	_, u.Changed = marksOf(l.Call).read(changedMark)
+	l.findNewAddress()
 	if !u.Changed || l.Config.Store == "" || l.facts.Blank {
 		return
 	}

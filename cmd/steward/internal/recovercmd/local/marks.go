@@ -23,6 +23,8 @@ const (
 	strayMark   = "stray"   // empty; an etcd with other data has served this machine's API server
 	planMark    = "plan"    // the ID of the restore that was planned here, and in a second line its point
 	leftMark    = "left"    // what that restore has left for the person
+	emptyMark   = "empty"   // empty; the machine had no member
+	addressMark = "address" // a newAddress
 
 	maxMark = 64 << 10
 	// markAge ends the aftermath of an incident. A later run must not restart a kubelet for it.
@@ -69,7 +71,8 @@ func (m marks) leave(tasks string) error { return m.write(leftMark, tasks) }
 
 // forget removes the mark of the change last, so that an interruption leaves something to finish.
 func (m marks) forget() error {
-	for _, name := range []string{leftMark, planMark, joinedMark, strayMark, changedMark} {
+	all := []string{leftMark, planMark, joinedMark, strayMark, emptyMark, addressMark, changedMark}
+	for _, name := range all {
 		err := os.Remove(filepath.Join(m.dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -45,7 +45,7 @@ func (j *job) do(ctx context.Context) error {
 	case incident.Survive, incident.Restore, incident.Rewind:
 		return j.restore(ctx)
 	case incident.Readdress:
-		return j.onCluster(ctx, "member", "update", j.Member.Name, j.Member.PeerURL)
+		return j.readdress(ctx)
 	case incident.MoveLeader:
 		return j.onCluster(ctx, "member", "move-leader", j.Member.ID)
 	case incident.Remove:
@@ -100,7 +100,7 @@ func (j *job) renew(ctx context.Context) error {
 
 // comeBack takes a step after which this machine's kubelet and daemon need attention.
 func (j *job) comeBack(ctx context.Context) error {
-	err := marksOf(j.Call).noteChange()
+	err := errors.Join(j.noteEmpty(), marksOf(j.Call).noteChange())
 	if err != nil {
 		return err
 	}
@@ -170,11 +170,12 @@ func (j *job) restore(ctx context.Context) error {
 	} else {
 		words = append(words, flag("--members", members...)...)
 	}
-	if j.StopFirst {
-		err := j.stop(ctx)
-		if err != nil {
-			return err
-		}
+	err := j.noteEmpty()
+	if err == nil && j.StopFirst {
+		err = j.stop(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	return j.steward(ctx, slices.Concat(words, flag("--gone", j.Gone...), flag("--timeline", j.Timeline), j.KitFlags))
 }

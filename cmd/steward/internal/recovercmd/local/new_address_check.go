@@ -1,0 +1,120 @@
+package local
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/point"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
+	"etcd-steward/cmd/steward/internal/kubecmd"
+	"etcd-steward/cmd/steward/internal/restorecmd"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/term"
+	"etcd-steward/internal/wait"
+	"etcd-steward/restore/kube/api"
+)
+
+// worksWithin bounds each check of a control plane whose API server is ready.
+const worksWithin = 3 * time.Minute
+
+// checkControlPlane returns a sentence for the last screen. The leases need neither a store nor a secret.
+func (j *job) checkControlPlane(ctx context.Context, a *newAddress) (string, error) {
+	client, err := api.Connect(api.Options{Master: true})
+	if err != nil {
+		return fmt.Sprintf("Kubernetes was NOT CHECKED: %v.", err), nil
+	}
+	err = j.verifyControlPlane(ctx, client, a)
+	if err == nil || fail.ExitCode(err) == fail.Wanting || ctx.Err() != nil {
+		return "Kubernetes' control plane works at its new address.", err
+	}
+	return fmt.Sprintf("The API server is ready, and the controller manager and the scheduler reach it. "+
+		"The rest was NOT CHECKED, since kube verify could not run: %v.", err), j.awaitLeaders(ctx, client, a)
+}
+
+// verifyControlPlane has no record of a restore. It uses the newest backup, which `member update` has taken.
+func (j *job) verifyControlPlane(ctx context.Context, client *api.Client, a *newAddress) error {
+	s, err := j.Session()
+	if err != nil {
+		return err
+	}
+	s.TypedIdentities, err = j.secrets.decrypting()
+	if err != nil {
+		return err
+	}
+	s.Stdin = nil // the person has been asked for the secrets
+	stored := examiner.Store(ctx, s.Silent(), examiner.FirstOnly)
+	switch {
+	case stored.Err != nil:
+		return stored.Err
+	case stored.Point == nil:
+		return errors.New("no store has a backup")
+	}
+	return kubecmd.ReconcileControlPlane(ctx, s, kubecmd.ReconcileRequest{
+		ReconcileOptions: kubecmd.ReconcileOptions{Wait: worksWithin},
+		At:               point.Point{ID: stored.Point.Snapshot.ID}, Restored: a.Began, Client: client,
+	})
+}
+
+func (j *job) awaitLeaders(ctx context.Context, client *api.Client, a *newAddress) error {
+	m := j.Call.Machine()
+	return wait.Retry{
+		Every: time.Second, Limit: worksWithin,
+		Report: func(why error) { j.Call.Note("waiting: %v", why) },
+		GiveUp: func(why error) error {
+			return fail.Hint(why, hint.F("check its log (journalctl, or /var/log/pods), then: {steward recover}"))
+		},
+	}.Do(ctx, func() (bool, error) {
+		silent, err := a.silentLeases(ctx, client, "kube-system")
+		for _, w := range slices.Concat(m.Part("kube-controller-manager"), m.Part("kube-scheduler")) {
+			if slices.Contains(silent, w.Program) && w.Value("leader-elect") != "false" {
+				return false, fmt.Errorf("%s has not renewed its lease at the new address", w.Program)
+			}
+		}
+		return false, err
+	})
+}
+
+// silentLeases returns the names of the leases that have not been renewed since the change began.
+func (a *newAddress) silentLeases(ctx context.Context, client *api.Client, namespace string,
+) (names []string, err error) {
+	var leases struct {
+		Items []struct {
+			Metadata struct{ Name string }
+			Spec     struct{ RenewTime time.Time }
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, command.SurveyTimeout)
+	defer cancel()
+	text, err := client.Raw(ctx, "/apis/coordination.k8s.io/v1/namespaces/"+namespace+"/leases")
+	if err == nil {
+		err = json.Unmarshal(text, &leases)
+	}
+	for _, lease := range leases.Items {
+		if lease.Spec.RenewTime.Before(a.Began) {
+			names = append(names, term.Clean(lease.Metadata.Name))
+		}
+	}
+	return names, err
+}
+
+// printTasks adds what the ConfigMaps and the workers need to a checklist.
+func (a *newAddress) printTasks(ctx context.Context, page *term.Page) {
+	client, err := api.Connect(api.Options{Master: true})
+	if err != nil {
+		page.Line("[ ] Give the workers and ConfigMaps the new address: docs/restore/new-machines.md")
+		return
+	}
+	restorecmd.PrintMoveTasks(ctx, page, client, a.siteMap())
+	silent, _ := a.silentLeases(ctx, client, "kube-node-lease") // the task for every worker is listed already
+	if len(silent) > 0 {
+		page.Line("[ ] These nodes have not reached the new address, even if they show Ready: %s",
+			strings.Join(silent, ", "))
+	}
+}
