@@ -22,6 +22,7 @@ func TestRecoverKubeadmNewAddress(t *testing.T) {
 	worker.InstallKubeadm(t)
 	worker.KubeadmJoin(t, site.m1)
 	d, m := &desk{fleet: site.fleet, code: site.code}, site.m1
+	m.Script(t, adminKubectl+"-n kube-node-lease wait --for create --timeout 2m lease/m2")
 
 	d.renumber(m, 91)
 	screen := d.recovers(m, "steward recover")

@@ -117,7 +117,8 @@ func (r *run) verify(ctx context.Context, m *master) error {
 		return nil
 	}
 	reading, err := r.readingSecrets(ctx, m)
-	if err != nil {
+	// After a new address, a part of the check needs no secret.
+	if err != nil && (m.facts.Unfinished.Planned || ctx.Err() != nil) {
 		return err
 	}
 	out, err := m.Do(ctx, task(local.Verify), reading, ignorePlan)
