@@ -54,6 +54,8 @@ func TestRecoverKubeadmNewAddress(t *testing.T) {
 	d.wantNewPod(m)
 }
 
+var mirrorTimeout = regexp.MustCompile(`Failed \w+ a mirror pod.*Timeout: request did not complete`)
+
 // TestRecoverKubeadmStuckKubelet starts an etcd whose API server has outlived it, under a kubelet that has
 // to be restarted.
 func TestRecoverKubeadmStuckKubelet(t *testing.T) {
@@ -67,9 +69,9 @@ func TestRecoverKubeadmStuckKubelet(t *testing.T) {
 			while pgrep -x etcd; do sleep 0.2; done; systemctl restart kubelet; sleep 5`)
 		began := time.Now()
 		wantShell(t, m, 0, "The cluster is whole", "steward recover --yes 2>&1")
-		took := time.Since(began)
-		t.Logf("recover took %v", took)
-		if took > 100*time.Second {
+		t.Logf("recover took %v", time.Since(began))
+		invocation := m.Property(t, "kubelet", "InvocationID")
+		if mirrorTimeout.MatchString(m.Must(t, "journalctl", "_SYSTEMD_INVOCATION_ID="+invocation)) {
 			t.Error("the kubelet has waited for its API server")
 		}
 		lab.Eventually(t, 3*time.Minute, "the API server is ready", func() error {

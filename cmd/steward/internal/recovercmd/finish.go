@@ -117,9 +117,12 @@ func (r *run) verify(ctx context.Context, m *master) error {
 		return nil
 	}
 	reading, err := r.readingSecrets(ctx, m)
-	// After a new address, a part of the check needs no secret.
-	if err != nil && (m.facts.Unfinished.Planned || ctx.Err() != nil) {
+	switch {
+	case err == nil:
+	case m.facts.Unfinished.Planned || ctx.Err() != nil:
 		return err
+	default: // after a new address, a part of the check needs no secret
+		reading = m.lent
 	}
 	out, err := m.Do(ctx, task(local.Verify), reading, ignorePlan)
 	if ctx.Err() != nil {
