@@ -38,6 +38,7 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 			return err
 		}
 		r.report.leave(out.Left)
+		r.report.leave(out.Unprotected)
 	}
 	if r.unverified != nil { // the next run checks again
 		on = on[1:]

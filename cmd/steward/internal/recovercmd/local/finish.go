@@ -178,11 +178,11 @@ func (j *job) handOver(ctx context.Context) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
-	page := s.Page()
-	printUnprotected(s, page)
+	page, unprotected := s.Page(), s.Page()
+	printUnprotected(s, unprotected)
 	left, isRestore := marksOf(j.Call).read(leftMark)
 	if isRestore {
-		return Outcome{Left: left + page.String()}, nil
+		return Outcome{Left: left, Unprotected: unprotected.String()}, nil
 	}
 	a := marksOf(j.Call).newAddress()
 	if a != nil {
@@ -196,7 +196,7 @@ func (j *job) handOver(ctx context.Context) (Outcome, error) {
 	for _, dir := range old {
 		page.Line("      %s", hint.F("{rm -r %s}", dir))
 	}
-	return Outcome{Left: page.String()}, nil
+	return Outcome{Left: page.String(), Unprotected: unprotected.String()}, nil
 }
 
 // setAside returns the renamed data directories of a master that has joined. Those of a restore are on the

@@ -94,6 +94,8 @@ type Outcome struct {
 	// Left are the lines of a checklist.
 	Left string `json:"left,omitempty"`
 	Loan Loan   `json:"loan,omitzero"`
+	// Unprotected are further lines. They name their master, so in Left they would keep equal lists apart.
+	Unprotected string `json:"unprotected,omitempty"`
 	// Checked says how far Kubernetes was checked, if not in full.
 	Checked string `json:"checked,omitempty"`
 	// Replaces is the host whose node kit this machine has got.
