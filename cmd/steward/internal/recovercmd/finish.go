@@ -1,6 +1,7 @@
 package recovercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -25,7 +26,7 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 	if err == nil {
 		err = r.startDaemons(ctx, on)
 	}
-	if err == nil && on[0].facts.Unfinished.Planned {
+	if err == nil {
 		err = r.verify(ctx, on[0])
 	}
 	if err != nil {
@@ -37,6 +38,7 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 			return err
 		}
 		r.report.leave(out.Left)
+		r.report.leave(out.Unprotected)
 	}
 	if r.unverified != nil { // the next run checks again
 		on = on[1:]
@@ -93,6 +95,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	out, err := m.Do(ctx, task(t), secrets, ignorePlan)
 	if m.facts.Unfinished.NeedsCode {
 		r.report.NewHosts = append(r.report.NewHosts, m.name)
+		r.report.lostHosts = append(r.report.lostHosts, cmp.Or(out.Replaces, m.name))
 	}
 	if out.JoinCode != "" {
 		r.secrets.joinCode = out.JoinCode
@@ -109,20 +112,26 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	return err
 }
 
-// verify checks Kubernetes on the master that has planned the restore.
+// verify checks Kubernetes on the master that has planned the restore, or has a new address.
 func (r *run) verify(ctx context.Context, m *master) error {
 	if !m.facts.Unfinished.Verify {
 		return nil
 	}
 	reading, err := r.readingSecrets(ctx, m)
-	if err != nil {
+	switch {
+	case err == nil:
+	case m.facts.Unfinished.Planned || ctx.Err() != nil:
 		return err
+	default: // after a new address, a part of the check needs no secret
+		reading = m.lent
 	}
-	_, err = m.Do(ctx, task(local.Verify), reading, ignorePlan)
+	out, err := m.Do(ctx, task(local.Verify), reading, ignorePlan)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	r.report.Reconciled = err == nil
+	if err == nil {
+		r.report.Reconciled, r.report.checked = out.Checked == "", out.Checked
+	}
 	r.unverified = err
 	return nil
 }

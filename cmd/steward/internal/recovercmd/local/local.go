@@ -112,6 +112,12 @@ type Outcome struct {
 	Loan Loan   `json:"loan,omitzero"`
 	// Point describes the result of [FindPoint].
 	Point string `json:"point,omitempty"`
+	// Unprotected are further lines. They name their master, so in Left they would keep equal lists apart.
+	Unprotected string `json:"unprotected,omitempty"`
+	// Checked says how far Kubernetes was checked, if not in full.
+	Checked string `json:"checked,omitempty"`
+	// Replaces is the host whose node kit this machine has got.
+	Replaces string `json:"replaces,omitempty"`
 }
 
 // Session reads the configuration afresh, since the last step may have changed it.
