@@ -125,7 +125,9 @@ func (r *run) verify(ctx context.Context, m *master) error {
 	default: // after a new address, a part of the check needs no secret
 		reading = m.lent
 	}
-	out, err := m.Do(ctx, task(local.Verify), reading, ignorePlan)
+	step := task(local.Verify)
+	step.HasMoved = m.facts.Unfinished.HasMoved
+	out, err := m.Do(ctx, step, reading, ignorePlan)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

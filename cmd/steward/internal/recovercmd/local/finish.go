@@ -94,7 +94,11 @@ func (j *job) restartKubelet(ctx context.Context) error {
 func (j *job) verify(ctx context.Context) (out Outcome, err error) {
 	a := marksOf(j.Call).newAddress()
 	if a != nil {
-		out.Checked, err = j.checkControlPlane(ctx, a)
+		out.Checked, err = j.checkControlPlane(ctx, change{began: a.Began})
+		return out, err
+	}
+	if j.HasMoved { // the full check would wait for the workers, which need a person first
+		out.Checked, err = j.checkControlPlane(ctx, change{began: time.Now(), isRestore: true})
 		return out, err
 	}
 	s, err := j.Session()

@@ -68,6 +68,8 @@ type Step struct {
 	// KitFlags are for each command that can restore a node kit.
 	KitFlags []string `json:"kit_flags,omitempty"`
 	Card     string   `json:"card,omitempty"`
+	// HasMoved is that of [incident.Unfinished], for [Verify].
+	HasMoved bool `json:"has_moved,omitempty"`
 	// KitOf is the host whose node kit [LendKit] opens.
 	KitOf string `json:"kit_of,omitempty"`
 }
@@ -144,7 +146,7 @@ type job struct {
 func (j *job) steward(ctx context.Context, words []string, secret ...string) error {
 	j.Call.Note("running: %s", hint.F("{steward %s}", words).Elsewhere())
 	answer := j.Call.Stderr
-	if j.Action.Weight() >= incident.Rejoin.Weight() {
+	if j.Action.Weight() >= incident.Rejoin.Weight() || j.Action == incident.Readdress {
 		answer = io.Discard
 	}
 	return j.execute(ctx, answer, append(secret, j.Call.Inherit(words)...))

@@ -250,7 +250,8 @@ func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans) {
 	b, err := cluster.BasisOf(p)
 	u := &l.facts.Unfinished
 	u.Planned, u.Point = true, asked
-	u.Verify = err == nil && restorecmd.CanVerify(l.Session, b, len(st.Behind()))
+	u.HasMoved = err == nil && b.Moved && len(st.Behind()) == 0 && len(l.machine.Part("kube-apiserver")) > 0
+	u.Verify = u.HasMoved || (err == nil && restorecmd.CanVerify(l.Session, b, len(st.Behind())))
 }
 
 // findUnfinished says what an earlier step has left to do.

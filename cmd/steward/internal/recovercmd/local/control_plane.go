@@ -24,22 +24,29 @@ import (
 // worksWithin bounds each check of a control plane whose API server is ready.
 const worksWithin = 3 * time.Minute
 
+// A change has touched Kubernetes' addresses or data.
+type change struct {
+	began time.Time
+	// isRestore reports that the store has a record of it.
+	isRestore bool
+}
+
 // checkControlPlane returns a sentence for the last screen. The leases need neither a store nor a secret.
-func (j *job) checkControlPlane(ctx context.Context, a *newAddress) (string, error) {
+func (j *job) checkControlPlane(ctx context.Context, c change) (string, error) {
 	client, err := api.Connect(api.Options{Master: true})
 	if err != nil {
 		return fmt.Sprintf("Kubernetes was NOT CHECKED: %v.", err), nil
 	}
-	err = j.verifyControlPlane(ctx, client, a)
+	err = j.verifyControlPlane(ctx, client, c)
 	if err == nil || fail.ExitCode(err) == fail.Wanting || ctx.Err() != nil {
 		return "Kubernetes' control plane works at its new address.", err
 	}
 	return fmt.Sprintf("The API server is ready, and the controller manager and the scheduler reach it. "+
-		"The rest was NOT CHECKED, since kube verify could not run: %v.", err), j.awaitLeaders(ctx, client, a)
+		"The rest was NOT CHECKED, since kube verify could not run: %v.", err), j.awaitLeaders(ctx, client, c.began)
 }
 
-// verifyControlPlane has no record of a restore. It uses the newest backup, which `member update` has taken.
-func (j *job) verifyControlPlane(ctx context.Context, client *api.Client, a *newAddress) error {
+// verifyControlPlane compares with the restore point, or else with the backup that `member update` has taken.
+func (j *job) verifyControlPlane(ctx context.Context, client *api.Client, c change) error {
 	s, err := j.Session()
 	if err != nil {
 		return err
@@ -49,6 +56,12 @@ func (j *job) verifyControlPlane(ctx context.Context, client *api.Client, a *new
 		return err
 	}
 	s.Stdin = nil // the person has been asked for the secrets
+	request := kubecmd.ReconcileRequest{
+		ReconcileOptions: kubecmd.ReconcileOptions{Wait: worksWithin}, Client: client,
+	}
+	if c.isRestore {
+		return kubecmd.ReconcileControlPlane(ctx, s, request)
+	}
 	stored := examiner.Store(ctx, s.Silent(), examiner.FirstOnly)
 	switch {
 	case stored.Err != nil:
@@ -56,13 +69,12 @@ func (j *job) verifyControlPlane(ctx context.Context, client *api.Client, a *new
 	case stored.Point == nil:
 		return errors.New("no store has a backup")
 	}
-	return kubecmd.ReconcileControlPlane(ctx, s, kubecmd.ReconcileRequest{
-		ReconcileOptions: kubecmd.ReconcileOptions{Wait: worksWithin},
-		At:               point.Point{ID: stored.Point.Snapshot.ID}, Restored: a.Began, Client: client,
-	})
+	request.At = point.Point{ID: stored.Point.Snapshot.ID}
+	request.Restored = c.began
+	return kubecmd.ReconcileControlPlane(ctx, s, request)
 }
 
-func (j *job) awaitLeaders(ctx context.Context, client *api.Client, a *newAddress) error {
+func (j *job) awaitLeaders(ctx context.Context, client *api.Client, since time.Time) error {
 	m := j.Call.Machine()
 	return wait.Retry{
 		Every: time.Second, Limit: worksWithin,
@@ -71,7 +83,7 @@ func (j *job) awaitLeaders(ctx context.Context, client *api.Client, a *newAddres
 			return fail.Hint(why, hint.F("check its log (journalctl, or /var/log/pods), then: {steward recover}"))
 		},
 	}.Do(ctx, func() (bool, error) {
-		silent, err := a.silentLeases(ctx, client, "kube-system")
+		silent, err := silentLeases(ctx, client, "kube-system", since)
 		for _, w := range slices.Concat(m.Part("kube-controller-manager"), m.Part("kube-scheduler")) {
 			if slices.Contains(silent, w.Program) && w.Value("leader-elect") != "false" {
 				return false, fmt.Errorf("%s has not renewed its lease at the new address", w.Program)
@@ -81,8 +93,8 @@ func (j *job) awaitLeaders(ctx context.Context, client *api.Client, a *newAddres
 	})
 }
 
-// silentLeases returns the names of the leases that have not been renewed since the change began.
-func (a *newAddress) silentLeases(ctx context.Context, client *api.Client, namespace string,
+// silentLeases returns the names of the leases that have not been renewed since some time.
+func silentLeases(ctx context.Context, client *api.Client, namespace string, since time.Time,
 ) (names []string, err error) {
 	var leases struct {
 		Items []struct {
@@ -97,7 +109,7 @@ func (a *newAddress) silentLeases(ctx context.Context, client *api.Client, names
 		err = json.Unmarshal(text, &leases)
 	}
 	for _, lease := range leases.Items {
-		if lease.Spec.RenewTime.Before(a.Began) {
+		if lease.Spec.RenewTime.Before(since) {
 			names = append(names, term.Clean(lease.Metadata.Name))
 		}
 	}
@@ -112,7 +124,7 @@ func (a *newAddress) printTasks(ctx context.Context, page *term.Page) {
 		return
 	}
 	restorecmd.PrintMoveTasks(ctx, page, client, a.siteMap())
-	silent, _ := a.silentLeases(ctx, client, "kube-node-lease") // the task for every worker is listed already
+	silent, _ := silentLeases(ctx, client, "kube-node-lease", a.Began) // each worker has a task already
 	if len(silent) > 0 {
 		page.Line("[ ] These nodes have not reached the new address, even if they show Ready: %s",
 			strings.Join(silent, ", "))
