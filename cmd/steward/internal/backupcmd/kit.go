@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"etcd-steward/backup/kit"
@@ -19,7 +20,11 @@ import (
 	"etcd-steward/internal/term"
 )
 
-type kitOptions struct{ list, optional bool }
+type kitOptions struct {
+	list, optional bool
+	// unchanged keeps the timer's frequent runs out of the audit log.
+	unchanged bool
+}
 
 func kitCommand() *command.Spec {
 	o := new(kitOptions)
@@ -38,7 +43,7 @@ details.`,
 		},
 		Uses:    command.Store | command.Sealing,
 		Changes: command.ChangesBackups, Preserves: true,
-		OnlyShows: func(*command.Call) bool { return o.list },
+		OnlyShows: func(*command.Call) bool { return o.list || (o.optional && o.unchanged) },
 		Run:       o.run,
 	}
 }
@@ -85,7 +90,7 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	if o.list {
 		return listKits(ctx, s)
 	}
-	err := storeKits(ctx, s)
+	err := o.storeKits(ctx, s)
 	if o.optional && (errors.Is(err, kit.ErrNothing) || errors.Is(err, kit.ErrHeld) ||
 		errors.Is(err, kits.ErrUnencrypted)) {
 		s.Note("no node kit stored: %v", err)
@@ -95,7 +100,7 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // storeKits stores the kit in the repository of every configured cluster, so that each can restore alone.
-func storeKits(ctx context.Context, s *command.Session) error {
+func (o *kitOptions) storeKits(ctx context.Context, s *command.Session) error {
 	clusters := s.Config.Clusters
 	if s.ClusterName() != "" {
 		cl, err := s.Cluster()
@@ -120,6 +125,7 @@ func storeKits(ctx context.Context, s *command.Session) error {
 		}
 		all = append(all, one)
 	}
+	o.unchanged = !slices.ContainsFunc(all, func(k storedKit) bool { return k.Stored })
 	return s.Answer(all, func(p *term.Page) {
 		for _, k := range all {
 			k.printStored(p)
