@@ -81,8 +81,8 @@ func TestRecoverFormerVoters(t *testing.T) {
 	d.c.Stop(t, m1)
 	screen := wantShell(t, m1.Machine, 3, "(?s)Loss: +ALL KEYS OF THE v2 API.*lacks etcd2, etcd3",
 		"steward recover --yes --wiped etcd2,etcd3")
-	if strings.Contains(screen, "Waiting up to") {
-		t.Error("it has waited for masters that cannot take part")
+	if strings.Contains(screen, "Waiting up to") || strings.Contains(screen, "--wiped") {
+		t.Error("it has waited for masters that cannot take part, or its hint calls them both gone and wiped")
 	}
 	for _, m := range []*machines.Member{m2, m2, m1} {
 		wantShell(t, m.Machine, 3, "lacks etcd3\\.", "steward recover --yes")

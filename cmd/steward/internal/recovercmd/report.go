@@ -218,6 +218,9 @@ func (r *run) conclude(c incident.Choice) error {
 	if c.Action == incident.AskHistory {
 		c.Next = useHints(c)
 	}
+	if c.Action == incident.Elsewhere && r.wishes.Restored { // it would contradict the hint's --gone
+		r.options.wiped = nil
+	}
 	rep.Choice.Next = r.Complete(c.Next)
 	err := r.Answer(rep, func(p *term.Page) {
 		if len(rep.Steps) > 0 {
@@ -242,7 +245,7 @@ func (r *run) conclude(c incident.Choice) error {
 	case rep.DryRun:
 		r.Note("dry run: nothing was changed")
 	case r.unverified != nil:
-		return fail.New(fail.Wanting, command.Answered(fmt.Errorf("etcd is restored; kube verify: %w", r.unverified)),
+		return fail.New(fail.Wanting, command.Answered(fmt.Errorf("etcd works again; kube verify: %w", r.unverified)),
 			command.AdviceFor(r.unverified).Or(hint.F("repair that, and check again: {steward recover}")))
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/cmd/steward/internal/recovercmd/remote"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/wait"
@@ -96,10 +97,20 @@ func (r *run) warnOfUnused(facts []incident.Master, c incident.Choice) {
 	for _, v := range incident.Voters(facts) {
 		known = append(known, v.Label())
 	}
-	for _, name := range slices.Concat(r.options.gone, r.options.wiped) {
-		if len(known) > 0 && !slices.Contains(known, name) {
-			r.Note("warning: no voter is named %q, only %s", name, strings.Join(known, ", "))
+	expected := slices.Clone(known)
+	for _, m := range facts {
+		for _, v := range m.Former {
+			expected = append(expected, v.Label())
 		}
+	}
+	isUnused := func(name string) bool { return len(known) > 0 && !slices.Contains(expected, name) }
+	for _, names := range []*[]string{&r.options.gone, &r.options.wiped} {
+		for _, name := range *names {
+			if isUnused(name) {
+				r.Note("warning: no voter is named %q, only %s", name, strings.Join(known, ", "))
+			}
+		}
+		*names = slices.DeleteFunc(slices.Clone(*names), isUnused) // hints repeat the flags
 	}
 	if r.options.use != "" && c.Action == incident.AskHistory {
 		r.Note("warning: no history is named %q", r.options.use)
@@ -244,7 +255,7 @@ func (r *run) giveUp(ctx context.Context, err error) error {
 	case fail.ExitCode(err) != fail.Usage: // else the same words would fail again
 		err = fail.Hint(err, hint.Join("; ", command.AdviceFor(err), again))
 	}
-	if r.mayBeStopped && ctx.Err() == nil {
+	if r.mayBeStopped && ctx.Err() == nil && errors.Is(err, remote.ErrEnded) {
 		r.Note("the recovery is unfinished: etcd and the control plane MAY BE STOPPED on every master")
 	}
 	if r.report.JoinCode == "" || r.report.keptShown {

@@ -13,6 +13,9 @@ import (
 	"etcd-steward/internal/fail"
 )
 
+// ErrEnded means that a connection was lost, so nobody knows how far that host has come.
+var ErrEnded = errors.New("the connection has ended")
+
 // A Person is shown what hosts say, and answers them. Several hosts can call it at once.
 type Person interface {
 	Show(host, line string)
@@ -77,8 +80,8 @@ func (h *Host) work(ctx context.Context, step *local.Step, secrets local.Secrets
 	if errors.Is(err, io.EOF) {
 		err = errors.New("it was closed")
 	}
-	return result{}, fail.New(fail.Failed, fmt.Errorf("the connection to %s has ended: %w", h.name, err),
-		"check that ssh reaches it")
+	ended := fmt.Errorf("the connection to %s has ended: %w", h.name, err)
+	return result{}, fail.New(fail.Failed, fail.Mark(ended, ErrEnded), "check that ssh reaches it")
 }
 
 func (h *Host) relayQuestion(ctx context.Context, question string) error {
