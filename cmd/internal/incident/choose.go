@@ -71,23 +71,13 @@ func newScene(masters []Master, w Wishes) *scene {
 	slices.SortStableFunc(informed, func(a, b Master) int { return insight(b) - insight(a) })
 	for _, m := range informed {
 		for _, side := range m.Sides {
-			isPlaced := func(member Member) bool { return s.sideOf(member) != nil }
-			if !slices.ContainsFunc(side.Members, isPlaced) && !s.isUnrelated(side) {
-				s.sides = append(s.sides, side)
-			}
+			s.place(side, m)
 		}
 		if m.Store.rank() > s.store.rank() {
 			s.store = m.Store
 		}
 	}
 	return s
-}
-
-// isUnrelated reports whether a side is a cluster of its own, on machines that the person does without.
-func (s *scene) isUnrelated(side Side) bool {
-	isReached := func(m Member) bool { return s.masterOf(m) != nil }
-	isAllGone := len(side.Voters) > 0 && len(s.withoutGone(side.Voters)) == 0
-	return isAllGone && !slices.ContainsFunc(side.Members, isReached)
 }
 
 // Known returns the sides and the store, as several masters know them together.

@@ -91,7 +91,7 @@ func machineOf(masters []Master, asker Master, side Side, member Member) string 
 		return s.Cluster == asker.Disk.Cluster && has(s.Members, Member{ID: asker.Disk.Member})
 	}
 	// An etcd that was not restarted can have another name than its settings.
-	isOnlyMatch := len(asker.Sides)-len(slices.DeleteFunc(slices.Clone(asker.Sides), hasOwnIDs)) == 1
+	isOnlyMatch := count(asker.Sides, hasOwnIDs) == 1
 	isOwn := asker.Disk.State == InUse && hasOwnIDs(side) && member.ID == asker.Disk.Member
 	if isOwn && (isOnlyMatch || member.Name == asker.Self.Name) {
 		return asker.Host

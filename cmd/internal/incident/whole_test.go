@@ -243,3 +243,27 @@ func TestWorks(t *testing.T) {
 		t.Error("want only the majority to work")
 	}
 }
+
+// TestLooksAreNoEvidence lets each master miss some answers, as on a busy machine. Only one look that has
+// compared two members can show that they differ.
+func TestLooksAreNoEvidence(t *testing.T) {
+	t.Parallel()
+	seed := lab.Seed(t)
+	for i := range uint64(500) {
+		random := rand.New(rand.NewPCG(seed, i))
+		masters := newWorld(healthy...).look("m1", "m2", "m3")
+		for k := range masters {
+			side := &masters[k].Sides[0]
+			isMissed := func(m Member) bool { return m.Name != masters[k].Host && random.IntN(2) == 0 }
+			side.Members = slices.DeleteFunc(side.Members, isMissed)
+			side.Quorum = random.IntN(3) > 0
+			if side.Quorum {
+				side.Revision += random.Int64N(3)
+			}
+		}
+		c := Choose(masters, Wishes{})
+		if c.Action.Weight() > 0 || c.Action.IsQuestion() {
+			t.Fatalf("looks %d: got %s on a healthy cluster: %s", i, c.Action, c.Found)
+		}
+	}
+}

@@ -92,6 +92,9 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	if err != nil {
 		return err
 	}
+	if m.manner.Brief {
+		r.Note("%s: starting stewardd", m.name)
+	}
 	out, err := m.Do(ctx, task(t), secrets, ignorePlan)
 	if m.facts.Unfinished.NeedsCode {
 		r.report.NewHosts = append(r.report.NewHosts, m.name)

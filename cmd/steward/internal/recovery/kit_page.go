@@ -76,7 +76,7 @@ func (k *RestoredKit) printProblems(p *term.Page) {
 		}
 	}
 	for _, r := range k.Renewals {
-		if r.Request == "" {
+		if r.Request == "" && !k.brief {
 			p.Line("new certificate: %s", r.Path)
 			p.Line("  for %s", cmp.Or(strings.Join(r.Hosts, ", "), r.CommonName))
 		}
