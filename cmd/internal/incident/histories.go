@@ -181,3 +181,14 @@ func (s *scene) differs(side Side) bool {
 func (s *scene) isBroken() bool {
 	return s.store.Break && !slices.ContainsFunc(s.masters, func(m Master) bool { return m.JustRestored != "" })
 }
+
+// mayPrecede reports whether a disk can be an earlier state of the best one. Members that began anew get the
+// cluster's ID again, and would mix their data into its history.
+func (s *scene) mayPrecede(d, best Disk) bool {
+	if d.Member == best.Member || len(best.Voters) == 0 {
+		return true
+	}
+	isBehindStore := memberdata.AgainstStore(d.Reach, s.store.Revision, memberdata.NotCompared) == memberdata.Behind
+	isSuspect := s.store.Break || !has(d.Voters, Member{ID: best.Member})
+	return has(best.Voters, Member{ID: d.Member}) && (!isBehindStore || !isSuspect)
+}

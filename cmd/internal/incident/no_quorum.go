@@ -106,7 +106,8 @@ func (s *scene) regain(cluster string, voters []Member, disks []Master) (Choice,
 		}
 	}
 	stopped := slices.DeleteFunc(slices.Clone(disks), func(m Master) bool {
-		return m.Disk.State != Sound || !has(voters, m.Self) || s.tried(Start, m.Host) || s.wouldFailAgain(m)
+		isOwn := has(voters, m.Self) && s.mayPrecede(m.Disk, disks[0].Disk)
+		return m.Disk.State != Sound || !isOwn || s.tried(Start, m.Host) || s.wouldFailAgain(m)
 	})
 	quorum := len(voters)/2 + 1
 	mayRegain := len(running)+len(stopped)+len(silent) >= quorum

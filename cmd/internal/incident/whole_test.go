@@ -267,3 +267,20 @@ func TestLooksAreNoEvidence(t *testing.T) {
 		}
 	}
 }
+
+// TestBegunAnewIsNotStarted has two stopped members that began anew with their first IDs, after the other two
+// were replaced.
+func TestBegunAnewIsNotStarted(t *testing.T) {
+	t.Parallel()
+	masters := newWorld(stopped, stopped, stopped).look("m1", "m2", "m3")
+	founders := []Member{{Name: "m1", ID: "first m1"}, {Name: "m2", ID: "first m2"}, masters[2].Disk.Voters[2]}
+	for i := 1; i < len(masters); i++ {
+		d := &masters[i].Disk
+		d.Member, d.Voters, d.Index = founders[i].ID, founders, 9
+		d.Revision, d.Reach = bump+2, bump+2
+	}
+	c := Choose(masters, Wishes{})
+	if c.Action != Survive || c.On[0] != "m1" {
+		t.Errorf("got %s on %v, want a restore from m1", c.Action, c.On)
+	}
+}
