@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 
@@ -99,10 +100,16 @@ func TestRecoverConsent(t *testing.T) {
 	d := newDesk(t, 2, machines.EtcdOptions{})
 	m1, m2 := d.c.Members[0], d.c.Members[1]
 	d.write(m1)
+	written := time.Now().UTC()
+	d.write(m1)
 	before := d.awaitStored(m1)
 	wantShell(t, m1.Machine, 0, fmt.Sprintf("Restore all masters to revision %d,", before),
 		fmt.Sprint("steward recover --dry-run --to-revision ", before))
 	wantShell(t, m1.Machine, 4, "before the first restore point", "steward recover --dry-run --to-time 2020-01-01T00:00:00Z")
+	code, screen := d.outcome(d.begins(d.laptop, d.overSSH()+" --dry-run --to-time "+written.Format(time.RFC3339Nano)))
+	if code != 0 || !strings.Contains(screen, "Restore all masters to revision ") {
+		t.Errorf("exit code %d, want the revision of that time", code)
+	}
 
 	s := d.begins(m1.Machine, fmt.Sprint("steward recover --to-revision ", before))
 	d.attend("the plan waits", func() bool { return strings.Contains(s.seen(), "(not started yet") }, s)

@@ -186,16 +186,29 @@ func (r *run) remember(ctx context.Context, c incident.Choice) {
 
 // preview ends a dry run. The restore point that the person has named must exist.
 func (r *run) preview(ctx context.Context, c incident.Choice) error {
-	if c.Action == incident.Rewind && r.options.file == "" {
-		m, step := r.named(c.On)[0], task(local.FindPoint)
-		step.At = r.at
-		out, err := m.Do(ctx, step, m.lent, ignorePlan)
-		if err != nil {
-			return err
-		}
-		c.Does = "Restore all masters to " + out.Point + ". The plan shows what that loses."
-		r.report.Choice = c
+	if c.Action != incident.Rewind || r.options.file != "" {
+		return r.conclude(c)
 	}
+	m, step := r.named(c.On)[0], task(local.FindPoint)
+	step.At = local.Point{ID: r.at.ID, Revision: r.at.Revision, Time: r.at.Time}
+	secrets, lacksSecret := m.lent, false
+	if !r.at.Time.IsZero() { // only the change log has the revision of a time
+		reading, err := r.readingSecrets(ctx, m)
+		lacksSecret = err != nil || (m.facts.Store.NeedsIdentity && len(reading.Identities) == 0)
+		if err == nil {
+			secrets = reading
+		}
+	}
+	out, err := m.Do(ctx, step, secrets, ignorePlan)
+	switch {
+	case err == nil:
+		c.Does = "Restore all masters to " + out.Point + ". The plan shows what that loses."
+	case lacksSecret && fail.ExitCode(err) != fail.Unsafe && ctx.Err() == nil:
+		r.Note("warning: the restore point was NOT CHECKED: %v", err)
+	default:
+		return err
+	}
+	r.report.Choice = c
 	return r.conclude(c)
 }
 
@@ -257,6 +270,9 @@ func (r *run) giveUp(ctx context.Context, err error) error {
 	}
 	if r.mayBeStopped && ctx.Err() == nil && errors.Is(err, remote.ErrEnded) {
 		r.Note("the recovery is unfinished: etcd and the control plane MAY BE STOPPED on every master")
+	}
+	if len(r.report.Left) > 0 { // the masters have forgotten these tasks
+		_ = r.Preview(r.report.printLeft)
 	}
 	if r.report.JoinCode == "" || r.report.keptShown {
 		return err

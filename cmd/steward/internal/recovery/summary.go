@@ -111,6 +111,9 @@ func laterWrites(p *restore.Plan) string {
 // Summarize shows the restore point, the loss, the machines and the warnings. lost may be "".
 func (r *Restoration) Summarize(page *term.Page, lost string) {
 	s, notes := summary{page}, cautions(r.point)
+	if r.ExpectsNewMachines { // steward recover has this machine join the roster, which accepts the restore
+		notes = slices.DeleteFunc(notes, func(n string) bool { return n == restore.OutsiderWarning })
+	}
 	if f := r.options.File; f != nil {
 		// The repository's notes say only that it is an imported file.
 		notes = slices.DeleteFunc(notes, func(n string) bool { return slices.Contains(r.Located().Notes, n) })

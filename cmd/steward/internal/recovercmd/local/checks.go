@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
@@ -17,17 +19,29 @@ func (j *job) checkKit(ctx context.Context) error {
 	return j.execute(ctx, io.Discard, j.Call.Inherit(words))
 }
 
-// findPoint describes a restore point. It reads no data, and so needs no secret.
+// A Point is what a person can say of a [point.Point]. Unlike that, it can be sent with empty fields.
+type Point struct {
+	ID       object.SnapshotID `json:"id,omitempty"`
+	Revision object.Revision   `json:"revision,omitempty"`
+	Time     time.Time         `json:"time,omitzero"`
+}
+
+// findPoint describes a restore point. Only for a time does it read data, and need secrets.
 func (j *job) findPoint(ctx context.Context) (Outcome, error) {
 	s, err := j.Session()
 	if err != nil {
 		return Outcome{}, err
 	}
-	src, err := source.Choose(ctx, s, *source.Read(j.At))
+	s.TypedIdentities = j.secrets.Identities
+	identities, err := s.Identities()
 	if err != nil {
 		return Outcome{}, err
 	}
-	at, err := point.Locate(ctx, src.Repo, src.Point, point.Options{})
+	src, err := source.Choose(ctx, s, *source.Read(point.Point{ID: j.At.ID, Revision: j.At.Revision, Time: j.At.Time}))
+	if err != nil {
+		return Outcome{}, err
+	}
+	at, err := point.Locate(ctx, src.Repo, src.Point, point.Options{Identities: identities})
 	if err != nil {
 		return Outcome{}, err
 	}

@@ -13,7 +13,6 @@ import (
 
 	"filippo.io/age"
 
-	"etcd-steward/backup/point"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
@@ -64,7 +63,7 @@ type Step struct {
 	Point      string   `json:"point,omitempty"`
 	PointFlags []string `json:"point_flags,omitempty"`
 	// At is the restore point that [FindPoint] looks for.
-	At point.Point `json:"at,omitzero"`
+	At Point `json:"at,omitzero"`
 	// KitFlags are for each command that can restore a node kit.
 	KitFlags []string `json:"kit_flags,omitempty"`
 	Card     string   `json:"card,omitempty"`
