@@ -154,7 +154,9 @@ func (s *scene) rivalsOf(claims []rival) []rival {
 			all = append(all, rival{master: m})
 		}
 	}
-	if s.isBroken() || (claims[0].side.Revision == firstRevision && s.store.Revision > firstRevision) {
+	continuesStore := func(c rival) bool { return !s.isForeignToStore(*c.side) }
+	isEmpty := claims[0].side.Revision == firstRevision && s.store.Revision > firstRevision
+	if s.isBroken() || isEmpty || (len(claims) > 1 && !slices.ContainsFunc(claims, continuesStore)) {
 		all = append(all, rival{})
 	}
 	return all
@@ -178,8 +180,16 @@ func (s *scene) differs(side Side) bool {
 
 // isBroken reports whether the running cluster contradicts the store. After a restore, new machines see that
 // until the master that planned it has joined the roster.
-func (s *scene) isBroken() bool {
-	return s.store.Break && !slices.ContainsFunc(s.masters, func(m Master) bool { return m.JustRestored != "" })
+func (s *scene) isBroken() bool { return s.store.Break && !s.isJustRestored() }
+
+func (s *scene) isJustRestored() bool {
+	return slices.ContainsFunc(s.masters, func(m Master) bool { return m.JustRestored != "" })
+}
+
+// isForeignToStore reports whether the backups are of another cluster than a side. No daemon calls that a
+// break while the cluster of the backups may still be running.
+func (s *scene) isForeignToStore(side Side) bool {
+	return s.store.Cluster != "" && side.ownCluster() != s.store.Cluster
 }
 
 // mayPrecede reports whether a disk can be an earlier state of the best one. Members that began anew get the

@@ -44,7 +44,11 @@ func (s *scene) align(side Side) Choice {
 // adopt lets the store follow the cluster that the person has preferred to it.
 func (s *scene) adopt(side Side) (Choice, bool) {
 	able := s.where(func(m Master) bool { return !m.Blank && len(m.Sides) > 0 })
-	if !s.isBroken() || len(able) == 0 || s.tried(Adopt, able[0].Host) {
+	isPreferred := side.listed != Member{} && s.isChosen(rival{side: &side}) && s.isForeignToStore(side)
+	if isPreferred { // only its own master is sure to reach that cluster
+		able = slices.DeleteFunc(able, func(m Master) bool { return !side.Has(m.Self) })
+	}
+	if (!s.isBroken() && !isPreferred) || len(able) == 0 || s.tried(Adopt, able[0].Host) {
 		return Choice{}, false
 	}
 	return Choice{

@@ -3,6 +3,7 @@ package incident
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/probe"
@@ -112,6 +113,12 @@ func (m Master) hasCopiedDisk() bool {
 }
 
 func qualified(id, machine string) string { return id + "@" + machine }
+
+// ownCluster returns the ID of the cluster as etcd has it.
+func (side Side) ownCluster() string {
+	id, _, _ := strings.Cut(side.Cluster, "@")
+	return id
+}
 
 // distinctName replaces the name of an etcd without settings, which all such machines may have.
 func (m Master) distinctName() string {

@@ -284,3 +284,19 @@ func TestBegunAnewIsNotStarted(t *testing.T) {
 		t.Errorf("got %s on %v, want a restore from m1", c.Action, c.On)
 	}
 }
+
+// TestSeparateClusterIsAdopted has no break in the store yet. Each change of members needs a backup.
+func TestSeparateClusterIsAdopted(t *testing.T) {
+	t.Parallel()
+	s := &site{leader: []int{0, 1, 2}, isReachable: make([]bool, 3), former: make([][]Member, 3)}
+	masters := s.look([]int{0, 1, 2}, false)
+	masters[0].Store = Store{Configured: true, Revision: 30, Cluster: ours}
+	c := Choose(masters, Wishes{})
+	if !slices.ContainsFunc(c.Histories, func(h History) bool { return h.Use == UseStore }) {
+		t.Errorf("the store is not among %v", c.Histories)
+	}
+	c = Choose(masters, Wishes{Use: "m2"})
+	if c.Action != Adopt || c.On[0] != "m2" {
+		t.Errorf("got %s on %v, want m2 adopted", c.Action, c.On)
+	}
+}

@@ -2,6 +2,7 @@ package restorecmd
 
 import (
 	"context"
+
 	"filippo.io/age"
 
 	"etcd-steward/cmd/steward/internal/command"

@@ -37,7 +37,8 @@ func (j *job) findPoint(ctx context.Context) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
-	src, err := source.Choose(ctx, s, *source.Read(point.Point{ID: j.At.ID, Revision: j.At.Revision, Time: j.At.Time}))
+	asked := point.Point{ID: j.At.ID, Revision: j.At.Revision, Time: j.At.Time}
+	src, err := source.Choose(ctx, s, *source.Read(asked))
 	if err != nil {
 		return Outcome{}, err
 	}
