@@ -198,7 +198,7 @@ func (s *scene) mayPrecede(d, best Disk) bool {
 	if d.Member == best.Member || len(best.Voters) == 0 {
 		return true
 	}
-	isBehindStore := memberdata.AgainstStore(d.Reach, s.store.Revision, memberdata.NotCompared) == memberdata.Behind
+	standing := memberdata.AgainstStore(d.Reach, s.store.Revision, memberdata.NotCompared)
 	isSuspect := s.store.Break || !has(d.Voters, Member{ID: best.Member})
-	return has(best.Voters, Member{ID: d.Member}) && (!isBehindStore || !isSuspect)
+	return has(best.Voters, Member{ID: d.Member}) && (standing != memberdata.Behind || !isSuspect)
 }
