@@ -5,8 +5,10 @@ import (
 	"slices"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/memberdata"
+	"etcd-steward/membership/health"
 )
 
 // Works reports whether a member has a quorum, and the data that most members of its cluster have.
@@ -41,6 +43,9 @@ func (s *scene) judge(side Side) Choice {
 			worstAdvice(*critical))
 		if len(s.Tried) > 0 {
 			c.Patience = settlingTime
+		}
+		if len(s.Tried) > 0 && f.Kind == health.HistoryBreak { // the store's note of a stray etcd must expire
+			c.Patience += lineage.Grace
 		}
 		return c
 	case side.Revision == firstRevision && s.store.Problem != "":

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/probe"
+	"etcd-steward/membership/health"
 )
 
 func empty(m *Master) {
@@ -298,5 +300,15 @@ func TestSeparateClusterIsAdopted(t *testing.T) {
 	c = Choose(masters, Wishes{Use: "m2"})
 	if c.Action != Adopt || c.On[0] != "m2" {
 		t.Errorf("got %s on %v, want m2 adopted", c.Action, c.On)
+	}
+}
+
+func TestRepairOutlastsStrayNote(t *testing.T) {
+	t.Parallel()
+	masters := newWorld(healthy...).look("m1")
+	masters[0].Findings = []health.Finding{{Severity: health.Critical, Kind: health.HistoryBreak}}
+	c := Choose(masters, tried(Rejoin))
+	if c.Action != Refuse || c.Patience <= lineage.Grace {
+		t.Errorf("got %s after %v, want it to wait longer than %v", c.Action, c.Patience, lineage.Grace)
 	}
 }
