@@ -49,10 +49,10 @@ func (c *clusterState) backupProblems(host string, now time.Time) (all []notify.
 	c.mu.Lock()
 	running, failure := c.jobs["snapshot"].progress(now)
 	_, defragFailure := c.jobs["defrag"].progress(now)
-	maxAge := c.maxAge
+	maxAge, isUnreachable := c.maxAge, c.storeErr != nil
 	c.mu.Unlock()
 	read, found, h := c.storeWorks(), c.backupFindings(now), c.watched()
-	if !read && maxAge > 0 { // no finding can tell the age of the backups, but their alert fires
+	if isUnreachable && maxAge > 0 { // no finding can tell the age of the backups, but their alert fires
 		all = append(all, notify.Problem{
 			Kind: string(health.BackupStale), Text: "the newest backup is old, since the store stays unreachable",
 			Next: hint.F("{steward health}").String(), After: maxAge,

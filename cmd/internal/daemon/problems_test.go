@@ -28,7 +28,7 @@ func TestObservation(t *testing.T) {
 	}
 	expect("", true)
 	c.storeFailed(errors.New("unreachable"))
-	expect("backup-store/", true)
+	expect("backup-old/ backup-store/", true) // the first is sent only after maxAge
 	c.storeAnswered(holding{})
 	expect("backup-none/", false)
 	snapshot.start()
