@@ -34,6 +34,7 @@ spec:
 func TestManualObstacle(t *testing.T) {
 	t.Parallel()
 	c := lab.StartEtcd(t, lab.EtcdOptions{UnsafeNoFsync: true})
+	forge.Must(c.Client(t).Put(t.Context(), "/registry/pods/default/web", "a key makes it data"))
 	c.Stop(0)
 	l := forge.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
