@@ -44,11 +44,20 @@ func (s *scene) align(side Side) Choice {
 // adopt lets the store follow the cluster that the person has preferred to it.
 func (s *scene) adopt(side Side) (Choice, bool) {
 	able := s.where(func(m Master) bool { return !m.Blank && len(m.Sides) > 0 })
-	isPreferred := side.listed != Member{} && s.isChosen(rival{side: &side}) && s.isForeignToStore(side)
-	if isPreferred { // only its own master is sure to reach that cluster
+	isSeparate := side.listed != Member{}
+	if isSeparate { // only its own master is sure to reach that cluster
 		able = slices.DeleteFunc(able, func(m Master) bool { return !side.Has(m.Self) })
 	}
-	if (!s.isBroken() && !isPreferred) || len(able) == 0 || s.tried(Adopt, able[0].Host) {
+	if len(able) == 0 {
+		return Choice{}, false
+	}
+	isPreferred := isSeparate && s.isChosen(rival{side: &side}) && s.isForeignToStore(side)
+	isDue := s.isBroken() || isPreferred
+	if s.tried(Adopt, able[0].Host) {
+		// The daemon of a rival can break the history anew, until its master has rejoined.
+		isDue = s.isBroken() && s.Tried[len(s.Tried)-1].Action != Adopt
+	}
+	if !isDue {
 		return Choice{}, false
 	}
 	return Choice{

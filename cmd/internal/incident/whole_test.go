@@ -312,3 +312,22 @@ func TestRepairOutlastsStrayNote(t *testing.T) {
 		t.Errorf("got %s after %v, want it to wait longer than %v", c.Action, c.Patience, lineage.Grace)
 	}
 }
+
+// TestBreakAfterAdoption has the daemon of a separate cluster, which writes to the store until its master has
+// rejoined.
+func TestBreakAfterAdoption(t *testing.T) {
+	t.Parallel()
+	s := &site{leader: []int{0, 1, 2}, isReachable: make([]bool, 3), former: make([][]Member, 3)}
+	masters := s.look([]int{0, 1, 2}, false)
+	masters[0].Store = Store{Configured: true, Revision: 30, Cluster: ours, Break: true}
+	w := Wishes{Use: "m1", Tried: []Attempt{{Adopt, "m1"}}}
+	c := Choose(masters, w)
+	if c.Action == Adopt {
+		t.Fatal("it adopts twice in a row")
+	}
+	w.Tried = append(w.Tried, Attempt{c.Action, c.On[0]})
+	c = Choose(masters, w)
+	if c.Action != Adopt {
+		t.Errorf("got %s, want the kept cluster adopted again", c.Action)
+	}
+}

@@ -132,13 +132,18 @@ func (r *run) isPatient(c incident.Choice) bool {
 	return time.Since(r.waitingSince) < c.Patience
 }
 
-// take has a step taken. It refuses to take one twice, so a run always ends.
+// take has a step taken. It refuses to take one twice, so a run always ends. Only an adoption is repeated,
+// once after each other step.
 func (r *run) take(ctx context.Context, c incident.Choice) error {
 	isSame := func(taken incident.Choice) bool {
 		isSameOrder := taken.Action == c.Action && taken.Member == c.Member && taken.Use == c.Use
 		return isSameOrder && slices.Equal(taken.On, c.On)
 	}
-	if slices.ContainsFunc(r.report.Steps, isSame) {
+	earlier := r.report.Steps
+	if c.Action == incident.Adopt {
+		earlier = earlier[max(0, len(earlier)-1):]
+	}
+	if slices.ContainsFunc(earlier, isSame) {
 		if r.setback != nil {
 			return r.setback
 		}
