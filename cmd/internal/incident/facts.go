@@ -254,7 +254,7 @@ type Unfinished struct {
 	// Planned reports that it has planned a restore that is done. Point is what the person had asked for.
 	Planned bool   `json:"planned,omitempty"`
 	Point   string `json:"point,omitempty"`
-	// Verify reports that Kubernetes can be checked here, and HasMoved that the restore was onto new addresses.
+	// Verify reports that Kubernetes can be checked here. HasMoved reports a restore onto new addresses.
 	Verify   bool `json:"verify,omitempty"`
 	HasMoved bool `json:"has_moved,omitempty"`
 	// DaemonDown reports that stewardd does not run. It may need the join code, and S3 keys of its own.

@@ -41,8 +41,8 @@ type Healing struct {
 	// Healed is when it was last healed, and Cause what had happened to it.
 	Healed time.Time `json:"healed,omitzero"`
 	Cause  string    `json:"cause,omitempty"`
-	// Began is when the member began to join again. It is zero once that has a result. The released document has
-	// no field for it, so it is the date of an empty file.
+	// Began is when the member began to join again. It is zero once that has a result. The released
+	// document has no field for it, so it is the date of an empty file.
 	Began time.Time `json:"-"`
 }
 
