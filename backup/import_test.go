@@ -53,6 +53,13 @@ func TestImport(t *testing.T) {
 	if newest, ok := c.Newest(); !ok || newest.ID != m.ID {
 		t.Errorf("the newest backup is %+v, want %s", newest, m.ID)
 	}
+	h, err := lineage.Read(t.Context(), r.repo, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if file, _ := h.ImportOf(m.ID); file.String() != "the data of a surviving member, saved for a restore" {
+		t.Errorf("described as %s", file)
+	}
 	rep, err := verify.Run(t.Context(), verify.Options{
 		IDs: []object.SnapshotID{m.ID}, Repo: r.repo, Identities: []age.Identity{r.id}, Scratch: t.TempDir(), Host: "h",
 	})

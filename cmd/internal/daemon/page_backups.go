@@ -35,7 +35,7 @@ func pageOf(f *checkup.Facts, c datedCatalog) *pageBackups {
 	}
 	b := newPageBackups(f.Listing, c, string(id))
 	file, isFile := f.History.ImportOf(id)
-	if p := b.Newest; p != nil && isFile && p.At.Equal(p.Snapshot.At) {
+	if p := b.Newest; p != nil && isFile && file.IsSupplied() && p.At.Equal(p.Snapshot.At) {
 		p.At, p.Imported = file.FileTime, true
 	}
 	b.markImported(f.History.Imports())
@@ -57,7 +57,7 @@ func (b *pageBackups) addKept(kept []keep.Keep, c *repo.Catalog) {
 func (b *pageBackups) markImported(imports []lineage.Import) {
 	dates := map[string]time.Time{}
 	for _, file := range imports {
-		if file.Member == "" { // else it is a snapshot of a member
+		if file.IsSupplied() {
 			dates[string(file.ID)] = file.FileTime
 		}
 	}

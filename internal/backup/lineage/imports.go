@@ -52,9 +52,17 @@ type Import struct {
 	Contradicts bool
 	// Member is set if it is no file, but a snapshot of a member that did not speak for its cluster.
 	Member string
+	// OfSurvivor is set if a restore has made the file of a member that was left of the cluster.
+	OfSurvivor bool
 }
 
+// IsSupplied reports whether a person has supplied the file. steward itself has made the others.
+func (i Import) IsSupplied() bool { return i.Member == "" && !i.OfSurvivor }
+
 func (i Import) String() string {
+	if i.OfSurvivor {
+		return "the data of a surviving member, saved for a restore"
+	}
 	if i.Member != "" {
 		return "a variant: the data of " + i.Member + ", which differed from the cluster's"
 	}
@@ -124,6 +132,13 @@ func (h *History) readFiles(ctx context.Context, l *line, backups []repo.Entry) 
 func (h *History) Imports() (all []Import) {
 	for _, l := range slices.Concat(h.lines, h.imports) {
 		all = append(all, l.files...)
+	}
+	for i, file := range all {
+		// Of the files that are set aside, only a survivor's and a variant get the ID of a real cluster.
+		isOfCluster := func(l *line) bool {
+			return l.side.Timeline.Cluster == file.Timeline.Cluster && !l.hasOnlyImports()
+		}
+		all[i].OfSurvivor = file.Rank == SetAside && file.Member == "" && slices.ContainsFunc(h.lines, isOfCluster)
 	}
 	slices.SortFunc(all, func(a, b Import) int { return cmp.Compare(a.ID, b.ID) })
 	return all

@@ -172,7 +172,7 @@ func byOwnDates(rows []verify.Backup, imports []lineage.Import) []verify.Backup 
 	rows = slices.Clone(rows)
 	for _, file := range imports {
 		from := slices.IndexFunc(rows, func(b verify.Backup) bool { return b.ID == file.ID })
-		if from < 0 || file.FileTime.IsZero() || file.Member != "" {
+		if from < 0 || file.FileTime.IsZero() || !file.IsSupplied() {
 			continue
 		}
 		row := rows[from]
