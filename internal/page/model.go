@@ -67,6 +67,7 @@ type Run struct {
 	Outcome Outcome
 	Problem string
 	Host    string // "" if unknown
+	Backup  string // the ID of what the run has stored, if anything
 }
 
 // MaxRuns is the most runs of one job that the page shows.

@@ -64,12 +64,12 @@ func healthy() Cluster {
 		})
 	}
 	runs := []Run{
-		{"verify-bytes", before(3 * time.Hour), 6.3, RunSucceeded, "", "m1"},
-		{"prune", before(3*time.Hour + time.Minute), 1.4, RunSucceeded, "", "m1"},
-		{"verify-deep", before(day), 9.2, RunSucceeded, "", "m1"},
+		{"verify-bytes", before(3 * time.Hour), 6.3, RunSucceeded, "", "m1", ""},
+		{"prune", before(3*time.Hour + time.Minute), 1.4, RunSucceeded, "", "m1", ""},
+		{"verify-deep", before(day), 9.2, RunSucceeded, "", "m1", ""},
 	}
 	for i, taken := range b.Snapshots[:MaxRuns] {
-		runs = append(runs, Run{"snapshot", taken.At, 0, RunSucceeded, "", fmt.Sprint("m", i%3+1)})
+		runs = append(runs, Run{"snapshot", taken.At, 0, RunSucceeded, "", fmt.Sprint("m", i%3+1), ""})
 		if i%3 == 0 {
 			runs[len(runs)-1].Seconds = 8.4
 		}
@@ -108,7 +108,7 @@ func degraded() Cluster {
 	c.Runs[1].Outcome, c.Runs[1].Problem = RunSkipped, "not allowed: access denied"
 	c.Runs = append(c.Runs, Run{
 		"snapshot", before(62 * time.Minute), 3.1, RunFailed, "snapshot stream interrupted after 310 MiB of 812 MiB",
-		"m1",
+		"m1", "",
 	})
 	b.Verifications[1].OK, b.Verifications[1].Problem = false, "block 17 has another checksum"
 	return c
@@ -160,7 +160,7 @@ func hostile() Model {
 	c.Name = evil
 	c.Plan = &Plan{ID: evil, Title: evil, Phase: evil, Steps: []Step{{evil, evil, evil, Failed}}}
 	c.Survey.Summary = evil
-	c.Runs[0] = Run{evil, time.Time{}, math.Inf(1), RunFailed, evil + strings.Repeat("W", 1<<20), evil}
+	c.Runs[0] = Run{evil, time.Time{}, math.Inf(1), RunFailed, evil + strings.Repeat("W", 1<<20), evil, evil}
 	c.Survey.Members[0] = Member{evil, "leader", evil, true, math.MaxInt64, -1, 1, 1 << 40}
 	c.Findings = []Finding{{
 		Level: Critical, Member: evil, Text: evil, Evidence: evil + strings.Repeat("W", 1<<20),

@@ -100,10 +100,12 @@ func (c *cluster) unprotected(ctx context.Context) bool {
 func (c *cluster) canDecrypt() bool { return len(c.identities) > 0 || c.unencrypted }
 
 func (c *cluster) snapshot(ctx context.Context) error {
-	return takeBackup(ctx, c, c.log.With("job", "snapshot"))
+	id, err := takeBackup(ctx, c, c.log.With("job", "snapshot"))
+	c.state.job("snapshot").noteBackup(id)
+	return err
 }
 
-func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) error {
+func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) (object.SnapshotID, error) {
 	c.awaitLossNoted(ctx)
 	log.Info("taking a backup")
 	logStage := stages(log)
@@ -128,7 +130,7 @@ func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) error {
 		},
 	})
 	if err != nil {
-		return &etcdError{err} // reason checks for other causes first
+		return "", &etcdError{err} // reason checks for other causes first
 	}
 	log.Info("backup done", "id", m.ID, "revision", m.Database.Revision, "keys",
 		m.Database.Keys, "bytes", m.Database.Size, "stored", m.Object.Size, "member", m.Source.MemberName,
@@ -136,7 +138,7 @@ func takeBackup(ctx context.Context, c *cluster, log *slog.Logger) error {
 	if c.channels.backedUp != nil {
 		c.channels.backedUp()
 	}
-	return nil
+	return m.ID, nil
 }
 
 // compact creates a full snapshot from the newest one and the change log.
@@ -158,6 +160,7 @@ func (c *cluster) compact(ctx context.Context) error {
 		return nil
 	}
 	m := out.Backup
+	c.state.job("compact").noteBackup(m.ID)
 	log.Info("compacted", "id", m.ID, "revision", m.Database.Revision, "from", out.From,
 		"from_revision", out.FromRevision, "segments", out.Segments, "stored", m.Object.Size, "seconds",
 		m.MadeFrom.Seconds, "proven_by_member", m.MadeFrom.Proof != nil)

@@ -35,13 +35,14 @@ func (s *pageState) openPlan() *plan.Status {
 }
 
 // planDue fires when an open plan must be read again. One that has stood still for long is read less often.
+// Anyone who can write to the store can date a plan, so a date in the future counts as one in the past.
 func (s *pageState) planDue() <-chan time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.plan == nil {
 		return nil
 	}
-	return time.After(min(time.Since(s.plan.Changed)/10, pageRest))
+	return time.After(min(time.Since(s.plan.Changed).Abs()/10, pageRest))
 }
 
 func newPageState() *pageState { return &pageState{viewed: make(chan struct{}, 1)} }
@@ -132,6 +133,9 @@ func (r *pageReader) readPlan(loop context.Context) {
 	state := r.c.state.shown
 	state.mu.Lock()
 	defer state.mu.Unlock()
+	if state.plan != nil && shown == nil { // a restore has changed what the rest of the page shows
+		r.c.requestObserve()
+	}
 	state.plan, state.status = shown, status
 }
 

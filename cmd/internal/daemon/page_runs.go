@@ -6,18 +6,27 @@ import (
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/page"
 )
 
 // noteRunLocked remembers how an attempt has ended. It must be called while running is still set.
 func (j *jobState) noteRunLocked(outcome page.Outcome, problem string) {
-	run := page.Run{Ended: time.Now(), Outcome: outcome, Problem: problem}
+	run := page.Run{Ended: time.Now(), Outcome: outcome, Problem: problem, Backup: string(j.made)}
+	j.made = ""
 	if !j.running.IsZero() {
 		run.Seconds = run.Ended.Sub(j.running).Seconds()
 	}
 	j.runs = append(j.runs, run)
 	j.runs = slices.Delete(j.runs, 0, max(len(j.runs)-page.MaxRuns, 0))
+}
+
+// noteBackup remembers which backup the running attempt has stored.
+func (j *jobState) noteBackup(id object.SnapshotID) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.made = id
 }
 
 // pageRuns returns the last attempts of this daemon's jobs, and the snapshots that only the store shows:
@@ -34,25 +43,21 @@ func (c *clusterState) pageRuns() (all []page.Run) {
 	}
 	own := all
 	for _, stored := range held.page.taken {
-		if !slices.ContainsFunc(own, func(r page.Run) bool { return hasMade(r, stored) }) {
+		if !slices.ContainsFunc(own, func(r page.Run) bool { return r.Backup == stored.Backup }) {
 			all = append(all, stored)
 		}
 	}
 	return all
 }
 
-// hasMade reports whether an attempt has made a stored snapshot, whose ID has the time of its beginning.
-func hasMade(attempt, stored page.Run) bool {
-	beforeEnd := attempt.Ended.Sub(stored.Ended).Seconds()
-	return attempt.Job == stored.Job && attempt.Outcome == page.RunSucceeded &&
-		beforeEnd >= 0 && beforeEnd <= attempt.Seconds+1
-}
-
 // snapshotRuns returns the runs that have made the listed snapshots.
 func snapshotRuns(l *backup.Listing, h *lineage.History) (all []page.Run) {
 	for _, row := range l.Backups[:min(len(l.Backups), page.MaxRuns)] {
-		run := page.Run{Job: "snapshot", Host: row.Signed.Host, Ended: row.ID.Time(), Outcome: page.RunSucceeded}
-		if _, isFile := h.ImportOf(row.ID); isFile {
+		run := page.Run{
+			Job: "snapshot", Host: row.Signed.Host, Ended: row.ID.Time(), Outcome: page.RunSucceeded,
+			Backup: string(row.ID),
+		}
+		if file, isFile := h.ImportOf(row.ID); isFile && file.IsSupplied() {
 			run.Job = "import"
 		} else if row.MadeFrom != "" {
 			run.Job = "compact"

@@ -66,23 +66,24 @@ func TestPageRunsFromStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newState()
 		c := s.cluster("main")
-		stored := func(host string) {
+		stored := func(host string) object.SnapshotID {
 			row := verify.Backup{ID: object.NewSnapshotID(time.Now()), Signed: trust.Verdict{Host: host}}
 			runs := snapshotRuns(&backup.Listing{Backups: []verify.Backup{row}}, new(lineage.History))
 			c.held.page.taken = append(c.held.page.taken, runs...)
 			time.Sleep(time.Minute)
+			return row.ID
 		}
 		c.held = holding{host: "m1", page: new(pageBackups)}
 		stored("m1") // before the daemon's start
-		stored("m2")
 		c.job("snapshot").start()
-		stored("m1")
+		stored("m2") // a person's, during the daemon's own run
+		c.job("snapshot").noteBackup(stored("m1"))
 		c.job("snapshot").succeed(time.Minute)
 		var got []string
 		for _, r := range s.pageModel().Clusters[0].Runs {
 			got = append(got, fmt.Sprint(r.Job, " ", r.Host, " ", r.Seconds))
 		}
-		if diff := cmp.Diff([]string{"snapshot m1 60", "snapshot m1 0", "snapshot m2 0"}, got); diff != "" {
+		if diff := cmp.Diff([]string{"snapshot m1 120", "snapshot m1 0", "snapshot m2 0"}, got); diff != "" {
 			t.Error(diff)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/memory"
 	"etcd-steward/cmd/internal/status"
@@ -95,8 +96,9 @@ type jobState struct {
 	lastErr     error     // of the last attempt; nil after a success
 	failing     time.Time // since then, every attempt has failed
 	notAllowed  string
-	wasDenied   bool       // since the start or the last reload
-	runs        []page.Run // the last attempts, the oldest first
+	wasDenied   bool              // since the start or the last reload
+	runs        []page.Run        // the last attempts, the oldest first
+	made        object.SnapshotID // by the running attempt
 }
 
 func newState() *state { return &state{clusters: map[string]*clusterState{}} }
