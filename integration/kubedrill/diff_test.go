@@ -138,6 +138,14 @@ func (o diffOutput) has(patterns ...string) diffOutput {
 	return o
 }
 
+// ends wants nothing after a text in the standard output.
+func (o diffOutput) ends(text string) {
+	o.t.Helper()
+	if !strings.HasSuffix(o.stdout, text) {
+		o.t.Errorf("the output does not end with %q", text)
+	}
+}
+
 // awaitBootstrap waits for the objects that an API server creates after it has become ready.
 func awaitBootstrap(t *testing.T, r *rig) {
 	const configMaps = "/api/v1/namespaces/kube-system/configmaps/"
@@ -243,7 +251,8 @@ func diffSelection(r *rig, from, to int64) {
 		run(3, "-l app=web").has("2 objects differ", "changed deployments.apps/web")
 		run(3, "-n shop --events").has("5 objects differ", "added events/e")
 		run(3, "-n shop --leases").has("5 objects differ", "added leases.coordination.k8s.io/l")
-		run(3, "cm -A --summary").has("3 objects differ", "shop-2 ConfigMap 1 0 0 0\n(from|to) ")
+		run(3, "cm -A --summary").has("3 objects differ", `from revision .*\nto (revision|the API)`).
+			ends("shop-2 ConfigMap 1 0 0 0\n")
 		run(3, "deploy/web -n shop --status --metadata -o wide").has(`status.replicas: \(none\) -> 5`,
 			"metadata.generation: 1 -> 3", "metadata.resourceVersion", `managedFields\[manager=autoscaler\]`)
 		run(1, "deploy/web").has("not found in namespace default")
@@ -311,7 +320,7 @@ func diffCustom(t *testing.T, r *rig) {
 	with := r.mark()
 	diffRun(r, 0, "diff %d live wd -A --metadata", with).has("among 1 object")
 	r.Patch(t, widget, "metadata: {labels: {a: b}}")
-	diffRun(r, 3, "diff %d live wd -A", with).has(`\(by lab\)\n metadata.labels.a: .*\n(from|to) `)
+	diffRun(r, 3, "diff %d live wd -A", with).has(`\(by lab\)\n metadata.labels.a: .*\nfrom`)
 	for _, side := range []any{with, "live"} {
 		diffRun(r, 3, "diff %d %v wd -A", without, side).has("added widgets.example.com/w")
 	}

@@ -49,6 +49,13 @@ func (c *Call) Give(v Variable, value string) error {
 	return nil
 }
 
+// Withdraw takes back a text that was given. The configuration has to be resolved again.
+func (c *Call) Withdraw(text *string) {
+	*text = ""
+	c.given = maps.Clone(c.given)
+	delete(c.given, c.flagOf(text))
+}
+
 // GivenOrEnv returns a flag's value as text, or that of its environment variable; "" if neither is set.
 func (c *Call) GivenOrEnv(v Variable) string {
 	switch f := c.flagOf(v); {

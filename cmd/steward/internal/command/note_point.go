@@ -14,16 +14,40 @@ import (
 // names an ordinary point after its answer.
 func (c *Call) NotePoint(prefix string, p point.Resolved) {
 	line, cautions := prefix+c.describePoint(p), c.cautionsOf(p)
-	isOrdinary := len(cautions) == 0 && !isOfOtherHistory(p)
-	if isOrdinary && c.spec.Changes == ChangesNothing && !c.IsWide() {
+	if c.isRoutine(p) && c.spec.Changes == ChangesNothing {
 		c.footnotes = append(c.footnotes, line)
 		return
 	}
+	c.noteAtOnce(line, cautions)
+}
+
+// noteAtOnce prints a line and its cautions before the answer, which a failure would withhold.
+func (c *Call) noteAtOnce(line string, cautions []string) {
 	c.noteFootnotes() // the first of two points must not follow the second
 	c.Note("%s", line)
 	for _, caution := range cautions {
 		c.Note("%s", caution)
 	}
+}
+
+// NoteUnusualPoint is NotePoint for a command whose answer names the point.
+func (c *Call) NoteUnusualPoint(p point.Resolved) {
+	if !c.isRoutine(p) {
+		c.NotePoint("", p)
+	}
+}
+
+// NoteLiveSide names the running cluster with which a point is compared, after the line about the point.
+func (c *Call) NoteLiveSide(line string, cautions []string) {
+	if len(c.footnotes) == 0 || len(cautions) > 0 {
+		c.noteAtOnce(line, cautions)
+		return
+	}
+	c.footnotes = append(c.footnotes, line)
+}
+
+func (c *Call) isRoutine(p point.Resolved) bool {
+	return len(c.cautionsOf(p)) == 0 && !isOfOtherHistory(p) && !c.IsWide()
 }
 
 // isOfOtherHistory is false for the files of an imported directory, whose timelines are no cluster's.

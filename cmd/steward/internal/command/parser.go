@@ -54,11 +54,11 @@ func (c *Call) wrongFlag(err error) error {
 	advice := c.tree.adviceWithin(s, s.path)
 	if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); ok {
 		name = strings.TrimLeft(name, "-")
-		names := []string{"help"}
+		var names []string
 		for _, f := range s.Shown() {
 			names = append(names, f.names...)
 		}
-		best := Resembling(name, names)
+		best := Resembling(name, append(names, "help")) // the first of equally similar names wins
 		switch {
 		case best == "":
 		case len(s.Commands) > 0: // the flag can as well be another tool's

@@ -125,9 +125,10 @@ func (o *diffOptions) openSides(ctx context.Context, s *command.Session, d *past
 		if err != nil {
 			return err
 		}
-		if err := d.OpenLive(ctx, etcd, "to", s.Note); err != nil {
+		if err := d.OpenLive(ctx, etcd); err != nil {
 			return err
 		}
+		s.NoteLiveSide(d.DescribeLive("to"))
 		return d.OpenViews(ctx, a, nil)
 	}
 	b, err := d.Other.Locate(ctx, to)

@@ -41,7 +41,7 @@ func diffCommand() *command.Spec {
 	o := new(diffOptions)
 	return &command.Spec{
 		Name: "diff", Summary: "compare objects of two restore points, or with live ones",
-		Args: "A [B] [TYPE[/NAME]]", Usage: "steward kube diff A B [TYPE[/NAME]] [flags]",
+		Args: "[A] [B] [TYPE[/NAME]]", Usage: "steward kube diff A B [TYPE[/NAME]] [flags]",
 		Help: `A and B are each a revision, a time, a backup ID, a file, "newest" or "live".`,
 		Details: `Prints a summary by namespace and kind, then each object that was added, removed, changed or moved
 (same name, new UID) from A to B. Without TYPE, all namespaces are compared. With TYPE, the namespace is

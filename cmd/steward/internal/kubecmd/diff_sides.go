@@ -26,7 +26,8 @@ func (o *diffOptions) completeArguments(c *command.Call) error {
 	}
 	switch n := len(c.Arguments); {
 	case n < 2:
-		return c.Usage("missing argument: B")
+		return fail.New(fail.Usage, errors.New("missing argument: A or B"),
+			hint.F("name two moments, such as -15m, a revision, newest or live: {steward kube diff newest live}"))
 	case n > 3:
 		return c.Usage("unexpected argument %q: --from-file stands for A", c.Arg(3))
 	}
@@ -148,7 +149,7 @@ func (o *diffOptions) openCluster(ctx context.Context, s *command.Session, d *pa
 	if !o.direct && (!s.Given(&s.Flags.Endpoints) || s.Given(&o.api.Kubeconfig, &o.api.Context)) {
 		client, err := api.Connect(o.api)
 		if err == nil {
-			s.Note("%s the API server at %s", label, client.Server())
+			s.NoteLiveSide(label+" the API server at "+client.Server(), nil)
 			return openServer(ctx, d, a, client)
 		}
 		if !errors.Is(err, api.ErrNoKubeconfig) || s.Given(&o.api.Context) {
@@ -160,9 +161,10 @@ func (o *diffOptions) openCluster(ctx context.Context, s *command.Session, d *pa
 	if err != nil {
 		return err
 	}
-	if err := d.OpenLive(ctx, etcd, label, s.Note); err != nil {
+	if err := d.OpenLive(ctx, etcd); err != nil {
 		return err
 	}
+	s.NoteLiveSide(d.DescribeLive(label))
 	return d.OpenReaders(ctx, a, nil)
 }
 

@@ -180,7 +180,7 @@ func (d *Sides) openIfAhead(ctx context.Context, at *point.Located, etcd probe.A
 		// A file does not tell its cluster.
 		related := at.AsOf.IsZero() || cluster == at.Timeline.Cluster || cluster == at.Current.Cluster
 		if related && v.Agreed().Quorum && a.Revision > int64(at.Revision) {
-			opened = d.OpenLive(ctx, etcd, "", func(string, ...any) {}) == nil
+			opened = d.OpenLive(ctx, etcd) == nil
 			return opened, denied && !opened
 		}
 	}

@@ -86,9 +86,8 @@ type liveSide struct {
 // LiveTimeout bounds the first request to a running cluster. Only the context bounds those for keys.
 const LiveTimeout = 5 * time.Second
 
-// OpenLive makes the running cluster the second side, at its present revision. Its note begins with label.
-func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access, label string, note func(string, ...any),
-) error {
+// OpenLive makes the running cluster the second side, at its present revision.
+func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access) error {
 	cli, err := d.Connect(ctx, etcd)
 	if err != nil {
 		return err
@@ -104,16 +103,22 @@ func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access, label string, n
 		Endpoints: etcd.Endpoints,
 	}
 	d.To = at
-	note("%s the cluster at %v, revision %d", label, etcd.Endpoints, at.Revision)
-	isFile := d.From.File.Name != "" || archived.Holds(d.From.Timeline)
-	if !isFile && at.ClusterID != d.From.Timeline.Cluster {
-		note("warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
-			d.From.Timeline.Cluster, at.ClusterID)
-	}
 	d.After = func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
 		return keys.Live(ctx, cli, r, at.Revision)
 	}
 	return nil
+}
+
+// DescribeLive names the side that OpenLive has opened, after label, and what speaks against the comparison.
+func (d *Sides) DescribeLive(label string) (line string, cautions []string) {
+	at, _ := d.To.(liveSide)
+	isFile := d.From.File.Name != "" || archived.Holds(d.From.Timeline)
+	if !isFile && at.ClusterID != d.From.Timeline.Cluster {
+		cautions = append(cautions, fmt.Sprintf(
+			"warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
+			d.From.Timeline.Cluster, at.ClusterID))
+	}
+	return fmt.Sprintf("%s the cluster at %v, revision %d", label, at.Endpoints, at.Revision), cautions
 }
 
 // Connect returns a client of the running cluster, which Close ends.

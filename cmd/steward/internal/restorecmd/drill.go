@@ -153,7 +153,7 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 		Note: s.Note, Inspect: d.deletions.inspect,
 		Located: func(p point.Resolved) {
 			d.deletions.at.Timeline = p.Timeline
-			s.NotePoint("", p)
+			s.NoteUnusualPoint(p)
 		},
 		StandbyCache: d.objects.Standby.Cache(s), Program: drill.ProgramOf(s.Machine(), s.EtcdName()),
 	}
