@@ -92,7 +92,7 @@ var machine = []Signature{
 			"efusing to run etcd on unsupported architecture",
 		),
 		Means: "etcd refuses its configuration",
-		Cause: "a flag that this version does not have, as after an upgrade, or contradictory flags",
+		Cause: "a flag that an upgrade has removed, a typo in a flag or its value, or contradictory flags",
 		Next: []string{
 			"steward config show  # where etcd is configured", "remove or correct the flag that etcd names",
 		},

@@ -66,6 +66,9 @@ func (s Start) findRefusedFlag(ctx context.Context) *incident.Cause {
 
 var settingName = regexp.MustCompile(`\bETCD_(\w+)|(?:^|\s)--?(\w[\w-]*)`)
 
+// refusedValue matches the name in errors such as: unknown auto-compaction-mode "hourly".
+var refusedValue = regexp.MustCompile(`\s(\w+(?:-\w+)+) \\?"`)
+
 // sourceOf returns the file of a setting that a line of etcd names; "" if etcd has no such setting.
 func sourceOf(e *host.Workload, line string) string {
 	for _, m := range settingName.FindAllStringSubmatch(line, -1) {
@@ -79,6 +82,9 @@ func sourceOf(e *host.Workload, line string) string {
 		if setting, isSet := e.Settings[name]; isSet {
 			return setting.Source
 		}
+	}
+	if m := refusedValue.FindStringSubmatch(line); m != nil {
+		return e.Settings[m[1]].Source
 	}
 	return ""
 }

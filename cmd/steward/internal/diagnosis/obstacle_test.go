@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"etcd-steward/cmd/internal/incident"
@@ -69,6 +70,41 @@ func TestRefusedFlagOfPod(t *testing.T) {
 	ended, obstacle = diagnoseRoot(t, root)
 	if ended == nil || obstacle != nil {
 		t.Errorf("after a change of the manifest: got %+v and %+v, want only the old error", ended, obstacle)
+	}
+}
+
+// TestPodBetweenStarts: a kubelet repeats a failed start at once, and creates the log before the process.
+func TestPodBetweenStarts(t *testing.T) {
+	root := t.TempDir()
+	writePod(t, root, "--enable-v2=true")
+	fixture.Put(t, root, podLogs+"0.log", refusal)
+	fixture.Put(t, root, podLogs+"1.log", "")
+	age(root, "0.log", time.Second)
+	m := host.Detect(root)
+	synctest.Test(t, func(t *testing.T) {
+		go func() {
+			time.Sleep(time.Second)
+			fixture.Put(t, root, podLogs+"1.log", refusal)
+		}()
+		ended := Settled(t.Context(), setup.NewControl(m), forge.Must(m.Etcd(""))).Ended(t.Context())
+		if time.Sleep(time.Second); ended == nil || ended.ID != refusedFlags {
+			t.Errorf("got %+v, want the refused flag", ended)
+		}
+	})
+}
+
+// TestRefusedValue: etcd names the setting of a bad value without dashes, or not at all.
+func TestRefusedValue(t *testing.T) {
+	for _, refused := range []string{`unknown auto-compaction-mode \"hourly\"`, "cannot set both"} {
+		root := t.TempDir()
+		writePod(t, root, "--auto-compaction-mode=hourly")
+		fixture.Put(t, root, podLogs+"0.log", `2027-01-01T03:00:00Z stderr F {"level":"warn",`+
+			`"ts":"2027-01-01T03:00:00Z","msg":"failed to verify flags","error":"`+refused+`"}`+"\n")
+		ended, _ := diagnoseRoot(t, root)
+		if ended == nil || !strings.Contains(ended.File+strings.Join(ended.Remedy, " "), manifest) ||
+			(ended.File != "") != strings.Contains(refused, "hourly") {
+			t.Errorf("%s: got %+v, want the manifest", refused, ended)
+		}
 	}
 }
 

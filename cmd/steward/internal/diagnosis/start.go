@@ -44,6 +44,8 @@ type Start struct {
 	unit    setup.State
 	// file has output of this start; "" if none has.
 	file string
+	// isUnwritten is set if a kubelet has created that file, and the container has written nothing yet.
+	isUnwritten bool
 }
 
 // Latest finds the latest start, without reading its output.
@@ -71,7 +73,7 @@ func Latest(ctx context.Context, c *setup.Control, e *host.Workload) Start {
 	switch {
 	case err != nil:
 	case e.Kind == host.StaticPod:
-		s.file, s.At = last, info.ModTime()
+		s.file, s.At, s.isUnwritten = last, info.ModTime(), info.Size() == 0
 	case !s.At.IsZero() && !info.ModTime().Before(s.At.Add(-fileClockLag)):
 		s.file = last
 	}
@@ -88,7 +90,7 @@ func Settled(ctx context.Context, c *setup.Control, e *host.Workload) (s Start) 
 	_, _ = wait.Until(ctx, 100*time.Millisecond, crashesWithin, func() (bool, error) {
 		s = Latest(ctx, c, e)
 		if s.PID <= 0 { // the database's lock keeps it from being read while an unknown process uses it
-			return true, nil
+			return !s.isUnwritten || time.Since(s.At) > crashesWithin, nil
 		}
 		started, unknown := c.Machine.StartedAt(s.PID)
 		return unknown == nil && time.Since(started) > crashesWithin, nil
@@ -123,11 +125,12 @@ func (s Start) Ended(ctx context.Context) *incident.Cause {
 	if cause == nil {
 		return nil
 	}
-	if cause.ID == refusedFlags {
-		cause.File = sourceOf(s.etcd, cause.Output)
-	}
-	if cause.ID == refusedFlags && cause.File != "" { // the table's remedy begins with a search for that file
-		cause.Remedy = []string{"remove or correct that flag in this file"}
+	if cause.ID == refusedFlags { // the table's remedy begins with a search for the file
+		if cause.File = sourceOf(s.etcd, cause.Output); cause.File != "" {
+			cause.Remedy = []string{"remove or correct that flag in this file"}
+		} else if len(s.etcd.Files) > 0 {
+			cause.Remedy = []string{"correct the setting that etcd names in " + strings.Join(s.etcd.Files, " or ")}
+		}
 	}
 	dir, err := s.etcd.DataDir()
 	if err == nil && plainPath.MatchString(dir) {
