@@ -26,7 +26,7 @@ func applyCases(_ *testing.T, r *rig) {
 	for name, test := range map[string]func(*testing.T, *rig){
 		"operator": applyOperator, "finished": applyFinished, "workloads": applyWorkloads,
 		"webhook": applyWebhook, "old version": applyOldVersion, "snapshots": applySnapshots,
-		"unreadable": applyUnreadable, "only missing": applyOnlyMissing,
+		"unreadable": applyUnreadable, "only missing": applyOnlyMissing, "edited": applyEditedInBurst,
 		"overwritten": applyOverwritten, "operated release": applyOperatedRelease,
 	} {
 		r.run(name, func(t *testing.T, r *rig) {
@@ -353,6 +353,27 @@ func applyOnlyMissing(t *testing.T, r *rig) {
 	applyAt(r, 3, before, "cm a typo -n some").has("configmaps/typo -n some not found")
 	applyAt(r, 2, before, "-n some --only-missing --force-conflicts")
 	applyAt(r, 3, before, "cm a b a -n some").follow("only the missing objects:", 0).has("1 created, 1 left out")
+	applyWants(r, maps+"/a", "data.v", "old")
+	applyWants(r, maps+"/b", "data.v", "new")
+}
+
+// applyEditedInBurst edits an object between two deletions, so that no single restore point has both objects
+// as they were deleted.
+func applyEditedInBurst(t *testing.T, r *rig) {
+	maps := applyFill(r, "edited", "") + "/configmaps"
+	for _, name := range []string{"a", "b"} {
+		r.Create(t, maps, "{metadata: {name: "+name+"}, data: {v: old}}")
+	}
+	before := r.mark()
+	r.Delete(t, maps+"/a")
+	r.Patch(t, maps+"/b", "data: {v: new}")
+	r.Delete(t, maps+"/b")
+	applyAt(r, 0, before, fmt.Sprint("cm -n edited --dry-run --deleted-until ", r.mark())).
+		has("configmaps/b -n edited, or an object in it, comes back without its last edit").lacks("/a -n edited, or")
+	list := applyType(r, 0, fmt.Sprint("steward kube history --deleted cm -n edited --from-revision ", before+1))
+	for _, undo := range printedUndo.FindAllStringSubmatch(list.lacks("undo all").stdout, -1) {
+		applyType(r, 0, undo[1]+" --yes")
+	}
 	applyWants(r, maps+"/a", "data.v", "old")
 	applyWants(r, maps+"/b", "data.v", "new")
 }

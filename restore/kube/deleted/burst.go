@@ -1,6 +1,7 @@
 package deleted
 
 import (
+	"slices"
 	"time"
 
 	"etcd-steward/backup/repo/object"
@@ -56,4 +57,40 @@ func (t *Tracker) prolongBurst(cause *Deletion) {
 	if cause.Burst == t.burst && t.continuesBurst() {
 		t.burst.Last, t.burst.seen = t.step.last, t.step.seen.By
 	}
+}
+
+// noteWrite tells a listed deletion of the last change of an object that it removes. It reports whether that
+// needs the object's content: most writes change only the status.
+func (d *Deletion) noteWrite(created, written int64, c *contents) (needsContent bool) {
+	b := d.Burst
+	if !d.listed || b == nil || d == b.Deletions[0] || written <= int64(b.Deletions[0].Before) {
+		return false
+	}
+	if c != nil && c.changed > created && c.changed <= int64(d.Before) {
+		d.Edited = max(d.Edited, object.Revision(c.changed))
+	}
+	return true
+}
+
+// noteWritesOfRemaining is noteWrite for the objects that a terminating namespace or CRD has yet to remove.
+// It returns the keys whose content is needed.
+func (t *Tracker) noteWritesOfRemaining(listed []*Deletion) (keys []string) {
+	isUnderWay := func(d *Deletion) bool { return d.State == Terminating && IsContainer(d.Object) }
+	if !slices.ContainsFunc(listed, isUnderWay) {
+		return nil
+	}
+	for key, v := range t.objects {
+		if v.deletion != nil {
+			continue
+		}
+		o, meta := v.read(t.part.Reader, key)
+		if o == nil || isRoutine(o.Ref, meta) {
+			continue
+		}
+		d := t.containerDeletion(o.Ref)
+		if d != nil && d.cause().noteWrite(v.created, v.written, v.contents) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }

@@ -165,7 +165,11 @@ func (t *Tracker) parentOf(b beginning) (parent *Deletion) {
 		(uninstall.Before == 0 || int64(uninstall.Before) >= b.created) {
 		return uninstall
 	}
-	ref := b.deletion.Object
+	return cmp.Or(t.containerDeletion(b.deletion.Object), parent)
+}
+
+// containerDeletion returns the deletion of an object's namespace or CRD; nil if none is under way.
+func (t *Tracker) containerDeletion(ref kube.Ref) *Deletion {
 	for _, container := range []kube.Ref{
 		{Resource: "namespaces", Name: ref.Namespace},
 		{Group: definitionGroup, Resource: definitions, Name: ref.Resource + "." + ref.Group},
@@ -174,7 +178,7 @@ func (t *Tracker) parentOf(b beginning) (parent *Deletion) {
 			return v.deletion
 		}
 	}
-	return parent
+	return nil
 }
 
 // isRoutine reports whether metadata show an object that comes and goes in normal operation.

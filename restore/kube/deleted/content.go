@@ -42,7 +42,10 @@ func (t *Tracker) Compare(keys []string) {
 }
 
 // contents are the first and the last content of an object, before its deletion began.
-type contents struct{ first, last digest }
+type contents struct {
+	first, last digest
+	changed     int64 // the revision that has written the last content
+}
 
 // lastContent is zero if the version is not compared.
 func (v *version) lastContent() digest {
@@ -60,7 +63,9 @@ func (t *Tracker) readContents(v *version, o *kube.Object) {
 	if v.contents == nil {
 		v.contents = &contents{first: now}
 	}
-	v.contents.last = now
+	if v.contents.last != now {
+		v.contents.last, v.contents.changed = now, o.Revision
+	}
 }
 
 // replaces reports whether an object was created after a deletion, with other content. An object that came

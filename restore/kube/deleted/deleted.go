@@ -59,6 +59,9 @@ type Deletion struct {
 	Replaced []kube.Ref `json:"replaced,omitempty"`
 	// Burst is nil for a routine deletion, for one by `helm upgrade`, and if Before is 0.
 	Burst *Burst `json:"-"`
+	// Edited is the revision of the last edit of its objects, if that may lie within the burst. An earlier
+	// restore point has older content. It needs Tracker.Compare.
+	Edited object.Revision `json:"-"`
 
 	created int64
 	// contents are those of the object, and earlier those of the one that it had replaced.
@@ -115,9 +118,9 @@ type List struct {
 	Routine map[string]int
 	Dropped int
 	// Recreated are the keys of the listed objects that were created again, or changed during an
-	// uninstall, except replaced ones.
+	// uninstall or a burst, except replaced ones.
 	Recreated []string
-	// Warnings say what the listed deletions that are still under way will do to volumes.
+	// Warnings say what the listed deletions will still do to volumes.
 	Warnings []string
 }
 

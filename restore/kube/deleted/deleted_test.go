@@ -20,6 +20,11 @@ func ownedBy(apiVersion, kind, uid string) string {
 		apiVersion, kind, uid)
 }
 
+func releasedWith(policy string) string {
+	return "spec: {persistentVolumeReclaimPolicy: " + policy + ", claimRef: {namespace: shop, name: pvc}}\n" +
+		"status: {phase: Released}"
+}
+
 const record = "sh.helm.release.v1.app.v"
 
 // cast has the objects of all histories by their names, which are also their UIDs.
@@ -50,6 +55,8 @@ var cast = map[string]struct{ apiVersion, kind, meta, rest string }{
 	"job":        {"batch/v1", "Job", "", ""},
 	"pvc":        {"v1", "PersistentVolumeClaim", "", ""},
 	"pv":         {"v1", "PersistentVolume", "", "spec: {persistentVolumeReclaimPolicy: Delete, claimRef: {uid: pvc}}"},
+	"released":   {"v1", "PersistentVolume", "", releasedWith("Delete")},
+	"retained":   {"v1", "PersistentVolume", "", releasedWith("Retain")},
 	"cats.a.io": {
 		"apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
 		"spec: {group: a.io, names: {plural: cats, kind: Cat, shortNames: [ct]}}",
@@ -69,7 +76,7 @@ func stored(word string) revision.KeyValue {
 	if word[0] == '~' {
 		c.meta = `deletionTimestamp: "2020-01-01T00:00:00Z", ` + c.meta
 	}
-	if !slices.Contains([]string{"shop", "pv", "cats.a.io"}, name) {
+	if !slices.Contains([]string{"shop", "pv", "released", "retained", "cats.a.io"}, name) {
 		c.meta = "namespace: shop, " + c.meta
 	}
 	u := kubetest.Parse(fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: %s, uid: %[3]s, %s}\n%s",
@@ -197,6 +204,21 @@ func TestCauses(t *testing.T) {
 	}
 }
 
+func TestReleasedVolume(t *testing.T) {
+	for history, want := range map[string]bool{
+		"pvc : -pvc released":                  true,
+		"shop pvc : ~shop -pvc -shop released": true,
+		"pvc : -pvc retained":                  false,
+		"pvc : -pvc released -released":        false,
+		"cm : released -cm":                    false,
+	} {
+		got := strings.Join(play(t, history, Selection{}).Warnings, "\n")
+		if strings.Contains(got, "DELETES THE DATA of volume released") != want || !want && got != "" {
+			t.Errorf("%s: %q", history, got)
+		}
+	}
+}
+
 func TestBursts(t *testing.T) {
 	for history, want := range map[string]string{
 		"cm web job : -cm -web ... -job":              "job..13, web cm..12",
@@ -218,6 +240,22 @@ func TestBursts(t *testing.T) {
 		}
 		if got != want+", " {
 			t.Errorf("%s\n got %s\nwant %s", history, got, want)
+		}
+	}
+}
+
+// TestEditedInBurst wants the revision of an edit that the restore point of a burst lacks.
+func TestEditedInBurst(t *testing.T) {
+	for history, want := range map[string]object.Revision{
+		"shop job cm=a : -job cm=b ~shop -cm -shop": 12,
+		"shop job cm=a : -job cm=b ~shop":           12,
+		"job cm=a : -job cm=b cm=b -cm":             12,
+		"job cm=a : -job cm=a -cm":                  0,
+		"job cm=a : cm=b -job -cm":                  0,
+		"job : -job cm=a -cm":                       0,
+	} {
+		if got := play(t, history, Selection{}).Deletions[0].Edited; got != want {
+			t.Errorf("%s: edited at %d, want %d", history, got, want)
 		}
 	}
 }

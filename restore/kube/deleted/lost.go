@@ -12,6 +12,7 @@ const maxLosses = 50_000
 type loss struct {
 	own, cause *Deletion
 	selected   bool
+	written    int64 // the revision of the object's last change
 }
 
 // IsContainer reports whether an object is a namespace or a CRD.
@@ -32,7 +33,7 @@ func (t *Tracker) recordLoss(b beginning) {
 	}
 	selected := len(b.selectedBy) > 0
 	d.whole = selected && d.hasContents()
-	t.losses[d.key] = loss{d, cause, selected}
+	t.losses[d.key] = loss{d, cause, selected, b.written}
 }
 
 func (d *Deletion) hasContents() bool {
@@ -40,11 +41,14 @@ func (d *Deletion) hasContents() bool {
 }
 
 // assignLosses tells the listed deletions which of their objects are still gone, and which are replaced. It
-// returns the keys of those that were created again.
+// returns the keys whose content is needed for that.
 func (t *Tracker) assignLosses(losses map[string]loss) (recreated []string) {
 	for key, l := range losses {
 		d, v := l.cause, t.objects[key]
 		wanted := l.selected || d.whole
+		if wanted && d.noteWrite(l.own.created, l.written, l.own.contents) {
+			recreated = append(recreated, key)
+		}
 		switch {
 		case !d.listed:
 		case v == nil || v.deletion != nil:

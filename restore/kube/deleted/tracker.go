@@ -3,7 +3,6 @@ package deleted
 import (
 	"iter"
 	"slices"
-	"strings"
 
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/rebuild/keys"
@@ -11,7 +10,6 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply/prepare"
-	"etcd-steward/restore/kube/converge"
 	"etcd-steward/restore/kube/internal/helm"
 )
 
@@ -220,7 +218,8 @@ func (t *Tracker) List() List {
 			t.judgeUninstall(d)
 		}
 	}
-	l.Recreated = slices.Concat(t.assignLosses(t.olderLosses), t.assignLosses(t.losses), t.assignEdits())
+	l.Recreated = slices.Concat(t.assignLosses(t.olderLosses), t.assignLosses(t.losses), t.assignEdits(),
+		t.noteWritesOfRemaining(l.Deletions))
 	for _, d := range l.Deletions {
 		if d.Upgrade != nil {
 			t.judgeUpgrade(d)
@@ -228,21 +227,6 @@ func (t *Tracker) List() List {
 		slices.SortFunc(d.Lost, prepare.Compare)
 		slices.SortFunc(d.Replaced, prepare.Compare)
 	}
-	l.Warnings = t.warnOfVolumes()
+	l.Warnings = t.warnOfVolumes(l.Deletions)
 	return l
-}
-
-func (t *Tracker) warnOfVolumes() (all []string) {
-	isListed := func(ref kube.Ref) bool {
-		v := t.objects[t.part.Reader.Key(ref)]
-		return v != nil && v.deletion != nil && v.deletion.cause().listed
-	}
-	for key, v := range t.objects {
-		if v.whole && strings.Contains(key, "/persistentvolumes/") {
-			o, _ := v.read(t.part.Reader, key)
-			all = append(all, converge.Env{}.VolumeWarning(converge.StoredBinding(o), isListed))
-		}
-	}
-	slices.Sort(all)
-	return slices.DeleteFunc(all, func(w string) bool { return w == "" })
 }

@@ -112,6 +112,8 @@ type applyRun struct {
 	shown map[*apply.Item]string
 	// warned counts the warnings that were printed.
 	warned int
+	// edited warns of objects that come back with older content than they were deleted with.
+	edited []string
 	// remaining is NotUndone for hints, and together has commands for several of those deletions.
 	remaining, together []hint.Text
 	// others are deletions near the restore point that are not part of the run.

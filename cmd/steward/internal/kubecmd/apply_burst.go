@@ -40,12 +40,17 @@ func (r *applyRun) selectDeleted(ctx context.Context, stored *past.Repo, of dele
 		return r.call.Usage("--deleted-until %d is not after the restore point, revision %d", until, r.Point.Revision)
 	}
 	w := past.Window{Since: point.Point{Revision: r.Point.Revision + 1}, Until: r.onTimeline(until)}
+	w.Compare = true
 	found, err := stored.FindDeletions(ctx, w, of)
 	if err != nil {
 		return err
 	}
 	var upgrades []hint.Text
 	for _, d := range found.Deletions {
+		if d.Edited > r.Point.Revision {
+			r.edited = append(r.edited, term.Clean(subjectOf(d)+", or an object in it, comes back without its last "+
+				"edit; the undo of that deletion alone has the edit"))
+		}
 		switch {
 		case d.Routine || d.Before < r.Point.Revision:
 		case d.Upgrade != nil && d.Upgrade.Rollback > 0:
@@ -78,7 +83,7 @@ func (r *applyRun) onTimeline(revision object.Revision) point.Point {
 // findNearby looks at the deletions around the one that the run undoes. Those of the same burst that have
 // removed a part of the selected namespace, release or burst remain to be undone. Others get a note.
 func (r *applyRun) findNearby(ctx context.Context, stored *past.Repo, asOf time.Time, of deleted.Selection) {
-	w := past.Window{Until: r.onTimeline(object.Revision(r.given.deletedUntil))}
+	w := past.Window{Until: r.onTimeline(object.Revision(r.given.deletedUntil)), Compare: true}
 	if !asOf.IsZero() {
 		w.Since.Time = asOf.Add(-nearby)
 		later := w.Until
@@ -141,7 +146,10 @@ func (r *applyRun) undoesPartOf(b *deleted.Burst) bool {
 // answersFor reports whether the user has asked for all that a deletion of the same burst has removed from
 // the selection. What a namespace or release got after the restore point was not lost by its deletion.
 func (r *applyRun) answersFor(d *deleted.Deletion, of deleted.Selection) bool {
-	return r.given.deletedUntil > 0 || of.Types == "" && of.Query.Selector.Empty() && d.Before < r.Point.Revision
+	if r.given.deletedUntil > 0 {
+		return !precedesEdit(d)
+	}
+	return of.Types == "" && of.Query.Selector.Empty() && d.Before < r.Point.Revision
 }
 
 // offerRest finds the commands for deletions, which begin with the newest. One earlier restore point has what
@@ -149,7 +157,7 @@ func (r *applyRun) answersFor(d *deleted.Deletion, of deleted.Selection) bool {
 func (r *applyRun) offerRest(left []*deleted.Deletion, of deleted.Selection) {
 	var earliest *deleted.Deletion
 	for _, d := range left {
-		if d.Before < r.Point.Revision {
+		if d.Before < r.Point.Revision && !precedesEdit(d) {
 			earliest = d
 		} else {
 			r.addRemaining(r.undoOf(d))

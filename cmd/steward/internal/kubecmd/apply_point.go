@@ -69,6 +69,7 @@ func (r *applyRun) makePlan(ctx context.Context, s *command.Session, queries []k
 	if err != nil {
 		return err
 	}
+	r.Warnings = append(r.Warnings, r.edited...)
 	switch {
 	case o.Into != "":
 	case !r.hasPoint():

@@ -51,7 +51,7 @@ func (r *applyRun) burstCommands(all []*deleted.Deletion) (lines []hint.Text) {
 		return nil
 	}
 	for _, run := range splitBursts(all) {
-		if len(run) > 1 {
+		if run = undoneTogether(run); len(run) > 1 {
 			lines = append(lines, hint.F("or the %d that came in one burst: %s", len(run),
 				r.withTarget(burstCommand(run[len(run)-1], r.given.selection.words(r.call)))))
 		}

@@ -51,8 +51,9 @@ controllers maintain are listed only if you pass their TYPE.
 
 --deleted lists the deletions of the last 24 hours, newest first. A namespace, a CRD, a Helm release or an owner
 stands for the objects that went WITH it. Deletions without a pause of a minute between them also get one
-command for all. Without a TYPE, all namespaces are searched, and routine deletions by controllers are
-only counted. With a TYPE, the namespace is "default" unless you pass -n or -A.` + objectDetails,
+command for all; it leaves out those before the last edit of a deleted object. Without a TYPE, all namespaces
+are searched, and routine deletions by controllers are only counted. With a TYPE, the namespace is "default"
+unless you pass -n or -A.` + objectDetails,
 		Examples: []string{
 			"steward kube history --deleted --since 2h",
 			"steward kube history deploy/web -n shop",

@@ -83,8 +83,7 @@ func (o *historyOptions) listDeletions(ctx context.Context, s *command.Session, 
 		answer.Deletions = append(answer.Deletions, row)
 	}
 	for _, run := range splitBursts(found.Deletions) {
-		open := slices.ContainsFunc(run, func(d *deleted.Deletion) bool { return d.State != deleted.Back })
-		if len(run) == 1 || !open {
+		if run = undoneTogether(run); len(run) < 2 {
 			continue
 		}
 		undo := burstCommand(run[len(run)-1], o.selection.words(s.Call))
@@ -109,6 +108,8 @@ func (o *historyOptions) deletionsVerdict(found *past.Deletions, q kube.Query) e
 	advice := "--since DURATION reads further back"
 	if o.objects.File.Name != "" {
 		advice = "a file has only the changes since etcd's last compaction"
+	} else if !found.Newest().Until.IsZero() {
+		advice = "if you have just deleted something, repeat this in 10 seconds; " + advice
 	}
 	switch {
 	case len(found.Deletions) > 0:

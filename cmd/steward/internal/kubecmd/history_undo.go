@@ -97,3 +97,21 @@ func splitBursts(all []*deleted.Deletion) (runs [][]*deleted.Deletion) {
 	}
 	return runs
 }
+
+// precedesEdit reports whether the restore point of a deletion has older content than a later deletion of the
+// same burst has removed. One command must not undo both.
+func precedesEdit(d *deleted.Deletion) bool {
+	return d.Burst != nil && slices.ContainsFunc(d.Burst.Deletions,
+		func(later *deleted.Deletion) bool { return later.Edited > d.Before })
+}
+
+// undoneTogether returns the newest deletions of a run that one command should undo.
+func undoneTogether(run []*deleted.Deletion) []*deleted.Deletion {
+	if i := slices.IndexFunc(run, precedesEdit); i >= 0 {
+		run = run[:i]
+	}
+	for len(run) > 0 && run[len(run)-1].State == deleted.Back {
+		run = run[:len(run)-1]
+	}
+	return run
+}
