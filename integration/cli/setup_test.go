@@ -255,6 +255,13 @@ func TestSetupDirectory(t *testing.T) {
 	m := n.Machine("m1")
 	m.InstallSteward(t)
 	wantShell(t, m, 1, "does not exist", "steward backup create --store /mnt/etcd --no-encryption")
+	// Each kind of store has its own questions, and the answers about another kind are dropped.
+	screen := converse(t, m, "touch /srv/file; steward setup --no-encryption --dry-run -o wide",
+		"Store for", "/srv/file", "(empty: /srv/file)", "s3://bucket/prod", "URL of the S3", "http://127.0.0.1:1",
+		"access key ID", "backup", "secret key", "secret", "(empty: s3://bucket/prod)", "/srv/typed")
+	if _, preview, _ := strings.Cut(screen, "/srv/typed"); strings.Contains(preview, "s3") {
+		t.Errorf("the preview has answers about S3:\n%s", preview)
+	}
 	wantShell(t, m, 0, "proven", setupBlock(t, "plain"))
 	wantShell(t, m, 0, "deep +ok", "steward backup verify --deep --store /var/backups/etcd")
 	id, err := age.GenerateX25519Identity()

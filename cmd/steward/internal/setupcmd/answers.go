@@ -278,11 +278,11 @@ func (u *setupRun) findKeys(ctx context.Context) (err error) {
 	case profile:
 		return u.Usage("no keys found in %s", place)
 	case u.Interactive():
-		roles := "only the role backup"
+		roles := "only the permissions of the role backup"
 		if a.Janitor {
-			roles = "the roles janitor and restore"
+			roles = "the permissions of the roles janitor and restore"
 		}
-		u.Note("stewardd keeps the following keys. It needs %s.", roles)
+		u.Note("stewardd keeps the following keys. It needs %s (docs/start/hardening.md).", roles)
 		err = u.askKeys(ctx)
 		a.Keys = u.typed.keys
 	}

@@ -9,11 +9,12 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/backup/ability"
 )
 
 // typedAnswers are what a person has typed about the store. Only the store can tell a typo in them.
 type typedAnswers struct {
-	flags []typedFlag
+	flags []typedFlag // the store is the first
 	keys  provision.Keys
 }
 
@@ -56,15 +57,36 @@ func (u *setupRun) askAgain(ctx context.Context, problem error) (isAsked bool, e
 		return false, nil
 	}
 	u.Note("%v", problem)
+	if isOfKeys {
+		u.Note("The server refuses these S3 keys. Is there a typo in them?")
+	}
+	kind := ability.OfURL(u.Config.Store).Settings
 	for _, q := range flags {
 		if err := u.askValue(ctx, q.flag, keeping(q.prompt, *q.flag)); err != nil {
 			return true, err
+		}
+		if ability.OfURL(u.Config.Store).Settings != kind {
+			return true, u.askOtherKind(ctx)
 		}
 	}
 	if isOfKeys {
 		err = u.askKeys(ctx)
 	}
 	return true, err
+}
+
+// askOtherKind follows a store of another kind, to which the other answers do not apply.
+func (u *setupRun) askOtherKind(ctx context.Context) error {
+	for _, q := range u.typed.flags[1:] {
+		u.Withdraw(q.flag)
+	}
+	u.typed = typedAnswers{flags: u.typed.flags[:1]}
+	u.answers.Keys = provision.Keys{}
+	u.answers.StoreCA = nil
+	if err := u.Reconfigure(); err != nil {
+		return err
+	}
+	return u.askServer(ctx)
 }
 
 // keeping turns a prompt into one whose empty answer keeps an earlier value.
