@@ -115,9 +115,16 @@ func (r *Restoration) matchingVersion(ctx context.Context, all kits.Kits, from s
 	if err != nil {
 		return "", err
 	}
-	own, encryptsAlike := keysOfMachine(r.site.Machine), content.EncryptsLike(r.site.Machine)
-	fits := func(k *kit.Kit) bool { return k.EncryptsLike(r.site.Machine) && !own.differsFrom(keysOfKit(k)) }
-	if fits(content) {
+	own := keysOfMachine(r.site.Machine)
+	var encryptsAlike object.SnapshotID // the newest
+	fits := func(id object.SnapshotID, k *kit.Kit) bool {
+		if !k.EncryptsLike(r.site.Machine) {
+			return false
+		}
+		encryptsAlike = cmp.Or(encryptsAlike, id)
+		return !own.differsFrom(keysOfKit(k))
+	}
+	if fits(newest.ID, content) {
 		return newest.ID, nil
 	}
 	versions, err := all.History(ctx, from)
@@ -130,12 +137,12 @@ func (r *Restoration) matchingVersion(ctx context.Context, all kits.Kits, from s
 		}
 		if _, content, err = readKit(ctx, all, from, k.ID, r.ids); err != nil {
 			r.Note("warning: %v", err)
-		} else if fits(content) {
+		} else if fits(k.ID, content) {
 			return k.ID, nil
 		}
 	}
-	if encryptsAlike {
-		return newest.ID, nil // this master may be the one with other keys, which compareKeys says
+	if encryptsAlike != "" {
+		return encryptsAlike, nil // this master may be the one with other keys, which compareKeys says
 	}
 	return "", fail.Hint(
 		fmt.Errorf("no node kit of %s has the encryption configuration of %s", from, r.Hostname),
