@@ -60,7 +60,7 @@ func (r *Rebuilt) Lines(p Resolved) (lines []string) {
 	if r.NotCompared > 0 {
 		add("the HashKV that a member reported for revision %d was not compared", r.NotCompared)
 	} else if r.ProvenAt == 0 {
-		add("no member reported a HashKV up to this revision: only the segments' own checksums prove it")
+		add("the stored changes match their checksums; no member's HashKV was there to compare")
 	}
 	if p.At.IsZero() && !r.SeenBy.IsZero() {
 		add("revision %d was written by %s at the latest", p.Revision, formatTime(r.SeenBy))

@@ -161,7 +161,7 @@ func (d *desk) wantIdentityCheckedFirst(running *machines.Member) {
 // wantBrief wants the moments of the outage, and none of the steps that follow each other anyway.
 func wantBrief(t *testing.T, screen string) {
 	t.Helper()
-	for _, words := range []string{"Z: the outage begins", "Z: the outage has ended"} {
+	for _, words := range []string{"Z: stopping etcd and the control plane", "Z: the outage has ended"} {
 		if strings.Count(screen, words) != 1 {
 			t.Errorf("want once: %s", words)
 		}

@@ -55,7 +55,7 @@ func survive(t *testing.T, f *fleet) {
 	f.awaitNoEtcd(m1)
 	m1.WriteFile(t, survivorIdentity, f.identity.String()+"\n", 0o600, "")
 	r = f.run(0, m1, "restore", "survivor", "--identity", survivorIdentity)
-	for _, want := range []string{"1 of 3 voters: this proves nothing", "They are one history"} {
+	for _, want := range []string{"1 of 3 voters: the others may have had", "They are one history"} {
 		if !strings.Contains(r.Stdout, want) {
 			t.Errorf("the result does not say %q", want)
 		}

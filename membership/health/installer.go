@@ -11,7 +11,7 @@ func (j *judge) installer() {
 		return
 	}
 	j.add(Info, "installer-ca-key", 0, draft{
-		Text:     "if this is its first etcd host, kubespray's next run locks all clients out",
+		Text:     "if kubespray lists this etcd host first, its next run locks all clients out",
 		Evidence: j.InstallerKey + " is missing, or is not the key of ca.pem",
 		Next: hint.F("before kubespray runs, copy the key of etcd's CA to that file (docs/operate/tls.md); " +
 			"then: {steward backup kit}"),

@@ -80,7 +80,7 @@ func Draft(b Basis, o Origin) (plan.Plan, error) {
 	d.add(all, 0, Resume, "start the control plane", Prepare)
 	for i, etcd := range b.Etcds() {
 		if !etcd.Empty() {
-			d.add(first, i, Backup, "take a backup of the new cluster and verify it", Resume)
+			d.add(first, i, Backup, "take a backup of the new cluster", Resume)
 		}
 	}
 	if b.Clone {

@@ -159,6 +159,8 @@ func (v Verdict) refuse() error {
 // lastStates is the condition of every proof.
 const lastStates = "these are the last states of the members, not older copies"
 
+const othersWrites = "Writes that only other directories have are lost."
+
 // Proof says what the directories prove.
 func (v Verdict) Proof() string {
 	if v.Best().Salvage != nil {
@@ -173,6 +175,9 @@ func (v Verdict) Proof() string {
 	if v.Voters == 1 && !v.Best().intact() {
 		return "The cluster has one member, and its log is not whole. The last writes may be lost."
 	}
+	if v.Voters == 0 {
+		return "The cluster's members are unknown. " + othersWrites
+	}
 	of := fmt.Sprintf("%d of %d voters: ", len(v.Found), v.Voters)
 	if v.Complete {
 		return of + "every acknowledged write is here, if " + lastStates + "."
@@ -180,7 +185,7 @@ func (v Verdict) Proof() string {
 	if v.lacking() <= 0 && slices.ContainsFunc(v.Ranked, (*Directory).hasLostWrites) {
 		return of + "a disk has lost writes, so the end of its log may be lost too, with acknowledged writes."
 	}
-	return of + "this proves nothing. Writes that only other directories have are lost."
+	return of + "the others may have had later writes. " + othersWrites
 }
 
 // lacking returns how many more directories would prove that no acknowledged write is lost.

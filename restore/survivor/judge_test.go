@@ -7,6 +7,7 @@ import (
 
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
 )
 
@@ -119,6 +120,16 @@ func TestCondition(t *testing.T) {
 	if err != nil || !strings.Contains(v.Proof(), lastStates) ||
 		!strings.Contains(fail.HintOf(v.refuse()), lastStates) {
 		t.Errorf("%s; %s; %v", v.Proof(), fail.HintOf(v.refuse()), err)
+	}
+}
+
+// TestUnusableHasNoVerdict: the table names the damage, and no count of voters follows.
+func TestUnusableHasNoVerdict(t *testing.T) {
+	v, err := judge([]*Directory{{Path: "/m1", Damage: "the database is empty"}}, nil)
+	page := new(term.Page)
+	v.Print(page)
+	if text := page.String(); err == nil || !strings.HasSuffix(strings.TrimSpace(text), "the database is empty") {
+		t.Errorf("%v:\n%s", err, text)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
 
@@ -39,6 +40,9 @@ func (v Verdict) Print(page *term.Page) {
 		}
 	}
 	page.Table(t)
+	if v.Best().Damage != "" { // no directory is of use, so there is nothing to prove
+		return
+	}
 	page.Line("")
 	salvaged := slices.IndexFunc(v.Ranked, func(d *Directory) bool { return d.Salvage != nil })
 	if salvaged >= 0 {
@@ -58,8 +62,8 @@ func (v Verdict) Print(page *term.Page) {
 			best.Info.Revision-v.Outrun, v.Outrun, best.Path, best.Info.Revision)
 	}
 	if n := v.lacking(); n > 0 && v.Voters > 1 && !best.isHarmed() {
-		page.Line("To rule that out, add %s that can still be read: --from DIR",
-			term.Counted(n, "data directory", "data directories"))
+		page.Line("To rule that out, add %s that can still be read: %s",
+			term.Counted(n, "data directory", "data directories"), hint.F("{steward restore survivor --from DIR}"))
 	}
 }
 

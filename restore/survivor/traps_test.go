@@ -112,7 +112,7 @@ func TestMajorityLives(t *testing.T) {
 		return all
 	}
 	r, err := recoverWith(t, o)
-	if err != nil || !strings.Contains(r.Proof(), "1 of 3 voters: this proves nothing") {
+	if err != nil || !strings.Contains(r.Proof(), "1 of 3 voters: the others may have had") {
 		t.Errorf("got %q, %v", r.Proof(), err)
 	}
 	c.WaitHealthy(t, 1, 2)

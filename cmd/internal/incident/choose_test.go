@@ -134,7 +134,10 @@ var lostQuorums = []situation{
 		name: "one still has its data", states: twoDead, wishes: Wishes{Intact: []string{"m2"}, Gone: []string{"m3"}},
 		want: Elsewhere, says: "on m2:",
 	},
-	{name: "both are gone", states: twoDead, wishes: Wishes{Gone: []string{"m2", "m3"}}, want: Survive},
+	{
+		name: "both are gone", states: twoDead, wishes: Wishes{Gone: []string{"m2", "m3"}},
+		want: Survive, says: "etcd on m1 is stopped first",
+	},
 	{
 		name: "this master is declared gone", states: []state{wiped, dead, dead}, want: Refuse, says: "m1 is gone",
 		wishes: Wishes{Gone: []string{"m1", "m2"}, Wiped: []string{"m3"}},

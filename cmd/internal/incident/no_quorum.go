@@ -284,6 +284,9 @@ func (s *scene) survive(m Master, voters []Member) Choice {
 	if !s.store.Configured {
 		c.Does = "Restore " + m.Host + " from it. The other masters join afterwards."
 	}
+	if m.Running {
+		c.Does += " etcd on " + m.Host + " is stopped first, to read its disk."
+	}
 	side := s.sideOf(m.Self)
 	switch {
 	case s.isChosen(rival{master: &m}), side != nil && s.isChosen(rival{side: side}):

@@ -76,7 +76,7 @@ func (s summary) machines(b cluster.Basis, own string) {
 	var names, kits []string
 	for _, party := range b.Parties() {
 		if k, offered := b.Kits[party]; offered {
-			kits = append(kits, fmt.Sprintf("%s gets that of %s", party, k.Host))
+			kits = append(kits, fmt.Sprintf("%s gets those of %s", party, k.Host))
 		}
 		if party == own {
 			party += " (this one)"
@@ -88,7 +88,7 @@ func (s summary) machines(b cluster.Basis, own string) {
 	}
 	s.field("Machines", strings.Join(names, ", "))
 	if kits != nil {
-		s.field("Node kits", "if empty, "+strings.Join(kits, ", "))
+		s.field("Node kits", "if a machine lacks its certificates and configuration, "+strings.Join(kits, ", "))
 	}
 }
 

@@ -186,7 +186,7 @@ func noteMilestone(s *command.Session, p *plan.Plan, step plan.Step) {
 	case isStep(cluster.Rebuild):
 		s.Note("building the new data on each master, beside the old")
 	case isStep(cluster.Fence):
-		s.Note("%s: the outage begins: stopping etcd and the control plane", now)
+		s.Note("%s: stopping etcd and the control plane, where they still run", now)
 	case isStep(cluster.Start):
 		s.Note("starting etcd on the new data")
 	case isStep(cluster.Backup):

@@ -287,7 +287,7 @@ func (s survivors) choosePoint(ctx context.Context, r survivor.Result, h *surviv
 			return false, err
 		}
 		s.fresh.point.Chosen, s.fresh.cluster.OfSurvivor = &point.Point{ID: m.ID}, true
-		s.Note("stored as backup %s; `%s` restores it", m.ID, hint.F("{steward restore plan --id %s}", m.ID))
+		s.Note("stored as backup %s", m.ID)
 	}
 	if s.Given(&s.to) {
 		return single, nil
