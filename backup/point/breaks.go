@@ -117,7 +117,8 @@ func importNotes(h *lineage.History, p Point, l *Located) []string {
 			return []string{fmt.Sprintf("%s had other data than the default; --id %s selects it", file.Member, file.ID)}
 		}
 		if p == (Point{}) && file.ID > l.Snapshot.ID && h.Aside(file.Timeline) {
-			return []string{fmt.Sprintf("a later imported file is not the default; --id %s selects it", file.ID)}
+			return []string{fmt.Sprintf(
+				"a file that was imported since may have older data, and is not the default; --id %s selects it", file.ID)}
 		}
 	}
 	return nil

@@ -34,13 +34,20 @@ func (d *Directory) ownLog(ctx context.Context, log *raftLog) applier.Log {
 	}
 }
 
+// isOfSnapshot reports whether an older snapshot stands in for the whole database.
+func (d *Directory) isOfSnapshot() bool { return d.Base != "" && d.Salvage == nil }
+
 // checked says what the database has passed.
 func (d *Directory) checked() string {
-	if d.ComparedKeys == 0 {
-		return "Checked: the database's pages and revisions. No key could be compared with a log."
+	subject := "database"
+	if d.isOfSnapshot() {
+		subject = "snapshot"
 	}
-	return fmt.Sprintf("Checked: the database's pages and revisions, and %s against its log. "+
-		"A changed value that is older than the log would not be noticed.",
+	if d.ComparedKeys == 0 {
+		return "Checked: the " + subject + "'s pages and revisions. No key could be compared with a log."
+	}
+	return fmt.Sprintf("Checked: the %s's pages and revisions, and %s against the log. "+
+		"A changed value that is older than the log would not be noticed.", subject,
 		term.Counted(d.ComparedKeys, "key", "keys"))
 }
 

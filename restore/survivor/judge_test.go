@@ -133,6 +133,22 @@ func TestUnusableHasNoVerdict(t *testing.T) {
 	}
 }
 
+// TestStandInIsNamed: the revision and the checks of an older snapshot must not pass for the member's.
+func TestStandInIsNamed(t *testing.T) {
+	d := dirOf(3, 1, 2, 9)
+	d.Base, d.Obstacle, d.Info.Revision = "old.db", "old.db stands in", 4711
+	v, err := judge([]*Directory{d}, nil)
+	page := new(term.Page)
+	v.Print(page)
+	text := page.String()
+	if err != nil || strings.Contains(text, "4711") || !strings.Contains(text, "Checked: the snapshot's pages") {
+		t.Errorf("%v:\n%s", err, text)
+	}
+	if !strings.Contains(text, "--from /m1 --from DIR") {
+		t.Errorf("the command for a further directory drops this one:\n%s", text)
+	}
+}
+
 // TestDatabaseOnly: doing without the logs does not hide that the quorum is intact.
 func TestDatabaseOnly(t *testing.T) {
 	all := func() []*Directory { return []*Directory{dirOf(3, 1, 2, 9), dirOf(3, 2, 2, 10)} }

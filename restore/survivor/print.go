@@ -20,7 +20,11 @@ func (v Verdict) Print(page *term.Page) {
 		case d.Flaw != "":
 			t.Row(d.label(), d.Applied, d.Info.Revision, d.state(), d.Path)
 		default:
-			t.Row(d.label(), d.Last, d.Info.Revision, d.state(), d.Path)
+			revision := fmt.Sprint(d.Info.Revision)
+			if d.isOfSnapshot() {
+				revision = "" // only a replay of the log tells the member's
+			}
+			t.Row(d.label(), d.Last, revision, d.state(), d.Path)
 			if d.Obstacle != "" && d.intact() {
 				t.Note(d.Path, d.Obstacle+"; the log can be replayed")
 			}
@@ -62,8 +66,13 @@ func (v Verdict) Print(page *term.Page) {
 			best.Info.Revision-v.Outrun, v.Outrun, best.Path, best.Info.Revision)
 	}
 	if n := v.lacking(); n > 0 && v.Voters > 1 && !best.isHarmed() {
+		var from []string
+		for _, d := range v.Ranked {
+			from = append(from, "--from", d.Path)
+		}
 		page.Line("To rule that out, add %s that can still be read: %s",
-			term.Counted(n, "data directory", "data directories"), hint.F("{steward restore survivor --from DIR}"))
+			term.Counted(n, "data directory", "data directories"),
+			hint.F("{steward restore survivor %s --from DIR}", from))
 	}
 }
 
