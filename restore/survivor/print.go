@@ -12,6 +12,41 @@ import (
 
 // Print prints the directories and what they prove.
 func (v Verdict) Print(page *term.Page) {
+	page.Table(v.table())
+	if v.Best().Damage != "" { // no directory is of use, so there is nothing to prove
+		return
+	}
+	page.Line("")
+	salvaged := slices.IndexFunc(v.Ranked, func(d *Directory) bool { return d.Salvage != nil })
+	if salvaged >= 0 {
+		v.printSalvage(page, v.Ranked[salvaged])
+	}
+	best := v.Best()
+	if !best.isHarmed() && !best.fromStart {
+		printWrapped(page, "%s", best.checked())
+	}
+	printWrapped(page, "%s", v.Proof())
+	if v.Voters > 0 && len(v.Running) >= v.Quorum {
+		printWrapped(page, "THE QUORUM IS NOT LOST: etcd runs on %s, and may have newer data.", strings.Join(v.Running, ", "))
+	}
+	if v.Outrun > 0 {
+		printWrapped(page, "THE RUNNING MEMBERS LACK AT LEAST %d WRITES: they are at revision %d, and %s at %d. "+
+			"What they have taken since they lost their data is not in it.",
+			best.Info.Revision-v.Outrun, v.Outrun, best.Path, best.Info.Revision)
+	}
+	if n := v.lacking(); n > 0 && v.Voters > 1 && !best.isHarmed() {
+		var from []string
+		for _, d := range v.Ranked {
+			from = append(from, "--from", d.Path)
+		}
+		page.Line("To rule that out, add %s that can still be read: %s",
+			term.Counted(n, "data directory", "data directories"),
+			hint.F("{steward restore survivor %s --from DIR}", from))
+	}
+}
+
+// table has a row for each directory, and its faults as notes.
+func (v Verdict) table() *term.Table {
 	t := term.NewTable("member", "last entry", "revision", "state", "directory")
 	for _, d := range v.Ranked {
 		switch {
@@ -43,37 +78,7 @@ func (v Verdict) Print(page *term.Page) {
 			t.Note(d.Path, note)
 		}
 	}
-	page.Table(t)
-	if v.Best().Damage != "" { // no directory is of use, so there is nothing to prove
-		return
-	}
-	page.Line("")
-	salvaged := slices.IndexFunc(v.Ranked, func(d *Directory) bool { return d.Salvage != nil })
-	if salvaged >= 0 {
-		v.printSalvage(page, v.Ranked[salvaged])
-	}
-	best := v.Best()
-	if !best.isHarmed() && !best.fromStart {
-		printWrapped(page, "%s", best.checked())
-	}
-	printWrapped(page, "%s", v.Proof())
-	if v.Voters > 0 && len(v.Running) >= v.Quorum {
-		printWrapped(page, "THE QUORUM IS NOT LOST: etcd runs on %s, and may have newer data.", strings.Join(v.Running, ", "))
-	}
-	if v.Outrun > 0 {
-		printWrapped(page, "THE RUNNING MEMBERS LACK AT LEAST %d WRITES: they are at revision %d, and %s at %d. "+
-			"What they have taken since they lost their data is not in it.",
-			best.Info.Revision-v.Outrun, v.Outrun, best.Path, best.Info.Revision)
-	}
-	if n := v.lacking(); n > 0 && v.Voters > 1 && !best.isHarmed() {
-		var from []string
-		for _, d := range v.Ranked {
-			from = append(from, "--from", d.Path)
-		}
-		page.Line("To rule that out, add %s that can still be read: %s",
-			term.Counted(n, "data directory", "data directories"),
-			hint.F("{steward restore survivor %s --from DIR}", from))
-	}
+	return t
 }
 
 func (d *Directory) state() string {
