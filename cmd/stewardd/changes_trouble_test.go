@@ -52,6 +52,8 @@ func TestChangesHandOver(t *testing.T) {
 	var all []*stewardd
 	for i := range 3 {
 		all = append(all, r.start(settings{name: fmt.Sprint("master", i), schedule: yearly, changes: quick}))
+		// A daemon that starts during another's snapshot looks for the result only 15 seconds later.
+		all[0].awaitReady(30*time.Second, http.StatusOK, "ok")
 	}
 	one := recording(t, 30*time.Second, all...)
 	one.awaitReady(30*time.Second, http.StatusOK, "ok")
