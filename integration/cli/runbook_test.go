@@ -204,6 +204,10 @@ func (f *fleet) typeRestoreCommands(loss runbookLoss) (restores []*attendant) {
 			env = "export AWS_ACCESS_KEY_ID=backup AWS_SECRET_ACCESS_KEY=backupbackup; "
 		}
 		for _, m := range on[step.on] {
+			code := ""
+			if command == "steward restore run" { // it finds no plan until the first master shows the code
+				code = restores[0].awaits("asks for this code: ([0-9A-Z-]{29})")[1]
+			}
 			a := f.types(m, env+command, step.on == "first")
 			switch command {
 			case "steward health -o wide":
@@ -214,7 +218,7 @@ func (f *fleet) typeRestoreCommands(loss runbookLoss) (restores []*attendant) {
 				restores = append(restores, a)
 				continue
 			case "steward restore run":
-				a.answers("Code of plan", restores[0].awaits("asks for this code: ([0-9A-Z-]{29})")[1])
+				a.answers("Code of plan", code)
 				a.answers("Restore this master", "y")
 				restores = append(restores, a)
 				continue
