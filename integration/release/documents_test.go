@@ -80,11 +80,11 @@ var goldenReaders = map[string]struct {
 	"verified-ranges/1": {func(g *golden) any {
 		return g.must(g.repo.Marks().VerifiedRanges(g.t.Context(), g.newest().Timeline))
 	}, `all(.ok and .host == "m1") and (map(.last) | max) == $revision`},
-	// The open plan's lock in etcd is a further revision, which only the marks of two releases include.
+	// The open plan's lock in etcd is a further revision, which only the marks of some releases include.
 	"recorded/1": {func(g *golden) any {
 		rec, _, err := g.repo.Marks().LatestRecorded(g.t.Context())
 		return g.must(rec, err)
-	}, `.through == $revision + (if .steward | IN("c51bd0c4", "0.5.0") then 1 else 0 end) and .host == "m1"`},
+	}, `.through == $revision + (if .steward | IN("c51bd0c4", "0.5.0", "0.6.0") then 1 else 0 end) and .host == "m1"`},
 	"sample/1":      {func(g *golden) any { return revisionsWith(g, continuity.Sampled) }, `. == [2, 3]`},
 	"end-sample/1":  {func(g *golden) any { return revisionsWith(g, continuity.Record) }, `. == [3]`},
 	"retention/1":   {func(g *golden) any { return g.unseal("retention/1", new(any)) }, `.at | startswith("20")`},

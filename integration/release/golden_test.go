@@ -33,6 +33,10 @@ import (
 // Since 1b294e00, they also have:
 //
 //	noted          the first repository with an imported directory, a safety backup and an accepted loss
+//
+// Since e2003568, noted has a kept backup, and they also have:
+//
+//	forked         a repository of another cluster, whose revision 4 is in a timeline and in its fork
 func unpackGolden(t *testing.T, archive string) *shell {
 	t.Helper()
 	needPrograms(t, "jq")
@@ -96,6 +100,30 @@ func readGolden(t *testing.T, s *shell) {
 	}
 }
 
+// TestGoldenForks reads a fork, which has no format of its own. Its segments name their parent timeline.
+func TestGoldenForks(t *testing.T) {
+	t.Parallel()
+	found := 0
+	for _, archive := range goldenArchives(t) {
+		g := openGolden(t, archive)
+		if g.formats["keep/1"] == "" { // both came with one release
+			continue
+		}
+		found++
+		got := g.run(`export STEWARD_STORE=$PWD/forked
+			get() { steward keys get /golden --print-value-only --trust "$(cat host)" "$@"; echo; }
+			steward backup verify --all --deep --trust "$(cat host)" >&2
+			fork=$(basename forked/main/f04c0000*)
+			get; get --timeline "$fork"; get --timeline "$fork" --to-revision 3`)
+		if want := "continued\naside\nshared\n"; got != want {
+			t.Errorf("%s: the timeline, its fork and their common past have %q, want %q", archive, got, want)
+		}
+	}
+	if found == 0 {
+		t.Error("no golden repository has a fork")
+	}
+}
+
 // TestRecordGolden adds the golden repository that STEWARD_GOLDEN names. It never replaces one.
 func TestRecordGolden(t *testing.T) {
 	lab.System(t)
@@ -109,6 +137,7 @@ func TestRecordGolden(t *testing.T) {
 	machines.Etcd(t, n, machines.EtcdOptions{Flavour: machines.StaticPod, PlainHTTP: true})
 	installDeb(t, m, pack(t, name, "deb"))
 	m.Install(t, lab.Tool(t, "etcdctl"), "/usr/bin/etcdctl")
+	m.Install(t, lab.Tool(t, "etcd-3.6"), "/opt/etcd")
 	record := []string{
 		"timeout", "10m", "bash", "-exc", "exec 2>&1\n" + read(t, "testdata/record-golden"), "record-golden",
 	}
