@@ -3,18 +3,23 @@ package compat
 import (
 	"os"
 	"os/exec"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/repo/retention"
+	"etcd-steward/backup/trust/keyfile"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 )
 
-// TestDatesBesidePrevious: importing again corrects the dates that 0.5.0 has misread, for both releases.
+// TestDatesBesidePrevious: importing again corrects the dates that 0.5.0 has misread, for this version and
+// the previous release.
 func TestDatesBesidePrevious(t *testing.T) {
 	lab.Soak(t)
 	s, etcd := newReader(t), lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
@@ -40,9 +45,14 @@ func TestDatesBesidePrevious(t *testing.T) {
 		importAll = "backup create --from-dir cron"
 		corrected = `(?s)2025-10-\d\d .*plain.*2025-09-\d\d .*other.*2025-08-0\d .*etcd-05.*2025-07-\d\d .*etcd-28`
 	)
-	if out := previous.runSteward(t, importAll); !regexp.MustCompile(`Dates: +2025-06-2`).MatchString(out) {
-		t.Skipf("the previous release misreads no date:\n%s", out)
-	}
+	previous.runSteward(t, importAll)
+	misread := time.Date(2025, 6, 25, 0, 0, 0, 0, time.Local)
+	s.setImportedDates(t, func(name string) time.Time { // as 0.5.0 has stored them
+		if strings.HasPrefix(name, "plain") {
+			return on(10, 20)
+		}
+		return misread
+	})
 	s.runSteward(t, "backup create")
 	s.runSteward(t, "backup verify --all")
 	if n := s.countPruned(t); n != 2 {
@@ -59,6 +69,17 @@ func TestDatesBesidePrevious(t *testing.T) {
 	}
 	if n := s.countPruned(t); n != 0 {
 		t.Errorf("a monthly policy removes %d of the files of four months", n)
+	}
+}
+
+// setImportedDates replaces the stored dates of the imported files.
+func (s site) setImportedDates(t *testing.T, dateOf func(name string) time.Time) {
+	signer := forge.Must(keyfile.LoadOrCreate(s.dir + "/daemon/signing-key"))
+	r := s.openRepository(t).Trusting(repotest.Host{Signer: signer}.Policy())
+	archive := forge.Must(lineage.ReadArchive(t.Context(), r, forge.Must(r.Catalog(t.Context()))))
+	for _, file := range slices.Clone(archive.Files) {
+		file.Time = dateOf(file.Name)
+		check(t, archive.NoteFile(t.Context(), file))
 	}
 }
 

@@ -3,13 +3,15 @@ package compat
 import (
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/fail"
 )
 
-// TestKeepBesidePrevious: the previous release does not mind a keep, and this one warns of its prune.
+// TestKeepBesidePrevious: the previous release shows and copies a keep, and its prune causes no warning.
+// The prune of a release up to 0.5.0 does.
 func TestKeepBesidePrevious(t *testing.T) {
 	lab.Soak(t)
 	s, etcd := newReader(t), lab.StartEtcd(t, lab.EtcdOptions{Version: etcdVersion})
@@ -38,5 +40,14 @@ func TestKeepBesidePrevious(t *testing.T) {
 			t.Errorf("%s %s:\n%s", try.by.steward, try.words, out)
 		}
 	}
+	for _, by := range []site{previous, s} {
+		for _, words := range []string{"backup list", "backup list --store " + copied} {
+			if out := by.expectExit(t, fail.OK, "before 1.35", words); strings.Contains(out, "older steward") {
+				t.Errorf("%s %s:\n%s", by.steward, words, out)
+			}
+		}
+	}
+	// Those releases note their prune, but not that they honour keeps.
+	check(t, os.Remove(s.dir+"/store/main/coordination/retention/keeps.json"))
 	s.expectExit(t, fail.OK, "(?s)was that of an older steward.*before 1.35", "backup list")
 }
