@@ -31,6 +31,10 @@ type Verdict struct {
 	Outrun object.Revision `json:"running_revision,omitempty"`
 
 	startable []string // those of Found on which etcd starts as they are
+
+	// The hints repeat these options.
+	sources    []Source
+	otherFlags func() []string
 }
 
 // Best returns the directory to continue with.

@@ -9,6 +9,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"
+	"etcd-steward/restore/survivor/internal/salvage"
 )
 
 // dirOf returns the directory of member id in a cluster of n voters, with its last entry.
@@ -146,6 +147,26 @@ func TestStandInIsNamed(t *testing.T) {
 	}
 	if !strings.Contains(text, "--from /m1 --from DIR") {
 		t.Errorf("the command for a further directory drops this one:\n%s", text)
+	}
+}
+
+// TestFurtherSource: the command keeps the usable sources and the flags, also after a salvage.
+func TestFurtherSource(t *testing.T) {
+	standIn, fromStore, salvaged := dirOf(5, 1, 2, 9), dirOf(5, 2, 2, 8), dirOf(3, 1, 2, 9)
+	standIn.Base, fromStore.Base = "old.db", "a backup"
+	salvaged.Doubt, salvaged.Salvage = "damaged", &salvage.Report{}
+	for want, dirs := range map[string][]*Directory{
+		"--from /m1 --from old.db --from /m2 --from DIR": {standIn, fromStore, {Path: "/m3", Damage: "empty"}},
+		"--from /m1 --from PATH":                         {salvaged},
+	} {
+		v, err := judge(dirs, nil)
+		v.sources = []Source{{Path: "old.db"}}
+		v.otherFlags = func() []string { return []string{"--dry-run"} }
+		page := new(term.Page)
+		v.Print(page)
+		if err != nil || !strings.Contains(page.String(), "steward restore survivor "+want+" --dry-run\n") {
+			t.Errorf("%v; want %s:\n%s", err, want, page)
+		}
 	}
 }
 

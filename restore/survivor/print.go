@@ -35,14 +35,33 @@ func (v Verdict) Print(page *term.Page) {
 			best.Info.Revision-v.Outrun, v.Outrun, best.Path, best.Info.Revision)
 	}
 	if n := v.lacking(); n > 0 && v.Voters > 1 && !best.isHarmed() {
-		var from []string
-		for _, d := range v.Ranked {
-			from = append(from, "--from", d.Path)
-		}
 		page.Line("To rule that out, add %s that can still be read: %s",
-			term.Counted(n, "data directory", "data directories"),
-			hint.F("{steward restore survivor %s --from DIR}", from))
+			term.Counted(n, "data directory", "data directories"), v.commandWith("DIR"))
 	}
+}
+
+// commandWith returns the command that examines the usable sources again, and a further one.
+func (v Verdict) commandWith(placeholder string) hint.Text {
+	var words []string
+	add := func(path string) {
+		if !slices.Contains(words, path) {
+			words = append(words, "--from", path)
+		}
+	}
+	for _, d := range v.Ranked {
+		if d.Damage == "" || d.goesBeyond(v.Best()) { // the further source may be a database for that log
+			add(d.Path)
+		}
+		// A snapshot that stands in has no row of its own. One from the store is found again.
+		if slices.ContainsFunc(v.sources, func(s Source) bool { return s.Path == d.Base }) {
+			add(d.Base)
+		}
+	}
+	words = append(words, "--from", placeholder)
+	if v.otherFlags != nil {
+		words = append(words, v.otherFlags()...)
+	}
+	return hint.F("{steward restore survivor %s}", words)
 }
 
 // table has a row for each directory, and its faults as notes.

@@ -44,7 +44,7 @@ func (v Verdict) printSalvage(page *term.Page, d *Directory) {
 	}
 	if v.Stored == nil && len(v.Ranked) == 1 && d.Base == "" {
 		page.Line("An older snapshot or another member's directory may give a better result:")
-		page.Line("  %s", hint.F("{steward restore survivor --from %s --from PATH}", d.Path))
+		page.Line("  %s", v.commandWith("PATH"))
 		page.Line("")
 	}
 	if v.Stored != nil {

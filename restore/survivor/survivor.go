@@ -69,6 +69,9 @@ type Options struct {
 	Force string
 	// To is the snapshot file, which must not exist. Copies lie beside it for a while.
 	To string
+	// OtherFlags returns the flags that a printed `steward restore survivor` has after its sources. It may be
+	// nil.
+	OtherFlags func() []string
 }
 
 // Case is a cluster without a quorum, as its directories show it. Close it after use.
@@ -117,7 +120,7 @@ func Examine(ctx context.Context, o Options) (*Case, error) {
 		c.running = o.Ask(ctx, slices.Compact(urls))
 	}
 	c.Verdict, err = o.judgeQuorum(all, c.running)
-	c.Stored = c.stored
+	c.Stored, c.sources, c.otherFlags = c.stored, o.From, o.OtherFlags
 	if err == nil && o.Force == "" {
 		err = c.refuseDoubt()
 	}

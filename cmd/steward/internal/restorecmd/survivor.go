@@ -18,6 +18,7 @@ import (
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/rootdir"
@@ -168,6 +169,7 @@ func (s survivors) makeSnapshot(ctx context.Context, o survivor.Options) (r surv
 func (s survivors) options() (o survivor.Options, err error) {
 	o = survivor.Options{
 		Force: s.force, DatabaseOnly: s.databaseOnly, To: s.to, Ask: s.running, Orphans: orphans.Find,
+		OtherFlags: s.otherFlags,
 	}
 	if s.Config.Store != "" {
 		o.Store = s.openStore
@@ -217,6 +219,16 @@ func (s survivors) options() (o survivor.Options, err error) {
 		o.From = []survivor.Source{d}
 	}
 	return o, nil
+}
+
+// otherFlags returns the typed flags that a run with a further source repeats. That run has a new verdict,
+// which --force and --yes have not accepted. --wal-dir allows only one source.
+func (s survivors) otherFlags() []string {
+	flags := s.RepeatAll(&s.from, &s.fromFile, &s.walDir, &s.to, &s.force, &s.Flags.Yes)
+	if disk.Exists(s.to) { // a snapshot file is never overwritten
+		return append(flags, "--to", "NEW_FILE")
+	}
+	return append(flags, s.Repeat(&s.to)...)
 }
 
 // unpackBeside opens files on the disk of the result.
