@@ -134,6 +134,14 @@ func TestUnusableHasNoVerdict(t *testing.T) {
 	}
 }
 
+// TestUnknownMembers: without a member list, the verdict counts no voters and still warns of a loss.
+func TestUnknownMembers(t *testing.T) {
+	v, err := judge([]*Directory{snapshotOf(0)}, nil)
+	if want := "The cluster's members are unknown. " + othersWrites; err != nil || v.Proof() != want {
+		t.Errorf("got %q, %v; want %q", v.Proof(), err, want)
+	}
+}
+
 // TestStandInIsNamed: the revision and the checks of an older snapshot must not pass for the member's.
 func TestStandInIsNamed(t *testing.T) {
 	d := dirOf(3, 1, 2, 9)
