@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/putback"
 	"etcd-steward/internal/backup/archived"
 	"etcd-steward/internal/fail"
@@ -127,14 +128,12 @@ func (r *applyRun) nothingStored() error {
 
 // noteTarget says where the keys go, and what may make them other than the user expects.
 func (r *applyRun) noteTarget() {
-	s, o := r.session, r.given
+	s := r.session
 	s.Note("to the cluster at %v, revision %d", r.endpoints, r.Compared)
-	switch {
-	case o.file.Name != "", archived.Holds(r.Point.Timeline):
-	case r.cluster != r.Point.Timeline.Cluster:
-		s.Note("warning: the restore point is of cluster %s, not of the running cluster %s",
-			r.Point.Timeline.Cluster, r.cluster)
-	case r.isNewest && r.Compared > int64(r.Point.Revision):
+	switch warning := past.OtherClusterWarning(r.Point, r.cluster); {
+	case warning != "":
+		s.Note("%s", warning)
+	case r.isNewest && !archived.Holds(r.Point.Timeline) && r.Compared > int64(r.Point.Revision):
 		s.Note("warning: the store lacks the cluster's last %s, so the keys may have had later values; %s",
 			term.Counted(int(r.Compared-int64(r.Point.Revision)), "revision", "revisions"), waitForLog)
 	}

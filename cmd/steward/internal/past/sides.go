@@ -112,13 +112,21 @@ func (d *Sides) OpenLive(ctx context.Context, etcd probe.Access) error {
 // DescribeLive names the side that OpenLive has opened, after label, and what speaks against the comparison.
 func (d *Sides) DescribeLive(label string) (line string, cautions []string) {
 	at, _ := d.To.(liveSide)
-	isFile := d.From.File.Name != "" || archived.Holds(d.From.Timeline)
-	if !isFile && at.ClusterID != d.From.Timeline.Cluster {
-		cautions = append(cautions, fmt.Sprintf(
-			"warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
-			d.From.Timeline.Cluster, at.ClusterID))
+	if warning := OtherClusterWarning(d.From, at.ClusterID); warning != "" {
+		cautions = append(cautions, warning)
 	}
 	return fmt.Sprintf("%s the cluster at %v, revision %d", label, at.Endpoints, at.Revision), cautions
+}
+
+// OtherClusterWarning returns a warning if a restore point is not of the running cluster; otherwise "".
+// A file names no cluster.
+func OtherClusterWarning(p point.Resolved, running object.ClusterID) string {
+	if p.File.Name != "" || archived.Holds(p.Timeline) || p.Timeline.Cluster == running {
+		return ""
+	}
+	return fmt.Sprintf(
+		"warning: the restore point is of cluster %s, not of the running cluster %s: their revisions are unrelated",
+		p.Timeline.Cluster, running)
 }
 
 // Connect returns a client of the running cluster, which Close ends.
