@@ -342,11 +342,17 @@ func applyOldVersion(t *testing.T, r *rig) {
 	applyWants(r, ingress, "spec.defaultBackend.service.port.number", "80")
 }
 
-func applyOnlyMissing(t *testing.T, r *rig) {
-	maps := applyFill(r, "some", "") + "/configmaps"
+// applyTwoMaps creates a namespace with the ConfigMaps a and b, and returns the path of its ConfigMaps.
+func applyTwoMaps(t *testing.T, r *rig, namespace string) string {
+	maps := applyFill(r, namespace, "") + "/configmaps"
 	for _, name := range []string{"a", "b"} {
 		r.Create(t, maps, "{metadata: {name: "+name+"}, data: {v: old}}")
 	}
+	return maps
+}
+
+func applyOnlyMissing(t *testing.T, r *rig) {
+	maps := applyTwoMaps(t, r, "some")
 	before := r.mark()
 	r.Delete(t, maps+"/a")
 	r.Patch(t, maps+"/b?fieldManager=rollout", "data: {v: new}")
@@ -360,10 +366,7 @@ func applyOnlyMissing(t *testing.T, r *rig) {
 // applyEditedInBurst edits an object between two deletions, so that no single restore point has both objects
 // as they were deleted.
 func applyEditedInBurst(t *testing.T, r *rig) {
-	maps := applyFill(r, "edited", "") + "/configmaps"
-	for _, name := range []string{"a", "b"} {
-		r.Create(t, maps, "{metadata: {name: "+name+"}, data: {v: old}}")
-	}
+	maps := applyTwoMaps(t, r, "edited")
 	before := r.mark()
 	r.Delete(t, maps+"/a")
 	r.Patch(t, maps+"/b", "data: {v: new}")
