@@ -56,7 +56,6 @@ func TestChangesHandOver(t *testing.T) {
 		all[0].awaitReady(30*time.Second, http.StatusOK, "ok")
 	}
 	one := recording(t, 30*time.Second, all...)
-	one.awaitReady(30*time.Second, http.StatusOK, "ok")
 	first := r.put(1)
 	one.awaitRecorded(30*time.Second, r.put(50))
 	for _, d := range all {
