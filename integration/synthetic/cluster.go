@@ -141,7 +141,8 @@ func (c *cluster) addConfigMap(namespace, name string) *stored {
 
 func (c *cluster) renewLease(namespace, name string, period time.Duration, owner ...*stored) {
 	lease := &coordination.Lease{Spec: coordination.LeaseSpec{
-		HolderIdentity: new(name + "_" + string(c.uid())), LeaseDurationSeconds: new(int32(40)), RenewTime: &meta.MicroTime{},
+		HolderIdentity: new(name + "_" + string(c.uid())), LeaseDurationSeconds: new(int32(40)),
+		RenewTime: &meta.MicroTime{},
 	}}
 	s := c.newObject("leases coordination.k8s.io/v1 Lease", namespace, name, lease, owner...)
 	c.every(period, func() {
@@ -161,10 +162,12 @@ func (c *cluster) addNode(name string, images []core.ContainerImage) {
 		node.Status.Images = append(node.Status.Images, images[10+c.rand.IntN(len(images)-10)])
 	}
 	for _, typ := range []core.NodeConditionType{
-		core.NodeNetworkUnavailable, core.NodeMemoryPressure, core.NodeDiskPressure, core.NodePIDPressure, core.NodeReady,
+		core.NodeNetworkUnavailable, core.NodeMemoryPressure, core.NodeDiskPressure,
+		core.NodePIDPressure, core.NodeReady,
 	} {
 		node.Status.Conditions = append(node.Status.Conditions, core.NodeCondition{
-			Type: typ, Status: core.ConditionFalse, Reason: "KubeletHasChecked", Message: "kubelet has checked " + string(typ),
+			Type: typ, Status: core.ConditionFalse, Reason: "KubeletHasChecked",
+			Message: "kubelet has checked " + string(typ),
 		})
 	}
 	node.Status.Conditions[4].Status = core.ConditionTrue
@@ -182,12 +185,14 @@ func (c *cluster) addNode(name string, images []core.ContainerImage) {
 func (c *cluster) addApplication(namespace, name string) (replacePod []func()) {
 	template := c.podTemplate(name, core.RestartPolicyAlways)
 	selector := &meta.LabelSelector{MatchLabels: template.Labels}
-	d := &apps.Deployment{Spec: apps.DeploymentSpec{Replicas: new(int32(replicas)), Selector: selector, Template: template}}
+	d := &apps.Deployment{Spec: apps.DeploymentSpec{
+		Replicas: new(int32(replicas)), Selector: selector, Template: template,
+	}}
 	deployment := c.save(c.newObject("deployments apps/v1 Deployment", namespace, name, d))
 	var rs *apps.ReplicaSet
 	var set *stored
-	for _, count := range []int32{0, 0, 0, replicas} { // three earlier rollouts
-		rs = &apps.ReplicaSet{Spec: apps.ReplicaSetSpec{Replicas: &count, Selector: selector, Template: template}}
+	for _, n := range []int32{0, 0, 0, replicas} { // three earlier rollouts
+		rs = &apps.ReplicaSet{Spec: apps.ReplicaSetSpec{Replicas: &n, Selector: selector, Template: template}}
 		set = c.save(c.newObject("replicasets apps/v1 ReplicaSet", namespace, name+"-"+c.hex(9), rs, deployment))
 	}
 	c.addConfigMap(namespace, name)
@@ -195,8 +200,9 @@ func (c *cluster) addApplication(namespace, name string) (replacePod []func()) {
 	c.save(c.newObject("secrets v1 Secret", namespace, name,
 		&core.Secret{Type: core.SecretTypeOpaque, Data: map[string][]byte{"bundle": []byte(c.hex(24000))}}))
 	service := c.save(c.newObject("services/specs v1 Service", namespace, name, &core.Service{Spec: core.ServiceSpec{
-		Type: core.ServiceTypeClusterIP, ClusterIP: core.ClusterIPNone, ClusterIPs: []string{core.ClusterIPNone},
-		Selector: template.Labels, Ports: []core.ServicePort{{Port: 80, Protocol: core.ProtocolTCP}},
+		Type: core.ServiceTypeClusterIP, ClusterIP: core.ClusterIPNone,
+		ClusterIPs: []string{core.ClusterIPNone},
+		Selector:   template.Labels, Ports: []core.ServicePort{{Port: 80, Protocol: core.ProtocolTCP}},
 	}}))
 	endpoints := make([]discovery.Endpoint, replicas)
 	slice := c.newObject("endpointslices discovery.k8s.io/v1 EndpointSlice", namespace, name+"-"+c.hex(5),
@@ -208,7 +214,7 @@ func (c *cluster) addApplication(namespace, name string) (replacePod []func()) {
 	for i := range endpoints {
 		next := func() *stored {
 			pod := c.newPod(set, template)
-			endpoints[i] = discovery.Endpoint{Addresses: []string{c.address()}, TargetRef: new(referenceTo(pod))}
+			endpoints[i].Addresses, endpoints[i].TargetRef = []string{c.address()}, new(referenceTo(pod))
 			return pod
 		}
 		pod := c.save(next())
@@ -225,7 +231,8 @@ func (c *cluster) addApplication(namespace, name string) (replacePod []func()) {
 
 func referenceTo(s *stored) core.ObjectReference {
 	return core.ObjectReference{
-		APIVersion: s.apiVersion, Kind: s.kind, Namespace: s.GetNamespace(), Name: s.GetName(), UID: s.GetUID(),
+		APIVersion: s.apiVersion, Kind: s.kind,
+		Namespace: s.GetNamespace(), Name: s.GetName(), UID: s.GetUID(),
 	}
 }
 
@@ -292,7 +299,9 @@ func (c *cluster) addAutoscaler(namespace, name string) {
 				ScaleTargetRef: autoscaling.CrossVersionObjectReference{APIVersion: "apps/v1", Kind: "Deployment", Name: name},
 			},
 			Status: autoscaling.HorizontalPodAutoscalerStatus{
-				CurrentMetrics: []autoscaling.MetricStatus{{Type: autoscaling.ResourceMetricSourceType, Resource: load}},
+				CurrentMetrics: []autoscaling.MetricStatus{
+					{Type: autoscaling.ResourceMetricSourceType, Resource: load},
+				},
 			},
 		})
 	c.every(30*time.Second, func() {

@@ -106,7 +106,9 @@ func (e *etcd) remove(keys ...string) {
 }
 
 func (e *etcd) compact(at revision.Revision) {
-	e.history = slices.DeleteFunc(e.history, func(v *version) bool { return v.replaced != 0 && v.replaced <= at })
+	e.history = slices.DeleteFunc(e.history, func(v *version) bool {
+		return v.replaced != 0 && v.replaced <= at
+	})
 	e.compacted = at
 }
 
@@ -174,8 +176,8 @@ func (e *etcd) fillSettings(tx *bolt.Tx) error {
 		},
 	}
 	for id := range e.leases { // a leasepb.Lease has the ID and the TTL
-		value := binary.AppendUvarint(append(binary.AppendUvarint([]byte{1 << 3}, uint64(id)), 2<<3), eventTTL)
-		buckets["lease"][number(uint64(id))] = string(value)
+		value := append(binary.AppendUvarint([]byte{1 << 3}, uint64(id)), 2<<3)
+		buckets["lease"][number(uint64(id))] = string(binary.AppendUvarint(value, eventTTL))
 	}
 	for name, content := range buckets {
 		b, err := tx.CreateBucket([]byte(name))

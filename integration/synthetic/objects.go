@@ -36,9 +36,9 @@ func (c *cluster) newObject(typ, namespace, name string, m message, owner ...*st
 	m.SetUID(c.uid())
 	m.SetCreationTimestamp(*c.time())
 	for _, o := range owner {
-		m.SetOwnerReferences([]meta.OwnerReference{
-			{APIVersion: o.apiVersion, Kind: o.kind, Name: o.GetName(), UID: o.GetUID(), Controller: new(true)},
-		})
+		m.SetOwnerReferences([]meta.OwnerReference{{
+			APIVersion: o.apiVersion, Kind: o.kind, Name: o.GetName(), UID: o.GetUID(), Controller: new(true),
+		}})
 	}
 	if c.fields[typ] == nil { // one set for each type is close enough, and much faster
 		content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(m)
@@ -83,7 +83,8 @@ func (c *cluster) save(all ...*stored) *stored {
 		s.GetManagedFields()[0].Time = c.time()
 		raw, err := s.Marshal()
 		c.fail(err)
-		value, err := (&runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: s.apiVersion, Kind: s.kind}, Raw: raw}).Marshal()
+		typ := runtime.TypeMeta{APIVersion: s.apiVersion, Kind: s.kind}
+		value, err := (&runtime.Unknown{TypeMeta: typ, Raw: raw}).Marshal()
 		c.fail(err)
 		c.put(s.key, append([]byte("k8s\x00"), value...), s.lease)
 	}
@@ -134,7 +135,9 @@ func (c *cluster) podTemplate(app string, restart core.RestartPolicy) core.PodTe
 	t := core.PodTemplateSpec{Spec: core.PodSpec{
 		RestartPolicy: restart, DNSPolicy: core.DNSClusterFirst, SchedulerName: core.DefaultSchedulerName,
 		Volumes: []core.Volume{{Name: "settings", VolumeSource: core.VolumeSource{
-			ConfigMap: &core.ConfigMapVolumeSource{LocalObjectReference: core.LocalObjectReference{Name: app}},
+			ConfigMap: &core.ConfigMapVolumeSource{
+				LocalObjectReference: core.LocalObjectReference{Name: app},
+			},
 		}}},
 	}}
 	t.Labels = map[string]string{"app.kubernetes.io/name": app}
@@ -145,8 +148,9 @@ func (c *cluster) podTemplate(app string, restart core.RestartPolicy) core.PodTe
 		container := core.Container{
 			Name: name, Image: "images.example/" + app + ":" + c.hex(8), ImagePullPolicy: core.PullIfNotPresent,
 			Resources:     core.ResourceRequirements{Requests: resources(1, 256), Limits: resources(2, 1024)},
-			LivenessProbe: probe, ReadinessProbe: probe, TerminationMessagePath: core.TerminationMessagePathDefault,
-			VolumeMounts: []core.VolumeMount{{Name: "settings", MountPath: "/etc/" + app}},
+			LivenessProbe: probe, ReadinessProbe: probe,
+			TerminationMessagePath: core.TerminationMessagePathDefault,
+			VolumeMounts:           []core.VolumeMount{{Name: "settings", MountPath: "/etc/" + app}},
 		}
 		for i := range 16 {
 			container.Env = append(container.Env, core.EnvVar{
@@ -161,7 +165,8 @@ func (c *cluster) podTemplate(app string, restart core.RestartPolicy) core.PodTe
 func (c *cluster) runningStatus(spec core.PodSpec) core.PodStatus {
 	s := core.PodStatus{Phase: core.PodRunning, PodIP: c.address(), HostIP: c.address(), StartTime: c.time()}
 	for _, typ := range []core.PodConditionType{
-		core.PodReadyToStartContainers, core.PodInitialized, core.PodReady, core.ContainersReady, core.PodScheduled,
+		core.PodReadyToStartContainers, core.PodInitialized, core.PodReady,
+		core.ContainersReady, core.PodScheduled,
 	} {
 		s.Conditions = append(s.Conditions,
 			core.PodCondition{Type: typ, Status: core.ConditionTrue, LastTransitionTime: *c.time()})

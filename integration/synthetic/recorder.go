@@ -82,7 +82,8 @@ func (r *recorder) run(ctx context.Context, o Options) error {
 	for t := o.End.Add(-time.Minute); t.After(began); t = t.Add(-proofEvery) {
 		r.at(t, func() {
 			r.records = append(r.records, changes.Record{Kind: changes.KindProof, Proof: changes.Proof{
-				Revision: r.rev, CompactRevision: r.compacted, Hash: r.hashKV(), MemberID: memberID, Time: r.now,
+				Revision: r.rev, CompactRevision: r.compacted, Hash: r.hashKV(),
+				MemberID: memberID, Time: r.now,
 			}})
 		})
 	}
@@ -120,7 +121,8 @@ func (r *recorder) storeSegment(ctx context.Context, first revision.Revision) er
 	r.addTimeMark()
 	if leases := r.leaseList(); !slices.Equal(leases, r.listed) {
 		r.listed, r.records = leases, append(r.records, changes.Record{
-			Kind: changes.KindLeases, Leases: changes.Leases{Revision: r.rev, Time: r.now, Complete: true, Leases: leases},
+			Kind:   changes.KindLeases,
+			Leases: changes.Leases{Revision: r.rev, Time: r.now, Complete: true, Leases: leases},
 		})
 	}
 	v, facts := Volume{Segments: 1}, map[revision.Revision]continuity.Fact{}
@@ -149,13 +151,15 @@ func (r *recorder) storeSegment(ctx context.Context, first revision.Revision) er
 	if r.rev > r.result.Newest().Database.Revision {
 		r.result.Needed.add(v)
 	}
-	span, _ := continuity.SpanOf(first, r.rev, func(rev revision.Revision) continuity.Fact { return facts[rev] })
-	key := object.SegmentKey(line, first, r.rev, continuity.SegmentID(r.now, span, facts[r.rev], int64(len(r.live))), true)
+	span, _ := continuity.SpanOf(first, r.rev, func(at object.Revision) continuity.Fact { return facts[at] })
+	id := continuity.SegmentID(r.now, span, facts[r.rev], int64(len(r.live)))
+	key := object.SegmentKey(line, first, r.rev, id, true)
 	return r.repo.PutSegment(ctx, object.Segment{Key: key}, repotest.Source(r.sealed.Bytes()))
 }
 
 func (v *Volume) add(w Volume) {
-	*v = Volume{v.Segments + w.Segments, v.Events + w.Events, v.RawBytes + w.RawBytes, v.StoredBytes + w.StoredBytes}
+	v.Segments, v.Events = v.Segments+w.Segments, v.Events+w.Events
+	v.RawBytes, v.StoredBytes = v.RawBytes+w.RawBytes, v.StoredBytes+w.StoredBytes
 }
 
 func (r *recorder) sealRecords(h changes.Header) error {

@@ -34,8 +34,8 @@ func (r *Repository) CopyTo(ctx context.Context, dir string, members ...manifest
 	for i := 0; i < len(r.Snapshots) && len(members) > 0; i++ {
 		m := *r.Snapshots[i]
 		m.Source.Members, m.Source.MemberName = members, members[0].Name
-		key := object.ManifestKey(m.Timeline, m.Database.Revision, m.ID)
-		if err := errors.Join(os.Remove(filepath.Join(dir, Cluster, key)), signing.PutManifest(ctx, &m)); err != nil {
+		old := filepath.Join(dir, Cluster, object.ManifestKey(m.Timeline, m.Database.Revision, m.ID))
+		if err := errors.Join(os.Remove(old), signing.PutManifest(ctx, &m)); err != nil {
 			return err
 		}
 	}

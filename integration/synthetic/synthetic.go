@@ -187,7 +187,8 @@ func (r *Repository) openSigning(ctx context.Context, dir string, now func() tim
 	if err != nil {
 		return nil, err
 	}
-	return opened.Trusting(&trust.Policy{Ring: ring, Signer: func() (*trust.Signer, error) { return signer, nil }}), nil
+	own := func() (*trust.Signer, error) { return signer, nil }
+	return opened.Trusting(&trust.Policy{Ring: ring, Signer: own}), nil
 }
 
 // backdated gives objects the simulated time, since steward compares their names with the store's dates.
@@ -197,7 +198,8 @@ type backdated struct {
 	now func() time.Time
 }
 
-func (b backdated) Put(ctx context.Context, key string, src store.Source, o store.PutOptions) (store.Info, error) {
+func (b backdated) Put(ctx context.Context, key string, src store.Source, o store.PutOptions,
+) (store.Info, error) {
 	info, err := b.Store.Put(ctx, key, src, o)
 	if err != nil {
 		return info, err
