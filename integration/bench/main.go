@@ -25,6 +25,7 @@ func main() {
 	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
 	only := flag.String("only", "", "comma-separated parts (default: all): "+partNames(new(bench).parts(0, 0)))
 	segments := flag.Int("segments", 1_000_000, "how many segments the part scale-segments ends with")
+	shrink := flag.Int("shrink", 1, "divide the nodes and hours of the parts real-size*, by at most 30")
 	renderOnly := flag.Bool("render", false, "measure nothing; generate the page from "+dataFile)
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	watched := flag.String("bare-watch", "", "watch this etcd from a revision (for this program itself)")
@@ -44,7 +45,7 @@ func main() {
 		return
 	}
 	os.Exit(lab.Run(func(t lab.T) {
-		b := &bench{T: t, mb: *size, rounds: *rounds}
+		b := &bench{T: t, mb: *size, rounds: *rounds, shrink: *shrink}
 		parts, err := selectParts(b.parts(*clusters, *segments), *only)
 		if err != nil {
 			b.Fatalf("%v", err)
@@ -95,6 +96,8 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"snapshot-azure", b.azureSnapshots},
 		{"restore", b.restores},
 		{"previous", b.previous},
+		{"real-size", b.mediumCluster},
+		{"real-size-large", b.largeCluster},
 		{"restore-file", b.fileRestores},
 		{"salvage", b.salvages},
 		{"keys-apply", b.keysApply},
@@ -130,6 +133,7 @@ func (b *bench) parts(clusters, segments int) []part {
 type bench struct {
 	lab.T
 	mb, rounds int
+	shrink     int
 	rig        *rig
 	column     string // of the figures that are added now
 	figures    []figure
@@ -145,7 +149,7 @@ type figure struct {
 	detail       string // the two sides, in seconds
 }
 
-// ratio adds the median of a[i]/b[i], where the two were run in turn.
+// ratio adds the median of a[i]/b[i], where the two were run in turn. A limit of 0 is no target.
 func (b *bench) ratio(what string, limit float64, aName string, a []float64, bName string, c []float64) {
 	b.Helper()
 	b.ratioIn("s", what, limit, aName, a, bName, c)
@@ -165,6 +169,9 @@ func (b *bench) ratioIn(unit, what string, limit float64, aName string, a []floa
 		detail: fmt.Sprintf("%s %s %s; %s %s %s; ratios %s", aName, list(a), unit, bName, list(c), unit,
 			list(r)),
 	}
+	if limit == 0 {
+		f.target = "none"
+	}
 	b.add(f)
 }
 
@@ -172,6 +179,17 @@ func (b *bench) limit(what string, limit float64, unit string, values []float64)
 	v := slices.Max(values)
 	b.add(figure{what: what, target: fmt.Sprintf("≤ %g %s", limit, unit), value: v, format: "%.1f " +
 		strings.ReplaceAll(unit, "%", "%%"), ok: v <= limit, detail: "highest of " + list(values)})
+}
+
+// inTurn runs each function once a round. A run pays for the writes of the one before it, so every other
+// round has the reverse order.
+func (b *bench) inTurn(runs ...func()) {
+	for range b.rounds {
+		for _, run := range runs {
+			run()
+		}
+		slices.Reverse(runs)
+	}
 }
 
 // waited adds the median of the seconds that an operator waits.

@@ -36,6 +36,9 @@ const (
 	perKey     = 1200
 )
 
+// previousPrograms is the directory of the previous release, below the sources.
+const previousPrograms = "bin/tools/previous"
+
 func (b *bench) start() *rig {
 	if b.rig == nil {
 		b.rig = b.startFilled(false)

@@ -161,22 +161,13 @@ func (r *rig) storedMB(b *bench) (mb float64) {
 func (b *bench) previous() {
 	const limit = 1.1
 	now, old := *b.start(), *b.start()
-	now.cluster, old.cluster, old.programs = "now", "previous", filepath.Join("bin", "tools", "previous")
+	now.cluster, old.cluster, old.programs = "now", "previous", previousPrograms
 	w := newWriter(b, now.etcd)
 	w.rate = sizesRate
 	var ours, theirs rounds
 	b.took(now.backUp(), old.backUp())
-	// Whatever runs first pays for the writes of what ran before, so the two take turns at that.
 	inTurn := func(measure func(*rig, *rounds)) {
-		for i := range b.rounds {
-			if i%2 == 1 {
-				measure(&old, &theirs)
-			}
-			measure(&now, &ours)
-			if i%2 == 0 {
-				measure(&old, &theirs)
-			}
-		}
+		b.inTurn(func() { measure(&now, &ours) }, func() { measure(&old, &theirs) })
 	}
 	inTurn(func(r *rig, v *rounds) { r.timeBackup(b, w, v) })
 	b.took(now.restore(filepath.Join(now.dir, "warm")))

@@ -16,7 +16,8 @@ const (
 )
 
 // snapshots compares `steward backup create` to S3 with `etcdctl snapshot save` to the local disk alone, and
-// with the usual pipeline that ends at the same place: save, zstd, age, upload.
+// with the usual pipeline that ends at the same place: save, zstd, age, upload. It also compares it
+// with the previous release.
 func (b *bench) snapshots() {
 	s := b.timeSnapshots(b.start())
 	b.ratio(againstSave, 1.0, "create", s.ours, "save", s.alone)
@@ -24,6 +25,7 @@ func (b *bench) snapshots() {
 	b.figures[len(b.figures)-1].detail += fmt.Sprintf(
 		"; the pipeline's first step, save, alone takes %.2f of it on this machine; the file compresses %.1f:1",
 		median(s.alone)/median(s.usual), s.compression)
+	b.ratio("`backup create` against the previous release", 1.1, "now", s.ours, "previous", s.previous)
 }
 
 // denseSnapshots reports the same for values that compress 2:1, in an etcd of its own.
@@ -49,8 +51,8 @@ func (b *bench) denseSnapshots() {
 
 // snapshotTimes has one value per round: seconds, and MB of anonymous memory.
 type snapshotTimes struct {
-	ours, alone, usual, anon []float64
-	compression              float64 // by the pipeline's zstd
+	ours, previous, alone, usual, anon []float64
+	compression                        float64 // by the pipeline's zstd
 }
 
 func (b *bench) timeSnapshots(r *rig) (t snapshotTimes) {
@@ -60,20 +62,26 @@ func (b *bench) timeSnapshots(r *rig) (t snapshotTimes) {
 		return exec.Command(lab.Tool(b, "etcdctl"), "--endpoints", r.etcd.Endpoint(0), "snapshot", "save",
 			plain)
 	}
-	create := func() *exec.Cmd {
+	create := func(r *rig) *exec.Cmd {
 		return r.steward("backup", "create", "--endpoints", r.etcd.Endpoint(0), "--recipient", r.recipient)
 	}
-	b.took(save()) // warm: the server has read its file once
-	for range b.rounds {
-		s, _ := b.took(save())
-		t.alone = append(t.alone, s)
-		s, mb := b.took(create())
-		t.ours, t.anon = append(t.ours, s), append(t.anon, mb)
-		s, _ = b.took(save(), exec.Command("zstd", "-q", "-f", "-T0", plain, "-o", packed),
-			exec.Command(lab.Tool(b, "age"), "-r", r.recipient, "-o", sealed, packed),
-			r.curl("-T", sealed, r.s3.Endpoint+"/"+r.s3.Bucket+"/usual/backup.db.zst.age"))
-		t.usual = append(t.usual, s)
+	old := *r
+	old.cluster, old.programs = "previous", previousPrograms
+	timeInto := func(seconds *[]float64, cmds ...*exec.Cmd) (anonMB float64) {
+		s, anonMB := b.took(cmds...)
+		*seconds = append(*seconds, s)
+		return anonMB
 	}
+	b.took(save()) // warm: the server has read its file once
+	b.inTurn(
+		func() { timeInto(&t.alone, save()) },
+		func() { t.anon = append(t.anon, timeInto(&t.ours, create(r))) },
+		func() { timeInto(&t.previous, create(&old)) },
+		func() {
+			timeInto(&t.usual, save(), exec.Command("zstd", "-q", "-f", "-T0", plain, "-o", packed),
+				exec.Command(lab.Tool(b, "age"), "-r", r.recipient, "-o", sealed, packed),
+				r.curl("-T", sealed, r.s3.Endpoint+"/"+r.s3.Bucket+"/usual/backup.db.zst.age"))
+		})
 	length := func(path string) float64 {
 		st, err := os.Stat(path)
 		if err != nil {
