@@ -1,7 +1,7 @@
 // Package synthetic generates the repository of a Kubernetes cluster of any size and age, without a server.
 // It is encrypted and signed, and has snapshots, a segment every ten seconds, and a proof every hour.
 //
-// The cluster is quiet: 100 nodes have about 85 MB and 20 changes a second, and 1,000 nodes about 730 MB and
+// The cluster is quiet: 100 nodes have about 85 MB and 20 changes a second, and 1,000 nodes about 820 MB and
 // 140. etcd is compacted every five minutes. Ten minutes before the end, the namespace shop is deleted, which
 // takes 40 seconds. The ConfigMap team-1/settings is edited 50, 20 and 1 hours before the end, and
 // team-2/replaced is deleted and created again 10 hours before it.
