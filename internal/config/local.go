@@ -2,15 +2,11 @@ package config
 
 import (
 	"cmp"
-	"strconv"
 
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/probe"
 )
-
-// defaultQuota is etcd's.
-const defaultQuota = 2 << 30
 
 // localEtcds returns what the settings of a machine's etcds add to their answers.
 func localEtcds(m *host.Machine) (all []probe.Local) {
@@ -30,10 +26,8 @@ func localEtcd(s etcdconf.Settings) probe.Local {
 	for _, flag := range []string{"listen-client-http-urls", "listen-metrics-urls"} {
 		l.WebURLs = append(l.WebURLs, etcdconf.Split(s[flag].Value)...)
 	}
-	quota := s["quota-backend-bytes"]
-	size, err := strconv.ParseInt(cmp.Or(quota.Value, "0"), 10, 64)
-	if err == nil && quota.Unclear == "" {
-		l.Quota = max(cmp.Or(size, defaultQuota), 0)
+	if quota := s.Quota(); quota != etcdconf.NoQuota {
+		l.Quota = int64(quota)
 	}
 	return l
 }
