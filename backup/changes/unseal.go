@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"sync"
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
@@ -37,16 +38,30 @@ func newUnsealReader(r io.Reader, encrypted bool, identities []age.Identity, buf
 		plain = dec
 	}
 	t := &trailed{r: plain, sum: sha256.New(), src: src, buf: make([]byte, buffer)}
-	dec, err := zstd.NewReader(t, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-		zstd.WithDecoderMaxWindow(frameSize), zstd.WithDecoderMaxMemory(2*frameSize))
+	dec, err := newDecompressor(t)
 	if err != nil {
 		return nil, fmt.Errorf("decompress segment: %w", src.blame(err))
 	}
 	return &UnsealReader{zstd: dec, src: t}, nil
 }
 
+// decompressors keeps the buffers of closed readers. A log has thousands of small segments, and allocating
+// for each takes longer than decompressing it.
+var decompressors sync.Pool
+
+func newDecompressor(r io.Reader) (*zstd.Decoder, error) {
+	if dec, ok := decompressors.Get().(*zstd.Decoder); ok {
+		return dec, dec.Reset(r)
+	}
+	return zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+		zstd.WithDecoderMaxWindow(frameSize), zstd.WithDecoderMaxMemory(2*frameSize))
+}
+
 // Read implements io.Reader. Any error that is not the source's own is ErrDamaged.
 func (u *UnsealReader) Read(p []byte) (int, error) {
+	if u.zstd == nil {
+		return 0, zstd.ErrDecoderClosed
+	}
 	n, err := u.zstd.Read(p)
 	switch {
 	case err == nil || errors.Is(err, io.EOF) && u.src.done:
@@ -58,7 +73,12 @@ func (u *UnsealReader) Read(p []byte) (int, error) {
 }
 
 // Close frees the buffers. It does not close the source.
-func (u *UnsealReader) Close() { u.zstd.Close() }
+func (u *UnsealReader) Close() {
+	if u.zstd != nil && u.zstd.Reset(nil) == nil {
+		decompressors.Put(u.zstd)
+	}
+	u.zstd = nil
+}
 
 // source remembers how its reader failed, so that a lost connection is not taken for a damaged segment.
 type source struct {
