@@ -15,7 +15,7 @@ func Among(counts []Count) *Drop {
 	byRevision := func(a, b Count) int { return cmp.Compare(a.Revision, b.Revision) }
 	var most peak
 	var left int64
-	for _, c := range slices.Compact(slices.SortedFunc(slices.Values(counts), byRevision)) {
+	for _, c := range slices.Compact(slices.SortedStableFunc(slices.Values(counts), byRevision)) {
 		if most.keys = max(most.keys, c.Keys); c.Keys >= left && nearly(c.Keys, most.keys) {
 			most.last = c
 		}

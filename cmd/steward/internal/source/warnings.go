@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/keydrop"
 	"etcd-steward/cmd/steward/internal/command"
@@ -40,36 +38,13 @@ func (src *Source) warnOfSpool(at *point.Located) {
 	}
 }
 
-// The search for lost keys reads the change log, while somebody is waiting to restore a cluster. If no
-// question follows, a long log gets little time, and the counts of snapshots stand in for the rest.
-const (
-	dropPatience = 10 * time.Second
-	dropHaste    = time.Second
-	longSegments = 500
-	longBytes    = 1 << 20
-)
-
-func (src *Source) timeForDrop(at *point.Located) time.Duration {
-	log, size := repo.WithoutForgedSegments(src.Repo, src.inventory.Catalog).SegmentsOf(at.Timeline), int64(0)
-	for _, segment := range log {
-		size += segment.Size
-	}
-	s, short := src.session, fold.Count(log...) < longSegments && size < longBytes
-	if short || s.Flags.DryRun || s.Interactive() && !s.Flags.Yes {
-		return dropPatience
-	}
-	return dropHaste
-}
-
 func (src *Source) warnOfDrop(ctx context.Context, at *point.Located) {
 	s := src.session
-	bounded, cancel := context.WithTimeout(ctx, src.timeForDrop(at))
-	defer cancel()
-	d, err := keydrop.Find(bounded, at, backup.ViewOptions{Repo: src.Repo, Identities: s.TypedIdentities})
+	d, err := keydrop.Find(ctx, at, backup.ViewOptions{Repo: src.Repo, Identities: s.TypedIdentities})
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, context.DeadlineExceeded):
-		s.Note("not checked whether most keys were deleted: reading the changes takes too long")
+		s.Note("not checked whether most keys were deleted: reading the earlier changes takes too long")
 	case err != nil:
 		s.Note("not checked whether most keys were deleted before this point: %v", err)
 	case d != nil:
