@@ -16,9 +16,6 @@ import (
 // result must lack that history, and the log must be downloaded once.
 func TestRestoreAfterLongLog(t *testing.T) {
 	const (
-		// The segments at both ends may be read again: for the restore point's time, and where the log joins
-		// the snapshot.
-		extraDownloads = 6
 		// These are listings, and the repository's documents.
 		otherRequests, otherBytes = 100, 256 << 10
 	)
@@ -42,7 +39,8 @@ func TestRestoreAfterLongLog(t *testing.T) {
 	}
 	got, needed := s.TakeTraffic(), r.Needed.Segments
 	t.Logf("%d requests and %d bytes, for %+v", got.Requests, got.Bytes, r.Needed)
-	if int64(len(got.Segments)) < needed || got.Downloads > needed+extraDownloads {
+	if int64(len(got.Segments)) < needed || got.Downloads != int64(len(got.Segments)) ||
+		got.Downloads > needed+1 {
 		t.Errorf("%d downloads of %d segments, of which %d are needed", got.Downloads, len(got.Segments), needed)
 	}
 	if other := got.Requests - got.Downloads; other > otherRequests {

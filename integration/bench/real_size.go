@@ -24,11 +24,11 @@ func (b *bench) largeCluster()  { b.realSize(synthetic.Large(), 0, 300) }
 
 // restoreCosts has one value for each round of one program.
 type restoreCosts struct {
-	seconds, cpu, anonMB, diskMB, sizeMB, downloads []float64
+	seconds, cpu, anonMB, diskMB, sizeMB, downloads, perSegment []float64
 }
 
 // realSize compares `restore data-dir` with that of the previous release, on a generated repository: six
-// hours after its newest snapshot, and right after it.
+// hours after its newest snapshot, and right after it. With a cpuLimit, it also restores a point just before.
 func (b *bench) realSize(o synthetic.Options, cpuLimit, anonLimit float64) {
 	o.Nodes, o.History = o.Nodes/b.shrink, (o.History / time.Duration(b.shrink)).Truncate(time.Minute)
 	o.SnapshotAge = (6 * time.Hour / time.Duration(b.shrink)).Truncate(time.Minute)
@@ -65,9 +65,22 @@ func (b *bench) realSize(o synthetic.Options, cpuLimit, anonLimit float64) {
 		divided(ours.downloads, needed), divided(theirs.downloads, needed))
 	add("memory", "%.0f MB", anonLimit, slices.Max, ours.anonMB, theirs.anonMB)
 	add("peak use of the disk", "%.0f MB", 0, slices.Max, ours.diskMB, theirs.diskMB)
-	b.ratio("CPU against the previous release", cpuLimit, "now", ours.cpu, "previous", theirs.cpu)
+	b.ratio("CPU for the newest point, against the previous release", 0, "now", ours.cpu, "previous", theirs.cpu)
 	b.ratio("right after the snapshot, against the previous release", 1.1,
 		"now", oursEarly.seconds, "previous", theirsEarly.seconds)
+	if cpuLimit == 0 {
+		return
+	}
+	// Going back in time also has the checks that read what follows the point.
+	var oursBack, theirsBack restoreCosts
+	back := []string{"--to-time", r.Newest().ID.Time().Add(-time.Minute).UTC().Format(time.RFC3339)}
+	b.inTurn(
+		func() { b.measureRestore(s, now, &oursBack, back...) },
+		func() { b.measureRestore(s, previous, &theirsBack, back...) })
+	add("downloads of each segment, for a point just before the newest snapshot", "%.2f", 1.005, slices.Max,
+		oursBack.perSegment, theirsBack.perSegment)
+	b.ratio("CPU for that point, against the previous release", cpuLimit, "now", oursBack.cpu, "previous",
+		theirsBack.cpu)
 }
 
 func divided(values []float64, by float64) (parts []float64) {
@@ -103,7 +116,9 @@ func (b *bench) measureRestore(s *synthetic.Server, program string, c *restoreCo
 	c.cpu = append(c.cpu, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds())
 	c.anonMB, c.diskMB = append(c.anonMB, <-anon), append(c.diskMB, <-disk)
 	c.sizeMB = append(c.sizeMB, float64(file.Size())/1e6)
-	c.downloads = append(c.downloads, float64(s.TakeTraffic().Downloads))
+	traffic := s.TakeTraffic()
+	c.downloads = append(c.downloads, float64(traffic.Downloads))
+	c.perSegment = append(c.perSegment, float64(traffic.Downloads)/float64(len(traffic.Segments)))
 	if len(flags) > 0 {
 		return
 	}

@@ -97,11 +97,20 @@ func (r *recorder) run(ctx context.Context, o Options) error {
 	}
 	info, err := r.writeFile(ctx, r.result.Database())
 	r.result.Revision, r.result.DatabaseSize, r.result.Keys = r.rev, info.Size, info.Keys
-	return cmp.Or(err, r.repo.Marks().PutRecorded(ctx, marks.Recorded{
+	return cmp.Or(err, r.storeSummary(ctx), r.repo.Marks().PutRecorded(ctx, marks.Recorded{
 		Timeline: r.result.Timeline, From: from, Highest: r.rev, Through: r.rev, Time: r.now,
 		Check: r.rev, CheckSHA256: sha256.Sum256(r.check), RaftTerm: raftTerm, AuthRevision: 1,
 		Host: host, Steward: stewardVersion,
 	}))
+}
+
+// storeSummary stores what the daily verification leaves for later listings.
+func (r *recorder) storeSummary(ctx context.Context) error {
+	c, err := r.repo.FoldedCatalog(ctx)
+	if err != nil {
+		return err
+	}
+	return repo.RenewSummary(ctx, r.repo, c)
 }
 
 func (r *recorder) addEvent(ev revision.Record) {
