@@ -17,7 +17,9 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/scratch"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/atomicfile"
+	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/fail"
 )
 
@@ -33,7 +35,8 @@ type ExportOptions struct {
 	Scratch  string
 	Progress point.Progress
 	// Bump, if set, returns what to add to the point's revision. The file then has all earlier revisions
-	// marked as compacted, so that watchers notice a restore by a tool that does not bump.
+	// marked as compacted, so that watchers notice a restore by a tool that does not bump. It lacks their
+	// history, unless the disk has no room for a copy.
 	Bump func(object.Revision) (int64, error)
 }
 
@@ -48,7 +51,12 @@ type Exported struct {
 	Rebuilt *point.Rebuilt `json:"rebuilt,omitempty"`
 	// NewRevision is the file's after a bump; 0 without one.
 	NewRevision object.Revision `json:"new_revision,omitempty"`
+
+	exportedHistory `json:"-"` //nolint:unused // aside.Of reads it
 }
+
+// exportedHistory says what an exported file has of its history.
+type exportedHistory = aside.Value[compactcopy.History] //nolint:unused // aside.Of reads it
 
 // Export writes a restore point in the format of `etcdctl snapshot save`: the database followed by its
 // SHA-256, for stock etcdutl. Every byte is checked before the file gets its name, or before the first byte
@@ -85,7 +93,7 @@ func Export(ctx context.Context, o ExportOptions) (_ *Exported, err error) {
 	if out.NewRevision, err = o.bumped(l.Revision); err != nil {
 		return nil, err
 	}
-	if out.Rebuilt, err = o.writeContent(ctx, l, s, out.NewRevision); err != nil {
+	if err = o.writeContent(ctx, l, s, out); err != nil {
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG) {
 			err = fail.Hint(err, hint)
 		}
@@ -110,34 +118,53 @@ func (o *ExportOptions) bumped(at object.Revision) (object.Revision, error) {
 	return at + object.Revision(bump), nil
 }
 
-// writeContent writes the point's content to the scratch file, and bumps it to a revision unless that is 0.
-func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *scratch.Dir,
-	bumpTo object.Revision,
-) (rebuilt *point.Rebuilt, _ error) {
+// writeContent writes the point's content to the scratch file, and bumps it to out.NewRevision unless that is
+// 0. It completes out.
+func (o *ExportOptions) writeContent(ctx context.Context, l *point.Located, s *scratch.Dir, out *Exported,
+) (err error) {
 	m := l.Snapshot
 	if err := scratch.Fetch(ctx, o.Repo, m, s.File, o.Identities, o.Progress.Stage("export", m.Object.Size),
 		false); err != nil {
-		return nil, wantingSnapshot(ctx, err, "by its ID")
+		return wantingSnapshot(ctx, err, "by its ID")
 	}
 	if err := scratch.CheckTrailer(ctx, m, s.File.Name()); err != nil {
-		return nil, wantingSnapshot(ctx, fmt.Errorf("backup %s: %w", m.ID, err), "by its ID")
+		return wantingSnapshot(ctx, fmt.Errorf("backup %s: %w", m.ID, err), "by its ID")
 	}
 	switch {
 	case l.Rebuilt():
 		res, err := l.Forward(ctx, point.MaterialiseOptions{Path: s.File.Name(), Progress: o.Progress})
 		if err != nil {
-			return nil, err
+			return err
 		}
-		rebuilt = point.RebuiltFrom(res)
-	case bumpTo == 0:
-		return nil, nil
+		out.Rebuilt = point.RebuiltFrom(res)
+	case out.NewRevision == 0:
+		return nil
 	}
-	if bumpTo > 0 {
-		if err := bumpFile(s.File, bumpTo); err != nil {
-			return nil, fmt.Errorf("bump the revision: %w", err)
+	if out.NewRevision > 0 {
+		if *aside.Of(out), err = dropHistory(ctx, l, s); err != nil {
+			return err
+		}
+		if err := bumpFile(s.File, out.NewRevision); err != nil {
+			return fmt.Errorf("bump the revision: %w", err)
 		}
 	}
-	return rebuilt, addTrailer(ctx, s.File)
+	return addTrailer(ctx, s.File)
+}
+
+// dropHistory replaces the scratch file by a copy without history. Without room, it adds a note to the point.
+func dropHistory(ctx context.Context, l *point.Located, s *scratch.Dir) (compactcopy.History, error) {
+	path := s.File.Name()
+	_, err := compactcopy.Replace(ctx, path)
+	if noRoom, full := errors.AsType[*compactcopy.NoRoomError](err); full {
+		l.Notes = append(l.Notes, noRoom.Error())
+		return compactcopy.Needless, nil
+	}
+	if err != nil {
+		return compactcopy.Needless, err
+	}
+	_ = s.File.Close() // it has no name any more
+	s.File, err = os.OpenFile(path, os.O_RDWR, 0)
+	return compactcopy.Dropped, err
 }
 
 // bumpFile bumps a database, and removes etcd's hash from its end. As in etcdutl, the size tells if it has

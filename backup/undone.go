@@ -30,7 +30,8 @@ const undoneMax = 300_000
 var errUncounted = errors.New("the changes since the restore point cannot be counted")
 
 // CountUndone reads the change log after a restore point, and counts by type what the restore undoes. It
-// downloads no snapshot. Keys for which typeOf returns "" are left out.
+// downloads a snapshot only if that has some of the changes, and o.Scratch is set. Keys for which typeOf
+// returns "" are left out.
 func CountUndone(ctx context.Context, l *point.Located, o ViewOptions,
 	typeOf func(revision.KeyValue) string,
 ) ([]Undone, error) {
@@ -42,7 +43,7 @@ func CountUndone(ctx context.Context, l *point.Located, o ViewOptions,
 	if err != nil {
 		return nil, err
 	}
-	if span.Snapshot != nil {
+	if span.Snapshot != nil && o.Scratch == "" {
 		return nil, fmt.Errorf("%w: they are in a snapshot", errUncounted)
 	}
 	touched := map[string]fate{}

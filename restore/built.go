@@ -56,8 +56,9 @@ func ReadBuilt(ctx context.Context, dataDir string, bump int64, compacted revisi
 		if b.CompactRevision, err = f.FinishedCompaction(); err != nil {
 			return err
 		}
-		b.CompactRevision = max(b.CompactRevision, compacted)
-		if b.HashKV, err = f.HashKV(ctx, b.Revision, b.CompactRevision); err != nil {
+		b.HashKV, b.CompactRevision, err = hashAsRebuilt(ctx, dataDir, f, b.Revision,
+			max(b.CompactRevision, compacted))
+		if err != nil {
 			return err
 		}
 		b.Other, err = f.Digest()

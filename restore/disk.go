@@ -20,6 +20,9 @@ const (
 	logNeed = 128 << 20
 	// editNeed is for the pages that editing the database adds.
 	editNeed = 16 << 20
+	// peakFactor is the size in a db file of each stored byte of a segment, at most in most cases. The logs
+	// of large Kubernetes clusters reach 14.
+	peakFactor = 16
 )
 
 // checkDisk refuses a restore that cannot fit. The space of leftovers counts as free.
@@ -35,14 +38,18 @@ func (p *Plan) checkDisk() error {
 	if p.file != nil && p.file.MovesTo(p.placement.data.parentOf()) {
 		p.DiskNeed = editNeed
 	}
-	var likely int64
+	var logSize int64
 	if p.point != nil {
-		var least int64
-		least, likely = p.point.Growth()
-		p.DiskNeed, likely = p.DiskNeed+least, likely-least
+		logSize, _ = p.point.Growth()
 	}
 	if p.placement.wal == nil {
 		p.DiskNeed += logNeed
+	}
+	p.DiskNeed, p.diskPeak = p.DiskNeed+logSize, p.DiskNeed+peakFactor*logSize
+	rebuilt := p.Source.Size + peakFactor*logSize
+	p.noteHistory(rebuilt)
+	if p.dropsHistory(rebuilt, false) {
+		p.diskPeak += p.Source.Size
 	}
 	var err error
 	if p.DiskFree, err = free(p.placement.data); err != nil {
@@ -51,10 +58,9 @@ func (p *Plan) checkDisk() error {
 	if err := CheckSpace(p.DataDir, p.DiskNeed, p.DiskFree); err != nil {
 		return err
 	}
-	if p.DiskFree < p.DiskNeed+likely {
-		p.addNote(
-			"the change log may need up to %d MiB more than is free: then the restore fails and leaves "+
-				"nothing behind", (p.DiskNeed+likely-p.DiskFree)>>20+1)
+	if p.DiskFree < p.diskPeak {
+		p.addNote("the restore may need up to %d MiB more than is free: then it keeps the history, or it fails "+
+			"and leaves nothing behind", (p.diskPeak-p.DiskFree)>>20+1)
 	}
 	if p.placement.wal != nil {
 		walFree, err := free(p.placement.wal)

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,8 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 	if err := confirmStaleCaches(ctx, p); err != nil {
 		return res, err
 	}
-	if err := ctx.Err(); err != nil {
+	db, err := os.Stat(datadir.DBPath(pl.data.built()))
+	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return res, err
 	}
 	o.beforeStep("place")
@@ -57,6 +59,7 @@ func (p *Plan) Execute(ctx context.Context) (res Result, err error) {
 	}
 	o.beforeStep("record")
 	res = p.newResult(report, hash)
+	res.Notes = append(res.Notes, p.sizeNotes(db.Size())...)
 	res.Seconds = time.Since(began).Seconds()
 	if !o.Clone {
 		p.recordSuccessor(ctx, &res)
@@ -69,26 +72,39 @@ func buildInWorkDirs(ctx context.Context, p *Plan, trial bool) (r datadir.Report
 	if err := p.makeWorkDirs(); err != nil {
 		return r, err
 	}
+	p.proven, p.noRoom, p.inspected = nil, nil, false // a plan can be tried, and then executed
 	p.options.beforeStep("fetch")
-	if !trial && p.options.Spare.moveTo(p) {
-		return p.buildDataDir(ctx, p.manifest.Database.SHA256)
+	sum, err := p.rebuildDatabase(ctx, trial)
+	if err == nil && p.proven == nil {
+		err = p.dropHistory(ctx)
 	}
-	if used, err := startFromStandby(ctx, p, !trial); err != nil {
-		return r, err
-	} else if used {
-		return p.buildDataDir(ctx, p.manifest.Database.SHA256)
-	}
-	sum, err := p.fetchDatabase(ctx)
 	if err != nil {
 		return r, err
 	}
-	if err := p.applyChanges(ctx); err != nil {
-		return r, err
-	}
-	if trial {
+	if trial && !trustsStandby(p.StandbyUse) {
 		p.options.Spare.fillFrom(ctx, p)
 	}
-	return p.buildDataDir(ctx, sum)
+	if r, err = p.buildDataDir(ctx, sum); err != nil || p.proven == nil {
+		return r, err
+	}
+	r.CompactRevision = p.proven.CompactRevision
+	return r, p.proven.write(p.placement.data.built())
+}
+
+// rebuildDatabase puts the point's database into the working directory, and returns its snapshot's SHA-256.
+func (p *Plan) rebuildDatabase(ctx context.Context, trial bool) (sum object.SHA256, err error) {
+	if !trial && p.options.Spare.moveTo(p) {
+		return p.manifest.Database.SHA256, nil
+	}
+	if used, err := startFromStandby(ctx, p, !trial); err != nil {
+		return sum, err
+	} else if used {
+		return p.manifest.Database.SHA256, nil
+	}
+	if sum, err = p.fetchDatabase(ctx); err != nil {
+		return sum, err
+	}
+	return sum, p.applyChanges(ctx)
 }
 
 // makeWorkDirs creates the working directories. It checks again what may have changed since the plan was
@@ -156,9 +172,9 @@ func (p *Plan) proveAndSync(ctx context.Context, r datadir.Report) (hash uint32,
 		if leavesUnread(p.StandbyUse) {
 			return nil
 		}
-		done := p.reportStage("prove")
-		err := dbfile.Read(datadir.DBPath(p.placement.data.built()), func(f *dbfile.File) (err error) {
-			hash, err = f.HashKV(gctx, r.Revision, r.CompactRevision)
+		done, dir := p.reportStage("prove"), p.placement.data.built()
+		err := dbfile.Read(datadir.DBPath(dir), func(f *dbfile.File) (err error) {
+			hash, _, err = hashAsRebuilt(gctx, dir, f, r.Revision, r.CompactRevision)
 			return err
 		})
 		done(err)
@@ -185,12 +201,12 @@ func (p *Plan) proveAndSync(ctx context.Context, r datadir.Report) (hash uint32,
 	if err := g.Wait(); err != nil {
 		return 0, reportDamage(ctx, err, damagedHint)
 	}
-	return hash, p.compareHash(hash, r)
+	return hash, p.compareHash(hash, !leavesUnread(p.StandbyUse), r)
 }
 
 // compareHash compares the finished file with the backup's HashKV or, for a revision between two backups,
 // with the one that a member reported for it, if any. The newest hash below it was compared before.
-func (p *Plan) compareHash(hash uint32, r datadir.Report) error {
+func (p *Plan) compareHash(hash uint32, computed bool, r datadir.Report) error {
 	if p.manifest == nil {
 		return nil
 	}
@@ -202,7 +218,7 @@ func (p *Plan) compareHash(hash uint32, r datadir.Report) error {
 			want = k.Hash
 		}
 	}
-	if (hash == want || leavesUnread(p.StandbyUse)) && r.Revision == at && r.CompactRevision == compact {
+	if (hash == want || !computed) && r.Revision == at && r.CompactRevision == compact {
 		return nil
 	}
 	return fail.New(fail.Wanting, fmt.Errorf(

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/standby"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/datadir"
@@ -70,6 +71,11 @@ type Plan struct {
 	fileSum   object.SHA256
 	history   history
 	placement *placement
+	diskPeak  int64 // an estimate, while DiskNeed is the least
+
+	proven    *provenFile              // nil while the database has its history
+	noRoom    *compactcopy.NoRoomError // why the history was not dropped
+	inspected bool
 
 	standbyNotes []string // why the standby is not used
 	standbyMoved bool
@@ -140,14 +146,14 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 		p.addRoutineNote(defaults)
 	}
 	p.options, p.InitialCluster = o, o.InitialCluster
-	if err := p.checkDisk(); err != nil {
-		return nil, err
-	}
 	d, err := o.chooseIdentity(s, p.history, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	p.Bump, p.BumpFrom, p.TokenFrom = d.bump, d.bumpFrom, d.tokenFrom
+	if err := p.checkDisk(); err != nil {
+		return nil, err
+	}
 	if d.note != "" {
 		p.Notes = append(p.Notes, d.note)
 	}

@@ -32,7 +32,8 @@ func (p *Plan) Print(page *term.Page) {
 	l.add("Into", "%s", p.DataDir)
 	l.add("WAL", "%s", p.WALDir)
 	l.add("Owner", "%s, mode %s", p.Owner, p.Mode)
-	l.add("Disk", "%s needed, %s free", term.Bytes(p.DiskNeed), term.Bytes(p.DiskFree))
+	l.add("Disk", "%s needed%s, %s free", term.Bytes(max(p.DiskNeed, p.diskPeak)), p.describeLeast(),
+		term.Bytes(p.DiskFree))
 	member := p.Name
 	if p.MemberID != 0 {
 		member += fmt.Sprintf(" (%s)", p.MemberID)
@@ -179,6 +180,14 @@ func PrintAcceptance(page *term.Page) {
 	page.Line("  %s", hint.Parse(lineage.AcceptCommand).Elsewhere())
 }
 
+// describeLeast follows an estimate of the disk space that is needed.
+func (p *Plan) describeLeast() string {
+	if least := term.Bytes(p.DiskNeed); p.diskPeak > p.DiskNeed && least != term.Bytes(p.diskPeak) {
+		return " (estimated; at least " + least + ")"
+	}
+	return ""
+}
+
 // describeClusterID adds the former ID, which a file does not have.
 func (p *Plan) describeClusterID() string {
 	if p.OldClusterID == 0 || archived.IsInvented(p.OldClusterID) {
@@ -194,7 +203,8 @@ func PrintCluster(p *Plan, page *term.Page) {
 	l.add("Cluster ID", "%s", p.describeClusterID())
 	l.add("Token", "%s (new for this plan)", p.Token)
 	l.add("Revision", "%d -> %d, bumped by %d (%s)", p.Revision, p.NewRevision, p.Bump, p.BumpFrom)
-	l.add("Disk", "%s needed on each machine, %s free here", term.Bytes(p.DiskNeed), term.Bytes(p.DiskFree))
+	l.add("Disk", "%s needed on each machine%s, %s free here", term.Bytes(max(p.DiskNeed, p.diskPeak)),
+		p.describeLeast(), term.Bytes(p.DiskFree))
 	l.addAll("Note", p.Notes)
 	page.Fields(l...)
 }

@@ -4,6 +4,7 @@
 //   - the directory appears complete or not at all, whatever crashes;
 //   - every byte was checked, and the HashKV equals the backup's or, between two backups, the newest that a
 //     member reported; with Options.Standby, the daemon may have done that for the older records;
+//   - with a bump, the history is left out if it would make the database larger than the cluster had it;
 //   - what would endanger data or give one cluster two histories is refused, with a hint to the safe way.
 //
 // It neither starts nor stops etcd, and deletes only what it wrote itself, with one exception: after a
@@ -106,6 +107,8 @@ type Options struct {
 	Progress point.Progress
 	// CommonArgs are the flags for store, cluster and identity in the commands of the Result.
 	CommonArgs []string
+
+	historyPolicy //nolint:unused // aside.Of reads it
 
 	step func(name string) // tests: called before each step that a crash can come before
 }

@@ -25,6 +25,7 @@ type Spare struct {
 	synced  chan error
 	of      spareContent
 	rebuilt *rebuild.Result
+	proven  *provenFile
 }
 
 // spareContent is all that decides the content of a restore point's database.
@@ -33,10 +34,13 @@ type spareContent struct {
 	sum      object.SHA256
 	revision object.Revision
 	without  string
+	bumped   bool
 }
 
 func contentOf(p *Plan) spareContent {
-	return spareContent{p.manifest.ID, p.manifest.Database.SHA256, p.point.Revision, p.options.Point.Without}
+	return spareContent{
+		p.manifest.ID, p.manifest.Database.SHA256, p.point.Revision, p.options.Point.Without, p.Bump > 0,
+	}
 }
 
 // Discard empties the Spare, which may be nil.
@@ -67,7 +71,7 @@ func (s *Spare) fillFrom(ctx context.Context, p *Plan) {
 		return
 	}
 	synced := make(chan error, 1)
-	*s = Spare{file: f, synced: synced, of: contentOf(p), rebuilt: p.rebuilt}
+	*s = Spare{file: f, synced: synced, of: contentOf(p), rebuilt: p.rebuilt, proven: p.proven}
 	if platform.Reflink(f, db) != nil &&
 		(allocate(f, st.Size()) != nil || scratchfile.Copy(ctx, f, db, st.Size(), func(int64) {}) != nil) {
 		s.Discard()
@@ -87,6 +91,6 @@ func (s *Spare) moveTo(p *Plan) bool {
 		unix.Linkat(unix.AT_FDCWD, open, unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW) != nil {
 		return false
 	}
-	p.rebuilt = s.rebuilt
+	p.rebuilt, p.proven = s.rebuilt, s.proven
 	return true
 }

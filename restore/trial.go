@@ -41,7 +41,7 @@ func Try(ctx context.Context, p *Plan, boot func(dataDir string, t *Trial) error
 	if inspected(); err != nil {
 		return t, reportDamage(ctx, err, damagedHint)
 	}
-	if err := p.compareHash(t.Built.HashKV, report); err != nil {
+	if err := p.compareHash(t.Built.HashKV, true, report); err != nil {
 		return t, err
 	}
 	st, err := os.Stat(datadir.DBPath(dir))

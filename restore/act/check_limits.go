@@ -3,15 +3,18 @@ package act
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
+	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/repo/lease"
+	"etcd-steward/backup/revision"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/space"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore"
+	"etcd-steward/restore/datadir"
 )
 
 const (
@@ -19,8 +22,6 @@ const (
 	skewWarned = time.Second
 	// skewRefused is how far Kubernetes backdates certificates. Beyond that, masters refuse each other's.
 	skewRefused = 5 * time.Minute
-	// defaultQuota is etcd's default --quota-backend-bytes.
-	defaultQuota = 2 << 30
 )
 
 // checkClock compares this machine's clock with the store's, which all machines have in common.
@@ -47,19 +48,49 @@ func checkClock(ctx context.Context, j *job) error {
 	return nil
 }
 
-// checkCapacity refuses a database that does not fit on the disk, or into etcd's quota: the first write would
-// raise a NOSPACE alarm.
-func checkCapacity(j *job) error {
-	quota, err := strconv.ParseInt(j.etcd.Value("quota-backend-bytes"), 10, 64)
-	if err != nil || quota == 0 {
-		quota = defaultQuota
+// checkQuota refuses a database that does not fit into etcd's quota: the first write would raise a NOSPACE
+// alarm. retry is how to continue with a larger quota.
+func checkQuota(j *job, size int64, retry string) error {
+	quota := j.etcd.Settings.Quota()
+	if quota == etcdconf.UnknownQuota || size < quota.Bytes() {
+		return nil
 	}
-	const flag = "quota-backend-bytes"
-	if quota > 0 && j.basis.Size >= quota && j.etcd.Settings[flag].Unclear == "" {
-		return fail.Refused(fmt.Errorf("the database (%s) does not fit the quota of %s (%s)",
-			term.Bytes(j.basis.Size), j.etcd.Label(), term.Bytes(quota)),
-			fmt.Sprintf("set %s to %d in etcd's configuration, and run the same command again", flag,
-				(j.basis.Size>>30+2)<<30))
+	return fail.Refused(fmt.Errorf("the database (%s) does not fit the quota of %s (%s)",
+		term.Bytes(size), j.etcd.Label(), term.Bytes(quota.Bytes())),
+		fmt.Sprintf("set %s to %d in etcd's configuration, and %s", etcdconf.QuotaFlag, (size>>30+2)<<30, retry))
+}
+
+// checkBuiltQuota is checkQuota for a rebuilt directory. That has its history if the disk had no room for a
+// copy.
+func checkBuiltQuota(j *job, dataDir string) error {
+	var info dbfile.Info
+	var finished revision.Revision
+	err := dbfile.Read(datadir.DBPath(dataDir), func(f *dbfile.File) (err error) {
+		if info, err = f.Summary(); err == nil {
+			finished, err = f.FinishedCompaction()
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	retry := runAgain
+	if bump := revision.Revision(j.basis.Bump); bump > 0 && finished < j.basis.NewRevision-bump {
+		retry += "; or free some disk space, so that a new plan can leave the history out"
+	}
+	return checkQuota(j, info.Size, retry)
+}
+
+const runAgain = "run the same command again"
+
+// checkCapacity refuses a database that does not fit on the disk, or into etcd's quota.
+func checkCapacity(j *job) error {
+	size := j.basis.Size
+	if j.basis.Trial != nil {
+		size = j.basis.Trial.Size
+	}
+	if err := checkQuota(j, size, runAgain); err != nil {
+		return err
 	}
 	dirs, err := j.dirs()
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo/envelope"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -47,11 +48,11 @@ func (j *job) rebuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(checkSecrets(ctx, j, next[0]), checkLogin(j, next[0]))
+	return cmp.Or(checkBuiltQuota(j, next[0]), checkSecrets(ctx, j, next[0]), checkLogin(j, next[0]))
 }
 
 func buildData(ctx context.Context, j *job, dataDir, walDir, owner string) error {
-	p, err := prepareRestore(ctx, j, dataDir, walDir, owner)
+	p, err := prepareRestore(ctx, j, dataDir, walDir, owner, j.site.Inspect)
 	if err != nil {
 		return explainReplaced(ctx, j, err)
 	}
@@ -65,13 +66,15 @@ func buildData(ctx context.Context, j *job, dataDir, walDir, owner string) error
 }
 
 // prepareRestore plans the restore of the job's member into the directories.
-func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string) (*restore.Plan, error) {
+func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string, inspect restore.Inspector) (
+	*restore.Plan, error,
+) {
 	ids, err := j.site.Identities(ctx, j.Plan)
 	if err != nil {
 		return nil, err
 	}
-	return restore.Prepare(ctx, restore.Options{
-		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids, Inspect: j.site.Inspect,
+	o := restore.Options{
+		Repo: j.site.Repo, Point: j.basis.Point(), Identities: ids, Inspect: inspect,
 		DataDir: dataDir, WALDir: walDir, Name: j.member.Name, Spare: j.site.Spare,
 		InitialCluster: j.basis.InitialCluster, InitialAdvertisePeerURLs: j.member.PeerURLs,
 		InitialClusterToken: j.basis.Token, BumpRevision: &j.basis.Bump,
@@ -79,7 +82,9 @@ func prepareRestore(ctx context.Context, j *job, dataDir, walDir, owner string) 
 		ServerVersion: j.basis.ServerVersion, Owner: owner, Progress: j.site.Progress, Clone: j.whole.Clone,
 		// The cluster may have backups by now. This member of it has never run.
 		AllowSameClusterID: j.isLate(j.Step.Party),
-	})
+	}
+	aside.Of(&o).Quota = j.etcd.Settings.Quota()
+	return restore.Prepare(ctx, o)
 }
 
 // explainReplaced names the cause if the shared keys do not decrypt an object. They did when it was planned.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -42,11 +43,20 @@ func (s *Site) Try(ctx context.Context, b *cluster.Basis, own []string) error {
 		if j.index > 0 {
 			into = &b.Secondaries[j.index-1].Basis
 		}
-		t, err := tryRestore(ctx, j, own)
+		// A master with an earlier release keeps the history, and compares Size with its quota.
+		var withHistory int64
+		t, err := tryRestore(ctx, j, own, func(ctx context.Context, db string, first revision.Revision) {
+			if st, err := os.Stat(db); err == nil {
+				withHistory = st.Size()
+			}
+			if j.site.Inspect != nil {
+				j.site.Inspect(ctx, db, first)
+			}
+		})
 		if err != nil {
 			return fmt.Errorf("trial restore: %w", err)
 		}
-		into.Trial, into.Size, j.basis.Size = &t, t.Size, t.Size
+		into.Trial, into.Size, j.basis.Trial = &t, max(t.Size, withHistory), &t
 		return checkCapacity(j)
 	})
 }
@@ -66,7 +76,9 @@ func (s *Site) beforePlan(ctx context.Context, b cluster.Basis, f func(*job) err
 	return nil
 }
 
-func tryRestore(ctx context.Context, j *job, own []string) (t restore.Trial, err error) {
+func tryRestore(ctx context.Context, j *job, own []string, inspect restore.Inspector) (
+	t restore.Trial, err error,
+) {
 	dirs, err := j.dirs()
 	if err != nil {
 		return t, err
@@ -75,7 +87,7 @@ func tryRestore(ctx context.Context, j *job, own []string) (t restore.Trial, err
 	if err != nil {
 		return t, err
 	}
-	p, err := prepareRestore(ctx, j, dir, "", "")
+	p, err := prepareRestore(ctx, j, dir, "", "", inspect)
 	if err != nil {
 		return t, err
 	}
@@ -86,7 +98,7 @@ func tryRestore(ctx context.Context, j *job, own []string) (t restore.Trial, err
 	return restore.Try(ctx, p, func(dataDir string, t *restore.Trial) (err error) {
 		t.MasterLeases, err = keysBelow(ctx, dataDir, leasePrefix(j.machine), t.Built.Revision)
 		if err == nil {
-			err = cmp.Or(checkSecrets(ctx, j, dataDir), checkLogin(j, dataDir))
+			err = cmp.Or(checkBuiltQuota(j, dataDir), checkSecrets(ctx, j, dataDir), checkLogin(j, dataDir))
 		}
 		if err != nil {
 			return err

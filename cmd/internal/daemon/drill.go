@@ -76,10 +76,11 @@ func leadsHere(endpoint string) bool {
 // runDrill rehearses a restore of the newest revision.
 func runDrill(ctx context.Context, c *cluster) error {
 	log := c.log.With("job", "drill")
+	machine := host.Detect("/")
 	res, err := drill.Run(ctx, drill.Options{
 		Repo: c.repo.Repo, Identities: c.identities, Scratch: filepath.Join(c.spool, "scratch"), Host: c.host,
-		Program: drill.ProgramOf(host.Detect("/"), ""),
-		Etcd:    c.drillEtcd, NoAPI: "stewardd starts no API server", Progress: stages(log),
+		Program: drill.ProgramOf(machine, ""), Quota: machine.Quota(""),
+		Etcd: c.drillEtcd, NoAPI: "stewardd starts no API server", Progress: stages(log),
 		Note: func(format string, a ...any) { log.Warn("drill detail", "note", fmt.Sprintf(format, a...)) },
 	})
 	if errors.Is(err, restore.ErrNoSpace) { // not final, unlike a refusal

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/keyspan"
+	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
 )
 
@@ -46,7 +47,7 @@ func (s *keySum) add(kv revision.KeyValue) {
 }
 
 // digestFile reads the database of a data directory, whose HashKV the restore has computed.
-func digestFile(ctx context.Context, dataDir string, hashKV uint32) (*digest, error) {
+func digestFile(ctx context.Context, dataDir string, rebuilt restore.Built) (*digest, error) {
 	d := &digest{}
 	return d, dbfile.Read(datadir.DBPath(dataDir), func(f *dbfile.File) error {
 		info, err := f.Summary()
@@ -56,7 +57,12 @@ func digestFile(ctx context.Context, dataDir string, hashKV uint32) (*digest, er
 		if d.spans, err = keyspan.Split(ctx, f, info.Revision); err != nil {
 			return err
 		}
-		info.HashKV = hashKV
+		info.HashKV = rebuilt.HashKV
+		if info.CompactRevision != rebuilt.CompactRevision { // the history was dropped
+			if info.HashKV, err = f.HashKV(ctx, info.Revision, info.CompactRevision); err != nil {
+				return err
+			}
+		}
 		d.database, d.sums = verify.Database(info, object.SHA256{}), make([]keySum, len(d.spans))
 		return f.Current(ctx, info.Revision, func(key []byte, r revision.Record) error {
 			kv, err := revision.ParseKeyValue(r.Value)

@@ -26,10 +26,13 @@ import (
 	"etcd-steward/backup/scratch"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/compactcopy"
 	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/etcdconf"
 	"etcd-steward/internal/space"
 	"etcd-steward/restore"
 )
@@ -51,6 +54,8 @@ type Options struct {
 	Etcd []string
 	// Program is the etcd that a restore would start here; "" if there is none. It is tried first.
 	Program string
+	// Quota is that of the etcd which a restore would start here.
+	Quota etcdconf.Quota
 	// API rehearses the Kubernetes API, and sets its fields of the report. An error of package damage fails
 	// the drill. If API is nil, NoAPI is the reason.
 	API   func(ctx context.Context, e Etcd, report *marks.Drill) error
@@ -159,13 +164,15 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 		}
 	}
 	var exact int64 // a bump would compact the revision that is compared
-	plan, err := restore.Prepare(ctx, restore.Options{
+	o := restore.Options{
 		Repo: from, Point: r.Point, Identities: r.Identities, Progress: r.followProgress,
 		File: r.File, OpenFile: r.OpenFile, Inspect: r.Inspect,
 		DataDir: filepath.Join(dir.Name(), dataName), Name: "drill", Single: true, Clone: true,
 		BumpRevision: &exact, Standby: r.Standby, StandbyCache: r.StandbyCache,
 		InitialAdvertisePeerURLs: []string{"http://127.0.0.1:1"}, // nothing listens for peers
-	})
+	}
+	*aside.Of(&o) = compactcopy.Policy{Quota: r.Quota, AsIfBumped: true}
+	plan, err := restore.Prepare(ctx, o)
 	if err == nil { // unlike a restore, a drill runs beside etcd
 		err = restore.CheckSpace(r.Scratch, plan.DiskNeed+space.Reserve, plan.DiskFree)
 	}
@@ -183,10 +190,13 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	r.beginPhase("fetch")
 	_, err = restore.Try(ctx, plan, func(dataDir string, t *restore.Trial) error {
 		r.report.Bytes = t.Size
+		if warning := compactcopy.QuotaWarning(t.Size, r.Quota, compactcopy.Dropped, ""); warning != "" {
+			r.Note("WARNING: after this restore, %s", warning)
+		}
 		if filepath.Base(dataDir) != dataName {
 			return fmt.Errorf("the restored directory %s is not called %q", dataDir, dataName)
 		}
-		return r.serveAndRead(ctx, filepath.Dir(dataDir), t.Built.HashKV)
+		return r.serveAndRead(ctx, filepath.Dir(dataDir), t.Built)
 	})
 	r.standby = plan.StandbyUse
 	return explainSpace(err)
@@ -201,10 +211,10 @@ func explainSpace(err error) error {
 }
 
 // serveAndRead runs the phases after the data directory in dir was built.
-func (r *run) serveAndRead(ctx context.Context, dir string, hashKV uint32) error {
+func (r *run) serveAndRead(ctx context.Context, dir string, rebuilt restore.Built) error {
 	built := time.Since(r.began)
 	r.beginPhase("digest")
-	want, err := digestFile(ctx, filepath.Join(dir, dataName), hashKV)
+	want, err := digestFile(ctx, filepath.Join(dir, dataName), rebuilt)
 	if err != nil {
 		return err
 	}

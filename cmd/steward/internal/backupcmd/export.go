@@ -11,6 +11,10 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/compactcopy"
+	"etcd-steward/internal/backup/segmentcache"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/term"
@@ -36,7 +40,7 @@ is the newest snapshot alone; --to-revision newest includes the changes recorded
 		Details: `The file is decrypted, decompressed and verified, with etcd's hash at its end. A
 revision or a time is rebuilt from a snapshot and the change log. With an ID, it is rebuilt from that
 snapshot. The restores of k3s, RKE2, k0s and Talos do not bump the revision, so pass
---bump-revision auto for them.`,
+--bump-revision auto for them. A file with a bump lacks the history, and so can be much smaller.`,
 		Examples: []string{
 			"steward backup export --to-revision newest --to etcd.db --identity id.txt",
 			"steward backup export --to-time -15m --to etcd.db",
@@ -82,6 +86,8 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 			return restore.BumpFor(ctx, job.Repo, at, requested)
 		}
 	}
+	ctx, segments := segmentcache.With(ctx, anyfile.TempDir())
+	defer segments.Close()
 	q := source.Request{Use: source.Restoring, Point: at, Flags: &o.point}
 	from, err := source.View(ctx, s, &q)
 	if err != nil {
@@ -89,6 +95,7 @@ func (o *exportOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	job.Repo, job.Point, job.Identities, job.Scratch = from.Repo, q.Point, from.Identities, from.Scratch
 	job.Progress = s.Bars.Update
+	segments.StopGrowing()
 	out, err := backup.Export(ctx, job)
 	if err != nil {
 		return err
@@ -114,6 +121,10 @@ func reportExport(s *command.Session, out *backup.Exported) error {
 		for _, line := range out.Rebuilt.Lines(out.Point) {
 			s.Note("%s", line)
 		}
+	}
+	if warning := compactcopy.QuotaWarning(out.Bytes, s.Quota(), *aside.Of(out),
+		"with --bump-revision auto"); warning != "" {
+		s.Note("WARNING: %s", warning)
 	}
 	revision := fmt.Sprintf("revision %d", out.Revision)
 	if out.NewRevision > 0 {

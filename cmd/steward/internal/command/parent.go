@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"filippo.io/age"
+
+	"etcd-steward/internal/host/etcdconf"
 )
 
 // A Parent is a command that runs others as its steps. It has spoken with the person, and does what the
@@ -24,10 +26,20 @@ type Parent struct {
 	Identities []age.Identity
 	// Links are those of [Session], for every step.
 	Links map[string]string
+	// Quota is that of the etcd which the parent will start, if the parent knows it.
+	Quota etcdconf.Quota
 	// Opened is called once a restore plan is open. It invites the other masters.
 	Opened func(OpenPlan) error
 	// Leave gets the tasks that are left after a restore, to show them last.
 	Leave func(tasks string) error
+}
+
+// Quota returns the quota of the etcd that would run on data restored here.
+func (s *Session) Quota() etcdconf.Quota {
+	if s.Parent != nil && s.Parent.Quota != etcdconf.UnknownQuota {
+		return s.Parent.Quota
+	}
+	return s.Machine().Quota(s.EtcdName())
 }
 
 // An OpenPlan is a restore that waits for the other masters.

@@ -2,6 +2,7 @@ package past
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/backup"
+	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/repo/object"
@@ -21,7 +22,7 @@ import (
 const (
 	// maxLeased bounds the keys with a lease that are compared.
 	maxLeased = 200_000
-	// glance bounds each of the searches that tell whether a snapshot must be fetched.
+	// glance bounds the survey of the running cluster.
 	glance = 3 * time.Second
 )
 
@@ -59,52 +60,104 @@ type Leases struct {
 type LeaseOptions struct {
 	// Live reaches the present cluster; it has no endpoints if none is known.
 	Live probe.Access
-	// Scratch returns the directory for snapshots.
-	Scratch func() (string, error)
+	// Rebuilt has the leased keys of the restore point, if its database has been rebuilt.
+	Rebuilt *Leased
+	// Patience bounds the reading of the later state, unless the search is Thorough.
+	Patience time.Duration
 	// Kubernetes reports that an API server is known to use this etcd.
 	Kubernetes bool
 	// Thorough also searches an etcd of Kubernetes whose change log shows no other client.
 	Thorough bool
 }
 
+// ErrNeedsDatabase is returned if only the database of a restore point can tell whether it has locks.
+var ErrNeedsDatabase = errors.New("the changes after this point cannot be read")
+
+// Leased are the keys with a lease at a restore point, in order, without those of Kubernetes and steward.
+type Leased struct {
+	keys []LeasedKey
+	err  error
+}
+
+// LeasedIn reads the leased keys of a revision from a db file.
+func LeasedIn(ctx context.Context, db string, at revision.Revision) *Leased {
+	l := &Leased{}
+	l.err = dbfile.Read(db, func(f *dbfile.File) error {
+		return f.Current(ctx, at, func(_ []byte, r revision.Record) error {
+			kv, err := revision.ParseKeyValue(r.Value)
+			return cmp.Or(err, l.addIfLeased(kv))
+		})
+	})
+	slices.SortFunc(l.keys, func(a, b LeasedKey) int { return cmp.Compare(a.Key, b.Key) })
+	return l
+}
+
+func leasedOf(ctx context.Context, keysOf kube.Source) *Leased {
+	l := &Leased{}
+	for kv, err := range keysOf(ctx, keys.Prefix("")) {
+		if l.err = cmp.Or(err, l.addIfLeased(kv)); l.err != nil {
+			break
+		}
+	}
+	return l
+}
+
+func (l *Leased) addIfLeased(kv revision.KeyValue) error {
+	switch {
+	case kv.Lease == 0 || isOfKubernetes(kv) || IsOfSteward(kv.Key):
+	case len(l.keys) == maxLeased:
+		return fmt.Errorf("more than %d keys have a lease", maxLeased)
+	default:
+		l.keys = append(l.keys, LeasedKey{string(kv.Key), kv.Lease, Kept})
+	}
+	return nil
+}
+
 // CompareLeases compares the leased keys of a restore point with the latest state that is known. It leaves
 // out the keys of Kubernetes, whose components expect them to return. It closes a file.
-func (r *Repo) CompareLeases(ctx context.Context, at *point.Located, o LeaseOptions) (l Leases, err error) {
+func CompareLeases(ctx context.Context, later *Later, o LeaseOptions) (l Leases, err error) {
+	r, at, leased := later.Repo, later.At, o.Rebuilt
 	d := &Sides{Repo: r}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if r.file != nil {
 		d.Before, d.close = sourceAt(r.file, at), append(d.close, r.file.Close)
 	} else {
-		d.Before = d.fetching(at, o.Scratch)
+		d.Before = d.fetching(at, later.Scratch)
 	}
-	if r.file == nil && !at.Rebuilt() && at.Snapshot.Database.Leases == 0 {
+	switch {
+	case leased != nil && (leased.err != nil || len(leased.keys) == 0):
+		return l, leased.err
+	case r.file == nil && !at.Rebuilt() && at.Snapshot.Database.Leases == 0:
 		return l, nil
 	}
-	end, newest := r.laterOf(ctx, at, at.Timeline), r.laterOf(ctx, at, object.Timeline{})
-	if end.Revision > newest.Revision {
-		newest = end
-	}
-	kubernetes, others := r.clientsBetween(ctx, at, end.Revision)
-	ordinary := !others && !o.Thorough
-	if ordinary && (kubernetes || o.Kubernetes) {
+	// With the leased keys at hand, it no longer saves a download to guess that there are none.
+	ordinary := !o.Thorough && leased == nil && !later.readChanges(ctx).byOthers
+	if c := later.changes; ordinary && (c.byKubernetes || o.Kubernetes) {
+		if c.err != nil {
+			return l, fmt.Errorf("%w: %w", ErrNeedsDatabase, c.err)
+		}
 		return l, nil
 	}
+	newest := r.laterOf(ctx, later.newest(ctx), point.Point{})
 	switch l.Live, l.Denied = d.openIfAhead(ctx, newest, o.Live); {
 	case l.Live && ordinary && servesKubernetes(ctx, d.After):
 		return l, nil
 	case l.Live:
 	case newest != at:
-		l.Stored, d.After = newest, d.fetching(newest, o.Scratch)
+		l.Stored, d.After = newest, d.fetching(newest, later.Scratch)
 	case r.file == nil && !at.AsOf.IsZero() && !l.Denied: // it is the newest point that a recorder has seen
 		return l, nil
 	}
-	l.Keys, err = d.compareLeases(ctx)
+	if leased == nil {
+		leased = leasedOf(ctx, d.Before)
+	}
+	l.Keys, err = leased.fates(ctx, d.After, o)
 	return l, err
 }
 
-// laterOf returns the newest point of a timeline, or the default one, if that is after at; otherwise at.
-func (r *Repo) laterOf(ctx context.Context, at *point.Located, timeline object.Timeline) *point.Located {
-	newest, err := r.Locate(ctx, point.Point{Timeline: timeline})
+// laterOf returns the wanted point if it is after at; otherwise at.
+func (r *Repo) laterOf(ctx context.Context, at *point.Located, wanted point.Point) *point.Located {
+	newest, err := r.Locate(ctx, wanted)
 	if err != nil || newest.Revision <= at.Revision {
 		return at
 	}
@@ -145,24 +198,6 @@ func IsOfSteward(key []byte) bool {
 		func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) })
 }
 
-// clientsBetween tells who has written since a restore point, as far as the change log shows it quickly.
-func (r *Repo) clientsBetween(ctx context.Context, at *point.Located, last revision.Revision,
-) (kubernetes, others bool) {
-	ctx, stop := context.WithTimeout(ctx, glance)
-	defer stop()
-	span := &point.Located{Timeline: at.Timeline, Revision: at.Revision, Top: last}
-	_, _ = backup.CountUndone(ctx, span, r.View, func(kv revision.KeyValue) string {
-		if isOfKubernetes(kv) {
-			kubernetes = true
-		} else if !IsOfSteward(kv.Key) {
-			others = true
-			stop()
-		}
-		return ""
-	})
-	return kubernetes, others
-}
-
 // openIfAhead makes the running cluster the second side, if it has gone further than a restore point.
 func (d *Sides) openIfAhead(ctx context.Context, at *point.Located, etcd probe.Access) (opened, denied bool) {
 	if len(etcd.Endpoints) == 0 {
@@ -188,6 +223,8 @@ func (d *Sides) openIfAhead(ctx context.Context, at *point.Located, etcd probe.A
 }
 
 func servesKubernetes(ctx context.Context, keysOf kube.Source) bool {
+	ctx, stop := context.WithTimeout(ctx, LiveTimeout)
+	defer stop()
 	for _, key := range []string{compactKey, kube.DefaultPrefix + "/namespaces/kube-system"} {
 		for _, err := range keysOf(ctx, keys.Range{Key: []byte(key), End: []byte(key + "\x00")}) {
 			return err == nil
@@ -196,30 +233,29 @@ func servesKubernetes(ctx context.Context, keysOf kube.Source) bool {
 	return false
 }
 
-func (d *Sides) compareLeases(ctx context.Context) (all []LeasedKey, _ error) {
-	index := map[string]int{}
-	for kv, err := range d.Before(ctx, keys.Prefix("")) {
-		switch {
-		case err != nil:
-			return nil, err
-		case kv.Lease == 0 || isOfKubernetes(kv) || IsOfSteward(kv.Key):
-		case len(all) == maxLeased:
-			return nil, fmt.Errorf("more than %d keys have a lease", maxLeased)
-		default:
-			index[string(kv.Key)], all = len(all), append(all, LeasedKey{string(kv.Key), kv.Lease, Kept})
-		}
+// fates returns the keys with what has become of them in a later state, which may be nil.
+func (l *Leased) fates(ctx context.Context, later kube.Source, o LeaseOptions) ([]LeasedKey, error) {
+	if l.err != nil {
+		return nil, l.err
 	}
-	if len(all) == 0 || d.After == nil {
+	all := slices.Clone(l.keys)
+	if len(all) == 0 || later == nil {
 		return all, nil
 	}
+	if !o.Thorough {
+		var cancel context.CancelFunc
+		ctx, cancel = withPatience(ctx, o.Patience)
+		defer cancel()
+	}
+	index := map[string]int{}
 	for i := range all {
-		all[i].Fate = Gone
+		index[all[i].Key], all[i].Fate = i, Gone
 	}
 	span := keys.Range{Key: []byte(all[0].Key), End: []byte(all[len(all)-1].Key + "\x00")}
-	for kv, err := range d.After(ctx, span) {
+	for kv, err := range later(ctx, span) {
 		switch i, leased := index[string(kv.Key)]; {
 		case err != nil:
-			return nil, err
+			return nil, cmp.Or(context.Cause(ctx), err)
 		case leased && all[i].Lease == kv.Lease:
 			all[i].Fate = Kept
 		case leased:

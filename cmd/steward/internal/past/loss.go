@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
 
 	"etcd-steward/backup"
+	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/rebuild"
+	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"
@@ -20,11 +23,8 @@ import (
 
 // LossOptions say how a loss is found.
 type LossOptions struct {
-	View backup.ViewOptions
-	// Scratch returns the directory for snapshots. Only a comparison of objects calls it.
-	Scratch func() (string, error)
-	// Without are the keys of segments to ignore.
-	Without []string
+	// Rebuilt is the path of the restore point's db file, if the restore has one by now.
+	Rebuilt string
 	// Patience bounds the comparison of objects, and Examples how many of them are named.
 	Patience time.Duration
 	Examples int
@@ -32,6 +32,8 @@ type LossOptions struct {
 
 // A Loss is what a restore undoes: the recorded changes after its restore point.
 type Loss struct {
+	// Revisions is the number of writes, which is known even if they cannot be read.
+	Revisions int64
 	// Keys are those that Summary does not cover.
 	Keys []backup.Undone
 	// Summary is nil unless the objects of Kubernetes were compared.
@@ -42,42 +44,32 @@ type Loss struct {
 	Command hint.Text
 }
 
-// FindLoss counts the keys that have changed since a restore point, and compares the objects if they are
+// FindLoss counts the keys that have changed since the restore point, and compares the objects if they are
 // Kubernetes'. With an error, it still returns what it has found, and the command.
-func FindLoss(ctx context.Context, at *point.Located, o LossOptions) (l *Loss, uncounted error) {
-	l = &Loss{}
-	if at.Revision >= at.Top {
-		return l, nil
+func FindLoss(ctx context.Context, later *Later, o LossOptions) (*Loss, error) {
+	at, last := later.At, later.lastRevision(ctx)
+	if at.Revision >= last {
+		return &Loss{}, nil
 	}
-	types, isKubernetes := kube.NewReader(kube.Options{}), false
-	l.Keys, uncounted = backup.CountUndone(ctx, at, o.View, func(kv revision.KeyValue) string {
-		stored, ok := types.Object(kv)
-		isKubernetes = isKubernetes || ok || kube.ResemblesObject(kv.Value)
-		switch {
-		case !ok:
-			return backup.KeyGroup(kv)
-		case (&diff.Comparison{}).Selects(stored):
-			return stored.Type()
-		}
-		return ""
-	})
+	changes := later.readChanges(ctx)
+	l := &Loss{Revisions: int64(last - at.Revision), Keys: changes.undone}
 	var without []string
-	for _, key := range o.Without {
+	for _, key := range later.Without {
 		without = append(without, "--without-segment", key)
 	}
 	l.Command = hint.F("{steward keys diff --from-revision %d --to-revision %d --from-timeline %s %s --timeline %s}",
-		at.Revision, at.Top, at.Timeline, without, at.Timeline)
-	if !isKubernetes && uncounted == nil {
+		at.Revision, last, at.Timeline, without, at.Timeline)
+	if !changes.hasObjects && changes.err == nil {
 		return l, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, o.Patience, fmt.Errorf("not finished within %v", o.Patience))
+	ctx, cancel := withPatience(ctx, o.Patience)
 	defer cancel()
-	err := l.compareInTime(ctx, at, o)
+	err := l.compareInTime(ctx, later, o)
 	if errors.Is(err, kube.ErrNotKubernetes) {
-		return l, uncounted
+		return l, changes.err
 	}
-	if err == nil || isKubernetes {
-		l.Command = hint.F("{steward kube diff %d %d %s --timeline %s}", at.Revision, at.Top, without, at.Timeline)
+	if err == nil || changes.hasObjects {
+		l.Command = hint.F("{steward kube diff %d %d %s --timeline %s}", at.Revision, last, without, at.Timeline)
 	}
 	if err != nil {
 		return l, cmp.Or(context.Cause(ctx), err)
@@ -87,12 +79,18 @@ func FindLoss(ctx context.Context, at *point.Located, o LossOptions) (l *Loss, u
 
 // compareInTime is compareObjects that returns when ctx ends, even if a decoder does not. The lost changes
 // may be an attacker's.
-func (l *Loss) compareInTime(ctx context.Context, at *point.Located, o LossOptions) (err error) {
-	if o.View.Scratch, err = o.Scratch(); err != nil {
-		return err
+func (l *Loss) compareInTime(ctx context.Context, later *Later, o LossOptions) (err error) {
+	d := &ObjectSides{Sides: Sides{Repo: &Repo{View: later.Repo.View}}}
+	if !openRebuilt(ctx, &d.Sides, later, o.Rebuilt) {
+		if d.Repo.View.Scratch, err = later.Scratch(); err != nil {
+			return err
+		}
 	}
-	found, done := &Loss{Keys: slices.Clone(l.Keys)}, make(chan error, 1)
-	go func() { done <- found.compareObjects(ctx, at, o) }()
+	found, done := &Loss{Revisions: l.Revisions, Keys: slices.Clone(l.Keys)}, make(chan error, 1)
+	go func() {
+		err := found.compareObjects(ctx, d, later, o.Examples)
+		done <- errors.Join(err, d.Close())
+	}()
 	select {
 	case err = <-done:
 	case <-ctx.Done():
@@ -104,23 +102,62 @@ func (l *Loss) compareInTime(ctx context.Context, at *point.Located, o LossOptio
 	return err
 }
 
-// compareObjects is `steward kube diff` from the restore point to the end of its timeline.
-func (l *Loss) compareObjects(ctx context.Context, at *point.Located, o LossOptions) (err error) {
-	search := keyring.Options{
-		Root: "/", Repo: o.View.Repo, Identities: o.View.Identities, Note: func(string, ...any) {},
+// openRebuilt reads both sides from the db file of the restore point and the later changes, so that neither
+// repeats the rebuild. It reports false if there is no such file, or if the file has its bump already.
+func openRebuilt(ctx context.Context, d *Sides, later *Later, path string) bool {
+	span := later.changes.span
+	if path == "" || span == nil || span.Snapshot != nil {
+		return false
 	}
-	d := new(ObjectSides)
-	d.Repo = &Repo{View: o.View, Kube: kube.Options{Keys: keyring.New(ctx, search)}}
-	defer func() { err = errors.Join(err, d.Close()) }()
+	if _, err := span.Settle(ctx); err != nil {
+		return false
+	}
+	f, err := dbfile.Open(path)
+	if err != nil {
+		return false
+	}
+	if newest, _, err := f.Revisions(); err != nil || newest != later.At.Revision {
+		_ = f.Close() // it was only read
+		return false
+	}
+	side := func(p keys.Point) kube.Source {
+		return func(ctx context.Context, r keys.Range) iter.Seq2[revision.KeyValue, error] {
+			return keys.Get(ctx, p, r)
+		}
+	}
+	segments := rebuild.FromRepo(d.Repo.View.Repo, span.Segments, d.Repo.View.Identities)
+	d.Before = side(keys.Point{File: f, Revision: later.At.Revision})
+	d.After = side(keys.Point{File: f, Segments: segments, Revision: span.Last})
+	d.close = append(d.close, f.Close)
+	return true
+}
+
+// openSnapshots reads each side from its own snapshot and segments.
+func (l *Loss) openSnapshots(ctx context.Context, d *Sides, later *Later) (err error) {
+	at := later.At
 	var ends [2]*point.Located
-	for i, r := range []revision.Revision{at.Revision, at.Top} {
+	for i, r := range []revision.Revision{at.Revision, at.Revision + revision.Revision(l.Revisions)} {
 		if ends[i], err = d.Repo.Locate(ctx, point.Point{
-			Revision: r, Timeline: at.Timeline, Without: strings.Join(o.Without, ","),
+			Revision: r, Timeline: at.Timeline, Without: strings.Join(later.Without, ","),
 		}); err != nil {
 			return err
 		}
 	}
-	if err := d.OpenReaders(ctx, ends[0], ends[1]); err != nil {
+	return d.OpenViews(ctx, ends[0], ends[1])
+}
+
+// compareObjects is `steward kube diff` from the restore point to the end of its timeline.
+func (l *Loss) compareObjects(ctx context.Context, d *ObjectSides, later *Later, named int) error {
+	view := d.Repo.View
+	d.Repo.Kube.Keys = keyring.New(ctx, keyring.Options{
+		Root: "/", Repo: view.Repo, Identities: view.Identities, Note: func(string, ...any) {},
+	})
+	if d.Before == nil {
+		if err := l.openSnapshots(ctx, &d.Sides, later); err != nil {
+			return err
+		}
+	}
+	if err := d.readSides(ctx); err != nil {
 		return err
 	}
 	var direct, controlled []*diff.Object
@@ -129,7 +166,7 @@ func (l *Loss) compareObjects(ctx context.Context, at *point.Located, o LossOpti
 		if changed.Controlled {
 			list = &controlled
 		}
-		if changed.Fields = nil; len(*list) < o.Examples {
+		if changed.Fields = nil; len(*list) < named {
 			*list = append(*list, changed)
 		}
 		return nil
@@ -138,7 +175,7 @@ func (l *Loss) compareObjects(ctx context.Context, at *point.Located, o LossOpti
 		return err
 	}
 	examples := slices.Concat(direct, controlled)
-	l.Summary, l.Examples = c.Summary(), examples[:min(o.Examples, len(examples))]
+	l.Summary, l.Examples = c.Summary(), examples[:min(named, len(examples))]
 	l.Keys = slices.DeleteFunc(l.Keys, func(u backup.Undone) bool {
 		_, isObject := d.First.Object(revision.KeyValue{Key: []byte(u.Example)})
 		return isObject || u.Example == compactKey // the API servers' own

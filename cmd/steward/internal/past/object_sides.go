@@ -43,12 +43,7 @@ func (d *ObjectSides) OpenReaders(ctx context.Context, a, b *point.Located) (err
 	if err := d.OpenViews(ctx, a, b); err != nil {
 		return err
 	}
-	o := d.Repo.Kube
-	if d.First, err = kube.Open(ctx, d.Before, o); err != nil || d.After == nil {
-		return err
-	}
-	o.Prefix = d.First.Prefix()
-	if d.second, err = kube.Open(ctx, d.After, o); err != nil {
+	if err := d.readSides(ctx); err != nil || d.After == nil {
 		return err
 	}
 	if x, y := d.First.ClusterUID(), d.second.ClusterUID(); b == nil && x != y && x != "" && y != "" {
@@ -56,6 +51,17 @@ func (d *ObjectSides) OpenReaders(ctx context.Context, a, b *point.Located) (err
 			api.ErrOtherCluster, y, x), hint.F("check --endpoints: {steward config show}"))
 	}
 	return nil
+}
+
+// readSides opens a reader of objects on each side that has keys.
+func (d *ObjectSides) readSides(ctx context.Context) (err error) {
+	o := d.Repo.Kube
+	if d.First, err = kube.Open(ctx, d.Before, o); err != nil || d.After == nil {
+		return err
+	}
+	o.Prefix = d.First.Prefix()
+	d.second, err = kube.Open(ctx, d.After, o)
+	return err
 }
 
 // Discover lets First resolve all types, since a type may exist on one side only.

@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -56,6 +57,8 @@ type Options struct {
 	Inspect restore.Inspector
 	// EndLeases, if set, chooses the leases that end with the restore. It may ask, and may return a warning.
 	EndLeases func(context.Context, *Restoration) (datadir.Leases, string, error)
+	// AfterTrial, if set, returns the warning of a check that has waited for the trial's database, or "".
+	AfterTrial func(context.Context) (string, error)
 	// StoreWarning says that a copy stands in for the first store.
 	StoreWarning string
 	// SharingWarning is for a plan of several machines, whose store may be a local directory.
@@ -140,7 +143,9 @@ func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, err
 	if err != nil {
 		return nil, err
 	}
-	err = r.rehearse(ctx)
+	if err = r.rehearse(ctx); err == nil {
+		err = r.warnAfterTrial(ctx)
+	}
 	r.warnOfLosses()                                     // the gravest warnings are next to the question
 	if err == nil || errors.Is(err, act.ErrUnreadable) { // the kit may have that key too
 		err = cmp.Or(r.compareKeys(ctx), err)
@@ -193,6 +198,7 @@ func (r *Restoration) choosePoint(ctx context.Context) (o restore.Options, err e
 		ServerVersion: r.options.ServerVersion, Etcd: restore.EtcdHere(r.site.Machine, r.site.Etcd, ""),
 		InitialClusterToken: restore.NewToken(),
 	}
+	aside.Of(&o).Quota = r.site.Machine.Quota(r.site.Etcd)
 	if len(r.ids) > 0 {
 		o.Identities = []age.Identity{r.keys}
 	}
@@ -288,6 +294,17 @@ func (r *Restoration) chooseLeases(ctx context.Context) (err error) {
 	}
 	var warning string
 	if r.basis.EndLeases, warning, err = r.options.EndLeases(ctx, r); warning != "" {
+		r.warn("%s", warning)
+	}
+	return err
+}
+
+func (r *Restoration) warnAfterTrial(ctx context.Context) error {
+	if r.options.AfterTrial == nil {
+		return nil
+	}
+	warning, err := r.options.AfterTrial(ctx)
+	if warning != "" {
 		r.warn("%s", warning)
 	}
 	return err

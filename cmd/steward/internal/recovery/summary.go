@@ -102,10 +102,15 @@ func cautions(p *restore.Plan) []string {
 // laterWrites is the loss if nothing has counted it.
 func laterWrites(p *restore.Plan) string {
 	if at := p.Located(); at != nil && at.Top > at.Revision {
-		return term.Counted(int(at.Top-at.Revision), "recorded revision", "recorded revisions") +
-			" after this point, and any later write"
+		return LaterWrites(int64(at.Top - at.Revision))
 	}
 	return "every write after this point"
+}
+
+// LaterWrites describes a loss of which only the number of revisions is known.
+func LaterWrites(revisions int64) string {
+	return term.Counted(int(revisions), "recorded revision", "recorded revisions") +
+		" after this point, and any later write"
 }
 
 // Summarize shows the restore point, the loss, the machines and the warnings. lost may be "".

@@ -36,6 +36,9 @@ func (o Options) Check() error {
 	return nil
 }
 
+// HasTrial reports whether the restore point is rebuilt before the plan is made.
+func (o Options) HasTrial() bool { return !slices.Contains(o.SkipChecks, trialCheck) }
+
 // rehearse checks this machine as the plan will, and restores the point on trial.
 func (r *Restoration) rehearse(ctx context.Context) error {
 	skipped := r.options.SkipChecks
@@ -50,13 +53,16 @@ func (r *Restoration) rehearse(ctx context.Context) error {
 		checked.IgnoreClocks = true
 		r.Note("dry run: the clock is not checked, since that writes to the store")
 	}
+	if r.options.HasTrial() {
+		checked.Size = 0 // a snapshot can exceed the quota although its keys fit, so the trial decides
+	}
 	warnings, err := r.site.Check(ctx, checked)
 	for _, w := range warnings {
 		if w = r.Hostname + ": " + w; !slices.Contains(r.warnings, w) {
 			r.warn("%.500s", w)
 		}
 	}
-	if err == nil && !slices.Contains(skipped, trialCheck) {
+	if err == nil && r.options.HasTrial() {
 		err = r.runTrial(ctx)
 	}
 	if others := OtherClients(r.site.Machine, r.basis); others != "" {

@@ -10,12 +10,15 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/segmentcache"
 	"etcd-steward/internal/fail"
 	"etcd-steward/restore"
 	"etcd-steward/restore/survivor"
@@ -93,6 +96,8 @@ func (d *dataDirOptions) flags() []*command.Flag {
 
 func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	command.BoundMemory()
+	ctx, segments := segmentcache.With(ctx, anyfile.TempDir())
+	defer segments.Close()
 	o, err := d.restoreOptions(ctx, s)
 	if err != nil {
 		return hintMissingFlags(s, err)
@@ -121,6 +126,13 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	outsider := o.File != "" && warnOutsider(ctx, s)
 	d.previewDeletions(ctx, s, o, plan.Located(), file)
+	segments.StopGrowing()
+	return d.restore(ctx, s, plan, outsider)
+}
+
+// restore shows the plan, asks, and executes it. outsider is the result of warnOutsider for a file.
+func (d *dataDirOptions) restore(ctx context.Context, s *command.Session, plan *restore.Plan, outsider bool,
+) error {
 	if s.Flags.DryRun {
 		if err := s.Answer(plan, plan.Print); err != nil {
 			return err
@@ -142,8 +154,11 @@ func (d *dataDirOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	if o.File != "" {
+	if d.file.Name != "" {
 		recordFile(ctx, s, &res, outsider)
+	}
+	if _, err := d.leases.finish(ctx, s); err != nil { // the directory is complete, and must be reported
+		res.Notes = append(res.Notes, "not checked whether locks have changed their holder: "+err.Error())
 	}
 	return d.answer(ctx, s, res)
 }
@@ -177,7 +192,11 @@ func (d *dataDirOptions) chooseLeases(ctx context.Context, s *command.Session, o
 		}
 	}
 	if err == nil && !d.leases.decided {
-		err = d.leases.decide(ctx, s, stored, at)
+		later := &past.Later{
+			Repo: stored, At: at, Without: d.point.Without, Scratch: s.SpoolDir, Patience: glance,
+		}
+		// A file has no change log to read again, and a standby is kept so that most of it need not be read.
+		err = d.leases.decide(ctx, s, later, !s.Flags.DryRun && o.File == "" && o.Standby == "")
 	}
 	if o.EndLeases = d.leases.ended; err == nil && !o.EndLeases.IsZero() {
 		plan, err = restore.Prepare(ctx, o)
@@ -199,10 +218,16 @@ func (d *dataDirOptions) previewDeletions(ctx context.Context, s *command.Sessio
 	switch {
 	case s.Flags.Yes && !s.Flags.DryRun:
 	case at != nil:
-		d.deletions.preview(ctx, at)
+		d.deletions.preview(ctx, s, at)
 	case file != nil:
 		d.deletions.inspect(ctx, file.DB, 0)
 	}
+}
+
+// inspect is a restore.Inspector.
+func (d *dataDirOptions) inspect(ctx context.Context, db string, first revision.Revision) {
+	d.deletions.inspect(ctx, db, first)
+	d.leases.inspect(ctx, db)
 }
 
 // confirmStaleCaches asks before a Kubernetes database is restored without a bump. --yes is no answer.
@@ -222,7 +247,8 @@ func (d *dataDirOptions) restoreOptions(ctx context.Context, s *command.Session)
 	o := d.member
 	o.File, o.SkipHashCheck = d.file.Name, d.file.SkipHashCheck
 	o.Etcd = cmp.Or(restore.EtcdHere(s.Machine(), s.EtcdName(), o.DataDir), etcdOfEnvironment(s.Machine()))
-	o.CommonArgs, o.Progress, o.Inspect = s.CommonArgs(), s.Bars.Update, d.deletions.inspect
+	o.CommonArgs, o.Progress, o.Inspect = s.CommonArgs(), s.Bars.Update, d.inspect
+	aside.Of(&o).Quota = s.Quota()
 	o.ConfirmStaleCaches = func(ctx context.Context, warning string) error {
 		return d.confirmStaleCaches(ctx, s.Call, warning)
 	}

@@ -156,6 +156,7 @@ func (d *drillOptions) resolve(ctx context.Context, s *command.Session) (o drill
 			s.NoteUnusualPoint(p)
 		},
 		StandbyCache: d.objects.Standby.Cache(s), Program: drill.ProgramOf(s.Machine(), s.EtcdName()),
+		Quota: s.Quota(),
 	}
 	if o.Standby, err = d.objects.Standby.Dir(s); err != nil {
 		return o, err

@@ -25,6 +25,11 @@ type leaseChoice struct {
 	// chose for itself, they would form one cluster with different data.
 	joining bool
 
+	// postponed is set while the comparison waits for the database that the restore rebuilds. rebuilt is set
+	// once that database was read.
+	postponed *past.Later
+	rebuilt   *past.Leased
+
 	decided bool
 	ended   datadir.Leases
 	// warning is about the leases that end, or about those that perhaps should.
@@ -59,15 +64,52 @@ func leasesEnd(n int) string {
 }
 
 // decide names the leases that have changed since a restore point, and asks. Unless a person says so, none
-// ends.
-func (c *leaseChoice) decide(ctx context.Context, s *command.Session, stored *past.Repo, at *point.Located,
+// ends. rebuilds says that the database will be there in time for a warning. A comparison that leads to no
+// question then waits for that database, and so reads neither the snapshot nor the change log again.
+func (c *leaseChoice) decide(ctx context.Context, s *command.Session, later *past.Later, rebuilds bool,
 ) error {
 	c.decided = true
 	if c.changed && c.joining {
 		return fail.New(fail.Usage, errors.New("with --initial-cluster-token, all members need the same --end-leases"),
 			"pass the IDs that a dry run without the flag prints, or leave the token out")
 	}
-	l, err := c.compare(ctx, s, stored, at)
+	if rebuilds && !c.changed && !mayAsk(s) {
+		c.postponed = later
+		return nil
+	}
+	l, err := c.compare(ctx, s, later)
+	if rebuilds && errors.Is(err, past.ErrNeedsDatabase) {
+		c.postponed = later
+		return ctx.Err()
+	}
+	return c.report(ctx, s, later.At, l, err)
+}
+
+func mayAsk(s *command.Session) bool { return s.Interactive() && !s.Flags.Yes && !s.Flags.DryRun }
+
+// inspect reads the leased keys for a postponed comparison. The first database is that of the main etcd.
+func (c *leaseChoice) inspect(ctx context.Context, db string) {
+	if c.postponed != nil && c.rebuilt == nil {
+		c.rebuilt = past.LeasedIn(ctx, db, c.postponed.At.Revision)
+	}
+}
+
+// finish makes a postponed comparison, and returns its warning. It is too late to end a lease.
+func (c *leaseChoice) finish(ctx context.Context, s *command.Session) (warning string, _ error) {
+	later := c.postponed
+	if later == nil {
+		return "", nil
+	}
+	c.postponed = nil
+	l, err := c.compare(ctx, s, later)
+	err = c.report(ctx, s, later.At, l, err)
+	return c.warning, err
+}
+
+// report names the leases that a comparison has found to be stale, and offers to end them.
+func (c *leaseChoice) report(ctx context.Context, s *command.Session, at *point.Located, l past.Leases,
+	err error,
+) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -86,6 +128,8 @@ func (c *leaseChoice) decide(ctx context.Context, s *command.Session, stored *pa
 			"end every lease with --end-leases all, or leave the flag out")
 	case err != nil && len(stale) > 0:
 		s.Note("warning: more locks may have changed their holder: %v", err)
+	case errors.Is(err, past.ErrNeedsDatabase):
+		c.warning = fmt.Sprintf("not checked whether locks have changed their holder: %.200v; to search them anyway and end their leases, add --end-leases changed", err)
 	case err != nil:
 		c.warning = fmt.Sprintf("not checked whether locks have changed their holder: %.200v; %s", err, c.advice("all"))
 	case len(stale) == 0 && c.changed:
@@ -100,18 +144,14 @@ func (c *leaseChoice) decide(ctx context.Context, s *command.Session, stored *pa
 	return c.offer(ctx, s, stale)
 }
 
-func (c *leaseChoice) compare(ctx context.Context, s *command.Session, stored *past.Repo, at *point.Located,
+func (c *leaseChoice) compare(ctx context.Context, s *command.Session, later *past.Later,
 ) (past.Leases, error) {
 	o := past.LeaseOptions{
-		Scratch: s.SpoolDir, Kubernetes: len(s.Machine().Part("kube-apiserver")) > 0, Thorough: c.changed,
+		Rebuilt: c.rebuilt, Patience: lossPatience, Thorough: c.changed,
+		Kubernetes: len(s.Machine().Part("kube-apiserver")) > 0,
 	}
 	o.Live, _ = s.Access() // a restore needs no running cluster
-	if !c.changed {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, lossPatience)
-		defer cancel()
-	}
-	return stored.CompareLeases(ctx, at, o)
+	return past.CompareLeases(ctx, later, o)
 }
 
 // doubtOf returns why a comparison may have missed changes that could be known.
@@ -157,7 +197,7 @@ func (c *leaseChoice) offer(ctx context.Context, s *command.Session, stale []int
 		flag = "all"
 	case c.joining:
 		flag = datadir.Leases{IDs: stale}.String()
-	case !end && s.Interactive() && !s.Flags.Yes && !s.Flags.DryRun:
+	case !end && c.rebuilt == nil && mayAsk(s):
 		end, err = command.Typed(ctx, s.Call, func() (bool, error) {
 			return term.Confirm(s.Stdin, s.Stderr, "End these leases, and delete these keys, before a client sees them?")
 		})

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/past"
+	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/diff"
@@ -22,6 +23,10 @@ const (
 	lossRows = 12
 	// lossPatience bounds the comparison of objects: somebody is waiting to restore a cluster.
 	lossPatience = 20 * time.Second
+	// countPatience bounds the reading of the changes after a restore point, if a plan counts them. If they
+	// only show whether there are locks, glance does.
+	countPatience = time.Minute
+	glance        = 3 * time.Second
 )
 
 // A Loss is what a restore undoes.
@@ -29,26 +34,48 @@ type Loss struct {
 	past.Loss
 	// hasSuccessor reports that the cluster has left the point's timeline. The counts end where it did.
 	hasSuccessor bool
+	// unlisted is why the changes are known only in part.
+	unlisted error
 }
 
 // FindLoss never fails: problems become notes.
 func FindLoss(ctx context.Context, s *command.Session, at *point.Located, o backup.ViewOptions,
 	without []string, patience time.Duration,
 ) *Loss {
-	l, err := past.FindLoss(ctx, at, past.LossOptions{
-		View: o, Scratch: s.SpoolDir, Without: without, Patience: patience, Examples: lossRows,
-	})
-	l.Command = hint.F("{%s %s}", l.Command, s.CommonArgs())
-	if err != nil && ctx.Err() == nil {
-		s.Note("cannot list the changes that will be lost: %v; try: %s", err, l.Command)
+	l := countLoss(ctx, laterFor(s, at, o, without), past.LossOptions{Patience: patience})
+	l.noteUnlisted(ctx, s)
+	return l
+}
+
+// laterFor prepares the reading of what a plan discards.
+func laterFor(s *command.Session, at *point.Located, o backup.ViewOptions, without []string) *past.Later {
+	return &past.Later{
+		Repo: &past.Repo{View: o}, At: at, Without: without, Scratch: s.SpoolDir, Patience: countPatience,
 	}
-	return &Loss{Loss: *l, hasSuccessor: at.Current != object.Timeline{}}
+}
+
+func countLoss(ctx context.Context, later *past.Later, o past.LossOptions) *Loss {
+	o.Examples = lossRows
+	l, err := past.FindLoss(ctx, later, o)
+	return &Loss{Loss: *l, hasSuccessor: later.At.Current != object.Timeline{}, unlisted: err}
+}
+
+// noteUnlisted completes the command that lists the loss, and offers it if the loss is known only in part.
+func (l *Loss) noteUnlisted(ctx context.Context, s *command.Session) {
+	l.Command = hint.F("{%s %s}", l.Command, s.CommonArgs())
+	if l.unlisted != nil && ctx.Err() == nil {
+		s.Note("cannot list the changes that will be lost: %v; try: %s", l.unlisted, l.Command)
+	}
 }
 
 // Print shows nothing if nothing is lost.
 func (l *Loss) Print(page *term.Page) {
 	objects := l.Summary != nil && l.Summary.Total.Sum() > 0
 	if !objects && len(l.Keys) == 0 {
+		if l.unlisted != nil {
+			page.Line("")
+			page.Line("Lost: %s", l.summary())
+		}
 		return
 	}
 	page.Line("")
@@ -92,8 +119,12 @@ func (l *Loss) summary() string {
 		keys.Return += u.Return
 		keys.Change += u.Change
 	}
-	if count("key", keys.Vanish, keys.Return, keys.Change); parts == nil {
+	count("key", keys.Vanish, keys.Return, keys.Change)
+	switch {
+	case l.Revisions == 0:
 		return ""
+	case parts == nil:
+		return recovery.LaterWrites(l.Revisions)
 	}
 	if l.hasSuccessor {
 		return "every write since the last restore or break, and before that: " + strings.Join(parts, "; ")

@@ -7,12 +7,15 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/revision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/segmentcache"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -33,6 +36,9 @@ type planOptions struct {
 
 	source    *source.Source
 	deletions deletionCheck
+	// later is what the plan discards, once the restore point is known. lost is set once that is counted.
+	later *past.Later
+	lost  *Loss
 }
 
 func planCommand() *command.Spec {
@@ -119,11 +125,13 @@ func (o *planOptions) run(ctx context.Context, s *command.Session) error {
 	}
 	o.cluster.EndLeases = func(ctx context.Context, r *recovery.Restoration) (datadir.Leases, string, error) {
 		var err error
+		o.later, o.lost = laterFor(s, r.Located(), r.View(), o.point.Without), nil
 		if !o.leases.decided {
-			err = o.leases.decide(ctx, s, &past.Repo{View: r.View()}, r.Located())
+			err = o.leases.decide(ctx, s, o.later, o.cluster.HasTrial())
 		}
 		return o.leases.ended, o.leases.warning, err
 	}
+	o.cluster.AfterTrial = func(ctx context.Context) (string, error) { return o.leases.finish(ctx, s) }
 	if o.file.Name != "" {
 		command.BoundMemory()
 		return o.restoreFile(ctx, s)
@@ -136,12 +144,14 @@ func (o *planOptions) run(ctx context.Context, s *command.Session) error {
 // restoreCluster plans a restore, asks, and executes this machine's part. It reports whether the plan was
 // opened, also with an error.
 func (o *planOptions) restoreCluster(ctx context.Context, s *command.Session) (opened bool, err error) {
-	r, err := o.planRestore(ctx, s)
+	cached, segments := segmentcache.With(ctx, anyfile.TempDir())
+	defer segments.Close()
+	r, err := o.planRestore(cached, s)
 	if err != nil {
 		return false, err
 	}
-	p, err := o.propose(ctx, s, r)
-	if err != nil || s.Flags.DryRun {
+	p, err := o.propose(cached, s, r)
+	if segments.Close(); err != nil || s.Flags.DryRun {
 		return false, err
 	}
 	runner, err := r.Open(ctx, p)
@@ -205,7 +215,13 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*rec
 	if c.File == nil || !isLocal(s) {
 		c.SharingWarning = plancmd.SharingWarning(s)
 	}
-	c.Inspect = o.deletions.inspect
+	c.Inspect = func(ctx context.Context, db string, first revision.Revision) {
+		o.deletions.inspect(ctx, db, first)
+		o.leases.inspect(ctx, db)
+		if o.later != nil && o.lost == nil && !s.JSON() {
+			o.lost = countLoss(ctx, o.later, past.LossOptions{Rebuilt: db, Patience: lossPatience})
+		}
+	}
 	c.TrialEtcd = []string{ownProgram(), serveName}
 	c.Point = func(ctx context.Context, r *repo.Repo) (*repo.Repo, point.Point, error) {
 		err := o.source.ChooseHistory(ctx, r)
@@ -219,7 +235,7 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*rec
 func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *recovery.Restoration) {
 	if o.cluster.File == nil {
 		o.deletions.view, o.deletions.at.Timeline = r.View(), r.Located().Timeline
-		o.deletions.preview(ctx, r.Located())
+		o.deletions.preview(ctx, s, r.Located())
 	}
 	o.deletions.warn(ctx, s)
 	o.source.Warn(ctx, r.Located())
@@ -229,10 +245,15 @@ func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *re
 func (o *planOptions) propose(ctx context.Context, s *command.Session, r *recovery.Restoration,
 ) (*plan.Plan, error) {
 	s.Bars.Erase()
-	lost := &Loss{}
-	if !s.JSON() {
-		lost = FindLoss(ctx, s, r.Located(), r.View(), o.point.Without, lossPatience)
+	switch {
+	case s.JSON():
+		o.lost = &Loss{}
+	case o.lost == nil: // there was no trial
+		o.lost = FindLoss(ctx, s, r.Located(), r.View(), o.point.Without, lossPatience)
+	default:
+		o.lost.noteUnlisted(ctx, s)
 	}
+	lost := o.lost
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}

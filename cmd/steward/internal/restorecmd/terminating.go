@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// deletionPatience bounds each search in the change log: somebody is waiting to restore a cluster.
+	// deletionPatience bounds the search for earlier points: somebody is waiting to restore a cluster.
 	deletionPatience = 10 * time.Second
 	// deletionRows is how many deletions get a warning of their own.
 	deletionRows = 3
@@ -30,7 +30,9 @@ type deletionCheck struct {
 	at     point.Point
 	finder *terminating.Finder // nil until something was read
 	err    error
-	warned map[string]bool
+	// isPreview is set while finder has read only the change log.
+	isPreview bool
+	warned    map[string]bool
 }
 
 func (c *deletionCheck) newFinder(ctx context.Context) *terminating.Finder {
@@ -41,18 +43,23 @@ func (c *deletionCheck) newFinder(ctx context.Context) *terminating.Finder {
 
 // inspect is a restore.Inspector.
 func (c *deletionCheck) inspect(ctx context.Context, db string, first revision.Revision) {
-	c.finder = c.newFinder(ctx)
-	c.err = c.finder.ReadFile(ctx, db, first)
+	f := c.newFinder(ctx)
+	if err := f.ReadFile(ctx, db, first); err != nil || c.finder == nil || c.isPreview || f.HasObjects() {
+		c.finder, c.err, c.isPreview = f, err, false // an etcd for events must not hide the main one
+	}
 }
 
-// preview is for the time before there is a database. Problems with the log are left to the restore.
-func (c *deletionCheck) preview(ctx context.Context, at *point.Located) {
-	f := c.newFinder(ctx)
-	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
-	defer cancel()
-	if c.finder == nil && f.ReadLog(ctx, at, c.view) == nil {
-		c.finder = f
+// preview is for the time before there is a database. The restore needs the same segments, so reading them
+// has no deadline.
+func (c *deletionCheck) preview(ctx context.Context, s *command.Session, at *point.Located) {
+	if c.finder != nil {
+		return
 	}
+	view := c.view
+	view.Progress = s.Bars.Update
+	c.finder, c.isPreview = c.newFinder(ctx), true
+	c.err = c.finder.ReadLog(ctx, at, view)
+	s.Bars.Erase()
 }
 
 // isNews reports whether a subject comes up for the first time.
@@ -74,6 +81,9 @@ func (c *deletionCheck) warn(ctx context.Context, s *command.Session) {
 	}
 	if c.err != nil {
 		return
+	}
+	if c.isPreview && (c.finder.SawKubernetes || len(s.Machine().Part("kube-apiserver")) > 0) {
+		s.Note("not checked yet whether a deletion began before the snapshot; the restore will say")
 	}
 	for _, w := range c.finder.VolumeWarnings() {
 		if c.isNews(w) {

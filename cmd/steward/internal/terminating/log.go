@@ -12,17 +12,24 @@ import (
 	"etcd-steward/backup/revision"
 )
 
+// progressEvery is how many revisions are read between two reports.
+const progressEvery = 64
+
 // ReadLog follows the changes between a restore point's snapshot and the point. It downloads no snapshot.
 func (f *Finder) ReadLog(ctx context.Context, at *point.Located, o backup.ViewOptions) error {
 	if at.Revision <= at.Snapshot.Database.Revision {
 		return nil
 	}
+	base := at.Snapshot.Database.Revision
+	size, _ := at.Growth()
 	return rebuild.Stream(ctx, rebuild.StreamOptions{
-		Segments: rebuild.FromRepo(o.Repo, at.Segments, o.Identities),
-		After:    at.Snapshot.Database.Revision, Last: at.Revision,
+		Segments: rebuild.FromRepo(o.Repo, at.Segments, o.Identities), After: base, Last: at.Revision,
 	}, func(r *changes.Record) error {
 		if r.Kind != changes.KindEvent {
 			return nil
+		}
+		if rev := r.Event.Revision; rev%progressEvery == 0 {
+			o.Progress.Report("check", int64(float64(size)*float64(rev-base)/float64(at.Revision-base)), size)
 		}
 		return f.follow(r.Event)
 	})

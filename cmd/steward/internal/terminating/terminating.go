@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"time"
@@ -38,11 +39,21 @@ type Finder struct {
 	Keys kube.Decrypter
 	// Encrypted is why some could not be read.
 	Encrypted error
+	// SawKubernetes reports that a change was of a key under the API server's default prefix.
+	SawKubernetes bool
 
 	byKey  map[string]Deletion // Began is zero for those that stay
 	prefix string
 	reader *kube.Reader
+	// decoding is the time spent on objects.
+	decoding time.Duration
 }
+
+// decodePatience bounds the decoding of objects, which may be an attacker's.
+const decodePatience = 30 * time.Second
+
+// HasObjects reports whether any namespace, CRD, claim or volume was found.
+func (f *Finder) HasObjects() bool { return len(f.byKey) > 0 }
 
 // prefixOf returns the API server's prefix, with a closing slash, for the key of a followed object.
 func prefixOf(key []byte) ([]byte, bool) {
@@ -74,6 +85,7 @@ func (f *Finder) ReadFile(ctx context.Context, db string, first revision.Revisio
 
 func (f *Finder) follow(r revision.Record) error {
 	key, err := r.Key()
+	f.SawKubernetes = f.SawKubernetes || bytes.HasPrefix(key, []byte(kube.DefaultPrefix+"/"))
 	prefix, ok := prefixOf(key)
 	if err != nil || !ok {
 		return err
@@ -83,7 +95,11 @@ func (f *Finder) follow(r revision.Record) error {
 		delete(f.byKey, string(key))
 		return err
 	}
+	began := time.Now()
 	was, now := f.byKey[string(key)], f.decode(string(prefix), kv)
+	if f.decoding += time.Since(began); f.decoding > decodePatience {
+		return fmt.Errorf("decoding the objects takes more than %v", decodePatience)
+	}
 	switch {
 	case !now.Began.IsZero() && now.Began.Equal(was.Began):
 		was.binding = now.binding

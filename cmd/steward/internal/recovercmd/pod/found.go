@@ -132,7 +132,7 @@ func (m *member) steward(ctx context.Context, answer io.Writer, words []string) 
 	}
 	env := m.Env
 	env.Stdin, env.Stdout = nil, answer
-	env.Parent = &command.Parent{Agreed: true, Identities: identities}
+	env.Parent = &command.Parent{Agreed: true, Identities: identities, Quota: m.etcd.settings.Quota()}
 	return m.run(ctx, env, m.Inherit(words))
 }
 
