@@ -20,7 +20,7 @@ const (
 // with the previous release.
 func (b *bench) snapshots() {
 	s := b.timeSnapshots(b.start())
-	b.ratio(againstSave, 1.0, "create", s.ours, "save", s.alone)
+	b.ratio(againstSave, 0.9, "create", s.ours, "save", s.alone)
 	b.ratio(againstPipeline, 0.6, "create", s.ours, "pipeline", s.usual)
 	b.figures[len(b.figures)-1].detail += fmt.Sprintf(
 		"; the pipeline's first step, save, alone takes %.2f of it on this machine; the file compresses %.1f:1",
