@@ -62,6 +62,7 @@ func (p *Plan) dropHistory(ctx context.Context) error {
 	inspected := p.inspectBuilt(ctx)
 	proven, err := p.proveWhole(ctx, path)
 	if inspected(); err == nil {
+		p.options.Progress.Report("compact", p.Source.Size/3, p.Source.Size) // the proof's share of the time
 		proven.Keys, err = compactcopy.Replace(ctx, path)
 	}
 	if noRoom, full := errors.AsType[*compactcopy.NoRoomError](err); full {
