@@ -143,9 +143,8 @@ func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, err
 	if err != nil {
 		return nil, err
 	}
-	if err = r.rehearse(ctx); err == nil {
-		err = r.warnAfterTrial(ctx)
-	}
+	err = r.rehearse(ctx)
+	err = cmp.Or(err, r.warnAfterTrial(ctx))             // a refusal of the trial must not hide a warning
 	r.warnOfLosses()                                     // the gravest warnings are next to the question
 	if err == nil || errors.Is(err, act.ErrUnreadable) { // the kit may have that key too
 		err = cmp.Or(r.compareKeys(ctx), err)

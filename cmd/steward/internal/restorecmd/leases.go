@@ -97,7 +97,7 @@ func (c *leaseChoice) inspect(ctx context.Context, db string) {
 // finish makes a postponed comparison, and returns its warning. It is too late to end a lease.
 func (c *leaseChoice) finish(ctx context.Context, s *command.Session) (warning string, _ error) {
 	later := c.postponed
-	if later == nil {
+	if later == nil || c.rebuilt == nil { // the restore has failed before it had a database
 		return "", nil
 	}
 	c.postponed = nil

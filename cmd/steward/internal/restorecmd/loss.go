@@ -121,10 +121,10 @@ func (l *Loss) summary() string {
 	}
 	count("key", keys.Vanish, keys.Return, keys.Change)
 	switch {
-	case l.Revisions == 0:
-		return ""
-	case parts == nil:
+	case parts == nil && l.Revisions > 0:
 		return recovery.LaterWrites(l.Revisions)
+	case parts == nil:
+		return ""
 	}
 	if l.hasSuccessor {
 		return "every write since the last restore or break, and before that: " + strings.Join(parts, "; ")
