@@ -163,7 +163,15 @@ func TestFurtherSource(t *testing.T) {
 	standIn, fromStore, salvaged := dirOf(5, 1, 2, 9), dirOf(5, 2, 2, 8), dirOf(3, 1, 2, 9)
 	standIn.Base, fromStore.Base = "old.db", "a backup"
 	salvaged.Doubt, salvaged.Salvage = "damaged", &salvage.Report{}
+	// Only a further source can make the later log of an unusable directory count.
+	ahead, behind := dirOf(5, 2, 2, 10), dirOf(5, 3, 2, 8)
+	for _, d := range []*Directory{ahead, behind} {
+		d.Damage, d.wal = "no database", t.TempDir()
+	}
+	sound := dirOf(5, 1, 2, 9)
+	sound.Cluster = 0 // the empty logs above name no cluster
 	for want, dirs := range map[string][]*Directory{
+		"--from /m1 --from /m2 --from DIR":               {sound, ahead, behind},
 		"--from /m1 --from old.db --from /m2 --from DIR": {standIn, fromStore, {Path: "/m3", Damage: "empty"}},
 		"--from /m1 --from PATH":                         {salvaged},
 	} {
