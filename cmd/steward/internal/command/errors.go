@@ -23,7 +23,7 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 		_, _ = fmt.Fprintln(w, term.Fit(w, line, commands...))
 	}
 	if interrupted && !errors.Is(err, errAnswered) {
-		what := ": " + sentence(err)
+		what := ": " + strings.TrimSuffix(sentence(err), ": "+context.Canceled.Error())
 		if errors.Unwrap(err) == nil && errors.Is(err, context.Canceled) { // alone it adds nothing
 			what = ""
 		}
