@@ -73,8 +73,8 @@ linters:
           deny: [{pkg: etcd-steward/cmd, desc: "programs are not libraries"}]
         rule-17:
           list-mode: lax
-          files: ["!$test", "${config-path}/cmd/steward/internal/recovery/**"]
-          deny: [{pkg: etcd-steward/cmd/steward/internal/command, desc: "a restore is planned without flags"}]
+          files: ["!$test", "${config-path}/cmd/internal/**"]
+          deny: [{pkg: etcd-steward/cmd/steward, desc: "logic knows no flags or screens"}]
         rule-18:
           list-mode: lax
           files: ["!$test", "!${config-path}/integration/**"]
@@ -113,7 +113,7 @@ linters:
           deny: [{pkg: sigs.k8s.io, desc: "only restore/kube knows Kubernetes"}]
         rule-27:
           list-mode: lax
-          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/cmd/steward/**", "!${config-path}/integration/**"]
+          files: ["!$test", "!${config-path}/restore/kube/**", "!${config-path}/cmd/steward/**", "!${config-path}/cmd/internal/keys/**", "!${config-path}/cmd/internal/restore/**", "!${config-path}/integration/**"]
           deny: [{pkg: etcd-steward/restore/kube, desc: "backups and restores work for any etcd"}]
         rule-28:
           list-mode: lax

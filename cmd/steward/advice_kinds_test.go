@@ -34,7 +34,7 @@ var untypedAdvice = map[health.Kind]string{
 	"example-keys":        "advises no command of steward",
 	"record-spooled":      "advises no command of steward",
 	"signature":           "typed in cmd/stewardd: TestOneJudge",
-	"retention":           "its advice comes from cmd/internal/pruning",
+	"retention":           "its advice comes from cmd/internal/backup/pruning",
 	"daemon-none":         "takes a master",
 	"kit-ca-keys":         "takes a master",
 	"etcd-unprotected":    "takes a master: TestTwoEtcds",

@@ -16,7 +16,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/revision"
-	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/restore"
 	"etcd-steward/restore/datadir"
 )

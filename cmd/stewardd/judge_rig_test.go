@@ -17,8 +17,8 @@ import (
 	"filippo.io/age"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/fleet"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/fleet"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/monitoring"
 	"etcd-steward/internal/config"

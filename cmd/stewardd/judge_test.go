@@ -14,8 +14,8 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/snapshot"
-	"etcd-steward/cmd/internal/fleet"
-	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/backup/pruning"
+	"etcd-steward/cmd/internal/health/fleet"
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/probe"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"etcd-steward/cmd/internal/daemon"
-	"etcd-steward/cmd/internal/notify"
+	"etcd-steward/cmd/internal/daemon/notify"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )

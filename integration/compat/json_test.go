@@ -21,10 +21,10 @@ var (
 	)
 	transients = anyOf(
 		// Messages between a process and its child, which is the same program.
-		`^cmd/stewardd\.bootCommand$`, `^cmd/internal/drill\.Serve$`, `^cmd/internal/notify\.(Send|Child)$`,
+		`^cmd/stewardd\.bootCommand$`, `^cmd/internal/restore/drill\.Serve$`, `^cmd/internal/daemon/notify\.(Send|Child)$`,
 		`^membership/pki/certfile\.loadAsUser$`, `^cmd/steward/internal/recovercmd/remote\.`,
 		// Formats that etcd, Kubernetes and Teams define.
-		`^cmd/internal/notify\.sendTeams$`,
+		`^cmd/internal/daemon/notify\.sendTeams$`,
 		`^backup/dbfile\.UpdateMembers$`,
 		`^restore/datadir\.`, `^internal/host/yamledit\.`, `^restore/kube(/(apply|diff|inspect|rehearse))?\.`,
 		`^restore/kube/internal/versions\.`,

@@ -121,7 +121,7 @@ var goldenReaders = map[string]struct {
 		`.entries | all(.problem == null and .signed.state == "trusted" and .entry.user == "root") and
 		any(.entry | .command == "backup prune" and .exit == 0 and any(.flags[]; . == "keep-last"))`,
 	},
-	// Only a daemon reads it: cmd/internal/notify has TestGoldenLedger.
+	// Only a daemon reads it: cmd/internal/daemon/notify has TestGoldenLedger.
 	"notified/1": {
 		func(g *golden) any { return g.unseal("notified/1", new(any)) },
 		`any(.problems[]; .open and .seen.m1 != null)`,

@@ -36,7 +36,7 @@ var unreleased []string
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{
 	"backup/changes/record/spool_end.go", // on the daemon's own disk
-	"cmd/internal/memory/file.go",        // likewise
+	"cmd/internal/backup/memory/file.go", // likewise
 	"backup/repo/sealed/signature.go",    // passes its arguments on
 }
 

@@ -47,7 +47,7 @@ var (
 	portableTests = testList{"cmd/steward": {"TestNeedsLinux", "TestScripts"}}
 	raceTests     = testList{
 		"backup/changes/record": nil, "backup/changes/watch": nil, "backup/repo/envelope": nil,
-		"backup/repo/lease": nil, "backup/store": nil, "cmd/internal/daemon": nil, "cmd/internal/notify": nil,
+		"backup/repo/lease": nil, "backup/store": nil, "cmd/internal/daemon": nil, "cmd/internal/daemon/notify": nil,
 		"internal/plan": nil, "internal/probe": nil,
 	}
 )

@@ -38,8 +38,7 @@ var importRules = []importRule{
 	{"backup/repo", "backup/snapshot", nil, "a repository does not depend on how a snapshot is taken"},
 	{"backup/dbfile", "backup/store", nil, "a database file is read the same wherever it came from"},
 	{"", "cmd", []string{"cmd"}, "programs are not libraries"},
-	// Each group of commands imports package command, so this rule covers them all.
-	{"cmd/steward/internal/recovery", "cmd/steward/internal/command", nil, "a restore is planned without flags"},
+	{"cmd/internal", "cmd/steward", nil, "logic knows no flags or screens"},
 	{"", "integration", []string{"integration"}, "the lab is for tests"},
 	{
 		"", "github.com/coreos/go-systemd/v22/dbus",
@@ -67,7 +66,7 @@ var importRules = []importRule{
 	{"", "sigs.k8s.io", []string{"restore/kube", "integration"}, "only restore/kube knows Kubernetes"},
 	{
 		"", "restore/kube",
-		[]string{"restore/kube", "cmd/steward", "integration"},
+		[]string{"restore/kube", "cmd/steward", "cmd/internal/keys", "cmd/internal/restore", "integration"},
 		"backups and restores work for any etcd",
 	},
 	{

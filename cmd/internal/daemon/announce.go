@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/sealed"
-	"etcd-steward/cmd/internal/notify"
+	"etcd-steward/cmd/internal/daemon/notify"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"

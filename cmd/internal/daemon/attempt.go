@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/backup/repo/lease"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/backup/pruning"
 )
 
 // claim is the tick of an attempt: one of the schedule, or the moment of a demand.

@@ -10,7 +10,7 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/backup/replica"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"

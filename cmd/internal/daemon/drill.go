@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/checkup"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/aside"
 	"etcd-steward/membership/health"
 )

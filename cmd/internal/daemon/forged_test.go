@@ -12,7 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 )
 
 // TestForgedHidesNothing checks that garbage dated now does not hide that the newest real backup is old, and

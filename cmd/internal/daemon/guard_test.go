@@ -13,7 +13,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/config"
 	"etcd-steward/membership/health"
 )

@@ -3,8 +3,8 @@ package daemon
 import (
 	"time"
 
-	"etcd-steward/cmd/internal/notify"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/daemon/notify"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 )
 
 func TestHealingIsAnnounced(t *testing.T) {

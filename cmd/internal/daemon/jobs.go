@@ -17,7 +17,7 @@ import (
 	"etcd-steward/backup/snapshot"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
-	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"

@@ -10,7 +10,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/memory"
+	"etcd-steward/cmd/internal/backup/memory"
 	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/wait"
 )

@@ -19,7 +19,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/standby"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/manual"
 	"etcd-steward/membership/health"
 )

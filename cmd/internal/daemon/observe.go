@@ -9,7 +9,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/verify"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/host"
 )

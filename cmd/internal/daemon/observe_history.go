@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/probe"
 )

@@ -11,7 +11,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/verify"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/page"

@@ -11,7 +11,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/verify"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/forge"
 	"etcd-steward/internal/backup/lineage"
 )

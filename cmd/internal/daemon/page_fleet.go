@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/fleet"
+	"etcd-steward/cmd/internal/health/fleet"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/page"
 	"etcd-steward/internal/wait"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/notify"
+	"etcd-steward/cmd/internal/daemon/notify"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/trait"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/notify"
+	"etcd-steward/cmd/internal/daemon/notify"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"

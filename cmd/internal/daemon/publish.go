@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
 )

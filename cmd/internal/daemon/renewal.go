@@ -3,7 +3,7 @@ package daemon
 import (
 	"time"
 
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 )
 
 var mRenewalOK = metric("renewal_ok",

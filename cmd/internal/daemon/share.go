@@ -7,7 +7,7 @@ import (
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 )
 
 // shareAgain is how often a daemon repeats that its jobs fail, so that others can recognise a stale document.

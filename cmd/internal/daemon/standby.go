@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/standby"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/disklimit"
 	"etcd-steward/internal/fail"

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/term"
 )
 

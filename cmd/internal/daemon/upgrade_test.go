@@ -14,7 +14,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/config"
 )
 

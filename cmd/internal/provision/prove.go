@@ -11,7 +11,7 @@ import (
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"

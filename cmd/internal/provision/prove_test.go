@@ -9,7 +9,7 @@ import (
 
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/roster"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/internal/config"
 	"etcd-steward/membership/health"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/lives"
 	"etcd-steward/integration/sim"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"

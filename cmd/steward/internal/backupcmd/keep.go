@@ -12,7 +12,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/backup/lineage"

@@ -6,8 +6,8 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/checkup"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/backup/keep"

@@ -9,7 +9,7 @@ import (
 
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/review"
+	"etcd-steward/cmd/internal/backup/review"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"

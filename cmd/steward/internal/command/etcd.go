@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/manifest"
-	"etcd-steward/cmd/internal/checkup"
-	"etcd-steward/cmd/internal/discover"
-	"etcd-steward/cmd/steward/internal/diagnosis"
+	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/health/discover"
+	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"

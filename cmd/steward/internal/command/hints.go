@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/store"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/azure"
 	"etcd-steward/internal/fail"

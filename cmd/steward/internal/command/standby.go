@@ -3,7 +3,7 @@ package command
 import (
 	"cmp"
 
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/membership/health"
 )
 

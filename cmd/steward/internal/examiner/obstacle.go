@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/steward/internal/diagnosis"
+	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/membership/pki/check"

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	overview "etcd-steward/cmd/internal/fleet"
+	overview "etcd-steward/cmd/internal/health/fleet"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/config"

@@ -6,10 +6,10 @@ import (
 	"context"
 	"time"
 
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/incident/surplus"
+	"etcd-steward/cmd/internal/restore/leftout"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/leftout"
-	"etcd-steward/cmd/steward/internal/surplus"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/steward/internal/diagnosis"
+	"etcd-steward/cmd/internal/incident/diagnosis"
+	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/cmd/steward/internal/examiner"
-	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"

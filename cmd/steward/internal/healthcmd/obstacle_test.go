@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"etcd-steward/cmd/steward/internal/diagnosis"
+	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/integration/fixture"
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"

@@ -11,10 +11,10 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/cmd/internal/keys/putback"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/past"
-	"etcd-steward/cmd/steward/internal/putback"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/rootdir"

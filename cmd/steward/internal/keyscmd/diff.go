@@ -8,9 +8,9 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"

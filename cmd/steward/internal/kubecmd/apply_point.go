@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"

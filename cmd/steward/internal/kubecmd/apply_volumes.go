@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/cmd/internal/keys/putback"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
-	"etcd-steward/cmd/steward/internal/putback"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube/apply"

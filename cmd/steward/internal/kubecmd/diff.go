@@ -13,9 +13,9 @@ import (
 	"slices"
 
 	"etcd-steward/backup/scratch"
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"

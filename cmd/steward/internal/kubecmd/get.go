@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"

@@ -11,8 +11,8 @@ import (
 
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/hint"

@@ -10,8 +10,8 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"

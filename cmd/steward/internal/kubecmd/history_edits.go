@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"etcd-steward/backup/rebuild"
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/hint"
 	"etcd-steward/restore/kube"

@@ -13,9 +13,9 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/verify"
 )
@@ -86,7 +86,7 @@ func (v *verifyOptions) openRestore(ctx context.Context, s *command.Session, sto
 		s.Note("API servers are not compared with etcd itself: %v", unreachable)
 	}
 	o.Restore = v.describeRestore(l, records, running)
-	o.Map, err = recovery.MapFrom(s.StateDir(), l.Snapshot)
+	o.Map, err = planner.MapFrom(s.StateDir(), l.Snapshot)
 	if err != nil && !errors.Is(err, fs.ErrPermission) { // only root has restored a kit
 		s.Note("warning: %v", err)
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/readyz"
@@ -27,7 +27,7 @@ const (
 // awaitControlPlane waits for the API server that a node kit has started before there was an etcd. The change
 // of members has succeeded whatever becomes of it, so a failure is a warning.
 func awaitControlPlane(ctx context.Context, s *command.Session, b membership.Basis) {
-	if !recovery.HasKit(s.StateDir()) || len(etcdsWithoutData(s)) > 0 {
+	if !planner.HasKit(s.StateDir()) || len(etcdsWithoutData(s)) > 0 {
 		return
 	}
 	control := setup.NewControl(s.Machine())

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"etcd-steward/cmd/internal/checkup"
-	"etcd-steward/cmd/internal/status"
-	"etcd-steward/cmd/steward/internal/changelock"
+	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/cmd/internal/members/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/fail"

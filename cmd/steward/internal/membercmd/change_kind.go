@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"etcd-steward/cmd/steward/internal/changelock"
+	"etcd-steward/cmd/internal/members/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/address"

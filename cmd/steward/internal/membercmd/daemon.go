@@ -5,8 +5,8 @@ import (
 	"os"
 	"slices"
 
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/status"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"

@@ -8,9 +8,9 @@ import (
 
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/hint"
@@ -22,8 +22,8 @@ import (
 	"etcd-steward/membership/step"
 )
 
-// A KitRestorer is [recovery.Node.RestoreReplaced]. The restore commands provide it, and import this package.
-type KitRestorer func(context.Context, *command.Session, recovery.Replacement) (bool, error)
+// A KitRestorer is [planner.Node.RestoreReplaced]. The restore commands provide it, and import this package.
+type KitRestorer func(context.Context, *command.Session, planner.Replacement) (bool, error)
 
 // restoreIfEmpty gives an empty machine the node kit that has its name and address.
 func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined, k changeKind,
@@ -38,7 +38,7 @@ func (restore KitRestorer) restoreIfEmpty(ctx context.Context, j *plancmd.Joined
 	}
 	site.Host.SetAside, site.Host.Image = k.setAside, k.image
 	_, lacks := site.Host.Prospect(b)
-	restored, err := restore(ctx, j.Session, recovery.Replacement{
+	restored, err := restore(ctx, j.Session, planner.Replacement{
 		Member: formerName(b), Empty: site.Host.NeedsKit(ctx, j.Plan, b),
 		Signed:     errors.Is(lacks, setup.ErrNoPKI) && !site.Host.Machine.HasMember(),
 		ClearStray: func(ctx context.Context) error { return site.ClearStray(ctx, j.Plan, j.Note) },
@@ -68,7 +68,7 @@ func becomesMember(ctx context.Context, s *command.Session, want request) bool {
 		return false
 	}
 	var stored membership.Cluster
-	for _, m := range recovery.StoredMembers(ctx, r) {
+	for _, m := range planner.StoredMembers(ctx, r) {
 		spec := membership.Spec{Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs}
 		stored.Members = append(stored.Members, membership.Member{Spec: spec})
 	}
@@ -83,7 +83,7 @@ func becomesMember(ctx context.Context, s *command.Session, want request) bool {
 func (restore KitRestorer) restoreBeforePlan(ctx context.Context, s *command.Session, member string,
 	setAside bool,
 ) error {
-	_, err := restore(ctx, s, recovery.Replacement{
+	_, err := restore(ctx, s, planner.Replacement{
 		Member: member, Empty: !s.Machine().HasMember() && !reachesOthers(ctx, s), SetAside: setAside,
 	})
 	return err

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"etcd-steward/cmd/steward/internal/changelock"
+	"etcd-steward/cmd/internal/members/changelock"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/internal/plan"

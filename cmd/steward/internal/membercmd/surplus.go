@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/cmd/internal/incident/surplus"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/surplus"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"

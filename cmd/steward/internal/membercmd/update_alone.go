@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -76,7 +76,7 @@ func (f finishedRestore) showChecklist(ctx context.Context, st *plan.Status, rec
 func (c checklist) addOtherEtcds() {
 	m := c.Machine()
 	own, err := m.Named(c.EtcdName())
-	if err != nil || len(recovery.LeftOut(c.basis)) == 0 || own != m.PrimaryEtcd() {
+	if err != nil || len(planner.LeftOut(c.basis)) == 0 || own != m.PrimaryEtcd() {
 		return
 	}
 	for _, e := range m.Beside(own) {
@@ -106,7 +106,7 @@ func (c checklist) addMembers(st *plan.Status) {
 	}
 	endpoints := slices.DeleteFunc(own.URLs("advertise-client-urls"), address.IsLoopback)
 	user, _, _ := strings.Cut(c.Flags.User, ":")
-	for _, m := range recovery.LeftOut(c.basis) {
+	for _, m := range planner.LeftOut(c.basis) {
 		switch {
 		case m.Name == own.Member(), address.IsHere(m.PeerURLs[0]): // this member has taken its place
 		case isLocal(c.Session) && len(endpoints) == 0:
@@ -119,7 +119,7 @@ func (c checklist) addMembers(st *plan.Status) {
 			}
 			c.item("To make "+m.Name+" a member again, type there (one machine at a time):", join)
 		default:
-			c.item("Add "+m.Name+" again:", recovery.AddCommand(m))
+			c.item("Add "+m.Name+" again:", planner.AddCommand(m))
 		}
 	}
 }
@@ -134,7 +134,7 @@ func (c checklist) addStore() {
 }
 
 func (c checklist) addKubernetes(reconciled, restartKubelets bool) {
-	if others := recovery.OtherClients(c.Machine(), c.basis); others != "" {
+	if others := planner.OtherClients(c.Machine(), c.basis); others != "" {
 		c.item("Start or restart " + others + ".")
 		c.item("After the API servers, restart their controller managers and schedulers.")
 	}
@@ -170,7 +170,7 @@ func (c checklist) addOldData(st *plan.Status) {
 	for _, party := range st.Parties {
 		dirs := act.SetAside(party)
 		if isLocal(c.Session) {
-			dirs = append(dirs, recovery.LocalDir(c.StateDir(), c.Config.Store))
+			dirs = append(dirs, planner.LocalDir(c.StateDir(), c.Config.Store))
 		}
 		var commands []hint.Text
 		for _, dir := range dirs {
@@ -186,7 +186,7 @@ func (c checklist) addOldData(st *plan.Status) {
 // backup. In doubt it does.
 func (f finishedRestore) servesKubernetes(ctx context.Context) bool {
 	access, err := f.Access()
-	if err != nil || recovery.HasAPIServers(f.Machine(), f.basis) {
+	if err != nil || planner.HasAPIServers(f.Machine(), f.basis) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, command.SurveyTimeout)

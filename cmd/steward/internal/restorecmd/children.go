@@ -3,7 +3,7 @@ package restorecmd
 import (
 	"context"
 
-	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/restore/survivor"

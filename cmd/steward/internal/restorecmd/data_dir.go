@@ -11,10 +11,10 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/revision"
+	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/past"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/anyfile"
@@ -142,7 +142,7 @@ func (d *dataDirOptions) restore(ctx context.Context, s *command.Session, plan *
 		return nil
 	}
 	if !s.Flags.Yes {
-		if err := s.Preview(recovery.SummarizeMember(plan)); err != nil {
+		if err := s.Preview(planner.SummarizeMember(plan)); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/cmd/steward/internal/source"

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/membercmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -40,7 +40,7 @@ func (f finishedRestore) conclude(ctx context.Context, st *plan.Status) error {
 	}
 	if f.behind > 0 { // another plan would keep the late masters from joining
 		for _, m := range f.basis.Grow {
-			f.Note("once all masters of this plan are back: %s", recovery.AddCommand(m))
+			f.Note("once all masters of this plan are back: %s", planner.AddCommand(m))
 		}
 		return unverified
 	}
@@ -55,7 +55,7 @@ func grow(ctx context.Context, s *command.Session, members []cluster.Member) err
 		if err := membercmd.Add(ctx, s, m.Name, m.PeerURLs[0]); err != nil {
 			var commands []hint.Text
 			for _, left := range members[i:] {
-				commands = append(commands, recovery.AddCommand(left))
+				commands = append(commands, planner.AddCommand(left))
 			}
 			s.Note("members that are left to add: %s", hint.Join("; ", commands...))
 			return fail.Hint(fmt.Errorf("the cluster is restored, but %s was not added: %w", m.Name, err),

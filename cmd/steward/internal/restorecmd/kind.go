@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -25,7 +25,7 @@ func Kind() plancmd.Kind { return newKind() }
 // kind executes restore plans. Only the commands of this package have flags for its options.
 type kind struct {
 	plancmd.Base
-	kit       recovery.KitOptions
+	kit       planner.KitOptions
 	reconcile reconcileOptions
 }
 
@@ -35,7 +35,7 @@ func newKind() *kind {
 
 func (*kind) Owns(name string) bool { return name == cluster.Kind }
 
-func (*kind) Describe(page *term.Page, p *plan.Plan) { recovery.PrintOfferedKits(page, p) }
+func (*kind) Describe(page *term.Page, p *plan.Plan) { planner.PrintOfferedKits(page, p) }
 
 func (k *kind) Prepare(ctx context.Context, j *plancmd.Joined) error {
 	b, err := cluster.BasisOf(j.Plan)
@@ -78,7 +78,7 @@ func confirmPart(ctx context.Context, j *plancmd.Joined, party string) error {
 	if j.Page().Wide || len(j.Plan.Of(party)) == 0 || j.Store.Executes(j.State, party) {
 		return j.ConfirmPart(ctx, party, question)
 	}
-	show := func(page *term.Page) { recovery.SummarizePart(page, j.Plan, b, party) }
+	show := func(page *term.Page) { planner.SummarizePart(page, j.Plan, b, party) }
 	if err := j.Preview(show); err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func confirmPart(ctx context.Context, j *plancmd.Joined, party string) error {
 }
 
 func (*kind) AfterRollback(ctx context.Context, j *plancmd.Joined, finished bool) error {
-	return recovery.ForgetKeys(ctx, j.Runner, j.Plan, finished)
+	return planner.ForgetKeys(ctx, j.Runner, j.Plan, finished)
 }
 
 func (*kind) AfterClose(ctx context.Context, all *plancmd.Plans, p *plan.Plan) error {
@@ -95,7 +95,7 @@ func (*kind) AfterClose(ctx context.Context, all *plancmd.Plans, p *plan.Plan) e
 	if err != nil {
 		return err
 	}
-	return recovery.ForgetKeys(ctx, r, p, true)
+	return planner.ForgetKeys(ctx, r, p, true)
 }
 
 // joinRestore joins the restore that the argument names, or the one that is in progress. It also returns this
@@ -155,7 +155,7 @@ func (k *kind) runPart(ctx context.Context, all *plancmd.Plans, r *plan.Runner, 
 	if first {
 		nodeOf(s).KeepFileKeys(ctx, r, p)
 	}
-	if err := recovery.ForgetKeys(ctx, r, p, last); err != nil {
+	if err := planner.ForgetKeys(ctx, r, p, last); err != nil {
 		return err
 	}
 	b, err := cluster.BasisOf(p)

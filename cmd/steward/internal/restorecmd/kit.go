@@ -5,14 +5,14 @@ import (
 	"context"
 
 	"etcd-steward/backup/kit"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
 
 type kitOptions struct {
-	recovery.KitOptions
+	planner.KitOptions
 	setAside bool
 }
 
@@ -51,11 +51,11 @@ names and addresses; the command is the same on all new machines. See docs/resto
 	}
 }
 
-func mapFlag(o *recovery.KitOptions) *command.Flag {
+func mapFlag(o *planner.KitOptions) *command.Flag {
 	return command.List(&o.Map, "map", "`LIST` of the members' new names and addresses: m1=n1@10.1.0.11,...")
 }
 
-func caKeyFlag(o *recovery.KitOptions) *command.Flag {
+func caKeyFlag(o *planner.KitOptions) *command.Flag {
 	return command.List(&o.CAKeys, "ca-key", "`FILES` with private keys of authorities, to issue a node kit's certificates")
 }
 
@@ -113,7 +113,7 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	return s.Answer(out, out.PrintResult)
 }
 
-func checkKit(ctx context.Context, s *command.Session, out *recovery.RestoredKit, content *kit.Kit) error {
+func checkKit(ctx context.Context, s *command.Session, out *planner.RestoredKit, content *kit.Kit) error {
 	command.BoundMemory()
 	scratch, err := s.SpoolDir()
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/keys/past"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/datadir"

@@ -1,9 +1,9 @@
 package restorecmd
 
 import (
+	"etcd-steward/cmd/internal/restore/leftout"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/leftout"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/restore/cluster"
 )
 
@@ -14,7 +14,7 @@ func rememberLeftOut(s *command.Session, b cluster.Basis) {
 		return
 	}
 	r := leftout.Record{Etcd: own.Name, Restored: b.ClusterID}
-	for _, m := range recovery.LeftOut(b) {
+	for _, m := range planner.LeftOut(b) {
 		r.ClientURLs = append(r.ClientURLs, m.ClientURLs...)
 	}
 	err = leftout.Save(s.StateDir(), r)

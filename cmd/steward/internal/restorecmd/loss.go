@@ -10,9 +10,9 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/past"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube/diff"
@@ -122,7 +122,7 @@ func (l *Loss) summary() string {
 	count("key", keys.Vanish, keys.Return, keys.Change)
 	switch {
 	case parts == nil && l.Revisions > 0:
-		return recovery.LaterWrites(l.Revisions)
+		return planner.LaterWrites(l.Revisions)
 	case parts == nil:
 		return ""
 	}

@@ -5,8 +5,8 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -15,8 +15,8 @@ import (
 )
 
 // nodeOf returns this machine. Its hints name the store that the session uses now, so a fallback comes first.
-func nodeOf(s *command.Session) *recovery.Node {
-	return &recovery.Node{
+func nodeOf(s *command.Session) *planner.Node {
+	return &planner.Node{
 		Person: s, Sources: sources{s}, Machine: s.Machine, Hostname: command.Hostname(),
 		StateDir: s.StateDir(), Progress: s.Bars.Update,
 		DryRun: s.Flags.DryRun, Yes: s.Flags.Yes, AllowUnsigned: s.Given(&s.Flags.AllowUnsigned),
@@ -25,7 +25,7 @@ func nodeOf(s *command.Session) *recovery.Node {
 			read := func() (string, error) { return term.Ask(s.Stdin, s.Stderr, question) }
 			return command.Typed(ctx, s.Call, read)
 		},
-		Hints: recovery.Hints{
+		Hints: planner.Hints{
 			Resume: onThisMaster(s, forward.command), Rollback: onThisMaster(s, backward.command),
 			Status:  onAnyMaster(s, hint.F("{steward restore status}")),
 			Reading: s.CommonArgs(), State: s.Repeat(&s.Flags.StateDir), Vouched: s.Vouched,
@@ -41,13 +41,13 @@ func PartyHere(s *command.Session, p *plan.Plan) (string, error) { return nodeOf
 func IsKitUnfinished(s *command.Session) bool { return nodeOf(s).IsKitUnfinished() }
 
 // nodeWithKit is nodeOf for a command that may restore a node kit.
-func nodeWithKit(s *command.Session, o recovery.KitOptions) *recovery.Node {
+func nodeWithKit(s *command.Session, o planner.KitOptions) *planner.Node {
 	n := nodeOf(s)
 	n.Kit = o
 	return n
 }
 
-// sources makes a session the [recovery.Sources].
+// sources makes a session the [planner.Sources].
 type sources struct{ *command.Session }
 
 func (s sources) Settings() *config.Config { return s.Config }
@@ -63,7 +63,7 @@ func (s sources) KeepIdentities(ids []age.Identity) { s.TypedIdentities = ids }
 
 func (s sources) BackupInto(name string) { s.Restored = name }
 
-func (s sources) Beside(of cluster.Secondary) recovery.Sources {
+func (s sources) Beside(of cluster.Secondary) planner.Sources {
 	c, other := *s.Call, *s.Session
 	c.Target = command.Target{Etcd: of.Etcd, Cluster: of.Cluster}
 	other.Call, other.Restored = &c, of.Cluster

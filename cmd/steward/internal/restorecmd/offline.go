@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -50,7 +50,7 @@ func hintOffline(s *command.Session, p *plan.Plan, run hint.Text, err error) err
 // joinOffline is joinRestore from this machine's own copy of the plan.
 // If the store answers after all, the plan must allow the command there.
 func joinOffline(ctx context.Context, s *command.Session, d direction, question string) (
-	j recovery.Part, party string, err error,
+	j planner.Part, party string, err error,
 ) {
 	n := nodeOf(s)
 	if j, party, err = n.Kept(s.Arg(0)); err != nil {
@@ -90,7 +90,7 @@ func (o *runOptions) runOffline(ctx context.Context, s *command.Session) error {
 			hint.F("when the store is back: %s; to give up, on every master: {%s --offline}",
 				onThisMaster(s, forward.command), onAnyMaster(s, backward.command)))
 	}
-	if err := recovery.ForgetKeys(ctx, j.Runner, j.Plan, false); err != nil {
+	if err := planner.ForgetKeys(ctx, j.Runner, j.Plan, false); err != nil {
 		return err
 	}
 	b, err := cluster.BasisOf(j.Plan)
@@ -116,7 +116,7 @@ func (o *rollbackOptions) runOffline(ctx context.Context, s *command.Session) er
 	if err := j.Runner.Local().Rollback(ctx, j.Plan, party); err != nil {
 		return hintOffline(s, j.Plan, onAnyMaster(s, forward.command), err)
 	}
-	if err := recovery.ForgetKeys(ctx, j.Runner, j.Plan, false); err != nil {
+	if err := planner.ForgetKeys(ctx, j.Runner, j.Plan, false); err != nil {
 		return err
 	}
 	s.Note("this master has its old state back")

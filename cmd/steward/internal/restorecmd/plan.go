@@ -8,11 +8,11 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/revision"
+	"etcd-steward/cmd/internal/keys/past"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/past"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/segmentcache"
@@ -30,7 +30,7 @@ const planning = command.Reading | command.Changing | command.Spool | command.St
 type planOptions struct {
 	point   command.PointOptions
 	file    fromfile.Options
-	cluster recovery.Options
+	cluster planner.Options
 	leases  leaseChoice
 	kind    *kind
 
@@ -123,7 +123,7 @@ func (o *planOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
-	o.cluster.EndLeases = func(ctx context.Context, r *recovery.Restoration) (datadir.Leases, string, error) {
+	o.cluster.EndLeases = func(ctx context.Context, r *planner.Restoration) (datadir.Leases, string, error) {
 		var err error
 		o.later, o.lost = laterFor(s, r.Located(), r.View(), o.point.Without), nil
 		if !o.leases.decided {
@@ -191,7 +191,7 @@ func inviteOthers(s *command.Session, runner *plan.Runner, p *plan.Plan) error {
 	return nil
 }
 
-func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*recovery.Restoration, error) {
+func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*planner.Restoration, error) {
 	if err := refuseDistribution(s, &o.point); err != nil {
 		return nil, err
 	}
@@ -232,7 +232,7 @@ func (o *planOptions) planRestore(ctx context.Context, s *command.Session) (*rec
 }
 
 // warnOfPoint names the signs that the restore point is already after the accident.
-func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *recovery.Restoration) {
+func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *planner.Restoration) {
 	if o.cluster.File == nil {
 		o.deletions.view, o.deletions.at.Timeline = r.View(), r.Located().Timeline
 		o.deletions.preview(ctx, s, r.Located())
@@ -242,7 +242,7 @@ func (o *planOptions) warnOfPoint(ctx context.Context, s *command.Session, r *re
 }
 
 // propose shows the plan with what it will lose, and asks. A dry run answers with it instead.
-func (o *planOptions) propose(ctx context.Context, s *command.Session, r *recovery.Restoration,
+func (o *planOptions) propose(ctx context.Context, s *command.Session, r *planner.Restoration,
 ) (*plan.Plan, error) {
 	s.Bars.Erase()
 	switch {

@@ -9,9 +9,9 @@ import (
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -20,7 +20,7 @@ import (
 
 // A snapshotFile is a checked snapshot that a plan is to restore.
 type snapshotFile struct {
-	recovery.File
+	planner.File
 	path string
 	// release frees its space once it is imported.
 	release func()
@@ -36,7 +36,7 @@ func (o *planOptions) restoreFile(ctx context.Context, s *command.Session) error
 		if err != nil {
 			return snapshotFile{}, err
 		}
-		about := recovery.File{Name: f.Name, Time: f.Time, Origin: f.Origin()}
+		about := planner.File{Name: f.Name, Time: f.Time, Origin: f.Origin()}
 		return snapshotFile{about, f.DB, f.Close}, nil
 	}
 	if s.Config.Store == "" || s.Flags.DryRun {
@@ -110,7 +110,7 @@ func (o *planOptions) checkAlone(s *command.Session) error {
 	if err := cmp.Or(o.checkOneMachine(s), nodeOf(s).CheckConfigured(m, "")); err != nil {
 		return err
 	}
-	return recovery.CheckFence(m, s.EtcdName())
+	return planner.CheckFence(m, s.EtcdName())
 }
 
 // restoreLocally is restoreCluster on a directory of this machine. Beside a configured store, only a dry run
@@ -142,7 +142,7 @@ func (o *planOptions) restoreLocally(ctx context.Context, s *command.Session,
 		return false, err
 	}
 	o.cluster.Single = o.cluster.Single || s.Config.Store == ""
-	f.Served, s.Config.Store = local.Served, recovery.StoreURL(local.Dir)
+	f.Served, s.Config.Store = local.Served, planner.StoreURL(local.Dir)
 	if configureLocal(s); s.Flags.DryRun {
 		s.Config.Trust.KeyFile = filepath.Join(local.Dir, "signing-key")
 	}
@@ -164,8 +164,8 @@ func (o *planOptions) importFile(ctx context.Context, s *command.Session, f snap
 	return nil
 }
 
-// isLocal reports whether the session works on a [recovery.LocalStore].
-func isLocal(s *command.Session) bool { return recovery.LocalDir(s.StateDir(), s.Config.Store) != "" }
+// isLocal reports whether the session works on a [planner.LocalStore].
+func isLocal(s *command.Session) bool { return planner.LocalDir(s.StateDir(), s.Config.Store) != "" }
 
 // configureLocal drops the settings of other stores. Like etcd's own data, a local one is not encrypted: the
 // person may have no identity.

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 )
@@ -27,7 +27,7 @@ const useDataDir = "if you start etcd yourself, use `steward restore data-dir` i
 // hintDataDir advises `restore data-dir` on a machine whose etcd a plan cannot stop and start. The advice to
 // restore a node kit remains only if the repository may have one.
 func (o *planOptions) hintDataDir(s *command.Session, err error) error {
-	empty, ok := errors.AsType[*recovery.NoMemberError](err)
+	empty, ok := errors.AsType[*planner.NoMemberError](err)
 	if !ok {
 		return err
 	}

@@ -8,9 +8,9 @@ import (
 	"os"
 	"time"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/kubecmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
@@ -63,7 +63,7 @@ func (f finishedRestore) whyPostponed(m *host.Machine) string {
 	case f.behind > 0, len(f.basis.Outsiders()) > 0, f.basis.Moved:
 		// The old nodes would fail it, and the kubeconfig of a clone can lead to the original.
 		return "masters are late, left out or moved"
-	case recovery.OtherClients(m, f.basis) != "":
+	case planner.OtherClients(m, f.basis) != "":
 		return "API servers on other machines must be started first"
 	}
 	return ""

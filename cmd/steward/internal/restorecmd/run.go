@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 )
 
 type runOptions struct {
@@ -89,7 +89,7 @@ func (o *runOptions) run(ctx context.Context, s *command.Session) error {
 		return err
 	}
 	if len(o.late) > 0 {
-		part := recovery.Part{Plan: j.Plan, State: j.State, Runner: j.Runner}
+		part := planner.Part{Plan: j.Plan, State: j.State, Runner: j.Runner}
 		if err := o.confirmLate(ctx, s, part, party); err != nil {
 			return err
 		}
@@ -114,7 +114,7 @@ func (o *runOptions) run(ctx context.Context, s *command.Session) error {
 }
 
 // confirmLate checks the masters that --without names, and asks whether they are down.
-func (o *runOptions) confirmLate(ctx context.Context, s *command.Session, p recovery.Part, own string) error {
+func (o *runOptions) confirmLate(ctx context.Context, s *command.Session, p planner.Part, own string) error {
 	if len(o.late) == 0 {
 		return nil
 	}

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"etcd-steward/backup/copies"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/fail"
@@ -56,8 +56,8 @@ func (o *planOptions) choosePlanStore(ctx context.Context, s *command.Session) e
 // followPlan switches to the copy that has the restore in progress. A plan is in one store only, and joining
 // it never falls back, so its masters cannot end up in different stores. Without a store, it is local.
 func followPlan(ctx context.Context, s *command.Session) error {
-	if dir := recovery.LastLocalStore(s.StateDir()); dir != "" && s.Config.Store == "" {
-		s.Config.Store = recovery.StoreURL(dir)
+	if dir := planner.LastLocalStore(s.StateDir()); dir != "" && s.Config.Store == "" {
+		s.Config.Store = planner.StoreURL(dir)
 		return nameLocal(s)
 	}
 	if len(s.Config.Stores().Spares()) == 0 {

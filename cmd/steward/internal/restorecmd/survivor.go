@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/restore/orphans"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
-	"etcd-steward/cmd/steward/internal/orphans"
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/endpoint"
 	"etcd-steward/internal/fail"

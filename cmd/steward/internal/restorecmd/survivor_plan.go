@@ -14,9 +14,9 @@ import (
 	"etcd-steward/backup"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -54,7 +54,7 @@ func (s survivors) checkPlannable(ctx context.Context) error {
 	if err := cmp.Or(s.fresh.checkFlags(s.Session), n.CheckConfigured(s.machine, "")); err != nil {
 		return err
 	}
-	if err := recovery.CheckFence(s.machine, s.EtcdName()); err != nil { // before stopOwn parks any manifest
+	if err := planner.CheckFence(s.machine, s.EtcdName()); err != nil { // before stopOwn parks any manifest
 		return err
 	}
 	if s.Config.Store == "" {
@@ -119,7 +119,7 @@ func (s survivors) restoreAlone(ctx context.Context, o survivor.Options) (opened
 				s.Note("warning: cannot remove %s, which has secrets in plain text", r.File)
 			}
 		}
-		return snapshotFile{recovery.File{Name: r.Best().Path, Origin: "the survivor"}, r.File, release},
+		return snapshotFile{planner.File{Name: r.Best().Path, Origin: "the survivor"}, r.File, release},
 			s.Preview(func(p *term.Page) { r.Print(p); p.Line("") })
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo/marks"
-	"etcd-steward/cmd/internal/drill"
+	"etcd-steward/cmd/internal/restore/drill"
 	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/term"
 )

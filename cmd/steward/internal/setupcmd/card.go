@@ -9,7 +9,7 @@ import (
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/roster"
 	"etcd-steward/backup/trust"
-	"etcd-steward/cmd/internal/checkup"
+	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"etcd-steward/backup/verify"
+	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/pruning"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"

@@ -6,8 +6,8 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/backup/repo/roster"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/status"
 	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
 )

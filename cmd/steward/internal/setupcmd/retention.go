@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/pruning"
+	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"

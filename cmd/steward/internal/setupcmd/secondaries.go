@@ -9,8 +9,8 @@ import (
 
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/internal/provision"
-	"etcd-steward/cmd/internal/status"
 	"etcd-steward/cmd/steward/internal/backupcmd"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/lineage"

@@ -11,7 +11,7 @@ import (
 	"etcd-steward/backup/copies"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/term"

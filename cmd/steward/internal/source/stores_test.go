@@ -16,7 +16,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/repotest"
-	"etcd-steward/cmd/internal/keydrop"
+	"etcd-steward/cmd/internal/backup/keydrop"
 	"etcd-steward/integration/forge"
 	"etcd-steward/internal/backup/inventory"
 )

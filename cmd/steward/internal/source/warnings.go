@@ -10,7 +10,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/cmd/internal/keydrop"
+	"etcd-steward/cmd/internal/backup/keydrop"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/backup/inventory"
 	"etcd-steward/internal/backup/spooled"

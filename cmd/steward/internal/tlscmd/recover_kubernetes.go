@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"

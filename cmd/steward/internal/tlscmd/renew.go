@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"etcd-steward/cmd/internal/status"
+	"etcd-steward/cmd/internal/health/status"
+	"etcd-steward/cmd/internal/members/renewal"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/renewal"
 	"etcd-steward/internal/backup/planstore"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/term"

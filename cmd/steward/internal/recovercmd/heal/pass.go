@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"etcd-steward/cmd/internal/health/status"
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/internal/status"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/fail"

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/restore/inplace"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/cmd/steward/internal/membercmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -45,7 +45,7 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		return Outcome{}, j.restart(ctx)
 	case Enroll, NewCode:
 		out, err := j.enroll(ctx)
-		out.Replaces = recovery.KitHost(j.Call.StateDir())
+		out.Replaces = planner.KitHost(j.Call.StateDir())
 		return out, err
 	case Verify:
 		return j.verify(ctx)
@@ -107,7 +107,7 @@ func (j *job) verify(ctx context.Context) (out Outcome, err error) {
 	}
 	words := []string{"kube", "verify"}
 	if s.Config.Store == "" {
-		words = append(words, flag("--store", recovery.LastLocalStore(s.StateDir()))...)
+		words = append(words, flag("--store", planner.LastLocalStore(s.StateDir()))...)
 	}
 	return out, j.steward(ctx, words)
 }

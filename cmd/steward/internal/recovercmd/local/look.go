@@ -13,11 +13,11 @@ import (
 	"sync"
 
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/cmd/steward/internal/healthcmd"
-	"etcd-steward/cmd/steward/internal/inplace"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"

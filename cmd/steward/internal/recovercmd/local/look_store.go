@@ -15,11 +15,11 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/provision"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/membercmd"
 	"etcd-steward/cmd/steward/internal/plancmd"
-	"etcd-steward/cmd/steward/internal/recovery"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/ability"
@@ -108,9 +108,9 @@ func ownAddress(old []incident.Member) string {
 // directory.
 func (l *look) planStores(ctx context.Context) (all []*plancmd.Plans) {
 	urls := []string{l.quiet.Config.Store}
-	last := recovery.LastLocalStore(l.StateDir())
+	last := planner.LastLocalStore(l.StateDir())
 	if l.Config.Store == "" && last != "" {
-		urls = append(urls, recovery.StoreURL(last))
+		urls = append(urls, planner.StoreURL(last))
 	}
 	for _, url := range urls {
 		s, cfg := l.quiet.Silent(), *l.quiet.Config
@@ -208,7 +208,7 @@ func (l *look) describeConsent(ctx context.Context, found *incident.Plan, plans 
 		found.Begun = []string{p.MadeBy}
 	}
 	found.Dormant = !hasStopped && !st.Finished && !plans.Store.IsRunning(ctx, p, p.Parties()[0], found.Leads)
-	consent := recovery.ReadConsent(l.StateDir(), p.ID)
+	consent := planner.ReadConsent(l.StateDir(), p.ID)
 	found.Confirmed = consent.Revision
 	found.Points = []string{consent.Point}
 	id, typed := marksOf(l.Call).plan()

@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"time"
 
-	"etcd-steward/cmd/steward/internal/inplace"
+	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/statefile"
 	"etcd-steward/restore/move"

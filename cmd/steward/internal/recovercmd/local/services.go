@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/cmd/steward/internal/command"
-	"etcd-steward/cmd/steward/internal/diagnosis"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/host"

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"etcd-steward/cmd/internal/incident"
-	"etcd-steward/cmd/steward/internal/surplus"
+	"etcd-steward/cmd/internal/incident/surplus"
 	"etcd-steward/internal/probe"
 )
 

@@ -1,0 +1,108 @@
+package checkup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"etcd-steward/backup/changes/cover"
+	"etcd-steward/backup/repo/marks"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/store"
+	"etcd-steward/cmd/internal/backup/memory"
+	"etcd-steward/internal/term"
+	"etcd-steward/membership/health"
+)
+
+// readLoss compares the repository with the memory of this machine's stewardd, which need not be running.
+func (k *Checkup) readLoss(ctx context.Context, r reader) (err error) {
+	known, location := k.Memory, r.Backup.Store
+	if server := k.Config.Stores().Server(); server != "" {
+		location += " at " + server
+	}
+	if known == nil {
+		saved, _ := memory.Load(k.Cluster.MemoryFile()) // only root and the daemon can read it
+		r.Backup.Lost = r.reportedLoss(saved.Store == location)
+		if known = &saved; saved.Store != location {
+			return nil
+		}
+	}
+	if r.Memory, err = r.advanceMemory(ctx, *known, location); err != nil {
+		return err
+	}
+	if lost := r.Memory.Lost; len(lost) > 0 {
+		r.Backup.Lost = fmt.Sprintf("backup %s of %s was the newest in %s, and no prune explains its absence",
+			lost[0], term.Time(lost[0].Time()), r.Backup.Store)
+	}
+	return nil
+}
+
+func (r reader) advanceMemory(ctx context.Context, m memory.Memory, location string) (memory.Memory, error) {
+	now, err := r.readState(ctx, location)
+	if err != nil {
+		return m, err
+	}
+	next := m.Next(now)
+	if !slices.Contains(next.Lost, m.Newest.ID) {
+		return next, nil
+	}
+	// A listing can lag, or be older than the memory. A read of a range is never answered from the listing.
+	body, err := r.repo.Store().Get(ctx, m.Newest.Manifest, 0, 1)
+	switch {
+	case err == nil:
+		return m, body.Close()
+	case errors.Is(err, store.NotFound), errors.Is(err, store.Denied):
+		return next, nil
+	case isUnusable(err):
+		return m, nil
+	}
+	return m, err
+}
+
+// readState leaves out dates in the future, which nothing could supersede.
+func (r reader) readState(ctx context.Context, location string) (memory.State, error) {
+	s := memory.State{Store: location, Accepted: r.acceptedAt()}
+	doc, err := r.repo.Documents().Read(ctx, "repository.json")
+	if err == nil {
+		s.Identity = sha256.Sum256(doc)
+	} else if !isUnusable(err) {
+		return s, err
+	}
+	for _, e := range r.catalog.Entries {
+		if e.Manifest.Key != "" {
+			s.Backups = append(s.Backups, e.ID)
+		}
+	}
+	for _, row := range r.Listing.Backups {
+		trusted := row.Compact != cover.Unknown && r.repo.Trust().Obeys(row.Signed)
+		if trusted && row.ID > s.Newest.ID && !r.isAhead(row.ID.Time()) {
+			s.Newest.ID, s.Newest.Manifest = row.ID, object.ManifestKey(row.Timeline, row.Revision, row.ID)
+		}
+	}
+	return s, nil
+}
+
+func (r reader) acceptedAt() time.Time {
+	if at := r.History.AcceptedAt(); !r.isAhead(at) {
+		return at
+	}
+	return time.Time{}
+}
+
+// reportedLoss returns the loss that a daemon has published since the last acceptance; "" if there is none.
+// If this host's memory is at hand, that is more recent than its report.
+func (r reader) reportedLoss(remembered bool) string {
+	here, _ := os.Hostname()
+	isLoss := func(f marks.Finding) bool { return f.Kind == string(health.BackupLost) }
+	for _, d := range r.Reports {
+		outdated := remembered && d.Host == here || !d.At.After(r.acceptedAt())
+		if !outdated && slices.ContainsFunc(d.Findings, isLoss) {
+			return fmt.Sprintf("reported by stewardd on %s at %s", d.Host, term.Time(d.At))
+		}
+	}
+	return ""
+}

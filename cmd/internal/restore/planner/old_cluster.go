@@ -1,0 +1,184 @@
+package planner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/backup/dbfile"
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore"
+	"etcd-steward/restore/cluster"
+	"etcd-steward/restore/datadir"
+)
+
+// checkOld completes the members of the cluster that will be replaced.
+func (r *Restoration) checkOld(ctx context.Context) error {
+	if err := r.checkMove(ctx); err != nil {
+		return err
+	}
+	if r.options.File != nil {
+		r.relateFile()
+	}
+	for _, m := range r.present.Members {
+		r.basis.AddOld(m.Name, m.PeerURLs, m.ClientURLs)
+	}
+	own, _ := r.site.Machine.Etcd(r.site.Etcd)
+	if own != nil && !r.basis.Moved {
+		addPresentAddresses(&r.basis, own.InitialCluster())
+	}
+	return nil
+}
+
+// addPresentAddresses puts the peer URLs in etcd's settings before those of the old member list, for members
+// that are left out. Settings are often older than the list. They are newer if only they have the address at
+// which this member is restored.
+func addPresentAddresses(b *cluster.Basis, configured map[string][]string) {
+	own := b.Members[0]
+	isOutdated := func(m cluster.Member) bool {
+		return m.Name == own.Name && !overlap(m.PeerURLs, own.PeerURLs)
+	}
+	if !overlap(configured[own.Name], own.PeerURLs) || !slices.ContainsFunc(b.Old, isOutdated) {
+		return
+	}
+	for i, m := range b.Old {
+		now := configured[m.Name]
+		if !isPlanned(*b, now) && !overlap(m.PeerURLs, now) {
+			b.Old[i].PeerURLs = slices.Concat(now, m.PeerURLs)
+		}
+	}
+}
+
+// checkOutsiders wants a person to say so if members that are left out could form the old cluster again.
+// With a file, that holds for each of them: the cluster may have shrunk since.
+func (r *Restoration) checkOutsiders(ctx context.Context) error {
+	if err := r.refuseRunning(ctx); err != nil {
+		return err
+	}
+	names, fromFile := r.basis.Outsiders(), r.options.File != nil
+	if len(names) == 0 {
+		return nil
+	}
+	what := strings.Join(names, ", ") + ": not in this plan. An etcd that starts there with its old data continues the old cluster"
+	if len(names) == len(r.basis.Old) && !r.basis.Moved && !fromFile {
+		what = "the backup is of other machines (check --store and --cluster). " + what
+	}
+	r.warnings = append(r.warnings, what)
+	gone := r.options.Gone
+	left := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(gone, n) })
+	if len(left) == 0 || !fromFile && !r.basis.CouldReturn(left) {
+		return nil
+	}
+	refused := fail.Refused(errors.New(what), "if they are lost, or etcd is disabled there for good: --gone "+
+		strings.Join(names, ","))
+	if r.basis.Moved && !r.basis.Clone {
+		refused = fail.Refused(errors.New(what), "for a copy beside them: --clone; "+fail.HintOf(refused))
+	} else if !r.options.Single {
+		refused = fail.Refused(errors.New(what), "to restore them too: --members NAME=URL,...; "+fail.HintOf(refused))
+	}
+	if !r.Interactive() || r.Yes {
+		return refused
+	}
+	if err := r.Preview(func(page *term.Page) { summary{page}.paragraph("", "", what) }); err != nil {
+		return err
+	}
+	if err := r.Decide(ctx, "Are they lost, or is etcd disabled there for good?"); err != nil {
+		return refused
+	}
+	return nil
+}
+
+// ConfirmLate asks whether the masters that a plan is to continue without are down. It refuses if they could
+// form the old cluster with members outside the plan that are not gone.
+func (n *Node) ConfirmLate(ctx context.Context, p Part, late, gone []string) error {
+	b, err := cluster.BasisOf(p.Plan)
+	if err != nil {
+		return err
+	}
+	old := b.Unfenced(slices.Concat(p.State.Late, late))
+	isGone := func(name string) bool { return slices.Contains(gone, name) }
+	if len(late) <= p.Plan.MaxLate && len(b.Outsiders()) > 0 &&
+		b.CouldReturn(slices.DeleteFunc(slices.Clone(old), isGone)) {
+		return fail.Refused(fmt.Errorf("%s could form the old cluster again", strings.Join(old, " and ")),
+			"if those outside the plan are lost, or etcd is permanently disabled there, add --gone "+
+				strings.Join(b.Outsiders(), ","))
+	}
+	return n.Confirm(ctx, fmt.Sprintf("Are etcd and the API server of %s down? Continue without?",
+		strings.Join(late, ", ")))
+}
+
+// presentCluster is what is left of the cluster that a restore replaces.
+type presentCluster struct {
+	probe.Agreement
+	answering []uint64
+	v2Keys    bool              // it has some, or hides them
+	stored    []dbfile.Member   // in this machine's database, unless etcd runs
+	revision  revision.Revision // the highest of a member that answers, or of this machine's database
+}
+
+// aliveTimeout bounds the question whether the cluster still works.
+const aliveTimeout = 3 * time.Second
+
+// surveyPresent ignores all errors: a restore expects members to be down, and their data to be damaged.
+func surveyPresent(ctx context.Context, access probe.Access, own *restore.Etcd) (p presentCluster) {
+	if own != nil {
+		_ = dbfile.Read(datadir.DBPath(own.DataDir), func(f *dbfile.File) (err error) {
+			if raft, err := f.Raft(); err == nil {
+				p.stored = raft.Members
+			}
+			p.revision, _, err = f.Revisions()
+			return err
+		})
+	}
+	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
+	defer cancel()
+	v, err := probe.Look(ctx, access, probe.Options{Metrics: true})
+	if err != nil {
+		return p
+	}
+	p.Agreement = v.Agreed()
+	for _, a := range v.Answering() {
+		p.answering = append(p.answering, a.MemberID)
+		p.revision = max(p.revision, revision.Revision(a.Revision))
+		p.v2Keys = p.v2Keys || a.MayHaveV2Keys()
+	}
+	return p
+}
+
+// warnOfLosses names what is in no backup. A clone's revisions are not those of the store.
+func (r *Restoration) warnOfLosses() {
+	p, to := r.present, r.Located()
+	if p.v2Keys {
+		r.warn("etcd has KEYS OF THE v2 API, which no backup contains: the restored cluster has none of them")
+	}
+	if !r.basis.Clone && p.revision > to.Top {
+		text := fmt.Sprintf("etcd has reached revision %d, which is %d after the restore point; its data are renamed, not backed up", p.revision, p.revision-to.Revision)
+		if !p.Quorum && to.Revision == to.Top {
+			text += "; to lose less: steward restore survivor"
+		}
+		r.warn("%s", text)
+	}
+	if !p.Quorum {
+		return
+	}
+	if !r.basis.Clone && p.revision < to.Revision { // as after a start without data
+		r.warn("etcd runs, but has not reached the restore point: it is at revision %d. Its data are renamed, and its "+
+			"writes are lost", p.revision)
+		return
+	}
+	text := fmt.Sprintf("THIS CLUSTER WORKS: %d of %s. Its writes after the restore point are lost, also from now on",
+		len(p.answering), term.Counted(len(p.Members), "member answers", "members answer"))
+	if len(p.Members) > 1 {
+		text += "; if only one member is broken: steward member replace NAME"
+	}
+	if HasAPIServers(r.site.Machine, r.basis) {
+		text += "; for single objects: steward kube apply --help"
+	}
+	r.warn("%s", text)
+}
