@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 
 	"etcd-steward/backup/repo/sealed"
@@ -23,11 +24,7 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 		_, _ = fmt.Fprintln(w, term.Fit(w, line, commands...))
 	}
 	if interrupted && !errors.Is(err, errAnswered) {
-		what := ": " + strings.TrimSuffix(sentence(err), ": "+context.Canceled.Error())
-		if errors.Unwrap(err) == nil && errors.Is(err, context.Canceled) { // alone it adds nothing
-			what = ""
-		}
-		say("steward: interrupted" + what)
+		say("steward: interrupted" + interruption.ReplaceAllString(": "+sentence(err), ""))
 		return fail.Interrupted
 	}
 	say("steward: " + sentence(err))
@@ -42,6 +39,10 @@ func explain(w io.Writer, err error, interrupted bool) fail.Code {
 	}
 	return fail.ExitCode(err)
 }
+
+// interruption matches the clauses of an error that only repeat that the command was interrupted: the store's
+// word, Go's, and the name of the signal.
+var interruption = regexp.MustCompile(`: (interrupted|context canceled|\w+ signal received)\b`)
 
 // sentence returns an error's text, safe for a terminal. Problems of a configuration have a line each.
 func sentence(err error) string {

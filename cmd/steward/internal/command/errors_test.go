@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"testing"
 
+	"etcd-steward/backup/store"
 	"etcd-steward/internal/fail"
 )
 
@@ -16,10 +20,23 @@ func TestExplainInterruption(t *testing.T) {
 		"steward: interrupted\n":                 context.Canceled,
 		"steward: interrupted: apply changes\n":  fmt.Errorf("apply changes: %w", context.Canceled),
 		"steward: interrupted: etcd is silent\n": errors.New("etcd is silent"),
+		"steward: interrupted: get x; last: refused\n": fmt.Errorf("get x: %w: %w; last: refused",
+			store.Interrupted, signalCause(t)),
 	} {
 		var got strings.Builder
 		if code := explain(&got, err, true); code != fail.Interrupted || got.String() != want {
 			t.Errorf("exit code %d and %q; want %q", code, got.String(), want)
 		}
 	}
+}
+
+// signalCause returns Go's words for a real signal. SIGINT would end the other tests' contexts too.
+func signalCause(t *testing.T) error {
+	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGHUP)
+	defer stop()
+	if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	<-ctx.Done()
+	return context.Cause(ctx)
 }
