@@ -83,11 +83,22 @@ func (o *CreateOptions) contradicts(ctx context.Context, past history, d *descen
 	if d.resumes && last != nil && past.lineage.Aside(t) {
 		return "the history before the break has returned", nil
 	}
+	if why := o.returned(past, t); why != "" {
+		return cmp.Or(v.Contradiction(), why), nil
+	}
 	if v.Answer == continuity.CannotTell && d.cluster.Revision >= known.Reach {
 		// Coordination must not stop a backup.
 		_ = past.lineage.NoteDoubt(ctx, last, known.Reach, o.Now())
 	}
 	return v.Contradiction(), nil
+}
+
+// returned is [lineage.History.Returned], unless a person accepts the cluster.
+func (o *CreateOptions) returned(past history, t object.Timeline) string {
+	if o.Adopt {
+		return ""
+	}
+	return past.lineage.Returned(t)
 }
 
 // compare applies the rule to a snapshot. last is the timeline's newest one, if it has any.
@@ -123,6 +134,8 @@ func (o *CreateOptions) continued(ctx context.Context, past history, d *descent,
 		switch {
 		case mark.Timeline.Cluster != d.cluster.ID, mark.Ended != "", mark.Time.Before(alive), mark.Check == 0:
 			continue // it records something else, or has stopped
+		case o.returned(past, mark.Timeline) != "":
+			continue
 		case past.Last != nil && past.Last.Timeline == mark.Timeline &&
 			past.Last.Database.Revision <= mark.Highest && past.lineage.IsEvidence(past.Last.Signed):
 			continue // that backup claims nothing that the recorder has not seen

@@ -4,8 +4,13 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
 	"etcd-steward/restore/cluster"
@@ -118,5 +123,28 @@ func TestRollbackAfterOffline(t *testing.T) {
 	m.serves("m3", "good")
 	if got, err := m.client(m.clients["m3"]).Get(t.Context(), resumedKey); err != nil || got.Count != 0 {
 		t.Errorf("%s is %v, %v", resumedKey, got, err)
+	}
+}
+
+// TestRollbackIsNoted: what a daemon has stored of the restored cluster is given up with it, so the old
+// cluster returns without a break.
+func TestRollbackIsNoted(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	m := newMasters(t)
+	c := m.stoppedBefore(cluster.Prepare)
+	r, b := openRepo(t, m.dir), forge.Must(cluster.BasisOf(c.plan))
+	restored := object.Timeline{Cluster: b.ClusterID, Cut: 1}
+	repotest.TakeBackup(t, r, restored, b.NewRevision+5, time.Now())
+	isDefault := func() bool {
+		chosen, _ := forge.Must(lineage.Read(t.Context(), r, forge.Must(r.Catalog(t.Context())))).Default()
+		return chosen == restored
+	}
+	if !isDefault() {
+		t.Fatal("the restored cluster's backup does not count")
+	}
+	c.check(c.on(m.names, c.rollback))
+	if isDefault() {
+		t.Error("the restored cluster is still the default")
 	}
 }

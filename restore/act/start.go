@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -68,4 +69,22 @@ func checkPlaced(j *job) error {
 	return nil
 }
 
-func (j *job) stop(ctx context.Context) error { return j.control.Hold(ctx, j.etcd) }
+// noteWithin bounds a write that a rollback can do without.
+const noteWithin = 10 * time.Second
+
+// stop undoes the start. A daemon may have backed the restored cluster up, so the store must learn that a
+// person has given that cluster up.
+func (j *job) stop(ctx context.Context) error {
+	err := j.control.Hold(ctx, j.etcd)
+	if err != nil || j.site.Repo == nil {
+		return err
+	}
+	noting, cancel := context.WithTimeout(ctx, noteWithin)
+	defer cancel()
+	err = lineage.NoteRollback(noting, j.site.Repo, j.basis.ClusterID)
+	if err != nil {
+		j.Say("the store does not know of this rollback; if health reports a break, type: %s",
+			hint.Parse(lineage.AcceptCommand))
+	}
+	return nil
+}

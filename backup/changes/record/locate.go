@@ -155,7 +155,7 @@ func (f *follower) resumeStored(ctx context.Context, c *repo.Catalog, t object.T
 		return err
 	}
 	members, _ := f.m.listMembers(ctx) // without them, the data are still compared
-	revived := f.history.Revived(t, members)
+	revived := cmp.Or(f.history.Revived(t, members), f.history.Returned(t))
 	if revived != "" {
 		return cmp.Or(f.cutTimeline(ctx, revived), errors.New(revived))
 	}

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,7 +49,8 @@ func (h *History) judge() {
 func isUnsigned(l *line) bool { return l.last != nil && l.last.Signed.State == trust.Unsigned }
 
 // succeeds is false for a restored cluster that was given up: the earlier one has had a quorum since this one
-// was last backed up or recorded.
+// was last backed up or recorded. [History.Returned] keeps writers from storing such a snapshot if that gives
+// up any write, so only those of release 0.6.0 and earlier can.
 func (l *line) succeeds(earlier *line) bool {
 	return l.side.Timeline.Cluster == earlier.side.Timeline.Cluster || l.last.ID > earlier.confirmed ||
 		l.recordedAt().After(earlier.confirmed.Time())
@@ -59,7 +61,7 @@ func (h *History) place(l *line, all []*line) {
 	if h.main == nil {
 		return
 	}
-	if at := dismissal(l, all); !at.IsZero() {
+	if at := cmp.Or(dismissal(l, all), l.rolledBackAt()); !at.IsZero() {
 		l.standing, l.heldUntil = dismissed, at.Add(heldFor)
 		return
 	}

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +31,9 @@ type Cluster struct {
 	Revision object.Revision
 	// Unwritten is that of continuity.Present.
 	Unwritten object.Revision
-	Members   []manifest.ClusterMember
+	// Founded is when it began empty, if this host has read that from its member's log.
+	Founded time.Time
+	Members []manifest.ClusterMember
 	// MemberIDs are those of Members, if they are known.
 	MemberIDs []uint64
 	Host      string
@@ -132,8 +135,9 @@ func (h *History) Compare(c Cluster) (Break, bool) {
 		own = h.main
 	}
 	b := Break{
-		Cause: own.contradictedBy(c), Before: h.main.side,
-		After: Side{Timeline: object.Timeline{Cluster: c.ID}, Time: h.now, Revision: c.Revision},
+		Cause:  cmp.Or(h.Returned(own.side.Timeline), own.contradictedBy(c), h.beganAnew(c)),
+		Before: h.main.side,
+		After:  Side{Timeline: object.Timeline{Cluster: c.ID}, Time: h.now, Revision: c.Revision},
 	}
 	b.nameMembers(h.main.lastMembers(), c.Members)
 	return b, b.Cause != ""

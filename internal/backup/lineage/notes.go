@@ -42,6 +42,8 @@ const (
 	lossesKind  = "losses"
 	strayKind   = "stray"
 	restoreKind = "restored"
+
+	rollbackKind = "rolled-back"
 )
 
 func noteKey(t object.Timeline, kind string) string {
@@ -75,7 +77,7 @@ type restoreNote struct {
 
 type document interface {
 	originNote | acceptNote | importNote | strayNote | restoreNote | sampleNote | endNote | doubtsNote |
-		filesNote | archiveNote | membersNote | lossesNote | repo.Successor | audit.Entry
+		filesNote | archiveNote | membersNote | lossesNote | rollbackNote | repo.Successor | audit.Entry
 }
 
 func putNote[T document](ctx context.Context, r *repo.Repo, key, kind string, note T) error {
@@ -189,6 +191,10 @@ func (h *History) readNotes(ctx context.Context, l *line, backups []repo.Entry) 
 		return err
 	}
 	if l.accepted, err = getNote[acceptNote](ctx, h, noteKey(t, acceptKind), acceptKind); err != nil {
+		return err
+	}
+	l.rollback, err = getNote[rollbackNote](ctx, h, rollbackKey(t.Cluster), rollbackKind)
+	if err != nil {
 		return err
 	}
 	members, err := getNote[membersNote](ctx, h, noteKey(t, membersKind), membersKind)

@@ -33,12 +33,15 @@ type line struct {
 	// unreadAt is the time of a backup with an unreadable manifest, if no other backup counts.
 	unreadAt time.Time
 
+	// logged is the end of the change log, if readFirstWrites has listed it.
+	logged object.Revision
 	// confirmed is its last snapshot that a member without a quorum has not sent; "" if there is none.
 	confirmed object.SnapshotID
 
 	members  membersNote
 	origin   *originNote
 	accepted *acceptNote
+	rollback *rollbackNote
 	// notedLate reports that the origin was noted after the first snapshot.
 	notedLate bool
 	// audited reports that accepted comes from a trusted entry of the audit log.
@@ -68,6 +71,9 @@ func Read(ctx context.Context, r *repo.Repo, c *repo.Catalog) (*History, error) 
 	}
 	if accepted {
 		h.judge()
+	}
+	if err := h.readFirstWrites(ctx); err != nil {
+		return nil, fmt.Errorf("list the change log of the restored cluster: %w", err)
 	}
 	return h, nil
 }

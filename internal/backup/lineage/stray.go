@@ -92,8 +92,7 @@ func (l *line) recordedAt() time.Time {
 // Replaced returns why a cluster's history is no longer the default, although it has no break; "" unless a
 // restored or accepted cluster has taken its place.
 func (h *History) Replaced(c Cluster) string {
-	own := h.newestOf(c.ID)
-	if own == nil || !h.Overtaken(own.side.Timeline) || h.expects(c) {
+	if h.Judge(c).Relation != Replaced || h.expects(c) {
 		return ""
 	}
 	return fmt.Sprintf("cluster %s was replaced by cluster %s", c.ID, h.main.side.Timeline.Cluster)

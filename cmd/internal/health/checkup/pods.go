@@ -40,7 +40,7 @@ func AddPods(ctx context.Context, in *health.Input, access probe.Access, h *line
 		return
 	}
 	pods := new(host.Pods)
-	pods.Names, pods.IsReplaced = h.Clusters()
+	pods.Names, pods.IsReplaced = h.Named()
 	*aside.Of(&in.Place) = pods
 	urls := slices.Concat(access.Endpoints, slices.Sorted(maps.Keys(pods.Names)))
 	found := make([][]probe.Answer, min(len(urls), maxFormer))
