@@ -2,8 +2,8 @@
 // by a seed, runs the short tests of each mutant's package, and lists the mutants that survive. It never
 // changes the tree. See docs/develop/testing.md.
 //
-// It mutates the packages quorum, cover, retention, continuity and inventory, the choice of the next
-// timeline, and the transitions of plans.
+// It mutates the packages quorum, cover, retention, continuity, inventory, lineage and incident, the choice
+// of the next timeline, and the transitions of plans.
 //
 // A mutant negates or moves a comparison, swaps an operator or a word, adds 1 to a number, or
 // disables an if. Or it removes a negation, an assignment, a call, a field or an entry of a table.
@@ -15,6 +15,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -30,6 +31,13 @@ type subject struct {
 	name, pattern string
 	functions     []string // nil means all of the code
 	tests         string   // a pattern for `go test -run`
+	// skip names tests that alone would come near the limit on CPU time.
+	skip string
+	// files narrows the pattern to some base names; nil means all.
+	files []string
+	// floor is set for a large subject that is far from the wanted share. Its mutants are drawn and judged
+	// apart, so that they neither crowd the others out nor lower their bound.
+	floor int
 }
 
 var subjects = []subject{
@@ -42,6 +50,14 @@ var subjects = []subject{
 	},
 	{name: "continuity", pattern: "internal/backup/continuity/*.go"},
 	{name: "inventory", pattern: "internal/backup/inventory/*.go"},
+	{
+		name: "lineage", pattern: "internal/backup/lineage/*.go", floor: 30,
+		files: []string{"verdict.go", "clusters.go", "returned.go", "judge.go", "order.go", "accept.go"},
+	},
+	{
+		name: "incident", pattern: "cmd/internal/incident/*.go", floor: 30,
+		skip: "^TestInterleavings(NeedEachSafeguard)?$",
+	},
 	{name: "plan table", pattern: "internal/plan/transition.go", tests: "Transitions"},
 }
 
@@ -75,16 +91,15 @@ func measure(ctx context.Context, seed uint64, count int, only string) error {
 	}
 	tested, dead := map[string]int{}, map[string]int{}
 	for _, d := range drawn {
-		if tested["all"] == count {
-			break
-		} else if !strings.Contains(d.String(), only) {
+		group, limit := d.subject.group(count)
+		if tested[group] == limit || !strings.Contains(d.String(), only) {
 			continue
 		}
 		result, err := d.subject.try(ctx, d.mutant)
 		if err != nil {
 			return err
 		}
-		for _, name := range []string{"all", d.subject.name} {
+		for _, name := range slices.Compact([]string{group, d.subject.name}) {
 			if result != invalid {
 				tested[name]++
 			}
@@ -99,13 +114,28 @@ func measure(ctx context.Context, seed uint64, count int, only string) error {
 			fmt.Println("killed by the limit on CPU time:", d.mutant)
 		}
 	}
-	for _, s := range append(slices.Clone(subjects), subject{name: "all"}) {
+	return report(tested, dead)
+}
+
+// group returns the name under which a subject's mutants are judged, and how many of that group are tested.
+func (s subject) group(count int) (name string, limit int) {
+	if s.floor > 0 {
+		return s.name, max(1, count/4)
+	}
+	return "all", count
+}
+
+func report(tested, dead map[string]int) (err error) {
+	if len(tested) == 0 {
+		return errors.New("no mutant was tested")
+	}
+	for _, s := range append(slices.Clone(subjects), subject{name: "all", floor: wanted}) {
 		fmt.Printf("%-10s %3d of %3d killed\n", s.name, dead[s.name], tested[s.name])
+		if 100*dead[s.name] < s.floor*tested[s.name] {
+			err = errors.Join(err, fmt.Errorf("%s: the tests killed fewer than %d%% of the mutants", s.name, s.floor))
+		}
 	}
-	if tested["all"] == 0 || 100*dead["all"] < wanted*tested["all"] {
-		return fmt.Errorf("the tests killed fewer than %d%% of the mutants", wanted)
-	}
-	return nil
+	return err
 }
 
 type candidate struct {
@@ -123,7 +153,8 @@ func draw(subjects []subject, seed uint64) (all []candidate, _ error) {
 		}
 		before := len(all)
 		for _, file := range files {
-			if strings.HasSuffix(file, "_test.go") {
+			isLeftOut := s.files != nil && !slices.Contains(s.files, filepath.Base(file))
+			if isLeftOut || strings.HasSuffix(file, "_test.go") {
 				continue
 			}
 			source, err := os.ReadFile(file)

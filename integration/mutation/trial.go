@@ -31,7 +31,7 @@ const (
 func (s subject) runTests(ctx context.Context, flags ...string) (output string, _ error) {
 	cmd := exec.CommandContext(ctx, "go", append(append([]string{
 		"test", "-short", "-failfast", "-count=1", "-trimpath", "-vet=off", "-timeout", "0",
-		"-exec", "prlimit " + cpuSeconds + " " + addressSpace, "-run", s.tests,
+		"-exec", "prlimit " + cpuSeconds + " " + addressSpace, "-run", s.tests, "-skip", s.skip,
 	}, flags...), "./"+filepath.Dir(s.pattern))...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.CombinedOutput()
