@@ -2,7 +2,7 @@
 version: "2"
 linters:
   default: none
-  enable: [bodyclose, copyloopvar, depguard, errcheck, errorlint, gosec, ineffassign, misspell, nilerr, noctx, revive, sloglint, staticcheck, unconvert, unparam, unused]
+  enable: [bodyclose, copyloopvar, depguard, errcheck, errorlint, exhaustive, gosec, ineffassign, misspell, nilerr, noctx, revive, sloglint, staticcheck, unconvert, unparam, unused]
   settings:
     depguard:
       rules: # from internal/conventions, by `make lint-rules`
@@ -131,6 +131,10 @@ linters:
       # G304, G703: the tool opens what its user names. G115: conversions between etcd's uint64 and int64 are checked where they matter.
       # G204: the lab starts binaries that it built. G301, G306: modes are deliberate and tested.
       excludes: [G115, G204, G301, G304, G306, G703]
+    exhaustive:
+      # A default must not stand for "unread" or "unknown". Only the types of the packages fact and lineage are
+      # checked; the linter can only exclude, so the pattern matches every path with another ending.
+      ignore-enum-types: '([^te]|[^c]t|[^a]ct|[^f]act|[^g]e|[^a]ge|[^e]age|[^n]eage)\.\w+$'
     revive:
       rules: [{name: exported}, {name: package-comments}, {name: error-strings}, {name: receiver-naming}, {name: indent-error-flow}]
   exclusions:

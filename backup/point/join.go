@@ -106,7 +106,11 @@ func (l *Located) noteRefuted(ctx context.Context) {
 	if len(later) == 0 {
 		return
 	}
-	checks, _ := l.repo.Marks().VerifiedRanges(ctx, l.Timeline) // no reader depends on them
+	checks, err := l.repo.Marks().VerifiedRanges(ctx, l.Timeline)
+	if err != nil {
+		l.Notes = append(l.Notes, fmt.Sprintf(
+			"whether a verification has found two histories around revision %d is unknown: %v", l.Revision, err))
+	}
 	for _, c := range checks {
 		if !c.OK && c.Level == marks.LevelRebuilt && c.First <= l.Revision && l.Revision <= c.Last {
 			l.Notes = append(l.Notes, fmt.Sprintf(

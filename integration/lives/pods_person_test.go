@@ -138,7 +138,7 @@ func (s *statefulSet) oldHistoryKept(i int) {
 	s.checkReplaced(away...)
 	s.obey(away[0], "with the old data instead")
 	s.awaitSaid(away[1], "A person has kept")
-	s.asDaemon("backup", "create", "--adopt")
+	s.awaitSaid(away[0], "keeps old volumes from starting")
 	s.clearLogs(p)
 	s.schedule(p)
 	s.obey(p, "to join")
@@ -195,6 +195,41 @@ func (s *statefulSet) earlierTime(int) {
 		s.t.Fatalf("typed twice, it restores twice: %s", again)
 	}
 	s.schedule(away...)
+	for _, old := range away {
+		s.obey(old, "to join that cluster")
+	}
+}
+
+// pastPassword goes back to before a change of the password, so the restored cluster refuses steward's login
+// and has no backup. Without authentication it is earlierTime.
+func (s *statefulSet) pastPassword(i int) {
+	if !s.login {
+		s.earlierTime(i)
+		return
+	}
+	defer s.pauseWrites()()
+	p, away := s.pods[0], s.others(0)
+	before := time.Now().Add(time.Second)
+	time.Sleep(3 * time.Second)
+	_, err := p.cli.Put(s.t.Context(), "/later", "x")
+	check(s.t, err)
+	s.awaitStored(p)
+	check(s.t, syscall.Kill(s.daemon.PID(), syscall.SIGSTOP)) // it still has the earlier password
+	defer func() { check(s.t, syscall.Kill(s.daemon.PID(), syscall.SIGCONT)) }()
+	_, err = p.cli.UserChangePassword(s.t.Context(), "root", "second")
+	check(s.t, err)
+	s.file("password", "second")
+	s.unschedule(away...)
+	s.steward(p, "recover", "--yes", "--to-time", before.Format(time.RFC3339Nano), "--gone", "etcd-1,etcd-2")
+	s.allowFounding()
+	s.awaitSaid(p, "etcdctl user passwd root")
+	s.clearLogs(away...)
+	s.schedule(away...)
+	for _, old := range away {
+		s.awaitSaid(old, "etcdctl user passwd root")
+	}
+	s.file("password", lab.RootPassword)
+	s.awaitAlone(p)
 	for _, old := range away {
 		s.obey(old, "to join that cluster")
 	}

@@ -47,6 +47,7 @@ var recoveryEvents = []podEvent{
 	{"earlier-time", (*statefulSet).earlierTime},
 	{"volumes-return-after-restore", (*statefulSet).volumesReturnAfterRestore},
 	{"new-namespace", (*statefulSet).newNamespace},
+	{"past-password", (*statefulSet).pastPassword},
 }
 
 // TestPods plays each event once. The loss of all volumes waits for a minute and a half.
@@ -65,6 +66,13 @@ func TestPodsWithPerson(t *testing.T) {
 	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), recoveryEvents[:8])
 }
 
+func TestPodsPastPassword(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	layout := podLayout{version: "3.6", spelling: "flags", password: true}
+	playPods(t, layout, rand.New(rand.NewPCG(lab.Seed(t), 0)), recoveryEvents[len(recoveryEvents)-1:])
+}
+
 // TestRandomLivesOfPods plays STEWARD_LIVES lives of three events, each on another layout.
 func TestRandomLivesOfPods(t *testing.T) {
 	lab.Soak(t)
@@ -79,7 +87,7 @@ func TestRandomLivesOfPods(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			layout := podLayout{
 				version: []string{"3.5", "3.6", "3.7"}[seed%3], spelling: []string{"flags", "variables", "file"}[random.IntN(3)],
-				namesAll: random.IntN(2) == 0, password: random.IntN(4) == 0, walApart: random.IntN(4) == 0,
+				namesAll: random.IntN(2) == 0, password: seed%2 == 0, walApart: random.IntN(4) == 0,
 			}
 			layout.tls = layout.spelling != "file" && random.IntN(2) == 0
 			layout.slowDNS, layout.wrapped = random.IntN(3) == 0, layout.spelling == "variables" && random.IntN(2) == 0

@@ -3,6 +3,8 @@ package health
 import (
 	"time"
 
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
 )
@@ -40,6 +42,13 @@ var hostCases = []judgeCase{
 			in.Forced = []host.Forced{{Name: "etcd", Source: "/etc/etcd.env", Running: true}}
 		},
 		[]finding{{Critical, "force-new-cluster", "etcd", "/etc/etcd.env", "; then restart this etcd"}},
+	},
+	{
+		"earlier data",
+		func(in *Input) {
+			*aside.Of(in) = host.Examined{Doubt: "etcd.bak has data", DoubtNext: hint.Plain("bring it back")}
+		},
+		[]finding{{Critical, "began-empty", "", "etcd.bak", "bring it back"}},
 	},
 	{
 		"forced by a unit",

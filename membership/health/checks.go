@@ -61,7 +61,7 @@ func (j *judge) clusterRules() []rule {
 		}},
 		{name: "peer-ports", ofEach: true, lacks: j.lacksPeerPort, steps: []func(){j.peers}},
 		{name: dataCheck, ofEach: true, lacks: j.lacksHash, steps: []func(){
-			j.differences, j.surplus, j.hashes, j.past,
+			j.differences, j.surplus, j.beganEmpty, j.hashes, j.past,
 		}},
 		{name: "alarms", steps: []func(){j.alarms}},
 		{name: "quota", ofEach: true, lacks: lacksQuota, steps: []func(){j.size, j.fragments}},

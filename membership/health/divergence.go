@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/probe"
@@ -130,6 +131,15 @@ func (j *judge) surplus() {
 		j.add(Critical, Divergence, 0, draft{
 			Text: "the running cluster has lost data that this machine still has", Evidence: j.Surplus.Text,
 			Cause: causeSurplus,
+		})
+	}
+}
+
+// beganEmpty judges the signs of earlier data on this machine.
+func (j *judge) beganEmpty() {
+	if here := aside.Of(&j.Input); here.Doubt != "" {
+		j.add(Critical, "began-empty", 0, draft{
+			Text: "the cluster began empty in place of other data", Evidence: here.Doubt, Next: here.DoubtNext,
 		})
 	}
 }

@@ -92,8 +92,8 @@ func (f *Finding) advise(next hint.Text) {
 	*aside.Of(f) = next
 }
 
-// unread are the files of this machine that could not be read, and may hide a finding.
-type unread = aside.Value[[]host.Problem] //nolint:unused // aside.Of reads it
+// unread has what only root can find out on this machine, and what could not be read there.
+type unread = aside.Value[host.Examined] //nolint:unused // aside.Of reads it
 
 // Input is what Judge judges.
 type Input struct {

@@ -45,6 +45,9 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("force-new-cluster", trait.PerHost),
 	// critical: Members hold different data, or a stopped one has writes that the cluster lacks.
 	row(Divergence, trait.Counted, trait.OwnAlert, trait.Recoverable),
+	// critical: The cluster began empty, and this machine has a sign of other data, such as a missing mount
+	// or an earlier data directory. Only root sees this finding.
+	row("began-empty", trait.PerHost),
 	// critical: An endpoint belongs to another cluster.
 	row("cluster-differs"),
 	// critical: The cluster does not continue its backups.

@@ -93,7 +93,7 @@ func (j *judge) lacksV2() string {
 }
 
 func (j *judge) lacksFiles() string {
-	files := *aside.Of(&j.Input)
+	files := aside.Of(&j.Input).Unread
 	if len(files) == 0 {
 		return ""
 	}

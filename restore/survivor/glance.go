@@ -32,7 +32,7 @@ var errUnmapped = errors.New("a page cannot be read: the file system is full, or
 // the two fit each other. Unlike [Examine], it compares no values and salvages nothing, so it is quick enough
 // for every start. Of Info it sets only Revision. An error means that the directory could not be checked.
 func Glance(ctx context.Context, s Source) (*Directory, error) {
-	d := &Directory{Path: s.Path, files: filesOf(s.Path, s.WALDir)}
+	d := &Directory{Path: s.Path, files: findFiles(s.Path, s.WALDir)}
 	var log raftLog
 	var logErr error
 	readOwnLog := sync.OnceFunc(func() { log, logErr = readLog(d.wal, d.Applied.Index, Position{}) })

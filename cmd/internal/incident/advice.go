@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/trait"
 	"etcd-steward/membership/health"
@@ -70,6 +71,7 @@ func Helps(in health.Input, findings []health.Finding) bool {
 		return false
 	}
 	m := Observe(in, findings)
+	m.PlanStatus = fact.Found(false) // recover reads it, and continues or names the plan
 	// If no member answers, none names the others.
 	m.Configured = []Member{{Name: cmp.Or(in.Place.Name, "a master"), PeerURL: in.Place.PeerURL}}
 	if len(m.Findings) == 0 {

@@ -26,17 +26,38 @@ func AtStart(p Pod) Choice {
 		return keeping("A person has kept the history of this cluster.")
 	case isSound && isReplaced:
 		return p.awaitSuccessor(quorums)
+	case isSound && len(quorums) == 0 && len(p.refusingRivals()) > 0:
+		return p.awaitLogin()
 	case isSound && (len(quorums) == 0 || slices.ContainsFunc(quorums, p.Disk.isListedBy)):
 		return Choice{Order: Order{Action: Start}, Found: "The data is sound."}
 	case len(quorums) > 0:
 		return p.joinUnasked(quorums)
 	case p.Unasked != "":
-		return WaitSettings.because("Other members run, but steward cannot ask them: "+p.Unasked+".",
-			p.restartAfter("correct steward's login or certificates, or their client URLs"))
+		return WaitSettings.because("Other members run, but steward cannot ask them: "+p.Unasked+".", p.repairLogin())
 	case p.Disk.State != NoData || p.SetAside:
 		return p.awaitQuorum()
 	}
 	return p.found()
+}
+
+// PasswordAdvice is for a login that a restored cluster refuses.
+var PasswordAdvice = hint.F("a restore brings back the passwords of its restore point, so log in with the " +
+	"earlier one, and set today's: {etcdctl user passwd root}")
+
+func (p Pod) repairLogin() hint.Text {
+	next := p.restartAfter("correct steward's login or certificates, or their client URLs")
+	if p.IsLoginRefused {
+		return hint.F("%s; or %s", PasswordAdvice, next)
+	}
+	return next
+}
+
+// awaitLogin is for sound data beside a cluster that could have replaced it.
+func (p Pod) awaitLogin() Choice {
+	found := fmt.Sprintf("The data of %s is of cluster %s, but %s, and refuses steward: %s.", p.Host,
+		p.Disk.Cluster, describePeers(p.refusingRivals()), p.Unasked)
+	return WaitTwoClusters.because(found,
+		hint.F("%s; to go on with this data instead: %s", p.repairLogin(), p.recoverHere("--use", p.Self.Name)))
 }
 
 func keeping(found string) Choice {
@@ -59,7 +80,10 @@ func (p Pod) describeReplacement() string {
 // awaitSuccessor is for sound data of a cluster that was replaced. It may have writes that no other disk has.
 func (p Pod) awaitSuccessor(quorums []Side) Choice {
 	next := hint.F("to join that cluster: %s", p.recoverHere())
-	if len(quorums) == 0 {
+	switch {
+	case len(quorums) == 0 && p.IsLoginRefused:
+		next = hint.F("that cluster refuses steward's login; %s; then %s", PasswordAdvice, next)
+	case len(quorums) == 0:
 		next = hint.F("start that cluster's members; if they are lost for good: %s", p.restoreHint("--use", UseStore))
 	}
 	return WaitReplaced.because(p.describeReplacement(),
@@ -176,7 +200,7 @@ func (p Pod) awaitQuorum() Choice {
 		return p.referTo(found, p.Self.Name)
 	case len(holders) > 0 && !p.SetAside:
 		return p.referTo(found, holders[0].label())
-	case p.Store.Problem != "":
+	case p.Store.isUnread():
 		return p.awaitStore(found[:len(found)-1] + "; and")
 	}
 	return WaitSilent.because(found,
@@ -215,7 +239,7 @@ func (p Pod) decider() string {
 }
 
 func (p Pod) awaitStore(found string) Choice {
-	return WaitSettings.because(found+" the store cannot be read: "+p.Store.Problem+".",
+	return WaitSettings.because(found+" the store cannot be read: "+p.Store.problem()+".",
 		hint.Join("; ", hint.Parse(p.Store.Advice), p.restartAfter("if you change the configuration")))
 }
 
@@ -235,7 +259,7 @@ func (p Pod) found() Choice {
 	case !store.Configured:
 		return WaitSettings.because(allEmpty+", but only a store can tell whether there are others.",
 			p.restartAfter("configure the store of stewardd here too"))
-	case store.Problem != "":
+	case store.isUnread():
 		return p.awaitStore(allEmpty + ", but")
 	case store.Break:
 		return WaitHistory.because(allEmpty+", but the backups have a break in history.",

@@ -38,7 +38,7 @@ func TestWaits(t *testing.T) {
 		},
 		"no --restore": {stored, func(p *Pod) { p.MayRestore = false }, WaitPermission, "kubectl delete pod etcd-0"},
 		"no --new":     {stored, func(p *Pod) { p.HasBackups = false }, WaitPermission, "kubectl delete pod etcd-0"},
-		"no store":     {stored, func(p *Pod) { p.Store = Store{} }, WaitSettings, "kubectl delete pod etcd-0"},
+		"no store":     {stored, func(p *Pod) { p.Store = NoStore() }, WaitSettings, "kubectl delete pod etcd-0"},
 		"a break":      {stored, func(p *Pod) { p.Store.Break = true }, WaitHistory, "steward recover"},
 		"a recent backup": {
 			stored, func(p *Pod) { p.Store.Recording, p.StoreURL = true, "s3://a/b" }, WaitRecording, "--restore-from s3://a/b",

@@ -19,6 +19,7 @@ const (
 	OfCertificates CauseKind = "certificates"
 	OfNetwork      CauseKind = "network"
 	OfSurroundings CauseKind = "surroundings"
+	OfEarlierData  CauseKind = "earlier-data"
 	OfUnknown      CauseKind = "unknown"
 )
 

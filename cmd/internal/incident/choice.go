@@ -78,6 +78,7 @@ const (
 	FreeSpace  Action = "free-space"
 	Disarm     Action = "disarm"
 	Finish     Action = "finish"
+	Accept     Action = "accept" // a running cluster that is doubted
 )
 
 // These actions change the members, or which history the store continues.
@@ -104,7 +105,8 @@ const (
 // 0 for those that change nothing.
 func (a Action) Weight() int {
 	switch a {
-	case ApplyCard, RestoreKit, Renew, Start, GiveData, Readdress, MoveLeader, FreeSpace, Disarm, Finish:
+	case ApplyCard, RestoreKit, Renew, Start, GiveData, Readdress, MoveLeader, FreeSpace, Disarm, Finish,
+		Accept:
 		return 1
 	case Rejoin, Remove, Adopt, Resume:
 		return 2

@@ -33,13 +33,14 @@ var (
 //   - A master that does not answer keeps its vote and its data until a person says otherwise.
 //   - Data is set aside, and a member is replaced, only on evidence about the data. A failed start is none.
 //   - Of two histories, neither is given up until a person chooses.
+//   - A fact that could not be read never leads to a step that loses more, and a success names it.
 //   - The cluster is whole only if every member that is expected shares its data.
 func Choose(masters []Master, w Wishes) Choice {
 	s := newScene(masters, w)
 	if c, applies := s.byHand(); applies {
 		return c
 	}
-	return s.remembering(s.withV2Keys(s.permitted(s.next())))
+	return s.remembering(s.withV2Keys(s.permitted(s.informed(s.next()))))
 }
 
 func (s *scene) next() Choice {
@@ -72,12 +73,13 @@ func newScene(masters []Master, w Wishes) *scene {
 	// A master that has seen members differ knows more than one that has not compared them.
 	informed := slices.Clone(masters)
 	slices.SortStableFunc(informed, func(a, b Master) int { return insight(b) - insight(a) })
+	best := -1
 	for _, m := range informed {
 		for _, side := range m.Sides {
 			s.place(side, m)
 		}
-		if m.Store.rank() > s.store.rank() {
-			s.store = m.Store
+		if m.Store.rank() > best {
+			s.store, best = m.Store, m.Store.rank()
 		}
 	}
 	return s
@@ -96,14 +98,17 @@ func insight(m Master) (n int) {
 	return n
 }
 
+// rank prefers the facts of a master that can read the store. Those of release 0.6.0 lack the clusters.
 func (s Store) rank() int {
 	switch {
+	case len(s.Clusters) > 0:
+		return 4
 	case s.Revision > 0:
 		return 3
-	case s.Configured && s.Problem == "":
-		return 2
-	case s.Configured:
+	case s.isUnread():
 		return 1
+	case s.Configured:
+		return 2
 	}
 	return 0
 }
@@ -181,9 +186,12 @@ func worstAdvice(m Master) hint.Text {
 // equip gives blank machines the configuration with which they find the store.
 func (s *scene) equip() (Choice, bool) {
 	for _, m := range s.masters {
-		if m.Blank && m.Store.Problem != "" {
-			return refusal(fmt.Sprintf("%s is an empty machine, and cannot read the store: %s.", m.Host, m.Store.Problem),
+		switch {
+		case m.Blank && m.Store.isUnread():
+			return refusal(fmt.Sprintf("%s is an empty machine, and cannot read the store: %s.", m.Host, m.Store.problem()),
 				hint.Parse(m.Store.Advice)), true
+		case m.Store.KitStatus.IsUnread() && !m.Store.isUnread() && m.NeedsKit():
+			return refuseWithoutKits(m), true
 		}
 	}
 	lacking := s.where(func(m Master) bool { return m.Blank && !m.Store.Configured })

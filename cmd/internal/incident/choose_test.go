@@ -144,13 +144,13 @@ var lostQuorums = []situation{
 	},
 	{
 		name: "a restored member answers, and there is no store", states: []state{stopped, running, dead},
-		differs: func(m *Master) { leftOut(m); m.Store = Store{} }, want: AskSilent,
+		differs: func(m *Master) { leftOut(m); m.Store = NoStore() }, want: AskSilent,
 	},
 	{name: "both are seen to be empty", states: []state{stopped, blank, blank}, withSSH: true, want: Survive},
 	{name: "an empty machine asks about the others", states: allBlank, want: AskSilent},
 	{name: "all lost", states: allBlank, withSSH: true, want: Restore, says: "m1, m2, m3 from the store"},
 	{
-		name: "all lost, and no backup", states: []state{wiped}, differs: func(m *Master) { m.Store = Store{} },
+		name: "all lost, and no backup", states: []state{wiped}, differs: func(m *Master) { m.Store = NoStore() },
 		want: Refuse, says: "--from-file",
 	},
 	{name: "a salvage is shown first", states: []state{damaged}, want: Survive},

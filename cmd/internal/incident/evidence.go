@@ -98,6 +98,9 @@ func (s *scene) leaveToPerson(hindered []Master) Choice {
 		found = fmt.Sprintf("The data of %s could not be checked.", where)
 	case state == InUse && best.Obstacle.isMisdirection():
 		found = fmt.Sprintf("etcd runs on %s, but not on its data or at its address.", where)
+		if best.Doubt != nil && len(s.sides) == 1 { // beside another side, that flag would choose one
+			overrule = acceptAdvice(best.Self.Label())
+		}
 	case state == NoData:
 		overrule = hint.F("if the cause does not apply: {steward recover --wiped %s}", joinFlag(labels(members)))
 	}

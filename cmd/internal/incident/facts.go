@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/memberdata"
 	"etcd-steward/membership/health"
@@ -42,6 +44,9 @@ type Master struct {
 	Unstarted *Cause `json:"unstarted,omitempty"`
 	// Obstacle is what would now keep etcd from starting, whatever its data.
 	Obstacle *Cause `json:"obstacle,omitempty"`
+	// Doubt is a sign of other data, in whose place etcd has an empty directory or a cluster that began
+	// empty.
+	Doubt *Cause `json:"doubt,omitempty"`
 	// Certificates is a fault of etcd's own, and Complaint the worst problem in the output of an etcd that
 	// runs without a quorum.
 	Certificates *Cause `json:"certificates,omitempty"`
@@ -68,8 +73,9 @@ type Master struct {
 	// k0s, and so cannot ask them more.
 	Listening []string `json:"listening,omitempty"`
 	Store     Store    `json:"store"`
-	// Plan is the unfinished one; nil if there is none.
-	Plan *Plan `json:"plan,omitempty"`
+	// Plan is the unfinished one. It is nil unless PlanStatus says that one was read.
+	Plan       *Plan       `json:"plan,omitempty"`
+	PlanStatus fact.Status `json:"plan_status,omitzero"`
 	// JustRestored is the cluster that a restore has made here within the last hour.
 	JustRestored string `json:"just_restored,omitempty"`
 	// Unfinished is what an earlier step has left to do here.
@@ -176,19 +182,28 @@ type Disk struct {
 	// Damage says what is wrong with it, and Surplus which of its writes the running cluster lacks.
 	Damage  string `json:"damage,omitempty"`
 	Surplus string `json:"surplus,omitempty"`
+	// SurplusStatus is absent also if no running cluster has the disk's ID.
+	SurplusStatus fact.Status `json:"surplus_status,omitzero"`
 	// Unchecked is the error of the check, or of its thorough part.
 	Unchecked string `json:"unchecked,omitempty"`
 	// RightOwner is etcd's user and group, if the data belongs to another user and etcd cannot write it.
 	RightOwner string `json:"right_owner,omitempty"`
 	// V2Keys reports that its log or its raft snapshot has keys of the v2 API.
 	V2Keys bool `json:"v2_keys,omitempty"`
-	// Founded is when an empty cluster began on it. It is set only if that cluster contradicts the store.
+	// Founded is when an empty cluster began on it, and IsYoung reports that this was within the last week.
 	Founded time.Time `json:"founded,omitzero"`
+	IsYoung bool      `json:"young,omitempty"`
+	// Written is when etcd last wrote to it, unless etcd still runs.
+	Written time.Time `json:"written,omitzero"`
 }
 
 // Store is the default restore point.
 type Store struct {
-	Configured bool `json:"configured"`
+	// State is absent if no store is configured, or if it has no backup that can be used.
+	State      fact.State `json:"state,omitempty"`
+	Configured bool       `json:"configured"`
+	// Incomplete is why a store that was read may lack something, such as all of its backups.
+	Incomplete string `json:"incomplete,omitempty"`
 	// Problem is why it cannot be read, and Advice what helps. NeedsKeys says that it lacks S3 keys.
 	Problem   string `json:"problem,omitempty"`
 	Advice    string `json:"advice,omitempty"`
@@ -200,7 +215,8 @@ type Store struct {
 	Recipients    []string `json:"recipients,omitempty"`
 	NewRecipients []string `json:"new_recipients,omitempty"`
 	// KitHosts are the machines that have a node kit. Only a master without data lists them.
-	KitHosts []string `json:"kit_hosts,omitempty"`
+	KitHosts  []string    `json:"kit_hosts,omitempty"`
+	KitStatus fact.Status `json:"kit_status,omitzero"`
 
 	// Revision is 0 without a backup.
 	Revision int64     `json:"revision,omitempty"`
@@ -212,6 +228,8 @@ type Store struct {
 	Recording bool `json:"recording,omitempty"`
 	// Break is set if the running cluster does not continue the store.
 	Break bool `json:"break,omitempty"`
+	// Clusters say how any data stands to the store.
+	Clusters lineage.Clusters `json:"clusters,omitempty"`
 }
 
 // PlanKind is what an unfinished plan does.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/memberdata"
 	"etcd-steward/internal/term"
 )
@@ -95,12 +96,15 @@ func (s *scene) recommending(ask Choice, rivals []rival) Choice {
 	}
 	side := *rivals[0].side
 	m := s.masterOf(side.Members[0])
+	current := s.store.Clusters.Of(s.store.Cluster)
 	switch {
-	case m != nil && !m.Disk.Founded.IsZero() && m.Disk.Founded.After(s.store.AsOf.Add(-Recently)):
+	case m != nil && m.Disk.Founded.After(s.store.AsOf.Add(-Recently)) && m.Disk.Founded.After(current.Since):
 		ask.Found = fmt.Sprintf("etcd on %s started empty at %s. The store has the data from before.", m.Host,
 			term.Time(m.Disk.Founded))
 	case side.Revision == firstRevision:
 		ask.Found = "The cluster that runs has never had a key. The store has the data from before."
+	case current.ID != "" && s.store.Clusters.Judge(side.data()).Successor == current.ID:
+		ask.Found = "The cluster that runs was replaced, and has returned. The store has the writes since."
 	default:
 		return ask
 	}
@@ -136,13 +140,13 @@ func (s *scene) claims() []rival {
 // rivalsOf adds to the running sides what they may have lost: other members' data, and the store's.
 func (s *scene) rivalsOf(claims []rival) []rival {
 	all := slices.Clone(claims)
-	isKept := func(cluster string, revision int64) bool {
-		replaces := func(c rival) bool { return s.supersedes(*c.side, cluster, revision) }
+	isKept := func(d lineage.Data) bool {
+		replaces := func(c rival) bool { return s.supersedes(*c.side, d) }
 		return slices.ContainsFunc(claims, replaces)
 	}
 	for i := range s.sides {
 		side := &s.sides[i]
-		if !side.Quorum && !isKept(side.Cluster, side.Revision) {
+		if !side.Quorum && !isKept(side.data()) {
 			all = append(all, rival{side: side})
 		}
 	}
@@ -150,7 +154,7 @@ func (s *scene) rivalsOf(claims []rival) []rival {
 	for i := range progress {
 		m := &progress[i]
 		isStopped := m.Disk.State != NoData && s.sideOf(m.Self) == nil
-		if isStopped && (m.Disk.Surplus != "" || !isKept(m.Disk.Cluster, m.Disk.Revision)) {
+		if isStopped && (m.Disk.Surplus != "" || !isKept(m.Disk.data())) {
 			all = append(all, rival{master: m})
 		}
 	}
@@ -164,11 +168,37 @@ func (s *scene) rivalsOf(claims []rival) []rival {
 
 // supersedes reports whether nobody would want some data instead of a side's: it is the side's own past, it
 // has no key, or a restore or a person has put the side in its place.
-func (s *scene) supersedes(side Side, cluster string, revision int64) bool {
-	isOwn := cluster == "" || (cluster == side.Cluster && revision <= side.Revision)
-	isAccepted := cluster != side.Cluster && side.Cluster == s.store.Cluster && !s.store.Break
-	isEmpty := revision > 0 && revision <= firstRevision
-	return isOwn || isAccepted || isEmpty || memberdata.Replaces(side.Revision, revision)
+func (s *scene) supersedes(side Side, d lineage.Data) bool {
+	isOwn := d.Cluster == "" || (d.Cluster == side.Cluster && d.Revision <= side.Revision)
+	isAccepted := d.Cluster != side.Cluster && side.Cluster == s.store.Cluster && !s.store.Break
+	isEmpty := d.Revision > 0 && d.Revision <= firstRevision
+	// A restore long ago has left its bump too. So where there is a store, that must know of the restore.
+	isRestored := !s.store.Configured || s.isJustRestored() ||
+		s.store.Clusters.Judge(side.data()).Relation == lineage.Continues
+	// etcd derives IDs from its settings, so a cluster that was set up anew can look like a replaced one.
+	founded := s.store.Clusters.Judge(lineage.Data{Cluster: d.Cluster, Founded: d.Founded})
+	hasReplacedID := s.store.Clusters.Of(d.Cluster).Relation == lineage.Replaced
+	isLater := hasReplacedID && founded.Relation == lineage.Other
+	isReplaced := isAccepted || (isRestored && memberdata.Replaces(side.Revision, d.Revision))
+	return isOwn || isEmpty || (isReplaced && !isLater)
+}
+
+// isReplaced reports whether a disk may be passed over without a question, while no cluster works.
+func (s *scene) isReplaced(d Disk) bool {
+	if s.store.Configured {
+		return s.store.Clusters.Judge(d.data()).Relation == lineage.Replaced
+	}
+	isNewer := func(m Master) bool { return memberdata.Replaces(m.Disk.Revision, d.Revision) }
+	runsNewer := func(side Side) bool { return memberdata.Replaces(side.Revision, d.Revision) }
+	return slices.ContainsFunc(s.masters, isNewer) || slices.ContainsFunc(s.sides, runsNewer)
+}
+
+func (d Disk) data() lineage.Data {
+	return lineage.Data{Cluster: d.Cluster, Revision: d.Revision, Founded: d.Founded, Written: d.Written}
+}
+
+func (side Side) data() lineage.Data {
+	return lineage.Data{Cluster: side.Cluster, Revision: side.Revision}
 }
 
 // differs reports whether members with the ID of a side's cluster are known to have other data.

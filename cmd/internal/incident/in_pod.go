@@ -54,16 +54,20 @@ func InPod(p Pod, w Wishes) Choice {
 	switch {
 	case w.Point != "":
 		return p.restoreByPerson(w)
-	case keepsOwn && (isReplaced || slices.ContainsFunc(quorums, isForeign)):
+	case keepsOwn && (isReplaced || len(p.refusingRivals()) > 0 || slices.ContainsFunc(quorums, isForeign)):
 		return p.keep(w)
 	case isOneOther && (isReplaced || p.Disk.State == NoData || quorums[0].Has(Member{Name: w.Use})):
 		return p.joinByPerson(quorums[0], isReplaced)
+	case isReplaced && p.Disk.State == Damaged && len(quorums) == 1 && quorums[0].Has(Member{Name: w.Use}):
+		return p.joinByPerson(quorums[0], false) // the person prefers this disk's cluster to its successor
 	case isOneOther && p.Disk.State == Sound && w.Use == "" && p.follows(quorums[0]):
 		return AtStart(p)
 	case len(quorums) == 0 && (p.Disk.State == NoData || w.Use == UseStore):
 		return p.restoreByPerson(w)
 	case isReplaced:
 		return p.awaitSuccessor(nil)
+	case len(quorums) == 0 && len(p.refusingRivals()) > 0:
+		return p.awaitLogin()
 	}
 	return p.chooseAsOnMaster(w)
 }
@@ -109,15 +113,16 @@ func (p Pod) chooseAsOnMaster(w Wishes) Choice {
 	m.Sides = p.ownSides()
 	isKept := slices.Contains(p.memory().Overruled, m.Store.Cluster)
 	if isKept { // the store's history must neither rule this disk out, nor win against it
-		m.Store, w.Use = Store{Configured: true}, p.Self.Name
+		m.Store, w.Use = NoStore(), p.Self.Name
+		m.Store.Configured = true
 		m.Sides = slices.DeleteFunc(m.Sides, func(side Side) bool { return !p.isCurrent(side.Cluster) })
 	}
 	c := Choose([]Master{m}, w)
 	switch c.Action { //nolint:exhaustive // the others are for masters
 	case Survive:
-		if c.Use != UseSurvivor && m.Store.Problem != "" {
+		if c.Use != UseSurvivor && m.Store.isUnread() {
 			w.Use = UseSurvivor
-			return refusal("The store may go further than this disk, and cannot be read: "+m.Store.Problem+".",
+			return refusal("The store may go further than this disk, and cannot be read: "+m.Store.problem()+".",
 				hint.F("repair that; or go on from the disk: %s", p.recoverHere(w.Flags()...)))
 		}
 		c.Does = "Restart " + p.Self.Name + " as a cluster of one, from its disk or from the store if that goes " +
@@ -207,7 +212,7 @@ func (p Pod) restoreByPerson(w Wishes) Choice {
 		return refusal(p.decider()+" is empty too, and comes first.", hint.F("type this in the pod of %s", p.decider()))
 	case p.EndpointProblem != "":
 		return p.awaitEndpoints()
-	case p.Store.Problem != "":
+	case p.Store.isUnread():
 		return p.awaitStore("No member has data that can be used, and")
 	case !p.HasBackups:
 		return refusal("No member has data that can be used, and the store has no backup.",
@@ -237,7 +242,7 @@ func (p Pod) restoring(w Wishes, isChosen bool) Choice {
 	}
 	if w.Point != "" {
 		c.Found, c.Timeline, c.Does = "You have chosen a restore point.", "", "Restore "+w.Point+" as a cluster of one."
-		c.Loses = "All later writes are lost. Old data is kept under another name."
+		c.Loses = "All later writes are lost, and so are later changes of users and passwords. Old data is kept under another name."
 	} else if p.describeGap() != "" {
 		c.Loses = p.describeGap() + " " + c.Loses
 	}

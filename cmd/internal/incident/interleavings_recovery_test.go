@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
 )
 
@@ -31,8 +33,9 @@ type deployment struct {
 	replicas [size]replica
 	voters   [maxClusters + 1]uint8
 	newest   int8
-	// order has the clusters that have stored something, the one that did so last at the end.
-	order               [maxClusters]int8
+	// stored has a bit for each cluster with a backup, and current is the store's.
+	stored              uint8
+	current             int8
 	storedVoters        uint8
 	isStoreDown, hasGap bool
 }
@@ -81,18 +84,14 @@ func (s *deployment) side(c int8) Side {
 	return side
 }
 
-// stored returns the latest cluster that has stored something, and whether it was also the last to do so.
-func (s *deployment) stored() (latest int8, isLast bool) {
-	latest = slices.Max(s.order[:])
-	return latest, s.order[maxClusters-1] == latest
-}
-
+// store makes a cluster the current one if a restore has made it, or a person has kept it.
 func (s *deployment) store(c int8) {
-	isMoved := func(other int8) bool { return other == c || other == 0 }
-	rest := slices.DeleteFunc(slices.Clone(s.order[:]), isMoved)
-	s.order = [maxClusters]int8{}
-	copy(s.order[maxClusters-1-len(rest):], append(rest, c))
-	if latest, _ := s.stored(); latest == c {
+	isKept := func(n replica) bool { return n.cluster == c && n.isUp && n.overruled&(1<<s.current) != 0 }
+	if s.stored&(1<<c) == 0 && c > s.current || slices.ContainsFunc(s.replicas[:], isKept) {
+		s.current = c
+	}
+	s.stored |= 1 << c
+	if s.current == c {
 		s.storedVoters, s.hasGap = s.voters[c], false
 	}
 }
@@ -102,7 +101,7 @@ const copyPod = size
 
 func (s *deployment) look(i int, blind blindness) Pod {
 	p := Pod{
-		Master:   Master{Host: nameOf(i), Self: Member{Name: nameOf(i), PeerURL: urlOf(i)}},
+		Master:   Master{Host: nameOf(i), Self: Member{Name: nameOf(i), PeerURL: urlOf(i)}, PlanStatus: none},
 		PeerURLs: []string{urlOf(i)}, Peers: []Peer{}, Free: 1 << 30, MayRestore: true,
 		Shell: host.Shell{Program: "steward", InKubernetes: true},
 	}
@@ -148,6 +147,7 @@ func (s *deployment) lookAtDisk(i int, p *Pod, blind blindness) {
 	p.Disk = Disk{
 		State: Sound, Cluster: clusterID(n.cluster), Member: p.Self.ID,
 		Voters: membersOf(s.voters[n.cluster]), Revision: revision, Reach: revision,
+		SurplusStatus: none, Written: time.Unix(int64(n.cluster), 0),
 	}
 	switch {
 	case n.isUp:
@@ -167,23 +167,31 @@ func (s *deployment) lookAtDisk(i int, p *Pod, blind blindness) {
 }
 
 func (s *deployment) lookAtStore(p *Pod, blind blindness) {
-	latest, _ := s.stored()
+	latest := s.current
 	p.Store = Store{Configured: true, Problem: "it is down"}
 	if s.isStoreDown {
 		return
 	}
 	p.HasBackups = true
 	p.Store = Store{
-		Configured: true, Cluster: clusterID(latest), Revision: int64(latest) * 1e9,
+		State: fact.Read, Configured: true, Cluster: clusterID(latest), Revision: int64(latest) * 1e9,
 		Members: membersOf(s.storedVoters), Recording: s.side(latest).Quorum,
 	}
 	if s.hasGap && !blind.gap {
 		p.Recorded = p.Store.Revision + 1
 	}
-	for place, c := range s.order {
-		if c != 0 && !blind.store {
-			first, last := time.Unix(int64(c), 0), time.Unix(int64(maxClusters+place), 0)
-			p.Tenures = append(p.Tenures, Tenure{Cluster: clusterID(c), First: first, Last: last})
+	if blind.store {
+		return
+	}
+	p.Store.Clusters = lineage.Clusters{{
+		ID: p.Store.Cluster, Verdict: lineage.Verdict{Relation: lineage.Continues},
+		Since: time.Unix(int64(latest), 0), IsTrusted: true,
+	}}
+	for c := range int8(maxClusters + 1) {
+		if c != latest && s.stored&(1<<c) != 0 {
+			verdict := lineage.Verdict{Relation: lineage.Replaced, Successor: p.Store.Cluster}
+			p.Store.Clusters = append(p.Store.Clusters,
+				lineage.Stored{ID: clusterID(c), Verdict: verdict, Revision: int64(c) * 1e9})
 		}
 	}
 }
@@ -307,8 +315,8 @@ func (e *walker) member(s deployment, i int) {
 		return
 	}
 	c := AtStart(p)
-	latest, isLast := s.stored()
-	isReplaced := !s.isStoreDown && isLast && n.cluster < latest
+	isGivenUp := n.cluster < s.current || s.stored&(1<<n.cluster) != 0
+	isReplaced := !s.isStoreDown && n.cluster != s.current && isGivenUp
 	switch {
 	case c.Action == Start && !n.hasPerson && isReplaced:
 		e.violate("a member starts on a replaced cluster", s)
@@ -350,6 +358,9 @@ func (e *walker) recover(s deployment, i int, w Wishes) {
 		for _, h := range c.Histories {
 			e.recover(s, i, Wishes{Use: h.Use, Gone: w.Gone})
 		}
+	}
+	if c.Wait == WaitReplaced && w.Use == "" && p.Running && !e.answers {
+		e.recover(s, i, Wishes{Use: p.Self.Name})
 	}
 	if c.Action.Weight() > 0 {
 		e.take(s, i, p, c)
@@ -437,6 +448,8 @@ func TestInterleavingsOfRecoveries(t *testing.T) {
 	faults := 2
 	if lab.Soaking() {
 		faults = 3
+	} else if testing.Short() {
+		faults = 1
 	}
 	e := exploreRecoveries(blindness{}, faults)
 	t.Logf("%d states", len(e.before))
@@ -446,7 +459,7 @@ func TestInterleavingsOfRecoveries(t *testing.T) {
 	for _, w := range []Wait{
 		WaitStranger, WaitReplaced, WaitQuorum, WaitSilent, WaitHistory, WaitStake, WaitTwoClusters,
 	} {
-		if !e.waits[w] {
+		if !e.waits[w] && faults > 1 {
 			t.Errorf("no member waits for the reason %q", w)
 		}
 	}

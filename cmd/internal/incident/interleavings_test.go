@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"etcd-steward/internal/fact"
 )
 
 const size = 3
@@ -109,10 +111,11 @@ func (s *set) pod(i int, l look, seesQuorum bool) Pod {
 		Master: Master{Self: Member{Name: "self", PeerURL: urlOf(i)}, Disk: Disk{State: NoData}},
 		Peers:  l.peers(), HasBackups: l.any, Free: 1 << 30, MayFound: true, MayRestore: true,
 	}
-	p.Store.Configured = true
+	p.Store.Configured, p.Store.State = true, fact.Found(l.any).State
 	x := s.slots[i]
 	if x.disk != 0 {
 		p.Disk = Disk{State: Sound, Cluster: strings.Repeat("c", int(s.cluster-x.cluster)+1), Member: fmt.Sprint(i, x.disk)}
+		p.Disk.SurplusStatus = none
 	}
 	if !seesQuorum {
 		return p

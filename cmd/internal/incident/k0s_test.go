@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 )
@@ -23,7 +24,7 @@ func controller(d Disk, hasQuorum bool, listening ...string) Master {
 	m := Master{
 		Host: "m1", Self: controllers[0], Foreign: "k0s", Disk: d, Listening: listening,
 		Controller: &host.Controller{Dir: "/var/lib/k0s", Name: "m1", PeerAddress: "10.0.0.1"},
-		Store:      Store{Configured: true, Revision: 900, Cluster: "c", Members: controllers},
+		Store:      Store{State: fact.Read, Configured: true, Revision: 900, Cluster: "c", Members: controllers},
 	}
 	if d.State == InUse {
 		side := Side{Cluster: d.Cluster, Members: controllers[:1], Voters: d.Voters, Revision: d.Revision}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/memberdata"
 )
@@ -74,11 +75,7 @@ func (s *scene) stoppedRivals() (all []rival) {
 	sorted := byProgress(s.masters)
 	for i := range sorted {
 		d := sorted[i].Disk
-		isNewer := func(m Master) bool { return memberdata.Replaces(m.Disk.Revision, d.Revision) }
-		runsNewer := func(side Side) bool { return memberdata.Replaces(side.Revision, d.Revision) }
-		isReplaced := memberdata.Replaces(s.store.Revision, d.Revision) ||
-			slices.ContainsFunc(sorted, isNewer) ||
-			slices.ContainsFunc(s.sides, runsNewer)
+		isReplaced := s.isReplaced(d) && s.Use != sorted[i].Self.Label()
 		isEmpty := d.Revision == firstRevision && len(all) > 0
 		if d.State != NoData && !isReplaced && !isEmpty && !slices.Contains(clusters, d.Cluster) {
 			all = append(all, rival{master: &sorted[i]})
@@ -116,7 +113,7 @@ func (s *scene) regain(cluster string, voters []Member, disks []Master) (Choice,
 	switch {
 	case len(stopped) > 0 && mayRegain && s.cannotConfirm(stopped):
 		return refusal(fmt.Sprintf("etcd is not running on %s. Only the store could tell whether the cluster was "+
-			"restored without it, and that cannot be read: %s.", list(hosts(stopped)), s.store.Problem),
+			"restored without it, and that cannot be read: %s.", list(hosts(stopped)), s.store.problem()),
 			hint.F("repair the store, and type this again; if it was not, start etcd as %s says", doctorThere)), true
 	case len(stopped) > 0 && mayRegain && !s.isBehindStore(disks):
 		return s.starting(stopped), true
@@ -161,7 +158,7 @@ func (s *scene) leaderless(alive []Member, disks []Master) Choice {
 // cannotConfirm reports whether nothing shows that stopped members are of today's cluster.
 func (s *scene) cannotConfirm(stopped []Master) bool {
 	isHeld := slices.ContainsFunc(stopped, func(m Master) bool { return m.Held })
-	return s.store.Problem != "" && (isHeld || len(s.sides) == 0)
+	return s.store.isUnread() && (isHeld || len(s.sides) == 0)
 }
 
 // isBehindStore reports whether the store certainly has writes that no known member has. Starting those
@@ -330,10 +327,8 @@ func (s *scene) participants(planner Master, voters []Member) string {
 // restore takes the store's newest point.
 func (s *scene) restore(voters []Member) Choice {
 	found := "No master has data that can be used."
-	if s.store.Revision == 0 && s.store.Problem == "" {
-		return refusal(found+" There is no backup either.",
-			hint.F("with a snapshot file: {steward recover --from-file FILE}; "+
-				"with another disk: {steward restore survivor --from DIR}"))
+	if s.store.State == fact.Absent {
+		return s.refuseWithoutBackup(found)
 	}
 	m := s.planner()
 	if len(voters) > 0 && !has(voters, m.Self) {
@@ -343,8 +338,9 @@ func (s *scene) restore(voters []Member) Choice {
 	}
 	c := Choice{
 		Order: s.restoring(Restore, m, voters), On: []string{m.Host}, Found: found,
-		Does:  "Restore " + s.participants(m, voters) + " from the store.",
-		Loses: "Writes that had not reached the store are lost. Every data directory is kept under another name.",
+		Does:   "Restore " + s.participants(m, voters) + " from the store.",
+		Loses:  "Writes that had not reached the store are lost. Every data directory is kept under another name.",
+		Causes: s.doubts(),
 	}
 	if s.Use == UseStore {
 		c.Found, c.Timeline = "You have chosen the store's history.", s.store.Timeline

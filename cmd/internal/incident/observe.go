@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/probe"
 	"etcd-steward/internal/sides"
@@ -29,7 +30,8 @@ func ID(id uint64) string {
 // Observe returns the facts that a checkup has: those of the members, and some of the store.
 func Observe(in health.Input, findings []health.Finding) Master {
 	m := Master{
-		Sides: SidesOf(in.View), Disk: Disk{State: NoData}, Contacts: contactsOf(in), Login: loginOf(in.View),
+		Sides: SidesOf(in.View), Contacts: contactsOf(in), Login: loginOf(in.View), Store: NoStore(),
+		Disk: Disk{State: NoData},
 	}
 	// Only the master that has made a restore still knows the members that it left out.
 	unseen := slices.DeleteFunc(slices.Clone(in.LeftOut), func(a *probe.Answer) bool {
@@ -52,10 +54,9 @@ func Observe(in health.Input, findings []health.Finding) Master {
 	m.ExpiredAnywhere = m.ExpiredAnywhere || (m.Expired && len(m.Sides) == 0)
 	b := in.Backup
 	if b != nil && b.Configured {
-		m.Store = Store{
-			Configured: true, Revision: max(b.NewestRevision, b.ThroughRevision),
-			Recording: in.Now.Sub(b.Through) < Recently, Break: len(b.Breaks) > 0 && b.Stray == "",
-		}
+		m.Store.Configured, m.Store.Revision = true, max(b.NewestRevision, b.ThroughRevision)
+		m.Store.State = fact.Found(m.Store.Revision > 0).State
+		m.Store.Recording, m.Store.Break = in.Now.Sub(b.Through) < Recently, len(b.Breaks) > 0 && b.Stray == ""
 	}
 	return m
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -88,12 +87,8 @@ type Pod struct {
 	HasBackups, SetAside bool
 	// Recorded is the highest revision that the store is known to have had.
 	Recorded int64
-	// Tenures are empty if the store was not asked, or has not answered.
-	Tenures []Tenure
-	// Written is when etcd last wrote to the disk.
-	Written time.Time
-	Memory  Memory
-	Free    int64
+	Memory   Memory
+	Free     int64
 	// Minor is the minor version of its etcd, and OthersMinor the lowest of the voters that answer. Each is 0
 	// if it is unknown, or does not matter.
 	Minor, OthersMinor int64
@@ -101,6 +96,8 @@ type Pod struct {
 	MaxLearners int
 	// Unasked is why running members could not be asked for their quorum.
 	Unasked string
+	// IsLoginRefused reports that one of them has rejected steward's password or certificate.
+	IsLoginRefused bool
 	// EndpointProblem is why the configured endpoints cannot rule out a running cluster.
 	EndpointProblem string
 	// MayFound and MayRestore are the user's permissions. Origin is the store that a copy begins from.

@@ -30,7 +30,7 @@ func (s *scene) withQuorum() Choice {
 // align returns the first step that a side with a quorum lacks.
 func (s *scene) align(side Side) Choice {
 	rules := []func(Side) (Choice, bool){
-		s.adopt, s.start, s.becomeReachable, s.rejoin, s.clearAlarms, s.finish, s.removeGone,
+		s.adopt, s.accept, s.start, s.becomeReachable, s.rejoin, s.clearAlarms, s.finish, s.removeGone,
 	}
 	for _, rule := range rules {
 		c, applies := rule(side)

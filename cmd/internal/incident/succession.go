@@ -2,19 +2,10 @@ package incident
 
 import (
 	"slices"
-	"time"
 
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/memberdata"
 )
-
-// A Tenure is the time in which a trusted key has stored backups or changes of one cluster.
-type Tenure struct {
-	Cluster     string
-	First, Last time.Time
-	// Idle is when a recorder last noted that the cluster had nothing to store. Such a mark is not signed, so
-	// it only speaks for its own cluster.
-	Idle time.Time
-}
 
 // Memory is what a member keeps on its volume about the clusters that followed its own.
 type Memory struct {
@@ -34,31 +25,8 @@ func (p Pod) memory() Memory {
 	return p.Memory
 }
 
-func (p Pod) tenureOf(cluster string) (Tenure, bool) {
-	i := slices.IndexFunc(p.Tenures, func(t Tenure) bool { return t.Cluster == cluster })
-	if i >= 0 {
-		return p.Tenures[i], true
-	}
-	return Tenure{Cluster: cluster, First: p.Written, Last: p.Written}, false
-}
-
-// storedAfter returns the clusters that have replaced one by the store's account: each began later, and has
-// stored something since. A cluster that the store has pruned is dated by this disk, if it is this disk's.
-func (p Pod) storedAfter(cluster string) (later []string) {
-	own, isStored := p.tenureOf(cluster)
-	if !isStored && (cluster != p.Disk.Cluster || p.Written.IsZero()) {
-		return nil
-	}
-	for _, t := range p.Tenures {
-		if t.First.After(own.First) && t.Last.After(own.Last) && t.Last.After(own.Idle) {
-			later = append(later, t.Cluster)
-		}
-	}
-	return later
-}
-
-// seenAfter returns the running clusters that a restore has put in the place of this disk's: at an address of
-// one of its members, and with a revision that only a restore reaches.
+// seenAfter returns the running clusters that a restore has put in the place of this disk's. Each is at an
+// address of one of its members. It has a revision that only a restore reaches, or the store has the record.
 func (p Pod) seenAfter() (later []string) {
 	for _, side := range p.ownSides() {
 		sharesURL := func(voter Member) bool { return has(side.Voters, Member{PeerURL: voter.PeerURL}) }
@@ -67,7 +35,29 @@ func (p Pod) seenAfter() (later []string) {
 			later = append(later, side.Cluster)
 		}
 	}
+	for _, peer := range p.unaskedInPlace() {
+		if p.Store.Clusters.Of(peer.Cluster).RestoredTo > max(p.Disk.Revision, p.Disk.Reach) {
+			later = append(later, peer.Cluster)
+		}
+	}
 	return later
+}
+
+// unaskedInPlace returns the peers that serve another cluster at the address of one of this disk's voters,
+// and have not told their revision. A peer port names its cluster without a login.
+func (p Pod) unaskedInPlace() []Peer {
+	return p.peersThat(func(peer Peer) bool {
+		hasTold := func(side Side) bool { return side.Cluster == peer.Cluster && side.Revision > 0 }
+		return peer.State == Serving && peer.Cluster != p.Disk.Cluster && !peer.IsStranger() &&
+			has(p.Disk.Voters, Member{PeerURL: peer.URL}) && !slices.ContainsFunc(p.Sides, hasTold)
+	})
+}
+
+// refusingRivals returns those of them that refuse steward's login, and may therefore be a successor.
+func (p Pod) refusingRivals() []Peer {
+	return slices.DeleteFunc(p.unaskedInPlace(), func(peer Peer) bool {
+		return !p.IsLoginRefused || !p.isCurrent(peer.Cluster)
+	})
 }
 
 // follows reports whether a restore has made this disk's cluster after that of a side.
@@ -82,7 +72,7 @@ func (p Pod) Remembered(c Choice) Memory {
 		return p.Memory
 	}
 	m := p.memory()
-	stored := p.storedAfter(m.Cluster)
+	stored := []string{p.Store.Clusters.Judge(p.Disk.data()).Successor}
 	if c.Action == Start && c.Use == UseSurvivor {
 		others := slices.Concat(m.Overruled, stored, []string{m.Seen, m.Stored})
 		for _, peer := range p.peersIn(Serving) {
@@ -92,8 +82,7 @@ func (p Pod) Remembered(c Choice) Memory {
 		slices.Sort(others)
 		return Memory{Cluster: m.Cluster, Overruled: slices.Compact(others)}
 	}
-	_, isStored := p.tenureOf(m.Cluster)
-	if !isStored {
+	if p.Store.Clusters.Of(m.Cluster).Relation == lineage.Unknown {
 		stored = append(stored, m.Stored)
 	}
 	m.Seen = m.firstOf(append(p.seenAfter(), m.Seen))
@@ -113,7 +102,7 @@ func (m Memory) firstOf(clusters []string) string {
 // successorOf returns the cluster that has replaced one; "" if none is known to have.
 func (p Pod) successorOf(cluster string) string {
 	if cluster != p.Disk.Cluster {
-		return Memory{}.firstOf(p.storedAfter(cluster))
+		return p.Store.Clusters.Judge(lineage.Data{Cluster: cluster}).Successor
 	}
 	m := p.Remembered(Choice{})
 	return m.firstOf([]string{m.Seen, m.Stored})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -22,7 +23,8 @@ type Vigil struct {
 	// Begun is the healing that was interrupted; zero if there is none. Recent counts those of the last day.
 	Begun  Order
 	Recent int
-	Paused bool
+	// Pause is read while scheduled jobs are paused, and absent while they are not.
+	Pause fact.Status
 	// Stopped reports that etcd does not even try to start, which is a person's doing.
 	Stopped bool
 	// Unmounted is the mount point of the data if nothing is mounted there, and Free the room for new data.
@@ -46,7 +48,7 @@ func Heal(m Master, v Vigil) Choice {
 		return Choice{Order: v.Begun, On: []string{m.Host}, Found: "A healing was interrupted.", Does: "Continue it."}
 	}
 	storeless := m
-	storeless.Store = Store{}
+	storeless.Store = NoStore()
 	c := v.choose(storeless)
 	if c.Action != Rejoin {
 		return c
@@ -67,10 +69,12 @@ func (v Vigil) Hindered() Choice {
 		return waiting("This member has not worked since healing was turned on.")
 	case v.Unmounted != "":
 		return waiting("Nothing is mounted at " + v.Unmounted + ", where the data belongs.")
-	case v.Paused:
+	case v.Pause.State == fact.Read:
 		return waiting("Scheduled jobs are paused.")
 	case v.Stopped && v.Begun.Action == "":
 		return waiting(stoppedByHand)
+	case v.Pause.IsUnread():
+		return waiting("The store cannot be read, and may have a pause: " + v.Pause.Reason() + ".")
 	}
 	return Choice{}
 }
@@ -83,8 +87,10 @@ func (v Vigil) hindrance(m Master) string {
 	hasBegun := v.Begun.Action != ""
 	isOwnPlan := hasBegun && m.Plan != nil && m.Plan.Leads && m.Plan.Adds.ID == v.Begun.Member.ID
 	switch {
-	case m.Store.Problem != "":
-		return "The store cannot be read: " + m.Store.Problem + "."
+	case m.Store.isUnread():
+		return "The store cannot be read: " + m.Store.problem() + "."
+	case m.PlanStatus.IsUnread():
+		return "A plan may be open, and cannot be read: " + m.PlanStatus.Reason() + "."
 	case m.Plan != nil && !isOwnPlan:
 		return "Plan " + m.Plan.ID + " is open."
 	case m.Blank:
@@ -187,6 +193,8 @@ func (d Disk) stake(side Side) string {
 		return ""
 	case d.Surplus != "":
 		return d.Surplus + "."
+	case d.SurplusStatus.IsUnread():
+		return d.describeUncompared()
 	case d.Cluster == "" && !slices.ContainsFunc(d.Voters, isListed):
 		return "Too little of it can be read to tell whether the others have all of it."
 	case d.Cluster != "" && d.Cluster != side.Cluster:

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"etcd-steward/internal/fact"
+
 	"etcd-steward/integration/lab"
 )
 
@@ -24,7 +26,7 @@ var (
 )
 
 func vigilOf(w *world) Vigil {
-	v := Vigil{Known: Side{Cluster: ours}, Free: 1 << 30}
+	v := Vigil{Known: Side{Cluster: ours}, Free: 1 << 30, Pause: none}
 	for _, n := range w.nodes {
 		v.Known.Members = append(v.Known.Members, Member{Name: n.name, Endpoint: "https://" + n.name + ":2379"})
 	}
@@ -51,7 +53,9 @@ func crashingNewborn(m *Master, v *Vigil) { m.Disk.Revision, v.Newborn = 300, tr
 
 func unlisted(m *Master, _ *Vigil) { m.Sides[0].Voters = m.Sides[0].Voters[1:] }
 
-func unreadable(m *Master, _ *Vigil) { m.Disk = Disk{State: Damaged, Damage: "junk"} }
+func unreadable(m *Master, _ *Vigil) {
+	m.Disk = Disk{State: Damaged, Damage: "junk", SurplusStatus: none}
+}
 
 var nights = []night{
 	{"nothing wrong", healthy, nil, Nothing, "works"},
@@ -74,11 +78,11 @@ var nights = []night{
 	{"another is down", []state{wiped, running, running, running, dead}, nil, Refuse, "another one is down"},
 	{"another joins", oneWiped, func(m *Master, _ *Vigil) { m.Sides[0].Learners = []Member{{}} }, Refuse, "joining"},
 	{"a break", oneWiped, func(m *Master, _ *Vigil) { broken(m) }, Refuse, "several histories"},
-	{"no store", oneWiped, func(m *Master, _ *Vigil) { m.Store.Problem = "down" }, Refuse, "cannot be read"},
+	{"no store", oneWiped, func(m *Master, _ *Vigil) { m.Store = Store{Configured: true, Problem: "down"} }, Refuse, "cannot be read"},
 	{"a plan", oneWiped, func(m *Master, _ *Vigil) { m.Plan = &Plan{ID: "p", Leads: true} }, Refuse, "p is open"},
 	{"foreign", oneWiped, func(m *Master, _ *Vigil) { m.Foreign = "k3s" }, Refuse, "k3s"},
 	{"never worked", oneWiped, func(_ *Master, v *Vigil) { v.Known = Side{} }, Refuse, "has not worked"},
-	{"paused", oneWiped, func(_ *Master, v *Vigil) { v.Paused = true }, Refuse, "paused"},
+	{"paused", oneWiped, func(_ *Master, v *Vigil) { v.Pause = fact.Found(true) }, Refuse, "paused"},
 	{"stopped", oneWiped, func(_ *Master, v *Vigil) { v.Stopped = true }, Refuse, "stopped"},
 	{"not mounted", oneWiped, func(_ *Master, v *Vigil) { v.Unmounted = "/data" }, Refuse, "mounted at /data"},
 	{"twice today", oneWiped, func(_ *Master, v *Vigil) { v.Recent = 2 }, Refuse, "2 times"},
@@ -111,9 +115,10 @@ func TestStoreOnlyDelaysHealing(t *testing.T) {
 	random := rand.New(rand.NewPCG(lab.Seed(t), 0))
 	for range 5000 {
 		m, v := nights[random.IntN(len(nights))].facts()
-		m.Store = Store{}
+		m.Store = NoStore()
 		alone := Heal(m, v)
 		m.Store = Store{
+			State:      fact.Read,
 			Configured: true, Revision: random.Int64N(3 * bump), Break: random.IntN(3) == 0,
 			Cluster: []string{ours, earlier}[random.IntN(2)], Members: m.Configured[random.IntN(3):],
 		}

@@ -8,6 +8,7 @@ import (
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/memberdata"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 )
 
@@ -28,7 +29,7 @@ func (s *scene) judge(side Side) Choice {
 	strays := slices.DeleteFunc(slices.Clone(absent), func(m Member) bool {
 		return s.sideOf(m) == nil || has(side.Voters, m)
 	})
-	critical := s.critical()
+	critical, doubted := s.critical(), s.doubted(side)
 	switch {
 	case len(strays) < len(absent):
 		return s.lacking(side, absent)
@@ -37,6 +38,8 @@ func (s *scene) judge(side Side) Choice {
 		c := s.elsewhere(fmt.Sprintf("The cluster works, but etcd still runs with other data on %s.", list(names)), names...)
 		c.Next = hint.F("to make it a member again, %s; or stop and disable etcd there", c.Next)
 		return c
+	case len(doubted) > 0:
+		return s.refuseDoubted(doubted)
 	case critical != nil:
 		f := critical.Findings[0]
 		c := refusal(fmt.Sprintf("All members work, but health finds %s on %s: %s.", f.Kind, critical.Host, f.Text),
@@ -48,17 +51,20 @@ func (s *scene) judge(side Side) Choice {
 			c.Patience += lineage.Grace
 		}
 		return c
-	case side.Revision == firstRevision && s.store.Problem != "":
+	case side.Revision == firstRevision && s.store.isUnread():
 		return refusal("The cluster works, but has never had a key. The store may have more, and cannot be read: "+
-			s.store.Problem+".", hint.Parse(s.store.Advice).Or(hint.F("{steward backup list}")))
+			s.store.problem()+".", s.store.repair())
 	}
 	return Choice{Order: Order{Action: Nothing}, Found: s.describeWhole(side)}
 }
 
 func (s *scene) describeWhole(side Side) string {
 	text := fmt.Sprintf("The cluster is whole: %s, at revision %d.", list(labels(side.Members)), side.Revision)
+	young := s.where(func(m Master) bool { return m.Disk.IsYoung && side.Has(m.Self) })
 	if side.Revision == firstRevision {
 		text += " It is empty, and has never had a key."
+	} else if len(young) > 0 {
+		text += " It is new: it began empty at " + term.Time(young[0].Disk.Founded) + "."
 	}
 	if len(side.Learners) > 0 {
 		text += " Not voting yet: " + list(labels(side.Learners)) + "."
@@ -67,7 +73,7 @@ func (s *scene) describeWhole(side Side) string {
 	if len(outside) > 0 {
 		text += " It has no member on " + list(hosts(outside)) + "."
 	}
-	return text
+	return text + s.describeUnread()
 }
 
 // absent returns the members that are expected on a side, and are not on it: its voters, its former ones,

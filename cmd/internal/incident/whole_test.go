@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/probe"
 	"etcd-steward/membership/health"
 )
@@ -22,7 +23,7 @@ func empty(m *Master) {
 
 func emptyWithoutStore(m *Master) {
 	empty(m)
-	m.Store = Store{}
+	m.Store = NoStore()
 }
 
 // abandoned is a restore to an earlier revision that was confirmed three writes ago.
@@ -82,7 +83,7 @@ var expectations = []situation{
 	},
 	{
 		name: "no backup is promised", states: healthy, want: FreeSpace, says: "NO BACKUP",
-		differs: func(m *Master) { m.Store, m.Sides[0].Alarms = Store{}, []string{"NOSPACE"} },
+		differs: func(m *Master) { m.Store, m.Sides[0].Alarms = NoStore(), []string{"NOSPACE"} },
 	},
 }
 
@@ -156,6 +157,7 @@ func (s *site) look(hosts []int, hasFirewall bool) (all []Master) {
 		own := s.answerOf(i)
 		v := &probe.View{Answers: []probe.Answer{own}}
 		m := Master{Host: siteMember(i).Name, Self: siteMember(i), Running: true, Former: s.former[i]}
+		m.Store, m.PlanStatus = NoStore(), none
 		for k := range s.leader {
 			m.Configured = append(m.Configured, siteMember(k))
 			if k != i && (!hasFirewall || s.leader[k] == s.leader[i]) {
@@ -164,6 +166,7 @@ func (s *site) look(hosts []int, hasFirewall bool) (all []Master) {
 		}
 		m.Self.ID, m.Sides = ID(own.MemberID), SidesOf(v)
 		m.Disk = Disk{State: InUse, Cluster: ID(own.ClusterID), Member: m.Self.ID, Revision: own.Revision}
+		m.Disk.SurplusStatus = none
 		all = append(all, m)
 	}
 	return all
@@ -292,7 +295,7 @@ func TestSeparateClusterIsAdopted(t *testing.T) {
 	t.Parallel()
 	s := &site{leader: []int{0, 1, 2}, isReachable: make([]bool, 3), former: make([][]Member, 3)}
 	masters := s.look([]int{0, 1, 2}, false)
-	masters[0].Store = Store{Configured: true, Revision: 30, Cluster: ours}
+	masters[0].Store = Store{State: fact.Read, Configured: true, Revision: 30, Cluster: ours}
 	c := Choose(masters, Wishes{})
 	if !slices.ContainsFunc(c.Histories, func(h History) bool { return h.Use == UseStore }) {
 		t.Errorf("the store is not among %v", c.Histories)
@@ -319,7 +322,7 @@ func TestBreakAfterAdoption(t *testing.T) {
 	t.Parallel()
 	s := &site{leader: []int{0, 1, 2}, isReachable: make([]bool, 3), former: make([][]Member, 3)}
 	masters := s.look([]int{0, 1, 2}, false)
-	masters[0].Store = Store{Configured: true, Revision: 30, Cluster: ours, Break: true}
+	masters[0].Store = Store{State: fact.Read, Configured: true, Revision: 30, Cluster: ours, Break: true}
 	w := Wishes{Use: "m1", Tried: []Attempt{{Adopt, "m1"}}}
 	c := Choose(masters, w)
 	if c.Action == Adopt {

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/memberdata"
 )
 
@@ -16,6 +19,8 @@ type world struct {
 	voters  []Member
 	// stored is the store's revision; 0 without a store.
 	stored int64
+	// replaced are the clusters that the store had before restores.
+	replaced []string
 }
 
 // A node is a machine.
@@ -46,7 +51,7 @@ const (
 
 // newWorld has one master in each state. All data is equal.
 func newWorld(states ...state) *world {
-	w := &world{cluster: ours, stored: bump + 100}
+	w := &world{cluster: ours, stored: bump + 100, replaced: []string{earlier}}
 	for i, s := range states {
 		n := &node{name: fmt.Sprint("m", i+1), state: s, cluster: ours, revision: bump + 100}
 		w.nodes, w.voters = append(w.nodes, n), append(w.voters, n.member())
@@ -105,14 +110,37 @@ func (w *world) look(names ...string) (all []Master) {
 	return all
 }
 
+var (
+	none = fact.Found(false)
+	// firstBackup is that of the current cluster.
+	firstBackup = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+)
+
+func (w *world) store() Store {
+	if w.stored == 0 {
+		return Store{State: fact.Absent, KitStatus: none}
+	}
+	s := Store{
+		State: fact.Read, Configured: true, Revision: w.stored, Cluster: w.cluster, Timeline: "t",
+		Members: w.voters, KitStatus: fact.Found(true),
+		Clusters: lineage.Clusters{{
+			ID: w.cluster, Verdict: lineage.Verdict{Relation: lineage.Continues},
+			Since: firstBackup, IsTrusted: true,
+		}},
+	}
+	for _, id := range w.replaced {
+		verdict := lineage.Verdict{Relation: lineage.Replaced, Successor: w.cluster}
+		s.Clusters = append(s.Clusters, lineage.Stored{ID: id, Verdict: verdict, Revision: 500})
+	}
+	return s
+}
+
 func (w *world) factsOf(n *node) Master {
 	m := Master{
 		Host: n.name, Self: Member{Name: n.name, PeerURL: n.member().PeerURL}, Running: n.state == running,
 		Sides: w.sides(), Disk: Disk{State: NoData, Dir: "/var/lib/etcd"}, Configured: w.voters,
 	}
-	if w.stored > 0 {
-		m.Store = Store{Configured: true, Revision: w.stored, Cluster: w.cluster, Timeline: "t", Members: w.voters}
-	}
+	m.Store = w.store()
 	if n.hasData() {
 		m.Disk = Disk{
 			State: map[state]memberdata.State{running: InUse, stopped: Sound, damaged: Damaged}[n.state],
@@ -120,6 +148,7 @@ func (w *world) factsOf(n *node) Master {
 			Revision: n.revision, Reach: n.revision, Index: uint64(n.revision),
 		}
 	}
+	m.PlanStatus, m.Disk.SurplusStatus = none, none
 	if n.state == damaged {
 		m.Disk.Damage = "a page is torn"
 	}
@@ -181,6 +210,7 @@ func (w *world) restore(c Choice, planner *node) {
 	if c.Members != nil {
 		members = c.Members
 	}
+	w.replaced = append(w.replaced, w.cluster)
 	w.cluster += "r"
 	w.voters = nil
 	for _, m := range members {

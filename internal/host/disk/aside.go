@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -67,6 +68,13 @@ func (d Dir) AsideCommands(suffix string) [][]string {
 func IsAside(name string) bool {
 	return strings.HasPrefix(name, asideInside) && !strings.HasSuffix(name, asidePart)
 }
+
+// ownName matches the names that SetAside makes with an AsideSuffix, and those of steward's working
+// directories.
+var ownName = regexp.MustCompile(`(^|\.)bak-\d{8}T\d{6}Z|\.steward-`)
+
+// IsNamedBySteward reports whether steward has made a directory. A person's etcd.bak-monday does not count.
+func IsNamedBySteward(name string) bool { return ownName.MatchString(name) }
 
 func checkSuffix(dir, suffix string) error {
 	if suffix == "" || strings.ContainsAny(suffix, "/\x00") {

@@ -36,6 +36,8 @@ type Checkup struct {
 	Hint func(error) string
 	// Memory is what stewardd remembers of the repository. Commands leave it nil, and its file is read.
 	Memory *memory.Memory
+	// Own is this machine's member, if its log could be read.
+	Own Founder
 
 	pending chan *health.Backup   // the store's answer to an earlier examination
 	facts   atomic.Pointer[Facts] // the last that were read
@@ -53,7 +55,7 @@ type Options struct {
 func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) {
 	in := health.Input{Place: k.Place, Forced: k.Machine.Forced(), Owner: k.Machine.Owner}
 	in.InstallerKey = k.Machine.MissingInstallerKey()
-	*aside.Of(&in) = k.Machine.Unread()
+	aside.Of(&in).Unread = k.Machine.Unread()
 	var own *status.Document
 	var wg sync.WaitGroup
 	wg.Go(func() { own = status.Ask(ctx, k.Config.Listen) })
@@ -72,6 +74,7 @@ func (k *Checkup) Examine(ctx context.Context, o Options) (health.Input, error) 
 	if f := k.facts.Load(); f != nil {
 		history = f.History
 		if shared = f.Jobs; in.Backup == &f.Backup {
+			f.founded = k.Own.foundingOf(v)
 			f.CompareLive(ctx, k.Access, v)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/lineage"
@@ -35,14 +36,50 @@ func describeBreak(b lineage.Break) string {
 	return fmt.Sprintf("%s; before: %s; after: %s", b.Cause, b.Before, b.After)
 }
 
+// History returns that of the last reading of the store; nil if there was none.
+func (k *Checkup) History() *lineage.History {
+	if f := k.facts.Load(); f != nil {
+		return f.History
+	}
+	return nil
+}
+
+// A Founder is a member whose cluster began empty.
+type Founder struct {
+	// Serves reports whether one of some endpoints is the member's.
+	Serves  func(endpoints []string) bool
+	Founded time.Time
+}
+
+// foundingOf returns zero unless the member speaks for the surveyed cluster.
+func (m Founder) foundingOf(v *probe.View) time.Time {
+	isOwn := func(a *probe.Answer) bool { return m.Serves([]string{a.Endpoint}) }
+	if m.Founded.IsZero() || !slices.ContainsFunc(sides.Of(v).Sides[0], isOwn) {
+		return time.Time{}
+	}
+	return m.Founded
+}
+
 // Contradicts reports whether a view seems not to continue the stored history. A member that lags looks the
 // same.
 func Contradicts(h *lineage.History, v *probe.View) bool {
-	return h != nil && v != nil && slices.ContainsFunc(sides.Of(v).Sides[0], func(a *probe.Answer) bool {
-		c := lineage.ClusterOf(a, object.Revision(a.Revision), "")
-		_, found := h.Compare(c)
-		return (found || h.Mismatch(c) != "") && a.Quorum
-	})
+	return contradiction(h, v, time.Time{}) != ""
+}
+
+func contradiction(h *lineage.History, v *probe.View, founded time.Time) string {
+	if h == nil || v == nil {
+		return ""
+	}
+	host, _ := os.Hostname()
+	for _, a := range sides.Of(v).Sides[0] {
+		c := lineage.ClusterOf(a, object.Revision(a.Revision), host)
+		c.Founded = founded
+		open, _ := h.Compare(c)
+		if why := cmp.Or(open.Cause, h.Mismatch(c)); why != "" && a.Quorum {
+			return why
+		}
+	}
+	return ""
 }
 
 // CompareLive adds the break that a running cluster is, if the store does not show it yet, and returns its
@@ -54,7 +91,8 @@ func (f *Facts) CompareLive(ctx context.Context, a probe.Access, v *probe.View) 
 	if f.History != nil && v != nil {
 		f.Backup.ClaimedByOther = f.History.CannotRelate(ctx, object.ClusterID(v.Agreed().ClusterID))
 	}
-	if !Contradicts(f.History, v) {
+	suspected := contradiction(f.History, v, f.founded)
+	if suspected == "" {
 		f.countLive(ctx, a, v)
 		return c, ""
 	}
@@ -62,8 +100,10 @@ func (f *Facts) CompareLive(ctx context.Context, a probe.Access, v *probe.View) 
 	c, ok := lineage.Ask(ctx,
 		func(ctx context.Context) (*probe.View, error) { return probe.Look(ctx, a, probe.Options{}) }, host)
 	if !ok {
+		f.Backup.Unchecked = cmp.Or(f.Backup.Unchecked, suspected+", and no quorum has answered a second time")
 		return c, ""
 	}
+	c.Founded = f.founded
 	open, found := f.History.Compare(c)
 	f.Backup.Restored = c.Unwritten > 0
 	if found && len(f.Backup.Breaks) == 0 {

@@ -33,7 +33,8 @@ type Facts struct {
 	// Memory is that of this machine's stewardd after these facts; zero if it does not know the store.
 	Memory memory.Memory
 
-	counts []keydrop.Count // of recent snapshots
+	counts  []keydrop.Count // of recent snapshots
+	founded time.Time       // when the surveyed cluster began empty, if that is known
 }
 
 // reader collects the facts of one repository.

@@ -59,7 +59,7 @@ func (c *cluster) look(masters int) (all []incident.Master) {
 				Configured: true, Revision: revision, Cluster: clusterID, Members: c.voters,
 			}
 		}
-		all = append(all, m)
+		all = append(all, m.Completed())
 	}
 	return all
 }

@@ -20,7 +20,7 @@ const fstab = "/etc/fstab"
 // directory then looks empty, and says nothing about the data.
 func MissingMount(m *host.Machine, e *host.Workload) *incident.Cause {
 	for _, dir := range directoriesOf(e) {
-		cause := findMissingMount(m, dir)
+		cause := UnmountedAbove(m, dir)
 		if cause != nil {
 			return cause
 		}
@@ -28,7 +28,8 @@ func MissingMount(m *host.Machine, e *host.Workload) *incident.Cause {
 	return nil
 }
 
-func findMissingMount(m *host.Machine, dir string) *incident.Cause {
+// UnmountedAbove returns nil unless a directory belongs on a file system that is not there.
+func UnmountedAbove(m *host.Machine, dir string) *incident.Cause {
 	paths := []string{path.Clean(dir)}
 	target, err := disk.FollowLinks(m.Path(dir))
 	if err == nil && m.Root == "/" {

@@ -20,6 +20,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
@@ -28,8 +29,10 @@ import (
 	"etcd-steward/restore/survivor"
 )
 
-// A Surplus is what only a data directory has.
+// A Surplus is what only a data directory has. Its state is absent if nothing shows such writes, and unread
+// if the cluster could not be asked.
 type Surplus struct {
+	fact.Status
 	Dir      string
 	Evidence string
 
@@ -38,55 +41,64 @@ type Surplus struct {
 	revision revision.Revision
 }
 
-func (s *Surplus) String() string {
+func (s Surplus) String() string {
+	if s.IsUnread() {
+		return fmt.Sprintf("%s may have writes that the running cluster lacks, and could not be compared: %s", s.Dir,
+			s.Reason())
+	}
 	return fmt.Sprintf("%s has writes that the running cluster lacks: %s", s.Dir, s.Evidence)
 }
 
 // Save returns the command that keeps the writes.
-func (s *Surplus) Save() hint.Text {
+func (s Surplus) Save() hint.Text {
 	return hint.F("save them first: {steward restore survivor --from %s --to survivor.db}", s.Dir)
 }
 
-// Find compares this machine's etcd, which may be nil, with the cluster of a survey. It returns nil unless
-// the directory is of that cluster's ID and proves a loss. An etcd that answers is compared by package sides.
+// Find compares this machine's etcd, which may be nil, with the cluster of a survey. Only a directory with
+// that cluster's ID can prove a loss. An etcd that answers is compared by package sides.
 func Find(ctx context.Context, m *host.Machine, e *host.Workload, access probe.Access, v *probe.View,
-) *Surplus {
+) Surplus {
+	none := Surplus{Status: fact.Found(false)}
 	if e == nil {
-		return nil
+		return none
 	}
-	id, err := m.Whose(e)
-	if err != nil || id.Cluster != v.Agreed().ClusterID || v.ByID(id.Member) != nil {
-		return nil
-	}
+	id, unknown := m.Whose(e)
 	dir, err := e.DataDir()
-	if err != nil {
-		return nil
+	switch {
+	case unknown != nil, err != nil: // no cluster can be compared with such a directory
+		return none
+	case len(v.Answering()) == 0:
+		return Surplus{Dir: m.Path(dir), Status: fact.Failed(errNoQuorum)}
+	case id.Cluster != v.Agreed().ClusterID, v.ByID(id.Member) != nil:
+		return none
 	}
 	wal, _ := e.WALDir() // Whose has read it
 	return Compare(ctx, m.Path(dir), m.Path(cmp.Or(wal, datadir.WALPath(dir))), access, v)
 }
 
+var errNoQuorum = errors.New("no member with a quorum answers")
+
 // Compare is Find for a directory that is known to be of the surveyed cluster, and whose etcd is stopped.
-func Compare(ctx context.Context, dir, wal string, access probe.Access, v *probe.View) *Surplus {
+func Compare(ctx context.Context, dir, wal string, access probe.Access, v *probe.View) Surplus {
 	speakers := sides.Of(v).Sides[0]
 	i := slices.IndexFunc(speakers, func(a *probe.Answer) bool { return a.Quorum })
 	if i < 0 {
-		return nil
+		return Surplus{Dir: dir, Status: fact.Failed(errNoQuorum)}
 	}
 	// The directory is read first, so that a sound cluster has all of it, even if its etcd still runs.
 	had := readDirectory(ctx, dir, wal)
 	conn, err := probe.DialURL(ctx, access, speakers[i].Endpoint, speakers[i].MemberID)
 	if err != nil {
-		return nil
+		return Surplus{Dir: dir, Status: fact.Failed(err)}
 	}
 	defer func() { _ = conn.Close() }()
 	conn.Limit = requestTimeout
-	evidence := had.exceeds(ctx, conn)
-	if evidence == "" {
-		return nil
+	evidence, err := had.exceeds(ctx, conn)
+	if err != nil {
+		return Surplus{Dir: dir, Status: fact.Failed(err)}
 	}
-	return &Surplus{
-		Dir: dir, Evidence: evidence,
+	return Surplus{
+		Status: fact.Found(evidence != ""), Dir: dir, Evidence: evidence,
 		cluster: object.ClusterID(speakers[i].ClusterID), written: had.written, revision: had.revision,
 	}
 }
@@ -132,47 +144,49 @@ func readDirectory(ctx context.Context, dir, wal string) (d directory) {
 }
 
 // exceeds returns what the directory has and a member with a quorum lacks; "" if nothing shows that.
-func (d directory) exceeds(ctx context.Context, conn *probe.Conn) string {
+func (d directory) exceeds(ctx context.Context, conn *probe.Conn) (string, error) {
 	keys := pb.NewKVClient(conn)
 	_, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte{0}}) // it has caught up afterwards
 	if err != nil {
-		return ""
+		return "", err
 	}
 	status, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
 	now := revision.Revision(status.GetHeader().GetRevision())
 	switch {
 	case err != nil:
-		return ""
+		return "", err
 	case d.revision > now:
-		return fmt.Sprintf("at least %d, since it is at revision %d and the cluster at %d", d.revision-now, d.revision, now)
+		return fmt.Sprintf("at least %d, since it is at revision %d and the cluster at %d", d.revision-now, d.revision, now), nil
 	case d.revision == 0 && d.committed > status.RaftIndex: // weaker, since a restore begins a new log too
-		return fmt.Sprintf("it has committed %d raft entries, and the cluster only %d", d.committed, status.RaftIndex)
+		return fmt.Sprintf("it has committed %d raft entries, and the cluster only %d", d.committed, status.RaftIndex), nil
 	}
 	for _, kv := range d.writes {
-		if lacks(ctx, keys, kv) {
-			return fmt.Sprintf("up to %d, such as that to %.128q at revision %d", d.revision-1, kv.Key, kv.ModRevision)
+		isLacking, err := lacks(ctx, keys, kv)
+		if isLacking || err != nil {
+			return fmt.Sprintf("up to %d, such as that to %.128q at revision %d", d.revision-1, kv.Key, kv.ModRevision), err
 		}
 	}
-	return ""
+	return "", ctx.Err() // the end of the time also ends the reading of the directory
 }
 
 // lacks reports whether a cluster certainly never had a write. It may have outgrown its revision since.
-func lacks(ctx context.Context, keys pb.KVClient, write *mvccpb.KeyValue) bool {
+func lacks(ctx context.Context, keys pb.KVClient, write *mvccpb.KeyValue) (bool, error) {
 	then, err := keys.Range(ctx, &pb.RangeRequest{
 		Key: write.Key, Revision: write.ModRevision, KeysOnly: true,
 	})
 	if err == nil {
-		return len(then.Kvs) == 0 || then.Kvs[0].ModRevision != write.ModRevision
+		return len(then.Kvs) == 0 || then.Kvs[0].ModRevision != write.ModRevision, nil
 	}
 	now, err := keys.Range(ctx, &pb.RangeRequest{Key: write.Key, KeysOnly: true})
 	if err != nil || len(now.Kvs) == 0 || now.Kvs[0].CreateRevision > write.ModRevision {
-		return false // it may have been deleted since
+		return false, err // it may have been deleted since
 	}
-	return now.Kvs[0].CreateRevision != write.CreateRevision || now.Kvs[0].ModRevision < write.ModRevision
+	kv := now.Kvs[0]
+	return kv.CreateRevision != write.CreateRevision || kv.ModRevision < write.ModRevision, nil
 }
 
 // IsExplained reports whether a person has restored or accepted the cluster since the directory was in use.
-func (s *Surplus) IsExplained(ctx context.Context, open func(context.Context) (*repo.Repo, error)) bool {
+func (s Surplus) IsExplained(ctx context.Context, open func(context.Context) (*repo.Repo, error)) bool {
 	r, err := open(ctx)
 	if err != nil {
 		return false

@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/probe"
 	"etcd-steward/restore/datadir"
 )
@@ -38,7 +39,7 @@ func TestCompare(t *testing.T) {
 		access := probe.Access{Endpoints: c.Endpoints(), Timeout: time.Minute}
 		got := Compare(ctx, dir, datadir.WALPath(dir), access,
 			forge.Must(probe.Look(ctx, access, probe.Options{})))
-		if (got == nil) != (want == "") || got != nil && !strings.Contains(got.Evidence, want) {
+		if got.Status != fact.Found(want != "") || !strings.Contains(got.Evidence, want) {
 			t.Errorf("%s: got %v, want %q", when, got, want)
 		}
 	}
@@ -58,4 +59,12 @@ func TestCompare(t *testing.T) {
 	expect("it has outgrown the directory", `"b9"`)
 	forge.Must(cli.Compact(ctx, last))
 	expect("it has compacted, too", `"b4"`)
+
+	access := probe.Access{Endpoints: c.Endpoints(), Timeout: time.Minute}
+	seen := forge.Must(probe.Look(ctx, access, probe.Options{}))
+	access.Timeout = time.Second
+	c.Stop(0)
+	if got := Compare(ctx, dir, datadir.WALPath(dir), access, seen); !got.IsUnread() {
+		t.Errorf("the cluster has fallen silent: got %+v", got)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/manifest"
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/anyfile"
@@ -88,6 +89,9 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 	if err != nil {
 		return err
 	}
+	if o.adopt && o.file.Name == "" {
+		acceptFounding(s, m)
+	}
 	var kept keep.Keep
 	if o.keep.length > 0 {
 		r, err := s.IntactRepository(ctx)
@@ -116,6 +120,19 @@ func (o *createOptions) run(ctx context.Context, s *command.Session) error {
 		return command.Wanting(hint.F("{steward backup list}"), "the backup is stored, but data may be lost")
 	}
 	return err
+}
+
+// acceptFounding keeps the acceptance on this master too, where it also holds while the store is down.
+func acceptFounding(s *command.Session, adopted *manifest.Manifest) {
+	m := s.Machine()
+	e, err := m.Named(s.EtcdName())
+	if err != nil || e == nil {
+		return
+	}
+	id, err := m.Whose(e)
+	if err == nil && id.Cluster == uint64(adopted.Timeline.Cluster) {
+		_ = examiner.FoundingOf(m, e).Accept(s.StateDir()) // only root can; others have the store's record
+	}
 }
 
 func (o *createOptions) checkFlags(c *command.Call) error {

@@ -19,6 +19,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/memberdata"
 	"etcd-steward/internal/rootdir"
@@ -53,6 +54,26 @@ type Result struct {
 
 // Directory says what state a data directory is in. It changes nothing there.
 func Directory(ctx context.Context, q Request) Result {
+	r := checkFiles(ctx, q)
+	info, err := os.Stat(q.db())
+	if err == nil && r.State != memberdata.Empty && r.State != memberdata.InUse {
+		r.Written = info.ModTime().UTC()
+		member := filepath.Dir(filepath.Dir(q.db()))
+		r.Founded = readFounding(member, cmp.Or(q.WALDir, filepath.Join(member, "wal"))).At
+	}
+	return r
+}
+
+// db also finds the database if Dir is a directory "member" under another name.
+func (q Request) db() string {
+	usual, inside := datadir.DBPath(q.Dir), filepath.Join(q.Dir, "snap", "db")
+	if !disk.Exists(usual) && disk.Exists(inside) {
+		return inside
+	}
+	return usual
+}
+
+func checkFiles(ctx context.Context, q Request) Result {
 	if q.Thorough == nil {
 		return checkQuickly(ctx, q)
 	}
@@ -95,7 +116,7 @@ func checkQuickly(ctx context.Context, q Request) Result {
 		return Result{Disk: incident.Disk{State: memberdata.InUse, Dir: q.Dir}}
 	}
 	if err == nil && read.Damage != "" {
-		err = readThrough(datadir.DBPath(q.Dir))
+		err = readThrough(q.db())
 	}
 	if err != nil {
 		return Result{Disk: incident.Disk{State: memberdata.NotChecked, Dir: q.Dir, Unchecked: err.Error()}}
@@ -105,7 +126,7 @@ func checkQuickly(ctx context.Context, q Request) Result {
 	state := memberdata.Reading{
 		Damaged: damage != "", LogUnreadable: read.LogDamage != "",
 		LastIndex: read.Last.Index, LogHasWrites: read.LogHasWrites(),
-		DatabaseUsed: read.Info.Revision > 1 || !isNew(datadir.DBPath(q.Dir)),
+		DatabaseUsed: read.Info.Revision > 1 || !isNew(q.db()),
 		Listed:       slices.ContainsFunc(read.Members, isOwn),
 	}.State()
 	if state == memberdata.Empty {

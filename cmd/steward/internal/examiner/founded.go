@@ -11,8 +11,8 @@ import (
 	"etcd-steward/restore/survivor"
 )
 
-// Founded returns when a cluster began empty in an etcd's directory, if it has accepted only expected writes.
-// Otherwise it returns the zero time.
+// Founded is the narrow test on which healing gives data up without a person. It returns when a cluster began
+// empty in an etcd's directory, if it has accepted only expected writes. Otherwise it returns the zero time.
 func Founded(m *host.Machine, e *host.Workload, isExpected func(key string, value []byte) bool) time.Time {
 	member, wal := LogOf(m, e)
 	// etcd changes the directory "member" only at its first start.

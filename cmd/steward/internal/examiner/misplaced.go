@@ -15,8 +15,8 @@ import (
 var usualDirectories = []string{"/var/lib/etcd", "/var/lib/etcd/default", "/var/lib/etcd/default.etcd"}
 
 // Misplaced looks for a member's sound data where its settings do not lead. That tells a master which has
-// lost its unit, or has a wrong path, from one that has lost its data. The settings must lead to no key; e is
-// nil if the machine has none.
+// lost its unit, or has a wrong path, from one that has lost its data. The settings must lead to no key, or
+// to a doubted cluster; e is nil if the machine has none.
 func Misplaced(ctx context.Context, m *host.Machine, e *host.Workload, known incident.Master,
 ) *incident.Cause {
 	find := func(cause incident.Cause, dirs ...string) *incident.Cause {
@@ -53,6 +53,9 @@ func Misplaced(ctx context.Context, m *host.Machine, e *host.Workload, known inc
 	cause := incident.Cause{
 		Text: "etcd's data-dir is the empty " + dir, File: e.Settings["data-dir"].Source,
 		Remedy: []string{"correct that setting and restart etcd, or move the data there"},
+	}
+	if known.Disk.Revision > 1 {
+		cause.Text = "etcd's data-dir is " + dir + ", where a cluster has begun anew"
 	}
 	if e.Value("data-dir") == "" {
 		cause.File, cause.Remedy = e.File(), []string{"put etcd's settings back, and restart etcd"}

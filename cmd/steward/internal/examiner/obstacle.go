@@ -3,6 +3,7 @@ package examiner
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/incident/diagnosis"
@@ -20,12 +21,17 @@ type Member struct {
 	// Ended is the result of [diagnosis.Start.Ended].
 	Ended *incident.Cause
 	Roles []check.Result
+	// Doubt is that about an etcd that runs.
+	Doubt Doubt
 }
 
 // FindObstacle adds to a master's facts what would keep its etcd from working, whatever its data. A disk
 // that is not where the data is becomes one that was not checked.
 func (m Member) FindObstacle(ctx context.Context, f *incident.Master) {
-	m.findMisplaced(ctx, f)
+	runs := f.Disk.State == incident.InUse
+	if !runs {
+		m.findMisplaced(ctx, f)
+	}
 	if m.Etcd == nil || f.Blank {
 		return
 	}
@@ -39,10 +45,32 @@ func (m Member) FindObstacle(ctx context.Context, f *incident.Master) {
 		voters := incident.Voters([]incident.Master{*f})
 		f.Obstacle = cmp.Or(Unreachable(m.Etcd, f.Disk, voters), f.Obstacle)
 	}
+	if runs {
+		m.addDoubt(ctx, f)
+		return
+	}
 	missing := diagnosis.MissingMount(m.Machine, m.Etcd)
 	// An API server fills an empty etcd within seconds.
 	if missing != nil && (hasNoKey(f.Disk) || IsNewborn(m.Machine, m.Etcd)) {
 		misdirect(f, missing, missing.Text)
+	}
+}
+
+// addDoubt also makes the doubt an obstacle if a mount or a setting brings the data back. New data would then
+// go to the wrong place.
+func (m Member) addDoubt(ctx context.Context, f *incident.Master) {
+	f.Doubt = m.Doubt.Cause
+	isInUsualPlace := func(d EarlierData) bool { return slices.Contains(usualDirectories, d.Dir) }
+	switch {
+	case f.Doubt == nil:
+	case f.Doubt.Kind == incident.OfMount:
+		f.Obstacle = f.Doubt
+	case slices.ContainsFunc(m.Doubt.Earlier, isInUsualPlace):
+		known := *f
+		isBegunAnew := func(s incident.Side) bool { return s.Has(f.Self) && s.Cluster == f.Disk.Cluster }
+		known.Sides = slices.DeleteFunc(slices.Clone(f.Sides), isBegunAnew)
+		setting := Misplaced(ctx, m.Machine, m.Etcd, known)
+		f.Doubt, f.Obstacle = cmp.Or(setting, f.Doubt), cmp.Or(setting, f.Obstacle)
 	}
 }
 
@@ -58,17 +86,13 @@ func (m Member) findMisplaced(ctx context.Context, f *incident.Master) {
 	}
 }
 
-// hasNoKey reports whether etcd's directory is known to have none. One that has some is where the data is,
-// whatever /etc/fstab or another directory says.
+// hasNoKey reports whether a stopped etcd's directory is known to have none.
 func hasNoKey(d incident.Disk) bool {
-	isUnread := d.Revision == 0 && (d.State == incident.InUse || d.State == incident.Damaged)
-	return d.Revision <= 1 && !isUnread
+	return d.Revision <= 1 && (d.Revision != 0 || d.State != incident.Damaged)
 }
 
 // misdirect records that the data is not in etcd's directory, which is then no evidence.
 func misdirect(f *incident.Master, cause *incident.Cause, why string) {
 	f.Obstacle = cause
-	if f.Disk.State != incident.InUse {
-		f.Disk = incident.Disk{State: incident.NotChecked, Dir: cmp.Or(f.Disk.Dir, "the data"), Unchecked: why}
-	}
+	f.Disk = incident.Disk{State: incident.NotChecked, Dir: cmp.Or(f.Disk.Dir, "the data"), Unchecked: why}
 }

@@ -4,16 +4,27 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/backup/inventory"
+	"etcd-steward/internal/backup/lineage"
+	"etcd-steward/internal/fact"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/memberdata"
+	"etcd-steward/internal/probe"
+	"etcd-steward/internal/sides"
+	"etcd-steward/internal/term"
 	"etcd-steward/restore/survivor"
 )
 
@@ -33,8 +44,8 @@ type StoreFacts struct {
 	incident.Store
 	// Err is the Problem: why the store cannot be read.
 	Err error
-	// Incomplete is why the facts may lack backups, members or a break, although the store can be read.
-	Incomplete error
+	// History is nil if the store was not read, or is empty.
+	History *lineage.History
 	// HasBackups includes those that cannot be used.
 	HasBackups bool
 	// Repo and Point are nil without a backup that can be used.
@@ -42,11 +53,14 @@ type StoreFacts struct {
 	Point *point.Located
 	// ClientURLs are those of the point's members.
 	ClientURLs []string
+
+	// location is the store's URL as the daemon spells it.
+	location string
 }
 
-// Store reads the facts of the session's store. They are zero if none is configured.
+// Store reads the facts of the session's store.
 func Store(ctx context.Context, s *command.Session, which Stores) StoreFacts {
-	var f StoreFacts
+	f := StoreFacts{Store: incident.NoStore()}
 	if s.Config.Store == "" {
 		return f
 	}
@@ -56,11 +70,59 @@ func Store(ctx context.Context, s *command.Session, which Stores) StoreFacts {
 		err = f.read(ctx, r)
 	}
 	if err != nil {
-		f.Err = err
-		f.Problem = err.Error()
-		f.Advice = s.Complete(command.AdviceFor(err)).String()
+		advice := s.Complete(command.AdviceFor(err)).String()
+		unread := incident.Store{Configured: true, Problem: err.Error(), Advice: advice}
+		return StoreFacts{Store: unread, Err: err}
 	}
 	return f
+}
+
+// ExplainEmptiness adds the signs on a master that a store without backups has had some.
+func (f *StoreFacts) ExplainEmptiness(s *command.Session) {
+	if !f.Configured || f.HasBackups {
+		return
+	}
+	known := remembered(s)
+	newest := cmp.Or(append(known.Lost, known.Newest.ID)...)
+	if f.Err == nil && newest != "" && strings.HasPrefix(known.Store, f.location) {
+		f.Incomplete = fmt.Sprintf("stewardd remembers backup %s of %s there", newest, term.Time(newest.Time()))
+		f.Advice = hint.F("mount the store, or correct its address: {steward config show}").String()
+	}
+	missing := diagnosis.UnmountedAbove(s.Machine(), store.Directory(s.Config.Store))
+	if missing != nil {
+		f.Incomplete = missing.Text + ", although " + missing.File + " says so"
+		f.Advice = missing.Text + ", so mount it"
+	}
+}
+
+// CompareRunning adds the break that the members of a survey are, if the store does not show it yet. A member
+// tells its revision before it catches up, so another survey must lie between the reading and this one.
+// founded is when this master's own member began empty, and own its ID.
+func (f *StoreFacts) CompareRunning(v *probe.View, own string, founded time.Time) {
+	if f.History == nil {
+		return
+	}
+	for _, a := range sides.Of(v).Sides[0] {
+		c := lineage.ClusterOf(a, object.Revision(a.Revision), command.Hostname())
+		if incident.ID(a.MemberID) == own {
+			c.Founded = founded
+		}
+		_, isBreak := f.History.Compare(c)
+		f.Break = f.Break || (isBreak && a.Quorum)
+	}
+	// A stray etcd was never backed up, and the cluster that it contradicts goes on.
+	isStray := func(b lineage.Break) bool { return b.Stray != "" }
+	f.Break = f.Break && !slices.ContainsFunc(f.History.Open(), isStray)
+}
+
+// Clusters reads only what a verdict needs.
+func Clusters(ctx context.Context, r *repo.Repo) (lineage.Clusters, error) {
+	inv, err := inventory.OfBackups(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	history, err := inv.WholeHistory(ctx)
+	return history.Clusters(), err
 }
 
 func open(ctx context.Context, s *command.Session, which Stores) (*repo.Repo, error) {
@@ -84,14 +146,17 @@ func (f *StoreFacts) read(ctx context.Context, r *repo.Repo) error {
 		return err
 	}
 	c := inv.Catalog
+	f.location = r.Store().String()
 	objects := len(c.Backups()) + len(c.Segments) + len(c.Recorded) + c.ImplausibleCount + inv.Omitted
 	f.HasBackups = objects > 0 || len(r.Documents().Ignored()) > 0
 	if !f.HasBackups {
 		return nil
 	}
-	history, err := inv.WholeHistory(ctx)
-	f.Incomplete = err
-	f.Break = err == nil && len(history.Open()) > 0
+	f.History, err = inv.WholeHistory(ctx)
+	if err != nil {
+		return err
+	}
+	f.Break, f.Clusters = len(f.History.Open()) > 0, f.History.Clusters()
 	inv.Unattended = true // a break is a fact here, and no question
 	at, err := point.Locate(ctx, inv.Repo, point.Point{}, point.Options{})
 	if err != nil {
@@ -99,7 +164,7 @@ func (f *StoreFacts) read(ctx context.Context, r *repo.Repo) error {
 		if !errors.Is(unlisted, inventory.ErrNone) {
 			return err
 		}
-		f.Incomplete = err
+		f.Incomplete = err.Error()
 		return nil
 	}
 	f.Repo, f.Point = inv.Repo, at
@@ -108,7 +173,7 @@ func (f *StoreFacts) read(ctx context.Context, r *repo.Repo) error {
 }
 
 func (f *StoreFacts) describe(ctx context.Context, at *point.Located) {
-	f.Revision = int64(at.Revision)
+	f.State, f.Revision = fact.Read, int64(at.Revision)
 	f.AsOf = at.AsOf
 	f.Cluster = incident.ID(uint64(at.Timeline.Cluster))
 	f.Timeline = at.Timeline.String()
@@ -116,7 +181,7 @@ func (f *StoreFacts) describe(ctx context.Context, at *point.Located) {
 	noted := len(at.Notes)
 	at.ReadMembers(ctx)
 	if len(at.Notes) > noted {
-		f.Incomplete = errors.New(at.Notes[noted])
+		f.Incomplete = at.Notes[noted]
 	}
 	for _, m := range at.Members() {
 		f.Members = append(f.Members, incident.Member{Name: m.Name, PeerURL: cmp.Or(m.PeerURLs...)})

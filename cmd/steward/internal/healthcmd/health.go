@@ -12,6 +12,7 @@ import (
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/screen"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -96,6 +97,10 @@ func newCheckup(s *command.Session) (*checkup.Checkup, error) {
 		return nil, err
 	}
 	k.Place = command.RestorePlace(s, k.Machine)
+	own, _ := k.Machine.Named(s.EtcdName()) // without one, no log tells how the cluster began
+	if own != nil {
+		k.Own = checkup.Founder{Serves: own.Serves, Founded: examiner.FoundingOf(k.Machine, own).At}
+	}
 	if !k.Cluster.IsJanitor() {
 		k.Access, err = s.ReadAccess()
 	}

@@ -4,15 +4,22 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"etcd-steward/cmd/internal/health/checkup"
+	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/incident/surplus"
 	"etcd-steward/cmd/internal/restore/leftout"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/internal/aside"
+	"etcd-steward/internal/fact"
+	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/membership/health"
 	"etcd-steward/membership/health/doctor/logs"
 	"etcd-steward/membership/pki/check"
@@ -21,26 +28,60 @@ import (
 
 // examineMachine adds what only root can find out on a master, and stewardd therefore cannot.
 func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup, in *health.Input) {
-	ctx, cancel := s.SurveyContext(ctx)
+	// Reading a data directory can take longer than a survey, and is rarely needed.
+	reading, cancel := context.WithTimeout(ctx, max(thoroughTimeout, s.Flags.Timeout))
+	defer cancel()
+	ctx, cancel = s.SurveyContext(ctx)
 	defer cancel()
 	m := k.Machine
 	own, _ := m.Named(s.EtcdName())
 	own = cmp.Or(own, m.EtcdAt(k.Cluster.Endpoints))
+	here := aside.Of(in)
 	if len(in.View.Answering()) > 0 {
 		in.LeftOut = append(in.LeftOut,
 			leftout.Ask(ctx, s.StateDir(), in.View.Agreed().ClusterID, k.Access)...)
 		in.View.Primary = primaryMembers(ctx, s, own, in.View)
-		unread := aside.Of(in)
-		*unread = append(*unread, leftout.Unread(s.StateDir())...)
-		found := surplus.Find(ctx, m, own, k.Access, in.View)
-		if found != nil && !found.IsExplained(ctx, k.Repo) {
-			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}
-		}
+		here.Unread = append(here.Unread, leftout.Unread(s.StateDir())...)
 	}
 	in.Obstacle = findOwnObstacle(ctx, m, own, *in)
 	in.Rejected = findRejected(ctx, m, in.Roles)
 	if len(in.Forced) == 0 { // a finding of its own
 		in.Unrestorable = act.CheckLayout(m, own)
+	}
+	if len(in.View.Answering()) > 0 {
+		findSurplus(reading, k, own, in)
+	}
+	if own != nil && isAnswering(own, in.View) {
+		findDoubt(reading, examiner.NewSuspect(s, m, own, k.History()), in)
+	}
+}
+
+func findSurplus(ctx context.Context, k *checkup.Checkup, own *host.Workload, in *health.Input) {
+	here, found := aside.Of(in), surplus.Find(ctx, k.Machine, own, k.Access, in.View)
+	here.Surplus = found.Status
+	switch found.State {
+	case fact.Absent:
+	case fact.Unread:
+		here.Unread = append(here.Unread, host.Problem{Path: found.Dir, Err: errors.New(found.Reason())})
+	case fact.Read:
+		if found.IsExplained(ctx, k.Repo) {
+			here.Surplus = fact.Found(false)
+		} else {
+			in.Surplus = &health.Obstacle{Text: found.String(), Next: found.Save()}
+		}
+	}
+}
+
+func findDoubt(ctx context.Context, suspect examiner.Suspect, in *health.Input) {
+	d, here := suspect.Doubt(ctx), aside.Of(in)
+	if d.Cause == nil {
+		return
+	}
+	here.Doubt = "it began at " + term.Time(suspect.Founding.At) + ", and " + d.Cause.Text
+	here.DoubtNext = incident.DoubtAdvice(*d.Cause, suspect.Etcd.Member())
+	// The earlier cluster may still run on the other masters, and then neither command is right.
+	if slices.ContainsFunc(d.Earlier, func(e examiner.EarlierData) bool { return len(e.Voters) > 1 }) {
+		here.DoubtNext = hint.F("to ask the other masters, and for the ways on: {steward recover}")
 	}
 }
 

@@ -4,17 +4,23 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"etcd-steward/cmd/internal/incident/surplus"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
 	"etcd-steward/membership/act"
 	"etcd-steward/membership/step"
 )
+
+// electionTime is how long the others may lack a leader after a member has stopped.
+const electionTime = 15 * time.Second
 
 // guardData returns the check that precedes the renaming of this machine's data. accepted says that a person
 // has given a reason for the change.
@@ -27,14 +33,17 @@ func guardData(s *command.Session, site *act.Site, p *plan.Plan, accepted bool) 
 		}
 		access := site.Access
 		access.Endpoints = slices.Concat(b.Endpoints(), access.Endpoints)
-		v, err := probe.Look(ctx, access, probe.Options{})
-		if err != nil {
-			return err
-		}
 		own, _ := site.Host.Machine.Etcd(site.Host.Etcd) // without one, there is no data
-		found := surplus.Find(ctx, site.Host.Machine, own, access, v)
-		if found == nil {
-			return nil
+		var found surplus.Surplus
+		_, err = wait.Until(ctx, time.Second, electionTime, func() (bool, error) {
+			v, err := probe.Look(ctx, access, probe.Options{})
+			if err == nil {
+				found = surplus.Find(ctx, site.Host.Machine, own, access, v)
+			}
+			return !found.IsUnread(), err
+		})
+		if err != nil || found.State == fact.Absent {
+			return err
 		}
 		// A member that answers is replaced only with a reason, and is not watched for its death.
 		_, wasSilent := p.Step(step.ConfirmDead)
@@ -43,6 +52,10 @@ func guardData(s *command.Session, site *act.Site, p *plan.Plan, accepted bool) 
 			s.Note("WARNING: %v; they stay only in that directory, which is renamed", found)
 			warned = true
 			return nil
+		}
+		if found.IsUnread() {
+			return fail.Refused(fmt.Errorf("refused: %v", found),
+				hint.F(`type the command again; to give them up, add --force "REASON", or --set-aside when joining`))
 		}
 		return fail.Refused(fmt.Errorf("refused: the cluster has lost data: %v", found),
 			hint.F(`%s; to give them up, add --force "REASON", or --set-aside when joining`, found.Save()))

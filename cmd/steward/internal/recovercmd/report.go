@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/screen"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
@@ -169,8 +170,10 @@ func printData(p *term.Page, masters []incident.Master) {
 	switch {
 	case store.Revision > 0:
 		p.Line("Store:    %s", store.Describe())
-	case store.Problem != "":
+	case store.State == fact.Unread:
 		p.Line("Store:    %s", store.Problem)
+	case store.Incomplete != "":
+		p.Line("Store:    it shows no backup, but %s", store.Incomplete)
 	case store.Configured:
 		p.Line("Store:    it has no backup")
 	default:

@@ -119,7 +119,11 @@ func (k *kubernetesRecovery) printFiles(p *term.Page) {
 // noteKubernetes keeps a recovery of etcd alone from sounding complete.
 func noteKubernetes(s *command.Session, again hint.Text) {
 	edit, err := inplace.Renew(s.Machine(), nil)
-	if err != nil || len(s.Machine().Parts) == 0 {
+	if len(s.Machine().Parts) == 0 {
+		return
+	}
+	if err != nil {
+		s.Note("the certificates of Kubernetes may have expired too, and were NOT CHECKED: %v", err)
 		return
 	}
 	n := len(edit.Files) + len(edit.Unsigned)

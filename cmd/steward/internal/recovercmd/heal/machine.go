@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/examiner"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/host/setup"
@@ -78,7 +79,7 @@ func (p *pass) vigil(ctx context.Context) (v incident.Vigil, _ error) {
 	if err != nil {
 		return v, err
 	}
-	v.Paused = p.isPaused(ctx)
+	v.Pause = p.readPause(ctx)
 	at, err := nearest(dir)
 	if err == nil {
 		v.Free, err = space.Free(at)
@@ -100,12 +101,17 @@ func isStopped(ctx context.Context, m *host.Machine, e *host.Workload) (bool, er
 	return state.Active == "inactive", err
 }
 
-// isPaused takes a store that answers and hides the pause for paused. The look reports one that does not.
-func (p *pass) isPaused(ctx context.Context) bool {
+func (p *pass) readPause(ctx context.Context) fact.Status {
+	if p.Config.Store == "" {
+		return fact.Found(false)
+	}
 	r, err := command.ReachRepository(ctx, p.Silent())
 	if err != nil {
-		return false
+		return fact.Failed(err)
 	}
 	pause, err := r.Marks().Pause(ctx)
-	return err != nil || pause.Holds(time.Now())
+	if err != nil {
+		return fact.Failed(err)
+	}
+	return fact.Found(pause.Holds(time.Now()))
 }

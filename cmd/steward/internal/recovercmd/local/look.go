@@ -17,9 +17,12 @@ import (
 	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/internal/restore/inplace"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/healthcmd"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/host"
@@ -66,6 +69,8 @@ type look struct {
 	// start is the latest of that etcd, and ended its error.
 	start diagnosis.Start
 	ended *incident.Cause
+	// doubt is that about an etcd that runs.
+	doubt examiner.Doubt
 	// hasUser reports that the members were asked with a login.
 	hasUser bool
 	// blind is why no member can be asked; nil if they can.
@@ -87,15 +92,16 @@ func (l *look) gather(ctx context.Context) (err error) {
 	store := l.readStore(ctx)
 	l.findStart(ctx)
 	disk := l.readDisk(ctx, l.start.PID > 0)
+	founding := l.findDoubt(ctx, store.History)
 	in, err := l.examine(ctx)
 	if err != nil {
 		return err
 	}
 	l.facts = incident.Observe(in, l.CompleteFindings(health.Judge(in)))
 	f := &l.facts
-	store.Recording, store.Break = f.Store.Recording, f.Store.Break
+	store.CompareRunning(in.View, disk.Member, founding.At)
 	f.Host = command.Hostname()
-	f.Store = store
+	f.Store = store.Store
 	f.Running = l.start.PID != 0
 	f.Disk = disk
 	if f.Login != nil {
@@ -107,7 +113,9 @@ func (l *look) gather(ctx context.Context) (err error) {
 	if l.blind != nil && f.Obstacle == nil { // otherwise the same file keeps etcd from starting
 		return l.blind
 	}
-	l.findFounding()
+	if f.Disk.State == incident.InUse {
+		f.Disk.Founded, f.Disk.IsYoung = founding.At, founding.IsYoung()
+	}
 	l.findNewSite(ctx)
 	f.Former, err = readFormer(l.Call)
 	if err != nil {
@@ -184,6 +192,7 @@ func (l *look) isOnOwnDisk(a *probe.Answer) bool {
 // findSelf says which member this machine is.
 func (l *look) findSelf(ctx context.Context, in health.Input) {
 	f, answer := &l.facts, l.ownAnswer(in.View)
+	f.Disk.SurplusStatus = aside.Of(&in).Surplus
 	if in.Surplus != nil {
 		f.Disk.Surplus = in.Surplus.Text
 	}
@@ -193,6 +202,7 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 			Member: incident.ID(answer.MemberID), Revision: answer.Revision, Index: answer.Index,
 			Reach: answer.Revision + int64(answer.Unapplied()), //nolint:gosec // a count of entries
 		}
+		f.Disk.SurplusStatus = fact.Found(false) // package sides compares a member that answers
 	}
 	stored, isStored := memberHere(f.Store.Members)
 	// Debian's package starts an etcd of its own, which is in the way if the store knows this machine.

@@ -21,9 +21,14 @@ import (
 func (l *look) findCauses(ctx context.Context, in health.Input) {
 	f := &l.facts
 	own := examiner.Member{Machine: l.machine, Etcd: l.own, Start: l.start, Ended: l.ended, Roles: in.Roles}
+	own.Doubt = l.doubt
 	own.FindObstacle(ctx, f)
 	if l.own == nil || f.Blank {
 		return
+	}
+	hasQuorum := slices.ContainsFunc(f.Sides, func(s incident.Side) bool { return s.Quorum })
+	if f.Disk.State == incident.NoData && !hasQuorum { // a restore is next, and would pass such data over
+		f.Doubt = examiner.Earlier(ctx, l.machine, l.own, examiner.Founding{}).Cause
 	}
 	f.Ended = l.ended
 	if f.Ended == nil && l.start.Down {

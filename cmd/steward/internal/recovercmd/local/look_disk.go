@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/fromfile"
+	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/setup"
 	"etcd-steward/restore/datadir"
@@ -63,8 +64,14 @@ func (l *look) examineDisk(ctx context.Context, q examiner.Request, dir string) 
 	return found.Disk
 }
 
-func (l *look) findFounding() {
-	if l.facts.Store.Break && l.own != nil && l.facts.Disk.State == incident.InUse {
-		l.facts.Disk.Founded = examiner.Founded(l.machine, l.own, examiner.AnyWrite)
+// findDoubt comes before the survey, since the earlier data may name members that still run.
+func (l *look) findDoubt(ctx context.Context, h *lineage.History) examiner.Founding {
+	suspect := examiner.NewSuspect(l.Session, l.machine, l.own, h)
+	if !l.start.Down {
+		l.doubt = suspect.Doubt(ctx)
 	}
+	for _, earlier := range l.doubt.Earlier {
+		l.known = append(l.known, earlier.ClientURLs...)
+	}
+	return suspect.Founding
 }

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"etcd-steward/cmd/steward/internal/restorecmd"
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/ability"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/plan"
 	"etcd-steward/membership"
 	"etcd-steward/restore/cluster"
@@ -33,12 +35,13 @@ import (
 const storeWithin = time.Minute
 
 // readStore describes the default restore point, and what this machine lacks to restore it.
-func (l *look) readStore(ctx context.Context) incident.Store {
+func (l *look) readStore(ctx context.Context) examiner.StoreFacts {
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
 	facts := examiner.Store(ctx, l.quiet, examiner.OrCopy)
 	l.known = append(l.known, facts.ClientURLs...)
-	s, encryption := facts.Store, l.Config.Encryption
+	facts.ExplainEmptiness(l.Session)
+	s, encryption := &facts.Store, l.Config.Encryption
 	s.NeedsIdentity = s.Configured && !encryption.None && encryption.IdentityFile == ""
 	isRefused := errors.Is(facts.Err, store.BadCredentials) || errors.Is(facts.Err, store.Denied)
 	s.NeedsKeys = isRefused && !l.hasKeys() && ExportedKeys().Keys.ID == "" &&
@@ -51,7 +54,7 @@ func (l *look) readStore(ctx context.Context) incident.Store {
 		}
 	}
 	if facts.Point == nil {
-		return s
+		return facts
 	}
 	s.Recipients = facts.Point.Snapshot.Object.Recipients
 	data, err := facts.Repo.Data(ctx, facts.Point.Snapshot, 0, 1)
@@ -59,7 +62,7 @@ func (l *look) readStore(ctx context.Context) incident.Store {
 	if err == nil {
 		_ = data.Close()
 	}
-	return s
+	return facts
 }
 
 // hasKeys reports whether stewardd has S3 keys on this machine.
@@ -70,10 +73,14 @@ func (l *look) hasKeys() bool {
 // findNewSite says what a machine without data has for taking the place of an old master.
 func (l *look) findNewSite(ctx context.Context) {
 	f := &l.facts
-	if (!f.Blank && (!f.Held || f.Disk.State != incident.NoData)) || len(l.quiet.Repos) == 0 {
+	if !f.NeedsKit() || len(l.quiet.Repos) == 0 {
 		return
 	}
-	f.Store.KitHosts, _ = kits.Of(l.quiet.Repos[0].Documents()).Hosts(ctx) // unread kits count as none
+	hosts, err := kits.Of(l.quiet.Repos[0].Documents()).Hosts(ctx)
+	f.Store.KitHosts, f.Store.KitStatus = hosts, fact.Found(len(hosts) > 0)
+	if err != nil {
+		f.Store.KitStatus = fact.Failed(err)
+	}
 	f.HasKit = f.Blank && slices.Contains(f.Store.KitHosts, command.Hostname())
 	f.Address = ownAddress(f.Store.Members)
 }
@@ -106,54 +113,67 @@ func ownAddress(old []incident.Member) string {
 
 // planStores returns where plans are kept. Without a store, restores and changes of members each have a
 // directory.
-func (l *look) planStores(ctx context.Context) (all []*plancmd.Plans) {
+func (l *look) planStores() []string {
 	urls := []string{l.quiet.Config.Store}
 	last := planner.LastLocalStore(l.StateDir())
 	if l.Config.Store == "" && last != "" {
 		urls = append(urls, planner.StoreURL(last))
 	}
-	for _, url := range urls {
-		s, cfg := l.quiet.Silent(), *l.quiet.Config
-		cfg.Store = url
-		s.Config = &cfg
-		plans, err := plancmd.Find(ctx, s)
-		if err == nil { // the store's problem is known already
-			all = append(all, plans)
-		}
-	}
-	return all
+	return urls
 }
 
 // findPlans finds the unfinished plan, and the restore that this machine has just been through.
 func (l *look) findPlans(ctx context.Context) {
-	if l.facts.Store.Problem != "" && len(l.quiet.Repos) == 0 {
+	f := &l.facts
+	if f.Store.State == fact.Unread && len(l.quiet.Repos) == 0 {
+		f.PlanStatus = fact.Status{Why: f.Store.Problem}
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
-	for _, plans := range l.planStores(ctx) {
-		l.findPlanned(ctx, plans)
-		current, _ := plans.Store.Current(ctx) // a step reports a plan that cannot be read
-		if current.Status == nil {
-			continue
-		}
-		p, err := plans.Store.Load(ctx, current.ID)
-		if err != nil {
-			continue
-		}
-		found := &incident.Plan{ID: p.ID, Kind: incident.OtherPlan, Title: p.Title, By: p.MadeBy}
-		switch {
-		case current.Status.Phase == plan.RollingBack:
-		case p.Kind == cluster.Kind:
-			l.describeRestore(found, p, current.Status)
-			l.describeConsent(ctx, found, plans, p, current.Status)
-		case current.Open && membercmd.ChangeKind().Owns(p.Kind):
-			describeChange(found, p, current.Status, plans.Store.Machine)
-		}
-		if current.Open || found.Mine {
-			l.facts.Plan = found
-		}
+	var failure error
+	for _, url := range l.planStores() {
+		failure = cmp.Or(l.findPlanIn(ctx, url), failure)
 	}
+	f.PlanStatus = fact.Found(f.Plan != nil)
+	if failure != nil && f.Plan == nil {
+		f.PlanStatus = fact.Failed(failure)
+	}
+}
+
+func (l *look) findPlanIn(ctx context.Context, url string) error {
+	s, cfg := l.quiet.Silent(), *l.quiet.Config
+	cfg.Store = url
+	s.Config = &cfg
+	plans, err := plancmd.Find(ctx, s)
+	switch {
+	case err != nil && l.Config.Store == "" && (s.Config.Store == "" || errors.Is(err, store.NoBucket)):
+		return nil // no plan was ever made here, or its directory is gone
+	case err != nil:
+		return err
+	}
+	l.findPlanned(ctx, plans)
+	current, err := plans.Store.Current(ctx)
+	if current.Status == nil {
+		return err
+	}
+	p, err := plans.Store.Load(ctx, current.ID)
+	if err != nil {
+		return err
+	}
+	found := &incident.Plan{ID: p.ID, Kind: incident.OtherPlan, Title: p.Title, By: p.MadeBy}
+	switch {
+	case current.Status.Phase == plan.RollingBack:
+	case p.Kind == cluster.Kind:
+		l.describeRestore(found, p, current.Status)
+		l.describeConsent(ctx, found, plans, p, current.Status)
+	case current.Open && membercmd.ChangeKind().Owns(p.Kind):
+		describeChange(found, p, current.Status, plans.Store.Machine)
+	}
+	if current.Open || found.Mine {
+		l.facts.Plan = found
+	}
+	return nil
 }
 
 func isPartDone(st *plan.Status, party string) bool {

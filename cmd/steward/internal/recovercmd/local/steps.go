@@ -9,6 +9,7 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/examiner"
 	"etcd-steward/cmd/steward/internal/restorecmd"
 )
 
@@ -60,6 +61,8 @@ func (j *job) do(ctx context.Context) error {
 		return j.onCluster(ctx, "alarm", "disarm")
 	case incident.Adopt:
 		return j.onCluster(ctx, "backup", "create", "--adopt")
+	case incident.Accept:
+		return j.accept()
 	default:
 		return fmt.Errorf("this release has no step %q", j.Action)
 	}
@@ -82,6 +85,19 @@ func (j *job) onCluster(ctx context.Context, words ...string) error {
 		return fmt.Errorf("%q is no valid member", j.Member.Label())
 	}
 	return j.steward(ctx, slices.Concat(words, flag("--endpoints", j.Endpoints...)))
+}
+
+func (j *job) accept() error {
+	s, err := j.Session()
+	if err != nil {
+		return err
+	}
+	m := s.Machine()
+	e, err := m.Named(s.EtcdName())
+	if err != nil {
+		return err
+	}
+	return examiner.FoundingOf(m, e).Accept(s.StateDir())
 }
 
 func (j *job) applyCard(ctx context.Context) error {

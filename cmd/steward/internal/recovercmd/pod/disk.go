@@ -48,14 +48,6 @@ func (m *member) readDisk(ctx context.Context) error {
 }
 
 // written returns when etcd last wrote to its database; zero if there is none.
-func (e *etcd) written() time.Time {
-	info, err := os.Stat(datadir.DBPath(e.dir))
-	if err != nil {
-		return time.Time{}
-	}
-	return info.ModTime()
-}
-
 // unusedSuffix marks what was set aside although it had no data.
 const unusedSuffix = "-unused"
 

@@ -3,6 +3,7 @@ package pod
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -19,16 +20,23 @@ import (
 // firstBackupMark is in the environment of that process.
 const firstBackupMark = "STEWARD_MEMBER_START=first-backup"
 
+// adoptMark is there too if a person has kept this member's history against the cluster that had replaced it.
+// Only the store can tell stewardd and the other volumes.
+const adoptMark = "STEWARD_MEMBER_KEPT=1"
+
 const firstBackupLimit = time.Hour
 
 func (m *member) startFirstBackup() {
-	if m.memory.Restored.IsStored || m.memory.Restored.At.IsZero() {
+	if !m.isKept && (m.memory.Restored.IsStored || m.memory.Restored.At.IsZero()) {
 		return
 	}
 	own, err := os.Executable()
 	if err == nil {
 		cmd := exec.Command(own, os.Args[1:]...) //nolint:gosec,noctx // this very command, which outlives the context
 		cmd.Env, cmd.Stderr = append(os.Environ(), firstBackupMark), os.Stderr
+		if m.isKept {
+			cmd.Env = append(cmd.Env, adoptMark)
+		}
 		err = cmd.Start()
 	}
 	if err != nil {
@@ -41,6 +49,7 @@ func (m *member) takeFirstBackup(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, firstBackupLimit)
 	defer cancel()
 	e, parent := m.etcd, os.Getppid()
+	m.isKept = slices.Contains(e.environ, adoptMark)
 	for pause := shortPause; wait.Sleep(ctx, pause) == nil && os.Getppid() == parent; {
 		own := e.ask(ctx, e.peerURLs[0])
 		if own.State != incident.Serving {
@@ -54,21 +63,35 @@ func (m *member) takeFirstBackup(ctx context.Context) error {
 			stored.Restored.IsStored = true
 			return m.remember(stored)
 		}
-		m.warn("old volumes could start beside this cluster until it has a backup", err)
+		m.warn("old volumes that cannot reach this cluster could start until it has a backup", m.explainLogin(err))
 		pause = min(2*pause, time.Minute)
 	}
 	return nil
+}
+
+// explainLogin adds the likeliest cause if steward logs in with a password.
+func (m *member) explainLogin(failure error) error {
+	s, err := m.session()
+	if err != nil {
+		return failure
+	}
+	access, err := s.Access()
+	if err != nil || access.Username == "" {
+		return failure
+	}
+	return fmt.Errorf("%w. If etcd refuses the password: %s", failure, incident.PasswordAdvice)
 }
 
 // ensureBackup returns nil once the store has a backup of the cluster that other members will believe.
 func (m *member) ensureBackup(ctx context.Context, cluster string) error {
 	counts := func() bool {
 		var s sight
-		m.readTenures(ctx, &s)
-		return slices.ContainsFunc(s.Tenures, func(t incident.Tenure) bool { return t.Cluster == cluster })
+		m.readClusters(ctx, &s)
+		all := s.Store.Clusters
+		return len(all) > 0 && all[0].ID == cluster && all[0].IsTrusted
 	}
 	if !m.hasBackedUp { // a further backup would have the same signer
-		if counts() {
+		if !m.isKept && counts() {
 			return nil
 		}
 		if err := m.backUp(ctx); err != nil {
@@ -86,6 +109,9 @@ func (m *member) ensureBackup(ctx context.Context, cluster string) error {
 func (m *member) backUp(ctx context.Context) error {
 	e := m.etcd
 	words := []string{"backup", "create", "--endpoints=" + e.value("advertise-client-urls")}
+	if m.isKept {
+		words = append(words, "--adopt")
+	}
 	err := m.steward(ctx, io.Discard, words)
 	server := e.files("")
 	for _, pair := range e.clientPairs() {

@@ -13,6 +13,7 @@ import (
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/address"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/disk"
 	"etcd-steward/internal/probe"
@@ -107,10 +108,10 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 	e := m.etcd
 	s := &sight{Pod: incident.Pod{
 		Master: incident.Master{
-			Host: e.name, Disk: m.disk, Configured: e.configured,
+			Host: e.name, Disk: m.disk, Configured: e.configured, PlanStatus: fact.Found(false),
 			Self: incident.Member{Name: e.name, PeerURL: slices.Min(e.peerURLs), ID: m.disk.Member},
 		},
-		PeerURLs: e.peerURLs, SetAside: e.hasSetAside(), Written: e.written(), Memory: m.memory.Memory,
+		PeerURLs: e.peerURLs, SetAside: e.hasSetAside(), Memory: m.memory.Memory,
 		MaxLearners: e.maxLearners(), MayFound: m.mayFound, MayRestore: m.mayRestore,
 		Origin: m.origin, Shell: shell(),
 	}}
@@ -122,7 +123,7 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 		// Only peers that all answer show that the cluster goes on. Silence may hide a successor.
 		isAbsent := func(p incident.Peer) bool { return p.State != incident.Serving }
 		if len(s.Peers) == 0 || slices.ContainsFunc(s.Peers, isAbsent) {
-			m.readTenures(ctx, s)
+			m.readClusters(ctx, s)
 		}
 		return s
 	}
@@ -142,7 +143,7 @@ func (m *member) look(ctx context.Context, whole bool) *sight {
 	if whole || (!isSound && !hasQuorum) {
 		m.askStore(ctx, s)
 	} else {
-		m.readTenures(ctx, s)
+		m.readClusters(ctx, s)
 	}
 	at, err := disk.NearestDir(e.dir)
 	if err == nil {

@@ -12,6 +12,7 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/fail"
 )
 
@@ -107,6 +108,7 @@ func (r *Running) Look(ctx context.Context) (_ incident.Pod, err error) {
 		p.Disk = incident.Disk{
 			State: incident.InUse, Dir: m.etcd.dir, Cluster: side.Cluster, Member: own.ID,
 			Voters: side.Voters, Revision: side.Revision, Reach: side.Revision, Index: own.Committed,
+			SurplusStatus: fact.Found(false),
 		}
 	}
 	return p, ctx.Err()

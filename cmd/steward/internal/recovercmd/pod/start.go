@@ -139,6 +139,8 @@ type member struct {
 	requestApplied time.Time
 	// cause is why it joins.
 	cause string
+	// isKept reports that a person has chosen this member's history for this start.
+	isKept bool
 	// hasBackedUp is set once this process has taken the first backup of a restored cluster.
 	hasBackedUp bool
 	warned      []string
@@ -271,6 +273,7 @@ func (m *member) take(ctx context.Context, s *sight, c incident.Choice, asked *r
 	switch c.Action { //nolint:exhaustive // no other is chosen in a pod
 	case incident.Start:
 		if c.Use == incident.UseSurvivor && asked != nil {
+			m.isKept = true
 			m.tellKept(ctx)
 		}
 		return bootstrap{}, m.etcd.dropRequest()

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"etcd-steward/backup/copies"
-	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/examiner"
+	"etcd-steward/internal/backup/lineage"
 )
 
 // A sound cluster must come up without its store, so the first answer has a short limit.
@@ -27,17 +27,16 @@ func (m *member) readStore(ctx context.Context, s *sight) error {
 	defer cancel()
 	facts := examiner.Store(ctx, session, examiner.FirstOnly)
 	s.HasBackups, s.StoreURL = facts.HasBackups, session.Config.Store
-	err = cmp.Or(facts.Err, facts.Incomplete)
-	if err != nil {
-		return err
+	if facts.Incomplete != "" {
+		return errors.New(facts.Incomplete)
+	}
+	if facts.Err != nil {
+		return facts.Err
 	}
 	if facts.Point != nil {
 		identities, unread := session.Identities()
 		s.unopened = cmp.Or(unread, facts.Point.NeedIdentity(identities))
 		s.Recorded, err = facts.Recorded(ctx)
-	}
-	if err == nil && facts.Repo != nil {
-		s.Tenures, err = examiner.Tenures(ctx, facts.Repo)
 	}
 	if err == nil {
 		s.Store = facts.Store
@@ -45,8 +44,8 @@ func (m *member) readStore(ctx context.Context, s *sight) error {
 	return err
 }
 
-// readTenures asks only which clusters were replaced. Without an answer, the member goes on as if none was.
-func (m *member) readTenures(ctx context.Context, s *sight) {
+// readClusters asks only which clusters were replaced. Without an answer, the member goes on as if none was.
+func (m *member) readClusters(ctx context.Context, s *sight) {
 	session, err := m.session()
 	if err != nil || session.Config.Store == "" {
 		return
@@ -57,8 +56,8 @@ func (m *member) readTenures(ctx context.Context, s *sight) {
 	if err == nil {
 		reading, cancel := m.etcd.within(ctx, storeLimit)
 		defer cancel()
-		s.Tenures, err = copies.Within(reading, func(ctx context.Context) ([]incident.Tenure, error) {
-			return examiner.Tenures(ctx, r)
+		s.Store.Clusters, err = copies.Within(reading, func(ctx context.Context) (lineage.Clusters, error) {
+			return examiner.Clusters(ctx, r)
 		})
 	}
 	if err != nil && ctx.Err() == nil {

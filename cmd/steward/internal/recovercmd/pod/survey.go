@@ -8,6 +8,7 @@ import (
 
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/incident/surplus"
+	"etcd-steward/internal/fact"
 	"etcd-steward/internal/probe"
 )
 
@@ -21,7 +22,7 @@ func (m *member) survey(ctx context.Context, s *sight) {
 			endpoints = append(endpoints, listed.Reached()...)
 		}
 	}
-	s.view, s.Sides, s.Unasked = nil, nil, ""
+	s.view, s.Sides, s.Unasked, s.IsLoginRefused = nil, nil, "", false
 	if len(endpoints) == 0 {
 		return
 	}
@@ -37,7 +38,9 @@ func (m *member) survey(ctx context.Context, s *sight) {
 		case errors.Is(a.AuthErr, probe.ErrLoginQuorum) && a.Err != nil:
 			s.Sides = append(s.Sides, lockedSides(answers, a.Endpoint)...)
 		case a.AuthErr != nil && !errors.Is(a.AuthErr, probe.ErrLoginQuorum):
-			s.Unasked = a.AuthErr.Error()
+			s.Unasked, s.IsLoginRefused = a.AuthErr.Error(), true
+		case a.Err != nil && len(a.Certificates) > 0:
+			s.IsLoginRefused = true
 		}
 	}
 	s.Minor, s.OthersMinor = m.etcd.minor(ctx), lowestMinor(s.view)
@@ -45,9 +48,11 @@ func (m *member) survey(ctx context.Context, s *sight) {
 		s.Unasked = cmp.Or(s.Unasked, s.view.Silence())
 	}
 	isStopped := m.disk.State == incident.Sound || m.disk.State == incident.Damaged
+	s.Disk.SurplusStatus = fact.Found(false)
 	if isStopped && incident.ID(s.view.Agreed().ClusterID) == m.disk.Cluster && s.view.Agreed().Quorum {
 		found := surplus.Compare(ctx, m.etcd.dir, m.etcd.wal(), s.access, s.view)
-		if found != nil {
+		s.Disk.SurplusStatus = found.Status
+		if found.State == fact.Read {
 			s.Disk.Surplus = found.String()
 		}
 	}

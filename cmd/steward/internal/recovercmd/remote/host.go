@@ -40,7 +40,7 @@ func (h *Host) Close() { h.hangUp() }
 // Look returns what the machine knows.
 func (h *Host) Look(ctx context.Context, secrets local.Secrets) (incident.Master, error) {
 	done, err := h.work(ctx, nil, secrets, func(command.OpenPlan) {})
-	return done.Facts, err
+	return done.Facts.Completed(), err
 }
 
 // Do takes a step there.

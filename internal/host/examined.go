@@ -1,0 +1,17 @@
+package host
+
+import (
+	"etcd-steward/internal/fact"
+	"etcd-steward/internal/hint"
+)
+
+// Examined has what a checkup has found on the machine itself.
+type Examined struct {
+	// Unread are the files that could not be read, and may hide a finding.
+	Unread []Problem
+	// Surplus is read if the stopped member has writes that its running cluster lacks.
+	Surplus fact.Status
+	// Doubt is a sign that the running cluster began empty in place of other data; "" if there is none.
+	Doubt     string
+	DoubtNext hint.Text
+}
