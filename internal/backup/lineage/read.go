@@ -33,6 +33,8 @@ type line struct {
 	// unreadAt is the time of a backup with an unreadable manifest, if no other backup counts.
 	unreadAt time.Time
 
+	// received is when the store got the first backup, by its own clock.
+	received time.Time
 	// logged is the end of the change log, if readFirstWrites has listed it.
 	logged object.Revision
 	// confirmed is its last snapshot that a member without a quorum has not sent; "" if there is none.
@@ -128,6 +130,10 @@ func (h *History) readLine(ctx context.Context, t object.Timeline, backups []rep
 	l = &line{side: Side{Timeline: t}}
 	if l.first, l.began, err = h.firstCounting(ctx, backups); err != nil {
 		return nil, err
+	}
+	if l.first != nil {
+		isFirst := func(e repo.Entry) bool { return e.ID == l.first.ID }
+		l.received = backups[max(0, slices.IndexFunc(backups, isFirst))].Stored()
 	}
 	if l.last, l.side.Time = l.first, l.began; l.first != nil && len(backups) > 1 {
 		slices.SortFunc(backups, func(a, b repo.Entry) int {

@@ -88,7 +88,9 @@ func (h *History) unacceptedFounding(c Cluster) time.Time {
 // beganAnew returns why a cluster with the ID of the current one is another history; "" if it may be the
 // same.
 func (h *History) beganAnew(c Cluster) string {
-	if c.ID != h.main.side.Timeline.Cluster || h.Judge(c).Relation != Other {
+	// A wrong clock can date the cluster's own backup earlier, so the store's clock must agree.
+	isMisdated := h.main.received.After(c.Founded)
+	if c.ID != h.main.side.Timeline.Cluster || isMisdated || h.Judge(c).Relation != Other {
 		return ""
 	}
 	return "the cluster began empty at " + term.Time(c.Founded) + ", after backup " + string(h.main.first.ID)

@@ -152,18 +152,19 @@ func TestUntrustedForbidsNoStart(t *testing.T) {
 // TestBeganAnew: a cluster that has outgrown the stored revision still began after the backup.
 func TestBeganAnew(t *testing.T) {
 	m := newWriter(t, repotest.StoreOf(t), repotest.NewHost(t, "m1").Policy())
-	m.backUp(a1, 450, time.Hour)
+	m.backUp(a1, 450, 30*time.Second)
+	stored := time.Now()
 	isBreak := func(host string, after time.Duration) bool {
-		founded := time.Now().Add(after - time.Hour)
+		founded := stored.Add(after)
 		b, found := m.history().Compare(Cluster{ID: a1.Cluster, Revision: 900, Host: host, Founded: founded})
 		return found && strings.Contains(b.Cause, "began empty")
 	}
 	got := []bool{
-		isBreak("m1", -time.Minute), isBreak("m1", time.Second),
-		isBreak("m2", time.Second), isBreak("m2", 2*time.Minute),
+		isBreak("m1", -20*time.Second), isBreak("m1", 0), // the first follows the backup's date only
+		isBreak("m2", 0), isBreak("m2", 2*time.Minute),
 	}
 	m.accept(a1)
-	got = append(got, isBreak("m1", time.Second))
+	got = append(got, isBreak("m1", 0))
 	if !slices.Equal(got, []bool{false, true, false, true, false}) {
 		t.Errorf("got %v", got)
 	}
