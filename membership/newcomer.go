@@ -123,8 +123,7 @@ func (c *Cluster) sameScheme(u *url.URL, raw string, self ID) error {
 					"the peer URL %s is %s, but the members use %s among themselves (%s)",
 					raw, u.Scheme, x.Scheme, m.Spec), "write it with "+x.Scheme+"://")
 			}
-			if a, b := net.ParseIP(x.Hostname()), net.ParseIP(u.Hostname()); a != nil && b != nil &&
-				b.IsLoopback() && !a.IsLoopback() {
+			if address.IsLoopback(raw) && !address.IsLoopback(p) {
 				return fail.Refused(fmt.Errorf(
 					"the peer URL %s is a loopback address, which no other machine can reach",
 					raw), "pass the address at which the other members reach it")

@@ -58,7 +58,12 @@ type S3Options struct {
 
 	// Transport wraps the HTTP transport, if set. Tests inject faults with it.
 	Transport func(http.RoundTripper) http.RoundTripper
+
+	inlineCA //nolint:unused // see aside.Of
 }
+
+// inlineCA is the PEM text of a recovery card, which applies without a CAFile.
+type inlineCA = aside.Value[[]byte] //nolint:unused // likewise
 
 // KeyFiles are the paths of files with one line each. They are read again if the store refuses a request.
 type KeyFiles struct{ AccessKeyID, SecretAccessKey, SessionToken string }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/store/pace"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/input"
 )
 
@@ -47,11 +48,14 @@ func newConnections(opts S3Options, limits pace.Limits) (http.RoundTripper, erro
 		WriteBufferSize:    64 << 10,
 		ReadBufferSize:     64 << 10,
 	}
+	pem := *aside.Of(&opts)
 	if opts.CAFile != "" {
-		pem, err := input.ReadFile(opts.CAFile, input.MaxFile)
-		if err != nil {
+		var err error
+		if pem, err = input.ReadFile(opts.CAFile, input.MaxFile); err != nil {
 			return nil, fmt.Errorf("read the CA file: %w", err)
 		}
+	}
+	if opts.CAFile != "" || pem != nil {
 		pool := x509.NewCertPool()
 		if !pool.AppendCertsFromPEM(input.Text(pem)) {
 			return nil, errors.New("CA file " + opts.CAFile + " has no PEM certificate")

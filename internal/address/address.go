@@ -112,7 +112,14 @@ func IsHere(raw string) bool {
 // IsLoopback reports whether a URL leads each machine to itself.
 func IsLoopback(raw string) bool {
 	u, err := url.Parse(raw)
-	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
+	return err == nil && IsLoopbackHost(u.Hostname())
+}
+
+// IsLoopbackHost reports whether a name or an IP address leads each machine to itself.
+func IsLoopbackHost(host string) bool {
+	name := strings.ToLower(strings.TrimSuffix(host, "."))
+	names := []string{"localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"}
+	return slices.Contains(names, name) || net.ParseIP(host).IsLoopback()
 }
 
 // isOwn reports whether one of the IP addresses is this machine's.

@@ -42,6 +42,7 @@ type Config struct {
 	lookup    func(string) (string, bool)
 	copyInUse string
 	oldest    bool // see ReadOldestVersions
+	card      Card
 	selected  string
 	backedUp  string // see Options.BackedUp
 	root      string // see Options.Root

@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/backup/repo/envelope"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -25,10 +26,13 @@ func (c *Config) StoreConfig() (store.Config, error) {
 	}
 	if c.Store == "" {
 		return store.Config{}, fail.New(fail.Usage, errors.New("no store configured"),
-			hint.F("set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in %s; on a running master: {steward setup}; on an empty one, paste the recovery card that setup printed",
+			hint.F("set --store or STEWARD_STORE to a directory or s3://bucket/prefix, or store: in %s; on a running master: {steward setup}; elsewhere, pass the recovery card with --config FILE",
 				DefaultPath))
 	}
 	sc, err := c.storeConfig(c.Store, c.S3, c.Azure, "")
+	if c.copyInUse == "" {
+		*aside.Of(&sc.S3) = c.card.StoreCA
+	}
 	if c.oldest {
 		sc.S3.Oldest = isWrittenOnce
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 )
 
@@ -57,7 +58,7 @@ func (l ListenTLS) ClientCAs() (*x509.CertPool, error) {
 // Exposes reports whether other machines can read an address without TLS and authentication.
 func (l ListenTLS) Exposes(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
-	return host != "localhost" && !net.ParseIP(host).IsLoopback() && (l.Cert == "" || !l.Authenticates())
+	return !address.IsLoopbackHost(host) && (l.Cert == "" || !l.Authenticates())
 }
 
 // CheckAddress refuses a protection that is only half configured. It accepts an address without any: that

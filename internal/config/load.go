@@ -40,6 +40,10 @@ type Options struct {
 	Path     string
 	Optional bool
 	Flags    []Flag
+	// Card is a recovery card. It stands in for an optional file that is missing, and must fit any other.
+	Card []byte
+	// TakesCard allows a recovery card at Path.
+	TakesCard bool
 	// text stands in for the content of the file.
 	text []byte
 	// Etcdctl honours etcdctl's variables: ETCDCTL_ENDPOINTS, _CACERT, _CERT, _KEY, _USER, _PASSWORD,
@@ -134,6 +138,9 @@ func (r *resolver) readFile() error {
 	}
 	f, err := input.Open(path)
 	if errors.Is(err, os.ErrNotExist) && r.opts.Optional {
+		if r.opts.Card != nil {
+			return r.parseCard(r.opts.Card)
+		}
 		return nil
 	}
 	if errors.Is(err, os.ErrPermission) {
@@ -144,11 +151,17 @@ func (r *resolver) readFile() error {
 			"name the file with --config, or write "+DefaultPath)
 	}
 	defer func() { _ = f.Close() }()
+	var text []byte
+	if info, _ := f.Stat(); info != nil && info.Mode().IsRegular() { // the check of access refuses any other
+		text, err = input.ReadAll(f, maxFile)
+	}
+	if err == nil && r.opts.TakesCard && IsCard(text) { // a card has no secrets, so its mode does not matter
+		return r.parseCard(text)
+	}
 	// The open file is checked: its name may belong to another file by now.
 	if err := checkConfigAccess(f); err != nil {
 		return err
 	}
-	text, err := input.ReadAll(f, maxFile)
 	if errors.Is(err, input.ErrTooLarge) {
 		return fail.New(fail.Usage, fmt.Errorf("config: %w", err), "")
 	}
@@ -159,7 +172,7 @@ func (r *resolver) readFile() error {
 	if err := r.parse(text); err != nil {
 		return fail.New(fail.Usage, err, "")
 	}
-	return nil
+	return r.checkCard(text)
 }
 
 // fillDefaults applies every source but the file.

@@ -144,7 +144,7 @@ func (b backupJudge) judgeAll() {
 	if !b.Configured {
 		b.add(Info, "backup-not-configured", 0, draft{
 			Text: "no store is configured: the state of the backups is unknown",
-			Next: hint.F("on a running master: {steward setup}; on an empty one, paste the recovery card; or once: {steward health --store s3://BUCKET/PREFIX}"),
+			Next: hint.F("on a running master: {steward setup}; elsewhere, pass the recovery card with --config FILE; or once: {steward health --store s3://BUCKET/PREFIX}"),
 		})
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"etcd-steward/backup/repo/manifest"
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/fail"
 )
 
@@ -234,6 +235,5 @@ func canonical(host string) string {
 func isHost(host string) bool { return net.ParseIP(host) != nil || nameForm.MatchString(host) }
 
 func isLocal(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip.IsLoopback() || ip.IsUnspecified()
+	return address.IsLoopbackHost(host) || net.ParseIP(host).IsUnspecified()
 }

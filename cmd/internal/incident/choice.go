@@ -21,6 +21,10 @@ type Wishes struct {
 	Reconfirmed bool
 	// Mapped reports that this restore is onto other names or addresses.
 	Mapped bool
+	// Move is the map's only entry, or the answer to [AskReplaced]. It is zero beside a point or a file.
+	Move Move
+	// HasFile reports that the point is a file.
+	HasFile bool
 	// Gone are masters to do without. Wiped are those that have lost their data and will take part, and
 	// Intact those that still have theirs.
 	Gone, Wiped, Intact []string
@@ -66,6 +70,9 @@ const (
 	AskLogin   Action = "ask-login"   // for etcd's user and password
 	AskPlan    Action = "ask-plan"    // whether a restore that was given up may discard newer writes
 	AskMap     Action = "ask-map"     // whether new machines take the place of the old masters
+
+	AskReplaced Action = "ask-replaced" // whose place a new machine takes in a cluster that goes on
+	AskPackaged Action = "ask-packaged" // whether the keys in a package's etcd may be set aside
 )
 
 // These actions lose nothing.
@@ -116,14 +123,14 @@ func (a Action) Weight() int {
 		return 2
 	case Stop, Survive, Restore, Rewind, Continue, Found, Clone:
 		return 3
-	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory, AskLogin, AskPlan, AskMap:
+	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory, AskLogin, AskPlan, AskMap, AskReplaced, AskPackaged:
 	}
 	return 0
 }
 
 // IsQuestion reports whether only a person can say what comes next.
 func (a Action) IsQuestion() bool {
-	return slices.Contains([]Action{AskSilent, AskHistory, AskLogin, AskPlan, AskMap}, a)
+	return slices.Contains([]Action{AskSilent, AskHistory, AskLogin, AskPlan, AskMap, AskReplaced, AskPackaged}, a)
 }
 
 // IsRestore reports whether the action executes a restore plan.
@@ -157,8 +164,12 @@ type Choice struct {
 	// Silent are the masters that AskSilent is about, and Histories the answers to AskHistory.
 	Silent    []string  `json:"silent,omitempty"`
 	Histories []History `json:"histories,omitempty"`
-	// Moves are the map that AskMap proposes.
+	// Moves are the map that AskMap proposes, the answers to AskReplaced, or the successor of a step.
 	Moves []Move `json:"moves,omitempty"`
+	// IsSuccession reports that the person's map names a successor, and no restore.
+	IsSuccession bool `json:"-"`
+	// Clears are the hosts on which a package's etcd is set aside first.
+	Clears []string `json:"clears,omitempty"`
 	// Former are the voters that are expected back, even once no member list has them.
 	Former []Member `json:"former,omitempty"`
 }

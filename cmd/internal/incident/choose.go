@@ -23,6 +23,7 @@ var (
 	recoverThere = hint.F("{steward recover}").Elsewhere()
 	doctorThere  = hint.F("{steward doctor}").Elsewhere()
 	removeCause  = hint.Plain("remove the cause, and type this command again")
+	giveAddress  = hint.Plain("give etcd this machine's address in its client and peer URLs, and type this command again")
 	stopFirst    = hint.Plain("to have its data checked, stop etcd, and type this command again")
 )
 
@@ -42,9 +43,11 @@ func Choose(masters []Master, w Wishes) Choice {
 	}
 	done := s.alreadyRestored()
 	if done != nil { // what follows is that of a run without a point
-		s.Point = ""
+		s.Point, s.Move = "", Move{}
 	}
-	c := s.remembering(s.withV2Keys(s.permitted(s.informed(s.next()))))
+	s.readMove()
+	c := s.remembering(s.withV2Keys(s.clearing(s.permitted(s.informed(s.next())))))
+	c.IsSuccession = s.Move != Move{}
 	if done != nil {
 		c.Restored = done.describe(w.PointFlags)
 	}
@@ -52,7 +55,9 @@ func Choose(masters []Master, w Wishes) Choice {
 }
 
 func (s *scene) next() Choice {
-	rules := []func() (Choice, bool){s.equip, s.continuePlan, s.renew, s.proposeMap, s.rewind, s.fetchKit}
+	rules := []func() (Choice, bool){
+		s.equip, s.continuePlan, s.renew, s.proposeMap, s.succeed, s.rewind, s.fetchKit,
+	}
 	for _, rule := range rules {
 		c, applies := rule()
 		if applies {
@@ -200,36 +205,6 @@ func worstAdvice(m Master) hint.Text {
 	return hint.Parse(m.Findings[0].Next).Or(doctorThere)
 }
 
-// equip gives blank machines the configuration with which they find the store.
-func (s *scene) equip() (Choice, bool) {
-	for _, m := range s.masters {
-		switch {
-		case m.Blank && m.Store.isUnread():
-			return refusal(fmt.Sprintf("%s is an empty machine, and cannot read the store: %s.", m.Host, m.Store.problem()),
-				hint.Parse(m.Store.Advice)), true
-		case m.Store.KitStatus.IsUnread() && !m.Store.isUnread() && m.NeedsKit():
-			return refuseWithoutKits(m), true
-		}
-	}
-	lacking := s.where(func(m Master) bool { return m.Blank && !m.Store.Configured })
-	if len(lacking) == 0 {
-		return Choice{}, false
-	}
-	found := fmt.Sprintf("On %s, neither etcd nor steward is set up.", list(hosts(lacking)))
-	hasData := func(m Master) bool { return m.Disk.State != NoData && !s.isOverruled(m) }
-	if !s.HasCard && !s.store.Configured && slices.ContainsFunc(lacking, hasData) {
-		return s.evidenced(Choice{}), true
-	}
-	if !s.HasCard && !s.store.Configured {
-		return refusal(found, hint.F("pass the recovery card: {steward recover --card-file FILE}; "+
-			"with only a snapshot file, install etcd, then: {steward recover --from-file FILE}")), s.Point == ""
-	}
-	return Choice{
-		Order: Order{Action: ApplyCard}, On: hosts(lacking), Found: found,
-		Does: "Write the settings of the recovery card.",
-	}, true
-}
-
 // continuePlan comes before any diagnosis, since a plan stops things on purpose.
 func (s *scene) continuePlan() (Choice, bool) {
 	seeing := s.where(func(m Master) bool { return m.Plan != nil })
@@ -354,39 +329,6 @@ func (s *scene) isGivenUp(m Member) bool { return s.isGone(m) || slices.Contains
 
 func (s *scene) withoutGone(voters []Member) []Member {
 	return slices.DeleteFunc(slices.Clone(voters), s.isGone)
-}
-
-// fetchKit gives a blank machine its settings and certificates, if there is a cluster that it could then ask,
-// or data that it could then start on.
-func (s *scene) fetchKit() (Choice, bool) {
-	for _, m := range s.masters {
-		isBlind := len(s.sides) == 0 && len(m.Listening) > 0
-		hasData := m.Disk.State != NoData && m.HasKit && !s.isOverruled(m)
-		if !m.Blank || (!s.hasQuorum() && !isBlind && !hasData) {
-			continue
-		}
-		found := m.Host + " is an empty machine, and other masters run."
-		if m.Disk.State != NoData {
-			found = m.Host + " has etcd's data, but not its settings."
-		}
-		switch {
-		case m.HasKit && !s.tried(RestoreKit, m.Host):
-			return Choice{
-				Order: Order{Action: RestoreKit}, On: []string{m.Host}, Found: found,
-				Does: "Restore its node kit. If the others have a quorum, make it a member again.",
-			}, true
-		case m.Disk.State != NoData && !s.isOverruled(m):
-			return s.evidenced(Choice{}), true
-		case len(m.Sides) == 0 && m.Self == Member{}:
-			return refusal(found+" The store has neither a member at its address nor a node kit of its name.",
-				hint.Plain("type it on a master; to add a new one, see docs/operate/members.md")), true
-		case len(m.Sides) == 0:
-			return refusal(found+" The store has no node kit with its certificates.", hint.F(
-				"on a master that has the key of etcd's CA: %s",
-				hint.F("{steward member replace %s}", m.Self.Label()).Elsewhere())), true
-		}
-	}
-	return Choice{}, false
 }
 
 // critical returns the first master with a critical finding; nil if there is none.

@@ -35,6 +35,13 @@ type Master struct {
 	KitName string `json:"kit_name,omitempty"`
 	// Address is the IP address by which other masters would reach the machine, if it has no data.
 	Address string `json:"address,omitempty"`
+	// Addresses are all that such a machine has.
+	Addresses []string `json:"addresses,omitempty"`
+	// Packaged is the directory of an etcd that a package has installed on a blank machine; nil without one.
+	Packaged   *Disk `json:"packaged,omitempty"`
+	HasKubeadm bool  `json:"has_kubeadm,omitempty"`
+	// CardUnwritten reports that the person's recovery card stands in for the machine's configuration.
+	CardUnwritten bool `json:"card_unwritten,omitempty"`
 
 	Disk Disk `json:"disk"`
 	// Running reports that etcd has a process, and Held that steward keeps it from having one.
@@ -75,7 +82,7 @@ type Master struct {
 	// Contacts say why members do not answer, and Login is set if those that do refuse this user.
 	Contacts []Contact `json:"contacts,omitempty"`
 	Login    *Login    `json:"login,omitempty"`
-	// Listening are the other members whose ports are open, if this machine is blank, has moved or is of
+	// Listening are the other members whose ports are open, if this machine is empty, has moved or is of
 	// k0s, and so cannot ask them more.
 	Listening []string `json:"listening,omitempty"`
 	Store     Store    `json:"store"`

@@ -31,7 +31,9 @@ func MapFlags(moves []Move) (entries, gone []string) {
 func (s *scene) proposeMap() (Choice, bool) {
 	isNew := func(m Master) bool {
 		hasMappedKit := m.Held && (m.Moved || !has(s.store.Members, m.Self))
-		return hasMappedKit || (m.Blank && m.Self == Member{})
+		hasNewName := m.Blank && !m.HasKit && len(s.store.KitHosts) > 0 && !s.isGone(m.Self) && !s.HasFile
+		hasNewAddress := m.Blank && m.Self == Member{} && (m.Packaged == nil || !s.HasFile)
+		return hasMappedKit || hasNewName || hasNewAddress
 	}
 	hasSign := func(m Master) bool { return m.Disk.State != NoData || len(m.Listening) > 0 }
 	fresh, old := s.where(isNew), s.withoutGone(s.store.Members)
@@ -39,7 +41,8 @@ func (s *scene) proposeMap() (Choice, bool) {
 	if s.Mapped || !isAllLost || len(fresh) == 0 || len(old) == 0 {
 		return Choice{}, false
 	}
-	found := fmt.Sprintf("No master has data, and the backups have no member at the address of %s.", list(hosts(fresh)))
+	found := fmt.Sprintf("No master has data, and the backups have no member with the name and address of %s.",
+		list(hosts(fresh)))
 	moves, isComplete := s.pair(old)
 	entries, gone := MapFlags(moves)
 	if !isComplete {

@@ -29,7 +29,8 @@ func (s *scene) withQuorum() Choice {
 // align returns the first step that a side with a quorum lacks.
 func (s *scene) align(side Side) Choice {
 	rules := []func(Side) (Choice, bool){
-		s.adopt, s.accept, s.start, s.becomeReachable, s.rejoin, s.clearAlarms, s.finish, s.removeGone,
+		s.adopt, s.accept, s.start, s.becomeReachable, s.rejoin, s.clearAlarms, s.adoptCard, s.finish,
+		s.removeGone,
 	}
 	for _, rule := range rules {
 		c, applies := rule(side)
@@ -161,10 +162,13 @@ func (s *scene) rejoin(side Side) (Choice, bool) {
 // prepareRejoin returns what must come before a master can join, or else that step itself.
 func (s *scene) prepareRejoin(side Side, m Master) Choice {
 	c := s.rejoining(side, m)
+	if address.IsLoopback(c.Member.PeerURL) && !address.IsLoopback(side.Voters[0].PeerURL) {
+		return refusal("The settings of etcd on "+m.Host+" have only localhost, where no member reaches it.", giveAddress)
+	}
 	// etcd accepts no new member while another voter is down.
 	for _, v := range side.Voters {
 		answering := s.sideOf(v)
-		if v.is(m.Self) || (answering != nil && answering.Cluster == side.Cluster) {
+		if v.is(m.Self) || v == s.replacedBy(m, side) || (answering != nil && answering.Cluster == side.Cluster) {
 			continue
 		}
 		isBroken := answering != nil || s.masterOf(v) != nil || v.Name == ""
@@ -187,7 +191,7 @@ func (s *scene) prepareRejoin(side Side, m Master) Choice {
 
 func (s *scene) rejoining(side Side, m Master) Choice {
 	d, own := m.Disk, s.sideOf(m.Self)
-	entry, _ := find(slices.Concat(side.Voters, side.Learners), m.Self)
+	entry := s.replacedBy(m, side)
 	// A replacement stops, compares and renames only what belongs to the member that it removes.
 	isStranger := d.Cluster != side.Cluster || (d.Member != "" && d.Member != entry.ID)
 	peerURL := m.Self.PeerURL
@@ -203,6 +207,10 @@ func (s *scene) rejoining(side Side, m Master) Choice {
 		},
 		On:   []string{m.Host},
 		Does: fmt.Sprintf("Make %s a member again, with the data of %s.", m.Host, list(labels(side.Members))),
+	}
+	if entry.Name != "" && (entry.Name != m.Self.Name || !address.Same(entry.PeerURL, peerURL)) {
+		c.Moves = []Move{{Old: entry.Name, New: m.Self.Name, Address: hostOf(peerURL)}}
+		c.Does = fmt.Sprintf("Make %s a member, with the data of %s.", m.Host, list(labels(side.Members)))
 	}
 	if d.State != NoData {
 		c.Loses = fmt.Sprintf("Whatever only %s has stays there, under another name.", d.Dir)

@@ -244,5 +244,5 @@ func recoverOn(names, flags []string) hint.Text {
 
 func withoutAddress(m Master) Choice {
 	return refusal("etcd runs separately on several masters, and its settings on "+m.Host+" have only localhost.",
-		hint.Plain("give etcd this machine's address in its client and peer URLs, and type this command again"))
+		giveAddress)
 }

@@ -59,8 +59,7 @@ func (c Card) Script() (string, error) {
 	for _, other := range c.Config.Copies {
 		comment("A copy of the store is in %s", strings.TrimSpace(other.Store+" "+other.Server()))
 	}
-	comment("On each empty master, with its old name, address and programs, save this card")
-	comment("and type as root: steward setup --from-card FILE. Or paste it into a shell:")
+	comment("Save it as a file. Any command reads it: steward backup list --config FILE")
 	fmt.Fprintf(&b, "(set -Ce; umask 077; mkdir -p %s\ncat >%s <<'END'\n%sEND\n", configDir, config.DefaultPath,
 		settings)
 	if ca != "" {
@@ -74,15 +73,31 @@ func (c Card) Script() (string, error) {
 		comment("Then, with the store's secret in FILE: %s", InstallAzureSecret(c.Config.Azure))
 	}
 	if c.Owner != nil && c.Owner.Controller != nil {
-		comment("On a new machine, copy the program k0s, and do not start it. Then: steward restore kit")
+		comment("On a new machine, copy the program k0s, and do not start it. Then, as root:")
+		comment("steward setup --from-card FILE; steward restore kit")
 	} else if c.Owner != nil {
+		comment("On a new server, first type as root: steward setup --from-card FILE")
 		for _, step := range c.Owner.RestoreAdvice(host.NewestChange) {
 			comment("- %s", step)
 		}
 		return b.String(), nil
 	}
-	comment("Then, whether or not other masters still work: steward recover")
+	comment("On a new master with etcd installed, whether or not others still work, as root:")
+	comment("steward recover --card-file FILE")
 	return b.String(), nil
+}
+
+// ReadCard returns the files that a recovery card creates.
+func ReadCard(text []byte) ([]File, error) {
+	card, err := config.ReadCard(text)
+	if err != nil {
+		return nil, err
+	}
+	files := []File{{Path: config.DefaultPath, Mode: 0o600, Owner: "root", Group: "root", Content: card.Settings}}
+	if card.StoreCA != nil {
+		files = append(files, File{Path: storeCAFile, Mode: 0o644, Owner: "root", Group: "root", Content: card.StoreCA})
+	}
+	return files, nil
 }
 
 // LeavesOut reports whether the card names files of the masters that a restore needs and no backup has.

@@ -26,7 +26,7 @@ const SigningKey = stateDir + "/signing-key"
 const (
 	configDir      = "/etc/steward"
 	credentialsDir = configDir + "/credentials" //nolint:gosec // a directory, no credential
-	storeCAFile    = configDir + "/s3-ca.pem"
+	storeCAFile    = config.StoreCAPath
 	stateDir       = "/var/lib/steward"
 	serviceDropIn  = "/etc/systemd/system/stewardd.service.d/50-setup.conf"
 	watcherDropIn  = "/etc/systemd/system/stewardd-credentials.path.d/50-setup.conf"

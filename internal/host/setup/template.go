@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"etcd-steward/internal/address"
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/host/etcdconf"
 )
@@ -101,16 +102,15 @@ func (t *Template) setting(flag string) string {
 
 // Listen returns the URLs at which a new member with that address listens: like the template on loopback or
 // on all addresses, else on its own address.
-func (t *Template) Listen(flag, address string) []string {
+func (t *Template) Listen(flag, at string) []string {
 	var all []string
 	for _, raw := range etcdconf.Split(t.setting(flag)) {
 		u, err := url.Parse(raw)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" {
 			return nil
 		}
-		ip := net.ParseIP(u.Hostname())
-		if u.Hostname() != "localhost" && (ip == nil || !ip.IsLoopback() && !ip.IsUnspecified()) {
-			u.Host = net.JoinHostPort(address, u.Port())
+		if !address.IsLoopback(raw) && !net.ParseIP(u.Hostname()).IsUnspecified() {
+			u.Host = net.JoinHostPort(at, u.Port())
 		}
 		if own := u.Scheme + "://" + u.Host; !slices.Contains(all, own) {
 			all = append(all, own)

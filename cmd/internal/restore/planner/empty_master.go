@@ -124,13 +124,24 @@ func (n *Node) openOwnKit(ctx context.Context, clone bool) (*RestoredKit, *kit.K
 
 // planWholeKit is PlanKit for a restore that continues at once, and so cannot wait for signing requests.
 func (n *Node) planWholeKit(out *RestoredKit, content *kit.Kit) (err error) {
-	if open := out.requests(); len(open) > 0 {
-		return fail.Refused(
-			fmt.Errorf("%s needs a new certificate, and the kit lacks its authority's key", open[0].Path),
-			hint.F("add --ca-key FILE; or, to sign it elsewhere, first: {steward restore kit %s}", out.args))
+	if err = out.CheckSigned(); err == nil {
+		out.Plan, err = n.PlanKit(content)
 	}
-	out.Plan, err = n.PlanKit(content)
 	return err
+}
+
+// CheckSigned refuses a kit that would leave signing requests in place of certificates.
+func (k *RestoredKit) CheckSigned() error {
+	var files []string
+	for _, r := range k.requests() {
+		files = append(files, r.Path)
+	}
+	if len(files) == 0 {
+		return nil
+	}
+	return fail.Refused(
+		fmt.Errorf("%s needs a new certificate, and the kit lacks its authority's key", strings.Join(files, ", ")),
+		hint.F("add --ca-key FILE; or, to sign it elsewhere, first: {steward restore kit %s}", k.args))
 }
 
 // becomeMaster writes a kit, and reads the configuration again, which depends on the machine's etcd.

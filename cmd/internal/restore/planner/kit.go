@@ -33,6 +33,10 @@ type KitOptions struct {
 	Check bool
 	// Map has the members' new names and addresses, as in m1=n1@10.1.0.11.
 	Map []string
+	// OthersStay says that the map names successors in a cluster that goes on.
+	OthersStay bool
+	// SetAside says that the machine's data is renamed first.
+	SetAside bool
 	// CAKeys and Signed are files from which new certificates come.
 	CAKeys, Signed []string
 }
@@ -114,6 +118,12 @@ func (k *RestoredKit) loadKit(ctx context.Context, n *Node, from string, id obje
 	if k.Map != nil {
 		k.args = append(k.args, "--map", k.Map.Text)
 	}
+	if k.Map != nil && n.Kit.OthersStay {
+		k.args = append(k.args, "--others-stay")
+	}
+	if n.Kit.SetAside {
+		k.args = append(k.args, "--set-aside")
+	}
 	k.args = slices.Concat(k.args, flagWords("--ca-key", n.Kit.CAKeys...),
 		flagWords("--signed", n.Kit.Signed...), n.Hints.Reading)
 	return content, k.adaptKit(n, content)
@@ -158,7 +168,11 @@ func (n *Node) PlanKit(k *kit.Kit) (*install.Plan, error) {
 	if err := checkKitAddress(k); err != nil {
 		return nil, err
 	}
-	return install.Prepare(k, n.Machine(), time.Now())
+	m := *n.Machine()
+	if n.DryRun && n.Kit.SetAside {
+		m.Etcds = nil
+	}
+	return install.Prepare(k, &m, time.Now())
 }
 
 var errKitElsewhere = errors.New("the kit is for another machine")

@@ -21,6 +21,7 @@ import (
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/oldsite"
 	"etcd-steward/membership/pki/cadir"
 	"etcd-steward/restore/move"
 )
@@ -70,7 +71,14 @@ func (k *RestoredKit) chooseHost(ctx context.Context, n *Node) (string, error) {
 	if k.Map == nil {
 		return cmp.Or(n.Kit.Host, n.Hostname), nil
 	}
-	if err := resolveMap(ctx, k.repo, k.Map); err != nil || n.Kit.Host != "" {
+	err := resolveMap(ctx, k.repo, k.Map)
+	if n.Kit.OthersStay {
+		k.Map.LeftOut = nil
+		if from, isRemoved := k.resolveRemoved(ctx, n, err); isRemoved {
+			return from, nil
+		}
+	}
+	if err != nil || n.Kit.Host != "" {
 		return n.Kit.Host, err
 	}
 	i := slices.IndexFunc(k.Map.Members,
@@ -82,6 +90,29 @@ func (k *RestoredKit) chooseHost(ctx context.Context, n *Node) (string, error) {
 	member := k.Map.Members[i].Old
 	return hostOfMember(ctx, kits.Of(k.repo.Documents()), k.identities, member, ownedBy(k.Map, member))
 }
+
+// resolveRemoved takes the old address from the kit of a host whose member was removed, since the backups may
+// no longer have that member. unresolved is the error of resolveMap.
+func (k *RestoredKit) resolveRemoved(ctx context.Context, n *Node, unresolved error) (from string, _ bool) {
+	entry := k.Map.Members[0]
+	from = cmp.Or(n.Kit.Host, entry.Old)
+	_, content, err := readKit(ctx, kits.Of(k.repo.Documents()), from, "", k.identities)
+	if err != nil {
+		return "", false
+	}
+	if entry.Old == entry.New && from == n.Hostname && checkKitAddress(content) == nil { // nothing has moved
+		k.Map = nil
+		return from, true
+	}
+	isListed := slices.ContainsFunc(StoredMembers(ctx, k.repo), func(m manifest.ClusterMember) bool {
+		return address.In(content.Peers, cmp.Or(m.PeerURLs...))
+	})
+	old := []manifest.ClusterMember{{Name: entry.Old, PeerURLs: content.Peers}}
+	return from, unresolved != nil && !isListed && k.Map.Resolve(old) == nil
+}
+
+// ErrNoKit says that no host's kit has a member.
+var ErrNoKit = errors.New("no node kit of a pinned host has its address")
 
 // ownedBy returns a function that reports whether a kit has an old member of a map.
 func ownedBy(m *move.Map, member string) func(*kit.Kit) bool {
@@ -116,6 +147,9 @@ func hostOfMember(ctx context.Context, all kits.Kits, ids []age.Identity, member
 	if named && len(claiming) == 0 {
 		return member, nil // its kit is refused, with the key to pin
 	}
+	if err == nil && len(claiming) == 0 {
+		err = ErrNoKit
+	}
 	if err != nil || len(claiming) != 1 {
 		return "", fail.New(fail.Usage, fmt.Errorf("cannot determine the host of member %s: %w", member,
 			cmp.Or(err, fmt.Errorf("%d kits of pinned hosts have its address", len(claiming)))),
@@ -137,7 +171,8 @@ func (k *RestoredKit) adaptKit(n *Node, content *kit.Kit) (err error) {
 			member, _ := k.Map.MemberAt(content.Peers)
 			m.NewHost = cmp.Or(member.New, content.Host)
 		}
-		if k.Rewritten, err = m.Rewrite(content); err != nil {
+		k.Rewritten, err = m.Rewrite(content)
+		if _, isUnmapped := errors.AsType[*oldsite.Error](err); err != nil && (!isUnmapped || !n.Kit.OthersStay) {
 			return err
 		}
 		o.Rename = m.Rename

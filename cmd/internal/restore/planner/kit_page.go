@@ -187,7 +187,7 @@ func changedRuntimes(files []install.File) (units []string) {
 func (n *Node) AfterKit(ctx context.Context, moved *move.Map) (lines []string) {
 	add := func(text string, command hint.Text) { lines = append(lines, text, "  "+command.String()) }
 	m := n.Machine()
-	if m.Controller() != nil {
+	if m.Controller() != nil || n.Kit.OthersStay {
 		add("next, unless you are following its steps already:", hint.F("{steward recover %s}", n.Hints.Reading))
 		return lines
 	}

@@ -38,8 +38,12 @@ func (n *Node) recordKit(k *RestoredKit) error {
 	if err := statefile.Write(n.StateDir, unfinishedKit, true); err != nil {
 		return err
 	}
-	written := writtenKit{cluster.Kit{Host: k.Host, ID: k.ID}, k.Map.Entries()}
-	return errors.Join(statefile.Write(n.StateDir, mapFile, k.Map),
+	moved := k.Map
+	if n.Kit.OthersStay { // a later restore would take the map for that of the whole cluster
+		moved = nil
+	}
+	written := writtenKit{cluster.Kit{Host: k.Host, ID: k.ID}, moved.Entries()}
+	return errors.Join(statefile.Write(n.StateDir, mapFile, moved),
 		statefile.Write(n.StateDir, kitFile, written))
 }
 

@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"etcd-steward/backup/verify"
 	"etcd-steward/cmd/internal/backup/pruning"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 )
@@ -69,6 +71,10 @@ func retentionFlag(name, field, usage string) *command.Flag {
 func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
 	if s.Flags.S3OldestVersions { // a hidden backup would count as one that is kept
 		return s.Usage("--s3-oldest-versions is for reading, not for pruning")
+	}
+	if s.Config.FromCard() {
+		return fail.New(fail.Usage, errors.New("a recovery card cannot prune: its retention may be outdated"),
+			hint.F("on a master or the janitor: %s", hint.F("{steward backup prune --dry-run}").Elsewhere()))
 	}
 	job, err := o.prepare(ctx, s)
 	if err != nil {

@@ -56,7 +56,7 @@ func (c *Call) ResolveConfig() (*config.Config, error) {
 		c.spec.Configure(c, &opts)
 	}
 	if path := c.GivenOrEnv(&c.Flags.Config); path != "" {
-		opts.Path, opts.Optional = path, false
+		opts.Path, opts.Optional, opts.TakesCard = path, false, true
 	}
 	cfg, err := config.Resolve(opts)
 	if err != nil {

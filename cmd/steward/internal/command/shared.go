@@ -89,7 +89,7 @@ func (s *Shared) flags() []*Flag {
 			DefaultText("from the configuration").in(Spool).EmptyIsUnset(),
 		String(&s.StateDir, "state-dir", "`DIR` for journals and codes of plans, which only root can change").
 			DefaultText(DefaultState).orEnv(stateVariable).in(State).carriedTo(State),
-		String(&s.Config, "config", "configuration `FILE`").DefaultText(config.DefaultPath + ", if it exists").
+		String(&s.Config, "config", "`FILE` with the configuration, or a recovery card").DefaultText(config.DefaultPath + ", if it exists").
 			orEnv("STEWARD_CONFIG").ifEmpty(emptyUnsetIfHarmless).in(general).carriedTo(Store | Etcd | Opening),
 		String(&s.Cluster, "cluster", "`NAME` of the cluster in the configuration and in the store").
 			orEnv("STEWARD_CLUSTER").ifEmpty(emptyUnsetIfHarmless).in(general).carriedTo(Store | Etcd | Opening),

@@ -76,8 +76,9 @@ func (m Member) addDoubt(ctx context.Context, f *incident.Master) {
 
 // findMisplaced keeps a master from counting as one without data, if only etcd's settings are gone or wrong.
 func (m Member) findMisplaced(ctx context.Context, f *incident.Master) {
+	isUnset := m.Etcd == nil || f.Packaged != nil
 	hasNoLog := f.Disk.State == incident.Damaged && f.Disk.Cluster == ""
-	if (!hasNoLog && !hasNoKey(f.Disk)) || f.Disk.State == incident.NotChecked || (m.Etcd == nil) != f.Blank {
+	if (!hasNoLog && !hasNoKey(f.Disk)) || f.Disk.State == incident.NotChecked || isUnset != f.Blank {
 		return
 	}
 	cause := Misplaced(ctx, m.Machine, m.Etcd, *f)

@@ -36,6 +36,9 @@ func FindDaemonTask(ctx context.Context, s *command.Session) DaemonTask {
 		return DaemonTask{}
 	}
 	path := s.Config.Path()
+	if s.Config.FromCard() && path != config.DefaultPath {
+		return DaemonTask{command: hint.F("{steward recover --card-file %s}", path).Elsewhere()}
+	}
 	if !s.Config.HasDefault() || path != "" && path != config.DefaultPath {
 		return DaemonTask{command: hint.F("{systemctl enable --now stewardd}"), ByHand: true}
 	}

@@ -109,7 +109,7 @@ func noteEmptyMachine(ctx context.Context, all *plancmd.Plans, b membership.Basi
 		return
 	}
 	if all.Config.Trust.RosterKey != "" {
-		all.Note("on an empty machine, first paste the recovery card; to print it here: %s",
+		all.Note("on an empty machine, add --config FILE with the recovery card; to print it here: %s",
 			hint.F("{steward setup --card}"))
 	} else if file := all.Config.S3.CAFile; file != "" {
 		all.Note("an empty machine first needs a copy of %s", file)

@@ -98,7 +98,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	out, err := m.Do(ctx, task(t), secrets, ignorePlan)
 	if m.facts.Unfinished.NeedsCode {
 		r.report.NewHosts = append(r.report.NewHosts, m.name)
-		r.report.lostHosts = append(r.report.lostHosts, cmp.Or(out.Replaces, m.name))
+		r.report.lostHosts = append(r.report.lostHosts, cmp.Or(out.Replaces, r.wishes.Move.Old, m.name))
 	}
 	if out.JoinCode != "" {
 		r.secrets.joinCode = out.JoinCode

@@ -1,6 +1,7 @@
 package recovercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,13 +34,21 @@ type master struct {
 	// hostname is what the machine calls itself.
 	hostname string
 	manner   local.Manner
+	// card is the recovery card that it gets for every request; "" if none.
+	card string
+}
+
+// Look returns what the machine knows with the card.
+func (m *master) Look(ctx context.Context, secrets local.Secrets) (incident.Master, error) {
+	secrets.Card = m.card
+	return m.Worker.Look(ctx, secrets)
 }
 
 // Do takes a step in the manner of the run.
 func (m *master) Do(ctx context.Context, step local.Step, secrets local.Secrets,
 	opened func(command.OpenPlan),
 ) (local.Outcome, error) {
-	step.Manner = m.manner
+	step.Manner, secrets.Card = m.manner, m.card
 	return m.Worker.Do(ctx, step, secrets, opened)
 }
 
@@ -114,7 +123,7 @@ func (r *run) disconnect() {
 func (r *run) look(ctx context.Context) ([]incident.Master, error) {
 	var g errgroup.Group
 	for _, m := range r.masters {
-		m.manner = r.manner()
+		m.manner, m.card = r.manner(), cmp.Or(m.card, r.secrets.card)
 		g.Go(func() error { return m.look(ctx) })
 	}
 	err := g.Wait()
@@ -123,7 +132,8 @@ func (r *run) look(ctx context.Context) ([]incident.Master, error) {
 	}
 	var all []incident.Master
 	for _, m := range r.masters {
-		if m.facts.Store.NeedsKeys && m.lent.Keys.ID == "" {
+		err = r.lendCard(ctx, m)
+		if err == nil && m.facts.Store.NeedsKeys && m.lent.Keys.ID == "" {
 			err = r.lendKeys(ctx, m)
 		}
 		if err != nil {
@@ -139,6 +149,20 @@ func (m *master) look(ctx context.Context) (err error) {
 	m.hostname = m.facts.Host
 	m.facts.Host = m.name
 	return err
+}
+
+// lendCard gives a new machine the card of a master that is left, so that the store can say what it is.
+func (r *run) lendCard(ctx context.Context, m *master) (err error) {
+	f := m.facts
+	isNew := f.Blank || (address.IsLoopback(f.Self.PeerURL) && f.Disk.Revision <= 1)
+	if m.card != "" || f.Store.Configured || !isNew {
+		return nil
+	}
+	m.card, err = r.card(ctx)
+	if err != nil || m.card == "" {
+		return err
+	}
+	return m.look(ctx)
 }
 
 func (r *run) lendKeys(ctx context.Context, m *master) (err error) {

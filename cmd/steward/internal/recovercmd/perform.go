@@ -16,10 +16,10 @@ import (
 	"etcd-steward/internal/hint"
 )
 
-func (r *run) perform(ctx context.Context, c incident.Choice) (err error) {
+func (r *run) perform(ctx context.Context, c incident.Choice) error {
 	step := local.Step{
 		Order: c.Order, Agreed: !r.asksItself(c), Point: r.wishes.Point, PointFlags: r.pointFlags,
-		KitFlags: r.Repeat(&r.options.caKeys), File: r.options.file,
+		KitFlags: r.kitFlags(c), File: r.options.file,
 	}
 	on := r.named(c.On)
 	r.mayBeStopped = r.mayBeStopped || c.Action == incident.Stop
@@ -29,14 +29,16 @@ func (r *run) perform(ctx context.Context, c incident.Choice) (err error) {
 	case c.Action.IsRestore():
 		return r.restore(ctx, step, on)
 	case c.Action == incident.ApplyCard:
-		step.Card, err = r.card(ctx)
+		return r.writeCard(ctx, on)
 	case c.Action == incident.RestoreKit:
-		return r.withKit(ctx, step, on[0])
-	}
-	if err != nil {
+		_, err := r.withKit(ctx, step, on[0])
 		return err
 	}
-	return r.onAll(ctx, step, on)
+	err := r.onAll(ctx, step, on)
+	if err == nil && c.Action == incident.Rejoin {
+		r.report.leaveClients(c)
+	}
+	return err
 }
 
 func ignorePlan(command.OpenPlan) {}
@@ -76,7 +78,7 @@ func (r *run) checkFirst(ctx context.Context, c incident.Choice) error {
 	for _, m := range r.masters {
 		takesPart := m.facts.Blank && m.facts.HasKit && !slices.Contains(r.wishes.Gone, m.facts.Self.Label())
 		if err == nil && takesPart && !r.hasCheckedKits {
-			err = r.withKit(ctx, step, m)
+			_, err = r.withKit(ctx, step, m)
 		}
 	}
 	r.hasCheckedKits = true
@@ -84,24 +86,26 @@ func (r *run) checkFirst(ctx context.Context, c incident.Choice) error {
 }
 
 // withKit has the master that holds the secrets open the kit for any other.
-func (r *run) withKit(ctx context.Context, step local.Step, m *master) error {
+func (r *run) withKit(ctx context.Context, step local.Step, m *master) (local.Outcome, error) {
 	holder := cmp.Or(r.secrets.holder, m)
+	if slices.Contains(step.KitFlags, "--map") { // the search for the member's kit opens several
+		holder = m
+	}
 	secrets, err := r.readingSecrets(ctx, holder)
 	if err != nil {
-		return err
+		return local.Outcome{}, err
 	}
 	if holder != m {
 		lending := task(local.LendKit)
 		lending.KitOf = m.facts.KitName
 		out, err := holder.Do(ctx, lending, secrets, ignorePlan)
 		if err != nil {
-			return err
+			return out, err
 		}
 		secrets = m.lent
 		secrets.Loan = out.Loan
 	}
-	_, err = m.Do(ctx, step, secrets, ignorePlan)
-	return err
+	return m.Do(ctx, step, secrets, ignorePlan)
 }
 
 // joinLate takes part in a restore whose keys were shared before this master came.

@@ -62,6 +62,14 @@ func (p *person) Password(ctx context.Context, host string, again bool) (_ strin
 	return p.password, err
 }
 
+// asker returns nil for an action that is no decision of a person.
+func (r *run) asker(a incident.Action) func(context.Context, incident.Choice) error {
+	return map[incident.Action]func(context.Context, incident.Choice) error{
+		incident.AskSilent: r.askSilent, incident.AskHistory: r.askHistory, incident.AskPlan: r.askPlan,
+		incident.AskMap: r.askMap, incident.AskReplaced: r.askReplaced, incident.AskPackaged: r.askPackaged,
+	}[a]
+}
+
 // askOne repeats a question until the answer is one of some words. An empty one aborts.
 func (r *run) askOne(ctx context.Context, question string, words []string) (string, error) {
 	for range command.CodeTries {
@@ -133,7 +141,7 @@ func (r *run) askMap(ctx context.Context, c incident.Choice) error {
 	flag := []string{"--map", strings.Join(entries, ",")}
 	// The plan must still show what an earlier restore point loses.
 	r.hasProposedMap = r.wishes.Point == ""
-	r.agreed = incident.Rewind.Weight()
+	r.agreed, r.announced = incident.Rewind.Weight(), c.Clears
 	r.wishes.Mapped = true
 	r.wishes.Point = strings.TrimSpace(r.wishes.Point + " " + strings.Join(flag, " "))
 	r.pointFlags = slices.Concat(r.pointFlags, flag, []string{"--gone", strings.Join(gone, ",")})

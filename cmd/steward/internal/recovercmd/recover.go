@@ -3,6 +3,7 @@
 package recovercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -45,8 +46,9 @@ func Command(run local.Runner) *command.Spec {
 		Help: `Run it as root on any master, or name all of them with --ssh. It says what has happened and
 what a repair would lose, asks, and goes on until the cluster is whole. Typed again, it continues.`,
 		Details: `It starts a stopped etcd, renews expired certificates, frees a full database, rejoins a master
-that has lost its data, or restores the cluster from the best disk or the store. Each step is a command that
-it prints, with that command's checks and rollback. No data is deleted.
+that has lost its data, gives a new machine the place of a dead master, or restores the cluster from the best
+disk or the store. Each step is a command that it prints, with that command's checks and rollback. No data is
+deleted. While the others have a quorum, a --map of one dead member names its successor, and restores nothing.
 
 --yes never declares a master gone, never chooses between histories, never accepts a salvage or a map, and
 never continues a restore that was given up before further writes. That takes --gone, --wiped, --use, --map or
@@ -149,7 +151,7 @@ func (o *options) check(c *command.Call) error {
 }
 
 func (o *options) run(ctx context.Context, c *command.Call) error {
-	err := o.check(c)
+	err := cmp.Or(o.check(c), o.takeCardFromConfig(c))
 	if err != nil {
 		return err
 	}
@@ -189,6 +191,7 @@ func (r *run) readPoint() (err error) {
 	}
 	r.wishes.Revision, r.wishes.PointFlags = int64(r.at.Revision), slices.Clone(r.pointFlags)
 	r.wishes.Snapshot, r.wishes.Time = string(r.at.ID), r.at.Time
+	r.wishes.Move, r.wishes.HasFile = r.onlyMove(), o.file != ""
 	r.wishes.HasIdentity = r.Given(&r.Flags.Identities)
 	// A member that keeps its name on a new machine is gone only from the old one.
 	for _, name := range o.gone {

@@ -160,6 +160,8 @@ func printData(p *term.Page, masters []incident.Master) {
 		switch {
 		case d.State == incident.NotChecked:
 			p.Line("Disk:     %s on %s was not checked: %s", cmp.Or(d.Dir, "the data"), m.Host, d.Unchecked)
+		case m.Packaged != nil && m.Packaged.State != incident.NoData:
+			p.Line("Disk:     %s has only %s, of an etcd without settings", m.Host, m.Packaged.Dir)
 		case m.Blank:
 			p.Line("Disk:     %s is an empty machine", m.Host)
 		case d.Revision > 0 && d.State != incident.Damaged:
@@ -262,6 +264,8 @@ func (r *run) conclude(c incident.Choice) error {
 		return err
 	case c.Action == incident.Elsewhere:
 		return command.Wanting(c.Next, "the cluster is not whole yet")
+	case len(c.ByHand) > 0 && !slices.ContainsFunc(rep.Masters, func(m incident.Master) bool { return m.Controller != nil }):
+		return fail.Refused(command.Answered(errors.New("nothing was changed, since the first steps are on another master")), c.Next)
 	case len(c.ByHand) > 0:
 		return fail.Refused(command.Answered(errors.New("steward does not stop or start k0s")), c.Next)
 	case c.Action == incident.Refuse:

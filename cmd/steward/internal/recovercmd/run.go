@@ -36,6 +36,8 @@ type run struct {
 	// mayBeStopped is set from the first step that stops etcd until a restore has ended.
 	mayBeStopped   bool
 	hasCheckedKits bool
+	// announced are the hosts whose package's etcd the person has agreed to stop.
+	announced []string
 	// logins counts how often the person has been asked for etcd's password.
 	logins int
 	// shown is set once the data that exists has been listed.
@@ -61,6 +63,10 @@ func (r *run) makeWhole(ctx context.Context) error {
 		c := incident.Choose(facts, r.wishes)
 		if r.report.Masters == nil {
 			r.warnOfUnused(facts, c)
+			r.noteUnusedCard()
+		}
+		if c.IsSuccession { // the map must not turn into a restore if the quorum is lost on the way
+			r.wishes.Point, r.wishes.Mapped = "", false
 		}
 		r.report.Masters, r.report.Choice = facts, c
 		if !c.Restored.IsZero() && r.report.restored.IsZero() {
@@ -77,14 +83,8 @@ func (r *run) makeWhole(ctx context.Context) error {
 			err = wait.Sleep(ctx, lookEvery)
 		case c.Action.Weight() > 0:
 			err = r.take(ctx, c)
-		case c.Action == incident.AskSilent && r.canDecide():
-			err = r.askSilent(ctx, c)
-		case c.Action == incident.AskHistory && r.canDecide():
-			err = r.askHistory(ctx, c)
-		case c.Action == incident.AskPlan && r.canDecide():
-			err = r.askPlan(ctx, c)
-		case c.Action == incident.AskMap && r.canDecide():
-			err = r.askMap(ctx, c)
+		case r.asker(c.Action) != nil && r.canDecide():
+			err = r.asker(c.Action)(ctx, c)
 		case r.mayAskLogin(c, facts):
 			err = r.askLogin(ctx, c)
 		default:
@@ -106,6 +106,9 @@ func (r *run) warnOfUnused(facts []incident.Master, c incident.Choice) {
 	}
 	expected := slices.Clone(known)
 	for _, m := range facts {
+		if m.Packaged != nil {
+			expected = append(expected, m.Host)
+		}
 		for _, v := range m.Former {
 			expected = append(expected, v.Label())
 		}
@@ -165,10 +168,18 @@ func (r *run) take(ctx context.Context, c incident.Choice) error {
 	if err != nil {
 		return err
 	}
-	r.remember(ctx, c)
-	r.report.Steps = append(r.report.Steps, c)
 	for _, host := range c.On {
 		r.wishes.Tried = append(r.wishes.Tried, incident.Attempt{Action: c.Action, Host: host})
+	}
+	noKit, err := r.checkNewMachine(ctx, c)
+	if noKit || err != nil {
+		return err
+	}
+	r.remember(ctx, c)
+	r.report.Steps = append(r.report.Steps, c)
+	err = r.prepareMachines(ctx, c)
+	if err != nil {
+		return err
 	}
 	err = r.perform(ctx, c)
 	r.setback = nil
@@ -245,8 +256,10 @@ func (r *run) asksItself(c incident.Choice) bool {
 // agree shows a step. It asks unless the person has agreed to one that can cost as much.
 func (r *run) agree(ctx context.Context, c incident.Choice) error {
 	weight := c.Action.Weight()
-	// An empty machine can tell nothing before it has the card, which replaces no file.
-	isCovered := (weight <= r.agreed || c.Action == incident.ApplyCard) && !r.report.isNewLoss(c)
+	// A machine of release 0.6.0 can tell nothing before it has the card, which replaces no file.
+	isHarmless := c.Action == incident.ApplyCard && !r.named(c.On)[0].facts.CardUnwritten
+	isClearing := r.clearsUnannounced(c)
+	isCovered := (weight <= r.agreed || isHarmless) && !r.report.isNewLoss(c) && !isClearing
 	if isCovered && r.hasShown(c) {
 		return nil
 	}
@@ -258,7 +271,8 @@ func (r *run) agree(ctx context.Context, c incident.Choice) error {
 		weight = incident.Rejoin.Weight()
 	}
 	r.agreed = max(r.agreed, weight)
-	if r.asksItself(c) {
+	r.announced = append(r.announced, c.Clears...)
+	if r.asksItself(c) && !isClearing {
 		return nil
 	}
 	return r.Confirm(ctx, "Go on?")
@@ -267,6 +281,7 @@ func (r *run) agree(ctx context.Context, c incident.Choice) error {
 // hasShown reports whether a question, or the stop of etcd, has described a step already.
 func (r *run) hasShown(c incident.Choice) bool {
 	return (c.Action == incident.Survive && r.report.last().Found == c.Found) ||
+		(c.Action == incident.RestoreKit && len(c.Moves) > 0) ||
 		(c.Action == incident.Continue && r.wishes.Reconfirmed) ||
 		(c.Action == incident.Rewind && r.hasProposedMap)
 }

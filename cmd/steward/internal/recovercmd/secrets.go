@@ -87,7 +87,7 @@ func (r *run) parseFiles(keys string) (err error) {
 
 // card returns the person's recovery card, or else that of a master which is left.
 func (r *run) card(ctx context.Context) (string, error) {
-	i := slices.IndexFunc(r.masters, func(m *master) bool { return m.facts.Store.Configured })
+	i := slices.IndexFunc(r.masters, func(m *master) bool { return m.facts.Store.Configured && m.card == "" })
 	if r.wishes.HasCard || i < 0 {
 		return r.secrets.card, nil
 	}

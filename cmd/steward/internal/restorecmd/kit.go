@@ -13,7 +13,6 @@ import (
 
 type kitOptions struct {
 	planner.KitOptions
-	setAside bool
 }
 
 func kitCommand() *command.Spec {
@@ -39,8 +38,9 @@ names and addresses; the command is the same on all new machines. See docs/resto
 			command.String(&o.To, "to", "write to an empty `DIR` instead of the machine"),
 			command.Bool(&o.Check, "check",
 				"only check whether this kit and the newest backup can restore an empty machine"),
-			command.Bool(&o.setAside, "set-aside", "first stop this machine's etcd, and rename its data"),
+			command.Bool(&o.SetAside, "set-aside", "first stop this machine's etcd, and rename its data"),
 			mapFlag(&o.KitOptions),
+			command.Bool(&o.OthersStay, "others-stay", "the members that --map leaves out go on at their addresses"),
 			caKeyFlag(&o.KitOptions),
 			command.List(&o.Signed, "signed", "`FILES` with the certificates for the signing requests of an earlier run"),
 		},
@@ -66,8 +66,11 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	if s.Flags.AllowUnsigned != "" && o.ToMachine() {
 		return s.Usage("--allow-unsigned needs --to DIR: an untrusted kit is never written to the machine")
 	}
-	if o.setAside && (!o.ToMachine() || s.Flags.DryRun) {
-		return s.Usage("--set-aside cannot be combined with --to, --check or --dry-run")
+	if o.SetAside && !o.ToMachine() {
+		return s.Usage("--set-aside cannot be combined with --to or --check")
+	}
+	if o.OthersStay && len(o.Map) == 0 {
+		return s.Usage("--others-stay needs --map")
 	}
 	n := nodeWithKit(s, o.KitOptions)
 	out, content, err := n.OpenKit(ctx)
@@ -77,7 +80,10 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	if o.Check {
 		return checkKit(ctx, s, out, content)
 	}
-	if o.setAside {
+	if s.Parent != nil && s.Flags.DryRun { // steward recover cannot wait for signing requests
+		err = out.CheckSigned()
+	}
+	if o.SetAside && !s.Flags.DryRun {
 		err = s.Confirm(ctx, "Stop etcd on this machine, and rename its data?")
 		if err == nil {
 			err = n.SetDataAside(ctx, content)

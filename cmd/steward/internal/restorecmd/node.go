@@ -5,6 +5,7 @@ import (
 
 	"filippo.io/age"
 
+	"etcd-steward/backup/kit"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
@@ -39,6 +40,11 @@ func PartyHere(s *command.Session, p *plan.Plan) (string, error) { return nodeOf
 
 // IsKitUnfinished reports whether the restore of this machine's node kit was interrupted.
 func IsKitUnfinished(s *command.Session) bool { return nodeOf(s).IsKitUnfinished() }
+
+// SetDataAside stops this machine's etcds, and renames their data.
+func SetDataAside(ctx context.Context, s *command.Session) error {
+	return nodeOf(s).SetDataAside(ctx, &kit.Kit{})
+}
 
 // nodeWithKit is nodeOf for a command that may restore a node kit.
 func nodeWithKit(s *command.Session, o planner.KitOptions) *planner.Node {

@@ -126,8 +126,8 @@ func (u *setupRun) findEtcd(ctx context.Context) error {
 		members, err = view.OneCluster()
 	}
 	if err != nil {
-		return fail.Hint(err, "start etcd, or name it with --endpoints, --cacert, --cert and --key; "+
-			"on an empty master, restore first: paste the recovery card")
+		return fail.Hint(err, hint.F("start etcd, or name it with --endpoints, --cacert, --cert and --key; "+
+			"on an empty master, instead: %s", hint.F("{steward recover --card-file FILE}").Elsewhere()))
 	}
 	u.etcd = lineage.ClusterOf(members[0], 0, command.Hostname())
 	u.Note("etcd %s at %s: cluster %s, %s", members[0].Version, strings.Join(cl.Endpoints, ", "),

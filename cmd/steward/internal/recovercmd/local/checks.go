@@ -2,6 +2,7 @@ package local
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -9,16 +10,28 @@ import (
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/source"
+	"etcd-steward/internal/oldsite"
 	"etcd-steward/internal/term"
 )
 
 // checkKit reads this machine's node kit, and checks that its programs are installed.
-func (j *job) checkKit(ctx context.Context) error {
-	words := slices.Concat([]string{"restore", "kit", "--dry-run"}, j.KitFlags, j.clearPackaged(ctx))
-	return j.execute(ctx, io.Discard, j.Call.Inherit(words))
+func (j *job) checkKit(ctx context.Context) (Outcome, error) {
+	words := slices.Concat([]string{"restore", "kit", "--dry-run", "--set-aside"}, j.KitFlags)
+	err := j.execute(ctx, io.Discard, j.Call.Inherit(words))
+	if _, isIncomplete := errors.AsType[*oldsite.Error](err); isIncomplete { // the restore asks for the rest
+		return Outcome{}, nil
+	}
+	if errors.Is(err, planner.ErrNoKit) && slices.Contains(j.KitFlags, OthersStay) {
+		return Outcome{NoKit: true}, nil
+	}
+	return Outcome{}, err
 }
+
+// OthersStay is the flag of `steward restore kit` for a successor.
+const OthersStay = "--others-stay"
 
 // A Point is what a person can say of a [point.Point]. Unlike that, it can be sent with empty fields.
 type Point struct {

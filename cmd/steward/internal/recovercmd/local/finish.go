@@ -37,7 +37,9 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		loan, err := j.lendKit(ctx)
 		return Outcome{Loan: loan}, err
 	case CheckKit:
-		return Outcome{}, j.checkKit(ctx)
+		return j.checkKit(ctx)
+	case Clear:
+		return Outcome{}, j.clear(ctx)
 	case FindPoint:
 		return j.findPoint(ctx)
 	case NoteFormer:

@@ -50,6 +50,8 @@ type Secrets struct {
 	// DaemonKeys and JoinCode are for stewardd, which keeps the keys.
 	DaemonKeys provision.Keys `json:"daemon_keys,omitzero"`
 	JoinCode   string         `json:"join_code,omitempty"`
+	// Card is the person's recovery card. It has no secret, but each request needs it.
+	Card string `json:"card,omitempty"`
 }
 
 // A Step is an order, with what the person has added to it.
@@ -98,6 +100,7 @@ const (
 	CheckKit   Task = "check-kit"
 	FindPoint  Task = "find-point"
 	NoteFormer Task = "note-former" // keep Members as the voters that are expected back
+	Clear      Task = "clear"       // set the data of a package's etcd aside
 	Restart    Task = "restart"
 	Enroll     Task = "enroll"
 	NewCode    Task = "new-code"
@@ -120,6 +123,8 @@ type Outcome struct {
 	Loan Loan   `json:"loan,omitzero"`
 	// Point describes the result of [FindPoint].
 	Point string `json:"point,omitempty"`
+	// NoKit reports that [CheckKit] has found none that fits.
+	NoKit bool `json:"no_kit,omitempty"`
 	// Unprotected are further lines. They name their master, so in Left they would keep equal lists apart.
 	Unprotected string `json:"unprotected,omitempty"`
 	// Checked says how far Kubernetes was checked, if not in full.
@@ -139,6 +144,13 @@ func (m *Machine) Session() (*command.Session, error) {
 	}
 	s := &command.Session{Call: &call, Config: cfg}
 	return s, command.InferEtcd(s)
+}
+
+// useCard lets a request's card stand in for a configuration that is missing, also in the commands of steps.
+func (m *Machine) useCard(s Secrets) {
+	if s.Card != "" {
+		m.Call.Sources.Card = []byte(s.Card)
+	}
 }
 
 // A job is a step that is being taken.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -44,6 +45,7 @@ func (m *Machine) Look(ctx context.Context, secrets Secrets) (facts incident.Mas
 	if err != nil {
 		return facts, err
 	}
+	m.useCard(secrets)
 	err = using(secrets, func() error {
 		s, err := m.Session()
 		if err != nil {
@@ -103,6 +105,7 @@ func (l *look) gather(ctx context.Context) (err error) {
 	store.CompareRunning(in.View, disk.Member, founding.At)
 	f.Host = command.Hostname()
 	f.Store = store.Store
+	f.CardUnwritten = l.Config.FromCard()
 	f.Running = l.start.PID != 0
 	f.Disk = disk
 	if f.Login != nil {
@@ -205,12 +208,13 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 		}
 		f.Disk.SurplusStatus = fact.Found(false) // package sides compares a member that answers
 	}
-	stored, isStored := memberHere(f.Store.Members)
-	// Debian's package starts an etcd of its own, which is in the way if the store knows this machine.
-	isPackaged := len(l.machine.Etcds) > 0 && !l.machine.HasMember() && isStored &&
-		!address.IsLoopback(stored.PeerURL)
+	stored := memberHere(f.Store.Members)
+	isPackaged := len(l.machine.Etcds) > 0 && !l.machine.HasMember() && f.IsPackaged()
 	hasNone := l.own == nil && answer == nil && len(l.machine.Missed) == 0
 	f.Blank = l.machine.Owner == nil && (hasNone || isPackaged || restorecmd.IsKitUnfinished(l.Session))
+	if f.Blank && isPackaged {
+		f.Packaged = new(f.Disk)
+	}
 	if f.Blank {
 		l.findBlank(ctx, stored)
 		return
@@ -236,18 +240,18 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 		f.Disk.Voters = healthcmd.VotersOf(members)
 	}
 	healthcmd.FindSettings(l.machine, l.own, f)
-	if f.Moved {
+	if f.Moved || f.NeedsKit() {
 		f.Listening = listening(ctx, f.Configured, f.Self)
 	}
 }
 
-func memberHere(members []incident.Member) (incident.Member, bool) {
+func memberHere(members []incident.Member) incident.Member {
 	for _, m := range members {
 		if address.CheckHere(m.PeerURL) == nil {
-			return m, true
+			return m
 		}
 	}
-	return incident.Member{}, false
+	return incident.Member{}
 }
 
 // findBlank describes a machine that only the store can make a member.
@@ -256,7 +260,9 @@ func (l *look) findBlank(ctx context.Context, self incident.Member) {
 	f.Sides = slices.DeleteFunc(f.Sides, func(s incident.Side) bool { return s.Cluster == f.Disk.Cluster })
 	f.Disk = incident.Disk{State: incident.NoData}
 	f.Store.Break = false // only the package's etcd can have contradicted it
-	f.Self = self
+	f.Self, f.Running = self, false
+	_, err := exec.LookPath("kubeadm")
+	f.HasKubeadm = err == nil
 	f.KitName = command.Hostname()
 	f.Listening = listening(ctx, f.Store.Members, self)
 }

@@ -82,11 +82,12 @@ func (l *look) findNewSite(ctx context.Context) {
 		f.Store.KitStatus = fact.Failed(err)
 	}
 	f.HasKit = f.Blank && slices.Contains(f.Store.KitHosts, command.Hostname())
-	f.Address = ownAddress(f.Store.Members)
+	f.Addresses = ownAddresses()
+	f.Address = ownAddress(f.Store.Members, f.Addresses)
 }
 
 // ownAddress returns the address that this machine would use towards the old masters, or else its only one.
-func ownAddress(old []incident.Member) string {
+func ownAddress(old []incident.Member, all []string) string {
 	for _, m := range old {
 		peer, err := url.Parse(m.PeerURL)
 		if err != nil || net.ParseIP(peer.Hostname()) == nil {
@@ -97,7 +98,13 @@ func ownAddress(old []incident.Member) string {
 			return source.String()
 		}
 	}
-	var all []string
+	if len(all) != 1 {
+		return ""
+	}
+	return all[0]
+}
+
+func ownAddresses() (all []string) {
 	own, _ := net.InterfaceAddrs() // without them, a person fills the address in
 	for _, a := range own {
 		prefix, err := netip.ParsePrefix(a.String())
@@ -105,10 +112,7 @@ func ownAddress(old []incident.Member) string {
 			all = append(all, prefix.Addr().String())
 		}
 	}
-	if len(all) != 1 {
-		return ""
-	}
-	return all[0]
+	return all
 }
 
 // planStores returns where plans are kept. Without a store, restores and changes of members each have a
@@ -285,7 +289,7 @@ func (l *look) findRestored(p *plan.Plan, st *plan.Status) {
 // findPlanned reads the restores that the marks name. They may have been rolled back.
 func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans) {
 	by, isChanged := marksOf(l.Call).read(changedMark)
-	if isChanged && !slices.Contains([]string{"", byRejoin, byOther}, by) {
+	if isChanged && !slices.Contains([]string{"", byRejoin, byCard, byOther}, by) {
 		st, err := plans.Store.Status(ctx, by)
 		l.isRolledBack = l.isRolledBack || (err == nil && st.Phase == plan.RolledBack)
 	}

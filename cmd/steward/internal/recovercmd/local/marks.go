@@ -36,6 +36,7 @@ const (
 // The kinds of a change that is no restore.
 const (
 	byRejoin = "rejoin"
+	byCard   = "card" // only steward's own settings were written
 	byOther  = "other"
 )
 

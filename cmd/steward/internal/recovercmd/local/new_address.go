@@ -92,6 +92,9 @@ func (j *job) updateMember(ctx context.Context, a *newAddress) error {
 
 // restart also does what an interruption has left of a change of address.
 func (j *job) restart(ctx context.Context) error {
+	if by, _ := marksOf(j.Call).read(changedMark); by == byCard {
+		return nil
+	}
 	err := j.restartKubelet(ctx)
 	a := marksOf(j.Call).newAddress()
 	if err != nil || a == nil {

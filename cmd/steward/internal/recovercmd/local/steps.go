@@ -16,7 +16,8 @@ import (
 // Do takes a step. opened is called if this machine has made a restore plan, which then waits for others.
 func (m *Machine) Do(ctx context.Context, step Step, secrets Secrets, opened func(command.OpenPlan),
 ) (out Outcome, err error) {
-	m.Changed = m.Changed || (step.Task != FindPoint && step.Task != CheckControlPlane)
+	m.Changed = m.Changed || !slices.Contains([]Task{FindPoint, PrintCard, CheckKit, CheckControlPlane}, step.Task)
+	m.useCard(secrets)
 	j := &job{Machine: m, Step: step, secrets: secrets, opened: opened}
 	defer j.closePipes()
 	if j.isRoutine() {
@@ -108,8 +109,12 @@ func (j *job) applyCard(ctx context.Context) error {
 		return err
 	}
 	j.Call.Note("writing the settings of the recovery card")
+	j.Call.Sources.Card = nil // setup must see the machine as it is
 	_, err = j.setup(ctx, card...)
-	return err
+	if _, isChanged := marksOf(j.Call).read(changedMark); err != nil || isChanged {
+		return err
+	}
+	return marksOf(j.Call).noteChange(byCard)
 }
 
 func (j *job) renew(ctx context.Context) error {
@@ -154,7 +159,20 @@ func (j *job) comeBack(ctx context.Context) error {
 	return j.steward(ctx, []string{"plan", "run", j.Plan})
 }
 
+// clear sets the data of a package's etcd aside. A person has agreed to that.
+func (j *job) clear(ctx context.Context) error {
+	s, err := j.Session()
+	if err != nil {
+		return err
+	}
+	if s.Machine().HasMember() {
+		return errors.New("etcd has got settings meanwhile, and was left as it is")
+	}
+	return errors.Join(j.noteEmpty(), restorecmd.SetDataAside(ctx, s))
+}
+
 // clearPackaged returns the flag that removes a package's own etcd from a kit's way, if that never had a key.
+// A run of release 0.6.0 does not ask for [Clear].
 func (j *job) clearPackaged(ctx context.Context) []string {
 	s, err := j.Session()
 	if err != nil || restorecmd.IsKitUnfinished(s) {

@@ -1,0 +1,47 @@
+package incident
+
+import (
+	"fmt"
+	"strings"
+
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/host/certnames"
+)
+
+// joinByKubeadm prints the steps in the order that kubeadm needs: it refuses to join beside a dead member, and
+// under the name of a Node that exists.
+func (s *scene) joinByKubeadm(m Master, move Move, st standing) Choice {
+	there := func(what string, command hint.Text) hint.Text {
+		return hint.F("on %s, %s: %s", hostOf(st.alive[0].Label()), what, command.Elsewhere())
+	}
+	var steps []hint.Text
+	if has(st.dead, Member{Name: move.Old}) {
+		steps = append(steps, there("remove the dead member", hint.F("{steward member remove %s}", move.Old)))
+	}
+	steps = append(steps,
+		there("remove its node", hint.F("{kubectl delete node %s --ignore-not-found}", move.Old)),
+		there("get a certificate key", hint.F("{kubeadm init phase upload-certs --upload-certs}")),
+		there("get the join command", hint.F("{kubeadm token create --print-join-command --certificate-key KEY}")),
+		hint.F("on %s, type the command that it prints", m.Host),
+		hint.F("on %s, start the backups: %s", m.Host, hint.F("{steward recover}")))
+	return typed(m.Host+" is an empty machine, which kubeadm must join to the cluster.",
+		"If "+move.Old+" is lost for good", steps, hint.Text{})
+}
+
+// issueByHand is for a machine that reaches no member, and gets no certificates from a node kit.
+func (s *scene) issueByHand(m Master, move Move, st standing) Choice {
+	found := fmt.Sprintf("%s is an empty machine, and the store has no node kit of %s.", m.Host, move.Old)
+	if !strings.HasPrefix(st.alive[0].PeerURL, "https:") {
+		return refusal(found+" No member answers it.",
+			hint.F("name a member's client URL: {steward recover --map %s --endpoints URL}", move.String()))
+	}
+	files := certnames.Plain(certnames.PlainDir)
+	return typed(found, "To give it certificates", []hint.Text{
+		hint.F("on a master that has the key of etcd's CA, or with --ca-key FILE: %s",
+			hint.F("{steward tls issue --member %s --host %s --layout plain --out certs}", move.New, move.Address).
+				Elsewhere()),
+		hint.F("copy certs/%s%s from there to %[2]s on %[3]s", move.New, certnames.PlainDir, m.Host),
+		hint.F("on %s: {steward recover --map %s --cacert %s --cert %s --key %s}", m.Host, move.String(),
+			files.Admin.CA, files.Admin.Cert, files.Admin.Key),
+	}, hint.Text{})
+}

@@ -1,0 +1,148 @@
+package recovercmd
+
+import (
+	"context"
+	"os"
+	"slices"
+	"strings"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/internal/config"
+	"etcd-steward/internal/hint"
+	"etcd-steward/internal/input"
+	"etcd-steward/internal/term"
+	"etcd-steward/restore/move"
+)
+
+// takeCardFromConfig treats --config CARD as --card-file CARD, since this command installs the card.
+func (o *options) takeCardFromConfig(c *command.Call) error {
+	path := c.GivenOrEnv(&c.Flags.Config)
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() || c.Given(&o.cardFile) {
+		return nil //nolint:nilerr // reading the configuration reports it
+	}
+	if text, _ := input.ReadFile(path, input.MaxFile); !config.IsCard(text) { // likewise
+		return nil
+	}
+	c.Withdraw(&c.Flags.Config)
+	if err := os.Unsetenv("STEWARD_CONFIG"); err != nil {
+		return err
+	}
+	return c.Give(&o.cardFile, path)
+}
+
+// onlyMove returns the entry of a map that has one, and stands alone. The restore reports an invalid map.
+func (r *run) onlyMove() incident.Move {
+	o := r.options
+	m, err := move.Parse(o.moves)
+	if err != nil || len(o.moves) > 1 || r.Given(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file) {
+		return incident.Move{}
+	}
+	return incident.Move{Old: m.Members[0].Old, New: m.Members[0].New, Address: m.Members[0].IP}
+}
+
+// noteUnusedCard names the masters whose own settings take precedence.
+func (r *run) noteUnusedCard() {
+	var configured []string
+	for _, m := range r.masters {
+		if r.wishes.HasCard && m.facts.Store.Configured && !m.facts.CardUnwritten {
+			configured = append(configured, m.name)
+		}
+	}
+	if len(configured) > 0 {
+		r.Note("using the settings of %s, which name the same store and cluster as the card",
+			strings.Join(configured, ", "))
+	}
+}
+
+func (r *run) askReplaced(ctx context.Context, c incident.Choice) error {
+	err := r.show(c, true)
+	if err != nil {
+		return err
+	}
+	chosen := c.Moves[0]
+	if len(c.Moves) == 1 {
+		err = command.AskYes(ctx, r.Call, "Does "+c.On[0]+" take the place of "+term.Clean(chosen.Old)+" for good?")
+	} else {
+		_, names := incident.MapFlags(c.Moves)
+		var old string
+		old, err = r.askOne(ctx, "Whose place does "+c.On[0]+" take for good?", names)
+		chosen = c.Moves[max(0, slices.Index(names, old))]
+	}
+	r.wishes.Move, r.agreed = chosen, max(r.agreed, incident.Rejoin.Weight())
+	r.announced = c.Clears
+	return err
+}
+
+func (r *run) askPackaged(ctx context.Context, c incident.Choice) error {
+	err := r.show(c, true)
+	if err == nil {
+		err = command.AskYes(ctx, r.Call, "Give up the keys of that etcd?")
+	}
+	r.wishes.Wiped = append(slices.Clone(r.wishes.Wiped), c.On[0])
+	return err
+}
+
+// clearsUnannounced reports whether a step stops an etcd that no question has named.
+func (r *run) clearsUnannounced(c incident.Choice) bool {
+	return slices.ContainsFunc(c.Clears, func(host string) bool { return !slices.Contains(r.announced, host) })
+}
+
+func (r *run) kitFlags(c incident.Choice) []string {
+	flags := r.Repeat(&r.options.caKeys)
+	if c.Action == incident.RestoreKit && len(c.Moves) > 0 {
+		flags = append(flags, "--map", c.Moves[0].String(), local.OthersStay)
+	}
+	return flags
+}
+
+// checkNewMachine tries the node kit of a step before anything changes. It reports whether there is none.
+func (r *run) checkNewMachine(ctx context.Context, c incident.Choice) (noKit bool, _ error) {
+	step := task(local.CheckKit)
+	step.KitFlags = r.kitFlags(c)
+	isPlanning := c.Action == incident.Restore || c.Action == incident.Rewind
+	switch i := slices.Index(r.pointFlags, "--map"); {
+	case c.Action == incident.RestoreKit && len(c.Moves)+len(c.Clears) > 0:
+	case !isPlanning || !slices.Contains(c.Clears, c.On[0]):
+		return false, nil
+	case i >= 0:
+		step.KitFlags = append(step.KitFlags, r.pointFlags[i:i+2]...)
+	}
+	out, err := r.withKit(ctx, step, r.named(c.On)[0])
+	return out.NoKit, err
+}
+
+// prepareMachines writes the card and stops a package's etcd, where a step needs that.
+func (r *run) prepareMachines(ctx context.Context, c incident.Choice) error {
+	on := r.named(c.On)
+	if c.Action.Weight() == incident.Restore.Weight() {
+		on = r.masters
+	}
+	isWritten := func(m *master) bool { return !m.facts.CardUnwritten }
+	if c.Action.Weight() > incident.Start.Weight() || c.Action == incident.RestoreKit || c.Action == incident.Finish {
+		if err := r.writeCard(ctx, slices.DeleteFunc(slices.Clone(on), isWritten)); err != nil {
+			return err
+		}
+	}
+	return r.onAll(ctx, task(local.Clear), r.named(c.Clears))
+}
+
+func (r *run) writeCard(ctx context.Context, on []*master) (err error) {
+	for _, m := range on {
+		step := local.Step{Order: incident.Order{Action: incident.ApplyCard}, Agreed: true, Card: m.card}
+		if _, err = m.Do(ctx, step, m.lent, ignorePlan); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leaveClients adds the task that follows from a member's new address.
+func (rep *report) leaveClients(c incident.Choice) {
+	for _, m := range c.Moves {
+		rep.leave(hint.F("[ ] Clients that name %s by its old address need %s, as in --etcd-servers, DNS or a load "+
+			"balancer.\n", m.Old, m.Address).String())
+	}
+}
