@@ -28,6 +28,8 @@ type fleet struct {
 
 	s3       *lab.S3
 	identity *age.X25519Identity // decrypts the backups
+	// noLock makes setUpAll use a store that ignores conditions, as Garage does.
+	noLock bool
 }
 
 // newFleet boots machines. The first ones form a cluster; the others are prepared to join one.

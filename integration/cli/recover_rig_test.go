@@ -43,7 +43,17 @@ const (
 
 // newDesk has masters as kubespray leaves them, whose S3 keys cannot read backups, and a laptop.
 func newDesk(t *testing.T, masters int, o machines.EtcdOptions) *desk {
+	return deskOf(newFleetWithoutStore(t, masters+1, masters, o), masters)
+}
+
+// newDeskWithoutLock is newDesk with a store that ignores conditions.
+func newDeskWithoutLock(t *testing.T, masters int, o machines.EtcdOptions) *desk {
 	f := newFleetWithoutStore(t, masters+1, masters, o)
+	f.noLock = true
+	return deskOf(f, masters)
+}
+
+func deskOf(f *fleet, masters int) *desk {
 	d := &desk{fleet: f, laptop: f.n.Machines[masters]}
 	f.n = firstOf(f.n, masters)
 	_, d.code = f.setUpAll()

@@ -1,5 +1,5 @@
-// Package provider imitates S3 services that no test can reach. A proxy on loopback gives a provider's
-// documented or reported replies, and leaves all other requests to a real server.
+// Package provider imitates S3 services that no test can reach. A proxy beside the server gives a
+// provider's documented or reported replies, and leaves all other requests to a real server.
 package provider
 
 import (
@@ -9,6 +9,7 @@ import (
 	"html"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -61,7 +62,7 @@ type Front struct {
 	profile Profile
 }
 
-// Start puts a proxy in front of a server until the test ends.
+// Start puts a proxy in front of a server, on the same address, until the test ends.
 func Start(t lab.T, s3 *lab.S3, p Profile) *Front {
 	t.Helper()
 	to, err := url.Parse(s3.Endpoint)
@@ -78,11 +79,17 @@ func Start(t lab.T, s3 *lab.S3, p Profile) *Front {
 		TLSClientConfig: &tls.Config{RootCAs: pool}, DisableCompression: true, MaxIdleConnsPerHost: 64,
 	}
 	f := &Front{s3: s3, next: next, profile: p}
-	server := httptest.NewServer(&httputil.ReverseProxy{
+	server := httptest.NewUnstartedServer(&httputil.ReverseProxy{
 		// The Host header stays, as it is signed.
 		Rewrite:   func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = to.Scheme, to.Host },
 		Transport: f, ErrorLog: log.New(io.Discard, "", 0),
 	})
+	_ = server.Listener.Close()
+	server.Listener, err = net.Listen("tcp", net.JoinHostPort(to.Hostname(), "0"))
+	if err != nil {
+		t.Fatalf("start the proxy: %v", err)
+	}
+	server.Start()
 	t.Cleanup(func() {
 		server.CloseClientConnections()
 		server.Close()

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	mrand "math/rand/v2"
+	"sync"
 	"time"
 
 	"etcd-steward/internal/fail"
@@ -30,6 +31,9 @@ type ledger struct {
 	dir  planDir // "" without a code
 	code Code
 	kept uint64 // the sequence number of the state that keepState wrote last
+	// updating, unless nil, lets the parties of one call change the state in turn, so that they need no
+	// conditional writes among themselves.
+	updating *sync.Mutex
 }
 
 // openLedger returns [ErrNoCode] if this machine does not have the plan's code.
@@ -194,6 +198,10 @@ func (l *ledger) update(ctx context.Context, change func(*State, author) error) 
 
 // updateOnce reads, changes and writes the state until no other machine is faster.
 func (l *ledger) updateOnce(ctx context.Context, change func(*State, author) error) (*State, error) {
+	if l.updating != nil {
+		l.updating.Lock()
+		defer l.updating.Unlock()
+	}
 	for try := range swapTries {
 		st, version, err := l.readState(ctx)
 		if err != nil {

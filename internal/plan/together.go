@@ -3,6 +3,7 @@ package plan
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -47,7 +48,9 @@ func (r *Runner) workTogether(ctx context.Context, p *Plan, parties []string,
 		}
 		runs[w], together[party] = held, true
 	}
+	var updating sync.Mutex
 	for w, held := range runs {
+		w.updating = &updating
 		group.Go(func() error { return w.endRun(ctx, held, work(w, held)) })
 	}
 	return group.Wait()

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
@@ -74,5 +76,35 @@ func TestWaitForEndedCommand(t *testing.T) {
 		if err := runUntilWaiting(c[0]); err == nil || !strings.Contains(err.Error(), c[1]) {
 			t.Errorf("%s: got %v, want %q", c[0], err, c[1])
 		}
+	}
+}
+
+// heedless ignores versions, as a store without conditional writes does. Its writes take a while.
+type heedless struct {
+	plan.Board
+	writing *sync.Mutex
+}
+
+func (b heedless) Swap(ctx context.Context, name, _ string, doc []byte) (bool, error) {
+	time.Sleep(20 * time.Millisecond)
+	b.writing.Lock()
+	defer b.writing.Unlock()
+	_, version, err := b.Read(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	return b.Board.Swap(ctx, name, version, doc)
+}
+
+func TestTogetherNeedsNoConditions(t *testing.T) {
+	t.Parallel()
+	pl := filePlace(t)
+	p, r := pl.opened(t, three...), pl.on(t, "m1")
+	r.Board = heedless{r.Board, new(sync.Mutex)}
+	if err := r.RunTogether(bounded(t), p, "m1", "m2", "m3"); err != nil {
+		t.Fatal(err)
+	}
+	if st, err := r.State(t.Context(), p); err != nil || st.Phase != plan.Done {
+		t.Fatalf("got %+v, %v, want it done", st, err)
 	}
 }

@@ -21,6 +21,8 @@ type Wishes struct {
 	Reconfirmed bool
 	// Mapped reports that this restore is onto other names or addresses.
 	Mapped bool
+	// MapSize is the number of members that the map names. The others are left out.
+	MapSize int
 	// Gone are masters to do without. Wiped are those that have lost their data and will take part, and
 	// Intact those that still have theirs.
 	Gone, Wiped, Intact []string
@@ -31,6 +33,8 @@ type Wishes struct {
 	// HasCard reports that the recovery card is at hand, and HasIdentity that a flag names the identity.
 	HasCard, HasIdentity bool
 
+	// NoLock reports that the store cannot coordinate the masters of a restore.
+	NoLock bool
 	// Former is that of the last [Choice].
 	Former []Member
 	// Restored reports that this run has restored the cluster.

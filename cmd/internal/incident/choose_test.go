@@ -147,6 +147,18 @@ var lostQuorums = []situation{
 		differs: func(m *Master) { leftOut(m); m.Store = NoStore() }, want: AskSilent,
 	},
 	{name: "both are seen to be empty", states: []state{stopped, blank, blank}, withSSH: true, want: Survive},
+	{
+		name: "a store without a lock restores one master", states: []state{stopped, blank, blank}, withSSH: true,
+		wishes: Wishes{NoLock: true}, want: Survive, says: "Restore m1 (the store has no lock",
+	},
+	{
+		name: "a store without a lock cannot rewind three", states: healthy, withSSH: true,
+		wishes: Wishes{NoLock: true, Point: "--to-revision 5"}, want: Refuse, says: "cannot restore several",
+	},
+	{
+		name: "a store without a lock rewinds a map of one", states: healthy, want: Rewind,
+		wishes: Wishes{NoLock: true, Point: "--map m1=n1", Mapped: true, MapSize: 1},
+	},
 	{name: "an empty machine asks about the others", states: allBlank, want: AskSilent},
 	{name: "all lost", states: allBlank, withSSH: true, want: Restore, says: "m1, m2, m3 from the store"},
 	{

@@ -267,7 +267,7 @@ func (s *scene) survive(m Master, voters []Member) Choice {
 func (s *scene) restoring(a Action, planner Master, voters []Member) Order {
 	o := Order{Action: a}
 	staying := s.withoutGone(voters)
-	if !s.store.Configured { // no other machine can take part in the plan
+	if !s.store.Configured || s.NoLock { // no other machine can take part in the plan
 		staying = []Member{planner.Self}
 	}
 	for _, v := range voters {
@@ -282,6 +282,9 @@ func (s *scene) restoring(a Action, planner Master, voters []Member) Order {
 }
 
 func (s *scene) participants(planner Master, voters []Member) string {
+	if s.NoLock && len(s.withoutGone(voters)) > 1 {
+		return planner.Host + " (the store has no lock, so the other masters join afterwards)"
+	}
 	return cmp.Or(list(labels(s.withoutGone(voters))), planner.Host)
 }
 

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,6 +69,10 @@ func (r Restoration) describe(flags []string) hint.Text {
 func (s *scene) rewind() (Choice, bool) {
 	if s.Point == "" {
 		return Choice{}, false
+	}
+	if s.NoLock && cmp.Or(s.MapSize, len(s.withoutGone(Voters(s.masters)))) > 1 {
+		return refusal("You have asked for "+s.Point+", but a store without a lock cannot restore several masters.",
+			hint.Plain("restore each master by hand: docs/restore/cluster.md#by-hand")), true
 	}
 	c := Choice{
 		Order: Order{Action: Rewind, Gone: s.Gone}, On: []string{s.planner().Host},

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"etcd-steward/backup/repo"
+	"etcd-steward/internal/backup/ability"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
@@ -33,6 +34,9 @@ type Store struct {
 	docs    plan.Board
 	dir     string // of this machine's journals and codes
 	say     func(format string, a ...any)
+
+	isProbed bool
+	noLock   error // the probe's result
 }
 
 // Open returns the plans in a repository. stateDir is where this machine keeps its journals and codes; say is
@@ -141,11 +145,29 @@ func (s *Store) bareRunner() *plan.Runner {
 }
 
 // WithoutLock is the way around a store that cannot coordinate hosts.
-const WithoutLock = "restore each master with `restore data-dir`, and change a member on its own machine with " +
-	"--config /dev/null"
+const WithoutLock = "change a member on its own machine"
 
-// Runner opens, executes and rolls back a plan on this machine. Without compare-and-swap a store cannot
-// coordinate hosts: it is refused for a plan of several parties. A plan of one party gets a warning.
+// CheckLock refuses a plan of several machines if the store has no conditional writes. A probe that fails is
+// left to [Store.Runner], so that a dry run works with keys that cannot write.
+func (s *Store) CheckLock(ctx context.Context) error {
+	if !ability.Of(s.repo.Store()).MayIgnoreConditions || !errors.Is(s.probe(ctx), errNoConditions) {
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("%w: it cannot coordinate the hosts of a plan", s.noLock),
+		"see what works instead: docs/backup/stores.md#without-conditional-writes")
+}
+
+// probe is checkLocks, which writes to the store only until the answer is known.
+func (s *Store) probe(ctx context.Context) error {
+	if !s.isProbed {
+		s.noLock = checkLocks(ctx, s.repo.Store())
+		s.isProbed = s.noLock == nil || errors.Is(s.noLock, errNoConditions)
+	}
+	return s.noLock
+}
+
+// Runner opens, executes and rolls back a plan on this machine. A plan that other machines take part in must
+// have passed [Store.CheckLock].
 func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) (*plan.Runner, error) {
 	if s.unknown != nil {
 		return nil, s.unknown
@@ -155,13 +177,10 @@ func (s *Store) Runner(ctx context.Context, p *plan.Plan, actions plan.Actions) 
 		s.say("warning: ignoring the journals in %s: the user of stewardd can change them", old)
 	}
 	st := s.repo.Store()
-	switch err := checkLocks(ctx, st); {
+	switch err := s.probe(ctx); {
 	case err == nil:
 	case !errors.Is(err, errNoConditions):
 		return nil, err
-	case len(p.Parties()) > 1:
-		return nil, fail.Refused(fmt.Errorf("%w: it cannot coordinate the hosts of a plan", err),
-			WithoutLock+" (docs/backup/stores.md)")
 	default:
 		s.say(
 			"warning: %s does not honour conditions: its lock does not exclude other hosts; make sure that "+

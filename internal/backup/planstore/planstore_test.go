@@ -36,7 +36,7 @@ func TestPlansWithoutConditions(t *testing.T) {
 	plans := Open(r, t.TempDir(), func(format string, a ...any) { fmt.Fprintf(&said, format, a...) })
 	plans.Machine, plans.unknown = plan.Machine{ID: "1", Host: "m1"}, nil
 
-	if _, err := plans.Runner(t.Context(), planFor(t, "m1", "m2"), nil); fail.ExitCode(err) != fail.Unsafe ||
+	if err := plans.CheckLock(t.Context()); fail.ExitCode(err) != fail.Unsafe ||
 		!strings.Contains(err.Error(), "does not honour conditions") {
 		t.Errorf("a plan of several hosts: %v, want it refused", err)
 	}

@@ -117,6 +117,11 @@ func (n *Node) planOnce(ctx context.Context, options Options) (*Restoration, err
 	if err := r.planOwnMember(ctx, &o); err != nil {
 		return nil, err
 	}
+	if len(r.basis.Members) > 1 || options.ThenGrow {
+		if err := r.Plans.CheckLock(ctx); err != nil {
+			return nil, fail.Hint(err, "restore each master by hand: docs/restore/cluster.md#by-hand")
+		}
+	}
 	r.basis.Recipients = r.encryptAsBefore(r.Located().Snapshot.Object.Recipients)
 	if options.StoreWarning != "" {
 		r.warn("%s", options.StoreWarning)

@@ -19,8 +19,8 @@ import (
 	"etcd-steward/membership/operate"
 )
 
-// cast decides which parties of a plan this command executes. Without a store, no other machine can take
-// part.
+// cast decides which parties of a plan this command executes. Without a store that has a lock, no other
+// machine can take part.
 func (o *changeOptions) cast(m *change, p *plan.Plan) (*operate.Change, error) {
 	b, err := membership.BasisOf(*p)
 	if err != nil {
@@ -31,7 +31,7 @@ func (o *changeOptions) cast(m *change, p *plan.Plan) (*operate.Change, error) {
 		func(party string) bool { return party == membership.Operator || party == c.Here() })
 	moved := m.presentAddress(b)
 	switch {
-	case moved != "" && m.NoStore():
+	case moved != "" && m.IsAlone():
 		return nil, fail.New(fail.Usage,
 			fmt.Errorf("this machine is %s, but at %s, not at %s", b.Adds.Name, moved, b.Adds.PeerURL),
 			m.againAt(b, moved))
@@ -40,7 +40,7 @@ func (o *changeOptions) cast(m *change, p *plan.Plan) (*operate.Change, error) {
 			m.againAt(b, moved))
 	}
 	switch {
-	case len(others) > 0 && m.NoStore():
+	case len(others) > 0 && m.IsAlone():
 		return nil, o.refuseOtherMachine(m, b, others[0])
 	case !c.Joins && m.Given(&o.kind.setAside, &o.kind.image):
 		return nil, m.Usage("--set-aside and --image are for the command that runs on the new machine")
@@ -78,7 +78,7 @@ func (m *change) isNewMachine(b membership.Basis) bool {
 		return s.ID != b.Removes && s.Name != "" && slices.ContainsFunc(s.PeerURLs, isHere)
 	}
 	return b.Adds != nil && isHere(b.Adds.PeerURL) &&
-		(m.NoStore() || !slices.ContainsFunc(b.Members, staysHere))
+		(m.IsAlone() || !slices.ContainsFunc(b.Members, staysHere))
 }
 
 // presentAddress returns the peer URL of this machine's etcd, if that has the new member's name, and the
@@ -116,14 +116,20 @@ func requiredParties(p *plan.Plan) []string {
 // refuseOtherMachine names the command that needs no store, since it runs where the work is.
 func (o *changeOptions) refuseOtherMachine(m *change, b membership.Basis, party string) error {
 	f := m.Flags
-	local := append(f.Settings(), &f.Config, &f.Etcd, &f.StateDir, &f.SpoolDir, &f.DryRun)
+	local := append(f.Settings(), &f.Config, &f.Etcd, &f.StateDir, &f.SpoolDir, &f.DryRun, &o.noWait)
 	there := hint.F("{%s %s}", m.Again(local...), m.reachFlags(b.Members, b.Removes)).Elsewhere()
-	advice := hint.F("type it on that machine: %s; or %s", there, plancmd.NeedsSharedStore)
+	advice := hint.F("type it on that machine: %s", there)
+	if m.NoStore() {
+		advice = hint.F("%s; or %s", advice, plancmd.NeedsSharedStore)
+	}
 	if b.Adds != nil {
 		party += " at " + b.Adds.PeerURL
 		if address.In(b.Removed().PeerURLs, b.Adds.PeerURL) {
 			advice = hint.F("%s; a new machine with another address needs --peer-url", advice)
 		}
+	}
+	if m.NoLock != nil {
+		return fail.Refused(fmt.Errorf("%w, and this one needs the machine of %s", m.NoLock, party), advice)
 	}
 	return fail.New(fail.Usage, fmt.Errorf("no store configured, and this is not the machine of %s", party),
 		advice)

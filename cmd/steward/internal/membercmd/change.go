@@ -148,7 +148,11 @@ func (o *changeOptions) openPlans(ctx context.Context, s *command.Session) (*pla
 	if err := use(); err != nil || s.Config.Store == "" {
 		return &plancmd.Plans{Session: s}, err
 	}
-	return plancmd.Open(ctx, s)
+	all, err := plancmd.Open(ctx, s)
+	if err == nil {
+		all.NoLock = all.Store.CheckLock(ctx)
+	}
+	return all, err
 }
 
 // draftWhenCalm waits if only a recent election stands in the way of a plan, as after a restore.
@@ -245,7 +249,7 @@ func (m *change) adviseEndpoints(v *probe.View, err error) error {
 
 // inviteOthers prints the commands for the other machines of a new plan.
 func (m *change) inviteOthers(ctx context.Context, c *operate.Change) error {
-	if m.NoStore() {
+	if m.IsAlone() {
 		return nil
 	}
 	if !c.Joins {
@@ -283,7 +287,7 @@ func (o *changeOptions) carryOut(ctx context.Context, m *change, c *operate.Chan
 	if err := m.ShowStatus(ctx, p.ID); err != nil {
 		return err
 	}
-	if m.NoStore() {
+	if m.IsAlone() {
 		m.noteLeftWithoutStore(ctx, c)
 	}
 	if c.Joins && o.again.IsZero() {

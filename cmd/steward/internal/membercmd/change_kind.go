@@ -127,7 +127,7 @@ func partiesHere(j *plancmd.Joined) []string {
 		if j.Store.Executes(j.State, party) {
 			return j.State.Parties[party].Left != ""
 		}
-		return !j.NoStore() || !slices.Contains(requiredParties(j.Plan), party)
+		return !j.IsAlone() || !slices.Contains(requiredParties(j.Plan), party)
 	})
 }
 

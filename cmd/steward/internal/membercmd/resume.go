@@ -68,7 +68,7 @@ func (e *earlierChange) isUntouched() bool {
 
 // isGivenUp reports whether nobody can still be counting on the plan.
 func (e *earlierChange) isGivenUp() bool {
-	return e.NoStore() || e.State.Phase == plan.RollingBack || len(e.Plan.Status(e.State).Failed()) > 0
+	return e.IsAlone() || e.State.Phase == plan.RollingBack || len(e.Plan.Status(e.State).Failed()) > 0
 }
 
 // isOutdated reports whether the members are known to have changed since the plan was made.

@@ -59,6 +59,10 @@ func Join(ctx context.Context, s *command.Session, id string, o JoinOptions, kin
 	if j.Plan, err = all.Store.Load(ctx, id); err != nil {
 		return nil, explainMissing(s, err)
 	}
+	all.NoLock = all.Store.CheckLock(ctx)
+	if all.NoLock != nil && len(j.Plan.Parties()) > 1 && j.Plan.MadeBy != command.Hostname() && !o.TakeOver {
+		return nil, fail.Hint(all.NoLock, "type it on "+j.Plan.MadeBy+", which executes this plan alone")
+	}
 	if j.Runner, err = all.Store.Runner(ctx, j.Plan, nil); err != nil {
 		return nil, err
 	}

@@ -17,9 +17,14 @@ type Plans struct {
 	Store *planstore.Store
 	// OneMachine tells Propose that this machine executes all parties that the plan needs.
 	OneMachine bool
+	// NoLock is the result of [planstore.Store.CheckLock], for commands that have another way.
+	NoLock error
 	// Supersedes is an open plan that has changed nothing, and that Propose closes for the new one.
 	Supersedes string
 }
+
+// IsAlone reports whether no other machine can take part in a plan.
+func (a *Plans) IsAlone() bool { return a.NoStore() || a.NoLock != nil }
 
 // Find is Open for plans that exist. Without a configured store, it returns those of this machine alone.
 func Find(ctx context.Context, s *command.Session) (*Plans, error) {

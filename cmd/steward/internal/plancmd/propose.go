@@ -26,6 +26,11 @@ func ForceFlag(reason *string) *command.Flag {
 func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.Actions,
 	proceed func(*plan.Runner) error,
 ) error {
+	if len(p.Parties()) > 1 && !a.OneMachine {
+		if err := a.Store.CheckLock(ctx); err != nil {
+			return err
+		}
+	}
 	show := func(page *term.Page) { PrintPlan(page, p, k) }
 	if a.Flags.DryRun {
 		a.noteSharing(p)

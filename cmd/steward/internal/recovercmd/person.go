@@ -134,7 +134,7 @@ func (r *run) askMap(ctx context.Context, c incident.Choice) error {
 	// The plan must still show what an earlier restore point loses.
 	r.hasProposedMap = r.wishes.Point == ""
 	r.agreed = incident.Rewind.Weight()
-	r.wishes.Mapped = true
+	r.wishes.Mapped, r.wishes.MapSize = true, len(entries)
 	r.wishes.Point = strings.TrimSpace(r.wishes.Point + " " + strings.Join(flag, " "))
 	r.pointFlags = slices.Concat(r.pointFlags, flag, []string{"--gone", strings.Join(gone, ",")})
 	return withAdvice(err, r.Complete(hint.F("to change the map: {steward recover %s}", flag)))

@@ -58,7 +58,7 @@ func (r *run) makeWhole(ctx context.Context) error {
 		if err != nil {
 			return r.giveUp(ctx, err)
 		}
-		c := incident.Choose(facts, r.wishes)
+		c := r.choose(ctx, facts)
 		if r.report.Masters == nil {
 			r.warnOfUnused(facts, c)
 		}
@@ -95,6 +95,18 @@ func (r *run) makeWhole(ctx context.Context) error {
 			return r.giveUp(ctx, err)
 		}
 	}
+}
+
+// choose has the store probed only before a restore, since a probe writes.
+func (r *run) choose(ctx context.Context, facts []incident.Master) incident.Choice {
+	c := incident.Choose(facts, r.wishes)
+	if c.Action.Weight() < incident.Restore.Weight() || c.Action == incident.Continue || r.wishes.NoLock {
+		return c
+	}
+	m := r.named(c.On)[0]
+	out, _ := m.Do(ctx, task(local.ProbeLock), m.lent, ignorePlan) // the restore's plan checks again
+	r.wishes.NoLock = out.NoLock
+	return incident.Choose(facts, r.wishes)
 }
 
 // warnOfUnused names answers that mean nothing here. They are no error: a script that has removed a master

@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/term"
 )
@@ -18,6 +19,17 @@ import (
 func (j *job) checkKit(ctx context.Context) error {
 	words := slices.Concat([]string{"restore", "kit", "--dry-run"}, j.KitFlags, j.clearPackaged(ctx))
 	return j.execute(ctx, io.Discard, j.Call.Inherit(words))
+}
+
+func (j *job) probeLock(ctx context.Context) (Outcome, error) {
+	s, err := j.Session()
+	if err != nil {
+		return Outcome{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	plans, err := plancmd.Open(ctx, s.Silent())
+	return Outcome{NoLock: err == nil && plans.Store.CheckLock(ctx) != nil}, err
 }
 
 // A Point is what a person can say of a [point.Point]. Unlike that, it can be sent with empty fields.

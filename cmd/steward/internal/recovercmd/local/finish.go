@@ -40,6 +40,8 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		return Outcome{}, j.checkKit(ctx)
 	case FindPoint:
 		return j.findPoint(ctx)
+	case ProbeLock:
+		return j.probeLock(ctx)
 	case NoteFormer:
 		return Outcome{}, noteFormer(j.Call, j.Members)
 	case Restart:

@@ -97,6 +97,7 @@ const (
 	LendKit    Task = "lend-kit"
 	CheckKit   Task = "check-kit"
 	FindPoint  Task = "find-point"
+	ProbeLock  Task = "probe-lock"
 	NoteFormer Task = "note-former" // keep Members as the voters that are expected back
 	Restart    Task = "restart"
 	Enroll     Task = "enroll"
@@ -120,6 +121,8 @@ type Outcome struct {
 	Loan Loan   `json:"loan,omitzero"`
 	// Point describes the result of [FindPoint].
 	Point string `json:"point,omitempty"`
+	// NoLock is the result of [ProbeLock].
+	NoLock bool `json:"no_lock,omitempty"`
 	// Unprotected are further lines. They name their master, so in Left they would keep equal lists apart.
 	Unprotected string `json:"unprotected,omitempty"`
 	// Checked says how far Kubernetes was checked, if not in full.

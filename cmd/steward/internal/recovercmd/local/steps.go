@@ -16,7 +16,7 @@ import (
 // Do takes a step. opened is called if this machine has made a restore plan, which then waits for others.
 func (m *Machine) Do(ctx context.Context, step Step, secrets Secrets, opened func(command.OpenPlan),
 ) (out Outcome, err error) {
-	m.Changed = m.Changed || (step.Task != FindPoint && step.Task != CheckControlPlane)
+	m.Changed = m.Changed || !slices.Contains([]Task{FindPoint, ProbeLock, CheckControlPlane}, step.Task)
 	j := &job{Machine: m, Step: step, secrets: secrets, opened: opened}
 	defer j.closePipes()
 	if j.isRoutine() {
