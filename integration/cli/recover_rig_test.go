@@ -43,7 +43,17 @@ const (
 
 // newDesk has masters as kubespray leaves them, whose S3 keys cannot read backups, and a laptop.
 func newDesk(t *testing.T, masters int, o machines.EtcdOptions) *desk {
+	return deskOf(newFleetWithoutStore(t, masters+1, masters, o), masters)
+}
+
+// newDeskWithoutLock is newDesk with a store that ignores conditions.
+func newDeskWithoutLock(t *testing.T, masters int, o machines.EtcdOptions) *desk {
 	f := newFleetWithoutStore(t, masters+1, masters, o)
+	f.noLock = true
+	return deskOf(f, masters)
+}
+
+func deskOf(f *fleet, masters int) *desk {
 	d := &desk{fleet: f, laptop: f.n.Machines[masters]}
 	f.n = firstOf(f.n, masters)
 	_, d.code = f.setUpAll()
@@ -94,7 +104,7 @@ func (d *desk) answer(a *sitting, prompt string) string {
 		return "y"
 	case fate != nil && d.fates[fate[1]] != "":
 		return d.fates[fate[1]]
-	case says("Keep which history") && slices.ContainsFunc(d.right, says):
+	case (says("Keep which history") || says("Whose place does")) && slices.ContainsFunc(d.right, says):
 		return d.right[slices.IndexFunc(d.right, says)]
 	case says("Keep which history") && strings.Contains(a.seen(), "a salvage is not proven"):
 		return firstHistory.FindStringSubmatch(prompt)[1]

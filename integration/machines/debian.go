@@ -19,11 +19,12 @@ const (
 // settings runs on localhost. Only the machine's own etcdctl reaches it.
 func (m *Machine) InstallDebianEtcd(t lab.T) {
 	t.Helper()
-	m.unpackDebianEtcd(t)
+	m.UnpackDebianEtcd(t)
 	m.Systemctl(t, "enable", "-q", "--now", "etcd")
 }
 
-func (m *Machine) unpackDebianEtcd(t lab.T) {
+// UnpackDebianEtcd is [Machine.InstallDebianEtcd] where a policy keeps packages from starting services.
+func (m *Machine) UnpackDebianEtcd(t lab.T) {
 	t.Helper()
 	installUnpacked(t, m, "etcd-server", "bin/etcd", "bin/etcdctl")
 	m.WriteFile(t, debianUnit, debianFile(t, debianUnit), 0o644, "")
@@ -46,7 +47,7 @@ func debianFiles(machine string) Files {
 func installDebian(t lab.T, c *Cluster, m *Member) {
 	t.Helper()
 	m.DataDir = DebianDataDir
-	m.unpackDebianEtcd(t)
+	m.UnpackDebianEtcd(t)
 	if c.Opts.Version != "3.4" {
 		m.Install(t, lab.Tool(t, "etcd-"+c.Opts.Version), "/usr/bin/etcd")
 	}

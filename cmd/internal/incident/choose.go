@@ -171,7 +171,7 @@ func (s *scene) permitted(c Choice) Choice {
 				hint.F("on %s: {steward setup --join}", m.Host))
 		case m.Foreign != "" && (isOn || isOfAll):
 			return leaveForeign(m, c.Found)
-		case isOn && c.Action != Stop && s.isGone(m.Self):
+		case isOn && c.Action != Stop && s.isGone(m.Self) && (!s.Mapped || !m.Blank):
 			return refusal("You have said that "+m.Self.Label()+" is gone, and this is its machine.",
 				hint.Plain("type the command on a master that stays"))
 		}

@@ -51,6 +51,9 @@ func (s *scene) proposeMap() (Choice, bool) {
 			list(labels(old)), joinFlag(entries))
 		return refusal(found, next), s.Point == "" && len(fresh) == len(s.masters)
 	}
+	if s.NoLock && len(moves) > 1 {
+		return s.moveOneByOne(found, moves), true
+	}
 	return Choice{
 		Order: Order{Action: AskMap}, Found: found, Moves: moves,
 		Does:  "Restore the cluster from the store, with these names and addresses.",

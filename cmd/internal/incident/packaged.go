@@ -29,7 +29,7 @@ func (s *scene) clearing(c Choice) Choice {
 	isJoining := slices.Contains([]Action{AskReplaced, RestoreKit, Rejoin, Resume, Continue}, c.Action)
 	for _, m := range s.masters {
 		// Without a node kit, a restore plan uses that etcd, and shows what its data loses.
-		getsKit := (m.HasKit || s.Mapped || c.Action == AskMap) && !s.isGone(m.Self)
+		getsKit := s.Mapped || c.Action == AskMap || (m.HasKit && !s.isGone(m.Self))
 		isConcerned := (isOfAll && getsKit) || (isJoining && slices.Contains(c.On, m.Host))
 		if !isConcerned || m.Packaged == nil || m.Packaged.State == NoData {
 			continue

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,6 +69,14 @@ func (r Restoration) describe(flags []string) hint.Text {
 func (s *scene) rewind() (Choice, bool) {
 	if s.Point == "" {
 		return Choice{}, false
+	}
+	if s.NoLock && cmp.Or(s.MapSize, len(s.withoutGone(Voters(s.masters)))) > 1 {
+		next := hint.Plain("restore each master by hand: docs/restore/cluster.md#by-hand")
+		if s.Mapped {
+			next = hint.Plain("give --map one member; afterwards, type steward recover on each of the other new machines")
+		}
+		return refusal("You have asked for "+s.Point+", but a store without a lock cannot restore several masters.",
+			next), true
 	}
 	c := Choice{
 		Order: Order{Action: Rewind, Gone: s.Gone}, On: []string{s.planner().Host},

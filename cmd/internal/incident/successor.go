@@ -185,7 +185,7 @@ func (s *scene) askReplaced(m Master, st standing) Choice {
 // followMove checks the successor that a person has named.
 func (s *scene) followMove(st standing) (Choice, bool) {
 	m, move, vacant := s.successor(), s.Move, s.vacancies(st)
-	wasRemoved := len(st.dead) == 0 && (move.Old == move.New || slices.Contains(s.store.KitHosts, move.Old))
+	wasRemoved := len(st.dead) == 0 && (move.Old == move.New || !s.isNamedAfterMachines())
 	switch {
 	case !slices.Contains(vacant, move.Old) && !wasRemoved && (m == nil || m.Blank):
 		return refusal(fmt.Sprintf("The cluster has a quorum, and no dead member named %s.", move.Old),
@@ -222,8 +222,7 @@ func (s *scene) equipSuccessor(m Master, move Move, st standing) (Choice, bool) 
 
 // mayHaveKit reports whether a node kit is worth a try. Only the content of a kit names its member.
 func (s *scene) mayHaveKit(m Master, move Move) bool {
-	isStored := has(s.store.Members, Member{Name: move.Old}) && len(s.store.KitHosts) > 0
-	isLikely := slices.Contains(s.store.KitHosts, move.Old) || (isStored && !s.isNamedAfterMachines())
+	isLikely := slices.Contains(s.store.KitHosts, move.Old) || (len(s.store.KitHosts) > 0 && !s.isNamedAfterMachines())
 	return isLikely && move.Address != "" && !s.tried(RestoreKit, m.Host)
 }
 

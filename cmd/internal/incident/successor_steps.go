@@ -2,6 +2,7 @@ package incident
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"etcd-steward/internal/hint"
@@ -44,4 +45,18 @@ func (s *scene) issueByHand(m Master, move Move, st standing) Choice {
 		hint.F("on %s: {steward recover --map %s --cacert %s --cert %s --key %s}", m.Host, move.String(),
 			files.Admin.CA, files.Admin.Cert, files.Admin.Key),
 	}, hint.Text{})
+}
+
+// moveOneByOne is for a store that cannot coordinate the masters of a restore.
+func (s *scene) moveOneByOne(found string, moves []Move) Choice {
+	_, gone := MapFlags(moves)
+	flags := slices.Concat(s.PointFlags, []string{"--gone", joinFlag(gone)})
+	var steps []hint.Text
+	for _, move := range moves {
+		steps = append(steps, hint.F("on %s: %s", move.Address,
+			hint.F("{steward recover --card-file FILE --map %s %s}", move.String(), flags).Elsewhere()))
+		flags = nil
+	}
+	return typed(found+" The store has no lock, so one master is restored, and the others join it.",
+		"If the old masters are lost for good", steps, hint.Text{})
 }

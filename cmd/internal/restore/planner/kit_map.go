@@ -77,6 +77,9 @@ func (k *RestoredKit) chooseHost(ctx context.Context, n *Node) (string, error) {
 		if from, isRemoved := k.resolveRemoved(ctx, n, err); isRemoved {
 			return from, nil
 		}
+		if entry := k.Map.Members[0]; entry.Old == entry.New && fail.ExitCode(err) == fail.Usage { // a further member
+			return "", fail.Mark(err, ErrNoKit)
+		}
 	}
 	if err != nil || n.Kit.Host != "" {
 		return n.Kit.Host, err

@@ -264,8 +264,8 @@ func (r *run) conclude(c incident.Choice) error {
 		return err
 	case c.Action == incident.Elsewhere:
 		return command.Wanting(c.Next, "the cluster is not whole yet")
-	case len(c.ByHand) > 0 && !slices.ContainsFunc(rep.Masters, func(m incident.Master) bool { return m.Controller != nil }):
-		return fail.Refused(command.Answered(errors.New("nothing was changed, since the first steps are on another master")), c.Next)
+	case len(c.ByHand) > 0 && !slices.ContainsFunc(rep.Masters, isK0s):
+		return fail.Refused(command.Answered(errors.New("only a person can take these steps")), c.Next)
 	case len(c.ByHand) > 0:
 		return fail.Refused(command.Answered(errors.New("steward does not stop or start k0s")), c.Next)
 	case c.Action == incident.Refuse:
@@ -283,6 +283,8 @@ func (r *run) conclude(c incident.Choice) error {
 	}
 	return nil
 }
+
+func isK0s(m incident.Master) bool { return m.Controller != nil }
 
 func useHints(c incident.Choice) hint.Text {
 	var all []hint.Text

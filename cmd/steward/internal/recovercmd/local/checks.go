@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/plancmd"
 	"etcd-steward/cmd/steward/internal/source"
 	"etcd-steward/internal/oldsite"
 	"etcd-steward/internal/term"
@@ -32,6 +33,17 @@ func (j *job) checkKit(ctx context.Context) (Outcome, error) {
 
 // OthersStay is the flag of `steward restore kit` for a successor.
 const OthersStay = "--others-stay"
+
+func (j *job) probeLock(ctx context.Context) (Outcome, error) {
+	s, err := j.Session()
+	if err != nil {
+		return Outcome{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	plans, err := plancmd.Open(ctx, s.Silent())
+	return Outcome{NoLock: err == nil && plans.Store.CheckLock(ctx) != nil}, err
+}
 
 // A Point is what a person can say of a [point.Point]. Unlike that, it can be sent with empty fields.
 type Point struct {

@@ -42,6 +42,8 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		return Outcome{}, j.clear(ctx)
 	case FindPoint:
 		return j.findPoint(ctx)
+	case ProbeLock:
+		return j.probeLock(ctx)
 	case NoteFormer:
 		return Outcome{}, noteFormer(j.Call, j.Members)
 	case Restart:

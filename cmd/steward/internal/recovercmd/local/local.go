@@ -99,6 +99,7 @@ const (
 	LendKit    Task = "lend-kit"
 	CheckKit   Task = "check-kit"
 	FindPoint  Task = "find-point"
+	ProbeLock  Task = "probe-lock"
 	NoteFormer Task = "note-former" // keep Members as the voters that are expected back
 	Clear      Task = "clear"       // set the data of a package's etcd aside
 	Restart    Task = "restart"
@@ -125,6 +126,8 @@ type Outcome struct {
 	Point string `json:"point,omitempty"`
 	// NoKit reports that [CheckKit] has found none that fits.
 	NoKit bool `json:"no_kit,omitempty"`
+	// NoLock is the result of [ProbeLock].
+	NoLock bool `json:"no_lock,omitempty"`
 	// Unprotected are further lines. They name their master, so in Left they would keep equal lists apart.
 	Unprotected string `json:"unprotected,omitempty"`
 	// Checked says how far Kubernetes was checked, if not in full.

@@ -16,7 +16,8 @@ import (
 // Do takes a step. opened is called if this machine has made a restore plan, which then waits for others.
 func (m *Machine) Do(ctx context.Context, step Step, secrets Secrets, opened func(command.OpenPlan),
 ) (out Outcome, err error) {
-	m.Changed = m.Changed || !slices.Contains([]Task{FindPoint, PrintCard, CheckKit, CheckControlPlane}, step.Task)
+	onlyLook := []Task{FindPoint, PrintCard, CheckKit, ProbeLock, CheckControlPlane}
+	m.Changed = m.Changed || !slices.Contains(onlyLook, step.Task)
 	m.useCard(secrets)
 	j := &job{Machine: m, Step: step, secrets: secrets, opened: opened}
 	defer j.closePipes()

@@ -1,0 +1,195 @@
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/machines"
+)
+
+// packageState is what has become of the etcd that Debian's package brings.
+type packageState string
+
+const (
+	neverStarted packageState = "never started"
+	runsEmpty    packageState = "runs empty"
+	wasStopped   packageState = "stopped"
+)
+
+// A succession is the loss of one of three masters, or of both of two, and the machines that a person gets.
+type succession struct {
+	newAddress, newName  bool
+	etcd                 packageState
+	tls, allLost, noLock bool
+}
+
+// successions have every pair of values. CI plays the first two.
+var successions = []succession{
+	{newAddress: true, newName: true, etcd: runsEmpty, tls: true},
+	{etcd: runsEmpty, allLost: true, noLock: true},
+	{newAddress: true, etcd: neverStarted, noLock: true},
+	{newName: true, etcd: neverStarted, tls: true, allLost: true},
+	{newName: true, etcd: wasStopped},
+	{newAddress: true, etcd: wasStopped, tls: true, allLost: true},
+	{newAddress: true, newName: true, etcd: wasStopped, tls: true, allLost: true, noLock: true},
+}
+
+func TestRecoverSuccessor(t *testing.T) {
+	lab.System(t)
+	t.Parallel()
+	for i, s := range successions {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			if i >= 2 {
+				lab.Soak(t)
+			}
+			t.Parallel()
+			t.Logf("%+v", s)
+			d, after, fresh := s.begin(t)
+			command := "steward recover --card-file " + cardFile
+			at := fresh[0].Machine
+			if s.allLost {
+				at, command = d.laptop, command+" --ssh "+fresh[0].Name+","+fresh[1].Name
+			}
+			if s.allLost && s.noLock && (s.newAddress || s.newName) {
+				d.typesSteps(at, command, fresh)
+			} else {
+				d.recovers(at, command)
+			}
+			d.wantSucceeded(after)
+			if strings.Contains(d.recovers(at, command), "running:") {
+				t.Error("the second run has taken a step")
+			}
+		})
+	}
+}
+
+// begin loses the masters. It returns the members that must come of it, and those of them that are new.
+func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Member) {
+	masters, lost := 3, 1
+	if s.allLost {
+		masters, lost = 2, 2
+	}
+	o := machines.EtcdOptions{Flavour: machines.Debian, PlainHTTP: !s.tls}
+	f := newFleetWithoutStore(t, masters+1+lost, masters, o)
+	spare := f.n.Machines[masters+1:]
+	f.noLock = s.noLock
+	for _, m := range f.c.Members {
+		if s.tls {
+			placeCAKey(f, m)
+		}
+	}
+	d = deskOf(f, masters)
+	d.write(f.c.Members[0])
+	d.awaitStored(f.c.Members[0])
+	after = f.c.Members[: masters-lost : masters-lost]
+	for i, old := range f.c.Members[masters-lost:] {
+		m := *old
+		if s.newAddress {
+			old.PowerCut(t)
+			m.Machine, m.Endpoint = spare[i], strings.Replace(old.Endpoint, old.IP, spare[i].IP, 1)
+		} else {
+			old.Wipe(t)
+			old.InstallSteward(t)
+		}
+		name := old.Name
+		if s.newName {
+			name = "new-" + old.Name
+		}
+		if s.newAddress || s.allLost { // at its old address, one member keeps its name
+			m.MemberName = name
+		}
+		m.Script(t, "echo "+name+" >/etc/hostname; hostname "+name)
+		m.AllowSSH(t, d.laptop)
+		m.WriteFile(t, cardFile, d.card, 0o600, "")
+		m.UnpackDebianEtcd(t)
+		if s.etcd != neverStarted {
+			m.Systemctl(t, "enable", "-q", "--now", "etcd")
+		}
+		if s.etcd == wasStopped {
+			m.Systemctl(t, "stop", "etcd")
+		}
+		after, fresh = append(after, &m), append(fresh, &m)
+	}
+	return d, after, fresh
+}
+
+var printedStep = regexp.MustCompile(`(?m)^\d\. (?:[^:]*:\s+)?((?:steward|kube|copy|on )(?:.|\\\n)*)`)
+
+// refusedSteps types a command that must print steps, and change nothing on some machines.
+func (d *desk) refusedSteps(at *machines.Machine, command string, unchanged ...*machines.Member) (steps []string) {
+	code, screen := d.outcome(d.begins(at, "stty cols 300; "+command))
+	for _, m := range unchanged {
+		if code != 4 || m.Exists(d.t, "/etc/steward/steward.yaml") {
+			d.t.Fatalf("exit code %d, want a refusal before any change", code)
+		}
+	}
+	for _, step := range printedStep.FindAllStringSubmatch(screen, -1) {
+		steps = append(steps, strings.ReplaceAll(step[1], "--card-file FILE", "--card-file "+cardFile))
+	}
+	return steps
+}
+
+// typesSteps types one printed step on each new machine.
+func (d *desk) typesSteps(at *machines.Machine, command string, fresh []*machines.Member) {
+	steps := d.refusedSteps(at, command, fresh...)
+	for i, m := range fresh {
+		d.recovers(m.Machine, steps[i])
+	}
+}
+
+// wantSucceeded also wants a backup from the last member's daemon.
+func (d *desk) wantSucceeded(members []*machines.Member) {
+	d.t.Helper()
+	last := members[len(members)-1]
+	d.write(last)
+	d.wantWhole(members...)
+	d.awaitStored(last)
+	wantShell(d.t, last.Machine, 0, "", "steward backup create")
+}
+
+// TestRecoverSuccessorByScript has a script's answers, keys in the package's etcd, and a password.
+func TestRecoverSuccessorByScript(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	d, after, fresh := successions[0].begin(t)
+	m := fresh[0]
+	m.Script(t, "etcdctl put trial of-a-newcomer")
+	m.WriteFile(t, "/root/id", d.identity.String(), 0o600, "")
+	m.WriteFile(t, "/root/code", d.code, 0o600, "")
+	m.WriteFile(t, "/root/keys", "backup\nbackupbackup\n", 0o600, "")
+	command := fmt.Sprintf("AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s steward recover --yes --config %s "+
+		"--identity /root/id --join-code-file /root/code --s3-keys-file /root/keys", d.s3.Access, d.s3.Secret, cardFile)
+	for _, flag := range []string{"--wiped new-m3", "--map m3=new-m3@" + m.IP} {
+		wantShell(t, m.Machine, 4, regexp.QuoteMeta(flag), command)
+		wantShell(t, m.Machine, 0, "of-a-newcomer", "etcdctl get trial; ! test -e /etc/steward/steward.yaml")
+		command += " " + flag
+	}
+	for range 2 {
+		wantShell(t, m.Machine, 0, "The cluster is whole: m1, m2, new-m3", command)
+	}
+	m.Script(t, "grep -rq of-a-newcomer "+machines.DebianDataDir+".bak-*")
+	d.wantSucceeded(after)
+
+	m.Script(t, "sed -i 's|^store: .*|&-other|' "+cardFile)
+	wantShell(t, m.Machine, 4, "the recovery card names .*-other", command)
+}
+
+// TestRecoverSuccessorWithoutKit types the printed steps for certificates.
+func TestRecoverSuccessorWithoutKit(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	d, after, fresh := successions[0].begin(t)
+	m1, m := after[0], fresh[0]
+	d.removeKits("m3")
+	steps := d.refusedSteps(m.Machine, "steward recover --card-file "+cardFile, m)
+	m1.Script(t, "cd; "+steps[0])
+	dir := strings.Fields(steps[1])[1]
+	for name := range strings.FieldsSeq(m1.Must(t, "ls", "/root/"+dir)) {
+		m.WriteFile(t, "/etc/etcd/pki/"+name, m1.ReadFile(t, "/root/"+dir+"/"+name), 0o600, "")
+	}
+	d.recovers(m.Machine, steps[2])
+	d.wantSucceeded(after)
+}
