@@ -2,12 +2,15 @@ package cli
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
+	"etcd-steward/integration/manual"
 )
 
 // packageState is what has become of the etcd that Debian's package brings.
@@ -49,16 +52,20 @@ func TestRecoverSuccessor(t *testing.T) {
 			t.Logf("%+v", s)
 			d, after, fresh := s.begin(t)
 			command := "steward recover --card-file " + cardFile
-			at := fresh[0].Machine
+			at, screen := fresh[0].Machine, ""
 			if s.allLost {
 				at, command = d.laptop, command+" --ssh "+fresh[0].Name+","+fresh[1].Name
 			}
 			if s.allLost && s.noLock && (s.newAddress || s.newName) {
 				d.typesSteps(at, command, fresh)
 			} else {
-				d.recovers(at, command)
+				screen = d.recovers(at, command)
 			}
 			d.wantSucceeded(after)
+			if i == 0 {
+				manual.Shows(t, "recover-successor", screen)
+				d.wantCardAsConfig()
+			}
 			if strings.Contains(d.recovers(at, command), "running:") {
 				t.Error("the second run has taken a step")
 			}
@@ -150,7 +157,21 @@ func (d *desk) wantSucceeded(members []*machines.Member) {
 	wantShell(d.t, last.Machine, 0, "", "steward backup create")
 }
 
-// TestRecoverSuccessorByScript has a script's answers, keys in the package's etcd, and a password.
+// wantCardAsConfig has an ordinary user of the laptop read the store, whose CA only the card has.
+func (d *desk) wantCardAsConfig() {
+	d.laptop.Mkdir(d.t, "/tmp/safe", 0o700, "nobody")
+	d.laptop.WriteFile(d.t, "/tmp/safe/card", d.card, 0o644, "nobody")
+	d.laptop.WriteFile(d.t, "/tmp/safe/id", d.identity.String(), 0o600, "nobody")
+	steward := fmt.Sprintf("cd /tmp/safe; setpriv --reuid nobody --regid nogroup --clear-groups env HOME=/tmp/safe "+
+		"AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s steward --config card ", d.s3.Access, d.s3.Secret)
+	wantShell(d.t, d.laptop, 0, "", steward+"backup list")
+	wantShell(d.t, d.laptop, 0, "can be restored", steward+"drill --identity id")
+	wantShell(d.t, d.laptop, 0, "/written/0", steward+"keys history /written/0 --identity id")
+	wantShell(d.t, d.laptop, 2, "a recovery card cannot prune", steward+"backup prune --dry-run")
+	wantShell(d.t, d.laptop, 0, "", "! test -e /etc/steward/steward.yaml -o -e /etc/steward/s3-ca.pem")
+}
+
+// TestRecoverSuccessorByScript has a script's answers, and keys in the package's etcd.
 func TestRecoverSuccessorByScript(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
@@ -183,7 +204,10 @@ func TestRecoverSuccessorWithoutKit(t *testing.T) {
 	t.Parallel()
 	d, after, fresh := successions[0].begin(t)
 	m1, m := after[0], fresh[0]
-	d.removeKits("m3")
+	kits, _ := filepath.Glob(filepath.Join(d.s3.Dir, d.s3.Bucket, "lab", "*", "kits", "m3"))
+	if err := os.RemoveAll(kits[0]); err != nil {
+		t.Fatal(err)
+	}
 	steps := d.refusedSteps(m.Machine, "steward recover --card-file "+cardFile, m)
 	m1.Script(t, "cd; "+steps[0])
 	dir := strings.Fields(steps[1])[1]
@@ -192,4 +216,38 @@ func TestRecoverSuccessorWithoutKit(t *testing.T) {
 	}
 	d.recovers(m.Machine, steps[2])
 	d.wantSucceeded(after)
+}
+
+// TestRecoverSuccessorOfKubeadm replaces a master at a new address, and then types the steps for a new name.
+func TestRecoverSuccessorOfKubeadm(t *testing.T) {
+	lab.Soak(t)
+	n := machines.Start(t, machines.Options{Count: 5})
+	site := newKubeadmSiteOn(t, firstOf(n, 3))
+	d := &desk{fleet: site.fleet, laptop: n.Machines[4], code: site.code}
+	d.harden()
+	m1, moved, renamed := n.Machines[0], n.Machines[3], n.Machines[4]
+	wantServing := func(m *machines.Machine) {
+		wantShell(t, m1, 0, "3 voters, 3 up", "steward member list")
+		wantShell(t, m1, 0, "kube-system", adminKubectl+"-s https://"+m.IP+":6443 get namespace")
+		d.wantHardened(m)
+	}
+	moved.Script(t, "echo m3 >/etc/hostname; hostname m3")
+	for _, m := range n.Machines[3:] {
+		m.InstallKubeadm(t)
+		m.InstallSteward(t)
+	}
+	n.Machines[2].PowerCut(t)
+	d.recovers(moved, d.plain(moved))
+	wantServing(moved)
+
+	n.Machines[1].PowerCut(t)
+	steps := d.refusedSteps(renamed, d.plain(renamed), &machines.Member{Machine: renamed})
+	const admin = "export KUBECONFIG=/etc/kubernetes/admin.conf; "
+	m1.Script(t, steps[0]+" --yes; "+admin+steps[1])
+	key := strings.Fields(m1.Script(t, admin+steps[2]))
+	join := m1.Script(t, admin+strings.Replace(steps[3], "KEY", key[len(key)-1], 1))
+	renamed.Script(t, strings.TrimSpace(join)+" --ignore-preflight-errors SystemVerification,NumCPU,"+
+		"FileContent--proc-sys-net-ipv4-ip_forward")
+	d.recovers(renamed, steps[5])
+	wantServing(renamed)
 }

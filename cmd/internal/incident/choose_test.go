@@ -89,15 +89,16 @@ var rejoins = []situation{
 	{name: "an empty machine", states: []state{blank, running, running}, want: RestoreKit},
 	{
 		name: "an empty machine without a kit", states: []state{blank, running, running},
-		differs: func(m *Master) { m.HasKit = false }, want: Refuse, says: "steward member replace m1",
+		differs: func(m *Master) { m.HasKit = false }, want: Refuse, says: "steward tls issue --member m1",
 	},
 	{
 		name: "an empty machine that a restore has left out", states: []state{blank, running, running},
-		differs: func(m *Master) { m.Self = Member{} }, want: RestoreKit,
+		differs: func(m *Master) { m.Self, m.Store.Members = Member{}, m.Store.Members[1:] }, want: RestoreKit,
 	},
 	{
 		name: "a machine that never was a master", states: []state{blank, running, running},
-		differs: func(m *Master) { m.Self, m.HasKit = Member{}, false }, want: Refuse, says: "type it on a master",
+		differs: func(m *Master) { m.Self, m.HasKit, m.KitName = Member{}, false, "m4" }, want: Refuse,
+		says:    "steward recover --map m1=m4@IP",
 	},
 	{
 		name: "a master that was left out runs again", states: healthy, want: Elsewhere, says: "on m3:",

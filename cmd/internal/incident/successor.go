@@ -112,11 +112,12 @@ func (s *scene) succeed() (Choice, bool) {
 		case isListed && !m.HasKit && len(m.Sides) == 0: // only the host name is new
 			return s.equipSuccessor(m, Move{Old: m.Self.Name, New: m.Self.Name, Address: m.Address}, st)
 		case isListed, !isMeant:
-		case len(st.dead) == 0 && m.HasKit && !has(st.alive, Member{Name: m.KitName}): // it was removed
-			if !s.tried(RestoreKit, m.Host) {
-				return s.equipSuccessor(m, ownKit, st)
+		case len(st.dead) == 0 && m.HasKit && !s.tried(RestoreKit, m.Host) && !has(st.alive, Member{Name: m.KitName}):
+			// Its member was removed, so nobody else's place is free.
+			if m.Address == "" {
+				return Choice{}, false
 			}
-			fallthrough
+			return s.equipSuccessor(m, ownKit, st)
 		default:
 			return s.askReplaced(m, st), true
 		}
