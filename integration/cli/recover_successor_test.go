@@ -126,7 +126,8 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 var printedStep = regexp.MustCompile(`(?m)^\d\. (?:[^:]*:\s+)?((?:steward|kube|copy|on )(?:.|\\\n)*)`)
 
 // refusedSteps types a command that must print steps, and change nothing on some machines.
-func (d *desk) refusedSteps(at *machines.Machine, command string, unchanged ...*machines.Member) (steps []string) {
+func (d *desk) refusedSteps(at *machines.Machine, command string, unchanged ...*machines.Member,
+) (steps []string) {
 	code, screen := d.outcome(d.begins(at, "stty cols 300; "+command))
 	for _, m := range unchanged {
 		if code != 4 || m.Exists(d.t, "/etc/steward/steward.yaml") {

@@ -127,14 +127,16 @@ func (a Action) Weight() int {
 		return 2
 	case Stop, Survive, Restore, Rewind, Continue, Found, Clone:
 		return 3
-	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory, AskLogin, AskPlan, AskMap, AskReplaced, AskPackaged:
+	case Nothing, Elsewhere, Refuse, AskSilent, AskHistory, AskLogin, AskPlan, AskMap, AskReplaced,
+		AskPackaged:
 	}
 	return 0
 }
 
 // IsQuestion reports whether only a person can say what comes next.
 func (a Action) IsQuestion() bool {
-	return slices.Contains([]Action{AskSilent, AskHistory, AskLogin, AskPlan, AskMap, AskReplaced, AskPackaged}, a)
+	all := []Action{AskSilent, AskHistory, AskLogin, AskPlan, AskMap, AskReplaced, AskPackaged}
+	return slices.Contains(all, a)
 }
 
 // IsRestore reports whether the action executes a restore plan.

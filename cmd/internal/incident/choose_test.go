@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -93,12 +94,13 @@ var rejoins = []situation{
 	},
 	{
 		name: "an empty machine that a restore has left out", states: []state{blank, running, running},
-		differs: func(m *Master) { m.Self, m.Store.Members = Member{}, m.Store.Members[1:] }, want: RestoreKit,
+		differs: func(m *Master) { m.Self, m.Store.Members = Member{}, m.Store.Members[1:] },
+		want:    RestoreKit,
 	},
 	{
 		name: "a machine that never was a master", states: []state{blank, running, running},
 		differs: func(m *Master) { m.Self, m.HasKit, m.KitName = Member{}, false, "m4" }, want: Refuse,
-		says:    "steward recover --map m1=m4@IP",
+		says: "steward recover --map m1=m4@IP",
 	},
 	{
 		name: "a master that was left out runs again", states: healthy, want: Elsewhere, says: "on m3:",
@@ -235,7 +237,7 @@ func TestChoose(t *testing.T) {
 		for _, s := range table {
 			c := Choose(s.facts(), s.wishes)
 			words := strings.Join([]string{c.Found, c.Does, c.Loses, c.Next.String()}, " ")
-			words += c.Restored.String()
+			words += c.Restored.String() + fmt.Sprint(c.ByHand)
 			for _, cause := range c.Causes {
 				words += " " + cause.Text
 			}

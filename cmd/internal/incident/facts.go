@@ -121,6 +121,9 @@ func (m Member) is(other Member) bool {
 	return sameName || sameURL || sameID
 }
 
+// isOutside reports whether other machines can reach the member.
+func (m Member) isOutside() bool { return m.PeerURL != "" && !address.IsLoopback(m.PeerURL) }
+
 // Label returns the name, or else what is known of the member.
 func (m Member) Label() string { return cmp.Or(m.Name, m.PeerURL, m.ID) }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"etcd-steward/internal/address"
 	"etcd-steward/internal/backup/lineage"
 	"etcd-steward/internal/fact"
 	"etcd-steward/internal/hint"
@@ -13,8 +12,9 @@ import (
 // IsPackaged reports whether an etcd without settings is only what a package has installed. etcd's default
 // URLs are no choice of a person, unless the backups show that the cluster lives on loopback too.
 func (m Master) IsPackaged() bool {
-	isOwn := m.Disk.Revision > firstRevision && m.Store.Clusters.Judge(m.Disk.data()).Relation == lineage.Continues
-	isShared := slices.ContainsFunc(m.Store.Members, func(v Member) bool { return !address.IsLoopback(v.PeerURL) })
+	relation := m.Store.Clusters.Judge(m.Disk.data()).Relation
+	isOwn := m.Disk.Revision > firstRevision && relation == lineage.Continues
+	isShared := slices.ContainsFunc(m.Store.Members, Member.isOutside)
 	lacksBackups := m.CardUnwritten && m.Store.State == fact.Absent && !m.Disk.mayHaveKeys()
 	return !isOwn && (isShared || lacksBackups)
 }

@@ -162,8 +162,9 @@ func (s *scene) rejoin(side Side) (Choice, bool) {
 // prepareRejoin returns what must come before a master can join, or else that step itself.
 func (s *scene) prepareRejoin(side Side, m Master) Choice {
 	c := s.rejoining(side, m)
-	if address.IsLoopback(c.Member.PeerURL) && !address.IsLoopback(side.Voters[0].PeerURL) {
-		return refusal("The settings of etcd on "+m.Host+" have only localhost, where no member reaches it.", giveAddress)
+	if address.IsLoopback(c.Member.PeerURL) && slices.ContainsFunc(side.Voters, Member.isOutside) {
+		return refusal("The settings of etcd on "+m.Host+" have only localhost, which no member reaches.",
+			giveAddress)
 	}
 	// etcd accepts no new member while another voter is down.
 	for _, v := range side.Voters {

@@ -171,12 +171,11 @@ func (s *scene) becomeReachable(side Side) (Choice, bool) {
 	listed, name := side.onlyVoter(), side.Members[0].Label()
 	isLocal, isSeparate := address.IsLoopback(listed.PeerURL), side.listed != Member{}
 	found := "The cluster on " + name + " lists its member at " + listed.PeerURL + ", where no other can join it."
-	isOutside := func(m Member) bool { return m.PeerURL != "" && !address.IsLoopback(m.PeerURL) }
 	m := s.masterOf(side.Members[0])
 	switch {
 	case m == nil:
-		return s.elsewhere(found, name), isLocal && slices.ContainsFunc(joining, isOutside)
-	case !isOutside(m.Self):
+		return s.elsewhere(found, name), isLocal && slices.ContainsFunc(joining, Member.isOutside)
+	case !m.Self.isOutside():
 		return withoutAddress(*m), isSeparate
 	}
 	c := Choice{

@@ -101,18 +101,20 @@ func (s *scene) succeed() (Choice, bool) {
 	if !goesOn || s.Point != "" {
 		return Choice{}, false
 	}
-	hasArrived := slices.ContainsFunc(st.alive, func(v Member) bool { return hostOf(v.PeerURL) == s.Move.Address })
-	if s.Move != (Move{}) && !hasArrived {
+	hasArrived := func(v Member) bool { return hostOf(v.PeerURL) == s.Move.Address }
+	if s.Move != (Move{}) && !slices.ContainsFunc(st.alive, hasArrived) {
 		return s.followMove(st)
 	}
-	for _, m := range s.where(func(m Master) bool { return m.Blank && m.Disk.State == NoData && !s.isGone(m.Self) }) {
+	isEmpty := func(m Master) bool { return m.Blank && m.Disk.State == NoData && !s.isGone(m.Self) }
+	for _, m := range s.where(isEmpty) {
+		hasUntriedKit := m.HasKit && !s.tried(RestoreKit, m.Host)
 		isListed, ownKit := m.Self != Member{}, Move{Old: m.KitName, New: m.KitName, Address: m.Address}
 		isMeant := s.HasCard || m.HasKit || m.Packaged != nil || len(s.withoutGone(st.dead)) > 0
 		switch {
 		case isListed && !m.HasKit && len(m.Sides) == 0: // only the host name is new
 			return s.equipSuccessor(m, Move{Old: m.Self.Name, New: m.Self.Name, Address: m.Address}, st)
 		case isListed, !isMeant:
-		case len(st.dead) == 0 && m.HasKit && !s.tried(RestoreKit, m.Host) && !has(st.alive, Member{Name: m.KitName}):
+		case len(st.dead) == 0 && hasUntriedKit && !has(st.alive, Member{Name: m.KitName}):
 			// Its member was removed, so nobody else's place is free.
 			if m.Address == "" {
 				return Choice{}, false
@@ -145,7 +147,8 @@ func (s *scene) vacancies(st standing) (names []string) {
 
 // isNamedAfterMachines reports whether members have the names of their hosts, as kubeadm gives them.
 func (s *scene) isNamedAfterMachines() bool {
-	return slices.ContainsFunc(s.store.Members, func(m Member) bool { return slices.Contains(s.store.KitHosts, m.Name) })
+	hasKit := func(m Member) bool { return slices.Contains(s.store.KitHosts, m.Name) }
+	return slices.ContainsFunc(s.store.Members, hasKit)
 }
 
 func (s *scene) askReplaced(m Master, st standing) Choice {
@@ -204,7 +207,7 @@ func (s *scene) followMove(st standing) (Choice, bool) {
 	return s.equipSuccessor(*m, move, st)
 }
 
-// equipSuccessor gives an empty machine the files with which it reaches the members, or says how it gets them.
+// equipSuccessor gives an empty machine the files for reaching the members, or says how to get those.
 func (s *scene) equipSuccessor(m Master, move Move, st standing) (Choice, bool) {
 	switch {
 	case s.needsKubeadm(m, move):
@@ -223,7 +226,8 @@ func (s *scene) equipSuccessor(m Master, move Move, st standing) (Choice, bool) 
 
 // mayHaveKit reports whether a node kit is worth a try. Only the content of a kit names its member.
 func (s *scene) mayHaveKit(m Master, move Move) bool {
-	isLikely := slices.Contains(s.store.KitHosts, move.Old) || (len(s.store.KitHosts) > 0 && !s.isNamedAfterMachines())
+	kits := s.store.KitHosts
+	isLikely := slices.Contains(kits, move.Old) || (len(kits) > 0 && !s.isNamedAfterMachines())
 	return isLikely && move.Address != "" && !s.tried(RestoreKit, m.Host)
 }
 

@@ -9,8 +9,8 @@ import (
 	"etcd-steward/internal/host/certnames"
 )
 
-// joinByKubeadm prints the steps in the order that kubeadm needs: it refuses to join beside a dead member, and
-// under the name of a Node that exists.
+// joinByKubeadm prints the steps in the order that kubeadm needs: kubeadm refuses to join beside a dead
+// member.
 func (s *scene) joinByKubeadm(m Master, move Move, st standing) Choice {
 	there := func(what string, command hint.Text) hint.Text {
 		return hint.F("on %s, %s: %s", hostOf(st.alive[0].Label()), what, command.Elsewhere())

@@ -109,7 +109,8 @@ func TestSuccessor(t *testing.T) {
 		default:
 			isRight = first.Action == AskMap && first.Moves[2] == Move{"m3", m.Host, m.Address} && last.Action == Rewind
 		}
-		if i := slices.IndexFunc(all, isStep); i >= 0 && slices.Contains(all[i].Clears, m.Host) != (n.etcd != NoData) {
+		i := slices.IndexFunc(all, isStep)
+		if i >= 0 && slices.Contains(all[i].Clears, m.Host) != (n.etcd != NoData) {
 			isRight = false
 		}
 		if !isRight {
@@ -157,7 +158,8 @@ func TestSuccessorLimits(t *testing.T) {
 			c.differs(&m)
 		}
 		got := Choose([]Master{m}, c.wishes)
-		if words := fmt.Sprint(got.Found, got.Next, got.ByHand); got.Action != c.want || !strings.Contains(words, c.says) {
+		words := fmt.Sprint(got.Found, got.Next, got.ByHand)
+		if got.Action != c.want || !strings.Contains(words, c.says) {
 			t.Errorf("%s: got %s: %s\nwant %s with %q", name, got.Action, words, c.want, c.says)
 		}
 	}

@@ -77,7 +77,8 @@ func (k *RestoredKit) chooseHost(ctx context.Context, n *Node) (string, error) {
 		if from, isRemoved := k.resolveRemoved(ctx, n, err); isRemoved {
 			return from, nil
 		}
-		if entry := k.Map.Members[0]; entry.Old == entry.New && fail.ExitCode(err) == fail.Usage { // a further member
+		entry := k.Map.Members[0]
+		if entry.Old == entry.New && fail.ExitCode(err) == fail.Usage { // no backup has that member
 			return "", fail.Mark(err, ErrNoKit)
 		}
 	}
@@ -175,7 +176,8 @@ func (k *RestoredKit) adaptKit(n *Node, content *kit.Kit) (err error) {
 			m.NewHost = cmp.Or(member.New, content.Host)
 		}
 		k.Rewritten, err = m.Rewrite(content)
-		if _, isUnmapped := errors.AsType[*oldsite.Error](err); err != nil && (!isUnmapped || !n.Kit.OthersStay) {
+		_, isUnmapped := errors.AsType[*oldsite.Error](err)
+		if err != nil && (!isUnmapped || !n.Kit.OthersStay) {
 			return err
 		}
 		o.Rename = m.Rename

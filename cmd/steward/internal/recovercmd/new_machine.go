@@ -87,7 +87,8 @@ func (r *run) askPackaged(ctx context.Context, c incident.Choice) error {
 
 // clearsUnannounced reports whether a step stops an etcd that no question has named.
 func (r *run) clearsUnannounced(c incident.Choice) bool {
-	return slices.ContainsFunc(c.Clears, func(host string) bool { return !slices.Contains(r.announced, host) })
+	isNew := func(host string) bool { return !slices.Contains(r.announced, host) }
+	return slices.ContainsFunc(c.Clears, isNew)
 }
 
 func (r *run) kitFlags(c incident.Choice) []string {
@@ -121,7 +122,8 @@ func (r *run) prepareMachines(ctx context.Context, c incident.Choice) error {
 		on = r.masters
 	}
 	isWritten := func(m *master) bool { return !m.facts.CardUnwritten }
-	if c.Action.Weight() > incident.Start.Weight() || c.Action == incident.RestoreKit || c.Action == incident.Finish {
+	isRepair := c.Action.Weight() == incident.Start.Weight()
+	if !isRepair || c.Action == incident.RestoreKit || c.Action == incident.Finish {
 		if err := r.writeCard(ctx, slices.DeleteFunc(slices.Clone(on), isWritten)); err != nil {
 			return err
 		}
