@@ -78,7 +78,10 @@ func TestRecoverHalfForced(t *testing.T) {
 		return first.Run(t.Context(), "sh", "-c",
 			fmt.Sprintf(`steward recover --yes | xargs -d '\n' | grep 'if %s is a master'`, second.IP)).Err()
 	})
-	d.wantAll(d.recovers(second.Machine, "steward recover"), "was added to the cluster", "renamed")
+	// The first member tells no revision, so the old disk may have more.
+	const keep = "steward recover --use etcd1"
+	wantShell(t, second.Machine, 4, "(?s)may have writes.*"+keep, "steward recover --yes 2>&1")
+	d.wantAll(d.recovers(second.Machine, keep), "was added to the cluster", "renamed")
 	d.recovers(first.Machine, "steward recover")
 	d.wantWhole(d.c.Members...)
 }

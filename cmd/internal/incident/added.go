@@ -42,10 +42,13 @@ func (s *scene) startAdded() (Choice, bool) {
 	for _, side := range s.runningLists() {
 		for _, m := range s.masters {
 			entry, isAwaited := side.awaits(m)
-			prefersOther := s.isChosen(rival{master: &m}) || s.Use == UseStore
-			isWanted := !s.isGone(m.Self) && !s.isGone(entry) && !prefersOther
-			if isAwaited && isWanted && !m.Blank && !s.tried(StartAdded, m.Host) {
+			isWanted := !s.isGone(m.Self) && !s.isGone(entry) && s.Use != UseStore
+			switch {
+			case !isAwaited || !isWanted || m.Blank || s.tried(StartAdded, m.Host):
+			case !s.isChosen(rival{master: &m}):
 				return s.startingAdded(side, entry, m), true
+			case side.Revision == 0 && m.Disk.State != NoData: // the later rules would wait for that side
+				return s.survive(m, s.votersOn(m)), true
 			}
 		}
 	}
@@ -56,11 +59,13 @@ func (s *scene) startingAdded(side Side, entry Member, m Master) Choice {
 	d, others := m.Disk, list(labels(side.Members))
 	found := fmt.Sprintf("%s was added to the cluster on %s, which has no quorum until that member starts.",
 		m.Host, others)
-	isAhead := side.Revision > 0 && d.Revision > side.Revision
-	isOther := d.Cluster != side.Cluster && d.Revision > firstRevision && !s.supersedes(side, d.data())
-	if (isAhead || isOther) && !s.isGivenUp(m.Self) && !s.isChosen(rival{side: &side}) {
+	reach := max(d.Revision, d.Reach)
+	mayBeAhead := reach == 0 || reach > side.Revision // a revision that is unknown is 0
+	isOther := d.Cluster != side.Cluster && !s.supersedes(side, d.data())
+	mayHaveKeys := d.State != NoData && reach != firstRevision
+	if mayHaveKeys && (mayBeAhead || isOther) && !s.isGivenUp(m.Self) && !s.isChosen(rival{side: &side}) {
 		return Choice{
-			Order: Order{Action: AskHistory}, Found: found + " Its disk has writes that the cluster may lack.",
+			Order: Order{Action: AskHistory}, Found: found + " Its disk may have writes that the cluster lacks.",
 			Histories: []History{s.describe(rival{side: &side}), s.describe(rival{master: &m})},
 		}
 	}

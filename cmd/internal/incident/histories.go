@@ -30,9 +30,11 @@ func (s *scene) describe(r rival) History {
 		return History{Use: labels(r.side.Members)[0], Text: what + r.side.Describe()}
 	case r.master != nil:
 		d := r.master.Disk
-		text := fmt.Sprintf("%s on %s, at revision %d", d.Dir, r.master.Host, d.Revision)
+		text := d.Dir + " on " + r.master.Host
 		if d.State == Damaged {
-			text = fmt.Sprintf("what can be saved of the damaged %s on %s", d.Dir, r.master.Host)
+			text = "what can be saved of the damaged " + text
+		} else if d.Revision > 0 {
+			text += fmt.Sprintf(", at revision %d", d.Revision)
 		}
 		return History{Use: r.master.Self.Label(), Text: text}
 	}
