@@ -69,3 +69,23 @@ func TestAddedVoterAnswers(t *testing.T) {
 		}
 	}
 }
+
+// TestHintGivesUpNoUnreadDisk has five voters, of which only the second answers.
+func TestHintGivesUpNoUnreadDisk(t *testing.T) {
+	t.Parallel()
+	for state, isGivenUp := range map[*Disk]bool{
+		{State: NoData}: true, {State: NotChecked}: false, {State: InUse, Cluster: ours}: false,
+	} {
+		facts := newWorld(stopped, running, dead, dead, dead).look("m1")
+		facts[0].Disk = *state
+		// The flag overrules the refusal of a disk that was not checked.
+		w := Wishes{Gone: []string{"m3", "m4"}, Intact: []string{"m5"}, Use: "m5", Insists: true}
+		if state.State == InUse {
+			w = Wishes{Gone: []string{"m3", "m4", "m5"}}
+		}
+		c := Choose(facts, w)
+		if c.Action != Elsewhere || strings.Contains(c.Next.String(), "--wiped m1") != isGivenUp {
+			t.Errorf("%s: got %s: %s %s", state.State, c.Action, c.Found, c.Next)
+		}
+	}
+}

@@ -150,11 +150,12 @@ func (s *scene) compareByHand(intact []Member, disks []Master) Choice {
 }
 
 // leaveTo sends the person to masters with better data. Those cannot see the disks of this run, and would ask
-// about them again.
+// about them again. Only a disk that was read can be given up for theirs.
 func (s *scene) leaveTo(names []string, found string) Choice {
 	var unseen []string
 	for _, m := range s.masters {
-		if m.Self.Name != "" && s.sideOf(m.Self) == nil {
+		isRead := m.Disk.State != NotChecked && m.Disk.State != InUse
+		if isRead && m.Self.Name != "" && s.sideOf(m.Self) == nil {
 			unseen = append(unseen, m.Self.Name)
 		}
 	}
