@@ -14,7 +14,7 @@ func (s *scene) askAgain(taking []Master) (Choice, bool) {
 	// Only the master that has made the plan knows what was confirmed.
 	m := taking[max(0, slices.IndexFunc(taking, func(m Master) bool { return m.Plan.Leads }))]
 	p := m.Plan
-	isRepeated := s.Point != "" && s.isAskedFor(p)
+	isRepeated := s.Point != "" && s.isAskedFor(p) && s.Time.Before(p.Made.Add(isRepeatedWithin))
 	writes := s.writesSince(m)
 	if !p.Dormant || writes <= 0 || isRepeated || s.Reconfirmed {
 		return Choice{}, false

@@ -256,6 +256,8 @@ type Plan struct {
 	Kind  PlanKind `json:"kind"`
 	Title string   `json:"title"`
 	By    string   `json:"made_by"`
+	// Made is set for a restore.
+	Made time.Time `json:"made,omitzero"`
 	// Mine reports that this machine has a part in it that is not done, and Leads that it has made the plan.
 	Mine  bool `json:"mine"`
 	Leads bool `json:"leads,omitempty"`

@@ -110,9 +110,42 @@ var diagnoses = []situation{
 		differs: changed(abandoned, func(m *Master) { m.Plan.Dormant = false }),
 	},
 	{
-		name: "only its planner can compare a time", states: healthy, wishes: lastHour(0), want: Continue, says: "NOT COMPARED",
-		differs: func(m *Master) { m.Plan = &Plan{Kind: RestorePlan, Mine: true, Revision: bump} },
+		name: "only its planner can compare a time", states: healthy, differs: invited, wishes: lastHour(0),
+		want: Refuse, says: "Only m2 can tell",
 	},
+	{name: "or a file", states: healthy, differs: invited, wishes: Wishes{Point: "--from-file F"}, want: Refuse},
+	{name: "its revision joins", states: healthy, differs: invited, wishes: Wishes{Point: "r", Revision: 5}, want: Continue},
+	{name: "so does a map", states: healthy, differs: invited, wishes: Wishes{Point: "--map a=b"}, want: Continue},
+	{
+		name: "a late master keeps its point too", states: healthy, wishes: Wishes{Point: "r", Revision: 4},
+		differs: changed(invited, func(m *Master) { m.Plan.Late = true }), want: Refuse, says: "--to-revision 5",
+	},
+}
+
+func invited(m *Master) { m.Plan = &Plan{Kind: RestorePlan, By: "m2", Mine: true, Revision: 5} }
+
+// TestRelativeTimeOfOpenPlan types the words again with which a restore was planned.
+func TestRelativeTimeOfOpenPlan(t *testing.T) {
+	t.Parallel()
+	const days = 72 * time.Hour
+	for name, x := range map[string]struct {
+		after   time.Duration
+		differs func(*Plan)
+		want    Action
+	}{
+		"soon":                   {20 * time.Minute, func(*Plan) {}, Continue},
+		"after days of writes":   {days, func(*Plan) {}, AskPlan},
+		"after days without any": {days, func(p *Plan) { p.Confirmed += 3 }, Continue},
+		"etcd has been stopped":  {days, func(p *Plan) { p.Dormant = false }, Continue},
+	} {
+		facts := situation{states: healthy, differs: abandoned}.facts()
+		facts[0].Plan.Made = firstBackup
+		x.differs(facts[0].Plan)
+		c := Choose(facts, Wishes{Point: "--to-time -5m", Time: firstBackup.Add(x.after - 5*time.Minute)})
+		if c.Action != x.want {
+			t.Errorf("%s: got %s, want %s", name, c.Action, x.want)
+		}
+	}
 }
 
 // TestNoRestoreForOtherCause: new data would meet the same cause, and still the flag works.

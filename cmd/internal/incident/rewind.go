@@ -92,16 +92,20 @@ func (s *scene) isAskedFor(p *Plan) bool {
 }
 
 // refuseOtherPoint keeps an open restore from taking the place of the person's point. Only the master that
-// has made the plan can compare a time or a file.
+// has made the plan can compare a time, a file or a map. A map alone names no point, so the others accept it.
 func (s *scene) refuseOtherPoint(taking []Master) (Choice, bool) {
 	p := taking[max(0, slices.IndexFunc(taking, func(m Master) bool { return m.Plan.Leads }))].Plan
-	isComparable := p.Leads || s.Revision > 0 || (s.Snapshot != "" && p.Snapshot != "")
-	if s.Point == "" || s.isAskedFor(p) || !isComparable || p.Late {
+	if s.Point == "" || s.isAskedFor(p) || (strings.HasPrefix(s.Point, "--map") && (!p.Leads || p.Late)) {
 		return Choice{}, false
 	}
-	return refusal(
-		fmt.Sprintf("You have asked for %s, but a restore of revision %d is unfinished.", s.Point, p.Revision),
-		hint.F("to give that one up, on %s: %s, then type this command again; to finish that one: "+
-			"{steward recover --to-revision %d}", list(p.Begun), hint.F("{steward restore rollback}").Elsewhere(), p.Revision),
-	), true
+	found := fmt.Sprintf("You have asked for %s, but a restore of revision %d is unfinished.", s.Point, p.Revision)
+	next := hint.F("to finish that one: {steward recover --to-revision %d}", p.Revision)
+	if !p.Leads && s.Revision == 0 && (s.Snapshot == "" || p.Snapshot == "") {
+		found += " Only " + p.By + " can tell whether that is the same point."
+	}
+	if !p.Late { // otherwise the other masters have finished it
+		next = hint.F("%s; to give it up, on %s: %s, then type this command again", next, list(p.Begun),
+			hint.F("{steward restore rollback}").Elsewhere())
+	}
+	return refusal(found, next), true
 }

@@ -189,7 +189,7 @@ func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Stat
 		return
 	}
 	found.Kind, found.Revision = incident.RestorePlan, int64(b.NewRevision)-b.Bump
-	found.Snapshot = restorationOf(b, st).Snapshot
+	found.Snapshot, found.Made = restorationOf(b, st).Snapshot, p.Made
 	party, err := restorecmd.PartyHere(l.Session, p)
 	if err != nil {
 		return
@@ -233,9 +233,8 @@ func (l *look) describeConsent(ctx context.Context, found *incident.Plan, plans 
 	consent := planner.ReadConsent(l.StateDir(), p.ID)
 	found.Confirmed = consent.Revision
 	found.Points = []string{consent.Point}
-	id, asked := marksOf(l.Call).plan()
-	if id == p.ID {
-		found.Points = append(found.Points, asked.Typed, asked.Resolved)
+	if id, asked := marksOf(l.Call).plan(); id == p.ID { // only the mark tells that a file was replaced
+		found.Points = []string{asked.Typed, asked.Resolved}
 	}
 }
 
