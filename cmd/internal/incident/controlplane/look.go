@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
@@ -53,12 +54,31 @@ func podOf(m *host.Machine, program string) *host.Workload {
 
 func brokenManifest(m *host.Machine, program string) *host.Problem {
 	i := slices.IndexFunc(m.Problems, func(p host.Problem) bool {
-		return path.Dir(p.Path) == m.Manifests && strings.HasPrefix(path.Base(p.Path), program+".")
+		isOwn := path.Dir(p.Path) == m.Manifests && strings.HasPrefix(path.Base(p.Path), program+".")
+		return isOwn && !errors.Is(p.Err, fs.ErrPermission) // the kubelet is root
 	})
 	if i < 0 {
 		return nil
 	}
 	return &m.Problems[i]
+}
+
+// manifestFault returns nil unless a master lacks a program's pod because of its manifest.
+func manifestFault(m *host.Machine, name string) *incident.Cause {
+	switch broken := brokenManifest(m, name); {
+	case podOf(m, name) != nil || m.Owner != nil || !Exists(m):
+	case broken != nil:
+		return &incident.Cause{
+			Kind: incident.OfSurroundings, Text: "the manifest of " + name + " cannot be read",
+			Output: term.Clean(broken.Err.Error()), File: broken.Path, Remedy: []string{"correct this file"},
+		}
+	case name == apiServer && len(m.Part(name)) == 0 && len(m.Missed) == 0 && !m.Runs(name):
+		return &incident.Cause{
+			Kind: incident.OfSurroundings, Text: name + " has no manifest, and does not run",
+			Remedy: []string{"put its manifest back into " + m.Manifests},
+		}
+	}
+	return nil
 }
 
 // Look waits for each program that is starting. etcd has served since a time. say reports a wait.
@@ -79,6 +99,9 @@ func Look(ctx context.Context, m *host.Machine, since time.Time, say func(string
 func Failing(ctx context.Context, m *host.Machine, since time.Time) *incident.Cause {
 	l := looker{control: setup.NewControl(m), began: time.Now().Add(-leastWait), back: since}
 	for _, name := range programs {
+		if fault := manifestFault(m, name); fault != nil {
+			return fault
+		}
 		w := podOf(m, name)
 		if w == nil || w.Held { // a plan parks manifests on purpose
 			continue
@@ -94,6 +117,17 @@ func Failing(ctx context.Context, m *host.Machine, since time.Time) *incident.Ca
 		}
 	}
 	return nil
+}
+
+// FailingByFiles is [Failing] without any connection. It sees faulty manifests and repeated crashes.
+func FailingByFiles(ctx context.Context, m *host.Machine, since time.Time) (cause *incident.Cause) {
+	for _, name := range programs {
+		cause = cmp.Or(cause, manifestFault(m, name))
+		if w := podOf(m, name); cause == nil && w != nil {
+			cause = KeepsCrashing(ctx, m, w, since)
+		}
+	}
+	return cause
 }
 
 // KeepsCrashing returns nil unless a static pod is known to keep crashing, although etcd has served since a
@@ -128,29 +162,17 @@ type looker struct {
 
 func (l *looker) program(ctx context.Context, name string) Program {
 	m := l.control.Machine
-	w, broken := podOf(m, name), brokenManifest(m, name)
-	failed := func(c incident.Cause) Program {
-		c.Kind = incident.OfSurroundings
-		return Program{Name: name, State: Fails, Cause: &c}
-	}
+	w, fault := podOf(m, name), manifestFault(m, name)
 	switch {
-	case w == nil && broken != nil:
-		return failed(incident.Cause{
-			Text: "the manifest of " + name + " cannot be read", Output: term.Clean(broken.Err.Error()),
-			File: broken.Path, Remedy: []string{"correct this file"},
-		})
-	case w == nil && name == apiServer && len(m.Part(name)) == 0 && len(m.Missed) == 0 && !m.Runs(name):
-		return failed(incident.Cause{
-			Text:   name + " has no manifest, and does not run",
-			Remedy: []string{"put its manifest back into " + m.Manifests},
-		})
+	case fault != nil:
+		return Program{Name: name, State: Fails, Cause: fault}
 	case w == nil:
 		return Program{Name: name, State: Unseen, Cause: &incident.Cause{Text: "it is no static pod here"}}
 	case w.Held:
-		return failed(incident.Cause{
-			Text:   "the manifest of " + name + " is parked",
+		return Program{Name: name, State: Fails, Cause: &incident.Cause{
+			Kind: incident.OfSurroundings, Text: "the manifest of " + name + " is parked",
 			Remedy: []string{hint.F("{mv %s %s}", w.Parked, w.Manifest).String()},
-		})
+		}}
 	}
 	return l.await(ctx, w)
 }

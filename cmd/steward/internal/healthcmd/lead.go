@@ -176,16 +176,14 @@ func leadWithCauses(ctx context.Context, own examiner.Member, found []doctor.Fou
 	return append(lead, rest...)
 }
 
-// crashing returns the first program of the control plane that keeps crashing, if there is one.
+// crashing returns the first program of the control plane that cannot run, if there is one.
 func crashing(ctx context.Context, m *host.Machine, f incident.Master) []doctor.Found {
-	for i := range m.Parts {
-		c := controlplane.KeepsCrashing(ctx, m, &m.Parts[i], controlplane.EtcdStarted(m))
-		if c != nil {
-			c.ID, c.Text = "control-plane", c.Text+notOfEtcd
-			return []doctor.Found{foundOf(*c, f, false)}
-		}
+	c := controlplane.FailingByFiles(ctx, m, controlplane.EtcdStarted(m))
+	if c == nil {
+		return []doctor.Found{}
 	}
-	return []doctor.Found{}
+	c.ID, c.Text = "control-plane", c.Text+notOfEtcd
+	return []doctor.Found{foundOf(*c, f, false)}
 }
 
 // foundOf describes a cause that etcd's log does not show.
