@@ -1,8 +1,10 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 
@@ -103,6 +105,16 @@ func (w *Workload) WALDir() (string, error) {
 		return "", err
 	}
 	return w.HostPath(w.Value("wal-dir"))
+}
+
+// DataDirs returns the data directory, and that of the WAL if it lies elsewhere.
+func (w *Workload) DataDirs() ([]string, error) {
+	data, errData := w.DataDir()
+	wal, errWAL := w.WALDir()
+	if wal == "" || strings.HasPrefix(wal, path.Clean(data)+"/") {
+		return []string{data}, cmp.Or(errData, errWAL)
+	}
+	return []string{data, wal}, cmp.Or(errData, errWAL)
 }
 
 // ClientURLs returns the URLs at which this machine reaches an etcd by its own listeners. A container with

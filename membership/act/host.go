@@ -124,19 +124,11 @@ func (h *Host) checkRemovedData(e *host.Workload, b membership.Basis, hint strin
 
 // dirs returns the data directory, and that of the WAL if it has its own.
 func (h *Host) dirs(e *host.Workload) ([]string, error) {
-	data, err := e.DataDir()
-	if err != nil {
-		return nil, err
+	all, err := e.DataDirs()
+	for i, dir := range all {
+		all[i] = h.Machine.Path(dir)
 	}
-	wal, err := e.WALDir()
-	if err != nil {
-		return nil, err
-	}
-	all := []string{h.Machine.Path(data)}
-	if wal != "" {
-		all = append(all, h.Machine.Path(wal))
-	}
-	return all, nil
+	return all, err
 }
 
 // suffix returns the suffix of the data that a plan renames: always the same, and no other plan's.

@@ -115,13 +115,13 @@ func (s *scene) refuseOutsiders(c Choice, best Master, voters []Member) (Choice,
 }
 
 // answers returns the flags that repeat what the person has said of silent masters, and give up some more.
-func (s *scene) answers(wiped ...string) (flags []string) {
-	wiped = slices.DeleteFunc(slices.Concat(s.Wiped, wiped), func(name string) bool {
-		return slices.Contains(s.Gone, name)
+func (w Wishes) answers(wiped ...string) (flags []string) {
+	wiped = slices.DeleteFunc(slices.Concat(w.Wiped, wiped), func(name string) bool {
+		return slices.Contains(w.Gone, name)
 	})
 	slices.Sort(wiped)
-	if len(s.Gone) > 0 {
-		flags = append(flags, "--gone", joinFlag(s.Gone))
+	if len(w.Gone) > 0 {
+		flags = append(flags, "--gone", joinFlag(w.Gone))
 	}
 	if len(wiped) > 0 {
 		flags = append(flags, "--wiped", joinFlag(slices.Compact(wiped)))

@@ -159,5 +159,5 @@ func (s *scene) leaveTo(names []string, found string) Choice {
 			unseen = append(unseen, m.Self.Name)
 		}
 	}
-	return Choice{Order: Order{Action: Elsewhere}, Found: found, Next: recoverOn(names, s.answers(unseen...))}
+	return sendTo(names, found, s.answers(unseen...))
 }

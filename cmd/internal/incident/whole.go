@@ -225,21 +225,23 @@ func (s *scene) elsewhere(found string, names ...string) Choice {
 	if s.Use != "" && s.hasQuorum() && len(s.sides) > 1 {
 		flags = append(flags, "--use", s.Use)
 	}
-	if len(s.Gone) > 0 && !s.store.Configured {
-		flags = append(flags, "--gone", joinFlag(s.Gone))
+	said := s.Wishes
+	if s.store.Configured {
+		said.Gone = nil
 	}
-	if len(s.Wiped) > 0 && !s.hasQuorum() {
-		flags = append(flags, "--wiped", joinFlag(s.Wiped))
+	if s.hasQuorum() {
+		said.Wiped = nil
 	}
-	return Choice{Order: Order{Action: Elsewhere}, Found: found, Next: recoverOn(names, flags)}
+	return sendTo(names, found, append(flags, said.answers()...))
 }
 
-func recoverOn(names, flags []string) hint.Text {
+func sendTo(names []string, found string, flags []string) Choice {
 	var machines []string
 	for _, name := range names {
 		machines = append(machines, hostOf(name))
 	}
-	return hint.F("on %s: %s", list(machines), hint.F("{steward recover %s}", flags).Elsewhere())
+	next := hint.F("on %s: %s", list(machines), hint.F("{steward recover %s}", flags).Elsewhere())
+	return Choice{Order: Order{Action: Elsewhere}, Found: found, Next: next}
 }
 
 func withoutAddress(m Master) Choice {

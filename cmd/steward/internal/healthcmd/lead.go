@@ -58,8 +58,7 @@ func glance(ctx context.Context, own examiner.Member, f *incident.Master) {
 // foresee adds this machine's causes to what health judges, and returns what `steward recover` would do.
 func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *health.Input) incident.Outlook {
 	m := k.Machine
-	e, _ := m.Named(s.EtcdName())
-	e = cmp.Or(e, m.EtcdAt(k.Cluster.Endpoints))
+	e, start := examineMachine(ctx, s, k, in)
 	if e != nil && isAnswering(e, in.View) {
 		reading, cancel := context.WithTimeout(ctx, max(thoroughTimeout, s.Flags.Timeout))
 		findDoubt(reading, examiner.NewSuspect(s, m, e, k.History()), in)
@@ -71,11 +70,15 @@ func foresee(ctx context.Context, s *command.Session, k *checkup.Checkup, in *he
 	}
 	ctx, cancel := s.SurveyContext(ctx)
 	defer cancel()
-	find := diagnosis.Settled
-	if e.Held || in.Obstacle != nil || isAnswering(e, in.View) {
-		find = diagnosis.Latest // a healthy member must not delay the report
+	own := examiner.Member{Machine: m, Etcd: e, Roles: in.Roles}
+	switch {
+	case start != nil:
+		own.Start = *start
+	case e.Held || in.Obstacle != nil || isAnswering(e, in.View): // a healthy member must cause no delay
+		own.Start = diagnosis.Latest(ctx, setup.NewControl(m), e)
+	default:
+		own.Start = diagnosis.Settled(ctx, setup.NewControl(m), e)
 	}
-	own := examiner.Member{Machine: m, Etcd: e, Start: find(ctx, setup.NewControl(m), e), Roles: in.Roles}
 	own.Start.Down = own.Start.Down && !isAnswering(e, in.View) // its process may not be visible to this user
 	own.Ended = own.Start.Ended(ctx)
 	f := incident.Observe(*in, findings)

@@ -10,6 +10,7 @@ import (
 
 	"etcd-steward/cmd/internal/health/checkup"
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/incident/diagnosis"
 	"etcd-steward/cmd/internal/incident/surplus"
 	"etcd-steward/cmd/internal/restore/leftout"
 	"etcd-steward/cmd/steward/internal/command"
@@ -26,15 +27,17 @@ import (
 	"etcd-steward/restore/act"
 )
 
-// examineMachine adds what only root can find out on a master, and stewardd therefore cannot.
-func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup, in *health.Input) {
+// examineMachine adds what only root can find out on a master, and stewardd therefore cannot. It returns
+// the machine's etcd, if there is one, and its latest start, if it has waited for that.
+func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup, in *health.Input,
+) (own *host.Workload, start *diagnosis.Start) {
 	// Reading a data directory can take longer than a survey, and is rarely needed.
 	reading, cancel := context.WithTimeout(ctx, max(thoroughTimeout, s.Flags.Timeout))
 	defer cancel()
 	ctx, cancel = s.SurveyContext(ctx)
 	defer cancel()
 	m := k.Machine
-	own, _ := m.Named(s.EtcdName())
+	own, _ = m.Named(s.EtcdName())
 	own = cmp.Or(own, m.EtcdAt(k.Cluster.Endpoints))
 	here := aside.Of(in)
 	if len(in.View.Answering()) > 0 {
@@ -43,7 +46,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 		in.View.Primary = primaryMembers(ctx, s, own, in.View)
 		here.Unread = append(here.Unread, leftout.Unread(s.StateDir())...)
 	}
-	in.Obstacle = findOwnObstacle(ctx, m, own, *in)
+	in.Obstacle, start = findOwnObstacle(ctx, m, own, *in)
 	in.Rejected = findRejected(ctx, m, in.Roles)
 	if len(in.Forced) == 0 { // a finding of its own
 		in.Unrestorable = act.CheckLayout(m, own)
@@ -51,6 +54,7 @@ func examineMachine(ctx context.Context, s *command.Session, k *checkup.Checkup,
 	if len(in.View.Answering()) > 0 {
 		findSurplus(reading, k, own, in)
 	}
+	return own, start
 }
 
 func findSurplus(ctx context.Context, k *checkup.Checkup, own *host.Workload, in *health.Input) {

@@ -36,17 +36,21 @@ func whyNotStarted(ctx context.Context, m *host.Machine, e *host.Workload) *inci
 	}
 }
 
-// findOwnObstacle returns what keeps an etcd of this machine from starting, if no member answers.
+// findOwnObstacle returns what keeps an etcd of this machine from starting, if no member answers. It also
+// returns the latest start, if it has waited for that.
 func findOwnObstacle(ctx context.Context, m *host.Machine, e *host.Workload, in health.Input,
-) *health.Obstacle {
+) (*health.Obstacle, *diagnosis.Start) {
 	if e == nil || len(in.View.Answering()) > 0 {
-		return nil
+		return nil, nil
 	}
-	moved := findMoved(ctx, m, e)
-	if moved != nil || !diagnosis.Settled(ctx, setup.NewControl(m), e).Down {
-		return moved
+	if moved := findMoved(ctx, m, e); moved != nil {
+		return moved, nil
 	}
-	return findObstacle(ctx, m, e)
+	start := diagnosis.Settled(ctx, setup.NewControl(m), e)
+	if !start.Down {
+		return nil, &start
+	}
+	return findObstacle(ctx, m, e), &start
 }
 
 func isAnswering(e *host.Workload, v *probe.View) bool {

@@ -3,8 +3,6 @@ package local
 import (
 	"cmp"
 	"context"
-	"errors"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -20,7 +18,7 @@ func (j *job) startAdded(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	dirs, err := dataDirs(e)
+	dirs, err := e.DataDirs()
 	if err == nil {
 		err = marksOf(j.Call).write(strayMark, "")
 	}
@@ -47,16 +45,6 @@ func (j *job) startAdded(ctx context.Context) error {
 		return err
 	}
 	return j.start(ctx)
-}
-
-// dataDirs returns the data directory, and that of the log if it lies elsewhere.
-func dataDirs(e *host.Workload) ([]string, error) {
-	data, errData := e.DataDir()
-	wal, errWAL := e.WALDir()
-	if wal == "" || strings.HasPrefix(wal, filepath.Clean(data)+"/") {
-		return []string{data}, errors.Join(errData, errWAL)
-	}
-	return []string{data, wal}, errors.Join(errData, errWAL)
 }
 
 // emptyData renames directories, and leaves empty ones: etcd's user may not be able to create them.

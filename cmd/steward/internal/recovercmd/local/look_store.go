@@ -152,13 +152,13 @@ func (l *look) findPlanIn(ctx context.Context, url string) error {
 	case err != nil:
 		return err
 	}
-	l.findPlanned(ctx, plans)
+	var p *plan.Plan
 	current, err := plans.Store.Current(ctx)
-	if current.Status == nil {
-		return err
+	if current.Status != nil {
+		p, err = plans.Store.Load(ctx, current.ID)
 	}
-	p, err := plans.Store.Load(ctx, current.ID)
-	if err != nil {
+	l.findPlanned(ctx, plans, p, current.Status)
+	if err != nil || p == nil {
 		return err
 	}
 	found := &incident.Plan{ID: p.ID, Kind: incident.OtherPlan, Title: p.Title, By: p.MadeBy}
@@ -281,23 +281,20 @@ func (l *look) findRestored(p *plan.Plan, st *plan.Status) {
 	}
 }
 
-// findPlanned reads the restores that the marks name. They may have been rolled back.
-func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans) {
+// findPlanned reads the restores that the marks name. They may have been rolled back. p and st are of the
+// newest plan, or nil.
+func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans, p *plan.Plan, st *plan.Status) {
 	by, isChanged := marksOf(l.Call).read(changedMark)
 	if isChanged && !slices.Contains([]string{"", byRejoin, byOther}, by) {
 		st, err := plans.Store.Status(ctx, by)
 		l.isRolledBack = l.isRolledBack || (err == nil && st.Phase == plan.RolledBack)
 	}
 	id, asked := marksOf(l.Call).plan()
-	if id == "" {
-		return
+	if id != "" && (p == nil || p.ID != id) { // one that cannot be read stays nil
+		p, _ = plans.Store.Load(ctx, id)
+		st, _ = plans.Store.Status(ctx, id)
 	}
-	st, err := plans.Store.Status(ctx, id)
-	if err != nil || st.Phase != plan.Done {
-		return
-	}
-	p, err := plans.Store.Load(ctx, id)
-	if err != nil {
+	if id == "" || p == nil || st == nil || st.Phase != plan.Done {
 		return
 	}
 	l.findRestored(p, st)
