@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -70,6 +71,19 @@ func lastCrash(ctx context.Context, m *host.Machine, w *host.Workload, since tim
 		return nil
 	}
 	return c
+}
+
+var absolutePath = regexp.MustCompile(`(/[\w.-]+)+`)
+
+// fileAtFault returns the file that an error names, if the pod gets it. Otherwise the manifest is at fault.
+func fileAtFault(m *host.Machine, w *host.Workload, reason string) string {
+	for _, name := range absolutePath.FindAllString(reason, -1) {
+		file, isMounted := w.Outside(name)
+		if info, err := os.Stat(m.Path(file)); isMounted && err == nil && info.Mode().IsRegular() {
+			return file
+		}
+	}
+	return w.File()
 }
 
 // leaseEvery is longer than the pause between two attempts to read the lease.

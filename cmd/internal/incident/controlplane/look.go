@@ -257,6 +257,7 @@ func (l *looker) explain(ctx context.Context, w *host.Workload, s sighting) *inc
 	switch {
 	case s.crash != nil:
 		cause.Text, cause.Output = w.Program+" keeps crashing", s.crash.reason
+		cause.File = fileAtFault(m, w, s.crash.reason)
 		cause.Remedy = []string{
 			"correct what the error names; a file that a flag names must be in a volume of the pod",
 			hint.F("for more: {tail -n 50 %s}", logs[len(logs)-1]).String(),

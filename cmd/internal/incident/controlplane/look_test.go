@@ -36,3 +36,31 @@ func TestFailing(t *testing.T) {
 		}
 	}
 }
+
+// TestFileAtFault wants the manifest only if the pod does not get the file that the error names.
+func TestFileAtFault(t *testing.T) {
+	t.Parallel()
+	const pod = `metadata: {name: kube-apiserver, namespace: kube-system}
+spec:
+  containers:
+  - name: kube-apiserver
+    command: [kube-apiserver, --secure-port=1, --audit-policy-file=FILE]
+    volumeMounts: [{name: audit, mountPath: /audit}]
+  volumes: [{name: audit, hostPath: {path: /etc/audit}}]
+`
+	const manifest = "/" + manifests + "kube-apiserver.yaml"
+	for file, want := range map[string]string{
+		"/audit/policy.yaml": "/etc/audit/policy.yaml", "/audit/typo.yaml": manifest, "/etc/audit/policy.yaml": manifest,
+	} {
+		log := time.Now().Add(time.Minute).UTC().Format(time.RFC3339Nano) +
+			` stderr F E0103 10:00:00.1 1 run.go:72] "command failed" err="loading ` + file + `: bad"` + "\n"
+		m := machineWith(t, map[string]string{
+			manifest[1:]: strings.Replace(pod, "FILE", file, 1), "etc/audit/policy.yaml": "bad",
+			"var/log/pods/kube-system_kube-apiserver-m1_0f/kube-apiserver/2.log": log,
+		})
+		got := KeepsCrashing(t.Context(), m, podOf(m, apiServer), time.Now())
+		if got == nil || got.File != want {
+			t.Errorf("%s: got %+v, want the file %s", file, got, want)
+		}
+	}
+}

@@ -31,7 +31,7 @@ func Doctor() *command.Spec {
 		Name: "doctor", Summary: "find known problems in a log of etcd, and show how to fix them",
 		Args: "[LOGFILE...]", Usage: "steward doctor [flags] [LOGFILE... | - | -u UNIT]",
 		Help: `Reads the log of this machine's etcd, or the named ones. For each problem it shows the meaning, the
-cause, when it occurred, and the next command to type. Exits with 3 if it finds a problem.`,
+cause, when it occurred, and the next command to type. Exits with 3 if a problem is not resolved.`,
 		Details: `The worst and most recent problems come first. An unknown fatal error is shown with its line.
 It understands the logs of etcd, API servers and kubeadm, also as container runtimes, journald and gzip store
 them. Unlike steward health, it uses no network. Exits with 1 if the input is empty or cannot be understood.`,
@@ -167,7 +167,11 @@ func diagnoseEach(ctx context.Context, c *command.Call, names []string, read fun
 
 // doctorVerdict returns the command's result. A finding counts even if other input could not be read.
 func doctorVerdict(ctx context.Context, c *command.Call, log logs.Log, unread ...error) error {
-	if err := errors.Join(unread...); !hasFindings(log) || err != nil && ctx.Err() != nil {
+	var open []doctor.Found
+	if hasFindings(log) {
+		open = slices.DeleteFunc(slices.Clone(log.Found), func(f doctor.Found) bool { return f.Over })
+	}
+	if err := errors.Join(unread...); len(open) == 0 || err != nil && ctx.Err() != nil {
 		return err
 	}
 	for _, err := range unread {
@@ -175,8 +179,7 @@ func doctorVerdict(ctx context.Context, c *command.Call, log logs.Log, unread ..
 			c.Note("warning: %v", err)
 		}
 	}
-	return command.Wanting(log.Found[0].Next[0], "%s shows %s", log.Name,
-		term.Counted(len(log.Found), "problem", "problems"))
+	return command.Wanting(open[0].Next[0], "%s shows %s", log.Name, term.Counted(len(open), "problem", "problems"))
 }
 
 // logKinds describe logs that are not those of a current etcd.

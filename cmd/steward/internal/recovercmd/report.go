@@ -265,7 +265,7 @@ func (r *run) conclude(c incident.Choice) error {
 	case len(c.ByHand) > 0:
 		return fail.Refused(command.Answered(errors.New("steward does not stop or start k0s")), c.Next)
 	case c.Action == incident.Refuse:
-		return fail.Refused(command.Answered(errors.New("this needs a repair by hand")), c.Next)
+		return fail.Refused(command.Answered(errors.New("the next step is up to you")), c.Next)
 	case c.Action.IsQuestion():
 		return fail.Refused(command.Answered(errors.New("only a person can answer this")), c.Next)
 	case len(failing) > 0:
