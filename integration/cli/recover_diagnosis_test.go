@@ -49,8 +49,9 @@ func TestOneDiagnosis(t *testing.T) {
 	kill()
 	wantDiagnosis(t, m.Machine, "etcd has ended at least twice", [3]int{3, 3, 0})
 
+	// etcd closes a silent connection after a while, so these must outlast the three commands in its queue.
 	m.Script(t, `systemctl restart etcd; systemd-run -q bash -c \
-		'for n in {1..200}; do exec {f}<>/dev/tcp/`+m.IP+`/2379; done; touch /root/full; sleep 999'
+		'for n in {1..900}; do exec {f}<>/dev/tcp/`+m.IP+`/2379; done; touch /root/full; sleep 999'
 		until [ -e /root/full ]; do sleep 0.2; done`)
 	wantDiagnosis(t, m.Machine, "etcd accepts no more clients", [3]int{3, 3, 4})
 }
