@@ -49,8 +49,9 @@ func TestOneDiagnosis(t *testing.T) {
 	kill()
 	wantDiagnosis(t, m.Machine, "etcd has ended at least twice", [3]int{3, 3, 0})
 
+	// etcd closes a silent connection after a while, so these must outlast the three commands in its queue.
 	m.Script(t, `systemctl restart etcd; systemd-run -q bash -c \
-		'for n in {1..200}; do exec {f}<>/dev/tcp/`+m.IP+`/2379; done; touch /root/full; sleep 999'
+		'for n in {1..900}; do exec {f}<>/dev/tcp/`+m.IP+`/2379; done; touch /root/full; sleep 999'
 		until [ -e /root/full ]; do sleep 0.2; done`)
 	wantDiagnosis(t, m.Machine, "etcd accepts no more clients", [3]int{3, 3, 4})
 }
@@ -78,7 +79,10 @@ func TestRecoverHalfForced(t *testing.T) {
 		return first.Run(t.Context(), "sh", "-c",
 			fmt.Sprintf(`steward recover --yes | xargs -d '\n' | grep 'if %s is a master'`, second.IP)).Err()
 	})
-	d.wantAll(d.recovers(second.Machine, "steward recover"), "was added to the cluster", "renamed")
+	// The first member tells no revision, so the old disk may have more.
+	const keep = "steward recover --use etcd1"
+	wantShell(t, second.Machine, 4, "(?s)may have writes.*"+keep, "steward recover --yes 2>&1")
+	d.wantAll(d.recovers(second.Machine, keep), "was added to the cluster", "renamed")
 	d.recovers(first.Machine, "steward recover")
 	d.wantWhole(d.c.Members...)
 }

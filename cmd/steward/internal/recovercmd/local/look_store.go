@@ -156,13 +156,13 @@ func (l *look) findPlanIn(ctx context.Context, url string) error {
 	case err != nil:
 		return err
 	}
-	l.findPlanned(ctx, plans)
+	var p *plan.Plan
 	current, err := plans.Store.Current(ctx)
-	if current.Status == nil {
-		return err
+	if current.Status != nil {
+		p, err = plans.Store.Load(ctx, current.ID)
 	}
-	p, err := plans.Store.Load(ctx, current.ID)
-	if err != nil {
+	l.findPlanned(ctx, plans, p, current.Status)
+	if err != nil || p == nil {
 		return err
 	}
 	found := &incident.Plan{ID: p.ID, Kind: incident.OtherPlan, Title: p.Title, By: p.MadeBy}
@@ -193,7 +193,7 @@ func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Stat
 		return
 	}
 	found.Kind, found.Revision = incident.RestorePlan, int64(b.NewRevision)-b.Bump
-	found.Snapshot = restorationOf(b, st).Snapshot
+	found.Snapshot, found.Made = restorationOf(b, st).Snapshot, p.Made
 	party, err := restorecmd.PartyHere(l.Session, p)
 	if err != nil {
 		return
@@ -237,9 +237,8 @@ func (l *look) describeConsent(ctx context.Context, found *incident.Plan, plans 
 	consent := planner.ReadConsent(l.StateDir(), p.ID)
 	found.Confirmed = consent.Revision
 	found.Points = []string{consent.Point}
-	id, asked := marksOf(l.Call).plan()
-	if id == p.ID {
-		found.Points = append(found.Points, asked.Typed, asked.Resolved)
+	if id, asked := marksOf(l.Call).plan(); id == p.ID { // only the mark tells that a file was replaced
+		found.Points = []string{asked.Typed, asked.Resolved}
 	}
 }
 
@@ -286,23 +285,20 @@ func (l *look) findRestored(p *plan.Plan, st *plan.Status) {
 	}
 }
 
-// findPlanned reads the restores that the marks name. They may have been rolled back.
-func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans) {
+// findPlanned reads the restores that the marks name. They may have been rolled back. p and st are of the
+// newest plan, or nil.
+func (l *look) findPlanned(ctx context.Context, plans *plancmd.Plans, p *plan.Plan, st *plan.Status) {
 	by, isChanged := marksOf(l.Call).read(changedMark)
 	if isChanged && !slices.Contains([]string{"", byRejoin, byCard, byOther}, by) {
 		st, err := plans.Store.Status(ctx, by)
 		l.isRolledBack = l.isRolledBack || (err == nil && st.Phase == plan.RolledBack)
 	}
 	id, asked := marksOf(l.Call).plan()
-	if id == "" {
-		return
+	if id != "" && (p == nil || p.ID != id) { // one that cannot be read stays nil
+		p, _ = plans.Store.Load(ctx, id)
+		st, _ = plans.Store.Status(ctx, id)
 	}
-	st, err := plans.Store.Status(ctx, id)
-	if err != nil || st.Phase != plan.Done {
-		return
-	}
-	p, err := plans.Store.Load(ctx, id)
-	if err != nil {
+	if id == "" || p == nil || st == nil || st.Phase != plan.Done {
 		return
 	}
 	l.findRestored(p, st)
