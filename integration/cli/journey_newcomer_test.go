@@ -188,12 +188,12 @@ func (f *fleet) setUpAll() (card, code string) {
 	for _, m := range f.n.Machines {
 		m.WriteFile(t, "/root/ca.pem", string(ca), 0o600, "")
 	}
-	endpoint := f.s3.Endpoint
+	endpoint := f.s3.Endpoint + " --s3-ca-file /root/ca.pem"
 	if f.noLock {
 		endpoint = provider.Start(t, f.s3, provider.GCS()).Endpoint
 	}
 	screen := converse(t, f.n.Machines[0],
-		"steward setup --s3-ca-file /root/ca.pem --store "+f.s3.URL()+" --s3-endpoint "+endpoint,
+		"steward setup --store "+f.s3.URL()+" --s3-endpoint "+endpoint,
 		append(daemonKeys, "Public keys", f.identity.Recipient().String(), "[y/N]", "y")...)
 	join := printedJoinCode.FindStringSubmatch(screen)
 	for _, m := range f.n.Machines[1:] {
