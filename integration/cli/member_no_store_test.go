@@ -33,6 +33,9 @@ func TestJourneyReplaceWithoutStore(t *testing.T) {
 	j := f.journey(2)
 	screen := manual.Shows(t, "health-member-down", j.types(alive[0].Machine, "steward health -o wide"))
 	screen = manual.Shows(t, "member-replace", j.types(lost.Machine, j.reads(screen, "steward member replace")))
+	if lines := strings.Count(screen, "\n"); lines > 40 || strings.Count(screen, " PARTY ") != 1 {
+		t.Errorf("the screen has %d lines, want at most 40, with one table", lines)
+	}
 
 	f.c.WaitHealthy(t)
 	f.want(cli, "etcd1", "etcd2", "etcd3")

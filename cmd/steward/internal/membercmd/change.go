@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/uptime"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
@@ -131,6 +132,8 @@ func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, wan
 		return nil, err
 	}
 	m.joins = joins
+	isWatched := s.Parent == nil && s.Interactive() && term.IsTerminal(s.Stdout)
+	m.Brief = isWatched && !s.IsWide() && !s.Flags.DryRun && (want.op == host.Replace || want.op == host.Add)
 	m.site.Host.SetAside, m.site.Host.Image = o.kind.setAside, o.kind.image
 	return m, nil
 }

@@ -19,6 +19,8 @@ type Plans struct {
 	OneMachine bool
 	// NoLock is the result of [planstore.Store.CheckLock], for commands that have another way.
 	NoLock error
+	// Brief leaves out the routine steps of a change of members, since a person watches.
+	Brief bool
 	// Supersedes is an open plan that has changed nothing, and that Propose closes for the new one.
 	Supersedes string
 }

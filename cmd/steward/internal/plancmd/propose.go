@@ -31,7 +31,7 @@ func (a *Plans) Propose(ctx context.Context, p *plan.Plan, k Kind, actions plan.
 			return err
 		}
 	}
-	show := func(page *term.Page) { PrintPlan(page, p, k) }
+	show := func(page *term.Page) { printSteps(page, p, k, a.Brief) }
 	if a.Flags.DryRun {
 		a.noteSharing(p)
 		return a.Answer(p, show)

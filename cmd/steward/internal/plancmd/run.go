@@ -58,10 +58,10 @@ func (j *Joined) ConfirmPlan(ctx context.Context, question string) error {
 	return err
 }
 
-// Abridge gives the steps to announce instead of printing each, if the parent command has asked for that.
+// Abridge gives the steps to announce instead of printing each, if this command or its parent is brief.
 func (a *Plans) Abridge(r *plan.Runner, announce func(plan.Step)) {
-	if a.Parent != nil && a.Parent.Brief {
-		r.Brief, r.NamesAbsent = announce, !a.Parent.ResumesOthers
+	if a.Brief || a.Parent != nil && a.Parent.Brief {
+		r.Brief, r.NamesAbsent = announce, a.Brief || !a.Parent.ResumesOthers
 	}
 }
 

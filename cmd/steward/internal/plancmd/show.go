@@ -3,6 +3,7 @@ package plancmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"etcd-steward/cmd/steward/internal/command"
@@ -39,7 +40,13 @@ func runShow(ctx context.Context, s *command.Session, kinds []Kind) error {
 }
 
 // PrintPlan shows a plan for the decision whether to execute it.
-func PrintPlan(page *term.Page, p *plan.Plan, k Kind) {
+func PrintPlan(page *term.Page, p *plan.Plan, k Kind) { printSteps(page, p, k, false) }
+
+// printSteps with brief lists only the steps that change the quorum or have no way back.
+func printSteps(page *term.Page, p *plan.Plan, k Kind, brief bool) {
+	// With the column of states, a terminal would need a second table that is mostly empty.
+	isNarrow := page.Width > 0 && !page.Wide &&
+		slices.ContainsFunc(p.Steps, func(s plan.Step) bool { return s.State != "" })
 	rollback, final := "until the plan is done", false
 	t := term.NewTable(">#", "party", "step", "~what", "after", "note", "~then")
 	rows := rowsOf(p)
@@ -64,8 +71,17 @@ func PrintPlan(page *term.Page, p *plan.Plan, k Kind) {
 		if s.Optional {
 			notes = append(notes, "optional")
 		}
-		t.Row(i+1, partiesOf(p, row), shortStep(s.Name, s.Party), s.Text, strings.Join(after, ", "),
-			strings.Join(notes, ", "), s.State)
+		parties, name := partiesOf(p, row), shortStep(s.Name, s.Party)
+		if isNarrow && s.State != "" {
+			notes = append(notes, "then "+s.State)
+		}
+		switch {
+		case brief && s.State == "" && !s.Final:
+		case isNarrow:
+			t.Row(i+1, parties, name, strings.Join(append([]string{s.Text}, notes...), "; "))
+		default:
+			t.Row(i+1, parties, name, s.Text, strings.Join(after, ", "), strings.Join(notes, ", "), s.State)
+		}
 	}
 	page.Fields(
 		"plan", p.ID,
@@ -79,6 +95,9 @@ func PrintPlan(page *term.Page, p *plan.Plan, k Kind) {
 	}
 	page.Line("")
 	page.Table(t)
+	if brief {
+		page.Line("--dry-run lists all %d steps.", len(rows))
+	}
 }
 
 // rowsOf returns the steps in their order. Those that several parties do alike share a row, and each row

@@ -63,6 +63,9 @@ func (a *Plans) ShowStatus(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+	if a.Brief && st.Phase == plan.Done {
+		return a.Answer(st, func(p *term.Page) { p.Line("done: %s", st.Title) })
+	}
 	return a.Answer(st, func(p *term.Page) { statusPage(p, st, time.Now()) })
 }
 
