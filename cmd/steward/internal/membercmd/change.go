@@ -89,6 +89,7 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 	if err != nil {
 		return m.adviseEndpoints(seen.View, err)
 	}
+	m.planned = seen.View
 	p, err := plan.New(d)
 	if err != nil {
 		return err
@@ -192,6 +193,8 @@ type change struct {
 	site *act.Site
 	// joins is set if this machine is to become a member, and has a store.
 	joins bool
+	// planned is the survey for a new plan.
+	planned *probe.View
 }
 
 // newChange checks what it can without the cluster, and before a person is asked.
@@ -278,7 +281,7 @@ func (o *changeOptions) carryOut(ctx context.Context, m *change, c *operate.Chan
 	if m.site.CheckData == nil { // the plan is resumed
 		m.site.CheckData = guardData(m.Session, m.site, p, o.force != "")
 	}
-	if err := equipRunner(m.Plans, c.Runner, p, m.site); err != nil {
+	if err := equipRunner(m.Plans, c.Runner, p, m.site, m.planned); err != nil {
 		return err
 	}
 	if c.Joins { // `steward plan run` lacks --set-aside and --image

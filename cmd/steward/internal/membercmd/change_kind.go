@@ -12,6 +12,7 @@ import (
 	"etcd-steward/internal/address"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/probe"
 	"etcd-steward/membership"
 	"etcd-steward/membership/act"
 	"etcd-steward/membership/operate"
@@ -59,7 +60,7 @@ func (k changeKind) Prepare(_ context.Context, j *plancmd.Joined) error {
 		return err
 	}
 	site.CheckData = guardData(j.Session, site, j.Plan, false)
-	return equipRunner(j.Plans, j.Runner, j.Plan, site)
+	return equipRunner(j.Plans, j.Runner, j.Plan, site, nil)
 }
 
 // inferEtcd chooses the etcd that a plan is about, on a machine that has several. The data of a new member
@@ -81,7 +82,7 @@ func inferEtcd(j *plancmd.Joined) error {
 }
 
 // equipRunner prepares a runner for a change of members, whichever command executes it.
-func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Site) error {
+func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Site, planned *probe.View) error {
 	b, err := membership.BasisOf(*p)
 	if err != nil {
 		return err
@@ -96,7 +97,7 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Sit
 	case all.NoStore():
 		site.Backup = localBackup{all.Session, access, p.ID}.take
 	case isDead && p.Kind == membership.KindReplace:
-		site.Backup = logOrBackup{all.Session, access, b}.take
+		site.Backup = logOrBackup{all.Session, access, b, planned}.take
 	}
 	r.Actions, r.AwaitRepair = site.Actions(), true
 	r.Invitation = func(p *plan.Plan, party string) string {

@@ -1,6 +1,7 @@
 package membercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -22,6 +23,8 @@ const (
 	// would take at backupRate, in bytes per second.
 	flushWithin = 15 * time.Second
 	backupRate  = 100 << 20
+	// plannedFresh is the age up to which the plan's survey counts as the present.
+	plannedFresh = time.Minute
 )
 
 // A logOrBackup protects the replacement of a dead member, which leaves the data of the others as they are.
@@ -29,9 +32,11 @@ type logOrBackup struct {
 	*command.Session
 	access probe.Access
 	basis  membership.Basis
+	// planned is the survey for the plan; nil if another command has made it.
+	planned *probe.View
 }
 
-// take takes a backup, unless the change log leads to the revision that the cluster has now.
+// take takes a backup, unless the change log leads to a revision that the cluster has just had.
 func (l logOrBackup) take(ctx context.Context, say func(format string, a ...any)) (string, error) {
 	r, err := l.Silent().Repository(ctx)
 	if err != nil {
@@ -52,6 +57,10 @@ func (l logOrBackup) awaitLog(ctx context.Context, r *repo.Repo) (at *point.Loca
 		return nil
 	}
 	limit := min(flushWithin, time.Duration(l.basis.DBSize/backupRate)*time.Second)
+	// The plan's lock is a write itself, so the present revision is always a flush away.
+	if v := l.planned; limit > 0 && v != nil && time.Since(v.At) < plannedFresh {
+		now = cmp.Or(l.revisionIn(v), now)
+	}
 	_, _ = wait.Until(ctx, time.Second, limit, func() (bool, error) {
 		at = recordedPoint(ctx, r, object.ClusterID(l.basis.ClusterID))
 		return at == nil || at.Revision >= now, nil
@@ -64,11 +73,15 @@ func (l logOrBackup) awaitLog(ctx context.Context, r *repo.Repo) (at *point.Loca
 }
 
 // revision returns the highest of the cluster's members; 0 if it has no quorum.
-func (l logOrBackup) revision(ctx context.Context) (highest object.Revision) {
+func (l logOrBackup) revision(ctx context.Context) object.Revision {
 	v, err := probe.Look(ctx, l.access, probe.Options{})
 	if err != nil || !v.Agreed().Quorum {
 		return 0
 	}
+	return l.revisionIn(v)
+}
+
+func (l logOrBackup) revisionIn(v *probe.View) (highest object.Revision) {
 	for _, a := range v.Answering() {
 		if membership.ID(a.ClusterID) == l.basis.ClusterID {
 			highest = max(highest, object.Revision(a.Revision))

@@ -70,8 +70,17 @@ func TestLogForBackup(t *testing.T) {
 	if recordedPoint(ctx, r, m.Timeline.Cluster+1) != nil {
 		t.Error("it stands for the backup of another cluster")
 	}
+	planned, err := probe.Look(ctx, cluster.Access, probe.Options{})
+	must(err)
 	put()
 	expect("behind", r, false)
+	l.planned, l.basis.DBSize = planned, backupRate
+	expect("behind only by the plan's lock", r, true)
+	planned.At = planned.At.Add(-plannedFresh)
+	expect("behind since an old plan", r, false)
+	l.planned, err = probe.Look(ctx, cluster.Access, probe.Options{})
+	must(err)
+	expect("behind before the plan", r, false)
 
 	rec, err = recordtest.Start(options)
 	must(err)
