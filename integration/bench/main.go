@@ -26,6 +26,8 @@ func main() {
 	only := flag.String("only", "", "comma-separated parts (default: all): "+partNames(new(bench).parts(0, 0)))
 	segments := flag.Int("segments", 1_000_000, "how many segments the part scale-segments ends with")
 	shrink := flag.Int("shrink", 1, "divide the nodes and hours of the parts real-size*, by at most 30")
+	releases := flag.String("releases", "", "comma-separated directories below the sources, each with the steward "+
+		"of a release, which the part replace runs too")
 	renderOnly := flag.Bool("render", false, "measure nothing; generate the page from "+dataFile)
 	child := flag.Bool("child", false, "run one rebuild as standard input says (for this program itself)")
 	watched := flag.String("bare-watch", "", "watch this etcd from a revision (for this program itself)")
@@ -46,6 +48,7 @@ func main() {
 	}
 	os.Exit(lab.Run(func(t lab.T) {
 		b := &bench{T: t, mb: *size, rounds: *rounds, shrink: *shrink}
+		b.releases = strings.Fields(strings.ReplaceAll(*releases, ",", " "))
 		parts, err := selectParts(b.parts(*clusters, *segments), *only)
 		if err != nil {
 			b.Fatalf("%v", err)
@@ -134,6 +137,7 @@ type bench struct {
 	lab.T
 	mb, rounds int
 	shrink     int
+	releases   []string
 	rig        *rig
 	column     string // of the figures that are added now
 	figures    []figure

@@ -69,14 +69,27 @@ func (b *bench) replaces() {
 	lab.Fill(b, c.Client(b), lab.FillOptions{Keys: fill * 1e6 / perKey, ValueSize: valueBytes, Seed: 1})
 	m.startDaemons()
 	var ours, script []float64
-	for range b.rounds {
-		m.lose()
-		ours = append(ours, m.recovers())
-		m.lose()
-		script = append(script, m.script())
+	runs := []func(){
+		func() { m.lose(); ours = append(ours, m.recovers("steward")) },
+		func() { m.lose(); script = append(script, m.script()) },
 	}
+	earlier := make([][]float64, len(b.releases))
+	for i, dir := range b.releases {
+		program, err := os.ReadFile(lab.Path(dir + "/steward"))
+		if err != nil {
+			b.Fatalf("read a release: %v", err)
+		}
+		path := "/opt/" + filepath.Base(dir) + "/steward"
+		m.lost.WriteFile(b, path, string(program), 0o755, "")
+		runs = append(runs, func() { m.lose(); earlier[i] = append(earlier[i], m.recovers(path)) })
+	}
+	b.inTurn(runs...)
 	b.waited(fmt.Sprintf("`steward recover` on a wiped member of %d MB, until the cluster is whole", fill), ours)
 	b.ratio("the same against a script of etcdctl", rejoinLimit, "steward", ours, "script", script)
+	for i, dir := range b.releases {
+		name := filepath.Base(dir)
+		b.ratio("release "+name+" against that script", 0, name, earlier[i], "script", script)
+	}
 }
 
 // equip installs steward on machines, with a store in S3. The rig that it returns has that and the identity.
@@ -120,9 +133,10 @@ func (m *master) startDaemons() {
 }
 
 // recovers returns how long `steward recover` takes on the lost member's machine, in seconds.
-func (m *master) recovers() float64 {
+func (m *master) recovers(program string) float64 {
 	start := time.Now()
-	op := m.lost.Exec(m.b, "steward", "recover", "--yes")
+	op := m.lost.Exec(m.b, "bash", "-o", "pipefail", "-c",
+		program+` recover --yes 2>&1 | while read -r line; do echo "$SECONDS s: $line"; done`)
 	<-op.Done()
 	took := time.Since(start).Seconds()
 	if op.Err() != nil {
@@ -131,7 +145,7 @@ func (m *master) recovers() float64 {
 	if !strings.Contains(op.Tail(4<<10), "The cluster is whole") {
 		m.b.Fatalf("recover has not finished:\n%s", op.Tail(4<<10))
 	}
-	fmt.Fprintln(os.Stderr, op.Tail(4<<10)) // to see whether it took a backup
+	fmt.Fprintf(os.Stderr, "bench: %s\n%s\n", program, op.Tail(4<<10)) // to see which step took the time
 	return took
 }
 
