@@ -82,7 +82,7 @@ func inferEtcd(j *plancmd.Joined) error {
 }
 
 // equipRunner prepares a runner for a change of members, whichever command executes it.
-func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Site, planned *probe.View) error {
+func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Site, seen *probe.View) error {
 	b, err := membership.BasisOf(*p)
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func equipRunner(all *plancmd.Plans, r *plan.Runner, p *plan.Plan, site *act.Sit
 	case all.NoStore():
 		site.Backup = localBackup{all.Session, access, p.ID}.take
 	case isDead && p.Kind == membership.KindReplace:
-		site.Backup = logOrBackup{all.Session, access, b, planned}.take
+		site.Backup = logOrBackup{all.Session, access, b, seen}.take
 	}
 	r.Actions, r.AwaitRepair = site.Actions(), true
 	r.Invitation = func(p *plan.Plan, party string) string {
