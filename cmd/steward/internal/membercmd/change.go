@@ -17,6 +17,7 @@ import (
 	"etcd-steward/internal/host"
 	"etcd-steward/internal/plan"
 	"etcd-steward/internal/probe"
+	"etcd-steward/internal/term"
 	"etcd-steward/internal/uptime"
 	"etcd-steward/internal/wait"
 	"etcd-steward/membership"
@@ -88,6 +89,7 @@ func (o *changeOptions) changeMembers(ctx context.Context, s *command.Session, w
 	if err != nil {
 		return m.adviseEndpoints(seen.View, err)
 	}
+	m.planned = seen.View
 	p, err := plan.New(d)
 	if err != nil {
 		return err
@@ -131,6 +133,8 @@ func (o *changeOptions) beginChange(ctx context.Context, s *command.Session, wan
 		return nil, err
 	}
 	m.joins = joins
+	isWatched := s.Parent == nil && s.Interactive() && term.IsTerminal(s.Stdout)
+	m.Brief = isWatched && !s.IsWide() && !s.Flags.DryRun && (want.op == host.Replace || want.op == host.Add)
 	m.site.Host.SetAside, m.site.Host.Image = o.kind.setAside, o.kind.image
 	return m, nil
 }
@@ -189,6 +193,8 @@ type change struct {
 	site *act.Site
 	// joins is set if this machine is to become a member, and has a store.
 	joins bool
+	// planned is the survey for a new plan.
+	planned *probe.View
 }
 
 // newChange checks what it can without the cluster, and before a person is asked.
@@ -275,7 +281,7 @@ func (o *changeOptions) carryOut(ctx context.Context, m *change, c *operate.Chan
 	if m.site.CheckData == nil { // the plan is resumed
 		m.site.CheckData = guardData(m.Session, m.site, p, o.force != "")
 	}
-	if err := equipRunner(m.Plans, c.Runner, p, m.site); err != nil {
+	if err := equipRunner(m.Plans, c.Runner, p, m.site, m.planned); err != nil {
 		return err
 	}
 	if c.Joins { // `steward plan run` lacks --set-aside and --image
