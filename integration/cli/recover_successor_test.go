@@ -83,12 +83,13 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 	f := newFleetWithoutStore(t, masters+1+lost, masters, o)
 	spare := f.n.Machines[masters+1:]
 	f.noLock = s.noLock
+	d = deskOf(f, masters)
 	for _, m := range f.c.Members {
 		if s.tls {
 			placeCAKey(f, m)
+			m.Script(t, "steward setup --ca-keys --yes || test $? = 3; steward backup kit")
 		}
 	}
-	d = deskOf(f, masters)
 	d.write(f.c.Members[0])
 	d.awaitStored(f.c.Members[0])
 	after = f.c.Members[: masters-lost : masters-lost]

@@ -266,8 +266,9 @@ type Plan struct {
 	Kind  PlanKind `json:"kind"`
 	Title string   `json:"title"`
 	By    string   `json:"made_by"`
-	// Made is set for a restore.
-	Made time.Time `json:"made,omitzero"`
+	// Made is set for a restore, and IsRecent reports that this was within the last hour.
+	Made     time.Time `json:"made,omitzero"`
+	IsRecent bool      `json:"recent,omitempty"`
 	// Mine reports that this machine has a part in it that is not done, and Leads that it has made the plan.
 	Mine  bool `json:"mine"`
 	Leads bool `json:"leads,omitempty"`

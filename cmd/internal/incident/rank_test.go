@@ -113,6 +113,10 @@ var diagnoses = []situation{
 		name: "only its planner can compare a time", states: healthy, differs: invited, wishes: lastHour(0),
 		want: Refuse, says: "Only m2 can tell",
 	},
+	{
+		name: "a script types that time on each master", states: healthy, wishes: lastHour(0), want: Continue,
+		differs: changed(invited, func(m *Master) { m.Plan.IsRecent = true }), says: "NOT COMPARED",
+	},
 	{name: "or a file", states: healthy, differs: invited, wishes: Wishes{Point: "--from-file F"}, want: Refuse},
 	{name: "its revision joins", states: healthy, differs: invited, wishes: Wishes{Point: "r", Revision: 5}, want: Continue},
 	{name: "so does a map", states: healthy, differs: invited, wishes: Wishes{Point: "--map a=b"}, want: Continue},

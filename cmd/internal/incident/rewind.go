@@ -101,15 +101,18 @@ func (s *scene) isAskedFor(p *Plan) bool {
 }
 
 // refuseOtherPoint keeps an open restore from taking the place of the person's point. Only the master that
-// has made the plan can compare a time, a file or a map. A map alone names no point, so the others accept it.
+// has made the plan can compare a time, a file or a map. A script types the same point on every master, so the
+// others join a plan that is recent.
 func (s *scene) refuseOtherPoint(taking []Master) (Choice, bool) {
 	p := taking[max(0, slices.IndexFunc(taking, func(m Master) bool { return m.Plan.Leads }))].Plan
-	if s.Point == "" || s.isAskedFor(p) || (strings.HasPrefix(s.Point, "--map") && (!p.Leads || p.Late)) {
+	isComparable := (p.Leads && !p.Late) || s.Revision > 0 || (s.Snapshot != "" && p.Snapshot != "")
+	isLikely := p.IsRecent || p.Late || strings.HasPrefix(s.Point, "--map")
+	if s.Point == "" || s.isAskedFor(p) || (!isComparable && isLikely) {
 		return Choice{}, false
 	}
 	found := fmt.Sprintf("You have asked for %s, but a restore of revision %d is unfinished.", s.Point, p.Revision)
 	next := hint.F("to finish that one: {steward recover --to-revision %d}", p.Revision)
-	if !p.Leads && s.Revision == 0 && (s.Snapshot == "" || p.Snapshot == "") {
+	if !isComparable {
 		found += " Only " + p.By + " can tell whether that is the same point."
 	}
 	if !p.Late { // otherwise the other masters have finished it

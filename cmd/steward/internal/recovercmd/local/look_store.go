@@ -194,6 +194,7 @@ func (l *look) describeRestore(found *incident.Plan, p *plan.Plan, st *plan.Stat
 	}
 	found.Kind, found.Revision = incident.RestorePlan, int64(b.NewRevision)-b.Bump
 	found.Snapshot, found.Made = restorationOf(b, st).Snapshot, p.Made
+	found.IsRecent = time.Since(p.Made) < time.Hour
 	party, err := restorecmd.PartyHere(l.Session, p)
 	if err != nil {
 		return
