@@ -76,6 +76,8 @@ type Result struct {
 	Standby *standby.Use `json:"standby,omitempty"`
 	// Etcd is the version of Options.Program, if it was tried.
 	Etcd string `json:"etcd,omitempty"`
+	// AsOf is the time whose state the restore point has; zero for a file.
+	AsOf time.Time `json:"as_of,omitzero"`
 	// Advice is the next step after a failure, if one is known.
 	Advice hint.Text `json:"-"`
 }
@@ -94,7 +96,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 		return Result{}, r.trial.failure
 	}
 	r.beginPhase("")
-	out := Result{Drill: r.report, Standby: r.standby, Etcd: r.trial.version}
+	out := Result{Drill: r.report, Standby: r.standby, Etcd: r.trial.version, AsOf: r.asOf}
 	out.At, out.OK, out.Seconds = time.Now().UTC(), err == nil, time.Since(r.began).Seconds()
 	if err != nil {
 		out.Problem, out.Advice = err.Error(), fail.AdviceOf(err)
@@ -107,6 +109,7 @@ type run struct {
 	Options
 	report  marks.Drill
 	began   time.Time
+	asOf    time.Time
 	standby *standby.Use
 	trial   trial
 
@@ -182,6 +185,7 @@ func (r *run) rehearse(ctx context.Context) (err error) {
 	r.report.Revision = plan.Revision
 	if l := plan.Located(); l != nil {
 		at := l.Resolved()
+		r.asOf = l.AsOf
 		r.report.Timeline, r.report.Snapshot, r.report.Segments = at.Timeline, at.Snapshot, at.Segments
 		if r.Located != nil {
 			r.Located(at)
