@@ -70,13 +70,16 @@ func app(stdout, stderr io.Writer) *cli.App {
 			"Exit codes: 0 stopped by a signal, 1 failed, 2 invalid configuration or usage, 4 refused as " +
 			"unsafe, 130 interrupted.",
 		Writer: stdout, ErrWriter: stderr, HideHelpCommand: true, HideVersion: true,
-		Flags:          daemonFlags(),
+		Flags:          append(daemonFlags(), &cli.IntFlag{Name: "reload", Hidden: true}),
 		ExitErrHandler: func(*cli.Context, error) {}, // execute prints errors and returns the exit code
 		OnUsageError:   usageError(hint.F("{stewardd --help}")),
 		Action: func(c *cli.Context) error {
 			if c.NArg() > 0 {
 				return fail.New(fail.Usage, fmt.Errorf("unknown command %q", c.Args().First()),
 					hint.F("{stewardd --help}"))
+			}
+			if c.IsSet("reload") { // by the unit's ExecReload=
+				return daemon.Reload(c.Context, c.Int("reload"))
 			}
 			// Signals after the daemon has stopped must not kill the process: that would look like a crash.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"etcd-steward/integration/forge"
 	"etcd-steward/integration/lab"
 )
 
@@ -97,12 +100,14 @@ func TestReload(t *testing.T) {
 	d.term()
 }
 
-// reload sends SIGHUP and waits for its result.
+// reload does what the unit does, and compares the exit code and the metric with the result.
 func (d *stewardd) reload(result float64) {
 	d.t.Helper()
 	before, _ := d.metric("steward_config_reload_timestamp_seconds")
-	if err := d.Signal(syscall.SIGHUP); err != nil {
-		d.t.Fatal(err)
+	cmd := exec.Command(forge.Must(os.Executable()), "--reload", strconv.Itoa(d.PID()))
+	cmd.Env = append(os.Environ(), asDaemon+"=1", "STATE_DIRECTORY="+d.state)
+	if out, err := cmd.CombinedOutput(); (err == nil) != (result == 1) {
+		d.t.Errorf("the reload has ended with %v, want the result %v: %s", err, result, out)
 	}
 	d.awaitMetric(10*time.Second, "steward_config_reload_timestamp_seconds",
 		func(v float64) bool { return v > before })

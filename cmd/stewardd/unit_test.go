@@ -76,7 +76,7 @@ func TestUnitAgrees(t *testing.T) {
 	unit := readFile(t, lab.Path("systemd/stewardd.service"))
 	for _, want := range []string{
 		"--config /etc/steward/steward.yaml\n", "CacheDirectory=steward\n", "StateDirectory=steward\n",
-		"Type=notify\n", "ExecReload=/bin/kill -HUP $MAINPID\n", "CapabilityBoundingSet=\n",
+		"Type=notify\n", "ExecReload=/usr/local/bin/stewardd --reload $MAINPID\n", "CapabilityBoundingSet=\n",
 		"User=steward\n",
 	} {
 		if !strings.Contains(unit, want) {

@@ -72,7 +72,7 @@ func (s *supervisor) run(ctx context.Context) error {
 			s.stopErr = s.stop()
 			return nil
 		case <-s.reload:
-			s.reloadConfig()
+			answerReload(s.reloadConfig())
 		case <-time.After(beatEvery):
 			s.forgetEnded()
 		}
@@ -80,7 +80,7 @@ func (s *supervisor) run(ctx context.Context) error {
 }
 
 // reloadConfig applies the new config, or keeps the old one if that fails.
-func (s *supervisor) reloadConfig() {
+func (s *supervisor) reloadConfig() (isApplied bool) {
 	s.notifier.reloading()
 	defer s.notifier.ready()
 	cfg, err := config.Load(s.path, s.flags...)
@@ -90,9 +90,10 @@ func (s *supervisor) reloadConfig() {
 	s.state.setReload(err == nil)
 	if err != nil {
 		s.log.Error("config not reloaded, keeping the old one", "error", err, "hint", hintOf(err))
-		return
+		return false
 	}
 	s.log.Info("config reloaded")
+	return true
 }
 
 // apply replaces the current config. All errors are found before anything changes.
