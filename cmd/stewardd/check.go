@@ -33,6 +33,11 @@ func checkConfig(c *cli.Context) error {
 		text += fmt.Sprintf("\ncluster %s keeps: %s\nnext ticks (%s):\n%s", cl.Name, cl.Policy(),
 			cl.Snapshot.Timezone, ticks)
 		warnings = append(append(warnings, doubts...), cl.RetentionWarnings(now)...)
+		canCheck := cl.Prune.WithoutIdentity || cfg.Encryption.None || cfg.Encryption.IdentityFile != ""
+		if !canCheck && len(cfg.Trust.Verifiers) == 0 && !cl.Schedules().Prune.IsNever() {
+			warnings = append(warnings, "cluster "+cl.Name+": this daemon cannot decrypt, so it prunes nothing "+
+				"until another machine verifies the backups: set prune.without_identity to true")
+		}
 	}
 	_, err = io.WriteString(c.App.Writer, text)
 	for _, warning := range warnings {
