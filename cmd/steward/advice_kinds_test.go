@@ -38,6 +38,8 @@ var untypedAdvice = map[health.Kind]string{
 	"record-spooled":      "advises no command of steward",
 	"signature":           "typed in cmd/stewardd: TestOneJudge",
 	"retention":           "its advice comes from cmd/internal/backup/pruning",
+	"retention-differs":   "followed in integration/cli: TestSetupClusterSettings",
+	"cluster-renamed":     "typed in integration/cli: TestSetupClusterSettings",
 	"daemon-none":         "takes a master",
 	"kit-ca-keys":         "takes a master",
 	"etcd-unprotected":    "takes a master: TestTwoEtcds",

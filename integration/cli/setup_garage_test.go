@@ -19,8 +19,9 @@ func TestSetupOnGarage(t *testing.T) {
 	c := machines.Etcd(t, n, machines.EtcdOptions{})
 	garage, m := lab.StartGarage(t, n.HostIP), n.Machine("m1")
 	m.InstallSteward(t)
-	screen := converse(t, m, "steward setup", "Store for", garage.URL(), "URL of the S3", garage.Endpoint,
-		"access key ID", garage.Access, "secret key", garage.Secret, "Public keys", "", "[y/N]", "y")
+	screen := converse(t, m, "steward setup", "Name of", "", "Store for", garage.URL(),
+		"URL of the S3", garage.Endpoint, "access key ID", garage.Access, "secret key", garage.Secret,
+		"Public keys", "", "[y/N]", "y")
 	if strings.Contains(screen, "invalid request") {
 		t.Error("a request has not learned the region")
 	}

@@ -106,7 +106,8 @@ func TestSetup(t *testing.T) {
 
 	wantShell(t, m1, 2, "needs root", "setpriv --reuid 65534 --clear-groups steward setup")
 	begun := time.Now()
-	screen := converse(t, m1, "steward setup", "Store for", "s4://typo", "Store for", url,
+	screen := converse(t, m1, "steward setup", "Name of", "a/b", "Name of", "",
+		"Store for", "s4://typo", "Store for", url,
 		"URL of the S3", "https://127.0.0.1:1", "server's CA", "/root/ca.pem", "access key ID", "backup",
 		"secret key", "mistyped", "(empty: "+url+")", "", "URL of the S3", s3.Endpoint, "(empty: /root/ca.pem)", "",
 		"access key ID (empty: backup)", "", "secret key", "backupbackup", "Public keys", "", "[y/N]", "y")
@@ -257,10 +258,14 @@ func TestSetupDirectory(t *testing.T) {
 	wantShell(t, m, 1, "does not exist", "steward backup create --store /mnt/etcd --no-encryption")
 	// Each kind of store has its own questions, and the answers about another kind are dropped.
 	screen := converse(t, m, "touch /srv/file; steward setup --no-encryption --dry-run -o wide",
+		"Name of", "shop",
 		"Store for", "/srv/file", "(empty: /srv/file)", "s3://bucket/prod", "URL of the S3", "http://127.0.0.1:1",
 		"access key ID", "backup", "secret key", "secret", "(empty: s3://bucket/prod)", "/srv/typed")
 	if _, preview, _ := strings.Cut(screen, "/srv/typed"); strings.Contains(preview, "s3") {
 		t.Errorf("the preview has answers about S3:\n%s", preview)
+	}
+	if !strings.Contains(screen, "name: shop") {
+		t.Errorf("the preview lacks the cluster's name:\n%s", screen)
 	}
 	wantShell(t, m, 0, "proven", setupBlock(t, "plain"))
 	wantShell(t, m, 0, "deep +ok", "steward backup verify --deep --store /var/backups/etcd")

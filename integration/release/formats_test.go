@@ -31,7 +31,7 @@ var inCompat = []string{
 }
 
 // unreleased are the formats that the golden repository of the next release must add.
-var unreleased = []string{"rolled-back/1"}
+var unreleased = []string{"policy/1", "rolled-back/1"}
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{

@@ -25,7 +25,7 @@ func (cl *Cluster) RefusesReadBack() bool {
 	return !cl.Prune.WithoutIdentity && cl.config.given(cl.at+".prune.without_identity")
 }
 
-// HasOwnRetention reports whether the policy or its time zone was set. Other machines do not learn of that.
+// HasOwnRetention reports whether the policy or its time zone was set, which setup leaves unchanged.
 func (cl *Cluster) HasOwnRetention() bool {
 	return cl.config.given(cl.at+".retention") || cl.config.given(cl.at+".snapshot.timezone")
 }

@@ -60,7 +60,7 @@ func refusal(v *probe.View, command string) error {
 	case "backup copy", "backup trust", "setup", "setup --join", "setup --ca-keys", "setup --ca-keys=false":
 	case "plan status", "recover", "restore rollback":
 	case "tls check", "tls init", "tls issue", "tls recover", "tls rotate":
-	case "pause", "pause --end", "drill --identity", "identity check", "setup --pin":
+	case "pause", "pause --end", "drill --identity", "identity check", "setup --pin", "setup --card":
 	default:
 		return errors.New("this test does not know it")
 	}

@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/upkeep"
 )
 
 // Backup is what is known of the cluster's backups.
@@ -112,8 +114,10 @@ type Backup struct {
 	Daemons []Daemon
 	Kits    []string
 
-	openPlan //nolint:unused // aside.Of reads it
+	upkeepFacts //nolint:unused // aside.Of reads it
 }
+
+type upkeepFacts = aside.Value[upkeep.Facts] //nolint:unused // aside.Of reads it
 
 // A Refusal names an object that a restore would not use because of its signature.
 type Refusal struct {
@@ -165,7 +169,7 @@ func (b backupJudge) judgeAll() {
 	for _, f := range []func(){
 		b.judgeBreaks, b.judgeAge, b.judgeRefusal, b.judgeLag, b.judgeGaps, b.judgeSnapshots, b.judgeLog,
 		b.judgeVerificationAge, b.judgeUpkeep, b.judgeRehearsal, b.judgeDaemons, b.judgeKits, b.judgeMaster,
-		b.judgeLoss, b.judgeDrop, b.judgeOwnKey, b.judgePlan,
+		b.judgeLoss, b.judgeDrop, b.judgeOwnKey, b.judgePlan, b.judgeSettings,
 	} {
 		f()
 	}

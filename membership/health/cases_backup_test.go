@@ -8,6 +8,7 @@ import (
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/plan"
+	"etcd-steward/internal/upkeep"
 	"etcd-steward/membership/pki/check"
 )
 
@@ -322,12 +323,25 @@ var backupCases = []judgeCase{
 		"a master without a kit", func(in *Input) { in.Backup.WithoutKit = "node1" },
 		[]finding{{Info, "kit-none", "", "no kit of node1", "backup kit"}},
 	},
+	{"one policy", func(in *Input) { aside.Of(in.Backup).Policies = []string{"m1, m2: daily 7"} }, nil},
+	{
+		"two policies", func(in *Input) { aside.Of(in.Backup).Policies = []string{"m1: daily 90", "m2: daily 7"} },
+		[]finding{{Warning, "retention-differs", "", "m1: daily 90; m2: daily 7", "same retention"}},
+	},
+	{"a rename", renamed(true), []finding{{Warning, "cluster-renamed", "", "s3://b/main", "setup --join"}}},
+	{"a rename after setup", renamed(false), []finding{{Info, "cluster-renamed", "", "s3://b/main", "setup --card"}}},
+}
+
+func renamed(needsSetup bool) func(*Input) {
+	return func(in *Input) {
+		aside.Of(in.Backup).Rename = &upkeep.Rename{Name: "main", Repository: "s3://b/main", NeedsSetup: needsSetup}
+	}
 }
 
 // withPlan adds an open plan that was made a day ago, and has last changed some time ago.
 func withPlan(kind string, idle time.Duration) func(*Input) {
 	return func(in *Input) {
-		*aside.Of(in.Backup) = &plan.Status{
+		aside.Of(in.Backup).Plan = &plan.Status{
 			ID: kind + "-0123456789abcdef", Kind: kind, Title: "change it", Phase: plan.Open,
 			Made: now.Add(-24 * time.Hour), Changed: now.Add(-idle),
 		}

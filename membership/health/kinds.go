@@ -183,6 +183,10 @@ var Kinds = trait.Declare([]trait.Row[Kind]{
 	row("signature", trait.OfBackups, trait.WarningAlerts),
 	// warning: Expired backups are not being removed.
 	row("retention", trait.OfBackups, trait.Published, trait.WarningAlerts),
+	// warning: Machines prune by different retention policies or time zones.
+	row("retention-differs", trait.OfBackups, trait.WarningAlerts),
+	// warning until setup has run, then info: This machine has backed up the cluster under another name.
+	row("cluster-renamed", trait.OfBackups, trait.PerHost, trait.Published, trait.WarningAlerts),
 	// warning at 2 intervals (2 days); info in a new repository: No backup was read back recently.
 	row("verify-old", trait.OfBackups),
 	// critical: A drill failed, and none has since passed with that backup or a newer one.

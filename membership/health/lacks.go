@@ -108,7 +108,7 @@ func (j *judge) lacksBackups() string {
 		return "no store is configured"
 	case b.Err != nil:
 		return "the store cannot be read"
-	case *aside.Of(b) != nil && (*aside.Of(b)).Phase == "":
+	case aside.Of(b).Plan != nil && aside.Of(b).Plan.Phase == "":
 		return "whether a plan is open cannot be read"
 	}
 	return ""

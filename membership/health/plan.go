@@ -10,15 +10,12 @@ import (
 	"etcd-steward/internal/plan"
 )
 
-// openPlan is the unfinished plan in the store; nil if there is none, and without a phase if it is unread.
-type openPlan = aside.Value[*plan.Status] //nolint:unused // aside.Of reads it
-
 // planStall is how long a plan may go without a change of its state.
 const planStall = 15 * time.Minute
 
 // judgePlan measures up to the reading of the store, since the plan may have advanced after it.
 func (b backupJudge) judgePlan() {
-	p := *aside.Of(&b.Backup)
+	p := aside.Of(&b.Backup).Plan
 	if p == nil || p.Phase == "" {
 		return
 	}

@@ -63,8 +63,10 @@ func (j *judge) adviceInPods(k Kind, id uint64) hint.Text {
 	case BackupStale, "record-lag", "record-spooled", "retention", "standby-stale", "daemon-none",
 		"daemon-silent", "job-failing":
 		return hint.Plain("check that stewardd's container runs, and read its log")
-	case "backup-not-configured", "key-untrusted", "example-keys", "keys-unpinned":
+	case "backup-not-configured", "key-untrusted", "example-keys", "keys-unpinned", "retention-differs":
 		return hint.Plain("correct steward.yaml in the Secret (docs/operate/pods.md), and restart stewardd")
+	case "cluster-renamed":
+		return hint.F("the earlier backups: {steward backup list --cluster %s}", aside.Of(j.Backup).Rename.Name)
 	case "force-new-cluster":
 		return hint.Plain("remove force-new-cluster from etcd's settings, and restart its container")
 	case "kit-none", "kit-ca-keys", "installer-ca-key", "restore-refused", "etcd-unprotected":

@@ -32,7 +32,7 @@ func (c *clusterState) backupFindings(now time.Time) []health.Finding {
 		}
 		b.MaxAge, b.Spooled = cmp.Or(c.maxAge, b.MaxAge), "" // the recorder reports its own lag
 		checkup.SetRunning(&b, c.held.host, slices.Collect(maps.Keys(c.jobs)), recorder)
-		*aside.Of(&b) = open
+		aside.Of(&b).Plan = open
 		in.Backup = &b
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.copies)) {

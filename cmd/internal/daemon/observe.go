@@ -24,7 +24,9 @@ func (c *cluster) observe(loop context.Context) {
 		if !time.Now().Before(due) || c.historyInDoubt() || c.lossInDoubt(loop) {
 			began := time.Now()
 			_, err := c.observeOnce(loop)
-			if err != nil && loop.Err() == nil {
+			if err == nil {
+				findings.publishPolicy(loop, time.Now())
+			} else if loop.Err() == nil {
 				c.storeFailed(err)
 				c.applyFirst(loop, c.repo.Repo) // a flood of objects must not hold back a revocation
 				c.pulse.beat(c.id("store"))

@@ -27,6 +27,23 @@ type publisher struct {
 	*cluster
 	stored marks.DaemonFindings
 	tried  time.Time
+	// policyAt is when the retention policy was last stored.
+	policyAt time.Time
+}
+
+// publishPolicy does not wait for a survey, as findings do: another master can join as soon as setup ends.
+func (p *publisher) publishPolicy(loop context.Context, now time.Time) {
+	if now.Sub(p.policyAt).Abs() < pruning.PublishEvery {
+		return
+	}
+	p.pulse.beat(p.id("store"))
+	ctx, cancel := context.WithTimeout(loop, publishLimit)
+	defer cancel()
+	if err := pruning.Publish(ctx, p.repo.Repo, p.cfg, p.host, now); err != nil {
+		p.log.Debug("retention policy not published", "error", err)
+		return
+	}
+	p.policyAt = now
 }
 
 // publishIfDue stores the findings if they have changed, or are due to be repeated.

@@ -31,7 +31,7 @@ func editConfig(current []byte, a Answers) ([]byte, error) {
 	e.setStore(a)
 	e.setShared(a)
 	e.setCluster(a)
-	e.setRetention(a.Janitor)
+	e.setRetention(a, a.Cluster)
 	for _, s := range a.Secondaries {
 		e.setSecondary(s, a)
 	}
@@ -122,7 +122,7 @@ func (e *editor) setSecondary(s Secondary, a Answers) {
 	e.setValue(s.Endpoints, "clusters", "endpoints")
 	e.setValue(a.CAKeys, "clusters", "kit", "ca_keys")
 	e.setValue(a.Heal, "clusters", "heal", "enabled")
-	e.setRetention(a.Janitor)
+	e.setRetention(a, s.Cluster)
 }
 
 func (e *editor) removeCluster(name string) {

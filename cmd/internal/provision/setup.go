@@ -70,6 +70,8 @@ type Answers struct {
 	Heal *bool
 	// Janitor is set for a machine that verifies and prunes, and takes no backups.
 	Janitor bool
+	// Retention replaces that of the clusters with these names.
+	Retention map[string]Retention
 
 	Cluster   string
 	Endpoints []string

@@ -59,7 +59,7 @@ func (k *Checkup) Backups(ctx context.Context, c *repo.Catalog) (*health.Backup,
 	case err != nil:
 		return &health.Backup{Configured: true, Store: k.Config.Store, Err: err, Hint: k.Hint(err)}, nil
 	}
-	*aside.Of(&f.Backup) = <-open
+	aside.Of(&f.Backup).Plan = <-open
 	k.facts.Store(f)
 	return &f.Backup, f.Listing
 }
@@ -85,6 +85,8 @@ func (k *Checkup) Read(ctx context.Context, r *repo.Repo, c *repo.Catalog, l *ba
 		b.WithoutKit = name
 	}
 	b.CAKeys, b.SharedWith = UndecidedCAKeys(k.Config, k.Cluster, k.Machine), k.sharedDataDir()
+	aside.Of(b).Rename = k.readRename(ctx, rd)
+	aside.Of(b).Policies, _ = pruning.Policies(ctx, r, b.Read) // they decide only about a warning
 	lapse, err := pruning.Check(ctx, r, c, k.Config, k.Cluster, b.Read)
 	if lapse != nil {
 		b.Unpruned, b.UnprunedNext = lapse.Why, lapse.Next

@@ -20,10 +20,7 @@ import (
 
 // readLoss compares the repository with the memory of this machine's stewardd, which need not be running.
 func (k *Checkup) readLoss(ctx context.Context, r reader) (err error) {
-	known, location := k.Memory, r.Backup.Store
-	if server := k.Config.Stores().Server(); server != "" {
-		location += " at " + server
-	}
+	known, location := k.Memory, k.location(r.Backup.Store)
 	if known == nil {
 		saved, _ := memory.Load(k.Cluster.MemoryFile()) // only root and the daemon can read it
 		r.Backup.Lost = r.reportedLoss(saved.Store == location)

@@ -178,6 +178,21 @@ func (u *setupRun) passClientFiles(files config.TLS) (err error) {
 	return nil
 }
 
+// askName asks only on a machine without a configuration, since a later change begins a new repository.
+func (u *setupRun) askName(ctx context.Context) error {
+	if !u.Interactive() || u.Config.Store != "" || u.before.Path() != "" || u.ClusterName() != "" {
+		return nil
+	}
+	return u.askUntilValid(ctx, term.Ask, keeping("Name of this cluster:", config.DefaultCluster),
+		func(text string) error {
+			if u.answers.Cluster = cmp.Or(text, config.DefaultCluster); text != "" {
+				return u.setFlag(&u.Flags.Cluster, text)
+			}
+			u.Withdraw(&u.Flags.Cluster)
+			return u.Reconfigure()
+		})
+}
+
 func (u *setupRun) askStore(ctx context.Context) (err error) {
 	if u.Config.Store == "" && !u.Interactive() {
 		return fail.New(fail.Usage, errors.New("no store configured"),

@@ -74,7 +74,7 @@ func TestLastScreenHasWhatToKeep(t *testing.T) {
 			r.Masters = make([]trust.Pin, 9)
 			r.hosts.Masters = r.Masters[:7]
 			r.hosts.Janitors = r.Masters[7:]
-			r.Retention = retentionResult{Problem: "denied", Command: r.Join, where: "elsewhere", own: true}
+			r.Retention = retentionResult{Problem: "denied", Command: r.Join, where: "elsewhere"}
 			r.Secondaries = []secondaryResult{{Etcd: "events"}}
 			r.leavesOut = true
 		}, []string{move, newCode, "NOT IN THE BACKUPS"}},

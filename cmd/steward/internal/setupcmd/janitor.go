@@ -1,6 +1,7 @@
 package setupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -27,7 +28,8 @@ func (u *setupRun) pinsJanitor() bool {
 // knows the masters' keys, and they believe its verifications.
 func (u *setupRun) setUpJanitor(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		u.shareProxy, u.readConfig, u.chooseJanitor, u.reachStore, u.enrollJanitor, u.planJanitor,
+		u.shareProxy, u.readConfig, u.chooseJanitor, u.reachStore, u.enrollJanitor, u.joinRetention,
+		u.planJanitor,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -99,8 +101,8 @@ func (u *setupRun) planJanitor(context.Context) error {
 	if !u.result.Changed {
 		return nil
 	}
-	return u.previewChanges("enable stewardd, which removes all backups but: " +
-		u.Config.Clusters[0].Policy().String())
+	kept := cmp.Or(u.answers.Retention[u.answers.Cluster].Policy, u.Config.Clusters[0].Policy())
+	return u.previewChanges("enable stewardd, which removes all backups but: " + kept.String())
 }
 
 const janitorKeys = "pass keys with the janitor and restore roles (docs/reference/security.md): --s3-keys-file FILE"

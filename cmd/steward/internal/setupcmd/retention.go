@@ -3,10 +3,12 @@ package setupcmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"etcd-steward/backup/repo"
 	"etcd-steward/cmd/internal/backup/pruning"
+	"etcd-steward/cmd/internal/provision"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
@@ -23,13 +25,62 @@ type retentionResult struct {
 
 	where     string // to run Command, if not here
 	elsewhere bool   // this machine cannot or must not prune
-	own       bool   // the policy is not the default one
+}
+
+// joinRetention takes the first master's retention, for each of its etcds.
+func (u *setupRun) joinRetention(ctx context.Context) error {
+	if !u.options.join {
+		return nil
+	}
+	a := &u.answers
+	a.Retention = map[string]provision.Retention{}
+	err := u.joinRetentionOf(ctx, a.Cluster, &u.before.Clusters[0])
+	for _, s := range a.Secondaries {
+		own, _ := u.before.Cluster(s.Cluster)
+		err = errors.Join(err, u.joinRetentionOf(ctx, s.Cluster, own))
+	}
+	return err
+}
+
+// joinRetentionOf does so for one cluster. own is nil if that is not configured yet.
+func (u *setupRun) joinRetentionOf(ctx context.Context, name string, own *config.Cluster) error {
+	r, err := u.openCluster(ctx, name)
+	if err != nil {
+		return err
+	}
+	first, err := pruning.FirstPolicy(ctx, r, u.enrollment.Roster.Hosts)
+	if err != nil {
+		return fmt.Errorf("read the retention of cluster %s: %w", name, err)
+	}
+	if first == nil {
+		u.Note("warning: the retention of cluster %s is unknown: if the other masters have set one, copy it to %s",
+			name, config.DefaultPath)
+		return nil
+	}
+	isNew := own == nil || u.before.Store == ""
+	if own == nil {
+		defaults, err := config.ResolveText(config.DefaultPath, nil)
+		if err != nil {
+			return err
+		}
+		own = &defaults.Clusters[0]
+	}
+	offered := provision.Retention{Policy: first.Policy(), Timezone: first.Timezone}
+	joined := provision.JoinRetention(own, offered, isNew, u.answers.Janitor)
+	if joined != provision.RetentionOf(own) {
+		u.answers.Retention[name] = joined
+		u.Note("retention of cluster %s, from %s: %s (%s)", name, first.Host, joined.Policy, joined.Timezone)
+	}
+	if joined != offered {
+		u.Note("warning: %s has another retention for cluster %s than this machine: %s", first.Host, name, first)
+	}
+	return nil
 }
 
 // checkRetention tests whether the daemon can prune. It returns no error, which would lose a new join code.
 func checkRetention(ctx context.Context, cfg *config.Config, r *repo.Repo) retentionResult {
 	cl, now := &cfg.Clusters[0], time.Now()
-	out := retentionResult{Policy: cl.Policy().String(), own: cl.HasOwnRetention()}
+	out := retentionResult{Policy: cl.Policy().String()}
 	if out.elsewhere = pruning.Allowed(ctx, r) != nil; out.elsewhere {
 		pruning.NoteDenied(ctx, r, now)
 	} else if err := pruning.CheckHost(ctx, r, cl, command.Hostname()); errors.Is(err, pruning.ErrOtherHost) {
@@ -69,9 +120,5 @@ func (r retentionResult) print(p *term.Page) {
 		p.Line("Old backups are not removed yet: %s.", r.Problem)
 		p.Line("Run this %s (docs/backup/backups.md):", r.where)
 		p.Line("  %s", r.Command)
-	}
-	if r.own {
-		p.Line("Before another machine joins, copy retention and snapshot.timezone to its")
-		p.Line("%s. Otherwise it prunes by the defaults.", config.DefaultPath)
 	}
 }

@@ -71,8 +71,8 @@ type setupResult struct {
 
 func (u *setupRun) setUpMaster(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.reachStore,
-		u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.chooseCAKeys, u.offerHealing,
+		u.shareProxy, u.readConfig, u.findEtcd, u.warnOfLayout, u.askName, u.reachStore,
+		u.keepHardened, u.agreeOnRoster, u.findSecondaries, u.joinRetention, u.chooseCAKeys, u.offerHealing,
 	} {
 		if err := step(ctx); err != nil {
 			return err

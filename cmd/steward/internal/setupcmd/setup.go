@@ -33,11 +33,12 @@ and names every file before it writes it. Run it again to change or repair.`,
 the command and the code for the other masters. Every answer is also a flag. Without
 --code-file, --join asks for the code.
 
+--cluster names the cluster in the store and in metrics; the default is main.
 --new-identity has no effect if recipients are configured. After --pin, objects that other keys have
 signed are ignored. docs/start/install.md has the details.`,
 		Examples: []string{
 			"steward setup",
-			"steward setup --store s3://backups/prod --recipient age1... --yes",
+			"steward setup --store s3://backups --cluster shop --recipient age1... --yes",
 			"steward setup --join --store s3://backups/prod",
 		},
 		Flags: []*command.Flag{

@@ -1,0 +1,91 @@
+package pruning
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"etcd-steward/backup/repo/repotest"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/config"
+)
+
+const (
+	daily90     = "retention: {daily: 90}"
+	defaultText = "last 4, hourly 24, daily 7, weekly 4, monthly 12, any moment of 3d (UTC)"
+	daily90Text = "last 4, hourly 24, daily 90, weekly 4, monthly 12, any moment of 3d (UTC)"
+)
+
+// publish stores a policy in the name of a host, with this machine's key.
+func (m machine) publish(host, settings string, ago time.Duration) {
+	m.Helper()
+	cfg, err := config.ResolveText("test", []byte("clusters: [{"+settings+"}]"))
+	m.must(err)
+	m.must(Publish(m.Context(), m.repo, &cfg.Clusters[0], host, time.Now().Add(-ago)))
+}
+
+func TestPoliciesOfThoseThatPrune(t *testing.T) {
+	m1 := newMachine(t, "")
+	m2 := m1.another("m2")
+	want := func(texts ...string) {
+		t.Helper()
+		if got, err := Policies(t.Context(), m1.repo, time.Now()); err != nil || !slices.Equal(got, texts) {
+			t.Errorf("got %q, %v; want %q", got, err, texts)
+		}
+	}
+	m1.publish("m1", daily90, 0)
+	NoteDaemon(t.Context(), m2.repo, "m2") // all that 0.6.0 leaves
+	want("m1: " + daily90Text)
+	m2.publish("m2", daily90, 0)
+	want("m1, m2: " + daily90Text)
+	m2.publish("m2", "", 0)
+	want("m1: "+daily90Text, "m2: "+defaultText)
+	for _, elsewhere := range []string{"prune: {schedule: never}", "prune: {host: m1}"} {
+		m2.publish("m2", elsewhere, 0)
+		want("m1: " + daily90Text)
+	}
+	m2.publish("m2", "", 4*time.Hour)
+	want("m1: " + daily90Text)
+
+	NoteDenied(t.Context(), m1.repo, time.Now())
+	m1.publish("m1", daily90, 0)
+	m2.publish("m2", "snapshot: {schedule: never}", 0)
+	want("m2: " + defaultText)
+}
+
+func TestFirstPolicy(t *testing.T) {
+	m1 := newMachine(t, "")
+	m2, stranger, joiner := m1.another("m2"), m1.another("m1"), m1.another("m3")
+	want := func(why, host string) {
+		t.Helper()
+		p, err := FirstPolicy(t.Context(), joiner.repo, []trust.Pin{m1.Pin(), m2.Pin()})
+		m1.must(err)
+		if p == nil && host != "" || p != nil && p.Host != host {
+			t.Errorf("%s: got %+v, want that of %q", why, p, host)
+		}
+	}
+	want("masters of 0.6.0", "")
+	m2.publish("m2", "", 0)
+	m1.publish("m1", daily90, time.Hour)
+	want("two masters", "m1")
+
+	doc := repotest.GetRaw(t, m1.repo.Store(), policyKey("m1"))
+	m1.must(m1.repo.Store().Delete(t.Context(), policyKey("m1")))
+	repotest.PutRaw(t, m1.repo.Store(), policyKey("m1"), repotest.Reseal(t, doc, `"daily": 90`, `"daily": 1`))
+	want("a changed document", "m2")
+	stranger.publish("m1", daily90, 0)
+	want("a key that is not in the roster", "m2")
+	stranger.repo.Trusting(nil)
+	stranger.publish("m1", daily90, 0)
+	want("no signature", "m2")
+	m2.publish("m1", daily90, 0)
+	want("in the name of another master", "m2")
+	m1.publish("m1", daily90, -24*time.Hour)
+	want("dated tomorrow", "m2")
+	m1.publish("m1", daily90, 24*time.Hour)
+	want("a master that has stopped", "m2")
+	m2.publish("m2", "", 24*time.Hour)
+	want("all have stopped", "m1")
+	m1.publish("m1", "prune: {host: m2}", 24*time.Hour)
+	want("the first leaves pruning to another", "m2")
+}
