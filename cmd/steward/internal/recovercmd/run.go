@@ -103,7 +103,7 @@ func (r *run) choose(ctx context.Context, facts []incident.Master) incident.Choi
 	if c.Action.Weight() < incident.Restore.Weight() || c.Action == incident.Continue || r.wishes.NoLock {
 		return c
 	}
-	m := r.named(c.On)[0]
+	m := append(r.named(c.On), r.masters...)[0]
 	out, _ := m.Do(ctx, task(local.ProbeLock), m.lent, ignorePlan) // the restore's plan checks again
 	r.wishes.NoLock = out.NoLock
 	return incident.Choose(facts, r.wishes)
