@@ -65,3 +65,16 @@ func (s *scene) fetchKit() (Choice, bool) {
 	}
 	return Choice{}, false
 }
+
+// enrollPlanner comes before other masters join a cluster that a new machine has restored. They trust that
+// restore only once the machine is in the roster.
+func (s *scene) enrollPlanner() (Choice, bool) {
+	for _, m := range s.masters {
+		side := s.sideOf(m.Self)
+		isUntrusted := m.Unfinished.Planned && m.Unfinished.NeedsCode && s.Point == ""
+		if isUntrusted && side != nil && side.Quorum && len(side.Members) < len(s.masters) {
+			return s.finish(*side)
+		}
+	}
+	return Choice{}, false
+}

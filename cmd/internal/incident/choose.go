@@ -56,7 +56,7 @@ func Choose(masters []Master, w Wishes) Choice {
 
 func (s *scene) next() Choice {
 	rules := []func() (Choice, bool){
-		s.equip, s.continuePlan, s.renew, s.proposeMap, s.succeed, s.rewind, s.fetchKit,
+		s.equip, s.continuePlan, s.renew, s.proposeMap, s.enrollPlanner, s.succeed, s.rewind, s.fetchKit,
 	}
 	for _, rule := range rules {
 		c, applies := rule()
