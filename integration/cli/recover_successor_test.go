@@ -61,6 +61,9 @@ func TestRecoverSuccessor(t *testing.T) {
 			} else {
 				screen = d.recovers(at, command)
 			}
+			if strings.Contains(screen, "Give up the keys") {
+				t.Error("an empty etcd was taken for one with keys")
+			}
 			d.wantSucceeded(after)
 			if i == 0 {
 				manual.Shows(t, "recover-successor", screen)

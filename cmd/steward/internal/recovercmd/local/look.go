@@ -209,13 +209,11 @@ func (l *look) findSelf(ctx context.Context, in health.Input) {
 		f.Disk.SurplusStatus = fact.Found(false) // package sides compares a member that answers
 	}
 	stored := memberHere(f.Store.Members)
-	isPackaged := len(l.machine.Etcds) > 0 && !l.machine.HasMember() && f.IsPackaged()
+	packaged := l.findPackaged(ctx)
 	hasNone := l.own == nil && answer == nil && len(l.machine.Missed) == 0
-	f.Blank = l.machine.Owner == nil && (hasNone || isPackaged || restorecmd.IsKitUnfinished(l.Session))
-	if f.Blank && isPackaged {
-		f.Packaged = new(f.Disk)
-	}
+	f.Blank = l.machine.Owner == nil && (hasNone || packaged != nil || restorecmd.IsKitUnfinished(l.Session))
 	if f.Blank {
+		f.Packaged = packaged
 		l.findBlank(ctx, stored)
 		return
 	}

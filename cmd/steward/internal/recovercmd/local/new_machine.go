@@ -1,13 +1,36 @@
 package local
 
 import (
+	"context"
 	"strings"
 
+	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/probe"
 	"etcd-steward/internal/term"
 )
+
+// findPackaged returns the directory of an etcd that only a package has installed; nil if there is none.
+func (l *look) findPackaged(ctx context.Context) *incident.Disk {
+	if len(l.machine.Etcds) == 0 || l.machine.HasMember() {
+		return nil
+	}
+	f := l.facts
+	if f.Disk.State == incident.InUse && f.Disk.Revision == 0 && l.own != nil {
+		// The survey has used the cluster's TLS and login, which an etcd without settings lacks.
+		own := probe.Access{Endpoints: []string{"http://127.0.0.1:2379"}}
+		v, err := probe.Look(ctx, own, probe.Options{GivenOnly: true})
+		if err == nil && len(v.Answers) == 1 && v.Answers[0].Err == nil && l.isOnOwnDisk(&v.Answers[0]) {
+			f.Disk.Revision = v.Answers[0].Revision
+		}
+	}
+	if !f.IsPackaged() {
+		return nil
+	}
+	return &f.Disk
+}
 
 // noteEmpty marks a machine that has no member yet. After its kit, nothing shows that it is a new one.
 func (j *job) noteEmpty() error {
