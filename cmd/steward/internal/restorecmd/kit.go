@@ -102,7 +102,7 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 		s.Note("dry run: nothing was changed")
 		return nil
 	}
-	if !s.Flags.Yes {
+	if !s.Flags.Yes && !n.Brief {
 		if err := s.Preview(out.PrintPlan); err != nil {
 			return err
 		}
