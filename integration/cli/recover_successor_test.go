@@ -127,7 +127,7 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 	return d, after, fresh
 }
 
-var printedStep = regexp.MustCompile(`(?m)^\d\. (?:[^:]*:\s+)?((?:steward|kube|copy|on )(?:.|\\\n)*)`)
+var printedStep = regexp.MustCompile(`(?m)^\d\. (?:[^:\n]*: )?(.*)`)
 
 // refusedSteps types a command that must print steps, and change nothing on some machines.
 func (d *desk) refusedSteps(at *machines.Machine, command string, unchanged ...*machines.Member,
