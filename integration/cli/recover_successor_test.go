@@ -27,6 +27,7 @@ type succession struct {
 	newAddress, newName  bool
 	etcd                 packageState
 	tls, allLost, noLock bool
+	password             bool
 }
 
 // successions have every pair of values. CI plays the first two.
@@ -91,6 +92,14 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 		if s.tls {
 			placeCAKey(f, m)
 			m.Script(t, "steward setup --ca-keys --yes || test $? = 3; steward backup kit")
+		}
+	}
+	if s.password {
+		lab.EnableAuth(t, f.c.Client(t))
+		f.c.Opts.Password = true
+		for _, m := range f.c.Members {
+			m.WriteFile(t, machines.PasswordFile, lab.RootPassword, 0o600, "")
+			m.Script(t, "steward setup --yes --user root --password-file "+machines.PasswordFile+" || test $? = 3")
 		}
 	}
 	d.write(f.c.Members[0])
@@ -176,18 +185,22 @@ func (d *desk) wantCardAsConfig() {
 	wantShell(d.t, d.laptop, 0, "", "! test -e /etc/steward/steward.yaml -o -e /etc/steward/s3-ca.pem")
 }
 
-// TestRecoverSuccessorByScript has a script's answers, and keys in the package's etcd.
+// TestRecoverSuccessorByScript has a script's answers, a password, and keys in the package's etcd.
 func TestRecoverSuccessorByScript(t *testing.T) {
 	lab.Soak(t)
 	t.Parallel()
-	d, after, fresh := successions[0].begin(t)
+	s := successions[0]
+	s.password = true
+	d, after, fresh := s.begin(t)
 	m := fresh[0]
+	m.WriteFile(t, machines.PasswordFile, lab.RootPassword, 0o600, "")
 	m.Script(t, "etcdctl put trial of-a-newcomer")
 	m.WriteFile(t, "/root/id", d.identity.String(), 0o600, "")
 	m.WriteFile(t, "/root/code", d.code, 0o600, "")
 	m.WriteFile(t, "/root/keys", "backup\nbackupbackup\n", 0o600, "")
 	command := fmt.Sprintf("AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s steward recover --yes --config %s "+
-		"--identity /root/id --join-code-file /root/code --s3-keys-file /root/keys", d.s3.Access, d.s3.Secret, cardFile)
+		"--identity /root/id --join-code-file /root/code --s3-keys-file /root/keys --user root --password-file %s",
+		d.s3.Access, d.s3.Secret, cardFile, machines.PasswordFile)
 	for _, flag := range []string{"--wiped new-m3", "--map m3=new-m3@" + m.IP} {
 		wantShell(t, m.Machine, 4, regexp.QuoteMeta(flag), command)
 		wantShell(t, m.Machine, 0, "of-a-newcomer", "etcdctl get trial; ! test -e /etc/steward/steward.yaml")
@@ -197,10 +210,11 @@ func TestRecoverSuccessorByScript(t *testing.T) {
 		wantShell(t, m.Machine, 0, "The cluster is whole: m1, m2, new-m3", command)
 	}
 	m.Script(t, "grep -rq of-a-newcomer "+machines.DebianDataDir+".bak-*")
-	d.wantSucceeded(after)
-
+	wantShell(t, m.Machine, 0, "username: root", "cat /etc/steward/steward.yaml")
 	m.Script(t, "sed -i 's|^store: .*|&-other|' "+cardFile)
 	wantShell(t, m.Machine, 4, "the recovery card names .*-other", command)
+	m.Must(t, "rm", "/root/id")
+	d.wantSucceeded(after)
 }
 
 // TestRecoverSuccessorWithoutKit types the printed steps for certificates.
@@ -226,6 +240,7 @@ func TestRecoverSuccessorWithoutKit(t *testing.T) {
 // TestRecoverSuccessorOfKubeadm replaces a master at a new address, and then types the steps for a new name.
 func TestRecoverSuccessorOfKubeadm(t *testing.T) {
 	lab.Soak(t)
+	t.Parallel()
 	n := machines.Start(t, machines.Options{Count: 5})
 	site := newKubeadmSiteOn(t, firstOf(n, 3))
 	d := &desk{fleet: site.fleet, laptop: n.Machines[4], code: site.code}

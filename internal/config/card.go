@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -123,8 +124,8 @@ func (r *resolver) parseCard(text []byte) (err error) {
 	return fail.New(fail.Usage, err, "")
 }
 
-// checkCard refuses the card of the options if that leads to another repository than the text of the file.
-func (r *resolver) checkCard(file []byte) error {
+// checkCard refuses the card of the options if that leads to another repository than the file does.
+func (r *resolver) checkCard() error {
 	if r.opts.Card == nil {
 		return nil
 	}
@@ -133,10 +134,15 @@ func (r *resolver) checkCard(file []byte) error {
 		return err
 	}
 	named, err := ResolveText(r.path, card.Settings)
-	own, invalid := ResolveText(r.path, file)
-	if err != nil || invalid != nil { // the caller reports the file's errors, if flags do not mend them
+	if err != nil {
 		return err
 	}
+	own := *r.Config // as the file has it, before flags and defaults
+	own.Clusters = slices.Clone(own.Clusters)
+	if len(own.Clusters) == 0 {
+		own.Clusters = []Cluster{{}}
+	}
+	own.Clusters[0].Name = cmp.Or(own.Clusters[0].Name, DefaultCluster)
 	// One server can have several names, and a new join code changes the roster's key.
 	isSameServer := own.S3.Endpoint+own.Azure.Account == named.S3.Endpoint+named.Azure.Account ||
 		own.Trust.RosterKey != "" && own.Trust.RosterKey == named.Trust.RosterKey

@@ -172,7 +172,7 @@ func (r *resolver) readFile() error {
 	if err := r.parse(text); err != nil {
 		return fail.New(fail.Usage, err, "")
 	}
-	return r.checkCard(text)
+	return r.checkCard()
 }
 
 // fillDefaults applies every source but the file.

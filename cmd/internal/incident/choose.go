@@ -254,6 +254,9 @@ func (s *scene) continuePlan() (Choice, bool) {
 	default:
 		c.Action, c.Member = Resume, m.Plan.Adds
 	}
+	if p.Kind == MemberPlan {
+		c = s.loggedIn(c)
+	}
 	return c, true
 }
 

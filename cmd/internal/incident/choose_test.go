@@ -214,6 +214,16 @@ var decisions = []situation{
 		name: "another plan may have stopped it", states: oneDown, want: Refuse, says: "steward plan status p",
 		differs: func(m *Master) { m.Plan = &Plan{ID: "p", Kind: OtherPlan} },
 	},
+	{
+		name: "a resumed change needs the login again", states: oneDown, want: AskLogin,
+		differs: func(m *Master) { m.Plan, m.Login = &Plan{Kind: MemberPlan, Mine: true}, &Login{Missing: true} },
+	},
+	{
+		name: "and so does a new daemon", states: healthy, want: AskLogin,
+		differs: func(m *Master) {
+			m.Unfinished, m.Login = Unfinished{Changed: true, DaemonDown: true}, &Login{Missing: true}
+		},
+	},
 	{name: "a foreign layout", states: oneDown, differs: func(m *Master) { m.Foreign = "k3s" }, want: Refuse, says: "k3s"},
 	{
 		name: "a foreign layout that is down", states: []state{wiped}, want: Refuse, says: "k3s",

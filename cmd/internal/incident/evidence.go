@@ -12,6 +12,10 @@ import (
 // Any other step, question or verdict needs that no master is kept from working by something other than its
 // data.
 func (s *scene) evidenced(c Choice) Choice {
+	lacksDaemon := func(m Master) bool { return m.Unfinished.DaemonDown && m.Login != nil }
+	if c.Action == Finish && slices.ContainsFunc(s.masters, lacksDaemon) { // setup gives stewardd the login
+		return s.loggedIn(c)
+	}
 	if c.Action.Weight() == Start.Weight() {
 		return c
 	}

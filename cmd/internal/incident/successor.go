@@ -162,13 +162,19 @@ func (s *scene) askReplaced(m Master, st standing) Choice {
 		c.Found += ", and no answer comes from " + list(labels(st.dead))
 		c.Loses = "The member that it replaces is removed, and cannot return with its data."
 	} else if len(names) != 1 {
-		names = append(names, m.KitName)
+		if len(names) == 0 && !s.isNamedAfterMachines() { // a kit's name does not say whether its member is left
+			names = slices.Clone(s.store.KitHosts)
+		}
+		if !slices.Contains(names, m.KitName) {
+			names = append(names, m.KitName)
+		}
+		c.Does += " Name the master that was removed, or else this machine."
 	}
 	c.Found += "."
 	var answers []hint.Text
 	for _, old := range names {
 		move := Move{Old: old, New: m.KitName, Address: cmp.Or(m.Address, "IP")}
-		if len(s.store.KitHosts) > 0 && !s.isNamedAfterMachines() {
+		if len(s.store.KitHosts) > 0 && !s.isNamedAfterMachines() && !slices.Contains(s.store.KitHosts, old) {
 			move.New = old
 		}
 		c.Moves = append(c.Moves, move)

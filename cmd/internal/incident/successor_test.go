@@ -149,6 +149,10 @@ func TestSuccessorLimits(t *testing.T) {
 		"kubeadm": {
 			differs: func(m *Master) { m.Packaged, m.HasKubeadm = nil, true }, want: Refuse, says: "kubeadm token create",
 		},
+		"it was removed, and only its host has a kit": {
+			differs: func(m *Master) { m.Store.Members, m.Store.KitHosts = m.Store.Members[:2], []string{"host3"} },
+			want:    AskReplaced, says: "--map host3=n3@",
+		},
 		"it was removed first": {
 			differs: func(m *Master) { m.Store.Members = m.Store.Members[:2] }, want: AskReplaced, says: "--map m3=n3@",
 		},

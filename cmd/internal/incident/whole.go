@@ -70,6 +70,9 @@ func (s *scene) describeWhole(side Side) string {
 	young := s.where(func(m Master) bool { return m.Disk.IsYoung && side.Has(m.Self) })
 	if side.Revision == firstRevision {
 		text += " It is empty, and has never had a key."
+		if !s.store.Configured && !side.onlyVoter().isOutside() {
+			text += " If this machine is to replace a master, add --card-file with the recovery card."
+		}
 	} else if len(young) > 0 {
 		text += " It is new: it began empty at " + term.Time(young[0].Disk.Founded) + "."
 	}

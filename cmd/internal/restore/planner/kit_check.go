@@ -3,11 +3,16 @@ package planner
 import (
 	"context"
 	"errors"
+	"fmt"
+	"regexp"
+	"slices"
 
 	"etcd-steward/backup"
 	"etcd-steward/backup/kit"
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/internal/fail"
+	"etcd-steward/internal/host/disk"
 )
 
 // CheckEncryption decrypts real objects of the newest restore point with the keys in a kit: one of each type
@@ -42,4 +47,26 @@ func (n *Node) CheckEncryption(ctx context.Context, of *RestoredKit, k *kit.Kit,
 		}
 	}
 	return found, nil
+}
+
+// startsEtcd matches the line of a unit that starts etcd's program.
+var startsEtcd = regexp.MustCompile(`(?m)^ExecStart=(/\S*/etcd)(?:\s|$)`)
+
+// CheckEtcdProgram refuses a kit whose units start etcd from a path that this machine lacks.
+func (n *Node) CheckEtcdProgram(k *kit.Kit) error {
+	var lacking string
+	for _, e := range k.Entries {
+		for _, line := range startsEtcd.FindAllSubmatch(e.Data, -1) {
+			lacking = string(line[1])
+			isInKit := func(e kit.Entry) bool { return e.Path == lacking }
+			if disk.Exists(n.Machine().Path(lacking)) || slices.ContainsFunc(k.Entries, isInKit) {
+				return nil
+			}
+		}
+	}
+	if lacking == "" {
+		return nil
+	}
+	return fail.Refused(fmt.Errorf("the node kit starts %s, which this machine lacks", lacking),
+		"install the cluster's version of etcd at that path, or link it there")
 }

@@ -74,8 +74,8 @@ func (k *RestoredKit) chooseHost(ctx context.Context, n *Node) (string, error) {
 	err := resolveMap(ctx, k.repo, k.Map)
 	if n.Kit.OthersStay {
 		k.Map.LeftOut = nil
-		if from, isRemoved := k.resolveRemoved(ctx, n, err); isRemoved {
-			return from, nil
+		if from, refusal := k.resolveRemoved(ctx, n, err); from != "" {
+			return from, refusal
 		}
 		entry := k.Map.Members[0]
 		if entry.Old == entry.New && fail.ExitCode(err) == fail.Usage { // no backup has that member
@@ -96,23 +96,29 @@ func (k *RestoredKit) chooseHost(ctx context.Context, n *Node) (string, error) {
 }
 
 // resolveRemoved takes the old address from the kit of a host whose member was removed, since the backups may
-// no longer have that member. unresolved is the error of resolveMap.
-func (k *RestoredKit) resolveRemoved(ctx context.Context, n *Node, unresolved error) (from string, _ bool) {
+// no longer have that member. unresolved is the error of resolveMap. It returns "" if no kit applies.
+func (k *RestoredKit) resolveRemoved(ctx context.Context, n *Node, unresolved error) (string, error) {
 	entry := k.Map.Members[0]
-	from = cmp.Or(n.Kit.Host, entry.Old)
+	from := cmp.Or(n.Kit.Host, entry.Old)
 	_, content, err := readKit(ctx, kits.Of(k.repo.Documents()), from, "", k.identities)
 	if err != nil {
-		return "", false
+		return "", err
 	}
 	if entry.Old == entry.New && from == n.Hostname && checkKitAddress(content) == nil { // nothing has moved
 		k.Map = nil
-		return from, true
+		return from, nil
+	}
+	if unresolved == nil {
+		return "", nil
 	}
 	isListed := slices.ContainsFunc(StoredMembers(ctx, k.repo), func(m manifest.ClusterMember) bool {
 		return address.In(content.Peers, cmp.Or(m.PeerURLs...))
 	})
-	old := []manifest.ClusterMember{{Name: entry.Old, PeerURLs: content.Peers}}
-	return from, unresolved != nil && !isListed && k.Map.Resolve(old) == nil
+	if isListed {
+		return from, fail.Refused(fmt.Errorf("the member of %s is still in the cluster", from),
+			"name the master that was removed")
+	}
+	return from, k.Map.Resolve([]manifest.ClusterMember{{Name: entry.Old, PeerURLs: content.Peers}})
 }
 
 // ErrNoKit says that no host's kit has a member.

@@ -63,9 +63,12 @@ func (r *run) askReplaced(ctx context.Context, c incident.Choice) error {
 		return err
 	}
 	chosen := c.Moves[0]
-	if len(c.Moves) == 1 {
+	switch {
+	case len(c.Moves) == 1 && chosen.Old == c.On[0]:
+		err = command.AskYes(ctx, r.Call, "Make "+c.On[0]+" a member at this address?")
+	case len(c.Moves) == 1:
 		err = command.AskYes(ctx, r.Call, "Does "+c.On[0]+" take the place of "+term.Clean(chosen.Old)+" for good?")
-	} else {
+	default:
 		_, names := incident.MapFlags(c.Moves)
 		var old string
 		old, err = r.askOne(ctx, "Whose place does "+c.On[0]+" take for good?", names)

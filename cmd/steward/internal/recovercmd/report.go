@@ -220,7 +220,7 @@ func (rep *report) printLeft(p *term.Page) {
 	}
 	if len(rep.NewHosts) > 0 {
 		p.Line("[ ] The lost machines' signing keys are still trusted. Revoke the old key of")
-		p.Line("    %s. Type this on your own machine, since a hardened master is denied:",
+		p.Line("    %s. Type this on your own machine, with --config and the card:",
 			strings.Join(rep.lostHosts, ", "))
 		p.Line("      %s", hint.F("{steward backup trust list}").Elsewhere())
 		p.Line("      %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())

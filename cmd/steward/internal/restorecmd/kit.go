@@ -80,8 +80,8 @@ func (o *kitOptions) run(ctx context.Context, s *command.Session) error {
 	if o.Check {
 		return checkKit(ctx, s, out, content)
 	}
-	if s.Parent != nil && s.Flags.DryRun { // steward recover cannot wait for signing requests
-		err = out.CheckSigned()
+	if s.Parent != nil && s.Flags.DryRun { // steward recover goes on at once
+		err = cmp.Or(out.CheckSigned(), n.CheckEtcdProgram(content))
 	}
 	if o.SetAside && !s.Flags.DryRun {
 		err = s.Confirm(ctx, "Stop etcd on this machine, and rename its data?")

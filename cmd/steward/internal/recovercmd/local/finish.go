@@ -152,7 +152,8 @@ func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
 }
 
 func (j *job) setUpDaemon(ctx context.Context) (out Outcome, err error) {
-	words := append([]string{"--yes"}, j.Call.StoreArgs()...)
+	login := j.Call.Repeat(&j.Call.Flags.User, &j.Call.Flags.PasswordFile)
+	words := slices.Concat([]string{"--yes"}, j.Call.StoreArgs(), login)
 	if j.Task == NewCode {
 		words = append(words, "--new-code")
 	}
