@@ -27,7 +27,7 @@ spec:
 `
 
 var (
-	printedCard     = regexp.MustCompile(`(?s)# RECOVERY CARD.*work: steward recover\n`)
+	printedCard     = regexp.MustCompile(`(?s)# RECOVERY CARD.*# steward recover --card-file FILE\n`)
 	printedJoinCode = regexp.MustCompile(`(?m)^  (steward setup --join .*)\nJoin code: (.*)$`)
 	daemonKeys      = []string{"access key ID", "backup", "secret key", "backupbackup"}
 )

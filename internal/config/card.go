@@ -138,6 +138,7 @@ func (r *resolver) checkCard() error {
 		return err
 	}
 	own := *r.Config // as the file has it, before flags and defaults
+	respellStore(&own.Store, &own.S3, &own.Azure)
 	own.Clusters = slices.Clone(own.Clusters)
 	if len(own.Clusters) == 0 {
 		own.Clusters = []Cluster{{}}

@@ -242,6 +242,8 @@ type Store struct {
 	Cluster  string    `json:"cluster_id,omitempty"`
 	Timeline string    `json:"timeline,omitempty"`
 	Members  []Member  `json:"members,omitempty"`
+	// ClientURLs are those of Members. Only a master without data lists them.
+	ClientURLs []string `json:"client_urls,omitempty"`
 	// Recording reports that some master has added to the change log a moment ago.
 	Recording bool `json:"recording,omitempty"`
 	// Break is set if the running cluster does not continue the store.

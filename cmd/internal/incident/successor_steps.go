@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -36,14 +37,18 @@ func (s *scene) issueByHand(m Master, move Move, st standing) Choice {
 		return refusal(found+" No member answers it.",
 			hint.F("name a member's client URL: {steward recover --map %s --endpoints URL}", move.String()))
 	}
+	isOfDead := func(u string) bool {
+		return slices.ContainsFunc(st.dead, func(v Member) bool { return hostOf(v.PeerURL) == hostOf(u) })
+	}
+	endpoints := joinFlag(slices.DeleteFunc(slices.Clone(s.store.ClientURLs), isOfDead))
 	files := certnames.Plain(certnames.PlainDir)
 	return typed(found, "To give it certificates", []hint.Text{
 		hint.F("on a master that has the key of etcd's CA, or with --ca-key FILE: %s",
 			hint.F("{steward tls issue --member %s --host %s --layout plain --out certs}", move.New, move.Address).
 				Elsewhere()),
 		hint.F("copy certs/%s%s from there to %[2]s on %[3]s", move.New, certnames.PlainDir, m.Host),
-		hint.F("on %s: {steward recover --map %s --cacert %s --cert %s --key %s}", m.Host, move.String(),
-			files.Admin.CA, files.Admin.Cert, files.Admin.Key),
+		hint.F("on %s: {steward recover --map %s --endpoints %s --cacert %s --cert %s --key %s}", m.Host,
+			move.String(), cmp.Or(endpoints, "URL"), files.Admin.CA, files.Admin.Cert, files.Admin.Key),
 	}, hint.Text{})
 }
 

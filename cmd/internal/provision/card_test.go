@@ -93,7 +93,7 @@ func TestCardNamesWhatToKeep(t *testing.T) {
 	}{
 		{Card{}, encrypted, "", "the age identity\n# - S3 keys", "ca_keys"},
 		{Card{CAKeys: []string{"/ca.key"}}, encrypted, "", "/ca.key: NOT IN THE BACKUPS", "NO NODE KIT"},
-		{Card{}, encrypted, "", "work: steward recover\n", "member replace"},
+		{Card{}, encrypted, "", "# steward recover --card-file FILE\n", "member replace"},
 		{Card{NoKit: true}, "store: /mnt/b\nencryption: {none: true}", "", "NO NODE KIT", "identity"},
 		{Card{}, "store: /mnt/b\nencryption: {recipients_file: FILE}", recipient, recipient, "AWS"},
 		{Card{}, encrypted + "s3: {ca_file: FILE}", strings.Repeat(string(cert), 4), "be copied to", "BEGIN"},

@@ -121,6 +121,9 @@ func (l *look) gather(ctx context.Context) (err error) {
 		f.Disk.Founded, f.Disk.IsYoung = founding.At, founding.IsYoung()
 	}
 	l.findNewSite(ctx)
+	if f.NeedsKit() {
+		f.Store.ClientURLs = slices.DeleteFunc(store.ClientURLs, address.IsLoopback)
+	}
 	f.Former, err = readFormer(l.Call)
 	if err != nil {
 		return err
