@@ -231,7 +231,7 @@ func TestRecoverSuccessorWithoutKit(t *testing.T) {
 	m1.Script(t, "cd; "+steps[0])
 	dir := strings.Fields(steps[1])[1]
 	for name := range strings.FieldsSeq(m1.Must(t, "ls", "/root/"+dir)) {
-		m.WriteFile(t, "/etc/etcd/pki/"+name, m1.ReadFile(t, "/root/"+dir+"/"+name), 0o600, "")
+		m.WriteFile(t, "/etc/etcd/pki/"+name, m1.ReadFile(t, "/root/"+dir+"/"+name), 0o600, "etcd")
 	}
 	d.recovers(m.Machine, steps[2])
 	d.wantSucceeded(after)
@@ -262,6 +262,9 @@ func TestRecoverSuccessorOfKubeadm(t *testing.T) {
 
 	n.Machines[1].PowerCut(t)
 	steps := d.refusedSteps(renamed, d.plain(renamed), &machines.Member{Machine: renamed})
+	for _, m := range []*machines.Machine{m1, renamed} { // kubeadm takes its address from the default route
+		m.Script(t, "ip route add default dev eth0")
+	}
 	const admin = "export KUBECONFIG=/etc/kubernetes/admin.conf; "
 	m1.Script(t, steps[0]+" --yes; "+admin+steps[1])
 	key := strings.Fields(m1.Script(t, admin+steps[2]))

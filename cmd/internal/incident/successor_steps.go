@@ -46,7 +46,8 @@ func (s *scene) issueByHand(m Master, move Move, st standing) Choice {
 		hint.F("on a master that has the key of etcd's CA, or with --ca-key FILE: %s",
 			hint.F("{steward tls issue --member %s --host %s --layout plain --out certs}", move.New, move.Address).
 				Elsewhere()),
-		hint.F("copy certs/%s%s from there to %[2]s on %[3]s", move.New, certnames.PlainDir, m.Host),
+		hint.F("copy certs/%s%s from there to %[2]s on %[3]s, and make etcd's user their owner", move.New,
+			certnames.PlainDir, m.Host),
 		hint.F("on %s: {steward recover --map %s --endpoints %s --cacert %s --cert %s --key %s}", m.Host,
 			move.String(), cmp.Or(endpoints, "URL"), files.Admin.CA, files.Admin.Cert, files.Admin.Key),
 	}, hint.Text{})
