@@ -216,7 +216,9 @@ var decisions = []situation{
 	},
 	{
 		name: "a resumed change needs the login again", states: oneDown, want: AskLogin,
-		differs: func(m *Master) { m.Plan, m.Login = &Plan{Kind: MemberPlan, Mine: true}, &Login{Missing: true} },
+		differs: func(m *Master) {
+			m.Plan, m.Login = &Plan{Kind: MemberPlan, Mine: true}, &Login{Missing: true}
+		},
 	},
 	{
 		name: "and so does a new daemon", states: healthy, want: AskLogin,
