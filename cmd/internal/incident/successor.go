@@ -162,7 +162,8 @@ func (s *scene) askReplaced(m Master, st standing) Choice {
 		c.Found += ", and no answer comes from " + list(labels(st.dead))
 		c.Loses = "The member that it replaces is removed, and cannot return with its data."
 	} else if len(names) != 1 {
-		if len(names) == 0 && !s.isNamedAfterMachines() { // a kit's name does not say whether its member is left
+		// A kit's name does not say whether its member is still in the cluster.
+		if len(names) == 0 && !s.isNamedAfterMachines() {
 			names = slices.Clone(s.store.KitHosts)
 		}
 		if !slices.Contains(names, m.KitName) {
