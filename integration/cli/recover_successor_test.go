@@ -269,7 +269,7 @@ func TestRecoverSuccessorOfKubeadm(t *testing.T) {
 	m1.Script(t, steps[0]+" --yes; "+admin+steps[1])
 	key := strings.Fields(m1.Script(t, admin+steps[2]))
 	join := m1.Script(t, admin+strings.Replace(steps[3], "KEY", key[len(key)-1], 1))
-	renamed.Script(t, strings.TrimSpace(join)+" --ignore-preflight-errors SystemVerification,NumCPU,"+
+	renamed.Script(t, strings.TrimSpace(join)+" --ignore-preflight-errors SystemVerification,NumCPU,ImagePull,"+
 		"FileContent--proc-sys-net-ipv4-ip_forward")
 	d.recovers(renamed, steps[5])
 	wantServing(renamed)
