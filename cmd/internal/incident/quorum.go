@@ -169,7 +169,8 @@ func (s *scene) prepareRejoin(side Side, m Master) Choice {
 	// etcd accepts no new member while another voter is down.
 	for _, v := range side.Voters {
 		answering := s.sideOf(v)
-		if v.is(m.Self) || v == s.replacedBy(m, side) || (answering != nil && answering.Cluster == side.Cluster) {
+		isReplaced := v.is(m.Self) || v == s.replacedBy(m, side)
+		if isReplaced || (answering != nil && answering.Cluster == side.Cluster) {
 			continue
 		}
 		isBroken := answering != nil || s.masterOf(v) != nil || v.Name == ""

@@ -101,8 +101,8 @@ func (s *scene) isAskedFor(p *Plan) bool {
 }
 
 // refuseOtherPoint keeps an open restore from taking the place of the person's point. Only the master that
-// has made the plan can compare a time, a file or a map. A script types the same point on every master, so the
-// others join a plan that is recent.
+// has made the plan can compare a time, a file or a map. A script types the same point on every master, so
+// the others join a plan that is recent.
 func (s *scene) refuseOtherPoint(taking []Master) (Choice, bool) {
 	p := taking[max(0, slices.IndexFunc(taking, func(m Master) bool { return m.Plan.Leads }))].Plan
 	isComparable := (p.Leads && !p.Late) || s.Revision > 0 || (s.Snapshot != "" && p.Snapshot != "")
