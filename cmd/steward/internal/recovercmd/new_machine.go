@@ -43,6 +43,15 @@ func (r *run) onlyMove() incident.Move {
 	return incident.Move{Old: m.Members[0].Old, New: m.Members[0].New, Address: m.Members[0].IP}
 }
 
+// membersIn does not count the entries of other addresses. The restore reports an invalid map.
+func membersIn(entries []string) int {
+	m, err := move.Parse(entries)
+	if err != nil {
+		return len(entries)
+	}
+	return len(m.Members)
+}
+
 // noteUnusedCard names the masters whose own settings take precedence.
 func (r *run) noteUnusedCard() {
 	var configured []string

@@ -163,7 +163,8 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 		return o.recoverPod(ctx, c, started)
 	}
 	r := &run{Call: c, options: o, person: &person{Call: c}}
-	r.wishes = incident.Wishes{Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0, MapSize: len(o.moves)}
+	r.wishes = incident.Wishes{Wiped: o.wiped, Use: o.use, Mapped: len(o.moves) > 0}
+	r.wishes.MapSize = membersIn(o.moves)
 	r.wishes.Insists = o.use != ""
 	r.wishes.Point = strings.Join(c.Repeat(&o.point.Time, &o.point.Revision, &o.point.ID, &o.file, &o.moves), " ")
 	err = r.readPoint()
