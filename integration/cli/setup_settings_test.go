@@ -68,3 +68,16 @@ func TestSetupClusterSettings(t *testing.T) {
 	wantShell(t, m1, 0, "RECOVERY CARD of cluster two", "steward setup --card")
 	wantShell(t, m1, 0, "signed by: m1", "steward backup list --cluster one")
 }
+
+// TestSetupWantsPassword has etcd 3.5 tell its status to anyone.
+func TestSetupWantsPassword(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	f := newFleetWithoutStore(t, 1, 1, machines.EtcdOptions{})
+	lab.EnableAuth(t, f.c.Client(t))
+	m, setup := f.n.Machines[0], "steward setup --yes --store /var/backups/etcd --new-identity /root/id"
+	wantShell(t, m, 1, "--user", setup)
+	wantShell(t, m, 0, "", "! test -e /etc/steward/steward.yaml -o -e /root/id")
+	m.WriteFile(t, machines.PasswordFile, lab.RootPassword, 0o600, "")
+	wantShell(t, m, 0, "so add: --user root", setup+" --user root --password-file "+machines.PasswordFile)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -126,3 +127,18 @@ type unreachable struct{ why, cause error }
 
 func (u *unreachable) Error() string   { return u.why.Error() }
 func (u *unreachable) Unwrap() []error { return []error{u.why, u.cause} }
+
+// CheckUser returns an error if the user may not take snapshots. A look does not show that, because
+// etcd tells its status to anyone. Other failures are left to the requests that follow.
+func CheckUser(ctx context.Context, a Access, v *View, id uint64) error {
+	c, err := Dial(ctx, a, v, id)
+	if err == nil {
+		defer c.Close()
+		// A hash needs the same role as a snapshot. etcd checks the role, then refuses this revision.
+		_, err = pb.NewMaintenanceClient(c).HashKV(ctx, &pb.HashKVRequest{Revision: math.MaxInt64})
+	}
+	if !endpoint.IsRefused(err) {
+		return nil
+	}
+	return a.Credentials().Explain(ctx, endpoint.Endpoint{}, err, nil)
+}

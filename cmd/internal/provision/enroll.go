@@ -30,6 +30,8 @@ type Enrollment struct {
 
 	code  *Code // set until a change of the roster is published
 	joins bool
+	// joinCommand is set while this master expects to be the first one.
+	joinCommand hint.Text
 }
 
 // LeadOptions are the choices of a master that has no join code.
@@ -49,13 +51,13 @@ type LeadOptions struct {
 func (e *Enrollment) Lead(ctx context.Context, r *repo.Repo, o LeadOptions) error {
 	stored, resumed, err := e.readOwnRoster(ctx, r, o.PendingKey)
 	switch foreign, unusable := errors.Is(err, roster.ErrForeign), errors.Is(err, roster.ErrUnusable); {
+	case errors.Is(err, roster.ErrMissing) && !o.NewCode:
+		e.joinCommand = o.JoinCommand
 	case err == nil, errors.Is(err, roster.ErrMissing), (foreign || unusable) && o.NewCode:
 	case unusable:
 		return fail.Refused(err, "find out who wrote it; to replace it, repeat this command with --new-code")
 	case foreign:
-		return fail.Refused(
-			fmt.Errorf("%s is already set up, with a join code that this master has not used", r.Store()),
-			hint.F("to join: %s; if the code is lost, add --new-code instead", o.JoinCommand))
+		return refuseSecond(r, o.JoinCommand)
 	default:
 		return err
 	}
@@ -74,6 +76,12 @@ func (e *Enrollment) Lead(ctx context.Context, r *repo.Repo, o LeadOptions) erro
 	code := NewCode()
 	e.code, e.RosterKey = &code, code.Signer().Key().String()
 	return nil
+}
+
+func refuseSecond(r *repo.Repo, joinCommand hint.Text) error {
+	return fail.Refused(
+		fmt.Errorf("%s is already set up, with a join code that this master has not used", r.Store()),
+		hint.F("to join: %s; if the code is lost, add --new-code instead", joinCommand))
 }
 
 // readOwnRoster returns the roster that this master has used. An unfinished run may have configured a new
@@ -179,6 +187,12 @@ func (e *Enrollment) Publish(ctx context.Context, r *repo.Repo) (newCode string,
 	signer, err := r.Trust().Signer()
 	if err != nil {
 		return "", err
+	}
+	if !e.joinCommand.IsZero() { // another master may have been set up during the first backup
+		_, err := roster.Read(ctx, r.Documents(), e.code.Signer().Key())
+		if errors.Is(err, roster.ErrForeign) {
+			return "", refuseSecond(r, e.joinCommand)
+		}
 	}
 	own := trust.Pin{Host: e.Host, Key: signer.Key()}
 	if e.joins {

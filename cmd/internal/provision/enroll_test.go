@@ -119,3 +119,22 @@ func TestEnrollment(t *testing.T) {
 		t.Errorf("the old code: %v", err)
 	}
 }
+
+// TestTwoFirstMasters has both find no roster. The later one must not replace that of the earlier.
+func TestTwoFirstMasters(t *testing.T) {
+	dir := t.TempDir()
+	m1, m2 := newMachine(t, "m1", dir), newMachine(t, "m2", dir)
+	for _, m := range []*Enrollment{m1, m2} {
+		must(t, lead(t, m, LeadOptions{JoinCommand: hint.F("{steward setup --join}")}))
+	}
+	code := publishNewCode(t, m1)
+	r := repoOf(t, m2)
+	if shown, err := m2.Publish(t.Context(), r); shown != "" || !strings.Contains(fail.HintOf(err), "setup --join") {
+		t.Fatalf("the second master shows the code %q: %v", shown, err)
+	}
+	m2 = nextRun(m2)
+	must(t, m2.Join(t.Context(), r, code))
+	_, err := m2.Publish(t.Context(), r)
+	must(t, err)
+	wantRoster(t, r, code, "m1 m2")
+}

@@ -176,7 +176,7 @@ func (u *setupRun) printThingsToKeep(p *term.Page) {
 		p.Line("- The join code. It is secret, stored nowhere, and shown only this once.")
 		p.Line("")
 		p.Line("On each of the other masters, run as root:")
-		p.Line("  %s", r.Join)
+		u.printJoin(p)
 		p.Line("Join code: %s", r.Code)
 		return
 	case u.options.join:
@@ -186,5 +186,13 @@ func (u *setupRun) printThingsToKeep(p *term.Page) {
 	}
 	p.Line("")
 	p.Line("To add a master, run there as root:")
-	p.Line("  %s", r.Join)
+	u.printJoin(p)
+}
+
+// printJoin names etcd's user beside the command, since the password's file is not on the other masters.
+func (u *setupRun) printJoin(p *term.Page) {
+	p.Line("  %s", u.result.Join)
+	if user := u.answers.Username; user != "" {
+		p.Line("etcd wants a password, so add: --user %s --password-file FILE", user)
+	}
 }
