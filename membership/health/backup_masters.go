@@ -137,12 +137,26 @@ func (b backupJudge) isMember(host string) bool { return hasHost(b.memberNames()
 func (b backupJudge) membersWithout(hosts []string) string {
 	names := b.memberNames()
 	if slices.ContainsFunc(hosts, b.isMember) {
-		return strings.Join(slices.DeleteFunc(names, func(n string) bool { return hasHost(hosts, n) }), ", ")
+		names = slices.DeleteFunc(names, func(n string) bool { return hasHost(hosts, n) })
+		if b.countUnnamedMasters() >= len(names) { // only some members have the names of their hosts
+			return ""
+		}
+		return strings.Join(names, ", ")
 	}
 	if len(hosts) >= len(names) {
 		return ""
 	}
 	return fmt.Sprintf("%d of %d members", len(names)-len(hosts), len(names))
+}
+
+// countUnnamedMasters counts the hosts with a node kit and a working daemon that no member is named after.
+func (b backupJudge) countUnnamedMasters() (n int) {
+	for _, d := range b.Daemons {
+		if d.Snapshots && !d.Silent(b.Read) && hasHost(b.Kits, d.Host) && !b.isMember(d.Host) {
+			n++
+		}
+	}
+	return n
 }
 
 // hasHost reports whether a name is among others, with or without its domain.

@@ -115,3 +115,15 @@ func TestLoginWithoutQuorum(t *testing.T) {
 		t.Errorf("got %s", list(got))
 	}
 }
+
+// TestSuccessorNamedAfterItsHost has a cluster whose other members are not. All three masters are set up.
+func TestSuccessorNamedAfterItsHost(t *testing.T) {
+	in := Input{Now: now, View: well(3), Backup: backedUp()}
+	in.Backup.Kits = []string{"h1", "h2", "lost", "m3"}
+	for _, host := range []string{"h1", "h2", "m3"} {
+		in.Backup.Daemons = append(in.Backup.Daemons, Daemon{Host: host, At: now, Snapshots: true})
+	}
+	if got := Judge(in); len(got) > 0 {
+		t.Error(list(got))
+	}
+}
