@@ -88,11 +88,14 @@ func TestReload(t *testing.T) {
 	})
 	d.awaitMetric(30*time.Second, "steward_repository_backups", func(v float64) bool { return v >= 3 })
 	d.awaitMetric(10*time.Second, "steward_config_reload_success", is(1))
-	d.awaitReady(10*time.Second, http.StatusOK, "ok")
 	d.awaitLog(5*time.Second, `"msg":"backup done"`)
+	s.schedule = yearly // with the other one, a backup that takes four seconds is too old
+	r.config(s)
+	d.reload(1)
+	d.awaitReady(10*time.Second, http.StatusOK, "ok")
 	got := received()
-	if n := strings.Count(got, "RELOADING=1\nMONOTONIC_USEC="); n != 10 {
-		t.Errorf("%d reloads were announced, want 10:\n%s", n, got)
+	if n := strings.Count(got, "RELOADING=1\nMONOTONIC_USEC="); n != 11 {
+		t.Errorf("%d reloads were announced, want 11:\n%s", n, got)
 	}
 	if i, j := strings.LastIndex(got, "RELOADING=1"), strings.LastIndex(got, "READY=1"); j < i {
 		t.Errorf("no READY=1 after the last reload:\n%s", got)
