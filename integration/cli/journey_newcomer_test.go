@@ -190,7 +190,8 @@ func (f *fleet) setUpAll() (card, code string) {
 	}
 	endpoint := f.s3.Endpoint + " --s3-ca-file /root/ca.pem"
 	if f.noLock {
-		endpoint = provider.Start(t, f.s3, provider.GCS()).Endpoint
+		f.front = provider.Start(t, f.s3, provider.GCS())
+		endpoint = f.front.Endpoint
 	}
 	screen := converse(t, f.n.Machines[0],
 		"steward setup --store "+f.s3.URL()+" --s3-endpoint "+endpoint,

@@ -17,6 +17,7 @@ import (
 
 	"etcd-steward/integration/lab"
 	"etcd-steward/integration/machines"
+	"etcd-steward/integration/provider"
 )
 
 // fleet is a set of real machines with systemd, steward as installed by `make install`, and a store that all
@@ -30,6 +31,7 @@ type fleet struct {
 	identity *age.X25519Identity // decrypts the backups
 	// noLock makes setUpAll use a store that ignores conditions, as Garage does.
 	noLock bool
+	front  *provider.Front
 }
 
 // newFleet boots machines. The first ones form a cluster; the others are prepared to join one.

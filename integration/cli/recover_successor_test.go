@@ -27,7 +27,7 @@ type succession struct {
 	newAddress, newName  bool
 	etcd                 packageState
 	tls, allLost, noLock bool
-	password             bool
+	password, noCAKey    bool
 }
 
 // successions have every pair of values. CI plays the first two.
@@ -65,6 +65,9 @@ func TestRecoverSuccessor(t *testing.T) {
 			if strings.Contains(screen, "Give up the keys") {
 				t.Error("an empty etcd was taken for one with keys")
 			}
+			if strings.Contains(screen, "by its old address") != (s.newAddress && !s.allLost) && screen != "" {
+				t.Error("the task for clients belongs to a new address in a running cluster")
+			}
 			d.wantSucceeded(after)
 			if i == 0 {
 				manual.Shows(t, "recover-successor", screen)
@@ -89,7 +92,7 @@ func (s succession) begin(t *testing.T) (d *desk, after, fresh []*machines.Membe
 	f.noLock = s.noLock
 	d = deskOf(f, masters)
 	for _, m := range f.c.Members {
-		if s.tls {
+		if s.tls && !s.noCAKey {
 			placeCAKey(f, m)
 			m.Script(t, "steward setup --ca-keys --yes || test $? = 3; steward backup kit")
 		}
@@ -169,6 +172,9 @@ func (d *desk) wantSucceeded(members []*machines.Member) {
 	d.wantWhole(members...)
 	d.awaitStored(last)
 	wantShell(d.t, last.Machine, 0, "", "steward backup create")
+	if out := last.Run(d.t.Context(), "steward", "health").Stdout; strings.Contains(out, "-none]") {
+		d.t.Errorf("a master lacks its daemon or its kit:\n%s", out)
+	}
 }
 
 // wantCardAsConfig has an ordinary user of the laptop read the store, whose CA only the card has.
@@ -234,6 +240,49 @@ func TestRecoverSuccessorWithoutKit(t *testing.T) {
 		m.WriteFile(t, "/etc/etcd/pki/"+name, m1.ReadFile(t, "/root/"+dir+"/"+name), 0o600, "etcd")
 	}
 	d.recovers(m.Machine, steps[2])
+	d.wantSucceeded(after)
+}
+
+// TestRecoverSuccessorWithoutCAKey types the printed steps for signing requests, and interrupts the last one.
+func TestRecoverSuccessorWithoutCAKey(t *testing.T) {
+	lab.Soak(t)
+	t.Parallel()
+	s := successions[0]
+	s.noCAKey = true
+	d, after, fresh := s.begin(t)
+	m := fresh[0]
+	printed := func(screen, command string) []string {
+		all := regexp.MustCompile("steward "+command+"[^\n;]*").FindAllString(screen, -1)
+		if all == nil {
+			t.Fatalf("no steward %s in:\n%s", command, screen)
+		}
+		return all
+	}
+	keys := fmt.Sprintf("stty cols 400; AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s ", d.s3.Access, d.s3.Secret)
+	code, screen := d.outcome(d.begins(m.Machine, "stty cols 400; steward recover --card-file "+cardFile))
+	if code != 4 || m.Exists(t, "/etc/steward/steward.yaml") || strings.Contains(screen, "audit log") {
+		t.Fatalf("exit code %d, want a refusal before any change", code)
+	}
+	_, screen = d.outcome(d.begins(m.Machine, keys+printed(screen, "restore kit --host")[0]))
+	m.WriteFile(t, "/root/ca.key", d.c.CA.KeyPEM(t), 0o600, "")
+	for _, sign := range printed(screen, "tls issue") {
+		m.Script(t, strings.Replace(sign, "CA_KEY", "/root/ca.key", 1)+" --yes")
+	}
+	m.Must(t, "rm", "/root/ca.key")
+	_, screen = d.outcome(d.begins(m.Machine, keys+printed(screen, "restore kit --signed")[0]))
+	command := printed(screen, "recover")[0]
+	first := d.begins(m.Machine, command)
+	d.attend("stewardd is being started", func() bool {
+		return strings.Contains(first.seen(), "starting stewardd") || len(first.done) > 0
+	}, first)
+	m.Must(t, "pkill", "-INT", "-f", "^steward recover")
+	d.outcome(first)
+	screen = strings.Join(strings.Fields(d.recovers(m.Machine, command)), " ")
+	for _, task := range []string{"name m3 by its old address", "old key of m3"} {
+		if !strings.Contains(screen, task) {
+			t.Errorf("the second run has no task %q", task)
+		}
+	}
 	d.wantSucceeded(after)
 }
 

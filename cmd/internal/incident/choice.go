@@ -172,6 +172,8 @@ type Choice struct {
 	Histories []History `json:"histories,omitempty"`
 	// Moves are the map that AskMap proposes, the answers to AskReplaced, or the successor of a step.
 	Moves []Move `json:"moves,omitempty"`
+	// NewAddress reports that the member of a Rejoin leaves its address, by which clients know the member.
+	NewAddress bool `json:"-"`
 	// IsSuccession reports that the person's map names a successor, and no restore.
 	IsSuccession bool `json:"-"`
 	// Clears are the hosts on which a package's etcd is set aside first.

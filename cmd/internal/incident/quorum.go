@@ -212,6 +212,7 @@ func (s *scene) rejoining(side Side, m Master) Choice {
 	}
 	if entry.Name != "" && (entry.Name != m.Self.Name || !address.Same(entry.PeerURL, peerURL)) {
 		c.Moves = []Move{{Old: entry.Name, New: m.Self.Name, Address: hostOf(peerURL)}}
+		c.NewAddress = hostOf(entry.PeerURL) != hostOf(peerURL)
 		c.Does = fmt.Sprintf("Make %s a member, with the data of %s.", m.Host, list(labels(side.Members)))
 	}
 	if d.State != NoData {

@@ -215,6 +215,9 @@ func (s *scene) lacking(side Side, missing []Member) Choice {
 		c.Next = hint.F("if etcd runs there, open the network; otherwise %s; if a machine is lost for good: "+
 			"{steward recover --gone %s}", c.Next, joinFlag(names))
 	}
+	if len(s.store.KitHosts) > 0 && !s.Restored && !slices.ContainsFunc(missing, s.isAlive) {
+		c.Found += " To replace a dead master, type this command on the new machine, with --card-file."
+	}
 	// A master that has taken part in the restore is restarting its kubelet.
 	if s.Restored && slices.ContainsFunc(missing, func(m Member) bool { return has(side.Voters, m) }) {
 		c.Patience = restartTime

@@ -102,7 +102,7 @@ func (k *RestoredKit) resolveRemoved(ctx context.Context, n *Node, unresolved er
 	from := cmp.Or(n.Kit.Host, entry.Old)
 	_, content, err := readKit(ctx, kits.Of(k.repo.Documents()), from, "", k.identities)
 	if err != nil {
-		return "", err
+		return "", nil //nolint:nilerr // another host's kit may have the member; loadKit reports this one's error
 	}
 	if entry.Old == entry.New && from == n.Hostname && checkKitAddress(content) == nil { // nothing has moved
 		k.Map = nil

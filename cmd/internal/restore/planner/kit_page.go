@@ -188,7 +188,11 @@ func (n *Node) AfterKit(ctx context.Context, moved *move.Map) (lines []string) {
 	add := func(text string, command hint.Text) { lines = append(lines, text, "  "+command.String()) }
 	m := n.Machine()
 	if m.Controller() != nil || n.Kit.OthersStay {
-		add("next, unless you are following its steps already:", hint.F("{steward recover %s}", n.Hints.Reading))
+		flags := n.Hints.Reading
+		if n.Kit.OthersStay && moved != nil { // the map says whose place this machine takes
+			flags = slices.Concat(flagWords("--map", n.Kit.Map...), flags)
+		}
+		add("next, unless you are following its steps already:", hint.F("{steward recover %s}", flags))
 		return lines
 	}
 	if m.Owner != nil {

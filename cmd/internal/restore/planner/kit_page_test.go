@@ -1,12 +1,14 @@
 package planner
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"etcd-steward/backup/kit"
 	"etcd-steward/backup/repo/kits"
 	"etcd-steward/backup/repo/repotest"
 	"etcd-steward/internal/host"
@@ -73,5 +75,18 @@ func TestAfterKitOnK3s(t *testing.T) {
 	next := strings.Join(n.AfterKit(t.Context(), nil), "\n")
 	if !strings.Contains(next, "steward backup export --to-revision newest "+flags+" --to ") {
 		t.Errorf("got %s", next)
+	}
+}
+
+func TestKitNeedsItsEtcdProgram(t *testing.T) {
+	root := t.TempDir()
+	n := &Node{Machine: func() *host.Machine { return host.Detect(root) }}
+	k := &kit.Kit{Entries: []kit.Entry{{Data: []byte("[Service]\nExecStart=/opt/etcd --name m1\n")}}}
+	if err := n.CheckEtcdProgram(k); err == nil || !strings.Contains(err.Error(), "starts /opt/etcd") {
+		t.Errorf("without the program: %v", err)
+	}
+	err := errors.Join(os.Mkdir(root+"/opt", 0o755), os.WriteFile(root+"/opt/etcd", nil, 0o600))
+	if err = errors.Join(err, n.CheckEtcdProgram(k)); err != nil {
+		t.Errorf("with the program: %v", err)
 	}
 }

@@ -13,6 +13,9 @@ func needSigningKey(ctx context.Context, s *Session, r *repo.Repo) error {
 	if _, err := r.Trust().Signer(); err != nil || before != "" {
 		return err
 	}
+	if s.Parent != nil { // steward recover gives the key to stewardd, and has the key listed
+		return nil
+	}
 	catalog, err := repo.BackupCatalog(ctx, r)
 	if err == nil && len(catalog.Backups()) > 0 {
 		s.Note("warning: new signing key for a repository that has backups: %s", s.Config.Trust.KeyFile)

@@ -39,6 +39,9 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 		}
 		r.report.leave(out.Left)
 		r.report.leave(out.Unprotected)
+		if out.Replaces != "" { // also from a run that was interrupted
+			r.report.noteNewHost(m.name, out.Replaces)
+		}
 	}
 	if r.unverified != nil { // the next run checks again
 		on = on[1:]
@@ -95,10 +98,13 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	if m.manner.Brief {
 		r.Note("%s: starting stewardd", m.name)
 	}
-	out, err := m.Do(ctx, task(t), secrets, ignorePlan)
+	step := task(t)
 	if m.facts.Unfinished.NeedsCode {
-		r.report.NewHosts = append(r.report.NewHosts, m.name)
-		r.report.lostHosts = append(r.report.lostHosts, cmp.Or(out.Replaces, r.wishes.Move.Old, m.name))
+		step.Replaces = cmp.Or(r.wishes.Move.Old, m.name)
+	}
+	out, err := m.Do(ctx, step, secrets, ignorePlan)
+	if step.Replaces != "" {
+		r.report.noteNewHost(m.name, cmp.Or(out.Replaces, step.Replaces))
 	}
 	if out.JoinCode != "" {
 		r.secrets.joinCode = out.JoinCode

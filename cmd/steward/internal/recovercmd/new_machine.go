@@ -10,6 +10,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/internal/config"
+	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/input"
 	"etcd-steward/internal/term"
@@ -123,8 +124,25 @@ func (r *run) checkNewMachine(ctx context.Context, c incident.Choice) (noKit boo
 	case i >= 0:
 		step.KitFlags = append(step.KitFlags, r.pointFlags[i:i+2]...)
 	}
-	out, err := r.withKit(ctx, step, r.named(c.On)[0])
+	m := r.named(c.On)[0]
+	out, err := r.withKit(ctx, step, m)
+	if advice := fail.AdviceOf(err); m.facts.CardUnwritten && !advice.IsZero() {
+		err = fail.Hint(err, advice.Map(r.withCard))
+	}
 	return out.NoKit, err
+}
+
+// withCard lets a hint's `restore kit` find the store from a machine that has no configuration yet.
+func (r *run) withCard(next hint.Command) hint.Command {
+	card := "CARD"
+	info, err := os.Stat(r.options.cardFile)
+	if err == nil && info.Mode().IsRegular() && len(r.options.hosts) == 0 {
+		card = r.options.cardFile
+	}
+	if next.Is("restore kit") {
+		next.Words = append(next.Words, "--config", card)
+	}
+	return next
 }
 
 // prepareMachines writes the card and stops a package's etcd, where a step needs that.
@@ -133,10 +151,14 @@ func (r *run) prepareMachines(ctx context.Context, c incident.Choice) error {
 	if c.Action.Weight() == incident.Restore.Weight() {
 		on = r.masters
 	}
-	isWritten := func(m *master) bool { return !m.facts.CardUnwritten }
+	needsNone := func(m *master) bool {
+		gone := r.wishes.Gone
+		isGone := slices.Contains(gone, m.name) || slices.Contains(gone, m.facts.Self.Label())
+		return !m.facts.CardUnwritten || (isGone && !slices.Contains(c.On, m.name))
+	}
 	isRepair := c.Action.Weight() == incident.Start.Weight()
 	if !isRepair || c.Action == incident.RestoreKit || c.Action == incident.Finish {
-		if err := r.writeCard(ctx, slices.DeleteFunc(slices.Clone(on), isWritten)); err != nil {
+		if err := r.writeCard(ctx, slices.DeleteFunc(slices.Clone(on), needsNone)); err != nil {
 			return err
 		}
 	}
@@ -153,10 +175,18 @@ func (r *run) writeCard(ctx context.Context, on []*master) (err error) {
 	return nil
 }
 
-// leaveClients adds the task that follows from a member's new address.
-func (rep *report) leaveClients(c incident.Choice) {
-	for _, m := range c.Moves {
-		rep.leave(hint.F("[ ] Clients that name %s by its old address need %s, as in --etcd-servers, DNS or a load "+
-			"balancer.\n", m.Old, m.Address).String())
+// clientsTask returns the task that follows from a member's new address; "" if the address stays.
+func clientsTask(c incident.Choice) string {
+	if !c.NewAddress {
+		return ""
+	}
+	return hint.F("[ ] Clients that name %s by its old address need %s, as in --etcd-servers, DNS or a load "+
+		"balancer.\n", c.Moves[0].Old, c.Moves[0].Address).String()
+}
+
+// noteNewHost records that a host has got a signing key, and that the key of a lost host is still trusted.
+func (rep *report) noteNewHost(host, lost string) {
+	if !slices.Contains(rep.NewHosts, host) {
+		rep.NewHosts, rep.lostHosts = append(rep.NewHosts, host), append(rep.lostHosts, lost)
 	}
 }

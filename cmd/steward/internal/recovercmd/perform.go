@@ -19,7 +19,7 @@ import (
 func (r *run) perform(ctx context.Context, c incident.Choice) error {
 	step := local.Step{
 		Order: c.Order, Agreed: !r.asksItself(c), Point: r.wishes.Point, PointFlags: r.pointFlags,
-		KitFlags: r.kitFlags(c), File: r.options.file,
+		KitFlags: r.kitFlags(c), File: r.options.file, Leave: clientsTask(c),
 	}
 	on := r.named(c.On)
 	r.mayBeStopped = r.mayBeStopped || c.Action == incident.Stop
@@ -34,11 +34,7 @@ func (r *run) perform(ctx context.Context, c incident.Choice) error {
 		_, err := r.withKit(ctx, step, on[0])
 		return err
 	}
-	err := r.onAll(ctx, step, on)
-	if err == nil && c.Action == incident.Rejoin {
-		r.report.leaveClients(c)
-	}
-	return err
+	return r.onAll(ctx, step, on)
 }
 
 func ignorePlan(command.OpenPlan) {}

@@ -179,7 +179,14 @@ func (o *options) run(ctx context.Context, c *command.Call) error {
 	if err != nil {
 		return err
 	}
-	return r.makeWhole(ctx)
+	err = r.makeWhole(ctx)
+	for _, m := range r.masters {
+		if m.Worker == &o.here && m.lent.Keys.ID != "" {
+			kept := local.KeepKeys(m.lent.Keys)
+			err = cmp.Or(err, kept)
+		}
+	}
+	return err
 }
 
 // readPoint sets the flags of `restore plan`. A time is fixed here, since a master may be in another zone.

@@ -224,6 +224,7 @@ func (rep *report) printLeft(p *term.Page) {
 			strings.Join(rep.lostHosts, ", "))
 		p.Line("      %s", hint.F("{steward backup trust list}").Elsewhere())
 		p.Line("      %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())
+		p.Line("    Then put the trust.operators that it prints on every master, or they ignore it.")
 	}
 }
 

@@ -49,15 +49,15 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 	case Restart:
 		return Outcome{}, j.restart(ctx)
 	case Enroll, NewCode:
-		out, err := j.enroll(ctx)
-		out.Replaces = planner.KitHost(j.Call.StateDir())
-		return out, err
+		return j.enrollSuccessor(ctx)
 	case Verify:
 		return j.verify(ctx)
 	case CheckControlPlane:
 		return Outcome{Programs: j.lookAtPrograms(ctx)}, ctx.Err()
 	case HandOver:
-		return j.handOver(ctx)
+		out, err := j.handOver(ctx)
+		out.Replaces, _ = marksOf(j.Call).read(lostMark)
+		return out, err
 	case ForgetMark:
 		return Outcome{}, marksOf(j.Call).forget()
 	}
@@ -222,7 +222,8 @@ func (j *job) handOver(ctx context.Context) (Outcome, error) {
 	for _, dir := range old {
 		page.Line("      %s", hint.F("{rm -r %s}", dir))
 	}
-	return Outcome{Left: page.String(), Unprotected: unprotected.String()}, nil
+	left, _ = marksOf(j.Call).read(taskMark)
+	return Outcome{Left: left + page.String(), Unprotected: unprotected.String()}, nil
 }
 
 // setAside returns the renamed data directories of a master that has joined. Those of a restore are on the

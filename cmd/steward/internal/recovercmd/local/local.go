@@ -78,6 +78,10 @@ type Step struct {
 	HasMoved bool `json:"has_moved,omitempty"`
 	// KitOf is the host whose node kit [LendKit] opens.
 	KitOf string `json:"kit_of,omitempty"`
+	// Leave is a task that follows from the step. The master keeps the task until [HandOver].
+	Leave string `json:"leave,omitempty"`
+	// Replaces tells [Enroll] which host's signing key is lost, unless a node kit names that host.
+	Replaces string `json:"replaces,omitempty"`
 }
 
 // A Manner is how all steps of a run are taken.
@@ -134,7 +138,7 @@ type Outcome struct {
 	Checked string `json:"checked,omitempty"`
 	// Programs are the result of [CheckControlPlane].
 	Programs []controlplane.Program `json:"programs,omitempty"`
-	// Replaces is the host whose node kit this machine has got.
+	// Replaces is the lost host whose signing key is still trusted.
 	Replaces string `json:"replaces,omitempty"`
 }
 
@@ -263,6 +267,9 @@ func export(s Secrets) (err error) {
 	}
 	return err
 }
+
+// KeepKeys leaves S3 keys in the environment, for the audit entry that is written when the command has ended.
+func KeepKeys(keys provision.Keys) error { return export(Secrets{Keys: keys}) }
 
 // loginVariable is etcdctl's, which steward reads too.
 const loginVariable = "ETCDCTL_USER"

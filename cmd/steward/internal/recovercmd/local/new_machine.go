@@ -1,10 +1,12 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
 	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/hint"
@@ -60,4 +62,18 @@ func printProtections(page *term.Page, cfg *config.Config, host string, members 
 		page.Line("[ ] %s does not heal itself. To turn that on, type there:", host)
 		page.Line("      %s", hint.F("{steward setup --heal}").Elsewhere())
 	}
+}
+
+// enrollSuccessor is enroll with a mark of the lost host, which a later run could not tell.
+func (j *job) enrollSuccessor(ctx context.Context) (Outcome, error) {
+	if j.Replaces == "" {
+		return j.enroll(ctx)
+	}
+	lost := cmp.Or(planner.KitHost(j.Call.StateDir()), j.Replaces)
+	if err := marksOf(j.Call).write(lostMark, lost); err != nil {
+		return Outcome{}, err
+	}
+	out, err := j.enroll(ctx)
+	out.Replaces = lost
+	return out, err
 }

@@ -136,6 +136,9 @@ func (j *job) comeBack(ctx context.Context) error {
 		by = j.Plan
 	}
 	err := errors.Join(j.noteEmpty(), marksOf(j.Call).noteChange(by))
+	if err == nil && j.Leave != "" {
+		err = marksOf(j.Call).write(taskMark, j.Leave)
+	}
 	if err != nil {
 		return err
 	}
