@@ -239,7 +239,9 @@ func TestRecoverSuccessorWithoutKit(t *testing.T) {
 	for name := range strings.FieldsSeq(m1.Must(t, "ls", "/root/"+dir)) {
 		m.WriteFile(t, "/etc/etcd/pki/"+name, m1.ReadFile(t, "/root/"+dir+"/"+name), 0o600, "etcd")
 	}
-	d.recovers(m.Machine, steps[2])
+	if !strings.Contains(d.recovers(m.Machine, steps[2]), " m3. Type this") {
+		t.Error("no task names the lost host, which the roster has")
+	}
 	d.wantSucceeded(after)
 }
 
@@ -271,16 +273,17 @@ func TestRecoverSuccessorWithoutCAKey(t *testing.T) {
 	m.Must(t, "rm", "/root/ca.key")
 	_, screen = d.outcome(d.begins(m.Machine, keys+printed(screen, "restore kit --signed")[0]))
 	command := printed(screen, "recover")[0]
-	first := d.begins(m.Machine, command)
-	d.attend("stewardd is being started", func() bool {
-		return strings.Contains(first.seen(), "starting stewardd") || len(first.done) > 0
-	}, first)
-	m.Must(t, "pkill", "-INT", "-f", "^steward recover")
-	d.outcome(first)
+	for _, moment := range []string{"waiting for the learner", "starting stewardd"} {
+		run := d.begins(m.Machine, command)
+		isReached := func() bool { return strings.Contains(run.seen(), moment) || len(run.done) > 0 }
+		d.attend(moment, isReached, run)
+		m.Must(t, "pkill", "-INT", "-f", "^steward recover")
+		d.outcome(run)
+	}
 	screen = strings.Join(strings.Fields(d.recovers(m.Machine, command)), " ")
-	for _, task := range []string{"name m3 by its old address", "old key of m3"} {
+	for _, task := range []string{"name m3 by its old address", "old key of m3", "default.bak-"} {
 		if !strings.Contains(screen, task) {
-			t.Errorf("the second run has no task %q", task)
+			t.Errorf("the last run has no task %q", task)
 		}
 	}
 	d.wantSucceeded(after)

@@ -140,7 +140,7 @@ func (k *RestoredKit) CheckSigned() error {
 		return nil
 	}
 	return fail.Refused(
-		fmt.Errorf("%s needs a new certificate, and the kit lacks its authority's key", strings.Join(files, ", ")),
+		fmt.Errorf("the kit lacks the authority's key for a new certificate in %s", strings.Join(files, ", ")),
 		hint.F("add --ca-key FILE; or, to sign it elsewhere, first: {steward restore kit %s}", k.args))
 }
 

@@ -39,7 +39,7 @@ func (r *run) finish(ctx context.Context, on []*master) error {
 		}
 		r.report.leave(out.Left)
 		r.report.leave(out.Unprotected)
-		if out.Replaces != "" { // also from a run that was interrupted
+		if out.IsNewHost { // also from a run that was interrupted
 			r.report.noteNewHost(m.name, out.Replaces)
 		}
 	}
@@ -104,7 +104,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 	}
 	out, err := m.Do(ctx, step, secrets, ignorePlan)
 	if step.Replaces != "" {
-		r.report.noteNewHost(m.name, cmp.Or(out.Replaces, step.Replaces))
+		r.report.noteNewHost(m.name, out.Replaces)
 	}
 	if out.JoinCode != "" {
 		r.secrets.joinCode = out.JoinCode

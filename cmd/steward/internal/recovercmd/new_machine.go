@@ -184,7 +184,7 @@ func clientsTask(c incident.Choice) string {
 		"balancer.\n", c.Moves[0].Old, c.Moves[0].Address).String()
 }
 
-// noteNewHost records that a host has got a signing key, and that the key of a lost host is still trusted.
+// noteNewHost records that a host has got a signing key, in place of a lost host; "" if unknown.
 func (rep *report) noteNewHost(host, lost string) {
 	if !slices.Contains(rep.NewHosts, host) {
 		rep.NewHosts, rep.lostHosts = append(rep.NewHosts, host), append(rep.lostHosts, lost)

@@ -219,9 +219,12 @@ func (rep *report) printLeft(p *term.Page) {
 		}
 	}
 	if len(rep.NewHosts) > 0 {
+		lost := strings.Join(rep.lostHosts, ", ")
+		if slices.Contains(rep.lostHosts, "") {
+			lost = "each lost master"
+		}
 		p.Line("[ ] The lost machines' signing keys are still trusted. Revoke the old key of")
-		p.Line("    %s. Type this on your own machine, with --config and the card:",
-			strings.Join(rep.lostHosts, ", "))
+		p.Line("    %s. Type this on your own machine, with --config and the card:", lost)
 		p.Line("      %s", hint.F("{steward backup trust list}").Elsewhere())
 		p.Line("      %s", hint.F("{steward backup trust revoke HOST KEY}").Elsewhere())
 		p.Line("    Then put the trust.operators that it prints on every master, or they ignore it.")

@@ -28,3 +28,14 @@ func TestLeftCommandsStayWhole(t *testing.T) {
 		t.Errorf("want a folded task and a whole command, got:\n%s", text)
 	}
 }
+
+// TestRevokeNamesNoNewHost has a machine that was added. Its only key is the one that it uses.
+func TestRevokeNamesNoNewHost(t *testing.T) {
+	var p term.Page
+	var rep report
+	rep.noteNewHost("m5", "")
+	rep.printLeft(&p)
+	if text := p.String(); strings.Contains(text, "m5") || !strings.Contains(text, "each lost master") {
+		t.Error(text)
+	}
+}

@@ -56,7 +56,7 @@ func (j *job) doTask(ctx context.Context) (Outcome, error) {
 		return Outcome{Programs: j.lookAtPrograms(ctx)}, ctx.Err()
 	case HandOver:
 		out, err := j.handOver(ctx)
-		out.Replaces, _ = marksOf(j.Call).read(lostMark)
+		out.Replaces, out.IsNewHost = marksOf(j.Call).read(lostMark)
 		return out, err
 	case ForgetMark:
 		return Outcome{}, marksOf(j.Call).forget()

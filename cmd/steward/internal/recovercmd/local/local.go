@@ -138,8 +138,9 @@ type Outcome struct {
 	Checked string `json:"checked,omitempty"`
 	// Programs are the result of [CheckControlPlane].
 	Programs []controlplane.Program `json:"programs,omitempty"`
-	// Replaces is the lost host whose signing key is still trusted.
-	Replaces string `json:"replaces,omitempty"`
+	// IsNewHost reports a new signing key. Replaces is the lost host whose key is still trusted, if known.
+	IsNewHost bool   `json:"new_host,omitempty"`
+	Replaces  string `json:"replaces,omitempty"`
 }
 
 // Session reads the configuration afresh, since the last step may have changed it.

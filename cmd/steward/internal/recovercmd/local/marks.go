@@ -28,7 +28,7 @@ const (
 	emptyMark   = "empty"   // empty; the machine had no member
 	addressMark = "address" // a newAddress
 	taskMark    = "task"    // the [Step.Leave] of the change
-	lostMark    = "lost"    // the host whose signing key this machine's has replaced
+	lostMark    = "lost"    // the host whose signing key this machine's has replaced; empty if unknown
 
 	maxMark = 64 << 10
 	// markAge ends the aftermath of an incident. A later run must not restart a kubelet for it.

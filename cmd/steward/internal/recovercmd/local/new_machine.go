@@ -1,10 +1,12 @@
 package local
 
 import (
-	"cmp"
 	"context"
+	"slices"
 	"strings"
 
+	"etcd-steward/backup/repo/roster"
+	"etcd-steward/backup/trust"
 	"etcd-steward/cmd/internal/incident"
 	"etcd-steward/cmd/internal/restore/planner"
 	"etcd-steward/cmd/steward/internal/command"
@@ -69,11 +71,44 @@ func (j *job) enrollSuccessor(ctx context.Context) (Outcome, error) {
 	if j.Replaces == "" {
 		return j.enroll(ctx)
 	}
-	lost := cmp.Or(planner.KitHost(j.Call.StateDir()), j.Replaces)
+	lost, isMarked := marksOf(j.Call).read(lostMark)
+	if !isMarked {
+		lost = j.lostHost(ctx)
+	}
 	if err := marksOf(j.Call).write(lostMark, lost); err != nil {
 		return Outcome{}, err
 	}
 	out, err := j.enroll(ctx)
-	out.Replaces = lost
+	out.IsNewHost, out.Replaces = true, lost
 	return out, err
+}
+
+// lostHost returns "" unless the roster has that host. A member's name need not be its host's, and a machine
+// that is added replaces nobody.
+func (j *job) lostHost(ctx context.Context) string {
+	if host := planner.KitHost(j.Call.StateDir()); host != "" {
+		return host
+	}
+	var pins []trust.Pin
+	// Before setup, the machine has no S3 keys of its own. Without a roster, the task names no host.
+	_ = using(Secrets{Keys: j.secrets.DaemonKeys}, func() (err error) {
+		pins, err = j.rosterHosts(ctx)
+		return err
+	})
+	if !slices.ContainsFunc(pins, func(pin trust.Pin) bool { return pin.Host == j.Replaces }) {
+		return ""
+	}
+	return j.Replaces
+}
+
+func (j *job) rosterHosts(ctx context.Context) ([]trust.Pin, error) {
+	s, err := j.Session()
+	if err != nil {
+		return nil, err
+	}
+	r, err := s.Silent().Repository(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return roster.Hosts(ctx, r.Documents())
 }

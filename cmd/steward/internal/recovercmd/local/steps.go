@@ -129,8 +129,10 @@ func (j *job) renew(ctx context.Context) error {
 // comeBack takes a step after which this machine's kubelet and daemon need attention.
 func (j *job) comeBack(ctx context.Context) error {
 	by := byOther
+	before, _ := marksOf(j.Call).read(changedMark)
+	resumesRejoin := j.Action == incident.Resume && before == byRejoin
 	switch {
-	case j.Action == incident.Rejoin, j.Action == incident.StartAdded:
+	case j.Action == incident.Rejoin, j.Action == incident.StartAdded, resumesRejoin:
 		by = byRejoin
 	case j.Action == incident.Continue && j.Plan != "":
 		by = j.Plan
