@@ -48,7 +48,8 @@ func (a Access) Explain(ctx context.Context, e Endpoint, err, cause error) error
 				"--user root --password-file FILE")
 	case errors.Is(err, rpctypes.ErrUserNotFound):
 		return fail.Hint(errors.New("the common name of the client certificate is not a user of the cluster"),
-			"pass --user with a user that has the role root, or a certificate whose common name is one")
+			"pass --user with a user that has the role root, and --password-file; "+
+				"or a certificate whose common name is such a user")
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return fail.Hint(fmt.Errorf("permission denied: %s lacks the role root", a.DescribeUser()), AdviceOnUser)
 	case ctx.Err() != nil:

@@ -280,8 +280,9 @@ func (s *signers) change(ctx context.Context, replaceList bool,
 	s.Note("%s", done)
 	known := func(line string) bool { return strings.HasSuffix(line, key.Key().String()) }
 	if !slices.ContainsFunc(s.Config.Trust.Operators, known) {
-		s.Note("other machines accept this list once their %s has:", config.DefaultPath)
-		s.Note("trust: {operators: [%q]}", trust.Pin{Host: operatorName(), Key: key.Key()})
+		s.Note("other machines accept this list once the section trust of their %s has:", config.DefaultPath)
+		s.Note("  operators: [%q]", trust.Pin{Host: operatorName(), Key: key.Key()})
+		s.Note("then save the recovery card again, since the old one ignores the list")
 	}
 	return nil
 }

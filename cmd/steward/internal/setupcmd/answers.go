@@ -129,8 +129,10 @@ func (u *setupRun) findEtcd(ctx context.Context) error {
 		return fail.Hint(err, hint.F("start etcd, or name it with --endpoints, --cacert, --cert and --key; "+
 			"on an empty master, instead: %s", hint.F("{steward recover --card-file FILE}").Elsewhere()))
 	}
-	if err := probe.CheckUser(ctx, etcd.Access, view, members[0].MemberID); err != nil {
-		return err
+	if !u.service.Active { // a daemon that runs may have a login that this command lacks
+		if err := probe.CheckUser(ctx, etcd.Access, view, members[0].MemberID); err != nil {
+			return err
+		}
 	}
 	u.etcd = lineage.ClusterOf(members[0], 0, command.Hostname())
 	u.Note("etcd %s at %s: cluster %s, %s", members[0].Version, strings.Join(cl.Endpoints, ", "),
