@@ -168,3 +168,14 @@ func TestSuccessorLimits(t *testing.T) {
 		}
 	}
 }
+
+// TestSurvivorNamesTheSuccessor types the command on a master that still runs, as people do first.
+func TestSurvivorNamesTheSuccessor(t *testing.T) {
+	t.Parallel()
+	w := newWorld(running, running, dead)
+	m := Master{Host: "m1", Self: w.voters[0], Disk: Disk{State: InUse}, Sides: w.sides(), Store: w.store()}
+	m.PlanStatus, m.Store.KitHosts = none, []string{"m1", "m2", "m3"}
+	if got := Choose([]Master{m}, Wishes{}); !strings.Contains(got.Found, "on the new machine, with --card-file") {
+		t.Errorf("got %s: %s", got.Action, got.Found)
+	}
+}
