@@ -172,10 +172,22 @@ func TestSuccessorLimits(t *testing.T) {
 // TestSurvivorNamesTheSuccessor types the command on a master that still runs, as people do first.
 func TestSurvivorNamesTheSuccessor(t *testing.T) {
 	t.Parallel()
-	w := newWorld(running, running, dead)
-	m := Master{Host: "m1", Self: w.voters[0], Disk: Disk{State: InUse}, Sides: w.sides(), Store: w.store()}
-	m.PlanStatus, m.Store.KitHosts = none, []string{"m1", "m2", "m3"}
-	if got := Choose([]Master{m}, Wishes{}); !strings.Contains(got.Found, "on the new machine, with --card-file") {
-		t.Errorf("got %s: %s", got.Action, got.Found)
+	removed := Wishes{Gone: []string{"m3"}, Tried: []Attempt{{Remove, "m1"}}}
+	for name, c := range map[string]struct {
+		world    *world
+		wishes   Wishes
+		wantHint bool
+	}{
+		"a master is dead":      {newWorld(running, running, dead), Wishes{}, true},
+		"--gone has removed it": {newWorld(running, running), removed, true},
+		"no master is missing":  {newWorld(running, running), Wishes{}, false},
+	} {
+		w := c.world
+		m := Master{Host: "m1", Self: w.voters[0], Disk: Disk{State: InUse}, Sides: w.sides(), Store: w.store()}
+		m.PlanStatus, m.Store.KitHosts = none, []string{"m1", "m2", "m3"}
+		got := Choose([]Master{m}, c.wishes)
+		if strings.Contains(got.Found, "on the new machine, with --card-file") != c.wantHint {
+			t.Errorf("%s: got %s: %s", name, got.Action, got.Found)
+		}
 	}
 }

@@ -83,7 +83,18 @@ func (s *scene) describeWhole(side Side) string {
 	if len(outside) > 0 {
 		text += " It has no member on " + list(hosts(outside)) + "."
 	}
+	if len(s.Gone) > 0 && slices.ContainsFunc(s.Tried, func(a Attempt) bool { return a.Action == Remove }) {
+		text += s.describeSuccession()
+	}
 	return text + s.describeRemoved(side) + s.describeUnread()
+}
+
+// describeSuccession returns "" without node kits, since a new machine then needs more than the card.
+func (s *scene) describeSuccession() string {
+	if len(s.store.KitHosts) == 0 {
+		return ""
+	}
+	return " To replace a dead master, type steward recover on the new machine, with --card-file."
 }
 
 // describeRemoved names the peers in the settings of a single voter, which force-new-cluster leaves behind.
@@ -215,8 +226,8 @@ func (s *scene) lacking(side Side, missing []Member) Choice {
 		c.Next = hint.F("if etcd runs there, open the network; otherwise %s; if a machine is lost for good: "+
 			"{steward recover --gone %s}", c.Next, joinFlag(names))
 	}
-	if len(s.store.KitHosts) > 0 && !s.Restored && !slices.ContainsFunc(missing, s.isAlive) {
-		c.Found += " To replace a dead master, type this command on the new machine, with --card-file."
+	if !s.Restored && !slices.ContainsFunc(missing, s.isAlive) {
+		c.Found += s.describeSuccession()
 	}
 	// A master that has taken part in the restore is restarting its kubelet.
 	if s.Restored && slices.ContainsFunc(missing, func(m Member) bool { return has(side.Voters, m) }) {
