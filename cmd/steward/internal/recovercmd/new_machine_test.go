@@ -1,11 +1,49 @@
 package recovercmd
 
-import "testing"
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"etcd-steward/cmd/internal/incident"
+	"etcd-steward/cmd/steward/internal/command"
+	"etcd-steward/cmd/steward/internal/recovercmd/local"
+	"etcd-steward/cmd/steward/internal/recovercmd/remote"
+)
 
 // A store without a lock restores one member, whatever further addresses its map has.
 func TestMembersIn(t *testing.T) {
 	t.Parallel()
 	if n := membersIn([]string{"m1=n1@10.1.0.11", "10.0.0.100=10.1.0.100"}); n != 1 {
 		t.Errorf("got %d members, want 1", n)
+	}
+}
+
+type recordingWorker struct {
+	remote.Worker
+	actions []incident.Action
+}
+
+func (w *recordingWorker) Do(_ context.Context, step local.Step, _ local.Secrets, _ func(command.OpenPlan),
+) (local.Outcome, error) {
+	w.actions = append(w.actions, step.Action)
+	return local.Outcome{}, nil
+}
+
+// A master in --gone takes no part in the restore, so nothing may be installed there.
+func TestGoneMasterGetsNoCard(t *testing.T) {
+	t.Parallel()
+	staying, gone := &recordingWorker{}, &recordingWorker{}
+	unconfigured := incident.Master{CardUnwritten: true}
+	r := &run{wishes: incident.Wishes{Gone: []string{"m2"}}, masters: []*master{
+		{Worker: staying, name: "m1", facts: unconfigured},
+		{Worker: gone, name: "m2", facts: unconfigured},
+	}}
+	restore := incident.Choice{Order: incident.Order{Action: incident.Restore}, On: []string{"m1"}}
+	if err := r.prepareMachines(t.Context(), restore); err != nil {
+		t.Fatal(err)
+	}
+	if !slices.Equal(staying.actions, []incident.Action{incident.ApplyCard}) || len(gone.actions) > 0 {
+		t.Errorf("m1 got %v and m2 got %v, want the card on m1 alone", staying.actions, gone.actions)
 	}
 }
