@@ -133,7 +133,7 @@ func (u *unreachable) Unwrap() []error { return []error{u.why, u.cause} }
 func CheckUser(ctx context.Context, a Access, v *View, id uint64) error {
 	c, err := Dial(ctx, a, v, id)
 	if err == nil {
-		defer c.Close()
+		defer func() { _ = c.Close() }()
 		// A hash needs the same role as a snapshot. etcd checks the role, then refuses this revision.
 		_, err = pb.NewMaintenanceClient(c).HashKV(ctx, &pb.HashKVRequest{Revision: math.MaxInt64})
 	}
