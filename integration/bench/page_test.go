@@ -53,14 +53,15 @@ func TestRunReplacesItsResult(t *testing.T) {
 	if err := os.CopyFS(dir, os.DirFS(referenceDir())); err != nil {
 		t.Fatal(err)
 	}
-	want := strings.Replace(forge.Must(render(dir)), forge.Must(readResults(dir))["replace"].table(),
-		"| Figure | Measured |\n|---|---|\n| slow | 2.0 s |\n| counted | 3 |\n\n"+
+	shown := forge.Must(forge.Must(readResults(dir))["replace"].selected("on a wiped member; the same against"))
+	want := strings.Replace(forge.Must(render(dir)), shown.table(),
+		"| Figure | Measured |\n|---|---|\n| on a wiped member | 2.0 s |\n| the same against | 3 |\n\n"+
 			"`make bench`, on 2027-01-02 (one core).\n", 1)
 	if err := keepResult(dir, "replace", result{
 		Command: "make bench", Commit: "abc1234", Date: "2027-01-02", Hardware: "one core",
 		Rows: []row{
-			figure{what: "slow", target: "≤ 1 s", value: 2, format: "%.1f s"}.row(),
-			figure{what: "counted", target: "none", value: 3, format: "%.0f"}.row(),
+			figure{what: "on a wiped member", target: "≤ 1 s", value: 2, format: "%.1f s"}.row(),
+			figure{what: "the same against", target: "none", value: 3, format: "%.0f"}.row(),
 		},
 	}); err != nil {
 		t.Fatal(err)
