@@ -54,6 +54,13 @@ func TestRecoverWithinQuota(t *testing.T) {
 	if alarms := forge.Must(d.c.Client(t).AlarmList(t.Context())).Alarms; len(alarms) > 0 {
 		t.Errorf("etcd has the alarms %v", alarms)
 	}
+
+	// The store had no roster, so the masters have competed for the first one. Only one code may be shown.
+	for _, m := range d.n.Machines {
+		if code, _ := d.outcome(d.begins(m, "steward setup --join")); code != 0 && code != 3 {
+			t.Errorf("%s cannot join with the new code: exit code %d", m.Name, code)
+		}
+	}
 }
 
 // loseAllAfter makes a generated repository the past of the masters, and empties their data directories.

@@ -15,6 +15,10 @@ import (
 	"etcd-steward/internal/hint"
 )
 
+// ErrSetUpMeanwhile means that another master has stored the first roster while this one was set up. This
+// master's daemon already runs.
+var ErrSetUpMeanwhile = errors.New("another master has finished its setup first")
+
 // An Enrollment puts one machine on the roster of a repository. Lead or Join decides what must change, and
 // only Publish writes to the store.
 type Enrollment struct {
@@ -191,7 +195,7 @@ func (e *Enrollment) Publish(ctx context.Context, r *repo.Repo) (newCode string,
 	if !e.joinCommand.IsZero() { // another master may have been set up during the first backup
 		_, err := roster.Read(ctx, r.Documents(), e.code.Signer().Key())
 		if errors.Is(err, roster.ErrForeign) {
-			return "", refuseSecond(r, e.joinCommand)
+			return "", fmt.Errorf("%w: %w", ErrSetUpMeanwhile, refuseSecond(r, e.joinCommand))
 		}
 	}
 	own := trust.Pin{Host: e.Host, Key: signer.Key()}

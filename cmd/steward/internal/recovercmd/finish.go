@@ -103,6 +103,7 @@ func (r *run) enroll(ctx context.Context, m *master, t local.Task, code string) 
 		step.Replaces = cmp.Or(r.wishes.Move.Old, m.name)
 	}
 	out, err := m.Do(ctx, step, secrets, ignorePlan)
+	r.report.leave(out.Left)
 	if step.Replaces != "" {
 		r.report.noteNewHost(m.name, out.Replaces)
 	}

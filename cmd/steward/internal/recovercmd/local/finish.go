@@ -148,6 +148,14 @@ func (j *job) enroll(ctx context.Context) (out Outcome, err error) {
 		out, err = j.setUpDaemon(ctx)
 		return !errors.Is(err, lineage.ErrStray), err
 	})
+	// On a store without a roster, the masters of one restore all begin as the first one.
+	if errors.Is(err, provision.ErrSetUpMeanwhile) {
+		page := s.Page()
+		page.Line("[ ] Another master has printed the new join code. Give it to %s, by typing there:",
+			command.Hostname())
+		page.Line("      %s", hint.F("{steward setup --join}").Elsewhere())
+		return Outcome{Left: page.String()}, nil
+	}
 	return out, err
 }
 
