@@ -116,6 +116,16 @@ func Read(ctx context.Context, d *sealed.Documents, key trust.Key) (*Roster, err
 	return verify(ctx, d, key, doc)
 }
 
+// Create stores the first roster. It returns [ErrForeign] if another join code has signed one before.
+func Create(ctx context.Context, d *sealed.Documents, code *trust.Signer, r *Roster) error {
+	return update(ctx, d, code, func(doc []byte) (*Roster, error) {
+		if _, err := verify(ctx, d, code.Key(), doc); errors.Is(err, ErrForeign) {
+			return nil, err
+		}
+		return r, nil
+	})
+}
+
 // Replace stores a roster for a new join code, also in place of an object that the store refuses to return.
 func Replace(ctx context.Context, d *sealed.Documents, code *trust.Signer, r *Roster) error {
 	if _, _, err := d.ReadVersion(ctx, objectKey); !sealed.Unusable(err) {

@@ -192,18 +192,19 @@ func (e *Enrollment) Publish(ctx context.Context, r *repo.Repo) (newCode string,
 	if err != nil {
 		return "", err
 	}
-	if !e.joinCommand.IsZero() { // another master may have been set up during the first backup
-		_, err := roster.Read(ctx, r.Documents(), e.code.Signer().Key())
-		if errors.Is(err, roster.ErrForeign) {
-			return "", fmt.Errorf("%w: %w", ErrSetUpMeanwhile, refuseSecond(r, e.joinCommand))
-		}
-	}
 	own := trust.Pin{Host: e.Host, Key: signer.Key()}
-	if e.joins {
+	switch {
+	case e.joins:
 		err = roster.Join(ctx, r.Documents(), e.code.Signer(), own)
-	} else {
+	case e.joinCommand.IsZero():
 		e.Roster.Add(own)
 		newCode, err = e.code.Reveal(), roster.Replace(ctx, r.Documents(), e.code.Signer(), &e.Roster)
+	default: // another master may have been set up during the first backup
+		e.Roster.Add(own)
+		newCode, err = e.code.Reveal(), roster.Create(ctx, r.Documents(), e.code.Signer(), &e.Roster)
+		if errors.Is(err, roster.ErrForeign) {
+			err = fmt.Errorf("%w: %w", ErrSetUpMeanwhile, refuseSecond(r, e.joinCommand))
+		}
 	}
 	if err != nil {
 		return "", err

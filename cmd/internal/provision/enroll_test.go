@@ -2,10 +2,13 @@ package provision
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"etcd-steward/backup/repo"
@@ -137,4 +140,28 @@ func TestTwoFirstMasters(t *testing.T) {
 	_, err := m2.Publish(t.Context(), r)
 	must(t, err)
 	wantRoster(t, r, code, "m1 m2")
+}
+
+// TestFirstMastersAtOnce has all store their rosters in the same moment. Only one may show its code.
+func TestFirstMastersAtOnce(t *testing.T) {
+	dir, start := t.TempDir(), make(chan struct{})
+	codes := make([]string, 8)
+	var all sync.WaitGroup
+	for i := range codes {
+		m := newMachine(t, fmt.Sprint("m", i), dir)
+		must(t, lead(t, m, LeadOptions{JoinCommand: hint.F("{steward setup --join}")}))
+		r := repoOf(t, m)
+		all.Go(func() {
+			<-start
+			var err error
+			if codes[i], err = m.Publish(t.Context(), r); err != nil && !errors.Is(err, ErrSetUpMeanwhile) {
+				t.Error(err)
+			}
+		})
+	}
+	close(start)
+	all.Wait()
+	if shown := slices.DeleteFunc(codes, func(code string) bool { return code == "" }); len(shown) != 1 {
+		t.Errorf("%d masters show a join code, want 1", len(shown))
+	}
 }
