@@ -34,6 +34,8 @@ type desk struct {
 	mistypes bool
 	// written is the number of keys that the cluster has acknowledged.
 	written int
+	// screens has the output of all commands that have ended.
+	screens string
 }
 
 const (
@@ -207,6 +209,7 @@ func (d *desk) outcome(all ...*sitting) (code int, screen string) {
 		text, _, _ := strings.Cut(strings.ReplaceAll(s.seen(), "\r", ""), end)
 		exit, failed := errors.AsType[*exec.ExitError](<-s.done)
 		d.t.Logf("%s: %v\n%s", s.command, exit, text)
+		d.screens += text
 		switch {
 		case i == 0 && failed:
 			code, screen = exit.ExitCode(), text

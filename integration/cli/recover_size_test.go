@@ -54,10 +54,21 @@ func TestRecoverWithinQuota(t *testing.T) {
 	if alarms := forge.Must(d.c.Client(t).AlarmList(t.Context())).Alarms; len(alarms) > 0 {
 		t.Errorf("etcd has the alarms %v", alarms)
 	}
+	d.joinsWhereTold()
+}
 
-	// The store had no roster, so the masters have competed for the first one. Only one code may be shown.
+// joinsWhereTold follows a recovery from a store without a roster, in which the masters compete for the
+// first one.
+func (d *desk) joinsWhereTold() {
+	t := d.t
+	if shown := strings.Count(d.screens, "Keep the new card and join code"); shown != 1 {
+		t.Fatalf("%d masters show a join code, want 1", shown)
+	}
 	for _, m := range d.n.Machines {
-		if code, _ := d.outcome(d.begins(m, "steward setup --join")); code != 0 && code != 3 {
+		if !strings.Contains(d.screens, "Give it to "+m.Name+",") {
+			continue
+		}
+		if code, _ := d.outcome(d.begins(m, "steward setup --join")); code != 0 {
 			t.Errorf("%s cannot join with the new code: exit code %d", m.Name, code)
 		}
 	}
