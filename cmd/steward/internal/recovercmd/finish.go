@@ -54,14 +54,14 @@ func (r *run) startDaemons(ctx context.Context, on []*master) error {
 	down := slices.DeleteFunc(slices.Clone(on), hasDaemon)
 	needsCode := slices.IndexFunc(down, func(m *master) bool { return m.facts.Unfinished.NeedsCode })
 	if needsCode < 0 {
-		return r.enrollAll(ctx, down, false)
+		return r.enrollAll(ctx, down)
 	}
 	isLost, err := r.askJoinCode(ctx)
 	if err != nil {
 		return err
 	}
 	if !isLost {
-		return r.enrollAll(ctx, down, false)
+		return r.enrollAll(ctx, down)
 	}
 	first := down[needsCode]
 	err = r.enroll(ctx, first, local.NewCode, "")
@@ -70,12 +70,13 @@ func (r *run) startDaemons(ctx context.Context, on []*master) error {
 	}
 	// Masters that never stopped would go on accepting the lost code.
 	isSpared := func(m *master) bool { return m == first || m.facts.Blank }
-	return r.enrollAll(ctx, slices.DeleteFunc(slices.Clone(r.masters), isSpared), true)
+	return r.enrollAll(ctx, slices.DeleteFunc(slices.Clone(r.masters), isSpared))
 }
 
-func (r *run) enrollAll(ctx context.Context, on []*master, isNewCode bool) error {
+func (r *run) enrollAll(ctx context.Context, on []*master) error {
 	for _, m := range on {
 		code := ""
+		isNewCode := r.report.JoinCode != "" // an earlier master of this loop may have made the code
 		if isNewCode || m.facts.Unfinished.NeedsCode {
 			code = r.secrets.joinCode
 		}

@@ -22,11 +22,13 @@ func TestMembersIn(t *testing.T) {
 type recordingWorker struct {
 	remote.Worker
 	actions []incident.Action
+	secrets local.Secrets
 }
 
-func (w *recordingWorker) Do(_ context.Context, step local.Step, _ local.Secrets, _ func(command.OpenPlan),
+func (w *recordingWorker) Do(_ context.Context, step local.Step, secrets local.Secrets,
+	_ func(command.OpenPlan),
 ) (local.Outcome, error) {
-	w.actions = append(w.actions, step.Action)
+	w.actions, w.secrets = append(w.actions, step.Action), secrets
 	return local.Outcome{}, nil
 }
 
@@ -45,5 +47,17 @@ func TestGoneMasterGetsNoCard(t *testing.T) {
 	}
 	if !slices.Equal(staying.actions, []incident.Action{incident.ApplyCard}) || len(gone.actions) > 0 {
 		t.Errorf("m1 got %v and m2 got %v, want the card on m1 alone", staying.actions, gone.actions)
+	}
+}
+
+// A master was looked at while the store had no roster. Since then, another master of the run has made one.
+func TestLaterMasterGetsTheNewCode(t *testing.T) {
+	t.Parallel()
+	w, r := &recordingWorker{}, &run{}
+	r.report.JoinCode, r.secrets.joinCode = "new", "new"
+	m := &master{Worker: w, name: "m2"}
+	m.facts.Unfinished.DaemonDown = true
+	if err := r.startDaemons(t.Context(), []*master{m}); err != nil || w.secrets.JoinCode != "new" {
+		t.Errorf("m2 got the code %q: %v", w.secrets.JoinCode, err)
 	}
 }
