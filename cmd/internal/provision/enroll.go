@@ -193,24 +193,28 @@ func (e *Enrollment) Publish(ctx context.Context, r *repo.Repo) (newCode string,
 		return "", err
 	}
 	own := trust.Pin{Host: e.Host, Key: signer.Key()}
-	switch {
-	case e.joins:
+	if e.joins {
 		err = roster.Join(ctx, r.Documents(), e.code.Signer(), own)
-	case e.joinCommand.IsZero():
+	} else {
 		e.Roster.Add(own)
-		newCode, err = e.code.Reveal(), roster.Replace(ctx, r.Documents(), e.code.Signer(), &e.Roster)
-	default: // another master may have been set up during the first backup
-		e.Roster.Add(own)
-		newCode, err = e.code.Reveal(), roster.Create(ctx, r.Documents(), e.code.Signer(), &e.Roster)
-		if errors.Is(err, roster.ErrForeign) {
-			err = fmt.Errorf("%w: %w", ErrSetUpMeanwhile, refuseSecond(r, e.joinCommand))
-		}
+		newCode, err = e.code.Reveal(), e.storeRoster(ctx, r)
 	}
 	if err != nil {
 		return "", err
 	}
 	e.code = nil
 	return newCode, nil
+}
+
+func (e *Enrollment) storeRoster(ctx context.Context, r *repo.Repo) error {
+	if e.joinCommand.IsZero() {
+		return roster.Replace(ctx, r.Documents(), e.code.Signer(), &e.Roster)
+	}
+	err := roster.Create(ctx, r.Documents(), e.code.Signer(), &e.Roster)
+	if errors.Is(err, roster.ErrForeign) { // another master was set up during the first backup
+		return fmt.Errorf("%w: %w", ErrSetUpMeanwhile, refuseSecond(r, e.joinCommand))
+	}
+	return err
 }
 
 // MustJoin reports whether a repository has a roster without this machine's signing key.

@@ -154,7 +154,8 @@ func TestFirstMastersAtOnce(t *testing.T) {
 		all.Go(func() {
 			<-start
 			var err error
-			if codes[i], err = m.Publish(t.Context(), r); err != nil && !errors.Is(err, ErrSetUpMeanwhile) {
+			codes[i], err = m.Publish(t.Context(), r)
+			if err != nil && (!errors.Is(err, ErrSetUpMeanwhile) || fail.ExitCode(err) != fail.Unsafe) {
 				t.Error(err)
 			}
 		})
