@@ -64,6 +64,10 @@ func (d *desk) joinsWhereTold() {
 	if shown := strings.Count(d.screens, "Keep the new card and join code"); shown != 1 {
 		t.Fatalf("%d masters show a join code, want 1", shown)
 	}
+	told, asked := strings.Count(d.screens, "Give it to "), strings.Count(d.screens, "Join code of steward setup")
+	if others := len(d.n.Machines) - 1; told+asked != others {
+		t.Errorf("of %d other masters, %d are told to join and %d were asked for the code", others, told, asked)
+	}
 	for _, m := range d.n.Machines {
 		if !strings.Contains(d.screens, "Give it to "+m.Name+",") {
 			continue
