@@ -74,13 +74,17 @@ func (r *run) startDaemons(ctx context.Context, on []*master) error {
 }
 
 func (r *run) enrollAll(ctx context.Context, on []*master) error {
-	for _, m := range on {
+	for i, m := range on {
 		code := ""
 		isNewCode := r.report.JoinCode != "" // an earlier master of this loop may have made the code
 		if isNewCode || m.facts.Unfinished.NeedsCode {
 			code = r.secrets.joinCode
 		}
 		err := r.enroll(ctx, m, local.Enroll, code)
+		// Another master's recover can have stored the first roster since the last look.
+		if code == "" && fail.ExitCode(err) == fail.Unsafe && m.look(ctx) == nil && m.facts.Unfinished.NeedsCode {
+			return r.startDaemons(ctx, on[i:])
+		}
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package recovercmd
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/recovercmd/local"
 	"etcd-steward/cmd/steward/internal/recovercmd/remote"
+	"etcd-steward/internal/fail"
 )
 
 // A store without a lock restores one member, whatever further addresses its map has.
@@ -58,6 +60,33 @@ func TestLaterMasterGetsTheNewCode(t *testing.T) {
 	m := &master{Worker: w, name: "m2"}
 	m.facts.Unfinished.DaemonDown = true
 	if err := r.startDaemons(t.Context(), []*master{m}); err != nil || w.secrets.JoinCode != "new" {
+		t.Errorf("m2 got the code %q: %v", w.secrets.JoinCode, err)
+	}
+}
+
+// A lateWorker is on a master whose store gets its first roster between the look and the setup.
+type lateWorker struct{ recordingWorker }
+
+func (w *lateWorker) Look(context.Context, local.Secrets) (m incident.Master, _ error) {
+	m.Unfinished.DaemonDown, m.Unfinished.NeedsCode = true, true
+	return m, nil
+}
+
+func (w *lateWorker) Do(_ context.Context, _ local.Step, secrets local.Secrets, _ func(command.OpenPlan),
+) (local.Outcome, error) {
+	if w.secrets = secrets; secrets.JoinCode == "" {
+		return local.Outcome{}, fail.Refused(errors.New("already set up"), "join")
+	}
+	return local.Outcome{}, nil
+}
+
+func TestRosterStoredAfterTheLook(t *testing.T) {
+	t.Parallel()
+	w, r := &lateWorker{}, &run{options: &options{}}
+	r.secrets.joinCode = "typed"
+	m := &master{Worker: w, name: "m2"}
+	m.facts.Unfinished.DaemonDown = true
+	if err := r.startDaemons(t.Context(), []*master{m}); err != nil || w.secrets.JoinCode != "typed" {
 		t.Errorf("m2 got the code %q: %v", w.secrets.JoinCode, err)
 	}
 }
