@@ -20,8 +20,7 @@ func LocateListed(ctx context.Context, r *repo.Repo, p Point, o Options) (*Locat
 		}
 		o.Catalog = c
 		l, err := Locate(ctx, r, p, o)
-		summarized := func(s object.Segment) bool { return c.Summarized(s.Timeline) > 0 }
-		if !slices.ContainsFunc(c.Segments, summarized) || err == nil && l.restsOnListed(c, p) {
+		if !hasSummarized(c) || err == nil && l.restsOnListed(c, p) {
 			return l, c, err
 		}
 		if from = 0; err == nil && attempt == 1 {
@@ -45,4 +44,35 @@ func (l *Located) restsOnListed(c *repo.Catalog, p Point) bool {
 		}
 		return s.Last > l.Top // a skipped segment might close the gap before it
 	})
+}
+
+// locateRecentSpan is LocateSpan in a listing that a summary shortens, as in LocateListed. It returns nil if
+// only a full listing can tell. Its error is that of a listing, or of a search that no summary has touched.
+func locateRecentSpan(ctx context.Context, r *repo.Repo, since, until Point, o Options) (*Span, error) {
+	from := object.RevisionMax
+	for range 2 {
+		c, err := inventory.Listed(ctx, r, from)
+		if o.Catalog = c; err != nil {
+			return nil, err
+		}
+		if !hasSummarized(c) {
+			return LocateSpan(ctx, r, since, until, o)
+		}
+		s, _ := locateSpanIn(ctx, r, since, until, o) // a summary must cause no error
+		if s == nil {
+			break
+		}
+		from = min(s.begin.lowestNeeded(), s.end.lowestNeeded())
+		if s.Snapshot != nil {
+			from = min(from, s.Snapshot.Database.Revision)
+		}
+		if c.Summarized(s.Timeline) < from && s.end.restsOnListed(c, until) {
+			return s, nil
+		}
+	}
+	return nil, nil
+}
+
+func hasSummarized(c *repo.Catalog) bool {
+	return slices.ContainsFunc(c.Segments, func(s object.Segment) bool { return c.Summarized(s.Timeline) > 0 })
 }

@@ -38,8 +38,9 @@ type Span struct {
 	Notes []string `json:"-"`
 
 	reader
-	all   []object.Segment     // of the timeline
-	snaps []*manifest.Manifest // likewise
+	all        []object.Segment     // of the timeline
+	snaps      []*manifest.Manifest // likewise
+	begin, end *Located             // begin is nil if the span begins as early as possible
 }
 
 // beforeRevision stands for a database as it was before a revision: only segments can lead on from it.
@@ -90,11 +91,19 @@ func LocateSpan(ctx context.Context, r *repo.Repo, since, until Point, o Options
 	if o.Now.IsZero() {
 		o.Now = time.Now()
 	}
+	if o.Catalog == nil && !since.isOpenStart() {
+		if s, err := locateRecentSpan(ctx, r, since, until, o); s != nil || err != nil {
+			return s, err
+		}
+	}
 	return searchCatalog(ctx, r, o.Catalog, func(c *repo.Catalog) (*Span, error) {
 		o.Catalog = c
 		return locateSpanIn(ctx, r, since, until, o)
 	})
 }
+
+// isOpenStart reports whether a span that begins at the point begins as early as possible.
+func (p Point) isOpenStart() bool { return p.ID == "" && p.Revision == 0 && p.Time.IsZero() }
 
 // locateSpanIn is LocateSpan in o.Catalog.
 func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Options) (_ *Span, err error) {
@@ -114,7 +123,7 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 	if err != nil {
 		return nil, err
 	}
-	first, err := locateStart(ctx, inv.Repo, since, end, o)
+	begin, first, err := locateStart(ctx, inv.Repo, since, end, o)
 	if err != nil {
 		return nil, err
 	}
@@ -133,6 +142,7 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 		return nil, err
 	}
 	s.reader, s.Current, s.all, s.Notes = end.reader, end.Current, end.segments, end.Notes
+	s.begin, s.end = begin, end
 	if until.isNewest() && until.ID == "" {
 		s.Until = end.AsOf
 	}
@@ -142,30 +152,30 @@ func locateSpanIn(ctx context.Context, r *repo.Repo, since, until Point, o Optio
 	return s, nil
 }
 
-// locateStart returns the first revision of a span; 0 if it begins as early as possible.
-func locateStart(ctx context.Context, r *repo.Repo, since Point, end *Located, o Options) (object.Revision,
-	error,
+// locateStart returns a span's first point and first revision; zero if it begins as early as possible.
+func locateStart(ctx context.Context, r *repo.Repo, since Point, end *Located, o Options) (*Located,
+	object.Revision, error,
 ) {
-	if since.ID == "" && since.Revision == 0 && since.Time.IsZero() {
-		return 0, nil
+	if since.isOpenStart() {
+		return nil, 0, nil
 	}
 	if since.ID == "" && since.Timeline == (object.Timeline{}) {
 		since.Timeline = end.Timeline
 	}
 	begin, err := Locate(ctx, r, since, o)
 	if err != nil {
-		return 0, err
+		return nil, 0, err
 	}
 	if begin.Timeline != end.Timeline || begin.Revision > end.Revision {
-		return 0, fail.New(fail.Usage,
+		return nil, 0, fail.New(fail.Usage,
 			fmt.Errorf("revision %d of timeline %s is not before revision %d of timeline %s",
 				begin.Revision, begin.Timeline, end.Revision, end.Timeline),
 			hint.F("choose an earlier start; `{steward backup list}` shows what is available"))
 	}
 	if since.Revision == 0 {
-		return begin.Revision + 1, nil
+		return begin, begin.Revision + 1, nil
 	}
-	return begin.Revision, nil
+	return begin, begin.Revision, nil
 }
 
 // span chooses the objects to read, with one snapshot at most, as each is a separate download.

@@ -15,6 +15,8 @@ import (
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/backup/adoption"
+	"etcd-steward/internal/backup/indexname"
+	"etcd-steward/internal/progress"
 )
 
 // Entry is one full snapshot as a listing shows it. Keys are relative to the repository.
@@ -101,7 +103,7 @@ func keepSingle(segs []object.Segment) []object.Segment { return segs }
 func (r *Repo) catalog(ctx context.Context,
 	process func([]object.Segment) []object.Segment,
 ) (*Catalog, error) {
-	l := newCatalogBuilder(r, process)
+	l := newCatalogBuilder(ctx, r, process)
 	for info, err := range l.objects(ctx) {
 		if err != nil {
 			return nil, err
@@ -118,12 +120,22 @@ type catalogBuilder struct {
 	segments *batches
 	skipped  []object.Segment // taken from a summary
 	others   int
+	display  progress.Display
 }
 
-func newCatalogBuilder(r *Repo, process func([]object.Segment) []object.Segment) *catalogBuilder {
+const listStage = "list"
+
+func newCatalogBuilder(ctx context.Context, r *Repo, process func([]object.Segment) []object.Segment,
+) *catalogBuilder {
+	progress.Of(ctx).UpdateCount(listStage, 0, 0)
 	return &catalogBuilder{
 		repo: r, catalog: &Catalog{Verified: map[object.SnapshotID]store.Info{}},
-		segments: newBatches(process),
+		display: progress.Of(ctx),
+		segments: newBatches(func(listed []object.Segment) []object.Segment {
+			out := process(listed)
+			r.keepMembers(ctx, out, listed)
+			return out
+		}),
 	}
 }
 
@@ -148,6 +160,7 @@ func (l *catalogBuilder) objects(ctx context.Context) iter.Seq2[store.Info, erro
 func (l *catalogBuilder) addObject(info store.Info, copied bool) {
 	c, had := l.catalog, len(l.catalog.Segments)
 	c.Objects++
+	l.display.UpdateCount(listStage, c.Objects, 0)
 	c.Bytes += info.Size
 	if info.Modified.After(c.Latest) {
 		c.Latest = info.Modified
@@ -177,6 +190,7 @@ func (l *catalogBuilder) finishCatalog(ctx context.Context) (*Catalog, error) {
 		return nil, err
 	}
 	c.separateArchive()
+	l.display.UpdateCount(listStage, c.Objects, c.Objects)
 	return c, nil
 }
 
@@ -207,6 +221,8 @@ func (c *Catalog) add(info store.Info) {
 		collect(c, &c.Recorded, key, marks.ParseRecordedKey)
 	case strings.HasPrefix(key, object.CoordinationPrefix), strings.HasPrefix(key, object.CAPrefix),
 		strings.HasPrefix(key, object.AuditPrefix):
+	case indexname.Holds(key):
+		collect(c, new([]object.Segment), key, indexname.Parse)
 	case object.IsSegmentKey(key):
 		collect(c, &c.Segments, key, func(string) (object.Segment, error) { return parseSegment(info) })
 	default:

@@ -21,7 +21,7 @@ func ComparedCatalogs(ctx context.Context, first, second *Repo) (have, there *Ca
 // CatalogOf returns the catalog of those objects of a repository that the caller has listed, in the order of
 // their keys.
 func CatalogOf(ctx context.Context, r *Repo, listed []store.Info) (*Catalog, error) {
-	l := newCatalogBuilder(r, keepSingle)
+	l := newCatalogBuilder(ctx, r, keepSingle)
 	for _, info := range listed {
 		if err := r.loadAdoptions(ctx, info.Key); err != nil {
 			return nil, err
@@ -35,7 +35,7 @@ func CatalogOf(ctx context.Context, r *Repo, listed []store.Info) (*Catalog, err
 func listTogether(ctx context.Context, first, second *Repo,
 	process func([]object.Segment) []object.Segment,
 ) (have, there *Catalog, err error) {
-	ours, theirs := newCatalogBuilder(first, process), newCatalogBuilder(second, process)
+	ours, theirs := newCatalogBuilder(ctx, first, process), newCatalogBuilder(ctx, second, process)
 	next, stop := iter.Pull2(theirs.objects(ctx))
 	defer stop()
 	var twin store.Info

@@ -37,7 +37,7 @@ func (c *Catalog) Summarized(t object.Timeline) object.Revision { return c.summa
 func recentCatalog(ctx context.Context, r *Repo, from object.Revision,
 	process, first func([]object.Segment) []object.Segment,
 ) (*Catalog, error) {
-	l, asked := newCatalogBuilder(r, process), false
+	l, asked := newCatalogBuilder(ctx, r, process), false
 	for info, err := range l.objects(ctx) {
 		if err != nil {
 			return nil, err
@@ -50,7 +50,7 @@ func recentCatalog(ctx context.Context, r *Repo, from object.Revision,
 		if len(skip) == 0 {
 			continue
 		}
-		short := newCatalogBuilder(r, process)
+		short := newCatalogBuilder(ctx, r, process)
 		short.segments.first = first
 		if c, err := short.listSettled(ctx, skip, nil); !errors.Is(err, summary.ErrStale) {
 			return c, err

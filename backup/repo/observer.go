@@ -144,7 +144,7 @@ func (o *Observer) listCatalog(ctx context.Context, r *Repo, thorough bool) (*Ca
 		known = o.last.Catalog.others
 	}
 	var c *Catalog
-	l, err := newCatalogBuilder(r, r.foldJudged), summary.ErrStale
+	l, err := newCatalogBuilder(ctx, r, r.foldJudged), summary.ErrStale
 	if !thorough {
 		c, err = l.listAround(ctx, o.seen, known)
 	} else if len(o.settled.Runs) > 0 && time.Since(o.settled.Listed) < relistAfter {

@@ -100,6 +100,9 @@ func batchesBy(ctx context.Context, r *Repo, segs []object.Segment,
 }
 
 func listMembers(ctx context.Context, r *Repo, folds []object.Segment) ([]object.Segment, error) {
+	if kept := r.keptMembers(ctx, folds); kept != nil {
+		return kept, nil
+	}
 	members, err := listByFold(ctx, r, folds, fold.AppendMember)
 	if err != nil {
 		return nil, err
@@ -110,6 +113,7 @@ func listMembers(ctx context.Context, r *Repo, folds []object.Segment) ([]object
 				fmt.Errorf("segments of revisions %d to %d: %w", f.First, f.Last, ErrFoldChanged),
 				hint.F("repeat the command; `{steward backup list}` shows what can be restored now"))
 		}
+		r.keepMembers(ctx, folds[i:i+1], members[i])
 	}
 	return slices.Concat(members...), nil
 }

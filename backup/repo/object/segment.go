@@ -160,6 +160,7 @@ func SplitProof(key string) (plain, proof string) {
 
 // WithProof adds a proof to the key of a segment.
 func WithProof(key, proof string) string {
-	at := strings.LastIndex(key, segmentEnding)
+	name := strings.LastIndexByte(key, '/') + 1
+	at := name + strings.IndexByte(key[name:], '.')
 	return key[:at] + "-" + proof + key[at:]
 }

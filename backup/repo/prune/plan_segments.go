@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/progress"
 )
 
 // SegmentsRemoved is the result of a plan for its segments.
@@ -99,6 +100,7 @@ func (ps Plans) removeKeys(ctx context.Context, keys []string, now time.Time) ([
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, res)
+			progress.Of(ctx).UpdateCount("segments", len(all), len(keys))
 			return nil
 		})
 	}

@@ -24,12 +24,14 @@ const (
 
 // A Cache is safe for concurrent use.
 type Cache struct {
-	file *os.File // nil if none could be created
+	file          *os.File // nil if none could be created
+	keepsListings bool
 
-	mu      sync.Mutex
-	offsets map[ID]int64
-	used    int64
-	limit   int64
+	mu       sync.Mutex
+	offsets  map[ID]int64
+	listings map[string]int64 // their sizes
+	used     int64
+	limit    int64
 }
 
 // An ID names the stored bytes of a segment. A copy of a repository may have other bytes under the same key.
@@ -42,7 +44,7 @@ type contextKey struct{}
 
 // With returns a context whose readers of segments share a new cache in dir. The caller closes the cache.
 func With(ctx context.Context, dir string) (context.Context, *Cache) {
-	c := &Cache{offsets: map[ID]int64{}}
+	c := &Cache{offsets: map[ID]int64{}, listings: map[string]int64{}}
 	if free, err := space.Free(dir); err == nil {
 		if c.file, err = platform.CreateNameless(dir); err == nil {
 			c.limit = (free - space.Reserve) / diskShare
