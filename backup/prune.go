@@ -85,6 +85,7 @@ type PruneResult struct {
 	Full bool `json:"full,omitempty"`
 
 	segments []retention.SegmentDecision
+	indexes  []object.Segment // to remove
 }
 
 // Fate is the decision about one backup.
@@ -169,7 +170,7 @@ func (o *PruneOptions) run(ctx context.Context) (*PruneResult, error) {
 		}
 	}
 	if len(remove)+res.segmentsToGo().objects()+len(res.Kits) == 0 {
-		return res, nil
+		return res, o.removeIndexes(ctx, res.indexes)
 	}
 	if o.Confirm != nil {
 		if err := o.Confirm(res); err != nil {
@@ -241,7 +242,7 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 		done = total - int64(len(remove)+segs.objects())
 		o.Progress.Report("prune", done, total)
 	}
-	return nil
+	return o.removeIndexes(ctx, res.indexes)
 }
 
 // addPruned adds the outcome of one plan.

@@ -74,6 +74,9 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 		}
 		res.Refused = err.Error()
 	}
+	if res.indexes, err = spentIndexes(ctx, o.Repo, catalog, res.segments); err != nil {
+		return nil, err
+	}
 	return res, o.decideKits(ctx, res, catalog)
 }
 

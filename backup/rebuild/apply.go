@@ -9,6 +9,7 @@ import (
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/backup/seam"
 )
 
@@ -34,7 +35,7 @@ func (a *applier) applySegments(ctx context.Context) error {
 		return err
 	}
 	a.resume()
-	return readSegments(ctx, a.segs, a.applyRecord, func(Segment) error {
+	return readSegments(ctx, a.segs, logindex.Question{}, a.applyRecord, func(Segment) error {
 		a.reportProgress()
 		return contradiction(a.edit.EndSegment())
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
 	"slices"
 	"sync"
 
@@ -11,6 +12,7 @@ import (
 
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/logindex"
 )
 
 const (
@@ -75,14 +77,14 @@ type pipeline struct {
 }
 
 // startPipeline begins to decode. The pipeline ends with its segments, with ctx, or with close.
-func startPipeline(ctx context.Context, segs []Segment) *pipeline {
+func startPipeline(ctx context.Context, segs []Segment, q logindex.Question) *pipeline {
 	ctx, stop := context.WithCancel(ctx)
 	p := &pipeline{
 		stop: stop, outs: make(chan decoding, segmentsAhead), ahead: make(chan struct{}, segmentsAhead),
 	}
 	p.free.New = func() any { return &chunk{data: make([]byte, 0, chunkBytes)} }
 	queue := make(chan Segment, fetchAhead)
-	p.wg.Go(func() { p.fetchSmall(ctx, segs, queue) })
+	p.wg.Go(func() { p.fetchSmall(ctx, outlined(ctx, segs, q), queue) })
 	// Segments are taken in order, so the one that the reader needs is always among those being decoded.
 	work := make(chan func())
 	p.wg.Go(func() {
@@ -91,6 +93,10 @@ func startPipeline(ctx context.Context, segs []Segment) *pipeline {
 		for s := range queue {
 			if !sendBefore(ctx, p.ahead, struct{}{}) {
 				return
+			}
+			if s.outline != nil {
+				p.outs <- decoding{Segment: s}
+				continue
 			}
 			out := make(chan *chunk, chunksAhead)
 			p.outs <- decoding{s, out}
@@ -118,11 +124,11 @@ func sendBefore[T any](ctx context.Context, to chan<- T, v T) bool {
 }
 
 // fetchSmall queues the segments, and starts to fetch the small ones. Each can then be opened once.
-func (p *pipeline) fetchSmall(ctx context.Context, segs []Segment, queue chan<- Segment) {
+func (p *pipeline) fetchSmall(ctx context.Context, segs iter.Seq[Segment], queue chan<- Segment) {
 	defer close(queue)
 	memory, requests := semaphore.NewWeighted(fetchBytes), make(chan struct{}, fetchers)
-	for s := range unfolded(ctx, segs) {
-		if s.origin != nil && s.Size <= fetchMax {
+	for s := range segs {
+		if s.origin != nil && s.outline == nil && s.Size <= fetchMax {
 			if memory.Acquire(ctx, s.Size) != nil || !sendBefore(ctx, requests, struct{}{}) {
 				return
 			}
@@ -221,14 +227,18 @@ func (p *pipeline) release(c *chunk) {
 
 // readSegments visits the records of segments in order, ahead of which it decodes, and calls ended after each
 // segment. It returns a SegmentError for the segment at fault.
-func readSegments(ctx context.Context, segs []Segment, visit func(*changes.Record) error,
-	ended func(Segment) error,
-) error {
-	p := startPipeline(ctx, segs)
+func readSegments(ctx context.Context, segs []Segment, q logindex.Question,
+	visit func(*changes.Record) error, ended func(Segment) error,
+) (err error) {
+	p := startPipeline(ctx, segs, q)
 	defer p.close()
 	for s := range p.outs {
 		at := s.First
-		err := p.readSegment(s.chunks, &at, visit)
+		if s.outline != nil {
+			err = s.outline.Replay(visit)
+		} else {
+			err = p.readSegment(s.chunks, &at, visit)
+		}
 		if err == nil {
 			<-p.ahead
 			err = ended(s.Segment)

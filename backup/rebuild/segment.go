@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/repo"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/logindex"
 )
 
 // openFunc opens a segment. The caller closes it.
@@ -28,6 +29,8 @@ type Segment struct {
 	origin *origin
 	// unlisted marks a placeholder: Open returns why the next segments could not be listed.
 	unlisted bool
+	// outline, if set, is visited in place of the segment.
+	outline *logindex.Outline
 }
 
 // origin is a repository with the identities that decrypt its segments.
@@ -43,7 +46,7 @@ func FromRepo(r *repo.Repo, segs []object.Segment, identities []age.Identity) []
 	for i, s := range segs {
 		out[i] = Segment{s, func(ctx context.Context) (*changes.Segment, error) {
 			return changes.OpenSegment(ctx, r, s, identities)
-		}, from, false}
+		}, from, false, nil}
 	}
 	return out
 }
@@ -55,10 +58,7 @@ func unfolded(ctx context.Context, segs []Segment) iter.Seq[Segment] {
 	if i < 0 {
 		return slices.Values(segs)
 	}
-	from, names := segs[i].origin, make([]object.Segment, len(segs))
-	for i, s := range segs {
-		names[i] = s.Segment
-	}
+	from, names := segs[i].origin, namesOf(segs)
 	return func(yield func(Segment) bool) {
 		for batch, err := range repo.InBatches(ctx, from.repo, names) {
 			if err != nil {

@@ -4,7 +4,10 @@ import (
 	"context"
 
 	"etcd-steward/backup/changes"
+	"etcd-steward/backup/repo/fold"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/progress"
 )
 
 // StreamOptions say what Stream reads.
@@ -13,6 +16,8 @@ type StreamOptions struct {
 	Segments []Segment
 	// After and Last bound the events: those of the revisions After+1 to Last, none of which may be missing.
 	After, Last revision.Revision
+
+	question //nolint:unused // aside.Of reads it
 }
 
 // Stream visits the events of a range of revisions, each once and in order, and all other records of the
@@ -23,13 +28,21 @@ func Stream(ctx context.Context, o StreamOptions, visit func(*changes.Record) er
 	if err != nil {
 		return err
 	}
-	return readSegments(ctx, segs, func(r *changes.Record) error {
+	q, done, total := *aside.Of(&o), 0, fold.Count(namesOf(segs)...)
+	report := func() {
+		if q.Wants != nil {
+			progress.Of(ctx).UpdateCount("search", done, total)
+		}
+	}
+	report()
+	return readSegments(ctx, segs, q, func(r *changes.Record) error {
 		if rev := r.Event.Revision; r.Kind == changes.KindEvent && (rev <= o.After || rev > o.Last) {
 			return nil
 		}
 		return visit(r)
 	}, func(s Segment) error {
-		o.After = max(o.After, s.Last)
+		o.After, done = max(o.After, s.Last), done+1
+		report()
 		return nil
 	})
 }

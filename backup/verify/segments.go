@@ -21,6 +21,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/term"
 )
@@ -43,6 +44,7 @@ type segmentRead struct {
 	blind   bool  // encrypted, and there is no identity
 	locked  error // no identity decrypts it
 	proofs  []changes.Proof
+	digest  uint64 // for the comparison with an index, in a deep verification
 
 	unreadable bool // the problem is no damage
 }
@@ -52,6 +54,10 @@ func (l *logCheck) readSegments(ctx context.Context) error {
 	var done atomic.Int64
 	var locked error
 	opened, removed := l.opened, 0
+	indexes, err := l.listIndexes(ctx)
+	if err != nil {
+		return err
+	}
 	for group := range fold.Groups(l.chosen, fold.BatchSize) {
 		segs, err := repo.UnfoldRemaining(ctx, l.o.Repo, group, fold.Every)
 		if err != nil {
@@ -69,6 +75,7 @@ func (l *logCheck) readSegments(ctx context.Context) error {
 			}
 		}
 		l.splitFolds(group, segs)
+		l.checkIndexes(ctx, indexes, segs, reads)
 	}
 	if locked != nil && !opened { // then the identities are wrong, not the segments damaged
 		return fail.Hint(locked, "--identity FILE with one of the keys that it is encrypted to")
@@ -129,13 +136,18 @@ func (s slots) occupy() (release func()) {
 }
 
 // readSegment reads one segment as thoroughly as possible. Its error is about the connection to it.
-func (o *Options) readSegment(ctx context.Context, s object.Segment, decoders slots) (segmentRead, error) {
-	out := segmentRead{blind: s.Encrypted && len(o.Identities) == 0}
-	var err error
+func (o *Options) readSegment(ctx context.Context, s object.Segment, decoders slots,
+) (out segmentRead, err error) {
+	out.blind = s.Encrypted && len(o.Identities) == 0
 	if out.blind {
 		err = o.checkStored(ctx, s)
 	} else {
-		out.proofs, err = decodeSegment(ctx, o.Repo, s, o.Identities, decoders)
+		var digest *logindex.Digest
+		if o.Boot != nil {
+			digest = new(logindex.Digest)
+			defer func() { out.digest = digest.Sum() }()
+		}
+		out.proofs, err = decodeSegment(ctx, o.Repo, s, o.Identities, decoders, digest)
 	}
 	var none *age.NoIdentityMatchError
 	switch problem, about := damage.Of(ctx, err); {
@@ -207,12 +219,13 @@ func (h *head) Write(p []byte) (int, error) {
 func CheckSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age.Identity) (
 	proofs []changes.Proof, err error,
 ) {
-	return decodeSegment(ctx, r, s, ids, make(slots, 1))
+	return decodeSegment(ctx, r, s, ids, make(slots, 1), nil)
 }
 
-func decodeSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age.Identity, decoders slots) (
-	proofs []changes.Proof, err error,
-) {
+// decodeSegment adds the records to digest, unless that is nil.
+func decodeSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []age.Identity, decoders slots,
+	digest *logindex.Digest,
+) (proofs []changes.Proof, err error) {
 	body, err := r.SegmentData(ctx, s)
 	if err != nil {
 		return nil, err
@@ -227,6 +240,9 @@ func decodeSegment(ctx context.Context, r *repo.Repo, s object.Segment, ids []ag
 		rec, err := seg.Next()
 		if errors.Is(err, io.EOF) {
 			return proofs, nil
+		}
+		if err == nil && digest != nil {
+			err = digest.Add(rec)
 		}
 		if err != nil {
 			return proofs, fmt.Errorf("segment %s: %w", s.Key, err)

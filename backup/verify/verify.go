@@ -58,7 +58,8 @@ type Options struct {
 
 	kits []KitVerdict // to match with the backup that is being verified
 	// catalog has the change log to compare backups with; nil outside Run.
-	catalog *repo.Catalog
+	catalog      *repo.Catalog
+	falseIndexes []Damage
 }
 
 // named reports whether certain backups were named.
@@ -85,7 +86,7 @@ type Report struct {
 	Changes []ChangesVerdict `json:"changes,omitempty"`
 	// Documents counts the small documents that were read in addition to the manifests of Backups.
 	Documents        int      `json:"documents"`
-	DamagedDocuments []Damage `json:"damaged_documents,omitempty"` // and node kits
+	DamagedDocuments []Damage `json:"damaged_documents,omitempty"` // and node kits and indexes
 	// UnreadableDocuments are those with [ResultUnreadable].
 	UnreadableDocuments []Damage `json:"unreadable_documents,omitempty"`
 	// Kits has a verdict for each host if the kits were opened. Their problems are no damage.
@@ -189,6 +190,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if rep.Changes, err = o.changeLogs(ctx, catalog, entries, rep.Backups); err != nil {
 		return nil, err
 	}
+	rep.DamagedDocuments = append(rep.DamagedDocuments, o.falseIndexes...)
 	rep.OK = len(rep.Problems())+len(rep.Unreadable()) == 0 &&
 		!slices.ContainsFunc(rep.Backups, Verdict.Refused)
 	return rep, nil

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"etcd-steward/backup/store"
@@ -39,6 +40,9 @@ type S3Options struct {
 
 // S3 is a running versitygw, MinIO, SeaweedFS or Ceph.
 type S3 struct {
+	// Watched counts the bytes of the answers that have passed a Watch.
+	Watched atomic.Int64
+
 	CA       *CA    // who signed its certificate
 	Endpoint string // https://127.0.0.1:port
 	Bucket   string

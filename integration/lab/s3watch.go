@@ -1,10 +1,12 @@
 package lab
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"sync/atomic"
 )
 
 // Watch returns a plain-HTTP endpoint that shows each request to seen, and passes it on to the server.
@@ -15,6 +17,10 @@ func (s *S3) Watch(seen func(*http.Request)) string {
 	}
 	front := httptest.NewServer(&httputil.ReverseProxy{
 		Transport: s.client.Transport,
+		ModifyResponse: func(r *http.Response) error {
+			r.Body = countedBody{r.Body, &s.Watched}
+			return nil
+		},
 		Rewrite: func(r *httputil.ProxyRequest) {
 			seen(r.In)
 			r.SetURL(backend)
@@ -23,4 +29,15 @@ func (s *S3) Watch(seen func(*http.Request)) string {
 	})
 	s.t.Cleanup(front.Close)
 	return front.URL
+}
+
+type countedBody struct {
+	io.ReadCloser
+	bytes *atomic.Int64
+}
+
+func (b countedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.bytes.Add(int64(n))
+	return n, err
 }

@@ -23,6 +23,7 @@ import (
 	"etcd-steward/backup/revision"
 	"etcd-steward/backup/verify"
 	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/logindex"
 )
 
 // The intervals are stewardd's defaults.
@@ -44,6 +45,7 @@ type recorder struct {
 	to     []age.Recipient
 	sealer *changes.SealWriter
 	sealed bytes.Buffer
+	index  logindex.Builder
 
 	// The open segment. The last change of a revision is known only when the next revision begins.
 	records []changes.Record
@@ -163,7 +165,16 @@ func (r *recorder) storeSegment(ctx context.Context, first revision.Revision) er
 	span, _ := continuity.SpanOf(first, r.rev, func(at object.Revision) continuity.Fact { return facts[at] })
 	id := continuity.SegmentID(r.now, span, facts[r.rev], int64(len(r.live)))
 	key := object.SegmentKey(line, first, r.rev, id, true)
-	return r.repo.PutSegment(ctx, object.Segment{Key: key}, repotest.Source(r.sealed.Bytes()))
+	s := object.Segment{
+		Timeline: line, First: first, Last: r.rev, ID: id, Key: key, Size: v.StoredBytes, Encrypted: true,
+	}
+	source := repotest.Source(r.sealed.Bytes())
+	err = r.repo.PutSegment(ctx, s, source)
+	// The last hour stays without its index, which is the worst case for a search.
+	if x := r.index.End(s, source.SHA256); err == nil && x != nil && r.now.Before(r.result.End) {
+		err = x.Store(ctx, r.repo, r.to)
+	}
+	return err
 }
 
 func (v *Volume) add(w Volume) {
@@ -180,7 +191,9 @@ func (r *recorder) sealRecords(h changes.Header) error {
 	if err != nil {
 		return err
 	}
+	r.index.Begin(h.Timeline)
 	for i := range r.records {
+		r.index.Add(&r.records[i])
 		err = cmp.Or(err, enc.Add(&r.records[i]))
 	}
 	return cmp.Or(err, enc.Close(), r.sealer.Close())

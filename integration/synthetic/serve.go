@@ -67,12 +67,15 @@ type Server struct {
 
 	mu      sync.Mutex
 	traffic Traffic
+	held    sync.Map // of a chan struct{} for the name of an object
 }
 
 // Traffic counts the requests to a Server.
 type Traffic struct {
 	// Requests are of all kinds. Bytes are those of the requested objects, without listings.
 	Requests, Bytes int64
+	// Received are the bytes of all answers, with listings.
+	Received int64
 	// Downloads counts the requests for the content of segments, and Segments those for each of them.
 	Downloads int64
 	Segments  map[string]int
@@ -89,6 +92,9 @@ func (r *Repository) Serve(t lab.T, delay time.Duration) *Server {
 	s.endpoint = s.s3.Watch(func(req *http.Request) {
 		s.countRequest(req)
 		time.Sleep(delay)
+		if released, isHeld := s.held.Load(filepath.Base(req.URL.Path)); isHeld {
+			<-released.(chan struct{})
+		}
 	})
 	return s
 }
@@ -109,11 +115,19 @@ func (s *Server) countRequest(req *http.Request) {
 	}
 }
 
+// Hold delays the requests for the object with a base name, until release is called.
+func (s *Server) Hold(name string) (release func()) {
+	released := make(chan struct{})
+	s.held.Store(name, released)
+	return sync.OnceFunc(func() { close(released) })
+}
+
 // TakeTraffic returns the traffic since its last call.
 func (s *Server) TakeTraffic() (t Traffic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, s.traffic = s.traffic, Traffic{Segments: map[string]int{}}
+	t.Received = s.s3.Watched.Swap(0)
 	return t
 }
 

@@ -1,6 +1,6 @@
 // Package synthetic generates the repository of a Kubernetes cluster of any size and age, without a server.
-// It is encrypted and signed, and has snapshots, a segment every ten seconds, a proof every hour, and a
-// summary of its log.
+// It is encrypted and signed, and has snapshots, a segment every ten seconds, a proof and an index every
+// hour, and a summary of its log.
 //
 // The cluster is quiet: 100 nodes have about 85 MB and 20 changes a second, and 1,000 nodes about 820 MB and
 // 140. etcd is compacted every five minutes. Ten minutes before the end, the namespace shop is deleted, which
@@ -35,7 +35,7 @@ const (
 	// Cluster is the repository's name in its store, and steward's default.
 	Cluster = "main"
 	// model is part of the names in a cache. Raise it if the same options give another repository.
-	model = 1
+	model = 2
 
 	host       = "generator"
 	resultFile = "repository.json"

@@ -12,6 +12,7 @@ import (
 	"etcd-steward/backup/repo/marks"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/slowlock"
 )
 
@@ -20,11 +21,12 @@ import (
 type openLog struct {
 	o *Options
 	*reporter
-	queue  *queue
-	rival  atomic.Bool // it records under rivalTurnKey
-	beside atomic.Bool // another recorder holds the turn, and neglects it
-	asking atomic.Bool // for the TTLs of leases
-	reach  func(context.Context) (*member, error)
+	queue   *queue
+	indexes chan *logindex.Built
+	rival   atomic.Bool // it records under rivalTurnKey
+	beside  atomic.Bool // another recorder holds the turn, and neglects it
+	asking  atomic.Bool // for the TTLs of leases
+	reach   func(context.Context) (*member, error)
 	// turnEnd is the Unix time in nanoseconds until which it holds the turn. sole is a timeline that no other
 	// recorder has extended since this one compared it, as long as the turn lasts.
 	turnEnd atomic.Int64
@@ -81,6 +83,7 @@ type knowledge struct {
 func newOpenLog(o *Options, q *queue) openLog {
 	return openLog{
 		o: o, queue: q, whole: wholeMax, piece: watch.MaxFragment, first: make(chan struct{}, 1),
+		indexes:  make(chan *logindex.Built, indexesWaiting),
 		reporter: &reporter{log: o.Log, notify: o.Signal, status: Status{State: Starting}},
 		tail:     tail{buf: buffer{dir: o.SpoolDir, limit: int(o.SegmentSize) + bufferSlack}},
 	}

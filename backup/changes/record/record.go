@@ -178,12 +178,18 @@ func (r *Recorder) Run(ctx context.Context) error {
 	defer stop()
 	var wg sync.WaitGroup
 	wg.Go(func() { (&uploader{openLog: &r.openLog}).run(uploads) })
+	indexes, stopIndexes := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopIndexes()
+	wg.Go(func() { r.storeIndexes(indexes) })
 	err := r.takeTurns(ctx)
 	r.mu.Lock()
 	err = errors.Join(err, r.sealTail())
+	r.queueIndex(r.sealer.index.Close())
+	close(r.indexes)
 	r.mu.Unlock()
 	r.queue.finish(lastUploads - askTimeout)
 	stop()
+	defer time.AfterFunc(askTimeout, stopIndexes).Stop()
 	wg.Wait()
 	r.update(func(s *Status) { s.State = Stopped })
 	return errors.Join(err, r.queue.close())
@@ -199,6 +205,7 @@ func (r *Recorder) takeTurns(ctx context.Context) error {
 		again, why := r.recordTurn(mine)
 		r.mu.Lock()
 		err = r.sealTail()
+		r.queueIndex(r.sealer.index.Close())
 		r.mu.Unlock()
 		if !errors.Is(why, errTurnLost) {
 			r.queue.finish(askTimeout) // after the turn, an upload needs a comparison

@@ -8,13 +8,15 @@ import (
 	"etcd-steward/backup/changes"
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/internal/backup/continuity"
+	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/version"
 )
 
 // sealer makes segments. It reuses its buffers.
 type sealer struct {
-	w   *changes.SealWriter
-	out bytes.Buffer
+	w     *changes.SealWriter
+	out   bytes.Buffer
+	index logindex.Builder
 }
 
 func steward() string { return version.Get().Version }
@@ -36,6 +38,7 @@ func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
 	}
 	s := &pending{seg: seg, since: t.since, end: l.currentMark()}
 	s.end.Check, s.end.CheckSHA256 = check.Revision, check.SHA256
+	l.queueIndex(z.index.Begin(seg.Timeline))
 	var err error
 	if t.length > memMax {
 		if err = l.queue.spillAll(); err == nil {
@@ -55,7 +58,9 @@ func (z *sealer) makeSegment(l *openLog, check fingerprint) error {
 	}
 	l.notes = nil
 	l.learnRecent(seg)
+	due := z.index.End(s.seg, s.sum) // the queue can change s
 	l.queue.add(s)
+	l.queueIndex(due)
 	events := t.events
 	l.update(func(st *Status) { st.Events += events })
 	return nil
@@ -78,6 +83,7 @@ func (z *sealer) write(dst io.Writer, l *openLog, h changes.Header) (err error) 
 	for rec, err := range changes.Records(l.tail.buf.Section(0, l.tail.length)) {
 		if err == nil {
 			err = enc.Add(rec)
+			z.index.Add(rec)
 		}
 		if err != nil {
 			return err

@@ -11,6 +11,8 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/logindex"
 )
 
 // HistoryOptions say where the history of keys is read.
@@ -132,9 +134,9 @@ func (h *historian) readLog(ctx context.Context) error {
 		}
 		after = min(after, rev) // if the file ends before the first segment, Stream reports the hole
 	}
-	return rebuild.Stream(ctx, rebuild.StreamOptions{
-		Segments: h.opts.Segments, After: after, Last: h.opts.Last,
-	}, h.add)
+	log := rebuild.StreamOptions{Segments: h.opts.Segments, After: after, Last: h.opts.Last}
+	*aside.Of(&log) = logindex.Question{Wants: h.keys.Has}
+	return rebuild.Stream(ctx, log, h.add)
 }
 
 func (h *historian) add(r *changes.Record) error {

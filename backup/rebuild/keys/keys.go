@@ -19,6 +19,8 @@ import (
 	"etcd-steward/backup/dbfile"
 	"etcd-steward/backup/rebuild"
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/backup/seam"
 )
 
@@ -129,9 +131,9 @@ func (s *pass) read(ctx context.Context, p Point, first bool) error {
 		return err
 	}
 	var events seam.Succession
-	err = rebuild.Stream(ctx, rebuild.StreamOptions{
-		Segments: p.Segments, After: rev, Last: p.Revision,
-	}, func(r *changes.Record) error {
+	log := rebuild.StreamOptions{Segments: p.Segments, After: rev, Last: p.Revision}
+	*aside.Of(&log) = logindex.Question{Wants: s.Has, At: p.Revision}
+	err = rebuild.Stream(ctx, log, func(r *changes.Record) error {
 		if r.Kind != changes.KindEvent {
 			return nil
 		}

@@ -1,0 +1,51 @@
+package rebuild
+
+import (
+	"context"
+	"iter"
+
+	"etcd-steward/backup/repo/fold"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/internal/aside"
+	"etcd-steward/internal/backup/logindex"
+)
+
+// question lets Stream visit the outline of a segment in its place. Package keys sets it.
+type question = aside.Value[logindex.Question] //nolint:unused // aside.Of reads it
+
+func namesOf(segs []Segment) []object.Segment {
+	names := make([]object.Segment, len(segs))
+	for i, s := range segs {
+		names[i] = s.Segment
+	}
+	return names
+}
+
+// outlined is unfolded, and adds its outline to each segment that a question does not need whole.
+func outlined(ctx context.Context, segs []Segment, q logindex.Question) iter.Seq[Segment] {
+	var search *logindex.Search
+	if len(segs) > 0 && segs[0].origin != nil && q.Wants != nil {
+		search = q.Search(ctx, segs[0].origin.repo, segs[0].origin.identities, namesOf(segs))
+	}
+	if search == nil {
+		return unfolded(ctx, segs)
+	}
+	return func(yield func(Segment) bool) {
+		var batch []Segment
+		flush := func() bool {
+			for i, outline := range search.Outlines(ctx, namesOf(batch)) {
+				if batch[i].outline = outline; !yield(batch[i]) {
+					return false
+				}
+			}
+			batch = batch[:0]
+			return true
+		}
+		for s := range unfolded(ctx, segs) {
+			if batch = append(batch, s); len(batch) == fold.BatchSize && !flush() {
+				return
+			}
+		}
+		flush()
+	}
+}

@@ -1,0 +1,92 @@
+package logindex
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"etcd-steward/backup/changes"
+	"etcd-steward/backup/changes/changestest"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/revision"
+	"etcd-steward/internal/backup/indexname"
+)
+
+var line = object.Timeline{Cluster: 1, Cut: 1}
+
+// addSegment adds one revision that creates some keys of 100 bytes.
+func addSegment(b *Builder, r object.Revision, keys int, at time.Time) (due *Built, memory int) {
+	b.Begin(line)
+	for i := range keys {
+		kv := revision.KeyValue{Key: fmt.Appendf(nil, "%50d%50d", r, i), CreateRevision: int64(r), Version: 1}
+		b.Add(&changes.Record{
+			Kind: changes.KindEvent, Event: revision.Record{Revision: r, Sub: int64(i), Value: changestest.Marshal(kv)},
+		})
+	}
+	memory = b.size()
+	return b.End(object.Segment{Timeline: line, First: r, Last: r, ID: object.NewSnapshotID(at)}, [32]byte{}), memory
+}
+
+func TestWhenDue(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name            string
+		every           time.Duration
+		keys, twentieth int
+		want            object.Revision // the last one of the first index
+	}{
+		{"an hour", time.Minute, 1, 1, 61},
+		{"short segments", time.Second, 1, 1, maxSegments},
+		{"an idle cluster", time.Hour, 1, 1, minSegments},
+		{"many keys", time.Second, 1000, 1000, 30},
+		{"one huge transaction", time.Second, 1, 100_000, 19},
+	} {
+		var b Builder
+		var due *Built
+		for r, at := object.Revision(1), time.Now(); due == nil; r, at = r+1, at.Add(c.every) {
+			keys, memory := c.keys, 0
+			if r == 20 {
+				keys = c.twentieth
+			}
+			if due, memory = addSegment(&b, r, keys, at); memory > maxBytes+1000 {
+				t.Fatalf("%s: %d bytes", c.name, memory)
+			}
+		}
+		name, err := indexname.Parse(due.Name.Key)
+		x, bad := parse(due.content)
+		if err != nil || bad != nil || name.First != 1 || name.Last != c.want || len(x.outlines) != int(c.want) {
+			t.Errorf("%s: the index %s, want revisions 1 to %d: %v, %v", c.name, due.Name.Key, c.want, err, bad)
+		}
+	}
+}
+
+// FuzzParse: whatever a trusted host stores, an outline has exactly the revisions of its segment.
+func FuzzParse(f *testing.F) {
+	var b Builder
+	for r := range object.Revision(minSegments) {
+		addSegment(&b, r+1, 2, time.Now())
+	}
+	content := b.Close().content
+	f.Add(content)
+	f.Add(content[:len(content)-1])
+	f.Add(bytes.ReplaceAll(content, []byte{2}, []byte{200}))
+	f.Fuzz(func(t *testing.T, content []byte) {
+		x, err := parse(content)
+		if err != nil {
+			return
+		}
+		for _, o := range x.outlines {
+			at := o.first - 1
+			err := o.Replay(func(r *changes.Record) error {
+				if r.Kind == changes.KindEvent {
+					at = r.Event.Revision
+				}
+				return nil
+			})
+			if err != nil || at != o.last {
+				t.Errorf("it ends at revision %d, want %d: %v", at, o.last, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,133 @@
+package logindex
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"filippo.io/age"
+
+	"etcd-steward/backup/changes"
+	"etcd-steward/backup/repo"
+	"etcd-steward/backup/repo/object"
+	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/indexname"
+)
+
+// maxListed bounds the names that are read of one timeline: more than two years of indexes.
+const maxListed = 20_000
+
+// List returns the indexes of a timeline, whoever has written them, in the order of their revisions.
+func List(ctx context.Context, r *repo.Repo, t object.Timeline) (all []object.Segment, _ error) {
+	listed := 0
+	for info, err := range r.Store().List(ctx, indexname.Prefix(t), "") {
+		if err != nil {
+			return nil, fmt.Errorf("list the indexes of timeline %s: %w", t, err)
+		}
+		if listed++; listed > maxListed {
+			break
+		}
+		if x, err := indexname.Parse(info.Key); err == nil {
+			x.Size, x.Modified = info.Size, info.Modified
+			all = append(all, x)
+		}
+	}
+	return all, nil
+}
+
+// usableFor returns those of the indexes that can cover some of the segments. An index can hide changes, so
+// it needs a trusted signature even where --allow-unsigned accepts other segments.
+func usableFor(r *repo.Repo, indexes, segs []object.Segment) []object.Segment {
+	return slices.DeleteFunc(slices.Clone(indexes), func(x object.Segment) bool {
+		isWithin := func(s object.Segment) bool { return x.First <= s.First && s.Last <= x.Last }
+		return x.Size > maxBytes || !slices.ContainsFunc(segs, isWithin) ||
+			r.Trust() != nil && (x.Proof == "" || r.JudgeSegment(x).State != trust.Trusted)
+	})
+}
+
+// load reads an index, and checks every byte of it.
+func load(ctx context.Context, r *repo.Repo, name object.Segment, ids []age.Identity) (_ *index, err error) {
+	body, err := r.SegmentData(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := io.ReadAll(io.LimitReader(body, name.Size+1)) // the signed hash is compared at the end
+	if err = errors.Join(err, body.Close()); err != nil {
+		return nil, err
+	}
+	if int64(len(stored)) > name.Size {
+		return nil, fmt.Errorf("%w: the index is longer than listed", changes.ErrDamaged)
+	}
+	plain, err := changes.NewUnsealReader(bytes.NewReader(stored), name.Encrypted, ids)
+	if err != nil {
+		return nil, err
+	}
+	defer plain.Close()
+	content, err := io.ReadAll(io.LimitReader(plain, 2*maxBytes))
+	if err != nil {
+		return nil, err
+	}
+	if len(content) == 2*maxBytes {
+		return nil, fmt.Errorf("%w: the index is too large", changes.ErrDamaged)
+	}
+	return parse(content)
+}
+
+// outlineOf returns nil unless the index with that name covers exactly this segment. Only the host that has
+// signed a segment can describe the segment, so one master cannot hide what another has recorded.
+func (x *index) outlineOf(name, s object.Segment) *Outline {
+	o := x.outlines[s.ID]
+	if o == nil || o.first != s.First || o.last != s.Last || o.size != s.Size || name.Timeline != s.Timeline {
+		return nil
+	}
+	signer, _ := splitProof(name)
+	if by, sum := splitProof(s); by != signer || sum != nil && !bytes.Equal(sum, o.sum) {
+		return nil
+	}
+	return o
+}
+
+// splitProof returns zero values for an unsigned object.
+func splitProof(s object.Segment) (signer trust.KeyID, sum []byte) {
+	raw, err := base64.RawURLEncoding.DecodeString(s.Proof)
+	if err != nil || len(raw) != object.ProofSize {
+		return signer, nil
+	}
+	return trust.KeyID(raw), raw[len(signer):][:len(object.SHA256{})]
+}
+
+// A Problem is why an index is of no use, or does harm.
+type Problem struct {
+	Index object.Segment
+	// Unread is why the index cannot be read. If it is nil, the index misdescribes the segment Differs.
+	Unread  error
+	Differs object.Segment
+}
+
+// Check compares the usable ones of the indexes with segments. digests has the Sum of each segment that was
+// read, by its key.
+func Check(ctx context.Context, r *repo.Repo, indexes, segs []object.Segment, ids []age.Identity,
+	digests map[string]uint64,
+) (all []Problem) {
+	for _, name := range usableFor(r, indexes, segs) {
+		x, err := load(ctx, r, name, ids)
+		if err != nil {
+			all = append(all, Problem{Index: name, Unread: err})
+			continue
+		}
+		differs := slices.IndexFunc(segs, func(s object.Segment) bool {
+			var d Digest
+			o := x.outlineOf(name, s)
+			want, wasRead := digests[s.Key]
+			return o != nil && wasRead && (o.Replay(d.Add) != nil || d.Sum() != want)
+		})
+		if differs >= 0 {
+			all = append(all, Problem{Index: name, Differs: segs[differs]})
+		}
+	}
+	return all
+}
