@@ -92,6 +92,9 @@ func (t *Tracker) describeDeletion(key string) beginning {
 		SeenAfter: t.step.seen.After, SeenBy: t.step.seen.By, Routine: isRoutine(o.Ref, meta), key: key,
 		number: t.begun, created: b.created, contents: b.contents,
 	}
+	if t.described != nil && t.compared[key] {
+		t.described[d.id()] = d
+	}
 	if e, edited := t.edits[key]; edited { // the undo brings back what it was before
 		d.contents = &contents{last: e.before}
 		delete(t.edits, key)

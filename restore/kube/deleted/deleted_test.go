@@ -88,9 +88,24 @@ func stored(word string) revision.KeyValue {
 // the second at 20. "restore" begins a timeline, ">" the window, and commas join the changes of a revision.
 // Each revision takes a second, and "..." is a pause.
 func play(t *testing.T, history string, of Selection) List {
-	tracker := NewTracker(of)
-	tracker.Compare(playOn(t, NewTracker(of), history).Recreated)
-	return playOn(t, tracker, history)
+	first, whole := NewTracker(of), NewTracker(of)
+	recreated := playOn(t, first, history).Recreated
+	whole.Compare(recreated)
+	second, _ := first.Reread(recreated)
+	playOn(t, second, history)
+	got := first.List()
+	if got, want := compared(got), compared(playOn(t, whole, history)); got != want {
+		t.Errorf("%s: a second reading of some keys gives %s, and one of all %s", history, got, want)
+	}
+	return got
+}
+
+// compared describes the parts of a list that depend on contents.
+func compared(l List) (text string) {
+	for _, d := range l.Deletions {
+		text += fmt.Sprintln(d.Object, d.State, d.Lost, d.Replaced, d.Edited)
+	}
+	return text
 }
 
 func playOn(t *testing.T, tracker *Tracker, history string) List {

@@ -46,6 +46,10 @@ type Tracker struct {
 	// losses has the latest losses by key, and olderLosses those before them.
 	losses, olderLosses map[string]loss
 	compared            map[string]bool
+	// second is the Tracker of Reread. Only that one has needs and described.
+	second    *Tracker
+	needs     func(key []byte) bool
+	described map[deletionID]*Deletion
 
 	burst     *Burst // the newest
 	burstKeys map[string]bool
@@ -129,6 +133,9 @@ func (t *Tracker) beginTimeline() {
 
 // putKey returns the object that a key holds; zero if it is not followed.
 func (t *Tracker) putKey(kv revision.KeyValue) kube.Ref {
+	if t.skips(kv.Key) {
+		return kube.Ref{}
+	}
 	o, ok := t.part.Reader.Object(kv)
 	if !ok || o.Internal() || o.Is("", "events") {
 		return kube.Ref{}
@@ -195,6 +202,9 @@ func (t *Tracker) Has(ref kube.Ref) bool { return t.objects[t.part.Reader.Key(re
 
 // List returns the deletions in the parts that were read.
 func (t *Tracker) List() List {
+	if t.second != nil {
+		t.adoptContents()
+	}
 	l := t.list
 	// A record that was listed may have become part of its release's deletion.
 	l.Deletions = slices.Clone(l.Deletions)

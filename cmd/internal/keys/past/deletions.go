@@ -2,11 +2,13 @@ package past
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"etcd-steward/backup/point"
 	"etcd-steward/backup/rebuild/keys"
+	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/deleted"
 )
@@ -70,31 +72,39 @@ func (r *Repo) trackDeletions(ctx context.Context, w Window, of []deleted.Select
 	if err != nil {
 		return nil, err
 	}
-	found, err := r.readDeletions(ctx, period, w.Until.Without, deleted.NewTracker(of...))
-	if err != nil || len(found.Recreated) == 0 || !w.Compare {
-		return found, err
-	}
 	tracker := deleted.NewTracker(of...)
-	tracker.Compare(found.Recreated)
-	return r.readDeletions(ctx, period, w.Until.Without, tracker)
-}
-
-func (r *Repo) readDeletions(ctx context.Context, period *Period, without string, tracker *deleted.Tracker,
-) (*Deletions, error) {
 	found := &Deletions{Period: period, Types: kube.NewReader(r.Kube), Exists: tracker.Has}
-	err := r.EachHistory(ctx, period, without, func(h *History) error {
-		part, err := h.allChanges(ctx)
-		if err == nil {
-			err = tracker.Read(part)
+	var newest *sharedView // stays open for the second reading
+	err = r.EachHistory(ctx, period, w.Until.Without, func(h *History) error {
+		if h.Span == period.Newest() {
+			newest = h.view
+			newest.users++
 		}
+		err := h.feed(ctx, tracker)
 		if err == nil {
 			found.Unread, err = h.Unread(ctx, "")
 		}
 		found.Types.Learn(h.Types()...)
 		return err
 	})
-	found.List = tracker.List()
+	if found.List = tracker.List(); err == nil && w.Compare && len(found.Recreated) > 0 {
+		second, needs := tracker.Reread(found.Recreated)
+		err = r.EachHistory(ctx, period, w.Until.Without,
+			func(h *History) error { return h.feed(logindex.Narrow(ctx, needs), second) })
+		found.List = tracker.List()
+	}
+	if newest != nil {
+		err = errors.Join(err, newest.Close())
+	}
 	return found, err
+}
+
+func (h *History) feed(ctx context.Context, tracker *deleted.Tracker) error {
+	part, err := h.allChanges(ctx)
+	if err != nil {
+		return err
+	}
+	return tracker.Read(part)
 }
 
 // allChanges returns the span with the changes that lead to it. Beginning at the snapshot takes one pass

@@ -2,28 +2,23 @@ package past
 
 import (
 	"context"
-	"fmt"
 
-	"etcd-steward/internal/fail"
-	"etcd-steward/internal/term"
+	"etcd-steward/backup/rebuild/keys"
 	"etcd-steward/restore/kube"
 	"etcd-steward/restore/kube/apply/prepare"
 	"etcd-steward/restore/kube/diff"
 )
 
-// maxKept bounds the stored size of the objects whose versions are compared.
-const maxKept = 128 << 20
-
 // EachEdit visits the edits of the selected objects, the oldest first. Without types
 // in the query, it leaves out what Kubernetes and operators write in normal operation.
 func (h *History) EachEdit(ctx context.Context, q kube.Query, o diff.Options, visit func(*diff.Version) error,
 ) error {
-	kept := versionsKept{query: q, last: map[string]*kube.Object{}}
+	e := editSearch{History: h, query: q, fields: o, last: newLastVersions(h.repo.View.Scratch, maxKept)}
+	defer e.last.close()
 	if h.start != nil {
 		for kv, err := range h.view.Get(ctx, h.start, h.Range(q)) {
-			object, ok := h.Object(kv)
-			if err == nil && ok {
-				err = kept.put(object)
+			if err == nil {
+				_, err = e.add(keys.Change{KeyValue: kv})
 			}
 			if err != nil {
 				return err
@@ -31,24 +26,12 @@ func (h *History) EachEdit(ctx context.Context, q kube.Query, o diff.Options, vi
 		}
 	}
 	for c, err := range h.view.History(ctx, h.Span, h.Range(q)) {
-		if err != nil {
-			return err
+		var edit *diff.Version
+		if err == nil {
+			edit, err = e.add(c)
 		}
-		object, ok := h.Object(c.KeyValue)
-		if !ok {
-			continue
-		}
-		before := kept.take(object.Key)
-		if c.Deleted {
-			continue
-		}
-		err = kept.put(object)
-		if err == nil && before != nil {
-			v := diff.NewHistory(h.Reader, before, o).Add(c)
-			if v != nil && v.Edit {
-				v.Timeline = h.Span.Timeline
-				err = visit(v)
-			}
+		if err == nil && edit != nil {
+			err = visit(edit)
 		}
 		if err != nil {
 			return err
@@ -57,32 +40,37 @@ func (h *History) EachEdit(ctx context.Context, q kube.Query, o diff.Options, vi
 	return nil
 }
 
-// versionsKept has the last version of each selected object.
-type versionsKept struct {
-	query kube.Query
-	last  map[string]*kube.Object
-	bytes int
+// An editSearch compares each version of the selected objects with the one before.
+type editSearch struct {
+	*History
+	query  kube.Query
+	fields diff.Options
+	last   *lastVersions
 }
 
-func (k *versionsKept) take(key string) *kube.Object {
-	o := k.last[key]
-	if o != nil {
-		k.bytes -= o.Size
-		delete(k.last, key)
+// add returns nil unless the change is an edit.
+func (e editSearch) add(c keys.Change) (*diff.Version, error) {
+	object, isObject := e.Object(c.KeyValue)
+	if !isObject {
+		return nil, nil
 	}
-	return o
-}
-
-func (k *versionsKept) put(o *kube.Object) error {
-	if !(&diff.Comparison{Query: k.query}).Selects(o) || len(k.query.Types) == 0 && isBookkeeping(o) {
-		return nil
+	earlier, found, err := e.last.take(c.KeyValue.Key)
+	if err != nil || c.Deleted {
+		return nil, err
 	}
-	k.last[o.Key], k.bytes = o.Clone(), k.bytes+o.Size
-	if k.bytes > maxKept {
-		return fail.New(fail.Usage, fmt.Errorf("the selected objects have more than %s", term.Bytes(maxKept)),
-			"select fewer, with -n, -l or a TYPE")
+	if (&diff.Comparison{Query: e.query}).Selects(object) && (len(e.query.Types) > 0 || !isBookkeeping(object)) {
+		err = e.last.put(c.KeyValue)
 	}
-	return nil
+	if err != nil || !found {
+		return nil, err
+	}
+	before, _ := e.Object(earlier)
+	v := diff.NewHistory(e.Reader, before, e.fields).Add(c)
+	if v == nil || !v.Edit {
+		return nil, nil
+	}
+	v.Timeline = e.Span.Timeline
+	return v, nil
 }
 
 func isBookkeeping(o *kube.Object) bool {

@@ -38,6 +38,9 @@ func (s Status) IsRemoval() bool { return s == Uninstalling || s == Uninstalled 
 // IsPending reports whether an installation, upgrade or rollback has begun and not ended.
 func (s Status) IsPending() bool { return strings.HasPrefix(string(s), "pending-") }
 
+// RecordPrefix begins the name of each of Helm's records.
+const RecordPrefix = "sh.helm.release.v1."
+
 // IsRecord reports whether an object has the type and name of a record.
 func IsRecord(r kube.Ref) bool {
 	_, version := ParseRecord(r)
@@ -47,7 +50,7 @@ func IsRecord(r kube.Ref) bool {
 // ParseRecord returns the release and the version in the name of a record; zero for any other object. It
 // needs no content, which may be encrypted.
 func ParseRecord(r kube.Ref) (_ kube.Release, version int) {
-	rest, named := strings.CutPrefix(r.Name, "sh.helm.release.v1.")
+	rest, named := strings.CutPrefix(r.Name, RecordPrefix)
 	i := strings.LastIndex(rest, ".v")
 	if !named || i < 1 || !r.Is("", "secrets") && !r.Is("", "configmaps") {
 		return kube.Release{}, 0
