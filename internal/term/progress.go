@@ -1,10 +1,12 @@
 package term
 
 import (
+	"bytes"
 	"io"
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/progress"
@@ -27,6 +29,7 @@ type Bars struct {
 	w      progress.Writer // nil while nothing is drawn
 	stages map[string]*progress.Tracker
 	done   chan struct{}
+	inLine atomic.Bool // the cursor is within a line of output, which a bar would overwrite
 }
 
 // NewBars returns bars for w; nil unless that is a terminal. Close must be called before anything else is
@@ -68,15 +71,28 @@ func (b *Bars) begin() {
 
 // Update sets how many bytes of a stage are done. A total of 0 or less is unknown. It is cheap, and safe for
 // concurrent use.
-func (b *Bars) Update(stage string, done, total int64) { b.update(stage, done, total, Bytes) }
-
-// UpdateCount is Update for a number of things.
-func (b *Bars) UpdateCount(stage string, done, total int) {
-	b.update(stage, int64(done), int64(total), Count)
+func (b *Bars) Update(stage string, done, total int64) {
+	b.update(stage, done, total, Bytes, func(t *progress.Tracker) {
+		if total > 0 && done >= total {
+			t.MarkAsDone()
+		}
+	})
 }
 
-func (b *Bars) update(stage string, done, total int64, unit func(int64) string) {
-	if b == nil {
+// UpdateCount is Update for a number of things. Such a stage begins again when done is 0, so its line stays
+// open until Close.
+func (b *Bars) UpdateCount(stage string, done, total int) {
+	b.update(stage, int64(done), int64(total), Count, func(t *progress.Tracker) {
+		if done == 0 {
+			t.Reset()
+			t.UpdateTotal(int64(total))
+			t.Start()
+		}
+	})
+}
+
+func (b *Bars) update(stage string, done, total int64, unit func(int64) string, then func(*progress.Tracker)) {
+	if b == nil || b.inLine.Load() {
 		return
 	}
 	b.mu.Lock()
@@ -100,9 +116,7 @@ func (b *Bars) update(stage string, done, total int64, unit func(int64) string) 
 		t.UpdateTotal(total)
 	}
 	t.SetValue(done)
-	if total > 0 && done >= total {
-		t.MarkAsDone()
-	}
+	then(t)
 }
 
 // Close stops drawing and returns once the last line is written. Unless ok, unfinished stages are shown as
@@ -146,4 +160,29 @@ func (b *Bars) Erase() {
 	if drawn := b.finish(true); drawn > 0 {
 		_, _ = io.WriteString(b.out, strings.Repeat(text.CursorUp.Sprint()+text.EraseLine.Sprint(), drawn))
 	}
+}
+
+// Beside returns a writer that erases the bars before each write to w, which may reach the same terminal.
+func (b *Bars) Beside(w io.Writer) io.Writer {
+	if f, isFile := w.(*os.File); isFile {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return w
+		}
+	}
+	if b == nil {
+		return w
+	}
+	return erasingWriter{b, w, IsTerminal(w)}
+}
+
+type erasingWriter struct {
+	bars       *Bars
+	out        io.Writer
+	isTerminal bool
+}
+
+func (w erasingWriter) Write(p []byte) (int, error) {
+	w.bars.Erase()
+	w.bars.inLine.Store(w.isTerminal && !bytes.HasSuffix(p, []byte("\n")))
+	return w.out.Write(p)
 }

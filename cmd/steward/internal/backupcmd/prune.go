@@ -13,6 +13,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/progress"
 	"etcd-steward/internal/term"
 )
 
@@ -90,8 +91,8 @@ func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
 		}
 		return s.Confirm(ctx, pruneQuestion(res))
 	}
-	job.Progress = s.Bars.Update
-	res, err := pruning.Run(ctx, job)
+	job.Progress = func(stage string, done, total int64) { s.Bars.UpdateCount(stage, int(done), int(total)) }
+	res, err := pruning.Run(progress.With(ctx, s.Bars), job)
 	s.StoreFull = res != nil && res.Full
 	if err != nil {
 		return err

@@ -17,8 +17,10 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/cmd/steward/internal/fromfile"
 	"etcd-steward/internal/backup/ability"
+	"etcd-steward/internal/backup/indexname"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
+	"etcd-steward/internal/progress"
 	"etcd-steward/internal/term"
 )
 
@@ -77,6 +79,7 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if o.file.Name != "" {
 		return o.verifyFile(ctx, s)
 	}
+	ctx = progress.With(ctx, s.Bars)
 	job, err := o.prepare(ctx, s)
 	if err != nil {
 		return err
@@ -150,6 +153,11 @@ func unreadableObjects(n int, where string) error {
 // adviseOnDamage asks for a new backup only while none follows the damage. Otherwise the advice would be a
 // circle: the next verification finds the same objects.
 func adviseOnDamage(ctx context.Context, r *repo.Repo, rep *verify.Report, accept hint.Text) hint.Text {
+	isNoIndex := func(d verify.Damage) bool { return !indexname.Holds(d.Key) }
+	if docs := rep.DamagedDocuments; len(docs) > 0 && len(docs) == len(rep.Problems()) &&
+		!slices.ContainsFunc(docs, isNoIndex) {
+		return hint.Plain("delete the indexes that are named above: restores do not use them")
+	}
 	newest := intactAfterDamage(ctx, r, rep)
 	if newest != nil {
 		advice := hint.F("delete nothing; the newest backup, %s, is intact: check the store's disks, and replace the damaged objects from a copy if you have one",

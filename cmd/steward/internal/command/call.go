@@ -159,6 +159,7 @@ func Typed[T any](ctx context.Context, c *Call, read func() (T, error)) (T, erro
 		value T
 		err   error
 	}
+	c.Bars.Close(true)
 	answers, restore := make(chan answer, 1), term.SaveModes(c.Stdin)
 	// A read from a terminal cannot be interrupted: after Ctrl-C this goroutine ends with the process.
 	go func() {

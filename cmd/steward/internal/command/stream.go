@@ -11,13 +11,13 @@ import (
 // Stream prints a list of any length: as text, or as one JSON document with the fields of head, the list, and
 // the fields of a foot.
 type Stream[T any] struct {
-	w    *bufio.Writer
-	head any
-	list string
-	text func(v T) string // nil for JSON
-	json func(v T) any
-	N    int // elements so far
-	bars *term.Bars
+	w      *bufio.Writer
+	head   any
+	list   string
+	text   func(v T) string // nil for JSON
+	json   func(v T) any
+	N      int  // elements so far
+	isLive bool // a person reads each row as it is found
 }
 
 // NewStream returns a stream to standard output. list is the name of the list in JSON.
@@ -25,16 +25,16 @@ func NewStream[T any](c *Call, head any, list string, text func(T) string, json 
 	if c.JSON() {
 		text = nil
 	}
-	return &Stream[T]{bufio.NewWriter(c.Stdout), head, list, text, json, 0, c.Bars}
+	return &Stream[T]{bufio.NewWriter(c.Bars.Beside(c.Stdout)), head, list, text, json, 0, term.IsTerminal(c.Stdout)}
 }
 
 // Add prints one element.
 func (s *Stream[T]) Add(v T) error {
-	if s.N++; s.N == 1 {
-		s.bars.Close(true)
-	}
-	if s.text != nil {
+	if s.N++; s.text != nil {
 		_, err := s.w.WriteString(s.text(v))
+		if err == nil && s.isLive {
+			err = s.w.Flush()
+		}
 		return err
 	}
 	sep := ",\n"

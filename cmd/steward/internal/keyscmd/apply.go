@@ -58,7 +58,7 @@ docs/restore/keys.md explains it.`,
 				DefaultText("none"))...)),
 		Uses:    command.Reading | command.Changing | command.Spool | command.State | command.DryRun,
 		Changes: command.ChangesSystem,
-		Run:     o.run,
+		Run:     command.Searching(o.run),
 	}
 }
 

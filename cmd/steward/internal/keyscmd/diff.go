@@ -48,7 +48,7 @@ and after. Nothing is restored.
 			command.String(&o.span.First.Timeline, "from-timeline", "`TIMELINE` to begin on, if there are several"),
 		}, o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Etcd | command.Spool,
-		Run:  o.run,
+		Run:  command.Searching(o.run),
 	}
 }
 

@@ -42,7 +42,7 @@ unless the output is a terminal, so that it can be put back.`,
 			o.limitFlag("print at most this `NUMBER` of keys"),
 		}, o.point.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Spool,
-		Run:  o.run,
+		Run:  command.Searching(o.run),
 	}
 }
 

@@ -53,7 +53,7 @@ command that searches it. Nothing is restored.`,
 			o.limitFlag("only the newest `NUMBER` of changes"),
 		}, o.span.Flags(), o.file.Flags(), command.Rare(o.standby.Flags()...)),
 		Uses: command.Reading | command.Spool,
-		Run:  o.run,
+		Run:  command.Searching(o.run),
 	}
 }
 

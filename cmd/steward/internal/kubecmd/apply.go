@@ -84,7 +84,7 @@ not reappeared, was overwritten again or has not converged, and with 4 if it ref
 		Uses:    command.Reading | command.Changing | command.Spool | command.DryRun,
 		Changes: command.ChangesSystem, Infer: true,
 		Configure: func(_ *command.Call, c *config.Options) { c.NoEtcd = !o.needsEtcd },
-		Run:       o.run,
+		Run:       command.Searching(o.run),
 	}
 }
 

@@ -35,7 +35,7 @@ the current values, without etcd's history.` + objectDetails,
 			command.Int(&o.top, "top", "`NUMBER` of types, namespaces and keys"),
 		}, o.point.Flags(), o.objects.Flags()),
 		Uses: command.Reading | command.Spool, Infer: true,
-		Run: o.run,
+		Run: command.Searching(o.run),
 	}
 }
 

@@ -66,7 +66,7 @@ a type could not be listed.` + apiDetails + objectDetails,
 			o.point.WithoutFlag(),
 		}, fieldFlags(&o.fields), apiFlags(&o.api), o.objects.Flags()),
 		Uses: command.Reading | command.Etcd | command.Spool, Infer: true,
-		Run: o.run,
+		Run: command.Searching(o.run),
 	}
 }
 

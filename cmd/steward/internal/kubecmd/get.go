@@ -45,7 +45,7 @@ namespace "default". Without a TYPE it prints all types.` + objectDetails,
 			command.Bool(&o.output.ManagedFields, "show-managed-fields", "keep metadata.managedFields in YAML and JSON"),
 		}, o.point.Flags(), o.objects.Flags()),
 		Uses: command.Reading | command.ObjectFormats | command.Spool, Infer: true,
-		Run: o.run,
+		Run: command.Searching(o.run),
 	}
 }
 
@@ -80,8 +80,7 @@ func (o *getOptions) run(ctx context.Context, s *command.Session) (err error) {
 		}
 	}
 	o.selection.noteDefaultNamespace(s.Call, api.Options{}, queries...)
-	s.Bars.Close(true)
-	l, err := inspect.PrintEach(ctx, s.Stdout, b.Reader, queries, o.output)
+	l, err := inspect.PrintEach(ctx, s.Bars.Beside(s.Stdout), b.Reader, queries, o.output)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ unless you pass -n or -A.` + objectDetails,
 		}, selecting[:1], command.Rare(selecting[1:]...),
 			fieldFlags(&o.fields), o.span.Flags(), o.objects.Flags()),
 		Uses: command.Reading | command.Spool, Infer: true,
-		Run: o.run,
+		Run: command.Searching(o.run),
 	}
 }
 

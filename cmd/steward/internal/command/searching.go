@@ -1,0 +1,22 @@
+package command
+
+import (
+	"cmp"
+	"context"
+
+	"etcd-steward/internal/backup/anyfile"
+	"etcd-steward/internal/backup/logindex"
+	"etcd-steward/internal/backup/segmentcache"
+	"etcd-steward/internal/progress"
+)
+
+// Searching wraps a command that reads keys or objects of the change log. Its queries share one listing and
+// one download of each segment, use the indexes, and show their progress.
+func Searching(run func(context.Context, *Session) error) func(context.Context, *Session) error {
+	return func(ctx context.Context, s *Session) error {
+		ctx, cache := segmentcache.With(ctx, cmp.Or(s.Flags.SpoolDir, anyfile.TempDir()))
+		defer cache.Close()
+		cache.KeepListings()
+		return run(progress.With(logindex.Allow(ctx), s.Bars), s)
+	}
+}
