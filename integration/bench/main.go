@@ -25,7 +25,7 @@ func main() {
 	clusters := flag.Int("clusters", 1000, "how many clusters the part fleet has")
 	only := flag.String("only", "", "comma-separated parts (default: all): "+partNames(new(bench).parts(0, 0)))
 	segments := flag.Int("segments", 1_000_000, "how many segments the part scale-segments ends with")
-	shrink := flag.Int("shrink", 1, "divide the nodes and hours of the parts real-size*, by at most 30")
+	shrink := flag.Int("shrink", 1, "divide the nodes and hours of the parts real-size* and questions*, by at most 30")
 	releases := flag.String("releases", "", "comma-separated directories below the sources, each with the steward "+
 		"of a release, which the part replace runs too")
 	renderOnly := flag.Bool("render", false, "measure nothing; generate the page from "+dataFile)
@@ -101,6 +101,8 @@ func (b *bench) parts(clusters, segments int) []part {
 		{"previous", b.previous},
 		{"real-size", b.mediumCluster},
 		{"real-size-large", b.largeCluster},
+		{"questions", b.questions},
+		{"questions-scale", b.questionsScale},
 		{"restore-file", b.fileRestores},
 		{"salvage", b.salvages},
 		{"keys-apply", b.keysApply},

@@ -182,4 +182,5 @@ func (b *bench) previous() {
 	compare("memory of a snapshot", "MB", ours.backupAnon, theirs.backupAnon)
 	compare("memory of a restore", "MB", ours.restoreAnon, theirs.restoreAnon)
 	compare("memory of stewardd between snapshots", "MB", ours.daemonAnon, theirs.daemonAnon)
+	compare("stewardd's share of one core between snapshots", "%", ours.daemonCPU, theirs.daemonCPU)
 }

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"etcd-steward/integration/controlplane"
+	"etcd-steward/integration/lab"
+	"etcd-steward/integration/synthetic"
+)
+
+// A question is a command with its targets: its requests, and its CPU against the previous release.
+type question struct {
+	what, args    string
+	requests, cpu float64
+}
+
+// answerCosts has one value for each round of one program, and the last answer.
+type answerCosts struct {
+	seconds, cpu, anonMB, requests, mb []float64
+	answer                             string
+}
+
+// An asker has a generated repository, and an API server on its last state.
+type asker struct {
+	*synthetic.Server
+	kubeconfig string
+}
+
+func (b *bench) serveHistory(nodes int, history, snapshotAge time.Duration) *synthetic.Server {
+	shrunk := func(d time.Duration) time.Duration { return (d / time.Duration(b.shrink)).Truncate(time.Minute) }
+	fmt.Fprintf(os.Stderr, "bench: preparing %v of %d nodes\n", shrunk(history), nodes/b.shrink)
+	r, err := synthetic.Cached(b.Context(), synthetic.Options{
+		Nodes: nodes / b.shrink, History: shrunk(history), SnapshotAge: shrunk(snapshotAge),
+	})
+	if err != nil {
+		b.Fatalf("%v", err)
+	}
+	return r.Serve(b, storeDelay)
+}
+
+func (b *bench) newAsker(s *synthetic.Server) asker {
+	p := controlplane.Start(b, controlplane.Options{APIOnly: true})
+	p.KillAPIServers()
+	p.Etcd.Kill(0)
+	m := p.Etcd.Members[0]
+	b.remove(m.DataDir)
+	b.took(s.Command(lab.Path("bin/steward"), b.TempDir(), "restore", "data-dir", "--yes", "--data-dir", m.DataDir,
+		"--name", m.Name, "--initial-cluster", m.Name+"="+m.PeerURL, "--initial-advertise-peer-urls", m.PeerURL))
+	p.StartEtcd(b)
+	p.StartAPIServers(b)
+	return asker{s, p.Kubeconfig}
+}
+
+// ago is a time before the end of the history, which may have been generated long ago.
+func ago(s *synthetic.Server, d time.Duration) string { return s.End.Add(-d).Format(time.RFC3339) }
+
+func questionsTo(s *synthetic.Server) []question {
+	const object = "configmap/settings -n team-1"
+	return []question{
+		{"`keys history` of one key", "keys history /registry/configmaps/team-1/settings", 700, 0.1},
+		{"`kube history` of one object", "kube history " + object, 700, 0.1},
+		{"`kube get` of one object", "kube get -o yaml " + object + " --to-time " + ago(s, 15*time.Minute), 600, 0.4},
+		{
+			"preview of `kube apply --undo`",
+			fmt.Sprintf("kube apply -n shop --undo --dry-run --to-revision %d", s.BeforeDeletion), 1300, 0.4,
+		},
+		{"`kube history --deleted` of a day", "kube history --deleted --since " + ago(s, 24*time.Hour), 9000, 0.5},
+	}
+}
+
+// questions asks about 75 hours of 100 nodes. Each answer must be that of the previous release, which reads
+// no index.
+func (b *bench) questions() {
+	a := b.newAsker(b.serveHistory(100, 75*time.Hour, 3*time.Hour))
+	for _, q := range questionsTo(a.Server) {
+		var ours, theirs answerCosts
+		b.inTurn(func() { b.ask(a, "bin", q.args, &ours) }, func() { b.ask(a, previousPrograms, q.args, &theirs) })
+		if ours.answer != theirs.answer {
+			b.Fatalf("%s has printed:\n%s\nthe previous release:\n%s", q.args, ours.answer, theirs.answer)
+		}
+		for _, c := range []struct {
+			column, format string
+			limit          float64
+			ours, theirs   []float64
+		}{
+			{"Time", "%.1f s", 0, ours.seconds, theirs.seconds},
+			{"Requests", "%.0f", q.requests, ours.requests, theirs.requests},
+			{"Downloaded", "%.0f MB", 0, ours.mb, theirs.mb},
+			{"Memory", "%.0f MB", 0, ours.anonMB, theirs.anonMB},
+			{"CPU against 0.6.0", "%.2f", q.cpu, ratios(ours.cpu, theirs.cpu), theirs.cpu},
+		} {
+			b.column = c.column
+			b.cell(q.what, c.format, c.limit, median, c.ours)
+			b.figures[len(b.figures)-1].detail += "; the previous release: " + list(c.theirs)
+		}
+	}
+	b.column = ""
+}
+
+func ratios(a, b []float64) (all []float64) {
+	for i := range a {
+		all = append(all, a[i]/b[i])
+	}
+	return all
+}
+
+// questionsScale shows how the cost of a question follows the age and the size of the cluster.
+func (b *bench) questionsScale() {
+	young, old := b.serveHistory(100, 450*time.Minute, 3*time.Hour), b.serveHistory(100, 75*time.Hour, 3*time.Hour)
+	for _, args := range []string{"keys history /registry/configmaps/team-1/settings", "kube history --deleted"} {
+		var short, long answerCosts
+		b.ask(asker{Server: young}, "bin", args+" --since "+ago(young, 2*time.Hour), &short)
+		b.ask(asker{Server: old}, "bin", args+" --since "+ago(old, 2*time.Hour), &long)
+		b.ratioIn("MB", "`"+args+"` of two hours: the download with 75 hours stored, against 7.5", 1.5,
+			"75 hours", long.mb, "7.5 hours", short.mb)
+	}
+	a := b.newAsker(b.serveHistory(1000, 6*time.Hour, 6*time.Hour))
+	edits := question{what: "`kube history -A` of two hours", args: "kube history -A --since " + ago(a.Server, 2*time.Hour)}
+	for _, q := range append(questionsTo(a.Server), edits) {
+		var c answerCosts
+		b.ask(a, "bin", q.args, &c)
+		b.cell("memory at 1,000 nodes: "+q.what, "%.0f MB", 300, slices.Max, c.anonMB)
+		b.figures[len(b.figures)-1].detail += "; seconds: " + list(c.seconds)
+	}
+}
+
+// ask runs one command of the programs in a directory.
+func (b *bench) ask(a asker, programs, args string, c *answerCosts) {
+	dir := b.TempDir()
+	defer b.remove(dir)
+	cmd := a.Command(lab.Path(programs+"/steward"), dir, strings.Fields(args)...)
+	var answer bytes.Buffer
+	cmd.Stdout, cmd.Env = &answer, append(cmd.Env, "KUBECONFIG="+a.kubeconfig)
+	a.TakeTraffic()
+	seconds, anonMB := b.took(cmd)
+	traffic := a.TakeTraffic()
+	c.seconds, c.anonMB, c.answer = append(c.seconds, seconds), append(c.anonMB, anonMB), answer.String()
+	c.cpu = append(c.cpu, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds())
+	c.requests, c.mb = append(c.requests, float64(traffic.Requests)), append(c.mb, float64(traffic.Received)/1e6)
+}
