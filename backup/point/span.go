@@ -238,5 +238,9 @@ func (l *locator) spanSnapshots(segs []object.Segment, end *Located,
 	slices.SortFunc(found, func(a, b cover.Snapshot) int {
 		return cmp.Or(cmp.Compare(b.Revision, a.Revision), cmp.Compare(a.ID, b.ID))
 	})
+	// A still older snapshot only adds segments, and each candidate costs the listing of a fold.
+	if i := slices.IndexFunc(found, func(s cover.Snapshot) bool { return s.Revision < first }); i >= 0 {
+		found = found[:i+1]
+	}
 	return found[:min(len(found), spanTried)], earliest
 }
