@@ -13,6 +13,7 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/config"
 	"etcd-steward/internal/fail"
+	"etcd-steward/internal/heaplimit"
 	"etcd-steward/internal/hint"
 	"etcd-steward/internal/term"
 	"etcd-steward/restore/kube"
@@ -123,6 +124,7 @@ type applyRun struct {
 }
 
 func (o *applyOptions) run(ctx context.Context, s *command.Session) error {
+	heaplimit.Set(2 * command.StreamMemory)
 	queries, types, err := o.selection.parseSeveral(s.Call)
 	if err != nil {
 		return err
