@@ -170,8 +170,12 @@ func (r *recorder) storeSegment(ctx context.Context, first revision.Revision) er
 	}
 	source := repotest.Source(r.sealed.Bytes())
 	err = r.repo.PutSegment(ctx, s, source)
-	// The last hour stays without its index, which is the worst case for a search.
-	if x := r.index.End(s, source.SHA256); err == nil && x != nil && r.now.Before(r.result.End) {
+	// The whole last hour stays without its index, which is the worst case for a search.
+	x, left := r.index.End(s, source.SHA256), r.result.End.Sub(r.now)
+	if x == nil && left%time.Hour == 0 {
+		x = r.index.Close()
+	}
+	if err == nil && x != nil && left > 0 {
 		err = x.Store(ctx, r.repo, r.to)
 	}
 	return err
