@@ -114,8 +114,9 @@ func (b *bench) questionsScale() {
 	young, old := b.serveHistory(100, 450*time.Minute, 3*time.Hour), b.serveHistory(100, 75*time.Hour, 3*time.Hour)
 	for _, args := range []string{"keys history /registry/configmaps/team-1/settings", "kube history --deleted"} {
 		var short, long answerCosts
-		b.ask(asker{Server: young}, "bin", args+" --since "+ago(young, 2*time.Hour), &short)
-		b.ask(asker{Server: old}, "bin", args+" --since "+ago(old, 2*time.Hour), &long)
+		b.inTurn(
+			func() { b.ask(asker{Server: young}, "bin", args+" --since "+ago(young, 2*time.Hour), &short) },
+			func() { b.ask(asker{Server: old}, "bin", args+" --since "+ago(old, 2*time.Hour), &long) })
 		b.ratioIn("MB", "`"+args+"` of two hours: the download with 75 hours stored, against 7.5", 1.5,
 			"75 hours", long.mb, "7.5 hours", short.mb)
 	}
@@ -123,7 +124,7 @@ func (b *bench) questionsScale() {
 	edits := question{what: "`kube history -A` of two hours", args: "kube history -A --since " + ago(a.Server, 2*time.Hour)}
 	for _, q := range append(questionsTo(a.Server), edits) {
 		var c answerCosts
-		b.ask(a, "bin", q.args, &c)
+		b.inTurn(func() { b.ask(a, "bin", q.args, &c) })
 		b.cell("memory at 1,000 nodes: "+q.what, "%.0f MB", 300, slices.Max, c.anonMB)
 		b.figures[len(b.figures)-1].detail += "; seconds: " + list(c.seconds)
 	}
