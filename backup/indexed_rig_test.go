@@ -136,8 +136,8 @@ func (l *indexedLog) change(live map[int]revision.KeyValue, at object.Revision) 
 // store stores a segment with time marks at random places, and possibly none.
 func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *logindex.Builder, host int) {
 	h := changes.Header{
-		ClusterID: line.Cluster, Timeline: line, First: events[0].Revision, Last: events[len(events)-1].Revision,
-		Events: int64(len(events)), EtcdVersion: "3.7.3", Host: "h", Steward: "test", Created: l.now,
+		ClusterID: line.Cluster, Timeline: line, Host: "h", Steward: "test", EtcdVersion: "3.7.3", Created: l.now,
+		First: events[0].Revision, Last: events[len(events)-1].Revision, Events: int64(len(events)),
 	}
 	var data bytes.Buffer
 	w := must(changes.NewSealWriter(&data, []age.Recipient{l.id.Recipient()}))
@@ -163,7 +163,8 @@ func (l *indexedLog) store(line object.Timeline, events []revision.Record, b *lo
 	err = errors.Join(err, enc.Close(), w.Close())
 	source := repotest.Source(data.Bytes())
 	s := object.Segment{
-		Timeline: line, First: h.First, Last: h.Last, ID: object.NewSnapshotID(l.now), Encrypted: true, Size: source.Size,
+		Timeline: line, First: h.First, Last: h.Last, ID: object.NewSnapshotID(l.now),
+		Encrypted: true, Size: source.Size,
 	}
 	s.Key = object.SegmentKey(line, s.First, s.Last, s.ID, true)
 	if err := errors.Join(err, l.hosts[host].PutSegment(l.t.Context(), s, source)); err != nil {

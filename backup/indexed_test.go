@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -42,8 +43,9 @@ func (l *indexedLog) answers(questions int) (all []string, downloads int64) {
 	for i := range questions {
 		line := object.Timeline{Cluster: testCluster, Cut: uint32(1 + i%len(l.last))}
 		until := point.Point{Timeline: line, Revision: l.last[line] - object.Revision(random.IntN(100))}
-		since, key := point.Point{Revision: object.Revision(random.IntN(2) * (50 + random.IntN(30)))}, random.IntN(30)>>(i%3*2)
-		of := []keys.Range{{Key: indexedKey(key)}, {Key: indexedKey(key), End: indexedKey(key + 4)}}[random.IntN(2)]
+		since := point.Point{Revision: object.Revision(random.IntN(2) * (50 + random.IntN(30)))}
+		key := random.IntN(30) >> (i % 3 * 2)
+		of := keys.Range{Key: indexedKey(key), End: indexedKey(key + 1 + 3*random.IntN(2))}
 		span, err := point.LocateSpan(ctx, l.repo, since, until, where)
 		if note(of, err); err != nil {
 			continue
@@ -79,7 +81,7 @@ func TestIndexChangesNoAnswer(t *testing.T) {
 			}
 			return downloads
 		}
-		l.random.Shuffle(len(l.indexes), func(i, j int) { l.indexes[i], l.indexes[j] = l.indexes[j], l.indexes[i] })
+		l.random.Shuffle(len(l.indexes), reflect.Swapper(l.indexes))
 		l.storeIndexes(l.indexes[:len(l.indexes)/2]...)
 		check("some")
 		l.storeIndexes(l.indexes[len(l.indexes)/2:]...)
@@ -109,7 +111,8 @@ func (l *indexedLog) falseIndex(by *repo.Repo, change func(*object.Segment, *[32
 		b.Begin(s.Timeline)
 		for r := s.First; r <= s.Last; r++ {
 			kv := revision.KeyValue{Key: fmt.Append(nil, "other", r), CreateRevision: int64(r), Version: 1}
-			b.Add(&changes.Record{Kind: changes.KindEvent, Event: revision.Record{Revision: r, Value: changestest.Marshal(kv)}})
+			event := revision.Record{Revision: r, Value: changestest.Marshal(kv)}
+			b.Add(&changes.Record{Kind: changes.KindEvent, Event: event})
 		}
 		sum := [32]byte(must(base64.RawURLEncoding.DecodeString(s.Proof))[8:])
 		change(&s, &sum)
@@ -141,12 +144,14 @@ func TestFalseIndex(t *testing.T) {
 	}
 	others := l.storedIndexes()
 	l.storeIndexes(l.indexes...)
-	l.flipBit(slices.DeleteFunc(l.storedIndexes(), func(x object.Segment) bool { return slices.Contains(others, x) })[0])
+	isOther := func(x object.Segment) bool { return slices.Contains(others, x) }
+	l.flipBit(slices.DeleteFunc(l.storedIndexes(), isOther)[0])
 	if v := deep(); !v.OK || !strings.Contains(fmt.Sprint(v.Changes[0].Notes), "searches there are slower") {
 		t.Errorf("with a damaged index: %+v", v)
 	}
 	l.storeIndexes(l.falseIndex(l.hosts[0], asStored))
-	if v := deep(); v.OK || !v.Changes[0].OK || len(v.Problems()) != 1 || !strings.Contains(v.Problems()[0], ".idx.") {
+	if v := deep(); v.OK || !v.Changes[0].OK || len(v.Problems()) != 1 ||
+		!strings.Contains(v.Problems()[0], ".idx.") {
 		t.Errorf("with a false index: %+v", v)
 	}
 }
@@ -157,7 +162,8 @@ func TestIndexesInJobs(t *testing.T) {
 	t.Parallel()
 	l := newIndexedLog(t, 1, 1, 0)
 	l.storeIndexes(l.indexes...)
-	at := must(point.Locate(t.Context(), l.repo, point.Point{}, point.Options{Identities: []age.Identity{l.id}}))
+	o := point.Options{Identities: []age.Identity{l.id}}
+	at := must(point.Locate(t.Context(), l.repo, point.Point{}, o))
 	l.downloads.Store(0)
 	must(at.Materialise(logindex.Allow(t.Context()), point.MaterialiseOptions{Path: t.TempDir() + "/db"}))
 	if n := l.downloads.Load(); n < indexedSegments {
@@ -181,7 +187,8 @@ func TestIndexesInJobs(t *testing.T) {
 		must(Prune(t.Context(), PruneOptions{
 			Repo: l.repo, Host: "h", AllowUnverified: "a test", Policy: retention.Policy{Last: 1}, DryRun: isDry,
 		}))
-		if left := l.storedIndexes(); isDry != (len(left) == 3) || !isDry && (len(left) != 2 || left[0].Last < middle) {
+		left := l.storedIndexes()
+		if isDry != (len(left) == 3) || !isDry && (len(left) != 2 || left[0].Last < middle) {
 			t.Errorf("dry run: %v; the indexes %+v are left", isDry, left)
 		}
 	}

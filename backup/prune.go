@@ -14,6 +14,7 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/backup/verify"
+	"etcd-steward/internal/aside"
 )
 
 // PruneOptions choose what is kept.
@@ -210,6 +211,10 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 	locked := segs.leaveLocked(ctx, o.Repo, o.Now())
 	res.SegmentsLocked, res.SegmentsLockedUntil = locked.Locked, locked.LockedUntil
 	total, done := int64(len(remove)+segs.objects()), int64(0)
+	count := func() {
+		done++
+		o.Progress.Report("prune", done, total)
+	}
 	for len(remove)+segs.objects()+len(kits) > 0 {
 		p := plans.New(o.Now(), o.Host, res.Policy, remove, keep)
 		// backups first: an interrupted prune then leaves segments after a backup, not the other way round
@@ -226,13 +231,9 @@ func (o *PruneOptions) executeAll(ctx context.Context, res *PruneResult, remove 
 		if err != nil && !full {
 			return err
 		}
-		out, err := plans.Execute(ctx, p, prune.ExecuteOptions{
-			Now: o.Now(), Unstored: full,
-			Report: func(prune.Removed) {
-				done++
-				o.Progress.Report("prune", done, total)
-			},
-		})
+		how := prune.ExecuteOptions{Now: o.Now(), Unstored: full, Report: func(prune.Removed) { count() }}
+		*aside.Of(&how) = count
+		out, err := plans.Execute(ctx, p, how)
 		res.Full = res.Full || full
 		res.addPruned(p.ID, out)
 		if err != nil {

@@ -74,10 +74,7 @@ func (o *PruneOptions) decidePrune(ctx context.Context) (*PruneResult, error) {
 		}
 		res.Refused = err.Error()
 	}
-	if res.indexes, err = spentIndexes(ctx, o.Repo, catalog, res.segments); err != nil {
-		return nil, err
-	}
-	return res, o.decideKits(ctx, res, catalog)
+	return res, cmp.Or(o.decideKits(ctx, res, catalog), o.decideIndexes(ctx, res, catalog))
 }
 
 // readKeeps returns until when backups are kept, and adds that to the items.

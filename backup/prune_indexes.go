@@ -12,35 +12,37 @@ import (
 	"etcd-steward/internal/backup/logindex"
 )
 
-// spentIndexes returns the indexes for whose revisions the policy keeps no segment. A stored plan cannot name
+// decideIndexes finds the indexes for whose revisions the policy keeps no segment. A stored plan cannot name
 // them, since released programs would refuse that plan.
-func spentIndexes(ctx context.Context, r *repo.Repo, c *repo.Catalog, decided []retention.SegmentDecision,
-) (spent []object.Segment, _ error) {
+func (o *PruneOptions) decideIndexes(ctx context.Context, res *PruneResult, c *repo.Catalog) error {
 	timelines := slices.Clone(c.Recorded) // an earlier release may have pruned all segments of one
-	for _, d := range decided {
+	for _, d := range res.segments {
 		if !slices.Contains(timelines, d.Segment.Timeline) {
 			timelines = append(timelines, d.Segment.Timeline)
 		}
 	}
-	for _, t := range timelines {
-		all, err := logindex.List(ctx, r, t)
-		if err != nil {
-			return nil, err
+	isNeeded := func(x object.Segment) bool {
+		isCovered := func(d retention.SegmentDecision) bool {
+			s := d.Segment
+			return d.Keep && s.Timeline == x.Timeline && s.First <= x.Last && x.First <= s.Last
 		}
-		spent = append(spent, slices.DeleteFunc(all, func(x object.Segment) bool {
-			// The segments of a later index can be missing from the catalog.
-			return x.Modified.After(c.Latest) || slices.ContainsFunc(decided, func(d retention.SegmentDecision) bool {
-				return d.Keep && d.Segment.Timeline == t && d.Segment.First <= x.Last && x.First <= d.Segment.Last
-			})
-		})...)
+		// The segments of a later index can be missing from the catalog.
+		return x.Modified.After(c.Latest) || slices.ContainsFunc(res.segments, isCovered)
 	}
-	return spent, nil
+	for _, t := range timelines {
+		all, err := logindex.List(ctx, o.Repo, t)
+		if err != nil {
+			return err
+		}
+		res.indexes = append(res.indexes, slices.DeleteFunc(all, isNeeded)...)
+	}
+	return nil
 }
 
 // removeIndexes leaves locked ones to a later prune.
 func (o *PruneOptions) removeIndexes(ctx context.Context, spent []object.Segment) error {
 	for _, x := range spent {
-		// In a bucket with versions, a deletion would hide a locked object. A janitor may be denied this request.
+		// In a bucket with versions, a deletion would hide a locked object. A janitor cannot ask.
 		if info, _ := o.Repo.Store().Head(ctx, x.Key); info.RetainUntil.After(o.Now().Add(-object.SkewMax)) {
 			continue
 		}

@@ -74,5 +74,6 @@ func locateRecentSpan(ctx context.Context, r *repo.Repo, since, until Point, o O
 }
 
 func hasSummarized(c *repo.Catalog) bool {
-	return slices.ContainsFunc(c.Segments, func(s object.Segment) bool { return c.Summarized(s.Timeline) > 0 })
+	isSummarized := func(s object.Segment) bool { return c.Summarized(s.Timeline) > 0 }
+	return slices.ContainsFunc(c.Segments, isSummarized)
 }

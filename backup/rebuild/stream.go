@@ -31,7 +31,7 @@ func Stream(ctx context.Context, o StreamOptions, visit func(*changes.Record) er
 	q, done, total := *aside.Of(&o), 0, fold.Count(namesOf(segs)...)
 	report := func() {
 		if q.Wants != nil {
-			progress.Of(ctx).UpdateCount("search", done, total)
+			progress.Of(ctx).Step("search", done, total)
 		}
 	}
 	report()

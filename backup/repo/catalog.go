@@ -123,11 +123,11 @@ type catalogBuilder struct {
 	display  progress.Display
 }
 
-const listStage = "list"
+const listStep = "list"
 
 func newCatalogBuilder(ctx context.Context, r *Repo, process func([]object.Segment) []object.Segment,
 ) *catalogBuilder {
-	progress.Of(ctx).UpdateCount(listStage, 0, 0)
+	progress.Of(ctx).Step(listStep, 0, 0)
 	return &catalogBuilder{
 		repo: r, catalog: &Catalog{Verified: map[object.SnapshotID]store.Info{}},
 		display: progress.Of(ctx),
@@ -160,7 +160,7 @@ func (l *catalogBuilder) objects(ctx context.Context) iter.Seq2[store.Info, erro
 func (l *catalogBuilder) addObject(info store.Info, copied bool) {
 	c, had := l.catalog, len(l.catalog.Segments)
 	c.Objects++
-	l.display.UpdateCount(listStage, c.Objects, 0)
+	l.display.Step(listStep, c.Objects, 0)
 	c.Bytes += info.Size
 	if info.Modified.After(c.Latest) {
 		c.Latest = info.Modified
@@ -190,7 +190,7 @@ func (l *catalogBuilder) finishCatalog(ctx context.Context) (*Catalog, error) {
 		return nil, err
 	}
 	c.separateArchive()
-	l.display.UpdateCount(listStage, c.Objects, c.Objects)
+	l.display.Step(listStep, c.Objects, c.Objects)
 	return c, nil
 }
 

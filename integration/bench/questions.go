@@ -32,7 +32,9 @@ type asker struct {
 }
 
 func (b *bench) serveHistory(nodes int, history, snapshotAge time.Duration) *synthetic.Server {
-	shrunk := func(d time.Duration) time.Duration { return (d / time.Duration(b.shrink)).Truncate(time.Minute) }
+	shrunk := func(d time.Duration) time.Duration {
+		return (d / time.Duration(b.shrink)).Truncate(time.Minute)
+	}
 	fmt.Fprintf(os.Stderr, "bench: preparing %v of %d nodes\n", shrunk(history), nodes/b.shrink)
 	r, err := synthetic.Cached(b.Context(), synthetic.Options{
 		Nodes: nodes / b.shrink, History: shrunk(history), SnapshotAge: shrunk(snapshotAge),
@@ -111,7 +113,8 @@ func ratios(a, b []float64) (all []float64) {
 
 // questionsScale shows how the cost of a question follows the age and the size of the cluster.
 func (b *bench) questionsScale() {
-	young, old := b.serveHistory(100, 450*time.Minute, 3*time.Hour), b.serveHistory(100, 75*time.Hour, 3*time.Hour)
+	young := b.serveHistory(100, 450*time.Minute, 3*time.Hour)
+	old := b.serveHistory(100, 75*time.Hour, 3*time.Hour)
 	for _, args := range []string{"keys history /registry/configmaps/team-1/settings", "kube history --deleted"} {
 		var short, long answerCosts
 		b.inTurn(
@@ -142,5 +145,6 @@ func (b *bench) ask(a asker, programs, args string, c *answerCosts) {
 	traffic := a.TakeTraffic()
 	c.seconds, c.anonMB, c.answer = append(c.seconds, seconds), append(c.anonMB, anonMB), answer.String()
 	c.cpu = append(c.cpu, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds())
-	c.requests, c.mb = append(c.requests, float64(traffic.Requests)), append(c.mb, float64(traffic.Received)/1e6)
+	c.requests = append(c.requests, float64(traffic.Requests))
+	c.mb = append(c.mb, float64(traffic.Received)/1e6)
 }

@@ -4,11 +4,10 @@ package progress
 
 import "context"
 
-// A Display shows stages of work. A total of 0 is unknown. Its methods must be safe for concurrent use.
+// A Display shows the current step of some work. It must be safe for concurrent use.
 type Display interface {
-	// Update counts bytes, and UpdateCount counts things.
-	Update(stage string, done, total int64)
-	UpdateCount(stage string, done, total int)
+	// Step counts things. A total of 0 is unknown.
+	Step(name string, done, total int)
 }
 
 type contextKey struct{}
@@ -28,5 +27,4 @@ func Of(ctx context.Context) Display {
 
 type hidden struct{}
 
-func (hidden) Update(string, int64, int64)  {}
-func (hidden) UpdateCount(string, int, int) {}
+func (hidden) Step(string, int, int) {}

@@ -28,6 +28,7 @@ type Bars struct {
 	mu     sync.Mutex
 	w      progress.Writer // nil while nothing is drawn
 	stages map[string]*progress.Tracker
+	step   *progress.Tracker
 	done   chan struct{}
 	inLine atomic.Bool // the cursor is within a line of output, which a bar would overwrite
 }
@@ -71,27 +72,16 @@ func (b *Bars) begin() {
 
 // Update sets how many bytes of a stage are done. A total of 0 or less is unknown. It is cheap, and safe for
 // concurrent use.
-func (b *Bars) Update(stage string, done, total int64) {
-	b.update(stage, done, total, Bytes, func(t *progress.Tracker) {
-		if total > 0 && done >= total {
-			t.MarkAsDone()
-		}
-	})
-}
+func (b *Bars) Update(stage string, done, total int64) { b.update(stage, done, total, Bytes) }
 
-// UpdateCount is Update for a number of things. Such a stage begins again when done is 0, so its line stays
-// open until Close.
+// UpdateCount is Update for a number of things.
 func (b *Bars) UpdateCount(stage string, done, total int) {
-	b.update(stage, int64(done), int64(total), Count, func(t *progress.Tracker) {
-		if done == 0 {
-			t.Reset()
-			t.UpdateTotal(int64(total))
-			t.Start()
-		}
-	})
+	b.update(stage, int64(done), int64(total), Count)
 }
 
-func (b *Bars) update(stage string, done, total int64, unit func(int64) string, then func(*progress.Tracker)) {
+// Step is UpdateCount for work that can repeat, and leaves no line. Its bar stays until other work begins, so
+// that a pause in between does not look like a hang. A step begins again when done is 0.
+func (b *Bars) Step(name string, done, total int) {
 	if b == nil || b.inLine.Load() {
 		return
 	}
@@ -100,6 +90,35 @@ func (b *Bars) update(stage string, done, total int64, unit func(int64) string, 
 	if b.w == nil {
 		b.begin()
 	}
+	if b.step == nil || b.step.Message != name || done == 0 {
+		b.endStep()
+		b.step = &progress.Tracker{
+			Message: name, Units: progress.Units{Formatter: Count},
+			AutoStopDisabled: true, RemoveOnCompletion: true,
+		}
+		b.w.AppendTracker(b.step)
+	}
+	b.step.UpdateTotal(int64(total))
+	b.step.SetValue(int64(done))
+}
+
+func (b *Bars) endStep() {
+	if b.step != nil {
+		b.step.MarkAsDone()
+	}
+	b.step = nil
+}
+
+func (b *Bars) update(stage string, done, total int64, unit func(int64) string) {
+	if b == nil || b.inLine.Load() {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.w == nil {
+		b.begin()
+	}
+	b.endStep()
 	t := b.stages[stage]
 	if t == nil {
 		if len(b.stages) == maxBars {
@@ -116,7 +135,9 @@ func (b *Bars) update(stage string, done, total int64, unit func(int64) string, 
 		t.UpdateTotal(total)
 	}
 	t.SetValue(done)
-	then(t)
+	if total > 0 && done >= total {
+		t.MarkAsDone()
+	}
 }
 
 // Close stops drawing and returns once the last line is written. Unless ok, unfinished stages are shown as
@@ -131,6 +152,7 @@ func (b *Bars) finish(ok bool) (drawn int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	defer func() { b.w, b.stages = nil, nil }()
+	b.endStep()
 	if b.w == nil || b.delay > 0 && b.timer.Stop() {
 		return 0
 	}

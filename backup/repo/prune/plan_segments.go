@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"etcd-steward/backup/repo/object"
-	"etcd-steward/internal/progress"
+	"etcd-steward/internal/aside"
 )
 
 // SegmentsRemoved is the result of a plan for its segments.
@@ -65,7 +65,7 @@ const removeWorkers = 16
 func (ps Plans) removeSegments(ctx context.Context, p *Plan, o ExecuteOptions) (SegmentsRemoved, error) {
 	var out SegmentsRemoved
 	for _, rm := range p.Segments { // oldest first
-		all, err := ps.removeKeys(ctx, rm.Keys, o.Now)
+		all, err := ps.removeKeys(ctx, rm.Keys, o)
 		for _, res := range all {
 			if res.Gone {
 				out.Gone++
@@ -86,21 +86,23 @@ func (ps Plans) removeSegments(ctx context.Context, p *Plan, o ExecuteOptions) (
 }
 
 // removeKeys returns the results, also those before an error.
-func (ps Plans) removeKeys(ctx context.Context, keys []string, now time.Time) ([]Removed, error) {
+func (ps Plans) removeKeys(ctx context.Context, keys []string, o ExecuteOptions) ([]Removed, error) {
 	var mu sync.Mutex
 	var all []Removed
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(removeWorkers)
 	for _, key := range keys {
 		g.Go(func() error {
-			res, err := ps.removeSegment(gctx, key, now)
+			res, err := ps.removeSegment(gctx, key, o.Now)
 			if err != nil {
 				return err
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, res)
-			progress.Of(ctx).UpdateCount("segments", len(all), len(keys))
+			if report := *aside.Of(&o); report != nil {
+				report()
+			}
 			return nil
 		})
 	}

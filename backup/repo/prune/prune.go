@@ -13,6 +13,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/store"
+	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/keep"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
@@ -28,7 +29,12 @@ type ExecuteOptions struct {
 	Report func(Removed)
 	// Unstored executes a plan that did not fit into a full store. It is stored afterwards, if possible.
 	Unstored bool
+
+	segmentReport //nolint:unused // aside.Of reads it
 }
+
+// segmentReport is called after each segment, by one goroutine at a time.
+type segmentReport = aside.Value[func()] //nolint:unused // aside.Of reads it
 
 // Removed is the result of one removal.
 type Removed struct {

@@ -4,6 +4,7 @@ package indexname
 
 import (
 	"fmt"
+	"path"
 	"strings"
 
 	"etcd-steward/backup/repo/object"
@@ -26,7 +27,7 @@ func Holds(key string) bool { return strings.Contains(key, directory) }
 // Key returns the name of an index, without a proof.
 func Key(x object.Segment) string {
 	key := object.SegmentKey(x.Timeline, x.First, x.Last, x.ID, x.Encrypted)
-	return Prefix(x.Timeline) + strings.Replace(key[strings.LastIndexByte(key, '/')+1:], segmentEnding, ending, 1)
+	return Prefix(x.Timeline) + strings.Replace(path.Base(key), segmentEnding, ending, 1)
 }
 
 // Parse is the inverse of Key, and also accepts a name with a proof.

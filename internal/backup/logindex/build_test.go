@@ -21,11 +21,13 @@ func addSegment(b *Builder, r object.Revision, keys int, at time.Time) (due *Bui
 	for i := range keys {
 		kv := revision.KeyValue{Key: fmt.Appendf(nil, "%50d%50d", r, i), CreateRevision: int64(r), Version: 1}
 		b.Add(&changes.Record{
-			Kind: changes.KindEvent, Event: revision.Record{Revision: r, Sub: int64(i), Value: changestest.Marshal(kv)},
+			Kind:  changes.KindEvent,
+			Event: revision.Record{Revision: r, Sub: int64(i), Value: changestest.Marshal(kv)},
 		})
 	}
 	memory = b.size()
-	return b.End(object.Segment{Timeline: line, First: r, Last: r, ID: object.NewSnapshotID(at)}, [32]byte{}), memory
+	s := object.Segment{Timeline: line, First: r, Last: r, ID: object.NewSnapshotID(at)}
+	return b.End(s, [32]byte{}), memory
 }
 
 func TestWhenDue(t *testing.T) {
@@ -55,8 +57,9 @@ func TestWhenDue(t *testing.T) {
 		}
 		name, err := indexname.Parse(due.Name.Key)
 		x, bad := parse(due.content)
-		if err != nil || bad != nil || name.First != 1 || name.Last != c.want || len(x.outlines) != int(c.want) {
-			t.Errorf("%s: the index %s, want revisions 1 to %d: %v, %v", c.name, due.Name.Key, c.want, err, bad)
+		if err != nil || bad != nil || name.First != 1 ||
+			name.Last != c.want || len(x.outlines) != int(c.want) {
+			t.Errorf("%s: the index %s, want 1 to %d: %v, %v", c.name, due.Name.Key, c.want, err, bad)
 		}
 	}
 }

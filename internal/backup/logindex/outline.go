@@ -51,7 +51,8 @@ func parse(content []byte) (*index, error) {
 	x, in := &index{outlines: map[object.SnapshotID]*Outline{}, memory: len(content)}, fields{rest: rest}
 	var puts []uint32 // by life
 	for in.more() {
-		o := &Outline{first: object.Revision(in.number()), last: object.Revision(in.number()), size: in.number()}
+		o := &Outline{first: object.Revision(in.number()), last: object.Revision(in.number())}
+		o.size = in.number()
 		x.outlines[object.SnapshotID(in.bytes())] = o
 		o.sum = in.bytes()
 		for n := in.number(); n > 0 && in.more(); n-- {
@@ -61,7 +62,8 @@ func parse(content []byte) (*index, error) {
 		}
 		lives := fields{rest: in.bytes()}
 		for lives.more() && len(x.lives) < maxBytes/8 {
-			x.lives, puts = append(x.lives, life{lives.bytes(), lives.number(), lives.number()}), append(puts, 0)
+			x.lives = append(x.lives, life{lives.bytes(), lives.number(), lives.number()})
+			puts = append(puts, 0)
 		}
 		isWhole := o.parseEvents(fields{rest: in.bytes()}, puts)
 		in.bad = in.bad || lives.bad || lives.more() || !isWhole || len(x.outlines) > maxSegments
@@ -133,7 +135,8 @@ func (o *Outline) Replay(visit func(*changes.Record) error) error {
 		ev.Value = revision.AppendTombstone(ev.Value[:0], l.key)
 		if ev.Tombstone = e.code&bitDeleted != 0; !ev.Tombstone { // the next fields of a KeyValue
 			for i, n := range [...]int64{l.created, int64(ev.Revision), l.version + int64(e.puts)} {
-				ev.Value = appendNumbers(protowire.AppendTag(ev.Value, protowire.Number(2+i), protowire.VarintType), n)
+				ev.Value = protowire.AppendTag(ev.Value, protowire.Number(2+i), protowire.VarintType)
+				ev.Value = appendNumbers(ev.Value, n)
 			}
 		}
 		if err := visit(&r); err != nil {

@@ -58,7 +58,8 @@ func (e editSearch) add(c keys.Change) (*diff.Version, error) {
 	if err != nil || c.Deleted {
 		return nil, err
 	}
-	if (&diff.Comparison{Query: e.query}).Selects(object) && (len(e.query.Types) > 0 || !isBookkeeping(object)) {
+	isSelected := (&diff.Comparison{Query: e.query}).Selects(object)
+	if isSelected && (len(e.query.Types) > 0 || !isBookkeeping(object)) {
 		err = e.last.put(c.KeyValue)
 	}
 	if err != nil || !found {

@@ -21,10 +21,12 @@ func TestLastVersions(t *testing.T) {
 		key := fmt.Append(nil, random.IntN(objects))
 		got, found, err := l.take(key)
 		kv, exists := want[string(key)]
-		if err != nil || found != exists || got.ModRevision != kv.ModRevision || !bytes.Equal(got.Value, kv.Value) {
-			t.Fatalf("key %s: revision %d, %v, %v; want %d, %v", key, got.ModRevision, found, err, kv.ModRevision, exists)
+		if err != nil || found != exists ||
+			got.ModRevision != kv.ModRevision || !bytes.Equal(got.Value, kv.Value) {
+			t.Fatalf("key %s: revision %d, %v, %v; want %d", key, got.ModRevision, found, err, kv.ModRevision)
 		}
-		kv = revision.KeyValue{Key: key, ModRevision: rev, Value: bytes.Repeat([]byte{byte(rev)}, random.IntN(largest))}
+		value := bytes.Repeat([]byte{byte(rev)}, random.IntN(largest))
+		kv = revision.KeyValue{Key: key, ModRevision: rev, Value: value}
 		want[string(key)] = kv
 		if err := l.put(kv); err != nil || l.bytes > limit || l.end > 2*objects*largest {
 			t.Fatalf("%d bytes in memory, %d in the file: %v", l.bytes, l.end, err)

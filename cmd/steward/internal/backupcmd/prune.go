@@ -13,7 +13,6 @@ import (
 	"etcd-steward/cmd/steward/internal/command"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/progress"
 	"etcd-steward/internal/term"
 )
 
@@ -77,6 +76,7 @@ func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
 		return fail.New(fail.Usage, errors.New("a recovery card cannot prune: its retention may be outdated"),
 			hint.F("on a master or the janitor: %s", hint.F("{steward backup prune --dry-run}").Elsewhere()))
 	}
+	ctx = s.ShowProgress(ctx)
 	job, err := o.prepare(ctx, s)
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (o *pruneOptions) run(ctx context.Context, s *command.Session) error {
 		return s.Confirm(ctx, pruneQuestion(res))
 	}
 	job.Progress = func(stage string, done, total int64) { s.Bars.UpdateCount(stage, int(done), int(total)) }
-	res, err := pruning.Run(progress.With(ctx, s.Bars), job)
+	res, err := pruning.Run(ctx, job)
 	s.StoreFull = res != nil && res.Full
 	if err != nil {
 		return err

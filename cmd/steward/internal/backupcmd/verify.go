@@ -20,7 +20,6 @@ import (
 	"etcd-steward/internal/backup/indexname"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
-	"etcd-steward/internal/progress"
 	"etcd-steward/internal/term"
 )
 
@@ -79,7 +78,7 @@ func (o *verifyOptions) run(ctx context.Context, s *command.Session) error {
 	if o.file.Name != "" {
 		return o.verifyFile(ctx, s)
 	}
-	ctx = progress.With(ctx, s.Bars)
+	ctx = s.ShowProgress(ctx)
 	job, err := o.prepare(ctx, s)
 	if err != nil {
 		return err

@@ -19,8 +19,8 @@ type Call struct {
 	Arguments []string
 	// Target overrides --etcd and --cluster with what follows from this machine or from a plan.
 	Target Target
-	// Bars draw the progress of work until the next output. Without a terminal, and with -o json, they draw
-	// nothing.
+	// Bars draw the progress of work until the next output. Without a terminal they draw nothing, and with
+	// -o json only after ShowProgress.
 	Bars *term.Bars
 	// convertsJSON is set if stdout rewrites JSON as YAML.
 	convertsJSON bool
@@ -70,6 +70,7 @@ func (c *Call) Answer(v any, page func(*term.Page)) error {
 	if !c.JSON() {
 		return c.PrintTo(c.Stdout, page)
 	}
+	c.Bars.Close(true)
 	enc := json.NewEncoder(term.SafeJSON{Writer: c.Stdout})
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)

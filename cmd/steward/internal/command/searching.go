@@ -8,6 +8,7 @@ import (
 	"etcd-steward/internal/backup/logindex"
 	"etcd-steward/internal/backup/segmentcache"
 	"etcd-steward/internal/progress"
+	"etcd-steward/internal/term"
 )
 
 // Searching wraps a command that reads keys or objects of the change log. Its queries share one listing and
@@ -17,6 +18,13 @@ func Searching(run func(context.Context, *Session) error) func(context.Context, 
 		ctx, cache := segmentcache.With(ctx, cmp.Or(s.Flags.SpoolDir, anyfile.TempDir()))
 		defer cache.Close()
 		cache.KeepListings()
-		return run(progress.With(logindex.Allow(ctx), s.Bars), s)
+		return run(s.ShowProgress(logindex.Allow(ctx)), s)
 	}
+}
+
+// ShowProgress returns a context whose listings and searches draw bars. Those are on standard error, so they
+// also appear with -o json.
+func (c *Call) ShowProgress(ctx context.Context) context.Context {
+	c.Bars = cmp.Or(c.Bars, term.NewBars(c.Stderr))
+	return progress.With(ctx, c.Bars)
 }

@@ -25,7 +25,8 @@ func NewStream[T any](c *Call, head any, list string, text func(T) string, json 
 	if c.JSON() {
 		text = nil
 	}
-	return &Stream[T]{bufio.NewWriter(c.Bars.Beside(c.Stdout)), head, list, text, json, 0, term.IsTerminal(c.Stdout)}
+	w := bufio.NewWriter(c.Bars.Beside(c.Stdout))
+	return &Stream[T]{w, head, list, text, json, 0, term.IsTerminal(c.Stdout)}
 }
 
 // Add prints one element.
