@@ -31,7 +31,7 @@ var inCompat = []string{
 }
 
 // unreleased are the formats that the golden repository of the next release must add.
-var unreleased = []string{"policy/1", "rolled-back/1"}
+var unreleased = []string{"index/1", "policy/1", "rolled-back/1"}
 
 // notInRepository has the files whose calls of Seal add no format to a repository.
 var notInRepository = []string{
@@ -73,7 +73,7 @@ func TestGoldenHasAllFormats(t *testing.T) {
 	}
 }
 
-// writtenFormats returns the "kind/version" of all calls of Seal in the product, and that of segments.
+// writtenFormats returns the "kind/version" of all calls of Seal in the product, and those of the log.
 func writtenFormats(t *testing.T) (formats []string) {
 	sources := map[string]string{}
 	for _, top := range []string{"backup", "cmd", "internal", "membership", "restore"} {
@@ -103,6 +103,8 @@ func writtenFormats(t *testing.T) (formats []string) {
 	for _, version := range submatches(`magicStem \+ "([0-9]+)`, sources["backup/changes/encoder.go"]) {
 		formats = append(formats, "changes/"+version)
 	}
+	formats = append(formats,
+		submatches(`magic = "etcd-steward/(index/[0-9]+)`, sources["internal/backup/logindex/build.go"])...)
 	slices.Sort(formats)
 	return slices.Compact(formats)
 }
