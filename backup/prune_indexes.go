@@ -10,6 +10,7 @@ import (
 	"etcd-steward/backup/repo/retention"
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/backup/logindex"
+	"etcd-steward/internal/backup/objectlock"
 )
 
 // decideIndexes finds the indexes for whose revisions the policy keeps no segment. A stored plan cannot name
@@ -42,11 +43,11 @@ func (o *PruneOptions) decideIndexes(ctx context.Context, res *PruneResult, c *r
 // removeIndexes leaves locked ones to a later prune.
 func (o *PruneOptions) removeIndexes(ctx context.Context, spent []object.Segment) error {
 	for _, x := range spent {
-		// In a bucket with versions, a deletion would hide a locked object. A janitor cannot ask.
-		if info, _ := o.Repo.Store().Head(ctx, x.Key); info.RetainUntil.After(o.Now().Add(-object.SkewMax)) {
-			continue
+		until, err := objectlock.Until(ctx, o.Repo.Store(), x.Key, o.Now())
+		if err == nil && until.IsZero() {
+			err = o.Repo.Store().Delete(ctx, x.Key)
 		}
-		if err := o.Repo.Store().Delete(ctx, x.Key); err != nil && !errors.Is(err, store.Locked) {
+		if err != nil && !errors.Is(err, store.Locked) {
 			return err
 		}
 	}

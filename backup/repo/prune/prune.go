@@ -15,6 +15,7 @@ import (
 	"etcd-steward/backup/store"
 	"etcd-steward/internal/aside"
 	"etcd-steward/internal/backup/keep"
+	"etcd-steward/internal/backup/objectlock"
 	"etcd-steward/internal/fail"
 	"etcd-steward/internal/hint"
 )
@@ -239,13 +240,9 @@ func (ps Plans) mayRemove(ctx context.Context, rm Removal, o ExecuteOptions, res
 }
 
 func (ps Plans) unlocked(ctx context.Context, key string, now time.Time, res *Removed) (bool, error) {
-	info, err := ps.docs.Store.Head(ctx, key)
-	// a janitor cannot read data; the store's Delete checks the lock
-	if errors.Is(err, store.NotFound) || errors.Is(err, store.Denied) {
-		return true, nil
-	}
-	if err == nil && info.RetainUntil.After(now.Add(-object.SkewMax)) {
-		res.LockedUntil, res.Kept = info.RetainUntil, "locked by the store"
+	until, err := objectlock.Until(ctx, ps.docs.Store, key, now)
+	if !until.IsZero() {
+		res.LockedUntil, res.Kept = until, "locked by the store"
 		return false, nil
 	}
 	return err == nil, err
