@@ -77,7 +77,7 @@ func unfolded(ctx context.Context, segs []Segment) iter.Seq[Segment] {
 
 // prefetch reads the whole object, and returns how to open what was read.
 func (o *origin) prefetch(ctx context.Context, s object.Segment) openFunc {
-	data, err := readObject(ctx, o.repo, s)
+	data, err := logindex.ReadWhole(ctx, o.repo, s)
 	return func(context.Context) (*changes.Segment, error) {
 		if err != nil {
 			return nil, err
@@ -88,21 +88,6 @@ func (o *origin) prefetch(ctx context.Context, s object.Segment) openFunc {
 		}
 		return seg, nil
 	}
-}
-
-func readObject(ctx context.Context, r *repo.Repo, s object.Segment) (data []byte, err error) {
-	body, err := r.SegmentData(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, body.Close()) }()
-	if data, err = io.ReadAll(io.LimitReader(body, s.Size+1)); err != nil {
-		return nil, fmt.Errorf("read segment %s: %w", s.Key, err)
-	}
-	if int64(len(data)) > s.Size { // its signature is checked only at its end
-		return nil, fmt.Errorf("read segment %s: %w: longer than listed", s.Key, changes.ErrDamaged)
-	}
-	return data, nil
 }
 
 // needed returns the segments that begin at or below the target. It judges by their names alone whether

@@ -28,7 +28,10 @@ func Stream(ctx context.Context, o StreamOptions, visit func(*changes.Record) er
 	if err != nil {
 		return err
 	}
-	q, done, total := *aside.Of(&o), 0, fold.Count(namesOf(segs)...)
+	q, done, total := *aside.Of(&o), 0, 0
+	for _, s := range segs {
+		total += fold.Count(s.Segment)
+	}
 	report := func() {
 		if q.Wants != nil {
 			progress.Of(ctx).Step("search", done, total)

@@ -2,7 +2,6 @@ package repo
 
 import (
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -13,13 +12,12 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/repo/sealed"
 	"etcd-steward/backup/trust"
+	"etcd-steward/internal/backup/segmentproof"
 )
 
 // A segment has no manifest, so its signature is in its name: the ID of the signer's key, the SHA-256 of the
 // object, and a signature of that hash and of the name without this proof. One listing is enough to check
 // thousands of segments.
-
-var proofText = base64.RawURLEncoding.Strict()
 
 // segmentText returns what the signature of a segment covers.
 func segmentText(d *sealed.Documents, plain string, sum [sha256.Size]byte) []byte {
@@ -38,7 +36,7 @@ func signSegment(d *sealed.Documents, s object.Segment, sum [sha256.Size]byte) (
 	signature := signer.Sign(segmentText(d, s.Key, sum))
 	id := signer.Key().ID()
 	raw := append(append(id[:], sum[:]...), signature.Bytes[:]...)
-	s.Proof = proofText.EncodeToString(raw)
+	s.Proof = segmentproof.Text.EncodeToString(raw)
 	s.Key = object.WithProof(s.Key, s.Proof)
 	return s, nil
 }
@@ -54,12 +52,11 @@ func (r *Repo) JudgeSegment(s object.Segment) trust.Verdict {
 		by, _ := r.adoptedSegments.Find(s.Key)
 		return by
 	}
-	raw, err := proofText.DecodeString(s.Proof)
-	if err != nil || len(raw) != object.ProofSize {
+	proof, ok := segmentproof.Of(s)
+	if !ok {
 		return trust.Verdict{State: trust.Forged}
 	}
-	id, sum, signature := trust.KeyID(raw[:8]), [sha256.Size]byte(raw[8:40]), [64]byte(raw[40:])
-	key, ok := r.docs.Trust.Ring.ByID(id)
+	key, ok := r.docs.Trust.Ring.ByID(proof.Signer)
 	if !ok {
 		return trust.Verdict{State: trust.Unknown}
 	}
@@ -68,8 +65,8 @@ func (r *Repo) JudgeSegment(s object.Segment) trust.Verdict {
 	if at.IsZero() {
 		at = time.Now()
 	}
-	return r.docs.Trust.Ring.Judge(trust.Host, segmentText(r.docs, plain, sum),
-		trust.Signature{Key: key, Bytes: signature}, at)
+	return r.docs.Trust.Ring.Judge(trust.Host, segmentText(r.docs, plain, proof.Sum),
+		trust.Signature{Key: key, Bytes: proof.Signature}, at)
 }
 
 // proven returns a reader of body that fails at the end if the bytes do not have the hash in the segment's
@@ -81,13 +78,12 @@ func (r *Repo) proven(s object.Segment, body io.ReadCloser) (io.ReadCloser, erro
 		}
 		return body, nil
 	}
-	raw, err := proofText.DecodeString(s.Proof)
-	if err != nil || len(raw) != object.ProofSize {
+	proof, ok := segmentproof.Of(s)
+	if !ok {
 		return nil, errors.Join(fmt.Errorf("read segment %s: %w: no proof in its name", s.Key,
 			sealed.ErrDamaged), body.Close())
 	}
-	return &provenBody{ReadCloser: body, key: s.Key, want: [sha256.Size]byte(raw[8:40]), sum: sha256.New()},
-		nil
+	return &provenBody{ReadCloser: body, key: s.Key, want: proof.Sum, sum: sha256.New()}, nil
 }
 
 type provenBody struct {

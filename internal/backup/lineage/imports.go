@@ -64,7 +64,7 @@ func (i Import) String() string {
 		return "the data of a surviving member, saved for a restore"
 	}
 	if i.Member != "" {
-		return "a variant: the data of " + i.Member + ", which differed from the cluster's"
+		return "the data of " + i.Member + ", which differed from the cluster's"
 	}
 	if i.FileTime.IsZero() {
 		return "an imported file: the age of its data is unknown"

@@ -3,7 +3,6 @@ package logindex
 import (
 	"bytes"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"etcd-steward/backup/repo/object"
 	"etcd-steward/backup/trust"
 	"etcd-steward/internal/backup/indexname"
+	"etcd-steward/internal/backup/segmentproof"
 )
 
 // maxListed bounds the names that are read of one timeline: more than two years of indexes.
@@ -49,18 +49,27 @@ func usableFor(r *repo.Repo, indexes, segs []object.Segment) []object.Segment {
 	})
 }
 
-// load reads an index, and checks every byte of it.
-func load(ctx context.Context, r *repo.Repo, name object.Segment, ids []age.Identity) (_ *index, err error) {
-	body, err := r.SegmentData(ctx, name)
+// ReadWhole returns the stored bytes of a segment or an index, once their signed hash is compared.
+func ReadWhole(ctx context.Context, r *repo.Repo, s object.Segment) (data []byte, err error) {
+	body, err := r.SegmentData(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	stored, err := io.ReadAll(io.LimitReader(body, name.Size+1)) // the signed hash is compared at the end
-	if err = errors.Join(err, body.Close()); err != nil {
-		return nil, err
+	defer func() { err = errors.Join(err, body.Close()) }()
+	if data, err = io.ReadAll(io.LimitReader(body, s.Size+1)); err != nil {
+		return nil, fmt.Errorf("read segment %s: %w", s.Key, err)
 	}
-	if int64(len(stored)) > name.Size {
-		return nil, fmt.Errorf("%w: the index is longer than listed", changes.ErrDamaged)
+	if int64(len(data)) > s.Size { // its signature is checked only at its end
+		return nil, fmt.Errorf("read segment %s: %w: longer than listed", s.Key, changes.ErrDamaged)
+	}
+	return data, nil
+}
+
+// load reads an index, and checks every byte of it.
+func load(ctx context.Context, r *repo.Repo, name object.Segment, ids []age.Identity) (_ *index, err error) {
+	stored, err := ReadWhole(ctx, r, name)
+	if err != nil {
+		return nil, err
 	}
 	plain, err := changes.NewUnsealReader(bytes.NewReader(stored), name.Encrypted, ids)
 	if err != nil {
@@ -84,20 +93,11 @@ func (x *index) outlineOf(name, s object.Segment) *Outline {
 	if o == nil || o.first != s.First || o.last != s.Last || o.size != s.Size || name.Timeline != s.Timeline {
 		return nil
 	}
-	signer, _ := splitProof(name)
-	if by, sum := splitProof(s); by != signer || sum != nil && !bytes.Equal(sum, o.sum) {
+	own, _ := segmentproof.Of(name)
+	if proof, isSigned := segmentproof.Of(s); proof.Signer != own.Signer || isSigned && !bytes.Equal(proof.Sum[:], o.sum) {
 		return nil
 	}
 	return o
-}
-
-// splitProof returns zero values for an unsigned object.
-func splitProof(s object.Segment) (signer trust.KeyID, sum []byte) {
-	raw, err := base64.RawURLEncoding.DecodeString(s.Proof)
-	if err != nil || len(raw) != object.ProofSize {
-		return signer, nil
-	}
-	return trust.KeyID(raw), raw[len(signer):][:len(object.SHA256{})]
 }
 
 // A Problem is why an index is of no use, or does harm.

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"etcd-steward/backup/revision"
+	"etcd-steward/internal/fail"
 )
 
 // TestLastVersions: whatever does not fit into memory comes back from a file, which does not grow with time.
@@ -35,5 +37,14 @@ func TestLastVersions(t *testing.T) {
 	err := newLastVersions("/missing", 0).put(revision.KeyValue{Value: []byte("x")})
 	if err == nil || !strings.Contains(err.Error(), "/missing") {
 		t.Errorf("without a disk: %v", err)
+	}
+}
+
+func TestLastVersionsWithoutRoom(t *testing.T) {
+	t.Parallel()
+	l := newLastVersions(filepath.Join(t.TempDir(), "missing"), 1)
+	defer l.close()
+	if err := l.put(revision.KeyValue{Value: []byte("too long")}); !strings.Contains(fail.HintOf(err), "--spool-dir") {
+		t.Errorf("got %v", err)
 	}
 }

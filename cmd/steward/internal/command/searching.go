@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"os"
 
 	"etcd-steward/internal/backup/anyfile"
 	"etcd-steward/internal/backup/logindex"
@@ -15,7 +16,11 @@ import (
 // one download of each segment, use the indexes, and show their progress.
 func Searching(run func(context.Context, *Session) error) func(context.Context, *Session) error {
 	return func(ctx context.Context, s *Session) error {
-		ctx, cache := segmentcache.With(ctx, cmp.Or(s.Flags.SpoolDir, anyfile.TempDir()))
+		dir, err := s.Silent().SpoolDir() // the search reports a directory that it cannot use
+		if err != nil || os.MkdirAll(dir, 0o700) != nil {
+			dir = anyfile.TempDir()
+		}
+		ctx, cache := segmentcache.With(ctx, dir)
 		defer cache.Close()
 		cache.KeepListings()
 		return run(s.ShowProgress(logindex.Allow(ctx)), s)
