@@ -42,9 +42,17 @@ func NewBars(w io.Writer) *Bars {
 	return &Bars{out: w, delay: barsDelay}
 }
 
+// A frameWriter begins each frame on an empty line, into which a terminal may have echoed Ctrl-C.
+type frameWriter struct{ io.Writer }
+
+func (w frameWriter) Write(frame []byte) (int, error) {
+	_, err := io.WriteString(w.Writer, "\r"+text.EraseLine.Sprint()+string(frame))
+	return len(frame), err
+}
+
 func (b *Bars) begin() {
 	pw := progress.NewWriter()
-	pw.SetOutputWriter(b.out)
+	pw.SetOutputWriter(frameWriter{b.out})
 	pw.SetAutoStop(false)
 	pw.SetTrackerLength(24)
 	pw.SetMessageLength(12)
